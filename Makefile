@@ -8,6 +8,7 @@
 # make compat  compare responses with Apache Kafka's and write docs/COMPATIBILITY.md
 # make soak    the long runs: more crash points, more kills, longer fuzzing, whole suites
 # make mutants check that tests detect injected bugs: MUTANTS=all, names (R14-*) or a shard (2/3)
+# make simulation-mutants  check that the cluster simulation alone detects a set of mutants
 # make cluster a temporary PostgreSQL and three nodes on this machine
 # make console the web console's linter, type checker and browser tests
 # make dist    release archives for PLATFORMS in dist/
@@ -20,14 +21,14 @@ MUTANTS   ?= all
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 # The slowest packages come first, so that they do not run alone at the end.
-TESTED     = $(patsubst ./...,./testenv/multinode ./testenv/e2e ./...,$(PKGS))
+TESTED     = $(patsubst ./...,./testenv/multinode ./testenv/e2e ./testenv/simulation ./...,$(PKGS))
 LINT       = $(GO) tool -modfile=.ci/tools.mod golangci-lint
 CONSOLE    = gateway/internal/console
 NPM        = npm --prefix $(CONSOLE) --loglevel=error
 HAS_BROWSER = [ -d $(CONSOLE)/node_modules ] && command -v "$${CHROMIUM:-chromium}" >/dev/null
 
 .PHONY: all build test race lint fmt fuzz bench bench-peers clients stores compat soak mutants cluster demo docs s3srv tools clean
-.PHONY: console console-lint console-test dist
+.PHONY: simulation-mutants console console-lint console-test dist
 
 all: build test
 
@@ -125,6 +126,9 @@ soak: s3srv
 # Each mutant needs a build and a test run, so running all of them is slow.
 mutants:
 	STRANDLINE_MUTANTS='$(MUTANTS)' $(GO) test -count=1 -timeout 60m -run '^TestMutants' ./testenv/mutants
+
+simulation-mutants:
+	STRANDLINE_SIMULATION_MUTANTS=1 $(GO) test -count=1 -timeout 60m -v -run '^TestSimulationKills' ./testenv/mutants
 
 cluster: build
 	$(GO) run ./testenv/localcluster

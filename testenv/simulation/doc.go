@@ -1,0 +1,29 @@
+// Package simulation tests a whole cluster under seeded faults. It has only test files.
+//
+// Three nodes run in this process, assembled by gateway.Start, with their real controller and a fake
+// clock. The network, disks, bucket and control database are in memory. Clients use the Kafka
+// protocol and the admin API, and the checker judges every response as it arrives.
+//
+// A seed chooses a schedule of episodes. Each episode injects one fault or several overlapping ones
+// into a healthy cluster, and ends them. The cluster must then recover, with an operator's help only
+// where the manual requires it, and every partition is read in full. The schedule depends on the
+// seed alone, but goroutine interleavings vary, so a failure may take several runs to reproduce.
+//
+// # Extending the simulation
+//
+//	To add                      Edit
+//	a kind of topic             topics in workload_test.go
+//	a client                    startWorkload in workload_test.go
+//	an administrative request   chores in workload_test.go
+//	a fault                     faults in faults_test.go
+//	a rule for responses        checker_test.go, or groups_test.go for consumer groups
+//	a state to reach            goals in goals_test.go
+//	a step of the runbooks      operate in operator_test.go
+//	an event that must occur    count it with saw, and list it in required in simulation_test.go
+//
+// gaps_test.go lists the shortcomings of the product that the checker tolerates.
+//
+// The fake clock advances only when every goroutine is blocked on a channel or a timer. Code that
+// waits for a sync.Mutex whose holder is doing I/O therefore stalls the simulation, which then
+// prints all stacks.
+package simulation

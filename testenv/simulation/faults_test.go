@@ -1,0 +1,189 @@
+package simulation
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/testenv/internal/memnet"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+)
+
+// fault is a kind of failure. Faults may overlap, also on one machine.
+type fault struct {
+	name string
+	// inject starts the fault, on m unless it affects the whole cluster. It returns what ends it.
+	inject func(w *world, m *machine) (end func())
+	// spares selects the partitions that must be served while this is the only fault. Nil: none.
+	spares func(control.Partition) bool
+	traits trait
+}
+
+type trait uint
+
+const (
+	clusterWide trait = 1 << iota // it ignores m
+	dropsCache                    // unflushed writes are lost
+	dropsDisk
+	dropsDatabase // at most one such fault is in an episode
+)
+
+var faults = []*fault{
+	{"crash", crash((*mem.FS).KillCopy), redundant, 0},
+	{"power failure", powerFailure, redundant, dropsCache},
+	{"disk loss", crash(emptyDisk), redundant, dropsDisk},
+	{"restart", restart, redundant, 0},
+	{"pause", pause, redundant, 0},
+	{"drain", drain, every, 0},
+
+	{"link to the next node cut", cut(nextNode), every, 0},
+	{"link to the database cut", cut(database), redundant, 0},
+	{"link to the bucket cut", cut(bucket), unless(gapLeaderWithoutBucketStays, classic, redundant), 0},
+	{"reachable only by clients", cut(nextNode, previousNode, database, bucket), redundant, 0},
+
+	{"bucket silent", outage(bucketHost), classic, clusterWide},
+	{"bucket down", raise(func(w *world) *atomic.Int32 { return &w.bucketRefuses }), classic, clusterWide},
+	{"bucket flaky", raise(func(w *world) *atomic.Int32 { return &w.bucketFlaky }), classic, clusterWide},
+	{"database down", outage(databaseHost), unless(gapDatabaseOutageStopsService, nil, classicReplicated), clusterWide},
+	{"database slow", raise(func(w *world) *atomic.Int32 { return &w.databaseSlow }), nil, clusterWide},
+
+	{"power failure of all nodes", everywhere(powerFailure), nil, clusterWide | dropsCache},
+	{"all stop and the last stays down", fullStop, unless(gapLastInSyncReplicaIsAwaited, inBucket, redundant), 0},
+	{"database loss", loseDatabase(true), nil, clusterWide | dropsDatabase},
+	{"loss of the database and all disks", loseDatabase(false), nil, clusterWide | dropsDatabase | dropsDisk},
+}
+
+// Selections of partitions.
+
+func every(control.Partition) bool               { return true }
+func classic(p control.Partition) bool           { return !p.Seal.Sealed() }
+func classicReplicated(p control.Partition) bool { return classic(p) && len(p.Replicas) > 1 }
+func inBucket(p control.Partition) bool          { return p.Seal.Sealed() && !p.Seal.Switching() }
+func redundant(p control.Partition) bool         { return len(p.Replicas) > 1 || inBucket(p) }
+
+// unless returns what holds today while a known gap exists, and otherwise what should hold.
+func unless[T any](gap bool, today, fixed T) T {
+	if gap {
+		return today
+	}
+	return fixed
+}
+
+type injector = func(*world, *machine) (end func())
+
+func all(ends ...func()) func() {
+	return func() {
+		for _, end := range ends {
+			end()
+		}
+	}
+}
+
+func emptyDisk(*mem.FS) *mem.FS { return mem.New() }
+
+func crash(left func(*mem.FS) *mem.FS) injector {
+	return func(_ *world, m *machine) func() {
+		release := m.hold()
+		m.amidWrites(func() { m.crash(left) })
+		return release
+	}
+}
+
+// powerFailure loses all unflushed writes or a random part of them. The machine does not close its
+// connections.
+func powerFailure(w *world, m *machine) func() {
+	left := (*mem.FS).SyncedCopy
+	if w.dice.oneIn(2) {
+		left = func(disk *mem.FS) *mem.FS { return disk.CrashCopy(uint64(w.dice.below(noEnd))) }
+	}
+	var reconnect func()
+	release := m.hold()
+	m.amidWrites(func() {
+		reconnect = w.net.Cut(m.name, memnet.Everyone)
+		m.crash(left)
+	})
+	return all(release, reconnect)
+}
+
+func restart(_ *world, m *machine) func() {
+	release := m.hold()
+	m.stop()
+	return release
+}
+
+// fullStop stops the nodes one after another, and starts all but the last again.
+func fullStop(w *world, last *machine) func() {
+	next := w.machines[last.id%nodes]
+	defer all(restart(w, next), restart(w, w.machines[next.id%nodes]))()
+	return restart(w, last)
+}
+
+// pause freezes the node's network, database and bucket calls, both before and after they take
+// effect. Its timers keep running.
+func pause(w *world, m *machine) func() {
+	m.pauses.Add(1)
+	return all(w.net.Cut(m.name, memnet.Everyone), func() { m.pauses.Add(-1) })
+}
+
+// drain is undone by the operator, after all faults have ended.
+func drain(w *world, m *machine) func() {
+	_, _ = w.admin().Drain(w.ctx, m.id) // another fault may prevent it
+	return func() {}
+}
+
+// The other ends of a machine's links.
+
+func nextNode(m *machine) string     { return m.w.machines[m.id%nodes].name }
+func previousNode(m *machine) string { return m.w.machines[(m.id+nodes-2)%nodes].name }
+func database(*machine) string       { return databaseHost }
+func bucket(*machine) string         { return bucketHost }
+
+func cut(peers ...func(*machine) string) injector {
+	return func(w *world, m *machine) func() {
+		var heals []func()
+		for _, peer := range peers {
+			heals = append(heals, w.net.Cut(m.name, peer(m)))
+		}
+		return all(heals...)
+	}
+}
+
+func outage(host string) injector {
+	return func(w *world, _ *machine) func() { return w.net.Cut(host, memnet.Everyone) }
+}
+
+func raise(counter func(*world) *atomic.Int32) injector {
+	return func(w *world, _ *machine) func() {
+		counter(w).Add(1)
+		return func() { counter(w).Add(-1) }
+	}
+}
+
+// everywhere injects a fault on all machines at once.
+func everywhere(inject injector) injector {
+	return func(w *world, _ *machine) func() {
+		ends := make([]func(), nodes)
+		var injecting sync.WaitGroup
+		for i, m := range w.machines {
+			injecting.Go(func() { ends[i] = inject(w, m) })
+		}
+		injecting.Wait()
+		return all(ends...)
+	}
+}
+
+// loseDatabase takes the database away for good. The fault ends when the operator has restored it.
+func loseDatabase(keepDisks bool) injector {
+	return func(w *world, _ *machine) func() {
+		reconnect, release := w.net.Cut(databaseHost, memnet.Everyone), func() {}
+		if !keepDisks {
+			release = everywhere(crash(emptyDisk))(w, nil)
+		}
+		return func() {
+			defer release()
+			defer everywhere(pick(w.dice, []injector{restart, crash((*mem.FS).KillCopy)}))(w, nil)()
+			reconnect()
+			w.rebuild(keepDisks)
+		}
+	}
+}

@@ -1,0 +1,18 @@
+package simulation
+
+// Known shortcomings of the product. The checker tolerates each one only through its constant here.
+// To test a fix, set the constant to false, then delete it.
+const (
+	// A rebuild restores committed offsets from the last snapshot, so newer commits are lost.
+	gapOffsetsRevertInRebuild = true
+
+	// A node that cannot reach the bucket remains the leader of its object-first partitions.
+	gapLeaderWithoutBucketStays = true
+
+	// Without the database, the nodes stop serving within a lease, even if they can reach each other.
+	gapDatabaseOutageStopsService = true
+
+	// After all nodes have stopped, a classic partition waits for its last in-sync replica, even if
+	// the two other nodes are back and hold every acknowledged record.
+	gapLastInSyncReplicaIsAwaited = true
+)

@@ -1,0 +1,191 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/testenv/internal/memnet"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+)
+
+const lease = 3 * time.Second
+
+// machine is a host with a disk and a service manager, which starts the node whenever it is not
+// running and no fault holds it down.
+type machine struct {
+	w    *world
+	id   int32
+	name string
+
+	mu      sync.Mutex
+	disk    *mem.FS
+	holds   int
+	process *process // nil: not running
+
+	pauses atomic.Int32
+	onDisk atomic.Pointer[func()] // called after each change of the disk, before the node learns of it
+}
+
+// process is one start of a node. Its goroutines outlive a kill for a moment, but they can no
+// longer reach the network, the database, the bucket or the machine's disk.
+type process struct {
+	*machine
+	life      context.Context
+	kill      context.CancelFunc
+	host      *memnet.Host
+	terminate context.CancelFunc // requests a clean stop
+}
+
+func newMachine(w *world, id int32) *machine {
+	return &machine{w: w, id: id, name: fmt.Sprint("node-", id), disk: mem.New()}
+}
+
+func (m *machine) kafkaAddress() string { return fmt.Sprintf("127.0.0.1:%d", 9090+m.id) }
+func (m *machine) adminAddress() string { return fmt.Sprintf("127.0.0.1:%d", 8090+m.id) }
+
+// config shortens the intervals, so that every background activity runs during each episode.
+func (m *machine) config() gateway.Config {
+	c := gateway.DefaultConfig()
+	c.NodeID, c.DataDir, c.Control = m.id, "/data", "postgres://replaced-by-the-simulation"
+	c.Kafka.Listen, c.Admin.Listen = m.kafkaAddress(), m.adminAddress()
+	c.Cluster.Listen = fmt.Sprintf("127.0.0.1:%d", 7090+m.id)
+	c.Cluster.Lease, c.Cluster.ReplicaLag, c.Cluster.BalanceDelay = lease, 4*time.Second, 5*time.Second
+	c.SnapshotInterval, c.RetentionCheck, c.DrainTimeout = 20*time.Second, 3*time.Second, 10*time.Second
+	c.Cleaner.CheckInterval, c.Cleaner.MapBytes = 3*time.Second, 64<<10
+	c.Topics.AutoCreate = false
+	return c
+}
+
+func (m *machine) logger(to io.Writer) hclog.Logger {
+	return hclog.New(&hclog.LoggerOptions{
+		Name: m.name, Output: to, TimeFormat: logTime, TimeFn: func() time.Time { return time.Now().UTC() },
+	})
+}
+
+// supervise starts the node if it should be running.
+func (m *machine) supervise() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.holds == 0 && m.process == nil {
+		p, disk := m.newProcess(), m.disk
+		m.process = p
+		var running context.Context
+		running, p.terminate = context.WithCancel(p.life)
+		m.w.tasks.Go(func() { p.run(running, disk) })
+	}
+}
+
+func (m *machine) newProcess() *process {
+	p := &process{machine: m, host: m.w.net.Host(m.name)}
+	p.life, p.kill = context.WithCancel(m.w.ctx)
+	return p
+}
+
+// run serves until ctx ends.
+func (p *process) run(ctx context.Context, disk *mem.FS) {
+	defer p.exit()
+	disk.OnOp(func(fsys.Op) {
+		if f := p.onDisk.Load(); f != nil && p.life.Err() == nil {
+			(*f)()
+		}
+	})
+	node, err := gateway.Start(ctx, p.config(), gateway.Deps{
+		FS: disk, Store: p.w.database.Load().Through(p.transact), Bucket: bucketClient{p.w.bucket, p},
+		Bind: p.host.Listen, Dial: p.host.Dial, Log: p.logger(p),
+	})
+	if err != nil {
+		p.w.note("%s did not start: %v", p.name, err) // a violation only if the cluster does not recover
+		return
+	}
+	select {
+	case <-ctx.Done():
+	case err := <-node.LeaseLost():
+		if p.life.Err() == nil {
+			p.w.fail("%s exited: %w", p.name, err)
+		}
+	}
+	_ = node.Stop(p.life) // the log has the error, which faults can cause
+}
+
+// Write passes on the log of a live process.
+func (p *process) Write(line []byte) (int, error) {
+	if p.life.Err() != nil {
+		return len(line), nil
+	}
+	return p.w.log.Write(line)
+}
+
+func (p *process) exit() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.process == p {
+		p.crashLocked((*mem.FS).KillCopy)
+	}
+}
+
+// crash kills the process, if there is one, and replaces the disk with what is left of it.
+func (m *machine) crash(left func(*mem.FS) *mem.FS) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.crashLocked(left)
+}
+
+func (m *machine) crashLocked(left func(*mem.FS) *mem.FS) {
+	if p := m.process; p != nil {
+		p.host.Close() // before the copy, so that nothing is acknowledged that the copy lacks
+		p.kill()
+	}
+	m.process, m.disk = nil, left(m.disk)
+}
+
+// stop sends SIGTERM and waits for the process to end.
+func (m *machine) stop() {
+	m.mu.Lock()
+	p := m.process
+	m.mu.Unlock()
+	if p != nil {
+		p.terminate()
+		<-p.life.Done()
+	}
+}
+
+// hold keeps the service manager from starting the node until release is called.
+func (m *machine) hold() (release func()) {
+	add := func(n int) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.holds += n
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
+// amidWrites calls f between two of the node's next disk operations, or after a second without
+// enough of them. Disk operations take no simulated time, so no timer can fire between them.
+func (m *machine) amidWrites(f func()) {
+	var left atomic.Int64
+	left.Store(1 + m.w.dice.below(40))
+	done := make(chan struct{})
+	once := sync.OnceFunc(func() { f(); close(done) })
+	hook := func() {
+		if left.Add(-1) == 0 {
+			m.w.saw("crash between disk operations")
+			once()
+		}
+	}
+	m.onDisk.Store(&hook)
+	defer m.onDisk.CompareAndSwap(&hook, nil)
+	select {
+	case <-done:
+	case <-time.After(time.Second):
+		once()
+	}
+}

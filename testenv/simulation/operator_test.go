@@ -1,0 +1,166 @@
+package simulation
+
+// Recovery from an episode, and the operator who does what the manual asks for, and no more.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+)
+
+// mayLoseDiskOnly permits the loss of a partition's records that are not in the bucket.
+func (w *world) mayLoseDiskOnly(p *partition, why string) {
+	t, row := w.row(p)
+	if inBucket(row) {
+		return
+	}
+	from, end := row.LogStart, int64(noEnd)
+	if row.Seal.Sealed() {
+		end = int64(row.Seal.Offset)
+	}
+	segments, _ := w.database.Load().Segments(context.Background(), tiers.PartitionID{Topic: t.ID, Index: p.index}, row.Gen)
+	for _, s := range segments {
+		if s.State == tiers.CopyFinished {
+			from = max(from, s.End)
+		}
+	}
+	p.mayLose(int64(from), end, why)
+}
+
+// anticipateLosses permits the losses that an episode can cause without an operator's consent.
+func (w *world) anticipateLosses(e episode) {
+	for _, p := range w.partitions {
+		switch {
+		case !p.topic.flushed() && e.has(dropsCache) && (!e.single() || e.has(clusterWide)):
+			w.mayLoseDiskOnly(p, "the last replicas with unflushed records may lose power")
+		case !e.single() && e.has(dropsDatabase) && e.has(dropsDisk):
+			w.mayLoseDiskOnly(p, "the last in-sync replica may be lost along with the database")
+		}
+	}
+}
+
+// rebuild restores the database from the bucket while all nodes are stopped.
+func (w *world) rebuild(inPlace bool) {
+	if !inPlace {
+		for _, p := range w.partitions {
+			w.mayLoseDiskOnly(p, "all disks are lost")
+		}
+	}
+	m := newMachine(w, 0)
+	process := m.newProcess()
+	defer process.kill()
+	w.eventually("a rebuild", func() error {
+		empty := model.New(model.Options{})
+		report, err := gateway.Rebuild(w.ctx, m.config(), gateway.RebuildDeps{
+			InPlace: inPlace, FS: mem.New(), Log: m.logger(process),
+			Store: empty.Through(process.transact), Bucket: bucketClient{w.bucket, process},
+		})
+		if err != nil {
+			w.note("the rebuild failed: %v", err)
+			return err
+		}
+		var text strings.Builder
+		report.WriteTo(&text)
+		fmt.Fprint(w.log, text.String())
+		w.database.Store(empty)
+		return nil
+	})
+	w.group.rebuilt()
+}
+
+// recover waits until the cluster is healthy and serves every client again.
+func (w *world) recover(e episode) {
+	w.eventually("recovery", func() error {
+		var errs []error
+		for _, p := range w.partitions {
+			errs = append(errs, w.operate(e, p))
+		}
+		return errors.Join(append(errs, w.checkHealth())...)
+	})
+	for _, p := range w.partitions {
+		p.resume()
+	}
+	w.awaitService("service after recovery", w.partitions)
+	w.note("recovered")
+}
+
+// operate follows the runbooks for a partition. It returns nil if the partition needs nothing more.
+func (w *world) operate(e episode, p *partition) error {
+	_, row := w.row(p)
+	// With replicas, it takes more than one lost disk to need an operator.
+	excused := e.has(dropsDisk) && (!e.single() || e.has(clusterWide) || !p.topic.replicated())
+	switch {
+	case row.Placement.DiskLost && excused:
+		w.mayLoseDiskOnly(p, "its last in-sync replica has lost its disk")
+		w.saw("operator accepted a loss")
+		return fmt.Errorf("%s was reopened: %v", p, w.admin().Reopen(w.ctx, p.topic.name, p.index, true))
+	case row.Seal.Phase == seal.Phase1 && excused:
+		status, err := w.admin().SwitchStatus(w.ctx, p.topic.name)
+		if err == nil && strings.Contains(status.Partitions[p.index].Remedy, "accept-loss") {
+			w.mayLoseDiskOnly(p, "its disk was lost during the switch")
+			err = w.admin().Reopen(w.ctx, p.topic.name, p.index, true)
+		}
+		return fmt.Errorf("%s is in phase 1: %+v, %v", p, status, err)
+	case row.Seal.Switching() || !row.Placement.IsZero() || len(row.InSync) < len(row.Replicas):
+		return fmt.Errorf("%s has the row %+v", p, row)
+	}
+	return nil
+}
+
+// checkHealth is `strandline cluster status --check` on every node. It also ends drains.
+func (w *world) checkHealth() error {
+	for _, m := range w.machines {
+		c, err := m.admin().Cluster(w.ctx)
+		if err != nil {
+			return fmt.Errorf("%s: %w", m.name, err)
+		}
+		healthy := len(c.Nodes) == nodes && len(c.Offline)+c.UnderReplicated+c.Leaderless == 0 && c.Stale == ""
+		for _, n := range c.Nodes {
+			if healthy = healthy && n.Status == "online" && !n.Drained; n.Drained {
+				_, _ = m.admin().Undrain(w.ctx, n.ID) // the next check sees the result
+			}
+		}
+		if !healthy {
+			return fmt.Errorf("%s reports %+v", m.name, c)
+		}
+	}
+	return nil
+}
+
+// awaitService waits until each partition has acknowledged a new batch, and has served its last
+// record.
+func (w *world) awaitService(what string, partitions []*partition) {
+	since, c := time.Now(), w.newClient()
+	defer c.close()
+	for _, p := range partitions {
+		w.eventually(what, func() error {
+			var acknowledged bool
+			if p.locked(func() { acknowledged = p.ackedFrom.After(since) }); !acknowledged {
+				_, row := w.row(p)
+				return fmt.Errorf("%s acknowledges no batch; its row is %+v", p, row)
+			}
+			last := p.view().end - 1
+			next, err := c.fetch(p, last, 1, time.Second)
+			if err == nil && next <= last {
+				err = fmt.Errorf("%s does not serve offset %d", p, last)
+			}
+			return err
+		})
+	}
+}
+
+func (w *world) readAll() {
+	c := w.newClient()
+	defer c.close()
+	for _, p := range w.partitions {
+		c.readAll(p)
+	}
+}

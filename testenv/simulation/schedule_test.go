@@ -1,0 +1,123 @@
+package simulation
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// episode is a set of faults that begins with a healthy cluster.
+type episode struct {
+	calm     time.Duration // before the first fault
+	strikes  []strike
+	switches *topic // if not nil, its switch begins with the episode
+}
+
+// strike is one occurrence of a fault.
+type strike struct {
+	*fault
+	node         int32
+	after, lasts time.Duration
+}
+
+func (s strike) String() string {
+	if s.traits&clusterWide != 0 {
+		return s.name
+	}
+	return fmt.Sprintf("node %d: %s", s.node, s.name)
+}
+
+func (e episode) String() string {
+	var parts []string
+	if e.switches != nil {
+		parts = append(parts, "switch "+e.switches.name)
+	}
+	for _, s := range e.strikes {
+		parts = append(parts, fmt.Sprintf("%s at +%s for %s", s, s.after, s.lasts))
+	}
+	return strings.Join(parts, "; ")
+}
+
+func (e episode) has(t trait) bool {
+	return slices.ContainsFunc(e.strikes, func(s strike) bool { return s.traits&t != 0 })
+}
+
+func (e episode) single() bool { return len(e.strikes) == 1 }
+
+// episodesPerRun keeps a run short, so that its logs stay small and its failures easy to read.
+const episodesPerRun = 10
+
+// plan returns the schedule of a seed. Every other episode has a single fault. Those are taken from
+// the list in turn, so that consecutive seeds cover it.
+func plan(seed uint64) []episode {
+	d := newDice(seed, 0)
+	draw := func(f *fault, latest time.Duration) strike {
+		longest := pick(d, []time.Duration{lease / 2, 2 * lease, 5 * lease, 5 * lease})
+		return strike{
+			f, int32(1 + d.below(nodes)),
+			d.between(0, latest).Round(time.Millisecond), d.between(0, longest).Round(time.Millisecond),
+		}
+	}
+	episodes := make([]episode, episodesPerRun)
+	for i := range episodes {
+		e := episode{calm: d.between(0, 6*time.Second)}
+		first := faults[(seed*episodesPerRun+uint64(i))/2%uint64(len(faults))]
+		if i%2 == 1 {
+			first = pick(d, faults)
+		}
+		e.strikes = []strike{draw(first, 200*time.Millisecond)}
+		for size := 1 + i%2*int(1+d.below(3)); len(e.strikes) < size; {
+			if f := pick(d, faults); !e.has(f.traits & dropsDatabase) {
+				e.strikes = append(e.strikes, draw(f, 3*lease))
+			}
+		}
+		episodes[i] = e
+	}
+	d.rand.Shuffle(len(episodes), func(i, j int) { episodes[i], episodes[j] = episodes[j], episodes[i] })
+	order := d.rand.Perm(len(episodes))
+	for _, t := range topics {
+		if t.switched {
+			episodes[order[0]].switches, order = t, order[1:]
+		}
+	}
+	return episodes
+}
+
+// play runs an episode until the cluster has recovered and every partition has been read.
+func (w *world) play(e episode) {
+	w.sleep(e.calm)
+	w.anticipateLosses(e)
+	var striking sync.WaitGroup
+	if e.switches != nil {
+		striking.Go(func() { w.note("switch %s: %v", e.switches.name, w.startSwitch(e.switches)) })
+	}
+	for _, s := range e.strikes {
+		striking.Go(func() { w.strike(e, s) })
+	}
+	striking.Wait()
+	w.recover(e)
+	w.readAll()
+}
+
+func (w *world) strike(e episode, s strike) {
+	var spared []*partition
+	for _, p := range w.partitions {
+		// A switch may wait for an offline replica or for the bucket.
+		if _, row := w.row(p); s.spares != nil && s.spares(row) && p.topic != e.switches && e.single() {
+			spared = append(spared, p)
+		}
+	}
+	w.sleep(s.after)
+	w.note("begin %s", s)
+	end := s.inject(w, w.machines[s.node-1])
+	w.saw(s.name)
+	w.sleep(s.lasts)
+	if len(spared) > 0 && s.lasts > lease { // a short fault is meant to end before the failover
+		w.awaitService(fmt.Sprintf("service during %q", s), spared)
+		w.saw("service during a fault")
+	}
+	w.note("end %s", s)
+	end()
+}

@@ -1,0 +1,163 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/testenv/bubble"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 0, "run this seed instead of the default ones")
+	seedCount = flag.Uint64("seeds", 1, "with -seed, the number of consecutive seeds to run")
+)
+
+const (
+	defaultSeeds = 4
+	soakTime     = time.Hour
+	// stallTime is the real time after which a run whose clock stands still is given up.
+	stallTime = 2 * time.Minute
+)
+
+// required lists the events that must occur in the default seeds, besides every fault, chore and goal.
+var required = []string{
+	"service during a fault", "operator accepted a loss", "crash between disk operations",
+	"bucket response lost", "database response lost", "acknowledged batch sent again",
+	"record trimmed in classic", "record trimmed in object-first", "record trimmed in switched",
+	"record expired in expiring", "record expired in object-first-policy",
+	"superseded record removed in compacted", "superseded record removed in compacted-untiered",
+	"tombstone expired in compacted", "tombstone expired in compacted-untiered",
+	"record dropped by the policy in compacted", "record dropped by the policy in compacted-untiered",
+	"group rebalanced", "offset committed",
+}
+
+func TestSimulation(t *testing.T) {
+	// Little happens at one simulated instant, so more threads would mostly wake each other.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	total := &tally{}
+	switch {
+	case *firstSeed != 0:
+		runSeeds(t, *firstSeed, *seedCount, total)
+	case os.Getenv("STRANDLINE_SOAK") != "":
+		for began := time.Now(); time.Since(began) < soakTime && !t.Failed(); {
+			runSeeds(t, 1+rand.Uint64N(1e15), defaultSeeds, total)
+		}
+	case testing.Short():
+		runSeeds(t, 1, 1, total)
+	default:
+		if runSeeds(t, 1, defaultSeeds, total); !t.Failed() {
+			checkCoverage(t, total)
+		}
+	}
+	for _, event := range slices.Sorted(maps.Keys(total.counts)) {
+		if !t.Failed() {
+			t.Logf("%8d  %s", total.counts[event], event)
+		}
+	}
+}
+
+func checkCoverage(t *testing.T, total *tally) {
+	t.Helper()
+	events := slices.Clone(required)
+	for _, f := range faults {
+		events = append(events, f.name)
+	}
+	for _, c := range chores {
+		events = append(events, c.name)
+	}
+	for _, g := range goals {
+		events = append(events, g.name)
+	}
+	for _, event := range events {
+		if total.counts[event] == 0 {
+			t.Errorf("%q did not occur in any seed", event)
+		}
+	}
+}
+
+func runSeeds(t *testing.T, first, count uint64, total *tally) {
+	t.Helper()
+	for seed := first; seed < first+count; seed++ {
+		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
+			var clock atomic.Int64
+			defer watch(seed, &clock)()
+			bubble.Test(t, func(t *testing.T) { simulate(t, seed, &clock, total) })
+		})
+	}
+}
+
+// watch ends the process with all stacks if clock stands still. It runs outside the bubble.
+func watch(seed uint64, clock *atomic.Int64) (stop func()) {
+	ctx, stop := context.WithCancel(context.Background())
+	go func() {
+		for last := int64(-1); sleep(ctx, stallTime); {
+			if now := clock.Load(); now != last {
+				last = now
+				continue
+			}
+			debug.SetTraceback("all")
+			panic("the simulated clock stands still\n" + describe(seed))
+		}
+	}()
+	return stop
+}
+
+// describe returns a seed's schedule and the command that runs it.
+func describe(seed uint64) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Schedule of seed %d:\n", seed)
+	for i, e := range plan(seed) {
+		fmt.Fprintf(&b, "  episode %d: %s\n", i+1, e)
+	}
+	fmt.Fprintf(&b, "To run it again, and keep the whole log:\n"+
+		"  go test ./testenv/simulation -run TestSimulation -seed %d -count 10 -failfast -artifacts\n", seed)
+	return b.String()
+}
+
+func simulate(t *testing.T, seed uint64, clock *atomic.Int64, total *tally) {
+	w := newWorld(t.Context(), seed)
+	w.repeat(time.Second, func() { clock.Add(1) })
+	for _, m := range w.machines {
+		w.repeat(time.Second, m.supervise)
+	}
+	w.eventually("the first start", w.checkHealth)
+	w.startWorkload()
+	for i, e := range plan(seed) {
+		if w.ctx.Err() == nil {
+			w.note("episode %d: %s", i+1, e)
+			w.play(e)
+		}
+	}
+	if w.ctx.Err() == nil {
+		w.note("final checks")
+		w.finish()
+	}
+	w.cancel(nil)
+	if v, ok := errors.AsType[violation](context.Cause(w.ctx)); ok {
+		t.Errorf("%v\n\nEnd of the log:\n%s\nEvents:\n%s\n%s", v, w.log.tail(30, ""), w.log.tail(30, noteMark), describe(seed))
+		if err := os.WriteFile(filepath.Join(t.ArtifactDir(), "log"), []byte(w.log.tail(noEnd, "")), 0o600); err != nil {
+			t.Error(err)
+		}
+	}
+	w.tally.add("simulated seconds", int(time.Since(w.began).Seconds()))
+	w.clients.Close()
+	w.tasks.Wait()
+	time.Sleep(patience) // lets the abandoned requests of killed processes time out
+	for event, n := range w.tally.counts {
+		total.add(event, n)
+	}
+}

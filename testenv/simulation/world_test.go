@@ -1,0 +1,196 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/testenv/internal/memnet"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// Hosts of the network, besides the nodes.
+const (
+	clientHost   = "clients"
+	databaseHost = "database"
+	bucketHost   = "bucket"
+)
+
+const nodes = 3
+
+// world is one run of the simulation. It is safe for concurrent use.
+type world struct {
+	ctx    context.Context // ends with the run, or at the first violation
+	cancel context.CancelCauseFunc
+	tasks  sync.WaitGroup
+	began  time.Time
+	dice   *dice
+	tally  *tally
+	log    *logBuffer
+
+	net      *memnet.Network
+	clients  *memnet.Host
+	bucket   *memory.Bucket
+	database atomic.Pointer[model.Store] // replaced by a rebuild
+	machines []*machine
+
+	// The number of active faults of each kind.
+	bucketRefuses, bucketFlaky, databaseSlow atomic.Int32
+
+	partitions []*partition
+	group      *group
+}
+
+func newWorld(ctx context.Context, seed uint64) *world {
+	w := &world{began: time.Now(), dice: newDice(seed, 1), tally: &tally{}, log: &logBuffer{}, bucket: memory.New()}
+	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	w.net = memnet.New(func() time.Duration { return w.dice.between(100*time.Microsecond, 2*time.Millisecond) })
+	w.clients = w.net.Host(clientHost)
+	w.database.Store(model.New(model.Options{}))
+	for id := range int32(nodes) {
+		w.machines = append(w.machines, newMachine(w, id+1))
+	}
+	return w
+}
+
+// violation is a broken guarantee.
+type violation struct{ error }
+
+// fail ends the run with a violation, unless it has ended.
+func (w *world) fail(format string, args ...any) {
+	if w.ctx.Err() == nil {
+		w.note("VIOLATION: "+format, args...)
+		w.cancel(violation{fmt.Errorf(format, args...)})
+	}
+}
+
+// note writes an event of the simulation to the log that it shares with the nodes.
+func (w *world) note(format string, args ...any) {
+	fmt.Fprintf(w.log, "%s %s %s\n", time.Now().UTC().Format(logTime), noteMark, fmt.Sprintf(format, args...))
+}
+
+// saw counts an event for the coverage check.
+func (w *world) saw(event string) { w.tally.add(event, 1) }
+
+// sleep reports whether the run continues.
+func (w *world) sleep(d time.Duration) bool { return sleep(w.ctx, d) }
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// repeat calls step in the background until the run ends, after random pauses of up to longest.
+func (w *world) repeat(longest time.Duration, step func()) {
+	w.tasks.Go(func() {
+		for w.sleep(w.dice.between(time.Millisecond, longest)) {
+			step()
+		}
+	})
+}
+
+// patience is the simulated time within which the cluster must do what is expected of it.
+const patience = 2 * time.Minute
+
+// eventually repeats try until it succeeds, and reports a violation if that takes too long.
+func (w *world) eventually(what string, try func() error) {
+	for deadline := time.Now().Add(patience); w.ctx.Err() == nil; w.sleep(250 * time.Millisecond) {
+		err := try()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			w.fail("%s: not within %s: %w", what, patience, err)
+		}
+	}
+}
+
+// row returns a partition's row in the control database, bypassing all faults.
+func (w *world) row(p *partition) (control.Topic, control.Partition) {
+	topics, _ := w.database.Load().Topics(context.Background()) // fails only if the store is closed
+	for _, t := range topics {
+		if t.Name == p.topic.name {
+			return t, t.Partitions[p.index]
+		}
+	}
+	w.fail("%s: the topic is not in the control database", p)
+	return control.Topic{}, control.Partition{}
+}
+
+// dice is a seeded source of choices that is safe for concurrent use.
+type dice struct {
+	mu   sync.Mutex
+	rand *rand.Rand
+}
+
+func newDice(seed, stream uint64) *dice { return &dice{rand: rand.New(rand.NewPCG(seed, stream))} }
+
+// below returns a number in [0, n).
+func (d *dice) below(n int64) int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.rand.Int64N(n)
+}
+
+func (d *dice) oneIn(n int64) bool { return d.below(n) == 0 }
+
+func (d *dice) between(shortest, longest time.Duration) time.Duration {
+	return shortest + time.Duration(d.below(int64(longest-shortest)+1))
+}
+
+func pick[T any](d *dice, from []T) T { return from[d.below(int64(len(from)))] }
+
+// tally counts events by name.
+type tally struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func (t *tally) add(event string, n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.counts == nil {
+		t.counts = map[string]int{}
+	}
+	t.counts[event] += n
+}
+
+const (
+	logTime  = "15:04:05.000"
+	noteMark = "[SIM]  "
+)
+
+// logBuffer holds one line for each write.
+type logBuffer struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (l *logBuffer) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lines = append(l.lines, string(line))
+	return len(line), nil
+}
+
+// tail returns the last n lines that contain text.
+func (l *logBuffer) tail(n int, text string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var found []string
+	for _, line := range l.lines {
+		if strings.Contains(line, text) {
+			found = append(found, line)
+		}
+	}
+	return strings.Join(found[max(0, len(found)-n):], "")
+}
