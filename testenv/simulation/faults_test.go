@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/testenv/internal/memnet"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -26,6 +28,8 @@ const (
 	dropsCache                    // unflushed writes are lost
 	dropsDisk
 	dropsDatabase // at most one such fault is in an episode
+	movesReplicas
+	shrinksInSync // it leaves m as the only in-sync replica of its partitions
 )
 
 var faults = []*fault{
@@ -35,6 +39,9 @@ var faults = []*fault{
 	{"restart", restart, redundant, 0},
 	{"pause", pause, redundant, 0},
 	{"drain", drain, every, 0},
+	{"reassignment", reassign, every, movesReplicas},
+	{"disk loss of a lone leader", alone(crash(emptyDisk)), inBucket, shrinksInSync | dropsDisk},
+	{"unclean election", alone(electUnclean), inBucket, shrinksInSync},
 
 	{"link to the next node cut", cut(nextNode), every, 0},
 	{"link to the database cut", cut(database), redundant, 0},
@@ -129,6 +136,45 @@ func pause(w *world, m *machine) func() {
 func drain(w *world, m *machine) func() {
 	_, _ = w.admin().Drain(w.ctx, m.id) // another fault may prevent it
 	return func() {}
+}
+
+// reassign moves the unreplicated partitions to m.
+func reassign(w *world, m *machine) func() {
+	req := &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 2000}
+	for _, p := range w.partitionsOf(func(t *topic) bool { return !t.replicated() }) {
+		req.Topics = append(req.Topics, kmsg.AlterPartitionAssignmentsRequestTopic{
+			Topic:      p.topic.name,
+			Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: p.index, Replicas: []int32{m.id}}},
+		})
+	}
+	c := w.newClient()
+	defer c.close()
+	resp, err := send[*kmsg.AlterPartitionAssignmentsResponse](c, c.anyNode(), requestTimeout, req)
+	if err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0 {
+		w.saw("reassignment accepted")
+	}
+	return func() {}
+}
+
+// alone cuts m off from the other nodes until its followers are out of sync, and then injects a fault.
+func alone(inject injector) injector {
+	return func(w *world, m *machine) func() {
+		defer cut(nextNode, previousNode)(w, m)()
+		w.sleep(w.dice.between(2*replicaLag, 3*replicaLag))
+		return inject(w, m)
+	}
+}
+
+// electUnclean crashes m, and the operator does not wait for it. It returns with a diverging log.
+func electUnclean(w *world, m *machine) func() {
+	release := crash((*mem.FS).KillCopy)(w, m)
+	w.sleep(2 * lease)
+	for _, p := range w.partitionsOf((*topic).replicated) {
+		if _, row := w.row(p); classic(row) && len(row.InSync) == 1 && int32(row.Leader) == m.id {
+			w.electUnclean(p, w.machines[m.id%nodes])
+		}
+	}
+	return release
 }
 
 // The other ends of a machine's links.

@@ -21,6 +21,8 @@ var goals = []goal{
 	{"switch completed", func(t *topic) bool { return t.switched }, (*world).switched},
 	{"group committed", func(t *topic) bool { return t.grouped }, (*world).committed},
 	{"uploads caught up", func(t *topic) bool { return t.tiered() || t.switched }, (*world).uploaded},
+	{"uploaded segments evicted", func(t *topic) bool { return t.tiered() && !t.compacted() }, (*world).evicted},
+	{"WAL pruned", func(t *topic) bool { return t.objectFirst() || t.switched }, (*world).pruned},
 	{"old records expired", func(t *topic) bool { return t.expiry > 0 }, (*world).expired},
 	{"log compacted", (*topic).compacted, (*world).compacted},
 	{"segments verified", always, (*world).verified},
@@ -70,6 +72,23 @@ func (w *world) uploaded(p *partition, before view) error {
 		return fmt.Errorf("offset %d is not uploaded: %+v", before.end-1, d)
 	}
 	return nil
+}
+
+// evicted ensures that the last reads come from the bucket.
+func (w *world) evicted(p *partition, before view) error {
+	t, err := w.admin().Topic(w.ctx, p.topic.name)
+	if err == nil && t.Detail[p.index].LocalLogStart < before.end {
+		err = fmt.Errorf("offset %d is still on disk: %+v", before.end-1, t.Detail[p.index])
+	}
+	return err
+}
+
+func (w *world) pruned(p *partition, before view) error {
+	status, err := w.admin().SwitchStatus(w.ctx, p.topic.name)
+	if err == nil && status.Partitions[p.index].WALStart < before.end {
+		err = fmt.Errorf("offset %d is still in the WAL: %+v", before.end-1, status)
+	}
+	return err
 }
 
 func (w *world) expired(p *partition, before view) error {

@@ -16,7 +16,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-const lease = 3 * time.Second
+const (
+	lease      = 3 * time.Second
+	replicaLag = 4 * time.Second
+)
 
 // machine is a host with a disk and a service manager, which starts the node whenever it is not
 // running and no fault holds it down.
@@ -57,7 +60,7 @@ func (m *machine) config() gateway.Config {
 	c.NodeID, c.DataDir, c.Control = m.id, "/data", "postgres://replaced-by-the-simulation"
 	c.Kafka.Listen, c.Admin.Listen = m.kafkaAddress(), m.adminAddress()
 	c.Cluster.Listen = fmt.Sprintf("127.0.0.1:%d", 7090+m.id)
-	c.Cluster.Lease, c.Cluster.ReplicaLag, c.Cluster.BalanceDelay = lease, 4*time.Second, 5*time.Second
+	c.Cluster.Lease, c.Cluster.ReplicaLag, c.Cluster.BalanceDelay = lease, replicaLag, 5*time.Second
 	c.SnapshotInterval, c.RetentionCheck, c.DrainTimeout = 20*time.Second, 3*time.Second, 10*time.Second
 	c.Cleaner.CheckInterval, c.Cleaner.MapBytes = 3*time.Second, 64<<10
 	c.Topics.AutoCreate = false

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/seal"
@@ -43,6 +45,8 @@ func (w *world) anticipateLosses(e episode) {
 			w.mayLoseDiskOnly(p, "the last replicas with unflushed records may lose power")
 		case !e.single() && e.has(dropsDatabase) && e.has(dropsDisk):
 			w.mayLoseDiskOnly(p, "the last in-sync replica may be lost along with the database")
+		case !p.topic.replicated() && e.has(dropsDatabase) && e.has(movesReplicas):
+			w.mayLoseDiskOnly(p, "the rebuild may undo a reassignment")
 		}
 	}
 }
@@ -76,6 +80,20 @@ func (w *world) rebuild(inPlace bool) {
 	w.group.rebuilt()
 }
 
+// electUnclean is `kafka-leader-election --election-type unclean`.
+func (w *world) electUnclean(p *partition, via *machine) {
+	w.mayLoseDiskOnly(p, "the operator requests an unclean election")
+	c := w.newClient()
+	defer c.close()
+	resp, err := send[*kmsg.ElectLeadersResponse](c, via.id, time.Second, &kmsg.ElectLeadersRequest{
+		Version: 2, ElectionType: 1, TimeoutMillis: 1000,
+		Topics: []kmsg.ElectLeadersRequestTopic{{Topic: p.topic.name, Partitions: []int32{p.index}}},
+	})
+	if err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0 {
+		w.saw("replica elected uncleanly")
+	}
+}
+
 // recover waits until the cluster is healthy and serves every client again.
 func (w *world) recover(e episode) {
 	w.eventually("recovery", func() error {
@@ -96,7 +114,7 @@ func (w *world) recover(e episode) {
 func (w *world) operate(e episode, p *partition) error {
 	_, row := w.row(p)
 	// With replicas, it takes more than one lost disk to need an operator.
-	excused := e.has(dropsDisk) && (!e.single() || e.has(clusterWide) || !p.topic.replicated())
+	excused := e.has(dropsDisk) && (!e.single() || e.has(clusterWide|shrinksInSync) || !p.topic.replicated())
 	switch {
 	case row.Placement.DiskLost && excused:
 		w.mayLoseDiskOnly(p, "its last in-sync replica has lost its disk")

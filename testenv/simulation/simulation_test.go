@@ -26,7 +26,7 @@ var (
 )
 
 const (
-	defaultSeeds = 4
+	defaultSeeds = 5
 	soakTime     = time.Hour
 	// stallTime is the real time after which a run whose clock stands still is given up.
 	stallTime = 2 * time.Minute
@@ -41,7 +41,7 @@ var required = []string{
 	"superseded record removed in compacted", "superseded record removed in compacted-untiered",
 	"tombstone expired in compacted", "tombstone expired in compacted-untiered",
 	"record dropped by the policy in compacted", "record dropped by the policy in compacted-untiered",
-	"group rebalanced", "offset committed",
+	"reassignment accepted", "replica elected uncleanly", "group rebalanced", "offset committed",
 }
 
 func TestSimulation(t *testing.T) {

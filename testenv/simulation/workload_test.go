@@ -80,7 +80,7 @@ func (w *world) create(t *topic) {
 		"strandline.upload.max.age.ms": milliseconds(w.dice.between(3*time.Second, 15*time.Second)),
 	}
 	if t.replicated() {
-		configs["min.insync.replicas"] = "2"
+		configs["min.insync.replicas"] = pick(w.dice, []string{"1", "2"})
 	}
 	maps.Copy(configs, t.settings)
 	request := admin.NewTopic{
