@@ -76,6 +76,7 @@ tools:
 	@command -v clang >/dev/null 2>&1 && command -v wasm-ld >/dev/null 2>&1 || echo "skipped: policies in C; to run them: apt-get install clang lld"
 	@for rustc in rustc /usr/bin/rustc; do [ -d "$$($$rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null)" ] && exit; done; \
 	  echo "skipped: policies in Rust; to run them: apt-get install cargo rustc libstd-rust-dev-wasm32 lld"
+	@ls -d /usr/share/cargo/registry/serde_json-1* >/dev/null 2>&1 || echo "skipped: the example policy in Rust; to run it: apt-get install librust-serde-json-dev"
 	@command -v asc >/dev/null 2>&1 || echo "skipped: policies in AssemblyScript; to run them: npm install --global assemblyscript@0.28"
 	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "skipped: the PostgreSQL store and clusters of real processes; to run them: apt-get install postgresql"
 	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "skipped: tests that run the released binaries; to run them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR"

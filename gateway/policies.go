@@ -25,24 +25,31 @@ type PoliciesConfig struct {
 	FuelPerSegment   int64
 	Timeout          time.Duration
 	LoadedBytes      int64 // total for idle compiled modules
+	FuelPerByte      int64
 }
 
 func defaultPolicies() PoliciesConfig {
 	l := plugins.DefaultLimits()
 	return PoliciesConfig{
-		Capabilities: plugins.AllCapabilities(), MemoryBytes: int64(l.MemoryPages) * plugins.PageSize, Fuel: l.Fuel, FuelPerSegment: l.FuelPerItem,
+		Capabilities: plugins.AllCapabilities(), Fuel: l.Fuel, FuelPerSegment: l.FuelPerItem, FuelPerByte: l.FuelPerByte,
 		Timeout: l.RetentionTime, LoadedBytes: policies.DefaultLoaded,
+		// A megabyte of JSON can take tens of megabytes as a tree. Unused pages cost only address space.
+		MemoryBytes: plugins.MaxMemoryPages * plugins.PageSize,
 	}
 }
 
-// grant returns the configured capabilities and limits.
-func (p *PoliciesConfig) grant() (g plugins.Granted, err error) {
+// minCompactionTime keeps a policies.timeout that was chosen for retention from failing compaction.
+const minCompactionTime = 250 * time.Millisecond
+
+// Grant returns the configured capabilities and limits.
+func (p *PoliciesConfig) Grant() (g plugins.Granted, err error) {
 	if p.MemoryBytes%plugins.PageSize != 0 || p.MemoryBytes > plugins.MaxMemoryPages*plugins.PageSize {
 		return g, fmt.Errorf("policies.memory_bytes: %s is not a multiple of 64KiB up to %s", FormatBytes(p.MemoryBytes), FormatBytes(plugins.MaxMemoryPages*plugins.PageSize))
 	}
 	g.Limits = plugins.DefaultLimits()
 	g.Limits.MemoryPages = uint32(p.MemoryBytes / plugins.PageSize)
 	g.Limits.Fuel, g.Limits.FuelPerItem, g.Limits.RetentionTime = p.Fuel, p.FuelPerSegment, p.Timeout
+	g.Limits.FuelPerByte, g.Limits.CompactionTime = p.FuelPerByte, max(p.Timeout, minCompactionTime)
 	if g.Capabilities, err = plugins.ParseCapabilities(p.Capabilities); err != nil {
 		return g, fmt.Errorf("policies.capabilities: %w", err)
 	}
@@ -58,15 +65,18 @@ func (c *Config) policySettings() []setting {
 			"read_headers. A module that requests others is rejected. Built-in policies are exempt."),
 		size("policies.memory_bytes", &p.MemoryBytes, plugins.PageSize, "Memory limit of a running policy, at most 64MiB."),
 		number("policies.fuel", &p.Fuel, 1, 1<<50, "Base execution budget (fuel) for one policy invocation. A WebAssembly instruction uses about one unit."),
-		number("policies.fuel_per_segment", &p.FuelPerSegment, 0, 1<<30, "Execution budget (fuel) added to policies.fuel for each segment that a policy invocation evaluates."),
-		duration("policies.timeout", &p.Timeout, 10*time.Millisecond, 20*time.Second, "Time limit for one policy invocation."),
+		number("policies.fuel_per_segment", &p.FuelPerSegment, 0, 1<<30, "Execution budget (fuel) added to policies.fuel for each segment or record that a policy invocation evaluates."),
+		number("policies.fuel_per_byte", &p.FuelPerByte, 0, 1<<30,
+			"Execution budget (fuel) added to policies.fuel for each byte of keys, values and headers that a compaction policy sees."),
+		duration("policies.timeout", &p.Timeout, 10*time.Millisecond, 20*time.Second, "CPU time limit for one policy invocation. "+
+			"A compaction policy gets at least 250ms, and gets the limit once for every 256 KiB of a larger record."),
 		size("policies.loaded_bytes", &p.LoadedBytes, 1<<20, "Memory for idle compiled policies. The least recently used are evicted and reloaded on demand."),
 	}
 }
 
 func (c *Config) checkPolicies() error {
 	keys, err := policies.ParseKeys(c.Policies.Keys)
-	_, notGranted := c.Policies.grant()
+	_, notGranted := c.Policies.Grant()
 	switch {
 	case err != nil:
 		return fmt.Errorf("policies.keys: %w", err)
@@ -82,7 +92,7 @@ func (n *Node) openPolicies(context.Context) error {
 	if err != nil {
 		return tiers.E(tiers.InvalidConfig, "start", "policies.keys", "%w", err)
 	}
-	grant, err := n.c.Policies.grant()
+	grant, err := n.c.Policies.Grant()
 	if err != nil {
 		return tiers.E(tiers.InvalidConfig, "start", "policies", "%w", err)
 	}

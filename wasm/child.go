@@ -20,7 +20,8 @@ type Child struct {
 	// Command is the program and its arguments, to which the output directory is appended. The program
 	// must call CompileChild with its standard input.
 	Command []string
-	// Resource limits. The defaults are 30 s, 20 s of CPU time and 2 GiB of additional memory.
+	// Resource limits. The defaults are 20 s of CPU time, 2 GiB of additional memory and 5 minutes,
+	// or 30 s on systems other than Linux, where only Time is enforced.
 	Time   time.Duration
 	CPU    time.Duration
 	Memory int64
@@ -28,7 +29,7 @@ type Child struct {
 
 // Compile implements Compiler.
 func (c Child) Compile(parent context.Context, codeDir string, module []byte) error {
-	c.Time, c.CPU, c.Memory = cmp.Or(c.Time, 30*time.Second), cmp.Or(c.CPU, 20*time.Second), cmp.Or(c.Memory, 2<<30)
+	c.Time, c.CPU, c.Memory = cmp.Or(c.Time, compileTime), cmp.Or(c.CPU, 20*time.Second), cmp.Or(c.Memory, 2<<30)
 	ctx, cancel := context.WithTimeout(parent, c.Time)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.Command[0], append(c.Command[1:len(c.Command):len(c.Command)], codeDir)...)

@@ -4,7 +4,12 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+	"time"
 )
+
+// compileTime is generous, because the CPU limit stops a runaway compilation and a busy machine
+// must not fail a correct one.
+const compileTime = 5 * time.Minute
 
 // limit sets the resource limits of this process.
 func (o compileRequest) limit() error {

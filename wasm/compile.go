@@ -6,8 +6,6 @@ import (
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
-
-	"github.com/strandline-io/strandline/plugins"
 )
 
 // Compiler compiles a module into a directory, in the format of the engine's cache.
@@ -21,7 +19,7 @@ type InProcess struct{}
 
 // Compile implements Compiler.
 func (InProcess) Compile(ctx context.Context, codeDir string, module []byte) error {
-	e, err := newEngine(ctx, codeDir, plugins.MaxMemoryPages)
+	e, err := newEngine(ctx, codeDir)
 	if err != nil {
 		return err
 	}
@@ -36,8 +34,8 @@ type engine struct {
 }
 
 // newEngine returns a runtime that caches machine code in a directory, or an interpreter if the
-// directory is empty.
-func newEngine(ctx context.Context, codeDir string, pages uint32) (*engine, error) {
+// directory is empty. The engine does not limit memory: each instance's region does.
+func newEngine(ctx context.Context, codeDir string) (*engine, error) {
 	conf, cache := wazero.NewRuntimeConfigInterpreter(), wazero.NewCompilationCache()
 	if codeDir != "" {
 		var err error
@@ -46,7 +44,7 @@ func newEngine(ctx context.Context, codeDir string, pages uint32) (*engine, erro
 		}
 		conf = wazero.NewRuntimeConfig() // compiles if it can, see cache.fingerprint
 	}
-	conf = conf.WithCompilationCache(cache).WithCoreFeatures(api.CoreFeaturesV2).WithMemoryLimitPages(pages).
+	conf = conf.WithCompilationCache(cache).WithCoreFeatures(api.CoreFeaturesV2).
 		WithCloseOnContextDone(false). // fuel metering is cheaper and interrupts more cases
 		WithDebugInfoEnabled(false)
 	return &engine{wazero.NewRuntimeWithConfig(ctx, conf), cache}, nil

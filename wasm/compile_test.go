@@ -71,7 +71,7 @@ func TestCompileBombs(t *testing.T) {
 func TestTheWorstThatIsAllowed(t *testing.T) {
 	for name, code := range map[string][]byte{
 		"nested blocks":       function(48, blocks(2000, true)),
-		"locals times blocks": function(250, blocks(399, false)),
+		"locals times blocks": function(1000, blocks(999, false)),
 		"many blocks":         function(12, blocks(8191, false)),
 		"br_table":            function(1, branches(4096)),
 	} {

@@ -12,7 +12,7 @@
 // enforces these limits:
 //   - Structure: package meter validates a module before the engine reads it.
 //   - Compilation runs in a subprocess ([Child]). Cached machine code is verified before use.
-//   - Execution is limited by fuel, which is the same on every machine, and by a timeout.
+//   - Execution is limited by fuel, which is the same on every machine, and by CPU time.
 //   - Each instance has a fixed maximum of memory, taken from a shared budget.
 //   - Log output is limited per call and stripped of control characters.
 //

@@ -16,7 +16,7 @@ import (
 	"github.com/strandline-io/strandline/wasm/meter"
 )
 
-// Limits for initialization. The Go runtime uses a fifth of the fuel.
+// Limits for initialization.
 const (
 	initFuel = 500_000_000
 	initTime = 2 * time.Second
@@ -25,18 +25,19 @@ const (
 // instance is a running module with its own memory. It is discarded after a failure, because its
 // state is then unknown.
 type instance struct {
-	ctx     context.Context // carries the session
-	session *session
-	regions *regions
-	region  *region
-	module  api.Module
-	gauge   api.MutableGlobal
-	retain  api.Function // looked up once, because each lookup allocates a stack
-	compact api.Function
-	arena   uint32 // address of the input and output buffer
-	size    uint32 // of the arena
-	calls   int
-	stack   [4]uint64
+	ctx       context.Context // carries the session
+	session   *session
+	regions   *regions
+	region    *region
+	module    api.Module
+	gauge     api.MutableGlobal
+	retain    api.Function // looked up once, because each lookup allocates a stack
+	compact   api.Function
+	arena     uint32 // address of the input and output buffer
+	size      uint32 // of the arena
+	calls     int
+	spareFuel int64 // left over from earlier batches
+	stack     [4]uint64
 }
 
 // start creates an instance with an input and output buffer of the given size.
@@ -45,7 +46,7 @@ func (p *Policy) start(ctx context.Context, s *session, bufferSize uint32) (*ins
 	if err != nil {
 		return nil, plugins.Fail(plugins.Busy, "cannot allocate memory for a policy instance: %w", err)
 	}
-	s.region = l
+	s.region, s.task = l, ctx
 	ctx = experimental.WithMemoryAllocator(context.WithValue(ctx, sessionKey{}, s), l)
 	i := &instance{ctx: ctx, session: s, regions: &p.host.regions, region: l, size: bufferSize}
 	if err := i.begin(p); err != nil {
@@ -56,7 +57,7 @@ func (p *Policy) start(ctx context.Context, s *session, bufferSize uint32) (*ins
 
 func (i *instance) begin(p *Policy) (err error) {
 	i.session.begin(initFuel, initTime)
-	defer i.session.lines.end()
+	defer i.session.end()
 	// The random source is unused. Creating the engine's default takes as long as a small policy.
 	conf := wazero.NewModuleConfig().WithName("").WithStartFunctions().WithRandSource(i.session.random)
 	i.module, err = p.engine.InstantiateModule(i.ctx, p.compiled, conf)
@@ -133,7 +134,7 @@ func (i *instance) call(f api.Function, in int, output []byte, fuel int64, limit
 	i.stack = [4]uint64{uint64(i.arena), uint64(in), uint64(i.arena) + uint64(from), uint64(len(output))}
 	i.calls++
 	i.session.begin(fuel, limit)
-	defer i.session.lines.end()
+	defer i.session.end()
 	err := i.session.call(i.ctx, f, i.stack[:])
 	i.refundFuel()
 	if err != nil {

@@ -127,7 +127,7 @@ func (m *Module) open(ctx context.Context, code []byte, keep bool) (err error) {
 		}
 		defer func() { err = errors.Join(err, m.host.cache.leave(codeDir)) }()
 	}
-	e, err := newEngine(ctx, codeDir, m.limits.MemoryPages)
+	e, err := newEngine(ctx, codeDir)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ type region struct {
 	all   []byte // zeroed before each use
 	size  int    // bytes in use by the instance
 	made  int    // bytes that touch has faulted in
+	full  bool   // the instance asked for more than all
 	freed runtime.Cleanup
 }
 
@@ -25,6 +26,7 @@ func (l *region) Allocate(_, _ uint64) experimental.LinearMemory { return l }
 // Reallocate returns the first size bytes.
 func (l *region) Reallocate(size uint64) []byte {
 	if size > uint64(len(l.all)) {
+		l.full = true
 		return nil
 	}
 	l.size = int(size)
@@ -79,6 +81,7 @@ func (ls *regions) give(l *region, used int) error {
 		return l.free()
 	}
 	clear(l.all[:used])
+	l.full = false
 	ls.spare.Put(l)
 	return nil
 }

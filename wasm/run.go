@@ -27,12 +27,13 @@ const maxCalls = 256
 // and has at most one instance, which is never reused by another task.
 type Run struct {
 	policy    *Policy
-	ctx       context.Context // bounds waits for memory and execution slots, but not calls
+	ctx       context.Context // its end aborts waits and calls
 	inst      *instance
 	minBuffer int    // minimum buffer size for input and output
 	size      uint32 // current buffer size
 	memory    int64  // bytes taken from the host's budget
 	used      Usage
+	parts     parts
 }
 
 // Usage is the resource usage of a run.
@@ -43,6 +44,7 @@ type Usage struct {
 	Pages      uint32  // peak memory of an instance
 	Suppressed int     // dropped log lines
 	Metrics    []int64 // increments of the manifest's counters
+	FuelLimit  int64   // sum of the calls' budgets
 }
 
 var (
@@ -67,7 +69,7 @@ func (r *Run) Retain(pass *plugins.Pass) ([]plugins.Decision, error) {
 	var ds []plugins.Decision
 	q := request{
 		kind: plugins.Retention, about: tiers.TopicPartition{Topic: pass.Topic, Partition: pass.Partition}, now: pass.Now, seed: uint64(pass.Now), items: len(pass.Segments),
-		in: abi.PassSize(pass), out: abi.DecisionsSize(len(pass.Segments)), limit: r.policy.limits.RetentionTime,
+		in: abi.PassSize(pass), out: abi.DecisionsSize(len(pass.Segments)),
 		write: func(dst []byte) error {
 			_, err := abi.AppendPass(dst, pass)
 			return err
@@ -86,35 +88,9 @@ func (r *Run) Retain(pass *plugins.Pass) ([]plugins.Decision, error) {
 	return ds, nil
 }
 
-// Compact implements plugins.Compactor.
-func (r *Run) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
-	var vs []plugins.Verdict
-	needs := r.policy.Manifest.Needs
-	show := abi.Show{ValuePrefix: needs.ValuePrefix, Headers: needs.Headers}
-	explain := b.Flags&plugins.BatchExplain != 0
-	q := request{
-		kind: plugins.Compaction, about: tiers.TopicPartition{Topic: b.Topic, Partition: b.Partition}, now: b.Now, seed: b.Seed, items: len(b.Records),
-		in: abi.BatchSize(b, show), out: abi.VerdictsSize(len(b.Records), explain), limit: r.policy.limits.CompactionTime,
-		write: func(dst []byte) error {
-			_, err := abi.AppendBatch(dst, b, show)
-			return err
-		},
-		read: func(out []byte) (err error) {
-			if vs, err = abi.ReadVerdicts(out, len(b.Records), explain); err == nil {
-				err = r.policy.Manifest.CheckVerdicts(b, vs)
-			}
-			return err
-		},
-	}
-	if err := r.invoke(q); err != nil {
-		return nil, err
-	}
-	return vs, nil
-}
-
 // Put invokes the module with encoded input (see package abi) and an output buffer of the given
 // size, and returns the raw output. It is meant for test tools and validates neither. Each byte of
-// the output buffer adds the fuel of one item.
+// the output buffer adds the fuel of one item, and a batch's input counts as record bytes.
 func (r *Run) Put(kind plugins.Kind, input []byte, outputSize int) (output []byte, err error) {
 	const nowAt = 32 // in both headers; the Go runtime cannot start at time 0
 	at := int64(1)
@@ -122,7 +98,8 @@ func (r *Run) Put(kind plugins.Kind, input []byte, outputSize int) (output []byt
 		at = max(at, int64(binary.LittleEndian.Uint64(input[nowAt:])))
 	}
 	err = r.invoke(request{
-		kind: kind, about: tiers.TopicPartition{Topic: "test-input"}, now: at, seed: uint64(at), items: outputSize, in: len(input), out: outputSize, limit: r.policy.limits.RetentionTime,
+		kind: kind, about: tiers.TopicPartition{Topic: "test-input"}, now: at, seed: uint64(at), items: outputSize, in: len(input), out: outputSize,
+		payload: len(input),
 		write: func(dst []byte) error {
 			copy(dst[:len(input)], input)
 			return nil
@@ -143,10 +120,23 @@ type request struct {
 	seed    uint64
 	items   int
 	in, out int // bytes
-	limit   time.Duration
+	payload int // bytes of keys, values and headers in a batch
 	write   func(dst []byte) error
 	read    func(out []byte) error
 }
+
+// budget returns the fuel and CPU time for a request.
+func (q request) budget(l plugins.Limits) (fuel int64, limit time.Duration) {
+	if q.kind == plugins.Retention {
+		return l.FuelFor(q.items), l.RetentionTime
+	}
+	shares := max(1, (q.payload+callBytes-1)/callBytes)
+	return l.FuelFor(q.items) + int64(q.payload)*l.FuelPerByte, time.Duration(shares) * l.CompactionTime
+}
+
+// errOutOfMemory accompanies the failure of an instance that was refused memory. Each language
+// fails in its own way then, and few of them name the cause.
+var errOutOfMemory = errors.New("the policy ran out of memory")
 
 // invoke runs a request. A failure discards the instance.
 func (r *Run) invoke(q request) error {
@@ -188,10 +178,22 @@ func (r *Run) put(q request) error {
 	if err := q.write(input); err != nil {
 		return fmt.Errorf("cannot encode the policy's input: %w", err)
 	}
-	fuel := p.limits.FuelFor(q.items)
-	err := i.call(i.decides(q.kind), q.in, output, fuel, q.limit)
+	fuel, limit := q.budget(p.limits)
+	available := fuel + i.spareFuel
+	err := i.call(i.decides(q.kind), q.in, output, available, limit)
+	left := max(0, i.session.left)
 	r.used.Calls++
-	r.used.Fuel += fuel - max(0, i.session.left)
+	r.used.Fuel += available - left
+	r.used.FuelLimit += fuel
+	if q.kind == plugins.Compaction {
+		// A garbage collector may clean up after a large batch during a small one. The cap keeps an
+		// endless loop from spending the savings of a whole task.
+		i.spareFuel = min(left, max(fuel, i.spareFuel))
+	}
+	if err != nil && i.region.full {
+		return fmt.Errorf("%w (%w: it is limited to %d KiB by policies.memory_bytes or needs.memory_pages)",
+			err, errOutOfMemory, len(i.region.all)>>10)
+	}
 	if err != nil {
 		return err
 	}

@@ -14,18 +14,19 @@ import (
 )
 
 // slice is the fuel that a module gets at a time, during which it cannot be interrupted. It lasts
-// about 30 microseconds, or 2 milliseconds if every instruction misses the cache.
+// 5 to 20 microseconds, or 2 milliseconds if every instruction misses the cache.
 const slice = 1 << 14
 
 // session is the host's state for an instance. It belongs to the instance's goroutine.
 type session struct {
 	// State of the current call.
-	left     int64 // fuel that is not in the module's gauge
-	deadline time.Time
-	stack    reflect.Value // the engine's stack for the running function
-	lines    lines
+	left  int64 // fuel that is not in the module's gauge
+	timer cpuTimer
+	stack reflect.Value // the engine's stack for the running function
+	lines lines
 
 	// State of the instance.
+	task    context.Context // its end aborts a call
 	region  *region
 	now     int64  // Unix milliseconds, from the input
 	slept   uint64 // nanoseconds
@@ -44,13 +45,20 @@ func sessionOf(ctx context.Context) *session { return ctx.Value(sessionKey{}).(*
 func newSession(now int64, seed uint64, metrics int, log lines) *session {
 	var s [32]byte
 	binary.LittleEndian.PutUint64(s[:], seed)
-	return &session{now: now, random: rand.NewChaCha8(s), metrics: make([]int64, metrics), lines: log}
+	return &session{task: context.Background(), now: now, random: rand.NewChaCha8(s), metrics: make([]int64, metrics), lines: log}
 }
 
 // begin sets the budget of the next calls. The gauge starts empty, so the module refills it at
 // once.
 func (s *session) begin(fuel int64, limit time.Duration) {
-	s.left, s.deadline = fuel, time.Now().Add(limit)
+	s.left = fuel
+	s.timer.start(limit)
+}
+
+// end must follow each begin, on the same goroutine.
+func (s *session) end() {
+	s.timer.stop()
+	s.lines.end()
 }
 
 // maxStack limits a module's stack in bytes. Calls are charged for their frames, so the stack grows
@@ -97,10 +105,14 @@ func (s *session) inParts(b []byte, work func([]byte)) {
 
 func (s *session) check(covered int64) {
 	if s.left+covered < 0 {
-		panic(plugins.Fail(plugins.Fuel, "the policy ran out of fuel (its instruction budget); optimize it, or raise policies.fuel or policies.fuel_per_segment"))
+		panic(plugins.Fail(plugins.Fuel, "the policy ran out of fuel (its instruction budget); "+
+			"optimize it, or raise policies.fuel, policies.fuel_per_segment or policies.fuel_per_byte"))
 	}
-	if time.Now().After(s.deadline) {
-		panic(plugins.Fail(plugins.Deadline, "the policy exceeded its time limit"))
+	if s.timer.expired() {
+		panic(plugins.Fail(plugins.Deadline, "the policy exceeded its time limit; optimize it, or raise policies.timeout"))
+	}
+	if s.task.Err() != nil {
+		panic(plugins.Fail(plugins.Busy, "the policy was interrupted: %w", context.Cause(s.task)))
 	}
 	if s.stack.Kind() == reflect.Slice && s.stack.Len()*int(s.stack.Type().Elem().Size()) > maxStack {
 		panic(plugins.Fail(plugins.Trap, "stack overflow: the policy used more than %d MiB of stack", maxStack>>20))

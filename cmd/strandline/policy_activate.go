@@ -4,7 +4,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func policyActivateCommand() *cobra.Command {
@@ -28,12 +27,16 @@ strandline.compaction.policy.probation.ms, or when you run "strandline topic com
 		Example: "  strandline policy activate orders keep --config '{\"expire_ms\": 2592000000}'\n  strandline policy activate orders keep@1.1.0",
 		Args:    exactly("the name of the topic", "the policy"),
 		RunE: func(c *cobra.Command, args []string) error {
+			config, err := readPolicyConfig(config)
+			if err != nil {
+				return err
+			}
 			if kind.compaction(c.Context(), a.client(), args[0], args[1]) {
-				return activateCompaction(c, &a, args[0], args[1], human.Trim(config), yes)
+				return activateCompaction(c, &a, args[0], args[1], config, yes)
 			}
 			changes := map[string]*string{"strandline.retention.policy": &args[1]}
 			if c.Flags().Changed("config") {
-				changes["strandline.retention.policy.config"] = new(human.Trim(config))
+				changes["strandline.retention.policy.config"] = &config
 			}
 			if err := checkDeletion(c, &a, args[0], changes, yes); err != nil {
 				return err
@@ -43,7 +46,7 @@ strandline.compaction.policy.probation.ms, or when you run "strandline topic com
 	}
 	a.add(cmd)
 	kind.add(cmd)
-	cmd.Flags().StringVar(&config, "config", "", "settings of the policy, as a JSON object")
+	cmd.Flags().StringVar(&config, "config", "", "settings of the policy, as a JSON object or @FILE")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm a change that can delete records")
 	return cmd
 }

@@ -49,8 +49,6 @@ func projectDir(args []string) string {
 	return "."
 }
 
-const moduleFlagUsage = "use this prebuilt .wasm file instead of building DIR (see policy attach)"
-
 // moduleUnderTest reads the module file if one is given, and otherwise builds the project.
 func moduleUnderTest(c *cobra.Command, args []string, file string) ([]byte, error) {
 	if file == "" {

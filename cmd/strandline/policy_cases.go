@@ -1,41 +1,53 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
+	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/sdk"
 )
 
 func policyTestCommand() *cobra.Command {
 	var verbose bool
-	var file string
+	var f trialFlags
 	cmd := &cobra.Command{
 		Use:   "test [DIR]",
 		Short: "Build a policy and run its test cases (runs locally)",
 		Long: `Runs every .yaml, .yml and .json file under DIR/cases and lists other files as skipped.
 A case describes segments or records and the expected decisions. Each case also checks that
 the policy is deterministic, handles empty input, stays within its buffers and uses at most
-a third of its fuel (instruction budget). Exits with 1 if a case fails.`,
-		Example: "  strandline policy test keep\n  strandline policy test --verbose",
-		Args:    cobra.MaximumNArgs(1),
+a third of its fuel (instruction budget). Exits with 1 if a case fails.
+
+With --records, the command runs a compaction policy on your records instead of the cases,
+and counts its decisions. Offsets in errors count the file's records from 0.`,
+		Example: "  strandline policy test keep\n  strandline policy test --verbose\n" +
+			"  strandline topic consume users/0 --json -n 10000 | strandline policy test erase --records - --admin node1:8092",
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			module, err := moduleUnderTest(c, args, file)
+			module, err := moduleUnderTest(c, args, f.module)
 			if err != nil {
 				return err
+			}
+			h, sample, err := f.open(c, verbose)
+			switch {
+			case err != nil:
+				return err
+			case f.records != "":
+				return testRecords(c, h, module, sample)
+			case sample.Settings != nil:
+				return usageError{errors.New("--config requires --records, because test cases have their own settings")}
 			}
 			cases, err := author.ReadCases(filepath.Join(projectDir(args), sdk.Cases), func(file, reason string) {
 				human.Fprintf(c.OutOrStdout(), "SKIP  %s: %s\n", file, reason)
 			})
-			if err != nil {
-				return err
-			}
-			h, err := policyHost(c, verbose)
 			if err != nil {
 				return err
 			}
@@ -55,6 +67,29 @@ a third of its fuel (instruction budget). Exits with 1 if a case fails.`,
 		},
 	}
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the policy's log output")
-	cmd.Flags().StringVar(&file, "module", "", moduleFlagUsage)
+	f.add(cmd)
 	return cmd
+}
+
+// testRecords prints how a policy decides the author's records.
+func testRecords(c *cobra.Command, h author.Host, module []byte, sample author.Sample) error {
+	out, err := author.Evaluate(c.Context(), h, module, sample)
+	if len(out.Tallies) == 0 {
+		return err
+	}
+	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "RECORDS\tDECISION\tREASON")
+	for _, t := range out.Tallies {
+		decision := "keep"
+		if t.Drop {
+			decision = "drop"
+		}
+		human.Fprintf(w, "%d\t%s\t%s\n", t.Records, decision, t.Reason)
+	}
+	if out.Keyless > 0 {
+		fmt.Fprintf(w, "%d\tdrop\tno key; compaction removes such records without the policy\n", out.Keyless)
+	}
+	fmt.Fprintf(w, "used %.1f%% of the fuel and %s of memory\n",
+		100*float64(out.Fuel)/float64(out.FuelLimit), humanBytes(int64(out.Pages)*plugins.PageSize))
+	return errors.Join(w.Flush(), err)
 }

@@ -49,6 +49,10 @@ the decisions for individual records, also on a topic without a policy.`,
 			if err := f.read(args); err != nil {
 				return err
 			}
+			var err error
+			if f.config, err = readPolicyConfig(f.config); err != nil {
+				return err
+			}
 			if c.Flags().Changed("key") || c.Flags().Changed("offset") || f.kind.compaction(c.Context(), a.client(), f.topic, f.policy) {
 				return f.explainCompaction(c, &a)
 			}
@@ -66,7 +70,7 @@ the decisions for individual records, also on a topic without a policy.`,
 	f.kind.add(cmd)
 	cmd.Flags().StringVar(&f.key, "key", "", "explain what compaction would do with the records of this key")
 	cmd.Flags().Int64Var(&f.offset, "offset", 0, "explain what compaction would do with the record at this offset")
-	cmd.Flags().StringVar(&f.config, "config", "", "settings of POLICY or FILE, as a JSON object")
+	cmd.Flags().StringVar(&f.config, "config", "", "settings of POLICY or FILE, as a JSON object or @FILE")
 	cmd.Flags().StringVar(&f.topic, "topic", "", "alternative to the TOPIC argument")
 	cmd.Flags().Int32Var(&f.partition, "partition", 0, "alternative to the /PARTITION suffix of the TOPIC argument")
 	cmd.Flags().StringVar(&f.policy, "policy", "", "alternative to the POLICY argument")
@@ -100,13 +104,13 @@ func (f *explainFlags) read(args []string) (err error) {
 
 func (f *explainFlags) query(ctx context.Context, node *client.Client) ([]client.Proposal, error) {
 	if !isModuleFile(f.policy) {
-		return node.ExplainPolicy(ctx, f.topic, f.partition, f.policy, human.Trim(f.config))
+		return node.ExplainPolicy(ctx, f.topic, f.partition, f.policy, f.config)
 	}
 	module, signature, err := readSigned(f.policy)
 	if err != nil {
 		return nil, err
 	}
-	return node.ExplainModule(ctx, f.topic, f.partition, module, strings.TrimSpace(signature), human.Trim(f.config))
+	return node.ExplainModule(ctx, f.topic, f.partition, module, strings.TrimSpace(signature), f.config)
 }
 
 func printProposals(w io.Writer, all []client.Proposal) error {

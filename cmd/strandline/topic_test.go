@@ -31,11 +31,18 @@ type shell struct {
 
 func newShell(t *testing.T) *shell {
 	t.Helper()
+	return newShellWith(t, func(*gateway.Config, *gateway.Deps) {})
+}
+
+func newShellWith(t *testing.T, change func(*gateway.Config, *gateway.Deps)) *shell {
+	t.Helper()
 	c := gateway.DefaultConfig()
 	c.DataDir, c.Bucket = "/data", "memory:"
 	c.Kafka.Listen, c.Admin.Listen = "127.0.0.1:0", "127.0.0.1:0"
 	bucket := memory.New()
-	n, err := gateway.Start(t.Context(), c, gateway.Deps{FS: mem.New(), Bucket: bucket})
+	deps := gateway.Deps{FS: mem.New(), Bucket: bucket}
+	change(&c, &deps)
+	n, err := gateway.Start(t.Context(), c, deps)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	loadTime       = time.Minute      // timeout of a load, including download and compilation
+	loadTime       = 10 * time.Minute // timeout of a load, including download and compilation on a busy machine
 	loadRetryDelay = 30 * time.Second // how long a failed load is cached
 
 	// DefaultLoaded is the default memory limit for idle policies. It fits a dozen Go modules, or

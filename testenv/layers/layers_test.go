@@ -33,6 +33,7 @@ var arrows = map[string]string{
 	"plugins/sdk/go/tlp":     "",
 	"plugins/sdk/go/example": "plugins/sdk/go/tlp",
 
+	"plugins/examples/...":               "plugins/sdk/go/tlp",
 	"plugins/sdk/internal/compaction/go": "plugins/sdk/go/tlp",
 
 	// I/O, each kind behind one interface.

@@ -1,5 +1,7 @@
 package meter
 
+import "math"
+
 // walker parses a function body and collects the edits to make.
 type walker struct {
 	*meter
@@ -8,55 +10,103 @@ type walker struct {
 	blocks int
 	bulk   bool // bulk instructions need a scratch local
 
-	costs []int64 // of the code outside loops, then of each loop without its nested loops
-	here  int     // the current index into costs
-	outer []int   // the index to restore at the end of each open block
-	edits []edit  // by position
+	flow  flow
+	edits []edit // by position
 }
 
 // edit replaces the bytes in [at, next).
 type edit struct {
 	at, next int
 	kind     editKind
-	value    uint32 // a function index or an index into costs
+	value    uint32 // a function index or the index of a stretch
 }
 
 type editKind uint8
 
 const (
-	moveIndex   editKind = iota // the index of a function
-	chargeLoop                  // each loop iteration
-	chargeBytes                 // a bulk instruction on n bytes
-	chargePages                 // memory.grow by n pages
-	chargeItems                 // a bulk instruction on n table entries
+	moveIndex     editKind = iota // the index of a function
+	chargeStretch                 // the start of a stretch
+	chargeBytes                   // a bulk instruction on n bytes
+	chargePages                   // memory.grow by n pages
+	chargeItems                   // a bulk instruction on n table entries
 )
 
 // rewrite reads the body and returns the new one.
 func (w *walker) rewrite(t FuncType) []byte {
 	decls := w.declarations(len(t.Params))
 	start := w.r.at
-	w.costs = []int64{int64(w.locals / localsFuel)}
+	w.stretch(start, noParent)
+	w.chargeFrame(w.locals/localsFuel + len(w.r.b)/bodyBytesFuel)
 	for w.r.more() {
 		at := w.r.at
-		op := w.r.u8()
-		w.costs[w.here]++
-		switch op {
-		case opBlock, opLoop, opIf:
-			w.open(op)
-		case opEnd:
-			if len(w.outer) == 0 {
-				w.r.end()
-				w.bound()
-				return w.write(decls, start)
-			}
-			w.here = w.outer[len(w.outer)-1]
-			w.outer = w.outer[:len(w.outer)-1]
-		default:
-			w.immediates(op, at)
+		if w.flow.unchecked >= maxUnchecked {
+			w.stretch(at, noParent)
 		}
+		op := w.r.u8()
+		if op == opEnd && len(w.flow.labels) == 0 {
+			w.flow.count()
+			w.r.end()
+			w.bound()
+			return w.write(decls, start)
+		}
+		w.instruction(op, at)
 	}
 	w.r.fail("the function body has no end")
 	return nil
+}
+
+// instruction reads the rest of an instruction, counts it and follows its control flow.
+func (w *walker) instruction(op byte, at int) {
+	f := &w.flow
+	if op != opBlock && op != opEnd { // a block generates no code, and an end is paid where it leads
+		f.count()
+	}
+	switch op {
+	case opBlock, opLoop, opIf:
+		w.open(op)
+	case opElse:
+		if len(f.labels) > 0 { // otherwise the engine rejects it
+			w.stretch(w.r.at, f.join())
+		}
+	case opEnd:
+		if f.leave() {
+			w.stretch(w.r.at, f.here)
+		}
+		f.count()
+	case opBrIf:
+		f.branch(w.r.u32())
+		w.stretch(w.r.at, f.here)
+	case opBr:
+		f.branch(w.r.u32())
+		f.unchecked = 0
+	case opBrTable:
+		for range w.r.count("targets in a br_table instruction", w.lim.BranchTargets) + 1 {
+			f.branch(w.r.u32())
+		}
+		f.unchecked = 0
+	case opReturn:
+		f.branch(math.MaxUint32)
+		f.unchecked = 0
+	default:
+		w.immediates(op, at)
+	}
+}
+
+// stretch starts a stretch at a position in the body.
+func (w *walker) stretch(at, parent int) {
+	w.flow.start(parent)
+	w.edits = append(w.edits, edit{at, at, chargeStretch, uint32(w.flow.here)})
+}
+
+// chargeFrame adds to the cost of entering the function. It must grow with the stack frame, which
+// has room for the values of all branches, so that the stack grows little between two checks.
+func (w *walker) chargeFrame(cost int) { w.flow.stretches[0].cost += int64(cost) }
+
+// chargeResults accounts for a call's results in the frame, unless t is an undefined type.
+func (w *walker) chargeResults(t uint32) {
+	if int(t) < len(w.types) {
+		w.chargeFrame(len(w.types[t].Results) / localsFuel)
+	}
 }
 
 // local is a group of locals of one type.
@@ -83,15 +133,16 @@ func (w *walker) open(op byte) {
 	if c := w.r.signed(33); c >= int64(len(w.types)) || c < 0 && !shortType(c) {
 		w.r.fail("invalid block type %d", c)
 	}
-	w.outer = append(w.outer, w.here)
-	if len(w.outer) > w.lim.Depth {
-		w.r.fail("blocks are nested %d deep: at most %d are allowed", len(w.outer), w.lim.Depth)
+	if w.flow.enter(); len(w.flow.labels) > w.lim.Depth {
+		w.r.fail("blocks are nested %d deep: at most %d are allowed", len(w.flow.labels), w.lim.Depth)
 	}
 	w.block()
-	if op == opLoop {
-		w.here = len(w.costs)
-		w.costs = append(w.costs, 0)
-		w.edit(w.r.at, chargeLoop, uint32(w.here))
+	switch op {
+	case opLoop:
+		w.block()
+		w.stretch(w.r.at, noParent)
+	case opIf:
+		w.stretch(w.r.at, w.flow.here)
 	}
 }
 
@@ -119,13 +170,6 @@ func (w *walker) bound() {
 	}
 }
 
-func (w *walker) edit(at int, kind editKind, value uint32) {
-	w.edits = append(w.edits, edit{at, at, kind, value})
-	if kind != moveIndex {
-		w.block()
-	}
-}
-
 // call records a function index to relocate.
 func (w *walker) call() uint32 {
 	at := w.r.at
@@ -137,21 +181,24 @@ func (w *walker) call() uint32 {
 // charge records an instruction whose cost depends on its top operand.
 func (w *walker) charge(at int, kind editKind) {
 	w.bulk = true
-	w.edit(at, kind, 0)
+	w.edits = append(w.edits, edit{at, at, kind, 0})
+	w.block()
 }
 
 // immediates reads the immediate operands of an instruction.
 func (w *walker) immediates(op byte, at int) {
 	r := w.r
 	switch {
-	case op <= opNop, op == opElse, op == opReturn, op == opDrop, op == opSelect, op == opRefIsNull, op >= opFirstNumeric && op <= opLastNumeric:
+	case op <= opNop, op == opDrop, op == opSelect, op == opRefIsNull, op >= opFirstNumeric && op <= opLastNumeric:
 	case op == opCall:
-		w.call()
+		if i := w.call(); r.err == nil {
+			w.chargeResults(w.funcs[i])
+		}
 	case op == opRefFunc:
 		if i := w.call(); int64(i) == w.starts && !w.referred {
 			r.fail("reference to undeclared function %d", i)
 		}
-	case op == opBr, op == opBrIf, op == opTableGet, op == opTableSet:
+	case op == opTableGet, op == opTableSet:
 		r.u32()
 	case op >= opFirstMemory && op <= opLastMemory:
 		w.address()
@@ -177,14 +224,8 @@ func (w *walker) immediates(op byte, at int) {
 func (w *walker) rare(op byte, at int) {
 	r := w.r
 	switch op {
-	case opBrTable:
-		n := r.count("targets in a br_table instruction", w.lim.BranchTargets)
-		for range n + 1 {
-			r.u32()
-		}
-		w.costs[w.here] += int64(n / 8)
 	case opCallIndirect:
-		w.typeIndex(r)
+		w.chargeResults(w.typeIndex(r))
 		r.u32()
 	case opSelectTyped:
 		r.valueTypes("types in a select instruction", 1)

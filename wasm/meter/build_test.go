@@ -61,10 +61,10 @@ func TestRejected(t *testing.T) {
 		"64-bit memory":            {one(none, nil, []byte{secMemory, 3, 1, 4, 1}), "64-bit"},
 		"two memories":             {one(none, nil, []byte{secMemory, 5, 2, 0, 1, 0, 1}), "memories"},
 		"a table of 400 M entries": {one(none, nil, append([]byte{secTable, 8, 1, byte(FuncRef), 0}, appendU32(nil, 400_000_000)...)), "65536 entries"},
-		"50 M locals":              {one(locals(50_000_000), nil), "256 local variables"},
+		"50 M locals":              {one(locals(50_000_000), nil), "1024 local variables"},
 		"deep blocks":              {one(none, nested(2001)), "2001 deep"},
 		"many blocks":              {one(none, repeat(8193, opBlock, emptyBlock, opEnd)), "8192 blocks"},
-		"locals times blocks":      {one(locals(250), repeat(401, opBlock, emptyBlock, opEnd)), "250 locals times 401 blocks"},
+		"locals times blocks":      {one(locals(250), repeat(4001, opBlock, emptyBlock, opEnd)), "250 locals times 4001 blocks"},
 		"a branch to everywhere":   {one(none, append(append([]byte{opI32Const, 0}, appendU32([]byte{opBrTable}, 4097)...), repeat(4098, 0)...)), "4097 targets"},
 		"a long function":          {one(none, repeat(128<<10, opNop)), "131072"},
 		"many exports":             {one(none, nil, append([]byte{secExport}, appendBytes(nil, append(appendU32(nil, 20_001), repeat(20_001, 0, 0, 0)...))...)), "20001 exports"},
@@ -310,21 +310,30 @@ func TestBulkInstructionCost(t *testing.T) {
 }
 
 // fuelOf starts a module and returns the fuel that it used.
-func fuelOf(t *testing.T, module []byte) (used int64) {
+func fuelOf(t *testing.T, module []byte) int64 {
+	t.Helper()
+	used, _ := run(t, module)
+	return used
+}
+
+// run starts a module and returns the fuel that it used and how often it checked the gauge.
+func run(t *testing.T, module []byte) (used int64, checks int) {
 	t.Helper()
 	rt := wazero.NewRuntimeWithConfig(t.Context(), wazero.NewRuntimeConfigInterpreter())
 	defer rt.Close(t.Context())
 	tick := func(_ context.Context, stack []uint64) {
 		used -= int64(stack[0])
 		stack[0] = 0
+		checks++
 	}
+	var m api.Module
 	_, err := rt.NewHostModuleBuilder(Reserved).NewFunctionBuilder().
 		WithGoFunction(api.GoFunc(tick), []api.ValueType{api.ValueTypeI64}, []api.ValueType{api.ValueTypeI64}).Export(Tick).Instantiate(t.Context())
 	if err == nil {
-		_, err = rt.InstantiateWithConfig(t.Context(), module, wazero.NewModuleConfig().WithStartFunctions(Start))
+		m, err = rt.InstantiateWithConfig(t.Context(), module, wazero.NewModuleConfig().WithStartFunctions(Start))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return used
+	return used - int64(m.ExportedGlobal(Gauge).Get()), checks
 }

@@ -1,9 +1,10 @@
 // Package meter validates an untrusted WebAssembly module and instruments it with fuel metering.
 //
 // The engine cannot interrupt compiled code, which also blocks the Go garbage collector while it
-// runs. Each function, loop iteration and bulk instruction therefore subtracts fuel from a global,
-// the gauge. When the gauge is negative, the module calls the host, which refills it or aborts the
-// call. This happens at least every few milliseconds.
+// runs. The instrumented code therefore subtracts fuel from a global, the gauge: about one unit for
+// each instruction that it executes, and more for bulk instructions. Each function, loop iteration
+// and bulk instruction checks the gauge. When it is negative, the module calls the host, which
+// refills it or aborts the call. This happens at least every few milliseconds.
 //
 // The package does no I/O and guarantees the following:
 //   - The instrumented module behaves like the original. Function indexes shift by one added

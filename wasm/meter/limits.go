@@ -1,9 +1,10 @@
 package meter
 
 // Limits bound the structure of a module, and thereby the time and memory to compile it. The
-// defaults are about ten times the values of the largest real policy.
+// defaults are several times the values of the largest real policies, such as a serde parser for a
+// struct of 60 fields, which needs 319 locals times 439 blocks.
 type Limits struct {
-	Bytes         int // module size; doubled after instrumentation
+	Bytes         int // module size; maxGrowth times this after instrumentation
 	Types         int
 	Params        int // per function
 	Results       int // per function or block
@@ -22,6 +23,8 @@ type Limits struct {
 	ProductSum    int // summed over all functions
 }
 
+const maxGrowth = 3
+
 // MaxBytes is the maximum size of a policy module.
 const MaxBytes = 16 << 20
 
@@ -29,7 +32,7 @@ const MaxBytes = 16 << 20
 func DefaultLimits() Limits {
 	return Limits{
 		Bytes: MaxBytes, Types: 10_000, Params: 64, Results: 16, Functions: 20_000, Globals: 10_000,
-		Exports: 20_000, Custom: 1000, TableEntries: 1 << 16, DataSegments: 100_000, BodyBytes: 128 << 10, Locals: 256, Blocks: 8192, Depth: 2000, BranchTargets: 4096,
-		Product: 100_000, ProductSum: 4_000_000,
+		Exports: 20_000, Custom: 1000, TableEntries: 1 << 16, DataSegments: 100_000, BodyBytes: 128 << 10, Locals: 1024, Blocks: 8192, Depth: 2000, BranchTargets: 4096,
+		Product: 1_000_000, ProductSum: 4_000_000,
 	}
 }

@@ -325,8 +325,8 @@ func (m *meter) codeSection(r *reader, out []byte) []byte {
 			r.fail("instrument function %d: %w", i, w.r.err)
 			return out
 		}
-		if out = appendBytes(out, code); len(out) > 2*m.lim.Bytes {
-			r.fail("the module has too many loops: with instruction counting added, it exceeds %d bytes", 2*m.lim.Bytes)
+		if out = appendBytes(out, code); len(out) > maxGrowth*m.lim.Bytes {
+			r.fail("the module has too many loops and branches: with instruction counting added, it exceeds %d bytes", maxGrowth*m.lim.Bytes)
 			return out
 		}
 	}

@@ -10,6 +10,8 @@ const (
 	bytesShift = 4    // 16 bytes for a unit
 	pageFuel   = 4096 // covers the allocation and first access of a page
 	localsFuel = 4    // locals for a unit: each call has its own on the stack
+
+	bodyBytesFuel = 128 // bytes of a function for a unit: its stack frame grows with its code
 )
 
 // write assembles the new body.
@@ -24,7 +26,7 @@ func (w *walker) write(decls []local, start int) []byte {
 	for _, d := range decls {
 		out = append(appendU32(out, d.n), byte(d.t))
 	}
-	out = w.take(out, w.costs[0])
+	w.flow.merge()
 	at := start
 	for _, e := range w.edits {
 		out = append(out, w.r.b[at:e.at]...)
@@ -32,8 +34,8 @@ func (w *walker) write(decls []local, start int) []byte {
 		switch e.kind {
 		case moveIndex:
 			out = appendU32(out, w.moved(e.value))
-		case chargeLoop:
-			out = w.take(out, w.costs[e.value])
+		case chargeStretch:
+			out = w.take(out, w.flow.stretches[e.value])
 		case chargeBytes:
 			out = w.takeTop(out, bytesShift, opI64ShrU)
 		case chargePages:
@@ -50,10 +52,16 @@ func (m *meter) gauge(out []byte, op byte) []byte {
 	return appendU32(append(out, op), uint32(m.globals))
 }
 
-// take appends code that charges a fixed amount of fuel.
-func (m *meter) take(out []byte, cost int64) []byte {
-	out = appendS64(append(m.gauge(out, opGlobalGet), opI64Const), cost)
-	return m.check(append(out, opI64Sub))
+// take appends code that charges for a stretch.
+func (m *meter) take(out []byte, s stretch) []byte {
+	if s.cost == 0 && s.parent != noParent {
+		return out
+	}
+	out = append(appendS64(append(m.gauge(out, opGlobalGet), opI64Const), s.cost), opI64Sub)
+	if s.parent == noParent {
+		return m.check(out)
+	}
+	return m.gauge(out, opGlobalSet)
 }
 
 // takeTop appends code that charges fuel in proportion to the i32 on top of the stack, and leaves

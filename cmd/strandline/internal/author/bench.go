@@ -20,23 +20,24 @@ type Speed struct {
 	NsPerItem   float64      `json:"ns_per_item"`
 	NativeNs    float64      `json:"native_ns_per_item"` // time of the native Go baseline, measured in alternation
 	FuelPerItem float64      `json:"fuel_per_item"`
-	FirstPages  uint32       `json:"pages_first"` // 64 KiB memory pages after one call
-	Pages       uint32       `json:"pages"`       // after the last call
+	FuelPercent float64      `json:"fuel_percent"` // of the budget
+	FirstPages  uint32       `json:"pages_first"`  // 64 KiB memory pages after one call
+	Pages       uint32       `json:"pages"`        // after the last call
 }
 
-// Bench measures a module with its default settings.
-func Bench(ctx context.Context, h *wasm.Host, module []byte, calls int) ([]Speed, error) {
-	found, err := wasm.Inspect(module)
-	if err != nil {
-		return nil, err
-	}
-	p, err := h.Load(ctx, wasm.Source{Module: module, Grant: Granted(found.Manifest)})
+// benchTime bounds a measurement. A policy that parses values needs far longer for each call.
+const benchTime = 5 * time.Second
+
+// Bench measures a module with the sample's settings, up to the given number of times. A sample
+// without records selects synthetic input.
+func Bench(ctx context.Context, h Host, module []byte, sample Sample, calls int) ([]Speed, error) {
+	p, err := h.load(ctx, module, sample.Settings)
 	if err != nil {
 		return nil, err
 	}
 	defer p.Close()
 	var out []Speed
-	if p.Manifest.Decides(plugins.Retention) {
+	if p.Manifest.Decides(plugins.Retention) && sample.Records == nil {
 		reference, err := builtin.New("time-size", nil)
 		if err != nil {
 			return nil, err
@@ -49,10 +50,8 @@ func Bench(ctx context.Context, h *wasm.Host, module []byte, calls int) ([]Speed
 		}
 		out = append(out, s)
 	}
-	if p.Manifest.Decides(plugins.Compaction) {
-		batch := manyRecords(4096)
-		s, err := measure(ctx, p, Speed{Kind: plugins.Compaction, Items: len(batch.Records), Calls: calls},
-			func(r *wasm.Run) error { _, err := r.Compact(batch); return err }, func() { hashKeys(batch) })
+	if p.Manifest.Decides(plugins.Compaction) || sample.Records != nil {
+		s, err := benchCompaction(ctx, p, sample, calls)
 		if err != nil {
 			return nil, err
 		}
@@ -61,13 +60,38 @@ func Bench(ctx context.Context, h *wasm.Host, module []byte, calls int) ([]Speed
 	return out, nil
 }
 
+func benchCompaction(ctx context.Context, p *wasm.Policy, sample Sample, calls int) (s Speed, err error) {
+	batches := []*plugins.Batch{manyRecords(batchRecords)}
+	if sample.Records != nil {
+		if batches, err = sample.batches(); err != nil {
+			return s, err
+		}
+	}
+	s = Speed{Kind: plugins.Compaction, Calls: calls}
+	for _, b := range batches {
+		s.Items += len(b.Records)
+	}
+	return measure(ctx, p, s, func(r *wasm.Run) error {
+		for _, b := range batches {
+			if _, err := r.Compact(b); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, func() {
+		for _, b := range batches {
+			hashKeys(b)
+		}
+	})
+}
+
 func measure(ctx context.Context, p *wasm.Policy, s Speed, invoke func(*wasm.Run) error, native func()) (Speed, error) {
 	one := func(times int) (ours, theirs []time.Duration, used wasm.Usage, err error) {
 		r, err := p.Begin(ctx)
 		if err != nil {
 			return nil, nil, used, err
 		}
-		for range times {
+		for start := time.Now(); len(ours) < times && time.Since(start) < benchTime; {
 			began := time.Now()
 			if err := invoke(r); err != nil {
 				r.Close()
@@ -88,7 +112,8 @@ func measure(ctx context.Context, p *wasm.Policy, s Speed, invoke func(*wasm.Run
 		return s, err
 	}
 	s.NsPerItem, s.NativeNs = median(ours)/float64(s.Items), median(theirs)/float64(s.Items)
-	s.FuelPerItem = float64(all.Fuel) / float64(all.Calls) / float64(s.Items)
+	s.Calls, s.FuelPercent = len(ours), 100*float64(all.Fuel)/float64(all.FuelLimit)
+	s.FuelPerItem = float64(all.Fuel) / float64(s.Calls) / float64(s.Items)
 	s.FirstPages, s.Pages = first.Pages, all.Pages
 	return s, nil
 }

@@ -15,20 +15,21 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// Granted returns a node's default grant: all capabilities, within the default limits.
-func Granted(m plugins.Manifest) plugins.Granted {
-	return plugins.Granted{Capabilities: m.Capabilities, Limits: plugins.DefaultLimits()}
+// Host runs policies with the capabilities and limits of a node.
+type Host struct {
+	*wasm.Host
+	Grant plugins.Granted
+}
+
+func (h Host) load(ctx context.Context, module, settings []byte) (*wasm.Policy, error) {
+	return h.Load(ctx, wasm.Source{Module: module, Config: settings, Grant: h.Grant})
 }
 
 // Check runs a test case against a module. An error describes a fault in the policy or the case.
 //
 // It also checks that the policy is deterministic, rejects an output buffer that is too small,
 // accepts empty input, ignores bytes after its input and uses at most a third of its fuel.
-func Check(ctx context.Context, h *wasm.Host, module []byte, c Case) error {
-	found, err := wasm.Inspect(module)
-	if err != nil {
-		return err
-	}
+func Check(ctx context.Context, h Host, module []byte, c Case) error {
 	settings, err := json.Marshal(c.Settings)
 	if err != nil {
 		return fmt.Errorf("settings cannot be converted to JSON: %w", err)
@@ -36,11 +37,11 @@ func Check(ctx context.Context, h *wasm.Host, module []byte, c Case) error {
 	if c.Settings == nil {
 		settings = nil
 	}
-	p, err := h.Load(ctx, wasm.Source{Module: module, Config: settings, Grant: Granted(found.Manifest)})
+	p, err := h.load(ctx, module, settings)
 	if err == nil {
 		defer p.Close()
-		t := trial{Policy: p, ctx: ctx}
-		if len(c.Records) > 0 || len(c.Segments) == 0 && !found.Manifest.Decides(plugins.Retention) {
+		t := trial{Policy: p, ctx: ctx, host: h}
+		if len(c.Records) > 0 || len(c.Segments) == 0 && !p.Manifest.Decides(plugins.Retention) {
 			err = t.compaction(&c)
 		} else {
 			err = t.retention(&c)
@@ -60,7 +61,8 @@ func Check(ctx context.Context, h *wasm.Host, module []byte, c Case) error {
 // trial is a policy under test.
 type trial struct {
 	*wasm.Policy
-	ctx context.Context
+	ctx  context.Context
+	host Host
 }
 
 func (t trial) retention(c *Case) error {
@@ -97,7 +99,9 @@ func (t trial) retention(c *Case) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(append(wrong, t.checkRequirements(request{plugins.Retention, input, abi.DecisionsSize(len(ds)), len(ds)}, request{plugins.Retention, empty, abi.DecisionsSize(0), 0}))...)
+	return errors.Join(append(wrong, t.checkRequirements(
+		request{plugins.Retention, input, abi.DecisionsSize(len(ds)), len(ds), 0},
+		request{plugins.Retention, empty, abi.DecisionsSize(0), 0, 0}))...)
 }
 
 func (t trial) compaction(c *Case) error {
@@ -135,7 +139,10 @@ func (t trial) compaction(c *Case) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(append(wrong, t.checkRequirements(request{plugins.Compaction, input, abi.VerdictsSize(len(vs), true), len(vs)}, request{plugins.Compaction, empty, abi.VerdictsSize(0, true), 0}))...)
+	payload := len(input) - abi.BatchSize(&plugins.Batch{Topic: batch.Topic, Records: make([]plugins.Record, len(vs))}, show)
+	return errors.Join(append(wrong, t.checkRequirements(
+		request{plugins.Compaction, input, abi.VerdictsSize(len(vs), true), len(vs), payload},
+		request{plugins.Compaction, empty, abi.VerdictsSize(0, true), 0, 0}))...)
 }
 
 // request is the encoded input of one call.
@@ -144,6 +151,7 @@ type request struct {
 	input      []byte
 	outputSize int
 	items      int
+	payload    int // bytes of keys, values and headers
 }
 
 // checkRequirements checks the requirements that apply to every policy.
@@ -169,12 +177,9 @@ func (t trial) checkRequirements(q, empty request) error {
 	if got, _, err := t.put(padded); err != nil || !bytes.Equal(got, want) {
 		wrong = append(wrong, requirementError("the policy reads past the end of its input: trailing bytes change its output", err))
 	}
-	limits := plugins.DefaultLimits()
-	limits.FuelPerItem = max(t.Manifest.Needs.FuelPerItem, limits.FuelPerItem)
-	if limit := limits.FuelFor(q.items); 3*fuel > limit {
-		wrong = append(wrong, fmt.Errorf("the policy used %d of %d units of fuel (its instruction budget); stay below a third to leave a safety margin", fuel, limit))
-	}
-	return errors.Join(wrong...)
+	limits := t.host.Grant.Limits
+	limit := limits.FuelFor(q.items) + int64(q.payload)*limits.FuelPerByte
+	return errors.Join(append(wrong, checkMargin(fuel, limit))...)
 }
 
 func requirementError(what string, err error) error {

@@ -18,6 +18,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/abi"
 	"github.com/strandline-io/strandline/plugins/builtin"
@@ -27,18 +28,23 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-func openHost(t testing.TB) *wasm.Host {
+func openHost(t testing.TB) Host {
 	t.Helper()
 	return loggingHost(t, io.Discard)
 }
 
-func loggingHost(t testing.TB, log io.Writer) *wasm.Host {
+func loggingHost(t testing.TB, log io.Writer) Host {
 	t.Helper()
 	h, err := wasm.Open(t.Context(), wasm.Config{Dir: t.TempDir(), Compiler: wasm.InProcess{}, Log: hclog.New(&hclog.LoggerOptions{Output: log})})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return h
+	node := gateway.DefaultConfig()
+	grant, err := node.Policies.Grant()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Host{Host: h, Grant: grant}
 }
 
 // create creates a project and optionally replaces its source.
@@ -73,13 +79,9 @@ func build(t testing.TB, p Project) []byte {
 }
 
 // run starts a module and calls f with it.
-func run(t testing.TB, h *wasm.Host, module []byte, settings string, f func(r *wasm.Run)) {
+func run(t testing.TB, h Host, module []byte, settings string, f func(r *wasm.Run)) {
 	t.Helper()
-	found, err := wasm.Inspect(module)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p, err := h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(settings), Grant: Granted(found.Manifest)})
+	p, err := h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(settings), Grant: h.Grant})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +134,7 @@ func TestNewProjects(t *testing.T) {
 
 // rejectsSettings checks that a policy rejects unknown and mistyped settings and names them. The
 // policy's own validation runs only if all values are numbers.
-func rejectsSettings(t *testing.T, h *wasm.Host, module []byte) {
+func rejectsSettings(t *testing.T, h Host, module []byte) {
 	t.Helper()
 	for settings, wantText := range map[string]string{
 		`{"days":1}`: "days", `{"expire":1}`: "expire", `{"days":1,"drop_local_ms":0,"expire_ms":1}`: "days",
@@ -141,7 +143,7 @@ func rejectsSettings(t *testing.T, h *wasm.Host, module []byte) {
 		`{"expire_ms":[1]}`:                    "", `{"expire_ms":{"ms":1}}`: "", `{"expire_ms":"\""}`: "",
 		`{"drop_local_ms":-1}`: "must not be negative or exceed", `{"drop_local_ms":2,"expire_ms":1}`: "must not be negative or exceed",
 	} {
-		p, err := h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(settings), Grant: Granted(plugins.Manifest{Capabilities: []plugins.Capability{plugins.MayExpire}})})
+		p, err := h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(settings), Grant: h.Grant})
 		if err == nil {
 			p.Close()
 		}
@@ -253,7 +255,7 @@ func TestVectors(t *testing.T) {
 			rejectsWrongTypes(t, h, module)
 			readsStorage(t, h, module, p.Manifest)
 			log.Reset()
-			_, err := h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(`{"salt":13}`), Grant: Granted(p.Manifest)})
+			_, err := h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(`{"salt":13}`), Grant: h.Grant})
 			if class := plugins.ClassOf(err); class != plugins.Trap && class != plugins.Status || !strings.Contains(err.Error()+log.String(), "broken on purpose") {
 				t.Errorf("its last words are lost: %v, %s", err, &log)
 			}

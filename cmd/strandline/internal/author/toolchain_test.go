@@ -83,7 +83,7 @@ func TestRustProjectWithoutCargo(t *testing.T) {
 }
 
 // rejectsWrongTypes checks that the reader policy names a setting that has the wrong type.
-func rejectsWrongTypes(t *testing.T, h *wasm.Host, module []byte) {
+func rejectsWrongTypes(t *testing.T, h Host, module []byte) {
 	t.Helper()
 	for _, s := range []settings{{"flag": "true"}, {"numbers": 1}, {"numbers": []any{1, "2"}}, {"words": []any{[]string{"a"}}}} {
 		err := Check(t.Context(), h, module, Case{Settings: s})
@@ -96,7 +96,7 @@ func rejectsWrongTypes(t *testing.T, h *wasm.Host, module []byte) {
 }
 
 // readsStorage checks that the reader policy receives Pass.Storage with abi_minor 1 only.
-func readsStorage(t *testing.T, h *wasm.Host, module []byte, m plugins.Manifest) {
+func readsStorage(t *testing.T, h Host, module []byte, m plugins.Manifest) {
 	t.Helper()
 	pass := parseCase(t, "partition: {topic_bytes: 5GiB, free_disk_bytes: 7}\nsegments: [{}]").pass()
 	for minor, storage := range []*plugins.Storage{nil, {TopicBytes: 5 << 30, FreeDiskBytes: 7}} {

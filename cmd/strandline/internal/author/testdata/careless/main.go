@@ -48,7 +48,7 @@ func retention(in unsafe.Pointer, size uint32, to unsafe.Pointer, capacity uint3
 	case wrong == "end" && size != le.Uint32(facts[24:]):
 		out[16] = 4
 	case wrong == "fuel":
-		for i := range 4_000 {
+		for i := range 120_000 {
 			arena[len(arena)-1] += uint64(i)
 		}
 	case wrong == "flag" && le.Uint32(facts[28:]) == 0 && n == 0: // the self-test has a flag

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/plugins"
+)
+
+// trialFlags select the module, the input and the limits of the commands that run a policy locally.
+type trialFlags struct {
+	module, records, config string
+	nodeConfig              string
+	node                    adminFlags // without a default address, so that the commands work offline
+}
+
+func (f *trialFlags) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.module, "module", "", "use this prebuilt .wasm file instead of building DIR (see policy attach)")
+	flags.StringVar(&f.records, "records", "", `file with the output of "topic consume --json", or - for standard input`)
+	flags.StringVar(&f.config, "config", "", "settings of the policy, as a JSON object or @FILE")
+	flags.StringVar(&f.node.address, "admin", "", "use the policy limits of the node at this admin address")
+	flags.StringVar(&f.nodeConfig, "node-config", "", "use the policy limits in this node configuration file")
+}
+
+// open returns a host with the node's limits, and the author's input.
+func (f *trialFlags) open(c *cobra.Command, verbose bool) (h author.Host, s author.Sample, err error) {
+	if h.Grant, err = f.grant(c); err != nil {
+		return h, s, err
+	}
+	config, err := readPolicyConfig(f.config)
+	if err != nil {
+		return h, s, err
+	}
+	if s.Now = time.Now().UnixMilli(); config != "" {
+		s.Settings = []byte(config)
+	}
+	if f.records != "" {
+		if s.Records, err = f.readRecords(c.InOrStdin(), s.Now); err != nil {
+			return h, s, fmt.Errorf("read --records %s: %w", f.records, err)
+		}
+	}
+	h.Host, err = policyHost(c, verbose)
+	return h, s, err
+}
+
+// grant returns the capabilities and limits of the selected node, or a node's defaults.
+func (f *trialFlags) grant(c *cobra.Command) (plugins.Granted, error) {
+	sources := gateway.Sources{File: f.nodeConfig, Flags: map[string]string{}}
+	if f.node.address != "" {
+		if f.nodeConfig != "" {
+			return plugins.Granted{}, usageError{errors.New("use only one of --admin and --node-config")}
+		}
+		keys, err := f.node.client().Config(c.Context())
+		if err != nil {
+			return plugins.Granted{}, err
+		}
+		known, dashes := gateway.Flags(), strings.NewReplacer("_", "-", ".", "-")
+		for _, k := range keys {
+			name := dashes.Replace(k.Key)
+			isKnown := slices.ContainsFunc(known, func(f gateway.Flag) bool { return f.Name == name })
+			if isKnown && strings.HasPrefix(k.Key, "policies.") {
+				sources.Flags[name] = k.Value
+			}
+		}
+	}
+	node, err := gateway.Load(sources)
+	if err != nil {
+		return plugins.Granted{}, fmt.Errorf("read the node's limits: %w", err)
+	}
+	return node.Policies.Grant()
+}
+
+// readRecords reads one JSON record from each line. A record without a timestamp gets now.
+func (f *trialFlags) readRecords(in io.Reader, now int64) (records []plugins.Record, err error) {
+	if f.records != "-" {
+		file, err := os.Open(f.records)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = file.Close() }() // it was only read
+		in = file
+	}
+	lines := bufio.NewScanner(in)
+	lines.Buffer(nil, plugins.MaxMemoryPages*plugins.PageSize)
+	for n := 1; lines.Scan(); n++ {
+		line := human.Trim(lines.Text())
+		if line == "" {
+			continue
+		}
+		r, err := decodeRecord(line)
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", n, err)
+		}
+		out := plugins.Record{Key: r.Key, Value: r.Value, Timestamp: now}
+		if !r.Timestamp.IsZero() {
+			out.Timestamp = r.Timestamp.UnixMilli()
+		}
+		for _, h := range r.Headers {
+			out.Headers = append(out.Headers, plugins.Header(h))
+		}
+		records = append(records, out)
+	}
+	if lines.Err() == nil && len(records) == 0 {
+		return nil, errors.New("there are no records")
+	}
+	return records, lines.Err()
+}
+
+// readPolicyConfig returns the settings that --config gives directly or as @FILE. It removes white
+// space from valid JSON, so that a formatted file fits a request.
+func readPolicyConfig(flag string) (string, error) {
+	config := human.Trim(flag)
+	if name, isFile := strings.CutPrefix(config, "@"); isFile {
+		raw, err := os.ReadFile(name)
+		if err != nil {
+			return "", fmt.Errorf("read --config: %w", err)
+		}
+		if config = human.Trim(strings.TrimPrefix(string(raw), "\ufeff")); config == "" {
+			return "", fmt.Errorf("read --config: %s is empty; write {} for the default settings", name)
+		}
+	}
+	var compact bytes.Buffer
+	if json.Compact(&compact, []byte(config)) == nil {
+		config = compact.String()
+	}
+	if limit := plugins.DefaultLimits().ConfigBytes; len(config) > limit {
+		return "", fmt.Errorf("--config has %d bytes, but a policy's settings are limited to %d", len(config), limit)
+	}
+	return config, nil
+}

@@ -1,0 +1,90 @@
+package wasm
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/abi"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// callBytes limits the keys, values and headers of one call. A larger record is passed alone.
+const callBytes = 256 << 10
+
+// parts is how a run divides batches into calls. A verdict must not depend on the other records of
+// its batch, which the self-test checks, so the host is free to choose the calls.
+type parts struct {
+	input int    // bytes per call, since one ran out of time or memory; 0 if none has
+	extra uint32 // calls beyond one per batch, by which later sequence numbers shift
+}
+
+// next returns the number of leading records that form the next call, and their payload.
+func (p parts) next(records []plugins.Record, show abi.Show) (n, payload int) {
+	header := abi.BatchSize(&plugins.Batch{}, show)
+	entry := abi.BatchSize(&plugins.Batch{Records: make([]plugins.Record, 1)}, show) - header
+	for ; n < len(records); n++ {
+		more := payload + abi.BatchSize(&plugins.Batch{Records: records[n : n+1]}, show) - header - entry
+		if n > 0 && (more > callBytes || p.input > 0 && more+(n+1)*entry > p.input) {
+			break
+		}
+		payload = more
+	}
+	return n, payload
+}
+
+// Compact implements plugins.Compactor. It divides the batch into calls that fit the policy's time
+// and memory limits. A call that exceeds one is repeated in a new instance with half of its
+// input, so these limits fail a policy only if a single record exceeds them. Fuel grows with the
+// input, so a call that runs out of it is not repeated.
+func (r *Run) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
+	needs := r.policy.Manifest.Needs
+	show := abi.Show{ValuePrefix: needs.ValuePrefix, Headers: needs.Headers}
+	var all []plugins.Verdict
+	for rest := b.Records; ; {
+		n, payload := r.parts.next(rest, show)
+		part, wasUsed := *b, r.inst != nil
+		part.Records, part.Seq = rest[:n], b.Seq+r.parts.extra
+		if n < len(rest) {
+			part.Flags &^= plugins.BatchLast
+		}
+		verdicts, err := r.compactPart(&part, show, payload)
+		outOfMemory := errors.Is(err, errOutOfMemory)
+		switch {
+		case err == nil && n == len(b.Records):
+			return verdicts, nil
+		case err == nil:
+			if all, rest = append(all, verdicts...), rest[n:]; len(rest) == 0 {
+				return all, nil
+			}
+			r.parts.extra++
+		case n > 1 && (outOfMemory || plugins.ClassOf(err) == plugins.Deadline):
+			r.parts.input = abi.BatchSize(&plugins.Batch{Records: part.Records}, show) / 2
+		case outOfMemory && wasUsed: // earlier calls may have leaked or fragmented the memory
+		case n == 0:
+			return nil, err
+		default:
+			return nil, fmt.Errorf("%w (in the call for offsets [%d,%d))", err, rest[0].Offset, rest[n-1].Offset+1)
+		}
+	}
+}
+
+func (r *Run) compactPart(b *plugins.Batch, show abi.Show, payload int) (vs []plugins.Verdict, _ error) {
+	explain := b.Flags&plugins.BatchExplain != 0
+	err := r.invoke(request{
+		kind: plugins.Compaction, about: tiers.TopicPartition{Topic: b.Topic, Partition: b.Partition},
+		now: b.Now, seed: b.Seed, items: len(b.Records), payload: payload,
+		in: abi.BatchSize(b, show), out: abi.VerdictsSize(len(b.Records), explain),
+		write: func(dst []byte) error {
+			_, err := abi.AppendBatch(dst, b, show)
+			return err
+		},
+		read: func(out []byte) (err error) {
+			if vs, err = abi.ReadVerdicts(out, len(b.Records), explain); err == nil {
+				err = r.policy.Manifest.CheckVerdicts(b, vs)
+			}
+			return err
+		},
+	})
+	return vs, err
+}
