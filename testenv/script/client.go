@@ -19,7 +19,7 @@ func roundTrip[R kmsg.Response](w *World, version int16, req kmsg.Request) (resp
 	if n == nil {
 		return resp, errors.New("the node is down")
 	}
-	nc, err := w.net.dial(n.KafkaAddr())
+	nc, err := w.machine.clients.Dial(w.t.Context(), n.KafkaAddr())
 	if err != nil {
 		return resp, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/testenv"
+	"github.com/strandline-io/strandline/testenv/internal/memnet"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -22,7 +23,6 @@ import (
 // goroutine that runs the scene's steps in order.
 type World struct {
 	t       *testing.T
-	net     *network
 	machine *machine
 	tasks   []*task // named steps that are still blocked
 	holds   []*hold
@@ -40,16 +40,22 @@ type machine struct {
 	bucket *memory.Bucket
 	jobs   *testenv.Scheduler
 	node   *gateway.Node // nil: it is down
+
+	host, clients *memnet.Host
 }
 
 func newMachine(disk *mem.FS, bucket *memory.Bucket) *machine {
-	return &machine{disk: disk, files: fsys.NewFaulty(disk), bucket: bucket, jobs: testenv.NewScheduler()}
+	network := memnet.New(nil)
+	return &machine{
+		disk: disk, files: fsys.NewFaulty(disk), bucket: bucket, jobs: testenv.NewScheduler(),
+		host: network.Host("node"), clients: network.Host("clients"),
+	}
 }
 
 // newWorld returns a World with a running node, which stops when the test ends.
 func newWorld(t *testing.T) *World {
 	t.Helper()
-	w := &World{t: t, net: newNetwork(), machine: newMachine(mem.New(), memory.New()), ledger: newLedger(), log: &logBuffer{}, members: map[string]member{}}
+	w := &World{t: t, machine: newMachine(mem.New(), memory.New()), ledger: newLedger(), log: &logBuffer{}, members: map[string]member{}}
 	t.Cleanup(func() { w.end(w.machine) })
 	if got := w.start(); got != "" {
 		t.Fatalf("the first start: %s", got)
@@ -64,7 +70,7 @@ func (w *World) start() string {
 		return ""
 	}
 	log := hclog.New(&hclog.LoggerOptions{Output: w.log, Level: hclog.Info, TimeFormat: time.TimeOnly})
-	n, err := gateway.Start(w.t.Context(), testenv.Config(), gateway.Deps{FS: m.files, Bucket: m.bucket, Scheduler: m.jobs, Log: log, Bind: w.net.bind})
+	n, err := gateway.Start(w.t.Context(), testenv.Config(), gateway.Deps{FS: m.files, Bucket: m.bucket, Scheduler: m.jobs, Log: log, Bind: m.host.Listen})
 	if err != nil {
 		return errorText(err)
 	}
@@ -98,7 +104,7 @@ func (w *World) crash(left func(*mem.FS) *mem.FS) string {
 	w.fails = nil
 	var disk *mem.FS
 	bucket := old.bucket.CloneAnd(func() { disk = left(old.disk) })
-	w.net.cut()
+	old.clients.Close()
 	for _, t := range w.tasks {
 		t.lost = true
 	}
