@@ -281,7 +281,7 @@ func (p *partition) mayLose(from, end int64, why string) {
 			}
 			return lost
 		})
-		if end == noEnd {
+		if p.end <= end {
 			p.end = min(p.end, from)
 		}
 		for _, r := range p.sent {

@@ -20,9 +20,9 @@ const (
 
 // listOffset returns the log start offset or the log end, after the checker has seen it.
 func (c *client) listOffset(p *partition, which int64) (offset int64, err error) {
+	part := kmsg.ListOffsetsRequestTopicPartition{Partition: p.index, CurrentLeaderEpoch: -1, Timestamp: which}
 	req := &kmsg.ListOffsetsRequest{Version: 6, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{
-		Topic:      p.topic.name,
-		Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: p.index, CurrentLeaderEpoch: -1, Timestamp: which}},
+		Topic: p.topic.name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{part},
 	}}}
 	err = c.atLeader(p, func(node int32) error {
 		before := p.view()

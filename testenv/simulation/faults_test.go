@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// fault is a kind of failure. Faults may overlap, also on one machine.
+// fault is a kind of failure or of disruptive maintenance. Faults may overlap, also on one machine.
 type fault struct {
 	name string
 	// inject starts the fault, on m unless it affects the whole cluster. It returns what ends it.
@@ -24,12 +24,11 @@ type fault struct {
 type trait uint
 
 const (
-	clusterWide trait = 1 << iota // it ignores m
+	clusterWide trait = 1 << iota // it involves all nodes, and ignores m
 	dropsCache                    // unflushed writes are lost
 	dropsDisk
 	dropsDatabase // at most one such fault is in an episode
 	movesReplicas
-	shrinksInSync // it leaves m as the only in-sync replica of its partitions
 )
 
 var faults = []*fault{
@@ -39,9 +38,10 @@ var faults = []*fault{
 	{"restart", restart, redundant, 0},
 	{"pause", pause, redundant, 0},
 	{"drain", drain, every, 0},
+	{"raise of the format level", raiseFormatLevel, every, 0},
 	{"reassignment", reassign, every, movesReplicas},
-	{"disk loss of a lone leader", alone(crash(emptyDisk)), inBucket, shrinksInSync | dropsDisk},
-	{"unclean election", alone(electUnclean), inBucket, shrinksInSync},
+	{"disk loss of a lone leader", alone(crash(emptyDisk)), inBucket, clusterWide | dropsDisk},
+	{"unclean election", alone(electUnclean), inBucket, clusterWide},
 
 	{"link to the next node cut", cut(nextNode), every, 0},
 	{"link to the database cut", cut(database), redundant, 0},
@@ -138,13 +138,24 @@ func drain(w *world, m *machine) func() {
 	return func() {}
 }
 
+// raiseFormatLevel lets the rest of the run use the newest formats.
+func raiseFormatLevel(w *world, m *machine) func() {
+	a := m.admin()
+	if c, err := a.Cluster(w.ctx); err == nil {
+		if _, err := a.RaiseFormatLevel(w.ctx, c.Nodes[0].NewestFormatLevel); err == nil {
+			w.saw("format level raised")
+		}
+	}
+	return func() {}
+}
+
 // reassign moves the unreplicated partitions to m.
 func reassign(w *world, m *machine) func() {
 	req := &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 2000}
 	for _, p := range w.partitionsOf(func(t *topic) bool { return !t.replicated() }) {
+		part := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: p.index, Replicas: []int32{m.id}}
 		req.Topics = append(req.Topics, kmsg.AlterPartitionAssignmentsRequestTopic{
-			Topic:      p.topic.name,
-			Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: p.index, Replicas: []int32{m.id}}},
+			Topic: p.topic.name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{part},
 		})
 	}
 	c := w.newClient()
@@ -156,9 +167,13 @@ func reassign(w *world, m *machine) func() {
 	return func() {}
 }
 
-// alone cuts m off from the other nodes until its followers are out of sync, and then injects a fault.
+// alone cuts the first partition's leader off from the other nodes until its followers are out of
+// sync, and then injects a fault on it.
 func alone(inject injector) injector {
 	return func(w *world, m *machine) func() {
+		if _, row := w.row(w.partitions[0]); row.Leader > 0 {
+			m = w.machines[row.Leader-1]
+		}
 		defer cut(nextNode, previousNode)(w, m)()
 		w.sleep(w.dice.between(2*replicaLag, 3*replicaLag))
 		return inject(w, m)

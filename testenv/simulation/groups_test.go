@@ -3,6 +3,7 @@ package simulation
 // One consumer group with the classic protocol, and its part of the checker.
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -46,7 +47,7 @@ type commit struct {
 
 // before reports whether c was sent in an earlier generation than d, or earlier in the same one.
 func (c *commit) before(d *commit) bool {
-	return c.era < d.era || c.era == d.era && (c.generation < d.generation || c.generation == d.generation && c.id < d.id)
+	return cmp.Or(cmp.Compare(c.era, d.era), cmp.Compare(c.generation, d.generation), cmp.Compare(c.id, d.id)) < 0
 }
 
 func (g *group) locked(f func()) {
@@ -237,7 +238,10 @@ func (m *member) consume() error {
 	if m.w.dice.oneIn(25) {
 		m.w.sleep(m.w.dice.between(0, 3*sessionTimeout)) // the member may be expelled before it commits
 	}
-	return m.commit(p)
+	if m.generation > 1 && m.w.dice.oneIn(10) {
+		_ = m.commit(p, m.generation-1) // an asynchronous commit that a rebalance has overtaken
+	}
+	return m.commit(p, m.generation)
 }
 
 func (m *member) fetchOffset(p *partition) (int64, error) {
@@ -265,20 +269,21 @@ func (m *member) fetchOffset(p *partition) (int64, error) {
 	return result.Offset, nil
 }
 
-func (m *member) commit(p *partition) error {
+func (m *member) commit(p *partition, generation int32) error {
 	g := m.g
-	c := &commit{p: p, offset: m.positions[p], era: m.era, generation: m.generation}
+	c := &commit{p: p, offset: m.positions[p], era: m.era, generation: generation}
 	var outdated bool
 	g.locked(func() {
 		c.id, g.commits = len(g.commits), append(g.commits, c)
 		outdated = c.era == g.era && c.generation < g.generation
 	})
 	p.locked(func() { p.consumed = max(p.consumed, c.offset) })
+	parts := []kmsg.OffsetCommitRequestTopicPartition{
+		{Partition: p.index, Offset: c.offset, LeaderEpoch: -1, Metadata: new(fmt.Sprint(c.id))},
+	}
 	resp, err := send[*kmsg.OffsetCommitResponse](m.client, m.coordinator, requestTimeout, &kmsg.OffsetCommitRequest{
-		Version: 8, Group: groupName, MemberID: m.id, Generation: m.generation,
-		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: p.topic.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{
-			{Partition: p.index, Offset: c.offset, LeaderEpoch: -1, Metadata: new(fmt.Sprint(c.id))},
-		}}},
+		Version: 8, Group: groupName, MemberID: m.id, Generation: generation,
+		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: p.topic.name, Partitions: parts}},
 	})
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway"
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -24,11 +25,12 @@ func (w *world) mayLoseDiskOnly(p *partition, why string) {
 	if inBucket(row) {
 		return
 	}
-	from, end := row.LogStart, int64(noEnd)
+	from, end := tiers.Offset(p.view().start), int64(noEnd) // the row's log start may not be in the bucket yet
 	if row.Seal.Sealed() {
 		end = int64(row.Seal.Offset)
 	}
-	segments, _ := w.database.Load().Segments(context.Background(), tiers.PartitionID{Topic: t.ID, Index: p.index}, row.Gen)
+	id := tiers.PartitionID{Topic: t.ID, Index: p.index}
+	segments, _ := w.database.Load().Segments(context.Background(), id, row.Gen) // fails only if the store is closed
 	for _, s := range segments {
 		if s.State == tiers.CopyFinished {
 			from = max(from, s.End)
@@ -114,23 +116,38 @@ func (w *world) recover(e episode) {
 func (w *world) operate(e episode, p *partition) error {
 	_, row := w.row(p)
 	// With replicas, it takes more than one lost disk to need an operator.
-	excused := e.has(dropsDisk) && (!e.single() || e.has(clusterWide|shrinksInSync) || !p.topic.replicated())
+	excused := e.has(dropsDisk) && (!e.single() || e.has(clusterWide) || !p.topic.replicated())
 	switch {
+	case row.Placement.DiskLost && excused && row.Seal.Phase == seal.Pending:
+		_, err := w.admin().Switch(w.ctx, p.topic.name, admin.Switch{Action: admin.SwitchAbort})
+		return fmt.Errorf("the switch of %s was aborted: %v", p, err)
 	case row.Placement.DiskLost && excused:
 		w.mayLoseDiskOnly(p, "its last in-sync replica has lost its disk")
 		w.saw("operator accepted a loss")
 		return fmt.Errorf("%s was reopened: %v", p, w.admin().Reopen(w.ctx, p.topic.name, p.index, true))
 	case row.Seal.Phase == seal.Phase1 && excused:
-		status, err := w.admin().SwitchStatus(w.ctx, p.topic.name)
-		if err == nil && strings.Contains(status.Partitions[p.index].Remedy, "accept-loss") {
-			w.mayLoseDiskOnly(p, "its disk was lost during the switch")
-			err = w.admin().Reopen(w.ctx, p.topic.name, p.index, true)
-		}
-		return fmt.Errorf("%s is in phase 1: %+v, %v", p, status, err)
+		return w.unstickSwitch(p)
 	case row.Seal.Switching() || !row.Placement.IsZero() || len(row.InSync) < len(row.Replicas):
 		return fmt.Errorf("%s has the row %+v", p, row)
 	}
 	return nil
+}
+
+// unstickSwitch uses either remedy for a disk that was lost in phase 1, if the status suggests one.
+func (w *world) unstickSwitch(p *partition) error {
+	a, name := w.admin(), p.topic.name
+	status, err := a.SwitchStatus(w.ctx, name)
+	if err == nil && strings.Contains(status.Partitions[p.index].Cause, "--accept-loss") {
+		w.mayLoseDiskOnly(p, "its disk was lost during the switch")
+		w.saw("operator accepted a loss in phase 1")
+		if w.dice.oneIn(2) {
+			err = a.Reopen(w.ctx, name, p.index, true)
+		} else {
+			force := admin.Switch{Action: admin.SwitchForcePhase2, Partition: &p.index, AcceptLoss: true}
+			_, err = a.Switch(w.ctx, name, force)
+		}
+	}
+	return fmt.Errorf("%s is in phase 1: %+v, %v", p, status, err)
 }
 
 // checkHealth is `strandline cluster status --check` on every node. It also ends drains.

@@ -89,7 +89,8 @@ func (pr *producer) produce() error {
 		panic(err)
 	}
 	req := &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 2000, Topics: []kmsg.ProduceRequestTopic{{
-		Topic: pr.p.topic.name, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: pr.p.index, Records: encoded}},
+		Topic:      pr.p.topic.name,
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: pr.p.index, Records: encoded}},
 	}}}
 	return pr.atLeader(pr.p, func(node int32) error {
 		if pr.p.topic.objectFirst() && pr.w.dice.oneIn(4) {

@@ -46,34 +46,39 @@ func (e episode) has(t trait) bool {
 
 func (e episode) single() bool { return len(e.strikes) == 1 }
 
-// episodesPerRun keeps a run short, so that its logs stay small and its failures easy to read.
-const episodesPerRun = 10
+const (
+	// episodesPerRun keeps a run short, so that its logs stay small and its failures easy to read.
+	episodesPerRun = 10
+	// firstStrikeWithin is about as long as a switch takes, so that faults interrupt each of its phases.
+	firstStrikeWithin = 200 * time.Millisecond
+)
 
-// plan returns the schedule of a seed. Every other episode has a single fault. Those are taken from
-// the list in turn, so that consecutive seeds cover it.
+// plan returns the schedule of a seed. Half of the episodes have overlapping faults. The others take
+// single faults from the list in turn, so that consecutive seeds cover it. In every other round
+// through the list, those all outlast the lease.
 func plan(seed uint64) []episode {
 	d := newDice(seed, 0)
 	draw := func(f *fault, latest time.Duration) strike {
-		longest := pick(d, []time.Duration{lease / 2, 2 * lease, 5 * lease, 5 * lease})
+		longest := pick(d, []time.Duration{lease / 2, 2 * lease, 5 * lease})
 		return strike{
 			f, int32(1 + d.below(nodes)),
 			d.between(0, latest).Round(time.Millisecond), d.between(0, longest).Round(time.Millisecond),
 		}
 	}
-	episodes := make([]episode, episodesPerRun)
-	for i := range episodes {
-		e := episode{calm: d.between(0, 6*time.Second)}
-		first := faults[(seed*episodesPerRun+uint64(i))/2%uint64(len(faults))]
-		if i%2 == 1 {
-			first = pick(d, faults)
+	var episodes []episode
+	for i := range uint64(episodesPerRun / 2) {
+		turn, n := (seed-1)*episodesPerRun/2+i, uint64(len(faults))
+		single := draw(faults[turn%n], firstStrikeWithin)
+		if turn/n%2 == 0 && single.lasts < lease {
+			single.lasts += lease
 		}
-		e.strikes = []strike{draw(first, 200*time.Millisecond)}
-		for size := 1 + i%2*int(1+d.below(3)); len(e.strikes) < size; {
-			if f := pick(d, faults); !e.has(f.traits & dropsDatabase) {
-				e.strikes = append(e.strikes, draw(f, 3*lease))
+		several := episode{calm: d.between(0, 2*lease), strikes: []strike{draw(pick(d, faults), firstStrikeWithin)}}
+		for size := int(2 + d.below(3)); len(several.strikes) < size; {
+			if f := pick(d, faults); !several.has(f.traits & dropsDatabase) {
+				several.strikes = append(several.strikes, draw(f, 3*lease))
 			}
 		}
-		episodes[i] = e
+		episodes = append(episodes, episode{calm: d.between(0, 2*lease), strikes: []strike{single}}, several)
 	}
 	d.rand.Shuffle(len(episodes), func(i, j int) { episodes[i], episodes[j] = episodes[j], episodes[i] })
 	order := d.rand.Perm(len(episodes))
@@ -114,7 +119,7 @@ func (w *world) strike(e episode, s strike) {
 	end := s.inject(w, w.machines[s.node-1])
 	w.saw(s.name)
 	w.sleep(s.lasts)
-	if len(spared) > 0 && s.lasts > lease { // a short fault is meant to end before the failover
+	if len(spared) > 0 && s.lasts >= lease { // a short fault is meant to end before the failover
 		w.awaitService(fmt.Sprintf("service during %q", s), spared)
 		w.saw("service during a fault")
 	}

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -41,7 +42,8 @@ var required = []string{
 	"superseded record removed in compacted", "superseded record removed in compacted-untiered",
 	"tombstone expired in compacted", "tombstone expired in compacted-untiered",
 	"record dropped by the policy in compacted", "record dropped by the policy in compacted-untiered",
-	"reassignment accepted", "replica elected uncleanly", "group rebalanced", "offset committed",
+	"format level raised", "reassignment accepted", "replica elected uncleanly",
+	"group rebalanced", "offset committed", "outdated commit rejected",
 }
 
 func TestSimulation(t *testing.T) {
@@ -85,6 +87,25 @@ func checkCoverage(t *testing.T, total *tally) {
 	for _, event := range events {
 		if total.counts[event] == 0 {
 			t.Errorf("%q did not occur in any seed", event)
+		}
+	}
+}
+
+// Only a single fault has to leave partitions in service, so each must also occur alone, and for
+// long enough.
+func TestDefaultSeedsHaveEachFaultAlone(t *testing.T) {
+	alone := map[*fault]bool{}
+	for seed := range uint64(defaultSeeds) {
+		if first, second := describe(seed+1), describe(seed+1); first != second {
+			t.Errorf("the schedule does not depend on the seed alone:\n%s\n%s", first, second)
+		}
+		for _, e := range plan(seed + 1) {
+			alone[e.strikes[0].fault] = alone[e.strikes[0].fault] || e.single() && e.strikes[0].lasts >= lease
+		}
+	}
+	for _, f := range faults {
+		if !alone[f] {
+			t.Errorf("no episode has only the fault %q for a whole lease: raise defaultSeeds", f.name)
 		}
 	}
 }
@@ -148,8 +169,10 @@ func simulate(t *testing.T, seed uint64, clock *atomic.Int64, total *tally) {
 	}
 	w.cancel(nil)
 	if v, ok := errors.AsType[violation](context.Cause(w.ctx)); ok {
-		t.Errorf("%v\n\nEnd of the log:\n%s\nEvents:\n%s\n%s", v, w.log.tail(30, ""), w.log.tail(30, noteMark), describe(seed))
-		if err := os.WriteFile(filepath.Join(t.ArtifactDir(), "log"), []byte(w.log.tail(noEnd, "")), 0o600); err != nil {
+		t.Errorf("%v\n\nEnd of the log:\n%s\nEvents:\n%s\n%s",
+			v, w.log.tail(30, ""), w.log.tail(30, noteMark), describe(seed))
+		whole := w.log.tail(math.MaxInt, "")
+		if err := os.WriteFile(filepath.Join(t.ArtifactDir(), "log"), []byte(whole), 0o600); err != nil {
 			t.Error(err)
 		}
 	}

@@ -84,7 +84,8 @@ func (w *world) create(t *topic) {
 	}
 	maps.Copy(configs, t.settings)
 	request := admin.NewTopic{
-		Name: t.name, Partitions: new(cmp.Or(t.partitions, 1)), Replication: new(cmp.Or(t.replicas, nodes)), Configs: configs,
+		Name: t.name, Configs: configs,
+		Partitions: new(cmp.Or(t.partitions, 1)), Replication: new(cmp.Or(t.replicas, nodes)),
 	}
 	if _, err := w.admin().CreateTopic(w.ctx, request); err != nil {
 		w.fail("create topic %s: %w", t.name, err)
