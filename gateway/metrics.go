@@ -27,7 +27,7 @@ func healthMetrics(b *broker.Broker, version string) prometheus.Collector {
 		partitions: desc("partitions", "Partitions by state: online, read-only, opening, offline.", "state"),
 		fenced:     desc("fenced", "1 once this node has lost its ownership claim on the bucket and stopped serving."),
 		claimed:    desc("claim_checked_timestamp_seconds", "Unix time at which this node last verified its ownership claim on the bucket."),
-		behind:     desc("journal_behind", "1 while a change of topic metadata has not been written to the bucket."),
+		behind:     desc("journal_behind", "1 while a change of topic metadata has not been written to the bucket, or snapshots are rejected."),
 		free:       desc("disk_free_bytes", "Free bytes of the data directory's disk."),
 		full:       desc("disk_full", "1 while partitions are read-only because the disk is full."),
 		silent:     desc("disk_silent_seconds", "Seconds for which the data directory's disk has been unresponsive, or 0."),

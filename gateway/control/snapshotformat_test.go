@@ -2,10 +2,12 @@ package control
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"math"
 	"os"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -138,4 +140,37 @@ func FuzzSnapshotParts(f *testing.F) {
 			}
 		}
 	})
+}
+
+// Releases up to 0.2.0 wrote snapshots that exceed their own reader's limit.
+func TestOversizedSnapshotOfAnOlderReleaseIsRead(t *testing.T) {
+	if os.Getenv("STRANDLINE_SOAK") == "" {
+		t.Skip("decodes over 1 GiB of JSON; set STRANDLINE_SOAK")
+	}
+	st := sampleState()
+	body, back, err := encodeState(st)
+	if err != nil {
+		t.Fatal(err)
+	}
+	padding, rows := bytes.Repeat([]byte{' '}, 1<<20), 0
+	for body = slices.Grow(body, maxObject+2<<20); len(body) <= maxObject; rows++ {
+		s := st.Segments[0]
+		s.ID[14], s.ID[15] = byte(rows>>8), byte(rows)
+		row, err := json.Marshal(segmentDocOf(s))
+		if err != nil {
+			t.Fatal(err)
+		}
+		body = append(append(append(append(body, '{'), padding...), row[1:]...), ',')
+	}
+	enc, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	raw, err := kindSnapshot.wrap(enc.EncodeAll(append(body[:len(body)-1], back...), nil), flagZstd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := decodeSnapshot(raw); err != nil || len(got.Segments) != rows || len(got.Offsets) != 1 {
+		t.Errorf("%d of %d segments and %d offsets: %v", len(got.Segments), rows, len(got.Offsets), err)
+	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -33,19 +34,27 @@ func (s *invalidStore) Dump(ctx context.Context) (control.State, error) {
 	return st, err
 }
 
+// serveAlone returns the only member of a cluster, after its first snapshot.
+func serveAlone(t *testing.T, store Store, bucket *memory.Bucket) *Member {
+	t.Helper()
+	ctx := t.Context()
+	m, err := Join(ctx, Options{
+		Node: 1, Store: store, Bucket: bucket, Log: hclog.NewNullLogger(), Lease: 10 * time.Second, SnapshotEvery: time.Minute,
+	}, Disk{ID: "disk", Adopt: func([]control.Topic) error { return nil }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Applied(m.View())
+	if err := errors.Join(m.Serve(ctx, control.NodeInfo{Kafka: "node:1"}), m.Snapshot(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
 func TestRejectedSnapshotIsReportedAndDoesNotBlockChanges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx, store := t.Context(), &invalidStore{Store: model.New(model.Options{})}
-		m, err := Join(ctx, Options{
-			Node: 1, Store: store, Bucket: memory.New(), Log: hclog.NewNullLogger(), Lease: 10 * time.Second, SnapshotEvery: time.Minute,
-		}, Disk{ID: "disk", Adopt: func([]control.Topic) error { return nil }})
-		if err != nil {
-			t.Fatal(err)
-		}
-		m.Applied(m.View())
-		if err := errors.Join(m.Serve(ctx, control.NodeInfo{Kafka: "node:1"}), m.Snapshot(ctx)); err != nil {
-			t.Fatal(err)
-		}
+		m := serveAlone(t, store, memory.New())
 		store.invalid.Store(true)
 		if err := m.Snapshot(ctx); err == nil || !strings.Contains(err.Error(), "unreadable") {
 			t.Errorf("Snapshot: %v", err)
@@ -66,6 +75,22 @@ func TestRejectedSnapshotIsReportedAndDoesNotBlockChanges(t *testing.T) {
 		}
 		if err := m.Leave(ctx); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestControllerWritesLargeSnapshotsInPartsAtLevel2(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx, store, bucket := t.Context(), model.New(model.Options{}), memory.New()
+		m := serveAlone(t, store, bucket)
+		large := control.Document{Kind: "k", Body: make([]byte, 13<<20)} // over 16 MiB in base64
+		_, err := store.PutDocument(ctx, m.Session(), large)
+		if err := errors.Join(err, m.format.Require(ctx, format.SnapshotParts), m.Snapshot(ctx), m.Leave(ctx)); err != nil {
+			t.Fatal(err)
+		}
+		st, report, err := control.ReadJournal(ctx, bucket)
+		if parts := bucket.Keys(report.Snapshot + "."); err != nil || len(parts) < 2 || len(st.Documents) != 1 {
+			t.Errorf("the snapshot has the parts %v and %d documents: %v", parts, len(st.Documents), err)
 		}
 	})
 }
