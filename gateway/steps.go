@@ -160,8 +160,9 @@ func hasUploaded(ctx context.Context, store control.Store) (found bool, err erro
 }
 
 func (n *Node) corruptStore(cause error) error {
-	return tiers.E(tiers.StorageFailed, "start", n.controlPath(), "the file is corrupt or does not match %s-wal: %w; run `strandline rebuild --in-place` to recreate it "+
-		"from the bucket and keep the local records", ControlFile, cause)
+	return tiers.E(tiers.StorageFailed, "start", n.controlPath(),
+		"the file is corrupt or does not match %s-wal: %w; run `strandline rebuild --in-place` to recreate it "+
+			"from the bucket and keep the local records", ControlFile, cause)
 }
 
 func (n *Node) takeClaim(ctx context.Context) error {

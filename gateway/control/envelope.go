@@ -150,7 +150,8 @@ func decompress(body []byte, flags uint32) (io.ReadCloser, error) {
 	if flags&flagZstd == 0 {
 		return io.NopCloser(bytes.NewReader(body)), nil
 	}
-	dec, err := zstd.NewReader(bytes.NewReader(body), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+	dec, err := zstd.NewReader(bytes.NewReader(body),
+		zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {
 		return nil, fmt.Errorf("zstd: %w", err)
 	}

@@ -308,7 +308,9 @@ func TestMalformedChanges(t *testing.T) {
 
 func TestEnvelopeRejectsWhatItsReaderWould(t *testing.T) {
 	body := make([]byte, maxObject-envelopeHeader+1) // never touched, so it takes no memory
-	for kind, n := range map[envelopeKind]int{kindSnapshot: len(body), kindChange: len(body), kindClaim: maxClaim - envelopeHeader + 1} {
+	for kind, n := range map[envelopeKind]int{
+		kindSnapshot: len(body), kindChange: len(body), kindClaim: maxClaim - envelopeHeader + 1,
+	} {
 		if _, err := kind.seal(body[:n], kind == kindSnapshot); !errors.Is(err, ErrUnreadable) {
 			t.Errorf("%s with %d bytes: %v", kind, n, err)
 		}
@@ -321,7 +323,8 @@ func TestMoreReplicasThanAStoreCanReadAreRejected(t *testing.T) {
 	for n := range tiers.NodeID(maxReplicas + 1) {
 		p.Replicas, p.InSync = append(p.Replicas, n), []tiers.NodeID{p.Leader}
 	}
-	if CheckReplicas("t", 1, [][]tiers.NodeID{p.Replicas}, func(tiers.NodeID) bool { return true }) == nil || st.Valid() == nil {
+	known := func(tiers.NodeID) bool { return true }
+	if CheckReplicas("t", 1, [][]tiers.NodeID{p.Replicas}, known) == nil || st.Valid() == nil {
 		t.Error("the replicas were accepted")
 	}
 }

@@ -69,7 +69,8 @@ func NewJournal(b remote.Bucket, s Store, c *Claim, log hclog.Logger) *Journal {
 func (j *Journal) Published() Rev { return Rev(j.published.Load()) }
 
 func newJournal(b remote.Bucket, s Store, generation int64, log hclog.Logger) *Journal {
-	j := &Journal{bucket: b, store: s, generation: generation, log: log, sizes: defaultSizes(), turn: make(chan struct{}, 1)}
+	j := &Journal{bucket: b, store: s, generation: generation, log: log, turn: make(chan struct{}, 1)}
+	j.sizes = defaultSizes()
 	j.turn <- struct{}{}
 	return j
 }

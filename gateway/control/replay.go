@@ -73,7 +73,9 @@ func readJournal(ctx context.Context, b remote.Bucket, d depth) (State, JournalR
 }
 
 // readNewest returns the newest snapshot that can be decoded.
-func readNewest(ctx context.Context, b remote.Bucket, names []snapshotName, d depth, rep *JournalReport) (State, snapshotName, error) {
+func readNewest(
+	ctx context.Context, b remote.Bucket, names []snapshotName, d depth, rep *JournalReport,
+) (State, snapshotName, error) {
 	for _, n := range slices.Backward(names) {
 		st, at, corrupt, err := readSnapshot(ctx, b, n, d)
 		if err != nil {

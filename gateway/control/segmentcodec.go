@@ -73,7 +73,8 @@ func (c *rowCodec) next(r *rowReader) (s tiers.RemoteSegment, err error) {
 	if flags[0]&^(rowHasTopic|rowHasAborted) != 0 || epochs < 0 || epochs > int64(len(r.rest)/2) {
 		return s, errMalformedRow
 	}
-	s.Partition, s.Gen = tiers.PartitionID{Topic: c.topic, Index: narrow[int32](r, n[0])}, narrow[tiers.HistoryGen](r, n[1])
+	s.Partition = tiers.PartitionID{Topic: c.topic, Index: narrow[int32](r, n[0])}
+	s.Gen = narrow[tiers.HistoryGen](r, n[1])
 	s.Base, s.End, s.State = tiers.Offset(n[2]), tiers.Offset(n[2]+n[3]), narrow[tiers.SegmentState](r, n[4])
 	s.MaxTimestamp, s.Size, s.MetaSize, s.CRC32C, s.Generation = n[5], n[6], n[7], narrow[uint32](r, n[8]), n[9]
 	s.CopierEpoch, s.Copier = narrow[tiers.LeaderEpoch](r, n[10]), narrow[tiers.NodeID](r, n[11])

@@ -32,7 +32,8 @@ func beginGrowing(t *testing.T) *growingNode {
 	n.SetSizes(300, 3500, 10_000, 20_000)
 	topic := n.create(t, "orders")
 	return &growingNode{node: n, fence: partition.Fence{
-		Partition: tiers.PartitionID{Topic: topic.ID}, Gen: 1, Epoch: topic.Partitions[0].Epoch, NodeEpoch: n.session.Epoch,
+		Partition: tiers.PartitionID{Topic: topic.ID}, Gen: 1,
+		Epoch: topic.Partitions[0].Epoch, NodeEpoch: n.session.Epoch,
 	}}
 }
 
@@ -43,10 +44,12 @@ func (n *growingNode) grow(t *testing.T, count int) {
 		base := tiers.Offset(i)
 		s := tiers.RemoteSegment{
 			ID: tiers.SegmentID{1, byte(i)}, Partition: n.fence.Partition, Gen: 1, Base: base, End: base + 1, Size: 1,
-			Epochs: tiers.Lineage{{Start: base}}, CopierEpoch: n.fence.Epoch, CreatedAt: clock().Add(time.Duration(i) * time.Second),
+			Epochs: tiers.Lineage{{Start: base}}, CopierEpoch: n.fence.Epoch,
+			CreatedAt: clock().Add(time.Duration(i) * time.Second),
 		}
 		_, err := n.bucket.Put(t.Context(), remote.MetaKey(s), remote.BytesBody([]byte{1}), remote.PutOptions{})
-		if err := errors.Join(err, n.store.CopyStarted(t.Context(), n.fence, s), n.store.CopyFinished(t.Context(), n.fence, s)); err != nil {
+		if err := errors.Join(err, n.store.CopyStarted(t.Context(), n.fence, s),
+			n.store.CopyFinished(t.Context(), n.fence, s)); err != nil {
 			t.Fatal(err)
 		}
 		n.segments = append(n.segments, s)
@@ -80,7 +83,8 @@ func TestSnapshotHasPartsOnlyWhenItIsLarge(t *testing.T) {
 		n.snapshot(t)
 		head, parts := n.newest()
 		if rep := n.same(t); rep.Snapshot != head || len(parts) > 0 != wantParts || n.Format.Level() != wantLevel {
-			t.Fatalf("%d segments: %d parts at level %d, and the reader reports %+v", segments, len(parts), n.Format.Level(), rep)
+			t.Fatalf("%d segments: %d parts at level %d, and the reader reports %+v",
+				segments, len(parts), n.Format.Level(), rep)
 		}
 		for _, key := range parts {
 			if o, err := n.bucket.Stat(t.Context(), key); err != nil || o.Size > 400 {
@@ -120,7 +124,8 @@ func TestSnapshotStaysReadableByANodeThatHoldsTheLevelBack(t *testing.T) {
 	}
 	n.grow(t, 100)
 	before := n.bucket.Keys("cluster/")
-	if err := n.Snapshot(t.Context()); !errors.Is(err, control.ErrUnreadable) || !strings.Contains(err.Error(), "node 7") {
+	err := n.Snapshot(t.Context())
+	if !errors.Is(err, control.ErrUnreadable) || !strings.Contains(err.Error(), "node 7") {
 		t.Errorf("Snapshot: %v", err)
 	}
 	if after := n.bucket.Keys("cluster/"); !slices.Equal(after, before) {
@@ -128,13 +133,14 @@ func TestSnapshotStaysReadableByANodeThatHoldsTheLevelBack(t *testing.T) {
 	}
 	var last control.Topic
 	for i := range 70 { // a backlog that a snapshot would otherwise replace
-		var err error
-		if last, err = n.store.CreateTopic(t.Context(), n.session, control.NewTopic{Name: fmt.Sprint("t", i), Partitions: 1}); err != nil {
+		topic := control.NewTopic{Name: fmt.Sprint("t", i), Partitions: 1}
+		if last, err = n.store.CreateTopic(t.Context(), n.session, topic); err != nil {
 			t.Fatal(err)
 		}
 	}
 	n.publish(t, last.Rev)
-	if st, _, err := control.ReadJournal(t.Context(), n.bucket); err != nil || len(st.Topics) != 71 || len(st.Segments) != 40 {
+	st, _, err := control.ReadJournal(t.Context(), n.bucket)
+	if err != nil || len(st.Topics) != 71 || len(st.Segments) != 40 {
 		t.Errorf("the bucket has %d topics and %d segments: %v", len(st.Topics), len(st.Segments), err)
 	}
 	n.Format = upgraded
@@ -152,7 +158,10 @@ func TestSnapshotWithADamagedPartFallsBack(t *testing.T) {
 	_, parts := n.newest()
 	read := func(key string) []byte {
 		var content []byte
-		_, _, _ = remote.ReadSound(t.Context(), n.bucket, key, 1<<20, func(raw []byte) error { content = raw; return nil })
+		_, _, _ = remote.ReadSound(t.Context(), n.bucket, key, 1<<20, func(raw []byte) error {
+			content = raw
+			return nil
+		})
 		return content
 	}
 	put := func(key string, raw []byte) error {
@@ -169,7 +178,8 @@ func TestSnapshotWithADamagedPartFallsBack(t *testing.T) {
 			if err := damage(); err != nil {
 				t.Fatal(err)
 			}
-			if rep := n.same(t); rep.Snapshot != older || len(rep.Damaged) != 1 || !strings.Contains(rep.Damaged[0], key) {
+			rep := n.same(t)
+			if rep.Snapshot != older || len(rep.Damaged) != 1 || !strings.Contains(rep.Damaged[0], key) {
 				t.Errorf("part %d is %s: %+v", i, name, rep)
 			}
 			if err := put(key, intact); err != nil {
@@ -192,7 +202,10 @@ func TestPartsOfFailedAndPrunedSnapshotsAreDeleted(t *testing.T) {
 		for _, deletesFail := range []bool{false, true} {
 			for failing := range len(parts) + 1 { // the last write is the head
 				before, _ := n.stored()
-				n.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/snapshot/", Skip: failing, Applied: applied, Err: remote.ErrUnavailable})
+				n.bucket.Add(memory.Fault{
+					Ops: memory.OpPut, Key: "cluster/snapshot/", Skip: failing, Applied: applied,
+					Err: remote.ErrUnavailable,
+				})
 				isHead := failing == len(parts)
 				if deletesFail && !isHead {
 					n.bucket.Add(memory.Fault{Ops: memory.OpDelete, Err: remote.ErrUnavailable})
@@ -236,7 +249,8 @@ func TestStartupChecksReadSegmentPartsOnlyIfAnUploadIsMissing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got, reads := lost(false)+lost(true), n.bucket.Calls(memory.OpRead, parts[len(parts)-1]); got != "" || len(reads) > 0 {
+	got := lost(false) + lost(true)
+	if reads := n.bucket.Calls(memory.OpRead, parts[len(parts)-1]); got != "" || len(reads) > 0 {
 		t.Errorf("the checks report %q after %d reads of a segment part", got, len(reads))
 	}
 	if remove(39); lost(true) != "" {

@@ -20,10 +20,14 @@ import (
 func partedState() State {
 	st := sampleState()
 	st.Segments = append(st.Segments, tiers.RemoteSegment{
-		ID: tiers.SegmentID{15: 1}, Partition: tiers.PartitionID{Topic: tiers.TopicID{7}, Index: math.MaxInt32}, Gen: math.MaxInt32,
-		Base: math.MaxInt64 - 1, End: math.MaxInt64, Epochs: tiers.Lineage{{Epoch: math.MaxInt32, Start: math.MaxInt64 - 1}},
-		State: tiers.DeleteStarted, MaxTimestamp: math.MinInt64, Size: math.MaxInt64, MetaSize: math.MaxInt64, CRC32C: math.MaxUint32,
-		Generation: math.MaxInt64, CopierEpoch: math.MaxInt32, Copier: math.MaxInt32, CreatedAt: time.UnixMilli(-1).UTC(),
+		ID: tiers.SegmentID{15: 1}, Partition: tiers.PartitionID{Topic: tiers.TopicID{7}, Index: math.MaxInt32},
+		Gen:  math.MaxInt32,
+		Base: math.MaxInt64 - 1, End: math.MaxInt64,
+		Epochs: tiers.Lineage{{Epoch: math.MaxInt32, Start: math.MaxInt64 - 1}},
+		State:  tiers.DeleteStarted, MaxTimestamp: math.MinInt64,
+		Size: math.MaxInt64, MetaSize: math.MaxInt64, CRC32C: math.MaxUint32,
+		Generation: math.MaxInt64, CopierEpoch: math.MaxInt32, Copier: math.MaxInt32,
+		CreatedAt: time.UnixMilli(-1).UTC(),
 	}, tiers.RemoteSegment{
 		ID: tiers.SegmentID{15: 2}, Partition: tiers.PartitionID{Topic: tiers.TopicID{8}}, Gen: 1, End: 1,
 		Epochs: tiers.Lineage{{}}, State: tiers.DeleteStarted, MaxTimestamp: -1, CreatedAt: time.UnixMilli(0).UTC(),
@@ -106,7 +110,8 @@ func TestOutlineDoesNotDecodeSegments(t *testing.T) {
 	}
 	want := sampleState()
 	want.Segments, want.Offsets = nil, nil
-	if got, err := decodeState(bytes.NewReader(append(front, "garbage"...)), outlineOnly); err != nil || !reflect.DeepEqual(got, want) {
+	got, err := decodeState(bytes.NewReader(append(front, "garbage"...)), outlineOnly)
+	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	released, err := os.ReadFile("testdata/snapshot-v1")

@@ -27,7 +27,9 @@ const (
 
 // readSnapshot reads a snapshot from the bucket. corrupt is set if one of the objects that it needs
 // is missing or invalid.
-func readSnapshot(ctx context.Context, b remote.Bucket, n snapshotName, d depth) (st State, at time.Time, corrupt, err error) {
+func readSnapshot(
+	ctx context.Context, b remote.Bucket, n snapshotName, d depth,
+) (st State, at time.Time, corrupt, err error) {
 	var head *headDoc
 	o, corrupt, err := remote.ReadSound(ctx, b, n.key(), maxObject, func(raw []byte) (err error) {
 		st, head, err = decodeFirst(raw, d)
@@ -140,7 +142,8 @@ func (h *headDoc) assemble(bodies [][]byte, d depth) (State, error) {
 		st.Segments = append(st.Segments, s)
 	}
 	if len(st.Segments) != h.Segments {
-		return State{}, fmt.Errorf("the snapshot has %d segments, but its head specifies %d", len(st.Segments), h.Segments)
+		return State{}, fmt.Errorf("the snapshot has %d segments, but its head specifies %d",
+			len(st.Segments), h.Segments)
 	}
 	return st, st.Valid()
 }

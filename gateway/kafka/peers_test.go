@@ -490,7 +490,8 @@ func TestFormatBetweenNodes(t *testing.T) {
 func TestClientRequestLimitDoesNotApplyToFollowers(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
 	r.srv.lim.MaxRequestBytes, r.srv.lim.MaxControlBytes = 1<<10, 1<<10
-	if got, err := r.mustConnect(secretOf(2, "s")).Fetch(t.Context(), make([]replica.Fetch, 5000), 0); err != nil || len(got) != 5000 {
+	got, err := r.mustConnect(secretOf(2, "s")).Fetch(t.Context(), make([]replica.Fetch, 5000), 0)
+	if err != nil || len(got) != 5000 {
 		t.Errorf("%d responses: %v", len(got), err)
 	}
 }

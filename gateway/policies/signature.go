@@ -76,7 +76,8 @@ const maxSignature = 1 << 10
 func (c *Catalog) admit(op, digest, signature string) error {
 	if len(signature) > maxSignature {
 		return tiers.E(tiers.InvalidRequest, op, digest, "%w",
-			plugins.Fail(plugins.Signature, "the signature has %d bytes; the limit is %d", len(signature), maxSignature))
+			plugins.Fail(plugins.Signature, "the signature has %d bytes; the limit is %d",
+				len(signature), maxSignature))
 	}
 	if !c.o.RequireSignature && (signature == "" || len(c.o.Keys) == 0) {
 		return nil

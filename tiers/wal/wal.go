@@ -113,7 +113,8 @@ func Open(ctx context.Context, o Options) (*WAL, error) {
 	o.Config = o.WithDefaults()
 	w := &WAL{
 		o: o, cache: newBlockCache(o.CacheBytes), index: newIndex(), backlog: backlog{waiting: map[*Log]int64{}}, maxExtents: maxExtents,
-		requests: make(chan *request), urgent: make(chan struct{}, 1), appended: make(chan struct{}, 1), maxValue: maxValue,
+		requests: make(chan *request), urgent: make(chan struct{}, 1), appended: make(chan struct{}, 1),
+		maxValue: maxValue,
 		progress: make(chan struct{}), watchers: map[tiers.PartitionID]chan struct{}{}, failures: map[string]error{},
 	}
 	w.buffer = buffer{budget: semaphore.NewWeighted(o.BufferBytes), wake: make(chan struct{}, 1), inFlight: map[int64]int{}}

@@ -8,6 +8,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
+type segmentRows = iter.Seq2[tiers.RemoteSegment, error]
+
 // testScanState checks that a scan is one consistent view, and that writes do not wait for it.
 func testScanState(b *bench) {
 	topic := b.topic("t", 2)
@@ -17,7 +19,7 @@ func testScanState(b *bench) {
 	b.copied(first, 0)
 	want := b.dump()
 	var got control.State
-	b.must(control.ScanState(b.ctx, b.Store, func(st control.State, segments iter.Seq2[tiers.RemoteSegment, error]) error {
+	b.must(control.ScanState(b.ctx, b.Store, func(st control.State, segments segmentRows) error {
 		got = st
 		b.must(b.DeleteStarted(b.ctx, second, late.ID))
 		b.copied(b.fence(tiers.PartitionID{Topic: b.topic("u", 1).ID}), 0)
@@ -30,8 +32,9 @@ func testScanState(b *bench) {
 	equal(b.t, "the scanned state", got, want)
 
 	enough := errors.New("enough")
-	err := control.ScanState(b.ctx, b.Store, func(_ control.State, segments iter.Seq2[tiers.RemoteSegment, error]) error {
-		for range segments {
+	err := control.ScanState(b.ctx, b.Store, func(_ control.State, segments segmentRows) error {
+		for _, err := range segments {
+			b.must(err)
 			break
 		}
 		return enough

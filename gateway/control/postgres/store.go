@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"regexp"
 	"sync"
 	"sync/atomic"
@@ -163,8 +162,10 @@ func (s *Store) Dump(ctx context.Context) (st control.State, err error) {
 }
 
 // ScanState implements [control.ScanState] in a read-only transaction, which blocks no write.
-func (s *Store) ScanState(ctx context.Context, visit func(control.State, iter.Seq2[tiers.RemoteSegment, error]) error) error {
-	return engine{s}.Read(ctx, "dump control plane", func(tx sqlstore.Tx) error { return sqlstore.ScanState(tx, visit) })
+func (s *Store) ScanState(ctx context.Context, visit sqlstore.Visitor) error {
+	return engine{s}.Read(ctx, "dump control plane", func(tx sqlstore.Tx) error {
+		return sqlstore.ScanState(tx, visit)
+	})
 }
 
 // Warnings returns the server settings under which the database can lose commits.

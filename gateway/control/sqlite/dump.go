@@ -3,7 +3,6 @@ package sqlite
 import (
 	"context"
 	"errors"
-	"iter"
 	"strconv"
 
 	"github.com/ncruces/go-sqlite3"
@@ -28,7 +27,7 @@ func (s *Store) Dump(ctx context.Context) (st control.State, err error) {
 }
 
 // ScanState implements [control.ScanState].
-func (s *Store) ScanState(ctx context.Context, visit func(control.State, iter.Seq2[tiers.RemoteSegment, error]) error) error {
+func (s *Store) ScanState(ctx context.Context, visit sqlstore.Visitor) error {
 	return s.readImage(ctx, func(tx sqlstore.Tx) error { return sqlstore.ScanState(tx, visit) })
 }
 

@@ -62,21 +62,21 @@ func (f *frozen) ReadAt(p []byte, off int64) (n int, err error) {
 	if f.err != nil {
 		return 0, f.err
 	}
-	for n < len(p) && err == nil {
+	for n < len(p) {
 		at := off + int64(n)
 		if at >= f.size {
 			return n, io.EOF
 		}
-		within, read := at%pageSize, 0
+		within := at % pageSize
 		piece := p[n:][:min(int64(len(p)-n), pageSize-within, f.size-at)]
 		if page := f.saved[at-within]; page != nil {
-			read = copy(piece, page[within:])
-		} else {
-			read, err = f.main.f.ReadAt(piece, at)
+			copy(piece, page[within:])
+		} else if read, err := f.main.f.ReadAt(piece, at); err != nil {
+			return n + read, err
 		}
-		n += read
+		n += len(piece)
 	}
-	return n, err
+	return n, nil
 }
 
 func (*frozen) WriteAt([]byte, int64) (int, error) { return 0, sqlite3.READONLY }

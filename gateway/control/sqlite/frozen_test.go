@@ -30,7 +30,8 @@ func loaded(t *testing.T, fs fsys.FS, walPages int64) (*sqlite.Store, control.St
 	for i := range 2000 {
 		base := tiers.Offset(i)
 		st.Segments = append(st.Segments, tiers.RemoteSegment{
-			ID: tiers.SegmentID{1, byte(i), byte(i >> 8)}, Partition: tiers.PartitionID{Topic: id}, Gen: 1, Base: base, End: base + 1,
+			ID: tiers.SegmentID{1, byte(i), byte(i >> 8)}, Partition: tiers.PartitionID{Topic: id},
+			Gen: 1, Base: base, End: base + 1,
 			Epochs: tiers.Lineage{{Start: base}}, State: tiers.CopyFinished, Size: 1, CreatedAt: controltest.Start(),
 		})
 	}

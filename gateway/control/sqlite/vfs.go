@@ -74,7 +74,8 @@ func (d *disk) Open(name string, flags vfs.OpenFlag) (vfs.File, vfs.OpenFlag, er
 			return nil, flags, errors.Join(err, f.Close())
 		}
 	}
-	opened := &file{f: f, disk: d, created: flags&vfs.OPEN_CREATE != 0, log: strings.HasSuffix(name, walSuffix), main: name == mainName}
+	opened := &file{f: f, disk: d, created: flags&vfs.OPEN_CREATE != 0}
+	opened.log, opened.main = strings.HasSuffix(name, walSuffix), name == mainName
 	if opened.main {
 		d.main = opened
 	}

@@ -39,7 +39,8 @@ func serveAlone(t *testing.T, store Store, bucket *memory.Bucket) *Member {
 	t.Helper()
 	ctx := t.Context()
 	m, err := Join(ctx, Options{
-		Node: 1, Store: store, Bucket: bucket, Log: hclog.NewNullLogger(), Lease: 10 * time.Second, SnapshotEvery: time.Minute,
+		Node: 1, Store: store, Bucket: bucket, Log: hclog.NewNullLogger(),
+		Lease: 10 * time.Second, SnapshotEvery: time.Minute,
 	}, Disk{ID: "disk", Adopt: func([]control.Topic) error { return nil }})
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +86,8 @@ func TestControllerWritesLargeSnapshotsInPartsAtLevel2(t *testing.T) {
 		m := serveAlone(t, store, bucket)
 		large := control.Document{Kind: "k", Body: make([]byte, 13<<20)} // over 16 MiB in base64
 		_, err := store.PutDocument(ctx, m.Session(), large)
-		if err := errors.Join(err, m.format.Require(ctx, format.SnapshotParts), m.Snapshot(ctx), m.Leave(ctx)); err != nil {
+		err = errors.Join(err, m.format.Require(ctx, format.SnapshotParts), m.Snapshot(ctx), m.Leave(ctx))
+		if err != nil {
 			t.Fatal(err)
 		}
 		st, report, err := control.ReadJournal(ctx, bucket)

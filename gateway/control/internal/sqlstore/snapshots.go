@@ -44,8 +44,11 @@ func ReadState(t Tx) (st control.State, err error) {
 
 const segmentOrder = "ORDER BY topic, idx, gen, base, id"
 
+// Visitor is the callback of [control.ScanState].
+type Visitor = func(control.State, iter.Seq2[tiers.RemoteSegment, error]) error
+
 // ScanState implements [control.ScanState]. t must provide a consistent view.
-func ScanState(t Tx, visit func(control.State, iter.Seq2[tiers.RemoteSegment, error]) error) error {
+func ScanState(t Tx, visit Visitor) error {
 	st, err := readWithoutSegments(txn{t})
 	if err != nil {
 		return err
