@@ -33,6 +33,7 @@ the share of its fuel that the policy used.`,
 			if err != nil {
 				return err
 			}
+			defer f.printWarnings(c.ErrOrStderr())
 			all, err := author.Bench(c.Context(), h, module, sample, 1000)
 			if err != nil {
 				return err

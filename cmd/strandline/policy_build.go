@@ -64,8 +64,9 @@ func moduleUnderTest(c *cobra.Command, args []string, file string) ([]byte, erro
 	return module, nil
 }
 
-// policyHost runs modules as a node does, and caches their machine code between commands.
-func policyHost(c *cobra.Command, verbose bool) (*wasm.Host, error) {
+// policyHost runs modules as a node does, and caches their machine code between commands. Unless
+// verbose is set, it passes the policy's warnings to warn and discards the rest of its log.
+func policyHost(c *cobra.Command, verbose bool, warn func(string)) (*wasm.Host, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return nil, err
@@ -74,10 +75,15 @@ func policyHost(c *cobra.Command, verbose bool) (*wasm.Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	log := hclog.NewNullLogger()
-	if verbose {
-		log = hclog.New(&hclog.LoggerOptions{Output: c.ErrOrStderr(), Level: hclog.Trace, DisableTime: true})
-	}
+	log := hclog.New(&hclog.LoggerOptions{
+		Output: c.ErrOrStderr(), Level: hclog.Trace, DisableTime: true,
+		Exclude: func(level hclog.Level, text string, fields ...any) bool {
+			if !verbose && level == hclog.Warn && len(fields) == 0 { // the host's own lines have fields
+				warn("the policy logged: " + text)
+			}
+			return !verbose
+		},
+	})
 	return wasm.Open(c.Context(), wasm.Config{
 		Dir: filepath.Join(cache, "strandline", "policies"), Compiler: wasm.Child{Command: []string{self, "policy-compile"}}, Log: log,
 	})

@@ -41,6 +41,7 @@ and counts its decisions. Offsets in errors count the file's records from 0.`,
 			case err != nil:
 				return err
 			case f.records != "":
+				defer f.printWarnings(c.OutOrStdout())
 				return testRecords(c, h, module, sample)
 			case sample.Settings != nil:
 				return usageError{errors.New("--config requires --records, because test cases have their own settings")}
@@ -59,6 +60,7 @@ and counts its decisions. Offsets in errors count the file's records from 0.`,
 					text = "FAIL  " + one.Name + "\n      " + strings.ReplaceAll(err.Error(), "\n", "\n      ")
 				}
 				fmt.Fprintln(c.OutOrStdout(), escapeLines(text))
+				f.printWarnings(c.OutOrStdout())
 			}
 			if failed > 0 {
 				return fmt.Errorf("%d of %s failed", failed, human.Count(len(cases), "test case"))

@@ -25,6 +25,22 @@ type trialFlags struct {
 	module, records, config string
 	nodeConfig              string
 	node                    adminFlags // without a default address, so that the commands work offline
+
+	warnings []string // distinct ones, since they were last printed
+}
+
+func (f *trialFlags) warn(text string) {
+	const most = 10
+	if len(f.warnings) < most && !slices.Contains(f.warnings, text) {
+		f.warnings = append(f.warnings, text)
+	}
+}
+
+func (f *trialFlags) printWarnings(w io.Writer) {
+	for _, text := range f.warnings {
+		human.Fprintf(w, "      warning: %s\n", text)
+	}
+	f.warnings = nil
 }
 
 func (f *trialFlags) add(cmd *cobra.Command) {
@@ -53,7 +69,8 @@ func (f *trialFlags) open(c *cobra.Command, verbose bool) (h author.Host, s auth
 			return h, s, fmt.Errorf("read --records %s: %w", f.records, err)
 		}
 	}
-	h.Host, err = policyHost(c, verbose)
+	h.Warn = f.warn
+	h.Host, err = policyHost(c, verbose, f.warn)
 	return h, s, err
 }
 

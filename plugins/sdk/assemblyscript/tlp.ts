@@ -120,7 +120,13 @@ export class Batch {
   key(r: Record): usize { return this.part(r.keyAt, r.keyLen); }
   /** The address of the value prefix that the manifest requests: this.shown(r) bytes. */
   value(r: Record): usize { return this.part(r.valueAt, this.shown(r)); }
-  shown(r: Record): u32 { return min(r.valueLen, this.valuePrefix); }
+  shown(r: Record): u32 {
+    if (this.valuePrefix == 0 && !warnedOfValues) {
+      warnedOfValues = true;
+      log(Level.Warn, "values are empty, because policy.json lacks needs.value_prefix and the capability read_values");
+    }
+    return min(r.valueLen, this.valuePrefix);
+  }
   /** Headers, if the manifest requests them: for (let h = b.headers(r); h.next();) ... */
   headers(r: Record): Headers { return new Headers(this.part(r.headersAt, r.headersLen), r.headersLen); }
 
@@ -306,6 +312,7 @@ export function compaction(f: (b: Batch, out: Verdicts) => void): void { onCompa
 // Logging, and the counters declared in the manifest.
 @external("tlp", "log") declare function hostLog(level: u32, text: usize, len: u32): void;
 @external("tlp", "metric") declare function hostMetric(id: u32, low: u32, high: u32): void;
+let warnedOfValues = false;
 export enum Level { Trace = 1, Debug, Info, Warn, Error }
 export function log(level: Level, text: string): void {
   const utf8 = String.UTF8.encode(text);

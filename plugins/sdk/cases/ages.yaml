@@ -21,3 +21,5 @@ segments:
 expect:
   expire: 0
   drop-local: 2
+envelope:
+  cut: {ER5: 2} # the node evicts oldest first, and segment 1 stays on disk

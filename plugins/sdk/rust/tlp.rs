@@ -269,6 +269,11 @@ impl Batch<'_> {
     }
     /// The prefix of the value that the manifest requests (`needs.value_prefix`).
     pub fn value<'b>(&'b self, r: &Record) -> &'b [u8] {
+        use std::sync::atomic::{AtomicBool, Ordering};
+        static WARNED: AtomicBool = AtomicBool::new(false);
+        if self.value_prefix == 0 && !WARNED.swap(true, Ordering::Relaxed) {
+            log(WARN, "values are empty, because policy.json lacks needs.value_prefix and the capability read_values");
+        }
         self.part(r.value, r.value_len.min(self.value_prefix))
     }
     /// Key and value of each header, if the manifest requests them.

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/abi"
 	"github.com/strandline-io/strandline/wasm"
@@ -19,6 +21,14 @@ import (
 type Host struct {
 	*wasm.Host
 	Grant plugins.Granted
+	// Warn, if set, receives what does not fail a case but would surprise its author on a node.
+	Warn func(string)
+}
+
+func (h Host) warnf(format string, args ...any) {
+	if h.Warn != nil {
+		h.Warn(fmt.Sprintf(format, args...))
+	}
 }
 
 func (h Host) load(ctx context.Context, module, settings []byte) (*wasm.Policy, error) {
@@ -88,7 +98,9 @@ func (t trial) retention(c *Case) error {
 			wrong = append(wrong, fmt.Errorf("segment %d: the policy decided %s%s, expected %s", i, d.Action, t.reason(d.Reason), want[i]))
 		}
 	}
-	wrong = append(wrong, c.Envelope.check(pass, ds))
+	if wrong = append(wrong, c.Envelope.check(pass, ds)); c.Envelope == nil {
+		t.warnBlocked(pass, ds)
+	}
 	input, err := abi.AppendPass(nil, pass)
 	if err != nil {
 		return err
@@ -102,6 +114,37 @@ func (t trial) retention(c *Case) error {
 	return errors.Join(append(wrong, t.checkRequirements(
 		request{plugins.Retention, input, abi.DecisionsSize(len(ds)), len(ds), 0},
 		request{plugins.Retention, empty, abi.DecisionsSize(0), 0, 0}))...)
+}
+
+// warnBlocked reports the decisions that a node blocks whatever the topic's settings are.
+func (t trial) warnBlocked(pass *plugins.Pass, ds []plugins.Decision) {
+	_, cuts := plugins.Envelope{Percent: 100}.Clamp(pass, pass, ds, 0)
+	for len(cuts) > 0 {
+		first := cuts[0]
+		var indexes []string
+		cuts = slices.DeleteFunc(cuts, func(c plugins.Cut) bool {
+			same := c.Rule == first.Rule && c.Action == first.Action
+			if same {
+				i := slices.IndexFunc(pass.Segments, func(s plugins.Segment) bool { return s.Base == c.Base })
+				indexes = append(indexes, strconv.Itoa(i))
+			}
+			return same
+		})
+		t.host.warnf("a node will not carry out %s for %s %s, because %s; if you expect that, add it to envelope.cut.%s",
+			first.Action, human.Plural(len(indexes), "segment", "segments"),
+			human.Abridge(strings.Join(indexes, ", ")), first.Rule.Words(), string(first.Rule))
+	}
+}
+
+// warnHidden reports the input of a failed case that the manifest hides from the policy.
+func (t trial) warnHidden(records []plugins.Record) {
+	needs := t.Manifest.Needs
+	if needs.ValuePrefix == 0 && slices.ContainsFunc(records, func(r plugins.Record) bool { return len(r.Value) > 0 }) {
+		t.host.warnf(`the policy sees empty values: to read them, add the capability "read_values" and needs.value_prefix to policy.json`)
+	}
+	if !needs.Headers && slices.ContainsFunc(records, func(r plugins.Record) bool { return len(r.Headers) > 0 }) {
+		t.host.warnf(`the policy sees no headers: to read them, add the capability "read_headers" and needs.headers to policy.json`)
+	}
 }
 
 func (t trial) compaction(c *Case) error {
@@ -127,6 +170,9 @@ func (t trial) compaction(c *Case) error {
 		if got != want[i] {
 			wrong = append(wrong, fmt.Errorf("record %d: the policy decided %s%s, expected %s", i, got, t.reason(v.Reason), want[i]))
 		}
+	}
+	if len(wrong) > 0 {
+		t.warnHidden(batch.Records)
 	}
 	show := abi.Show{ValuePrefix: t.Manifest.Needs.ValuePrefix, Headers: t.Manifest.Needs.Headers}
 	input, err := abi.AppendBatch(nil, batch, show)

@@ -251,7 +251,11 @@ func TestVectors(t *testing.T) {
 					}
 				})
 			}
+			log.Reset()
 			run(t, h, module, "", func(r *wasm.Run) { rejectsMalformedInput(t, r) })
+			if !strings.Contains(log.String(), "values are empty, because policy.json lacks needs.value_prefix") {
+				t.Errorf("it read values that it cannot see, and logged only %s", &log)
+			}
 			rejectsWrongTypes(t, h, module)
 			readsStorage(t, h, module, p.Manifest)
 			log.Reset()

@@ -32,6 +32,7 @@ func passesCases(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	h, module := openHost(t), build(t, p)
+	h.Warn = func(text string) { t.Errorf("a template causes the warning %s", text) }
 	cases, err := ReadCases(filepath.Join(dir, sdk.Cases), nil)
 	if err != nil {
 		t.Fatal(err)

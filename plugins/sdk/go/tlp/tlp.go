@@ -219,7 +219,16 @@ func (b *Batch) Topic() string { return string(b.part(b.topic, b.length)) }
 func (b *Batch) Key(r *Record) []byte { return b.part(r.key, r.keyLen) }
 
 // Value returns the prefix of the value that the manifest requests (needs.value_prefix).
-func (b *Batch) Value(r *Record) []byte { return b.part(r.value, min(r.ValueLen, b.ValuePrefix)) }
+// Without that request, the value is empty and the first call logs a warning.
+func (b *Batch) Value(r *Record) []byte {
+	if b.ValuePrefix == 0 && !warnedOfValues {
+		warnedOfValues = true
+		Log(Warn, "values are empty, because policy.json lacks needs.value_prefix and the capability read_values")
+	}
+	return b.part(r.value, min(r.ValueLen, b.ValuePrefix))
+}
+
+var warnedOfValues bool
 
 // Headers iterates over the header keys and values, if the manifest requests them.
 func (b *Batch) Headers(r *Record) iter.Seq2[[]byte, []byte] {
