@@ -93,6 +93,10 @@ func warnings(h broker.Health) []string {
 		out = append(out, fmt.Sprintf("retention is suspended in %d of this node's partitions because their retention policies are failing, including %s since %s: %s (see `strandline policy status`)",
 			h.OnHold, p.Partition, p.Since.UTC().Format(time.RFC3339), p.Err))
 	}
+	if h.Uncompacted > 0 {
+		out = append(out, fmt.Sprintf("compaction is failing in %d of this node's partitions, including %s "+
+			"(see `strandline policy status` or `strandline topic compact`)", h.Uncompacted, h.UncompactedBy))
+	}
 	if !h.Silent.IsZero() {
 		out = append(out, "the data directory's disk has been unresponsive since "+h.Silent.UTC().Format(time.RFC3339)+", so no writes are acknowledged; check dmesg and SMART")
 	}

@@ -48,6 +48,9 @@ type Health struct {
 
 	WAL           error // why appends to object-first topics are waiting
 	Consolidation error // one partition's failure to consolidate or prune its WAL
+
+	Uncompacted   int   // partitions whose last compaction pass failed
+	UncompactedBy error // the failure of one of them
 }
 
 // CopiesFail is a partition whose uploads fail.
@@ -137,6 +140,10 @@ func (h *Health) see(s *slot, now time.Time) {
 	}
 	if v.WAL.Err != nil {
 		h.Consolidation = tiers.E(tiers.Other, "move WAL records into segments of", name, "%w", v.WAL.Err)
+	}
+	if v.CompactionErr != nil {
+		h.Uncompacted++
+		h.UncompactedBy = fmt.Errorf("%s: %w", name, v.CompactionErr)
 	}
 	if f := v.Held; f != nil {
 		h.Held++

@@ -28,6 +28,8 @@ type View struct {
 	Held    *plan.Future // segment retained only by a future timestamp, if any
 	Gone    *Gone        // last remote segment found missing, if any
 
+	CompactionErr error // why the last compaction pass failed, or nil
+
 	// LocalLogEnd is the end of the local log. In a sealed partition it can be below LogEnd.
 	LocalLogEnd tiers.Offset
 	WAL         WALView // zero unless the partition is sealed
@@ -137,6 +139,7 @@ func (s *state) onView() *View {
 	v := &View{History: s.history, Epoch: s.id.Epoch, Err: s.offline(), Copying: s.uploader.trouble, Gone: s.evictor.gone, Hold: s.policy.hold}
 	if v.Err == nil {
 		v.Watermarks, v.index = s.marks(), s.index
+		v.CompactionErr = s.cleaner.last.Err
 		v.authority = s.authority()
 		v.Lineage, v.localLineage = v.authority.lineage, s.local.Lineage()
 		v.files, v.tiered, v.tokens, v.blank = s.onFiles(), s.tiered(), s.tokens(), s.blank
@@ -192,6 +195,7 @@ func (s *state) onPublished(v *View) {
 func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.tokens == w.tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
 		v.LocalLogEnd == w.LocalLogEnd && v.WAL == w.WAL && v.erasures == w.erasures && v.recopying == w.recopying && slices.Equal(v.electable, w.electable) &&
+		errors.Is(v.CompactionErr, w.CompactionErr) &&
 		v.files == w.files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.tiered == w.tiered && v.blank == w.blank && v.lag == w.lag && v.index == w.index &&
 		v.authority.equal(w.authority) && slices.Equal(v.localLineage, w.localLineage)
 }

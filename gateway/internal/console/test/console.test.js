@@ -162,6 +162,20 @@ test("a dry run appears on the map, and decisions in the journal", async (t) => 
   await button(page, "Dry run: keep").first().waitFor();
 });
 
+test("the journal does not report a pass on probation as a removal", async (t) => {
+  const page = await open(t, "policies");
+  const pass = { kept: 1, superseded: 3, policy_dropped: 2002, shadow_differences: 7 };
+  const entry = { at: new Date().toISOString(), topic: "orders", partition: 0, policy: "erase@1", cuts: [], error: "" };
+  const decisions = [
+    { ...entry, compaction: { ...pass, probation: true } },
+    { ...entry, partition: 1, compaction: pass, shadow: true },
+  ];
+  await page.route("**/policies/journal*", (route) => route.fulfill({ json: { decisions } }));
+  await show(page, server, "topic?topic=payments&tab=policy");
+  await see(region(page, "Journal"), "nothing was removed; the pass would remove 3 superseded and 2002 by policy");
+  await see(region(page, "Journal"), "not applied: decided 7 records differently");
+});
+
 test("switch progress", async (t) => {
   const page = await open(t, "topic?topic=orders&tab=switch");
   assert.deepEqual((await cells(page, "orders/0")).slice(1, 6), ["phase-2", "0", "100", "150", "100%"]);

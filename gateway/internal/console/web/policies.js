@@ -81,10 +81,15 @@ export async function policyTab({ name: topic }) {
 }
 
 /** @param {PolicyDecision} decision */
-function outcome({ error, compaction, expired, freed, cuts }) {
+function outcome({ error, compaction, shadow, expired, freed, cuts }) {
   if (error) return `Failed: ${error}`;
-  if (compaction)
-    return `Kept ${format.count(compaction.kept, "record")}; removed ${compaction.superseded} superseded and ${compaction.policy_dropped} by policy`;
+  if (compaction) {
+    if (shadow)
+      return `Shadow policy, not applied: decided ${format.count(compaction.shadow_differences, "record")} differently`;
+    const counts = `${compaction.superseded} superseded and ${compaction.policy_dropped} by policy`;
+    if (compaction.probation) return `On probation, so nothing was removed; the pass would remove ${counts}`;
+    return `Kept ${format.count(compaction.kept, "record")}; removed ${counts}`;
+  }
   const blocked = cuts.length > 0 ? `; safety limits blocked ${format.count(cuts.length, "action")}` : "";
   return `Expired ${format.count(expired, "segment")} and evicted ${format.number(freed)} from disk${blocked}`;
 }

@@ -238,6 +238,8 @@ export interface CompactionCounts {
   kept: number;
   superseded: number;
   policy_dropped: number;
+  shadow_differences: number;
+  probation?: boolean;
 }
 export interface Polled {
   records: Record[];
