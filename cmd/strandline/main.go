@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func main() {
@@ -36,7 +38,7 @@ func exitCode(err error) int {
 
 // errorText prefixes err with the program's name, unless it already starts with it.
 func errorText(err error) string {
-	text := escapeLines(err.Error())
+	text := escapeLines(human.Abridge(err.Error()))
 	if strings.HasPrefix(text, "strandline ") || strings.HasPrefix(text, "strandline: ") {
 		return text
 	}

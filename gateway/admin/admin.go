@@ -39,7 +39,7 @@ import (
 // Limits on each request and connection.
 const (
 	maxBody       = 1 << 20
-	maxHeader     = 64 << 10
+	maxHeader     = 256 << 10 // fits a query with 64 KiB of policy settings, even if every byte is escaped
 	headerTimeout = 5 * time.Second
 	readTimeout   = 30 * time.Second
 	writeTimeout  = 30 * time.Second

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
@@ -103,7 +104,7 @@ func (s *Server) audit(r *http.Request, rt route, result string, err error) {
 		{"request", string(body)},
 		{"reset", strings.Join(state.reset, ",")},
 		{"forwarded_for", r.Header.Get("X-Forwarded-For")},
-		{"err", message(err)},
+		{"err", human.Abridge(message(err))},
 	} {
 		if field[1] != "" {
 			details = append(details, field[0], field[1])

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -122,7 +123,7 @@ func writeProblem(w http.ResponseWriter, status int, kind, detail string) {
 }
 
 func sendProblem(w http.ResponseWriter, p client.Problem) {
-	p.Title = http.StatusText(p.Status)
+	p.Title, p.Detail = http.StatusText(p.Status), human.Abridge(p.Detail)
 	raw, err := json.Marshal(p)
 	if err != nil { // unreachable: the value has only strings and numbers
 		raw = []byte("{}")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -196,6 +197,5 @@ func detail(err error) *string {
 	if err == nil {
 		return nil
 	}
-	s := err.Error()
-	return &s
+	return new(human.Abridge(err.Error()))
 }

@@ -152,7 +152,11 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
+	path, _, _ = strings.Cut(path, "?") // errors omit the query, which can be long
 	resp, err := c.http.Do(req)
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		failed.URL, _, _ = strings.Cut(failed.URL, "?")
+	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return fmt.Errorf("call the admin API: %w (set %s to the CA certificate)", err, CAFileVariable)
 	}
