@@ -82,6 +82,11 @@ func activateCompaction(c *cobra.Command, a *adminFlags, topic, policy, config s
 	}) {
 		return usageError{fmt.Errorf("nothing was changed: %s can permanently drop the latest record of a key; preview it with `strandline policy explain`, then add --yes", policy)}
 	}
+	if !yes { // the previous policy may have kept records that this one removes
+		if err := checkDeletion(c, a, topic, changes, false); err != nil {
+			return err
+		}
+	}
 	if err := node.AlterConfigs(ctx, topic, changes); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 
 func policyPushCommand() *cobra.Command {
 	var a adminFlags
-	var pin string
+	var pin, config string
 	var replace bool
 	cmd := &cobra.Command{
 		Use:   "push FILE|URL",
@@ -18,6 +18,9 @@ func policyPushCommand() *cobra.Command {
 		Long: `Stores a module under its digest in the bucket, or in the data directory of a node without
 a bucket. The signature in FILE.sig is uploaded too, if it exists. Pushing is idempotent.
 A module from an HTTPS URL must match --sha256.
+
+The node rejects a module that fails its self-test with the settings of --config, which are
+not stored. Without them, a module that requires settings is tested only when it is activated.
 
 NAME@VERSION identifies one module, so a changed module needs a new version. --replace
 reassigns the name instead; topics keep the module that they use. To test a module before
@@ -29,7 +32,11 @@ you push it, use "policy explain".`,
 			if err != nil {
 				return err
 			}
-			m, err := a.client().PushPolicy(c.Context(), module, signature, replace)
+			config, err := readPolicyConfig(config)
+			if err != nil {
+				return err
+			}
+			m, err := a.client().PushPolicyWith(c.Context(), module, signature, config, replace)
 			if err != nil {
 				return err
 			}
@@ -42,6 +49,7 @@ you push it, use "policy explain".`,
 	}
 	a.add(cmd)
 	cmd.Flags().StringVar(&pin, "sha256", "", "expected digest of the module; required for a URL")
+	cmd.Flags().StringVar(&config, "config", "", "settings for the self-test, as a JSON object or @FILE")
 	cmd.Flags().BoolVar(&replace, "replace", false, "reassign NAME@VERSION to this module if a different module already has that name and version")
 	return cmd
 }

@@ -9,6 +9,7 @@ import (
 func policyRollbackCommand() *cobra.Command {
 	var a adminFlags
 	var kind kindFlag
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "rollback TOPIC",
 		Short: "Restore a topic's previous policy and its settings",
@@ -18,6 +19,9 @@ an older policy, find it with "policy list" and use "policy activate".`,
 		Args:    exactly("the name of the topic"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if kind.compaction(c.Context(), a.client(), args[0], "") {
+				if err := checkCompactionRollback(c, &a, args[0], yes); err != nil {
+					return err
+				}
 				return showCompactionPolicy(c, &a, args[0], a.client().RollbackCompactionPolicy)
 			}
 			return changePolicy(c, &a, args[0], func(node *client.Client) error {
@@ -28,5 +32,21 @@ an older policy, find it with "policy list" and use "policy activate".`,
 	}
 	a.add(cmd)
 	kind.add(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, "restore a compaction policy without a preview of the records that it deletes")
 	return cmd
+}
+
+// checkCompactionRollback previews the previous compaction policy, unless yes is set.
+func checkCompactionRollback(c *cobra.Command, a *adminFlags, topic string, yes bool) error {
+	if yes {
+		return nil
+	}
+	p, err := a.client().TopicPolicy(c.Context(), topic)
+	if err != nil || p.Compaction == nil || p.Compaction.PreviousSettings == "" {
+		return err // the rollback itself reports that there is no previous policy
+	}
+	return checkDeletion(c, a, topic, map[string]*string{
+		"strandline.compaction.policy":        &p.Compaction.Previous,
+		"strandline.compaction.policy.config": &p.Compaction.PreviousSettings,
+	}, false)
 }

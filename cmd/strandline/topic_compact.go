@@ -96,7 +96,11 @@ func printPass(w io.Writer, topic string, pass client.CompactionPass) {
 		rewritten = fmt.Sprintf("rewrote %s of segments as %s", humanBytes(pass.BytesBefore), humanBytes(pass.BytesAfter))
 	}
 	human.Fprintf(w, "%s/%d: %s; %s\n", topic, pass.Partition, countsText(pass.CompactionCounts), rewritten)
-	if pass.Deferred > 0 {
+	if pass.Pinned > 0 {
+		fmt.Fprintln(w, "  a key's latest record cannot be dropped while another record of the key remains: "+
+			"if the policy keeps superseded records, it must drop all records of that key (see `strandline policy explain --key`)")
+	}
+	if pass.Deferred > pass.Pinned {
 		fmt.Fprintln(w, "  deferred records are still stored: check that all replicas are in sync (`strandline cluster status`), then roll and compact again")
 	}
 	fmt.Fprint(w, unexaminedText(pass, "they are in the active segment or newer than min.compaction.lag.ms"))
@@ -136,7 +140,8 @@ func countsText(n client.CompactionCounts) string {
 	add(n.PolicyDropped, "dropped by the policy")
 	add(n.Keyless, "dropped for having no key")
 	add(n.Unreadable, "dropped as aborted or below the log start offset")
-	add(n.Deferred, "deferred to a later pass")
+	add(n.Pinned, "kept so as not to expose another record of the key")
+	add(n.Deferred-n.Pinned, "deferred to a later pass")
 	add(n.ShadowDifferences, "decided differently by the shadow policy")
 	if n.Probation {
 		parts = append(parts, "nothing was removed because the new policy is still on probation")

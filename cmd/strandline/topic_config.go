@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -25,8 +24,9 @@ func topicConfigCommand() *cobra.Command {
 		Short: "Show or change the settings of a topic",
 		Long: `Shows a topic's settings, or changes settings and shows their new values.
 
-If a change would delete records, through retention or by disabling remote storage, the
-command lists them and requires --yes.`,
+If a change would delete records, the command lists them and asks, unless you pass --yes.
+Without a terminal, a deletion through retention or by disabling remote storage requires
+--yes, and a deletion through compaction is only a warning.`,
 		Example: "  strandline topic config orders\n" +
 			"  strandline topic config orders --set segment.ms=10m --unset strandline.ack\n" +
 			"  strandline topic config orders --set retention.ms=1d12h --yes",
@@ -55,33 +55,6 @@ command lists them and requires --yes.`,
 	cmd.Flags().StringArrayVarP(&unset, "unset", "u", nil, "a setting to reset to its default; can be given several times")
 	cmd.Flags().BoolVar(&yes, "yes", false, "apply the change even if it deletes records")
 	return cmd
-}
-
-// checkDeletion prints the records that a change would delete, and returns an error unless yes
-// is set.
-func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[string]*string, yes bool) error {
-	effects, err := a.client().CheckConfigs(c.Context(), topic, changes)
-	if err != nil || len(effects) == 0 {
-		return err
-	}
-	w := c.ErrOrStderr()
-	fmt.Fprintln(w, "with these settings, retention deletes:")
-	for _, e := range effects {
-		if e.Unknown != "" {
-			human.Fprintf(w, "  %s/%d: unknown, the partition is unavailable: %s\n", topic, e.Partition, e.Unknown)
-			continue
-		}
-		if e.NewLogStart <= e.LogStart {
-			human.Fprintf(w, "  %s/%d: no records, only second copies: %s on disk, %s in the bucket\n", topic, e.Partition, humanBytes(e.LocalBytes), humanBytes(e.RemoteBytes))
-			continue
-		}
-		human.Fprintf(w, "  %s/%d: all records at offsets [%d,%d), segments: %d, %s on disk, %s in the bucket\n",
-			topic, e.Partition, e.LogStart, e.NewLogStart, e.Segments, humanBytes(e.LocalBytes), humanBytes(e.RemoteBytes))
-	}
-	if !yes {
-		return usageError{errors.New("nothing was changed: pass --yes to confirm")}
-	}
-	return nil
 }
 
 func settingChanges(set, unset []string) (map[string]*string, error) {

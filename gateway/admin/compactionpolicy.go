@@ -20,6 +20,7 @@ func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *clien
 		return nil
 	}
 	out := &client.CompactionPolicy{Digest: p.Module, Settings: p.Settings, Shadow: shadow.Module, Previous: previous.Module}
+	out.PreviousSettings = previous.Settings
 	if p.Module != "" {
 		out.Name = s.o.Policies.Name(ctx, p.Module)
 	}

@@ -38,6 +38,9 @@ func (s *Server) pushPolicy(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	q := r.URL.Query()
+	if err := s.o.Policies.SelfTest(r.Context(), module, q.Get("signature"), q.Get("settings")); err != nil {
+		return err
+	}
 	m, err := s.o.Policies.Push(r.Context(), module, q.Get("signature"), q.Get("replace") == "true")
 	if err != nil {
 		return err

@@ -80,7 +80,7 @@ func (s *Server) topicRoutes() []route {
 		{"GET " + topicPath, scopeRead, s.getTopic, "Describe topic", nil, returns(client.TopicDetail{})},
 		{"DELETE " + topicPath, scopeAdmin, s.deleteTopic, "Delete topic", nil, noContent()},
 		{"GET " + topicPath + "/configs", scopeRead, s.getConfigs, "Get topic settings", nil, returns(client.Configs{})},
-		{"PATCH " + topicPath + "/configs?check_only=boolean", scopeAdmin, s.patchConfigs, "Change topic settings", map[string]*string{}, responses{200: client.ConfigCheck{}, 204: nil}},
+		{"PATCH " + topicPath + "/configs?check_only=boolean&compaction=boolean", scopeAdmin, s.patchConfigs, "Change topic settings", map[string]*string{}, responses{200: client.ConfigCheck{}, 204: nil}},
 		{"POST " + topicPath + "/partitions", scopeAdmin, s.addPartitions, "Add partitions", client.PartitionCount{}, returns(client.Topic{})},
 		{"POST " + topicPath + "/purge", scopeAdmin, s.purgeTopic, "Purge topic", client.Purge{}, returns(client.Purged{})},
 		{"GET " + topicPath + "/switch", scopeRead, s.getSwitch, "Get switch status", nil, returns(client.SwitchStatus{})},
@@ -134,7 +134,7 @@ func (s *Server) policyRoutes() []route {
 	const explainCompaction = partitionPath + "/compaction/explain?policy&settings&signature&key&offset=integer"
 	return []route{
 		{"GET /v1/policies", scopeRead, s.listPolicies, "List policies", nil, returns(policyList{})},
-		{"POST /v1/policies?signature&replace=boolean", scopeAdmin, s.pushPolicy, "Push policy", wasmModule, responses{201: client.PolicyModule{}}},
+		{"POST /v1/policies?signature&settings&replace=boolean", scopeAdmin, s.pushPolicy, "Push policy", wasmModule, responses{201: client.PolicyModule{}}},
 		{"DELETE /v1/policies/{policy}", scopeAdmin, s.deletePolicy, "Delete policy", nil, noContent()},
 		{"GET /v1/policies/journal?topic&limit=integer&replay=boolean", scopeRead, s.policyJournal, "Get policy journal", nil, returns(decisionList{})},
 		{"GET " + topicPath + "/policy", scopeRead, s.getPolicy, "Get policy status", nil, returns(client.TopicPolicy{})},

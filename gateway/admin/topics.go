@@ -189,5 +189,16 @@ func (s *Server) checkConfigs(w http.ResponseWriter, r *http.Request, topic stri
 		}
 		out.Effects = append(out.Effects, c)
 	}
+	if r.URL.Query().Get("compaction") == "true" {
+		removals, err := s.o.Broker.CompactionEffects(r.Context(), topic, ops)
+		if err != nil {
+			return err
+		}
+		for _, e := range removals {
+			out.Compaction = append(out.Compaction, client.CompactionEffect{
+				CompactionCounts: client.CompactionCounts(e.CompactionCounts), Partition: e.Partition, Unknown: message(e.Unknown),
+			})
+		}
+	}
 	return writeJSON(w, http.StatusOK, out)
 }

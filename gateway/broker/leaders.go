@@ -19,6 +19,7 @@ type leaderMethods struct {
 	opened          mesh.Method[tiers.TopicPartition, struct{}]
 	holdings        mesh.Method[tiers.TopicPartition, holdings]
 	forecast        mesh.Method[forecastRequest, partition.Forecast]
+	preview         mesh.Method[previewRequest, partition.CompactionCounts]
 	listOffset      mesh.Method[offsetRequest, partition.OffsetAt]
 	resetLastPolled mesh.Method[groupRequest, struct{}]
 	purge           mesh.Method[purgeRequest, struct{}]
@@ -39,6 +40,7 @@ func (b *Broker) registerMethods() {
 		opened:          mesh.Register(m, "broker.opened", b.awaitLocal),
 		holdings:        mesh.Register(m, "broker.holdings", b.localHoldings),
 		forecast:        mesh.Register(m, "broker.forecast", b.localForecast),
+		preview:         mesh.Register(m, "broker.preview-compaction", b.localPreview),
 		listOffset:      mesh.Register(m, "broker.list-offset", b.localOffset),
 		resetLastPolled: mesh.Register(m, "broker.forget-polled", b.resetLastPolled),
 		purge:           mesh.Register(m, "broker.purge", b.purgeLocal),

@@ -240,7 +240,7 @@ func (r *CompactionResult) add(round *cleaner.Round) {
 	r.PolicyDropped += n[cleaner.PolicyDropped]
 	r.Keyless += n[cleaner.Keyless]
 	r.Unreadable += n[cleaner.Unreadable]
-	r.Deferred = n[cleaner.Pinned] + n[cleaner.Unreplicated]
+	r.Deferred, r.Pinned = n[cleaner.Pinned]+n[cleaner.Unreplicated], n[cleaner.Pinned]
 	r.ShadowDifferences += round.ShadowDifferences
 }
 

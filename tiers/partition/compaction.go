@@ -111,6 +111,9 @@ type CompactionCounts struct {
 	Unreadable    int64 `json:"unreadable"` // aborted or below the log start
 	Deferred      int64 `json:"deferred"`   // kept while another record of the key may remain on any replica (EC2)
 
+	// Pinned counts the deferred records whose removal would expose another record of their key.
+	Pinned int64 `json:"pinned,omitempty"`
+
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing (EC5)
 }

@@ -18,6 +18,9 @@ type CompactionCounts struct {
 	Unreadable    int64 `json:"unreadable"` // aborted or below the log start
 	Deferred      int64 `json:"deferred"`   // kept only because another record of the key remains
 
+	// Pinned counts the deferred records whose removal would expose another record of their key.
+	Pinned int64 `json:"pinned,omitempty"`
+
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing
 }
@@ -79,6 +82,8 @@ type CompactionPolicy struct {
 	Previous   string                `json:"previous"`           // digest of the policy that a rollback restores
 	Reverted   string                `json:"reverted,omitempty"` // why an automatic rollback restored this policy
 	Partitions []PartitionCompaction `json:"partitions"`
+
+	PreviousSettings string `json:"previous_settings,omitempty"`
 }
 
 // RollbackCompactionPolicy restores a topic's previous compaction policy.
@@ -106,4 +111,17 @@ func (c *Client) ExplainCompaction(ctx context.Context, topic string, partition 
 		v.Set("offset", strconv.FormatInt(*q.Offset, 10))
 	}
 	return out, c.sendModule(ctx, partitionPath(topic, partition)+"/compaction/explain?"+v.Encode(), q.Module, &out)
+}
+
+// CompactionEffect describes what compaction would remove from a partition after a settings change.
+type CompactionEffect struct {
+	CompactionCounts
+	Partition int32  `json:"partition"`
+	Unknown   string `json:"unknown"` // reason that the records could not be counted, if any
+}
+
+// PreviewConfigs is CheckConfigs that also counts the records that compaction would remove. The node
+// reads the topic for that, for up to ten seconds.
+func (c *Client) PreviewConfigs(ctx context.Context, topic string, changes map[string]*string) (out ConfigCheck, err error) {
+	return out, c.do(ctx, http.MethodPatch, topicPath(topic)+"/configs?check_only=true&compaction=true", changes, &out)
 }

@@ -123,7 +123,17 @@ type PolicyCut struct {
 // PushPolicy stores a module with an optional signature. If another module has the same name and
 // version, it fails with status 409 unless replace is set.
 func (c *Client) PushPolicy(ctx context.Context, module []byte, signature string, replace bool) (out PolicyModule, err error) {
+	return c.PushPolicyWith(ctx, module, signature, "", replace)
+}
+
+// PushPolicyWith is PushPolicy with settings for the module's self-test.
+func (c *Client) PushPolicyWith(
+	ctx context.Context, module []byte, signature, settings string, replace bool,
+) (out PolicyModule, err error) {
 	q := url.Values{"signature": {signature}, "replace": {strconv.FormatBool(replace)}}
+	if settings != "" {
+		q.Set("settings", settings)
+	}
 	return out, c.sendModule(ctx, "/v1/policies?"+q.Encode(), module, &out)
 }
 

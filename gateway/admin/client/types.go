@@ -237,6 +237,8 @@ type (
 	// ConfigCheck is the response of PATCH .../configs?check_only=true.
 	ConfigCheck struct {
 		Effects []Effect `json:"effects"` // only partitions that would lose records
+
+		Compaction []CompactionEffect `json:"compaction,omitempty"` // only with compaction=true
 	}
 	// Configs is the response of GET .../configs.
 	Configs struct {

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
+)
+
+// checkDeletion prints the records that a change would delete, and returns an error unless the
+// change is confirmed.
+func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[string]*string, yes bool) error {
+	preview, err := a.client().PreviewConfigs(c.Context(), topic, changes)
+	if err != nil || len(preview.Effects)+len(preview.Compaction) == 0 {
+		return err
+	}
+	w := c.ErrOrStderr()
+	printRetentionEffects(w, topic, preview.Effects)
+	printCompactionEffects(w, topic, preview.Compaction)
+	switch {
+	case yes:
+		return nil
+	case isTerminal(c.InOrStdin()) && isTerminal(w):
+		return confirm(c)
+	case len(preview.Effects) > 0:
+		return usageError{errors.New("nothing was changed: pass --yes to confirm")}
+	}
+	// Scripts have always changed compaction settings without --yes.
+	fmt.Fprintln(w, "warning: applying the change without confirmation, because there is no terminal")
+	return nil
+}
+
+func isTerminal(stream any) bool {
+	file, ok := stream.(*os.File)
+	return ok && term.IsTerminal(int(file.Fd()))
+}
+
+// confirm asks whether to continue. Any answer but yes is an error, as is an interrupt.
+func confirm(c *cobra.Command) error {
+	fmt.Fprint(c.ErrOrStderr(), "Apply the change? [y/N] ")
+	answers := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n') // the end of the input is a no
+		answers <- keyword(line)
+	}()
+	select {
+	case answer := <-answers:
+		if answer == "y" || answer == "yes" {
+			return nil
+		}
+	case <-c.Context().Done():
+	}
+	return usageError{errors.New("nothing was changed")}
+}
+
+func printRetentionEffects(w io.Writer, topic string, effects []client.Effect) {
+	if len(effects) > 0 {
+		fmt.Fprintln(w, "with these settings, retention deletes:")
+	}
+	for _, e := range effects {
+		text := fmt.Sprintf("%s on disk, %s in the bucket", humanBytes(e.LocalBytes), humanBytes(e.RemoteBytes))
+		switch {
+		case e.Unknown != "":
+			text = "unknown, the partition is unavailable: " + e.Unknown
+		case e.NewLogStart <= e.LogStart:
+			text = "no records, only second copies: " + text
+		default:
+			text = fmt.Sprintf("all records at offsets [%d,%d), segments: %d, %s", e.LogStart, e.NewLogStart, e.Segments, text)
+		}
+		human.Fprintf(w, "  %s/%d: %s\n", topic, e.Partition, text)
+	}
+}
+
+func printCompactionEffects(w io.Writer, topic string, effects []client.CompactionEffect) {
+	if len(effects) > 0 {
+		fmt.Fprintln(w, "with these settings, compaction permanently deletes:")
+	}
+	for _, e := range effects {
+		var parts []string
+		add := func(n int64, noun, suffix string) {
+			if n > 0 {
+				parts = append(parts, human.Count(n, noun)+suffix)
+			}
+		}
+		add(e.Superseded, "superseded record", "")
+		add(e.Keyless, "record", " without a key")
+		add(e.PolicyDropped, "record", " that the policy drops")
+		add(e.Tombstones, "tombstone", " after delete.retention.ms")
+		text := fmt.Sprintf("%s; it keeps %s", strings.Join(parts, ", "), human.Count(e.Kept, "record"))
+		if e.Unknown != "" {
+			text = "an unknown number of records: " + e.Unknown
+		}
+		human.Fprintf(w, "  %s/%d: %s\n", topic, e.Partition, text)
+	}
+}
