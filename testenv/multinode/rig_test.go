@@ -2,6 +2,7 @@
 package multinode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +48,7 @@ type rig struct {
 type node struct {
 	*binary.Process
 	dir, kafka, peer string
+	program          string           // empty: the one built from this source tree
 	db, peers        *faultproxy.Link // to the database, and from the other nodes
 }
 
@@ -116,7 +118,8 @@ func (r *rig) tryStart(id int32, env ...string) (err error) {
 	} else if r.schema != "" {
 		own = append(own, "STRANDLINE_CONTROL="+pgsrv.URLAt(n.db.Addr, r.schema), "STRANDLINE_CLUSTER_LISTEN="+n.peer, "STRANDLINE_CLUSTER_ADVERTISED="+n.peers.Addr)
 	}
-	n.Process, err = binary.Start(r.t, binary.Options{Path: binary.Build(r.t), Kafka: n.kafka, Env: slices.Concat(r.env, own, env)})
+	program := cmp.Or(n.program, binary.Build(r.t))
+	n.Process, err = binary.Start(r.t, binary.Options{Path: program, Kafka: n.kafka, Env: slices.Concat(r.env, own, env)})
 	return err
 }
 

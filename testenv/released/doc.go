@@ -1,7 +1,7 @@
-// Package released tests compatibility with the released version, whose commit is named in
-// .ci/released: its commands, flags, settings, routes, JSON fields and metrics still exist,
-// and the data that it wrote opens in place and rebuilds.
+// Package released tests compatibility with the releases 0.1.0 and 0.2.0, whose commits are named in
+// .ci/released. Their commands, flags, settings, routes, JSON fields and metrics still exist, and the
+// data that they wrote opens in place and rebuilds. They in turn refuse data of a later format level.
 //
-// The files in testdata were written by the release, through testdata/generate. Never
+// The files in testdata/VERSION were written by that release, through testdata/generate. Never
 // regenerate or edit them to make a test pass.
 package released

@@ -1,17 +1,17 @@
 package released
 
 import (
-	"archive/zip"
-	"bytes"
+	"cmp"
+	"context"
 	"fmt"
 	"hash/crc32"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/testenv/binary"
 	"github.com/strandline-io/strandline/tiers"
@@ -24,11 +24,24 @@ const (
 	password     = "fixture-password"
 )
 
-// fixtureRecord is the record at an offset of any topic in the fixture.
+// journaledTopics is the number of topics, from journaled-0 on, whose batch may be in the commit journal.
+const journaledTopics = 6
+
+// fixtureSettings enable ACLs, and leave the active segments on disk and object-first records in the WAL.
+var fixtureSettings = []string{
+	"STRANDLINE_ACLS_ENABLE=true", "STRANDLINE_ACLS_SUPER_USERS=User:ANONYMOUS", "STRANDLINE_UPLOAD_ON_STOP=false",
+}
+
+// fixtureRecord is the record at an offset of any topic in the fixtures. Keys repeat in the topics
+// whose name begins with "keyed".
 func fixtureRecord(topic string, offset int64) batch.Record {
+	key := offset
+	if strings.HasPrefix(topic, "keyed") {
+		key %= 4
+	}
 	return batch.Record{
 		Offset: tiers.Offset(offset), Timestamp: firstTime + 1000*offset,
-		Key: fmt.Append(nil, "key-", offset), Value: fmt.Append(nil, topic, "-", offset),
+		Key: fmt.Append(nil, "key-", key), Value: fmt.Append(nil, topic, "-", offset),
 		Headers: []batch.RecordHeader{{Key: "topic", Value: []byte(topic)}},
 	}
 }
@@ -61,11 +74,64 @@ type node struct {
 	kafka, admin string
 }
 
-func serve(t *testing.T, dir string) (node, *binary.Process) {
+// options runs this tree's program on dir/data and dir/bucket.
+func options(t *testing.T, dir string, env ...string) binary.Options {
 	t.Helper()
 	config := fmt.Sprintf("data_dir: %s/data\nbucket: dir:%[1]s/bucket\ngroups: {offsets_retention: 876000h}\n", dir)
-	p := binary.Serve(t, binary.Options{Path: binary.Build(t), Config: config})
+	return binary.Options{Path: binary.Build(t), Config: config, Env: env}
+}
+
+func serve(t *testing.T, dir string, env ...string) (node, *binary.Process) {
+	t.Helper()
+	p := binary.Serve(t, options(t, dir, env...))
 	return node{t, p.Kafka, p.Admin}, p
+}
+
+// serveCluster starts three nodes on dir/data-ID, and returns node 1 once all replicas are in sync.
+func serveCluster(t *testing.T, dir, url string, env ...string) (first node, stop func()) {
+	t.Helper()
+	var all [3]*binary.Process
+	var starts errgroup.Group
+	for i := range all {
+		o := options(t, dir, append([]string{
+			"STRANDLINE_CONTROL=" + url, "STRANDLINE_CLUSTER_LEASE=60s", "STRANDLINE_CLUSTER_BALANCE_DELAY=0s",
+			fmt.Sprint("STRANDLINE_NODE_ID=", i+1), fmt.Sprint("STRANDLINE_DATA_DIR=", dir, "/data-", i+1),
+		}, env...)...)
+		starts.Go(func() (err error) { all[i], err = binary.Start(t, o); return err })
+	}
+	must(t, starts.Wait())
+	first = node{t, all[0].Kafka, all[0].Admin}
+	first.await("cluster status --check")
+	return first, func() {
+		for _, p := range all {
+			must(t, p.Stop(t.Context()))
+		}
+	}
+}
+
+// await repeats a command until it succeeds.
+func (n node) await(command string) {
+	n.t.Helper()
+	ctx, cancel := context.WithTimeout(n.t.Context(), 2*time.Minute)
+	defer cancel()
+	for {
+		_, errs, err := binary.Run(n.t.Context(), binary.Build(n.t), nil, append(strings.Fields(command), "--admin", n.admin)...)
+		if err == nil {
+			return
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			n.t.Fatalf("strandline %s: %v\n%s", command, err, errs)
+		}
+	}
+}
+
+func (n node) client(opts ...kgo.Opt) *kgo.Client {
+	n.t.Helper()
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.kafka))...)
+	must(n.t, err)
+	return cl
 }
 
 func (n node) run(command string) string {
@@ -76,18 +142,29 @@ func (n node) run(command string) string {
 // produce appends a batch to partition 0.
 func (n node) produce(topic string, b []byte) {
 	n.t.Helper()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(n.kafka))
-	must(n.t, err)
+	n.produceAll(map[string][]byte{topic: b})
+}
+
+// produceAll appends a batch to partition 0 of each topic in one request. They must have one leader.
+func (n node) produceAll(batches map[string][]byte) {
+	n.t.Helper()
+	cl := n.client()
 	defer cl.Close()
-	meta, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}).RequestWith(n.t.Context(), cl)
+	req, leader := kmsg.NewPtrProduceRequest(), int32(0)
+	for topic, b := range batches {
+		meta, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}).RequestWith(n.t.Context(), cl)
+		must(n.t, err)
+		leader = meta.Topics[0].Partitions[0].Leader
+		req.Topics = append(req.Topics, kmsg.ProduceRequestTopic{
+			Topic: topic, TopicID: meta.Topics[0].TopicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b}},
+		})
+	}
+	resp, err := req.RequestWith(n.t.Context(), cl.Broker(int(leader)))
 	must(n.t, err)
-	req := kmsg.NewPtrProduceRequest()
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, TopicID: meta.Topics[0].TopicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b}}}}
-	resp, err := req.RequestWith(n.t.Context(), cl.SeedBrokers()[0])
-	must(n.t, err)
-	p := resp.Topics[0].Partitions[0]
-	if p.ErrorCode != 0 {
-		n.t.Fatalf("produce to %s: error %d: %s", topic, p.ErrorCode, *p.ErrorMessage)
+	for i, topic := range resp.Topics {
+		if p := topic.Partitions[0]; p.ErrorCode != 0 {
+			n.t.Fatalf("produce to %s: error %d: %s", req.Topics[i].Topic, p.ErrorCode, *cmp.Or(p.ErrorMessage, new("")))
+		}
 	}
 }
 
@@ -102,75 +179,5 @@ func (n node) upload(topic string) {
 	n.t.Helper()
 	for _, verb := range []string{"roll", "copy", "retain"} {
 		n.run("topic " + verb + " " + topic)
-	}
-}
-
-// TestGenerateFixture writes node.zip: a policy module, and the data directory and bucket
-// after a clean stop ("stopped") and after more writes and a kill ("killed"). Nothing in it expires.
-func TestGenerateFixture(t *testing.T) {
-	out, root, project := generateInto(t), t.TempDir(), filepath.Join(t.TempDir(), "keep")
-	run(t, "policy", "new", "--lang", "as", project)
-	run(t, "policy", "build", project)
-	must(t, os.Rename(project+"/keep.wasm", root+"/keep.wasm"))
-	must(t, os.WriteFile(project+"/password", []byte(password), 0o600))
-	must(t, os.MkdirAll(root+"/killed", 0o700))
-
-	n, p := serve(t, root+"/killed")
-	n.run("policy push " + root + "/keep.wasm")
-	n.run("user create alice --password-file " + project + "/password")
-	for _, topic := range []string{
-		"tiered --partitions 2 --set local.retention.bytes=0", "trimmed", "purged", "deleted",
-		"compacted --set cleanup.policy=compact", "held --set strandline.legal.hold=true",
-		`policy --set strandline.retention.policy=keep --set strandline.retention.policy.config={"expire_ms":-1}`,
-	} {
-		n.run("topic create --set retention.ms=-1 " + topic)
-		name := strings.Fields(topic)[0]
-		n.fill(name, 0, 10)
-		n.upload(name)
-	}
-	writeWrongHeaders(n)
-	n.run("topic trim trimmed/0 --to 3 --yes")
-	n.run("topic delete deleted --yes")
-	n.run("topic purge purged --yes")
-	n.fill("purged", 0, 5)
-	n.upload("purged")
-	n.fill("tiered", 10, 20)
-	must(t, p.Stop(t.Context()))
-
-	n, p = serve(t, root+"/killed") // in the next leader epoch
-	n.fill("tiered", 20, 30)
-	n.upload("tiered")
-	n.run("topic config tiered --set local.retention.bytes=-2")
-	n.fill("tiered", 30, 35)
-	n.run("group reset-offsets billing --topic tiered/0 --to 12 --yes")
-	must(t, p.Stop(t.Context()))
-	must(t, os.CopyFS(root+"/stopped", os.DirFS(root+"/killed")))
-
-	n, p = serve(t, root+"/killed")
-	n.upload("tiered")
-	n.fill("tiered", 35, 40)
-	p.Kill()
-
-	var archive bytes.Buffer
-	w := zip.NewWriter(&archive)
-	must(t, w.AddFS(os.DirFS(root)))
-	must(t, w.Close())
-	must(t, os.WriteFile(filepath.Join(out, "node.zip"), archive.Bytes(), 0o600))
-}
-
-// writeWrongHeaders stores batches whose max timestamp is missing or too low, which the
-// release accepted. Each topic has one closed segment with offsets 0 to 9.
-func writeWrongHeaders(n node) {
-	for name, timestamp := range map[string]int64{"missing": -1, "understated": 1000} {
-		remote, local := name+"-remote", name+"-local"
-		n.run("topic create --set retention.ms=-1 " + remote)
-		n.run("topic create --set retention.ms=-1 --set remote.storage.enable=false " + local)
-		for _, topic := range []string{remote, local} {
-			n.produce(topic, withMaxTimestamp(n.t, fixtureBatch(n.t, topic, 0), timestamp))
-			n.produce(topic, withMaxTimestamp(n.t, fixtureBatch(n.t, topic, 5), timestamp))
-		}
-		n.run("topic roll " + local)
-		n.run("topic config --set local.retention.bytes=0 " + remote)
-		n.upload(remote)
 	}
 }

@@ -61,7 +61,7 @@ func TestWrongHeadersDoNotMisleadTrims(t *testing.T) {
 // An unreadable segment ages by its write time, and size retention still applies to it.
 func TestUnverifiableSegmentsAreKept(t *testing.T) {
 	const topic = "understated-remote"
-	dir := extract(t) + "/stopped"
+	dir := extract(t, "0.1.0/node") + "/stopped"
 	must(t, filepath.WalkDir(dir+"/bucket", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err

@@ -17,6 +17,8 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/testenv/binary"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -24,6 +26,8 @@ import (
 )
 
 func TestMain(m *testing.M) { os.Exit(binary.Main(m.Run)) }
+
+var releases = []string{"0.1.0", "0.2.0"}
 
 // surfaces maps each golden file to the function that lists the current names.
 var surfaces = map[string]func(*testing.T) []string{
@@ -76,28 +80,15 @@ func TestReleasedRoutesStillExist(t *testing.T) {
 	}
 }
 
-func TestGenerateNames(t *testing.T) {
-	out := generateInto(t)
-	for file, list := range surfaces {
-		names := slices.Compact(slices.Sorted(slices.Values(list(t))))
-		must(t, os.WriteFile(filepath.Join(out, file), []byte(strings.Join(names, "\n")+"\n"), 0o600))
-	}
-}
-
-func generateInto(t *testing.T) string {
+// golden returns the names that any release has in a file.
+func golden(t *testing.T, file string) (names []string) {
 	t.Helper()
-	out := os.Getenv("STRANDLINE_TEST_GENERATE")
-	if out == "" {
-		t.Skip("runs only from testdata/generate")
+	for _, release := range releases {
+		text, err := os.ReadFile(filepath.Join("testdata", release, file))
+		must(t, err)
+		names = append(names, strings.Split(strings.TrimSpace(string(text)), "\n")...)
 	}
-	return out
-}
-
-func golden(t *testing.T, file string) []string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join("testdata", file))
-	must(t, err)
-	return strings.Split(strings.TrimSpace(string(text)), "\n")
+	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 // commands lists a command, its flags and, recursively, its subcommands.
@@ -140,12 +131,20 @@ func topicSettings(*testing.T) (names []string) {
 	return names
 }
 
-// metrics lists every registered metric and its labels, including metrics without samples.
-func metrics(t *testing.T) (names []string) {
+// metrics lists the metrics of a single node and of a node in a cluster.
+func metrics(t *testing.T) []string {
 	t.Helper()
-	c, registry := testenv.Config(), prometheus.NewRegistry()
-	c.CacheDiskBytes = 1 << 30
-	n, err := gateway.Start(t.Context(), c, gateway.Deps{FS: mem.New(), Bucket: memory.New(), Registry: registry})
+	single, member := testenv.Config(), testenv.Config()
+	single.CacheDiskBytes = 1 << 30
+	member.Control = "postgres://unused" // the store is in memory
+	return append(metricsOf(t, single, nil), metricsOf(t, member, model.New(model.Options{}))...)
+}
+
+// metricsOf lists every registered metric and its labels, including metrics without samples.
+func metricsOf(t *testing.T, c gateway.Config, store control.Store) (names []string) {
+	t.Helper()
+	registry := prometheus.NewRegistry()
+	n, err := gateway.Start(t.Context(), c, gateway.Deps{FS: mem.New(), Store: store, Bucket: memory.New(), Registry: registry})
 	must(t, err)
 	descs := make(chan *prometheus.Desc)
 	go func() { registry.Describe(descs); close(descs) }()

@@ -4,22 +4,29 @@ import (
 	"archive/zip"
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/testenv/pgsrv"
 )
 
-// extract unpacks the fixture and returns its directory.
-func extract(t *testing.T) string {
+// extract unpacks a fixture, such as "0.2.0/node", and returns its directory.
+func extract(t *testing.T, fixture string) string {
 	t.Helper()
-	archive, err := zip.OpenReader("testdata/node.zip")
+	archive, err := zip.OpenReader("testdata/" + fixture + ".zip")
 	must(t, err)
 	defer archive.Close()
 	dir := t.TempDir()
@@ -27,50 +34,90 @@ func extract(t *testing.T) string {
 	return dir
 }
 
-func TestReleasedDataOpens(t *testing.T) {
-	for _, c := range []struct {
-		state, mode string
-		end         int64 // of the topic "tiered", whose last batch was not uploaded
-	}{
-		{"stopped", "open", 35},
-		{"killed", "open", 40},
-		{"stopped", "rebuild", 30},
-		{"killed", "rebuild", 35},
-		{"killed", "rebuild-in-place", 40},
-	} {
-		t.Run(c.state+"/"+c.mode, func(t *testing.T) {
-			t.Parallel()
-			dir := extract(t) + "/" + c.state
-			rebuild := []string{"rebuild", "--data-dir", dir + "/data", "--bucket", "dir:" + dir + "/bucket"}
-			switch c.mode {
-			case "rebuild":
-				must(t, os.RemoveAll(dir+"/data"))
-				run(t, rebuild...)
-			case "rebuild-in-place":
-				run(t, append(rebuild, "--in-place")...)
-			}
-			n, p := serve(t, dir)
-			n.checkFixture(c.end)
-			if c.mode != "rebuild" {
-				n.checkRecords("understated-local", 0, 10)
-			}
+func rebuildArgs(dir string, more ...string) []string {
+	return append([]string{"rebuild", "--data-dir", dir + "/data", "--bucket", "dir:" + dir + "/bucket"}, more...)
+}
 
-			// A bucket with segments of both versions rebuilds too.
-			n.fill("tiered", c.end, c.end+10)
-			n.upload("tiered")
-			must(t, p.Stop(t.Context()))
-			must(t, os.RemoveAll(dir+"/data"))
-			run(t, rebuild...)
-			n, _ = serve(t, dir)
-			n.checkRecords("tiered", 0, c.end+10)
+func TestReleasedDataOpens(t *testing.T) {
+	for _, release := range releases {
+		for _, c := range []struct {
+			state, mode string
+			end         int64 // of the topic "tiered", whose last batch was not uploaded
+		}{
+			{"stopped", "open", 35},
+			{"killed", "open", 40},
+			{"stopped", "rebuild", 30},
+			{"killed", "rebuild", 35},
+			{"killed", "rebuild-in-place", 40},
+		} {
+			t.Run(release+"/"+c.state+"/"+c.mode, func(t *testing.T) {
+				t.Parallel()
+				dir := extract(t, release+"/node") + "/" + c.state
+				switch c.mode {
+				case "rebuild":
+					must(t, os.RemoveAll(dir+"/data"))
+					run(t, rebuildArgs(dir)...)
+				case "rebuild-in-place":
+					run(t, rebuildArgs(dir, "--in-place")...)
+				}
+				n, p := serve(t, dir, fixtureSettings...)
+				n.checkFixture(release, c.end)
+				if c.mode != "rebuild" {
+					n.checkLocalRecords(release, c.state)
+				}
+
+				// A bucket with objects of both versions rebuilds too.
+				n.extend(release, c.end)
+				must(t, p.Stop(t.Context()))
+				must(t, os.RemoveAll(dir+"/data"))
+				run(t, rebuildArgs(dir)...)
+				n, _ = serve(t, dir)
+				n.checkExtended(release, c.end)
+			})
+		}
+	}
+}
+
+func TestReleasedClusterOpens(t *testing.T) {
+	const release = "0.2.0"
+	for mode, end := range map[string]int64{"open": 35, "rebuild": 30, "rebuild-in-place": 35} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			dir, url := extract(t, release+"/cluster"), pgsrv.Start(t).URL("strandline")
+			switch mode {
+			case "open":
+				dump, err := os.ReadFile(dir + "/control.sql")
+				must(t, err)
+				db, err := pgx.Connect(t.Context(), url)
+				must(t, err)
+				_, err = db.Exec(t.Context(), string(dump))
+				must(t, errors.Join(err, db.Close(t.Context())))
+			case "rebuild":
+				must(t, errors.Join(os.RemoveAll(dir+"/data-1"), os.RemoveAll(dir+"/data-2"), os.RemoveAll(dir+"/data-3")))
+				run(t, rebuildArgs(dir, "--control", url)...)
+			default:
+				run(t, rebuildArgs(dir, "--control", url, "--in-place")...)
+			}
+			n, _ := serveCluster(t, dir, url, fixtureSettings...)
+			n.checkFixture(release, end)
+			if mode != "rebuild" {
+				n.run("topic roll keyed-local") // each replica compacts on its own, and the leader may be another
+				n.await("topic compact keyed-local")
+				n.checkLocalRecords(release, "stopped")
+			}
+			if mode == "open" {
+				n.expect("cluster status", "online, drained")
+			}
+			n.extend(release, end)
+			n.checkExtended(release, end)
 		})
 	}
 }
 
-// start opens the fixture in this process, with a shifted clock.
-func start(t *testing.T, shift time.Duration, environ ...string) node {
+// start opens the fixture of 0.1.0 in this process, with a shifted clock.
+func start(t *testing.T, shift time.Duration) node {
 	t.Helper()
-	return startIn(t, extract(t)+"/stopped", shift, environ...)
+	return startIn(t, extract(t, "0.1.0/node")+"/stopped", shift)
 }
 
 func startIn(t *testing.T, dir string, shift time.Duration, environ ...string) node {
@@ -87,16 +134,30 @@ func startIn(t *testing.T, dir string, shift time.Duration, environ ...string) n
 }
 
 func TestReleasedDataOpensInTwentyYears(t *testing.T) {
-	start(t, 20*365*24*time.Hour).checkFixture(35)
+	for _, release := range releases {
+		startIn(t, extract(t, release+"/node")+"/stopped", 20*365*24*time.Hour, fixtureSettings...).checkFixture(release, 35)
+	}
 }
 
 func TestReleasedUserAuthenticates(t *testing.T) {
-	n := start(t, 0, "STRANDLINE_KAFKA_SASL=SCRAM-SHA-512")
-	n.checkRecords("held", 0, 10, kgo.SASL(scram.Auth{User: "alice", Pass: password}.AsSha512Mechanism()))
+	alice := kgo.SASL(scram.Auth{User: "alice", Pass: password}.AsSha512Mechanism())
+	const sasl = "STRANDLINE_KAFKA_SASL=SCRAM-SHA-512"
+	startIn(t, extract(t, "0.1.0/node")+"/stopped", 0, sasl).checkRecords("held", 0, 10, alice)
+
+	n := startIn(t, extract(t, "0.2.0/node")+"/stopped", 0, append(fixtureSettings, sasl)...)
+	n.checkRecords("held", 0, 10, alice)
+	cl := n.client(alice)
+	defer cl.Close()
+	if _, err := kadm.NewClient(cl).ListEndOffsets(t.Context(), "tiered"); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		t.Errorf("a topic without an ACL: %v", err)
+	}
 }
 
 func TestReleasedPolicyModuleRuns(t *testing.T) {
-	start(t, 0).expect("policy explain trimmed "+extract(t)+"/keep.wasm", "older than the topic keeps")
+	for release, reason := range map[string]string{"0.1.0": "older than the topic keeps", "0.2.0": "older than the retention time"} {
+		dir := extract(t, release+"/node")
+		startIn(t, dir+"/stopped", 0).expect("policy explain trimmed "+dir+"/keep.wasm", reason)
+	}
 }
 
 func (n node) expect(command, want string) {
@@ -106,11 +167,12 @@ func (n node) expect(command, want string) {
 	}
 }
 
-func (n node) checkFixture(tieredEnd int64) {
+// checkFixture checks everything that the fixture of a release has in the bucket.
+func (n node) checkFixture(release string, tieredEnd int64) {
 	n.t.Helper()
 	for topic, bounds := range map[string][2]int64{
 		"tiered": {0, tieredEnd}, "trimmed": {3, 10}, "purged": {0, 5}, "compacted": {0, 10},
-		"held": {0, 10}, "policy": {0, 10}, "missing-remote": {0, 10}, "understated-remote": {0, 10},
+		"held": {0, 10}, "policy": {0, 10},
 	} {
 		n.run("topic retain " + topic)
 		n.checkRecords(topic, bounds[0], bounds[1])
@@ -123,16 +185,93 @@ func (n node) checkFixture(tieredEnd int64) {
 	n.expect("topic config held", "strandline.legal.hold")
 	n.expect("policy status policy", "keep@0.1.0")
 	n.expect("policy explain policy", "nothing to do")
+	if release == "0.1.0" {
+		for _, topic := range []string{"missing-remote", "understated-remote"} {
+			n.run("topic retain " + topic)
+			n.checkRecords(topic, 0, 10)
+		}
+		return
+	}
+	n.checkRecords("switched", 0, 20)
+	n.checkRecords("object-first", 0, 20)
+	n.expect("topic switch switched --status", "phase-2")
+	n.checkOffsets("keyed", 0, 10, []int64{6, 7, 8, 9})
+	n.checkOffsets("keyed-erased", 0, 10, []int64{6, 8, 9})
+	n.checkACLs()
+}
+
+func (n node) checkACLs() {
+	n.t.Helper()
+	cl := n.client()
+	defer cl.Close()
+	all := kadm.NewACLs().AnyResource().ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Deny().DenyHosts().Operations()
+	found, err := kadm.NewClient(cl).DescribeACLs(n.t.Context(), all)
+	must(n.t, err)
+	want := kadm.DescribedACL{
+		Principal: "User:alice", Host: "*", Type: kmsg.ACLResourceTypeTopic, Name: "held",
+		Pattern: kadm.ACLPatternLiteral, Operation: kadm.OpRead, Permission: kmsg.ACLPermissionTypeAllow,
+	}
+	if len(found) != 1 || !slices.Equal(found[0].Described, kadm.DescribedACLs{want}) {
+		n.t.Errorf("the ACLs are %+v", found)
+	}
+}
+
+// checkLocalRecords checks the records that the fixture of a release has only on disk.
+func (n node) checkLocalRecords(release, state string) {
+	n.t.Helper()
+	if release == "0.1.0" {
+		n.checkRecords("understated-local", 0, 10)
+		return
+	}
+	n.checkOffsets("keyed-local", 0, 10, []int64{6, 7, 8, 9})
+	for i := 0; state == "killed" && i < journaledTopics; i++ {
+		n.checkRecords(fmt.Sprint("journaled-", i), 0, batchRecords)
+	}
+}
+
+// extend appends to the fixture of a release, and runs its compaction policy on new records.
+func (n node) extend(release string, tieredEnd int64) {
+	n.t.Helper()
+	n.fill("tiered", tieredEnd, tieredEnd+10)
+	n.upload("tiered")
+	if release == "0.1.0" {
+		return
+	}
+	n.fill("switched", 20, 25)
+	n.fill("object-first", 20, 25)
+	n.fill("keyed-erased", 10, 15)
+	n.upload("keyed-erased")
+	n.await("topic compact keyed-erased")
+}
+
+func (n node) checkExtended(release string, tieredEnd int64) {
+	n.t.Helper()
+	n.checkRecords("tiered", 0, tieredEnd+10)
+	if release != "0.1.0" {
+		n.checkRecords("switched", 0, 25)
+		n.checkRecords("object-first", 0, 25)
+		n.checkOffsets("keyed-erased", 0, 15, []int64{12, 13, 14})
+	}
 }
 
 // checkRecords checks that partition 0 holds exactly the fixture's records in [from, end).
 func (n node) checkRecords(topic string, from, end int64, opts ...kgo.Opt) {
+	n.t.Helper()
+	var offsets []int64
+	for offset := from; offset < end; offset++ {
+		offsets = append(offsets, offset)
+	}
+	n.checkOffsets(topic, from, end, offsets, opts...)
+}
+
+// checkOffsets checks that partition 0 spans [from, end), and holds the fixture's records at the
+// given offsets only. The last of them must be end-1.
+func (n node) checkOffsets(topic string, from, end int64, offsets []int64, opts ...kgo.Opt) {
 	t := n.t
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.kafka), kgo.ConsumeTopics(topic))...)
-	must(t, err)
+	cl := n.client(append(opts, kgo.ConsumeTopics(topic))...)
 	defer cl.Close()
 	starts, err := kadm.NewClient(cl).ListStartOffsets(ctx, topic)
 	must(t, err)
@@ -141,16 +280,17 @@ func (n node) checkRecords(topic string, from, end int64, opts ...kgo.Opt) {
 	if s, e := starts[topic][0].Offset, ends[topic][0].Offset; s != from || e != end {
 		t.Fatalf("%s has offsets [%d,%d), want [%d,%d)", topic, s, e, from, end)
 	}
-	for next := from; next < end; {
+	for len(offsets) > 0 {
 		fetches := cl.PollFetches(ctx)
 		must(t, fetches.Err())
 		for _, r := range fetches.Records() {
+			next := offsets[0]
 			want := fixtureRecord(topic, next)
 			if r.Offset != next || r.Timestamp.UnixMilli() != want.Timestamp || !bytes.Equal(r.Key, want.Key) ||
 				!bytes.Equal(r.Value, want.Value) || len(r.Headers) != 1 || string(r.Headers[0].Value) != topic {
 				t.Fatalf("%s: got %+v, want %+v", topic, r, want)
 			}
-			next++
+			offsets = offsets[1:]
 		}
 	}
 }

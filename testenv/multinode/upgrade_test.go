@@ -1,0 +1,152 @@
+package multinode
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/strandline-io/strandline/testenv/binary"
+)
+
+// thisRelease selects the program that is built from this source tree.
+const thisRelease = ""
+
+func (r *rig) at(id int32) string { return "--admin=" + r.nodes[id].Admin }
+
+// replace restarts a node with another program, as the manual describes. It then checks that every
+// node serves produce, group and admin requests.
+func (l *load) replace(id int32, program string) {
+	l.t.Helper()
+	groups := kadm.NewClient(l.client())
+	defer groups.Close()
+	end := l.ends()[topicPartition{"classic", 0}]
+	var offsets kadm.Offsets
+	offsets.AddOffset("classic", 0, end, -1)
+	for _, group := range values("group", 0, 6) {
+		l.eventually(func() error { return groups.CommitAllOffsets(l.ctx(), group, offsets) })
+	}
+
+	l.stop(id)
+	l.awaitProgress()
+	l.nodes[id].program = program
+	l.start(id)
+	l.await("", healthy)
+	l.awaitProgress()
+
+	for i, group := range values("group", 0, 6) {
+		l.eventually(func() error {
+			got, err := l.admin(int32(i%3+1)).Group(l.ctx(), group)
+			if err == nil && (len(got.Offsets) != 1 || got.Offsets[0].Committed != end) {
+				l.t.Fatalf("%s has lost its offset %d: %+v", group, end, got)
+			}
+			return err
+		})
+	}
+	l.eventually(func() error { _, err := l.run("cluster", "status", "--check", l.at(id)); return err })
+}
+
+// expectHeldBack checks what node 1 reports while the given nodes last ran 0.2.0.
+func (r *rig) expectHeldBack(status, rejection string) {
+	r.t.Helper()
+	r.contains(r.cli("cluster", "status", r.at(1)), "format level: 1 (level 2 is held back by "+status+")")
+	_, err := r.run("cluster", "raise-level", "2", r.at(1))
+	r.rejected(err, "held back by "+rejection)
+}
+
+// runRelease runs a released program with the bucket of the rig, and returns how it failed.
+func (r *rig) runRelease(version string, args ...string) error {
+	env := slices.DeleteFunc(slices.Clone(r.env), func(v string) bool {
+		return !strings.HasPrefix(v, "STRANDLINE_BUCKET") && !strings.HasPrefix(v, "STRANDLINE_S3_")
+	})
+	_, errs, err := binary.Run(r.ctx(), binary.Release(r.t, version), env, args...)
+	if err != nil {
+		err = fmt.Errorf("%w\n%s", err, errs)
+	}
+	return err
+}
+
+func TestRollingUpgrade(t *testing.T) {
+	t.Parallel()
+	old := binary.Release(t, "0.2.0")
+	r := newRig(t, stableLease, "STRANDLINE_TOPICS_DEFAULTS_MIN_INSYNC_REPLICAS=2", "STRANDLINE_TOPICS_DEFAULTS_SEGMENT_MS=5000",
+		"STRANDLINE_RETENTION_CHECK_INTERVAL=2s", "STRANDLINE_CLEANER_CHECK_INTERVAL=2s", "STRANDLINE_CLEANER_MAP_BYTES=65536",
+		"STRANDLINE_SNAPSHOT_INTERVAL=5s")
+	r.schema = "released" // not opened yet, so 0.2.0 creates the tables
+	for _, n := range r.nodes {
+		n.program = old
+	}
+	r.start(1, 2, 3)
+	r.create("classic", spread(), "local.retention.ms=2000")
+	r.create("compacted", spread(), "cleanup.policy=compact", "local.retention.ms=6000")
+	r.create("object-first", spread(), "diskless.enable=true", "local.retention.ms=2000")
+	r.create("switching", spread(), "local.retention.ms=2000")
+	l := r.startLoad("classic", "compacted", "object-first", "switching")
+	l.awaitProgress()
+	r.useSchema(r.schema) // migrates under the running nodes
+
+	l.replace(1, thisRelease)
+	r.expectHeldBack("nodes 2, 3", "node 2 (online, supports level 1), node 3 (online")
+	_, err := r.run("cluster", "raise-level", "2", r.at(2))
+	r.rejected(err, "node 2 runs a release without format levels")
+	r.cli("topic", "switch", "switching", "--wait", r.at(1))
+	l.replace(2, thisRelease)
+	l.replace(3, thisRelease)
+	r.contains(r.cli("cluster", "status", r.at(3)), "format level: 1 (every node supports level 2)")
+
+	// A node that returns to 0.2.0 counts as old again, also after it has stopped.
+	l.replace(3, old)
+	r.expectHeldBack("node 3", "node 3 (online")
+	r.stop(3)
+	r.expectHeldBack("node 3", "node 3 (offline")
+	l.replace(3, thisRelease)
+
+	r.stop(3)
+	r.contains(r.cli("cluster", "raise-level", "2", r.at(1)), "the format level is 2")
+	r.nodes[3].program = old
+	r.rejected(r.tryStart(3), "newer release")
+	r.rejected(r.runRelease("0.2.0", "rebuild", "--in-place", "--control", r.pg.URL("downgraded")), "newer release")
+	r.rejected(r.runRelease("0.1.0", "rebuild", "--data-dir", t.TempDir()), "NEEDS A NEWER STRANDLINE RELEASE")
+	r.nodes[3].program = thisRelease
+	r.start(3) // fails if a rejected rebuild has taken the claim
+	r.await("", healthy)
+	l.awaitProgress()
+	l.finish()
+}
+
+func TestRebuildRestoresTheFormatLevel(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, stableLease)
+	r.start(1)
+	r.create("t", [][]int32{{1}})
+	r.produce("t", values("v", 0, 10))
+	r.cli("cluster", "raise-level", "2", r.at(1))
+	r.stop(1)
+	r.cli("rebuild", "--in-place", "--control", r.pg.URL("second"))
+	r.useSchema("second")
+	record := result(r.store.ReadCluster(r.ctx()))(r)
+	if level := result(r.store.FormatLevel(r.ctx()))(r); level != 2 || !strings.Contains(string(record.Body), `"format":2`) {
+		t.Fatalf("the rebuilt database has level %d and the cluster record %s", level, record.Body)
+	}
+	r.start(1)
+	r.contains(r.cli("cluster", "status", r.at(1)), "format level: 2 NODE")
+	r.expect("t", values("v", 0, 10))
+}
+
+// A crash can leave the level in the cluster record alone, and a node that is starting has already
+// checked the schema. A rebuild can leave it in the schema alone.
+func TestEachMarkInTheDatabaseStopsTheRelease(t *testing.T) {
+	t.Parallel()
+	old := binary.Release(t, "0.2.0")
+	r := newRig(t)
+	r.nodes[1].program = old
+	record := result(r.store.ReadCluster(r.ctx()))(r)
+	result(r.store.SwapCluster(r.ctx(), record, []byte(`{"format":2}`), false))(r)
+	r.rejected(r.tryStart(1), "format 2 was written by a newer release")
+
+	r.useSchema("second")
+	r.must(r.store.RaiseFormatLevel(r.ctx(), 2))
+	r.rejected(r.tryStart(1), "was written by a newer release: upgrade Strandline")
+}

@@ -1,0 +1,134 @@
+package released
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/strandline-io/strandline/testenv/binary"
+)
+
+// rejections holds what each release prints when it meets a later format level in the control
+// database, and in the bucket.
+var rejections = map[string]struct{ database, bucket string }{
+	"0.1.0": {"use the newer", "NEEDS A NEWER STRANDLINE RELEASE"},
+	"0.2.0": {"use the newer binary", "upgrade Strandline"},
+}
+
+func expectNoStart(t *testing.T, release string, o binary.Options, want string) {
+	t.Helper()
+	o.Path = binary.Release(t, release)
+	if _, err := binary.Start(t, o); err == nil || !strings.Contains(err.Error(), want) {
+		t.Fatalf("the start of %s: got %v, want %q", release, err, want)
+	}
+}
+
+func expectNoRebuild(t *testing.T, release string, args []string) {
+	t.Helper()
+	want := rejections[release].bucket
+	if _, errs, err := binary.Run(t.Context(), binary.Release(t, release), nil, args...); err == nil || !strings.Contains(errs, want) {
+		t.Fatalf("%s %v: got %v, want %q in:\n%s", release, args, err, want, errs)
+	}
+}
+
+func serveRelease(t *testing.T, o binary.Options) (node, *binary.Process) {
+	t.Helper()
+	o.Path = binary.Release(t, "0.2.0")
+	p := binary.Serve(t, o)
+	return node{t, p.Kafka, p.Admin}, p
+}
+
+func TestDowngradeWorksBeforeTheLevelRises(t *testing.T) {
+	t.Parallel()
+	const release = "0.2.0"
+	old, dir := binary.Release(t, release), extract(t, release+"/node")+"/stopped"
+	n, p := serve(t, dir)
+	n.extend(release, 35)
+	n.expect("cluster status", "format level: 1 (every node supports level 2)")
+	must(t, p.Stop(t.Context()))
+
+	n, p = serveRelease(t, options(t, dir))
+	n.checkExtended(release, 35)
+	must(t, p.Stop(t.Context()))
+
+	_, p = serve(t, dir) // writes the newest snapshot
+	must(t, p.Stop(t.Context()))
+	must(t, os.RemoveAll(dir+"/data"))
+	if _, errs, err := binary.Run(t.Context(), old, nil, rebuildArgs(dir)...); err != nil {
+		t.Fatalf("rebuild: %v\n%s", err, errs)
+	}
+	n, _ = serveRelease(t, options(t, dir))
+	n.checkExtended(release, 35)
+}
+
+// The data is that of 0.1.0, so no other feature locks that release out of the bucket.
+func TestReleasesRefuseALaterLevel(t *testing.T) {
+	t.Parallel()
+	binary.Release(t, "0.2.0")
+	dir := extract(t, "0.1.0/node") + "/stopped"
+	_, p := serve(t, dir)
+	must(t, p.Stop(t.Context()))
+	backup := t.TempDir()
+	must(t, os.CopyFS(backup, os.DirFS(dir+"/data")))
+	n, p := serve(t, dir)
+	n.expect("cluster raise-level 2", "the format level is 2")
+	must(t, p.Stop(t.Context()))
+
+	for _, release := range releases {
+		expectNoStart(t, release, options(t, dir), rejections[release].database)
+		elsewhere := []string{"rebuild", "--data-dir", t.TempDir(), "--bucket", "dir:" + dir + "/bucket"}
+		expectNoRebuild(t, release, append(elsewhere, "--dry-run"))
+		expectNoRebuild(t, release, elsewhere)
+	}
+	expectNoRebuild(t, "0.2.0", rebuildArgs(dir, "--in-place"))
+	expectNoStart(t, "0.2.0", options(t, dir, "STRANDLINE_DATA_DIR="+backup), rejections["0.2.0"].bucket)
+
+	// The rejected commands have left the data directory and the claim intact.
+	n, p = serve(t, dir)
+	n.checkRecords("tiered", 0, 35)
+	must(t, p.Stop(t.Context()))
+
+	// This one overwrites the directory's proof that it last held the claim.
+	expectNoRebuild(t, "0.1.0", rebuildArgs(dir, "--in-place"))
+	run(t, rebuildArgs(dir, "--in-place", "--take-over")...)
+	n, p = serve(t, dir)
+	n.checkRecords("tiered", 0, 35)
+	must(t, p.Stop(t.Context()))
+
+	must(t, os.Remove(dir+"/bucket/objects/cluster/claim"))
+	for _, release := range releases {
+		must(t, os.RemoveAll(dir+"/data"))
+		expectNoRebuild(t, release, rebuildArgs(dir))
+	}
+	must(t, os.RemoveAll(dir+"/data"))
+	run(t, rebuildArgs(dir)...)
+	expectNoStart(t, "0.2.0", options(t, dir), rejections["0.2.0"].database)
+	n, _ = serve(t, dir)
+	n.expect("cluster status", "format level: 2\n")
+	n.checkRecords("tiered", 0, 35)
+}
+
+func TestLevelOfANodeWithoutABucket(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	o := binary.Options{Path: binary.Build(t), Config: "data_dir: " + dir + "/data\nbucket: ''\n"}
+	n, p := serveRelease(t, o)
+	n.run("topic create --set retention.ms=-1 t")
+	n.fill("t", 0, 5)
+	must(t, p.Stop(t.Context()))
+
+	p = binary.Serve(t, o)
+	node{t, p.Kafka, p.Admin}.run("cluster raise-level 2")
+	p.Kill()
+	for _, release := range releases {
+		expectNoStart(t, release, o, rejections[release].database)
+	}
+
+	// A bucket that is added later gets the level.
+	n, p = serve(t, dir)
+	n.checkRecords("t", 0, 5)
+	p.Kill()
+	for _, release := range releases {
+		expectNoRebuild(t, release, rebuildArgs(dir, "--in-place"))
+	}
+}
