@@ -12,7 +12,8 @@ import (
 func (n *Node) useFormatGate(g *format.Gate) {
 	n.format = g
 	n.d.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "strandline_format_level", Help: "The format level in force. Releases that do not support it cannot start.",
+		Name: "strandline_format_level",
+		Help: "The format level in force. Releases that do not support it cannot start.",
 	}, func() float64 { return float64(g.Level()) }))
 }
 
@@ -24,5 +25,6 @@ func (n *Node) openFormatGate(ctx context.Context) error {
 		stored, _ := n.store.(format.Mark)
 		n.useFormatGate(format.NewGate(stored))
 	}
+	n.format.Log = n.d.Log
 	return n.format.Resume(ctx)
 }

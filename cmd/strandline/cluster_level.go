@@ -32,7 +32,8 @@ func raiseLevelCommand() *cobra.Command {
 				return err
 			}
 			if status.FormatLevel == 0 {
-				return fmt.Errorf("node %d runs a release without format levels: upgrade every node first", status.NodeID)
+				return fmt.Errorf("node %d runs a release without format levels: upgrade every node first",
+					status.NodeID)
 			}
 			if status, err = api.RaiseFormatLevel(c.Context(), level); err != nil {
 				return err

@@ -19,8 +19,10 @@ func (s *Server) clusterRoutes() []route {
 		{"POST " + nodePath + "/drain", scopeAdmin, s.drainNode(true), "Drain node", nil, returns(client.Cluster{})},
 		{"POST " + nodePath + "/undrain", scopeAdmin, s.drainNode(false), "Undrain node", nil, returns(client.Cluster{})},
 		{"DELETE " + nodePath, scopeAdmin, s.removeNode, "Remove node", nil, noContent()},
-		{"POST /v1/cluster/format-level", scopeAdmin, s.raiseFormatLevel, "Raise format level",
-			client.FormatLevel{}, returns(client.Cluster{})},
+		{
+			"POST /v1/cluster/format-level", scopeAdmin, s.raiseFormatLevel, "Raise format level",
+			client.FormatLevel{}, returns(client.Cluster{}),
+		},
 	}
 }
 

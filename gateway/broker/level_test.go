@@ -21,7 +21,8 @@ func TestNewSettingNeedsItsFormatLevel(t *testing.T) {
 	ops := []ConfigOp{{name, OpSet, new(value)}}
 	create := func(checkOnly bool) func(*node) error {
 		return func(n *node) error {
-			r := CreateTopic{Name: "new", Partitions: 1, Replication: 1, Configs: map[string]*string{name: new(value)}, CheckOnly: checkOnly}
+			set := map[string]*string{name: new(value)}
+			r := CreateTopic{Name: "new", Partitions: 1, Replication: 1, Configs: set, CheckOnly: checkOnly}
 			_, err := n.CreateTopic(n.t.Context(), r)
 			return err
 		}
@@ -29,13 +30,14 @@ func TestNewSettingNeedsItsFormatLevel(t *testing.T) {
 	alter := func(checkOnly bool) func(*node) error {
 		return func(n *node) error { return n.AlterConfigs(n.t.Context(), "old", ops, false, checkOnly) }
 	}
+	effects := func(n *node) error { _, err := n.AlterEffects(n.t.Context(), "old", ops, false); return err }
 	for request, c := range map[string]struct {
 		run   func(*node) error
 		level format.Level
 	}{
 		"create": {create(false), format.Newest}, "check create": {create(true), format.Base},
 		"alter": {alter(false), format.Newest}, "check alter": {alter(true), format.Base},
-		"effects": {func(n *node) error { _, err := n.AlterEffects(n.t.Context(), "old", ops, false); return err }, format.Base},
+		"effects": {effects, format.Base},
 	} {
 		t.Run(request, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

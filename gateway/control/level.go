@@ -79,8 +79,8 @@ func (m bucketMark) RaiseFormatLevel(ctx context.Context, to format.Level) error
 	if err != nil {
 		return err
 	}
-	b := m.journal.bucket
-	if _, err := b.Put(ctx, changeKey(Rev(to), levelGeneration), remote.BytesBody(raw), remote.PutOptions{}); err != nil {
+	b, key := m.journal.bucket, changeKey(Rev(to), levelGeneration)
+	if _, err := b.Put(ctx, key, remote.BytesBody(raw), remote.PutOptions{}); err != nil {
 		return claimError(op, b, err)
 	}
 	return nil

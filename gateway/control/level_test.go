@@ -63,7 +63,9 @@ func TestV2InterruptedRaiseIsCompletedOrAbsent(t *testing.T) {
 		for _, applied := range []bool{false, true} {
 			t.Run(fmt.Sprintf("write %d applied %v", write, applied), func(t *testing.T) {
 				n := begin(t, memory.New(), model.New(model.Options{}))
-				n.bucket.Add(memory.Fault{Ops: memory.OpPut, Skip: write, Sticky: true, Applied: applied, Err: remote.ErrUnavailable})
+				n.bucket.Add(memory.Fault{
+					Ops: memory.OpPut, Skip: write, Sticky: true, Applied: applied, Err: remote.ErrUnavailable,
+				})
 				if err := n.Format.Require(t.Context(), format.Newest); err == nil || n.Format.Level() != format.Base {
 					t.Fatalf("the level is %d after a failed write: %v", n.Format.Level(), err)
 				}
@@ -113,7 +115,8 @@ func TestV3LevelSurvives(t *testing.T) {
 		if err := errors.Join(j.Format.Require(t.Context(), format.Newest), claim.Release(t.Context())); err != nil {
 			t.Fatal(err)
 		}
-		if got, _, err := control.ReadClaim(t.Context(), b); err != nil || !got.Released || got.FormatLevel != int(format.Newest) {
+		got, _, err := control.ReadClaim(t.Context(), b)
+		if err != nil || !got.Released || got.FormatLevel != int(format.Newest) {
 			t.Errorf("the claim is %+v, %v", got, err)
 		}
 	})

@@ -1,6 +1,7 @@
 package multinode
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -41,7 +42,7 @@ func (r *rig) startLoad(topics ...string) *load {
 				for i := range int32(3) {
 					c.Produce(r.t.Context(), &kgo.Record{Topic: topic, Partition: i, Key: fmt.Append(nil, n%keys), Value: fmt.Append(nil, n)}, l.onAck)
 				}
-				time.Sleep(20 * time.Millisecond) // sets the rate
+				time.Sleep(cmp.Or(r.pace, 20*time.Millisecond)) // sets the rate
 			}
 			if err := c.Flush(r.ctx()); err != nil {
 				r.t.Errorf("flush %s: %v", topic, err)

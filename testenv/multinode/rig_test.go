@@ -39,8 +39,9 @@ type rig struct {
 	schema string // empty: a node runs alone on SQLite
 	s3     *faultproxy.Proxy
 	bucket string
-	env    []string // of every process
-	direct bool     // nodes bypass the links
+	env    []string      // of every process
+	pace   time.Duration // between the records of a load; 0: 20 ms
+	direct bool          // nodes bypass the links
 	nodes  map[int32]*node
 	store  *postgres.Store
 }

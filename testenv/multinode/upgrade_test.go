@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -71,9 +72,10 @@ func (r *rig) runRelease(version string, args ...string) error {
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	old := binary.Release(t, "0.2.0")
-	r := newRig(t, stableLease, "STRANDLINE_TOPICS_DEFAULTS_MIN_INSYNC_REPLICAS=2", "STRANDLINE_TOPICS_DEFAULTS_SEGMENT_MS=5000",
-		"STRANDLINE_RETENTION_CHECK_INTERVAL=2s", "STRANDLINE_CLEANER_CHECK_INTERVAL=2s", "STRANDLINE_CLEANER_MAP_BYTES=65536",
-		"STRANDLINE_SNAPSHOT_INTERVAL=5s")
+	r := newRig(t, stableLease, "STRANDLINE_SNAPSHOT_INTERVAL=5s", "STRANDLINE_RETENTION_CHECK_INTERVAL=2s",
+		"STRANDLINE_TOPICS_DEFAULTS_MIN_INSYNC_REPLICAS=2", "STRANDLINE_TOPICS_DEFAULTS_SEGMENT_MS=5000",
+		"STRANDLINE_CLEANER_CHECK_INTERVAL=2s", "STRANDLINE_CLEANER_MAP_BYTES=65536")
+	r.pace = 100 * time.Millisecond
 	r.schema = "released" // not opened yet, so 0.2.0 creates the tables
 	for _, n := range r.nodes {
 		n.program = old
@@ -127,7 +129,8 @@ func TestRebuildRestoresTheFormatLevel(t *testing.T) {
 	r.cli("rebuild", "--in-place", "--control", r.pg.URL("second"))
 	r.useSchema("second")
 	record := result(r.store.ReadCluster(r.ctx()))(r)
-	if level := result(r.store.FormatLevel(r.ctx()))(r); level != 2 || !strings.Contains(string(record.Body), `"format":2`) {
+	level := result(r.store.FormatLevel(r.ctx()))(r)
+	if level != 2 || !strings.Contains(string(record.Body), `"format":2`) {
 		t.Fatalf("the rebuilt database has level %d and the cluster record %s", level, record.Body)
 	}
 	r.start(1)

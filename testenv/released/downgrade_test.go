@@ -26,7 +26,8 @@ func expectNoStart(t *testing.T, release string, o binary.Options, want string) 
 func expectNoRebuild(t *testing.T, release string, args []string) {
 	t.Helper()
 	want := rejections[release].bucket
-	if _, errs, err := binary.Run(t.Context(), binary.Release(t, release), nil, args...); err == nil || !strings.Contains(errs, want) {
+	_, errs, err := binary.Run(t.Context(), binary.Release(t, release), nil, args...)
+	if err == nil || !strings.Contains(errs, want) {
 		t.Fatalf("%s %v: got %v, want %q in:\n%s", release, args, err, want, errs)
 	}
 }
@@ -130,5 +131,26 @@ func TestLevelOfANodeWithoutABucket(t *testing.T) {
 	p.Kill()
 	for _, release := range releases {
 		expectNoRebuild(t, release, rebuildArgs(dir, "--in-place"))
+	}
+}
+
+func TestRaiseLevelRejectsOtherLevels(t *testing.T) {
+	t.Parallel()
+	n, p := serve(t, t.TempDir())
+	n.run("cluster raise-level 1")
+	n.run("cluster raise-level 2")
+	n.expect("cluster raise-level 2", "the format level is 2")
+	for level, want := range map[string]string{
+		"1": "cannot be lowered", "99": "supports up to level", "0": "not a format level",
+	} {
+		args := []string{"cluster", "raise-level", level, "--admin", n.admin}
+		_, errs, err := binary.Run(t.Context(), binary.Build(t), nil, args...)
+		if err == nil || !strings.Contains(errs, want) {
+			t.Errorf("level %s: got %v, want %q in:\n%s", level, err, want, errs)
+		}
+	}
+	must(t, p.Stop(t.Context()))
+	if got := strings.Count(p.Log(), "format level is in force"); got != 1 {
+		t.Errorf("the raise was logged %d times", got)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"hash/crc32"
 	"strings"
 	"testing"
 	"time"
@@ -56,16 +55,6 @@ func fixtureBatch(t *testing.T, topic string, base int64) []byte {
 	b, err := batch.Builder{Codec: batch.Codec(base / batchRecords % 5), ProducerID: 7, BaseSequence: int32(base)}.Build(records)
 	must(t, err)
 	return b
-}
-
-// withMaxTimestamp overwrites the max timestamp in the header of a batch.
-func withMaxTimestamp(t *testing.T, b []byte, timestamp int64) []byte {
-	t.Helper()
-	var parsed kmsg.RecordBatch
-	must(t, parsed.ReadFrom(b))
-	parsed.MaxTimestamp = timestamp
-	parsed.CRC = int32(crc32.Checksum(parsed.AppendTo(nil)[21:], crc32.MakeTable(crc32.Castagnoli)))
-	return parsed.AppendTo(nil)
 }
 
 // node is the addresses of a running node.

@@ -44,7 +44,8 @@ func TestGenerateNames(t *testing.T) {
 
 func routes(t *testing.T) (names []string) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+testenv.Start(t).AdminAddr()+"/v1/openapi.json", nil)
+	url := "http://" + testenv.Start(t).AdminAddr() + "/v1/openapi.json"
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	must(t, err)
 	resp, err := http.DefaultClient.Do(req)
 	must(t, err)
@@ -99,7 +100,8 @@ func TestGenerateCluster(t *testing.T) {
 	stop()
 
 	server, _, _ := strings.Cut(url, "?")
-	dump, err := exec.CommandContext(t.Context(), "pg_dump", "--inserts", "--no-owner", "--schema=strandline", server).Output()
+	cmd := exec.CommandContext(t.Context(), "pg_dump", "--inserts", "--no-owner", "--schema=strandline", server)
+	dump, err := cmd.Output()
 	must(t, err)
 	// Commands of psql and the settings of one server version would not load everywhere.
 	dump = regexp.MustCompile(`(?m)^(\\|SET |--).*\n`).ReplaceAll(dump, nil)
@@ -121,7 +123,8 @@ func (n node) writeTopics(root string) {
 	n.run("user create alice --password-file " + projects + "/password")
 	cl := n.client()
 	defer cl.Close()
-	acl := kadm.NewACLs().Allow("User:alice").Topics("held").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral)
+	acl := kadm.NewACLs().Allow("User:alice").Topics("held").
+		Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral)
 	created, err := kadm.NewClient(cl).CreateACLs(t.Context(), acl)
 	must(t, err)
 	must(t, created[0].Err)

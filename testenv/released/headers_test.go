@@ -20,7 +20,7 @@ func ageOf(days int) int64 {
 }
 
 func TestWrongHeadersDoNotExpireRecords(t *testing.T) {
-	n := start(t, 0)
+	n := start(t)
 	for topic, startOnceOld := range map[string]int64{
 		"understated-local": 10, "understated-remote": 10,
 		"missing-local": 0, "missing-remote": 0, // these age by their write time
@@ -35,7 +35,7 @@ func TestWrongHeadersDoNotExpireRecords(t *testing.T) {
 
 func TestWrongHeadersDoNotMisleadPolicies(t *testing.T) {
 	const topic = "understated-remote"
-	n := start(t, 0)
+	n := start(t)
 	for _, step := range [][2]int64{{ageOf(-1), 0}, {ageOf(1), 10}} {
 		n.run(fmt.Sprintf(`topic config %s --yes --set %s=keep --set %[2]s.max.percent=100 --set %[2]s.config={"expire_ms":%d}`, topic, "strandline.retention.policy", step[0]))
 		for range 5 { // outlasts the probation
@@ -46,7 +46,7 @@ func TestWrongHeadersDoNotMisleadPolicies(t *testing.T) {
 }
 
 func TestWrongHeadersDoNotMisleadTrims(t *testing.T) {
-	n := start(t, 0)
+	n := start(t)
 	for _, topic := range []string{"understated-local", "understated-remote", "missing-local", "missing-remote"} {
 		trim := fmt.Sprintf("topic trim %s --yes --before %d", topic, fixtureRecord(topic, 7).Timestamp)
 		_, errs, err := binary.Run(t.Context(), binary.Build(t), nil, strings.Fields(trim+" --to latest --admin "+n.admin)...)

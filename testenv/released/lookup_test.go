@@ -9,7 +9,7 @@ import (
 )
 
 func TestWrongHeadersDoNotMisleadLookups(t *testing.T) {
-	n := start(t, 0)
+	n := start(t)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(n.kafka))
 	must(t, err)
 	defer cl.Close()
@@ -35,7 +35,7 @@ func TestWrongHeadersDoNotMisleadLookups(t *testing.T) {
 
 func TestWrongHeadersDoNotExpireASwitchedTopic(t *testing.T) {
 	const topic = "understated-remote"
-	n := start(t, 0)
+	n := start(t)
 	n.run("topic config --yes --set diskless.enable=true " + topic)
 	n.fill(topic, 10, 15) // waits for the seal
 	n.run(fmt.Sprintf("topic config %s --yes --set retention.ms=%d", topic, ageOf(-1)))

@@ -114,12 +114,13 @@ func TestReleasedClusterOpens(t *testing.T) {
 	}
 }
 
-// start opens the fixture of 0.1.0 in this process, with a shifted clock.
-func start(t *testing.T, shift time.Duration) node {
+// start opens the fixture of 0.1.0 in this process.
+func start(t *testing.T) node {
 	t.Helper()
-	return startIn(t, extract(t, "0.1.0/node")+"/stopped", shift)
+	return startIn(t, extract(t, "0.1.0/node")+"/stopped", 0)
 }
 
+// startIn opens a fixture in this process, with a shifted clock.
 func startIn(t *testing.T, dir string, shift time.Duration, environ ...string) node {
 	t.Helper()
 	loaded, err := gateway.Load(gateway.Sources{Environ: environ, Flags: map[string]string{

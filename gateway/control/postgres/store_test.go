@@ -193,7 +193,9 @@ func migrationUnderOldNodes(t *testing.T, pg *pgsrv.Server) {
 func rejections(t *testing.T, pg *pgsrv.Server) {
 	t.Helper()
 	must(open(t, pg.URL("newer"), Options{}).pool.Exec(t.Context(), "UPDATE schema_version SET version = 99, min_reader = 99; CREATE TABLE public.users ()"))
+	must(0, open(t, pg.URL("level"), Options{}).RaiseFormatLevel(t.Context(), 99))
 	for url, want := range map[string]string{
+		pg.URL("level"):  "format level 99",
 		pg.URL("newer"):  "newer release",
 		pg.URL("public"): "another application",
 		pg.URL("a,b"):    "one schema name",

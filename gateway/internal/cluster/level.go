@@ -80,6 +80,7 @@ func (m *Member) Format() *format.Gate { return m.format }
 // begin. A raise therefore finishes even if the node that began it never returns.
 func (m *Member) openFormatGate(ctx context.Context) error {
 	m.format = control.NewFormatGate(recordMark{m}, m.o.Bucket, m.o.Store, m.State().Claim.Generation)
+	m.format.Log = m.o.Log
 	if err := m.format.Resume(ctx); err != nil {
 		return err
 	}

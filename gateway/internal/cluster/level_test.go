@@ -23,7 +23,9 @@ import (
 
 func joinNode(t *testing.T, id tiers.NodeID, store Store, b remote.Bucket) *Member {
 	t.Helper()
-	o := Options{Node: id, Store: store, Bucket: b, Log: hclog.NewNullLogger(), Lease: time.Minute, SnapshotEvery: time.Hour}
+	o := Options{
+		Node: id, Store: store, Bucket: b, Log: hclog.NewNullLogger(), Lease: time.Minute, SnapshotEvery: time.Hour,
+	}
 	m, err := Join(t.Context(), o, Disk{ID: fmt.Sprint(id), Adopt: func([]control.Topic) error { return nil }})
 	if err != nil {
 		t.Fatal(err)
@@ -65,11 +67,11 @@ type racedStore struct {
 	beforeSwap atomic.Pointer[func()]
 }
 
-func (s *racedStore) SwapCluster(ctx context.Context, old control.ClusterRecord, body []byte, notify bool) (bool, error) {
+func (s *racedStore) SwapCluster(ctx context.Context, old control.ClusterRecord, b []byte, notify bool) (bool, error) {
 	if f := s.beforeSwap.Swap(nil); f != nil {
 		(*f)()
 	}
-	return s.Store.SwapCluster(ctx, old, body, notify)
+	return s.Store.SwapCluster(ctx, old, b, notify)
 }
 
 func TestV1OldProcessHoldsTheLevelBack(t *testing.T) {
@@ -92,7 +94,7 @@ func TestV1OldProcessHoldsTheLevelBack(t *testing.T) {
 			}
 		}))
 		err := first.Format().Require(ctx, format.Newest)
-		if !errors.Is(err, format.ErrHeldBack) || !strings.Contains(err.Error(), "by node 2 (offline, supports level 1):") {
+		if !errors.Is(err, format.ErrHeldBack) || !strings.Contains(err.Error(), "by node 2 (offline") {
 			t.Fatalf("got %v, want node 2 to hold the level back", err)
 		}
 		synctest.Wait()

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -29,7 +31,8 @@ func (l Level) Supported() error {
 		return nil
 	}
 	return tiers.E(tiers.UnsupportedVersion, "", "",
-		"format level %d was set by a newer release, and this one supports up to level %d: upgrade Strandline", l, Newest)
+		"format level %d was set by a newer release, and this one supports up to level %d: upgrade Strandline",
+		l, Newest)
 }
 
 // ErrHeldBack is wrapped by the Conflict error for a level that some node does not support.
@@ -58,6 +61,9 @@ type Voter interface {
 // the others. An interrupted raise can lock out older releases early, but it never lets them see a
 // new format.
 type Gate struct {
+	// Log, if set before the gate is used, reports each level that comes into force.
+	Log hclog.Logger
+
 	marks []Mark
 	level atomic.Int64  // every mark has at least this level
 	turn  chan struct{} // full during a raise
@@ -121,6 +127,9 @@ func (g *Gate) Require(ctx context.Context, level Level) error {
 		}
 	}
 	g.level.Store(int64(level))
+	if g.Log != nil {
+		g.Log.Info("format level is in force; releases that do not support it cannot start", "format_level", int(level))
+	}
 	return nil
 }
 
