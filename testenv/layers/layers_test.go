@@ -49,11 +49,20 @@ var arrows = map[string]string{
 	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
 	"tiers/remote/buckettest": "tiers tiers/remote",
 	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal",
-	"tiers/partition":         "seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys tiers/local tiers/remote remoteindex plugins tiers/internal/cleaner",
+	"tiers/partition":         "seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys tiers/local tiers/remote remoteindex plugins tiers/internal/...",
 	"wasm":                    "tiers plugins plugins/abi wasm/meter",
 
-	// Log compaction, independent of the tier.
-	"tiers/internal/cleaner": "tiers tiers/batch tiers/local plugins",
+	// The work of a partition that runs outside its loop. None of these may import tiers/partition.
+	"tiers/internal/catalog":     "tiers tiers/remote remoteindex tiers/internal/fault tiers/internal/jobs",
+	"tiers/internal/cleaner":     "tiers tiers/batch tiers/local plugins remoteindex tiers/internal/read tiers/internal/view",
+	"tiers/internal/fault":       "tiers tiers/remote",
+	"tiers/internal/jobs":        "tiers",
+	"tiers/internal/metrics":     "",
+	"tiers/internal/read":        "seal tiers tiers/batch tiers/local tiers/plan tiers/remote tiers/wal remoteindex tiers/internal/fault tiers/internal/metrics tiers/internal/repair tiers/internal/view",
+	"tiers/internal/repair":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault tiers/internal/upload tiers/internal/view",
+	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex tiers/internal/read tiers/internal/upload tiers/internal/view",
+	"tiers/internal/upload":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault",
+	"tiers/internal/view":        "tiers tiers/local tiers/wal remoteindex",
 
 	// Control-plane operations, shared by the SQL engines.
 	"gateway/control/internal/sqlstore": "seal tiers tiers/partition gateway/control gateway/internal/format",

@@ -12,7 +12,7 @@ import (
 
 // startGoroutines are the files of tiers/partition that may: everything else is
 // a step of the loop or a job's own work.
-var startGoroutines = []string{"loop.go", "owner.go", "scheduler.go"}
+var startGoroutines = []string{"loop.go", "owner.go"}
 
 // TestOwner checks that the signatures in tiers/partition show which goroutine runs them: on* gets
 // the *state, run* never sees one, no struct keeps one, and only the files above start goroutines.

@@ -35,7 +35,7 @@ func TestAcceptedLossLeavesNoHole(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			d = &driven{Owner: newOwner(w.id, w.config, deps), t: t, s: s}
+			d = &driven{Owner: newOwner(s, deps), t: t, s: s}
 			d.runUntilIdle()
 			d.fill(2)
 			for _, in := range []string{"disk", "bucket"} {

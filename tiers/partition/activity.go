@@ -6,6 +6,8 @@ import "time"
 // its methods run on the loop. To add one, embed noActivity in a new type, override the
 // methods that it needs, and register it in activities.
 type activity interface {
+	// prepare is called once, before the local log is opened.
+	prepare(s *state, d Deps)
 	// tick does timed work on the loop, before the next View is published. It is called when
 	// the deadline of any activity passes, so it must check whether its own work is due.
 	tick(s *state, now time.Time)
@@ -16,6 +18,8 @@ type activity interface {
 	nextDeadline(s *state) time.Time
 	// configure is called after s.config has replaced old.
 	configure(s *state, old Config)
+	// reloaded is called when the catalog has settled after a reload, or a reload has failed with err.
+	reloaded(s *state, err error)
 	// stop fails waiting callers with err when the partition goes offline. It can be called
 	// several times. In the last call s.ended is set, and stop also releases files and gauges.
 	stop(s *state, err error)
@@ -86,12 +90,23 @@ func maxJobs() (n int) {
 // noActivity provides the default, empty methods of an activity.
 type noActivity struct{}
 
+func (noActivity) prepare(*state, Deps)          {}
 func (noActivity) tick(*state, time.Time)        {}
 func (noActivity) plan(*state)                   {}
 func (noActivity) nextDeadline(*state) time.Time { return time.Time{} }
 func (noActivity) configure(*state, Config)      {}
+func (noActivity) reloaded(*state, error)        {}
 func (noActivity) stop(*state, error)            {}
 func (noActivity) jobBudget() int                { return 0 }
+
+// oneJob is embedded in an activity that runs one job at a time.
+type oneJob struct {
+	noActivity
+	busy bool
+}
+
+func (*oneJob) jobBudget() int  { return 1 }
+func (j *oneJob) running() bool { return j.busy }
 
 // onTick runs the timed work that is due.
 func (s *state) onTick() {

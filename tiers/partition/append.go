@@ -142,7 +142,7 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	if err := o.suspended(); err != nil {
 		return AppendResult{}, err
 	}
-	o.deps.Metrics.appended(o.deps.Now().Sub(p.began), len(c.data))
+	o.metrics.Appended(o.deps.Now().Sub(p.began), len(c.data))
 	o.reportExpired(c.header, p.began)
 	return c.result, nil
 }
@@ -338,7 +338,7 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		return
 	case duplicate:
 		// The append time of the original batch is not stored.
-		c.result = AppendResult{Base: base, AppendTime: -1, LogStart: s.authority().start}
+		c.result = AppendResult{Base: base, AppendTime: -1, LogStart: s.authority().Start}
 		if base >= g.start {
 			g.repeats = append(g.repeats, c)
 		}
@@ -386,7 +386,7 @@ func (s *state) stamp(g *gathered, c *appendCall) {
 }
 
 func (s *state) result(h batch.Header, base tiers.Offset) AppendResult {
-	r := AppendResult{Base: base, AppendTime: -1, LogStart: s.authority().start}
+	r := AppendResult{Base: base, AppendTime: -1, LogStart: s.authority().Start}
 	if s.config.LogAppendTime {
 		r.AppendTime = h.MaxTimestamp
 	}
@@ -419,9 +419,7 @@ func (s *state) onWritten() error {
 	case AckFsync:
 		return s.sync()
 	case AckInterval:
-		if s.flusher.at.IsZero() {
-			s.flusher.at = s.now().Add(s.config.FlushEvery)
-		}
+		s.flusher.written(s)
 	case AckOS:
 	}
 	return nil

@@ -135,7 +135,7 @@ func TestFailedSyncEndsThePartition(t *testing.T) {
 		t.Fatalf("view %+v", v)
 	}
 	wantKind(t, d.append(one("later"))[0].err, tiers.StorageFailed)
-	_, err := d.Read(t.Context(), read(0))
+	_, err := d.Read(t.Context(), readAt(0))
 	wantKind(t, err, tiers.StorageFailed)
 	_, err = d.ListOffset(t.Context(), Earliest, ReadUncommitted, tiers.NoEpoch)
 	wantKind(t, err, tiers.StorageFailed)
@@ -306,11 +306,11 @@ func TestLogAppendTime(t *testing.T) {
 	if err != nil || res.AppendTime != 77_000 {
 		t.Fatalf("%+v, %v", res, err)
 	}
-	h, err := batch.Parse(mustRead(t, o, read(0)).Records)
+	h, err := batch.Parse(mustRead(t, o, readAt(0)).Records)
 	if err != nil || h.MaxTimestamp != 77_000 || !h.LogAppendTime() {
 		t.Fatalf("%+v, %v", h, err)
 	}
-	values(t, mustRead(t, o, read(0)).Records) // the CRC is new
+	values(t, mustRead(t, o, readAt(0)).Records) // the CRC is new
 	w.close(o)
 }
 
@@ -471,7 +471,7 @@ func TestManyProducers(t *testing.T) {
 				case <-stop:
 					return
 				default:
-					if _, err := o.Read(t.Context(), read(o.View().LogStart)); err != nil {
+					if _, err := o.Read(t.Context(), readAt(o.View().LogStart)); err != nil {
 						t.Error(err)
 						return
 					}

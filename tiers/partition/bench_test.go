@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
@@ -127,7 +128,7 @@ func benchmarkRead(b *testing.B, o *Owner) {
 			b.Fatal(err)
 		}
 		bytes += len(res.Records)
-		if from = nextAfter(res.Records, end); from >= end {
+		if from = read.NextAfter(res.Records, end); from >= end {
 			from = 0
 		}
 	}
@@ -209,7 +210,7 @@ func inBucket(b *testing.B, segments int) (*driven, time.Time) {
 	if err := d.s.local.Restart(local.Start{At: tiers.Offset(10 * segments), Lineage: tiers.Lineage{{Epoch: 1}}}); err != nil {
 		b.Fatal(err)
 	}
-	d.s.onIndex(rows)
+	d.s.setRows(rows)
 	b.ReportAllocs()
 	return d, now
 }

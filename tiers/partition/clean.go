@@ -5,13 +5,14 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 )
 
 // logCleaner schedules compaction passes. A tiered partition is compacted by its leader, and only
@@ -20,12 +21,11 @@ import (
 type logCleaner struct {
 	deps       CleanerDeps
 	checkAt    time.Time
-	retry      backoff
+	retry      jobs.Backoff
 	checkpoint *cleaner.Checkpoint // nil until it is loaded
 	loadedFor  tokens
 	generation int64 // of this owner's last rewrite
 	last       CompactionResult
-	erasures   erasureState
 	queried    bool // the followers have no unfinished erasure of an earlier leader
 
 	policySince time.Time    // when the policy last changed; zero if it has not since the partition opened
@@ -33,41 +33,51 @@ type logCleaner struct {
 	proposedEnd tiers.Offset // of the segments that the retention policy wants compacted
 
 	waiting, served []chan<- CompactionResult // callers of Compact, for the next and the current pass
-	running         *cleanProgress            // nil between passes
+	running         *cleaner.Progress         // nil between passes
 	cancel          context.CancelFunc        // of the pass, once it has a worker
 	cancelErasure   context.CancelCauseFunc   // ends the pass's wait for followers; may be nil
 	committing      chan struct{}             // non-nil during a remote replacement; closed after it
-
-	unresolved bool // the registry may hold an unfinished rewrite
-	aborting   bool
-	abortRetry backoff
-}
-
-// cleanProgress is written by the pass and read by the loop.
-type cleanProgress struct {
-	phase     atomic.Value // string
-	bytesRead atomic.Int64
 }
 
 func (*logCleaner) jobBudget() int { return 1 }
 
-func (cl *logCleaner) nextDeadline(s *state) time.Time {
-	switch {
-	case cl.unresolved:
-		return s.retryDeadline(cl.abortRetry.at)
-	case cl.enabled(s):
-		return s.retryDeadline(cl.checkAt)
+func (cl *logCleaner) prepare(s *state, d Deps) {
+	if cl.deps = d.Cleaner; s.config.Compaction.On {
+		cl.scheduleCheck(s)
 	}
-	return time.Time{}
+}
+
+// failure returns why the last pass failed, or nil.
+func (cl *logCleaner) failure() error { return cl.last.Err }
+
+// propose asks for a pass over the segments below end, regardless of the dirty ratio.
+func (cl *logCleaner) propose(end tiers.Offset) { cl.proposedEnd = end }
+
+// replacing returns a channel that is closed when the last remote replacement has ended, or nil.
+func (cl *logCleaner) replacing() <-chan struct{} { return cl.committing }
+
+func (cl *logCleaner) nextDeadline(s *state) time.Time {
+	if !cl.enabled(s) {
+		return time.Time{}
+	}
+	return s.retryDeadline(cl.checkAt)
+}
+
+func (cl *logCleaner) reloaded(_ *state, err error) {
+	if err != nil {
+		notifyCompaction(&cl.waiting, CompactionResult{Err: err})
+	}
 }
 
 // enabled reports whether periodic checks run. Outdated segments can outlast cleanup.policy=compact.
-func (*logCleaner) enabled(s *state) bool { return s.config.Compaction.On || s.view.outdatedEnd > 0 }
+func (*logCleaner) enabled(s *state) bool {
+	return s.config.Compaction.On || s.view.log.OutdatedEnd > 0
+}
 
 // tick closes an active segment that would otherwise keep erased records on an idle replica, because
 // it is outdated or holds up an erasure. A leader's manual roll does not reach its followers.
 func (*logCleaner) tick(s *state, _ time.Time) {
-	if end := max(s.view.outdatedEnd, s.rankedErasureStart()); end > 0 && s.local.Active().Base < end && end <= s.local.LogEnd() {
+	if end := max(s.view.log.OutdatedEnd, s.rankedErasureStart()); end > 0 && s.local.Active().Base < end && end <= s.local.LogEnd() {
 		_ = s.onRoll() // errors are already logged; the next check retries
 	}
 }
@@ -77,7 +87,7 @@ func (cl *logCleaner) configure(s *state, old Config) {
 		cl.policySince = s.now()
 	}
 	if s.config.compactionDiffers(old) {
-		cl.retry = backoff{}
+		cl.retry = jobs.Backoff{}
 		cl.interrupt()
 		cl.setLast(s, CompactionResult{})
 	}
@@ -87,7 +97,7 @@ func (cl *logCleaner) probationEnd(s *state) time.Time {
 	if s.config.Compaction.Policy == (Policy{}) {
 		return time.Time{}
 	}
-	return cmp.Or(cl.policySince, s.policy.since).Add(s.config.Compaction.Probation)
+	return cmp.Or(cl.policySince, s.opened).Add(s.config.Compaction.Probation)
 }
 
 // compactionDiffers reports whether a pass planned under old is invalid under c.
@@ -117,7 +127,7 @@ func notifyCompaction(waiters *[]chan<- CompactionResult, r CompactionResult) {
 }
 
 func (cl *logCleaner) setLast(s *state, r CompactionResult) {
-	s.metrics.cleanerFailing(cl.last.Err != nil, r.Err != nil)
+	s.metrics.CompactionFailing.Add(count(r.Err != nil) - count(cl.last.Err != nil))
 	cl.last = r
 }
 
@@ -139,16 +149,16 @@ func (cl *logCleaner) blocked(s *state) error {
 		return tiers.E(tiers.InvalidConfig, op, s.place, "cleanup.policy does not include compact")
 	case s.config.Retention.LegalHold:
 		return tiers.E(tiers.PolicyViolation, op, s.place, "the topic is on legal hold (strandline.legal.hold)")
-	case s.indexErr != nil:
-		return s.indexErr
+	case s.catalog.Invalid() != nil:
+		return s.catalog.Invalid()
 	case s.tiered() && cl.deps.Rewrites == nil:
 		return tiers.E(tiers.InvalidConfig, op, s.place, "segments in the bucket cannot be compacted because the control plane does not support replacing them")
 	case s.tiered():
 		return s.checkLeader(op)
-	case s.index.Rows() > 0 && s.config.deletesRemote():
+	case s.index().Rows() > 0 && s.config.deletesRemote():
 		return tiers.E(tiers.InvalidConfig, op, s.place, "remote storage is being disabled, and compaction resumes once the remote segments are deleted: %s",
-			cmp.Or(s.disabler.obstacle, "try again later, and see the log if this persists"))
-	case s.index.Rows() > 0 || s.uploader.current != nil:
+			cmp.Or(s.disabler.waitingFor(), "try again later, and see the log if this persists"))
+	case s.index().Rows() > 0 || s.uploader.currentBase() != tiers.NoOffset:
 		return tiers.E(tiers.InvalidConfig, op, s.place, "the partition has remote segments but uploads are off; set remote.storage.enable=true and remote.log.copy.disable=false")
 	}
 	return nil
@@ -159,15 +169,7 @@ func (cl *logCleaner) plan(s *state) {
 	if cl.cancelErasure != nil && !s.canErase() {
 		cl.cancelErasure(errLeftISR)
 	}
-	switch {
-	case cl.running != nil || cl.aborting:
-		return
-	case cl.unresolved:
-		if cl.aborting = cl.abortRetry.due(now); cl.aborting {
-			s.todo = append(s.todo, abortRewritesJob{cl.deps.Rewrites, s.fence(), s.id.Name})
-		}
-		return
-	case len(cl.waiting) == 0 && (!cl.enabled(s) || now.Before(cl.checkAt)), s.bucket && (s.reloader.stale || s.reloader.busy):
+	if cl.running != nil || !s.catalog.Settled() || len(cl.waiting) == 0 && (!cl.enabled(s) || now.Before(cl.checkAt)) {
 		return
 	}
 	cl.scheduleCheck(s)
@@ -176,9 +178,9 @@ func (cl *logCleaner) plan(s *state) {
 		notifyCompaction(&cl.waiting, CompactionResult{Err: err})
 		return
 	}
-	if len(cl.waiting) > 0 || cl.retry.due(now) && cl.needsPass(s, now) {
-		cl.running = &cleanProgress{}
-		cl.running.phase.Store("queued")
+	if len(cl.waiting) > 0 || cl.retry.Due(now) && cl.needsPass(s, now) {
+		cl.running = &cleaner.Progress{}
+		cl.running.Phase.Store("queued")
 		s.todo = append(s.todo, cleanJob{s.id.Name, cl.running})
 	}
 }
@@ -196,7 +198,7 @@ func (cl *logCleaner) needsPass(s *state, now time.Time) bool {
 		overdue = now.UnixMilli() - max(c.MaxLag-s.config.Local.SegmentAge, 0).Milliseconds()
 	}
 	var segs []cleaner.Segment
-	for _, u := range s.cleanable(now, noLimit) {
+	for _, u := range s.aged(s.closedUnits(noLimit), now) {
 		segs = append(segs, u.Segment)
 	}
 	progress := cl.progress(s)
@@ -217,10 +219,10 @@ func (cl *logCleaner) progress(s *state) cleaner.Checkpoint {
 	}
 	c, a, out := s.config.Compaction, s.authority(), *cl.checkpoint
 	rules := xxhash.Sum64(fmt.Appendf(nil, "%t %t %q %q %q", s.tiered(), c.ByTimestamp, c.ByHeader, c.Policy, c.Shadow))
-	if out.Rules != rules || out.FirstDirty > a.end {
+	if out.Rules != rules || out.FirstDirty > a.End {
 		out = cleaner.Checkpoint{Due: cleaner.Never, Rules: rules}
 	}
-	out.FirstDirty = max(out.FirstDirty, a.start)
+	out.FirstDirty = max(out.FirstDirty, a.Start)
 	return out
 }
 
@@ -230,8 +232,8 @@ func (cl *logCleaner) status(s *state) CompactionStatus {
 		out.ProbationEnd = end
 	}
 	if cl.running != nil {
-		out.Phase, _ = cl.running.phase.Load().(string)
-		out.BytesRead = cl.running.bytesRead.Load()
+		out.Phase, _ = cl.running.Phase.Load().(string)
+		out.BytesRead = cl.running.BytesRead.Load()
 	}
 	return out
 }
@@ -240,14 +242,14 @@ func (cl *logCleaner) status(s *state) CompactionStatus {
 // what limits the node to one key map. It changes the state only through cleanPass.callLoop.
 type cleanJob struct {
 	name     tiers.TopicPartition
-	progress *cleanProgress
+	progress *cleaner.Progress
 }
 
-func (j cleanJob) point() Point { return Point{"clean.pass", j.name, tiers.NoOffset} }
+func (j cleanJob) point() Point { return pointAt("clean.pass", j.name, tiers.NoOffset) }
 
 func (j cleanJob) run(ctx context.Context, t tools) outcome {
-	p := &cleanPass{owner: t.owner, progress: j.progress}
-	p.result.Err = p.compact(ctx)
+	p := newCleanPass(t.owner, j.progress)
+	p.Result.Err = p.compact(ctx)
 	return cleanDone{p}
 }
 
@@ -256,69 +258,42 @@ type cleanDone struct{ *cleanPass }
 func (r cleanDone) on(s *state) {
 	cl := &s.cleaner
 	cl.running, cl.cancel, cl.cancelErasure, cl.committing = nil, nil, nil, nil
-	cl.unresolved = cl.unresolved || r.unresolved
+	s.catalog.Unknown(catalog.Cleaner) // a rewrite was started and is not in the index
 	if s.offline() != nil {
 		return
 	}
-	if !r.result.Probation {
-		s.metrics.cleaned(r.result)
+	if !r.Result.Probation {
+		countPass(s.metrics, r.Result)
 	}
-	interrupted := r.result.Err != nil && (r.invalid(s) != nil || s.authority().start != r.start || r.cancelled)
+	interrupted := r.Result.Err != nil && (r.invalid(s) != nil || s.authority().Start != r.start || r.cancelled)
 	if interrupted { // not a failure: the next pass sees the new log and settings
 		cl.waiting, cl.served = append(cl.waiting, cl.served...), nil
-		r.result.Err = nil
+		r.Result.Err = nil
 	}
 	// A follower's pass repeats the leader's decisions, so only its failures are worth a journal entry.
-	if c := r.config.Compaction; c.hasPolicy() && cl.deps.Policies != nil && (r.result.End > 0 && s.id.Leads() || r.result.Err != nil) {
-		cl.deps.Policies.NoteCompaction(s.id.Name, c, r.result)
+	if c := r.config.Compaction; c.hasPolicy() && cl.deps.Policies != nil && (r.Result.End > 0 && s.id.Leads() || r.Result.Err != nil) {
+		cl.deps.Policies.NoteCompaction(s.id.Name, c, r.Result)
 	}
 	switch {
 	case interrupted:
 		return
-	case r.result.Err != nil:
+	case r.Result.Err != nil:
 		// A retry reads the log again, so the delay grows to about an hour by default.
-		cl.retry.at = s.now().Add(cmp.Or(cl.deps.CheckInterval, DefaultCleanerInterval) << min(cl.retry.failures, 8))
-		cl.retry.failures++
-		s.log.Warn("compaction failed", "failures", cl.retry.failures, "retry_at", cl.retry.at.UTC().Format(time.RFC3339), "err", r.result.Err)
-	case r.result.Probation:
+		cl.retry.At = s.now().Add(cmp.Or(cl.deps.CheckInterval, DefaultCleanerInterval) << min(cl.retry.Failures, 8))
+		cl.retry.Failures++
+		s.log.Warn("compaction failed", "failures", cl.retry.Failures, "retry_at", cl.retry.At.UTC().Format(time.RFC3339), "err", r.Result.Err)
+	case r.Result.Probation:
 		if r.invalid(s) != nil {
 			return
 		}
-		cl.retry = backoff{at: cl.probationEnd(s)}
-		s.log.Info("compaction postponed until the trial period of the policy ends, because the policy would drop the current values of keys (strandline.compaction.policy.probation.ms)", "would_drop", r.result.PolicyDropped, "until", cl.retry.at)
+		cl.retry = jobs.Backoff{At: cl.probationEnd(s)}
+		s.log.Info("compaction postponed until the trial period of the policy ends, because the policy would drop the current values of keys (strandline.compaction.policy.probation.ms)", "would_drop", r.Result.PolicyDropped, "until", cl.retry.At)
 	default:
-		cl.retry = backoff{}
-		s.log.Debug("compaction finished", "end_offset", r.result.End, "segments", r.result.Replaced, "bytes_before", r.result.BytesBefore, "bytes_after", r.result.BytesAfter)
+		cl.retry = jobs.Backoff{}
+		s.log.Debug("compaction finished", "end_offset", r.Result.End, "segments", r.Result.Replaced, "bytes_before", r.Result.BytesBefore, "bytes_after", r.Result.BytesAfter)
 	}
-	cl.setLast(s, r.result)
-	notifyCompaction(&cl.served, r.result)
+	cl.setLast(s, r.Result)
+	notifyCompaction(&cl.served, r.Result)
 }
 
 func (c Compaction) hasPolicy() bool { return c.Policy != Policy{} || c.Shadow != Policy{} }
-
-// abortRewritesJob resolves rewrites that failed or were interrupted by a crash. After the index is
-// reloaded, remoteDeleter removes either the rewrite or, if it had committed, its sources.
-type abortRewritesJob struct {
-	rewrites RewriteRegistry
-	fence    Fence
-	name     tiers.TopicPartition
-}
-
-func (j abortRewritesJob) point() Point { return Point{"clean.abort", j.name, tiers.NoOffset} }
-
-func (j abortRewritesJob) run(ctx context.Context, _ tools) outcome {
-	return abortRewritesDone{j.rewrites.AbortRewrites(ctx, j.fence)}
-}
-
-type abortRewritesDone struct{ err error }
-
-func (r abortRewritesDone) on(s *state) {
-	cl := &s.cleaner
-	if cl.aborting = false; r.err != nil {
-		cl.abortRetry = cl.abortRetry.next(s.now(), s.jitter)
-		notifyCompaction(&cl.waiting, CompactionResult{Err: r.err})
-		return
-	}
-	cl.unresolved, cl.abortRetry = false, backoff{}
-	s.reloader.stale, s.reloader.overtaken = true, s.reloader.busy
-}

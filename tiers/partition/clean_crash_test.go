@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
 // holdPass starts a pass and stops it once it has written a segment but not installed it.
@@ -60,7 +61,7 @@ func TestI9ReaderKeepsReplacedSegments(t *testing.T) {
 		v, drop := r.o.pinned()
 		r.compact()
 		time.Sleep(time.Second)
-		if res, err := r.o.readUnder(r.t.Context(), v, read(0)); err != nil || len(values(r.t, res.Records)) != 4 {
+		if res, err := r.o.reader.ReadUnder(r.t.Context(), &v.log, read.Request(readAt(0))); err != nil || len(values(r.t, res.Records)) != 4 {
 			r.t.Fatalf("the old view reads %v, %v", values(r.t, res.Records), err)
 		}
 		drop()
@@ -173,7 +174,7 @@ func TestOutdatedLocalSegmentKeepsItsTombstone(t *testing.T) {
 		const tombstone = 6
 		v, drop := r.o.pinned()
 		defer drop()
-		raw, err := v.files.Read(tombstone, v.LogEnd, 1<<20, true, nil)
+		raw, err := v.log.Files.Read(tombstone, v.LogEnd, 1<<20, true, nil)
 		if _, ok := values(r.t, raw)[tombstone]; !ok {
 			r.t.Fatalf("the tombstone left the disk before its value: %v", err)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
 // replicatedTable is a compacted partition with three replicas, and the table that it must hold.
@@ -133,7 +134,7 @@ func (r *replicatedTable) compact(n tiers.NodeID) CompactionResult {
 func (r *replicatedTable) check() (offsets []tiers.Offset) {
 	r.t.Helper()
 	got := map[string]string{}
-	for req := read(0); req.From < r.leader().View().LogEnd; {
+	for req := readAt(0); req.From < r.leader().View().LogEnd; {
 		req.MaxBytes = 1
 		res, err := r.leader().Read(r.t.Context(), req)
 		if err == nil {
@@ -146,7 +147,7 @@ func (r *replicatedTable) check() (offsets []tiers.Offset) {
 		if err != nil {
 			r.t.Fatalf("read at %d: %v", req.From, err)
 		}
-		req.From = nextAfter(res.Records, noLimit)
+		req.From = read.NextAfter(res.Records, noLimit)
 	}
 	if !maps.Equal(got, r.table) {
 		r.t.Fatalf("node %d has %v, want %v", r.leads, got, r.table)
@@ -214,7 +215,7 @@ func TestRewriteOfTheSameSizeOutdatesASegment(t *testing.T) {
 		t.Fatalf("want a rewrite of the same size: %+v", res)
 	}
 	r.crash(1, (*mem.FS).SyncedCopy)
-	if end := r.leader().View().outdatedEnd; end != 0 {
+	if end := r.leader().View().log.OutdatedEnd; end != 0 {
 		t.Fatalf("after a restart, the leader's own rewrite is outdated up to %d", end)
 	}
 	r.failOver(2, 0)
@@ -236,7 +237,7 @@ func TestLostRewriteIsNotReplacedByAnOutdatedSegment(t *testing.T) {
 	r.write("|")
 	r.wait(2)
 	r.wait(2)
-	if res, err := r.leader().Read(t.Context(), read(0)); err == nil || r.leader().View().LocalLogStart != 0 {
+	if res, err := r.leader().Read(t.Context(), readAt(0)); err == nil || r.leader().View().LocalLogStart != 0 {
 		t.Fatalf("read %v; %+v", values(t, res.Records), r.leader().View().Watermarks)
 	}
 }
@@ -251,7 +252,7 @@ func TestErasedRecordsLeaveFollowers(t *testing.T) {
 			r.wait(2)
 		}
 		v := r.nodes[2].View()
-		if raw, err := v.files.Read(v.LocalLogStart, v.LogEnd, 1<<20, true, nil); err != nil || values(t, raw)[0] != "" {
+		if raw, err := v.log.Files.Read(v.LocalLogStart, v.LogEnd, 1<<20, true, nil); err != nil || values(t, raw)[0] != "" {
 			t.Errorf("tiered %t: the follower's disk has %v, %v", tiered, values(t, raw), err)
 		}
 	}

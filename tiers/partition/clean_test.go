@@ -110,7 +110,7 @@ func TestCleanerKeepsRecordsAndSequences(t *testing.T) {
 		if res := r.compact(); res.Keyless != 1 || fmt.Sprintf("%#v", r.records()) != fmt.Sprintf("%#v", want) {
 			r.t.Fatalf("after %+v the records are %v, want %v", res, r.records(), want)
 		}
-		res, err := r.o.Read(r.t.Context(), read(20))
+		res, err := r.o.Read(r.t.Context(), readAt(20))
 		r.must(err)
 		if h, _ := batch.Parse(res.Records); h.ProducerID != 5 || h.Count != 0 || h.LastSequence() != 1 {
 			r.t.Fatalf("the producer's last batch is %+v", h)
@@ -249,7 +249,7 @@ func TestTVK10CompactedReaders(t *testing.T) {
 			}
 		}
 		for _, hide := range []bool{false, true} {
-			req := read(6)
+			req := readAt(6)
 			req.HideEmptyTail = hide
 			if res, err := r.o.Read(r.t.Context(), req); err != nil || (len(res.Records) == 0) != hide {
 				r.t.Errorf("the empty tail, hidden %t: %d bytes, %v", hide, len(res.Records), err)
@@ -258,7 +258,7 @@ func TestTVK10CompactedReaders(t *testing.T) {
 		r.write("e=1")
 		r.want(2, 4, 5, 8)
 		for from := range tiers.Offset(9) {
-			req := read(from)
+			req := readAt(from)
 			req.MaxBytes, req.HideEmptyTail = 1, from == 7
 			if res, err := r.o.Read(r.t.Context(), req); err != nil || len(values(r.t, res.Records)) != 1 {
 				r.t.Errorf("a fetch at %d returns no record although one is available: %v", from, err)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -18,40 +18,31 @@ import (
 // differs from the local log, or 0 if there is none. It can exceed the log end of a follower.
 func (s *state) outdatedEnd(limit tiers.Offset) (end tiers.Offset) {
 	segs, a := s.local.Segments(), s.authority()
-	for row := range s.index.All() {
+	for row := range s.index().All() {
 		if row.Generation == 0 || row.State != tiers.CopyFinished || row.Base >= limit {
 			continue
 		}
-		from, to := remoteindex.SafeRange(row, a.between(a.start, noLimit))
+		from, to := remoteindex.SafeRange(row, a.Between(a.Start, noLimit))
 		if to <= max(from, s.local.LocalLogStart()) {
 			continue
 		}
 		for len(segs) > 1 && segs[0].Next < to {
 			segs = segs[1:]
 		}
-		if !sameRecords(segs[0], row) {
+		if !view.SameRecords(segs[0], row) {
 			end = max(end, to)
 		}
 	}
 	return end
 }
 
-// sameRecords reports whether a local segment has the content of a remote one. The size does not
-// identify a rewrite: a delete horizon can add as many bytes as a removed record had.
-func sameRecords(seg local.Segment, row tiers.RemoteSegment) bool {
-	return seg.Base == row.Base && seg.Next == row.End && seg.Size == row.Size && (row.Generation == 0 || seg.SwappedCRC == row.CRC32C)
-}
-
 // outdatedEndFor returns outdatedEnd for the next View, without a scan after a mere append.
-func (s *state) outdatedEndFor(v *View) tiers.Offset {
-	if old := s.view; old != nil && old.files == v.files && old.index == v.index && slices.Equal(old.Lineage, v.Lineage) {
-		return old.outdatedEnd
+func (s *state) outdatedEndFor(v *view.View) tiers.Offset {
+	if old := s.view; old != nil && old.log.Files == v.Files && old.log.Index == v.Index && slices.Equal(old.Lineage, v.Lineage) {
+		return old.log.OutdatedEnd
 	}
 	return s.outdatedEnd(noLimit)
 }
-
-// localReadStart returns the first offset that consumers read from local disk.
-func (v *View) localReadStart() tiers.Offset { return max(v.LocalLogStart, v.outdatedEnd) }
 
 // evictOutdated evicts the outdated segments that the bucket covers completely.
 func (s *state) evictOutdated() {
@@ -62,7 +53,7 @@ func (s *state) evictOutdated() {
 	covered := min(s.marks().RemoteEnd, s.heldForFollowers())
 	for _, seg := range s.local.Segments() {
 		if !seg.Active && seg.Base < end && seg.Next <= covered {
-			s.evictor.to = max(s.evictor.to, seg.Next)
+			s.evictor.include(seg.Next)
 		}
 	}
 }
@@ -71,13 +62,13 @@ func (s *state) evictOutdated() {
 // at different offsets, and an overlapping upload would take the place of a rewrite.
 func (s *state) trimUpload(f plan.CopyFacts, next plan.CopyNext) plan.CopyNext {
 	v, seg := s.view, &next.Segment
-	if !s.config.Compaction.On && v.outdatedEnd <= seg.Base {
+	if !s.config.Compaction.On && v.log.OutdatedEnd <= seg.Base {
 		return next
 	}
 	if max(seg.Base, f.LogStart) < f.Copied && f.Copied < seg.Next {
 		seg.Base = f.Copied
 	}
-	if p, ok := v.index.Next(max(seg.Base, f.LogStart), v.authority.readable()); ok {
+	if p, ok := v.log.Index.Next(max(seg.Base, f.LogStart), v.log.Readable()); ok {
 		seg.Next = min(seg.Next, p.From)
 	}
 	next.Epochs = plan.SegmentLineage(f.Lineage, seg.Base, seg.Next)

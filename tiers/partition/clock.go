@@ -48,3 +48,11 @@ func (re *retentionEnforcer) checkClock(s *state, now time.Time) {
 			"expected_time", was.trusted.Add(now.Sub(was.trusted)).UTC(), "actual_time", now.UTC())
 	}
 }
+
+// clockJumped reports whether time-based retention is paused.
+func (re *retentionEnforcer) clockJumped() bool { return !re.clock.set.IsZero() }
+
+// clockDrift returns how far the wall clock has jumped since it was last stable.
+func (re *retentionEnforcer) clockDrift(now time.Time) time.Duration {
+	return drift(re.clock.trusted, now)
+}

@@ -1,8 +1,8 @@
 package partition
 
-// This file is the API of log compaction. clean.go schedules passes, cleanpass.go runs one, and
-// cleaninstall.go replaces the segments. erasure.go coordinates the replicas of an untiered
-// partition. The algorithm is in tiers/internal/cleaner.
+// This file is the API of log compaction. clean.go schedules passes, and cleanpass.go and
+// cleaninstall.go have the steps that a pass takes on the loop. erasure.go coordinates the replicas of an untiered
+// partition. The pass itself is in tiers/internal/cleaner.
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/cleaner"
 )
 
 // Compaction holds a topic's compaction settings. The zero value compacts nothing.
@@ -101,42 +102,14 @@ type Compactor interface {
 	Close()
 }
 
-// CompactionCounts counts the records that a pass removed or left in place, by cause.
-type CompactionCounts struct {
-	Kept          int64 `json:"kept"`
-	Superseded    int64 `json:"superseded"`
-	Tombstones    int64 `json:"tombstones"`     // past their delete horizon, including transaction markers
-	PolicyDropped int64 `json:"policy_dropped"` // compaction without the policy would keep them
-	Keyless       int64 `json:"keyless"`
-	Unreadable    int64 `json:"unreadable"` // aborted or below the log start
-	Deferred      int64 `json:"deferred"`   // kept while another record of the key may remain on any replica (EC2)
-
-	// Pinned counts the deferred records whose removal would expose another record of their key.
-	Pinned int64 `json:"pinned,omitempty"`
-
-	ShadowDifferences int64 `json:"shadow_differences"`
-	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing (EC5)
-}
-
-// CompactionResult describes a pass or a dry run.
-type CompactionResult struct {
-	CompactionCounts
-	At                      time.Time
-	End                     tiers.Offset // records below it were examined
-	Replaced, Written       int          // segments
-	BytesBefore, BytesAfter int64        // of those segments
-	Records                 []RecordDecision
-	Err, ShadowErr          error
-}
-
-// RecordDecision explains what a pass would do with one record.
-type RecordDecision struct {
-	Offset          tiers.Offset
-	Timestamp       int64
-	Tombstone, Drop bool
-	Cause           string
-	Reason          string // given by the policy
-}
+type (
+	// CompactionCounts counts the records that a pass removed or left in place, by cause.
+	CompactionCounts = cleaner.CompactionCounts
+	// CompactionResult describes a pass or a dry run.
+	CompactionResult = cleaner.CompactionResult
+	// RecordDecision explains what a pass would do with one record.
+	RecordDecision = cleaner.RecordDecision
+)
 
 // CompactionStatus is the state of a partition's log cleaner.
 type CompactionStatus struct {
@@ -156,7 +129,7 @@ func (o *Owner) Compaction() Compaction { return o.config.Load().Compaction }
 // until its followers have removed the keys that the pass deletes. Probation does not apply. The
 // pass continues if ctx ends.
 func (o *Owner) Compact(ctx context.Context) (CompactionResult, error) {
-	if o.View().tiered && o.Compaction().On {
+	if o.View().log.Tiered && o.Compaction().On {
 		if err := o.CopyAll(ctx); err != nil {
 			return CompactionResult{}, err
 		}
@@ -179,11 +152,7 @@ func (o *Owner) awaitPass(ctx context.Context, result <-chan CompactionResult) (
 
 // CompactionStatus returns the state of the log cleaner.
 func (o *Owner) CompactionStatus(ctx context.Context) (CompactionStatus, error) {
-	var status CompactionStatus
-	if err := o.do(ctx, "describe compaction", func(s *state) { status = s.cleaner.status(s) }); err != nil {
-		return CompactionStatus{}, err
-	}
-	return status, nil
+	return query(ctx, o, "describe compaction", func(s *state) (CompactionStatus, error) { return s.cleaner.status(s), nil })
 }
 
 // CompactionQuery selects what ExplainCompaction examines.
@@ -198,14 +167,26 @@ type CompactionQuery struct {
 func (o *Owner) ExplainCompaction(ctx context.Context, q CompactionQuery) (CompactionResult, error) {
 	result := make(chan CompactionResult, 1)
 	// The cleaner's worker runs it, so the node never holds two key maps.
-	o.deps.Scheduler.Go(Point{"clean.explain", o.id.Name, tiers.NoOffset}, func() {
-		p := &cleanPass{owner: o, progress: &cleanProgress{}}
-		p.result.Err = p.explain(ctx, q)
-		result <- p.result
+	o.deps.Scheduler.Go(pointAt("clean.explain", o.id.Name, tiers.NoOffset), func() {
+		p := newCleanPass(o, &cleaner.Progress{})
+		p.Result.Err = p.explain(ctx, q)
+		result <- p.Result
 	})
 	r, err := o.awaitPass(ctx, result)
 	if errors.Is(err, plugins.ErrDropLimit) {
 		return r, nil
 	}
 	return r, err
+}
+
+// PreviewCompaction counts the records that compaction under c would remove in the end, if nothing
+// more were appended. It reads the log as a consumer does, so it includes the active segment, does
+// not wait for the cleaner, and works on a topic that is not compacted yet. Delays and the policy's
+// drop limit are ignored: every tombstone counts as expired.
+func (o *Owner) PreviewCompaction(ctx context.Context, c Config) (CompactionCounts, error) {
+	p := newCleanPass(o, nil)
+	if p.setRules(c, o.deps.Now()); o.deps.Cleaner.Policies != nil {
+		p.Policy = p.opener(c.Compaction.Policy, RoleDryRun)
+	}
+	return p.Preview(ctx)
 }

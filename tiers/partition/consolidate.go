@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -18,29 +19,28 @@ const maxWALAge = 15 * time.Minute
 
 // retrying is the state of an activity that runs one job at a time and backs off after a failure.
 type retrying struct {
-	noActivity
-	busy  bool
-	retry backoff
+	oneJob
+	retry jobs.Backoff
 	err   error // of the last job
 }
 
-func (*retrying) jobBudget() int { return 1 }
+func (r *retrying) nextDeadline(s *state) time.Time { return s.retryDeadline(r.retry.At) }
 
-func (r *retrying) nextDeadline(s *state) time.Time { return s.retryDeadline(r.retry.at) }
+func (r *retrying) ready(s *state) bool { return !r.busy && r.retry.Due(s.plannedAt) }
 
-func (r *retrying) ready(s *state) bool { return !r.busy && r.retry.due(s.plannedAt) }
+func (r *retrying) failure() error { return r.err }
 
 // finish records the result of a job and logs the first failure of a series.
 func (r *retrying) finish(s *state, what string, err error) {
 	r.busy = false
 	if err == nil || s.offline() != nil {
-		r.retry, r.err = backoff{}, nil
+		r.retry, r.err = jobs.Backoff{}, nil
 		return
 	}
 	if r.err == nil {
 		s.log.Warn(what+" failed and will be retried", "err", err)
 	}
-	r.retry, r.err = r.retry.next(s.now(), s.jitter), err
+	r.retry, r.err = r.retry.Next(s.now(), s.jitter), err
 }
 
 // consolidator copies published records from the WAL to the local log, from where they are uploaded
@@ -91,6 +91,9 @@ func (s *state) fetchesPrefix() bool {
 	return s.id.Seal.Phase == seal.Phase1 && !s.id.Leads() && max(s.local.LogEnd(), s.wal.start) < s.id.Seal.Offset
 }
 
+// leaderMoved records that the leader no longer has the next classic record on disk.
+func (c *consolidator) leaderMoved() { c.moved = true }
+
 func (c *consolidator) done(s *state, err error) {
 	if c.finish(s, "copying records from the write-ahead log to local segments", err); err != nil {
 		c.stop(s, err)
@@ -105,7 +108,7 @@ type consolidateJob struct {
 	from, end tiers.Offset
 }
 
-func (j consolidateJob) point() Point { return Point{"consolidate.read", j.name, j.from} }
+func (j consolidateJob) point() Point { return pointAt("consolidate.read", j.name, j.from) }
 
 func (j consolidateJob) run(ctx context.Context, _ tools) outcome {
 	records, err := j.log.Read(ctx, wal.ReadRequest{From: j.from, End: j.end, MaxBytes: drainBytes, MinOne: true})
@@ -183,22 +186,13 @@ func (o *Owner) awaitConsolidated(ctx context.Context, op string) error {
 	if o.wal == nil {
 		return nil
 	}
-	result := make(chan error, 1)
-	err := o.do(ctx, op, func(s *state) {
+	const after = " while records are still being copied from the write-ahead log to local segments"
+	return o.await(ctx, op, after, func(s *state, response chan<- error) {
 		if err := s.checkOpen(); err != nil {
-			result <- err
+			response <- err
 			return
 		}
 		c := &s.consolidator
-		c.waiters, c.retry.at = append(c.waiters, copyWaiter{s.marks().LogEnd, result}), time.Time{}
+		c.waiters, c.retry.At = append(c.waiters, copyWaiter{s.marks().LogEnd, response}), time.Time{}
 	})
-	if err != nil {
-		return err
-	}
-	select {
-	case err := <-result:
-		return err
-	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, o.place, "stopped waiting while records are still being copied from the write-ahead log to local segments: %w", context.Cause(ctx))
-	}
 }

@@ -6,8 +6,8 @@ package partition
 //	plan -> startJob (row CopyStarted) -> uploadJob (objects, read back)
 //	     -> finishJob (row CopyFinished) -> applyJob -> RemoteEnd moves
 //
-// A failed step leads to remotedelete.go. An ambiguous one leads to resolveJob, which first
-// checks the registry (R3).
+// A failed step leads to remotedelete.go. If the outcome of a row write is unknown, the attempt waits
+// for the catalog to reload the rows, and nothing is deleted meanwhile (R3).
 
 import (
 	"context"
@@ -15,14 +15,22 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // uploader copies closed segments to the object store, one at a time and in offset order.
 type uploader struct {
 	noActivity
 	current   *attempt // the upload in flight, or nil
-	retry     backoff
+	unknown   error    // the failed row write of current, while its outcome is unknown
+	retry     jobs.Backoff
 	trouble   *CopyTrouble // why uploads are failing, or nil
 	idle      uploadIdle
 	waiters   []copyWaiter    // callers of CopyAll
@@ -36,10 +44,10 @@ type uploader struct {
 
 func (*uploader) jobBudget() int { return 1 }
 
-func (up *uploader) nextDeadline(s *state) time.Time { return s.retryDeadline(up.retry.at) }
+func (up *uploader) nextDeadline(s *state) time.Time { return s.retryDeadline(up.retry.At) }
 
 func (up *uploader) configure(*state, Config) {
-	up.retry = backoff{} // tiering may have been switched on
+	up.retry = jobs.Backoff{} // tiering may have been switched on
 }
 
 func (up *uploader) stop(s *state, err error) {
@@ -49,41 +57,52 @@ func (up *uploader) stop(s *state, err error) {
 	}
 	up.repairs = nil
 	if s.ended != nil {
-		up.endAttempt()
+		up.endAttempt(s)
 		up.clearStall(s)
 	}
 }
+
+// retryNow cancels the backoff of a failed upload.
+func (up *uploader) retryNow() { up.retry.At = time.Time{} }
+
+// stall returns why uploads are failing, or nil.
+func (up *uploader) stall() *CopyTrouble { return up.trouble }
 
 // currentBase returns the base offset of the segment being uploaded, or NoOffset.
 func (up *uploader) currentBase() tiers.Offset {
 	if up.current == nil {
 		return tiers.NoOffset
 	}
-	return up.current.seg.Base
+	return up.current.Row.Base
 }
+
+// currentKey returns the key of the records object being uploaded. There must be one.
+func (up *uploader) currentKey() string { return remote.SegmentKey(up.current.Row) }
 
 // attempt is one attempt to upload a segment. Each retry uses a new segment ID (R3).
 type attempt struct {
-	tokens  tokens
-	fence   Fence
-	seg     tiers.RemoteSegment
-	lineage tiers.Lineage // of the whole log below seg.End
-	files   *files        // each job takes its own reference
-	cluster string
-	name    tiers.TopicPartition
-	began   time.Time
-	dense   bool          // the segment was consolidated, so it must have every offset
-	repair  *repairUpload // nil for a segment of the local log
-
-	validated bool // see remote.SegmentMeta.Validated
+	upload.Segment
+	tokens tokens
+	fence  Fence
+	files  *view.Files // each job takes its own reference
+	began  time.Time
+	repair *repairUpload // nil for a segment of the local log
 }
 
-func (a attempt) at(point string) Point { return Point{point, a.name, a.seg.Base} }
+// newSegment describes a new remote segment with the offsets and the epochs of like.
+func (s *state) newSegment(like tiers.RemoteSegment, lineage tiers.Lineage) upload.Segment {
+	return upload.Segment{Lineage: lineage.TruncateEnd(like.End), Cluster: s.cluster, Name: s.id.Name, Row: tiers.RemoteSegment{
+		ID: s.newID(), Partition: s.id.ID, Gen: s.id.Gen, Base: like.Base, End: like.End, Epochs: like.Epochs,
+		State: tiers.CopyStarted, MaxTimestamp: like.MaxTimestamp, CopierEpoch: s.id.Epoch, Copier: s.id.Node, CreatedAt: s.now().UTC(),
+	}}
+}
+
+func (a attempt) at(point string) Point { return pointAt(point, a.Name, a.Row.Base) }
 
 // uploadIdle caches the state in which there was nothing to upload, to avoid planning on every
 // append.
 type uploadIdle struct {
-	files *files
+	files *view.Files
 	index *remoteindex.Index
 	until tiers.Offset // the last stable offset at which the next segment can be uploaded
 }
@@ -95,7 +114,7 @@ func (s *state) tiered() bool {
 
 // plan starts the next upload, if there is one.
 func (up *uploader) plan(s *state) {
-	if !s.bucket || up.current != nil || s.reloader.busy || s.reloader.stale || !up.retry.due(s.plannedAt) {
+	if !s.bucket || up.current != nil || !s.catalog.Settled() || !up.retry.Due(s.plannedAt) {
 		return
 	}
 	if up.startRepair(s) {
@@ -108,27 +127,31 @@ func (up *uploader) plan(s *state) {
 		return
 	}
 	v, r := s.view, up.idle
-	if r.files == v.files && r.index == v.index && v.LastStable < r.until {
+	if r.files == v.log.Files && r.index == v.log.Index && v.LastStable < r.until {
 		return
 	}
 	seg, until, ok := up.nextSegment(s, v)
 	if !ok {
-		up.idle = uploadIdle{v.files, v.index, until}
+		up.idle = uploadIdle{v.log.Files, v.log.Index, until}
 		up.failBlockedWaiters(s, until)
 		return
 	}
-	if old, ok := up.missing[seg.Base]; ok && old.Gen == seg.Gen && old.End == seg.End {
-		seg = replacing(seg, old)
+	a := attempt{Segment: s.newSegment(seg, v.Lineage), tokens: s.tokens()}
+	a.Dense, a.Validated = s.sealed() && seg.Base >= s.id.Seal.Offset, seg.Base >= s.validatedFrom()
+	if old, ok := up.missing[seg.Base]; ok && old.End == seg.End {
+		a.Row = replacing(a.Row, old)
 	}
-	if !v.files.share() {
+	up.start(s, a)
+}
+
+func (up *uploader) start(s *state, a attempt) {
+	v := s.view
+	if !v.log.Files.Share() {
 		panic("partition: the published view holds no reference to its segment snapshot")
 	}
-	a := attempt{
-		tokens: s.tokens(), fence: s.fence(), seg: seg, lineage: v.Lineage.TruncateEnd(seg.End), files: v.files,
-		cluster: s.cluster, name: s.id.Name, began: s.now(), dense: s.sealed() && seg.Base >= s.id.Seal.Offset,
-		validated: seg.Base >= s.validatedFrom(),
-	}
+	a.fence, a.files, a.began = s.fence(), v.log.Files, s.now()
 	up.current = &a
+	s.catalog.Begin(catalog.Uploader)
 	s.todo = append(s.todo, startJob{a})
 }
 
@@ -139,9 +162,9 @@ func (s *state) fence() Fence {
 // nextSegment selects the next segment to upload (R1, R4). If there is none, until is the last
 // stable offset at which the next segment becomes ready.
 func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, until tiers.Offset, ok bool) {
-	copied, hole := v.index.Copied(remoteindex.CopyState{
-		Truth: v.authority.whole(),
-		Log:   v.localLineage, LocalFrom: v.LocalLogStart, LogEnd: v.LogEnd,
+	copied, hole := v.log.Index.Copied(remoteindex.CopyState{
+		Truth: v.log.Whole(),
+		Log:   v.log.LocalLineage, LocalFrom: v.LocalLogStart, LogEnd: v.LogEnd,
 	})
 	if hole { // local segments after the gap may still lack a copy
 		copied = min(copied, s.coveredFrom(v.LocalLogStart))
@@ -156,10 +179,7 @@ func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, unt
 		return tiers.RemoteSegment{}, undecided(segs, max(copied, v.LogStart)), false
 	}
 	next = s.trimUpload(facts, s.skipDamaged(facts, next))
-	return tiers.RemoteSegment{
-		ID: s.newID(), Partition: s.id.ID, Gen: s.id.Gen, Base: next.Segment.Base, End: next.Segment.Next, Epochs: next.Epochs,
-		State: tiers.CopyStarted, MaxTimestamp: next.Segment.MaxTimestamp, CopierEpoch: s.id.Epoch, Copier: s.id.Node, CreatedAt: s.now().UTC(),
-	}, 0, true
+	return tiers.RemoteSegment{Base: next.Segment.Base, End: next.Segment.Next, Epochs: next.Epochs, MaxTimestamp: next.Segment.MaxTimestamp}, 0, true
 }
 
 // reportGap logs and counts a gap in the remote log, once (R4).
@@ -168,10 +188,10 @@ func (up *uploader) reportGap(s *state, copied tiers.Offset, next plan.CopyNext)
 		return
 	}
 	up.gapLogged = true
-	s.metrics.hole()
+	s.metrics.Holes.Inc()
 	v := s.view
 	ends := v.LocalLogStart
-	if p, ok := v.index.Next(v.RemoteEnd, v.authority.readable()); ok {
+	if p, ok := v.log.Index.Next(v.RemoteEnd, v.log.Readable()); ok {
 		ends = min(ends, p.From)
 	}
 	s.log.Error("a range of offsets is missing from both the bucket and the local disk; restore the objects, skip the range with `strandline topic reopen --accept-loss`, or delete all records below gap_end with `strandline topic trim`",
@@ -194,7 +214,7 @@ type startJob struct{ attempt }
 func (j startJob) point() Point { return j.at("copy.planned") }
 
 func (j startJob) run(ctx context.Context, t tools) outcome {
-	return startDone{j.attempt, t.registry.CopyStarted(ctx, j.fence, j.seg)}
+	return startDone{j.attempt, t.registry.CopyStarted(ctx, j.fence, j.Row)}
 }
 
 type startDone struct {
@@ -205,11 +225,9 @@ type startDone struct {
 func (r startDone) on(s *state) {
 	switch {
 	case s.offline() != nil:
-		s.uploader.endAttempt()
-	case tiers.KindOf(r.err) == tiers.StaleFence:
-		s.uploader.fail(s, r.seg, r.err)
+		s.uploader.endAttempt(s)
 	case r.err != nil:
-		s.todo = append(s.todo, resolveJob{r.attempt, r.err})
+		s.uploader.writeFailed(s, r.attempt, r.err)
 	case r.tokens != s.tokens():
 		s.uploader.discard(s, r.attempt)
 	default:
@@ -222,6 +240,16 @@ type uploadJob struct{ attempt }
 
 func (j uploadJob) point() Point { return j.at("copy.started") }
 
+func (j uploadJob) run(ctx context.Context, t tools) outcome {
+	r := uploadDone{attempt: j.attempt}
+	if j.repair != nil {
+		r.err = r.Put(ctx, t.cache.Bucket(), j.repair.files)
+	} else {
+		r.damage, r.err = repair.UploadLocal(ctx, t.cache.Bucket(), &r.Segment, j.files)
+	}
+	return r
+}
+
 type uploadDone struct {
 	attempt // with sizes and checksums
 	err     error
@@ -230,16 +258,16 @@ type uploadDone struct {
 
 func (r uploadDone) on(s *state) {
 	if r.repair == nil && r.tokens == s.tokens() && (r.err == nil || len(r.damage) > 0) {
-		s.damage.setLocal(r.seg.Base, r.seg.End, r.damage)
+		s.damage.SetLocal(r.Row.Base, r.Row.End, r.damage)
 	}
 	switch {
 	case s.offline() != nil:
-		s.uploader.endAttempt()
+		s.uploader.endAttempt(s)
 	case len(r.damage) > 0 && r.tokens != s.tokens(): // the segment was repaired meanwhile
 		s.uploader.discard(s, r.attempt)
 	case r.err != nil:
-		s.deleter.addLeftover(r.seg)
-		s.uploader.fail(s, r.seg, r.err)
+		s.catalog.Condemn(r.Row, catalog.ReasonLeftover)
+		s.uploader.fail(s, r.Row, r.err)
 		s.reconsolidateLost()
 	case r.tokens != s.tokens():
 		s.uploader.discard(s, r.attempt)
@@ -254,7 +282,7 @@ type finishJob struct{ attempt }
 func (j finishJob) point() Point { return j.at("copy.uploaded") }
 
 func (j finishJob) run(ctx context.Context, t tools) outcome {
-	return finishDone{j.attempt, t.registry.CopyFinished(ctx, j.fence, j.seg)}
+	return finishDone{j.attempt, t.registry.CopyFinished(ctx, j.fence, j.Row)}
 }
 
 type finishDone struct {
@@ -265,12 +293,9 @@ type finishDone struct {
 func (r finishDone) on(s *state) {
 	switch {
 	case s.offline() != nil:
-		s.uploader.endAttempt()
-	case tiers.KindOf(r.err) == tiers.StaleFence:
-		// The row stays in CopyStarted for the new leader to delete.
-		s.uploader.fail(s, r.seg, r.err)
+		s.uploader.endAttempt(s)
 	case r.err != nil:
-		s.todo = append(s.todo, resolveJob{r.attempt, r.err})
+		s.uploader.writeFailed(s, r.attempt, r.err)
 	default:
 		s.todo = append(s.todo, applyJob{r.attempt})
 	}
@@ -289,71 +314,113 @@ type copyDone struct{ attempt }
 // capped by R14, and the remote range is recomputed from the rows (F3, F4).
 func (r copyDone) on(s *state) {
 	if s.offline() != nil {
-		s.uploader.endAttempt()
+		s.uploader.endAttempt(s)
 		return
 	}
 	if r.tokens == s.tokens() {
-		r.seg.State = tiers.CopyFinished
-		s.onCopied(r.seg)
-		s.uploader.setRepairResult(nil)
+		_ = s.catalog.Add(r.Row) // after an error the catalog reloads the row
 	} else {
-		s.reloader.stale = true
+		s.catalog.Invalidate()
 	}
-	if s.uploader.trouble != nil {
-		s.log.Info("segment uploads succeed again", "failures", s.uploader.retry.failures)
+	s.uploader.succeed(s, r.attempt)
+}
+
+// writeFailed handles an error of a row write. Only a rejected fence shows that nothing changed, and
+// the new leader then deletes what the attempt has left.
+func (up *uploader) writeFailed(s *state, a attempt, err error) {
+	if tiers.KindOf(err) == tiers.StaleFence {
+		up.fail(s, a.Row, err)
+		return
 	}
-	s.uploader.retry = backoff{}
-	s.uploader.clearStall(s)
-	s.metrics.copied(r.seg.Size, s.now().Sub(r.began))
-	s.log.Debug("uploaded segment", "base_offset", r.seg.Base, "end_offset", r.seg.End, "bytes", r.seg.Size, "segment_id", r.seg.ID)
-	s.uploader.endAttempt()
+	up.current, up.unknown = &a, err
+	s.catalog.Unknown(catalog.Uploader)
+}
+
+// reloaded ends an attempt whose outcome was unknown. If the reload failed, a later one finds the row.
+func (up *uploader) reloaded(s *state, err error) {
+	if up.unknown != nil {
+		a := *up.current
+		switch row, exists := s.index().Get(a.Row.ID); {
+		case row.State == tiers.CopyFinished:
+			up.succeed(s, a)
+		case err == nil && !exists && a.Row.MetaSize > 0: // the objects were uploaded
+			s.catalog.Condemn(a.Row, catalog.ReasonLeftover)
+			fallthrough
+		default:
+			up.fail(s, a.Row, up.unknown)
+		}
+	}
+	if err != nil {
+		up.failWaiters(err)
+	} else {
+		up.forgetGap()
+	}
+}
+
+// forgetGap makes the uploader look for its next segment and report a gap again.
+func (up *uploader) forgetGap() { up.idle, up.gapLogged = uploadIdle{}, false }
+
+// succeed ends an attempt whose row is CopyFinished.
+func (up *uploader) succeed(s *state, a attempt) {
+	if a.tokens == s.tokens() {
+		up.setRepairResult(nil)
+	}
+	if up.trouble != nil {
+		s.log.Info("segment uploads succeed again", "failures", up.retry.Failures)
+	}
+	up.retry = jobs.Backoff{}
+	up.clearStall(s)
+	s.metrics.Copied(a.Row.Size, s.now().Sub(a.began))
+	s.log.Debug("uploaded segment", "base_offset", a.Row.Base, "end_offset", a.Row.End, "bytes", a.Row.Size, "segment_id", a.Row.ID)
+	up.endAttempt(s)
 	s.evictor.refresh(s) // the uploaded segment may now be evicted
 }
 
 // discard abandons an attempt whose tokens are stale, and schedules its objects for deletion.
 func (up *uploader) discard(s *state, a attempt) {
-	s.log.Info("aborting a segment upload because the local log was truncated or replaced", "base_offset", a.seg.Base, "end_offset", a.seg.End, "segment_id", a.seg.ID)
-	s.deleter.addLeftover(a.seg)
-	s.reloader.stale = true
-	up.endAttempt()
+	s.log.Info("aborting a segment upload because the local log was truncated or replaced", "base_offset", a.Row.Base, "end_offset", a.Row.End, "segment_id", a.Row.ID)
+	s.catalog.Condemn(a.Row, catalog.ReasonLeftover)
+	s.catalog.Invalidate()
+	up.endAttempt(s)
 }
 
 // fail ends a failed attempt and backs off. Only the first failure of a series is logged as a
 // warning.
 func (up *uploader) fail(s *state, seg tiers.RemoteSegment, err error) {
 	up.setRepairResult(err)
-	up.endAttempt()
-	up.retry = up.retry.next(s.now(), s.jitter)
-	s.metrics.copyFailed()
+	up.endAttempt(s)
+	up.retry = up.retry.Next(s.now(), s.jitter)
+	s.metrics.Copies.WithLabelValues("failed").Inc()
 	logAt := s.log.Debug
 	if up.trouble == nil {
-		s.metrics.stalled(1)
+		s.metrics.CopiesStalled.Add(1)
 		up.trouble = &CopyTrouble{Since: s.now(), Err: err}
 		if tiers.KindOf(err) != tiers.StaleFence { // expected when a leader epoch ends
 			logAt = s.log.Warn
 		}
 	}
 	logAt("segment upload failed and will be retried",
-		"base_offset", seg.Base, "end_offset", seg.End, "segment_id", seg.ID, "failures", up.retry.failures, "err", err)
-	up.failWaiters(tiers.E(copyKind(err), "upload", s.place, "segment [%d,%d): %w", seg.Base, seg.End, err))
+		"base_offset", seg.Base, "end_offset", seg.End, "segment_id", seg.ID, "failures", up.retry.Failures, "err", err)
+	up.failWaiters(tiers.E(fault.WriteKind(err), "upload", s.place, "segment [%d,%d): %w", seg.Base, seg.End, err))
 }
 
 // clearStall resets the failure state after a successful upload, or when no upload is needed.
 func (up *uploader) clearStall(s *state) {
 	if up.trouble != nil {
 		up.trouble = nil
-		s.metrics.stalled(-1)
+		s.metrics.CopiesStalled.Add(-1)
 	}
 }
 
 // endAttempt releases the current attempt, so that the next one can start.
-func (up *uploader) endAttempt() {
+func (up *uploader) endAttempt(s *state) {
+	s.catalog.End(catalog.Uploader)
 	if up.current != nil {
 		if r := up.current.repair; r != nil {
 			r.done <- r.err
 		}
-		up.current.files.drop()
-		up.current = nil
+		up.current.files.Drop()
+		up.current, up.unknown = nil, nil
 	}
 	up.idle = uploadIdle{}
 }

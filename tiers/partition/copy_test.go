@@ -47,7 +47,7 @@ func TestCopyInSteps(t *testing.T) {
 	}
 	// The row describes the objects.
 	var row tiers.RemoteSegment
-	for row = range d.View().index.All() {
+	for row = range d.View().log.Index.All() {
 	}
 	object, _ := w.bucket.Bytes(remote.SegmentKey(row))
 	if row.Size != int64(len(object)) || row.CRC32C != remote.CRC32C(object) || row.MaxTimestamp != 1000 || row.Copier != 7 || row.CopierEpoch != 1 {
@@ -185,6 +185,7 @@ func TestI12(t *testing.T) {
 		d.roll()
 		d.replaceTail(5, 1)
 		d.run("copy.planned")
+		d.run("index.reload")
 		if got := d.points(); !slices.Contains(got, "remove.mark@0") || slices.Contains(got, "copy.started@0") {
 			t.Fatalf("jobs %v", got)
 		}
@@ -197,9 +198,9 @@ func TestI12(t *testing.T) {
 		d.roll()
 		d.run("copy.planned")
 		d.replaceTail(5, 1)
-		w.rows.epoch = d.s.id.Epoch
 		d.take("copy.started") // it was planned on the old log: its outcome is stale
 		d.step(uploadDone{attempt: *d.s.uploader.current}.on)
+		d.run("index.reload")
 		d.run("remove.mark")
 		d.run("remove.drop")
 		d.run("remove.row")
@@ -286,7 +287,7 @@ func TestR3UnknownOutcome(t *testing.T) {
 	w.rows.failNext("copy-finished", 1, true, io.ErrUnexpectedEOF)
 	d.run("copy.uploaded")
 	w.rows.failNext("segments", 1, false, io.ErrUnexpectedEOF)
-	d.run("copy.settle")
+	d.run("index.reload")
 	if len(d.jobs) != 0 {
 		t.Fatalf("jobs %v while the outcome is unknown", d.points())
 	}
@@ -324,7 +325,7 @@ func TestB9RemoteEnd(t *testing.T) {
 	d := w.drive()
 	d.must(one("0"), txn(0, "1"), one("2"))
 	d.step(func(s *state) {
-		s.onCopied(tiers.RemoteSegment{
+		_ = s.catalog.Add(tiers.RemoteSegment{
 			ID: tiers.SegmentID{1}, Partition: w.id.ID, Gen: 1, Base: 0, End: 3, Epochs: tiers.Lineage{{Epoch: 1}}, State: tiers.CopyFinished, Size: 1,
 		})
 	})
@@ -332,19 +333,6 @@ func TestB9RemoteEnd(t *testing.T) {
 		t.Fatalf("%+v", v.Watermarks)
 	}
 	d.end()
-}
-
-// TestBackoffBounds: however often it fails, the delay is one that a clock can
-// wait for.
-func TestBackoffBounds(t *testing.T) {
-	var b backoff
-	now := time.Unix(1000, 0)
-	for range 200 {
-		b = b.next(now, randomJitter)
-		if d := b.at.Sub(now); d < firstDelay/2 || d > maxDelay {
-			t.Fatalf("delay %s after %d failures", d, b.failures)
-		}
-	}
 }
 
 // TestR3RetryHasNewID: the key of a failed copy is never written again.
@@ -357,11 +345,11 @@ func TestR3RetryHasNewID(t *testing.T) {
 	d.fill(2)
 	d.roll()
 	d.run("copy.planned")
-	first := d.s.uploader.current.seg.ID
+	first := d.s.uploader.current.Row.ID
 	d.runAll()
 	clock = clock.Add(time.Minute)
 	d.step((*state).onTick)
-	if d.s.uploader.current == nil || d.s.uploader.current.seg.ID == first {
+	if d.s.uploader.current == nil || d.s.uploader.current.Row.ID == first {
 		t.Fatal("the retry has the same id, or there is none")
 	}
 	d.runAll()
@@ -383,9 +371,10 @@ func TestUndoWithoutRow(t *testing.T) {
 		t.Fatal("no object is left to remove")
 	}
 	d.run("remove.mark")
+	d.run("index.reload")
 	d.run("remove.drop")
-	if len(w.bucket.Keys("")) != 0 || len(d.s.deleter.list) != 0 {
-		t.Fatalf("left: %v, %v", w.bucket.Keys(""), d.s.deleter.list)
+	if len(w.bucket.Keys("")) != 0 || len(d.s.catalog.Deletions()) != 0 {
+		t.Fatalf("left: %v, %v", w.bucket.Keys(""), d.s.catalog.Deletions())
 	}
 	d.end()
 }
@@ -396,7 +385,7 @@ func TestStaleReload(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(4)
-	d.step(func(s *state) { s.reloader.stale = true })
+	d.step(func(s *state) { s.catalog.Invalidate() })
 	stale := d.take("index.reload").run(t.Context(), d.tools())
 	d.replaceTail(2, 1)
 	d.step(stale.on)
@@ -458,7 +447,7 @@ func TestP6BucketDown(t *testing.T) {
 	var waits []time.Duration
 	for range 9 {
 		d.runAll()
-		at := d.s.uploader.retry.at
+		at := d.s.uploader.retry.At
 		waits = append(waits, at.Sub(clock))
 		clock = at.Add(-1)
 		d.step((*state).onTick)
@@ -514,12 +503,12 @@ func TestTVR9HoleIsAlarmed(t *testing.T) {
 		t.Fatal(err)
 	}
 	var rows []tiers.RemoteSegment
-	for row := range d.s.index.All() {
+	for row := range d.s.index().All() {
 		if row.Base != 2 {
 			rows = append(rows, row)
 		}
 	}
-	d.s.onIndex(rows)
+	d.s.setRows(rows)
 	d.publish(d.s)
 	d.s.onPlan()
 	d.s.uploader.idle = uploadIdle{}
@@ -533,7 +522,7 @@ func TestTVR9HoleIsAlarmed(t *testing.T) {
 	if v := d.View(); v.RemoteEnd != 2 {
 		t.Fatalf("remote end %d", v.RemoteEnd)
 	}
-	_, err := d.Read(t.Context(), read(2))
+	_, err := d.Read(t.Context(), readAt(2))
 	wantKind(t, err, tiers.NotLeader) // R15: never out of range
 	d.end()
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
 )
 
 // copyWaiter waits for RemoteEnd to reach a target.
@@ -21,16 +23,9 @@ type copyWaiter struct {
 // covers them, or on the first error.
 func (o *Owner) CopyAll(ctx context.Context) error {
 	_ = o.awaitConsolidated(ctx, "upload") // the closed segments can be uploaded even if this fails
-	response := make(chan error, 1)
-	if err := o.do(ctx, "upload", func(s *state) { s.uploader.addWaiter(s, response) }); err != nil {
-		return err
-	}
-	select {
-	case err := <-response:
-		return err
-	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "upload", o.place, "stopped waiting; uploads continue in the background: %w", context.Cause(ctx))
-	}
+	return o.await(ctx, "upload", "; uploads continue in the background", func(s *state, response chan<- error) {
+		s.uploader.addWaiter(s, response)
+	})
 }
 
 func (up *uploader) addWaiter(s *state, response chan<- error) {
@@ -45,8 +40,8 @@ func (up *uploader) addWaiter(s *state, response chan<- error) {
 	segs := s.local.Segments()
 	target := segs[len(segs)-1].Base // the last closed one ends where the active one begins
 	up.waiters = append(up.waiters, copyWaiter{target, response})
-	up.retry.at = time.Time{}
-	s.deleter.retryNow()
+	up.retry.At = time.Time{}
+	s.catalog.RetryNow()
 	up.idle = uploadIdle{}
 }
 
@@ -90,4 +85,15 @@ func (up *uploader) failBlockedWaiters(s *state, until tiers.Offset) {
 	}
 	up.failWaiters(tiers.E(tiers.OffsetNotAvailable, "upload", s.place,
 		"uploads stopped at offset %d (the last stable offset is %d): %s", s.view.RemoteEnd, s.view.LastStable, reason))
+}
+
+func (up *uploader) explain(s *state, seg local.Segment, ahead int) *plan.Copying {
+	c := &plan.Copying{
+		Ahead: ahead, Running: up.current != nil && up.current.Row.Base == seg.Base, Undecided: seg.Next > s.view.LastStable,
+		Failures: up.retry.Failures, Next: up.retry.At,
+	}
+	if up.trouble != nil {
+		c.Why = up.trouble.Err.Error()
+	}
+	return c
 }

@@ -16,22 +16,17 @@ import (
 
 // lostRanges returns, in order, the local ranges that overlap [from, end) and that a scan by this
 // owner found lost. It omits those that a replica or the WAL may restore.
-func (s *state) lostRanges(from, end tiers.Offset) (out []local.Range) {
+func (s *state) lostRanges(from, end tiers.Offset) []local.Range {
 	if s.replicaMayRestore() {
 		return nil
 	}
-	for _, d := range s.damage.list() {
-		if d.lost && d.overlaps(from, end) && d.End <= s.walStart() {
-			out = append(out, local.Range{From: d.From, To: d.End})
-		}
-	}
-	return out
+	return slices.DeleteFunc(s.damage.Lost(), func(r local.Range) bool { return r.From >= end || r.To <= from || r.To > s.walStart() })
 }
 
 // coveredFrom returns the end of the contiguous remote records that start at o.
 func (s *state) coveredFrom(o tiers.Offset) tiers.Offset {
 	a := s.authority()
-	return s.index.Coverage(a.between(o, a.end))
+	return s.index().Coverage(a.Between(o, a.End))
 }
 
 // evictableEnd returns the offset below which the bucket has every readable local record.
@@ -52,7 +47,7 @@ func (s *state) evictableEnd(m tiers.Watermarks) tiers.Offset {
 // includes the piece that follows one: without that piece, a rebuild would not notice the gap.
 func (s *state) evictionPieces(from, to tiers.Offset) (pieces []remoteindex.Piece) {
 	for {
-		for p := range s.index.Pieces(from, to, s.view.authority.readable()) {
+		for p := range s.index().Pieces(from, to, s.view.log.Readable()) {
 			pieces, from = append(pieces, p), p.End
 		}
 		lost := s.lostRanges(from, from+1)
@@ -77,14 +72,13 @@ func (s *state) intactRuns(from, end tiers.Offset) (runs []local.Range) {
 // skipDamaged chooses the upload that replaces next if that is corrupt: a later segment, or else an
 // intact run of a damaged one. If there is neither it returns next, which is then retried.
 func (s *state) skipDamaged(f plan.CopyFacts, next plan.CopyNext) plan.CopyNext {
-	damage := s.damage.list()
-	uploaded := func(from, end tiers.Offset) bool { return s.view.uploaded(max(from, f.LogStart), end) }
-	for later, ok := next, len(damage) > 0; ok; later, ok = plan.Copy(f) {
+	uploaded := func(from, end tiers.Offset) bool { return s.view.log.Uploaded(max(from, f.LogStart), end) }
+	for later, ok := next, s.damage.Any(); ok; later, ok = plan.Copy(f) {
 		seg := later.Segment
 		if f.Copied = seg.Next; uploaded(seg.Base, seg.Next) {
 			continue
 		}
-		if !slices.ContainsFunc(damage, func(d Damage) bool { return d.scanned && d.overlaps(seg.Base, seg.Next) }) {
+		if !s.damage.Scanned(seg.Base, seg.Next) {
 			return later
 		}
 		for _, run := range s.intactRuns(seg.Base, seg.Next) {
@@ -99,7 +93,7 @@ func (s *state) skipDamaged(f plan.CopyFacts, next plan.CopyNext) plan.CopyNext 
 // dropLocal removes the local segments that end at or below o. It keeps the file of a segment that
 // the bucket does not cover under another name, because the loss has not been accepted.
 func (s *state) dropLocal(o tiers.Offset) error {
-	start := s.authority().start
+	start := s.authority().Start
 	for _, lost := range s.lostRanges(start, o) {
 		if s.coveredFrom(max(lost.From, start)) < lost.To {
 			if err := s.local.SetAside(lost.From, o); err != nil {
@@ -113,10 +107,10 @@ func (s *state) dropLocal(o tiers.Offset) error {
 // intactEnd returns the base of the first damaged local segment that the bucket does not cover.
 // Compaction stops there, because a rewrite would turn missing offsets into compacted ones.
 func (s *state) intactEnd() tiers.Offset {
-	v, damage := s.view, s.damage.list()
+	v, damage := s.view, s.damage.Lost()
 	for _, seg := range s.local.Segments() {
-		lost := func(d Damage) bool { return d.lost && d.overlaps(seg.Base, seg.Next) }
-		if (v.files.Incomplete(seg.Base) || slices.ContainsFunc(damage, lost)) && !v.uploaded(max(seg.Base, v.LogStart), seg.Next) {
+		lost := func(r local.Range) bool { return r.From < seg.Next && seg.Base < r.To }
+		if (v.log.Files.Incomplete(seg.Base) || slices.ContainsFunc(damage, lost)) && !v.log.Uploaded(max(seg.Base, v.LogStart), seg.Next) {
 			return seg.Base
 		}
 	}
@@ -130,6 +124,6 @@ func (s *state) wholeCopies() []tiers.RemoteSegment {
 	defer f.Release()
 	return slices.DeleteFunc(s.rowList(), func(row tiers.RemoteSegment) bool {
 		seg, _ := f.Holding(row.Base)
-		return row.Base == seg.Base && row.End < seg.Next && row.Size <= seg.Size && s.coveredFrom(max(row.End, s.authority().start)) < seg.Next
+		return row.Base == seg.Base && row.End < seg.Next && row.Size <= seg.Size && s.coveredFrom(max(row.End, s.authority().Start)) < seg.Next
 	})
 }

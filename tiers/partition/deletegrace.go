@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
 )
 
 // holdCheck is the interval at which segments under a legal hold are checked again. Lifting the
@@ -25,39 +26,30 @@ type Trash struct {
 	Next     time.Time // next deletion; zero under a legal hold
 }
 
-// graceStart returns the start of the grace period for a segment deleted for the given reason, or
-// zero if there is no grace period.
-func (*remoteDeleter) graceStart(s *state, reason string) time.Time {
-	if reason == reasonPolicy || reason == reasonBelow {
-		return s.now()
-	}
-	return time.Time{}
-}
-
 // graceEnd returns the end of a segment's grace period, or zero if it has none. A legal hold
 // extends it; deleting the topic's remote data ends it.
-func (*remoteDeleter) graceEnd(s *state, d *obsoleteSegment) time.Time {
+func (s *state) graceEnd(d *catalog.Obsolete) time.Time {
 	r := s.config.Retention
 	switch {
-	case d.expired.IsZero() || d.phase != unmarked || s.disabler.active(s):
+	case d.Expired.IsZero() || d.Phase != catalog.Unmarked || s.disabler.active(s):
 		return time.Time{}
 	case r.LegalHold:
 		return s.now().Add(holdCheck)
 	case r.Envelope.Grace <= 0:
 		return time.Time{}
 	}
-	return d.expired.Add(r.Envelope.Grace)
+	return d.Expired.Add(r.Envelope.Grace)
 }
 
 // graceTotals summarizes the segments in their grace period.
-func (rd *remoteDeleter) graceTotals(s *state, now time.Time) (t Trash) {
-	for _, d := range rd.list {
-		until := rd.graceEnd(s, d)
+func (s *state) graceTotals(now time.Time) (t Trash) {
+	for _, d := range s.catalog.Deletions() {
+		until := s.graceEnd(d)
 		if !until.After(now) {
 			continue
 		}
 		t.Segments++
-		t.Bytes += d.seg.Size
+		t.Bytes += d.Row.Size
 		if !s.config.Retention.LegalHold && (t.Next.IsZero() || until.Before(t.Next)) {
 			t.Next = until
 		}
@@ -66,7 +58,7 @@ func (rd *remoteDeleter) graceTotals(s *state, now time.Time) (t Trash) {
 }
 
 // inGrace reports whether a segment is in its grace period.
-func (rd *remoteDeleter) inGrace(s *state, id tiers.SegmentID) bool {
-	d := rd.byID[id]
-	return d != nil && rd.graceEnd(s, d).After(s.now())
+func (s *state) inGrace(id tiers.SegmentID) bool {
+	d := s.catalog.Deletion(id)
+	return d != nil && s.graceEnd(d).After(s.now())
 }

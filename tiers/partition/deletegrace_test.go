@@ -44,7 +44,7 @@ func (d *driven) retainAfter(clock *time.Time, by time.Duration) {
 func TestTrash(t *testing.T) {
 	w, d, clock := trashed(t)
 	w.wantBucket(t, 4)
-	_, err := d.Read(t.Context(), read(3))
+	_, err := d.Read(t.Context(), readAt(3))
 	wantKind(t, err, tiers.OffsetOutOfRange)
 	var listed []SegmentInfo
 	d.step(func(s *state) { listed = s.onSegments(plugins.Unprotected) })
@@ -53,14 +53,14 @@ func TestTrash(t *testing.T) {
 			t.Errorf("%+v, want %q", x, want)
 		}
 	}
-	if got := d.s.deleter.graceTotals(d.s, *clock); got.Segments != 2 || got.Bytes != listed[0].Bytes+listed[1].Bytes || !got.Next.Equal(clock.Add(grace)) || d.s.deleter.graceGauge != got.Bytes || d.s.deleter.gauge != 0 {
+	if got := d.s.graceTotals(*clock); got.Segments != 2 || got.Bytes != listed[0].Bytes+listed[1].Bytes || !got.Next.Equal(clock.Add(grace)) || int64(d.s.deleter.graceGauge) != got.Bytes || d.s.deleter.gauge != 0 {
 		t.Errorf("%+v, the gauges hold %d bytes and %d segments", got, d.s.deleter.graceGauge, d.s.deleter.gauge)
 	}
 	d.retainAfter(clock, grace-time.Second)
 	w.wantBucket(t, 4)
 	d.later(clock, time.Second) // by itself
 	w.wantBucket(t, 2)
-	if got := d.s.deleter.graceTotals(d.s, *clock); got != (Trash{}) || d.s.deleter.graceGauge != 0 {
+	if got := d.s.graceTotals(*clock); got != (Trash{}) || d.s.deleter.graceGauge != 0 {
 		t.Errorf("%+v, the gauge holds %d bytes", got, d.s.deleter.graceGauge)
 	}
 	d.end()
@@ -95,7 +95,7 @@ func TestTrashOnLegalHold(t *testing.T) {
 	d.reconfigure(func(r *Retention) { r.Envelope.Grace = 0 })
 	d.runAll()
 	w.wantBucket(t, 4)
-	if got := d.s.deleter.graceTotals(d.s, *clock); got.Segments == 0 || !got.Next.IsZero() {
+	if got := d.s.graceTotals(*clock); got.Segments == 0 || !got.Next.IsZero() {
 		t.Errorf("on hold: %+v, want no time", got)
 	}
 	d.reconfigure(func(r *Retention) { r.LegalHold = false })

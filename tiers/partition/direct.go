@@ -13,7 +13,7 @@ type DirectAppend struct{ pending PendingAppend }
 // StartDirectAppend is Owner.StartAppend for a sealed partition that this node does not lead. It needs
 // no replica, because the WAL's commit checks sequences and assigns offsets.
 func StartDirectAppend(ctx context.Context, id Identity, c Config, deps Deps, r AppendRequest) (*DirectAppend, error) {
-	o := &Owner{id: id, deps: deps, place: id.Name.String()} // has no loop, and serves only validation
+	o := &Owner{id: id, deps: deps, metrics: deps.Metrics.collectors(), place: id.Name.String()} // has no loop, and serves only validation
 	o.config.Store(&c)
 	o.wal = deps.WAL.Writer(wal.Partition{ID: id.ID, Gen: id.Gen, Topic: id.Name.Topic, Seal: id.Seal, LeaderEpoch: id.Epoch, LogStart: id.LogStart})
 	began := deps.Now()
@@ -35,6 +35,6 @@ func (d *DirectAppend) Wait(ctx context.Context) (AppendResult, error) {
 	if c.result.Base, c.result.LogStart = base, o.wal.Status().LogStart; duplicate {
 		c.result.AppendTime = -1
 	}
-	o.deps.Metrics.appended(o.deps.Now().Sub(d.pending.began), len(c.data))
+	o.metrics.Appended(o.deps.Now().Sub(d.pending.began), len(c.data))
 	return c.result, nil
 }

@@ -5,32 +5,31 @@ import (
 	"context"
 	"time"
 
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 )
 
-// DiskOnly describes the records that are on local disk and not in the bucket.
-type DiskOnly struct {
-	Bytes int64
-	// Oldest is when the oldest of them was appended, or zero if there are none. For a segment from
-	// before the last startup, it is estimated from the first timestamp or the file time.
-	Oldest time.Time
-}
+type (
+	// DiskOnly describes the records that are on local disk and not in the bucket.
+	DiskOnly = view.DiskOnly
+	// Lag describes the closed segments waiting for upload. It excludes the active segment.
+	Lag = view.Lag
+)
 
-// Add includes other in d.
-func (d *DiskOnly) Add(other DiskOnly) {
-	if other.Bytes > 0 && (d.Bytes == 0 || other.Oldest.Before(d.Oldest)) {
-		d.Oldest = other.Oldest
-	}
-	d.Bytes += other.Bytes
-}
+// Lag returns the upload backlog without waiting for the loop.
+func (o *Owner) Lag() Lag { return o.view.Load().lag }
 
-// Age returns the age of the oldest record, or 0 if there is none.
-func (d DiskOnly) Age(now time.Time) time.Duration {
-	if d.Bytes == 0 {
-		return 0
+// onLag returns the upload lag for v, reusing the last result if its inputs are unchanged. Paused
+// uploads count as lag.
+func (s *state) onLag(v *View) Lag {
+	v.lagged = s.bucket && s.config.Remote
+	if !v.lagged {
+		return Lag{}
 	}
-	return max(0, now.Sub(d.Oldest))
+	if old := s.view; old != nil && old.lagged && old.log.Files == v.log.Files && old.RemoteEnd == v.RemoteEnd && old.LogStart == v.LogStart {
+		return old.lag
+	}
+	return view.LagOf(s.local.Segments(), max(v.RemoteEnd, v.LogStart))
 }
 
 // RemoteStorage reports whether the partition's topic has remote storage enabled.
@@ -41,34 +40,26 @@ func (o *Owner) RemoteStorage() bool { return o.deps.Cache != nil && o.config.Lo
 func (o *Owner) DiskOnly() (d DiskOnly) {
 	v, drop := o.pinned()
 	defer drop()
-	if v.files == nil {
-		return DiskOnly{v.lag.Bytes, v.lag.Oldest}
+	if v.log.Files == nil {
+		return DiskOnly{Bytes: v.lag.Bytes, Oldest: v.lag.Oldest}
 	}
-	for _, seg := range v.files.Segments() {
-		if v.uploaded(max(seg.Base, v.RemoteEnd), o.id.replicated(seg.Next)) {
+	for _, seg := range v.log.Files.Segments() {
+		if v.log.Uploaded(max(seg.Base, v.RemoteEnd), o.id.replicated(seg.Next)) {
 			continue
 		}
 		first := seg.FirstAppend
 		if first.IsZero() || first.After(seg.Modified) {
 			first = seg.Modified
 		}
-		d.Add(DiskOnly{seg.Size, first})
+		d.Add(DiskOnly{Bytes: seg.Size, Oldest: first})
 	}
 	return d
-}
-
-// uploaded reports whether remote segments cover [from, end).
-func (v *View) uploaded(from, end tiers.Offset) bool {
-	for p := range v.index.Pieces(from, end, v.authority.whole()) {
-		from = p.End
-	}
-	return from >= end
 }
 
 // UploadDiskOnly rolls the active segment and waits until the bucket has every record, or until an
 // upload fails. It does nothing on a follower or while uploads are disabled.
 func (o *Owner) UploadDiskOnly(ctx context.Context) error {
-	if !o.id.Leads() || !o.View().tiered || o.DiskOnly().Bytes == 0 {
+	if !o.id.Leads() || !o.View().log.Tiered || o.DiskOnly().Bytes == 0 {
 		return nil
 	}
 	if o.wal == nil { // the classic prefix of a sealed partition is closed already
@@ -100,9 +91,7 @@ func (o *Owner) reportExpired(h batch.Header, now time.Time) {
 	if c.LogAppendTime || total.Age < 0 || h.MaxTimestamp < 0 || ms-h.MaxTimestamp <= total.Age.Milliseconds() {
 		return
 	}
-	if m := o.deps.Metrics; m != nil {
-		m.expiredOnArrival.Add(float64(h.Count))
-	}
+	o.metrics.ExpiredOnArrival.Add(float64(h.Count))
 	if last := o.expiredLogged.Load(); ms-last >= expiredLogInterval.Milliseconds() && o.expiredLogged.CompareAndSwap(last, ms) {
 		o.deps.Log.Warn("produced records are already past retention and may be deleted immediately; send timestamps in milliseconds, raise retention.ms or set message.timestamp.type=LogAppendTime",
 			"partition", o.place, "timestamp", time.UnixMilli(h.MaxTimestamp).UTC(), "retention", total.Age.String())

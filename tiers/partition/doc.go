@@ -5,8 +5,13 @@
 // creates a job, a worker runs it, and the outcome's on method checks its fencing tokens and
 // applies it atomically. See docs/CONCURRENCY.md.
 //
-// Background work is divided into activities (activity.go). Decisions about the remote tier
-// take their lineage and bounds from state.authority (authority.go).
+// Background work is divided into activities (activity.go), none of which uses another's fields.
+// What they know about remote segments belongs to package catalog, and decisions about the remote
+// tier take their lineage and bounds from state.authority (authority.go).
+//
+// The work that runs outside the loop is in the packages below tiers/internal, which see a View
+// and never the state. Exported types that those packages need are defined there and have aliases
+// here; `go doc` on the internal package lists their fields.
 //
 // Signatures determine what a function may access, and a test enforces this:
 //

@@ -7,6 +7,7 @@ import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -16,7 +17,7 @@ func TestR15AbsenceIsNotOutOfRange(t *testing.T) {
 	_, d := tiered(t)
 	v, drop := d.pinned()
 	var rows []tiers.RemoteSegment
-	for row := range v.index.All() {
+	for row := range v.log.Index.All() {
 		if row.Base != 2 {
 			rows = append(rows, row)
 		}
@@ -26,9 +27,9 @@ func TestR15AbsenceIsNotOutOfRange(t *testing.T) {
 		t.Fatal(err)
 	}
 	lost := *v
-	lost.index = x
+	lost.log.Index = x
 	for from := range tiers.Offset(8) {
-		_, err := d.readUnder(t.Context(), &lost, read(from))
+		_, err := d.reader.ReadUnder(t.Context(), &lost.log, read.Request(readAt(from)))
 		want := tiers.Other
 		if from == 2 || from == 3 {
 			want = tiers.NotLeader
@@ -56,7 +57,7 @@ func TestR16AbortBehindASegmentWithOthers(t *testing.T) {
 	d.runAll()
 	for _, drop := range []tiers.Offset{0, 4, 5} {
 		d.dropLocal(drop)
-		r := read(2)
+		r := readAt(2)
 		r.Isolation = ReadCommitted
 		if got := fmt.Sprint(aborted(mustRead(t, d.Owner, r).Aborted)); got != "[9:2-4]" {
 			t.Errorf("local from %d: aborted %s", drop, got)

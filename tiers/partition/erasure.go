@@ -17,7 +17,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -70,17 +69,17 @@ func (s *state) canErase() bool {
 // erasure has to remove them from the other replicas too.
 func (s *state) rankedErasureStart() tiers.Offset {
 	if c := s.config.Compaction; c.On && (c.ByTimestamp || c.ByHeader != "") && s.canErase() {
-		return s.isr.began
+		return s.isr.epochStart()
 	}
 	return 0
 }
 
 // maxErasable returns the size limit of a round's erasure, or 0 if its records must be deferred.
-func (p *cleanPass) maxErasable(s *state) int {
-	if !p.mayErase || !s.canErase() || len(p.units) == 0 || p.units[len(p.units)-1].End < s.rankedErasureStart() {
+func (p *cleanPass) maxErasable(s *state, units []cleaner.Unit) int {
+	if !p.mayErase || !s.canErase() || len(units) == 0 || units[len(units)-1].End < s.rankedErasureStart() {
 		return 0
 	}
-	return int(max(cmp.Or(s.cleaner.deps.MapBytes, DefaultCleanerMapBytes)/mapBytesPerErased, 1))
+	return int(max(p.MapBytes/mapBytesPerErased, 1))
 }
 
 // resumeErasures repeats the erasures that a failure or a leader change interrupted, and then sets
@@ -117,22 +116,18 @@ func (p *cleanPass) resumeErasures(ctx context.Context) (remaining int64, err er
 	return 0, p.ifValid(ctx, func(s *state) error { s.cleaner.queried, p.mayErase = true, true; return nil })
 }
 
-// eraseRound removes the records of round.Erasable from all replicas. After a failure they count as
-// deferred, and the pass continues to remove superseded records.
-func (p *cleanPass) eraseRound(ctx context.Context, round *cleaner.Round) {
-	slices.Sort(round.Erasable)
-	e := Erasure{End: round.End, LastEpoch: p.owner.View().Lineage.EpochFor(round.End - 1), Offsets: round.Erasable}
-	if p.erasureErr = p.erase(ctx, e); p.erasureErr != nil {
-		p.mayErase = false
-		round.Defer()
-	}
+// Erase implements cleaner.Host. After a failure the pass starts no other erasure.
+func (p *cleanPass) Erase(ctx context.Context, offsets []tiers.Offset, end tiers.Offset) error {
+	err := p.erase(ctx, Erasure{End: end, LastEpoch: p.owner.View().Lineage.EpochFor(end - 1), Offsets: offsets})
+	p.mayErase = p.mayErase && err == nil
+	return err
 }
 
 func (p *cleanPass) erase(ctx context.Context, e Erasure) error {
 	var applies bool
 	err := p.ifValid(ctx, func(s *state) error {
 		// The epoch keeps the number above those of earlier leaders that this replica never received.
-		e.Number, applies = max(s.cleaner.erasures.Reached+2, int64(s.id.Epoch)<<32), s.holds(e)
+		e.Number, applies = max(s.erasures.Reached+2, int64(s.id.Epoch)<<32), s.holds(e)
 		return nil
 	})
 	if err != nil || !applies {
@@ -152,7 +147,7 @@ func (p *cleanPass) erase(ctx context.Context, e Erasure) error {
 
 // runStep runs a step on the followers, and then on the leader.
 func (p *cleanPass) runStep(ctx context.Context, step ErasureStep, e Erasure) error {
-	p.progress.phase.Store("rewriting")
+	p.Progress.Phase.Store("rewriting")
 	if _, err := p.callFollowers(ctx, step, e); err != nil {
 		return err
 	}

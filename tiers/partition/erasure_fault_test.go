@@ -96,7 +96,7 @@ func eraseWithFault(t *testing.T, victim tiers.NodeID, f erasureFault) bool {
 	r.wantOnDisks(1, 5)
 	r.wantISR(1, 2, 3)
 	for n, m := range r.nodes {
-		if e := m.s.cleaner.erasures; e.Pending != nil {
+		if e := m.s.erasures; e.Pending != nil {
 			t.Fatalf("node %d still stores the erasure %+v", n, e.Pending)
 		}
 	}

@@ -87,7 +87,7 @@ func TestFollowerThatRejoinsTheISRKeepsItsLog(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.deleteKey(true)
 	r.compact(1)
-	r.nodes[3].step(func(s *state) { s.cleaner.erasures = erasureState{} }) // as after a reopen with a corrupt checkpoint
+	r.nodes[3].step(func(s *state) { s.erasures = erasureState{} }) // as after a reopen with a corrupt checkpoint
 	r.down = 3
 	r.write("c=1")
 	r.now = r.now.Add(2 * replicaLag)
@@ -122,7 +122,7 @@ func TestLeaderWaitsBeforeItRetriesAnISRChange(t *testing.T) {
 	r := newReplicatedTable(t, false, false)
 	r.write("a=1")
 	leader := r.leader()
-	leader.progress.revoke(Member{3, leader.life(3)}, 1)
+	leader.progress.Revoke(Member{Node: 3, Epoch: leader.life(3)}, 1)
 	leader.step(func(*state) {})
 	r.first.rows.failNext("set-in-sync", 1, false, errUnreachable)
 	leader.run("insync.change")

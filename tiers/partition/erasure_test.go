@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
 var errUnreachable = errors.New("the node is unreachable")
@@ -75,14 +76,14 @@ func (r *replicatedTable) eachStored(n tiers.NodeID, visit func(Record)) {
 	r.t.Helper()
 	v := r.nodes[n].View()
 	for from := v.LocalLogStart; from < v.LogEnd; {
-		raw, err := v.files.Read(from, v.LogEnd, 1, true, nil)
+		raw, err := v.log.Files.Read(from, v.LogEnd, 1, true, nil)
 		if err == nil {
 			err = batch.NewDecoder(0).Records(raw, func(rec Record) bool { visit(rec); return true })
 		}
 		if err != nil {
 			r.t.Fatalf("node %d at %d: %v", n, from, err)
 		}
-		from = nextAfter(raw, noLimit)
+		from = read.NextAfter(raw, noLimit)
 	}
 }
 
@@ -353,7 +354,7 @@ func TestFetchOlderThanAnErasureDiscardsNothing(t *testing.T) {
 		t.Fatalf("the leader did not count the fetch: %v", err)
 	}
 	// The follower does not rely on the leader for this.
-	wantKind(t, r.take(3, reply{asked: at, b: res.View.beyond()}), tiers.StaleFence)
+	wantKind(t, r.take(3, reply{asked: at, b: &Beyond{LogEnd: res.View.LogEnd, Epoch: tiers.NoEpoch, Erasure: res.View.erasures.Required}}), tiers.StaleFence)
 	r.wantOnDisks(0)
 }
 

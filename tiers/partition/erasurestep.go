@@ -31,26 +31,26 @@ func (s *state) loadErasures() {
 	if s.id.alone() {
 		return
 	}
-	if err := s.local.ErasureCheckpoint(&s.cleaner.erasures); err != nil {
-		s.cleaner.erasures = erasureState{}
+	if err := s.local.ErasureCheckpoint(&s.erasures); err != nil {
+		s.erasures = erasureState{}
 		s.log.Warn("ignoring the unreadable erasure-checkpoint file, which tracks compaction's removal of deleted keys; this replica may copy the leader's log again", "err", err)
 	}
 }
 
 func (s *state) storeErasures(e erasureState) error {
-	if e == s.cleaner.erasures {
+	if e == s.erasures {
 		return nil
 	}
 	if err := s.local.SetErasureCheckpoint(e); err != nil {
 		return s.diskFailed("store erasure checkpoint", err)
 	}
-	s.cleaner.erasures = e
+	s.erasures = e
 	return nil
 }
 
 // onErasureStep stores the replica's state at the start of the commit or the finish step.
 func (s *state) onErasureStep(step ErasureStep, e Erasure) error {
-	next := s.cleaner.erasures
+	next := s.erasures
 	next.Reached = max(next.Reached, e.Number)
 	switch {
 	case step == ErasureFinish:
@@ -63,7 +63,7 @@ func (s *state) onErasureStep(step ErasureStep, e Erasure) error {
 
 // onErased stores the level that the replica has reached by removing the records of a step.
 func (s *state) onErased(step ErasureStep, e Erasure) error {
-	next, level := s.cleaner.erasures, e.Number
+	next, level := s.erasures, e.Number
 	if step == ErasureCommit {
 		level++
 		if s.id.Leads() { // the leader commits last, and a new copy of its log gets the required level
@@ -82,7 +82,7 @@ func (s *state) holds(e Erasure) bool {
 
 // pendingErasure returns the stored erasure if it still applies, or nil.
 func (s *state) pendingErasure() *Erasure {
-	if e := s.cleaner.erasures.Pending; e != nil && !s.tiered() && s.holds(*e) {
+	if e := s.erasures.Pending; e != nil && !s.tiered() && s.holds(*e) {
 		return e
 	}
 	return nil
@@ -97,10 +97,10 @@ func (o *Owner) missedErasure(v *View, r ReplicaRequest) bool {
 	if r.Erasure >= v.erasures.Required || o.id.Seal.Sealed() {
 		return false
 	}
-	last, ok := o.progress.latest(r.Node)
+	last, ok := o.progress.Latest(r.Node)
 	counted := ok && last.Member == r.Member
 	awaitsTurn := v.recopying && slices.Contains(v.electable, r.Node) // remoteDisabler revokes its progress
-	return last.revoked() || !counted && !awaitsTurn
+	return last.Revoked() || !counted && !awaitsTurn
 }
 
 // mayDiscard reports whether a follower whose progress is revoked may discard its log now. It keeps
@@ -112,7 +112,7 @@ func (o *Owner) mayDiscard(r ReplicaRequest) bool {
 		return false
 	}
 	resets := r.From < v.LocalLogStart // the follower cannot continue its log in any case
-	return resets || o.progress.claimDiscard(r.Node, v.InSync > 1, o.deps.Now(), cmp.Or(o.deps.ReplicaLag, replicaLag))
+	return resets || o.progress.ClaimDiscard(r.Node, v.InSync > 1, o.deps.Now(), cmp.Or(o.deps.ReplicaLag, replicaLag))
 }
 
 // Erase runs a step of the leader's erasure on this follower. ErasureQuery returns the stored
@@ -122,7 +122,7 @@ func (o *Owner) Erase(ctx context.Context, r ErasureRequest) (pending *Erasure, 
 	if r.Epoch != o.id.Epoch || o.id.Leads() {
 		return nil, tiers.E(tiers.FencedLeaderEpoch, "compact", o.place, "this node is not a follower in leader epoch %d", r.Epoch)
 	}
-	p := &cleanPass{owner: o, progress: &cleanProgress{}}
+	p := newCleanPass(o, &cleaner.Progress{})
 	if r.Step == ErasureQuery {
 		err := p.callLoop(ctx, func(s *state) error {
 			if s.offline() == nil {
@@ -156,32 +156,12 @@ func (p *cleanPass) erasureStep(ctx context.Context, step ErasureStep, e Erasure
 		err = store()
 	}
 	if err == nil {
-		err = p.removeErased(ctx, step, e, end)
+		err = p.RemoveErased(ctx, e.Offsets, e.End, end, step == ErasurePrepare)
 	}
 	if err != nil {
 		return err
 	}
 	return p.ifValid(ctx, func(s *state) error { return s.onErased(step, e) })
-}
-
-// removeErased rewrites the segments below end for the prepare or the commit step.
-func (p *cleanPass) removeErased(ctx context.Context, step ErasureStep, e Erasure, end tiers.Offset) error {
-	log, err := p.open(ctx, func(s *state) []cleanUnit { return s.closedUnits(end) })
-	var round *cleaner.Round
-	switch {
-	case err != nil || log.Start >= e.End:
-		return err
-	case len(log.Segments) == 0 || log.End() < e.End:
-		return tiers.E(tiers.CorruptMessage, "compact", p.owner.place, "a local segment below offset %d is corrupt or missing", e.End)
-	case step == ErasurePrepare:
-		round, err = log.Superseded(e.Offsets, e.End)
-	default:
-		round, err = log.Erase(e.Offsets)
-	}
-	if err != nil {
-		return err
-	}
-	return p.rewrite(ctx, round)
 }
 
 // closeSegments waits until the offsets below e.End are in closed segments that hold only committed

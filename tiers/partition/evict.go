@@ -3,21 +3,21 @@ package partition
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // verifyBatch is the maximum number of local segments whose copies one job verifies.
 const verifyBatch = 20
-
-// errGone means that the objects in the bucket do not match the segment's row.
-var errGone = errors.New("the remote segment is missing or was modified")
 
 // Gone is a remote segment that was deleted, replaced or corrupted externally.
 type Gone struct {
@@ -33,13 +33,10 @@ type Gone struct {
 //	evictTo -> verifyCopiesJob (both objects, their sizes, the metadata checksum)
 //	        -> verifyCopiesDone: delete the files, or upload the segment again
 type localEvictor struct {
-	noActivity
+	oneJob
 	to   tiers.Offset // segments that end at or below this offset are to be evicted
-	busy bool
-	gone *Gone // the last remote copy that was found missing
+	gone *Gone        // the last remote copy that was found missing
 }
-
-func (*localEvictor) jobBudget() int { return 1 }
 
 func (ev *localEvictor) configure(s *state, old Config) {
 	if s.config.retentionDiffers(old) {
@@ -59,8 +56,13 @@ func (ev *localEvictor) refresh(s *state) {
 // deleted immediately, and the others after their remote copies are verified.
 func (ev *localEvictor) evictTo(s *state, o tiers.Offset) {
 	ev.to = min(o, s.heldForFollowers())
-	ev.deleteBelow(s, min(o, s.authority().start))
+	ev.deleteBelow(s, min(o, s.authority().Start))
 }
+
+// include adds the segments that end at or below o to those that await eviction.
+func (ev *localEvictor) include(o tiers.Offset) { ev.to = max(ev.to, o) }
+
+func (ev *localEvictor) lastGone() *Gone { return ev.gone }
 
 // pending reports whether local segments are waiting for verification of their copies.
 func (ev *localEvictor) pending(s *state) bool {
@@ -92,86 +94,27 @@ type verifyCopiesJob struct {
 	onDisk []local.Segment // the local segments of view
 }
 
-func (j verifyCopiesJob) point() Point { return Point{"free.look", j.name, j.pieces[0].From} }
+func (j verifyCopiesJob) point() Point { return pointAt("free.look", j.name, j.pieces[0].From) }
 
 func (j verifyCopiesJob) run(ctx context.Context, t tools) outcome { return j.verify(ctx, t) }
 
 func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
-	r := verifyCopiesDone{verifyCopiesJob: j, late: !j.view.files.share()}
-	if r.late {
-		return r
-	}
-	defer j.view.files.drop()
-	for _, p := range j.pieces {
-		if r.err = verifyCopy(ctx, t.cache.Bucket(), p.Segment); r.err != nil {
-			break
+	r := verifyCopiesDone{verifyCopiesJob: j, Copies: repair.CheckCopies(ctx, t.cache.Bucket(), &j.view.log, j.onDisk, j.pieces, t.mayDelete)}
+	if errors.Is(r.Err, upload.ErrGone) && !j.view.log.Leads { // a follower's index lags behind the leader's deletions
+		row := j.pieces[r.Seen].Segment
+		x, _ := catalog.Read(ctx, t.registry, row.Partition, row.Gen) // an index with invalid rows is still usable
+		if x != nil {
+			row, _ = x.Get(row.ID)
 		}
-		r.seen++
-	}
-	if !errors.Is(r.err, errGone) {
-		return r
-	}
-	// Rows must not change if the whole bucket was emptied or replaced.
-	if err := t.mayDelete(ctx); err != nil {
-		r.err = err
-		return r
-	}
-	row := j.pieces[r.seen].Segment
-	if !t.owner.id.Leads() { // a follower's index lags behind the leader's deletions
-		rows, err := t.registry.Segments(ctx, row.Partition, row.Gen)
-		r.staleIndex = err != nil || !slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.ID == row.ID && s.State == tiers.CopyFinished })
-	}
-	if max(row.Base, j.view.LogStart) < j.view.LocalLogStart {
-		r.localErr = tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "the remote segment has no complete local copy: the local log starts at offset %d", j.view.LocalLogStart)
-	} else {
-		r.localErr = verifyLocalJob{name: j.name, row: row, view: j.view, onDisk: j.onDisk}.check()
+		r.staleIndex = x == nil || row.State != tiers.CopyFinished
 	}
 	return r
 }
 
-// verifyCopy checks a segment's records object and reads its metadata object, which reads depend
-// on. It returns errGone if either is missing or has the wrong size, or the metadata is corrupt.
-// Other errors are inconclusive.
-func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegment) error {
-	const op = "verify remote segment"
-	key := remote.SegmentKey(seg)
-	switch o, err := bucket.Stat(ctx, key); {
-	case errors.Is(err, remote.ErrNotFound):
-		return tiers.E(tiers.StorageFailed, op, key, "%w: %w", errGone, err)
-	case err != nil:
-		return tiers.E(remoteKind(err), op, key, "%w", err)
-	case o.Size != seg.Size:
-		return tiers.E(tiers.StorageFailed, op, key, "%w: the object has %d bytes, but %d were uploaded", errGone, o.Size, seg.Size)
-	}
-	// HEAD also succeeds for an archived object, or one whose encryption key is disabled.
-	if n, err := bucket.ReadAt(ctx, key, make([]byte, 1), 0); n == 0 {
-		return tiers.E(remoteKind(err), op, key, "%w", err)
-	}
-	key = remote.MetaKey(seg)
-	_, damage, err := remote.ReadSound(ctx, bucket, key, seg.MetaSize, func(raw []byte) error {
-		if n := int64(len(raw)); n != seg.MetaSize {
-			return fmt.Errorf("the object has %d bytes, but %d were uploaded", n, seg.MetaSize)
-		}
-		_, err := remote.DecodeMetaOf(raw, seg)
-		return err
-	})
-	switch {
-	case err != nil:
-		return tiers.E(remoteKind(err), op, key, "%w", err)
-	case damage != nil:
-		return tiers.E(tiers.StorageFailed, op, key, "%w: %w", errGone, damage)
-	}
-	return nil
-}
-
-// verifyCopiesDone reports how many pieces were verified, and why the next one failed.
 type verifyCopiesDone struct {
 	verifyCopiesJob
-	late       bool // the local segments changed before the job started
-	staleIndex bool // with errGone: the leader may have deleted the segment
-	seen       int
-	err        error // nil if all pieces were verified
-	localErr   error // with errGone: why the disk cannot replace the copy
+	repair.Copies
+	staleIndex bool // with upload.ErrGone: the leader may have deleted the segment
 }
 
 func (r verifyCopiesDone) on(s *state) {
@@ -181,23 +124,24 @@ func (r verifyCopiesDone) on(s *state) {
 	case s.offline() != nil:
 		return
 	case r.staleIndex:
-		f.to, s.reloader.stale = tiers.NoOffset, true
+		f.to = tiers.NoOffset
+		s.catalog.Invalidate()
 		return
-	case r.late || r.tokens != s.tokens() || r.replaced(s):
+	case r.Late || r.tokens != s.tokens() || r.replaced(s):
 		s.evictor.refresh(s)
 		return
 	}
 	r.recordDamage(s)
 	began := s.local.LocalLogStart()
 	s.evictor.deleteBelow(s, min(f.to, r.end(s)))
-	if r.err != nil || s.local.LocalLogStart() == began {
+	if r.Err != nil || s.local.LocalLogStart() == began {
 		f.to = tiers.NoOffset // a later pass tries again
 	}
 	switch {
-	case errors.Is(r.err, errGone):
-		s.evictor.handleMissingCopy(s, r.pieces[r.seen].Segment, r.err, r.localErr)
-	case r.err != nil:
-		s.retention.fail(s, tiers.E(copyKind(r.err), "evict local segments", s.place, "local segments are kept because verifying their remote copies failed: %w", r.err))
+	case errors.Is(r.Err, upload.ErrGone):
+		s.evictor.handleMissingCopy(s, r.pieces[r.Seen].Segment, r.Err, r.LocalErr)
+	case r.Err != nil:
+		s.retention.fail(s, tiers.E(fault.WriteKind(r.Err), "evict local segments", s.place, "local segments are kept because verifying their remote copies failed: %w", r.Err))
 	case !s.evictor.pending(s):
 		s.retention.clearFailures(s)
 	}
@@ -206,7 +150,7 @@ func (r verifyCopiesDone) on(s *state) {
 // replaced reports whether compaction has replaced one of the copies since the job was planned.
 func (r verifyCopiesDone) replaced(s *state) bool {
 	return slices.ContainsFunc(r.pieces, func(p remoteindex.Piece) bool {
-		now, _ := s.index.Find(p.From, s.authority().readable())
+		now, _ := s.index().Find(p.From, s.authority().Readable())
 		return now.Segment.Generation > p.Segment.Generation
 	})
 }
@@ -214,8 +158,8 @@ func (r verifyCopiesDone) replaced(s *state) bool {
 // end returns the verified remote end offset, excluding segments whose deletion has since
 // started.
 func (r verifyCopiesDone) end(s *state) tiers.Offset {
-	end, x := s.local.LocalLogStart(), s.index
-	for _, p := range r.pieces[:r.seen] {
+	end, x := s.local.LocalLogStart(), s.index()
+	for _, p := range r.pieces[:r.Seen] {
 		if row, ok := x.Get(p.Segment.ID); !ok || row.State != tiers.CopyFinished {
 			return end
 		}
@@ -240,7 +184,7 @@ func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why
 	if was != nil && was.Base == row.Base && localErr != nil {
 		logAt = s.log.Debug // already logged
 	} else {
-		s.metrics.gone()
+		s.metrics.CopiesGone.Inc()
 	}
 	logAt("remote segment was deleted or modified externally; keeping the local copy; check for a lifecycle rule or another writer on the bucket",
 		"base_offset", row.Base, "end_offset", row.End, "segment_id", row.ID, "will_upload_again", localErr == nil, "err", errors.Join(why, localErr))
@@ -249,8 +193,7 @@ func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why
 		return
 	}
 	s.uploader.noteMissing(row)
-	s.deleter.put(obsoleteSegment{seg: row, reason: reasonGone})
-	s.deleter.hideFromIndex(s, []tiers.RemoteSegment{row})
+	s.catalog.Condemn(row, catalog.ReasonGone)
 }
 
 // deleteBelow removes the local segments that end at or below o. Reads in progress are
@@ -263,11 +206,11 @@ func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 		var bytes int64
 		for _, seg := range gone {
 			bytes += seg.Size
-			reason := reasonCopied
-			if seg.Next <= s.authority().start {
-				reason = s.deleter.reasonOf(seg.Next)
+			reason := catalog.ReasonCopied
+			if seg.Next <= s.authority().Start {
+				reason = s.catalog.ReasonOf(seg.Next)
 			}
-			s.metrics.deleted("local", reason, 1, seg.Size)
+			s.metrics.Deleted("local", reason, seg.Size)
 		}
 		s.log.Debug("evicted local segments", "segments", len(gone), "bytes", bytes, "local_log_start", s.local.LocalLogStart())
 	}
@@ -277,22 +220,20 @@ func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 	}
 }
 
-// verifyCopies verifies the remote copies of [from, to) before the local segments are discarded. It
-// returns errGone if a copy is missing.
-func verifyCopies(ctx context.Context, cache *remote.Cache, x *remoteindex.Index, from, to tiers.Offset, t remoteindex.Truth) error {
-	for p := range x.Pieces(from, to, t) {
-		if cache == nil {
-			return tiers.E(tiers.RemoteUnavailable, "verify remote segment", remote.SegmentKey(p.Segment), "this node was started without a bucket: configure the bucket setting and restart it")
-		}
-		if err := verifyCopy(ctx, cache.Bucket(), p.Segment); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // verifyCopies calls the function of the same name while the partition is opening.
 func (s *state) verifyCopies(o opening, from, to tiers.Offset, t remoteindex.Truth) (err error) {
-	o.outside(func() { err = verifyCopies(o.ctx, o.deps.Cache, s.index, from, to, t) })
+	o.outside(func() { err = upload.CheckRange(o.ctx, o.deps.Cache, s.index(), from, to, t) })
 	return err
+}
+
+// recordDamage updates the damage log with the copies that eviction has checked. Eviction reads the
+// start of an object, so it ends only the reports of failures there.
+func (r verifyCopiesDone) recordDamage(s *state) {
+	for _, p := range r.pieces[:r.Seen] {
+		s.damage.Readable(p.Segment.ID, p.Segment.Base)
+	}
+	if errors.Is(r.Err, remote.ErrDenied) || r.LocalErr != nil { // otherwise it is an outage, or is uploaded again
+		seg := r.pieces[r.Seen].Segment
+		s.damage.AddRemote(seg, seg.Base, r.Err)
+	}
 }

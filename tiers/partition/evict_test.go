@@ -11,6 +11,9 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -141,7 +144,7 @@ func TestFreeWaitsForTheBucket(t *testing.T) {
 		t.Fatalf("%+v, gone %+v", v.Watermarks, v.Gone)
 	}
 	w.bucket.Clear()
-	*clock = clock.Add(2 * firstDelay)
+	*clock = clock.Add(2 * jobs.FirstDelay)
 	d.step((*state).onTick)
 	d.runAll()
 	if v := d.View(); v.LocalLogStart != 6 {
@@ -167,7 +170,7 @@ func TestEvictionRechecksState(t *testing.T) {
 		from      tiers.Offset
 	}{
 		"removed": {func(w *world, s *state) {
-			s.index, _ = s.index.MoveAll([]tiers.SegmentID{w.rowAt(t, 2).ID}, tiers.DeleteStarted)
+			s.catalog.Condemn(w.rowAt(t, 2), catalog.ReasonGone)
 		}, 2},
 		"kept": {func(w *world, s *state) {
 			w.config.Retention = keep(func(*Retention) {})
@@ -228,7 +231,7 @@ func TestFreeOfAFollower(t *testing.T) {
 	f.roll()
 	row := l.w.rowAt(t, 0)
 	l.w.discard(t, remote.SegmentKey(row))
-	f.step(func(s *state) { s.reloader.stale = true })
+	f.step(func(s *state) { s.catalog.Invalidate() })
 	f.runAll()
 	f.step(func(s *state) { s.evictor.evictTo(s, 4) })
 	f.runAll()
@@ -257,7 +260,7 @@ func TestRestartVerifiesTheCopy(t *testing.T) {
 	l.w.discard(t, remote.SegmentKey(l.w.rowAt(t, 0)))
 	r := c.sendFetch(2, 1<<20)
 	wantKind(t, r.err, tiers.OffsetMoved)
-	if f, err := c.nodes[2], c.take(2, r); !errors.Is(err, errGone) || f.View().LogEnd != 2 || f.on() != 0 {
+	if f, err := c.nodes[2], c.take(2, r); !errors.Is(err, upload.ErrGone) || f.View().LogEnd != 2 || f.on() != 0 {
 		t.Errorf("%v; %+v", err, f.View().Watermarks)
 	}
 }
@@ -277,7 +280,7 @@ func TestOpenVerifiesTheCopy(t *testing.T) {
 		d.end()
 		w.discard(t, remote.SegmentKey(w.rowAt(t, 0)))
 		w.crash(old)
-		if _, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1))); !errors.Is(err, errGone) {
+		if _, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1))); !errors.Is(err, upload.ErrGone) {
 			t.Fatal(err)
 		}
 	})
@@ -299,8 +302,16 @@ func TestOpenVerifiesTheCopy(t *testing.T) {
 			}
 		}
 		w.start()
-		if _, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1))); !errors.Is(err, errGone) {
+		if _, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1))); !errors.Is(err, upload.ErrGone) {
 			t.Fatal(err)
 		}
 	})
+}
+
+func readObject(ctx context.Context, b remote.Bucket, key string, size int64) ([]byte, error) {
+	raw := make([]byte, size)
+	if n, err := b.ReadAt(ctx, key, raw, 0); n < len(raw) {
+		return nil, err
+	}
+	return raw, nil
 }

@@ -6,6 +6,7 @@ package partition
 import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
@@ -26,20 +27,20 @@ func (s *state) onExplain(protected tiers.Offset) explaining {
 	e := explaining{
 		facts: plan.ExplainFacts{
 			LogStart: v.LogStart, Copied: s.tiered(), Paused: s.bucket && s.config.Remote && s.config.Retention.CopyPaused,
-			Limits: total, Local: onDisk, Roll: s.rollLimits(), Held: tiers.NoOffset, Unavailable: s.indexIncomplete(), ClockSet: !s.retention.clock.set.IsZero(), Now: s.now(),
+			Limits: total, Local: onDisk, Roll: s.rollLimits(), Held: tiers.NoOffset, Unavailable: !s.catalog.Complete(), ClockSet: s.retention.clockJumped(), Now: s.now(),
 			Policy: s.config.Retention.Policy != (Policy{}), LegalHold: s.config.Retention.LegalHold, Protected: protected,
 		},
-		truth: v.authority.whole(),
+		truth: v.log.Whole(),
 		from:  max(v.RemoteEnd, v.LogStart),
 	}
 	if v.Held != nil {
 		e.facts.Held = v.Held.Base
 	}
-	totals := s.index.Totals(v.authority.lineage, v.authority.start, v.authority.end)
+	totals := s.index().Totals(v.log.Lineage, v.log.Start, v.log.End)
 	e.facts.TotalBytes = totals.Bytes
 	for _, seg := range s.local.Segments() {
 		e.facts.LocalBytes += seg.Size
-		if _, where := s.index.Find(seg.Base, e.truth); where != remoteindex.Covered && seg.Next > v.LogStart {
+		if _, where := s.index().Find(seg.Base, e.truth); where != remoteindex.Covered && seg.Next > v.LogStart {
 			e.facts.TotalBytes += seg.Size
 		}
 	}
@@ -53,7 +54,7 @@ func (s *state) why(e *explaining, row *tiers.RemoteSegment, seg *local.Segment)
 		from, end := remoteindex.SafeRange(*row, e.truth)
 		p = plan.Placement{
 			Base: row.Base, Next: row.End, Size: row.Size, MaxTimestamp: row.MaxTimestamp, Created: row.CreatedAt,
-			InBucket: row.State == tiers.CopyFinished, Discarded: end <= from && row.End > e.facts.LogStart, Removal: s.deleter.explain(s, row.ID),
+			InBucket: row.State == tiers.CopyFinished, Discarded: end <= from && row.End > e.facts.LogStart, Removal: s.explainDeletion(row.ID),
 		}
 	}
 	if seg != nil {
@@ -67,32 +68,17 @@ func (s *state) why(e *explaining, row *tiers.RemoteSegment, seg *local.Segment)
 	return plan.Explain(p, e.facts)
 }
 
-func (rd *remoteDeleter) explain(s *state, id tiers.SegmentID) *plan.Removal {
-	d := rd.byID[id]
+func (s *state) explainDeletion(id tiers.SegmentID) *plan.Removal {
+	d := s.catalog.Deletion(id)
 	if d == nil {
 		return nil
 	}
-	at := d.at
-	if shared := rd.pause(d); at.Before(shared) {
-		at = shared
+	if s.inGrace(id) {
+		return &plan.Removal{Trash: true, At: s.graceEnd(d)}
 	}
-	if rd.inGrace(s, id) {
-		return &plan.Removal{Trash: true, At: rd.graceEnd(s, d)}
-	}
-	r := &plan.Removal{Marked: d.phase >= marked, Emptied: d.phase == emptied, Since: d.since, At: at, Failures: d.failures}
-	if d.err != nil {
-		r.Why = d.err.Error()
+	r := &plan.Removal{Marked: d.Phase >= catalog.Marked, Emptied: d.Phase == catalog.Emptied, Since: d.Since, At: s.catalog.ReadyAt(d), Failures: d.Failures}
+	if d.Err != nil {
+		r.Why = d.Err.Error()
 	}
 	return r
-}
-
-func (up *uploader) explain(s *state, seg local.Segment, ahead int) *plan.Copying {
-	c := &plan.Copying{
-		Ahead: ahead, Running: up.current != nil && up.current.seg.Base == seg.Base, Undecided: seg.Next > s.view.LastStable,
-		Failures: up.retry.failures, Next: up.retry.at,
-	}
-	if up.trouble != nil {
-		c.Why = up.trouble.Err.Error()
-	}
-	return c
 }

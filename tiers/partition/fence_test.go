@@ -37,7 +37,7 @@ func TestTVF1I11StaleCoverageIsNotInstalled(t *testing.T) {
 	c := diverged(t)
 	defer c.end()
 	m := c.nodes[1]
-	m.step(func(s *state) { s.reloader.stale = true })
+	m.step(func(s *state) { s.catalog.Invalidate() })
 	read := m.take("index.reload").run(t.Context(), m.tools()) // rlm.computed
 	c.round(1)
 	c.want(1, "{2:0} [0,12) HW 12")
@@ -59,7 +59,7 @@ func TestTVF3NothingCutNothingLost(t *testing.T) {
 	c := diverged(t)
 	defer c.end()
 	m := c.nodes[2]
-	m.step(func(s *state) { s.reloader.stale = true })
+	m.step(func(s *state) { s.catalog.Invalidate() })
 	read := m.take("index.reload").run(t.Context(), m.tools())
 	m.step(func(s *state) {
 		if err := s.local.TruncateTo(99); err != nil {
@@ -67,7 +67,7 @@ func TestTVF3NothingCutNothingLost(t *testing.T) {
 		}
 	})
 	m.step(read.on)
-	if m.s.reloader.stale || m.View().RemoteEnd != 12 {
+	if !m.s.catalog.Settled() || m.View().RemoteEnd != 12 {
 		t.Errorf("the result was dropped: remote end %d", m.View().RemoteEnd)
 	}
 }
@@ -98,7 +98,7 @@ func TestTVF2I12CopyOfACutTail(t *testing.T) {
 	n := c.nodes[2]
 	n.fill(3)
 	c.sync(1)
-	n.step(func(s *state) { s.reloader.stale = true })
+	n.step(func(s *state) { s.catalog.Invalidate() })
 	n.roll()
 	n.runAll()
 	if rows := c.first.rows.list(); len(rows) != 1 || rows[0] != "[0,7) copy-finished" {
@@ -118,7 +118,7 @@ func TestTVF4I13CountGoesWithItsLog(t *testing.T) {
 	before := m.View()
 	c.round(1)
 	after := m.View()
-	if before.tokens.truncations == after.tokens.truncations || before.Lineage.Last() != 3 || after.Lineage.TruncateEnd(after.LogEnd).Last() != 2 {
-		t.Errorf("count %d with lineage %s, then %d with %s", before.tokens.truncations, before.Lineage, after.tokens.truncations, after.Lineage)
+	if before.log.Tokens.Truncations == after.log.Tokens.Truncations || before.Lineage.Last() != 3 || after.Lineage.TruncateEnd(after.LogEnd).Last() != 2 {
+		t.Errorf("count %d with lineage %s, then %d with %s", before.log.Tokens.Truncations, before.Lineage, after.log.Tokens.Truncations, after.Lineage)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -52,7 +51,7 @@ func tiered(t *testing.T) (*world, *driven) {
 func TestReadTiers(t *testing.T) {
 	_, d := tiered(t)
 	for from := range tiers.Offset(10) {
-		res := mustRead(t, d.Owner, read(from))
+		res := mustRead(t, d.Owner, readAt(from))
 		got := values(t, res.Records)
 		if got[from] != fmt.Sprintf("record %d", from) || res.Remote != (from < 6) {
 			t.Fatalf("read at %d: %v, remote %t", from, got, res.Remote)
@@ -81,7 +80,7 @@ func TestReadLimits(t *testing.T) {
 			want   int
 		}{{size - 1, false, 0}, {size - 1, true, 1}, {0, true, 1}, {0, false, 0}, {2*size - 1, true, 1}, {2 * size, false, 2}} {
 			var sizes []int
-			r := read(from)
+			r := readAt(from)
 			r.MaxBytes, r.MinOne = c.max, c.minOne
 			r.Alloc = func(n int) []byte { sizes = append(sizes, n); return make([]byte, n) }
 			if got := len(mustRead(t, d.Owner, r).Records); got != c.want*size {
@@ -120,14 +119,14 @@ func TestReadErrors(t *testing.T) {
 		}
 	}
 	res, err := d.Read(t.Context(), ReadRequest{From: 8, CurrentEpoch: 4, FetchedEpoch: 3, MaxBytes: 100})
-	if err != nil || res.Diverging == nil || *res.Diverging != (EpochEnd{3, 6}) || len(res.Records) != 0 {
+	if err != nil || res.Diverging == nil || *res.Diverging != (EpochEnd{Epoch: 3, End: 6}) || len(res.Records) != 0 {
 		t.Fatalf("%+v, %v", res, err)
 	}
 	res, err = d.Read(t.Context(), ReadRequest{From: 10, CurrentEpoch: 4, FetchedEpoch: 4, MaxBytes: 100})
 	if err != nil || len(res.Records) != 0 || res.Diverging != nil {
 		t.Fatalf("at the end: %+v, %v", res, err)
 	}
-	for q, want := range map[tiers.LeaderEpoch]EpochEnd{1: {1, 0}, 3: {3, 6}, 4: {4, 10}, 9: {-1, -1}} {
+	for q, want := range map[tiers.LeaderEpoch]EpochEnd{1: {Epoch: 1, End: 0}, 3: {Epoch: 3, End: 6}, 4: {Epoch: 4, End: 10}, 9: {Epoch: -1, End: -1}} {
 		var end EpochEnd
 		if end, err = d.EpochEnd(tiers.NoEpoch, q); err != nil || end != want {
 			t.Errorf("epoch end of %d: %+v, %v", q, end, err)
@@ -265,17 +264,17 @@ func TestAbortListAtTheTierBoundary(t *testing.T) {
 		}{
 			{0, "[9:1-4]"}, {1, "[9:1-4]"}, {2, "[9:1-4]"}, {3, "[9:1-4]"}, {5, "[]"}, {6, "[9:6-7]"},
 		} {
-			r := read(c.from)
+			r := readAt(c.from)
 			r.Isolation = ReadCommitted
 			res := mustRead(t, d.Owner, r)
 			if got := fmt.Sprint(aborted(res.Aborted)); got != c.want || res.Remote != (c.from < drop) {
 				t.Errorf("local from %d, read at %d: aborted %s, want %s (remote %t)", drop, c.from, got, c.want, res.Remote)
 			}
-			if res := mustRead(t, d.Owner, read(c.from)); res.Aborted != nil {
+			if res := mustRead(t, d.Owner, readAt(c.from)); res.Aborted != nil {
 				t.Errorf("read_uncommitted at %d got the aborted transactions %v", c.from, res.Aborted)
 			}
 		}
-		r := read(8)
+		r := readAt(8)
 		r.Isolation = ReadCommitted
 		if res := mustRead(t, d.Owner, r); len(res.Records) != 0 {
 			t.Error("read_committed sees records that are not decided")
@@ -298,7 +297,7 @@ func TestR16TwoAbortsInOneSegment(t *testing.T) {
 	d.runAll()
 	for _, drop := range []tiers.Offset{0, 5} {
 		d.dropLocal(drop)
-		r := read(0)
+		r := readAt(0)
 		r.Isolation = ReadCommitted
 		if got := fmt.Sprint(aborted(mustRead(t, d.Owner, r).Aborted)); got != "[9:0-2 11:1-4]" {
 			t.Errorf("local from %d: %s", drop, got)
@@ -319,7 +318,7 @@ func TestNoWalkOverSegmentsWithoutAborts(t *testing.T) {
 	d.dropLocal(30)
 	w.bucket.Clear()
 	before := len(w.bucket.Calls(memory.OpRead, ".meta"))
-	r := read(0)
+	r := readAt(0)
 	r.Isolation = ReadCommitted
 	mustRead(t, d.Owner, r)
 	metas := len(w.bucket.Calls(memory.OpRead, ".meta")) - before
@@ -358,20 +357,20 @@ func slowBucket(t *testing.T, leave func(context.Context) (context.Context, cont
 	w, d := tiered(t)
 	w.cache.Close()
 	cache := remote.NewCache(w.bucket, remote.CacheOptions{ReadAhead: -1})
-	d.Owner.deps.Cache, w.cache = cache, cache
+	d.deps.Cache, d.reader.Cache, w.cache = cache, cache, cache
 	hold, reached := make(chan struct{}), make(chan memory.Call, 10)
 	w.bucket.Add(memory.Fault{Ops: memory.OpRead, Key: ".log", Hold: hold, Reached: reached})
 	ctx, cancel := leave(t.Context())
 	failed := make(chan error)
 	go func() {
-		_, err := d.Read(ctx, read(0))
+		_, err := d.Read(ctx, readAt(0))
 		failed <- err
 	}()
 	<-reached
 	cancel()
 	wantKind(t, <-failed, tiers.TimedOut)
 	close(hold)
-	if got := values(t, mustRead(t, d.Owner, read(0)).Records); got[0] != "record 0" {
+	if got := values(t, mustRead(t, d.Owner, readAt(0)).Records); got[0] != "record 0" {
 		t.Fatal(got)
 	}
 	n := 0
@@ -405,13 +404,13 @@ func TestRemoteReadErrors(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w, d := tiered(t)
 			w.bucket.Add(c.fault)
-			_, err := d.Read(t.Context(), read(1))
+			_, err := d.Read(t.Context(), readAt(1))
 			wantKind(t, err, c.kind)
-			if _, err := d.Read(t.Context(), read(6)); err != nil {
+			if _, err := d.Read(t.Context(), readAt(6)); err != nil {
 				t.Fatal("a local read failed with the bucket:", err)
 			}
 			w.bucket.Clear()
-			mustRead(t, d.Owner, read(1))
+			mustRead(t, d.Owner, readAt(1))
 			d.end()
 		})
 	}
@@ -444,7 +443,7 @@ func TestR17ValidatedAfterTheRead(t *testing.T) {
 			w.bucket.Add(memory.Fault{Ops: memory.OpRead, Hold: hold, Reached: reached})
 			failed := make(chan error)
 			go func() {
-				r := read(0)
+				r := readAt(0)
 				r.CurrentEpoch = 1
 				_, err := d.Read(t.Context(), r)
 				failed <- err
@@ -464,7 +463,7 @@ func TestR17ValidatedAfterTheRead(t *testing.T) {
 func TestDeletedUnderTheRead(t *testing.T) {
 	w, d := tiered(t)
 	// A second segment for [0,2) takes over: same bytes, another id.
-	first, _ := d.View().index.Find(0, d.View().authority.readable())
+	first, _ := d.View().log.Index.Find(0, d.View().log.Readable())
 	again := first.Segment
 	again.ID, again.CopierEpoch = tiers.SegmentID{99}, 1
 	for _, of := range []func(tiers.RemoteSegment) string{remote.SegmentKey, remote.MetaKey} {
@@ -491,7 +490,7 @@ func TestDeletedUnderTheRead(t *testing.T) {
 	}
 	got := make(chan response)
 	go func() {
-		res, err := d.Read(t.Context(), read(0))
+		res, err := d.Read(t.Context(), readAt(0))
 		got <- response{res, err}
 	}()
 	<-reached
@@ -500,16 +499,12 @@ func TestDeletedUnderTheRead(t *testing.T) {
 	}
 	d.step(func(s *state) {
 		var rows []tiers.RemoteSegment
-		for row := range s.index.All() {
+		for row := range s.index().All() {
 			if row.ID != first.Segment.ID {
 				rows = append(rows, row)
 			}
 		}
-		x, err := remoteindex.New(s.id.ID, s.id.Gen, append(rows, again))
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.index = x
+		s.setRows(append(rows, again))
 	})
 	close(hold)
 	a := <-got
@@ -526,21 +521,18 @@ func TestFilesHandOver(t *testing.T) {
 	d := w.drive()
 	d.fill(1)
 	old := d.View()
-	if !old.files.share() {
+	if !old.log.Files.Share() {
 		t.Fatal("no share of the files of the View that is out")
 	}
 	d.roll()
-	if d.View().files == old.files {
+	if d.View().log.Files == old.log.Files {
 		t.Fatal("a roll changes the files")
 	}
-	if old.files.shares.Load() != 1 {
-		t.Fatalf("%d shares, want the reader's", old.files.shares.Load())
-	}
-	if _, err := old.files.Read(0, 1, 100, true, nil); err != nil {
+	if _, err := old.log.Files.Read(0, 1, 100, true, nil); err != nil {
 		t.Fatal("a share keeps the files readable:", err)
 	}
-	old.files.drop()
-	if old.files.share() {
+	old.log.Files.Drop()
+	if old.log.Files.Share() {
 		t.Fatal("a share of files that were released")
 	}
 	v, drop := d.pinned()
@@ -549,7 +541,7 @@ func TestFilesHandOver(t *testing.T) {
 	}
 	drop()
 	d.end()
-	if v, drop := d.pinned(); v.Err == nil || v.files != nil {
+	if v, drop := d.pinned(); v.Err == nil || v.log.Files != nil {
 		t.Fatal("a closed owner has files")
 	} else {
 		drop()

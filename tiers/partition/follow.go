@@ -10,6 +10,8 @@ import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
@@ -39,12 +41,12 @@ func (o *Owner) Position() (Position, error) {
 		return Position{}, tiers.E(tiers.Conflict, "follow", o.place, "this node cannot fetch as a follower because it leads the partition in epoch %d", v.Epoch)
 	}
 	p := Position{
-		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.localLineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
-		HighWatermark: v.HighWatermark, LogStart: v.LogStart, Erasure: v.erasures.Reached, tokens: v.tokens,
+		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.log.LocalLineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
+		HighWatermark: v.HighWatermark, LogStart: v.LogStart, Erasure: v.erasures.Reached, tokens: v.log.Tokens,
 	}
 	if o.id.Seal.Sealed() {
 		p.Next = o.id.replicated(v.LocalLogEnd)
-		p.FetchedEpoch = v.localLineage.EpochFor(p.Next - 1)
+		p.FetchedEpoch = v.log.LocalLineage.EpochFor(p.Next - 1)
 	}
 	if v.blank {
 		p.Next = tiers.NoOffset
@@ -64,46 +66,14 @@ type Followed struct {
 // position changed since the request: fetch again. Conflict means that the response allows no
 // progress (T4).
 func (o *Owner) Follow(ctx context.Context, sent Position, f Followed) (Position, error) {
-	headers, err := checkFollowed(f, sent, o.place)
+	headers, err := replication.Check(f.Records, sent.Next, f.LogStart, sent.Epoch, o.place)
 	if err != nil {
 		return sent, err
 	}
-	var failed error
-	if err := o.do(ctx, "follow", func(s *state) { failed = s.onFollow(sent, f, headers) }); err != nil {
+	if err := o.try(ctx, "follow", func(s *state) error { return s.onFollow(sent, f, headers) }); err != nil {
 		return sent, err
 	}
-	if failed != nil {
-		return sent, failed
-	}
 	return o.Position()
-}
-
-// checkFollowed verifies each batch's checksum to detect corruption in transit.
-func checkFollowed(f Followed, sent Position, place string) ([]batch.Header, error) {
-	var hs []batch.Header
-	next := sent.Next
-	if len(f.Records) >= batch.HeaderSize {
-		if h, err := batch.Parse(f.Records); err == nil && h.BaseOffset < min(next, f.LogStart) && next <= h.Last() {
-			next = h.BaseOffset // the leader's log starts inside this batch
-		}
-	}
-	for left := f.Records; len(left) > 0; {
-		h, err := batch.Parse(left)
-		switch {
-		case err != nil:
-			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the leader's response has an invalid batch header at byte %d: %w", len(f.Records)-len(left), err)
-		case h.Size() > int64(len(left)):
-			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the leader's response has an incomplete batch at byte %d", len(f.Records)-len(left))
-		case !batch.VerifyCRC(left[:h.Size()]):
-			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the batch at offset %d has a wrong checksum", h.BaseOffset)
-		case h.BaseOffset < next:
-			return nil, tiers.E(tiers.Conflict, "follow", place, "the leader's response has a batch at offset %d, below the next expected offset %d", h.BaseOffset, next)
-		case h.LeaderEpoch > sent.Epoch:
-			return nil, tiers.E(tiers.Conflict, "follow", place, "the leader's response has a batch of leader epoch %d at offset %d, newer than the fetch request's leader epoch %d", h.LeaderEpoch, h.BaseOffset, sent.Epoch)
-		}
-		hs, next, left = append(hs, h), h.Next(), left[h.Size():]
-	}
-	return hs, nil
 }
 
 func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
@@ -224,32 +194,7 @@ func (s *state) onLeaderStart(start tiers.Offset) error {
 
 // Beyond describes the leader's log to a follower whose position is outside the leader's local
 // segments, or that missed an Erasure.
-type Beyond struct {
-	LogStart      tiers.Offset
-	LocalLogStart tiers.Offset // offsets in [LogStart, LocalLogStart) are only in the bucket
-	LogEnd        tiers.Offset
-	Epoch         tiers.LeaderEpoch // of the record before LocalLogStart; NoEpoch if there is none
-	EpochEnd      tiers.Offset      // where that epoch ends
-	// Producers is the producer snapshot at LogStart. It is empty if remote segment metadata
-	// provides one.
-	Producers []byte
-	Erasure   int64 // the level of a new copy; if it is above Position.Erasure, the follower must discard its log
-}
-
-// Valid checks that the fields are consistent.
-func (b Beyond) Valid() bool {
-	return 0 <= b.LogStart && b.LogStart <= b.LocalLogStart && b.LocalLogStart <= b.LogEnd &&
-		(b.Epoch == tiers.NoEpoch || b.Epoch >= 0 && b.LocalLogStart <= b.EpochEnd && b.EpochEnd <= b.LogEnd)
-}
-
-// beyond describes the log of v to a follower.
-func (v *View) beyond() *Beyond {
-	b := &Beyond{LogStart: v.LogStart, LocalLogStart: v.LocalLogStart, LogEnd: v.LogEnd, Epoch: tiers.NoEpoch, EpochEnd: tiers.NoOffset, Erasure: v.erasures.Required}
-	if v.LocalLogStart > v.LogStart {
-		b.Epoch, b.EpochEnd, _ = v.Lineage.EndFor(v.Lineage.EpochFor(v.LocalLogStart-1), v.LogEnd)
-	}
-	return b
-}
+type Beyond = replication.Beyond
 
 // Restart moves a follower into the leader's offset range. A follower that is ahead truncates to
 // the leader's end (T7). One that is behind or missed an erasure restarts after the remote segment
@@ -260,12 +205,8 @@ func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position,
 	if err != nil {
 		return sent, err
 	}
-	var failed error
-	if err := o.do(ctx, "reset replica log", func(s *state) { failed = s.onRestart(sent, b, start) }); err != nil {
+	if err := o.try(ctx, "reset replica log", func(s *state) error { return s.onRestart(sent, b, start) }); err != nil {
 		return sent, err
-	}
-	if failed != nil {
-		return sent, failed
 	}
 	return o.Position()
 }
@@ -273,46 +214,11 @@ func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position,
 // startFor returns the initial state of the log after a reset.
 func (o *Owner) startFor(ctx context.Context, sent Position, b Beyond) (local.Start, error) {
 	if !o.id.Seal.Sealed() && b.Epoch != tiers.NoEpoch && (sent.Next < b.LocalLogStart || sent.Erasure < b.Erasure) {
-		return o.startAfterRemote(ctx, b)
+		return replication.StartAfterRemote(ctx, o.latest, o.deps.Cache, b, func() (*remoteindex.Index, error) {
+			return catalog.Read(ctx, o.deps.Registry, o.id.ID, o.id.Gen)
+		})
 	}
 	return local.Start{LogStart: b.LogStart, At: b.LogStart, Producers: b.Producers}, nil
-}
-
-// startAfterRemote returns the state of a log that begins after a remote segment, at the end of the
-// offsets that the segment shares with the leader's log (B4).
-func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, error) {
-	later := func(format string, args ...any) (local.Start, error) {
-		return local.Start{}, tiers.E(tiers.RemoteUnavailable, "reset replica log", o.place, "the local log is unchanged: "+format, args...)
-	}
-	if o.deps.Cache == nil {
-		return later("the leader's log below offset %d is in a bucket, but this node has no bucket configured: start it with --bucket", b.LocalLogStart)
-	}
-	rows, err := o.deps.Registry.Segments(ctx, o.id.ID, o.id.Gen)
-	if err != nil {
-		return later("load remote segment metadata: %w", err)
-	}
-	x, err := remoteindex.New(o.id.ID, o.id.Gen, rows)
-	if err != nil {
-		return later("%w", err)
-	}
-	seg, ok := x.ByEpochOffset(b.Epoch, b.LocalLogStart-1)
-	if !ok {
-		return later("no remote segment holds offset %d of epoch %d, which precedes the leader's local log", b.LocalLogStart-1, b.Epoch)
-	}
-	meta, err := o.deps.Cache.Meta(ctx, seg)
-	if err != nil {
-		return later("read the metadata object of segment [%d,%d): %w", seg.Base, seg.End, err)
-	}
-	v := o.View()                         // this node may have the last copy of records that the bucket has lost
-	end := min(v.LogEnd, b.LocalLogStart) // the leader's disk has the later offsets
-	if at, ok := v.onlyCopy(x, meta.Lineage, b.LogStart, end); ok {
-		return later("the local log has offset %d, which the leader and the bucket have lost: run `strandline verify` on the leader", at)
-	}
-	truth := v.authority.whole()
-	if err := verifyCopies(ctx, o.deps.Cache, x, max(v.LocalLogStart, b.LogStart), end, truth); err != nil {
-		return later("the local log is kept because verifying its remote copies failed: %w", err)
-	}
-	return localStart(plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd), seg, meta), nil
 }
 
 func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
@@ -328,7 +234,7 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	case s.sealed():
 		return s.restartSealed(b)
 	case s.blank:
-	case sent.Erasure != s.cleaner.erasures.Reached:
+	case sent.Erasure != s.erasures.Reached:
 		return tiers.E(tiers.StaleFence, op, s.place, "the fetch response is outdated, because compaction changed the replica log after the request")
 	case sent.Erasure < b.Erasure:
 		reason = "discarded the replica log, because it may hold keys that compaction has deleted; copying the leader's log again"
@@ -347,6 +253,6 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	s.blank = false
 	s.history = newHistory(s.newID())
 	s.committed, s.leaderHighWatermark = start.At, start.At // the bucket has only committed records
-	s.reloader.stale = true
+	s.catalog.Invalidate()
 	return s.storeErasures(erasureState{erasureLevels: erasureLevels{b.Erasure, b.Erasure}})
 }

@@ -1,8 +1,10 @@
 package partition
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -86,5 +88,40 @@ func TestBusyReplicaIsInSync(t *testing.T) {
 		if got := fmt.Sprint(c.first.rows.inSync); got != "[1 2]" {
 			t.Fatalf("in sync: %s", got)
 		}
+	}
+}
+
+// versionedRows is a registry whose version is a listing of the rows.
+type versionedRows struct{ *rows }
+
+func (r versionedRows) SegmentsVersion(context.Context, tiers.PartitionID, tiers.HistoryGen) (string, error) {
+	return fmt.Sprint(r.list()), nil
+}
+
+func TestIdleFollowerReadsNoRows(t *testing.T) {
+	c := newClusterWith(t, 2, func(w *world) {
+		if w.id.Node == 2 {
+			w.tweak = func(d *Deps) { d.Registry = versionedRows{w.rows} }
+		}
+	})
+	defer c.end()
+	leader, follower := c.nodes[1], c.nodes[2]
+	rowReads := func() (n int) {
+		c.first.rows.calls = nil
+		for range 3 {
+			follower.step(follower.s.retention.startPass)
+			follower.runAll()
+		}
+		return strings.Count(fmt.Sprint(c.first.rows.calls), "segments")
+	}
+	if n := rowReads(); n != 0 {
+		t.Errorf("an idle follower read the rows %d times", n)
+	}
+	leader.fill(6)
+	c.sync(2)
+	leader.roll()
+	leader.runAll()
+	if n := rowReads(); n != 1 || follower.RemoteBytes() == 0 {
+		t.Errorf("after an upload the follower read the rows %d times and has %d remote bytes", n, follower.RemoteBytes())
 	}
 }

@@ -24,21 +24,16 @@ type Forecast struct {
 // Forecast simulates retention (R6-R10) under c, using the current offsets of its protected
 // groups.
 func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
-	var out Forecast
-	var failed error
 	protected, err := o.tools().unread(ctx, o.id, c.Retention.Groups)
 	if err != nil {
 		return Forecast{}, err
 	}
-	err = o.do(ctx, "forecast retention", func(s *state) {
-		if failed = s.offline(); failed == nil {
-			out = forecast(s.forecastFacts(c), protected, s.onSegments(protected), s.view.LogStart, c.deletesRemote(), s.now().Add(s.retention.every))
+	return query(ctx, o, "forecast retention", func(s *state) (Forecast, error) {
+		if err := s.offline(); err != nil {
+			return Forecast{}, err
 		}
+		return forecast(s.forecastFacts(c), protected, s.onSegments(protected), s.view.LogStart, c.deletesRemote(), s.now().Add(s.retention.interval())), nil
 	})
-	if err != nil {
-		return Forecast{}, err
-	}
-	return out, failed
 }
 
 // deletesRemote reports whether all remote data is to be deleted (remote.log.delete.on.disable).
@@ -46,7 +41,7 @@ func (c Config) deletesRemote() bool { return c.Retention.ForgetRemote && !c.Rem
 
 func (s *state) forecastFacts(c Config) plan.PassFacts {
 	v := s.view
-	floor, rows := v.LogStart, slices.Collect(v.index.All())
+	floor, rows := v.LogStart, slices.Collect(v.log.Index.All())
 	limits, onDisk := c.Retention.limits()
 	if c.deletesRemote() {
 		floor, rows = max(floor, v.LocalLogStart), nil
@@ -54,8 +49,8 @@ func (s *state) forecastFacts(c Config) plan.PassFacts {
 	return plan.PassFacts{
 		Total: plan.TotalFacts{
 			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: v.Lineage.TruncateStart(floor),
-			Floor: floor, LogEnd: v.authority.end, Copying: tiers.NoOffset, Limits: limits,
-			Switched: v.authority.sealed,
+			Floor: floor, LogEnd: v.log.End, Copying: tiers.NoOffset, Limits: limits,
+			Switched: v.log.Sealed,
 		},
 		HighWatermark: v.HighWatermark, RemoteEnd: max(v.RemoteEnd, floor), Copied: c.Remote && !c.Retention.CopyPaused, Local: onDisk,
 	}

@@ -69,10 +69,10 @@ func TestFutureOnDiskOnly(t *testing.T) {
 				if a, b := strings.Count(noise, "blocks the deletion of segments"), strings.Count(noise, "because the segment's last append is older"); a != held || b != gone {
 					t.Fatalf("logged %d and %d times, want %d and %d\n%s", a, b, held, gone, noise)
 				}
-				if got := testutil.ToFloat64(m.datedGone); got != float64(gone) {
+				if got := testutil.ToFloat64(m.set.FutureSegments); got != float64(gone) {
 					t.Fatalf("%v counted", got)
 				}
-				if got := testutil.ToFloat64(m.heldByFuture); (got == 1) != shown {
+				if got := testutil.ToFloat64(m.set.HeldByFuture); (got == 1) != shown {
 					t.Fatalf("the gauge is %v", got)
 				}
 			}

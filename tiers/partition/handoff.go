@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -23,10 +24,7 @@ type Replication struct {
 }
 
 // Member identifies one incarnation of a node.
-type Member struct {
-	Node  tiers.NodeID
-	Epoch int64 // node epoch; 0 for the calling node
-}
+type Member = replication.Member
 
 // alone reports whether the partition belongs to a single node. In a cluster it is false even with
 // one replica.
@@ -84,7 +82,7 @@ func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (nex
 	if err != nil {
 		return nil, err
 	}
-	return begin(s, id, c, d), nil
+	return begin(s, d), nil
 }
 
 // inherit is the equivalent of openState for a log that is already open.
@@ -92,7 +90,7 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 	s := newState(id, c, d)
 	s.local, s.history = got.local, got.history
 	s.local.Configure(c.Local)
-	err := cmp.Or(s.checkWAL(d.WAL), s.readRows(ctx, d))
+	err := cmp.Or(s.checkWAL(d.WAL), s.readRows(ctx))
 	if err == nil {
 		err = s.reconcile(opening{ctx: ctx, deps: d, epoch: tiers.NoEpoch})
 	}
@@ -109,7 +107,7 @@ func (s *state) onHandoff(h successor) {
 		h <- inherited{}
 		return
 	}
-	s.saveDamage()
+	s.damage.Save(s.local)
 	h <- inherited{s.local, s.history, s.committed}
 	s.handedOff = true
 }
@@ -117,19 +115,19 @@ func (s *state) onHandoff(h successor) {
 // reconcile prepares the log for the node's role. A leader repairs its own log; a follower relies
 // on its leader.
 func (s *state) reconcile(o opening) error {
-	s.loadDamage(o.ctx)
+	s.damage.Load(o.ctx, s.local, s.index(), !s.id.alone()) // Incomplete needs a scan of what recovery has found
 	s.loadErasures()
 	if err := s.checkComplete(s.local.LogEnd(), o.deps.Acknowledged); err != nil {
-		s.saveDamage()
+		s.damage.Save(s.local)
 		return err
 	}
 	if s.sealed() {
-		s.timestamps.validatedFrom = s.id.Seal.Offset
+		s.timestamps.trustFrom(s.id.Seal.Offset)
 		return s.openSealed(o)
 	}
 	if s.id.Leads() {
 		err := s.lead(o)
-		s.timestamps.validatedFrom = s.authority().end
+		s.timestamps.trustFrom(s.authority().End)
 		return err
 	}
 	if err := s.refetchLost(); err != nil {

@@ -7,9 +7,10 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/local"
 )
 
 // ErrIncomplete means that a replica has lost the end of its log while another replica is in sync.
@@ -31,8 +32,8 @@ func (s *state) checkComplete(end, durable tiers.Offset) error {
 // replica is in sync, the caller should start a leader epoch without this one in the ISR.
 func (o *Owner) Incomplete() bool {
 	v := o.View()
-	return v.Err == nil && o.id.Seal.Phase != seal.Phase2 && slices.ContainsFunc(o.damage.list(), func(d Damage) bool {
-		return d.lost && !v.uploaded(max(d.From, v.LocalLogStart), o.id.replicated(min(d.End, v.LocalLogEnd)))
+	return v.Err == nil && o.id.Seal.Phase != seal.Phase2 && slices.ContainsFunc(o.damage.Lost(), func(d local.Range) bool {
+		return !v.log.Uploaded(max(d.From, v.LocalLogStart), o.id.replicated(min(d.To, v.LocalLogEnd)))
 	})
 }
 
@@ -44,8 +45,8 @@ func (s *state) replicaMayRestore() bool {
 // firstLost returns the start of the first lost local range that starts in [from, end) and that no
 // remote segment replaces.
 func (s *state) firstLost(from, end tiers.Offset) (tiers.Offset, bool) {
-	for _, d := range s.damage.list() {
-		if d.lost && from <= d.From && d.From < end && s.coveredFrom(max(d.From, s.local.LocalLogStart())) < d.End {
+	for _, d := range s.damage.Lost() {
+		if from <= d.From && d.From < end && s.coveredFrom(max(d.From, s.local.LocalLogStart())) < d.To {
 			return d.From, true
 		}
 	}
@@ -85,7 +86,7 @@ func (s *state) truncateDamaged(at tiers.Offset, source string) error {
 	if err := s.local.TruncateDamaged(at); err != nil {
 		return s.diskFailed("truncate", err)
 	}
-	s.damage.setLocal(at, noLimit, nil)
+	s.damage.SetLocal(at, noLimit, nil)
 	return nil
 }
 
@@ -96,17 +97,10 @@ func (s *state) skipLost(to tiers.Offset) error {
 	if len(s.id.Replicas) < 2 || lineage.EpochFor(end) == tiers.NoEpoch {
 		return s.local.SkipTo(to)
 	}
-	for _, l := range splitLost(lineage, end, to) {
-		if err := s.appendStamped(l.batch()); err != nil {
+	for _, l := range upload.SplitGap(lineage, end, to) {
+		if err := s.appendStamped(l.Batch()); err != nil {
 			return err
 		}
 	}
 	return s.local.Sync()
-}
-
-// onlyCopy returns an offset of a follower's log, below end, that the leader has evicted without a
-// remote copy.
-func (v *View) onlyCopy(x *remoteindex.Index, leader tiers.Lineage, logStart, end tiers.Offset) (tiers.Offset, bool) {
-	at := x.Coverage(remoteindex.Truth{Lineage: leader, Start: max(v.LocalLogStart, logStart), Bound: end})
-	return at, at < end && leader.EpochFor(at) == v.localLineage.EpochFor(at)
 }

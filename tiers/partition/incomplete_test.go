@@ -158,7 +158,7 @@ func TestTVL12(t *testing.T) {
 		r.switchTo(seal.Phase1)
 		r.crash(nodeA, (*mem.FS).KillCopy)
 		r.equal(r.first.rows.start, 0)
-		r.equal(r.a.holes(r.a.View()), "[{0 20}]")
+		r.equal(r.a.View().log.Holes(), "[{0 20}]")
 		r.equal(r.ready(), false)
 		r.trimTo(20)
 		r.switchTo(seal.Phase2)

@@ -1,11 +1,14 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -15,18 +18,16 @@ const replicaLag = 30 * time.Second
 // isrMaintainer tracks the progress of a leader's followers, and shrinks or expands the set of
 // in-sync replicas in the control plane.
 type isrMaintainer struct {
-	noActivity
-	progress  *progressTracker
+	oneJob
 	others    []plan.Replica  // the followers, in replica order
 	lastFetch []followerFetch // indexed like others
 	began     tiers.Offset    // the log end when the epoch began
 	lag       time.Duration   // Deps.ReplicaLag
-	busy      bool            // an ISR change is being stored
-	retry     backoff
+	retry     jobs.Backoff
 	published []tiers.NodeID // the last result of electable
 }
 
-func (*isrMaintainer) jobBudget() int { return 1 }
+func (im *isrMaintainer) prepare(_ *state, d Deps) { im.lag = cmp.Or(max(d.ReplicaLag, 0), replicaLag) }
 
 // followerFetch is the last fetch of a replica.
 type followerFetch struct {
@@ -47,13 +48,13 @@ func (im *isrMaintainer) begin(id Identity, end tiers.Offset, now time.Time) {
 
 // applyProgress records a follower's progress. It cannot be stale, since a leader never
 // truncates.
-func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
+func (im *isrMaintainer) applyProgress(s *state, r replication.Progress) {
 	i := slices.IndexFunc(im.others, func(o plan.Replica) bool { return o.Node == r.Node })
 	if i < 0 || s.offline() != nil {
 		return
 	}
 	p, last := &im.others[i], &im.lastFetch[i]
-	if r.revoked() { // the follower leaves the ISR without waiting for the lag limit
+	if r.Revoked() { // the follower leaves the ISR without waiting for the lag limit
 		if p.Known || !p.CaughtUp.IsZero() {
 			s.log.Warn("follower must discard its log and copy the leader's before it can be in sync, because it may hold records that compaction removed", "follower", r.Node)
 		}
@@ -61,13 +62,13 @@ func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 		return
 	}
 	switch { // as in Kafka, reaching the log end as of the previous fetch counts as caught up
-	case r.next >= r.end:
-		p.CaughtUp = r.at
-	case r.next >= last.end && !last.at.IsZero():
+	case r.Next >= r.End:
+		p.CaughtUp = r.At
+	case r.Next >= last.end && !last.at.IsZero():
 		p.CaughtUp = last.at
 	}
-	p.Known, p.Next, p.Life = true, r.next, r.Epoch
-	*last = followerFetch{r.at, r.end}
+	p.Known, p.Next, p.Life = true, r.Next, r.Epoch
+	*last = followerFetch{r.At, r.End}
 }
 
 // known reports whether every in-sync replica has fetched in this epoch, and so has the log's
@@ -75,6 +76,15 @@ func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 func (im *isrMaintainer) known() bool {
 	return !slices.ContainsFunc(im.others, func(o plan.Replica) bool { return o.InSync && !o.Known })
 }
+
+// stable reports whether the progress of the ISR is known and no change to it is pending.
+func (im *isrMaintainer) stable() bool { return im.known() && !im.busy && im.retry.Failures == 0 }
+
+// followers returns the state of the followers. The caller must not modify it.
+func (im *isrMaintainer) followers() []plan.Replica { return im.others }
+
+// epochStart returns the log end offset at which the leader epoch began.
+func (im *isrMaintainer) epochStart() tiers.Offset { return im.began }
 
 // inSync returns the size of the ISR, including this node.
 func (im *isrMaintainer) inSync() int {
@@ -112,7 +122,7 @@ func (s *state) agreed(safe tiers.Offset) tiers.Offset {
 
 // plan starts an ISR update if replicas have caught up or fallen behind.
 func (im *isrMaintainer) plan(s *state) {
-	if len(im.others) == 0 || im.busy || !im.retry.due(s.plannedAt) {
+	if len(im.others) == 0 || im.busy || !im.retry.Due(s.plannedAt) {
 		return
 	}
 	im.collectProgress(s) // caught-up followers report without waking the loop
@@ -124,7 +134,7 @@ func (im *isrMaintainer) plan(s *state) {
 		change = change || synced != o.InSync || o.Joining
 		o.Joining = o.Joining || synced && !o.InSync
 		if synced {
-			want = append(want, Member{o.Node, o.Life})
+			want = append(want, Member{Node: o.Node, Epoch: o.Life})
 		}
 	}
 	if change {
@@ -138,10 +148,10 @@ func (im *isrMaintainer) nextDeadline(s *state) time.Time {
 	if len(im.others) == 0 || im.busy {
 		return time.Time{}
 	}
-	if !im.retry.due(s.plannedAt) {
-		return im.retry.at
+	if !im.retry.Due(s.plannedAt) {
+		return im.retry.At
 	}
-	next := im.retry.at
+	next := im.retry.At
 	for _, o := range im.others {
 		if at := o.CaughtUp.Add(im.lag + time.Millisecond); o.InSync && (!o.Known || o.Next < s.id.replicated(s.view.LogEnd)) && (next.IsZero() || at.Before(next)) {
 			next = at
@@ -157,7 +167,7 @@ type inSyncJob struct {
 	want  []Member
 }
 
-func (j inSyncJob) point() Point { return Point{"insync.change", j.name, tiers.NoOffset} }
+func (j inSyncJob) point() Point { return pointAt("insync.change", j.name, tiers.NoOffset) }
 
 func (j inSyncJob) run(ctx context.Context, t tools) outcome {
 	return inSyncDone{j, t.registry.SetInSync(ctx, j.fence, j.want)}
@@ -180,11 +190,11 @@ func (r inSyncDone) on(s *state) {
 	p := &s.isr
 	p.busy = false
 	if r.err != nil {
-		p.retry = p.retry.next(s.now(), s.jitter)
+		p.retry = p.retry.Next(s.now(), s.jitter)
 		s.log.Warn("failed to store the ISR; retrying", "in_sync", r.nodes(), "err", r.err)
 		return
 	}
-	p.retry = backoff{}
+	p.retry = jobs.Backoff{}
 	for i := range p.others {
 		o := &p.others[i]
 		o.InSync, o.Joining = slices.ContainsFunc(r.want, func(m Member) bool { return m.Node == o.Node }), false
@@ -194,9 +204,5 @@ func (r inSyncDone) on(s *state) {
 
 // collectProgress applies the latest progress of each follower.
 func (im *isrMaintainer) collectProgress(s *state) {
-	im.progress.mu.Lock()
-	defer im.progress.mu.Unlock()
-	for _, r := range im.progress.last {
-		im.applyProgress(s, r)
-	}
+	s.progress.Each(func(r replication.Progress) { im.applyProgress(s, r) })
 }

@@ -23,10 +23,10 @@ func TestLag(t *testing.T) {
 	size := int64(2 * len(one("record 0")))
 	want := func(when string, segments int, oldest time.Time) {
 		t.Helper()
-		if got := d.Lag(); got != (Lag{int64(segments) * size, segments, oldest}) {
+		if got := d.Lag(); got != (Lag{Bytes: int64(segments) * size, Segments: segments, Oldest: oldest}) {
 			t.Errorf("%s: %+v, want %d segments of %d bytes since %s", when, got, segments, size, oldest)
 		}
-		if got := testutil.ToFloat64(m.copyLag); got != float64(int64(segments)*size) {
+		if got := testutil.ToFloat64(m.set.CopyLag); got != float64(int64(segments)*size) {
 			t.Errorf("%s: the gauge is %v", when, got)
 		}
 	}
@@ -63,7 +63,7 @@ func TestLag(t *testing.T) {
 	d.step(func(s *state) { _ = s.onConfigure(w.config) })
 	want("it is again", 1, clock)
 	d.end()
-	if got := testutil.ToFloat64(m.copyLag); got != 0 {
+	if got := testutil.ToFloat64(m.set.CopyLag); got != 0 {
 		t.Errorf("closed, and the gauge is %v", got)
 	}
 }

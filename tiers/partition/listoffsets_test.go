@@ -85,26 +85,6 @@ func TestListOffset(t *testing.T) {
 	d.end()
 }
 
-// TV-R6, as far as a classic topic goes: the log start in the place of X, the high
-// watermark in that of the end of the WAL.
-func TestTVR6_SpecialOffsets(t *testing.T) {
-	known := View{
-		Watermarks: tiers.Watermarks{LogStart: 40, LocalLogStart: 100, RemoteEnd: 120, LastStable: 130, HighWatermark: 140, LogEnd: 150},
-		Lineage:    tiers.Lineage{{Epoch: 1, Start: 40}, {Epoch: 3, Start: 110}}, tiered: true,
-	}
-	for ts, want := range map[int64]string{
-		Earliest: "40@-1/1", EarliestLocal: "100@-1/1", Latest: "140@-1/3", LatestTiered: "119@-1/3", EarliestPendingUpload: "120@-1/3",
-	} {
-		at, err := known.special(ts, ReadUncommitted)
-		if got := fmt.Sprintf("%d@%d/%d", at.Offset, at.Timestamp, at.Epoch); err != nil || got != want {
-			t.Errorf("%d: %s, %v; want %s", ts, got, err, want)
-		}
-	}
-	if at, err := known.special(Latest, ReadCommitted); err != nil || at.Offset != 130 {
-		t.Errorf("read_committed: %+v, %v", at, err)
-	}
-}
-
 // TV-R8: what the bucket has of a log that has not come beyond its start, as while it is
 // rebuilt, is no progress; beyond it is, as far as both reach.
 func TestTVR8_ProgressNeedsALogBeyondItsStart(t *testing.T) {
@@ -122,7 +102,7 @@ func TestTVR8_ProgressNeedsALogBeyondItsStart(t *testing.T) {
 		if n := c.end - d.s.local.LogEnd(); n > 0 {
 			d.fill(int(n))
 		}
-		d.s.onIndex([]tiers.RemoteSegment{{
+		d.s.setRows([]tiers.RemoteSegment{{
 			ID: tiers.SegmentID{1}, Partition: w.id.ID, Gen: 1, Base: 40, End: 120, Size: 9, State: tiers.CopyFinished, Epochs: at,
 		}})
 		d.step(func(*state) {})
@@ -140,7 +120,7 @@ func TestSearchFailsAtGaps(t *testing.T) {
 	d.roll()
 	d.runAll()
 	d.dropLocal(9)
-	d.s.onIndex(slices.DeleteFunc(slices.Collect(d.s.index.All()), func(r tiers.RemoteSegment) bool { return r.Base == 3 }))
+	d.s.setRows(slices.DeleteFunc(slices.Collect(d.s.index().All()), func(r tiers.RemoteSegment) bool { return r.Base == 3 }))
 	d.publish(d.s)
 	if got := lookup(t, d.Owner, 102, ReadUncommitted); got != "2@102/1" {
 		t.Errorf("before the hole: %s", got)

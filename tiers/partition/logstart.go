@@ -5,6 +5,9 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 )
 
 // logStartAdvancer raises the log start offset for DeleteRecords (KIP-107) and retention:
@@ -13,16 +16,13 @@ import (
 //
 // The new offset is durable before it is visible, and visible before any data is deleted (R8).
 type logStartAdvancer struct {
-	noActivity
-	target      tiers.Offset // has no effect at or below the log start
-	reason      string       // why target was requested
-	busy        bool
+	oneJob
+	target      tiers.Offset  // has no effect at or below the log start
+	reason      string        // why target was requested
 	ended       chan struct{} // closed when the latest job ends; nil before the first job
 	waiters     []logStartWaiter
 	unconfirmed unconfirmedAdvance
 }
-
-func (*logStartAdvancer) jobBudget() int { return 1 }
 
 func (la *logStartAdvancer) configure(s *state, old Config) {
 	if s.config.retentionDiffers(old) {
@@ -93,7 +93,7 @@ func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, response 
 		response <- logStartResult{m.LogStart, nil}
 	default:
 		la.waiters = append(la.waiters, logStartWaiter{upTo, response})
-		la.request(upTo, reasonTrim)
+		la.request(upTo, catalog.ReasonTrim)
 	}
 }
 
@@ -109,6 +109,12 @@ func (la *logStartAdvancer) request(o tiers.Offset, reason string) {
 	}
 }
 
+// pending reports whether a requested log start offset has not been reached.
+func (la *logStartAdvancer) pending(s *state) bool { return la.target > s.authority().Start }
+
+// moving returns a channel that is closed when the latest advance has ended, or nil if none began.
+func (la *logStartAdvancer) moving() <-chan struct{} { return la.ended }
+
 // unconfirmedStart returns the log start offset that the control plane has but the bucket may not.
 // There is none if the result is at or below LogStart.
 func (la *logStartAdvancer) unconfirmedStart(s *state) tiers.Offset {
@@ -117,7 +123,7 @@ func (la *logStartAdvancer) unconfirmedStart(s *state) tiers.Offset {
 
 // retryUnconfirmed requests the unconfirmed log start offset again.
 func (la *logStartAdvancer) retryUnconfirmed(s *state) {
-	if to := la.unconfirmedStart(s); to > s.authority().start {
+	if to := la.unconfirmedStart(s); to > s.authority().Start {
 		la.request(to, la.unconfirmed.reason)
 	}
 }
@@ -148,8 +154,8 @@ func (o *Owner) confirmLogStart(ctx context.Context) error {
 func (la *logStartAdvancer) awaitUnconfirmed(s *state, response chan<- logStartResult) tiers.Offset {
 	to := la.unconfirmedStart(s)
 	switch err := s.offline(); {
-	case to <= s.authority().start:
-		response <- logStartResult{s.authority().start, nil}
+	case to <= s.authority().Start:
+		response <- logStartResult{s.authority().Start, nil}
 	case err != nil:
 		response <- logStartResult{tiers.NoOffset, err}
 	default:
@@ -161,9 +167,9 @@ func (la *logStartAdvancer) awaitUnconfirmed(s *state, response chan<- logStartR
 
 // resetTarget discards the target set by retention, and keeps those of DeleteRecords callers.
 func (la *logStartAdvancer) resetTarget(s *state) {
-	la.target = s.authority().start
+	la.target = s.authority().Start
 	for _, c := range la.waiters {
-		la.request(c.target, reasonTrim)
+		la.request(c.target, catalog.ReasonTrim)
 	}
 }
 
@@ -200,7 +206,7 @@ func (la *logStartAdvancer) applyLegalHold(s *state) {
 		return true
 	})
 	if la.target > to {
-		la.target = s.authority().start
+		la.target = s.authority().Start
 		la.retryUnconfirmed(s)
 	}
 }
@@ -212,15 +218,15 @@ type advanceJob struct {
 	name      tiers.TopicPartition
 	to        tiers.Offset
 	reason    string
-	producers keptProducers
+	producers upload.Producers
 }
 
-func (j advanceJob) point() Point { return Point{"start.raise", j.name, j.to} }
+func (j advanceJob) point() Point { return pointAt("start.raise", j.name, j.to) }
 
 func (j advanceJob) run(ctx context.Context, t tools) outcome {
 	r := advanceDone{j, t.registry.RaiseLogStart(ctx, j.fence, j.to)}
 	if r.err == nil {
-		if err := j.producers.store(ctx, t.cache); err != nil { // it must not keep retention from freeing space
+		if err := j.producers.Store(ctx, t.cache); err != nil { // it must not keep retention from freeing space
 			t.owner.deps.Log.Warn("failed to save the producer state to the bucket; if the node is rebuilt from the bucket, a producer's retry may be appended twice", "err", err)
 		}
 	}
@@ -249,7 +255,7 @@ func (r advanceDone) on(s *state) {
 	case s.offline() != nil:
 		s.logStart.fail(s, s.offline())
 	case r.err != nil:
-		s.logStart.fail(s, tiers.E(copyKind(r.err), "advance log start offset", s.place, "store the new log start offset %d: %w", r.to, r.err))
+		s.logStart.fail(s, tiers.E(fault.WriteKind(r.err), "advance log start offset", s.place, "store the new log start offset %d: %w", r.to, r.err))
 	case !s.sealed() && r.tokens != s.tokens(): // a rebuild of a sealed log keeps all offsets
 		s.logStart.fail(s, tiers.E(tiers.NotLeader, "advance log start offset", s.place, "the log was truncated or replaced while its start offset was moving to %d: try again", r.to))
 	default:
@@ -259,8 +265,8 @@ func (r advanceDone) on(s *state) {
 			return
 		}
 		s.log.Debug("log start offset advanced", "log_start", r.to, "reason", r.reason)
-		s.uploader.gapLogged = false // the gap may now be below the log start
-		s.deleter.recordAdvance(r.to, r.reason)
+		s.uploader.forgetGap() // the gap may now be below the log start
+		s.catalog.RecordAdvance(r.to, r.reason)
 		s.retention.clearFailures(s)
 		s.evictor.refresh(s)
 	}
@@ -278,6 +284,6 @@ func (la *logStartAdvancer) failWaiters(err error) {
 // unconfirmed advance.
 func (la *logStartAdvancer) fail(s *state, err error) {
 	la.failWaiters(err)
-	la.target = s.authority().start
+	la.target = s.authority().Start
 	s.retention.fail(s, err)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -92,7 +93,7 @@ func TestTrimReachesEveryTier(t *testing.T) {
 		if err != nil || at.Offset != 6 {
 			t.Fatal(at, err)
 		}
-		_, err = d.Read(t.Context(), read(5))
+		_, err = d.Read(t.Context(), readAt(5))
 		wantKind(t, err, tiers.OffsetOutOfRange)
 		if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 10 || got[6] == "" {
 			t.Fatalf("records %v", got)
@@ -139,7 +140,7 @@ func TestTrimSurvivesTheCheckpoint(t *testing.T) {
 	if v := d.View(); v.LogStart != 5 {
 		t.Fatalf("%+v", v.Watermarks)
 	}
-	_, err := d.Read(t.Context(), read(4))
+	_, err := d.Read(t.Context(), readAt(4))
 	wantKind(t, err, tiers.OffsetOutOfRange)
 	d.end()
 }
@@ -154,10 +155,10 @@ func TestTrimBeforeCopy(t *testing.T) {
 		d.roll()
 	}
 	d.jobs = nil // no uploads run
-	d.s.uploader.endAttempt()
-	d.s.uploader.retry.at = w.now().Add(time.Hour)
+	d.s.uploader.endAttempt(d.s)
+	d.s.uploader.retry.At = w.now().Add(time.Hour)
 	d.trim(9)
-	d.s.uploader.retry.at = time.Time{}
+	d.s.uploader.retry.At = time.Time{}
 	d.s.uploader.idle = uploadIdle{}
 	d.step(func(*state) {})
 	d.runAll()
@@ -231,7 +232,7 @@ func TestTrimPastAHole(t *testing.T) {
 		}
 	}
 	response := make(chan logStartResult, 1)
-	d.s.onIndex(rows)
+	d.s.setRows(rows)
 	d.publish(d.s) // the View is invalid, because some offsets are in no tier
 	d.s.logStart.deleteRecords(d.s, 4, response)
 	d.s.onPlan()
@@ -299,7 +300,7 @@ func TestTrimIsRememberedInPart(t *testing.T) {
 		}
 		later := func(n int) {
 			for range n {
-				clock = clock.Add(maxDelay)
+				clock = clock.Add(jobs.MaxDelay)
 				d.step((*state).onTick)
 				d.runAll()
 			}
@@ -333,11 +334,11 @@ func TestTrimUnderARead(t *testing.T) {
 	hold, reached := make(chan struct{}), make(chan memory.Call, 1)
 	w.cache.Close()
 	w.cache = remote.NewCache(w.bucket, remote.CacheOptions{})
-	d.deps.Cache = w.cache
+	d.deps.Cache, d.reader.Cache = w.cache, w.cache
 	w.bucket.Add(memory.Fault{Ops: memory.OpRead, Hold: hold, Reached: reached})
 	failed := make(chan error, 1)
 	go func() {
-		_, err := d.Read(context.Background(), read(1))
+		_, err := d.Read(context.Background(), readAt(1))
 		failed <- err
 	}()
 	<-reached

@@ -68,7 +68,9 @@ type looping struct {
 // finishStep publishes the result of the last step in this order: the View, the acknowledgements
 // and the new jobs.
 func (l *looping) finishStep(s *state) {
-	s.saveDamage()
+	if !s.handedOff {
+		s.damage.Save(s.local)
+	}
 	l.owner.publish(s)
 	for _, c := range l.appended {
 		l.owner.appendBudget.Release(l.owner.budgetOf(c))
@@ -107,10 +109,10 @@ func (l *looping) wait(s *state) {
 	case done := <-o.outcomes:
 		delete(l.inFlight, done.job)
 		done.outcome.on(s)
-	case <-s.isr.progress.news:
+	case <-s.progress.Changed():
 		s.isr.collectProgress(s)
 	case <-s.walChanged(): // the next View reads the WAL
-	case <-s.damage.changed: // finishStep saves the reports
+	case <-s.damage.Changed(): // finishStep saves the reports
 	case <-l.timer.C:
 		s.onTick()
 	case h := <-o.successors:
@@ -177,7 +179,7 @@ func (o *Owner) publish(s *state) {
 	old := o.view.Swap(v)
 	s.onPublished(v)
 	if old != nil && (old.wakes(v) || old.LogEnd != v.LogEnd && !o.id.alone()) { // replicas wait for the log end
-		o.subs.wake()
+		o.subs.Wake()
 	}
 }
 
@@ -207,11 +209,11 @@ func (s *state) onEnd(abandoned bool) {
 	s.stopActivities(s.ended)
 	if s.sealed() {
 		s.wal.log.Detach()
-		s.metrics.diverged(&s.wal.diverged, 0)
+		s.wal.diverged.Set(s.metrics.DivergedSegments, 0)
 	}
-	s.metrics.lag(&s.lagGauge, 0)
+	s.lagGauge.Set(s.metrics.CopyLag, 0)
 	if s.failed != nil {
-		s.metrics.disk(-1)
+		s.metrics.Offline.Add(-1)
 	}
 }
 

@@ -93,7 +93,7 @@ func TestFence(t *testing.T) {
 	o.Fence(reason)
 	o.Fence(errors.New("a second reason does not count"))
 	_, appendErr := o.Append(t.Context(), AppendRequest{Batch: one("c")})
-	_, readErr := o.Read(t.Context(), read(0))
+	_, readErr := o.Read(t.Context(), readAt(0))
 	_, listErr := o.ListOffset(t.Context(), Latest, ReadUncommitted, tiers.NoEpoch)
 	_, endErr := o.EpochEnd(tiers.NoEpoch, 1)
 	_, segErr := o.Segments(t.Context())
@@ -183,7 +183,7 @@ func TestClose(t *testing.T) {
 	if v := o.View(); tiers.KindOf(v.Err) != tiers.Closed {
 		t.Fatalf("view %+v", v)
 	}
-	_, err = o.Read(t.Context(), read(0))
+	_, err = o.Read(t.Context(), readAt(0))
 	wantKind(t, err, tiers.Closed)
 	if got := fmt.Sprint(w.rows.list()); got != "[[0,1) copy-finished]" {
 		t.Fatal(got)

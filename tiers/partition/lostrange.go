@@ -4,16 +4,12 @@ package partition
 // in a remote segment, the range survives a rebuild and counts as covered, and consumers skip it.
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"math"
-	"slices"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/batch"
-	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -48,10 +44,10 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 		if s.wal.lineage.EpochFor(r.From) == tiers.NoEpoch {
 			return tiers.E(tiers.StorageFailed, "", "", "cannot skip lost offset %d because no leader epoch is recorded for it", r.From)
 		}
-		for _, l := range splitLost(s.wal.lineage, r.From, r.End) {
+		for _, l := range upload.SplitGap(s.wal.lineage, r.From, r.End) {
 			var err error
 			if extend {
-				err = cmp.Or(s.appendStamped(l.batch()), s.local.Roll())
+				err = cmp.Or(s.appendStamped(l.Batch()), s.local.Roll())
 			} else {
 				err = s.uploadGap(o, l)
 			}
@@ -63,71 +59,33 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 	return nil
 }
 
-// uploadGap adds a remote segment for l while the partition opens.
-func (s *state) uploadGap(o opening, l lostRange) (err error) {
-	a := attempt{fence: s.fence(), lineage: s.authority().lineage.TruncateEnd(l.end), cluster: s.cluster, name: s.id.Name}
-	a.seg = l.segment(tiers.RemoteSegment{
-		ID: s.newID(), Partition: s.id.ID, Gen: s.id.Gen, State: tiers.CopyStarted, CopierEpoch: s.id.Epoch, Copier: s.id.Node, CreatedAt: s.now().UTC(),
-	})
-	if o.outside(func() { err = a.uploadNow(o.ctx, o.deps, l.files()) }); err != nil {
-		return err
-	}
-	a.seg.State = tiers.CopyFinished
-	s.onCopied(a.seg)
-	return nil
-}
-
-func (a *attempt) uploadNow(ctx context.Context, d Deps, f *local.SegmentFiles) error {
-	if err := d.Registry.CopyStarted(ctx, a.fence, a.seg); err != nil {
-		return err
-	}
-	if err := a.uploadFiles(ctx, d.Cache.Bucket(), f); err != nil {
-		return err
-	}
-	return d.Registry.CopyFinished(ctx, a.fence, a.seg)
-}
-
-// lostRange is a run of lost offsets that one batch can span.
-type lostRange struct {
-	from, end tiers.Offset
-	epoch     tiers.LeaderEpoch
-}
-
-// splitLost splits [from, end) at epoch boundaries and at the limit of a batch.
-func splitLost(l tiers.Lineage, from, end tiers.Offset) (out []lostRange) {
-	for from < end {
-		to := min(end, from+math.MaxInt32)
-		if i := slices.IndexFunc(l, func(e tiers.EpochStart) bool { return e.Start > from }); i >= 0 {
-			to = min(to, l[i].Start)
+// uploadGap adds a remote segment for a gap while the partition opens. If it fails, so does Open.
+func (s *state) uploadGap(o opening, gap upload.Gap) (err error) {
+	seg, fence := s.newSegment(gap.Row(tiers.RemoteSegment{}), s.authority().Lineage), s.fence()
+	o.outside(func() {
+		if err = o.deps.Registry.CopyStarted(o.ctx, fence, seg.Row); err == nil {
+			err = seg.Put(o.ctx, o.deps.Cache.Bucket(), gap.Files())
 		}
-		out, from = append(out, lostRange{from, to, l.EpochFor(from)}), to
+		if err == nil {
+			err = o.deps.Registry.CopyFinished(o.ctx, fence, seg.Row)
+		}
+	})
+	if err != nil {
+		return err
 	}
-	return out
-}
-
-func (l lostRange) batch() []byte { return batch.Gap(l.from, l.end, l.epoch) }
-
-func (l lostRange) files() *local.SegmentFiles {
-	b := l.batch()
-	return &local.SegmentFiles{Log: bytes.NewReader(b), Segment: local.Segment{Size: int64(len(b)), MaxTimestamp: -1}}
-}
-
-// segment returns seg with the offsets and the epoch of l.
-func (l lostRange) segment(seg tiers.RemoteSegment) tiers.RemoteSegment {
-	seg.Base, seg.End, seg.Epochs, seg.MaxTimestamp = l.from, l.end, tiers.Lineage{{Epoch: l.epoch, Start: l.from}}, -1
-	return seg
+	return s.catalog.Add(seg.Row)
 }
 
 // StoreLostRange records in the bucket that the offsets of m.Segment are given up, for a partition
 // that has no owner. m provides the identity and the lineage. It returns the rows to register.
 func StoreLostRange(ctx context.Context, b remote.Bucket, m remote.SegmentMeta, newID func() tiers.SegmentID) (rows []tiers.RemoteSegment, err error) {
-	for _, l := range splitLost(m.Lineage, m.Segment.Base, m.Segment.End) {
-		a := attempt{seg: l.segment(m.Segment), lineage: m.Lineage.TruncateEnd(l.end), cluster: m.Cluster, name: tiers.TopicPartition{Topic: m.TopicName, Partition: m.Segment.Partition.Index}}
-		a.seg.ID, a.seg.State = newID(), tiers.CopyFinished
-		if err := a.uploadFiles(ctx, b, l.files()); err != nil {
+	for _, l := range upload.SplitGap(m.Lineage, m.Segment.Base, m.Segment.End) {
+		a := upload.Segment{Row: l.Row(m.Segment), Lineage: m.Lineage.TruncateEnd(l.End), Cluster: m.Cluster, Name: tiers.TopicPartition{Topic: m.TopicName, Partition: m.Segment.Partition.Index}}
+		a.Row.ID, a.Row.State = newID(), tiers.CopyFinished
+		if err := a.Put(ctx, b, l.Files()); err != nil {
 			return nil, err
 		}
-		rows = append(rows, a.seg)
+		rows = append(rows, a.Row)
 	}
 	return rows, nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -25,10 +26,10 @@ func TestMetrics(t *testing.T) {
 	d.fill(2)
 	want := func(when string, stalled, lag float64) {
 		t.Helper()
-		if got := testutil.ToFloat64(m.copiesStalled); got != stalled {
+		if got := testutil.ToFloat64(m.set.CopiesStalled); got != stalled {
 			t.Errorf("%s: %v stalled, want %v", when, got, stalled)
 		}
-		if got := testutil.ToFloat64(m.copyLag); got != lag {
+		if got := testutil.ToFloat64(m.set.CopyLag); got != lag {
 			t.Errorf("%s: lag %v, want %v", when, got, lag)
 		}
 	}
@@ -50,13 +51,13 @@ func TestMetrics(t *testing.T) {
 	d.runAll()
 	want("failed again", 1, size)
 	d.dropLocal(2)
-	mustRead(t, d.Owner, read(0))
-	mustRead(t, d.Owner, read(2))
+	mustRead(t, d.Owner, readAt(0))
+	mustRead(t, d.Owner, readAt(2))
 	d.end()
 	want("closed", 0, 0)
 	for name, want := range map[string]float64{
-		"ok": testutil.ToFloat64(m.copies.WithLabelValues("ok")) - 1, "failed": testutil.ToFloat64(m.copies.WithLabelValues("failed")) - 3,
-		"local": testutil.ToFloat64(m.reads.WithLabelValues("local")) - 1, "remote": testutil.ToFloat64(m.reads.WithLabelValues("remote")) - 1,
+		"ok": testutil.ToFloat64(m.set.Copies.WithLabelValues("ok")) - 1, "failed": testutil.ToFloat64(m.set.Copies.WithLabelValues("failed")) - 3,
+		"local": testutil.ToFloat64(m.set.Reads.WithLabelValues("local")) - 1, "remote": testutil.ToFloat64(m.set.Reads.WithLabelValues("remote")) - 1,
 	} {
 		if want != 0 {
 			t.Errorf("%s is off by %v", name, want)
@@ -76,15 +77,6 @@ func TestMetrics(t *testing.T) {
 		t.Fatal(problems, err)
 	}
 	w.bucket.Clear()
-	var none *Metrics // counts nothing
-	none.appended(1, 1)
-	none.synced(1)
-	none.copied(1, 1)
-	none.copyFailed()
-	none.stalled(1)
-	none.read(true, 1)
-	none.hole()
-	none.disk(1)
 }
 
 // TestStalledNoMore: uploads stop counting as stalled after one succeeds, regardless of
@@ -113,16 +105,16 @@ func TestStalledNoMore(t *testing.T) {
 		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Err: remote.ErrUnavailable})
 		d.roll()
 		d.runAll()
-		if v := d.View(); v.Copying == nil || testutil.ToFloat64(m.copiesStalled) != 1 {
+		if v := d.View(); v.Copying == nil || testutil.ToFloat64(m.set.CopiesStalled) != 1 {
 			t.Errorf("%s: copies do not fail", name)
 		}
 		end(w, d)
 		d.runAll()
-		if v := d.View(); v.Copying != nil || testutil.ToFloat64(m.copiesStalled) != 0 {
-			t.Errorf("%s: %v, %v stalled", name, v.Copying, testutil.ToFloat64(m.copiesStalled))
+		if v := d.View(); v.Copying != nil || testutil.ToFloat64(m.set.CopiesStalled) != 0 {
+			t.Errorf("%s: %v, %v stalled", name, v.Copying, testutil.ToFloat64(m.set.CopiesStalled))
 		}
 		d.end()
-		if got := testutil.ToFloat64(m.copiesStalled); got != 0 {
+		if got := testutil.ToFloat64(m.set.CopiesStalled); got != 0 {
 			t.Errorf("%s, and closed: %v stalled", name, got)
 		}
 	}
@@ -132,10 +124,10 @@ func TestStalledNoMore(t *testing.T) {
 func TestStalledAfterUnreadRows(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
-	d.step(reloadDone{err: remote.ErrUnavailable}.on)
+	d.step(reloadDone{Loaded: catalog.Loaded{Err: remote.ErrUnavailable}}.on)
 	d.fill(2)
 	w.bucket.Add(memory.Fault{Ops: memory.OpPut, Err: remote.ErrUnavailable})
-	d.s.uploader.retry.at = time.Time{}
+	d.s.catalog.RetryNow()
 	d.roll()
 	d.runAll()
 	if d.View().Copying == nil {

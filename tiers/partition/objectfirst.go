@@ -3,6 +3,8 @@ package partition
 import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/metrics"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -14,7 +16,7 @@ type objectFirst struct {
 	start   tiers.Offset  // the cross-tier start
 	lineage tiers.Lineage // authoritative, from start on
 
-	diverged int // this partition's share of the gauge of diverged segments
+	diverged metrics.Share // this partition's share of the gauge of diverged segments
 }
 
 func (s *state) sealed() bool { return s.id.Seal.Sealed() }
@@ -47,24 +49,18 @@ func (s *state) walChanged() <-chan struct{} {
 func (s *state) sealedMarks() tiers.Watermarks {
 	s.refreshWAL()
 	a := s.authority()
-	w := tiers.Watermarks{LogStart: a.start, LocalLogStart: max(s.local.LocalLogStart(), a.start), LastStable: a.end, HighWatermark: a.end, LogEnd: a.end}
+	w := tiers.Watermarks{LogStart: a.Start, LocalLogStart: max(s.local.LocalLogStart(), a.Start), LastStable: a.End, HighWatermark: a.End, LogEnd: a.End}
 	w.RemoteEnd = s.covered(w)
 	return w
 }
 
 // bucketTiers describes what the bucket holds of a sealed partition.
 func (s *state) bucketTiers() seal.Tiers {
-	return seal.Tiers{State: s.id.Seal, Start: s.wal.start, WAL: seal.Range{From: s.wal.status.Start, End: s.wal.status.Published}, Remote: s.index}
+	return seal.Tiers{State: s.id.Seal, Start: s.wal.start, WAL: seal.Range{From: s.wal.status.Start, End: s.wal.status.Published}, Remote: s.index()}
 }
 
-// replicated caps an offset at the seal. Followers fetch only the classic prefix from the leader,
-// so their position and lag are measured against the seal.
-func (id Identity) replicated(o tiers.Offset) tiers.Offset {
-	if id.Seal.Sealed() {
-		return min(o, id.Seal.Offset)
-	}
-	return o
-}
+// replicated caps an offset at the seal, which is as far as followers fetch.
+func (id Identity) replicated(o tiers.Offset) tiers.Offset { return replication.Replicated(id.Seal, o) }
 
 // WALView describes the object-first part of a sealed partition.
 type WALView struct {
@@ -75,7 +71,7 @@ type WALView struct {
 
 // InBucketOnly reports whether reading offset o needs a request to the object store.
 func (v *View) InBucketOnly(o tiers.Offset) bool {
-	return o >= v.LogStart && (o < v.LocalLogStart || v.wal != nil && v.LocalLogEnd <= o && o < v.LogEnd && !v.wal.Cached(o))
+	return o >= v.LogStart && (o < v.LocalLogStart || v.log.WAL != nil && v.LocalLogEnd <= o && o < v.LogEnd && !v.log.WAL.Cached(o))
 }
 
 // explainWAL adds the WAL to a list of segments.
@@ -98,6 +94,6 @@ func (s *state) explainWAL(segments []SegmentInfo) []SegmentInfo {
 	if v.WAL.Err != nil {
 		why += ": " + v.WAL.Err.Error()
 	}
-	bytes, newest := v.wal.Measure(from, v.LogEnd)
+	bytes, newest := v.log.WAL.Measure(from, v.LogEnd)
 	return append(segments, SegmentInfo{Base: from, Next: v.LogEnd, Tier: "wal", State: "committed", Bytes: bytes, MaxTimestamp: newest, Epochs: v.Lineage.Slice(from, v.LogEnd), Why: why})
 }

@@ -10,11 +10,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"path"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -22,6 +20,12 @@ import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
+	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -30,18 +34,21 @@ import (
 // defaultQueue is the default of Deps.QueueBytes.
 const defaultQueue = 32 << 20
 
-func newOwner(id Identity, c Config, d Deps) *Owner {
-	size := d.QueueBytes
-	if size <= 0 {
-		size = defaultQueue
-	}
+// newOwner returns the owner of s, without starting its loop.
+func newOwner(s *state, d Deps) *Owner {
+	size := cmp.Or(max(d.QueueBytes, 0), defaultQueue)
 	o := &Owner{
-		id: id, deps: d, place: id.Name.String(), damage: &damageLog{log: d.Log}, appendBudget: semaphore.NewWeighted(size), appendBudgetSize: size,
+		id: s.id, deps: d, place: s.place, metrics: s.metrics, damage: s.damage, progress: s.progress, wal: s.wal.log,
+		appendBudget: semaphore.NewWeighted(size), appendBudgetSize: size, cleaning: semaphore.NewWeighted(1),
 		appends: make(chan *appendCall, appendQueueLength), mail: make(chan loopRequest), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
 		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}), replaced: make(chan struct{}),
-		cleaning: semaphore.NewWeighted(1),
 	}
-	o.config.Store(&c)
+	o.reader = read.New(read.Partition{
+		Latest: o.latest, Admit: o.admit, SyncEnd: o.syncLogEnd, Place: s.place, Seal: s.id.Seal, Validated: s.validatedFrom(),
+		Cache: d.Cache, Disk: d.Disk, Damage: s.damage, Metrics: s.metrics, Log: d.Log, Now: d.Now,
+	})
+	config := s.config
+	o.config.Store(&config)
 	return o
 }
 
@@ -51,7 +58,7 @@ func openState(ctx context.Context, id Identity, c Config, d Deps) (*state, erro
 	if err := cmp.Or(c.check(s.place), s.checkWAL(d.WAL)); err != nil {
 		return nil, err
 	}
-	if err := s.readRows(ctx, d); err != nil {
+	if err := s.readRows(ctx); err != nil {
 		return nil, err
 	}
 	opening := opening{ctx: ctx, deps: d, epoch: tiers.NoEpoch}
@@ -65,12 +72,10 @@ func openState(ctx context.Context, id Identity, c Config, d Deps) (*state, erro
 }
 
 // readRows loads the remote segment rows from the registry.
-func (s *state) readRows(ctx context.Context, d Deps) error {
-	rows, err := d.Registry.Segments(ctx, s.id.ID, s.id.Gen)
-	if err != nil {
+func (s *state) readRows(ctx context.Context) error {
+	if err := s.catalog.LoadNow(ctx); err != nil {
 		return tiers.E(tiers.Other, "open", s.place, "load remote segment metadata: %w", err)
 	}
-	s.onRows(rows)
 	return nil
 }
 
@@ -89,7 +94,7 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 	if err := s.skipLost(acked); err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "skip to offset %d: %w", acked, err)
 	}
-	if _, missing := s.hole(s.authority().start); missing { // the log was empty, so no records precede the gap
+	if _, missing := s.hole(s.authority().Start); missing { // the log was empty, so no records precede the gap
 		return s.raiseTo(s.local.LocalLogStart())
 	}
 	return nil
@@ -105,7 +110,7 @@ func (s *state) lost(end, acked tiers.Offset) error {
 // or an earlier one. They are lost unless the bucket has them.
 func (s *state) short(o *opening, end, durable tiers.Offset) error {
 	o.deps.Acknowledged = max(o.deps.Acknowledged, durable)
-	if tail, ok := plan.NewestSegment(s.index, noLimit); ok {
+	if tail, ok := plan.NewestSegment(s.index(), noLimit); ok {
 		end = max(end, tail.End)
 	}
 	if end = max(end, s.id.LogStart); end >= o.deps.Acknowledged || o.deps.AcceptLoss {
@@ -133,31 +138,21 @@ func (o opening) outside(call func()) {
 func newState(id Identity, c Config, d Deps) *state {
 	s := &state{config: c, history: newHistory(d.NewID()), incarnation: 1}
 	s.environment = environment{
-		id: id, place: id.Name.String(), cluster: d.Cluster, bucket: d.Cache != nil,
-		now: d.Now, newID: d.NewID, jitter: d.Jitter, log: d.Log.With("partition", id.Name.String()), metrics: d.Metrics,
-		full: d.Disk.Full, policies: d.Policies, buffers: &d.Disk.Buffers,
-	}
-	s.damage = &damageLog{log: s.log, changed: make(chan struct{}, 1)}
-	s.registered = s.list()
-	s.isr.progress = newProgressTracker()
-	s.poller.known.most = maxConsumers
-	s.retention.every = d.RetainEvery
-	if s.retention.every <= 0 {
-		s.retention.every = retainEvery
-	}
-	s.isr.lag = d.ReplicaLag
-	if s.isr.lag <= 0 {
-		s.isr.lag = replicaLag
+		id: id, place: id.Name.String(), opened: d.Now(), cluster: d.Cluster, bucket: d.Cache != nil,
+		now: d.Now, newID: d.NewID, jitter: d.Jitter, log: d.Log.With("partition", id.Name.String()), metrics: d.Metrics.collectors(),
+		full: d.Disk.Full, policies: d.Policies, buffers: &d.Disk.Buffers, progress: replication.NewTracker(),
 	}
 	if s.jitter == nil {
-		s.jitter = randomJitter
+		s.jitter = jobs.Jitter
 	}
-	s.cleaner.deps = d.Cleaner
-	if c.Compaction.On {
-		s.cleaner.scheduleCheck(s)
+	s.damage, s.registered = repair.NewLog(s.log), s.list()
+	s.catalog = catalog.New(catalog.Options{
+		Fence: s.fence(), Place: s.place, Leads: id.Leads(), Registry: d.Registry, Rewrites: d.Cleaner.Rewrites, Now: s.now, Jitter: s.jitter, Log: s.log,
+	})
+	s.catalog.SetDelay(c.Retention.Delay)
+	for _, a := range s.registered {
+		a.prepare(s, d)
 	}
-	s.policy.since, s.retention.clock.trusted = s.now(), s.now()
-	s.retention.at = s.now().Add(s.jitter(s.retention.every)) // spreads the passes of a node's partitions
 	return s
 }
 
@@ -165,11 +160,6 @@ func newState(id Identity, c Config, d Deps) *state {
 // segment ID, and segment IDs are never reused.
 func newHistory(id tiers.SegmentID) tiers.HistoryID {
 	return tiers.HistoryID(binary.BigEndian.Uint64(id[:8]) ^ binary.BigEndian.Uint64(id[8:]))
-}
-
-// randomJitter returns a random duration between d/2 and d.
-func randomJitter(d time.Duration) time.Duration {
-	return d/2 + time.Duration(rand.Int64N(int64(d/2)+1)) //nolint:gosec // jitter needs no cryptographic randomness
 }
 
 // openLocal opens the local log. An empty log starts at the end of the remote segments.
@@ -207,11 +197,7 @@ func (s *state) openLocal(o *opening) error {
 		return rejected
 	}
 	if err != nil {
-		kind := tiers.KindOf(err)
-		if kind == tiers.Other {
-			kind = tiers.StorageFailed
-		}
-		return tiers.E(kind, "open", s.place, "%w", err)
+		return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
 	}
 	s.local, o.epoch = log, found.Epoch
 	s.logRecovery(found)
@@ -220,7 +206,7 @@ func (s *state) openLocal(o *opening) error {
 
 func (s *state) logRecovery(r local.Recovery) {
 	for _, d := range r.Damage {
-		s.damage.add(localDamage(d.Offsets, fmt.Sprintf("the local segment at offset %d is corrupt: %s", d.Segment, d.Why)))
+		s.damage.AddLocal(d.Offsets, fmt.Sprintf("the local segment at offset %d is corrupt: %s", d.Segment, d.Why))
 	}
 	switch {
 	case r.TruncatedAt != tiers.NoOffset:
@@ -247,7 +233,7 @@ func hasNoSegments(f fsys.FS, dir string, gen tiers.HistoryGen) (bool, error) {
 // startFromRemote returns the initial state of an empty local log. It starts at the end of the
 // remote segments, so that their offsets are not reused.
 func (s *state) startFromRemote(o opening, start local.Start) (local.Start, error) {
-	tail, ok := plan.NewestSegment(s.index, noLimit)
+	tail, ok := plan.NewestSegment(s.index(), noLimit)
 	if !ok || tail.End <= start.LogStart {
 		return s.startWithKeptProducers(o, start)
 	}
@@ -256,14 +242,14 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 		return start, err
 	}
 	resume := plan.ResumeAt(meta.Lineage, start.LogStart, tail.End)
-	if c := s.index.Coverage(resume.Truth()); c < tail.End {
-		if s.indexErr != nil {
-			return start, s.indexErr
+	if c := s.index().Coverage(resume.Truth()); c < tail.End {
+		if s.catalog.Invalid() != nil {
+			return start, s.catalog.Invalid()
 		}
 		s.log.Error("a range of offsets is missing from the bucket; consumers stop there until it is restored or skipped with `strandline topic reopen --accept-loss`", "from_offset", c)
 	}
 	s.log.Info("local log is empty; starting it at the end offset of the segments in the bucket", "log_start", start.LogStart, "log_end", tail.End)
-	return localStart(resume, tail, meta), nil
+	return replication.StartAfter(resume, tail, meta), nil
 }
 
 // earlier returns the lineage below first, the local log start, from the metadata of the last
@@ -272,9 +258,9 @@ func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
 	if s.sealed() {
 		return s.id.Seal.FullLineage().Slice(s.id.LogStart, first), nil
 	}
-	tail, ok := plan.NewestSegment(s.index, first)
-	if !ok || s.indexErr != nil {
-		return nil, s.indexErr
+	tail, ok := plan.NewestSegment(s.index(), first)
+	if !ok || s.catalog.Invalid() != nil {
+		return nil, s.catalog.Invalid()
 	}
 	meta, err := s.tailMeta(o, tail, "the leader epochs needed to read remote segments are missing locally")
 	if err != nil {
@@ -287,21 +273,12 @@ func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
 // base of the first finished segment that ends above it.
 func (s *state) known() (start, kept tiers.Offset) {
 	kept = tiers.NoOffset
-	for row := range s.index.All() {
+	for row := range s.index().All() {
 		if row.State == tiers.CopyFinished && row.End > s.id.LogStart && (kept == tiers.NoOffset || row.Base < kept) {
 			kept = row.Base
 		}
 	}
 	return s.id.LogStart, kept
-}
-
-// localStart returns the initial state of a local log that resumes after seg.
-func localStart(r plan.Resume, seg tiers.RemoteSegment, meta *remote.SegmentMeta) local.Start {
-	start := local.Start{LogStart: r.LogStart, At: r.At, Lineage: r.Lineage()}
-	if r.UsesProducersOf(seg) {
-		start.Producers = meta.Producers
-	}
-	return start
 }
 
 // tailMeta reads the metadata object of tail. why describes, for the error, the consequence of a
@@ -315,7 +292,7 @@ func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remo
 	var err error
 	o.outside(func() { meta, err = o.deps.Cache.Meta(o.ctx, tail) })
 	if err != nil {
-		return nil, tiers.E(remoteKind(err), "open", s.place, "%s: the metadata object of segment [%d,%d) cannot be read: %w", why, tail.Base, tail.End, err)
+		return nil, tiers.E(fault.ReadKind(err), "open", s.place, "%s: the metadata object of segment [%d,%d) cannot be read: %w", why, tail.Base, tail.End, err)
 	}
 	return meta, nil
 }
@@ -324,11 +301,11 @@ func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remo
 // operator may accept. Expired records lie below the range, because the partition's row stores
 // the log start (R8).
 func (s *state) checkCovered(truth remoteindex.Truth) error {
-	if c := s.index.Coverage(truth); c < truth.Bound {
-		if s.indexErr != nil {
-			return s.indexErr
+	if c := s.index().Coverage(truth); c < truth.Bound {
+		if s.catalog.Invalid() != nil {
+			return s.catalog.Invalid()
 		}
-		next, _ := s.index.Next(c, truth)
+		next, _ := s.index().Next(c, truth)
 		return tiers.E(tiers.StorageFailed, "open", s.place,
 			"the local log is missing and the bucket has no segment for offsets [%d,%d): restore the local log or the objects; to continue without them, run `strandline rebuild` into an empty directory, which reports the gap",
 			c, next.From)
@@ -377,7 +354,7 @@ func (s *state) lead(o opening) error {
 // catchUp resets a local log that lost its tail to the remote end offset, so that acknowledged
 // offsets are not reused.
 func (s *state) catchUp(o opening) error {
-	tail, ok := plan.NewestSegment(s.index, noLimit)
+	tail, ok := plan.NewestSegment(s.index(), noLimit)
 	end := s.local.LogEnd()
 	if !ok || tail.End <= s.id.LogStart || !s.superseded(o, tail) && (tail.End <= end || s.discarded(o, tail, end)) { // offsets below the log start do not matter
 		return nil
@@ -389,7 +366,7 @@ func (s *state) catchUp(o opening) error {
 	if err != nil {
 		return err
 	}
-	logStart := max(s.authority().start, s.id.LogStart)
+	logStart := max(s.authority().Start, s.id.LogStart)
 	resume := plan.ResumeAt(meta.Lineage, logStart, tail.End)
 	truth := resume.Truth()
 	needed := remoteindex.Truth{Lineage: truth.Lineage, Start: max(logStart, s.local.LocalLogStart()), Bound: truth.Bound}
@@ -409,7 +386,7 @@ func (s *state) catchUp(o opening) error {
 	}
 	s.log.Warn(message, "log_end", end, "remote_end", tail.End, "log_start", logStart)
 	s.incarnation++
-	err = s.local.Restart(localStart(resume, tail, meta))
+	err = s.local.Restart(replication.StartAfter(resume, tail, meta))
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
 	}
@@ -431,7 +408,7 @@ func (s *state) discarded(o opening, tail tiers.RemoteSegment, end tiers.Offset)
 // raiseStart advances the log start offset to the control plane's value. It never infers expiry
 // from a missing segment (R15), because that value is raised before any deletion (R8).
 func (s *state) raiseStart() error {
-	start := max(s.authority().start, s.id.LogStart)
+	start := max(s.authority().Start, s.id.LogStart)
 	if start > s.local.LogEnd() && s.id.LogStart <= s.local.LogEnd() {
 		return tiers.E(tiers.StorageFailed, "open", s.place,
 			"the log-start-offset-checkpoint file is corrupt: it has log start offset %d, above the log end offset %d; remove the partition's line from the file", start, s.local.LogEnd())
@@ -445,8 +422,8 @@ func (s *state) raiseStart() error {
 		return nil
 	}
 	switch end, missing := s.hole(start); {
-	case missing && s.indexErr != nil:
-		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d cannot be read from the local disk or the bucket: %w", start, s.indexErr)
+	case missing && s.catalog.Invalid() != nil:
+		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d cannot be read from the local disk or the bucket: %w", start, s.catalog.Invalid())
 	case missing:
 		s.log.Error("records at the start of the log are missing from both the local disk and the remote segment index; run `strandline rebuild --in-place` to recover "+
 			"any that are still in the bucket, or `strandline topic trim` to skip the gap", "from_offset", start, "end_offset", end)
@@ -468,14 +445,14 @@ func (s *state) raiseTo(start tiers.Offset) error {
 // resumes.
 func (s *state) hole(start tiers.Offset) (end tiers.Offset, missing bool) {
 	end = s.local.LocalLogStart()
-	truth := s.authority().between(start, noLimit)
+	truth := s.authority().Between(start, noLimit)
 	if start >= end {
 		return end, false
 	}
-	if _, where := s.index.Find(start, truth); where == remoteindex.Covered {
+	if _, where := s.index().Find(start, truth); where == remoteindex.Covered {
 		return end, false
 	}
-	if first, ok := s.index.Next(start, truth); ok {
+	if first, ok := s.index().Next(start, truth); ok {
 		end = min(end, first.From)
 	}
 	return end, true

@@ -158,7 +158,7 @@ func TestLogStart(t *testing.T) {
 		if v := d.View(); v.LogStart != 3 || v.LogEnd != 6 {
 			t.Fatalf("%+v", v.Watermarks)
 		}
-		_, err := d.Read(t.Context(), read(2))
+		_, err := d.Read(t.Context(), readAt(2))
 		wantKind(t, err, tiers.OffsetOutOfRange)
 		d.end()
 		w.id.LogStart = 9 // above everything

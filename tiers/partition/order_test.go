@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -100,7 +101,7 @@ func TestTrimmedAndNotDeleted(t *testing.T) {
 				t.Fatalf("trimmed to %d, time %d: %s, want %s", start, ts, got, want)
 			}
 		}
-		_, err := d.Read(t.Context(), read(start-1))
+		_, err := d.Read(t.Context(), readAt(start-1))
 		wantKind(t, err, tiers.OffsetOutOfRange)
 	}
 	if len(w.bucket.Keys("")) != 10 {
@@ -120,7 +121,7 @@ func TestReaderOnADroppedSegment(t *testing.T) {
 		t.Fatalf("%+v, the reader has %+v", got.Watermarks, v.Watermarks)
 	}
 	gets := len(w.bucket.Calls(memory.OpRead, ""))
-	held, err := d.readUnder(t.Context(), v, read(1))
+	held, err := d.reader.ReadUnder(t.Context(), &v.log, read.Request(readAt(1)))
 	if err != nil || len(values(t, held.Records)) == 0 || held.Remote || len(w.bucket.Calls(memory.OpRead, "")) != gets {
 		t.Fatalf("%v, from the bucket %t", err, held.Remote)
 	}
@@ -129,7 +130,7 @@ func TestReaderOnADroppedSegment(t *testing.T) {
 	if err != nil || slices.ContainsFunc(left, func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), ".deleted") }) {
 		t.Fatalf("files are left although no reader holds them: %v, %v", left, err)
 	}
-	if res := mustRead(t, d.Owner, read(1)); !res.Remote || len(values(t, res.Records)) == 0 {
+	if res := mustRead(t, d.Owner, readAt(1)); !res.Remote || len(values(t, res.Records)) == 0 {
 		t.Fatalf("%+v", res)
 	}
 	if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 6 {

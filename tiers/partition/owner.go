@@ -14,6 +14,12 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/metrics"
+	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -108,12 +114,7 @@ type Identity struct {
 
 // Fence is the fencing token that an owner sends with every control plane change. It is checked in
 // the change's transaction. A mismatch fails with StaleFence and changes nothing.
-type Fence struct {
-	Partition tiers.PartitionID
-	Gen       tiers.HistoryGen
-	Epoch     tiers.LeaderEpoch
-	NodeEpoch int64 // filled in by the implementation
-}
+type Fence = catalog.Fence
 
 // Registry is an owner's interface to the control plane: remote segment rows and consumer progress.
 // gateway/control implements it.
@@ -192,12 +193,14 @@ type Owner struct {
 	deps  Deps
 	place string // names the partition in errors
 
+	metrics *metrics.Set
+	reader  *read.Reader
+
 	config           atomic.Pointer[Config] // the settings that Append validates against
 	view             atomic.Pointer[View]
-	gapLogged        atomic.Int64 // when a read last logged a missing offset, in Unix nanoseconds
-	subs             subscribers
-	progress         *progressTracker    // of the other replicas
-	appendBudget     *semaphore.Weighted // bytes of appends in progress
+	subs             view.Subscribers
+	progress         *replication.Tracker // of the other replicas
+	appendBudget     *semaphore.Weighted  // bytes of appends in progress
 	appendBudgetSize int64
 	cleaning         *semaphore.Weighted // held by a compaction pass or a step of an erasure
 
@@ -217,11 +220,9 @@ type Owner struct {
 	fenceOnce sync.Once
 	fence     chan struct{} // closed after fenced was set
 
-	remoteOnly    atomic.Pointer[remoteOnlySize] // cache of TotalBytes
-	expiredLogged atomic.Int64                   // when reportExpired last logged, in Unix milliseconds
+	expiredLogged atomic.Int64 // when reportExpired last logged, in Unix milliseconds
 
-	damage    *damageLog
-	audit     headerAudit
+	damage    *repair.Log
 	verifying atomic.Bool // Verify or AcceptLoss is running
 
 	closeOnce sync.Once
@@ -238,16 +239,12 @@ func Open(ctx context.Context, id Identity, c Config, d Deps) (*Owner, error) {
 	if err != nil {
 		return nil, err
 	}
-	return begin(s, id, c, d), nil
+	return begin(s, d), nil
 }
 
 // begin starts the owner of s.
-func begin(s *state, id Identity, c Config, d Deps) *Owner {
-	o := newOwner(id, c, d)
-	o.progress = s.isr.progress
-	o.wal = s.wal.log
-	o.damage = s.damage
-	o.audit = newHeaderAudit(s.validatedFrom())
+func begin(s *state, d Deps) *Owner {
+	o := newOwner(s, d)
 	o.publish(s)
 	go o.loop(s)
 	return o
@@ -284,6 +281,39 @@ func (o *Owner) do(ctx context.Context, op string, step func(*state)) error {
 		return nil
 	case <-ctx.Done():
 		return tiers.E(tiers.TimedOut, op, o.place, "stopped waiting for the operation, so its outcome is unknown: %w", context.Cause(ctx))
+	}
+}
+
+// try is do for a step that can fail.
+func (o *Owner) try(ctx context.Context, op string, step func(*state) error) error {
+	var failed error
+	if err := o.do(ctx, op, func(s *state) { failed = step(s) }); err != nil {
+		return err
+	}
+	return failed
+}
+
+// query is do for a step with a result.
+func query[T any](ctx context.Context, o *Owner, op string, step func(*state) (T, error)) (none T, _ error) {
+	var result T
+	if err := o.try(ctx, op, func(s *state) (err error) { result, err = step(s); return err }); err != nil {
+		return none, err
+	}
+	return result, nil
+}
+
+// await is do for a step that passes response to an activity, and then waits for that response.
+// after describes the state of the operation if ctx ends first.
+func (o *Owner) await(ctx context.Context, op, after string, step func(s *state, response chan<- error)) error {
+	response := make(chan error, 1)
+	if err := o.do(ctx, op, func(s *state) { step(s, response) }); err != nil {
+		return err
+	}
+	select {
+	case err := <-response:
+		return err
+	case <-ctx.Done():
+		return tiers.E(tiers.TimedOut, op, o.place, "stopped waiting%s: %w", after, context.Cause(ctx))
 	}
 }
 
@@ -365,16 +395,12 @@ func (o *Owner) Configure(ctx context.Context, c Config) (err error) {
 	if err := c.check(o.place); err != nil {
 		return err
 	}
-	var failed error
 	var moving, committing <-chan struct{}
-	if err := o.do(ctx, "configure", func(s *state) {
-		failed, moving = s.onConfigure(c), s.logStart.ended
-		committing = s.cleaner.committing
+	if err := o.try(ctx, "configure", func(s *state) error {
+		moving, committing = s.logStart.moving(), s.cleaner.replacing()
+		return s.onConfigure(c)
 	}); err != nil {
 		return err
-	}
-	if failed != nil {
-		return failed
 	}
 	o.config.Store(&c)
 	if c.Retention.LegalHold && committing != nil {
@@ -421,11 +447,7 @@ func (o *Owner) Roll(ctx context.Context) error {
 	if err := o.awaitConsolidated(ctx, "roll"); err != nil {
 		return err
 	}
-	var failed error
-	if err := o.do(ctx, "roll", func(s *state) { failed = s.onRoll() }); err != nil {
-		return err
-	}
-	return failed
+	return o.try(ctx, "roll", (*state).onRoll)
 }
 
 func (s *state) onRoll() error {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -64,19 +65,14 @@ const (
 // policyEvaluator invokes the topic's retention policy during a retention pass and applies
 // the decisions that the envelope allows. Nothing expires while the policy is failing.
 type policyEvaluator struct {
-	noActivity
-	busy   bool
+	oneJob
 	passes int    // completed since the policy was attached or the partition was opened
 	hold   *Hold  // nil unless the policy is failing
 	last   Judged // the result of the last evaluation
 	shadow Shadow
 
-	// These fields survive a change of policy.
-	since   time.Time      // expirations before this time are unknown
-	expired []expiredRange // expirations of the last hour
+	expired []expiredRange // expirations of the last hour; they survive a change of policy
 }
-
-func (*policyEvaluator) jobBudget() int { return 1 }
 
 func (pe *policyEvaluator) configure(s *state, old Config) {
 	if s.config.Retention.Policy != old.Retention.Policy {
@@ -89,7 +85,7 @@ func (pe *policyEvaluator) configure(s *state, old Config) {
 
 func (pe *policyEvaluator) stop(s *state, _ error) {
 	if s.ended != nil && pe.hold != nil {
-		s.metrics.holds(-1)
+		s.metrics.PolicyHolds.Add(-1)
 	}
 }
 
@@ -122,11 +118,11 @@ func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, f
 	if s.config.Keyed {
 		flags |= plugins.PassCompacted
 	}
-	segments := make([]plugins.Segment, 0, s.index.Rows()+len(f.Total.Local))
+	segments := make([]plugins.Segment, 0, s.index().Rows()+len(f.Total.Local))
 	p := &plugins.Pass{
 		Topic: s.id.Name.Topic, Partition: s.id.Name.Partition, LeaderEpoch: s.id.Epoch, Flags: flags, Now: now.UnixMilli(),
 		LogStart: m.LogStart, LocalLogStart: m.LocalLogStart, HighWatermark: m.HighWatermark, LastStable: m.LastStable, RemoteEnd: s.evictableEnd(m),
-		Protected: protected, RetentionMs: milliseconds(r.Total.Age), RetentionBytes: r.Total.Bytes, Segments: plan.AppendLayout(segments, f, s.timestamps.correctRows(s.index.All())),
+		Protected: protected, RetentionMs: milliseconds(r.Total.Age), RetentionBytes: r.Total.Bytes, Segments: plan.AppendLayout(segments, f, s.timestamps.correctRows(s.index().All())),
 	}
 	for i := range p.Segments {
 		seg := &p.Segments[i]
@@ -152,7 +148,7 @@ func milliseconds(age time.Duration) int64 {
 // evaluate starts a policy evaluation, unless one is in flight or the policy is backing off.
 func (pe *policyEvaluator) evaluate(s *state, now time.Time, protected tiers.Offset) {
 	r := s.config.Retention
-	if r.Policy == (Policy{}) || pe.busy || s.timestamps.busy || s.indexIncomplete() {
+	if r.Policy == (Policy{}) || pe.busy || s.timestamps.running() || !s.catalog.Complete() {
 		return
 	}
 	if h := pe.hold; h != nil && now.Before(h.Next) {
@@ -172,7 +168,7 @@ type evaluateJob struct {
 	pass      *plugins.Pass
 }
 
-func (j evaluateJob) point() Point { return Point{"policy.ask", j.id.Name, tiers.NoOffset} }
+func (j evaluateJob) point() Point { return pointAt("policy.ask", j.id.Name, tiers.NoOffset) }
 
 func (j evaluateJob) run(ctx context.Context, t tools) outcome {
 	r := evaluateDone{evaluateJob: j}
@@ -216,8 +212,8 @@ func (r evaluateDone) on(s *state) {
 	now := s.now()
 	switch {
 	case s.offline() != nil || s.closing:
-	case r.config != s.config.Retention || r.tokens != s.tokens() || s.indexIncomplete():
-		s.retention.at = now
+	case r.config != s.config.Retention || r.tokens != s.tokens() || !s.catalog.Complete():
+		s.retention.scheduleBy(now)
 	case r.err != nil:
 		s.policy.beginHold(s, now, r.err)
 	default:
@@ -229,12 +225,12 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 	pe.endHold(s)
 	s.retention.checkClock(s, now)
 	p := pe.input(s, now, r.protected, 0)
-	ds, cuts := pe.envelope(s).Clamp(r.pass, p, r.decided.Decisions, drift(s.retention.clock.trusted, now))
+	ds, cuts := pe.envelope(s).Clamp(r.pass, p, r.decided.Decisions, s.retention.clockDrift(now))
 	if end := expiredEnd(p, ds); s.timestamps.expirable(s, now, end, plan.Forever) < end {
 		return // the policy is invoked again with verified timestamps
 	}
 	pe.passes++
-	s.cleaner.proposedEnd = 0
+	s.cleaner.propose(0)
 	before := pe.last.Cuts
 	pe.last = Judged{At: now, Cuts: cuts}
 	start, free, gone := tiers.Offset(0), tiers.Offset(0), expiredRange{at: now}
@@ -248,7 +244,7 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 			free = p.Segments[i].End
 			pe.last.Freed++
 		case plugins.Compact:
-			s.cleaner.proposedEnd = p.Segments[i].End
+			s.cleaner.propose(p.Segments[i].End)
 		default:
 		}
 	}
@@ -257,7 +253,7 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 		pe.expired = append(pe.expired, gone)
 	}
 	for _, c := range cuts {
-		s.metrics.cut(string(c.Rule))
+		s.metrics.PolicyCuts.WithLabelValues(string(c.Rule)).Inc()
 	}
 	if pe.last.Expired+pe.last.Freed > 0 || len(cuts) > 0 && !slices.Equal(cuts, before) {
 		s.policies.Note(Judgement{r.config.Policy, r.pass, r.decided.Decisions, pe.last})
@@ -266,7 +262,7 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 	if free > 0 && !s.disabler.active(s) { // otherwise the remote copies are about to be deleted
 		s.evictor.evictTo(s, free)
 	}
-	s.logStart.request(start, reasonPolicy)
+	s.logStart.request(start, catalog.ReasonPolicy)
 }
 
 // expiredEnd returns the end of the last segment that the decisions expire, or 0.
@@ -305,17 +301,17 @@ func (pe *policyEvaluator) recentlyExpired(s *state, now time.Time) (out plugins
 	r := s.config.Retention
 	pe.expired = slices.DeleteFunc(pe.expired, func(x expiredRange) bool { return now.Sub(x.at) >= time.Hour })
 	for _, x := range pe.expired {
-		if x.to <= s.authority().start { // otherwise the segments are still in the policy's input
+		if x.to <= s.authority().Start { // otherwise the segments are still in the policy's input
 			out.Segments, out.Bytes = out.Segments+x.segments, out.Bytes+x.bytes
 		}
 	}
-	if now.Sub(pe.since) >= time.Hour {
+	if now.Sub(s.opened) >= time.Hour {
 		return out
 	}
 	out.Unknown = !s.bucket || !s.config.Remote || r.Envelope.Grace < time.Hour
-	for _, d := range s.deleter.list {
-		if d.reason == reasonBelow && d.phase == unmarked {
-			out.Segments, out.Bytes = out.Segments+1, out.Bytes+d.seg.Size
+	for _, d := range s.catalog.Deletions() {
+		if d.Reason == catalog.ReasonBelow && d.Phase == catalog.Unmarked {
+			out.Segments, out.Bytes = out.Segments+1, out.Bytes+d.Row.Size
 		}
 	}
 	return out
@@ -327,7 +323,7 @@ func (pe *policyEvaluator) beginHold(s *state, now time.Time, err error) {
 	if was != nil {
 		h.Since, h.Failures = was.Since, was.Failures
 	} else {
-		s.metrics.holds(1)
+		s.metrics.PolicyHolds.Add(1)
 	}
 	pause := busyHold
 	if plugins.ClassOf(err) != plugins.Busy {
@@ -343,10 +339,21 @@ func (pe *policyEvaluator) beginHold(s *state, now time.Time, err error) {
 	s.retention.notifyWaiters(tiers.E(tiers.Other, "apply retention", s.place, "no records expire while the topic's retention policy is failing: %w", err))
 }
 
+// failure returns why expiration is suspended, or nil.
+func (pe *policyEvaluator) failure() *Hold { return pe.hold }
+
+// retryNow cancels the backoff of a failing policy. Views share the Hold, so it is replaced.
+func (pe *policyEvaluator) retryNow(now time.Time) {
+	if pe.hold != nil {
+		pe.hold = new(*pe.hold)
+		pe.hold.Next = now
+	}
+}
+
 func (pe *policyEvaluator) endHold(s *state) {
 	if h := pe.hold; h != nil {
 		pe.hold = nil
-		s.metrics.holds(-1)
+		s.metrics.PolicyHolds.Add(-1)
 		s.log.Info("retention policy recovered", "failures", h.Failures, "failing_since", h.Since.UTC())
 	}
 }
@@ -354,5 +361,5 @@ func (pe *policyEvaluator) endHold(s *state) {
 // reset clears the state of the previous policy.
 func (pe *policyEvaluator) reset(s *state) {
 	pe.endHold(s)
-	*pe = policyEvaluator{busy: pe.busy, since: pe.since, expired: pe.expired}
+	*pe = policyEvaluator{oneJob: pe.oneJob, expired: pe.expired}
 }

@@ -281,7 +281,7 @@ func TestPolicyResultIsLate(t *testing.T) {
 		{"no policy", func(_ *world, d *driven) { d.reconfigure(func(r *Retention) { r.Policy = Policy{} }) }, 0},
 		{"another history", func(_ *world, d *driven) { d.s.history++ }, 0},
 		{"another leader epoch", func(_ *world, d *driven) { d.s.id.Epoch++ }, 0},
-		{"rows that are not known", func(_ *world, d *driven) { d.s.reloader.stale = true }, 0},
+		{"rows that are not known", func(_ *world, d *driven) { d.s.catalog.Invalidate() }, 0},
 		{"the end", func(_ *world, d *driven) { d.step(func(s *state) { s.onFence(errors.New("replaced")) }) }, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {

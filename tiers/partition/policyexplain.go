@@ -26,33 +26,23 @@ type PolicyState struct {
 }
 
 // PolicyState returns the status of the partition's retention policy.
-func (o *Owner) PolicyState(ctx context.Context) (out PolicyState, err error) {
-	err = o.do(ctx, "describe policy", func(s *state) {
+func (o *Owner) PolicyState(ctx context.Context) (PolicyState, error) {
+	return query(ctx, o, "describe policy", func(s *state) (PolicyState, error) {
 		j := &s.policy
-		out = PolicyState{s.config.Retention.Policy, max(0, probation-j.passes), j.hold, j.last, j.shadow, s.deleter.graceTotals(s, s.now())}
+		return PolicyState{s.config.Retention.Policy, max(0, probation-j.passes), j.hold, j.last, j.shadow, s.graceTotals(s.now())}, nil
 	})
-	if err != nil {
-		return PolicyState{}, err
-	}
-	return out, nil
 }
 
 // AskPolicy evaluates a policy without applying its decisions. The zero Policy means the topic's
 // own. For any other policy, probation is ignored.
 func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error) {
 	const op = "evaluate policy"
-	var (
-		r        Retention
-		pass     *plugins.Pass
-		envelope plugins.Envelope
-		failed   error
-	)
+	var pass *plugins.Pass
+	var envelope plugins.Envelope
 	t := o.tools()
-	if err := o.do(ctx, op, func(s *state) { r, failed = s.config.Retention, s.checkLeader(op) }); err != nil {
+	r, err := query(ctx, o, op, func(s *state) (Retention, error) { return s.config.Retention, s.checkLeader(op) })
+	if err != nil {
 		return nil, err
-	}
-	if failed != nil {
-		return nil, failed
 	}
 	unread, err := t.unread(ctx, o.id, r.Groups)
 	if err != nil {

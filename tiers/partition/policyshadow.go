@@ -50,6 +50,6 @@ func (pe *policyEvaluator) compareShadow(s *state, r evaluateDone, p *plugins.Pa
 	x.Passes++
 	if len(found) > 0 {
 		x.Differs, x.Last = x.Differs+1, found
-		s.metrics.shadowed()
+		s.metrics.ShadowDifferences.Inc()
 	}
 }

@@ -14,30 +14,24 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
-// PollFrom selects a poll's start position.
-type PollFrom uint8
+type (
+	// PollFrom selects a poll's start position.
+	PollFrom = read.PollFrom
+	// PollRequest selects the records to poll.
+	PollRequest = read.PollRequest
+)
 
 // The start positions of a poll.
 const (
-	PollNext   PollFrom = iota // at the committed offset, or at the log start if there is none
-	PollOffset                 // at PollRequest.Offset
-	PollTime                   // at the first record that is not older than PollRequest.Time
-	PollFirst                  // at the log start
-	PollLast                   // at the last PollRequest.Count offsets
+	PollNext   = read.PollNext   // at the committed offset, or at the log start if there is none
+	PollOffset = read.PollOffset // at PollRequest.Offset
+	PollTime   = read.PollTime   // at the first record that is not older than PollRequest.Time
+	PollFirst  = read.PollFirst  // at the log start
+	PollLast   = read.PollLast   // at the last PollRequest.Count offsets
 )
-
-// PollRequest selects the records to poll.
-type PollRequest struct {
-	Group    string // owner of the committed offset; required by PollNext and Commit
-	From     PollFrom
-	Offset   tiers.Offset
-	Time     int64 // milliseconds since 1970
-	Count    int   // maximum number of records
-	MaxBytes int   // limit on keys, values and headers; the first record may exceed it
-	Commit   bool  // commit the offset before returning records
-}
 
 // PollResult is the result of a poll.
 type PollResult struct {
@@ -58,25 +52,6 @@ const (
 	pollReadTimeout = 10 * time.Second // timeout of one read; downloaded data stays cached for the next poll
 )
 
-func (r PollRequest) check(place string) error {
-	const op = "poll"
-	switch {
-	case r.From > PollLast:
-		return tiers.E(tiers.InvalidRequest, op, place, "the request has the unknown value %d for where to start reading", r.From)
-	case r.Group == "" && (r.From == PollNext || r.Commit):
-		return tiers.E(tiers.InvalidRequest, op, place, "a consumer or group name is required to read from or commit an offset")
-	case r.Count < 1:
-		return tiers.E(tiers.InvalidRequest, op, place, "the record limit must be at least 1, not %d", r.Count)
-	case r.MaxBytes < 1:
-		return tiers.E(tiers.InvalidRequest, op, place, "the byte limit must be at least 1, not %d", r.MaxBytes)
-	case r.Offset < 0:
-		return tiers.E(tiers.InvalidRequest, op, place, "offset %d must not be negative", r.Offset)
-	case r.Time < 0:
-		return tiers.E(tiers.InvalidRequest, op, place, "timestamp %d must not be negative", r.Time)
-	}
-	return nil
-}
-
 // Poll returns available records without waiting for more. With Commit, the offset is durable
 // before it returns. A failed poll commits nothing, except that the outcome is unknown after
 // TimedOut, Closed, NotLeader or FencedLeaderEpoch. Error kinds: HistoryChanged after a
@@ -84,7 +59,7 @@ func (r PollRequest) check(place string) error {
 // except OffsetOutOfRange, CorruptMessage and InvalidRequest.
 func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 	const op = "poll"
-	if err := r.check(o.place); err != nil {
+	if err := read.CheckPoll(r, o.place); err != nil {
 		return PollResult{}, err
 	}
 	response := make(chan pollResponse, 1)
@@ -118,6 +93,21 @@ func (o *Owner) polled(a pollResponse) (PollResult, error) {
 	return a.result, a.err
 }
 
+// LastPolled returns the last offset delivered to a group since the partition opened, committed
+// or not, or NoOffset.
+func (o *Owner) LastPolled(ctx context.Context, group string) (tiers.Offset, error) {
+	var found tiers.Offset
+	if err := o.do(ctx, "look up a consumer", func(s *state) { found = s.poller.known.Last(group) }); err != nil {
+		return tiers.NoOffset, err
+	}
+	return found, nil
+}
+
+// ForgetPolled clears a group's last polled offset.
+func (o *Owner) ForgetPolled(ctx context.Context, group string) error {
+	return o.do(ctx, "delete consumer state", func(s *state) { s.poller.known.ClearLast(group) })
+}
+
 // pollCall is a waiting poll. Only the loop holds it, so a worker cannot respond.
 type pollCall struct {
 	ctx      context.Context //nolint:containedctx // no offset is committed for a caller that has canceled
@@ -136,7 +126,7 @@ type poller struct {
 	noActivity
 	ticket  uint64 // the last ticket issued
 	calls   map[uint64]pollCall
-	known   consumers
+	known   read.Consumers
 	reading int       // jobs in progress
 	waiting []pollJob // reads waiting for a free slot
 	commits []pollCommit
@@ -145,6 +135,8 @@ type poller struct {
 
 // jobBudget covers the reads and one offset commit.
 func (*poller) jobBudget() int { return maxReads + 1 }
+
+func (pl *poller) prepare(*state, Deps) { pl.known.Limit = maxConsumers }
 
 // begin reserves capacity for the response or rejects the poll, so a completed read is never
 // dropped.
@@ -155,8 +147,8 @@ func (pl *poller) begin(s *state, c pollCall) {
 		reject(s.checkLeader("poll"))
 	case len(pl.calls) >= maxPolls:
 		reject(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrent polls: retry shortly", maxPolls))
-	case c.request.Group != "" && !pl.known.reserve(c.request.Group):
-		reject(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrently polling consumers: retry shortly", pl.known.most))
+	case c.request.Group != "" && !pl.known.Reserve(c.request.Group):
+		reject(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrently polling consumers: retry shortly", pl.known.Limit))
 	default:
 		if pl.calls == nil {
 			pl.calls = map[uint64]pollCall{}
@@ -175,6 +167,39 @@ func (pl *poller) startRead(s *state, j pollJob) {
 	}
 	pl.reading++
 	s.todo = append(s.todo, j)
+}
+
+// pollJob reads the committed offset and then the records. Its result is only a proposal (H3).
+type pollJob struct {
+	tokens  tokens // as of the start of the poll
+	id      Identity
+	ticket  uint64
+	request PollRequest
+	caller  context.Context //nolint:containedctx // cancels the read when the caller stops waiting
+}
+
+func (j pollJob) point() Point { return pointAt("poll.read", j.id.Name, tiers.NoOffset) }
+
+// pollDone is the outcome of a pollJob.
+type pollDone struct {
+	pollJob
+	read.Found
+	err error
+}
+
+func (j pollJob) run(ctx context.Context, t tools) outcome {
+	ctx, cancel := context.WithTimeout(ctx, pollReadTimeout)
+	defer cancel()
+	defer context.AfterFunc(j.caller, cancel)()
+	var err error
+	stored := tiers.NoOffset
+	if j.request.From == PollNext || j.request.Commit {
+		if stored, err = t.registry.Progress(ctx, j.id.ID, j.id.Gen, j.request.Group); err != nil {
+			return pollDone{j, read.Found{From: noLimit}, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the committed offset of group %q: %w", j.request.Group, err)}
+		}
+	}
+	f, err := t.reader.Poll(ctx, j.request, stored)
+	return pollDone{j, f, err}
 }
 
 // on applies the result of the read.
@@ -203,19 +228,19 @@ func (s *state) outdated(t tokens) error {
 // accept validates a read and applies it atomically. It compares tokens, because offsets that still
 // exist may now identify other records (H4).
 func (pl *poller) accept(s *state, r pollDone) {
-	start := s.authority().start
+	start := s.authority().Start
 	stale := s.outdated(r.tokens)
 	switch {
 	case stale != nil:
 		pl.finish(r.ticket, PollResult{}, stale)
 	case pl.calls[r.ticket].ctx.Err() != nil:
 		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.TimedOut, "poll", s.place, "the poll was canceled"))
-	case r.from < start && r.request.From != PollOffset:
+	case r.From < start && r.request.From != PollOffset:
 		pl.startRead(s, r.pollJob) // the log start passed an implicit start offset, so read again
 	case r.err != nil:
 		pl.finish(r.ticket, PollResult{}, r.err)
-	case r.from < start:
-		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.OffsetOutOfRange, "poll", s.place, "offset %d was deleted during the read: the log now starts at offset %d", r.from, start))
+	case r.From < start:
+		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.OffsetOutOfRange, "poll", s.place, "offset %d was deleted during the read: the log now starts at offset %d", r.From, start))
 	default:
 		pl.deliver(s, r)
 	}
@@ -225,13 +250,13 @@ func (pl *poller) accept(s *state, r pollDone) {
 func (pl *poller) deliver(s *state, r pollDone) {
 	m := s.marks()
 	res := PollResult{
-		Records: r.records, Gen: s.id.Gen, From: r.from, Next: r.next, Skipped: r.skipped, LogStart: m.LogStart, End: m.LastStable,
+		Records: r.Records, Gen: s.id.Gen, From: r.From, Next: r.Next, Skipped: r.Skipped, LogStart: m.LogStart, End: m.LastStable,
 	}
 	switch {
-	case len(r.records) > 0:
-		pl.known.recordDelivered(r.request.Group, r.records[len(r.records)-1].Offset)
-	case r.next > r.from: // commit past a compacted tail, or the lag never reaches zero (CMP-K12)
-		r.epoch = s.authority().lineage.EpochFor(r.next - 1)
+	case len(r.Records) > 0:
+		pl.known.RecordDelivered(r.request.Group, r.Records[len(r.Records)-1].Offset)
+	case r.Next > r.From: // commit past a compacted tail, or the lag never reaches zero (CMP-K12)
+		r.Epoch = s.authority().Lineage.EpochFor(r.Next - 1)
 	default:
 		pl.finish(r.ticket, res, nil)
 		return
@@ -247,6 +272,6 @@ func (pl *poller) deliver(s *state, r pollDone) {
 func (pl *poller) finish(ticket uint64, res PollResult, err error) {
 	c := pl.calls[ticket]
 	delete(pl.calls, ticket)
-	pl.known.release(c.request.Group)
+	pl.known.Release(c.request.Group)
 	c.response <- pollResponse{res, err}
 }

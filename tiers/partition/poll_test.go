@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
 // TestPollBegins: each way to begin, over both tiers, with a start in the middle of a
@@ -83,7 +84,7 @@ func TestPollRespectsLimits(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	long := strings.Repeat("x", 100)
-	d.must(many(long, long, long), many(long, strings.Repeat("y", firstPiece), long), one(long))
+	d.must(many(long, long, long), many(long, strings.Repeat("y", read.FirstPiece), long), one(long))
 	for _, c := range []struct {
 		count, bytes int
 		next         tiers.Offset

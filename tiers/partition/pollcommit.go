@@ -47,13 +47,13 @@ func (pl *poller) queueCommit(s *state, r pollDone, res PollResult) {
 	i := slices.IndexFunc(pl.commits, func(c pollCommit) bool { return c.Group == r.request.Group && c.tokens == r.tokens })
 	if i < 0 {
 		i = len(pl.commits)
-		pl.commits = append(pl.commits, pollCommit{Progress: Progress{Group: r.request.Group, Since: r.stored}, tokens: r.tokens})
+		pl.commits = append(pl.commits, pollCommit{Progress: Progress{Group: r.request.Group, Since: r.Stored}, tokens: r.tokens})
 	}
 	c := &pl.commits[i]
 	c.responses = append(c.responses, pendingResponse{r.ticket, res})
-	c.Since = max(c.Since, r.stored)
-	if r.next > c.Next {
-		c.Next, c.Epoch = r.next, r.epoch
+	c.Since = max(c.Since, r.Stored)
+	if r.Next > c.Next {
+		c.Next, c.Epoch = r.Next, r.Epoch
 	}
 	pl.startCommit(s)
 }
@@ -82,7 +82,7 @@ func (pl *poller) startCommit(s *state) {
 // finishCommit responds to the polls of a commit that has succeeded or failed.
 func (pl *poller) finishCommit(s *state, c pollCommit, err error) {
 	for _, a := range c.responses {
-		if a.result = a.result.from(s.authority().start); err != nil {
+		if a.result = a.result.from(s.authority().Start); err != nil {
 			a.result = PollResult{}
 		}
 		pl.finish(a.ticket, a.result, err)
@@ -109,7 +109,7 @@ type commitJob struct {
 	progress []Progress
 }
 
-func (j commitJob) point() Point { return Point{"commit.assign", j.name, tiers.NoOffset} }
+func (j commitJob) point() Point { return pointAt("commit.assign", j.name, tiers.NoOffset) }
 
 func (j commitJob) run(ctx context.Context, t tools) outcome {
 	return commitDone{t.registry.Advance(ctx, j.fence, j.progress)}

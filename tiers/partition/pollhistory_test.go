@@ -63,7 +63,7 @@ func (d *driven) wantRejected(w *world, response <-chan pollResponse, kind tiers
 		d.t.Errorf("it was given %+v all the same", a.result)
 	}
 	p := &d.s.poller
-	if len(w.rows.next) != 0 || len(p.commits)+len(p.storing)+len(p.calls) != 0 || len(p.known.byName) != 0 {
+	if len(w.rows.next) != 0 || len(p.commits)+len(p.storing)+len(p.calls) != 0 || p.known.Len() != 0 {
 		d.t.Errorf("stored %v, left %+v", w.rows.next, p)
 	}
 }
@@ -125,7 +125,7 @@ func purgedUnderAPoll(t *testing.T, records, renewed, purges int, commit bool) {
 			var home outcome
 			if readFirst {
 				home = read.run(t.Context(), d.tools())
-				if n := len(home.(pollDone).records); n != records {
+				if n := len(home.(pollDone).Records); n != records {
 					t.Fatalf("it has read %d records", n)
 				}
 			}
@@ -238,7 +238,7 @@ func TestH6_TheControlPlaneComparesToo(t *testing.T) {
 func TestTVH6_APlaceComesBack(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
-	d.s.poller.known.most = 1
+	d.s.poller.known.Limit = 1
 	d.fill(3)
 	stale := d.poll(onward("c1", true))
 	wantKind(t, d.responded(d.poll(onward("c2", true))).err, tiers.Busy)
@@ -247,7 +247,7 @@ func TestTVH6_APlaceComesBack(t *testing.T) {
 	d.wantRejected(w, stale, tiers.HistoryChanged)
 	wantOffsets(t, d.polled(onward("c2", true)), 0, 3)
 	wantOffsets(t, d.polled(onward("c3", true)), 0, 3) // c2 rests
-	if len(d.s.poller.known.byName) != 1 || w.rows.next["c2"] != 3 {
+	if d.s.poller.known.Len() != 1 || w.rows.next["c2"] != 3 {
 		t.Fatalf("%+v, stored %v", d.s.poller.known, w.rows.next)
 	}
 	d.end()

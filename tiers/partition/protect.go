@@ -26,7 +26,7 @@ type groupsJob struct {
 	groups string // comma-separated
 }
 
-func (j groupsJob) point() Point { return Point{"groups.read", j.id.Name, tiers.NoOffset} }
+func (j groupsJob) point() Point { return pointAt("groups.read", j.id.Name, tiers.NoOffset) }
 
 func (j groupsJob) run(ctx context.Context, t tools) outcome {
 	o, err := t.unread(ctx, j.id, j.groups)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -17,7 +18,7 @@ type pruner struct{ retrying }
 func (p *pruner) plan(s *state) {
 	// The WAL keeps what the leader has not consolidated, so that its reads always find a tier.
 	limit := max(s.local.LogEnd(), s.wal.start)
-	if first := s.wal.status.Prunable; !s.sealed() || first == tiers.NoOffset || first > min(s.view.RemoteEnd, limit) || !p.ready(s) || s.indexIncomplete() {
+	if first := s.wal.status.Prunable; !s.sealed() || first == tiers.NoOffset || first > min(s.view.RemoteEnd, limit) || !p.ready(s) || !s.catalog.Complete() {
 		return
 	}
 	t := s.bucketTiers()
@@ -26,7 +27,7 @@ func (p *pruner) plan(s *state) {
 		return
 	}
 	j.copies = verifyCopiesJob{tokens: s.tokens(), name: s.id.Name, view: s.view, onDisk: s.local.Segments()}
-	j.copies.pieces = slices.Collect(s.index.Pieces(max(t.WALStart(), t.Start), j.bound, s.authority().whole()))
+	j.copies.pieces = slices.Collect(s.index().Pieces(max(t.WALStart(), t.Start), j.bound, s.authority().Whole()))
 	p.busy, s.todo = true, append(s.todo, j)
 }
 
@@ -37,12 +38,12 @@ type pruneJob struct {
 	copies verifyCopiesJob
 }
 
-func (j pruneJob) point() Point { return Point{"prune.computed", j.copies.name, j.bound} }
+func (j pruneJob) point() Point { return pointAt("prune.computed", j.copies.name, j.bound) }
 
 func (j pruneJob) run(ctx context.Context, t tools) outcome {
 	for i, p := range j.copies.pieces {
-		switch err := verifyCopy(ctx, t.cache.Bucket(), p.Segment); {
-		case errors.Is(err, errGone): // find out whether the local segment can replace it
+		switch err := upload.Check(ctx, t.cache.Bucket(), p.Segment); {
+		case errors.Is(err, upload.ErrGone): // find out whether the local segment can replace it
 			j.copies.pieces = j.copies.pieces[i : i+1]
 			return pruneDone{err, j.copies.verify(ctx, t)}
 		case err != nil:
@@ -58,8 +59,8 @@ type pruneDone struct {
 }
 
 func (r pruneDone) on(s *state) {
-	if m := r.missing; errors.Is(m.err, errGone) && s.offline() == nil && m.tokens == s.tokens() && m.view.index == s.index {
-		s.evictor.handleMissingCopy(s, m.pieces[0].Segment, m.err, m.localErr)
+	if m := r.missing; errors.Is(m.Err, upload.ErrGone) && s.offline() == nil && m.tokens == s.tokens() && m.view.log.Index == s.index() {
+		s.evictor.handleMissingCopy(s, m.pieces[0].Segment, m.Err, m.LocalErr)
 	}
 	s.pruner.finish(s, "removing uploaded records from the write-ahead log", r.err)
 }

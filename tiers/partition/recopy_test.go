@@ -100,10 +100,10 @@ func TestDisablingRemoteStorageWithoutRewritesKeepsFollowers(t *testing.T) {
 func TestFetchInFlightDoesNotUndoARevocation(t *testing.T) {
 	r := newErasedTable(t)
 	r.setTiered(false)
-	inFlight, _ := r.leader().progress.latest(2)
+	inFlight, _ := r.leader().progress.Latest(2)
 	r.runLeader(func() bool { return len(r.first.rows.inSync) == 2 })
 	r.round(2) // node 2 discards its log
-	r.leader().progress.update(inFlight)
+	r.leader().progress.Update(inFlight)
 	r.leader().step(func(s *state) { s.isr.collectProgress(s) })
 	r.leader().runAllWithPasses()
 	r.wantISR(1, 3)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -47,8 +48,8 @@ func TestR11Batches(t *testing.T) {
 	for len(d.jobs) > 0 {
 		point := d.jobs[0].point().Name
 		steps[point]++
-		if j, ok := d.jobs[0].(deleteJob); ok && len(j.segs) > deleteBatch {
-			t.Fatalf("%d segments at once", len(j.segs))
+		if j, ok := d.jobs[0].(deleteJob); ok && len(j.Rows) > catalog.StepSegments {
+			t.Fatalf("%d segments at once", len(j.Rows))
 		}
 		d.run(point)
 		d.fill(1)
@@ -97,7 +98,7 @@ func TestStubbornKey(t *testing.T) {
 	w.bucket.Clear()
 	d.later(&clock, time.Hour)
 	w.wantBucket(t, 0)
-	if len(w.rows.byID) != 0 || len(d.s.deleter.list) != 0 {
+	if len(w.rows.byID) != 0 || len(d.s.catalog.Deletions()) != 0 {
 		t.Fatalf("rows %v", w.rows.list())
 	}
 	d.end()
@@ -138,7 +139,7 @@ func TestR11BucketDown(t *testing.T) {
 	for range 60 {
 		d.later(&clock, time.Second)
 	}
-	if n := len(w.bucket.Calls(memory.OpDelete, "")) - calls; n < 3 || n > 2*6*giveUpAfter {
+	if n := len(w.bucket.Calls(memory.OpDelete, "")) - calls; n < 3 || n > 2*6*catalog.GiveUpAfter {
 		t.Fatalf("%d requests in a minute", n)
 	}
 	w.bucket.Clear()
@@ -206,7 +207,7 @@ func TestAfterAReload(t *testing.T) {
 	<-response
 	w.rows.failNext("delete-started", 1, true, errors.New("response lost"))
 	d.run("remove.mark")
-	d.step(func(s *state) { s.reloader.stale = true })
+	d.step(func(s *state) { s.catalog.Invalidate() })
 	d.run("index.reload")
 	d.later(&clock, 10*time.Second) // the pause after the failure is over
 	if len(w.bucket.Keys("")) != 4 {
@@ -223,7 +224,7 @@ func TestAfterAReload(t *testing.T) {
 func TestSlowRead(t *testing.T) {
 	for name, call := range map[string]func(context.Context, *driven) (any, error){
 		"read": func(ctx context.Context, d *driven) (any, error) {
-			r, err := d.Read(ctx, read(0))
+			r, err := d.Read(ctx, readAt(0))
 			return len(r.Records), err
 		},
 		"time": func(ctx context.Context, d *driven) (any, error) {
@@ -490,7 +491,7 @@ func TestDeletesAreRetried(t *testing.T) {
 		d.runAll()
 	}
 	w.wantBucket(t, 0)
-	if len(w.rows.byID) != 0 || len(d.s.deleter.list) != 0 {
+	if len(w.rows.byID) != 0 || len(d.s.catalog.Deletions()) != 0 {
 		t.Fatalf("rows %v", w.rows.list())
 	}
 	d.end()

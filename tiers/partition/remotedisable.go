@@ -6,6 +6,8 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -17,8 +19,7 @@ const recheckAfter = 10 * time.Minute
 // disk. remoteDeleter deletes only verified segments; a mismatch is logged and the copy is kept.
 // A compacted partition also waits for its followers (remotedisablereplicas.go).
 type remoteDisabler struct {
-	noActivity
-	busy       bool
+	oneJob
 	generation uint64                        // incremented whenever the results below are reset
 	verified   map[tiers.SegmentID]bool      // the disk has the same records as the copy
 	mismatched map[tiers.SegmentID]time.Time // when to verify the segment again
@@ -33,8 +34,6 @@ type remoteDisabler struct {
 	obstacle    string    // the last logged reason for keeping the remote segments
 }
 
-func (*remoteDisabler) jobBudget() int { return 1 }
-
 func (di *remoteDisabler) nextDeadline(s *state) time.Time {
 	if di.copyDue(s) {
 		return overdueIfZero(di.retryAt)
@@ -44,7 +43,7 @@ func (di *remoteDisabler) nextDeadline(s *state) time.Time {
 
 // active reports whether the partition's remote data is to be deleted.
 func (*remoteDisabler) active(s *state) bool {
-	return s.bucket && s.config.deletesRemote() && !s.config.Retention.LegalHold && !s.indexIncomplete()
+	return s.bucket && s.config.deletesRemote() && !s.config.Retention.LegalHold && s.catalog.Complete()
 }
 
 func (di *remoteDisabler) plan(s *state) {
@@ -58,18 +57,18 @@ func (di *remoteDisabler) verifyNext(s *state) {
 	switch {
 	case !di.active(s):
 		// Local segments may be evicted before the next attempt.
-		*di = remoteDisabler{busy: di.busy, generation: di.generation + 1, level: di.level, confirmed: di.confirmed}
+		*di = remoteDisabler{oneJob: di.oneJob, generation: di.generation + 1, level: di.level, confirmed: di.confirmed}
 		return
-	case di.busy || s.uploader.current != nil || v.LogStart < v.LocalLogStart:
+	case di.busy || s.catalog.Writing(catalog.Uploader) || v.LogStart < v.LocalLogStart:
 		return
-	case !s.id.alone() && (s.cleaner.committing != nil || s.cleaner.unresolved): // the index may lack a rewrite
+	case !s.id.alone() && s.catalog.Writing(catalog.Cleaner): // the index may lack a rewrite
 		return
-	case di.seen == v.index && (di.recheckAt.IsZero() || s.plannedAt.Before(di.recheckAt)):
+	case di.seen == v.log.Index && (di.recheckAt.IsZero() || s.plannedAt.Before(di.recheckAt)):
 		return
 	}
 	di.recheckAt = time.Time{}
 	di.rewritten, di.allVerified = s.followersNeedBucket(v.LogStart), false
-	for row := range v.index.All() {
+	for row := range v.log.Index.All() {
 		if row.State != tiers.CopyFinished || row.End <= v.LogStart || di.verified[row.ID] {
 			continue
 		}
@@ -83,7 +82,7 @@ func (di *remoteDisabler) verifyNext(s *state) {
 		s.todo = append(s.todo, verifyLocalJob{s.tokens(), di.generation, s.id.Name, row, v, s.local.Segments()})
 		return
 	}
-	di.seen, di.allVerified = v.index, di.recheckAt.IsZero()
+	di.seen, di.allVerified = v.log.Index, di.recheckAt.IsZero()
 }
 
 // verifyLocalJob compares a remote segment with the local log.
@@ -96,54 +95,10 @@ type verifyLocalJob struct {
 	onDisk     []local.Segment // the local segments of view
 }
 
-func (j verifyLocalJob) point() Point { return Point{"forget.check", j.name, j.row.Base} }
+func (j verifyLocalJob) point() Point { return pointAt("forget.check", j.name, j.row.Base) }
 
-func (j verifyLocalJob) run(context.Context, tools) outcome { return verifyLocalDone{j, j.check()} }
-
-// check returns an error unless the local log can replace the remote segment.
-func (j verifyLocalJob) check() error {
-	from, end := remoteindex.SafeRange(j.row, j.view.authority.readable())
-	if end <= from {
-		return nil // the segment was discarded after its upload and is unreadable
-	}
-	if j.row.Generation > 0 && from < j.view.outdatedEnd {
-		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the local segment at offset %d cannot replace the remote segment because it may have records that compaction removed; make node %d, which compacted it, the leader", j.row.Base, j.row.Copier)
-	}
-	if !j.view.files.share() {
-		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the local segments changed while they were compared with the remote segment")
-	}
-	defer j.view.files.drop()
-	for _, seg := range j.onDisk {
-		if seg.Next <= from || seg.Base >= end {
-			continue
-		}
-		if seg.Active {
-			return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the remote segment cannot be compared with its local copy until the active segment at offset %d, which holds some of its records, is rolled", seg.Base)
-		}
-		if err := j.compare(seg.Base); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// compare reads a whole local segment. If its boundaries differ from those of the remote segment,
-// only the checksums of its batches are verified.
-func (j verifyLocalJob) compare(base tiers.Offset) error {
-	f, err := j.view.files.Files(base)
-	if err != nil {
-		return tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "open the local segment at offset %d: %w", base, err)
-	}
-	seg := f.Segment
-	sums, err := sumRecords(f.Log, seg.Size, batchWalk{next: seg.Base, end: seg.Next, lineage: j.view.localLineage})
-	switch {
-	case err != nil:
-		return tiers.E(tiers.CorruptMessage, "check segment", j.name.String(), "read the local segment at offset %d: %w", seg.Base, err)
-	case seg.Base == j.row.Base && seg.Next == j.row.End && (seg.Size != j.row.Size || sums.whole != j.row.CRC32C):
-		return tiers.E(tiers.CorruptMessage, "check segment", j.name.String(),
-			"the local segment at offset %d has %d bytes with CRC-32C %08x, but its remote copy has %d bytes with CRC-32C %08x", seg.Base, seg.Size, sums.whole, j.row.Size, j.row.CRC32C)
-	}
-	return nil
+func (j verifyLocalJob) run(context.Context, tools) outcome {
+	return verifyLocalDone{j, repair.Replaces(&j.view.log, j.onDisk, j.row)}
 }
 
 type verifyLocalDone struct {
@@ -166,7 +121,7 @@ func (r verifyLocalDone) on(s *state) {
 			f.mismatched = map[tiers.SegmentID]time.Time{}
 		}
 		f.mismatched[r.row.ID] = s.now().Add(recheckAfter)
-		s.metrics.retainFailed()
+		s.metrics.RetentionFailures.Inc()
 		s.log.Error("local segment differs from its remote copy; keeping the remote copy although remote storage is disabled",
 			"base_offset", r.row.Base, "end_offset", r.row.End, "segment_id", r.row.ID, "err", r.err)
 		s.retention.notifyWaiters(r.err)

@@ -165,7 +165,7 @@ func TestDisablingRemoteStorageSurvivesAFailoverDuringTheDeletion(t *testing.T) 
 	r.setTiered(false)
 	marked := 0
 	r.first.rows.fault = func(op string) (bool, error) {
-		if marked += count(op == "delete-started"); op == "delete-started" && marked > 1 {
+		if marked += int(count(op == "delete-started")); op == "delete-started" && marked > 1 {
 			return false, errUnreachable
 		}
 		return false, nil

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -27,7 +28,7 @@ func (s *state) followersNeedBucket(logStart tiers.Offset) bool {
 	if s.id.alone() {
 		return false
 	}
-	for row := range s.index.All() {
+	for row := range s.index().All() {
 		if currentRewrite(row, logStart) {
 			return true
 		}
@@ -39,7 +40,7 @@ func (s *state) followersNeedBucket(logStart tiers.Offset) bool {
 // members below it then stay in sync, also in a new leader epoch, because the bucket still has the
 // rewritten segments.
 func (s *state) recopying(logStart tiers.Offset) bool {
-	return !s.config.Remote && s.cleaner.erasures.Required > 0 && s.followersNeedBucket(logStart)
+	return !s.config.Remote && s.erasures.Required > 0 && s.followersNeedBucket(logStart)
 }
 
 // configure resets the level when remote storage is enabled, because followers then evict again.
@@ -56,11 +57,11 @@ func (di *remoteDisabler) configure(s *state, old Config) {
 // bucket, because that node compacted them and this replica evicted its outdated segments. The
 // operator has not agreed to delete such records if another replica was the leader at the time.
 func (di *remoteDisabler) fullerReplica(s *state) (tiers.NodeID, bool) {
-	start := s.authority().start
+	start := s.authority().Start
 	if !di.active(s) || di.confirmed || s.id.alone() || s.local.LocalLogStart() <= start {
 		return 0, false
 	}
-	for row := range s.index.All() {
+	for row := range s.index().All() {
 		if currentRewrite(row, start) && row.Copier != s.id.Node {
 			return row.Copier, true
 		}
@@ -87,24 +88,25 @@ func (di *remoteDisabler) tick(s *state, now time.Time) {
 	if di.level == 0 {
 		// The level must exceed all earlier ones. A follower can be one step ahead of this replica, or
 		// have a level from an earlier epoch that this replica never received.
-		next := s.cleaner.erasures
+		next := s.erasures
 		level := max(next.Reached+2, int64(s.id.Epoch)<<32)
 		next.erasureLevels = erasureLevels{Reached: level, Required: level}
 		if s.storeErasures(next) != nil { // the error is already logged
-			di.retryAt = now.Add(maxDelay)
+			di.retryAt = now.Add(jobs.MaxDelay)
 			return
 		}
 		di.level = level
 	}
 	if i := di.nextToCopy(s); i >= 0 {
-		s.isr.progress.revoke(Member{s.isr.others[i].Node, s.isr.others[i].Life}, di.level)
+		next := s.isr.followers()[i]
+		s.progress.Revoke(Member{Node: next.Node, Epoch: next.Life}, di.level)
 		s.isr.collectProgress(s)
 	}
 }
 
 // nextToCopy returns the index of the first follower that has not copied the log, or -1.
 func (di *remoteDisabler) nextToCopy(s *state) int {
-	return slices.IndexFunc(s.isr.others, func(o plan.Replica) bool { return di.level == 0 || !s.isr.progress.reached(o.Node, di.level) })
+	return slices.IndexFunc(s.isr.followers(), func(o plan.Replica) bool { return di.level == 0 || !s.progress.Reached(o.Node, di.level) })
 }
 
 // replaceable reports whether a copy of the local log can replace the rewritten remote segments.
@@ -117,8 +119,7 @@ func (di *remoteDisabler) copied(s *state) bool { return di.level > 0 && di.next
 
 // copyDue reports whether tick has work to do.
 func (di *remoteDisabler) copyDue(s *state) bool {
-	stable := s.isr.known() && !s.isr.busy && s.isr.retry.failures == 0
-	return di.replaceable(s) && stable && !di.copied(s) && di.copyObstacle(s) == ""
+	return di.replaceable(s) && s.isr.stable() && !di.copied(s) && di.copyObstacle(s) == ""
 }
 
 // copyObstacle returns why the leader can neither take a follower out of the ISR nor delete the
@@ -145,7 +146,22 @@ func (di *remoteDisabler) logObstacle(s *state) {
 	}
 }
 
+// deletable returns the number of verified segments, or 0 while they must be kept.
+func (di *remoteDisabler) deletable(s *state) int {
+	if !di.active(s) || di.waitsForFollowers(s) {
+		return 0
+	}
+	return len(di.verified)
+}
+
+func (di *remoteDisabler) isVerified(id tiers.SegmentID) bool { return di.verified[id] }
+
+func (di *remoteDisabler) hasRewrites() bool { return di.rewritten }
+
 // waitsForFollowers reports whether verified remote segments must still be kept.
 func (di *remoteDisabler) waitsForFollowers(s *state) bool {
 	return di.rewritten && (!di.replaceable(s) || !di.copied(s) || di.copyObstacle(s) != "")
 }
+
+// waitingFor returns the last logged reason for keeping the remote segments, or "".
+func (di *remoteDisabler) waitingFor() string { return di.obstacle }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -59,7 +60,7 @@ func datedBy(tb testing.TB, timestamp func(o int64) int64) (*world, *driven) {
 func (w *world) fresh(d *driven) {
 	w.cache.Close()
 	w.cache = remote.NewCache(w.bucket, remote.CacheOptions{})
-	d.Owner.deps.Cache = w.cache
+	d.deps.Cache, d.reader.Cache = w.cache, w.cache
 }
 
 // TestLookUpsByTimeAreSmall: with an empty cache, a lookup by time reads one metadata object and
@@ -231,7 +232,7 @@ func TestLookUpsOnDiskDoNotWaitForTheBucket(t *testing.T) {
 func TestReadsFromTheBucketCostTheirBytes(t *testing.T) {
 	w, d := dated(t)
 	w.fresh(d)
-	r := read(0)
+	r := readAt(0)
 	for r.From < d.View().LocalLogStart {
 		res := mustRead(t, d.Owner, r)
 		if r.From == 0 {
@@ -239,7 +240,7 @@ func TestReadsFromTheBucketCostTheirBytes(t *testing.T) {
 				t.Errorf("the first read took %+v", calls)
 			}
 		}
-		next := nextAfter(res.Records, -1)
+		next := read.NextAfter(res.Records, -1)
 		if next <= r.From {
 			t.Fatalf("no progress at %d", r.From)
 		}

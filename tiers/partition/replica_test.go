@@ -9,6 +9,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -164,10 +165,10 @@ func (c *cluster) sendFetch(n tiers.NodeID, size int) reply {
 // fetchedBy serves a fetch and applies the follower's progress immediately, because a driven owner
 // has no loop.
 func (d *driven) fetchedBy(n tiers.NodeID, at Position, size int) (ReadResult, error) {
-	req := ReplicaRequest{Member: Member{n, d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, Erasure: at.Erasure, MaxBytes: size, MinOne: true}
+	req := ReplicaRequest{Member: Member{Node: n, Epoch: d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, Erasure: at.Erasure, MaxBytes: size, MinOne: true}
 	res, proven, err := d.serveReplica(req)
 	if proven {
-		d.progress.update(followerProgress{req.Member, req.From, d.id.replicated(res.View.LogEnd), d.s.now(), req.Erasure})
+		d.progress.Update(replication.Progress{Member: req.Member, Next: req.From, End: d.id.replicated(res.View.LogEnd), At: d.s.now(), Erasure: req.Erasure})
 	}
 	d.step(func(s *state) { s.isr.collectProgress(s) })
 	return res, err
@@ -191,7 +192,7 @@ func (c *cluster) take(n tiers.NodeID, r reply) error {
 	if r.err != nil {
 		return r.err
 	}
-	hs, err := checkFollowed(r.f, r.asked, place)
+	hs, err := replication.Check(r.f.Records, r.asked.Next, r.f.LogStart, r.asked.Epoch, place)
 	if err != nil {
 		return err
 	}
@@ -431,7 +432,7 @@ func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
 	c.nodes[2].fill(4)
 	c.want(2, "{1:0, 3:8} [0,12) HW 8")
 	r := c.sendFetch(3, 1<<20)
-	if r.f.Diverging == nil || *r.f.Diverging != (EpochEnd{1, 8}) || len(r.f.Records) > 0 {
+	if r.f.Diverging == nil || *r.f.Diverging != (EpochEnd{Epoch: 1, End: 8}) || len(r.f.Records) > 0 {
 		t.Fatalf("response %+v", r)
 	}
 	if c.nodes[2].s.isr.others[1].Known {

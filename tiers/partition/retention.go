@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -8,23 +9,10 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/plan"
-)
-
-// The reasons for deleting a segment, as used in metric labels.
-const (
-	reasonAge       = "age"
-	reasonSize      = "size"
-	reasonCopied    = "copied"    // evicted from disk after its upload (local.retention.*)
-	reasonTrim      = "trim"      // DeleteRecords
-	reasonDisable   = "disable"   // remote storage was switched off
-	reasonLeftover  = "leftover"  // remains of a failed upload
-	reasonDuplicate = "duplicate" // another copy covers it
-	reasonCompacted = "compacted" // replaced by a rewritten segment
-	reasonGone      = "gone"      // its objects were missing
-	reasonBelow     = "below"     // the log start passed it under an earlier owner
-	reasonDiscarded = "discarded" // its records are not in the lineage that the seal recorded
-	reasonPolicy    = "policy"
 )
 
 // Future is a segment with a record that is dated in the future.
@@ -50,6 +38,14 @@ type retentionEnforcer struct {
 
 func (*retentionEnforcer) jobBudget() int { return 1 }
 
+func (re *retentionEnforcer) prepare(s *state, d Deps) {
+	re.every, re.clock.trusted = cmp.Or(max(d.RetainEvery, 0), retainEvery), s.opened
+	re.at = s.opened.Add(s.jitter(re.every)) // spreads the passes of a node's partitions
+}
+
+// interval returns the longest time between two passes.
+func (re *retentionEnforcer) interval() time.Duration { return re.every }
+
 func (re *retentionEnforcer) nextDeadline(*state) time.Time { return overdueIfZero(re.at) }
 
 func (re *retentionEnforcer) configure(s *state, old Config) {
@@ -63,6 +59,23 @@ func (re *retentionEnforcer) stop(s *state, err error) {
 	if s.ended != nil {
 		re.reportHeld(s, nil)
 	}
+}
+
+// reloaded repeats the pass for the callers of Retain, because its limits were suspended.
+func (re *retentionEnforcer) reloaded(s *state, err error) {
+	if err != nil {
+		re.notifyWaiters(tiers.E(fault.WriteKind(err), "apply retention", s.place, "remote segment metadata is unavailable: %w", err))
+	} else if len(re.waiters) > 0 {
+		re.startPass(s)
+	}
+}
+
+// heldAbove returns the segment above start that only a future timestamp keeps, or nil.
+func (re *retentionEnforcer) heldAbove(start tiers.Offset) *plan.Future {
+	if re.held != nil && re.held.Next > start {
+		return re.held
+	}
+	return nil
 }
 
 // scheduleBy ensures that the next pass starts no later than at.
@@ -88,7 +101,7 @@ func (o *Owner) Retain(ctx context.Context) error {
 			return err
 		}
 		if err := o.CopyAll(ctx); err != nil {
-			return tiers.E(copyKind(err), "apply retention", o.place, "expired segments must be uploaded first: %w", err)
+			return tiers.E(fault.WriteKind(err), "apply retention", o.place, "expired segments must be uploaded first: %w", err)
 		}
 	}
 	return nil
@@ -96,25 +109,19 @@ func (o *Owner) Retain(ctx context.Context) error {
 
 // retainOnce runs a pass and waits for the follow-up passes.
 func (o *Owner) retainOnce(ctx context.Context) error {
-	response := make(chan error, 1)
-	if err := o.do(ctx, "apply retention", func(s *state) { s.retention.addWaiter(s, response) }); err != nil {
-		return err
+	err := o.await(ctx, "apply retention", "; retention continues in the background", func(s *state, response chan<- error) {
+		s.retention.addWaiter(s, response)
+	})
+	if err != nil { // wait for the View that reflects the failure
+		_ = o.do(ctx, "apply retention", func(*state) {})
 	}
-	select {
-	case err := <-response:
-		if err != nil { // wait for the View that reflects the failure
-			_ = o.do(ctx, "apply retention", func(*state) {})
-		}
-		return err
-	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "apply retention", o.place, "stopped waiting; retention continues in the background: %w", context.Cause(ctx))
-	}
+	return err
 }
 
 // dueOnceCopied reports whether a pass has work to do now or after the closed segments are
 // uploaded. It returns false if an open transaction blocks those uploads.
 func (re *retentionEnforcer) dueOnceCopied(s *state) bool {
-	if s.offline() != nil || s.indexIncomplete() || !s.tiered() {
+	if s.offline() != nil || !s.catalog.Complete() || !s.tiered() {
 		return false
 	}
 	f := re.facts(s, s.rowList())
@@ -128,13 +135,9 @@ func (re *retentionEnforcer) addWaiter(s *state, response chan<- error) {
 		return
 	}
 	re.waiters = append(re.waiters, response)
-	s.deleter.retryNow()
-	s.uploader.retry.at = time.Time{} // reloads share this backoff
-	if h := s.policy.hold; h != nil { // retry the policy immediately
-		again := *h
-		again.Next = s.now()
-		s.policy.hold = &again
-	}
+	s.catalog.RetryNow()
+	s.uploader.retryNow()
+	s.policy.retryNow(s.now())
 	re.startPass(s)
 }
 
@@ -155,7 +158,7 @@ func (re *retentionEnforcer) limits(s *state) (total, onDisk plan.Limits) {
 	case !r.On || r.Policy == (Policy{}):
 	case !s.id.Leads():
 		onDisk = r.Local
-	case s.policy.hold != nil && s.full() != nil:
+	case s.policy.failure() != nil && s.full() != nil:
 		onDisk.Bytes = 0
 	}
 	if !re.clock.set.IsZero() {
@@ -184,7 +187,9 @@ func (re *retentionEnforcer) startPass(s *state) {
 	now := s.now()
 	re.at = now.Add(s.jitter(re.every))
 	if !s.manages() { // only the leader moves the log start; uploaded segments are still evicted
-		s.reloader.stale = s.bucket
+		if s.bucket {
+			s.catalog.Invalidate()
+		}
 		s.evictor.refresh(s)
 		return
 	}
@@ -209,7 +214,7 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 		p.Protect(f, protected)
 	}
 	if p.ByAge {
-		p.LogStart = max(s.authority().start, s.timestamps.expirable(s, now, p.LogStart, s.config.Retention.Total.Age))
+		p.LogStart = max(s.authority().Start, s.timestamps.expirable(s, now, p.LogStart, s.config.Retention.Total.Age))
 	}
 	re.reportHeld(s, p.Held)
 	re.reportFutureDated(s, p.Dated)
@@ -218,17 +223,17 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 	if re.rolled {
 		re.at = now // the closed segment may have expired too
 	}
-	reason := reasonSize
+	reason := catalog.ReasonSize
 	if p.ByAge {
-		reason = reasonAge
+		reason = catalog.ReasonAge
 	}
 	if onDisk := s.local.LocalLogStart(); onDisk > p.LogStart && s.disabler.dropsRemoteOnly(s) {
-		p.LogStart, reason = onDisk, reasonDisable
+		p.LogStart, reason = onDisk, catalog.ReasonDisable
 	}
 	s.logStart.retryUnconfirmed(s)
 	s.logStart.request(p.LogStart, reason)
 	s.policy.evaluate(s, now, protected)
-	if s.logStart.target <= s.authority().start && !s.evictor.pending(s) && re.failures == failed {
+	if !s.logStart.pending(s) && !s.evictor.pending(s) && re.failures == failed {
 		re.clearFailures(s)
 	}
 }
@@ -253,7 +258,7 @@ func (re *retentionEnforcer) localPass(s *state, now time.Time) plan.Pass {
 func (re *retentionEnforcer) withinLimits(s *state, now time.Time) bool {
 	total, _ := re.limits(s)
 	if total.Bytes >= 0 {
-		_, bytes := s.index.Readable()
+		_, bytes := s.index().Readable()
 		for _, seg := range s.local.Segments() {
 			bytes += seg.Size
 		}
@@ -265,8 +270,8 @@ func (re *retentionEnforcer) withinLimits(s *state, now time.Time) bool {
 		return true
 	}
 	a := s.authority()
-	for row := range s.index.All() {
-		if row.State == tiers.CopyFinished && remoteindex.Within(row, a.lineage, a.start, a.end) {
+	for row := range s.index().All() {
+		if row.State == tiers.CopyFinished && remoteindex.Within(row, a.Lineage, a.Start, a.End) {
 			return total.Young(row, now) // the oldest
 		}
 	}
@@ -274,7 +279,7 @@ func (re *retentionEnforcer) withinLimits(s *state, now time.Time) bool {
 }
 
 func (s *state) rowList() []tiers.RemoteSegment {
-	return slices.AppendSeq(make([]tiers.RemoteSegment, 0, s.index.Rows()), s.index.All())
+	return slices.AppendSeq(make([]tiers.RemoteSegment, 0, s.index().Rows()), s.index().All())
 }
 
 // facts returns the current input of a pass, which may be newer than the last View.
@@ -283,9 +288,9 @@ func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.Pa
 	total, onDisk := re.limits(s)
 	return s.timestamps.correct(plan.PassFacts{
 		Total: plan.TotalFacts{
-			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: a.lineage,
-			Floor: a.start, LogEnd: a.end, Copying: s.uploader.currentBase(), Limits: total, Suspended: s.indexIncomplete(),
-			Switched: a.sealed,
+			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: a.Lineage,
+			Floor: a.Start, LogEnd: a.End, Copying: s.uploader.currentBase(), Limits: total, Suspended: !s.catalog.Complete(),
+			Switched: a.Sealed,
 		},
 		HighWatermark: m.HighWatermark, RemoteEnd: s.evictableEnd(m), Copied: s.tiered(), Local: onDisk,
 	})
@@ -301,7 +306,7 @@ func (re *retentionEnforcer) reportHeld(s *state, seg *plan.Future) {
 		s.log.Warn("a record with a future timestamp blocks the deletion of segments older than retention.ms; retention.bytes still applies, and `strandline topic trim` deletes them",
 			"base_offset", seg.Base, "end_offset", seg.Next, "max_timestamp", time.UnixMilli(seg.MaxTimestamp).UTC())
 	}
-	s.metrics.held(count(seg != nil) - count(was != nil))
+	s.metrics.HeldByFuture.Add(count(seg != nil) - count(was != nil))
 	re.held = seg
 }
 
@@ -313,13 +318,13 @@ func (re *retentionEnforcer) reportFutureDated(s *state, segs []plan.Future) {
 			continue
 		}
 		re.dated = seg.Next
-		s.metrics.outdated()
+		s.metrics.FutureSegments.Inc()
 		s.log.Warn("deleting a segment despite a record with a future timestamp, because the segment's last append is older than retention.ms",
 			"base_offset", seg.Base, "end_offset", seg.Next, "max_timestamp", time.UnixMilli(seg.MaxTimestamp).UTC())
 	}
 }
 
-func count(b bool) int {
+func count(b bool) float64 {
 	if b {
 		return 1
 	}
@@ -333,22 +338,22 @@ func (re *retentionEnforcer) fail(s *state, err error) {
 		logAt = s.log.Warn
 	}
 	logAt("retention failed and will be retried", "failures", re.failures+1, "err", err)
-	next := backoff{failures: re.failures}.next(s.now(), s.jitter)
-	re.failures, re.at = next.failures, next.at
-	s.metrics.retainFailed()
+	next := jobs.Backoff{Failures: re.failures}.Next(s.now(), s.jitter)
+	re.failures, re.at = next.Failures, next.At
+	s.metrics.RetentionFailures.Inc()
 	re.notifyWaiters(err)
 }
 
 // plan completes Retain calls once no work remains. Invalid rows fail them until an operator
 // repairs the rows.
 func (re *retentionEnforcer) plan(s *state) {
-	if s.indexErr != nil && !s.reloader.stale && !s.reloader.busy {
-		re.notifyWaiters(s.indexErr)
+	if s.catalog.Invalid() != nil && s.catalog.Settled() {
+		re.notifyWaiters(s.catalog.Invalid())
 	}
-	if len(re.waiters) == 0 || re.queryingGroups || s.policy.busy || s.logStart.busy || s.logStart.target > s.view.LogStart || s.indexIncomplete() || !s.deleter.idle(s.plannedAt) || s.disabler.busy || s.evictor.busy || !s.plannedAt.Before(re.at) {
+	if len(re.waiters) == 0 || re.queryingGroups || s.policy.running() || s.logStart.running() || s.logStart.pending(s) || !s.catalog.Complete() || !s.deleter.idle(s.plannedAt) || s.disabler.running() || s.evictor.running() || !s.plannedAt.Before(re.at) {
 		return
 	}
-	if !s.timestamps.busy {
+	if !s.timestamps.running() {
 		re.notifyWaiters(nil)
 	}
 }

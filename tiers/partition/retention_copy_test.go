@@ -68,7 +68,7 @@ func TestRetainBehindACopy(t *testing.T) {
 func (w *world) punch(d *driven, base tiers.Offset) {
 	w.t.Helper()
 	var rows []tiers.RemoteSegment
-	for row := range d.s.index.All() {
+	for row := range d.s.index().All() {
 		if row.Base != base {
 			rows = append(rows, row)
 			continue
@@ -78,7 +78,7 @@ func (w *world) punch(d *driven, base tiers.Offset) {
 			w.t.Fatal(err)
 		}
 	}
-	d.step(func(s *state) { s.onIndex(rows) })
+	d.step(func(s *state) { s.setRows(rows) })
 }
 
 // finished are the bases of the rows that are read.

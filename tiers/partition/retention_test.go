@@ -96,7 +96,7 @@ func TestR7TotalByAge(t *testing.T) {
 		t.Fatalf("%+v, remembered %d", v.Watermarks, w.rows.start)
 	}
 	w.wantBucket(t, 2)
-	_, err := d.Read(t.Context(), read(3))
+	_, err := d.Read(t.Context(), readAt(3))
 	wantKind(t, err, tiers.OffsetOutOfRange)
 	d.end()
 }
@@ -148,7 +148,7 @@ func TestSizeIsCountedOnce(t *testing.T) {
 	w.id.Epoch++
 	w.start()
 	d = w.drive()
-	d.step(func(s *state) { s.reloader.stale = true })
+	d.step(func(s *state) { s.catalog.Invalidate() })
 	hold := d.take("index.reload")
 	d.s.config.Retention.Total.Bytes = size
 	d.step(func(s *state) { s.retention.startPass(s) })
@@ -178,14 +178,14 @@ func TestHoleInTheCover(t *testing.T) {
 	d.runAll()
 	size := d.s.local.Segments()[0].Size
 	var rows []tiers.RemoteSegment
-	for row := range d.s.index.All() {
+	for row := range d.s.index().All() {
 		if row.Base != 2 {
 			rows = append(rows, row)
 		} else {
 			delete(w.rows.byID, row.ID)
 		}
 	}
-	d.s.onIndex(rows)
+	d.s.setRows(rows)
 	d.s.config.Retention.Total.Bytes, d.s.config.Remote = 6*size, false
 	d.step(func(s *state) { s.retention.startPass(s) })
 	if v := d.View(); v.LogStart != 0 || d.s.logStart.target > 0 {
@@ -216,7 +216,7 @@ func TestStartBeforeDelete(t *testing.T) {
 		if v := d.View(); v.LogStart != want || len(w.bucket.Keys("")) != 2*objects {
 			t.Fatalf("log start %d with %d objects", v.LogStart, len(w.bucket.Keys("")))
 		}
-		res, err := d.Read(t.Context(), read(want))
+		res, err := d.Read(t.Context(), readAt(want))
 		if err != nil || len(res.Records) == 0 {
 			t.Fatalf("read at %d: %v", want, err)
 		}
@@ -344,7 +344,7 @@ func TestInvalidRows(t *testing.T) {
 	bad := tiers.RemoteSegment{ID: w.newID(), Partition: w.id.ID, Gen: 1, Base: 9, End: 3}
 	w.rows.byID[bad.ID] = bad
 	clock = hour.Add(2 * time.Hour)
-	d.step(func(s *state) { s.reloader.stale = true })
+	d.step(func(s *state) { s.catalog.Invalidate() })
 	if err := d.retain(); err == nil || !strings.Contains(err.Error(), "metadata is invalid") {
 		t.Fatal(err)
 	}
@@ -353,7 +353,7 @@ func TestInvalidRows(t *testing.T) {
 	}
 	delete(w.rows.byID, bad.ID)
 	w.rows.failNext("segments", 1, false, errors.New("the database is locked"))
-	d.step(func(s *state) { s.reloader.stale = true })
+	d.step(func(s *state) { s.catalog.Invalidate() })
 	if err := d.retain(); err == nil || !strings.Contains(err.Error(), "is locked") {
 		t.Fatal(err)
 	}

@@ -21,6 +21,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -175,8 +177,7 @@ func (w *world) drive() *driven {
 
 func (w *world) driveState(s *state, deps Deps) *driven {
 	w.t.Helper()
-	d := &driven{Owner: newOwner(w.id, w.config, deps), t: w.t, s: s, gaps: w.gaps}
-	d.wal, d.damage, d.progress = s.wal.log, s.damage, s.isr.progress
+	d := &driven{Owner: newOwner(s, deps), t: w.t, s: s, gaps: w.gaps}
 	d.runUntilIdle()
 	return d
 }
@@ -207,6 +208,24 @@ func (d *driven) step(f func(*state)) {
 	d.t.Helper()
 	f(d.s)
 	d.runUntilIdle()
+}
+
+// fixedRows is a registry that only lists rows.
+type fixedRows struct {
+	Registry
+	rows []tiers.RemoteSegment
+}
+
+func (f fixedRows) Segments(context.Context, tiers.PartitionID, tiers.HistoryGen) ([]tiers.RemoteSegment, error) {
+	return f.rows, nil
+}
+
+// setRows replaces the index as if a reload had returned rows.
+func (s *state) setRows(rows []tiers.RemoteSegment) {
+	other := catalog.New(catalog.Options{Fence: s.fence(), Registry: fixedRows{rows: rows}})
+	other.Invalidate()
+	load, _ := other.StartLoad(s.now())
+	s.catalog.FinishLoad(load.Run(context.Background()), true)
 }
 
 // take removes the job at the point from those that wait.
@@ -357,7 +376,7 @@ func readAll(tb testing.TB, o *Owner, iso Isolation) map[tiers.Offset]string {
 			return all
 		}
 		maps.Copy(all, values(tb, res.Records))
-		next := nextAfter(res.Records, -1)
+		next := read.NextAfter(res.Records, -1)
 		if next <= from {
 			tb.Fatalf("read at %d does not go on: next %d", from, next)
 		}
@@ -365,7 +384,7 @@ func readAll(tb testing.TB, o *Owner, iso Isolation) map[tiers.Offset]string {
 	}
 }
 
-func read(from tiers.Offset) ReadRequest {
+func readAt(from tiers.Offset) ReadRequest {
 	return ReadRequest{From: from, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 20, MinOne: true}
 }
 

@@ -217,7 +217,7 @@ func (r *sealRig) write(end tiers.Offset) {
 	r.t.Helper()
 	m := r.nodes[r.leads]
 	for o := m.View().LogEnd; o < end; o += 10 {
-		c := m.append(r.batchAt(o, m.id.recordEpoch(r.epoch)))[0]
+		c := m.append(r.batchAt(o, m.reader.RecordEpoch(r.epoch)))[0]
 		r.must(c.err)
 		r.equal(c.result.Base, o)
 	}
@@ -248,7 +248,7 @@ func (r *sealRig) wantLog(lineage string, from, end tiers.Offset) {
 // readFrom verifies the records of one fetch and returns their end offset.
 func (r *sealRig) readFrom(m *member, from tiers.Offset) tiers.Offset {
 	r.t.Helper()
-	res, err := m.Read(r.t.Context(), read(from))
+	res, err := m.Read(r.t.Context(), readAt(from))
 	r.must(err)
 	r.equal(len(res.Records) > 0, true)
 	next := from - from%10
@@ -265,7 +265,7 @@ func (r *sealRig) readFrom(m *member, from tiers.Offset) tiers.Offset {
 
 func (r *sealRig) wantReadError(m *member, from tiers.Offset, kind tiers.Kind) {
 	r.t.Helper()
-	_, err := m.Read(r.t.Context(), read(from))
+	_, err := m.Read(r.t.Context(), readAt(from))
 	wantKind(r.t, err, kind)
 }
 

@@ -43,9 +43,9 @@ func (s *state) resumeSealed(o opening) (err error) {
 	}
 	s.refreshWAL()
 	if !s.id.Leads() { // the leader may have uploaded and pruned since the segments were read
-		err = s.readRows(o.ctx, o.deps)
+		err = s.readRows(o.ctx)
 	}
-	if err = cmp.Or(err, s.indexErr); err != nil {
+	if err = cmp.Or(err, s.catalog.Invalid()); err != nil {
 		return err
 	}
 	if err := s.refetchLost(); err != nil {
@@ -73,7 +73,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		if at < s.id.Seal.Offset && s.id.inSync() {
 			return false, fmt.Errorf("the local log does not match the leader epochs recorded at the switch to object-first storage (%w): restore the disk, or run `strandline topic switch --force-phase2`", problem)
 		}
-		s.metrics.sealEvent("truncated")
+		s.metrics.SealedLogRepairs.WithLabelValues("truncated").Inc()
 		s.log.Warn("truncating local records that diverge from the log recorded at the switch to object-first storage", "offset", at, "reason", problem)
 		s.history = newHistory(s.newID())
 		if at < s.local.LocalLogStart() {
@@ -81,7 +81,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		}
 		return true, s.local.TruncateTo(at)
 	}
-	if from, to := max(s.wal.status.Start, s.wal.start), s.local.LocalLogStart(); problem == nil && s.id.Leads() && s.index.Coverage(s.authority().between(from, noLimit)) < min(to, s.wal.status.End) {
+	if from, to := max(s.wal.status.Start, s.wal.start), s.local.LocalLogStart(); problem == nil && s.id.Leads() && s.index().Coverage(s.authority().Between(from, noLimit)) < min(to, s.wal.status.End) {
 		problem = fmt.Errorf("the local log starts at offset %d, but some earlier records are only in the write-ahead log and in no remote segment", to)
 	}
 	if problem == nil {
@@ -89,7 +89,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 			return true, cmp.Or(problem, s.local.TruncateTo(r.LogEnd)) // drops epochs without records
 		}
 	}
-	s.metrics.sealEvent("recreated")
+	s.metrics.SealedLogRepairs.WithLabelValues("recreated").Inc()
 	s.log.Warn("local log of an object-first partition is inconsistent with the bucket and will be recreated", "reason", problem)
 	s.history = newHistory(s.newID())
 	return false, nil
@@ -100,7 +100,7 @@ func (s *state) leadSealed(o opening, keep bool) error {
 		return err
 	}
 	// Offsets beyond the WAL's end show that commits were lost. They must not be assigned again.
-	known, _ := s.index.Highest(s.id.Seal.Epoch)
+	known, _ := s.index().Highest(s.id.Seal.Epoch)
 	if keep {
 		known = max(known, s.local.LogEnd())
 	}

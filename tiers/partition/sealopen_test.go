@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
 func TestTVG1DivergedLeaderIsRecreated(t *testing.T) {
@@ -53,7 +54,7 @@ func TestI11UploadProgressDoesNotSurviveTheSeal(t *testing.T) {
 		r.crossing()
 		r.write(150)
 		r.equal(r.b.View().RemoteEnd, 120)
-		r.b.step(func(s *state) { s.reloader.stale = true })
+		r.b.step(func(s *state) { s.catalog.Invalidate() })
 		stale := r.b.take("index.reload").run(r.t.Context(), r.b.tools())
 		r.assume(nodeB)
 		r.b.runAll()
@@ -117,7 +118,7 @@ func TestI14FetchCannotReinstallADiscardedTail(t *testing.T) {
 		r.lead(3, nodeB, nodeC)
 		r.b.must(r.batchAt(100, 3))
 		late := r.sendFetch(nodeC, 1<<20)
-		r.equal(nextAfter(late.f.Records, 0), 110)
+		r.equal(read.NextAfter(late.f.Records, 0), 110)
 		r.lead(4, nodeA)
 		r.switchTo(seal.Phase2)
 		r.assume(nodeC)

@@ -7,9 +7,11 @@ package partition
 import (
 	"context"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -32,17 +34,14 @@ func (s *state) onDisk() seal.Range {
 	return seal.Range{From: max(s.local.LocalLogStart(), s.wal.start), End: s.local.LogEnd()}
 }
 
-func (j rebuildJob) point() Point { return Point{"rebuild.start", j.id.Name, j.logEnd} }
+func (j rebuildJob) point() Point { return pointAt("rebuild.start", j.id.Name, j.logEnd) }
 
 func (j rebuildJob) run(ctx context.Context, t tools) outcome {
 	r := rebuildDone{rebuildJob: j}
 	// A follower reads the segments after the WAL's bounds, so they include those that replaced the
 	// WAL. A leader uses its own index, from which it must serve the records that it deletes.
 	if !j.id.Leads() {
-		var rows []tiers.RemoteSegment
-		if rows, r.err = t.registry.Segments(ctx, j.id.ID, j.id.Gen); r.err == nil {
-			r.tiers.Remote, r.err = remoteindex.New(j.id.ID, j.id.Gen, rows)
-		}
+		r.tiers.Remote, r.err = catalog.Read(ctx, t.registry, j.id.ID, j.id.Gen)
 	}
 	if r.err == nil {
 		r.err = r.prepare(ctx, t.cache)
@@ -64,9 +63,9 @@ func (r *rebuildDone) prepare(ctx context.Context, cache *remote.Cache) (err err
 		return err
 	}
 	if r.anchor, err = cache.Meta(ctx, r.plan.Anchor); err != nil {
-		return tiers.E(remoteKind(err), "read", remote.MetaKey(r.plan.Anchor), "%w", err)
+		return tiers.E(fault.ReadKind(err), "read", remote.MetaKey(r.plan.Anchor), "%w", err)
 	}
-	return verifyCopies(ctx, cache, r.tiers.Remote, r.onDisk.From, r.onDisk.End, r.tiers.Truth(r.tiers.Start, r.plan.At))
+	return upload.CheckRange(ctx, cache, r.tiers.Remote, r.onDisk.From, r.onDisk.End, r.tiers.Truth(r.tiers.Start, r.plan.At))
 }
 
 func (r rebuildDone) on(s *state) {
@@ -74,7 +73,7 @@ func (r rebuildDone) on(s *state) {
 		if err := r.apply(s); err != nil {
 			r.err = s.diskFailed("rebuild", err)
 		}
-		s.reloader.stale = true
+		s.catalog.Invalidate()
 	}
 	s.consolidator.done(s, r.err)
 }
@@ -92,7 +91,7 @@ func (r rebuildDone) apply(s *state) error {
 	if err := s.local.Restart(start); err != nil || r.anchor == nil {
 		return err
 	}
-	s.metrics.sealEvent("rebuilt")
+	s.metrics.SealedLogRepairs.WithLabelValues("rebuilt").Inc()
 	s.log.Info("rebuilt the local log from the bucket", "seal_offset", r.tiers.Offset, "recorded_epoch", r.tiers.RecordedEpoch(),
 		"key", remote.SegmentKey(r.plan.Anchor), "log_start", start.LogStart, "log_end", start.At)
 	if err := r.tiers.Check(seal.Replica{Lineage: r.anchor.Lineage, LogStart: start.LogStart, LogEnd: r.tiers.WALStart()}); err != nil {
@@ -106,7 +105,7 @@ func (r rebuildDone) apply(s *state) error {
 func (s *state) restartSealed(b Beyond) error {
 	s.raiseCrossTierStart(b.LogStart)
 	if !s.fetchesPrefix() || s.local.LogEnd() >= s.wal.start {
-		s.consolidator.moved = true
+		s.consolidator.leaderMoved()
 		return tiers.E(tiers.OffsetMoved, "follow", s.place, "the leader cannot serve the requested offset from its disk; this replica's log will be rebuilt from the bucket once the switch to object-first storage is complete")
 	}
 	s.incarnation++

@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -40,21 +41,16 @@ func (i SegmentInfo) Ends(from, to tiers.Offset) bool {
 
 // Segments lists the segments of both tiers, by base.
 func (o *Owner) Segments(ctx context.Context) ([]SegmentInfo, error) {
-	var out []SegmentInfo
-	var failed error
 	protected, err := o.tools().unread(ctx, o.id, o.config.Load().Retention.Groups)
 	if err != nil {
 		protected = 0 // nothing expires while the offsets are unknown
 	}
-	err = o.do(ctx, "list segments", func(s *state) {
-		if failed = s.offline(); failed == nil {
-			out = s.onSegments(protected)
+	return query(ctx, o, "list segments", func(s *state) ([]SegmentInfo, error) {
+		if err := s.offline(); err != nil {
+			return nil, err
 		}
+		return s.onSegments(protected), nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return out, failed
 }
 
 func (s *state) onSegments(protected tiers.Offset) []SegmentInfo {
@@ -67,14 +63,14 @@ func (s *state) onSegments(protected tiers.Offset) []SegmentInfo {
 	}
 	var out []SegmentInfo
 	both := map[tiers.Offset]bool{}
-	for row := range s.index.All() {
+	for row := range s.index().All() {
 		info, seg := remoteInfo(row), (*local.Segment)(nil)
 		if row.State == tiers.CopyFinished {
 			seg = closedByRange[[2]tiers.Offset{row.Base, row.End}]
 		}
 		if seg != nil {
 			info.Tier, both[seg.Base] = "both", true
-		} else if s.deleter.inGrace(s, row.ID) {
+		} else if s.inGrace(row.ID) {
 			info.State = "trash"
 		}
 		info.Why = s.why(&e, &row, seg)
@@ -107,8 +103,8 @@ func (s *state) localInfo(v *View, seg local.Segment) SegmentInfo {
 	switch {
 	case seg.Active:
 		info.State = "active"
-	case s.uploader.current != nil && s.uploader.current.seg.Base == seg.Base:
-		info.State, info.Key = "copying", remote.SegmentKey(s.uploader.current.seg)
+	case s.uploader.currentBase() == seg.Base:
+		info.State, info.Key = "copying", s.uploader.currentKey()
 	}
 	return info
 }
@@ -147,7 +143,7 @@ func (s *state) rollBefore(g *gathered, h batch.Header) bool {
 	a := localFact(s.local.Active())
 	if n := int64(len(g.data)); n > 0 {
 		a.Size += n
-		a.IndexSize += (n/max(s.config.Local.IndexInterval, 1) + 1) * offsetEntry // an upper bound
+		a.IndexSize += (n/max(s.config.Local.IndexInterval, 1) + 1) * read.OffsetEntry // an upper bound
 	}
 	in := plan.Incoming{Bytes: h.Size(), Last: g.next + tiers.Offset(h.LastOffsetDelta)}
 	return plan.Roll(a, in, s.rollLimits(), s.now()) != plan.Stay
@@ -165,26 +161,10 @@ type cover struct {
 // is derived, never stored, and may decrease.
 func (s *state) covered(w tiers.Watermarks) tiers.Offset {
 	a := s.authority()
-	l, c := a.lineage, &s.cover
-	if c.index != s.index || c.start != w.LogStart || !slices.Equal(c.lineage, l) {
-		end := s.index.Coverage(a.between(w.LogStart, noLimit))
-		*c = cover{s.index, l, w.LogStart, end}
+	l, c := a.Lineage, &s.cover
+	if c.index != s.index() || c.start != w.LogStart || !slices.Equal(c.lineage, l) {
+		end := s.index().Coverage(a.Between(w.LogStart, noLimit))
+		*c = cover{s.index(), l, w.LogStart, end}
 	}
 	return max(w.LogStart, min(c.end, w.HighWatermark))
-}
-
-// onCopied adds a finished segment to the index.
-func (s *state) onCopied(seg tiers.RemoteSegment) {
-	began := seg
-	began.State = tiers.CopyStarted
-	x, err := s.index.Apply(began)
-	if err == nil {
-		x, err = x.Apply(seg)
-	}
-	if err != nil {
-		s.log.Error("failed to add an uploaded segment to the in-memory index of remote segments; reloading the index from the control plane", "segment_id", seg.ID, "err", err)
-		s.reloader.stale = true
-		return
-	}
-	s.index = x
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
 // The simulation runs three nodes with one partition, a bucket and a control plane in one
@@ -399,12 +400,12 @@ func (m *member) onDisk() map[tiers.Offset]string {
 	defer drop()
 	out := map[tiers.Offset]string{}
 	for from := v.LocalLogStart; from < v.LogEnd; {
-		res, err := m.readLocal(v, ReadRequest{From: from, MaxBytes: 1 << 20, MinOne: true}, from, v.LogEnd)
+		res, err := m.reader.ReadLocal(&v.log, read.Request{From: from, MaxBytes: 1 << 20, MinOne: true}, from, v.LogEnd)
 		if err != nil {
 			m.t.Fatal(err)
 		}
 		maps.Copy(out, values(m.t, res.Records))
-		from = nextAfter(res.Records, v.LogEnd)
+		from = read.NextAfter(res.Records, v.LogEnd)
 	}
 	return part(out, v.LocalLogStart)
 }

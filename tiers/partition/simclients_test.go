@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -75,7 +76,7 @@ func (s *sim) consume(n tiers.NodeID) {
 	}
 	v, drop := m.pinned()
 	from := v.LogStart - 1 + tiers.Offset(s.rnd.IntN(int(v.LogEnd-v.LogStart)+3))
-	r := read(from)
+	r := readAt(from)
 	r.MaxBytes = 1 + s.rnd.IntN(900)
 	s.note("a consumer reads from %d at node %d", from, n)
 	s.reads = append(s.reads, reading{n, m.Owner, v, drop, r})
@@ -93,15 +94,15 @@ func (s *sim) response() {
 	}
 	s.reads = slices.Delete(s.reads, i, i+1)
 	defer r.drop()
-	res, err := r.by.readUnder(s.t.Context(), r.view, r.ReadRequest)
-	if stale := r.by.validate(r.view, r.ReadRequest, res); stale != nil {
+	res, err := r.by.reader.ReadUnder(s.t.Context(), &r.view.log, read.Request(r.ReadRequest))
+	if stale := r.by.reader.Validate(&r.view.log, read.Request(r.ReadRequest), res); stale != nil {
 		s.note("node %d rejects what was read from %d: %v", r.node, r.From, stale)
 		return
 	}
 	v := r.view
 	outside := r.From < v.LogStart || r.From > v.LogEnd
 	switch {
-	case r.by.movedSince(v, err):
+	case r.by.reader.MovedSince(&v.log, err):
 		return // Read tries again
 	case v.Epoch < s.epoch && (errors.Is(err, wal.ErrPruned) || tiers.KindOf(err) == tiers.HistoryChanged):
 		return // a later leader has pruned or purged the WAL

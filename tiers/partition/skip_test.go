@@ -28,7 +28,7 @@ func TestReadDoesNotSkipALargeBatch(t *testing.T) {
 			d.must(one("tail"))
 			d.runAll()
 			d.dropLocal(c.drop)
-			r := read(0)
+			r := readAt(0)
 			r.MaxBytes, r.MinOne = 1000, false
 			if res := mustRead(t, d.Owner, r); len(res.Records) != 0 {
 				t.Fatalf("offset 0 was skipped: got %d records", len(values(t, res.Records)))
@@ -67,7 +67,7 @@ func TestReadBeginsAtFrom(t *testing.T) {
 		d.dropLocal(rapid.SampledFrom(append(bounds, 0)).Draw(rt, "local start"))
 		end := d.View().HighWatermark
 		for at := range 8 {
-			r := read(tiers.Offset(rapid.IntRange(0, int(end)-1).Draw(rt, "from")))
+			r := readAt(tiers.Offset(rapid.IntRange(0, int(end)-1).Draw(rt, "from")))
 			r.MaxBytes, r.MinOne = rapid.IntRange(0, 5000).Draw(rt, "max"), rapid.Bool().Draw(rt, "min one")
 			res, err := d.Read(t.Context(), r)
 			if err != nil {

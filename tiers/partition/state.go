@@ -7,8 +7,13 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/metrics"
+	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -17,17 +22,19 @@ import (
 type environment struct {
 	id       Identity
 	place    string // names the partition in errors
+	opened   time.Time
 	cluster  string
 	bucket   bool // the node has an object store
 	now      func() time.Time
 	newID    func() tiers.SegmentID
 	jitter   func(time.Duration) time.Duration
 	log      hclog.Logger
-	metrics  *Metrics
+	metrics  *metrics.Set
 	full     func() error // returns an error while the disk is full
 	policies Policies     // nil if the node runs no policies
 	buffers  *local.Buffers
-	damage   *damageLog
+	damage   *repair.Log
+	progress *replication.Tracker // of the followers
 }
 
 // state is the mutable state of a partition in one leader epoch. Only the loop goroutine
@@ -45,12 +52,12 @@ type state struct {
 	diskErrorLogged map[string]time.Time // when a failure was last logged, by operation
 
 	// The remote tier.
-	index    *remoteindex.Index
-	indexErr error // why index omits some registry rows; nil if it has them all
+	catalog  *catalog.Catalog
 	cover    cover
-	lagGauge int64 // this partition's share of the upload lag gauge, in bytes
+	lagGauge metrics.Share // this partition's share of the upload lag gauge, in bytes
 
-	wal objectFirst
+	wal      objectFirst
+	erasures erasureState // the content of the erasure-checkpoint file
 
 	// Followers only.
 	leaderHighWatermark tiers.Offset
@@ -73,17 +80,12 @@ type state struct {
 	view *View // the last View published
 }
 
-// tokens are fencing tokens that show whether the state has changed since a job was planned (H2,
-// F3, F6).
-type tokens struct {
-	history     tiers.HistoryID
-	incarnation uint64
-	truncations uint64
-	epoch       tiers.LeaderEpoch
-}
+type tokens = view.Tokens
+
+const noLimit = view.NoLimit
 
 func (s *state) tokens() tokens {
-	return tokens{s.history, s.incarnation, s.local.Truncations(), s.id.Epoch}
+	return tokens{History: s.history, Incarnation: s.incarnation, Truncations: s.local.Truncations(), Epoch: s.id.Epoch}
 }
 
 // tools holds the immutable dependencies that a worker may use.
@@ -92,16 +94,14 @@ type tools struct {
 	cache    *remote.Cache
 	registry Registry
 	policies Policies
-	now      func() time.Time
-	may      func(context.Context) error                    // Deps.MayDelete
-	log      reader                                         // the partition's read path
-	scan     func(context.Context) (done func(), err error) // local.Disk.Scan
+	may      func(context.Context) error // Deps.MayDelete
+	reader   *read.Reader
 }
 
 func (o *Owner) tools() tools {
 	return tools{
 		owner: o,
-		cache: o.deps.Cache, registry: o.deps.Registry, policies: o.deps.Policies, now: o.deps.Now, may: o.deps.MayDelete, log: o, scan: o.deps.Disk.Scan,
+		cache: o.deps.Cache, registry: o.deps.Registry, policies: o.deps.Policies, may: o.deps.MayDelete, reader: o.reader,
 	}
 }
 
@@ -130,7 +130,7 @@ func (s *state) marks() tiers.Watermarks {
 	if s.sealed() {
 		return s.sealedMarks()
 	}
-	w := tiers.Watermarks{LogStart: s.authority().start, LocalLogStart: s.local.LocalLogStart(), LogEnd: s.local.LogEnd()}
+	w := tiers.Watermarks{LogStart: s.authority().Start, LocalLogStart: s.local.LocalLogStart(), LogEnd: s.local.LogEnd()}
 	safe := w.LogEnd
 	if s.config.Ack == AckFsync {
 		safe = s.local.Flushed()
@@ -148,8 +148,8 @@ func (s *state) sync() error {
 	if err := s.local.Commit(); err != nil {
 		return s.diskFailed("sync", err)
 	}
-	s.metrics.synced(s.now().Sub(began))
-	s.flusher.at = time.Time{}
+	s.metrics.SyncSeconds.Observe(s.now().Sub(began).Seconds())
+	s.flusher.synced()
 	return nil
 }
 
@@ -166,7 +166,7 @@ func (s *state) diskFailed(op string, err error) error {
 	}
 	if s.failed == nil {
 		s.failed = failed
-		s.metrics.disk(1)
+		s.metrics.Offline.Add(1)
 		s.stopActivities(failed)
 		s.log.Error("partition is offline until it is reopened: a failed disk operation left its on-disk state unknown", "op", op, "err", err)
 	}
@@ -188,27 +188,3 @@ func (s *state) logDiskError(op string, err error) {
 	s.diskErrorLogged[op] = now
 	s.log.Error("disk operation failed; the log is unchanged", "op", op, "err", err)
 }
-
-// backoff holds the number of consecutive failures and the time of the next attempt.
-type backoff struct {
-	failures int
-	at       time.Time // zero means immediately
-}
-
-// The bounds of the retry delay for uploads and deletions.
-const (
-	firstDelay = time.Second
-	maxDelay   = time.Minute
-)
-
-// next returns the backoff after one more failure.
-func (b backoff) next(now time.Time, jitter func(time.Duration) time.Duration) backoff {
-	delay := maxDelay
-	if b.failures < 6 {
-		delay = min(firstDelay<<b.failures, maxDelay)
-	}
-	return backoff{failures: b.failures + 1, at: now.Add(jitter(delay))}
-}
-
-// due reports whether the next attempt may start.
-func (b backoff) due(now time.Time) bool { return !now.Before(b.at) }

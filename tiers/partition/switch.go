@@ -51,7 +51,7 @@ func (o *Owner) Proposal() (p seal.Proposal, ready bool) {
 	p = seal.Proposal{LeaderEpoch: v.Epoch, Start: v.LogStart} // a leading gap stays reported (SEAL-L12)
 	switch o.id.Seal.Phase {
 	case seal.Pending:
-		p.To, p.Offset, ready = seal.Phase1, v.LogEnd, v.HighWatermark == v.LogEnd && v.indexComplete
+		p.To, p.Offset, ready = seal.Phase1, v.LogEnd, v.HighWatermark == v.LogEnd && v.log.IndexComplete
 	case seal.Phase1:
 		p.To, p.Offset, ready = seal.Phase2, o.id.Seal.Offset, v.RemoteEnd >= o.id.Seal.Offset
 	default:
@@ -67,7 +67,7 @@ func (o *Owner) EndsBatchAt(offset tiers.Offset) bool {
 	if v.Err != nil || offset < v.LocalLogStart || offset >= v.LocalLogEnd {
 		return v.Err == nil && offset == v.LocalLogEnd
 	}
-	records, _ := v.files.Read(offset, v.LocalLogEnd, 0, true, nil) // a failure leaves nothing to parse
+	records, _ := v.log.Files.Read(offset, v.LocalLogEnd, 0, true, nil) // a failure leaves nothing to parse
 	h, err := batch.Parse(records)
 	return err == nil && h.BaseOffset == offset
 }
@@ -116,7 +116,7 @@ func (o *Owner) awaitSuccessor(ctx context.Context, deadline time.Time) *Owner {
 // lagging followers can still fetch them. Config.SwitchHoldBytes limits what is kept.
 func (s *state) heldForFollowers() tiers.Offset {
 	from := noLimit
-	for _, r := range s.isr.others {
+	for _, r := range s.isr.followers() {
 		if s.id.Seal.Phase == seal.Phase1 && !r.InSync && r.Next < s.id.Seal.Offset {
 			from = min(from, r.Next)
 		}

@@ -74,7 +74,7 @@ func TestRowsAreNotReadWhileTheyAreMarked(t *testing.T) {
 	d.switchOff()
 	d.step((*state).onTick)
 	d.run("forget.check")
-	d.step(func(s *state) { s.reloader.stale = true })
+	d.step(func(s *state) { s.catalog.Invalidate() })
 	if !slices.Contains(d.points(), "remove.mark@0") || slices.Contains(d.points(), "index.reload@-1") {
 		t.Fatalf("jobs %v", d.points())
 	}
@@ -84,9 +84,8 @@ func TestRowsAreNotReadWhileTheyAreMarked(t *testing.T) {
 	d.run("start.raise")
 	<-response
 	d.run("remove.drop")
-	d.run("remove.row")
-	if slices.Contains(d.points(), "remove.mark@2") {
-		t.Fatalf("rows are marked while they are read: %v", d.points())
+	if slices.Contains(d.points(), "remove.mark@2") || slices.Contains(d.points(), "remove.row@0") {
+		t.Fatalf("rows are written while they are read: %v", d.points())
 	}
 	d.step(reload.run(t.Context(), d.tools()).on)
 	d.runAll()

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -14,6 +15,14 @@ type flusher struct {
 }
 
 func (fl *flusher) nextDeadline(*state) time.Time { return fl.at }
+
+func (fl *flusher) written(s *state) {
+	if fl.at.IsZero() {
+		fl.at = s.now().Add(s.config.FlushEvery)
+	}
+}
+
+func (fl *flusher) synced() { fl.at = time.Time{} }
 
 func (fl *flusher) tick(s *state, now time.Time) {
 	if !fl.at.IsZero() && !now.Before(fl.at) {
@@ -48,7 +57,7 @@ func (ex *producerExpirer) tick(s *state, now time.Time) {
 // segmentRoller closes the active segment of an idle partition when it reaches segment.ms.
 type segmentRoller struct {
 	noActivity
-	retry backoff
+	retry jobs.Backoff
 
 	// The last result of uploadJitter, which is called for every append, and its inputs.
 	jitter, jitterAge time.Duration
@@ -75,8 +84,8 @@ func (ro *segmentRoller) nextDeadline(s *state) time.Time {
 		first = a.Modified
 	}
 	due := first.Add(s.rollLimits().Age)
-	if due.Before(ro.retry.at) {
-		return ro.retry.at
+	if due.Before(ro.retry.At) {
+		return ro.retry.At
 	}
 	return due
 }
@@ -87,8 +96,8 @@ func (ro *segmentRoller) tick(s *state, now time.Time) {
 		return
 	}
 	if plan.Roll(localFact(s.local.Active()), plan.Incoming{}, s.rollLimits(), now) != plan.Stay && s.onRoll() == nil {
-		ro.retry = backoff{}
+		ro.retry = jobs.Backoff{}
 		return
 	}
-	ro.retry = ro.retry.next(now, s.jitter)
+	ro.retry = ro.retry.Next(now, s.jitter)
 }

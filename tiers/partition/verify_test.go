@@ -29,7 +29,7 @@ func (r *cleanRig) flipSecondSegment() {
 
 func (r *cleanRig) removeSecondObject(key func(tiers.RemoteSegment) string) {
 	v := r.o.View()
-	p, _ := v.index.Find(2, v.authority.readable())
+	p, _ := v.log.Index.Find(2, v.log.Readable())
 	r.must(r.bucket.Delete(r.t.Context(), key(p.Segment)))
 }
 
@@ -123,7 +123,7 @@ func TestRepairDoesNotUndoCompaction(t *testing.T) {
 			r.repair("after compaction")
 			r.tier = "remote"
 			r.write("|")
-			res, err := r.o.Read(r.t.Context(), read(2))
+			res, err := r.o.Read(r.t.Context(), readAt(2))
 			r.must(err)
 			if _, back := values(r.t, res.Records)[2]; back {
 				r.t.Error("the deleted value is served again")
@@ -154,7 +154,7 @@ func TestCompactionNeitherCausesNorHidesMissingOffsets(t *testing.T) {
 		r.must(r.fs.Remove(secondSegment))
 		r.restart()
 		r.compact()
-		if _, err := r.o.Read(r.t.Context(), read(2)); err == nil || len(r.o.Damage()) != 1 {
+		if _, err := r.o.Read(r.t.Context(), readAt(2)); err == nil || len(r.o.Damage()) != 1 {
 			r.t.Fatalf("read: %v, damage: %+v", err, r.o.Damage())
 		}
 		r.repair("the removed segment")

@@ -10,6 +10,9 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 )
 
 // LookForCopies verifies the remote copy of every local segment and schedules missing ones for
@@ -19,35 +22,31 @@ func (o *Owner) LookForCopies(ctx context.Context) error {
 	const op = "verify remote segments"
 	checked := map[tiers.SegmentID]bool{}
 	for {
-		var j verifyCopiesJob
-		var failed error
-		if err := o.do(ctx, op, func(s *state) { j, failed = s.evictor.nextAudit(s, op, checked) }); err != nil || failed != nil {
-			return errors.Join(err, failed)
-		}
-		if len(j.pieces) == 0 {
-			return nil
+		j, err := query(ctx, o, op, func(s *state) (verifyCopiesJob, error) { return s.evictor.nextAudit(s, op, checked) })
+		if err != nil || len(j.pieces) == 0 {
+			return err
 		}
 		r := j.verify(ctx, o.tools())
-		if r.late {
+		if r.Late {
 			continue
 		}
-		for _, p := range r.pieces[:r.seen] {
+		for _, p := range r.pieces[:r.Seen] {
 			checked[p.Segment.ID] = true
 		}
 		switch {
-		case r.err == nil:
+		case r.Err == nil:
 			continue
-		case !errors.Is(r.err, errGone):
-			return tiers.E(remoteKind(r.err), op, o.place, "%w", r.err)
+		case !errors.Is(r.Err, upload.ErrGone):
+			return tiers.E(fault.ReadKind(r.Err), op, o.place, "%w", r.Err)
 		}
-		gone := r.pieces[r.seen].Segment
-		err := o.do(ctx, op, func(s *state) {
-			row, ok := s.index.Get(gone.ID)
+		gone := r.pieces[r.Seen].Segment
+		err = o.do(ctx, op, func(s *state) {
+			row, ok := s.index().Get(gone.ID)
 			if s.offline() != nil || r.tokens != s.tokens() || !ok || row.State != tiers.CopyFinished {
 				return // the next round checks the segment again if it still exists
 			}
 			checked[gone.ID] = true
-			s.evictor.handleMissingCopy(s, gone, r.err, r.localErr)
+			s.evictor.handleMissingCopy(s, gone, r.Err, r.LocalErr)
 		})
 		if err != nil {
 			return err
@@ -60,13 +59,13 @@ func (*localEvictor) nextAudit(s *state, op string, checked map[tiers.SegmentID]
 	if err := s.checkLeader(op); err != nil {
 		return verifyCopiesJob{}, err
 	}
-	if !s.bucket || s.indexIncomplete() {
+	if !s.bucket || !s.catalog.Complete() {
 		return verifyCopiesJob{}, tiers.E(tiers.RemoteUnavailable, op, s.place, "remote segment metadata is unavailable")
 	}
 	v := s.view
 	j := verifyCopiesJob{tokens: s.tokens(), name: s.id.Name, view: v, onDisk: s.local.Segments()}
-	for row := range s.index.All() {
-		from, end := remoteindex.SafeRange(row, v.authority.readable())
+	for row := range s.index().All() {
+		from, end := remoteindex.SafeRange(row, v.log.Readable())
 		if row.State != tiers.CopyFinished || checked[row.ID] || end <= max(from, v.LocalLogStart) {
 			continue
 		}
@@ -75,7 +74,7 @@ func (*localEvictor) nextAudit(s *state, op string, checked map[tiers.SegmentID]
 			break
 		}
 	}
-	if len(j.pieces) == 0 && slices.ContainsFunc(s.deleter.list, func(d *obsoleteSegment) bool { return d.reason == reasonGone && d.phase == unmarked }) {
+	if len(j.pieces) == 0 && slices.ContainsFunc(s.catalog.Deletions(), func(d *catalog.Obsolete) bool { return d.Reason == catalog.ReasonGone && d.Phase == catalog.Unmarked }) {
 		return j, tiers.Unlabeled(tiers.RemoteUnavailable, tiers.E(tiers.Other, op, s.place, "the control plane still lists a segment that is missing from the bucket; retry after the node has removed that entry"))
 	}
 	return j, nil

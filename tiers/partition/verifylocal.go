@@ -16,12 +16,12 @@ func (s *state) verifyLocalSegments(o opening) error {
 	if !s.id.alone() {
 		return nil
 	}
-	truth := s.authority().whole()
+	truth := s.authority().Whole()
 	below, why := plan.Mistrust(localFacts(s.local.Segments()), s.wholeCopies(), truth)
 	if below == 0 {
 		return nil
 	}
-	if cover := s.index.Coverage(s.authority().between(max(truth.Start, s.local.LocalLogStart()), truth.Bound)); cover < below {
+	if cover := s.index().Coverage(s.authority().Between(max(truth.Start, s.local.LocalLogStart()), truth.Bound)); cover < below {
 		return tiers.E(tiers.StorageFailed, "open", s.place,
 			"%s: files of the partition were removed or replaced, and the bucket has the log only up to offset %d: restore the files", why, cover)
 	}
@@ -58,13 +58,13 @@ func (s *state) checkRows() error {
 	if !s.id.alone() {
 		return nil
 	}
-	start, begins := max(s.authority().start, s.id.LogStart), s.local.LocalLogStart()
-	for row := range s.index.All() {
+	start, begins := max(s.authority().Start, s.id.LogStart), s.local.LocalLogStart()
+	for row := range s.index().All() {
 		from, end := max(row.Base, start), min(row.End, begins)
 		if row.State != tiers.CopyStarted || from >= end {
 			continue
 		}
-		if s.index.Coverage(s.authority().between(from, end)) < end && !s.local.IsSetAside(row.Base) {
+		if s.index().Coverage(s.authority().Between(from, end)) < end && !s.local.IsSetAside(row.Base) {
 			return tiers.E(tiers.StorageFailed, "open", s.place,
 				"offsets [%d,%d) were evicted from disk, but their upload is not recorded: the control plane is older than the "+
 					"local log; stop the node and run `strandline rebuild --in-place`", from, end)
@@ -79,13 +79,13 @@ func (s *state) hidesRemote(l tiers.Lineage, first tiers.Offset) bool {
 	if s.sealed() {
 		return false
 	}
-	if tail, ok := plan.NewestSegment(s.index, first); ok && !s.id.inSync() && tail.Epochs.EpochFor(first-1) > l.EpochFor(first) {
+	if tail, ok := plan.NewestSegment(s.index(), first); ok && !s.id.inSync() && tail.Epochs.EpochFor(first-1) > l.EpochFor(first) {
 		return false // the follower missed an epoch, and its first fetch truncates the log
 	}
 	truth := remoteindex.Truth{Lineage: l, Start: s.id.LogStart, Bound: first}
-	for row := range s.index.All() {
+	for row := range s.index().All() {
 		if _, end := remoteindex.SafeRange(row, truth); row.State == tiers.CopyFinished && end < min(row.End, first) {
-			if _, where := s.index.Find(end, truth); where == remoteindex.NoCover {
+			if _, where := s.index().Find(end, truth); where == remoteindex.NoCover {
 				return true
 			}
 		}

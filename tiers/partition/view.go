@@ -4,15 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/plan"
-	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // View is an immutable snapshot of a partition's state.
@@ -34,23 +30,14 @@ type View struct {
 	LocalLogEnd tiers.Offset
 	WAL         WALView // zero unless the partition is sealed
 
-	wal           *wal.Log // nil unless the partition is sealed
-	indexComplete bool
+	log view.View // what the packages that work outside the loop see
 
-	authority    authority     // state.authority when the View was made
-	localLineage tiers.Lineage // of the local log
-	outdatedEnd  tiers.Offset  // local records below it missed a compaction
-	erasures     erasureLevels
-	recopying    bool           // see state.recopying
-	electable    []tiers.NodeID // the followers that are in the ISR or joining it
-
-	tokens tokens             // of the state that the View reflects
-	files  *files             // of the local tier; nil once Err is set
-	index  *remoteindex.Index // of the remote tier; never changed
-	tiered bool               // uploads are enabled
-	lagged bool               // remote storage is enabled, even if uploads are paused
-	blank  bool               // see state.blank
-	lag    Lag
+	erasures  erasureLevels
+	recopying bool           // see state.recopying
+	electable []tiers.NodeID // the followers that are in the ISR or joining it
+	lagged    bool           // remote storage is enabled, even if uploads are paused
+	blank     bool           // see state.blank
+	lag       Lag
 }
 
 // CopyTrouble describes ongoing upload failures. It is absent from a View while uploads succeed
@@ -60,109 +47,72 @@ type CopyTrouble struct {
 	Err   error     // the first failure
 }
 
-// files counts the Views and readers that use one local.Snapshot. A reader that has just loaded a
-// View holds no reference yet, and the loop may release the last one concurrently. The reader
-// therefore increments only a nonzero count, and otherwise reloads the View: the count reaches
-// zero only after a newer one is stored.
-type files struct {
-	*local.Snapshot
-	shares atomic.Int64
-}
+// latest is the view.Source of the partition.
+func (o *Owner) latest() *view.View { return &o.View().log }
 
-// newFiles takes ownership of the caller's reference to snap.
-func newFiles(snap *local.Snapshot) *files {
-	f := &files{Snapshot: snap}
-	f.shares.Store(1)
-	return f
-}
-
-// share takes a reference. It returns false if the last reference was already released.
-func (f *files) share() bool {
-	for {
-		n := f.shares.Load()
-		if n == 0 {
-			return false
-		}
-		if f.shares.CompareAndSwap(n, n+1) {
-			return true
-		}
-	}
-}
-
-// drop releases a reference. The last one releases the snapshot.
-func (f *files) drop() {
-	switch n := f.shares.Add(-1); {
-	case n == 0:
-		f.Release()
-	case n < 0:
-		panic("partition: a segment snapshot was released more often than it was retained")
-	}
-}
-
-// pinned returns the latest View with a reference to its files, which the caller releases with
-// drop. A View without files has Err set.
+// pinned returns the latest View with a reference to its files, which the caller releases with drop.
 func (o *Owner) pinned() (v *View, drop func()) {
-	for {
-		v := o.view.Load()
-		if v.files == nil {
-			return v, func() {}
-		}
-		if v.files.share() {
-			return v, v.files.drop
-		}
-	}
+	log, drop := view.Source(o.latest).Pin()
+	return outer(log), drop
+}
+
+// outer returns the View that contains log.
+func outer(log *view.View) *View {
+	v, _ := log.Outer.(*View)
+	return v
 }
 
 // LocalBytes returns the size on disk, or zero while offline, without waiting for the loop.
 func (o *Owner) LocalBytes() int64 {
 	v, drop := o.pinned()
 	defer drop()
-	if v.files == nil {
+	if v.log.Files == nil {
 		return 0
 	}
-	return v.files.Bytes()
+	return v.log.Files.Bytes()
 }
 
 // RemoteBytes returns the readable size in the bucket without waiting for the loop.
 func (o *Owner) RemoteBytes() int64 {
 	v := o.View()
-	if v.index == nil {
+	if v.log.Index == nil {
 		return 0
 	}
-	_, n := v.index.Readable()
+	_, n := v.log.Index.Readable()
 	return n
 }
 
 // onView builds a View of the current state, or returns nil if it would equal the last one. The
 // caller stores the View and then calls onPublished.
 func (s *state) onView() *View {
-	v := &View{History: s.history, Epoch: s.id.Epoch, Err: s.offline(), Copying: s.uploader.trouble, Gone: s.evictor.gone, Hold: s.policy.hold}
+	v := &View{History: s.history, Epoch: s.id.Epoch, Err: s.offline(), Copying: s.uploader.stall(), Gone: s.evictor.lastGone(), Hold: s.policy.failure()}
+	log := &v.log
 	if v.Err == nil {
-		v.Watermarks, v.index = s.marks(), s.index
-		v.CompactionErr = s.cleaner.last.Err
-		v.authority = s.authority()
-		v.Lineage, v.localLineage = v.authority.lineage, s.local.Lineage()
-		v.files, v.tiered, v.tokens, v.blank = s.onFiles(), s.tiered(), s.tokens(), s.blank
-		v.LocalLogEnd, v.wal, v.indexComplete = s.local.LogEnd(), s.wal.log, s.indexErr == nil
-		v.outdatedEnd, v.erasures = s.outdatedEndFor(v), s.cleaner.erasures.erasureLevels
-		v.electable, v.recopying = s.isr.electable(), s.recopying(v.LogStart)
-		v.WAL = WALView{s.wal.status.Start, s.wal.status.Bytes, cmp.Or(s.consolidator.err, s.pruner.err)}
-		v.lag, v.InSync = s.onLag(v), s.isr.inSync()
-		if v.lag.Segments == 0 || !v.tiered {
+		*log = view.View{
+			Watermarks: s.marks(), Tokens: s.tokens(), Compacted: s.config.Compaction.On,
+			Files: s.onFiles(), LocalLineage: s.local.Lineage(), LocalLogEnd: s.local.LogEnd(),
+			Index: s.index(), IndexComplete: s.catalog.Invalid() == nil, Tiered: s.tiered(),
+		}
+		log.Authority, log.WAL, log.WALStart = s.authority(), s.wal.log, s.wal.status.Start // after marks, which updates them
+		log.OutdatedEnd = s.outdatedEndFor(log)
+		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
+		v.erasures, v.electable, v.recopying = s.erasures.erasureLevels, s.isr.electable(), s.recopying(v.LogStart)
+		v.WAL = WALView{log.WALStart, s.wal.status.Bytes, cmp.Or(s.consolidator.failure(), s.pruner.failure())}
+		v.CompactionErr = s.cleaner.failure()
+		v.lag, v.InSync, v.Held = s.onLag(v), s.isr.inSync(), s.retention.heldAbove(v.LogStart)
+		if v.lag.Segments == 0 || !log.Tiered {
 			s.uploader.clearStall(s)
 			v.Copying = nil
 		}
-		if h := s.retention.held; h != nil && h.Next > v.LogStart {
-			v.Held = h
-		}
 		s.local.SetHighWatermark(min(v.HighWatermark, v.LocalLogEnd))
-	} else if s.view != nil {
-		v.Watermarks, v.Lineage, v.index = s.view.Watermarks, s.view.Lineage, s.view.index
-		v.authority, v.localLineage = s.view.authority, s.view.localLineage
-		if s.ended == nil {
-			v.lag = s.view.lag // uploads have stopped, but the backlog remains
+	} else if old := s.view; old != nil {
+		*log = view.View{Watermarks: old.Watermarks, Authority: old.log.Authority, LocalLineage: old.log.LocalLineage, Index: old.log.Index}
+		if v.Watermarks = old.Watermarks; s.ended == nil {
+			v.lag = old.lag // uploads have stopped, but the backlog remains
 		}
 	}
+	v.Lineage = log.Lineage
+	log.Outer, log.Place, log.Epoch, log.Leads, log.Err = v, s.place, v.Epoch, s.id.Leads(), v.Err
 	if s.view != nil && s.view.same(v) {
 		return nil
 	}
@@ -171,13 +121,13 @@ func (s *state) onView() *View {
 
 // onFiles returns the files of the last View, or those of a new snapshot if the
 // log has changed its segments.
-func (s *state) onFiles() *files {
+func (s *state) onFiles() *view.Files {
 	snap := s.local.Snapshot()
-	if s.view != nil && s.view.files != nil && s.view.files.Snapshot == snap {
+	if s.view != nil && s.view.log.Files != nil && s.view.log.Files.Snapshot == snap {
 		snap.Release() // the loop already holds a reference
-		return s.view.files
+		return s.view.log.Files
 	}
-	return newFiles(snap)
+	return view.NewFiles(snap)
 }
 
 // onPublished records that v is published and releases the loop's reference to files that only
@@ -185,19 +135,19 @@ func (s *state) onFiles() *files {
 func (s *state) onPublished(v *View) {
 	old := s.view
 	s.view = v
-	s.metrics.lag(&s.lagGauge, v.lag.Bytes)
-	if old != nil && old.files != nil && old.files != v.files {
-		old.files.drop()
+	s.lagGauge.Set(s.metrics.CopyLag, v.lag.Bytes)
+	if old != nil && old.log.Files != nil && old.log.Files != v.log.Files {
+		old.log.Files.Drop()
 	}
 }
 
 // same reports whether v and w are indistinguishable to a reader.
 func (v *View) same(w *View) bool {
-	return v.Watermarks == w.Watermarks && v.tokens == w.tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
+	return v.Watermarks == w.Watermarks && v.log.Tokens == w.log.Tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
 		v.LocalLogEnd == w.LocalLogEnd && v.WAL == w.WAL && v.erasures == w.erasures && v.recopying == w.recopying && slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) &&
-		v.files == w.files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.tiered == w.tiered && v.blank == w.blank && v.lag == w.lag && v.index == w.index &&
-		v.authority.equal(w.authority) && slices.Equal(v.localLineage, w.localLineage)
+		v.log.Files == w.log.Files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.log.Tiered == w.log.Tiered && v.blank == w.blank && v.lag == w.lag && v.log.Index == w.log.Index &&
+		v.log.Compacted == w.log.Compacted && v.log.Equal(w.log.Authority) && slices.Equal(v.log.LocalLineage, w.log.LocalLineage)
 }
 
 // wakes reports whether the change from v to w must wake waiting fetches.
@@ -206,40 +156,8 @@ func (v *View) wakes(w *View) bool {
 		w.Epoch != v.Epoch || w.History != v.History || (w.Err != nil && v.Err == nil)
 }
 
-// subscribers are the channels of waiting fetches.
-type subscribers struct {
-	mu   sync.Mutex
-	next uint64
-	byID map[uint64]chan<- struct{}
-}
-
 // Subscribe sends to c, without blocking, when records are committed, the epoch changes or the
 // partition closes. The returned function unsubscribes.
 func (o *Owner) Subscribe(c chan<- struct{}) (cancel func()) {
-	s := &o.subs
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.byID == nil {
-		s.byID = make(map[uint64]chan<- struct{})
-	}
-	id := s.next
-	s.next++
-	s.byID[id] = c
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.byID, id)
-	}
-}
-
-// wake notifies every subscriber without blocking.
-func (s *subscribers) wake() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, c := range s.byID {
-		select {
-		case c <- struct{}{}:
-		default: // a notification is already pending
-		}
-	}
+	return o.subs.Add(c)
 }

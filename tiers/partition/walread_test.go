@@ -5,6 +5,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
 func TestTVN10FetchContinuesInTheWAL(t *testing.T) {
@@ -57,11 +58,11 @@ func TestI18ReadOfACrossingSegmentIsRevalidated(t *testing.T) {
 			o := r.a.Owner
 			v, drop := o.pinned()
 			defer drop()
-			res, err := o.readUnder(r.t.Context(), v, read(95))
+			res, err := o.reader.ReadUnder(r.t.Context(), &v.log, read.Request(readAt(95)))
 			r.must(err)
-			r.equal(nextAfter(res.Records, 0), 100)
+			r.equal(read.NextAfter(res.Records, 0), 100)
 			change(r)
-			wantKind(r.t, o.validate(v, read(95), res), kind)
+			wantKind(r.t, o.reader.Validate(&v.log, read.Request(readAt(95)), res), kind)
 			r.equal(r.readFrom(r.a, 100), 130)
 		})
 	}

@@ -1,0 +1,120 @@
+package cleaner
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// apply installs a round.
+//
+// If a rewrite is lost before its replacement is published, a rebuild falls back to its sources.
+// That is harmless while every record that it removed is still superseded. Replacements are
+// therefore published before a tombstone expires, and before and after a policy drops survivors.
+func (p *Pass) apply(ctx context.Context, round *Round) error {
+	erases := round.Records[PolicyDropped] > 0
+	if erases || round.Records[Expired] > 0 {
+		// The values that a tombstone supersedes were removed by the pass that stamped it.
+		since := p.Result.At.Add(-time.Duration(p.Rules.DeleteRetention) * time.Millisecond)
+		if p.hasPolicy() {
+			since = p.Result.At
+		}
+		if err := p.Host.Publish(ctx, since); err != nil {
+			return err
+		}
+	}
+	if err := p.rewrite(ctx, round); err != nil {
+		return err
+	}
+	if len(round.Erasable) > 0 {
+		p.eraseRound(ctx, round)
+	}
+	if erases || p.Retry && p.hasPolicy() {
+		return p.Host.Publish(ctx, p.Result.At)
+	}
+	return nil
+}
+
+// rewrite installs the groups of a round in offset order.
+func (p *Pass) rewrite(ctx context.Context, round *Round) error {
+	p.Progress.Phase.Store("rewriting")
+	for _, g := range round.Groups(p.SegmentBytes, p.Window.Milliseconds()) {
+		if err := p.rewriteGroup(ctx, round, g); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Pass) rewriteGroup(ctx context.Context, round *Round, g Group) error {
+	units := p.units[g.First:g.Next]
+	out, err := p.Host.NewCleaned(ctx, units[0].Base, units[len(units)-1].End)
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	aborted, err := round.Rewrite(g, func(b []byte) error { return cmp.Or(out.Append(b), p.throttle(ctx, len(b))) })
+	if err != nil {
+		return err
+	}
+	f, err := out.Finish(aborted)
+	if err != nil {
+		return err
+	}
+	var old []tiers.SegmentID
+	for _, u := range units {
+		for _, row := range u.rows {
+			old = append(old, row.ID)
+		}
+	}
+	if last := units[len(units)-1].pieces; len(old) > 0 {
+		source, err := p.Reader.OpenSegment(ctx, last[len(last)-1].Segment)
+		if err != nil {
+			return err
+		}
+		f.Producers = source.Producers()
+	}
+	if err := p.Host.Install(ctx, out, f, old); err != nil {
+		return err
+	}
+	for _, u := range units {
+		p.Result.BytesBefore += u.Size
+	}
+	p.Result.BytesAfter += f.Segment.Size
+	p.Result.Replaced += len(units)
+	p.Result.Written++
+	return nil
+}
+
+// eraseRound removes the records of round.Erasable from all replicas. After a failure they count as
+// deferred, and the pass continues to remove superseded records.
+func (p *Pass) eraseRound(ctx context.Context, round *Round) {
+	slices.Sort(round.Erasable)
+	if p.ErasureErr = p.Host.Erase(ctx, round.Erasable, round.End); p.ErasureErr != nil {
+		round.Defer()
+	}
+}
+
+// RemoveErased rewrites the segments below limit for an erasure of offsets, which lie below end. It
+// removes the other records of their keys to prepare the erasure, and otherwise those records.
+func (p *Pass) RemoveErased(ctx context.Context, offsets []tiers.Offset, end, limit tiers.Offset, prepare bool) error {
+	log, err := p.open(ctx, limit, false)
+	var round *Round
+	switch {
+	case err != nil || log.Start >= end:
+		return err
+	case len(log.Segments) == 0 || log.End() < end:
+		return tiers.E(tiers.CorruptMessage, "compact", p.Reader.Place, "a local segment below offset %d is corrupt or missing", end)
+	case prepare:
+		round, err = log.Superseded(offsets, end)
+	default:
+		round, err = log.Erase(offsets)
+	}
+	if err != nil {
+		return err
+	}
+	return p.rewrite(ctx, round)
+}

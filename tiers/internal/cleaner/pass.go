@@ -1,0 +1,206 @@
+package cleaner
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+// Host is the partition that a Pass compacts. Its methods fail once the log or its settings have
+// changed since the pass began (CMP-K6).
+type Host interface {
+	// Describe returns the units below limit, and sets the fields of log that depend on the state of
+	// the partition. With aged, it stops at the first unit that min.compaction.lag.ms protects.
+	Describe(ctx context.Context, log *Log, limit tiers.Offset, aged bool) ([]Unit, error)
+	// NewCleaned creates the temporary files of a rewrite.
+	NewCleaned(ctx context.Context, from, end tiers.Offset) (*local.Cleaned, error)
+	// Install replaces the local segments that out covers, after the remote segments old if there are any.
+	Install(ctx context.Context, out *local.Cleaned, f *local.SegmentFiles, old []tiers.SegmentID) error
+	// Publish records the committed replacements in the bucket, unless a pass did so after since.
+	Publish(ctx context.Context, since time.Time) error
+	// Erase removes the records at offsets, which lie below end, from all replicas.
+	Erase(ctx context.Context, offsets []tiers.Offset, end tiers.Offset) error
+	SaveCheckpoint(ctx context.Context, c Checkpoint) error
+}
+
+// Progress is written by a Pass and read by the partition's loop.
+type Progress struct {
+	Phase     atomic.Value // string
+	BytesRead atomic.Int64
+}
+
+// Compactor is a loaded compaction policy. The caller must Close it.
+type Compactor interface {
+	plugins.Compactor
+	Manifest() plugins.Manifest
+	Close()
+}
+
+// Pass is a compaction pass, a dry run or a step of an erasure. It belongs to one goroutine.
+type Pass struct {
+	Host     Host
+	Reader   *read.Reader
+	Progress *Progress
+
+	Rules          Log                                      // the fields of a Log that depend only on settings
+	Policy, Shadow func(context.Context) (Compactor, error) // either may be nil
+	PolicyInterval time.Duration                            // the longest time between passes with a policy; 0: no limit
+	SegmentBytes   int64
+	Window         time.Duration // see Round.Groups
+	MapBytes       int64
+	BytesPerSecond int64 // 0: no limit
+	Probation      bool  // the policy must not drop a survivor
+	Retry          bool  // the previous pass failed
+
+	Result     CompactionResult // the caller sets At
+	ErasureErr error            // why the replicas could not remove deleted keys together
+
+	units       []Unit   // of the current round
+	reasons     []string // of the policy
+	scanner     Scanner
+	throttledTo time.Time
+}
+
+func (p *Pass) hasPolicy() bool { return p.Policy != nil || p.Shadow != nil }
+
+// Run compacts the log in rounds, starting at a checkpoint.
+func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
+	due := int64(Never)
+	if p.hasPolicy() && p.PolicyInterval > 0 {
+		due = p.Result.At.UnixMilli() + p.PolicyInterval.Milliseconds()
+	}
+	var keys *KeyMap
+	for end, more := view.NoLimit, true; more; {
+		log, err := p.open(ctx, end, true)
+		if err != nil || len(log.Segments) == 0 {
+			return err
+		}
+		end = log.End()
+		from := min(max(checkpoint.FirstDirty, log.Start), end)
+		if keys == nil {
+			keys = p.newKeyMap(log, int64(end-from))
+		}
+		round, err := p.decide(ctx, log, keys, from)
+		if err != nil {
+			return err
+		}
+		if p.Result.Probation = p.Probation && round.Undeferred[PolicyDropped] > 0; p.Result.Probation {
+			round.Records = round.Undeferred
+			p.Result.add(round)
+			return nil
+		}
+		err = p.apply(ctx, round)
+		if p.Result.add(round); err != nil {
+			return err
+		}
+		// Another round continues with the records that did not fit the key map or the erasure.
+		more = round.End < end || len(round.Erasable) > 0 && round.Records[Unreplicated] > 0
+		due = min(due, round.Due)
+		if checkpoint.FirstDirty, checkpoint.Due = round.End, due; more || p.ErasureErr != nil {
+			checkpoint.Due = log.Now // resume after an interruption
+		}
+		if err := p.Host.SaveCheckpoint(ctx, checkpoint); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Pass) newKeyMap(log *Log, maxKeys int64) *KeyMap {
+	return NewKeyMap(p.MapBytes, maxKeys, log.Survivor)
+}
+
+// open describes the log below limit as it is now.
+func (p *Pass) open(ctx context.Context, limit tiers.Offset, aged bool) (log *Log, err error) {
+	log = new(p.Rules)
+	log.Aborted = map[int64][]local.AbortedTxn{}
+	if p.units, err = p.Host.Describe(ctx, log, limit, aged); err != nil || len(p.units) == 0 {
+		return log, err
+	}
+	for _, u := range p.units {
+		u.Read = func(visit func(batch.Batch) error) error { return p.read(ctx, u, visit) }
+		log.Segments = append(log.Segments, u.Segment)
+	}
+	v, drop := p.Reader.Latest.Pin()
+	defer drop()
+	if v.Files == nil {
+		return nil, v.Err
+	}
+	aborted, err := p.Reader.Aborted(ctx, v, v.LogStart, log.End())
+	for _, txn := range aborted {
+		log.Aborted[txn.ProducerID] = append(log.Aborted[txn.ProducerID], txn)
+	}
+	return log, err
+}
+
+// decide runs the read-only steps of a round.
+func (p *Pass) decide(ctx context.Context, log *Log, keys *KeyMap, from tiers.Offset) (*Round, error) {
+	if p.Policy != nil {
+		policy, err := p.Policy(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer policy.Close()
+		log.Policy, p.reasons = policy, policy.Manifest().Reasons
+	}
+	if p.Shadow != nil {
+		if shadow, err := p.Shadow(ctx); err != nil {
+			p.Result.ShadowErr = err
+		} else {
+			defer shadow.Close()
+			log.Shadow = shadow
+		}
+	}
+	if p.hasPolicy() {
+		p.Progress.Phase.Store("deciding")
+		return log.DecideAll(keys)
+	}
+	p.Progress.Phase.Store("mapping")
+	round, err := log.Map(keys, from)
+	if err != nil {
+		return nil, err
+	}
+	p.Progress.Phase.Store("deciding")
+	return round, round.Decide()
+}
+
+// Explain decides the first round and changes nothing. It lists the decisions about a key or an
+// offset, if one of them is not nil.
+func (p *Pass) Explain(ctx context.Context, key []byte, offset *tiers.Offset) error {
+	log, err := p.open(ctx, view.NoLimit, true)
+	if err != nil || len(log.Segments) == 0 {
+		return err
+	}
+	log.DryRun, log.Key, p.Result.End = true, key, log.End()
+	log.Replicated = log.Replicated && log.MaxErasable == 0 // a pass would run as many erasures as it needs
+	if offset != nil {
+		rec, found, err := log.Find(*offset)
+		if found && rec.Key == nil {
+			p.addDecision(Decision{Offset: rec.Offset, Timestamp: rec.Timestamp, Cause: Keyless})
+		}
+		if log.Key = rec.Key; err != nil || rec.Key == nil {
+			return err
+		}
+	}
+	maxKeys := int64(log.End() - log.Start)
+	if log.Key != nil {
+		maxKeys, log.MaxDropPercent = 1, 100
+		log.Explain = func(d Decision) {
+			if offset == nil || d.Offset == *offset {
+				p.addDecision(d)
+			}
+		}
+	}
+	round, err := p.decide(ctx, log, p.newKeyMap(log, maxKeys), log.Start)
+	if round != nil {
+		p.Result.add(round)
+	}
+	return err
+}

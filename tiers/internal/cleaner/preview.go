@@ -1,0 +1,79 @@
+package cleaner
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+const (
+	previewMapBytes  = 32 << 20 // small, because a preview runs beside the cleaner's own key map
+	previewReadBytes = 4 << 20
+)
+
+// Preview counts the records that Rules and Policy would remove from the whole log in the end. It
+// reads as a consumer does, and needs no Host.
+func (p *Pass) Preview(ctx context.Context) (CompactionCounts, error) {
+	v := p.Reader.Latest()
+	if v.Err != nil || v.LastStable <= v.LogStart {
+		return CompactionCounts{}, v.Err
+	}
+	log := new(p.Rules)
+	log.Start, log.Lineage, log.Aborted = v.LogStart, v.Lineage, map[int64][]local.AbortedTxn{}
+	log.MaxDropPercent, log.DryRun = 100, true
+	log.Segments = []Segment{{Base: v.LogStart, End: v.LastStable, Read: func(visit func(batch.Batch) error) error {
+		return p.readCommitted(ctx, log, visit)
+	}}}
+	if p.Policy != nil {
+		policy, err := p.Policy(ctx)
+		if err != nil {
+			return CompactionCounts{}, err
+		}
+		defer policy.Close()
+		log.Policy = policy
+	}
+	round, err := log.DecideAll(NewKeyMap(previewMapBytes, int64(v.LastStable-v.LogStart), log.Survivor))
+	if err != nil {
+		return CompactionCounts{}, err
+	}
+	n := round.Records
+	return CompactionCounts{
+		Kept: n[Latest] + n[PolicyKept] + n[Pinned], Superseded: n[Superseded],
+		Tombstones: n[Expired] + n[Retained], PolicyDropped: n[PolicyDropped],
+		Keyless: n[Keyless],
+	}, nil
+}
+
+// readCommitted visits the data batches of log, and adds the aborted transactions that it meets.
+func (p *Pass) readCommitted(ctx context.Context, log *Log, visit func(batch.Batch) error) error {
+	for from := log.Start; from < log.End(); {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		res, err := p.Reader.Read(ctx, read.Request{
+			From: from, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch,
+			MaxBytes: previewReadBytes, MinOne: true, Isolation: read.ReadCommitted,
+		})
+		if err != nil || len(res.Records) == 0 {
+			return err
+		}
+		for _, txn := range res.Aborted {
+			if known := log.Aborted[txn.ProducerID]; len(known) == 0 || known[len(known)-1].Last < txn.Last {
+				log.Aborted[txn.ProducerID] = append(known, txn)
+			}
+		}
+		for b, err := range batch.Split(res.Records) {
+			if err == nil && b.BaseOffset < log.End() && !b.Control() {
+				err = visit(b)
+			}
+			if err != nil {
+				return err
+			}
+			from = b.Next()
+		}
+	}
+	return nil
+}

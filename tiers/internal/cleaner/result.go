@@ -1,0 +1,71 @@
+package cleaner
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// CompactionCounts counts the records that a pass removed or left in place, by cause.
+type CompactionCounts struct {
+	Kept          int64 `json:"kept"`
+	Superseded    int64 `json:"superseded"`
+	Tombstones    int64 `json:"tombstones"`     // past their delete horizon, including transaction markers
+	PolicyDropped int64 `json:"policy_dropped"` // compaction without the policy would keep them
+	Keyless       int64 `json:"keyless"`
+	Unreadable    int64 `json:"unreadable"` // aborted or below the log start
+	Deferred      int64 `json:"deferred"`   // kept while another record of the key may remain on any replica (EC2)
+
+	// Pinned counts the deferred records whose removal would expose another record of their key.
+	Pinned int64 `json:"pinned,omitempty"`
+
+	ShadowDifferences int64 `json:"shadow_differences"`
+	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing (EC5)
+}
+
+// CompactionResult describes a pass or a dry run.
+type CompactionResult struct {
+	CompactionCounts
+	At                      time.Time
+	End                     tiers.Offset // records below it were examined
+	Replaced, Written       int          // segments
+	BytesBefore, BytesAfter int64        // of those segments
+	Records                 []RecordDecision
+	Err, ShadowErr          error
+}
+
+// RecordDecision explains what a pass would do with one record.
+type RecordDecision struct {
+	Offset          tiers.Offset
+	Timestamp       int64
+	Tombstone, Drop bool
+	Cause           string
+	Reason          string // given by the policy
+}
+
+func (r *CompactionResult) add(round *Round) {
+	n := round.Records
+	r.End, r.ShadowErr = round.End, cmp.Or(r.ShadowErr, round.ShadowErr)
+	r.Kept = n[Latest] + n[Retained] + n[PolicyKept] + n[Pinned] + n[Unreplicated] // every round starts at the log start
+	r.Superseded += n[Superseded]
+	r.Tombstones += n[Expired]
+	r.PolicyDropped += n[PolicyDropped]
+	r.Keyless += n[Keyless]
+	r.Unreadable += n[Unreadable]
+	r.Deferred, r.Pinned = n[Pinned]+n[Unreplicated], n[Pinned]
+	r.ShadowDifferences += round.ShadowDifferences
+}
+
+// maxExplained bounds the records of one key that ExplainCompaction returns.
+const maxExplained = 1000
+
+func (p *Pass) addDecision(d Decision) {
+	out := RecordDecision{Offset: d.Offset, Timestamp: d.Timestamp, Tombstone: d.Tombstone, Drop: d.Cause.Drops(), Cause: d.Cause.String()}
+	if d.Verdict != nil && int(d.Verdict.Reason) < len(p.reasons) {
+		out.Reason = p.reasons[d.Verdict.Reason]
+	}
+	if p.Result.Records = append(p.Result.Records, out); len(p.Result.Records) > maxExplained {
+		p.Result.Records = p.Result.Records[1:]
+	}
+}

@@ -1,0 +1,81 @@
+package read
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"slices"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// Aborted returns the aborted transactions that overlap [from, end) (R16). It reads the
+// transaction indexes of the remote segments from that offset on, until an entry's last stable
+// offset reaches end, and then those on disk. It skips segments whose row shows no aborted
+// transactions.
+func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
+	var found []local.AbortedTxn
+	for p := range v.Index.Pieces(from, min(v.LocalReadStart(), v.LastStable), v.Readable()) {
+		if !p.Segment.HasAborted {
+			continue
+		}
+		s, err := rd.OpenSegment(ctx, p.Segment)
+		if err != nil {
+			return nil, err
+		}
+		txns, complete, err := abortedIn(s.meta.TxnIndex, from, end)
+		if err != nil {
+			return nil, tiers.E(tiers.CorruptMessage, "read", remote.MetaKey(p.Segment), "%w", err)
+		}
+		found = append(found, txns...)
+		if complete {
+			return mergeAborted(found, nil), nil
+		}
+	}
+	onDisk, err := v.Files.Aborted(from, end)
+	if err != nil {
+		return nil, tiers.E(tiers.StorageFailed, "read", rd.Place, "list aborted transactions from offset %d: %w", from, err)
+	}
+	return mergeAborted(found, onDisk), nil
+}
+
+// txnEntry is the size of an entry of a .txnindex file: version, producer id,
+// first offset, last offset, last stable offset.
+const txnEntry = 2 + 4*8
+
+// abortedIn returns the entries of a transaction index that overlap [from, end). complete reports
+// that no later index can have an overlapping entry.
+func abortedIn(ix []byte, from, end tiers.Offset) (txns []local.AbortedTxn, complete bool, err error) {
+	if len(ix)%txnEntry != 0 {
+		return nil, false, tiers.E(tiers.CorruptMessage, "read transaction index", "", "the index size of %d bytes is not a multiple of the entry size", len(ix))
+	}
+	for ; len(ix) > 0; ix = ix[txnEntry:] {
+		if version := binary.BigEndian.Uint16(ix); version != 0 {
+			return nil, false, tiers.E(tiers.UnsupportedVersion, "read transaction index", "", "an entry has version %d, expected 0", version)
+		}
+		at := func(i int) int64 { return int64(binary.BigEndian.Uint64(ix[2+8*i:])) }
+		t := local.AbortedTxn{ProducerID: at(0), First: tiers.Offset(at(1)), Last: tiers.Offset(at(2)), LastStable: tiers.Offset(at(3))}
+		if t.Last >= from && t.First < end {
+			txns = append(txns, t)
+		}
+		if t.LastStable >= end {
+			return txns, true, nil
+		}
+	}
+	return txns, false, nil
+}
+
+func compareAborted(a, b local.AbortedTxn) int {
+	return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Last, b.Last), cmp.Compare(a.ProducerID, b.ProducerID))
+}
+
+// mergeAborted merges the aborted transactions of both tiers, without duplicates and ordered by
+// first offset (R16).
+func mergeAborted(remote, local []local.AbortedTxn) []local.AbortedTxn {
+	all := slices.Concat(remote, local)
+	slices.SortFunc(all, compareAborted)
+	return slices.Compact(all)
+}

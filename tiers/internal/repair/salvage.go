@@ -1,0 +1,147 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// segmentRecords is the possibly corrupt content of a segment in either tier.
+type segmentRecords struct {
+	io.ReaderAt
+	size      int64
+	offsets   local.Range
+	lineage   tiers.Lineage
+	truncated bool // the offsets after the last batch are lost, not compacted away
+}
+
+func localRecords(f *view.Files, o tiers.Offset, lineage tiers.Lineage) segmentRecords {
+	seg, r := f.Holding(o)
+	return segmentRecords{ReaderAt: r, size: seg.Size, offsets: local.Range{From: seg.Base, To: seg.Next}, lineage: lineage, truncated: f.Incomplete(o)}
+}
+
+// salvaged is the result of a scan.
+type salvaged struct {
+	lost    []local.Range
+	changed bool // the output differs from the input
+}
+
+// count returns the number of lost offsets.
+func (s salvaged) count() (n tiers.Offset) {
+	for _, r := range s.lost {
+		n += r.To - r.From
+	}
+	return n
+}
+
+// salvage passes every intact batch to write, which may be nil, and an empty batch for lost offsets.
+func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (out salvaged, err error) {
+	if write == nil {
+		write = func([]byte) error { return nil }
+	}
+	next := r.offsets.From
+	lost := func(l local.Range) error {
+		if out.changed, next = true, l.To; l.From == l.To {
+			return nil
+		}
+		out.lost = append(out.lost, l)
+		for _, e := range upload.SplitGap(r.lineage, l.From, l.To) {
+			if err := write(e.Batch()); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	err = local.Salvage(r, r.size, r.offsets, func(h batch.Header, b []byte) error {
+		if e := r.lineage.EpochFor(h.BaseOffset); e != tiers.NoEpoch && e != h.LeaderEpoch { // the CRC does not cover it
+			batch.Stamp(b, h.BaseOffset, e)
+			out.changed = true
+		}
+		next = h.Next()
+		return cmp.Or(ctx.Err(), write(b))
+	}, lost)
+	if err == nil && r.truncated {
+		err = lost(local.Range{From: next, To: r.offsets.To})
+	}
+	return out, err
+}
+
+// rewrite writes the result of salvage to temporary files and passes them to install. It fails if
+// it loses other offsets than the earlier scan, so that one bad read cannot discard a record.
+func (r segmentRecords) rewrite(ctx context.Context, v *view.View, id tiers.SegmentID, scanned salvaged, install func(*local.Cleaned, *local.SegmentFiles) error) error {
+	const op = "rewrite segment"
+	out, err := v.Files.NewCleaned(r.offsets.From, r.offsets.To, id)
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	again, err := r.salvage(ctx, func(b []byte) error {
+		if h, _ := batch.Parse(b); h.Transactional() {
+			return tiers.E(tiers.InvalidRequest, op, "", "a segment with transactional records cannot be repaired")
+		}
+		return out.Append(b)
+	})
+	if err != nil {
+		return err
+	}
+	if !slices.Equal(again.lost, scanned.lost) {
+		return tiers.E(tiers.StorageFailed, op, "", "two reads of the segment returned different bytes; try again")
+	}
+	f, err := out.Finish(nil)
+	if err != nil {
+		return err
+	}
+	return install(out, f)
+}
+
+// inspect scans a local segment and describes its corruption.
+func (r segmentRecords) inspect(ctx context.Context) (out []Damage, found salvaged, err error) {
+	switch found, err = r.salvage(ctx, nil); {
+	case fault.Interrupted(err):
+	case err != nil:
+		out = append(out, localDamage(r.offsets, err.Error()))
+	case len(found.lost) > 0:
+		for _, lost := range found.lost {
+			reason := fmt.Sprintf("the local segment at offset %d is corrupt", r.offsets.From)
+			if r.truncated && lost.To == r.offsets.To {
+				reason = "a local segment file was removed or truncated"
+			}
+			out = append(out, localDamage(lost, reason))
+		}
+	case found.changed:
+		out = append(out, localDamage(r.offsets, "the segment has bytes outside of any batch, or a batch with a wrong leader epoch; no record is lost"))
+	}
+	for i := range out {
+		out[i].scanned, out[i].lost = true, err == nil && len(found.lost) > 0
+	}
+	return out, found, err
+}
+
+// UploadLocal uploads the offsets of seg from the local log. If corruption is why that fails, it
+// returns the damage too.
+func UploadLocal(ctx context.Context, bucket remote.Bucket, seg *upload.Segment, files *view.Files) (damage []Damage, err error) {
+	if !files.Share() {
+		return nil, tiers.E(tiers.Closed, "upload", seg.Name.String(), "the partition was closed")
+	}
+	defer files.Drop()
+	f, err := files.FilesOf(local.Range{From: seg.Row.Base, To: seg.Row.End})
+	if err != nil {
+		err = tiers.E(tiers.StorageFailed, "open segment", seg.Name.String(), "segment at offset %d: %w", seg.Row.Base, err)
+	} else {
+		err = seg.Put(ctx, bucket, f)
+	}
+	if kind := tiers.KindOf(err); kind == tiers.CorruptMessage || kind == tiers.StorageFailed {
+		damage, _, _ = localRecords(files, seg.Row.Base, seg.Lineage).inspect(ctx) // an error is part of the damage
+	}
+	return damage, err
+}

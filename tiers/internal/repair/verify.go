@@ -1,0 +1,331 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+const (
+	opVerify = "verify"
+	// One call of Verify returns after this many segments or bytes, so that callers can show progress.
+	verifyPageSegments = 100
+	verifyPageBytes    = 1 << 30
+)
+
+func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error {
+	p.logGivenUp([]local.Range{h})
+	if h.From == v.LogStart {
+		_, err := p.DeleteRecords(ctx, h.To)
+		return err
+	}
+	if p.Cache == nil {
+		return tiers.E(tiers.RemoteUnavailable, "accept loss", p.Latest().Place, "this node was started without its bucket: configure the bucket setting and restart it")
+	}
+	for _, l := range upload.SplitGap(v.Lineage, h.From, h.To) {
+		if err := p.Upload(ctx, v, l.Row(tiers.RemoteSegment{}), l.Files()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Pass) logGivenUp(lost []local.Range) {
+	for _, r := range lost {
+		p.Damage.log.Error("skipping lost records because the operator accepted the loss", "from_offset", r.From, "end_offset", r.To)
+	}
+}
+
+// Host is the partition that a Pass repairs. The methods that take a View fail if the log was
+// truncated or replaced since.
+type Host interface {
+	// Admit returns an error unless this node leads the partition.
+	Admit(v *view.View) error
+	CopyAll(ctx context.Context) error
+	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
+	// Upload stores f as a new remote segment that reads prefer to like.
+	Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error
+	// CloseActive rolls the active segment.
+	CloseActive(ctx context.Context, v *view.View) error
+	// Swap replaces the local segment that v has at base.
+	Swap(ctx context.Context, v *view.View, base tiers.Offset, c *local.Cleaned) error
+	// Reconsolidate truncates the local log, which the WAL then fills again.
+	Reconsolidate(ctx context.Context, v *view.View, from tiers.Offset) error
+}
+
+// Pass is one pass over the segments of a partition. Verify and AcceptLoss both repair what another
+// copy can restore, but only AcceptLoss replaces offsets by empty batches.
+type Pass struct {
+	Host
+	Latest view.Source
+	Damage *Log
+	Cache  *remote.Cache // nil if the node has no bucket
+	NewID  func() tiers.SegmentID
+
+	deep       bool
+	accept     bool // only reported damage is checked, and lost offsets are given up
+	replicated bool // another in-sync replica may have the lost local records
+	reupload   bool // a local segment has become due for upload
+	out        Verified
+}
+
+// Verified is the result of one call of Verify.
+type Verified struct {
+	Segments int          // counts a segment once for each tier in which it was checked
+	Bytes    int64        // record bytes read
+	Repairs  []string     // descriptions of the repairs
+	Next     tiers.Offset // where to continue, or NoOffset at the end of the log
+}
+
+// Verify checks one page of segments, starting at an offset.
+func (p *Pass) Verify(ctx context.Context, from tiers.Offset, deep bool) (Verified, error) {
+	p.deep = deep
+	err := p.run(ctx, from)
+	return p.out, err
+}
+
+// AcceptLoss repairs the reported damage and gives up the offsets that no copy can restore.
+func (p *Pass) AcceptLoss(ctx context.Context, replicated bool) error {
+	p.accept, p.replicated = true, replicated
+	if err := p.run(ctx, 0); err != nil {
+		return err
+	}
+	v := p.Latest()
+	for _, h := range v.Holes() {
+		if err := p.fillHole(ctx, v, h); err != nil {
+			return err
+		}
+	}
+	for _, d := range p.damage() {
+		if d.Tier != tierLocal || !p.Latest().Uploaded(d.From, d.End) {
+			return tiers.E(tiers.Conflict, "accept loss", p.Latest().Place, "offsets [%d,%d) were not skipped because an intact copy may exist; restore it, or delete the records up to the end of the range with `strandline topic trim`: %s", d.From, d.End, d.Reason)
+		}
+	}
+	return nil
+}
+
+func (p *Pass) damage() []Damage { return p.Damage.Current(p.Latest()) }
+
+// verifyTarget is a local segment, or a remote one if row is set.
+type verifyTarget struct {
+	base, end tiers.Offset
+	row       *tiers.RemoteSegment
+}
+
+// targets lists the segments that start at or after from. A remote copy precedes its local segment.
+func (p *Pass) targets(from tiers.Offset) (out []verifyTarget, err error) {
+	v, drop := p.Latest.Pin()
+	defer drop()
+	if err := p.Admit(v); err != nil {
+		return nil, err
+	}
+	for row := range v.Index.All() {
+		if row.Base >= from {
+			out = append(out, verifyTarget{row.Base, row.End, &row})
+		}
+	}
+	if len(out) > 0 && p.Cache == nil {
+		return nil, tiers.E(tiers.RemoteUnavailable, opVerify, p.Latest().Place, "this node was started without its bucket: configure the bucket setting and restart it")
+	}
+	for _, seg := range v.Files.Segments() {
+		if seg.Base >= from && seg.Next > seg.Base {
+			out = append(out, verifyTarget{base: seg.Base, end: seg.Next})
+		}
+	}
+	slices.SortStableFunc(out, func(a, b verifyTarget) int { return cmp.Compare(a.base, b.base) })
+	return out, nil
+}
+
+func (p *Pass) run(ctx context.Context, from tiers.Offset) error {
+	targets, err := p.targets(from)
+	if err != nil {
+		return err
+	}
+	known := p.damage()
+	p.out.Next = tiers.NoOffset
+	for i, t := range targets {
+		if !p.accept && (p.out.Segments >= verifyPageSegments || p.out.Bytes >= verifyPageBytes) && t.base > targets[i-1].base {
+			p.out.Next = t.base
+			break
+		}
+		deep := p.deep || slices.ContainsFunc(known, func(d Damage) bool { return d.overlaps(t.base, t.end) })
+		if err := p.check(ctx, t, deep); err != nil {
+			return tiers.E(fault.WriteKind(err), opVerify, p.Latest().Place, "segment [%d,%d): %w", t.base, t.end, err)
+		}
+	}
+	if p.reupload && p.Latest().Tiered {
+		if err := p.CopyAll(ctx); err != nil && len(p.damage()) == 0 { // remaining damage makes it fail
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Pass) check(ctx context.Context, t verifyTarget, deep bool) error {
+	v, drop := p.Latest.Pin()
+	defer drop()
+	switch {
+	case v.Err != nil:
+		return v.Err
+	case t.row != nil && (deep || !p.accept) && v.ServesRow(*t.row):
+		return p.checkRemote(ctx, v, *t.row, deep)
+	case t.row == nil && deep && t.end > v.LocalLogStart && t.base < v.LocalLogEnd:
+		return p.checkLocal(ctx, v, t.base)
+	}
+	return nil
+}
+
+func (p *Pass) repaired(r local.Range, how string) {
+	p.out.Repairs = append(p.out.Repairs, fmt.Sprintf("[%d,%d): %s", r.From, r.To, how))
+	p.Damage.log.Info("repaired a segment", "base_offset", r.From, "end_offset", r.To, "action", how)
+}
+
+func (p *Pass) checkLocal(ctx context.Context, v *view.View, base tiers.Offset) error {
+	r := localRecords(v.Files, base, v.LocalLineage)
+	p.out.Segments, p.out.Bytes = p.out.Segments+1, p.out.Bytes+r.size
+	damage, found, err := r.inspect(ctx)
+	if !fault.Interrupted(err) {
+		p.Damage.SetLocal(r.offsets.From, r.offsets.To, damage)
+	}
+	if err != nil || !found.changed {
+		return ctx.Err() // Damage lists any other error
+	}
+	from, how := max(r.offsets.From, v.LogStart), "rewrote the local segment from its intact batches"
+	switch piece, _ := v.Index.Find(from, v.Readable()); {
+	case piece.Segment.Base == r.offsets.From && piece.End == r.offsets.To:
+		if slices.ContainsFunc(p.damage(), func(d Damage) bool { return d.segment == piece.Segment.ID }) {
+			return nil
+		}
+		r.ReaderAt, r.size, r.truncated = upload.ObjectReader(ctx, p.Cache.Bucket(), piece.Segment), piece.Segment.Size, false
+		how, err = "restored the local segment from the bucket", p.swapLocal(ctx, v, r, salvaged{})
+	case v.WAL != nil && from >= v.WALStart:
+		how, err = "recreating the local segment from the write-ahead log", p.Reconsolidate(ctx, v, r.offsets.From)
+	case len(found.lost) > 0 && (!p.accept || p.replicated): // another copy may have the records
+		return nil
+	case len(found.lost) > 0 && (piece.Segment.Generation > 0 || slices.ContainsFunc(found.lost, v.PartlyUploaded)):
+		return p.giveUpRemotely(ctx, v, found.lost)
+	default:
+		p.reupload, err = true, p.swapLocal(ctx, v, r, found)
+	}
+	if err == nil {
+		p.Damage.SetLocal(r.offsets.From, r.offsets.To, nil)
+		p.repaired(r.offsets, how)
+	}
+	return err
+}
+
+// giveUpRemotely fills the parts of lost that the bucket lacks too. It is used where a rewritten
+// local segment would hide remote records or undo their compaction. Reads fall back to the bucket.
+func (p *Pass) giveUpRemotely(ctx context.Context, v *view.View, lost []local.Range) error {
+	for _, r := range lost {
+		for _, h := range v.NotUploaded(r.From, r.To) {
+			if err := p.fillHole(ctx, v, h); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// swapLocal replaces a local segment by what can be salvaged of r.
+func (p *Pass) swapLocal(ctx context.Context, v *view.View, r segmentRecords, found salvaged) error {
+	if seg, _ := v.Files.Holding(r.offsets.From); seg.Active {
+		if err := p.CloseActive(ctx, v); err != nil {
+			return err
+		}
+		r = localRecords(v.Files, seg.Base, v.LocalLineage) // includes the appends since the scan
+	}
+	return r.rewrite(ctx, v, p.NewID(), found, func(c *local.Cleaned, _ *local.SegmentFiles) error {
+		err := p.Swap(ctx, v, r.offsets.From, c)
+		if err == nil {
+			p.logGivenUp(found.lost)
+		}
+		return err
+	})
+}
+
+func (p *Pass) checkRemote(ctx context.Context, v *view.View, row tiers.RemoteSegment, deep bool) error {
+	bucket := p.Cache.Bucket()
+	p.out.Segments++
+	err := upload.Check(ctx, bucket, row)
+	if err == nil && deep {
+		p.out.Bytes += row.Size
+		err = upload.CheckRecords(ctx, bucket, row)
+	}
+	switch {
+	case err == nil || !p.Latest().Serves(row.ID):
+		p.Damage.remove(func(d Damage) bool { return d.segment == row.ID })
+		return nil
+	case !fault.InObject(err):
+		return err
+	}
+	p.Damage.AddRemote(row, tiers.NoOffset, err)
+	if !errors.Is(err, upload.ErrGone) && !errors.Is(err, remote.ErrChecksum) {
+		return nil
+	}
+	return p.repairRemote(ctx, v, row)
+}
+
+// repairRemote replaces a damaged remote segment by the copy, local or remote, that lacks the fewest
+// offsets. The replacement keeps the generation, so it cannot outrank a later compaction.
+func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteSegment) error {
+	bucket, offsets := p.Cache.Bucket(), local.Range{From: row.Base, To: row.End}
+	if _, end := remoteindex.SafeRange(row, v.Readable()); end < row.End {
+		return nil // it ends with discarded records, which a new upload would claim for this lineage
+	}
+	object, err := bucket.Stat(ctx, remote.SegmentKey(row))
+	if err != nil && !errors.Is(err, remote.ErrNotFound) && !errors.Is(err, remote.ErrChecksum) {
+		return err
+	}
+	r := segmentRecords{upload.ObjectReader(ctx, bucket, row), object.Size, offsets, v.Lineage, object.Size < row.Size}
+	found, err := r.salvage(ctx, nil)
+	if err != nil {
+		return err
+	}
+	how, elsewhere := "rewrote the remote segment from its intact batches", row.End > v.LocalLogStart
+	if row.Generation > 0 && row.End <= v.OutdatedEnd { // the local log cannot replace the rewrite
+		elsewhere = false
+	}
+	if seg, _ := v.Files.Holding(row.Base); view.SameRecords(seg, row) {
+		disk := localRecords(v.Files, row.Base, v.Lineage)
+		onDisk, err := disk.salvage(ctx, nil)
+		if elsewhere = err != nil; err == nil && onDisk.count() <= found.count() {
+			r, found, how = disk, onDisk, "uploaded the local segment again to replace its remote copy"
+		}
+	}
+	if len(found.lost) > 0 && (!p.accept || elsewhere || v.WAL != nil && row.End > v.WALStart) {
+		return nil
+	}
+	err = r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) error {
+		f.Producers = p.producersAt(ctx, v, row)
+		p.logGivenUp(found.lost)
+		return p.Upload(ctx, v, row, f)
+	})
+	if err == nil {
+		p.repaired(offsets, how)
+	}
+	return err
+}
+
+// producersAt returns the producer snapshot at the end of row, or nil if no tier has it.
+func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSegment) []byte {
+	if row.End >= v.Files.Start() {
+		if snapshot, err := v.Files.Producers(row.End); err == nil {
+			return snapshot
+		}
+	}
+	if meta, err := p.Cache.Meta(ctx, row); err == nil {
+		return meta.Producers
+	}
+	return nil
+}

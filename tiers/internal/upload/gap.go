@@ -1,0 +1,44 @@
+package upload
+
+import (
+	"bytes"
+	"math"
+	"slices"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+// Gap is a run of lost offsets that one batch can span.
+type Gap struct {
+	From, End tiers.Offset
+	Epoch     tiers.LeaderEpoch
+}
+
+// SplitGap splits [from, end) at epoch boundaries and at the limit of a batch.
+func SplitGap(l tiers.Lineage, from, end tiers.Offset) (out []Gap) {
+	for from < end {
+		to := min(end, from+math.MaxInt32)
+		if i := slices.IndexFunc(l, func(e tiers.EpochStart) bool { return e.Start > from }); i >= 0 {
+			to = min(to, l[i].Start)
+		}
+		out, from = append(out, Gap{from, to, l.EpochFor(from)}), to
+	}
+	return out
+}
+
+// Batch returns a batch without records that spans the gap.
+func (l Gap) Batch() []byte { return batch.Gap(l.From, l.End, l.Epoch) }
+
+// Files returns a segment that consists of that batch.
+func (l Gap) Files() *local.SegmentFiles {
+	b := l.Batch()
+	return &local.SegmentFiles{Log: bytes.NewReader(b), Segment: local.Segment{Size: int64(len(b)), MaxTimestamp: -1}}
+}
+
+// Row returns seg with the offsets and the epoch of l.
+func (l Gap) Row(seg tiers.RemoteSegment) tiers.RemoteSegment {
+	seg.Base, seg.End, seg.Epochs, seg.MaxTimestamp = l.From, l.End, tiers.Lineage{{Epoch: l.Epoch, Start: l.From}}, -1
+	return seg
+}

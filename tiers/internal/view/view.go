@@ -1,0 +1,144 @@
+// Package view describes a partition's log at one moment. The partition's loop publishes a View
+// after each step, and all work outside the loop reads Views instead of the loop's state.
+package view
+
+import (
+	"math"
+	"slices"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// NoLimit is an offset above all others.
+const NoLimit = tiers.Offset(math.MaxInt64)
+
+// View is an immutable snapshot of a partition's log in all tiers.
+type View struct {
+	tiers.Watermarks
+	Authority
+	Outer any    // the partition.View that contains this one
+	Place string // names the partition in errors
+	Epoch tiers.LeaderEpoch
+	Leads bool  // this node is the leader
+	Err   error // why the partition is offline or closed, or nil
+
+	Tokens    Tokens
+	Compacted bool // cleanup.policy includes compact
+
+	Files        *Files // nil once Err is set
+	LocalLineage tiers.Lineage
+	LocalLogEnd  tiers.Offset // in a sealed partition it can be below LogEnd
+	OutdatedEnd  tiers.Offset // local records below it missed a compaction
+
+	Index         *remoteindex.Index
+	IndexComplete bool // no row was invalid
+	Tiered        bool // uploads are enabled
+
+	WAL      *wal.Log // nil unless the partition is sealed
+	WALStart tiers.Offset
+}
+
+// Tokens are fencing tokens that show whether the log has changed since a job was planned (H2, F3,
+// F6).
+type Tokens struct {
+	History     tiers.HistoryID
+	Incarnation uint64
+	Truncations uint64
+	Epoch       tiers.LeaderEpoch
+}
+
+// Authority is the lineage and the bounds that define the partition's log across all tiers.
+// They determine which remote records may be read, uploaded or deleted.
+type Authority struct {
+	Lineage   tiers.Lineage
+	Start     tiers.Offset // records below it may be deleted from every tier
+	Committed tiers.Offset // the end of the records that consumers may read
+	End       tiers.Offset // the end of the log, including uncommitted records
+	Sealed    bool         // only Start, never an old epoch, makes a segment deletable (SEAL-N1)
+}
+
+// Readable selects the committed records.
+func (a Authority) Readable() remoteindex.Truth { return a.Between(a.Start, a.Committed) }
+
+// Whole selects all records of the log.
+func (a Authority) Whole() remoteindex.Truth { return a.Between(a.Start, a.End) }
+
+// Between selects the records of the lineage in [from, end).
+func (a Authority) Between(from, end tiers.Offset) remoteindex.Truth {
+	return remoteindex.Truth{Lineage: a.Lineage, Start: from, Bound: end}
+}
+
+// Equal reports whether a and b describe the same log.
+func (a Authority) Equal(b Authority) bool {
+	return a.Start == b.Start && a.Committed == b.Committed && a.End == b.End && slices.Equal(a.Lineage, b.Lineage)
+}
+
+// LocalReadStart returns the first offset that consumers read from local disk.
+func (v *View) LocalReadStart() tiers.Offset { return max(v.LocalLogStart, v.OutdatedEnd) }
+
+// Uploaded reports whether remote segments cover [from, end).
+func (v *View) Uploaded(from, end tiers.Offset) bool {
+	for p := range v.Index.Pieces(from, end, v.Whole()) {
+		from = p.End
+	}
+	return from >= end
+}
+
+// NotUploaded returns the parts of [from, limit) that no remote segment holds.
+func (v *View) NotUploaded(from, limit tiers.Offset) (out []local.Range) {
+	truth := v.Whole()
+	for at := max(from, v.LogStart); at < limit; {
+		p, where := v.Index.Find(at, truth)
+		if where != remoteindex.Covered {
+			p.End = limit
+			if next, ok := v.Index.Next(at, truth); ok {
+				p.End = min(limit, next.From)
+			}
+			out = append(out, local.Range{From: at, To: p.End})
+		}
+		at = p.End
+	}
+	return out
+}
+
+// PartlyUploaded reports whether a remote segment holds any offset of r.
+func (v *View) PartlyUploaded(r local.Range) bool {
+	r.From = max(r.From, v.LogStart)
+	return r.From < r.To && !slices.Equal(v.NotUploaded(r.From, r.To), []local.Range{r})
+}
+
+// Serves reports whether reads can select the remote segment.
+func (v *View) Serves(id tiers.SegmentID) bool {
+	row, ok := v.Index.Get(id)
+	return ok && v.ServesRow(row)
+}
+
+// ServesRow is Serves for a row of the index.
+func (v *View) ServesRow(row tiers.RemoteSegment) bool {
+	truth := v.Readable()
+	from, end := remoteindex.SafeRange(row, truth)
+	first, _ := v.Index.Find(from, truth)
+	last, _ := v.Index.Find(end-1, truth)
+	return first.Segment.ID == row.ID || last.Segment.ID == row.ID
+}
+
+// Holes returns the offsets below the local log that neither a remote segment nor the WAL holds.
+func (v *View) Holes() []local.Range {
+	if !v.Leads || !v.IndexComplete { // the index may lack segments
+		return nil
+	}
+	limit := v.LocalLogStart
+	if v.WAL != nil {
+		limit = min(limit, v.WALStart)
+	}
+	return v.NotUploaded(v.RemoteEnd, limit)
+}
+
+// SameRecords reports whether a local segment has the content of a remote one. The size does not
+// identify a rewrite: a delete horizon can add as many bytes as a removed record had.
+func SameRecords(seg local.Segment, row tiers.RemoteSegment) bool {
+	return seg.Base == row.Base && seg.Next == row.End && seg.Size == row.Size && (row.Generation == 0 || seg.SwappedCRC == row.CRC32C)
+}
