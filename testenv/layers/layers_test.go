@@ -58,6 +58,7 @@ var arrows = map[string]string{
 	"tiers/internal/fault":       "tiers tiers/remote",
 	"tiers/internal/jobs":        "tiers",
 	"tiers/internal/metrics":     "",
+	"tiers/internal/produce":     "tiers tiers/batch tiers/local",
 	"tiers/internal/read":        "seal tiers tiers/batch tiers/local tiers/plan tiers/remote tiers/wal remoteindex tiers/internal/fault tiers/internal/metrics tiers/internal/repair tiers/internal/view",
 	"tiers/internal/repair":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault tiers/internal/upload tiers/internal/view",
 	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex tiers/internal/read tiers/internal/upload tiers/internal/view",

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/produce"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -102,7 +103,7 @@ func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 	if !o.id.Leads() {
 		return nil, tiers.E(tiers.NotLeader, "append", o.place, "the leader is node %d in leader epoch %d", o.id.Leader, o.id.Epoch)
 	}
-	h, err := o.check(ctx, &r, began)
+	h, err := o.rules().Check(ctx, o.deps.Disk, &r.Batch, r.AllowZstd, began)
 	if err != nil {
 		return nil, err
 	}
@@ -116,6 +117,15 @@ func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 		return nil, err
 	}
 	return p, nil
+}
+
+// rules returns the current settings that batches are validated against.
+func (o *Owner) rules() produce.Rules {
+	c := o.config.Load()
+	return produce.Rules{
+		Place: o.place, MaxMessageBytes: c.MaxMessageBytes, MaxDecompressedBytes: c.MaxDecompressedBytes, Compression: c.Compression,
+		TimestampBefore: c.TimestampBefore, TimestampAfter: c.TimestampAfter, LogAppendTime: c.LogAppendTime, Keyed: c.Keyed,
+	}
 }
 
 // Wait is the second half of Append and returns what Append returns. If ctx ends while

@@ -17,7 +17,7 @@ func StartDirectAppend(ctx context.Context, id Identity, c Config, deps Deps, r 
 	o.config.Store(&c)
 	o.wal = deps.WAL.Writer(wal.Partition{ID: id.ID, Gen: id.Gen, Topic: id.Name.Topic, Seal: id.Seal, LeaderEpoch: id.Epoch, LogStart: id.LogStart})
 	began := deps.Now()
-	h, err := o.check(ctx, &r, began)
+	h, err := o.rules().Check(ctx, o.deps.Disk, &r.Batch, r.AllowZstd, began)
 	if err = cmp.Or(err, o.suspended()); err != nil {
 		return nil, err
 	}

@@ -4,10 +4,10 @@ package partition
 
 import (
 	"context"
-	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/produce"
 )
 
 type (
@@ -20,20 +20,8 @@ type (
 // Draft holds validated records that have not been appended yet.
 type Draft struct {
 	owner   *Owner
-	batches []draftBatch
+	batches []produce.Built
 }
-
-type draftBatch struct {
-	data  []byte
-	count int
-}
-
-// maxRecordOverhead and maxHeaderOverhead are upper bounds on the encoding overhead of a record and
-// of a record header.
-const (
-	maxRecordOverhead = 40
-	maxHeaderOverhead = 10
-)
 
 // Draft encodes records, in order, into as few batches as max.message.bytes allows, and validates
 // them as Append does. It ignores the records' offsets.
@@ -41,39 +29,11 @@ func (o *Owner) Draft(rs []Record) (Draft, error) {
 	if err := o.checkOpen("append"); err != nil && !o.holdsAppends() {
 		return Draft{}, err
 	}
-	d, c := Draft{owner: o}, *o.config.Load()
-	for len(rs) > 0 {
-		n := fitting(rs, c.draftBytes())
-		some := slices.Clone(rs[:n])
-		for i := range some {
-			some[i].Offset = tiers.Offset(i)
-		}
-		rs = rs[n:]
-		b, err := batch.Builder{ProducerID: -1}.Build(some)
-		if err != nil {
-			return Draft{}, tiers.E(tiers.Other, "append", o.place, "%w", err)
-		}
-		if err := checkDraft(b, c, o.deps.Now(), o.place); err != nil {
-			return Draft{}, err
-		}
-		d.batches = append(d.batches, draftBatch{b, n})
+	batches, err := o.rules().Build(rs, o.deps.Now())
+	if err != nil {
+		return Draft{}, err
 	}
-	return d, nil
-}
-
-// fitting returns how many records fit into a batch of at most limit bytes, but at least one.
-func fitting(rs []Record, limit int64) int {
-	size := int64(batch.HeaderSize)
-	for i, r := range rs {
-		size += int64(maxRecordOverhead + len(r.Key) + len(r.Value))
-		for _, h := range r.Headers {
-			size += int64(maxHeaderOverhead + len(h.Key) + len(h.Value))
-		}
-		if size > limit && i > 0 {
-			return i
-		}
-	}
-	return len(rs)
+	return Draft{o, batches}, nil
 }
 
 // Append writes the draft and returns each record's offset once all in-sync replicas have it. After
@@ -82,11 +42,11 @@ func fitting(rs []Record, limit int64) int {
 func (d Draft) Append(ctx context.Context) ([]tiers.Offset, error) {
 	var offsets []tiers.Offset
 	for _, b := range d.batches {
-		res, err := d.owner.Append(ctx, AppendRequest{Batch: b.data, AllowZstd: true, All: true})
+		res, err := d.owner.Append(ctx, AppendRequest{Batch: b.Data, AllowZstd: true, All: true})
 		if err != nil {
 			return offsets, err
 		}
-		for i := range b.count {
+		for i := range b.Count {
 			offsets = append(offsets, res.Base+tiers.Offset(i))
 		}
 	}

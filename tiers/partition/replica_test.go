@@ -310,7 +310,7 @@ func TestAppendWaitsForReplicas(t *testing.T) {
 	l.s.config.MinInSync = 3
 	call := &appendCall{data: one("x"), all: true, done: make(chan struct{})}
 	var err error
-	if call.header, err = checkAppend(AppendRequest{Batch: call.data}, l.w.config, place); err != nil {
+	if call.header, err = l.rules().Check(t.Context(), l.w.disk, &call.data, false, l.w.now()); err != nil {
 		t.Fatal(err)
 	}
 	l.step(func(s *state) {

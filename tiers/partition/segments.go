@@ -7,7 +7,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/read"
@@ -147,24 +146,4 @@ func (s *state) rollBefore(g *gathered, h batch.Header) bool {
 	}
 	in := plan.Incoming{Bytes: h.Size(), Last: g.next + tiers.Offset(h.LastOffsetDelta)}
 	return plan.Roll(a, in, s.rollLimits(), s.now()) != plan.Stay
-}
-
-// cover caches the remote coverage and the inputs that it was computed from.
-type cover struct {
-	index   *remoteindex.Index
-	lineage tiers.Lineage
-	start   tiers.Offset
-	end     tiers.Offset
-}
-
-// covered returns the end of the contiguous uploaded range (R5), capped at the high watermark. It
-// is derived, never stored, and may decrease.
-func (s *state) covered(w tiers.Watermarks) tiers.Offset {
-	a := s.authority()
-	l, c := a.Lineage, &s.cover
-	if c.index != s.index() || c.start != w.LogStart || !slices.Equal(c.lineage, l) {
-		end := s.index().Coverage(a.Between(w.LogStart, noLimit))
-		*c = cover{s.index(), l, w.LogStart, end}
-	}
-	return max(w.LogStart, min(c.end, w.HighWatermark))
 }

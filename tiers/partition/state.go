@@ -53,7 +53,6 @@ type state struct {
 
 	// The remote tier.
 	catalog  *catalog.Catalog
-	cover    cover
 	lagGauge metrics.Share // this partition's share of the upload lag gauge, in bytes
 
 	wal      objectFirst
@@ -140,6 +139,12 @@ func (s *state) marks() tiers.Watermarks {
 	w.LastStable = max(w.LogStart, min(w.HighWatermark, s.local.FirstUndecided()))
 	w.RemoteEnd = min(s.covered(w), max(w.LastStable, w.LogStart))
 	return w
+}
+
+// covered returns the end of the contiguous uploaded range (R5), capped at the high watermark. It
+// is derived, never stored, and may decrease.
+func (s *state) covered(w tiers.Watermarks) tiers.Offset {
+	return max(w.LogStart, min(s.catalog.Coverage(s.authority().Lineage, w.LogStart), w.HighWatermark))
 }
 
 // sync makes the log durable. A failure takes the partition offline.

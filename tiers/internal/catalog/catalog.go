@@ -2,6 +2,8 @@ package catalog
 
 import (
 	"context"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -58,6 +60,7 @@ type Catalog struct {
 	index   *remoteindex.Index
 	invalid error  // why index omits some rows, or nil
 	version string // of the rows that index equals; "" if unknown
+	cover   cover
 
 	writing   Writer // the writers between Begin and End
 	stale     bool   // rows may have changed since the last reload began
@@ -76,6 +79,21 @@ func New(o Options) *Catalog {
 
 // Index returns the current index. The result is immutable.
 func (c *Catalog) Index() *remoteindex.Index { return c.index }
+
+// cover caches the result of Coverage and the inputs that it was computed from.
+type cover struct {
+	index      *remoteindex.Index
+	lineage    tiers.Lineage
+	start, end tiers.Offset
+}
+
+// Coverage returns the end of the contiguous uploaded range of a log that begins at start.
+func (c *Catalog) Coverage(l tiers.Lineage, start tiers.Offset) tiers.Offset {
+	if old := c.cover; old.index != c.index || old.start != start || !slices.Equal(old.lineage, l) {
+		c.cover = cover{c.index, l, start, c.index.Coverage(remoteindex.Truth{Lineage: l, Start: start, Bound: math.MaxInt64})}
+	}
+	return c.cover.end
+}
 
 // Invalid returns why the index omits some rows, or nil if it omits none.
 func (c *Catalog) Invalid() error { return c.invalid }
