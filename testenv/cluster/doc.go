@@ -10,5 +10,6 @@
 //	c.Start(1)
 //	c.AwaitInSync("orders", 0, 1, 2, 3)
 //
-// Package multinode tests the real controller, with processes and PostgreSQL.
+// Package simulation tests the real controller on a fake clock, and package multinode with processes
+// and PostgreSQL.
 package cluster

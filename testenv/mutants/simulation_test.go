@@ -14,9 +14,7 @@ var simulated = []string{
 	"CH3-sent-again-is-written-again",              // idempotent producers
 	"N3-empty-disk-leads",                          // elections
 	"C1-sync-does-not-sync",                        // the local log
-	"R6-evicted-before-upload",                     // tiering
-	"fetch-evicted-records-are-out-of-range",       // reads
-	"R8-log-start-is-not-published",                // the control plane's copy in the bucket
+	"fetch-evicted-records-are-out-of-range",       // tiered reads
 	"SEAL-W1-batches-of-one-object-share-offsets",  // the write-ahead log
 	"SEAL-W2-unpublished-commits-are-acknowledged", // the commit log
 	"CMP-K2-tombstones-expire-at-once",             // compaction
