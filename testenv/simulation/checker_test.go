@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
@@ -60,12 +61,20 @@ type partition struct {
 	era       int
 	suspended bool
 	unordered map[string]bool // keys that a loss has affected
+
+	// Since the last recovery, when every replica had the offsets below agreed, batches were sent to
+	// the nodes in writers. The replicas' logs can have diverged only if there are several.
+	agreed  int64
+	writers map[int32]bool
+
+	discarded map[tiers.SegmentID]bool // uploaded segments that a permitted loss may have cut short
 }
 
 func newPartition(w *world, t *topic, index int32) *partition {
 	return &partition{
 		w: w, topic: t, index: index,
 		at: map[int64]*record{}, newest: map[string]*record{}, unordered: map[string]bool{},
+		writers: map[int32]bool{}, discarded: map[tiers.SegmentID]bool{},
 	}
 }
 
@@ -292,9 +301,12 @@ func (p *partition) mayLose(from, end int64, why string) {
 	})
 }
 
-// resume ends a permitted loss. Whatever the log holds now must stay.
+// resume notes that all replicas are in sync, and ends a permitted loss. Whatever the log holds now
+// must stay.
 func (p *partition) resume() {
 	p.locked(func() {
+		p.agreed = p.end
+		clear(p.writers)
 		if p.suspended {
 			p.era, p.suspended = p.era+1, false
 		}

@@ -51,7 +51,7 @@ func (w *world) switched(p *partition, _ view) error {
 	if err != nil || status.Done {
 		return err
 	}
-	return fmt.Errorf("%+v; starting it: %v", status, w.startSwitch(p.topic)) // a fault may have prevented the start
+	return errors.Join(fmt.Errorf("%+v", status), w.startSwitch(p.topic)) // a fault may have prevented the start
 }
 
 func (w *world) committed(p *partition, before view) (err error) {
@@ -91,7 +91,7 @@ func (w *world) pruned(p *partition, before view) error {
 	return err
 }
 
-func (w *world) expired(p *partition, before view) error {
+func (*world) expired(p *partition, before view) error {
 	if start := p.view().start; start < before.end {
 		return fmt.Errorf("the log starts at %d, although offset %d was written at %s",
 			start, before.end-1, before.time.UTC().Format(logTime))

@@ -224,7 +224,7 @@ func (m *member) consume() error {
 	}
 	p := pick(m.w.dice, m.g.partitions)
 	position, assigned := m.positions[p]
-	if err != nil || !assigned {
+	if err != nil || !assigned || m.neglects(p) {
 		return err
 	}
 	committed, err := m.fetchOffset(p)
@@ -242,6 +242,12 @@ func (m *member) consume() error {
 		_ = m.commit(p, m.generation-1) // an asynchronous commit that a rebalance has overtaken
 	}
 	return m.commit(p, m.generation)
+}
+
+// neglects makes the group lag once by more than the retention of the topics that wait for it.
+func (m *member) neglects(p *partition) bool {
+	elapsed := time.Since(m.w.began)
+	return p.topic.protected() && retention/2 < elapsed && elapsed < 3*retention
 }
 
 func (m *member) fetchOffset(p *partition) (int64, error) {

@@ -120,10 +120,10 @@ func (p *process) run(ctx context.Context, disk *mem.FS) {
 
 // Write passes on the log of a live process.
 func (p *process) Write(line []byte) (int, error) {
-	if p.life.Err() != nil {
-		return len(line), nil
+	if p.life.Err() == nil {
+		return p.w.log.Write(line)
 	}
-	return p.w.log.Write(line)
+	return len(line), nil
 }
 
 func (p *process) exit() {

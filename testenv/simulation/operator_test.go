@@ -20,23 +20,40 @@ import (
 )
 
 // mayLoseDiskOnly permits the loss of a partition's records that are not in the bucket.
-func (w *world) mayLoseDiskOnly(p *partition, why string) {
+func (w *world) mayLoseDiskOnly(p *partition, why string) { w.permitLoss(p, noEnd, why) }
+
+// mayLoseInElection permits what an unclean election loses. If the new leader has other records
+// at the same offsets, they replace even those in the bucket.
+func (w *world) mayLoseInElection(p *partition, why string) {
+	diverging := int64(noEnd)
+	p.locked(func() {
+		if len(p.writers) > 1 {
+			diverging = p.agreed
+		}
+	})
+	w.permitLoss(p, diverging, why)
+}
+
+// permitLoss permits the loss of the classic records that are not uploaded, or not below limit.
+func (w *world) permitLoss(p *partition, limit int64, why string) {
 	t, row := w.row(p)
 	if inBucket(row) {
 		return
 	}
-	from, end := tiers.Offset(p.view().start), int64(noEnd) // the row's log start may not be in the bucket yet
+	from, end := p.view().start, int64(noEnd) // the row's log start may not be in the bucket yet
 	if row.Seal.Sealed() {
 		end = int64(row.Seal.Offset)
 	}
 	id := tiers.PartitionID{Topic: t.ID, Index: p.index}
 	segments, _ := w.database.Load().Segments(context.Background(), id, row.Gen) // fails only if the store is closed
-	for _, s := range segments {
-		if s.State == tiers.CopyFinished {
-			from = max(from, s.End)
+	p.locked(func() {
+		for _, s := range segments {
+			if s.State == tiers.CopyFinished && !p.discarded[s.ID] {
+				from, p.discarded[s.ID] = max(from, min(int64(s.End), limit)), int64(s.End) > limit
+			}
 		}
-	}
-	p.mayLose(int64(from), end, why)
+	})
+	p.mayLose(from, end, why)
 }
 
 // anticipateLosses permits the losses that an episode can cause without an operator's consent.
@@ -84,7 +101,7 @@ func (w *world) rebuild(inPlace bool) {
 
 // electUnclean is `kafka-leader-election --election-type unclean`.
 func (w *world) electUnclean(p *partition, via *machine) {
-	w.mayLoseDiskOnly(p, "the operator requests an unclean election")
+	w.mayLoseInElection(p, "the operator requests an unclean election")
 	c := w.newClient()
 	defer c.close()
 	resp, err := send[*kmsg.ElectLeadersResponse](c, via.id, time.Second, &kmsg.ElectLeadersRequest{
@@ -120,11 +137,11 @@ func (w *world) operate(e episode, p *partition) error {
 	switch {
 	case row.Placement.DiskLost && excused && row.Seal.Phase == seal.Pending:
 		_, err := w.admin().Switch(w.ctx, p.topic.name, admin.Switch{Action: admin.SwitchAbort})
-		return fmt.Errorf("the switch of %s was aborted: %v", p, err)
+		return errors.Join(fmt.Errorf("the switch of %s is pending", p), err)
 	case row.Placement.DiskLost && excused:
-		w.mayLoseDiskOnly(p, "its last in-sync replica has lost its disk")
+		w.mayLoseInElection(p, "its last in-sync replica has lost its disk")
 		w.saw("operator accepted a loss")
-		return fmt.Errorf("%s was reopened: %v", p, w.admin().Reopen(w.ctx, p.topic.name, p.index, true))
+		return errors.Join(fmt.Errorf("%s is offline", p), w.admin().Reopen(w.ctx, p.topic.name, p.index, true))
 	case row.Seal.Phase == seal.Phase1 && excused:
 		return w.unstickSwitch(p)
 	case row.Seal.Switching() || !row.Placement.IsZero() || len(row.InSync) < len(row.Replicas):
@@ -147,7 +164,7 @@ func (w *world) unstickSwitch(p *partition) error {
 			_, err = a.Switch(w.ctx, name, force)
 		}
 	}
-	return fmt.Errorf("%s is in phase 1: %+v, %v", p, status, err)
+	return errors.Join(fmt.Errorf("%s is in phase 1: %+v", p, status), err)
 }
 
 // checkHealth is `strandline cluster status --check` on every node. It also ends drains.

@@ -96,6 +96,7 @@ func (pr *producer) produce() error {
 		if pr.p.topic.objectFirst() && pr.w.dice.oneIn(4) {
 			node = pr.anyNode() // any node accepts these writes
 		}
+		pr.p.locked(func() { pr.p.writers[node] = true })
 		resp, err := send[*kmsg.ProduceResponse](pr.client, node, requestTimeout, req)
 		if err != nil {
 			return err

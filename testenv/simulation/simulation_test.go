@@ -150,6 +150,7 @@ func describe(seed uint64) string {
 }
 
 func simulate(t *testing.T, seed uint64, clock *atomic.Int64, total *tally) {
+	t.Helper()
 	w := newWorld(t.Context(), seed)
 	w.repeat(time.Second, func() { clock.Add(1) })
 	for _, m := range w.machines {

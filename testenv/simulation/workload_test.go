@@ -69,7 +69,7 @@ func (t *topic) tiered() bool      { return t.settings["remote.storage.enable"] 
 func (t *topic) compacted() bool   { return strings.Contains(t.settings["cleanup.policy"], "compact") }
 func (t *topic) objectFirst() bool { return t.settings["diskless.enable"] == "true" }
 func (t *topic) protected() bool   { return t.settings["strandline.retention.protected.groups"] != "" }
-func (t *topic) flushed() bool     { return cmp.Or(t.settings["strandline.ack"], "fsync") == "fsync" }
+func (t *topic) flushed() bool     { return t.settings["strandline.ack"] == "" }
 func (t *topic) replicated() bool  { return t.replicas != 1 }
 
 // create creates a topic whose segments roll, upload and leave the disk within seconds.

@@ -10,7 +10,8 @@
 //   - N1: A node stops serving before its lease expires, and resumes only after it has applied the
 //     elections that it missed.
 //   - N2: The new leader of a classic partition is an in-sync replica, unless an unclean election
-//     is requested. Uploaded records survive both clean and unclean elections.
+//     is requested. Uploaded records survive an unclean election, unless the new leader has
+//     different records at their offsets.
 //   - N3: A node that lost its disk leaves the in-sync replicas. If that node was the last in-sync
 //     replica, the partition stays offline until the operator acts.
 //   - N4: A reassignment drops the old replicas only after the new ones are in sync.
