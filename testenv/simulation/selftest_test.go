@@ -61,7 +61,9 @@ func TestChecker(t *testing.T) {
 			w := newWorld(t.Context(), 1)
 			p := newPartition(w, &topic{name: "t", settings: compaction("false")}, 0)
 			before := p.view()
-			r := []*record{p.newRecord(before, "a", false), p.newRecord(before, "a", true), p.newRecord(before, "b", false)}
+			r := []*record{
+				p.newRecord(before, "a", false), p.newRecord(before, "a", true), p.newRecord(before, "b", false),
+			}
 			p.acknowledged(before, r, 0)
 			history(p, r)
 			if got := context.Cause(w.ctx); (got == nil) != (want == "") || !strings.Contains(fmt.Sprint(got), want) {
