@@ -125,7 +125,8 @@ func TestSnapshotStaysReadableByANodeThatHoldsTheLevelBack(t *testing.T) {
 	n.grow(t, 100)
 	before := n.bucket.Keys("cluster/")
 	err := n.Snapshot(t.Context())
-	if !errors.Is(err, control.ErrUnreadable) || !strings.Contains(err.Error(), "node 7") {
+	if !errors.Is(err, control.ErrUnreadable) || !errors.Is(err, format.ErrHeldBack) ||
+		!strings.Contains(err.Error(), "node 7") {
 		t.Errorf("Snapshot: %v", err)
 	}
 	if after := n.bucket.Keys("cluster/"); !slices.Equal(after, before) {

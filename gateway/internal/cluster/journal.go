@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -143,11 +144,15 @@ func (p *publisher) step(ctx context.Context) error {
 }
 
 // publish writes the pending changes, or a snapshot, to the bucket if this node is the controller.
-// A rejected snapshot is reported, and retried only at the regular interval. Changes are published
-// meanwhile, so the node keeps the controller role: an older node would write that snapshot.
+// A rejected snapshot is reported, and retried only at the regular interval or when no node holds the
+// format level back any more. Changes are published meanwhile, so the node keeps the controller role:
+// an older node would write that snapshot.
 func (p *publisher) publish(ctx context.Context) error {
 	m := p.Member
 	s := m.State()
+	if errors.Is(p.rejected, format.ErrHeldBack) && s.checkLevel(format.SnapshotParts) == nil {
+		p.rejected = nil
+	}
 	snapshot := s.SnapshotsDone < s.SnapshotsWanted || s.record.Now.Sub(s.SnapshotAt) >= m.o.SnapshotEvery
 	if p.rejected != nil && s.SnapshotsDone > 0 { // a generation must begin with a snapshot
 		snapshot = s.record.Now.Sub(p.rejectedAt) >= m.o.SnapshotEvery

@@ -80,6 +80,39 @@ func TestRejectedSnapshotIsReportedAndDoesNotBlockChanges(t *testing.T) {
 	})
 }
 
+// oversizedStore fails like a snapshot that is too large for a node that holds the level back.
+type oversizedStore struct{ *model.Store }
+
+func (s oversizedStore) Dump(ctx context.Context) (control.State, error) {
+	now, err := update(ctx, s.Store, func(*State) error { return nil })
+	if err != nil {
+		return control.State{}, err
+	}
+	if denied := now.checkLevel(format.SnapshotParts); denied != nil {
+		return control.State{}, tiers.E(tiers.StorageFailed, "", "", "%w: %w", control.ErrUnreadable, denied)
+	}
+	return s.Store.Dump(ctx)
+}
+
+func TestRejectedSnapshotIsRetriedOnceTheLastNodeIsUpgraded(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx, store, bucket := t.Context(), oversizedStore{model.New(model.Options{})}, memory.New()
+		m := joinNode(t, 1, store, bucket)
+		m.Applied(m.View())
+		err := errors.Join(m.Serve(ctx, control.NodeInfo{Kafka: "node:1"}), joinNode(t, 2, store, bucket).Leave(ctx))
+		if err := errors.Join(err, registerOld(ctx, store, 2)); err != nil {
+			t.Fatal(err)
+		}
+		if err := m.Snapshot(ctx); err == nil || !strings.Contains(err.Error(), "held back by node 2") {
+			t.Fatalf("Snapshot: %v", err)
+		}
+		joinNode(t, 2, store, bucket)
+		if err := m.Snapshot(ctx); err != nil || m.State().JournalError != "" {
+			t.Errorf("after the upgrade: %v, and the cluster reports %q", err, m.State().JournalError)
+		}
+	})
+}
+
 func TestControllerWritesLargeSnapshotsInPartsAtLevel2(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx, store, bucket := t.Context(), model.New(model.Options{}), memory.New()
