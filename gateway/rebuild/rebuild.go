@@ -113,9 +113,13 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	if err := s.Load(ctx, r.state); err != nil {
 		return err
 	}
+	level := j.Format.Level()
 	if err := errors.Join(j.Snapshot(ctx), claim.Release(ctx)); err != nil {
 		// The store is complete, and the next start repeats both steps.
 		r.report.Note("failed to record the rebuild in the bucket; the next startup retries: %v", err)
+	}
+	if raised := j.Format.Level(); raised > level {
+		r.report.Note("the size of the snapshot raised the format level to %d, so older releases can no longer use this cluster", raised)
 	}
 	return nil
 }
