@@ -37,6 +37,7 @@ type logCleaner struct {
 	cancel          context.CancelFunc        // of the pass, once it has a worker
 	cancelErasure   context.CancelCauseFunc   // ends the pass's wait for followers; may be nil
 	committing      chan struct{}             // non-nil during a remote replacement; closed after it
+	awaitsReload    chan<- error              // the pass, while it waits for the catalog; has capacity 1
 }
 
 func (*logCleaner) jobBudget() int { return 1 }
@@ -64,6 +65,10 @@ func (cl *logCleaner) nextDeadline(s *state) time.Time {
 }
 
 func (cl *logCleaner) reloaded(_ *state, err error) {
+	if cl.awaitsReload != nil {
+		cl.awaitsReload <- err
+		cl.awaitsReload = nil
+	}
 	if err != nil {
 		notifyCompaction(&cl.waiting, CompactionResult{Err: err})
 	}

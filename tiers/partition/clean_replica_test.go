@@ -99,3 +99,36 @@ func TestCleanerMergesOverlappingUploads(t *testing.T) {
 		t.Fatalf("after %+v the log is %v in %v", res, got, rows)
 	}
 }
+
+// A rewrite that began before a due reload would discard it, and could do so for a whole pass.
+func TestM1RewriteWaitsForAReload(t *testing.T) {
+	c := compactedCluster(t, true)
+	defer c.end()
+	l := c.nodes[1]
+	l.fill(4)
+	c.sync(2)
+	l.roll()
+	l.runAll()
+	result := make(chan CompactionResult, 1)
+	l.step(func(s *state) { s.cleaner.request(s, result) })
+	pass := l.take("clean.pass")
+	l.step(func(s *state) { s.catalog.Invalidate() })
+	reload := l.take("index.reload")
+
+	done := make(chan outcome, 1)
+	go func() { done <- pass.run(t.Context(), l.tools()) }()
+	for len(result) == 0 {
+		select {
+		case m := <-l.mail:
+			if l.step(m.step); l.s.cleaner.awaitsReload != nil {
+				l.step(reload.run(t.Context(), l.tools()).on)
+			}
+			close(m.ran)
+		case out := <-done:
+			l.step(out.on)
+		}
+	}
+	if r := <-result; r.Err != nil || r.Written != 1 || !l.s.catalog.Settled() {
+		t.Errorf("%+v, settled %t", r, l.s.catalog.Settled())
+	}
+}

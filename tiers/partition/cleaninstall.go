@@ -105,7 +105,7 @@ func (p *cleanPass) uploadRewrite(ctx context.Context, f *local.SegmentFiles) (a
 			return a, err
 		}
 	}
-	if err := p.ifValid(ctx, func(s *state) error { a = s.cleaner.beginRewrite(s, f.Segment); return nil }); err != nil {
+	if err := p.whenSettled(ctx, func(s *state) { a = s.cleaner.beginRewrite(s, f.Segment) }); err != nil {
 		return a, err
 	}
 	if err := t.registry.CopyStarted(ctx, a.fence, a.Row); err != nil {
@@ -113,6 +113,34 @@ func (p *cleanPass) uploadRewrite(ctx context.Context, f *local.SegmentFiles) (a
 	}
 	err = a.Put(ctx, t.cache.Bucket(), f)
 	return a, err
+}
+
+// whenSettled runs step once no reload is due. A pass with many groups would otherwise overtake
+// every reload, and uploads would wait until it ends.
+func (p *cleanPass) whenSettled(ctx context.Context, step func(*state)) error {
+	for {
+		var reloaded chan error
+		err := p.ifValid(ctx, func(s *state) error {
+			if s.catalog.Settled() {
+				step(s)
+			} else {
+				reloaded = make(chan error, 1)
+				s.cleaner.awaitsReload = reloaded
+			}
+			return nil
+		})
+		if reloaded == nil {
+			return err
+		}
+		select {
+		case err = <-reloaded:
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 func (cl *logCleaner) beginRewrite(s *state, seg local.Segment) attempt {

@@ -56,8 +56,11 @@ func (up *uploader) stop(s *state, err error) {
 		r.done <- err
 	}
 	up.repairs = nil
-	if s.ended != nil {
+	if up.unknown != nil || s.ended != nil { // no job or reload will end the attempt
+		up.setRepairResult(err)
 		up.endAttempt(s)
+	}
+	if s.ended != nil {
 		up.clearStall(s)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -525,4 +526,21 @@ func TestTVR9HoleIsAlarmed(t *testing.T) {
 	_, err := d.Read(t.Context(), readAt(2))
 	wantKind(t, err, tiers.NotLeader) // R15: never out of range
 	d.end()
+}
+
+// No reload follows once the owner is fenced, so the caller of a repair must not wait for one.
+func TestFenceEndsARepairWithAnUnknownOutcome(t *testing.T) {
+	w := newWorld(t)
+	d := w.drive()
+	defer d.end()
+	gap := upload.Gap{End: 2, Epoch: 1}
+	r := &repairUpload{tokens: d.s.tokens(), like: gap.Row(tiers.RemoteSegment{}), files: gap.Files(), done: make(chan error, 1)}
+	d.step(func(s *state) { s.uploader.queueRepair(s, r) })
+	w.rows.failNext("copy-started", 1, true, io.ErrUnexpectedEOF)
+	d.run("copy.planned")
+	d.step(func(s *state) { s.onFence(tiers.E(tiers.NotLeader, "serve", place, "fenced")) })
+	if len(r.done) == 0 {
+		t.Fatal("the repair still waits")
+	}
+	wantKind(t, <-r.done, tiers.NotLeader)
 }

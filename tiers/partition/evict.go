@@ -220,7 +220,7 @@ func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 	}
 }
 
-// verifyCopies calls the function of the same name while the partition is opening.
+// verifyCopies checks the remote copies of [from, to) while the partition is opening.
 func (s *state) verifyCopies(o opening, from, to tiers.Offset, t remoteindex.Truth) (err error) {
 	o.outside(func() { err = upload.CheckRange(o.ctx, o.deps.Cache, s.index(), from, to, t) })
 	return err

@@ -104,7 +104,9 @@ func (c *Catalog) ReasonOf(end tiers.Offset) string {
 // Condemn schedules the deletion of a segment that no reload may bring back, such as the remains of
 // a failed upload. It hides the segment at once.
 func (c *Catalog) Condemn(row tiers.RemoteSegment, reason string) {
-	c.hide(c.put(row, reason))
+	d := c.put(row, reason)
+	d.derived = false
+	c.hide(d)
 }
 
 // Doomed is a segment that the current rows and settings make obsolete.
@@ -154,9 +156,16 @@ func (c *Catalog) drop(gone func(*Obsolete) bool) {
 // hide makes segments unreadable before their rows are marked. They then no longer count as
 // uploaded, so their local copies are kept even if the settings change meanwhile.
 func (c *Catalog) hide(ds ...*Obsolete) {
-	var ids []tiers.SegmentID
+	if len(ds) == 0 {
+		return
+	}
+	wanted := make(map[tiers.SegmentID]*Obsolete, len(ds))
 	for _, d := range ds {
-		if row, ok := c.index.Get(d.Row.ID); ok && row.State == tiers.CopyFinished {
+		wanted[d.Row.ID] = d
+	}
+	var ids []tiers.SegmentID
+	for row := range c.index.All() { // one scan, because each lookup by ID is a scan too
+		if d := wanted[row.ID]; d != nil && row.State == tiers.CopyFinished {
 			ids, d.readable = append(ids, row.ID), true
 		}
 	}
@@ -179,13 +188,13 @@ func (c *Catalog) adoptMarked(row tiers.RemoteSegment, reason string, before *re
 	}
 }
 
-// reconcileDeletions applies a reloaded index to the deletions whose rows it does not show as marked.
-func (c *Catalog) reconcileDeletions() {
+// reconcileDeletions applies reloaded rows to the deletions that they do not show as marked.
+func (c *Catalog) reconcileDeletions(rows []tiers.RemoteSegment) {
 	var condemned []*Obsolete
 	for _, d := range c.list {
-		switch _, exists := c.index.Get(d.Row.ID); {
+		switch {
 		case d.Phase != Unmarked:
-		case d.rejected && !exists && c.invalid == nil:
+		case d.rejected && !slices.ContainsFunc(rows, func(row tiers.RemoteSegment) bool { return row.ID == d.Row.ID }):
 			d.noRow = true
 			c.advance(d)
 		case !d.derived:

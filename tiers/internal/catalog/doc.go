@@ -8,10 +8,11 @@
 // then nothing that depends on the outcome is deleted.
 //
 // A reload is useful only if no write overlaps it, because its rows could otherwise undo the
-// write's change to the index. Writers therefore bracket their writes with Begin and End.
+// write's change to the index. Writers therefore bracket their writes with Begin and End, and
+// begin a write only while the catalog is settled, so that no writer can starve a reload.
 //
-// A Catalog belongs to the partition's loop and does no I/O. Load and Step are values that a worker
-// runs, and the loop passes their results back.
+// A Catalog belongs to the partition's loop and does no I/O once the partition is open. Load and
+// Step are values that a worker runs, and the loop passes their results back.
 //
 // # Rules
 //

@@ -26,10 +26,10 @@ type Load struct {
 type Loaded struct {
 	Err error
 
-	index      *remoteindex.Index // nil if the rows are unchanged
-	invalid    error
-	version    string
-	unfinished []tiers.RemoteSegment // the rows that are not CopyFinished
+	index   *remoteindex.Index // nil if the rows are unchanged
+	invalid error
+	version string
+	rows    []tiers.RemoteSegment // including those that index omits
 }
 
 // LoadNow reads the rows on the caller's goroutine, while the partition opens.
@@ -65,15 +65,8 @@ func (l Load) Run(ctx context.Context) (r Loaded) {
 			return r
 		}
 	}
-	rows, err := l.o.Registry.Segments(ctx, f.Partition, f.Gen)
-	if err != nil {
-		return Loaded{Err: err}
-	}
-	r.index, r.invalid = remoteindex.New(f.Partition, f.Gen, rows)
-	for _, row := range rows {
-		if row.State != tiers.CopyFinished {
-			r.unfinished = append(r.unfinished, row)
-		}
+	if r.rows, r.Err = l.o.Registry.Segments(ctx, f.Partition, f.Gen); r.Err == nil {
+		r.index, r.invalid = remoteindex.New(f.Partition, f.Gen, r.rows)
 	}
 	return r
 }
@@ -107,15 +100,15 @@ func (c *Catalog) replace(r Loaded) {
 	if !c.o.Leads {
 		return // only the leader deletes segments
 	}
-	for _, row := range r.unfinished {
+	for _, row := range r.rows {
 		switch {
 		case row.State == tiers.DeleteStarted:
 			c.adoptMarked(row, c.ReasonOf(row.End), before)
 		case row.State == tiers.CopyStarted && row.Generation == 0:
-			c.Condemn(row, ReasonLeftover)
+			c.put(row, ReasonLeftover)
 		case row.State == tiers.CopyStarted && c.o.Rewrites != nil:
 			c.abort, c.stale = true, true
 		}
 	}
-	c.reconcileDeletions()
+	c.reconcileDeletions(r.rows)
 }

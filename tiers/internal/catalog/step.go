@@ -70,6 +70,8 @@ func (c *Catalog) NextStep(now time.Time, graceEnd func(*Obsolete) time.Time) (s
 	}
 	if s.Phase != Marked {
 		c.Begin(deleter)
+	}
+	if s.Phase == Unmarked {
 		c.hide(chosen...)
 	}
 	return s, now

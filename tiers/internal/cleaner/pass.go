@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
-// Host is the partition that a Pass compacts. Its methods fail once the log or its settings have
-// changed since the pass began (CMP-K6).
+// Host is the partition that a Pass compacts. The methods that read or change the log fail once
+// it or its settings have changed since the pass began (CMP-K6).
 type Host interface {
 	// Describe returns the units below limit, and sets the fields of log that depend on the state of
 	// the partition. With aged, it stops at the first unit that min.compaction.lag.ms protects.
