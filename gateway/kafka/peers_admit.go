@@ -1,10 +1,12 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"io"
+	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -39,6 +41,8 @@ func (c *conn) admitPeer() bool {
 	switch {
 	case err == nil:
 	case c.half.stopping.Load() || errors.Is(err, io.EOF): // the peer gave up, or only probed the port
+		return false
+	case errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE): // the peer went away
 		return false
 	default:
 		c.srv.metrics.protocol.WithLabelValues("peer").Inc()
@@ -133,7 +137,7 @@ func (c *conn) serveOne(key int16, handler func(kmsg.Request) (kmsg.Response, er
 	}
 	resp, rejected := handler(req)
 	resp.SetVersion(f.version)
-	return errors.Join(rejected, c.write(f, response{resp: resp}))
+	return cmp.Or(rejected, c.write(f, response{resp: resp})) // a failed write must not hide a rejection
 }
 
 func authBytes(r kmsg.Request) []byte {

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -149,6 +150,30 @@ func TestUntrustedNodesAreRejected(t *testing.T) {
 	}
 	if _, err := (Dialer{Trust: secretOf(2, "s")}).Connect(t.Context(), control.NodeInfo{ID: 1}); tiers.KindOf(err) != tiers.NotLeader {
 		t.Errorf("a node without a listener for nodes: %v", err)
+	}
+}
+
+// brokenConn fails every write, like a connection whose peer has gone away.
+type brokenConn struct {
+	net.Conn
+	errno syscall.Errno
+}
+
+func (c brokenConn) Write([]byte) (int, error) { return 0, &net.OpError{Op: "write", Err: c.errno} }
+
+func TestLostPeerIsNoAuthenticationFailure(t *testing.T) {
+	for _, errno := range []syscall.Errno{syscall.ECONNRESET, syscall.EPIPE} {
+		for mechanism, want := range map[string]float64{proofMechanism: 0, "PLAIN": 1} {
+			r := newPeerRig(t, secretOf(1, "s"))
+			here, there := net.Pipe()
+			r.srv.admit(brokenConn{there, errno}, r.peers)
+			c := &client{t: t, nc: here}
+			c.send(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism})
+			c.closed()
+			if got := counted(t, r.srv.metrics.protocol.WithLabelValues("peer")); got != want {
+				t.Errorf("%s, then %v: got %v failures, want %v", mechanism, errno, got, want)
+			}
+		}
 	}
 }
 
