@@ -13,18 +13,23 @@ import (
 
 func raiseLevelCommand() *cobra.Command {
 	var a adminFlags
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "raise-level LEVEL",
 		Short: "Raise the format level, after which older releases cannot start",
 		Long: "Raise the format level of a cluster or a single node. This cannot be undone: releases that do not\n" +
 			"support the level can no longer start or rebuild. Without this command, the level rises when a\n" +
 			"feature first needs it.",
-		Example: "  strandline cluster raise-level 2",
+		Example: "  strandline cluster raise-level 2 --yes",
 		Args:    exactly("the format level"),
 		RunE: func(c *cobra.Command, args []string) error {
 			level, err := strconv.Atoi(args[0])
 			if err != nil || level < 1 {
 				return usageError{fmt.Errorf("%q is not a format level: see `strandline cluster status`", args[0])}
+			}
+			if !yes {
+				return usageError{fmt.Errorf("this permanently locks out releases that do not support format level %d: "+
+					"pass --yes to confirm", level)}
 			}
 			api := a.client()
 			status, err := api.Cluster(c.Context())
@@ -35,19 +40,28 @@ func raiseLevelCommand() *cobra.Command {
 				return fmt.Errorf("node %d runs a release without format levels: upgrade every node first",
 					status.NodeID)
 			}
+			before := status.FormatLevel
 			if status, err = api.RaiseFormatLevel(c.Context(), level); err != nil {
 				return err
 			}
-			_, err = human.Fprintf(c.OutOrStdout(), "the format level is %d\n", status.FormatLevel)
+			result := fmt.Sprintf("raised the format level from %d to %d", before, status.FormatLevel)
+			if status.FormatLevel == before {
+				result = fmt.Sprintf("the format level is already %d", before)
+			}
+			_, err = fmt.Fprintln(c.OutOrStdout(), result)
 			return err
 		},
 	}
 	a.addAddress(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the raise, which cannot be undone")
 	return cmd
 }
 
 // describeLevel returns the format level, and the nodes that hold back the newest one.
 func describeLevel(c client.Cluster) string {
+	if c.FormatLevel == 0 { // release 0.2.0 has none
+		return fmt.Sprintf("unknown (node %d runs a release that is too old to report it)", c.NodeID)
+	}
 	newest := c.NewestFormatLevel
 	for _, n := range c.Nodes {
 		newest = max(newest, n.NewestFormatLevel)

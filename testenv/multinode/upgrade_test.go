@@ -53,7 +53,7 @@ func (l *load) replace(id int32, program string) {
 func (r *rig) expectHeldBack(status, rejection string) {
 	r.t.Helper()
 	r.contains(r.cli("cluster", "status", r.at(1)), "format level: 1 (level 2 is held back by "+status+")")
-	_, err := r.run("cluster", "raise-level", "2", r.at(1))
+	_, err := r.run("cluster", "raise-level", "2", "--yes", r.at(1))
 	r.rejected(err, "held back by "+rejection)
 }
 
@@ -91,8 +91,9 @@ func TestRollingUpgrade(t *testing.T) {
 
 	l.replace(1, thisRelease)
 	r.expectHeldBack("nodes 2, 3", "node 2 (online, supports level 1), node 3 (online")
-	_, err := r.run("cluster", "raise-level", "2", r.at(2))
+	_, err := r.run("cluster", "raise-level", "2", "--yes", r.at(2))
 	r.rejected(err, "node 2 runs a release without format levels")
+	r.contains(r.cli("cluster", "status", r.at(2)), "format level: unknown (node 2 runs a release that is too old")
 	r.cli("topic", "switch", "switching", "--wait", r.at(1))
 	l.replace(2, thisRelease)
 	l.replace(3, thisRelease)
@@ -106,7 +107,7 @@ func TestRollingUpgrade(t *testing.T) {
 	l.replace(3, thisRelease)
 
 	r.stop(3)
-	r.contains(r.cli("cluster", "raise-level", "2", r.at(1)), "the format level is 2")
+	r.contains(r.cli("cluster", "raise-level", "2", "--yes", r.at(1)), "raised the format level from 1 to 2")
 	r.nodes[3].program = old
 	r.rejected(r.tryStart(3), "newer release")
 	r.rejected(r.runRelease("0.2.0", "rebuild", "--in-place", "--control", r.pg.URL("downgraded")), "newer release")
@@ -124,7 +125,7 @@ func TestRebuildRestoresTheFormatLevel(t *testing.T) {
 	r.start(1)
 	r.create("t", [][]int32{{1}})
 	r.produce("t", values("v", 0, 10))
-	r.cli("cluster", "raise-level", "2", r.at(1))
+	r.cli("cluster", "raise-level", "2", "--yes", r.at(1))
 	r.stop(1)
 	r.cli("rebuild", "--in-place", "--control", r.pg.URL("second"))
 	r.useSchema("second")

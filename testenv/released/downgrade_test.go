@@ -50,6 +50,7 @@ func TestDowngradeWorksBeforeTheLevelRises(t *testing.T) {
 
 	n, p = serveRelease(t, options(t, dir))
 	n.checkExtended(release, 35)
+	n.expect("cluster status", "format level: unknown (node 1 runs a release that is too old to report it)")
 	must(t, p.Stop(t.Context()))
 
 	_, p = serve(t, dir) // writes the newest snapshot
@@ -72,7 +73,7 @@ func TestReleasesRefuseALaterLevel(t *testing.T) {
 	backup := t.TempDir()
 	must(t, os.CopyFS(backup, os.DirFS(dir+"/data")))
 	n, p := serve(t, dir)
-	n.expect("cluster raise-level 2", "the format level is 2")
+	n.expect("cluster raise-level 2 --yes", "raised the format level from 1 to 2")
 	must(t, p.Stop(t.Context()))
 
 	for _, release := range releases {
@@ -119,7 +120,7 @@ func TestLevelOfANodeWithoutABucket(t *testing.T) {
 	must(t, p.Stop(t.Context()))
 
 	p = binary.Serve(t, o)
-	node{t, p.Kafka, p.Admin}.run("cluster raise-level 2")
+	node{t, p.Kafka, p.Admin}.run("cluster raise-level 2 --yes")
 	p.Kill()
 	for _, release := range releases {
 		expectNoStart(t, release, o, rejections[release].database)
@@ -137,13 +138,17 @@ func TestLevelOfANodeWithoutABucket(t *testing.T) {
 func TestRaiseLevelRejectsOtherLevels(t *testing.T) {
 	t.Parallel()
 	n, p := serve(t, t.TempDir())
-	n.run("cluster raise-level 1")
-	n.run("cluster raise-level 2")
-	n.expect("cluster raise-level 2", "the format level is 2")
+	_, errs, err := binary.Run(t.Context(), binary.Build(t), nil, "cluster", "raise-level", "2", "--admin", n.admin)
+	if err == nil || !strings.Contains(errs, "pass --yes to confirm") {
+		t.Errorf("a raise without confirmation: got %v:\n%s", err, errs)
+	}
+	n.expect("cluster raise-level 1 --yes", "the format level is already 1")
+	n.expect("cluster raise-level 2 --yes", "raised the format level from 1 to 2")
+	n.expect("cluster raise-level 2 --yes", "the format level is already 2")
 	for level, want := range map[string]string{
 		"1": "cannot be lowered", "99": "supports up to level", "0": "not a format level",
 	} {
-		args := []string{"cluster", "raise-level", level, "--admin", n.admin}
+		args := []string{"cluster", "raise-level", level, "--yes", "--admin", n.admin}
 		_, errs, err := binary.Run(t.Context(), binary.Build(t), nil, args...)
 		if err == nil || !strings.Contains(errs, want) {
 			t.Errorf("level %s: got %v, want %q in:\n%s", level, err, want, errs)
