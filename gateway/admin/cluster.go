@@ -21,7 +21,8 @@ func (s *Server) clusterRoutes() []route {
 		{"DELETE " + nodePath, scopeAdmin, s.removeNode, "Remove node", nil, noContent()},
 		{
 			"POST /v1/cluster/format-level", scopeAdmin, s.raiseFormatLevel, "Raise format level",
-			client.FormatLevel{}, returns(client.Cluster{}),
+			client.FormatLevel{},
+			returns(client.Cluster{}),
 		},
 	}
 }
