@@ -261,16 +261,24 @@ func TestMissingGrant(t *testing.T) {
 		"E_INIT": func(c *gateway.PoliciesConfig) { c.MemoryBytes = 64 << 10 },
 		"E_FUEL": func(c *gateway.PoliciesConfig) { c.Fuel, c.FuelPerSegment = 1, 0 },
 	} {
-		c := testenv.Config()
-		change(&c.Policies)
-		n, err := testenv.Open(t, c, mem.New(), memory.New())
+		c, disk, bucket := testenv.Config(), mem.New(), memory.New()
+		n, err := testenv.Open(t, c, disk, bucket)
 		if err != nil {
 			t.Fatal(err)
 		}
-		push(t, n, "1")
+		push(t, n, "1") // before the limits are lowered, because a push runs the self-test too
+		n.Shutdown()
+		change(&c.Policies)
+		if n, err = testenv.Open(t, c, disk, bucket); err != nil {
+			t.Fatal(err)
+		}
 		n.CreateTopic("log", 1, kept())
 		if err := alterBy(t, n, does("k")...); err == nil || !strings.Contains(err.Error(), missing) {
 			t.Errorf("%v, want %s", err, missing)
+		}
+		_, err = n.Admin().PushPolicy(t.Context(), moody(t, "2"), "", false)
+		if strings.HasPrefix(missing, "E_") && (err == nil || !strings.Contains(err.Error(), missing)) {
+			t.Errorf("push: %v, want %s", err, missing)
 		}
 	}
 }

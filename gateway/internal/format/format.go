@@ -57,7 +57,7 @@ type Voter interface {
 // Gate raises the level of one node's marks. It is safe for concurrent use. A nil Gate stays at Base.
 //
 // The marks cannot be written atomically, and they need not be. Only the first can reject a level,
-// so any mark that has a level proves that the level was agreed, and whoever finds it may complete
+// so any mark that has a level proves that the level was agreed, and any node may then complete
 // the others. An interrupted raise can lock out older releases early, but it never lets them see a
 // new format.
 type Gate struct {
