@@ -76,6 +76,9 @@ func TestAlterConfigsKeepsProtectionsThatItDoesNotName(t *testing.T) {
 	replace(want, retention, kadm.AlterConfig{Name: "strandline.legal.hold"}, kadm.AlterConfig{Name: "unknown"})
 	lastEntryHas("DELETE strandline.legal.hold", "reset=strandline.ack")
 
+	set(map[string]string{"strandline.retention.policy.max.percent": "100", "strandline.retention.policy.grace.ms": "0"})
+	replace(want, retention) // limits that are weaker than the defaults are no protections either
+
 	set(map[string]string{"strandline.retention.policy": "time-size"})
 	lastEntryHas("reset=strandline.retention.policy.config")
 }

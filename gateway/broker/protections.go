@@ -3,6 +3,7 @@ package broker
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -19,12 +20,26 @@ func guardsRecords(name string) bool {
 
 // protects reports whether removing an override could lose records.
 func (s *topicSettings) protects(name, value string) bool {
-	if name != ackMode {
-		return guardsRecords(name)
+	var safety func(string) int64 // ranks the values of a setting whose override can also weaken it
+	switch {
+	case name == ackMode:
+		safety = func(v string) int64 { return int64(slices.Index([]string{"os", "interval", "fsync"}, v)) }
+	case !guardsRecords(name):
+		return false
+	case strings.HasSuffix(name, ".max.percent"):
+		safety = func(v string) int64 { return -integerOrZero(v) }
+	case strings.HasSuffix(name, ".grace.ms"), strings.HasSuffix(name, ".probation.ms"):
+		safety = integerOrZero
+	default:
+		return true
 	}
-	bySafety := []string{"os", "interval", "fsync"}
-	fallback, _ := s.value(s.byName[ackMode], nil)
-	return slices.Index(bySafety, value) > slices.Index(bySafety, fallback)
+	fallback, _ := s.value(s.byName[name], nil)
+	return safety(value) > safety(fallback)
+}
+
+func integerOrZero(v string) int64 {
+	n, _ := strconv.ParseInt(v, 10, 64)
+	return n
 }
 
 // startReplacement returns the overrides that a request to replace all settings starts from, and
