@@ -7,6 +7,8 @@ const (
 	fullMemory = 2 << 30
 	// minMemory is the smallest memory_bytes.
 	minMemory = 128 << 20
+	// minPolicyMemory is the smallest default for a policy instance. Existing modules rely on it.
+	minPolicyMemory = 16 << 20
 )
 
 // FitMemory shrinks the caches and buffers that were not configured, in proportion, if the node has
@@ -30,6 +32,7 @@ func (l *Loaded) FitMemory(available int64) {
 	} {
 		derive(key, value, scaled(*value))
 	}
+	derive("policies.memory_bytes", &l.Policies.MemoryBytes, max(scaled(l.Policies.MemoryBytes), minPolicyMemory))
 	// Lowering the request limit rejects requests, so it is kept as long as one fits.
 	derive("kafka.max_request_bytes", &l.Kafka.MaxRequestBytes, min(l.Kafka.MaxRequestBytes, max(limit, minMemory)/5>>20<<20))
 	derive("kafka.in_flight_request_bytes", &l.Kafka.InFlightRequestBytes, max(scaled(l.Kafka.InFlightRequestBytes), l.Kafka.MaxRequestBytes))

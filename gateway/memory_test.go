@@ -28,3 +28,13 @@ func TestFitMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestFitMemoryScalesPolicies(t *testing.T) {
+	for available, want := range map[int64]int64{8 << 30: 64 << 20, 1 << 30: 32 << 20, 128 << 20: 16 << 20} {
+		l, err := gateway.Load(gateway.Sources{Environ: []string{"STRANDLINE_DATA_DIR=" + t.TempDir()}})
+		l.FitMemory(available)
+		if err = errors.Join(err, l.Validate()); err != nil || l.Policies.MemoryBytes != want {
+			t.Errorf("with %d bytes, policies.memory_bytes is %d: %v", available, l.Policies.MemoryBytes, err)
+		}
+	}
+}
