@@ -28,7 +28,7 @@ func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[st
 	switch {
 	case yes:
 		return nil
-	case isTerminal(c.InOrStdin()) && isTerminal(w):
+	case isTerminal(c.InOrStdin()) && isTerminal(w) && isTerminal(c.OutOrStdout()): // not if a script captures the output
 		return confirm(c)
 	case len(preview.Effects) > 0:
 		return usageError{errors.New("nothing was changed: pass --yes to confirm")}
