@@ -13,7 +13,7 @@ import (
 // BenchmarkAgainstRelease compares the throughput of this build with that of release 0.2.0. Each run
 // starts a new node, the two take turns going first, and the client is always this build.
 func BenchmarkAgainstRelease(b *testing.B) {
-	const runs = 11
+	const runs = 21
 	client := &toolbox{TB: b, path: binary.Build(b)}
 	programs := []struct{ name, path string }{{"current", client.path}, {"0.2.0", binary.Release(b, "0.2.0")}}
 	m := medians{}
