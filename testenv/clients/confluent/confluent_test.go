@@ -14,7 +14,7 @@ import (
 const (
 	topic      = "confluent-go"
 	partitions = 3
-	patience   = time.Minute
+	patience   = 4 * time.Minute // for the whole test, which commits each of 5,000 records by itself
 )
 
 // client is the settings of every client here, and some of its own.
