@@ -33,6 +33,10 @@ const (
 	BatchExplain BatchFlags = 1 << iota // the caller wants reasons
 	BatchDryRun                         // the verdicts will not be applied
 	BatchLast                           // the last batch of its task
+
+	// BatchUncompacted marks a topic whose cleanup.policy lacks compact. No record is superseded there,
+	// and records with a null key or value are ordinary records.
+	BatchUncompacted
 )
 
 // Record is one record. A policy sees the key, and sees the value and headers only as far as its
@@ -45,6 +49,10 @@ type Record struct {
 	Key        []byte   // nil for a null key
 	Value      []byte   // nil for a tombstone
 	Headers    []Header // in their order
+
+	// Newer counts the committed records of the key at higher offsets, below Batch.CleanBefore. It is
+	// 0 for a null key, and unless the manifest sets Needs.Newer.
+	Newer uint32
 }
 
 // Header is a header of a record.
@@ -57,4 +65,13 @@ type Header struct {
 type Verdict struct {
 	Drop   bool
 	Reason uint16 // index into the manifest's reasons; 0 without BatchExplain
+
+	Replace *Replacement // nil unless the record is kept with another value or other headers
+}
+
+// Replacement is the new content of a record. The key, offset and timestamp never change.
+type Replacement struct {
+	Value      []byte // nil keeps the value
+	SetHeaders bool   // Headers replace all headers of the record
+	Headers    []Header
 }

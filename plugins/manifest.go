@@ -55,6 +55,8 @@ type Needs struct {
 
 	// FirstTimestamp requests Segment.FirstTimestamp, which costs the node one read per segment.
 	FirstTimestamp bool `json:"first_timestamp,omitempty"`
+	// Newer requests Record.Newer, which costs a second read of an uncompacted topic.
+	Newer bool `json:"newer,omitempty"`
 }
 
 // Size limits of a manifest.

@@ -20,6 +20,9 @@ const (
 	Base Level = 1
 	// SnapshotParts allows control plane snapshots that consist of several objects.
 	SnapshotParts Level = 2
+	// RecordPolicies allows replaced values, data sets, erase requests, and rewrites of uncompacted
+	// and object-first topics.
+	RecordPolicies Level = 2
 
 	// Newest is the highest level that this release supports.
 	Newest = SnapshotParts
