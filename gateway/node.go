@@ -28,6 +28,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/policies"
@@ -90,6 +91,7 @@ type Node struct {
 	member        *cluster.Member // nil on a single node
 	trust         *kafka.Trust    // nil on a single node
 	policies      *policies.Catalog
+	dataSets      *dataset.Store
 	broker        *broker.Broker
 	groups        *groups.Coordinator
 	users         *users.Directory

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
@@ -97,13 +99,14 @@ func (n *Node) openPolicies(context.Context) error {
 		return tiers.E(tiers.InvalidConfig, "start", "policies", "%w", err)
 	}
 	directory := n.c.DataDir + "/" + policiesSubdir
+	modules := n.moduleStore(directory + "/modules")
+	n.dataSets = dataset.NewStore(modules)
+	n.onStop("release the data sets", func(context.Context) error {
+		n.dataSets.Close()
+		return nil
+	})
 	n.policies = policies.New(policies.Options{
-		Modules: func() (remote.Bucket, error) {
-			if n.bucket != nil {
-				return n.bucket, nil
-			}
-			return dir.Open(n.d.FS, directory+"/modules", dir.Options{Now: n.d.Now})
-		},
+		Modules: modules,
 		Host: func(ctx context.Context) (*wasm.Host, error) {
 			return wasm.Open(ctx, wasm.Config{
 				Dir: directory + "/code", Compiler: n.d.Compiler, Interpret: n.d.Compiler == nil, Log: n.d.Log.Named("policies"),
@@ -115,6 +118,28 @@ func (n *Node) openPolicies(context.Context) error {
 	})
 	n.onStop("close the policies", n.policies.Close)
 	return nil
+}
+
+// moduleStore returns a function that opens the store of modules and data sets: the bucket, or a
+// directory on a node without one. It opens the directory once, and retries after a failure.
+func (n *Node) moduleStore(directory string) func() (remote.Bucket, error) {
+	var mu sync.Mutex
+	var local remote.Bucket
+	return func() (remote.Bucket, error) {
+		if n.bucket != nil {
+			return n.bucket, nil
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if local == nil {
+			opened, err := dir.Open(n.d.FS, directory, dir.Options{Now: n.d.Now})
+			if err != nil {
+				return nil, err
+			}
+			local = opened
+		}
+		return local, nil
+	}
 }
 
 // policyCluster returns what the policy catalog shares with other nodes, or nil on a single node.

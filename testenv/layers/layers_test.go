@@ -96,6 +96,7 @@ var arrows = map[string]string{
 	"gateway/users":               "tiers gateway/control",
 	"gateway/internal/access":     "tiers gateway/control",
 	"gateway/internal/certs":      "",
+	"gateway/internal/dataset":    "tiers tiers/remote",
 	"gateway/internal/console":    "",
 	"gateway/kafka":               "gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
 	"gateway/admin":               "gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/human gateway/internal/format",

@@ -1,0 +1,166 @@
+package dataset
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/bits"
+	"slices"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// MaxKeys is the maximum number of keys in a set.
+const MaxKeys = 10_000_000
+
+// The layout of the stored form (docs/format/data-sets.md).
+const (
+	magic      = "SLDS"
+	version    = 1
+	countAt    = 8
+	saltAt     = 12
+	saltSize   = 16
+	headerSize = saltAt + saltSize
+	hashSize   = 16
+	crcSize    = 4
+	maxSize    = 1<<16 + MaxKeys*hashSize + crcSize
+)
+
+// hash is the first half of the SHA-256 of a salt and a key. At 128 bits, the chance that a set of
+// MaxKeys contains a given other key is below 2^-104, and producers cannot construct such a key.
+type hash struct{ high, low uint64 }
+
+func hashOf(salt *[saltSize]byte, key []byte) hash {
+	var short [128]byte // keeps ordinary keys off the heap
+	sum := sha256.Sum256(append(append(short[:0], salt[:]...), key...))
+	return hashAt(sum[:], 0)
+}
+
+func hashAt(hashes []byte, i uint32) hash {
+	at := hashes[int(i)*hashSize:]
+	return hash{binary.BigEndian.Uint64(at), binary.BigEndian.Uint64(at[8:])}
+}
+
+func (h hash) compare(other hash) int {
+	if h.high != other.high {
+		return cmp.Compare(h.high, other.high)
+	}
+	return cmp.Compare(h.low, other.low)
+}
+
+// Set is an immutable set of keys, of about 17 bytes each. It is safe for concurrent use.
+type Set struct {
+	stored []byte
+	salt   [saltSize]byte
+	hashes []byte // the part of stored that holds the hashes, in ascending order
+
+	// The hashes whose high half, shifted right by shift, equals p are those in
+	// [starts[p],starts[p+1]). There are four to eight of them on average.
+	starts []uint32
+	shift  int
+}
+
+// Len returns the number of distinct keys.
+func (s *Set) Len() int { return len(s.hashes) / hashSize }
+
+// Contains reports whether the set has the key.
+func (s *Set) Contains(key []byte) bool {
+	h := hashOf(&s.salt, key)
+	p := h.high >> s.shift
+	for i := s.starts[p]; i < s.starts[p+1]; i++ {
+		if hashAt(s.hashes, i) == h {
+			return true
+		}
+	}
+	return false
+}
+
+// Of returns a set of the given keys, of which there must be at most MaxKeys.
+func Of(keys ...[]byte) *Set {
+	b := newBuilder()
+	for _, key := range keys {
+		b.add(key)
+	}
+	return b.finish()
+}
+
+// builder collects hashes by their first byte, so that neither growing nor sorting handles more than
+// a small part of a large set at a time.
+type builder struct {
+	salt  [saltSize]byte
+	parts [256][]hash
+	added int
+}
+
+func newBuilder() *builder {
+	b := &builder{}
+	_, _ = rand.Read(b.salt[:]) // never fails
+	return b
+}
+
+func (b *builder) add(key []byte) {
+	h := hashOf(&b.salt, key)
+	b.parts[h.high>>56] = append(b.parts[h.high>>56], h)
+	b.added++
+}
+
+func (b *builder) finish() *Set {
+	be, count := binary.BigEndian, 0
+	for i, part := range b.parts {
+		slices.SortFunc(part, hash.compare)
+		b.parts[i] = slices.Compact(part)
+		count += len(b.parts[i])
+	}
+	out := append(make([]byte, 0, headerSize+count*hashSize+crcSize), magic...)
+	out = be.AppendUint16(be.AppendUint16(out, version), headerSize)
+	out = append(be.AppendUint32(out, uint32(count)), b.salt[:]...)
+	for _, part := range b.parts {
+		for _, h := range part {
+			out = be.AppendUint64(be.AppendUint64(out, h.high), h.low)
+		}
+	}
+	return index(be.AppendUint32(out, remote.CRC32C(out)), headerSize)
+}
+
+// index returns the set for a valid stored form, which it retains.
+func index(stored []byte, header int) *Set {
+	s := &Set{stored: stored, salt: [saltSize]byte(stored[saltAt:]), hashes: stored[header : len(stored)-crcSize]}
+	width := bits.Len(uint(s.Len() / 8))
+	s.starts, s.shift = make([]uint32, 1<<width+1), 64-width
+	for i := range uint32(s.Len()) {
+		s.starts[hashAt(s.hashes, i).high>>s.shift+1]++
+	}
+	for p := range 1 << width {
+		s.starts[p+1] += s.starts[p]
+	}
+	return s
+}
+
+// decode validates a stored form and returns its set, which retains stored.
+func decode(stored []byte) (*Set, error) {
+	be, end := binary.BigEndian, len(stored)-crcSize
+	if end < headerSize || string(stored[:len(magic)]) != magic {
+		return nil, errors.New("the object is not a data set")
+	}
+	if be.Uint32(stored[end:]) != remote.CRC32C(stored[:end]) {
+		return nil, errors.New("checksum mismatch")
+	}
+	if v := be.Uint16(stored[4:]); v != version {
+		return nil, tiers.E(tiers.UnsupportedVersion, "decode data set", "",
+			"format version %d is newer than this release; upgrade the node", v)
+	}
+	header, count := int(be.Uint16(stored[6:])), be.Uint32(stored[countAt:])
+	if header < headerSize || count > MaxKeys || header+int(count)*hashSize != end {
+		return nil, fmt.Errorf("a header of %d bytes and %d keys do not fit %d bytes", header, count, len(stored))
+	}
+	for i := uint32(1); i < count; i++ {
+		if hashAt(stored[header:], i-1).compare(hashAt(stored[header:], i)) >= 0 {
+			return nil, fmt.Errorf("hash %d is out of order", i)
+		}
+	}
+	return index(stored, header), nil
+}

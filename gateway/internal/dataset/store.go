@@ -1,0 +1,198 @@
+package dataset
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// Prefix precedes the ID in the key of a set's object.
+const Prefix = "datasets/"
+
+// idleTime is how long a set stays in memory after it was last loaded.
+const idleTime = 5 * time.Minute
+
+// Errors that the methods of a Store wrap.
+var (
+	ErrNotFound = errors.New("no such data set")
+	ErrExists   = errors.New("another data set has this ID")
+)
+
+// Store keeps sets by ID. An ID is a valid object key (see remote.CheckKey), such as "erase/ID".
+//
+// Sets are cached in memory only. Every Load checks the object first, so no node returns a deleted
+// set, and other nodes release theirs within idleTime. A Store is safe for concurrent use.
+type Store struct {
+	open func() (remote.Bucket, error)
+
+	mu     sync.Mutex
+	cached map[string]*entry // by ID
+}
+
+// entry is a cached set. Its lock is a channel, so that a caller can stop waiting for a download.
+type entry struct {
+	expiry *time.Timer
+	lock   chan struct{} // guards etag and set
+	etag   string
+	set    *Set
+}
+
+// NewStore returns a store in the bucket that open returns. Every operation calls open.
+func NewStore(open func() (remote.Bucket, error)) *Store {
+	return &Store{open: open, cached: map[string]*entry{}}
+}
+
+// Put stores a set under a new ID. It may be repeated with the same Set.
+func (s *Store) Put(ctx context.Context, id string, set *Set) error {
+	const op = "store data set"
+	b, err := s.open()
+	if err != nil {
+		return err
+	}
+	_, err = b.Put(ctx, Prefix+id, remote.BytesBody(set.stored), remote.PutOptions{If: remote.Cond{Absent: true}})
+	if errors.Is(err, remote.ErrPrecondition) {
+		header := make([]byte, headerSize) // its random salt identifies a set
+		if _, err = b.ReadAt(ctx, Prefix+id, header, 0); err == nil && !bytes.HasPrefix(set.stored, header) {
+			return tiers.E(tiers.Conflict, op, id, "%w", ErrExists)
+		}
+	}
+	return failure(op, id, err)
+}
+
+// Load returns a stored set. Concurrent callers share one download and one copy.
+func (s *Store) Load(ctx context.Context, id string) (*Set, error) {
+	const op = "load data set"
+	info, err := s.Stat(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	e := s.entry(id)
+	select {
+	case e.lock <- struct{}{}:
+		defer func() { <-e.lock }()
+	case <-ctx.Done():
+		return nil, failure(op, id, context.Cause(ctx))
+	}
+	if e.set != nil && e.etag == info.etag {
+		return e.set, nil
+	}
+	b, err := s.open()
+	if err != nil {
+		return nil, err
+	}
+	var set *Set
+	o, damage, err := remote.ReadSound(ctx, b, Prefix+id, maxSize, func(stored []byte) (err error) {
+		set, err = decode(stored)
+		return err
+	})
+	switch {
+	case err != nil, errors.Is(damage, remote.ErrNotFound):
+		return nil, failure(op, id, errors.Join(err, damage))
+	case damage != nil:
+		return nil, tiers.E(tiers.CorruptMessage, op, id, "the stored object is corrupt; submit the keys again: %w", damage)
+	}
+	e.set, e.etag = set, o.ETag
+	return set, nil
+}
+
+// entry returns the cache entry of a set and postpones its expiry.
+func (s *Store) entry(id string) *entry {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.cached[id]
+	if e == nil {
+		e = &entry{lock: make(chan struct{}, 1), expiry: time.AfterFunc(idleTime, func() { s.forget(id) })}
+		s.cached[id] = e
+	}
+	e.expiry.Reset(idleTime)
+	return e
+}
+
+func (s *Store) forget(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := s.cached[id]; e != nil {
+		e.expiry.Stop()
+		delete(s.cached, id)
+	}
+}
+
+// Delete removes a set and this node's cached copy. A missing set is not an error.
+func (s *Store) Delete(ctx context.Context, id string) error {
+	b, err := s.open()
+	if err != nil {
+		return err
+	}
+	defer s.forget(id)
+	return failure("delete data set", id, b.Delete(ctx, Prefix+id))
+}
+
+// Info describes a stored set.
+type Info struct {
+	ID       string
+	Keys     int
+	Bytes    int64
+	StoredAt time.Time
+
+	etag string
+}
+
+func infoOf(id string, o remote.Object) Info {
+	return Info{id, int(max(0, o.Size-headerSize-crcSize) / hashSize), o.Size, o.Modified, o.ETag}
+}
+
+// Stat describes a stored set without loading it.
+func (s *Store) Stat(ctx context.Context, id string) (Info, error) {
+	b, err := s.open()
+	if err != nil {
+		return Info{}, err
+	}
+	o, err := b.Stat(ctx, Prefix+id)
+	if errors.Is(err, remote.ErrNotFound) {
+		s.forget(id)
+	}
+	return infoOf(id, o), failure("find data set", id, err)
+}
+
+// List describes the sets whose IDs start with prefix, in the order of their IDs.
+func (s *Store) List(ctx context.Context, prefix string) ([]Info, error) {
+	b, err := s.open()
+	if err != nil {
+		return nil, err
+	}
+	var out []Info
+	for o, err := range b.List(ctx, remote.ListOptions{Prefix: Prefix + prefix}) {
+		if err != nil {
+			return nil, failure("list data sets", prefix, err)
+		}
+		out = append(out, infoOf(strings.TrimPrefix(o.Key, Prefix), o))
+	}
+	return out, nil
+}
+
+// Close releases the cached sets.
+func (s *Store) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.cached {
+		e.expiry.Stop()
+	}
+	clear(s.cached)
+}
+
+// failure classifies an error of the bucket, which may be nil.
+func failure(op, id string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, remote.ErrNotFound):
+		return tiers.E(tiers.InvalidConfig, op, id, "%w", ErrNotFound)
+	}
+	return tiers.E(tiers.RemoteUnavailable, op, id, "%w", err)
+}
