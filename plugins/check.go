@@ -34,6 +34,10 @@ func (m Manifest) CheckVerdicts(b *Batch, vs []Verdict) error {
 			return Fail(Output, "offset %d: dropping the latest record of a key requires the capability %q in the policy's manifest", r.Offset, MayDropLatest)
 		case !m.hasReason(v.Reason):
 			return Fail(Output, "offset %d: the policy returned reason index %d, but the number of reasons in its manifest is %d", r.Offset, v.Reason, len(m.Reasons))
+		case v.Replace != nil:
+			if err := m.checkReplacement(r, v.Replace); err != nil {
+				return Fail(Output, "offset %d: %w", r.Offset, err)
+			}
 		}
 	}
 	return nil

@@ -29,7 +29,7 @@ func ParseCapabilities(text string) ([]Capability, error) {
 }
 
 func capabilities() []Capability {
-	return []Capability{MayExpire, MayDropLatest, MayReadValues, MayReadHeaders}
+	return []Capability{MayExpire, MayDropLatest, MayReadValues, MayReadHeaders, MayReplace}
 }
 
 // AllCapabilities returns every capability in the format of ParseCapabilities.

@@ -30,6 +30,7 @@ const (
 	MayDropLatest  Capability = "drop_latest"  // drop a record that is the newest of its key
 	MayReadValues  Capability = "read_values"  // see the beginning of values
 	MayReadHeaders Capability = "read_headers" // see headers
+	MayReplace     Capability = "replace"      // replace the value or headers of a record
 )
 
 // Manifest declares a policy's identity and requirements.
@@ -57,7 +58,12 @@ type Needs struct {
 	FirstTimestamp bool `json:"first_timestamp,omitempty"`
 	// Newer requests Record.Newer, which costs a second read of an uncompacted topic.
 	Newer bool `json:"newer,omitempty"`
+	// DataSet requests lookups in the data set that is attached with the policy.
+	DataSet bool `json:"dataset,omitempty"`
 }
+
+// RecordsMinor is the ABI minor version that added MayReplace, Needs.Newer and Needs.DataSet.
+const RecordsMinor = 2
 
 // Size limits of a manifest.
 const (
@@ -102,8 +108,8 @@ func (m Manifest) Valid() error {
 		return fmt.Errorf("manifest: kinds is empty; list %q, %q or both", Retention, Compaction)
 	case repeats(m.Kinds):
 		return fmt.Errorf("manifest: kinds %q contain a duplicate", m.Kinds)
-	case m.ABIMinor < 0 || m.ABIMinor > 1:
-		return fmt.Errorf("manifest: abi_minor %d is not supported; this release supports 0 and 1", m.ABIMinor)
+	case m.ABIMinor < 0 || m.ABIMinor > RecordsMinor:
+		return fmt.Errorf("manifest: abi_minor %d is not supported; this release supports 0 to 2", m.ABIMinor)
 	case len(m.Reasons) > MaxReasons:
 		return fmt.Errorf("manifest: %d reasons are listed; the limit is %d", len(m.Reasons), MaxReasons)
 	case len(m.Metrics) > MaxMetrics:
@@ -127,7 +133,7 @@ func (m Manifest) validWords() error {
 		}
 	}
 	for _, c := range m.Capabilities {
-		if !slices.Contains([]Capability{MayExpire, MayDropLatest, MayReadValues, MayReadHeaders}, c) {
+		if !slices.Contains(capabilities(), c) {
 			return fmt.Errorf("manifest: capability %q is unknown", c)
 		}
 	}
@@ -151,6 +157,14 @@ func (m Manifest) validNeeds() error {
 	}
 	if m.Needs.Headers && !m.Asks(MayReadHeaders) {
 		return fmt.Errorf("manifest: needs.headers requires the capability %q", MayReadHeaders)
+	}
+	if m.Asks(MayReplace) && m.Needs.ValuePrefix == 0 && !m.Needs.Headers {
+		return fmt.Errorf("manifest: the capability %q requires needs.value_prefix or needs.headers", MayReplace)
+	}
+	usesRecords := m.Asks(MayReplace) || m.Needs.Newer || m.Needs.DataSet
+	if usesRecords && (m.ABIMinor < RecordsMinor || !m.Decides(Compaction)) {
+		return fmt.Errorf(`manifest: needs.newer, needs.dataset and the capability %q require "abi_minor": %d `+
+			"and the kind %q", MayReplace, RecordsMinor, Compaction)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func TestInvalidManifests(t *testing.T) {
 		{`"too old"`, `""`, "reason"},
 		{`["expired"]`, `["Expired"]`, "metric"},
 		{`["expired"]`, `["a","a"]`, "metrics"},
-		{`"kinds"`, `"abi_minor":2,"kinds"`, "abi_minor"},
+		{`"kinds"`, `"abi_minor":3,"kinds"`, "abi_minor"},
 		{`1048576`, `33554433`, "arena_bytes"},
 		{`:5000`, `:-1`, "fuel_per_item"},
 		{`"expire"`, `"write_files"`, "write_files"},

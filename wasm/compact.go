@@ -37,9 +37,21 @@ func (p parts) next(records []plugins.Record, show abi.Show) (n, payload int) {
 // and memory limits. A call that exceeds one is repeated in a new instance with half of its
 // input, so these limits fail a policy only if a single record exceeds them. Fuel grows with the
 // input, so a call that runs out of it is not repeated.
+//
+// Each replacement differs from its record, and the policy would keep the result unchanged.
 func (r *Run) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
-	needs := r.policy.Manifest.Needs
-	show := abi.Show{ValuePrefix: needs.ValuePrefix, Headers: needs.Headers}
+	verdicts, err := r.compact(b, false)
+	if err == nil && r.policy.Manifest.Asks(plugins.MayReplace) {
+		err = r.checkFixedPoint(b, verdicts)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return verdicts, nil
+}
+
+func (r *Run) compact(b *plugins.Batch, recheck bool) ([]plugins.Verdict, error) {
+	show := abi.ShowFor(r.policy.Manifest.Needs)
 	var all []plugins.Verdict
 	for rest := b.Records; ; {
 		n, payload := r.parts.next(rest, show)
@@ -48,7 +60,7 @@ func (r *Run) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
 		if n < len(rest) {
 			part.Flags &^= plugins.BatchLast
 		}
-		verdicts, err := r.compactPart(&part, show, payload)
+		verdicts, err := r.compactPart(&part, show, payload, recheck)
 		outOfMemory := errors.Is(err, errOutOfMemory)
 		switch {
 		case err == nil && n == len(b.Records):
@@ -69,18 +81,20 @@ func (r *Run) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
 	}
 }
 
-func (r *Run) compactPart(b *plugins.Batch, show abi.Show, payload int) (vs []plugins.Verdict, _ error) {
-	explain := b.Flags&plugins.BatchExplain != 0
+func (r *Run) compactPart(b *plugins.Batch, show abi.Show, payload int, recheck bool) (vs []plugins.Verdict, _ error) {
+	explain, replacements := b.Flags&plugins.BatchExplain != 0, &abi.Replacements{Records: b.Records}
 	err := r.invoke(request{
 		kind: plugins.Compaction, about: tiers.TopicPartition{Topic: b.Topic, Partition: b.Partition},
 		now: b.Now, seed: b.Seed, items: len(b.Records), payload: payload,
 		in: abi.BatchSize(b, show), out: abi.VerdictsSize(len(b.Records), explain),
+		batch: batchCall{replacements: replacements, recheck: recheck},
 		write: func(dst []byte) error {
 			_, err := abi.AppendBatch(dst, b, show)
 			return err
 		},
 		read: func(out []byte) (err error) {
 			if vs, err = abi.ReadVerdicts(out, len(b.Records), explain); err == nil {
+				replacements.AddTo(vs)
 				err = r.policy.Manifest.CheckVerdicts(b, vs)
 			}
 			return err

@@ -30,6 +30,19 @@ func checkImports(m *meter.Module) error {
 	return nil
 }
 
+// checkMinor verifies that a module declares the minor version of its imports, so that the manifest
+// alone shows which releases can run it.
+func checkMinor(m *meter.Module, man plugins.Manifest) error {
+	for _, f := range recordFunctions() {
+		imported := func(e meter.Extern) bool { return f.module == e.Module && f.name == e.Name }
+		if man.ABIMinor < plugins.RecordsMinor && slices.ContainsFunc(m.Imports, imported) {
+			return plugins.Fail(plugins.ABI, `the module imports %s.%s, which requires "abi_minor": %d in its manifest`,
+				f.module, f.name, plugins.RecordsMinor)
+		}
+	}
+	return nil
+}
+
 // checkExports verifies that a module has the exports and signatures that its manifest requires.
 func checkExports(m *meter.Module, man plugins.Manifest) error {
 	want := []struct {

@@ -31,10 +31,10 @@ func types(ts ...api.ValueType) []api.ValueType { return ts }
 
 // abiFunctions returns the host functions of the tlp ABI.
 func abiFunctions() []hostFunction {
-	return []hostFunction{
+	return append([]hostFunction{
 		{abi.Host, abi.Log, types(i32, i32, i32), nil, 1000, logLine},
 		{abi.Host, abi.Metric, types(i32, i32, i32), nil, 100, addMetric},
-	}
+	}, recordFunctions()...)
 }
 
 func hostFunctions() []hostFunction { return append(abiFunctions(), wasi()...) }
@@ -46,6 +46,9 @@ func logLine(s *session, mem api.Memory, stack []uint64) {
 }
 
 func addMetric(s *session, _ api.Memory, stack []uint64) {
+	if s.batch != nil && s.batch.recheck { // its records were already counted
+		return
+	}
 	if id := uint32(stack[0]); int(id) < len(s.metrics) {
 		s.metrics[id] += int64(uint64(uint32(stack[2]))<<32 | uint64(uint32(stack[1])))
 	}

@@ -44,7 +44,7 @@ func read(module []byte) (*meter.Module, plugins.Manifest, error) {
 	}
 	man, err := manifestOf(m)
 	if err == nil {
-		err = errors.Join(checkImports(m), checkExports(m, man))
+		err = errors.Join(checkImports(m), checkMinor(m, man), checkExports(m, man))
 	}
 	return m, man, err
 }

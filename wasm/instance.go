@@ -86,14 +86,22 @@ func (i *instance) begin(p *Policy) (err error) {
 	}
 	i.stack[0], i.stack[1] = uint64(i.arena), uint64(len(p.config))
 	if err := i.session.call(i.ctx, i.module.ExportedFunction(abi.Configure), i.stack[:]); err != nil {
-		return classifyAbort(err)
+		return configureError{classifyAbort(err)}
 	}
 	i.refundFuel()
 	if status := abi.Status(int32(i.stack[0])); status != abi.OK {
-		return plugins.Fail(plugins.Config, "%w%s", status, i.session.lines.lastLine())
+		return configureError{plugins.Fail(plugins.Config, "%w%s", status, i.session.lines.lastLine())}
 	}
 	return nil
 }
+
+// ErrConfigure matches any failure within tlp_configure, whatever its class. Other settings may work.
+var ErrConfigure = errors.New("the policy failed to read its settings")
+
+type configureError struct{ error }
+
+func (e configureError) Unwrap() error      { return e.error }
+func (configureError) Is(target error) bool { return target == ErrConfigure }
 
 // decides returns the exported function for a kind of policy.
 func (i *instance) decides(kind plugins.Kind) api.Function {

@@ -34,6 +34,7 @@ type Run struct {
 	memory    int64  // bytes taken from the host's budget
 	used      Usage
 	parts     parts
+	dataSet   plugins.DataSet
 }
 
 // Usage is the resource usage of a run.
@@ -121,6 +122,7 @@ type request struct {
 	items   int
 	in, out int // bytes
 	payload int // bytes of keys, values and headers in a batch
+	batch   batchCall
 	write   func(dst []byte) error
 	read    func(out []byte) error
 }
@@ -170,7 +172,11 @@ func (r *Run) put(q request) error {
 		}
 	}
 	i := r.inst
-	i.session.now = q.now
+	i.session.now, i.session.batch = q.now, nil
+	if q.kind == plugins.Compaction {
+		q.batch.dataSet = r.dataSet
+		i.session.batch = &q.batch
+	}
 	input, output, ok := i.input(q.in, q.out)
 	if !ok {
 		return plugins.Fail(plugins.Init, "the policy's buffer is too small for %d bytes of input", q.in)

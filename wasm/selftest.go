@@ -11,7 +11,8 @@ import (
 )
 
 // selfTest runs a policy on sample input. The results must not depend on the instance, on earlier
-// calls or on the batch size. One instance must also allocate a buffer for thousands of segments.
+// calls or on the batch size, and Compact checks that replacements are fixed points. One instance
+// must also allocate a buffer for thousands of segments.
 func (p *Policy) selfTest(ctx context.Context) error {
 	var before outputs
 	for again, bufferSize := range []int{batchArena, passArena} { // sequentially: holding two instances could deadlock
@@ -19,7 +20,7 @@ func (p *Policy) selfTest(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("run the policy on sample input: %w", err)
 		}
-		if again > 0 && (!slices.Equal(now.decisions, before.decisions) || !slices.Equal(now.verdicts, before.verdicts)) {
+		if again > 0 && (!slices.Equal(now.decisions, before.decisions) || !sameVerdicts(now.verdicts, before.verdicts)) {
 			return plugins.Fail(plugins.SelfTest, "the policy is not deterministic: two instances returned different results")
 		}
 		before = now
@@ -40,6 +41,9 @@ func (p *Policy) runSamples(ctx context.Context, bufferSize int) (a outputs, err
 	}
 	defer r.Close()
 	r.minBuffer = bufferSize
+	if p.Manifest.Needs.DataSet {
+		r.UseDataSet(sampleDataSet{})
+	}
 	if p.Manifest.Decides(plugins.Retention) {
 		if a.decisions, err = testRetention(r); err != nil {
 			return a, err
@@ -86,12 +90,19 @@ func testCompaction(r *Run) ([]plugins.Verdict, error) {
 		if want == nil {
 			want = got
 		}
-		if !slices.Equal(got, want) {
+		if !sameVerdicts(got, want) {
 			return nil, plugins.Fail(plugins.SelfTest, "the policy's verdicts depend on the batch size: batches of %d and %d records gave different results", len(all), size)
 		}
 	}
 	return want, nil
 }
+
+func sameVerdicts(a, b []plugins.Verdict) bool { return slices.EqualFunc(a, b, plugins.Verdict.Equal) }
+
+// sampleDataSet contains the keys that end in an odd byte.
+type sampleDataSet struct{}
+
+func (sampleDataSet) Contains(key []byte) bool { return len(key) > 0 && key[len(key)-1]%2 == 1 }
 
 // samplePass returns a partition with segments of various ages in all tiers.
 func samplePass() *plugins.Pass {
@@ -138,11 +149,14 @@ func sampleBatch() *plugins.Batch {
 			Key: binary.BigEndian.AppendUint32([]byte("key-"), uint32(i%40)), Value: []byte("value of a record"),
 			Headers: []plugins.Header{{Key: "n", Value: []byte{byte(i)}}},
 		}
+		if r.Superseded {
+			r.Newer = uint32(1 + i%5)
+		}
 		if i%7 == 0 {
 			r.Value = nil
 		}
 		if i%50 == 49 {
-			r.Key = nil
+			r.Key, r.Newer = nil, 0
 		}
 		b.Records = append(b.Records, r)
 	}

@@ -24,6 +24,7 @@ type session struct {
 	timer cpuTimer
 	stack reflect.Value // the engine's stack for the running function
 	lines lines
+	batch *batchCall // nil unless the call is tlp_compaction
 
 	// State of the instance.
 	task    context.Context // its end aborts a call

@@ -15,6 +15,19 @@ import (
 type Show struct {
 	ValuePrefix uint32 // bytes of each value
 	Headers     bool
+	Newer       bool
+}
+
+// ShowFor returns the parts of records that a policy with the given needs sees.
+func ShowFor(n plugins.Needs) Show {
+	return Show{ValuePrefix: n.ValuePrefix, Headers: n.Headers, Newer: n.Newer}
+}
+
+func (s Show) stride() int {
+	if s.Newer {
+		return recordStride + newerSize
+	}
+	return recordStride
 }
 
 func (s Show) value(v []byte) []byte { return v[:min(len(v), int(s.ValuePrefix))] }
@@ -32,7 +45,7 @@ func (s Show) headersSize(hs []plugins.Header) int {
 
 // BatchSize returns the size of the encoded input for b.
 func BatchSize(b *plugins.Batch, show Show) int {
-	n := batchHeader + recordStride*len(b.Records) + len(b.Topic)
+	n := batchHeader + show.stride()*len(b.Records) + len(b.Topic)
 	for i := range b.Records {
 		r := &b.Records[i]
 		n += len(r.Key) + len(show.value(r.Value)) + show.headersSize(r.Headers)
@@ -48,7 +61,8 @@ func AppendBatch(dst []byte, b *plugins.Batch, show Show) ([]byte, error) {
 	}
 	start := len(dst)
 	dst = append(dst, make([]byte, size)...)
-	w := blob{in: dst[start:], at: batchHeader + recordStride*len(b.Records)}
+	stride := show.stride()
+	w := blob{in: dst[start:], at: batchHeader + stride*len(b.Records)}
 	putBatchHeader(w.in, b, show, w.at)
 	w.put(b.Topic)
 	for i := range b.Records {
@@ -57,7 +71,7 @@ func AppendBatch(dst []byte, b *plugins.Batch, show Show) ([]byte, error) {
 		if delta < 0 || delta > math.MaxUint32 {
 			return dst[:start], fmt.Errorf("offset %d cannot be encoded as a 32-bit delta from the batch's base offset %d", r.Offset, b.BaseOffset)
 		}
-		w.record(w.in[batchHeader+i*recordStride:][:recordStride], r, uint32(delta), show)
+		w.record(w.in[batchHeader+i*stride:][:stride], r, uint32(delta), show)
 	}
 	return dst, nil
 }
@@ -67,7 +81,7 @@ func putBatchHeader(in []byte, b *plugins.Batch, show Show, blobOff int) {
 	_ = in[batchHeader-1]
 	le.PutUint32(in, magicBatch)
 	le.PutUint16(in[4:], batchHeader)
-	le.PutUint16(in[6:], recordStride)
+	le.PutUint16(in[6:], uint16(show.stride()))
 	le.PutUint32(in[8:], uint32(len(b.Records)))
 	le.PutUint32(in[12:], batchHeader)
 	le.PutUint32(in[16:], uint32(blobOff))
@@ -120,6 +134,9 @@ func (w *blob) record(at []byte, r *plugins.Record, delta uint32, show Show) {
 	}
 	if r.Key != nil {
 		le.PutUint64(at[40:], xxhash.Sum64(r.Key))
+	}
+	if show.Newer {
+		le.PutUint32(at[recordStride:], r.Newer)
 	}
 }
 

@@ -18,6 +18,13 @@ const (
 	ManifestSection = "tlp.manifest"
 )
 
+// The imports of minor version 2.
+const (
+	ReplaceValue   = "replace_value"
+	ReplaceHeaders = "replace_headers"
+	InDataSet      = "in_dataset"
+)
+
 // Magic numbers: four letters, the first one at the lowest address.
 const (
 	magicPass      = 'T' | 'L'<<8 | 'R'<<16 | '1'<<24
@@ -33,6 +40,7 @@ const (
 	segmentStride = 64
 	batchHeader   = 96
 	recordStride  = 48
+	newerSize     = 8 // appended to each record with Show.Newer
 	outHeader     = 16
 	decisionSize  = 8
 )

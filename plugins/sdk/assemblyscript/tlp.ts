@@ -127,13 +127,18 @@ export class Batch {
     }
     return min(r.valueLen, this.valuePrefix);
   }
+  /** The number of later records with the same key in the range being compacted. Requires needs.newer. */
+  newer(r: Record): u32 {
+    assert(this.stride >= offsetof<Record>() + 4, "newer counts require needs.newer and abi_minor 2 in policy.json");
+    return load<u32>(changetype<usize>(r) + offsetof<Record>());
+  }
   /** Headers, if the manifest requests them: for (let h = b.headers(r); h.next();) ... */
   headers(r: Record): Headers { return new Headers(this.part(r.headersAt, r.headersLen), r.headersLen); }
 
   private part(at: u32, len: u32): usize { return part(changetype<usize>(this), this.total, at, len); }
 }
 
-export enum BatchFlag { Explain = 1, DryRun = 2, LastBatch = 4 }
+export enum BatchFlag { Explain = 1, DryRun = 2, LastBatch = 4, Uncompacted = 8 }
 
 @unmanaged
 export class Record {
@@ -186,7 +191,50 @@ export class Verdicts {
     store<u8>(changetype<usize>(this) + i, 1);
     if (reasons != 0) store<u16>(reasons + 2 * i, reason); // only if the host requested reasons
   }
+  /**
+   * Keeps a record with a copy of the len bytes at the address value. Requires the capability "replace",
+   * and fails the pass for a Tombstone or ValueCut record. The policy must leave the new value unchanged
+   * when it sees the record again.
+   */
+  replaceValue(i: u32, value: usize, len: u32, reason: u16 = 0): void {
+    assert(i < items);
+    hostReplaceValue(i, value, len);
+    if (reasons != 0) store<u16>(reasons + 2 * i, reason);
+  }
+  /** Keeps a record with the list instead of all of its headers. Requires "replace" and needs.headers. */
+  replaceHeaders(i: u32, list: HeaderList, reason: u16 = 0): void {
+    assert(i < items);
+    hostReplaceHeaders(i, list.bytes.dataStart, list.bytes.length);
+    if (reasons != 0) store<u16>(reasons + 2 * i, reason);
+  }
 }
+
+/** The new headers of a record. */
+export class HeaderList {
+  bytes: u8[] = [];
+
+  /** Appends a copy of the header whose key and value are at these addresses. */
+  add(key: usize, keyLen: u32, value: usize, valueLen: u32): void {
+    assert(keyLen <= 0xffff, "a header key exceeds 65,535 bytes");
+    const from = this.bytes.length;
+    this.bytes.length = from + 6 + keyLen + valueLen;
+    const at = this.bytes.dataStart + from;
+    store<u16>(at, <u16>keyLen);
+    memory.copy(at + 2, key, keyLen);
+    store<u32>(at + 2 + keyLen, valueLen);
+    memory.copy(at + 6 + keyLen, value, valueLen);
+  }
+}
+
+/**
+ * Whether the data set that is attached with the policy has the len bytes at the address key. Requires
+ * needs.dataset, and works only within a compaction call.
+ */
+export function inDataSet(key: usize, len: u32): bool { return hostInDataSet(key, len) != 0; }
+
+@external("tlp", "replace_value") declare function hostReplaceValue(record: u32, value: usize, len: u32): void;
+@external("tlp", "replace_headers") declare function hostReplaceHeaders(record: u32, headers: usize, len: u32): void;
+@external("tlp", "in_dataset") declare function hostInDataSet(key: usize, len: u32): u32;
 
 /** Settings: one JSON object. Each getter returns its fallback if the setting is absent. */
 export class Settings {

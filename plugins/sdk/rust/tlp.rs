@@ -19,7 +19,7 @@ pub trait Policy: Sized {
         Err("this policy does not implement retention".into())
     }
 
-    /// Decides which records to drop.
+    /// Decides which records to drop or replace.
     fn compact(&self, _batch: &Batch, _out: &mut Verdicts) -> Result<(), String> {
         Err("this policy does not implement compaction".into())
     }
@@ -86,6 +86,7 @@ pub const DRY_RUN: u32 = 2;
 pub const COMPACTED_TOPIC: u32 = 4; // of a pass
 pub const DISK_PRESSURE: u32 = 8; // of a pass
 pub const LAST_BATCH: u32 = 4; // of a batch
+pub const UNCOMPACTED: u32 = 8; // of a batch: the topic is not compacted, so no record is superseded
 
 #[repr(C)]
 pub struct Segment {
@@ -276,6 +277,14 @@ impl Batch<'_> {
         }
         self.part(r.value, r.value_len.min(self.value_prefix))
     }
+    /// The number of later records with the same key in the range being compacted. Requires
+    /// `needs.newer`.
+    pub fn newer(&self, r: &Record) -> u32 {
+        let size = mem::size_of::<Record>();
+        assert!(self.stride as usize >= size + 4, "newer counts require needs.newer and abi_minor 2 in policy.json");
+        let at = r as *const Record as usize - self.all.as_ptr() as usize + size;
+        u32::from_le_bytes(self.part(at as u32, 4).try_into().unwrap())
+    }
     /// Key and value of each header, if the manifest requests them.
     pub fn headers<'b>(&'b self, r: &Record) -> impl Iterator<Item = (&'b [u8], &'b [u8])> + 'b {
         let mut rest = self.part(r.headers, r.headers_len);
@@ -303,10 +312,45 @@ impl Verdicts<'_> {
     /// Drops a record. `reason` is an index into the manifest's reasons.
     pub fn drop(&mut self, i: usize, reason: u16) {
         self.drop[i] = 1;
+        self.cite(i, reason);
+    }
+    /// Keeps a record with a copy of `value`. Requires the capability `replace`, and fails the pass
+    /// for a `TOMBSTONE` or `VALUE_CUT` record. The policy must leave the new value unchanged when it
+    /// sees the record again.
+    pub fn replace_value(&mut self, i: usize, value: &[u8], reason: u16) {
+        unsafe { host::replace_value(i, value.as_ptr(), value.len()) };
+        self.cite(i, reason);
+    }
+    /// Keeps a record with these keys and values instead of all of its headers. Requires the
+    /// capability `replace` and `needs.headers`.
+    pub fn replace_headers<'h>(
+        &mut self,
+        i: usize,
+        headers: impl IntoIterator<Item = (&'h [u8], &'h [u8])>,
+        reason: u16,
+    ) {
+        let mut all = Vec::new();
+        for (key, value) in headers {
+            let key_len = u16::try_from(key.len()).expect("a header key exceeds 65,535 bytes");
+            all.extend_from_slice(&key_len.to_le_bytes());
+            all.extend_from_slice(key);
+            all.extend_from_slice(&(value.len() as u32).to_le_bytes());
+            all.extend_from_slice(value);
+        }
+        unsafe { host::replace_headers(i, all.as_ptr(), all.len()) };
+        self.cite(i, reason);
+    }
+    fn cite(&mut self, i: usize, reason: u16) {
         if let Some(r) = self.reasons.get_mut(i) {
             *r = reason; // only if the host requested reasons
         }
     }
+}
+
+/// Whether the data set that is attached with the policy has the key. Requires `needs.dataset`, and
+/// works only within `compact`.
+pub fn in_dataset(key: &[u8]) -> bool {
+    unsafe { host::in_dataset(key.as_ptr(), key.len()) != 0 }
 }
 
 /// Settings: one JSON object. Each getter returns its default if the setting is absent.
@@ -437,6 +481,11 @@ pub fn count(metric: u32, n: u64) {
 mod host {
     pub unsafe fn log(_level: u32, _text: *const u8, _len: usize) {}
     pub unsafe fn metric(_id: u32, _low: u32, _high: u32) {}
+    pub unsafe fn replace_value(_record: usize, _value: *const u8, _len: usize) {}
+    pub unsafe fn replace_headers(_record: usize, _headers: *const u8, _len: usize) {}
+    pub unsafe fn in_dataset(_key: *const u8, _len: usize) -> u32 {
+        0
+    }
 }
 
 #[cfg(target_arch = "wasm32")]
@@ -445,6 +494,9 @@ mod host {
     extern "C" {
         pub fn log(level: u32, text: *const u8, len: usize);
         pub fn metric(id: u32, low: u32, high: u32);
+        pub fn replace_value(record: usize, value: *const u8, len: usize);
+        pub fn replace_headers(record: usize, headers: *const u8, len: usize);
+        pub fn in_dataset(key: *const u8, len: usize) -> u32;
     }
 }
 

@@ -14,3 +14,9 @@ func hostLog(_ uint32, text unsafe.Pointer, size uint32) {
 }
 
 func hostMetric(_, _, _ uint32) {}
+
+func hostReplaceValue(uint32, unsafe.Pointer, uint32) {}
+
+func hostReplaceHeaders(uint32, unsafe.Pointer, uint32) {}
+
+func hostInDataSet(unsafe.Pointer, uint32) uint32 { return 0 }

@@ -7,3 +7,12 @@ func hostLog(level uint32, text unsafe.Pointer, size uint32)
 
 //go:wasmimport tlp metric
 func hostMetric(id, low, high uint32)
+
+//go:wasmimport tlp replace_value
+func hostReplaceValue(record uint32, value unsafe.Pointer, size uint32)
+
+//go:wasmimport tlp replace_headers
+func hostReplaceHeaders(record uint32, headers unsafe.Pointer, size uint32)
+
+//go:wasmimport tlp in_dataset
+func hostInDataSet(key unsafe.Pointer, size uint32) uint32

@@ -37,7 +37,8 @@ type Retainer interface {
 // Compactor is a compaction policy.
 type Compactor interface {
 	Settings
-	// Compact calls out.Drop for each record to remove.
+	// Compact calls out.Drop for each record to remove, and out.ReplaceValue or out.ReplaceHeaders
+	// for each record to change.
 	Compact(b *Batch, out *Verdicts) error
 }
 
@@ -73,6 +74,7 @@ const (
 	CompactedTopic = 4 // pass only: the topic is compacted
 	DiskPressure   = 8 // pass only: the disk is filling up
 	LastBatch      = 4 // batch only: the last batch of its task
+	Uncompacted    = 8 // batch only: the topic is not compacted, so no record is superseded
 )
 
 // Segment describes a log segment in any tier.
@@ -230,6 +232,21 @@ func (b *Batch) Value(r *Record) []byte {
 
 var warnedOfValues bool
 
+// Newer returns the number of later records with the same key in the range being compacted. It
+// requires needs.newer.
+func (b *Batch) Newer(r *Record) uint32 {
+	if uintptr(b.stride) < unsafe.Sizeof(*r)+4 {
+		panic("newer counts require needs.newer and abi_minor 2 in policy.json")
+	}
+	return *(*uint32)(unsafe.Add(unsafe.Pointer(r), unsafe.Sizeof(*r)))
+}
+
+// InDataSet reports whether the data set that is attached with the policy has the key. It requires
+// needs.dataset, and works only within Compact.
+func InDataSet(key []byte) bool {
+	return hostInDataSet(unsafe.Pointer(unsafe.SliceData(key)), uint32(len(key))) != 0
+}
+
 // Headers iterates over the header keys and values, if the manifest requests them.
 func (b *Batch) Headers(r *Record) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
@@ -257,6 +274,36 @@ type Verdicts struct {
 // Drop drops record i. reason is an index into the manifest's reasons.
 func (v *Verdicts) Drop(i int, reason uint16) {
 	v.drop[i] = 1
+	v.cite(i, reason)
+}
+
+// ReplaceValue keeps record i with a copy of value, which is empty if nil. It requires the capability
+// "replace", and fails the pass for a Tombstone or a ValueCut record. The policy must leave the new
+// value unchanged when it sees the record again.
+func (v *Verdicts) ReplaceValue(i int, value []byte, reason uint16) {
+	hostReplaceValue(uint32(i), unsafe.Pointer(unsafe.SliceData(value)), uint32(len(value)))
+	v.cite(i, reason)
+}
+
+// Header is a header of a record.
+type Header struct{ Key, Value []byte }
+
+// ReplaceHeaders keeps record i with these headers instead of all of its own. It requires the
+// capability "replace" and needs.headers.
+func (v *Verdicts) ReplaceHeaders(i int, headers []Header, reason uint16) {
+	var all []byte
+	for _, h := range headers {
+		if len(h.Key) > 0xffff {
+			panic("a header key exceeds 65,535 bytes")
+		}
+		all = append(le.AppendUint16(all, uint16(len(h.Key))), h.Key...)
+		all = append(le.AppendUint32(all, uint32(len(h.Value))), h.Value...)
+	}
+	hostReplaceHeaders(uint32(i), unsafe.Pointer(unsafe.SliceData(all)), uint32(len(all)))
+	v.cite(i, reason)
+}
+
+func (v *Verdicts) cite(i int, reason uint16) {
 	if len(v.reasons) > 0 { // the host requested reasons
 		v.reasons[i] = reason
 	}
