@@ -9,6 +9,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
@@ -64,7 +65,7 @@ func (c *Config) policySettings() []setting {
 		text("policies.keys", &p.Keys, "Comma-separated Ed25519 public keys of trusted policy signers, as printed by `strandline policy sign`."),
 		boolean("policies.require_signature", &p.RequireSignature, "Load only policies signed with one of policies.keys. Built-in policies are exempt."),
 		text("policies.capabilities", &p.Capabilities, "Comma-separated capabilities that a policy's manifest may request: expire, drop_latest, read_values, "+
-			"read_headers. A module that requests others is rejected. Built-in policies are exempt."),
+			"read_headers, replace. A module that requests others is rejected. Built-in policies are exempt."),
 		size("policies.memory_bytes", &p.MemoryBytes, plugins.PageSize, "Memory limit of a running policy, at most 64MiB."),
 		number("policies.fuel", &p.Fuel, 1, 1<<50, "Base execution budget (fuel) for one policy invocation. A WebAssembly instruction uses about one unit."),
 		number("policies.fuel_per_segment", &p.FuelPerSegment, 0, 1<<30, "Execution budget (fuel) added to policies.fuel for each segment or record that a policy invocation evaluates."),
@@ -101,12 +102,8 @@ func (n *Node) openPolicies(context.Context) error {
 	directory := n.c.DataDir + "/" + policiesSubdir
 	modules := n.moduleStore(directory + "/modules")
 	n.dataSets = dataset.NewStore(modules)
-	n.onStop("release the data sets", func(context.Context) error {
-		n.dataSets.Close()
-		return nil
-	})
 	n.policies = policies.New(policies.Options{
-		Modules: modules,
+		Modules: modules, DataSets: n.dataSets, Format: func() *format.Gate { return n.format },
 		Host: func(ctx context.Context) (*wasm.Host, error) {
 			return wasm.Open(ctx, wasm.Config{
 				Dir: directory + "/code", Compiler: n.d.Compiler, Interpret: n.d.Compiler == nil, Log: n.d.Log.Named("policies"),

@@ -1,16 +1,20 @@
 package main
 
 import (
+	"errors"
+	"strconv"
+
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/plugins"
 )
 
 func policyActivateCommand() *cobra.Command {
 	var a adminFlags
 	var kind kindFlag
-	var config string
-	var yes bool
+	var config, dataSet string
+	var yes, uncompacted bool
 	cmd := &cobra.Command{
 		Use:   "activate TOPIC POLICY",
 		Short: "Activate a retention or compaction policy for a topic",
@@ -22,8 +26,12 @@ The command sets strandline.retention.policy or strandline.compaction.policy and
 another version of the same policy. --config '{}' clears them.
 
 A retention policy expires nothing in its first three passes. A compaction policy that can
-drop the latest record of a key needs --yes. It starts dropping such records after
-strandline.compaction.policy.probation.ms, or when you run "strandline topic compact".`,
+drop the latest record of a key, or replace records, needs --yes. It starts doing so after
+strandline.compaction.policy.probation.ms, or when you run "strandline topic compact".
+
+--dataset pins a version of a data set, by default the newest. Like the settings, it carries
+over to another version of the same policy. --uncompacted lets a compaction policy run on a
+topic whose cleanup.policy lacks compact.`,
 		Example: "  strandline policy activate orders keep --config '{\"expire_ms\": 2592000000}'\n  strandline policy activate orders keep@1.1.0",
 		Args:    exactly("the name of the topic", "the policy"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -31,10 +39,23 @@ strandline.compaction.policy.probation.ms, or when you run "strandline topic com
 			if err != nil {
 				return err
 			}
-			if kind.compaction(c.Context(), a.client(), args[0], args[1]) {
-				return activateCompaction(c, &a, args[0], args[1], config, yes)
+			changes := map[string]*string{}
+			if c.Flags().Changed("dataset") {
+				changes["strandline.compaction.policy.dataset"] = &dataSet
 			}
-			changes := map[string]*string{"strandline.retention.policy": &args[1]}
+			if c.Flags().Changed("uncompacted") {
+				changes["strandline.compaction.policy.uncompacted"] = new(strconv.FormatBool(uncompacted))
+			}
+			if len(changes) > 0 && plugins.Kind(kind) == plugins.Retention {
+				return usageError{errors.New("--dataset and --uncompacted apply to compaction only")}
+			}
+			if len(changes) > 0 || kind.compaction(c.Context(), a.client(), args[0], args[1]) {
+				if c.Flags().Changed("config") {
+					changes["strandline.compaction.policy.config"] = &config
+				}
+				return activateCompaction(c, &a, args[0], args[1], changes, yes)
+			}
+			changes["strandline.retention.policy"] = &args[1]
 			if c.Flags().Changed("config") {
 				changes["strandline.retention.policy.config"] = &config
 			}
@@ -47,6 +68,8 @@ strandline.compaction.policy.probation.ms, or when you run "strandline topic com
 	a.add(cmd)
 	kind.add(cmd)
 	cmd.Flags().StringVar(&config, "config", "", "settings of the policy, as a JSON object or @FILE")
+	cmd.Flags().StringVar(&dataSet, "dataset", "", "data set of a compaction policy, as NAME or NAME@VERSION")
+	cmd.Flags().BoolVar(&uncompacted, "uncompacted", false, "run a compaction policy on a topic that is not compacted")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm a change that can delete records")
 	return cmd
 }

@@ -27,7 +27,8 @@ the policy is deterministic, handles empty input, stays within its buffers and u
 a third of its fuel (instruction budget). Exits with 1 if a case fails.
 
 With --records, the command runs a compaction policy on your records instead of the cases,
-and counts its decisions. Offsets in errors count the file's records from 0.`,
+counts its decisions and shows the first replaced records before and after. Offsets count
+the file's records from 0.`,
 		Example: "  strandline policy test keep\n  strandline policy test --verbose\n" +
 			"  strandline topic consume users/0 --json -n 10000 | strandline policy test erase --records - --admin node1:8092",
 		Args: cobra.MaximumNArgs(1),
@@ -45,6 +46,8 @@ and counts its decisions. Offsets in errors count the file's records from 0.`,
 				return testRecords(c, h, module, sample)
 			case sample.Settings != nil:
 				return usageError{errors.New("--config requires --records, because test cases have their own settings")}
+			case f.uncompacted:
+				return usageError{errors.New("--uncompacted requires --records; in a test case, set partition.uncompacted")}
 			}
 			cases, err := author.ReadCases(filepath.Join(projectDir(args), sdk.Cases), func(file, reason string) {
 				human.Fprintf(c.OutOrStdout(), "SKIP  %s: %s\n", file, reason)
@@ -82,16 +85,16 @@ func testRecords(c *cobra.Command, h author.Host, module []byte, sample author.S
 	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "RECORDS\tDECISION\tREASON")
 	for _, t := range out.Tallies {
-		decision := "keep"
-		if t.Drop {
-			decision = "drop"
-		}
-		human.Fprintf(w, "%d\t%s\t%s\n", t.Records, decision, t.Reason)
+		human.Fprintf(w, "%d\t%s\t%s\n", t.Records, t.Decision, t.Reason)
 	}
 	if out.Keyless > 0 {
 		fmt.Fprintf(w, "%d\tdrop\tno key; compaction removes such records without the policy\n", out.Keyless)
 	}
 	fmt.Fprintf(w, "used %.1f%% of the fuel and %s of memory\n",
 		100*float64(out.Fuel)/float64(out.FuelLimit), humanBytes(int64(out.Pages)*plugins.PageSize))
-	return errors.Join(w.Flush(), err)
+	err = errors.Join(w.Flush(), err)
+	for _, change := range out.Changes {
+		printChange(c.OutOrStdout(), change[0], change[1])
+	}
+	return err
 }

@@ -67,20 +67,16 @@ func modulesNamed(ctx context.Context, node *client.Client, policy string) ([]cl
 	}), err
 }
 
-func activateCompaction(c *cobra.Command, a *adminFlags, topic, policy, config string, yes bool) error {
+func activateCompaction(c *cobra.Command, a *adminFlags, topic, policy string, changes map[string]*string, yes bool) error {
 	ctx, node := c.Context(), a.client()
-	changes := map[string]*string{"strandline.compaction.policy": &policy}
-	if c.Flags().Changed("config") {
-		changes["strandline.compaction.policy.config"] = &config
-	}
+	changes["strandline.compaction.policy"] = &policy
 	modules, err := modulesNamed(ctx, node, policy)
 	if err != nil {
 		return err
 	}
-	if !yes && slices.ContainsFunc(modules, func(m client.PolicyModule) bool {
-		return slices.Contains(m.Capabilities, string(plugins.MayDropLatest))
-	}) {
-		return usageError{fmt.Errorf("nothing was changed: %s can permanently drop the latest record of a key; preview it with `strandline policy explain`, then add --yes", policy)}
+	if harm := harmOf(modules); harm != "" && !yes {
+		return usageError{fmt.Errorf("nothing was changed: %s can permanently %s; "+
+			"preview it with `strandline policy explain`, then add --yes", policy, harm)}
 	}
 	if !yes { // the previous policy may have kept records that this one removes
 		if err := checkDeletion(c, a, topic, changes, false); err != nil {
@@ -91,6 +87,19 @@ func activateCompaction(c *cobra.Command, a *adminFlags, topic, policy, config s
 		return err
 	}
 	return showCompactionPolicy(c, a, topic, node.TopicPolicy)
+}
+
+// harmOf returns what one of the modules can do that plain compaction cannot, or "".
+func harmOf(modules []client.PolicyModule) string {
+	for _, m := range modules {
+		switch {
+		case slices.Contains(m.Capabilities, string(plugins.MayDropLatest)):
+			return "drop the latest record of a key"
+		case slices.Contains(m.Capabilities, string(plugins.MayReplace)):
+			return "replace the values and headers of records"
+		}
+	}
+	return ""
 }
 
 // showCompactionPolicy prints the compaction policy that call returns for the topic.
@@ -112,6 +121,9 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 		return
 	}
 	human.Fprintf(w, "%s compaction policy: %s\n", t.Topic, strings.TrimSpace(cmp.Or(policy.Name, policy.Digest, "none")+" "+policy.Settings))
+	if policy.DataSet != "" {
+		human.Fprintf(w, "  data set: %s\n", policy.DataSet)
+	}
 	if policy.Shadow != "" {
 		human.Fprintf(w, "  shadow policy (evaluated but not applied): %s\n", policy.Shadow)
 	}
@@ -137,9 +149,9 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 
 func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error {
 	if plugins.Kind(f.kind) == plugins.Retention {
-		return usageError{errors.New("--key and --offset apply to compaction only")}
+		return usageError{errors.New("--key, --offset and --dataset apply to compaction only")}
 	}
-	q := client.CompactionQuery{Policy: f.policy, Settings: f.config}
+	q := client.CompactionQuery{Policy: f.policy, Settings: f.config, DataSet: f.dataSet}
 	if c.Flags().Changed("key") {
 		q.Key = []byte(f.key)
 	}
@@ -191,6 +203,9 @@ func printCompactionJournal(w io.Writer, all []client.PolicyDecision) (rest []cl
 		if d.Compaction == nil {
 			rest = append(rest, d)
 			continue
+		}
+		if d.DataSet != "" {
+			d.Policy += " with " + d.DataSet
 		}
 		if d.Shadow {
 			d.Policy += " (shadow)"

@@ -20,9 +20,10 @@ type explainFlags struct {
 	topic, policy, config string
 	partition             int32
 
-	kind   kindFlag
-	key    string
-	offset int64
+	kind    kindFlag
+	key     string
+	offset  int64
+	dataSet string
 }
 
 func policyExplainCommand() *cobra.Command {
@@ -39,8 +40,10 @@ new policy deletes nothing. FILE, a name that ends in .wasm or contains a slash,
 local module. The node runs it with the usual limits and does not store it. A required
 signature is read from FILE.sig.
 
-For compaction it counts the records that a pass would remove. --key and --offset show
-the decisions for individual records, also on a topic without a policy.`,
+For compaction it counts the records that a pass would remove or replace. --key and --offset
+show the decisions for individual records, also on a topic without a policy, and the content
+of a replaced record before and after. --dataset alone tries the topic's policy with another
+data set.`,
 		Example: "  strandline policy explain orders\n" +
 			"  strandline policy explain orders/3 keep/keep.wasm --config '{\"expire_ms\": 2592000000}'\n" +
 			"  strandline policy explain orders keep@0.1.0",
@@ -53,7 +56,8 @@ the decisions for individual records, also on a topic without a policy.`,
 			if f.config, err = readPolicyConfig(f.config); err != nil {
 				return err
 			}
-			if c.Flags().Changed("key") || c.Flags().Changed("offset") || f.kind.compaction(c.Context(), a.client(), f.topic, f.policy) {
+			aboutRecords := c.Flags().Changed("key") || c.Flags().Changed("offset") || f.dataSet != ""
+			if aboutRecords || f.kind.compaction(c.Context(), a.client(), f.topic, f.policy) {
 				return f.explainCompaction(c, &a)
 			}
 			out, err := f.query(c.Context(), a.client())
@@ -71,6 +75,7 @@ the decisions for individual records, also on a topic without a policy.`,
 	cmd.Flags().StringVar(&f.key, "key", "", "explain what compaction would do with the records of this key")
 	cmd.Flags().Int64Var(&f.offset, "offset", 0, "explain what compaction would do with the record at this offset")
 	cmd.Flags().StringVar(&f.config, "config", "", "settings of POLICY or FILE, as a JSON object or @FILE")
+	cmd.Flags().StringVar(&f.dataSet, "dataset", "", "data set of the compaction policy, as NAME or NAME@VERSION")
 	cmd.Flags().StringVar(&f.topic, "topic", "", "alternative to the TOPIC argument")
 	cmd.Flags().Int32Var(&f.partition, "partition", 0, "alternative to the /PARTITION suffix of the TOPIC argument")
 	cmd.Flags().StringVar(&f.policy, "policy", "", "alternative to the POLICY argument")

@@ -45,8 +45,12 @@ func checkCompactionRollback(c *cobra.Command, a *adminFlags, topic string, yes 
 	if err != nil || p.Compaction == nil || p.Compaction.PreviousSettings == "" {
 		return err // the rollback itself reports that there is no previous policy
 	}
-	return checkDeletion(c, a, topic, map[string]*string{
+	changes := map[string]*string{
 		"strandline.compaction.policy":        &p.Compaction.Previous,
 		"strandline.compaction.policy.config": &p.Compaction.PreviousSettings,
-	}, false)
+	}
+	if p.Compaction.DataSet != p.Compaction.PreviousDataSet {
+		changes["strandline.compaction.policy.dataset"] = &p.Compaction.PreviousDataSet
+	}
+	return checkDeletion(c, a, topic, changes, false)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
 )
 
@@ -24,6 +25,8 @@ import (
 type trialFlags struct {
 	module, records, config string
 	nodeConfig              string
+	dataSet, keyEncoding    string
+	uncompacted             bool
 	node                    adminFlags // without a default address, so that the commands work offline
 
 	warnings []string // distinct ones, since they were last printed
@@ -48,6 +51,9 @@ func (f *trialFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.module, "module", "", "use this prebuilt .wasm file instead of building DIR (see policy attach)")
 	flags.StringVar(&f.records, "records", "", `file with the output of "topic consume --json", or - for standard input`)
 	flags.StringVar(&f.config, "config", "", "settings of the policy, as a JSON object or @FILE")
+	flags.StringVar(&f.dataSet, "dataset", "", "file with the keys of the policy's data set, one per line")
+	addKeyEncoding(cmd, &f.keyEncoding)
+	flags.BoolVar(&f.uncompacted, "uncompacted", false, "treat --records as those of a topic that is not compacted")
 	flags.StringVar(&f.node.address, "admin", "", "use the policy limits of the node at this admin address")
 	flags.StringVar(&f.nodeConfig, "node-config", "", "use the policy limits in this node configuration file")
 }
@@ -69,9 +75,23 @@ func (f *trialFlags) open(c *cobra.Command, verbose bool) (h author.Host, s auth
 			return h, s, fmt.Errorf("read --records %s: %w", f.records, err)
 		}
 	}
-	h.Warn = f.warn
+	if f.dataSet != "" {
+		if h.DataSet, err = f.readDataSet(c); err != nil {
+			return h, s, fmt.Errorf("--dataset %s: %w", f.dataSet, err)
+		}
+	}
+	h.Warn, s.Uncompacted = f.warn, f.uncompacted
 	h.Host, err = policyHost(c, verbose, f.warn)
 	return h, s, err
+}
+
+func (f *trialFlags) readDataSet(c *cobra.Command) (plugins.DataSet, error) {
+	keys, err := openKeyFile(c, f.dataSet)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = keys.Close() }() // it was only read
+	return policies.ReadKeys(keys, f.keyEncoding)
 }
 
 // grant returns the capabilities and limits of the selected node, or a node's defaults.

@@ -20,7 +20,7 @@ func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *clien
 		return nil
 	}
 	out := &client.CompactionPolicy{Digest: p.Module, Settings: p.Settings, Shadow: shadow.Module, Previous: previous.Module}
-	out.PreviousSettings = previous.Settings
+	out.PreviousSettings, out.DataSet, out.PreviousDataSet = previous.Settings, p.DataSet, previous.DataSet
 	if p.Module != "" {
 		out.Name = s.o.Policies.Name(ctx, p.Module)
 	}
@@ -66,7 +66,9 @@ func (s *Server) explainCompaction(w http.ResponseWriter, r *http.Request) error
 	ctx, done := s.longRequestContext(r)
 	defer done()
 	explain := func(p partition.Policy) error {
-		q.Policy = p
+		if q.Policy, err = s.withDataSet(ctx, o.Identity().Name.Topic, p, params.Get("dataset")); err != nil {
+			return err
+		}
 		result, err := o.ExplainCompaction(ctx, q)
 		return writePass(w, o, result, err)
 	}
@@ -80,6 +82,24 @@ func (s *Server) explainCompaction(w http.ResponseWriter, r *http.Request) error
 		}
 	}
 	return explain(p)
+}
+
+// withDataSet gives a data set, if one is named, to p. The zero policy stands for the topic's own.
+func (s *Server) withDataSet(
+	ctx context.Context, topic string, p partition.Policy, dataSet string,
+) (_ partition.Policy, err error) {
+	if dataSet == "" {
+		return p, nil
+	}
+	if t, ok := s.o.Broker.Catalog().Topic(topic); ok && p.Module == "" {
+		p, _, _ = s.o.Broker.CompactionPolicyOf(t)
+	}
+	if p.Module == "" {
+		return p, tiers.E(tiers.InvalidRequest, "explain compaction", topic,
+			"the topic has no compaction policy to read the data set; name a policy")
+	}
+	p.DataSet, err = s.o.Policies.ResolveDataSet(ctx, dataSet)
+	return p, err
 }
 
 func compactionQuery(params url.Values) (q partition.CompactionQuery, _ error) {

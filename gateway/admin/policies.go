@@ -133,7 +133,7 @@ func (s *Server) policyJournal(w http.ResponseWriter, r *http.Request) error {
 		d := client.PolicyDecision{
 			At: e.At, Topic: e.Topic, Partition: e.Partition, Policy: e.Module, Digest: e.Module, Settings: string(e.Settings),
 			Expired: e.Expired, Freed: e.Freed, Cuts: []client.PolicyCut{}, Shadow: e.Shadow, Class: string(e.Class), Error: e.Error,
-			Compaction: (*client.CompactionCounts)(e.Compaction),
+			Compaction: (*client.CompactionCounts)(e.Compaction), DataSet: e.DataSet,
 		}
 		if m := s.o.Policies.Inspect(r.Context(), e.Module); m.Err == nil {
 			d.Policy = m.String()

@@ -131,12 +131,15 @@ func (s *Server) userRoutes() []route {
 
 // policyRoutes require the admin scope wherever the caller can supply code, even for a dry run.
 func (s *Server) policyRoutes() []route {
-	const explainCompaction = partitionPath + "/compaction/explain?policy&settings&signature&key&offset=integer"
+	const explainCompaction = partitionPath + "/compaction/explain?policy&settings&dataset&signature&key&offset=integer"
 	return []route{
 		{"GET /v1/policies", scopeRead, s.listPolicies, "List policies", nil, returns(policyList{})},
 		{"POST /v1/policies?signature&settings&replace=boolean", scopeAdmin, s.pushPolicy, "Push policy", wasmModule, responses{201: client.PolicyModule{}}},
 		{"DELETE /v1/policies/{policy}", scopeAdmin, s.deletePolicy, "Delete policy", nil, noContent()},
 		{"GET /v1/policies/journal?topic&limit=integer&replay=boolean", scopeRead, s.policyJournal, "Get policy journal", nil, returns(decisionList{})},
+		{"GET /v1/datasets", scopeRead, s.listDataSets, "List data sets", nil, returns(dataSetList{})},
+		{"POST /v1/datasets/{dataset}?encoding", scopeAdmin, s.pushDataSet, "Push data set", keyFile, responses{201: client.DataSet{}}},
+		{"DELETE /v1/datasets/{dataset}", scopeAdmin, s.deleteDataSet, "Delete data set", nil, noContent()},
 		{"GET " + topicPath + "/policy", scopeRead, s.getPolicy, "Get policy status", nil, returns(client.TopicPolicy{})},
 		{"POST " + topicPath + "/policy/rollback", scopeAdmin, s.rollbackPolicy, "Roll back retention policy", nil, returns(client.TopicPolicy{})},
 		{"POST " + topicPath + "/compaction/rollback", scopeAdmin, s.rollbackCompaction, "Roll back compaction policy", nil, returns(client.TopicPolicy{})},
@@ -180,6 +183,9 @@ func (rt route) bodyLimit() int64 {
 	}
 	if body == wasmModule {
 		return policies.MaxModule
+	}
+	if body == keyFile {
+		return maxKeyFile
 	}
 	return maxBody
 }

@@ -29,6 +29,8 @@ func compactionPolicySettings() []TopicSetting {
 			func(c *partition.Config, v string) { c.Compaction.Shadow.Module = v }),
 		policyConfig(compactionShadow+".config", "Settings of strandline.compaction.policy.shadow. If empty, the settings of strandline.compaction.policy apply.",
 			func(c *partition.Config, v string) { c.Compaction.Shadow.Settings = v }),
+		dataSetSetting(compactionModule, func(c *partition.Config, v string) { c.Compaction.Policy.DataSet = v }),
+		dataSetSetting(compactionShadow, func(c *partition.Config, v string) { c.Compaction.Shadow.DataSet = v }),
 		integer(compactionModule+".max.percent", "", TypeInt, "90", 0, 100,
 			"Largest share of a partition's live values that a compaction policy may drop at once. Above it, the pass fails. Superseded records and tombstones do not count.",
 			func(c *partition.Config, n int64) { c.Compaction.MaxDropPercent = int(n) }),
@@ -41,9 +43,9 @@ func compactionPolicySettings() []TopicSetting {
 	}
 }
 
-// policySettingNames returns the settings whose value is a policy.
+// policySettingNames returns the settings whose value is a policy or a data set.
 func policySettingNames() []string {
-	return []string{policyModule, shadowModule, compactionModule, compactionShadow}
+	return []string{policyModule, shadowModule, compactionModule, compactionShadow, compactionDataSet, shadowDataSet}
 }
 
 // CompactionPolicyOf returns a topic's compaction policy, its shadow policy and the policy that a
@@ -55,6 +57,7 @@ func (b *Broker) CompactionPolicyOf(t control.Topic) (active, shadow, previous p
 func (cf *configurator) compactionPolicyOf(t control.Topic) (active, shadow, previous partition.Policy) {
 	c := cf.settings.config(t.Configs).Compaction
 	previous.Module, previous.Settings, _ = strings.Cut(t.Configs[previousCompaction], " ")
+	previous.Module, previous.DataSet, _ = strings.Cut(previous.Module, "/")
 	return c.Policy, c.Shadow, previous
 }
 
@@ -107,6 +110,7 @@ func (b *Broker) RevertCompactionPolicy(ctx context.Context, topic string, from 
 // restoreCompaction replaces the topic's compaction policy if it is still from.
 func (b *Broker) restoreCompaction(ctx context.Context, op, topic string, from, to partition.Policy) error {
 	ops := []ConfigOp{{Name: compactionModule, Value: &to.Module}, {Name: compactionConfig, Value: &to.Settings}}
+	ops = append(ops, ConfigOp{Name: compactionDataSet, Value: &to.DataSet})
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic, _ map[string]string) error {
 		if now, _, _ := b.CompactionPolicyOf(t); now != from {
 			return tiers.E(tiers.Conflict, op, topic, "the topic's compaction policy was changed concurrently by another request")

@@ -29,6 +29,11 @@ func (cf *configurator) checkPoliciesExist(ctx context.Context, before, next map
 		if err := cf.o.Policies.Has(ctx, p.Module); err != nil {
 			return err
 		}
+		if catalog, ok := cf.o.Policies.(dataSetCatalog); ok {
+			if err := catalog.Admit(ctx, p); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

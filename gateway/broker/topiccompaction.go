@@ -60,7 +60,7 @@ func resolveCompaction(config *partition.Config, deletes bool) {
 	c.Shadow.Settings = cmp.Or(c.Shadow.Settings, c.Policy.Settings)
 	for _, p := range []*partition.Policy{&c.Policy, &c.Shadow} {
 		if p.Module == "" {
-			p.Settings = ""
+			*p = partition.Policy{}
 		}
 	}
 }

@@ -21,8 +21,9 @@ const (
 	policySettings = "strandline.retention.policy.config"
 	shadowModule   = "strandline.retention.policy.shadow"
 	shadowSettings = "strandline.retention.policy.shadow.config"
-	// previousPolicy is not a setting. It holds the rollback target as "DIGEST SETTINGS". It is stored
-	// with the settings, so that it survives a rebuild and can be unset to release the module.
+	// previousPolicy is not a setting. It holds the rollback target as "DIGEST SETTINGS" or
+	// "DIGEST/DATASET SETTINGS". It is stored with the settings, so that it survives a rebuild and can
+	// be unset to release the module.
 	previousPolicy = "strandline.retention.policy.previous"
 )
 
@@ -156,6 +157,8 @@ func rememberUnder(key string, was, now partition.Policy, before, next map[strin
 		if p, ok := before[key]; ok {
 			next[key] = p
 		}
+	case was.DataSet != "":
+		next[key] = was.Module + "/" + was.DataSet + " " + was.Settings
 	case was != (partition.Policy{}):
 		next[key] = was.Module + " " + was.Settings
 	}
@@ -172,19 +175,25 @@ func (s *topicSettings) clearRollback(next map[string]string, keepSettings bool)
 	}
 }
 
-// ownSettings also unsets the policy settings when a change selects a policy of another name
-// without new ones. If a name cannot be read, the settings stay, so that validation fails instead
+// ownSettings also unsets the policy settings and the data set when a change selects a policy of
+// another name without new ones. If a name cannot be read, the settings stay, so that validation fails instead
 // of applying defaults.
 func (cf *configurator) ownSettings(ctx context.Context, t control.Topic, ops []ConfigOp) []ConfigOp {
 	from, before := cf.policyOf(t)
-	ops = cf.dropSettings(ctx, t, ops, policyModule, from, before)
+	ops = cf.dropSettings(ctx, t, ops, policyModule, policySettings, from, before)
 	from, _, before = cf.compactionPolicyOf(t)
-	return cf.dropSettings(ctx, t, ops, compactionModule, from, before)
+	ops = cf.dropSettings(ctx, t, ops, compactionModule, compactionConfig, from, before)
+	return cf.dropSettings(ctx, t, ops, compactionModule, compactionDataSet, from, before)
 }
 
-// dropSettings is ownSettings for one kind of policy, named by its setting.
-func (cf *configurator) dropSettings(ctx context.Context, t control.Topic, ops []ConfigOp, module string, from, before partition.Policy) []ConfigOp {
-	to, settings := "", module+".config"
+// dropSettings is ownSettings for one setting of the policy in the setting module.
+func (cf *configurator) dropSettings(
+	ctx context.Context, t control.Topic, ops []ConfigOp, module, settings string, from, before partition.Policy,
+) []ConfigOp {
+	to, kept := "", before.Settings
+	if settings == compactionDataSet {
+		kept = before.DataSet
+	}
 	for _, o := range ops {
 		switch {
 		case o.Name == settings:
@@ -193,7 +202,7 @@ func (cf *configurator) dropSettings(ctx context.Context, t control.Topic, ops [
 			to = *o.Value
 		}
 	}
-	if from.Module == "" && t.Configs[settings] == before.Settings { // otherwise they were set afterwards
+	if from.Module == "" && t.Configs[settings] == kept { // otherwise they were set afterwards
 		from = before
 	}
 	if to == "" || from.Module == "" || to == from.Module || cf.o.Policies == nil {
@@ -207,23 +216,36 @@ func (cf *configurator) dropSettings(ctx context.Context, t control.Topic, ops [
 	return append(ops, ConfigOp{Name: settings, Op: OpDelete})
 }
 
-// resolve replaces policy names with their digests. It may read from the bucket.
+// resolve replaces policy names with their digests, and pins data sets to a version. It may read from the bucket.
 func (cf *configurator) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp, error) {
 	out := slices.Clone(ops)
 	for i, o := range ops {
-		if !slices.Contains(policySettingNames(), o.Name) || o.Op != OpSet || o.Value == nil || *o.Value == "" || digestForm.MatchString(*o.Value) {
+		if !slices.Contains(policySettingNames(), o.Name) || o.Op != OpSet || o.Value == nil {
 			continue
 		}
-		if cf.o.Policies == nil {
-			return nil, errNoPolicies(*o.Value)
+		var err error
+		if o.Name == compactionDataSet || o.Name == shadowDataSet {
+			out[i], err = cf.resolveDataSet(ctx, o)
+		} else {
+			out[i], err = cf.resolveModule(ctx, o)
 		}
-		digest, err := cf.o.Policies.Resolve(ctx, *o.Value)
 		if err != nil {
 			return nil, err
 		}
-		out[i].Value = &digest
 	}
 	return out, nil
+}
+
+func (cf *configurator) resolveModule(ctx context.Context, o ConfigOp) (ConfigOp, error) {
+	if *o.Value == "" || digestForm.MatchString(*o.Value) {
+		return o, nil
+	}
+	if cf.o.Policies == nil {
+		return o, errNoPolicies(*o.Value)
+	}
+	digest, err := cf.o.Policies.Resolve(ctx, *o.Value)
+	o.Value = &digest
+	return o, err
 }
 
 // liftQuarantine releases a policy from quarantine when a change sets it again or promotes it from shadow.
@@ -250,6 +272,8 @@ func (cf *configurator) resolveConfigs(ctx context.Context, configs map[string]*
 	for _, o := range ops {
 		if o.Value != nil {
 			out[o.Name] = o.Value
+		} else if o.Op == OpDelete {
+			delete(out, o.Name)
 		}
 	}
 	return out, nil

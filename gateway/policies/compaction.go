@@ -27,9 +27,16 @@ func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name ti
 		}
 	}
 	// A run that has begun keeps its module alive, even if the catalog unloads it.
-	err := c.with(ctx, p, !dryRun, func(policy *wasm.Policy) (err error) {
-		if err = checkKind(policy, plugins.Compaction); err == nil {
-			out.Run, err = policy.Begin(ctx)
+	err := c.with(ctx, p, !dryRun, func(policy *wasm.Policy) error {
+		if err := checkKind(policy, plugins.Compaction); err != nil {
+			return err
+		}
+		set, err := c.loadDataSet(ctx, policy.Manifest, p)
+		if err != nil {
+			return err
+		}
+		if out.Run, err = policy.Begin(ctx); err == nil {
+			out.UseDataSet(set)
 		}
 		return err
 	})
@@ -76,6 +83,7 @@ func (c *Catalog) NoteCompaction(name tiers.TopicPartition, config partition.Com
 		c.note(Entry{
 			Version: journalVersion, At: r.At.UTC(), Topic: name.Topic, Partition: name.Partition, Module: p.Module, Settings: json.RawMessage(p.Settings),
 			Compaction: &r.CompactionCounts, Shadow: shadow, Class: plugins.ClassOf(err), Error: errorText(err),
+			DataSet: p.DataSet,
 		})
 	}
 	if r.Written > 0 || r.Probation || r.Err != nil {

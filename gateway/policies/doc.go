@@ -4,6 +4,8 @@
 // without a bucket. Its digest is verified on every read, so a topic runs the same code on every
 // node and after a rebuild. Modules are deleted only on request.
 //
+// Data sets are stored beside the modules. A topic pins one version, which never changes.
+//
 // The catalog journals decisions, quarantines policies that keep failing, and rolls back those that
 // fail right after activation. With [Cluster], several nodes share this state.
 //

@@ -10,6 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -38,6 +40,9 @@ type Options struct {
 
 	Cluster    *Cluster              // nil on a single node
 	Registerer prometheus.Registerer // nil: metrics are kept, but not exposed
+
+	DataSets *dataset.Store      // nil: a store of the catalog's own, beside the modules
+	Format   func() *format.Gate // nil: the format level cannot rise
 }
 
 // Catalog manages the policies of a node. It is safe for concurrent use. Loads and journal writes
@@ -77,6 +82,9 @@ func New(o Options) *Catalog {
 		published: map[string]int64{}, loans: map[string]loan{}, loaded: map[string]*module{}, uses: map[partition.Policy]*use{},
 		health: map[string]topicHealth{}, revert: map[plugins.Kind]Revert{}, rollingBack: map[invocation]bool{},
 	}
+	if o.DataSets == nil {
+		c.o.DataSets = dataset.NewStore(func() (remote.Bucket, error) { return c.modules.get(o.Modules) })
+	}
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.journal = journal{fs: o.FS, dir: o.Journal, now: o.Now, waiting: make(chan Entry, journalWaits), flushes: make(chan chan struct{})}
 	c.tasks.Go(c.journalLoop)
@@ -86,7 +94,7 @@ func New(o Options) *Catalog {
 	return c
 }
 
-// Close cancels loads, flushes the journal and unloads all modules. Runs in progress continue.
+// Close cancels loads, flushes the journal and unloads all modules and data sets. Runs in progress continue.
 func (c *Catalog) Close(ctx context.Context) error {
 	c.endLife()
 	c.tasks.Wait()
@@ -102,6 +110,7 @@ func (c *Catalog) Close(ctx context.Context) error {
 	}
 	clear(c.loaded)
 	clear(c.uses)
+	c.o.DataSets.Close()
 	return nil
 }
 

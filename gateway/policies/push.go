@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/wasm"
@@ -29,6 +30,11 @@ func (c *Catalog) Push(ctx context.Context, module []byte, signature string, rep
 	}
 	if !replace {
 		if err := c.checkVersion(ctx, found); err != nil {
+			return Module{}, err
+		}
+	}
+	if found.Manifest.ABIMinor >= plugins.RecordsMinor {
+		if err := c.requireRecordPolicies(ctx); err != nil {
 			return Module{}, err
 		}
 	}

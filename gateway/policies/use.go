@@ -78,7 +78,12 @@ func (c *Catalog) Try(ctx context.Context, p partition.Policy) error {
 func (c *Catalog) try(ctx context.Context, p partition.Policy, kind plugins.Kind) error {
 	const op = "attach policy"
 	c.Forgive(p.Module) // the operator may have fixed the cause
-	err := c.with(ctx, p, true, func(policy *wasm.Policy) error { return checkKind(policy, kind) })
+	err := c.with(ctx, p, true, func(policy *wasm.Policy) error {
+		if err := checkKind(policy, kind); err != nil || kind != plugins.Compaction {
+			return err
+		}
+		return checkDataSet(policy.Manifest, p)
+	})
 	switch {
 	case err == nil:
 		return nil

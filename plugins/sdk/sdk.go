@@ -6,6 +6,7 @@ package sdk
 
 import (
 	"embed"
+	"maps"
 	"path"
 	"strings"
 )
@@ -44,6 +45,13 @@ func (l Language) CompactionProject(name string) map[string]string {
 	out.copyDir(template+l.Name, "")
 	out.copyDir(template+Cases, Cases)
 	return out.finish(l, template+Manifest, name)
+}
+
+// SDK returns the files of a project that belong to the SDK, keyed by slash-separated path.
+func (l Language) SDK() map[string]string {
+	out := l.sources()
+	maps.DeleteFunc(out, func(name, _ string) bool { return !strings.HasPrefix(name, "tlp") })
+	return out
 }
 
 const cargoConfig = `# Every instance of the policy has its own stack, which is 1 MiB by default.

@@ -88,7 +88,7 @@ var arrows = map[string]string{
 	"gateway/control/controltest": "seal tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/rebuild":             "seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
 	"gateway/broker":              "gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human gateway/internal/format",
-	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control",
+	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control gateway/internal/dataset gateway/internal/format",
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control",
 	"gateway/groups/classic":      "tiers",
 	"gateway/groups/modern":       "tiers",

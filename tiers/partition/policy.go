@@ -25,6 +25,7 @@ import (
 type Policy struct {
 	Module   string // digest of the WebAssembly module
 	Settings string // canonical JSON
+	DataSet  string `json:",omitempty"` // NAME@VERSION of a compaction policy's data set, if it reads one
 }
 
 // Answer is a policy's result for one pass.

@@ -84,6 +84,8 @@ type CompactionPolicy struct {
 	Partitions []PartitionCompaction `json:"partitions"`
 
 	PreviousSettings string `json:"previous_settings,omitempty"`
+	DataSet          string `json:"dataset,omitempty"` // NAME@VERSION
+	PreviousDataSet  string `json:"previous_dataset,omitempty"`
 }
 
 // RollbackCompactionPolicy restores a topic's previous compaction policy.
@@ -99,11 +101,15 @@ type CompactionQuery struct {
 	Settings  string // settings of Policy or Module
 	Key       []byte // if not nil, explain the records of this key
 	Offset    *int64 // if not nil, explain the record at this offset
+	DataSet   string // NAME or NAME@VERSION; without Policy or Module, it replaces that of the topic's policy
 }
 
 // ExplainCompaction returns what a compaction pass would do now, and changes nothing.
 func (c *Client) ExplainCompaction(ctx context.Context, topic string, partition int32, q CompactionQuery) (out CompactionPass, err error) {
 	v := url.Values{"policy": {q.Policy}, "settings": {q.Settings}, "signature": {q.Signature}}
+	if q.DataSet != "" {
+		v.Set("dataset", q.DataSet)
+	}
 	if q.Key != nil {
 		v.Set("key", string(q.Key))
 	}

@@ -111,6 +111,7 @@ type PolicyDecision struct {
 	Replay    string      `json:"replay"` // "same", "differs" or an error; empty unless requested
 
 	Compaction *CompactionCounts `json:"compaction,omitempty"` // set for a compaction pass
+	DataSet    string            `json:"dataset,omitempty"`    // NAME@VERSION
 }
 
 // PolicyCut is an action that a safety rule blocked.

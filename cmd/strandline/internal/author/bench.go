@@ -43,7 +43,7 @@ func Bench(ctx context.Context, h Host, module []byte, sample Sample, calls int)
 			return nil, err
 		}
 		pass := manySegments(10_000)
-		s, err := measure(ctx, p, Speed{Kind: plugins.Retention, Items: len(pass.Segments), Calls: calls},
+		s, err := measure(ctx, h, p, Speed{Kind: plugins.Retention, Items: len(pass.Segments), Calls: calls},
 			func(r *wasm.Run) error { _, err := r.Retain(pass); return err }, func() { _, _ = reference.Retain(pass) })
 		if err != nil {
 			return nil, err
@@ -51,7 +51,7 @@ func Bench(ctx context.Context, h Host, module []byte, sample Sample, calls int)
 		out = append(out, s)
 	}
 	if p.Manifest.Decides(plugins.Compaction) || sample.Records != nil {
-		s, err := benchCompaction(ctx, p, sample, calls)
+		s, err := benchCompaction(ctx, h, p, sample, calls)
 		if err != nil {
 			return nil, err
 		}
@@ -60,7 +60,7 @@ func Bench(ctx context.Context, h Host, module []byte, sample Sample, calls int)
 	return out, nil
 }
 
-func benchCompaction(ctx context.Context, p *wasm.Policy, sample Sample, calls int) (s Speed, err error) {
+func benchCompaction(ctx context.Context, h Host, p *wasm.Policy, sample Sample, calls int) (s Speed, err error) {
 	batches := []*plugins.Batch{manyRecords(batchRecords)}
 	if sample.Records != nil {
 		if batches, err = sample.batches(); err != nil {
@@ -71,7 +71,7 @@ func benchCompaction(ctx context.Context, p *wasm.Policy, sample Sample, calls i
 	for _, b := range batches {
 		s.Items += len(b.Records)
 	}
-	return measure(ctx, p, s, func(r *wasm.Run) error {
+	return measure(ctx, h, p, s, func(r *wasm.Run) error {
 		for _, b := range batches {
 			if _, err := r.Compact(b); err != nil {
 				return err
@@ -85,9 +85,9 @@ func benchCompaction(ctx context.Context, p *wasm.Policy, sample Sample, calls i
 	})
 }
 
-func measure(ctx context.Context, p *wasm.Policy, s Speed, invoke func(*wasm.Run) error, native func()) (Speed, error) {
+func measure(ctx context.Context, h Host, p *wasm.Policy, s Speed, invoke func(*wasm.Run) error, native func()) (Speed, error) {
 	one := func(times int) (ours, theirs []time.Duration, used wasm.Usage, err error) {
-		r, err := p.Begin(ctx)
+		r, err := h.begin(ctx, p)
 		if err != nil {
 			return nil, nil, used, err
 		}
@@ -142,9 +142,10 @@ func manyRecords(n int) *plugins.Batch {
 	b := &plugins.Batch{Topic: "bench", Now: now, CleanBefore: tiers.Offset(n), TombstoneHorizon: now}
 	for i := range n {
 		b.Records = append(b.Records, plugins.Record{
-			Offset: tiers.Offset(i), Timestamp: now - 1000, Key: fmt.Appendf(nil, "customer-%013d", i%(n/2)), Value: []byte("value"), Superseded: i < n/2,
+			Offset: tiers.Offset(i), Timestamp: now - 1000, Key: fmt.Appendf(nil, "customer-%013d", i%(n/2)), Value: []byte("value"),
 		})
 	}
+	countNewer(b.Records, false)
 	return b
 }
 

@@ -31,7 +31,8 @@ type Case struct {
 	Records   []Record          `yaml:"records"`
 	Expect    map[string]places `yaml:"expect"` // by action
 	Envelope  *Envelope         `yaml:"envelope"`
-	Error     string            `yaml:"error"` // the expected failure class, such as E_CONFIG
+	Error     string            `yaml:"error"`   // the expected failure class, such as E_CONFIG
+	DataSet   keyList           `yaml:"dataset"` // default: that of the Host
 }
 
 // Partition holds the partition-level input of a case.
@@ -48,6 +49,7 @@ type Partition struct {
 	Protected         *int64    `yaml:"protected"` // an offset; a segment has 1000 records by default
 	DiskPressure      bool      `yaml:"disk_pressure"`
 	Compacted         bool      `yaml:"compacted"`
+	Uncompacted       bool      `yaml:"uncompacted"` // for records
 }
 
 // Segment describes one segment, or several identical ones.
@@ -74,6 +76,13 @@ type Record struct {
 	InTxn      bool              `yaml:"in_transaction"`
 	Headers    map[string]string `yaml:"headers"`
 	Times      int               `yaml:"times"`
+	After      *Content          `yaml:"after"` // expects a replacement
+}
+
+// Content is the expected content of a replaced record. An omitted part must not change.
+type Content struct {
+	Value   *string           `yaml:"value"`
+	Headers map[string]string `yaml:"headers"`
 }
 
 // Envelope holds the topic's safety limits and the decisions that they are expected to block.

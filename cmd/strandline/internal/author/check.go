@@ -23,6 +23,20 @@ type Host struct {
 	Grant plugins.Granted
 	// Warn, if set, receives what does not fail a case but would surprise its author on a node.
 	Warn func(string)
+	// DataSet is given to a policy that needs one.
+	DataSet plugins.DataSet
+}
+
+// begin starts a task. A lookup fails unless the policy has declared its data set, as on a node.
+func (h Host) begin(ctx context.Context, p *wasm.Policy) (*wasm.Run, error) {
+	if h.DataSet != nil && !p.Manifest.Needs.DataSet {
+		return nil, errors.New(`a data set requires "needs": {"dataset": true} in policy.json`)
+	}
+	r, err := p.Begin(ctx)
+	if err == nil {
+		r.UseDataSet(h.DataSet)
+	}
+	return r, err
 }
 
 func (h Host) warnf(format string, args ...any) {
@@ -46,6 +60,9 @@ func Check(ctx context.Context, h Host, module []byte, c Case) error {
 	}
 	if c.Settings == nil {
 		settings = nil
+	}
+	if c.DataSet != nil {
+		h.DataSet = c.DataSet
 	}
 	p, err := h.load(ctx, module, settings)
 	if err == nil {
@@ -157,24 +174,20 @@ func (t trial) compaction(c *Case) error {
 	if err != nil {
 		return err
 	}
-	want, err := words(c.Expect, len(vs), "keep", []string{"drop"})
+	want, err := words(c.Expect, len(vs), "keep", []string{"drop", "replace"})
 	if err != nil {
 		return err
 	}
 	var wrong []error
-	for i, v := range vs {
-		got := "keep"
-		if v.Drop {
-			got = "drop"
-		}
-		if got != want[i] {
-			wrong = append(wrong, fmt.Errorf("record %d: the policy decided %s%s, expected %s", i, got, t.reason(v.Reason), want[i]))
+	for i, after := range c.replacements() {
+		if err := t.checkVerdict(batch.Records[i], vs[i], want[i], after); err != nil {
+			wrong = append(wrong, fmt.Errorf("record %d: %w", i, err))
 		}
 	}
 	if len(wrong) > 0 {
 		t.warnHidden(batch.Records)
 	}
-	show := abi.Show{ValuePrefix: t.Manifest.Needs.ValuePrefix, Headers: t.Manifest.Needs.Headers}
+	show := abi.ShowFor(t.Manifest.Needs)
 	input, err := abi.AppendBatch(nil, batch, show)
 	if err != nil {
 		return err
@@ -189,6 +202,29 @@ func (t trial) compaction(c *Case) error {
 	return errors.Join(append(wrong, t.checkRequirements(
 		request{plugins.Compaction, input, abi.VerdictsSize(len(vs), true), len(vs), payload},
 		request{plugins.Compaction, empty, abi.VerdictsSize(0, true), 0, 0}))...)
+}
+
+// checkVerdict compares a verdict with the expected decision and, if after is set, the expected content.
+func (t trial) checkVerdict(r plugins.Record, v plugins.Verdict, want string, after *plugins.Replacement) error {
+	if after != nil && want == "keep" {
+		want = "replace"
+	}
+	got, text := r.With(v.Replace), ""
+	if decision(v) != want {
+		text = fmt.Sprintf("the policy decided %s%s, expected %s\n", decision(v), t.reason(v.Reason), want) +
+			Difference(r, got, "before", "after")
+	} else if after != nil {
+		got.Headers = slices.SortedStableFunc(slices.Values(got.Headers), func(a, b plugins.Header) int {
+			return strings.Compare(a.Key, b.Key) // a case's headers have no order
+		})
+		if text = Difference(got, r.With(after), "produced", "expected"); text != "" {
+			text = "the policy's replacement is not the expected one\n" + text
+		}
+	}
+	if text == "" {
+		return nil
+	}
+	return errors.New(strings.TrimSuffix(text, "\n"))
 }
 
 // request is the encoded input of one call.
@@ -237,7 +273,7 @@ func requirementError(what string, err error) error {
 
 // put invokes a new instance and also returns the fuel used.
 func (t trial) put(q request) (output []byte, fuel int64, err error) {
-	r, err := t.Begin(t.ctx)
+	r, err := t.host.begin(t.ctx, t.Policy)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -246,7 +282,7 @@ func (t trial) put(q request) (output []byte, fuel int64, err error) {
 }
 
 func (t trial) with(invoke func(*wasm.Run) error) error {
-	r, err := t.Begin(t.ctx)
+	r, err := t.host.begin(t.ctx, t.Policy)
 	if err != nil {
 		return err
 	}

@@ -112,23 +112,50 @@ func (c *Case) batch() *plugins.Batch {
 			if r.Key != nil {
 				out.Key = []byte(*r.Key)
 			}
-			for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
-				out.Headers = append(out.Headers, plugins.Header{Key: name, Value: []byte(r.Headers[name])})
-			}
+			out.Headers = headersOf(r.Headers)
 			b.Records = append(b.Records, out)
 			superseded = append(superseded, r.Superseded)
 		}
 	}
 	b.CleanBefore = start + tiers.Offset(len(b.Records))
-	newer := map[string]bool{}
-	for i := range slices.Backward(b.Records) {
+	if c.Partition.Uncompacted {
+		b.Flags |= plugins.BatchUncompacted
+	}
+	countNewer(b.Records, c.Partition.Uncompacted)
+	for i := range b.Records {
 		if r := &b.Records[i]; r.Key != nil {
-			r.Superseded = or(superseded[i], newer[string(r.Key)])
-			newer[string(r.Key)] = true
+			r.Superseded = or(superseded[i], r.Superseded)
 		}
 	}
 	return b
 }
+
+func headersOf(byName map[string]string) (out []plugins.Header) {
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		out = append(out, plugins.Header{Key: name, Value: []byte(byName[name])})
+	}
+	return out
+}
+
+// replacements returns the expected replacement of each record of the batch, or nil.
+func (c *Case) replacements() (out []*plugins.Replacement) {
+	for _, r := range c.Records {
+		var p *plugins.Replacement
+		if r.After != nil {
+			p = &plugins.Replacement{SetHeaders: r.After.Headers != nil, Headers: headersOf(r.After.Headers)}
+			if r.After.Value != nil {
+				p.Value = []byte(*r.After.Value)
+			}
+		}
+		out = append(out, slices.Repeat([]*plugins.Replacement{p}, max(r.Times, 1))...)
+	}
+	return out
+}
+
+// keyList is the data set of a case.
+type keyList []string
+
+func (l keyList) Contains(key []byte) bool { return slices.Contains(l, string(key)) }
 
 func or[T any](v *T, without T) T {
 	if v == nil {

@@ -16,30 +16,34 @@ type Sample struct {
 	Settings []byte           // a JSON object; empty is {}
 	Records  []plugins.Record // of one partition, oldest first; their offsets are ignored
 	Now      int64
+
+	Uncompacted bool
 }
 
 // batchRecords is the most records that a node passes to a policy at once.
 const batchRecords = 4096
 
-// batches divides the records as a node does, which never shows a policy a record without a key.
-// Offsets count the records from 0.
+// batches divides the records as a node does, which on a compacted topic never shows a policy a
+// record without a key. Offsets count the records from 0.
 func (s Sample) batches() ([]*plugins.Batch, error) {
 	const day = 24 * 3600 * 1000
-	records, newer := slices.Clone(s.Records), map[string]bool{}
-	for i := range slices.Backward(records) {
-		if r := &records[i]; r.Key != nil {
-			r.Offset, r.Superseded = tiers.Offset(i), newer[string(r.Key)]
-			newer[string(r.Key)] = true
-		}
+	records, flags := slices.Clone(s.Records), plugins.BatchExplain
+	for i := range records {
+		records[i].Offset = tiers.Offset(i)
 	}
-	records = slices.DeleteFunc(records, func(r plugins.Record) bool { return r.Key == nil })
+	if countNewer(records, s.Uncompacted); s.Uncompacted {
+		flags |= plugins.BatchUncompacted
+	} else {
+		records = slices.DeleteFunc(records, func(r plugins.Record) bool { return r.Key == nil })
+	}
 	if len(records) == 0 {
-		return nil, errors.New("no record has a key, and a compaction policy sees only records with keys")
+		return nil, errors.New("no record has a key, and a compaction policy sees only records with keys; " +
+			"for a topic that is not compacted, add --uncompacted")
 	}
 	var out []*plugins.Batch
 	for part := range slices.Chunk(records, batchRecords) {
 		out = append(out, &plugins.Batch{
-			Topic: "sample", Flags: plugins.BatchExplain, Now: s.Now, TombstoneHorizon: s.Now - day, Seed: 1,
+			Topic: "sample", Flags: flags, Now: s.Now, TombstoneHorizon: s.Now - day, Seed: 1,
 			Seq: uint32(len(out)), BaseOffset: part[0].Offset, CleanBefore: tiers.Offset(len(s.Records)), Records: part,
 		})
 	}
@@ -47,18 +51,45 @@ func (s Sample) batches() ([]*plugins.Batch, error) {
 	return out, nil
 }
 
+// countNewer sets Newer and Superseded from the later records with the same key.
+func countNewer(records []plugins.Record, uncompacted bool) {
+	newer := map[string]uint32{}
+	for i := range slices.Backward(records) {
+		if r := &records[i]; r.Key != nil {
+			r.Newer = newer[string(r.Key)]
+			r.Superseded = r.Newer > 0 && !uncompacted
+			newer[string(r.Key)]++
+		}
+	}
+}
+
+// decision names the effect of a verdict.
+func decision(v plugins.Verdict) string {
+	switch {
+	case v.Drop:
+		return "drop"
+	case v.Replace != nil:
+		return "replace"
+	}
+	return "keep"
+}
+
+// shownChanges limits Outcome.Changes.
+const shownChanges = 3
+
 // Outcome is what a policy decided for a Sample.
 type Outcome struct {
 	Keyless int // records that the policy did not see
 	Tallies []Tally
+	Changes [][2]plugins.Record // the first replaced records, before and after
 	wasm.Usage
 }
 
 // Tally counts the records with one verdict and reason.
 type Tally struct {
-	Drop    bool
-	Reason  string
-	Records int
+	Decision string // keep, drop or replace
+	Reason   string
+	Records  int
 }
 
 // Evaluate runs a compaction policy over a sample. Like Check, it requires a margin of fuel.
@@ -72,7 +103,7 @@ func Evaluate(ctx context.Context, h Host, module []byte, s Sample) (Outcome, er
 		return Outcome{}, err
 	}
 	defer p.Close()
-	r, err := p.Begin(ctx)
+	r, err := h.begin(ctx, p)
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -83,8 +114,11 @@ func Evaluate(ctx context.Context, h Host, module []byte, s Sample) (Outcome, er
 			r.Close()
 			return Outcome{}, err
 		}
-		for _, v := range verdicts {
+		for i, v := range verdicts {
 			out.add(v, p.Manifest.Reasons)
+			if v.Replace != nil && len(out.Changes) < shownChanges {
+				out.Changes = append(out.Changes, [2]plugins.Record{b.Records[i], b.Records[i].With(v.Replace)})
+			}
 		}
 	}
 	out.Usage = r.Close()
@@ -96,9 +130,9 @@ func (o *Outcome) add(v plugins.Verdict, reasons []string) {
 	if int(v.Reason) < len(reasons) {
 		reason = reasons[v.Reason]
 	}
-	i := slices.IndexFunc(o.Tallies, func(t Tally) bool { return t.Drop == v.Drop && t.Reason == reason })
+	i := slices.IndexFunc(o.Tallies, func(t Tally) bool { return t.Decision == decision(v) && t.Reason == reason })
 	if i < 0 {
-		i, o.Tallies = len(o.Tallies), append(o.Tallies, Tally{Drop: v.Drop, Reason: reason})
+		i, o.Tallies = len(o.Tallies), append(o.Tallies, Tally{Decision: decision(v), Reason: reason})
 	}
 	o.Tallies[i].Records++
 	o.Keyless--

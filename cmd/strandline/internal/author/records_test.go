@@ -60,7 +60,7 @@ func TestBudgets(t *testing.T) {
 		switch {
 		case (err != nil) != (c.wantErr != "") || err != nil && !strings.Contains(err.Error(), c.wantErr):
 			t.Errorf("%s: %v, want %q", name, err, c.wantErr)
-		case err == nil && (!out.Tallies[0].Drop || out.Tallies[0].Records != (c.records+1)/2 || out.Keyless != 0):
+		case err == nil && (out.Tallies[0].Decision != "drop" || out.Tallies[0].Records != (c.records+1)/2 || out.Keyless != 0):
 			t.Errorf("%s: %+v", name, out)
 		}
 	}

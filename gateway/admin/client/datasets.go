@@ -1,0 +1,44 @@
+package client
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// DataSet describes one version of a set of keys for compaction policies.
+type DataSet struct {
+	Name           string    `json:"name"`
+	Version        int       `json:"version"`
+	Keys           int       `json:"keys"` // distinct ones
+	Bytes          int64     `json:"bytes"`
+	PushedAt       time.Time `json:"pushed_at"`
+	Topics         []string  `json:"topics"`          // topics whose policy reads it
+	ShadowTopics   []string  `json:"shadow_topics"`   // topics whose shadow policy reads it
+	RollbackTopics []string  `json:"rollback_topics"` // topics that would roll back to it
+}
+
+// PushDataSet streams a file with one key per line, and stores it as the next version of a data set.
+// The encoding of the keys is "text", "hex" or "base64"; empty means text.
+func (c *Client) PushDataSet(ctx context.Context, name string, keys io.Reader, encoding string) (DataSet, error) {
+	var out DataSet
+	path := "/v1/datasets/" + url.PathEscape(name) + "?" + url.Values{"encoding": {encoding}}.Encode()
+	err := c.send(ctx, http.MethodPost, path, "application/octet-stream", io.NopCloser(keys), &out)
+	return out, err
+}
+
+// DataSets lists all versions of all data sets, sorted by name and version.
+func (c *Client) DataSets(ctx context.Context) ([]DataSet, error) {
+	var out struct {
+		DataSets []DataSet `json:"datasets"`
+	}
+	err := c.do(ctx, http.MethodGet, "/v1/datasets", nil, &out)
+	return out.DataSets, err
+}
+
+// DeleteDataSet deletes NAME@VERSION. It fails with status 409 if a topic needs that version.
+func (c *Client) DeleteDataSet(ctx context.Context, name string) error {
+	return c.do(ctx, http.MethodDelete, "/v1/datasets/"+url.PathEscape(name), nil, nil)
+}

@@ -1,0 +1,112 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+const (
+	compactionDataSet = compactionModule + ".dataset"
+	shadowDataSet     = compactionShadow + ".dataset"
+)
+
+// pinnedDataSet matches a stored data set setting.
+var pinnedDataSet = regexp.MustCompile(`^[a-z0-9._-]+@[1-9][0-9]*$`)
+
+// dataSetCatalog is the optional part of Policies that concerns data sets.
+type dataSetCatalog interface {
+	// ResolveDataSet returns the NAME@VERSION of an existing data set.
+	ResolveDataSet(ctx context.Context, name string) (string, error)
+	// Admit is the last check before a topic's settings name the policy.
+	Admit(ctx context.Context, p partition.Policy) error
+	// DeleteDataSet removes an unused version.
+	DeleteDataSet(ctx context.Context, name string) error
+}
+
+func (cf *configurator) dataSets(name string) (dataSetCatalog, error) {
+	catalog, ok := cf.o.Policies.(dataSetCatalog)
+	if !ok {
+		return nil, tiers.E(tiers.InvalidConfig, "find data set", name, "data sets are not enabled on this node")
+	}
+	return catalog, nil
+}
+
+// resolveDataSet pins the data set that o sets. An empty name deletes the setting, so that it does not
+// raise the format level.
+func (cf *configurator) resolveDataSet(ctx context.Context, o ConfigOp) (ConfigOp, error) {
+	name := strings.TrimSpace(*o.Value)
+	if name == "" {
+		return ConfigOp{Name: o.Name, Op: OpDelete}, nil
+	}
+	catalog, err := cf.dataSets(name)
+	if err == nil {
+		name, err = catalog.ResolveDataSet(ctx, name)
+	}
+	o.Value = &name
+	return o, err
+}
+
+// dataSetSetting returns the setting that names the data set of the policy in another setting.
+func dataSetSetting(module string, apply func(*partition.Config, string)) TopicSetting {
+	return TopicSetting{
+		Name: module + ".dataset", Type: TypeString, Valid: "NAME or NAME@VERSION of a data set", apply: apply,
+		Doc: "Data set in which " + module + " looks up keys. NAME is stored as its newest version, so set it again " +
+			"after pushing another.",
+		check: func(v string) (string, error) {
+			if v = strings.TrimSpace(v); v != "" && !pinnedDataSet.MatchString(v) {
+				return "", invalidValue("expected NAME@VERSION, as strandline policy dataset list shows it")
+			}
+			return v, nil
+		},
+	}.since(format.RecordPolicies)
+}
+
+// DeleteDataSet removes one version of a data set, given as NAME@VERSION. It fails with Conflict if
+// a topic names that version or keeps it for a rollback.
+func (b *Broker) DeleteDataSet(ctx context.Context, name string) error {
+	const op = "delete data set"
+	catalog, err := b.configs.dataSets(name)
+	if err != nil {
+		return err
+	}
+	needed := func(c *Catalog) error {
+		if uses := b.configs.usesOfDataSet(c, name); len(uses) > 0 {
+			return tiers.E(tiers.Conflict, op, name, "nothing was deleted, because the data set is in use: %s",
+				strings.Join(uses, "; "))
+		}
+		return nil
+	}
+	return b.updates.changeWithPolicies(ctx, true, op, name, needed, func(ctx context.Context) error {
+		if err := b.guard.mayDelete(ctx); err != nil {
+			return err
+		}
+		return catalog.DeleteDataSet(ctx, name)
+	})
+}
+
+// usesOfDataSet describes each use of NAME@VERSION, even one that has no effect now.
+func (cf *configurator) usesOfDataSet(c *Catalog, name string) (uses []string) {
+	for _, setting := range []string{compactionDataSet, shadowDataSet} {
+		if v, _ := cf.settings.value(cf.settings.byName[setting], nil); v == name {
+			uses = append(uses, "it is the default for new topics (topics.defaults)")
+		}
+		for _, t := range c.Topics() {
+			if t.Configs[setting] == name {
+				uses = append(uses, t.Name+" names it in "+setting)
+			}
+		}
+	}
+	for _, t := range c.Topics() {
+		if _, _, previous := cf.compactionPolicyOf(t); previous.DataSet == name {
+			uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`",
+				t.Name, previousCompaction))
+		}
+	}
+	return uses
+}

@@ -1,0 +1,232 @@
+package policies
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// Version N of the data set NAME has the ID named/NAME/N (docs/format/data-sets.md). Deleting it
+// leaves an empty set named/NAME/N.deleted, so that NAME@N never identifies other keys. Probation and
+// the journal rely on that.
+const (
+	namedSets     = "named/"
+	deletedSuffix = ".deleted"
+)
+
+var (
+	dataSetForm = regexp.MustCompile(`^([a-z0-9](?:[a-z0-9._-]{0,61}[a-z0-9])?)(?:@([1-9][0-9]{0,8}))?$`)
+	dataSetID   = regexp.MustCompile(`^named/([^/]+)/([1-9][0-9]{0,8})(\.deleted)?$`)
+)
+
+// DataSet describes one version of a data set.
+type DataSet struct {
+	Name     string
+	Version  int
+	Keys     int
+	Bytes    int64
+	PushedAt time.Time
+
+	deleted bool
+}
+
+// String returns NAME@VERSION.
+func (d DataSet) String() string { return d.Name + "@" + strconv.Itoa(d.Version) }
+
+func (d DataSet) id() string { return namedSets + d.Name + "/" + strconv.Itoa(d.Version) }
+
+// parseDataSet parses NAME or NAME@VERSION. The version is 0 for NAME.
+func parseDataSet(op, text string) (DataSet, error) {
+	m := dataSetForm.FindStringSubmatch(text)
+	if m == nil {
+		return DataSet{}, tiers.E(tiers.InvalidRequest, op, "", "%.80q is not NAME or NAME@VERSION: a name has 1 to 63 "+
+			"characters from a-z, 0-9, '.', '_' and '-', and a version is a number", text)
+	}
+	version, _ := strconv.Atoi(m[2])
+	return DataSet{Name: m[1], Version: version}, nil
+}
+
+// ReadKeys parses a file with one key per line as PushDataSet does, without storing it. The encoding
+// is "text", "hex" or "base64"; empty means text.
+func ReadKeys(r io.Reader, encoding string) (plugins.DataSet, error) {
+	set, err := dataset.Parse(r, dataset.Encoding(encoding))
+	if err != nil {
+		return nil, err
+	}
+	return set, nil
+}
+
+// PushDataSet stores the keys in r as the next version of a data set. See ReadKeys for the format.
+func (c *Catalog) PushDataSet(ctx context.Context, name string, r io.Reader, encoding string) (DataSet, error) {
+	const op = "push data set"
+	next, err := parseDataSet(op, name)
+	if err != nil {
+		return next, err
+	}
+	if next.Version != 0 {
+		return next, tiers.E(tiers.InvalidRequest, op, name, "the node assigns the version; give only the name")
+	}
+	set, err := dataset.Parse(r, dataset.Encoding(encoding))
+	if err != nil {
+		return next, err
+	}
+	if err := c.requireRecordPolicies(ctx); err != nil {
+		return next, err
+	}
+	versions, err := c.dataSetVersions(ctx, name+"/")
+	if err != nil {
+		return next, err
+	}
+	if len(versions) > 0 {
+		next.Version = versions[len(versions)-1].Version
+	}
+	for err = dataset.ErrExists; errors.Is(err, dataset.ErrExists); { // a concurrent push may take a version
+		next.Version++
+		err = c.o.DataSets.Put(ctx, next.id(), set)
+	}
+	if err != nil {
+		return next, err
+	}
+	return c.statDataSet(ctx, op, next)
+}
+
+// dataSetVersions lists the versions whose IDs continue with prefix, including the deleted ones,
+// sorted by name and version.
+func (c *Catalog) dataSetVersions(ctx context.Context, prefix string) ([]DataSet, error) {
+	all, err := c.o.DataSets.List(ctx, namedSets+prefix)
+	var out []DataSet
+	for _, info := range all {
+		if m := dataSetID.FindStringSubmatch(info.ID); m != nil {
+			version, _ := strconv.Atoi(m[2])
+			out = append(out, DataSet{m[1], version, info.Keys, info.Bytes, info.StoredAt, m[3] != ""})
+		}
+	}
+	slices.SortFunc(out, func(a, b DataSet) int { return cmp.Or(strings.Compare(a.Name, b.Name), a.Version-b.Version) })
+	return out, err
+}
+
+// DataSets lists all versions of all data sets, sorted by name and version.
+func (c *Catalog) DataSets(ctx context.Context) ([]DataSet, error) {
+	all, err := c.dataSetVersions(ctx, "")
+	return slices.DeleteFunc(all, func(d DataSet) bool { return d.deleted }), err
+}
+
+// ResolveDataSet returns the NAME@VERSION of an existing data set. NAME selects its newest version.
+func (c *Catalog) ResolveDataSet(ctx context.Context, name string) (string, error) {
+	const op = "find data set"
+	want, err := parseDataSet(op, name)
+	if err != nil {
+		return "", err
+	}
+	if want.Version != 0 {
+		_, err := c.statDataSet(ctx, op, want)
+		return name, err
+	}
+	versions, err := c.dataSetVersions(ctx, name+"/")
+	for _, d := range slices.Backward(versions) {
+		if !d.deleted {
+			return d.String(), nil
+		}
+	}
+	return "", cmp.Or(err, errNoDataSet(op, name))
+}
+
+func (c *Catalog) statDataSet(ctx context.Context, op string, d DataSet) (DataSet, error) {
+	info, err := c.o.DataSets.Stat(ctx, d.id())
+	if errors.Is(err, dataset.ErrNotFound) {
+		return d, errNoDataSet(op, d.String())
+	}
+	d.Keys, d.Bytes, d.PushedAt = info.Keys, info.Bytes, info.StoredAt
+	return d, err
+}
+
+func errNoDataSet(op, name string) error {
+	return tiers.E(tiers.InvalidConfig, op, name, "%w; see `strandline policy dataset list`", dataset.ErrNotFound)
+}
+
+// DeleteDataSet removes NAME@VERSION. The caller must ensure that no topic needs it.
+func (c *Catalog) DeleteDataSet(ctx context.Context, name string) error {
+	const op = "delete data set"
+	d, err := parseDataSet(op, name)
+	if err != nil {
+		return err
+	}
+	if d.Version == 0 {
+		return tiers.E(tiers.InvalidRequest, op, name, "give the version to delete, as in %s@1", name)
+	}
+	if _, err := c.statDataSet(ctx, op, d); err != nil {
+		return err
+	}
+	if err := c.o.DataSets.Put(ctx, d.id()+deletedSuffix, dataset.Of()); err != nil && !errors.Is(err, dataset.ErrExists) {
+		return err
+	}
+	return c.o.DataSets.Delete(ctx, d.id())
+}
+
+// Admit is the last check before a topic's settings name a policy. It verifies that the data set
+// still exists, and raises the format level if the module needs it.
+func (c *Catalog) Admit(ctx context.Context, p partition.Policy) error {
+	if p.DataSet != "" {
+		if _, err := c.ResolveDataSet(ctx, p.DataSet); err != nil {
+			return err
+		}
+	}
+	found, err := c.inspect(ctx, p.Module)
+	if err != nil || found.Manifest.ABIMinor < plugins.RecordsMinor {
+		return err
+	}
+	return c.requireRecordPolicies(ctx)
+}
+
+func (c *Catalog) requireRecordPolicies(ctx context.Context) error {
+	var gate *format.Gate
+	if c.o.Format != nil {
+		gate = c.o.Format()
+	}
+	return gate.Require(ctx, format.RecordPolicies)
+}
+
+// checkDataSet fails unless a compaction policy has a data set exactly if it reads one. A missing one
+// could make it drop every record, and an unused one would suggest that its keys are being erased.
+func checkDataSet(m plugins.Manifest, p partition.Policy) error {
+	switch {
+	case m.Needs.DataSet && p.DataSet == "":
+		return plugins.Fail(plugins.Config, "%s needs a data set; name one with --dataset, or in the topic setting "+
+			"strandline.compaction.policy.dataset (.shadow.dataset for a shadow policy)", m.Name)
+	case !m.Needs.DataSet && p.DataSet != "":
+		return plugins.Fail(plugins.Config, "%s does not read a data set (needs.dataset in its manifest), but would be "+
+			"given %s; remove the data set with --dataset ''", m.Name, p.DataSet)
+	}
+	return nil
+}
+
+// loadDataSet returns the data set of a compaction policy, or nil if it reads none.
+func (c *Catalog) loadDataSet(ctx context.Context, m plugins.Manifest, p partition.Policy) (plugins.DataSet, error) {
+	if err := checkDataSet(m, p); err != nil || p.DataSet == "" {
+		return nil, err
+	}
+	d, err := parseDataSet("load data set", p.DataSet)
+	if err != nil {
+		return nil, err
+	}
+	set, err := c.o.DataSets.Load(ctx, d.id())
+	switch {
+	case errors.Is(err, dataset.ErrNotFound):
+		return nil, plugins.Fail(plugins.Missing, "data set %s not found; push the keys again and attach the new version", d)
+	case err != nil:
+		return nil, err
+	}
+	return set, nil
+}
