@@ -1,0 +1,30 @@
+// This policy erases every record whose key is in the data set, such as a list of 50,000 customers.
+package main
+
+import "github.com/strandline-io/strandline/plugins/sdk/go/tlp"
+
+// Indexes into "reasons" in policy.json.
+const (
+	superseded = 1
+	listed     = 2
+)
+
+type policy struct{}
+
+func init() { tlp.Compaction(&policy{}) }
+
+func main() {} // required by Go, never called
+
+func (*policy) Valid() error { return nil }
+
+func (*policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
+	for i, r := range b.Records() {
+		switch {
+		case r.Has(tlp.Superseded):
+			out.Drop(i, superseded)
+		case tlp.InDataSet(b.Key(r)):
+			out.Drop(i, listed)
+		}
+	}
+	return nil
+}
