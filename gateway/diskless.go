@@ -39,5 +39,8 @@ func (n *Node) checkWALTakeOver(ctx context.Context, held control.ClaimRecord, k
 	if behind, err := wal.Behind(ctx, n.bucket, checkpoint, entries); err != nil || !behind {
 		return err
 	}
+	if r, err := wal.Recover(ctx, n.bucket); err != nil || r.Err() == nil && len(r.Partitions()) == 0 {
+		return err // the commit log has only committed offsets, which a take-over discards
+	}
 	return tiers.E(tiers.Conflict, "start", n.c.DataDir, "the bucket has object-first records that this data directory's metadata lacks: run `strandline rebuild --in-place --take-over` to add them")
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control/postgres"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/replica"
@@ -98,6 +99,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	n.member, err = cluster.Join(ctx, cluster.Options{
 		Node: tiers.NodeID(n.c.NodeID), Rack: n.c.NodeRack, Version: n.d.Version, Store: store, Bucket: n.bucket, Log: n.d.Log.Named("cluster"),
 		Lease: n.c.Cluster.Lease, BalanceDelay: n.c.Cluster.BalanceDelay, SnapshotEvery: n.c.SnapshotInterval, Defaults: n.c.Topics.Defaults,
+		FirstLevel: format.Newest,
 	}, disk)
 	if err != nil {
 		return err

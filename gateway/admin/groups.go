@@ -120,6 +120,9 @@ func (s *Server) deleteGroup(w http.ResponseWriter, r *http.Request) error {
 	if err := s.o.Groups.Delete(r.Context(), r.PathValue("group")); err != nil {
 		return err
 	}
+	if err := s.o.Broker.BackUpOffsets(r.Context(), r.PathValue("group")); err != nil {
+		return err
+	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
@@ -139,6 +142,9 @@ func (s *Server) deleteOffsets(w http.ResponseWriter, r *http.Request) error {
 		if err == nil {
 			err = e
 		}
+	}
+	if err == nil {
+		err = s.o.Broker.BackUpOffsets(r.Context(), id)
 	}
 	if err != nil {
 		return err
@@ -185,6 +191,9 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 		do = s.o.Groups.Reset
 	}
 	moved, err := do(r.Context(), id, reset)
+	if err == nil && in.Confirm {
+		err = s.o.Broker.BackUpOffsets(r.Context(), id)
+	}
 	if err != nil {
 		return err
 	}

@@ -96,6 +96,9 @@ func (s *Server) deleteProgress(w http.ResponseWriter, r *http.Request) error {
 	if err := s.o.Broker.ForgetProgress(r.Context(), session, topic, index, group); err != nil {
 		return err
 	}
+	if err := s.o.Broker.BackUpOffsets(r.Context(), group); err != nil {
+		return err
+	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }

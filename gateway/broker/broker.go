@@ -153,6 +153,7 @@ type Broker struct {
 	configs  *configurator
 	switcher *switcher
 	gc       *collector
+	offsets  *offsetCopier
 
 	leaders   leaderMethods
 	producers producerIDs
@@ -240,6 +241,7 @@ func (b *Broker) startTasks() {
 	b.task(b.noteTrashes)
 	if b.wal != nil {
 		b.task(b.switcher.switchLoop)
+		b.task(b.offsets.loop)
 	}
 	if b.o.Claim != nil {
 		b.task(b.guard.watchClaim)
@@ -348,6 +350,9 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.endLife()
 	hung := b.updates.awaitTasks(ctx)
 	b.host.logDiskOnly()
+	if hung == nil && b.guard.fenced.Load() == nil {
+		b.offsets.close(ctx)
+	}
 	uploads, cancel := shareOfDeadline(ctx, 0.5) // the rest is reserved for the snapshot
 	defer cancel()
 	err := errors.Join(hung, b.host.closeSlots(uploads, b.Catalog().slots()), b.host.closeWAL(ctx))

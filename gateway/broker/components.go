@@ -105,8 +105,10 @@ func assemble(ctx context.Context, o Options, settings *topicSettings) *Broker {
 	b := &Broker{env: v, configs: &configurator{v}, producers: producerIDs{turn: token()}, trashes: make(chan string, 100)}
 	b.guard = &bucketGuard{env: v, claim: claimWatch{at: o.ClaimAt}}
 	b.guard.snapshotAt.Store(&o.SnapshotAt)
+	b.offsets = newOffsetCopier(v)
 	b.host = &host{
-		env: v, guard: b.guard, registry: control.RegistryOf(o.Store, o.Session, b.guard.remember), policies: b.partitionPolicies,
+		env: v, guard: b.guard, policies: b.partitionPolicies,
+		registry: control.RegistryOf(offsetRegistry{o.Store, b.offsets}, o.Session, b.guard.remember),
 		openings: make(chan struct{}, o.OpenAtOnce), reopens: token(),
 	}
 	b.updates = &catalogUpdater{env: v, guard: b.guard, host: b.host, ops: token()}

@@ -104,7 +104,9 @@ func (b *Broker) Health() Health {
 		h.Publishing = *e
 	}
 	if b.wal != nil && h.Fenced == nil {
-		h.WAL = b.wal.Err()
+		if topics, _ := b.wal.Usage(); len(topics) > 0 { // nothing else waits for the WAL
+			h.WAL = b.wal.Err()
+		}
 	}
 	now := b.o.Now()
 	h.Silent = b.host.silentSince(now)

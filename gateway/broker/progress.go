@@ -77,9 +77,10 @@ func (b *Broker) SetProgress(ctx context.Context, s control.Session, topic strin
 	case next < 0 || next > v.HighWatermark:
 		return tiers.E(tiers.OffsetOutOfRange, op, tp.String(), "nothing was stored: the next offset must be in [%d,%d], not %d", v.LogStart, v.HighWatermark, next)
 	}
-	return b.o.Store.CommitOffsets(ctx, s, []control.OffsetCommit{
+	rows := []control.OffsetCommit{
 		{Group: group, Partition: tiers.PartitionID{Topic: t.ID, Index: index}, Gen: history, Offset: max(next, v.LogStart), Epoch: tiers.NoEpoch, At: b.o.Now()},
-	})
+	}
+	return b.CommitOffsets(ctx, rows, func() error { return b.o.Store.CommitOffsets(ctx, s, rows) })
 }
 
 // ForgetProgress deletes a group's position, so that it restarts at the log start. s is as for
@@ -90,6 +91,7 @@ func (b *Broker) ForgetProgress(ctx context.Context, s control.Session, topic st
 	if _, err := b.leaders.status.Call(ctx, b.LeaderOf(tp), tp); err != nil {
 		return err
 	}
+	defer b.OffsetsChanged(group)
 	if err := b.o.Store.DeleteOffsets(ctx, s, group, []tiers.PartitionID{{Topic: t.ID, Index: index}}); err != nil {
 		return err
 	}

@@ -210,6 +210,7 @@ func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers
 		}
 		return b.wal.CloseForReseal(ctx, wal.Partition{ID: s.identity.ID, Gen: p.Gen, Topic: topic, Seal: p.Seal, LeaderEpoch: p.Epoch, LogStart: p.LogStart})
 	})
+	b.offsets.noteAll() // those above the new seal were lowered
 	return lost, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -38,6 +39,7 @@ func (h *host) openWAL(ctx context.Context) (err error) {
 		Config: h.o.WAL, Bucket: h.o.Cache.Bucket(), Store: walStore{h.o.Seals, h.o.Session}, Generation: h.o.Generation,
 		Log: h.o.Log.Named("wal"), Registerer: h.o.Registerer,
 	}
+	o.Extended = func() bool { return h.o.Format.Level() >= format.NumberedWAL }
 	// Unlike checkClaim, this never waits behind another read, and it works while the broker closes.
 	o.CheckClaim = func(ctx context.Context) error {
 		err := h.o.Claim.Check(ctx)

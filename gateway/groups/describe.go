@@ -120,6 +120,7 @@ func (o *owner) deleteGroup(s *state) error {
 	o.changes.Wait()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(o.c.life), saveTimeout)
 	defer cancel()
+	defer o.c.offsetsChanged(o.id)
 	found, err := o.c.o.Store.DeleteGroup(ctx, o.term.session, o.id)
 	switch err = o.c.checkResult(o.term, err); {
 	case err != nil:

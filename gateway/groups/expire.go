@@ -97,6 +97,7 @@ func (c *Coordinator) expireGroup(ctx context.Context, id string, keep time.Dura
 	if err := o.send(ctx, e); err != nil || len(due) == 0 && (inUse || len(offsets) > 0) {
 		return err
 	}
+	defer c.offsetsChanged(id)
 	if err := c.checkResult(o.term, c.o.Store.ExpireOffsets(ctx, o.term.session, id, due)); err != nil {
 		return err
 	}

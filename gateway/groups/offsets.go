@@ -159,7 +159,7 @@ func (c *Coordinator) put(ctx context.Context, t *term, rows []pending, errs []e
 		for i, p := range rows {
 			batch[i] = p.row
 		}
-		err := c.checkResult(t, c.o.Store.CommitOffsets(ctx, t.session, batch))
+		err := c.checkResult(t, c.commitOffsets(ctx, t.session, batch))
 		if err == nil {
 			return
 		}
@@ -303,5 +303,6 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, group string, ps []tier
 	if len(ids) == 0 { // an empty list would delete all offsets
 		return errs, nil
 	}
+	defer c.offsetsChanged(group)
 	return errs, c.checkResult(term, c.o.Store.DeleteOffsets(ctx, term.session, group, ids))
 }

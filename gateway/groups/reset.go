@@ -115,6 +115,7 @@ func (c *Coordinator) Reset(ctx context.Context, group string, r Reset) ([]Moved
 	for i, m := range moved {
 		rows[i] = m.row
 	}
+	defer c.offsetsChanged(group)
 	if err := c.checkResult(t, c.o.Store.CommitOffsets(ctx, t.session, rows)); err != nil {
 		return nil, err
 	}

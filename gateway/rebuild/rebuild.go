@@ -55,6 +55,7 @@ func Run(ctx context.Context, b remote.Bucket, s control.Store, o Options) (Repo
 	rep := &r.report
 	*rep = Report{
 		Bucket: b.String(), DryRun: o.DryRun, InPlace: o.InPlace, Partitions: []PartitionReport{}, Orphans: []Object{}, Offsets: []OffsetReport{}, Notes: []string{},
+		Groups: []GroupReport{},
 	}
 	err := r.all(ctx, s)
 	rep.Seconds = o.Now().Sub(r.began).Seconds()
@@ -86,6 +87,9 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	}
 	claim, err := r.fence(ctx)
 	if err != nil {
+		return err
+	}
+	if err := r.fenceWAL(ctx, claim); err != nil {
 		return err
 	}
 	if err := r.read(ctx); err != nil {
@@ -194,7 +198,9 @@ func (r *run) read(ctx context.Context) error {
 	if err := r.regenerateMetadata(ctx, found); err != nil {
 		return unavailable(r.bucket, err)
 	}
+	r.restoreOffsets()
 	r.reconcile(found)
+	r.finishOffsets()
 	if r.state.Cluster == "" {
 		r.state.Cluster = tiers.TopicID(uuid.New()).String()
 		r.report.Note("no cluster id was found in the bucket; assigned the new id %s", r.state.Cluster)

@@ -39,7 +39,6 @@ func (r *run) reconcile(finds []*topicFinds) {
 	for i := range r.state.Topics {
 		r.reconcileTopic(&r.state.Topics[i], byTopic[r.state.Topics[i].ID])
 	}
-	r.report.Restored = len(r.state.Offsets)
 	for i := range r.state.Groups { // groups become empty now, which starts their offset retention period
 		r.state.Groups[i].Since = control.Instant(r.opts.Now())
 	}
@@ -309,11 +308,20 @@ func (r *run) applyDecision(rep *PartitionReport, f *finding, j plan.Judged) {
 	}
 }
 
-// clamp lowers committed offsets that exceed the log end.
+// clamp moves committed offsets into the recovered log.
 func (r *run) clamp(t *control.Topic, id tiers.PartitionID, gen tiers.HistoryGen, res plan.Rebuilt) {
 	for i := range r.state.Offsets {
 		o := &r.state.Offsets[i]
-		if o.Partition != id || o.Gen != gen || o.Offset <= res.LogEnd {
+		if o.Partition != id || o.Gen != gen {
+			continue
+		}
+		if o.Offset < res.LogStart && r.report.OffsetsFrom == fromCommitLog {
+			// Retention may have followed a later commit. Out of range, a consumer would skip to the end.
+			r.report.Note("group %s: committed offset of %s-%d raised from %d to the log start offset %d",
+				o.Group, t.Name, id.Index, o.Offset, res.LogStart)
+			o.Offset, o.Epoch = res.LogStart, tiers.NoEpoch
+		}
+		if o.Offset <= res.LogEnd {
 			continue
 		}
 		r.report.Offsets = append(r.report.Offsets, OffsetReport{Group: o.Group, Topic: t.Name, Index: id.Index, Was: o.Offset, Is: res.LogEnd})

@@ -33,6 +33,10 @@ type Report struct {
 	Restored   int               `json:"restored_offsets"`
 	Notes      []string          `json:"notes"`
 
+	Groups []GroupReport `json:"groups"`
+	// OffsetsFrom is "commit-log", or "snapshot" if offsets may be as old as the snapshot.
+	OffsetsFrom string `json:"offsets_from"`
+
 	Lists   int64   `json:"list_requests"`
 	Gets    int64   `json:"get_requests"`
 	Stats   int64   `json:"stat_requests"`
@@ -223,6 +227,7 @@ func (r *Report) details(b *strings.Builder) {
 			human.Fprintf(b, "%s: %s-%d %s %s: %s\n", what, p.Topic, p.Index, offsets, q.Segment, q.What)
 		}
 	}
+	r.writeGroups(b)
 	for _, o := range r.Offsets {
 		human.Fprintf(b, "group %s: committed offset of %s-%d lowered from %d to the log end offset %d\n", o.Group, o.Topic, o.Index, o.Was, o.Is)
 	}

@@ -46,6 +46,17 @@ func (s *SealReport) write(w io.Writer, p PartitionReport) {
 	fmt.Fprintln(w)
 }
 
+// fenceWAL stops the previous owner's acknowledgements, which do not depend on the claim.
+func (r *run) fenceWAL(ctx context.Context, claim *control.Claim) error {
+	switch {
+	case r.opts.DryRun:
+		return nil
+	case claim == nil:
+		return wal.Fence(ctx, r.bucket, func(context.Context) error { return nil })
+	}
+	return wal.Fence(ctx, r.bucket, claim.Check)
+}
+
 // readWAL replays the commit log. It runs before the journal and the segments are read, so that
 // they include everything that allowed the WAL to be pruned.
 func (r *run) readWAL(ctx context.Context) (err error) {
@@ -114,6 +125,7 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 	b := seal.Tiers{State: p.Seal, Start: p.LogStart, WAL: seal.Range{From: p.Seal.Offset, End: p.Seal.Offset}, Remote: index}
 	uploaded, _ := index.Highest(p.Seal.Epoch)
 	var lost []seal.Range
+	r.wal.Adopt(wal.Partition{ID: id, Gen: p.Gen, Topic: t.Name, Seal: p.Seal, LeaderEpoch: p.Epoch, LogStart: p.LogStart})
 	if bounds, ok := r.wal.Bounds(id, p.Gen); ok {
 		lost = r.wal.Repair(id, index.Coverage(b.Truth(max(bounds.From, b.Start), uploaded)))
 		b.WAL, _ = r.wal.Bounds(id, p.Gen)

@@ -137,7 +137,7 @@ func TestLevelOfANodeWithoutABucket(t *testing.T) {
 
 func TestRaiseLevelRejectsOtherLevels(t *testing.T) {
 	t.Parallel()
-	n, p := serve(t, t.TempDir())
+	n, p := serve(t, extract(t, "0.2.0/node")+"/stopped")
 	_, errs, err := binary.Run(t.Context(), binary.Build(t), nil, "cluster", "raise-level", "2", "--admin", n.admin)
 	if err == nil || !strings.Contains(errs, "pass --yes to confirm") {
 		t.Errorf("a raise without confirmation: got %v:\n%s", err, errs)

@@ -3,9 +3,6 @@ package simulation
 // Known shortcomings of the product. The checker tolerates each one only through its constant here.
 // To test a fix, set the constant to false, then delete it.
 const (
-	// A rebuild restores committed offsets from the last snapshot, so newer commits are lost.
-	gapOffsetsRevertInRebuild = true
-
 	// A node that cannot reach the bucket remains the leader of its object-first partitions.
 	gapLeaderWithoutBucketStays = true
 

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -18,6 +19,7 @@ import (
 const (
 	groupName      = "readers"
 	sessionTimeout = 6 * time.Second
+	offsetsDelay   = 5 * time.Second // until a commit is in the bucket
 )
 
 // group is the ledger of the consumer group. A rebuild begins a new era, in which generations may
@@ -32,6 +34,8 @@ type group struct {
 	leaders    map[int32]string // by generation
 	commits    []*commit
 	stored     map[*partition]*commit // the newest acknowledged commit
+	durable    map[*partition]*commit // the oldest commit that a rebuild may restore
+	beforeLoss map[*partition]*commit // the newest acknowledged commit before the last rebuild
 }
 
 // commit is an offset commit. Its metadata is its index in group.commits.
@@ -43,6 +47,7 @@ type commit struct {
 	generation int32
 	answered   bool // with success or a rejection, so that it cannot take effect later
 	rejected   bool
+	acked      time.Time
 }
 
 // before reports whether c was sent in an earlier generation than d, or earlier in the same one.
@@ -61,8 +66,26 @@ func (g *group) rebuilt() {
 	g.locked(func() {
 		g.era, g.generation = g.era+1, 0
 		clear(g.leaders)
-		if gapOffsetsRevertInRebuild {
+		g.beforeLoss, g.stored = g.stored, maps.Clone(g.durable)
+		if g.w.upgraded { // at format level 1, offsets revert to the last snapshot
+			clear(g.beforeLoss)
 			clear(g.stored)
+		}
+		if len(g.stored) > 0 {
+			g.w.saw("offsets had to survive a rebuild")
+		}
+	})
+}
+
+// wasHealthy notes that no fault was active for the given time, in which commits reached the bucket.
+func (g *group) wasHealthy(d time.Duration) {
+	g.locked(func() {
+		for _, c := range g.commits {
+			old := g.durable[c.p]
+			if d >= offsetsDelay && !c.acked.IsZero() && time.Since(c.acked) >= offsetsDelay && c.era == g.era &&
+				(old == nil || old.before(c)) {
+				g.durable[c.p] = c
+			}
 		}
 	})
 }
@@ -80,12 +103,10 @@ func (g *group) joined(era int, generation int32, leader string) {
 	})
 }
 
-// checkFetched checks a committed offset, given the newest acknowledged commit before the request.
-func (g *group) checkFetched(p *partition, floor *commit, offset int64, metadata string) {
+// checkFetched checks a committed offset, given the newest acknowledged commit before the request,
+// and the offset up to which records may have been deleted.
+func (g *group) checkFetched(p *partition, floor *commit, offset, deletable int64, metadata string) {
 	id, err := strconv.Atoi(metadata)
-	if floor != g.stored[p] && g.stored[p] == nil { // a rebuild has intervened
-		floor = nil
-	}
 	switch {
 	case offset < 0 && floor == nil:
 	case offset < 0:
@@ -94,8 +115,12 @@ func (g *group) checkFetched(p *partition, floor *commit, offset int64, metadata
 		p.fail("the group has offset %d with metadata %q, which it never committed", offset, metadata)
 	default:
 		c := g.commits[id]
-		// A rebuild lowers offsets beyond the log end. An unanswered commit may arrive late.
-		changed := offset > c.offset || offset < c.offset && c.era == g.era
+		// A rebuild moves offsets into the log. An unanswered commit may arrive late.
+		changed := offset != c.offset && (c.era == g.era || offset > max(c.offset, deletable))
+		if last := g.beforeLoss[p]; p.topic.objectFirst() && last != nil && c.answered && c.before(last) &&
+			offset > max(last.offset, deletable) {
+			p.fail("the group skips to offset %d from commit %+v, although %+v had moved it back", offset, *c, *last)
+		}
 		late := floor != nil && !c.answered && c.era == floor.era && c.generation == floor.generation
 		if changed || c.rejected || floor != nil && c.before(floor) && !late {
 			p.fail("the group has offset %d from commit %+v, after commit %+v was acknowledged", offset, *c, floor)
@@ -252,7 +277,8 @@ func (m *member) neglects(p *partition) bool {
 
 func (m *member) fetchOffset(p *partition) (int64, error) {
 	var floor *commit
-	m.g.locked(func() { floor = m.g.stored[p] })
+	var era int
+	m.g.locked(func() { floor, era = m.g.stored[p], m.g.era })
 	resp, err := send[*kmsg.OffsetFetchResponse](m.client, m.coordinator, requestTimeout, &kmsg.OffsetFetchRequest{
 		Version: 7, Group: groupName,
 		Topics: []kmsg.OffsetFetchRequestTopic{{Topic: p.topic.name, Partitions: []int32{p.index}}},
@@ -271,7 +297,18 @@ func (m *member) fetchOffset(p *partition) (int64, error) {
 	if result.Metadata != nil {
 		metadata = *result.Metadata
 	}
-	m.g.locked(func() { m.g.checkFetched(p, floor, result.Offset, metadata) })
+	var deletable int64
+	p.locked(func() {
+		if deletable = p.trimTo; p.topic.protected() {
+			deletable = max(deletable, p.consumed)
+		}
+	})
+	m.g.locked(func() {
+		if era != m.g.era { // a rebuild has intervened
+			floor = nil
+		}
+		m.g.checkFetched(p, floor, result.Offset, deletable, metadata)
+	})
 	return result.Offset, nil
 }
 
@@ -304,7 +341,9 @@ func (m *member) commit(p *partition, generation int32) error {
 		case outdated && c.rejected:
 			g.w.saw("outdated commit rejected")
 		case err == nil && c.era == g.era && (g.stored[p] == nil || g.stored[p].before(c)):
-			g.stored[p] = c
+			if g.stored[p], c.acked = c, time.Now(); p.topic.objectFirst() && g.durable[p] == nil {
+				g.durable[p] = c // the first commit waits for the bucket
+			}
 			g.w.saw("offset committed")
 		}
 	})

@@ -93,6 +93,7 @@ func plan(seed uint64) []episode {
 // play runs an episode until the cluster has recovered and every partition has been read.
 func (w *world) play(e episode) {
 	w.sleep(e.calm)
+	w.group.wasHealthy(e.calm)
 	w.anticipateLosses(e)
 	var striking sync.WaitGroup
 	if e.switches != nil {

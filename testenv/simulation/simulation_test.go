@@ -43,7 +43,7 @@ var required = []string{
 	"tombstone expired in compacted", "tombstone expired in compacted-untiered",
 	"record dropped by the policy in compacted", "record dropped by the policy in compacted-untiered",
 	"format level raised", "reassignment accepted", "replica elected uncleanly",
-	"group rebalanced", "offset committed", "outdated commit rejected",
+	"group rebalanced", "offset committed", "outdated commit rejected", "offsets had to survive a rebuild",
 }
 
 func TestSimulation(t *testing.T) {

@@ -101,6 +101,7 @@ func (w *world) startWorkload() {
 		w.create(t)
 	}
 	w.group = &group{w: w, leaders: map[int32]string{}, stored: map[*partition]*commit{}}
+	w.group.durable, w.group.beforeLoss = map[*partition]*commit{}, map[*partition]*commit{}
 	for _, p := range w.partitions {
 		w.repeat(time.Second, w.newProducer(p, "fast").step)
 		w.repeat(4*time.Second, w.newProducer(p, "slow").step)

@@ -39,6 +39,7 @@ type world struct {
 	bucket   *memory.Bucket
 	database atomic.Pointer[model.Store] // replaced by a rebuild
 	machines []*machine
+	upgraded bool // the cluster began at format level 1
 
 	// The number of active faults of each kind.
 	bucketRefuses, bucketFlaky, databaseSlow atomic.Int32
@@ -53,6 +54,12 @@ func newWorld(ctx context.Context, seed uint64) *world {
 	w.net = memnet.New(func() time.Duration { return w.dice.between(100*time.Microsecond, 2*time.Millisecond) })
 	w.clients = w.net.Host(clientHost)
 	w.database.Store(model.New(model.Options{}))
+	if w.upgraded = seed%5 == 4; w.upgraded { // a cluster with a past stays at format level 1
+		cluster, _ := w.database.Load().Cluster(ctx)
+		if err := w.database.Load().Load(ctx, control.State{Cluster: cluster, Rev: 1}); err != nil {
+			panic(err)
+		}
+	}
 	for id := range int32(nodes) {
 		w.machines = append(w.machines, newMachine(w, id+1))
 	}

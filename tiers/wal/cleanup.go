@@ -2,10 +2,8 @@ package wal
 
 import (
 	"context"
-	"encoding/hex"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -49,7 +47,7 @@ func (w *WAL) deleteKeys(ctx context.Context, keys []string) error {
 // listed. A crash between upload and commit leaves such objects. They may be deleted once they are
 // a day old, because no node commits an object that late.
 func (w *WAL) Uncommitted(ctx context.Context) (objects []remote.Object, listed int, err error) {
-	found, err := listData(ctx, w.o.Bucket)
+	found, err := listData(ctx, w.o.Bucket, remote.ListOptions{Prefix: dataPrefix})
 	if listed = len(found); listed == 0 {
 		return nil, 0, err
 	}
@@ -61,20 +59,4 @@ func (w *WAL) Uncommitted(ctx context.Context) (objects []remote.Object, listed 
 		return nil, 0, err
 	}
 	return slices.Collect(maps.Values(found)), listed, nil
-}
-
-// listData lists the WAL objects. It ignores keys that this package did not write.
-func listData(ctx context.Context, b remote.Bucket) (map[objectID]remote.Object, error) {
-	listed := map[objectID]remote.Object{}
-	for o, err := range b.List(ctx, remote.ListOptions{Prefix: dataPrefix}) {
-		if err != nil {
-			return nil, unavailable(err)
-		}
-		var id objectID
-		raw, _ := hex.DecodeString(strings.TrimPrefix(o.Key, dataPrefix))
-		if copy(id[:], raw); id.key() == o.Key {
-			listed[id] = o
-		}
-	}
-	return listed, nil
 }

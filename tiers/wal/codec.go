@@ -18,6 +18,11 @@ const (
 	magicEntry      = "STRE"
 	magicCommitLog  = "STRL"
 	magicCheckpoint = "STRK"
+	magicFence      = "STRF"
+	magicStart      = "STRS"
+
+	// flagExtended marks a value in the layout of format level 2. Release 0.2.0 rejects the flag.
+	flagExtended = 0x2
 )
 
 // putHeader fills in the first headerSize bytes of b, which the body follows.
@@ -37,7 +42,7 @@ func body(magic string, b []byte) ([]byte, error) {
 	switch {
 	case len(b) < headerSize || string(b[:4]) != magic || remote.CRC32C(b[:24]) != be.Uint32(b[24:]):
 		return nil, errors.New("invalid header")
-	case b[4] != formatMajor || be.Uint32(b[8:])&0xffff != 0:
+	case b[4] != formatMajor || be.Uint32(b[8:])&0xffff&^flagExtended != 0:
 		return nil, tiers.E(tiers.UnsupportedVersion, "", "", "format version %d.%d with flags %#x was written by a newer release: upgrade Strandline", b[4], b[5], be.Uint32(b[8:]))
 	}
 	rest := b[min(max(int(be.Uint16(b[6:])), headerSize), len(b)):]
@@ -51,13 +56,16 @@ func body(magic string, b []byte) ([]byte, error) {
 // both directions. Encoding never writes through the pointers that it is given.
 type codec struct {
 	decoding bool
+	extended bool // the header has flagExtended
 	buf      []byte
 	err      error
 }
 
 func encode(magic string, layout func(*codec)) []byte {
 	c := &codec{buf: make([]byte, headerSize, 512)}
-	layout(c)
+	if layout(c); c.extended {
+		binary.BigEndian.PutUint32(c.buf[8:], flagExtended)
+	}
 	return putHeader(magic, c.buf)
 }
 
@@ -82,9 +90,17 @@ func decode(magic string, raw []byte, layout func(*codec)) error {
 	if err != nil {
 		return err
 	}
-	c := &codec{decoding: true, buf: b}
+	c := &codec{decoding: true, extended: binary.BigEndian.Uint32(raw[8:])&flagExtended != 0, buf: b}
 	layout(c)
 	return c.err
+}
+
+// level handles the header flag that selects the layout of format level 2.
+func (c *codec) level(extended *bool) {
+	if c.decoding {
+		*extended = c.extended
+	}
+	c.extended = *extended
 }
 
 // require fails the decoding unless ok. It reports whether decoding may continue.

@@ -29,6 +29,7 @@ type appliedEntry struct {
 	*entry
 	raw []byte
 	at  time.Time
+	own bool // this node stored the entry, so it publishes it
 }
 
 // submit commits a change and returns its entry number. If ctx ends first, the outcome is unknown.
@@ -113,7 +114,7 @@ func (w *WAL) commit(group []*request) error {
 			return err
 		}
 		if stored {
-			w.apply(e, raw)
+			w.apply(e, raw, true)
 		}
 	}
 	for _, r := range group {
@@ -126,12 +127,12 @@ func (w *WAL) commit(group []*request) error {
 // plan returns the entry for the group, or nil if there is nothing to store.
 func (w *WAL) plan(group []*request) (*entry, []byte) {
 	w.mu.RLock()
-	e := &entry{position: position{w.o.Generation, w.index.seq + 1}, published: w.published}
+	e := &entry{position: position{w.o.Generation, w.index.seq + 1}, published: w.published, extended: w.extended()}
 	for _, r := range group {
 		r.err = r.plan(w.index, e)
 	}
 	w.mu.RUnlock()
-	if e.size == 0 && len(e.events) == 0 {
+	if e.empty() {
 		return nil, nil
 	}
 	// The node applies what a replay will read, and never stores an entry that it cannot read.
@@ -175,7 +176,7 @@ func (w *WAL) catchUp(ctx context.Context) error {
 		if err != nil {
 			return unreadable(err)
 		}
-		w.apply(e, raw)
+		w.apply(e, raw, false)
 	}
 	return nil
 }
@@ -187,12 +188,12 @@ func unreadable(err error) error {
 	return tiers.E(tiers.StorageFailed, "read the write-ahead log index", "", "the control plane is corrupt (%w): run `strandline rebuild --in-place`", err)
 }
 
-func (w *WAL) apply(e *entry, raw []byte) {
+func (w *WAL) apply(e *entry, raw []byte, own bool) {
 	now := time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.index.apply(e, now)
-	w.unpublished = append(w.unpublished, appliedEntry{e, raw, now})
+	w.unpublished = append(w.unpublished, appliedEntry{e, raw, now, own})
 	visible := e.published
 	if w.o.Ack == AckCommit && now.Sub(w.unpublished[0].at) < maxUnpublished {
 		visible = e.seq

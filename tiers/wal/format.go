@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -20,9 +19,13 @@ const maxStored = 1<<31 - 1
 const maxValue = 999_000_000
 
 func (e *entry) layout(c *codec) {
+	c.level(&e.extended)
 	varint(c, &e.generation, &e.seq, &e.published, &e.size)
 	c.fixed(e.object[:])
 	repeated(c, &e.events, e.eventLayout)
+	if c.extended {
+		e.offsets.layout(c)
+	}
 	c.require(0 <= e.published && e.published < e.seq && 0 <= e.size && e.size <= maxStored, "entry")
 }
 
@@ -52,6 +55,9 @@ func (e *entry) batchLayout(c *codec, b *placedBatch) {
 	varint(c, &b.pos, &b.MaxTimestamp, &b.ProducerID)
 	varint(c, &b.Length, &b.LastOffsetDelta, &b.BaseSequence)
 	varint(c, &b.ProducerEpoch)
+	if c.extended {
+		varint(c, &b.Attributes)
+	}
 	c.require(0 <= b.BaseOffset && b.BaseOffset < b.Next() && inObject(b.pos, b.Size(), e.size), "batch")
 }
 
@@ -88,9 +94,13 @@ func encodeCommitLog(entries [][]byte) []byte {
 	return encode(magicCommitLog, func(c *codec) { repeated(c, &entries, blob) })
 }
 
+func splitCommitLog(raw []byte) (entries [][]byte, err error) {
+	err = decode(magicCommitLog, raw, func(c *codec) { repeated(c, &entries, blob) })
+	return entries, err
+}
+
 func decodeCommitLog(raw []byte) ([]*entry, error) {
-	var encoded [][]byte
-	err := decode(magicCommitLog, raw, func(c *codec) { repeated(c, &encoded, blob) })
+	encoded, err := splitCommitLog(raw)
 	entries := make([]*entry, len(encoded))
 	for i := 0; i < len(encoded) && err == nil; i++ {
 		entries[i], err = decodeEntry(encoded[i])
@@ -101,8 +111,10 @@ func decodeCommitLog(raw []byte) ([]*entry, error) {
 // checkpoint is the stored form of an index.
 type checkpoint struct {
 	position
-	objects []object
-	logs    []storedLog
+	extended bool
+	objects  []object
+	logs     []storedLog
+	offsets  offsetChanges
 }
 
 type storedLog struct {
@@ -117,6 +129,7 @@ type storedLog struct {
 type storedExtent struct{ offsets, object, pos, size, maxTimestamp int64 }
 
 func (k *checkpoint) layout(c *codec) {
+	c.level(&k.extended)
 	varint(c, &k.generation, &k.seq)
 	repeated(c, &k.objects, func(c *codec, o *object) {
 		c.fixed(o.id[:])
@@ -135,11 +148,14 @@ func (k *checkpoint) layout(c *codec) {
 			c.require(e.offsets > 0 && (stored || e.object == 0 && e.size == 0), "extent")
 		})
 	})
+	if c.extended {
+		k.offsets.layout(c)
+	}
 }
 
 // checkpoint copies x. Equal indexes yield equal bytes.
 func (x *index) checkpoint() *checkpoint {
-	k := &checkpoint{position: x.position}
+	k := &checkpoint{position: x.position, extended: x.extended, offsets: x.offsets.all()}
 	numbers := make(map[*object]int64, len(x.objects))
 	for _, o := range slices.SortedFunc(maps.Values(x.objects), func(a, b *object) int { return cmp.Compare(a.at, b.at) }) {
 		k.objects = append(k.objects, *o)
@@ -160,7 +176,7 @@ func (x *index) checkpoint() *checkpoint {
 
 func (x *index) sortedLogs() []*logState {
 	return slices.SortedFunc(maps.Values(x.logs), func(a, b *logState) int {
-		return cmp.Or(bytes.Compare(a.ID.Topic[:], b.ID.Topic[:]), cmp.Compare(a.ID.Index, b.ID.Index))
+		return comparePartitions(a.ID, b.ID)
 	})
 }
 
@@ -170,7 +186,11 @@ func decodeCheckpoint(raw []byte) (*index, error) {
 		return nil, err
 	}
 	x, objects := newIndex(), []*object{nil}
-	x.position = k.position
+	x.position, x.extended = k.position, k.extended
+	x.offsets.apply(k.offsets, k.seq)
+	for i := range x.offsets.changed { // any group may have been deleted
+		x.offsets.changed[i] = k.seq
+	}
 	for _, o := range k.objects {
 		objects = append(objects, x.addObject(o.id, o.size))
 	}

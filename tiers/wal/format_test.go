@@ -5,10 +5,12 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // sample returns a WAL object, a commit log with every kind of event, and the resulting checkpoint.
-func sample() (object, commitLog, checkpoint []byte) {
+func sample(extended bool) (object, commitLog, checkpoint []byte) {
 	data, h := build(producer(0), "a")
 	h.BaseOffset = 100
 	f := flush{}
@@ -21,7 +23,12 @@ func sample() (object, commitLog, checkpoint []byte) {
 		{{kind: eventRegister, Partition: switched(0)}, {kind: eventSkip, Partition: switched(1), offset: 500}, {kind: eventDrop, Partition: switched(3)}},
 		{{kind: eventPrune, Partition: switched(0), offset: 105}},
 	} {
-		e := &entry{position: position{2, int64(i + 1)}, published: int64(i), events: events}
+		e := &entry{position: position{2, int64(i + 1)}, published: int64(i), events: events, extended: extended}
+		if extended {
+			id := switched(0).ID
+			set := []GroupOffset{{Partition: id, Gen: 1, Offset: 105, Epoch: 3, Metadata: "m", At: 1000}}
+			e.offsets = offsetChanges{[]groupChange{{"g", set, nil}, {"gone", nil, []tiers.PartitionID{id}}}, 1}
+		}
 		if events[0].kind == eventAppend {
 			e.object, e.size = objectID{1}, int64(len(f.data))
 		}
@@ -32,9 +39,20 @@ func sample() (object, commitLog, checkpoint []byte) {
 }
 
 func TestGoldenFormats(t *testing.T) {
-	object, commitLog, checkpoint := sample()
-	for name, got := range map[string][]byte{"object": object, "commit-log": commitLog, "checkpoint": checkpoint} {
-		path := "testdata/" + name + "-1.0.golden"
+	object, commitLog, checkpoint := sample(false)
+	checkGolden(t, "-1.0", map[string][]byte{"object": object, "commit-log": commitLog, "checkpoint": checkpoint})
+	_, commitLog, checkpoint = sample(true)
+	checkGolden(t, "-level-2", map[string][]byte{
+		"commit-log": commitLog, "checkpoint": checkpoint,
+		"fence": encodeFence(), "start": encode(magicStart, (&position{2, 4}).layout),
+	})
+}
+
+func checkGolden(t *testing.T, version string, values map[string][]byte) {
+	t.Helper()
+	commitLog, checkpoint := values["commit-log"], values["checkpoint"]
+	for name, got := range values {
+		path := "testdata/" + name + version + ".golden"
 		if os.Getenv("STRANDLINE_TEST_UPDATE") != "" {
 			os.WriteFile(path, got, 0o644)
 		}
@@ -60,15 +78,20 @@ func TestGoldenFormats(t *testing.T) {
 
 // FuzzDecode gives arbitrary bodies a valid header. What decodes must apply and encode stably.
 func FuzzDecode(f *testing.F) {
-	_, commitLog, checkpoint := sample()
-	entries, _ := decodeCommitLog(commitLog)
-	for _, e := range entries {
-		f.Add(encode(magicEntry, e.layout)[headerSize:])
+	var commitLog, checkpoint []byte
+	for _, extended := range []bool{false, true} {
+		_, commitLog, checkpoint = sample(extended)
+		entries, _ := decodeCommitLog(commitLog)
+		for _, e := range entries {
+			f.Add(encode(magicEntry, e.layout)[headerSize:], extended)
+		}
+		f.Add(commitLog[headerSize:], extended)
+		f.Add(checkpoint[headerSize:], extended)
 	}
-	f.Add(commitLog[headerSize:])
-	f.Add(checkpoint[headerSize:])
-	f.Fuzz(func(t *testing.T, b []byte) {
-		wrap := func(magic string) []byte { return putHeader(magic, append(make([]byte, headerSize), b...)) }
+	f.Fuzz(func(t *testing.T, b []byte, extended bool) {
+		wrap := func(magic string) []byte {
+			return encode(magic, func(c *codec) { c.level(&extended); c.fixed(b) })
+		}
 		decodeCommitLog(b)
 		decodeCommitLog(wrap(magicCommitLog))
 		if x, err := decodeCheckpoint(wrap(magicCheckpoint)); err == nil {

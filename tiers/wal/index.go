@@ -27,10 +27,15 @@ type index struct {
 	objects map[objectID]*object // includes released objects until they are deleted
 	extents int                  // of all logs
 	written int64                // the value of object.at for the next object
+	offsets offsetTable
+	// extended is set once anything of format level 2 was seen, which proves that the level is in force.
+	extended bool
 }
 
 func newIndex() *index {
-	return &index{logs: map[tiers.PartitionID]*logState{}, objects: map[objectID]*object{}}
+	x := &index{logs: map[tiers.PartitionID]*logState{}, objects: map[objectID]*object{}}
+	x.offsets.groups = map[string]map[tiers.PartitionID]copiedOffset{}
+	return x
 }
 
 // beginGeneration moves the index to the claim's generation and returns it. A claim that was deleted
@@ -53,8 +58,6 @@ func (x *index) addObject(id objectID, size int64) *object {
 	x.written += size
 	return x.objects[id]
 }
-
-type objectID [16]byte
 
 // object is a committed WAL object. id and size never change.
 type object struct {
@@ -165,6 +168,12 @@ type entry struct {
 	object    objectID
 	size      int64 // of the committed object; zero if the entry commits none
 	events    []event
+	extended  bool          // the entry has the layout of format level 2
+	offsets   offsetChanges // only if extended
+}
+
+func (e *entry) empty() bool {
+	return e.size == 0 && len(e.events) == 0 && len(e.offsets.groups) == 0 && e.offsets.complete == 0
 }
 
 type eventKind uint8
@@ -196,7 +205,8 @@ type placedBatch struct {
 }
 
 func (x *index) apply(e *entry, now time.Time) {
-	x.position = e.position
+	x.position, x.extended = e.position, x.extended || e.extended
+	x.offsets.apply(e.offsets, e.seq)
 	if e.size > 0 {
 		x.addObject(e.object, e.size)
 	}

@@ -8,9 +8,9 @@ import (
 )
 
 type metrics struct {
-	buffered                  prometheus.Gauge
-	written, failures, misses prometheus.Counter
-	flushes                   prometheus.Histogram
+	buffered                          prometheus.Gauge
+	written, failures, misses, hedges prometheus.Counter
+	flushes                           prometheus.Histogram
 }
 
 func newMetrics(w *WAL) metrics {
@@ -24,6 +24,9 @@ func newMetrics(w *WAL) metrics {
 		written:  f.NewCounter(prometheus.CounterOpts{Name: "strandline_wal_written_bytes_total", Help: "Bytes uploaded in write-ahead log (WAL) objects."}),
 		failures: f.NewCounter(prometheus.CounterOpts{Name: "strandline_wal_write_failures_total", Help: "Failed attempts to upload or commit a write-ahead log (WAL) object."}),
 		misses:   f.NewCounter(prometheus.CounterOpts{Name: "strandline_wal_cache_misses_total", Help: "Write-ahead log (WAL) blocks that were not cached and were read from the bucket."}),
+		hedges: f.NewCounter(prometheus.CounterOpts{
+			Name: "strandline_wal_hedged_writes_total", Help: "Slow write-ahead log (WAL) writes that were sent a second time.",
+		}),
 		flushes: f.NewHistogram(prometheus.HistogramOpts{
 			Name: "strandline_wal_flush_seconds", Help: "Time from starting the upload of a write-ahead log (WAL) object to acknowledging its batches.", Buckets: prometheus.DefBuckets,
 		}),

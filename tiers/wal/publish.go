@@ -6,6 +6,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 )
 
 const (
@@ -22,32 +24,59 @@ const (
 
 // publisher copies entries to the commit log in the bucket.
 //
-// An entry is published once it is uploaded and the claim, read afterwards, is still this node's. A
-// rebuild takes the claim before it reads the commit log, so it finds every published entry.
+// An entry is published once every later owner of the bucket is certain to find it. At format level
+// 1, that is when it is uploaded and the claim, read afterwards, is still this node's: a new owner
+// takes the claim before it reads the commit log. At level 2, a fence usually replaces that read.
 type publisher struct {
 	*WAL
 	uploaded     atomic.Int64 // last entry in the bucket
 	checkpointed atomic.Int64 // last entry in a checkpoint of this process
 	unconfirmed  chan struct{}
+
+	// The fields of format level 2.
+	writes       *semaphore.Weighted
+	commitWrites hedger
+	started      atomic.Int64  // last entry whose write has begun
+	fenceable    atomic.Bool   // a new owner would build a fence
+	foreign      chan struct{} // an entry of another node may be unpublished
 }
 
 func newPublisher(w *WAL) *publisher {
-	p := &publisher{WAL: w, unconfirmed: make(chan struct{}, 1)}
+	p := &publisher{WAL: w, unconfirmed: make(chan struct{}, 1), foreign: make(chan struct{}, 1)}
+	p.writes = semaphore.NewWeighted(fenceWidth)
 	p.checkpointed.Store(w.published)
 	return p
 }
 
 func (p *publisher) uploadLoop() {
-	for p.wait(p.life, p.appended) == nil && p.sleep(publishDelay, p.urgent) {
-		_ = p.retry(opPublish, p.upload) // fails only when the WAL stops
+	for p.wait(p.life, p.appended) == nil {
+		p.mu.RLock()
+		numbered := p.extended()
+		p.mu.RUnlock()
+		awaited := numbered && p.o.PollEvery > 0 && p.o.Ack == AckCommitLog // by the other nodes
+		switch {
+		case !awaited && !p.sleep(publishDelay, p.urgent):
+		case numbered:
+			p.startWrite()
+		default:
+			_ = p.retry(opPublish, p.upload) // fails only when the WAL stops
+		}
 	}
 }
 
+// publishCheckpoint publishes every entry by means of a checkpoint.
+func (p *publisher) publishCheckpoint(ctx context.Context) error {
+	seq, err := p.checkpoint(ctx, p.snapshot())
+	if err == nil {
+		p.checkpointed.Store(seq)
+	}
+	return err
+}
+
+// upload writes the unpublished entries at format level 1.
 func (p *publisher) upload(ctx context.Context) error {
 	if p.checkpointed.Load() == 0 { // the first entries ever: replay starts from a checkpoint
-		seq, err := p.checkpoint(ctx, p.snapshot())
-		p.checkpointed.Store(seq)
-		return err
+		return p.publishCheckpoint(ctx)
 	}
 	var entries [][]byte
 	last, size := p.uploaded.Load(), 0
@@ -67,8 +96,8 @@ func (p *publisher) upload(ctx context.Context) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	name := commitName{position{p.o.Generation, last}, last - int64(len(entries)) + 1}
-	if err := put(ctx, p.o.Bucket, name.key(), encodeCommitLog(entries)); err != nil {
+	key := rangedKey(position{p.o.Generation, last}, last-int64(len(entries))+1)
+	if err := put(ctx, p.o.Bucket, key, encodeCommitLog(entries)); err != nil {
 		return err
 	}
 	p.uploaded.Store(last)
@@ -90,7 +119,9 @@ func (p *publisher) confirmLoop() {
 func (w *WAL) snapshot() *checkpoint {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	return w.index.checkpoint()
+	k := w.index.checkpoint()
+	k.extended = w.extended()
+	return k
 }
 
 // checkpoint writes k to the bucket and then to the Store, and returns its last entry.
@@ -99,7 +130,7 @@ func (w *WAL) checkpoint(ctx context.Context, k *checkpoint) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err := put(ctx, w.o.Bucket, checkpointKey(k.position), raw); err != nil {
+	if err := put(ctx, w.o.Bucket, k.key(), raw); err != nil {
 		return 0, err
 	}
 	if err := w.o.CheckClaim(ctx); err != nil {
@@ -154,5 +185,9 @@ func (p *publisher) compact(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return p.deleteKeys(ctx, names.obsolete())
+	keys, start := names.obsolete()
+	if err := p.deleteKeys(ctx, keys); err != nil || start.seq == 0 {
+		return err
+	}
+	return put(ctx, p.o.Bucket, startKey, encode(magicStart, start.layout))
 }

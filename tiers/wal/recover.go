@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,7 @@ type Recovery struct {
 }
 
 // Recover replays the commit log and checks that the WAL objects exist. Unless it is a dry run, the
-// caller must hold the claim.
+// caller must hold the claim and have called Fence.
 func Recover(ctx context.Context, b remote.Bucket) (*Recovery, error) {
 	names, err := listCommitLog(ctx, b)
 	if err != nil {
@@ -43,7 +44,7 @@ func Recover(ctx context.Context, b remote.Bucket) (*Recovery, error) {
 	if err != nil {
 		return nil, err
 	}
-	listed, err := listData(ctx, b)
+	listed, err := listData(ctx, b, r.index.recentData(time.Now()))
 	if err != nil {
 		return nil, err
 	}
@@ -55,17 +56,30 @@ func Recover(ctx context.Context, b remote.Bucket) (*Recovery, error) {
 			r.Uncommitted++
 		}
 	}
+	return r, r.statUnlisted(ctx, b, listed)
+}
+
+// statUnlisted looks up the objects in use that the listing lacks, or has with another size.
+func (r *Recovery) statUnlisted(ctx context.Context, b remote.Bucket, listed map[objectID]remote.Object) error {
+	var mu sync.Mutex
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelReads)
 	for id, o := range r.index.objects {
 		if o.refs == 0 || listed[id].Size == o.size {
 			continue
 		}
-		found, err := b.Stat(ctx, id.key()) // a listing carries no checksum
-		if err != nil && !errors.Is(err, remote.ErrNotFound) {
-			return nil, unavailable(err)
-		}
-		r.unreadable[o] = found.Size != o.size
+		g.Go(func() error {
+			found, err := b.Stat(ctx, id.key())
+			if err != nil && !errors.Is(err, remote.ErrNotFound) {
+				return unavailable(err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			r.unreadable[o] = found.Size != o.size
+			return nil
+		})
 	}
-	return r, nil
+	return g.Wait()
 }
 
 // Verify reads every WAL object that is in use, so that Repair finds corrupt batches too.
@@ -103,58 +117,97 @@ func (r *Recovery) readable(e extent) bool {
 
 func replay(ctx context.Context, b remote.Bucket, names commitLogNames) (*Recovery, error) {
 	r := &Recovery{index: newIndex(), unreadable: map[*object]bool{}}
-	for _, p := range slices.Backward(names.checkpoints) {
-		if names.superseded(p) {
+	for _, k := range slices.Backward(names.checkpoints) {
+		if names.superseded(k.position) {
 			continue
 		}
-		x, corrupt, err := readObject(ctx, b, checkpointKey(p), decodeCheckpoint)
+		x, corrupt, err := readObject(ctx, b, k.key, decodeCheckpoint)
 		if err != nil {
 			return nil, err
 		}
 		if corrupt == "" {
-			r.index, r.Checkpoint = x, checkpointKey(p)
+			r.index, r.Checkpoint = x, k.key
 			break
 		}
 		r.Corrupt = append(r.Corrupt, corrupt)
 	}
-	commits := slices.DeleteFunc(slices.Clone(names.commits), func(c commitName) bool { return c.compare(r.index.position) <= 0 })
+	commits := slices.DeleteFunc(slices.Clone(names.commits), func(c indexName) bool { return c.compare(r.index.position) <= 0 })
 	for chunk := range slices.Chunk(commits, 4*parallelReads) {
 		if err := r.replayCommits(ctx, b, chunk, names); err != nil {
 			return nil, err
 		}
 	}
 	r.skipTo(names.head().seq)
-	r.index.generation = names.head().generation
+	r.index.generation, r.index.extended = names.head().generation, r.index.extended || names.numbered
 	return r, nil
 }
 
-func (r *Recovery) replayCommits(ctx context.Context, b remote.Bucket, commits []commitName, names commitLogNames) error {
+func (r *Recovery) replayCommits(ctx context.Context, b remote.Bucket, commits []indexName, names commitLogNames) error {
 	entries, corrupt := make([][]*entry, len(commits)), make([]string, len(commits))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelReads)
 	for i, c := range commits {
 		g.Go(func() (err error) {
-			entries[i], corrupt[i], err = readObject(ctx, b, c.key(), decodeCommitLog)
+			entries[i], corrupt[i], err = readObject(ctx, b, c.key, decodeCommitLog)
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
+	var valid []*entry
 	for i := range commits {
 		if corrupt[i] != "" {
 			r.Corrupt = append(r.Corrupt, corrupt[i])
-			continue
+		} else {
+			valid = append(valid, entries[i]...)
 		}
-		for _, e := range entries[i] {
-			if e.seq > r.index.seq && !names.superseded(e.position) {
-				r.skipTo(e.seq - 1)
-				r.index.apply(e, time.Now())
-				r.Entries++
-			}
+	}
+	// A later object can have the entries of a lost one.
+	slices.SortStableFunc(valid, func(a, b *entry) int {
+		return cmp.Or(cmp.Compare(a.seq, b.seq), cmp.Compare(b.generation, a.generation))
+	})
+	for _, e := range valid {
+		if e.seq > r.index.seq && !names.superseded(e.position) {
+			r.skipTo(e.seq - 1)
+			r.assumeCreated(e)
+			r.index.apply(e, time.Now())
+			r.Entries++
 		}
 	}
 	return nil
+}
+
+// assumeCreated starts a log for the appends in e whose eventCreate is lost. Such a log has no seal
+// until Adopt provides it.
+func (r *Recovery) assumeCreated(e *entry) {
+	for _, ev := range e.events {
+		if len(r.missing) > 0 && len(ev.batches) > 0 && r.lacks(ev.Partition) {
+			ev.kind, ev.Seal.Offset = eventCreate, ev.batches[0].BaseOffset
+			r.index.create(ev, time.Now())
+		}
+	}
+}
+
+// lacks reports whether the index has neither an open log for p nor a later history.
+func (r *Recovery) lacks(p Partition) bool {
+	l := r.index.logs[p.ID]
+	return l == nil || l.Gen < p.Gen || l.Gen == p.Gen && l.closed
+}
+
+// Adopt restores the WAL of an object-first partition if the entry that created it may be lost. Repair
+// then reports the offsets that the lost entries may have assigned.
+func (r *Recovery) Adopt(p Partition) {
+	switch l := r.index.logs[p.ID]; {
+	case len(r.missing) == 0:
+	case r.lacks(p):
+		r.index.create(event{kind: eventCreate, Partition: p}, time.Now())
+	case l.Gen == p.Gen && !l.Seal.Sealed():
+		if l.Partition = p; p.Seal.Offset < l.start {
+			l.extents = slices.Insert(l.extents, 0, extent{base: p.Seal.Offset, next: l.start, maxTimestamp: -1})
+			l.start = p.Seal.Offset
+		}
+	}
 }
 
 // skipTo records the entries up to seq that were not applied as missing.
@@ -191,7 +244,7 @@ func (r *Recovery) Err() error {
 func (r *Recovery) Partitions() []Partition {
 	var open []Partition
 	for _, l := range r.index.sortedLogs() {
-		if !l.closed {
+		if !l.closed && l.Seal.Sealed() {
 			open = append(open, l.Partition)
 		}
 	}
@@ -245,9 +298,16 @@ func (r *Recovery) Save(ctx context.Context, b remote.Bucket, generation int64) 
 		return nil
 	}
 	r.index.beginGeneration(generation)
-	raw, err := encodeReadable(magicCheckpoint, r.index.checkpoint().layout, maxValue)
+	for id, l := range r.index.logs {
+		if !l.Seal.Sealed() { // it was not adopted, so its topic is deleted
+			l.prune(l.end, r.index.seq)
+			delete(r.index.logs, id)
+		}
+	}
+	k := r.index.checkpoint()
+	raw, err := encodeReadable(magicCheckpoint, k.layout, maxValue)
 	if err != nil {
 		return err
 	}
-	return put(ctx, b, checkpointKey(r.index.position), raw)
+	return put(ctx, b, k.key(), raw)
 }

@@ -73,6 +73,8 @@ type rig struct {
 	bucket *memory.Bucket
 	store  *memoryStore
 	claim  atomic.Int64
+
+	claimReads atomic.Int64
 }
 
 func withRig(t *testing.T, f func(r *rig)) {
@@ -97,9 +99,12 @@ func (r *rig) wantKind(err error, kind tiers.Kind) {
 // open starts a node under the current claim.
 func (r *rig) open() (*WAL, error) {
 	o := r.Options
-	o.Bucket, o.Store, o.Generation, o.Log = r.bucket, r.store, r.claim.Load(), hclog.NewNullLogger()
+	o.Store, o.Generation, o.Log = r.store, r.claim.Load(), hclog.NewNullLogger()
+	if o.Bucket == nil {
+		o.Bucket = r.bucket
+	}
 	o.CheckClaim = func(context.Context) error {
-		if r.claim.Load() != o.Generation {
+		if r.claimReads.Add(1); r.claim.Load() != o.Generation {
 			return tiers.E(tiers.StaleFence, "check claim", "", "")
 		}
 		return nil

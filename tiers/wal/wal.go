@@ -70,6 +70,8 @@ type Options struct {
 	// CleansUp reports whether this node deletes objects and writes the periodic checkpoints. Nil
 	// means that it does.
 	CleansUp func() bool
+	// Extended reports whether format level 2 is in force. Nil means that it is not.
+	Extended func() bool
 	// PollEvery is how often to read the entries of other nodes. It is zero on a single node.
 	PollEvery  time.Duration
 	Log        hclog.Logger
@@ -86,6 +88,8 @@ type WAL struct {
 	loaded     int64 // the last entry when the WAL was opened
 	maxExtents int
 	maxValue   int
+
+	objectWrites [4]hedger
 
 	life     context.Context //nolint:containedctx // ends with Close or when the node is fenced
 	stop     context.CancelCauseFunc
@@ -124,14 +128,33 @@ func Open(ctx context.Context, o Options) (*WAL, error) {
 	w.metrics, w.loaded = newMetrics(w), w.index.seq
 	w.life, w.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	p := newPublisher(w)
-	for _, task := range []func(){w.commitLoop, w.flushLoop, p.uploadLoop, p.confirmLoop, p.maintainLoop} {
+	for _, task := range []func(){w.commitLoop, w.flushLoop, p.uploadLoop, p.confirmLoop, p.followLoop, p.maintainLoop} {
 		w.tasks.Go(task)
 	}
 	return w, nil
 }
 
+// extended reports whether the WAL uses format level 2. The caller holds mu.
+func (w *WAL) extended() bool { return w.index.extended || w.o.Extended != nil && w.o.Extended() }
+
+// takeOver lists the commit log, after fencing the generation that last wrote it.
+func (w *WAL) takeOver(ctx context.Context) (commitLogNames, error) {
+	names, err := listCommitLog(ctx, w.o.Bucket)
+	head := names.head()
+	if w.o.PollEvery > 0 { // the nodes of a cluster must agree on a generation even if the claim started over
+		w.o.Generation = max(w.o.Generation, head.generation)
+	}
+	if err != nil || !names.numbered || head.generation == w.o.Generation || !canFence(w.o.Bucket) {
+		return names, err
+	}
+	if err := fence(ctx, w.o.Bucket, head, w.o.CheckClaim); err != nil {
+		return names, err
+	}
+	return listCommitLog(ctx, w.o.Bucket)
+}
+
 func (w *WAL) load(ctx context.Context) error {
-	names, err := listCommitLog(ctx, w.o.Bucket) // first, so that other nodes cannot advance the commit log beyond the index in between
+	names, err := w.takeOver(ctx) // first, so that other nodes cannot advance the commit log beyond the index in between
 	if err != nil {
 		return err
 	}
@@ -150,7 +173,7 @@ func (w *WAL) load(ctx context.Context) error {
 		r.index.seq = max(r.index.seq, w.index.seq) // the checkpoint must replace every stored entry
 		w.index = r.index
 	}
-	if w.index.seq == 0 {
+	if w.index.extended = w.index.extended || names.numbered; w.index.seq == 0 {
 		return nil
 	}
 	// A generation begins with a checkpoint, so replay ignores what a replaced node writes later.
@@ -164,11 +187,10 @@ func (w *WAL) load(ctx context.Context) error {
 func Behind(ctx context.Context, b remote.Bucket, checkpoint []byte, entries [][]byte) (bool, error) {
 	var stored position
 	var err error
-	readPosition := func(c *codec) { varint(c, &stored.generation, &stored.seq) }
 	if n := len(entries); n > 0 {
-		err = decode(magicEntry, entries[n-1], readPosition)
+		err = decode(magicEntry, entries[n-1], stored.layout)
 	} else if len(checkpoint) > 0 {
-		err = decode(magicCheckpoint, checkpoint, readPosition)
+		err = decode(magicCheckpoint, checkpoint, stored.layout)
 	}
 	if err != nil {
 		return false, unreadable(err)

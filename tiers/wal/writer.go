@@ -2,12 +2,10 @@ package wal
 
 import (
 	"context"
-	"encoding/hex"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -31,8 +29,6 @@ const (
 	// maxCommitDelay keeps a node from committing an object that a sweep may treat as an orphan.
 	maxCommitDelay = 6 * time.Hour
 )
-
-func (id objectID) key() string { return dataPrefix + hex.EncodeToString(id[:]) }
 
 // Pending is a batch that is waiting for its commit.
 type Pending struct {
@@ -159,7 +155,7 @@ func (w *WAL) flushLoop() {
 			w.sleep(wait, w.buffer.wake)
 			continue
 		}
-		f := &flush{id: objectID(uuid.New()), turn: turn, committed: make(chan struct{})}
+		f := &flush{id: newObjectID(time.Now()), turn: turn, committed: make(chan struct{})}
 		last, turn = time.Now(), f.committed
 		w.tasks.Go(func() {
 			defer slots.Release(1)
@@ -224,7 +220,9 @@ func (w *WAL) store(f *flush) error {
 	}
 	err := w.retry(opUpload, func(ctx context.Context) error {
 		f.uploaded = time.Now()
-		return put(ctx, w.o.Bucket, f.id.key(), f.data)
+		return w.objectHedger(len(f.data)).do(ctx, w.metrics, func(ctx context.Context) error {
+			return put(ctx, w.o.Bucket, f.id.key(), f.data)
+		})
 	})
 	if err != nil {
 		return err

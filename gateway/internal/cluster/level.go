@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -83,6 +84,12 @@ func (m *Member) openFormatGate(ctx context.Context) error {
 	m.format.Log = m.o.Log
 	if err := m.format.Resume(ctx); err != nil {
 		return err
+	}
+	if s := m.State(); m.o.FirstLevel > format.Base && s.record.Rev == 0 && s.SnapshotsDone == 0 &&
+		s.Claim.Replaces == "" {
+		if err := m.format.Require(ctx, m.o.FirstLevel); err != nil && !errors.Is(err, format.ErrHeldBack) {
+			return err
+		}
 	}
 	m.loop("raise format level", m.Changed, func(ctx context.Context) error {
 		return m.format.Require(ctx, m.State().Format)

@@ -38,6 +38,9 @@ type Options struct {
 	BalanceDelay  time.Duration // before leadership returns to a node that came online; 0: never
 	SnapshotEvery time.Duration
 	Defaults      map[string]string // default topic settings
+
+	// FirstLevel is the format level of a new cluster, which has no earlier release to return to.
+	FirstLevel format.Level
 }
 
 // Member is one process's membership in a cluster. All methods are safe for concurrent use.

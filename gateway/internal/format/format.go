@@ -16,13 +16,15 @@ type Level int
 
 // The levels. A released level never gains a feature.
 const (
-	// Base is everything that release 0.2.0 understands. A new cluster starts here.
+	// Base is everything that release 0.2.0 understands.
 	Base Level = 1
 	// SnapshotParts allows control plane snapshots that consist of several objects.
 	SnapshotParts Level = 2
 	// RecordPolicies allows replaced values, data sets, erase requests, and rewrites of uncompacted
 	// and object-first topics.
 	RecordPolicies Level = 2
+	// NumberedWAL allows the fenced commit log, and committed offsets in it.
+	NumberedWAL Level = 2
 
 	// Newest is the highest level that this release supports.
 	Newest = SnapshotParts

@@ -10,8 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// maxEmptyPages limits the number of consecutive empty pages in a listing.
-const maxEmptyPages = 100
+// maxEmptyPages limits the number of consecutive empty pages in a listing. A versioned bucket returns
+// one for about every thousand delete markers.
+const maxEmptyPages = 2000
 
 // List yields objects and prefixes in byte order, requesting pages on demand.
 func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {

@@ -1,0 +1,292 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+const (
+	// offsetsEvery is how long changed offsets are coalesced. It leaves a second of the promised five
+	// for the write.
+	offsetsEvery = 4 * time.Second
+	// offsetsWait limits a request's wait for the bucket, like Kafka's offsets.commit.timeout.ms.
+	offsetsWait = 5 * time.Second
+)
+
+// offsetCopier copies committed offsets from the control plane to the WAL's commit log, from which a
+// rebuild restores them.
+//
+// An old offset only makes a group read records again, so most commits are copied later. A missing or
+// higher offset makes it skip records. First and backward commits therefore start a copy at once, and
+// wait for it where the records themselves would survive.
+type offsetCopier struct {
+	*env
+	urgent chan struct{}
+
+	mu            sync.Mutex
+	next, running *offsetRound
+}
+
+// offsetRound is one copy of the offsets of several groups.
+type offsetRound struct {
+	groups map[string]bool // true if a request waits for the group
+	all    bool
+	done   chan struct{} // closed once err is set
+	err    error
+}
+
+func newOffsetRound() *offsetRound {
+	return &offsetRound{groups: map[string]bool{}, done: make(chan struct{})}
+}
+
+func newOffsetCopier(v *env) *offsetCopier {
+	return &offsetCopier{env: v, urgent: make(chan struct{}, 1), next: newOffsetRound(), running: newOffsetRound()}
+}
+
+func (c *offsetCopier) enabled() bool {
+	return c.wal != nil && c.o.Format.Level() >= format.NumberedWAL
+}
+
+// note adds a group to the next round, and returns that round.
+func (c *offsetCopier) note(group string, awaited bool) *offsetRound {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.next.groups[group] = c.next.groups[group] || awaited
+	return c.next
+}
+
+// noteAll makes the next round compare every group.
+func (c *offsetCopier) noteAll() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.next.all = true
+	wake(c.urgent)
+}
+
+// awaited reports whether a request has waited for the group, and its round has not succeeded yet.
+func (c *offsetCopier) awaited(group string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.next.groups[group] || c.running.groups[group]
+}
+
+// await returns once the bucket has the group's current offsets.
+func (c *offsetCopier) await(ctx context.Context, group string) error {
+	ctx, cancel := context.WithTimeout(ctx, offsetsWait)
+	defer cancel()
+	r := c.note(group, true)
+	wake(c.urgent)
+	select {
+	case <-r.done:
+		return r.err
+	case <-ctx.Done():
+		if err := c.wal.Err(); err != nil {
+			return err
+		}
+		return context.Cause(ctx)
+	}
+}
+
+// loop runs the rounds. A node that fails takes its pending rounds with it, so every group is compared
+// after a start and whenever a node joins or leaves. The periodic comparison removes the offsets of
+// deleted topics.
+func (c *offsetCopier) loop(ctx context.Context) {
+	tick := time.NewTicker(offsetsEvery)
+	defer tick.Stop()
+	var nodes []control.NodeInfo
+	var compared time.Time
+	for failing := false; ; {
+		select {
+		case <-tick.C:
+		case <-c.urgent:
+		case <-ctx.Done():
+			return
+		}
+		if !c.enabled() {
+			continue
+		}
+		all := compared.IsZero()
+		if m := c.o.Cluster; m == nil {
+			all = time.Since(compared) >= c.o.SnapshotEvery
+		} else if m.IsController() {
+			now := m.State().Infos()
+			all, nodes = time.Since(compared) >= c.o.SnapshotEvery || !slices.Equal(now, nodes), now
+		}
+		if all {
+			compared = time.Now()
+		}
+		err := c.round(ctx, all, c.wal.Publish)
+		if err != nil && !failing && ctx.Err() == nil {
+			c.o.Log.Warn("copying committed offsets to the bucket failed and will be retried", "err", err)
+		}
+		failing = err != nil
+	}
+}
+
+// round copies the noted groups. After a failure, the next round repeats them.
+func (c *offsetCopier) round(ctx context.Context, all bool, publish func(context.Context) error) error {
+	c.mu.Lock()
+	r := c.next
+	c.next, c.running, r.all = newOffsetRound(), r, r.all || all
+	c.mu.Unlock()
+	var changed []string
+	if len(r.groups) > 0 || r.all {
+		changed, r.err = c.wal.CopyOffsets(ctx, storedOffsets{c.o.Store}, r.groups, r.all)
+	}
+	if r.err == nil && len(r.groups)+len(changed) > 0 {
+		r.err = publish(ctx)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r.err != nil {
+		for group, awaited := range r.groups {
+			c.next.groups[group] = c.next.groups[group] || awaited
+		}
+		c.next.all = c.next.all || r.all
+	}
+	for _, group := range changed {
+		// The group's coordinator may have undone a commit after this node read it, and found no change.
+		if _, noted := c.next.groups[group]; r.all && !noted {
+			c.next.groups[group] = false
+		}
+	}
+	c.running = newOffsetRound()
+	close(r.done)
+	return r.err
+}
+
+// close commits the last changes, which closing the WAL then publishes.
+func (c *offsetCopier) close(ctx context.Context) {
+	if !c.enabled() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if err := c.round(ctx, false, func(context.Context) error { return nil }); err != nil {
+		c.o.Log.Warn("stopping before the last committed offsets were copied to the bucket", "err", err)
+	}
+}
+
+// guards reports whether the records of a partition are in the bucket when they are acknowledged.
+func (c *offsetCopier) guards(id tiers.PartitionID) bool {
+	t, _ := c.catalog.Load().TopicByID(id.Topic)
+	return c.o.WAL.Ack != wal.AckCommit && int(id.Index) < len(t.Partitions) && t.Partitions[id.Index].Seal.Sealed()
+}
+
+// classify reports whether commits of one group must start a copy, and whether they must wait for it.
+func (c *offsetCopier) classify(ctx context.Context, rows []control.OffsetCommit) (urgent, wait bool, err error) {
+	group, guarded := rows[0].Group, map[tiers.PartitionID]tiers.Offset{}
+	for _, row := range rows {
+		guards, covered := c.guards(row.Partition), c.wal.OffsetCovered(group, groupOffset(row))
+		if guards && (!covered || c.awaited(group)) {
+			return true, true, nil
+		}
+		if urgent = urgent || !covered; guards {
+			guarded[row.Partition] = row.Offset
+		}
+	}
+	if len(guarded) == 0 {
+		return urgent, false, nil
+	}
+	// The control plane may have a higher offset that is on its way to the bucket.
+	stored, err := c.o.Store.Offsets(ctx, group)
+	for _, row := range stored {
+		if next, ok := guarded[row.Partition]; ok && row.Offset <= next {
+			delete(guarded, row.Partition)
+		}
+	}
+	return urgent, len(guarded) > 0, err
+}
+
+// CommitOffsets calls store, which must store the given commits of one group, and has them copied to
+// the bucket. A first or backward commit on an object-first partition waits for the copy, and fails
+// with TimedOut if the bucket is unreachable. The commit is stored even then.
+func (b *Broker) CommitOffsets(ctx context.Context, rows []control.OffsetCommit, store func() error) error {
+	c := b.offsets
+	if !c.enabled() || len(rows) == 0 {
+		return store()
+	}
+	urgent, wait, err := c.classify(ctx, rows)
+	if err != nil {
+		return err
+	}
+	group := rows[0].Group
+	if err = store(); err == nil && wait {
+		if err := c.await(ctx, group); err != nil {
+			return tiers.E(tiers.TimedOut, "commit offsets", "group "+group, "the offsets are not in the bucket yet: %w", err)
+		}
+		return nil
+	}
+	if c.note(group, false); urgent { // also after an error, whose outcome may be unknown
+		wake(c.urgent)
+	}
+	return err
+}
+
+// OffsetsChanged starts copying a group's offsets to the bucket. It is for changes that do not pass
+// through CommitOffsets, and must follow them.
+func (b *Broker) OffsetsChanged(group string) {
+	if c := b.offsets; c.enabled() {
+		c.note(group, false)
+		wake(c.urgent)
+	}
+}
+
+// BackUpOffsets returns once a rebuild would restore the group's current offsets. Below format level
+// 2 it writes a snapshot.
+func (b *Broker) BackUpOffsets(ctx context.Context, group string) (err error) {
+	if b.offsets.enabled() {
+		err = b.offsets.await(ctx, group)
+	} else {
+		err = b.Snapshot(ctx)
+	}
+	if err != nil {
+		return tiers.E(tiers.RemoteUnavailable, "back up offsets", "group "+group,
+			"the change is in effect, but a rebuild would undo it until the bucket is reachable again: %w", err)
+	}
+	return nil
+}
+
+// offsetRegistry notes the commits of HTTP polls.
+type offsetRegistry struct {
+	control.Store
+	copier *offsetCopier
+}
+
+func (r offsetRegistry) CommitOffsets(ctx context.Context, s control.Session, rows []control.OffsetCommit) error {
+	err := r.Store.CommitOffsets(ctx, s, rows)
+	for _, row := range rows {
+		if r.copier.enabled() {
+			r.copier.note(row.Group, false)
+		}
+	}
+	return err
+}
+
+func (r offsetRegistry) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
+	return control.SegmentsVersion(ctx, r.Store, id, gen)
+}
+
+// storedOffsets is the control plane as a wal.OffsetSource.
+type storedOffsets struct{ control.Store }
+
+func (s storedOffsets) Offsets(ctx context.Context, group string) (out []wal.GroupOffset, err error) {
+	rows, err := s.Store.Offsets(ctx, group)
+	for _, row := range rows {
+		out = append(out, groupOffset(row))
+	}
+	return out, err
+}
+
+func groupOffset(c control.OffsetCommit) wal.GroupOffset {
+	return wal.GroupOffset{
+		Partition: c.Partition, Gen: c.Gen, Offset: c.Offset, Epoch: c.Epoch, Metadata: c.Metadata, At: c.At.UnixMilli(),
+	}
+}
