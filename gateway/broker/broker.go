@@ -156,6 +156,7 @@ type Broker struct {
 	offsets  *offsetCopier
 
 	leaders   leaderMethods
+	announcer *announcer
 	producers producerIDs
 	trashes   chan string // topics whose records a default policy has expired
 }

@@ -35,6 +35,7 @@ type offsetRequest struct {
 
 func (b *Broker) registerMethods() {
 	m := b.o.Mesh
+	b.announcer = b.newAnnouncer()
 	b.leaders = leaderMethods{
 		status:          mesh.Register(m, "broker.status", b.localStatus),
 		opened:          mesh.Register(m, "broker.opened", b.awaitLocal),

@@ -90,7 +90,7 @@ func countPartitions(req *kmsg.ProduceRequest) (n int) {
 
 // pointToLeaders adds leader hints (v10) and returns the first error.
 func (s *Server) pointToLeaders(c *call, resp *kmsg.ProduceResponse) (code int16) {
-	hints := leaderHints{srv: s, from: c.conn.listener}
+	hints := leaderHints{srv: s, from: c.conn.listener, clientID: c.hintedID}
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		name := s.nameOf(t.Topic, t.TopicID)

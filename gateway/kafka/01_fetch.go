@@ -19,7 +19,7 @@ import (
 //   - v5: log start offset
 //   - v7: incremental sessions (KIP-227), see sessions.go
 //   - v9: the client's leader epoch (KIP-320)
-//   - v11: rack; consumers read from the leader, whichever is nearer
+//   - v11: the consumer's rack, and the follower that it should use (KIP-392); see fetch_relay.go
 //   - v12: the epoch of the last record fetched, diverging epoch; flexible
 //   - v13: topic ids (KIP-516)
 //   - v15: the replica's id moves to a tagged field (KIP-903)
@@ -45,6 +45,7 @@ func (s *Server) fetch(c *call) response {
 		}
 	}()
 	f.run(c)
+	f.confirmRelayed(c)
 	f.reauthorize(c)
 	f.recheck()
 	reported := sc.finish(f.pulls)
@@ -52,7 +53,7 @@ func (s *Server) fetch(c *call) response {
 		version: req.Version, session: sc.id(), topics: byTopic(reported), committed: f.iso == partition.ReadCommitted,
 		freed: f.release,
 	}
-	hints := leaderHints{srv: s, from: c.conn.listener}
+	hints := leaderHints{srv: s, from: c.conn.listener, clientID: c.hintedID}
 	for _, p := range reported {
 		code = firstError(code, p.code)
 		if row, ok := hints.leader(p.want.name, p.want.index, p.code); ok {

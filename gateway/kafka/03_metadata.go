@@ -17,7 +17,7 @@ import (
 //
 // An empty topic list selects all topics in v0. From v1 on, a null list selects all topics and an
 // empty list none. A topic that does not exist is created if the client (always before v4) and the
-// node allow it.
+// node allow it. A zone hint in the client ID changes the leaders of object-first partitions (zones.go).
 //
 //   - v1: controller id, racks
 //   - v2: cluster id
@@ -176,6 +176,9 @@ func (s *Server) describeTopic(c *call, t control.Topic, nodes places, operation
 			rp.ErrorCode, rp.Leader = codeLeaderNotAvailable, -1
 		}
 		rt.Partitions = append(rt.Partitions, rp)
+	}
+	if _, routes := c.req.(*kmsg.MetadataRequest); routes && c.hintedID != "" {
+		s.routeToZone(s.clientZone(c.conn.listener, c.hintedID), t, &rt)
 	}
 	return rt
 }

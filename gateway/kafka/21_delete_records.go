@@ -80,13 +80,19 @@ func deletionsOf(req *kmsg.DeleteRecordsRequest) map[tiers.TopicPartition]int {
 
 // deleteBelow returns the resulting log start, or NoOffset with an error.
 func (s *Server) deleteBelow(ctx context.Context, topic string, p kmsg.DeleteRecordsRequestTopicPartition) (tiers.Offset, error) {
-	log, err := s.dir.Log(topic, p.Partition)
-	if err != nil {
+	if _, err := s.servedLog(topic, p.Partition); err != nil {
 		return tiers.NoOffset, err
 	}
 	to := tiers.Offset(p.Offset)
 	if to < tiers.NoOffset {
 		return tiers.NoOffset, tiers.E(tiers.OffsetOutOfRange, "delete records", topic, "offset %d of partition %d is negative", to, p.Partition)
+	}
+	if start, ok, err := s.deleteThroughLeader(ctx, topic, p.Partition, to); ok {
+		return start, err
+	}
+	log, err := s.dir.Log(topic, p.Partition)
+	if err != nil {
+		return tiers.NoOffset, err
 	}
 	start, err := log.DeleteRecords(ctx, to)
 	if err != nil {

@@ -7,13 +7,16 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/relay"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Any node of a cluster serves an object-first partition. It writes straight to the WAL, and reads
-// through the leader, which knows the segments and the log start.
+// Any node of a cluster serves an object-first partition. It writes straight to the WAL, and looks
+// up offsets on the leader. Fetches use package relay, or below format.NearbyReads the JSON methods
+// of this file, which poll the leader.
 
 const (
 	// relayPollInterval is how often a waiting fetch polls the leader for new records.
@@ -33,24 +36,29 @@ type relayRequest struct {
 	History      tiers.HistoryID
 	MaxBytes     int
 	MinOne       bool
+
+	HideEmptyTail bool
 }
 
-// relayedRead is a partition.ReadResult. Object-first partitions have no transactions.
+// relayedRead is a partition.ReadResult.
 type relayedRead struct {
 	Marks     *tiers.Watermarks
 	History   tiers.HistoryID
 	Epoch     tiers.LeaderEpoch
 	Records   []byte
+	Aborted   []relay.Aborted
 	Diverging *partition.EpochEnd
 }
 
-// relay holds the leader's methods.
-type relay struct {
-	broker     *broker.Broker
-	read       mesh.Method[relayRequest, relayedRead]
-	revalidate mesh.Method[relayRequest, struct{}]
-	listOffset mesh.Method[relayRequest, partition.OffsetAt]
-	epochEnd   mesh.Method[relayRequest, partition.EpochEnd]
+// leaderCalls reaches the leaders of other nodes' partitions.
+type leaderCalls struct {
+	broker      *broker.Broker
+	nearby      *relay.Relay
+	deleteBelow mesh.Method[relayRequest, tiers.Offset]
+	read        mesh.Method[relayRequest, relayedRead]
+	revalidate  mesh.Method[relayRequest, struct{}]
+	listOffset  mesh.Method[relayRequest, partition.OffsetAt]
+	epochEnd    mesh.Method[relayRequest, partition.EpochEnd]
 }
 
 func onOwner[Out any](b *broker.Broker, name string, f func(context.Context, *partition.Owner, relayRequest) (Out, error)) mesh.Method[relayRequest, Out] {
@@ -63,12 +71,19 @@ func onOwner[Out any](b *broker.Broker, name string, f func(context.Context, *pa
 	})
 }
 
-func newRelay(b *broker.Broker) *relay {
-	return &relay{
-		broker: b,
+func newRelay(b *broker.Broker) *leaderCalls {
+	deleteBelow := func(ctx context.Context, o *partition.Owner, r relayRequest) (tiers.Offset, error) {
+		return ownerLog{o}.DeleteRecords(ctx, r.Offset)
+	}
+	return &leaderCalls{
+		broker: b, nearby: relay.New(b, b.Mesh()), deleteBelow: onOwner(b, "kafka.delete-records", deleteBelow),
 		read: onOwner(b, "kafka.read", func(ctx context.Context, o *partition.Owner, r relayRequest) (relayedRead, error) {
-			res, err := o.Read(ctx, partition.ReadRequest{From: r.Offset, CurrentEpoch: r.CurrentEpoch, FetchedEpoch: r.Epoch, MaxBytes: r.MaxBytes, MinOne: r.MinOne})
-			return relayedRead{&res.View.Watermarks, res.View.History, res.View.Epoch, res.Records, res.Diverging}, err
+			res, err := o.Read(ctx, partition.ReadRequest{
+				From: r.Offset, CurrentEpoch: r.CurrentEpoch, FetchedEpoch: r.Epoch,
+				MaxBytes: r.MaxBytes, MinOne: r.MinOne, Isolation: r.Isolation, HideEmptyTail: r.HideEmptyTail,
+			})
+			v := res.View
+			return relayedRead{&v.Watermarks, v.History, v.Epoch, res.Records, res.Aborted, res.Diverging}, err
 		}),
 		revalidate: onOwner(b, "kafka.stands", func(_ context.Context, o *partition.Owner, r relayRequest) (struct{}, error) {
 			return struct{}{}, o.Stands(&partition.View{History: r.History}, r.Offset, r.CurrentEpoch)
@@ -109,23 +124,55 @@ func (s *Server) relays(t control.Topic, index int32) bool {
 	return !s.mesh.IsLocal(p.Leader) && p.Seal.Sealed() && !p.Seal.Switching()
 }
 
-func (r *relay) logOf(t control.Topic, index int32) (recordLog, error) {
+func (r *leaderCalls) logOf(t control.Topic, index int32) (recordLog, error) {
 	if err := r.broker.Fenced(); err != nil {
 		return nil, err
 	}
-	return &relayedLog{relay: r, id: tiers.PartitionID{Topic: t.ID, Index: index}, leader: t.Partitions[index].Leader}, nil
+	id := tiers.PartitionID{Topic: t.ID, Index: index}
+	return &relayedLog{leaderCalls: r, id: id, leader: t.Partitions[index].Leader}, nil
 }
 
 // relayedLog is an object-first partition that another node leads, for one request.
 type relayedLog struct {
-	*relay
+	*leaderCalls
 	id     tiers.PartitionID
 	leader tiers.NodeID
 	last   atomic.Pointer[partition.View]
 }
 
 func (l *relayedLog) StartAppend(ctx context.Context, r partition.AppendRequest) (pendingAppend, error) {
-	return l.broker.StartDirectAppend(ctx, l.id, r)
+	pending, err := l.broker.StartDirectAppend(ctx, l.id, r)
+	return announcedAppend{pending, l}, err
+}
+
+// announcedAppend tells the leader of its commit.
+type announcedAppend struct {
+	pendingAppend
+	log *relayedLog
+}
+
+func (a announcedAppend) Wait(ctx context.Context) (partition.AppendResult, error) {
+	res, err := a.pendingAppend.Wait(ctx)
+	if err == nil {
+		a.log.broker.AnnounceCommits(a.log.leader)
+	}
+	return res, err
+}
+
+// deleteThroughLeader forwards DeleteRecords, which a client with a zone hint sends to this node. ok
+// is false if the request is not forwarded.
+func (s *Server) deleteThroughLeader(ctx context.Context, name string, index int32, to tiers.Offset) (
+	start tiers.Offset, ok bool, err error,
+) {
+	t, _ := s.dir.Topic(name)
+	if s.relay == nil || !s.relays(t, index) || s.relay.broker.Format().Level() < format.NearbyReads {
+		return tiers.NoOffset, false, nil
+	}
+	r := relayRequest{Partition: tiers.PartitionID{Topic: t.ID, Index: index}, Offset: to}
+	if start, err = s.relay.deleteBelow.Call(ctx, t.Partitions[index].Leader, r); err != nil {
+		start = tiers.NoOffset
+	}
+	return start, true, err
 }
 
 // View returns a new copy of the last known state, so that a waiting fetch always reads again.
@@ -155,12 +202,16 @@ func (*relayedLog) Subscribe(c chan<- struct{}) (cancel func()) {
 }
 
 func (l *relayedLog) Read(ctx context.Context, r partition.ReadRequest) (partition.ReadResult, error) {
-	got, err := l.read.Call(ctx, l.leader, relayRequest{Partition: l.id, Offset: r.From, CurrentEpoch: r.CurrentEpoch, Epoch: r.FetchedEpoch, MaxBytes: r.MaxBytes, MinOne: r.MinOne})
+	got, err := l.read.Call(ctx, l.leader, relayRequest{
+		Partition: l.id, Offset: r.From, CurrentEpoch: r.CurrentEpoch, Epoch: r.FetchedEpoch,
+		MaxBytes: r.MaxBytes, MinOne: r.MinOne, Isolation: r.Isolation, HideEmptyTail: r.HideEmptyTail,
+	})
 	if got.Marks == nil {
 		return partition.ReadResult{}, tiers.E(tiers.NotLeader, "", "", "%w", err)
 	}
 	got.Marks.LocalLogStart = got.Marks.LogStart // the leader chooses the tier
 	res := partition.ReadResult{View: &partition.View{Watermarks: *got.Marks, History: got.History, Epoch: got.Epoch}, Diverging: got.Diverging}
+	res.Aborted = got.Aborted
 	if l.last.Store(res.View); len(got.Records) > 0 {
 		res.Records = append(r.Alloc(len(got.Records))[:0], got.Records...)
 	}

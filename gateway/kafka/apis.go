@@ -23,14 +23,15 @@ type api struct {
 
 // call is a request in flight.
 type call struct {
-	ctx     context.Context // ends when the server gives up on requests in flight
-	gone    context.Context // also ends when the client disconnects
-	conn    *conn
-	version int16
-	req     kmsg.Request
-	needs   permission // from the API table
-	arrived time.Time
-	frame   frame // the frame that req was decoded from and points into
+	ctx      context.Context // ends when the server gives up on requests in flight
+	gone     context.Context // also ends when the client disconnects
+	conn     *conn
+	version  int16
+	req      kmsg.Request
+	needs    permission // from the API table
+	arrived  time.Time
+	hintedID string // the client ID, if it has a zone hint
+	frame    frame  // the frame that req was decoded from and points into
 
 	rejections     int   // resources rejected so far, counted by audit
 	pipelineCharge int64 // bytes of Server.pipelined that the request holds

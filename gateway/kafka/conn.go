@@ -203,7 +203,7 @@ func (c *conn) dispatch(f frame, q *call) (goOn bool) {
 		return false
 	}
 	a := c.reader.apis[f.key]
-	q.needs = a.needs
+	q.needs, q.hintedID = a.needs, hintedClientID(f.body)
 	ans := a.serve(c.srv, q)
 	if ans.complete != nil {
 		c.completeAsync(q, ans.complete)

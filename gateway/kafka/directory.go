@@ -40,13 +40,18 @@ type partitionLog interface {
 	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 }
 
-// recordLog is the part of a partition that produce and fetch requests use.
-type recordLog interface {
+// fetchedLog is the part of a partition that a fetch uses.
+type fetchedLog interface {
 	View() *partition.View
 	Subscribe(c chan<- struct{}) (cancel func())
-	StartAppend(ctx context.Context, r partition.AppendRequest) (pendingAppend, error)
 	Read(ctx context.Context, r partition.ReadRequest) (partition.ReadResult, error)
 	Stands(v *partition.View, from tiers.Offset, current tiers.LeaderEpoch) error
+}
+
+// recordLog is the part of a partition that any node may serve.
+type recordLog interface {
+	fetchedLog
+	StartAppend(ctx context.Context, r partition.AppendRequest) (pendingAppend, error)
 	ListOffset(ctx context.Context, ts int64, iso partition.Isolation, current tiers.LeaderEpoch) (partition.OffsetAt, error)
 	EpochEnd(current, q tiers.LeaderEpoch) (partition.EpochEnd, error)
 }

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"encoding/binary"
 	"net"
 
@@ -101,7 +102,7 @@ func (a *fetchResponse) partition(e *fetchEncoder, p *pull) {
 	}
 	a.abortedList(e, p)
 	if a.version >= 11 {
-		e.int32(-1) // preferred read replica
+		e.int32(int32(*cmp.Or(p.follower, new(tiers.NodeID(-1))))) // preferred read replica
 	}
 	e.records(p.records, p.size)
 	e.partitionTags(p)

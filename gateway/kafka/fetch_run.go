@@ -3,11 +3,13 @@ package kafka
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/relay"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -16,7 +18,7 @@ import (
 // keeps those records and continues after them, so that every byte is read once.
 type pull struct {
 	want wanted
-	log  recordLog
+	log  fetchedLog
 
 	code      int16
 	view      *partition.View // as of the last read; nil before the first
@@ -26,6 +28,7 @@ type pull struct {
 	aborted   []aborted
 	diverging *partition.EpochEnd
 	beyond    *partition.Beyond // set only for a follower
+	follower  *tiers.NodeID     // the replica that the consumer should fetch from instead
 	cold      coldState
 	promised  int  // response bytes reserved for its read from the bucket
 	first     bool // that read may exceed the reservation by one batch
@@ -71,6 +74,8 @@ type fetching struct {
 	minBytes int
 	maxBytes int
 	deadline time.Time
+	relayed  *relay.Fetch // the partitions that other nodes lead; nil if there are none
+	zone     zone         // of the consumer's rack; nil until it is needed
 
 	slow     bool // the consumer is slow, or its rate is unknown
 	size     int
@@ -116,7 +121,7 @@ func (s *Server) newFetching(c *call, req *kmsg.FetchRequest, parts []wanted) *f
 	for i, w := range parts {
 		p := &block[i]
 		p.want, p.at = w, w.offset
-		if p.code = c.authorizeTopic(w.name, w.id); p.code == codeNone {
+		if p.code = c.authorizeTopic(w.name, w.id); p.code == codeNone && (s.relay == nil || !f.route(c, p, req.Rack)) {
 			p.log, p.code = s.locate(w)
 		}
 		f.ready = f.ready || p.code != codeNone
@@ -127,6 +132,10 @@ func (s *Server) newFetching(c *call, req *kmsg.FetchRequest, parts []wanted) *f
 
 // run reads until the response has enough data or the wait ends.
 func (f *fetching) run(c *call) {
+	if f.relayed != nil {
+		f.relayed.Start(c.gone, f.deadline)
+		defer f.relayed.Close()
+	}
 	var cancel, cancelCold context.CancelFunc
 	until := f.coldDeadline()
 	f.hotCtx, cancel = context.WithDeadline(c.gone, until.Add(hotExtra))
@@ -196,7 +205,7 @@ func (f *fetching) sweep() {
 		first := p.view == nil
 		f.otherHistory(p, v)
 		p.view = v
-		if v.InBucketOnly(p.at) {
+		if p.inBucketOnly() {
 			f.goCold(p)
 			continue
 		}
@@ -372,7 +381,10 @@ func (f *fetching) recheck() {
 			continue
 		}
 		if err := p.log.Stands(p.view, p.want.offset, p.want.current); err != nil {
-			p.records, p.size, p.aborted, p.code = nil, 0, nil, codeOf(err)
+			p.records, p.size, p.aborted = nil, 0, nil
+			if !errors.Is(err, relay.ErrRewritten) { // then the consumer simply fetches again
+				p.code = codeOf(err)
+			}
 		}
 	}
 }

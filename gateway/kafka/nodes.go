@@ -90,13 +90,16 @@ func numbers(nodes []tiers.NodeID) []int32 {
 
 // leaderHints collects leader hints for clients that used the wrong node or an old epoch (KIP-951).
 type leaderHints struct {
-	srv   *Server
-	from  *listener
-	all   places // looked up for the first hint
-	named places
+	srv      *Server
+	from     *listener
+	clientID string
+	all      places // looked up for the first hint
+	zone     zone   // the same
+	named    places
 }
 
-// leader returns a partition's current leader. ok is false if the error code carries no hint.
+// leader returns a partition's current leader, or the node in the client's zone. ok is false if the
+// error code carries no hint.
 func (p *leaderHints) leader(topic string, index int32, code int16) (row control.Partition, ok bool) {
 	if code != codeNotLeader && code != codeFencedEpoch {
 		return row, false
@@ -107,7 +110,12 @@ func (p *leaderHints) leader(topic string, index int32, code int16) (row control
 	}
 	row = t.Partitions[index]
 	if p.all == nil {
-		p.all = p.srv.places(p.from)
+		p.all, p.zone = p.srv.places(p.from), p.srv.clientZone(p.from, p.clientID)
+	}
+	if n := p.zone.node(t.ID, &row); n != row.Leader && p.srv.allowsZones() {
+		if row.Leader = n; n == p.srv.dir.Node().ID && code == codeNotLeader {
+			return row, false // the client would retry here without a pause
+		}
 	}
 	if at := p.all.find(row.Leader); at != nil && p.named.find(row.Leader) == nil {
 		p.named = append(p.named, *at)

@@ -55,7 +55,7 @@ type Server struct {
 	// These are nil on a single node.
 	member *cluster.Member
 	mesh   *mesh.Mesh
-	relay  *relay
+	relay  *leaderCalls
 
 	buffers   buffers
 	requests  *intake             // for requests in flight

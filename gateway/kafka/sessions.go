@@ -326,5 +326,5 @@ func (e *entry) report(p *pull) bool {
 	hw, start := p.watermarks()
 	news := p.size > 0 || p.diverging != nil || hw != e.highWatermark || start != e.logStart
 	e.highWatermark, e.logStart = hw, start
-	return news
+	return news || p.follower != nil
 }

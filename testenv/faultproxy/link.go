@@ -17,6 +17,7 @@ type Link struct {
 	frozen  bool
 	conns   map[net.Conn]bool
 	trigger []byte
+	bytes   int64
 }
 
 // NewLink forwards connections to upstream until the test ends.
@@ -57,7 +58,7 @@ func (l *Link) forward(from, to net.Conn, response bool) {
 		if response && l.trigger != nil && bytes.Contains(buf[:n], l.trigger) {
 			l.trigger, err = nil, net.ErrClosed
 		}
-		if err != nil {
+		if l.bytes += int64(n); err != nil {
 			delete(l.conns, from)
 		}
 		l.mu.Unlock()
@@ -69,6 +70,13 @@ func (l *Link) forward(from, to net.Conn, response bool) {
 			return
 		}
 	}
+}
+
+// Bytes returns the traffic so far, in both directions.
+func (l *Link) Bytes() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.bytes
 }
 
 // Freeze holds all traffic, without closing any connection, or lets it flow again.

@@ -73,6 +73,7 @@ var arrows = map[string]string{
 
 	// Several nodes.
 	"gateway/internal/mesh":    "tiers",
+	"gateway/internal/relay":   "tiers tiers/local tiers/partition gateway/internal/mesh",
 	"gateway/internal/format":  "tiers",
 	"gateway/internal/notify":  "",
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify gateway/internal/format",
@@ -98,7 +99,7 @@ var arrows = map[string]string{
 	"gateway/internal/certs":      "",
 	"gateway/internal/dataset":    "tiers tiers/remote",
 	"gateway/internal/console":    "",
-	"gateway/kafka":               "gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
+	"gateway/kafka":               "gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
 	"gateway/admin":               "gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/human gateway/internal/format",
 	"gateway/admin/client":        "gateway/human",
 	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",

@@ -26,10 +26,25 @@ type client struct {
 	w       *world
 	conns   map[int32]net.Conn
 	leaders map[*partition]int32 // kept until a request fails, however outdated
+	id      string
+	rack    string // client.rack
 }
 
 func (w *world) newClient() *client {
 	return &client{w: w, conns: map[int32]net.Conn{}, leaders: map[*partition]int32{}}
+}
+
+// inZone gives the client a zone hint, a client.rack or neither.
+func (c *client) inZone() *client {
+	c.id, c.rack = "", ""
+	switch rack := pick(c.w.dice, c.w.machines).rack(); c.w.dice.below(3) {
+	case 0:
+		c.id = "simulation,diskless_az=" + rack
+	case 1:
+		c.rack = rack
+	}
+	clear(c.leaders)
+	return c
 }
 
 func (c *client) close() {
@@ -49,7 +64,8 @@ func send[R kmsg.Response](c *client, node int32, timeout time.Duration, req kms
 		}
 		c.conns[node] = conn
 	}
-	body, err := exchange(c.conns[node], timeout, kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
+	format := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.id))
+	body, err := exchange(c.conns[node], timeout, format.AppendRequest(nil, req, 1))
 	if err != nil {
 		c.conns[node].Close()
 		delete(c.conns, node)

@@ -51,6 +51,7 @@ func (c *client) fetch(p *partition, from int64, maxBytes int32, wait time.Durat
 	part.Partition, part.FetchOffset, part.PartitionMaxBytes = p.index, from, maxBytes
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MinBytes, req.MaxWaitMillis, req.SessionEpoch = 12, 1, int32(wait.Milliseconds()), -1
+	req.Rack = c.rack
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.topic.name, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
 	before, next := p.view(), from
 	err = c.atLeader(p, func(node int32) error {
@@ -66,12 +67,19 @@ func (c *client) fetch(p *partition, from int64, maxBytes int32, wait time.Durat
 		if err := c.judge(what, result.ErrorCode, kerr.OffsetOutOfRange); err != nil {
 			return err
 		}
+		if follower := result.PreferredReadReplica; follower >= 0 {
+			if c.leaders[p] = follower; c.w.machines[follower-1].rack() != c.rack {
+				c.w.fail("%s: a consumer in rack %q was sent to node %d", what, c.rack, follower)
+			}
+		}
 		got, end, err := decode(result.RecordBatches, from)
 		if err != nil || end > from && end > result.HighWatermark {
 			c.w.fail("%s: batches up to %d, high watermark %d, error %v", what, end, result.HighWatermark, err)
 		}
 		p.fetched(before, from, end, got)
-		next = end
+		if next = end; end > from && c.id+c.rack != "" {
+			c.countNearbyRead(p, node)
+		}
 		return nil
 	})
 	if errors.Is(err, kerr.OffsetOutOfRange) {
@@ -83,6 +91,16 @@ func (c *client) fetch(p *partition, from int64, maxBytes int32, wait time.Durat
 		return start, nil
 	}
 	return next, err
+}
+
+func (c *client) countNearbyRead(p *partition, node int32) {
+	switch _, row := c.w.row(p); {
+	case int32(row.Leader) == node:
+	case c.rack != "":
+		c.w.saw("records fetched from a follower")
+	default:
+		c.w.saw("records fetched in the hinted zone")
+	}
 }
 
 // decode returns the records of a fetch response by offset, and the offset after its last batch.
@@ -123,6 +141,9 @@ func (c *client) tail(p *partition) func() {
 
 // browse asks for the bounds of a partition, and reads a little at any offset.
 func (c *client) browse(p *partition) {
+	if c.w.dice.oneIn(8) {
+		c.inZone()
+	}
 	_, _ = c.listOffset(p, pick(c.w.dice, []int64{earliest, latest}))
 	_, _ = c.fetch(p, c.w.dice.below(p.view().end+1), int32(1+c.w.dice.below(4096)), time.Second)
 }

@@ -51,6 +51,9 @@ func newMachine(w *world, id int32) *machine {
 	return &machine{w: w, id: id, name: fmt.Sprint("node-", id), disk: mem.New()}
 }
 
+// rack puts the last two nodes together, so that fetches are relayed both within and between racks.
+func (m *machine) rack() string { return fmt.Sprint("rack-", min(m.id, nodes-1)) }
+
 func (m *machine) kafkaAddress() string { return fmt.Sprintf("127.0.0.1:%d", 9090+m.id) }
 func (m *machine) adminAddress() string { return fmt.Sprintf("127.0.0.1:%d", 8090+m.id) }
 
@@ -58,6 +61,7 @@ func (m *machine) adminAddress() string { return fmt.Sprintf("127.0.0.1:%d", 809
 func (m *machine) config() gateway.Config {
 	c := gateway.DefaultConfig()
 	c.NodeID, c.DataDir, c.Control = m.id, "/data", "postgres://replaced-by-the-simulation"
+	c.NodeRack = m.rack()
 	c.Kafka.Listen, c.Admin.Listen = m.kafkaAddress(), m.adminAddress()
 	c.Cluster.Listen = fmt.Sprintf("127.0.0.1:%d", 7090+m.id)
 	c.Cluster.Lease, c.Cluster.ReplicaLag, c.Cluster.BalanceDelay = lease, replicaLag, 5*time.Second

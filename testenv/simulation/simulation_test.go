@@ -44,6 +44,7 @@ var required = []string{
 	"record dropped by the policy in compacted", "record dropped by the policy in compacted-untiered",
 	"format level raised", "reassignment accepted", "replica elected uncleanly",
 	"group rebalanced", "offset committed", "outdated commit rejected", "offsets had to survive a rebuild",
+	"records fetched from a follower", "records fetched in the hinted zone",
 }
 
 func TestSimulation(t *testing.T) {

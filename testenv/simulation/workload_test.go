@@ -104,8 +104,10 @@ func (w *world) startWorkload() {
 	w.group.durable, w.group.beforeLoss = map[*partition]*commit{}, map[*partition]*commit{}
 	for _, p := range w.partitions {
 		w.repeat(time.Second, w.newProducer(p, "fast").step)
-		w.repeat(4*time.Second, w.newProducer(p, "slow").step)
-		w.repeat(time.Second, w.newClient().tail(p))
+		slow := w.newProducer(p, "slow")
+		slow.inZone()
+		w.repeat(4*time.Second, slow.step)
+		w.repeat(time.Second, w.newClient().inZone().tail(p))
 		browser := w.newClient()
 		w.repeat(4*time.Second, func() { browser.browse(p) })
 		if p.topic.grouped {

@@ -25,6 +25,8 @@ const (
 	RecordPolicies Level = 2
 	// NumberedWAL allows the fenced commit log, and committed offsets in it.
 	NumberedWAL Level = 2
+	// NearbyReads allows the messages with which a node serves clients for another node's partitions.
+	NearbyReads Level = 2
 
 	// Newest is the highest level that this release supports.
 	Newest = SnapshotParts

@@ -104,20 +104,29 @@ func (rd *Reader) readOnce(ctx context.Context, r Request) (Result, error) {
 	return res, err
 }
 
-// ReadUnder reads using v, without checking whether v is still current.
-func (rd *Reader) ReadUnder(ctx context.Context, v *view.View, r Request) (Result, error) {
-	res := Result{View: v}
+// planRead checks a request against v, and selects its tier.
+func (rd *Reader) planRead(v *view.View, r Request) (plan.FetchPlan, error) {
 	if err := rd.Admit("read", v, r.CurrentEpoch); err != nil {
-		return res, err
+		return plan.FetchPlan{}, err
 	}
 	p, err := plan.Fetch(Facts(v), plan.FetchAsk{
 		Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: rd.RecordEpoch(r.FetchedEpoch), Committed: r.Isolation == ReadCommitted,
 	})
 	if err != nil {
-		return res, tiers.E(tiers.Other, "read", rd.Place, "%w", err)
+		return p, tiers.E(tiers.Other, "read", rd.Place, "%w", err)
 	}
 	if p.Source == plan.Local && p.From < v.OutdatedEnd {
 		p.Source = plan.Remote
+	}
+	return p, nil
+}
+
+// ReadUnder reads using v, without checking whether v is still current.
+func (rd *Reader) ReadUnder(ctx context.Context, v *view.View, r Request) (Result, error) {
+	res := Result{View: v}
+	p, err := rd.planRead(v, r)
+	if err != nil {
+		return res, err
 	}
 	switch p.Source {
 	case plan.Diverging:

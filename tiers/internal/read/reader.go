@@ -52,6 +52,7 @@ type Reader struct {
 	audit      headerAudit
 	gapLogged  atomic.Int64                   // when a missing offset was last logged, in Unix nanoseconds
 	remoteOnly atomic.Pointer[remoteOnlySize] // cache of TotalBytes
+	rewritten  atomic.Pointer[rewriteSummary] // cache of rewrites
 }
 
 // New returns a Reader for p.
