@@ -14,8 +14,8 @@ type coldRead struct {
 	r readOutcome
 }
 
-// goCold reads a partition from the bucket on a separate goroutine. Each fetch makes one attempt
-// per partition.
+// goCold reads a partition from the bucket on a separate goroutine. A fetch does not repeat an
+// attempt that returned nothing.
 func (f *fetching) goCold(p *pull) {
 	n, minOne := f.budget(p)
 	minOne = minOne && !f.first
@@ -101,7 +101,10 @@ func (f *fetching) warmed(c coldRead) {
 	f.promised -= c.p.promised
 	f.first = f.first && !c.p.first
 	c.p.cold = coldOver
-	f.bring(c.p, c.r)
+	had := c.p.size
+	if f.bring(c.p, c.r); c.p.size > had {
+		c.p.cold = coldNone // a fetch that waits for min_bytes may find the next records in the bucket too
+	}
 	f.nextCold()
 }
 

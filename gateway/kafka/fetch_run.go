@@ -47,7 +47,7 @@ const (
 	coldNone   coldState = iota
 	coldQueued           // waiting for one of the maxColds read slots
 	coldRunning
-	coldOver // finished; each fetch reads once
+	coldOver // finished without records
 )
 
 // watermarks returns the log offsets that the response reports.
@@ -174,7 +174,9 @@ func (f *fetching) wait(gone context.Context) {
 		case <-news:
 			f.sweep()
 		case r := <-f.coldDone:
-			f.warmed(r)
+			if f.warmed(r); !f.enough() {
+				f.sweep() // the partition may have changed during the read
+			}
 		case <-timer.C:
 			f.lastColds(gone)
 			return
