@@ -15,20 +15,22 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// useDebianCrates makes cargo work offline, and build quickly.
-func useDebianCrates(t *testing.T, root string) {
+// useDebianCrates makes cargo work offline, and build quickly except for a benchmark.
+func useDebianCrates(t testing.TB, root string) {
 	t.Helper()
 	const registry = "/usr/share/cargo/registry"
 	if found, _ := filepath.Glob(registry + "/serde_json-1*"); len(found) == 0 {
 		testenv.Missing(t, "serde_json", "apt-get install librust-serde-json-dev")
 	}
-	writeFile(t, filepath.Join(root, ".cargo", "config.toml"), fmt.Sprintf(`source.crates-io.replace-with = "debian"
-source.debian.directory = %q
-profile.release = {opt-level = 1, lto = false}`, registry))
+	config := fmt.Sprintf("source.crates-io.replace-with = \"debian\"\nsource.debian.directory = %q\n", registry)
+	if _, isTest := t.(*testing.T); isTest {
+		config += "profile.release = {opt-level = 1, lto = false}"
+	}
+	writeFile(t, filepath.Join(root, ".cargo", "config.toml"), config)
 }
 
 // buildExample builds a copy of an example, and returns the project's directory and module.
-func buildExample(t *testing.T, name, language string) (dir, module string) {
+func buildExample(t testing.TB, name, language string) (dir, module string) {
 	t.Helper()
 	root, example := t.TempDir(), filepath.Join("plugins", "examples", name, language)
 	for _, part := range []string{example, filepath.Join("plugins", "sdk")} {

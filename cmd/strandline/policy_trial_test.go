@@ -26,7 +26,7 @@ func cacheCodeInTempDir(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 }
 
-func writeFile(t *testing.T, file, text string) string {
+func writeFile(t testing.TB, file, text string) string {
 	t.Helper()
 	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {
 		t.Fatal(err)
