@@ -30,9 +30,11 @@ type Config struct {
 	ACLs     ACLConfig
 	Topics   TopicsConfig
 	Groups   groups.Limits
-	Policies PoliciesConfig
-	Diskless wal.Config
-	Cleaner  partition.CleanerLimits
+
+	Transactions TransactionsConfig
+	Policies     PoliciesConfig
+	Diskless     wal.Config
+	Cleaner      partition.CleanerLimits
 
 	MemoryBytes      int64 // see Loaded.FitMemory
 	DiskMinFree      int64
@@ -112,8 +114,9 @@ func DefaultConfig() Config {
 			MaxFetchWait:          30 * time.Second,
 			IdleTimeout:           10 * time.Minute,
 		},
-		Admin:  AdminConfig{Listen: "127.0.0.1:8092"},
-		Topics: TopicsConfig{AutoCreate: true, DefaultPartitions: 1, Defaults: map[string]string{}},
+		Admin:        AdminConfig{Listen: "127.0.0.1:8092"},
+		Topics:       TopicsConfig{AutoCreate: true, DefaultPartitions: 1, Defaults: map[string]string{}},
+		Transactions: TransactionsConfig{MaxTimeout: 15 * time.Minute, IDExpiry: 7 * 24 * time.Hour, SwitchDrain: 10 * time.Second},
 		Groups: groups.Limits{
 			MinSession: 6 * time.Second, MaxSession: 30 * time.Minute, InitialDelay: 500 * time.Millisecond, MaxSize: 10_000, MaxBytes: 128 << 20,
 			Session: 45 * time.Second, Interval: 5 * time.Second, KeepOffsets: 7 * 24 * time.Hour, CheckEvery: 10 * time.Minute,
@@ -166,7 +169,7 @@ const redacted = "(secret)"
 
 // settings binds every key to c, in the order of the reference.
 func (c *Config) settings() []setting {
-	return slices.Concat(c.nodeSettings(), c.clusterSettings(), c.disklessSettings(), c.costSettings(), c.listenerSettings(), c.accessSettings(), c.groupSettings(), c.policySettings(), c.topicSettings())
+	return slices.Concat(c.nodeSettings(), c.clusterSettings(), c.disklessSettings(), c.costSettings(), c.listenerSettings(), c.accessSettings(), c.groupSettings(), c.transactionSettings(), c.policySettings(), c.topicSettings())
 }
 
 func (c *Config) nodeSettings() []setting {

@@ -30,6 +30,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/replica"
@@ -94,6 +95,7 @@ type Node struct {
 	dataSets      *dataset.Store
 	broker        *broker.Broker
 	groups        *groups.Coordinator
+	transactions  *transactions.Coordinator // nil if the store does not support them
 	users         *users.Directory
 	kafka         *kafka.Server
 	admin         *admin.Server
@@ -137,7 +139,7 @@ type step = func(context.Context) error
 // steps returns the steps of a start, in order.
 func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
-	services := []step{n.openPolicies, n.openBroker, n.startCachePruning, n.openGroups, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
+	services := []step{n.openPolicies, n.openBroker, n.startCachePruning, n.openGroups, n.openTransactions, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.openSharedStore, n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
 	}

@@ -73,6 +73,12 @@ const (
 	UnreleasedInstance                   // another consumer has this group.instance.id: stop it first
 	UnsupportedAssignor                  // choose one that the node has
 	InvalidRegex                         // fix the pattern
+	InvalidTxnState                      // the request does not fit the transaction's state: abort it
+	InvalidProducerIDMapping             // the transactional ID has expired: initialize the producer again
+	InvalidTxnTimeout                    // choose one within the node's limits
+	ConcurrentTransactions               // the previous transaction is still ending: retry
+	ProducerFenced                       // another producer has the transactional ID, or the transaction timed out
+	TransactionalIDNotFound              // check the name
 )
 
 var kindNames = [...]string{ //nolint:gochecknoglobals // Read only.
@@ -90,6 +96,8 @@ var kindNames = [...]string{ //nolint:gochecknoglobals // Read only.
 	"invalid session timeout", "invalid group id", "group is full", "group is not empty", "group not found",
 	"group is subscribed to the topic", "user not found", "user already exists",
 	"fenced member epoch", "stale member epoch", "instance id is in use", "unsupported assignor", "invalid regular expression",
+	"invalid transaction state", "invalid producer id mapping", "invalid transaction timeout", "concurrent transactions",
+	"producer fenced", "transactional id not found",
 }
 
 // String returns the kind's name. The admin API exposes these names, so they must not change.

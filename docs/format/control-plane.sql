@@ -105,3 +105,10 @@ CREATE TABLE documents (
 	body    BLOB NOT NULL,
 	PRIMARY KEY (kind, key)
 ) STRICT;
+CREATE TABLE transactions (
+	id         BLOB PRIMARY KEY,
+	activity   INTEGER NOT NULL,
+	updated_at INTEGER NOT NULL,
+	body       BLOB NOT NULL
+) STRICT;
+CREATE INDEX transactions_active ON transactions (id) WHERE activity > 0;

@@ -29,6 +29,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
@@ -67,6 +68,8 @@ type Options struct {
 	Authorizer   *access.Authorizer // nil allows everything
 	TLS          *tls.Config        // nil serves plain HTTP
 	ProbesListen string             // optional host:port for probes and metrics, without TLS or tokens
+
+	Transactions *transactions.Coordinator // nil if the node has no transactions
 
 	// Bind opens a listener on host:port. Nil listens on TCP.
 	Bind func(ctx context.Context, address string) (net.Listener, error)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/getkin/kin-openapi/openapi3"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // operation is an operation of the served OpenAPI document.
@@ -120,6 +121,7 @@ func examples(t *testing.T) []example {
 		{"SwitchTopic", "", `{"action": "start", "dry_run": true}`},
 		{"SweepBucket", "dry_run=true", ""},
 		{"ChangeBucketLimits", "", `{"read_requests_per_second": 1000}`},
+		{"AbortTransaction", "", ""},
 		{"CreateUser", "", string(user)},
 		{"SetPassword", "", string(password)},
 		{"PushPolicy", "replace=true", custom},
@@ -144,6 +146,11 @@ func examples(t *testing.T) []example {
 func TestResponsesMatchTheDocument(t *testing.T) {
 	n, script := startSecured(t, nil), examples(t)
 	ops := n.operations()
+	producer, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr()), kgo.TransactionalID("x"), kgo.AllowAutoTopicCreation())
+	check(t, err)
+	defer producer.Close()
+	check(t, producer.BeginTransaction())
+	check(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "other"}).FirstErr())
 	for id, op := range ops {
 		if op.method == http.MethodGet && !slices.ContainsFunc(script, func(e example) bool { return e.id == id }) {
 			script = slices.Insert(script, slices.Index(script, example{}), example{id: id})

@@ -74,6 +74,12 @@ func statuses() map[tiers.Kind]int {
 		tiers.UnreleasedInstance:       http.StatusConflict,
 		tiers.UnsupportedAssignor:      http.StatusBadRequest,
 		tiers.InvalidRegex:             http.StatusBadRequest,
+		tiers.InvalidTxnState:          http.StatusConflict,
+		tiers.InvalidProducerIDMapping: http.StatusConflict,
+		tiers.InvalidTxnTimeout:        http.StatusBadRequest,
+		tiers.ConcurrentTransactions:   http.StatusServiceUnavailable,
+		tiers.ProducerFenced:           http.StatusConflict,
+		tiers.TransactionalIDNotFound:  http.StatusNotFound,
 	}
 }
 

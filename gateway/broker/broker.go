@@ -17,6 +17,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -158,6 +159,7 @@ type Broker struct {
 	leaders   leaderMethods
 	announcer *announcer
 	producers producerIDs
+	drain     atomic.Pointer[Drain]
 	trashes   chan string // topics whose records a default policy has expired
 }
 

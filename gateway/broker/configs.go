@@ -97,7 +97,7 @@ func (b *Broker) alterConfigs(
 		return nil
 	}
 	attaches := !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool { return slices.Contains(policySettingNames(), o.Name) })
-	err = b.updates.changeWithPolicies(ctx, attaches, op, topic, decide, func(ctx context.Context) error {
+	store := func(ctx context.Context) error {
 		if err := b.admitSettings(ctx, before.Configs, next); err != nil {
 			return err
 		}
@@ -106,7 +106,8 @@ func (b *Broker) alterConfigs(
 		}
 		_, err := b.o.Store.SetConfigs(ctx, b.updates.validated(), before.ID, before.Rev, next)
 		return err
-	})
+	}
+	err = b.draining(ctx, topic, func() error { return b.updates.changeWithPolicies(ctx, attaches, op, topic, decide, store) })
 	if err != nil && !errors.Is(err, errDone) {
 		return b.explainSwitchOff(ctx, topic, err)
 	}

@@ -27,6 +27,10 @@ type SwitchOptions struct {
 // Switch begins to switch the classic partitions of a topic to object-first, and restarts those that
 // are pending. It returns once that is recorded; SwitchStatus reports the progress.
 func (b *Broker) Switch(ctx context.Context, topic string, o SwitchOptions) error {
+	return b.draining(ctx, topic, func() error { return b.trySwitch(ctx, topic, o) })
+}
+
+func (b *Broker) trySwitch(ctx context.Context, topic string, o SwitchOptions) error {
 	leadersErr := b.checkSwitchOnLeaders(ctx, topic)
 	return b.switcher.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
 		if !slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return !p.Seal.Sealed() }) {

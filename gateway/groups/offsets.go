@@ -66,7 +66,14 @@ const NoGeneration int32 = -1
 // The commit's leader epoch identifies the history. Without one, the history at assignment time
 // is assumed. Such a member cannot detect a purge, so the commit ends its generation.
 func (c *Coordinator) CommitAs(ctx context.Context, group string, who classic.Identity, generation int32, cs []Commit) []error {
-	errs, ended := c.commitAs(ctx, group, who, generation, cs)
+	return c.storeAs(ctx, group, who, generation, cs, nil)
+}
+
+// storeAs implements CommitAs, or StageAs if stage is not nil.
+func (c *Coordinator) storeAs(
+	ctx context.Context, group string, who classic.Identity, generation int32, cs []Commit, stage Stage,
+) []error {
+	errs, ended := c.commitAs(ctx, group, who, generation, cs, stage)
 	if len(ended) == 0 {
 		return errs
 	}
@@ -86,11 +93,14 @@ func (c *Coordinator) CommitAs(ctx context.Context, group string, who classic.Id
 
 // commitAs implements CommitAs, except for notifying the group. It returns the ended histories that
 // the member was reading, by index into cs.
-func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Identity, generation int32, cs []Commit) (errs []error, ended map[int]classic.History) {
+func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Identity, generation int32, cs []Commit, stage Stage) (errs []error, ended map[int]classic.History) {
 	errs = make([]error, len(cs))
 	read := map[int]classic.History{} // by index into cs
 	again := tiers.Other
 	t, done, err := c.permit(ctx, group, func(m machine, now time.Time) error {
+		if stage != nil && generation == NoGeneration && who == (classic.Identity{}) {
+			return nil
+		}
 		if g, ok := m.(*modern.Group); ok {
 			again = tiers.UnknownMember
 			c.readBy(g, who, generation, cs, read, errs)
@@ -105,7 +115,11 @@ func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Id
 				read[i] = h
 			}
 		}
-		return g.Commit(now, who, generation)
+		err := g.Commit(now, who, generation)
+		if stage != nil && tiers.KindOf(err) == tiers.RebalanceInProgress {
+			return nil
+		}
+		return err
 	})
 	if err != nil {
 		return fill(errs, err), nil
@@ -133,7 +147,7 @@ func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Id
 		rows[at].row = row
 		rows[at].commits = append(rows[at].commits, i)
 	}
-	c.put(ctx, t, rows, errs)
+	c.put(ctx, t, rows, errs, stage)
 	maps.DeleteFunc(read, func(i int, _ classic.History) bool { return errs[i] == nil || tiers.KindOf(errs[i]) != again })
 	return errs, read
 }
@@ -153,13 +167,16 @@ func (p pending) reject(errs []error, err error) {
 
 // put stores the rows. The control plane commits atomically and may know of a newer deletion or
 // purge. The affected rows then fail and the rest are retried, so each round is smaller.
-func (c *Coordinator) put(ctx context.Context, t *term, rows []pending, errs []error) {
+func (c *Coordinator) put(ctx context.Context, t *term, rows []pending, errs []error, store Stage) {
+	if store == nil {
+		store = c.commitOffsets
+	}
 	for len(rows) > 0 {
 		batch := make([]control.OffsetCommit, len(rows))
 		for i, p := range rows {
 			batch[i] = p.row
 		}
-		err := c.checkResult(t, c.commitOffsets(ctx, t.session, batch))
+		err := c.checkResult(t, store(ctx, t.session, batch))
 		if err == nil {
 			return
 		}

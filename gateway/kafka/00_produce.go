@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -23,18 +24,22 @@ import (
 // before the write and NOT_ENOUGH_REPLICAS_AFTER_APPEND (20) after it. acks=0 gets no response, so
 // an error closes the connection.
 //
-//   - v3: record batches, exactly one per partition; a transactional ID is rejected
+//   - v3: record batches, exactly one per partition; transactional ID
 //   - v5: log start offset in the response
 //   - v7: zstd
 //   - v8: error message per partition, and the records that caused it (KIP-467)
 //   - v9: flexible
 //   - v10: the current leader and its address (KIP-951)
-//   - v12: adds partitions to a transaction (KIP-890); transactions are rejected
+//   - v11: TRANSACTION_ABORTABLE (120) instead of INVALID_TXN_STATE (48)
+//   - v12: adds the partitions to the transaction (KIP-890)
 //   - v13: topic IDs (KIP-516); nothing is written to a topic that was recreated under the same
 //     name
 func (s *Server) produce(c *call) response {
 	req, _ := c.req.(*kmsg.ProduceRequest)
 	code, msg := checkProduce(req, s.lim.MaxPartitions)
+	if code == codeNone && req.TransactionID != nil {
+		code, msg = c.authorizeTransaction(access.Write, *req.TransactionID), "The transactional ID may not be used."
+	}
 	resp := req.ResponseKind().(*kmsg.ProduceResponse) //nolint:forcetypeassert // It is what kmsg documents.
 	resp.Topics = make([]kmsg.ProduceResponseTopic, 0, len(req.Topics))
 	var writes []write
@@ -62,6 +67,9 @@ func (s *Server) produce(c *call) response {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, appendTimeout(req.TimeoutMillis))
 	rejectDuplicates(writes)
+	if req.TransactionID != nil {
+		s.verifyWrites(ctx, req, writes)
+	}
 	first := &c.conn.first
 	s.eachWrite(writes, func(w *write) error {
 		w.header = producerHeader(w.batch)
@@ -73,6 +81,7 @@ func (s *Server) produce(c *call) response {
 	return response{complete: func() response {
 		defer cancel()
 		s.eachWrite(writes, func(w *write) error { return first.observe(w, w.wait(ctx)) })
+		markAbortable(req.Version, writes)
 		code = firstError(code, s.pointToLeaders(c, resp))
 		if req.Acks == 0 {
 			return response{hangUp: code != codeNone, code: code}
@@ -120,8 +129,6 @@ func checkProduce(req *kmsg.ProduceRequest, most int) (code int16, msg string) {
 		return codeUnsupportedFormat, "Only record batches (message format v2) are supported: use Produce version 3 or later."
 	case req.Acks < -1 || req.Acks > 1:
 		return codeInvalidRequiredAcks, "acks must be 0, 1 or -1 (all)."
-	case req.TransactionID != nil:
-		return codeTransactionalID, "Transactions are not supported: remove transactional.id."
 	case countPartitions(req) > most:
 		return codeInvalidRequest, "Too many partitions in one request."
 	}
@@ -135,6 +142,11 @@ type write struct {
 	header   batch.Header
 	response *kmsg.ProduceResponseTopicPartition
 	pending  pendingAppend
+
+	// verifyWrites sets these for a transactional batch.
+	log         recordLog
+	transaction *partition.Transaction
+	unverified  error
 }
 
 func rejectDuplicates(writes []write) {
@@ -181,11 +193,16 @@ func (s *Server) startWrite(ctx context.Context, req *kmsg.ProduceRequest, w *wr
 		w.reject(codeInvalidRecord, "A produce request must have exactly one record batch per partition.")
 		return nil
 	}
-	log, err := s.logOf(req.Version, w.key)
+	log, err := w.log, w.unverified
+	if log == nil && err == nil {
+		log, err = s.logOf(req.Version, w.key)
+	}
 	if err != nil {
 		return err
 	}
-	w.pending, err = log.StartAppend(ctx, partition.AppendRequest{Batch: w.batch, AllowZstd: req.Version >= 7, All: req.Acks == -1})
+	w.pending, err = log.StartAppend(ctx, partition.AppendRequest{
+		Batch: w.batch, AllowZstd: req.Version >= 7, All: req.Acks == -1, Transaction: w.transaction,
+	})
 	return err
 }
 

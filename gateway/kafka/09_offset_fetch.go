@@ -19,7 +19,8 @@ import (
 //   - v2: null topics select all of the group's offsets; top-level error code
 //   - v5: leader epochs
 //   - v6: flexible
-//   - v7: require_stable; without transactions, every offset is stable
+//   - v7: require_stable: UNSTABLE_OFFSET_COMMIT (88) while a transaction has an offset for the
+//     partition (KIP-447)
 //   - v8: several groups (KIP-709)
 //   - v9: member id and epoch. A KIP-848 member must send its current epoch, or fails with
 //     STALE_MEMBER_EPOCH (113) or UNKNOWN_MEMBER_ID (25); classic members are not checked
@@ -39,7 +40,7 @@ func (s *Server) offsetFetch(c *call) response {
 			gt.Topic, gt.Partitions = t.Topic, t.Partitions
 			g.Topics = append(g.Topics, gt)
 		}
-		found := s.groupOffsets(c, &g, false)
+		found := s.groupOffsets(c, &g, req)
 		resp.ErrorCode, resp.Topics = found.ErrorCode, oldTopics(found, &g, req.Version)
 		return response{resp: resp, code: found.ErrorCode}
 	}
@@ -47,7 +48,7 @@ func (s *Server) offsetFetch(c *call) response {
 	req.Groups = distinct(req.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group })
 	resp.Groups = make([]kmsg.OffsetFetchResponseGroup, 0, len(req.Groups))
 	for i := range req.Groups {
-		g := s.groupOffsets(c, &req.Groups[i], req.Version >= 10)
+		g := s.groupOffsets(c, &req.Groups[i], req)
 		code = firstError(code, g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)
 	}
@@ -55,7 +56,7 @@ func (s *Server) offsetFetch(c *call) response {
 }
 
 // groupOffsets builds the response for one group, whose topics are requested by ID or by name.
-func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID bool) kmsg.OffsetFetchResponseGroup {
+func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group, out.Topics = g.Group, []kmsg.OffsetFetchResponseGroupTopic{}
 	if out.ErrorCode = c.authorize(g.Group); out.ErrorCode != codeNone {
@@ -64,6 +65,10 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 	var err error
 	if g.MemberID != nil || g.MemberEpoch >= 0 {
 		err = s.groups.MayFetch(c.gone, g.Group, orEmpty(g.MemberID), g.MemberEpoch)
+	}
+	var unstable map[tiers.PartitionID]bool
+	if err == nil && req.RequireStable && s.transactions != nil {
+		unstable, err = s.transactions.Unstable(c.gone, g.Group)
 	}
 	var have map[tiers.TopicPartition]control.OffsetCommit
 	if err == nil {
@@ -80,7 +85,7 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 	reported := map[wantedKey]bool{} // drops duplicates, as distinct does
 	for _, t := range requested {
 		code := codeNone
-		if byID {
+		if req.Version >= 10 {
 			known, ok := s.dir.TopicByID(t.TopicID)
 			if t.Topic = known.Name; !ok {
 				code = codeUnknownTopicID
@@ -103,7 +108,11 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 			}
 			reported[key] = true
 			p := committed(visible, t.Topic, index)
-			p.ErrorCode = code
+			if known, _ := s.dir.Topic(t.Topic); unstable[tiers.PartitionID{Topic: known.ID, Index: index}] {
+				p = committed(nil, t.Topic, index)
+				p.ErrorCode = codeUnstableOffset
+			}
+			p.ErrorCode = firstError(code, p.ErrorCode)
 			rt.Partitions = append(rt.Partitions, p)
 		}
 		out.Topics = append(out.Topics, rt)

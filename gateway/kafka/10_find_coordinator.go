@@ -1,13 +1,15 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/internal/access"
+)
 
 // FindCoordinator: v0-6.
 //
-// A group is coordinated by the node that holds its slot; while that node is offline, the error is
-// COORDINATOR_NOT_AVAILABLE (15). A request for a transaction coordinator fails with
-// TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53), because clients would retry 15 indefinitely. Share
-// groups fail with INVALID_REQUEST.
+// A group or transactional ID is coordinated by the node that holds its slot; while that node is
+// offline, the error is COORDINATOR_NOT_AVAILABLE (15). Share groups fail with INVALID_REQUEST.
 //
 //   - v1: key type, error message
 //   - v3: flexible
@@ -50,17 +52,19 @@ func (s *Server) coordinator(c *call, req *kmsg.FindCoordinatorRequest, key stri
 		kind = req.CoordinatorType
 	}
 	switch {
-	case kind == transactionCoordinator:
-		out.ErrorCode, out.ErrorMessage = codeTransactionalID, new("Transactions are not supported: remove transactional.id.")
-	case kind != groupCoordinator:
-		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new("Only group coordinators are supported.")
-	case c.authorize(key) != codeNone:
+	case kind != groupCoordinator && kind != transactionCoordinator:
+		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new("Only group and transaction coordinators are supported.")
+	case kind == transactionCoordinator && s.transactions == nil:
+		out.ErrorCode, out.ErrorMessage = codeTransactionalID, new("Transactions are not supported by this control plane.")
+	case kind == transactionCoordinator && c.authorizeTransaction(access.Describe, key) != codeNone:
+		out.ErrorCode, out.ErrorMessage = codeTransactionalID, nil
+	case kind == groupCoordinator && c.authorize(key) != codeNone:
 		out.ErrorCode, out.ErrorMessage = codeGroupAuthorization, nil
 	default:
 		holder, ok := s.groups.Holder(key)
 		at := s.places(c.conn.listener).find(holder)
 		if !ok || at == nil {
-			out.ErrorCode, out.ErrorMessage = codeCoordinatorNotAvailable, new("The group's coordinator is offline; retry.")
+			out.ErrorCode, out.ErrorMessage = codeCoordinatorNotAvailable, new("The coordinator is offline; retry.")
 			break
 		}
 		out.NodeID, out.Host, out.Port = int32(at.id), at.host, at.port

@@ -14,7 +14,7 @@ import (
 //
 //   - v3: name and version of the client software, INVALID_REQUEST if they are malformed; flexible,
 //     except for the response header
-//   - v4: features may be supported from version 0 (KIP-1022); there are none
+//   - v4: features may be supported from version 0 (KIP-1022); the only one is transaction.version
 //   - v5: the cluster and node that the client expects (KIP-1242): REBOOTSTRAP_REQUIRED (129) if
 //     either differs, INVALID_REQUEST if only one is given
 //
@@ -39,6 +39,9 @@ func (s *Server) apiVersions(c *call) response {
 		resp.ApiKeys = append(resp.ApiKeys, versionsOf(a))
 	}
 	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
+	if s.transactions != nil {
+		announceTransactions(resp)
+	}
 	return response{resp: resp}
 }
 

@@ -7,17 +7,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 )
 
-// InitProducerId: v0-5, for idempotent producers.
+// InitProducerId: v0-5.
 //
 // Without a transactional id the response is a new producer id with epoch 0, even if the producer
-// sends its previous id and epoch (v3): a new id is always safe (KIP-360). A transactional id is
-// rejected with TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53), an empty one is INVALID_REQUEST (42).
+// sends its previous id and epoch (v3): a new id is always safe (KIP-360). With one, the request
+// fences the id's previous producer and waits until its transaction has ended. An empty id is
+// INVALID_REQUEST (42).
 //
 //   - v2: flexible
 //   - v3: the producer's old id and epoch
-//   - v4: allows PRODUCER_FENCED, and v5 TRANSACTION_ABORTABLE; neither is ever returned
+//   - v4: PRODUCER_FENCED (90) instead of INVALID_PRODUCER_EPOCH (47)
 func (s *Server) initProducerID(c *call) response {
 	req, _ := c.req.(*kmsg.InitProducerIDRequest)
 	resp := kmsg.NewPtrInitProducerIDResponse()
@@ -27,8 +29,18 @@ func (s *Server) initProducerID(c *call) response {
 	case req.TransactionalID != nil && *req.TransactionalID == "":
 		resp.ErrorCode = codeInvalidRequest
 	case req.TransactionalID != nil:
-		resp.ErrorCode = codeTransactionalID
-		s.warn("transactions", "transactional producer rejected: transactions are not supported", "peer", c.conn.nc.RemoteAddr().String())
+		resp.ErrorCode = s.coordinate(c, *req.TransactionalID, 4, func(ctx context.Context) error {
+			var old *txnstate.Producer
+			if req.ProducerID >= 0 {
+				old = &txnstate.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+			}
+			timeout := time.Duration(req.TransactionTimeoutMillis) * time.Millisecond
+			p, err := s.transactions.Init(ctx, *req.TransactionalID, old, timeout)
+			if err == nil {
+				resp.ProducerID, resp.ProducerEpoch = p.ID, p.Epoch
+			}
+			return err
+		})
 	case !s.authorizer.AllowedForAny(c.conn.caller, access.Write, access.Topic) && c.authorizeCluster() != codeNone:
 		resp.ErrorCode = codeClusterAuthorization
 	default:

@@ -141,7 +141,8 @@ func TestMetadataByID(t *testing.T) {
 	}
 }
 
-// TestTransactionsAreRejectedPermanently with a code that no client retries.
+// TestTransactionsAreRejectedPermanently by a server without a coordinator, with a code that no
+// client retries.
 func TestTransactionsAreRejectedPermanently(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -45,6 +45,8 @@ func (c *call) require(p permission, name string) int16 {
 		return codeTopicAuthorization
 	case access.Group:
 		return codeGroupAuthorization
+	case access.TransactionalID:
+		return codeTransactionalID
 	default:
 		return codeClusterAuthorization
 	}

@@ -38,7 +38,7 @@ func rules(effect access.Permission, ps ...permission) (out []access.ACL) {
 }
 
 func allowAll() []access.ACL {
-	return rules(access.Allow, onTopic(access.All), onGroup(access.All), onCluster(access.All))
+	return rules(access.Allow, onTopic(access.All), onGroup(access.All), onCluster(access.All), onTransaction(access.All))
 }
 
 // enforce enables ACLs and returns the audit log.
@@ -118,6 +118,13 @@ func requiredByKafka() map[int16][]permission {
 	set([]int16{19}, onTopic(access.Create))
 	set([]int16{20, 21}, onTopic(access.Delete))
 	set([]int16{22}, onCluster(access.IdempotentWrite))
+	set([]int16{24}, onTransaction(access.Write), onTopic(access.Write))
+	set([]int16{25}, onTransaction(access.Write), onGroup(access.Read))
+	set([]int16{26}, onTransaction(access.Write))
+	set([]int16{27}, onCluster(access.Alter))
+	set([]int16{28}, onTransaction(access.Write), onGroup(access.Read), onTopic(access.Read))
+	set([]int16{61}, onTopic(access.Read))
+	set([]int16{65, 66}, onTransaction(access.Describe))
 	set([]int16{29, 35, 46, 50}, onCluster(access.Describe))
 	set([]int16{30, 31, 34, 43, 45, 51}, onCluster(access.Alter))
 	set([]int16{32}, onTopic(access.DescribeConfigs), onCluster(access.DescribeConfigs))
@@ -143,6 +150,9 @@ func sendSamples(t *testing.T, key, version int16, acls []access.ACL) (o outcome
 	t.Helper()
 	r := newRig(t, Limits{})
 	r.node.autoOff = true
+	if key != 10 && key != 22 { // their samples would mix two permissions
+		r.srv.transactions = willingCoordinator{}
+	}
 	topic := r.node.create(t, "known", 1)
 	log := r.node.log(t, "known", 0)
 	log.fill(t, 2, 10)
@@ -172,7 +182,7 @@ func sendSamples(t *testing.T, key, version int16, acls []access.ACL) (o outcome
 
 // Every API must declare Kafka's permission, which must be sufficient and necessary in every version.
 func TestEveryAPIEnforcesItsPermission(t *testing.T) {
-	denials := map[access.ResourceType]int16{access.Topic: 29, access.Group: 30, access.Cluster: 31}
+	denials := map[access.ResourceType]int16{access.Topic: 29, access.Group: 30, access.Cluster: 31, access.TransactionalID: 53}
 	for _, a := range apis() {
 		required := requiredByKafka()[a.key]
 		if len(required) == 0 || a.needs != required[0] {
@@ -192,7 +202,7 @@ func TestEveryAPIEnforcesItsPermission(t *testing.T) {
 					got := sendSamples(t, a.key, v, append(others, rule(access.Deny, p, "*")))
 					switch {
 					case a.key == keyProduce && v < 3: // rejected for every client
-					case a.key == 16, a.key == 35 && v < 3: // filtered without an error
+					case a.key == 16, a.key == 66, a.key == 35 && v < 3: // filtered without an error
 						if got.size >= full.size {
 							t.Errorf("nothing is hidden without %+v", p)
 						}
@@ -213,6 +223,21 @@ func expectCodes(t *testing.T, resp kmsg.Response, want ...int16) {
 	t.Helper()
 	if got := errorCodes(resp); !slices.Equal(got, want) {
 		t.Fatalf("%s: codes %v, want %v", apiName(resp.Key()), got, want)
+	}
+}
+
+func TestProducerNeedsItsTransactionalID(t *testing.T) {
+	r := newRig(t, Limits{})
+	defer r.stop()
+	r.node.create(t, "known", 1)
+	r.srv.transactions = willingCoordinator{}
+	r.enforce(rule(access.Allow, onTopic(access.Write), "known"), rule(access.Allow, onTransaction(access.Write), "mine"))
+	for id, want := range map[string]int16{"mine": 0, "other": 53} {
+		produce := produceOf(-1, "known", 0, makeBatch(t, 1, 1))
+		produce.TransactionID = &id
+		expectCodes(t, r.pipe().do(produce), want)
+		expectCodes(t, r.pipe().do(&kmsg.InitProducerIDRequest{TransactionalID: &id}), want)
+		expectCodes(t, r.pipe().do(&kmsg.FindCoordinatorRequest{Version: 1, CoordinatorType: 1, CoordinatorKey: id}), want)
 	}
 }
 

@@ -24,12 +24,6 @@
 //   - A panic closes only the connection on which it occurred.
 //   - Only authenticated nodes on an inter-node listener can fetch as replicas.
 //
-// # Transactions
-//
-// Transactions are not supported or advertised. A request for a transaction coordinator or a
-// transactional producer ID fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53), the one error
-// that no client retries.
-//
 // # Rules for serving clients
 //
 //   - A1: Before authentication, only ApiVersions and SASL requests of up to 64 KiB are accepted.

@@ -138,6 +138,12 @@ func kindCodes() []int16 {
 		tiers.UnsupportedAssignor:      112,
 		tiers.StaleMemberEpoch:         113,
 		tiers.InvalidRegex:             128,
+		tiers.InvalidTxnState:          codeInvalidTxnState,
+		tiers.InvalidProducerIDMapping: 49,
+		tiers.InvalidTxnTimeout:        50,
+		tiers.ConcurrentTransactions:   codeConcurrentTransactions,
+		tiers.ProducerFenced:           codeProducerFenced,
+		tiers.TransactionalIDNotFound:  105,
 	}
 }
 

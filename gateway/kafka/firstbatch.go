@@ -31,7 +31,8 @@ func (f *firstBatches) observe(w *write, err error) error {
 	if err == nil || w.header.ProducerID < 0 || w.header.BaseSequence != 0 {
 		return err
 	}
-	if k := tiers.KindOf(err); k != tiers.NotLeader && k != tiers.NotEnoughReplicas && k != tiers.StorageFailed {
+	if k := tiers.KindOf(err); k != tiers.NotLeader && k != tiers.NotEnoughReplicas && k != tiers.StorageFailed &&
+		k != tiers.ConcurrentTransactions {
 		return err
 	}
 	f.mu.Lock()

@@ -19,6 +19,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -34,6 +35,8 @@ type Options struct {
 	Log        hclog.Logger
 	Registerer prometheus.Registerer // nil: metrics are kept, but not exposed
 	Bind       Bind                  // nil listens on TCP
+
+	Transactions *transactions.Coordinator // nil rejects transactional producers
 }
 
 // Bind opens a listener on an address, host:port.
@@ -50,7 +53,8 @@ type Server struct {
 	apis    table // for clients
 	open    Bind
 
-	authorizer *access.Authorizer
+	authorizer   *access.Authorizer
+	transactions txnCoordinator // may be nil
 
 	// These are nil on a single node.
 	member *cluster.Member
@@ -102,6 +106,9 @@ func newServer(o Options, d directory, g *groups.Coordinator) (*Server, error) {
 	}
 	if b := o.Broker; b != nil && b.Cluster() != nil {
 		s.member, s.mesh, s.relay = b.Cluster(), b.Mesh(), newRelay(b)
+	}
+	if o.Transactions != nil {
+		s.transactions = o.Transactions
 	}
 	if s.open == nil {
 		s.open = bindPort

@@ -284,6 +284,8 @@ func samples(tb testing.TB, key, v int16, known tiers.TopicID) []kmsg.Request {
 			r.EndpointType, r.IncludeClusterAuthorizedOperations, r.IncludeFencedBrokers = kind, true, true
 			add(r)
 		}
+	case 24, 25, 26, 27, 28, 61, 65, 66:
+		add(transactionSample(key, known))
 	default:
 		tb.Fatalf("no sample for API %d", key)
 	}
@@ -454,6 +456,9 @@ func nilIn(v reflect.Value, resp kmsg.Response, path string) string {
 // absent reports which lists a version does not encode, or encodes as tagged fields, which are
 // omitted when empty.
 func absent(resp kmsg.Response, path string) bool {
+	if resp.Key() == 24 && path == ".Transactions" { // since v4
+		return true
+	}
 	v := resp.GetVersion()
 	switch fmt.Sprint(resp.Key(), path) {
 	case "0.Topics.Partitions.ErrorRecords":
@@ -525,6 +530,7 @@ func TestT5OnlyWhatIsServedIsAdvertised(t *testing.T) {
 		0: {0, 13}, 1: {4, 18}, 2: {0, 11}, 3: {0, 13}, 8: {0, 10}, 9: {0, 10}, 10: {0, 6}, 11: {0, 9}, 12: {0, 4}, 13: {0, 5}, 14: {0, 5}, 15: {0, 6}, 16: {0, 5}, 17: {0, 1}, 18: {0, 5}, 19: {0, 7}, 20: {0, 6},
 		21: {0, 2}, 22: {0, 5}, 23: {2, 4}, 29: {1, 3}, 30: {1, 3}, 31: {1, 3}, 32: {0, 4}, 33: {0, 2}, 34: {1, 2}, 35: {1, 5}, 36: {0, 2}, 37: {0, 3}, 42: {0, 3}, 43: {0, 2}, 44: {0, 1}, 45: {0, 1}, 46: {0, 0}, 47: {0, 0}, 48: {0, 1}, 50: {0, 0}, 51: {0, 0},
 		60: {0, 2}, 68: {0, 1}, 69: {0, 1}, 75: {0, 0},
+		24: {0, 3}, 25: {0, 4}, 26: {0, 5}, 27: {1, 2}, 28: {0, 6}, 61: {0, 0}, 65: {0, 0}, 66: {0, 2},
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("advertised %v, want %v", got, want)
@@ -535,7 +541,7 @@ func TestT5OnlyWhatIsServedIsAdvertised(t *testing.T) {
 func TestT7UnknownKeyOrVersionCloses(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
-	for _, kv := range [][2]int16{{11, 10}, {1, 3}, {1, 19}, {0, 14}, {-1, 0}, {999, 0}, {2, -1}, {26, 1}} {
+	for _, kv := range [][2]int16{{11, 10}, {1, 3}, {1, 19}, {0, 14}, {-1, 0}, {999, 0}, {2, -1}, {24, 4}} {
 		c := r.pipe()
 		b := []byte{0, 0, 0, 14, byte(kv[0] >> 8), byte(kv[0]), byte(kv[1] >> 8), byte(kv[1]), 0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 0}
 		go func() { _, _ = c.nc.Write(b) }() // the server may close before it took everything

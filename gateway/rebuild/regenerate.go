@@ -68,8 +68,7 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 		return err
 	}
 	seg.Size, g.batches = f.bare, map[tiers.Offset]batchSize{}
-	m, err := partition.ScanRecords(ctx, g.bucket, seg, func(h batch.Header) {
-		producers.Add(h, g.opts.Now())
+	m, err := partition.ReplayRecords(ctx, g.bucket, seg, producers, func(h batch.Header) {
 		g.batches[h.Last()] = batchSize{int64(h.Count), h.Size()}
 	})
 	if err != nil || m.Segment.End <= g.topic.Partitions[seg.Partition.Index].LogStart {

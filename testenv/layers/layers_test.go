@@ -66,10 +66,13 @@ var arrows = map[string]string{
 	"tiers/internal/view":        "tiers tiers/local tiers/wal remoteindex",
 
 	// Control-plane operations, shared by the SQL engines.
-	"gateway/control/internal/sqlstore": "seal tiers tiers/partition gateway/control gateway/internal/format",
+	"gateway/control/internal/sqlstore": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
 
 	// Typed values and terminal output, shared with cmd.
 	"gateway/human": "",
+
+	"gateway/internal/txnstate":     "seal tiers tiers/partition gateway/control",
+	"gateway/internal/transactions": "tiers tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh gateway/internal/txnstate",
 
 	// Several nodes.
 	"gateway/internal/mesh":    "tiers",
@@ -84,9 +87,9 @@ var arrows = map[string]string{
 
 	// Gateway: partition is the only entry point to a log.
 	"gateway/control":             "seal tiers tiers/remote tiers/partition gateway/internal/format",
-	"gateway/control/model":       "gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
+	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
-	"gateway/control/controltest": "seal tiers tiers/partition gateway/control gateway/internal/format",
+	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/rebuild":             "seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
 	"gateway/broker":              "gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human gateway/internal/format",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control gateway/internal/dataset gateway/internal/format",
@@ -99,8 +102,8 @@ var arrows = map[string]string{
 	"gateway/internal/certs":      "",
 	"gateway/internal/dataset":    "tiers tiers/remote",
 	"gateway/internal/console":    "",
-	"gateway/kafka":               "gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
-	"gateway/admin":               "gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/human gateway/internal/format",
+	"gateway/kafka":               "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
+	"gateway/admin":               "gateway/internal/transactions gateway/internal/txnstate gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/human gateway/internal/format",
 	"gateway/admin/client":        "gateway/human",
 	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 

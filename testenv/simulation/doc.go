@@ -16,7 +16,7 @@
 //	a client                    startWorkload in workload_test.go
 //	an administrative request   chores in workload_test.go
 //	a fault                     faults in faults_test.go
-//	a rule for responses        checker_test.go, or groups_test.go for consumer groups
+//	a rule for responses        checker_test.go, groups_test.go or transactions_test.go
 //	a state to reach            goals in goals_test.go
 //	a step of the runbooks      operate in operator_test.go
 //	an event that must occur    count it with saw, and list it in required in simulation_test.go

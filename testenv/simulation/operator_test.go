@@ -58,7 +58,7 @@ func (w *world) permitLoss(p *partition, limit int64, why string) {
 
 // anticipateLosses permits the losses that an episode can cause without an operator's consent.
 func (w *world) anticipateLosses(e episode) {
-	for _, p := range w.partitions {
+	for _, p := range w.allPartitions() {
 		switch {
 		case !p.topic.flushed() && e.has(dropsCache) && (!e.single() || e.has(clusterWide)):
 			w.mayLoseDiskOnly(p, "the last replicas with unflushed records may lose power")
@@ -73,7 +73,7 @@ func (w *world) anticipateLosses(e episode) {
 // rebuild restores the database from the bucket while all nodes are stopped.
 func (w *world) rebuild(inPlace bool) {
 	if !inPlace {
-		for _, p := range w.partitions {
+		for _, p := range w.allPartitions() {
 			w.mayLoseDiskOnly(p, "all disks are lost")
 		}
 	}
@@ -117,12 +117,12 @@ func (w *world) electUnclean(p *partition, via *machine) {
 func (w *world) recover(e episode) {
 	w.eventually("recovery", func() error {
 		var errs []error
-		for _, p := range w.partitions {
+		for _, p := range w.allPartitions() {
 			errs = append(errs, w.operate(e, p))
 		}
 		return errors.Join(append(errs, w.checkHealth())...)
 	})
-	for _, p := range w.partitions {
+	for _, p := range w.allPartitions() {
 		p.resume()
 	}
 	w.awaitService("service after recovery", w.partitions)

@@ -105,6 +105,7 @@ func (w *world) play(e episode) {
 	striking.Wait()
 	w.recover(e)
 	w.readAll()
+	w.transactions.check()
 }
 
 func (w *world) strike(e episode, s strike) {

@@ -45,6 +45,7 @@ var required = []string{
 	"format level raised", "reassignment accepted", "replica elected uncleanly",
 	"group rebalanced", "offset committed", "outdated commit rejected", "offsets had to survive a rebuild",
 	"records fetched from a follower", "records fetched in the hinted zone",
+	"transaction committed", "transaction fenced",
 }
 
 func TestSimulation(t *testing.T) {
@@ -158,6 +159,9 @@ func simulate(t *testing.T, seed uint64, clock *atomic.Int64, total *tally) {
 		w.repeat(time.Second, m.supervise)
 	}
 	w.eventually("the first start", w.checkHealth)
+	if !w.upgraded { // transactions would raise the format level
+		w.startTransactions()
+	}
 	w.startWorkload()
 	for i, e := range plan(seed) {
 		if w.ctx.Err() == nil {

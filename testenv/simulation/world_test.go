@@ -46,6 +46,8 @@ type world struct {
 
 	partitions []*partition
 	group      *group
+
+	transactions *txnLedger // nil if the run has none
 }
 
 func newWorld(ctx context.Context, seed uint64) *world {

@@ -25,6 +25,9 @@ func (s *Snapshot) Files(base tiers.Offset) (*SegmentFiles, error) {
 	if f.OffsetIndex, f.TimeIndex, err = seg.indexFiles(f.Segment, s.interval); err == nil {
 		f.Producers, err = s.producersFile(i, f.Segment.Next)
 	}
+	if err == nil {
+		f.Producers, err = s.withOutcomes(f.Producers, f.Segment.Next)
+	}
 	if err != nil {
 		return nil, s.readFailed(seg, err)
 	}
@@ -53,7 +56,7 @@ func (s *Snapshot) Producers(o tiers.Offset) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return p.snapshot(), nil
+	return s.withOutcomes(p.snapshot(), o)
 }
 
 // producersFile reads the producer snapshot at next, or rebuilds it from an older snapshot and the

@@ -184,7 +184,7 @@ func (l *Log) LocalLogStart() tiers.Offset { return max(l.segs[0].base, l.LogSta
 func (l *Log) LogEnd() tiers.Offset { return l.end }
 
 // FirstUndecided returns the first offset of the oldest open transaction, or LogEnd if there is
-// none. Capped at the high watermark, it is the last stable offset.
+// none. See also LastStable.
 func (l *Log) FirstUndecided() tiers.Offset { return l.prods.firstUndecided(l.end) }
 
 // HighWatermark returns the value last passed to SetHighWatermark or loaded from the checkpoint. It
@@ -192,7 +192,10 @@ func (l *Log) FirstUndecided() tiers.Offset { return l.prods.firstUndecided(l.en
 func (l *Log) HighWatermark() tiers.Offset { return tiers.Offset(l.high.Load()) }
 
 // SetHighWatermark sets the high watermark for the next checkpoint.
-func (l *Log) SetHighWatermark(o tiers.Offset) { l.high.Store(int64(min(o, l.end))) }
+func (l *Log) SetHighWatermark(o tiers.Offset) {
+	l.high.Store(int64(min(o, l.end)))
+	l.prods.release(o)
+}
 
 // Lineage returns the leader epochs of the log.
 func (l *Log) Lineage() tiers.Lineage { return l.lineage }

@@ -24,6 +24,7 @@ type Producers struct {
 	place string
 	byID  map[int64]*producer
 	open  map[int64]tiers.Offset // first offset of the open transaction, by producer id
+	ended []endedTxn             // in the order of their markers
 }
 
 // producer is the state of one producer ID.
@@ -32,6 +33,7 @@ type producer struct {
 	coordinatorEpoch int32
 	timestamp        int64        // newest of its last batch or marker
 	txnFirst         tiers.Offset // NoOffset: no open transaction
+	outcome          outcome      // of the open transaction, if a snapshot had it
 	seen             time.Time    // when it last wrote, or was read from disk
 	// whole is set if this epoch's batches were seen from sequence 0 on, so that any sequence below
 	// the last one is known to be in the log.
@@ -236,6 +238,9 @@ func (p *Producers) apply(h batch.Header, m marker, now time.Time) (aborted Abor
 	delete(p.open, h.ProducerID)
 	one.setEpoch(h.ProducerEpoch)
 	one.coordinatorEpoch, one.timestamp, one.txnFirst = m.coordinatorEpoch, h.MaxTimestamp, tiers.NoOffset
+	if one.outcome = (outcome{}); first != tiers.NoOffset {
+		p.ended = append(p.ended, endedTxn{first, h.BaseOffset})
+	}
 	if first == tiers.NoOffset || !m.abort {
 		return AbortedTxn{}, false
 	}
@@ -246,8 +251,9 @@ func (p *Producers) apply(h batch.Header, m marker, now time.Time) (aborted Abor
 // arrive out of order after a purge (H10).
 func (p *Producers) purged() {
 	clear(p.open)
+	p.ended = nil
 	for _, one := range p.byID {
-		one.txnFirst = tiers.NoOffset
+		one.txnFirst, one.outcome = tiers.NoOffset, outcome{}
 		for i := range one.batches[:one.n] {
 			one.batches[i].last = min(one.batches[i].last, 0) - 1
 		}
@@ -298,6 +304,10 @@ func (p *Producers) snapshot() []byte {
 			e.lastSequence, e.lastOffset, e.offsetDelta, e.timestamp = b.lastSequence, b.last, b.delta, b.timestamp
 			entries = append(entries, e)
 		}
+		if one.outcome.kind != 0 {
+			e.lastSequence, e.lastOffset, e.offsetDelta = one.outcome.kind, one.outcome.marker, 0
+			entries = append(entries, e)
+		}
 		e.lastSequence, e.lastOffset, e.offsetDelta = noSequence, tiers.NoOffset, 0
 		if one.n > 0 {
 			b := one.batches[one.n-1]
@@ -315,7 +325,7 @@ func (p *Producers) loadSnapshot(b []byte, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	p.byID, p.open = make(map[int64]*producer, len(entries)), map[int64]tiers.Offset{}
+	p.byID, p.open, p.ended = make(map[int64]*producer, len(entries)), map[int64]tiers.Offset{}, nil
 	for _, e := range entries {
 		one := p.byID[e.id]
 		if one == nil || one.epoch != e.epoch {
@@ -325,6 +335,9 @@ func (p *Producers) loadSnapshot(b []byte, now time.Time) error {
 		one.coordinatorEpoch, one.timestamp, one.txnFirst = e.coordinatorEpoch, e.timestamp, max(e.txnFirst, tiers.NoOffset)
 		if one.txnFirst != tiers.NoOffset {
 			p.open[e.id] = one.txnFirst
+		}
+		if e.isOutcome() {
+			one.outcome = outcome{e.lastSequence, e.lastOffset}
 		}
 		if e.lastSequence < 0 {
 			continue

@@ -1,7 +1,6 @@
 package local
 
 import (
-	"encoding/binary"
 	"maps"
 	"slices"
 	"time"
@@ -34,9 +33,7 @@ func (p *Producers) AbortMarkers(now time.Time) ([][]byte, error) {
 	var markers [][]byte
 	for _, id := range slices.Sorted(maps.Keys(p.open)) {
 		one := p.byID[id]
-		// The key is version 0 and type 0 (abort); the value is version 0 and the coordinator epoch.
-		record := batch.Record{Timestamp: now.UnixMilli(), Key: make([]byte, 4), Value: binary.BigEndian.AppendUint32(make([]byte, 2), uint32(one.coordinatorEpoch))}
-		b, err := batch.Builder{ProducerID: id, ProducerEpoch: one.epoch, BaseSequence: noSequence, Transactional: true, Control: true}.Build([]batch.Record{record})
+		b, err := Marker{ProducerID: id, Epoch: one.epoch, CoordinatorEpoch: one.coordinatorEpoch}.Batch(now)
 		if err != nil {
 			return nil, err
 		}

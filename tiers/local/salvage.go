@@ -5,6 +5,7 @@ import (
 	"io"
 	"path"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -49,12 +50,41 @@ func (s *Snapshot) Holding(o tiers.Offset) (Segment, io.ReaderAt) {
 // The result ends after the last batch and has no transaction index or producer snapshot. Invalid
 // bytes are an error of kind CorruptMessage.
 func IndexRecords(r io.ReaderAt, size int64, base tiers.Offset, each func(batch.Header)) (*SegmentFiles, error) {
+	return indexRecords(r, size, base, func(h batch.Header, _ []byte) error { each(h); return nil })
+}
+
+// IndexRecords is like the function of that name, but also builds the transaction index and the
+// producer snapshot. p must be the state at base, and becomes the state after the last batch.
+func (p *Producers) IndexRecords(
+	r io.ReaderAt, size int64, base tiers.Offset, each func(batch.Header),
+) (*SegmentFiles, error) {
+	var aborted []AbortedTxn
+	d := batch.NewDecoder(0)
+	f, err := indexRecords(r, size, base, func(h batch.Header, b []byte) (err error) {
+		var m marker
+		if h.Control() {
+			m, err = readMarker(d, b)
+		}
+		if a, ok := p.apply(h, m, time.Time{}); ok {
+			aborted = append(aborted, a)
+		}
+		each(h)
+		return err
+	})
+	if err == nil {
+		f.TxnIndex, f.Producers = encodeTxnIndex(aborted), p.snapshot()
+	}
+	return f, err
+}
+
+func indexRecords(
+	r io.ReaderAt, size int64, base tiers.Offset, each func(batch.Header, []byte) error,
+) (*SegmentFiles, error) {
 	const interval = 4096 // the default of index.interval.bytes
 	s := &segment{base: base, next: base, newest: -1, newestAt: base}
-	err := Salvage(r, size, Range{base, base + maxRelative + 1}, func(h batch.Header, _ []byte) error {
+	err := Salvage(r, size, Range{base, base + maxRelative + 1}, func(h batch.Header, b []byte) error {
 		s.add(h, s.size, interval)
-		each(h)
-		return nil
+		return each(h, b)
 	}, func(lost Range) error {
 		return tiers.E(tiers.CorruptMessage, "index records", "", "the batch at offset %d is corrupt", lost.From)
 	})

@@ -25,6 +25,9 @@ type AppendRequest struct {
 	AllowZstd bool
 	// All waits for every in-sync replica (acks=all).
 	All bool
+	// Transaction is required for a transactional batch. It comes from Owner.OpenTransaction or the
+	// transaction coordinator.
+	Transaction *Transaction
 }
 
 // AppendResult is the position of an appended batch.
@@ -44,6 +47,8 @@ type appendCall struct {
 	data   []byte
 	header batch.Header
 	all    bool
+	txn    *Transaction // of a transactional batch or a marker
+	abort  bool         // the batch is an abort marker
 	result AppendResult
 	err    error
 	done   chan struct{}
@@ -103,11 +108,13 @@ func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 	if !o.id.Leads() {
 		return nil, tiers.E(tiers.NotLeader, "append", o.place, "the leader is node %d in leader epoch %d", o.id.Leader, o.id.Epoch)
 	}
-	h, err := o.rules().Check(ctx, o.deps.Disk, &r.Batch, r.AllowZstd, began)
-	if err != nil {
+	rules := o.rules()
+	rules.Transactional = r.Transaction != nil && o.wal == nil
+	h, err := rules.Check(ctx, o.deps.Disk, &r.Batch, r.AllowZstd, began)
+	if err = cmp.Or(err, o.checkTransaction(r, h)); err != nil {
 		return nil, err
 	}
-	p := &PendingAppend{owner: o, began: began, call: appendCall{data: r.Batch, header: h, all: r.All, done: make(chan struct{})}}
+	p := &PendingAppend{owner: o, began: began, call: appendCall{data: r.Batch, header: h, all: r.All, txn: r.Transaction, done: make(chan struct{})}}
 	if o.wal != nil {
 		err = p.startWAL(ctx)
 	} else {
@@ -325,6 +332,7 @@ type gathered struct {
 	calls   []*appendCall  // of the batches in data
 	written []*appendCall  // written but not yet acknowledged
 	repeats []*appendCall  // duplicates of a batch in the same step
+	sync    bool           // whatever the ack mode
 	err     error          // fails the remaining appends of the step
 }
 
@@ -336,6 +344,10 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 	}
 	if in := s.isr.inSync(); c.all && in < s.id.minInSync(s.config) {
 		c.err = tiers.E(tiers.NotEnoughReplicas, "append", s.place, "the number of in-sync replicas is %d, but min.insync.replicas is %d", in, s.config.MinInSync)
+		return
+	}
+	if c.txn != nil && c.header.Control() {
+		s.onMarker(g, c)
 		return
 	}
 	base, duplicate, err := s.local.Producers().Check(c.header, g.headers)
@@ -354,6 +366,16 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		}
 		return
 	}
+	if c.txn != nil {
+		if c.err = s.admitTransactional(g, *c.txn); c.err != nil {
+			return
+		}
+	}
+	s.onAdd(g, c)
+}
+
+// onAdd adds an accepted batch to the group commit, after rolling the segment if that is due.
+func (s *state) onAdd(g *gathered, c *appendCall) {
 	if s.rollBefore(g, c.header) {
 		s.onWrite(g)
 		if g.err == nil {
@@ -440,6 +462,9 @@ func (s *state) onWritten() error {
 func (s *state) onCommit(g *gathered) {
 	if len(g.written) > 0 && s.failed == nil {
 		_ = s.onWritten() // the error is in s.failed, see below
+	}
+	if g.sync && s.failed == nil && s.config.Ack != AckFsync {
+		_ = s.sync() // as above
 	}
 	if s.failed != nil {
 		g.err = s.failed

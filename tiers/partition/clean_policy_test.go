@@ -70,7 +70,7 @@ func TestRetentionPolicyStartsCompaction(t *testing.T) {
 			return slices.Repeat([]plugins.Decision{{Action: plugins.Compact}}, len(p.Segments)), nil
 		})
 		r.limits.CheckInterval, r.config.Compaction.MinDirtyRatio = 7*time.Second, 1
-		r.config.Retention = keep(func(c *Retention) { c.Policy = Policy{"sha256:1", "{}"} })
+		r.config.Retention = keep(func(c *Retention) { c.Policy = Policy{Module: "sha256:1", Settings: "{}"} })
 		r.restart()
 		r.write("a=1 a=2 |")
 		r.must(r.o.Retain(r.t.Context()))

@@ -3,11 +3,13 @@ package partition
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -16,7 +18,15 @@ import (
 // calls each for every batch. End and Epochs are those of the batches. The caller adds the names,
 // the lineage and the producers. An unusable object is an error of kind CorruptMessage.
 func ScanRecords(ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, each func(batch.Header)) (*remote.SegmentMeta, error) {
-	return upload.Scan(ctx, b, seg, each)
+	producers, _ := local.LoadProducers("", nil, time.Time{}) // an empty snapshot is valid
+	return ReplayRecords(ctx, b, seg, producers, each)
+}
+
+// ReplayRecords is ScanRecords that also applies the batches to producers, the state before seg.
+func ReplayRecords(
+	ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, producers *local.Producers, each func(batch.Header),
+) (*remote.SegmentMeta, error) {
+	return upload.Scan(ctx, b, seg, producers, each)
 }
 
 // resumeMeta is tailMeta for an empty local log. If the metadata object is lost, the log still

@@ -39,6 +39,7 @@ func newOwner(s *state, d Deps) *Owner {
 	size := cmp.Or(max(d.QueueBytes, 0), defaultQueue)
 	o := &Owner{
 		id: s.id, deps: d, place: s.place, metrics: s.metrics, damage: s.damage, progress: s.progress, wal: s.wal.log,
+		transactions: s.transactions,
 		appendBudget: semaphore.NewWeighted(size), appendBudgetSize: size, cleaning: semaphore.NewWeighted(1),
 		appends: make(chan *appendCall, appendQueueLength), mail: make(chan loopRequest), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
 		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}), replaced: make(chan struct{}),
@@ -141,6 +142,7 @@ func newState(id Identity, c Config, d Deps) *state {
 		id: id, place: id.Name.String(), opened: d.Now(), cluster: d.Cluster, bucket: d.Cache != nil,
 		now: d.Now, newID: d.NewID, jitter: d.Jitter, log: d.Log.With("partition", id.Name.String()), metrics: d.Metrics.collectors(),
 		full: d.Disk.Full, policies: d.Policies, buffers: &d.Disk.Buffers, progress: replication.NewTracker(),
+		transactions: new(openTransactions),
 	}
 	if s.jitter == nil {
 		s.jitter = jobs.Jitter
@@ -337,6 +339,9 @@ func (s *state) lead(o opening) error {
 	}
 	if err := s.local.Assign(s.id.Epoch, s.local.LogEnd()); err != nil { // T6
 		return tiers.E(tiers.StorageFailed, "open", s.place, "add leader epoch %d to the leader epoch checkpoint: %w", s.id.Epoch, err)
+	}
+	if err := s.restoreMarkers(); err != nil {
+		return err
 	}
 	if s.id.Seal.Phase == seal.Pending {
 		if err := s.freeze(); err != nil {

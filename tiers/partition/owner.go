@@ -203,6 +203,7 @@ type Owner struct {
 	appendBudget     *semaphore.Weighted  // bytes of appends in progress
 	appendBudgetSize int64
 	cleaning         *semaphore.Weighted // held by a compaction pass or a step of an erasure
+	transactions     *openTransactions
 
 	// Channels to the loop. mail and successors are unbuffered. A queued append can be withdrawn
 	// until the loop claims it.

@@ -44,7 +44,7 @@ func withPolicy(t *testing.T, n int, p *goPolicy, change func(*Retention)) (*wor
 	t.Helper()
 	clock := new(time.Time)
 	w := clocked(t, clock, keep(func(r *Retention) {
-		r.Policy, r.Envelope.Percent = Policy{"sha256:1", "{}"}, 100
+		r.Policy, r.Envelope.Percent = Policy{Module: "sha256:1", Settings: "{}"}, 100
 		change(r)
 	}))
 	w.tweak = func(d *Deps) {
@@ -132,7 +132,7 @@ func TestPolicyProbation(t *testing.T) {
 // TestShadowPolicy: a shadow policy is only compared with the active one, also during probation.
 func TestShadowPolicy(t *testing.T) {
 	p := goPolicy(greedy)
-	_, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Shadow = Policy{"sha256:shadow", "{}"} })
+	_, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Shadow = Policy{Module: "sha256:shadow", Settings: "{}"} })
 	d.s.policy.passes = probation - 1
 	d.mustRetain()
 	if x := d.s.policy.shadow; x.Passes != 1 || x.Differs != 1 || len(x.Last) != 3 || x.Last[1] != (Difference{2, plugins.Expire, plugins.Keep}) {
@@ -459,7 +459,7 @@ func TestPolicyOfAQuietTopic(t *testing.T) {
 // TestProtectedGroups: what a group has still to read does not expire, by limits or by a
 // policy; one that has committed nothing has read nothing.
 func TestProtectedGroups(t *testing.T) {
-	for _, policy := range []Policy{{}, {"sha256:1", "{}"}} {
+	for _, policy := range []Policy{{}, {Module: "sha256:1", Settings: "{}"}} {
 		p := goPolicy(greedy)
 		w, d, _ := withPolicy(t, 4, &p, func(r *Retention) {
 			r.Policy, r.Groups, r.Total.Age, r.Local.Age = policy, "fast,slow", time.Minute, time.Minute
@@ -516,7 +516,7 @@ func TestProtectedGroupsAreNotKnown(t *testing.T) {
 
 // TestLegalHold: neither limits, nor a policy, nor a client can delete records.
 func TestLegalHold(t *testing.T) {
-	for _, policy := range []Policy{{}, {"sha256:1", "{}"}} {
+	for _, policy := range []Policy{{}, {Module: "sha256:1", Settings: "{}"}} {
 		p := goPolicy(greedy)
 		w, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Policy, r.LegalHold, r.Total.Age, r.Total.Bytes = policy, true, time.Minute, 0 })
 		d.mustRetain()

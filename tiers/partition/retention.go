@@ -292,7 +292,8 @@ func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.Pa
 			Floor: a.Start, LogEnd: a.End, Copying: s.uploader.currentBase(), Limits: total, Suspended: !s.catalog.Complete(),
 			Switched: a.Sealed,
 		},
-		HighWatermark: m.HighWatermark, RemoteEnd: s.evictableEnd(m), Copied: s.tiered(), Local: onDisk,
+		HighWatermark: m.LastStable, // the records of an open transaction do not expire
+		RemoteEnd:     s.evictableEnd(m), Copied: s.tiered(), Local: onDisk,
 	})
 }
 

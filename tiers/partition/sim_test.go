@@ -114,7 +114,7 @@ func (s *sim) withPolicy(w *world, seed uint64) {
 		return ds, nil
 	})
 	w.tweak = func(d *Deps) { d.Policies, d.RetainEvery = p, 5*time.Second }
-	w.config.Retention.Policy, w.config.Retention.Groups = Policy{"sha256:1", "{}"}, "slow"
+	w.config.Retention.Policy, w.config.Retention.Groups = Policy{Module: "sha256:1", Settings: "{}"}, "slow"
 	w.config.Retention.Envelope.Percent, w.config.Retention.Envelope.Grace = 100, simGrace
 	w.rows.next["slow"] = 0
 }

@@ -35,6 +35,8 @@ type environment struct {
 	buffers  *local.Buffers
 	damage   *repair.Log
 	progress *replication.Tracker // of the followers
+
+	transactions *openTransactions
 }
 
 // state is the mutable state of a partition in one leader epoch. Only the loop goroutine
@@ -136,7 +138,7 @@ func (s *state) marks() tiers.Watermarks {
 	}
 	s.committed = min(max(s.committed, s.agreed(safe), w.LogStart), w.LogEnd)
 	w.HighWatermark = s.committed
-	w.LastStable = max(w.LogStart, min(w.HighWatermark, s.local.FirstUndecided()))
+	w.LastStable = max(w.LogStart, s.local.LastStable(w.HighWatermark))
 	w.RemoteEnd = min(s.covered(w), max(w.LastStable, w.LogStart))
 	return w
 }

@@ -25,16 +25,12 @@ func errPending(op, place string) error {
 // manages reports whether this owner uploads, expires and deletes the partition's segments.
 func (s *state) manages() bool { return s.id.Leads() && s.id.Seal.Phase != seal.Pending }
 
-// freeze ends the classic log of a pending leader. It aborts open transactions, and rolls so that
-// the log is durable and no segment spans the seal (SEAL-P6).
+// freeze ends the classic log of a pending leader. It rolls, so that the log is durable and no
+// segment spans the seal (SEAL-P6). A partition becomes pending only while no transaction lists it,
+// so any transaction that is still open has lost its marker.
 func (s *state) freeze() error {
-	markers, err := s.local.Producers().AbortMarkers(s.now())
-	if err != nil {
-		return err
-	}
-	for _, marker := range markers {
-		batch.Stamp(marker, s.local.LogEnd(), s.id.Epoch)
-		if err := s.appendStamped(marker); err != nil {
+	for _, p := range s.local.Producers().Open() {
+		if err := s.endOrphan(p); err != nil {
 			return err
 		}
 	}

@@ -60,7 +60,7 @@ func Run(t *testing.T, e Engine) {
 		"K7Rewrites": testRewrites, "SegmentsVersion": testSegmentsVersion, "ScanState": testScanState,
 		"Slots": testSlots, "SlotFence": testSlotFence,
 		"Users": testUsers, "UserRefusals": testUserRejections, "Secret": testSecret,
-		"FormatLevel": testFormatLevel,
+		"FormatLevel": testFormatLevel, "Transactions": testTransactions,
 	} {
 		t.Run(name, func(t *testing.T) { test(open(t, e)) })
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -25,7 +26,12 @@ func (w *walIndex) after(seq int64) [][]byte {
 // SwitchTopic applies edit to a topic's configs and partitions.
 func (s *Store) SwitchTopic(ctx context.Context, ses control.Session, id tiers.TopicID, edit func(*control.Topic) error) (control.Topic, error) {
 	return s.edit(ctx, "switch topic", ses, id, func(t *control.Topic) (bool, error) {
+		before := t.Clone()
 		resealed, err := t.Edit(edit)
+		if err == nil {
+			active := func() ([]txnstate.Row, error) { return s.transactionRows(txnstate.InProgress) }
+			err = txnstate.CheckSwitch(before, *t, active)
+		}
 		for _, p := range resealed {
 			for k, c := range s.offsets {
 				if k.partition == (tiers.PartitionID{Topic: id, Index: p.Index}) && c.Offset > p.Seal.Offset {

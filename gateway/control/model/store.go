@@ -60,6 +60,9 @@ type database struct {
 
 	documents       map[documentKey]control.Document
 	documentVersion int64
+
+	transactions map[string][]byte // encoded rows
+	drains       map[tiers.TopicID]time.Time
 }
 
 type offsetKey struct {
@@ -96,6 +99,9 @@ func New(o Options) *Store {
 		users:    map[string]control.User{},
 
 		documents: map[documentKey]control.Document{},
+
+		transactions: map[string][]byte{},
+		drains:       map[tiers.TopicID]time.Time{},
 	}}
 }
 

@@ -18,7 +18,7 @@ const minServer = 14_00_00
 
 // migrations returns the scripts that lead to schema version 1, 2 and so on. A released script is
 // never changed.
-func migrations() []string { return []string{schema1, schema2} }
+func migrations() []string { return []string{schema1, schema2 + transactionsTable} }
 
 // levelMigrations lists the migrations that lock out older releases, by the format level that
 // allows them. All other migrations run while nodes of those releases use the database.
@@ -78,6 +78,11 @@ CREATE TABLE users (
 CREATE TABLE slots (slot bigint PRIMARY KEY, holder bigint NOT NULL, epoch bigint NOT NULL);
 CREATE TABLE wal (seq bigint PRIMARY KEY, checkpoint bigint NOT NULL, body bytea NOT NULL);
 CREATE TABLE documents (kind bytea, key bytea, version bigint NOT NULL, body bytea NOT NULL, PRIMARY KEY (kind, key));
+`
+
+const transactionsTable = `
+CREATE TABLE transactions (id bytea PRIMARY KEY, activity bigint NOT NULL, updated_at bigint NOT NULL, body bytea NOT NULL);
+CREATE INDEX ON transactions (id) WHERE activity > 0;
 `
 
 // migrate brings the schema to the newest version in one transaction. Nodes that start together

@@ -165,7 +165,7 @@ func migrationUnderOldNodes(t *testing.T, pg *pgsrv.Server) {
 	t.Helper()
 	ctx := t.Context()
 	old := open(t, pg.URL("upgrade"), Options{})
-	must(old.pool.Exec(ctx, `DROP FUNCTION stamp_partition CASCADE; ALTER TABLE partitions DROP COLUMN segments_version;
+	must(old.pool.Exec(ctx, `DROP FUNCTION stamp_partition CASCADE; ALTER TABLE partitions DROP COLUMN segments_version; DROP TABLE transactions;
 		UPDATE schema_version SET version = 1`))
 	ses := must(old.OpenSession(ctx, 1))
 	p := tiers.PartitionID{Topic: must(old.CreateTopic(ctx, ses, control.NewTopic{Name: "t", Partitions: 1})).ID}

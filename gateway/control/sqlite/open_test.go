@@ -236,7 +236,7 @@ func TestVersion1IsBroughtUpToDate(t *testing.T) {
 		t.Fatal(err)
 	}
 	// What version 1 raised is in the row alone.
-	alter(t, fs, "ALTER TABLE partitions DROP COLUMN first_epoch; ALTER TABLE partitions DROP COLUMN replicas; ALTER TABLE partitions DROP COLUMN in_sync; ALTER TABLE nodes DROP COLUMN info; DROP TABLE groups; DROP TABLE users; DROP TABLE slots; DROP TABLE wal; DROP TABLE documents; ALTER TABLE partitions DROP COLUMN seal; ALTER TABLE partitions DROP COLUMN placement; ALTER TABLE segments DROP COLUMN generation; DELETE FROM meta WHERE key = 'secret'; UPDATE partitions SET log_start = 5 WHERE idx = 1; UPDATE meta SET value = 1 WHERE key IN ('version', 'min_reader')")
+	alter(t, fs, "ALTER TABLE partitions DROP COLUMN first_epoch; ALTER TABLE partitions DROP COLUMN replicas; ALTER TABLE partitions DROP COLUMN in_sync; ALTER TABLE nodes DROP COLUMN info; DROP TABLE groups; DROP TABLE users; DROP TABLE slots; DROP TABLE wal; DROP TABLE documents; DROP TABLE transactions; ALTER TABLE partitions DROP COLUMN seal; ALTER TABLE partitions DROP COLUMN placement; ALTER TABLE segments DROP COLUMN generation; DELETE FROM meta WHERE key = 'secret'; UPDATE partitions SET log_start = 5 WHERE idx = 1; UPDATE meta SET value = 1 WHERE key IN ('version', 'min_reader')")
 	if s, err = Open(fs, testPath, Options{}); err != nil {
 		t.Fatal(err)
 	}

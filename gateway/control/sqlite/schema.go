@@ -44,8 +44,8 @@ func migrations() []migration {
 		{version: 7, minReader: 7, sql: schema7},
 		// An older binary would omit documents from its snapshots.
 		{version: 8, minReader: 8, sql: schema8},
-		// The tables are unchanged, but the meta table may have a format level.
-		{version: 9, minReader: 8},
+		// The meta table may have a format level. The new table stays empty below level 2.
+		{version: 9, minReader: 8, sql: schema9},
 	}
 }
 
@@ -192,6 +192,16 @@ CREATE TABLE documents (
 	body    BLOB NOT NULL,
 	PRIMARY KEY (kind, key)
 ) STRICT;
+`
+
+const schema9 = `
+CREATE TABLE transactions (
+	id         BLOB PRIMARY KEY,
+	activity   INTEGER NOT NULL,
+	updated_at INTEGER NOT NULL,
+	body       BLOB NOT NULL
+) STRICT;
+CREATE INDEX transactions_active ON transactions (id) WHERE activity > 0;
 `
 
 // Keys of the meta table that describe the schema. Package sqlstore owns the other keys.

@@ -24,7 +24,7 @@ type (
 // Any matches every value of an enumeration in a Filter.
 const Any = 1
 
-// Resource types. ACLs for the last three are stored but have no effect.
+// Resource types. ACLs for the last two are stored but have no effect.
 const (
 	Topic ResourceType = iota + 2
 	Group

@@ -27,6 +27,8 @@ const (
 	NumberedWAL Level = 2
 	// NearbyReads allows the messages with which a node serves clients for another node's partitions.
 	NearbyReads Level = 2
+	// Transactions allows transactional producers.
+	Transactions Level = 2
 
 	// Newest is the highest level that this release supports.
 	Newest = SnapshotParts

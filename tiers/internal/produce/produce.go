@@ -19,6 +19,7 @@ type Rules struct {
 	TimestampBefore, TimestampAfter       time.Duration
 	LogAppendTime, Keyed                  bool
 	Compression                           batch.Compression
+	Transactional                         bool // the coordinator will end the batch's transaction
 }
 
 // Check validates the batch *b, replaces it with the batch to store, and returns that batch's header.
@@ -76,10 +77,9 @@ func (c Rules) checkHeader(b []byte, allowZstd bool) (batch.Header, error) {
 	switch {
 	case h.Codec() == batch.Zstd && !allowZstd:
 		return h, tiers.E(tiers.UnsupportedCompression, "append", c.Place, "zstd compression requires Produce version 7 or later (KIP-110)")
-	case h.Transactional():
-		// Without a transaction coordinator no marker would be written, and the last stable
-		// offset and uploads would stall here.
-		return h, tiers.E(tiers.InvalidRequest, "append", c.Place, "transactional batches are not supported")
+	case h.Transactional() && !c.Transactional:
+		return h, tiers.E(tiers.InvalidRequest, "append", c.Place,
+			"a transactional batch needs a transactional ID and a topic that is not object-first")
 	case h.LogAppendTime():
 		return h, tiers.E(tiers.InvalidTimestamp, "append", c.Place, "producers may not set the LogAppendTime timestamp type: set message.timestamp.type on the topic")
 	}

@@ -16,10 +16,13 @@ import (
 // transaction indexes of the remote segments from that offset on, until an entry's last stable
 // offset reaches end, and then those on disk. It skips segments whose row shows no aborted
 // transactions.
+//
+// A segment that holds the range also has the outcomes of the transactions that are open at its
+// end. They keep its aborted records hidden if the segment with the markers is lost.
 func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	var found []local.AbortedTxn
-	for p := range v.Index.Pieces(from, min(v.LocalReadStart(), v.LastStable), v.Readable()) {
-		if !p.Segment.HasAborted {
+	for p := range v.Index.Pieces(from, v.LocalReadStart(), v.Readable()) {
+		if !p.Segment.HasAborted && p.From >= end {
 			continue
 		}
 		s, err := rd.OpenSegment(ctx, p.Segment)
@@ -31,6 +34,10 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 			return nil, tiers.E(tiers.CorruptMessage, "read", remote.MetaKey(p.Segment), "%w", err)
 		}
 		found = append(found, txns...)
+		if p.From < end {
+			startsLater := func(t local.AbortedTxn) bool { return t.First >= end }
+			found = append(found, slices.DeleteFunc(local.AbortedLater(s.meta.Producers), startsLater)...)
+		}
 		if complete {
 			return mergeAborted(found, nil), nil
 		}
@@ -69,13 +76,16 @@ func abortedIn(ix []byte, from, end tiers.Offset) (txns []local.AbortedTxn, comp
 }
 
 func compareAborted(a, b local.AbortedTxn) int {
-	return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Last, b.Last), cmp.Compare(a.ProducerID, b.ProducerID))
+	return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.ProducerID, b.ProducerID),
+		cmp.Compare(b.LastStable, a.LastStable)) // an entry of an index precedes the outcome in a snapshot
 }
 
 // mergeAborted merges the aborted transactions of both tiers, without duplicates and ordered by
 // first offset (R16).
-func mergeAborted(remote, local []local.AbortedTxn) []local.AbortedTxn {
-	all := slices.Concat(remote, local)
+func mergeAborted(uploaded, onDisk []local.AbortedTxn) []local.AbortedTxn {
+	all := slices.Concat(uploaded, onDisk)
 	slices.SortFunc(all, compareAborted)
-	return slices.Compact(all)
+	return slices.CompactFunc(all, func(a, b local.AbortedTxn) bool {
+		return a.First == b.First && a.ProducerID == b.ProducerID
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -23,11 +24,20 @@ type segmentRecords struct {
 	offsets   local.Range
 	lineage   tiers.Lineage
 	truncated bool // the offsets after the last batch are lost, not compacted away
+
+	aborted []local.AbortedTxn // the segment's transaction index
+	indexed bool               // aborted is known
 }
 
 func localRecords(f *view.Files, o tiers.Offset, lineage tiers.Lineage) segmentRecords {
 	seg, r := f.Holding(o)
-	return segmentRecords{ReaderAt: r, size: seg.Size, offsets: local.Range{From: seg.Base, To: seg.Next}, lineage: lineage, truncated: f.Incomplete(o)}
+	aborted, err := f.Aborted(seg.Base, seg.Next)
+	aborted = slices.DeleteFunc(aborted, func(a local.AbortedTxn) bool { return a.Last >= seg.Next })
+	slices.SortFunc(aborted, func(a, b local.AbortedTxn) int { return cmp.Compare(a.Last, b.Last) })
+	return segmentRecords{
+		ReaderAt: r, size: seg.Size, offsets: local.Range{From: seg.Base, To: seg.Next}, lineage: lineage,
+		truncated: f.Incomplete(o), aborted: aborted, indexed: err == nil,
+	}
 }
 
 // salvaged is the result of a scan.
@@ -49,31 +59,56 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 	if write == nil {
 		write = func([]byte) error { return nil }
 	}
-	next := r.offsets.From
+	next, writers := r.offsets.From, map[int64]batch.Header{}
 	lost := func(l local.Range) error {
 		if out.changed, next = true, l.To; l.From == l.To {
 			return nil
 		}
 		out.lost = append(out.lost, l)
-		for _, e := range upload.SplitGap(r.lineage, l.From, l.To) {
-			if err := write(e.Batch()); err != nil {
-				return err
-			}
-		}
-		return nil
+		return r.fill(l, writers, write)
 	}
 	err = local.Salvage(r, r.size, r.offsets, func(h batch.Header, b []byte) error {
 		if e := r.lineage.EpochFor(h.BaseOffset); e != tiers.NoEpoch && e != h.LeaderEpoch { // the CRC does not cover it
 			batch.Stamp(b, h.BaseOffset, e)
 			out.changed = true
 		}
-		next = h.Next()
+		if next = h.Next(); h.Transactional() {
+			writers[h.ProducerID] = h
+		}
 		return cmp.Or(ctx.Err(), write(b))
 	}, lost)
 	if err == nil && r.truncated {
 		err = lost(local.Range{From: next, To: r.offsets.To})
 	}
 	return out, err
+}
+
+// fill writes empty batches for lost offsets. It restores the abort markers among them, because a
+// consumer skips a producer's records up to that marker. last has each producer's preceding batch.
+func (r segmentRecords) fill(lost local.Range, last map[int64]batch.Header, write func([]byte) error) error {
+	skipTo := func(end tiers.Offset) (err error) {
+		for _, e := range upload.SplitGap(r.lineage, lost.From, end) {
+			err = cmp.Or(err, write(e.Batch()))
+		}
+		return err
+	}
+	for _, a := range r.aborted {
+		if a.Last < lost.From || a.Last >= lost.To {
+			continue
+		}
+		h := last[a.ProducerID]
+		m := local.Marker{ProducerID: a.ProducerID, Epoch: h.ProducerEpoch, CoordinatorEpoch: -1}
+		b, err := m.Batch(time.UnixMilli(h.MaxTimestamp))
+		if err != nil {
+			return err
+		}
+		batch.Stamp(b, a.Last, r.lineage.EpochFor(a.Last))
+		if err := cmp.Or(skipTo(a.Last), write(b)); err != nil {
+			return err
+		}
+		lost.From = a.Last + 1
+	}
+	return skipTo(lost.To)
 }
 
 // rewrite writes the result of salvage to temporary files and passes them to install. It fails if
@@ -86,8 +121,9 @@ func (r segmentRecords) rewrite(ctx context.Context, v *view.View, id tiers.Segm
 	}
 	defer out.Close()
 	again, err := r.salvage(ctx, func(b []byte) error {
-		if h, _ := batch.Parse(b); h.Transactional() {
-			return tiers.E(tiers.InvalidRequest, op, "", "a segment with transactional records cannot be repaired")
+		if h, _ := batch.Parse(b); h.Transactional() && !r.indexed {
+			return tiers.E(tiers.InvalidRequest, op, "",
+				"the segment has aborted transactions and has lost its metadata: run `strandline rebuild --in-place`")
 		}
 		return out.Append(b)
 	})
@@ -97,7 +133,7 @@ func (r segmentRecords) rewrite(ctx context.Context, v *view.View, id tiers.Segm
 	if !slices.Equal(again.lost, scanned.lost) {
 		return tiers.E(tiers.StorageFailed, op, "", "two reads of the segment returned different bytes; try again")
 	}
-	f, err := out.Finish(nil)
+	f, err := out.Finish(r.aborted)
 	if err != nil {
 		return err
 	}

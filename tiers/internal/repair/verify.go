@@ -287,7 +287,16 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 	if err != nil && !errors.Is(err, remote.ErrNotFound) && !errors.Is(err, remote.ErrChecksum) {
 		return err
 	}
-	r := segmentRecords{upload.ObjectReader(ctx, bucket, row), object.Size, offsets, v.Lineage, object.Size < row.Size}
+	r := segmentRecords{
+		ReaderAt: upload.ObjectReader(ctx, bucket, row), size: object.Size, offsets: offsets, lineage: v.Lineage,
+		truncated: object.Size < row.Size, indexed: !row.HasAborted,
+	}
+	if row.HasAborted {
+		if meta, err := p.Cache.Meta(ctx, row); err == nil {
+			r.aborted, err = local.DecodeTxnIndex(meta.TxnIndex)
+			r.indexed = err == nil
+		}
+	}
 	found, err := r.salvage(ctx, nil)
 	if err != nil {
 		return err

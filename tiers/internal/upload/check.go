@@ -88,22 +88,18 @@ func ObjectReader(ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment)
 }
 
 // Scan derives segment metadata from the records object. See partition.ScanRecords.
-func Scan(ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, each func(batch.Header)) (*remote.SegmentMeta, error) {
-	transactional := false
+func Scan(ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, producers *local.Producers, each func(batch.Header)) (*remote.SegmentMeta, error) {
 	seg.Epochs = nil
-	f, err := local.IndexRecords(ObjectReader(ctx, b, seg), seg.Size, seg.Base, func(h batch.Header) {
+	f, err := producers.IndexRecords(ObjectReader(ctx, b, seg), seg.Size, seg.Base, func(h batch.Header) {
 		if len(seg.Epochs) == 0 || h.LeaderEpoch != seg.Epochs.Last() {
 			seg.Epochs = append(seg.Epochs, tiers.EpochStart{Epoch: h.LeaderEpoch, Start: h.BaseOffset})
 		}
-		transactional = transactional || h.Transactional()
 		each(h)
 	})
 	if err != nil {
 		return nil, err
 	}
 	switch {
-	case transactional:
-		return nil, tiers.E(tiers.CorruptMessage, "scan records", remote.SegmentKey(seg), "cannot rebuild the segment metadata: the segment object has transactional batches")
 	case len(seg.Epochs) == 0:
 		return nil, tiers.E(tiers.CorruptMessage, "scan records", remote.SegmentKey(seg), "cannot rebuild the segment metadata: the segment object has no batch with a leader epoch")
 	case seg.Epochs.Valid() != nil:
@@ -114,6 +110,9 @@ func Scan(ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, each fu
 	if err != nil {
 		return nil, err
 	}
-	seg.CRC32C = sums.whole
-	return &remote.SegmentMeta{Segment: seg, ChunkCRC: sums.chunks, ChunkTimes: sums.times, OffsetIndex: f.OffsetIndex, TimeIndex: f.TimeIndex}, nil
+	seg.CRC32C, seg.HasAborted = sums.whole, len(f.TxnIndex) > 0
+	return &remote.SegmentMeta{
+		Segment: seg, ChunkCRC: sums.chunks, ChunkTimes: sums.times,
+		OffsetIndex: f.OffsetIndex, TimeIndex: f.TimeIndex, TxnIndex: f.TxnIndex,
+	}, nil
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -16,7 +17,12 @@ var _ control.SealStore = (*Store)(nil)
 // SwitchTopic applies edit to a topic's configs and partitions.
 func (s *Store) SwitchTopic(ctx context.Context, ses control.Session, id tiers.TopicID, edit func(*control.Topic) error) (control.Topic, error) {
 	return s.updateTopic(ctx, "switch topic", ses, id, func(tx txn, t *control.Topic) (bool, error) {
+		before := t.Clone()
 		resealed, err := t.Edit(edit)
+		if err == nil {
+			active := func() ([]txnstate.Row, error) { return readTransactions(tx, txnstate.InProgress) }
+			err = txnstate.CheckSwitch(before, *t, active)
+		}
 		if err != nil {
 			return false, err
 		}

@@ -1,0 +1,169 @@
+package sqlstore
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+var _ txnstate.Store = (*Store)(nil)
+
+// UpdateTransaction applies edit to the row of a transactional ID.
+func (s *Store) UpdateTransaction(
+	ctx context.Context, ses control.Session, id string, edit txnstate.Edit,
+) (txnstate.Row, error) {
+	const op = "update transaction"
+	var u txnstate.Update
+	err := s.writeRows(ctx, op, "transactions", []string{id}, func(tx txn) error {
+		if err := checkSession(tx, op, ses); err != nil {
+			return err
+		}
+		body, err := readTransaction(tx, id)
+		if err != nil {
+			return err
+		}
+		if u, err = txnstate.Apply(id, body, tables{tx, op, ses}, edit, s.o.Now()); err != nil || u.Body == nil {
+			return err
+		}
+		for _, c := range u.Offsets {
+			if err := insertOffset(tx, c); err != nil {
+				return err
+			}
+		}
+		return tx.Exec(upsert("transactions", "id", "id, activity, updated_at, body"),
+			[]byte(id), int64(u.Row.Activity()), u.Row.UpdatedMs, u.Body)
+	})
+	return u.Row, err
+}
+
+func readTransaction(tx txn, id string) (body []byte, err error) {
+	_, err = tx.one("SELECT body FROM transactions WHERE id = $1", []any{[]byte(id)}, func(row Row) error {
+		body = bytes.Clone(row.Bytes(0))
+		return nil
+	})
+	return body, err
+}
+
+// Transaction returns the row of a transactional ID.
+func (s *Store) Transaction(ctx context.Context, id string) (r txnstate.Row, err error) {
+	err = s.read(ctx, "read transaction", func(tx txn) error {
+		body, err := readTransaction(tx, id)
+		if err == nil {
+			r, err = txnstate.Decode(id, body)
+		}
+		return err
+	})
+	return r, err
+}
+
+// Transactions returns the rows that have at least the given activity.
+func (s *Store) Transactions(ctx context.Context, least txnstate.Activity) (out []txnstate.Row, err error) {
+	err = s.read(ctx, "list transactions", func(tx txn) (err error) {
+		out, err = readTransactions(tx, least)
+		return err
+	})
+	return out, err
+}
+
+func readTransactions(tx txn, least txnstate.Activity) (out []txnstate.Row, err error) {
+	where := "" // the condition of the partial index must be literal
+	if least > txnstate.Idle {
+		where = fmt.Sprintf("WHERE activity > 0 AND activity >= %d", least)
+	}
+	err = tx.Query("SELECT id, body FROM transactions "+where+" ORDER BY id", nil, func(row Row) error {
+		r, err := txnstate.Decode(string(row.Bytes(0)), row.Bytes(1))
+		out = append(out, r)
+		return err
+	})
+	return out, err
+}
+
+// ExpireTransactions deletes the idle rows that last changed before a time.
+func (s *Store) ExpireTransactions(ctx context.Context, ses control.Session, before time.Time) (left int64, err error) {
+	const op = "expire transactional IDs"
+	err = s.writeRows(ctx, op, "transactions", []string{""}, func(tx txn) (err error) {
+		if err := checkSession(tx, op, ses); err != nil {
+			return err
+		}
+		if err := tx.Exec("DELETE FROM transactions WHERE activity = 0 AND updated_at < $1", before.UnixMilli()); err != nil {
+			return err
+		}
+		left, err = tx.number("SELECT count(*) FROM transactions")
+		return err
+	})
+	return left, err
+}
+
+// drainKey is the key in the meta table that holds the end of a topic's drain.
+func drainKey(topic tiers.TopicID) string { return "drain/" + topic.Hex() }
+
+// DrainTopic keeps new transactions out of a topic until a time.
+func (s *Store) DrainTopic(ctx context.Context, ses control.Session, topic tiers.TopicID, until time.Time) error {
+	const op = "drain topic"
+	return s.write(ctx, op, func(tx txn) error {
+		if err := checkSession(tx, op, ses); err != nil {
+			return err
+		}
+		if until.IsZero() {
+			return tx.Exec("DELETE FROM meta WHERE key = $1", drainKey(topic))
+		}
+		return raiseMeta(tx, drainKey(topic), until.UnixMilli())
+	})
+}
+
+// tables implements txnstate.Tables. The shared metadata lock keeps topics and slots unchanged.
+type tables struct {
+	tx  txn
+	op  string
+	ses control.Session
+}
+
+// Partitions reads one range of rows for each topic.
+func (t tables) Partitions(ids []tiers.PartitionID) (map[tiers.PartitionID]control.Partition, error) {
+	const query = "SELECT idx, gen, epoch, first_epoch, seal FROM partitions WHERE topic = $1 AND idx BETWEEN $2 AND $3"
+	out, indexes := map[tiers.PartitionID]control.Partition{}, map[tiers.TopicID][]int64{}
+	for _, id := range ids {
+		indexes[id.Topic] = append(indexes[id.Topic], int64(id.Index))
+	}
+	for topic, some := range indexes {
+		err := t.tx.Query(query, []any{topic[:], slices.Min(some), slices.Max(some)}, func(row Row) error {
+			r := reader{b: row.Bytes(4)}
+			p := control.Partition{
+				Index: int32(row.Int(0)), Gen: tiers.HistoryGen(row.Int(1)), Epoch: tiers.LeaderEpoch(row.Int(2)),
+				FirstEpoch: tiers.LeaderEpoch(row.Int(3)), Seal: r.seal(),
+			}
+			if out[tiers.PartitionID{Topic: topic, Index: p.Index}] = p; r.err != nil {
+				return corruptRow("partitions", r.err)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+func (t tables) DrainsUntil(topic tiers.TopicID) (time.Time, error) {
+	ms, err := metaOrZero(t.tx, drainKey(topic))
+	return time.UnixMilli(ms), err
+}
+
+func (t tables) Offsets(group string) (out []control.OffsetCommit, err error) {
+	if err := t.tx.Lock(Exclusive, "groups", group); err != nil {
+		return nil, err
+	}
+	err = t.tx.Query("SELECT "+offsetColumns+fromCurrentOffsets+"WHERE o.group_id = $1", []any{group}, func(row Row) error {
+		out = append(out, scanOffset(row))
+		return nil
+	})
+	return out, err
+}
+
+func (t tables) CheckSlot(name string) error { return checkSlot(t.tx, t.op, t.ses, name) }

@@ -1,0 +1,22 @@
+// Package transactions coordinates Kafka transactions. docs/TRANSACTIONS.md describes them for users.
+//
+// One database commit decides a transaction and stores its group offsets. Markers then carry the
+// decision to the partitions. The coordinator keeps no state of its own: every request locks the row
+// of its transactional ID and applies a transition of package txnstate. Partition leaders and group
+// coordinators therefore use the database directly, and a new coordinator has nothing to load.
+//
+// The coordinator of an ID is the node that holds the ID's slot, as for a group. It serves the
+// producer's requests, enforces the timeout and resumes the delivery of markers.
+//
+// # Rules
+//
+//   - X1: A batch is appended only while its transaction lists the partition and has no marker there.
+//   - X2: A marker ends only its own transaction, however often and however late it arrives.
+//   - X3: EndTxn succeeds only after every participant has replicated the marker.
+//   - X4: The last stable offset passes a transaction only once its marker is below the high
+//     watermark.
+//   - X5: A group's offsets are not stable while a transaction that has staged them is active.
+//   - X6: No transaction spans a seal.
+//   - X7: A transaction that has lost its marker is ended by the partition's leader: with the outcome
+//     in the bucket if there is one, and otherwise with an abort. It never joins a later transaction.
+package transactions

@@ -1,0 +1,114 @@
+package transactions
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// The requests of operators. Any node serves them.
+
+// List returns the rows of all transactional IDs, or only of those with an active transaction.
+func (c *Coordinator) List(ctx context.Context, onlyActive bool) ([]txnstate.Row, error) {
+	if onlyActive {
+		return c.o.Store.Transactions(ctx, txnstate.InProgress)
+	}
+	return c.o.Store.Transactions(ctx, txnstate.Idle)
+}
+
+// Describe returns the row of a transactional ID.
+func (c *Coordinator) Describe(ctx context.Context, id string) (txnstate.Row, error) {
+	if err := txnstate.CheckID(id); err != nil {
+		return txnstate.Row{}, err
+	}
+	row, err := c.o.Store.Transaction(ctx, id)
+	if err == nil && row.State == "" {
+		err = tiers.E(tiers.TransactionalIDNotFound, "find transaction", id, "there is no such transactional ID")
+	}
+	return row, err
+}
+
+// Abort aborts the transaction that seen describes in all its partitions, and fences its producer.
+func (c *Coordinator) Abort(ctx context.Context, seen txnstate.Row) error {
+	row, err := c.abort(ctx, seen, "an operator requested it")
+	switch {
+	case err != nil:
+		return err
+	case !seen.State.Active() || row.Serial != seen.Serial || row.State.Committed() || row.State == txnstate.Empty:
+		return tiers.E(tiers.InvalidTxnState, "abort transaction", seen.ID,
+			"the transaction has already ended, and the ID is in state %s", row.State)
+	}
+	return c.await(ctx, row)
+}
+
+// AbortIn aborts the whole transaction that a producer has open in a partition that this node leads.
+func (c *Coordinator) AbortIn(ctx context.Context, tp tiers.TopicPartition, p txnstate.Producer) error {
+	o, err := c.o.Broker.Owner(tp.Topic, tp.Partition)
+	if err != nil {
+		return err
+	}
+	open, err := o.Producers(ctx, true)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(open, func(s partition.ProducerState) bool { return s.ID == p.ID })
+	switch {
+	case i < 0:
+		return nil
+	case open[i].Epoch != p.Epoch:
+		return tiers.E(tiers.InvalidProducerEpoch, "abort transaction", tp.String(),
+			"the open transaction of producer %d has epoch %d, not %d", p.ID, open[i].Epoch, p.Epoch)
+	}
+	rows, err := c.List(ctx, true)
+	if err != nil {
+		return err
+	}
+	if row, listed := listing(rows, p.ID, o.Identity().ID); listed {
+		return c.Abort(ctx, row)
+	}
+	return c.endOrphans(ctx, []suspect{{o, open[i]}}, nil)
+}
+
+const (
+	// drainPoll is the interval at which a drain reads the transactions.
+	drainPoll = 50 * time.Millisecond
+	// drainGrace is how long a drain lasts after its aborts, if its node does not end it.
+	drainGrace = 30 * time.Second
+)
+
+// drain implements broker.Drain (X6). Transactions that have the topic may finish, and are aborted
+// in all their partitions if that takes longer than SwitchDrain.
+func (c *Coordinator) drain(ctx context.Context, topic tiers.TopicID) (release func(), err error) {
+	abortAt := c.o.Broker.Now().Add(c.o.SwitchDrain)
+	ctx, cancel := context.WithTimeout(ctx, c.o.SwitchDrain+drainGrace/2)
+	defer cancel()
+	release = func() {
+		ctx, cancel := context.WithTimeout(c.life, attemptTimeout)
+		defer cancel()
+		_ = c.o.Store.DrainTopic(ctx, c.o.Session, topic, time.Time{}) // the drain also ends by itself
+	}
+	for err = c.o.Store.DrainTopic(ctx, c.o.Session, topic, abortAt.Add(drainGrace)); err == nil; {
+		var rows []txnstate.Row
+		rows, err = c.List(ctx, true)
+		rows = slices.DeleteFunc(rows, func(r txnstate.Row) bool { return !r.Lists(topic) })
+		if err == nil && len(rows) == 0 {
+			return release, nil
+		}
+		for _, r := range rows {
+			if r.State == txnstate.Ongoing && !c.o.Broker.Now().Before(abortAt) {
+				_, failed := c.abort(ctx, r, "one of its topics is being switched to object-first storage")
+				err = cmp.Or(err, failed)
+			}
+		}
+		if err == nil && !sleep(ctx, drainPoll) {
+			err = tiers.E(tiers.TimedOut, "", "", "the transaction of %q is still in state %s", rows[0].ID, rows[0].State)
+		}
+	}
+	release()
+	return nil, err
+}

@@ -1,0 +1,201 @@
+package transactions
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// The background work: timeouts, interrupted deliveries, orphans and expiry.
+
+const (
+	busyInterval   = time.Second      // between passes while there are transactions
+	idleInterval   = 10 * time.Second // between passes otherwise
+	expiryInterval = 10 * time.Minute
+	passTimeout    = 10 * time.Second
+	// stallAge is the age at which a prepared transaction is reported.
+	stallAge = 30 * time.Second
+)
+
+// watcher is the state of the background loop.
+type watcher struct {
+	*Coordinator
+	held    map[*partition.Owner]tiers.Offset // last stable offsets that were held back in the last pass
+	expired time.Time                         // when IDs were last expired
+}
+
+func (c *Coordinator) watch() {
+	w := watcher{Coordinator: c, expired: c.o.Broker.Now()}
+	for failing := false; sleep(c.life, busyInterval); {
+		var busy bool
+		var err error
+		if c.inUse() && c.o.Broker.Fenced() == nil {
+			busy, err = w.pass()
+		}
+		if err != nil && !failing && c.life.Err() == nil {
+			c.o.Log.Warn("checking the open transactions failed and will be retried", "err", err)
+		}
+		if failing = err != nil; !busy && !failing {
+			c.idle()
+		}
+	}
+}
+
+// idle waits until a transaction begins on this node or the next pass is due.
+func (c *Coordinator) idle() {
+	t := time.NewTimer(idleInterval - busyInterval)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-c.wake:
+	case <-c.life.Done():
+	}
+}
+
+// pass does the work that is due, and reports whether there are transactions.
+func (w *watcher) pass() (busy bool, err error) {
+	ctx, cancel := context.WithTimeout(w.life, passTimeout)
+	defer cancel()
+	suspects := w.suspects(ctx) // before the rows; see endOrphans
+	rows, err := w.o.Store.Transactions(ctx, txnstate.InProgress)
+	if err != nil {
+		return true, err
+	}
+	err = errors.Join(w.endOrphans(ctx, suspects, rows), w.advance(ctx, rows))
+	if now := w.o.Broker.Now(); now.Sub(w.expired) >= min(expiryInterval, w.o.IDExpiry) {
+		left, failed := w.o.Store.ExpireTransactions(ctx, w.o.Session, now.Add(-w.o.IDExpiry))
+		if err = errors.Join(err, failed); failed == nil {
+			w.expired = now
+			w.ids.Store(left)
+		}
+	}
+	return len(rows)+len(w.held) > 0, err
+}
+
+// advance aborts this node's transactions that have timed out, and completes those that are prepared.
+func (c *Coordinator) advance(ctx context.Context, rows []txnstate.Row) (err error) {
+	now := c.o.Broker.Now()
+	var open, oldest int64
+	var stalled []string
+	for _, r := range rows {
+		if !c.Coordinates(r.ID) {
+			continue
+		}
+		open, oldest = open+1, max(oldest, now.UnixMilli()-r.StartedMs)
+		switch age := now.Sub(time.UnixMilli(r.UpdatedMs)); {
+		case r.TimedOut(now):
+			_, failed := c.abort(ctx, r, "it exceeded its timeout")
+			err = cmp.Or(err, failed)
+		case r.State.Prepared() && age >= busyInterval: // a newer one is normally complete by now
+			c.deliver(r)
+			if age >= stallAge {
+				stalled = append(stalled, fmt.Sprintf(
+					"the transaction of %q has been in state %s for %s, because a partition does not accept its marker",
+					r.ID, r.State, age.Round(time.Second)))
+			}
+		}
+	}
+	c.metrics.open.Set(float64(open))
+	c.metrics.oldest.Set(float64(oldest) / 1000)
+	c.stalled.Store(&stalled)
+	return err
+}
+
+// Stalled describes this node's transactions that are decided but cannot complete. They hold back
+// read_committed consumers and uploads. A nil Coordinator has none.
+func (c *Coordinator) Stalled() []string {
+	if c == nil {
+		return nil
+	}
+	return *cmp.Or(c.stalled.Load(), new([]string))
+}
+
+// abort aborts the transaction that seen describes, if it is still ongoing, and starts to deliver its
+// markers. It returns the current row.
+func (c *Coordinator) abort(ctx context.Context, seen txnstate.Row, reason string) (txnstate.Row, error) {
+	aborted := false
+	row, err := c.update(ctx, c.o.Session, seen.ID, func(r *txnstate.Row, _ txnstate.Tables, id txnstate.NewID) error {
+		if aborted = r.State == txnstate.Ongoing && r.Writer == seen.Writer && r.Serial == seen.Serial; !aborted {
+			return nil
+		}
+		return r.Abort(id)
+	})
+	if err == nil && aborted {
+		c.o.Log.Warn("aborted a transaction", "transactional_id", seen.ID, "reason", reason, "timeout_ms", seen.TimeoutMs)
+	}
+	if row.State.Prepared() {
+		c.deliver(row)
+	}
+	return row, err
+}
+
+// suspect is a transaction that is open in a partition that this node leads.
+type suspect struct {
+	owner    *partition.Owner
+	producer partition.ProducerState
+}
+
+// suspects returns the open transactions of the partitions whose last stable offset has not moved
+// since the previous pass.
+func (w *watcher) suspects(ctx context.Context) (out []suspect) {
+	held := map[*partition.Owner]tiers.Offset{}
+	for _, t := range w.o.Broker.Catalog().Topics() {
+		for _, p := range t.Partitions {
+			if p.Leader != w.o.Session.Node {
+				continue
+			}
+			o, err := w.o.Broker.OwnerByID(t.ID, p.Index)
+			if err != nil {
+				continue
+			}
+			if v := o.View(); v.LastStable < v.HighWatermark {
+				held[o] = v.LastStable
+			}
+		}
+	}
+	for o, stable := range held {
+		if before, ok := w.held[o]; ok && before == stable {
+			open, _ := o.Producers(ctx, true) // a partition that fails reports that itself
+			for _, p := range open {
+				out = append(out, suspect{o, p})
+			}
+		}
+	}
+	w.held = held
+	return out
+}
+
+// endOrphans ends the suspects that no row lists (X7). A row lists a partition from before the first
+// batch until after the marker. If rows was read after the suspects, a transaction that is still open
+// has therefore lost its marker.
+func (c *Coordinator) endOrphans(ctx context.Context, suspects []suspect, rows []txnstate.Row) (err error) {
+	for _, s := range suspects {
+		if _, listed := listing(rows, s.producer.ID, s.owner.Identity().ID); listed {
+			continue
+		}
+		ended, failed := s.owner.EndOrphan(ctx, s.producer)
+		if err = cmp.Or(err, failed); ended {
+			c.metrics.orphans.Inc()
+		}
+	}
+	return err
+}
+
+// listing returns the row in which a producer's transaction lists a partition.
+func listing(rows []txnstate.Row, producer int64, id tiers.PartitionID) (txnstate.Row, bool) {
+	for _, r := range rows {
+		if r.Writer.ID == producer && slices.ContainsFunc(r.Partitions, func(p txnstate.Participant) bool {
+			return p.ID() == id
+		}) {
+			return r, true
+		}
+	}
+	return txnstate.Row{}, false
+}

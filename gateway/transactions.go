@@ -1,0 +1,44 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/internal/transactions"
+)
+
+// TransactionsConfig holds the limits of Kafka transactions. Zero values select the defaults.
+type TransactionsConfig struct {
+	MaxTimeout  time.Duration
+	IDExpiry    time.Duration
+	SwitchDrain time.Duration
+}
+
+func (c *Config) transactionSettings() []setting {
+	const day = 24 * time.Hour
+	t := &c.Transactions
+	return []setting{
+		duration("transactions.max_timeout", &t.MaxTimeout, time.Millisecond, 24*day,
+			"Maximum transaction timeout that a producer may request, Kafka's transaction.max.timeout.ms."),
+		duration("transactions.id_expiry", &t.IDExpiry, time.Second, 3650*day,
+			"How long an unused transactional ID is kept, Kafka's transactional.id.expiration.ms."),
+		duration("transactions.switch_drain", &t.SwitchDrain, time.Millisecond, time.Hour,
+			"How long a switch to object-first waits for the topic's open transactions before it aborts them."),
+	}
+}
+
+// openTransactions starts the transaction coordinator, if the control plane supports one.
+func (n *Node) openTransactions(ctx context.Context) error {
+	store, ok := n.store.(transactions.Store)
+	if !ok {
+		return nil
+	}
+	t := n.c.Transactions
+	n.transactions = transactions.Open(ctx, transactions.Options{
+		Broker: n.broker, Groups: n.groups, Store: store, Session: n.session,
+		Log: n.d.Log.Named("transactions"), Registerer: n.d.Registry,
+		MaxTimeout: t.MaxTimeout, IDExpiry: t.IDExpiry, SwitchDrain: t.SwitchDrain,
+	})
+	n.onStop("stop the transaction coordinator", n.transactions.Close)
+	return nil
+}

@@ -1,0 +1,177 @@
+package local
+
+import (
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+)
+
+// Marker is a control batch that ends a transaction.
+type Marker struct {
+	ProducerID       int64
+	Epoch            int16
+	CoordinatorEpoch int32
+	Commit           bool
+}
+
+// Batch returns the marker as an unstamped batch.
+func (m Marker) Batch(at time.Time) ([]byte, error) {
+	// The key is version 0 and the type; the value is version 0 and the coordinator epoch.
+	record := batch.Record{
+		Timestamp: at.UnixMilli(), Key: make([]byte, 4),
+		Value: binary.BigEndian.AppendUint32(make([]byte, 2), uint32(m.CoordinatorEpoch)),
+	}
+	if m.Commit {
+		record.Key[3] = 1
+	}
+	return batch.Builder{
+		ProducerID: m.ProducerID, ProducerEpoch: m.Epoch, BaseSequence: noSequence, Transactional: true, Control: true,
+	}.Build([]batch.Record{record})
+}
+
+// ProducerState describes one producer of a partition.
+type ProducerState struct {
+	ID               int64
+	Epoch            int16
+	LastSequence     int32        // -1 if the epoch has no batch
+	LastTimestamp    int64        // of the last batch or marker
+	CoordinatorEpoch int32        // of the last marker, or -1
+	OpenFrom         tiers.Offset // first offset of the open transaction, or NoOffset
+	// Decided is set if the snapshot that the log started from has the outcome of the open
+	// transaction. Committed is that outcome.
+	Decided, Committed bool
+}
+
+// State returns the state of a producer. ok is false if the producer is unknown.
+func (p *Producers) State(id int64) (s ProducerState, ok bool) {
+	one := p.byID[id]
+	if one == nil {
+		return ProducerState{ID: id, LastSequence: noSequence, CoordinatorEpoch: -1, OpenFrom: tiers.NoOffset}, false
+	}
+	return ProducerState{
+		ID: id, Epoch: one.epoch, LastSequence: one.lastSequence(), LastTimestamp: one.timestamp,
+		CoordinatorEpoch: one.coordinatorEpoch, OpenFrom: one.txnFirst,
+		Decided: one.outcome.kind != 0, Committed: one.outcome.kind == outcomeCommit,
+	}, true
+}
+
+// All returns the producers in order of their IDs.
+func (p *Producers) All() []ProducerState { return p.states(slices.Sorted(maps.Keys(p.byID))) }
+
+// Open returns the producers that have an open transaction, in order of their IDs.
+func (p *Producers) Open() []ProducerState { return p.states(slices.Sorted(maps.Keys(p.open))) }
+
+func (p *Producers) states(ids []int64) []ProducerState {
+	out := make([]ProducerState, len(ids))
+	for i, id := range ids {
+		out[i], _ = p.State(id)
+	}
+	return out
+}
+
+// endedTxn is a transaction whose marker may not be below the high watermark yet.
+type endedTxn struct{ first, marker tiers.Offset }
+
+// release forgets the ended transactions whose markers are below the high watermark.
+func (p *Producers) release(highWatermark tiers.Offset) {
+	for len(p.ended) > 0 && p.ended[0].marker < highWatermark {
+		p.ended = p.ended[1:]
+	}
+}
+
+// LastStable returns the last stable offset for a high watermark. A transaction holds it back until
+// the marker is below the high watermark, because a new leader might otherwise lack the marker.
+func (l *Log) LastStable(highWatermark tiers.Offset) tiers.Offset {
+	l.prods.release(highWatermark)
+	stable := l.prods.firstUndecided(highWatermark)
+	for _, t := range l.prods.ended {
+		stable = min(stable, t.first)
+	}
+	return stable
+}
+
+// outcome is how a transaction that is open in a snapshot ends later in the log.
+//
+// A segment is uploaded once its transactions have ended, but their markers can be in a segment
+// that is only on disk. The snapshot that is uploaded with the segment therefore has the outcomes.
+// Each is an extra entry before the producer's last one, with the kind in place of the sequence
+// and the offset of the marker as the last offset. Kafka and earlier releases ignore such an entry.
+type outcome struct {
+	kind   int32 // 0 if the outcome is unknown
+	marker tiers.Offset
+}
+
+const (
+	outcomeCommit int32 = -2
+	outcomeAbort  int32 = -3
+)
+
+func (e snapshotEntry) isOutcome() bool {
+	return e.lastSequence == outcomeCommit || e.lastSequence == outcomeAbort
+}
+
+// withOutcomes adds to the snapshot at offset at the outcomes that the log has after that offset.
+// A transaction whose marker is unreadable keeps an unknown outcome.
+func (s *Snapshot) withOutcomes(snapshot []byte, at tiers.Offset) ([]byte, error) {
+	p := newProducers(s.place)
+	if err := p.loadSnapshot(snapshot, s.now()); err != nil || len(p.open) == 0 {
+		return snapshot, err
+	}
+	missing, d := maps.Clone(p.open), batch.NewDecoder(0)
+	for i := s.floor(at); i < len(s.segs) && len(missing) > 0; i++ {
+		seg := s.segs[i]
+		_, end := seg.extent()
+		err := seg.eachBatch(max(at, seg.base), end, func(w *walker, h batch.Header, pos int64) (bool, error) {
+			if _, wanted := missing[h.ProducerID]; !wanted || !h.Control() {
+				return true, nil
+			}
+			b, err := w.view(pos, h.Size())
+			if err != nil {
+				return false, err
+			}
+			m, err := readMarker(d, b)
+			if err != nil || !batch.VerifyCRC(b) {
+				return false, damage{pos, "the control batch is corrupt"}
+			}
+			if m.ends {
+				p.byID[h.ProducerID].outcome = m.outcomeAt(h.BaseOffset)
+				delete(missing, h.ProducerID)
+			}
+			return len(missing) > 0, nil
+		})
+		if errors.As(err, new(damage)) {
+			break // the next marker that is readable may belong to a later transaction
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return p.snapshot(), nil
+}
+
+func (m marker) outcomeAt(o tiers.Offset) outcome {
+	if m.abort {
+		return outcome{outcomeAbort, o}
+	}
+	return outcome{outcomeCommit, o}
+}
+
+// AbortedLater returns the transactions that are open in an uploaded producer snapshot and were
+// aborted afterwards. Their LastStable is not set. An invalid snapshot has none.
+func AbortedLater(snapshot []byte) (out []AbortedTxn) {
+	entries, _ := decodeSnapshot(snapshot)
+	for i, e := range entries {
+		if e.lastSequence == outcomeAbort && i+1 < len(entries) && entries[i+1].id == e.id {
+			out = append(out, AbortedTxn{ProducerID: e.id, First: entries[i+1].txnFirst, Last: e.lastOffset})
+		}
+	}
+	return out
+}
+
+// DecodeTxnIndex parses the content of a .txnindex file.
+func DecodeTxnIndex(b []byte) ([]AbortedTxn, error) { return decodeTxnIndex(b) }

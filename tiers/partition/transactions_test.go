@@ -1,0 +1,103 @@
+package partition
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+func batchCall(t Transaction, sequence int32, value string) *appendCall {
+	b := build(batch.Builder{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch, BaseSequence: sequence, Transactional: true}, 1000, value)
+	h, _ := batch.Parse(b)
+	return &appendCall{data: b, header: h, txn: &t}
+}
+
+func markerCall(t Transaction, commit bool) *appendCall {
+	m := local.Marker{ProducerID: t.ProducerID, Epoch: t.Epoch, CoordinatorEpoch: t.Serial, Commit: commit}
+	b, h, _ := markerBatch(m, time.UnixMilli(1000))
+	return &appendCall{data: b, header: h, txn: &t, abort: !commit}
+}
+
+// together runs calls in one step. Only the last may fail, and its error is returned.
+func (d *driven) together(calls ...*appendCall) error {
+	d.t.Helper()
+	d.step(func(s *state) { s.onAppend(calls) })
+	for _, c := range calls[:len(calls)-1] {
+		if c.err != nil {
+			d.t.Fatal(c.err)
+		}
+	}
+	return calls[len(calls)-1].err
+}
+
+func (d *driven) wantStable(stable, end tiers.Offset) {
+	d.t.Helper()
+	if v := d.View(); v.LastStable != stable || v.LogEnd != end {
+		d.t.Fatalf("the last stable offset is %d and the log end %d, want %d and %d", v.LastStable, v.LogEnd, stable, end)
+	}
+}
+
+// KAFKA-14884: the abort falls between the verification of a batch and its append.
+func TestX1BatchLosesTheRaceWithItsMarker(t *testing.T) {
+	d, first := newWorld(t).drive(), Transaction{ProducerID: 9, Serial: 1}
+	wantKind(t, d.together(markerCall(first, false), batchCall(first, 0, "late")), tiers.InvalidTxnState)
+	d.wantStable(1, 1)
+	d.end()
+}
+
+// KAFKA-19446: a repeated marker arrives during the next transaction, here after the serial wraps.
+func TestX2RepeatedMarkerEndsNothing(t *testing.T) {
+	d := newWorld(t).drive()
+	first, second := Transaction{ProducerID: 9, Serial: 1<<31 - 1}, Transaction{ProducerID: 9}
+	err := d.together(batchCall(first, 0, "a"), markerCall(first, true), batchCall(second, 1, "b"), markerCall(first, true))
+	if open, ok := d.OpenTransaction(9, 0); err != nil || !ok || open != second {
+		t.Fatalf("the marker returned %v, and the open transaction is %+v, %t", err, open, ok)
+	}
+	d.wantStable(2, 3)
+	d.end()
+}
+
+func TestX4LastStableOffsetWaitsForTheReplicatedMarker(t *testing.T) {
+	c, first := newCluster(t, 2), Transaction{ProducerID: 9, Serial: 1}
+	leader := c.nodes[nodeA]
+	leader.together(batchCall(first, 0, "a"))
+	c.sync(nodeB)
+	leader.together(markerCall(first, true))
+	leader.wantStable(0, 2)
+	c.sync(nodeB)
+	leader.wantStable(2, 2)
+	c.end()
+}
+
+// The abort marker of the first transaction is lost in an unclean election.
+func TestX7OrphanDoesNotJoinTheNextTransaction(t *testing.T) {
+	c, lost := newCluster(t, 2), Transaction{ProducerID: 9, Serial: 1}
+	c.nodes[nodeA].together(batchCall(lost, 0, "aborted"))
+	c.sync(nodeB)
+	c.elect(nodeB)
+	leader := c.nodes[nodeB]
+	next := Transaction{ProducerID: 9, Serial: 2, JoinedIn: leader.id.Epoch}
+	leader.together(batchCall(next, 1, "committed"), markerCall(next, true))
+	c.sync(nodeA)
+	r := readAt(0)
+	r.Isolation = ReadCommitted
+	got, err := leader.Read(t.Context(), r)
+	if want := []local.AbortedTxn{{ProducerID: 9, First: 0, Last: 1, LastStable: 2}}; err != nil || !slices.Equal(got.Aborted, want) {
+		t.Errorf("the aborted transactions are %+v (%v), want %+v", got.Aborted, err, want)
+	}
+	c.end()
+}
+
+func TestAbortMarkerIsAlwaysSynced(t *testing.T) {
+	d, first := newWorld(t).drive(), Transaction{ProducerID: 9, Serial: 1}
+	d.configure(func(c *Config) { c.Ack = AckOS })
+	d.together(batchCall(first, 0, "a"), markerCall(first, false))
+	if synced := d.s.local.Flushed(); synced != 2 {
+		t.Errorf("the log is synced up to offset %d, want 2", synced)
+	}
+	d.end()
+}
