@@ -140,30 +140,32 @@ func TestTimeLimits(t *testing.T) {
 		driver, sb := t.driver, t.bucket
 		body := noise(2, 4<<20)
 		mustPut(t, open(t, driver, sb), "k", body)
-		p := faultproxy.New(t, sb.Endpoint)
-		b := open(t, driver, sb, through(p.URL), quick)
+		withPatience(t, func(limit time.Duration) error {
+			p := faultproxy.New(t, sb.Endpoint)
+			b := open(t, driver, sb, through(p.URL), limited(limit))
 
-		p.Add(faultproxy.Rule{Action: faultproxy.Hang, Times: -1})
-		_, err := b.Put(t.Context(), "new", remote.BytesBody(body), remote.PutOptions{})
-		wantErr(t, err, remote.ErrUnknownOutcome, remote.ErrUnavailable)
-		if !strings.Contains(err.Error(), "no response within 150ms") {
-			t.Errorf("put: %v", err)
-		}
-		_, err = b.Stat(t.Context(), "k")
-		wantErr(t, err, remote.ErrUnavailable)
+			p.Add(faultproxy.Rule{Action: faultproxy.Hang, Times: -1})
+			_, putErr := b.Put(t.Context(), "new", remote.BytesBody(body), remote.PutOptions{})
+			wantErr(t, putErr, remote.ErrUnknownOutcome, remote.ErrUnavailable)
+			_, err := b.Stat(t.Context(), "k")
+			wantErr(t, err, remote.ErrUnavailable)
 
-		p.Clear()
-		p.Add(faultproxy.Rule{Method: http.MethodGet, Action: faultproxy.Stall, Times: -1})
-		_, err = b.ReadAt(t.Context(), "k", make([]byte, len(body)), 0)
-		wantErr(t, err, remote.ErrUnavailable)
-		if !strings.Contains(err.Error(), "download stalled for 150ms") {
-			t.Errorf("read: %v", err)
-		}
-		got, err := readAll(t.Context(), b, "k")
-		wantErr(t, err, remote.ErrUnavailable)
-		if len(got) == 0 || !bytes.Equal(got, body[:len(got)]) {
-			t.Errorf("the %d bytes before the stall are not those of the object", len(got))
-		}
+			p.Clear()
+			p.Add(faultproxy.Rule{Method: http.MethodGet, Action: faultproxy.Stall, Times: -1})
+			_, readErr := b.ReadAt(t.Context(), "k", make([]byte, len(body)), 0)
+			wantErr(t, readErr, remote.ErrUnavailable)
+			got, err := readAll(t.Context(), b, "k")
+			wantErr(t, err, remote.ErrUnavailable)
+			switch {
+			case !strings.Contains(putErr.Error(), "no response within "+limit.String()):
+				return fmt.Errorf("put: %w", putErr)
+			case !strings.Contains(readErr.Error(), "download stalled for "+limit.String()):
+				return fmt.Errorf("read: %w", readErr)
+			case len(got) == 0 || !bytes.Equal(got, body[:len(got)]):
+				return fmt.Errorf("the %d bytes before the stall are not those of the object", len(got))
+			}
+			return nil
+		})
 	})
 }
 

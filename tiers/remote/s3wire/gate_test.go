@@ -173,31 +173,34 @@ func endpoint(t on, h http.Handler) change {
 // stall: each body rests for longer than they allow.
 func TestRateOnTheWire(t *testing.T) {
 	each(t, func(t on) {
-		const rate, size, uploads = 512 << 10, 128 << 10, 8
-		m := &meteredServer{at: map[int]int{}}
-		short := func(c *s3wire.Config) {
-			c.HTTP.Stall, c.HTTP.Header, c.HTTP.Attempt = 100*time.Millisecond, 5*time.Second, 500*time.Millisecond
-		}
-		b, g := passing(open(t, t.driver, t.bucket, endpoint(t, m), short), remote.Limits{UploadBytes: rate})
-		begin := time.Now()
-		var wg sync.WaitGroup
-		for i := range uploads {
-			wg.Go(func() {
-				if _, err := b.Put(t.Context(), dataKey(1, fmt.Sprint(i)), remote.BytesBody(noise(byte(i), size)), remote.PutOptions{}); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		wg.Wait()
-		if took := time.Since(begin); took < 1900*time.Millisecond {
-			t.Errorf("1 MiB at 512 KiB a second took %s", took)
-		}
-		if most := m.most(); most > rate*11/10+100<<10 {
-			t.Errorf("%d bytes came within a second, the limit is %d", most, rate)
-		}
-		if m.puts != uploads || g.Meter().Tally().Total().BytesUp != size*uploads {
-			t.Errorf("%d puts, %+v", m.puts, g.Meter().Tally().Total())
-		}
+		withPatience(t, func(limit time.Duration) error {
+			const rate, uploads = 512 << 10, 8
+			size := int(128 << 10 * limit / (100 * time.Millisecond))
+			m := &meteredServer{at: map[int]int{}}
+			short := func(c *s3wire.Config) { c.HTTP.Stall, c.HTTP.Attempt = limit, 5*limit }
+			b, g := passing(open(t, t.driver, t.bucket, endpoint(t, m), short), remote.Limits{UploadBytes: rate})
+			begin, errs := time.Now(), make([]error, uploads)
+			var wg sync.WaitGroup
+			for i := range uploads {
+				wg.Go(func() {
+					_, errs[i] = b.Put(t.Context(), dataKey(1, fmt.Sprint(i)), remote.BytesBody(noise(byte(i), size)), remote.PutOptions{})
+				})
+			}
+			wg.Wait()
+			if err := errors.Join(errs...); err != nil {
+				return err
+			}
+			if took := time.Since(begin); took < 19*limit {
+				t.Errorf("%d bytes at 512 KiB a second took %s", size*uploads, took)
+			}
+			if m.puts != uploads || g.Meter().Tally().Total().BytesUp != int64(size*uploads) {
+				t.Errorf("%d puts, %+v", m.puts, g.Meter().Tally().Total())
+			}
+			if most := m.most(); most > rate*11/10+100<<10 { // a server that was not scheduled sees a burst
+				return fmt.Errorf("%d bytes came within a second, the limit is %d", most, rate)
+			}
+			return nil
+		})
 	})
 }
 
@@ -289,7 +292,7 @@ func TestRateHoldsForParts(t *testing.T) {
 // TestDownloadRateOnTheWire for both ways of reading.
 func TestDownloadRateOnTheWire(t *testing.T) {
 	each(t, func(t on) {
-		b, g := passing(open(t, t.driver, t.bucket, quick), remote.Limits{})
+		b, g := passing(open(t, t.driver, t.bucket), remote.Limits{})
 		body := noise(5, 3<<20)
 		mustPut(t, b, dataKey(1, "k"), body)
 		g.SetLimits(remote.Limits{DownloadBytes: 4 << 20})

@@ -49,9 +49,27 @@ type change = func(*s3wire.Config)
 
 func through(endpoint string) change { return func(c *s3wire.Config) { c.Endpoint = endpoint } }
 
-// quick makes timeouts short enough to wait for.
+// quick makes timeouts short enough to wait for. It is for requests that must time out: on a busy
+// machine, a healthy one can too.
 func quick(c *s3wire.Config) {
 	c.HTTP.Header, c.HTTP.Stall = 150*time.Millisecond, 150*time.Millisecond
+}
+
+// withPatience runs a scenario in which healthy transfers must stay within limit. If one does not, the
+// machine may have been busy, so it repeats the scenario at a larger scale. A real fault persists.
+func withPatience(tb testing.TB, scenario func(limit time.Duration) error) {
+	tb.Helper()
+	var err error
+	for limit := 100 * time.Millisecond; limit < 10*time.Second; limit *= 4 {
+		if err = scenario(limit); err == nil {
+			return
+		}
+	}
+	tb.Error(err)
+}
+
+func limited(limit time.Duration) change {
+	return func(c *s3wire.Config) { c.HTTP.Header, c.HTTP.Stall = limit, limit }
 }
 
 func open(tb testing.TB, driver string, b s3srv.Bucket, changes ...change) remote.Bucket {

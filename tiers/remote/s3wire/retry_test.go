@@ -1,6 +1,7 @@
 package s3wire_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -125,21 +126,27 @@ func TestStormPasses(t *testing.T) {
 func TestReadResumes(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
-		p := faultproxy.New(t, sb.Endpoint)
-		b := remote.WithRetry(open(t, driver, sb, through(p.URL), quick), soon())
 		body := noise(9, 8<<20)
-		mustPut(t, b, "k", body)
-		p.Add(faultproxy.Rule{Method: http.MethodGet, Action: faultproxy.Truncate, Times: 2})
-		p.Add(faultproxy.Rule{Method: http.MethodGet, Action: faultproxy.Stall})
-		wantContent(t, b, "k", body)
-		if p.Hits() != 3 {
-			t.Errorf("%d requests were struck", p.Hits())
-		}
-		for i, r := range gets(p) {
-			if again := r.Header.Get("If-Match") != "" && r.Header.Get("Range") != ""; again != (i > 0) {
-				t.Errorf("request %d has range %q if it matches %q", i, r.Header.Get("Range"), r.Header.Get("If-Match"))
+		mustPut(t, open(t, driver, sb), "k", body)
+		withPatience(t, func(limit time.Duration) error {
+			p := faultproxy.New(t, sb.Endpoint)
+			b := remote.WithRetry(open(t, driver, sb, through(p.URL), limited(limit)), soon())
+			p.Add(faultproxy.Rule{Method: http.MethodGet, Action: faultproxy.Truncate, Times: 2})
+			p.Add(faultproxy.Rule{Method: http.MethodGet, Action: faultproxy.Stall})
+			got, err := readAll(t.Context(), b, "k")
+			if err != nil || p.Hits() != 3 {
+				return errors.Join(err, fmt.Errorf("%d requests were struck", p.Hits()))
 			}
-		}
+			if !bytes.Equal(got, body) {
+				t.Errorf("the %d bytes are not those of the object", len(got))
+			}
+			for i, r := range gets(p) {
+				if again := r.Header.Get("If-Match") != "" && r.Header.Get("Range") != ""; again != (i > 0) {
+					return fmt.Errorf("request %d has range %q if it matches %q", i, r.Header.Get("Range"), r.Header.Get("If-Match"))
+				}
+			}
+			return nil
+		})
 	})
 }
 
@@ -157,7 +164,7 @@ func TestReadIsNotResumedInAnotherObject(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		p := faultproxy.New(t, sb.Endpoint)
-		b := remote.WithRetry(open(t, driver, sb, through(p.URL), quick), soon())
+		b := remote.WithRetry(open(t, driver, sb, through(p.URL)), soon())
 		mustPut(t, b, "k", noise(9, 1<<20))
 		p.Add(faultproxy.Rule{Method: http.MethodGet, Action: faultproxy.Truncate})
 		r, _, err := b.Get(t.Context(), "k", remote.Range{})

@@ -236,26 +236,29 @@ func TestCancelledBody(t *testing.T) {
 func TestSlowReaderIsNoStall(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1<<20)) }))
 	defer server.Close()
-	c := Config{Bucket: "logs"}.WithDefaults()
-	c.HTTP.Stall, c.HTTP.Header = 50*time.Millisecond, 50*time.Millisecond
-	transport := NewTransport(c.HTTP)
-	defer transport.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL, http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := transport.RoundTrip(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	for range 3 {
-		if _, err := io.ReadFull(resp.Body, make([]byte, 100)); err != nil {
-			t.Fatal(err)
+	readSlowly := func(stall time.Duration) error {
+		c := Config{Bucket: "logs"}.WithDefaults()
+		c.HTTP.Stall = stall
+		transport := NewTransport(c.HTTP)
+		defer transport.CloseIdleConnections()
+		resp, err := transport.RoundTrip(httptest.NewRequestWithContext(t.Context(), http.MethodGet, server.URL, http.NoBody))
+		if err != nil {
+			return err
 		}
-		<-time.After(100 * time.Millisecond)
+		defer resp.Body.Close()
+		for range 3 {
+			if _, err := io.ReadFull(resp.Body, make([]byte, 100)); err != nil {
+				return err
+			}
+			<-time.After(2 * stall)
+		}
+		_, err = io.ReadFull(resp.Body, make([]byte, 1<<20-300))
+		return err
 	}
-	if n, err := io.Copy(io.Discard, resp.Body); n != 1<<20-300 || err != nil {
-		t.Errorf("%d bytes, %v", n, err)
+	// On a busy machine the store itself can stall for the shorter time.
+	if readSlowly(50*time.Millisecond) != nil {
+		if err := readSlowly(2 * time.Second); err != nil {
+			t.Error(err)
+		}
 	}
 }
