@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -16,6 +17,7 @@ const (
 	compactionModule   = "strandline.compaction.policy"
 	compactionConfig   = compactionModule + ".config"
 	compactionShadow   = compactionModule + ".shadow"
+	uncompactedPolicy  = compactionModule + ".uncompacted"
 	previousCompaction = compactionModule + ".previous" // not a setting; see previousPolicy
 )
 
@@ -31,14 +33,18 @@ func compactionPolicySettings() []TopicSetting {
 			func(c *partition.Config, v string) { c.Compaction.Shadow.Settings = v }),
 		dataSetSetting(compactionModule, func(c *partition.Config, v string) { c.Compaction.Policy.DataSet = v }),
 		dataSetSetting(compactionShadow, func(c *partition.Config, v string) { c.Compaction.Shadow.DataSet = v }),
+		boolean(uncompactedPolicy, "", "false",
+			"Whether strandline.compaction.policy also runs if cleanup.policy does not include compact. "+
+				"No record is superseded then, and only the policy's verdicts change the log.",
+			func(c *partition.Config, on bool) { c.Compaction.Uncompacted = on }).since(format.RecordPolicies),
 		integer(compactionModule+".max.percent", "", TypeInt, "90", 0, 100,
-			"Largest share of a partition's live values that a compaction policy may drop at once. Above it, the pass fails. Superseded records and tombstones do not count.",
+			"Largest share of a partition's live values that a compaction policy may drop or replace at once. Above it, the pass fails. Superseded records and tombstones do not count.",
 			func(c *partition.Config, n int64) { c.Compaction.MaxDropPercent = int(n) }),
 		integer(compactionModule+".interval.ms", "", TypeLong, "86400000", 0, math.MaxInt64,
 			"Longest time between two passes with a compaction policy, so that time-based rules also apply to idle partitions. 0: no limit.",
 			func(c *partition.Config, n int64) { c.Compaction.PolicyInterval = millis(n) }),
 		integer(compactionModule+".probation.ms", "", TypeLong, "900000", 0, math.MaxInt64,
-			"Length of the trial period after a change of the compaction policy, a restart or a leader change. In this period, a background pass in which the policy would drop a live value removes nothing and is only recorded in the policy journal. strandline topic compact is not delayed.",
+			"Length of the trial period after a change of the compaction policy, a restart or a leader change. In this period, a background pass in which the policy would drop a live value or replace a record changes nothing and is only recorded in the policy journal. strandline topic compact is not delayed.",
 			func(c *partition.Config, n int64) { c.Compaction.Probation = millis(n) }),
 	}
 }

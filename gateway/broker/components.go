@@ -116,5 +116,6 @@ func assemble(ctx context.Context, o Options, settings *topicSettings) *Broker {
 	b.gc = &collector{env: v, guard: b.guard, host: b.host, sweeps: sweeps{turn: token()}}
 	b.registerMethods()
 	b.registerErasure()
+	b.registerRewrites()
 	return b
 }

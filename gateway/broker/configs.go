@@ -161,6 +161,9 @@ func (cf *configurator) checkPolicy(ctx context.Context, topic string, ops []Con
 		return ops, pair{}, nil //nolint:nilerr // as above
 	}
 	p, err := cf.try(ctx, t.Configs, next)
+	if err == nil {
+		err = cf.checkReplacing(ctx, t, next)
+	}
 	return ops, p, err
 }
 
@@ -190,8 +193,7 @@ func (s *topicSettings) alter(op string, t control.Topic, ops []ConfigOp, replac
 	if err := s.alterDiskless(t, ops, next); err != nil {
 		return nil, err
 	}
-	delete(next, previousPolicy)
-	delete(next, previousCompaction)
+	next = SetOf(control.Topic{Configs: next})
 	// A topic that came from a cluster keeps a value that a single node would not accept.
 	inSync, inherited := next[minInSync]
 	if inherited = inherited && inSync == t.Configs[minInSync]; inherited {
@@ -211,7 +213,10 @@ func (s *topicSettings) alter(op string, t control.Topic, ops []ConfigOp, replac
 	if seen[previousPolicy] {
 		s.clearRollback(next, seen[policySettings])
 	}
-	return next, s.checkRemoteStays(t, next)
+	if mark, ok := t.Configs[control.Rewritten]; ok {
+		next[control.Rewritten] = mark
+	}
+	return next, cmp.Or(s.checkRewritable(op, t, next), s.checkRemoteStays(t, next))
 }
 
 func (s *topicSettings) alterOne(place string, t *TopicSetting, o ConfigOp, next map[string]string) error {

@@ -74,10 +74,14 @@ func (b *Broker) prepare(ctx context.Context, r CreateTopic, placed []control.To
 	if r.Configs, err = b.configs.resolveConfigs(ctx, r.Configs); err != nil {
 		return want, err
 	}
-	if want, err = b.checkCreate(r, placed); err == nil {
-		_, err = b.configs.try(ctx, nil, want.Configs)
+	if want, err = b.checkCreate(r, placed); err != nil {
+		return want, err
 	}
-	return want, err
+	if _, err = b.configs.try(ctx, nil, want.Configs); err != nil {
+		return want, err
+	}
+	empty := control.Topic{Name: want.Name, Partitions: preview(want).Partitions}
+	return want, cmp.Or(b.settings.checkRewritable("create topic", empty, want.Configs), b.configs.checkReplacing(ctx, empty, want.Configs))
 }
 
 func preview(n control.NewTopic) control.Topic {

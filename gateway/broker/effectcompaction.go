@@ -42,7 +42,7 @@ func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []Conf
 	counts, errs := b.leaders.preview.Scatter(ctx, requests, leader)
 	var out []CompactionEffect
 	for i, n := range counts {
-		if errs[i] != nil || n.Superseded+n.Tombstones+n.PolicyDropped+n.Keyless > 0 {
+		if errs[i] != nil || n.Superseded+n.Tombstones+n.PolicyDropped+n.PolicyReplaced+n.Keyless > 0 {
 			out = append(out, CompactionEffect{t.Partitions[i].Index, n, errs[i]})
 		}
 	}
@@ -55,7 +55,7 @@ func compactsMore(before, after partition.Config) bool {
 	switch {
 	case !a.On || after.Retention.LegalHold:
 		return false
-	case !b.On || before.Retention.LegalHold:
+	case !b.On || a.Uncompacted != b.Uncompacted || before.Retention.LegalHold:
 		return true
 	}
 	return a.Policy != b.Policy || a.ByTimestamp != b.ByTimestamp || a.ByHeader != b.ByHeader ||

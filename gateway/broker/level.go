@@ -19,6 +19,9 @@ func (t TopicSetting) since(level format.Level) TopicSetting {
 // levelOf returns the format level that the settings in set need.
 func (s *topicSettings) levelOf(set map[string]string) format.Level {
 	level := format.Base
+	if diskless(set) && s.config(set).Keyed { // 0.2.0 would rewrite records that are still in the WAL
+		level = format.RecordPolicies
+	}
 	for name := range set {
 		if t := s.byName[name]; t != nil {
 			level = max(level, t.level)

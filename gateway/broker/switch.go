@@ -41,6 +41,9 @@ func (b *Broker) trySwitch(ctx context.Context, topic string, o SwitchOptions) e
 			err = cmp.Or(b.switcher.checkSwitch(e, configs, o), leadersErr)
 		}
 		if err != nil || o.DryRun {
+			return cmp.Or(err, b.o.Format.Check(b.settings.levelOf(configs)))
+		}
+		if err := b.o.Format.Require(ctx, b.settings.levelOf(configs)); err != nil {
 			return err
 		}
 		return b.switcher.beginSwitch(ctx, e.topic, configs)

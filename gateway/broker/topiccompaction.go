@@ -48,8 +48,9 @@ func survivorSetting() TopicSetting {
 // resolveCompaction applies the rules that involve several settings.
 func resolveCompaction(config *partition.Config, deletes bool) {
 	c := &config.Compaction
-	if c.On = config.Keyed; !c.On {
-		*c = partition.Compaction{}
+	c.Uncompacted = c.Uncompacted && !config.Keyed && (c.Policy.Module != "" || c.Shadow.Module != "")
+	if c.On = config.Keyed || c.Uncompacted; !c.On {
+		*c = partition.Compaction{MaxDropPercent: c.MaxDropPercent} // a dry run of a policy checks the limit
 		return
 	}
 	c.Only = !deletes

@@ -8,6 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -272,7 +273,7 @@ func (s *topicSettings) value(t *TopicSetting, set map[string]string) (value str
 // config converts topic settings to a partition's configuration.
 func (s *topicSettings) config(set map[string]string) partition.Config {
 	var c partition.Config
-	c.Retention.On = true
+	c.Retention.On, c.Rewritten = true, set[control.Rewritten] != ""
 	for i := range s.list {
 		t := &s.list[i]
 		if t.apply != nil {

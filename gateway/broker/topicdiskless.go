@@ -14,7 +14,7 @@ func disklessSettings() []TopicSetting {
 	return []TopicSetting{
 		boolean(control.DisklessEnable, "", "false",
 			"Whether the topic is object-first: a batch is acknowledged once it is in the bucket. Setting it on an existing topic starts the switch to object-first storage, "+
-				"which cannot be reversed. It needs a bucket and cleanup.policy=delete. As a node default it applies only to new topics that meet these conditions.",
+				"which cannot be reversed. It needs a bucket. As a node default it applies only to new topics that have remote storage and are not compacted.",
 			func(*partition.Config, bool) {}), // partitions follow their seal state
 		integer("strandline.switch.local.hold.bytes", "", TypeLong, "10737418240", 0, math.MaxInt64,
 			"Bytes per partition that the leader keeps on local disk for lagging followers during phase 1 of a switch to object-first storage, while the existing records are uploaded.",
@@ -32,11 +32,9 @@ func ignoresNodeDefault(name string, set map[string]string) bool {
 
 // checkDiskless returns why a topic with these settings cannot be object-first.
 func (s *topicSettings) checkDiskless(set map[string]string) error {
-	switch policy, _ := s.value(s.byName[cleanupPolicy], set); {
+	switch {
 	case !s.bucket:
 		return invalidValue("object-first topics need an object store: set bucket")
-	case policy != byRetention:
-		return invalidValue("object-first topics cannot be compacted: they need cleanup.policy=delete, not " + policy)
 	case !s.remote(set):
 		return invalidValue("object-first topics need remote.storage.enable=true")
 	}
@@ -46,7 +44,8 @@ func (s *topicSettings) checkDiskless(set map[string]string) error {
 // applyDisklessDefault makes a new topic object-first if that is the node's default and the topic
 // qualifies.
 func (s *topicSettings) applyDisklessDefault(set map[string]string) {
-	if _, explicit := set[control.DisklessEnable]; !explicit && diskless(s.static) && s.checkDiskless(set) == nil {
+	_, explicit := set[control.DisklessEnable]
+	if !explicit && diskless(s.static) && s.checkDiskless(set) == nil && !s.config(set).Keyed {
 		set[control.DisklessEnable] = "true"
 	}
 }

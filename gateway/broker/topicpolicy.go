@@ -132,6 +132,7 @@ func SetOf(t control.Topic) map[string]string {
 	set := maps.Clone(t.Configs)
 	delete(set, previousPolicy)
 	delete(set, previousCompaction)
+	delete(set, control.Rewritten)
 	return set
 }
 

@@ -147,8 +147,9 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 		return invalidValue(policyModule + " requires that " + cleanupPolicy + " includes delete: use compact,delete")
 	}
 	for _, name := range []string{compactionModule, compactionShadow} {
-		if set[name] != "" && !s.config(set).Keyed {
-			return invalidValue(name + " requires " + cleanupPolicy + " to include compact")
+		if set[name] != "" && !s.config(set).Compaction.On {
+			return invalidValue(name + " requires " + cleanupPolicy + " to include compact, or " + uncompactedPolicy +
+				"=true to apply the policy without compacting the topic")
 		}
 	}
 	if low, high := number("min.compaction.lag.ms"), number("max.compaction.lag.ms"); low > high {

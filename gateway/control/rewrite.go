@@ -47,3 +47,8 @@ func CheckReplace(f partition.Fence, s tiers.RemoteSegment, old *tiers.RemoteSeg
 	}
 	return nil
 }
+
+// Rewritten is a key of Topic.Configs that is not a setting. It marks a topic whose records were
+// replaced by a policy, dropped by a policy without compaction, or erased on request. It is never
+// removed.
+const Rewritten = "strandline.rewritten"

@@ -102,7 +102,7 @@ func (f *fetching) warmed(c coldRead) {
 	f.first = f.first && !c.p.first
 	c.p.cold = coldOver
 	had := c.p.size
-	if f.bring(c.p, c.r); c.p.size > had {
+	if f.bring(c.p, c.r); c.p.size > had || len(c.p.tail) > 0 {
 		c.p.cold = coldNone // a fetch that waits for min_bytes may find the next records in the bucket too
 	}
 	f.nextCold()

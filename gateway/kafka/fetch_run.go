@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/internal/relay"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
@@ -24,6 +25,7 @@ type pull struct {
 	view      *partition.View // as of the last read; nil before the first
 	at        tiers.Offset    // next offset to read
 	records   [][]byte
+	tail      []byte // batches up to the log end that have no record for the consumer; see addTails
 	size      int
 	aborted   []aborted
 	diverging *partition.EpochEnd
@@ -147,6 +149,20 @@ func (f *fetching) run(c *call) {
 	f.prefetch()
 	if !f.enough() && time.Now().Before(f.deadline) || f.colds > 0 {
 		f.wait(c.gone)
+	}
+	f.addTails()
+}
+
+// addTails adds the batches without records to the response. They move most consumers to the log
+// end, but others fetch them again and again, so they must not end the wait (CMP-K12).
+func (f *fetching) addTails() {
+	for _, p := range f.pulls {
+		if p.size > 0 || p.finished() {
+			continue
+		}
+		if tail := f.fitting(p.tail); len(tail) > 0 {
+			p.records, p.size, f.size = append(p.records, tail), len(tail), f.size+len(tail)
+		}
 	}
 }
 
@@ -330,6 +346,10 @@ func (f *fetching) bring(p *pull, r readOutcome) {
 	for _, t := range r.res.Aborted {
 		p.abort(aborted{t.ProducerID, int64(t.First)})
 	}
+	if p.tail = nil; p.size == 0 && !batch.HasRecordFrom(r.res.Records, p.at) {
+		p.tail = r.res.Records
+		return
+	}
 	records := f.fitting(r.res.Records)
 	if n := len(records); n > 0 {
 		p.records = append(p.records, records)
@@ -358,7 +378,7 @@ func (f *fetching) otherHistory(p *pull, v *partition.View) bool {
 		return false
 	}
 	f.size -= p.size
-	p.records, p.size, p.aborted, p.at = nil, 0, nil, p.want.offset
+	p.records, p.tail, p.size, p.aborted, p.at = nil, nil, 0, nil, p.want.offset
 	return true
 }
 

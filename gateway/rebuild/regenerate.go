@@ -135,6 +135,9 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 			seg.Epochs = plan.SegmentLineage(o.lineage, seg.Base, seg.End)
 		}
 	}
+	if len(sources) > 0 && g.topic.Configs[control.Rewritten] != "" {
+		return false, nil // its batches do not show whether it has replaced or erased records (CMP-K14)
+	}
 	// A copy of intact sources is a repeated upload, unless a later rewrite shows that it is a merge.
 	needed := len(sources) == 0
 	for _, o := range sources {

@@ -54,7 +54,7 @@ var arrows = map[string]string{
 
 	// The work of a partition that runs outside its loop. None of these may import tiers/partition.
 	"tiers/internal/catalog":     "tiers tiers/remote remoteindex tiers/internal/fault tiers/internal/jobs",
-	"tiers/internal/cleaner":     "tiers tiers/batch tiers/local plugins remoteindex tiers/internal/read tiers/internal/view",
+	"tiers/internal/cleaner":     "tiers tiers/batch tiers/local tiers/remote plugins remoteindex tiers/internal/read tiers/internal/view",
 	"tiers/internal/fault":       "tiers tiers/remote",
 	"tiers/internal/jobs":        "tiers",
 	"tiers/internal/metrics":     "",
@@ -101,9 +101,10 @@ var arrows = map[string]string{
 	"gateway/internal/access":     "tiers gateway/control",
 	"gateway/internal/certs":      "",
 	"gateway/internal/dataset":    "tiers tiers/remote",
+	"gateway/internal/erase":      "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh",
 	"gateway/internal/console":    "",
 	"gateway/kafka":               "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
-	"gateway/admin":               "gateway/internal/transactions gateway/internal/txnstate gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/human gateway/internal/format",
+	"gateway/admin":               "gateway/internal/transactions gateway/internal/txnstate gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/internal/dataset gateway/internal/erase gateway/human gateway/internal/format",
 	"gateway/admin/client":        "gateway/human",
 	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 

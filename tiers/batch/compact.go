@@ -68,3 +68,23 @@ func (w *Rewriter) compress(c Codec) error {
 	w.out, err = drain(buf, z, w.plain)
 	return err
 }
+
+// HasRecordFrom reports whether batches hold a record or a transaction marker at or above an offset.
+// It is false if compaction has removed them all, and true for batches that cannot be decoded.
+func HasRecordFrom(batches []byte, from tiers.Offset) bool {
+	for b, err := range Split(batches) {
+		switch {
+		case err != nil:
+			return true
+		case b.Count == 0 || b.Last() < from:
+			continue
+		case b.BaseOffset >= from || b.Count > b.LastOffsetDelta:
+			return true
+		}
+		found := false
+		if err := NewDecoder(0).Records(b.Bytes, func(r Record) bool { found = r.Offset >= from; return !found }); found || err != nil {
+			return true
+		}
+	}
+	return false
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
@@ -32,6 +33,10 @@ type logCleaner struct {
 	publishedAt time.Time    // the start of the last pass that called CleanerDeps.Publish
 	proposedEnd tiers.Offset // of the segments that the retention policy wants compacted
 
+	keptNewestAt tiers.Offset // the log end at which a pass kept a record for being the newest, or 0
+
+	erases          []*eraseCall              // they precede other passes
+	reloads         []chan<- error            // callers of ReloadSegments
 	waiting, served []chan<- CompactionResult // callers of Compact, for the next and the current pass
 	running         *cleaner.Progress         // nil between passes
 	cancel          context.CancelFunc        // of the pass, once it has a worker
@@ -69,9 +74,18 @@ func (cl *logCleaner) reloaded(_ *state, err error) {
 		cl.awaitsReload <- err
 		cl.awaitsReload = nil
 	}
-	if err != nil {
-		notifyCompaction(&cl.waiting, CompactionResult{Err: err})
+	if notifyAll(&cl.reloads, err); err != nil {
+		cl.failWaiting(err)
 	}
+}
+
+// failWaiting fails the callers whose pass has not begun.
+func (cl *logCleaner) failWaiting(err error) {
+	notifyAll(&cl.waiting, CompactionResult{Err: err})
+	for _, call := range cl.erases {
+		call.result <- CompactionResult{Err: err}
+	}
+	cl.erases = nil
 }
 
 // enabled reports whether periodic checks run. Outdated segments can outlast cleanup.policy=compact.
@@ -119,14 +133,16 @@ func (cl *logCleaner) interrupt() {
 
 func (cl *logCleaner) stop(s *state, err error) {
 	cl.interrupt()
-	notifyCompaction(&cl.waiting, CompactionResult{Err: err})
-	notifyCompaction(&cl.served, CompactionResult{Err: err})
+	cl.failWaiting(err)
+	notifyAll(&cl.reloads, err)
+	notifyAll(&cl.served, CompactionResult{Err: err})
 	cl.setLast(s, CompactionResult{})
 }
 
-func notifyCompaction(waiters *[]chan<- CompactionResult, r CompactionResult) {
+// notifyAll sends a result to the waiters, whose channels have room for it, and forgets them.
+func notifyAll[T any](waiters *[]chan<- T, result T) {
 	for _, w := range *waiters {
-		w <- r
+		w <- result
 	}
 	*waiters = nil
 }
@@ -146,18 +162,32 @@ func (cl *logCleaner) request(s *state, result chan<- CompactionResult) {
 
 // blocked returns why the partition cannot be compacted now.
 func (cl *logCleaner) blocked(s *state) error {
-	const op = "compact"
+	switch c := s.config.Compaction; {
+	case s.checkOpen() != nil:
+	case !c.On:
+		return tiers.E(tiers.InvalidConfig, "compact", s.place, "cleanup.policy does not include compact")
+	case c.Uncompacted && s.untieredReplica():
+		return cleaner.ErrUntiered(s.place, "apply a policy to uncompacted records")
+	}
+	return cl.obstacle(s, "compact")
+}
+
+// untieredReplica reports whether each of several replicas would have to rewrite its own log.
+func (s *state) untieredReplica() bool { return !s.config.Remote && !s.id.alone() }
+
+// obstacle returns why no segment can be rewritten now, regardless of cleanup.policy.
+func (cl *logCleaner) obstacle(s *state, op string) error {
 	switch {
 	case s.checkOpen() != nil:
 		return s.checkOpen()
-	case !s.config.Compaction.On:
-		return tiers.E(tiers.InvalidConfig, op, s.place, "cleanup.policy does not include compact")
 	case s.config.Retention.LegalHold:
 		return tiers.E(tiers.PolicyViolation, op, s.place, "the topic is on legal hold (strandline.legal.hold)")
 	case s.catalog.Invalid() != nil:
 		return s.catalog.Invalid()
 	case s.tiered() && cl.deps.Rewrites == nil:
 		return tiers.E(tiers.InvalidConfig, op, s.place, "segments in the bucket cannot be compacted because the control plane does not support replacing them")
+	case s.id.Seal.Phase == seal.Phase1: // followers may still be fetching the classic records
+		return tiers.E(tiers.OffsetNotAvailable, op, s.place, "the switch to object-first storage must complete first")
 	case s.tiered():
 		return s.checkLeader(op)
 	case s.index().Rows() > 0 && s.config.deletesRemote():
@@ -174,20 +204,28 @@ func (cl *logCleaner) plan(s *state) {
 	if cl.cancelErasure != nil && !s.canErase() {
 		cl.cancelErasure(errLeftISR)
 	}
+	if cl.running == nil && s.catalog.Settled() && len(cl.erases) > 0 {
+		cl.start(s, cl.erases[0])
+		cl.erases = cl.erases[1:]
+	}
 	if cl.running != nil || !s.catalog.Settled() || len(cl.waiting) == 0 && (!cl.enabled(s) || now.Before(cl.checkAt)) {
 		return
 	}
 	cl.scheduleCheck(s)
 	s.evictOutdated()
 	if err := cl.blocked(s); err != nil {
-		notifyCompaction(&cl.waiting, CompactionResult{Err: err})
+		notifyAll(&cl.waiting, CompactionResult{Err: err})
 		return
 	}
 	if len(cl.waiting) > 0 || cl.retry.Due(now) && cl.needsPass(s, now) {
-		cl.running = &cleaner.Progress{}
-		cl.running.Phase.Store("queued")
-		s.todo = append(s.todo, cleanJob{s.id.Name, cl.running})
+		cl.start(s, nil)
 	}
+}
+
+func (cl *logCleaner) start(s *state, erase *eraseCall) {
+	cl.running = &cleaner.Progress{}
+	cl.running.Phase.Store("queued")
+	s.todo = append(s.todo, cleanJob{s.id.Name, cl.running, erase})
 }
 
 func (cl *logCleaner) scheduleCheck(s *state) {
@@ -195,7 +233,7 @@ func (cl *logCleaner) scheduleCheck(s *state) {
 }
 
 func (cl *logCleaner) needsPass(s *state, now time.Time) bool {
-	if s.pendingErasure() != nil && s.canErase() {
+	if s.pendingErasure() != nil && s.canErase() || cl.keptNewestAt > 0 && cl.keptNewestAt < s.view.LastStable {
 		return true
 	}
 	c, overdue := s.config.Compaction, int64(math.MinInt64)
@@ -203,7 +241,7 @@ func (cl *logCleaner) needsPass(s *state, now time.Time) bool {
 		overdue = now.UnixMilli() - max(c.MaxLag-s.config.Local.SegmentAge, 0).Milliseconds()
 	}
 	var segs []cleaner.Segment
-	for _, u := range s.aged(s.closedUnits(noLimit), now) {
+	for _, u := range s.aged(s.closedUnits(s.rewritableEnd(), false), now) {
 		segs = append(segs, u.Segment)
 	}
 	progress := cl.progress(s)
@@ -224,6 +262,9 @@ func (cl *logCleaner) progress(s *state) cleaner.Checkpoint {
 	}
 	c, a, out := s.config.Compaction, s.authority(), *cl.checkpoint
 	rules := xxhash.Sum64(fmt.Appendf(nil, "%t %t %q %q %q", s.tiered(), c.ByTimestamp, c.ByHeader, c.Policy, c.Shadow))
+	if c.Uncompacted {
+		rules = ^rules
+	}
 	if out.Rules != rules || out.FirstDirty > a.End {
 		out = cleaner.Checkpoint{Due: cleaner.Never, Rules: rules}
 	}
@@ -248,23 +289,35 @@ func (cl *logCleaner) status(s *state) CompactionStatus {
 type cleanJob struct {
 	name     tiers.TopicPartition
 	progress *cleaner.Progress
+	erase    *eraseCall // nil for a compaction pass
 }
 
 func (j cleanJob) point() Point { return pointAt("clean.pass", j.name, tiers.NoOffset) }
 
 func (j cleanJob) run(ctx context.Context, t tools) outcome {
 	p := newCleanPass(t.owner, j.progress)
-	p.Result.Err = p.compact(ctx)
-	return cleanDone{p}
+	p.Result.Err = p.exclusively(ctx, func(ctx context.Context, cancel context.CancelFunc) error {
+		if j.erase != nil {
+			return p.eraseKeys(ctx, cancel, j.erase.Erased)
+		}
+		return p.compact(ctx, cancel)
+	})
+	return cleanDone{p, j.erase}
 }
 
-type cleanDone struct{ *cleanPass }
+type cleanDone struct {
+	*cleanPass
+	erase *eraseCall
+}
 
 func (r cleanDone) on(s *state) {
 	cl := &s.cleaner
 	cl.running, cl.cancel, cl.cancelErasure, cl.committing = nil, nil, nil, nil
 	s.catalog.Unknown(catalog.Cleaner) // a rewrite was started and is not in the index
-	if s.offline() != nil {
+	if r.erase != nil {
+		r.erase.result <- r.Result
+	}
+	if s.offline() != nil || r.erase != nil {
 		return
 	}
 	if !r.Result.Probation {
@@ -292,13 +345,14 @@ func (r cleanDone) on(s *state) {
 			return
 		}
 		cl.retry = jobs.Backoff{At: cl.probationEnd(s)}
-		s.log.Info("compaction postponed until the trial period of the policy ends, because the policy would drop the current values of keys (strandline.compaction.policy.probation.ms)", "would_drop", r.Result.PolicyDropped, "until", cl.retry.At)
+		s.log.Info("compaction postponed until the trial period of the policy ends, because the policy would drop or replace live records (strandline.compaction.policy.probation.ms)",
+			"would_drop", r.Result.PolicyDropped, "would_replace", r.Result.PolicyReplaced, "until", cl.retry.At)
 	default:
 		cl.retry = jobs.Backoff{}
 		s.log.Debug("compaction finished", "end_offset", r.Result.End, "segments", r.Result.Replaced, "bytes_before", r.Result.BytesBefore, "bytes_after", r.Result.BytesAfter)
 	}
 	cl.setLast(s, r.Result)
-	notifyCompaction(&cl.served, r.Result)
+	notifyAll(&cl.served, r.Result)
 }
 
 func (c Compaction) hasPolicy() bool { return c.Policy != Policy{} || c.Shadow != Policy{} }

@@ -87,7 +87,7 @@ func (r *cleanRig) writeDeletedKey() map[string]string {
 	r.config.Local.SegmentBytes = 1000
 	r.restart()
 	big := strings.Repeat("x", 400)
-	r.write("a=1 b=1 | gone=1 c=1 | big=" + big + " | a=2 gone |")
+	r.write("a=1 b=1 | gone=1 c=1 | big=" + big + " | gone a=2 |") // the newest record would never expire
 	return map[string]string{"a": "2", "b": "1", "c": "1", "big": big}
 }
 
@@ -100,7 +100,7 @@ func (r *cleanRig) wantRecovery(when string, table map[string]string) {
 		r.wantTable(when, table)
 		time.Sleep(time.Hour)
 	}
-	r.want(1, 3, 4, 5)
+	r.want(1, 3, 4, 6)
 	r.wantNoGarbage()
 }
 
@@ -171,7 +171,7 @@ func TestOutdatedLocalSegmentKeepsItsTombstone(t *testing.T) {
 			r.t.Fatalf("the tombstone did not leave the bucket: %+v", res)
 		}
 		r.wantTable("for consumers", table)
-		const tombstone = 6
+		const tombstone = 5
 		v, drop := r.o.pinned()
 		defer drop()
 		raw, err := v.log.Files.Read(tombstone, v.LogEnd, 1<<20, true, nil)

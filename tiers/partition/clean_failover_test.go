@@ -223,7 +223,7 @@ func TestRewriteOfTheSameSizeOutdatesASegment(t *testing.T) {
 	r.configure(func(c *Compaction) { c.Policy = Policy{} })
 	r.failOver(2, 0)
 	r.compact(2)
-	r.wantOffsets()
+	r.wantOffsets(10) // the newest record
 }
 
 func TestLostRewriteIsNotReplacedByAnOutdatedSegment(t *testing.T) {

@@ -88,15 +88,15 @@ func TestReplacementsArePublishedBeforeATombstoneExpires(t *testing.T) {
 		failure := io.ErrClosedPipe
 		r.config.Retention.Delay, r.publish = 24*time.Hour, func(context.Context) error { return failure }
 		r.restart()
-		r.write("a=1 b=1 | a |")
+		r.write("a=1 b=1 | a | c=1")
 		r.compact()
 		time.Sleep(time.Hour)
 		if _, err := r.o.Compact(r.t.Context()); !errors.Is(err, failure) {
 			r.t.Fatalf("got %v, want %v", err, failure)
 		}
-		r.want(1, 2)
+		r.want(1, 2, 3)
 		failure = nil
 		r.compact()
-		r.want(1)
+		r.want(1, 3)
 	})
 }

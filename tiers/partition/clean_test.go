@@ -171,7 +171,10 @@ func TestCleanerSurvivor(t *testing.T) {
 		r.restart()
 		r.write("a=4@1 a=5@2 b=none |")
 		r.compact()
-		r.want(5, 6)
+		r.want(5, 6, 8) // the newest record stays although it is outranked
+		r.write("c=1")
+		r.compact()
+		r.want(5, 6, 9)
 	})
 }
 
@@ -191,11 +194,11 @@ func TestEC2SurvivorIsRemovedLast(t *testing.T) {
 		r.write("a@9 |")
 		r.compact()
 		time.Sleep(time.Hour)
-		r.write("a=late@1 |")
+		r.write("a=late@1 | b=1")
 		r.compact()
-		r.want(0)
+		r.want(0, 2)
 		r.compact()
-		r.want()
+		r.want(2)
 	})
 }
 
@@ -226,6 +229,8 @@ func TestEC4AndFailingPolicy(t *testing.T) {
 // TV-K10 to TV-K15 and I10, with flat offsets: a late commit into a hole skips no survivor.
 func TestTVK10CompactedReaders(t *testing.T) {
 	onEveryTier(t, func(r *cleanRig) {
+		// Only a policy removes the newest record.
+		r.usePolicy(func(rec plugins.Record) (bool, error) { return rec.Superseded || rec.Value == nil, nil })
 		r.write("a=0@90 b=0@1 a=1@10 | c=0@20 b=1@30 c=1@40 | d=0@50 | d@99 |")
 		r.compact()
 		time.Sleep(time.Hour)

@@ -40,6 +40,14 @@ func (p *cleanPass) Publish(ctx context.Context, since time.Time) error {
 	return p.callLoop(ctx, func(s *state) error { s.cleaner.publishedAt = p.Result.At; return nil })
 }
 
+// MarkRewritten implements cleaner.Host.
+func (p *cleanPass) MarkRewritten(ctx context.Context) error {
+	if mark := p.owner.deps.Cleaner.MarkRewritten; mark != nil && !p.config.Rewritten {
+		return mark(ctx, p.owner.id.ID.Topic)
+	}
+	return nil
+}
+
 // NewCleaned implements cleaner.Host.
 func (p *cleanPass) NewCleaned(ctx context.Context, from, end tiers.Offset) (out *local.Cleaned, err error) {
 	err = p.ifValid(ctx, func(s *state) error {
@@ -99,6 +107,11 @@ func (p *cleanPass) uploadRewrite(ctx context.Context, f *local.SegmentFiles) (a
 	// A rebuild may adopt the objects, so writing them needs the bucket claim as a deletion does.
 	if err := t.mayDelete(ctx); err != nil {
 		return a, err
+	}
+	if log := p.owner.wal; log != nil { // a rebuild must not restore the WAL below the rewrite
+		if err := log.AwaitPublished(ctx); err != nil {
+			return a, err
+		}
 	}
 	if before := p.owner.deps.Cleaner.BeforeUpload; before != nil {
 		if err := before(ctx); err != nil {

@@ -45,8 +45,10 @@ func (s *state) outdatedEndFor(v *view.View) tiers.Offset {
 }
 
 // evictOutdated evicts the outdated segments that the bucket covers completely.
-func (s *state) evictOutdated() {
-	end := s.outdatedEnd(noLimit)
+func (s *state) evictOutdated() { s.evictUploaded(s.outdatedEnd(noLimit)) }
+
+// evictUploaded evicts the segments that start below end and that the bucket covers completely.
+func (s *state) evictUploaded(end tiers.Offset) {
 	if end == 0 || !s.tiered() || s.config.Retention.LegalHold {
 		return
 	}
@@ -62,7 +64,7 @@ func (s *state) evictOutdated() {
 // at different offsets, and an overlapping upload would take the place of a rewrite.
 func (s *state) trimUpload(f plan.CopyFacts, next plan.CopyNext) plan.CopyNext {
 	v, seg := s.view, &next.Segment
-	if !s.config.Compaction.On && v.log.OutdatedEnd <= seg.Base {
+	if !s.config.Compaction.On && !s.config.Rewritten && v.log.OutdatedEnd <= seg.Base {
 		return next
 	}
 	if max(seg.Base, f.LogStart) < f.Copied && f.Copied < seg.Next {

@@ -20,8 +20,11 @@ type cleanPass struct {
 	tokens   tokens
 	config   Config
 	start    tiers.Offset
-	mayErase bool // no earlier erasure is unfinished
+	stable   tiers.Offset // the last stable offset
+	mayErase bool         // no earlier erasure is unfinished
 
+	onRequest string // the operation, if it does not depend on cleanup.policy
+	dryRun    bool
 	cancelled bool
 }
 
@@ -51,6 +54,9 @@ func (p *cleanPass) invalid(s *state) error {
 	if p.tokens != s.tokens() || s.config.compactionDiffers(p.config) {
 		return tiers.E(tiers.Conflict, "compact", s.place, "the log or its settings changed during the pass")
 	}
+	if p.onRequest != "" {
+		return s.cleaner.obstacle(s, p.onRequest)
+	}
 	return s.cleaner.blocked(s)
 }
 
@@ -59,6 +65,9 @@ func (p *cleanPass) begin(s *state) error {
 	p.tokens, p.config, p.start, p.Result.At = s.tokens(), s.config, s.authority().Start, s.now()
 	c := s.config.Compaction
 	p.setRules(s.config, p.Result.At)
+	if p.stable = s.view.LastStable; s.sealed() {
+		p.Rules.Seal = s.id.Seal.Offset
+	}
 	p.Policy, p.Shadow = p.opener(c.Policy, RoleActive), p.opener(c.Shadow, RoleShadow)
 	p.PolicyInterval, p.SegmentBytes = c.PolicyInterval, s.config.Local.SegmentBytes
 	if r := s.config.Retention; r.Policy != (Policy{}) {
@@ -66,7 +75,7 @@ func (p *cleanPass) begin(s *state) error {
 	} else if r.On {
 		p.Window = r.Total.Age / 4
 	}
-	return s.cleaner.blocked(s)
+	return p.invalid(s)
 }
 
 func (p *cleanPass) setRules(config Config, now time.Time) {
@@ -74,6 +83,9 @@ func (p *cleanPass) setRules(config Config, now time.Time) {
 	p.Rules = cleaner.Log{
 		Name: p.owner.id.Name, Now: now.UnixMilli(), DeleteRetention: c.DeleteRetention.Milliseconds(), MaxDropPercent: c.MaxDropPercent,
 		Survivor: cleaner.Survivor{Timestamp: c.ByTimestamp, Header: c.ByHeader}, MaxBatchBytes: cmp.Or(config.MaxDecompressedBytes, batch.DefaultMaxValidated),
+	}
+	if p.Rules.Uncompacted = c.Uncompacted || !c.On; p.Rules.Uncompacted {
+		p.Rules.Survivor = cleaner.Survivor{}
 	}
 }
 
@@ -90,7 +102,8 @@ func (p *cleanPass) opener(policy Policy, role PolicyRole) func(context.Context)
 	}
 }
 
-func (p *cleanPass) compact(ctx context.Context) error {
+// exclusively runs a pass while no step of an erasure runs.
+func (p *cleanPass) exclusively(ctx context.Context, run func(context.Context, context.CancelFunc) error) error {
 	if err := p.owner.cleaning.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -100,10 +113,14 @@ func (p *cleanPass) compact(ctx context.Context) error {
 		p.cancelled = ctx.Err() != nil
 		cancel()
 	}()
+	return run(ctx, cancel)
+}
+
+func (p *cleanPass) compact(ctx context.Context, cancel context.CancelFunc) error {
 	var checkpoint cleaner.Checkpoint
 	err := p.callLoop(ctx, func(s *state) error {
 		cl := &s.cleaner
-		cl.cancel, cl.served, cl.waiting = cancel, cl.waiting, nil
+		cl.cancel, cl.served, cl.waiting, cl.keptNewestAt = cancel, cl.waiting, nil, 0
 		// A policy must see every record, with its key mapped.
 		if checkpoint = cl.progress(s); len(cl.served) > 0 || s.config.Compaction.hasPolicy() {
 			checkpoint.FirstDirty = s.authority().Start
@@ -118,11 +135,17 @@ func (p *cleanPass) compact(ctx context.Context) error {
 	var unfinished int64
 	unfinished, p.ErasureErr = p.resumeErasures(ctx)
 	err = p.Run(ctx, checkpoint)
+	if announce := p.owner.deps.Cleaner.Announce; err == nil && announce != nil && p.Result.PolicyReplaced > 0 && !p.Result.Probation {
+		err = announce(ctx, p.owner.id.ID)
+	}
 	p.Result.Deferred = max(p.Result.Deferred, unfinished) // the rounds count those that the leader still has
 	return cmp.Or(err, p.ErasureErr)
 }
 
 func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
+	if p.dryRun = true; q.Policy != (Policy{}) {
+		p.onRequest = "compact"
+	}
 	if err := p.callLoop(ctx, p.begin); err != nil {
 		return err
 	}
@@ -133,7 +156,10 @@ func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
 // Describe implements cleaner.Host.
 func (p *cleanPass) Describe(ctx context.Context, log *cleaner.Log, limit tiers.Offset, aged bool) (units []cleaner.Unit, err error) {
 	err = p.ifValid(ctx, func(s *state) error {
-		if units = s.closedUnits(limit); aged {
+		if !p.dryRun {
+			limit = min(limit, s.rewritableEnd())
+		}
+		if units = s.closedUnits(limit, log.Erasing); aged {
 			units = s.aged(units, p.Result.At)
 		}
 		log.Replicated, log.MaxErasable = !s.tiered() && !s.id.alone(), p.maxErasable(s, units)
@@ -145,11 +171,19 @@ func (p *cleanPass) Describe(ctx context.Context, log *cleaner.Log, limit tiers.
 }
 
 // closedUnits returns the prefix of the log that is closed, committed and intact, up to limit.
-func (s *state) closedUnits(limit tiers.Offset) []cleaner.Unit {
+func (s *state) closedUnits(limit tiers.Offset, validOnly bool) []cleaner.Unit {
 	if base := s.uploader.currentBase(); s.tiered() && base != tiers.NoOffset { // it may overlap, if it began before compaction was enabled
 		limit = min(limit, base)
 	}
-	return cleaner.Units(&s.view.log, s.local.Segments(), min(limit, s.intactEnd()))
+	return cleaner.Units(&s.view.log, s.local.Segments(), min(limit, s.intactEnd()), validOnly)
+}
+
+// rewritableEnd returns the offset from which the WAL has records, if the partition has one (CMP-K16).
+func (s *state) rewritableEnd() tiers.Offset {
+	if !s.sealed() {
+		return noLimit
+	}
+	return s.view.log.WALStart
 }
 
 // aged returns the prefix of units that is older than min.compaction.lag.ms.
@@ -162,6 +196,10 @@ func (s *state) aged(units []cleaner.Unit, now time.Time) []cleaner.Unit {
 func (p *cleanPass) SaveCheckpoint(ctx context.Context, c cleaner.Checkpoint) error {
 	return p.ifValid(ctx, func(s *state) error {
 		s.cleaner.checkpoint = &c
-		return s.local.SetCleanerCheckpoint(c.Encode())
+		stored := c
+		if p.KeptNewest { // the next owner does not know keptNewestAt, and finds out with a pass
+			s.cleaner.keptNewestAt, stored.Due = p.stable, p.Rules.Now
+		}
+		return s.local.SetCleanerCheckpoint(stored.Encode())
 	})
 }

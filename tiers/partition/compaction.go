@@ -16,7 +16,8 @@ import (
 
 // Compaction holds a topic's compaction settings. The zero value compacts nothing.
 type Compaction struct {
-	On              bool          // cleanup.policy includes compact
+	On              bool          // cleanup.policy includes compact, or Uncompacted is set
+	Uncompacted     bool          // no record is superseded, and only the policy changes the log
 	Only            bool          // cleanup.policy does not include delete
 	DeleteRetention time.Duration // delete.retention.ms
 	MinLag          time.Duration // min.compaction.lag.ms
@@ -58,6 +59,11 @@ type CleanerDeps struct {
 	// Publish, if set, records the committed replacements in the bucket. A rebuild then never falls
 	// back to their sources, even if a rewritten object is lost.
 	Publish func(context.Context) error
+	// MarkRewritten, if set, must succeed before a partition whose Config lacks Rewritten is changed
+	// in a way that plain compaction could not repeat (CMP-K14).
+	MarkRewritten func(context.Context, tiers.TopicID) error
+	// Announce, if set, calls Owner.ReloadSegments on the online followers of a partition.
+	Announce func(context.Context, tiers.PartitionID) error
 	// Erase calls Owner.Erase on another node. Without it, an untiered partition with several
 	// replicas never removes the last record of a key.
 	Erase func(context.Context, tiers.NodeID, ErasureRequest) (*Erasure, error)
@@ -130,7 +136,7 @@ func (o *Owner) Compaction() Compaction { return o.config.Load().Compaction }
 // pass continues if ctx ends.
 func (o *Owner) Compact(ctx context.Context) (CompactionResult, error) {
 	if o.View().log.Tiered && o.Compaction().On {
-		if err := o.CopyAll(ctx); err != nil {
+		if err := o.copyAndPrune(ctx); err != nil {
 			return CompactionResult{}, err
 		}
 	}
@@ -163,7 +169,9 @@ type CompactionQuery struct {
 }
 
 // ExplainCompaction returns what a pass would do now, and changes nothing. Without a policy it
-// covers only the first round. If the policy exceeds its drop limit, only the result's Err reports it.
+// covers only the first round. On a topic that is not compacted, it shows what q.Policy would do as
+// a policy for uncompacted topics. If the policy exceeds its drop limit, only the result's Err
+// reports it.
 func (o *Owner) ExplainCompaction(ctx context.Context, q CompactionQuery) (CompactionResult, error) {
 	result := make(chan CompactionResult, 1)
 	// The cleaner's worker runs it, so the node never holds two key maps.

@@ -29,9 +29,9 @@ func TestRankedTombstoneWaitsForTheLastRound(t *testing.T) {
 				r.write(fmt.Sprint(key, "=1@5"))
 				live = append(live, key+1)
 			}
-			r.write(c.late + " |")
+			r.write(c.late + " | newest=1@5")
 			r.compact(1)
-			r.wantOnDisks(live...)
+			r.wantOnDisks(append(live, 32)...)
 		})
 	}
 }

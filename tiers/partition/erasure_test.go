@@ -104,6 +104,7 @@ func (r *replicatedTable) configure(change func(*Compaction)) {
 }
 
 // deleteKey writes offsets 0 to 2, and leaves key a's last record at 2 for the next pass to erase.
+// A tombstone also needs a newer record.
 func (r *replicatedTable) deleteKey(policy bool) {
 	if policy {
 		r.write("a=1 b=1 a=erase |")
@@ -156,6 +157,7 @@ func TestCopyFromTwoLeadersRestoresNoKey(t *testing.T) {
 		for _, sources := range [][2]tiers.NodeID{{1, 2}, {2, 1}, {1, 3}, {3, 1}, {2, 3}, {3, 2}} {
 			r, copier := newReplicatedTable(t, false, policy), 6-sources[0]-sources[1]
 			r.deleteKey(policy)
+			r.write("c=1")
 			if res := r.interruptErasure(n, step, applied); !errors.Is(res.Err, errUnreachable) || res.Deferred != 1 || res.Tombstones+res.PolicyDropped != 0 {
 				t.Fatalf("%+v", res)
 			}
@@ -177,6 +179,7 @@ func TestNewLeaderFinishesAnErasure(t *testing.T) {
 		t.Helper()
 		r, next := newReplicatedTable(t, false, policy), 5-n
 		r.deleteKey(policy)
+		r.write("c=1")
 		r.interruptErasure(n, step, applied)
 		if step != ErasurePrepare { // the erasure is decided, and the next leader no longer has its record
 			r.configure(func(c *Compaction) { c.Policy = Policy{} })
@@ -194,7 +197,7 @@ func TestNewLeaderFinishesAnErasure(t *testing.T) {
 			r.compact(next)
 		}
 		r.wait(next)
-		r.wantOnDisks(1)
+		r.wantOnDisks(1, 3)
 	})
 }
 
@@ -244,7 +247,7 @@ func TestReplicaReturnsDuringAnErasure(t *testing.T) {
 			r.write("a=1 b=1")
 			r.unassigned = 3
 			r.failOver(1, 0)
-			r.write("a |")
+			r.write("a | c=1")
 			r.compact(1)
 			r.interruptErasure(2, step, applied)
 			r.failOver(leader, 0)
@@ -252,7 +255,7 @@ func TestReplicaReturnsDuringAnErasure(t *testing.T) {
 			r.failOver(1, 0)
 			r.replicate() // node 3 leaves the ISR if only node 1 knows that it missed a step
 			r.compact(1)
-			r.wantOnDisks(1)
+			r.wantOnDisks(1, 3)
 		}
 	}
 }
@@ -295,7 +298,7 @@ func TestReplicasAgreeOnALateRecord(t *testing.T) {
 		r.failOver(1, 0)
 		r.write("a@9 b=1@3 |")
 		r.compact(1)
-		r.write("a=2@2") // outranked by the tombstone, which expires before node 1 closes this segment
+		r.write("a=2@2 c=1@3") // outranked by the tombstone, which expires before node 1 closes this segment
 		r.failOver(compactsFirst, 0)
 		r.nodes[2].roll()
 		r.nodes[2].compact()
@@ -304,7 +307,7 @@ func TestReplicasAgreeOnALateRecord(t *testing.T) {
 		r.leader().compact()
 		r.compact(1)
 		r.compact(1)
-		r.wantOnDisks(1)
+		r.wantOnDisks(1, 3)
 	}
 }
 

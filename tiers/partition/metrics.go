@@ -27,6 +27,7 @@ func countPass(m *metrics.Set, r CompactionResult) {
 	if r.Err != nil {
 		return
 	}
+	m.ReplacedRecords.Add(float64(r.PolicyReplaced))
 	for cause, n := range map[string]int64{"superseded": r.Superseded, "tombstone": r.Tombstones, "policy": r.PolicyDropped, "keyless": r.Keyless, "unreadable": r.Unreadable} {
 		m.CompactedRecords.WithLabelValues(cause).Add(float64(n))
 	}

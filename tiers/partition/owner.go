@@ -51,6 +51,7 @@ type Config struct {
 	Retention       Retention
 	SwitchHoldBytes int64 // local bytes that a phase-1 leader keeps for lagging followers
 	Compaction      Compaction
+	Rewritten       bool          // CleanerDeps.MarkRewritten has marked the topic
 	UploadAge       time.Duration // age at which the active segment is rolled for upload; 0: no limit
 
 	Compression          batch.Compression // compression.type and its levels

@@ -30,7 +30,7 @@ const (
 	PollOffset = read.PollOffset // at PollRequest.Offset
 	PollTime   = read.PollTime   // at the first record that is not older than PollRequest.Time
 	PollFirst  = read.PollFirst  // at the log start
-	PollLast   = read.PollLast   // at the last PollRequest.Count offsets
+	PollLast   = read.PollLast   // at the last PollRequest.Count records
 )
 
 // PollResult is the result of a poll.

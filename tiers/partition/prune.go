@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -13,9 +14,43 @@ import (
 
 // pruner releases the part of the WAL that remote segments serve or that was deleted. It runs on
 // the leader only, and verifies the segments first, because they become the only durable copy.
-type pruner struct{ retrying }
+type pruner struct {
+	retrying
+	waiters []chan<- error // until nothing more can be pruned
+}
+
+func (p *pruner) stop(_ *state, err error) { notifyAll(&p.waiters, err) }
 
 func (p *pruner) plan(s *state) {
+	if p.start(s); !p.busy && s.catalog.Settled() {
+		notifyAll(&p.waiters, nil)
+	}
+}
+
+// copyAndPrune is CopyAll, after which the WAL has also released the uploaded records.
+func (o *Owner) copyAndPrune(ctx context.Context) error {
+	if err := o.CopyAll(ctx); err != nil || o.wal == nil {
+		return err
+	}
+	const after = " while the write-ahead log releases the uploaded records"
+	return o.await(ctx, "upload", after, func(s *state, response chan<- error) { s.pruner.addWaiter(s, response) })
+}
+
+func (p *pruner) addWaiter(s *state, response chan<- error) {
+	if err := s.checkLeader("upload"); err != nil {
+		response <- err
+		return
+	}
+	p.waiters, p.retry.At = append(p.waiters, response), time.Time{}
+}
+
+func (p *pruner) reloaded(_ *state, err error) {
+	if err != nil {
+		notifyAll(&p.waiters, err)
+	}
+}
+
+func (p *pruner) start(s *state) {
 	// The WAL keeps what the leader has not consolidated, so that its reads always find a tier.
 	limit := max(s.local.LogEnd(), s.wal.start)
 	if first := s.wal.status.Prunable; !s.sealed() || first == tiers.NoOffset || first > min(s.view.RemoteEnd, limit) || !p.ready(s) || !s.catalog.Complete() {
@@ -61,6 +96,9 @@ type pruneDone struct {
 func (r pruneDone) on(s *state) {
 	if m := r.missing; errors.Is(m.Err, upload.ErrGone) && s.offline() == nil && m.tokens == s.tokens() && m.view.log.Index == s.index() {
 		s.evictor.handleMissingCopy(s, m.pieces[0].Segment, m.Err, m.LocalErr)
+	}
+	if r.err != nil {
+		s.pruner.stop(s, r.err)
 	}
 	s.pruner.finish(s, "removing uploaded records from the write-ahead log", r.err)
 }

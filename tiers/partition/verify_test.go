@@ -95,7 +95,7 @@ func TestRepairDoesNotUndoCompaction(t *testing.T) {
 			big := strings.Repeat("x", 600)
 			table := map[string]string{"a": "2", "b": big, "c": big, "d": big}
 			r.config.Local.SegmentBytes = 1000
-			r.write(fmt.Sprintf("a=1 b=%s | gone=1 c=%[1]s | d=%[1]s | a=2 gone |", big))
+			r.write(fmt.Sprintf("a=1 b=%s | gone=1 c=%[1]s | d=%[1]s | gone a=2 |", big))
 			hold, reached, done := make(chan struct{}), make(chan fsys.Op), make(chan error)
 			r.restartFaulty().Add(fsys.Fault{Name: ".txnindex.0", Hold: hold, Reached: reached})
 			if localRepair {
@@ -114,7 +114,7 @@ func TestRepairDoesNotUndoCompaction(t *testing.T) {
 			r.compact()
 			time.Sleep(time.Hour)
 			r.compact()
-			r.want(1, 3, 4, 5)
+			r.want(1, 3, 4, 6)
 			close(hold)
 			if err := <-done; err != nil {
 				wantKind(r.t, err, tiers.Conflict)

@@ -89,7 +89,7 @@ func (s *state) onView() *View {
 	log := &v.log
 	if v.Err == nil {
 		*log = view.View{
-			Watermarks: s.marks(), Tokens: s.tokens(), Compacted: s.config.Compaction.On,
+			Watermarks: s.marks(), Tokens: s.tokens(), Compacted: s.config.Compaction.On || s.config.Rewritten,
 			Files: s.onFiles(), LocalLineage: s.local.Lineage(), LocalLogEnd: s.local.LogEnd(),
 			Index: s.index(), IndexComplete: s.catalog.Invalid() == nil, Tiered: s.tiered(),
 		}

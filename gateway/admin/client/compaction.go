@@ -20,6 +20,8 @@ type CompactionCounts struct {
 
 	// Pinned counts the deferred records whose removal would expose another record of their key.
 	Pinned int64 `json:"pinned,omitempty"`
+	// PolicyReplaced counts the kept records whose value or headers the policy replaced.
+	PolicyReplaced int64 `json:"policy_replaced,omitempty"`
 
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing

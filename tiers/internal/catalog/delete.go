@@ -22,6 +22,7 @@ const (
 	ReasonGone      = "gone"      // its objects were missing
 	ReasonBelow     = "below"     // the log start passed it under an earlier owner
 	ReasonDiscarded = "discarded" // its records are not in the lineage that the seal recorded
+	ReasonErased    = "erased"    // it serves no reader, and holds a record of an erase request
 	ReasonPolicy    = "policy"
 )
 
@@ -107,6 +108,14 @@ func (c *Catalog) Condemn(row tiers.RemoteSegment, reason string) {
 	d := c.put(row, reason)
 	d.derived = false
 	c.hide(d)
+}
+
+// CondemnNow is Condemn that also ends the segment's grace period.
+func (c *Catalog) CondemnNow(row tiers.RemoteSegment, reason string) {
+	if d := c.byID[row.ID]; d == nil || d.Phase == Unmarked {
+		c.Condemn(row, reason)
+		c.byID[row.ID].Expired, c.dirty = time.Time{}, true
+	}
 }
 
 // Doomed is a segment that the current rows and settings make obsolete.

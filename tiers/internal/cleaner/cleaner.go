@@ -43,6 +43,15 @@ type Log struct {
 	// before it sees them, and they are then its survivors.
 	Follower bool
 
+	// Uncompacted means that no record is superseded. Only the verdicts of a policy change anything.
+	Uncompacted bool
+	// Erasing omits the remote segments that hold only discarded records. See Pass.EraseKeys.
+	Erasing bool
+	// NewestEnd is the offset after the partition's newest record, which plain compaction keeps
+	// (CMP-K13). It is 0 if there is none.
+	NewestEnd tiers.Offset
+	Seal      tiers.Offset // no rewrite merges across it (SEAL-P6); 0 in a classic partition
+
 	MaxBatchBytes   int64 // after decompression; 0: batch.DefaultMaxDecompressed
 	Now             int64
 	DeleteRetention int64
@@ -50,10 +59,13 @@ type Log struct {
 
 	Policy, Shadow plugins.Compactor // either may be nil; both need DecideAll
 	MaxDropPercent int               // limits Policy (EC4)
+	CountNewer     bool              // a policy needs plugins.Record.Newer
 	DryRun         bool
 
-	// Key restricts a dry run to one key, unless it is nil. Explain receives that key's decisions.
+	// Key and Offset restrict a dry run to one key or record, unless they are nil. Explain receives
+	// the decisions about those records.
 	Key     []byte
+	Offset  *tiers.Offset
 	Explain func(Decision)
 }
 
@@ -73,8 +85,8 @@ func (l *Log) abortedTxn(h batch.Header) (local.AbortedTxn, bool) {
 	return txns[i], true
 }
 
-func (l *Log) ignores(key []byte) bool {
-	return l.Key != nil && (key == nil || !bytes.Equal(key, l.Key))
+func (l *Log) ignores(rec *batch.Record) bool {
+	return l.Key != nil && (rec.Key == nil || !bytes.Equal(rec.Key, l.Key)) || l.Offset != nil && rec.Offset != *l.Offset
 }
 
 // Round is one round of a pass.
@@ -93,6 +105,7 @@ type Round struct {
 	decoder  *batch.Decoder
 	rewriter batch.Rewriter
 	marks    []marks // for each segment that starts below End
+	calls    uint32  // of the policy
 
 	// Buffers of eachRecord.
 	records [prefetchRecords]batch.Record
@@ -146,8 +159,11 @@ func (l *Log) Map(keys *KeyMap, from tiers.Offset) (*Round, error) {
 // record whose key does not fit.
 func (r *Round) mapRange(from, end tiers.Offset, insert bool) error {
 	l := r.log
+	if l.Uncompacted && !l.CountNewer {
+		return nil
+	}
 	offer := func(rec *batch.Record, hash keyHash) error {
-		if rec.Offset < from || rec.Offset >= end || rec.Key == nil || l.ignores(rec.Key) || !r.shard.has(hash) {
+		if rec.Offset < from || rec.Offset >= end || rec.Key == nil || l.ignores(rec) || !r.shard.has(hash) {
 			return nil
 		}
 		if !r.keys.offer(hash, rec.Offset, l.Survivor.rank(rec), insert) && insert {

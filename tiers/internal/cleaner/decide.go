@@ -1,6 +1,7 @@
 package cleaner
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -14,6 +15,8 @@ type Cause uint8
 // The causes. Those from Superseded on remove the record.
 const (
 	Latest Cause = iota
+	Ordinary
+	Newest
 	Retained
 	PolicyKept
 	Pinned
@@ -31,7 +34,8 @@ func (c Cause) Drops() bool { return c >= Superseded }
 
 func (c Cause) String() string {
 	return [causes]string{
-		"survivor of its key", "tombstone within delete.retention.ms", "superseded, but kept by the policy",
+		"survivor of its key", "the topic is not compacted", "newest record of the partition",
+		"tombstone within delete.retention.ms", "superseded, but kept by the policy",
 		"removing it would expose another record of its key", "kept until all replicas can remove it together",
 		"superseded", "tombstone past its delete horizon",
 		"dropped by the policy", "record without a key", "aborted or below the log start",
@@ -45,12 +49,16 @@ type Decision struct {
 	Tombstone bool
 	Cause     Cause
 	Verdict   *plugins.Verdict // nil if the policy was not invoked
+
+	// Before and After are set if the policy replaces the record, and are valid until Explain returns.
+	Before, After *plugins.Replacement
 }
 
 // Counts summarizes the decisions of a round.
 type Counts struct {
 	Records           [causes]int64
 	Undeferred        [causes]int64 // Records, if the replicas could erase every record now
+	Replaced          int64         // records that the policy keeps with another value or other headers
 	ShadowDifferences int64
 	ShadowErr         error
 }
@@ -63,9 +71,10 @@ type marks struct {
 	lastKept         tiers.Offset // the end of the last batch counted in keptBytes
 	unread           bool         // the segment was skipped, so it cannot be rewritten
 	digest           uint64       // of the batches; Rewrite must read the same ones
+	replaced         replacements
 }
 
-func (m *marks) changed() bool { return len(m.drop) > 0 || len(m.stamp) > 0 }
+func (m *marks) changed() bool { return len(m.drop) > 0 || len(m.stamp) > 0 || len(m.replaced.at) > 0 }
 
 func (m *marks) keepBatch(c *candidate) {
 	if m.lastKept != c.batchEnd {
@@ -106,6 +115,7 @@ type candidate struct {
 	horizon   int64 // of the batch, or Never
 	batchEnd  tiers.Offset
 	batchSize int64
+	newer     uint32
 }
 
 // decider holds the state of Decide.
@@ -115,8 +125,8 @@ type decider struct {
 	txnData map[int64]bool // producers with a batch since their last marker
 	queue   policyQueue
 
-	// Values that plain compaction keeps, and those of them that the policy drops (EC4).
-	live, liveDropped int64
+	// Values that plain compaction keeps, and those of them that the policy drops or replaces (EC4).
+	live, liveDropped, liveReplaced int64
 }
 
 // Decide marks the records that the round removes. After an error, the round must not be applied.
@@ -164,22 +174,29 @@ func (d *decider) finish() error {
 	if r.Records[Pinned] > 0 && slices.ContainsFunc(r.marks, func(m marks) bool { return m.dropped > 0 }) {
 		r.Due = r.log.Now // the records that pinned a survivor may be gone after this round
 	}
-	return plugins.CheckDropLimit(d.liveDropped, d.live, r.log.MaxDropPercent)
+	changed, percent := d.liveDropped+d.liveReplaced, r.log.MaxDropPercent
+	err := plugins.CheckDropLimit(changed, d.live, percent)
+	if err != nil && (r.log.Uncompacted || d.liveReplaced > 0) {
+		return fmt.Errorf("%w: it drops or replaces %d of %d records, more than %d%%; if that is intended, "+
+			"raise strandline.compaction.policy.max.percent", plugins.ErrDropLimit, changed, d.live, percent)
+	}
+	return err
 }
 
 func (d *decider) visitBatch(b batch.Batch) error {
 	m, l := d.current, d.log
 	c := candidate{position: m.records - 1, horizon: Never, batchEnd: b.Next(), batchSize: b.Size()}
+	_, aborted := l.abortedTxn(b.Header)
 	if b.DeleteHorizon() {
 		c.horizon = b.FirstTimestamp
 	}
 	m.records += int(b.Count)
 	m.digest = addToDigest(m.digest, b.Header)
-	if b.Next() > d.End || b.Control() {
+	if b.Next() > d.End || b.Control() || l.Uncompacted && (aborted || b.BaseOffset < l.Start) {
 		m.keepBatch(&c)
 	}
 	switch {
-	case b.BaseOffset >= d.End:
+	case b.BaseOffset >= d.End, l.Uncompacted && (aborted || b.Control()):
 		return nil
 	case b.Control():
 		d.visitMarker(b.Header, c)
@@ -187,14 +204,13 @@ func (d *decider) visitBatch(b batch.Batch) error {
 	case b.Transactional():
 		d.txnData[b.ProducerID] = true
 	}
-	_, aborted := l.abortedTxn(b.Header)
 	return d.eachRecord(b, func(rec *batch.Record, hash keyHash) error {
 		c.position++
-		if rec.Offset >= d.End || l.ignores(rec.Key) || !d.shard.has(hash) {
+		if rec.Offset >= d.End || l.ignores(rec) || !d.shard.has(hash) || l.Uncompacted && rec.Offset < l.Start {
 			return nil
 		}
 		d.classify(&c, rec, hash, aborted)
-		if c.slot != nil && (l.Policy != nil || l.Shadow != nil) {
+		if (c.slot != nil || l.Uncompacted) && (l.Policy != nil || l.Shadow != nil) {
 			return d.enqueue(&c, rec, b.Transactional())
 		}
 		d.mark(&c)
@@ -206,7 +222,7 @@ func (d *decider) visitBatch(b batch.Batch) error {
 func (d *decider) visitMarker(h batch.Header, c candidate) {
 	needed := d.txnData[h.ProducerID]
 	delete(d.txnData, h.ProducerID)
-	if needed || h.Count != 1 || !h.Transactional() || d.log.Key != nil || d.shard.from > 0 {
+	if needed || h.Count != 1 || !h.Transactional() || d.log.Key != nil || d.log.Offset != nil || d.shard.from > 0 {
 		return
 	}
 	c.position++
@@ -220,9 +236,16 @@ func (d *decider) visitMarker(h batch.Header, c candidate) {
 // classify applies plain compaction (CMP-K1).
 func (d *decider) classify(c *candidate, rec *batch.Record, hash keyHash, aborted bool) {
 	c.Decision, c.slot = Decision{Offset: rec.Offset, Timestamp: rec.Timestamp, Tombstone: rec.Value == nil}, nil
-	switch {
-	case aborted || rec.Offset < d.log.Start:
+	if aborted || rec.Offset < d.log.Start {
 		c.Cause = Unreadable
+		return
+	}
+	if c.newer = 0; rec.Key != nil {
+		c.newer = d.keys.takeNewer(hash)
+	}
+	switch {
+	case d.log.Uncompacted:
+		c.Cause, c.Tombstone = Ordinary, false
 		return
 	case rec.Key == nil:
 		c.Cause = Keyless
@@ -243,9 +266,27 @@ func (d *decider) classify(c *candidate, rec *batch.Record, hash keyHash, aborte
 // replicaRetryMillis is the delay before another pass tries to remove Unreplicated records.
 const replicaRetryMillis = 15 * 60 * 1000
 
+func (c *candidate) droppedByPlainCompaction() bool {
+	return c.Cause == Superseded || c.Cause == Keyless || c.Cause == Expired && (c.Verdict == nil || !c.Verdict.Drop)
+}
+
+func (d *decider) countLive(c *candidate) {
+	if c.Tombstone || c.Cause != Latest && c.Cause != Ordinary && c.Cause != Pinned && c.Cause != PolicyDropped {
+		return
+	}
+	switch d.live++; {
+	case c.Cause == PolicyDropped:
+		d.liveDropped++
+	case c.After != nil:
+		d.liveReplaced++
+	}
+}
+
 // mark records the final decision. Records of one key must be marked in offset order.
 func (d *decider) mark(c *candidate) {
 	switch {
+	case c.Offset+1 == d.log.NewestEnd && c.droppedByPlainCompaction():
+		c.Cause = Newest // if an earlier record outranks it, that record is pinned already
 	case c.Cause == PolicyKept:
 		c.slot.pin()
 	case c.Cause == Superseded && d.log.Follower && c.slot.offset() < c.Offset:
@@ -253,12 +294,7 @@ func (d *decider) mark(c *candidate) {
 	case (c.Cause == Expired || c.Cause == PolicyDropped) && c.slot.pinned():
 		c.Cause = Pinned
 	}
-	if !c.Tombstone && (c.Cause == Latest || c.Cause == Pinned || c.Cause == PolicyDropped) {
-		d.live++
-		if c.Cause == PolicyDropped {
-			d.liveDropped++
-		}
-	}
+	d.countLive(c)
 	d.Undeferred[c.Cause]++
 	shared := d.log.Replicated && (c.Cause == Expired || c.Cause == PolicyDropped)
 	// Ranked survivors wait for the last round, whose erasure covers all records that they outrank.

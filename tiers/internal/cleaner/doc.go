@@ -7,7 +7,8 @@
 //  3. Rewrite applies the marks to each group of segments that Groups returns.
 //
 // A pass with a policy uses DecideAll for steps 1 and 2. It covers the whole log in
-// one round regardless of the number of keys.
+// one round regardless of the number of keys. On an uncompacted topic, it changes only what the
+// policy drops or replaces.
 //
 // The caller must install the groups in offset order. A key's survivor is then removed only after
 // all other records of the key, so an interrupted round never exposes an older value.
@@ -41,4 +42,12 @@
 //     storage deletes a rewrite only after every follower has copied the log again.
 //   - CMP-K12: A reader reaches the log end even if compaction removed the last records. An
 //     unreadable segment is an error, never an empty result.
+//   - CMP-K13: Plain compaction keeps the newest record of a partition, because some clients find
+//     the end of a log only by its records. A policy or an erase request may remove it.
+//   - CMP-K14: Before the first rewrite that plain compaction could not repeat, the topic is marked.
+//     Such a rewrite replaces records, applies a policy to an uncompacted topic, or serves an erase
+//     request. A rebuild then never puts a segment of unknown generation in the place of another.
+//   - CMP-K15: An erase request removes exactly the matching records that were written before it.
+//   - CMP-K16: An object-first partition is rewritten only below the start of its write-ahead log,
+//     from which replicas and readers could otherwise get the old records again.
 package cleaner

@@ -13,9 +13,23 @@ import (
 //
 // If a rewrite is lost before its replacement is published, a rebuild falls back to its sources.
 // That is harmless while every record that it removed is still superseded. Replacements are
-// therefore published before a tombstone expires, and before and after a policy drops survivors.
+// therefore published before a tombstone expires, and before and after a policy drops survivors or
+// replaces records.
 func (p *Pass) apply(ctx context.Context, round *Round) error {
-	erases := round.Records[PolicyDropped] > 0
+	erases := round.Records[PolicyDropped] > 0 || round.Replaced > 0
+	if round.Replaced > 0 || erases && p.Rules.Uncompacted {
+		if err := p.Host.MarkRewritten(ctx); err != nil {
+			return err
+		}
+	}
+	if round.Replaced > 0 {
+		policy, err := p.Policy(ctx)
+		if err != nil {
+			return err
+		}
+		defer policy.Close()
+		round.log.Policy = policy
+	}
 	if erases || round.Records[Expired] > 0 {
 		// The values that a tombstone supersedes were removed by the pass that stamped it.
 		since := p.Result.At.Add(-time.Duration(p.Rules.DeleteRetention) * time.Millisecond)
@@ -42,15 +56,14 @@ func (p *Pass) apply(ctx context.Context, round *Round) error {
 func (p *Pass) rewrite(ctx context.Context, round *Round) error {
 	p.Progress.Phase.Store("rewriting")
 	for _, g := range round.Groups(p.SegmentBytes, p.Window.Milliseconds()) {
-		if err := p.rewriteGroup(ctx, round, g); err != nil {
+		if err := p.rewriteGroup(ctx, round, g, p.units[g.First:g.Next]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p *Pass) rewriteGroup(ctx context.Context, round *Round, g Group) error {
-	units := p.units[g.First:g.Next]
+func (p *Pass) rewriteGroup(ctx context.Context, round *Round, g Group, units []Unit) error {
 	out, err := p.Host.NewCleaned(ctx, units[0].Base, units[len(units)-1].End)
 	if err != nil {
 		return err

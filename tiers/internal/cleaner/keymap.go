@@ -38,7 +38,8 @@ func (s Survivor) rank(r *batch.Record) int64 {
 type KeyMap struct {
 	seeds       [2]maphash.Seed
 	slots       []slot
-	ranks       []int64 // parallel to slots; nil if the offset alone decides
+	ranks       []int64  // parallel to slots; nil if the offset alone decides
+	counts      []uint32 // parallel to slots: the key's records that are not decided yet; may be nil
 	used, limit int
 	prefetched  uint64 // keeps the compiler from removing the loads in prefetch
 }
@@ -59,21 +60,38 @@ func (s *slot) pinned() bool         { return s != nil && s.state&pinnedBit != 0
 func (s *slot) pin()                 { s.state |= pinnedBit }
 
 // NewKeyMap returns a map of at most size bytes, or less if that is enough for maxKeys keys.
-func NewKeyMap(size, maxKeys int64, s Survivor) *KeyMap {
+func NewKeyMap(size, maxKeys int64, s Survivor) *KeyMap { return newKeyMap(size, maxKeys, s, false) }
+
+// newKeyMap is NewKeyMap for the rules of l.
+func (l *Log) newKeyMap(size, maxKeys int64) *KeyMap {
+	if l.Uncompacted && !l.CountNewer {
+		size = 0
+	}
+	return newKeyMap(size, maxKeys, l.Survivor, l.CountNewer)
+}
+
+func newKeyMap(size, maxKeys int64, s Survivor, counted bool) *KeyMap {
 	slotSize := int64(24)
 	if s.ranked() {
 		slotSize += 8
+	}
+	if counted {
+		slotSize += 4
 	}
 	n := max(2, min(size/slotSize, 2*min(maxKeys, size)))
 	m := &KeyMap{seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}, slots: make([]slot, n), limit: int(n * 4 / 5)}
 	if s.ranked() {
 		m.ranks = make([]int64, n)
 	}
+	if counted {
+		m.counts = make([]uint32, n)
+	}
 	return m
 }
 
 func (m *KeyMap) reset() {
 	clear(m.slots)
+	clear(m.counts)
 	m.used = 0
 }
 
@@ -121,9 +139,13 @@ func (m *KeyMap) offer(hash keyHash, o tiers.Offset, rank int64, insert bool) bo
 	i := m.probe(hash)
 	s := &m.slots[i]
 	next := slot{hash, uint64(o) + 1}
-	switch {
-	case s.state == 0 && (!insert || m.used == m.limit):
+	if s.state == 0 && (!insert || m.used == m.limit) {
 		return false
+	}
+	if m.counts != nil && m.counts[i] < math.MaxUint32 {
+		m.counts[i]++
+	}
+	switch {
 	case s.state == 0:
 		m.used++
 	case m.ranks == nil:
@@ -140,4 +162,15 @@ func (m *KeyMap) offer(hash keyHash, o tiers.Offset, rank int64, insert bool) bo
 		m.ranks[i] = rank
 	}
 	return true
+}
+
+// takeNewer returns how many records of a key follow the current one. It must be called once for
+// each offered record, in offset order. Without counts it returns 0.
+func (m *KeyMap) takeNewer(hash keyHash) uint32 {
+	if m.counts == nil {
+		return 0
+	}
+	n := &m.counts[m.probe(hash)]
+	*n -= min(*n, 1)
+	return *n
 }

@@ -25,6 +25,8 @@ type Host interface {
 	Install(ctx context.Context, out *local.Cleaned, f *local.SegmentFiles, old []tiers.SegmentID) error
 	// Publish records the committed replacements in the bucket, unless a pass did so after since.
 	Publish(ctx context.Context, since time.Time) error
+	// MarkRewritten records that the topic has rewrites which plain compaction cannot repeat (CMP-K14).
+	MarkRewritten(ctx context.Context) error
 	// Erase removes the records at offsets, which lie below end, from all replicas.
 	Erase(ctx context.Context, offsets []tiers.Offset, end tiers.Offset) error
 	SaveCheckpoint(ctx context.Context, c Checkpoint) error
@@ -61,7 +63,9 @@ type Pass struct {
 
 	Result     CompactionResult // the caller sets At
 	ErasureErr error            // why the replicas could not remove deleted keys together
+	KeptNewest bool             // a record stays only until a newer one arrives
 
+	keys        *KeyMap
 	units       []Unit   // of the current round
 	reasons     []string // of the policy
 	scanner     Scanner
@@ -76,7 +80,7 @@ func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
 	if p.hasPolicy() && p.PolicyInterval > 0 {
 		due = p.Result.At.UnixMilli() + p.PolicyInterval.Milliseconds()
 	}
-	var keys *KeyMap
+	p.findNewest(ctx)
 	for end, more := view.NoLimit, true; more; {
 		log, err := p.open(ctx, end, true)
 		if err != nil || len(log.Segments) == 0 {
@@ -84,14 +88,11 @@ func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
 		}
 		end = log.End()
 		from := min(max(checkpoint.FirstDirty, log.Start), end)
-		if keys == nil {
-			keys = p.newKeyMap(log, int64(end-from))
-		}
-		round, err := p.decide(ctx, log, keys, from)
+		round, err := p.decide(ctx, log, from, int64(end-from))
 		if err != nil {
 			return err
 		}
-		if p.Result.Probation = p.Probation && round.Undeferred[PolicyDropped] > 0; p.Result.Probation {
+		if p.Result.Probation = p.Probation && round.Undeferred[PolicyDropped]+round.Replaced > 0; p.Result.Probation {
 			round.Records = round.Undeferred
 			p.Result.add(round)
 			return nil
@@ -102,7 +103,7 @@ func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
 		}
 		// Another round continues with the records that did not fit the key map or the erasure.
 		more = round.End < end || len(round.Erasable) > 0 && round.Records[Unreplicated] > 0
-		due = min(due, round.Due)
+		due, p.KeptNewest = min(due, round.Due), round.Records[Newest] > 0
 		if checkpoint.FirstDirty, checkpoint.Due = round.End, due; more || p.ErasureErr != nil {
 			checkpoint.Due = log.Now // resume after an interruption
 		}
@@ -113,8 +114,14 @@ func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
 	return nil
 }
 
-func (p *Pass) newKeyMap(log *Log, maxKeys int64) *KeyMap {
-	return NewKeyMap(p.MapBytes, maxKeys, log.Survivor)
+// findNewest sets Rules.NewestEnd. Only a leader can read as a consumer does, and only a leader
+// removes the last record of a key. A failed read does not hold up compaction.
+func (p *Pass) findNewest(ctx context.Context) {
+	if v := p.Reader.Latest(); v.Leads && !p.Rules.Uncompacted {
+		if o, err := p.Reader.StartOfLast(ctx, v, 1); err == nil && o < v.LastStable {
+			p.Rules.NewestEnd = o + 1
+		}
+	}
 }
 
 // open describes the log below limit as it is now.
@@ -140,30 +147,33 @@ func (p *Pass) open(ctx context.Context, limit tiers.Offset, aged bool) (log *Lo
 	return log, err
 }
 
-// decide runs the read-only steps of a round.
-func (p *Pass) decide(ctx context.Context, log *Log, keys *KeyMap, from tiers.Offset) (*Round, error) {
+// decide runs the read-only steps of a round. The first call allocates a map for up to maxKeys keys.
+func (p *Pass) decide(ctx context.Context, log *Log, from tiers.Offset, maxKeys int64) (*Round, error) {
 	if p.Policy != nil {
 		policy, err := p.Policy(ctx)
 		if err != nil {
 			return nil, err
 		}
 		defer policy.Close()
-		log.Policy, p.reasons = policy, policy.Manifest().Reasons
+		log.Policy, p.reasons, log.CountNewer = policy, policy.Manifest().Reasons, policy.Manifest().Needs.Newer
 	}
 	if p.Shadow != nil {
 		if shadow, err := p.Shadow(ctx); err != nil {
 			p.Result.ShadowErr = err
 		} else {
 			defer shadow.Close()
-			log.Shadow = shadow
+			log.Shadow, log.CountNewer = shadow, log.CountNewer || shadow.Manifest().Needs.Newer
 		}
+	}
+	if p.keys == nil {
+		p.keys = log.newKeyMap(p.MapBytes, maxKeys)
 	}
 	if p.hasPolicy() {
 		p.Progress.Phase.Store("deciding")
-		return log.DecideAll(keys)
+		return log.DecideAll(p.keys)
 	}
 	p.Progress.Phase.Store("mapping")
-	round, err := log.Map(keys, from)
+	round, err := log.Map(p.keys, from)
 	if err != nil {
 		return nil, err
 	}
@@ -174,6 +184,7 @@ func (p *Pass) decide(ctx context.Context, log *Log, keys *KeyMap, from tiers.Of
 // Explain decides the first round and changes nothing. It lists the decisions about a key or an
 // offset, if one of them is not nil.
 func (p *Pass) Explain(ctx context.Context, key []byte, offset *tiers.Offset) error {
+	p.findNewest(ctx)
 	log, err := p.open(ctx, view.NoLimit, true)
 	if err != nil || len(log.Segments) == 0 {
 		return err
@@ -182,15 +193,15 @@ func (p *Pass) Explain(ctx context.Context, key []byte, offset *tiers.Offset) er
 	log.Replicated = log.Replicated && log.MaxErasable == 0 // a pass would run as many erasures as it needs
 	if offset != nil {
 		rec, found, err := log.Find(*offset)
-		if found && rec.Key == nil {
-			p.addDecision(Decision{Offset: rec.Offset, Timestamp: rec.Timestamp, Cause: Keyless})
-		}
-		if log.Key = rec.Key; err != nil || rec.Key == nil {
+		if err != nil || !found {
 			return err
+		}
+		if log.Key = rec.Key; rec.Key == nil {
+			log.Offset = offset
 		}
 	}
 	maxKeys := int64(log.End() - log.Start)
-	if log.Key != nil {
+	if log.Key != nil || log.Offset != nil {
 		maxKeys, log.MaxDropPercent = 1, 100
 		log.Explain = func(d Decision) {
 			if offset == nil || d.Offset == *offset {
@@ -198,7 +209,7 @@ func (p *Pass) Explain(ctx context.Context, key []byte, offset *tiers.Offset) er
 			}
 		}
 	}
-	round, err := p.decide(ctx, log, p.newKeyMap(log, maxKeys), log.Start)
+	round, err := p.decide(ctx, log, log.Start, maxKeys)
 	if round != nil {
 		p.Result.add(round)
 	}

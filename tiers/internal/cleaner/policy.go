@@ -18,7 +18,6 @@ type policyQueue struct {
 	headers    []plugins.Header
 	arena      []byte // holds the keys and values of records
 	size       int
-	calls      uint32
 }
 
 func (q *policyQueue) clone(b []byte) []byte {
@@ -47,7 +46,7 @@ func (d *decider) enqueue(c *candidate, rec *batch.Record, inTxn bool) error {
 	q.size += size
 	q.candidates = append(q.candidates, *c)
 	q.records = append(q.records, plugins.Record{
-		Offset: rec.Offset, Timestamp: rec.Timestamp, Superseded: c.Cause == Superseded, InTxn: inTxn,
+		Offset: rec.Offset, Timestamp: rec.Timestamp, Superseded: c.Cause == Superseded, InTxn: inTxn, Newer: c.newer,
 		Key: q.clone(rec.Key), Value: q.clone(rec.Value), Headers: q.headers[first:],
 	})
 	return nil
@@ -59,15 +58,9 @@ func (d *decider) flush(last bool) error {
 	if len(q.records) == 0 {
 		return nil
 	}
-	b := &plugins.Batch{
-		Topic: l.Name.Topic, Partition: l.Name.Partition, Now: l.Now, Seed: uint64(l.Now), Seq: q.calls, Records: q.records,
-		BaseOffset: q.records[0].Offset, CleanBefore: d.End, LogStart: l.Start, TombstoneHorizon: l.Now - l.DeleteRetention,
-	}
+	b := d.nextCall(q.records)
 	if last {
 		b.Flags |= plugins.BatchLast
-	}
-	if l.DryRun {
-		b.Flags |= plugins.BatchDryRun | plugins.BatchExplain
 	}
 	verdicts, err := invoke(l.Policy, b)
 	if err != nil {
@@ -78,18 +71,37 @@ func (d *decider) flush(last bool) error {
 		shadow, d.ShadowErr = invoke(l.Shadow, b)
 	}
 	for i := range q.candidates {
-		c := &q.candidates[i]
+		c, rec := &q.candidates[i], &q.records[i]
 		plain := c.Cause
 		if verdicts != nil {
 			c.Cause, c.Verdict = plain.with(verdicts[i]), &verdicts[i]
+			if err := d.markReplacement(c, rec); err != nil {
+				return err
+			}
 		}
-		if shadow != nil && plain.with(shadow[i]) != c.Cause {
+		if shadow != nil && (plain.with(shadow[i]) != c.Cause || !sameContent(replacement(rec, shadow[i]), c.After)) {
 			d.ShadowDifferences++
 		}
 		d.mark(c)
 	}
-	*q = policyQueue{candidates: q.candidates[:0], records: q.records[:0], headers: q.headers[:0], arena: q.arena[:0], calls: q.calls + 1}
+	*q = policyQueue{candidates: q.candidates[:0], records: q.records[:0], headers: q.headers[:0], arena: q.arena[:0]}
 	return nil
+}
+
+// nextCall returns the input of the next call of a policy.
+func (r *Round) nextCall(records []plugins.Record) *plugins.Batch {
+	l := r.log
+	b := &plugins.Batch{
+		Topic: l.Name.Topic, Partition: l.Name.Partition, Now: l.Now, Seed: uint64(l.Now), Seq: r.calls, Records: records,
+		BaseOffset: records[0].Offset, CleanBefore: r.End, LogStart: l.Start, TombstoneHorizon: l.Now - l.DeleteRetention,
+	}
+	if r.calls++; l.DryRun {
+		b.Flags |= plugins.BatchDryRun | plugins.BatchExplain
+	}
+	if l.Uncompacted {
+		b.Flags |= plugins.BatchUncompacted
+	}
+	return b
 }
 
 func invoke(policy plugins.Compactor, b *plugins.Batch) ([]plugins.Verdict, error) {

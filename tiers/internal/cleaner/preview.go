@@ -33,17 +33,17 @@ func (p *Pass) Preview(ctx context.Context) (CompactionCounts, error) {
 			return CompactionCounts{}, err
 		}
 		defer policy.Close()
-		log.Policy = policy
+		log.Policy, log.CountNewer = policy, policy.Manifest().Needs.Newer
 	}
-	round, err := log.DecideAll(NewKeyMap(previewMapBytes, int64(v.LastStable-v.LogStart), log.Survivor))
+	round, err := log.DecideAll(log.newKeyMap(previewMapBytes, int64(v.LastStable-v.LogStart)))
 	if err != nil {
 		return CompactionCounts{}, err
 	}
 	n := round.Records
 	return CompactionCounts{
-		Kept: n[Latest] + n[PolicyKept] + n[Pinned], Superseded: n[Superseded],
+		Kept: n[Latest] + n[Ordinary] + n[PolicyKept] + n[Pinned], Superseded: n[Superseded],
 		Tombstones: n[Expired] + n[Retained], PolicyDropped: n[PolicyDropped],
-		Keyless: n[Keyless],
+		Keyless: n[Keyless], PolicyReplaced: round.Replaced,
 	}, nil
 }
 

@@ -1,9 +1,12 @@
 package cleaner
 
 import (
+	"bytes"
 	"cmp"
+	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -19,6 +22,8 @@ type CompactionCounts struct {
 
 	// Pinned counts the deferred records whose removal would expose another record of their key.
 	Pinned int64 `json:"pinned,omitempty"`
+	// PolicyReplaced counts the kept records whose value or headers the policy replaced.
+	PolicyReplaced int64 `json:"policy_replaced,omitempty"`
 
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing (EC5)
@@ -42,12 +47,17 @@ type RecordDecision struct {
 	Tombstone, Drop bool
 	Cause           string
 	Reason          string // given by the policy
+
+	Replace       bool                 // the policy replaces the value or the headers
+	Before, After *plugins.Replacement // the whole value and all headers, for the newest replaced records
 }
 
 func (r *CompactionResult) add(round *Round) {
 	n := round.Records
 	r.End, r.ShadowErr = round.End, cmp.Or(r.ShadowErr, round.ShadowErr)
-	r.Kept = n[Latest] + n[Retained] + n[PolicyKept] + n[Pinned] + n[Unreplicated] // every round starts at the log start
+	// Every round starts at the log start.
+	r.Kept = n[Latest] + n[Ordinary] + n[Newest] + n[Retained] + n[PolicyKept] + n[Pinned] + n[Unreplicated]
+	r.PolicyReplaced += round.Replaced
 	r.Superseded += n[Superseded]
 	r.Tombstones += n[Expired]
 	r.PolicyDropped += n[PolicyDropped]
@@ -57,13 +67,36 @@ func (r *CompactionResult) add(round *Round) {
 	r.ShadowDifferences += round.ShadowDifferences
 }
 
-// maxExplained bounds the records of one key that ExplainCompaction returns.
-const maxExplained = 1000
+// Limits on the records of one key that ExplainCompaction returns, and on those with their content.
+const (
+	maxExplained = 1000
+	maxShown     = 20
+)
+
+func cloneContent(c *plugins.Replacement) *plugins.Replacement {
+	out := &plugins.Replacement{Value: bytes.Clone(c.Value), SetHeaders: true}
+	for _, h := range c.Headers {
+		out.Headers = append(out.Headers, plugins.Header{Key: h.Key, Value: bytes.Clone(h.Value)})
+	}
+	return out
+}
 
 func (p *Pass) addDecision(d Decision) {
 	out := RecordDecision{Offset: d.Offset, Timestamp: d.Timestamp, Tombstone: d.Tombstone, Drop: d.Cause.Drops(), Cause: d.Cause.String()}
 	if d.Verdict != nil && int(d.Verdict.Reason) < len(p.reasons) {
 		out.Reason = p.reasons[d.Verdict.Reason]
+	}
+	if out.Replace = d.After != nil; out.Replace {
+		out.Before, out.After = cloneContent(d.Before), cloneContent(d.After)
+		shown := 1
+		for i := range slices.Backward(p.Result.Records) {
+			if r := &p.Result.Records[i]; r.Replace {
+				if shown++; shown > maxShown {
+					r.Before, r.After = nil, nil
+					break
+				}
+			}
+		}
 	}
 	if p.Result.Records = append(p.Result.Records, out); len(p.Result.Records) > maxExplained {
 		p.Result.Records = p.Result.Records[1:]

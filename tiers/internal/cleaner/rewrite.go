@@ -15,13 +15,15 @@ type Group struct{ First, Next int }
 // into the same window are merged, so that merging cannot postpone retention indefinitely.
 func (r *Round) Groups(segmentBytes, window int64) (groups []Group) {
 	segs := r.log.Segments
-	mergeable := func(i int) bool { return r.marks[i].changed() || !r.marks[i].unread && segs[i].Size <= segmentBytes/4 }
+	mergeable := func(i int) bool {
+		return r.marks[i].changed() || !r.log.Uncompacted && !r.marks[i].unread && segs[i].Size <= segmentBytes/4
+	}
 	for first := 0; first < len(r.marks); {
 		head, size, next := segs[first], r.sizeAfter(first), first+1
 		for ; next < len(r.marks) && mergeable(first) && mergeable(next); next++ {
 			seg := segs[next]
 			size += r.sizeAfter(next)
-			if size > segmentBytes || seg.End-1-head.Base > math.MaxInt32 || seg.Local != head.Local ||
+			if size > segmentBytes || seg.End-1-head.Base > math.MaxInt32 || seg.Local != head.Local || seg.Base == r.log.Seal ||
 				window > 0 && seg.MaxTimestamp/window != head.MaxTimestamp/window {
 				break
 			}
@@ -37,7 +39,7 @@ func (r *Round) Groups(segmentBytes, window int64) (groups []Group) {
 // sizeAfter bounds the size of a segment after its rewrite, apart from changes in encoding.
 func (r *Round) sizeAfter(i int) int64 {
 	m := &r.marks[i]
-	return min(r.log.Segments[i].Size, m.keptBytes+batch.HeaderSize)
+	return min(r.log.Segments[i].Size, m.keptBytes+batch.HeaderSize) + m.replaced.growth
 }
 
 // Rewrite passes the surviving batches of a group to write. It returns the aborted transactions
@@ -69,6 +71,7 @@ type groupWriter struct {
 	*Round
 	write   func([]byte) error
 	kept    []batch.Record
+	keptAt  []int // the positions of kept in their segment
 	aborted []local.AbortedTxn
 	last    batch.Header // of the last batch read
 	omitted bool         // that batch was not written
@@ -86,17 +89,20 @@ func (w *groupWriter) filter(b batch.Batch, m *marks, position int) error {
 	}
 	if m.stamp.count(position, n) > 0 {
 		h = h.WithDeleteHorizon(w.deleteHorizon())
-	} else if dropped == 0 {
+	} else if dropped == 0 && m.replaced.at.count(position, n) == 0 {
 		return w.write(b.Bytes)
 	}
-	w.kept = w.kept[:0]
+	w.kept, w.keptAt = w.kept[:0], w.keptAt[:0]
 	err := w.decoder.Records(b.Bytes, func(rec batch.Record) bool {
 		if !m.drop.has(position) {
-			w.kept = append(w.kept, rec)
+			w.kept, w.keptAt = append(w.kept, rec), append(w.keptAt, position)
 		}
 		position++
 		return true
 	})
+	if err == nil {
+		err = w.replace(&m.replaced, w.keptAt, h.Transactional())
+	}
 	if err != nil {
 		return err
 	}

@@ -21,11 +21,12 @@ type Unit struct {
 }
 
 // Units returns the prefix of the log that is closed and committed, up to limit. A tiered partition
-// is compacted only as far as it is uploaded. onDisk has the local segments of v.
-func Units(v *view.View, onDisk []local.Segment, limit tiers.Offset) (units []Unit) {
+// is compacted only as far as it is uploaded. onDisk has the local segments of v. With validOnly,
+// remote segments that hold only discarded records belong to no unit.
+func Units(v *view.View, onDisk []local.Segment, limit tiers.Offset, validOnly bool) (units []Unit) {
 	limit = min(limit, v.LastStable)
 	if v.Tiered {
-		units, limit = remoteUnits(v), min(limit, v.RemoteEnd)
+		units, limit = remoteUnits(v, validOnly), min(limit, v.RemoteEnd)
 	} else {
 		for _, seg := range onDisk {
 			if !seg.Active && seg.Next > v.LogStart {
@@ -44,9 +45,12 @@ func Before(units []Unit, stop func(Unit) bool) []Unit {
 	return units
 }
 
-func remoteUnits(v *view.View) (units []Unit) {
+func remoteUnits(v *view.View, validOnly bool) (units []Unit) {
 	for row := range v.Index.All() {
 		if row.State != tiers.CopyFinished || row.End <= v.LogStart {
+			continue
+		}
+		if from, end := remoteindex.SafeRange(row, v.Whole()); validOnly && from == end {
 			continue
 		}
 		if len(units) == 0 || row.Base >= units[len(units)-1].End {

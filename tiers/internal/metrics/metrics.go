@@ -11,6 +11,7 @@ import (
 // Set holds the collectors.
 type Set struct {
 	CompactedRecords  *prometheus.CounterVec
+	ReplacedRecords   prometheus.Counter
 	CompactedBytes    *prometheus.CounterVec
 	CompactionFailing prometheus.Gauge
 	ExpiredOnArrival  prometheus.Counter
@@ -59,6 +60,7 @@ func New(reg prometheus.Registerer) *Set {
 	seconds := prometheus.ExponentialBuckets(0.0001, 2.5, 14) // 0.1 ms to 15 s
 	m := &Set{
 		CompactedRecords:  counters("strandline_compaction_removed_records_total", "Records removed by completed compaction passes, by cause.", "cause"),
+		ReplacedRecords:   counter("strandline_compaction_replaced_records_total", "Records whose value or headers a policy replaced."),
 		CompactedBytes:    counters("strandline_compaction_bytes_total", "Bytes of segments that compaction replaced (before) and wrote (after).", "stage"),
 		CompactionFailing: gauge("strandline_compaction_failing_partitions", "Partitions whose last compaction pass failed."),
 

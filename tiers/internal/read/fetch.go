@@ -60,10 +60,10 @@ func (rd *Reader) Read(ctx context.Context, r Request) (Result, error) {
 	}
 	res, err := rd.readNewest(ctx, r)
 	// Some clients fail on a response of only empty batches, or take it for the end of the log.
-	for err == nil && res.View.Compacted && onlyEmptyBatches(res.Records) {
+	for err == nil && len(res.Records) > 0 && !batch.HasRecordFrom(res.Records, r.From) {
 		r.From, r.FetchedEpoch = NextAfter(res.Records, view.NoLimit), tiers.NoEpoch
 		var next Result
-		if next, err = rd.readNewest(ctx, r); err == nil && len(next.Records) == 0 && !r.HideEmptyTail {
+		if next, err = rd.readNewest(ctx, r); err == nil && len(next.Records) == 0 && (!r.HideEmptyTail || !onlyEmptyBatches(res.Records)) {
 			break
 		}
 		res = next

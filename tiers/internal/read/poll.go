@@ -20,7 +20,7 @@ const (
 	PollOffset                 // at PollRequest.Offset
 	PollTime                   // at the first record that is not older than PollRequest.Time
 	PollFirst                  // at the log start
-	PollLast                   // at the last PollRequest.Count offsets
+	PollLast                   // at the last PollRequest.Count records
 )
 
 // PollRequest selects the records to poll.
@@ -87,7 +87,7 @@ func (rd *Reader) Poll(ctx context.Context, r PollRequest, stored tiers.Offset) 
 	case PollFirst:
 		f.From = v.LogStart
 	case PollLast:
-		f.From = max(v.LogStart, v.LastStable-tiers.Offset(r.Count))
+		f.From, err = rd.StartOfLast(ctx, v, r.Count)
 	}
 	if err == nil {
 		err = rd.gather(ctx, r, &f)

@@ -26,7 +26,7 @@ type View struct {
 	Err   error // why the partition is offline or closed, or nil
 
 	Tokens    Tokens
-	Compacted bool // cleanup.policy includes compact
+	Compacted bool // compaction, a policy or an erase request can rewrite segments
 
 	Files        *Files // nil once Err is set
 	LocalLineage tiers.Lineage
@@ -141,4 +141,24 @@ func (v *View) Holes() []local.Range {
 // identify a rewrite: a delete horizon can add as many bytes as a removed record had.
 func SameRecords(seg local.Segment, row tiers.RemoteSegment) bool {
 	return seg.Base == row.Base && seg.Next == row.End && seg.Size == row.Size && (row.Generation == 0 || seg.SwappedCRC == row.CRC32C)
+}
+
+// StaleEnd returns the end of the last local segment that may still hold a record which the leader
+// has erased below end, or 0 if there is none. Such a segment is outdated, or has bytes below the
+// leader's log start that no pass has read.
+func StaleEnd(v *View, onDisk []local.Segment, logStart, end tiers.Offset) (stale tiers.Offset) {
+	for _, seg := range onDisk {
+		if seg.Base >= end || seg.Size == 0 {
+			continue
+		}
+		unread := seg.Next <= logStart
+		if v.Tiered && seg.Base < logStart && !unread {
+			p, where := v.Index.Find(max(logStart, v.LogStart), v.Readable())
+			unread = where != remoteindex.Covered || !SameRecords(seg, p.Segment)
+		}
+		if unread || seg.Base < v.OutdatedEnd {
+			stale = seg.Next
+		}
+	}
+	return stale
 }

@@ -1,0 +1,228 @@
+package cleaner
+
+// An erase request removes the records of given keys that were written before it (CMP-K15). It has
+// nothing to do with the erasures of erase.go, which untiered replicas agree on.
+
+import (
+	"context"
+	"errors"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// EraseBound separates the records that were written before an erase request from later ones. An end
+// offset alone cannot do that, because offsets are reused after a purge or a loss.
+type EraseBound struct {
+	Gen   tiers.HistoryGen  `json:"gen"`
+	Epoch tiers.LeaderEpoch `json:"epoch"` // that a record would have had at the time of the request
+	End   tiers.Offset      `json:"end"`
+}
+
+// EndIn returns the end of the records of v that precede b.
+func (b EraseBound) EndIn(v *view.View, gen tiers.HistoryGen) tiers.Offset {
+	if gen != b.Gen {
+		return 0
+	}
+	end := min(b.End, v.LogEnd)
+	for _, e := range v.Lineage {
+		if e.Epoch > b.Epoch {
+			return min(end, e.Start)
+		}
+	}
+	return end
+}
+
+// follows reports whether a record, which may have been discarded since, precedes b.
+func (b EraseBound) follows(gen tiers.HistoryGen, epoch tiers.LeaderEpoch, o tiers.Offset) bool {
+	return gen < b.Gen || gen == b.Gen && (epoch < b.Epoch || epoch == b.Epoch && o < b.End)
+}
+
+// Erased selects the records of an erase request.
+type Erased struct {
+	EraseBound
+	Match func(key []byte) bool // is not called for a null key
+}
+
+// EraseKeys removes the selected records, which lie below end, from the segments that serve the log.
+// It rewrites each segment that has one right after reading it, so its memory does not depend on the
+// size of the log. Result.PolicyDropped counts the records.
+func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset) error {
+	p.Rules.Erasing = true
+	log, err := p.open(ctx, view.NoLimit, false)
+	if err != nil {
+		return err
+	}
+	v := p.Reader.Latest()
+	if n := len(log.Segments); n == 0 && log.Start < v.LogEnd && end > 0 || n > 0 && log.End() < end {
+		return tiers.E(tiers.OffsetNotAvailable, "erase from", p.Reader.Place,
+			"the segments below offset %d cannot be rewritten yet, because an upload is unfinished, "+
+				"a segment is damaged, or a segment with discarded records reaches beyond the log end", end)
+	}
+	p.Progress.Phase.Store("rewriting")
+	for i, u := range Before(p.units, func(u Unit) bool { return u.Base >= end }) {
+		one := *log
+		one.Segments = log.Segments[i : i+1]
+		if err := p.eraseUnit(ctx, &one, u, e, end); err != nil && p.Reader.Latest().LogStart < u.End {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Pass) eraseUnit(ctx context.Context, log *Log, u Unit, e Erased, end tiers.Offset) error {
+	r := log.newRound(NewKeyMap(0, 0, Survivor{}), log.Start)
+	var count int64
+	err := r.markIf(func(from, _ tiers.Offset) bool { return from < end }, func(rec *batch.Record, _ keyHash) bool {
+		drop := rec.Offset < end && e.Match(rec.Key)
+		if drop {
+			count++
+		}
+		return drop
+	})
+	found := count > 0
+	// A read skips the duplicate and the discarded parts of remote segments.
+	if len(u.rows) > 1 || len(u.pieces) == 1 && u.pieces[0].End < u.End {
+		for _, row := range u.rows {
+			if err == nil && !found {
+				found, _, err = p.scanObject(ctx, row, e)
+			}
+		}
+	}
+	if err != nil || !found {
+		return err
+	}
+	if p.Result.Written == 0 {
+		if err := p.Host.MarkRewritten(ctx); err != nil {
+			return err
+		}
+	}
+	if err := p.rewriteGroup(ctx, r, Group{0, 1}, []Unit{u}); err != nil {
+		return err
+	}
+	p.Result.PolicyDropped += count
+	return nil
+}
+
+// scanObject reports whether the records object of seg holds a selected record, and returns the end
+// of its batches. It needs no metadata object. An object that cannot be decoded may hold any record.
+func (p *Pass) scanObject(ctx context.Context, seg tiers.RemoteSegment, e Erased) (found bool, end tiers.Offset, err error) {
+	var readErr error
+	fill := func(dst []byte, pos int64) error {
+		n, err := p.Reader.Cache.Bucket().ReadAt(ctx, remote.SegmentKey(seg), dst, pos)
+		if readErr = err; n == len(dst) {
+			readErr = p.countRead(ctx, n)
+		}
+		return readErr
+	}
+	decoder := batch.NewDecoder(p.Rules.MaxBatchBytes)
+	err = p.scanner.Scan(fill, seg.Size, 0, view.NoLimit, func(b batch.Batch) error {
+		if end = b.Next(); found || b.Control() {
+			return nil
+		}
+		return decoder.Records(b.Bytes, func(rec batch.Record) bool {
+			found = rec.Key != nil && e.follows(seg.Gen, b.LeaderEpoch, rec.Offset) && e.Match(rec.Key)
+			return !found
+		})
+	})
+	return found || err != nil, end, readErr
+}
+
+// Leftover is a segment in the bucket that does not serve the log, and holds an erased record.
+type Leftover struct {
+	Row    tiers.RemoteSegment // only the key and the extent, unless HasRow is set
+	HasRow bool
+}
+
+// FindLeftovers lists the objects of a partition. It reads those that do not serve the log of v,
+// because they are replaced, expired, discarded or orphaned. scanned has the segments that earlier
+// calls have read, with their end offsets if they hold a selected record, and 0 otherwise.
+func (p *Pass) FindLeftovers(
+	ctx context.Context, id tiers.PartitionID, e Erased, scanned map[tiers.SegmentID]tiers.Offset,
+) (found []Leftover, _ error) {
+	v := p.Reader.Latest()
+	served := Served(v)
+	for o, err := range p.Reader.Cache.Bucket().List(ctx, remote.ListOptions{Prefix: remote.PartitionPrefix(id)}) {
+		if err != nil {
+			return nil, tiers.E(tiers.RemoteUnavailable, "list the objects of", p.Reader.Place, "%w", err)
+		}
+		name, err := remote.ParseKey(o.Key)
+		later := name.Gen > e.Gen || name.Gen == e.Gen && name.Base >= e.End && name.Epoch >= e.Epoch
+		if err != nil || name.Meta || later || served[name.ID] {
+			continue
+		}
+		seg := name.Segment()
+		end, known := scanned[name.ID]
+		if seg.Size = o.Size; !known {
+			holds, last, err := p.scanObject(ctx, seg, e)
+			if err != nil && !errors.Is(err, remote.ErrNotFound) {
+				return nil, tiers.E(tiers.RemoteUnavailable, "read", o.Key, "%w", err)
+			}
+			if holds && err == nil {
+				end = max(last, seg.Base+1)
+			}
+			scanned[name.ID] = end
+		}
+		if seg.End = end; end == 0 {
+			continue
+		}
+		row, hasRow := v.Index.Get(name.ID)
+		if hasRow {
+			seg = row
+		}
+		found = append(found, Leftover{seg, hasRow})
+	}
+	return found, nil
+}
+
+// Served returns the remote segments from which readers get any record.
+func Served(v *view.View) map[tiers.SegmentID]bool {
+	served := map[tiers.SegmentID]bool{}
+	for from, truth := v.LogStart, v.Whole(); ; {
+		for piece := range v.Index.Pieces(from, v.LogEnd, truth) {
+			served[piece.Segment.ID], from = true, piece.End
+		}
+		next, ok := v.Index.Next(from, truth)
+		if !ok || next.From <= from {
+			return served
+		}
+		from = next.From
+	}
+}
+
+// CountKeys counts the records of the log that have a matching key, including aborted ones and those
+// of open transactions. It reads as a consumer does, and needs no Host.
+func (p *Pass) CountKeys(ctx context.Context, match func(key []byte) bool) (count int64, _ error) {
+	v := p.Reader.Latest()
+	decoder := batch.NewDecoder(p.Rules.MaxBatchBytes)
+	err := p.Reader.EachBatch(ctx, v.LogStart, v.HighWatermark, read.ReadUncommitted, func(b batch.Batch) error {
+		return decoder.Records(b.Bytes, func(rec batch.Record) bool {
+			if rec.Offset >= v.LogStart && rec.Key != nil && match(rec.Key) {
+				count++
+			}
+			return true
+		})
+	})
+	return count, errors.Join(v.Err, err)
+}
+
+// Deletable returns the leftovers that no reader or rebuild needs, given a View with a complete index.
+// The error names a leftover that must stay.
+func Deletable(v *view.View, gen tiers.HistoryGen, found []Leftover) (rows []tiers.RemoteSegment, err error) {
+	served := Served(v)
+	for _, l := range found {
+		switch {
+		case served[l.Row.ID]: // it was uploaded or restored meanwhile, and the next listing skips it
+		case !l.HasRow && l.Row.Gen == gen && l.Row.End > max(v.RemoteEnd, v.LogStart):
+			err = tiers.E(tiers.InvalidConfig, "erase from", v.Place,
+				"object %s has erased records, and offsets that no other segment has; "+
+					"recover them with `strandline rebuild --in-place`, or delete the object", remote.SegmentKey(l.Row))
+		default:
+			rows = append(rows, l.Row)
+		}
+	}
+	return rows, err
+}

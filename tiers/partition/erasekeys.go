@@ -1,0 +1,225 @@
+package partition
+
+// The steps of an erase request that concern one replica. gateway/internal/erase coordinates them.
+// Each can be repeated, and fails with OffsetNotAvailable while it has to wait.
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/cleaner"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+)
+
+type (
+	// EraseBound separates the records that were written before an erase request from later ones.
+	EraseBound = cleaner.EraseBound
+	// Erased selects the records of an erase request.
+	Erased = cleaner.Erased
+)
+
+const opErase = "erase from"
+
+type eraseCall struct {
+	Erased
+	result chan CompactionResult // has capacity 1
+}
+
+// EraseBound returns the bound of an erase request that begins now.
+func (o *Owner) EraseBound(ctx context.Context) (EraseBound, error) {
+	if err := o.syncLogEnd(ctx, opErase); err != nil {
+		return EraseBound{}, err
+	}
+	return query(ctx, o, opErase, func(s *state) (EraseBound, error) {
+		return EraseBound{Gen: s.id.Gen, Epoch: o.reader.RecordEpoch(s.id.Epoch), End: s.marks().LogEnd}, s.checkLeader(opErase)
+	})
+}
+
+// EraseEnd returns the end of the records of the log that precede b.
+func (o *Owner) EraseEnd(b EraseBound) tiers.Offset { return b.EndIn(o.latest(), o.id.Gen) }
+
+// CountKeys counts the records whose key matches, in every tier.
+func (o *Owner) CountKeys(ctx context.Context, match func(key []byte) bool) (int64, error) {
+	if err := o.syncLogEnd(ctx, opErase); err != nil {
+		return 0, err
+	}
+	p := newCleanPass(o, nil)
+	p.setRules(*o.config.Load(), o.deps.Now())
+	return p.CountKeys(ctx, match)
+}
+
+// UploadThrough closes the segments below end. In a tiered partition it also uploads them, and
+// releases them from the WAL. It uploads before it rolls, so that retries during an outage create
+// no segments.
+func (o *Owner) UploadThrough(ctx context.Context, end tiers.Offset) error {
+	upload := func() error {
+		if !o.config.Load().Remote {
+			return nil
+		}
+		return o.copyAndPrune(ctx)
+	}
+	if err := upload(); err != nil {
+		return err
+	}
+	err := o.try(ctx, "roll", func(s *state) error {
+		if min(s.local.Active().Base, s.rewritableEnd()) >= end {
+			return nil
+		}
+		return s.onRoll()
+	})
+	if err != nil {
+		return err
+	}
+	return upload()
+}
+
+// EraseKeys removes the selected records from the segments that serve the log, and returns how many
+// it removed, also with an error. The work continues if ctx ends.
+func (o *Owner) EraseKeys(ctx context.Context, e Erased) (int64, error) {
+	if e.Gen != o.id.Gen {
+		return 0, nil // the partition was purged
+	}
+	end, err := query(ctx, o, opErase, func(s *state) (tiers.Offset, error) {
+		v := &s.view.log
+		end := e.EndIn(v, s.id.Gen)
+		switch err := s.cleaner.obstacle(s, opErase); {
+		case err != nil:
+			return 0, err
+		case s.untieredReplica():
+			return 0, cleaner.ErrUntiered(s.place, "erase records")
+		case v.LastStable < end:
+			return 0, tiers.E(tiers.OffsetNotAvailable, opErase, s.place,
+				"the records from offset %d on belong to an open transaction or are not replicated yet", v.LastStable)
+		case s.sealed(): // the WAL releases whole extents, which may not end where a segment does
+			return v.LogEnd, nil
+		}
+		return max(end, min(v.LogStart+1, v.LogEnd)), nil // the first segment has bytes below the log start
+	})
+	if err == nil {
+		err = o.UploadThrough(ctx, end)
+	}
+	call := &eraseCall{e, make(chan CompactionResult, 1)}
+	if err == nil {
+		err = o.try(ctx, opErase, func(s *state) error { return s.cleaner.addErase(s, call) })
+	}
+	if err != nil {
+		return 0, err
+	}
+	r, err := o.awaitPass(ctx, call.result)
+	return r.PolicyDropped, err
+}
+
+func (cl *logCleaner) addErase(s *state, call *eraseCall) error {
+	err := s.checkLeader(opErase)
+	if err == nil {
+		cl.erases = append(cl.erases, call)
+	}
+	return err
+}
+
+func (p *cleanPass) eraseKeys(ctx context.Context, cancel context.CancelFunc, e Erased) error {
+	p.onRequest = opErase
+	var end tiers.Offset
+	err := p.callLoop(ctx, func(s *state) error {
+		s.cleaner.cancel, end = cancel, e.EndIn(&s.view.log, s.id.Gen)
+		return p.begin(s)
+	})
+	if err != nil {
+		return err
+	}
+	return p.EraseKeys(ctx, e, end)
+}
+
+// DropErasedObjects starts to delete the objects that hold a selected record and no longer serve
+// the log. It returns nil once there is none. scanned remembers which objects were read, and starts
+// empty.
+func (o *Owner) DropErasedObjects(ctx context.Context, e Erased, scanned map[tiers.SegmentID]tiers.Offset) error {
+	if err := o.reader.Admit(opErase, o.latest(), tiers.NoEpoch); err != nil || o.deps.Cache == nil {
+		return err
+	}
+	p := newCleanPass(o, &cleaner.Progress{})
+	p.setRules(*o.config.Load(), o.deps.Now())
+	found, err := p.FindLeftovers(ctx, o.id.ID, e, scanned)
+	if err != nil || len(found) == 0 {
+		return err
+	}
+	return o.try(ctx, opErase, func(s *state) error {
+		if s.config.Retention.LegalHold {
+			return s.heldErr(opErase)
+		}
+		if s.catalog.Complete() {
+			rows, err := cleaner.Deletable(&s.view.log, s.id.Gen, found)
+			for _, row := range rows {
+				s.catalog.CondemnNow(row, catalog.ReasonErased)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return tiers.E(tiers.OffsetNotAvailable, opErase, s.place,
+			"%d old segments are being deleted from the bucket, which waits for file.delete.delay.ms (%s)",
+			len(found), s.config.Retention.Delay)
+	})
+}
+
+// ReloadSegments waits until this replica has read the remote segment rows again. A follower then
+// no longer serves the local segments that the leader has rewritten.
+func (o *Owner) ReloadSegments(ctx context.Context) error {
+	if o.deps.Cache == nil {
+		return nil
+	}
+	return o.await(ctx, "read the remote segments of", "", func(s *state, response chan<- error) {
+		s.cleaner.addReload(s, response)
+	})
+}
+
+func (cl *logCleaner) addReload(s *state, response chan<- error) {
+	if err := s.checkOpen(); err != nil {
+		response <- err
+		return
+	}
+	cl.reloads = append(cl.reloads, response)
+	s.catalog.Invalidate()
+	s.catalog.RetryNow()
+}
+
+// DropErasedSegments starts to evict the local segments that may hold a record which EraseKeys has
+// removed below end, and returns nil once there is none. logStart is the leader's. Eviction may have
+// to wait until the leader has uploaded the offsets below the returned one.
+func (o *Owner) DropErasedSegments(ctx context.Context, logStart, end tiers.Offset) (upload tiers.Offset, err error) {
+	if err := o.ReloadSegments(ctx); err != nil {
+		return 0, err
+	}
+	var pending error
+	upload, err = query(ctx, o, opErase, func(s *state) (tiers.Offset, error) {
+		if err := s.checkOpen(); err != nil {
+			return 0, err
+		}
+		v := &s.view.log
+		stale := view.StaleEnd(v, s.local.Segments(), logStart, end)
+		switch {
+		case stale > 0:
+			pending = tiers.E(tiers.OffsetNotAvailable, opErase, s.place, "the local segments below offset %d are being evicted", stale)
+		case v.LocalLogEnd < end: // a fetch in flight could still bring an old segment's records
+			pending = tiers.E(tiers.OffsetNotAvailable, opErase, s.place, "the replica is catching up to offset %d", end)
+		}
+		return stale, s.evictBelow(stale)
+	})
+	if err != nil {
+		return 0, err
+	}
+	return upload, pending
+}
+
+// evictBelow closes the local segments below end, and evicts those that the log no longer needs.
+func (s *state) evictBelow(end tiers.Offset) error {
+	if s.local.Active().Base < end {
+		if err := s.onRoll(); err != nil {
+			return err
+		}
+	}
+	s.evictUploaded(end)
+	s.evictor.refresh(s)
+	return nil
+}
