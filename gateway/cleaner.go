@@ -63,7 +63,9 @@ func (n *Node) listSegments(ctx context.Context, report func(tiers.SegmentID)) e
 				return err
 			}
 			for _, seg := range segs {
-				report(seg.ID)
+				if seg.State != tiers.DeleteStarted {
+					report(seg.ID)
+				}
 			}
 		}
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/kafka"
@@ -94,6 +95,7 @@ type Node struct {
 	policies      *policies.Catalog
 	dataSets      *dataset.Store
 	broker        *broker.Broker
+	erase         *erase.Service // nil if the control plane has no documents
 	groups        *groups.Coordinator
 	transactions  *transactions.Coordinator // nil if the store does not support them
 	users         *users.Directory
@@ -139,7 +141,7 @@ type step = func(context.Context) error
 // steps returns the steps of a start, in order.
 func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
-	services := []step{n.openPolicies, n.openBroker, n.startCachePruning, n.openGroups, n.openTransactions, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
+	services := []step{n.openPolicies, n.openBroker, n.startCachePruning, n.openErase, n.openGroups, n.openTransactions, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.openSharedStore, n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
 	}

@@ -45,7 +45,7 @@ func topicCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "topic", Short: "Manage topics and their records"}
 	group(cmd)
 	cmd.AddCommand(topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicConfigCommand(), topicRollCommand(), topicCopyCommand(), topicTrimCommand(), topicRetainCommand(), topicPurgeCommand(), topicDeleteCommand(), topicReopenCommand())
-	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand(), topicProduceCommand(), topicConsumeCommand(), topicAddPartitionsCommand())
+	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand(), topicEraseCommand(), topicProduceCommand(), topicConsumeCommand(), topicAddPartitionsCommand())
 	return cmd
 }
 

@@ -28,14 +28,20 @@ func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[st
 	switch {
 	case yes:
 		return nil
-	case isTerminal(c.InOrStdin()) && isTerminal(w) && isTerminal(c.OutOrStdout()): // not if a script captures the output
+	case interactive(c):
 		return confirm(c)
 	case len(preview.Effects) > 0:
 		return usageError{errors.New("nothing was changed: pass --yes to confirm")}
 	}
 	// Scripts have always changed compaction settings without --yes.
-	fmt.Fprintln(w, "warning: applying the change without confirmation, because there is no terminal")
+	fmt.Fprintln(w, "warning: applying the change without confirmation, because the input or the output is not a terminal")
 	return nil
+}
+
+// interactive reports whether the command may ask a question. A script that captures the output
+// would never see it.
+func interactive(c *cobra.Command) bool {
+	return isTerminal(c.InOrStdin()) && isTerminal(c.ErrOrStderr()) && isTerminal(c.OutOrStdout())
 }
 
 func isTerminal(stream any) bool {

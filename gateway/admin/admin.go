@@ -28,6 +28,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/policies"
@@ -65,6 +66,7 @@ type Options struct {
 	Unready  func() string      // returns why the node is not ready, or ""; may be nil
 	Log      hclog.Logger
 
+	Erase        *erase.Service     // nil rejects erase requests
 	Authorizer   *access.Authorizer // nil allows everything
 	TLS          *tls.Config        // nil serves plain HTTP
 	ProbesListen string             // optional host:port for probes and metrics, without TLS or tokens

@@ -28,3 +28,26 @@ func (c *Cache) EvictFromDisk(ctx context.Context, segs ...tiers.RemoteSegment) 
 	case <-time.After(c.o.FetchTimeout):
 	}
 }
+
+// Prune removes the segments that list does not report from memory. It keeps those that are added
+// after list is called, and does not call list if the cache is empty.
+func (c *Cache) Prune(list func(report func(tiers.SegmentID)) error) error {
+	c.mu.Lock()
+	deleted := map[tiers.SegmentID][]PieceID{}
+	for id := range c.lru.pieces {
+		deleted[id.Segment] = append(deleted[id.Segment], id)
+	}
+	c.mu.Unlock()
+	if len(deleted) == 0 {
+		return nil
+	}
+	if err := list(func(id tiers.SegmentID) { delete(deleted, id) }); err != nil {
+		return err
+	}
+	for _, pieces := range deleted {
+		for _, id := range pieces {
+			c.invalidate(id)
+		}
+	}
+	return nil
+}

@@ -85,7 +85,8 @@ type WAL struct {
 	cache      *blockCache
 	buffer     buffer
 	backlog    backlog
-	loaded     int64 // the last entry when the WAL was opened
+	loaded     int64    // the last entry when the WAL was opened
+	flushing   sync.Map // the keys of the objects that this node is writing
 	maxExtents int
 	maxValue   int
 

@@ -176,6 +176,8 @@ type flush struct {
 
 func (w *WAL) flush(f *flush, batches []*Pending) {
 	began := time.Now()
+	w.flushing.Store(f.id.key(), nil)
+	defer w.flushing.Delete(f.id.key())
 	f.assemble(batches)
 	err := w.store(f)
 	w.release(batches)

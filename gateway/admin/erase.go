@@ -1,0 +1,124 @@
+package admin
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"io"
+	"net/http"
+	"strconv"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/erase"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+const (
+	opErase      = "erase from"
+	maxKeyPrefix = 64 << 10
+)
+
+func (s *Server) eraseRoutes() []route {
+	const start = "POST " + topicPath + "/erase?dry_run=boolean&confirm=boolean&prefix=boolean&encoding"
+	return []route{
+		{start, scopeAdmin, s.startErase, "Erase records", keyFile, responses{200: client.Erase{}, 202: client.Erase{}}},
+		{"GET " + topicPath + "/erase", scopeRead, s.listErases, "List erase requests", nil, returns(client.Erases{})},
+	}
+}
+
+// startErase takes the keys from the request body, so that neither the audit log nor a proxy sees them.
+func (s *Server) startErase(w http.ResponseWriter, r *http.Request) error {
+	ctx, done := s.longRequestContext(r)
+	defer done()
+	body := &longBody{ctx, r.Body, http.NewResponseController(w)}
+	t, err := s.topic(r)
+	var keys erase.Keys
+	var dryRun bool
+	if err == nil {
+		keys, dryRun, err = s.readErase(r, body)
+	}
+	if err != nil {
+		_, _ = io.Copy(io.Discard, body) // a client that is still sending would miss the response
+		return err
+	}
+	run, status := s.o.Erase.Start, http.StatusAccepted
+	if dryRun {
+		run, status = s.o.Erase.Count, http.StatusOK
+	}
+	out, err := run(ctx, t, keys)
+	if auditRequest(r, map[string]any{"id": out.ID, "keys": keys.Set.Len()}); err != nil {
+		return err
+	}
+	return writeJSON(w, status, out)
+}
+
+func (s *Server) readErase(r *http.Request, body io.Reader) (keys erase.Keys, dryRun bool, err error) {
+	topic, query := r.PathValue("topic"), r.URL.Query()
+	flags := map[string]bool{}
+	for name := range query {
+		switch name {
+		case "encoding":
+		case "dry_run", "confirm", "prefix":
+			if flags[name], err = strconv.ParseBool(query.Get(name)); err != nil {
+				return keys, false, tiers.E(tiers.InvalidRequest, opErase, topic, "%s must be true or false; the body has the keys or the prefix", name)
+			}
+		default:
+			return keys, false, tiers.E(tiers.InvalidRequest, opErase, topic, "the query has an unknown parameter; use dry_run, confirm, prefix or encoding")
+		}
+	}
+	switch {
+	case s.o.Erase == nil:
+		err = errNoErase(topic)
+	case flags["dry_run"] == flags["confirm"]:
+		err = tiers.E(tiers.InvalidRequest, opErase, topic, "nothing was erased: set either dry_run=true to count the records, or confirm=true to erase them")
+	case flags["prefix"]:
+		keys, err = readPrefix(topic, body, query.Get("encoding"))
+	default:
+		keys.Set, err = dataset.Parse(body, dataset.Encoding(query.Get("encoding")))
+	}
+	return keys, flags["dry_run"], err
+}
+
+func readPrefix(topic string, body io.Reader, encoding string) (erase.Keys, error) {
+	prefix, err := io.ReadAll(io.LimitReader(body, maxKeyPrefix+1))
+	if err != nil {
+		return erase.Keys{}, tiers.E(tiers.InvalidRequest, opErase, topic, "read the key prefix: %w", err)
+	}
+	tooLong := len(prefix) > maxKeyPrefix
+	switch encoding {
+	case "", "text":
+	case "hex":
+		prefix, err = hex.AppendDecode(nil, prefix)
+	case "base64":
+		prefix, err = base64.StdEncoding.AppendDecode(nil, prefix)
+	default:
+		return erase.Keys{}, tiers.E(tiers.InvalidRequest, opErase, topic, "the encoding is unknown: use text, hex or base64")
+	}
+	switch {
+	case err != nil:
+		return erase.Keys{}, tiers.E(tiers.InvalidRequest, opErase, topic, "the key prefix is not valid %s", encoding)
+	case len(prefix) == 0 || tooLong:
+		return erase.Keys{}, tiers.E(tiers.InvalidRequest, opErase, topic,
+			"the key prefix must have 1 to %d bytes; `strandline topic trim` deletes all records", maxKeyPrefix)
+	}
+	return erase.Prefix(prefix), nil
+}
+
+func errNoErase(topic string) error {
+	return tiers.E(tiers.InvalidConfig, opErase, topic, "the configured control plane store does not support erase requests")
+}
+
+// listErases also lists the requests of a deleted topic.
+func (s *Server) listErases(w http.ResponseWriter, r *http.Request) error {
+	if s.o.Erase == nil {
+		return errNoErase(r.PathValue("topic"))
+	}
+	all, err := s.o.Erase.List(r.Context(), r.PathValue("topic"))
+	if err == nil && len(all) == 0 {
+		_, err = s.topic(r)
+	}
+	if err != nil {
+		return err
+	}
+	return writeJSON(w, http.StatusOK, client.Erases{Requests: all})
+}

@@ -1,0 +1,52 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/erase"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// openErase starts the service of erase requests, if the control plane can store them.
+func (n *Node) openErase(ctx context.Context) error {
+	documents, ok := n.store.(control.DocumentStore)
+	if !ok {
+		return nil
+	}
+	n.erase = erase.New(erase.Options{
+		Broker: n.broker, Documents: control.DocumentWriter{Store: documents, Session: n.session}, Sets: n.dataSets,
+		FS: n.d.FS, DataDir: n.c.DataDir, Disk: n.disk, Bucket: n.bucket != nil, Prune: n.pruneCaches, Log: n.d.Log.Named("erase"),
+	})
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		if n.member != nil {
+			n.member.WhileController(ctx, n.erase.Run)
+		} else {
+			n.erase.Run(ctx)
+		}
+	}()
+	n.onStop("stop the erase requests", func(stop context.Context) error {
+		cancel()
+		select {
+		case <-stopped:
+		case <-stop.Done(): // the requests resume at the next start
+		}
+		return nil
+	})
+	return nil
+}
+
+// pruneCaches removes the deleted segments from the memory cache and the disk cache.
+func (n *Node) pruneCaches(ctx context.Context) error {
+	list := func(report func(tiers.SegmentID)) error { return n.listSegments(ctx, report) }
+	if n.cache == nil {
+		return nil
+	}
+	if err := n.cache.Prune(list); err != nil || n.spool == nil {
+		return err
+	}
+	return n.spool.Prune(list)
+}

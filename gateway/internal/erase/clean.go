@@ -1,0 +1,142 @@
+package erase
+
+// The second stage, which removes the copies that consumers do not read.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// bucketCopies is what a request can never remove from a bucket.
+const bucketCopies = "old versions, replicas and backups of objects, if the object store keeps them"
+
+// clean reports whether no copy is left. It removes what it can, even if something blocks the rest.
+func (j *job) clean(ctx context.Context, t control.Topic, keys Keys, online []tiers.NodeID) bool {
+	j.request.Status.Remaining = nil
+	if j.o.Bucket {
+		j.request.Status.Remaining = []string{bucketCopies}
+	}
+	j.dropAllFiles(ctx, t, online)
+	j.dropAllObjects(ctx, t)
+	if t.UsesSeal() {
+		j.note(j.dropWALObjects(ctx, keys, online))
+	}
+	if len(j.waiting)+len(j.failed) > 0 {
+		return false
+	}
+	_, errs := j.calls.caches.Scatter(ctx, nodeCalls(online, nil), nodeCall.node)
+	return j.note(cmp.Or(errs...)) && len(j.blocked) == 0
+}
+
+func nodeCalls(nodes []tiers.NodeID, objects []string) (out []nodeCall) {
+	for _, id := range nodes {
+		out = append(out, nodeCall{id, objects})
+	}
+	return out
+}
+
+// dropAllFiles cleans the disks. A leader comes before the other nodes, because they copy its files.
+func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.NodeID) {
+	leaders := j.request.targets(t)
+	uploads := make([]tiers.Offset, len(leaders))
+	checked := func(x target, d onDisk, err error) bool {
+		uploads[x.Partition.Index] = max(uploads[x.Partition.Index], d.Upload)
+		if st := &j.request.Status; len(d.Saved) > 0 && len(st.Remaining) < maxReasons {
+			st.Remaining = append(st.Remaining, fmt.Sprintf("%s that recovery saved on node %d, such as %s",
+				human.Count(len(d.Saved), "file"), x.Node, d.Saved[0]))
+		}
+		return err == nil || j.note(fmt.Errorf("node %d: %w", x.Node, err))
+	}
+	var others []target
+	disks, errs := j.calls.leader.Scatter(ctx, leaders, target.leader)
+	for i, x := range leaders {
+		if !checked(x, disks[i], errs[i]) {
+			continue
+		}
+		if disks[i].End != j.request.Bounds[i].RewrittenBelow { // an unclean election has changed the log
+			j.request.Status.Partitions[i].Rewritten, j.objectsGone = false, nil
+			j.note(tiers.E(tiers.OffsetNotAvailable, "", "", "%s/%d has changed and is rewritten again", t.Name, i))
+			continue
+		}
+		x.LogStart, x.End = disks[i].LogStart, disks[i].End
+		for _, x.Node = range online {
+			if x.Replica = slices.Contains(t.Partitions[i].Replicas, x.Node); x.Node != leaders[i].Node {
+				others = append(others, x)
+			}
+		}
+	}
+	disks, errs = j.calls.follower.Scatter(ctx, others, target.leader)
+	for i, x := range others {
+		checked(x, disks[i], errs[i])
+	}
+	for i := range leaders {
+		leaders[i].End = uploads[i]
+	}
+	j.upload(ctx, slices.DeleteFunc(leaders, func(x target) bool { return x.End == 0 }))
+}
+
+// upload makes the leaders upload the offsets below the targets' ends.
+func (j *job) upload(ctx context.Context, targets []target) {
+	_, errs := j.calls.upload.Scatter(ctx, targets, target.leader)
+	for _, err := range errs {
+		j.note(err)
+	}
+}
+
+func (j *job) dropAllObjects(ctx context.Context, t control.Topic) {
+	if j.objectsGone == nil {
+		j.objectsGone = map[int32]bool{}
+	}
+	targets := slices.DeleteFunc(j.request.targets(t), func(x target) bool { return j.objectsGone[x.Partition.Index] })
+	_, errs := j.calls.objects.Scatter(ctx, targets, target.leader)
+	for i, x := range targets {
+		j.objectsGone[x.Partition.Index] = j.note(errs[i])
+	}
+}
+
+// dropWALObjects releases the objects of the write-ahead log that hold a matching key. An object does
+// not show which of its batches were rejected, or to which topic they belong, so any match counts.
+func (j *job) dropWALObjects(ctx context.Context, keys Keys, online []tiers.NodeID) (err error) {
+	w := j.o.Broker.WAL()
+	if !j.walSearched {
+		if j.walObjects, err = w.FindObjects(ctx, keys.match); err != nil {
+			return err
+		}
+		j.walSearched = true
+	}
+	left, holders, err := w.Release(ctx, j.walObjects, func(objects []string) (bool, error) {
+		if len(online) < len(j.o.Broker.Nodes()) {
+			return true, nil
+		}
+		writing, errs := j.calls.writing.Scatter(ctx, nodeCalls(online, objects), nodeCall.node)
+		return slices.Contains(writing, true), cmp.Or(errs...)
+	})
+	if err != nil {
+		return err
+	}
+	if j.walObjects = left; len(left) == 0 {
+		return nil
+	}
+	var targets []target
+	for id, end := range holders {
+		t, ok := j.o.Broker.Catalog().TopicByID(id.Topic)
+		switch {
+		case !ok || int(id.Index) >= len(t.Partitions): // the records of a deleted topic are released anyway
+		case j.setting(t, "remote.log.copy.disable") == "true":
+			j.note(tiers.E(tiers.InvalidConfig, "", "", "topic %s shares objects of the write-ahead log with erased records, "+
+				"and its uploads are paused: set remote.log.copy.disable=false", t.Name))
+		default:
+			targets = append(targets, target{Partition: id, Node: t.Partitions[id.Index].Leader, End: end})
+		}
+	}
+	slices.Sort(j.blocked) // the order of holders varies
+	j.upload(ctx, targets)
+	return tiers.E(tiers.OffsetNotAvailable, "", "", "%s of the write-ahead log %s being deleted",
+		human.Count(len(left), "object"), human.Plural(len(left), "is", "are"))
+}

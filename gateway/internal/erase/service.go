@@ -1,0 +1,267 @@
+package erase
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+const (
+	op = "erase from"
+
+	documentKind = "erase"
+	setPrefix    = "erase/"
+
+	// keptRequests is how many ended requests stay in the control plane.
+	keptRequests = 1000
+)
+
+// Options holds the dependencies of a Service.
+type Options struct {
+	Broker    *broker.Broker
+	Documents control.DocumentWriter // without Publish
+	Sets      *dataset.Store
+	FS        fsys.FS
+	DataDir   string
+	Disk      *local.Disk
+	Bucket    bool                        // the node has a bucket
+	Prune     func(context.Context) error // removes deleted segments from the node's caches
+	Log       hclog.Logger
+}
+
+// Service accepts erase requests, and serves their steps on this node. It is safe for concurrent use.
+type Service struct {
+	o     Options
+	calls calls
+	wake  chan struct{}
+
+	mu      sync.Mutex
+	scanned map[scanKey]map[tiers.SegmentID]tiers.Offset // see partition.Owner.DropErasedObjects
+}
+
+// New returns a Service. Requests advance only while some node calls Run.
+func New(o Options) *Service {
+	s := &Service{o: o, wake: make(chan struct{}, 1), scanned: map[scanKey]map[tiers.SegmentID]tiers.Offset{}}
+	s.register()
+	return s
+}
+
+// Keys selects the records of a request.
+type Keys struct {
+	Set *dataset.Set
+	// PrefixLength, if positive, means that Set has a key prefix of this length instead of keys.
+	PrefixLength int
+}
+
+// Prefix selects the keys that begin with a prefix, which must not be empty.
+func Prefix(prefix []byte) Keys { return Keys{dataset.Of(prefix), len(prefix)} }
+
+func (k Keys) match(key []byte) bool {
+	if k.PrefixLength == 0 {
+		return k.Set.Contains(key)
+	}
+	return len(key) >= k.PrefixLength && k.Set.Contains(key[:k.PrefixLength])
+}
+
+// selector names the stored Keys of a request.
+type selector struct {
+	ID           string `json:"id"`
+	PrefixLength int    `json:"prefix_length,omitempty"`
+}
+
+func (s *Service) load(ctx context.Context, sel selector) (Keys, error) {
+	set, err := s.o.Sets.Load(ctx, setPrefix+sel.ID)
+	return Keys{set, sel.PrefixLength}, err
+}
+
+// request is the document of an erase request (docs/format/erase-requests.md).
+type request struct {
+	Selector selector      `json:"selector"`
+	TopicID  tiers.TopicID `json:"topic_id"`
+	Bounds   []bound       `json:"bounds,omitempty"`  // by partition; removed when the request ends
+	Writing  bool          `json:"writing,omitempty"` // records may have been removed that Status does not count
+	Status   client.Erase  `json:"status"`
+}
+
+type bound struct {
+	partition.EraseBound
+	// RewrittenBelow is the end of the bound's records in the log that was rewritten.
+	RewrittenBelow tiers.Offset `json:"rewritten_below"`
+}
+
+func (r *request) ended() bool { return r.Status.Ended() }
+
+func newRequest(t control.Topic, keys Keys, now time.Time) *request {
+	id := now.UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
+	r := &request{Selector: selector{id, keys.PrefixLength}, TopicID: t.ID, Status: client.Erase{
+		ID: id, Topic: t.Name, State: client.ErasePreparing, RequestedAt: now.UTC(), Keys: keys.Set.Len(), Prefix: keys.PrefixLength > 0,
+	}}
+	for _, p := range t.Partitions {
+		r.Status.Partitions = append(r.Status.Partitions, client.ErasePartition{Partition: p.Index})
+	}
+	return r
+}
+
+// setting returns the effective value of a topic setting.
+func (s *Service) setting(t control.Topic, name string) string {
+	entries, _ := s.o.Broker.TopicConfigs(t.Name) // a deleted topic has none
+	if i := slices.IndexFunc(entries, func(e broker.ConfigEntry) bool { return e.Name == name }); i >= 0 {
+		return entries[i].Value
+	}
+	return ""
+}
+
+// check returns why records cannot be erased from a topic now.
+func (s *Service) check(t control.Topic) error {
+	replicated := slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return len(p.Replicas) > 1 })
+	switch remote := s.setting(t, "remote.storage.enable") == "true"; {
+	case s.setting(t, "strandline.legal.hold") == "true":
+		return tiers.E(tiers.PolicyViolation, op, t.Name, "the topic is on legal hold (strandline.legal.hold)")
+	case replicated && !remote:
+		return tiers.E(tiers.InvalidConfig, op, t.Name,
+			"the topic has several replicas and no remote storage: set remote.storage.enable=true")
+	case remote && s.setting(t, "remote.log.copy.disable") == "true":
+		return tiers.E(tiers.InvalidConfig, op, t.Name, "uploads are paused: set remote.log.copy.disable=false")
+	}
+	return s.o.Broker.Format().Check(format.RecordPolicies)
+}
+
+// Count returns what Start would erase now, and changes no record.
+func (s *Service) Count(ctx context.Context, t control.Topic, keys Keys) (_ client.Erase, err error) {
+	if err := s.check(t); err != nil {
+		return client.Erase{}, err
+	}
+	r := newRequest(t, keys, s.o.Broker.Now())
+	// The leaders load the set from the store. If this node fails, Run deletes it.
+	defer func() { err = errors.Join(err, s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID)) }()
+	if err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set); err != nil {
+		return client.Erase{}, err
+	}
+	counts, errs := s.calls.count.Scatter(ctx, r.targets(t), target.leader)
+	for i, n := range counts {
+		r.Status.Partitions[i].Records, r.Status.Records = n, r.Status.Records+n
+	}
+	r.Status.ID, r.Status.State = "", client.EraseDryRun
+	return r.Status, cmp.Or(errs...)
+}
+
+// Start records a request for the records that t has now. The request is in the bucket when it returns.
+func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client.Erase, error) {
+	if err := s.check(t); err != nil {
+		return client.Erase{}, err
+	}
+	r := newRequest(t, keys, s.o.Broker.Now())
+	bounds, errs := s.calls.bound.Scatter(ctx, r.targets(t), target.leader)
+	if err := cmp.Or(errs...); err != nil {
+		return client.Erase{}, tiers.E(tiers.Other, op, t.Name, "nothing was erased, because a partition is unavailable: %w", err)
+	}
+	for _, b := range bounds {
+		r.Bounds = append(r.Bounds, bound{EraseBound: b})
+	}
+	if err := s.o.Broker.Format().Require(ctx, format.RecordPolicies); err != nil {
+		return client.Erase{}, err
+	}
+	if err := s.save(ctx, r); err != nil {
+		return client.Erase{}, err
+	}
+	if err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set); err != nil {
+		return client.Erase{}, errors.Join(err, s.end(context.WithoutCancel(ctx), r, "its keys could not be stored"))
+	}
+	r.Status.State = client.EraseRewriting
+	if err := s.save(ctx, r); err != nil {
+		return client.Erase{}, err
+	}
+	defer s.wakeController(ctx)
+	if err := s.o.Broker.Snapshot(ctx); err != nil {
+		return client.Erase{}, tiers.E(tiers.RemoteUnavailable, op, t.Name,
+			"request %s has started, but it is not in the bucket yet, so a rebuild would lose it: %w", r.Status.ID, err)
+	}
+	return shown(r), nil
+}
+
+func (s *Service) wakeController(ctx context.Context) {
+	node := s.o.Broker.Node().ID
+	if m := s.o.Broker.Cluster(); m != nil {
+		node = m.State().Controller
+	}
+	_, _ = s.calls.wake.Call(ctx, node, struct{}{}) // Run also polls
+}
+
+// List returns the requests for topics of a name, oldest first.
+func (s *Service) List(ctx context.Context, topic string) ([]client.Erase, error) {
+	all, err := s.requests(ctx)
+	out := []client.Erase{}
+	for _, r := range all {
+		if r.Status.Topic == topic {
+			out = append(out, shown(r))
+		}
+	}
+	return out, err
+}
+
+// shown returns the status of a request, with empty lists in place of null.
+func shown(r *request) client.Erase {
+	out := r.Status
+	for _, list := range []*[]string{&out.Waiting, &out.Blocked, &out.Remaining} {
+		*list = append([]string{}, *list...)
+	}
+	return out
+}
+
+func (s *Service) requests(ctx context.Context) ([]*request, error) {
+	documents, err := s.o.Documents.Store.Documents(ctx, documentKind)
+	all := make([]*request, len(documents))
+	for i, d := range documents {
+		if err := json.Unmarshal(d.Body, &all[i]); err != nil {
+			return nil, tiers.E(tiers.StorageFailed, "read erase request", d.Key, "%w", err)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *request) int { return a.Status.RequestedAt.Compare(b.Status.RequestedAt) })
+	return all, err
+}
+
+// save stores a request. An ended request stays ended, even if a former controller still works on it.
+func (s *Service) save(ctx context.Context, r *request) error {
+	return s.o.Documents.Update(ctx, documentKind, r.Selector.ID, func(body []byte) ([]byte, error) {
+		var stored request
+		if json.Unmarshal(body, &stored) == nil && stored.ended() {
+			return nil, tiers.E(tiers.InvalidRequest, op, r.Status.Topic, "request %s has ended", r.Status.ID)
+		}
+		return json.Marshal(r)
+	})
+}
+
+// end deletes the keys of a request and stores its last state. A reason abandons it.
+func (s *Service) end(ctx context.Context, r *request, reason string) error {
+	if err := s.o.Sets.Delete(ctx, setPrefix+r.Selector.ID); err != nil {
+		return err
+	}
+	st := &r.Status
+	st.State, st.EndedAt, st.Waiting, st.Blocked, r.Bounds = client.EraseComplete, s.o.Broker.Now().UTC(), nil, nil, nil
+	if reason != "" {
+		st.State, st.Blocked = client.EraseAbandoned, []string{reason}
+	}
+	if err := s.save(ctx, r); err != nil {
+		return err
+	}
+	s.o.Log.Info("erase request ended", "topic", st.Topic, "request", st.ID, "state", st.State, "records", st.Records, "reason", reason)
+	return nil
+}

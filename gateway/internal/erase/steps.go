@@ -1,0 +1,213 @@
+package erase
+
+// The steps that run on a partition's leader, or on every node.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// target is one partition of a request.
+type target struct {
+	Selector  selector
+	Partition tiers.PartitionID
+	Node      tiers.NodeID // that runs the step
+	Bound     partition.EraseBound
+	Replica   bool // Node has a replica
+
+	LogStart, End tiers.Offset // of the leader's log and of the bound's records in it
+}
+
+func (t target) leader() tiers.NodeID { return t.Node }
+
+// targets returns the partitions of a request, each with its leader.
+func (r *request) targets(t control.Topic) []target {
+	out := make([]target, len(r.Status.Partitions))
+	for i := range out {
+		out[i] = target{Selector: r.Selector, Partition: tiers.PartitionID{Topic: t.ID, Index: int32(i)}, Node: t.Partitions[i].Leader, Replica: true}
+		if r.Bounds != nil {
+			out[i].Bound = r.Bounds[i].EraseBound
+		}
+	}
+	return out
+}
+
+// rewritten is the result of rewriting a partition.
+type rewritten struct {
+	Records int64
+	End     tiers.Offset
+}
+
+// onDisk describes a node's files of a partition.
+type onDisk struct {
+	LogStart, End tiers.Offset // if the node is the leader
+	Upload        tiers.Offset // the leader must upload the offsets below it before stale segments can go
+	Saved         []string     // files that recovery has saved for the operator
+}
+
+// nodeCall addresses a node.
+type nodeCall struct {
+	Node    tiers.NodeID
+	Objects []string // keys in the write-ahead log
+}
+
+func (c nodeCall) node() tiers.NodeID { return c.Node }
+
+type calls struct {
+	count    mesh.Method[target, int64]
+	bound    mesh.Method[target, partition.EraseBound]
+	rewrite  mesh.Method[target, rewritten]
+	upload   mesh.Method[target, struct{}]
+	objects  mesh.Method[target, struct{}]
+	leader   mesh.Method[target, onDisk]
+	follower mesh.Method[target, onDisk]
+	writing  mesh.Method[nodeCall, bool]
+	caches   mesh.Method[nodeCall, struct{}]
+	wake     mesh.Method[struct{}, struct{}]
+}
+
+func (s *Service) register() {
+	m := s.o.Broker.Mesh()
+	s.calls = calls{
+		count: mesh.Register(m, "erase.count", withKeys(s, func(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (int64, error) {
+			return o.CountKeys(ctx, e.Match)
+		})),
+		bound: mesh.Register(m, "erase.bound", withOwner(s, func(ctx context.Context, o *partition.Owner, _ target) (partition.EraseBound, error) {
+			return o.EraseBound(ctx)
+		})),
+		upload: mesh.Register(m, "erase.upload", withOwner(s, func(ctx context.Context, o *partition.Owner, t target) (struct{}, error) {
+			return struct{}{}, o.UploadThrough(ctx, t.End)
+		})),
+		rewrite:  mesh.Register(m, "erase.rewrite", withKeys(s, rewrite)),
+		objects:  mesh.Register(m, "erase.objects", withKeys(s, s.dropObjects)),
+		leader:   mesh.Register(m, "erase.leader-files", withOwner(s, s.dropLeaderFiles)),
+		follower: mesh.Register(m, "erase.files", s.dropFiles),
+		writing:  mesh.Register(m, "erase.writing", s.writing),
+		caches:   mesh.Register(m, "erase.caches", s.dropCaches),
+		wake:     mesh.Register(m, "erase.wake", s.wakeUp),
+	}
+}
+
+func withOwner[Out any](s *Service, step func(context.Context, *partition.Owner, target) (Out, error)) func(context.Context, target) (Out, error) {
+	return func(ctx context.Context, t target) (out Out, _ error) {
+		o, err := s.o.Broker.OwnerByID(t.Partition.Topic, t.Partition.Index)
+		if err != nil {
+			return out, err
+		}
+		return step(ctx, o, t)
+	}
+}
+
+func withKeys[Out any](
+	s *Service, step func(context.Context, *partition.Owner, target, partition.Erased) (Out, error),
+) func(context.Context, target) (Out, error) {
+	return withOwner(s, func(ctx context.Context, o *partition.Owner, t target) (out Out, _ error) {
+		keys, err := s.load(ctx, t.Selector)
+		if err != nil {
+			return out, err
+		}
+		return step(ctx, o, t, partition.Erased{EraseBound: t.Bound, Match: keys.match})
+	})
+}
+
+func rewrite(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (rewritten, error) {
+	n, err := o.EraseKeys(ctx, e)
+	return rewritten{n, o.EraseEnd(e.EraseBound)}, err
+}
+
+type scanKey struct {
+	request   string
+	partition tiers.PartitionID
+}
+
+func (s *Service) dropObjects(ctx context.Context, o *partition.Owner, t target, e partition.Erased) (struct{}, error) {
+	key, scanned := scanKey{t.Selector.ID, t.Partition}, map[tiers.SegmentID]tiers.Offset{}
+	s.mu.Lock()
+	maps.Copy(scanned, s.scanned[key])
+	s.mu.Unlock()
+	err := o.DropErasedObjects(ctx, e, scanned)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.scanned[key] = scanned; err == nil {
+		delete(s.scanned, key)
+	}
+	return struct{}{}, err
+}
+
+func (s *Service) dropLeaderFiles(ctx context.Context, o *partition.Owner, t target) (onDisk, error) {
+	if !o.Identity().Leads() {
+		return onDisk{}, tiers.E(tiers.NotLeader, op, o.Identity().Name.String(), "the leader has changed")
+	}
+	t.LogStart, t.End = o.View().LogStart, o.EraseEnd(t.Bound)
+	out, err := s.dropFiles(ctx, t)
+	out.LogStart, out.End = t.LogStart, t.End
+	return out, err
+}
+
+// dropFiles fails while the partition's directory on this node may hold an erased record.
+func (s *Service) dropFiles(ctx context.Context, t target) (out onDisk, err error) {
+	current := ""
+	if t.Replica {
+		o, err := s.o.Broker.OwnerByID(t.Partition.Topic, t.Partition.Index)
+		if err != nil {
+			return out, err
+		}
+		if out.Upload, err = o.DropErasedSegments(ctx, t.LogStart, t.End); err != nil {
+			return out, err
+		}
+		current = fmt.Sprintf("h%d", o.Identity().Gen)
+	}
+	dir := broker.PartitionDir(s.o.DataDir, t.Partition)
+	histories, err := s.o.FS.ReadDir(dir)
+	for _, h := range histories {
+		if !h.IsDir() {
+			continue
+		}
+		files, unread := s.o.FS.ReadDir(dir + "/" + h.Name())
+		err = errors.Join(err, unread, s.o.FS.SyncDir(dir+"/"+h.Name())) // a power failure must not bring a file back
+		for _, f := range files {
+			switch name := dir + "/" + h.Name() + "/" + f.Name(); {
+			case strings.HasSuffix(name, ".stray"), strings.HasSuffix(name, ".damaged"):
+				out.Saved = append(out.Saved, name)
+			case strings.Contains(f.Name(), ".log") && (h.Name() != current || strings.HasSuffix(name, ".deleted")):
+				return out, tiers.E(tiers.OffsetNotAvailable, "", "", "%s is being deleted", name)
+			}
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return out, err
+}
+
+func (s *Service) writing(_ context.Context, c nodeCall) (bool, error) {
+	w := s.o.Broker.WAL()
+	return w != nil && w.Writing(c.Objects), nil
+}
+
+func (s *Service) dropCaches(ctx context.Context, _ nodeCall) (struct{}, error) {
+	if w := s.o.Broker.WAL(); w != nil {
+		if err := w.PruneCache(ctx); err != nil {
+			return struct{}{}, err
+		}
+	}
+	return struct{}{}, errors.Join(s.o.Disk.FlushJournal(), s.o.Prune(ctx))
+}
+
+func (s *Service) wakeUp(context.Context, struct{}) (struct{}, error) {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+	return struct{}{}, nil
+}

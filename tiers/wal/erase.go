@@ -1,0 +1,171 @@
+package wal
+
+// What an erase request needs to remove the WAL objects that hold its records.
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// parallelScans is how many objects FindObjects holds in memory.
+const parallelScans = 4
+
+// FindObjects reads all WAL objects, committed or not, and returns the keys of those that hold a
+// record whose key matches. An object that cannot be decoded may hold any record.
+func (w *WAL) FindObjects(ctx context.Context, match func(key []byte) bool) (keys []string, _ error) {
+	listed, err := listData(ctx, w.o.Bucket, remote.ListOptions{Prefix: dataPrefix})
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelScans)
+	for _, o := range listed {
+		g.Go(func() error {
+			data := make([]byte, o.Size)
+			switch _, err := w.o.Bucket.ReadAt(ctx, o.Key, data, 0); {
+			case errors.Is(err, remote.ErrNotFound):
+			case err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, remote.ErrChecksum):
+				return unavailable(err)
+			case holdsKey(data[min(headerSize, len(data)):], match):
+				mu.Lock()
+				defer mu.Unlock()
+				keys = append(keys, o.Key)
+			}
+			return nil
+		})
+	}
+	return keys, g.Wait()
+}
+
+func holdsKey(batches []byte, match func(key []byte) bool) (found bool) {
+	decoder := batch.NewDecoder(0)
+	for b, err := range batch.Split(batches) {
+		if err == nil && !b.Control() {
+			err = decoder.Records(b.Bytes, func(r batch.Record) bool { found = r.Key != nil && match(r.Key); return !found })
+		}
+		if found || err != nil || !batch.VerifyCRC(b.Bytes) {
+			return true
+		}
+	}
+	return false
+}
+
+// Writing reports whether this node may still commit one of the objects with the given keys.
+func (w *WAL) Writing(keys []string) bool {
+	return slices.ContainsFunc(keys, func(key string) bool { _, ok := w.flushing.Load(key); return ok })
+}
+
+// Release works towards the deletion of objects. It returns those that still exist, and for each
+// partition the offset up to which it must prune its log before they can be deleted.
+//
+// An object that no commit names may still get one. Release therefore asks writing whether any node
+// is Writing such objects. If none is, it commits them without batches, which releases them.
+func (w *WAL) Release(
+	ctx context.Context, keys []string, writing func(keys []string) (bool, error),
+) (left []string, holders map[tiers.PartitionID]tiers.Offset, err error) {
+	if w.o.PollEvery == 0 { // no other node can be reading the objects through an older index
+		w.mu.RLock()
+		published := w.published
+		w.mu.RUnlock()
+		if err := w.deleteReleased(ctx, published); err != nil {
+			return nil, nil, err
+		}
+	}
+	wanted, indexed := map[string]bool{}, map[string]bool{}
+	for _, key := range keys {
+		wanted[key] = true
+	}
+	_, err = w.submit(ctx, tiers.PartitionID{}, func(x *index, _ *entry) error {
+		holders = x.holders(wanted, indexed)
+		return nil
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	var uncommitted []remote.Object
+	for _, key := range keys {
+		if !indexed[key] {
+			o, err := w.o.Bucket.Stat(ctx, key)
+			if errors.Is(err, remote.ErrNotFound) {
+				continue
+			}
+			if err != nil {
+				return nil, nil, unavailable(err)
+			}
+			o.Key = key
+			uncommitted = append(uncommitted, o)
+		}
+		left = append(left, key)
+	}
+	if len(uncommitted) > 0 {
+		if busy, err := writing(left); busy || err != nil {
+			return left, holders, err
+		}
+	}
+	return left, holders, w.adopt(ctx, uncommitted)
+}
+
+// holders returns the end of each partition's last extent in the wanted objects. It adds the wanted
+// objects that the index has to indexed.
+func (x *index) holders(wanted, indexed map[string]bool) map[tiers.PartitionID]tiers.Offset {
+	objects, ends := map[*object]bool{}, map[tiers.PartitionID]tiers.Offset{}
+	for id, o := range x.objects {
+		if key := id.key(); wanted[key] {
+			objects[o], indexed[key] = true, true
+		}
+	}
+	for id, l := range x.logs {
+		for _, e := range l.extents {
+			if objects[e.object] {
+				ends[id] = e.next
+			}
+		}
+	}
+	return ends
+}
+
+// adopt commits objects without batches, and waits until the bucket has those commits.
+func (w *WAL) adopt(ctx context.Context, objects []remote.Object) (err error) {
+	var seq int64
+	for _, o := range objects {
+		var id objectID
+		_, _ = hex.Decode(id[:], []byte(strings.TrimPrefix(o.Key, dataPrefix))) // FindObjects has parsed it
+		seq, err = w.submit(ctx, tiers.PartitionID{}, func(x *index, e *entry) error {
+			if x.objects[id] == nil {
+				e.object, e.size = id, max(o.Size, headerSize)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return w.await(ctx, &w.published, seq)
+}
+
+// PruneCache removes the objects that no partition needs from the memory cache.
+func (w *WAL) PruneCache(ctx context.Context) error {
+	_, err := w.submit(ctx, tiers.PartitionID{}, func(x *index, _ *entry) error {
+		w.cache.mu.Lock()
+		defer w.cache.mu.Unlock()
+		for k, e := range w.cache.blocks {
+			if o := x.objects[k.object]; o == nil || o.refs == 0 {
+				w.cache.remove(e)
+			}
+		}
+		return nil
+	})
+	return err
+}
