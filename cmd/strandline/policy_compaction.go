@@ -133,7 +133,7 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	for _, p := range policy.Partitions {
 		text := p.State
 		if !p.ProbationEnd.IsZero() && p.Error == "" {
-			text += ", on probation until " + timeText(p.ProbationEnd.UnixMilli()) + " (until then, a background pass removes nothing if the policy would drop a key's latest record)"
+			text += ", on probation until " + timeText(p.ProbationEnd.UnixMilli()) + " (until then, a background pass removes nothing if the policy would drop a key's latest record or replace a record)"
 		}
 		if last := p.LastPass; p.Error != "" {
 			text += ": " + p.Error
@@ -185,8 +185,15 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 		result := "keep"
 		if r.Drop {
 			result = "drop"
+		} else if r.Replace {
+			result = "replace"
 		}
 		human.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Offset, timeText(r.Timestamp), result, r.Cause, cmp.Or(r.Reason, "-"))
+	}
+	for _, r := range pass.Records {
+		if r.Before != nil && r.After != nil {
+			printChange(w, recordWith(r.Offset, r.Before), recordWith(r.Offset, r.After))
+		}
 	}
 	if pass.Error != "" {
 		human.Fprintf(w, "  the compaction pass would fail: %s\n", pass.Error)

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -119,4 +120,81 @@ func TestEraseListedExample(t *testing.T) {
 	if keys := fmt.Sprint(s.bucket.Keys("datasets/")); keys != "[datasets/named/erased/1 datasets/named/erased/2.deleted]" {
 		t.Errorf("the bucket has %s", keys)
 	}
+}
+
+func textRecord(key, value string, age time.Duration) client.Record {
+	r := client.Record{Value: []byte(value), Timestamp: time.Now().Add(-age)}
+	if key != "" {
+		r.Key = []byte(key)
+	}
+	return r
+}
+
+func TestKeepVersionsExample(t *testing.T) {
+	for _, language := range []string{"go", "rust"} {
+		t.Run(language, func(t *testing.T) {
+			s, _ := startExample(t, "keep-versions", language, "cleanup.policy=compact")
+			s.must("policy", "activate", "c", "keep-versions-"+language, "--yes")
+			s.writeKeys(0, "a", "b", "a", "a")
+			s.writeKeys(0, "a", "b", "a")
+			s.must("topic", "compact", "c")
+			s.holds("1:v", "3:v", "4:v", "5:v", "6:v")
+			s.writeKeys(0, "a")
+			s.must("topic", "compact", "c")
+			s.holds("1:v", "4:v", "5:v", "6:v", "7:v")
+		})
+	}
+}
+
+func TestRedactFieldExample(t *testing.T) {
+	const old, young, redacted = `{"id":1,"email":"ada@example.org"}`, `{"email":"bob@example.org"}`, `{"email":"REDACTED","id":1}`
+	for _, language := range []string{"go", "rust"} {
+		t.Run(language, func(t *testing.T) {
+			s, module := startExample(t, "redact-field", language, "cleanup.policy=compact")
+			name := "redact-field-" + language
+			s.writeRecords(textRecord("a", old, 40*24*time.Hour), textRecord("b", young, time.Hour))
+			change := "offset 0:\n  value before: " + old + "\n  value after:  " + redacted
+			s.shows(change, "policy", "explain", "c", name, "--key", "a")
+			if language == "rust" { // the command compiles the module
+				cacheCodeInTempDir(t)
+				s.with(s.must("topic", "consume", "c", "--json")).shows(change, "policy", "test", "--module", module, "--records", "-")
+			}
+			s.rejected(2, "can permanently replace", "policy", "activate", "c", name)
+			s.warns("the old content of 1 record", "topic", "config", "c", "--set", "strandline.compaction.policy="+name)
+			s.shows("2 records kept, 0 superseded, 1 replaced by the policy", "topic", "compact", "c")
+			s.holds("0:"+redacted, "1:"+young)
+			s.shows(`"policy_replaced": 1`, "policy", "journal", "c", "--json")
+			if out := s.must("topic", "compact", "c"); strings.Contains(out, "replaced") {
+				t.Errorf("the second pass: %s", out)
+			}
+		})
+	}
+}
+
+func TestEraseEventsExample(t *testing.T) {
+	const erased, other, config = `{"customer":"42"}`, `{"customer":"421"}`, `{"customers":["42"]}`
+	s, _ := startExample(t, "erase-events", "go")
+	s.writeRecords(textRecord("k", other, 0), textRecord("k", erased, 0), textRecord("", other, 0),
+		textRecord("k", other, 0), textRecord("", erased, 0))
+	s.shows("2 dropped by the policy", "policy", "explain", "c", "erase-events", "--config", config)
+	s.rejected(1, "uncompacted", "policy", "activate", "c", "erase-events", "--config", config, "--yes")
+	s.must("policy", "activate", "c", "erase-events", "--uncompacted", "--config", config, "--yes")
+	s.must("topic", "compact", "c")
+	s.holds("0:"+other, "2:"+other, "3:"+other)
+}
+
+func TestMonthEndsExample(t *testing.T) {
+	s, _ := startExample(t, "month-ends", "go", "retention.ms=-1", "strandline.compaction.policy.max.percent=100")
+	var records []client.Record
+	year := time.Now().Year()
+	for _, day := range []time.Time{time.Date(year-8, 1, 31, 12, 0, 0, 0, time.UTC), time.Date(year-2, 1, 1, 12, 0, 0, 0, time.UTC)} {
+		for i := range 40 {
+			at := day.AddDate(0, 0, i)
+			records = append(records, client.Record{Value: []byte(at.Format("Jan-2")), Timestamp: at})
+		}
+	}
+	s.writeRecords(append(records, textRecord("", "recent", 29*24*time.Hour))...)
+	s.must("policy", "activate", "c", "month-ends", "--uncompacted", "--yes")
+	s.must("topic", "compact", "c")
+	s.holds("70:Jan-31", "80:recent")
 }

@@ -6,7 +6,9 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // printChange prints the content of a replaced record before and after.
@@ -15,4 +17,12 @@ func printChange(w io.Writer, before, after plugins.Record) {
 	for line := range strings.Lines(author.Difference(before, after, "before", "after")) {
 		fmt.Fprint(w, "  ", line)
 	}
+}
+
+func recordWith(offset int64, content *client.RecordContent) plugins.Record {
+	r := plugins.Record{Offset: tiers.Offset(offset), Value: content.Value}
+	for _, h := range content.Headers {
+		r.Headers = append(r.Headers, plugins.Header(h))
+	}
+	return r
 }

@@ -138,6 +138,7 @@ func countsText(n client.CompactionCounts) string {
 	}
 	add(n.Tombstones, "dropped as expired tombstones")
 	add(n.PolicyDropped, "dropped by the policy")
+	add(n.PolicyReplaced, "replaced by the policy")
 	add(n.Keyless, "dropped for having no key")
 	add(n.Unreadable, "dropped as aborted or below the log start offset")
 	add(n.Pinned, "kept so as not to expose another record of the key")

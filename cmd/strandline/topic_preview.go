@@ -99,6 +99,9 @@ func printCompactionEffects(w io.Writer, topic string, effects []client.Compacti
 		add(e.Superseded, "superseded record", "")
 		add(e.Keyless, "record", " without a key")
 		add(e.PolicyDropped, "record", " that the policy drops")
+		if e.PolicyReplaced > 0 {
+			parts = append(parts, "the old content of "+human.Count(e.PolicyReplaced, "record")+" that the policy replaces")
+		}
 		add(e.Tombstones, "tombstone", " after delete.retention.ms")
 		text := fmt.Sprintf("%s; it keeps %s", strings.Join(parts, ", "), human.Count(e.Kept, "record"))
 		if e.Unknown != "" {

@@ -45,7 +45,19 @@ func passOf(o *partition.Owner, r partition.CompactionResult) *client.Compaction
 	for _, d := range r.Records {
 		out.Records = append(out.Records, client.RecordDecision{
 			Offset: int64(d.Offset), Timestamp: d.Timestamp, Tombstone: d.Tombstone, Drop: d.Drop, Cause: d.Cause, Reason: d.Reason,
+			Replace: d.Replace, Before: contentOf(d.Before), After: contentOf(d.After),
 		})
+	}
+	return out
+}
+
+func contentOf(r *plugins.Replacement) *client.RecordContent {
+	if r == nil {
+		return nil
+	}
+	out := &client.RecordContent{Value: r.Value, Headers: []client.ContentHeader{}}
+	for _, h := range r.Headers {
+		out.Headers = append(out.Headers, client.ContentHeader(h))
 	}
 	return out
 }

@@ -51,6 +51,24 @@ type RecordDecision struct {
 	Drop      bool   `json:"drop"`
 	Cause     string `json:"cause"`
 	Reason    string `json:"reason"` // given by the policy
+
+	// Replace is set if the record stays with another value or other headers. The newest 20 of these
+	// records have Before and After.
+	Replace bool           `json:"replace,omitempty"`
+	Before  *RecordContent `json:"before,omitempty"`
+	After   *RecordContent `json:"after,omitempty"`
+}
+
+// RecordContent is the part of a record that a policy can replace.
+type RecordContent struct {
+	Value   []byte          `json:"value_base64,omitempty"`
+	Headers []ContentHeader `json:"headers"`
+}
+
+// ContentHeader is a header of a RecordContent.
+type ContentHeader struct {
+	Key   string `json:"key"`
+	Value []byte `json:"value_base64,omitempty"`
 }
 
 // PartitionCompaction is the state of a partition's log cleaner.

@@ -164,7 +164,7 @@ test("a dry run appears on the map, and decisions in the journal", async (t) => 
 
 test("the journal does not report a pass on probation as a removal", async (t) => {
   const page = await open(t, "policies");
-  const pass = { kept: 1, superseded: 3, policy_dropped: 2002, shadow_differences: 7 };
+  const pass = { kept: 1, superseded: 3, policy_dropped: 2002, policy_replaced: 5, shadow_differences: 7 };
   const entry = { at: new Date().toISOString(), topic: "orders", partition: 0, policy: "erase@1", cuts: [], error: "" };
   const decisions = [
     { ...entry, compaction: { ...pass, probation: true } },
@@ -173,6 +173,7 @@ test("the journal does not report a pass on probation as a removal", async (t) =
   await page.route("**/policies/journal*", (route) => route.fulfill({ json: { decisions } }));
   await show(page, server, "topic?topic=payments&tab=policy");
   await see(region(page, "Journal"), "nothing was removed; the pass would remove 3 superseded and 2002 by policy");
+  await see(region(page, "Journal"), "by policy, and replace 5 records");
   await see(region(page, "Journal"), "not applied: decided 7 records differently");
 });
 

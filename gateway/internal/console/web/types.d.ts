@@ -238,6 +238,7 @@ export interface CompactionCounts {
   kept: number;
   superseded: number;
   policy_dropped: number;
+  policy_replaced?: number;
   shadow_differences: number;
   probation?: boolean;
 }
