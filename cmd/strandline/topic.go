@@ -197,6 +197,10 @@ func topicDescribeCommand() *cobra.Command {
 					human.Fprintf(w, "partition %d: %s\n", p.Index, p.Reason)
 				}
 			}
+			for _, p := range t.WaitingProducers {
+				human.Fprintf(w, "producer %q is limited by latency to %.0f records/s, with %s in flight: %s\n",
+					p.ClientID, p.RecordsPerSecond, human.Count(p.RecordsInFlight, "record"), p.Remedy)
+			}
 			return printAssignments(w, t.Assignments)
 		},
 	}

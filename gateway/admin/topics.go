@@ -99,6 +99,11 @@ func (s *Server) getTopic(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	out := client.TopicDetail{Topic: topicOf(t), Detail: detail, Assignments: s.assignmentsOf(t)}
+	for _, p := range s.o.Broker.WaitingProducers(r.Context(), t) {
+		out.WaitingProducers = append(out.WaitingProducers, client.WaitingProducer{
+			ClientID: p.Client, RecordsPerSecond: p.RecordsPerSecond, RecordsInFlight: p.RecordsInFlight, Remedy: p.Remedy(),
+		})
+	}
 	return writeJSON(w, http.StatusOK, out)
 }
 

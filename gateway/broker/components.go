@@ -87,6 +87,8 @@ type switcher struct {
 	guard   *bucketGuard
 	updates *catalogUpdater
 	configs *configurator
+
+	prefixChecks chan struct{} // one token for each partition whose uploads are being verified
 }
 
 // collector deletes the objects of deleted topics and purged histories, and orphaned objects.
@@ -113,6 +115,7 @@ func assemble(ctx context.Context, o Options, settings *topicSettings) *Broker {
 	}
 	b.updates = &catalogUpdater{env: v, guard: b.guard, host: b.host, ops: token()}
 	b.switcher = &switcher{env: v, guard: b.guard, updates: b.updates, configs: b.configs}
+	b.switcher.prefixChecks = make(chan struct{}, prefixChecksAtOnce)
 	b.gc = &collector{env: v, guard: b.guard, host: b.host, sweeps: sweeps{turn: token()}}
 	b.registerMethods()
 	b.registerErasure()

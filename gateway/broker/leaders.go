@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // leaderMethods are the operations that run on a partition's leader, regardless of which node
@@ -26,6 +27,8 @@ type leaderMethods struct {
 	confirmHold     mesh.Method[tiers.TopicPartition, struct{}]
 	checkSwitch     mesh.Method[tiers.TopicPartition, struct{}]
 	logEnd          mesh.Method[logEndRequest, cluster.LogEnd] // runs on every replica
+
+	waiting mesh.Method[waitingRequest, []wal.WaitingProducer] // runs on every node
 }
 
 type offsetRequest struct {
@@ -48,6 +51,7 @@ func (b *Broker) registerMethods() {
 		confirmHold:     mesh.Register(m, "broker.confirm-hold", b.confirmLocalHold),
 		checkSwitch:     mesh.Register(m, "broker.check-switch", b.checkLocalSwitch),
 		logEnd:          mesh.Register(m, "broker.log-end", b.localLogEnd),
+		waiting:         mesh.Register(m, "broker.waiting-producers", b.localWaiting),
 	}
 }
 

@@ -30,6 +30,8 @@ const closeBroken = 30 * time.Second
 
 // slot manages one partition on this node for one leader epoch.
 type slot struct {
+	prefix atomic.Pointer[prefixCheck] // only in phase 1 of a switch
+
 	identity partition.Identity
 	diskLost bool                      // see control.Placement
 	onDisk   atomic.Bool               // the node has a replica, or has not deleted a former one yet

@@ -108,7 +108,8 @@ func (sw *switcher) switchSteps(e *entry) (steps []func(*control.Topic) error) {
 		}
 		st := e.slots[i].state.Load()
 		if st.owner != nil && p.Seal.Switching() {
-			if proposal, ready := st.owner.Proposal(); ready {
+			proposal, ready := st.owner.Proposal()
+			if ready && (proposal.To != seal.Phase2 || sw.prefixVerified(e.slots[i], st.owner)) {
 				steps = append(steps, func(t *control.Topic) error {
 					return t.Partitions[i].Switch(func(p *seal.Partition) error { return p.Advance(proposal) })
 				})

@@ -35,6 +35,9 @@ func (b *Broker) SwitchStatus(topic string) ([]SwitchProgress, error) {
 		if p.Seal.Phase != seal.Classic {
 			p.Cause, p.Remedy = b.switcher.diagnose(*p, st, paused)
 		}
+		if cause, remedy := s.prefix.Load().diagnose(); cause != "" && p.Seal.Phase == seal.Phase1 && st.owner != nil {
+			p.Cause, p.Remedy = cause, remedy
+		}
 	}
 	return out, nil
 }

@@ -66,6 +66,7 @@ func (s *Server) produce(c *call) response {
 		resp.Topics = append(resp.Topics, rt)
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, appendTimeout(req.TimeoutMillis))
+	ctx = c.conn.flow.Context(ctx, func() string { return clientID(c.frame.body) })
 	rejectDuplicates(writes)
 	if req.TransactionID != nil {
 		s.verifyWrites(ctx, req, writes)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // conn is one connection. Its reader goroutine owns frames; everything else is
@@ -38,6 +39,7 @@ type conn struct {
 	caller    access.Caller
 	pipeline  pipeline
 	first     firstBatches
+	flow      wal.Flow
 
 	pace          pace          // rate at which the client receives responses
 	errorThrottle errorThrottle // throttles repeated errors

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"strconv"
@@ -62,11 +63,20 @@ type Rule struct {
 
 	Action  Action
 	Latency time.Duration
+	// TailShare is the fraction of delayed requests that wait for TailLatency instead of Latency.
+	TailShare   float64
+	TailLatency time.Duration
+
 	Status  int    // 503 if 0
 	Code    string // S3's error code; SlowDown for 503, none for others if empty
 	Rate    int    // bytes a second
 	Headers []string
 	Age     time.Duration // subtracted from the modification times in listings
+}
+
+// LongTail returns the latency profile of a real store: 2% of the requests take 400 ms.
+func LongTail(usual time.Duration) Rule {
+	return Rule{Action: Delay, Times: -1, Latency: usual, TailShare: 0.02, TailLatency: 400 * time.Millisecond}
 }
 
 // Seen is a request that reached the proxy.
@@ -214,6 +224,9 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case Bandwidth:
 		p.wait(r, max(rule.Latency, 1))
 	case Delay:
+		if rand.Float64() < rule.TailShare {
+			rule.Latency = rule.TailLatency
+		}
 		p.wait(r, rule.Latency)
 	case Status:
 		_, _ = io.Copy(io.Discard, r.Body)

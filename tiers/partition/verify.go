@@ -23,13 +23,16 @@ type (
 
 // Damage returns the ranges that are known to be unreadable, in offset order. Consumers stop at
 // such a range unless another tier has it. It does not wait for the loop.
-func (o *Owner) Damage() []Damage { return o.damage.Current(o.latest()) }
+func (o *Owner) Damage() []Damage { return o.withWALDamage(o.damage.Current(o.latest())) }
 
 // Verify checks segments against the index, starting at an offset, and makes the repairs that lose
 // no records. With deep, it reads every record in both tiers. Damage lists the remaining faults.
 func (o *Owner) Verify(ctx context.Context, from tiers.Offset, deep bool) (out Verified, err error) {
 	err = o.withRepairPass(func(p *repair.Pass) error {
 		out, err = p.Verify(ctx, from, deep)
+		if err == nil && out.Next == tiers.NoOffset && o.wal != nil {
+			err = o.verifyWAL(ctx, deep, &out)
+		}
 		return err
 	})
 	return out, err
@@ -49,7 +52,12 @@ func (o *Owner) AcceptLoss(ctx context.Context) error {
 	if err := o.do(ctx, "accept loss", func(s *state) { replicated = s.replicaMayRestore() }); err != nil {
 		return err
 	}
-	return o.withRepairPass(func(p *repair.Pass) error { return p.AcceptLoss(ctx, replicated) })
+	return o.withRepairPass(func(p *repair.Pass) error {
+		if err := p.AcceptLoss(ctx, replicated); err != nil {
+			return err
+		}
+		return o.acceptWALLoss(ctx, p)
+	})
 }
 
 func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {

@@ -4,7 +4,8 @@
 // then commits the object, which assigns the offsets. Every commit, and every other change of the
 // WAL's index, is one numbered entry in the control plane's Store. Each node applies the entries in
 // order to an index in memory. The entries are also published to the bucket as the commit log, so
-// the bucket alone can restore the index. docs/format/wal.md has the layouts.
+// the bucket alone can restore the index. From format level 2, the index also has a copy of the
+// consumer groups' committed offsets. docs/format/wal.md has the layouts.
 //
 // # Rules
 //
@@ -14,7 +15,7 @@
 //     their end only grows. See writer.go.
 //   - SEAL-W2: A batch is acknowledged or visible only once it is in the bucket and its offsets are
 //     committed in the control plane. With diskless.ack=commit-log, that commit is in the bucket
-//     too. See commit.go.
+//     too, where every later owner of the bucket finds it. See commit.go and fence.go.
 //   - SEAL-W3: A WAL object is deleted only after the bucket records that no partition needs the
 //     object any more. See cleanup.go.
 //   - SEAL-W4: No offset below the seal offset is read from the WAL. See seal/rebuild.go.

@@ -16,6 +16,8 @@ type Log struct {
 	p            Partition
 	changed      chan struct{}
 	registration int64 // set by Register, before the Log is shared
+	damage       damageLog
+	anonymous    Flow
 }
 
 // Attach returns the partition's Log. It takes over change notifications from an earlier Log.

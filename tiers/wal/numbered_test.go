@@ -194,6 +194,9 @@ func TestEachEntryIsWrittenOnce(t *testing.T) {
 		if len(writes) > 2*objects || slices.Max(slices.Collect(maps.Values(writes))) > 1 {
 			r.Errorf("%d objects took these writes: %v", objects, writes)
 		}
+		if reads := len(r.bucket.Calls(memory.OpGet, numberedPrefix)); reads > 2*objects {
+			r.Errorf("%d objects took %d reads", objects, reads)
+		}
 		for _, l := range logs {
 			if end := l.Status().End; end != 1010 || !finished(pending[89]) {
 				r.Errorf("a node's log ends at %d", end)
@@ -385,6 +388,24 @@ func TestOvertakenOffsetsAreReadAgain(t *testing.T) {
 		r.must(err)
 		if groups, complete := rec.Offsets(); !complete || groups["g"][0].Offset != 20 {
 			r.Errorf("restored %v, complete=%t", groups, complete)
+		}
+	})
+}
+
+func TestFenceBeginsAfterTheLastWriteOfTheOldOwner(t *testing.T) {
+	withLevel2(t, func(r *rig) {
+		w := r.start()
+		l := r.lead(w, switched(0))
+		r.write(l, "a")
+		r.must(Fence(r.Context(), r.bucket, func(context.Context) error { // after the listing
+			r.write(l, "b", "c")
+			return nil
+		}))
+		for i := range int64(fenceWidth) {
+			key := position{1, w.snapshot().seq + 1 + i}.key(suffixCommit)
+			if raw, _ := r.bucket.Bytes(key); !isFence(int64(len(raw))) {
+				r.Errorf("%s is not a fence", key)
+			}
 		}
 	})
 }

@@ -47,7 +47,11 @@ func (l *Log) Read(ctx context.Context, r ReadRequest) ([]byte, error) {
 		dst := rest[:e.size]
 		rest = rest[e.size:]
 		if errs[i] = l.readExtent(ctx, e, dst, nil); errs[i] != nil && !r.CachedOnly {
-			g.Go(func() error { errs[i] = l.readExtent(ctx, e, dst, l.w.fetchBlock); return nil })
+			g.Go(func() error {
+				errs[i] = l.readExtent(ctx, e, dst, l.w.fetchBlock)
+				l.damage.note(e, errs[i])
+				return nil
+			})
 		}
 	}
 	_ = g.Wait() // the errors are in errs
@@ -72,6 +76,9 @@ func (l *Log) selectExtents(r ReadRequest) (extents []extent, size int64, err er
 	for _, e := range st.extents[st.find(r.From):] {
 		if e.base >= r.End || size >= int64(r.MaxBytes) && (size > 0 || !r.MinOne) {
 			break
+		}
+		if d, _ := l.damage.at(e.base); d.givenUp && e.object != nil && !l.w.cache.has(e) {
+			e.object = nil
 		}
 		if e.object == nil { // one batch spans at most 2^31 offsets
 			e.base = max(e.base, r.From)
@@ -137,8 +144,8 @@ func (l *Log) readError(ctx context.Context, e extent, err error) error {
 		kind = tiers.TimedOut
 	case l.Status().Start > e.base:
 		kind, err = tiers.NotLeader, ErrPruned
-	case errors.Is(err, remote.ErrChecksum), errors.Is(err, remote.ErrNotFound):
-		kind, err = tiers.StorageFailed, fmt.Errorf("%w: restore the object, or stop the node and run `strandline rebuild --in-place --accept-loss`", err)
+	case isDamage(err):
+		kind, err = tiers.StorageFailed, fmt.Errorf("%w: restore the object, or skip these offsets with `strandline topic reopen --accept-loss`", err)
 	}
 	return tiers.E(kind, "", "", "read offsets [%d,%d) from write-ahead log object %s: %w", e.base, e.next, e.object.id.key(), err)
 }

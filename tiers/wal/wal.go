@@ -91,6 +91,7 @@ type WAL struct {
 	maxValue   int
 
 	objectWrites [4]hedger
+	waiting      waitingProducers
 
 	life     context.Context //nolint:containedctx // ends with Close or when the node is fenced
 	stop     context.CancelCauseFunc
@@ -123,6 +124,7 @@ func Open(ctx context.Context, o Options) (*WAL, error) {
 		progress: make(chan struct{}), watchers: map[tiers.PartitionID]chan struct{}{}, failures: map[string]error{},
 	}
 	w.buffer = buffer{budget: semaphore.NewWeighted(o.BufferBytes), wake: make(chan struct{}, 1), inFlight: map[int64]int{}}
+	w.waiting.reports = map[reportKey]producerReport{}
 	if err := w.load(ctx); err != nil {
 		return nil, tiers.E(tiers.Other, "open the WAL", "", "%w", err)
 	}

@@ -17,8 +17,8 @@ const (
 	// linger lets requests that a producer sent together share an object.
 	linger = 5 * time.Millisecond
 	// The budget for early flushes is used only if producers are probably blocked: the buffer has
-	// earlyFlushBytes, or an idempotent producer has as many batches in flight as Kafka allows it
-	// requests. A trickle of records meets neither condition.
+	// earlyFlushBytes, an idempotent producer has as many batches in flight as Kafka allows it
+	// requests, or a Flow is waiting. A trickle of records meets none of these conditions.
 	earlyFlushBytes = 64 << 10
 	maxInFlight     = 5
 	// maxFlushes limits the objects that are being uploaded or committed.
@@ -32,7 +32,8 @@ const (
 
 // Pending is a batch that is waiting for its commit.
 type Pending struct {
-	log *Log
+	log  *Log
+	flow *Flow
 	placedBatch
 	data      []byte
 	size      int64 // of data; unlike the header, it is never written by the commit loop
@@ -52,7 +53,7 @@ type buffer struct {
 	batches  []*Pending
 	bytes    int64
 	inFlight map[int64]int // unacknowledged batches by producer ID
-	blocked  bool          // a buffered batch brought its producer to maxInFlight
+	blocked  bool          // a buffered batch comes from a producer that can send no more
 }
 
 // Append buffers one validated batch, and waits while the node's buffer is full. Batches are
@@ -74,11 +75,16 @@ func (l *Log) Append(ctx context.Context, data []byte, h batch.Header) (*Pending
 	}
 	w.metrics.buffered.Add(float64(h.Size()))
 	p := &Pending{log: l, placedBatch: placedBatch{Header: h}, data: data, size: h.Size(), buffered: time.Now(), done: make(chan struct{})}
+	p.flow = l.flowOf(ctx)
+	waiting, report := p.flow.add(int64(h.LastOffsetDelta)+1, p.buffered)
+	if report != nil {
+		w.reportWaiting(l.p, *report)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	before := b.bytes
 	b.batches, b.bytes = append(b.batches, p), b.bytes+h.Size()
-	if b.inFlight[h.ProducerID]++; !b.blocked && h.ProducerID >= 0 && b.inFlight[h.ProducerID] >= maxInFlight {
+	if b.inFlight[h.ProducerID]++; !b.blocked && (waiting || h.ProducerID >= 0 && b.inFlight[h.ProducerID] >= maxInFlight) {
 		b.blocked = true
 		signal(b.wake)
 	}
@@ -130,10 +136,11 @@ func (b *buffer) take(c Config, lastFlush time.Time) ([]*Pending, time.Duration)
 
 // release returns the buffer space of batches that are finished.
 func (w *WAL) release(batches []*Pending) {
-	b := &w.buffer
+	b, now := &w.buffer, time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range batches {
+		p.flow.finish(now)
 		if b.inFlight[p.ProducerID]--; b.inFlight[p.ProducerID] == 0 {
 			delete(b.inFlight, p.ProducerID)
 		}

@@ -55,6 +55,16 @@ type TopicDetail struct {
 	Topic
 	Detail      []Partition  `json:"partition_detail"`
 	Assignments []Assignment `json:"assignments"` // empty on a single node
+
+	WaitingProducers []WaitingProducer `json:"waiting_producers,omitempty"`
+}
+
+// WaitingProducer is a client whose throughput is limited by the latency of an object-first topic.
+type WaitingProducer struct {
+	ClientID         string  `json:"client_id"`
+	RecordsPerSecond float64 `json:"records_per_second"`
+	RecordsInFlight  int64   `json:"records_in_flight"` // on average
+	Remedy           string  `json:"remedy"`
 }
 
 // Partition describes a partition. As in Kafka, end offsets are exclusive.

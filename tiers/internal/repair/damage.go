@@ -21,7 +21,7 @@ import (
 // Damage is a range of offsets that cannot be read from a tier that should have it.
 type Damage struct {
 	From, End tiers.Offset
-	Tier      string // "local", "remote", or "none" if no tier has a segment for the range
+	Tier      string // "local", "remote", "wal", or "none" if no tier has a segment for the range
 	Reason    string
 
 	segment tiers.SegmentID // of the remote tier

@@ -61,7 +61,7 @@ func (e *checker) bucketChecks(ctx context.Context) []Check {
 	} else {
 		checks = append(checks, skipped(probeNames())...)
 	}
-	return append(checks, e.claim(ctx), e.settings(ctx))
+	return append(append(checks, e.claim(ctx), e.settings(ctx)), costChecks(e.c)...)
 }
 
 // probeNames returns the names of the checks that probes runs.

@@ -141,7 +141,10 @@ func evaluateSettings(s remote.Settings) Check {
 		}
 	}
 	if s.Versioning == "Enabled" && !cleaned && s.Unread["lifecycle"] == nil {
-		add(Warn, "versioning is enabled and no rule deletes old versions", "add a lifecycle rule that expires noncurrent versions: deleted segments are still stored and billed")
+		add(Warn, "versioning is enabled and no rule deletes old versions", "add a lifecycle rule that expires noncurrent versions")
+	}
+	if s.Versioning == "Enabled" {
+		advice = append(advice, versioningAdvice)
 	}
 	for _, part := range []string{"versioning", "lifecycle"} {
 		switch err := s.Unread[part]; {

@@ -1,0 +1,100 @@
+package partition
+
+// A damaged WAL object is never rewritten, because other partitions share it. The partition instead
+// uploads the affected offsets as a segment, after which the pruner releases its part of the object.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
+)
+
+// pruneWait limits the wait for the pruner once the segments are uploaded.
+const pruneWait = 30 * time.Second
+
+// withWALDamage adds the damage of the WAL to that of the segments.
+func (o *Owner) withWALDamage(damage []Damage) []Damage {
+	if o.wal == nil || o.View().Err != nil {
+		return damage
+	}
+	for _, d := range o.wal.Damage() {
+		damage = append(damage, Damage{From: d.From, End: d.End, Tier: "wal", Reason: d.Reason})
+	}
+	slices.SortStableFunc(damage, func(a, b Damage) int { return cmp.Compare(a.From, b.From) })
+	return damage
+}
+
+// verifyWAL checks the WAL, and repairs the ranges that the local log has.
+func (o *Owner) verifyWAL(ctx context.Context, deep bool, out *Verified) error {
+	bytes, err := o.wal.Verify(ctx, deep)
+	out.Bytes += bytes
+	damage := o.wal.Damage()
+	if err != nil || len(damage) == 0 {
+		return err
+	}
+	end, err := o.replaceWALDamage(ctx)
+	if err != nil {
+		return tiers.E(tiers.Other, opVerify, o.place, "repair offsets from %d (%s): %w", damage[0].From, damage[0].Reason, err)
+	}
+	for _, d := range damage {
+		if d.End <= end {
+			const how = "uploaded the local records to replace a damaged write-ahead log object"
+			out.Repairs = append(out.Repairs, fmt.Sprintf("[%d,%d): %s", d.From, d.End, how))
+		}
+	}
+	return nil
+}
+
+// replaceWALDamage uploads the damaged ranges that are in the local log, and returns where they end.
+func (o *Owner) replaceWALDamage(ctx context.Context) (end tiers.Offset, err error) {
+	_ = o.awaitConsolidated(ctx, opVerify) // fails at the first range that is not cached either
+	for _, d := range o.wal.Damage() {
+		if d.End <= o.View().LocalLogEnd {
+			end = d.End
+		}
+	}
+	if end == 0 {
+		return 0, nil
+	}
+	if err := o.try(ctx, opVerify, (*state).onRoll); err != nil {
+		return 0, err
+	}
+	if err := o.CopyAll(ctx); err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, pruneWait)
+	defer cancel()
+	if err := o.wal.AwaitPruned(ctx, end); err != nil {
+		return 0, cmp.Or(o.View().WAL.Err, err)
+	}
+	return end, nil
+}
+
+// acceptWALLoss skips the damaged ranges of the WAL that the local log lacks.
+func (o *Owner) acceptWALLoss(ctx context.Context, p *repair.Pass) error {
+	if o.wal == nil || len(o.wal.Damage()) == 0 {
+		return nil
+	}
+	if err := p.Admit(o.latest()); err != nil {
+		return err
+	}
+	if _, err := o.wal.Verify(ctx, true); err != nil { // finds further damage, and restored objects
+		return err
+	}
+	_ = o.awaitConsolidated(ctx, "accept loss")
+	for _, d := range o.wal.Damage() {
+		if d.End > o.View().LocalLogEnd {
+			o.wal.GiveUp(d)
+		}
+	}
+	_ = o.awaitConsolidated(ctx, "accept loss") // ends a read that began before the loss was accepted
+	if _, err := o.replaceWALDamage(ctx); err != nil || len(o.wal.Damage()) == 0 {
+		return err
+	}
+	return tiers.E(tiers.Conflict, "accept loss", o.place, "the damaged offsets were not skipped yet; try again")
+}
