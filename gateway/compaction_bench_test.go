@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"math/rand/v2"
@@ -25,13 +26,43 @@ func BenchmarkCompaction(b *testing.B) {
 	}{{1e6, ""}, {1e6, "keep-latest"}, {1e7, ""}, {1e7, "keep-latest"}} {
 		b.Run(fmt.Sprintf("keys=%d/policy=%s", c.keys, cmp.Or(c.policy, "none")), func(b *testing.B) {
 			for range b.N {
-				benchmarkPass(b, c.keys, c.policy)
+				benchmarkPass(b, c.keys, c.policy, false)
 			}
 		})
 	}
 }
 
-func benchmarkPass(b *testing.B, keys int, policy string) {
+// BenchmarkErase erases one million of the ten million keys in the log of BenchmarkCompaction, so
+// every segment is rewritten. The time includes parsing the keys, and ends when the request is
+// complete. Compare it with BenchmarkCompaction/keys=10000000/policy=none.
+func BenchmarkErase(b *testing.B) {
+	for range b.N {
+		benchmarkPass(b, 1e7, "", true)
+	}
+}
+
+func eraseEveryTenth(b *testing.B, api *client.Client, keys int) {
+	b.Helper()
+	var file bytes.Buffer
+	for key := 0; key < keys; key += 10 {
+		fmt.Fprintf(&file, "key-%08d\n", key)
+	}
+	peak := watchHeap()
+	b.StartTimer()
+	request, err := api.StartErase(b.Context(), "table", &file, client.EraseOptions{})
+	for all := []client.Erase(nil); err == nil && !request.Ended(); time.Sleep(20 * time.Millisecond) {
+		if all, err = api.Erases(b.Context(), "table"); err == nil {
+			request = all[0]
+		}
+	}
+	b.StopTimer()
+	b.ReportMetric(float64(peak())/(1<<20), "peak-MiB")
+	if err != nil || request.Records != int64(keys/10) {
+		b.Fatalf("%+v, %v", request, err)
+	}
+}
+
+func benchmarkPass(b *testing.B, keys int, policy string, erase bool) {
 	b.Helper()
 	const perBatch = 160
 	records := 10_000_000
@@ -69,7 +100,10 @@ func benchmarkPass(b *testing.B, keys int, policy string) {
 		}
 	}
 	must(o.Roll(ctx))
-	b.SetBytes(o.LocalBytes())
+	if b.SetBytes(o.LocalBytes()); erase {
+		eraseEveryTenth(b, client.New(node.AdminAddr(), nil), keys)
+		return
+	}
 	peak := watchHeap()
 	b.StartTimer()
 	res, err := o.Compact(ctx)

@@ -1,10 +1,11 @@
 package main
 
-// The steps of the demo that erase one customer from a compacted topic.
+// The steps of the demo that erase customers from a compacted topic, by a policy and on request.
 
 import (
 	"context"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +20,8 @@ const (
 	demoCustomers = 100
 	demoVersions  = 5 // of each customer
 	demoErased    = "42/"
+	demoForgotten = "7/address"
+	demoTableEnd  = demoCustomers*demoVersions + 2 // with the records that follow the switch
 )
 
 // eraseCustomer uploads a compacted topic and then rewrites it with a compaction policy.
@@ -26,7 +29,8 @@ func (s *demoRun) eraseCustomer(ctx context.Context) error {
 	const policy = "builtin:key-prefix"
 	a := s.admin()
 	_, err := a.CreateTopic(ctx, client.NewTopic{Name: demoTable, Configs: map[string]string{
-		"cleanup.policy": "compact", "strandline.compaction.policy": policy, "strandline.compaction.policy.config": fmt.Sprintf(`{"prefixes":[%q]}`, demoErased),
+		"file.delete.delay.ms": "0", "cleanup.policy": "compact",
+		"strandline.compaction.policy": policy, "strandline.compaction.policy.config": fmt.Sprintf(`{"prefixes":[%q]}`, demoErased),
 	}})
 	if err != nil {
 		return err
@@ -54,6 +58,33 @@ func (s *demoRun) eraseCustomer(ctx context.Context) error {
 	return nil
 }
 
+// eraseOnRequest switches the compacted topic, and erases a customer from both sides of the seal.
+func (s *demoRun) eraseOnRequest(ctx context.Context) error {
+	a := s.admin()
+	st, err := a.Switch(ctx, demoTable, client.Switch{Action: client.SwitchStart})
+	if err == nil {
+		_, err = awaitSwitch(ctx, a, st, io.Discard)
+	}
+	if err != nil {
+		return err
+	}
+	value := []byte(strconv.Itoa(demoVersions))
+	moved, joined := client.Record{Key: []byte(demoForgotten), Value: value}, client.Record{Key: []byte("new/address"), Value: value}
+	if _, err := a.ProduceTo(ctx, demoTable, 0, moved, joined); err != nil {
+		return err
+	}
+	request, err := a.StartErase(ctx, demoTable, strings.NewReader(demoForgotten), client.EraseOptions{})
+	if err == nil {
+		request, err = awaitErase(ctx, a, request, io.Discard, 0)
+	}
+	if err != nil {
+		return err
+	}
+	s.report("switched %s too, and erased the key %s from its segments and the write-ahead log: %s",
+		demoTable, demoForgotten, erasedText(request))
+	return nil
+}
+
 // checkErased verifies that the rebuilt topic has exactly the latest values of the other customers.
 func (s *demoRun) checkErased(ctx context.Context) error {
 	cl, err := s.kafka(kgo.ConsumeTopics(demoTable))
@@ -64,14 +95,15 @@ func (s *demoRun) checkErased(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	count := 0
-	for next := int64(0); next < demoCustomers*demoVersions; {
+	for next := int64(0); next < demoTableEnd; {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			return fmt.Errorf("consume topic %s: %w", demoTable, err)
 		}
 		for r := range fetches.RecordsAll() {
-			if strings.HasPrefix(string(r.Key), demoErased) || string(r.Value) != strconv.Itoa(demoVersions) {
-				return fmt.Errorf("the rebuild restored a record that compaction had removed, at offset %d of topic %s", r.Offset, demoTable)
+			erased := strings.HasPrefix(string(r.Key), demoErased) || string(r.Key) == demoForgotten
+			if erased || string(r.Value) != strconv.Itoa(demoVersions) {
+				return fmt.Errorf("the rebuild restored a record that had been removed, at offset %d of topic %s", r.Offset, demoTable)
 			}
 			count, next = count+1, r.Offset+1
 		}

@@ -72,7 +72,7 @@ value and headers, using base64 for binary data.`,
 		},
 	}
 	r.add(cmd)
-	cmd.Flags().StringVar(&r.from, "from", "earliest", "where to start in each partition: earliest, latest, an offset, or -N for the last N offsets")
+	cmd.Flags().StringVar(&r.from, "from", "earliest", "where to start in each partition: earliest, latest, an offset, or -N for the last N records")
 	cmd.Flags().StringVar(&r.since, "since", "", "start at a time, such as 2026-05-04T03:02:01Z, or an age, such as 1h")
 	cmd.Flags().IntVarP(&r.count, "count", "n", 0, "stop after this many records")
 	cmd.Flags().BoolVarP(&r.follow, "follow", "f", false, "wait for new records until interrupted")
@@ -99,8 +99,16 @@ func (r *consumer) startOf(c *cobra.Command) (startFunc, error) {
 		}, err
 	case keyword(r.from) == "earliest":
 		return earliest, nil
-	case keyword(r.from) == "latest", n < 0:
-		return func(p client.Partition) (int64, error) { return max(p.LogStart, p.LastStable+n), nil }, nil
+	case keyword(r.from) == "latest":
+		return func(p client.Partition) (int64, error) { return p.LastStable, nil }, nil
+	case n < 0:
+		return func(p client.Partition) (int64, error) {
+			if p.LastStable+n <= p.LogStart {
+				return p.LogStart, nil
+			}
+			page, err := r.poll(c.Context(), p.Index, client.Poll{Strategy: "last", Count: int(-n), MaxBytes: 1})
+			return page.From, err
+		}, nil
 	case err != nil:
 		return nil, fmt.Errorf("--from %q: give earliest, latest, an offset or -N", r.from)
 	default:

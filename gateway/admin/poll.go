@@ -98,6 +98,9 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 		"first": partition.PollFirst, "last": partition.PollLast,
 	}
 	from, known := strategies[in.Strategy]
+	if from == partition.PollLast && out.Count > maxPollCount { // the caller pages through the rest
+		out.Last, out.Count = out.Count, maxPollCount
+	}
 	switch {
 	case !known:
 		return out, tiers.E(tiers.InvalidRequest, op, "", "unknown strategy %q: use next, offset, timestamp, first or last", in.Strategy)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strandline-io/strandline/testenv/internal/secrets"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
@@ -33,6 +34,9 @@ type record struct {
 	offset  int64     // unplaced until it is acknowledged or read
 	newer   *record   // the next record of the key
 	missing time.Time // when a read first skipped it
+
+	redacted time.Time // when a read first found its value replaced
+	erased   time.Time // when an erase request that covers it was found complete
 }
 
 func (r *record) String() string {
@@ -60,7 +64,8 @@ type partition struct {
 	ackedFrom time.Time          // when the newest acknowledged batch was first sent
 	era       int
 	suspended bool
-	unordered map[string]bool // keys that a loss has affected
+	unordered map[string]bool      // keys that a loss has affected
+	erasing   map[string]time.Time // by key: records that were sent before this time may be erased
 
 	// Since the last recovery, when every replica had the offsets below agreed, batches were sent to
 	// the nodes in writers. The replicas' logs can have diverged only if there are several.
@@ -74,7 +79,7 @@ func newPartition(w *world, t *topic, index int32) *partition {
 	return &partition{
 		w: w, topic: t, index: index,
 		at: map[int64]*record{}, newest: map[string]*record{}, unordered: map[string]bool{},
-		writers: map[int32]bool{}, discarded: map[tiers.SegmentID]bool{},
+		erasing: map[string]time.Time{}, writers: map[int32]bool{}, discarded: map[tiers.SegmentID]bool{},
 	}
 }
 
@@ -116,6 +121,9 @@ func (p *partition) newRecord(before view, key string, tombstone bool) (r *recor
 		r = &record{id: len(p.sent), key: key, sentAt: time.Now(), era: before.era, offset: unplaced}
 		if !tombstone {
 			r.value = bytes.Repeat(fmt.Appendf(nil, "%s#%d ", p, r.id), 1+r.id%7)
+			if p.topic.redacted() && r.id%3 == 0 {
+				r.value = append([]byte(secrets.SecretPrefix), r.value...)
+			}
 		}
 		if older := p.newest[key]; older != nil {
 			older.newer = r
@@ -183,7 +191,8 @@ func (p *partition) read(before view, offset int64, got batch.Record) {
 		return
 	}
 	r := p.sent[id]
-	if string(got.Key) != r.key || !bytes.Equal(got.Value, r.value) || (got.Value == nil) != (r.value == nil) ||
+	want := p.checkRewrites(before, r, got.Value)
+	if string(got.Key) != r.key || !bytes.Equal(got.Value, want) || (got.Value == nil) != (want == nil) ||
 		got.Timestamp != r.sentAt.UnixMilli() {
 		p.fail("%s has changed at offset %d: %+v", r, offset, got)
 	}
@@ -217,6 +226,10 @@ func (p *partition) skipped(r *record, offset int64) {
 // compactable returns why compaction may remove r, or "".
 func (p *partition) compactable(r *record) string {
 	switch t := p.topic; {
+	case r.sentAt.Before(p.erasing[r.key]):
+		return "record erased"
+	case t.redacted() && strings.HasPrefix(r.key, erasedPrefix):
+		return "record dropped by the policy"
 	case !t.compacted():
 		return ""
 	case p.unordered[r.key]:

@@ -24,7 +24,8 @@ var goals = []goal{
 	{"uploaded segments evicted", func(t *topic) bool { return t.tiered() && !t.compacted() }, (*world).evicted},
 	{"WAL pruned", func(t *topic) bool { return t.objectFirst() || t.switched }, (*world).pruned},
 	{"old records expired", func(t *topic) bool { return t.expiry > 0 }, (*world).expired},
-	{"log compacted", (*topic).compacted, (*world).compacted},
+	{"log compacted", (*topic).cleaned, (*world).compacted},
+	{"keys erased everywhere", func(t *topic) bool { return t.erased }, (*world).erased},
 	{"segments verified", always, (*world).verified},
 }
 
@@ -116,7 +117,8 @@ func (w *world) compacted(p *partition, before view) error {
 	p.locked(func() {
 		for offset, r := range p.at {
 			superseded := r.newer != nil && r.newer.offset != unplaced && r.newer.offset < before.end
-			removable := superseded || r.value == nil || strings.HasPrefix(r.key, erasedPrefix)
+			removable := p.topic.compacted() && (superseded || r.value == nil) || strings.HasPrefix(r.key, erasedPrefix) ||
+				r.secret() && r.redacted.IsZero()
 			if removable && r.missing.IsZero() && !p.unordered[r.key] && p.start <= offset && offset < before.end {
 				err = fmt.Errorf("%s is still at offset %d after the pass %+v", r, offset, pass)
 			}

@@ -42,6 +42,8 @@ var required = []string{
 	"superseded record removed in compacted", "superseded record removed in compacted-untiered",
 	"tombstone expired in compacted", "tombstone expired in compacted-untiered",
 	"record dropped by the policy in compacted", "record dropped by the policy in compacted-untiered",
+	"superseded record removed in switched-compacted", "tombstone expired in switched-compacted",
+	"record dropped by the policy in switched-redacted", "record redacted",
 	"format level raised", "reassignment accepted", "replica elected uncleanly",
 	"group rebalanced", "offset committed", "outdated commit rejected", "offsets had to survive a rebuild",
 	"records fetched from a follower", "records fetched in the hinted zone",

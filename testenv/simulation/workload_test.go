@@ -9,10 +9,11 @@ import (
 	"time"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/testenv/internal/secrets"
 )
 
 const (
-	erasedPrefix = "erased/" // of the keys that the compaction policy drops
+	erasedPrefix = secrets.ErasedPrefix // of the keys that the compaction policy drops
 	tombstoneAge = 8 * time.Second
 	retention    = 20 * time.Second
 )
@@ -29,6 +30,8 @@ type topic struct {
 	trimmed    bool          // an operator deletes its oldest records
 	switched   bool          // an operator switches it to object-first, just before a fault
 	grouped    bool          // the group consumes it
+	erased     bool          // an operator erases some of its keys
+	newest     bool          // it needs the newest format level
 }
 
 var topics = []*topic{
@@ -42,6 +45,12 @@ var topics = []*topic{
 	{name: "compacted-untiered", settings: compaction("false")},
 	{name: "switched", switched: true, trimmed: true},
 	{name: "switched-untiered", switched: true, settings: settings{"remote.storage.enable": "false"}},
+	{name: "switched-compacted", switched: true, newest: true, settings: compaction("true")},
+	{name: "switched-redacted", switched: true, trimmed: true, erased: true, newest: true, settings: settings{
+		"strandline.compaction.policy": secrets.PolicyName, "strandline.compaction.policy.uncompacted": "true",
+		"strandline.compaction.policy.probation.ms": "0", "strandline.compaction.policy.max.percent": "100",
+		"min.cleanable.dirty.ratio": "0.1",
+	}},
 	{name: "object-first", trimmed: true, grouped: true, settings: settings{"diskless.enable": "true"}},
 	{name: "object-first-policy", replicas: 1, expiry: retention, settings: settings{
 		"diskless.enable":                         "true",
@@ -65,8 +74,12 @@ func compaction(tiered string) settings {
 	}
 }
 
-func (t *topic) tiered() bool      { return t.settings["remote.storage.enable"] != "false" }
-func (t *topic) compacted() bool   { return strings.Contains(t.settings["cleanup.policy"], "compact") }
+func (t *topic) tiered() bool    { return t.settings["remote.storage.enable"] != "false" }
+func (t *topic) compacted() bool { return strings.Contains(t.settings["cleanup.policy"], "compact") }
+func (t *topic) redacted() bool {
+	return t.settings["strandline.compaction.policy"] == secrets.PolicyName
+}
+func (t *topic) cleaned() bool     { return t.compacted() || t.redacted() }
 func (t *topic) objectFirst() bool { return t.settings["diskless.enable"] == "true" }
 func (t *topic) protected() bool   { return t.settings["strandline.retention.protected.groups"] != "" }
 func (t *topic) flushed() bool     { return t.settings["strandline.ack"] == "" }
@@ -97,8 +110,16 @@ func (w *world) create(t *topic) {
 
 // startWorkload creates the topics and starts the clients, which run until the end.
 func (w *world) startWorkload() {
+	if !w.upgraded {
+		if _, err := w.admin().PushPolicy(w.ctx, secrets.Policy, "", false); err != nil {
+			w.fail("push a policy: %w", err)
+		}
+		defer w.repeat(20*time.Second, w.eraseSome)
+	}
 	for _, t := range topics {
-		w.create(t)
+		if !t.newest || !w.upgraded {
+			w.create(t)
+		}
 	}
 	w.group = &group{w: w, leaders: map[int32]string{}, stored: map[*partition]*commit{}}
 	w.group.durable, w.group.beforeLoss = map[*partition]*commit{}, map[*partition]*commit{}
@@ -137,7 +158,7 @@ var chores = []chore{
 	{"retain", always, func(w *world, p *partition) error {
 		return w.admin().Retain(w.ctx, p.topic.name, p.index, true)
 	}},
-	{"compact", (*topic).compacted, func(w *world, p *partition) error {
+	{"compact", (*topic).cleaned, func(w *world, p *partition) error {
 		_, err := w.admin().Compact(w.ctx, p.topic.name, p.index)
 		return err
 	}},

@@ -39,8 +39,12 @@ func (rd *Reader) EachBatch(ctx context.Context, from, end tiers.Offset, iso Iso
 	return nil
 }
 
-// lastSlack is how many records beyond the wanted ones StartOfLast reads before it narrows its search.
-const lastSlack = 1000
+const (
+	// lastStep is how many records StartOfLast looks for at a time, which bounds its memory.
+	lastStep = 100_000
+	// lastSlack is how many records beyond those it reads before it narrows its search.
+	lastSlack = 1000
+)
 
 var errTooMany = errors.New("the range has many more records than are wanted")
 
@@ -51,9 +55,9 @@ var errTooMany = errors.New("the range has many more records than are wanted")
 // ranges that double, and bisects a range that has far too many records.
 func (rd *Reader) StartOfLast(ctx context.Context, v *view.View, n int) (tiers.Offset, error) {
 	start, end := v.LastStable, v.LastStable
-	for width, widen := tiers.Offset(n), true; n > 0 && end > v.LogStart; {
+	for width, widen := tiers.Offset(min(n, lastStep)), true; n > 0 && end > v.LogStart; {
 		from := end - min(width, end-v.LogStart)
-		offsets, err := rd.recordOffsets(ctx, from, end, n)
+		offsets, err := rd.recordOffsets(ctx, from, end, min(n, lastStep))
 		switch {
 		case errors.Is(err, errTooMany):
 			width, widen = (end-from)/2, false

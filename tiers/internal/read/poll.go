@@ -30,6 +30,7 @@ type PollRequest struct {
 	Offset   tiers.Offset
 	Time     int64 // milliseconds since 1970
 	Count    int   // maximum number of records
+	Last     int   // for PollLast, the number of records to go back if it exceeds Count
 	MaxBytes int   // limit on keys, values and headers; the first record may exceed it
 	Commit   bool  // commit the offset before returning records
 }
@@ -87,7 +88,7 @@ func (rd *Reader) Poll(ctx context.Context, r PollRequest, stored tiers.Offset) 
 	case PollFirst:
 		f.From = v.LogStart
 	case PollLast:
-		f.From, err = rd.StartOfLast(ctx, v, r.Count)
+		f.From, err = rd.StartOfLast(ctx, v, max(r.Count, r.Last))
 	}
 	if err == nil {
 		err = rd.gather(ctx, r, &f)
