@@ -84,8 +84,10 @@ func TestKafkaDefaults(t *testing.T) {
 		"strandline.compaction.policy.config":        {TypeString, ""},
 		"strandline.compaction.policy.shadow":        {TypeString, ""},
 		"strandline.compaction.policy.shadow.config": {TypeString, ""},
-		"strandline.compaction.policy.max.percent":   {TypeInt, "90"},
-		"strandline.compaction.policy.interval.ms":   {TypeLong, "86400000"}, "strandline.compaction.policy.probation.ms": {TypeLong, "900000"},
+		"strandline.compaction.policy.dataset":       {TypeString, ""}, "strandline.compaction.policy.shadow.dataset": {TypeString, ""},
+		"strandline.compaction.policy.uncompacted": {TypeBoolean, "false"},
+		"strandline.compaction.policy.max.percent": {TypeInt, "90"},
+		"strandline.compaction.policy.interval.ms": {TypeLong, "86400000"}, "strandline.compaction.policy.probation.ms": {TypeLong, "900000"},
 		"strandline.upload.max.age.ms":              {TypeLong, "900000"},
 		"strandline.legal.hold":                     {TypeBoolean, "false"},
 		"strandline.retention.policy":               {TypeString, ""},
@@ -135,7 +137,7 @@ func TestSettingsReachThePartition(t *testing.T) {
 	want.MaxMessageBytes, want.LogAppendTime = 1000, true
 	want.Compression.GzipLevel, want.Compression.LZ4Level, want.Compression.ZstdLevel = -1, 9, 3
 	want.UploadAge = 15 * time.Minute
-	want.SwitchHoldBytes = 10 << 30
+	want.SwitchHoldBytes, want.Compaction.MaxDropPercent = 10<<30, 90
 	want.MaxDecompressedBytes = 512 << 20
 	want.TimestampBefore, want.TimestampAfter = time.Millisecond, 0
 	want.Ack, want.FlushEvery, want.Remote = partition.AckInterval, 20*time.Millisecond, false
