@@ -15,6 +15,10 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
+// cargoTarget is shared by the tests that build Rust examples, so that serde is compiled once. They
+// must not run in parallel.
+var cargoTarget string
+
 // useDebianCrates makes cargo work offline, and build quickly except for a benchmark.
 func useDebianCrates(t testing.TB, root string) {
 	t.Helper()
@@ -24,7 +28,7 @@ func useDebianCrates(t testing.TB, root string) {
 	}
 	config := fmt.Sprintf("source.crates-io.replace-with = \"debian\"\nsource.debian.directory = %q\n", registry)
 	if _, isTest := t.(*testing.T); isTest {
-		config += "profile.release = {opt-level = 1, lto = false}"
+		config += fmt.Sprintf("profile.release = {opt-level = 1, lto = false}\nbuild.target-dir = %q", cargoTarget)
 	}
 	writeFile(t, filepath.Join(root, ".cargo", "config.toml"), config)
 }
