@@ -88,8 +88,8 @@ function outcome({ error, compaction, shadow, expired, freed, cuts }) {
       return `Shadow policy, not applied: decided ${format.count(compaction.shadow_differences, "record")} differently`;
     const counts = `${compaction.superseded} superseded and ${compaction.policy_dropped} by policy`;
     const replaced = compaction.policy_replaced ? format.count(compaction.policy_replaced, "record") : "";
-    if (compaction.probation)
-      return `On probation, so nothing was removed; the pass would remove ${counts}${replaced && `, and replace ${replaced}`}`;
+    const would = `remove ${counts}${replaced && `, and replace ${replaced}`}`;
+    if (compaction.probation) return `On probation, so nothing was removed; the pass would ${would}`;
     return `Kept ${format.count(compaction.kept, "record")}; removed ${counts}${replaced && `; replaced ${replaced}`}`;
   }
   const blocked = cuts.length > 0 ? `; safety limits blocked ${format.count(cuts.length, "action")}` : "";
