@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/testenv/binary"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -44,8 +45,9 @@ func workloads() []workload {
 
 // peerRow holds records per second for Kafka, ack=os and ack=fsync.
 type peerRow struct {
-	label string
-	rates [3][]float64
+	label    string
+	rates    [3][]float64
+	uploaded []float64 // MiB that the node uploaded during each run with ack=fsync
 }
 
 func middle(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
@@ -60,25 +62,33 @@ func check(b *testing.B, err error) {
 // BenchmarkPeers runs each workload against the brokers in turns. If STRANDLINE_TEST_COMPAT names a
 // Markdown page, it replaces the table there and writes the chart beside it.
 func BenchmarkPeers(b *testing.B) {
-	kafka, ours := startBoth(b, "")
+	kafka, ours := startBoth(b, "dir:"+b.TempDir())
 	var rows []peerRow
 	for k, w := range workloads() {
 		own := make([]peerRow, len(w.steps))
 		for round := range 1 + rounds { // the first warms up
 			for i, c := range []contender{kafka, ours, ours.with("strandline.ack=fsync")} {
-				for step, rate := range c.run(b, w, fmt.Sprintf("strandline-bench-%d-%d-%d", k, round, i)) {
+				for step, r := range c.run(b, w, fmt.Sprintf("strandline-bench-%d-%d-%d", k, round, i)) {
 					if own[step].label = w.steps[step][0]; round > 0 {
-						own[step].rates[i] = append(own[step].rates[i], rate)
+						own[step].rates[i] = append(own[step].rates[i], r.rate)
+					}
+					if round > 0 && i == 2 {
+						own[step].uploaded = append(own[step].uploaded, r.uploaded)
 					}
 				}
 			}
 		}
 		rows = append(rows, own...)
 	}
-	table := "| Thousand records/s | " + kafka.name + " | `ack=os` | Ratio | `ack=fsync` (default) | Ratio |\n|---|---|---|---|---|---|\n"
+	if middle(rows[0].uploaded) == 0 && !testing.Short() {
+		b.Error("the node uploaded nothing during the first workload")
+	}
+	table := peersMethod + "| Thousand records/s | " + kafka.name +
+		" | `ack=os` | Ratio | `ack=fsync` (default) | Ratio | MiB uploaded |\n|---|---|---|---|---|---|---|\n"
 	for _, r := range rows {
 		theirs, cached, durable := middle(r.rates[0])/1000, middle(r.rates[1])/1000, middle(r.rates[2])/1000
-		table += fmt.Sprintf("| %s | %.1f | %.1f | %.2f | %.1f | %.2f |\n", r.label, theirs, cached, cached/theirs, durable, durable/theirs)
+		table += fmt.Sprintf("| %s | %.1f | %.1f | %.2f | %.1f | %.2f | %.0f |\n",
+			r.label, theirs, cached, cached/theirs, durable, durable/theirs, middle(r.uploaded))
 	}
 	table += fmt.Sprintf("\nA loop that appends 1 MiB and calls `fdatasync` reaches %.0f thousand KiB/s on this disk.\n", middle([]float64{diskRate(b), diskRate(b), diskRate(b)})/1000)
 	b.Log("\n" + table)
@@ -91,8 +101,28 @@ func BenchmarkPeers(b *testing.B) {
 	}
 }
 
-// run returns the records per second of each step.
-func (c contender) run(b *testing.B, w workload, topic string) (rates []float64) {
+const peersMethod = `Strandline runs with tiering on, and uploads segments of 32 MiB to a directory bucket on the same disk during the runs.
+Kafka has no remote tier. The last column shows the uploads that finished during a run with ` + "`ack=fsync`" + `.
+
+`
+
+// stepResult is the records per second of a step, and the MiB that were uploaded meanwhile.
+type stepResult struct{ rate, uploaded float64 }
+
+// uploaded returns the MiB that a node has uploaded so far.
+func (c contender) uploaded(b *testing.B) float64 {
+	b.Helper()
+	if c.admin == "" {
+		return 0
+	}
+	page, err := client.New(c.admin, nil).Metrics(b.Context())
+	check(b, err)
+	bytes, err := strconv.ParseFloat(regexp.MustCompile(`(?m)^strandline_copy_bytes_total (\S+)$`).FindStringSubmatch(page)[1], 64)
+	check(b, err)
+	return bytes / (1 << 20)
+}
+
+func (c contender) run(b *testing.B, w workload, topic string) (results []stepResult) {
 	b.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1))
 	check(b, err)
@@ -101,6 +131,9 @@ func (c contender) run(b *testing.B, w workload, topic string) (rates []float64)
 	if name, value, ok := strings.Cut(c.setting, "="); ok {
 		configs[name] = &value
 	}
+	if c.admin != "" {
+		configs["segment.bytes"] = new(fmt.Sprint(scaled(32 << 20)))
+	}
 	_, err = kadm.NewClient(cl).CreateTopic(b.Context(), w.partitions, 1, configs, topic)
 	check(b, err)
 	for p := range w.partitions { // waits until the partitions are open
@@ -108,23 +141,30 @@ func (c contender) run(b *testing.B, w workload, topic string) (rates []float64)
 	}
 	syscall.Sync() // the previous broker's unwritten data must not slow this one
 	for _, step := range w.steps {
-		args := append(strings.Fields(step[1]), "--topic", topic)
-		if strings.HasSuffix(args[0], "Performance") {
-			rates = append(rates, javaRate(b, append(args, "--bootstrap-server", c.addr, "--num-records", fmt.Sprint(scaled(w.records)))))
-			continue
-		}
-		out, errs, err := binary.Run(b.Context(), binary.Build(b), nil, slices.Concat([]string{"bench"}, args, []string{"-b", c.addr, "--json", "--records", fmt.Sprint(scaled(w.records))})...)
-		var report struct {
-			Rate float64 `json:"records_per_s"`
-		}
-		if err != nil || json.Unmarshal([]byte(out), &report) != nil {
-			b.Fatalf("%s: %v: %v\n%s%s", c.name, args, err, out, errs)
-		}
-		rates = append(rates, report.Rate)
+		before := c.uploaded(b)
+		rate := c.rate(b, append(strings.Fields(step[1]), "--topic", topic), fmt.Sprint(scaled(w.records)))
+		results = append(results, stepResult{rate, c.uploaded(b) - before})
 	}
 	_, err = kadm.NewClient(cl).DeleteTopic(b.Context(), topic)
 	check(b, err)
-	return rates
+	return results
+}
+
+// rate runs a command and returns its records per second.
+func (c contender) rate(b *testing.B, args []string, records string) float64 {
+	b.Helper()
+	if strings.HasSuffix(args[0], "Performance") {
+		return javaRate(b, append(args, "--bootstrap-server", c.addr, "--num-records", records))
+	}
+	args = slices.Concat([]string{"bench"}, args, []string{"-b", c.addr, "--json", "--records", records})
+	out, errs, err := binary.Run(b.Context(), binary.Build(b), nil, args...)
+	var report struct {
+		Rate float64 `json:"records_per_s"`
+	}
+	if err != nil || json.Unmarshal([]byte(out), &report) != nil {
+		b.Fatalf("%s: %v: %v\n%s%s", c.name, args, err, out, errs)
+	}
+	return report.Rate
 }
 
 // javaRate runs one of Kafka's performance tools. The consumer's rate excludes the rebalance.
