@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/metrics"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -52,7 +53,7 @@ func (n *Nearby) Read(ctx context.Context, l *Location, r Request) ([]byte, []lo
 	if err != nil {
 		return nil, nil, err
 	}
-	if onlyEmptyBatches(res.Records) || len(res.Records) == 0 && r.MinOne {
+	if !batch.HasRecordFrom(res.Records, r.From) && (len(res.Records) > 0 || r.MinOne) {
 		return nil, nil, ErrAskLeader // it skips what compaction has removed
 	}
 	n.Metrics.Read(res.Remote, len(res.Records))
