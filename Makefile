@@ -118,6 +118,7 @@ stores:
 compat:
 	testenv/clients/install java ecosystem
 	STRANDLINE_TEST_COMPAT=docs/COMPATIBILITY.md $(GO) test -count=1 -timeout 20m -v ./testenv/clients/compat
+	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestStreamsCountsExactlyOnce ./testenv/multinode
 
 soak: s3srv
 	testenv/clients/install

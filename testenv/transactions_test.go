@@ -48,10 +48,16 @@ func protocolOf(modern bool) kgo.Opt {
 	return kgo.MaxVersions(kversion.V3_5_0())
 }
 
-func inBothProtocols(t *testing.T, test func(t *testing.T, modern bool)) {
+func objectFirstSettings() map[string]string { return map[string]string{"diskless.enable": "true"} }
+
+// inEveryMode runs a test with both protocols, and with the settings of both kinds of topic.
+func inEveryMode(t *testing.T, test func(t *testing.T, modern bool, settings map[string]string)) {
 	t.Helper()
-	t.Run("original", func(t *testing.T) { test(t, false) })
-	t.Run("KIP-890", func(t *testing.T) { test(t, true) })
+	t.Parallel()
+	for kind, settings := range map[string]map[string]string{"classic": nil, "object-first": objectFirstSettings()} {
+		t.Run(kind+"/original", func(t *testing.T) { test(t, false, settings) })
+		t.Run(kind+"/KIP-890", func(t *testing.T) { test(t, true, settings) })
+	}
 }
 
 func newTxnProducer(t *testing.T, n *testenv.Node, name string, modern bool) *txnProducer {
@@ -223,7 +229,7 @@ func startLog(t *testing.T, partitions int32, settings map[string]string) *teste
 	t.Helper()
 	t.Parallel()
 	c := testenv.Config()
-	c.Groups.InitialDelay, c.Transactions.SwitchDrain = 0, 50*time.Millisecond
+	c.Groups.InitialDelay, c.Transactions.SwitchDrain, c.Diskless.FlushInterval = 0, 50*time.Millisecond, time.Millisecond
 	n, err := testenv.Open(t, c, mem.New(), memory.New())
 	if err != nil {
 		t.Fatal(err)
@@ -240,8 +246,9 @@ func must(t *testing.T, errs ...error) {
 }
 
 func TestTransactionsInterleave(t *testing.T) {
-	inBothProtocols(t, func(t *testing.T, modern bool) {
-		n := startLog(t, 2, nil)
+	inEveryMode(t, func(t *testing.T, modern bool, settings map[string]string) {
+		t.Helper()
+		n := startLog(t, 2, settings)
 		a, b := newTxnProducer(t, n, "a", modern), newTxnProducer(t, n, "b", modern)
 		a.write(0, "a1")
 		b.write(0, "b1")
@@ -266,8 +273,9 @@ func TestTransactionsInterleave(t *testing.T) {
 }
 
 func TestNewProducerFencesTheOldOne(t *testing.T) {
-	inBothProtocols(t, func(t *testing.T, modern bool) {
-		n := startLog(t, 2, nil)
+	inEveryMode(t, func(t *testing.T, modern bool, settings map[string]string) {
+		t.Helper()
+		n := startLog(t, 2, settings)
 		old := newTxnProducer(t, n, "a", modern)
 		old.write(0, "old")
 		next := newTxnProducer(t, n, "a", modern)
@@ -286,8 +294,9 @@ func TestNewProducerFencesTheOldOne(t *testing.T) {
 
 // KIP-890: a batch that arrives after the abort leaves no hanging transaction.
 func TestX1LateBatchIsRejected(t *testing.T) {
-	inBothProtocols(t, func(t *testing.T, modern bool) {
-		n := startLog(t, 1, nil)
+	inEveryMode(t, func(t *testing.T, modern bool, settings map[string]string) {
+		t.Helper()
+		n := startLog(t, 1, settings)
 		p := newTxnProducer(t, n, "a", modern)
 		p.write(0, "aborted")
 		late, want := *p, kerr.InvalidTxnState
@@ -331,8 +340,9 @@ func TestTransactionTimesOut(t *testing.T) {
 }
 
 func TestX5OffsetsCommitWithTheirTransaction(t *testing.T) {
-	inBothProtocols(t, func(t *testing.T, modern bool) {
-		n := startLog(t, 1, nil)
+	inEveryMode(t, func(t *testing.T, modern bool, settings map[string]string) {
+		t.Helper()
+		n := startLog(t, 1, settings)
 		p := newTxnProducer(t, n, "a", modern)
 		p.want(p.stage(5, -1, ""), nil)
 		p.wantOffset(false, -1, nil)
@@ -535,8 +545,13 @@ func TestX6SwitchAbortsAWholeTransaction(t *testing.T) {
 	for err = kerr.ConcurrentTransactions; errors.Is(err, kerr.ConcurrentTransactions); {
 		err = p.add(0)
 	}
-	p.want(err, kerr.InvalidRequest)
-	wantVisible(t, n, 0, "committed")
+	p.want(err, nil)
+	for err = kerr.NotLeaderForPartition; errors.Is(err, kerr.NotLeaderForPartition); {
+		err = p.produce(0, "after the seal")
+	}
+	p.want(err, nil)
+	p.commit()
+	wantVisible(t, n, 0, "committed", "after the seal")
 }
 
 func TestOperatorAbortsATransaction(t *testing.T) {
@@ -579,8 +594,9 @@ func TestOperatorAbortsATransaction(t *testing.T) {
 // A franz-go application copies a topic, aborts every third transaction, and pipelines its batches
 // (KAFKA-14904).
 func TestExactlyOnceCopy(t *testing.T) {
-	inBothProtocols(t, func(t *testing.T, modern bool) {
-		n := startLog(t, 1, nil)
+	inEveryMode(t, func(t *testing.T, modern bool, settings map[string]string) {
+		t.Helper()
+		n := startLog(t, 1, settings)
 		n.CreateTopic("input", 1, nil)
 		ctx, cancel := n.Context()
 		defer cancel()
@@ -608,4 +624,29 @@ func TestExactlyOnceCopy(t *testing.T) {
 		}
 		wantVisible(t, n, 0, want...)
 	})
+}
+
+// A rebuild finds the output and the offsets of a commit together, and aborts the open transaction.
+func TestSEALW6CommitSurvivesTheLossOfEverything(t *testing.T) {
+	n := startLog(t, 2, objectFirstSettings())
+	a, b := newTxnProducer(t, n, "a", false), newTxnProducer(t, n, "b", true)
+	b.write(1, "open")
+	a.write(0, "aborted")
+	must(t, n.Admin().Roll(t.Context(), "log", 0))
+	a.abort()
+	must(t, n.Admin().Copy(t.Context(), "log", 0, true))
+	for offset := range int64(3) {
+		a.write(0, fmt.Sprint("a", offset))
+		a.write(1, fmt.Sprint("b", offset))
+		a.want(a.stage(offset, -1, ""), nil)
+		a.commit()
+	}
+	for range 2 { // from the commit log, and then from a checkpoint
+		n = n.Rebuild()
+		a.moveTo(n)
+		a.wantOffset(true, 2, nil)
+		awaitStable(t, n, 1)
+		wantVisible(t, n, 0, "a0", "a1", "a2")
+		wantVisible(t, n, 1, "b0", "b1", "b2")
+	}
 }

@@ -3,7 +3,10 @@ package broker
 import (
 	"context"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // Drain ends the transactions that write to a topic, and keeps new ones out until release is called.
@@ -26,4 +29,50 @@ func (b *Broker) draining(ctx context.Context, topic string, change func() error
 	}
 	defer release()
 	return change()
+}
+
+// EndInWAL ends a transaction in object-first partitions, as wal.WAL.EndTransaction does, and tells
+// their leaders. It adds offsets to t.
+func (b *Broker) EndInWAL(ctx context.Context, t wal.Ending, offsets map[string][]control.OffsetCommit) error {
+	if err := b.switcher.checkObjectFirst("end transaction", ""); err != nil {
+		return err
+	}
+	t.Offsets = map[string][]wal.GroupOffset{}
+	for group, commits := range offsets {
+		for _, c := range commits {
+			t.Offsets[group] = append(t.Offsets[group], groupOffset(c))
+		}
+	}
+	if err := b.wal.EndTransaction(ctx, t); err != nil {
+		return err
+	}
+	for _, id := range t.Partitions {
+		topic, _ := b.Catalog().TopicByID(id.Topic)
+		leader := b.LeaderOf(tiers.TopicPartition{Topic: topic.Name, Partition: id.Index})
+		if leader != noLeader && !b.o.Mesh.IsLocal(leader) {
+			b.AnnounceCommits(leader)
+		}
+	}
+	return nil
+}
+
+// ProducerLog is the producer state of a partition.
+type ProducerLog interface {
+	Producers(ctx context.Context, onlyOpen bool) ([]partition.ProducerState, error)
+	EndOrphan(ctx context.Context, seen partition.ProducerState) (ended bool, _ error)
+}
+
+// ProducersOf returns the producer state of a partition that is object-first or that this node leads.
+func (b *Broker) ProducersOf(tp tiers.TopicPartition) (tiers.PartitionID, ProducerLog, error) {
+	t, _ := b.Catalog().Topic(tp.Topic)
+	id := tiers.PartitionID{Topic: t.ID, Index: tp.Partition}
+	if b.wal != nil && id.Index >= 0 && int(id.Index) < len(t.Partitions) && t.Partitions[id.Index].Seal.Sealed() {
+		p := t.Partitions[id.Index]
+		return id, b.wal.Writer(wal.Partition{ID: id, Gen: p.Gen, Topic: t.Name, Seal: p.Seal}), nil
+	}
+	o, err := b.Owner(tp.Topic, tp.Partition)
+	if err != nil {
+		return id, nil, err
+	}
+	return o.Identity().ID, o, nil
 }

@@ -5,13 +5,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // DescribeProducers: v0 (KIP-664).
 //
-// It lists the producers that a partition's leader knows. The coordinator epoch is the number of the
-// producer's last transaction there. An object-first partition lists no producers.
+// Any node describes an object-first partition, and only the leader a classic one. The coordinator
+// epoch is the number of the producer's last transaction in the partition.
 func (s *Server) describeProducers(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeProducersRequest)
 	resp := kmsg.NewPtrDescribeProducersResponse()
@@ -30,8 +30,8 @@ func (s *Server) describeProducers(c *call) response {
 			described[key] = true
 			rp := kmsg.DescribeProducersResponseTopicPartition{Partition: index, ErrorCode: denied}
 			rp.ActiveProducers = []kmsg.DescribeProducersResponseTopicPartitionActiveProducer{}
-			if denied == codeNone {
-				producers, err := s.producersOf(ctx, t.Topic, index)
+			if denied == codeNone && s.transactions != nil {
+				producers, err := s.transactions.Producers(ctx, tiers.TopicPartition{Topic: t.Topic, Partition: index})
 				rp.ErrorCode, rp.ErrorMessage = codeOf(err), detail(err)
 				for _, p := range producers {
 					rp.ActiveProducers = append(rp.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
@@ -45,15 +45,4 @@ func (s *Server) describeProducers(c *call) response {
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return response{resp: resp, code: code}
-}
-
-func (s *Server) producersOf(ctx context.Context, topic string, index int32) ([]partition.ProducerState, error) {
-	if t, _ := s.dir.Topic(topic); index >= 0 && int(index) < len(t.Partitions) && t.Partitions[index].Seal.Sealed() {
-		return nil, nil
-	}
-	log, err := s.dir.Log(topic, index)
-	if owner, ok := log.(ownerLog); ok {
-		return owner.Producers(ctx, false)
-	}
-	return nil, err
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -47,6 +48,7 @@ type txnCoordinator interface {
 	Coordinates(id string) bool
 	List(ctx context.Context, onlyActive bool) ([]txnstate.Row, error)
 	Describe(ctx context.Context, id string) (txnstate.Row, error)
+	Producers(ctx context.Context, tp tiers.TopicPartition) ([]partition.ProducerState, error)
 	AbortIn(ctx context.Context, tp tiers.TopicPartition, p txnstate.Producer) error
 }
 
@@ -93,16 +95,11 @@ func (s *Server) warnRejected(c *call, err error) {
 		"api", apiName(c.req.Key()), "peer", c.conn.caller.Peer, "err", err)
 }
 
-// transactionalLog is a log that this node can append transactional batches to.
-type transactionalLog interface {
-	Identity() partition.Identity
-	OpenTransaction(producer int64, epoch int16) (partition.Transaction, bool)
-}
-
-// verifyWrites finds the transaction of each transactional batch. The first batches of a transaction
-// share one call to the coordinator. It runs on the connection's handler, so later batches wait.
+// verifyWrites finds the transaction of each transactional batch. The leader of a classic partition
+// remembers it after the first batch. The other batches share one call to the coordinator, which runs
+// on the connection's handler so that later batches wait.
 func (s *Server) verifyWrites(ctx context.Context, req *kmsg.ProduceRequest, writes []write) {
-	var first []*write
+	var unknown []*write
 	var ids []tiers.PartitionID
 	for i := range writes {
 		w := &writes[i]
@@ -110,24 +107,30 @@ func (s *Server) verifyWrites(ctx context.Context, req *kmsg.ProduceRequest, wri
 			continue
 		}
 		w.log, w.unverified = s.logOf(req.Version, w.key)
-		log, ok := w.log.(transactionalLog)
-		if w.unverified != nil || !ok {
-			continue
-		}
-		if t, ok := log.OpenTransaction(w.header.ProducerID, w.header.ProducerEpoch); ok {
-			w.transaction = &t
-		} else {
-			first, ids = append(first, w), append(ids, log.Identity().ID)
+		switch log := w.log.(type) {
+		case ownerLog:
+			if t, ok := log.OpenTransaction(w.header.ProducerID, w.header.ProducerEpoch); ok {
+				w.transaction = &t
+			} else {
+				unknown, ids = append(unknown, w), append(ids, log.Identity().ID)
+			}
+		case *relayedLog:
+			unknown, ids = append(unknown, w), append(ids, log.id)
 		}
 	}
-	if len(first) == 0 {
+	if len(unknown) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, transactionTimeout)
 	defer cancel()
-	producer := txnstate.Producer{ID: first[0].header.ProducerID, Epoch: first[0].header.ProducerEpoch}
-	listed, err := s.transactions.Verify(ctx, *req.TransactionID, producer, ids, req.Version >= 12)
-	for i, w := range first {
+	// With KIP-890 every transaction starts at sequence 0, so a later batch's partition is listed.
+	add := req.Version >= 12 && slices.ContainsFunc(unknown, func(w *write) bool { return w.header.BaseSequence == 0 })
+	producer := txnstate.Producer{ID: unknown[0].header.ProducerID, Epoch: unknown[0].header.ProducerEpoch}
+	listed, err := s.transactions.Verify(ctx, *req.TransactionID, producer, ids, add)
+	if req.Version >= 12 && !add && len(listed) < len(ids) {
+		listed, err = s.transactions.Verify(ctx, *req.TransactionID, producer, ids, true)
+	}
+	for i, w := range unknown {
 		if t, ok := listed[ids[i]]; ok {
 			w.transaction = &t
 			continue
@@ -149,7 +152,7 @@ func produceError(err error, version int16) error {
 			kind = tiers.NotEnoughReplicas // which every client retries
 		}
 	}
-	return tiers.E(kind, "verify transaction", "", "%v", err) //nolint:errorlint // The new kind replaces the cause's.
+	return tiers.E(kind, "verify transaction", "", "%v", err) // The new kind replaces the cause's.
 }
 
 // markAbortable tells a producer that it can abort and carry on (Produce v11, KIP-890).

@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // willingCoordinator accepts the sample requests, so that only ACLs reject them. Package testenv
@@ -46,6 +47,10 @@ func (willingCoordinator) Describe(_ context.Context, id string) (txnstate.Row, 
 
 func (willingCoordinator) List(context.Context, bool) ([]txnstate.Row, error) {
 	return []txnstate.Row{{ID: "tx", State: txnstate.Empty}}, nil
+}
+
+func (willingCoordinator) Producers(context.Context, tiers.TopicPartition) ([]partition.ProducerState, error) {
+	return nil, nil
 }
 
 func (willingCoordinator) Coordinates(string) bool { return true }

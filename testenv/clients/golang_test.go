@@ -70,7 +70,6 @@ func (n *node) passed(atLeast int, c command) {
 
 // franz is the suite that franz-go ships, as far as it talks to a broker. Its ETL
 // tests check every offset and value while members of groups come and go.
-// Transactions are not there yet.
 func franz(n *node) {
 	// A real broker has this topic once a group was looked up; ours keeps offsets in
 	// its control plane, but has to mark a topic of that name as internal.

@@ -72,7 +72,7 @@ var arrows = map[string]string{
 	"gateway/human": "",
 
 	"gateway/internal/txnstate":     "seal tiers tiers/partition gateway/control",
-	"gateway/internal/transactions": "tiers tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh gateway/internal/txnstate",
+	"gateway/internal/transactions": "tiers tiers/wal tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh gateway/internal/txnstate",
 
 	// Several nodes.
 	"gateway/internal/mesh":    "tiers",

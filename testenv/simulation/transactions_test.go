@@ -21,7 +21,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-var transactionalTopic = &topic{name: "transactional", partitions: 2}
+var (
+	transactionalTopic = &topic{name: "transactional", partitions: 2}
+	transactionalWAL   = &topic{name: "transactional-object-first", partitions: 2, settings: settings{"diskless.enable": "true"}}
+)
 
 // transaction writes its number to some partitions, and commits it as its producer's group offset.
 type transaction struct {
@@ -31,6 +34,11 @@ type transaction struct {
 
 	mayCommit bool // EndTxn was sent, and has not definitely failed
 	committed bool // EndTxn succeeded
+}
+
+func (t *transaction) writesTo(p *partition) bool {
+	_, ok := t.eras[p]
+	return ok
 }
 
 // txnLedger is everything that clients have learned about transactions.
@@ -53,6 +61,7 @@ func (l *txnLedger) locked(f func()) {
 func (w *world) startTransactions() {
 	others := len(w.partitions)
 	w.create(transactionalTopic)
+	w.create(transactionalWAL)
 	l := &txnLedger{w: w, partitions: slices.Clone(w.partitions[others:]), committedAt: map[string]time.Time{}}
 	w.partitions, w.transactions = w.partitions[:others], l
 	for _, modern := range []bool{false, true} {
@@ -140,7 +149,7 @@ func (pr *txnProducer) transact() error {
 	d, began := pr.w.dice, time.Now()
 	t := &transaction{eras: map[*partition]int{}, database: pr.w.database.Load()}
 	for _, p := range pr.l.partitions {
-		if !d.oneIn(4) {
+		if d.oneIn(2) {
 			t.eras[p] = p.intactEra()
 		}
 	}
@@ -212,6 +221,9 @@ func (pr *txnProducer) write(p *partition, t *transaction) error {
 	}}
 	for range 3 {
 		err = pr.atLeader(p, func(node int32) error {
+			if p.topic.objectFirst() && pr.w.dice.oneIn(2) {
+				node = pr.anyNode()
+			}
 			p.locked(func() { p.writers[node] = true })
 			resp, err := send[*kmsg.ProduceResponse](pr.client, node, requestTimeout, req)
 			if err != nil {
@@ -384,8 +396,9 @@ func (l *txnLedger) check() {
 					missing++
 				}
 			}
-			// A commit that the loss of the database interrupts can be partial.
-			if missing > 0 && (t.committed || found > 0 && t.database == l.w.database.Load()) {
+			// A commit that the loss of the database interrupts can be partial in classic partitions.
+			whole := t.database == l.w.database.Load() || !slices.ContainsFunc(l.partitions[:2], t.writesTo)
+			if missing > 0 && (t.committed || found > 0 && whole) {
 				l.w.fail("transaction %d (acknowledged: %t) lacks %d of %d records", t.number, t.committed, missing, len(t.eras))
 			}
 		}

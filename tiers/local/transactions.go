@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -60,13 +61,42 @@ func (p *Producers) State(id int64) (s ProducerState, ok bool) {
 	}, true
 }
 
-// All returns the producers in order of their IDs.
-func (p *Producers) All() []ProducerState { return p.states(slices.Sorted(maps.Keys(p.byID))) }
+// Ended reports whether the producer's last marker belongs to the transaction with the given serial or
+// a later one. A marker stores that serial, which counts modulo 2^31, as its coordinator epoch.
+func (s ProducerState) Ended(serial int32) bool {
+	return s.CoordinatorEpoch >= 0 && (s.CoordinatorEpoch-serial)&math.MaxInt32 < 1<<30
+}
+
+// Orphan returns a replacement for the lost marker of the open transaction. It aborts the transaction
+// unless the outcome is known.
+func (s ProducerState) Orphan() Marker {
+	return Marker{ProducerID: s.ID, Epoch: s.Epoch, CoordinatorEpoch: s.CoordinatorEpoch, Commit: s.Committed}
+}
+
+// End records a marker at an offset, and returns the first offset of the transaction that it ends, or
+// NoOffset. A Log does this itself for its own producers.
+func (p *Producers) End(m Marker, at tiers.Offset, timestamp int64, now time.Time) (first tiers.Offset) {
+	before, _ := p.State(m.ProducerID)
+	b, _ := m.Batch(time.UnixMilli(timestamp)) // an uncompressed batch of one record is always valid
+	h, _ := batch.Parse(b)
+	h.BaseOffset = at
+	p.apply(h, marker{ends: true, abort: !m.Commit, coordinatorEpoch: m.CoordinatorEpoch}, now)
+	p.release(at + 1)
+	return before.OpenFrom
+}
+
+// FirstUndecided returns the first offset of the oldest open transaction, but at most end.
+func (p *Producers) FirstUndecided(end tiers.Offset) tiers.Offset { return p.firstUndecided(end) }
 
 // Open returns the producers that have an open transaction, in order of their IDs.
-func (p *Producers) Open() []ProducerState { return p.states(slices.Sorted(maps.Keys(p.open))) }
+func (p *Producers) Open() []ProducerState { return p.List(true) }
 
-func (p *Producers) states(ids []int64) []ProducerState {
+// List returns the producers, or only those with an open transaction, in order of their IDs.
+func (p *Producers) List(onlyOpen bool) []ProducerState {
+	ids := slices.Sorted(maps.Keys(p.open))
+	if !onlyOpen {
+		ids = slices.Sorted(maps.Keys(p.byID))
+	}
 	out := make([]ProducerState, len(ids))
 	for i, id := range ids {
 		out[i], _ = p.State(id)

@@ -108,10 +108,8 @@ func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 	if !o.id.Leads() {
 		return nil, tiers.E(tiers.NotLeader, "append", o.place, "the leader is node %d in leader epoch %d", o.id.Leader, o.id.Epoch)
 	}
-	rules := o.rules()
-	rules.Transactional = r.Transaction != nil && o.wal == nil
-	h, err := rules.Check(ctx, o.deps.Disk, &r.Batch, r.AllowZstd, began)
-	if err = cmp.Or(err, o.checkTransaction(r, h)); err != nil {
+	h, err := o.check(ctx, &r, began)
+	if err != nil {
 		return nil, err
 	}
 	p := &PendingAppend{owner: o, began: began, call: appendCall{data: r.Batch, header: h, all: r.All, txn: r.Transaction, done: make(chan struct{})}}

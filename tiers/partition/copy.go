@@ -173,7 +173,7 @@ func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, unt
 		copied = min(copied, s.coveredFrom(v.LocalLogStart))
 	}
 	segs := localFacts(s.local.Segments())
-	facts := plan.CopyFacts{Segments: segs, Copied: copied, LogStart: v.LogStart, LastStable: v.LastStable, Lineage: v.Lineage}
+	facts := plan.CopyFacts{Segments: segs, Copied: copied, LogStart: v.LogStart, LastStable: s.uploadable(v), Lineage: v.Lineage}
 	next, ok := plan.Copy(facts)
 	if hole || next.Hole > 0 {
 		up.reportGap(s, copied, next)

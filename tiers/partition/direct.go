@@ -17,11 +17,11 @@ func StartDirectAppend(ctx context.Context, id Identity, c Config, deps Deps, r 
 	o.config.Store(&c)
 	o.wal = deps.WAL.Writer(wal.Partition{ID: id.ID, Gen: id.Gen, Topic: id.Name.Topic, Seal: id.Seal, LeaderEpoch: id.Epoch, LogStart: id.LogStart})
 	began := deps.Now()
-	h, err := o.rules().Check(ctx, o.deps.Disk, &r.Batch, r.AllowZstd, began)
+	h, err := o.check(ctx, &r, began)
 	if err = cmp.Or(err, o.suspended()); err != nil {
 		return nil, err
 	}
-	d := &DirectAppend{PendingAppend{owner: o, began: began, call: appendCall{data: r.Batch, header: h}}}
+	d := &DirectAppend{PendingAppend{owner: o, began: began, call: appendCall{data: r.Batch, header: h, txn: r.Transaction}}}
 	return d, d.pending.startWAL(ctx)
 }
 

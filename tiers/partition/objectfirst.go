@@ -45,12 +45,13 @@ func (s *state) walChanged() <-chan struct{} {
 	return s.wal.log.Changed()
 }
 
-// sealedMarks is marks for a sealed partition, in which every record is committed and decided.
+// sealedMarks is marks for a sealed partition, in which every record is committed.
 func (s *state) sealedMarks() tiers.Watermarks {
 	s.refreshWAL()
 	a := s.authority()
-	w := tiers.Watermarks{LogStart: a.Start, LocalLogStart: max(s.local.LocalLogStart(), a.Start), LastStable: a.End, HighWatermark: a.End, LogEnd: a.End}
-	w.RemoteEnd = s.covered(w)
+	w := tiers.Watermarks{LogStart: a.Start, LocalLogStart: max(s.local.LocalLogStart(), a.Start), HighWatermark: a.End, LogEnd: a.End}
+	w.LastStable = max(a.Start, min(a.End, s.wal.status.End-s.wal.status.Unstable))
+	w.RemoteEnd = min(s.covered(w), w.LastStable)
 	return w
 }
 

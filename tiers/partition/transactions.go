@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"sync"
 	"time"
 
@@ -29,16 +28,19 @@ type Transaction struct {
 	JoinedIn   tiers.LeaderEpoch // the partition's leader epoch when it was listed
 }
 
-// endedBy reports whether a marker with the given serial belongs to t or a later transaction.
-func (t Transaction) endedBy(serial int32) bool {
-	return serial >= 0 && (serial-t.Serial)&math.MaxInt32 < 1<<30
-}
-
 // Marker ends a transaction in one partition.
 type Marker struct {
 	Transaction
 	Commit bool
 	Fence  bool // raise the producer's epoch, which rejects its later batches
+}
+
+// Written returns the content of the control batch.
+func (m Marker) Written() local.Marker {
+	if m.Fence {
+		m.Epoch++
+	}
+	return local.Marker{ProducerID: m.ProducerID, Epoch: m.Epoch, CoordinatorEpoch: m.Serial, Commit: m.Commit}
 }
 
 // ProducerState describes one producer of a partition.
@@ -75,13 +77,20 @@ func (o *Owner) OpenTransaction(producer int64, epoch int16) (t Transaction, ok 
 	return t, ok && t.Epoch == epoch
 }
 
-// checkTransaction returns an error unless the batch of r may be appended under r.Transaction.
-func (o *Owner) checkTransaction(r AppendRequest, h batch.Header) error {
-	switch t := r.Transaction; {
+// check validates the batch of r, and that it may be appended under r.Transaction.
+func (o *Owner) check(ctx context.Context, r *AppendRequest, now time.Time) (batch.Header, error) {
+	rules := o.rules()
+	rules.Transactional = r.Transaction != nil
+	h, err := rules.Check(ctx, o.deps.Disk, &r.Batch, r.AllowZstd, now)
+	return h, cmp.Or(err, o.checkTransaction(r.Transaction, h))
+}
+
+func (o *Owner) checkTransaction(t *Transaction, h batch.Header) error {
+	switch {
 	case t == nil:
 	case !h.Transactional() || h.ProducerID != t.ProducerID || h.ProducerEpoch != t.Epoch:
 		return tiers.E(tiers.InvalidRequest, "append", o.place, "the batch does not belong to the given transaction")
-	case t.JoinedIn > o.id.Epoch: // the next leader would take the batch for an orphan's
+	case o.wal == nil && t.JoinedIn > o.id.Epoch: // the next leader would take the batch for an orphan's
 		return tiers.E(tiers.NotLeader, "append", o.place, "the partition has moved on to leader epoch %d", t.JoinedIn)
 	}
 	return nil
@@ -97,14 +106,10 @@ func (o *Owner) StartMarker(ctx context.Context, m Marker) (*PendingAppend, erro
 	if o.wal != nil {
 		return nil, tiers.E(tiers.InvalidRequest, op, o.place, "the partition is object-first")
 	}
-	written := local.Marker{ProducerID: m.ProducerID, Epoch: m.Epoch, CoordinatorEpoch: m.Serial, Commit: m.Commit}
-	if m.Fence {
-		written.Epoch++
-	}
 	p := &PendingAppend{owner: o, began: o.deps.Now()}
 	c := &p.call
 	var err error
-	if c.data, c.header, err = markerBatch(written, p.began); err != nil {
+	if c.data, c.header, err = markerBatch(m.Written(), p.began); err != nil {
 		return nil, err
 	}
 	c.all, c.done, c.txn, c.abort = true, make(chan struct{}), &m.Transaction, !m.Commit
@@ -128,7 +133,7 @@ func markerBatch(m local.Marker, now time.Time) ([]byte, batch.Header, error) {
 func (s *state) onMarker(g *gathered, c *appendCall) {
 	s.onWrite(g)
 	p, _ := s.local.Producers().State(c.txn.ProducerID)
-	if c.txn.endedBy(p.CoordinatorEpoch) { // the original is somewhere below the log end
+	if p.Ended(c.txn.Serial) { // the original is somewhere below the log end
 		c.result = AppendResult{Base: g.next - 1, AppendTime: -1, LogStart: s.authority().Start}
 		g.repeats = append(g.repeats, c)
 		return
@@ -146,7 +151,7 @@ func (s *state) onMarker(g *gathered, c *appendCall) {
 // admitTransactional returns an error unless the transaction of a new batch is still open.
 func (s *state) admitTransactional(g *gathered, t Transaction) error {
 	p, _ := s.local.Producers().State(t.ProducerID)
-	if t.endedBy(p.CoordinatorEpoch) {
+	if p.Ended(t.Serial) {
 		return tiers.E(tiers.InvalidTxnState, "append", s.place,
 			"the transaction of producer %d ended before the batch arrived", t.ProducerID)
 	}
@@ -178,8 +183,7 @@ func (s *state) endIfOrphaned(g *gathered, p ProducerState, t Transaction) {
 // endOrphan ends a transaction whose marker will never arrive. It aborts the transaction unless the
 // bucket had its outcome.
 func (s *state) endOrphan(p ProducerState) error {
-	m := local.Marker{ProducerID: p.ID, Epoch: p.Epoch, CoordinatorEpoch: p.CoordinatorEpoch, Commit: p.Committed}
-	b, _, err := markerBatch(m, s.now())
+	b, _, err := markerBatch(p.Orphan(), s.now())
 	if err != nil {
 		return err
 	}
@@ -212,17 +216,23 @@ func (s *state) restoreMarkers() error {
 	return nil
 }
 
-// Producers returns the producers that the leader knows, or only those with an open transaction.
+// uploadable returns the offset up to which every transaction has its marker in the local log. A
+// segment is uploaded with the outcomes of its transactions, which come from there.
+func (s *state) uploadable(v *View) tiers.Offset {
+	if !s.sealed() || v.LocalLogEnd >= v.LogEnd {
+		return v.LastStable
+	}
+	return min(v.LastStable, s.wal.log.StableBelow(v.LocalLogEnd))
+}
+
+// Producers returns the producers of a classic partition, or only those with an open transaction.
 func (o *Owner) Producers(ctx context.Context, onlyOpen bool) ([]ProducerState, error) {
 	const op = "describe producers"
 	return query(ctx, o, op, func(s *state) ([]ProducerState, error) {
 		if err := s.checkLeader(op); err != nil {
 			return nil, err
 		}
-		if onlyOpen {
-			return s.local.Producers().Open(), nil
-		}
-		return s.local.Producers().All(), nil
+		return s.local.Producers().List(onlyOpen), nil
 	})
 }
 

@@ -20,7 +20,11 @@ func (p *PendingAppend) startWAL(ctx context.Context) (err error) {
 		batch.StampAppendTime(c.data, now)
 		c.result.AppendTime, c.header.MaxTimestamp = now, now
 	}
-	p.commit, err = o.wal.Append(ctx, c.data, c.header)
+	if c.txn != nil {
+		p.commit, err = o.wal.AppendTransactional(ctx, c.data, c.header, c.txn.Serial)
+	} else {
+		p.commit, err = o.wal.Append(ctx, c.data, c.header)
+	}
 	return err
 }
 

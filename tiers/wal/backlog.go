@@ -59,6 +59,9 @@ func (l *Log) Turn(from, end tiers.Offset) tiers.Offset {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	extents, _ := l.between(from, end)
+	for len(extents) > 1 && extents[0].marker != nil {
+		extents, from = extents[1:], extents[0].next // a marker needs no turn
+	}
 	if len(extents) == 0 || extents[0].object == nil {
 		b.move(l, -1)
 		return end // Read reports an error, or stops after the lost range
@@ -73,7 +76,7 @@ func (l *Log) Turn(from, end tiers.Offset) tiers.Offset {
 		extents = extents[1:]
 	}
 	for i, e := range extents {
-		if i == maxTurnExtents || e.object == nil || !b.admits(e.object.at) && !w.cache.has(e) {
+		if i == maxTurnExtents || e.marker == nil && (e.object == nil || !b.admits(e.object.at) && !w.cache.has(e)) {
 			return max(from, e.base)
 		}
 	}

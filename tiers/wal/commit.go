@@ -18,6 +18,8 @@ type request struct {
 	// plan adds the request's events to e, or returns why it is rejected. It must not change x, and
 	// it runs again if another node commits first.
 	plan func(x *index, e *entry) error
+	// store, if set, replaces Store.Append. partition must then be zero.
+	store func(ctx context.Context, seq int64, entry []byte) error
 
 	seq  int64 // the outcome holds as of this entry
 	err  error
@@ -34,7 +36,11 @@ type appliedEntry struct {
 
 // submit commits a change and returns its entry number. If ctx ends first, the outcome is unknown.
 func (w *WAL) submit(ctx context.Context, partition tiers.PartitionID, plan func(*index, *entry) error) (int64, error) {
-	r := &request{partition: partition, plan: plan, done: make(chan struct{})}
+	return w.submitRequest(ctx, &request{partition: partition, plan: plan})
+}
+
+func (w *WAL) submitRequest(ctx context.Context, r *request) (int64, error) {
+	r.done = make(chan struct{})
 	select {
 	case w.requests <- r:
 	case <-ctx.Done():
@@ -92,6 +98,10 @@ func (w *WAL) gather(first *request) (group []*request, next *request) {
 
 // commit stores and applies one entry for the group. It fails only when the WAL stops.
 func (w *WAL) commit(group []*request) error {
+	store := group[0].store
+	if store == nil {
+		store = w.o.Store.Append
+	}
 	for stale, stored := w.o.PollEvery > 0, false; !stored; stale = true {
 		if stale {
 			if err := w.retry(opCommit, w.catchUp); err != nil {
@@ -104,7 +114,7 @@ func (w *WAL) commit(group []*request) error {
 		}
 		// Repeating the same bytes resolves an unknown outcome, so an object is committed once.
 		err := w.retry(opCommit, func(ctx context.Context) error {
-			err := w.o.Store.Append(ctx, e.seq, raw)
+			err := store(ctx, e.seq, raw)
 			if stored = err == nil; tiers.KindOf(err) == tiers.Conflict {
 				return nil
 			}

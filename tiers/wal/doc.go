@@ -21,7 +21,8 @@
 //   - SEAL-W4: No offset below the seal offset is read from the WAL. See seal/rebuild.go.
 //   - SEAL-W5: A leader cannot use a WAL that was created for a different seal offset or epoch than
 //     the partition's. See log.go.
-//   - SEAL-W6: Object-first partitions reject transactional batches. See writer.go.
+//   - SEAL-W6: A transaction ends in all its object-first partitions with one entry, which also has
+//     its group offsets. None of its batches is committed after that. See transactions.go.
 //   - SEAL-W7: Records are removed from the WAL only if they are below the cross-tier start or in a
 //     remote segment whose objects were verified. See tiers/partition/prune.go.
 //   - SEAL-W8: A leader reads the WAL commits of other nodes before it responds to an offset lookup

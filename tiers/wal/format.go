@@ -2,6 +2,7 @@ package wal
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -44,6 +45,8 @@ func (e *entry) eventLayout(c *codec, ev *event) {
 		repeated(c, &ev.batches, e.batchLayout)
 	case eventPrune, eventSkip:
 		varint(c, &ev.offset, &ev.LogStart)
+	case eventMarker:
+		ev.marker.layout(c)
 	case eventDrop:
 	default:
 		c.require(false, "event kind")
@@ -123,6 +126,7 @@ type storedLog struct {
 	start                tiers.Offset
 	producers            []byte
 	extents              []storedExtent
+	markers              []marker // only if the checkpoint is extended
 }
 
 // storedExtent refers to its object by position in the checkpoint, counting from 1. Zero is a loss.
@@ -147,6 +151,9 @@ func (k *checkpoint) layout(c *codec) {
 			stored := 0 < e.object && e.object <= int64(len(k.objects)) && inObject(e.pos, e.size, k.objects[e.object-1].size)
 			c.require(e.offsets > 0 && (stored || e.object == 0 && e.size == 0), "extent")
 		})
+		if c.extended {
+			repeated(c, &l.markers, storedMarkerLayout)
+		}
 	})
 	if c.extended {
 		k.offsets.layout(c)
@@ -163,7 +170,7 @@ func (x *index) checkpoint() *checkpoint {
 	}
 	for _, l := range x.sortedLogs() {
 		s := storedLog{Partition: l.Partition, registration: l.registration, start: l.start, producers: l.producers.Snapshot(), extents: make([]storedExtent, len(l.extents))}
-		if l.closed {
+		if s.markers = slices.Clone(l.markers); l.closed {
 			s.closed = 1
 		}
 		for i, e := range l.extents {
@@ -201,7 +208,10 @@ func decodeCheckpoint(raw []byte) (*index, error) {
 		}
 		l := &logState{Partition: s.Partition, registration: s.registration, closed: s.closed != 0, start: s.start, end: s.start, producers: producers}
 		for _, e := range s.extents {
-			l.add(extent{l.end, l.end + tiers.Offset(e.offsets), objects[e.object], e.pos, e.size, e.maxTimestamp, k.seq})
+			l.add(extent{l.end, l.end + tiers.Offset(e.offsets), objects[e.object], e.pos, e.size, e.maxTimestamp, k.seq, nil})
+		}
+		if !l.restoreMarkers(s.markers) {
+			return nil, errors.New("invalid marker")
 		}
 		x.logs[s.ID], x.extents = l, x.extents+len(l.extents)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 )
 
 // sample returns a WAL object, a commit log with every kind of event, and the resulting checkpoint.
@@ -28,6 +29,10 @@ func sample(extended bool) (object, commitLog, checkpoint []byte) {
 			id := switched(0).ID
 			set := []GroupOffset{{Partition: id, Gen: 1, Offset: 105, Epoch: 3, Metadata: "m", At: 1000}}
 			e.offsets = offsetChanges{[]groupChange{{"g", set, nil}, {"gone", nil, []tiers.PartitionID{id}}}, 1}
+		}
+		if extended && events[0].kind == eventPrune {
+			abort := marker{Marker: local.Marker{ProducerID: 9, Epoch: 2, CoordinatorEpoch: 7}, offset: 110, timestamp: 2000}
+			e.events = append(e.events, event{kind: eventMarker, Partition: switched(0), marker: abort})
 		}
 		if events[0].kind == eventAppend {
 			e.object, e.size = objectID{1}, int64(len(f.data))

@@ -71,10 +71,11 @@ type object struct {
 // extent is a run of adjacent batches of one partition in one object.
 type extent struct {
 	base, next   tiers.Offset
-	object       *object // nil if the operator accepted the loss of these offsets
+	object       *object // nil for a marker, or if the operator accepted the loss of these offsets
 	pos, size    int64
 	maxTimestamp int64
-	seq          int64 // of the entry that committed it
+	seq          int64   // of the entry that committed it
+	marker       *marker // nil unless the extent is a transaction marker
 }
 
 // logState is the WAL of one partition.
@@ -86,6 +87,7 @@ type logState struct {
 	extents      []extent
 	bytes        int64
 	producers    *local.Producers
+	markers      []marker // of the extents, in order
 }
 
 func (l *logState) extentCount() int {
@@ -136,6 +138,9 @@ func (l *logState) add(e extent) {
 // lose marks the offsets from the end of the log up to o as lost.
 func (l *logState) lose(o tiers.Offset, seq int64) {
 	if l.end < o {
+		l.abortOpen(o, seq)
+	}
+	if l.end < o {
 		l.extents = append(l.extents, extent{base: l.end, next: o, maxTimestamp: -1, seq: seq})
 		l.end = o
 	}
@@ -148,7 +153,7 @@ func (l *logState) prune(o tiers.Offset, seq int64) {
 		l.start = l.extents[i].next
 		l.release(&l.extents[i], seq)
 	}
-	l.extents = slices.Clone(l.extents[n:])
+	l.extents, l.markers = slices.Clone(l.extents[n:]), slices.Clone(l.markersFrom(l.start))
 }
 
 // release detaches e from its object.
@@ -187,6 +192,7 @@ const (
 	eventSkip                          // drop all extents and continue at offset
 	eventClose                         // reject commits until the next eventCreate
 	eventDrop                          // the topic was deleted
+	eventMarker                        // end a transaction
 )
 
 // event is the part of an entry that concerns one partition. The kind selects the fields in use.
@@ -196,6 +202,7 @@ type event struct {
 	offset    tiers.Offset
 	producers []byte
 	batches   []placedBatch
+	marker    marker
 }
 
 // placedBatch is an accepted batch with its assigned base offset and its position in the object.
@@ -241,9 +248,11 @@ func (x *index) update(l *logState, ev event, o *object, now time.Time) {
 		l.LeaderEpoch, l.registration = ev.LeaderEpoch, x.seq
 	case eventAppend:
 		for _, b := range ev.batches {
-			l.add(extent{b.BaseOffset, b.Next(), o, b.pos, b.Size(), b.MaxTimestamp, x.seq})
+			l.add(extent{b.BaseOffset, b.Next(), o, b.pos, b.Size(), b.MaxTimestamp, x.seq, nil})
 			l.producers.Add(b.Header, now)
 		}
+	case eventMarker:
+		l.mark(ev.marker, x.seq, now)
 	case eventPrune:
 		l.prune(ev.offset, x.seq)
 		l.LogStart = max(l.LogStart, ev.LogStart)

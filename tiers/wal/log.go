@@ -55,6 +55,8 @@ type Status struct {
 	Prunable  tiers.Offset // the lowest bound at which Prune has an effect, or NoOffset
 	Bytes     int64
 	Crowded   bool // the partition exceeds its share of the index and should upload a segment
+	// Unstable is how far the last stable offset is below End.
+	Unstable tiers.Offset
 }
 
 // Status returns the current state of the log.
@@ -67,6 +69,7 @@ func (l *Log) Status() Status {
 	if st, err := l.open(w.index); err == nil {
 		s.Start, s.End, s.Published, s.LogStart = st.start, st.endAt(w.visible), st.endAt(w.published), max(s.LogStart, st.LogStart)
 		s.Bytes, s.Crowded = st.bytes, w.index.overShare(st, w.maxExtents)
+		s.Unstable = s.End - st.stableBelow(s.End)
 		if len(st.extents) > 0 {
 			s.Prunable = st.extents[0].next
 		}

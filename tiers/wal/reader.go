@@ -80,6 +80,11 @@ func (l *Log) selectExtents(r ReadRequest) (extents []extent, size int64, err er
 		if d, _ := l.damage.at(e.base); d.givenUp && e.object != nil && !l.w.cache.has(e) {
 			e.object = nil
 		}
+		if e.marker != nil {
+			e.size = markerSize
+			extents, size = append(extents, e), size+e.size
+			continue
+		}
 		if e.object == nil { // one batch spans at most 2^31 offsets
 			e.base = max(e.base, r.From)
 			e.next, e.size = min(e.next, e.base+math.MaxInt32), batch.HeaderSize
@@ -106,6 +111,9 @@ func (l *Log) from(o tiers.Offset) (*logState, error) {
 
 // readExtent fills dst with the stamped batches of e. Without fetch it reads only from the cache.
 func (l *Log) readExtent(ctx context.Context, e extent, dst []byte, fetch fetchFunc) error {
+	if e.marker != nil {
+		return e.marker.build(dst, l.p.Seal.Epoch)
+	}
 	if e.object == nil {
 		copy(dst, batch.Gap(e.base, e.next, l.p.Seal.Epoch))
 		return nil

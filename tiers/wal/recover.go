@@ -270,7 +270,7 @@ func (r *Recovery) Repair(id tiers.PartitionID, covered tiers.Offset) (lost []se
 		l.lose(covered, seq)
 		l.lose(l.end+lostOffsets, seq)
 	}
-	isLost := func(e extent) bool { return !r.readable(e) || e.object == nil && incomplete }
+	isLost := func(e extent) bool { return !r.readable(e) || e.object == nil && e.marker == nil && incomplete }
 	if !slices.ContainsFunc(l.extents, isLost) {
 		return nil
 	}

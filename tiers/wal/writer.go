@@ -37,6 +37,7 @@ type Pending struct {
 	placedBatch
 	data      []byte
 	size      int64 // of data; unlike the header, it is never written by the commit loop
+	serial    int32 // of the transaction, if the batch is transactional
 	buffered  time.Time
 	duplicate bool
 	err       error
@@ -60,10 +61,14 @@ type buffer struct {
 // committed in the order of their calls. data must not change until Wait reports an outcome other
 // than a timeout.
 func (l *Log) Append(ctx context.Context, data []byte, h batch.Header) (*Pending, error) {
-	w, b := l.w, &l.w.buffer
 	if h.Transactional() || h.Control() { // SEAL-W6
-		return nil, tiers.E(tiers.InvalidRequest, "append", l.p.place(), "object-first topics do not support transactions")
+		return nil, tiers.E(tiers.InvalidRequest, "append", l.p.place(), "a transactional batch needs its transaction")
 	}
+	return l.buffer(ctx, data, h, 0)
+}
+
+func (l *Log) buffer(ctx context.Context, data []byte, h batch.Header, serial int32) (*Pending, error) {
+	w, b := l.w, &l.w.buffer
 	w.mu.RLock()
 	full := w.index.overShare(w.index.logs[l.p.ID], 4*w.maxExtents)
 	w.mu.RUnlock()
@@ -74,7 +79,10 @@ func (l *Log) Append(ctx context.Context, data []byte, h batch.Header) (*Pending
 		return nil, tiers.E(tiers.Other, "append", l.p.place(), "the batch was not written because the write-ahead log buffer did not accept it: %w", w.interrupted(ctx))
 	}
 	w.metrics.buffered.Add(float64(h.Size()))
-	p := &Pending{log: l, placedBatch: placedBatch{Header: h}, data: data, size: h.Size(), buffered: time.Now(), done: make(chan struct{})}
+	p := &Pending{
+		log: l, placedBatch: placedBatch{Header: h}, data: data, size: h.Size(), serial: serial,
+		buffered: time.Now(), done: make(chan struct{}),
+	}
 	p.flow = l.flowOf(ctx)
 	waiting, report := p.flow.add(int64(h.LastOffsetDelta)+1, p.buffered)
 	if report != nil {
@@ -271,6 +279,9 @@ func (f *flush) plan(x *index, e *entry) error {
 				continue
 			}
 			if p.BaseOffset, p.duplicate, p.err = l.producers.Check(p.Header, accepted[p.ProducerID]); p.duplicate || p.err != nil {
+				continue
+			}
+			if p.err = p.checkTransaction(l, e); p.err != nil {
 				continue
 			}
 			p.BaseOffset = max(next, l.end)

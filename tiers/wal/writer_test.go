@@ -104,7 +104,7 @@ func TestIdempotentProducer(t *testing.T) {
 	})
 }
 
-func TestTransactionsAreRejected(t *testing.T) {
+func TestBatchWithoutItsTransactionIsRejected(t *testing.T) {
 	withRig(t, func(r *rig) {
 		data, h := build(batch.Builder{ProducerID: 1, Transactional: true}, "a")
 		_, err := r.lead(r.start(), switched(0)).Append(r.Context(), data, h)

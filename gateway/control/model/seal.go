@@ -52,14 +52,18 @@ func (s *Store) AppendWAL(ctx context.Context, ses control.Session, seq int64, e
 		if err := s.session(op, ses); err != nil {
 			return err
 		}
-		switch last := s.wal.base + int64(len(s.wal.entries)); {
-		case seq == last+1:
-			s.wal.entries = append(s.wal.entries, bytes.Clone(entry))
-		case seq <= s.wal.base || seq > last || !bytes.Equal(s.wal.after(seq - 1)[0], entry):
-			return tiers.E(tiers.Conflict, op, "", "write-ahead log index entry %d is out of sequence: the last stored entry is %d", seq, last)
-		}
-		return nil
+		return s.appendWAL(op, seq, entry)
 	})
+}
+
+func (s *Store) appendWAL(op string, seq int64, entry []byte) error {
+	switch last := s.wal.base + int64(len(s.wal.entries)); {
+	case seq == last+1:
+		s.wal.entries = append(s.wal.entries, bytes.Clone(entry))
+	case seq <= s.wal.base || seq > last || !bytes.Equal(s.wal.after(seq - 1)[0], entry):
+		return tiers.E(tiers.Conflict, op, "", "write-ahead log index entry %d is out of sequence: the last stored entry is %d", seq, last)
+	}
+	return nil
 }
 
 // ReadWAL returns the checkpoint and the entries that are newer than entry after.

@@ -127,3 +127,5 @@ func (t tables) Offsets(group string) (out []control.OffsetCommit, _ error) {
 }
 
 func (t tables) CheckSlot(name string) error { return t.s.coordinator(t.op, t.ses, name) }
+
+func (t tables) AppendWAL(seq int64, entry []byte) error { return t.s.appendWAL(t.op, seq, entry) }

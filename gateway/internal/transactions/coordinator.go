@@ -102,11 +102,9 @@ func (c *Coordinator) update(ctx context.Context, s control.Session, id string, 
 	}
 	row, err := c.o.Store.UpdateTransaction(ctx, s, id, edit)
 	if errors.Is(err, needsID) {
-		var reserved int64
-		if reserved, err = c.o.Broker.ProducerID(ctx); err == nil {
-			newID = func() (int64, error) { return reserved, nil }
-			row, err = c.o.Store.UpdateTransaction(ctx, s, id, edit)
-		}
+		reserved, failure := c.o.Broker.ProducerID(ctx)
+		newID = func() (int64, error) { return reserved, failure }
+		row, err = c.o.Store.UpdateTransaction(ctx, s, id, edit)
 	}
 	if err != nil {
 		return txnstate.Row{}, err

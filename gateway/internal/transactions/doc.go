@@ -1,9 +1,12 @@
 // Package transactions coordinates Kafka transactions. docs/TRANSACTIONS.md describes them for users.
 //
-// One database commit decides a transaction and stores its group offsets. Markers then carry the
-// decision to the partitions. The coordinator keeps no state of its own: every request locks the row
-// of its transactional ID and applies a transition of package txnstate. Partition leaders and group
-// coordinators therefore use the database directly, and a new coordinator has nothing to load.
+// One database commit decides a transaction. Markers then carry the decision to the partitions: first
+// in one WAL entry for all object-first ones, and then through the leaders of the classic ones. The
+// group offsets are stored with that entry if there is one, and otherwise with the decision.
+//
+// The coordinator keeps no state of its own: every request locks the row of its transactional ID and
+// applies a transition of package txnstate. Partition leaders and group coordinators therefore
+// use the database directly, and a new coordinator has nothing to load.
 //
 // The coordinator of an ID is the node that holds the ID's slot, as for a group. It serves the
 // producer's requests, enforces the timeout and resumes the delivery of markers.

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 const (
@@ -76,16 +77,50 @@ func (c *Coordinator) deliver(row txnstate.Row) <-chan struct{} {
 func (c *Coordinator) complete(row txnstate.Row) error {
 	ctx, cancel := context.WithTimeout(c.life, deliveryTimeout)
 	defer cancel()
-	left := row.Partitions
+	left := slices.DeleteFunc(slices.Clone(row.Partitions), func(p txnstate.Participant) bool { return p.ObjectFirst })
+	logged := len(left) == len(row.Partitions)
 	for delay := 5 * time.Millisecond; ; delay = min(2*delay, 500*time.Millisecond) {
 		var err error
-		if left, err = c.sendMarkers(ctx, &row, left); err == nil {
+		if !logged { // first, because a loss of the database before that entry aborts the transaction
+			err = c.logMarkers(ctx, &row)
+		}
+		if logged = err == nil; logged {
+			left, err = c.sendMarkers(ctx, &row, left)
+		}
+		if err == nil {
 			err = c.finish(ctx, &row)
 		}
 		if err == nil || !sleep(ctx, delay) {
 			return err
 		}
 	}
+}
+
+// logMarkers stores one WAL entry with the markers of the object-first participants and the offsets.
+func (c *Coordinator) logMarkers(ctx context.Context, row *txnstate.Row) error {
+	t, catalog := wal.Ending{Marker: row.Marker(txnstate.Participant{}).Written()}, c.o.Broker.Catalog()
+	var unknown []txnstate.Participant
+	for _, p := range row.Partitions {
+		if _, known := catalog.TopicByID(p.Topic); p.ObjectFirst && known {
+			t.Partitions = append(t.Partitions, p.ID())
+		} else if p.ObjectFirst {
+			unknown = append(unknown, p)
+		}
+	}
+	if _, err := c.withoutDeleted(ctx, unknown); err != nil {
+		return err
+	}
+	offsets := row.Commits()
+	if len(offsets) > 0 {
+		t.Store = func(ctx context.Context, seq int64, entry []byte) error {
+			_, err := c.o.Store.UpdateTransaction(ctx, c.o.Session, row.ID, func(r *txnstate.Row, t txnstate.Tables) error {
+				r.Logged(row.Serial)
+				return t.AppendWAL(seq, entry)
+			})
+			return err
+		}
+	}
+	return c.o.Broker.EndInWAL(ctx, t, offsets)
 }
 
 // finish completes a transaction whose markers are delivered. Its offsets reach the bucket like those

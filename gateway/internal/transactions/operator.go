@@ -46,32 +46,34 @@ func (c *Coordinator) Abort(ctx context.Context, seen txnstate.Row) error {
 	return c.await(ctx, row)
 }
 
-// AbortIn aborts the whole transaction that a producer has open in a partition that this node leads.
+// Producers returns the producers of a partition that is object-first or that this node leads.
+func (c *Coordinator) Producers(ctx context.Context, tp tiers.TopicPartition) ([]partition.ProducerState, error) {
+	_, log, err := c.o.Broker.ProducersOf(tp)
+	if err != nil {
+		return nil, err
+	}
+	return log.Producers(ctx, false)
+}
+
+// AbortIn aborts the whole transaction that a producer has open in such a partition.
 func (c *Coordinator) AbortIn(ctx context.Context, tp tiers.TopicPartition, p txnstate.Producer) error {
-	o, err := c.o.Broker.Owner(tp.Topic, tp.Partition)
-	if err != nil {
-		return err
-	}
-	open, err := o.Producers(ctx, true)
-	if err != nil {
-		return err
-	}
-	i := slices.IndexFunc(open, func(s partition.ProducerState) bool { return s.ID == p.ID })
+	open, err := c.openIn(ctx, tp)
+	open = slices.DeleteFunc(open, func(s suspect) bool { return s.producer.ID != p.ID })
 	switch {
-	case i < 0:
-		return nil
-	case open[i].Epoch != p.Epoch:
+	case err != nil || len(open) == 0:
+		return err
+	case open[0].producer.Epoch != p.Epoch:
 		return tiers.E(tiers.InvalidProducerEpoch, "abort transaction", tp.String(),
-			"the open transaction of producer %d has epoch %d, not %d", p.ID, open[i].Epoch, p.Epoch)
+			"the open transaction of producer %d has epoch %d, not %d", p.ID, open[0].producer.Epoch, p.Epoch)
 	}
 	rows, err := c.List(ctx, true)
 	if err != nil {
 		return err
 	}
-	if row, listed := listing(rows, p.ID, o.Identity().ID); listed {
+	if row, listed := listing(rows, p.ID, open[0].id); listed {
 		return c.Abort(ctx, row)
 	}
-	return c.endOrphans(ctx, []suspect{{o, open[i]}}, nil)
+	return c.endOrphans(ctx, open, nil)
 }
 
 const (

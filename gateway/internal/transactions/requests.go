@@ -70,7 +70,7 @@ func (c *Coordinator) Add(ctx context.Context, id string, p txnstate.Producer, i
 }
 
 // Verify returns the producer's transaction for those of the partitions that it lists, on behalf of
-// their leader (X1). With add, it first adds them (KIP-890).
+// the node that appends to them (X1). With add, it first adds them (KIP-890).
 func (c *Coordinator) Verify(
 	ctx context.Context, id string, p txnstate.Producer, ids []tiers.PartitionID, add bool,
 ) (map[tiers.PartitionID]partition.Transaction, error) {

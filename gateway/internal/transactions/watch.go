@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -136,14 +137,15 @@ func (c *Coordinator) abort(ctx context.Context, seen txnstate.Row, reason strin
 	return row, err
 }
 
-// suspect is a transaction that is open in a partition that this node leads.
+// suspect is a transaction that is open in a partition.
 type suspect struct {
-	owner    *partition.Owner
+	id       tiers.PartitionID
+	log      broker.ProducerLog
 	producer partition.ProducerState
 }
 
-// suspects returns the open transactions of the partitions whose last stable offset has not moved
-// since the previous pass.
+// suspects returns the open transactions of this node's partitions whose last stable offset has not
+// moved since the previous pass.
 func (w *watcher) suspects(ctx context.Context) (out []suspect) {
 	held := map[*partition.Owner]tiers.Offset{}
 	for _, t := range w.o.Broker.Catalog().Topics() {
@@ -162,14 +164,25 @@ func (w *watcher) suspects(ctx context.Context) (out []suspect) {
 	}
 	for o, stable := range held {
 		if before, ok := w.held[o]; ok && before == stable {
-			open, _ := o.Producers(ctx, true) // a partition that fails reports that itself
-			for _, p := range open {
-				out = append(out, suspect{o, p})
-			}
+			open, _ := w.openIn(ctx, o.Identity().Name) // a partition that fails reports that itself
+			out = append(out, open...)
 		}
 	}
 	w.held = held
 	return out
+}
+
+// openIn returns the open transactions of a partition.
+func (c *Coordinator) openIn(ctx context.Context, tp tiers.TopicPartition) (out []suspect, _ error) {
+	id, log, err := c.o.Broker.ProducersOf(tp)
+	if err != nil {
+		return nil, err
+	}
+	open, err := log.Producers(ctx, true)
+	for _, p := range open {
+		out = append(out, suspect{id, log, p})
+	}
+	return out, err
 }
 
 // endOrphans ends the suspects that no row lists (X7). A row lists a partition from before the first
@@ -177,10 +190,10 @@ func (w *watcher) suspects(ctx context.Context) (out []suspect) {
 // has therefore lost its marker.
 func (c *Coordinator) endOrphans(ctx context.Context, suspects []suspect, rows []txnstate.Row) (err error) {
 	for _, s := range suspects {
-		if _, listed := listing(rows, s.producer.ID, s.owner.Identity().ID); listed {
+		if _, listed := listing(rows, s.producer.ID, s.id); listed {
 			continue
 		}
-		ended, failed := s.owner.EndOrphan(ctx, s.producer)
+		ended, failed := s.log.EndOrphan(ctx, s.producer)
 		if err = cmp.Or(err, failed); ended {
 			c.metrics.orphans.Inc()
 		}

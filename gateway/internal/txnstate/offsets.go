@@ -103,7 +103,7 @@ func (r *Row) Stage(t Tables, commits []control.OffsetCommit) error {
 	return nil
 }
 
-// commits returns the offsets that the decision to commit stores. It omits those whose partition was
+// commits returns the offsets that a commit stores. It omits those whose partition was
 // deleted or purged, and those that a later commit has superseded.
 func (r *Row) commits(t Tables) (out []control.OffsetCommit, _ error) {
 	var groups []string

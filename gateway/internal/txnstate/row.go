@@ -61,6 +61,8 @@ type Participant struct {
 	Topic    tiers.TopicID     `json:"topic"`
 	Index    int32             `json:"partition"`
 	JoinedIn tiers.LeaderEpoch `json:"leader_epoch"`
+	// ObjectFirst does not change while the partition is listed.
+	ObjectFirst bool `json:"object_first,omitempty"`
 }
 
 // ID returns the participant's partition.
@@ -85,6 +87,9 @@ type Row struct {
 	Forced     bool          `json:"forced,omitempty"`     // the writer did not ask for the abort
 	Partitions []Participant `json:"partitions,omitempty"` // empty unless the state is active
 	Offsets    []Offset      `json:"offsets,omitempty"`    // empty unless the state is active
+	// OffsetsStored is set once the offsets are committed offsets of their groups. That happens with
+	// the decision or, if a participant is object-first, with the WAL entry that holds its marker.
+	OffsetsStored bool `json:"offsets_stored,omitempty"`
 }
 
 // NewID returns a producer ID that has never been used. A transition calls it at most once, and
@@ -180,7 +185,7 @@ func (r *Row) Join(p Producer, partitions []Participant, now time.Time) error {
 		return r.reject(tiers.InvalidRequest, "a transaction can write to at most %d partitions", MaxPartitions)
 	}
 	if r.State != Ongoing {
-		r.State, r.Writer, r.Previous, r.Forced = Ongoing, p, nil, false
+		r.State, r.Writer, r.Previous, r.Forced, r.OffsetsStored = Ongoing, p, nil, false, false
 		r.Serial, r.StartedMs = (r.Serial+1)&math.MaxInt32, now.UnixMilli()
 	}
 	r.Partitions = append(r.Partitions, partitions...)
@@ -210,6 +215,15 @@ func (r *Row) Listed() map[tiers.PartitionID]Participant {
 // Lists reports whether the transaction has a partition of the topic.
 func (r *Row) Lists(topic tiers.TopicID) bool {
 	return slices.ContainsFunc(r.Partitions, func(p Participant) bool { return p.Topic == topic })
+}
+
+func (r *Row) usesWAL() bool {
+	return slices.ContainsFunc(r.Partitions, func(p Participant) bool { return p.ObjectFirst })
+}
+
+// Logged records that the WAL has the markers of the transaction with the given serial.
+func (r *Row) Logged(serial int32) {
+	r.OffsetsStored = r.OffsetsStored || r.State == PrepareCommit && r.Serial == serial
 }
 
 // In returns the transaction as the leader of a participant knows it.

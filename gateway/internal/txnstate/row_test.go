@@ -34,10 +34,15 @@ type step func(*Row) error
 func end(p Producer, commit, raise bool) step {
 	return func(r *Row) error { return r.End(p, commit, raise, nextID) }
 }
+
 func initBy(old *Producer) step {
 	return func(r *Row) error { return r.Init(old, time.Second, nextID) }
 }
-func join(p Producer) step  { return func(r *Row) error { return r.Join(p, nil, time.Time{}) } }
+
+func join(p Producer) step {
+	return func(r *Row) error { return r.Join(p, nil, time.Time{}) }
+}
+
 func timeOut(r *Row) error  { return r.Abort(nextID) }
 func complete(r *Row) error { r.Complete(r.Serial); return nil }
 

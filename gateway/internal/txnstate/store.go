@@ -16,7 +16,7 @@ import (
 // of control.State. The store's SwitchTopic must also apply CheckSwitch.
 type Store interface {
 	// UpdateTransaction applies edit to the row of id in one database transaction, and returns the
-	// result. edit may run more than once. A decision to commit also stores the row's offsets.
+	// result. edit may run more than once. The offsets of a commit are stored with the row.
 	UpdateTransaction(ctx context.Context, s control.Session, id string, edit Edit) (Row, error)
 	// Transaction returns the row of id.
 	Transaction(ctx context.Context, id string) (Row, error)
@@ -32,7 +32,7 @@ type Store interface {
 // Edit changes a row.
 type Edit func(*Row, Tables) error
 
-// Tables is what an Edit can read. The results stay valid until the edit is stored.
+// Tables is what an Edit can use besides its row. The results stay valid until the edit is stored.
 type Tables interface {
 	// Partitions returns the history, leader epochs and seal of those partitions that exist.
 	Partitions(ids []tiers.PartitionID) (map[tiers.PartitionID]control.Partition, error)
@@ -42,6 +42,8 @@ type Tables interface {
 	Offsets(group string) ([]control.OffsetCommit, error)
 	// CheckSlot fails unless the session holds the coordinator slot of a group or transactional ID.
 	CheckSlot(name string) error
+	// AppendWAL is control.SealStore.AppendWAL. The edit must not fail afterwards.
+	AppendWAL(seq int64, entry []byte) error
 }
 
 // Activity lets a store find the few rows that matter without decoding the others.
@@ -93,15 +95,17 @@ func Apply(id string, body []byte, t Tables, edit Edit, now time.Time) (u Update
 	if u.Row, err = Decode(id, body); err != nil {
 		return u, err
 	}
-	r, was := &u.Row, u.Row.State
+	r, was := &u.Row, u.Row
 	if err := edit(r, t); err != nil || r.State == "" {
 		return u, err
 	}
 	if same, err := json.Marshal(r); err != nil || bytes.Equal(same, body) {
 		return u, err
 	}
-	if was == Ongoing && r.State.Committed() && len(r.Offsets) > 0 {
-		if u.Offsets, err = r.commits(t); err != nil {
+	due := r.State.Committed() && was.State.Active() && !was.OffsetsStored && (r.OffsetsStored || !r.usesWAL())
+	if due && len(was.Offsets) > 0 {
+		r.OffsetsStored = true
+		if u.Offsets, err = was.commits(t); err != nil {
 			return u, err
 		}
 	}
@@ -133,13 +137,10 @@ func (r *Row) Admit(t Tables, ids []tiers.PartitionID, now time.Time) ([]Partici
 		switch checked[id.Topic] = true; {
 		case !ok:
 			return nil, r.reject(tiers.UnknownTopicOrPartition, "partition %s does not exist", id)
-		case p.Seal.Sealed():
-			return nil, r.reject(tiers.InvalidRequest,
-				"a transaction cannot write to an object-first topic: use a topic without diskless.enable")
 		case draining:
 			return nil, r.reject(tiers.ConcurrentTransactions, "the topic is being switched to object-first storage: retry")
 		}
-		out[i] = Participant{id.Topic, id.Index, p.Epoch}
+		out[i] = Participant{id.Topic, id.Index, p.Epoch, p.Seal.Sealed()}
 	}
 	return out, nil
 }

@@ -3,7 +3,6 @@ package compat
 // reasons explains the expected differences, by check. All other results must match.
 func reasons() map[string]string {
 	const (
-		transactions = "Transactions are not supported. Clients treat this error as fatal and do not retry."
 		unknownGroup = "Clients treat Kafka's error as fatal. A rebuild can lose a recently created group, and its members must be able to rejoin."
 		marks        = "Same error. Strandline also returns the log start and end offsets."
 	)
@@ -12,8 +11,6 @@ func reasons() map[string]string {
 		"alter a broker setting":                        "A node is configured by its file, flags and environment.",
 		"create a user without authentication":          "An unauthenticated client could otherwise create credentials for the other listeners. With SASL, `kafka-configs` can create users.",
 		"a duplicate batch":                             "Both discard the duplicate. Kafka returns the stored batch's timestamp as the append time, even with `CreateTime`.",
-		"coordinator of a transaction":                  transactions,
-		"a transactional producer id":                   transactions,
 		"beyond the log end":                            marks,
 		"from a negative offset":                        marks,
 		"with a future leader epoch":                    marks,

@@ -15,6 +15,10 @@ public class WordCount {
         config.put("commit.interval.ms", "100");
         config.put("default.key.serde", Serdes.StringSerde.class);
         config.put("default.value.serde", Serdes.StringSerde.class);
+        for (int i = 2; i < args.length; i++) { // further settings, as NAME=VALUE
+            String[] setting = args[i].split("=", 2);
+            config.put(setting[0], setting[1]);
+        }
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream("lines")
             .flatMapValues(line -> List.of(line.split(" ")))

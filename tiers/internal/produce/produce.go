@@ -78,8 +78,7 @@ func (c Rules) checkHeader(b []byte, allowZstd bool) (batch.Header, error) {
 	case h.Codec() == batch.Zstd && !allowZstd:
 		return h, tiers.E(tiers.UnsupportedCompression, "append", c.Place, "zstd compression requires Produce version 7 or later (KIP-110)")
 	case h.Transactional() && !c.Transactional:
-		return h, tiers.E(tiers.InvalidRequest, "append", c.Place,
-			"a transactional batch needs a transactional ID and a topic that is not object-first")
+		return h, tiers.E(tiers.InvalidRequest, "append", c.Place, "a transactional batch needs a transactional ID")
 	case h.LogAppendTime():
 		return h, tiers.E(tiers.InvalidTimestamp, "append", c.Place, "producers may not set the LogAppendTime timestamp type: set message.timestamp.type on the topic")
 	}

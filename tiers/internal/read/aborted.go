@@ -4,17 +4,19 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // Aborted returns the aborted transactions that overlap [from, end) (R16). It reads the
 // transaction indexes of the remote segments from that offset on, until an entry's last stable
-// offset reaches end, and then those on disk. It skips segments whose row shows no aborted
+// offset reaches end, and then those on disk and in the WAL. It skips segments whose row shows no aborted
 // transactions.
 //
 // A segment that holds the range also has the outcomes of the transactions that are open at its
@@ -39,14 +41,28 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 			found = append(found, slices.DeleteFunc(local.AbortedLater(s.meta.Producers), startsLater)...)
 		}
 		if complete {
-			return mergeAborted(found, nil), nil
+			return mergeAborted(found), nil
 		}
+	}
+	return rd.abortedInTail(v, found, from, end)
+}
+
+// abortedInTail adds the aborted transactions whose markers are on disk or in the WAL to found.
+func (rd *Reader) abortedInTail(
+	v *view.View, found []local.AbortedTxn, from, end tiers.Offset,
+) ([]local.AbortedTxn, error) {
+	if v.WAL != nil {
+		inWAL, err := v.WAL.Aborted(from, end, v.LocalLogEnd)
+		if errors.Is(err, wal.ErrPruned) || err != nil && v.LogEnd > v.LocalLogEnd {
+			return nil, tiers.E(tiers.Other, "read", rd.Place, "%w", err)
+		}
+		found = append(found, inWAL...)
 	}
 	onDisk, err := v.Files.Aborted(from, end)
 	if err != nil {
 		return nil, tiers.E(tiers.StorageFailed, "read", rd.Place, "list aborted transactions from offset %d: %w", from, err)
 	}
-	return mergeAborted(found, onDisk), nil
+	return mergeAborted(append(found, onDisk...)), nil
 }
 
 // txnEntry is the size of an entry of a .txnindex file: version, producer id,
@@ -80,12 +96,17 @@ func compareAborted(a, b local.AbortedTxn) int {
 		cmp.Compare(b.LastStable, a.LastStable)) // an entry of an index precedes the outcome in a snapshot
 }
 
-// mergeAborted merges the aborted transactions of both tiers, without duplicates and ordered by
-// first offset (R16).
-func mergeAborted(uploaded, onDisk []local.AbortedTxn) []local.AbortedTxn {
-	all := slices.Concat(uploaded, onDisk)
+// mergeAborted orders the aborted transactions of all tiers by first offset, and removes duplicates
+// (R16). Two tiers can disagree on one end of a transaction: a log that was restarted inside it has a
+// later first offset, and a restored marker has another offset.
+func mergeAborted(all []local.AbortedTxn) []local.AbortedTxn {
 	slices.SortFunc(all, compareAborted)
-	return slices.CompactFunc(all, func(a, b local.AbortedTxn) bool {
-		return a.First == b.First && a.ProducerID == b.ProducerID
+	type key struct{ producer, offset int64 }
+	firsts, lasts := map[key]bool{}, map[key]bool{}
+	return slices.DeleteFunc(all, func(t local.AbortedTxn) bool {
+		first, last := key{t.ProducerID, int64(t.First)}, key{t.ProducerID, int64(t.Last)}
+		seen := firsts[first] || lasts[last]
+		firsts[first], lasts[last] = true, true
+		return seen
 	})
 }

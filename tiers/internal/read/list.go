@@ -60,7 +60,7 @@ func (rd *Reader) listUnder(ctx context.Context, v *view.View, ts int64, iso Iso
 		at, err = rd.correctLookup(ctx, v, ts, visibleEnd(v, iso), at)
 	}
 	if err == nil && v.WAL != nil && (ts >= 0 || ts == MaxTimestamp) {
-		at, err = rd.findInWAL(ctx, v, ts, at)
+		at, err = rd.findInWAL(ctx, v, ts, visibleEnd(v, iso), at)
 	}
 	if err != nil {
 		return NoMatch(), err

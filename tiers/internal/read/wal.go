@@ -24,10 +24,20 @@ func (rd *Reader) readTail(ctx context.Context, v *view.View, r Request, from, e
 	if v.WAL == nil {
 		return rd.ReadLocal(v, r, from, end)
 	}
+	committed := r.Isolation == ReadCommitted
+	r.Isolation = ReadUncommitted // the disk may lack the markers of its records
+	res, err := rd.readSealedTail(ctx, v, r, from, end)
+	if err == nil && committed && len(res.Records) > 0 {
+		res.Aborted, err = rd.abortedInTail(v, nil, from, NextAfter(res.Records, end))
+	}
+	return res, err
+}
+
+func (rd *Reader) readSealedTail(ctx context.Context, v *view.View, r Request, from, end tiers.Offset) (Result, error) {
 	if from >= v.LocalLogEnd {
 		return rd.readWAL(ctx, v, r, from, end)
 	}
-	res, err := rd.ReadLocal(v, r, from, v.LocalLogEnd)
+	res, err := rd.ReadLocal(v, r, from, min(end, v.LocalLogEnd))
 	switch {
 	case err != nil && from >= v.WALStart:
 		return rd.readWAL(ctx, v, r, from, end)
@@ -54,18 +64,18 @@ func (rd *Reader) readWAL(ctx context.Context, v *view.View, r Request, from, en
 
 // findInWAL extends a lookup by timestamp to the unconsolidated records. found is the result for the
 // other tiers, and ts is a timestamp or MaxTimestamp.
-func (rd *Reader) findInWAL(ctx context.Context, v *view.View, ts int64, found OffsetAt) (OffsetAt, error) {
+func (rd *Reader) findInWAL(ctx context.Context, v *view.View, ts int64, end tiers.Offset, found OffsetAt) (OffsetAt, error) {
 	from, newest := max(v.LocalLogEnd, v.LogStart), ts == MaxTimestamp
-	for first := true; from < v.LogEnd && (newest || found.Offset == tiers.NoOffset); first = false {
+	for first := true; from < end && (newest || found.Offset == tiers.NoOffset); first = false {
 		if newest {
 			// The first extent may begin below the log start, so its timestamp is only an upper
 			// bound. After it, the search jumps to the extent with the largest timestamp.
 			if ts = found.Timestamp + 1; !first {
-				_, largest := v.WAL.Measure(from, v.LogEnd)
+				_, largest := v.WAL.Measure(from, end)
 				ts = max(ts, largest)
 			}
 		}
-		extent, err := v.WAL.SeekTime(ts, from, v.LogEnd)
+		extent, err := v.WAL.SeekTime(ts, from, end)
 		if err != nil || extent.From == extent.End {
 			return found, err
 		}

@@ -58,20 +58,22 @@ func (s *Store) writeWAL(ctx context.Context, op string, ses control.Session, f 
 // AppendWAL stores the next entry of the WAL index.
 func (s *Store) AppendWAL(ctx context.Context, ses control.Session, seq int64, entry []byte) error {
 	const op = "append WAL entry"
-	return s.writeWAL(ctx, op, ses, func(tx txn) error {
-		last, err := tx.number("SELECT coalesce(max(seq), 0) FROM wal")
-		if err != nil {
-			return err
-		}
-		if seq == last+1 {
-			return tx.Exec("INSERT INTO wal (seq, checkpoint, body) VALUES ($1, 0, $2)", seq, entry)
-		}
-		repeated, err := tx.exists("SELECT 1 FROM wal WHERE seq = $1 AND checkpoint = 0 AND body = $2", seq, entry)
-		if err == nil && !repeated {
-			err = tiers.E(tiers.Conflict, op, "", "write-ahead log index entry %d is out of sequence: the last stored entry is %d", seq, last)
-		}
+	return s.writeWAL(ctx, op, ses, func(tx txn) error { return appendWAL(tx, op, seq, entry) })
+}
+
+func appendWAL(tx txn, op string, seq int64, entry []byte) error {
+	last, err := tx.number("SELECT coalesce(max(seq), 0) FROM wal")
+	if err != nil {
 		return err
-	})
+	}
+	if seq == last+1 {
+		return tx.Exec("INSERT INTO wal (seq, checkpoint, body) VALUES ($1, 0, $2)", seq, entry)
+	}
+	repeated, err := tx.exists("SELECT 1 FROM wal WHERE seq = $1 AND checkpoint = 0 AND body = $2", seq, entry)
+	if err == nil && !repeated {
+		err = tiers.E(tiers.Conflict, op, "", "write-ahead log index entry %d is out of sequence: the last stored entry is %d", seq, last)
+	}
+	return err
 }
 
 // ReadWAL returns the checkpoint and the entries that are newer than entry after.

@@ -167,3 +167,10 @@ func (t tables) Offsets(group string) (out []control.OffsetCommit, err error) {
 }
 
 func (t tables) CheckSlot(name string) error { return checkSlot(t.tx, t.op, t.ses, name) }
+
+func (t tables) AppendWAL(seq int64, entry []byte) error {
+	if err := t.tx.Lock(Exclusive, "wal", ""); err != nil {
+		return err
+	}
+	return appendWAL(t.tx, t.op, seq, entry)
+}
