@@ -14,6 +14,7 @@ import (
 // Some clients cannot pass batches without records, and fetch them in a loop.
 func TestFetchWaitsAtAnEmptyTail(t *testing.T) {
 	shortened := func(t *testing.T, records int) []byte {
+		t.Helper()
 		whole := makeBatch(t, 2, 10)
 		h, _ := batch.Parse(whole)
 		var kept []batch.Record

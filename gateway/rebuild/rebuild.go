@@ -77,6 +77,7 @@ type run struct {
 	lost    []remote.SegmentMeta // the ranges of classic partitions whose loss is accepted
 	// generation is the claim generation before this run took the claim.
 	generation int64
+	gcPercent  int // to restore; 0 if limitGarbage has changed nothing
 }
 
 func (r *run) all(ctx context.Context, s control.Store) error {
@@ -92,6 +93,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	if err := r.fenceWAL(ctx, claim); err != nil {
 		return err
 	}
+	defer r.restoreCollector()
 	if err := r.read(ctx); err != nil {
 		return err
 	}
@@ -180,6 +182,7 @@ func (r *run) read(ctx context.Context) error {
 		return err
 	}
 	r.report.Cluster, r.report.Journal = r.state.Cluster, r.journal
+	r.limitGarbage()
 	r.generation = max(r.generation, r.journal.Newest)
 	r.opts.Progress.enter("reading segment metadata")
 	listed, err := r.listTopics(ctx)
