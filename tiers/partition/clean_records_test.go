@@ -152,6 +152,40 @@ func TestReplacementChangesOnlyValuesAndHeaders(t *testing.T) {
 	})
 }
 
+// The sources of a rewrite can be deleted before the pass ends, or before it is retried.
+func TestReplacementIsPublishedAndAnnounced(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		var calls []string
+		failing := true
+		r.publish = func(context.Context) error {
+			if calls = append(calls, "snapshot"); failing && len(calls) > 2 {
+				return errors.New("the bucket is unreachable")
+			}
+			return nil
+		}
+		earlier := r.tweak
+		r.tweak = func(d *Deps) {
+			earlier(d)
+			d.Cleaner.MarkRewritten = func(context.Context, tiers.TopicID) error { calls = append(calls, "mark"); return nil }
+			d.Cleaner.Announce = func(context.Context, tiers.PartitionID) error { calls = append(calls, "announce"); return nil }
+		}
+		r.config.Compaction.MaxDropPercent, r.config.Retention.Delay, r.limits.CheckInterval = 100, 0, 1000*time.Hour
+		r.useRecordPolicy(func(*plugins.Batch, plugins.Record) plugins.Verdict { return replaceValue("x") })
+		r.write("a=1 b=1 |")
+		if _, err := r.o.Compact(r.t.Context()); err == nil || strings.Join(calls, " ") != "mark snapshot snapshot" {
+			r.t.Fatalf("the first pass: %v, %v", calls, err)
+		}
+		r.config.Rewritten = true
+		r.must(r.o.Configure(r.t.Context(), r.config))
+		time.Sleep(time.Hour)
+		calls, failing = nil, false
+		if r.compact(); strings.Join(calls, " ") != "snapshot announce" {
+			r.t.Errorf("the retry: %v", calls)
+		}
+		r.wantValues("0:x 1:x")
+	})
+}
+
 func TestLimitsCoverReplacements(t *testing.T) {
 	onTier(t, "both", func(r *cleanRig) {
 		r.limits.CheckInterval, r.config.Compaction.Probation = 7*time.Second, 15*time.Minute

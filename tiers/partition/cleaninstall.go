@@ -19,33 +19,50 @@ import (
 )
 
 // Publish calls CleanerDeps.Publish, unless no replaced segment is left in the bucket or a pass
-// that began after since has called it.
+// that began after since has called it. The rewrites of a policy are always published, because a
+// rebuild from an older snapshot could take a stray copy of their sources for the log (CMP-K14).
 func (p *cleanPass) Publish(ctx context.Context, since time.Time) error {
-	publish, needed := p.owner.deps.Cleaner.Publish, false
+	needed := p.config.Remote && p.config.Compaction.hasPolicy() && (p.Result.Written > 0 || p.resumesRewrite())
 	err := p.callLoop(ctx, func(s *state) error {
 		for row := range s.index().All() {
 			needed = needed || row.State == tiers.DeleteStarted && !s.cleaner.publishedAt.After(since)
 		}
 		return nil
 	})
-	if err != nil || !needed || publish == nil {
+	if err != nil || !needed {
 		return err
 	}
-	if err := p.owner.tools().mayDelete(ctx); err != nil {
-		return err
-	}
-	if err := publish(ctx); err != nil {
+	if err := p.snapshot(ctx); err != nil {
 		return err
 	}
 	return p.callLoop(ctx, func(s *state) error { s.cleaner.publishedAt = p.Result.At; return nil })
 }
 
-// MarkRewritten implements cleaner.Host.
-func (p *cleanPass) MarkRewritten(ctx context.Context) error {
-	if mark := p.owner.deps.Cleaner.MarkRewritten; mark != nil && !p.config.Rewritten {
-		return mark(ctx, p.owner.id.ID.Topic)
+// resumesRewrite reports whether the previous pass may have failed after it had replaced records.
+func (p *cleanPass) resumesRewrite() bool { return p.Retry && p.config.Rewritten }
+
+func (p *cleanPass) snapshot(ctx context.Context) error {
+	publish := p.owner.deps.Cleaner.Publish
+	if publish == nil {
+		return nil
 	}
-	return nil
+	if err := p.owner.tools().mayDelete(ctx); err != nil {
+		return err
+	}
+	return publish(ctx)
+}
+
+// MarkRewritten implements cleaner.Host. The mark reaches the bucket before the first rewrite does,
+// because a rebuild that restores the rewrite cannot derive it.
+func (p *cleanPass) MarkRewritten(ctx context.Context) error {
+	mark := p.owner.deps.Cleaner.MarkRewritten
+	if mark == nil || p.config.Rewritten {
+		return nil
+	}
+	if err := mark(ctx, p.owner.id.ID.Topic); err != nil || !p.config.Remote {
+		return err
+	}
+	return p.snapshot(ctx)
 }
 
 // NewCleaned implements cleaner.Host.

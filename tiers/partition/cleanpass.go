@@ -135,7 +135,8 @@ func (p *cleanPass) compact(ctx context.Context, cancel context.CancelFunc) erro
 	var unfinished int64
 	unfinished, p.ErasureErr = p.resumeErasures(ctx)
 	err = p.Run(ctx, checkpoint)
-	if announce := p.owner.deps.Cleaner.Announce; err == nil && announce != nil && p.Result.PolicyReplaced > 0 && !p.Result.Probation {
+	replaced := p.Result.PolicyReplaced > 0 && !p.Result.Probation || p.resumesRewrite()
+	if announce := p.owner.deps.Cleaner.Announce; err == nil && announce != nil && replaced {
 		err = announce(ctx, p.owner.id.ID)
 	}
 	p.Result.Deferred = max(p.Result.Deferred, unfinished) // the rounds count those that the leader still has
