@@ -78,11 +78,11 @@ func franz(n *node) {
 	if soak() {
 		records = "500000"
 	}
-	n.passed(26, command{
+	n.passed(27, command{
 		path: n.build("test", "github.com/twmb/franz-go/pkg/kgo", "-c"),
 		args: []string{
-			"-test.v", "-test.timeout", "10m", "-test.skip", "TestTxnEtl", "-test.run",
-			"Test(848|GroupETL|GroupSimple|Issue|ConsumeRegex|ConsumeTopicRetrieval|AddRemovePartitions|PauseIssue|Client_Produce|DirectPartitionPurge|Pooling|Ping)",
+			"-test.v", "-test.timeout", "10m", "-test.run",
+			"Test(848|TxnEtl|GroupETL|GroupSimple|Issue|ConsumeRegex|ConsumeTopicRetrieval|AddRemovePartitions|PauseIssue|Client_Produce|DirectPartitionPurge|Pooling|Ping)",
 		},
 		env: []string{"KGO_SEEDS=" + n.Kafka, "KGO_TEST_RF=1", "KGO_TEST_RECORDS=" + records, "KGO_TEST_MAX_TOPIC_PARTS=3", "KGO_LOG_LEVEL=none"},
 	})
@@ -116,11 +116,11 @@ func sarama(n *node) {
 			n.Fatalf("toxiproxy: %s: %s", resp.Status, reply)
 		}
 	}
-	// What is left out needs five brokers or Docker to stop them, transactions, quotas, elections,
+	// What is left out needs five brokers or Docker to stop them, quotas, elections,
 	// or settings of a node that can be changed.
-	want, skip := 45, "Txn|Quotas|ElectLeaders|Reassign|UpdateFeatures|Java|TestFuncAdminIncremental|TestFuncAdminListConsumerGroupOffsets$|TestConsumerFetchFollower|InitProducerId3|IdempotentBuffered|DescribeLogDirs|Transactions|Producers|ReadOnlyAndAll"
+	want, skip := 56, "Quotas|ElectLeaders|Reassign|UpdateFeatures|Java|TestFuncAdminIncremental|TestFuncAdminListConsumerGroupOffsets$|TestConsumerFetchFollower|IdempotentBuffered|DescribeLogDirs"
 	if !soak() {
-		want, skip = 33, skip+"|Fuzzy|WithBrokerFailure|AddingPartitions|Deadlock|VersionMatrix"
+		want, skip = 44, skip+"|Fuzzy|WithBrokerFailure|AddingPartitions|Deadlock|VersionMatrix"
 	}
 	n.passed(want, command{
 		path: n.build("test", "github.com/IBM/sarama", "-c", "-tags", "functional"),

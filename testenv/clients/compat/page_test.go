@@ -119,8 +119,8 @@ func (r *report) clients(t *testing.T, printf func(string, ...any)) {
 		t.Fatal(err)
 	}
 	for _, c := range [][3]string{
-		{"github.com/twmb/franz-go", "franz-go", "its own suite, without transactions"},
-		{"github.com/IBM/sarama", "sarama", "its own functional tests, without transactions"},
+		{"github.com/twmb/franz-go", "franz-go", "its own suite"},
+		{"github.com/IBM/sarama", "sarama", "its own functional tests"},
 		{"github.com/segmentio/kafka-go", "segmentio/kafka-go", "lifecycle"},
 	} {
 		printf("| %s | %s | %s |", c[1], find(t, module, regexp.QuoteMeta(c[0])+` v(\S+)`), c[2])
