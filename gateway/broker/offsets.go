@@ -167,7 +167,9 @@ func (c *offsetCopier) close(ctx context.Context) {
 	if !c.enabled() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, release := shareOfDeadline(ctx, 0.2)
+	defer release()
+	ctx, cancel := context.WithTimeout(ctx, offsetsWait)
 	defer cancel()
 	if err := c.round(ctx, false, func(context.Context) error { return nil }); err != nil {
 		c.o.Log.Warn("stopping before the last committed offsets were copied to the bucket", "err", err)
