@@ -48,5 +48,5 @@ func (n *Node) pruneCaches(ctx context.Context) error {
 	if err := n.cache.Prune(list); err != nil || n.spool == nil {
 		return err
 	}
-	return n.spool.Prune(list)
+	return n.spool.Purge(ctx, list)
 }

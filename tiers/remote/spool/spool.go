@@ -74,6 +74,7 @@ type Spool struct {
 	available int64         // free plus cached bytes at the last check; 0 before the first
 	ahead     int64         // bytes reserved for other writers
 	wake      chan struct{} // has capacity 1
+	writing   chan struct{} // a lock that the writer holds from taking a piece until it is in the table
 	stopped   chan struct{} // closed when the writer has ended
 }
 
@@ -101,7 +102,7 @@ func Open(fsystem fsys.FS, o Options) (*Spool, error) {
 	}
 	s := &Spool{
 		fs: fsystem, o: o, files: map[remote.PieceID]*file{}, order: list.New(),
-		wake: make(chan struct{}, 1), stopped: make(chan struct{}),
+		wake: make(chan struct{}, 1), writing: make(chan struct{}, 1), stopped: make(chan struct{}),
 	}
 	if err := s.adopt(); err != nil {
 		return nil, tiers.E(tiers.StorageFailed, "open disk cache", o.Dir, "the directory must be writable: %w", err)
@@ -279,11 +280,15 @@ func (s *Spool) writer() {
 	for range s.wake {
 		for {
 			s.reclaim()
+			s.writing <- struct{}{}
 			w, ok := s.take()
+			if ok {
+				s.write(w)
+			}
+			<-s.writing
 			if !ok {
 				break
 			}
-			s.write(w)
 		}
 	}
 }

@@ -467,3 +467,21 @@ func TestPrune(t *testing.T) {
 		}
 	})
 }
+
+func TestPurgeSurvivesAPowerFailure(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		disk := mem.New()
+		s := open(t, disk, 1<<20)
+		put(s, 1, 2, 3)
+		must(t, errors.Join(s.syncShards(), disk.SyncDir(dir), disk.SyncDir("/")))
+		s.Drop(id(2))
+		s.Put(id(4), content(4)) // is queued or being written
+		must(t, s.Purge(t.Context(), func(report func(tiers.SegmentID)) error { report(id(1).Segment); return nil }))
+		synctest.Wait()
+		for _, f := range []fsys.FS{disk, disk.SyncedCopy()} {
+			if names, _ := files(t, f); len(names) != 1 || !strings.Contains(names[0], id(1).Segment.Hex()) {
+				t.Errorf("the cache has %v", names)
+			}
+		}
+	})
+}
