@@ -208,9 +208,7 @@ func TestWALOutageIsReported(t *testing.T) {
 }
 
 func TestDisklessSettings(t *testing.T) {
-	n := walNode(t, "cleanup.policy", "compact", "remote.storage.enable", "false")
-	failsWith(t, alterBy(t, n, "diskless.enable", "true"), "cleanup.policy=delete")
-	alter(t, n, "cleanup.policy", "delete")
+	n := walNode(t, "remote.storage.enable", "false")
 	failsWith(t, alterBy(t, n, "diskless.enable", "true", "remote.log.copy.disable", "true"), "remote.log.copy.disable=false")
 	n.Config.Topics.Defaults = map[string]string{"diskless.enable": "true"}
 	n = n.Restart()
@@ -227,7 +225,8 @@ func TestDisklessSettings(t *testing.T) {
 	alter(t, n, "diskless.enable", "true")
 	awaitPhase(t, n, "phase-2")
 	failsWith(t, alterBy(t, n, "diskless.enable", "false"), "cannot be switched back")
-	failsWith(t, alterBy(t, n, "cleanup.policy", "compact"), "cannot be compacted")
+	alter(t, n, "cleanup.policy", "compact")
+	alter(t, n, "cleanup.policy", "delete")
 	failsWith(t, alterBy(t, n, "remote.storage.enable", "false", "remote.log.delete.on.disable", "true"), "remote.storage.enable=true")
 	_, err = n.Admin().Switch(t.Context(), "log", client.Switch{Action: client.SwitchAbort, DryRun: true})
 	failsWith(t, err, "action must be")

@@ -327,6 +327,7 @@ func TestK14RebuildDoesNotRestoreReplacedValues(t *testing.T) {
 	source := l.node.Bucket.Keys(remote.TopicsPrefix)[0]
 	data, _ := l.node.Bucket.Bytes(source)
 	l.check(l.compact())
+	l.await("the deletion of the source", func() bool { return len(l.node.Bucket.Keys(remote.TopicsPrefix)) == 2 })
 	// An abandoned second upload of the source remains, and the rewrite is lost.
 	l.must(l.node.Bucket.Delete(t.Context(), l.node.Bucket.Keys(remote.TopicsPrefix)...))
 	stray := source[:len(source)-len("00.log")] + "ff.log"

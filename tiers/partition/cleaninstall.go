@@ -125,8 +125,8 @@ func (p *cleanPass) uploadRewrite(ctx context.Context, f *local.SegmentFiles) (a
 	if err := t.mayDelete(ctx); err != nil {
 		return a, err
 	}
-	if log := p.owner.wal; log != nil { // a rebuild must not restore the WAL below the rewrite
-		if err := log.AwaitPublished(ctx); err != nil {
+	if p.owner.wal != nil { // a rebuild must not restore the WAL below the rewrite
+		if err := p.owner.deps.WAL.Publish(ctx); err != nil {
 			return a, err
 		}
 	}
