@@ -26,6 +26,7 @@ type recordPolicy struct {
 func (p recordPolicy) OpenCompactor(context.Context, Policy, tiers.TopicPartition, PolicyRole) (Compactor, error) {
 	return p, nil
 }
+
 func (recordPolicy) Manifest() plugins.Manifest {
 	return plugins.Manifest{Needs: plugins.Needs{Newer: true}}
 }
@@ -60,7 +61,8 @@ func (r *cleanRig) wantValues(want string) {
 	}
 }
 
-func (r *cleanRig) abortedWrite(producer int64, script string) {
+func (r *cleanRig) abortedWrite(script string) {
+	const producer = 1
 	r.writeAs(batch.Builder{ProducerID: producer, Transactional: true}, script)
 	r.inject(batch.Builder{ProducerID: producer, Transactional: true, Control: true, BaseSequence: 1},
 		[]Record{{Key: []byte{0, 0, 0, 0}, Value: make([]byte, 6)}})
@@ -76,7 +78,7 @@ func TestPolicyOnAnUncompactedTopic(t *testing.T) {
 			return plugins.Verdict{Drop: string(rec.Value) == "drop"}
 		})
 		r.write("a=1 a=2 | a _=1 | _=drop,a=drop,b=1 |")
-		r.abortedWrite(1, "a=drop")
+		r.abortedWrite("a=drop")
 		r.write("|")
 		for _, written := range []int{1, 0, 0} {
 			if res := r.compact(); res.Written != written || res.Replaced != written || res.Kept != 5 || res.PolicyDropped != int64(2*written) {
@@ -107,7 +109,7 @@ func TestNewerCounts(t *testing.T) {
 					return replaceValue(fmt.Sprint("n", rec.Newer))
 				})
 				r.write("a=1,b=1,a=2 c=1 | a=3 d=1,b=2 |")
-				r.abortedWrite(1, "b=3")
+				r.abortedWrite("b=3")
 				r.write("a=4 e=1 |")
 				r.compact()
 				r.wantValues("1:n1 2:n2 3:n0 4:n1 5:n0 6:n0 9:n0 10:n0")
@@ -263,7 +265,7 @@ func TestPollLastCountsRecords(t *testing.T) {
 			}
 			r.write(strings.Join(records, ","))
 		}
-		r.abortedWrite(1, "a=1")
+		r.abortedWrite("a=1")
 		r.write("|")
 		r.compact()
 		for count, first := range map[int]tiers.Offset{1: 8998, 2: 7000, 3: 2999, 50: 2952, 3002: 0, 5000: 0} {
@@ -275,10 +277,11 @@ func TestPollLastCountsRecords(t *testing.T) {
 	})
 }
 
-func (r *cleanRig) eraseBound(prefix string) Erased {
+// eraseBound selects the keys that begin with x.
+func (r *cleanRig) eraseBound() Erased {
 	bound, err := r.o.EraseBound(r.t.Context())
 	r.must(err)
-	return Erased{EraseBound: bound, Match: func(key []byte) bool { return strings.HasPrefix(string(key), prefix) }}
+	return Erased{EraseBound: bound, Match: func(key []byte) bool { return strings.HasPrefix(string(key), "x") }}
 }
 
 // erase runs the steps of a request, and then searches the disk and the bucket for the value "secret".
@@ -316,9 +319,9 @@ func TestK15EraseRemovesExactlyTheEarlierRecords(t *testing.T) {
 		r.config.Compaction = Compaction{}
 		r.restart()
 		r.write("x1=secret,a=1 | b=1 _=1 | x2 a=2 |")
-		r.abortedWrite(1, "x1=secret")
+		r.abortedWrite("x1=secret")
 		r.writeAs(batch.Builder{ProducerID: 5}, "x1=secret")
-		e := r.eraseBound("x")
+		e := r.eraseBound()
 		r.write("x1=later")
 		if n, err := r.o.CountKeys(r.t.Context(), e.Match); n != 5 || err != nil {
 			r.t.Errorf("the dry run counts %d records: %v", n, err)
@@ -336,7 +339,7 @@ func TestK15EraseRemovesExactlyTheEarlierRecords(t *testing.T) {
 		res, err := r.o.Read(r.t.Context(), readAt(7))
 		r.must(err)
 		var kept []string
-		for b := range batch.Split(res.Records) { //nolint:errcheck // a corrupt batch changes the list
+		for b := range batch.Split(res.Records) { // a corrupt batch changes the list
 			kept = append(kept, fmt.Sprint(b.ProducerID, b.Control(), b.Count))
 		}
 		if got := strings.Join(kept, ","); got != "1 true 1,5 false 0,-1 false 1" {
@@ -355,7 +358,7 @@ func TestEraseCoversBytesThatNoReaderSees(t *testing.T) {
 			r.must(err)
 			r.id.LogStart = trim
 			r.restart() // the new owner takes the trimmed segment for one that a policy expired
-			r.erase(r.eraseBound("x"))
+			r.erase(r.eraseBound())
 			r.wantValues(map[tiers.Offset]string{1: "1:1 2:1 4:1", 3: "4:1", 4: "4:1"}[trim])
 		})
 	}
@@ -374,7 +377,7 @@ func TestEraseDeletesOrphansWithAMatch(t *testing.T) {
 				innocent = remote.SegmentKey(row)
 			}
 		}
-		r.erase(r.eraseBound("x"))
+		r.erase(r.eraseBound())
 		if _, ok := r.bucket.Bytes(innocent); !ok {
 			r.t.Error("an orphan without an erased record was deleted")
 		}
@@ -384,7 +387,7 @@ func TestEraseDeletesOrphansWithAMatch(t *testing.T) {
 func TestEraseWaitsForTransactionsAndHolds(t *testing.T) {
 	onTier(t, "both", func(r *cleanRig) {
 		r.writeAs(batch.Builder{ProducerID: 1, Transactional: true}, "x=secret")
-		e := r.eraseBound("x")
+		e := r.eraseBound()
 		_, err := r.o.EraseKeys(r.t.Context(), e)
 		wantKind(r.t, err, tiers.OffsetNotAvailable)
 		r.inject(batch.Builder{ProducerID: 1, Transactional: true, Control: true, BaseSequence: 1},
@@ -405,7 +408,7 @@ func TestEraseWaitsForTransactionsAndHolds(t *testing.T) {
 func TestEraseBoundSparesReusedOffsets(t *testing.T) {
 	onTier(t, "both", func(r *cleanRig) {
 		r.write("x=secret | a=1 a=2 a=3")
-		e := r.eraseBound("x")
+		e := r.eraseBound()
 		r.must(r.o.try(r.t.Context(), "cut", func(s *state) error { return s.onCut(1) }))
 		r.restart()
 		r.write("x=later")
