@@ -175,7 +175,7 @@ func logPartition(t *testing.T, n *testenv.Node, index int32) client.Partition {
 // wantVisible reads a partition up to its last stable offset, through Kafka and through HTTP.
 func wantVisible(t *testing.T, n *testenv.Node, index int32, want ...string) {
 	t.Helper()
-	ctx, cancel := n.Context()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // below the time limit of a mutant
 	defer cancel()
 	marks := logPartition(t, n, index)
 	cl := kafka(t, n, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(10*time.Millisecond),
