@@ -19,7 +19,9 @@ import (
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/testenv"
+	"github.com/strandline-io/strandline/testenv/internal/secrets"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -39,6 +41,7 @@ type txnProducer struct {
 	id       int64
 	epoch    int16
 	sequence map[int32]int32
+	retried  int
 }
 
 func protocolOf(modern bool) kgo.Opt {
@@ -86,10 +89,22 @@ func (p *txnProducer) send(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
+// retries reports whether a request must be repeated because the markers took a busy machine too long.
+func (p *txnProducer) retries(code int16) bool {
+	if code != kerr.ConcurrentTransactions.Code {
+		return false
+	}
+	p.retried++
+	return p.retried < 10
+}
+
 func (p *txnProducer) init(timeout time.Duration) error {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &p.name, int32(timeout.Milliseconds())
 	resp := p.send(req).(*kmsg.InitProducerIDResponse)
+	for p.retries(resp.ErrorCode) {
+		resp = p.send(req).(*kmsg.InitProducerIDResponse)
+	}
 	p.id, p.epoch, p.sequence = resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}
 	return kerr.ErrorForCode(resp.ErrorCode)
 }
@@ -126,9 +141,11 @@ func (p *txnProducer) write(index int32, value string) {
 }
 
 func (p *txnProducer) end(commit bool) error {
-	resp := p.send(&kmsg.EndTxnRequest{
-		TransactionalID: p.name, ProducerID: p.id, ProducerEpoch: p.epoch, Commit: commit,
-	}).(*kmsg.EndTxnResponse)
+	req := &kmsg.EndTxnRequest{TransactionalID: p.name, ProducerID: p.id, ProducerEpoch: p.epoch, Commit: commit}
+	resp := p.send(req).(*kmsg.EndTxnResponse)
+	for p.retries(resp.ErrorCode) {
+		resp = p.send(req).(*kmsg.EndTxnResponse)
+	}
 	if resp.ErrorCode == 0 && p.modern {
 		p.id, p.epoch, p.sequence = resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}
 	}
@@ -172,16 +189,28 @@ func logPartition(t *testing.T, n *testenv.Node, index int32) client.Partition {
 	return topic.Detail[index]
 }
 
-// wantVisible reads a partition up to its last stable offset, through Kafka and through HTTP.
+// wantVisible reads a partition up to its last stable offset, through HTTP and through Kafka. It polls
+// first, because a Kafka consumer would wait for a missing record.
 func wantVisible(t *testing.T, n *testenv.Node, index int32, want ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // below the time limit of a mutant
+	ctx, cancel := n.Context()
 	defer cancel()
-	marks := logPartition(t, n, index)
+	var fetched, polled []string
+	if marks := logPartition(t, n, index); marks.LastStable > marks.LogStart {
+		o, err := n.Broker().Owner("log", index)
+		must(t, err)
+		page, err := o.Poll(ctx, partition.PollRequest{From: partition.PollFirst, Count: 1000, MaxBytes: 1 << 20})
+		must(t, err)
+		for _, r := range page.Records {
+			polled = append(polled, string(r.Value))
+		}
+	}
+	if !slices.Equal(polled, want) {
+		t.Fatalf("partition %d: polled %q, want %q", index, polled, want)
+	}
 	cl := kafka(t, n, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(10*time.Millisecond),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"log": {index: kgo.NewOffset().AtStart()}}))
 	defer cl.Close()
-	var fetched, polled []string
 	for len(fetched) < len(want) {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
@@ -193,21 +222,8 @@ func wantVisible(t *testing.T, n *testenv.Node, index int32, want ...string) {
 			}
 		})
 	}
-	o, err := n.Broker().Owner("log", index)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if marks.LastStable > marks.LogStart {
-		page, err := o.Poll(ctx, partition.PollRequest{From: partition.PollFirst, Count: 1000, MaxBytes: 1 << 20})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, r := range page.Records {
-			polled = append(polled, string(r.Value))
-		}
-	}
-	if !slices.Equal(fetched, want) || !slices.Equal(polled, want) {
-		t.Fatalf("partition %d: fetched %q and polled %q, want %q", index, fetched, polled, want)
+	if !slices.Equal(fetched, want) {
+		t.Fatalf("partition %d: fetched %q, want %q", index, fetched, want)
 	}
 }
 
@@ -489,6 +505,70 @@ func TestCompactionOfTransactions(t *testing.T) {
 	}
 }
 
+// Compaction and an erase request rewrite the segments of transactions that the WAL has ended.
+func TestObjectFirstTransactionsAreCompactedAndErased(t *testing.T) {
+	n := startLog(t, 1, map[string]string{
+		"diskless.enable": "true", "cleanup.policy": "compact", "file.delete.delay.ms": "0",
+	})
+	ctx := t.Context()
+	a, b := newTxnProducer(t, n, "a", false), newTxnProducer(t, n, "b", true)
+	a.write(0, "k.1")
+	a.write(0, "k.2")
+	a.write(0, "customer.committed")
+	a.commit()
+	a.write(0, "k.aborted")
+	b.write(0, "l.1")
+	must(t, n.Admin().Roll(ctx, "log", 0))
+	a.abort() // both markers stay in the WAL and the active segment
+	b.commit()
+	_, err := n.Admin().Compact(ctx, "log", 0)
+	must(t, err)
+	wantVisible(t, n, 0, "k.2", "customer.committed", "l.1")
+
+	a.write(0, "customer.aborted")
+	a.write(0, "l.aborted")
+	b.write(0, "customer.open")
+	b.write(0, "m.1")
+	a.abort()
+	_, err = n.Admin().StartErase(ctx, "log", strings.NewReader("customer\n"), client.EraseOptions{})
+	must(t, err)
+	b.commit()
+	var requests []client.Erase
+	for began := time.Now(); len(requests) == 0 || !requests[0].Ended(); time.Sleep(5 * time.Millisecond) {
+		requests, err = n.Admin().Erases(ctx, "log")
+		if must(t, err); time.Since(began) > 2*time.Minute {
+			t.Fatalf("the erase request has not ended: %+v", requests)
+		}
+	}
+	erased := []byte("customer.")
+	found := append(secrets.InFiles(n.FS.SyncedCopy(), "/", erased), secrets.InBucket(n.Bucket, erased)...)
+	if requests[0].State != client.EraseComplete || len(found) > 0 {
+		t.Fatalf("after %+v, these remain: %v", requests[0], found)
+	}
+	a.write(0, "n.1")
+	a.commit()
+	wantVisible(t, n, 0, "k.2", "l.1", "m.1", "n.1")
+	wantVisible(t, n.Rebuild(), 0, "k.2", "l.1", "m.1", "n.1")
+}
+
+// The records of a transaction are readable as soon as its commit has succeeded.
+func TestX3CommitIsVisibleAtOnce(t *testing.T) {
+	for kind, settings := range map[string]map[string]string{"classic": nil, "object-first": objectFirstSettings()} {
+		t.Run(kind, func(t *testing.T) {
+			n := startLog(t, 1, settings)
+			o, err := n.Broker().Owner("log", 0)
+			must(t, err)
+			p := newTxnProducer(t, n, "a", true)
+			for i := range tiers.Offset(10) {
+				p.write(0, "value")
+				if p.commit(); o.View().LastStable != 2*i+2 {
+					t.Fatalf("after commit %d, the partition has %+v", i, o.View().Watermarks)
+				}
+			}
+		})
+	}
+}
+
 func TestRetentionStopsAtAnOpenTransaction(t *testing.T) {
 	n := startLog(t, 1, map[string]string{"remote.storage.enable": "false", "retention.bytes": "1"})
 	p := newTxnProducer(t, n, "a", true)
@@ -551,6 +631,10 @@ func TestX6SwitchAbortsAWholeTransaction(t *testing.T) {
 	}
 	p.want(err, nil)
 	p.commit()
+	until(t, "the last owner", func() bool { // each phase has its own
+		o, err := n.Broker().Owner("log", 0)
+		return err == nil && o.Identity().Seal.Phase == seal.Phase2 && o.View().LastStable == 6
+	})
 	wantVisible(t, n, 0, "committed", "after the seal")
 }
 

@@ -51,6 +51,8 @@ func (b *Broker) EndInWAL(ctx context.Context, t wal.Ending, offsets map[string]
 		leader := b.LeaderOf(tiers.TopicPartition{Topic: topic.Name, Partition: id.Index})
 		if leader != noLeader && !b.o.Mesh.IsLocal(leader) {
 			b.AnnounceCommits(leader)
+		} else if o, err := b.OwnerByID(id.Topic, id.Index); err == nil {
+			o.AwaitMarkers(ctx) // a reader that starts after the commit must see it
 		}
 	}
 	return nil

@@ -44,6 +44,12 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 		if s.wal.lineage.EpochFor(r.From) == tiers.NoEpoch {
 			return tiers.E(tiers.StorageFailed, "", "", "cannot skip lost offset %d because no leader epoch is recorded for it", r.From)
 		}
+		if extend {
+			if err := s.endLostTransactions(r.End); err != nil {
+				return err
+			}
+			r.From = s.local.LogEnd()
+		}
 		for _, l := range upload.SplitGap(s.wal.lineage, r.From, r.End) {
 			var err error
 			if extend {

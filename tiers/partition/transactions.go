@@ -182,12 +182,15 @@ func (s *state) endIfOrphaned(g *gathered, p ProducerState, t Transaction) {
 
 // endOrphan ends a transaction whose marker will never arrive. It aborts the transaction unless the
 // bucket had its outcome.
-func (s *state) endOrphan(p ProducerState) error {
+func (s *state) endOrphan(p ProducerState) error { return s.endOrphanIn(p, s.id.Epoch) }
+
+// endOrphanIn is endOrphan for a marker that belongs to the given leader epoch.
+func (s *state) endOrphanIn(p ProducerState, epoch tiers.LeaderEpoch) error {
 	b, _, err := markerBatch(p.Orphan(), s.now())
 	if err != nil {
 		return err
 	}
-	batch.Stamp(b, s.local.LogEnd(), s.id.Epoch)
+	batch.Stamp(b, s.local.LogEnd(), epoch)
 	if err := s.appendStamped(b); err != nil {
 		return err
 	}
@@ -214,6 +217,27 @@ func (s *state) restoreMarkers() error {
 		}
 	}
 	return nil
+}
+
+// endLostTransactions ends the open transactions of a sealed partition's local log, which the lost
+// offsets below end follow. Their markers may have been among those offsets.
+func (s *state) endLostTransactions(end tiers.Offset) error {
+	for _, p := range s.local.Producers().Open() {
+		if at := s.local.LogEnd(); at < end {
+			if err := s.endOrphanIn(p, s.wal.lineage.EpochFor(at)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// AwaitMarkers waits until the View of an object-first partition includes the markers that are
+// visible in this node's WAL. They are committed even if the owner fails or is replaced meanwhile.
+func (o *Owner) AwaitMarkers(ctx context.Context) {
+	if o.wal != nil && o.wal.Status().End > o.View().LogEnd {
+		_ = o.do(ctx, "end transaction", func(*state) {}) // any step publishes the WAL's end
+	}
 }
 
 // uploadable returns the offset up to which every transaction has its marker in the local log. A

@@ -5,9 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 func batchCall(t Transaction, sequence int32, value string) *appendCall {
@@ -100,4 +102,43 @@ func TestAbortMarkerIsAlwaysSynced(t *testing.T) {
 		t.Errorf("the log is synced up to offset %d, want 2", synced)
 	}
 	d.end()
+}
+
+// The switch completes on a replica that has the records of a transaction, but not its abort marker.
+func TestX7MarkerIsLostInPhase1(t *testing.T) {
+	lost := seal.Range{From: 1, End: 3}
+	for name, override := range map[string]func(*sealRig){
+		"force phase 2": func(r *sealRig) {
+			r.must(r.transition(func(p *seal.Partition) error { return p.ForcePhase2([]seal.Range{lost}, true) }))
+		},
+		"reseal": func(r *sealRig) {
+			r.must(r.transition(func(p *seal.Partition) error { return p.Reseal(lost.From) }))
+			closed := wal.Partition{ID: r.first.id.ID, Gen: r.first.id.Gen, Seal: r.first.id.Seal, LeaderEpoch: r.epoch}
+			r.must(r.first.wal.CloseForReseal(r.t.Context(), closed))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSealRig(t, func(r *sealRig) {
+				first := Transaction{ProducerID: 9, Serial: 1}
+				r.lead(0, nodeA, nodeB)
+				r.must(r.a.together(batchCall(first, 0, "aborted")))
+				r.sync(nodeB)
+				r.lead(1, nodeA)
+				r.must(r.a.together(markerCall(first, false), markerCall(Transaction{ProducerID: 8}, true)))
+				r.switchTo(seal.Pending)
+				r.advance()
+				override(r)
+				r.lead(r.epoch, nodeB)
+				time.Sleep(time.Minute) // the WAL publishes its entries
+				r.b.step(func(*state) {})
+				read := readAt(0)
+				read.Isolation = ReadCommitted
+				got, err := r.b.Read(t.Context(), read)
+				r.must(err)
+				r.equal(len(got.Aborted), 1)
+				r.equal([]tiers.Offset{got.Aborted[0].First, got.Aborted[0].Last}, "[0 1]")
+				r.equal(got.View.LastStable, got.View.LogEnd)
+			})
+		})
+	}
 }

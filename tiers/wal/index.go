@@ -239,6 +239,7 @@ func (x *index) create(ev event, now time.Time) {
 			l.producers.Purge()
 		}
 	}
+	l.abortOpen(math.MaxInt64, x.seq) // a reseal has discarded their markers
 	x.logs[ev.ID] = l
 }
 

@@ -66,8 +66,8 @@ func (l *logState) mark(m marker, seq int64, now time.Time) {
 	l.add(extent{base: m.offset, next: m.offset + 1, maxTimestamp: m.timestamp, seq: seq, marker: &m})
 }
 
-// abortOpen aborts the open transactions with the lost offsets below end. Their markers may be among
-// those offsets, and without a marker the producer's next commit would include aborted records.
+// abortOpen ends the open transactions with markers at offsets below end. It is for transactions
+// whose own markers may be lost, because the producer's next commit would include aborted records.
 func (l *logState) abortOpen(end tiers.Offset, seq int64) {
 	for _, p := range l.producers.Open() {
 		if l.end < end {
