@@ -33,6 +33,7 @@ type event struct {
 }
 
 func newEventLog(t *testing.T, settings map[string]string) *eventLog {
+	t.Helper()
 	c := testenv.Config()
 	c.Cleaner.CheckInterval, c.CacheDir, c.CacheDiskBytes = 100*time.Millisecond, "/cache", 64<<20
 	node, err := testenv.Open(t, c, mem.New(), memory.New())

@@ -253,8 +253,14 @@ func TestHoleIsServedOnlyAfterItsLossIsAccepted(t *testing.T) {
 		r.c.runAll()
 		r.appoint(6, nodeB)
 		r.crash(nodeB, emptyDisk)
-		r.wantLog(switchedLineage, 0, 110)
-		r.equal(len(readAll(r.t, r.b.Owner, ReadCommitted)), 90)
+		r.equal(r.b.log(), switchedLineage+" [0,110) HW 110")
+		want := map[tiers.Offset]string{}
+		for o := range tiers.Offset(110) {
+			if o < 80 || o >= 100 { // a read skips the lost offsets
+				want[o] = epochValue(o, r.b.View().Lineage.EpochFor(o))
+			}
+		}
+		r.equal(readAll(r.t, r.b.Owner, ReadCommitted), want)
 	})
 }
 
