@@ -63,6 +63,9 @@ func TestRebuildWithEachObjectDamaged(t *testing.T) {
 				if damageObject(t, b, key, remove); key == "cluster/claim" && !remove {
 					_, err := gateway.Rebuild(t.Context(), n.Config, gateway.RebuildDeps{FS: mem.New(), Bucket: b})
 					failsWith(t, err, "delete that object")
+					if !slices.Equal(b.Keys("wal/"), intact.Keys("wal/")) {
+						t.Error("a rebuild that could not take the claim has fenced the owner")
+					}
 					damageObject(t, b, key, true)
 				}
 				n, report := rebuildFrom(t, n.Config, b, true)

@@ -97,7 +97,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	if err := r.read(ctx); err != nil {
 		return err
 	}
-	if claim == nil && !r.opts.DryRun { // the claim was deleted, but the journal exists
+	if claim == nil && !r.opts.DryRun { // both the claim and the journal are lost
 		if claim, err = r.acquire(ctx, r.state.Cluster); err != nil {
 			return err
 		}
@@ -145,16 +145,14 @@ func CheckEmpty(ctx context.Context, s control.Store) error {
 }
 
 // fence records the previous claim holder and, unless this is a dry run, takes over the claim. The
-// result is nil if there was no claim or in a dry run.
+// result is nil in a dry run, and if the bucket names no cluster.
 func (r *run) fence(ctx context.Context) (*control.Claim, error) {
 	rec, ok, err := control.ReadClaim(ctx, r.bucket)
 	switch {
-	case tiers.KindOf(err) == tiers.CorruptMessage:
-		return nil, nil // ReadJournal reports the corrupt claim; the cluster ID comes from the snapshot
-	case err != nil:
+	case err != nil && tiers.KindOf(err) != tiers.CorruptMessage:
 		return nil, unavailable(r.bucket, err)
-	case !ok:
-		return nil, nil
+	case !ok: // ReadJournal reports a corrupt claim
+		return r.replaceClaim(ctx)
 	}
 	r.generation = rec.Generation
 	r.report.Holder = &rec
@@ -162,6 +160,20 @@ func (r *run) fence(ctx context.Context) (*control.Claim, error) {
 		return nil, nil
 	}
 	return r.acquire(ctx, rec.Cluster)
+}
+
+// replaceClaim takes a missing claim for the cluster in the journal, and fails if the claim is corrupt.
+// It must precede the commit log's fence. Otherwise a failed rebuild would stop a running cluster, and a
+// node that started during the rebuild would not be fenced.
+func (r *run) replaceClaim(ctx context.Context) (*control.Claim, error) {
+	if r.opts.DryRun {
+		return nil, nil
+	}
+	st, _, err := control.ReadOutline(ctx, r.bucket)
+	if err != nil || st.Cluster == "" {
+		return nil, err
+	}
+	return r.acquire(ctx, st.Cluster)
 }
 
 func (r *run) acquire(ctx context.Context, cluster string) (*control.Claim, error) {
