@@ -112,3 +112,14 @@ func TestClassicCommitsDoNotWaitForTheBucket(t *testing.T) {
 		t.Fatalf("the commit log has %v", groups)
 	}
 }
+
+func TestCleanStopCopiesTheOffsetsThatACrashLeftBehind(t *testing.T) {
+	t.Parallel()
+	n := walNode(t, "diskless.enable", "true")
+	writeBatch(t, n, 0, steps(20)...)
+	commitOffset(t, n, "g", 5)
+	commitOffset(t, n, "g", 15)
+	n = n.Kill()
+	n.Shutdown()
+	wantCommitted(t, n.Rebuild(), "g", 15)
+}

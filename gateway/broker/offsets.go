@@ -47,7 +47,9 @@ func newOffsetRound() *offsetRound {
 }
 
 func newOffsetCopier(v *env) *offsetCopier {
-	return &offsetCopier{env: v, urgent: make(chan struct{}, 1), next: newOffsetRound(), running: newOffsetRound()}
+	c := &offsetCopier{env: v, urgent: make(chan struct{}, 1), next: newOffsetRound(), running: newOffsetRound()}
+	c.next.all = true // even if the first round is that of close
+	return c
 }
 
 func (c *offsetCopier) enabled() bool {
@@ -112,7 +114,7 @@ func (c *offsetCopier) loop(ctx context.Context) {
 		if !c.enabled() {
 			continue
 		}
-		all := compared.IsZero()
+		all := false
 		if m := c.o.Cluster; m == nil {
 			all = time.Since(compared) >= c.o.SnapshotEvery
 		} else if m.IsController() {
