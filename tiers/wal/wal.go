@@ -113,8 +113,8 @@ type WAL struct {
 }
 
 // Open loads the index and starts the background tasks. If the bucket's commit log is ahead of the
-// Store, as after a rebuild or a restored backup, the commit log wins. Open writes nothing on a
-// node that never had an object-first partition.
+// Store, as after a rebuild or a restored backup, the commit log wins. Open writes nothing while
+// there has been no entry.
 func Open(ctx context.Context, o Options) (*WAL, error) {
 	o.Config = o.WithDefaults()
 	w := &WAL{
@@ -269,7 +269,7 @@ func (w *WAL) noteFailure(op string, err error) {
 	w.mu.Unlock()
 	switch {
 	case err != nil && !failing:
-		w.o.Log.Error("write-ahead log write failed; producers wait while it is retried", "op", op, "err", err)
+		w.o.Log.Error("write-ahead log write failed; object-first producers wait while it is retried", "op", op, "err", err)
 	case err == nil && failing:
 		w.o.Log.Info("write-ahead log writes succeed again", "op", op)
 	}
