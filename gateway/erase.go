@@ -16,7 +16,8 @@ func (n *Node) openErase(ctx context.Context) error {
 	}
 	n.erase = erase.New(erase.Options{
 		Broker: n.broker, Documents: control.DocumentWriter{Store: documents, Session: n.session}, Sets: n.dataSets,
-		FS: n.d.FS, DataDir: n.c.DataDir, Disk: n.disk, Bucket: n.bucket != nil, Prune: n.pruneCaches, Log: n.d.Log.Named("erase"),
+		FS: n.d.FS, DataDir: n.c.DataDir, Disk: n.disk, Bucket: n.bucket != nil,
+		Prune: n.pruneCaches, Log: n.d.Log.Named("erase"),
 	})
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stopped := make(chan struct{})

@@ -54,7 +54,8 @@ as an offline node prevents that. Progress goes to standard error.`,
 }
 
 func (f *eraseFlags) run(c *cobra.Command, topic string) error {
-	given := slices.DeleteFunc([]bool{f.file != "", c.Flags().Changed("key-prefix"), f.status}, func(set bool) bool { return !set })
+	modes := []bool{f.file != "", c.Flags().Changed("key-prefix"), f.status}
+	given := slices.DeleteFunc(modes, func(set bool) bool { return !set })
 	switch {
 	case len(given) != 1:
 		return usageError{errors.New("pass exactly one of --keys-file, --key-prefix and --status")}
@@ -65,7 +66,7 @@ func (f *eraseFlags) run(c *cobra.Command, topic string) error {
 	}
 	submit := f.submitter(c, topic)
 	if f.dryRun || !f.yes {
-		stop := showProgress(c.Context(), c.ErrOrStderr(), func(context.Context) string { return "counting the matching records" })
+		stop := showProgress(c.Context(), c.ErrOrStderr(), func(context.Context) string { return "counting records" })
 		count, err := submit(true)
 		if stop(); err != nil {
 			return err
@@ -107,7 +108,8 @@ func (f *eraseFlags) submitter(c *cobra.Command, topic string) func(dryRun bool)
 				keys = io.TeeReader(file, sent)
 			}
 		}
-		return f.client().StartErase(c.Context(), topic, keys, client.EraseOptions{Prefix: f.file == "", Encoding: f.encoding, DryRun: dryRun})
+		o := client.EraseOptions{Prefix: f.file == "", Encoding: f.encoding, DryRun: dryRun}
+		return f.client().StartErase(c.Context(), topic, keys, o)
 	}
 }
 
@@ -128,7 +130,8 @@ func (f *eraseFlags) showStatus(c *cobra.Command, topic string) error {
 		return err
 	}
 	for i := range all {
-		if f.wait && !all[i].Ended() && err == nil {
+		// An earlier request that was abandoned may have been submitted again.
+		if f.wait && (!all[i].Ended() || i == len(all)-1) && err == nil {
 			all[i], err = awaitErase(c.Context(), f.client(), all[i], c.ErrOrStderr(), staleObstacle)
 		}
 	}
@@ -146,7 +149,9 @@ func (f *eraseFlags) showStatus(c *cobra.Command, topic string) error {
 
 // awaitErase polls until a request has ended, or is blocked after the given time. It outlasts a
 // restart of the node.
-func awaitErase(ctx context.Context, node *client.Client, e client.Erase, progress io.Writer, patience time.Duration) (client.Erase, error) {
+func awaitErase(
+	ctx context.Context, node *client.Client, e client.Erase, progress io.Writer, patience time.Duration,
+) (client.Erase, error) {
 	const unreachable = time.Minute
 	began, reached, shownAt, shown := time.Now(), time.Now(), time.Now(), ""
 	for delay := 20 * time.Millisecond; !e.Ended(); delay = min(2*delay, time.Second) {
@@ -176,7 +181,8 @@ func awaitErase(ctx context.Context, node *client.Client, e client.Erase, progre
 
 func eraseProgress(e client.Erase) string {
 	done := slices.DeleteFunc(slices.Clone(e.Partitions), func(p client.ErasePartition) bool { return !p.Rewritten })
-	text := fmt.Sprintf("%s: %d of %s rewritten, %s removed", e.State, len(done), human.Count(len(e.Partitions), "partition"), erasedText(e))
+	text := fmt.Sprintf("%s: %d of %s rewritten, %s removed",
+		e.State, len(done), human.Count(len(e.Partitions), "partition"), erasedText(e))
 	if len(e.Waiting) > 0 {
 		text += "; " + e.Waiting[0]
 	}

@@ -48,4 +48,16 @@ func TestTopicErase(t *testing.T) {
 	if got := s.must("topic", "config", "c"); strings.Contains(got, "rewritten") {
 		t.Errorf("the mark is shown as a setting: %s", got)
 	}
+
+	// This request waits for an hour, which delays no other. Deleting its topic ends it.
+	s.must("topic", "create", "slow", "--set", "file.delete.delay.ms=3600000")
+	if _, err := client.New(s.admin, nil).ProduceTo(t.Context(), "slow", 0, records...); err != nil {
+		t.Fatal(err)
+	}
+	s.must("topic", "erase", "slow", "--keys-file", file, "--yes")
+	s.shows("erased 1 record from c", erase("--key-prefix", "eve", "--yes", "--wait")...)
+	s.must("topic", "delete", "slow", "--yes")
+	for range 2 { // while it ends, and afterwards
+		s.rejected(1, "abandoned", "topic", "erase", "slow", "--status", "--wait")
+	}
 }

@@ -60,17 +60,17 @@ func (s *Server) readErase(r *http.Request, body io.Reader) (keys erase.Keys, dr
 		case "encoding":
 		case "dry_run", "confirm", "prefix":
 			if flags[name], err = strconv.ParseBool(query.Get(name)); err != nil {
-				return keys, false, tiers.E(tiers.InvalidRequest, opErase, topic, "%s must be true or false; the body has the keys or the prefix", name)
+				return keys, false, invalidErase(topic, name+" must be true or false; the body has the keys or the prefix")
 			}
 		default:
-			return keys, false, tiers.E(tiers.InvalidRequest, opErase, topic, "the query has an unknown parameter; use dry_run, confirm, prefix or encoding")
+			return keys, false, invalidErase(topic, "unknown query parameter; use dry_run, confirm, prefix or encoding")
 		}
 	}
 	switch {
 	case s.o.Erase == nil:
 		err = errNoErase(topic)
 	case flags["dry_run"] == flags["confirm"]:
-		err = tiers.E(tiers.InvalidRequest, opErase, topic, "nothing was erased: set either dry_run=true to count the records, or confirm=true to erase them")
+		err = invalidErase(topic, "set either dry_run=true to count the records, or confirm=true to erase them")
 	case flags["prefix"]:
 		keys, err = readPrefix(topic, body, query.Get("encoding"))
 	default:
@@ -92,7 +92,7 @@ func readPrefix(topic string, body io.Reader, encoding string) (erase.Keys, erro
 	case "base64":
 		prefix, err = base64.StdEncoding.AppendDecode(nil, prefix)
 	default:
-		return erase.Keys{}, tiers.E(tiers.InvalidRequest, opErase, topic, "the encoding is unknown: use text, hex or base64")
+		return erase.Keys{}, invalidErase(topic, "the encoding is unknown: use text, hex or base64")
 	}
 	switch {
 	case err != nil:
@@ -104,8 +104,12 @@ func readPrefix(topic string, body io.Reader, encoding string) (erase.Keys, erro
 	return erase.Prefix(prefix), nil
 }
 
+func invalidErase(topic, why string) error {
+	return tiers.E(tiers.InvalidRequest, opErase, topic, "%s", why)
+}
+
 func errNoErase(topic string) error {
-	return tiers.E(tiers.InvalidConfig, opErase, topic, "the configured control plane store does not support erase requests")
+	return tiers.E(tiers.InvalidConfig, opErase, topic, "the control plane does not support erase requests")
 }
 
 // listErases also lists the requests of a deleted topic.

@@ -149,7 +149,7 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 	for _, name := range []string{compactionModule, compactionShadow} {
 		if set[name] != "" && !s.config(set).Compaction.On {
 			return invalidValue(name + " requires " + cleanupPolicy + " to include compact, or " + uncompactedPolicy +
-				"=true to apply the policy without compacting the topic")
+				"=true (`policy activate --uncompacted`) to apply the policy without compacting the topic")
 		}
 	}
 	if low, high := number("min.compaction.lag.ms"), number("max.compaction.lag.ms"); low > high {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -414,5 +415,27 @@ func TestEraseBoundSparesReusedOffsets(t *testing.T) {
 		r.write("x=later")
 		r.erase(e)
 		r.wantValues("1:later")
+	})
+}
+
+// Another leader may already have acknowledged records beyond this node's log end.
+func TestEraseBoundNeedsTheLease(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		var lost atomic.Bool
+		earlier := r.tweak
+		r.tweak = func(d *Deps) {
+			earlier(d)
+			d.Suspended = func() error {
+				if lost.Load() {
+					return tiers.E(tiers.NotLeader, "", "", "the lease has ended")
+				}
+				return nil
+			}
+		}
+		r.restart()
+		r.eraseBound("x")
+		lost.Store(true)
+		_, err := r.o.EraseBound(r.t.Context())
+		wantKind(r.t, err, tiers.NotLeader)
 	})
 }

@@ -4,6 +4,7 @@ package partition
 // Each can be repeated, and fails with OffsetNotAvailable while it has to wait.
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -32,7 +33,9 @@ func (o *Owner) EraseBound(ctx context.Context) (EraseBound, error) {
 		return EraseBound{}, err
 	}
 	return query(ctx, o, opErase, func(s *state) (EraseBound, error) {
-		return EraseBound{Gen: s.id.Gen, Epoch: o.reader.RecordEpoch(s.id.Epoch), End: s.marks().LogEnd}, s.checkLeader(opErase)
+		bound := EraseBound{Gen: s.id.Gen, Epoch: o.reader.RecordEpoch(s.id.Epoch), End: s.marks().LogEnd}
+		// Without its lease, this node may not know that another leader has acknowledged later records.
+		return bound, cmp.Or(s.checkLeader(opErase), o.admit(opErase, &s.view.log, tiers.NoEpoch))
 	})
 }
 
@@ -89,7 +92,7 @@ func (o *Owner) EraseKeys(ctx context.Context, e Erased) (int64, error) {
 		case s.untieredReplica():
 			return 0, cleaner.ErrUntiered(s.place, "erase records")
 		case v.LastStable < end:
-			return 0, tiers.E(tiers.OffsetNotAvailable, opErase, s.place,
+			return 0, cleaner.Waiting(s.id.Name,
 				"the records from offset %d on belong to an open transaction or are not replicated yet", v.LastStable)
 		case s.sealed(): // the WAL releases whole extents, which may not end where a segment does
 			return v.LogEnd, nil
@@ -157,9 +160,8 @@ func (o *Owner) DropErasedObjects(ctx context.Context, e Erased, scanned map[tie
 				return err
 			}
 		}
-		return tiers.E(tiers.OffsetNotAvailable, opErase, s.place,
-			"%d old segments are being deleted from the bucket, which waits for file.delete.delay.ms (%s)",
-			len(found), s.config.Retention.Delay)
+		return cleaner.Waiting(s.id.Name, "old segments are deleted from the bucket after file.delete.delay.ms (%s); %d left",
+			s.config.Retention.Delay, len(found))
 	})
 }
 
@@ -200,9 +202,9 @@ func (o *Owner) DropErasedSegments(ctx context.Context, logStart, end tiers.Offs
 		stale := view.StaleEnd(v, s.local.Segments(), logStart, end)
 		switch {
 		case stale > 0:
-			pending = tiers.E(tiers.OffsetNotAvailable, opErase, s.place, "the local segments below offset %d are being evicted", stale)
+			pending = cleaner.Waiting(s.id.Name, "the local segments below offset %d are being evicted", stale)
 		case v.LocalLogEnd < end: // a fetch in flight could still bring an old segment's records
-			pending = tiers.E(tiers.OffsetNotAvailable, opErase, s.place, "the replica is catching up to offset %d", end)
+			pending = cleaner.Waiting(s.id.Name, "the replica is catching up to offset %d", end)
 		}
 		return stale, s.evictBelow(stale)
 	})

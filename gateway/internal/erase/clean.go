@@ -61,7 +61,7 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 		}
 		if disks[i].End != j.request.Bounds[i].RewrittenBelow { // an unclean election has changed the log
 			j.request.Status.Partitions[i].Rewritten, j.objectsGone = false, nil
-			j.note(tiers.E(tiers.OffsetNotAvailable, "", "", "%s/%d has changed and is rewritten again", t.Name, i))
+			j.note(waiting("%s/%d has changed and is rewritten again", t.Name, i))
 			continue
 		}
 		x.LogStart, x.End = disks[i].LogStart, disks[i].End
@@ -129,14 +129,14 @@ func (j *job) dropWALObjects(ctx context.Context, keys Keys, online []tiers.Node
 		switch {
 		case !ok || int(id.Index) >= len(t.Partitions): // the records of a deleted topic are released anyway
 		case j.setting(t, "remote.log.copy.disable") == "true":
-			j.note(tiers.E(tiers.InvalidConfig, "", "", "topic %s shares objects of the write-ahead log with erased records, "+
-				"and its uploads are paused: set remote.log.copy.disable=false", t.Name))
+			j.note(tiers.Unlabeled(tiers.InvalidConfig, fmt.Errorf("topic %s shares objects of the write-ahead log with "+
+				"erased records, and its uploads are paused: set remote.log.copy.disable=false", t.Name)))
 		default:
 			targets = append(targets, target{Partition: id, Node: t.Partitions[id.Index].Leader, End: end})
 		}
 	}
 	slices.Sort(j.blocked) // the order of holders varies
 	j.upload(ctx, targets)
-	return tiers.E(tiers.OffsetNotAvailable, "", "", "%s of the write-ahead log %s being deleted",
+	return waiting("%s of the write-ahead log %s being deleted",
 		human.Count(len(left), "object"), human.Plural(len(left), "is", "are"))
 }

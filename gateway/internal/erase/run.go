@@ -2,12 +2,15 @@ package erase
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
@@ -30,28 +33,31 @@ const (
 	tidyEvery = 24 * time.Hour
 
 	maxReasons = 20 // of each kind in a status
+	maxRounds  = 8  // requests that are worked on at once, each with its keys in memory
 )
 
 // Run advances the requests until ctx ends. In a cluster, the controller calls it.
 func (s *Service) Run(ctx context.Context) {
-	jobs, tidied := map[string]*job{}, time.Now().Add(time.Hour-tidyEvery)
-	for delay := firstDelay; ; delay = min(2*delay, lastDelay) {
+	var jobs sync.WaitGroup
+	defer jobs.Wait()
+	rounds := semaphore.NewWeighted(maxRounds)
+	started, tidied := map[string]bool{}, time.Now().Add(time.Hour-tidyEvery)
+	for {
 		all, err := s.requests(ctx)
+		wait := idleDelay
 		if err != nil && ctx.Err() == nil {
 			s.o.Log.Warn("reading the erase requests failed and will be retried", "err", err)
+			wait = lastDelay
 		}
-		wait, earlier := idleDelay, jobs
-		jobs = map[string]*job{}
 		for _, r := range all {
-			if r.ended() {
-				continue
+			preparing := r.Status.State == client.ErasePreparing && time.Since(r.Status.RequestedAt) < abandonAfter
+			switch id := r.Selector.ID; {
+			case r.ended():
+				delete(started, id)
+			case !started[id] && !preparing:
+				started[id] = true
+				jobs.Go(func() { (&job{Service: s}).run(ctx, id, rounds) })
 			}
-			j := earlier[r.Selector.ID]
-			if j == nil {
-				j = &job{Service: s}
-			}
-			j.request, jobs[r.Selector.ID], wait = r, j, delay
-			j.round(ctx)
 		}
 		if err == nil && time.Since(tidied) > tidyEvery && s.tidy(ctx, all) == nil {
 			tidied = time.Now()
@@ -60,8 +66,27 @@ func (s *Service) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-s.wake:
-			delay = firstDelay / 2
 		case <-time.After(wait):
+		}
+	}
+}
+
+// run repeats rounds until the stored request has ended. Each begins with the stored state, so that
+// a failed write has no effect.
+func (j *job) run(ctx context.Context, id string, rounds *semaphore.Weighted) {
+	for delay := firstDelay; rounds.Acquire(ctx, 1) == nil; delay = min(2*delay, lastDelay) {
+		d, err := j.o.Documents.Store.Document(ctx, documentKind, id)
+		if j.request = new(request); err == nil && (json.Unmarshal(d.Body, j.request) != nil || j.request.ended()) {
+			rounds.Release(1)
+			return
+		}
+		if err == nil {
+			j.round(ctx)
+		}
+		rounds.Release(1)
+		select {
+		case <-ctx.Done():
+		case <-time.After(delay):
 		}
 	}
 }
@@ -76,7 +101,8 @@ func (s *Service) tidy(ctx context.Context, all []*request) error {
 	}
 	for _, r := range all[:max(0, len(all)-keptRequests)] {
 		if r.ended() {
-			err = errors.Join(err, s.o.Documents.Update(ctx, documentKind, r.Selector.ID, func([]byte) ([]byte, error) { return nil, nil }))
+			remove := func([]byte) ([]byte, error) { return nil, nil }
+			err = errors.Join(err, s.o.Documents.Update(ctx, documentKind, r.Selector.ID, remove))
 		}
 	}
 	return err
@@ -96,6 +122,11 @@ type job struct {
 	mu               sync.Mutex // guards them and request while partitions are rewritten
 	waiting, blocked []string
 	failed           []string // unexpected errors, which count as blocking after patience
+}
+
+// waiting returns the error of a step that is making normal progress.
+func waiting(format string, args ...any) error {
+	return tiers.Unlabeled(tiers.OffsetNotAvailable, fmt.Errorf(format, args...))
 }
 
 // note records why a step has not completed, and reports whether it has.
@@ -121,9 +152,6 @@ func (j *job) note(err error) (done bool) {
 func (j *job) round(ctx context.Context) {
 	j.waiting, j.blocked, j.failed = nil, nil, nil
 	st := &j.request.Status
-	if st.State == client.ErasePreparing && time.Since(st.RequestedAt) < abandonAfter {
-		return
-	}
 	if j.note(j.advance(ctx)) && j.request.ended() || ctx.Err() != nil {
 		return
 	}
@@ -201,8 +229,8 @@ func (j *job) checkNodes() (online []tiers.NodeID) {
 	}
 	for _, n := range b.Nodes() {
 		if n.Away() {
-			j.blocked = append(j.blocked, fmt.Sprintf("node %d is offline and may hold copies: start it, or "+
-				"wipe its disk and run `strandline cluster remove %[1]d`", n.ID))
+			j.blocked = append(j.blocked, fmt.Sprintf("node %d is offline and may hold copies: "+
+				"start it, with an empty disk if its own is lost", n.ID))
 		} else {
 			online = append(online, n.ID)
 		}
@@ -255,7 +283,7 @@ func (j *job) record(ctx context.Context, index int32, result rewritten, err err
 	p.Records, st.Records = p.Records+result.Records, st.Records+result.Records
 	if p.Rewritten = j.note(err); p.Rewritten {
 		j.request.Bounds[index].RewrittenBelow = result.End
-	} else if k := tiers.KindOf(err); k != tiers.OffsetNotAvailable && k != tiers.InvalidConfig && k != tiers.PolicyViolation {
+	} else if !slices.Contains([]tiers.Kind{tiers.OffsetNotAvailable, tiers.InvalidConfig, tiers.PolicyViolation}, tiers.KindOf(err)) {
 		st.Interrupted = true // a rewrite may have taken effect without a response
 	}
 	if p.Rewritten || result.Records > 0 {

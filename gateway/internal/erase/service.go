@@ -112,7 +112,8 @@ func (r *request) ended() bool { return r.Status.Ended() }
 func newRequest(t control.Topic, keys Keys, now time.Time) *request {
 	id := now.UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
 	r := &request{Selector: selector{id, keys.PrefixLength}, TopicID: t.ID, Status: client.Erase{
-		ID: id, Topic: t.Name, State: client.ErasePreparing, RequestedAt: now.UTC(), Keys: keys.Set.Len(), Prefix: keys.PrefixLength > 0,
+		ID: id, Topic: t.Name, State: client.ErasePreparing, RequestedAt: now.UTC(),
+		Keys: keys.Set.Len(), Prefix: keys.PrefixLength > 0,
 	}}
 	for _, p := range t.Partitions {
 		r.Status.Partitions = append(r.Status.Partitions, client.ErasePartition{Partition: p.Index})
@@ -171,7 +172,8 @@ func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client
 	r := newRequest(t, keys, s.o.Broker.Now())
 	bounds, errs := s.calls.bound.Scatter(ctx, r.targets(t), target.leader)
 	if err := cmp.Or(errs...); err != nil {
-		return client.Erase{}, tiers.E(tiers.Other, op, t.Name, "nothing was erased, because a partition is unavailable: %w", err)
+		return client.Erase{}, tiers.E(tiers.Other, op, t.Name,
+			"nothing was erased, because a partition has no working leader; try again after the failover: %w", err)
 	}
 	for _, b := range bounds {
 		r.Bounds = append(r.Bounds, bound{EraseBound: b})
@@ -262,6 +264,7 @@ func (s *Service) end(ctx context.Context, r *request, reason string) error {
 	if err := s.save(ctx, r); err != nil {
 		return err
 	}
-	s.o.Log.Info("erase request ended", "topic", st.Topic, "request", st.ID, "state", st.State, "records", st.Records, "reason", reason)
+	s.o.Log.Info("erase request ended", "topic", st.Topic, "request", st.ID,
+		"state", st.State, "records", st.Records, "reason", reason)
 	return nil
 }

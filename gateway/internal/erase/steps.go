@@ -34,7 +34,8 @@ func (t target) leader() tiers.NodeID { return t.Node }
 func (r *request) targets(t control.Topic) []target {
 	out := make([]target, len(r.Status.Partitions))
 	for i := range out {
-		out[i] = target{Selector: r.Selector, Partition: tiers.PartitionID{Topic: t.ID, Index: int32(i)}, Node: t.Partitions[i].Leader, Replica: true}
+		id := tiers.PartitionID{Topic: t.ID, Index: int32(i)}
+		out[i] = target{Selector: r.Selector, Partition: id, Node: t.Partitions[i].Leader, Replica: true}
 		if r.Bounds != nil {
 			out[i].Bound = r.Bounds[i].EraseBound
 		}
@@ -79,15 +80,9 @@ type calls struct {
 func (s *Service) register() {
 	m := s.o.Broker.Mesh()
 	s.calls = calls{
-		count: mesh.Register(m, "erase.count", withKeys(s, func(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (int64, error) {
-			return o.CountKeys(ctx, e.Match)
-		})),
-		bound: mesh.Register(m, "erase.bound", withOwner(s, func(ctx context.Context, o *partition.Owner, _ target) (partition.EraseBound, error) {
-			return o.EraseBound(ctx)
-		})),
-		upload: mesh.Register(m, "erase.upload", withOwner(s, func(ctx context.Context, o *partition.Owner, t target) (struct{}, error) {
-			return struct{}{}, o.UploadThrough(ctx, t.End)
-		})),
+		count:    mesh.Register(m, "erase.count", withKeys(s, count)),
+		bound:    mesh.Register(m, "erase.bound", withOwner(s, currentBound)),
+		upload:   mesh.Register(m, "erase.upload", withOwner(s, upload)),
 		rewrite:  mesh.Register(m, "erase.rewrite", withKeys(s, rewrite)),
 		objects:  mesh.Register(m, "erase.objects", withKeys(s, s.dropObjects)),
 		leader:   mesh.Register(m, "erase.leader-files", withOwner(s, s.dropLeaderFiles)),
@@ -98,7 +93,9 @@ func (s *Service) register() {
 	}
 }
 
-func withOwner[Out any](s *Service, step func(context.Context, *partition.Owner, target) (Out, error)) func(context.Context, target) (Out, error) {
+func withOwner[Out any](
+	s *Service, step func(context.Context, *partition.Owner, target) (Out, error),
+) func(context.Context, target) (Out, error) {
 	return func(ctx context.Context, t target) (out Out, _ error) {
 		o, err := s.o.Broker.OwnerByID(t.Partition.Topic, t.Partition.Index)
 		if err != nil {
@@ -118,6 +115,18 @@ func withKeys[Out any](
 		}
 		return step(ctx, o, t, partition.Erased{EraseBound: t.Bound, Match: keys.match})
 	})
+}
+
+func count(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (int64, error) {
+	return o.CountKeys(ctx, e.Match)
+}
+
+func currentBound(ctx context.Context, o *partition.Owner, _ target) (partition.EraseBound, error) {
+	return o.EraseBound(ctx)
+}
+
+func upload(ctx context.Context, o *partition.Owner, t target) (struct{}, error) {
+	return struct{}{}, o.UploadThrough(ctx, t.End)
 }
 
 func rewrite(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (rewritten, error) {
@@ -180,7 +189,7 @@ func (s *Service) dropFiles(ctx context.Context, t target) (out onDisk, err erro
 			case strings.HasSuffix(name, ".stray"), strings.HasSuffix(name, ".damaged"):
 				out.Saved = append(out.Saved, name)
 			case strings.Contains(f.Name(), ".log") && (h.Name() != current || strings.HasSuffix(name, ".deleted")):
-				return out, tiers.E(tiers.OffsetNotAvailable, "", "", "%s is being deleted", name)
+				return out, waiting("%s is being deleted", name)
 			}
 		}
 	}

@@ -6,6 +6,7 @@ package cleaner
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -41,6 +42,12 @@ func (b EraseBound) follows(gen tiers.HistoryGen, epoch tiers.LeaderEpoch, o tie
 	return gen < b.Gen || gen == b.Gen && (epoch < b.Epoch || epoch == b.Epoch && o < b.End)
 }
 
+// Waiting returns the error of a step that is making normal progress. Users read it as a status.
+func Waiting(name tiers.TopicPartition, format string, args ...any) error {
+	text := fmt.Sprintf(format, args...)
+	return tiers.Unlabeled(tiers.OffsetNotAvailable, fmt.Errorf("%s/%d: %s", name.Topic, name.Partition, text))
+}
+
 // Erased selects the records of an erase request.
 type Erased struct {
 	EraseBound
@@ -56,11 +63,8 @@ func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset) error 
 	if err != nil {
 		return err
 	}
-	v := p.Reader.Latest()
-	if n := len(log.Segments); n == 0 && log.Start < v.LogEnd && end > 0 || n > 0 && log.End() < end {
-		return tiers.E(tiers.OffsetNotAvailable, "erase from", p.Reader.Place,
-			"the segments below offset %d cannot be rewritten yet, because an upload is unfinished, "+
-				"a segment is damaged, or a segment with discarded records reaches beyond the log end", end)
+	if err := p.checkReach(ctx, log, end); err != nil {
+		return err
 	}
 	p.Progress.Phase.Store("rewriting")
 	for i, u := range Before(p.units, func(u Unit) bool { return u.Base >= end }) {
@@ -71,6 +75,23 @@ func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset) error 
 		}
 	}
 	return nil
+}
+
+// checkReach fails unless the segments of log have every record below end, and the segment that holds
+// the log start. Offsets whose loss was accepted need no segment.
+func (p *Pass) checkReach(ctx context.Context, log *Log, end tiers.Offset) error {
+	from, to := log.Start, p.Reader.Latest().LogEnd
+	if len(log.Segments) > 0 {
+		from, to = log.End(), end
+	}
+	return p.Reader.EachBatch(ctx, from, to, read.ReadUncommitted, func(b batch.Batch) error {
+		if b.Count == 0 || end == 0 {
+			return nil
+		}
+		return Waiting(log.Name,
+			"the segment at offset %d cannot be rewritten yet, because its upload is unfinished, "+
+				"it is damaged, or a segment with discarded records reaches beyond the log end", b.BaseOffset)
+	})
 }
 
 func (p *Pass) eraseUnit(ctx context.Context, log *Log, u Unit, e Erased, end tiers.Offset) error {
@@ -109,7 +130,9 @@ func (p *Pass) eraseUnit(ctx context.Context, log *Log, u Unit, e Erased, end ti
 
 // scanObject reports whether the records object of seg holds a selected record, and returns the end
 // of its batches. It needs no metadata object. An object that cannot be decoded may hold any record.
-func (p *Pass) scanObject(ctx context.Context, seg tiers.RemoteSegment, e Erased) (found bool, end tiers.Offset, err error) {
+func (p *Pass) scanObject(
+	ctx context.Context, seg tiers.RemoteSegment, e Erased,
+) (found bool, end tiers.Offset, err error) {
 	var readErr error
 	fill := func(dst []byte, pos int64) error {
 		n, err := p.Reader.Cache.Bucket().ReadAt(ctx, remote.SegmentKey(seg), dst, pos)

@@ -11,13 +11,16 @@ import (
 
 // EachBatch visits the data batches with offsets in [from, end) that a consumer sees. Records below
 // from may be among them.
-func (rd *Reader) EachBatch(ctx context.Context, from, end tiers.Offset, iso Isolation, visit func(batch.Batch) error) error {
+func (rd *Reader) EachBatch(
+	ctx context.Context, from, end tiers.Offset, iso Isolation, visit func(batch.Batch) error,
+) error {
 	for piece := FirstPiece; from < end; piece = min(4*piece, scanBytes) {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		res, err := rd.Read(ctx, Request{
-			From: from, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: piece, MinOne: true, Isolation: iso,
+			From: from, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch,
+			MaxBytes: piece, MinOne: true, Isolation: iso,
 		})
 		if start := rd.Latest().LogStart; tiers.KindOf(err) == tiers.OffsetOutOfRange && start > from {
 			from = start
