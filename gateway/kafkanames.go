@@ -50,8 +50,8 @@ func (c *Config) kafkaNames() []broker.ConfigEntry {
 		{Name: "group.consumer.max.size", Value: number(int64(c.Groups.MaxSize)), Type: broker.TypeInt},
 		{Name: "group.consumer.session.timeout.ms", Value: number(c.Groups.Session.Milliseconds()), Type: broker.TypeInt},
 		{Name: "group.consumer.heartbeat.interval.ms", Value: number(c.Groups.Interval.Milliseconds()), Type: broker.TypeInt},
-		{Name: "transaction.max.timeout.ms", Value: number(c.Transactions.MaxTimeout.Milliseconds()), Type: broker.TypeInt},
-		{Name: "transactional.id.expiration.ms", Value: number(c.Transactions.IDExpiry.Milliseconds()), Type: broker.TypeLong},
+		{Name: "transaction.max.timeout.ms", Value: number(c.Transactions.withDefaults().MaxTimeout.Milliseconds()), Type: broker.TypeInt},
+		{Name: "transactional.id.expiration.ms", Value: number(c.Transactions.withDefaults().IDExpiry.Milliseconds()), Type: broker.TypeLong},
 		{Name: "offsets.retention.minutes", Value: number(int64(c.Groups.KeepOffsets.Minutes())), Type: broker.TypeInt},
 		{Name: "offsets.retention.check.interval.ms", Value: number(c.Groups.CheckEvery.Milliseconds()), Type: broker.TypeLong},
 	}

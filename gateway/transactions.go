@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -12,6 +13,15 @@ type TransactionsConfig struct {
 	MaxTimeout  time.Duration
 	IDExpiry    time.Duration
 	SwitchDrain time.Duration
+}
+
+func (t TransactionsConfig) withDefaults() TransactionsConfig {
+	d := DefaultConfig().Transactions
+	return TransactionsConfig{
+		MaxTimeout:  cmp.Or(t.MaxTimeout, d.MaxTimeout),
+		IDExpiry:    cmp.Or(t.IDExpiry, d.IDExpiry),
+		SwitchDrain: cmp.Or(t.SwitchDrain, d.SwitchDrain),
+	}
 }
 
 func (c *Config) transactionSettings() []setting {
@@ -33,7 +43,7 @@ func (n *Node) openTransactions(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
-	t := n.c.Transactions
+	t := n.c.Transactions.withDefaults()
 	n.transactions = transactions.Open(ctx, transactions.Options{
 		Broker: n.broker, Groups: n.groups, Store: store, Session: n.session,
 		Log: n.d.Log.Named("transactions"), Registerer: n.d.Registry,

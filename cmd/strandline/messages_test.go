@@ -31,7 +31,7 @@ func TestTopicMessages(t *testing.T) {
 		{"descibe orders", `unknown command "descibe": did you mean "describe"?`, "unknown flag"},
 		{"describe nope", "find topic nope: there is no such topic", "unknown topic"},
 		{"create table --set cleanup.policy=compacted", `cleanup.policy="compacted": unknown cleanup policy`, ": compacted"},
-		{"create table --set cleanup.policy=compact", "table", "invalid"},
+		{"create table --set cleanup.policy=compact --set remote.log.copy.disable=true", "table", "invalid"},
 		{"switch table", "switch topic table: ", "alter configs"},
 		{"switch orders --wait", "now uses object-first storage", "already"},
 		{"switch orders", "already uses object-first storage", "now uses"},
