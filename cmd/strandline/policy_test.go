@@ -140,7 +140,7 @@ func TestSettingsInExamples(t *testing.T) {
 		}
 		text += string(raw)
 	}
-	found := regexp.MustCompile(`--config '(\{[^']+\})'`).FindAllStringSubmatch(text, -1)
+	found := regexp.MustCompile(`strandline policy .* --config '(\{[^']+\})'`).FindAllStringSubmatch(text, -1)
 	if len(found) < 6 {
 		t.Errorf("only %q", found)
 	}
