@@ -76,6 +76,7 @@ func compaction(tiered string) settings {
 
 func (t *topic) tiered() bool    { return t.settings["remote.storage.enable"] != "false" }
 func (t *topic) compacted() bool { return strings.Contains(t.settings["cleanup.policy"], "compact") }
+
 func (t *topic) redacted() bool {
 	return t.settings["strandline.compaction.policy"] == secrets.PolicyName
 }

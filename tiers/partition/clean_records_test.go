@@ -433,7 +433,7 @@ func TestEraseBoundNeedsTheLease(t *testing.T) {
 			}
 		}
 		r.restart()
-		r.eraseBound("x")
+		r.eraseBound()
 		lost.Store(true)
 		_, err := r.o.EraseBound(r.t.Context())
 		wantKind(r.t, err, tiers.NotLeader)
