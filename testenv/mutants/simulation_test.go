@@ -22,7 +22,7 @@ var simulated = []string{
 	"G2-an-old-generation-commits",                 // consumer groups
 }
 
-// TestSimulationKills runs the simulation's default seeds against each listed mutant, in place of
+// TestSimulationKills runs the simulation's covering seeds against each listed mutant, in place of
 // the mutant's own tests. Unless STRANDLINE_SIMULATION_MUTANTS is set, it only checks the list.
 func TestSimulationKills(t *testing.T) {
 	all, r := load(t), runner(t)

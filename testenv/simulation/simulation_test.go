@@ -27,13 +27,17 @@ var (
 )
 
 const (
-	defaultSeeds = 5
-	soakTime     = time.Hour
+	// coveringSeeds is the number of consecutive seeds that have every fault and required event.
+	coveringSeeds = 5
+	// The default seeds are one new cluster and one upgraded cluster.
+	firstDefaultSeed, defaultSeeds = 3, 2
+
+	soakTime = time.Hour
 	// stallTime is the real time after which a run whose clock stands still is given up.
 	stallTime = 2 * time.Minute
 )
 
-// required lists the events that must occur in the default seeds, besides every fault, chore and goal.
+// required lists the events that must occur in the covering seeds, besides every fault, chore and goal.
 var required = []string{
 	"service during a fault", "operator accepted a loss", "crash between disk operations",
 	"bucket response lost", "database response lost", "acknowledged batch sent again",
@@ -58,16 +62,20 @@ func TestSimulation(t *testing.T) {
 	switch {
 	case *firstSeed != 0:
 		runSeeds(t, *firstSeed, *seedCount, total)
+	case os.Getenv("STRANDLINE_SIMULATION_MUTANTS") != "":
+		runSeeds(t, 1, coveringSeeds, total)
 	case os.Getenv("STRANDLINE_SOAK") != "":
-		for began := time.Now(); time.Since(began) < soakTime && !t.Failed(); {
-			runSeeds(t, 1+rand.Uint64N(1e15), defaultSeeds, total)
-		}
-	case testing.Short():
-		runSeeds(t, 1, 1, total)
-	default:
-		if runSeeds(t, 1, defaultSeeds, total); !t.Failed() {
+		began := time.Now()
+		if runSeeds(t, 1, coveringSeeds, total); !t.Failed() {
 			checkCoverage(t, total)
 		}
+		for time.Since(began) < soakTime && !t.Failed() {
+			runSeeds(t, 1+rand.Uint64N(1e15), coveringSeeds, total)
+		}
+	case testing.Short():
+		runSeeds(t, firstDefaultSeed, 1, total)
+	default:
+		runSeeds(t, firstDefaultSeed, defaultSeeds, total)
 	}
 	for _, event := range slices.Sorted(maps.Keys(total.counts)) {
 		if !t.Failed() {
@@ -97,9 +105,9 @@ func checkCoverage(t *testing.T, total *tally) {
 
 // Only a single fault has to leave partitions in service, so each must also occur alone, and for
 // long enough.
-func TestDefaultSeedsHaveEachFaultAlone(t *testing.T) {
+func TestCoveringSeedsHaveEachFaultAlone(t *testing.T) {
 	alone := map[*fault]bool{}
-	for seed := range uint64(defaultSeeds) {
+	for seed := range uint64(coveringSeeds) {
 		if first, second := describe(seed+1), describe(seed+1); first != second {
 			t.Errorf("the schedule does not depend on the seed alone:\n%s\n%s", first, second)
 		}
@@ -109,7 +117,7 @@ func TestDefaultSeedsHaveEachFaultAlone(t *testing.T) {
 	}
 	for _, f := range faults {
 		if !alone[f] {
-			t.Errorf("no episode has only the fault %q for a whole lease: raise defaultSeeds", f.name)
+			t.Errorf("no episode has only the fault %q for a whole lease: raise coveringSeeds", f.name)
 		}
 	}
 }
