@@ -29,6 +29,8 @@ type compactionModel struct {
 	rng   *rand.Rand
 	table map[string]string
 	clock atomic.Int64 // added to the real time
+
+	endsInTombstone bool
 }
 
 func (m *compactionModel) must(err error) {
@@ -56,7 +58,7 @@ func (m *compactionModel) write() {
 				rec.Value = nil
 				delete(m.table, key)
 			}
-			recs = append(recs, rec)
+			recs, m.endsInTombstone = append(recs, rec), rec.Value == nil
 		}
 		draft, err := o.Draft(recs)
 		m.must(err)
@@ -129,8 +131,12 @@ func TestCompactionModel(t *testing.T) {
 			m.compact()
 			m.compact()
 			m.node = m.node.Rebuild()
-			if records := m.check(); records != len(m.table) {
-				t.Fatalf("%d records remain for %d keys", records, len(m.table))
+			want := len(m.table)
+			if m.endsInTombstone { // compaction keeps the newest record
+				want++
+			}
+			if records := m.check(); records != want {
+				t.Fatalf("%d records remain for %d keys, want %d", records, len(m.table), want)
 			}
 			m.must(m.node.Admin().AlterConfigs(t.Context(), "table", map[string]*string{"cleanup.policy": new("compact,delete")}))
 			m.clock.Add(int64(time.Second))
