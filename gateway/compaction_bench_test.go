@@ -50,7 +50,8 @@ func eraseEveryTenth(b *testing.B, api *client.Client, keys int) {
 	peak := watchHeap()
 	b.StartTimer()
 	request, err := api.StartErase(b.Context(), "table", &file, client.EraseOptions{})
-	for all := []client.Erase(nil); err == nil && !request.Ended(); time.Sleep(20 * time.Millisecond) {
+	for ; err == nil && !request.Ended(); time.Sleep(20 * time.Millisecond) {
+		var all []client.Erase
 		if all, err = api.Erases(b.Context(), "table"); err == nil {
 			request = all[0]
 		}

@@ -79,7 +79,11 @@ func TestBrokenListings(t *testing.T) {
 				if err == nil || !strings.Contains(strings.ToLower(err.Error()), strings.ToLower(c.wantText)) {
 					t.Errorf("the listing ended with %v, want %q", err, c.wantText)
 				}
-				if n.Load() > 200 {
+				limit := int32(200)
+				if name == "empty pages indefinitely" { // a versioned bucket may return 2,000 of them
+					limit = 2001
+				}
+				if n.Load() > limit {
 					t.Errorf("%d requests", n.Load())
 				}
 			})
