@@ -38,9 +38,12 @@ func (p *policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 		switch {
 		case r.Has(tlp.Superseded):
 			out.Drop(i, superseded)
-		case b.Now-r.Timestamp >= p.AgeMs && !r.Has(tlp.ValueCut):
+		case r.Timestamp < 0 || b.Now-r.Timestamp < p.AgeMs: // of unknown age, or recent
+		case r.Has(tlp.ValueCut):
+			tlp.Log(tlp.Warn, "a value is too long to redact")
+		default:
 			if value, changed := p.redact(b.Value(r)); changed {
-				out.ReplaceValue(i, value, redacted)
+				tlp.ReplaceValue(out, i, value, redacted)
 			}
 		}
 	}

@@ -30,10 +30,12 @@ impl Policy for RedactField {
         for (i, r) in batch.records().enumerate() {
             if r.has(tlp::SUPERSEDED) {
                 out.drop(i, SUPERSEDED);
-            } else if batch.now - r.timestamp >= self.age_ms && !r.has(tlp::VALUE_CUT) {
-                if let Some(value) = self.redact(batch.value(r)) {
-                    out.replace_value(i, &value, REDACTED);
-                }
+            } else if r.timestamp < 0 || batch.now - r.timestamp < self.age_ms {
+                continue; // of unknown age, or recent
+            } else if r.has(tlp::VALUE_CUT) {
+                tlp::log(tlp::WARN, "a value is too long to redact");
+            } else if let Some(value) = self.redact(batch.value(r)) {
+                out.replace_value(i, &value, REDACTED);
             }
         }
         Ok(())

@@ -37,7 +37,7 @@ type Retainer interface {
 // Compactor is a compaction policy.
 type Compactor interface {
 	Settings
-	// Compact calls out.Drop for each record to remove, and out.ReplaceValue or out.ReplaceHeaders
+	// Compact calls out.Drop for each record to remove, and ReplaceValue or ReplaceHeaders
 	// for each record to change.
 	Compact(b *Batch, out *Verdicts) error
 }
@@ -233,10 +233,13 @@ func (b *Batch) Value(r *Record) []byte {
 var warnedOfValues bool
 
 // Newer returns the number of later records with the same key in the range being compacted. It
-// requires needs.newer.
+// requires needs.newer. r must come from b, and not be a copy.
 func (b *Batch) Newer(r *Record) uint32 {
 	if uintptr(b.stride) < unsafe.Sizeof(*r)+4 {
 		panic("newer counts require needs.newer and abi_minor 2 in policy.json")
+	}
+	if uintptr(unsafe.Pointer(r))-uintptr(unsafe.Pointer(b))-uintptr(b.records) >= uintptr(b.count)*uintptr(b.stride) {
+		panic("a copy of a record has no newer count")
 	}
 	return *(*uint32)(unsafe.Add(unsafe.Pointer(r), unsafe.Sizeof(*r)))
 }
@@ -280,7 +283,10 @@ func (v *Verdicts) Drop(i int, reason uint16) {
 // ReplaceValue keeps record i with a copy of value, which is empty if nil. It requires the capability
 // "replace", and fails the pass for a Tombstone or a ValueCut record. The policy must leave the new
 // value unchanged when it sees the record again.
-func (v *Verdicts) ReplaceValue(i int, value []byte, reason uint16) {
+//
+// It is not a method, because a module that uses reflection keeps every method, and would then
+// require ABI 1.2.
+func ReplaceValue(v *Verdicts, i int, value []byte, reason uint16) {
 	hostReplaceValue(uint32(i), unsafe.Pointer(unsafe.SliceData(value)), uint32(len(value)))
 	v.cite(i, reason)
 }
@@ -290,7 +296,7 @@ type Header struct{ Key, Value []byte }
 
 // ReplaceHeaders keeps record i with these headers instead of all of its own. It requires the
 // capability "replace" and needs.headers.
-func (v *Verdicts) ReplaceHeaders(i int, headers []Header, reason uint16) {
+func ReplaceHeaders(v *Verdicts, i int, headers []Header, reason uint16) {
 	var all []byte
 	for _, h := range headers {
 		if len(h.Key) > 0xffff {

@@ -5,6 +5,7 @@ records:
     value: '{"id": 12345678901234567890, "email": "ada@example.org", "note": "a<b"}'
     after: {value: '{"email":"REDACTED","id":12345678901234567890,"note":"a<b"}'}
   - {key: b, age: 29d, value: '{"email": "bob@example.org"}'}
+  - {key: c, age: none, value: '{"email": "eve@example.org"}'}
 ---
 name: everything else is unchanged
 settings: {field: phone, age_ms: 0}

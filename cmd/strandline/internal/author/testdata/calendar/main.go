@@ -39,3 +39,7 @@ func (c *calendar) Retain(p *tlp.Pass, out []tlp.Decision) error {
 	}
 	return nil
 }
+
+// Compact makes the SDK's types reachable for the template's reflection, which keeps all their
+// methods. None of those may import a function of a later ABI.
+func (c *calendar) Compact(*tlp.Batch, *tlp.Verdicts) error { return nil }

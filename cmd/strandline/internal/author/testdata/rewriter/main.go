@@ -26,13 +26,13 @@ func (*rewriter) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 					kept = append(kept, tlp.Header{Key: key, Value: value})
 				}
 			}
-			out.ReplaceHeaders(i, kept, 2)
+			tlp.ReplaceHeaders(out, i, kept, 2)
 		}
 		if !r.Has(tlp.Tombstone) && tlp.InDataSet(b.Key(r)) {
-			out.ReplaceValue(i, []byte("gone"), 3)
+			tlp.ReplaceValue(out, i, []byte("gone"), 3)
 		}
 		if string(b.Key(r)) == "append" {
-			out.ReplaceValue(i, append(b.Value(r), '!'), 3)
+			tlp.ReplaceValue(out, i, append(b.Value(r), '!'), 3)
 		}
 	}
 	return nil
