@@ -51,15 +51,6 @@ func startExample(t *testing.T, name, language string, topicSettings ...string) 
 	return s, module
 }
 
-// twinLanguages returns the languages in which to test an example that exists in both Go and Rust.
-// A Go module takes seconds to load, and author.TestRecordABI covers the same calls of its SDK.
-func twinLanguages() []string {
-	if os.Getenv("STRANDLINE_SOAK") == "" {
-		return []string{"rust"}
-	}
-	return []string{"go", "rust"}
-}
-
 // writeRecords writes one closed, uploaded segment to the topic "c".
 func (s *shell) writeRecords(records ...client.Record) {
 	s.t.Helper()
@@ -140,7 +131,7 @@ func textRecord(key, value string, age time.Duration) client.Record {
 }
 
 func TestKeepVersionsExample(t *testing.T) {
-	for _, language := range twinLanguages() {
+	for _, language := range []string{"go", "rust"} {
 		t.Run(language, func(t *testing.T) {
 			s, _ := startExample(t, "keep-versions", language, "cleanup.policy=compact")
 			s.must("policy", "activate", "c", "keep-versions-"+language, "--yes")
@@ -157,7 +148,7 @@ func TestKeepVersionsExample(t *testing.T) {
 
 func TestRedactFieldExample(t *testing.T) {
 	const old, young, redacted = `{"id":1,"email":"ada@example.org"}`, `{"email":"bob@example.org"}`, `{"email":"REDACTED","id":1}`
-	for _, language := range twinLanguages() {
+	for _, language := range []string{"go", "rust"} {
 		t.Run(language, func(t *testing.T) {
 			s, module := startExample(t, "redact-field", language, "cleanup.policy=compact")
 			name := "redact-field-" + language

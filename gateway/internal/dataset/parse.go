@@ -67,7 +67,7 @@ func (b *builder) read(r io.Reader, encoding Encoding, limit int) error {
 			return fmt.Errorf("line %d %w", number, err)
 		}
 		if b.added == limit {
-			return fmt.Errorf("the file has more than %d keys; split it", limit)
+			return fmt.Errorf("the file has more than %d keys, counting duplicates; remove those with sort -u", limit)
 		}
 		b.add(key)
 	}

@@ -29,12 +29,24 @@ func (p *policy) Valid() error {
 
 func (p *policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 	for i, r := range b.Records() {
-		var event struct {
-			Customer string `json:"customer"`
-		}
-		if json.Unmarshal(b.Value(r), &event) == nil && slices.Contains(p.Customers, event.Customer) {
+		if r.Has(tlp.ValueCut) {
+			tlp.Log(tlp.Warn, "an event is too long to read, and is kept")
+		} else if slices.Contains(p.Customers, customer(b.Value(r))) {
 			out.Drop(i, erased)
 		}
 	}
 	return nil
+}
+
+// customer returns the ID that an event has as a string or a number, or "" if it has none.
+func customer(value []byte) string {
+	var fields map[string]json.RawMessage // a struct would also match "Customer"
+	if json.Unmarshal(value, &fields) != nil {
+		return ""
+	}
+	var text string
+	if json.Unmarshal(fields["customer"], &text) == nil {
+		return text
+	}
+	return string(fields["customer"])
 }

@@ -8,4 +8,6 @@ records:
   - {value: '{"customer": "42", "event": "login"}'}
   - {value: not JSON}
   - {key: order-1, value: null}
-expect: {drop: [0, 3]}
+  - {value: '{"customer": 42}'}
+  - {value: '{"customer": "7", "Customer": "42"}'}
+expect: {drop: [0, 3, 6]}
