@@ -111,7 +111,7 @@ func assemble(ctx context.Context, o Options, settings *topicSettings) *Broker {
 	b.host = &host{
 		env: v, guard: b.guard, policies: b.partitionPolicies,
 		registry: control.RegistryOf(offsetRegistry{o.Store, b.offsets}, o.Session, b.guard.remember),
-		openings: make(chan struct{}, o.OpenAtOnce), reopens: token(),
+		openings: make(chan struct{}, o.OpenAtOnce), reopens: token(), rows: rowsAsOf{turn: token()},
 	}
 	b.updates = &catalogUpdater{env: v, guard: b.guard, host: b.host, ops: token()}
 	b.switcher = &switcher{env: v, guard: b.guard, updates: b.updates, configs: b.configs}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -176,15 +175,15 @@ func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt 
 
 // rowsAsOf caches the rows of all partitions, because a disk failure reopens thousands at once.
 type rowsAsOf struct {
-	mu   sync.Mutex
-	read time.Time // when the read began
+	turn chan struct{} // held during the read
+	read time.Time     // when the read began
 	rows map[tiers.PartitionID]control.Partition
 }
 
 // partition returns a row as of some moment after since, or the zero value if it was deleted.
 func (r *rowsAsOf) partition(ctx context.Context, h *host, id tiers.PartitionID, since time.Time) (control.Partition, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.turn <- struct{}{}
+	defer func() { <-r.turn }()
 	if !r.read.After(since) {
 		began := h.o.Now()
 		topics, err := h.o.Store.Topics(ctx)

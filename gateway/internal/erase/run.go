@@ -56,7 +56,7 @@ func (s *Service) Run(ctx context.Context) {
 				delete(started, id)
 			case !started[id] && !preparing:
 				started[id] = true
-				jobs.Go(func() { (&job{Service: s}).run(ctx, id, rounds) })
+				jobs.Go(func() { (&job{Service: s, turn: make(chan struct{}, 1)}).run(ctx, id, rounds) })
 			}
 		}
 		if err == nil && time.Since(tidied) > tidyEvery && s.tidy(ctx, all) == nil {
@@ -119,7 +119,7 @@ type job struct {
 	failingFrom time.Time
 
 	// The findings of the current round.
-	mu               sync.Mutex // guards them and request while partitions are rewritten
+	turn             chan struct{} // guards them and request while partitions are rewritten
 	waiting, blocked []string
 	failed           []string // unexpected errors, which count as blocking after patience
 }
@@ -276,8 +276,8 @@ func (j *job) rewrite(ctx context.Context, t control.Topic) bool {
 
 // record stores the result of rewriting one partition.
 func (j *job) record(ctx context.Context, index int32, result rewritten, err error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j.turn <- struct{}{}
+	defer func() { <-j.turn }()
 	st := &j.request.Status
 	p := &st.Partitions[index]
 	p.Records, st.Records = p.Records+result.Records, st.Records+result.Records
