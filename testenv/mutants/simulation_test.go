@@ -10,16 +10,16 @@ import (
 
 // simulated lists mutants of different areas that the cluster simulation detects by itself.
 var simulated = []string{
-	"CH1-acknowledged-alone",                       // replication
-	"CH3-sent-again-is-written-again",              // idempotent producers
-	"N3-empty-disk-leads",                          // elections
-	"C1-sync-does-not-sync",                        // the local log
-	"fetch-evicted-records-are-out-of-range",       // tiered reads
-	"SEAL-W1-batches-of-one-object-share-offsets",  // the write-ahead log
-	"SEAL-W2-unpublished-commits-are-acknowledged", // the commit log
-	"CMP-K2-tombstones-expire-at-once",             // compaction
-	"ER3-groups-protect-nothing-from-limits",       // retention
-	"G2-an-old-generation-commits",                 // consumer groups
+	"CH1-acknowledged-alone",                      // replication
+	"CH3-sent-again-is-written-again",             // idempotent producers
+	"N3-empty-disk-leads",                         // elections
+	"C1-sync-does-not-sync",                       // the local log
+	"fetch-evicted-records-are-out-of-range",      // tiered reads
+	"SEAL-W1-batches-of-one-object-share-offsets", // the write-ahead log
+	"X3-markers-are-not-sent",                     // transactions
+	"CMP-K2-tombstones-expire-at-once",            // compaction
+	"ER3-groups-protect-nothing-from-limits",      // retention
+	"G2-an-old-generation-commits",                // consumer groups
 }
 
 // TestSimulationKills runs the simulation's covering seeds against each listed mutant, in place of

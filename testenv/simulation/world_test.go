@@ -74,8 +74,9 @@ type violation struct{ error }
 // fail ends the run with a violation, unless it has ended.
 func (w *world) fail(format string, args ...any) {
 	if w.ctx.Err() == nil {
-		w.note("VIOLATION: "+format, args...)
-		w.cancel(violation{fmt.Errorf(format, args...)})
+		err := fmt.Errorf(format, args...)
+		w.note("VIOLATION: %v", err)
+		w.cancel(violation{err})
 	}
 }
 
