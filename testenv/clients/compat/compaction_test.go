@@ -136,7 +136,7 @@ func compactionQuestions() []question {
 		{"an update and a tombstone", send(at+6000, "a", "c-")},
 		{"a record that closes the segment", send(at+60_000, "d")},
 		{"a batch that lost its first and last record", compactedBatch(0, 1)},
-		{"a fetch at a removed record", compactedBatch(2, 1)},
+		{"a fetch at a removed record", compactedBatch(2, 2)},
 		{"a batch with a delete horizon", compactedBatch(6, 2)},
 		{"the earliest offset after compaction", compactedOffset(-2)},
 		{"the timestamp of a removed record", compactedOffset(at + 2000)},

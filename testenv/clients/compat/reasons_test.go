@@ -7,6 +7,7 @@ func reasons() map[string]string {
 		marks        = "Same error. Strandline also returns the log start and end offsets."
 	)
 	return map[string]string{
+		"a fetch at a removed record":                   "Strandline skips a batch that has no record at or after the offset, because some clients would fetch it in a loop.",
 		"a small fetch at an empty batch":               "Strandline skips to the next record, because kafka-python 2.0 fails on a response with only empty batches.",
 		"alter a broker setting":                        "A node is configured by its file, flags and environment.",
 		"create a user without authentication":          "An unauthenticated client could otherwise create credentials for the other listeners. With SASL, `kafka-configs` can create users.",
