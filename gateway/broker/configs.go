@@ -216,6 +216,9 @@ func (s *topicSettings) alter(op string, t control.Topic, ops []ConfigOp, replac
 	if mark, ok := t.Configs[control.Rewritten]; ok {
 		next[control.Rewritten] = mark
 	}
+	if s.inheritsDiskless(t, ops) {
+		next[inheritedDiskless] = "true"
+	}
 	return next, cmp.Or(s.checkRewritable(op, t, next), s.checkRemoteStays(t, next))
 }
 

@@ -141,7 +141,7 @@ func (b *Broker) checkCreate(r CreateTopic, placed []control.Topic) (control.New
 	if err != nil {
 		return control.NewTopic{}, err
 	}
-	b.settings.applyDisklessDefault(configs)
+	b.settings.applyDisklessDefault(configs, b.o.Format.Level())
 	if err := b.switcher.checkObjectFirst("create topic", r.Name); err != nil && diskless(configs) {
 		return control.NewTopic{}, err
 	}

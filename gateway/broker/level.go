@@ -16,15 +16,25 @@ func (t TopicSetting) since(level format.Level) TopicSetting {
 	return t
 }
 
+// addedBelow marks the values of an integer setting that 0.2.0 rejects or misreads.
+func (t TopicSetting) addedBelow(low int64) TopicSetting {
+	t.added = func(value string) bool { return integerOrZero(value) < low }
+	return t
+}
+
 // levelOf returns the format level that the settings in set need.
 func (s *topicSettings) levelOf(set map[string]string) format.Level {
 	level := format.Base
 	if diskless(set) && s.config(set).Keyed { // 0.2.0 would rewrite records that are still in the WAL
 		level = format.RecordPolicies
 	}
-	for name := range set {
-		if t := s.byName[name]; t != nil {
+	for name, value := range set {
+		t := s.byName[name]
+		if t != nil {
 			level = max(level, t.level)
+		}
+		if name == inheritedDiskless || t != nil && t.added != nil && t.added(value) {
+			level = max(level, format.KafkaValues)
 		}
 	}
 	return level

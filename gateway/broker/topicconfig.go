@@ -26,7 +26,8 @@ type TopicSetting struct {
 
 	check func(value string) (string, error) // validates a value and returns its stored form
 	apply func(c *partition.Config, value string)
-	level format.Level // see since
+	level format.Level            // see since
+	added func(value string) bool // whether a value needs format.KafkaValues; may be nil
 }
 
 // Types of settings, ConfigType on the wire (KIP-569).
@@ -71,9 +72,9 @@ func segmentSettings() []TopicSetting {
 		integer("segment.jitter.ms", "log.roll.jitter.ms", TypeLong, "0", 0, math.MaxInt64,
 			"Maximum random time, in milliseconds, that is subtracted from segment.ms, so that partitions do not all roll and upload at once.",
 			func(c *partition.Config, n int64) { c.Local.SegmentJitter = millis(n) }),
-		integer("segment.index.bytes", "log.index.size.max.bytes", TypeInt, "10485760", 12, math.MaxInt32,
+		integer("segment.index.bytes", "log.index.size.max.bytes", TypeInt, "10485760", 4, math.MaxInt32,
 			"Size of an index file at which the active segment is rolled.",
-			func(c *partition.Config, n int64) { c.Local.IndexBytes = n }),
+			func(c *partition.Config, n int64) { c.Local.IndexBytes = max(n, 12) }).addedBelow(12),
 		integer("index.interval.bytes", "log.index.interval.bytes", TypeInt, "4096", 0, math.MaxInt32,
 			"Bytes of records between two entries of the offset index.",
 			func(c *partition.Config, n int64) { c.Local.IndexInterval = n }),
@@ -82,9 +83,9 @@ func segmentSettings() []TopicSetting {
 
 func messageSettings() []TopicSetting {
 	return []TopicSetting{
-		integer("max.message.bytes", "message.max.bytes", TypeInt, "1048588", 1, math.MaxInt32,
+		integer("max.message.bytes", "message.max.bytes", TypeInt, "1048588", 0, math.MaxInt32,
 			"Largest record batch that is accepted, both as it is produced and after compression.type is applied.",
-			func(c *partition.Config, n int64) { c.MaxMessageBytes = n }),
+			func(c *partition.Config, n int64) { c.MaxMessageBytes = max(n, 1) }).addedBelow(1),
 		oneOf("message.timestamp.type", "log.message.timestamp.type", "CreateTime", []string{"CreateTime", "LogAppendTime"},
 			"Whether a record keeps the time that its producer gave it or gets the time of its append.",
 			func(c *partition.Config, v string) { c.LogAppendTime = v == "LogAppendTime" }),
@@ -262,6 +263,9 @@ func (s *topicSettings) check(op, place string, set map[string]string) (map[stri
 // value returns a setting's effective value and its source.
 func (s *topicSettings) value(t *TopicSetting, set map[string]string) (value string, source int8) {
 	if v, ok := set[t.Name]; ok {
+		if t.Name == control.DisklessEnable && set[inheritedDiskless] != "" {
+			return v, SourceStatic
+		}
 		return v, SourceTopic
 	}
 	if v, ok := s.static[t.Name]; ok && !ignoresNodeDefault(t.Name, set) {

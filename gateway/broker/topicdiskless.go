@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -21,6 +22,11 @@ func disklessSettings() []TopicSetting {
 			func(c *partition.Config, n int64) { c.SwitchHoldBytes = n }),
 	}
 }
+
+// inheritedDiskless is a key of Topic.Configs that is not a setting. A topic that is object-first by
+// the node's default stores diskless.enable=true, because it must stay so if the default changes.
+// This mark keeps that value from being reported as the topic's own, which tools would copy or delete.
+const inheritedDiskless = "strandline.diskless.inherited"
 
 func diskless(set map[string]string) bool { return set[control.DisklessEnable] == "true" }
 
@@ -42,12 +48,24 @@ func (s *topicSettings) checkDiskless(set map[string]string) error {
 }
 
 // applyDisklessDefault makes a new topic object-first if that is the node's default and the topic
-// qualifies.
-func (s *topicSettings) applyDisklessDefault(set map[string]string) {
+// qualifies. Creating such a topic must not raise the format level.
+func (s *topicSettings) applyDisklessDefault(set map[string]string, level format.Level) {
 	_, explicit := set[control.DisklessEnable]
 	if !explicit && diskless(s.static) && s.checkDiskless(set) == nil && !s.config(set).Keyed {
 		set[control.DisklessEnable] = "true"
+		if level >= format.KafkaValues {
+			set[inheritedDiskless] = "true"
+		}
 	}
+}
+
+// inheritsDiskless reports whether an object-first topic has no diskless.enable of its own after ops.
+func (s *topicSettings) inheritsDiskless(t control.Topic, ops []ConfigOp) bool {
+	inherited := t.Configs[inheritedDiskless] != ""
+	if i := slices.IndexFunc(ops, func(o ConfigOp) bool { return o.Name == control.DisklessEnable }); i >= 0 {
+		return ops[i].Op == OpDelete && diskless(t.Configs) && (inherited || diskless(s.static))
+	}
+	return inherited
 }
 
 // alterDiskless completes next, the result of ops, for a topic that is or becomes object-first.
@@ -57,15 +75,16 @@ func (s *topicSettings) alterDiskless(t control.Topic, ops []ConfigOp, next map[
 	}
 	value, _ := s.byName[control.DisklessEnable].check(cmp.Or(next[control.DisklessEnable], "false"))
 	switch {
-	case diskless(t.Configs) && !names(control.DisklessEnable): // AlterConfigs replaces all settings
-		next[control.DisklessEnable] = "true"
+	case diskless(t.Configs) && !names(control.DisklessEnable), s.inheritsDiskless(t, ops):
+		next[control.DisklessEnable] = "true" // also if AlterConfigs replaces all settings
 	case diskless(t.Configs) && value == "false":
 		return tiers.E(tiers.InvalidConfig, "alter configs", t.Name, "an object-first topic cannot be switched back to classic: copy its records to a new topic instead")
 	case !diskless(t.Configs) && value == "true":
 		if !names(enableRemote) {
 			delete(next, enableRemote) // the switch turns remote storage on
 		}
-		if policy := s.static[cleanupPolicy]; next[cleanupPolicy] == "" && policy != "" {
+		_, own := next[cleanupPolicy]
+		if policy, ok := s.static[cleanupPolicy]; ok && !own {
 			next[cleanupPolicy] = policy // a topic that is compacted by default must not start to expire
 		}
 	}

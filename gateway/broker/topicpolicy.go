@@ -133,6 +133,7 @@ func SetOf(t control.Topic) map[string]string {
 	delete(set, previousPolicy)
 	delete(set, previousCompaction)
 	delete(set, control.Rewritten)
+	delete(set, inheritedDiskless)
 	return set
 }
 

@@ -22,9 +22,9 @@ func retentionSettings() []TopicSetting {
 		integer("retention.ms", "log.retention.ms", TypeLong, week, -1, math.MaxInt64,
 			"How long records are kept, in milliseconds from the newest timestamp in their segment. -1: no limit. A timestamp in the future causes a warning and keeps its remote segment and all later ones from expiring; without remote storage, the time of the last append is used instead. A segment without timestamps ages from its upload or last append.",
 			func(c *partition.Config, n int64) { c.Retention.Total.Age = age(n) }),
-		integer("retention.bytes", "log.retention.bytes", TypeLong, "-1", -1, math.MaxInt64,
-			"Size to which retention reduces a partition, counting each record once across tiers. The oldest segments are deleted as long as at least this much remains. -1: no limit.",
-			func(c *partition.Config, n int64) { c.Retention.Total.Bytes = n }),
+		integer("retention.bytes", "log.retention.bytes", TypeLong, "-1", math.MinInt64, math.MaxInt64,
+			"Size to which retention reduces a partition, counting each record once across tiers. The oldest segments are deleted as long as at least this much remains. Negative: no limit.",
+			func(c *partition.Config, n int64) { c.Retention.Total.Bytes = max(n, -1) }).addedBelow(-1),
 		integer("local.retention.ms", "log.local.retention.ms", TypeLong, "-2", sameAsTotal, math.MaxInt64,
 			"How long uploaded segments also stay on local disk, in milliseconds from their newest timestamp, or from the last append if that timestamp is missing or in the future. -2: same as retention.ms. -1: no limit.",
 			func(c *partition.Config, n int64) { c.Retention.Local.Age = age(n) }),
@@ -46,8 +46,9 @@ const (
 // cleanup returns the setting cleanup.policy.
 func cleanup() TopicSetting {
 	t := TopicSetting{
-		Name: cleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention, Valid: "delete, compact, or both with a comma between them",
-		Doc:   "What happens to old records. delete applies retention.*. compact keeps the latest record of each key, on local disk and in the bucket, and requires every record to have a key.",
+		Name: cleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention, Valid: "delete, compact, both with a comma between them, or empty",
+		Doc:   "What happens to old records. delete applies retention.*. compact keeps the latest record of each key, on local disk and in the bucket, and requires every record to have a key. An empty value keeps everything.",
+		added: func(value string) bool { return value == "" },
 		apply: func(c *partition.Config, value string) { c.Keyed = slices.Contains(words(value), byKey) },
 	}
 	t.check = func(value string) (string, error) {
@@ -62,9 +63,6 @@ func cleanup() TopicSetting {
 			if !slices.Contains(out, w) {
 				out = append(out, w)
 			}
-		}
-		if len(out) == 0 {
-			return "", invalidValue("use delete, compact or both; to keep everything, set retention.ms=-1")
 		}
 		return strings.Join(out, ","), nil
 	}
@@ -138,7 +136,7 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 			break // Kafka also ignores local.* when nothing is uploaded
 		}
 		total, local := number("retention."+unit), number("local.retention."+unit)
-		if total != -1 && s.deletes(set) && local != sameAsTotal && (local == -1 || local > total) {
+		if total >= 0 && s.deletes(set) && local != sameAsTotal && (local == -1 || local > total) {
 			return invalidValue(fmt.Sprintf("local.retention.%s=%d exceeds retention.%s=%d: lower the local limit, or set it to -2 to use the same value",
 				unit, local, unit, total))
 		}

@@ -97,7 +97,9 @@ func integer(name, broker string, kind int8, otherwise string, low, high int64, 
 		Name: name, Broker: broker, Type: kind, Default: otherwise, Doc: doc,
 		Valid: fmt.Sprintf("%d to %d", low, high),
 	}
-	if high == math.MaxInt64 {
+	if low == math.MinInt64 {
+		t.Valid = "any whole number"
+	} else if high == math.MaxInt64 {
 		t.Valid = fmt.Sprintf("at least %d", low)
 	}
 	t.check = func(value string) (string, error) {
@@ -141,7 +143,7 @@ func oneOf(name, broker, otherwise string, words []string, doc string, apply fun
 	t := TopicSetting{Name: name, Broker: broker, Type: TypeString, Default: otherwise, Doc: doc, Valid: strings.Join(words, ", "), apply: apply}
 	t.check = func(value string) (string, error) {
 		for _, w := range words {
-			if w == value {
+			if w == strings.TrimSpace(value) {
 				return w, nil
 			}
 		}
@@ -154,7 +156,7 @@ func oneOf(name, broker, otherwise string, words []string, doc string, apply fun
 func fixed(name, broker string, kind int8, only, why, doc string) TopicSetting {
 	t := TopicSetting{Name: name, Broker: broker, Type: kind, Default: only, Doc: doc, Valid: only}
 	t.check = func(value string) (string, error) {
-		if strings.TrimSpace(value) == only {
+		if strings.EqualFold(strings.TrimSpace(value), only) {
 			return only, nil
 		}
 		return "", invalidValue("only " + only + " is accepted: " + why)

@@ -14,7 +14,7 @@ import (
 //
 //   - v3: name and version of the client software, INVALID_REQUEST if they are malformed; flexible,
 //     except for the response header
-//   - v4: features may be supported from version 0 (KIP-1022); the only one is transaction.version
+//   - v4: features may be supported from version 0 (KIP-1022); see announceFeature
 //   - v5: the cluster and node that the client expects (KIP-1242): REBOOTSTRAP_REQUIRED (129) if
 //     either differs, INVALID_REQUEST if only one is given
 //
@@ -39,10 +39,27 @@ func (s *Server) apiVersions(c *call) response {
 		resp.ApiKeys = append(resp.ApiKeys, versionsOf(a))
 	}
 	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
+	announceFeature(resp, "metadata.version", oldestMetadataVersion, metadataVersion)
 	if s.transactions != nil {
 		announceTransactions(resp)
 	}
 	return response{resp: resp}
+}
+
+// Strandline has no KRaft metadata, but tools derive a broker's release, and from it the requests
+// that they may send, from the feature metadata.version. These are the levels of Kafka 4.4.
+const (
+	oldestMetadataVersion = 7  // 3.3-IV3
+	metadataVersion       = 33 // 4.4-IV2
+)
+
+// announceFeature adds a feature that is finalized at its highest level (KIP-584).
+func announceFeature(resp *kmsg.ApiVersionsResponse, name string, oldest, level int16) {
+	resp.SupportedFeatures = append(resp.SupportedFeatures,
+		kmsg.ApiVersionsResponseSupportedFeature{Name: name, MinVersion: oldest, MaxVersion: level})
+	resp.FinalizedFeatures = append(resp.FinalizedFeatures,
+		kmsg.ApiVersionsResponseFinalizedFeature{Name: name, MinVersionLevel: level, MaxVersionLevel: level})
+	resp.FinalizedFeaturesEpoch = 1
 }
 
 // checkGreeting validates the client's software name and version, and the node that it expects.

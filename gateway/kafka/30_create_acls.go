@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 )
 
 // CreateAcls: v1-3. The valid ACLs of a request are stored together, and are in the bucket before
@@ -18,22 +19,21 @@ func (s *Server) createACLs(c *call) response {
 	resp := kmsg.NewPtrCreateACLsResponse()
 	resp.Version, resp.Results = req.Version, make([]kmsg.CreateACLsResponseResult, len(req.Creations))
 	code, msg := c.authorizeACLs()
+	ctx, cancel := context.WithTimeout(c.ctx, maxAdminTimeout)
+	defer cancel()
 	var valid []access.ACL
 	for i, creation := range req.Creations {
 		r := &resp.Results[i]
-		switch err := aclOf(creation).Check(); {
-		case code != codeNone:
+		if code != codeNone {
 			r.ErrorCode, r.ErrorMessage = code, msg
-		case err != nil:
+		} else if err := s.admitACL(ctx, aclOf(creation)); err != nil {
 			r.ErrorCode, r.ErrorMessage = codeOf(err), detail(err)
-		default:
+		} else {
 			valid = append(valid, aclOf(creation))
 		}
 	}
 	var err error
 	if len(valid) > 0 {
-		ctx, cancel := context.WithTimeout(c.ctx, maxAdminTimeout)
-		defer cancel()
 		err = s.authorizer.CreateACLs(ctx, valid...)
 	}
 	for i, creation := range req.Creations {
@@ -45,6 +45,14 @@ func (s *Server) createACLs(c *call) response {
 		c.auditACL(aclOf(creation), r.ErrorCode)
 	}
 	return response{resp: resp, code: code}
+}
+
+// admitACL validates an ACL. A CIDR block raises the format level, because 0.2.0 would ignore it.
+func (s *Server) admitACL(ctx context.Context, a access.ACL) error {
+	if err := a.Check(); err != nil || !a.HasSubnet() {
+		return err
+	}
+	return s.dir.RequireLevel(ctx, format.KafkaValues)
 }
 
 func aclOf(c kmsg.CreateACLsRequestCreation) access.ACL {

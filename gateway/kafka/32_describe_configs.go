@@ -3,6 +3,7 @@ package kafka
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -73,6 +74,9 @@ const (
 )
 
 func describeConfig(req *kmsg.DescribeConfigsRequest, kind kmsg.ConfigResourceType, e broker.ConfigEntry) kmsg.DescribeConfigsResponseResourceConfig {
+	if e.Type == broker.TypeDouble && !strings.ContainsAny(e.Value, ".e") {
+		e.Value += ".0" // as Java prints it
+	}
 	c := kmsg.NewDescribeConfigsResponseResourceConfig()
 	c.Name, c.Value, c.ReadOnly, c.IsSensitive = e.Name, shown(e.Value, e.Sensitive), e.ReadOnly, e.Sensitive
 	c.Source, c.ConfigType = kmsg.ConfigSource(e.Source), kmsg.ConfigType(e.Type)

@@ -50,3 +50,17 @@ func TestApiVersionsChecksWhereTheClientIs(t *testing.T) {
 		}
 	}
 }
+
+func TestApiVersionsReportsTheMetadataVersion(t *testing.T) {
+	r := newRig(t, Limits{})
+	defer r.stop()
+	c := r.pipe()
+	defer c.nc.Close()
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, "a", "1"
+	resp := roundTrip[*kmsg.ApiVersionsResponse](c, req)
+	if f := resp.FinalizedFeatures; resp.FinalizedFeaturesEpoch < 0 || len(f) == 0 ||
+		f[0].Name != "metadata.version" || f[0].MaxVersionLevel != 33 {
+		t.Errorf("finalized in epoch %d: %+v", resp.FinalizedFeaturesEpoch, f)
+	}
+}

@@ -375,3 +375,18 @@ func TestAuditLimitsOnlyRejections(t *testing.T) {
 		t.Errorf("audit log: %s", got)
 	}
 }
+
+func TestSubnetACLNeedsItsFormatLevel(t *testing.T) {
+	r := newRig(t, Limits{})
+	defer r.stop()
+	r.enforce(allowAll()...)
+	c := r.pipe()
+	defer c.nc.Close()
+	req := aclSample(30).(*kmsg.CreateACLsRequest)
+	req.Creations[1] = req.Creations[0]
+	req.Creations[1].Host = "10.0.0.0/8"
+	got := roundTrip[*kmsg.CreateACLsResponse](c, req).Results
+	if got[0].ErrorCode != codeNone || got[1].ErrorCode == codeNone {
+		t.Errorf("while the level is held back: %+v", got)
+	}
+}

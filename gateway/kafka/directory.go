@@ -5,6 +5,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -27,6 +28,7 @@ type directory interface {
 	TopicConfigs(topic string) ([]broker.ConfigEntry, error)
 	NodeConfigs() []broker.ConfigEntry
 	LogDir() broker.LogDir
+	RequireLevel(ctx context.Context, level format.Level) error
 	ProducerID(ctx context.Context) (int64, error)
 	Nodes() []control.NodeInfo
 	Follow(ctx context.Context, r replica.Request) []replica.Answer
@@ -87,6 +89,10 @@ func (d nodeDirectory) Topic(name string) (control.Topic, bool) { return d.Catal
 
 func (d nodeDirectory) TopicByID(id tiers.TopicID) (control.Topic, bool) {
 	return d.Catalog().TopicByID(id)
+}
+
+func (d nodeDirectory) RequireLevel(ctx context.Context, level format.Level) error {
+	return d.Format().Require(ctx, level)
 }
 
 func (d nodeDirectory) Topics() []control.Topic { return d.Catalog().Topics() }

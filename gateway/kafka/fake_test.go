@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
@@ -480,6 +481,8 @@ func (n *fakeNode) ChangeConfigs(_ context.Context, topic string, ops []broker.C
 	n.altered, n.replaced = ops, replace
 	return nil, nil
 }
+
+func (*fakeNode) RequireLevel(context.Context, format.Level) error { return format.ErrHeldBack }
 
 func (n *fakeNode) TopicConfigs(topic string) ([]broker.ConfigEntry, error) {
 	if _, ok := n.Topic(topic); !ok {

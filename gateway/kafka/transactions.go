@@ -167,8 +167,5 @@ func markAbortable(version int16, writes []write) {
 // announceTransactions makes clients use the protocol of KIP-890. No transaction begins before every
 // node supports the format level, and with it this protocol.
 func announceTransactions(resp *kmsg.ApiVersionsResponse) {
-	const name = "transaction.version"
-	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MinVersion: 1, MaxVersion: 2}}
-	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: name, MinVersionLevel: 2, MaxVersionLevel: 2}}
-	resp.FinalizedFeaturesEpoch = 1
+	announceFeature(resp, "transaction.version", 1, 2)
 }

@@ -192,3 +192,32 @@ func FuzzDecodeACLs(f *testing.F) {
 		}
 	})
 }
+
+func TestDenyFromSubnet(t *testing.T) {
+	for _, c := range []struct {
+		block, caller string
+		denied        bool
+	}{
+		{"127.0.0.0/8", "127.0.0.1", true},
+		{"127.0.0.0/8", "::ffff:127.255.255.255", true},
+		{"127.0.0.0/8", "128.0.0.0", false},
+		{"10.1.2.3/16", "10.1.0.0", true},
+		{"::ffff:10.0.0.0/104", "10.9.9.9", true},
+		{"0.0.0.0/0", "::1", false},
+		{"fe80::/10", "fe80::1%eth0", true},
+		{"2001:db8::/32", "2001:db9::", false},
+	} {
+		a, deny := open(t, model.New(model.Options{}), 1), topicACL(Deny, Read, "orders")
+		deny.Host = c.block
+		must(t, a.CreateACLs(t.Context(), topicACL(Allow, Read, "orders"), deny))
+		if a.Allowed(Caller{Principal: "User:ana", Host: c.caller}, Read, Topic, "orders") == c.denied {
+			t.Errorf("%s from %s: want denied=%v", c.block, c.caller, c.denied)
+		}
+	}
+	for _, host := range []string{"", "127.0.0.0/33", "::/129", "127.0.0.0/", "localhost/8", "::ffff:10.0.0.0/8"} {
+		acl := topicACL(Deny, Read, "orders")
+		if acl.Host = host; acl.Check() == nil {
+			t.Errorf("the host %q is accepted", host)
+		}
+	}
+}

@@ -107,6 +107,10 @@ func (a ACL) Check() error {
 		cause = "the cluster resource must be named " + ClusterName
 	case !strings.Contains(a.Principal, ":"):
 		cause = "the principal must have the form User:NAME"
+	case a.Host == "":
+		cause = "the host is empty: use * for every host"
+	case a.HasSubnet() && !subnet(a.Host).IsValid():
+		cause = "the host is not a valid CIDR block, such as 10.0.0.0/8 or 2001:db8::/32"
 	case slices.ContainsFunc([]string{a.Name, a.Principal, a.Host}, func(s string) bool { return len(s) > maxString || !utf8.ValidString(s) }):
 		cause = "name, principal and host must be UTF-8 and shorter than 32 KiB"
 	default:
@@ -119,7 +123,7 @@ func (a ACL) Check() error {
 // Only Allow implies other operations.
 func (a ACL) appliesTo(c Caller, op Operation) bool {
 	switch {
-	case a.Principal != c.Principal && a.Principal != "User:*", a.Host != wildcard && !sameHost(a.Host, c.Host):
+	case a.Principal != c.Principal && a.Principal != "User:*", a.Host != wildcard && !coversHost(a.Host, c.Host):
 		return false
 	case a.Operation == op || a.Operation == All:
 		return true
@@ -129,11 +133,32 @@ func (a ACL) appliesTo(c Caller, op Operation) bool {
 	return a.Permission == Allow && op == DescribeConfigs && a.Operation == AlterConfigs
 }
 
-// sameHost compares addresses by value, because Java and Go format IPv6 differently.
-func sameHost(a, b string) bool {
-	x, errX := netip.ParseAddr(a)
-	y, errY := netip.ParseAddr(b)
-	return errX == nil && errY == nil && x.Unmap().WithZone("") == y.Unmap().WithZone("")
+// HasSubnet reports whether the host is meant as a CIDR block.
+func (a ACL) HasSubnet() bool { return strings.Contains(a.Host, "/") }
+
+// subnet parses a CIDR block, or returns an invalid prefix. An IPv4-mapped block becomes the IPv4
+// block, because callers' addresses are unmapped too.
+func subnet(host string) netip.Prefix {
+	p, _ := netip.ParsePrefix(host)
+	if p.Addr().Is4In6() {
+		return netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
+	}
+	return p
+}
+
+// coversHost reports whether an ACL's address or CIDR block includes the caller's address. It
+// compares by value, because Java and Go format IPv6 differently.
+func coversHost(pattern, caller string) bool {
+	addr, err := netip.ParseAddr(caller)
+	if err != nil {
+		return false
+	}
+	addr = addr.Unmap().WithZone("")
+	if strings.Contains(pattern, "/") {
+		return subnet(pattern).Contains(addr)
+	}
+	only, err := netip.ParseAddr(pattern)
+	return err == nil && only.Unmap().WithZone("") == addr
 }
 
 // Filter selects ACLs. A nil string matches every value.

@@ -29,6 +29,9 @@ const (
 	NearbyReads Level = 2
 	// Transactions allows transactional producers.
 	Transactions Level = 2
+	// KafkaValues allows ACLs for CIDR blocks, the values of topic settings that Kafka accepts and
+	// 0.2.0 does not, and the mark of an inherited diskless.enable.
+	KafkaValues Level = 2
 
 	// Newest is the highest level that this release supports.
 	Newest = SnapshotParts
