@@ -105,6 +105,7 @@ var arrows = map[string]string{
 	"gateway/internal/console":    "",
 	"gateway/kafka":               "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
 	"gateway/admin":               "gateway/internal/transactions gateway/internal/txnstate gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/internal/dataset gateway/internal/erase gateway/human gateway/internal/format",
+	"gateway/gatewaytest":         "gateway gateway/admin/client",
 	"gateway/admin/client":        "gateway/human",
 	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 
