@@ -104,7 +104,12 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.onStop("leave the cluster", n.member.Leave)
+	n.onStop("leave the cluster", func(ctx context.Context) error {
+		if n.closedCleanly && n.serving.Load() {
+			n.member.LogsClosed()
+		}
+		return n.member.Leave(ctx)
+	})
 	n.session, n.claimAt = n.member.Session(), n.d.Now()
 	n.useFormatGate(n.member.Format())
 	n.d.Registry.MustRegister(n.member.Metrics())

@@ -77,7 +77,8 @@ func (h *host) resignLoop(ctx context.Context) {
 		rules := map[tiers.PartitionID]cluster.Rule{}
 		for _, e := range h.catalog.Load().entries {
 			for i, p := range e.topic.Partitions {
-				if st := e.slots[i].state.Load(); st.offline && !st.remote && p.Leader == h.o.Node.ID && len(p.InSync) > 1 {
+				st, shared := e.slots[i].state.Load(), len(p.InSync)+len(p.Placement.Eligible) > 1
+				if st.offline && !st.remote && p.Leader == h.o.Node.ID && shared {
 					rules[e.slots[i].identity.ID] = cluster.Resign(p.Epoch)
 				}
 			}

@@ -32,7 +32,7 @@ func (h *host) newSlot(t control.Topic, p control.Partition, c partition.Config)
 		config:   c,
 		diskLost: p.Placement.DiskLost && p.Leader == h.o.Node.ID,
 	}
-	if p.Placement.Rebuilt {
+	if s.identity.Eligible = p.Placement.Eligible; p.Placement.Rebuilt {
 		s.identity.Leader = noLeader
 	}
 	s.life, s.stop = context.WithCancel(h.life)
@@ -203,7 +203,7 @@ func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opene
 }
 
 func (h *host) deps(id partition.Identity) partition.Deps {
-	return partition.Deps{
+	d := partition.Deps{
 		FS:          h.o.FS,
 		Dir:         PartitionDir(h.o.DataDir, id.ID),
 		Disk:        h.o.Disk,
@@ -224,6 +224,10 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Log:         h.o.Log.Named("partition").With("partition", id.Name.String()),
 		Metrics:     h.o.Metrics,
 	}
+	if m := h.o.Cluster; m != nil {
+		d.SetElectable = m.SetElectable
+	}
+	return d
 }
 
 // closeSlots closes many partitions at once, a bounded number at a time.

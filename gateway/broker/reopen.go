@@ -144,7 +144,7 @@ func (s *slot) await(acceptLoss bool) <-chan error {
 // stored log start above had applies only once it is in the bucket, because objects below it are
 // deleted.
 func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt time.Time, had tiers.Offset) (tiers.Offset, error) {
-	p, err := h.rows.partition(ctx, h, id.ID, closedAt)
+	p, err := h.rows.partition(ctx, h, id.ID, id.Epoch, closedAt)
 	if p.Gen == id.Gen && p.Epoch == id.Epoch {
 		id.InSync = p.InSync
 	} else if err == nil && h.o.Cluster != nil {
@@ -180,11 +180,14 @@ type rowsAsOf struct {
 	rows map[tiers.PartitionID]control.Partition
 }
 
-// partition returns a row as of some moment after since, or the zero value if it was deleted.
-func (r *rowsAsOf) partition(ctx context.Context, h *host, id tiers.PartitionID, since time.Time) (control.Partition, error) {
+// partition returns a row as of some moment after since and after the start of a leader epoch, or the
+// zero value if it was deleted.
+func (r *rowsAsOf) partition(
+	ctx context.Context, h *host, id tiers.PartitionID, epoch tiers.LeaderEpoch, since time.Time,
+) (control.Partition, error) {
 	r.turn <- struct{}{}
 	defer func() { <-r.turn }()
-	if !r.read.After(since) {
+	if !r.read.After(since) || r.rows[id].Epoch < epoch {
 		began := h.o.Now()
 		topics, err := h.o.Store.Topics(ctx)
 		if err != nil {

@@ -26,11 +26,13 @@ func (b *Broker) WithdrawIncomplete(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// sharedISRs returns the partitions that rely on replicas, and have this node and another in sync.
+// sharedISRs returns the partitions that rely on replicas, and can elect this node and another.
 func (h *host) sharedISRs() (slots []*slot) {
 	for _, e := range h.catalog.Load().entries {
 		for i, p := range e.topic.Partitions {
-			if len(p.InSync) > 1 && slices.Contains(p.InSync, h.o.Node.ID) && p.Seal.Phase != seal.Phase2 {
+			self, eligible := h.o.Node.ID, p.Placement.Eligible
+			electable := slices.Contains(p.InSync, self) || slices.Contains(eligible, self)
+			if electable && len(p.InSync)+len(eligible) > 1 && p.Seal.Phase != seal.Phase2 {
 				slots = append(slots, e.slots[i])
 			}
 		}

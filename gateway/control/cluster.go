@@ -55,18 +55,22 @@ type Placement struct {
 	// Rebuilt means that the leader and the in-sync replicas were restored from the bucket, which may
 	// have missed elections. The partition is offline until the replicas' logs have been compared.
 	Rebuilt bool `json:"rebuilt,omitempty"`
+	// Eligible lists the replicas that are out of sync but have every committed record (KIP-966). It
+	// changes only with the leader epoch.
+	Eligible []tiers.NodeID `json:"eligible,omitempty"`
 }
 
 // Leaderless reports whether Partition.Leader must not serve, even if it is online.
 func (p Placement) Leaderless() bool { return p.DiskLost || p.Rebuilt }
 
 // IsZero reports whether p holds no state.
-func (p Placement) IsZero() bool { return len(p.Target) == 0 && !p.Leaderless() }
+func (p Placement) IsZero() bool { return len(p.Target)+len(p.Eligible) == 0 && !p.Leaderless() }
 
 // SameLeadership reports whether p and q have the same leader, leader epoch, replicas, in-sync
 // replicas and placement.
 func (p Partition) SameLeadership(q Partition) bool {
 	return p.Leader == q.Leader && p.Epoch == q.Epoch && slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.InSync, q.InSync) &&
+		slices.Equal(p.Placement.Eligible, q.Placement.Eligible) &&
 		slices.Equal(p.Placement.Target, q.Placement.Target) && p.Placement.DiskLost == q.Placement.DiskLost && p.Placement.Rebuilt == q.Placement.Rebuilt
 }
 

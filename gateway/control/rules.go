@@ -345,7 +345,7 @@ func (t *Topic) Elect(e Election) error {
 	if slices.ContainsFunc(p.InSync, gone) {
 		p.InSync = slices.DeleteFunc(slices.Clone(p.InSync), gone)
 	}
-	p.Leader = e.Leader
+	p.Leader, p.Placement.Eligible = e.Leader, nil
 	p.Epoch++
 	return nil
 }

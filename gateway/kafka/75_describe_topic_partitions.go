@@ -20,8 +20,7 @@ const maxDescribed = 2000
 // The response lists the requested topics, or all topics if none is named, sorted by name. A full
 // response includes the cursor for the next page. A cursor with a topic that was not requested, or
 // with a negative partition, fails every topic with INVALID_REQUEST. Topics are never auto-created.
-// The lists of eligible leader replicas are always empty, and never null, which would crash Java
-// clients.
+// The lists of eligible leader replicas are never null, which would crash Java clients.
 func (s *Server) describeTopicPartitions(c *call) response {
 	if s.stale() {
 		return response{hangUp: true, code: codeNotLeader}
@@ -37,7 +36,7 @@ func (s *Server) describeTopicPartitions(c *call) response {
 	topics, ok := s.described(c, req, from)
 	if !ok {
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, describedTopic(unknownTopic(new(t.Topic), tiers.TopicID{}, codeInvalidRequest)))
+			resp.Topics = append(resp.Topics, s.describedTopic(unknownTopic(new(t.Topic), tiers.TopicID{}, codeInvalidRequest)))
 		}
 		return response{resp: resp, code: codeInvalidRequest}
 	}
@@ -53,7 +52,7 @@ func (s *Server) describeTopicPartitions(c *call) response {
 		}
 		rt, next := s.describePage(c, t, nodes, first, budget)
 		code = firstError(code, rt.ErrorCode)
-		resp.Topics = append(resp.Topics, describedTopic(rt))
+		resp.Topics = append(resp.Topics, s.describedTopic(rt))
 		if next > 0 {
 			resp.NextCursor = cursorAt(t.Name, next)
 			break
@@ -116,7 +115,8 @@ func cursorAt(topic string, partition int) *kmsg.DescribeTopicPartitionsResponse
 
 // describedTopic converts a topic from its Metadata form. In this API, a partition without a leader
 // is not an error.
-func describedTopic(t kmsg.MetadataResponseTopic) kmsg.DescribeTopicPartitionsResponseTopic {
+func (s *Server) describedTopic(t kmsg.MetadataResponseTopic) kmsg.DescribeTopicPartitionsResponseTopic {
+	stored, _ := s.dir.Topic(orEmpty(t.Topic))
 	out := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	out.ErrorCode, out.Topic, out.TopicID, out.IsInternal, out.AuthorizedOperations = t.ErrorCode, t.Topic, t.TopicID, t.IsInternal, t.AuthorizedOperations
 	out.Partitions = make([]kmsg.DescribeTopicPartitionsResponseTopicPartition, 0, len(t.Partitions))
@@ -125,6 +125,9 @@ func describedTopic(t kmsg.MetadataResponseTopic) kmsg.DescribeTopicPartitionsRe
 		op.Partition, op.LeaderID, op.LeaderEpoch = p.Partition, p.Leader, p.LeaderEpoch
 		op.Replicas, op.ISR, op.OfflineReplicas = p.Replicas, p.ISR, p.OfflineReplicas
 		op.EligibleLeaderReplicas, op.LastKnownELR = []int32{}, []int32{}
+		if stored.ID == t.TopicID && int(p.Partition) < len(stored.Partitions) {
+			op.EligibleLeaderReplicas = numbers(stored.Partitions[p.Partition].Placement.Eligible)
+		}
 		out.Partitions = append(out.Partitions, op)
 	}
 	return out

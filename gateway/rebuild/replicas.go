@@ -9,6 +9,7 @@ func (r *run) assignReplicas(p *control.Partition) {
 	if len(p.Replicas) > 0 {
 		p.Epoch += control.EpochGap // a cluster's elections do not wait for the bucket
 	}
+	p.Placement.Eligible = nil // they may have missed records since
 	switch {
 	case !r.opts.KeepReplicas || len(p.Replicas) == 0:
 		p.Leader, p.Replicas, p.InSync, p.Placement = r.opts.Node, nil, nil, control.Placement{}

@@ -33,7 +33,7 @@
 // # In-sync replicas
 //
 // The high watermark is the lowest log end offset among the in-sync replicas and the replicas that
-// are joining them. A replica that lags for cluster.replica_lag is out of sync. A follower becomes
+// are joining them or eligible (KIP-966). A replica that lags for cluster.replica_lag is out of sync. A follower becomes
 // in sync once it reaches the high watermark and the start of the current leader epoch. Fetches
 // from before a follower's restart cannot make it in sync (KIP-903), and only the newest connection
 // of a node may fetch as a replica.

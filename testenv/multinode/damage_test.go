@@ -89,11 +89,23 @@ func TestLeaderWithACorruptSegmentIsRepairedByAFollower(t *testing.T) {
 	r.expect("events", values("v", 0, 2))
 }
 
+func TestEligibleReplicaRestoresTheLastInSyncOne(t *testing.T) {
+	t.Parallel()
+	r := twoBatches(t, 1, 2)
+	r.await("events", healthy)
+	r.stop(2, 1)
+	r.shorten(shortenings["short"])
+	r.start(1, 2)
+	r.produce("events", values("v", 2, 3))
+	r.expect("events", values("v", 0, 3))
+}
+
 func TestLastInSyncReplicaLosesItsLogEnd(t *testing.T) {
 	t.Parallel()
 	for name, replicas := range map[string][]int32{"short": {1, 2}, "torn": {1}} {
 		t.Run(name, func(t *testing.T) {
 			r := twoBatches(t, replicas...)
+			r.must(r.admin(1).AlterConfigs(r.ctx(), "events", map[string]*string{"min.insync.replicas": new("1")}))
 			r.stop(2, 1)
 			r.shorten(shortenings[name])
 			r.start(1, 2)

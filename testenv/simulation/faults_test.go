@@ -29,6 +29,7 @@ const (
 	dropsDisk
 	dropsDatabase // at most one such fault is in an episode
 	movesReplicas
+	needsEligible // a classic partition is spared only if it keeps eligible replicas
 )
 
 var faults = []*fault{
@@ -55,7 +56,7 @@ var faults = []*fault{
 	{"database slow", raise(func(w *world) *atomic.Int32 { return &w.databaseSlow }), nil, clusterWide},
 
 	{"power failure of all nodes", everywhere(powerFailure), nil, clusterWide | dropsCache},
-	{"all stop and the last stays down", fullStop, unless(gapLastInSyncReplicaIsAwaited, inBucket, redundant), 0},
+	{"all stop and the last stays down", fullStop, redundant, needsEligible},
 	{"database loss", loseDatabase(true), nil, clusterWide | dropsDatabase},
 	{"loss of the database and all disks", loseDatabase(false), nil, clusterWide | dropsDatabase | dropsDisk},
 }

@@ -8,8 +8,4 @@ const (
 
 	// Without the database, the nodes stop serving within a lease, even if they can reach each other.
 	gapDatabaseOutageStopsService = true
-
-	// After all nodes have stopped, a classic partition waits for its last in-sync replica, even if
-	// the two other nodes are back and hold every acknowledged record.
-	gapLastInSyncReplicaIsAwaited = true
 )

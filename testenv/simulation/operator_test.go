@@ -129,11 +129,20 @@ func (w *world) recover(e episode) {
 	w.note("recovered")
 }
 
+// keepsEligible reports whether a second replica always has the acknowledged records of p.
+func (w *world) keepsEligible(p *partition) bool {
+	t, _ := w.row(p)
+	return !w.upgraded && t.Configs["min.insync.replicas"] == "2"
+}
+
 // operate follows the runbooks for a partition. It returns nil if the partition needs nothing more.
 func (w *world) operate(e episode, p *partition) error {
 	_, row := w.row(p)
 	// With replicas, it takes more than one lost disk to need an operator.
 	excused := e.has(dropsDisk) && (!e.single() || e.has(clusterWide) || !p.topic.replicated())
+	if e.single() && !e.has(dropsDatabase) && p.topic != e.switches && w.keepsEligible(p) {
+		excused = false // an eligible replica takes over from a lone leader
+	}
 	switch {
 	case row.Placement.DiskLost && excused && row.Seal.Phase == seal.Pending:
 		_, err := w.admin().Switch(w.ctx, p.topic.name, admin.Switch{Action: admin.SwitchAbort})

@@ -111,6 +111,9 @@ func (w *world) play(e episode) {
 func (w *world) strike(e episode, s strike) {
 	var spared []*partition
 	for _, p := range w.partitions {
+		if _, row := w.row(p); s.traits&needsEligible != 0 && !inBucket(row) && !w.keepsEligible(p) {
+			continue
+		}
 		// A switch may wait for an offline replica or for the bucket.
 		if _, row := w.row(p); s.spares != nil && s.spares(row) && p.topic != e.switches && e.single() {
 			spared = append(spared, p)

@@ -103,6 +103,7 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 		if err := s.onWritten(); err != nil {
 			return err
 		}
+		s.matched = s.local.LogEnd()
 	}
 	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark)
 	return s.onLeaderStart(f.LogStart)
@@ -168,6 +169,7 @@ func (s *state) onCut(to tiers.Offset) error {
 		return s.diskFailed("truncate", err)
 	}
 	end := s.local.LogEnd()
+	s.matched = min(s.matched, end)
 	s.committed, s.leaderHighWatermark, s.blank = min(was, end), min(s.leaderHighWatermark, end), s.isBlank()
 	if end < was {
 		s.history = newHistory(s.newID())

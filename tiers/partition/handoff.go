@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -21,6 +22,7 @@ type Replication struct {
 	Leader   tiers.NodeID
 	Replicas []tiers.NodeID // including the leader
 	InSync   []tiers.NodeID // the ISR, including the leader
+	Eligible []tiers.NodeID // out of sync, but electable; the high watermark waits for them too (KIP-966)
 }
 
 // Member identifies one incarnation of a node.
@@ -41,6 +43,11 @@ type inherited struct {
 	local     *local.Log
 	history   tiers.HistoryID
 	committed tiers.Offset
+
+	// What the owner knew about the other replicas; see inheritCommitted.
+	id      Identity
+	matched tiers.Offset
+	settled bool
 }
 
 // successor receives the log for the next owner.
@@ -97,8 +104,22 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 	if err != nil {
 		return nil, errors.Join(err, s.local.Close())
 	}
-	s.committed = max(s.committed, min(got.committed, s.local.LogEnd()))
+	s.inheritCommitted(got)
 	return s, nil
+}
+
+// inheritCommitted continues the high watermark. An eligible replica that is offline holds it in
+// place, possibly for long, so the leader uses all that the previous epoch proves. If it led then,
+// no higher watermark was exposed. If it followed, the previous leader has the records that it sent.
+func (s *state) inheritCommitted(got inherited) {
+	committed := got.committed
+	if s.id.Leads() && len(s.id.Eligible) > 0 && s.id.Epoch == got.id.Epoch+1 {
+		s.settled = got.settled
+		if len(s.id.InSync) == 1 && slices.Equal(s.id.Eligible, []tiers.NodeID{got.id.Leader}) {
+			committed = max(committed, got.matched)
+		}
+	}
+	s.committed = max(s.committed, min(committed, s.local.LogEnd()))
 }
 
 // onHandoff passes the log to h, unless its disk has failed.
@@ -108,7 +129,8 @@ func (s *state) onHandoff(h successor) {
 		return
 	}
 	s.damage.Save(s.local)
-	h <- inherited{s.local, s.history, s.committed}
+	settled := s.id.Leads() && (s.settled || s.committed >= s.isr.epochStart())
+	h <- inherited{s.local, s.history, s.committed, s.id, s.matched, settled}
 	s.handedOff = true
 }
 

@@ -17,12 +17,15 @@ import (
 // Open succeeds once the caller has removed the replica from the ISR.
 var ErrIncomplete = errors.New("the replica has lost records and must leave the ISR to fetch them again")
 
-// inSync reports whether the node was in the ISR when the owner started.
-func (id Identity) inSync() bool { return id.Leads() || slices.Contains(id.InSync, id.Node) }
+// inSync reports whether the node was in the ISR or eligible when the owner started.
+func (id Identity) inSync() bool {
+	return id.Leads() || slices.Contains(id.InSync, id.Node) || slices.Contains(id.Eligible, id.Node)
+}
 
 // checkComplete rejects a log that ends below durable if another in-sync replica can take over.
 func (s *state) checkComplete(end, durable tiers.Offset) error {
-	if !s.id.inSync() || s.id.Leads() && len(s.id.InSync) < 2 || s.id.Seal.Phase == seal.Phase2 || max(end, s.id.LogStart) >= s.id.replicated(durable) {
+	last := s.id.Leads() && len(s.id.InSync)+len(s.id.Eligible) < 2
+	if !s.id.inSync() || last || s.id.Seal.Phase == seal.Phase2 || max(end, s.id.LogStart) >= s.id.replicated(durable) {
 		return nil
 	}
 	return tiers.E(tiers.StorageFailed, "open", s.place, "the local log ends at offset %d, but had reached offset %d: %w", end, durable, ErrIncomplete)
@@ -39,7 +42,7 @@ func (o *Owner) Incomplete() bool {
 
 // replicaMayRestore reports whether another in-sync replica can provide lost classic records.
 func (s *state) replicaMayRestore() bool {
-	return s.id.Seal.Phase != seal.Phase2 && (!s.id.Leads() || s.isr.inSync() > 1)
+	return s.id.Seal.Phase != seal.Phase2 && (!s.id.Leads() || s.isr.inSync()+len(s.id.Eligible) > 1)
 }
 
 // firstLost returns the start of the first lost local range that starts in [from, end) and that no

@@ -40,7 +40,8 @@ func (im *isrMaintainer) begin(id Identity, end tiers.Offset, now time.Time) {
 	im.began = end
 	for _, n := range id.Replicas {
 		if n != id.Node {
-			im.others = append(im.others, plan.Replica{Node: n, InSync: slices.Contains(id.InSync, n), CaughtUp: now})
+			inSync, eligible := slices.Contains(id.InSync, n), slices.Contains(id.Eligible, n)
+			im.others = append(im.others, plan.Replica{Node: n, InSync: inSync, Eligible: eligible, CaughtUp: now})
 		}
 	}
 	im.lastFetch = make([]followerFetch, len(im.others))
@@ -97,12 +98,12 @@ func (im *isrMaintainer) inSync() int {
 	return n
 }
 
-// electable returns the followers that the control plane may list in the ISR. The result is shared
+// electable returns the followers that the control plane may elect. The result is shared
 // between Views and never modified.
 func (im *isrMaintainer) electable() []tiers.NodeID {
 	nodes := make([]tiers.NodeID, 0, 8)
 	for _, o := range im.others {
-		if o.InSync || o.Joining {
+		if o.InSync || o.Joining || o.Eligible {
 			nodes = append(nodes, o.Node)
 		}
 	}
@@ -128,18 +129,24 @@ func (im *isrMaintainer) plan(s *state) {
 	im.collectProgress(s) // caught-up followers report without waking the loop
 	f := plan.InSyncFacts{Others: im.others, Committed: s.id.replicated(s.view.HighWatermark), Began: im.began, LogEnd: s.id.replicated(s.view.LogEnd), Lag: im.lag}
 	want, change := []Member{{Node: s.id.Node}}, false
+	intact := make([]tiers.NodeID, 0, 8)
 	for i := range im.others {
 		o := &im.others[i]
 		synced := f.Synced(*o, s.plannedAt)
 		change = change || synced != o.InSync || o.Joining
 		o.Joining = o.Joining || synced && !o.InSync
+		if last, ok := s.progress.Latest(o.Node); ok && last.Revoked() { // it has to discard its log
+			change = change || o.Eligible
+		} else if o.InSync || o.Joining || o.Eligible {
+			intact = append(intact, o.Node)
+		}
 		if synced {
 			want = append(want, Member{Node: o.Node, Epoch: o.Life})
 		}
 	}
 	if change {
 		im.busy = true
-		s.todo = append(s.todo, inSyncJob{s.fence(), s.id.Name, want})
+		s.todo = append(s.todo, inSyncJob{s.fence(), s.id.Name, want, slices.Clone(intact)})
 	}
 }
 
@@ -162,14 +169,18 @@ func (im *isrMaintainer) nextDeadline(s *state) time.Time {
 
 // inSyncJob stores a new ISR.
 type inSyncJob struct {
-	fence Fence
-	name  tiers.TopicPartition
-	want  []Member
+	fence  Fence
+	name   tiers.TopicPartition
+	want   []Member
+	intact []tiers.NodeID // see Deps.SetElectable
 }
 
 func (j inSyncJob) point() Point { return pointAt("insync.change", j.name, tiers.NoOffset) }
 
 func (j inSyncJob) run(ctx context.Context, t tools) outcome {
+	if set := t.owner.deps.SetElectable; set != nil {
+		return inSyncDone{j, set(ctx, j.fence, j.want, j.intact)}
+	}
 	return inSyncDone{j, t.registry.SetInSync(ctx, j.fence, j.want)}
 }
 
@@ -188,6 +199,10 @@ type inSyncDone struct {
 // on applies an ISR update. While its outcome is unknown, both the old and new sets count.
 func (r inSyncDone) on(s *state) {
 	p := &s.isr
+	if tiers.KindOf(r.err) == tiers.FencedLeaderEpoch { // the maintainer stays busy until its owner is replaced
+		s.log.Info("ISR changed in a new leader epoch", "in_sync", r.nodes())
+		return
+	}
 	p.busy = false
 	if r.err != nil {
 		p.retry = p.retry.Next(s.now(), s.jitter)

@@ -164,6 +164,10 @@ type Deps struct {
 	// Suspended returns an error while the node must neither acknowledge nor serve records. Unlike
 	// LeaseError, it can return nil again. It must not block, and may be nil.
 	Suspended func() error
+	// SetElectable, if set, replaces Registry.SetInSync. intact lists the followers that have every
+	// committed record, and may therefore become or stay eligible replicas. FencedLeaderEpoch means that
+	// the change takes effect in a new leader epoch.
+	SetElectable func(ctx context.Context, f Fence, in []Member, intact []tiers.NodeID) error
 	// Outside wraps the steps of Open that wait for the bucket, so that the caller can open other
 	// partitions meanwhile. If nil, they run directly.
 	Outside func(call func())

@@ -51,6 +51,7 @@ type state struct {
 	history         tiers.HistoryID
 	incarnation     uint64               // incremented when the local log is replaced (F6)
 	committed       tiers.Offset         // the high watermark; see marks
+	settled         bool                 // see view.View.Settled
 	diskErrorLogged map[string]time.Time // when a failure was last logged, by operation
 
 	// The remote tier.
@@ -62,7 +63,8 @@ type state struct {
 
 	// Followers only.
 	leaderHighWatermark tiers.Offset
-	blank               bool // the log is empty and must get its starting state from the leader
+	matched             tiers.Offset // the end of the last records from the leader, whose log has the same prefix
+	blank               bool         // the log is empty and must get its starting state from the leader
 
 	// Background work.
 	activities

@@ -94,7 +94,7 @@ func (s *state) onView() *View {
 			Index: s.index(), IndexComplete: s.catalog.Invalid() == nil, Tiered: s.tiered(),
 		}
 		log.Authority, log.WAL, log.WALStart = s.authority(), s.wal.log, s.wal.status.Start // after marks, which updates them
-		log.OutdatedEnd = s.outdatedEndFor(log)
+		log.OutdatedEnd, log.Settled = s.outdatedEndFor(log), s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
 		v.erasures, v.electable, v.recopying = s.erasures.erasureLevels, s.isr.electable(), s.recopying(v.LogStart)
 		v.WAL = WALView{log.WALStart, s.wal.status.Bytes, cmp.Or(s.consolidator.failure(), s.pruner.failure())}

@@ -12,17 +12,18 @@ type Replica struct {
 	Life     int64 // node epoch of its last fetch
 	InSync   bool  // in the ISR
 	Joining  bool  // its addition to the ISR is being stored
+	Eligible bool  // out of sync, but electable in this leader epoch (KIP-966)
 	Known    bool  // has fetched in this leader epoch
 	Next     tiers.Offset
 	CaughtUp time.Time // when it last caught up; initially the start of the epoch
 }
 
 // Agreed returns the end offset replicated to the whole ISR, given the leader's end (safe) and the
-// previous result (was). Joining replicas count, since they may already be electable. A replica
+// previous result (was). Joining and eligible replicas count, since they may be elected. A replica
 // that has not fetched yet holds the result at was.
 func Agreed(safe, was tiers.Offset, others []Replica) tiers.Offset {
 	for _, r := range others {
-		if !r.InSync && !r.Joining {
+		if !r.InSync && !r.Joining && !r.Eligible {
 			continue
 		}
 		if !r.Known {

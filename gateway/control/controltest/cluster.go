@@ -39,6 +39,7 @@ func testEditReplicas(b *bench) {
 	want := topic.Partitions[1]
 	want.Leader, want.Epoch, want.Replicas, want.InSync = 2, 5, []tiers.NodeID{3, 2}, []tiers.NodeID{2}
 	want.Placement = control.Placement{Original: []tiers.NodeID{2}, Target: []tiers.NodeID{3}, DiskLost: true, Rebuilt: true}
+	want.Placement.Eligible = []tiers.NodeID{3}
 	edit := func(ses control.Session, ids []tiers.TopicID) (control.Rev, error) {
 		return store.EditReplicas(b.ctx, ses, ids, func(_ []byte, topics []control.Topic) error {
 			for _, t := range topics {

@@ -5,9 +5,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -24,8 +26,22 @@ func (m *Member) edit(ctx context.Context, ids []tiers.TopicID, f func(*State, [
 	})
 }
 
+// setting returns a topic's setting, or "" if the built-in default applies.
+func (m *Member) setting(t control.Topic, name string) string {
+	return strings.TrimSpace(cmp.Or(t.Configs[name], m.o.Defaults[name]))
+}
+
+func (m *Member) minInSync(t control.Topic) int {
+	n, _ := strconv.Atoi(m.setting(t, "min.insync.replicas")) // the broker has validated it
+	return max(n, 1)
+}
+
 func (m *Member) policyOf(s *State, t control.Topic) policy {
-	p := policy{unclean: strings.EqualFold(cmp.Or(t.Configs[uncleanSetting], m.o.Defaults[uncleanSetting]), "true")}
+	p := policy{unclean: strings.EqualFold(m.setting(t, uncleanSetting), "true")}
+	p.flushes = cmp.Or(m.setting(t, "strandline.ack"), "fsync") == "fsync"
+	if m.format.Level() >= format.EligibleReplicas {
+		p.minInSync = m.minInSync(t)
+	}
 	if m.o.BalanceDelay > 0 {
 		p.stableSince = s.record.Now.Add(-m.o.BalanceDelay)
 	}
@@ -62,7 +78,7 @@ func (m *Member) reconcile(ctx context.Context, ids []tiers.TopicID) (control.Re
 }
 
 func isUnclean(before, after control.Partition) bool {
-	return !inBucket(before) && !in(replicated(before).InSync)(after.Leader) || before.Placement.DiskLost && !after.Placement.DiskLost
+	return !inBucket(before) && !in(electable(replicated(before)))(after.Leader) || before.Placement.DiskLost && !after.Placement.DiskLost
 }
 
 func (m *Member) logUnclean(partitions []string) {

@@ -9,14 +9,16 @@
 //
 //   - N1: A node stops serving before its lease expires, and resumes only after it has applied the
 //     elections that it missed.
-//   - N2: The new leader of a classic partition is an in-sync replica, unless an unclean election
-//     is requested. Uploaded records survive an unclean election, unless the new leader has
+//   - N2: The new leader of a classic partition is an in-sync or eligible replica, unless an unclean
+//     election is requested. Uploaded records survive an unclean election, unless the new leader has
 //     different records at their offsets.
 //   - N3: A node that lost its disk leaves the in-sync replicas. If that node was the last in-sync
-//     replica, the partition stays offline until the operator acts.
+//     or eligible replica, the partition stays offline until the operator acts.
 //   - N4: A reassignment drops the old replicas only after the new ones are in sync.
 //   - N5: A metadata change takes effect only after it is written to the bucket, except for a
 //     leader election.
+//   - N6: An eligible replica has every committed record. One that may have lost records is no longer
+//     eligible.
 //
 // Every change of a partition's leader or replicas, and every change of its in-sync replicas that
 // the leader did not request, begins a leader epoch. After a restart of the database, no

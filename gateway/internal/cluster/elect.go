@@ -52,6 +52,9 @@ type policy struct {
 	unclean bool // unclean.leader.election.enable
 	// Leadership returns to a preferred replica that has been online since before this time.
 	stableSince time.Time
+
+	minInSync int  // min.insync.replicas; 0 while the format level allows no eligible replicas
+	flushes   bool // replicas flush records before they confirm them
 }
 
 // reconcile returns p as it should be with the nodes in s.
@@ -59,7 +62,8 @@ func (s *State) reconcile(p control.Partition, rules policy) control.Partition {
 	if p.Placement.Rebuilt { // see ElectLongest
 		return p
 	}
-	next := s.finishReassignment(replicated(p))
+	kept := func(id tiers.NodeID) bool { return s.keptRecords(id, rules) }
+	next := s.finishReassignment(rules.withEligible(replicated(p), only(p.Placement.Eligible, kept)))
 	switch first := next.Replicas[0]; {
 	case !s.eligible(next.Leader) || next.Placement.DiskLost:
 		next = s.replaceLeader(next, rules)
@@ -69,6 +73,9 @@ func (s *State) reconcile(p control.Partition, rules policy) control.Partition {
 	// Without a leader nothing is written, so offline replicas stay in sync and any can take over.
 	if s.online(next.Leader) && slices.ContainsFunc(next.InSync, func(id tiers.NodeID) bool { return !s.online(id) }) {
 		next.InSync = only(next.InSync, s.online)
+	}
+	if !isUnclean(p, next) {
+		next = rules.withEligible(next, only(electable(p), kept))
 	}
 	if !next.SameLeadership(p) {
 		next.Epoch++
@@ -81,6 +88,9 @@ func (s *State) replaceLeader(p control.Partition, rules policy) control.Partiti
 	if id, ok := s.best(union(nodeIDs{p.Leader}, only(p.Replicas, in(p.InSync)))); ok && !p.Placement.DiskLost {
 		p.Leader = id
 		return p
+	}
+	if id, ok := s.best(p.Placement.Eligible); ok && s.status(p.Leader) == Offline {
+		return promote(p, id)
 	}
 	if inBucket(p) {
 		id, ok := s.best(union(p.Replicas, s.rotation(int(p.Index))))
@@ -102,6 +112,8 @@ func (s *State) electUnclean(p control.Partition) (control.Partition, error) {
 	id, ok := s.best(append(without(p.Replicas, p.Leader), p.Leader))
 	if p.Placement.Rebuilt {
 		id, ok = s.best(byLastKnownRole(p))
+	} else if complete, found := s.best(p.Placement.Eligible); found {
+		id, ok = complete, true
 	}
 	switch {
 	case !p.Placement.Leaderless() && slices.ContainsFunc(p.InSync, func(id tiers.NodeID) bool { return s.status(id) != Offline }):
@@ -112,6 +124,7 @@ func (s *State) electUnclean(p control.Partition) (control.Partition, error) {
 		return p, tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, "", "", "none of the replicas %v is online: start one, or add one with a reassignment", p.Replicas))
 	}
 	p.Leader, p.InSync, p.Placement.DiskLost, p.Placement.Rebuilt = id, nodeIDs{id}, false, false
+	p.Placement.Eligible = nil
 	return p, nil
 }
 

@@ -24,15 +24,16 @@ func nodes(letters string) *State {
 	return s
 }
 
-// row parses "LEADER REPLICAS ISR", with one digit for each node.
+// row parses "LEADER REPLICAS ISR ELIGIBLE", with one digit for each node.
 func row(s string) control.Partition {
-	var lists [3]nodeIDs
+	var lists [4]nodeIDs
 	for i, field := range strings.Fields(s) {
 		for _, digit := range field {
 			lists[i] = append(lists[i], tiers.NodeID(digit-'0'))
 		}
 	}
-	return control.Partition{Gen: 1, Leader: lists[0][0], Replicas: lists[1], InSync: lists[2]}
+	placement := control.Placement{Eligible: lists[3]}
+	return control.Partition{Gen: 1, Leader: lists[0][0], Replicas: lists[1], InSync: lists[2], Placement: placement}
 }
 
 func TestReconcile(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 type isrChange struct {
 	fence   partition.Fence
 	members []partition.Member
+	intact  nodeIDs // the followers that the leader knows to have every committed record
 	err     error
 	done    chan struct{}
 }
@@ -42,16 +43,22 @@ func (s memberStore) SegmentsVersion(ctx context.Context, id tiers.PartitionID, 
 }
 
 func (s memberStore) SetInSync(ctx context.Context, f partition.Fence, members []partition.Member) error {
-	c := &isrChange{fence: f, members: members, done: make(chan struct{})}
-	for queue := s.m.isr; ; queue = nil {
+	return s.m.SetElectable(ctx, f, members, nil)
+}
+
+// SetElectable implements partition.Deps.SetElectable.
+func (m *Member) SetElectable(ctx context.Context, f partition.Fence, members []partition.Member, intact nodeIDs) error {
+	f.NodeEpoch = cmp.Or(f.NodeEpoch, m.session.Epoch)
+	c := &isrChange{fence: f, members: members, intact: intact, done: make(chan struct{})}
+	for queue := m.isr; ; queue = nil {
 		select {
 		case queue <- c:
 		case <-c.done:
 			return c.err
 		case <-ctx.Done():
 			return tiers.E(tiers.TimedOut, opSetInSync, f.Partition.String(), "%w", context.Cause(ctx))
-		case <-s.m.life.Done():
-			return context.Cause(s.m.life)
+		case <-m.life.Done():
+			return context.Cause(m.life)
 		}
 	}
 }
@@ -87,8 +94,9 @@ func (m *Member) storeISRs(group []*isrChange) {
 	}
 	_, err := m.edit(m.life, slices.Collect(maps.Keys(byTopic)), func(s *State, topics []control.Topic) error {
 		for i, t := range topics {
+			rules := m.policyOf(s, t)
 			for _, c := range byTopic[t.ID] {
-				c.err = s.setInSync(&topics[i], c.fence, c.members)
+				c.err = s.setInSync(&topics[i], c, rules)
 			}
 		}
 		return nil
@@ -101,18 +109,28 @@ func (m *Member) storeISRs(group []*isrChange) {
 
 // setInSync applies a leader's request. Only replicas that join must have proved their progress in
 // their current session, because the restart of an in-sync replica ends the leader epoch.
-func (s *State) setInSync(t *control.Topic, f partition.Fence, members []partition.Member) error {
+func (s *State) setInSync(t *control.Topic, c *isrChange, rules policy) error {
+	f, members := c.fence, slices.Clone(c.members)
 	session := func(id tiers.NodeID) int64 { return cmp.Or(s.Node(id), &Node{}).Epoch }
 	p := t.Partitions[f.Partition.Index]
 	if err := control.CheckFence(opSetInSync, f, p, true, session(p.Leader)); err != nil {
 		return err
 	}
-	members = slices.Clone(members)
 	for i, member := range members {
 		if in(p.InSync)(member.Node) {
 			members[i].Epoch = session(member.Node)
 		}
 	}
-	_, err := t.SetInSync(f, members, session)
-	return err
+	if _, err := t.SetInSync(f, members, session); err != nil {
+		return err
+	}
+	kept := func(id tiers.NodeID) bool { return in(c.intact)(id) && s.keptRecords(id, rules) }
+	next := rules.withEligible(t.Partitions[p.Index], only(electable(p), kept))
+	if slices.Equal(next.Placement.Eligible, p.Placement.Eligible) {
+		return nil
+	}
+	next.Epoch++
+	t.Partitions[p.Index] = next
+	return tiers.E(tiers.FencedLeaderEpoch, opSetInSync, f.Partition.String(),
+		"the change took effect in leader epoch %d, which has other eligible replicas", next.Epoch)
 }

@@ -143,9 +143,11 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 				n.Status = Offline
 			}
 		}
+		flushed := cmp.Or(m.self(s), &Node{}).Flushed
 		for _, t := range all {
+			rules := m.policyOf(s, t)
 			for i, p := range t.Partitions {
-				t.Partitions[i] = s.restart(p, m.o.Node, diskLost)
+				t.Partitions[i] = s.rejoin(p, m.o.Node, diskLost, flushed, rules)
 			}
 		}
 		topics = all
@@ -169,7 +171,7 @@ func (m *Member) Serve(ctx context.Context, at control.NodeInfo) error {
 		return err
 	}
 	return m.updateSelf(ctx, func(s *State, n *Node) {
-		n.Kafka, n.Peer, n.Listeners = at.Kafka, at.Peer, at.Listeners
+		n.Kafka, n.Peer, n.Listeners, n.Flushed = at.Kafka, at.Peer, at.Listeners, false
 		m.lease.status.Store(Online)
 		s.setStatus(n, Online)
 	})
@@ -188,6 +190,9 @@ func (m *Member) HandOver(ctx context.Context) error {
 	return m.reconcileNow(ctx)
 }
 
+// LogsClosed records that the node has flushed and closed all of its logs. Call it before Leave.
+func (m *Member) LogsClosed() { m.flushed.Store(true) }
+
 // Leave stops the background tasks and releases the lease.
 func (m *Member) Leave(ctx context.Context) error {
 	m.stop(tiers.E(tiers.Closed, "", "", "the node is stopping"))
@@ -197,7 +202,7 @@ func (m *Member) Leave(ctx context.Context) error {
 	_, err := update(ctx, m.o.Store, func(s *State) error {
 		if n := m.self(s); n != nil {
 			s.setStatus(n, Offline)
-			n.Lease = 0
+			n.Lease, n.Flushed = 0, n.Flushed || m.flushed.Load()
 		}
 		return nil
 	})

@@ -111,16 +111,18 @@ func Resign(epoch tiers.LeaderEpoch) Rule {
 		others := without(p.InSync, p.Leader)
 		if id, ok := s.best(others); ok && p.Epoch == epoch {
 			p.Leader, p.InSync = id, others
+		} else if id, ok := s.best(p.Placement.Eligible); ok && p.Epoch == epoch && !p.Seal.Sealed() {
+			p = promote(p, id)
 		}
 		return p, nil
 	}
 }
 
-// Withdraw takes a replica that has lost records out of the in-sync replicas, unless it is the last
-// one. If the others are offline, the partition waits for them.
+// Withdraw takes a replica that has lost records out of the in-sync or eligible replicas, unless it is
+// the last one. If the others are offline, the partition waits for them.
 func Withdraw(id tiers.NodeID) Rule {
 	return func(s *State, p control.Partition) (control.Partition, error) {
-		if len(p.InSync) < 2 {
+		if p = s.giveWay(p, id); len(p.InSync) < 2 {
 			return p, nil
 		}
 		next := s.restart(p, id, true)
@@ -150,6 +152,7 @@ func (m *Member) Apply(ctx context.Context, op string, rules map[tiers.Partition
 	rev, err := m.edit(ctx, ids, func(s *State, topics []control.Topic) error {
 		unclean = nil
 		for _, t := range topics {
+			settings := m.policyOf(s, t)
 			for i, p := range t.Partitions {
 				id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 				if delete(errs, id); rules[id] == nil {
@@ -157,7 +160,7 @@ func (m *Member) Apply(ctx context.Context, op string, rules map[tiers.Partition
 				}
 				if q, err := rules[id](s, replicated(p)); err != nil {
 					errs[id] = tiers.E(tiers.Other, op, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String(), "%w", err)
-				} else if !q.SameLeadership(p) {
+				} else if q = settings.afterRule(p, q); !q.SameLeadership(p) {
 					q.Epoch++
 					if t.Partitions[i] = q; isUnclean(p, q) {
 						unclean = append(unclean, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())

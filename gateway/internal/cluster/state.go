@@ -67,6 +67,8 @@ type Node struct {
 	Drained bool          `json:"drained"`
 	Renewed time.Time     `json:"renewed"`
 	Lease   time.Duration `json:"lease_ns"` // zero once the process has stopped
+	// Flushed means that the node's logs were closed cleanly, and that it has not been online since.
+	Flushed bool `json:"flushed,omitempty"`
 
 	Applied   Progress `json:"applied"`
 	Confirmed string   `json:"confirmed"` // the database incarnation that has all of the process's writes

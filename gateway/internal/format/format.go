@@ -32,6 +32,11 @@ const (
 	// KafkaValues allows ACLs for CIDR blocks, the values of topic settings that Kafka accepts and
 	// 0.2.0 does not, and the mark of an inherited diskless.enable.
 	KafkaValues Level = 2
+	// EligibleReplicas allows partitions to list eligible replicas.
+	EligibleReplicas Level = 2
+	// NodeHealth is the support that all nodes need to ping each other and to act on their health. It
+	// stores nothing that lasts, so the level need not be in force.
+	NodeHealth Level = 2
 
 	// Newest is the highest level that this release supports.
 	Newest = SnapshotParts

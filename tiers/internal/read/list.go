@@ -96,7 +96,7 @@ func (rd *Reader) lookUp(ctx context.Context, v *view.View, ts int64, iso Isolat
 // previous leader exposed (KIP-207).
 func highWatermarkLags(v *view.View) bool {
 	last := len(v.Lineage) - 1
-	return last >= 0 && v.Lineage[last].Epoch == v.Epoch && v.HighWatermark < v.Lineage[last].Start
+	return !v.Settled && last >= 0 && v.Lineage[last].Epoch == v.Epoch && v.HighWatermark < v.Lineage[last].Start
 }
 
 // special resolves the special timestamps that depend only on the watermarks.

@@ -25,6 +25,8 @@ type View struct {
 	Leads bool  // this node is the leader
 	Err   error // why the partition is offline or closed, or nil
 
+	Settled bool // no earlier leader epoch has exposed a higher watermark than this one
+
 	Tokens    Tokens
 	Compacted bool // compaction, a policy or an erase request can rewrite segments
 

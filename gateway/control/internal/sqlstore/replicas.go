@@ -66,12 +66,21 @@ func readSomeTopics(tx txn, ids []tiers.TopicID) (out []control.Topic, err error
 	return out, nil
 }
 
-// encodePlacement encodes the original and the target replicas, and the flags.
+// encodePlacement encodes the original and the target replicas, the flags and any eligible replicas.
 func encodePlacement(p control.Placement) []byte {
-	return append(appendNodes(appendNodes(nil, p.Original), p.Target), byte(flag(p.DiskLost)|flag(p.Rebuilt)<<1))
+	flags := flag(p.DiskLost) | flag(p.Rebuilt)<<1 | flag(len(p.Eligible) > 0)<<2
+	b := append(appendNodes(appendNodes(nil, p.Original), p.Target), byte(flags))
+	if len(p.Eligible) > 0 {
+		b = appendNodes(b, p.Eligible)
+	}
+	return b
 }
 
 func (r *reader) placement() control.Placement {
-	original, target, flags := r.nodes(), r.nodes(), r.uvarint(3)
-	return control.Placement{Original: original, Target: target, DiskLost: flags&1 != 0, Rebuilt: flags&2 != 0}
+	original, target, flags := r.nodes(), r.nodes(), r.uvarint(7)
+	p := control.Placement{Original: original, Target: target, DiskLost: flags&1 != 0, Rebuilt: flags&2 != 0}
+	if flags&4 != 0 {
+		p.Eligible = r.nodes()
+	}
+	return p
 }

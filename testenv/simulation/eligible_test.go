@@ -1,0 +1,71 @@
+package simulation
+
+import (
+	"testing"
+
+	"github.com/strandline-io/strandline/gateway/control"
+)
+
+func quorumTopic(name, ack string) *topic {
+	t := &topic{name: name, settings: settings{"min.insync.replicas": "2"}}
+	if ack != "" {
+		t.settings["strandline.ack"] = ack
+	}
+	return t
+}
+
+func TestTwoOfThreeNodesAreEnough(t *testing.T) {
+	for name, c := range map[string]struct {
+		stop   injector
+		topics []*topic
+	}{
+		"clean stops":    {restart, []*topic{quorumTopic("flushed", ""), quorumTopic("unflushed", "os")}},
+		"power failures": {powerFailure, []*topic{quorumTopic("flushed", "")}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, c.topics, func(w *world) {
+				w.startProducers()
+				var starts []func()
+				for _, m := range w.machines {
+					starts = append(starts, c.stop(w, m))
+					w.sleep(2 * lease)
+				}
+				all(starts[:2]...)()
+				w.awaitService("service without the last in-sync replica", w.partitions)
+				starts[2]()
+				w.recover(episode{})
+			})
+		})
+	}
+}
+
+// The eligible replica can be elected, so consumers must not see a record that it lacks. They do
+// see all others, also if the leader has changed.
+func TestHighWatermarkWaitsForAnEligibleReplica(t *testing.T) {
+	scenario(t, []*topic{quorumTopic("t", "")}, func(w *world) {
+		p := w.partitions[0]
+		w.partitions = nil // the checker does not know these records
+		first := w.leaderOf(p)
+		second, third := w.machines[first.id%nodes], w.machines[(first.id+1)%nodes]
+		restart(w, third)
+		w.eventually("a write", func() error { return w.produceTo(first, "t", -1) })
+		startFirst := powerFailure(w, first)
+		w.awaitRow("a failover", p, func(row control.Partition) bool { return len(row.Placement.Eligible) == 1 })
+		w.awaitLatest(second, "t", 1)
+
+		w.eventually("a write with acks=1", func() error { return w.produceTo(second, "t", 1) })
+		w.sleep(lease)
+		w.awaitLatest(second, "t", 1)
+		startFirst()
+		w.awaitRow("the return", p, func(row control.Partition) bool { return len(row.InSync) == 2 })
+		w.awaitLatest(second, "t", 2)
+
+		heal := w.net.Cut(first.name, second.name)
+		defer heal()
+		leader := w.leaderOf(p)
+		w.eventually("a write with acks=1", func() error { return w.produceTo(leader, "t", 1) })
+		w.awaitRow("a lagging follower", p, func(row control.Partition) bool { return len(row.InSync) == 1 })
+		w.sleep(lease)
+		w.awaitLatest(leader, "t", 2)
+	})
+}
