@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/sha512"
@@ -100,6 +101,33 @@ func CheckPutUser(op string, u User, replace, exists bool) error {
 		return tiers.E(tiers.UserNotFound, op, u.Name, "check the user name")
 	}
 	return CheckUser(op, u)
+}
+
+// UserEdit changes a user, which is the zero value unless it exists. It returns false to delete the
+// user. It may run more than once, and must not use the store.
+type UserEdit func(u *User, exists bool) (keep bool, err error)
+
+// EditUser reads, changes and stores a user, so that no change by another node is lost. If s lacks
+// the optional method EditUser, the steps are separate, and the caller must serialize them.
+func EditUser(ctx context.Context, s Store, ses Session, name string, edit UserEdit) error {
+	if editor, ok := s.(interface {
+		EditUser(context.Context, Session, string, UserEdit) error
+	}); ok {
+		return editor.EditUser(ctx, ses, name, edit)
+	}
+	u, exists, err := s.User(ctx, name)
+	if err != nil {
+		return err
+	}
+	switch keep, err := edit(&u, exists); {
+	case err != nil:
+		return err
+	case keep:
+		return s.PutUser(ctx, ses, u, exists)
+	case exists:
+		return s.DeleteUser(ctx, ses, name)
+	}
+	return nil
 }
 
 func (st State) validUsers() error {

@@ -36,20 +36,32 @@ func (d *Directory) Alter(ctx context.Context, name string, changes []Change) er
 }
 
 func (d *Directory) alter(ctx context.Context, name string, changes []Change) error {
+	keep := true
+	err := control.EditUser(ctx, d.o.Store, d.o.Session, name, func(u *control.User, exists bool) (bool, error) {
+		now := d.o.Now()
+		if !exists {
+			*u = d.decoy(name)
+			u.CreatedAt = now
+		}
+		err := d.apply(u, changes)
+		u.ChangedAt, keep = now, !exists || len(d.Scrams(*u)) > 0
+		return keep, err
+	})
+	if err == nil && !keep {
+		d.forget(name)
+	}
+	return err
+}
+
+func (d *Directory) apply(u *control.User, changes []Change) error {
 	const op = "alter user"
-	u, exists, err := d.o.Store.User(ctx, name)
-	if err != nil {
-		return err
-	}
-	if !exists {
-		u = d.decoy(name)
-	}
+	name := u.Name
 	for _, c := range changes {
-		h, keys := keysFor(&u, c.Mechanism)
+		h, keys := keysFor(u, c.Mechanism)
 		switch {
 		case keys == nil:
 			return tiers.E(tiers.InvalidRequest, op, name, "cannot set credentials for mechanism %s; use %s or %s", c.Mechanism, ScramSHA256, ScramSHA512)
-		case c.Forget && !d.has(u, c.Mechanism):
+		case c.Forget && !d.has(*u, c.Mechanism):
 			return tiers.E(tiers.UserNotFound, op, name, "the user has no credentials for mechanism %s", c.Mechanism)
 		case c.Forget:
 			none := d.decoy(name)
@@ -61,10 +73,7 @@ func (d *Directory) alter(ctx context.Context, name string, changes []Change) er
 			*keys = control.Keys{Salt: c.Salt, Iterations: c.Iterations, Stored: storedKey(h, c.Salted), Server: mac(h, c.Salted, "Server Key")}
 		}
 	}
-	if exists && len(d.Scrams(u)) == 0 {
-		return d.remove(ctx, name)
-	}
-	return d.store(ctx, u, exists)
+	return nil
 }
 
 // Scrams returns the iteration count of each mechanism for which u has keys.

@@ -1,10 +1,14 @@
 package users
 
 import (
+	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/testenv/bubble"
 )
 
@@ -39,4 +43,37 @@ func TestChangesThroughAnotherNode(t *testing.T) {
 			}
 		}
 	})
+}
+
+// overtaken is a store in which another node's change follows each separate read of a user.
+type overtaken struct {
+	*model.Store
+	other func()
+}
+
+func (s overtaken) User(ctx context.Context, name string) (control.User, bool, error) {
+	defer s.other()
+	return s.Store.User(ctx, name)
+}
+
+func TestTwoNodesAlterOneUser(t *testing.T) {
+	r := newRig(t)
+	other := sync.OnceFunc(func() {
+		if err := r.Alter(t.Context(), "ana", []Change{r.change(ScramSHA512, "second")}); err != nil {
+			t.Error(err)
+		}
+	})
+	session, _ := r.store.OpenSession(t.Context(), 2)
+	node, err := Open(t.Context(), Options{Store: overtaken{r.store, other}, Session: session})
+	if err == nil {
+		err = node.Alter(t.Context(), "ana", []Change{r.change(ScramSHA256, "first")})
+	}
+	if other(); err != nil {
+		t.Fatal(err)
+	}
+	for m, password := range map[Mechanism]string{ScramSHA256: "first", ScramSHA512: "second"} {
+		if _, _, err := r.login(m, "ana", password); err != nil {
+			t.Errorf("the change of %s was lost: %v", m, err)
+		}
+	}
 }

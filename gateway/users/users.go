@@ -105,12 +105,17 @@ func (d *Directory) remove(ctx context.Context, name string) error {
 	if err := d.o.Store.DeleteUser(ctx, d.o.Session, name); err != nil {
 		return err
 	}
+	d.forget(name)
+	return nil
+}
+
+// forget ends the logins of a deleted user.
+func (d *Directory) forget(name string) {
 	d.deleted.Add(1)
 	d.mu.Lock()
 	delete(d.verified, name)
 	delete(d.confirmed, name)
 	d.mu.Unlock()
-	return nil
 }
 
 // publishResult publishes a change whose local result is err. UserExists and UserNotFound also publish

@@ -35,6 +35,19 @@ func testUsers(b *bench) {
 	b.must(err)
 	equal(b.t, "user with other keys", got, again)
 	equal(b.t, "there is one", ok, true)
+	for _, keep := range []bool{true, false} {
+		b.must(control.EditUser(b.ctx, b.Store, b.ses, "cy", func(u *control.User, exists bool) (bool, error) {
+			equal(b.t, "the edited user exists", exists, !keep)
+			if exists {
+				equal(b.t, "edited user", *u, user("cy", 4))
+			}
+			*u = user("cy", 4)
+			return keep, nil
+		}))
+		_, ok, err = b.User(b.ctx, "cy")
+		b.must(err)
+		equal(b.t, "the edit kept the user", ok, keep)
+	}
 	b.must(b.DeleteUser(b.ctx, b.ses, "ana"))
 	b.unchanged("a user that is gone", func() {
 		b.rejected(b.DeleteUser(b.ctx, b.ses, "ana"), tiers.UserNotFound)

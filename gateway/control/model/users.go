@@ -31,6 +31,32 @@ func (s *Store) PutUser(ctx context.Context, ses control.Session, u control.User
 	})
 }
 
+// EditUser implements [control.EditUser] atomically.
+func (s *Store) EditUser(ctx context.Context, ses control.Session, name string, edit control.UserEdit) error {
+	const op = "store user"
+	return s.do(ctx, op, func() error {
+		if err := s.session(op, ses); err != nil {
+			return err
+		}
+		u, exists := s.users[name]
+		u = u.Clone()
+		keep, err := edit(&u, exists)
+		if err != nil {
+			return err
+		}
+		if !keep {
+			delete(s.users, name)
+			return nil
+		}
+		if err := control.CheckUser(op, u); err != nil {
+			return err
+		}
+		u.CreatedAt, u.ChangedAt = control.Instant(u.CreatedAt), control.Instant(u.ChangedAt)
+		s.users[name] = u.Clone()
+		return nil
+	})
+}
+
 // DeleteUser deletes a user.
 func (s *Store) DeleteUser(ctx context.Context, ses control.Session, name string) error {
 	const op = "delete user"

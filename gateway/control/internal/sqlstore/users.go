@@ -64,6 +64,31 @@ func (s *Store) PutUser(ctx context.Context, ses control.Session, u control.User
 	})
 }
 
+// EditUser implements [control.EditUser] in one transaction.
+func (s *Store) EditUser(ctx context.Context, ses control.Session, name string, edit control.UserEdit) error {
+	const op = "store user"
+	return s.write(ctx, op, func(tx txn) error {
+		if err := checkSession(tx, op, ses); err != nil {
+			return err
+		}
+		u, exists, err := readUser(tx, name)
+		if err != nil {
+			return err
+		}
+		keep, err := edit(&u, exists)
+		if err != nil {
+			return err
+		}
+		if !keep {
+			return tx.Exec("DELETE FROM users WHERE name = $1", name)
+		}
+		if err := control.CheckUser(op, u); err != nil {
+			return err
+		}
+		return insertUser(tx, u)
+	})
+}
+
 // DeleteUser deletes a user.
 func (s *Store) DeleteUser(ctx context.Context, ses control.Session, name string) error {
 	const op = "delete user"
