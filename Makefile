@@ -79,6 +79,7 @@ tools:
 	@ls -d /usr/share/cargo/registry/serde_json-1* >/dev/null 2>&1 || echo "skipped: the example policy in Rust; to run it: apt-get install librust-serde-json-dev"
 	@command -v asc >/dev/null 2>&1 || echo "skipped: policies in AssemblyScript; to run them: npm install --global assemblyscript@0.28"
 	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "skipped: the PostgreSQL store and clusters of real processes; to run them: apt-get install postgresql"
+	@command -v pgbouncer >/dev/null 2>&1 || [ -x /usr/sbin/pgbouncer ] || echo "skipped: PostgreSQL behind PgBouncer; to run it: apt-get install pgbouncer"
 	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "skipped: tests that run the released binaries; to run them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR"
 	@$(HAS_BROWSER) || echo "skipped: the web console's browser tests; to run them: install Chromium and Node.js 20, then run make console"
 	@for tool in docker-compose kubernetes-validate promtool; do command -v $$tool >/dev/null || \

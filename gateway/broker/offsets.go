@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -200,7 +201,7 @@ func (c *offsetCopier) classify(ctx context.Context, rows []control.OffsetCommit
 		return urgent, false, nil
 	}
 	// The control plane may have a higher offset that is on its way to the bucket.
-	stored, err := c.o.Store.Offsets(ctx, group)
+	stored, err := control.OffsetsOf(ctx, c.o.Store, []string{group}, slices.Collect(maps.Keys(guarded)))
 	for _, row := range stored {
 		if next, ok := guarded[row.Partition]; ok && row.Offset <= next {
 			delete(guarded, row.Partition)
@@ -285,6 +286,15 @@ func (s storedOffsets) Offsets(ctx context.Context, group string) (out []wal.Gro
 	rows, err := s.Store.Offsets(ctx, group)
 	for _, row := range rows {
 		out = append(out, groupOffset(row))
+	}
+	return out, err
+}
+
+func (s storedOffsets) OffsetsOf(ctx context.Context, groups []string) (map[string][]wal.GroupOffset, error) {
+	rows, err := control.OffsetsOf(ctx, s.Store, groups, nil)
+	out := make(map[string][]wal.GroupOffset, len(groups))
+	for _, row := range rows {
+		out[row.Group] = append(out[row.Group], groupOffset(row))
 	}
 	return out, err
 }

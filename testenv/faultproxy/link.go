@@ -5,19 +5,23 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // Link is a TCP proxy on loopback that can simulate a network partition.
 type Link struct {
 	Addr string
 
-	mu      sync.Mutex
-	healed  *sync.Cond
-	frozen  bool
-	conns   map[net.Conn]bool
-	trigger []byte
-	bytes   int64
+	mu       sync.Mutex
+	healed   *sync.Cond
+	frozen   bool
+	conns    map[net.Conn]bool // false once silenced
+	latency  time.Duration
+	trigger  []byte
+	bytes    int64
+	requests int
 }
 
 // NewLink forwards connections to upstream until the test ends.
@@ -40,14 +44,16 @@ func NewLink(tb testing.TB, upstream string) *Link {
 			l.mu.Lock()
 			l.conns[client], l.conns[server] = true, true
 			l.mu.Unlock()
-			go l.forward(client, server, false)
-			go l.forward(server, client, true)
+			answered := new(atomic.Bool)
+			go l.forward(client, server, false, answered)
+			go l.forward(server, client, true, answered)
 		}
 	}()
 	return l
 }
 
-func (l *Link) forward(from, to net.Conn, response bool) {
+// forward copies one direction. answered is true while the last bytes were a response.
+func (l *Link) forward(from, to net.Conn, response bool, answered *atomic.Bool) {
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buf)
@@ -58,10 +64,24 @@ func (l *Link) forward(from, to net.Conn, response bool) {
 		if response && l.trigger != nil && bytes.Contains(buf[:n], l.trigger) {
 			l.trigger, err = nil, net.ErrClosed
 		}
+		if live, open := l.conns[from]; open && !live {
+			l.mu.Unlock()
+			if err != nil {
+				return
+			}
+			continue
+		}
 		if l.bytes += int64(n); err != nil {
 			delete(l.conns, from)
 		}
+		var latency time.Duration
+		if answered.Swap(response) && !response && err == nil {
+			l.requests, latency = l.requests+1, l.latency
+		}
 		l.mu.Unlock()
+		if latency > 0 {
+			<-time.After(latency)
+		}
 		if err == nil {
 			_, err = to.Write(buf[:n])
 		}
@@ -85,6 +105,30 @@ func (l *Link) Freeze(frozen bool) {
 	defer l.mu.Unlock()
 	l.frozen = frozen
 	l.healed.Broadcast()
+}
+
+// Silence discards all further traffic of the open connections, as a firewall does that has lost its
+// state. Neither side sees the other close. New connections work.
+func (l *Link) Silence() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c := range l.conns {
+		l.conns[c] = false
+	}
+}
+
+// RoundTrips returns how often a client has sent something after receiving a response.
+func (l *Link) RoundTrips() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.requests
+}
+
+// Delay adds a latency to each round trip.
+func (l *Link) Delay(latency time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.latency = latency
 }
 
 // Reset closes the open connections, and so discards the traffic that Freeze holds.

@@ -169,6 +169,12 @@ func (s *Server) Restore(ctx context.Context) error {
 	return errors.Join(os.RemoveAll(s.dir+"/data"), os.Rename(s.dir+"/backup", s.dir+"/data"), s.Resume(ctx))
 }
 
+// RequirePassword makes a role log in with its password, once the server has reloaded its settings.
+func (s *Server) RequirePassword(role string) error {
+	rules := "host all " + role + " 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n"
+	return errors.Join(os.WriteFile(s.dir+"/data/pg_hba.conf", []byte(rules), 0o600), s.running.Process.Signal(syscall.SIGHUP))
+}
+
 // Close stops the server and deletes its files.
 func (s *Server) Close() {
 	s.Stop()

@@ -24,7 +24,8 @@ type GroupOffset struct {
 	At        int64 // of the first commit with these values, in Unix milliseconds
 }
 
-// OffsetSource reads committed offsets from the control plane.
+// OffsetSource reads committed offsets from the control plane. If it also has the method
+// OffsetsOf(ctx, groups []string) (map[string][]GroupOffset, error), many groups are read at once.
 type OffsetSource interface {
 	Groups(ctx context.Context) ([]string, error)
 	Offsets(ctx context.Context, group string) ([]GroupOffset, error)
@@ -196,15 +197,30 @@ func (c *offsetCopy) run(ctx context.Context, w *WAL, from OffsetSource, groups 
 	w.mu.RLock()
 	c.asOf = w.index.seq
 	w.mu.RUnlock()
-	for _, group := range groups {
-		offsets, err := from.Offsets(ctx, group)
-		if err != nil {
-			return err
-		}
-		c.read = append(c.read, groupChange{group: group, set: offsets})
+	offsets, err := readOffsets(ctx, from, groups)
+	if err != nil {
+		return err
 	}
-	_, err := w.submit(ctx, tiers.PartitionID{}, c.plan)
+	for _, group := range groups {
+		c.read = append(c.read, groupChange{group: group, set: offsets[group]})
+	}
+	_, err = w.submit(ctx, tiers.PartitionID{}, c.plan)
 	return err
+}
+
+func readOffsets(ctx context.Context, from OffsetSource, groups []string) (out map[string][]GroupOffset, err error) {
+	if bulk, ok := from.(interface {
+		OffsetsOf(context.Context, []string) (map[string][]GroupOffset, error)
+	}); ok {
+		return bulk.OffsetsOf(ctx, groups)
+	}
+	out = map[string][]GroupOffset{}
+	for _, group := range groups {
+		if out[group], err = from.Offsets(ctx, group); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
 }
 
 func (c *offsetCopy) plan(x *index, e *entry) error {

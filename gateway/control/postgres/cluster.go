@@ -2,9 +2,12 @@ package postgres
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
@@ -13,10 +16,20 @@ import (
 
 var _ control.ClusterStore = (*Store)(nil)
 
-// ReadCluster implements control.ClusterStore. It is not retried.
+// ReadCluster implements control.ClusterStore. It is repeated only once, in case the connection
+// broke while it was idle.
 func (s *Store) ReadCluster(ctx context.Context) (r control.ClusterRecord, err error) {
-	err = s.leases.QueryRow(ctx, "SELECT version, body, (SELECT value FROM meta WHERE key = 'rev'), now(), "+incarnationSQL+" FROM cluster").
-		Scan(&r.Version, &r.Body, &r.Rev, &r.Now, &r.Incarnation)
+	const query = "SELECT version, body, (SELECT value FROM meta WHERE key = 'rev'), now(), " + incarnationSQL +
+		" FROM cluster ORDER BY version DESC LIMIT 1"
+	connected := false
+	read := func(conn *pgx.Conn) error {
+		connected = true
+		return conn.QueryRow(ctx, query).Scan(&r.Version, &r.Body, &r.Rev, &r.Now, &r.Incarnation)
+	}
+	err = s.use(ctx, s.leases, read)
+	if _, broke := errors.AsType[connectionError](err); broke && connected {
+		err = s.use(ctx, s.leases, read)
+	}
 	return r, s.leaseError("read cluster record", err)
 }
 
@@ -27,18 +40,23 @@ func (s *Store) SwapCluster(ctx context.Context, old control.ClusterRecord, body
 	if notify {
 		sql += " RETURNING pg_notify(current_schema(), '')"
 	}
-	tag, err := s.leases.Exec(ctx, sql, body, old.Version, old.Incarnation)
+	var tag pgconn.CommandTag
+	err := s.use(ctx, s.leases, func(conn *pgx.Conn) (err error) {
+		tag, err = conn.Exec(ctx, sql, body, old.Version, old.Incarnation)
+		return err
+	})
 	if code(err) == codeLockTimeout { // another node's swap is waiting for the disk
 		return false, nil
 	}
 	return tag.RowsAffected() == 1, s.leaseError("write cluster record", err)
 }
 
+// leaseError is like explain, but also counts a server that lacks resources as unavailable.
 func (s *Store) leaseError(op string, err error) error {
-	if err == nil {
-		return nil
+	if strings.HasPrefix(code(err), classResources) || errors.Is(err, pgx.ErrNoRows) {
+		err = connectionError{err}
 	}
-	return s.explain(op, connectionError{err})
+	return s.explain(op, err)
 }
 
 // EditReplicas implements control.ClusterStore.
@@ -50,18 +68,33 @@ func (s *Store) EditReplicas(ctx context.Context, ses control.Session, ids []tie
 func (s *Store) Changed() <-chan struct{} { return s.changed.Next() }
 
 // listenLoop turns notifications into Changed signals. It ignores errors, because callers poll.
-func (s *Store) listenLoop(config *pgx.ConnConfig) {
-	for {
-		if conn, err := pgx.ConnectConfig(s.life, config); err == nil {
-			for _, err = conn.Exec(s.life, "LISTEN "+pgx.Identifier{s.schema}.Sanitize()); err == nil; _, err = conn.WaitForNotification(s.life) {
-				s.changed.Broadcast()
-			}
-			_ = conn.Close(s.life) // the connection has failed or the store is closing
+func (s *Store) listenLoop() {
+	for open := true; open; open = s.pause(time.Second) {
+		conn, err := s.dial(s.life)
+		if err != nil {
+			continue
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-s.life.Done():
-			return
+		for err == nil {
+			err = s.listen(conn)
 		}
+		_ = conn.Close(s.life) // the connection has failed or the store is closing
 	}
+}
+
+// listen subscribes, and relays notifications for a while. Repeating the subscription detects a
+// connection that has gone silent.
+func (s *Store) listen(conn *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(s.life, 2*s.o.Stall)
+	defer cancel()
+	_, err := conn.Exec(ctx, "LISTEN "+pgx.Identifier{s.schema}.Sanitize())
+	if err != nil {
+		return err
+	}
+	for ; err == nil; _, err = conn.WaitForNotification(ctx) {
+		s.changed.Broadcast()
+	}
+	if ctx.Err() != nil {
+		return s.life.Err()
+	}
+	return err
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +42,14 @@ func (e engine) Read(ctx context.Context, op string, f func(sqlstore.Tx) error) 
 }
 
 func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error) error {
+	if sqlstore.Yields(op) {
+		select {
+		case e.yielding <- struct{}{}:
+			defer func() { <-e.yielding }()
+		case <-ctx.Done():
+			return e.explain(op, ctx.Err())
+		}
+	}
 	var w *writer
 	select {
 	case w = <-e.idle:
@@ -93,10 +100,6 @@ func (s *Store) retry(ctx context.Context, again func() bool, attempt func(*tx) 
 		bounded, cancel := context.WithCancel(ctx)
 		release := context.AfterFunc(s.trusted.Load().life, cancel)
 		err := s.transact(bounded, attempt)
-		if code(err) == codeLockTimeout {
-			s.terminateStalled(bounded)
-			delay = time.Millisecond
-		}
 		release()
 		cancel()
 		if !transient(err) || !again() {
@@ -110,20 +113,6 @@ func (s *Store) retry(ctx context.Context, again func() bool, attempt func(*tx) 
 	}
 }
 
-// terminateStalled ends the sessions that hold one of this schema's locks while their client is
-// silent. Otherwise one paused or unreachable node would block the whole cluster.
-func (s *Store) terminateStalled(ctx context.Context) {
-	_, _ = s.pool.Exec(ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-		WHERE datname = current_database() AND wait_event_type = 'Client' AND state_change < now() - $2::interval
-		AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted AND objsubid = 2 AND classid = $1)`,
-		uint32(lockKey(s.schema)), s.o.Stall) // the next lock timeout tries again
-}
-
-// connectionError is a failure to open or use a connection.
-type connectionError struct{ error }
-
-func (e connectionError) Unwrap() error { return e.error }
-
 // SQLSTATE codes.
 const (
 	codeLockTimeout   = "55P03"
@@ -132,7 +121,10 @@ const (
 	codeCanceled      = "57014"
 	codeNoDatabase    = "3D000"
 	codeNoPrivilege   = "42501"
+	codeReadOnly      = "25006" // the server has become a standby
+	codeProtocol      = "08P01"
 	classNoLogin      = "28"
+	classResources    = "53"
 )
 
 func code(err error) string {
@@ -159,11 +151,21 @@ func (s *Store) explain(op string, err error) error {
 		return err
 	case s.life.Err() != nil:
 		return tiers.E(tiers.Closed, op, s.place, "the control database is closed")
-	case code(err) == codeNoDatabase, code(err) == codeNoPrivilege, strings.HasPrefix(code(err), classNoLogin):
-		cause, _ := errors.AsType[*pgconn.PgError](err)
-		return tiers.E(tiers.InvalidConfig, op, s.place, "%s; the database must exist, and the user must own it or the schema %s", cause.Message, s.schema)
+	case s.rejection(err) != nil:
+		return tiers.E(tiers.TimedOut, op, s.place, "the control database is unavailable: %w", s.rejection(err))
 	case transient(err):
 		return tiers.E(tiers.TimedOut, op, s.place, "the control database is unavailable: %w", err)
 	}
 	return tiers.E(tiers.StorageFailed, op, s.place, "the control database request failed: %w", err)
+}
+
+// explainOpen is explain for Open, where a rejection means that the configuration is wrong.
+func (s *Store) explainOpen(op string, err error) error {
+	if rejected := s.rejection(err); rejected != nil {
+		return tiers.E(tiers.InvalidConfig, op, s.place, "%w", rejected)
+	}
+	if cause, _ := errors.AsType[*pgconn.PgError](err); code(err) == codeNoPrivilege {
+		return tiers.E(tiers.InvalidConfig, op, s.place, "%s; %s", cause.Message, s.ownershipAdvice())
+	}
+	return s.explain(op, err)
 }

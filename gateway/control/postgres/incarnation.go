@@ -5,13 +5,15 @@ import (
 	"context"
 	"errors"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// incarnationSQL selects control.ClusterRecord.Incarnation from the cluster table. A restart or a
-// failover changes the server's start time, and a logical restore changes the table's OID.
-const incarnationSQL = "extract(epoch FROM pg_postmaster_start_time())::text || '/' || cluster.tableoid::text"
+// incarnationSQL selects control.ClusterRecord.Incarnation without reading a table. A restart or a
+// failover changes the server's start time, and a logical restore changes the cluster table's OID.
+const incarnationSQL = "extract(epoch FROM pg_postmaster_start_time())::text || '/' || to_regclass('cluster')::oid::text"
 
 // incarnation is the database incarnation on which transactions may run.
 type incarnation struct {
@@ -37,6 +39,9 @@ func (s *Store) Trust(id string) {
 	next.life, next.end = context.WithCancel(s.life)
 	if s.trusted.Store(next); old != nil {
 		old.end()
+		if old.id != "" {
+			s.pool.Reset() // the idle connections lead to the previous server
+		}
 	}
 }
 
@@ -52,7 +57,9 @@ func (s *Store) LostWrites(ctx context.Context, id string) (lost bool, err error
 	for i := range s.writers {
 		w := &s.writers[i]
 		acknowledged, stored := w.acknowledged.Load(), int64(0)
-		err := s.leases.QueryRow(ctx, "SELECT "+writerSeqSQL+" FROM cluster WHERE "+incarnationSQL+" = $2", []byte(w.id), id).Scan(&stored)
+		err := s.use(ctx, s.leases, func(conn *pgx.Conn) error {
+			return conn.QueryRow(ctx, "SELECT "+writerSeqSQL+" WHERE "+incarnationSQL+" = $2", []byte(w.id), id).Scan(&stored)
+		})
 		if err != nil {
 			return false, s.leaseError("verify commits", err)
 		}
@@ -67,7 +74,7 @@ const writerSeqSQL = "coalesce((SELECT seq FROM writers WHERE id = $1), 0)"
 func (t *tx) admit(writer string) (seq int64, err error) {
 	inspected, _ := t.ctx.Value(inspectKey{}).(string)
 	want, got := cmp.Or(inspected, t.s.trusted.Load().id), ""
-	err = t.Query("SELECT "+incarnationSQL+", "+writerSeqSQL+" FROM cluster", []any{writer}, func(r sqlstore.Row) error {
+	err = t.Query("SELECT "+incarnationSQL+", "+writerSeqSQL, []any{writer}, func(r sqlstore.Row) error {
 		got, seq = r.Text(0), r.Int(1)
 		return nil
 	})

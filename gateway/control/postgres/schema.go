@@ -3,7 +3,9 @@ package postgres
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -16,9 +18,13 @@ import (
 // minServer is the oldest supported server_version_num.
 const minServer = 14_00_00
 
+// migrationLockTimeout is how long a migration waits for a table. It outlasts a transaction of 0.2.0
+// that is itself waiting for the migration.
+const migrationLockTimeout = 400 * time.Millisecond
+
 // migrations returns the scripts that lead to schema version 1, 2 and so on. A released script is
 // never changed.
-func migrations() []string { return []string{schema1, schema2 + transactionsTable} }
+func migrations() []string { return []string{schema1, primaryKeys() + schema2 + transactionsTable} }
 
 // levelMigrations lists the migrations that lock out older releases, by the format level that
 // allows them. All other migrations run while nodes of those releases use the database.
@@ -80,6 +86,26 @@ CREATE TABLE wal (seq bigint PRIMARY KEY, checkpoint bigint NOT NULL, body bytea
 CREATE TABLE documents (kind bytea, key bytea, version bigint NOT NULL, body bytea NOT NULL, PRIMARY KEY (kind, key));
 `
 
+// primaryKeys gives every table a primary key, without which a published table cannot be updated.
+// Tables whose natural key is too long for an index get a random one, because logical replication
+// does not copy sequences. No statement rewrites a table; see schema2.
+//
+// Nodes of 0.2.0 begin each transaction by reading the cluster table, so locking it lets them wait
+// and retry. It also blocks their leases, and therefore comes after the large tables.
+func primaryKeys() string {
+	randomKey := func(table string) string {
+		return strings.ReplaceAll(`
+ALTER TABLE @ ADD COLUMN row_id uuid, REPLICA IDENTITY FULL;
+UPDATE @ SET row_id = gen_random_uuid();
+ALTER TABLE @ ALTER row_id SET DEFAULT gen_random_uuid(), ADD PRIMARY KEY (row_id), REPLICA IDENTITY DEFAULT;
+`, "@", table)
+	}
+	return randomKey("offsets") + randomKey("groups") + `
+ALTER TABLE cluster ADD PRIMARY KEY (version);
+ALTER TABLE schema_version ADD PRIMARY KEY (version);
+` + randomKey("configs")
+}
+
 const transactionsTable = `
 CREATE TABLE transactions (id bytea PRIMARY KEY, activity bigint NOT NULL, updated_at bigint NOT NULL, body bytea NOT NULL);
 CREATE INDEX ON transactions (id) WHERE activity > 0;
@@ -89,7 +115,10 @@ CREATE INDEX ON transactions (id) WHERE activity > 0;
 // take turns.
 func (s *Store) migrate(ctx context.Context) error {
 	connected, began := false, time.Now()
-	return s.retry(ctx, func() bool { return connected && time.Since(began) < patience }, func(t *tx) error {
+	again := func() bool { // the pause lets the other nodes use the tables that the attempt waited for
+		return connected && time.Since(began) < patience && s.pause(2*migrationLockTimeout)
+	}
+	return s.retry(ctx, again, func(t *tx) error {
 		connected = true
 		t.add("BEGIN")
 		if err := cmp.Or(t.Lock(sqlstore.Exclusive, "schema_version", ""), t.flush()); err != nil {
@@ -100,6 +129,7 @@ func (s *Store) migrate(ctx context.Context) error {
 			return err
 		}
 		for _, script := range migrations()[min(version, len(migrations())):] {
+			script = fmt.Sprintf("SET LOCAL lock_timeout = %d;%s", migrationLockTimeout.Milliseconds(), script)
 			if _, err := t.conn.Exec(t.ctx, script); err != nil {
 				return err
 			}

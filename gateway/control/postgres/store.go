@@ -12,14 +12,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -31,10 +30,12 @@ import (
 const (
 	defaultSchema  = "strandline"
 	connectTimeout = 5 * time.Second
-	// A node opens at most maxWriters + maxReaders + leaseConns connections, and one to listen.
-	maxWriters = 6
-	maxReaders = 4
-	leaseConns = 2
+	// A node opens at most maxWriters + maxReaders + leaseConns connections, one to listen, and
+	// briefly one to check on silent connections.
+	maxWriters  = 6
+	maxYielding = 4 // of the writers; see sqlstore.Yields
+	maxReaders  = 4
+	leaseConns  = 2
 )
 
 // Options configures a Store. The zero value is ready to use.
@@ -42,7 +43,8 @@ type Options struct {
 	Now  func() time.Time // nil selects time.Now
 	Rand io.Reader        // source of IDs; nil selects the operating system's
 	// Stall is how long another node may hold a lock without sending anything before its database
-	// session is terminated. It is at least one second.
+	// session is terminated, and how long a round trip may be silent before its connection is
+	// checked. It is at least one second.
 	Stall time.Duration
 }
 
@@ -52,15 +54,19 @@ type operations = sqlstore.Store
 // Store is a [control.Store] and a [control.ClusterStore] in one schema of a PostgreSQL database.
 type Store struct {
 	operations
-	o       Options
-	place   string // the server, database and schema, without credentials
-	schema  string
-	pool    *pgxpool.Pool
-	leases  *pgxpool.Pool // separate, so that lease renewals never wait for a connection
-	writers [maxWriters]writer
-	idle    chan *writer
-	trusted atomic.Pointer[incarnation]
-	changed notify.Signal
+	o             Options
+	place         string // the server, database and schema, without credentials
+	url           string
+	schema        string
+	ignoredSchema string        // a search_path in libpq's options that is not in force
+	busy          sync.Map      // the set of each *socket in use
+	yielding      chan struct{} // has an element for each write that yields to others
+	pool          *pgxpool.Pool
+	leases        *pgxpool.Pool // separate, so that lease renewals never wait for a connection
+	writers       [maxWriters]writer
+	idle          chan *writer
+	trusted       atomic.Pointer[incarnation]
+	changed       notify.Signal
 
 	life  context.Context //nolint:containedctx // ends with Close
 	stop  context.CancelFunc
@@ -72,7 +78,10 @@ var _ control.Store = (*Store)(nil)
 // Open connects to the database at url, and creates or migrates the tables. They are in the schema
 // that the URL's search_path parameter names, or else in "strandline".
 func Open(ctx context.Context, url string, o Options) (*Store, error) {
-	return connect(ctx, url, o, (*Store).migrate)
+	return connect(ctx, url, o, func(s *Store, ctx context.Context) error {
+		s.tasks.Go(func() { s.watch(watchEvery, s.terminateStalled) })
+		return s.migrate(ctx)
+	})
 }
 
 // Inspect is like Open, but does not create or migrate tables. Unless initialized is true, only
@@ -95,15 +104,15 @@ func Inspect(ctx context.Context, url string) (s *Store, initialized bool, err e
 
 func connect(ctx context.Context, url string, o Options, prepare func(*Store, context.Context) error) (*Store, error) {
 	const op = "open control database"
-	config, err := parseURL(url)
+	t, err := parseURL(url)
 	if err != nil {
 		return nil, tiers.E(tiers.InvalidConfig, op, "", "%w", err)
 	}
 	if o.Stall = max(o.Stall, time.Second); o.Now == nil {
 		o.Now = time.Now
 	}
-	c := config.ConnConfig
-	s := &Store{o: o, schema: c.RuntimeParams["search_path"], idle: make(chan *writer, maxWriters)}
+	c := t.ConnConfig
+	s := &Store{o: o, url: url, idle: make(chan *writer, maxWriters), yielding: make(chan struct{}, maxYielding)}
 	s.place = fmt.Sprintf("%s:%d/%s", c.Host, c.Port, c.Database)
 	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	s.Trust("")
@@ -112,41 +121,51 @@ func connect(ctx context.Context, url string, o Options, prepare func(*Store, co
 		s.writers[i].id = uuid.NewString()
 		s.idle <- &s.writers[i]
 	}
-	leases := config.Copy()
-	config.MaxConns, leases.MaxConns = maxWriters+maxReaders, leaseConns
-	if s.pool, err = pgxpool.NewWithConfig(ctx, config); err == nil {
-		s.leases, err = pgxpool.NewWithConfig(ctx, leases)
+	if err = s.chooseSchema(ctx, t); err == nil {
+		s.pool, err = s.newPool(t, maxWriters+maxReaders, transactionSettings)
 	}
 	if err == nil {
+		s.leases, err = s.newPool(t, leaseConns, leaseSettings)
+	}
+	if err == nil {
+		s.tasks.Go(func() { s.watch(o.Stall, s.dropSilent) })
 		err = prepare(s, ctx)
 	}
 	if err != nil {
-		return nil, errors.Join(s.explain(op, err), s.Close())
+		return nil, errors.Join(s.explainOpen(op, err), s.Close())
 	}
-	s.tasks.Go(func() { s.listenLoop(c) })
+	s.tasks.Go(s.listenLoop)
 	return s, nil
 }
 
-func parseURL(url string) (*pgxpool.Config, error) {
-	config, err := pgxpool.ParseConfig(url)
-	if err != nil {
-		return nil, err
+// chooseSchema sets the schema that the URL names. Release 0.2.0 ignored a search_path in libpq's
+// options, so a cluster that it created with such a URL stays in the default schema.
+func (s *Store) chooseSchema(ctx context.Context, t target) error {
+	s.schema = cmp.Or(t.searchPath, t.optionsSearchPath, defaultSchema)
+	if t.searchPath == "" && s.schema != defaultSchema {
+		conn, err := s.dial(ctx)
+		if err != nil {
+			return connectionError{err}
+		}
+		ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+		defer cancel()
+		defer func() { _ = conn.Close(ctx) }()
+		var used []string
+		const query = "SELECT ARRAY(SELECT schemaname::text FROM pg_tables WHERE tablename = 'writers')"
+		if err := conn.QueryRow(ctx, query).Scan(&used); err != nil {
+			return connectionError{err}
+		}
+		if slices.Contains(used, defaultSchema) && !slices.Contains(used, s.schema) {
+			s.schema = defaultSchema
+		}
 	}
-	c := config.ConnConfig
-	schema := cmp.Or(c.RuntimeParams["search_path"], defaultSchema)
-	if !regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`).MatchString(schema) {
-		return nil, fmt.Errorf("search_path %q must be one schema name of lower-case letters, digits and underscores", schema)
+	if t.optionsSearchPath != s.schema {
+		s.ignoredSchema = t.optionsSearchPath
 	}
-	c.RuntimeParams["search_path"] = schema
-	c.RuntimeParams["application_name"] = cmp.Or(c.RuntimeParams["application_name"], "strandline")
-	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, connectTimeout)
-	c.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement // rows are read in the binary format
-	c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	c.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-		return conn.Exec(ctx, `SET lock_timeout = '250ms'; SET default_transaction_isolation = 'read committed';
-			SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'`).Close()
+	if err := checkSchemaName(s.schema); err != nil {
+		return tiers.E(tiers.InvalidConfig, "", "", "%w", err)
 	}
-	return config, nil
+	return nil
 }
 
 // String returns the server and the database, without credentials.
@@ -168,11 +187,23 @@ func (s *Store) ScanState(ctx context.Context, visit sqlstore.Visitor) error {
 	})
 }
 
-// Warnings returns the server settings under which the database can lose commits.
+// standbysSQL finds the servers that could take over. Backups and logical subscribers also use the
+// replication protocol, and only privileged users see their state.
+const standbysSQL = `SELECT 1 FROM pg_stat_replication r
+	WHERE state IS DISTINCT FROM 'backup' AND application_name NOT IN ('pg_basebackup', 'pg_receivewal')
+	AND NOT EXISTS (SELECT 1 FROM pg_replication_slots WHERE active_pid = r.pid AND (slot_type = 'logical' OR temporary))`
+
+// Warnings returns the server settings under which the database can lose commits, and the parts of
+// the URL that have no effect.
 func (s *Store) Warnings(ctx context.Context) (out []string, err error) {
+	const query = `SELECT current_setting('fsync') = 'off', EXISTS (` + standbysSQL + `)
+		AND (current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local')`
 	var noFsync, asynchronous bool
-	err = s.pool.QueryRow(ctx, `SELECT current_setting('fsync') = 'off', EXISTS (SELECT 1 FROM pg_stat_replication)
-		AND (current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local')`).Scan(&noFsync, &asynchronous)
+	err = s.use(ctx, s.pool, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, query).Scan(&noFsync, &asynchronous) })
+	if s.ignoredSchema != "" {
+		out = append(out, fmt.Sprintf("search_path=%s in the PostgreSQL options is ignored, because the tables are in the schema %s; "+
+			"select a schema with ?search_path=NAME in the URL", s.ignoredSchema, s.schema))
+	}
 	if noFsync {
 		out = append(out, "PostgreSQL runs with fsync=off and can lose commits in a power failure")
 	}

@@ -166,13 +166,16 @@ func migrationUnderOldNodes(t *testing.T, pg *pgsrv.Server) {
 	ctx := t.Context()
 	old := open(t, pg.URL("upgrade"), Options{})
 	must(old.pool.Exec(ctx, `DROP FUNCTION stamp_partition CASCADE; ALTER TABLE partitions DROP COLUMN segments_version; DROP TABLE transactions;
-		UPDATE schema_version SET version = 1`))
+		UPDATE schema_version SET version = 1; ALTER TABLE schema_version DROP CONSTRAINT schema_version_pkey;
+		ALTER TABLE cluster DROP CONSTRAINT cluster_pkey; ALTER TABLE configs DROP row_id; ALTER TABLE groups DROP row_id;
+		ALTER TABLE offsets DROP row_id`))
 	ses := must(old.OpenSession(ctx, 1))
 	p := tiers.PartitionID{Topic: must(old.CreateTopic(ctx, ses, control.NewTopic{Name: "t", Partitions: 1})).ID}
+	must(0, old.CommitOffsets(ctx, ses, []control.OffsetCommit{{Group: "g", Partition: p, Gen: 1, Offset: 7}}))
 	var upgraded *Store
 	must(0, engine{old}.Read(ctx, "read", func(tx sqlstore.Tx) error {
 		upgraded = open(t, pg.URL("upgrade"), Options{})
-		if st := must(sqlstore.ReadState(tx)); len(st.Topics[0].Partitions) != 1 {
+		if st := must(sqlstore.ReadState(tx)); len(st.Topics[0].Partitions) != 1 || len(st.Offsets) != 1 {
 			t.Errorf("a transaction that began before the migration reads %+v", st.Topics)
 		}
 		return nil
@@ -195,10 +198,11 @@ func rejections(t *testing.T, pg *pgsrv.Server) {
 	must(open(t, pg.URL("newer"), Options{}).pool.Exec(t.Context(), "UPDATE schema_version SET version = 99, min_reader = 99; CREATE TABLE public.users ()"))
 	must(0, open(t, pg.URL("level"), Options{}).RaiseFormatLevel(t.Context(), 99))
 	for url, want := range map[string]string{
-		pg.URL("level"):  "format level 99",
-		pg.URL("newer"):  "newer release",
-		pg.URL("public"): "another application",
-		pg.URL("a,b"):    "one schema name",
+		pg.URL("a") + "&keepalives=yes": "keepalives=yes",
+		pg.URL("level"):                 "format level 99",
+		pg.URL("newer"):                 "newer release",
+		pg.URL("public"):                "another application",
+		pg.URL("a,b"):                   "one schema name",
 		"postgres://postgres:hunter2@" + pg.Addr + "/missing?sslmode=disable": "the database must exist",
 		"postgres://postgres:hunter2@" + must(pgsrv.FreeAddr(t.Context())):    "unavailable",
 	} {

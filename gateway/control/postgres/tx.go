@@ -3,14 +3,12 @@ package postgres
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"hash/crc32"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
-	"github.com/strandline-io/strandline/tiers"
 )
 
 // maxQueued limits the statements that are sent in one round trip.
@@ -26,19 +24,13 @@ type tx struct {
 
 // transact calls f with a connection, and rolls back a transaction that f leaves open.
 func (s *Store) transact(ctx context.Context, f func(*tx) error) error {
-	conn, err := s.pool.Acquire(ctx)
-	if err != nil {
-		return connectionError{err}
-	}
-	defer conn.Release()
-	err = f(&tx{ctx: ctx, s: s, conn: conn.Conn()})
-	if conn.Conn().PgConn().TxStatus() != 'I' {
-		_, _ = conn.Exec(ctx, "ROLLBACK") // if this fails, the pool closes the connection
-	}
-	if _, rejected := errors.AsType[*tiers.Error](err); err != nil && !rejected && conn.Conn().IsClosed() {
-		return connectionError{err}
-	}
-	return err
+	return s.use(ctx, s.pool, func(conn *pgx.Conn) error {
+		err := f(&tx{ctx: ctx, s: s, conn: conn})
+		if conn.PgConn().TxStatus() != 'I' {
+			_, _ = conn.Exec(ctx, "ROLLBACK") // if this fails, the pool closes the connection
+		}
+		return err
+	})
 }
 
 // add queues a statement. Strings are sent as bytea, and no argument is NULL.

@@ -38,6 +38,10 @@ func (s memberStore) SegmentBytes(ctx context.Context) (map[tiers.TopicID]int64,
 	return control.SegmentBytes(ctx, s.Store)
 }
 
+func (s memberStore) OffsetsOf(ctx context.Context, groups []string, ids []tiers.PartitionID) ([]control.OffsetCommit, error) {
+	return control.OffsetsOf(ctx, s.Store, groups, ids)
+}
+
 func (s memberStore) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
 	return control.SegmentsVersion(ctx, s.Store, id, gen)
 }

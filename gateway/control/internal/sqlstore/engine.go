@@ -56,6 +56,7 @@ type Dialect struct {
 }
 
 const (
+	opCommitOffsets = "commit offsets"
 	opDeleteTopic   = "delete topic"
 	opPurge         = "purge"
 	opRaiseLogStart = "raise log start"
@@ -71,3 +72,7 @@ func FreesSpace(op string) bool {
 	}
 	return false
 }
+
+// Yields reports whether clients can request op faster than the database commits it. An engine with
+// a limited number of writers keeps some of them for other operations, such as elections.
+func Yields(op string) bool { return op == opCommitOffsets }

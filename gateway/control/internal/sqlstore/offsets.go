@@ -2,6 +2,7 @@ package sqlstore
 
 import (
 	"context"
+	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -32,15 +33,32 @@ func insertOffset(tx txn, c control.OffsetCommit) error {
 		c.Group, c.Partition.Topic[:], int64(c.Partition.Index), int64(c.Gen), int64(c.Offset), int64(c.Epoch), c.Metadata, c.At.UnixMilli())
 }
 
-// CommitOffsets stores offsets atomically.
+// CommitOffsets stores offsets atomically. The number of queries does not depend on the number of
+// partitions, because elections wait for the transaction.
 func (s *Store) CommitOffsets(ctx context.Context, ses control.Session, cs []control.OffsetCommit) error {
-	const op = "commit offsets"
-	groups := make([]string, len(cs))
+	const op = opCommitOffsets
+	groups, ids := make([]string, len(cs)), make([]tiers.PartitionID, len(cs))
+	var raising []string
 	for i, c := range cs {
-		groups[i] = c.Group
+		if groups[i], ids[i] = c.Group, c.Partition; c.Raise {
+			raising = append(raising, c.Group)
+		}
 	}
 	return s.writeRows(ctx, op, "groups", groups, func(tx txn) (err error) {
-		if err := checkSession(tx, op, ses); err != nil {
+		if err := checkSession(tx, op, ses); err != nil || len(cs) == 0 {
+			return err
+		}
+		partitions, err := readHistories(tx, ids)
+		if err != nil {
+			return err
+		}
+		type key struct {
+			group     string
+			partition tiers.PartitionID
+		}
+		stored := map[key]tiers.Offset{}
+		err = scanOffsets(tx, raising, ids, func(c control.OffsetCommit) { stored[key{c.Group, c.Partition}] = c.Offset })
+		if err != nil {
 			return err
 		}
 		for i, c := range cs {
@@ -49,31 +67,69 @@ func (s *Store) CommitOffsets(ctx context.Context, ses control.Session, cs []con
 					return err
 				}
 			}
-			p, _, ok, err := readPartition(tx, c.Partition)
-			if err != nil {
-				return err
-			}
+			p, ok := partitions[c.Partition]
 			if err := control.CheckCommitOf(op, c, p, ok); err != nil {
 				return err
 			}
 			if c.At.IsZero() {
 				c.At = s.o.Now()
 			}
-			if c.Raise {
-				stored, ok, err := readOffset(tx, c.Group, c.Partition)
-				if err != nil {
-					return err
-				}
-				if !c.Moves(stored.Offset, ok) {
-					continue
-				}
+			if was, ok := stored[key{c.Group, c.Partition}]; !c.Moves(was, ok) {
+				continue
 			}
+			stored[key{c.Group, c.Partition}] = c.Offset
 			if err := insertOffset(tx, c); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+// readHistories returns the history generation and first leader epoch of at least the given partitions.
+func readHistories(tx txn, ids []tiers.PartitionID) (map[tiers.PartitionID]control.Partition, error) {
+	out := make(map[tiers.PartitionID]control.Partition, len(ids))
+	for _, f := range (filter{}).partitions("p", ids) {
+		err := tx.Query("SELECT topic, idx, gen, first_epoch FROM partitions p "+f.where, f.args, func(row Row) error {
+			p := control.Partition{
+				Index: int32(row.Int(1)), Gen: tiers.HistoryGen(row.Int(2)), FirstEpoch: tiers.LeaderEpoch(row.Int(3)),
+			}
+			out[tiers.PartitionID{Topic: topicID(row, 0), Index: p.Index}] = p
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// scanOffsets visits the current offsets of groups in at least the given partitions, or in all if ids is nil.
+func scanOffsets(tx txn, groups []string, ids []tiers.PartitionID, visit func(control.OffsetCommit)) error {
+	for some := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(groups))), maxList) {
+		filters := []filter{in(filter{}, "o.group_id", some)}
+		if ids != nil {
+			filters = filters[0].partitions("o", ids)
+		}
+		for _, f := range filters {
+			err := tx.Query("SELECT "+offsetColumns+fromCurrentOffsets+f.where+" ORDER BY o.topic, o.idx", f.args, func(row Row) error {
+				visit(scanOffset(row))
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// OffsetsOf implements [control.OffsetsOf] in one transaction.
+func (s *Store) OffsetsOf(ctx context.Context, groups []string, ids []tiers.PartitionID) (out []control.OffsetCommit, err error) {
+	err = s.read(ctx, "list committed offsets", func(tx txn) error {
+		return scanOffsets(tx, groups, ids, func(c control.OffsetCommit) { out = append(out, c) })
+	})
+	return out, err
 }
 
 // readOffset reads a group's offset in the current history of a partition.

@@ -22,7 +22,8 @@ func EditReplicas(ctx context.Context, s *Store, ses control.Session, ids []tier
 			return err
 		}
 		var cluster []byte
-		if _, err := tx.one("SELECT body FROM cluster", nil, func(row Row) error { cluster = bytes.Clone(row.Bytes(0)); return nil }); err != nil {
+		const newest = "SELECT body FROM cluster ORDER BY version DESC LIMIT 1" // skips the row's dead versions
+		if _, err := tx.one(newest, nil, func(row Row) error { cluster = bytes.Clone(row.Bytes(0)); return nil }); err != nil {
 			return err
 		}
 		if rev, err = lastRev(tx); err != nil {

@@ -1,0 +1,299 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/testenv/faultproxy"
+	"github.com/strandline-io/strandline/testenv/pgsrv"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// TestHosting covers the networks, poolers and tools with which PostgreSQL is usually run.
+func TestHosting(t *testing.T) {
+	t.Parallel()
+	pg := pgsrv.Start(t)
+	var tests sync.WaitGroup // they mostly wait, so they all run at once
+	for name, test := range map[string]func(*testing.T, *pgsrv.Server){
+		"SilentConnections": silentConnections, "SlowStatement": slowStatement, "CommitRoundTrips": commitRoundTrips,
+		"ExclusiveWaiter": exclusiveWaiter, "Publication": publication, "PgBouncer": pgBouncer, "LongSnapshot": longSnapshot,
+		"URLOptions": urlOptions,
+	} {
+		tests.Go(func() { t.Run(name, func(t *testing.T) { test(t, pg) }) })
+	}
+	tests.Wait()
+	t.Run("Standbys", func(t *testing.T) { standbys(t, pg) })
+	t.Run("PasswordRotation", func(t *testing.T) { passwordRotation(t, pg) })
+}
+
+func admin(t *testing.T, url string) *pgx.Conn {
+	t.Helper()
+	conn := must(pgx.Connect(t.Context(), url))
+	t.Cleanup(func() { conn.Close(context.Background()) })
+	return conn
+}
+
+func value[T any](t *testing.T, conn *pgx.Conn, query string, args ...any) (v T) {
+	t.Helper()
+	must(0, conn.QueryRow(t.Context(), query, args...).Scan(&v))
+	return v
+}
+
+// newDatabase returns the URL of an empty database, without a search_path.
+func newDatabase(t *testing.T, pg *pgsrv.Server, name string) string {
+	t.Helper()
+	must(admin(t, pg.URL("public")).Exec(t.Context(), "CREATE DATABASE "+name+" TEMPLATE template0"))
+	return "postgres://postgres@" + pg.Addr + "/" + name + "?sslmode=disable"
+}
+
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for began := time.Now(); !done(); time.Sleep(10 * time.Millisecond) {
+		if time.Since(began) > time.Minute {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// commitsOf creates topics, and returns a commit for each of their partitions.
+func commitsOf(ctx context.Context, s *Store, ses control.Session, topics, partitions int32) (cs []control.OffsetCommit) {
+	for i := range topics {
+		id := must(s.CreateTopic(ctx, ses, control.NewTopic{Name: fmt.Sprint("t", i), Partitions: partitions})).ID
+		for index := range partitions {
+			cs = append(cs, control.OffsetCommit{Group: "g", Partition: tiers.PartitionID{Topic: id, Index: index}, Gen: 1, Offset: 5})
+		}
+	}
+	return cs
+}
+
+// The network discards the traffic of all open connections, one of which holds the metadata lock.
+func silentConnections(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	link := faultproxy.NewLink(t, pg.Addr)
+	s := open(t, pgsrv.URLAt(link.Addr, "silent"), Options{})
+	ses, before := must(s.OpenSession(ctx, 1)), must(s.ReadCluster(ctx))
+	var lease sync.WaitGroup
+	defer lease.Wait()
+	silence := sync.OnceFunc(func() {
+		link.Silence()
+		lease.Go(func() {
+			if r, err := s.ReadCluster(ctx); err != nil || r.Incarnation != before.Incarnation {
+				t.Errorf("read %+v, %v", r, err)
+			}
+		})
+	})
+	if _, err := s.EditReplicas(ctx, ses, nil, func([]byte, []control.Topic) error { silence(); return nil }); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the store listens again", func() bool {
+		changed := s.Changed()
+		must(s.ProducerIDs(ctx, ses, 1))
+		select {
+		case <-changed:
+			return true
+		case <-time.After(100 * time.Millisecond):
+			return false
+		}
+	})
+}
+
+func slowStatement(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	s := open(t, pg.URL("slow"), Options{})
+	err := engine{s}.Read(t.Context(), "sleep", func(tx sqlstore.Tx) error {
+		return tx.Query("SELECT pg_sleep(2)", nil, func(sqlstore.Row) error { return nil })
+	})
+	if err != nil {
+		t.Errorf("a statement that takes longer than Stall was interrupted: %v", err)
+	}
+}
+
+func commitRoundTrips(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, link := t.Context(), faultproxy.NewLink(t, pg.Addr)
+	s := open(t, pgsrv.URLAt(link.Addr, "trips"), Options{Stall: time.Hour})
+	ses := must(s.OpenSession(ctx, 1))
+	cs := commitsOf(ctx, s, ses, 20, 25)
+	var groups []string
+	raises := slices.Clone(cs)
+	for i := range raises {
+		groups = append(groups, fmt.Sprint("poller", i))
+		raises[i].Group, raises[i].Raise, raises[i].Since = groups[i], true, tiers.NoOffset
+	}
+	for name, run := range map[string]func() error{
+		"commit": func() error { return s.CommitOffsets(ctx, ses, cs) },
+		"raise":  func() error { return s.CommitOffsets(ctx, ses, raises) },
+		"read":   func() error { _, err := control.OffsetsOf(ctx, s, groups, nil); return err },
+	} {
+		before := link.RoundTrips()
+		if err, trips := run(), link.RoundTrips()-before; err != nil || trips > 25 { // includes preparing the statements
+			t.Errorf("%s of 500 offsets took %d round trips: %v", name, trips, err)
+		}
+	}
+	if all := must(control.OffsetsOf(ctx, s, append(groups, "g"), nil)); len(all) != 1000 {
+		t.Errorf("%d offsets are stored, want 1000", len(all))
+	}
+	if one := must(control.OffsetsOf(ctx, s, []string{"g"}, []tiers.PartitionID{cs[30].Partition})); len(one) != 1 || one[0].Partition != cs[30].Partition {
+		t.Errorf("asked for one offset, and got %d", len(one))
+	}
+}
+
+// An election waits for the commits in progress, but for none that came later, however long that takes.
+func exclusiveWaiter(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, conn := t.Context(), admin(t, pg.URL("waiter"))
+	s := open(t, pg.URL("waiter"), Options{Stall: time.Hour})
+	ses := must(s.OpenSession(ctx, 1))
+	cs := commitsOf(ctx, s, ses, 1, 1)
+	must(conn.Exec(ctx, "SELECT pg_advisory_lock($1, $2)", lockKey("waiter"), lockKey("groups/g")))
+	waiting := func(n int, age string) func() bool {
+		const query = "SELECT count(*) FROM pg_locks WHERE NOT granted AND classid = $1 AND waitstart < now() - $2::interval"
+		return func() bool { return value[int](t, conn, query, uint32(lockKey("waiter")), age) >= n }
+	}
+	var writes sync.WaitGroup
+	for range 2 * maxWriters {
+		writes.Go(func() { must(0, s.CommitOffsets(ctx, ses, cs)) })
+	}
+	eventually(t, "the commits wait", waiting(maxYielding, "0"))
+	writes.Go(func() { must(s.ProducerIDs(ctx, ses, 1)) })
+	eventually(t, "the exclusive write has a writer and stays in the queue", waiting(maxYielding+1, "500ms"))
+	must(conn.Exec(ctx, "SELECT pg_advisory_unlock_all()"))
+	writes.Wait()
+}
+
+func publication(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, url := t.Context(), newDatabase(t, pg, "published")
+	conn := admin(t, url)
+	must(conn.Exec(ctx, "CREATE PUBLICATION everything FOR ALL TABLES"))
+	s := open(t, url, Options{})
+	const keyless = `SELECT ARRAY(SELECT tablename::text FROM pg_tables WHERE schemaname = 'strandline' AND NOT EXISTS (
+		SELECT FROM pg_index WHERE indisprimary AND indrelid = to_regclass('strandline.' || tablename)))`
+	if tables := value[[]string](t, conn, keyless); len(tables) > 0 {
+		t.Errorf("tables without a primary key: %v", tables)
+	}
+	ses := must(s.OpenSession(ctx, 1))
+	must(0, s.CommitOffsets(ctx, ses, commitsOf(ctx, s, ses, 1, 1)))
+	must(s.DeleteGroup(ctx, ses, "g"))
+	must(s.SwapCluster(ctx, must(s.ReadCluster(ctx)), []byte("{}"), false))
+
+	must(conn.Exec(ctx, "ALTER TABLE strandline.cluster REPLICA IDENTITY NOTHING"))
+	if _, err := s.SwapCluster(ctx, must(s.ReadCluster(ctx)), nil, false); tiers.KindOf(err) != tiers.StorageFailed {
+		t.Errorf("a statement that the server rejects must not look like an outage: %v", err)
+	}
+}
+
+func pgBouncer(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, url := t.Context(), pgsrv.URLAt(pg.PgBouncer(t), "pooled")
+	for node := range tiers.NodeID(2) { // the second start gets the first one's sessions
+		s := open(t, url+"&password=secret", Options{})
+		must(s.OpenSession(ctx, node))
+		must(s.SwapCluster(ctx, must(s.ReadCluster(ctx)), []byte("{}"), true))
+		must(0, s.Close())
+	}
+	if nodes := value[int](t, admin(t, pg.URL("public")), "SELECT count(*) FROM pooled.nodes"); nodes != 2 {
+		t.Errorf("the schema has %d nodes, want 2", nodes)
+	}
+	if _, err := Open(ctx, url+"&password=wrong", Options{}); tiers.KindOf(err) != tiers.InvalidConfig {
+		t.Errorf("a wrong password returned %v", err)
+	}
+}
+
+// While a snapshot keeps the dead versions of the cluster record, reading it does not visit them.
+func longSnapshot(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, s, conn := t.Context(), open(t, pg.URL("bloat"), Options{Stall: time.Hour}), admin(t, pg.URL("bloat"))
+	must(admin(t, pg.URL("bloat")).Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1"))
+	must(conn.Exec(ctx, "DO $$ BEGIN FOR i IN 1..1000 LOOP UPDATE cluster SET version = version + 1, body = repeat('x', 1500)::bytea; END LOOP; END $$"))
+	const blocks = "SELECT pg_stat_get_xact_blocks_fetched('cluster'::regclass)"
+	var before, after int64
+	must(s.leases.Exec(ctx, "SELECT 1")) // the pool now has the one connection that the steps below share
+	must(0, s.leases.QueryRow(ctx, blocks).Scan(&before))
+	record := must(s.ReadCluster(ctx))
+	must(0, s.leases.QueryRow(ctx, blocks).Scan(&after))
+	if record.Version != 1000 || after-before > 20 {
+		t.Errorf("reading version %d fetched %d blocks", record.Version, after-before)
+	}
+	must(conn.Exec(ctx, "BEGIN; LOCK cluster"))
+	must(s.OpenSession(ctx, 1)) // other transactions do not read the table at all
+}
+
+func urlOptions(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, base := t.Context(), newDatabase(t, pg, "options")
+	with := func(text string) string {
+		return base + "&options=" + strings.NewReplacer(" ", "%20", "=", "%3D").Replace(text)
+	}
+	s := open(t, with("-c search_path=mine -c work_mem=5MB")+"&keepalives=1&keepalives_idle=20&gssencmode=disable", Options{})
+	var workMem string
+	if must(0, s.pool.QueryRow(ctx, "SHOW work_mem").Scan(&workMem)); s.schema != "mine" || workMem != "5MB" {
+		t.Errorf("schema %s, work_mem %s", s.schema, workMem)
+	}
+	open(t, base, Options{}) // as 0.2.0 did for any options
+	for text, want := range map[string]string{"--search_path=mine": "mine", "-csearch_path=other,public": defaultSchema} {
+		s := open(t, with(text), Options{})
+		warned := strings.Contains(fmt.Sprint(must(s.Warnings(ctx))), "is ignored")
+		if s.schema != want || warned != (want == defaultSchema) {
+			t.Errorf("%s: schema %s, warning %v", text, s.schema, warned)
+		}
+	}
+	for parameter, want := range map[string]string{"&keepalive=1": `"keepalive"`, "&sslmode=require": "does not offer TLS"} {
+		if _, err := Open(ctx, base+parameter, Options{}); tiers.KindOf(err) != tiers.InvalidConfig || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want an invalid configuration and %s", parameter, err, want)
+		}
+	}
+}
+
+func standbys(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, s := t.Context(), open(t, pg.URL("standbys"), Options{})
+	for i, name := range []string{"pg_basebackup", "walreceiver"} {
+		conn := must(pgconn.Connect(ctx, pg.URL("public")+"&replication=true&application_name="+name))
+		defer conn.Close(ctx)
+		if warnings := must(s.Warnings(ctx)); len(warnings) != i {
+			t.Errorf("with %s connected: %v", name, warnings)
+		}
+	}
+}
+
+func passwordRotation(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, conn, file := t.Context(), admin(t, pg.URL("public")), filepath.Join(t.TempDir(), "pgpass")
+	url := strings.Replace(pg.URL("rotated"), "postgres@", "app@", 1) + "&passfile=" + file
+	write := func(password string) { must(0, os.WriteFile(file, []byte("*:*:*:app:"+password), 0o600)) }
+	must(conn.Exec(ctx, "CREATE ROLE app LOGIN PASSWORD 'first'; CREATE SCHEMA rotated AUTHORIZATION app"))
+	must(0, pg.RequirePassword("app"))
+	eventually(t, "a login without the password is rejected", func() bool {
+		s, _, err := Inspect(ctx, url)
+		if err == nil {
+			s.Close()
+		}
+		return tiers.KindOf(err) == tiers.InvalidConfig && errors.Is(err, ErrRejected)
+	})
+	write("first")
+	s := open(t, url, Options{})
+	must(conn.Exec(ctx, "ALTER ROLE app PASSWORD 'second'"))
+	s.resetPools()
+	if _, err := s.ReadCluster(ctx); tiers.KindOf(err) != tiers.TimedOut || !errors.Is(err, ErrRejected) {
+		t.Errorf("a rejected login of an open store must be retriable: %v", err)
+	}
+	write("second")
+	must(s.ReadCluster(ctx))
+	must(s.OpenSession(ctx, 1))
+}
