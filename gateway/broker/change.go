@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 )
@@ -204,7 +205,7 @@ func (u *catalogUpdater) flushOnDemand(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for wait := firstFlush; pause(ctx, wait); wait = min(2*wait, lastFlush) {
+		for wait := firstFlush; pause.For(ctx, wait); wait = min(2*wait, lastFlush) {
 			if u.flushOnce(ctx) {
 				break
 			}

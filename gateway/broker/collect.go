@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -36,7 +37,7 @@ func (gc *collector) deleteLoop(ctx context.Context) {
 				break
 			}
 			gc.o.Log.Warn("deleting the remote segments of deleted or purged topics failed and will be retried", "retry_in", wait, "err", err)
-			if !pause(ctx, wait) {
+			if !pause.For(ctx, wait) {
 				return
 			}
 		}

@@ -240,15 +240,3 @@ func awaitTried(ctx context.Context, slots []*slot) {
 		}
 	}
 }
-
-// pause waits, and reports false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

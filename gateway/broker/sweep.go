@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"time"
+
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 )
 
 // The parts of an interrupted upload are billed but not listed. After a day, no upload is still in
@@ -27,7 +29,7 @@ func (gc *collector) sweepLoop(ctx context.Context) {
 		gc.o.Log.Warn("failed to read the time of the last sweep for orphaned objects; the next sweep runs in a day", "err", err)
 	}
 	gc.sweeps.recall(at)
-	for pause(ctx, max(sweepRest, gc.untilSweep())) {
+	for pause.For(ctx, max(sweepRest, gc.untilSweep())) {
 		if gc.untilSweep() <= 0 {
 			gc.dropUploads(ctx)
 			gc.dropOrphans(ctx)

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -26,7 +27,7 @@ func (w *sweeper) delete(ctx context.Context, keys []string) error {
 		if left == nil {
 			left = rejected
 		}
-		if len(keys) > 0 && !pause(ctx, sweepPace) {
+		if len(keys) > 0 && !pause.For(ctx, sweepPace) {
 			return context.Cause(ctx)
 		}
 	}

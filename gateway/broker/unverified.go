@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -28,7 +29,7 @@ func (b *Broker) verifyUploads(ctx context.Context) {
 	awaitTried(ctx, b.Catalog().slots())
 	seen := map[tiers.PartitionID]bool{}
 	for rest := time.Second; !b.verifyPartitions(ctx, seen); rest = min(2*rest, time.Minute) {
-		if !pause(ctx, rest) {
+		if !pause.For(ctx, rest) {
 			return
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -117,7 +118,7 @@ func (h *host) checkpointLoop(ctx context.Context) {
 			h.o.Log.Error("failed to write partition checkpoints; recovery after a crash will take longer", "err", err)
 		}
 		failed = err != nil
-		if !pause(ctx, max(checkpointPause, checkpointShare*took)) {
+		if !pause.For(ctx, max(checkpointPause, checkpointShare*took)) {
 			return
 		}
 	}
