@@ -45,7 +45,7 @@ func (n *Node) openTransactions(ctx context.Context) error {
 	}
 	t := n.c.Transactions.withDefaults()
 	n.transactions = transactions.Open(ctx, transactions.Options{
-		Broker: n.broker, Groups: n.groups, Store: store, Session: n.session,
+		Broker: n.broker, Groups: n.groups, Store: store, Session: n.session, FS: n.d.FS, DataDir: n.c.DataDir,
 		Log: n.d.Log.Named("transactions"), Registerer: n.d.Registry,
 		MaxTimeout: t.MaxTimeout, IDExpiry: t.IDExpiry, SwitchDrain: t.SwitchDrain,
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -58,10 +59,25 @@ func Open(t testing.TB, c gateway.Config, fs *mem.FS, b *memory.Bucket) (*Node, 
 // Reopen and Rebuild.
 func OpenAt(t testing.TB, c gateway.Config, fs *mem.FS, b *memory.Bucket, now func() time.Time) (*Node, error) {
 	t.Helper()
+	return openThrough(t, c, fs, fs, b, now)
+}
+
+// OpenFaulty is Open with a disk whose operations can be made to fail, until the node is restarted.
+func OpenFaulty(t testing.TB, c gateway.Config, fs *mem.FS, b *memory.Bucket) (*Node, *fsys.Faulty, error) {
+	t.Helper()
+	faulty := fsys.NewFaulty(fs)
+	n, err := openThrough(t, c, faulty, fs, b, time.Now)
+	return n, faulty, err
+}
+
+func openThrough(
+	t testing.TB, c gateway.Config, files fsys.FS, fs *mem.FS, b *memory.Bucket, now func() time.Time,
+) (*Node, error) {
+	t.Helper()
 	fs.SetClock(now)
 	b.SetClock(now)
 	n := &Node{t: t, FS: fs, Bucket: b, Scheduler: NewScheduler(), Config: c, now: now}
-	node, err := gateway.Start(t.Context(), c, gateway.Deps{FS: fs, Bucket: b, Scheduler: n.Scheduler, Log: hclog.NewNullLogger(), Now: now})
+	node, err := gateway.Start(t.Context(), c, gateway.Deps{FS: files, Bucket: b, Scheduler: n.Scheduler, Log: hclog.NewNullLogger(), Now: now})
 	if err != nil {
 		return nil, err
 	}

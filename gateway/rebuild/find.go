@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -22,6 +23,7 @@ type finding struct {
 	rowState tiers.SegmentState // state of that row
 	valid    bool               // both objects exist and are valid
 	corrupt  bool               // both objects exist, but one is corrupt
+	hasTxns  bool               // its producer snapshot has transactional producers
 	problem  string             // why the segment is not intact
 	lineage  tiers.Lineage      // of the log below its end, from the metadata object
 	bare     int64              // size of the records object if the metadata object is missing or corrupt, else 0
@@ -200,6 +202,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	default:
 		s.State, s.MetaSize = tiers.CopyFinished, metaObject.Size
 		f.segment, f.valid, f.corrupt, f.lineage, f.name = s, true, false, meta.Lineage, meta.TopicName
+		f.hasTxns = local.HasTransactions(meta.Producers)
 	}
 	return nil
 }

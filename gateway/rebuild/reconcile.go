@@ -210,7 +210,7 @@ func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found [
 	}
 	rep := PartitionReport{
 		Topic: t.Name, ID: t.ID, Index: p.Index, LogStart: res.LogStart, LogEnd: res.LogEnd, Epoch: p.Epoch,
-		Gaps: []Gap{}, Problems: []Problem{}, Seal: sealed,
+		Gaps: []Gap{}, Problems: []Problem{}, Seal: sealed, OpenTransactions: r.wal.OpenTransactions(id, p.Gen),
 	}
 	for _, g := range res.Gaps {
 		rep.Gaps = append(rep.Gaps, Gap{g.From, g.End})
@@ -269,6 +269,7 @@ func (r *run) applyDecision(rep *PartitionReport, f *finding, j plan.Judged) {
 	case plan.Keep:
 		row.State = tiers.CopyFinished
 		rep.Segments++
+		rep.Transactional = rep.Transactional || f.hasTxns && rep.Seal == nil
 		rep.Bytes += row.Size
 		if !f.row || f.rowState == tiers.CopyStarted {
 			rep.Adopted++

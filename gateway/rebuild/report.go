@@ -59,6 +59,11 @@ type PartitionReport struct {
 	Problems []Problem         `json:"problems"` // segments that are missing, corrupt or overlapping
 
 	Seal *SealReport `json:"seal,omitempty"` // nil for a classic partition
+
+	// Transactional is set if the uploaded segments of a classic partition have transactional producers.
+	Transactional bool `json:"transactional,omitempty"`
+	// OpenTransactions counts those of an object-first partition. The node aborts them.
+	OpenTransactions int `json:"open_transactions,omitempty"`
 }
 
 // Gap is a range of offsets that no object covers.
@@ -227,6 +232,7 @@ func (r *Report) details(b *strings.Builder) {
 			human.Fprintf(b, "%s: %s-%d %s %s: %s\n", what, p.Topic, p.Index, offsets, q.Segment, q.What)
 		}
 	}
+	r.writeTransactions(b)
 	r.writeGroups(b)
 	for _, o := range r.Offsets {
 		human.Fprintf(b, "group %s: committed offset of %s-%d lowered from %d to the log end offset %d\n", o.Group, o.Topic, o.Index, o.Was, o.Is)

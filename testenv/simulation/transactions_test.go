@@ -396,7 +396,8 @@ func (l *txnLedger) check() {
 					missing++
 				}
 			}
-			// A commit that the loss of the database interrupts can be partial in classic partitions.
+			// A commit that the loss of the database interrupts can be partial in classic partitions,
+			// if another fault takes its saved decision.
 			whole := t.database == l.w.database.Load() || !slices.ContainsFunc(l.partitions[:2], t.writesTo)
 			if missing > 0 && (t.committed || found > 0 && whole) {
 				l.w.fail("transaction %d (acknowledged: %t) lacks %d of %d records", t.number, t.committed, missing, len(t.eras))

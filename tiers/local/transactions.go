@@ -205,3 +205,9 @@ func AbortedLater(snapshot []byte) (out []AbortedTxn) {
 
 // DecodeTxnIndex parses the content of a .txnindex file.
 func DecodeTxnIndex(b []byte) ([]AbortedTxn, error) { return decodeTxnIndex(b) }
+
+// HasTransactions reports whether a producer in a snapshot has a marker or an open transaction.
+func HasTransactions(snapshot []byte) bool {
+	entries, _ := decodeSnapshot(snapshot)
+	return slices.ContainsFunc(entries, func(e snapshotEntry) bool { return e.coordinatorEpoch >= 0 || e.txnFirst >= 0 })
+}

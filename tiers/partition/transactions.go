@@ -7,6 +7,10 @@ package partition
 // transaction's marker there before the next transaction can begin. The serial of the producer's last
 // marker therefore decides both races without another call to the coordinator: a batch that lost the
 // race with its marker is rejected, and a repeated marker cannot end a later transaction.
+//
+// That fails if the log loses a marker, because batches do not carry the serial. The coordinator
+// therefore also bounds each transaction's position in the log, by leader epoch and offset. Positions
+// only rise, even across an unclean election, so an open transaction outside the bounds is another one.
 
 import (
 	"cmp"
@@ -26,6 +30,30 @@ type Transaction struct {
 	Epoch      int16             // of the transaction's batches
 	Serial     int32             // counts the producer's transactions, modulo 2^31
 	JoinedIn   tiers.LeaderEpoch // the partition's leader epoch when it was listed
+	// JoinedAt is the end of the producer's last abort marker if that was written in JoinedIn, and
+	// otherwise zero.
+	JoinedAt tiers.Offset
+	// Before, unless it is zero, is above the leader epochs of all batches of the transaction.
+	Before tiers.LeaderEpoch
+}
+
+// place compares the open transaction of p with t. The result is negative if it is an earlier one, and
+// positive if it is a later one.
+func (t Transaction) place(p ProducerState, l tiers.Lineage) int {
+	if p.Decided || p.Epoch != t.Epoch {
+		return cmp.Or(cmp.Compare(p.Epoch, t.Epoch), -1)
+	}
+	if len(l) == 0 {
+		return 0
+	}
+	first := max(p.OpenFrom, l[0].Start) // a trim may have passed it
+	switch began := l.EpochFor(first); {
+	case began < t.JoinedIn || began == t.JoinedIn && first < t.JoinedAt:
+		return -1
+	case t.Before > 0 && began >= t.Before:
+		return 1
+	}
+	return 0
 }
 
 // Marker ends a transaction in one partition.
@@ -133,7 +161,9 @@ func markerBatch(m local.Marker, now time.Time) ([]byte, batch.Header, error) {
 func (s *state) onMarker(g *gathered, c *appendCall) {
 	s.onWrite(g)
 	p, _ := s.local.Producers().State(c.txn.ProducerID)
-	if p.Ended(c.txn.Serial) { // the original is somewhere below the log end
+	g.sync = g.sync || c.abort // the log must not shrink below the next transaction's JoinedAt
+	later := p.OpenFrom != tiers.NoOffset && c.txn.place(p, s.local.Lineage()) > 0
+	if p.Ended(c.txn.Serial) || later { // the original is somewhere below the log end, or lost
 		c.result = AppendResult{Base: g.next - 1, AppendTime: -1, LogStart: s.authority().Start}
 		g.repeats = append(g.repeats, c)
 		return
@@ -145,7 +175,6 @@ func (s *state) onMarker(g *gathered, c *appendCall) {
 	s.onAdd(g, c)
 	s.onWrite(g)
 	s.transactions.remove(p.ID)
-	g.sync = g.sync || c.abort // without the marker, the next commit would include the aborted records
 }
 
 // admitTransactional returns an error unless the transaction of a new batch is still open.
@@ -164,11 +193,7 @@ func (s *state) admitTransactional(g *gathered, t Transaction) error {
 // endIfOrphaned ends the producer's open transaction if it is older than t. Its marker was lost with
 // the tail of the log, and its records must not share the outcome of t.
 func (s *state) endIfOrphaned(g *gathered, p ProducerState, t Transaction) {
-	if p.OpenFrom == tiers.NoOffset || g.err != nil {
-		return
-	}
-	began := s.local.Lineage().EpochFor(p.OpenFrom)
-	if !p.Decided && p.Epoch >= t.Epoch && (began == tiers.NoEpoch || began >= t.JoinedIn) {
+	if p.OpenFrom == tiers.NoOffset || g.err != nil || t.place(p, s.local.Lineage()) >= 0 {
 		return
 	}
 	if s.onWrite(g); g.err != nil {

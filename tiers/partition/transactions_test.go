@@ -75,23 +75,48 @@ func TestX4LastStableOffsetWaitsForTheReplicatedMarker(t *testing.T) {
 	c.end()
 }
 
-// The abort marker of the first transaction is lost in an unclean election.
+// The abort marker of the first transaction is lost in an unclean election. The next transaction adds
+// the partition before or after that election.
 func TestX7OrphanDoesNotJoinTheNextTransaction(t *testing.T) {
-	c, lost := newCluster(t, 2), Transaction{ProducerID: 9, Serial: 1}
-	c.nodes[nodeA].together(batchCall(lost, 0, "aborted"))
-	c.sync(nodeB)
-	c.elect(nodeB)
-	leader := c.nodes[nodeB]
-	next := Transaction{ProducerID: 9, Serial: 2, JoinedIn: leader.id.Epoch}
-	leader.together(batchCall(next, 1, "committed"), markerCall(next, true))
-	c.sync(nodeA)
-	r := readAt(0)
-	r.Isolation = ReadCommitted
-	got, err := leader.Read(t.Context(), r)
-	if want := []local.AbortedTxn{{ProducerID: 9, First: 0, Last: 1, LastStable: 2}}; err != nil || !slices.Equal(got.Aborted, want) {
-		t.Errorf("the aborted transactions are %+v (%v), want %+v", got.Aborted, err, want)
+	for _, joinsFirst := range []bool{false, true} {
+		c, lost := newCluster(t, 2), Transaction{ProducerID: 9, Serial: 1}
+		next := Transaction{ProducerID: 9, Serial: 2, JoinedIn: c.nodes[nodeA].id.Epoch, JoinedAt: 2}
+		c.nodes[nodeA].together(batchCall(lost, 0, "aborted"))
+		c.sync(nodeB)
+		c.elect(nodeB)
+		leader := c.nodes[nodeB]
+		if !joinsFirst {
+			next.JoinedIn, next.JoinedAt = leader.id.Epoch, 0
+		}
+		leader.together(batchCall(next, 1, "committed"))
+		leader.together(batchCall(next, 2, "committed"), markerCall(next, true))
+		c.sync(nodeA)
+		r := readAt(0)
+		r.Isolation = ReadCommitted
+		got, err := leader.Read(t.Context(), r)
+		if want := []local.AbortedTxn{{ProducerID: 9, First: 0, Last: 1, LastStable: 2}}; err != nil || !slices.Equal(got.Aborted, want) {
+			t.Errorf("the aborted transactions are %+v (%v), want %+v", got.Aborted, err, want)
+		}
+		c.end()
 	}
-	c.end()
+}
+
+// The log has lost the first transaction with its marker, and a stale decision repeats that marker.
+func TestX2StaleMarkerDoesNotEndALaterTransaction(t *testing.T) {
+	for _, epoch := range []int16{0, 1} {
+		c := newCluster(t, 2)
+		first := Transaction{ProducerID: 9, Serial: 1}
+		if epoch == 0 { // otherwise the producer's epoch tells them apart
+			first.Before = c.nodes[nodeA].id.Epoch + 1
+		}
+		c.elect(nodeB)
+		leader := c.nodes[nodeB]
+		next := Transaction{ProducerID: 9, Epoch: epoch, Serial: 2, JoinedIn: leader.id.Epoch}
+		leader.together(batchCall(next, 0, "open"), markerCall(first, true))
+		c.sync(nodeA)
+		leader.wantStable(0, 1)
+		c.end()
+	}
 }
 
 func TestAbortMarkerIsAlwaysSynced(t *testing.T) {

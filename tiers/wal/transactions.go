@@ -243,3 +243,11 @@ func (l *Log) EndOrphan(ctx context.Context, seen local.ProducerState) (bool, er
 	}
 	return ended, l.w.await(ctx, &l.w.visible, seq)
 }
+
+// OpenTransactions counts the transactions of a partition that have no marker.
+func (r *Recovery) OpenTransactions(id tiers.PartitionID, gen tiers.HistoryGen) int {
+	if l := r.index.logs[id]; l != nil && l.Gen == gen {
+		return len(l.producers.Open())
+	}
+	return 0
+}

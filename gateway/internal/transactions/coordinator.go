@@ -18,6 +18,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
 // maxIDs limits the number of transactional IDs. It is compared with the count of the last expiry.
@@ -35,6 +36,8 @@ type Options struct {
 	Groups     *groups.Coordinator // holds the slots
 	Store      Store
 	Session    control.Session
+	FS         fsys.FS
+	DataDir    string
 	Log        hclog.Logger
 	Registerer prometheus.Registerer // may be nil
 
@@ -48,9 +51,12 @@ type Coordinator struct {
 	o       Options
 	metrics *metrics
 	markers mesh.Method[markerRequest, []markerResult]
+	resumes mesh.Method[tiers.NodeID, struct{}]
 	ids     atomic.Int64  // number of rows at the last expiry
 	wake    chan struct{} // a transaction has begun
 	stalled atomic.Pointer[[]string]
+
+	decisions *decisionLog
 
 	life  context.Context //nolint:containedctx // bounds the background work
 	end   context.CancelFunc
@@ -70,6 +76,9 @@ func Open(ctx context.Context, o Options) *Coordinator {
 	}
 	c.life, c.end = context.WithCancel(context.WithoutCancel(ctx))
 	c.markers = mesh.Register(o.Broker.Mesh(), "transactions.markers", c.appendMarkers)
+	c.decisions = openDecisions(o.FS, o.DataDir+"/"+decisionsFile, o.Log)
+	c.resumes = mesh.Register(o.Broker.Mesh(), "transactions.resume",
+		func(ctx context.Context, _ tiers.NodeID) (struct{}, error) { return struct{}{}, c.resume(ctx) })
 	o.Broker.DrainWith(c.drain)
 	c.tasks.Go(c.watch)
 	return c
@@ -81,7 +90,7 @@ func (c *Coordinator) Close(context.Context) error {
 	c.end()
 	c.mu.Unlock()
 	c.tasks.Wait()
-	return nil
+	return c.decisions.close()
 }
 
 // transition changes a row.

@@ -4,9 +4,9 @@
 // in one WAL entry for all object-first ones, and then through the leaders of the classic ones. The
 // group offsets are stored with that entry if there is one, and otherwise with the decision.
 //
-// The coordinator keeps no state of its own: every request locks the row of its transactional ID and
-// applies a transition of package txnstate. Partition leaders and group coordinators therefore
-// use the database directly, and a new coordinator has nothing to load.
+// Every request locks the row of its transactional ID and applies a transition of package txnstate.
+// Partition leaders and group coordinators therefore use the database directly, and a new coordinator
+// has nothing to load.
 //
 // The coordinator of an ID is the node that holds the ID's slot, as for a group. It serves the
 // producer's requests, enforces the timeout and resumes the delivery of markers.
@@ -22,4 +22,6 @@
 //   - X6: No transaction spans a seal.
 //   - X7: A transaction that has lost its marker is ended by the partition's leader: with the outcome
 //     in the bucket if there is one, and otherwise with an abort. It never joins a later transaction.
+//   - X8: A commit that has reached one partition reaches all, even if the database is lost meanwhile.
+//     See resume.go.
 package transactions

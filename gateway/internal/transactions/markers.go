@@ -1,7 +1,6 @@
 package transactions
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -27,6 +27,17 @@ type deliveryKey struct {
 	producer int64
 	serial   int32
 }
+
+func keyOf(r *txnstate.Row) deliveryKey { return deliveryKey{r.Writer.ID, r.Serial} }
+
+// delivery is the progress of a prepared transaction in its classic partitions.
+type delivery struct {
+	txnstate.Row
+	left []txnstate.Participant // still need their marker
+	ends []txnstate.Participant // have it, and JoinedIn and JoinedAt are its end
+}
+
+func isObjectFirst(p txnstate.Participant) bool { return p.ObjectFirst }
 
 // await waits until the transaction of a prepared row is complete (X3).
 func (c *Coordinator) await(ctx context.Context, row txnstate.Row) error {
@@ -49,7 +60,7 @@ func (c *Coordinator) await(ctx context.Context, row txnstate.Row) error {
 // deliver completes a prepared transaction in the background, unless this node is already doing so.
 // The result is closed only if that succeeds.
 func (c *Coordinator) deliver(row txnstate.Row) <-chan struct{} {
-	key := deliveryKey{row.Writer.ID, row.Serial}
+	key := keyOf(&row)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	done := c.deliveries[key]
@@ -77,20 +88,22 @@ func (c *Coordinator) deliver(row txnstate.Row) <-chan struct{} {
 func (c *Coordinator) complete(row txnstate.Row) error {
 	ctx, cancel := context.WithTimeout(c.life, deliveryTimeout)
 	defer cancel()
-	left := slices.DeleteFunc(slices.Clone(row.Partitions), func(p txnstate.Participant) bool { return p.ObjectFirst })
-	logged := len(left) == len(row.Partitions)
+	d := delivery{Row: row, left: slices.DeleteFunc(slices.Clone(row.Partitions), isObjectFirst)}
+	logged := len(d.left) == len(row.Partitions)
+	c.saveDecision(&row)
 	for delay := 5 * time.Millisecond; ; delay = min(2*delay, 500*time.Millisecond) {
 		var err error
 		if !logged { // first, because a loss of the database before that entry aborts the transaction
 			err = c.logMarkers(ctx, &row)
 		}
 		if logged = err == nil; logged {
-			left, err = c.sendMarkers(ctx, &row, left)
+			err = c.sendMarkers(ctx, &d)
 		}
 		if err == nil {
-			err = c.finish(ctx, &row)
+			c.decisions.forget(keyOf(&row))
+			err = c.finish(ctx, &d)
 		}
-		if err == nil || !sleep(ctx, delay) {
+		if err == nil || !pause.For(ctx, delay) {
 			return err
 		}
 	}
@@ -125,62 +138,52 @@ func (c *Coordinator) logMarkers(ctx context.Context, row *txnstate.Row) error {
 
 // finish completes a transaction whose markers are delivered. Its offsets reach the bucket like those
 // of any other commit.
-func (c *Coordinator) finish(ctx context.Context, row *txnstate.Row) error {
-	for _, commits := range row.Commits() {
+func (c *Coordinator) finish(ctx context.Context, d *delivery) error {
+	for _, commits := range d.Commits() {
 		if err := c.o.Broker.CommitOffsets(ctx, commits, func() error { return nil }); err != nil {
 			return err
 		}
 	}
-	_, err := c.update(ctx, c.o.Session, row.ID, func(r *txnstate.Row, _ txnstate.Tables, _ txnstate.NewID) error {
-		if r.Writer == row.Writer { // the row may have expired and been created again
-			r.Complete(row.Serial)
+	_, err := c.update(ctx, c.o.Session, d.ID, func(r *txnstate.Row, t txnstate.Tables, _ txnstate.NewID) error {
+		if r.Writer != d.Writer { // the row has moved on, or has expired and been created again
+			return nil
 		}
-		return nil
+		return r.Delivered(t, d.Serial, d.ends)
 	})
 	return err
-}
-
-// sleep waits for d, and reports whether ctx is still alive.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // markerRequest holds the markers for the partitions that one node leads.
 type markerRequest struct {
 	Leader     tiers.NodeID
 	Partitions []txnstate.Participant
-	Marker     partition.Marker // without JoinedIn, which each participant has
+	Marker     partition.Marker // without the bounds, which each participant has
 }
 
 // markerResult is the outcome for one partition.
-type markerResult struct{ Error string }
+type markerResult struct {
+	Error string
+	Epoch tiers.LeaderEpoch
+	End   tiers.Offset // not below the end of the marker, and not above the log end
+}
 
-// sendMarkers makes one attempt, with one request to each leader. It returns the participants that
-// still need their marker, and why one of them does.
-func (c *Coordinator) sendMarkers(
-	ctx context.Context, row *txnstate.Row, to []txnstate.Participant,
-) (left []txnstate.Participant, failure error) {
+// sendMarkers makes one attempt, with one request to each leader. If participants are left
+// afterwards, it returns the error of one.
+func (c *Coordinator) sendMarkers(ctx context.Context, d *delivery) (failure error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	byLeader, catalog := map[tiers.NodeID]markerRequest{}, c.o.Broker.Catalog()
 	var unknown []txnstate.Participant
-	for _, p := range to {
+	for _, p := range d.left {
 		t, _ := catalog.TopicByID(p.Topic)
 		if int(p.Index) >= len(t.Partitions) {
 			unknown = append(unknown, p)
 			continue
 		}
 		leader := t.Partitions[p.Index].Leader
-		byLeader[leader] = markerRequest{leader, append(byLeader[leader].Partitions, p), row.Marker(p)}
+		byLeader[leader] = markerRequest{leader, append(byLeader[leader].Partitions, p), d.Marker(p)}
 	}
-	left, failure = c.withoutDeleted(ctx, unknown)
+	d.left, failure = c.withoutDeleted(ctx, unknown)
 	requests := slices.Collect(maps.Values(byLeader))
 	results, errs := c.markers.Scatter(ctx, requests, func(r markerRequest) tiers.NodeID { return r.Leader })
 	for i, r := range requests {
@@ -190,11 +193,14 @@ func (c *Coordinator) sendMarkers(
 				err = errors.New(results[i][k].Error)
 			}
 			if err != nil {
-				left, failure = append(left, p), err
+				d.left, failure = append(d.left, p), err
+				continue
 			}
+			p.JoinedIn, p.JoinedAt = results[i][k].Epoch, results[i][k].End
+			d.ends = append(d.ends, p)
 		}
 	}
-	return left, failure
+	return failure
 }
 
 // withoutDeleted removes the partitions of deleted topics, which need no marker. Only the database can
@@ -221,21 +227,21 @@ func (c *Coordinator) appendMarkers(ctx context.Context, r markerRequest) ([]mar
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	pending, errs := make([]*partition.PendingAppend, len(r.Partitions)), make([]error, len(r.Partitions))
+	results := make([]markerResult, len(r.Partitions))
 	for i, p := range r.Partitions {
 		var o *partition.Owner
 		if o, errs[i] = c.o.Broker.OwnerByID(p.Topic, p.Index); errs[i] == nil {
-			r.Marker.JoinedIn = p.JoinedIn
+			r.Marker.Transaction, results[i].Epoch = p.Bound(r.Marker.Transaction), o.Identity().Epoch
 			pending[i], errs[i] = o.StartMarker(ctx, r.Marker)
 		}
 	}
-	results := make([]markerResult, len(r.Partitions))
 	for i, p := range pending {
-		var err error
-		if p != nil {
-			_, err = p.Wait(ctx)
+		var appended partition.AppendResult
+		if errs[i] == nil {
+			appended, errs[i] = p.Wait(ctx)
 		}
-		if err = cmp.Or(errs[i], err); err != nil {
-			results[i].Error = err.Error()
+		if results[i].End = appended.Base + 1; errs[i] != nil {
+			results[i].Error = errs[i].Error()
 		}
 	}
 	return results, nil

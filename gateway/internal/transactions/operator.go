@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -107,7 +108,7 @@ func (c *Coordinator) drain(ctx context.Context, topic tiers.TopicID) (release f
 				err = cmp.Or(err, failed)
 			}
 		}
-		if err == nil && !sleep(ctx, drainPoll) {
+		if err == nil && !pause.For(ctx, drainPoll) {
 			err = tiers.E(tiers.TimedOut, "", "", "the transaction of %q is still in state %s", rows[0].ID, rows[0].State)
 		}
 	}

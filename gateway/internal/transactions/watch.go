@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -23,6 +24,9 @@ const (
 	passTimeout    = 10 * time.Second
 	// stallAge is the age at which a prepared transaction is reported.
 	stallAge = 30 * time.Second
+	// openAge is the age at which an ongoing transaction is reported. It exceeds the clients' default timeout.
+	openAge     = 70 * time.Second
+	maxWarnings = 10
 )
 
 // watcher is the state of the background loop.
@@ -30,11 +34,13 @@ type watcher struct {
 	*Coordinator
 	held    map[*partition.Owner]tiers.Offset // last stable offsets that were held back in the last pass
 	expired time.Time                         // when IDs were last expired
+	started time.Time
+	resumed bool // every node has resumed its decisions, or is no longer awaited
 }
 
 func (c *Coordinator) watch() {
-	w := watcher{Coordinator: c, expired: c.o.Broker.Now()}
-	for failing := false; sleep(c.life, busyInterval); {
+	w := watcher{Coordinator: c, expired: c.o.Broker.Now(), started: c.o.Broker.Now()}
+	for failing := false; pause.For(c.life, busyInterval); {
 		var busy bool
 		var err error
 		if c.inUse() && c.o.Broker.Fenced() == nil {
@@ -44,19 +50,8 @@ func (c *Coordinator) watch() {
 			c.o.Log.Warn("checking the open transactions failed and will be retried", "err", err)
 		}
 		if failing = err != nil; !busy && !failing {
-			c.idle()
+			pause.Unless(c.life, idleInterval-busyInterval, c.wake)
 		}
-	}
-}
-
-// idle waits until a transaction begins on this node or the next pass is due.
-func (c *Coordinator) idle() {
-	t := time.NewTimer(idleInterval - busyInterval)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-c.wake:
-	case <-c.life.Done():
 	}
 }
 
@@ -64,12 +59,17 @@ func (c *Coordinator) idle() {
 func (w *watcher) pass() (busy bool, err error) {
 	ctx, cancel := context.WithTimeout(w.life, passTimeout)
 	defer cancel()
+	w.decisions.flush()
+	unresumed := w.resume(ctx)
 	suspects := w.suspects(ctx) // before the rows; see endOrphans
+	if !w.allResumed(ctx) {
+		suspects = nil
+	}
 	rows, err := w.o.Store.Transactions(ctx, txnstate.InProgress)
 	if err != nil {
 		return true, err
 	}
-	err = errors.Join(w.endOrphans(ctx, suspects, rows), w.advance(ctx, rows))
+	err = errors.Join(unresumed, w.endOrphans(ctx, suspects, rows), w.advance(ctx, rows))
 	if now := w.o.Broker.Now(); now.Sub(w.expired) >= min(expiryInterval, w.o.IDExpiry) {
 		left, failed := w.o.Store.ExpireTransactions(ctx, w.o.Session, now.Add(-w.o.IDExpiry))
 		if err = errors.Join(err, failed); failed == nil {
@@ -86,6 +86,9 @@ func (c *Coordinator) advance(ctx context.Context, rows []txnstate.Row) (err err
 	var open, oldest int64
 	var stalled []string
 	for _, r := range rows {
+		if text := warning(&r, now); text != "" && len(stalled) < maxWarnings {
+			stalled = append(stalled, text)
+		}
 		if !c.Coordinates(r.ID) {
 			continue
 		}
@@ -96,11 +99,6 @@ func (c *Coordinator) advance(ctx context.Context, rows []txnstate.Row) (err err
 			err = cmp.Or(err, failed)
 		case r.State.Prepared() && age >= busyInterval: // a newer one is normally complete by now
 			c.deliver(r)
-			if age >= stallAge {
-				stalled = append(stalled, fmt.Sprintf(
-					"the transaction of %q has been in state %s for %s, because a partition does not accept its marker",
-					r.ID, r.State, age.Round(time.Second)))
-			}
 		}
 	}
 	c.metrics.open.Set(float64(open))
@@ -109,8 +107,23 @@ func (c *Coordinator) advance(ctx context.Context, rows []txnstate.Row) (err err
 	return err
 }
 
-// Stalled describes this node's transactions that are decided but cannot complete. They hold back
-// read_committed consumers and uploads. A nil Coordinator has none.
+// warning describes a transaction that has held back its partitions for too long.
+func warning(r *txnstate.Row, now time.Time) string {
+	open, decided := now.Sub(time.UnixMilli(r.StartedMs)), now.Sub(time.UnixMilli(r.UpdatedMs))
+	switch {
+	case r.State.Prepared() && decided >= stallAge:
+		return fmt.Sprintf("the transaction of %q has been in state %s for %s, because a partition does not accept its marker",
+			r.ID, r.State, decided.Round(time.Second))
+	case r.State == txnstate.Ongoing && len(r.Partitions) > 0 && open >= openAge:
+		return fmt.Sprintf("the transaction of %q has been open for %s and holds back readers and uploads: "+
+			"wait for its timeout of %s, or run `strandline transaction abort`",
+			r.ID, open.Round(time.Second), time.Duration(r.TimeoutMs)*time.Millisecond)
+	}
+	return ""
+}
+
+// Stalled describes some of the cluster's transactions that are open for long or cannot complete. They
+// hold back read_committed consumers and uploads. A nil Coordinator has none.
 func (c *Coordinator) Stalled() []string {
 	if c == nil {
 		return nil

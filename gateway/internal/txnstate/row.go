@@ -63,6 +63,15 @@ type Participant struct {
 	JoinedIn tiers.LeaderEpoch `json:"leader_epoch"`
 	// ObjectFirst does not change while the partition is listed.
 	ObjectFirst bool `json:"object_first,omitempty"`
+	// JoinedIn, JoinedAt and Before bound the batches, as in partition.Transaction.
+	JoinedAt tiers.Offset      `json:"offset,omitempty"`
+	Before   tiers.LeaderEpoch `json:"before_epoch,omitempty"`
+}
+
+// Bound returns t with the participant's bounds.
+func (p Participant) Bound(t partition.Transaction) partition.Transaction {
+	t.JoinedIn, t.JoinedAt, t.Before = p.JoinedIn, p.JoinedAt, p.Before
+	return t
 }
 
 // ID returns the participant's partition.
@@ -78,6 +87,9 @@ type Row struct {
 	Previous  *Producer `json:"previous,omitempty"`
 	TimeoutMs int64     `json:"timeout_ms"`
 	UpdatedMs int64     `json:"updated_ms"`
+	// Aborts has the end of the last abort marker in each classic partition, as JoinedIn and JoinedAt.
+	// It covers only the producer's current epoch, because leaders can tell epochs apart.
+	Aborts []Participant `json:"aborts,omitempty"`
 
 	// The fields below describe the current or last transaction.
 
@@ -142,7 +154,7 @@ func (r *Row) advance(previous *Producer, newID NewID) error {
 		}
 		next = Producer{ID: id}
 	}
-	r.Producer, r.Previous = next, previous
+	r.Producer, r.Previous, r.Aborts = next, previous, nil
 	return nil
 }
 
@@ -204,9 +216,11 @@ func (r *Row) CheckOngoing(p Producer) error {
 }
 
 // Listed returns the participants by partition.
-func (r *Row) Listed() map[tiers.PartitionID]Participant {
-	listed := make(map[tiers.PartitionID]Participant, len(r.Partitions))
-	for _, p := range r.Partitions {
+func (r *Row) Listed() map[tiers.PartitionID]Participant { return byPartition(r.Partitions) }
+
+func byPartition(ps []Participant) map[tiers.PartitionID]Participant {
+	listed := make(map[tiers.PartitionID]Participant, len(ps))
+	for _, p := range ps {
 		listed[p.ID()] = p
 	}
 	return listed
@@ -228,7 +242,7 @@ func (r *Row) Logged(serial int32) {
 
 // In returns the transaction as the leader of a participant knows it.
 func (r *Row) In(p Participant) partition.Transaction {
-	return partition.Transaction{ProducerID: r.Writer.ID, Epoch: r.Writer.Epoch, Serial: r.Serial, JoinedIn: p.JoinedIn}
+	return p.Bound(partition.Transaction{ProducerID: r.Writer.ID, Epoch: r.Writer.Epoch, Serial: r.Serial})
 }
 
 // Marker returns the marker of a prepared transaction for a participant.

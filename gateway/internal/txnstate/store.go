@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -123,7 +125,7 @@ func (r *Row) Admit(t Tables, ids []tiers.PartitionID, now time.Time) ([]Partici
 	if err != nil {
 		return nil, err
 	}
-	out, checked := make([]Participant, len(ids)), map[tiers.TopicID]bool{}
+	out, checked, aborts := make([]Participant, len(ids)), map[tiers.TopicID]bool{}, byPartition(r.Aborts)
 	for i, id := range ids {
 		p, ok := rows[id]
 		draining := p.Seal.Phase == seal.Pending
@@ -140,9 +142,36 @@ func (r *Row) Admit(t Tables, ids []tiers.PartitionID, now time.Time) ([]Partici
 		case draining:
 			return nil, r.reject(tiers.ConcurrentTransactions, "the topic is being switched to object-first storage: retry")
 		}
-		out[i] = Participant{id.Topic, id.Index, p.Epoch, p.Seal.Sealed()}
+		out[i] = Participant{Topic: id.Topic, Index: id.Index, JoinedIn: p.Epoch, ObjectFirst: p.Seal.Sealed()}
+		if last := aborts[id]; last.JoinedIn == p.Epoch {
+			out[i].JoinedAt = last.JoinedAt
+		}
 	}
 	return out, nil
+}
+
+// Delivered is Complete with the ends of the markers in the classic partitions. In the original
+// protocol the next transaction has the same epoch, so only the position of an abort marker keeps the
+// two apart if a log loses that marker. Positions in past leader epochs are dropped, since JoinedIn
+// exceeds them.
+func (r *Row) Delivered(t Tables, serial int32, ends []Participant) error {
+	if r.State == PrepareAbort && r.Serial == serial && r.Writer == r.Producer {
+		fresh := byPartition(ends)
+		all := slices.Concat(ends, slices.DeleteFunc(slices.Clone(r.Aborts), func(p Participant) bool {
+			_, replaced := fresh[p.ID()]
+			return replaced
+		}))
+		rows, err := t.Partitions(slices.Collect(maps.Keys(byPartition(all))))
+		if err != nil {
+			return err
+		}
+		r.Aborts = slices.DeleteFunc(all, func(p Participant) bool {
+			row, exists := rows[p.ID()]
+			return !exists || row.Epoch > p.JoinedIn
+		})
+	}
+	r.Complete(serial)
+	return nil
 }
 
 // CheckSwitch rejects a change of a topic that takes a participant of a transaction out of the classic
