@@ -19,6 +19,15 @@ type contender struct {
 	setting    string // of its topic, NAME=VALUE, empty for none
 }
 
+// configs returns the settings of its topic.
+func (c contender) configs() map[string]*string {
+	configs := map[string]*string{}
+	if name, value, ok := strings.Cut(c.setting, "="); ok {
+		configs[name] = &value
+	}
+	return configs
+}
+
 // rate is what a contender did, each figure the median of the rounds.
 type rate struct {
 	contender

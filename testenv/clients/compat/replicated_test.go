@@ -2,7 +2,6 @@ package compat
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -47,11 +46,7 @@ func (c contender) createReplicated(b *testing.B, topic string) {
 		b.Fatal(err)
 	}
 	defer cl.Close()
-	configs := map[string]*string{}
-	if name, value, ok := strings.Cut(c.setting, "="); ok {
-		configs[name] = &value
-	}
-	_, err = kadm.NewClient(cl).CreateTopic(b.Context(), 6, 3, configs, topic)
+	_, err = kadm.NewClient(cl).CreateTopic(b.Context(), 6, 3, c.configs(), topic)
 	for i := 0; i < 6 && err == nil; i++ { // waits until the followers fetch
 		err = cl.ProduceSync(b.Context(), &kgo.Record{Topic: topic}).FirstErr()
 	}
