@@ -145,8 +145,8 @@ func (c *counter) fail(failure func() *testenv.Node) {
 	ctx, cancel := c.n.Context()
 	defer cancel()
 	c.process(ctx)
+	c.session.Close() // leaves the transaction open
 	c.n = failure()
-	c.session.Close()
 	c.start()
 }
 
@@ -182,8 +182,8 @@ func TestExactlyOnceCountsSurviveTheLossOfEverything(t *testing.T) {
 		return c.n.Rebuild()
 	})
 	c.catchUp()
-	c.n = c.n.Rebuild()
 	c.session.Close()
+	c.n = c.n.Rebuild()
 	c.feed("e")
 	c.start()
 	c.catchUp()

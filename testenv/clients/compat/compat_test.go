@@ -43,6 +43,8 @@ func TestCompatibility(t *testing.T) {
 		{title: "Compaction", questions: compactionQuestions()},
 		{title: "Classic groups", questions: groupQuestions()},
 		{title: "Consumer groups (KIP-848)", questions: consumerQuestions()},
+		{title: "Transactions", questions: originalTransactionQuestions()},
+		{title: "Transactions (KIP-890)", questions: modernTransactionQuestions()},
 		{title: "Topic deletion", questions: deleteQuestions()},
 	}
 	for i := range sections {

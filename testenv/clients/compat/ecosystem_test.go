@@ -67,7 +67,13 @@ func (e ecosystem) file(format string, args ...any) string {
 
 // java starts an application and returns a function that stops it cleanly.
 func (e ecosystem) java(args ...string) (stop func()) {
-	classpath, err := os.ReadFile("../ecosystem/classpath")
+	signal := e.launch("ecosystem", args...)
+	return func() { signal(syscall.SIGTERM) }
+}
+
+// launch starts an application with the archives of a directory, and returns a function that ends it.
+func (e ecosystem) launch(dir string, args ...string) (signal func(os.Signal)) {
+	classpath, err := os.ReadFile("../" + dir + "/classpath")
 	e.must(err)
 	options := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", strings.TrimSpace(string(classpath))}
 	cmd := exec.CommandContext(e.ctx, "java", append(options, args...)...)
@@ -75,13 +81,13 @@ func (e ecosystem) java(args ...string) (stop func()) {
 	cmd.Stdout, cmd.Stderr = &log, &log
 	binary.DieWithParent(cmd)
 	e.must(cmd.Start())
-	stop = func() { _, _ = cmd.Process.Signal(syscall.SIGTERM), cmd.Wait() }
+	signal = func(s os.Signal) { _, _ = cmd.Process.Signal(s), cmd.Wait() }
 	e.Cleanup(func() {
-		if stop(); e.Failed() {
+		if signal(syscall.SIGTERM); e.Failed() {
 			e.Logf("%s:\n%s", args[0], &log)
 		}
 	})
-	return stop
+	return signal
 }
 
 func (e ecosystem) create(topic string, settings map[string]*string) {
@@ -138,12 +144,9 @@ plugin.discovery=service_load
 	}
 }
 
-// A distributed worker copies a file through a topic, and resumes after a restart from the
-// configuration and offsets that it stored in topics.
-func TestEcosystemConnect(t *testing.T) {
-	e, rest := newEcosystem(t), "http://"+free(t)
-	in, out := e.file("a\nb\n"), e.file("")
-	worker := []string{"org.apache.kafka.connect.cli.ConnectDistributed", e.file(`bootstrap.servers=%s
+// connectWorker returns the arguments of a distributed worker.
+func (e ecosystem) connectWorker(rest, settings string) []string {
+	return []string{"org.apache.kafka.connect.cli.ConnectDistributed", e.file(`bootstrap.servers=%s
 listeners=%s
 group.id=connect
 config.storage.topic=connect-configs
@@ -152,7 +155,15 @@ status.storage.topic=connect-status
 key.converter=org.apache.kafka.connect.storage.StringConverter
 value.converter=org.apache.kafka.connect.storage.StringConverter
 plugin.discovery=service_load
-`, e.addr, rest)}
+%s`, e.addr, rest, settings)}
+}
+
+// A distributed worker copies a file through a topic, and resumes after a restart from the
+// configuration and offsets that it stored in topics.
+func TestEcosystemConnect(t *testing.T) {
+	e, rest := newEcosystem(t), "http://"+free(t)
+	in, out := e.file("a\nb\n"), e.file("")
+	worker := e.connectWorker(rest, "")
 	stop := e.java(worker...)
 	for class, file := range map[string]string{"FileStreamSource": in, "FileStreamSink": out} {
 		body := fmt.Sprintf(`{"name":%q,"config":{"connector.class":%[1]q,"file":%q,"topic":"lines","topics":"lines"}}`, class, file)

@@ -139,19 +139,19 @@ func (r *report) clients(t *testing.T, printf func(string, ...any)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"kafkajs", "@platformatic/kafka"} {
-		printf("| %s | %s | lifecycle |", name, node.Dependencies[name])
-	}
+	printf("| kafkajs | %s | lifecycle, transactions |", node.Dependencies["kafkajs"])
+	printf("| @platformatic/kafka | %s | lifecycle |", node.Dependencies["@platformatic/kafka"])
 	python, err := os.ReadFile("../python/requirements.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	printf("| kafka-python | %s | lifecycle |", find(t, python, `kafka-python\S*==(\S+)`))
-	printf("| confluent-kafka (librdkafka) | %s | lifecycle |", find(t, python, `confluent-kafka==(\S+)`))
+	printf("| confluent-kafka (librdkafka) | %s | lifecycle, transactions |", find(t, python, `confluent-kafka==(\S+)`))
 	printf("| sarama, kafka-python | 1.45.0, 2.0.2 | older versions: produce and consume with every codec |")
 	printf("| kcat (librdkafka) | Debian's | codecs, offset lookups, a consumer group |")
-	printf("| Kafka's command-line tools | %s | 17 tools, among them DumpLogSegments, which reads the files of a partition |\n", r.version)
-	printf("`make compat` also tests MirrorMaker 2, a distributed Connect worker, and a Streams application that restores its state from a compacted, tiered and rebuilt changelog.\n")
+	printf("| Kafka's command-line tools | %s | 19 tools, among them TransactionalMessageCopier and DumpLogSegments, which reads the files of a partition |\n", r.version)
+	printf("`make compat` also tests MirrorMaker 2, a distributed Connect worker, and a Streams application that restores its state from a compacted, tiered and rebuilt changelog.")
+	printf("It kills and restarts three exactly-once applications: Streams, a Connect source, and Flink's Kafka sink, which it restores from a checkpoint.\n")
 }
 
 func find(t *testing.T, in []byte, pattern string) string {

@@ -22,6 +22,8 @@ func reasons() map[string]string {
 		"heartbeat to a group that does not exist":      unknownGroup,
 		"leave a group that does not exist":             unknownGroup,
 		"commit another member's partition":             "The commit would overwrite the position of the partition's current owner.",
+		"stage an offset without adding its group":      "Offsets are stored with their transaction, so the group needs no marker and need not be listed.",
+		"stage an offset as an unknown member":          "Staging an offset does not create the group. Both errors make a client abort the transaction and rejoin.",
 		"a classic member joins":                        "Online migration between group protocols is not supported. Stop all members first.",
 	}
 }
