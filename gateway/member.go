@@ -38,7 +38,7 @@ func (n *Node) openSharedStore(ctx context.Context) (err error) {
 	if n.d.TakeOver {
 		return tiers.E(tiers.InvalidConfig, "start", "", "--take-over applies only to a single node: recover a cluster with `strandline rebuild`")
 	}
-	if n.store = n.d.Store; n.store == nil {
+	if n.store = cmp.Or(n.store, n.d.Store); n.store == nil { // the step is repeated while the database is down
 		store, err := openPostgres(ctx, n.c, n.d.Now)
 		if err != nil {
 			return err
@@ -108,7 +108,12 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		if n.closedCleanly && n.serving.Load() {
 			n.member.LogsClosed()
 		}
-		return n.member.Leave(ctx)
+		err := n.member.Leave(ctx)
+		if tiers.KindOf(err) == tiers.TimedOut {
+			n.d.Log.Warn("stopping without the control database; the lease expires by itself", "err", err)
+			return nil
+		}
+		return err
 	})
 	n.session, n.claimAt = n.member.Session(), n.d.Now()
 	n.useFormatGate(n.member.Format())

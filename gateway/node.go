@@ -143,7 +143,7 @@ func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
 	services := []step{n.openPolicies, n.openBroker, n.startCachePruning, n.openErase, n.openGroups, n.openTransactions, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
 	if n.c.Control != "" {
-		return slices.Concat(storage, []step{n.openSharedStore, n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
+		return slices.Concat(storage, []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
 	}
 	return slices.Concat([]step{n.checkNotMember}, storage, []step{n.checkNewDataDir, n.openStore, n.checkRemoteRows, n.takeClaim, n.openSession}, services)
 }

@@ -471,7 +471,7 @@ func (n *Node) unready() string {
 	case !n.serving.Load():
 		return "the node is starting"
 	case n.member != nil:
-		if err := n.member.Err(); err != nil {
+		if err := n.member.ReadErr(); err != nil {
 			return err.Error()
 		}
 	}

@@ -57,7 +57,7 @@ func clusterStatusCommand() *cobra.Command {
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().BoolVar(&check, "check", false, "exit with status 1 unless every node is online and every replica is in sync")
+	cmd.Flags().BoolVar(&check, "check", false, "exit with status 1 unless every node is online, every replica is in sync and there is no warning")
 	return cmd
 }
 
@@ -76,7 +76,7 @@ func checkCluster(c client.Cluster) error {
 			problems = append(problems, fmt.Sprintf("node %d has %d of %s in sync", n.ID, n.InSync, human.Count(n.Replicas, "replica")))
 		}
 	}
-	if len(problems) == 0 {
+	if problems = append(problems, c.Problems...); len(problems) == 0 {
 		return nil
 	}
 	return errors.New(strings.Join(problems, "; "))
@@ -87,6 +87,9 @@ func printCluster(w io.Writer, c client.Cluster) error {
 	human.Fprintf(w, "format level: %s\n", describeLevel(c))
 	if c.Stale != "" {
 		human.Fprintf(w, "warning: this status may be outdated: %s\n", c.Stale)
+	}
+	for _, problem := range c.Problems {
+		human.Fprintf(w, "warning: %s\n", problem)
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "NODE\tSTATUS\tKAFKA\tRACK\tLEADERS\tIN SYNC\tVERSION")

@@ -104,6 +104,7 @@ func (s *Server) withNodes(c client.Cluster) client.Cluster {
 	state := m.State()
 	c.FormatLevel = int(state.Format) // older releases are locked out even if the raise is incomplete
 	sum := state.Summarize(s.o.Broker.Catalog().Topics())
+	c.Problems = append([]string{}, m.Problems(s.o.Broker.Catalog().Topics())...)
 	c.Partitions, c.UnderReplicated, c.Leaderless, c.Reassigning, c.Stale = sum.Partitions, sum.UnderReplicated, sum.Leaderless, sum.Reassigning, message(m.Err())
 	for _, n := range state.Nodes {
 		c.Nodes = append(c.Nodes, client.Node{
@@ -136,7 +137,7 @@ func (s *Server) clusterWarnings() (out []string) {
 	if state.JournalError != "" {
 		out = append(out, "the controller cannot back up metadata changes to the bucket: "+state.JournalError)
 	}
-	return out
+	return append(out, m.Problems(s.o.Broker.Catalog().Topics())...)
 }
 
 // assignmentsOf returns the replicas of a topic in a cluster, and an empty list on a single node.

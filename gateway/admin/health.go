@@ -160,7 +160,22 @@ func (s *Server) getCluster(w http.ResponseWriter, _ *http.Request) error {
 		Disk:       client.Disk{FreeBytes: h.Disk.Free, TotalBytes: h.Disk.Total, FloorBytes: h.Disk.Floor, ReadOnly: message(h.Full), Offline: message(h.DiskDown)},
 		BucketDown: message(h.Bucket),
 		Stalled:    h.Stalled,
+		Problems:   problems(h),
 	}))
+}
+
+// problems lists what keeps the clients of a single node from producing or consuming.
+func problems(h broker.Health) []string {
+	out := []string{}
+	for _, err := range []error{h.Fenced, h.Control, h.DiskDown, h.Full, h.WAL} {
+		if err != nil {
+			out = append(out, err.Error())
+		}
+	}
+	if len(h.Offline) > 0 {
+		out = append(out, fmt.Sprintf("%s, including: %s", human.Count(len(h.Offline), "offline partition"), h.Offline[0]))
+	}
+	return out
 }
 
 // message returns the text of err, or "" if err is nil.

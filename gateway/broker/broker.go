@@ -250,6 +250,8 @@ func (b *Broker) startTasks() {
 		b.task(b.guard.watchClaim)
 	}
 	if m := b.o.Cluster; m != nil {
+		b.watchHealth(m)
+		b.task(func(ctx context.Context) { _, _ = b.ProducerID(ctx) }) // reserves IDs for a database outage
 		b.task(b.updates.followCluster)
 		b.task(b.host.resignLoop)
 		b.task(b.host.strayLoop)
@@ -353,14 +355,19 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.endLife()
 	hung := b.updates.awaitTasks(ctx)
 	b.host.logDiskOnly()
-	if hung == nil && b.guard.fenced.Load() == nil {
+	if m := b.o.Cluster; m != nil { // uploads and snapshots would wait out a database outage
+		var cancel context.CancelFunc
+		ctx, cancel = m.WhileLeased(ctx)
+		defer cancel()
+	}
+	if hung == nil && b.guard.fenced.Load() == nil && b.o.leased() {
 		b.offsets.close(ctx)
 	}
 	uploads, cancel := shareOfDeadline(ctx, 0.5) // the rest is reserved for the snapshot
 	defer cancel()
 	err := errors.Join(hung, b.host.closeSlots(uploads, b.Catalog().slots()), b.host.closeWAL(ctx))
-	if hung == nil && b.o.Journal != nil && b.guard.fenced.Load() == nil {
-		if serr := b.guard.snapshot(ctx); serr != nil {
+	if hung == nil && b.o.Journal != nil && b.guard.fenced.Load() == nil && b.o.leased() {
+		if serr := b.guard.snapshot(ctx); serr != nil && b.o.leased() {
 			err = errors.Join(err, tiers.E(tiers.Other, "write the final control plane snapshot", "", "%w", serr))
 		}
 	}

@@ -21,6 +21,9 @@ func (o *Options) suspended() error {
 	return o.Cluster.Err()
 }
 
+// leased reports whether the control plane is worth waiting for at shutdown.
+func (o *Options) leased() bool { return o.suspended() == nil }
+
 // followCluster installs each new view.
 func (u *catalogUpdater) followCluster(ctx context.Context) {
 	for {

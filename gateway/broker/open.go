@@ -225,7 +225,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Metrics:     h.o.Metrics,
 	}
 	if m := h.o.Cluster; m != nil {
-		d.SetElectable = m.SetElectable
+		d.SetElectable, d.Outage = m.SetElectable, m.Outage
 	}
 	return d
 }

@@ -62,7 +62,7 @@ func (h *host) closeWAL(ctx context.Context) error {
 	if h.wal == nil {
 		return nil
 	}
-	if err := h.wal.Close(ctx); err != nil && h.guard.fenced.Load() == nil {
+	if err := h.wal.Close(ctx); err != nil && h.guard.fenced.Load() == nil && h.o.leased() {
 		return tiers.E(tiers.Other, "publish the last WAL commits", "", "%w", err)
 	}
 	return nil

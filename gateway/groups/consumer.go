@@ -13,7 +13,11 @@ import (
 // ConsumerHeartbeat handles ConsumerGroupHeartbeat (KIP-848), including joins. An empty group
 // adopts the protocol of its first member.
 func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, group string, h modern.Heartbeat) (b modern.Beat, err error) {
-	o, err := c.enter(group)
+	enter := c.enter
+	if h.Epoch > 0 {
+		enter = c.enterMember
+	}
+	o, err := enter(group)
 	if err != nil {
 		return b, err
 	}

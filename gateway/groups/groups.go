@@ -142,11 +142,23 @@ func named(id string) error {
 
 // enterAny is like enter but allows an empty group id, as Kafka does for offset commits and group
 // deletion.
-func (c *Coordinator) enterAny(id string) (*owner, error) {
+func (c *Coordinator) enterAny(id string) (*owner, error) { return c.enterUnless(c.o.Node.Fenced, id) }
+
+// enterMember is like enter, for the heartbeat of an existing member. It is served during a database
+// outage, so that the member keeps its assignment.
+func (c *Coordinator) enterMember(id string) (*owner, error) {
+	n, ok := c.o.Node.(interface{ FencedForReads() error })
+	if !ok || id == "" {
+		return c.enter(id)
+	}
+	return c.enterUnless(n.FencedForReads, id)
+}
+
+func (c *Coordinator) enterUnless(fenced func() error, id string) (*owner, error) {
 	if len(id) > control.MaxGroupID { // such a group could never be saved, so its owner would never exit
 		return nil, tiers.E(tiers.InvalidGroupID, "find group", "", "the group id must be at most %d bytes, got %d", control.MaxGroupID, len(id))
 	}
-	if err := c.o.Node.Fenced(); err != nil {
+	if err := fenced(); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()

@@ -48,10 +48,15 @@ func (c *Coordinator) Sync(ctx context.Context, group string, s classic.Sync) (c
 
 // Heartbeat keeps a member's session alive, or returns the reason why the member must rejoin.
 func (c *Coordinator) Heartbeat(ctx context.Context, group string, who classic.Identity, generation int32) error {
-	return c.query(ctx, group, func(m machine, now time.Time) error {
-		g, _ := classicOf(m)
-		return g.Heartbeat(now, who, generation)
-	})
+	o, err := c.enterMember(group)
+	if err != nil {
+		return err
+	}
+	defer c.leave(o)
+	return o.send(ctx, c.event(func(s *state, now time.Time, call classic.Call) []classic.Answer {
+		g, _ := classicOf(s.group)
+		return []classic.Answer{{Call: call, Err: g.Heartbeat(now, who, generation)}}
+	}))
 }
 
 // Leave removes members from a group. It returns one result per member, in order, or an error for

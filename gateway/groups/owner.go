@@ -90,7 +90,7 @@ func (o *owner) loop() {
 		case e := <-beats:
 			o.handleHeartbeats(s, e)
 		case <-timer.C:
-			if o.ready(s) == nil { // otherwise heartbeats are failing, so no session may expire
+			if o.c.o.Node.Fenced() == nil && o.ready(s) == nil { // otherwise heartbeats are failing, so no session may expire
 				o.saveAndRespond(s, tick(s.group, o.c.o.Node.Now()))
 			}
 		case <-o.left:
@@ -106,7 +106,7 @@ func (o *owner) loop() {
 // pause returns the time until the next deadline or retry.
 func (o *owner) pause(s *state) time.Duration {
 	switch {
-	case s.group == nil || s.group.Unsaved():
+	case s.group == nil || s.group.Unsaved() || o.c.o.Node.Fenced() != nil:
 		return retryDelay
 	case s.group.Wake().IsZero():
 		return linger

@@ -63,8 +63,10 @@ func (s *Server) offsetCommit(c *call) response {
 	}
 	if len(commits) > 0 {
 		who, generation := committer(req)
-		for i, err := range s.groups.CommitAs(c.ctx, req.Group, who, generation, commits) {
-			results[i].ErrorCode = groupCode(err)
+		ctx, cancel := s.whileLeased(c.ctx)
+		defer cancel()
+		for i, err := range s.groups.CommitAs(ctx, req.Group, who, generation, commits) {
+			results[i].ErrorCode = s.commitCode(err)
 		}
 	}
 	code := codeNone

@@ -46,9 +46,11 @@ func (s *Server) initProducerID(c *call) response {
 	default:
 		ctx, cancel := context.WithTimeout(c.ctx, producerIDTimeout)
 		defer cancel()
+		ctx, release := s.whileLeased(ctx)
+		defer release()
 		id, err := s.dir.ProducerID(ctx)
-		if err != nil {
-			resp.ErrorCode = codeOf(err)
+		if err != nil { // older Java producers retry no other error
+			resp.ErrorCode = codeCoordinatorLoading
 			break
 		}
 		resp.ProducerID, resp.ProducerEpoch = id, 0
@@ -56,5 +58,5 @@ func (s *Server) initProducerID(c *call) response {
 	return response{resp: resp, code: resp.ErrorCode}
 }
 
-// producerIDTimeout bounds how long the control plane may take.
-const producerIDTimeout = 30 * time.Second
+// producerIDTimeout bounds how long the control plane may take. Clients wait for 30 s by default.
+const producerIDTimeout = 10 * time.Second

@@ -125,7 +125,7 @@ func (s *Server) relays(t control.Topic, index int32) bool {
 }
 
 func (r *leaderCalls) logOf(t control.Topic, index int32) (recordLog, error) {
-	if err := r.broker.Fenced(); err != nil {
+	if err := r.broker.FencedForReads(); err != nil {
 		return nil, err
 	}
 	id := tiers.PartitionID{Topic: t.ID, Index: index}

@@ -31,7 +31,7 @@ func (f *fetching) route(c *call, p *pull, rack string) bool {
 	case !row.Seal.Sealed() && (rack == "" || rack != here.Rack || !slices.Contains(row.InSync, here.ID)):
 		return false
 	}
-	if p.code = codeOf(s.relay.broker.Fenced()); p.code != codeNone {
+	if p.code = codeOf(s.relay.broker.FencedForReads()); p.code != codeNone {
 		return true
 	}
 	if f.relayed == nil {

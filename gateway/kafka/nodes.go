@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"net"
 	"net/url"
 	"slices"
@@ -38,9 +39,29 @@ func (s *Server) places(l *listener) places {
 	return out
 }
 
-// stale reports whether this node has no lease, so that its leaders and coordinators may be
+// stale reports whether this node may have been replaced, so that its leaders and coordinators are
 // outdated. Closing the connection makes a client try another node.
-func (s *Server) stale() bool { return s.member != nil && s.member.Err() != nil }
+func (s *Server) stale() bool { return s.member != nil && s.member.ReadErr() != nil }
+
+// whileLeased ends ctx when the node's lease does. A request that waited out a database outage would
+// block the heartbeats on its connection.
+func (s *Server) whileLeased(ctx context.Context) (context.Context, context.CancelFunc) {
+	if s.member == nil {
+		return ctx, func() {}
+	}
+	return s.member.WhileLeased(ctx)
+}
+
+// commitCode is groupCode for offset commits. NOT_COORDINATOR would make a member drop the coordinator
+// that keeps its session alive during a database outage.
+func (s *Server) commitCode(err error) int16 {
+	code := groupCode(err)
+	retriable := code == codeNotCoordinator || code == codeCoordinatorNotAvailable
+	if retriable && s.member != nil && s.member.Err() != nil && !s.stale() {
+		return codeCoordinatorLoading
+	}
+	return code
+}
 
 func placeOf(n control.NodeInfo, listener string) (place, bool) {
 	address := n.Kafka

@@ -54,7 +54,7 @@ type zone []tiers.NodeID
 func (s *Server) zoneOf(l *listener, rack string) zone {
 	z := zone{}
 	for _, n := range s.member.State().Nodes {
-		if n.Rack != rack || n.Status != cluster.Online || n.Drained {
+		if n.Rack != rack || n.Status != cluster.Online || n.Drained || n.Health.Unfit {
 			continue
 		}
 		if _, ok := placeOf(n.NodeInfo, l.Name); ok {

@@ -80,7 +80,7 @@ var arrows = map[string]string{
 	"gateway/internal/relay":   "tiers tiers/local tiers/partition gateway/internal/mesh",
 	"gateway/internal/format":  "tiers",
 	"gateway/internal/notify":  "",
-	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify gateway/internal/format",
+	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify gateway/internal/format gateway/human seal",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",
 
 	// Shared by both S3 drivers.

@@ -22,8 +22,6 @@
 //	a step of the runbooks      operate in operator_test.go
 //	an event that must occur    count it with saw, and list it in required in simulation_test.go
 //
-// gaps_test.go lists the shortcomings of the product that the checker tolerates.
-//
 // The fake clock advances only when every goroutine is blocked on a channel or a timer. Code that
 // waits for a sync.Mutex whose holder is doing I/O therefore stalls the simulation, which then
 // prints all stacks.

@@ -3,6 +3,7 @@ package simulation
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -46,35 +47,34 @@ var faults = []*fault{
 
 	{"link to the next node cut", cut(nextNode), every, 0},
 	{"link to the database cut", cut(database), redundant, 0},
-	{"link to the bucket cut", cut(bucket), unless(gapLeaderWithoutBucketStays, classic, redundant), 0},
+	{"link to the bucket cut", cut(bucket), redundant, 0},
 	{"reachable only by clients", cut(nextNode, previousNode, database, bucket), redundant, 0},
 
 	{"bucket silent", outage(bucketHost), classic, clusterWide},
 	{"bucket down", raise(func(w *world) *atomic.Int32 { return &w.bucketRefuses }), classic, clusterWide},
 	{"bucket flaky", raise(func(w *world) *atomic.Int32 { return &w.bucketFlaky }), classic, clusterWide},
-	{"database down", outage(databaseHost), unless(gapDatabaseOutageStopsService, nil, classicReplicated), clusterWide},
+	{"database down", databaseDown, settledClassic, clusterWide},
 	{"database slow", raise(func(w *world) *atomic.Int32 { return &w.databaseSlow }), nil, clusterWide},
 
 	{"power failure of all nodes", everywhere(powerFailure), nil, clusterWide | dropsCache},
 	{"all stop and the last stays down", fullStop, redundant, needsEligible},
 	{"database loss", loseDatabase(true), nil, clusterWide | dropsDatabase},
 	{"loss of the database and all disks", loseDatabase(false), nil, clusterWide | dropsDatabase | dropsDisk},
+
+	{"links to both nodes cut", cut(nextNode, previousNode), redundant, needsEligible},
+	{"disk unusable", spoilDisk, redundant, dropsDisk}, // a node that starts without its directory gets a new one
 }
 
 // Selections of partitions.
 
-func every(control.Partition) bool               { return true }
-func classic(p control.Partition) bool           { return !p.Seal.Sealed() }
-func classicReplicated(p control.Partition) bool { return classic(p) && len(p.Replicas) > 1 }
-func inBucket(p control.Partition) bool          { return p.Seal.Sealed() && !p.Seal.Switching() }
-func redundant(p control.Partition) bool         { return len(p.Replicas) > 1 || inBucket(p) }
+func every(control.Partition) bool       { return true }
+func classic(p control.Partition) bool   { return !p.Seal.Sealed() }
+func inBucket(p control.Partition) bool  { return p.Seal.Sealed() && !p.Seal.Switching() }
+func redundant(p control.Partition) bool { return len(p.Replicas) > 1 || inBucket(p) }
 
-// unless returns what holds today while a known gap exists, and otherwise what should hold.
-func unless[T any](gap bool, today, fixed T) T {
-	if gap {
-		return today
-	}
-	return fixed
+// settledClassic selects the replicated classic partitions for which no election is due.
+func settledClassic(p control.Partition) bool {
+	return classic(p) && len(p.Replicas) > 1 && p.Leader == p.Replicas[0]
 }
 
 type injector = func(*world, *machine) (end func())
@@ -168,14 +168,43 @@ func reassign(w *world, m *machine) func() {
 	return func() {}
 }
 
-// alone cuts the first partition's leader off from the other nodes until its followers are out of
-// sync, and then injects a fault on it.
+// databaseDown first lets the nodes apply the last election, for which they need the database.
+func databaseDown(w *world, m *machine) func() {
+	w.sleep(time.Second)
+	return outage(databaseHost)(w, m)
+}
+
+func spoilDisk(w *world, m *machine) func() {
+	return pick(w.dice, []injector{renameDataDirectory, fillDisk})(w, m)
+}
+
+func renameDataDirectory(_ *world, m *machine) func() {
+	const away = "/away"
+	dir := m.config().DataDir
+	if m.currentDisk().Rename(dir, away) != nil { // another fault has removed it
+		return func() {}
+	}
+	return func() {
+		disk := m.currentDisk()
+		if _, err := disk.Stat(dir); err == nil || disk.Rename(away, dir) != nil {
+			_ = disk.RemoveAll(away) // the node has a new directory
+		}
+	}
+}
+
+func fillDisk(_ *world, m *machine) func() {
+	m.currentDisk().SetCapacity(1)
+	return func() { m.currentDisk().SetCapacity(0) }
+}
+
+// alone cuts all links between the nodes until the followers are out of sync, and then injects a fault
+// on the first partition's leader. If only that node were cut off, it would hand its partitions over.
 func alone(inject injector) injector {
 	return func(w *world, m *machine) func() {
 		if _, row := w.row(w.partitions[0]); row.Leader > 0 {
 			m = w.machines[row.Leader-1]
 		}
-		defer cut(nextNode, previousNode)(w, m)()
+		defer everywhere(cut(nextNode))(w, m)()
 		w.sleep(w.dice.between(2*replicaLag, 3*replicaLag))
 		return inject(w, m)
 	}

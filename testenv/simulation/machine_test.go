@@ -138,6 +138,12 @@ func (p *process) exit() {
 	}
 }
 
+func (m *machine) currentDisk() *mem.FS {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.disk
+}
+
 // crash kills the process, if there is one, and replaces the disk with what is left of it.
 func (m *machine) crash(left func(*mem.FS) *mem.FS) {
 	m.mu.Lock()

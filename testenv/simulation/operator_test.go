@@ -96,7 +96,9 @@ func (w *world) rebuild(inPlace bool) {
 		w.database.Store(empty)
 		return nil
 	})
-	w.group.rebuilt()
+	if w.group != nil {
+		w.group.rebuilt()
+	}
 }
 
 // electUnclean is `kafka-leader-election --election-type unclean`.
@@ -183,7 +185,8 @@ func (w *world) checkHealth() error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
-		healthy := len(c.Nodes) == nodes && len(c.Offline)+c.UnderReplicated+c.Leaderless == 0 && c.Stale == ""
+		healthy := len(c.Nodes) == nodes && c.UnderReplicated+c.Leaderless == 0 && c.Stale == "" &&
+			len(c.Offline)+len(c.Problems) == 0
 		for _, n := range c.Nodes {
 			if healthy = healthy && n.Status == "online" && !n.Drained; n.Drained {
 				_, _ = m.admin().Undrain(w.ctx, n.ID) // the next check sees the result

@@ -102,7 +102,7 @@ func (o *Owner) StartAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 
 func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppend, error) {
 	began := o.deps.Now()
-	if err := cmp.Or(o.checkOpen("append"), o.suspended()); err != nil {
+	if err := cmp.Or(o.checkOpen("append"), o.appendsSuspended(r.All, r.Transaction)); err != nil {
 		return nil, err
 	}
 	if !o.id.Leads() {
@@ -154,7 +154,7 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	if err := o.fencedErr("append"); err != nil && !p.survivesFence() {
 		return AppendResult{}, err // the batch is written, but a fenced node must not acknowledge it
 	}
-	if err := o.suspended(); err != nil {
+	if err := o.appendsSuspended(c.all, c.txn); err != nil {
 		return AppendResult{}, err
 	}
 	o.metrics.Appended(o.deps.Now().Sub(p.began), len(c.data))

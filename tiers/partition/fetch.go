@@ -99,7 +99,7 @@ func (o *Owner) admit(op string, v *view.View, current tiers.LeaderEpoch) error 
 		}
 		return err
 	}
-	if err := cmp.Or(v.Err, o.suspended()); err != nil {
+	if err := cmp.Or(v.Err, o.readsSuspended()); err != nil {
 		return tiers.E(tiers.Other, op, o.place, "%w", err)
 	}
 	switch {

@@ -164,6 +164,9 @@ type Deps struct {
 	// Suspended returns an error while the node must neither acknowledge nor serve records. Unlike
 	// LeaseError, it can return nil again. It must not block, and may be nil.
 	Suspended func() error
+	// Outage reports what a suspended node may still serve, because no node has the control plane:
+	// committed records, and acks=all writes that every replica confirms. It must not block, and may be nil.
+	Outage func() (reads, writes bool)
 	// SetElectable, if set, replaces Registry.SetInSync. intact lists the followers that have every
 	// committed record, and may therefore become or stay eligible replicas. FencedLeaderEpoch means that
 	// the change takes effect in a new leader epoch.

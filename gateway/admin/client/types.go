@@ -33,6 +33,9 @@ type Cluster struct {
 	Leaderless      int    `json:"leaderless"`
 	Reassigning     int    `json:"reassigning"`
 	Stale           string `json:"stale"` // why this node's view of the cluster may be outdated, if it may
+	// Problems lists what else keeps clients from producing or consuming, or leaves records with too few
+	// copies, on any node.
+	Problems []string `json:"problems"`
 
 	// FormatLevel is the level of the stored formats and peer messages in use. NewestFormatLevel is the
 	// highest level that this node supports. Release 0.2.0 reports neither.

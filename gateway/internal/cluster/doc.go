@@ -7,8 +7,8 @@
 //
 // # Rules
 //
-//   - N1: A node stops serving before its lease expires, and resumes only after it has applied the
-//     elections that it missed.
+//   - N1: A node stops serving before its lease expires, except under N8, and resumes only after it
+//     has applied the elections that it missed.
 //   - N2: The new leader of a classic partition is an in-sync or eligible replica, unless an unclean
 //     election is requested. Uploaded records survive an unclean election, unless the new leader has
 //     different records at their offsets.
@@ -19,6 +19,9 @@
 //     leader election.
 //   - N6: An eligible replica has every committed record. One that may have lost records is no longer
 //     eligible.
+//   - N7: A node hands over its leaderships only for a lasting fault that another node does not have.
+//   - N8: Without a lease, a node serves only while all online nodes lack the database too. It then
+//     acknowledges only records that every replica has confirmed.
 //
 // Every change of a partition's leader or replicas, and every change of its in-sync replicas that
 // the leader did not request, begins a leader epoch. After a restart of the database, no

@@ -83,8 +83,16 @@ func (s *State) reconcile(p control.Partition, rules policy) control.Partition {
 	return next
 }
 
-// replaceLeader finds a successor for a leader that is drained, stopping, offline or without data.
+// replaceLeader finds a successor for a leader that is drained, unfit, stopping, offline or without data.
 func (s *State) replaceLeader(p control.Partition, rules policy) control.Partition {
+	if s.unfit(p.Leader) && !slices.ContainsFunc(p.InSync, s.eligible) { // it may be why they are out of sync
+		if fit := only(p.Placement.Eligible, s.eligible); len(fit) > 0 {
+			return promote(p, fit[0])
+		}
+		if inBucket(p) && slices.ContainsFunc(s.rotation(0), s.eligible) {
+			return s.electAnyNode(p)
+		}
+	}
 	if id, ok := s.best(union(nodeIDs{p.Leader}, only(p.Replicas, in(p.InSync)))); ok && !p.Placement.DiskLost {
 		p.Leader = id
 		return p
@@ -93,17 +101,23 @@ func (s *State) replaceLeader(p control.Partition, rules policy) control.Partiti
 		return promote(p, id)
 	}
 	if inBucket(p) {
-		id, ok := s.best(union(p.Replicas, s.rotation(int(p.Index))))
-		if !ok {
-			return p
-		}
-		if !in(p.Replicas)(id) && len(p.Placement.Target) == 0 { // the temporary leader leaves when the replicas return
-			p.Placement.Original, p.Placement.Target = p.Replicas, p.Replicas
-		}
-		p.Leader, p.Replicas, p.InSync = id, union(p.Replicas, nodeIDs{id}), nodeIDs{id}
+		p = s.electAnyNode(p)
 	} else if next, err := s.electUnclean(p); err == nil && rules.unclean {
 		return next
 	}
+	return p
+}
+
+// electAnyNode gives a partition whose records are all in the bucket to the best node.
+func (s *State) electAnyNode(p control.Partition) control.Partition {
+	id, ok := s.best(union(p.Replicas, s.rotation(int(p.Index))))
+	if !ok {
+		return p
+	}
+	if !in(p.Replicas)(id) && len(p.Placement.Target) == 0 { // the temporary leader leaves when the replicas return
+		p.Placement.Original, p.Placement.Target = p.Replicas, p.Replicas
+	}
+	p.Leader, p.Replicas, p.InSync = id, union(p.Replicas, nodeIDs{id}), nodeIDs{id}
 	return p
 }
 
@@ -184,6 +198,7 @@ func (s *State) finishReassignment(p control.Partition) control.Partition {
 	}
 	inSync := only(only(move.Target, in(p.InSync)), s.online)
 	leader, ok := s.best(union(only(nodeIDs{p.Leader}, in(inSync)), inSync))
+	ok = ok && (!s.unfit(leader) || !s.eligible(p.Leader))
 	catchingUp := without(move.Target, union(move.Original, inSync)...)
 	if ok && len(catchingUp) == 0 && len(inSync) >= min(len(move.Target), len(only(move.Original, in(p.InSync)))) {
 		p.Leader, p.Replicas, p.InSync, p.Placement = leader, move.Target, inSync, control.Placement{}

@@ -17,6 +17,7 @@ const renewalsPerLease = 6
 type lease struct {
 	status atomic.Value // the Status to report
 	grant  atomic.Pointer[grant]
+	outage atomic.Pointer[grant] // when all nodes last confirmed that they lack the database, or nil
 }
 
 // grant is the result of a renewal.
@@ -33,7 +34,7 @@ func (g *grant) valid(lease time.Duration) bool {
 	return now.Before(deadline) && now.Round(0).Before(deadline)
 }
 
-// Err returns a NotLeader error while the node must not acknowledge anything. It does no I/O.
+// Err returns a NotLeader error while the node has no usable lease. It does no I/O.
 func (m *Member) Err() error {
 	switch g := m.lease.grant.Load(); {
 	case m.life.Err() != nil:
@@ -67,6 +68,11 @@ func (m *Member) renew(ctx context.Context) error {
 			n.Renewed = s.record.Now
 		}
 		s.setStatus(n, status)
+		health := m.Health()
+		if n.Health.Unfit && !health.Unfit {
+			n.Since = s.record.Now // its leaderships return after the balance delay
+		}
+		n.Health = health
 		if s.PolicyLock == m.process && len(m.policyLock) == 0 {
 			s.PolicyLock = ""
 		}
@@ -89,6 +95,9 @@ func (m *Member) renew(ctx context.Context) error {
 		m.o.Log.Warn("marking nodes as offline because they did not renew their leases", "nodes", expired)
 	}
 	if renewed {
+		if fenced {
+			m.lease.outage.Store(nil)
+		}
 		if fenced || !old.valid(m.o.Lease) {
 			next.catchUp = s.record.Rev
 		}

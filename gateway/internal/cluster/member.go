@@ -54,6 +54,7 @@ type Member struct {
 	view    atomic.Pointer[View]
 	applied atomic.Pointer[Progress]
 	lease   lease
+	health  health
 	flushed atomic.Bool   // see LogsClosed
 	changed notify.Signal // signals a change of any field above
 	updates chan struct{} // its holder may update the record and replace state

@@ -74,6 +74,9 @@ func Elect(id tiers.NodeID) Rule {
 		switch {
 		case !s.online(id):
 			return p, tiers.E(tiers.Conflict, "", "", "node %d cannot become the leader because it is offline", id)
+		case s.unfit(id):
+			return p, tiers.E(tiers.Conflict, "", "",
+				"node %d cannot become the leader because of a fault: see `strandline cluster status`", id)
 		case !s.eligible(id):
 			return p, tiers.E(tiers.Conflict, "", "", "node %d cannot become the leader because it is drained", id)
 		case !in(p.InSync)(id):

@@ -63,12 +63,14 @@ type Node struct {
 	Version string `json:"version"` // version of the program
 
 	Status  Status        `json:"status"`
-	Since   time.Time     `json:"since"` // when Status last changed
+	Since   time.Time     `json:"since"` // when Status last changed, or the node became fit again
 	Drained bool          `json:"drained"`
 	Renewed time.Time     `json:"renewed"`
 	Lease   time.Duration `json:"lease_ns"` // zero once the process has stopped
 	// Flushed means that the node's logs were closed cleanly, and that it has not been online since.
 	Flushed bool `json:"flushed,omitempty"`
+
+	Health Health `json:"health,omitzero"` // valid while the node is online
 
 	Applied   Progress `json:"applied"`
 	Confirmed string   `json:"confirmed"` // the database incarnation that has all of the process's writes
@@ -125,7 +127,9 @@ func (s *State) status(id tiers.NodeID) Status {
 func (s *State) online(id tiers.NodeID) bool { return s.status(id) == Online }
 
 // eligible reports whether a node should receive leaderships and coordinator slots.
-func (s *State) eligible(id tiers.NodeID) bool { return s.online(id) && !s.Node(id).Drained }
+func (s *State) eligible(id tiers.NodeID) bool {
+	return s.online(id) && !s.Node(id).Drained && !s.unfit(id)
+}
 
 // Infos returns the nodes' addresses. An offline node has no address for clients.
 func (s *State) Infos() []control.NodeInfo {

@@ -1,0 +1,63 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// watchHealth starts to report this node's health to its cluster.
+func (b *Broker) watchHealth(m *cluster.Member) {
+	probes := cluster.Probes{Local: b.localHealth, Ping: mesh.Register(b.o.Mesh, "cluster.ping", m.AnswerPing).Call}
+	b.task(func(ctx context.Context) { m.Watch(ctx, probes) })
+}
+
+// localHealth implements cluster.Probes.Local.
+func (b *Broker) localHealth() (h cluster.Health, uploadsFail bool) {
+	if err := cmp.Or(b.o.Disk.Failed(), b.o.Disk.Full()); err != nil {
+		h.Disk = err.Error()
+	} else if !b.host.silentSince(b.o.Now()).IsZero() {
+		h.Disk = "the disk does not respond"
+	}
+	h.Unreadable = len(b.Damage())
+	objectFirst := false
+	for _, e := range b.Catalog().entries {
+		objectFirst = objectFirst || e.usesSeal
+		for _, s := range e.slots {
+			if st := s.state.Load(); st.offline {
+				h.Offline++
+			} else if st.owner != nil && st.owner.View().Copying != nil {
+				uploadsFail = true
+			}
+		}
+	}
+	if b.wal != nil && objectFirst {
+		if err := b.wal.Err(); err != nil {
+			h.WAL, uploadsFail = err.Error(), true
+		}
+	}
+	return h, uploadsFail
+}
+
+// checkFit sends the producers of another node's partition away from a node that lacks the bucket.
+func (b *Broker) checkFit(place string) error {
+	if m := b.o.Cluster; m != nil {
+		if h := m.Health(); h.Unfit && h.Bucket != "" {
+			return tiers.E(tiers.NotLeader, "append", place, "this node cannot use the bucket: %s", h.Bucket)
+		}
+	}
+	return nil
+}
+
+// FencedForReads is like Fenced, but returns nil while the node serves reads without the control
+// database.
+func (b *Broker) FencedForReads() error {
+	err := b.Fenced()
+	if err != nil && b.o.Cluster != nil && b.guard.fenced.Load() == nil {
+		return b.o.Cluster.ReadErr()
+	}
+	return err
+}
