@@ -31,7 +31,10 @@ func (s *Server) mux(routes []route, authenticate func(header string) access.Gra
 		method, path, _ := rt.split()
 		mux.HandleFunc(method+" "+path, func(w http.ResponseWriter, r *http.Request) {
 			grant := authenticate(r.Header.Get("Authorization"))
-			if s.mesh == nil || !grant.Scope.Includes(rt.scope) {
+			if resolveNames(r); s.mayBeRebound(r) {
+				writeProblem(w, http.StatusForbidden, "forbidden", fmt.Sprintf("without tokens, a browser cannot make changes "+
+					"through the host name %q: set admin.token_file, or use the node's IP address", hostOf(r.Host)))
+			} else if s.mesh == nil || !grant.Scope.Includes(rt.scope) {
 				s.serveRoute(w, r, rt, grant)
 			} else if node := s.nodeFor(r); s.mesh.IsLocal(node) {
 				s.serveRoute(w, r, rt, grant)

@@ -50,6 +50,7 @@ func (s *Server) registerMethods() {
 			var caller forwardedCaller
 			_ = json.Unmarshal([]byte(r.Header.Get(callerHeader)), &caller) // the zero grant allows nothing
 			r.RemoteAddr = caller.Address
+			resolveNames(r)
 			s.serveRoute(w, r, rt, caller.Grant)
 		}))
 	}
@@ -88,7 +89,7 @@ func (s *Server) nodeFor(r *http.Request) tiers.NodeID {
 	switch {
 	case r.URL.Path == "/v1/sweep":
 		return b.Cluster().State().Controller
-	case r.PathValue("group") != "":
+	case strings.Contains(r.Pattern, "{group}"):
 		return s.coordinatorOf(r.PathValue("group"))
 	case err != nil || int(index) >= len(t.Partitions) || t.Partitions[index].Placement.Leaderless():
 		return b.Node().ID

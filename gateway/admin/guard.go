@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -21,12 +22,33 @@ func guard(mux *http.ServeMux, localOnly func() bool) http.Handler {
 		case localOnly() && !isLocalName(r.Host):
 			writeProblem(w, http.StatusForbidden, "forbidden",
 				fmt.Sprintf("host name %q is not allowed on a loopback listener: use localhost or an IP address", r.Host))
-		case path.Clean(r.URL.Path) != r.URL.Path:
+		case path.Clean(r.URL.EscapedPath()) != r.URL.EscapedPath(): // a name may contain escaped slashes
 			writeProblem(w, http.StatusBadRequest, "bad path", fmt.Sprintf("path %q contains empty or dot segments", r.URL.Path))
 		default:
 			serve(mux, w, r)
 		}
 	})
+}
+
+// mayBeRebound reports whether a request that changes something could come from a web site that has
+// pointed its own name at this node (DNS rebinding). To the browser such a request is same-origin. Tokens
+// prevent that, and so does guard on loopback. Only browsers send Origin.
+func (s *Server) mayBeRebound(r *http.Request) bool {
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead ||
+		strings.HasSuffix(r.Pattern, "/poll") || strings.HasSuffix(r.Pattern, "/search")
+	if reads || s.o.Authorizer.TokensEnabled() || r.Header.Get("Origin") == "" || isLocalName(r.Host) {
+		return false
+	}
+	own := append([]string{s.o.Listen}, s.o.Kafka()...)
+	return !slices.ContainsFunc(own, func(address string) bool { return strings.EqualFold(hostOf(address), hostOf(r.Host)) })
+}
+
+func hostOf(hostport string) string {
+	host, _, err := net.SplitHostPort(hostport)
+	if err != nil {
+		return strings.Trim(hostport, "[]")
+	}
+	return host
 }
 
 // onLoopback reports whether the listener is reachable only from this machine. It is true for a
@@ -42,14 +64,11 @@ func onLoopback(ln net.Listener) bool {
 // isLocalName accepts only localhost and IP addresses. This prevents a web site from reaching a
 // loopback listener by pointing its own name at 127.0.0.1 (DNS rebinding).
 func isLocalName(hostport string) bool {
-	host, _, err := net.SplitHostPort(hostport)
-	if err != nil {
-		host = strings.Trim(hostport, "[]")
-	}
+	host := hostOf(hostport)
 	if strings.EqualFold(host, "localhost") {
 		return true
 	}
-	_, err = netip.ParseAddr(host)
+	_, err := netip.ParseAddr(host)
 	return err == nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -70,6 +71,10 @@ func parameters(rt route) []object {
 				schema = object{"type": "integer", "format": "int32"}
 			}
 			out = append(out, object{"name": name, "in": "path", "required": true, "schema": schema})
+			if slices.Contains(freeNames(), name) {
+				const description = "Replaces the name in the path if that is a hyphen."
+				out = append(out, object{"name": name, "in": "query", "description": description, "schema": schema})
+			}
 		}
 	}
 	for part := range strings.SplitSeq(query, "&") {

@@ -99,11 +99,15 @@ func examples(t *testing.T) []example {
 	check(t, err)
 	custom := strings.ReplaceAll(string(module), `"time-size"`, `"custom"   `)
 	const records = `{"records": [{"key": "k", "value_base64": "/w==", "headers": [{"key": "h", "value": null}]}]}`
+	const acls = `{"acls": [{"resource_type": "topic", "name": "x", "principal": "User:x", "operation": "read"}]}`
 	return []example{
 		{"CreateTopic", "", `{"name": "x", "configs": {"strandline.retention.policy": "time-size"}}`},
 		{"ProduceToTopic", "", records},
 		{"ProduceToPartition", "", records},
 		{"PollRecords", "", `{"group": "x", "auto_commit": true, "strategy": "timestamp", "timestamp": "2020-01-01T00:00:00Z"}`},
+		{"SearchRecords", "", `{"key": "k", "since": "2020-01-01T00:00:00Z", "oldest_first": true}`},
+		{"CreateACLs", "", acls},
+		{"EraseRecords", "dry_run=true", "k"},
 		{"SetConsumerProgress", "consumer=c", `{"offset": 1, "history_gen": 1}`},
 		{"GetConsumerProgress", "consumer=c", ""},
 		{"DeleteConsumerProgress", "consumer=c", ""},
@@ -137,6 +141,7 @@ func examples(t *testing.T) []example {
 		{"DeleteGroupOffsets", "topic=x/0", ""},
 		{"ResetGroupOffsets", "", `{"topics": ["x"], "to": 0, "confirm": true}`},
 		{"DeleteGroup", "", ""},
+		{"DeleteACLs", "", acls},
 		{"DeleteUser", "", ""},
 		{"DeleteTopic", "", ""},
 		{"DeletePolicy", "", ""},

@@ -4,6 +4,7 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -57,7 +58,7 @@ func (s *Server) produce(w http.ResponseWriter, r *http.Request, choose func([]p
 	in := &body{ReadCloser: r.Body, s: s, ctx: r.Context()}
 	defer in.end()
 	r.Body = in
-	rs, err := s.recordsOf(r)
+	rs, warnings, err := s.recordsOf(r)
 	if err != nil {
 		return err
 	}
@@ -73,23 +74,49 @@ func (s *Server) produce(w http.ResponseWriter, r *http.Request, choose func([]p
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, http.StatusOK, client.Produced{Records: written})
+	return writeJSON(w, http.StatusOK, client.Produced{Records: written, Warnings: warnings})
+}
+
+// inputRecord is a record of a produce request.
+type inputRecord struct {
+	client.Record
+	lacksValue bool // it has no value field, not even a null one
+}
+
+func (r *inputRecord) UnmarshalJSON(b []byte) error {
+	if err := r.Record.UnmarshalJSON(b); err != nil || r.Value != nil {
+		return err
+	}
+	var fields struct {
+		Value  json.RawMessage `json:"value"`
+		Base64 json.RawMessage `json:"value_base64"`
+	}
+	err := json.Unmarshal(b, &fields)
+	r.lacksValue = fields.Value == nil && fields.Base64 == nil
+	return err
 }
 
 // recordsOf reads the records of a request. A poll response is a valid body; its other fields are
 // ignored.
-func (s *Server) recordsOf(r *http.Request) ([]partition.Record, error) {
-	var in client.Polled
+func (s *Server) recordsOf(r *http.Request) (_ []partition.Record, warnings []string, _ error) {
+	var in struct {
+		client.Polled
+		Records []inputRecord `json:"records"`
+	}
 	if err := readJSON(r, &in, false); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if in.Records == nil { // an empty list is valid, because a poll returns one at the log end
-		return nil, tiers.E(tiers.InvalidRequest, "produce", "", `records is required: send {"records": [{"key": "k", "value": "v"}]}`)
+		return nil, nil, tiers.E(tiers.InvalidRequest, "produce", "", `records is required: send {"records": [{"key": "k", "value": "v"}]}`)
 	}
 	now := s.o.Broker.Now().UnixMilli()
 	out := make([]partition.Record, len(in.Records))
 	for i, rec := range in.Records {
 		out[i] = partition.Record{Timestamp: now, Key: rec.Key, Value: rec.Value}
+		if rec.lacksValue && warnings == nil {
+			const text = `record %d has no value, so it is a tombstone; write "value": null to mean that`
+			warnings = []string{fmt.Sprintf(text, i)}
+		}
 		if !rec.Timestamp.IsZero() {
 			out[i].Timestamp = rec.Timestamp.UnixMilli()
 		}
@@ -97,7 +124,7 @@ func (s *Server) recordsOf(r *http.Request) ([]partition.Record, error) {
 			out[i].Headers = append(out[i].Headers, partition.RecordHeader(h))
 		}
 	}
-	return out, nil
+	return out, warnings, nil
 }
 
 // share holds the records of a request that go to one partition.

@@ -44,7 +44,7 @@ func returns(body any) responses { return responses{http.StatusOK: body} }
 func noContent() responses       { return responses{http.StatusNoContent: nil} }
 
 func (s *Server) routes() []route {
-	return slices.Concat(s.probeRoutes(), s.nodeRoutes(), s.clusterRoutes(), s.topicRoutes(), s.eraseRoutes(), s.recordRoutes(), s.groupRoutes(), s.transactionRoutes(), s.userRoutes(), s.policyRoutes(), s.consoleRoutes())
+	return slices.Concat(s.probeRoutes(), s.nodeRoutes(), s.clusterRoutes(), s.topicRoutes(), s.eraseRoutes(), s.recordRoutes(), s.groupRoutes(), s.transactionRoutes(), s.userRoutes(), s.aclRoutes(), s.policyRoutes(), s.consoleRoutes())
 }
 
 // probeRoutes are also served on the probes listener.
@@ -104,6 +104,7 @@ func (s *Server) recordRoutes() []route {
 		{"POST " + topicPath + "/produce", scopeData, s.produceToTopic, "Produce to topic", client.Polled{}, returns(client.Produced{})},
 		{"POST " + partitionPath + "/produce", scopeData, s.produceToPartition, "Produce to partition", client.Polled{}, returns(client.Produced{})},
 		{"POST " + partitionPath + "/poll", scopeData, s.pollPartition, "Poll records", client.Poll{}, returns(client.Polled{})},
+		{"POST " + partitionPath + "/search", scopeData, s.searchPartition, "Search records", client.Search{}, returns(client.Searched{})},
 		{"GET " + progress, scopeRead, s.getProgress, "Get consumer progress", nil, returns(client.Progress{})},
 		{"POST " + progress, scopeData, s.setProgress, "Set consumer progress", client.NewProgress{}, noContent()},
 		{"DELETE " + progress, scopeData, s.deleteProgress, "Delete consumer progress", nil, noContent()},
@@ -131,7 +132,7 @@ func (s *Server) userRoutes() []route {
 
 // policyRoutes require the admin scope wherever the caller can supply code, even for a dry run.
 func (s *Server) policyRoutes() []route {
-	const explainCompaction = partitionPath + "/compaction/explain?policy&settings&dataset&signature&key&offset=integer"
+	const explainCompaction = partitionPath + "/compaction/explain?policy&settings&dataset&signature&key&offset=integer&sample=boolean"
 	return []route{
 		{"GET /v1/policies", scopeRead, s.listPolicies, "List policies", nil, returns(policyList{})},
 		{"POST /v1/policies?signature&settings&replace=boolean", scopeAdmin, s.pushPolicy, "Push policy", wasmModule, responses{201: client.PolicyModule{}}},

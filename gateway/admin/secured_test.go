@@ -49,6 +49,11 @@ type securedNode struct {
 
 func startSecured(t *testing.T, edit func(*gateway.Config)) *securedNode {
 	t.Helper()
+	return startSecuredOn(t, edit, func(l net.Listener) net.Listener { return l })
+}
+
+func startSecuredOn(t *testing.T, edit func(*gateway.Config), wrap func(net.Listener) net.Listener) *securedNode {
+	t.Helper()
 	dir := t.TempDir()
 	file := func(name string, content []byte) string {
 		check(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
@@ -69,7 +74,8 @@ func startSecured(t *testing.T, edit func(*gateway.Config)) *securedNode {
 	log, err := os.Create(filepath.Join(dir, "log"))
 	check(t, err)
 	loopback := func(ctx context.Context, _ string) (net.Listener, error) {
-		return new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+		l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+		return wrap(l), err
 	}
 	node, err := gateway.Start(t.Context(), c, gateway.Deps{FS: mem.New(), Log: gateway.NewLogger(c, log), Bind: loopback})
 	check(t, err)

@@ -26,6 +26,7 @@ func (s *Server) setSizes(ctx context.Context, topics []control.Topic, out []cli
 		}
 		size.LocalBytes += st.LocalBytes
 		size.RemoteBytes += st.RemoteBytes
+		size.EndOffsets += int64(st.Marks.HighWatermark)
 		size.TotalBytes += st.TotalBytes
 		size.DiskOnlyBytes += st.DiskOnlyBytes
 	}

@@ -151,7 +151,7 @@ func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
 		return err
 	}
 	p.mayErase, p.Policy, p.Shadow = true, p.opener(cmp.Or(q.Policy, p.config.Compaction.Policy), RoleDryRun), nil
-	return p.Explain(ctx, q.Key, q.Offset)
+	return p.Explain(ctx, q.Key, q.Offset, q.Sample)
 }
 
 // Describe implements cleaner.Host.

@@ -166,6 +166,7 @@ type CompactionQuery struct {
 	Policy Policy        // zero: the topic's policy, if it has one
 	Key    []byte        // if not nil, explain the newest records of this key
 	Offset *tiers.Offset // if not nil, explain the record at this offset
+	Sample bool          // without Key and Offset, explain the first records that the policy drops or replaces
 }
 
 // ExplainCompaction returns what a pass would do now, and changes nothing. Without a policy it

@@ -120,6 +120,16 @@ func (c *Client) Copy(ctx context.Context, topic string, partition int32, wait b
 
 func topicPath(name string) string { return "/v1/topics/" + url.PathEscape(name) }
 
+// namedPath returns the path and query of a route about a group or transactional ID. A name that cannot
+// be a path segment goes into the query.
+func namedPath(kind, name, rest string, query url.Values) string {
+	segment := url.PathEscape(name)
+	if name == "" || name == "." || name == ".." || name == "/" {
+		segment, query[kind] = "-", []string{name}
+	}
+	return strings.TrimSuffix("/v1/"+kind+"s/"+segment+rest+"?"+query.Encode(), "?")
+}
+
 func partitionPath(topic string, p int32) string {
 	return topicPath(topic) + "/partitions/" + strconv.Itoa(int(p))
 }

@@ -38,7 +38,7 @@ type CompactionPass struct {
 	SegmentsWritten  int              `json:"segments_written"`
 	BytesBefore      int64            `json:"bytes_before"`
 	BytesAfter       int64            `json:"bytes_after"`
-	Records          []RecordDecision `json:"records"` // set by a dry run for a key or an offset
+	Records          []RecordDecision `json:"records"` // set by a dry run for a key, an offset or a sample
 	Error            string           `json:"error"`
 	ShadowError      string           `json:"shadow_error"`
 }
@@ -122,6 +122,7 @@ type CompactionQuery struct {
 	Key       []byte // if not nil, explain the records of this key
 	Offset    *int64 // if not nil, explain the record at this offset
 	DataSet   string // NAME or NAME@VERSION; without Policy or Module, it replaces that of the topic's policy
+	Sample    bool   // without Key and Offset, explain the first records that the policy drops or replaces
 }
 
 // ExplainCompaction returns what a compaction pass would do now, and changes nothing.
@@ -129,6 +130,9 @@ func (c *Client) ExplainCompaction(ctx context.Context, topic string, partition 
 	v := url.Values{"policy": {q.Policy}, "settings": {q.Settings}, "signature": {q.Signature}}
 	if q.DataSet != "" {
 		v.Set("dataset", q.DataSet)
+	}
+	if q.Sample {
+		v.Set("sample", "true")
 	}
 	if q.Key != nil {
 		v.Set("key", string(q.Key))

@@ -88,22 +88,22 @@ func (c *Client) Groups(ctx context.Context) ([]Group, error) {
 
 // Group describes a consumer group.
 func (c *Client) Group(ctx context.Context, id string) (out GroupDetail, err error) {
-	return out, c.do(ctx, http.MethodGet, groupPath(id), nil, &out)
+	return out, c.do(ctx, http.MethodGet, groupPath(id, ""), nil, &out)
 }
 
 // DeleteGroup deletes an empty group and its offsets.
 func (c *Client) DeleteGroup(ctx context.Context, id string) error {
-	return c.do(ctx, http.MethodDelete, groupPath(id), nil, nil)
+	return c.do(ctx, http.MethodDelete, groupPath(id, ""), nil, nil)
 }
 
 // DeleteOffsets deletes a group's offsets for each TOPIC or TOPIC/PARTITION.
 func (c *Client) DeleteOffsets(ctx context.Context, id string, topics ...string) error {
-	return c.do(ctx, http.MethodDelete, groupPath(id)+"/offsets?"+url.Values{"topic": topics}.Encode(), nil, nil)
+	return c.do(ctx, http.MethodDelete, namedPath("group", id, "/offsets", url.Values{"topic": topics}), nil, nil)
 }
 
 // Reset moves a group's offsets, or previews the change.
 func (c *Client) Reset(ctx context.Context, id string, r Reset) (out ResetDone, err error) {
-	return out, c.do(ctx, http.MethodPost, groupPath(id)+"/reset", r, &out)
+	return out, c.do(ctx, http.MethodPost, groupPath(id, "/reset"), r, &out)
 }
 
-func groupPath(id string) string { return "/v1/groups/" + url.PathEscape(id) }
+func groupPath(id, rest string) string { return namedPath("group", id, rest, url.Values{}) }

@@ -7,7 +7,8 @@ import (
 
 // Produced lists the result for each record, in request order.
 type Produced struct {
-	Records []Written `json:"records"`
+	Records  []Written `json:"records"`
+	Warnings []string  `json:"warnings,omitempty"`
 }
 
 // Written is the position of a record. Offset is -1 if the record was not written.

@@ -46,13 +46,13 @@ func (c *Client) Transactions(ctx context.Context, all bool) ([]Transaction, err
 
 // Transaction describes a transactional ID.
 func (c *Client) Transaction(ctx context.Context, id string) (out Transaction, err error) {
-	err = c.do(ctx, http.MethodGet, transactionPath(id), nil, &out)
+	err = c.do(ctx, http.MethodGet, transactionPath(id, ""), nil, &out)
 	return out, err
 }
 
 // AbortTransaction aborts the ongoing transaction of an ID and fences its producer.
 func (c *Client) AbortTransaction(ctx context.Context, id string) error {
-	return c.do(ctx, http.MethodPost, transactionPath(id)+"/abort", nil, nil)
+	return c.do(ctx, http.MethodPost, transactionPath(id, "/abort"), nil, nil)
 }
 
-func transactionPath(id string) string { return "/v1/transactions/" + url.PathEscape(id) }
+func transactionPath(id, rest string) string { return namedPath("transaction", id, rest, url.Values{}) }

@@ -12,6 +12,9 @@ type TopicSize struct {
 	TotalBytes    int64 `json:"total_bytes"`            // counts a segment in both tiers once
 	DiskOnlyBytes int64 `json:"disk_only_bytes"`        // size of the records not yet uploaded
 	Unavailable   int   `json:"unavailable_partitions"` // partitions that are missing from the sums
+
+	// EndOffsets is the sum of the high watermarks, which grows with every record.
+	EndOffsets int64 `json:"end_offsets"`
 }
 
 // TopicsWithSizes is like Topics, and sets Topic.Size.

@@ -161,7 +161,7 @@ func (s *Service) Count(ctx context.Context, t control.Topic, keys Keys) (_ clie
 		r.Status.Partitions[i].Records, r.Status.Records = n, r.Status.Records+n
 	}
 	r.Status.ID, r.Status.State = "", client.EraseDryRun
-	return r.Status, cmp.Or(errs...)
+	return shown(r), cmp.Or(errs...)
 }
 
 // Start records a request for the records that t has now. The request is in the bucket when it returns.

@@ -63,7 +63,7 @@ type Log struct {
 	DryRun         bool
 
 	// Key and Offset restrict a dry run to one key or record, unless they are nil. Explain receives
-	// the decisions about those records.
+	// the decisions about the records that the dry run covers.
 	Key     []byte
 	Offset  *tiers.Offset
 	Explain func(Decision)

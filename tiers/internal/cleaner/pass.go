@@ -182,8 +182,8 @@ func (p *Pass) decide(ctx context.Context, log *Log, from tiers.Offset, maxKeys 
 }
 
 // Explain decides the first round and changes nothing. It lists the decisions about a key or an
-// offset, if one of them is not nil.
-func (p *Pass) Explain(ctx context.Context, key []byte, offset *tiers.Offset) error {
+// offset, if one of them is not nil, or else a sample of the policy's changes.
+func (p *Pass) Explain(ctx context.Context, key []byte, offset *tiers.Offset, sample bool) error {
 	p.findNewest(ctx)
 	log, err := p.open(ctx, view.NoLimit, true)
 	if err != nil || len(log.Segments) == 0 {
@@ -208,6 +208,8 @@ func (p *Pass) Explain(ctx context.Context, key []byte, offset *tiers.Offset) er
 				p.addDecision(d)
 			}
 		}
+	} else if sample {
+		log.Explain = p.sampler()
 	}
 	round, err := p.decide(ctx, log, log.Start, maxKeys)
 	if round != nil {

@@ -81,6 +81,22 @@ func cloneContent(c *plugins.Replacement) *plugins.Replacement {
 	return out
 }
 
+// sampler lists the first records that the policy drops, and the first that it replaces.
+func (p *Pass) sampler() func(Decision) {
+	var dropped, replaced int
+	return func(d Decision) {
+		listed := &dropped
+		if d.After != nil {
+			listed = &replaced
+		} else if d.Cause != PolicyDropped {
+			return
+		}
+		if *listed++; *listed <= maxShown/2 {
+			p.addDecision(d)
+		}
+	}
+}
+
 func (p *Pass) addDecision(d Decision) {
 	out := RecordDecision{Offset: d.Offset, Timestamp: d.Timestamp, Tombstone: d.Tombstone, Drop: d.Cause.Drops(), Cause: d.Cause.String()}
 	if d.Verdict != nil && int(d.Verdict.Reason) < len(p.reasons) {
