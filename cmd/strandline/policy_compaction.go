@@ -149,9 +149,9 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 
 func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error {
 	if plugins.Kind(f.kind) == plugins.Retention {
-		return usageError{errors.New("--key, --offset and --dataset apply to compaction only")}
+		return usageError{errors.New("--key, --offset, --sample and --dataset apply to compaction only")}
 	}
-	q := client.CompactionQuery{Policy: f.policy, Settings: f.config, DataSet: f.dataSet}
+	q := client.CompactionQuery{Policy: f.policy, Settings: f.config, DataSet: f.dataSet, Sample: f.sample}
 	if c.Flags().Changed("key") {
 		q.Key = []byte(f.key)
 	}
@@ -178,7 +178,8 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 		human.Fprintf(w, "%s/%d dry run: %s\n", f.topic, f.partition, countsText(pass.CompactionCounts))
 	case len(pass.Records) == 0:
 		human.Fprintf(w, "%s/%d has no matching record below offset %d, where compaction would stop; other partitions were not searched\n", f.topic, f.partition, pass.End)
-	default:
+	}
+	if len(pass.Records) > 0 {
 		fmt.Fprintln(w, "OFFSET\tTIME\tRESULT\tCAUSE\tPOLICY'S REASON")
 	}
 	for _, r := range pass.Records {

@@ -24,6 +24,7 @@ type explainFlags struct {
 	key     string
 	offset  int64
 	dataSet string
+	sample  bool
 }
 
 func policyExplainCommand() *cobra.Command {
@@ -42,8 +43,8 @@ signature is read from FILE.sig.
 
 For compaction it counts the records that a pass would remove or replace. --key and --offset
 show the decisions for individual records, also on a topic without a policy, and the content
-of a replaced record before and after. --dataset alone tries the topic's policy with another
-data set.`,
+of a replaced record before and after. --sample does that for the first records that the policy
+drops or replaces. --dataset alone tries the topic's policy with another data set.`,
 		Example: "  strandline policy explain orders\n" +
 			"  strandline policy explain orders/3 keep/keep.wasm --config '{\"expire_ms\": 2592000000}'\n" +
 			"  strandline policy explain orders keep@0.1.0",
@@ -56,7 +57,7 @@ data set.`,
 			if f.config, err = readPolicyConfig(f.config); err != nil {
 				return err
 			}
-			aboutRecords := c.Flags().Changed("key") || c.Flags().Changed("offset") || f.dataSet != ""
+			aboutRecords := c.Flags().Changed("key") || c.Flags().Changed("offset") || f.dataSet != "" || f.sample
 			if aboutRecords || f.kind.compaction(c.Context(), a.client(), f.topic, f.policy) {
 				return f.explainCompaction(c, &a)
 			}
@@ -74,6 +75,7 @@ data set.`,
 	f.kind.add(cmd)
 	cmd.Flags().StringVar(&f.key, "key", "", "explain what compaction would do with the records of this key")
 	cmd.Flags().Int64Var(&f.offset, "offset", 0, "explain what compaction would do with the record at this offset")
+	cmd.Flags().BoolVar(&f.sample, "sample", false, "show up to ten records that the policy drops, and ten that it replaces")
 	cmd.Flags().StringVar(&f.config, "config", "", "settings of POLICY or FILE, as a JSON object or @FILE")
 	cmd.Flags().StringVar(&f.dataSet, "dataset", "", "data set of the compaction policy, as NAME or NAME@VERSION")
 	cmd.Flags().StringVar(&f.topic, "topic", "", "alternative to the TOPIC argument")

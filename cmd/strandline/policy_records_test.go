@@ -155,6 +155,7 @@ func TestRedactFieldExample(t *testing.T) {
 			s.writeRecords(textRecord("a", old, 40*24*time.Hour), textRecord("b", young, time.Hour))
 			change := "offset 0:\n  value before: " + old + "\n  value after:  " + redacted
 			s.shows(change, "policy", "explain", "c", name, "--key", "a")
+			s.shows(change, "policy", "explain", "c", name, "--sample")
 			if language == "rust" { // the command compiles the module
 				cacheCodeInTempDir(t)
 				s.with(s.must("topic", "consume", "c", "--json")).shows(change, "policy", "test", "--module", module, "--records", "-")

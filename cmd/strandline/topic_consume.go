@@ -31,6 +31,9 @@ type consumer struct {
 	from, since, separator string
 	count                  int
 	follow                 bool
+	group                  string
+	brokers                []string
+	security               kafkaFlags
 
 	api      *client.Client
 	topic    client.TopicDetail
@@ -53,15 +56,19 @@ func topicConsumeCommand() *cobra.Command {
 		Use:   "consume TOPIC | TOPIC/PARTITION",
 		Short: "Print the records of a topic or partition",
 		Long: `Prints one record per line, partition by partition, up to the end offsets at the start of
-the command. It reads local and remote segments through the admin API and commits no
-offsets.
+the command. It reads local and remote segments through the admin API.
+
+With --group, it joins a consumer group, reads the partitions that it is assigned from their
+committed offsets, and commits what it has printed. --from and --since then apply only to
+partitions without a committed offset. Joining needs access to a Kafka listener.
 
 Values are escaped on a terminal and unchanged in a pipe or file. A null value is an
 empty line. --json prints one object per line with the partition, offset, timestamp, key,
 value and headers, using base64 for binary data.`,
 		Example: `  strandline topic consume orders
   strandline topic consume orders --from -10 --follow
-  strandline topic consume orders/3 --since 1h -n 100 --json`,
+  strandline topic consume orders/3 --since 1h -n 100 --json
+  strandline topic consume orders --group billing --follow`,
 		Args: exactly("TOPIC or TOPIC/PARTITION"),
 		RunE: func(c *cobra.Command, args []string) error {
 			err := r.run(c, args[0])
@@ -72,6 +79,9 @@ value and headers, using base64 for binary data.`,
 		},
 	}
 	r.add(cmd)
+	r.security.add(cmd)
+	cmd.Flags().StringSliceVarP(&r.brokers, "brokers", "b", nil, "Kafka listeners for --group (default: the node's first)")
+	cmd.Flags().StringVarP(&r.group, "group", "g", "", "consumer group to join")
 	cmd.Flags().StringVar(&r.from, "from", "earliest", "where to start in each partition: earliest, latest, an offset, or -N for the last N records")
 	cmd.Flags().StringVar(&r.since, "since", "", "start at a time, such as 2026-05-04T03:02:01Z, or an age, such as 1h")
 	cmd.Flags().IntVarP(&r.count, "count", "n", 0, "stop after this many records")
@@ -89,6 +99,8 @@ func (r *consumer) startOf(c *cobra.Command) (startFunc, error) {
 	switch n, err := human.Int(r.from); {
 	case c.Flags().Changed("count") && r.count < 1:
 		return nil, errors.New("--count must be at least 1")
+	case c.Flags().Changed("group") && r.group == "":
+		return nil, errors.New("--group is empty")
 	case r.since != "" && c.Flags().Changed("from"):
 		return nil, errors.New("use only one of --from and --since")
 	case r.since != "":
@@ -123,6 +135,9 @@ func (r *consumer) run(c *cobra.Command, target string) error {
 	}
 	name, only := target, int32(-1)
 	if strings.Contains(target, "/") {
+		if r.group != "" {
+			return usageError{errors.New("the group assigns the partitions: name only the topic with --group")}
+		}
 		if name, only, err = parsePartition(target); err != nil {
 			return err
 		}
@@ -130,6 +145,9 @@ func (r *consumer) run(c *cobra.Command, target string) error {
 	file, ok := c.OutOrStdout().(*os.File)
 	r.terminal, r.separator, r.count = ok && term.IsTerminal(int(file.Fd())), expandTabs(r.separator), cmp.Or(r.count, math.MaxInt)
 	r.api, r.out, r.warn, r.cursors = r.client(), bufio.NewWriter(c.OutOrStdout()), c.ErrOrStderr(), map[int32]*cursor{}
+	if r.group != "" {
+		return r.readInGroup(c.Context(), name, start)
+	}
 	for ctx := c.Context(); ; start = earliest { // of partitions that are added later
 		if err := r.retry(ctx, func() error { return r.describe(ctx, name, only) }); err != nil {
 			return err
@@ -170,7 +188,7 @@ func (r *consumer) describe(ctx context.Context, name string, only int32) error 
 	return nil
 }
 
-// read prints a partition up to the end offset in p.
+// read prints a partition up to the end offset in p, or one page of it in a group.
 func (r *consumer) read(ctx context.Context, p client.Partition, start startFunc) (err error) {
 	at := r.cursors[p.Index]
 	if at == nil {
@@ -197,7 +215,9 @@ func (r *consumer) read(ctx context.Context, p client.Partition, start startFunc
 		if page.Skipped > 0 {
 			r.reportSkipped(p.Index, page.Skipped)
 		}
-		at.next, err = min(page.Next, p.LastStable), r.print(page, p.LastStable)
+		if at.next, err = min(page.Next, p.LastStable), r.print(page, p.LastStable); r.group != "" {
+			break
+		}
 	}
 	return err
 }

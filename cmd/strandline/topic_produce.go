@@ -32,6 +32,8 @@ type producer struct {
 	template client.Record // the key and headers from the flags
 	send     func(context.Context, []client.Record) ([]client.Written, error)
 	written  int
+	warn     io.Writer
+	warned   bool // of a JSON line without a value
 }
 
 func topicProduceCommand() *cobra.Command {
@@ -44,7 +46,10 @@ in LF, CRLF or CR. Keys are partitioned as by Kafka's Java client. Records witho
 may go to any partition, so name a partition to keep their order.
 
 --format json reads the output of "topic consume --json", which can hold any bytes, nulls,
-headers and timestamps. Its partitions and offsets are ignored.
+headers and timestamps. Its partitions and offsets are ignored. Write a tombstone as
+"value": null; a line without a value is one too, with a warning.
+
+Blank lines are skipped with --key-separator or --format json, and are empty values otherwise.
 
 The command stops at the first error and reports how many records were written. It does
 not retry, because a retry could create duplicates.`,
@@ -93,6 +98,7 @@ func (p *producer) run(c *cobra.Command, target string) error {
 		return err
 	}
 	api := p.client()
+	p.warn = c.ErrOrStderr()
 	p.send = func(ctx context.Context, batch []client.Record) ([]client.Written, error) {
 		if topic != target {
 			return api.ProduceTo(ctx, topic, partitions[0], batch...)
@@ -182,12 +188,17 @@ func (p *producer) read(ctx context.Context, in io.Reader, queue chan<- inputRec
 		case n == 1:
 			line = strings.TrimPrefix(line, "\ufeff")
 		}
-		if p.format == "json" && strings.TrimSpace(line) == "" {
+		if p.isBlank(line) {
 			continue
 		}
 		record, err := p.parse(line)
 		if err != nil {
 			return fmt.Errorf("parse input line %d: %w", n, err)
+		}
+		if record.Value == nil && !p.warned && !hasValue(line) {
+			p.warned = true
+			fmt.Fprintf(p.warn, "warning: line %d has no value, so it is a tombstone, which deletes its key from a "+
+				"compacted topic; write \"value\": null to mean that. Later lines get no warning.\n", n)
 		}
 		size := int64(len(line) + fromFlags)
 		if err := budget.Acquire(ctx, size); err != nil {
@@ -200,6 +211,20 @@ func (p *producer) read(ctx context.Context, in io.Reader, queue chan<- inputRec
 		}
 	}
 	return s.Err()
+}
+
+// isBlank reports whether a line is only white space that cannot be a record.
+func (p *producer) isBlank(line string) bool {
+	return strings.TrimSpace(line) == "" && (p.format == "json" || !strings.Contains(line, p.separator))
+}
+
+// hasValue reports whether a JSON record has a value field, even a null one.
+func hasValue(line string) bool {
+	var fields struct {
+		Value  json.RawMessage `json:"value"`
+		Base64 json.RawMessage `json:"value_base64"`
+	}
+	return json.Unmarshal([]byte(line), &fields) == nil && (fields.Value != nil || fields.Base64 != nil)
 }
 
 func (p *producer) parse(line string) (client.Record, error) {

@@ -34,13 +34,12 @@ func newShell(t *testing.T) *shell {
 	return newShellWith(t, func(*gateway.Config, *gateway.Deps) {})
 }
 
-func newShellWith(t *testing.T, change func(*gateway.Config, *gateway.Deps)) *shell {
+func startNode(t *testing.T, change func(*gateway.Config, *gateway.Deps)) *gateway.Node {
 	t.Helper()
 	c := gateway.DefaultConfig()
 	c.DataDir, c.Bucket = "/data", "memory:"
 	c.Kafka.Listen, c.Admin.Listen = "127.0.0.1:0", "127.0.0.1:0"
-	bucket := memory.New()
-	deps := gateway.Deps{FS: mem.New(), Bucket: bucket}
+	deps := gateway.Deps{FS: mem.New(), Bucket: memory.New()}
 	change(&c, &deps)
 	n, err := gateway.Start(t.Context(), c, deps)
 	if err != nil {
@@ -52,6 +51,16 @@ func newShellWith(t *testing.T, change func(*gateway.Config, *gateway.Deps)) *sh
 		if err := n.Stop(ctx); err != nil {
 			t.Error(err)
 		}
+	})
+	return n
+}
+
+func newShellWith(t *testing.T, change func(*gateway.Config, *gateway.Deps)) *shell {
+	t.Helper()
+	bucket := memory.New()
+	n := startNode(t, func(c *gateway.Config, deps *gateway.Deps) {
+		deps.Bucket = bucket
+		change(c, deps)
 	})
 	s := &shell{t: t, admin: n.AdminAddr(), bucket: bucket}
 	s.must("topic", "create", "orders", "--partitions", "2", "--set", "retention.ms=-1")
