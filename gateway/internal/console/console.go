@@ -1,4 +1,4 @@
-// Package console embeds the web console, a read-only client of the admin API.
+// Package console embeds the web console, a client of the admin API.
 //
 // The files in web are ES modules that browsers run without a build step. See docs/CONSOLE.md.
 package console

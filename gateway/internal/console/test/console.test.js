@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
-import axe from "axe-core";
 import { DAY_MS, seed } from "./fixture.js";
-import { launchBrowser, Server, show, signIn, TIMEOUT_MS, token, until } from "./server.js";
+import { button, cells, link, opener, region, see, seeAfterRefresh, violations } from "./page.js";
+import { launchBrowser, Server, show, signIn, token, until } from "./server.js";
 
 const MARKUP = `<img src=x onerror="document.title='x'"><b>&amp;?#%</b>`;
 
@@ -13,35 +13,7 @@ const server = await new Server().start();
 const [browser] = await Promise.all([launchBrowser(), seed(server, 1, () => 10)]);
 after(() => Promise.all([browser.close(), server.stop()]));
 
-/** Opens a view in a new tab. Script errors and policy violations fail the test. */
-async function open(t, view, scope = "read", node = server) {
-  const page = await browser.newPage();
-  page.setDefaultTimeout(TIMEOUT_MS);
-  await page.clock.install();
-  const errors = [];
-  page.on("pageerror", (error) => errors.push(error.message));
-  page.on("console", (message) => /Content Security Policy/.test(message.text()) && errors.push(message.text()));
-  t.after(async () => {
-    await page.close();
-    assert.deepEqual(errors, []);
-  });
-  await show(page, node, view);
-  if (scope) await signIn(page, scope);
-  return page;
-}
-
-const see = (scope, text) => scope.getByText(text).first().waitFor();
-const button = (scope, name) => scope.getByRole("button", { name });
-const link = (scope, name) => scope.getByRole("link", { name, exact: true });
-const region = (page, name) => page.getByRole("region", { name, exact: true });
-const cells = (scope, name) => scope.getByRole("row", { name }).getByRole("cell").allInnerTexts();
-
-/** Advances the page's clock until an automatic refresh shows the text. */
-const seeAfterRefresh = (page, text) =>
-  until(async () => {
-    if (await page.locator("#app:not([aria-busy])").count()) await page.clock.fastForward(5000);
-    return page.getByText(text).count();
-  });
+const open = opener(browser, server);
 
 test("the declared types match the OpenAPI document", async () => {
   const { schemas } = (await server.call("openapi.json")).components;
@@ -210,52 +182,6 @@ test("groups show their lag, and markup in a name stays text", async (t) => {
   );
 });
 
-test("the record viewer shows any bytes as bounded text", async (t) => {
-  const binary = Buffer.from(Array.from({ length: 300_001 }, (_, i) => 255 - i));
-  await server.call("topics", { name: "bytes" });
-  await server.call("topics/bytes/produce", {
-    records: [
-      { key: MARKUP, value: "\x1b[31m\u202e\r", headers: [{ key: MARKUP, value: MARKUP }] },
-      { key: "", value: null, headers: Array(1000).fill({ key: "h", value: null }) },
-      { value_base64: binary.toString("base64") },
-      { value: "€".repeat(100_000) },
-    ],
-  });
-  const page = await open(t, "topic?topic=bytes&tab=records", "data");
-  const record = (offset) => page.getByLabel(`Offset ${offset}`, { exact: true });
-  assert.deepEqual(await record(0).locator("pre").allInnerTexts(), [
-    MARKUP,
-    "\\u{1b}[31m\\u{202e}\\u{d}",
-    MARKUP,
-    MARKUP,
-  ]);
-  assert.match(await record(1).innerText(), /Key\s+empty\s+Value\s+null.*and 980 more/s);
-  assert.match(await record(2).innerText(), /0000 {2}ff fe fd/);
-  assert.equal(await record(3).locator("pre").innerText(), "€".repeat(682));
-  const [download] = await Promise.all([page.waitForEvent("download"), button(record(2), "Download").click()]);
-  assert(readFileSync(await download.path()).equals(binary));
-});
-
-test("the record viewer seeks by offset and time", async (t) => {
-  const page = await open(t, "topic?topic=orders&tab=records", "data");
-  const startsAt = (offset) => page.locator(`article:first-child[aria-label="Offset ${offset}"]`).waitFor();
-  const seek = async (text) => {
-    await page.getByLabel("Start at").fill(text);
-    await page.keyboard.press("Enter");
-  };
-  await startsAt(130);
-  await seek("25");
-  await startsAt(25);
-  await link(page, "Older").click();
-  await startsAt(5);
-  await seek(new Date(Date.now() - 4.5 * DAY_MS).toISOString().slice(0, 16).replace("T", " "));
-  await startsAt(100);
-  await page.goBack();
-  await startsAt(5);
-  await seek("soon");
-  await see(page, "is not an offset or a time");
-});
-
 test("a wide topic is loaded one page at a time", async (t) => {
   await server.call("topics", { name: "wide", partitions: 30 });
   const page = await open(t, "topics");
@@ -280,21 +206,20 @@ test("both themes pass the accessibility checks and fit a phone", async (t) => {
     "topic?topic=payments&policy=active&select=0.Local.30",
     "topic?topic=orders&tab=records&start=149",
     "policies",
+    "topic?topic=orders&tab=settings&settings.filter=retention.ms",
   ]) {
     await show(page, server, view);
-    await page.evaluate(axe.source);
     const light = await background();
     for (const theme of ["dark", "light"]) {
       await button(page, "Theme").click();
       assert.equal((await background()) === light, theme === "light");
-      const { violations } = await page.evaluate("axe.run({preload: false, resultTypes: ['violations']})");
-      assert.deepEqual(
-        violations.map((v) => `${view} ${theme}: ${v.help}: ${v.nodes[0].html}`),
-        [],
-      );
+      assert.deepEqual(await violations(page), [], `${view} ${theme}`);
     }
     assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 390, view);
   }
+  const value = await page.getByText("30 days", { exact: true }).boundingBox();
+  assert(value.x + value.width <= 390, "the value of a setting is visible");
+  assert((await page.locator("header").boundingBox()).height < 90, "the header has two rows");
 });
 
 test("a node without tokens, bucket or topics, and a lost connection", async (t) => {

@@ -1,9 +1,10 @@
-// Writes screenshots of every page, light and dark, to the directory given as the argument.
+// Writes screenshots of every page, light, dark and at phone width, to the directory given as the argument.
 
 import path from "node:path";
 import { DAY_MS, seed } from "./fixture.js";
 import { launchBrowser, Server, show, signIn } from "./server.js";
 
+const DESKTOP = { width: 1440, height: 920 };
 const VIEWS = {
   overview: "",
   map: "topic?topic=orders",
@@ -15,14 +16,24 @@ const VIEWS = {
   settings: "topic?topic=orders&tab=settings",
   group: "group?group=warehouse",
   policies: "policies",
+  access: "access",
+};
+/** The views that are also captured with a dialog, and the button that opens it. */
+const DIALOGS = {
+  settings: "Edit",
+  policy: "Dry run",
+  group: "Reset offsets",
+  access: "Create ACL",
+  switch: "Delete topic",
 };
 
 const server = await new Server().start();
 await seed(server, 3, (p, i) => 1500 + (((i + 3) * (p + 5) * 7919) % 1700));
 const browser = await launchBrowser();
-const page = await browser.newPage({ viewport: { width: 1440, height: 920 } });
+const page = await browser.newPage({ viewport: DESKTOP });
+const capture = (name) => page.screenshot({ path: path.join(process.argv[2] ?? "../../../tmp", `${name}.png`) });
 await show(page, server, "");
-await signIn(page, "data");
+await signIn(page, "admin");
 for (const [name, view] of Object.entries(VIEWS)) {
   await show(page, server, view);
   await page.waitForLoadState("networkidle");
@@ -32,8 +43,16 @@ for (const [name, view] of Object.entries(VIEWS)) {
   }
   for (const colorScheme of ["light", "dark"]) {
     await page.emulateMedia({ colorScheme });
-    await page.screenshot({ path: path.join(process.argv[2] ?? "../../../tmp", `${name}-${colorScheme}.png`) });
+    await capture(`${name}-${colorScheme}`);
   }
+  await page.setViewportSize({ width: 390, height: 800 });
+  await capture(`${name}-phone`);
+  if (DIALOGS[name]) {
+    await page.getByRole("button", { name: DIALOGS[name] }).first().click();
+    await page.locator("dialog form:not([aria-busy])").waitFor();
+    await capture(`${name}-dialog`);
+  }
+  await page.setViewportSize(DESKTOP);
 }
 await browser.close();
 await server.stop();

@@ -1,13 +1,14 @@
 // Runs the real program and a browser for the tests, the screenshots and the benchmark.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 
 const PROGRAM = path.join(import.meta.dirname, "../../../../bin/strandline");
@@ -49,8 +50,8 @@ export class Server {
     ];
     this.child = spawn(PROGRAM, args, { cwd: this.dir, env: {} });
     this.closed = once(this.child, "close");
-    let log = "";
-    this.child.stderr.on("data", (chunk) => (log += chunk));
+    this.log = "";
+    this.child.stderr.on("data", (chunk) => (this.log += chunk));
     for await (const line of createInterface(this.child.stdout)) {
       if (!line.startsWith("ready ")) continue;
       this.url = `http://${/admin=(\S+)/.exec(line)[1]}/`;
@@ -58,7 +59,7 @@ export class Server {
       return this;
     }
     await this.closed;
-    throw new Error(`strandline serve did not start:\n${log}`);
+    throw new Error(`strandline serve did not start:\n${this.log}`);
   }
 
   async stop(signal = "SIGKILL") {
@@ -73,6 +74,12 @@ export class Server {
     assert(response.ok, `${method} ${route}: ${text}`);
     return text && JSON.parse(text);
   }
+}
+
+/** Runs a command against a server, and returns its output. */
+export async function run(server, ...args) {
+  const env = { STRANDLINE_ADMIN: server.url, STRANDLINE_TOKEN: token("admin") };
+  return (await promisify(execFile)(PROGRAM, args, { cwd: server.dir, env })).stdout;
 }
 
 export function launchBrowser() {

@@ -17,37 +17,41 @@ export const token = {
   set: (value) => sessionStorage.setItem(TOKEN_KEY, value),
 };
 
-/** @param {string} url @param {string} [body] @returns {Result<unknown>} */
-async function request(url, body) {
+/** @typedef {{method?: string, body?: Blob | object, signal?: AbortSignal}} Options */
+
+/** @param {string} url @param {Options} options @returns {Result<unknown>} */
+async function request(url, { method = "GET", body, signal }) {
   try {
-    const headers = new Headers(body ? { "Content-Type": "application/json" } : {});
+    const json = body && !(body instanceof Blob);
+    const headers = new Headers(json ? { "Content-Type": "application/json" } : {});
     if (token.get()) headers.set("Authorization", `Bearer ${token.get()}`);
-    const response = await fetch(url, {
-      method: body ? "POST" : "GET",
-      headers,
-      body,
-      signal: AbortSignal.timeout(TIMEOUT_MS),
-    });
+    const response = await fetch(url, { method, headers, body: json ? JSON.stringify(body) : body, signal });
     const type = response.headers.get("Content-Type");
     if (type === "application/problem+json") return new Error((await response.json()).detail);
     // A node that is not ready returns its regular health document with status 503.
-    if (response.ok || (url === "readyz" && type === "application/json")) return await response.json();
-    return new Error(`The request failed with HTTP status ${response.status}`);
+    if (type === "application/json" && (response.ok || url === "readyz")) return await response.json();
+    return response.ok ? await response.text() : new Error(`The request failed with HTTP status ${response.status}`);
   } catch (error) {
     return new Error(`The node is unreachable: ${error instanceof Error ? error.message : error}`);
   }
 }
+
+/**
+ * Sends a request without a cache or a timeout, and throws if it fails.
+ * @template V @param {string} method @param {string} url @param {Options["body"]} [body] @param {AbortSignal} [signal]
+ */
+export const call = (method, url, body, signal) =>
+  required(/** @type {Result<V>} */ (request(url, { method, body, signal })));
 
 /** Remembers responses, so that sorting, filtering and selecting need no requests. */
 class Cache {
   /** @type {Map<string, Result<unknown>>} */
   #responses = new Map();
 
-  /** @template V @param {string} url @param {string} [body] @returns {Result<V>} */
-  load(url, body) {
-    const key = `${url} ${body}`;
-    if (!this.#responses.has(key)) this.#responses.set(key, request(url, body));
-    return /** @type {Result<V>} */ (this.#responses.get(key));
+  /** @template V @param {string} url @returns {Result<V>} */
+  load(url) {
+    if (!this.#responses.has(url)) this.#responses.set(url, request(url, { signal: AbortSignal.timeout(TIMEOUT_MS) }));
+    return /** @type {Result<V>} */ (this.#responses.get(url));
   }
 
   clear() {
@@ -93,7 +97,13 @@ export async function optional(result) {
 }
 
 /** @param {string} topic */
-const topicURL = (topic) => `v1/topics/${encodeURIComponent(topic)}`;
+export const topicURL = (topic) => `v1/topics/${encodeURIComponent(topic)}`;
+
+/**
+ * A browser rewrites names such as ".." in a path, so these names go into the query.
+ * @param {"group" | "transaction"} kind @param {string} name
+ */
+export const namedURL = (kind, name, rest = "") => `v1/${kind}s/-${rest}?${new URLSearchParams({ [kind]: name })}`;
 
 /** @type {() => Result<T.Identity>} */
 export const identity = () => live.load("v1/identity");
@@ -121,13 +131,20 @@ export const tierMap = (topic, partition, range) =>
 /** @type {(topic: string, partition: number, policy: Params) => Result<T.ProposalList>} */
 export const dryRun = (topic, partition, policy) =>
   onDemand.load(`${topicURL(topic)}/partitions/${partition}/policy${query(policy)}`);
-/** @type {(topic: string, partition: number, options: object) => Result<T.Polled>} */
-export const poll = (topic, partition, options) =>
-  onDemand.load(`${topicURL(topic)}/partitions/${partition}/poll`, JSON.stringify(options));
+/** @type {(topic: string) => Result<T.Erases>} */
+export const erases = (topic) => live.load(`${topicURL(topic)}/erase`);
+/** @type {() => Result<string>} */
+export const metrics = () => live.load("metrics");
+/** @type {() => Result<T.Users>} */
+export const users = () => live.load("v1/users");
+/** @type {() => Result<T.ACLStatus>} */
+export const acls = () => live.load("v1/acls");
+/** @type {() => Result<T.Transactions>} */
+export const transactions = () => live.load("v1/transactions");
 /** @type {() => Result<T.Groups>} */
 export const groups = () => live.load("v1/groups?lag=true");
 /** @type {(id: string) => Result<T.GroupDetail>} */
-export const group = (id) => live.load(`v1/groups/${encodeURIComponent(id)}`);
+export const group = (id) => live.load(namedURL("group", id));
 /** @type {() => Result<T.PolicyList>} */
 export const policies = () => onDemand.load("v1/policies");
 /** @type {(topic: string) => Result<T.DecisionList>} */

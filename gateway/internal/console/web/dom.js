@@ -4,7 +4,7 @@
 /** @typedef {Child[]} Children */
 /** @typedef {Partial<Pick<HTMLElement, (typeof HANDLERS)[number]>> & {[attribute: string]: unknown}} Props */
 
-const HANDLERS = /** @type {const} */ (["onclick", "oninput", "onkeydown", "onsubmit"]);
+const HANDLERS = /** @type {const} */ (["onchange", "onclick", "oninput", "onkeydown", "onsubmit"]);
 
 /**
  * Escapes control and formatting characters, which could hide or reorder the text around them.

@@ -1,11 +1,16 @@
 // Consumer groups and their lag.
 
 import * as api from "./api.js";
+import { action } from "./dialog.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
+import { abortTransaction, deleteGroup, resetOffsets } from "./group-actions.js";
 import { href, param } from "./route.js";
 import { table } from "./table.js";
-import { badge, card, heading, meter, topicLink } from "./widgets.js";
+import { actionCard, badge, card, failure, heading, meter, topicLink } from "./widgets.js";
+
+/** @param {string} id */
+const groupName = (id) => id || "(empty name)";
 
 /** @param {{state: string}} group */
 const stateBadge = ({ state }) => badge(state, state === "Stable" ? "good" : state === "Empty" ? "plain" : "warn");
@@ -17,28 +22,58 @@ function lagColumn(rows) {
 }
 
 export async function groupsPage() {
-  const { groups } = await api.required(api.groups());
+  const [{ groups }, transactions] = await Promise.all([api.required(api.groups()), transactionCard()]);
   return [
     heading("Consumer groups"),
     card(
       format.count(groups.length, "group"),
       table("groups", groups, [
-        ["Group", (g) => g.id, (g) => h("a", { href: href("group", { group: g.id }) }, g.id)],
+        ["Group", (g) => g.id, (g) => h("a", { href: href("group", { group: g.id }) }, groupName(g.id))],
         ["State", (g) => g.state, stateBadge],
         ["Protocol", (g) => g.type],
         ["Members", (g) => g.members],
         lagColumn(groups),
       ]),
     ),
+    transactions,
   ];
+}
+
+async function transactionCard() {
+  const list = await api.transactions();
+  if (list instanceof Error) return card("Transactions", failure(list));
+  const oldestFirst = list.transactions.toSorted(
+    (a, b) => Date.parse(a.started_at ?? "") - Date.parse(b.started_at ?? ""),
+  );
+  return card(
+    "Transactions",
+    oldestFirst.length > 0 && h("p.muted", {}, "Consumers of committed records wait at the first record of each."),
+    table("open transactions", oldestFirst, [
+      ["Transactional ID", (t) => t.transactional_id],
+      ["State", (t) => t.state, (t) => badge(t.state, t.state === "Ongoing" ? "info" : "warn")],
+      ["Started", (t) => format.time(t.started_at)],
+      ["Partitions", (t) => t.partitions.join(", "), (t) => format.some(t.partitions)],
+      ["", () => "", (t) => t.state === "Ongoing" && action("Abort", () => abortTransaction(t))],
+    ]),
+  );
 }
 
 export async function groupPage() {
   const group = await api.required(api.group(param("group")));
   return [
-    heading(param("group"), stateBadge(group), h("span.muted", {}, `${group.type} protocol`)),
-    card(
+    heading(
+      groupName(group.id),
+      stateBadge(group),
+      h("span.muted", {}, `${group.type} protocol`),
+      h(
+        "div.row.end",
+        {},
+        action("Delete group", () => deleteGroup(group)),
+      ),
+    ),
+    actionCard(
       "Offsets",
+      action("Reset offsets", () => resetOffsets(group)),
       table("offsets", group.offsets, [
         ["Partition", (o) => `${o.topic}/${o.partition}`, (o) => topicLink(o.topic, o.partition)],
         ["Committed", (o) => o.committed],

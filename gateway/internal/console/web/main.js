@@ -1,11 +1,14 @@
 // The application shell. A page is an async function from the URL and the API to elements. The
 // shell calls it again after every change and patches the result into the document.
 
+import { accessPage } from "./access.js";
 import * as api from "./api.js";
+import { setScope } from "./dialog.js";
 import { h, patch } from "./dom.js";
 import { groupPage, groupsPage } from "./groups.js";
 import { overviewPage } from "./overview.js";
 import { policiesPage } from "./policies.js";
+import { stopSearch } from "./records.js";
 import { current, href, param } from "./route.js";
 import { topicPage, topicsPage } from "./topics.js";
 import { failure, heading, notice } from "./widgets.js";
@@ -24,6 +27,7 @@ const PAGES = [
   { name: "groups", section: "Groups", view: groupsPage },
   { name: "group", section: "Groups", view: groupPage, nested: true },
   { name: "policies", section: "Policies", view: policiesPage },
+  { name: "access", section: "Access", view: accessPage },
 ];
 
 const app = /** @type {HTMLElement} */ (document.getElementById("app"));
@@ -57,6 +61,7 @@ async function render() {
 /** @param {Identity | Error} identity @param {(() => Promise<Child>) | undefined} view */
 async function pageContent(identity, view) {
   if (identity instanceof Error) throw identity;
+  setScope(identity.scope);
   if (identity.scope === "public") return signIn();
   return view ? view() : heading("Page not found");
 }
@@ -70,6 +75,7 @@ function refresh() {
 function reload() {
   api.live.clear();
   api.onDemand.clear();
+  stopSearch();
   render();
 }
 
@@ -107,7 +113,7 @@ function header(identity, section) {
   return h(
     "header.top",
     {},
-    h("span.brand", {}, h("img", { src: "console/icon.svg", alt: "" }), "Strandline"),
+    h("span.brand", {}, h("img", { src: "console/icon.svg", alt: "" }), h("span", {}, "Strandline")),
     h("nav.tabs", { "aria-label": "Sections" }, links),
     h(
       "div.row",

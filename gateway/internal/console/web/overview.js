@@ -3,6 +3,7 @@
 import * as api from "./api.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
+import { nodeTraffic } from "./rates.js";
 import { table } from "./table.js";
 import { loadTopics, topicTable } from "./topics.js";
 import { badge, card, empty, facts, failure, heading, meter, notice, stat } from "./widgets.js";
@@ -17,10 +18,12 @@ export async function overviewPage() {
     api.required(api.health()),
     loadTopics(),
   ]);
+  const traffic = nodeTraffic();
   const cost = cluster.bucket ? api.deferred(api.cost()) : undefined;
   /** @param {(topic: (typeof topics)[number]) => number} value */
   const total = (value) => topics.reduce((sum, topic) => sum + value(topic), 0);
   const largest = topics.toSorted((a, b) => b.total_bytes - a.total_bytes);
+  const measured = topics.some((t) => t.rate !== undefined);
   const omitted = health.warnings.length - MAX_WARNINGS;
   return [
     heading("Overview", status(health)),
@@ -44,12 +47,13 @@ export async function overviewPage() {
           "partition",
         ),
       ),
+      stat("Produced", format.rate(measured ? total((t) => t.rate ?? 0) : undefined), "records in all topics"),
       stat("Local", format.bytes(total((t) => t.local_bytes)), "on the leaders' disks"),
       stat("Remote", format.bytes(total((t) => t.remote_bytes)), "in segments in the bucket"),
       stat("Unprotected", format.bytes(total((t) => t.disk_only_bytes)), "on disk, but not in the bucket"),
       costStat(cost),
     ),
-    h("div.columns", {}, card("Nodes", nodeTable(cluster)), card("This node", nodeFacts(cluster))),
+    h("div.columns", {}, card("Nodes", nodeTable(cluster)), card("This node", nodeFacts(cluster, traffic))),
     card("Largest topics", topicTable(largest.slice(0, 5))),
     card("Bucket cost", cluster.bucket ? costTable(cost) : empty("This node has no bucket.")),
   ];
@@ -81,13 +85,14 @@ function nodeTable({ nodes }) {
   ]);
 }
 
-/** @param {Cluster} cluster */
-function nodeFacts({ node_id, cluster_id, version, bucket, disk }) {
+/** @param {Cluster} cluster @param {ReturnType<typeof nodeTraffic>} traffic */
+function nodeFacts({ node_id, cluster_id, version, bucket, disk }, { received, sent }) {
   const free = `${format.bytes(disk.free_bytes)} of ${format.bytes(disk.total_bytes)} free`;
   return facts([
     ["Node", `${node_id} in cluster ${cluster_id}`],
     ["Version", version],
     ["Bucket", bucket || "None"],
+    ["Kafka traffic", `${format.rate(received, format.bytes)} received, ${format.rate(sent, format.bytes)} sent`],
     ["Disk", meter(1 - disk.free_bytes / disk.total_bytes, free, "local")],
   ]);
 }

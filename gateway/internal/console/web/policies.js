@@ -1,14 +1,17 @@
 // Policy modules, a topic's policy status, and the journal of decisions.
 
 import * as api from "./api.js";
+import { action } from "./dialog.js";
 import { h } from "./dom.js";
+import { eraseCard } from "./erase.js";
 import * as format from "./format.js";
+import { activatePolicy, dryRunPolicy, rollBack, uploadPolicy } from "./policy-actions.js";
 import { href } from "./route.js";
 import { table } from "./table.js";
 import { ACTIVE_POLICY } from "./tiermap.js";
-import { badge, card, facts, failure, heading, notice, topicLink } from "./widgets.js";
+import { actionCard, badge, card, facts, failure, heading, notice, topicLink } from "./widgets.js";
 
-/** @import { PolicyDecision, Topic } from "./types.js" */
+/** @import { PolicyDecision, Topic, TopicPolicy } from "./types.js" */
 
 const MAX_LINKS = 5;
 
@@ -25,8 +28,9 @@ export async function policiesPage() {
   const [{ policies }, journal] = await Promise.all([api.required(api.policies()), journalCard("")]);
   return [
     heading("Policies"),
-    card(
+    actionCard(
       "Modules",
+      action("Upload", uploadPolicy),
       table("modules", policies, [
         [
           "Name",
@@ -44,18 +48,27 @@ export async function policiesPage() {
   ];
 }
 
-/** @param {Topic} topic */
-export async function policyTab({ name: topic }) {
-  const [policy, journal] = await Promise.all([api.required(api.topicPolicy(topic)), journalCard(topic)]);
+/** @param {Topic} subject */
+export async function policyTab(subject) {
+  const topic = subject.name;
+  const [policy, journal, erases] = await Promise.all([
+    api.required(api.topicPolicy(topic)),
+    journalCard(topic),
+    eraseCard(topic),
+  ]);
   return [
     policy.reverted && notice(`The policy was rolled back: ${policy.reverted}`, "warn"),
-    card(
-      "Policies",
+    compactionCard(subject, policy),
+    actionCard(
+      "Retention policy",
+      [
+        action("Activate", () => activatePolicy(subject, "retention")),
+        (policy.digest || policy.previous) && action("Roll back", () => rollBack(policy, "retention")),
+      ],
       facts([
-        ["Retention", policy.name || policy.digest || "None; the retention.* settings apply"],
+        ["Policy", policy.name || policy.digest || "None; the retention.* settings apply"],
         ["Settings", policy.settings && h("code", {}, policy.settings)],
         ["Shadow", policy.shadow_name],
-        ["Compaction", policy.compaction?.name],
       ]),
       policy.digest &&
         h("a.button", { href: href("topic", { topic, policy: ACTIVE_POLICY }) }, "Dry run on the tier map"),
@@ -76,8 +89,32 @@ export async function policyTab({ name: topic }) {
           10,
         ),
       ),
+    erases,
     journal,
   ];
+}
+
+/** @param {Topic} topic @param {TopicPolicy} policies */
+function compactionCard(topic, policies) {
+  const policy = policies.compaction;
+  const probation = policy?.partitions.find((p) => p.probation_end)?.probation_end;
+  const failed = policy?.partitions.find((p) => p.error);
+  return actionCard(
+    "Record policy",
+    [
+      action("Dry run", () => dryRunPolicy(topic)),
+      action("Activate", () => activatePolicy(topic, "compaction")),
+      policy && action("Roll back", () => rollBack(policies, "compaction")),
+    ],
+    policy?.reverted && notice(`The policy was rolled back: ${policy.reverted}`, "warn"),
+    failed && notice(`Partition ${failed.partition}: ${failed.error}`, "bad"),
+    facts([
+      ["Policy", policy?.name || policy?.digest || "None"],
+      ["Settings", policy?.digest && policy.settings && h("code", {}, policy.settings)],
+      ["Data set", policy?.dataset],
+      ["Probation", probation && `No record is dropped or replaced before ${format.time(probation)}`],
+    ]),
+  );
 }
 
 /** @param {PolicyDecision} decision */

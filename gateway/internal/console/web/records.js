@@ -1,165 +1,236 @@
-// The record viewer. It polls without a consumer, so it changes no offsets.
+// The record viewer. It searches without a consumer, so it changes no offsets.
 
 import * as api from "./api.js";
+import { toast } from "./dialog.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
-import { changed, integerParam, param } from "./route.js";
-import { badge, empty, facts, failure, form, input, notice, select } from "./widgets.js";
+import { decode, payload } from "./payload.js";
+import { integerParam, param } from "./route.js";
+import { Search } from "./search.js";
+import { empty, facts, failure, form, input, notice, select } from "./widgets.js";
 
-/** @import { Polled, Record, Topic } from "./types.js" */
+/** @import { Found, Query } from "./search.js" */
+/** @import { KeyValue, Polled, Topic } from "./types.js" */
 
-const PAGE_SIZE = 20;
-const MAX_HEADERS = 20;
-const TEXT_PREVIEW_BYTES = 2048;
-const HEX_PREVIEW_BYTES = 256;
+const DEFAULT_BUDGET = 256 << 20;
+const RENDER_MS = 100;
+const MAX_FAILURES = 3;
+const PARAMETERS = ["topic", "partition", "key", "text", "header", "start", "until", "order", "budget"];
+
+/** @type {{key: string, search: Search} | undefined} */
+let current;
+let renderTimer = 0;
+
+export function stopSearch() {
+  current?.search.cancel();
+  current = undefined;
+}
+
+/** Renders the progress of a search, but not after every step. @param {Search} search */
+function renderSoon(search) {
+  const render = () => ((renderTimer = 0), dispatchEvent(new Event("console:loaded")));
+  if (search.state !== "searching") queueMicrotask(render);
+  else renderTimer ||= setTimeout(render, RENDER_MS);
+}
+
+/** @param {string} topic @returns {Query} */
+function queryOf(topic) {
+  const [start, until] = [format.parsePosition(param("start")), format.parsePosition(param("until"))];
+  if ((until.timestamp ?? Infinity) <= (start.timestamp ?? -1)) throw new Error("Until must be later than From");
+  const [key, text, header] = ["key", "text", "header"].map((name) => param(name) || undefined);
+  return {
+    topic,
+    partition: integerParam("partition"),
+    filter: { key, text, header, since: start.timestamp, until: until.timestamp },
+    from: start.offset,
+    to: until.offset,
+    oldestFirst: param("order") === "oldest",
+    budget: integerParam("budget") || DEFAULT_BUDGET,
+  };
+}
+
+/** Returns the search that the URL describes, and starts it if it is new. @param {string} topic */
+function searchOf(topic) {
+  const key = JSON.stringify(PARAMETERS.map(param));
+  if (current?.key !== key) {
+    stopSearch();
+    const search = new Search(queryOf(topic), () => current?.search === search && renderSoon(search));
+    current = { key, search };
+    search.more();
+  }
+  return current.search;
+}
 
 /** @param {Topic} topic */
 export async function recordsTab(topic) {
   const { scope } = await api.required(api.identity());
   if (scope === "read") return notice("Viewing records requires a token with the data scope", "info");
-  const partition = integerParam("partition") ?? 0;
-  const start = parseStart(param("start"));
-  const polled =
-    start instanceof Error
-      ? start
-      : await api.poll(topic.name, partition, { ...start, count: PAGE_SIZE, base64: true });
+  if (param("tab") !== "records" || param("topic") !== topic.name) return undefined; // the user has moved on
+  try {
+    return [searchForm(topic), results(searchOf(topic.name))];
+  } catch (error) {
+    return [searchForm(topic), failure(/** @type {Error} */ (error))];
+  }
+}
+
+/** @param {Topic} topic */
+function searchForm({ partitions }) {
+  const position = { placeholder: "Offset, time or 15m" };
+  const fields = form(
+    input("Text", "text", { placeholder: "In any field" }),
+    input("Key", "key", { placeholder: "The whole key" }),
+    input("Header", "header", { placeholder: "NAME[=VALUE]" }),
+    input("From", "start", position),
+    input("Until", "until", position),
+    input("Partition", "partition", { type: "number", min: 0, max: partitions - 1, placeholder: "All" }),
+    select("Order", "order", [
+      ["", "Newest first"],
+      ["oldest", "Oldest first"],
+    ]),
+    select("Format", "format", [
+      ["", "Automatic"],
+      ["text", "Text"],
+      ["hex", "Hex"],
+    ]),
+    select("Read from the bucket", "budget", [
+      ["", "Up to 256 MiB"],
+      [`${2 ** 24}`, "Up to 16 MiB"],
+      [`${2 ** 30}`, "Up to 1 GiB"],
+      [`${2 ** 34}`, "Up to 16 GiB"],
+    ]),
+    h("button.primary", {}, "Search"),
+  );
+  fields.className = "card search";
+  return fields;
+}
+
+/** @param {Search} search */
+function summary(search) {
+  const read = `${format.bytes(search.bytes)} read, ${format.bytes(search.bucketBytes)} of it from the bucket`;
+  const searched = `${Math.floor(100 * search.progress)}% of the range`;
+  const count = format.count(search.found.length + search.unordered.length, "record");
+  return {
+    searching: `Searching: ${count} in ${searched}; ${read}`,
+    tailing: `Waiting for new records; ${count} shown`,
+    canceled: `Canceled after ${searched}: ${count}; ${read}`,
+    limited: `Stopped at the limit for the bucket after ${searched}: ${count}; ${read}`,
+    idle: `${count}${search.complete && !search.skipped ? ", and no more matches" : ""}; ${read}`,
+  }[search.state];
+}
+
+/** @param {Search} search */
+function results(search) {
+  const { state, query, failures } = search;
+  const records = [...search.found, ...search.unordered];
+  const [searching, tailing] = [state === "searching", state === "tailing"];
+  const open = !query.oldestFirst && query.to === undefined && query.filter.until === undefined;
+  const more = (/** @type {string} */ label) => h("button", { onclick: () => search.more() }, label);
   return [
     h(
       "div.toolbar",
       {},
-      form(
-        input("Partition", "partition", { type: "number", min: 0, max: topic.partitions - 1, placeholder: "0" }),
-        input("Start at", "start", { placeholder: "Offset or UTC time; default: newest", size: 32 }),
-        select("Format", "format", [
-          ["", "Automatic"],
-          ["hex", "Hex"],
-        ]),
-        h("button.primary", {}, "Read"),
-      ),
-    ),
-    polled instanceof Error ? failure(polled) : recordList(polled, `${topic.name}-${partition}`),
-  ];
-}
-
-/** @param {string} text */
-function parseStart(text) {
-  if (!text) return { strategy: "last" };
-  if (/^\d[\d,]*$/.test(text)) return { strategy: "offset", offset: Number(text.replaceAll(",", "")) };
-  const [, date, time = "00:00", zone = "Z"] =
-    /^(\d{4}-\d\d-\d\d)(?:[T ]([\d:.]+) ?(Z|[+-]\d\d:?\d\d)?)?$/.exec(text) ?? [];
-  const timestamp = date ? Date.parse(`${date}T${time}${zone}`) : NaN;
-  return timestamp >= 0
-    ? { strategy: "timestamp", timestamp }
-    : new Error(`"${text}" is not an offset or a time such as 2026-01-31 14:00`);
-}
-
-/** @param {Polled} polled @param {string} filePrefix */
-function recordList({ records, from, next, log_start, end }, filePrefix) {
-  /** @param {string} label @param {number} start */
-  const link = (label, start) => h("a.button", { href: changed({ start }) }, label);
-  return [
-    h(
-      "div.toolbar",
-      {},
       h(
-        "span.muted",
+        "div.row",
         {},
-        end > log_start ? `The partition holds offsets ${format.offsets(log_start, end)}.` : "The partition is empty.",
+        searching && h("progress", { value: search.progress, "aria-label": "Search progress" }),
+        h("span.muted", {}, summary(search)),
       ),
       h(
         "div.row",
         {},
-        from > log_start && link("Oldest", log_start),
-        from > log_start && link("Older", Math.max(log_start, from - PAGE_SIZE)),
-        next < end && link("Newer", next),
+        searching && h("button", { onclick: () => search.cancel() }, "Cancel"),
+        (state === "limited" || state === "canceled") && more("Continue"),
+        open &&
+          h(
+            "button.live",
+            { "aria-pressed": String(tailing), onclick: () => (tailing ? search.cancel() : search.tail()) },
+            "Live tail",
+          ),
       ),
     ),
     h(
-      "div.card.records",
+      "div",
       {},
-      records.length > 0
-        ? records.map((r) => recordView(r, `${filePrefix}-${r.offset}`))
-        : empty("There are no records at this position."),
+      search.error && failure(search.error),
+      [...failures]
+        .slice(0, MAX_FAILURES)
+        .map(([partition, why]) => notice(`Partition ${partition} was not searched: ${why}`, "warn")),
+      failures.size > MAX_FAILURES &&
+        notice(`${format.count(failures.size - MAX_FAILURES, "more partition")} failed`, "warn"),
+      search.skipped && notice("The live tail shows only the newest records; search again to see all", "info"),
     ),
+    (records.length > 0 || search.complete) &&
+      h(
+        "div.card.records",
+        {},
+        records.length > 0 ? records.map((found) => recordView(query.topic, found)) : empty("No record matches."),
+      ),
+    state === "idle" &&
+      !search.complete &&
+      !search.error &&
+      more(query.oldestFirst ? "Show newer records" : "Show older records"),
   ];
 }
 
-/** @param {Record} record @param {string} file */
-function recordView(record, file) {
-  const headers = record.headers
-    .slice(0, MAX_HEADERS)
-    .map((header, i) =>
-      h(
-        "div.row",
-        {},
-        payload(header.key_base64 ?? header.key, `${file}-header-${i}-key`),
-        "=",
-        payload(header.value_base64 ?? header.value, `${file}-header-${i}`),
+/** @param {KeyValue} pair */
+const keyOf = (pair) => pair.key_base64 ?? pair.key;
+/** @param {KeyValue} pair */
+const valueOf = (pair) => pair.value_base64 ?? pair.value;
+
+/** @param {string} topic @param {Found} found */
+function recordView(topic, found) {
+  const { record, partition } = found;
+  /** @param {string} part @param {(whole: Polled["records"][number]) => string | null | undefined} pick */
+  const saver = (part, pick) => () => download(topic, found, part, pick).catch((error) => toast(failure(error)));
+  const headers = record.headers.map((header, i) =>
+    h(
+      "div.row",
+      {},
+      payload(keyOf(header)),
+      "=",
+      payload(
+        valueOf(header),
+        undefined,
+        saver(`header-${i}`, (r) => valueOf(r.headers[i])),
       ),
-    );
-  const omitted = record.headers.length - headers.length;
+    ),
+  );
+  const omitted = found.header_count - headers.length;
   return h(
     "article",
-    { "aria-label": `Offset ${record.offset}` },
-    h("div", {}, h("h2", {}, format.number(record.offset)), h("small", {}, format.time(record.timestamp))),
+    { "aria-label": `Offset ${record.offset} of partition ${partition}` },
+    h(
+      "div",
+      {},
+      h("h2", {}, format.number(record.offset)),
+      h("small", {}, `Partition ${partition}`, h("br"), format.time(record.timestamp)),
+    ),
     facts([
-      ["Key", payload(record.key_base64 ?? record.key, `${file}-key`)],
-      ["Value", payload(record.value_base64 ?? record.value, `${file}-value`)],
-      ["Headers", headers.length > 0 && [headers, omitted > 0 && h("small", {}, `and ${format.number(omitted)} more`)]],
+      ["Key", payload(keyOf(record), found.key_bytes, saver("key", keyOf))],
+      ["Value", payload(valueOf(record), found.value_bytes, saver("value", valueOf))],
+      [
+        "Headers",
+        found.header_count > 0 && [headers, omitted > 0 && h("small", {}, `and ${format.number(omitted)} more`)],
+      ],
     ]),
   );
 }
 
-/** @param {string} base64 */
-const decode = (base64) => Uint8Array.from(atob(base64), (c) => c.charCodeAt(0));
-
-/** Shows a bounded prefix of any bytes. @param {string | null | undefined} base64 @param {string} file */
-function payload(base64, file) {
-  if (!base64) return badge(base64 === "" ? "empty" : "null");
-  const size = (base64.length / 4) * 3 - (base64.slice(-2).split("=").length - 1);
-  const prefix = decode(base64.slice(0, 2 * TEXT_PREVIEW_BYTES)).subarray(0, TEXT_PREVIEW_BYTES);
-  const text = param("format") === "hex" ? undefined : asText(prefix, prefix.length < size);
-  const shown = text ? prefix : prefix.subarray(0, HEX_PREVIEW_BYTES);
-  const truncated = shown.length < size;
-  return h(
-    "div",
-    {},
-    h("pre", {}, text ?? hexDump(shown)),
-    (truncated || !text) &&
-      h(
-        "div.row",
-        {},
-        h("button", { onclick: () => download(base64, file) }, `Download ${format.bytes(size)}`),
-        truncated && h("small", {}, `Only the first ${format.bytes(shown.length)} are shown.`),
-      ),
+/**
+ * Saves a part of a record. A search returns only its beginning, so the record is read again.
+ * @param {string} topic @param {Found} found @param {string} part
+ * @param {(whole: Polled["records"][number]) => string | null | undefined} pick
+ */
+async function download(topic, { partition, history, record: { offset } }, part, pick) {
+  const request = { strategy: "offset", offset, count: 1, base64: true };
+  /** @type {Polled} */
+  const { records, history_gen } = await api.call(
+    "POST",
+    `${api.topicURL(topic)}/partitions/${partition}/poll`,
+    request,
   );
-}
-
-/** Returns undefined for binary data. @param {Uint8Array} bytes @param {boolean} truncated */
-function asText(bytes, truncated) {
-  if (bytes.includes(0)) return undefined;
-  try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes, { stream: truncated });
-  } catch {
-    return undefined;
-  }
-}
-
-/** @param {Uint8Array} bytes */
-function hexDump(bytes) {
-  const lines = [];
-  for (let at = 0; at < bytes.length; at += 16) {
-    const row = [...bytes.subarray(at, at + 16)];
-    const hex = row.map((b) => b.toString(16).padStart(2, "0")).join(" ");
-    const ascii = row.map((b) => (b >= 0x20 && b < 0x7f ? String.fromCharCode(b) : ".")).join("");
-    lines.push(`${at.toString(16).padStart(4, "0")}  ${hex.padEnd(47)}  ${ascii}`);
-  }
-  return lines.join("\n");
-}
-
-/** @param {string} base64 @param {string} file */
-function download(base64, file) {
-  const url = URL.createObjectURL(new Blob([decode(base64)], { type: "application/octet-stream" }));
-  h("a", { href: url, download: `${file}.bin` }).click();
+  if (records[0]?.offset !== offset || history_gen !== history) throw new Error("The record has been deleted");
+  const url = URL.createObjectURL(new Blob([decode(pick(records[0]) ?? "")], { type: "application/octet-stream" }));
+  h("a", { href: url, download: `${topic}-${partition}-${offset}-${part}.bin` }).click();
   URL.revokeObjectURL(url);
 }

@@ -1,10 +1,11 @@
 // The progress of a topic's switch to object-first.
 
 import * as api from "./api.js";
+import { action, openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { table } from "./table.js";
-import { card, meter, notice, stat, topicLink } from "./widgets.js";
+import { actionCard, meter, notice, stat, topicLink } from "./widgets.js";
 
 /** @import { SwitchPartition, SwitchStatus, Topic } from "./types.js" */
 
@@ -29,14 +30,45 @@ function uploaded(p) {
 function summary(topic, { done, partitions }) {
   if (done) return notice("The topic is object-first, and every record is in the bucket", "good");
   if (partitions.every((p) => step(p) === 0))
-    return notice(
-      `The topic is classic. To check whether it can switch, run "strandline topic switch ${topic.name} --dry-run"`,
-      "info",
-    );
+    return notice("The topic is classic: it acknowledges records from disk and uploads them later", "info");
   const stuck = partitions.filter((p) => p.remedy).length;
   return stuck > 0
     ? notice(`The switch is blocked in ${format.count(stuck, "partition")}`, "warn")
     : notice("The switch is in progress", "info");
+}
+
+/** @param {Topic} topic */
+function startSwitch({ name }) {
+  const url = `${api.topicURL(name)}/switch`;
+  openDialog({
+    title: `Switch ${name} to object-first`,
+    verb: "Switch",
+    async plan() {
+      await api.call("POST", url, { action: "start", dry_run: true });
+      return {
+        preview: notice(
+          "The topic can be switched while clients run. Records will be acknowledged from the bucket, which takes " +
+            "longer and needs more requests. The switch cannot be undone",
+          "warn",
+        ),
+        confirm: name,
+        apply: () => api.call("POST", url, { action: "start" }).then(() => `The switch of ${name} has started`),
+      };
+    },
+  });
+}
+
+/** @param {Topic} topic */
+function abortSwitch({ name }) {
+  const abort = () => api.call("POST", `${api.topicURL(name)}/switch`, { action: "abort" });
+  openDialog({
+    title: `Abort the switch of ${name}`,
+    verb: "Abort",
+    plan: async () => ({
+      preview: h("p", {}, "The pending partitions return to their classic logs. Sealed partitions stay object-first."),
+      apply: () => abort().then(() => "The switch was aborted in the pending partitions"),
+    }),
+  });
 }
 
 /** @param {Topic} topic */
@@ -52,8 +84,12 @@ export async function switchTab(topic) {
         stat(title, format.number(partitions.filter((p) => step(p) === i).length), note),
       ),
     ),
-    card(
+    actionCard(
       "Partitions",
+      [
+        partitions.some((p) => step(p) === 0) && action("Switch to object-first", () => startSwitch(topic)),
+        partitions.some((p) => step(p) === 1) && action("Abort the switch", () => abortSwitch(topic)),
+      ],
       table("partitions", partitions, [
         ["Partition", (p) => String(p.partition), (p) => topicLink(topic.name, p.partition)],
         ["Phase", (p) => p.phase],

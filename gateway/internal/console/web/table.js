@@ -7,7 +7,8 @@ import { empty, paginate } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
 /**
- * The value sorts and filters the column, and is displayed unless there is a render function.
+ * The value sorts and filters the column, and is displayed unless there is a render function. A column of
+ * buttons has no title.
  * @template Row
  * @typedef {[title: string, value: (row: Row) => string | number, render?: (row: Row) => Child]} Column
  */
@@ -38,6 +39,7 @@ export function table(name, rows, columns, pageSize = 25) {
   const { from, to, controls } = paginate(`${name}.page`, matches.length, pageSize);
 
   const headers = columns.map(([title], i) => {
+    if (!title) return h("td");
     const order = title === sorted?.[0] && (reversed === numeric[i] ? "ascending" : "descending");
     const onclick = () => replace({ [`${name}.sort`]: sort === title ? `-${title}` : title, [`${name}.page`]: "" });
     return h(numeric[i] ? "th.number" : "th", { "aria-sort": order }, h("button", { onclick }, title));
@@ -50,8 +52,8 @@ export function table(name, rows, columns, pageSize = 25) {
     });
   const body = matches.slice(from, to).map((row) => h("tr", {}, cells(row)));
   return [
-    (rows.length > pageSize || filter) && filterBox(name),
-    h("div.scroll", {}, h("table", {}, h("thead", {}, h("tr", {}, headers)), h("tbody", {}, body))),
+    (rows.length > Math.min(pageSize, 25) || filter) && filterBox(name),
+    h("div.scroll", { "data-table": name }, h("table", {}, h("thead", {}, h("tr", {}, headers)), h("tbody", {}, body))),
     matches.length === 0 && empty(`No ${name} match the filter.`),
     controls,
   ];

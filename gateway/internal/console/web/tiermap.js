@@ -194,7 +194,11 @@ function details(topic, partitions) {
       "div.row",
       {},
       (groups || start < block.end) &&
-        h("a.button", { href: href("topic", { topic, tab: "records", partition, start }) }, "View records"),
+        h(
+          "a.button",
+          { href: href("topic", { topic, tab: "records", partition, start, order: "oldest" }) },
+          "View records",
+        ),
       block.start < block.end &&
         h("a.button", { href: changed({ partition, from: block.start, to: block.end }) }, "Zoom in"),
     ),

@@ -1,15 +1,19 @@
 // The topic list, and the frame around the tabs of one topic.
 
 import * as api from "./api.js";
+import { action } from "./dialog.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { policyTab } from "./policies.js";
+import { topicRate } from "./rates.js";
 import { recordsTab } from "./records.js";
 import { href, param } from "./route.js";
+import { settingsTab } from "./settings.js";
 import { switchTab } from "./switch.js";
 import { table } from "./table.js";
 import { tierMapTab } from "./tiermap.js";
-import { badge, card, empty, heading, meter, notice, topicLink } from "./widgets.js";
+import { createTopic, deleteTopic, produce } from "./topic-actions.js";
+import { actionCard, badge, empty, heading, meter, notice, topicLink } from "./widgets.js";
 
 /** @import { Topic, TopicSize } from "./types.js" */
 
@@ -37,13 +41,14 @@ const UNKNOWN_SIZE = {
   total_bytes: NaN,
   disk_only_bytes: NaN,
   unavailable_partitions: 0,
+  end_offsets: NaN,
 };
 
 /** Sizes come from every leader, so one unresponsive node must not block the list. */
 export async function loadTopics() {
   const sized = await api.optional(api.topicsWithSizes());
   const list = sized && !(sized instanceof Error) ? sized : await api.required(api.topics());
-  const topics = list.topics.map((topic) => ({ ...topic, ...(topic.size ?? UNKNOWN_SIZE) }));
+  const topics = list.topics.map((topic) => ({ ...topic, ...(topic.size ?? UNKNOWN_SIZE), rate: topicRate(topic) }));
   const unavailable = topics.reduce((sum, topic) => sum + topic.unavailable_partitions, 0);
   const problem =
     sized instanceof Error
@@ -54,13 +59,16 @@ export async function loadTopics() {
 
 export async function topicsPage() {
   const { topics, warning } = await loadTopics();
-  return [heading("Topics"), warning, card(format.count(topics.length, "topic"), topicTable(topics))];
+  return [
+    heading("Topics"),
+    warning,
+    actionCard(format.count(topics.length, "topic"), action("Create topic", createTopic), topicTable(topics)),
+  ];
 }
 
-/** @param {(Topic & TopicSize)[]} topics */
+/** @param {(Topic & TopicSize & {rate?: number})[]} topics */
 export function topicTable(topics) {
-  if (topics.length === 0)
-    return empty("There are no topics. Run ", h("code", {}, "strandline topic create NAME"), ".");
+  if (topics.length === 0) return empty("There are no topics.");
   const largest = topics.reduce((max, t) => Math.max(max, t.local_bytes, t.remote_bytes), 0);
   /** @param {number} bytes @param {string} color */
   const size = (bytes, color) => meter(bytes / largest, format.bytes(bytes), color);
@@ -68,6 +76,7 @@ export function topicTable(topics) {
     ["Topic", (t) => t.name, (t) => topicLink(t.name)],
     ["Type", storage, badges],
     ["Partitions", (t) => t.partitions],
+    ["Records", (t) => t.rate ?? -1, (t) => format.rate(t.rate)],
     ["Local", (t) => t.local_bytes, (t) => size(t.local_bytes, "local")],
     ["Remote", (t) => t.remote_bytes, (t) => size(t.remote_bytes, "remote")],
     ["Unprotected", (t) => t.disk_only_bytes, (t) => format.bytes(t.disk_only_bytes)],
@@ -86,24 +95,22 @@ export async function topicPage() {
       tab.title,
     ),
   );
+  const sized = api.deferred(api.topicsWithSizes());
+  const rate = topicRate((!(sized instanceof Error) && sized?.topics.find(({ id }) => id === topic.id)) || topic);
   return [
-    heading(topic.name, badges(topic), h("span.muted", {}, format.count(topic.partitions, "partition"))),
+    heading(
+      topic.name,
+      badges(topic),
+      h("span.muted", {}, format.count(topic.partitions, "partition")),
+      rate !== undefined && h("span.muted", {}, format.rate(rate).replace("/", " records/")),
+      h(
+        "div.row.end",
+        {},
+        action("Produce", () => produce(topic), "data"),
+        action("Delete topic", () => deleteTopic(topic)),
+      ),
+    ),
     h("nav.tabs", { "aria-label": "Topic" }, links),
     await active.view(topic),
   ];
-}
-
-/** @param {Topic} topic */
-async function settingsTab(topic) {
-  const { configs } = await api.required(api.configs(topic.name));
-  const overridesFirst = configs.toSorted((a, b) => Number(a.source === "default") - Number(b.source === "default"));
-  return card(
-    "Settings",
-    table("settings", overridesFirst, [
-      ["Name", (c) => c.name, (c) => h("code.nowrap", {}, c.name)],
-      ["Value", (c) => c.value, (c) => h("code", {}, c.value)],
-      ["Source", (c) => c.source, (c) => badge(c.source, c.source === "default" ? "plain" : "info")],
-      ["Description", (c) => c.doc],
-    ]),
-  );
 }

@@ -59,6 +59,7 @@ export interface Topics {
   topics: Topic[];
 }
 export interface Topic {
+  id: string;
   name: string;
   partitions: number;
   configs: { [name: string]: string };
@@ -66,6 +67,7 @@ export interface Topic {
 }
 export interface TopicSize {
   unavailable_partitions: number;
+  end_offsets: number;
   total_bytes: number;
   local_bytes: number;
   remote_bytes: number;
@@ -78,6 +80,7 @@ export interface ConfigEntry {
   name: string;
   value: string;
   source: string;
+  default: string;
   doc: string;
 }
 export interface TierMap {
@@ -152,6 +155,7 @@ export interface Group {
   lag?: number;
 }
 export interface GroupDetail {
+  id: string;
   state: string;
   type: string;
   member_detail: GroupMember[];
@@ -181,11 +185,14 @@ export interface PolicyModule {
   digest: string;
   bytes: number;
   kinds: string[];
+  capabilities: string[];
   topics: string[];
   replaced: boolean;
   error: string;
 }
 export interface TopicPolicy {
+  topic: string;
+  previous: string;
   digest: string;
   name: string;
   settings: string;
@@ -196,6 +203,19 @@ export interface TopicPolicy {
 }
 export interface CompactionPolicy {
   name: string;
+  digest: string;
+  settings: string;
+  dataset?: string;
+  previous: string;
+  previous_settings?: string;
+  previous_dataset?: string;
+  reverted?: string;
+  partitions: PartitionCompaction[];
+}
+export interface PartitionCompaction {
+  partition: number;
+  error: string;
+  probation_end?: string;
 }
 export interface PartitionPolicy {
   partition: number;
@@ -237,17 +257,16 @@ export interface PolicyCut {
 export interface CompactionCounts {
   kept: number;
   superseded: number;
+  tombstones: number;
+  keyless: number;
   policy_dropped: number;
   policy_replaced?: number;
   shadow_differences: number;
   probation?: boolean;
 }
 export interface Polled {
+  history_gen: number;
   records: Record[];
-  from: number;
-  next: number;
-  log_start: number;
-  end: number;
 }
 export interface KeyValue {
   key?: string | null;
@@ -259,4 +278,139 @@ export interface Record extends KeyValue {
   offset: number;
   timestamp: number | null;
   headers: KeyValue[];
+}
+export interface Searched {
+  matches: Match[];
+  from: number;
+  to: number;
+  history_gen: number;
+  reached: number;
+  bytes: number;
+  bucket_bytes: number;
+}
+export interface Match {
+  record: Record;
+  truncated: boolean;
+  key_bytes: number;
+  value_bytes: number;
+  header_count: number;
+}
+export interface Produced {
+  records: Written[];
+}
+export interface Written {
+  partition: number;
+  offset: number;
+}
+export interface TopicDetail {
+  id: string;
+  partition_detail: Partition[];
+}
+export interface Partition {
+  index: number;
+  state: string;
+  reason: string;
+  history_gen: number;
+  log_start: number;
+  last_stable: number;
+  log_end: number;
+  local_bytes: number;
+  remote_bytes: number;
+}
+export interface ConfigCheck {
+  effects: Effect[];
+  compaction?: CompactionEffect[];
+}
+export interface Effect {
+  partition: number;
+  log_start: number;
+  new_log_start: number;
+  segments: number;
+  local_bytes: number;
+  remote_bytes: number;
+  unknown: string;
+}
+export interface CompactionEffect extends CompactionCounts {
+  partition: number;
+  unknown: string;
+}
+export interface CompactionPass extends CompactionCounts {
+  end: number;
+  log_end: number;
+  error: string;
+  records: RecordDecision[];
+}
+export interface RecordDecision {
+  offset: number;
+  drop: boolean;
+  reason: string;
+  before?: RecordContent;
+  after?: RecordContent;
+}
+export interface RecordContent {
+  value_base64?: string;
+  headers: ContentHeader[];
+}
+export interface ContentHeader {
+  key: string;
+  value_base64?: string;
+}
+export interface Erases {
+  requests: Erase[];
+}
+export interface Erase {
+  id: string;
+  state: string;
+  requested_at: string;
+  keys: number;
+  prefix: boolean;
+  records: number;
+  interrupted: boolean;
+  partitions: ErasePartition[];
+  waiting: string[];
+  blocked: string[];
+  remaining: string[];
+}
+export interface ErasePartition {
+  partition: number;
+  records: number;
+}
+export interface ResetDone {
+  offsets: MovedOffset[];
+}
+export interface MovedOffset {
+  topic: string;
+  partition: number;
+  was: number;
+  is: number;
+}
+export interface Transactions {
+  transactions: Transaction[];
+}
+export interface Transaction {
+  transactional_id: string;
+  state: string;
+  started_at?: string;
+  partitions: string[];
+}
+export interface Users {
+  users: User[];
+}
+export interface User {
+  name: string;
+  created_at: string;
+  changed_at: string;
+}
+export interface ACLStatus {
+  enforced: boolean;
+  acls: ACL[];
+}
+export interface ACL {
+  resource_type: string;
+  pattern_type: string;
+  name: string;
+  principal: string;
+  host: string;
+  operation: string;
+  permission: string;
 }

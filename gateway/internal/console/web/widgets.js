@@ -38,6 +38,15 @@ export const facts = (pairs) =>
     pairs.map(([label, value]) => value && [h("dt", {}, label), h("dd", {}, value)]),
   );
 
+/** A card with buttons beside its title. @param {string} title @param {Child} buttons @param {Child[]} content */
+export const actionCard = (title, buttons, ...content) =>
+  h(
+    "section.card",
+    { "aria-label": title },
+    h("div.toolbar", {}, h("h2", {}, title), h("div.row", {}, buttons)),
+    content,
+  );
+
 /** @param {number} fraction @param {string} text @param {string} color a class of tiermap.css */
 export function meter(fraction, text, color = "remote") {
   const width = Math.max(0, Math.min(1, fraction || 0)) * 100;

@@ -1,0 +1,216 @@
+// Changes a node through the console in Chromium, and checks the results through the API.
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import path from "node:path";
+import { after, test } from "node:test";
+import { button, link, opener, region, see, seeAfterRefresh, violations } from "./page.js";
+import { launchBrowser, run, Server, show, until } from "./server.js";
+
+const MODULE = path.join(import.meta.dirname, "../../../../testenv/internal/secrets/testdata/policy.wasm");
+
+const [server, browser] = await Promise.all([new Server().start(), launchBrowser()]);
+after(() => Promise.all([browser.close(), server.stop()]));
+const open = opener(browser, server);
+
+const dialog = (page) => page.getByRole("dialog");
+const control = (page, label) => dialog(page).getByLabel(label).first();
+const press = (page, name) => dialog(page).getByRole("button", { name, exact: true }).click();
+const values = async (topic) =>
+  (await server.call(`topics/${topic}/partitions/0/poll`, { strategy: "first" })).records.map((r) => r.value);
+const configs = async (topic) => (await server.call(`topics/${topic}`)).configs;
+
+/** Presses the last button of a dialog, and waits until the action has succeeded. */
+async function finish(page, verb, name) {
+  if (name) await control(page, "to confirm").fill(name);
+  await press(page, verb);
+  await until(async () => {
+    assert.deepEqual(await dialog(page).getByRole("alert").allInnerTexts(), []);
+    return (await dialog(page).count()) === 0;
+  });
+}
+
+test("a topic is created, written to, changed, switched and deleted", async (t) => {
+  const page = await open(t, "topics", "admin");
+  await button(page, "Create topic").click();
+  await control(page, "Name").fill("a b");
+  await press(page, "Create");
+  await dialog(page).getByRole("alert").waitFor();
+  await control(page, "Name").fill("my.topic");
+  await control(page, "Retention").fill("30");
+  assert.deepEqual(await violations(page), []);
+  await finish(page, "Create");
+  assert.deepEqual(await configs("my.topic"), { "retention.ms": "2592000000" });
+  assert.match(server.log, /action=CreateTopic.*result=ok|"action":"CreateTopic".*"result":"ok"/);
+
+  await button(page, "Produce").click();
+  await control(page, "Key").fill("k");
+  await control(page, "Value").fill("two\nlines");
+  await control(page, "Headers").fill("h=a=b");
+  await finish(page, "Produce");
+  await see(page, "Wrote offset 0");
+  const [{ key, value, headers }] = (await server.call("topics/my.topic/partitions/0/poll", { strategy: "first" }))
+    .records;
+  assert.deepEqual([key, value, headers], ["k", "two\nlines", [{ key: "h", value: "a=b" }]]);
+
+  await link(page, "Switch").click();
+  await button(page, "Switch to object-first").click();
+  await finish(page, "Switch", "my.topic");
+  await seeAfterRefresh(page, "every record is in the bucket.");
+
+  await button(page, "Delete topic").click();
+  await see(dialog(page), "my.topic/0: offsets 0");
+  await control(page, "to confirm").fill("my-topic");
+  await press(page, "Delete");
+  assert.equal(await control(page, "to confirm").evaluate((input) => input.validity.valid), false);
+  await finish(page, "Delete", "my.topic");
+  assert(!(await server.call("topics")).topics.some((topic) => topic.name === "my.topic"));
+});
+
+test("a setting that deletes records shows them and asks for the topic's name", async (t) => {
+  await server.call("topics", { name: "old", configs: { "retention.ms": "2592000000" } });
+  await server.call("topics/old/produce", { records: [{ value: "a", timestamp: Date.now() - 3 * 86_400_000 }] });
+  await server.call("topics/old/partitions/0/roll", {});
+  await server.call("topics/old/partitions/0/copy", { wait: true });
+  const page = await open(t, "topic?topic=old&tab=settings", "admin");
+  const edit = (shown) =>
+    button(page.getByRole("row").filter({ has: page.getByText(shown, { exact: true }) }), "Edit").click();
+  await edit("30 days");
+  await control(page, "Value").fill("1.5");
+  await press(page, "Save");
+  await see(dialog(page), "old/0: all records at offsets 0");
+  assert.equal((await configs("old"))["retention.ms"], "2592000000");
+  await control(page, "Value").fill("5"); // discards the preview
+  await finish(page, "Save");
+  await edit("5 days");
+  await control(page, "Unit").selectOption("unlimited");
+  await finish(page, "Save");
+  assert.equal((await configs("old"))["retention.ms"], "-1");
+  await edit("retention.ms");
+  await control(page, "Restore the default (7 days)").check();
+  await finish(page, "Save");
+  assert.deepEqual([await configs("old"), await values("old")], [{}, ["a"]]);
+});
+
+test("a record policy is uploaded, tried, activated and rolled back, and a key is erased", async (t) => {
+  await server.call("topics", { name: "people" });
+  const records = [
+    ["ana", "secret 1"],
+    ["erased/bo", "gone"],
+    ["cy", "public"],
+    ["di", "last"],
+  ];
+  await server.call("topics/people/produce", { records: records.map(([key, value]) => ({ key, value })) });
+  const page = await open(t, "policies", "admin");
+  await button(page, "Upload").click();
+  await control(page, "Module").setInputFiles(MODULE);
+  await finish(page, "Upload");
+  const { digest } = (await server.call("policies")).policies.find((m) => m.name === "redact-secrets");
+
+  await show(page, server, "topic?topic=people&tab=policy");
+  const card = region(page, "Record policy");
+  await button(card, "Dry run").click();
+  await control(page, "Policy").selectOption(digest);
+  await press(page, "Run");
+  await see(dialog(page), "Offsets 0 to 3 were not examined");
+  await control(page, "Include the newest records").check();
+  await press(page, "Run");
+  await region(page, "Offset 0").waitFor();
+  assert.match(await region(page, "Offset 0").innerText(), /replaced.*ana\s+Before\s+secret 1\s+After\s+redacted/s);
+  assert.match(await region(page, "Offset 1").innerText(), /dropped.*Before\s+gone\s+After\s+No record/s);
+  assert.deepEqual(await violations(page), []);
+  await press(page, "Cancel");
+  assert.deepEqual(await values("people"), ["secret 1", "gone", "public", "last"]);
+
+  await button(card, "Activate").click();
+  await control(page, "Policy").selectOption(digest);
+  await press(page, "Preview");
+  await see(dialog(page), "1 record that the policy drops, the old content of 1 record");
+  await finish(page, "Activate", "people");
+  await server.call("topics/people/partitions/0/compact", undefined, "POST");
+  assert.deepEqual(await values("people"), ["redacted", "public", "last"]);
+  await button(card, "Activate").click();
+  await control(page, "Policy").selectOption("builtin:keep-latest");
+  await press(page, "Preview");
+  await finish(page, "Activate", "people");
+  await see(card, "keep-latest");
+  await button(card, "Roll back").click();
+  await finish(page, "Roll back", "people");
+  await see(card, "redact-secrets");
+
+  await button(page, "Erase keys").click();
+  await control(page, "Keys").fill("cy\nnobody\n");
+  await press(page, "Count the records");
+  await see(dialog(page), "Erasing 2 keys permanently removes 1 record");
+  await finish(page, "Erase", "people");
+  await until(async () => (await values("people")).join() === "redacted,last");
+  await see(region(page, "Erase requests"), "2 keys");
+});
+
+test("a group with any name is reset and deleted", async (t) => {
+  await server.call("topics", { name: "read" });
+  await server.call("topics/read/produce", { records: Array(5).fill({ value: "v" }) });
+  await server.call("groups/-/reset?group=..", { topics: ["read"], to: 4, confirm: true });
+  const page = await open(t, "groups", "admin");
+  await link(page, "..").click();
+  await button(page, "Reset offsets").click();
+  await control(page, "Move to").selectOption("shift");
+  await control(page, "Value").fill("-3");
+  await press(page, "Preview");
+  await see(dialog(page), "read/0: from 4 to 1");
+  await finish(page, "Reset");
+  assert.equal((await server.call("groups/-?group=..")).offsets[0].committed, 1);
+  await button(page, "Delete group").click();
+  await see(dialog(page), "1 committed offset");
+  await finish(page, "Delete");
+  await see(page, "There are no groups");
+});
+
+test("a user and ACLs from the console let a Kafka client in", async (t) => {
+  const secured = new Server(["--admin-token-file=tokens", "--config=config.yaml"]);
+  const config =
+    "acls: {enable: true}\nkafka: {listeners: {users: {listen: '127.0.0.1:0', sasl: 'SCRAM-SHA-256,SCRAM-SHA-512'}}}";
+  writeFileSync(path.join(secured.dir, "config.yaml"), config);
+  writeFileSync(path.join(secured.dir, "password"), "correct horse");
+  t.after(() => secured.stop());
+  await secured.start();
+  await secured.call("topics", { name: "orders" });
+  await secured.call("topics/orders/produce", { records: [{ value: "v" }] });
+  const page = await open(t, "access", "admin", secured);
+  await button(page, "Create user").click();
+  await control(page, "Name").fill("ana");
+  for (const label of ["Password", "Repeat"]) await control(page, label).fill("correct horse");
+  await finish(page, "Create");
+  for (const type of ["topic", "group"]) {
+    await button(page, "Create ACL").click();
+    await control(page, "Principal").fill("ana");
+    await control(page, "Resource type").selectOption(type);
+    await control(page, "Resource name").fill("*");
+    await dialog(page).getByLabel("read", { exact: true }).check();
+    await finish(page, "Create");
+  }
+  const { kafka } = await secured.call("cluster");
+  const login = ["--brokers", kafka.at(-1), "--sasl-user=ana", "--sasl-password-file=password"];
+  const consume = (hash) =>
+    run(secured, "topic", "consume", "orders", "-g", hash, `--sasl-mechanism=SCRAM-${hash}`, ...login);
+  assert.deepEqual(await Promise.all([consume("SHA-256"), consume("SHA-512")]), ["v\n", "v\n"]);
+
+  await button(page.getByRole("row", { name: "group *" }), "Delete").click();
+  await finish(page, "Delete");
+  await assert.rejects(consume("SHA-256"), /GROUP_AUTHORIZATION_FAILED/);
+  await button(region(page, "Users"), "Delete").click();
+  await finish(page, "Delete");
+  await see(page, "There are no users");
+});
+
+test("a token without the scope cannot start an action, and topics show their throughput", async (t) => {
+  await server.call("topics", { name: "busy" });
+  const page = await open(t, "topic?topic=busy", "data");
+  assert(await button(page, "Delete topic").isDisabled());
+  assert(await button(page, "Produce").isEnabled());
+  await until(async () => {
+    await server.call("topics/busy/produce", { records: Array(100).fill({ value: "v" }) });
+    if (await page.locator("#app:not([aria-busy])").count()) await page.clock.fastForward(5000);
+    return page.getByText(/^[1-9]\d* records\/s$/).count();
+  });
+});

@@ -1,0 +1,80 @@
+// Erasing the records of keys, and the progress of erase requests.
+
+import * as api from "./api.js";
+import { action, checkbox, choice, field, list, openDialog, textArea } from "./dialog.js";
+import { h } from "./dom.js";
+import * as format from "./format.js";
+import { query } from "./route.js";
+import { table } from "./table.js";
+import { actionCard, badge, failure, notice } from "./widgets.js";
+
+/** @import { Erase } from "./types.js" */
+
+/** @param {Erase} e */
+const subject = (e) => (e.prefix ? "a key prefix" : format.count(e.keys, "key"));
+
+/** @param {Erase} e */
+const stateBadge = ({ state, blocked }) =>
+  badge(state, state === "complete" ? "good" : blocked.length > 0 ? "bad" : "info");
+
+/** @param {Erase} e */
+const notes = (e) => [...e.blocked, ...e.waiting.slice(0, 1), ...e.remaining.map((place) => `not removed: ${place}`)];
+
+/** @param {string} topic */
+export async function eraseCard(topic) {
+  const erases = await api.erases(topic);
+  return actionCard(
+    "Erase requests",
+    action("Erase keys", () => erase(topic)),
+    erases instanceof Error
+      ? failure(erases)
+      : table("erase requests", erases.requests.toReversed(), [
+          ["Requested", (e) => format.time(e.requested_at)],
+          ["Subject", subject],
+          ["State", (e) => e.state, stateBadge],
+          ["Records", (e) => e.records, (e) => `${e.interrupted ? "at least " : ""}${format.number(e.records)}`],
+          ["Notes", (e) => notes(e).join(), (e) => notes(e).map((text) => h("div", {}, format.sentence(text)))],
+        ]),
+  );
+}
+
+/** @param {string} topic */
+function erase(topic) {
+  openDialog({
+    title: `Erase records from ${topic}`,
+    first: "Count the records",
+    verb: "Erase",
+    fields: [
+      textArea("Keys, one per line", "keys"),
+      field("Or a file of keys", "file", { type: "file" }),
+      checkbox("The text is one key prefix", "prefix"),
+      choice("Encoding", "encoding", ["text", "hex", "base64"]),
+    ],
+    async plan(values, signal) {
+      const [file, prefix] = [values.file("file"), values.has("prefix")];
+      const text = prefix ? values.raw("keys").replace(/\r?\n$/, "") : values.raw("keys");
+      if (file && (text || prefix)) throw new Error("Enter keys or a prefix, or choose a file, but not both");
+      if (prefix && text.includes("\n")) throw new Error("A key prefix must be one line");
+      // The copy makes sure that the keys that were counted are those that are erased.
+      const keys = new Blob([file ? await file.arrayBuffer() : text], { type: "application/octet-stream" });
+      /** @param {string} mode @param {AbortSignal} [cancel] @returns {Promise<Erase>} */
+      const send = (mode, cancel) => {
+        const params = { [mode]: "true", prefix: `${prefix}`, encoding: values.text("encoding") };
+        return api.call("POST", `${api.topicURL(topic)}/erase${query(params)}`, keys, cancel);
+      };
+      const count = await send("dry_run", signal);
+      const partitions = count.partitions.filter((p) => p.records > 0);
+      return {
+        preview: [
+          notice(`Erasing ${subject(count)} permanently removes ${format.count(count.records, "record")}`, "warn"),
+          list([
+            ...partitions.map((p) => `${topic}/${p.partition}: ${format.count(p.records, "record")}`),
+            ...notes(count),
+          ]),
+        ],
+        confirm: topic,
+        apply: () => send("confirm").then(() => "The erase has started, and continues in the background"),
+      };
+    },
+  });
+}

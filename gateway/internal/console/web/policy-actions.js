@@ -1,0 +1,229 @@
+// Uploading, trying, activating and rolling back policies.
+
+import * as api from "./api.js";
+import { checkbox, choice, field, openDialog, textArea } from "./dialog.js";
+import { h } from "./dom.js";
+import * as format from "./format.js";
+import { payload } from "./payload.js";
+import { query } from "./route.js";
+import { compactionEffect, planChanges } from "./settings.js";
+import { badge, facts, notice } from "./widgets.js";
+
+/** @import { Child } from "./dom.js" */
+/** @import { Values } from "./dialog.js" */
+/** @import { Changes } from "./settings.js" */
+/** @import * as T from "./types.js" */
+/** @typedef {"retention" | "compaction"} Kind */
+
+/** @param {File} file */
+const wasm = (file) => new Blob([file], { type: "application/wasm" });
+/** @param {Values} values */
+const signature = async (values) => (await values.file("signature")?.text())?.trim();
+const signatureField = () => field("Signature, if the node requires one", "signature", { type: "file" });
+const dataSetField = (value = "") =>
+  field("Data set", "dataset", { value, placeholder: "NAME or NAME@VERSION, optional" });
+const settingsField = (value = "") =>
+  textArea("Settings", "settings", { placeholder: "JSON, optional", style: "height: 56px" }, value);
+
+export function uploadPolicy() {
+  openDialog({
+    title: "Upload a policy",
+    verb: "Upload",
+    fields: [
+      field("Module", "module", { type: "file", accept: ".wasm", required: true }),
+      signatureField(),
+      textArea("Settings for the self-test", "settings", { placeholder: "JSON, optional", style: "height: 56px" }),
+      checkbox("Replace a module with the same name and version", "replace"),
+    ],
+    async plan(values) {
+      const params = {
+        signature: await signature(values),
+        settings: values.text("settings"),
+        replace: `${values.has("replace")}`,
+      };
+      return {
+        async apply() {
+          /** @type {T.PolicyModule} */
+          const { name, version } = await api.call(
+            "POST",
+            `v1/policies${query(params)}`,
+            wasm(/** @type {File} */ (values.file("module"))),
+          );
+          return `Uploaded ${name}@${version}. Activate it on the Policy tab of a topic`;
+        },
+      };
+    },
+  });
+}
+
+/** @param {Kind} kind */
+async function modulesOf(kind) {
+  /** @type {T.PolicyList} */
+  const { policies } = await api.call("GET", "v1/policies");
+  return policies.filter((m) => m.kinds.includes(kind) && !m.error && !m.replaced).reverse();
+}
+
+/** @param {T.PolicyModule} m */
+const option = (m) => [m.digest, `${m.name}@${m.version}`];
+
+/** @param {T.Topic} topic */
+export async function dryRunPolicy({ name, partitions, configs }) {
+  const modules = await modulesOf("compaction");
+  const own = configs["strandline.compaction.policy"] ? [["", "The topic's policy and settings"]] : [];
+  openDialog({
+    title: `Dry run on ${name}`,
+    verb: "Run",
+    fields: [
+      choice("Policy", "policy", [...own, ...modules.map(option)]),
+      field("Or a module that is not uploaded", "module", { type: "file", accept: ".wasm" }),
+      signatureField(),
+      settingsField(),
+      dataSetField(),
+      field("Partition", "partition", { type: "number", min: 0, max: partitions - 1, value: 0, required: true }),
+      checkbox("Include the newest records, by closing and uploading the active segment first", "roll"),
+    ],
+    async plan(values, signal) {
+      const [url, module] = [`${api.topicURL(name)}/partitions/${values.text("partition")}`, values.file("module")];
+      if (!module && !values.text("policy") && values.text("settings"))
+        throw new Error("Choose the policy that the settings are for");
+      if (values.has("roll")) await closeActiveSegment(name, url, signal);
+      const params = {
+        policy: module ? "" : values.text("policy"),
+        settings: values.text("settings"),
+        dataset: values.text("dataset"),
+        signature: await signature(values),
+        sample: "true",
+      };
+      /** @type {T.CompactionPass} */
+      const pass = await api.call("POST", `${url}/compaction/explain${query(params)}`, module && wasm(module), signal);
+      const unexamined = `Offsets ${format.offsets(pass.end, pass.log_end)} were not examined: they are in the active segment, not uploaded yet or newer than min.compaction.lag.ms`;
+      return {
+        preview: [
+          notice(`A pass would delete ${compactionEffect(pass)}`, "info"),
+          pass.error && notice(`The pass would fail: ${pass.error}`, "bad"),
+          pass.end < pass.log_end && notice(unexamined, "warn"),
+          h("div.samples", {}, await Promise.all(pass.records.map((decision) => sample(url, decision, signal)))),
+        ],
+      };
+    },
+  });
+}
+
+/** @param {string} topic @param {string} url of a partition @param {AbortSignal} signal */
+async function closeActiveSegment(topic, url, signal) {
+  const { configs } = await api.required(api.configs(topic));
+  await api.call("POST", `${url}/roll`, { wait: true }, signal);
+  if (configs.some((c) => c.name === "remote.storage.enable" && c.value === "true")) {
+    await api.call("POST", `${url}/copy`, { wait: true }, signal);
+  }
+}
+
+/** @param {string} url of a partition @param {T.RecordDecision} decision @param {AbortSignal} signal */
+async function sample(url, { offset, drop, reason, before, after }, signal) {
+  /** @type {T.Searched} */
+  const { matches } = await api.call("POST", `${url}/search`, { from: offset, to: offset + 1, base64: true }, signal);
+  const [found] = matches;
+  const stored = found && payload(found.record.value_base64 ?? found.record.value, found.value_bytes);
+  /** @param {T.RecordContent} content @returns {Child} */
+  const show = ({ value_base64, headers }) => [
+    payload(value_base64 ?? ""),
+    headers
+      .slice(0, 20)
+      .map((header) => h("div.row", {}, h("code", {}, `${header.key} =`), payload(header.value_base64 ?? ""))),
+  ];
+  return h(
+    "section",
+    { "aria-label": `Offset ${offset}` },
+    h(
+      "div.row",
+      {},
+      h("h3", {}, `Offset ${format.number(offset)}`),
+      badge(drop ? "dropped" : "replaced", drop ? "bad" : "warn"),
+      reason,
+    ),
+    found && facts([["Key", payload(found.record.key_base64 ?? found.record.key, found.key_bytes)]]),
+    h(
+      "div.sample",
+      {},
+      h("div", { role: "group", "aria-label": "Before" }, h("small", {}, "Before"), before ? show(before) : stored),
+      h(
+        "div",
+        { role: "group", "aria-label": "After" },
+        h("small", {}, "After"),
+        after ? show(after) : h("p", {}, "No record"),
+      ),
+    ),
+  );
+}
+
+/** @param {T.Topic} topic @param {Kind} kind */
+export async function activatePolicy({ name, configs }, kind) {
+  const [modules, setting] = [await modulesOf(kind), `strandline.${kind}.policy`];
+  const { configs: effective } = await api.required(api.configs(name));
+  const uncompacted =
+    kind === "compaction" && !effective.some((c) => c.name === "cleanup.policy" && c.value.includes("compact"));
+  openDialog({
+    title: `Activate a ${kind === "retention" ? kind : "record"} policy for ${name}`,
+    first: "Preview",
+    verb: "Activate",
+    fields: [
+      choice("Policy", "policy", modules.map(option), configs[setting]),
+      settingsField(configs[`${setting}.config`]),
+      kind === "compaction" && dataSetField(configs[`${setting}.dataset`]),
+    ],
+    async plan(values, signal) {
+      const module = /** @type {T.PolicyModule} */ (modules.find((m) => m.digest === values.text("policy")));
+      /** @type {Changes} */
+      const changes = { [setting]: module.digest, [`${setting}.config`]: values.text("settings") || "{}" };
+      if (values.text("dataset") || configs[`${setting}.dataset`])
+        changes[`${setting}.dataset`] = values.text("dataset") || null;
+      if (uncompacted) changes[`${setting}.uncompacted`] = "true";
+      const plan = await planChanges(name, changes, signal);
+      const effect =
+        kind === "retention"
+          ? "The policy decides from now on which segments expire. It expires nothing in its first three passes"
+          : "The policy can permanently change records, also future ones. It starts after strandline.compaction.policy.probation.ms";
+      return {
+        preview: [
+          plan.preview || h("p", {}, "It would delete none of the records that it can examine now."),
+          notice(effect, "warn"),
+        ],
+        confirm: name,
+        apply: async () => (await plan.apply?.(), `${module.name}@${module.version} is active for ${name}`),
+      };
+    },
+  });
+}
+
+/** @param {T.TopicPolicy} policies @param {Kind} kind */
+export function rollBack({ topic, compaction, previous }, kind) {
+  const url = `${api.topicURL(topic)}/${kind === "retention" ? "policy" : kind}/rollback`;
+  const [digest, setting] = [
+    kind === "retention" ? previous : (compaction?.previous ?? ""),
+    `strandline.${kind}.policy`,
+  ];
+  openDialog({
+    title: `Roll back the ${kind === "retention" ? kind : "record"} policy of ${topic}`,
+    verb: "Roll back",
+    async plan(_, signal) {
+      const module = (await modulesOf(kind)).find((m) => m.digest === digest);
+      /** @type {Changes} */
+      const changes = { [setting]: digest || null };
+      if (kind === "compaction" && digest) changes[`${setting}.config`] = compaction?.previous_settings ?? "{}";
+      if (kind === "compaction" && compaction?.dataset !== compaction?.previous_dataset) {
+        changes[`${setting}.dataset`] = compaction?.previous_dataset ?? null;
+      }
+      // The preview of a retention policy does not depend on its settings, because it starts on probation.
+      const { preview, confirm } = await planChanges(topic, changes, signal);
+      const target = module ? `${module.name}@${module.version}` : digest || "no policy";
+      return {
+        preview: [
+          h("p", {}, `The topic returns to ${target}. Records that were deleted or replaced do not come back.`),
+          preview,
+        ],
+        confirm: confirm || (digest && topic),
+        apply: () => api.call("POST", url).then(() => `The policy of ${topic} was rolled back`),
+      };
+    },
+  });
+}

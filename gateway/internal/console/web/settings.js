@@ -1,0 +1,139 @@
+// A topic's settings, and the preview that every change of them goes through.
+
+import * as api from "./api.js";
+import { action, checkbox, choice, field, list, openDialog } from "./dialog.js";
+import { h } from "./dom.js";
+import * as format from "./format.js";
+import { table } from "./table.js";
+import { amountField, amountOf, unitsOf, withUnit } from "./units.js";
+import { actionCard, badge, notice } from "./widgets.js";
+
+/** @import { Plan } from "./dialog.js" */
+/** @import { CompactionCounts, ConfigCheck, ConfigEntry, Effect, Topic } from "./types.js" */
+/** @typedef {{[name: string]: string | null}} Changes null restores the default */
+
+/** @param {Topic} topic */
+export async function settingsTab({ name: topic }) {
+  const { configs } = await api.required(api.configs(topic));
+  const overridesFirst = configs.toSorted((a, b) => Number(a.source === "default") - Number(b.source === "default"));
+  return actionCard(
+    "Settings",
+    action("Set another", () => setAnother(topic)),
+    table(
+      "settings",
+      overridesFirst,
+      [
+        [
+          "Name",
+          (c) => c.name,
+          (c) => [
+            h(
+              "code",
+              {},
+              c.name.split(/(?<=\.)/).map((part) => [part, h("wbr")]),
+            ),
+            h("small", {}, c.doc),
+          ],
+        ],
+        [
+          "Value",
+          (c) => c.value,
+          (c) => h(c.source === "default" ? "span" : "strong", { title: c.value }, withUnit(c.name, c.value)),
+        ],
+        ["Source", (c) => c.source, (c) => badge(c.source, c.source === "default" ? "plain" : "info")],
+        ["", () => "", (c) => action("Edit", () => edit(topic, c))],
+      ],
+      100,
+    ),
+  );
+}
+
+/** @param {string} topic @param {ConfigEntry} setting */
+function edit(topic, { name, value, source, doc, default: fallback }) {
+  const plain = /^(true|false)$/.test(value)
+    ? choice("Value", name, ["true", "false"], value)
+    : field("Value", name, { value });
+  openDialog({
+    title: name,
+    verb: "Save",
+    fields: [
+      h("p.muted", {}, doc),
+      unitsOf(name) ? amountField("Value", name, value) : plain,
+      source === "topic" && checkbox(`Restore the default (${withUnit(name, fallback) || "empty"})`, "restore"),
+    ],
+    plan: (values, signal) => {
+      const entered = unitsOf(name) ? amountOf(values, name) : values.text(name);
+      return planChanges(topic, { [name]: values.has("restore") ? null : entered }, signal);
+    },
+  });
+}
+
+/** The node lists some settings only while they are set. @param {string} topic */
+function setAnother(topic) {
+  openDialog({
+    title: `Set a setting of ${topic}`,
+    verb: "Save",
+    fields: [
+      field("Name", "name", { required: true }),
+      field("Value, in milliseconds or bytes if it has a unit", "value"),
+    ],
+    plan: (values, signal) => planChanges(topic, { [values.text("name")]: values.text("value") }, signal),
+  });
+}
+
+/**
+ * Validates changes. If they delete records or cannot be undone, the plan asks for the topic's name.
+ * @param {string} topic @param {Changes} changes @param {AbortSignal} signal @returns {Promise<Plan>}
+ */
+export async function planChanges(topic, changes, signal) {
+  const url = `${api.topicURL(topic)}/configs`;
+  /** @type {ConfigCheck} */
+  const { effects, compaction = [] } = await api.call(
+    "PATCH",
+    `${url}?check_only=true&compaction=true`,
+    changes,
+    signal,
+  );
+  const switches = changes["diskless.enable"]?.toLowerCase() === "true";
+  const preview = [
+    effects.length > 0 && [
+      notice("With these settings, retention deletes the following", "warn"),
+      list(effects.map((e) => `${topic}/${e.partition}: ${retentionEffect(e)}`)),
+    ],
+    compaction.length > 0 && [
+      notice("With these settings, compaction permanently deletes the following", "warn"),
+      list(
+        compaction.map(
+          (e) =>
+            `${topic}/${e.partition}: ${e.unknown ? `an unknown number of records: ${e.unknown}` : compactionEffect(e)}`,
+        ),
+      ),
+    ],
+    switches && notice("This switches the topic to object-first, which cannot be undone", "warn"),
+  ].filter(Boolean);
+  return {
+    preview: preview.length > 0 && preview,
+    confirm: preview.length > 0 && topic,
+    apply: () => api.call("PATCH", url, changes).then(() => `The settings of ${topic} were changed`),
+  };
+}
+
+/** @param {Effect} e */
+function retentionEffect(e) {
+  const size = `${format.bytes(e.local_bytes)} on disk, ${format.bytes(e.remote_bytes)} in the bucket`;
+  if (e.unknown) return `unknown, the partition is unavailable: ${e.unknown}`;
+  if (e.new_log_start <= e.log_start) return `no records, only second copies: ${size}`;
+  return `all records at offsets ${format.offsets(e.log_start, e.new_log_start)}, ${format.count(e.segments, "segment")}, ${size}`;
+}
+
+/** Describes what a compaction pass removes. @param {CompactionCounts} counts */
+export function compactionEffect({ superseded, keyless, policy_dropped, policy_replaced, tombstones, kept }) {
+  const parts = [
+    superseded && format.count(superseded, "superseded record"),
+    keyless && `${format.count(keyless, "record")} without a key`,
+    policy_dropped && `${format.count(policy_dropped, "record")} that the policy drops`,
+    policy_replaced && `the old content of ${format.count(policy_replaced, "record")} that the policy replaces`,
+    tombstones && `${format.count(tombstones, "tombstone")} after delete.retention.ms`,
+  ];
+  return `${parts.filter(Boolean).join(", ") || "nothing"}; it keeps ${format.count(kept, "record")}`;
+}
