@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -34,7 +35,11 @@ const (
 	scanEvery        = 20 * time.Millisecond // minimum interval between scans of the partitions
 	minBackoff       = 50 * time.Millisecond // after a partition or a leader fails
 	maxBackoff       = time.Second
-	applyConcurrency = 16 // partitions that apply responses concurrently
+	applyConcurrency = 64 // partitions that apply responses concurrently, so that their syncs overlap
+
+	// A new leader needs a moment to open its partitions, so a follower retries often at first.
+	electionRetries = 20
+	electionBackoff = 100 * time.Millisecond
 )
 
 // Replicas runs a node's replica fetchers until Close.
@@ -82,7 +87,7 @@ func (r *Replicas) refresh() {
 	for r.life.Err() == nil {
 		changed := r.o.Broker.OwnersChanged()
 		r.assign(r.o.Broker.Following())
-		sleep(r.life, scanEvery)
+		pause.For(r.life, scanEvery)
 		select {
 		case <-changed:
 		case <-r.life.Done():
@@ -151,7 +156,7 @@ func (r backoff) next(now time.Time) backoff {
 func (r *Replicas) fetchFrom(leader tiers.NodeID) {
 	f := &fetcher{Replicas: r, leader: leader, backoffs: map[tiers.PartitionID]backoff{}}
 	defer f.disconnect()
-	var pause backoff
+	var retry backoff
 	for a := r.assigned(leader); a != nil; a = r.assigned(leader) {
 		if a != f.assignment {
 			f.disconnect()
@@ -160,24 +165,15 @@ func (r *Replicas) fetchFrom(leader tiers.NodeID) {
 		}
 		err := f.round(a.owners)
 		if err == nil || a.life.Err() != nil {
-			pause = backoff{}
+			retry = backoff{}
 			continue
 		}
 		f.disconnect()
-		if pause.failures == 0 {
+		if retry.failures == 0 {
 			r.o.Log.Warn("replica fetch failed and will be retried", "leader", leader, "partitions", len(a.owners), "err", err)
 		}
-		pause = pause.next(time.Now())
-		sleep(a.life, time.Until(pause.until))
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
+		retry = retry.next(time.Now())
+		pause.For(a.life, time.Until(retry.until))
 	}
 }
 
@@ -204,7 +200,7 @@ func (f *fetcher) round(owners []*partition.Owner) error {
 		}
 	}
 	if len(fs) == 0 {
-		sleep(f.life, minBackoff)
+		pause.For(f.life, minBackoff)
 		return nil
 	}
 	if err := f.connect(); err != nil {
@@ -262,7 +258,10 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answe
 		case kind == tiers.StaleFence || kind == tiers.HistoryChanged: // the replica's position changed meanwhile
 			continue
 		case kind == tiers.FencedLeaderEpoch || kind == tiers.NotLeader || kind == tiers.UnknownLeaderEpoch || kind == tiers.Closed:
-			stale = true
+			if stale = true; f.backoffs[id].failures < electionRetries {
+				f.backoffs[id] = backoff{f.backoffs[id].failures + 1, time.Now().Add(electionBackoff)}
+				continue
+			}
 		case f.backoffs[id].failures == 0:
 			f.o.Log.Warn("failed to replicate partition; retrying", "partition", owners[i].Identity().Name.String(), "leader", f.leader, "err", err)
 		}

@@ -80,7 +80,7 @@ var arrows = map[string]string{
 	"gateway/internal/relay":   "tiers tiers/local tiers/partition gateway/internal/mesh",
 	"gateway/internal/format":  "tiers",
 	"gateway/internal/notify":  "",
-	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify gateway/internal/format gateway/human seal",
+	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify gateway/internal/format gateway/human seal gateway/internal/pause",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",
 
 	// Shared by both S3 drivers.
@@ -94,7 +94,7 @@ var arrows = map[string]string{
 	"gateway/rebuild":             "seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
 	"gateway/broker":              "gateway/internal/pause gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human gateway/internal/format",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control gateway/internal/dataset gateway/internal/format",
-	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control",
+	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control gateway/internal/pause",
 	"gateway/groups/classic":      "tiers",
 	"gateway/groups/modern":       "tiers",
 	"gateway/groups":              "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern",

@@ -2,6 +2,8 @@ package controltest
 
 import (
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -243,4 +245,28 @@ func testRegistryOf(b *bench) {
 	if len(left) != 1 || left[0].Base != 10 {
 		b.t.Fatalf("left %v", left)
 	}
+}
+
+// A store may combine concurrent reads, but each gets the rows of its own partition and history.
+func testConcurrentSegmentReads(b *bench) {
+	const partitions = 4
+	id, want := b.topic("t", partitions).ID, make([][]tiers.RemoteSegment, partitions+1)
+	for index := range int32(partitions) {
+		for n := range tiers.Offset(index) {
+			want[index] = append(want[index], b.copied(b.fence(tiers.PartitionID{Topic: id, Index: index}), 10*n))
+		}
+	}
+	sameID := func(a, b tiers.RemoteSegment) bool { return a.ID == b.ID }
+	var readers sync.WaitGroup
+	for i := range 60 {
+		readers.Go(func() {
+			index, gen := i%len(want), tiers.HistoryGen(1+i%2)
+			got, err := b.Segments(b.ctx, tiers.PartitionID{Topic: id, Index: int32(index)}, gen)
+			right := gen == 2 && len(got) == 0 || gen == 1 && slices.EqualFunc(got, want[index], sameID)
+			if !right || (index == partitions) != (tiers.KindOf(err) == tiers.UnknownTopicOrPartition) {
+				b.t.Errorf("partition %d, history %d: %v, %v", index, gen, got, err)
+			}
+		})
+	}
+	readers.Wait()
 }

@@ -50,6 +50,7 @@ func Run(t *testing.T, e Engine) {
 		"AddPartitions": testAddPartitions, "SetConfigs": testSetConfigs, "UnknownTopic": testUnknownTopic,
 		"DeleteTopic": testDeleteTopic, "H7TopicThatIsMadeAgain": testRecreatedTopic, "Buried": testBuried, "Changes": testChanges, "TrimChanges": testTrim,
 		"R2Lifecycle": testLifecycle, "R2EveryMove": testEveryMove, "R3IDIsNotReused": testIDReuse, "CopyStartedFacts": testCopyStartedFacts,
+		"ConcurrentSegmentReads": testConcurrentSegmentReads,
 		"CopyFinishedFacts": testCopyFinishedFacts, "SegmentsOfOthers": testSegmentsOfOthers, "SegmentsInOrder": testSegmentsInOrder,
 		"RaiseLogStart": testRaiseLogStart, "ProducerIDs": testProducerIDs, "H11Offsets": testOffsets, "OffsetsAllOrNone": testAllOrNone,
 		"H11OffsetsOfOldHistories": testOldOffsets, "DeleteOffsets": testDeleteOffsets, "H6RaisedOffsets": testRaisedOffsets, "DumpLoad": testDumpLoad, "LoadRefusals": testLoadRejections,

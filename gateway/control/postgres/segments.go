@@ -1,13 +1,5 @@
 package postgres
 
-import (
-	"context"
-	"fmt"
-
-	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
-	"github.com/strandline-io/strandline/tiers"
-)
-
 // transactionStamp identifies the current transaction. A restored database reuses transaction IDs,
 // so the stamp includes the transaction's start time in microseconds.
 const transactionStamp = `(pg_current_xact_id()::text || '/' || extract(epoch FROM now())::text)`
@@ -32,16 +24,3 @@ CREATE TRIGGER stamp_partition AFTER INSERT OR UPDATE OR DELETE ON segments
 	FOR EACH ROW EXECUTE FUNCTION stamp_partition();
 UPDATE schema_version SET version = 2;
 `
-
-// SegmentsVersion implements [control.SegmentsVersion] with one lookup of the partition's row.
-func (s *Store) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
-	const query = "SELECT segments_version FROM partitions WHERE topic = $1 AND idx = $2"
-	var version string
-	err := engine{s}.Read(ctx, "read segments version", func(tx sqlstore.Tx) error {
-		return tx.Query(query, []any{id.Topic[:], int64(id.Index)}, func(r sqlstore.Row) error {
-			version = fmt.Sprintf("%s/%d", r.Text(0), gen)
-			return nil
-		})
-	})
-	return version, err
-}

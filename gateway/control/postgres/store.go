@@ -67,6 +67,7 @@ type Store struct {
 	idle          chan *writer
 	trusted       atomic.Pointer[incarnation]
 	changed       notify.Signal
+	segmentReads  chan *segmentRead
 
 	life  context.Context //nolint:containedctx // ends with Close
 	stop  context.CancelFunc
@@ -135,6 +136,10 @@ func connect(ctx context.Context, url string, o Options, prepare func(*Store, co
 		return nil, errors.Join(s.explainOpen(op, err), s.Close())
 	}
 	s.tasks.Go(s.listenLoop)
+	s.segmentReads = make(chan *segmentRead)
+	for range segmentReaders {
+		s.tasks.Go(s.serveSegmentReads)
+	}
 	return s, nil
 }
 

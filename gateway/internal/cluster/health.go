@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -131,7 +132,7 @@ func (m *Member) Watch(ctx context.Context, p Probes) {
 	defer tasks.Wait()
 	repeat := func(step func(context.Context)) {
 		tasks.Go(func() {
-			for sleep(ctx, min(pollInterval, m.o.Lease/12), nil) {
+			for pause.For(ctx, min(pollInterval, m.o.Lease/12)) {
 				if m.lease.status.Load() == Online {
 					step(ctx)
 				}

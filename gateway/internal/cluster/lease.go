@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -120,7 +121,7 @@ func (m *Member) WhileController(ctx context.Context, duty func(context.Context)
 		var running sync.WaitGroup
 		running.Go(func() { duty(term) })
 		for m.IsController() && ctx.Err() == nil {
-			sleep(ctx, pollInterval, m.Changed())
+			pause.Unless(ctx, pollInterval, m.Changed())
 		}
 		end()
 		running.Wait()

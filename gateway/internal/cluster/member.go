@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -174,7 +175,7 @@ func (m *Member) loop(what string, signal func() <-chan struct{}, step func(cont
 			if failing = err != nil; failing {
 				wake = nil
 			}
-			if !sleep(m.life, min(pollInterval, m.o.Lease/renewalsPerLease), wake) {
+			if !pause.Unless(m.life, min(pollInterval, m.o.Lease/renewalsPerLease), wake) {
 				return
 			}
 		}
@@ -185,7 +186,7 @@ func (m *Member) loop(what string, signal func() <-chan struct{}, step func(cont
 func (m *Member) insist(ctx context.Context, edit func(*State) error) (*State, error) {
 	for {
 		s, err := m.update(ctx, edit)
-		if tiers.KindOf(err) != tiers.TimedOut || !sleep(ctx, pollInterval, nil) {
+		if tiers.KindOf(err) != tiers.TimedOut || !pause.For(ctx, pollInterval) {
 			return s, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -66,7 +67,7 @@ func (m *Member) WhileLeased(ctx context.Context) (context.Context, context.Canc
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		for sleep(ctx, pollInterval, nil) && m.Err() == nil {
+		for pause.For(ctx, pollInterval) && m.Err() == nil {
 		}
 	}()
 	return ctx, cancel

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -165,7 +166,7 @@ func update(ctx context.Context, store control.ClusterStore, edit func(*State) e
 		if swapped, err := store.SwapCluster(ctx, record, body, !reflect.DeepEqual(before, s.withoutRenewals())); err != nil || swapped {
 			return s, err
 		}
-		sleep(ctx, rand.N(time.Duration(min(attempt, 20))*time.Millisecond), nil) //nolint:gosec // only spreads the retries
+		pause.For(ctx, rand.N(time.Duration(min(attempt, 20))*time.Millisecond)) //nolint:gosec // only spreads the retries
 	}
 }
 
@@ -179,14 +180,4 @@ func (s *State) withoutRenewals() State {
 		}
 	}
 	return out
-}
-
-// sleep waits for d or for wake, and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
-	select {
-	case <-time.After(d):
-	case <-wake:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -190,3 +190,8 @@ func (s *Store) SegmentBytes(ctx context.Context) (out map[tiers.TopicID]int64, 
 	})
 	return out, err
 }
+
+// SelectSegments returns the segments that an adapter's own WHERE clause selects.
+func SelectSegments(tx Tx, where string, args ...any) ([]tiers.RemoteSegment, error) {
+	return readSegments(txn{tx}, where, args...)
+}
