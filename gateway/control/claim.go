@@ -84,6 +84,8 @@ type Claim struct {
 
 	deadline atomic.Pointer[time.Time] // end of the lease; nil without a lease
 	leaseErr atomic.Pointer[error]
+
+	heartbeatErr atomic.Pointer[error] // the result of the last heartbeat
 }
 
 // ReadClaim returns the claim of a bucket; ok is false if it has none.

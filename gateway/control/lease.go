@@ -7,6 +7,7 @@ package control
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -39,8 +40,12 @@ func (c *Claim) LeaseError() error {
 	if now := time.Now(); now.Before(*deadline) && now.Round(0).Before(*deadline) {
 		return nil
 	}
-	return c.endLease(tiers.E(tiers.StaleFence, "renew bucket claim", c.bucket.String(),
-		"no heartbeat reached the bucket for %s, so another node may take over; restore access to the bucket and restart", leaseOf(c.rec.LeaseMs)))
+	err := fmt.Errorf("no heartbeat reached the bucket for %s, so another node may take over; "+
+		"restore access to the bucket and restart", leaseOf(c.rec.LeaseMs))
+	if cause := c.heartbeatErr.Load(); cause != nil && *cause != nil {
+		err = fmt.Errorf("%w; the last attempt failed: %s", err, (*cause).Error())
+	}
+	return c.endLease(tiers.E(tiers.StaleFence, "renew bucket claim", c.bucket.String(), "%w", err))
 }
 
 func (c *Claim) endLease(err error) error {
@@ -61,6 +66,10 @@ func (c *Claim) Heartbeat(ctx context.Context) error {
 		}
 		attempt, cancel := context.WithTimeout(ctx, min(2*interval, time.Until(deadline)))
 		err := c.rewrite(attempt, "renew bucket claim", false)
+		// An attempt that the lease's end cuts short says less than the failure before it.
+		if last := c.heartbeatErr.Load(); err == nil || attempt.Err() == nil || last == nil || *last == nil {
+			c.heartbeatErr.Store(&err)
+		}
 		cancel()
 		if tiers.KindOf(err) == tiers.StaleFence {
 			return c.endLease(err)

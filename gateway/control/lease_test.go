@@ -71,6 +71,9 @@ func TestLeaseEndsBeforeTheTakeOver(t *testing.T) {
 					t.Error(err)
 				}
 			}
+			if err := c.LeaseError(); fault.Err != nil && !strings.Contains(err.Error(), fault.Err.Error()) {
+				t.Errorf("the error does not say why the heartbeats failed: %v", err)
+			}
 		})
 	}
 }
