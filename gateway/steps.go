@@ -434,7 +434,14 @@ func (n *Node) openGroups(ctx context.Context) error {
 
 func (n *Node) openUsers(ctx context.Context) (err error) {
 	n.users, err = users.Open(ctx, users.Options{Store: n.store, Session: n.session, Publish: n.broker.Snapshot, Now: n.d.Now, Shared: n.member != nil})
-	return err
+	if err != nil || n.member == nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stopped := make(chan struct{})
+	go func() { defer close(stopped); n.users.KeepCopy(ctx) }()
+	n.onStop("stop copying the users", func(context.Context) error { cancel(); <-stopped; return nil })
+	return nil
 }
 
 func (n *Node) openAdmin(ctx context.Context) error {

@@ -83,7 +83,7 @@ func (l *Login) begin(ctx context.Context, message string) ([]byte, error) {
 // find looks up a user. An unknown name gets decoy keys, which are the same on every node.
 func (l *Login) find(ctx context.Context, name string) error {
 	l.who = Who{Name: name, deleted: l.dir.deleted.Load(), checked: time.Now()}
-	u, ok, err := l.dir.o.Store.User(ctx, name)
+	u, ok, err := l.dir.lookUp(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/testenv/bubble"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 func TestChangesThroughAnotherNode(t *testing.T) {
@@ -76,4 +78,29 @@ func TestTwoNodesAlterOneUser(t *testing.T) {
 			t.Errorf("the change of %s was lost: %v", m, err)
 		}
 	}
+}
+
+func TestLoginWithoutTheDatabase(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		var down atomic.Bool
+		r.o.Store = r.store.Through(func(ctx context.Context, op string, apply func() error) error {
+			if down.Load() {
+				<-ctx.Done()
+				return tiers.E(tiers.TimedOut, op, "", "%w", ctx.Err())
+			}
+			return apply()
+		})
+		go r.KeepCopy(t.Context())
+		time.Sleep(time.Second)
+		if err := r.SetKeys(t.Context(), r.user("ana", "the new one")); err != nil {
+			t.Fatal(err)
+		}
+		r.lets("ana", password) // the copy is not used while the store answers
+		time.Sleep(copyEvery)
+		down.Store(true)
+		r.lets("ana", "the new one", Mechanisms()...)
+		r.lets("ana", password)
+		r.lets("nobody", password)
+	})
 }

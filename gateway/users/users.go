@@ -45,6 +45,8 @@ type Directory struct {
 	failures              atomic.Int64 // number of failed publishes
 	failuresAtLastPublish atomic.Int64 // value of failures when the last successful publish began
 
+	copied atomic.Pointer[userCopy] // nil without KeepCopy
+
 	changes sync.Mutex // serializes read-modify-write cycles
 
 	mu       sync.Mutex
