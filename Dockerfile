@@ -8,7 +8,7 @@ ARG TARGETOS TARGETARCH
 RUN --mount=type=cache,target=/root/.cache/go-build CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -ldflags=-s -o /out/strandline ./cmd/strandline
 RUN mkdir /out/state
 
-FROM gcr.io/distroless/static-debian12:nonroot
+FROM gcr.io/distroless/static-debian13:nonroot
 COPY --from=build /out/strandline /usr/local/bin/strandline
 COPY --from=build --chown=65532:65532 /out/state /var/lib/strandline
 USER 65532:65532

@@ -1,5 +1,5 @@
 # Three nodes with an external PostgreSQL database and bucket, for Kubernetes 1.28 or later.
-# Set the image and create the two Secrets first: see docs/DEPLOY.md.
+# Set the image and create the three Secrets first: see docs/DEPLOY.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -78,9 +78,11 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/strandline}
             - {name: tokens, mountPath: /etc/strandline, readOnly: true}
+            - {name: postgres, mountPath: /etc/postgres, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         - {name: tokens, secret: {secretName: strandline-tokens}}
+        - {name: postgres, secret: {secretName: strandline-postgres, optional: true}}
         - {name: tmp, emptyDir: {}}
   volumeClaimTemplates:
     - metadata: {name: data}
