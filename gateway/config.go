@@ -96,6 +96,8 @@ type TopicsConfig struct {
 	DefaultPartitions    int64
 	AcceptAnyReplication bool
 	Defaults             map[string]string // topic settings, under Kafka's names
+
+	DefaultReplicationFactor int64 // in a cluster; 0: three, or all nodes of a smaller cluster
 }
 
 // DefaultConfig returns the default configuration.
@@ -259,6 +261,8 @@ func (c *Config) topicSettings() []setting {
 	out := []setting{
 		boolean("topics.auto_create", &t.AutoCreate, "Create a topic when a client first requests it, Kafka's auto.create.topics.enable."),
 		number("topics.default_partitions", &t.DefaultPartitions, 1, 100_000, "Default number of partitions of a new topic, Kafka's num.partitions."),
+		number("topics.default_replication_factor", &t.DefaultReplicationFactor, 0, 1000, "Default number of replicas of a new topic in a cluster, "+
+			"Kafka's default.replication.factor. Creating a topic fails while the cluster has fewer nodes. 0: three, or all nodes of a smaller cluster."),
 		boolean("topics.accept_any_replication", &t.AcceptAnyReplication, "Accept a replication factor that the node cannot provide and keep one replica, for tools that require more."),
 	}
 	for _, s := range broker.TopicSettings(c.Bucket != "") {

@@ -15,6 +15,10 @@ import (
 func (c *Config) kafkaNames() []broker.ConfigEntry {
 	id, one := strconv.Itoa(int(c.NodeID)), "1"
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
+	factor := one
+	if c.Control != "" {
+		factor = number(cmp.Or(c.Topics.DefaultReplicationFactor, 3))
+	}
 	listeners, advertised, protocols := c.Kafka.kafkaListeners()
 	out := []broker.ConfigEntry{
 		{Name: "broker.id", Value: id, Type: broker.TypeInt},
@@ -26,7 +30,7 @@ func (c *Config) kafkaNames() []broker.ConfigEntry {
 		{Name: "listener.security.protocol.map", Value: protocols, Type: broker.TypeString},
 		{Name: "auto.create.topics.enable", Value: strconv.FormatBool(c.Topics.AutoCreate), Type: broker.TypeBoolean},
 		{Name: "num.partitions", Value: number(c.Topics.DefaultPartitions), Type: broker.TypeInt},
-		{Name: "default.replication.factor", Value: one, Type: broker.TypeInt},
+		{Name: "default.replication.factor", Value: factor, Type: broker.TypeInt},
 		{Name: "offsets.topic.replication.factor", Value: one, Type: broker.TypeInt},
 		{Name: "delete.topic.enable", Value: "true", Type: broker.TypeBoolean},
 		{Name: "remote.log.storage.system.enable", Value: strconv.FormatBool(c.Bucket != ""), Type: broker.TypeBoolean},

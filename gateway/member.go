@@ -99,7 +99,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	n.member, err = cluster.Join(ctx, cluster.Options{
 		Node: tiers.NodeID(n.c.NodeID), Rack: n.c.NodeRack, Version: n.d.Version, Store: store, Bucket: n.bucket, Log: n.d.Log.Named("cluster"),
 		Lease: n.c.Cluster.Lease, BalanceDelay: n.c.Cluster.BalanceDelay, SnapshotEvery: n.c.SnapshotInterval, Defaults: n.c.Topics.Defaults,
-		FirstLevel: format.Newest,
+		FirstLevel: format.Newest, ReplicationFactor: int16(n.c.Topics.DefaultReplicationFactor),
 	}, disk)
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 )
 
 func clusterCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "cluster", Short: "Show the nodes of a cluster, drain or remove them, and raise the format level"}
+	cmd := &cobra.Command{Use: "cluster", Short: "Show the nodes of a cluster, rebalance, drain or remove them, and raise the format level"}
 	group(cmd)
 	cmd.AddCommand(
 		clusterStatusCommand(),
@@ -26,9 +26,8 @@ func clusterCommand() *cobra.Command {
 			_, err := api.Undrain(c.Context(), node)
 			return "node %d can lead partitions again", err
 		}),
-		nodeCommand("remove", "Remove a stopped node that has no replicas from the cluster", func(c *cobra.Command, api *client.Client, node int32) (string, error) {
-			return "removed node %d", api.RemoveNode(c.Context(), node)
-		}),
+		removeNodeCommand(),
+		rebalanceCommand(),
 	)
 	return cmd
 }
@@ -133,7 +132,7 @@ func drainNode(c *cobra.Command, api *client.Client, node int32) (string, error)
 	for _, n := range status.Nodes {
 		if n.ID == node && n.Leaders > 0 {
 			return "", fmt.Errorf("node %d is drained, but still leads %d of its partitions because no other in-sync replica can take over: "+
-				"wait for the replicas to catch up, undrain another node, or add replicas with kafka-reassign-partitions", node, n.Leaders)
+				"wait for the replicas to catch up, undrain another node, or add replicas with `strandline cluster rebalance`", node, n.Leaders)
 		}
 	}
 	return "drained node %d", err

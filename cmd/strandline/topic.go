@@ -45,6 +45,7 @@ func topicCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "topic", Short: "Manage topics and their records"}
 	group(cmd)
 	cmd.AddCommand(topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicConfigCommand(), topicRollCommand(), topicCopyCommand(), topicTrimCommand(), topicRetainCommand(), topicPurgeCommand(), topicDeleteCommand(), topicReopenCommand())
+	cmd.AddCommand(topicElectCommand())
 	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand(), topicEraseCommand(), topicProduceCommand(), topicConsumeCommand(), topicAddPartitionsCommand())
 	return cmd
 }
@@ -89,7 +90,7 @@ func topicCreateCommand() *cobra.Command {
 	}
 	a.add(cmd)
 	cmd.Flags().Int32VarP(&partitions, "partitions", "p", 0, "number of partitions (default: the node's default partition count)")
-	cmd.Flags().Int16VarP(&replicas, "replication-factor", "r", 0, "replicas of each partition (default: 3, or the number of nodes if that is less)")
+	cmd.Flags().Int16VarP(&replicas, "replication-factor", "r", 0, "replicas of each partition (default: topics.default_replication_factor)")
 	cmd.Flags().StringArrayVarP(&settings, "set", "s", nil, "a setting as NAME=VALUE; can be given several times")
 	cmd.Flags().BoolVar(&check, "check-only", false, "validate the request without creating the topic")
 	return cmd

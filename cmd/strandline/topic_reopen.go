@@ -1,6 +1,11 @@
 package main
 
 import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -11,10 +16,11 @@ func topicReopenCommand() *cobra.Command {
 	var a adminFlags
 	var acceptLoss bool
 	cmd := &cobra.Command{
-		Use:   "reopen TOPIC/PARTITION",
+		Use:   "reopen TOPIC[/PARTITION]",
 		Short: "Reopen an offline partition, or accept the loss of unreadable offsets",
 		Long: `The node retries offline partitions with backoff. This command retries immediately and
-reports the result. An online partition stays online.
+reports the result. An online partition stays online. With only a topic, it handles every
+partition. The exit status is 1 if a partition stays offline.
 
 If acknowledged records are missing from the end of the log, the partition stays offline.
 --accept-loss resumes after them, and their offsets are never reused.
@@ -23,13 +29,13 @@ If acknowledged records are missing from the end of the log, the partition stays
 even if the partition is online. Intact batches are kept, and consumers skip the rest.
 This cannot be undone.`,
 		Example: "  strandline topic reopen orders/0",
-		Args:    exactly("TOPIC/PARTITION"),
+		Args:    exactly("TOPIC or TOPIC/PARTITION"),
 		RunE: func(c *cobra.Command, args []string) error {
-			topic, partition, err := parsePartition(args[0])
+			topic, partitions, err := partitionsOf(c, &a, args[0])
 			if err != nil {
 				return err
 			}
-			return reopen(c, a.client(), topic, partition, acceptLoss)
+			return reopen(c, a.client(), topic, partitions, acceptLoss)
 		},
 	}
 	a.add(cmd)
@@ -37,26 +43,60 @@ This cannot be undone.`,
 	return cmd
 }
 
-// reopen reopens a partition, and reports which offsets were discarded or remain unreadable.
-func reopen(c *cobra.Command, api *client.Client, topic string, index int32, acceptLoss bool) error {
-	describe := func() (p client.Partition) {
-		if t, _ := api.Topic(c.Context(), topic); int(index) < len(t.Detail) {
+// reopen reopens partitions, and reports the state in which each of them is afterwards.
+func reopen(c *cobra.Command, api *client.Client, topic string, partitions []int32, acceptLoss bool) error {
+	before, _ := api.Topic(c.Context(), topic) // Reopen reports a missing topic
+	errs := make([]error, len(partitions))
+	for i, index := range partitions {
+		errs[i] = api.Reopen(c.Context(), topic, index, acceptLoss)
+	}
+	after, unknown := api.Topic(c.Context(), topic)
+	failed, w := 0, c.OutOrStdout()
+	for i, index := range partitions {
+		err := cmp.Or(errs[i], unknown)
+		if err == nil {
+			err = printReopened(w, before, after, index, acceptLoss)
+		}
+		if err != nil && len(partitions) == 1 {
+			return err
+		}
+		if err != nil {
+			failed++
+			human.Fprintf(w, "partition %s/%d: %s\n", topic, index, err)
+		}
+	}
+	if failed > 0 {
+		return fmt.Errorf("%d of %s could not be reopened", failed, human.Count(len(partitions), "partition"))
+	}
+	return nil
+}
+
+// printReopened prints which offsets were discarded or remain unreadable. It fails if the partition is offline.
+func printReopened(w io.Writer, old, t client.TopicDetail, index int32, acceptLoss bool) error {
+	describe := func(t client.TopicDetail) (p client.Partition) {
+		if int(index) < len(t.Detail) {
 			p = t.Detail[index]
 		}
 		return p
 	}
-	before, w := describe(), c.OutOrStdout()
-	if err := api.Reopen(c.Context(), topic, index, acceptLoss); err != nil {
-		return err
+	before, after := describe(old), describe(t)
+	if after.State != "online" {
+		return fmt.Errorf("partition %s/%d is still offline: %s", t.Name, index, after.Reason)
 	}
-	_, err := human.Fprintf(w, "partition %s/%d is online\n", topic, index)
-	switch after := describe(); {
+	_, err := human.Fprintf(w, "partition %s/%d is online\n", t.Name, index)
+	switch {
 	case after.Unreadable != "":
 		human.Fprintf(w, "offsets %s remain unreadable: run `strandline verify`, or skip them with --accept-loss\n", after.Unreadable)
 	case acceptLoss && before.Unreadable != "":
 		human.Fprintf(w, "accepted the loss of the unreadable records at offsets %s\n", before.Unreadable)
 	case acceptLoss && before.State == "offline":
 		human.Fprintf(w, "the next offset is %d; the partition had been offline because of this error: %s\n", after.LogEnd, before.Reason)
+	}
+	if int(index) < len(t.Assignments) {
+		a := t.Assignments[index]
+		if behind := slices.DeleteFunc(slices.Clone(a.Replicas), func(id int32) bool { return slices.Contains(a.InSync, id) }); len(behind) > 0 {
+			human.Fprintf(w, "replicas that are not in sync yet: %s\n", nodeList(behind))
+		}
 	}
 	return err
 }

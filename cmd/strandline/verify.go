@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,6 +24,9 @@ type verifyResult struct {
 	Repairs    []string            `json:"repairs"`
 	Unreadable []client.Unreadable `json:"unreadable"`
 	Error      string              `json:"error,omitempty"`
+
+	FollowerProblems []string `json:"follower_problems,omitempty"`
+	Notes            []string `json:"notes,omitempty"`
 }
 
 func verifyCommand() *cobra.Command {
@@ -32,8 +37,9 @@ func verifyCommand() *cobra.Command {
 		Short: "Check uploaded segments for loss or corruption, and repair them from intact copies",
 		Long: `Checks that every uploaded segment exists, has the recorded size, can be read and
 has valid metadata. A corrupt segment is repaired if an intact copy exists. No
-record is discarded. Progress goes to standard error. The exit status is 1 if
-corruption remains or a partition could not be checked.`,
+record is discarded. In a cluster, the followers' disks are checked too. Progress
+goes to standard error. The exit status is 1 if corruption remains or a partition
+could not be checked.`,
 		Example: "  strandline verify\n  strandline verify orders --deep",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 {
@@ -92,13 +98,16 @@ func partitionsToVerify(c *cobra.Command, a *adminFlags, names []string) ([]veri
 
 func (r *verifyResult) verify(ctx context.Context, api *client.Client, deep bool, progress func(string)) {
 	for from := int64(0); from >= 0; {
-		page, err := api.Verify(ctx, r.Topic, r.Partition, client.Verify{From: from, Deep: deep})
+		page, err := r.page(ctx, api, client.Verify{From: from, Deep: deep})
 		if err != nil {
 			r.Error = err.Error()
 			return
 		}
 		r.Segments, r.Bytes = r.Segments+page.Segments, r.Bytes+page.Bytes
 		r.Repairs, r.Unreadable = append(r.Repairs, page.Repairs...), page.Unreadable
+		for _, f := range page.Followers {
+			r.addFollower(f)
+		}
 		if from = page.Next; from >= 0 {
 			progress(fmt.Sprintf("at offset %d of %d", from, page.LogEnd))
 		}
@@ -106,9 +115,34 @@ func (r *verifyResult) verify(ctx context.Context, api *client.Client, deep bool
 	progress(fmt.Sprintf("checked %s, read %s", human.Count(r.Segments, "segment"), humanBytes(r.Bytes)))
 }
 
+// page verifies one page. Repairing a follower begins a leader epoch, which can interrupt the next page.
+func (r *verifyResult) page(ctx context.Context, api *client.Client, in client.Verify) (client.Verified, error) {
+	for attempt := 1; ; attempt++ {
+		page, err := api.Verify(ctx, r.Topic, r.Partition, in)
+		if err == nil || len(r.Repairs) == 0 || attempt == 3 || ctx.Err() != nil {
+			return page, err
+		}
+		time.Sleep(time.Second)
+	}
+}
+
+func (r *verifyResult) addFollower(f client.VerifiedFollower) {
+	add := func(to *[]string, findings []string) {
+		for _, text := range findings {
+			if text = fmt.Sprintf("the follower on node %d: %s", f.Node, text); !slices.Contains(*to, text) {
+				*to = append(*to, text)
+			}
+		}
+	}
+	r.Segments, r.Bytes = r.Segments+f.Segments, r.Bytes+f.Bytes
+	add(&r.Repairs, f.Repairs)
+	add(&r.FollowerProblems, f.Problems)
+	add(&r.Notes, f.Notes)
+}
+
 // printVerified prints the findings, and returns an error unless every partition is intact.
 func printVerified(w io.Writer, results []verifyResult) error {
-	var segments, repairs, unreadable, failed int
+	var segments, repairs, unreadable, failed, followers int
 	for _, r := range results {
 		segments, repairs, unreadable = segments+r.Segments, repairs+len(r.Repairs), unreadable+len(r.Unreadable)
 		for _, repair := range r.Repairs {
@@ -116,6 +150,10 @@ func printVerified(w io.Writer, results []verifyResult) error {
 		}
 		for _, u := range r.Unreadable {
 			human.Fprintf(w, "%s/%d: unreadable offsets [%d,%d), tier %s: %s\n", r.Topic, r.Partition, u.From, u.End, u.Tier, u.Reason)
+		}
+		followers += len(r.FollowerProblems)
+		for _, text := range slices.Concat(r.FollowerProblems, r.Notes) {
+			human.Fprintf(w, "%s/%d: %s\n", r.Topic, r.Partition, text)
 		}
 		if r.Error != "" {
 			failed++
@@ -128,6 +166,8 @@ func printVerified(w io.Writer, results []verifyResult) error {
 		return errors.New("some offsets are unreadable: restore their segments and verify again, or accept their loss with `strandline topic reopen TOPIC/PARTITION --accept-loss`")
 	case failed > 0:
 		return fmt.Errorf("%d of %s could not be verified", failed, human.Count(len(results), "partition"))
+	case followers > 0:
+		return errors.New("some followers are damaged: repair them as described above")
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 
 func (s *Server) clusterRoutes() []route {
 	const nodePath = "/v1/cluster/nodes/{node}"
-	return []route{
+	return append(s.rebalanceRoutes(), []route{
 		{"POST " + nodePath + "/drain", scopeAdmin, s.drainNode(true), "Drain node", nil, returns(client.Cluster{})},
 		{"POST " + nodePath + "/undrain", scopeAdmin, s.drainNode(false), "Undrain node", nil, returns(client.Cluster{})},
 		{"DELETE " + nodePath, scopeAdmin, s.removeNode, "Remove node", nil, noContent()},
@@ -24,20 +24,20 @@ func (s *Server) clusterRoutes() []route {
 			client.FormatLevel{},
 			returns(client.Cluster{}),
 		},
-	}
+	}...)
 }
 
 // nodeOf returns the membership and the node that the path names.
 func (s *Server) nodeOf(r *http.Request) (*cluster.Member, tiers.NodeID, error) {
-	m := s.o.Broker.Cluster()
-	if m == nil {
-		return nil, 0, problem{http.StatusConflict, "no cluster", "this operation needs a cluster, but the node runs standalone (the `control` setting is empty)"}
+	m, err := s.member(r, &struct{}{})
+	if err != nil {
+		return nil, 0, err
 	}
 	id, err := strconv.ParseUint(r.PathValue("node"), 10, 31)
 	if err != nil {
 		return nil, 0, tiers.E(tiers.InvalidRequest, "find node", "", "%q is not a node ID", r.PathValue("node"))
 	}
-	return m, tiers.NodeID(id), readJSON(r, &struct{}{}, true)
+	return m, tiers.NodeID(id), nil
 }
 
 func (s *Server) drainNode(drained bool) handler {
@@ -142,19 +142,12 @@ func (s *Server) clusterWarnings() (out []string) {
 
 // assignmentsOf returns the replicas of a topic in a cluster, and an empty list on a single node.
 func (s *Server) assignmentsOf(t control.Topic) []client.Assignment {
-	numbers := func(ids []tiers.NodeID) []int32 {
-		out := make([]int32, len(ids))
-		for i, id := range ids {
-			out[i] = int32(id)
-		}
-		return out
-	}
 	out, m := []client.Assignment{}, s.o.Broker.Cluster()
 	if m == nil {
 		return out
 	}
 	for _, p := range t.Partitions {
-		a := client.Assignment{Partition: p.Index, Leader: -1, Replicas: numbers(p.Replicas), InSync: numbers(p.InSync), Target: numbers(p.Placement.Target)}
+		a := client.Assignment{Partition: p.Index, Leader: -1, Replicas: nodeNumbers(p.Replicas), InSync: nodeNumbers(p.InSync), Target: nodeNumbers(p.Placement.Target)}
 		if m.State().HasLeader(p) {
 			a.Leader = int32(p.Leader)
 		}

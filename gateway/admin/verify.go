@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 
@@ -37,6 +38,16 @@ func (s *Server) verifyPartition(w http.ResponseWriter, r *http.Request) error {
 	}
 	for _, d := range o.Damage() {
 		out.Unreadable = append(out.Unreadable, client.Unreadable{From: int64(d.From), End: int64(d.End), Tier: d.Tier, Reason: d.Reason})
+	}
+	end := v.Next
+	if out.Followers = []client.VerifiedFollower{}; end == tiers.NoOffset {
+		end = math.MaxInt64
+	}
+	for _, f := range s.o.Broker.VerifyFollowers(ctx, o, tiers.Offset(in.From), end, in.Deep) {
+		out.Followers = append(out.Followers, client.VerifiedFollower{
+			Node: int32(f.Node), Segments: f.Segments, Bytes: f.Bytes, Repairs: append([]string{}, f.Repairs...),
+			Problems: append([]string{}, f.Problems...), Notes: append([]string{}, f.Notes...),
+		})
 	}
 	return writeJSON(w, http.StatusOK, out)
 }

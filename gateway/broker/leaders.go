@@ -28,6 +28,9 @@ type leaderMethods struct {
 	checkSwitch     mesh.Method[tiers.TopicPartition, struct{}]
 	logEnd          mesh.Method[logEndRequest, cluster.LogEnd] // runs on every replica
 
+	reopenReplica mesh.Method[replicaRequest, struct{}]     // runs on followers
+	verifyReplica mesh.Method[replicaRequest, replicaState] // runs on followers
+
 	waiting mesh.Method[waitingRequest, []wal.WaitingProducer] // runs on every node
 }
 
@@ -51,6 +54,8 @@ func (b *Broker) registerMethods() {
 		confirmHold:     mesh.Register(m, "broker.confirm-hold", b.confirmLocalHold),
 		checkSwitch:     mesh.Register(m, "broker.check-switch", b.checkLocalSwitch),
 		logEnd:          mesh.Register(m, "broker.log-end", b.localLogEnd),
+		reopenReplica:   mesh.Register(m, "broker.reopen-replica", b.reopenLocalReplica),
+		verifyReplica:   mesh.Register(m, "broker.verify-replica", b.verifyLocalReplica),
 		waiting:         mesh.Register(m, "broker.waiting-producers", b.localWaiting),
 	}
 }

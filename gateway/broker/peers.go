@@ -60,6 +60,9 @@ func (u *catalogUpdater) readNodes(ctx context.Context) error {
 // node.
 func (b *Broker) place(placed []control.Topic, topic string, first, n int32, factor int16) ([][]tiers.NodeID, error) {
 	if m := b.o.Cluster; m != nil {
+		if factor == -1 {
+			factor = m.DefaultFactor()
+		}
 		return m.State().Place(placed, n, factor)
 	}
 	if !b.o.Peers {

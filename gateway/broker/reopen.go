@@ -71,8 +71,10 @@ func failed(o *partition.Owner) bool {
 // Reopen retries an offline partition now and returns the result. With acceptLoss, the partition
 // opens although acknowledged records are missing, and its unreadable ranges are skipped.
 func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
+	tp := tiers.TopicPartition{Topic: topic, Partition: index}
+	b.reopenFollowers(ctx, tp)
 	if err := b.host.reopen(ctx, topic, index, acceptLoss); errors.Is(err, errDone) {
-		return nil
+		return b.AwaitLeader(ctx, tp)
 	} else if err != nil || !acceptLoss {
 		return err
 	}
@@ -100,6 +102,9 @@ func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss
 	}
 	if e.topic.Partitions[index].Placement.Rebuilt {
 		return errRebuilt(e.slots[index].identity)
+	}
+	if e.topic.Partitions[index].Placement.DiskLost { // this node's replica may be open, but has no leader
+		return errDiskLost(e.slots[index].identity.Name.String())
 	}
 	outcome := e.slots[index].await(acceptLoss)
 	if outcome == nil {

@@ -50,6 +50,8 @@ type Replicas struct {
 	tasks   sync.WaitGroup
 	mu      sync.Mutex
 	running map[tiers.NodeID]*assignment
+
+	throttle throttle
 }
 
 // New starts the replica fetchers.
@@ -188,6 +190,9 @@ func (f *fetcher) disconnect() {
 func (f *fetcher) round(owners []*partition.Owner) error {
 	now, wait := time.Now(), f.o.Wait
 	requested, fs := make([]*partition.Owner, 0, len(owners)), make([]Fetch, 0, len(owners))
+	rate := f.o.Broker.Throttle()
+	delay := f.throttle.pause(now, rate, 0)
+	var throttled []int           // indexes into fs
 	first := f.turn % len(owners) // a response may not have space for all partitions
 	for _, o := range slices.Concat(owners[first:], owners[:first]) {
 		id := o.Identity().ID
@@ -195,9 +200,19 @@ func (f *fetcher) round(owners []*partition.Owner) error {
 			wait = min(wait, f.backoffs[id].until.Sub(now)+time.Millisecond)
 			continue
 		}
-		if at, err := o.Position(); err == nil {
-			requested, fs = append(requested, o), append(fs, Fetch{id, at, f.o.MaxBytes})
+		at, err := o.Position()
+		if err != nil {
+			continue
 		}
+		limit := f.o.MaxBytes
+		if rate > 0 && f.o.Broker.Throttles(id) {
+			if limit = int(min(int64(limit), f.throttle.limit(id, rate, delay > 0))); limit == 0 {
+				wait = min(wait, delay+time.Millisecond)
+				continue
+			}
+			throttled = append(throttled, len(fs))
+		}
+		requested, fs = append(requested, o), append(fs, Fetch{id, at, limit})
 	}
 	if len(fs) == 0 {
 		pause.For(f.life, minBackoff)
@@ -213,6 +228,10 @@ func (f *fetcher) round(owners []*partition.Owner) error {
 		return err
 	}
 	f.apply(requested, fs, responses)
+	for _, i := range throttled {
+		f.throttle.pause(time.Now(), rate, responses[i].size())
+		f.throttle.setBehind(fs[i].Partition, requested[i].View().LogEnd < responses[i].HighWatermark)
+	}
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/testenv/internal/memnet"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -150,7 +151,7 @@ func raiseFormatLevel(w *world, m *machine) func() {
 	return func() {}
 }
 
-// reassign moves the unreplicated partitions to m.
+// reassign moves the unreplicated partitions to m. A rebalance spreads them again afterwards.
 func reassign(w *world, m *machine) func() {
 	req := &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 2000}
 	for _, p := range w.partitionsOf(func(t *topic) bool { return !t.replicated() }) {
@@ -165,7 +166,12 @@ func reassign(w *world, m *machine) func() {
 	if err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0 {
 		w.saw("reassignment accepted")
 	}
-	return func() {}
+	return func() {
+		spread := admin.Rebalance{ReplicationFactor: 1}
+		if out, err := w.admin().Rebalance(w.ctx, spread); err == nil && len(out.Moves) > 0 {
+			w.saw("replicas rebalanced")
+		}
+	}
 }
 
 // databaseDown first lets the nodes apply the last election, for which they need the database.

@@ -38,6 +38,22 @@ func (o *Owner) Verify(ctx context.Context, from tiers.Offset, deep bool) (out V
 	return out, err
 }
 
+// VerifyDisk checks the local segments that begin in [from, end), and returns their damage. Unlike
+// Verify, it runs on a follower too, and repairs nothing.
+func (o *Owner) VerifyDisk(ctx context.Context, from, end tiers.Offset, deep bool) (out Verified, damage []Damage, err error) {
+	err = o.withRepairPass(func(p *repair.Pass) error {
+		out, damage, err = p.ScanDisk(ctx, from, end, deep)
+		return err
+	})
+	return out, damage, err
+}
+
+// Uploaded reports whether the bucket has the offsets in [from, end) that are still part of the log.
+func (o *Owner) Uploaded(from, end tiers.Offset) bool {
+	v := o.latest()
+	return v.Err == nil && v.Uploaded(max(from, v.LogStart), end)
+}
+
 // AcceptLoss repairs the ranges that Damage lists and gives up the offsets that no tier can
 // restore. Consumers skip them from then on. An object that exists but cannot be read, such as an
 // archived one, is never given up.

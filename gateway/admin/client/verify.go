@@ -13,12 +13,23 @@ type Verify struct {
 
 // Verified is the result for one page of segments.
 type Verified struct {
-	Segments   int          `json:"segments"`
-	Bytes      int64        `json:"bytes_read"`
-	Next       int64        `json:"next"` // -1 after the last page
-	LogEnd     int64        `json:"log_end"`
-	Repairs    []string     `json:"repairs"`
-	Unreadable []Unreadable `json:"unreadable"` // covers the whole partition
+	Segments   int                `json:"segments"`
+	Bytes      int64              `json:"bytes_read"`
+	Next       int64              `json:"next"` // -1 after the last page
+	LogEnd     int64              `json:"log_end"`
+	Repairs    []string           `json:"repairs"`
+	Unreadable []Unreadable       `json:"unreadable"` // covers the whole partition
+	Followers  []VerifiedFollower `json:"followers"`  // empty on a single node
+}
+
+// VerifiedFollower is the result for the same offsets on a follower's disk.
+type VerifiedFollower struct {
+	Node     int32    `json:"node"`
+	Segments int      `json:"segments"`
+	Bytes    int64    `json:"bytes_read"`
+	Repairs  []string `json:"repairs"`
+	Problems []string `json:"problems"` // faults that need the operator
+	Notes    []string `json:"notes"`    // harmless faults, or why the follower was not checked
 }
 
 // Unreadable is a range of offsets that cannot be read from a tier.

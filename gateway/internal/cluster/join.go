@@ -68,6 +68,7 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 	m.loop("read topics", m.Changed, (&mirror{Member: m}).step)
 	m.loop("report progress", m.Changed, m.reportProgress)
 	m.loop("elect leaders", m.Changed, (&controller{Member: m}).step)
+	m.loop("place replicas", m.Changed, m.tendPlacement)
 	m.tasks.Go(m.isrLoop)
 	return m.await(ctx, func(*State) bool { return m.View() != nil })
 }
@@ -104,7 +105,7 @@ func (m *Member) register(ctx context.Context, disk Disk) error {
 	}
 	_, err := m.insist(ctx, func(s *State) error {
 		if s.Node(m.o.Node) == nil {
-			s.Nodes = append(s.Nodes, Node{NodeInfo: control.NodeInfo{ID: m.o.Node}})
+			s.Nodes = append(s.Nodes, Node{NodeInfo: control.NodeInfo{ID: m.o.Node}, Newcomer: s.record.Rev > 0})
 			slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 		}
 		n := s.Node(m.o.Node)

@@ -40,6 +40,8 @@ type Options struct {
 	SnapshotEvery time.Duration
 	Defaults      map[string]string // default topic settings
 
+	ReplicationFactor int16 // of new topics; 0: defaultFactor, or all nodes of a smaller cluster
+
 	// FirstLevel is the format level of a new cluster, which has no earlier release to return to.
 	FirstLevel format.Level
 }

@@ -16,6 +16,8 @@ func (s *State) rotation(n int) nodeIDs {
 	return out
 }
 
+const defaultFactor = 3
+
 // load counts the partitions that a node should lead, and those that it stores.
 type load struct{ leaders, replicas int }
 
@@ -25,7 +27,7 @@ type load struct{ leaders, replicas int }
 // that is created during a restart still gets all of its replicas.
 func (s *State) Place(topics []control.Topic, n int32, factor int16) ([][]tiers.NodeID, error) {
 	if factor == -1 {
-		factor = int16(min(3, len(s.Nodes)))
+		factor = int16(min(defaultFactor, len(s.Nodes)))
 	}
 	if factor < 1 || int(factor) > len(s.Nodes) {
 		return nil, tiers.E(tiers.InvalidReplicationFactor, "place partitions", "", "replication factor %d is not possible in a %d-node cluster", factor, len(s.Nodes))

@@ -35,6 +35,8 @@ type State struct {
 	// EmptyDisks means that the database was rebuilt for nodes that have lost their data.
 	EmptyDisks bool `json:"empty_disks"`
 
+	Throttle Throttle `json:"throttle,omitzero"`
+
 	record control.ClusterRecord
 }
 
@@ -72,6 +74,9 @@ type Node struct {
 	Flushed bool `json:"flushed,omitempty"`
 
 	Health Health `json:"health,omitzero"` // valid while the node is online
+	// Newcomer means that the node joined a cluster with topics, and has not had its share of the
+	// object-first partitions yet. Release 0.2.0 drops the field, which only omits that step.
+	Newcomer bool `json:"newcomer,omitempty"`
 
 	Applied   Progress `json:"applied"`
 	Confirmed string   `json:"confirmed"` // the database incarnation that has all of the process's writes

@@ -37,6 +37,8 @@ const (
 	// NodeHealth is the support that all nodes need to ping each other and to act on their health. It
 	// stores nothing that lasts, so the level need not be in force.
 	NodeHealth Level = 2
+	// Rebalancing allows a throttle in the cluster record, and requests to verify or reopen a follower.
+	Rebalancing Level = 2
 
 	// Newest is the highest level that this release supports.
 	Newest = SnapshotParts

@@ -1,0 +1,175 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
+)
+
+// throttleFlag is the --throttle flag. The rate is nil unless the flag is given.
+type throttleFlag struct{ rate *int64 }
+
+func (f *throttleFlag) add(cmd *cobra.Command) {
+	cmd.Flags().Var(f, "throttle", "bytes per second that each node may copy, such as 50MiB; 0 ends the limit")
+}
+
+func (*throttleFlag) Type() string   { return "size" }
+func (*throttleFlag) String() string { return "" }
+
+func (f *throttleFlag) Set(text string) error {
+	rate, err := human.Bytes(strings.TrimSuffix(human.Trim(text), "/s"))
+	f.rate = &rate
+	return err
+}
+
+func rebalanceCommand() *cobra.Command {
+	var a adminFlags
+	var in client.Rebalance
+	var throttle throttleFlag
+	cmd := &cobra.Command{
+		Use:   "rebalance [TOPIC...]",
+		Short: "Spread replicas and leaders evenly over the nodes and racks, and add missing replicas",
+		Long: `Gives each node that is online and not drained an equal number of replicas and preferred
+leaders, and spreads each partition over as many racks as possible. Partitions with fewer
+replicas than the default replication factor or min.insync.replicas get more.
+
+The moves continue in the background, and an old replica is deleted only once the new one is
+in sync. Run the command again to change the throttle.`,
+		Example: "  strandline cluster rebalance --dry-run\n  strandline cluster rebalance --throttle 50MiB",
+		RunE: func(c *cobra.Command, topics []string) error {
+			in.Topics, in.Throttle = topics, throttle.rate
+			out, err := a.client().Rebalance(c.Context(), in)
+			if err != nil {
+				return err
+			}
+			if a.json {
+				return printJSON(c, out)
+			}
+			return printRebalanced(c.OutOrStdout(), in, out)
+		},
+	}
+	a.add(cmd)
+	throttle.add(cmd)
+	cmd.Flags().BoolVar(&in.DryRun, "dry-run", false, "only show the moves")
+	cmd.Flags().BoolVar(&in.Cancel, "cancel", false, "undo the reassignments that have not finished")
+	cmd.Flags().IntVarP(&in.ReplicationFactor, "replication-factor", "r", 0,
+		"raise partitions to this many replicas instead of the default; none is lowered")
+	return cmd
+}
+
+func nodeList(ids []int32) string {
+	return cmp.Or(strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ","), "-")
+}
+
+func printRebalanced(w io.Writer, in client.Rebalance, out client.Rebalanced) error {
+	tw, added := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), 0
+	for i, m := range out.Moves {
+		if i == 0 {
+			fmt.Fprintln(tw, "PARTITION\tREPLICAS\tNEW REPLICAS")
+		}
+		human.Fprintf(tw, "%s/%d\t%s\t%s\n", m.Topic, m.Partition, nodeList(m.From), nodeList(m.To))
+		added += len(slices.DeleteFunc(slices.Clone(m.To), func(id int32) bool { return slices.Contains(m.From, id) }))
+	}
+	partitions, verb := human.Count(len(out.Moves), "partition"), map[bool]string{false: "reassigning", true: "would reassign"}
+	switch {
+	case len(out.Moves) == 0:
+		fmt.Fprintln(tw, "no partition needs to be reassigned")
+	case in.Cancel:
+		human.Fprintf(tw, "%s %s back\n", verb[in.DryRun], partitions)
+	default:
+		human.Fprintf(tw, "%s %s, with %s\n", verb[in.DryRun], partitions, human.Count(added, "new replica"))
+	}
+	if out.Reassigning > 0 {
+		limit := "not throttled"
+		if out.Throttle > 0 {
+			limit = "throttled to " + humanBytes(out.Throttle) + "/s for each node"
+		}
+		human.Fprintf(tw, "%s in progress, %s; see `strandline cluster status`\n", human.Count(out.Reassigning, "reassignment"), limit)
+	}
+	return tw.Flush()
+}
+
+func removeNodeCommand() *cobra.Command {
+	var in client.Rebalance
+	var reassign bool
+	var throttle throttleFlag
+	cmd := nodeCommand("remove", "Remove a node from the cluster", func(c *cobra.Command, api *client.Client, node int32) (string, error) {
+		in.Evacuate, in.Throttle = &node, throttle.rate
+		if reassign {
+			if err := evacuate(c, api, in); err != nil {
+				return "", err
+			}
+		} else if in.Throttle != nil || in.ReplicationFactor != 0 {
+			return "", usageError{errors.New("--throttle and --replication-factor need --reassign")}
+		}
+		return "removed node %d", api.RemoveNode(c.Context(), node)
+	})
+	cmd.Long = `Removes a node that is stopped and has no replicas.
+
+--reassign first drains the node, moves its replicas to the other nodes and waits for them.
+The moves continue if the command is interrupted. A node that is still running is then left
+empty: stop it, and run the command again.`
+	throttle.add(cmd)
+	cmd.Flags().BoolVar(&reassign, "reassign", false, "move the node's replicas to the other nodes first")
+	cmd.Flags().IntVarP(&in.ReplicationFactor, "replication-factor", "r", 0,
+		"if no other node can take a replica, drop it as long as this many remain")
+	return cmd
+}
+
+// evacuate drains a node and waits until it has no replicas. It plans again while it waits, because
+// a partition can lose its leader, and a new topic can get a replica on the node.
+func evacuate(c *cobra.Command, api *client.Client, in client.Rebalance) error {
+	ctx, node, check := c.Context(), *in.Evacuate, in
+	check.DryRun = true
+	plan, err := api.Rebalance(ctx, check)
+	if err = cmp.Or(err, blockedMove(plan.Moves, false)); err != nil {
+		return err
+	}
+	if _, err := api.Drain(ctx, node); err != nil {
+		return err
+	}
+	for left := 0; ; in.Throttle = nil {
+		plan, err := api.Rebalance(ctx, in)
+		if err = cmp.Or(err, blockedMove(plan.Moves, true)); err != nil {
+			return err
+		}
+		status, err := api.Cluster(ctx)
+		i := slices.IndexFunc(status.Nodes, func(n client.Node) bool { return n.ID == node })
+		switch {
+		case err != nil || i < 0:
+			return err
+		case status.Nodes[i].Replicas == 0 && status.Nodes[i].Status == "online":
+			return fmt.Errorf("node %d has no replicas now, but is still running: stop it, and run `strandline cluster remove %[1]d`", node)
+		case status.Nodes[i].Replicas == 0:
+			return nil
+		case status.Nodes[i].Replicas != left:
+			left = status.Nodes[i].Replicas
+			human.Fprintf(c.ErrOrStderr(), "node %d has %s left\n", node, human.Count(left, "replica"))
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// blockedMove returns an error for the moves that cannot begin and, if begun is set, cannot finish.
+func blockedMove(moves []client.Move, begun bool) error {
+	blocked := slices.DeleteFunc(slices.Clone(moves), func(m client.Move) bool { return m.Blocked == "" || !begun && len(m.To) > 0 })
+	if len(blocked) == 0 {
+		return nil
+	}
+	first := blocked[0]
+	return fmt.Errorf("%s cannot move; %s/%d: %s", human.Count(len(blocked), "partition"), first.Topic, first.Partition, first.Blocked)
+}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
+)
+
+func topicElectCommand() *cobra.Command {
+	var a adminFlags
+	var in client.Elect
+	cmd := &cobra.Command{
+		Use:   "elect TOPIC[/PARTITION]",
+		Short: "Restore the preferred leaders, or elect a replica for a partition without a leader",
+		Long: `Makes the first replica of each partition its leader, if that replica is in sync.
+
+--unclean instead gives each partition without a leader to a replica that is online. Records
+that neither that replica nor the bucket has are lost, and this cannot be undone. Partitions
+that have a leader are left alone.`,
+		Example: "  strandline topic elect orders\n  strandline topic elect orders/0 --unclean",
+		Args:    exactly("TOPIC or TOPIC/PARTITION"),
+		RunE: func(c *cobra.Command, args []string) error {
+			topic := args[0]
+			if strings.Contains(topic, "/") {
+				name, index, err := parsePartition(topic)
+				if err != nil {
+					return err
+				}
+				topic, in.Partitions = name, []int32{index}
+			}
+			out, err := a.client().Elect(c.Context(), topic, in)
+			w := c.OutOrStdout()
+			if err == nil && a.json {
+				w, err = io.Discard, printJSON(c, out)
+			}
+			if err != nil {
+				return err
+			}
+			return printElections(w, topic, out.Partitions)
+		},
+	}
+	a.add(cmd)
+	cmd.Flags().BoolVar(&in.Unclean, "unclean", false, "elect a replica that may lack acknowledged records")
+	return cmd
+}
+
+// printElections returns an error if any election failed.
+func printElections(w io.Writer, topic string, elections []client.Election) error {
+	failed := 0
+	for _, e := range elections {
+		switch {
+		case e.Error != "":
+			failed++
+			human.Fprintf(w, "%s/%d: %s\n", topic, e.Partition, e.Error)
+		case e.Elected:
+			human.Fprintf(w, "%s/%d: elected node %d\n", topic, e.Partition, e.Leader)
+		default:
+			human.Fprintf(w, "%s/%d: node %d is already the leader\n", topic, e.Partition, e.Leader)
+		}
+	}
+	if failed > 0 {
+		return fmt.Errorf("the election failed for %d of %s", failed, human.Count(len(elections), "partition"))
+	}
+	return nil
+}

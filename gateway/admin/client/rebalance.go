@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"net/http"
+)
+
+// Rebalance is a request to move replicas. The zero value balances all topics.
+type Rebalance struct {
+	DryRun bool     `json:"dry_run"`
+	Topics []string `json:"topics,omitempty"` // empty: all
+	// ReplicationFactor is the number of replicas to which partitions are raised; 0 selects the default.
+	// With Evacuate, it is the number to which they may fall if no other node can take a replica.
+	ReplicationFactor int `json:"replication_factor,omitempty"`
+	// Throttle limits the bytes per second that each node copies. 0 ends the limit, and nil keeps it.
+	Throttle *int64 `json:"throttle,omitempty"`
+	Evacuate *int32 `json:"evacuate,omitempty"` // moves all replicas off this node, instead of balancing
+	Cancel   bool   `json:"cancel,omitempty"`   // undoes the reassignments in progress, instead of balancing
+}
+
+// Rebalanced is the result of a Rebalance request.
+type Rebalanced struct {
+	Moves       []Move `json:"moves"`
+	Reassigning int    `json:"reassigning"` // partitions that are moving after the request
+	Throttle    int64  `json:"throttle"`    // in force after the request; 0: none
+}
+
+// Move is a change of a partition's replicas. The first replica is the preferred leader.
+type Move struct {
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	From      []int32 `json:"from"`
+	To        []int32 `json:"to"`      // empty if the move cannot begin
+	Blocked   string  `json:"blocked"` // why it cannot begin or finish, if so
+}
+
+// Rebalance plans moves of replicas, and begins them unless DryRun is set. If one cannot begin, none
+// does. The moves continue in the background.
+func (c *Client) Rebalance(ctx context.Context, in Rebalance) (out Rebalanced, err error) {
+	return out, c.do(ctx, http.MethodPost, "/v1/cluster/rebalance", in, &out)
+}
+
+// Elect is a request to elect the leaders of a topic. By default it restores the preferred leaders.
+type Elect struct {
+	Partitions []int32 `json:"partitions,omitempty"` // empty: all
+	// Unclean instead gives partitions without a leader to replicas that may lack records.
+	Unclean bool `json:"unclean"`
+}
+
+// Elections is the result of an Elect request.
+type Elections struct {
+	Partitions []Election `json:"partitions"`
+}
+
+// Election is the result for one partition.
+type Election struct {
+	Partition int32  `json:"partition"`
+	Leader    int32  `json:"leader"`  // -1: none
+	Elected   bool   `json:"elected"` // false if no election was needed or possible
+	Error     string `json:"error"`
+}
+
+// Elect holds elections, and waits until the new leaders serve their partitions.
+func (c *Client) Elect(ctx context.Context, topic string, in Elect) (out Elections, err error) {
+	return out, c.do(ctx, http.MethodPost, topicPath(topic)+"/elect", in, &out)
+}

@@ -1,0 +1,147 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+func (s *Server) rebalanceRoutes() []route {
+	rebalance, elect := optional{client.Rebalance{}}, optional{client.Elect{}}
+	return []route{
+		{"POST /v1/cluster/rebalance", scopeAdmin, s.rebalance, "Rebalance replicas", rebalance, returns(client.Rebalanced{})},
+		{"POST " + topicPath + "/elect", scopeAdmin, s.electLeaders, "Elect leaders", elect, returns(client.Elections{})},
+	}
+}
+
+// member returns the node's membership, after reading the optional body of a request that needs one.
+func (s *Server) member(r *http.Request, body any) (*cluster.Member, error) {
+	m := s.o.Broker.Cluster()
+	if m == nil {
+		const detail = "this operation needs a cluster, but the node runs standalone (the `control` setting is empty)"
+		return nil, problem{http.StatusConflict, "no cluster", detail}
+	}
+	return m, readJSON(r, body, true)
+}
+
+func nodeNumbers(ids []tiers.NodeID) []int32 {
+	out := make([]int32, len(ids))
+	for i, id := range ids {
+		out[i] = int32(id)
+	}
+	return out
+}
+
+func (s *Server) rebalance(w http.ResponseWriter, r *http.Request) error {
+	var in client.Rebalance
+	m, err := s.member(r, &in)
+	if err != nil {
+		return err
+	}
+	ctx, done := s.longRequestContext(r)
+	defer done()
+	moves, err := planMoves(ctx, m, in)
+	if err != nil {
+		return err
+	}
+	if !in.DryRun && !slices.ContainsFunc(moves, func(move cluster.Move) bool { return move.To == nil }) {
+		if in.Throttle != nil {
+			err = m.SetThrottle(ctx, *in.Throttle)
+		}
+		if err == nil {
+			err = m.Start(ctx, moves)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	state := m.State()
+	out := client.Rebalanced{Moves: []client.Move{}, Throttle: state.Throttle.Rate}
+	out.Reassigning = state.Summarize(s.o.Broker.Catalog().Topics()).Reassigning
+	for _, move := range moves {
+		out.Moves = append(out.Moves, client.Move{
+			Topic: move.Topic, Partition: move.Partition.Index, From: nodeNumbers(move.From), To: nodeNumbers(move.To),
+			Blocked: move.Blocked,
+		})
+	}
+	return writeJSON(w, http.StatusOK, out)
+}
+
+func planMoves(ctx context.Context, m *cluster.Member, in client.Rebalance) ([]cluster.Move, error) {
+	invalid := func(text string) error { return tiers.E(tiers.InvalidRequest, "rebalance", "", "%s", text) }
+	switch {
+	case in.Throttle != nil && *in.Throttle < 0:
+		return nil, invalid("the throttle must not be negative")
+	case in.Cancel && (in.Evacuate != nil || in.ReplicationFactor != 0 || len(in.Topics) > 0):
+		return nil, invalid("canceling applies to all reassignments, and takes no topics, node or replication factor")
+	case in.Evacuate != nil && len(in.Topics) > 0:
+		return nil, invalid("evacuating a node applies to all topics")
+	case in.Cancel:
+		return m.PlanCancel(ctx)
+	}
+	return m.Plan(ctx, cluster.Goal{Topics: in.Topics, Factor: in.ReplicationFactor, Evacuate: (*tiers.NodeID)(in.Evacuate)})
+}
+
+func (s *Server) electLeaders(w http.ResponseWriter, r *http.Request) error {
+	const op = "elect leader"
+	var in client.Elect
+	m, err := s.member(r, &in)
+	if err != nil {
+		return err
+	}
+	t, err := s.topic(r)
+	if err != nil {
+		return err
+	}
+	for _, index := range in.Partitions {
+		if index < 0 || int(index) >= len(t.Partitions) {
+			return tiers.E(tiers.UnknownTopicOrPartition, op, t.Name,
+				"partition %d does not exist; the topic's partition count is %d", index, len(t.Partitions))
+		}
+	}
+	out, rules := client.Elections{Partitions: []client.Election{}}, map[tiers.PartitionID]cluster.Rule{}
+	for _, p := range t.Partitions {
+		if len(in.Partitions) == 0 || slices.Contains(in.Partitions, p.Index) {
+			out.Partitions = append(out.Partitions, client.Election{Partition: p.Index})
+			if rule := electionRule(m.State(), p, in.Unclean); rule != nil {
+				rules[tiers.PartitionID{Topic: t.ID, Index: p.Index}] = rule
+			}
+		}
+	}
+	ctx, done := s.longRequestContext(r)
+	defer done()
+	errs := m.Apply(ctx, op, rules)
+	for i, e := range out.Partitions {
+		id, tp := tiers.PartitionID{Topic: t.ID, Index: e.Partition}, tiers.TopicPartition{Topic: t.Name, Partition: e.Partition}
+		if e.Elected = rules[id] != nil && errs[id] == nil; e.Elected {
+			errs[id] = s.o.Broker.AwaitLeader(ctx, tp)
+		}
+		e.Leader, e.Error = -1, message(errs[id])
+		if now, ok := s.o.Broker.Catalog().TopicByID(t.ID); ok && m.State().HasLeader(now.Partitions[id.Index]) {
+			e.Leader = int32(now.Partitions[id.Index].Leader)
+		}
+		out.Partitions[i] = e
+	}
+	return writeJSON(w, http.StatusOK, out)
+}
+
+// electionRule returns nil if p needs no election.
+func electionRule(state *cluster.State, p control.Partition, unclean bool) cluster.Rule {
+	switch led := state.HasLeader(p); {
+	case !led && unclean:
+		return cluster.ElectUnclean()
+	case !led:
+		return func(_ *cluster.State, p control.Partition) (control.Partition, error) {
+			return p, tiers.E(tiers.Conflict, "", "", "no replica with every acknowledged record is online: "+
+				"start one, or hold an unclean election, which can lose records")
+		}
+	case !unclean && len(p.Replicas) > 0 && p.Leader != p.Replicas[0]:
+		return cluster.Elect(p.Replicas[0])
+	}
+	return nil
+}
