@@ -93,7 +93,7 @@ func TestTVB3_EndFor(t *testing.T) {
 		{lin(1, 0, 3, 10), 12, NoEpoch, NoEpoch, NoOffset, false},
 		{nil, 12, 3, NoEpoch, NoOffset, false},
 		{lin(4, 50), 60, 2, 2, 50, true},
-		// The results that TV-T1, T4, T5, T7 and T8 build on.
+		// The results that the divergence checks of replicas build on.
 		{lin(1, 0, 3, 4, 6, 10), 12, 5, 3, 10, true},
 		{lin(1, 0, 2, 4, 4, 6, 5, 8), 9, 3, 2, 6, true},
 		{lin(1, 0, 4, 5), 9, 3, 1, 5, true},
@@ -122,7 +122,7 @@ func TestTVL4_B7_AppendKeepsTheStartOfAnEpoch(t *testing.T) {
 		t.Fatalf("epochFor(120) = %d, want 3", e)
 	}
 	if upstream := lin(0, 0, 2, 80, 3, 100).Assign(5, 150).Assign(3, 150); !slices.Equal(upstream, lin(0, 0, 2, 80, 3, 150)) {
-		t.Fatalf("the vector's other side: upstream gives %s", upstream)
+		t.Fatalf("the comparison with Kafka: it gives %s", upstream)
 	}
 }
 

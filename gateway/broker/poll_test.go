@@ -142,7 +142,7 @@ func (u *heldPoll) wantNothingMoved(want []string, commit bool, kinds ...tiers.K
 }
 
 // TestI1: a poll is held, the history ends, another one begins and gets records; then
-// the poll goes on. TV-H1, TV-H2, TV-H3, TV-H7.
+// the poll goes on.
 func TestI1_AHistoryEndsUnderAPoll(t *testing.T) {
 	for _, c := range []struct{ old, new, purges int }{{3, 5, 1}, {10, 2, 1}, {3, 5, 2}} {
 		for _, commit := range []bool{true, false} {

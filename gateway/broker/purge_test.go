@@ -127,7 +127,7 @@ func TestPurgeFailsOperationsInFlight(t *testing.T) {
 	wantKind(t, "a read of the new history with the old epoch", err, tiers.FencedLeaderEpoch)
 	end, err := n.owner("t", 0).EpochEnd(tiers.NoEpoch, epoch) // KIP-320
 	if err != nil || end.End != 0 {
-		t.Errorf("TV-H8: the old epoch ends at %+v, %v", end, err)
+		t.Errorf("the old epoch ends at %+v, %v", end, err)
 	}
 }
 

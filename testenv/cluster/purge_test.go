@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TV-H14: a replica that was offline during a purge has only the new history after it returns, and
+// A replica that was offline during a purge has only the new history after it returns, and
 // serves only that as leader.
 func TestTVH14ReplicaThatWasOffline(t *testing.T) {
 	c := Start(t, Options{})

@@ -38,7 +38,7 @@ type vector struct {
 	ends            string // what both have then
 }
 
-// TV-T1 to TV-T9, over the wire: the test checks the leader's response and the replica's truncation
+// Divergence, over the wire: the test checks the leader's response and the replica's truncation
 // in each round. Then a real replica must end with the leader's log, record by record.
 func TestTVT1toT9OverTheWire(t *testing.T) {
 	b := laid{tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 3, Start: 10}}, 12}

@@ -17,7 +17,7 @@ const defaultLimit = 30 * time.Second
 // Mutant is one broken rule, and the tests that must notice.
 type Mutant struct {
 	Name    string   // file name without the suffix
-	Rules   []string // labels from package documentation, vectors or subject areas
+	Rules   []string // labels from package documentation, or subject areas
 	Package string   // package of the tests, such as ./tiers/plan
 	Run     string   // pattern for go test -run
 	Breaks  string   // one sentence that describes the injected bug

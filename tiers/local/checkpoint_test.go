@@ -72,14 +72,14 @@ func blocked(tb testing.TB, f func() error) (wait func()) {
 	return func() { must(tb, <-done) }
 }
 
-// eachDisk runs a vector on in-memory disks and on real directories.
+// eachDisk runs a test on in-memory disks and on real directories.
 func eachDisk(t *testing.T, run func(t *testing.T, disk func() fsys.FS)) {
 	t.Helper()
 	t.Run("memory", func(t *testing.T) { run(t, func() fsys.FS { return mem.New() }) })
 	t.Run("files", func(t *testing.T) { run(t, func() fsys.FS { return below{fsys.OS{}, t.TempDir()} }) })
 }
 
-// TV-C1, TV-C2: a truncation waits for a checkpoint that has sampled, and its
+// A truncation waits for a checkpoint that has sampled, and its
 // lower value is the one that stays.
 func TestTVC1C2TruncationWaitsForSampler(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
@@ -112,7 +112,7 @@ func TestTVC1C2TruncationWaitsForSampler(t *testing.T) {
 	})
 }
 
-// TV-C4: the recovery point that a truncation lowered rises only with a sync of
+// The recovery point that a truncation lowered rises only with a sync of
 // what was appended since.
 func TestTVC4SyncAfterTruncation(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
@@ -139,7 +139,7 @@ func TestTVC4SyncAfterTruncation(t *testing.T) {
 	})
 }
 
-// TV-C5: two partitions of a disk.
+// Two partitions of a disk.
 func TestTVC5TwoPartitions(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
@@ -167,7 +167,7 @@ func TestTVC5TwoPartitions(t *testing.T) {
 	})
 }
 
-// TV-C6: a partition removed from the checkpoints stays removed, even if its log is still in use.
+// A partition removed from the checkpoints stays removed, even if its log is still in use.
 func TestTVC6Forget(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
@@ -196,7 +196,7 @@ func TestTVC6Forget(t *testing.T) {
 	})
 }
 
-// TV-C7: killed between the lower write and the cut, the log recovers from the
+// Killed between the lower write and the cut, the log recovers from the
 // low value.
 func TestTVC7KilledBeforeTheCut(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
@@ -226,7 +226,7 @@ func TestTVC7KilledBeforeTheCut(t *testing.T) {
 	})
 }
 
-// TV-C8: if the lower write fails nothing is cut, and the disk with all its logs
+// If the lower write fails nothing is cut, and the disk with all its logs
 // is offline.
 func TestTVC8LowerWriteFails(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {

@@ -50,7 +50,7 @@ func (n *node) isNew(where string) {
 	}
 }
 
-// TV-H14: if a partition was purged while it was not open, its directory is purged before any
+// If a partition was purged while it was not open, its directory is purged before any
 // record is served.
 func TestTVH14PurgesBeforeItServes(t *testing.T) {
 	n := full(t, mem.New())
@@ -261,7 +261,7 @@ func TestH10_PurgeOnADiskThatStaysFull(t *testing.T) {
 	n.close()
 }
 
-// TV-H10, I4: a crash at any file operation of a purge leaves either the old
+// A crash at any file operation of a purge leaves either the old
 // history whole, for which the next start does it again, or the new one. What was
 // appended to the new one is never purged.
 func TestTVH10CrashInAPurge(t *testing.T) {
@@ -298,7 +298,7 @@ func TestTVH10CrashInAPurge(t *testing.T) {
 	}
 }
 
-// TV-H9: as long as the purge cannot be finished the log does not open; nothing
+// As long as the purge cannot be finished the log does not open; nothing
 // can be appended that the next try would destroy.
 func TestTVH9UnfinishedPurgeStaysClosed(t *testing.T) {
 	faulty := fsys.NewFaulty(mem.New())
@@ -316,7 +316,7 @@ func TestTVH9UnfinishedPurgeStaysClosed(t *testing.T) {
 	n.close()
 }
 
-// TV-C8 for a purge: if the checkpoints cannot be lowered nothing is removed, and
+// If the checkpoints cannot be lowered nothing is removed, and
 // the disk is offline.
 func TestTVC8PurgeRemovesNothing(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {

@@ -26,7 +26,7 @@ func flipByte(tb testing.TB, fs fsys.FS, name string, at int) {
 	must(tb, fsys.WriteFileAtomic(fs, name, b, 0o644))
 }
 
-// TV-C3: recovery begins with the segment that holds the checkpoint. A damaged
+// Recovery begins with the segment that holds the checkpoint. A damaged
 // batch above it ends the log, one below it is found when it is read.
 func TestTVC3(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {

@@ -226,7 +226,7 @@ func TestEC4AndFailingPolicy(t *testing.T) {
 	})
 }
 
-// TV-K10 to TV-K15 and I10, with flat offsets: a late commit into a hole skips no survivor.
+// A late commit into a hole skips no survivor.
 func TestTVK10CompactedReaders(t *testing.T) {
 	onEveryTier(t, func(r *cleanRig) {
 		// Only a policy removes the newest record.

@@ -491,7 +491,7 @@ func mustRead(t *testing.T, o *Owner, r ReadRequest) ReadResult {
 }
 
 // TestTVR9HoleIsAlarmed: coverage is derived from the rows and the lineage, so a gap in the rows is
-// detected (R5). It is logged once if no local segment can fill it (R4, TV-R9).
+// detected (R5). It is logged once if no local segment can fill it (R4).
 func TestTVR9HoleIsAlarmed(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

@@ -30,7 +30,7 @@ func diverged(t *testing.T) *cluster {
 	return c
 }
 
-// TV-F1, I11: a replica reads the remote coverage. Before the result is applied, its log is
+// A replica reads the remote coverage. Before the result is applied, its log is
 // truncated and then grows beyond its old end. The result is discarded, because the offsets above
 // the truncation now hold other records that are not in the bucket.
 func TestTVF1I11StaleCoverageIsNotInstalled(t *testing.T) {
@@ -54,7 +54,7 @@ func TestTVF1I11StaleCoverageIsNotInstalled(t *testing.T) {
 	}
 }
 
-// TV-F3: what cuts nothing is no truncation, and what was read before it counts.
+// What cuts nothing is no truncation, and what was read before it counts.
 func TestTVF3NothingCutNothingLost(t *testing.T) {
 	c := diverged(t)
 	defer c.end()
@@ -72,7 +72,7 @@ func TestTVF3NothingCutNothingLost(t *testing.T) {
 	}
 }
 
-// TV-F2, I12: an upload is in flight when its leader is replaced and its tail is discarded. Its row
+// An upload is in flight when its leader is replaced and its tail is discarded. Its row
 // can no longer be finished. The next leader deletes the leftovers and uploads the current records.
 func TestTVF2I12CopyOfACutTail(t *testing.T) {
 	c := newCluster(t, 2)
@@ -109,7 +109,7 @@ func TestTVF2I12CopyOfACutTail(t *testing.T) {
 	}
 }
 
-// TV-F4, I13: the truncation count and the log change in one step of the owner, so a View always
+// The truncation count and the log change in one step of the owner, so a View always
 // shows them consistently.
 func TestTVF4I13CountGoesWithItsLog(t *testing.T) {
 	c := diverged(t)

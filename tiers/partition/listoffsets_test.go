@@ -85,7 +85,7 @@ func TestListOffset(t *testing.T) {
 	d.end()
 }
 
-// TV-R8: what the bucket has of a log that has not come beyond its start, as while it is
+// What the bucket has of a log that has not come beyond its start, as while it is
 // rebuilt, is no progress; beyond it is, as far as both reach.
 func TestTVR8_ProgressNeedsALogBeyondItsStart(t *testing.T) {
 	w := newWorld(t)

@@ -210,7 +210,7 @@ func TestTrimWhileCopying(t *testing.T) {
 	}
 }
 
-// TestTrimPastAHole: a trim resolves TV-R9. The offsets that no tier has are skipped, and uploads
+// TestTrimPastAHole: a trim resolves a hole. The offsets that no tier has are skipped, and uploads
 // continue after them.
 func TestTrimPastAHole(t *testing.T) {
 	w := newWorld(t)

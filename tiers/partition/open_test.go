@@ -336,7 +336,7 @@ func TestLostTailAboveAHole(t *testing.T) {
 }
 
 // TestDiscardedTail: the remote log extends beyond the local log in an older leader epoch, so its
-// tail was discarded. The local log stays, and R14 hides the tail (TV-R1).
+// tail was discarded. The local log stays, and R14 hides the tail.
 func TestTVR1DiscardedTail(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

@@ -104,7 +104,7 @@ func (w *world) renew(old *driven) *driven {
 }
 
 // A poll reads, the partition is purged and filled again, the read comes home. The
-// vectors differ in how many records there are then, in whether progress is to be
+// cases differ in how many records there are then, in whether progress is to be
 // stored, and in how often the partition is purged.
 func TestTVH1_MoreNewRecords(t *testing.T)  { purgedUnderAPoll(t, 3, 5, 1, true) }
 func TestTVH2_FewerNewRecords(t *testing.T) { purgedUnderAPoll(t, 10, 2, 1, true) }
@@ -112,7 +112,7 @@ func TestTVH3_NothingIsStored(t *testing.T) { purgedUnderAPoll(t, 3, 5, 1, false
 func TestTVH7_TwoPurges(t *testing.T)       { purgedUnderAPoll(t, 3, 5, 2, true) }
 
 // purgedUnderAPoll has the read end before the purge, and begin only after it, when
-// its files are others (TV-H11).
+// its files are others.
 func purgedUnderAPoll(t *testing.T, records, renewed, purges int, commit bool) {
 	t.Helper()
 	for _, readFirst := range []bool{true, false} {

@@ -418,7 +418,7 @@ func TestNewLeaderDoesNotKnowTheEndYet(t *testing.T) {
 	}
 }
 
-// TV-T1: the incident of KAFKA-10487. C has records that were never committed. The new leader's
+// The incident of KAFKA-10487. C has records that were never committed. The new leader's
 // response names the epoch and its end, and one truncation is enough.
 func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
 	c := newCluster(t, 3)
@@ -467,7 +467,7 @@ func TestI5LateResponseIsDiscarded(t *testing.T) {
 	wantKind(t, err, tiers.FencedLeaderEpoch)
 }
 
-// TV-T6, TV-T9: positions outside of the leader's log, and a follower without
+// Positions outside of the leader's log, and a follower without
 // records: it gets them and has proven nothing.
 func TestTVT6T9OutsideOfTheLog(t *testing.T) {
 	c := newCluster(t, 2)

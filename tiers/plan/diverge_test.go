@@ -86,7 +86,7 @@ func TestCutVectors(t *testing.T) {
 	}
 }
 
-// TV-T2: a follower that claims an epoch which is not that of its own last record
+// A follower that claims an epoch which is not that of its own last record
 // keeps records that the leader does not have.
 func TestTVT2WrongEpochIsNotSeen(t *testing.T) {
 	b := made(12, 1, 0, 3, 10)
@@ -97,7 +97,7 @@ func TestTVT2WrongEpochIsNotSeen(t *testing.T) {
 	}
 }
 
-// TV-T3b: a response with only a truncation offset, equal to the follower's own end, is an error
+// A response with only a truncation offset, equal to the follower's own end, is an error
 // instead of an endless loop (T4).
 func TestTVT3bNoProgressIsAnError(t *testing.T) {
 	l := lin(1, 0, 2, 8)

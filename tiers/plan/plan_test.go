@@ -156,7 +156,7 @@ func TestR1_Copy(t *testing.T) {
 	}
 }
 
-// TV-R9 continues with the progress that remoteindex derives. [40,60) is uploaded next, and if no
+// The upload of a hole continues with the progress that remoteindex derives. [40,60) is uploaded next, and if no
 // local segment holds it, the reported gap does not stop later uploads.
 func TestTVR9_TheHoleIsCopiedNext(t *testing.T) {
 	x := readable(t, remote(1, 0, 39, lin(0, 0)), remote(2, 60, 99, lin(0, 60)))

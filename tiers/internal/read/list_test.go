@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/view"
 )
 
-// TV-R6, as far as a classic topic goes: the log start in the place of X, the high
+// The special timestamps of a classic topic: the log start in the place of X, the high
 // watermark in that of the end of the WAL.
 func TestTVR6_SpecialOffsets(t *testing.T) {
 	known := &view.View{
