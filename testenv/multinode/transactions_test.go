@@ -3,15 +3,11 @@ package multinode
 import (
 	"errors"
 	"fmt"
-	"os"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
 // The partitions are idle after the commit, so no later write carries the news to the other nodes.
@@ -51,37 +47,4 @@ func TestEveryNodeServesTheLastStableOffsetOfAnIdlePartition(t *testing.T) {
 			return nil
 		})
 	}
-}
-
-// Node 1 has its marker and the decision, and node 2 has neither. After the rebuild, node 2 starts first.
-func TestX8CommitOutlivesTheDatabaseOfACluster(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	r.start(1, 2)
-	r.create("events", [][]int32{{1}, {2}})
-	c := r.client(kgo.TransactionalID("a"), kgo.TransactionTimeout(10*time.Minute), kgo.DefaultProduceTopic("events"))
-	r.must(errors.Join(c.BeginTransaction(), c.ProduceSync(r.ctx(), &kgo.Record{Partition: 0}, &kgo.Record{Partition: 1}).FirstErr()))
-	committed := func(node int32) {
-		r.eventually(func() error {
-			page, err := r.admin(node).Poll(r.ctx(), "events", node-1, client.Poll{Strategy: "first"})
-			if err == nil && len(page.Records) != 1 {
-				err = fmt.Errorf("node %d has %+v", node, page)
-			}
-			return err
-		})
-	}
-	r.stop(2)
-	go c.EndTransaction(t.Context(), kgo.TryCommit)
-	committed(1)
-	r.nodes[1].Kill()
-	c.Close()
-
-	r.useSchema("second")
-	r.cli("rebuild", "--in-place", "--control", r.pg.URL(r.schema))
-	r.start(2)
-	if os.Getenv("STRANDLINE_SOAK") != "" {
-		time.Sleep(15 * time.Second) // long enough to abort an orphan, if it did not wait for node 1
-	}
-	r.start(1)
-	committed(2)
 }

@@ -200,13 +200,17 @@ func (p *partition) intactEra() (era int) {
 	return era
 }
 
+func (pr *txnProducer) add(p *partition) error {
+	_, err := coordinate(pr, &kmsg.AddPartitionsToTxnRequest{
+		Version: 3, TransactionalID: pr.name, ProducerID: pr.id, ProducerEpoch: pr.epoch,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: p.topic.name, Partitions: []int32{p.index}}},
+	}, func(r *kmsg.AddPartitionsToTxnResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+	return err
+}
+
 func (pr *txnProducer) write(p *partition, t *transaction) error {
 	if !pr.modern {
-		_, err := coordinate(pr, &kmsg.AddPartitionsToTxnRequest{
-			Version: 3, TransactionalID: pr.name, ProducerID: pr.id, ProducerEpoch: pr.epoch,
-			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: p.topic.name, Partitions: []int32{p.index}}},
-		}, func(r *kmsg.AddPartitionsToTxnResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
-		if err != nil {
+		if err := pr.add(p); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,109 @@
+package simulation
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/control"
+)
+
+// patientProducer takes over the partitions of a scenario. It uses the original protocol, and its
+// transactions outlast the faults.
+func (w *world) patientProducer() *txnProducer {
+	l := &txnLedger{w: w, partitions: w.partitions}
+	w.partitions = nil
+	pr := &txnProducer{client: w.newClient(), l: l, name: "patient", sequence: map[*partition]int32{}}
+	w.eventually("InitProducerId", func() error {
+		resp, err := coordinate(pr, &kmsg.InitProducerIDRequest{
+			Version: 4, TransactionalID: &pr.name, TransactionTimeoutMillis: 900_000, ProducerID: -1, ProducerEpoch: -1,
+		}, func(r *kmsg.InitProducerIDResponse) int16 { return r.ErrorCode })
+		if err == nil {
+			pr.id, pr.epoch = resp.ProducerID, resp.ProducerEpoch
+		}
+		return err
+	})
+	return pr
+}
+
+// begin writes the next transaction to the given partitions.
+func (pr *txnProducer) begin(mayCommit bool, partitions ...*partition) {
+	t := &transaction{number: len(pr.l.all), mayCommit: mayCommit}
+	pr.l.all = append(pr.l.all, t)
+	for _, p := range partitions {
+		pr.w.eventually("a transactional write", func() error { return pr.write(p, t) })
+	}
+}
+
+func (pr *txnProducer) end(commit bool) error {
+	req := &kmsg.EndTxnRequest{Version: 3, TransactionalID: pr.name, ProducerID: pr.id, ProducerEpoch: pr.epoch, Commit: commit}
+	_, err := coordinate(pr, req, func(r *kmsg.EndTxnResponse) int16 { return r.ErrorCode })
+	return err
+}
+
+// wantOnly requires that each partition has exactly one committed record, of the given transaction.
+func (l *txnLedger) wantOnly(number int) {
+	for _, p := range l.partitions {
+		if copies := l.readAll(p); len(copies) != 1 || copies[number] != 1 {
+			p.fail("the committed records are %v, by transaction; want one of transaction %d", copies, number)
+		}
+	}
+}
+
+// The new leader has the records of an aborted transaction but not its marker, and the producer's next
+// transaction added the partition before the election.
+func TestX7UncleanElectionLosesAnAbortMarker(t *testing.T) {
+	kind := &topic{name: "t", settings: settings{
+		"min.insync.replicas": "1", "unclean.leader.election.enable": "true", "remote.storage.enable": "false",
+		"local.retention.ms": "-2",
+	}}
+	scenario(t, []*topic{kind}, func(w *world) {
+		pr := w.patientProducer()
+		p := pr.l.partitions[0]
+		pr.begin(false, p)
+		leader := w.leaderOf(p)
+		behind, third := w.machines[leader.id%nodes], w.machines[(leader.id+1)%nodes]
+		reconnect := cut(nextNode)(w, leader) // behind leaves the ISR, but the leader epoch stays
+		w.eventually("the abort", func() error { return pr.end(false) })
+		w.eventually("AddPartitionsToTxn", func() error { return pr.add(p) })
+		startOthers := all(restart(w, third), restart(w, leader))
+		reconnect()
+		w.awaitRow("an unclean election", p, func(row control.Partition) bool { return int32(row.Leader) == behind.id })
+		startOthers()
+		pr.begin(true, p)
+		w.eventually("the commit", func() error { return pr.end(true) })
+		pr.l.wantOnly(1)
+	})
+}
+
+// The database is lost when one partition has its commit marker. The leader of the other one starts
+// long before the node that has the decision.
+func TestX8CommitOutlivesTheDatabase(t *testing.T) {
+	scenario(t, []*topic{{name: "t", partitions: 2, replicas: 1}}, func(w *world) {
+		pr := w.patientProducer()
+		reached, missed := pr.l.partitions[0], pr.l.partitions[1]
+		pr.begin(true, reached, missed)
+		late := w.leaderOf(missed)
+		startLate := restart(w, late)
+		w.eventually("the first marker", func() error {
+			if pr.end(true) == nil {
+				w.fail("the commit succeeded without one of its partitions")
+			}
+			f, err := pr.l.fetch(pr.client, reached, 0)
+			if len(f.numbers) == 0 {
+				return errors.Join(err, errors.New("nothing is committed"))
+			}
+			return nil
+		})
+		others := slices.DeleteFunc(slices.Clone(w.machines[:]), func(m *machine) bool { return m == late })
+		startOthers := all(restart(w, others[0]), restart(w, others[1]))
+		w.rebuild(true)
+		startLate()
+		w.sleep(time.Minute)
+		startOthers()
+		pr.l.wantOnly(0)
+	})
+}
