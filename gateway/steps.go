@@ -41,7 +41,7 @@ func (n *Node) openDisk(context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.disk = disk
+	n.disk, n.d.FS = disk, lockedDirFS{n.d.FS, n.c.DataDir}
 	disk.KeepFree(n.c.DiskMinFree)
 	n.onStop("unlock the data directory", func(context.Context) error { return disk.Close() })
 	return nil
