@@ -10,7 +10,7 @@ import (
 )
 
 // BenchmarkFailover measures the time from a fault until every partition that the node led has
-// acknowledged a new record, with a 3 s lease.
+// acknowledged a new record, with a 3 s lease. Each iteration takes the next node.
 func BenchmarkFailover(b *testing.B) {
 	for _, partitions := range []int{3, 3000} {
 		b.Run(fmt.Sprint("partitions=", partitions), func(b *testing.B) {
@@ -35,7 +35,7 @@ func BenchmarkFailover(b *testing.B) {
 				return float64(time.Since(began).Milliseconds())
 			}
 			var kills, drains []float64
-			for id := int32(1); id <= 3; id++ {
+			for id := int32(1); b.Loop(); id = id%3 + 1 {
 				kills = append(kills, timed(id, r.nodes[id].Kill))
 				r.start(id)
 				drains = append(drains, timed(id, func() { result(r.admin(id).Drain(r.ctx(), id))(r) }))
