@@ -18,6 +18,7 @@ type tierMap struct {
 	Phase         string               `json:"phase"`
 	LogStart      int64                `json:"log_start"`
 	RemoteEnd     int64                `json:"remote_end"`
+	LastStable    int64                `json:"last_stable"`
 	HighWatermark int64                `json:"high_watermark"`
 	LogEnd        int64                `json:"log_end"`
 	Seal          int64                `json:"seal"`      // -1 unless sealed
@@ -63,7 +64,8 @@ func (s *Server) getTierMap(w http.ResponseWriter, r *http.Request) error {
 	p, v := t.Partitions[index], o.View()
 	out := tierMap{
 		Leader: int32(p.Leader), Phase: p.Seal.Phase.String(), Seal: -1, WALStart: -1, WALBytes: v.WAL.Bytes, WALError: message(v.WAL.Err),
-		LogStart: int64(v.LogStart), RemoteEnd: int64(v.RemoteEnd), HighWatermark: int64(v.HighWatermark), LogEnd: int64(v.LogEnd),
+		LastStable: int64(v.LastStable),
+		LogStart:   int64(v.LogStart), RemoteEnd: int64(v.RemoteEnd), HighWatermark: int64(v.HighWatermark), LogEnd: int64(v.LogEnd),
 		LocalBytes: x.Sums.Local, RemoteBytes: x.Sums.Remote, DiskOnlyBytes: o.DiskOnly().Bytes,
 		Epochs: []client.EpochStart{}, Lost: offsetRanges(p.Seal.Lost), Retention: append([]string{}, x.Next...),
 	}

@@ -149,6 +149,26 @@ test("the journal does not report a pass on probation as a removal", async (t) =
   await see(region(page, "Journal"), "not applied: decided 7 records differently");
 });
 
+test("a transaction that holds readers back shows on the map, and can be aborted", async (t) => {
+  const page = await open(t, "topics", "admin");
+  const map = await server.call("topics/orders/partitions/0/map");
+  const ongoing = {
+    transactional_id: "a/b",
+    state: "Ongoing",
+    started_at: "2026-01-31T14:00:00Z",
+    partitions: ["orders-0"],
+  };
+  await page.route("**/map", (route) => route.fulfill({ json: { ...map, last_stable: 145 } }));
+  await page.route("**/transactions", (route) => route.fulfill({ json: { transactions: [ongoing] } }));
+  await link(page, "orders").click();
+  await see(page, "a transaction holds readers at 145");
+  await link(page, "Groups").click();
+  await button(region(page, "Transactions"), "Abort").click();
+  await see(page.getByRole("dialog"), "orders-0");
+  await button(page.getByRole("dialog"), "Abort").click();
+  await see(page.getByRole("alert"), "a/b"); // the node has no such transaction
+});
+
 test("switch progress", async (t) => {
   const page = await open(t, "topic?topic=orders&tab=switch");
   assert.deepEqual((await cells(page, "orders/0")).slice(1, 6), ["phase-2", "0", "100", "150", "100%"]);

@@ -151,6 +151,8 @@ function partitionCard({ index, chart, error }) {
       h("h2", {}, title),
       map && [
         badge(map.phase, map.seal >= 0 ? "info" : "plain"),
+        map.last_stable < map.high_watermark &&
+          badge(`a transaction holds readers at ${format.number(map.last_stable)}`, "warn"),
         map.disk_only_bytes > 0 && badge(`${format.bytes(map.disk_only_bytes)} unprotected`, "warn"),
         h(
           "small",

@@ -88,6 +88,7 @@ export interface TierMap {
   phase: string;
   log_start: number;
   remote_end: number;
+  last_stable: number;
   high_watermark: number;
   log_end: number;
   seal: number;
