@@ -44,7 +44,7 @@ func returns(body any) responses { return responses{http.StatusOK: body} }
 func noContent() responses       { return responses{http.StatusNoContent: nil} }
 
 func (s *Server) routes() []route {
-	return slices.Concat(s.probeRoutes(), s.nodeRoutes(), s.clusterRoutes(), s.topicRoutes(), s.eraseRoutes(), s.recordRoutes(), s.groupRoutes(), s.transactionRoutes(), s.userRoutes(), s.aclRoutes(), s.policyRoutes(), s.consoleRoutes())
+	return slices.Concat(s.probeRoutes(), s.nodeRoutes(), s.clusterRoutes(), s.topicRoutes(), s.eraseRoutes(), s.importRoutes(), s.recordRoutes(), s.groupRoutes(), s.transactionRoutes(), s.userRoutes(), s.aclRoutes(), s.policyRoutes(), s.consoleRoutes())
 }
 
 // probeRoutes are also served on the probes listener.
@@ -184,6 +184,9 @@ func (rt route) bodyLimit() int64 {
 	}
 	if body == wasmModule {
 		return policies.MaxModule
+	}
+	if body == recordBatches {
+		return client.MaxImportBytes
 	}
 	if body == keyFile {
 		return maxKeyFile

@@ -18,7 +18,7 @@ func TestEveryRouteDeclaresAScope(t *testing.T) {
 			least = scopePublic
 		case method == http.MethodGet:
 			least = scopeRead
-		case last == "/produce" || last == "/poll" || last == "/search" || last == "/progress":
+		case last == "/produce" || last == "/batches" || last == "/poll" || last == "/search" || last == "/progress":
 			least = scopeData
 		}
 		if rt.scope < least {

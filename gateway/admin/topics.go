@@ -30,15 +30,13 @@ func topicOf(t control.Topic) client.Topic {
 		out.ID = t.ID.String()
 	}
 	maps.Copy(out.Configs, broker.SetOf(t))
+	if state := broker.ImportOf(t); state.Running {
+		out.Import = &client.ImportState{Source: state.Source, Synced: state.Synced.UTC()}
+	}
 	return out
 }
 
-func (s *Server) createTopic(w http.ResponseWriter, r *http.Request) error {
-	var in client.NewTopic
-	if err := readJSON(r, &in, false); err != nil {
-		return err
-	}
-	stateOf(r).object = "/v1/topics/" + url.PathEscape(in.Name)
+func createRequest(in client.NewTopic) broker.CreateTopic {
 	want := broker.CreateTopic{Name: in.Name, Partitions: -1, Replication: -1, Configs: map[string]*string{}, CheckOnly: in.CheckOnly}
 	if in.Partitions != nil {
 		want.Partitions = *in.Partitions
@@ -49,7 +47,16 @@ func (s *Server) createTopic(w http.ResponseWriter, r *http.Request) error {
 	for k, v := range in.Configs {
 		want.Configs[k] = &v
 	}
-	t, err := s.o.Broker.CreateTopic(r.Context(), want)
+	return want
+}
+
+func (s *Server) createTopic(w http.ResponseWriter, r *http.Request) error {
+	var in client.NewTopic
+	if err := readJSON(r, &in, false); err != nil {
+		return err
+	}
+	stateOf(r).object = "/v1/topics/" + url.PathEscape(in.Name)
+	t, err := s.o.Broker.CreateTopic(r.Context(), createRequest(in))
 	if err != nil {
 		return err
 	}

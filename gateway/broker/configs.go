@@ -219,7 +219,7 @@ func (s *topicSettings) alter(op string, t control.Topic, ops []ConfigOp, replac
 	if s.inheritsDiskless(t, ops) {
 		next[inheritedDiskless] = "true"
 	}
-	return next, cmp.Or(s.checkRewritable(op, t, next), s.checkRemoteStays(t, next))
+	return next, cmp.Or(keepImport(op, t, next), s.checkRewritable(op, t, next), s.checkRemoteStays(t, next))
 }
 
 func (s *topicSettings) alterOne(place string, t *TopicSetting, o ConfigOp, next map[string]string) error {

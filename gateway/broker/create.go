@@ -31,12 +31,17 @@ func (b *Broker) CreateTopic(ctx context.Context, r CreateTopic) (control.Topic,
 // CreateTopics is CreateTopic for several topics, which share the writes to the bucket. It returns a
 // topic and an error for each request.
 func (b *Broker) CreateTopics(ctx context.Context, requests []CreateTopic) ([]control.Topic, []error) {
+	return b.createTopics(ctx, requests, nil)
+}
+
+// createTopics is CreateTopics with the state of an import, which is nil for ordinary topics.
+func (b *Broker) createTopics(ctx context.Context, requests []CreateTopic, imported map[string]string) ([]control.Topic, []error) {
 	const op = "create topic"
 	topics, errs, wanted := make([]control.Topic, len(requests)), make([]error, len(requests)), make([]control.NewTopic, len(requests))
 	var valid []int
 	placed := slices.Clip(b.Catalog().Topics())
 	for i, r := range requests {
-		switch wanted[i], errs[i] = b.prepare(ctx, r, placed); {
+		switch wanted[i], errs[i] = b.prepare(ctx, r, placed, imported); {
 		case errs[i] != nil:
 		case r.CheckOnly:
 			topics[i], errs[i] = preview(wanted[i]), checkFree(b.Catalog(), r.Name)
@@ -70,11 +75,11 @@ func (b *Broker) CreateTopics(ctx context.Context, requests []CreateTopic) ([]co
 
 // prepare validates a request and its policies, and places its partitions, given the existing
 // topics.
-func (b *Broker) prepare(ctx context.Context, r CreateTopic, placed []control.Topic) (want control.NewTopic, err error) {
+func (b *Broker) prepare(ctx context.Context, r CreateTopic, placed []control.Topic, imported map[string]string) (want control.NewTopic, err error) {
 	if r.Configs, err = b.configs.resolveConfigs(ctx, r.Configs); err != nil {
 		return want, err
 	}
-	if want, err = b.checkCreate(r, placed); err != nil {
+	if want, err = b.checkCreate(r, placed, imported); err != nil {
 		return want, err
 	}
 	if _, err = b.configs.try(ctx, nil, want.Configs); err != nil {
@@ -120,7 +125,7 @@ func checkFree(c *Catalog, name string) error {
 }
 
 // checkCreate validates a request and converts it for the control plane.
-func (b *Broker) checkCreate(r CreateTopic, placed []control.Topic) (control.NewTopic, error) {
+func (b *Broker) checkCreate(r CreateTopic, placed []control.Topic, imported map[string]string) (control.NewTopic, error) {
 	if err := CheckTopicName(r.Name); err != nil {
 		return control.NewTopic{}, err
 	}
@@ -139,6 +144,9 @@ func (b *Broker) checkCreate(r CreateTopic, placed []control.Topic) (control.New
 	}
 	configs, err = b.settings.check("create topic", r.Name, configs)
 	if err != nil {
+		return control.NewTopic{}, err
+	}
+	if err := keepImport("create topic", control.Topic{Name: r.Name, Configs: imported}, configs); err != nil {
 		return control.NewTopic{}, err
 	}
 	b.settings.applyDisklessDefault(configs, b.o.Format.Level())

@@ -40,7 +40,7 @@ func (b *Broker) Explain(ctx context.Context, topic string, index int32) (Explai
 	if err != nil {
 		return Explained{}, err
 	}
-	c := b.settings.config(t.Configs)
+	c := b.settings.effective(t.Configs)
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
 	f, err := b.leaders.forecast.Call(ctx, b.LeaderOf(tp), forecastRequest{tp, t.Configs})
 	if err != nil {

@@ -26,6 +26,7 @@ type leaderMethods struct {
 	purge           mesh.Method[purgeRequest, struct{}]
 	confirmHold     mesh.Method[tiers.TopicPartition, struct{}]
 	checkSwitch     mesh.Method[tiers.TopicPartition, struct{}]
+	flushImport     mesh.Method[tiers.TopicPartition, tiers.Offset]
 	logEnd          mesh.Method[logEndRequest, cluster.LogEnd] // runs on every replica
 
 	reopenReplica mesh.Method[replicaRequest, struct{}]     // runs on followers
@@ -53,6 +54,7 @@ func (b *Broker) registerMethods() {
 		purge:           mesh.Register(m, "broker.purge", b.purgeLocal),
 		confirmHold:     mesh.Register(m, "broker.confirm-hold", b.confirmLocalHold),
 		checkSwitch:     mesh.Register(m, "broker.check-switch", b.checkLocalSwitch),
+		flushImport:     mesh.Register(m, "broker.flush-import", b.flushImport),
 		logEnd:          mesh.Register(m, "broker.log-end", b.localLogEnd),
 		reopenReplica:   mesh.Register(m, "broker.reopen-replica", b.reopenLocalReplica),
 		verifyReplica:   mesh.Register(m, "broker.verify-replica", b.verifyLocalReplica),

@@ -28,6 +28,9 @@ func (s *topicSettings) levelOf(set map[string]string) format.Level {
 	if diskless(set) && s.config(set).Keyed { // 0.2.0 would rewrite records that are still in the WAL
 		level = format.RecordPolicies
 	}
+	if set[importSource] != "" {
+		level = max(level, format.Imports)
+	}
 	for name, value := range set {
 		t := s.byName[name]
 		if t != nil {

@@ -75,7 +75,7 @@ func (b *Broker) Purge(ctx context.Context, topic string, hs ...History) error {
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 	}
 	if b.o.Mesh == nil {
-		_, err := b.purgeLocal(ctx, purgeRequest{t.ID, topic, hs})
+		_, err := b.purgeLocal(ctx, purgeRequest{ID: t.ID, Topic: topic, Histories: hs})
 		return err
 	}
 	if err := b.checkPurge(b.Catalog(), t.ID, topic, hs, func(leader tiers.NodeID) bool { return !b.offline(leader) }); err != nil {
@@ -88,7 +88,7 @@ func (b *Broker) Purge(ctx context.Context, topic string, hs ...History) error {
 	}
 	var purged []int32
 	for leader, share := range byLeader {
-		if _, err := b.leaders.purge.Call(ctx, leader, purgeRequest{t.ID, topic, share}); err != nil && len(purged) > 0 {
+		if _, err := b.leaders.purge.Call(ctx, leader, purgeRequest{ID: t.ID, Topic: topic, Histories: share}); err != nil && len(purged) > 0 {
 			return fmt.Errorf("partitions %v were purged, but purging those led by node %d failed: %w", purged, leader, err)
 		} else if err != nil {
 			return err
@@ -104,6 +104,7 @@ type purgeRequest struct {
 	ID        tiers.TopicID
 	Topic     string
 	Histories []History
+	Importing bool // fail unless the topic is being imported
 }
 
 // purgeLocal purges partitions that this node leads. Only the leader can fence them first.
@@ -114,7 +115,12 @@ func (b *Broker) purgeLocal(ctx context.Context, r purgeRequest) (struct{}, erro
 	}
 	here := func(leader tiers.NodeID) bool { return leader == b.o.Node.ID }
 	err := b.updates.change(ctx, "purge", r.Topic,
-		func(c *Catalog) error { return b.checkPurge(c, r.ID, r.Topic, r.Histories, here) },
+		func(c *Catalog) error {
+			if t, ok := c.TopicByID(r.ID); ok && r.Importing && !importing(t.Configs) {
+				return tiers.E(tiers.PolicyViolation, "purge", r.Topic, "the topic is not being imported")
+			}
+			return b.checkPurge(c, r.ID, r.Topic, r.Histories, here)
+		},
 		func(ctx context.Context) error { return b.updates.endHistories(ctx, r.ID, to) })
 	if err == nil {
 		b.o.Log.Info("purged", "topic", r.Topic, "partitions", slices.Sorted(maps.Keys(to)))

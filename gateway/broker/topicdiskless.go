@@ -51,7 +51,7 @@ func (s *topicSettings) checkDiskless(set map[string]string) error {
 // qualifies. Creating such a topic must not raise the format level.
 func (s *topicSettings) applyDisklessDefault(set map[string]string, level format.Level) {
 	_, explicit := set[control.DisklessEnable]
-	if !explicit && diskless(s.static) && s.checkDiskless(set) == nil && !s.config(set).Keyed {
+	if !explicit && !importing(set) && diskless(s.static) && s.checkDiskless(set) == nil && !s.config(set).Keyed {
 		set[control.DisklessEnable] = "true"
 		if level >= format.KafkaValues {
 			set[inheritedDiskless] = "true"

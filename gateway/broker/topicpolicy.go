@@ -134,6 +134,8 @@ func SetOf(t control.Topic) map[string]string {
 	delete(set, previousCompaction)
 	delete(set, control.Rewritten)
 	delete(set, inheritedDiskless)
+	delete(set, importSource)
+	delete(set, importSynced)
 	return set
 }
 

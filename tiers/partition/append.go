@@ -340,6 +340,10 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		c.err = g.err
 		return
 	}
+	if s.config.Importing {
+		s.rejectWhileImporting(c)
+		return
+	}
 	if in := s.isr.inSync(); c.all && in < s.id.minInSync(s.config) {
 		c.err = tiers.E(tiers.NotEnoughReplicas, "append", s.place, "the number of in-sync replicas is %d, but min.insync.replicas is %d", in, s.config.MinInSync)
 		return

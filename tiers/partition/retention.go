@@ -40,7 +40,7 @@ func (*retentionEnforcer) jobBudget() int { return 1 }
 
 func (re *retentionEnforcer) prepare(s *state, d Deps) {
 	re.every, re.clock.trusted = cmp.Or(max(d.RetainEvery, 0), retainEvery), s.opened
-	re.at = s.opened.Add(s.jitter(re.every)) // spreads the passes of a node's partitions
+	re.at = s.opened.Add(s.jitter(re.passInterval(s))) // spreads the passes of a node's partitions
 }
 
 // interval returns the longest time between two passes.
@@ -179,13 +179,21 @@ func (r Retention) limits() (total, onDisk plan.Limits) {
 	return r.Total, r.Local
 }
 
+// passInterval returns the time between two retention passes.
+func (re *retentionEnforcer) passInterval(s *state) time.Duration {
+	if s.config.Importing && !s.id.Leads() {
+		return min(re.every, importEvictEvery)
+	}
+	return re.every
+}
+
 // startPass starts a retention pass.
 func (re *retentionEnforcer) startPass(s *state) {
 	if s.closing || s.offline() != nil {
 		return
 	}
 	now := s.now()
-	re.at = now.Add(s.jitter(re.every))
+	re.at = now.Add(s.jitter(re.passInterval(s)))
 	if !s.manages() { // only the leader moves the log start; uploaded segments are still evicted
 		if s.bucket {
 			s.catalog.Invalidate()

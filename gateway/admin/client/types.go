@@ -51,6 +51,8 @@ type Topic struct {
 	CreatedAt  time.Time         `json:"created_at"`
 	Configs    map[string]string `json:"configs"`        // overrides only
 	Size       *TopicSize        `json:"size,omitempty"` // only from TopicsWithSizes
+
+	Import *ImportState `json:"import,omitempty"` // set while the topic is being imported
 }
 
 // TopicDetail is a topic with its partitions.

@@ -136,6 +136,8 @@ func (s *Service) check(t control.Topic) error {
 	switch remote := s.setting(t, "remote.storage.enable") == "true"; {
 	case s.setting(t, "strandline.legal.hold") == "true":
 		return tiers.E(tiers.PolicyViolation, op, t.Name, "the topic is on legal hold (strandline.legal.hold)")
+	case broker.ImportOf(t).Running:
+		return tiers.E(tiers.PolicyViolation, op, t.Name, "the topic is being imported: erase the keys once it is open")
 	case replicated && !remote:
 		return tiers.E(tiers.InvalidConfig, op, t.Name,
 			"the topic has several replicas and no remote storage: set remote.storage.enable=true")

@@ -39,6 +39,8 @@ const (
 	NodeHealth Level = 2
 	// Rebalancing allows a throttle in the cluster record, and requests to verify or reopen a follower.
 	Rebalancing Level = 2
+	// Imports allows topics that are being imported, or were.
+	Imports Level = 2
 
 	// Newest is the highest level that this release supports.
 	Newest = SnapshotParts

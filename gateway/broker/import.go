@@ -1,0 +1,255 @@
+package broker
+
+// The node's side of `strandline import`, which reads the source and sends the batches. The progress
+// of an import is the log end of each partition, so the only other state is two keys of
+// Topic.Configs. Like settings, they reach the bucket before they take effect.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+const (
+	opImport = "import"
+
+	// importSource identifies the source, so that an import resumes only from the same topic.
+	importSource = "strandline.import.source"
+	// importSynced exists until the topic opens. It holds ImportState.Synced in Unix milliseconds.
+	importSynced = "strandline.import.synced"
+)
+
+// ImportState describes the import of a topic. It is zero for a topic that was not imported.
+type ImportState struct {
+	Source  string
+	Running bool // the topic has not been opened yet
+	// Synced is a time, on the importer's clock, up to which no deletion of a key can have been missed.
+	Synced time.Time
+}
+
+// ImportOf returns the state of a topic's import.
+func ImportOf(t control.Topic) ImportState {
+	s := ImportState{Source: t.Configs[importSource], Running: importing(t.Configs)}
+	if s.Running {
+		s.Synced = time.UnixMilli(integerOrZero(t.Configs[importSynced]))
+	}
+	return s
+}
+
+func importing(set map[string]string) bool { return set[importSynced] != "" }
+
+// keepImport copies the import's state to a topic's next settings.
+func keepImport(op string, t control.Topic, next map[string]string) error {
+	for _, name := range []string{importSource, importSynced} {
+		if value, ok := t.Configs[name]; ok {
+			next[name] = value
+		}
+	}
+	if importing(next) && diskless(next) {
+		return tiers.E(tiers.InvalidConfig, op, t.Name,
+			"a topic cannot be object-first while it is being imported: "+
+				"switch it after `strandline import` has opened it")
+	}
+	return nil
+}
+
+// effective is the configuration that a topic's partitions run with. During an import nothing
+// expires or is compacted, and uploaded segments leave the disk at once.
+func (s *topicSettings) effective(set map[string]string) partition.Config {
+	c := s.config(set)
+	if !importing(set) {
+		return c
+	}
+	c.Importing, c.Compaction = true, partition.Compaction{}
+	r := &c.Retention
+	r.Policy, r.Shadow = partition.Policy{}, partition.Policy{}
+	r.Total.Bytes, r.Total.Age, r.Local.Bytes, r.Local.Age = -1, -1, -1, -1
+	if c.Remote && !r.CopyPaused {
+		r.Local.Bytes, c.Local.SegmentBytes = 0, min(c.Local.SegmentBytes, partition.ImportSegmentBytes)
+	}
+	return c
+}
+
+// Import is a request to begin the import of a topic.
+type Import struct {
+	CreateTopic                     // Configs override SourceConfigs, and must be valid
+	Source        string            // identifies the source's topic
+	SourceConfigs map[string]string // the source's effective settings, as far as they are known
+	Synced        time.Time
+}
+
+// BeginImport creates a topic that accepts only imported batches, and returns it with the reason for
+// each source setting that does not apply. If the topic was created for the same source, it only
+// gains any missing partitions. Any other existing topic fails with TopicExists.
+func (b *Broker) BeginImport(ctx context.Context, r Import) (_ control.Topic, skipped map[string]string, err error) {
+	if r.Source == "" || len(r.Source) > 1024 {
+		return control.Topic{}, nil, tiers.E(tiers.InvalidRequest, opImport, r.Name,
+			"the source must have 1 to 1024 bytes")
+	}
+	if t, ok := b.Catalog().Topic(r.Name); ok {
+		t, err = b.resumeImport(ctx, t, r)
+		return t, nil, err
+	}
+	set, skipped := b.settings.adopt(r.SourceConfigs)
+	for name, value := range r.Configs {
+		set[name] = value
+		delete(skipped, name)
+	}
+	r.Configs = set
+	t, errs := b.createTopics(ctx, []CreateTopic{r.CreateTopic},
+		map[string]string{importSource: r.Source, importSynced: strconv.FormatInt(r.Synced.UnixMilli(), 10)})
+	return t[0], skipped, errs[0]
+}
+
+func (b *Broker) resumeImport(ctx context.Context, t control.Topic, r Import) (control.Topic, error) {
+	switch state := ImportOf(t); {
+	case state.Source != r.Source && state.Running:
+		return t, tiers.E(tiers.TopicExists, opImport, t.Name,
+			"the topic is being imported from %s, not from %s: resume that import, or delete the topic",
+			state.Source, r.Source)
+	case state.Source != r.Source:
+		return t, tiers.E(tiers.TopicExists, opImport, t.Name, "the topic exists, and an import never overwrites one")
+	case state.Running && int(r.Partitions) > len(t.Partitions):
+		return b.AddPartitions(ctx, t.Name, r.Partitions, r.CheckOnly)
+	}
+	return t, nil
+}
+
+// adopt returns the overrides that give a topic the source's settings. The settings that decide
+// which records are deleted are always stored, so that this node's defaults never delete imported
+// records. If one of them is unknown or cannot be applied, nothing expires.
+func (s *topicSettings) adopt(source map[string]string) (set map[string]*string, skipped map[string]string) {
+	keepAll := map[string]string{"retention.ms": "-1", "retention.bytes": "-1", cleanupPolicy: byRetention}
+	set, skipped = map[string]*string{}, map[string]string{}
+	for name, value := range source {
+		if strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.") {
+			continue
+		}
+		t := s.byName[name]
+		if t == nil {
+			skipped[name] = "unknown setting"
+			continue
+		}
+		usual, _ := s.value(t, nil)
+		switch value, err := t.check(value); {
+		case err != nil:
+			skipped[name] = err.Error()
+		case keepAll[name] == "" && value == usual, name == control.DisklessEnable && value == "false":
+		case name == control.DisklessEnable || guardsRecords(name):
+			skipped[name] = "set it after the import"
+		default:
+			set[name] = &value
+		}
+	}
+	if slices.ContainsFunc(slices.Collect(maps.Keys(skipped)), guardsRecords) {
+		delete(set, "retention.ms")
+		delete(set, "retention.bytes")
+	}
+	for name, value := range keepAll {
+		if set[name] != nil {
+			continue
+		}
+		if set[name] = &value; s.static[policyModule] != "" {
+			set[policyModule] = new("")
+		}
+	}
+	return set, skipped
+}
+
+// NoteImportSynced stores ImportState.Synced.
+func (b *Broker) NoteImportSynced(ctx context.Context, id tiers.TopicID, synced time.Time) error {
+	return b.changeImport(ctx, id, func(now *control.Topic) error {
+		now.Configs[importSynced] = strconv.FormatInt(synced.UnixMilli(), 10)
+		return nil
+	})
+}
+
+// RestartImport purges a partition, unless its topic has been opened.
+func (b *Broker) RestartImport(ctx context.Context, t control.Topic, h History) error {
+	leader := b.LeaderOf(tiers.TopicPartition{Topic: t.Name, Partition: h.Partition})
+	_, err := b.leaders.purge.Call(ctx, leader,
+		purgeRequest{ID: t.ID, Topic: t.Name, Histories: []History{h}, Importing: true})
+	return err
+}
+
+// OpenImported ends the import of a topic whose partitions have the given end offsets. It first
+// uploads all records, because a rebuild must not restore an open topic without its last ones.
+func (b *Broker) OpenImported(ctx context.Context, id tiers.TopicID, ends []tiers.Offset) error {
+	t, ok := b.Catalog().TopicByID(id)
+	switch {
+	case !ok:
+		return errImportDeleted(id)
+	case !importing(t.Configs):
+		return nil
+	case len(ends) != len(t.Partitions):
+		return tiers.E(tiers.InvalidRequest, opImport, t.Name,
+			"the topic has %d partitions, but its source has %d", len(t.Partitions), len(ends))
+	}
+	got, errs := b.leaders.flushImport.Scatter(ctx, PartitionsOf(t), b.LeaderOf)
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
+	for i, end := range ends {
+		if got[i] != end {
+			return tiers.E(tiers.Conflict, opImport, t.Name, "partition %d ends at offset %d instead of %d",
+				i, got[i], end)
+		}
+	}
+	return b.changeImport(ctx, id, func(now *control.Topic) error {
+		if !slices.EqualFunc(t.Partitions, now.Partitions,
+			func(a, b control.Partition) bool { return a.Gen == b.Gen }) {
+			return tiers.E(tiers.Conflict, opImport, t.Name, "a partition was added or purged meanwhile")
+		}
+		delete(now.Configs, importSynced)
+		return nil
+	})
+}
+
+// flushImport uploads a partition's records and returns its end offset.
+func (b *Broker) flushImport(ctx context.Context, tp tiers.TopicPartition) (tiers.Offset, error) {
+	o, err := b.Owner(tp.Topic, tp.Partition)
+	if err != nil {
+		return 0, err
+	}
+	end, err := o.Import(ctx, nil)
+	if err != nil {
+		return 0, err
+	}
+	return end, o.UploadDiskOnly(ctx)
+}
+
+// changeImport edits the state of a running import. It does nothing once the topic is open.
+func (b *Broker) changeImport(ctx context.Context, id tiers.TopicID, edit func(*control.Topic) error) error {
+	var t control.Topic
+	err := b.updates.change(ctx, opImport, id.String(), func(c *Catalog) error {
+		var ok bool
+		if t, ok = c.TopicByID(id); !ok {
+			return errImportDeleted(id)
+		}
+		if !importing(t.Configs) {
+			return errDone
+		}
+		t.Configs = maps.Clone(t.Configs)
+		return edit(&t)
+	}, func(ctx context.Context) error {
+		_, err := b.o.Store.SetConfigs(ctx, b.updates.validated(), t.ID, t.Rev, t.Configs)
+		return err
+	})
+	if errors.Is(err, errDone) {
+		return nil
+	}
+	return err
+}
+
+func errImportDeleted(id tiers.TopicID) error {
+	return tiers.E(tiers.UnknownTopicID, opImport, id.String(), "the topic was deleted during the import")
+}
