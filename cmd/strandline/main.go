@@ -72,7 +72,7 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 		return usageError{fmt.Errorf("%w (see %s --help)", err, c.CommandPath())}
 	})
 	group(cmd)
-	cmd.AddCommand(serveCommand(), demoCommand(), topicCommand(), groupCommand(), transactionCommand(), userCommand(), aclCommand(), segmentsCommand(), verifyCommand(), costCommand(), sweepCommand(), rebuildCommand(), controlCommand(), clusterCommand(), configCommand(), doctorCommand(), benchCommand(), versionCommand(), policyCommand(), policyCompileCommand())
+	cmd.AddCommand(serveCommand(), demoCommand(), topicCommand(), groupCommand(), transactionCommand(), userCommand(), aclCommand(), segmentsCommand(), verifyCommand(), costCommand(), sweepCommand(), rebuildCommand(), importCommand(), controlCommand(), clusterCommand(), configCommand(), doctorCommand(), benchCommand(), versionCommand(), policyCommand(), policyCompileCommand())
 	useHumanValues(cmd)
 	return cmd
 }

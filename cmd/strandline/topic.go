@@ -173,6 +173,9 @@ func topicDescribeCommand() *cobra.Command {
 			if id, err := tiers.ParseTopicID(t.ID); err == nil {
 				human.Fprintf(w, "topic id in hex, as in directory names and object keys: %s\n", id.Hex())
 			}
+			if t.Import != nil {
+				human.Fprintf(w, "being imported from %s; rejects writes until `strandline import` opens it\n", t.Import.Source)
+			}
 			if len(t.Configs) > 0 {
 				human.Fprintf(w, "settings %s\n", settingsText(t.Configs))
 			}

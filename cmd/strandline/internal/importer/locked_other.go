@@ -1,0 +1,5 @@
+//go:build !unix
+
+package importer
+
+func locked(string) bool { return false }

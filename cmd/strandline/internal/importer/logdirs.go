@@ -1,0 +1,242 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+const (
+	offsetsTopic  = "__consumer_offsets"
+	metadataTopic = "__cluster_metadata"
+)
+
+// partitionDirName excludes the directories that Kafka marks with -delete, -future or -stray.
+var partitionDirName = regexp.MustCompile(`^([a-zA-Z0-9._-]+)-(0|[1-9][0-9]{0,5})$`)
+
+// LogDirs is the log directories of one or more stopped brokers of a cluster.
+type LogDirs struct {
+	dirs     []string
+	logs     map[string][]*partitionLog // by topic; a missing partition is empty
+	imported []string
+	found    description
+}
+
+// NewLogDirs returns a source that reads the directories on first use.
+func NewLogDirs(dirs ...string) *LogDirs {
+	return &LogDirs{dirs: dirs, logs: map[string][]*partitionLog{}}
+}
+
+// replica is a partition's directory, with its entries in the checkpoint files or NoOffset.
+type replica struct {
+	path                    string
+	highWatermark, logStart tiers.Offset
+	compacted               bool
+}
+
+func (d *LogDirs) problem(format string, args ...any) {
+	d.found.problems = append(d.found.problems, fmt.Sprintf(format, args...))
+}
+
+func (d *LogDirs) note(format string, args ...any) {
+	d.found.notes = append(d.found.notes, fmt.Sprintf(format, args...))
+}
+
+func (d *LogDirs) describe(ctx context.Context, names []string) (description, error) {
+	replicas := map[string]map[int32]replica{}
+	for _, dir := range d.dirs {
+		if err := listReplicas(dir, replicas); err != nil {
+			return d.found, err
+		}
+	}
+	counts, err := partitionCounts(replicas[metadataTopic][0].path)
+	if err != nil {
+		d.note("partition counts are inferred from the directories, "+
+			"so the last partitions of a topic may be missing: %v", err)
+	}
+	if d.imported = names; len(names) == 0 {
+		d.imported = slices.DeleteFunc(slices.Sorted(maps.Keys(replicas)), isInternal)
+		for _, name := range slices.Sorted(maps.Keys(counts)) {
+			if replicas[name] == nil && !isInternal(name) {
+				d.problem("%s: all partitions are missing, so the topic is not imported", name)
+			}
+		}
+	}
+	for _, name := range d.imported {
+		if replicas[name] == nil {
+			return d.found, fmt.Errorf("the log directories have no partition of topic %s", name)
+		}
+		id, err := d.scanTopic(ctx, name, replicas[name], counts[name])
+		if err != nil {
+			return d.found, err
+		}
+		d.found.topics = append(d.found.topics, sourceTopic{name: name, identity: "log directory, topic ID " + id})
+		if slices.ContainsFunc(slices.Collect(maps.Values(replicas[name])),
+			func(r replica) bool { return r.compacted }) {
+			d.note("%s: the source compacted this topic; to continue that, use --set cleanup.policy=compact", name)
+		}
+	}
+	if replicas[offsetsTopic] == nil && counts[offsetsTopic] == 0 {
+		d.note("there are no group offsets to import, because %s is not in the log directories", offsetsTopic)
+		return d.found, nil
+	}
+	_, err = d.scanTopic(ctx, offsetsTopic, replicas[offsetsTopic], counts[offsetsTopic])
+	return d.found, err
+}
+
+// listReplicas adds the partitions of a log directory. Among several replicas of a partition, the one
+// with the highest checkpointed high watermark stays.
+func listReplicas(dir string, replicas map[string]map[int32]replica) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return fmt.Errorf("read the log directory: %w", err)
+	}
+	if locked(filepath.Join(dir, ".lock")) {
+		return fmt.Errorf("a broker is running on %s: stop it, or use --from", dir)
+	}
+	marks, err1 := readCheckpoint(filepath.Join(dir, "replication-offset-checkpoint"))
+	starts, err2 := readCheckpoint(filepath.Join(dir, "log-start-offset-checkpoint"))
+	cleaned, err3 := readCheckpoint(filepath.Join(dir, "cleaner-offset-checkpoint"))
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return err
+	}
+	found := false
+	for _, e := range entries {
+		m, path := partitionDirName.FindStringSubmatch(e.Name()), filepath.Join(dir, e.Name())
+		if info, err := os.Stat(path); m == nil || err == nil && !info.IsDir() {
+			continue
+		}
+		index, _ := strconv.Atoi(m[2]) // it matched the pattern
+		tp := tiers.TopicPartition{Topic: m[1], Partition: int32(index)}
+		r := replica{path, marks.of(tp), starts.of(tp), cleaned.of(tp) != tiers.NoOffset}
+		if found = true; replicas[tp.Topic] == nil {
+			replicas[tp.Topic] = map[int32]replica{}
+		}
+		if other, ok := replicas[tp.Topic][tp.Partition]; !ok || r.highWatermark > other.highWatermark {
+			replicas[tp.Topic][tp.Partition] = r
+		}
+	}
+	if !found {
+		return fmt.Errorf("%s has no partition directories such as orders-0: give a directory of the broker's log.dirs",
+			dir)
+	}
+	return nil
+}
+
+// scanTopic scans the partitions of a topic, and returns its ID. count is 0 if it is unknown.
+func (d *LogDirs) scanTopic(
+	ctx context.Context, name string, replicas map[int32]replica, count int32,
+) (id string, _ error) {
+	for index := range replicas {
+		count = max(count, index+1)
+	}
+	var missing []int32
+	for index := range count {
+		r, ok := replicas[index]
+		if !ok {
+			missing, d.logs[name] = append(missing, index), append(d.logs[name], &partitionLog{})
+			continue
+		}
+		own, err := readTopicID(r.path)
+		if err != nil {
+			return "", err
+		}
+		if id = cmp.Or(id, own); own != "" && own != id {
+			return "", fmt.Errorf("%s has topic ID %s, but other partitions have %s: "+
+				"the directories are from different topics", r.path, own, id)
+		}
+		l, err := d.scanReplica(ctx, fmt.Sprintf("%s/%d", name, index), r)
+		if err != nil {
+			return "", err
+		}
+		d.logs[name] = append(d.logs[name], l)
+	}
+	if result := "will be empty"; len(missing) > 0 {
+		if name == offsetsTopic {
+			result = "their groups get no offsets"
+		}
+		d.problem("%s: partitions %v are missing, and %s; add the other brokers' directories with --log-dir",
+			name, missing, result)
+	}
+	return cmp.Or(id, "unknown"), nil
+}
+
+func (d *LogDirs) scanReplica(ctx context.Context, place string, r replica) (*partitionLog, error) {
+	durable := r.highWatermark
+	if durable == tiers.NoOffset {
+		durable = 1 << 62 // without a checkpoint, garbage may be anywhere among the committed records
+	}
+	l, err := scanLog(ctx, r.path, durable)
+	if err != nil {
+		return nil, err
+	}
+	start := r.logStart
+	if start == tiers.NoOffset { // Kafka 3 omits the entry if the log starts in remote storage
+		if start, err = firstEpochStart(r.path); err != nil {
+			return nil, err
+		}
+	}
+	if start != tiers.NoOffset && start < l.start {
+		d.problem("%s: offsets %d to %d are only in remote storage or in missing files, "+
+			"and are not imported; use --from to get them", place, start, l.start-1)
+	}
+	l.start = max(l.start, r.logStart)
+	l.end = max(l.end, l.start)
+	switch {
+	case r.highWatermark == tiers.NoOffset && l.end > l.start:
+		d.problem("%s: there is no checkpointed high watermark, "+
+			"so the last records may be uncommitted; they are imported", place)
+	case r.highWatermark > l.end:
+		d.problem("%s: the log ends at offset %d, below the checkpointed high watermark %d, so records are missing",
+			place, l.end, r.highWatermark)
+	case max(r.highWatermark, l.start) < l.end:
+		d.problem("%s: offsets %d to %d are above the checkpointed high watermark "+
+			"and may be uncommitted; they are imported", place, max(r.highWatermark, l.start), l.end-1)
+	}
+	if l.tornBytes > 0 {
+		d.problem("%s: the last %d bytes of %s, at offset %d, are not a valid batch and are not imported",
+			place, l.tornBytes, l.segments[len(l.segments)-1].path, l.end)
+	}
+	if l.hole.to > l.start && !r.compacted {
+		d.problem("%s: offsets %d to %d are in no file, although the partition is not known to be compacted",
+			place, l.hole.from, l.hole.to-1)
+	}
+	if len(l.open) > 0 {
+		d.problem("%s: the records of %s, from offset %d on, are not imported", place,
+			human.Count(len(l.open), "open transaction"), slices.Min(slices.Collect(maps.Values(l.open))))
+	}
+	return l, nil
+}
+
+func (d *LogDirs) bounds(context.Context) (map[string][]bounds, error) {
+	out := map[string][]bounds{}
+	for _, name := range d.imported {
+		for _, l := range d.logs[name] {
+			out[name] = append(out[name], bounds{start: l.start, stable: l.end, end: l.end})
+		}
+	}
+	return out, nil
+}
+
+func (d *LogDirs) read(ctx context.Context, tp tiers.TopicPartition, _ bounds, from, to tiers.Offset, f visitor) error {
+	return d.logs[tp.Topic][tp.Partition].read(ctx, from, to, f)
+}
+
+func (d *LogDirs) locate(tp tiers.TopicPartition, offset tiers.Offset) string {
+	for _, s := range d.logs[tp.Topic][tp.Partition].segments {
+		if offset < s.next {
+			return s.path
+		}
+	}
+	return fmt.Sprintf("%s/%d in the log directories", tp.Topic, tp.Partition)
+}

@@ -1,0 +1,312 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"math"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+)
+
+const (
+	// tailRecords is how many of a partition's newest records are compared with the source. A
+	// truncation replaces a suffix of the log, so it shows in them.
+	tailRecords = 100
+	// maxRestarts limits how often in a row a compacted partition starts again.
+	maxRestarts = 3
+	// requestTimeout ends a request to a node that has stopped responding.
+	requestTimeout = 5 * time.Minute
+)
+
+// partition is the copy of one partition. One goroutine at a time uses it.
+//
+// The source removes a tombstone delete.retention.ms after the records that it deletes. A copy that
+// has such a record and reads on later than that would keep the key forever. So if the source has
+// removed records by then, the partition starts again, unless a recount shows that the source still
+// has every copied record.
+type partition struct {
+	*Import
+	topic *topic
+	tp    tiers.TopicPartition
+
+	resumed bool  // at is current, and matches the source in leader epoch epoch
+	epoch   int32 // of the source
+	at      client.ImportPosition
+
+	synced   time.Time // no tombstone can be missed until delete.retention.ms after this time
+	suspect  bool      // a tombstone may have been missed
+	records  int64     // in the copy; -1 if unknown
+	restarts int
+}
+
+func (p *partition) String() string { return fmt.Sprintf("%s/%d", p.tp.Topic, p.tp.Partition) }
+
+func (p *partition) end() tiers.Offset { return tiers.Offset(p.at.End) }
+
+// catchUp copies the records below the last stable offset of b, which was read at the time asOf.
+func (p *partition) catchUp(ctx context.Context, b bounds, asOf time.Time) (err error) {
+	defer func() { p.resumed = err == nil }()
+	if !p.resumed || p.epoch != b.epoch || p.end() > b.end {
+		if err := p.resume(ctx, b); err != nil {
+			return err
+		}
+	}
+	for {
+		if err := p.copy(ctx, b); err != nil {
+			return err
+		}
+		if whole, err := p.missedNoTombstone(ctx, b); err != nil {
+			return err
+		} else if whole {
+			break
+		}
+		if err := p.restart(ctx); err != nil {
+			return err
+		}
+	}
+	if p.suspect, p.restarts = false, 0; asOf.After(p.synced) {
+		p.synced = asOf
+	}
+	return nil
+}
+
+// resume reads the partition's position on the node, and checks it against the source.
+func (p *partition) resume(ctx context.Context, b bounds) error {
+	first, was := p.at.HistoryGen == 0, p.at
+	at, err := p.post(ctx, 0, nil)
+	if err != nil {
+		return err
+	}
+	if p.at, p.epoch = at, b.epoch; at != was {
+		p.records = -1
+	}
+	if err := p.compareTail(ctx, b); err != nil {
+		return err
+	}
+	if first && at.End > at.LogStart && p.late() { // an earlier run may have stopped as a suspect
+		return p.restart(ctx)
+	}
+	return nil
+}
+
+func (p *partition) late() bool {
+	return p.topic.tombstoneLife >= 0 && time.Since(p.synced) >= p.topic.tombstoneLife
+}
+
+func (p *partition) post(ctx context.Context, history int32, batches []byte) (client.ImportPosition, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return p.o.Admin.ImportBatches(ctx, p.topic.target, p.tp.Partition, history, batches)
+}
+
+func (p *partition) copy(ctx context.Context, b bounds) error {
+	if p.end() < b.start {
+		if p.at.End > p.at.LogStart {
+			p.o.Warn("%s: the source deleted offsets %d to %d before they were copied; the copy now starts at %d too",
+				p, p.end(), b.start-1, b.start)
+		}
+		skip := newChunker(p.end(), func(c chunk) ([]byte, error) { return nil, p.send(ctx, c) })
+		if err := skip.finish(b.start); err != nil {
+			return err
+		}
+		if err := p.trim(ctx, b.start); err != nil {
+			return err
+		}
+	}
+	if p.at.End == p.at.LogStart {
+		p.synced, p.suspect, p.records = time.Now(), false, 0
+	}
+	if p.end() >= b.stable {
+		return nil
+	}
+	// One chunk is sent while the next one is read.
+	from, sent, spare := p.end(), make(chan error, 1), []byte(nil)
+	sent <- nil
+	c := newChunker(from, func(c chunk) ([]byte, error) {
+		if err := <-sent; err != nil {
+			sent <- err
+			return nil, err
+		}
+		go func() { sent <- p.send(ctx, c) }()
+		free := spare
+		spare = c.batches
+		return free, nil
+	})
+	c.removed = func() { p.suspect = p.suspect || p.late() }
+	err := p.o.Source.read(ctx, p.tp, b, from, b.stable, c.add)
+	if err == nil {
+		err = c.finish(b.stable)
+	}
+	return cmp.Or(<-sent, err)
+}
+
+// rejectedOffset finds the batch in the node's description of an invalid one.
+var rejectedOffset = regexp.MustCompile(`batch at offset (\d+)`)
+
+func (p *partition) send(ctx context.Context, c chunk) error {
+	at, err := p.post(ctx, p.at.HistoryGen, c.batches)
+	if problem, ok := errors.AsType[*client.Problem](err); ok && problem.Kind == tiers.InvalidRecord.String() {
+		offset := int64(c.base)
+		if m := rejectedOffset.FindStringSubmatch(problem.Detail); m != nil {
+			offset, _ = strconv.ParseInt(m[1], 10, 64) // it matched the pattern
+		}
+		return permanent("%s: %w", p.o.Source.locate(p.tp, tiers.Offset(offset)), err)
+	}
+	if err != nil {
+		return err
+	}
+	if p.at = at; p.records >= 0 {
+		p.records += c.records
+	}
+	p.copiedBytes.Add(int64(len(c.batches)))
+	p.copiedRecords.Add(c.records)
+	p.topic.ends[p.tp.Partition].Store(at.End)
+	return nil
+}
+
+// trim raises the log start to the source's.
+func (p *partition) trim(ctx context.Context, start tiers.Offset) error {
+	if int64(start) <= p.at.LogStart {
+		return nil
+	}
+	done, err := p.o.Admin.Trim(ctx, p.tp.Topic, p.tp.Partition,
+		client.Trim{To: new(client.Position(start)), Confirm: true, HistoryGen: p.at.HistoryGen})
+	if err == nil {
+		p.at.LogStart, p.records = done.Offset, -1
+	}
+	return err
+}
+
+func (p *partition) missedNoTombstone(ctx context.Context, b bounds) (bool, error) {
+	from := tiers.Offset(p.at.LogStart)
+	if !p.suspect || p.records < 0 || from < b.start {
+		return !p.suspect, nil
+	}
+	var records int64
+	c := newChunker(from, func(c chunk) ([]byte, error) { records += c.records; return c.batches, nil })
+	if err := p.o.Source.read(ctx, p.tp, b, from, p.end(), c.add); err != nil {
+		return false, err
+	}
+	return records+c.records == p.records, nil
+}
+
+// restart empties the partition.
+func (p *partition) restart(ctx context.Context) (err error) {
+	if p.restarts++; p.restarts > maxRestarts {
+		return permanent("%s is compacted faster than it can be copied: raise delete.retention.ms in the source", p)
+	}
+	p.o.Warn("%s: starting again, because the copy fell behind by delete.retention.ms and may have missed deletions", p)
+	p.suspect, p.records = true, -1 // until the purge is confirmed
+	history := &client.History{Partition: p.tp.Partition, HistoryGen: p.at.HistoryGen}
+	if err := p.o.Admin.ChangeImport(ctx, p.tp.Topic,
+		client.ImportChange{TopicID: p.topic.target.ID, Restart: history}); err != nil {
+		return err
+	}
+	at, err := p.post(ctx, 0, nil)
+	if err == nil {
+		p.at = at
+	}
+	return err
+}
+
+// compareTail fails unless the newest records of the copy are those of the source.
+func (p *partition) compareTail(ctx context.Context, b bounds) error {
+	const remedy = "the source was truncated or replaced; delete the topic here and import it again"
+	p.topic.ends[p.tp.Partition].Store(p.at.End)
+	if p.end() > b.end {
+		return permanent("%s ends at offset %d here, but at %d in the source: %s", p, p.end(), b.end, remedy)
+	}
+	if p.end() <= max(tiers.Offset(p.at.LogStart), b.start) {
+		return nil
+	}
+	seed := maphash.MakeSeed()
+	ours, from, err := p.tail(ctx, seed)
+	if err != nil {
+		return err
+	}
+	from, to, differs := max(from, b.start), min(p.end(), b.stable), tiers.NoOffset
+	decoder := batch.NewDecoder(math.MaxInt32)
+	err = p.o.Source.read(ctx, p.tp, b, from, to, func(b batch.Batch, committed bool) error {
+		if !committed {
+			return nil
+		}
+		err := decoder.Records(b.Bytes, func(r batch.Record) bool {
+			if sum, ok := ours[r.Offset]; r.Offset >= from && r.Offset < to && (!ok || sum != digest(seed, r)) {
+				differs = r.Offset
+			}
+			delete(ours, r.Offset)
+			return true
+		})
+		if err != nil {
+			return permanent("%s, offset %d: %w", p.o.Source.locate(p.tp, b.BaseOffset), b.BaseOffset, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for offset := range ours {
+		if offset >= from && offset < to && p.topic.configs != nil && !p.topic.compacted() {
+			differs = offset
+		}
+	}
+	if differs != tiers.NoOffset {
+		return permanent("%s differs from the source at offset %d: %s", p, differs, remedy)
+	}
+	return nil
+}
+
+// tail returns the digests of the copy's newest records, which are all that it has from an offset on.
+func (p *partition) tail(
+	ctx context.Context, seed maphash.Seed,
+) (_ map[tiers.Offset]uint64, from tiers.Offset, _ error) {
+	sums := map[tiers.Offset]uint64{}
+	for req := (client.Poll{Strategy: "last", Count: tailRecords, Base64: true}); ; {
+		page, err := p.o.Admin.Poll(ctx, p.tp.Topic, p.tp.Partition, req)
+		if err != nil {
+			return nil, 0, err
+		}
+		if req.Offset == nil {
+			from = tiers.Offset(page.From)
+		}
+		for _, r := range page.Records {
+			record := batch.Record{Timestamp: r.Timestamp.UnixMilli(), Key: r.Key, Value: r.Value}
+			for _, h := range r.Headers {
+				record.Headers = append(record.Headers, batch.RecordHeader(h))
+			}
+			sums[tiers.Offset(r.Offset)] = digest(seed, record)
+		}
+		if page.Next >= p.at.End {
+			return sums, from, nil
+		}
+		if req.Offset != nil && page.Next <= *req.Offset {
+			return nil, 0, fmt.Errorf("%s: offset %d is not readable yet", p, page.Next)
+		}
+		req.Strategy, req.Offset = "offset", &page.Next
+	}
+}
+
+func digest(seed maphash.Seed, r batch.Record) uint64 {
+	var h maphash.Hash
+	h.SetSeed(seed)
+	field := func(b []byte) {
+		maphash.WriteComparable(&h, len(b))
+		_, _ = h.Write(b) // it never fails
+	}
+	maphash.WriteComparable(&h, max(r.Timestamp, -1))
+	field(r.Key)
+	field(r.Value)
+	for _, header := range r.Headers {
+		field([]byte(header.Key))
+		field(header.Value)
+	}
+	return h.Sum64()
+}

@@ -1,0 +1,110 @@
+// Package importer copies topics from Apache Kafka to a Strandline node and keeps their offsets.
+//
+// It reads a running cluster or the log directories of stopped brokers, and never writes to either.
+// Committed batches are sent to the admin API without their producer fields, and empty batches cover
+// every other offset. A partition's end on the node is therefore all the progress there is to store,
+// and the node rejects batches that do not start there. After any error, a partition resumes by
+// reading that end and comparing its newest records with the source.
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+)
+
+// Source is a [Cluster] or [LogDirs].
+type Source interface {
+	// describe returns the named topics, or all but the internal ones if there are no names. It
+	// precedes the other calls, which concern the same topics.
+	describe(ctx context.Context, names []string) (description, error)
+	// bounds returns the current bounds of each topic's partitions.
+	bounds(ctx context.Context) (map[string][]bounds, error)
+	// read calls f in order for the batches that overlap [from, to), whose checksums it has verified.
+	// committed is false for markers and aborted records. A batch is valid only during the call.
+	read(ctx context.Context, tp tiers.TopicPartition, b bounds, from, to tiers.Offset, f visitor) error
+	// groups returns the consumer groups that use the topics.
+	groups(ctx context.Context) ([]group, error)
+	// locate names the place where an offset is stored, for errors.
+	locate(tp tiers.TopicPartition, offset tiers.Offset) string
+}
+
+type visitor func(b batch.Batch, committed bool) error
+
+type description struct {
+	topics   []sourceTopic
+	live     bool     // the source can change
+	problems []string // reasons why the copy may be incomplete, which need confirmation
+	notes    []string
+}
+
+type sourceTopic struct {
+	name     string
+	identity string            // differs between any two topics, as far as the source can tell
+	configs  map[string]string // nil if unknown
+}
+
+// compacted reports whether the source is known to compact the topic.
+func (t sourceTopic) compacted() bool {
+	return strings.Contains(t.configs["cleanup.policy"], "compact")
+}
+
+// bounds are the offsets of a source partition.
+type bounds struct {
+	start, stable, end tiers.Offset // log start, last stable offset and high watermark
+	leader, epoch      int32
+}
+
+type group struct {
+	name    string
+	active  bool // a member may be consuming one of the topics
+	offsets map[tiers.TopicPartition]commit
+}
+
+type commit struct {
+	offset   tiers.Offset
+	metadata string
+}
+
+// permanentError is an error that a retry cannot resolve.
+type permanentError struct{ error }
+
+func (e permanentError) Unwrap() error { return e.error }
+
+func permanent(format string, args ...any) error { return permanentError{fmt.Errorf(format, args...)} }
+
+// transient reports whether resuming may get past err. Unclassified errors come from the network.
+func transient(err error) bool {
+	if _, ok := errors.AsType[permanentError](err); ok {
+		return false
+	}
+	if p, ok := errors.AsType[*client.Problem](err); ok {
+		return p.Retryable || p.Kind == tiers.Conflict.String() || p.Kind == tiers.FencedLeaderEpoch.String()
+	}
+	if k, ok := errors.AsType[*kerr.Error](err); ok {
+		return k.Retriable || k == kerr.OffsetOutOfRange || k == kerr.FencedLeaderEpoch
+	}
+	return true
+}
+
+// isInternal reports whether a topic belongs to Kafka itself, like __consumer_offsets.
+func isInternal(topic string) bool { return strings.HasPrefix(topic, "__") }
+
+func pause(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
