@@ -46,11 +46,12 @@ func TestCompatibility(t *testing.T) {
 		{title: "Transactions", questions: originalTransactionQuestions()},
 		{title: "Transactions (KIP-890)", questions: modernTransactionQuestions()},
 		{title: "Topic deletion", questions: deleteQuestions()},
+		{title: "Values and sources of topic settings", questions: settingQuestions(theirs)}, // deletes topics too
 	}
 	for i := range sections {
 		s := &sections[i]
 		for _, q := range s.questions {
-			s.outcomes = append(s.outcomes, outcome{q.name, q.check(theirs), q.check(ours)})
+			s.outcomes = append(s.outcomes, outcome{q.name, q.check(theirs), q.check(ours)}.abridged())
 		}
 	}
 	r := report{version: version, sections: sections, ranges: ranges}

@@ -150,7 +150,7 @@ func (r *report) clients(t *testing.T, printf func(string, ...any)) {
 	printf("| sarama, kafka-python | 1.45.0, 2.0.2 | older versions: produce and consume with every codec |")
 	printf("| kcat (librdkafka) | Debian's | codecs, offset lookups, a consumer group |")
 	printf("| Kafka's command-line tools | %s | 19 tools, among them TransactionalMessageCopier and DumpLogSegments, which reads the files of a partition |\n", r.version)
-	printf("`make compat` also tests MirrorMaker 2, a distributed Connect worker, and a Streams application that restores its state from a compacted, tiered and rebuilt changelog.")
+	printf("`make compat` also tests [`strandline import`](MIGRATION.md), MirrorMaker 2, a distributed Connect worker, and a Streams application that restores its state from a compacted, tiered and rebuilt changelog.")
 	printf("It kills and restarts three exactly-once applications: Streams, a Connect source, and Flink's Kafka sink, which it restores from a checkpoint.\n")
 }
 

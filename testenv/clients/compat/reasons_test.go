@@ -7,6 +7,17 @@ func reasons() map[string]string {
 		marks        = "Same error. Strandline also returns the log start and end offsets."
 	)
 	return map[string]string{
+		"metadata of `__consumer_offsets`":              "Committed offsets are stored in the metadata database. Read them with OffsetFetch.",
+		"`compression.gzip.level`":                      "0 selects the default level.",
+		"`errors.deadletterqueue.group.enable`":         "Share groups are not supported.",
+		"`follower.replication.throttled.replicas`":     "The value has no effect, and is not parsed.",
+		"`leader.replication.throttled.replicas`":       "The value has no effect, and is not parsed.",
+		"`local.retention.ms`":                          "On a tiered topic, both reject a value above `retention.ms`. Strandline topics are tiered by default.",
+		"`max.decompressed.message.bytes`":              "Only whole batches are limited, by `strandline.max.decompressed.batch.bytes`.",
+		"`min.insync.replicas`":                         "One node accepts larger values only with `topics.accept_any_replication`. Kafka's controller sets a cluster-wide default.",
+		"`remote.copy.lag.ms`":                          "Closed segments are always uploaded at once.",
+		"`remote.storage.enable`":                       "The Kafka broker runs without tiered storage.",
+		"`segment.bytes`":                               "Strandline allows segments below 1 MiB, as Kafka 3 did.",
 		"a fetch at a removed record":                   "Strandline skips a batch that has no record at or after the offset, because some clients would fetch it in a loop.",
 		"a small fetch at an empty batch":               "Strandline skips to the next record, because kafka-python 2.0 fails on a response with only empty batches.",
 		"alter a broker setting":                        "A node is configured by its file, flags and environment.",

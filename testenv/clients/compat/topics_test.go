@@ -158,12 +158,8 @@ func alter(kind kmsg.ConfigResourceType, resource string, op kmsg.IncrementalAlt
 
 // settings are those of a topic with their values.
 func settings(p *peer, topic string) map[string]string {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	r := kmsg.NewDescribeConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, topic
-	req.Resources = append(req.Resources, r)
 	out := map[string]string{}
-	for _, c := range roundTrip[*kmsg.DescribeConfigsResponse](p, req).Resources[0].Configs {
+	for _, c := range describe(p, topic) {
 		out[c.Name] = "null"
 		if c.Value != nil {
 			out[c.Name] = *c.Value
@@ -213,6 +209,8 @@ func topicQuestions() []question {
 		{"cancel a nonexistent reassignment", reassign(topic, nil)},
 		{"move a partition to a log directory that does not exist", moveTo("/no/such/directory", topic)},
 		{"quotas", quotas},
+		{"the feature `metadata.version`", metadataVersion},
+		{"metadata of `__consumer_offsets`", offsetsTopic},
 		{"create a user without authentication", makeUser},
 		{"metadata of an unknown topic id", metadata(nil, [16]byte{1})},
 		{"set `retention.ms`", alter(kmsg.ConfigResourceTypeTopic, "t", 0, "retention.ms", "7200000")},
