@@ -136,7 +136,7 @@ func commitRoundTrips(t *testing.T, pg *pgsrv.Server) {
 		raises[i].Group, raises[i].Raise, raises[i].Since = groups[i], true, tiers.NoOffset
 	}
 	for name, run := range map[string]func() error{
-		"commit": func() error { return s.CommitOffsets(ctx, ses, cs) },
+		"commit": func() error { return s.CommitOffsets(ctx, ses, append(cs, cs[499])) },
 		"raise":  func() error { return s.CommitOffsets(ctx, ses, raises) },
 		"read":   func() error { _, err := control.OffsetsOf(ctx, s, groups, nil); return err },
 	} {

@@ -2,7 +2,9 @@ package sqlstore
 
 import (
 	"context"
+	"math/bits"
 	"slices"
+	"strconv"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -26,11 +28,41 @@ func scanOffset(row Row) control.OffsetCommit {
 }
 
 func insertOffset(tx txn, c control.OffsetCommit) error {
-	// Offset commits are too frequent to build the statement with upsert each time.
-	return tx.Exec(`INSERT INTO offsets (group_id, topic, idx, gen, "offset", epoch, metadata, at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
-		ON CONFLICT (`+tx.longKey("group_id")+`, topic, idx, gen) DO UPDATE
-		SET "offset" = excluded.offset, epoch = excluded.epoch, metadata = excluded.metadata, at = excluded.at`,
-		c.Group, c.Partition.Topic[:], int64(c.Partition.Index), int64(c.Gen), int64(c.Offset), int64(c.Epoch), c.Metadata, c.At.UnixMilli())
+	return insertOffsets(tx, []control.OffsetCommit{c})
+}
+
+// maxOffsetRows is the number of offsets in one statement.
+const maxOffsetRows = 64
+
+// insertOffsets stores offsets with distinct keys. Each statement has a power of two of rows, because
+// engines keep every distinct statement prepared.
+func insertOffsets(tx txn, cs []control.OffsetCommit) error {
+	for len(cs) > 0 {
+		n := min(maxOffsetRows, 1<<(bits.Len(uint(len(cs)))-1))
+		sql := []byte(`INSERT INTO offsets (group_id, topic, idx, gen, "offset", epoch, metadata, at) VALUES `)
+		var args []any
+		for _, c := range cs[:n] {
+			separator := "("
+			if len(args) > 0 {
+				separator = ", ("
+			}
+			for _, arg := range []any{
+				c.Group, c.Partition.Topic[:], int64(c.Partition.Index), int64(c.Gen),
+				int64(c.Offset), int64(c.Epoch), c.Metadata, c.At.UnixMilli(),
+			} {
+				args = append(args, arg)
+				sql, separator = strconv.AppendInt(append(append(sql, separator...), '$'), int64(len(args)), 10), ", "
+			}
+			sql = append(sql, ')')
+		}
+		err := tx.Exec(string(sql)+" ON CONFLICT ("+tx.longKey("group_id")+`, topic, idx, gen) DO UPDATE
+			SET "offset" = excluded.offset, epoch = excluded.epoch, metadata = excluded.metadata, at = excluded.at`, args...)
+		if err != nil {
+			return err
+		}
+		cs = cs[n:]
+	}
+	return nil
 }
 
 // CommitOffsets stores offsets atomically. The number of queries does not depend on the number of
@@ -61,6 +93,8 @@ func (s *Store) CommitOffsets(ctx context.Context, ses control.Session, cs []con
 		if err != nil {
 			return err
 		}
+		var rows []control.OffsetCommit
+		position := make(map[key]int, len(cs)) // in rows
 		for i, c := range cs {
 			if !c.Raise && (i == 0 || cs[i-1].Raise || cs[i-1].Group != c.Group) {
 				if err := checkSlot(tx, op, ses, c.Group); err != nil {
@@ -74,15 +108,18 @@ func (s *Store) CommitOffsets(ctx context.Context, ses control.Session, cs []con
 			if c.At.IsZero() {
 				c.At = s.o.Now()
 			}
-			if was, ok := stored[key{c.Group, c.Partition}]; !c.Moves(was, ok) {
+			k := key{c.Group, c.Partition}
+			if was, ok := stored[k]; !c.Moves(was, ok) {
 				continue
 			}
-			stored[key{c.Group, c.Partition}] = c.Offset
-			if err := insertOffset(tx, c); err != nil {
-				return err
+			stored[k] = c.Offset
+			if at, repeated := position[k]; repeated {
+				rows[at] = c
+			} else {
+				position[k], rows = len(rows), append(rows, c)
 			}
 		}
-		return nil
+		return insertOffsets(tx, rows)
 	})
 }
 
