@@ -80,7 +80,8 @@ func printRebalanced(w io.Writer, in client.Rebalance, out client.Rebalanced) er
 		human.Fprintf(tw, "%s/%d\t%s\t%s\n", m.Topic, m.Partition, nodeList(m.From), nodeList(m.To))
 		added += len(slices.DeleteFunc(slices.Clone(m.To), func(id int32) bool { return slices.Contains(m.From, id) }))
 	}
-	partitions, verb := human.Count(len(out.Moves), "partition"), map[bool]string{false: "reassigning", true: "would reassign"}
+	partitions := human.Count(len(out.Moves), "partition")
+	verb := map[bool]string{false: "reassigning", true: "would reassign"}
 	switch {
 	case len(out.Moves) == 0:
 		fmt.Fprintln(tw, "no partition needs to be reassigned")
@@ -94,7 +95,8 @@ func printRebalanced(w io.Writer, in client.Rebalance, out client.Rebalanced) er
 		if out.Throttle > 0 {
 			limit = "throttled to " + humanBytes(out.Throttle) + "/s for each node"
 		}
-		human.Fprintf(tw, "%s in progress, %s; see `strandline cluster status`\n", human.Count(out.Reassigning, "reassignment"), limit)
+		human.Fprintf(tw, "%s in progress, %s; see `strandline cluster status`\n",
+			human.Count(out.Reassigning, "reassignment"), limit)
 	}
 	return tw.Flush()
 }
@@ -103,7 +105,8 @@ func removeNodeCommand() *cobra.Command {
 	var in client.Rebalance
 	var reassign bool
 	var throttle throttleFlag
-	cmd := nodeCommand("remove", "Remove a node from the cluster", func(c *cobra.Command, api *client.Client, node int32) (string, error) {
+	const short = "Remove a node from the cluster"
+	cmd := nodeCommand("remove", short, func(c *cobra.Command, api *client.Client, node int32) (string, error) {
 		in.Evacuate, in.Throttle = &node, throttle.rate
 		if reassign {
 			if err := evacuate(c, api, in); err != nil {
@@ -149,7 +152,8 @@ func evacuate(c *cobra.Command, api *client.Client, in client.Rebalance) error {
 		case err != nil || i < 0:
 			return err
 		case status.Nodes[i].Replicas == 0 && status.Nodes[i].Status == "online":
-			return fmt.Errorf("node %d has no replicas now, but is still running: stop it, and run `strandline cluster remove %[1]d`", node)
+			return fmt.Errorf("node %d has no replicas now, but is still running: "+
+				"stop it, and run `strandline cluster remove %[1]d`", node)
 		case status.Nodes[i].Replicas == 0:
 			return nil
 		case status.Nodes[i].Replicas != left:
@@ -166,10 +170,13 @@ func evacuate(c *cobra.Command, api *client.Client, in client.Rebalance) error {
 
 // blockedMove returns an error for the moves that cannot begin and, if begun is set, cannot finish.
 func blockedMove(moves []client.Move, begun bool) error {
-	blocked := slices.DeleteFunc(slices.Clone(moves), func(m client.Move) bool { return m.Blocked == "" || !begun && len(m.To) > 0 })
+	blocked := slices.DeleteFunc(slices.Clone(moves), func(m client.Move) bool {
+		return m.Blocked == "" || !begun && len(m.To) > 0
+	})
 	if len(blocked) == 0 {
 		return nil
 	}
 	first := blocked[0]
-	return fmt.Errorf("%s cannot move; %s/%d: %s", human.Count(len(blocked), "partition"), first.Topic, first.Partition, first.Blocked)
+	return fmt.Errorf("%s cannot move; %s/%d: %s",
+		human.Count(len(blocked), "partition"), first.Topic, first.Partition, first.Blocked)
 }

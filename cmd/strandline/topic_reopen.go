@@ -94,7 +94,8 @@ func printReopened(w io.Writer, old, t client.TopicDetail, index int32, acceptLo
 	}
 	if int(index) < len(t.Assignments) {
 		a := t.Assignments[index]
-		if behind := slices.DeleteFunc(slices.Clone(a.Replicas), func(id int32) bool { return slices.Contains(a.InSync, id) }); len(behind) > 0 {
+		inSync := func(id int32) bool { return slices.Contains(a.InSync, id) }
+		if behind := slices.DeleteFunc(slices.Clone(a.Replicas), inSync); len(behind) > 0 {
 			human.Fprintf(w, "replicas that are not in sync yet: %s\n", nodeList(behind))
 		}
 	}

@@ -60,9 +60,10 @@ func (s *Server) rebalance(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	state := m.State()
-	out := client.Rebalanced{Moves: []client.Move{}, Throttle: state.Throttle.Rate}
-	out.Reassigning = state.Summarize(s.o.Broker.Catalog().Topics()).Reassigning
+	out := client.Rebalanced{Moves: []client.Move{}, Throttle: m.State().Throttle.Rate}
+	if out.Reassigning, err = m.Reassigning(ctx); err != nil {
+		return err
+	}
 	for _, move := range moves {
 		out.Moves = append(out.Moves, client.Move{
 			Topic: move.Topic, Partition: move.Partition.Index, From: nodeNumbers(move.From), To: nodeNumbers(move.To),
@@ -84,7 +85,9 @@ func planMoves(ctx context.Context, m *cluster.Member, in client.Rebalance) ([]c
 	case in.Cancel:
 		return m.PlanCancel(ctx)
 	}
-	return m.Plan(ctx, cluster.Goal{Topics: in.Topics, Factor: in.ReplicationFactor, Evacuate: (*tiers.NodeID)(in.Evacuate)})
+	return m.Plan(ctx, cluster.Goal{
+		Topics: in.Topics, Factor: in.ReplicationFactor, Evacuate: (*tiers.NodeID)(in.Evacuate),
+	})
 }
 
 func (s *Server) electLeaders(w http.ResponseWriter, r *http.Request) error {
@@ -117,9 +120,10 @@ func (s *Server) electLeaders(w http.ResponseWriter, r *http.Request) error {
 	defer done()
 	errs := m.Apply(ctx, op, rules)
 	for i, e := range out.Partitions {
-		id, tp := tiers.PartitionID{Topic: t.ID, Index: e.Partition}, tiers.TopicPartition{Topic: t.Name, Partition: e.Partition}
+		id := tiers.PartitionID{Topic: t.ID, Index: e.Partition}
+		tp := tiers.TopicPartition{Topic: t.Name, Partition: e.Partition}
 		if e.Elected = rules[id] != nil && errs[id] == nil; e.Elected {
-			errs[id] = s.o.Broker.AwaitLeader(ctx, tp)
+			errs[id] = s.o.Broker.AwaitLeader(ctx, tp, t.Partitions[e.Partition].Epoch)
 		}
 		e.Leader, e.Error = -1, message(errs[id])
 		if now, ok := s.o.Broker.Catalog().TopicByID(t.ID); ok && m.State().HasLeader(now.Partitions[id.Index]) {

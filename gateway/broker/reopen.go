@@ -72,9 +72,10 @@ func failed(o *partition.Owner) bool {
 // opens although acknowledged records are missing, and its unreadable ranges are skipped.
 func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
+	epoch := b.row(tp).Epoch
 	b.reopenFollowers(ctx, tp)
 	if err := b.host.reopen(ctx, topic, index, acceptLoss); errors.Is(err, errDone) {
-		return b.AwaitLeader(ctx, tp)
+		return b.AwaitLeader(ctx, tp, epoch)
 	} else if err != nil || !acceptLoss {
 		return err
 	}

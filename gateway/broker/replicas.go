@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -74,17 +73,18 @@ func (b *Broker) reopenLocalReplica(ctx context.Context, r replicaRequest) (stru
 // maxElected limits the wait for a new leader to open its partition.
 const maxElected = 30 * time.Second
 
-// AwaitLeader waits until the leader of a partition serves it. Otherwise it returns the reason.
-func (b *Broker) AwaitLeader(ctx context.Context, tp tiers.TopicPartition) error {
+// AwaitLeader waits until a partition is served in a leader epoch after the given one. Otherwise it
+// returns the reason.
+func (b *Broker) AwaitLeader(ctx context.Context, tp tiers.TopicPartition, after tiers.LeaderEpoch) error {
 	ctx, cancel := context.WithTimeout(ctx, maxElected)
 	defer cancel()
 	for {
-		_, err := b.leaders.status.Call(ctx, b.LeaderOf(tp), tp)
-		stale := b.row(tp).Placement.Leaderless() // this node has not applied the election yet
-		if stale {
-			err = cmp.Or(err, error(tiers.E(tiers.NotLeader, "find partition", tp.String(), "the partition has no leader")))
+		var err error = tiers.E(tiers.TimedOut, "find partition", tp.String(), "this node has not seen the election yet")
+		if p := b.row(tp); p.Epoch > after || p.Gen == 0 {
+			_, err = b.leaders.status.Call(ctx, b.LeaderOf(tp), tp)
 		}
-		lasting := !stale && (tiers.KindOf(err) == tiers.StorageFailed || tiers.KindOf(err) == tiers.UnknownTopicOrPartition)
+		kind := tiers.KindOf(err)
+		lasting := kind == tiers.StorageFailed || kind == tiers.UnknownTopicOrPartition
 		if err == nil || lasting || !pause.For(ctx, 20*time.Millisecond) {
 			return err
 		}
@@ -103,7 +103,9 @@ type FollowerReport struct {
 
 // VerifyFollowers checks the followers' segments that begin in [from, end). It runs on the leader,
 // whose owner it takes. It returns nothing below format level 2.
-func (b *Broker) VerifyFollowers(ctx context.Context, leader *partition.Owner, from, end tiers.Offset, deep bool) []FollowerReport {
+func (b *Broker) VerifyFollowers(
+	ctx context.Context, leader *partition.Owner, from, end tiers.Offset, deep bool,
+) []FollowerReport {
 	id := leader.Identity()
 	requests := b.toFollowers(replicaRequest{Partition: id.Name, From: from, End: end, Deep: deep})
 	results, errs := b.leaders.verifyReplica.Scatter(ctx, requests, replicaRequest.node)
@@ -129,8 +131,10 @@ func (b *Broker) VerifyFollowers(ctx context.Context, leader *partition.Owner, f
 			}
 		}
 		start, inSync := leader.View().LocalLogStart, slices.Contains(b.row(id.Name).InSync, node)
-		if errs[i] == nil && inSync && id.Seal.Phase != seal.Phase2 && start < got.Start && !leader.Uploaded(start, got.Start) {
-			r.Problems = append(r.Problems, fmt.Sprintf("[%d,%d): the oldest segments are missing%s", start, got.Start, remedy))
+		if errs[i] == nil && inSync && id.Seal.Phase != seal.Phase2 &&
+			start < got.Start && !leader.Uploaded(start, got.Start) {
+			r.Problems = append(r.Problems,
+				fmt.Sprintf("[%d,%d): the oldest segments are missing%s", start, got.Start, remedy))
 		}
 	}
 	return out
@@ -151,6 +155,7 @@ func (b *Broker) verifyLocalReplica(ctx context.Context, r replicaRequest) (out 
 		return out, err
 	}
 	out.Verified, out.Damage, err = o.VerifyDisk(ctx, r.From, r.End, r.Deep)
-	out.Refetches, out.Start, out.Dir = o.Incomplete(), o.View().LocalLogStart, PartitionDir(b.o.DataDir, o.Identity().ID)
+	out.Refetches, out.Start = o.Incomplete(), o.View().LocalLogStart
+	out.Dir = PartitionDir(b.o.DataDir, o.Identity().ID)
 	return out, err
 }

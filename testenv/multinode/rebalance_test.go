@@ -52,11 +52,11 @@ func TestRebalance(t *testing.T) {
 	r.contains(r.cli("cluster", "rebalance", "classic", "--dry-run", at), "would reassign 3 partitions, with 6 new replicas")
 	r.awaitShares(1, "1:4/4 2:1/1 3:0/0")
 	r.contains(r.cli("cluster", "rebalance", "classic", "--throttle", "100B/s", at), "throttled to 100 B/s")
-	r.await("classic", func(p control.Partition) bool { return p.Index == 0 || healthy(p) })
+	r.await("classic", func(p control.Partition) bool { return p.Index == 0 || healthy(p) && p.Placement.IsZero() })
 	r.contains(r.cli("cluster", "rebalance", "--cancel", at), "reassigning 1 partition back") // it has records to copy
 	r.await("classic", func(p control.Partition) bool { return p.Index > 0 || len(p.Replicas) == 1 })
 	r.cli("cluster", "rebalance", "--throttle", "0", at)
-	r.await("", func(p control.Partition) bool { return healthy(p) && len(p.Replicas) == 3 })
+	r.await("", func(p control.Partition) bool { return healthy(p) && len(p.Replicas) == 3 && p.Placement.IsZero() })
 	r.contains(r.cli("cluster", "rebalance", at), "no partition needs")
 
 	r.cli("topic", "create", "pair", "--admin", r.nodes[3].Admin)
@@ -88,6 +88,7 @@ func TestElectAndReopenReportTheRealState(t *testing.T) {
 
 	r.stop(2)
 	r.await("", without(2))
+	r.stop(1) // releases its lease
 	r.wipe(1)
 	r.start(1, 2)
 	at = "--admin=" + r.nodes[2].Admin

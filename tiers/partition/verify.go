@@ -40,7 +40,9 @@ func (o *Owner) Verify(ctx context.Context, from tiers.Offset, deep bool) (out V
 
 // VerifyDisk checks the local segments that begin in [from, end), and returns their damage. Unlike
 // Verify, it runs on a follower too, and repairs nothing.
-func (o *Owner) VerifyDisk(ctx context.Context, from, end tiers.Offset, deep bool) (out Verified, damage []Damage, err error) {
+func (o *Owner) VerifyDisk(
+	ctx context.Context, from, end tiers.Offset, deep bool,
+) (out Verified, damage []Damage, err error) {
 	err = o.withRepairPass(func(p *repair.Pass) error {
 		out, damage, err = p.ScanDisk(ctx, from, end, deep)
 		return err

@@ -51,7 +51,7 @@ func Run(t *testing.T, e Engine) {
 		"DeleteTopic": testDeleteTopic, "H7TopicThatIsMadeAgain": testRecreatedTopic, "Buried": testBuried, "Changes": testChanges, "TrimChanges": testTrim,
 		"R2Lifecycle": testLifecycle, "R2EveryMove": testEveryMove, "R3IDIsNotReused": testIDReuse, "CopyStartedFacts": testCopyStartedFacts,
 		"ConcurrentSegmentReads": testConcurrentSegmentReads,
-		"CopyFinishedFacts": testCopyFinishedFacts, "SegmentsOfOthers": testSegmentsOfOthers, "SegmentsInOrder": testSegmentsInOrder,
+		"CopyFinishedFacts":      testCopyFinishedFacts, "SegmentsOfOthers": testSegmentsOfOthers, "SegmentsInOrder": testSegmentsInOrder,
 		"RaiseLogStart": testRaiseLogStart, "ProducerIDs": testProducerIDs, "H11Offsets": testOffsets, "OffsetsAllOrNone": testAllOrNone,
 		"H11OffsetsOfOldHistories": testOldOffsets, "DeleteOffsets": testDeleteOffsets, "H6RaisedOffsets": testRaisedOffsets, "DumpLoad": testDumpLoad, "LoadRefusals": testLoadRejections,
 		"LoadKeepsProducerIDs": testLoadProducers, "B4Surpass": testSurpass, "Contexts": testContexts, "Closed": testClosed, "NothingIsShared": testNothingShared,

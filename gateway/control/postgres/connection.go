@@ -128,7 +128,8 @@ func (s *Store) rejection(err error) error {
 		!slices.ContainsFunc(failed.Config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.TLSConfig == nil })
 	switch {
 	case unverified || unknownCA:
-		return fmt.Errorf("%w: %w; name the server's certificate authority with sslrootcert=FILE in the URL", ErrRejected, err)
+		return fmt.Errorf("%w: %w; name the server's certificate authority with sslrootcert=FILE in the URL",
+			ErrRejected, err)
 	case needsTLS && strings.Contains(err.Error(), "server refused TLS connection"):
 		return fmt.Errorf("%w: the server does not offer TLS, which sslmode in the URL requires", ErrRejected)
 	case server.Code == codeNoDatabase, server.Code == codeNoPrivilege, pooler("no such database"):

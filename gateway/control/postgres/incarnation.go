@@ -13,7 +13,8 @@ import (
 
 // incarnationSQL selects control.ClusterRecord.Incarnation without reading a table. A restart or a
 // failover changes the server's start time, and a logical restore changes the cluster table's OID.
-const incarnationSQL = "extract(epoch FROM pg_postmaster_start_time())::text || '/' || to_regclass('cluster')::oid::text"
+const incarnationSQL = "extract(epoch FROM pg_postmaster_start_time())::text || '/' || " +
+	"to_regclass('cluster')::oid::text"
 
 // incarnation is the database incarnation on which transactions may run.
 type incarnation struct {

@@ -204,9 +204,12 @@ func (s *Store) Warnings(ctx context.Context) (out []string, err error) {
 	const query = `SELECT current_setting('fsync') = 'off', EXISTS (` + standbysSQL + `)
 		AND (current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local')`
 	var noFsync, asynchronous bool
-	err = s.use(ctx, s.pool, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, query).Scan(&noFsync, &asynchronous) })
+	err = s.use(ctx, s.pool, func(conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, query).Scan(&noFsync, &asynchronous)
+	})
 	if s.ignoredSchema != "" {
-		out = append(out, fmt.Sprintf("search_path=%s in the PostgreSQL options is ignored, because the tables are in the schema %s; "+
+		out = append(out, fmt.Sprintf("search_path=%s in the PostgreSQL options is ignored, "+
+			"because the tables are in the schema %s; "+
 			"select a schema with ?search_path=NAME in the URL", s.ignoredSchema, s.schema))
 	}
 	if noFsync {

@@ -38,7 +38,9 @@ func (s memberStore) SegmentBytes(ctx context.Context) (map[tiers.TopicID]int64,
 	return control.SegmentBytes(ctx, s.Store)
 }
 
-func (s memberStore) OffsetsOf(ctx context.Context, groups []string, ids []tiers.PartitionID) ([]control.OffsetCommit, error) {
+func (s memberStore) OffsetsOf(
+	ctx context.Context, groups []string, ids []tiers.PartitionID,
+) ([]control.OffsetCommit, error) {
 	return control.OffsetsOf(ctx, s.Store, groups, ids)
 }
 

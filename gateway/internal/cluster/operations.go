@@ -41,7 +41,8 @@ func (m *Member) Remove(ctx context.Context, id tiers.NodeID) error {
 	}
 	for _, t := range topics {
 		if slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return in(p.Replicas)(id) }) {
-			return tiers.E(tiers.Conflict, op, "", "node %d has replicas of topic %s: move them with `strandline cluster remove %[1]d --reassign`", id, t.Name)
+			return tiers.E(tiers.Conflict, op, "",
+				"node %d has replicas of topic %s: move them with `strandline cluster remove %[1]d --reassign`", id, t.Name)
 		}
 	}
 	_, err = m.update(ctx, func(s *State) error {

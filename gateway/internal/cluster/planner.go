@@ -222,7 +222,9 @@ func (pl *planner) balance() {
 // planBalance raises the partitions of each topic in factors to that many replicas, and balances them.
 // Nodes that are offline or drained keep their replicas and get no more.
 func (s *State) planBalance(topics []control.Topic, factors map[string]int) []Move {
-	pl := s.newPlanner(topics, func(t control.Topic, p control.Partition) bool { return factors[t.Name] > 0 && s.settled(p) })
+	pl := s.newPlanner(topics, func(t control.Topic, p control.Partition) bool {
+		return factors[t.Name] > 0 && s.settled(p)
+	})
 	for _, p := range slices.Concat(pl.topics...) {
 		pl.complete(p, factors[p.Topic])
 	}
@@ -249,10 +251,12 @@ func (s *State) planEvacuation(topics []control.Topic, node tiers.NodeID, minFac
 		case minFactor > 0 && len(kept) >= minFactor:
 			pl.set(p, kept)
 		default:
-			p.To, p.Blocked = nil, "no other node can take the replica; add or undrain one, or allow fewer replicas with --replication-factor"
+			p.To, p.Blocked = nil, "no other node can take the replica; add or undrain one, "+
+				"or allow fewer replicas with --replication-factor"
 		}
 		if p.To != nil && !s.HasLeader(p.row) && !inBucket(p.row) {
-			p.Blocked = "it has no leader; start an in-sync replica, or give up the records that only those have with `strandline topic elect --unclean`"
+			p.Blocked = "it has no leader; start an in-sync replica, " +
+				"or give up the records that only those have with `strandline topic elect --unclean`"
 		}
 		if p.Blocked != "" || !slices.Equal(p.From, p.To) {
 			out = append(out, p.Move)
@@ -266,7 +270,9 @@ func (s *State) planSpread(topics map[tiers.TopicID]control.Topic, newcomers nod
 	objectFirst := slices.DeleteFunc(slices.Collect(maps.Values(topics)), func(t control.Topic) bool {
 		return !slices.ContainsFunc(t.Partitions, inBucket)
 	})
-	pl := s.newPlanner(objectFirst, func(_ control.Topic, p control.Partition) bool { return inBucket(p) && s.settled(p) })
+	pl := s.newPlanner(objectFirst, func(_ control.Topic, p control.Partition) bool {
+		return inBucket(p) && s.settled(p)
+	})
 	pl.receivers = newcomers
 	pl.balance()
 	return pl.moves()

@@ -63,11 +63,18 @@ func (m *Member) PlanCancel(ctx context.Context) (out []Move, err error) {
 	for _, t := range topics {
 		for _, p := range t.Partitions {
 			if move := p.Placement; !slices.Equal(move.Target, move.Original) {
-				out = append(out, Move{tiers.PartitionID{Topic: t.ID, Index: p.Index}, t.Name, move.Target, move.Original, ""})
+				id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+				out = append(out, Move{id, t.Name, move.Target, move.Original, ""})
 			}
 		}
 	}
 	return out, err
+}
+
+// Reassigning counts the partitions that are moving, including those that View does not show yet.
+func (m *Member) Reassigning(ctx context.Context) (int, error) {
+	topics, err := m.o.Store.Topics(ctx)
+	return m.State().Summarize(topics).Reassigning, err
 }
 
 // Start begins moves in one transaction. It fails if a partition has changed since it was planned,
@@ -80,7 +87,8 @@ func (m *Member) Start(ctx context.Context, moves []Move) error {
 		}
 		rules[move.Partition] = func(s *State, p control.Partition) (control.Partition, error) {
 			if !slices.Equal(planned(p), move.From) {
-				return p, tiers.E(tiers.Conflict, "", "", "another request has reassigned the partition meanwhile: try again")
+				return p, tiers.E(tiers.Conflict, "", "",
+					"another request has reassigned the partition meanwhile: try again")
 			}
 			return s.reassign(p, move.To)
 		}
@@ -139,10 +147,12 @@ func (m *Member) tendPlacement(ctx context.Context) error {
 			return err
 		}
 		if len(moves) > 0 {
-			m.o.Log.Info("spreading object-first partitions over new nodes", "nodes", newcomers, "partitions", len(moves))
+			m.o.Log.Info("spreading object-first partitions over new nodes",
+				"nodes", newcomers, "partitions", len(moves))
 		}
 	}
-	unused := s.Throttle.Rate > 0 && s.record.Now.Sub(s.Throttle.Set) > throttleGrace && s.Summarize(v.Topics).Reassigning == 0
+	unused := s.Throttle.Rate > 0 && s.record.Now.Sub(s.Throttle.Set) > throttleGrace &&
+		s.Summarize(v.Topics).Reassigning == 0
 	if len(newcomers) == 0 && !unused {
 		return nil
 	}

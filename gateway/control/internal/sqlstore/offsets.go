@@ -56,7 +56,8 @@ func insertOffsets(tx txn, cs []control.OffsetCommit) error {
 			sql = append(sql, ')')
 		}
 		err := tx.Exec(string(sql)+" ON CONFLICT ("+tx.longKey("group_id")+`, topic, idx, gen) DO UPDATE
-			SET "offset" = excluded.offset, epoch = excluded.epoch, metadata = excluded.metadata, at = excluded.at`, args...)
+			SET "offset" = excluded.offset, epoch = excluded.epoch, metadata = excluded.metadata, at = excluded.at`,
+			args...)
 		if err != nil {
 			return err
 		}
@@ -89,7 +90,9 @@ func (s *Store) CommitOffsets(ctx context.Context, ses control.Session, cs []con
 			partition tiers.PartitionID
 		}
 		stored := map[key]tiers.Offset{}
-		err = scanOffsets(tx, raising, ids, func(c control.OffsetCommit) { stored[key{c.Group, c.Partition}] = c.Offset })
+		err = scanOffsets(tx, raising, ids, func(c control.OffsetCommit) {
+			stored[key{c.Group, c.Partition}] = c.Offset
+		})
 		if err != nil {
 			return err
 		}
@@ -149,7 +152,8 @@ func scanOffsets(tx txn, groups []string, ids []tiers.PartitionID, visit func(co
 			filters = filters[0].partitions("o", ids)
 		}
 		for _, f := range filters {
-			err := tx.Query("SELECT "+offsetColumns+fromCurrentOffsets+f.where+" ORDER BY o.topic, o.idx", f.args, func(row Row) error {
+			query := "SELECT " + offsetColumns + fromCurrentOffsets + f.where + " ORDER BY o.topic, o.idx"
+			err := tx.Query(query, f.args, func(row Row) error {
 				visit(scanOffset(row))
 				return nil
 			})
@@ -162,7 +166,9 @@ func scanOffsets(tx txn, groups []string, ids []tiers.PartitionID, visit func(co
 }
 
 // OffsetsOf implements [control.OffsetsOf] in one transaction.
-func (s *Store) OffsetsOf(ctx context.Context, groups []string, ids []tiers.PartitionID) (out []control.OffsetCommit, err error) {
+func (s *Store) OffsetsOf(
+	ctx context.Context, groups []string, ids []tiers.PartitionID,
+) (out []control.OffsetCommit, err error) {
 	err = s.read(ctx, "list committed offsets", func(tx txn) error {
 		return scanOffsets(tx, groups, ids, func(c control.OffsetCommit) { out = append(out, c) })
 	})
