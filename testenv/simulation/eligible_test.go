@@ -51,14 +51,14 @@ func TestHighWatermarkWaitsForAnEligibleReplica(t *testing.T) {
 		w.eventually("a write", func() error { return w.produceTo(first, "t", -1) })
 		startFirst := powerFailure(w, first)
 		w.awaitRow("a failover", p, func(row control.Partition) bool { return len(row.Placement.Eligible) == 1 })
-		w.awaitLatest(second, "t", 1)
+		w.awaitLatest(second, 1)
 
 		w.eventually("a write with acks=1", func() error { return w.produceTo(second, "t", 1) })
 		w.sleep(lease)
-		w.awaitLatest(second, "t", 1)
+		w.awaitLatest(second, 1)
 		startFirst()
 		w.awaitRow("the return", p, func(row control.Partition) bool { return len(row.InSync) == 2 })
-		w.awaitLatest(second, "t", 2)
+		w.awaitLatest(second, 2)
 
 		heal := w.net.Cut(first.name, second.name)
 		defer heal()
@@ -66,6 +66,6 @@ func TestHighWatermarkWaitsForAnEligibleReplica(t *testing.T) {
 		w.eventually("a write with acks=1", func() error { return w.produceTo(leader, "t", 1) })
 		w.awaitRow("a lagging follower", p, func(row control.Partition) bool { return len(row.InSync) == 1 })
 		w.sleep(lease)
-		w.awaitLatest(leader, "t", 2)
+		w.awaitLatest(leader, 2)
 	})
 }

@@ -45,7 +45,7 @@ func TestUnfitNodeHandsOverAndTakesBack(t *testing.T) {
 				end := fault(w, m)
 				w.awaitProblem(w.machines[1], problem)
 				for _, p := range w.partitions {
-					w.awaitRow("the handover", p, func(row control.Partition) bool { return int32(row.Leader) != m.id })
+					w.awaitRow("a handover", p, func(row control.Partition) bool { return int32(row.Leader) != m.id })
 				}
 				w.awaitService("service after the handover", w.partitions)
 				w.sleep(replicaLag)

@@ -49,7 +49,9 @@ func (w *world) joinGroup(c *client, topic string) (heartbeat, commit func() err
 	commit = func() error {
 		resp, err := send[*kmsg.OffsetCommitResponse](c, node, requestTimeout, &kmsg.OffsetCommitRequest{
 			Version: 5, Group: name, Generation: joined.Generation, MemberID: joined.MemberID,
-			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}},
+			Topics: []kmsg.OffsetCommitRequestTopic{{
+				Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}},
+			}},
 		})
 		if err != nil {
 			return err
@@ -102,7 +104,7 @@ func TestNodesStopServingUnlessAllLackTheDatabase(t *testing.T) {
 		}} {
 			end := fault(w, leader)
 			w.sleep(2 * lease)
-			_, err := w.latestOn(leader, "t")
+			_, err := w.latestOn(leader)
 			w.expectRetriable("a read", err)
 			end()
 			w.recover(episode{})
@@ -120,13 +122,14 @@ func TestUncleanElectionDuringAnOutageLosesNoLaterWrite(t *testing.T) {
 		w.partitions = nil // the checker does not know these records
 		third := w.machines[2]
 		start := restart(w, third)
-		w.awaitRow("two in-sync replicas", p, func(row control.Partition) bool { return !slices.Contains(row.InSync, 3) })
+		w.awaitRow("a smaller ISR", p, func(row control.Partition) bool { return !slices.Contains(row.InSync, 3) })
 		w.sleep(time.Second)
 		leader := w.leaderOf(p)
-		defer all(cut(database)(w, w.machines[0]), cut(database)(w, w.machines[1]), cut(nextNode, previousNode)(w, third))()
+		defer all(cut(database)(w, w.machines[0]), cut(database)(w, w.machines[1]))()
+		defer cut(nextNode, previousNode)(w, third)()
 		start()
 		w.awaitRow("an unclean election", p, func(row control.Partition) bool { return row.Leader == 3 })
-		w.awaitLatest(leader, "t", 0)
+		w.awaitLatest(leader, 0)
 		w.expectRetriable("a write to the old leader", w.produceTo(leader, "t", -1))
 	})
 }

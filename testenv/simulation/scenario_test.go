@@ -73,7 +73,9 @@ func (w *world) produceTo(m *machine, topic string, acks int16) error {
 	defer c.close()
 	resp, err := send[*kmsg.ProduceResponse](c, m.id, requestTimeout, &kmsg.ProduceRequest{
 		Version: 9, Acks: acks, TimeoutMillis: 2000,
-		Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}},
+		Topics: []kmsg.ProduceRequestTopic{{
+			Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}},
+		}},
 	})
 	if err != nil {
 		return err
@@ -81,13 +83,13 @@ func (w *world) produceTo(m *machine, topic string, acks int16) error {
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// latestOn returns the high watermark of partition 0 of a topic on m.
-func (w *world) latestOn(m *machine, topic string) (int64, error) {
+// latestOn returns the high watermark of partition 0 of topic t on m.
+func (w *world) latestOn(m *machine) (int64, error) {
 	c := w.newClient()
 	defer c.close()
 	resp, err := send[*kmsg.ListOffsetsResponse](c, m.id, requestTimeout, &kmsg.ListOffsetsRequest{
 		Version: 6, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{
-			Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1, CurrentLeaderEpoch: -1}},
+			Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1, CurrentLeaderEpoch: -1}},
 		}},
 	})
 	if err != nil {
@@ -97,10 +99,10 @@ func (w *world) latestOn(m *machine, topic string) (int64, error) {
 	return result.Offset, kerr.ErrorForCode(result.ErrorCode)
 }
 
-// awaitLatest waits until m reports the given high watermark for partition 0 of a topic.
-func (w *world) awaitLatest(m *machine, topic string, want int64) {
+// awaitLatest waits until m reports the given high watermark for partition 0 of topic t.
+func (w *world) awaitLatest(m *machine, want int64) {
 	w.eventually("the latest offset", func() error {
-		got, err := w.latestOn(m, topic)
+		got, err := w.latestOn(m)
 		if err == nil && got != want {
 			w.fail("%s reports the latest offset %d, want %d", m.name, got, want)
 		}

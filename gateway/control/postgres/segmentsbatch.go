@@ -30,7 +30,9 @@ type segmentRead struct {
 }
 
 // Segments returns the remote segments of one history generation of a partition.
-func (s *Store) Segments(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) ([]tiers.RemoteSegment, error) {
+func (s *Store) Segments(
+	ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen,
+) ([]tiers.RemoteSegment, error) {
 	const op = "list segments"
 	r, err := s.readTogether(ctx, op, &segmentRead{id: id, gen: gen, withRows: true})
 	switch {
@@ -105,7 +107,7 @@ func (s *Store) serveSegmentReads() {
 func (s *Store) readSegments(ctx context.Context, op string, batch []*segmentRead) error {
 	const (
 		keys     = "unnest($1::bytea[], $2::bigint[], $3::bigint[])"
-		versions = "SELECT k.n, (SELECT segments_version FROM partitions p WHERE p.topic = k.topic AND p.idx = k.idx) " +
+		versions = "SELECT n, (SELECT segments_version FROM partitions p WHERE p.topic = k.topic AND p.idx = k.idx) " +
 			"FROM " + keys + " WITH ORDINALITY AS k(topic, idx, gen, n)"
 		rows = "WHERE (topic, idx, gen) IN (SELECT * FROM " + keys + ") ORDER BY base, id"
 	)
@@ -130,7 +132,8 @@ func keysOf(batch []*segmentRead) []any {
 	var topics [][]byte
 	var indexes, gens []int64
 	for _, r := range batch {
-		topics, indexes, gens = append(topics, r.id.Topic[:]), append(indexes, int64(r.id.Index)), append(gens, int64(r.gen))
+		topics, indexes = append(topics, r.id.Topic[:]), append(indexes, int64(r.id.Index))
+		gens = append(gens, int64(r.gen))
 	}
 	return []any{topics, indexes, gens}
 }

@@ -22,7 +22,8 @@ func electable(p control.Partition) nodeIDs { return union(p.InSync, p.Placement
 // candidates must have every committed record.
 func (rules policy) withEligible(p control.Partition, candidates nodeIDs) control.Partition {
 	p.Placement.Eligible = nil
-	if len(p.InSync) >= min(rules.minInSync, len(p.Replicas)) || p.Seal.Phase != seal.Classic || p.Placement.Leaderless() {
+	enough := len(p.InSync) >= min(rules.minInSync, len(p.Replicas))
+	if enough || p.Seal.Phase != seal.Classic || p.Placement.Leaderless() {
 		return p
 	}
 	if ids := without(only(p.Replicas, in(candidates)), p.InSync...); len(ids) > 0 {

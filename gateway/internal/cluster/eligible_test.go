@@ -12,16 +12,17 @@ import (
 )
 
 func TestEligibleReplicas(t *testing.T) {
-	two := policy{minInSync: 2, flushes: true}
-	reconcile := func(rules policy) func(*State, control.Partition) control.Partition {
+	type change = func(*State, control.Partition) control.Partition
+	two, unclean := policy{minInSync: 2, flushes: true}, policy{minInSync: 2, flushes: true, unclean: true}
+	reconcile := func(rules policy) change {
 		return func(s *State, p control.Partition) control.Partition { return s.reconcile(p, rules) }
 	}
-	rejoin := func(id tiers.NodeID, diskLost, flushed bool, rules policy) func(*State, control.Partition) control.Partition {
+	rejoin := func(id tiers.NodeID, diskLost, flushed bool, rules policy) change {
 		return func(s *State, p control.Partition) control.Partition {
 			return s.rejoin(p, id, diskLost, flushed, rules)
 		}
 	}
-	apply := func(rule Rule) func(*State, control.Partition) control.Partition {
+	apply := func(rule Rule) change {
 		return func(s *State, p control.Partition) control.Partition {
 			q, _ := rule(s, p)
 			q.Epoch++
@@ -45,7 +46,7 @@ func TestEligibleReplicas(t *testing.T) {
 		"setting lowered":          {"xxo", "3 123 3 2", "3 123 3", reconcile(policy{minInSync: 1})},
 		"switch begins":            {"xxo", "3 123 3 2", "3 123 3", switching},
 		"unflushed and crashed":    {"xxo", "3 123 3 2", "3 123 3", reconcile(policy{minInSync: 2})},
-		"unclean election":         {"oxx", "3 123 3 2", "1 123 1", reconcile(policy{minInSync: 2, flushes: true, unclean: true})},
+		"unclean election":         {"oxx", "3 123 3 2", "1 123 1", reconcile(unclean)},
 
 		"restart after a crash":     {"xxx", "3 123 3 2", "3 123 3 2", rejoin(2, false, false, two)},
 		"unflushed after a crash":   {"xxx", "3 123 3 2", "3 123 3", rejoin(2, false, false, policy{minInSync: 2})},

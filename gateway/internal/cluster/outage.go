@@ -37,7 +37,8 @@ func (m *Member) missesRenewals() bool { return time.Since(m.lease.grant.Load().
 // AnswerPing answers another node's Ping.
 func (m *Member) AnswerPing(_ context.Context, p Ping) (Pong, error) {
 	s := m.State()
-	return Pong{m.life.Err() == nil && m.missesRenewals() && s.online(p.Node) && s.Node(p.Node).Process == p.Process}, nil
+	known := s.online(p.Node) && s.Node(p.Node).Process == p.Process
+	return Pong{known && m.life.Err() == nil && m.missesRenewals()}, nil
 }
 
 // Outage reports what the node may serve without a lease. Writes also need the bucket, because its
