@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -134,10 +135,12 @@ func TestX8CommitOutlivesTheDatabase(t *testing.T) {
 	for name, c := range map[string]struct {
 		other       map[string]string // settings of the other topic
 		walIsBehind bool
+		purge       bool // the first participant is an object-first topic that is purged after its marker
 	}{
 		"classic":               {},
 		"mixed":                 {other: objectFirstSettings()},
 		"mixed, before the WAL": {other: objectFirstSettings(), walIsBehind: true},
+		"mixed, after a purge":  {other: objectFirstSettings(), purge: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -150,6 +153,10 @@ func TestX8CommitOutlivesTheDatabase(t *testing.T) {
 			open, cl := newTxnProducer(t, n, "open", false), kafka(t, n, protocolOf(false), kgo.TransactionalID("a"))
 			open.write(0, "open")
 			must(t, cl.BeginTransaction())
+			if c.purge {
+				n.CreateTopic("purged", 1, objectFirstSettings())
+				must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: "purged"}).FirstErr())
+			}
 			must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: "log", Value: []byte("value")}, &kgo.Record{Topic: "other"}).FirstErr())
 
 			held, topic := make(chan struct{}), n.Broker().Catalog().Topics()[0]
@@ -159,6 +166,10 @@ func TestX8CommitOutlivesTheDatabase(t *testing.T) {
 			bucket := n.Bucket.Clone()
 			go cl.EndTransaction(ctx, kgo.TryCommit)
 			until(t, "the other topic's marker", func() bool { return len(committedValues(t, n, "other")) == 1 })
+			if c.purge {
+				_, err = n.Admin().Purge(ctx, "purged", client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: 1}}})
+				must(t, err)
+			}
 			disk, latest := n.PowerCut(1)
 			want := []string{"value"}
 			if release(); c.walIsBehind {

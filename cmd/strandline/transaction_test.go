@@ -4,6 +4,7 @@ import (
 	"errors"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -19,7 +20,8 @@ func TestOperatorFindsAndAbortsATransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	write := func(id string) *kgo.Client {
-		cl, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka...), kgo.TransactionalID(id), kgo.DefaultProduceTopic("payments"))
+		cl, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka...), kgo.TransactionalID(id), kgo.DefaultProduceTopic("payments"),
+			kgo.TransactionTimeout(10*time.Minute))
 		t.Cleanup(cl.Close)
 		if err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(ctx, kgo.StringRecord(id)).FirstErr()); err != nil {
 			t.Fatal(err)

@@ -135,7 +135,7 @@ func (l *decisionLog) flush() {
 		err = errors.Join(err, l.closeFile())
 	}
 	if err != nil && !l.failing {
-		l.log.Warn("saving a commit decision failed, so a loss of the metadata database could leave the commit partial",
+		l.log.Warn("saving a commit decision failed, so a loss of the control database could leave the commit partial",
 			"file", l.path, "err", err)
 	}
 	l.failing = err != nil

@@ -74,6 +74,10 @@ func (c *Coordinator) resumeOne(ctx context.Context, d decision) error {
 	completed := row.Writer.ID == d.Writer.ID &&
 		(row.Serial > d.Serial || row.Serial == d.Serial && row.State != txnstate.Ongoing)
 	if completed || c.o.Broker.Now().Sub(time.UnixMilli(d.DecidedMs)) > decisionLifetime {
+		if !completed {
+			c.o.Log.Warn("dropped a saved commit decision that is too old to resume, so the commit may be partial",
+				"transactional_id", string(d.ID), "producer_id", d.Writer.ID)
+		}
 		c.decisions.forget(d.key())
 		return nil
 	}
@@ -85,7 +89,7 @@ func (c *Coordinator) resumeOne(ctx context.Context, d decision) error {
 		return err
 	}
 	if c.decisions.forget(d.key()); logged && row.State.Prepared() {
-		c.o.Log.Info("resuming a commit that the metadata database lacks", "transactional_id", string(d.ID), "as", row.ID)
+		c.o.Log.Info("resuming a commit that the control database lacks", "transactional_id", string(d.ID), "as", row.ID)
 		c.deliver(row)
 	}
 	return nil
