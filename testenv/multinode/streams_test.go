@@ -102,15 +102,17 @@ func TestStreamsCountsExactlyOnce(t *testing.T) {
 	w.awaitExact()
 	w.await("lines", healthy)
 	w.cli("topic", "switch", "lines", "--admin", w.nodes[1].Admin)
+	killIn := rand.IntN(3) // the round in which the application is killed too
 	for round := range 3 {
-		w.feed(10)
+		w.feed(1 + rand.IntN(10))
 		victim := 1 + rand.Int32N(3)
 		w.nodes[victim].Kill()
-		w.feed(5)
-		if w.start(victim); round == 1 {
+		w.feed(1 + rand.IntN(5))
+		if round == killIn {
 			w.kill()
 			w.launch()
 		}
+		w.start(victim)
 	}
 	w.await("lines", func(p control.Partition) bool { return p.Seal.Phase == seal.Phase2 })
 	w.awaitExact()

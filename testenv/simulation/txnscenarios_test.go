@@ -107,3 +107,54 @@ func TestX8CommitOutlivesTheDatabase(t *testing.T) {
 		pr.l.wantOnly(0)
 	})
 }
+
+func bothKinds() []*topic {
+	return []*topic{{name: "t"}, {name: "direct", settings: settings{"diskless.enable": "true"}}}
+}
+
+// The leader of a partition fails after the write and before the commit, as in Jepsen's analysis of Redpanda.
+func TestLeaderChangesDuringACommit(t *testing.T) {
+	scenario(t, bothKinds(), func(w *world) {
+		pr := w.patientProducer()
+		pr.begin(true, pr.l.partitions...)
+		start := restart(w, w.leaderOf(pr.l.partitions[0]))
+		w.eventually("the commit", func() error { return pr.end(true) })
+		pr.l.wantOnly(0)
+		start()
+	})
+}
+
+// Redpanda's issue 6018: the new coordinator must know the partitions that joined under the old one.
+func TestCoordinatorChangesBetweenJoins(t *testing.T) {
+	scenario(t, bothKinds(), func(w *world) {
+		pr := w.patientProducer()
+		pr.begin(true, pr.l.partitions[0])
+		find := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: pr.name, CoordinatorType: 1}
+		found, err := send[*kmsg.FindCoordinatorResponse](pr.client, 1, time.Second, find)
+		if err != nil || found.ErrorCode != 0 {
+			w.fail("FindCoordinator: %+v, %v", found, err)
+			return
+		}
+		start := restart(w, w.machines[found.NodeID-1])
+		w.eventually("the second write", func() error { return pr.write(pr.l.partitions[1], pr.l.all[0]) })
+		w.eventually("the commit", func() error { return pr.end(true) })
+		pr.l.wantOnly(0)
+		start()
+	})
+}
+
+// One ID aborts, abandons and commits transactions in successive epochs, as in Jepsen's analysis of Bufstream.
+func TestEachEpochHasItsOwnOutcome(t *testing.T) {
+	scenario(t, bothKinds(), func(w *world) {
+		pr := w.patientProducer()
+		const abandoned, committed = 1, 2
+		for number := range 4 {
+			pr.begin(number == committed, pr.l.partitions...)
+			if number != abandoned {
+				w.eventually("EndTxn", func() error { return pr.end(number == committed) })
+			}
+			w.eventually("the next epoch", pr.initialize)
+		}
+		pr.l.wantOnly(committed)
+	})
+}
