@@ -439,7 +439,11 @@ func (n *Node) openUsers(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stopped := make(chan struct{})
-	go func() { defer close(stopped); n.users.KeepCopy(ctx) }()
+	feed := func() (int64, <-chan struct{}) { // every change of a user requests a snapshot
+		changed := n.member.Changed()
+		return n.member.State().SnapshotsWanted, changed
+	}
+	go func() { defer close(stopped); n.users.KeepCopy(ctx, feed) }()
 	n.onStop("stop copying the users", func(context.Context) error { cancel(); <-stopped; return nil })
 	return nil
 }

@@ -91,7 +91,9 @@ func TestLoginWithoutTheDatabase(t *testing.T) {
 			}
 			return apply()
 		})
-		go r.KeepCopy(t.Context())
+		var version atomic.Int64
+		changed := make(chan struct{})
+		go r.KeepCopy(t.Context(), func() (int64, <-chan struct{}) { return version.Load(), changed })
 		time.Sleep(time.Second)
 		if err := r.SetKeys(t.Context(), r.user("ana", "the new one")); err != nil {
 			t.Fatal(err)
@@ -102,5 +104,16 @@ func TestLoginWithoutTheDatabase(t *testing.T) {
 		r.lets("ana", "the new one", Mechanisms()...)
 		r.lets("ana", password)
 		r.lets("nobody", password)
+
+		down.Store(false)
+		time.Sleep(2 * copyEvery)
+		if err := r.Delete(t.Context(), "ana"); err != nil {
+			t.Fatal(err)
+		}
+		version.Add(1)
+		changed <- struct{}{}
+		time.Sleep(time.Millisecond) // an announced change does not wait for the next period
+		down.Store(true)
+		r.lets("ana", "the new one")
 	})
 }

@@ -9,10 +9,11 @@ import (
 )
 
 // A cluster keeps serving while its database fails over, so clients must be able to log in. The
-// store stays the authority whenever it answers. Otherwise a login uses a copy of the users that was
-// at most copyEvery old when the store became unreachable.
+// store stays the authority whenever it answers. Otherwise a login uses a copy of the users. An outage
+// can be long, so the copy follows each change at once: an outdated one would accept a revoked password.
 
 const (
+	// copyEvery limits the age of the copy if a change is not announced.
 	copyEvery = 5 * time.Second
 	// lookupWait is how long a login waits for the store if there is a copy.
 	lookupWait = 2 * time.Second
@@ -24,26 +25,38 @@ type userCopy struct {
 	outage bool // the last attempt to replace it failed
 }
 
+// ChangeFeed returns a number that grows after any node has changed a user, and a channel that is
+// closed when the number may have changed.
+type ChangeFeed func() (version int64, changed <-chan struct{})
+
 // KeepCopy maintains the copy of the users until ctx ends.
-func (d *Directory) KeepCopy(ctx context.Context) {
-	for {
-		attempt, cancel := context.WithTimeout(ctx, copyEvery)
-		all, err := d.o.Store.Users(attempt)
-		cancel()
-		if old := d.copied.Load(); err == nil {
-			next := &userCopy{users: make(map[string]control.User, len(all))}
-			for _, u := range all {
-				next.users[u.Name] = u
+func (d *Directory) KeepCopy(ctx context.Context, feed ChangeFeed) {
+	for ctx.Err() == nil {
+		copied, changed := feed()
+		d.copyUsers(ctx)
+		period, cancel := context.WithTimeout(ctx, copyEvery)
+		for version := copied; version == copied && period.Err() == nil; version, changed = feed() {
+			select {
+			case <-changed:
+			case <-period.Done():
 			}
-			d.copied.Store(next)
-		} else if old != nil {
-			d.copied.Store(&userCopy{old.users, true})
 		}
-		select {
-		case <-time.After(copyEvery):
-		case <-ctx.Done():
-			return
+		cancel()
+	}
+}
+
+func (d *Directory) copyUsers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, copyEvery)
+	defer cancel()
+	all, err := d.o.Store.Users(ctx)
+	if old := d.copied.Load(); err == nil {
+		next := &userCopy{users: make(map[string]control.User, len(all))}
+		for _, u := range all {
+			next.users[u.Name] = u
 		}
+		d.copied.Store(next)
+	} else if old != nil {
+		d.copied.Store(&userCopy{old.users, true})
 	}
 }
 
