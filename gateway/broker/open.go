@@ -25,14 +25,17 @@ func (h *host) newSlot(t control.Topic, p control.Partition, c partition.Config)
 			LogStart: p.LogStart,
 			Seal:     p.Seal,
 
-			Replication: partition.Replication{Leader: p.Leader, Replicas: p.Replicas, InSync: p.InSync},
+			Replication: partition.Replication{
+				Leader: p.Leader, Replicas: p.Replicas, InSync: p.InSync,
+				Eligible: p.Placement.Eligible, Adding: p.Adding(),
+			},
 		},
 		tried:    make(chan struct{}),
 		nudge:    make(chan struct{}, 1),
 		config:   c,
 		diskLost: p.Placement.DiskLost && p.Leader == h.o.Node.ID,
 	}
-	if s.identity.Eligible = p.Placement.Eligible; p.Placement.Rebuilt {
+	if p.Placement.Rebuilt {
 		s.identity.Leader = noLeader
 	}
 	s.life, s.stop = context.WithCancel(h.life)

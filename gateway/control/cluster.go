@@ -66,6 +66,14 @@ func (p Placement) Leaderless() bool { return p.DiskLost || p.Rebuilt }
 // IsZero reports whether p holds no state.
 func (p Placement) IsZero() bool { return len(p.Target)+len(p.Eligible) == 0 && !p.Leaderless() }
 
+// Adding returns how many of p's replicas a reassignment is adding.
+func (p Partition) Adding() int {
+	if len(p.Placement.Target) == 0 {
+		return 0
+	}
+	return max(len(p.Replicas)-len(p.Placement.Original), 0)
+}
+
 // SameLeadership reports whether p and q have the same leader, leader epoch, replicas, in-sync
 // replicas and placement.
 func (p Partition) SameLeadership(q Partition) bool {

@@ -37,9 +37,9 @@ func TestRebalance(t *testing.T) {
 	r := newRig(t, stableLease)
 	r.start(1)
 	at := "--admin=" + r.nodes[1].Admin
-	r.create("classic", [][]int32{{1}, {1}, {1}})
+	r.create("classic", [][]int32{{1}, {1}, {1}}, "min.insync.replicas=2")
 	r.create("wal", [][]int32{{1}, {1}}, "diskless.enable=true")
-	records := make([]string, 6)
+	records := make([]string, 6, 7)
 	for i := range records {
 		records[i] = rand.Text() + strings.Repeat("x", 100_000)
 		r.produce("classic", records[i:i+1], kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -53,6 +53,8 @@ func TestRebalance(t *testing.T) {
 	r.awaitShares(1, "1:4/4 2:1/1 3:0/0")
 	r.contains(r.cli("cluster", "rebalance", "classic", "--throttle", "100B/s", at), "throttled to 100 B/s")
 	r.await("classic", func(p control.Partition) bool { return p.Index == 0 || healthy(p) && p.Placement.IsZero() })
+	records = append(records, "producers do not wait for the copy")
+	r.produce("classic", records[6:])
 	r.contains(r.cli("cluster", "rebalance", "--cancel", at), "reassigning 1 partition back") // it has records to copy
 	r.await("classic", func(p control.Partition) bool { return p.Index > 0 || len(p.Replicas) == 1 })
 	r.cli("cluster", "rebalance", "--throttle", "0", at)

@@ -23,6 +23,7 @@ type Replication struct {
 	Replicas []tiers.NodeID // including the leader
 	InSync   []tiers.NodeID // the ISR, including the leader
 	Eligible []tiers.NodeID // out of sync, but electable; the high watermark waits for them too (KIP-966)
+	Adding   int            // how many of Replicas a reassignment is adding
 }
 
 // Member identifies one incarnation of a node.
@@ -32,8 +33,11 @@ type Member = replication.Member
 // one replica.
 func (r Replication) alone() bool { return len(r.Replicas) == 0 }
 
-// minInSync returns min.insync.replicas, limited to the number of replicas.
-func (r Replication) minInSync(c Config) int { return min(c.MinInSync, max(len(r.Replicas), 1)) }
+// minInSync returns min.insync.replicas, limited to the number of replicas. New replicas do not count
+// until their reassignment ends, or producers would wait for the copy.
+func (r Replication) minInSync(c Config) int {
+	return min(c.MinInSync, max(len(r.Replicas)-r.Adding, 1))
+}
 
 // Leads reports whether the node is the leader.
 func (id Identity) Leads() bool { return id.alone() || id.Leader == id.Node }

@@ -18,12 +18,16 @@ import (
 // electable returns the replicas that have every committed record.
 func electable(p control.Partition) nodeIDs { return union(p.InSync, p.Placement.Eligible) }
 
+// enoughInSync reports whether the leader of p accepts acks=all writes.
+func enoughInSync(p control.Partition, minInSync int) bool {
+	return len(p.InSync) >= min(minInSync, len(p.Replicas)-p.Adding())
+}
+
 // withEligible returns p with those of the candidates as eligible replicas that it needs. The
 // candidates must have every committed record.
 func (rules policy) withEligible(p control.Partition, candidates nodeIDs) control.Partition {
 	p.Placement.Eligible = nil
-	enough := len(p.InSync) >= min(rules.minInSync, len(p.Replicas))
-	if enough || p.Seal.Phase != seal.Classic || p.Placement.Leaderless() {
+	if enoughInSync(p, rules.minInSync) || p.Seal.Phase != seal.Classic || p.Placement.Leaderless() {
 		return p
 	}
 	if ids := without(only(p.Replicas, in(candidates)), p.InSync...); len(ids) > 0 {

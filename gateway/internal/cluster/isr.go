@@ -53,7 +53,9 @@ func (s memberStore) SetInSync(ctx context.Context, f partition.Fence, members [
 }
 
 // SetElectable implements partition.Deps.SetElectable.
-func (m *Member) SetElectable(ctx context.Context, f partition.Fence, members []partition.Member, intact nodeIDs) error {
+func (m *Member) SetElectable(
+	ctx context.Context, f partition.Fence, members []partition.Member, intact nodeIDs,
+) error {
 	f.NodeEpoch = cmp.Or(f.NodeEpoch, m.session.Epoch)
 	c := &isrChange{fence: f, members: members, intact: intact, done: make(chan struct{})}
 	for queue := m.isr; ; queue = nil {

@@ -70,7 +70,7 @@ func (s *State) replicaProblems(topics []control.Topic, minInSync func(control.T
 	for _, t := range topics {
 		least := minInSync(t)
 		for _, p := range t.Partitions {
-			if p = replicated(p); !p.Seal.Sealed() && s.HasLeader(p) && len(p.InSync) < min(least, len(p.Replicas)) {
+			if p = replicated(p); !p.Seal.Sealed() && s.HasLeader(p) && !enoughInSync(p, least) {
 				rejecting++
 			}
 		}

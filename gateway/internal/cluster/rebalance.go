@@ -126,7 +126,7 @@ func (m *Member) SetThrottle(ctx context.Context, rate int64) error {
 func (m *Member) Throttles(t control.Topic, p control.Partition) bool {
 	self := m.o.Node
 	return in(p.Placement.Target)(self) && !in(p.Placement.Original)(self) && !in(p.InSync)(self) &&
-		len(p.InSync) >= min(m.minInSync(t), len(p.Replicas))
+		enoughInSync(p, m.minInSync(t))
 }
 
 // tendPlacement is the controller's task that spreads object-first partitions over new nodes, and
