@@ -211,6 +211,7 @@ func TestInPlaceRebuildAfterAnUnpublishedElection(t *testing.T) {
 
 	// Node 3 never returns.
 	r.rejected(r.admin(1).Reopen(r.ctx(), "stranded", 0, false), "--accept-loss")
-	r.must(r.admin(1).Reopen(r.ctx(), "stranded", 0, true))
+	reopened := r.cli("topic", "reopen", "stranded/0", "--accept-loss", r.at(1))
+	r.contains(reopened, "stranded/0 is online", "the next offset is 10")
 	r.expect("stranded", values("v", 0, 10))
 }
