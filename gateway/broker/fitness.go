@@ -42,11 +42,12 @@ func (b *Broker) localHealth() (h cluster.Health, uploadsFail bool) {
 	return h, uploadsFail
 }
 
-// checkFit sends the producers of another node's partition away from a node that lacks the bucket.
-func (b *Broker) checkFit(place string) error {
+// CheckFit sends the clients of another node's partition away from a node that lacks the bucket. Their
+// requests would otherwise time out here, and nothing would tell them to look for the leader.
+func (b *Broker) CheckFit(op, place string) error {
 	if m := b.o.Cluster; m != nil {
 		if h := m.Health(); h.Unfit && h.Bucket != "" {
-			return tiers.E(tiers.NotLeader, "append", place, "this node cannot use the bucket: %s", h.Bucket)
+			return tiers.E(tiers.NotLeader, op, place, "this node cannot use the bucket: %s", h.Bucket)
 		}
 	}
 	return nil

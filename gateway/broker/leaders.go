@@ -142,7 +142,8 @@ func (b *Broker) StartDirectAppend(ctx context.Context, id tiers.PartitionID, r 
 	if e == nil || id.Index < 0 || int(id.Index) >= len(e.slots) {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "append", id.String(), "the partition does not exist")
 	}
-	if err := cmp.Or(b.Fenced(), b.checkFit(e.topic.Name), b.switcher.checkObjectFirst("append", e.topic.Name)); err != nil {
+	name := e.topic.Name
+	if err := cmp.Or(b.Fenced(), b.CheckFit("append", name), b.switcher.checkObjectFirst("append", name)); err != nil {
 		return nil, err
 	}
 	s := e.slots[id.Index]

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -31,7 +32,8 @@ func (f *fetching) route(c *call, p *pull, rack string) bool {
 	case !row.Seal.Sealed() && (rack == "" || rack != here.Rack || !slices.Contains(row.InSync, here.ID)):
 		return false
 	}
-	if p.code = codeOf(s.relay.broker.FencedForReads()); p.code != codeNone {
+	b := s.relay.broker
+	if p.code = codeOf(cmp.Or(b.FencedForReads(), b.CheckFit("fetch", t.Name))); p.code != codeNone {
 		return true
 	}
 	if f.relayed == nil {

@@ -47,7 +47,7 @@ func TestUnfitNodeHandsOverAndTakesBack(t *testing.T) {
 				for _, p := range w.partitions {
 					w.awaitRow("a handover", p, func(row control.Partition) bool { return int32(row.Leader) != m.id })
 				}
-				w.awaitService("service after the handover", w.partitions)
+				w.awaitServiceFrom(m.id, "service after the handover", w.partitions)
 				w.sleep(replicaLag)
 				w.expectNoElection(func() { w.sleep(3 * lease) })
 				end()

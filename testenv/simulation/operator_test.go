@@ -202,9 +202,16 @@ func (w *world) checkHealth() error {
 // awaitService waits until each partition has acknowledged a new batch, and has served its last
 // record.
 func (w *world) awaitService(what string, partitions []*partition) {
+	w.awaitServiceFrom(0, what, partitions)
+}
+
+// awaitServiceFrom is like awaitService, for a consumer that takes a node for the leader until it
+// gets an error. With node 0, it asks for the metadata first.
+func (w *world) awaitServiceFrom(node int32, what string, partitions []*partition) {
 	since, c := time.Now(), w.newClient()
 	defer c.close()
 	for _, p := range partitions {
+		c.leaders[p] = node
 		w.eventually(what, func() error {
 			var acknowledged bool
 			if p.locked(func() { acknowledged = p.ackedFrom.After(since) }); !acknowledged {
