@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -98,6 +100,8 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 		// The next request reports any error.
 		if before, err := f.client().SwitchStatus(c.Context(), topic); err == nil && before.Done {
 			uses = "already uses"
+		} else {
+			f.warnOfTransactions(c, topic)
 		}
 	}
 	var st client.SwitchStatus
@@ -128,6 +132,17 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 		human.Fprintf(out, "the switch continues in the background; follow it with: strandline topic switch %s --status --wait\n", topic)
 	}
 	return err
+}
+
+// warnOfTransactions names the open transactions that a switch would wait for.
+func (f *switchFlags) warnOfTransactions(c *cobra.Command, topic string) {
+	all, _ := f.client().Transactions(c.Context(), false) // the switch reports a node that is unavailable
+	for _, t := range all {
+		if slices.ContainsFunc(t.Partitions, func(p string) bool { return p[:max(0, strings.LastIndex(p, "-"))] == topic }) {
+			human.Fprintf(c.ErrOrStderr(), "warning: the transaction of %s has been open since %s; unless it ends within "+
+				"transactions.switch_drain, the switch aborts it and fences its producer\n", t.ID, startedAt(t))
+		}
+	}
 }
 
 // awaitSwitch polls until the switch is done, and reports progress at most once a second.

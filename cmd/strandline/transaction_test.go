@@ -40,6 +40,8 @@ func TestOperatorFindsAndAbortsATransaction(t *testing.T) {
 	want(s.must("transaction", "list"), `^TRANSACTIONAL ID .*\nstuck +Ongoing .* 1\n$`)
 	want(s.must("transaction", "describe", "stuck"), `^transaction stuck  Ongoing .*\nwrites to payments-0\n$`)
 	want(s.must("topic", "consume", "payments"), `^$`)
+	_, warnings, _ := s.run("topic", "switch", "payments", "--dry-run")
+	want(warnings, `^warning: the transaction of stuck has been open`)
 	want(s.must("transaction", "abort", "stuck"), `^aborted the transaction of stuck\n$`)
 	want(s.must("topic", "consume", "payments"), `^done\n$`)
 	want(s.must("transaction", "list", "--all"), `\ndone +CompleteCommit .*\nstuck +CompleteAbort .*\n$`)

@@ -39,6 +39,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 				s.before = was
 				s.onDisk.Store(true)
 			}
+			s.newStart = was != nil && p.LogStart > was.logStart()
 			was.supersede(s)
 			s.bridge(was)
 			e.slots = append(e.slots, s)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -19,6 +20,32 @@ func (g *bucketGuard) remember(ctx context.Context, f partition.Fence, o tiers.O
 	wake(g.flushes) // the row is already stored, so a restart uses this log start in any case
 	return tiers.E(tiers.RemoteUnavailable, "publish log start offset", f.Partition.String(),
 		"failed to record the new log start offset %d in the bucket; no records were deleted yet, and the deletion will be retried: %w", o, err)
+}
+
+// publishWait limits how long a new leader epoch waits for its log start to reach the bucket.
+const publishWait = 3 * time.Second
+
+// publishStart writes the log start of a new leader epoch to the bucket. The previous leader may have
+// stored it in the control plane alone, and a rebuild would then take back what this epoch serves. An
+// election must not depend on the bucket, so after a failure the write continues in the background.
+func (h *host) publishStart(s *slot) {
+	if !s.newStart || !h.has(s.identity) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.life, publishWait)
+	defer cancel()
+	rev, err := h.o.Store.LastRev(ctx)
+	if err != nil || h.guard.putChanges(ctx, rev) != nil {
+		wake(h.flushes)
+	}
+}
+
+// logStart returns the log start that the slot's owner serves, or 0 if it has none.
+func (s *slot) logStart() tiers.Offset {
+	if o := s.state.Load().owner; o != nil {
+		return o.View().LogStart
+	}
+	return 0
 }
 
 // trimLoop deletes old changes on a node without a bucket, where no snapshot trims them.

@@ -64,6 +64,7 @@ func (h *host) begin(s *slot, broken *partition.Owner, why error) {
 // those that need an operator.
 func (h *host) keepOpening(s *slot, broken *partition.Owner, why error) {
 	defer s.end()
+	h.publishStart(s)
 	if h.inherit(s) {
 		s.notify(nil)
 		return

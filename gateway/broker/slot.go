@@ -34,6 +34,7 @@ type slot struct {
 
 	identity partition.Identity
 	diskLost bool                      // see control.Placement
+	newStart bool                      // no owner on this node has seen the identity's log start
 	onDisk   atomic.Bool               // the node has a replica, or has not deleted a former one yet
 	state    atomic.Pointer[slotState] // the state that lookups see
 

@@ -105,7 +105,7 @@ func (r *Report) writeGroups(w io.Writer) {
 	case len(r.Groups) == 0:
 	case r.OffsetsFrom == fromCommitLog:
 		fmt.Fprintln(w, "committed offsets are from the commit log: they may lack the last 5 s before the failure, "+
-			"and any time in which the bucket was unreachable")
+			"and any time in which the bucket was unreachable, except those of transactions on object-first topics")
 	default:
 		fmt.Fprintf(w, "committed offsets may be as old as the snapshot of %s: "+
 			"check groups that were created or reset since then\n", stamp(r.Journal.At))

@@ -39,7 +39,9 @@ func (o *Owner) verifyWAL(ctx context.Context, deep bool, out *Verified) error {
 	}
 	end, err := o.replaceWALDamage(ctx)
 	if err != nil {
-		return tiers.E(tiers.Other, opVerify, o.place, "repair offsets from %d (%s): %w", damage[0].From, damage[0].Reason, err)
+		return tiers.E(tiers.Other, opVerify, o.place, 
+			"offsets from %d are not safe in the bucket (%s), and uploading them from disk failed: %w",
+			damage[0].From, damage[0].Reason, err)
 	}
 	for _, d := range damage {
 		if d.End <= end {
