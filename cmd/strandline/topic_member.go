@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -28,6 +29,9 @@ type member struct {
 	// mu is held from the read of a page to its commit, so a partition is revoked only between pages.
 	mu       sync.Mutex
 	assigned map[int32]bool
+
+	// assignment numbers the assignments. It is negative during a rebalance.
+	assignment atomic.Int64
 }
 
 // readInGroup prints the partitions that the group assigns to this process.
@@ -48,21 +52,22 @@ func (r *consumer) readInGroup(ctx context.Context, name string, start startFunc
 	case <-ctx.Done():
 	}
 	for known := len(r.topic.Detail); ctx.Err() == nil; {
-		moved := false
+		moved, assignment := false, m.assignment.Load()
 		for i, p := range r.topic.Detail {
+			from := start
 			if i >= known { // the partition was added later
-				start = earliest
+				from = earliest
 			}
-			advanced, err := m.turn(ctx, p, start)
+			advanced, err := m.turn(ctx, p, from)
 			if err != nil || r.printed == r.count {
 				return errors.Join(context.Cause(ctx), err)
 			}
 			moved = moved || advanced
 		}
-		if !moved && !r.follow {
+		if !moved && !r.follow && assignment > 0 && assignment == m.assignment.Load() {
 			return nil
 		}
-		if !moved && pause(ctx, followInterval) == nil {
+		if !moved && pause(ctx, followInterval) == nil && r.follow {
 			if err := refresh(); err != nil {
 				return err
 			}
@@ -85,6 +90,7 @@ func (m *member) join(ctx context.Context, fail context.CancelCauseFunc) error {
 		m.brokers = node.Kafka[:min(1, len(node.Kafka))]
 	}
 	topic, joined := m.topic.Name, sync.OnceFunc(func() { close(m.joined) })
+	var changes int64
 	change := func(assigned bool) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
 			m.mu.Lock()
@@ -93,8 +99,11 @@ func (m *member) join(ctx context.Context, fail context.CancelCauseFunc) error {
 				m.assigned[p] = assigned
 				delete(m.cursors, p)
 			}
-			if assigned {
+			if changes++; assigned {
+				m.assignment.Store(changes)
 				joined()
+			} else {
+				m.assignment.Store(-1)
 			}
 		}
 	}

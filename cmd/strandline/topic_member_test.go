@@ -61,6 +61,40 @@ func TestConsumersOfAGroupSharePartitions(t *testing.T) {
 	wantMatches(t, s.must("group", "describe", "g"), `Empty(?s).*orders/0 +5 .*orders/1 +1 `)
 }
 
+// A rebalance takes every partition away for a moment, which is not the end of the topic.
+func TestConsumeReadsOnAfterARebalance(t *testing.T) {
+	s, printed := newShell(t), 0
+	s.must("topic", "create", "other")
+	s.with(strings.Repeat("v\n", 3*batchRecords)).must("topic", "produce", "orders/1")
+	ctx, interrupt := context.WithCancel(t.Context())
+	var neighbor sync.WaitGroup
+	defer neighbor.Wait()
+	defer interrupt()
+	rebalance := sync.OnceFunc(func() {
+		cmd := root()
+		cmd.SetArgs([]string{"topic", "consume", "other", "-g", "g", "-f", "--admin", s.admin})
+		neighbor.Go(func() {
+			if err := cmd.ExecuteContext(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+		for joining := false; !joining && !t.Failed(); time.Sleep(20 * time.Millisecond) {
+			g, _ := client.New(s.admin, nil).Group(ctx, "g")
+			joining = len(g.Detail) == 2
+		}
+		time.Sleep(1200 * time.Millisecond) // for a heartbeat; a later one only makes the test easier to pass
+	})
+	cmd := root()
+	cmd.SetArgs([]string{"topic", "consume", "orders", "-g", "g", "--admin", s.admin})
+	cmd.SetOut(writerFunc(func(text string) {
+		rebalance()
+		printed += strings.Count(text, "\n")
+	}))
+	if err := cmd.ExecuteContext(ctx); err != nil || printed != 4+3*batchRecords {
+		t.Errorf("printed %d of %d records: %v", printed, 4+3*batchRecords, err)
+	}
+}
+
 func TestProduceSkipsBlankLinesAndWarnsOfTombstones(t *testing.T) {
 	s := newShell(t)
 	s.with("a:1\n\n \nb:2\n\n").must("topic", "produce", "orders/1", "-K", ":")
