@@ -1,13 +1,18 @@
 package admin
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
 // guard rejects cross-site requests, unclean paths and, if localOnly, foreign host names.
@@ -34,13 +39,25 @@ func guard(mux *http.ServeMux, localOnly func() bool) http.Handler {
 // pointed its own name at this node (DNS rebinding). To the browser such a request is same-origin. Tokens
 // prevent that, and so does guard on loopback. Only browsers send Origin.
 func (s *Server) mayBeRebound(r *http.Request) bool {
-	reads := r.Method == http.MethodGet || r.Method == http.MethodHead ||
-		strings.HasSuffix(r.Pattern, "/poll") || strings.HasSuffix(r.Pattern, "/search")
-	if reads || s.o.Authorizer.TokensEnabled() || r.Header.Get("Origin") == "" || isLocalName(r.Host) {
+	if s.o.Authorizer.TokensEnabled() || r.Header.Get("Origin") == "" || isLocalName(r.Host) {
 		return false
 	}
 	own := append([]string{s.o.Listen}, s.o.Kafka()...)
-	return !slices.ContainsFunc(own, func(address string) bool { return strings.EqualFold(hostOf(address), hostOf(r.Host)) })
+	isHost := func(address string) bool { return strings.EqualFold(hostOf(address), hostOf(r.Host)) }
+	return !slices.ContainsFunc(own, isHost) && !onlyReads(r)
+}
+
+// onlyReads reports whether a request changes nothing. For a poll that depends on the body, which stays
+// readable.
+func onlyReads(r *http.Request) bool {
+	if !strings.HasSuffix(r.Pattern, "/poll") {
+		return r.Method == http.MethodGet || r.Method == http.MethodHead || strings.HasSuffix(r.Pattern, "/search")
+	}
+	const maxPoll = 64 << 10
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxPoll))
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	var poll client.Poll
+	return err == nil && json.Unmarshal(body, &poll) == nil && !poll.AutoCommit
 }
 
 func hostOf(hostport string) string {

@@ -55,19 +55,28 @@ func (a anywhere) Addr() net.Addr {
 func TestOtherSitesCannotMakeChangesWithoutTokens(t *testing.T) {
 	n := startSecuredOn(t, withoutTokens, func(l net.Listener) net.Listener { return anywhere{l} })
 	_, port, _ := net.SplitHostPort(n.AdminAddr())
+	_, err := client.New("https://127.0.0.1:"+port, n.http).CreateTopic(t.Context(), client.NewTopic{Name: "read"})
+	check(t, err)
+	create := [2]string{"", `{"name": "orders", "check_only": true}`}
+	poll := [2]string{"/read/partitions/0/poll", `{"group": "g"}`}
+	commit := [2]string{poll[0], `{"group": "g", "auto_commit": true}`}
 	for _, c := range []struct {
 		method, host, origin, site string
+		request                    [2]string // the path below /v1/topics, and the body
 		want                       int
 	}{
-		{"POST", "10.0.0.5", "https://other.example", "cross-site", 403},
-		{"POST", "10.0.0.5", "https://other.example", "", 403},
-		{"POST", "rebound.example", "https://rebound.example", "same-origin", 403},
-		{"POST", "10.0.0.5", "https://10.0.0.5", "same-origin", 200},
-		{"POST", "node.example", "", "", 200}, // not a browser
-		{"GET", "node.example", "https://node.example", "same-origin", 200},
+		{"POST", "10.0.0.5", "https://other.example", "cross-site", create, 403},
+		{"POST", "10.0.0.5", "https://other.example", "", create, 403},
+		{"POST", "rebound.example", "https://rebound.example", "same-origin", create, 403},
+		{"POST", "rebound.example", "https://rebound.example", "same-origin", commit, 403},
+		{"POST", "node.example", "https://node.example", "same-origin", poll, 200},
+		{"POST", "10.0.0.5", "https://10.0.0.5", "same-origin", create, 200},
+		{"POST", "node.example", "", "", create, 200}, // not a browser
+		{"POST", "node.example", "", "", commit, 200},
+		{"GET", "node.example", "https://node.example", "same-origin", create, 200},
 	} {
-		body := strings.NewReader(`{"name": "orders", "check_only": true}`)
-		req, err := http.NewRequestWithContext(t.Context(), c.method, "https://127.0.0.1:"+port+"/v1/topics", body)
+		url, body := "https://127.0.0.1:"+port+"/v1/topics"+c.request[0], strings.NewReader(c.request[1])
+		req, err := http.NewRequestWithContext(t.Context(), c.method, url, body)
 		check(t, err)
 		req.Host = c.host
 		for name, value := range map[string]string{"Content-Type": "application/json", "Origin": c.origin, "Sec-Fetch-Site": c.site} {
