@@ -41,7 +41,7 @@ test("a topic is created, written to, changed, switched and deleted", async (t) 
   assert.deepEqual(await violations(page), []);
   await finish(page, "Create");
   assert.deepEqual(await configs("my.topic"), { "retention.ms": "2592000000" });
-  assert.match(server.log, /action=CreateTopic.*result=ok|"action":"CreateTopic".*"result":"ok"/);
+  await until(() => /action=CreateTopic.*result=ok|"action":"CreateTopic".*"result":"ok"/.test(server.log));
 
   await button(page, "Produce").click();
   await control(page, "Key").fill("k");
@@ -145,6 +145,43 @@ test("a record policy is uploaded, tried, activated and rolled back, and a key i
   await finish(page, "Erase", "people");
   await until(async () => (await values("people")).join() === "redacted,last");
   await see(region(page, "Erase requests"), "2 keys");
+});
+
+test("a preview of something that has changed since is not applied", async (t) => {
+  const policy = (name) => server.call("topics/moving/configs", { "strandline.compaction.policy": name }, "PATCH");
+  const create = () => server.call("topics", { name: "moving", configs: { "cleanup.policy": "compact" } });
+  await create();
+  await policy("builtin:keep-latest");
+  const page = await open(t, "topic?topic=moving&tab=policy", "admin");
+  await button(region(page, "Record policy"), "Roll back").click();
+  await see(dialog(page), "returns to no policy");
+  await policy(null);
+  await press(page, "Roll back");
+  await see(dialog(page), "has changed since the preview");
+  await press(page, "Cancel");
+
+  await button(page, "Delete topic").click();
+  await control(page, "to confirm").fill("moving");
+  await server.call("topics/moving", undefined, "DELETE");
+  await create();
+  await press(page, "Delete");
+  await see(dialog(page), "has changed since the preview");
+  await server.call("topics/moving");
+});
+
+test("a tombstone asks for the topic's name if the node compacts by default", async (t) => {
+  const node = new Server(["--admin-token-file=tokens", "--config=config.yaml"]);
+  writeFileSync(path.join(node.dir, "config.yaml"), "topics: {defaults: {cleanup_policy: compact}}");
+  t.after(() => node.stop());
+  await node.start();
+  await node.call("topics", { name: "state" });
+  const page = await open(t, "topic?topic=state", "data", node);
+  await button(page, "Produce").click();
+  await control(page, "Key").fill("k");
+  await control(page, "Send a null value").check();
+  await press(page, "Produce");
+  await see(dialog(page), "Compaction will delete");
+  await finish(page, "Produce", "state");
 });
 
 test("a group with any name is reset and deleted", async (t) => {

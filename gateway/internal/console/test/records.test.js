@@ -103,10 +103,36 @@ test("the live tail adds new matches at the top", async (t) => {
   await write(0, 3);
   const page = await open(t, "topic?topic=live&tab=records&key=user-3", "data");
   await expectEvents(page, [3]);
-  await button(page, "Live tail").click();
+  const tail = (on) => page.getByRole("button", { name: "Live tail", pressed: !on }).click();
+  await tail(true);
   await write(1, 13, 14);
+  await expectEvents(page, [13, 3]);
   await write(0, 23);
   await expectEvents(page, [23, 13, 3]);
+
+  // A tail that is stopped between two partitions loses neither's records.
+  await tail(false);
+  await see(page, "no more match");
+  await write(0, 33);
+  await write(1, 43);
+  let stalled = false;
+  await page.route("**/1/search", (route) => (stalled ? route.continue() : (stalled = true)));
+  await tail(true);
+  await until(() => stalled);
+  await tail(false);
+  await see(page, "no more match");
+  await tail(true);
+  await expectEvents(page, [43, 33, 23, 13, 3]);
+});
+
+test("a search in which a partition fails does not claim to be complete", async (t) => {
+  const page = await open(t, "topic?topic=events&tab=records&text=refund", "data");
+  await see(page, "no more match");
+  await page.route("**/1/search", (route) => route.abort());
+  await search(page, { Text: "event 25 " });
+  await see(page, "Partition 1 was not searched");
+  await see(page, "No record matches in the other partitions");
+  assert.equal(await page.getByText("no more match").count(), 0);
 });
 
 test("any bytes appear as bounded text, and a large record hides no other", async (t) => {

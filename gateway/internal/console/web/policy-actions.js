@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import * as format from "./format.js";
 import { payload } from "./payload.js";
 import { query } from "./route.js";
-import { compactionEffect, planChanges } from "./settings.js";
+import { compactionEffect, isCompacted, planChanges } from "./settings.js";
 import { badge, facts, notice } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
@@ -159,9 +159,7 @@ async function sample(url, { offset, drop, reason, before, after }, signal) {
 /** @param {T.Topic} topic @param {Kind} kind */
 export async function activatePolicy({ name, configs }, kind) {
   const [modules, setting] = [await modulesOf(kind), `strandline.${kind}.policy`];
-  const { configs: effective } = await api.required(api.configs(name));
-  const uncompacted =
-    kind === "compaction" && !effective.some((c) => c.name === "cleanup.policy" && c.value.includes("compact"));
+  const uncompacted = kind === "compaction" && !(await isCompacted(name));
   openDialog({
     title: `Activate a ${kind === "retention" ? kind : "record"} policy for ${name}`,
     first: "Preview",
@@ -195,25 +193,35 @@ export async function activatePolicy({ name, configs }, kind) {
   });
 }
 
+/**
+ * Returns the settings that a rollback restores now.
+ * @param {string} topic @param {Kind} kind @returns {Promise<Changes>}
+ */
+async function rollbackChanges(topic, kind) {
+  /** @type {T.TopicPolicy} */
+  const { compaction, previous } = await api.call("GET", `${api.topicURL(topic)}/policy`);
+  const setting = `strandline.${kind}.policy`;
+  // The preview of a retention policy does not depend on its settings, because it starts on probation.
+  if (kind === "retention") return { [setting]: previous || null };
+  /** @type {Changes} */
+  const changes = { [setting]: compaction?.previous || null };
+  if (compaction?.previous) changes[`${setting}.config`] = compaction.previous_settings ?? "{}";
+  if (compaction?.dataset !== compaction?.previous_dataset) {
+    changes[`${setting}.dataset`] = compaction?.previous_dataset ?? null;
+  }
+  return changes;
+}
+
 /** @param {T.TopicPolicy} policies @param {Kind} kind */
-export function rollBack({ topic, compaction, previous }, kind) {
+export function rollBack({ topic }, kind) {
   const url = `${api.topicURL(topic)}/${kind === "retention" ? "policy" : kind}/rollback`;
-  const [digest, setting] = [
-    kind === "retention" ? previous : (compaction?.previous ?? ""),
-    `strandline.${kind}.policy`,
-  ];
   openDialog({
     title: `Roll back the ${kind === "retention" ? kind : "record"} policy of ${topic}`,
     verb: "Roll back",
     async plan(_, signal) {
+      const changes = await rollbackChanges(topic, kind);
+      const digest = changes[`strandline.${kind}.policy`] ?? "";
       const module = (await modulesOf(kind)).find((m) => m.digest === digest);
-      /** @type {Changes} */
-      const changes = { [setting]: digest || null };
-      if (kind === "compaction" && digest) changes[`${setting}.config`] = compaction?.previous_settings ?? "{}";
-      if (kind === "compaction" && compaction?.dataset !== compaction?.previous_dataset) {
-        changes[`${setting}.dataset`] = compaction?.previous_dataset ?? null;
-      }
-      // The preview of a retention policy does not depend on its settings, because it starts on probation.
       const { preview, confirm } = await planChanges(topic, changes, signal);
       const target = module ? `${module.name}@${module.version}` : digest || "no policy";
       return {
@@ -222,7 +230,12 @@ export function rollBack({ topic, compaction, previous }, kind) {
           preview,
         ],
         confirm: confirm || (digest && topic),
-        apply: () => api.call("POST", url).then(() => `The policy of ${topic} was rolled back`),
+        async apply() {
+          if (JSON.stringify(await rollbackChanges(topic, kind)) !== JSON.stringify(changes))
+            throw new Error("The topic's policy has changed since the preview");
+          await api.call("POST", url);
+          return `The policy of ${topic} was rolled back`;
+        },
       };
     },
   });

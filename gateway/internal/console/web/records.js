@@ -114,7 +114,7 @@ function summary(search) {
     tailing: `Waiting for new records; ${count} shown`,
     canceled: `Canceled after ${searched}: ${count}; ${read}`,
     limited: `Stopped at the limit for the bucket after ${searched}: ${count}; ${read}`,
-    idle: `${count}${search.complete && !search.skipped ? ", and no more matches" : ""}; ${read}`,
+    idle: `${count}${search.complete && !search.skipped && search.failures.size === 0 ? ", and no more matches" : ""}; ${read}`,
   }[search.state];
 }
 
@@ -163,7 +163,9 @@ function results(search) {
       h(
         "div.card.records",
         {},
-        records.length > 0 ? records.map((found) => recordView(query.topic, found)) : empty("No record matches."),
+        records.length > 0
+          ? records.map((found) => recordView(query.topic, found))
+          : empty(`No record matches${failures.size > 0 ? " in the other partitions" : ""}.`),
       ),
     state === "idle" &&
       !search.complete &&

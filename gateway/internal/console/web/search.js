@@ -106,18 +106,22 @@ export class Search {
       const cursors = (this.#cursors ??= await this.#describe(signal));
       for (;;) {
         const [started, fresh] = [performance.now(), /** @type {Found[]} */ ([])];
+        /** @type {Map<Cursor, number>} where the partitions continue, once this round is shown */
+        const ends = new Map();
         for (const latest of await this.#describe(signal)) {
           let known = cursors.find((c) => c.partition === latest.partition);
           if (!known) cursors.push((known = { ...latest, to: latest.from, end: latest.from }));
           if (known.history !== latest.history)
             throw new Error(`Partition ${known.partition} was purged: search again`);
-          if (latest.end <= known.end) continue;
-          const step = { ...latest, from: known.end };
+          const step = { ...latest, from: Math.max(known.end, latest.from) };
+          if (latest.end <= step.from) continue;
           await this.#step(step, STEP_BYTES, PAGE_SIZE, signal);
           if (this.failures.has(step.partition)) continue;
           fresh.push(...step.waiting);
-          [known.end, this.skipped] = [latest.end, this.skipped || step.from < step.to];
+          ends.set(known, latest.end);
+          this.skipped ||= step.from < step.to;
         }
+        ends.forEach((end, cursor) => (cursor.end = end));
         this.#prepend(fresh.sort((a, b) => timeOf(b) - timeOf(a)));
         await new Promise((resolve) => setTimeout(resolve, TAIL_MS + performance.now() - started));
         signal.throwIfAborted();

@@ -118,6 +118,12 @@ export async function planChanges(topic, changes, signal) {
   };
 }
 
+/** The node's defaults count too. @param {string} topic */
+export async function isCompacted(topic) {
+  const { configs } = await api.required(api.configs(topic));
+  return configs.some((c) => c.name === "cleanup.policy" && c.value.includes("compact"));
+}
+
 /** @param {Effect} e */
 function retentionEffect(e) {
   const size = `${format.bytes(e.local_bytes)} on disk, ${format.bytes(e.remote_bytes)} in the bucket`;

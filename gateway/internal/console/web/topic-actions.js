@@ -4,6 +4,7 @@ import * as api from "./api.js";
 import { checkbox, choice, field, list, openDialog, textArea } from "./dialog.js";
 import * as format from "./format.js";
 import { href } from "./route.js";
+import { isCompacted } from "./settings.js";
 import { amountField, amountOf } from "./units.js";
 import { notice } from "./widgets.js";
 
@@ -61,7 +62,7 @@ export function deleteTopic({ name }) {
     verb: "Delete",
     async plan(_, signal) {
       /** @type {TopicDetail} */
-      const { partition_detail: partitions } = await api.call("GET", url, undefined, signal);
+      const { id, partition_detail: partitions } = await api.call("GET", url, undefined, signal);
       const lines = partitions.map((p) => {
         const sizes = `${format.bytes(p.local_bytes)} on disk, ${format.bytes(p.remote_bytes)} in the bucket`;
         const held = p.log_end > p.log_start ? `offsets ${format.offsets(p.log_start, p.log_end)}, ${sizes}` : "empty";
@@ -71,6 +72,7 @@ export function deleteTopic({ name }) {
         preview: [notice("This deletes every record of the topic on disk and in the bucket", "warn"), list(lines)],
         confirm: name,
         async apply() {
+          if ((await api.call("GET", url)).id !== id) throw new Error("The topic has changed since the preview");
           await api.call("DELETE", url);
           location.hash = href("topics");
           return `Deleted the topic ${name}`;
@@ -92,7 +94,7 @@ const parseHeaders = (text) =>
     });
 
 /** @param {Topic} topic */
-export function produce({ name, partitions, configs }) {
+export function produce({ name, partitions }) {
   openDialog({
     title: `Produce a record to ${name}`,
     verb: "Produce",
@@ -113,7 +115,7 @@ export function produce({ name, partitions, configs }) {
         value: tombstone ? null : values.raw("value"),
         headers: parseHeaders(values.raw("headers")),
       };
-      const deletes = tombstone && configs["cleanup.policy"]?.includes("compact");
+      const deletes = tombstone && (await isCompacted(name));
       return {
         preview: deletes && notice("Compaction will delete every earlier record of this key", "warn"),
         confirm: deletes && name,
