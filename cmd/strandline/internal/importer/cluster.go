@@ -24,6 +24,7 @@ type Cluster struct {
 	admin *kadm.Client
 	names []string
 	ids   map[string]kadm.TopicID // zero before Kafka 2.8
+	known kadm.ListedGroups       // the groups that have had offsets of the topics
 }
 
 // NewCluster returns a source that connects on first use. The caller must close it.
@@ -36,7 +37,9 @@ func NewCluster(brokers []string, options ...kgo.Opt) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{kafka: kafka, admin: kadm.NewClient(kafka), ids: map[string]kadm.TopicID{}}, nil
+	return &Cluster{
+		kafka: kafka, admin: kadm.NewClient(kafka), ids: map[string]kadm.TopicID{}, known: kadm.ListedGroups{},
+	}, nil
 }
 
 // Close closes the connections.

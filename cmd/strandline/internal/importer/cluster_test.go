@@ -1,8 +1,11 @@
 package importer
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,9 +13,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers"
@@ -273,4 +279,135 @@ type busySource struct {
 func (s *busySource) groups(ctx context.Context) ([]group, error) {
 	s.act()
 	return s.Cluster.groups(ctx)
+}
+
+// An exactly-once application nearly always has offsets in an open transaction.
+func TestPendingOffsetsDelayOnlyTheFinalStep(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	addr := source.KafkaAddr()
+	r.must(r.produce(producer, "a=1", "b=2"))
+	r.commit(addr, "g", 1)
+	id, epoch, err := r.client(addr, kgo.TransactionalID("x")).ProducerID(r.ctx)
+	r.must(err)
+	commit := kmsg.NewPtrTxnOffsetCommitRequest()
+	commit.TransactionalID, commit.Group, commit.ProducerID, commit.ProducerEpoch = "x", "g", id, epoch
+	commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
+		Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 2, LeaderEpoch: -1}},
+	}}
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(commit.Key(), 5) // names the topic, and adds the group to the transaction
+	pending, err := commit.RequestWith(r.ctx, r.client(addr, kgo.MaxVersions(versions)))
+	r.must(err)
+	r.must(kerr.ErrorForCode(pending.Topics[0].Partitions[0].ErrorCode))
+
+	r.fails(r.plan(r.cluster(addr), target.Admin()).Finish(r.ctx), "group g has offsets in an open transaction")
+	r.has(target.Admin(), "0:a 1:b")
+
+	_, _, err = r.client(addr, kgo.TransactionalID("x")).ProducerID(r.ctx) // aborts the transaction
+	r.must(err)
+	r.await("the abort", func() bool { return !r.plan(r.cluster(addr), target.Admin()).seen.groups[0].pending })
+	r.must(r.plan(r.cluster(addr), target.Admin()).Finish(r.ctx))
+	if o := r.committed(target.KafkaAddr(), "g"); o.At != 1 {
+		t.Errorf("the group has %+v", o)
+	}
+}
+
+// The final step may run beside --follow, so the copy can be newer than the bounds that a run has read.
+func TestAnotherRunsProgressIsNoTruncation(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	r.must(r.produce(producer, "a=1"))
+	slow := r.plan(r.cluster(source.KafkaAddr()), target.Admin())
+	r.must(r.produce(producer, "b=2"))
+	r.must(r.catchUp(r.plan(r.cluster(source.KafkaAddr()), target.Admin())))
+	if err := slow.copyUpTo(r.ctx, slow.seen.bounds, slow.seen.at); err == nil || !transient(err) {
+		t.Fatalf("got %v, want an error that is retried", err)
+	}
+	r.must(slow.Finish(r.ctx))
+	r.same(source.Admin(), target.Admin())
+}
+
+func TestImportFromSeveralBrokersWithAServerSideGroup(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	nodes, target := r.startCluster(), testenv.Start(t)
+	addr := nodes[0].KafkaAddr()
+	producer := r.client(addr)
+	_, err := nodes[2].Broker().CreateTopic(r.ctx, broker.CreateTopic{Name: "t", Partitions: 3, Replication: 3})
+	r.must(err)
+	r.await("every node to know the topic", func() bool {
+		return !slices.ContainsFunc(nodes, func(n *gateway.Node) bool {
+			_, ok := n.Broker().Catalog().Topic("t")
+			return !ok
+		})
+	})
+	leaders, want := map[tiers.NodeID]bool{}, map[int32]string{}
+	produce := func(value string) {
+		for p := range int32(3) {
+			record := &kgo.Record{Partition: p, Value: fmt.Append(nil, value, p)}
+			r.must(producer.ProduceSync(r.ctx, record).FirstErr())
+			want[p] += fmt.Sprintf("%d:%s ", record.Offset, record.Value)
+			leaders[nodes[0].Broker().LeaderOf(tiers.TopicPartition{Topic: "t", Partition: p})] = true
+		}
+	}
+	if produce("a"); len(leaders) < 2 {
+		t.Fatalf("the leaders are %v", leaders)
+	}
+	member := r.client(addr, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ServerSideBalancer(),
+		kgo.DisableAutoCommit())
+	r.must(member.PollRecords(r.ctx, 1).Err())
+	r.await("a group of the consumer protocol", func() bool {
+		listed, _ := kadm.NewClient(producer).ListGroups(r.ctx)
+		return listed["g"].GroupType == "consumer"
+	})
+	im := r.plan(r.cluster(addr), target.Admin())
+	r.fails(im.Finish(r.ctx), "group g has active members")
+	r.await("the commit", func() bool {
+		return member.CommitRecords(r.ctx, &kgo.Record{Topic: "t", LeaderEpoch: -1}) == nil
+	})
+	member.Close()
+	r.await("the member to leave", func() bool {
+		seen, err := im.observe(r.ctx)
+		return err == nil && len(seen.groups) == 1 && !seen.groups[0].active
+	})
+
+	r.must(nodes[2].Stop(r.ctx))
+	produce("b")
+	r.must(im.Finish(r.ctx))
+	for p, records := range want {
+		page, err := target.Admin().Poll(r.ctx, "t", p, client.Poll{Strategy: "first", Count: 10})
+		r.must(err)
+		got := ""
+		for _, record := range page.Records {
+			got += fmt.Sprintf("%d:%s ", record.Offset, record.Value)
+		}
+		if got != records {
+			t.Errorf("partition %d has %q, want %q", p, got, records)
+		}
+	}
+	if o := r.committed(target.KafkaAddr(), "g"); o.At != 1 {
+		t.Errorf("the group has %+v", o)
+	}
+}
+
+func TestGroupThatIsNoLongerListedIsAskedFor(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	addr := source.KafkaAddr()
+	r.must(r.produce(producer, "a=1"))
+	r.commit(addr, "deleted", 1)
+	cluster := r.cluster(addr)
+	im := r.plan(cluster, target.Admin())
+	deleted, err := kadm.NewClient(producer).DeleteGroup(r.ctx, "deleted")
+	r.must(cmp.Or(err, deleted.Err))
+	if listed, err := cluster.listGroups(r.ctx); err != nil || listed["deleted"].State != unlisted {
+		t.Errorf("the groups are %v, %v", listed, err)
+	}
+	if r.must(im.Finish(r.ctx)); len(im.seen.groups) > 0 {
+		t.Errorf("the import copied %+v", im.seen.groups)
+	}
 }

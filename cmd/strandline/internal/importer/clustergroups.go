@@ -3,17 +3,44 @@ package importer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/strandline-io/strandline/tiers"
 )
 
-func (c *Cluster) groups(ctx context.Context) (out []group, _ error) {
+// unlisted is the state of a group that the source has stopped listing.
+const unlisted = "Unlisted"
+
+// listGroups lists the groups. Kafka silently omits those that have no coordinator, so it fails if it
+// can see that a coordinator is offline, and adds the groups that were listed before.
+func (c *Cluster) listGroups(ctx context.Context) (kadm.ListedGroups, error) {
+	m, _ := c.admin.Metadata(ctx, offsetsTopic) // the user need not be allowed to describe it
+	for _, p := range m.Topics[offsetsTopic].Partitions {
+		if p.Leader < 0 {
+			return nil, fmt.Errorf("%s/%d has no leader", offsetsTopic, p.Partition)
+		}
+	}
 	listed, err := c.admin.ListGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for name, g := range c.known {
+		if _, ok := listed[name]; !ok {
+			g.State = unlisted
+			listed[name] = g
+		}
+	}
+	return listed, nil
+}
+
+func (c *Cluster) groups(ctx context.Context) (out []group, _ error) {
+	listed, err := c.listGroups(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list the source's groups: %w", err)
 	}
@@ -28,9 +55,12 @@ func (c *Cluster) groups(ctx context.Context) (out []group, _ error) {
 		for _, l := range some {
 			g, err := c.group(ctx, l, fetched[l.Group])
 			if err != nil {
-				return nil, fmt.Errorf("read group %s in the source: %w", l.Group, err)
+				g.err = fmt.Errorf("read group %s in the source: %w (--skip-group leaves a group behind)", l.Group, err)
 			}
-			if g.active || len(g.offsets) > 0 {
+			if len(g.offsets) > 0 {
+				c.known[l.Group] = l
+			}
+			if g.err != nil || g.active || g.pending || len(g.offsets) > 0 {
 				out = append(out, g)
 			}
 		}
@@ -44,13 +74,18 @@ func (c *Cluster) group(ctx context.Context, l kadm.ListedGroup, fetched kadm.Fe
 		if _, imported := c.ids[o.Topic]; !imported {
 			return
 		}
-		if err = cmp.Or(err, o.Err); o.At >= 0 {
+		if errors.Is(o.Err, kerr.UnstableOffsetCommit) {
+			g.pending = true
+		} else if err = cmp.Or(err, o.Err); o.At >= 0 {
 			g.offsets[tiers.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = commit{
 				tiers.Offset(o.At),
 				o.Metadata,
 			}
 		}
 	})
+	if errors.Is(err, kerr.GroupIDNotFound) || err == nil && l.State == unlisted && len(g.offsets) == 0 {
+		return g, nil // it was deleted
+	}
 	if err != nil || l.State == "Empty" || l.State == "Dead" {
 		return g, err
 	}

@@ -31,6 +31,9 @@ func (im *Import) observe(ctx context.Context) (o observation, err error) {
 			return o, err
 		}
 		o.groups = slices.DeleteFunc(o.groups, func(g group) bool { return slices.Contains(im.o.SkipGroups, g.name) })
+		if i := slices.IndexFunc(o.groups, func(g group) bool { return g.err != nil }); i >= 0 {
+			return o, o.groups[i].err
+		}
 	}
 	o.bounds, err = im.o.Source.bounds(ctx) // after the groups, so that no offset is beyond the end
 	return o, err
@@ -100,6 +103,8 @@ func (im *Import) users(o observation) (out []string) {
 	for _, g := range o.groups {
 		if g.active {
 			out = append(out, fmt.Sprintf("group %s has active members (--skip-group leaves a group behind)", g.name))
+		} else if g.pending {
+			out = append(out, fmt.Sprintf("group %s has offsets in an open transaction", g.name))
 		}
 	}
 	return out
@@ -162,8 +167,8 @@ func (im *Import) copyOffsets(ctx context.Context) error {
 					g.name, c.offset, tp.Topic, tp.Partition, end)
 			}
 			offsets = append(offsets, client.ImportedOffset{
-				Topic: tp.Topic, Partition: tp.Partition, Offset: int64(min(c.offset,
-					end)), Metadata: []byte(c.metadata),
+				Topic: tp.Topic, Partition: tp.Partition,
+				Offset: int64(min(c.offset, end)), Metadata: []byte(c.metadata),
 			})
 		}
 		for some := range slices.Chunk(offsets, offsetsPerRequest) {

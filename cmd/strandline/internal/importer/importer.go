@@ -101,7 +101,11 @@ func New(ctx context.Context, o Options) (*Import, error) {
 		Groups: []string{}, Problems: append([]string{}, d.problems...),
 		Notes: append([]string{}, d.notes...),
 	}
-	if im.seen, err = im.observe(ctx); err != nil {
+	err = im.retry(ctx, patience, func() (err error) { // a partition or group may be changing its leader
+		im.seen, err = im.observe(ctx)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	for _, g := range im.seen.groups {

@@ -42,6 +42,7 @@ type replica struct {
 	path                    string
 	highWatermark, logStart tiers.Offset
 	compacted               bool
+	others                  []string // the directories of the replicas that are not used
 }
 
 func (d *LogDirs) problem(format string, args ...any) {
@@ -118,13 +119,17 @@ func listReplicas(dir string, replicas map[string]map[int32]replica) error {
 		}
 		index, _ := strconv.Atoi(m[2]) // it matched the pattern
 		tp := tiers.TopicPartition{Topic: m[1], Partition: int32(index)}
-		r := replica{path, marks.of(tp), starts.of(tp), cleaned.of(tp) != tiers.NoOffset}
+		r := replica{path, marks.of(tp), starts.of(tp), cleaned.of(tp) != tiers.NoOffset, nil}
 		if found = true; replicas[tp.Topic] == nil {
 			replicas[tp.Topic] = map[int32]replica{}
 		}
-		if other, ok := replicas[tp.Topic][tp.Partition]; !ok || r.highWatermark > other.highWatermark {
-			replicas[tp.Topic][tp.Partition] = r
+		if other, ok := replicas[tp.Topic][tp.Partition]; ok {
+			if other.highWatermark >= r.highWatermark {
+				r, other = other, r
+			}
+			r.others = slices.Concat(r.others, other.others, []string{other.path})
 		}
+		replicas[tp.Topic][tp.Partition] = r
 	}
 	if !found {
 		return fmt.Errorf("%s has no partition directories such as orders-0: give a directory of the broker's log.dirs",
@@ -147,13 +152,16 @@ func (d *LogDirs) scanTopic(
 			missing, d.logs[name] = append(missing, index), append(d.logs[name], &partitionLog{})
 			continue
 		}
-		own, err := readTopicID(r.path)
-		if err != nil {
-			return "", err
-		}
-		if id = cmp.Or(id, own); own != "" && own != id {
-			return "", fmt.Errorf("%s has topic ID %s, but other partitions have %s: "+
-				"the directories are from different topics", r.path, own, id)
+		// A broker that was down may still have a deleted topic of this name, with a higher watermark.
+		for _, path := range append([]string{r.path}, r.others...) {
+			own, err := readTopicID(path)
+			if err != nil {
+				return "", err
+			}
+			if id = cmp.Or(id, own); own != "" && own != id {
+				return "", fmt.Errorf("%s has topic ID %s, but other directories have %s: "+
+					"they are from different topics", path, own, id)
+			}
 		}
 		l, err := d.scanReplica(ctx, fmt.Sprintf("%s/%d", name, index), r)
 		if err != nil {

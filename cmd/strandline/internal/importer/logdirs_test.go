@@ -251,3 +251,17 @@ func FuzzSource(f *testing.F) {
 		}
 	})
 }
+
+func TestReplicaOfADeletedTopicIsRejected(t *testing.T) {
+	t.Parallel()
+	replica := func(id byte, offsets ...tiers.Offset) string {
+		return files{
+			segmentName("t-0", 0):           data(1, false, "a", offsets...),
+			"t-0/partition.metadata":        fmt.Appendf(nil, "version: 0\ntopic_id: %s", tiers.TopicID{id}),
+			"replication-offset-checkpoint": fmt.Appendf(nil, "0\n1\nt 0 %d\n", len(offsets)),
+		}.write(t)
+	}
+	r := newRig(t)
+	_, err := NewLogDirs(replica(1, 0), replica(2, 0, 1)).describe(r.ctx, nil)
+	r.fails(err, "different topics")
+}

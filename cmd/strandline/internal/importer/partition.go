@@ -222,6 +222,13 @@ func (p *partition) compareTail(ctx context.Context, b bounds) error {
 	const remedy = "the source was truncated or replaced; delete the topic here and import it again"
 	p.topic.ends[p.tp.Partition].Store(p.at.End)
 	if p.end() > b.end {
+		now, err := p.o.Source.bounds(ctx)
+		if err != nil {
+			return err
+		}
+		if all := now[p.tp.Topic]; int(p.tp.Partition) >= len(all) || p.end() <= all[p.tp.Partition].end {
+			return fmt.Errorf("%s has advanced in another run of the import", p)
+		}
 		return permanent("%s ends at offset %d here, but at %d in the source: %s", p, p.end(), b.end, remedy)
 	}
 	if p.end() <= max(tiers.Offset(p.at.LogStart), b.start) {

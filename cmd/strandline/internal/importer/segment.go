@@ -51,8 +51,7 @@ func (w *window) at(position, n, ahead int64) ([]byte, error) {
 // walk calls f for each batch in the first size bytes of a file. Only batches that wanted selects have
 // their bytes, with a verified checksum. It returns the position after the last batch that f accepted.
 func walk(
-	path string, size int64, wanted func(batch.Header,
-	) bool, f func(batch.Batch) error,
+	path string, size int64, wanted func(batch.Header) bool, f func(batch.Batch) error,
 ) (position int64, _ error) {
 	file, err := os.Open(path)
 	if err != nil {

@@ -66,7 +66,9 @@ type bounds struct {
 type group struct {
 	name    string
 	active  bool // a member may be consuming one of the topics
+	pending bool // an open transaction has offsets of one of the topics
 	offsets map[tiers.TopicPartition]commit
+	err     error // the group could not be read, which matters unless it is skipped
 }
 
 type commit struct {
