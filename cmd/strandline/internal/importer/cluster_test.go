@@ -84,7 +84,7 @@ func TestImportKeepsOffsetsRecordsSettingsAndGroups(t *testing.T) {
 		!maps.Equal(topic.Configs, want) {
 		t.Errorf("the topic is %+v", topic)
 	}
-	if o := r.committed(target.KafkaAddr(), "g"); o.At != 4 || o.LeaderEpoch != -1 || o.Metadata != "note" {
+	if o := r.committed(target.KafkaAddr()); o.At != 4 || o.LeaderEpoch != -1 || o.Metadata != "note" {
 		t.Errorf("the group has %+v", o)
 	}
 	_, err = target.Admin().Switch(r.ctx, "t", client.Switch{Action: client.SwitchStart})
@@ -264,7 +264,7 @@ func TestImportIntoAClusterSurvivesAFailover(t *testing.T) {
 	r.same(source.Admin(), admin)
 	r.must(r.produce(r.client(follower.KafkaAddr()), "c=3"))
 	r.has(admin, "2:a 3:a 4:a 5:b 6:c")
-	if o := r.committed(follower.KafkaAddr(), "g"); o.At != 3 {
+	if o := r.committed(follower.KafkaAddr()); o.At != 3 {
 		t.Errorf("the group has %+v", o)
 	}
 }
@@ -309,7 +309,7 @@ func TestPendingOffsetsDelayOnlyTheFinalStep(t *testing.T) {
 	r.must(err)
 	r.await("the abort", func() bool { return !r.plan(r.cluster(addr), target.Admin()).seen.groups[0].pending })
 	r.must(r.plan(r.cluster(addr), target.Admin()).Finish(r.ctx))
-	if o := r.committed(target.KafkaAddr(), "g"); o.At != 1 {
+	if o := r.committed(target.KafkaAddr()); o.At != 1 {
 		t.Errorf("the group has %+v", o)
 	}
 }
@@ -388,7 +388,7 @@ func TestImportFromSeveralBrokersWithAServerSideGroup(t *testing.T) {
 			t.Errorf("partition %d has %q, want %q", p, got, records)
 		}
 	}
-	if o := r.committed(target.KafkaAddr(), "g"); o.At != 1 {
+	if o := r.committed(target.KafkaAddr()); o.At != 1 {
 		t.Errorf("the group has %+v", o)
 	}
 }

@@ -105,7 +105,7 @@ func TestLogDirectoryKeepsCommittedRecordsAtTheirOffsets(t *testing.T) {
 	if p := r.partition(target.Admin()); p.LogStart != o+1 || p.LogEnd != o+20 {
 		t.Errorf("%+v", p)
 	}
-	if got := r.committed(target.KafkaAddr(), "g"); got.At != o+4 || got.LeaderEpoch != -1 {
+	if got := r.committed(target.KafkaAddr()); got.At != o+4 || got.LeaderEpoch != -1 {
 		t.Errorf("the group has %+v", got)
 	}
 	if v, err := target.Admin().Verify(r.ctx, "t", 0, client.Verify{}); err != nil || len(v.Unreadable) > 0 {

@@ -142,9 +142,10 @@ func (r *rig) partition(admin *client.Client) client.Partition {
 	return t.Detail[0]
 }
 
-func (r *rig) committed(addr, group string) kadm.Offset {
+// committed returns the offset of group g in t/0.
+func (r *rig) committed(addr string) kadm.Offset {
 	r.Helper()
-	all, err := kadm.NewClient(r.client(addr)).FetchOffsets(r.ctx, group)
+	all, err := kadm.NewClient(r.client(addr)).FetchOffsets(r.ctx, "g")
 	r.must(err)
 	o, _ := all.Lookup("t", 0)
 	return o.Offset
