@@ -14,7 +14,7 @@ const noLeader tiers.NodeID = -1
 
 func errRebuilt(id partition.Identity) error {
 	return tiers.E(tiers.NotLeader, "find partition", id.Name.String(), "after a rebuild from the bucket, no leader is elected until the replicas on nodes %v have opened their logs: "+
-		"start those nodes, or continue without their records by running `strandline topic reopen --accept-loss`", id.Replicas)
+		"start those nodes, or continue without their records by running `strandline topic reopen TOPIC --accept-loss`", id.Replicas)
 }
 
 type logEndRequest struct {

@@ -72,7 +72,7 @@ func (c *prefixCheck) diagnose() (cause, remedy string) {
 	case err == nil:
 		return "verifying the uploaded segments", ""
 	case tiers.KindOf(*err) == tiers.StorageFailed:
-		return (*err).Error(), "restore the objects, or skip these offsets with `strandline topic reopen --accept-loss`"
+		return (*err).Error(), "restore the objects, or skip these offsets with `strandline topic reopen TOPIC --accept-loss`"
 	default:
 		return "verifying the uploaded segments failed: " + (*err).Error(), "the check is retried automatically"
 	}

@@ -131,7 +131,7 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 		b.WAL, _ = r.wal.Bounds(id, p.Gen)
 	} else if uploaded > p.Seal.Offset {
 		b.WAL, r.report.CommitLogIncomplete = seal.Range{From: uploaded, End: uploaded}, true
-		r.report.Note("the commit log has no entries for object-first partition %s-%d, which stays offline until you run `strandline topic reopen --accept-loss`", t.Name, p.Index)
+		r.report.Note("the commit log has no entries for object-first partition %s-%d, which stays offline until you run `strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index)
 	}
 	if len(lost) > 0 {
 		r.walLoss = append(r.walLoss, fmt.Errorf("offsets %v of %s-%d cannot be read from the WAL objects in the bucket", lost, t.Name, p.Index))
@@ -144,7 +144,7 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 	case r.opts.AcceptLoss:
 		p.Seal.Lost = slices.Concat(p.Seal.Lost, missing)
 	case err != nil && !r.opts.InPlace:
-		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or accept the loss of only these offsets with `strandline topic reopen --accept-loss`", t.Name, p.Index, err)
+		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or accept the loss of only these offsets with `strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index, err)
 	}
 	res.LogEnd, res.Lineage, res.Gaps = max(b.WAL.End, b.Start), p.Seal.FullLineage(), nil
 	for _, gap := range slices.Concat(missing, lost) {

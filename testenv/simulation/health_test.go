@@ -4,8 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers/batch"
 )
 
 // awaitProblem waits until the cluster status and the readiness probe of m both report text.
@@ -74,6 +79,23 @@ func (w *world) expectNoElection(f func()) {
 	}
 }
 
+func TestWaitingProducerLeavesANodeWithoutTheBucket(t *testing.T) {
+	scenario(t, []*topic{objectFirstTopic("t", 3)}, func(w *world) {
+		m, c := w.leaderOf(w.partitions[0]), w.newClient()
+		w.partitions = nil // the checker does not know the record
+		w.eventually("the first record", func() error { return w.produceTo(m, "t", -1) })
+		defer cut(bucket)(w, m)()
+		records, _ := batch.Builder{ProducerID: -1}.Build([]batch.Record{{Timestamp: time.Now().UnixMilli()}})
+		resp, err := send[*kmsg.ProduceResponse](c, m.id, 6*lease, &kmsg.ProduceRequest{
+			Version: 9, Acks: -1, TimeoutMillis: 120_000,
+			Topics: []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}},
+		})
+		if err != nil || !kerr.IsRetriable(kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)) {
+			w.fail("the produce request got %+v, %v", resp, err)
+		}
+	})
+}
+
 func TestFaultOfAllNodesMovesNoLeader(t *testing.T) {
 	kind := objectFirstTopic("t", 3)
 	kind.partitions = nodes
@@ -95,7 +117,7 @@ func TestTopicWithTooFewReplicasIsReported(t *testing.T) {
 	kind := quorumTopic("lone", "")
 	kind.replicas = 1
 	scenario(t, []*topic{kind}, func(w *world) {
-		w.awaitProblem(w.machines[0], "1 topic, including lone, has fewer replicas than min.insync.replicas")
+		w.awaitProblem(w.machines[0], "topic lone has fewer replicas than min.insync.replicas")
 		w.eventually("the repair", func() error {
 			return w.admin().AlterConfigs(w.ctx, "lone", map[string]*string{"min.insync.replicas": new("1")})
 		})

@@ -151,7 +151,7 @@ func (l *Log) SetAside(o, end tiers.Offset) error {
 	if err := s.log.rename(name); err != nil {
 		return l.fail("rename corrupt segment", err)
 	}
-	l.o.Log.Warn("kept the file of a corrupt segment whose intact batches are in the bucket; delete the file once its corrupt batches are restored or given up with `strandline topic reopen --accept-loss`", "file", name)
+	l.o.Log.Warn("kept the file of a corrupt segment whose intact batches are in the bucket; delete the file once its corrupt batches are restored or given up with `strandline topic reopen TOPIC --accept-loss`", "file", name)
 	s.index.markObsolete()
 	s.time.markObsolete()
 	l.setSegments(slices.Clone(l.segs[1:]))

@@ -104,7 +104,7 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 func (s *state) lost(end, acked tiers.Offset) error {
 	return tiers.E(tiers.StorageFailed, "open", s.place,
 		"acknowledged records are lost: the log ends at offset %d, but offsets below %d were acknowledged; restore the disk "+
-			"from a backup, or run `strandline topic reopen --accept-loss` to continue at offset %d without offsets [%d,%d)", end, acked, acked, end, acked)
+			"from a backup, or run `strandline topic reopen TOPIC --accept-loss` to continue at offset %d without offsets [%d,%d)", end, acked, acked, end, acked)
 }
 
 // short implements local.Options.Short. Durable records may have been acknowledged, by this process
@@ -248,7 +248,7 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 		if s.catalog.Invalid() != nil {
 			return start, s.catalog.Invalid()
 		}
-		s.log.Error("a range of offsets is missing from the bucket; consumers stop there until it is restored or skipped with `strandline topic reopen --accept-loss`", "from_offset", c)
+		s.log.Error("a range of offsets is missing from the bucket; consumers stop there until it is restored or skipped with `strandline topic reopen TOPIC --accept-loss`", "from_offset", c)
 	}
 	s.log.Info("local log is empty; starting it at the end offset of the segments in the bucket", "log_start", start.LogStart, "log_end", tail.End)
 	return replication.StartAfter(resume, tail, meta), nil

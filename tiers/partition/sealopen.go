@@ -32,7 +32,7 @@ func (s *state) openSealed(o opening) error {
 	}
 	s.wal.log.Detach()
 	if _, missing := errors.AsType[*seal.MissingError](err); missing {
-		err = fmt.Errorf("%w or on this disk: restore the disk or the objects, or skip only these offsets with `strandline topic reopen --accept-loss`", err)
+		err = fmt.Errorf("%w or on this disk: restore the disk or the objects, or skip only these offsets with `strandline topic reopen TOPIC --accept-loss`", err)
 	}
 	return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
 }
@@ -105,7 +105,7 @@ func (s *state) leadSealed(o opening, keep bool) error {
 		known = max(known, s.local.LogEnd())
 	}
 	if end := max(s.wal.status.End, s.wal.start); known > end && !o.deps.AcceptLoss {
-		return fmt.Errorf("write-ahead log commits were lost, so new records could reuse offsets: segments reach offset %d, but the write-ahead log ends at offset %d; restore wal/index/ in the bucket, or continue at offset %d with `strandline topic reopen --accept-loss`", known, end, known)
+		return fmt.Errorf("write-ahead log commits were lost, so new records could reuse offsets: segments reach offset %d, but the write-ahead log ends at offset %d; restore wal/index/ in the bucket, or continue at offset %d with `strandline topic reopen TOPIC --accept-loss`", known, end, known)
 	}
 	known = max(known, s.wal.start)
 	skip := known > s.wal.status.End

@@ -31,7 +31,7 @@ func (p *PendingAppend) startWAL(ctx context.Context) (err error) {
 // waitWAL waits for the commit, and until consumers can see the batch.
 func (p *PendingAppend) waitWAL(ctx context.Context) error {
 	o, c := p.owner, &p.call
-	base, duplicate, err := p.commit.Wait(ctx)
+	base, duplicate, err := p.awaitCommit(ctx)
 	if err != nil {
 		return err
 	}
@@ -52,6 +52,23 @@ func (p *PendingAppend) waitWAL(ctx context.Context) error {
 		c.result.AppendTime = -1
 	}
 	return nil
+}
+
+// handoverGrace is how long a batch may take to commit after its owner was fenced.
+const handoverGrace = 3 * time.Second
+
+// awaitCommit sends the producer to the next leader if this node cannot finish the commit. The node may
+// have been replaced for lack of the bucket, and the producer would then wait for its whole timeout.
+func (p *PendingAppend) awaitCommit(ctx context.Context) (base tiers.Offset, duplicate bool, err error) {
+	if p.commit.WaitUnless(ctx, p.owner.fence) {
+		return p.commit.Wait(ctx)
+	}
+	grace, cancel := context.WithTimeout(ctx, handoverGrace)
+	defer cancel()
+	if base, duplicate, err = p.commit.Wait(grace); err != nil && grace.Err() != nil {
+		err = p.owner.fencedErr("append")
+	}
+	return base, duplicate, err
 }
 
 // survivesFence reports whether a written batch may be acknowledged although its owner was fenced.

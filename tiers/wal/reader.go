@@ -153,7 +153,7 @@ func (l *Log) readError(ctx context.Context, e extent, err error) error {
 	case l.Status().Start > e.base:
 		kind, err = tiers.NotLeader, ErrPruned
 	case isDamage(err):
-		kind, err = tiers.StorageFailed, fmt.Errorf("%w: restore the object, or skip these offsets with `strandline topic reopen --accept-loss`", err)
+		kind, err = tiers.StorageFailed, fmt.Errorf("%w: restore the object, or skip these offsets with `strandline topic reopen TOPIC --accept-loss`", err)
 	}
 	return tiers.E(kind, "", "", "read offsets [%d,%d) from write-ahead log object %s: %w", e.base, e.next, e.object.id.key(), err)
 }

@@ -117,6 +117,18 @@ func (p *Pending) Wait(ctx context.Context) (base tiers.Offset, duplicate bool, 
 	return p.BaseOffset, p.duplicate, nil
 }
 
+// WaitUnless waits as long as Wait would, and then returns true. It returns false once stop is closed.
+func (p *Pending) WaitUnless(ctx context.Context, stop <-chan struct{}) bool {
+	select {
+	case <-stop:
+		return false
+	case <-p.done:
+	case <-ctx.Done():
+	case <-p.log.w.life.Done():
+	}
+	return true
+}
+
 // take removes the batches of the next object if it is due. Otherwise it returns how long to wait.
 func (b *buffer) take(c Config, lastFlush time.Time) ([]*Pending, time.Duration) {
 	b.mu.Lock()

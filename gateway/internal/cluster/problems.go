@@ -86,9 +86,9 @@ func (s *State) replicaProblems(topics []control.Topic, minInSync func(control.T
 			human.Count(rejecting, "partition")))
 	}
 	if len(short) > 0 {
-		out = append(out, fmt.Sprintf("%s, including %s, %s fewer replicas than min.insync.replicas: "+
-			"run `strandline cluster rebalance`, or lower that setting",
-			human.Count(len(short), "topic"), short[0], human.Plural(len(short), "has", "have")))
+		subject := human.Plural(len(short), "topic "+short[0]+" has", fmt.Sprintf("%d topics, including %s, have", len(short), short[0]))
+		out = append(out, subject+" fewer replicas than min.insync.replicas: "+
+			"run `strandline cluster rebalance`, or lower that setting")
 	}
 	return out
 }

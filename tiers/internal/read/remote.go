@@ -56,7 +56,7 @@ func (rd *Reader) notCovered(v *view.View, r Request, from tiers.Offset) (Result
 		rd.Log.Error("offset is missing from both the local disk and the bucket", "offset", from, "log_start", v.LogStart, "local_log_start", v.LocalLogStart, "remote_end", v.RemoteEnd)
 	}
 	// NotLeader makes Kafka clients retry instead of skipping the offset.
-	return res, tiers.Unlabeled(tiers.NotLeader, fmt.Errorf("read %s: offset %d is missing from both the local disk and the bucket: restore its objects, or skip it with `strandline topic reopen --accept-loss`", rd.Place, from))
+	return res, tiers.Unlabeled(tiers.NotLeader, fmt.Errorf("read %s: offset %d is missing from both the local disk and the bucket: restore its objects, or skip it with `strandline topic reopen TOPIC --accept-loss`", rd.Place, from))
 }
 
 // readPiece reads whole batches of one segment. found is false if the piece has no batch at or
