@@ -92,7 +92,7 @@ func (a accessState) adminTLS() *tls.Config {
 func (n *Node) openAccess(ctx context.Context) (err error) {
 	documents, ok := n.store.(control.DocumentStore)
 	if n.c.ACLs.Enable && !ok {
-		return tiers.E(tiers.InvalidConfig, "start", "acls.enable", "the configured control plane store does not support ACLs")
+		return tiers.E(tiers.InvalidConfig, "start", "acls.enable", "the configured control database store does not support ACLs")
 	}
 	n.access.authorizer, err = access.Open(ctx, access.Options{
 		ACLs: n.c.ACLs.Enable, SuperUsers: n.c.ACLs.superUsers(), AllowIfNoACL: n.c.ACLs.AllowIfNoACL, TokenFile: n.c.Admin.TokenFile,

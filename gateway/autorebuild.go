@@ -73,7 +73,7 @@ func (n *Node) autoRebuild(ctx context.Context, b remote.Bucket) error {
 	}
 	if b.Caps().SingleWriter {
 		return tiers.E(tiers.Conflict, "start", n.c.DataDir,
-			"auto_rebuild cannot safely take ownership of the bucket, because the object store has no conditional writes (single-writer mode); make sure that no other node is running, then run `strandline rebuild`")
+			"auto_rebuild cannot safely claim the bucket, because the object store has no conditional writes (single-writer mode); make sure that no other node is running, then run `strandline rebuild`")
 	}
 	if s.New || !s.Known { // otherwise the interrupted rebuild of this directory holds the claim
 		if held, err = n.awaitVacant(ctx, b, held); err != nil {
@@ -92,7 +92,7 @@ func (n *Node) awaitRestart(ctx context.Context, b remote.Bucket, held control.C
 			return nil
 		}
 		return tiers.E(tiers.Conflict, "start", n.c.DataDir,
-			"node %d holds the bucket's ownership claim and writes no heartbeats, so it may still be running; make sure that it has stopped, then start and stop this node once without auto_rebuild", held.Node)
+			"node %d holds the bucket's claim and writes no heartbeats, so it may still be running; make sure that it has stopped, then start and stop this node once without auto_rebuild", held.Node)
 	}
 	held, err := n.awaitVacant(ctx, b, held)
 	n.replaces = held.PutID
@@ -133,7 +133,7 @@ func (n *Node) checkRebuildComplete() error {
 	return nil
 }
 
-// rebuildInterrupted reports whether a rebuild created the control plane but never filled it.
+// rebuildInterrupted reports whether a rebuild created the control database but never filled it.
 // After an error it returns false, and the normal startup reports the cause.
 func (n *Node) rebuildInterrupted(ctx context.Context) bool {
 	starts, err := readStarts(n.d.FS, n.c.DataDir)

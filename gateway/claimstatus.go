@@ -18,7 +18,7 @@ type Standing struct {
 	Claim *control.ClaimRecord // nil if the bucket has no claim
 	// Left is the ID of the cluster in a bucket without a claim, or "?" if the ID is unreadable.
 	Left string
-	// New is true if the data directory has no control plane.
+	// New is true if the data directory has no control database.
 	New bool
 	// Known is true if a start of this data directory wrote the claim.
 	Known bool

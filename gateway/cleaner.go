@@ -50,7 +50,7 @@ func (n *Node) startCachePruning(ctx context.Context) error {
 }
 
 // listSegments reports the remote segments of all topics. It reads one partition at a time, so that
-// its memory does not grow with the size of the control plane.
+// its memory does not grow with the size of the control database.
 func (n *Node) listSegments(ctx context.Context, report func(tiers.SegmentID)) error {
 	topics, err := n.store.Topics(ctx)
 	if err != nil {

@@ -178,11 +178,11 @@ func (c *Config) nodeSettings() []setting {
 	return []setting{
 		number("node.id", &c.NodeID, 0, math.MaxInt32, "ID of this node, Kafka's broker.id. It must not change during the life of a data directory."),
 		text("node.rack", &c.NodeRack, "Rack reported to clients, Kafka's broker.rack."),
-		text("data_dir", &c.DataDir, "Directory for segments and the control plane, used by one process at a time. A relative path in a configuration file is relative to that file. "+
+		text("data_dir", &c.DataDir, "Directory for segments and the control database, used by one process at a time. A relative path in a configuration file is relative to that file. "+
 			"If neither data_dir nor bucket is set, serve keeps both under ./strandline-data."),
 		size("memory_bytes", &c.MemoryBytes, 0, "Memory that the process may use, at least 128MiB. Below 2GiB, the default sizes of caches and buffers shrink in proportion. "+
 			"0: the limit of the container or machine."),
-		size("disk.min_free_bytes", &c.DiskMinFree, 0, "Free space below which produce requests are rejected, reserved for checkpoints, the control plane "+
+		size("disk.min_free_bytes", &c.DiskMinFree, 0, "Free space below which produce requests are rejected, reserved for checkpoints, the control database "+
 			"and deletions. Capped at 5% of the disk. 0: reject only after a write fails."),
 		address("bucket", &c.Bucket, "Object store for closed segments: s3://BUCKET/PREFIX?endpoint=URL&region=NAME&driver=s3|minio or "+
 			"dir:PATH; OBJECT_STORES.md lists all options. Empty: all data stays on local disk. The value memory: is for "+
@@ -199,7 +199,7 @@ func (c *Config) nodeSettings() []setting {
 			"Limited to 5 per second and 2% of requests."),
 		rate("remote.upload_bytes_per_second", &c.Limits.UploadBytes, "Bandwidth limit for segment uploads. 0: no limit. PATCH /v1/limits changes the remote.* limits at run time."),
 		rate("remote.download_bytes_per_second", &c.Limits.DownloadBytes, "Bandwidth limit for segment downloads. 0: no limit."),
-		number("remote.write_requests_per_second", &c.Limits.WriteRequests, 0, 1_000_000, "Rate limit for class A requests (PUT, POST, LIST) on segments. 0: no limit. The bucket's ownership claim, the control "+
+		number("remote.write_requests_per_second", &c.Limits.WriteRequests, 0, 1_000_000, "Rate limit for class A requests (PUT, POST, LIST) on segments. 0: no limit. The bucket's claim, the control "+
 			"plane and deletions are exempt from the remote.* limits."),
 		number("remote.read_requests_per_second", &c.Limits.ReadRequests, 0, 1_000_000, "Rate limit for class B requests (GET, HEAD) on segments. 0: no limit."),
 		size("cache.bytes", &c.CacheBytes, 1<<20, "Memory for the remote read cache, including indexes and downloads in flight."),
@@ -207,7 +207,7 @@ func (c *Config) nodeSettings() []setting {
 		size("cache.disk_bytes", &c.CacheDiskBytes, 0, "Size of the disk cache for remote reads. It survives restarts and shrinks when disk space is low. 0: no disk cache."),
 		text("cache.dir", &c.CacheDir, "Directory of the disk cache, used only by this node. A separate disk leaves more space for records "+
 			"that await upload. Empty: cache/ in the data directory."),
-		duration("snapshot_interval", &c.SnapshotInterval, time.Second, 24*time.Hour, "Interval between control plane snapshots in the bucket. Topic changes are written immediately."),
+		duration("snapshot_interval", &c.SnapshotInterval, time.Second, 24*time.Hour, "Interval between metadata snapshots in the bucket. Topic changes are written immediately."),
 		duration("retention_check_interval", &c.RetentionCheck, 100*time.Millisecond, 24*time.Hour, "Interval between retention checks of a partition, Kafka's log.retention.check.interval.ms."),
 		boundedSize("cleaner.map_bytes", &c.Cleaner.MapBytes, 1<<10, 64<<30, "Size of the log cleaner's key map, Kafka's log.cleaner.dedupe.buffer.size. A key takes 30 bytes; a partition with more keys than fit is compacted in several rounds."),
 		rate("cleaner.bytes_per_second", &c.Cleaner.BytesPerSecond, "Limit on the bytes that the log cleaner reads and writes, Kafka's log.cleaner.io.max.bytes.per.second. 0: no limit. The remote.* limits also apply."),

@@ -22,7 +22,7 @@ type world struct {
 }
 
 // TestCrashAtEveryOperationOfADeletion: after a power failure at any point, the topic is either
-// intact or gone from the disk, the control plane and the bucket. The other topic keeps every
+// intact or gone from the disk, the control database and the bucket. The other topic keeps every
 // record.
 func TestCrashAtEveryOperationOfADeletion(t *testing.T) {
 	c := testConfig(t)

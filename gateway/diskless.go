@@ -16,7 +16,7 @@ func (c *Config) disklessSettings() []setting {
 	return []setting{
 		choice("diskless.ack", (*string)(&d.Ack), []string{string(wal.AckCommitLog), string(wal.AckCommit)},
 			"When a batch of an object-first topic is acknowledged. commit-log: once both the batch and the commit that assigns its offsets are in the bucket, so it survives the loss of the node. "+
-				"commit: once the batch is in the bucket and its commit is in the control plane, which saves one bucket request (two at format level 1); losing the control plane can then lose up to one second of records."),
+				"commit: once the batch is in the bucket and its commit is in the control database, which saves one bucket request (two at format level 1); losing the control database can then lose up to one second of records."),
 		duration("diskless.flush_interval", &d.FlushInterval, time.Millisecond, 10*time.Second, "Maximum time that a batch of an object-first topic is buffered before upload. Under light load, the node starts uploading a write-ahead log (WAL) object every 80% of this interval."),
 		number("diskless.objects_per_second", &d.ObjectsPerSecond, 1, 1000, "Maximum rate at which write-ahead log (WAL) objects are uploaded early, before diskless.flush_interval ends. Early uploads happen only while 64 KiB, or five batches of one idempotent producer, are waiting, or a producer can send no more until it is acknowledged."),
 		size("diskless.object_bytes", &d.ObjectBytes, 1<<10, "Size at which a write-ahead log (WAL) object of object-first records is uploaded immediately. Values above 256 MiB count as 256 MiB."),

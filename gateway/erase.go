@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// openErase starts the service of erase requests, if the control plane can store them.
+// openErase starts the service of erase requests, if the control database can store them.
 func (n *Node) openErase(ctx context.Context) error {
 	documents, ok := n.store.(control.DocumentStore)
 	if !ok {

@@ -16,11 +16,11 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// An in-place rebuild recreates the control plane from the bucket and keeps the local records,
+// An in-place rebuild recreates the control database from the bucket and keeps the local records,
 // which may be the only copy.
 
 const (
-	rebuiltSuffix  = ".rebuilt" // suffix of the new control plane until it is installed
+	rebuiltSuffix  = ".rebuilt" // suffix of the new control database until it is installed
 	replacedSuffix = ".before-" // suffix of a replaced file, followed by a timestamp
 )
 
@@ -28,7 +28,7 @@ func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o 
 	known, corrupt := readStarts(d.FS, dir)
 	held, _, err := control.ReadClaim(ctx, b)
 	if err != nil && tiers.KindOf(err) != tiers.CorruptMessage {
-		return rep, tiers.E(tiers.RemoteUnavailable, "rebuild", b.String(), "read the bucket's ownership claim: %w", err)
+		return rep, tiers.E(tiers.RemoteUnavailable, "rebuild", b.String(), "read the bucket's claim: %w", err)
 	}
 	if len(known) == 0 && held.Instance != "" && !d.TakeOver {
 		return rep, errors.Join(missingStartsError("rebuild", dir, b, held, "run `strandline rebuild --in-place --take-over`"), corrupt)
@@ -80,10 +80,10 @@ func checkCheckpointed(files fsys.FS, path string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return tiers.E(tiers.StorageFailed, "rebuild", path, "writing the rebuilt control plane failed and nothing was changed; check the disk and its free space, then retry")
+	return tiers.E(tiers.StorageFailed, "rebuild", path, "writing the rebuilt control database failed and nothing was changed; check the disk and its free space, then retry")
 }
 
-// followDisk advances the control plane to the newest history generations and leader epochs in
+// followDisk advances the control database to the newest history generations and leader epochs in
 // the local logs.
 func followDisk(ctx context.Context, store control.Store, node tiers.NodeID, files fsys.FS, dir string) error {
 	topics, err := store.Topics(ctx)
@@ -113,7 +113,7 @@ func followDisk(ctx context.Context, store control.Store, node tiers.NodeID, fil
 	return store.Surpass(ctx, max(newest, 0), 0)
 }
 
-// removeRebuilt removes a rebuilt control plane that was not installed.
+// removeRebuilt removes a rebuilt control database that was not installed.
 func removeRebuilt(files fsys.FS, path string) error {
 	for _, end := range []string{"", "-wal", "-logged", ".lock"} {
 		if err := removeFile(files, path+rebuiltSuffix+end); err != nil {
@@ -123,13 +123,13 @@ func removeRebuilt(files fsys.FS, path string) error {
 	return nil
 }
 
-// replaceControl installs the new control plane and renames the old one. After an interruption
-// the directory has no control plane and must be rebuilt again.
+// replaceControl installs the new control database and renames the old one. After an interruption
+// the directory has no control database and must be rebuilt again.
 func replaceControl(d Deps, dir, old string) error {
 	path := dir + "/" + ControlFile
 	old = path + old
 	for _, step := range []func() error{
-		// Objects without a row were uploaded under the old control plane.
+		// Objects without a row were uploaded under the old control database.
 		func() error { return removeFile(d.FS, dir+"/"+RowsSinceFile) },
 		func() error { return renameFile(d.FS, path, old) },
 		func() error { return d.FS.SyncDir(dir) },

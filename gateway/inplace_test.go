@@ -16,7 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestOlderControlPlaneIsRejected: a control plane that was restored from a disk snapshot, or is
+// TestOlderControlPlaneIsRejected: a control database that was restored from a disk snapshot, or is
 // incomplete, would reuse offsets and delete segments that it does not know. After an in-place
 // rebuild, it has every record that was uploaded or is on disk.
 func TestOlderControlPlaneIsRejected(t *testing.T) {
@@ -51,8 +51,8 @@ func TestOlderControlPlaneIsRejected(t *testing.T) {
 		"a snapshot of the disk, and a snapshot in the bucket since": {copies: true, snapshot: true, harm: older, wantText: "snapshots", want: 60},
 		"a snapshot of the disk, and a topic since":                  {topic: true, harm: older, wantText: "revision", want: 20},
 		"no write-ahead log":                                         {copies: true, more: true, harm: without("control.db-wal"), wantText: "missing", want: 80},
-		"no control plane":                                           {copies: true, more: true, harm: without("control.db", "control.db-wal"), wantText: "is missing", want: 80},
-		"the control plane of before": {copies: true, more: true, harm: func(disk, old *mem.FS) (*mem.FS, error) {
+		"no control database":                                           {copies: true, more: true, harm: without("control.db", "control.db-wal"), wantText: "is missing", want: 80},
+		"the control database of before": {copies: true, more: true, harm: func(disk, old *mem.FS) (*mem.FS, error) {
 			for _, name := range []string{"/data/control.db", "/data/control.db-wal"} {
 				raw, err := fsys.ReadFile(old, name)
 				if err == nil {

@@ -18,7 +18,7 @@ func (n *Node) useFormatGate(g *format.Gate) {
 	}, func() float64 { return float64(g.Level()) }))
 }
 
-// openFormatGate adopts the format level of a single node's control plane and bucket.
+// openFormatGate adopts the format level of a single node's control database and bucket.
 func (n *Node) openFormatGate(ctx context.Context) error {
 	if n.journal != nil {
 		n.useFormatGate(n.journal.Format)

@@ -90,7 +90,7 @@ func (n *Node) loadTrust(ctx context.Context) error {
 func (n *Node) joinCluster(ctx context.Context) error {
 	store, ok := n.store.(cluster.Store)
 	if !ok {
-		return tiers.E(tiers.InvalidConfig, "start", "", "the configured control plane store does not support clusters")
+		return tiers.E(tiers.InvalidConfig, "start", "", "the configured control database store does not support clusters")
 	}
 	disk, err := n.describeDisk(ctx)
 	if err != nil {

@@ -25,19 +25,19 @@ func healthMetrics(b *broker.Broker, version string) prometheus.Collector {
 		build:      desc("build_info", "Always 1, with the version of the program.", "version"),
 		topics:     desc("topics", "Number of topics."),
 		partitions: desc("partitions", "Partitions by state: online, read-only, opening, offline.", "state"),
-		fenced:     desc("fenced", "1 once this node has lost its ownership claim on the bucket and stopped serving."),
-		claimed:    desc("claim_checked_timestamp_seconds", "Unix time at which this node last verified its ownership claim on the bucket."),
+		fenced:     desc("fenced", "1 once this node has lost its claim on the bucket and stopped serving."),
+		claimed:    desc("claim_checked_timestamp_seconds", "Unix time at which this node last verified its claim on the bucket."),
 		behind:     desc("journal_behind", "1 while a change of topic metadata has not been written to the bucket, or snapshots are rejected."),
 		free:       desc("disk_free_bytes", "Free bytes of the data directory's disk."),
 		full:       desc("disk_full", "1 while partitions are read-only because the disk is full."),
 		silent:     desc("disk_silent_seconds", "Seconds for which the data directory's disk has been unresponsive, or 0."),
 		up:         desc("bucket_up", "1 if the last bucket check succeeded. Otherwise 0, with a reason: denied, no-bucket, throttled, unavailable or other.", "reason"),
 		stalled:    desc("copies_failing", "Partitions whose uploads have been failing for at least two minutes."),
-		orphans:    desc("sweep_found_total", "Orphaned objects (not referenced by any segment in the control plane) found by sweeps of the bucket."),
+		orphans:    desc("sweep_found_total", "Orphaned objects (not referenced by any segment in the control database) found by sweeps of the bucket."),
 		sweptOff:   desc("sweep_deleted_total", "Orphaned objects deleted by sweeps of the bucket."),
 		foreign:    desc("sweep_foreign_objects", "Objects under the bucket prefix that Strandline did not write, as of the last sweep for orphaned objects."),
 		swept:      desc("sweep_complete", "1 if the last sweep for orphaned objects was complete, 0 if it was not."),
-		stamp:      desc("meta_snapshot_timestamp_seconds", "Unix time of the last control plane snapshot in the bucket."),
+		stamp:      desc("meta_snapshot_timestamp_seconds", "Unix time of the last metadata snapshot in the bucket."),
 	}
 }
 

@@ -20,9 +20,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/dir"
 )
 
-// Moving a control plane into PostgreSQL, from an export or from the bucket.
+// Moving a control database into PostgreSQL, from an export or from the bucket.
 
-// ExportControl returns the control plane of a stopped single node in the format of a snapshot, and
+// ExportControl returns the control database of a stopped single node in the format of a snapshot, and
 // decoded. The result contains password hashes and the cluster secret.
 func ExportControl(ctx context.Context, c Config) (raw []byte, st control.State, err error) {
 	path := c.DataDir + "/" + ControlFile
@@ -104,7 +104,7 @@ func checkExport(ctx context.Context, b remote.Bucket, st control.State) (string
 	}
 }
 
-// rebuildCluster restores the control plane into an empty database: into, or c.Control if it is nil.
+// rebuildCluster restores the control database into an empty database: into, or c.Control if it is nil.
 func rebuildCluster(
 	ctx context.Context, c Config, into control.Store, b remote.Bucket, o rebuild.Options,
 ) (rep rebuild.Report, err error) {
@@ -116,7 +116,7 @@ func rebuildCluster(
 	}
 	store, ok := into.(cluster.Store)
 	if !ok {
-		return rep, tiers.E(tiers.InvalidConfig, "rebuild", "", "the control plane store does not support clusters")
+		return rep, tiers.E(tiers.InvalidConfig, "rebuild", "", "the control database store does not support clusters")
 	}
 	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
 	err = cluster.Bind(ctx, store, b, o.Instance, !o.InPlace, func() (err error) {

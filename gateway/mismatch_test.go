@@ -18,9 +18,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// These tests cover a node whose disk, control plane and bucket date from different times.
+// These tests cover a node whose disk, control database and bucket date from different times.
 
-// controlPlane are the files of the control plane.
+// controlPlane are the files of the control database.
 var controlPlane = []string{"control.db", "control.db-wal", "control.db-logged"}
 
 // putBack replaces files in the data directory of disk by those of an older copy.
@@ -104,7 +104,7 @@ func TestStopDuringASweep(t *testing.T) {
 	<-swept
 }
 
-// TestProducerIDsOfAnOlderControlPlane: the bucket may hold no evidence against a control plane
+// TestProducerIDsOfAnOlderControlPlane: the bucket may hold no evidence against a control database
 // that is a few minutes old. If it reused a producer ID, new records would be treated as
 // duplicates.
 func TestProducerIDsOfAnOlderControlPlane(t *testing.T) {
@@ -466,7 +466,7 @@ func TestPurgeThatWasGivenUp(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: backup, Bucket: b}), 40)
 }
 
-// TestClusterPrefixIsMissing: the control plane on disk has the metadata that the bucket lost.
+// TestClusterPrefixIsMissing: the control database on disk has the metadata that the bucket lost.
 func TestClusterPrefixIsMissing(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"

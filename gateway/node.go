@@ -44,7 +44,7 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// ControlFile is the control plane's file in a data directory.
+// ControlFile is the control database's file in a data directory.
 const ControlFile = "control.db"
 
 // Deps holds the dependencies of a node. All fields are optional.
@@ -95,7 +95,7 @@ type Node struct {
 	policies      *policies.Catalog
 	dataSets      *dataset.Store
 	broker        *broker.Broker
-	erase         *erase.Service // nil if the control plane has no documents
+	erase         *erase.Service // nil if the control database has no documents
 	groups        *groups.Coordinator
 	transactions  *transactions.Coordinator // nil if the store does not support them
 	users         *users.Directory

@@ -31,7 +31,7 @@ func TestOlderBucket(t *testing.T) {
 	_, err := Start(t.Context(), c, Deps{FS: disk, Bucket: older})
 	wantKind(t, "start", err, tiers.Conflict, "the bucket", "older", "--take-over")
 	if err != nil && strings.Contains(err.Error(), "--in-place") {
-		t.Errorf("the newest control plane is to be replaced: %v", err)
+		t.Errorf("the newest control database is to be replaced: %v", err)
 	}
 	n := startNode(t, c, Deps{FS: disk, Bucket: older, TakeOver: true})
 	if end := mustOwner(t, n).View().LogEnd; end != 2 {

@@ -34,7 +34,7 @@ func pressureMetrics(lags func() []broker.TopicLag, pool *partition.Pool, now fu
 		lagSeconds: desc("topic_copy_lag_seconds", "Age of the oldest closed segment that awaits upload.", "topic"),
 		rest:       desc("topics_copy_lag_unlisted", "Topics with upload lag that are omitted from the per-topic lag metrics because of the limit on time series."),
 		jobs: desc("jobs", "Background jobs of partitions, by state (running, waiting) and kind: copy (upload or read segments), remove (delete or verify objects), "+
-			"raise (store log start offsets), rows (access the control plane), poll (read records for polls), progress (commit offsets), "+
+			"raise (store log start offsets), rows (access the control database), poll (read records for polls), progress (commit offsets), "+
 			"policy (evaluate policies), wal (read the write-ahead log), compact (compact logs).", "kind", "state"),
 	}
 }

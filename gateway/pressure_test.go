@@ -41,7 +41,7 @@ func TestPressureMetrics(t *testing.T) {
 		}
 	}
 	want := `
-# HELP strandline_jobs Background jobs of partitions, by state (running, waiting) and kind: copy (upload or read segments), remove (delete or verify objects), raise (store log start offsets), rows (access the control plane), poll (read records for polls), progress (commit offsets), policy (evaluate policies), wal (read the write-ahead log), compact (compact logs).
+# HELP strandline_jobs Background jobs of partitions, by state (running, waiting) and kind: copy (upload or read segments), remove (delete or verify objects), raise (store log start offsets), rows (access the control database), poll (read records for polls), progress (commit offsets), policy (evaluate policies), wal (read the write-ahead log), compact (compact logs).
 # TYPE strandline_jobs gauge
 strandline_jobs{kind="compact",state="running"} 0
 strandline_jobs{kind="compact",state="waiting"} 0

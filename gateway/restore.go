@@ -26,8 +26,8 @@ import (
 // RebuildDeps holds the options and dependencies of Rebuild. All fields are optional.
 type RebuildDeps struct {
 	DryRun bool
-	// InPlace replaces the control plane of the data directory that last used the bucket. It keeps
-	// the local records and renames the old control plane.
+	// InPlace replaces the control database of the data directory that last used the bucket. It keeps
+	// the local records and renames the old control database.
 	InPlace bool
 	// TakeOver allows InPlace without proof that the directory was the last to use the bucket.
 	TakeOver bool

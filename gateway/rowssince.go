@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// RowsSinceFile records when the control plane was created, was rebuilt or took the bucket over.
+// RowsSinceFile records when the control database was created, was rebuilt or took the bucket over.
 // The orphan sweep can prove that an object without a row is an orphan only if it was uploaded
 // after that time. docs/format/checkpoints.md has the format.
 const RowsSinceFile = "rows-since"
@@ -24,7 +24,7 @@ func rowsSince(files fsys.FS, dir string, now time.Time, reset bool, log hclog.L
 	case err != nil && !corrupt:
 		return time.Time{}, err
 	case corrupt && !reset:
-		log.Warn("resetting the corrupt file that holds the time when the metadata database was created, rebuilt or taken over; orphaned objects uploaded before now will not be deleted automatically", "file", path, "err", err)
+		log.Warn("resetting the corrupt file that holds the time when the control database was created, rebuilt or taken over; orphaned objects uploaded before now will not be deleted automatically", "file", path, "err", err)
 	case !since.IsZero() && !reset:
 		return since, nil
 	}

@@ -47,7 +47,7 @@ func (n *Node) openDisk(context.Context) error {
 	return nil
 }
 
-// checkNewDataDir rejects a data directory without a control plane if the bucket holds a cluster.
+// checkNewDataDir rejects a data directory without a control database if the bucket holds a cluster.
 // Otherwise a lost disk would result in a second, empty cluster.
 func (n *Node) checkNewDataDir(ctx context.Context) error {
 	if n.d.Store != nil {
@@ -76,7 +76,7 @@ func (n *Node) checkNewDataDir(ctx context.Context) error {
 		n.bucket, cmp.Or(st.Cluster, "(unreadable ID)"), n.c.DataDir)
 }
 
-// checkNoPartitions rejects a data directory that has partitions but no control plane.
+// checkNoPartitions rejects a data directory that has partitions but no control database.
 func (n *Node) checkNoPartitions() error {
 	entries, err := n.d.FS.ReadDir(n.c.DataDir)
 	if err != nil {
@@ -103,7 +103,7 @@ func (n *Node) openStore(ctx context.Context) error {
 			return err
 		}
 		n.store = store
-		n.onStop("close the control plane", func(context.Context) error { return store.Close() })
+		n.onStop("close the control database", func(context.Context) error { return store.Close() })
 	}
 	var err error
 	n.cluster, err = n.store.Cluster(ctx)
@@ -124,7 +124,7 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 	}
 	_, ok, err := control.ReadClaim(ctx, n.bucket)
 	if err != nil {
-		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's ownership claim: %w", err)
+		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's claim: %w", err)
 	}
 	if !ok && !n.d.TakeOver { // the operator may have deleted a corrupt claim
 		there, _, err := control.ReadOutline(ctx, n.bucket)
@@ -141,7 +141,7 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 	return nil
 }
 
-// hasUploaded reports whether any records are in the bucket. It also validates the control plane,
+// hasUploaded reports whether any records are in the bucket. It also validates the control database,
 // except for the segments, which the first snapshot validates.
 func hasUploaded(ctx context.Context, store control.Store) (found bool, err error) {
 	err = control.ScanState(ctx, store, func(st control.State, segments iter.Seq2[tiers.RemoteSegment, error]) error {
@@ -173,7 +173,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	o := control.ClaimOptions{
 		Cluster: n.cluster, Node: tiers.NodeID(n.c.NodeID), Instance: uuid.NewString(), Now: n.d.Now, Log: n.d.Log.Named("claim"),
 	}
-	if n.d.Store == nil { // the control plane is local, so this directory must be the bucket's last user
+	if n.d.Store == nil { // the control database is local, so this directory must be the bucket's last user
 		if err := n.recordStart(ctx, &o); err != nil {
 			return err
 		}
@@ -203,7 +203,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	return nil
 }
 
-// advanceEpochFloor skips the leader epochs and producer IDs of the control plane that a
+// advanceEpochFloor skips the leader epochs and producer IDs of the control database that a
 // take-over discards. Readers and rebuilds distinguish the two histories by leader epoch.
 func (n *Node) advanceEpochFloor(ctx context.Context) error {
 	gone, rep, err := control.ReadOutline(ctx, n.bucket)
@@ -225,13 +225,13 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 	}
 	held, _, err := control.ReadClaim(ctx, n.bucket)
 	if err != nil {
-		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's ownership claim: %w", err)
+		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's claim: %w", err)
 	}
 	if n.d.TakeOver {
 		if err := n.checkWALTakeOver(ctx, held, known); err != nil {
 			return err
 		}
-		n.d.Log.Warn("taking over the bucket's ownership claim", "previous_node", held.Node, "previous_generation", held.Generation, "claim_written_at", held.At)
+		n.d.Log.Warn("taking over the bucket's claim", "previous_node", held.Node, "previous_generation", held.Generation, "claim_written_at", held.At)
 		o.NewLine = true
 	} else {
 		o.Known = func(instance string) bool { return slices.Contains(known, instance) }
@@ -272,7 +272,7 @@ func (n *Node) outdatedError(ctx context.Context, held control.ClaimRecord) erro
 		return err
 	}
 	if here.Snapshots > there.Snapshots {
-		return n.olderBucket(fmt.Sprintf("its newest control plane snapshot is number %d, expected %d", there.Snapshots, here.Snapshots))
+		return n.olderBucket(fmt.Sprintf("its newest metadata snapshot is number %d, expected %d", there.Snapshots, here.Snapshots))
 	}
 	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
 		"this is an outdated copy of the data directory that last used the bucket %s (node %d, since %s), "+
@@ -300,7 +300,7 @@ func (n *Node) releaseClaim(ctx context.Context) error {
 	return err
 }
 
-// checkNewest rejects a control plane that is older than the bucket, and the reverse.
+// checkNewest rejects a control database that is older than the bucket, and the reverse.
 func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
 	last, err := n.store.LastSnapshot(ctx)
 	if err != nil {
@@ -323,7 +323,7 @@ func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
 // openSession registers this start and makes its epochs durable in the bucket
 // before anything is served: no rebuild can hand one of them out again.
 func (n *Node) openSession(ctx context.Context) error {
-	// A slightly outdated control plane may be undetectable. A floor from the clock prevents it from
+	// A slightly outdated control database may be undetectable. A floor from the clock prevents it from
 	// reusing producer IDs.
 	if err := n.store.Surpass(ctx, 0, n.d.Now().UnixNano()); err != nil {
 		return err
@@ -513,7 +513,7 @@ func (n *Node) awaitPartitions(ctx context.Context) error {
 }
 
 // connectionsFor returns the connection limit for an open file limit. Half of the descriptors
-// are reserved for logs and the control plane.
+// are reserved for logs and the control database.
 func connectionsFor(files uint64) int { return int(min(max(1, files/2), math.MaxInt32)) }
 
 func (n *Node) openKafka(ctx context.Context) error {

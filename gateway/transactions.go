@@ -37,7 +37,7 @@ func (c *Config) transactionSettings() []setting {
 	}
 }
 
-// openTransactions starts the transaction coordinator, if the control plane supports one.
+// openTransactions starts the transaction coordinator, if the control database supports one.
 func (n *Node) openTransactions(ctx context.Context) error {
 	store, ok := n.store.(transactions.Store)
 	if !ok {

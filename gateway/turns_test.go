@@ -102,7 +102,7 @@ func (w *turns) clone(d *directory) {
 	w.note("%s is made", c.name)
 }
 
-// harm removes the control plane, or gives d that of other.
+// harm removes the control database, or gives d that of other.
 func (w *turns) harm(d, other *directory) {
 	if other == d {
 		other = &directory{name: "none", disk: mem.New()}

@@ -21,7 +21,7 @@ const (
 	maxLagSeries = 1000
 	// maxGroupLabel limits the length of a label that clients choose.
 	maxGroupLabel = 255
-	// lagTimeout keeps a slow control plane or peer from failing the whole scrape.
+	// lagTimeout keeps a slow control database or peer from failing the whole scrape.
 	lagTimeout = 2 * time.Second
 )
 
@@ -59,7 +59,7 @@ func newUsageMetrics(b *broker.Broker, g *groups.Coordinator) *usageMetrics {
 		topicsUnlisted: desc("topics_unlisted", "Topics omitted from the size metrics because of the limit on time series."),
 		lag:            desc("group_lag", "Consumer lag in offsets, for groups that this node coordinates. Reported for the 1000 pairs of group and topic with the largest lag.", "group", "topic"),
 		lagUnlisted:    desc("group_lag_unlisted", "Pairs of group and topic omitted from the consumer lag metric because of the limit on time series or an unusable group ID."),
-		lagComplete:    desc("group_lag_complete", "1 if the lag of all consumer groups is known, 0 if a partition or the control plane was unavailable."),
+		lagComplete:    desc("group_lag_complete", "1 if the lag of all consumer groups is known, 0 if a partition or the control database was unavailable."),
 	}
 }
 

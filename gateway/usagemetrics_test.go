@@ -38,7 +38,7 @@ func TestUsageMetricsAreBounded(t *testing.T) {
 				t.Errorf("%s: %v, %v", name, values, err)
 			}
 		}
-		expect("group_lag_complete", 1, 0) // the control plane hangs
+		expect("group_lag_complete", 1, 0) // the control database hangs
 		expect("topic_bytes", 200, 805)
 		expect("topics_unlisted", 1, 805)
 		close(available)

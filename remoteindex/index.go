@@ -29,7 +29,7 @@ type span struct {
 	seg        *tiers.RemoteSegment
 }
 
-// New builds an index from control-plane rows. It skips invalid rows and rows of other histories
+// New builds an index from control database rows. It skips invalid rows and rows of other histories
 // and reports them in the error. The index is usable even then.
 func New(p tiers.PartitionID, gen tiers.HistoryGen, rows []tiers.RemoteSegment) (*Index, error) {
 	x := &Index{partition: p, gen: gen, epochs: map[tiers.LeaderEpoch][]span{}, highest: map[tiers.LeaderEpoch]tiers.Offset{}}

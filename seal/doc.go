@@ -8,7 +8,7 @@
 // The recorded epochs are the leader epochs of the records below the seal offset, as stored at the
 // switch. Together with the object-first epoch, they form the authoritative lineage. The anchor
 // segment is the remote segment from which a replica rebuilds its local log. The cross-tier start
-// is the lowest offset that is readable in any tier; the control plane stores it as the log start
+// is the lowest offset that is readable in any tier; the control database stores it as the log start
 // offset, and rejects updates from outdated leader epochs.
 //
 // The package is pure: it performs no I/O and reads no clock. Packages partition and wal apply its

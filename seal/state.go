@@ -34,7 +34,7 @@ type Range struct{ From, End tiers.Offset }
 // String returns the range in interval notation.
 func (r Range) String() string { return fmt.Sprintf("[%d,%d)", r.From, r.End) }
 
-// State is the control plane's record of a partition's switch. The zero value describes a classic
+// State is the control database's record of a partition's switch. The zero value describes a classic
 // partition. Its slices are never modified in place.
 type State struct {
 	Phase   Phase

@@ -6,7 +6,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Partition is the part of a partition's control-plane row that the switch reads and changes.
+// Partition is the part of a partition's control database row that the switch reads and changes.
 // A transition that returns an error leaves it unchanged.
 type Partition struct {
 	State

@@ -65,7 +65,7 @@ func TestStartIsDurableBeforeTheFirstDelete(t *testing.T) {
 	agree(t, "at the end", rebuilt, start, times)
 }
 
-// TestStartAfterALostCheckpoint: the disk has lost its log start offset, but the control plane has
+// TestStartAfterALostCheckpoint: the disk has lost its log start offset, but the control database has
 // it.
 func TestStartAfterALostCheckpoint(t *testing.T) {
 	for name, change := range map[string]func(n *testenv.Node, old []byte) error{

@@ -51,7 +51,7 @@ func (s SegmentState) CanMove(next SegmentState) bool {
 	return false
 }
 
-// RemoteSegment is the control plane's record of a segment in the bucket. It covers the offsets
+// RemoteSegment is the control database's record of a segment in the bucket. It covers the offsets
 // [Base, End). End is the next segment's base, so it includes trailing offsets that compaction
 // removed (R1).
 type RemoteSegment struct {

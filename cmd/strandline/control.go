@@ -14,7 +14,7 @@ import (
 func controlCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "control",
-		Short: "Move a single node's cluster metadata (the control plane) to PostgreSQL",
+		Short: "Move a single node's cluster metadata (the control database) to PostgreSQL",
 		Example: `  strandline control export control.export --data-dir /var/lib/strandline
   strandline control import control.export --control postgres://strandline@db/strandline --bucket s3://logs`,
 	}

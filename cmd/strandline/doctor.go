@@ -16,11 +16,11 @@ func doctorCommand() *cobra.Command {
 		Short: "Check a node's configuration, machine, disk and bucket",
 		Long: `Takes the same configuration as "serve" and checks the clock, file and memory limits,
 data directory, fsync latency, free space and listen addresses. For the bucket it checks
-consistency, latency, throughput, clock skew, ownership and lifecycle rules. With --control
+consistency, latency, throughput, clock skew, claim and lifecycle rules. With --control
 it also checks PostgreSQL and that this node can join. Each problem comes with a remedy.
 
 It is safe to run before the first start or beside a running node: it neither locks the
-data directory nor takes ownership of the bucket, and it removes its test files and objects.
+data directory nor claims the bucket, and it removes its test files and objects.
 A busy node affects the measurements.
 
 The exit status is 1 if a check failed. Warnings do not affect it.`,

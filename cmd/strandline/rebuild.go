@@ -22,7 +22,7 @@ func rebuildCommand() *cobra.Command {
 snapshot, the changes after it, and a listing of the bucket. Then run "strandline serve"
 on the same data directory. If the previous node is still running, it is fenced.
 
---in-place replaces a corrupt or outdated control plane (control.db) and keeps the
+--in-place replaces a corrupt or outdated control database (control.db) and keeps the
 local records. The old file is renamed to control.db.before-TIME.
 
 With --control it restores into an empty PostgreSQL database and touches no data
@@ -49,7 +49,7 @@ the rest is still restored and the exit status is 1.`,
 				return usageError{errors.New("rebuild needs --bucket URL and --data-dir DIR, or a configuration that has both")}
 			}
 			if takeOver && !inPlace {
-				return usageError{errors.New("--take-over requires --in-place: a rebuild into an empty directory always takes ownership of the bucket")}
+				return usageError{errors.New("--take-over requires --in-place: a rebuild into an empty directory always claims the bucket")}
 			}
 			validate := l.Validate
 			if l.Control != "" {
@@ -83,7 +83,7 @@ the rest is still restored and the exit status is 1.`,
 	cmd.Flags().Lookup("bucket").Usage = "Bucket to rebuild from: s3://BUCKET/PREFIX?endpoint=URL&region=NAME or dir:PATH; OBJECT_STORES.md lists all options."
 	cmd.Flags().StringVar(&data, "data", "", "alias of --data-dir")
 	cmd.Flags().Lookup("data").Hidden = true
-	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the local records and replace only the control plane (control.db)")
+	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the local records and replace only the control database (control.db)")
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "with --in-place: proceed without proof that this data directory was the last to use the bucket")
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "accept the loss of offsets that are missing from the bucket: consumers skip them, and the exit status is 0")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "report what would be restored without changing anything")

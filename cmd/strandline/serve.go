@@ -53,7 +53,7 @@ with --config, then the defaults. "strandline config print" shows the result.`,
 	addConfigFlags(cmd.Flags())
 	cmd.Flags().Lookup("create-bucket").Hidden = false
 	cmd.Flags().Lookup("auto-rebuild").Hidden = false
-	cmd.Flags().BoolVar(&takeOver, "take-over", false, "take ownership of the bucket even if another or newer data directory used it last, discarding what that directory wrote")
+	cmd.Flags().BoolVar(&takeOver, "take-over", false, "claim the bucket even if another or newer data directory used it last, discarding what that directory wrote")
 	return cmd
 }
 

@@ -21,7 +21,7 @@ func sweepCommand() *cobra.Command {
 those of interrupted uploads, and deletes the ones that are at least a day old. Nodes
 also do this daily.
 
-Objects written before the control plane was created, rebuilt or took over the bucket
+Objects written before the control database was created, rebuilt or took over the bucket
 are only reported.
 Inspect them with "strandline rebuild --dry-run", and delete them with
 "strandline sweep --all --yes".`,
@@ -29,7 +29,7 @@ Inspect them with "strandline rebuild --dry-run", and delete them with
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if all && !dryRun && !yes {
-				return usageError{errors.New("--all also deletes unreferenced objects from before the metadata database was created, rebuilt or taken over; they may hold the only copy of records: review them with --all --dry-run, then pass --yes")}
+				return usageError{errors.New("--all also deletes unreferenced objects from before the control database was created, rebuilt or taken over; they may hold the only copy of records: review them with --all --dry-run, then pass --yes")}
 			}
 			rep, err := a.client().Sweep(c.Context(), dryRun, all)
 			if err != nil {
@@ -48,7 +48,7 @@ Inspect them with "strandline rebuild --dry-run", and delete them with
 	}
 	a.add(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list the orphaned objects without deleting them")
-	cmd.Flags().BoolVar(&all, "all", false, "also delete unreferenced objects that predate the cluster's control plane")
+	cmd.Flags().BoolVar(&all, "all", false, "also delete unreferenced objects that predate the cluster's control database")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion that --all requests")
 	return cmd
 }
@@ -60,7 +60,7 @@ func printSweep(w io.Writer, r client.Sweep) {
 		keys      client.SweepKeys
 	}{
 		{"is orphaned", "are orphaned", r.Orphans},
-		{"is unreferenced but predates the cluster's control plane: kept", "are unreferenced but predate the cluster's control plane: kept", r.Unknown},
+		{"is unreferenced but predates the cluster's control database: kept", "are unreferenced but predate the cluster's control database: kept", r.Unknown},
 		{"is not a Strandline object: kept", "are not Strandline objects: kept", r.Foreign},
 	} {
 		if k.keys.Count == 0 {

@@ -109,7 +109,7 @@ func invalidErase(topic, why string) error {
 }
 
 func errNoErase(topic string) error {
-	return tiers.E(tiers.InvalidConfig, opErase, topic, "the control plane does not support erase requests")
+	return tiers.E(tiers.InvalidConfig, opErase, topic, "the control database does not support erase requests")
 }
 
 // listErases also lists the requests of a deleted topic.

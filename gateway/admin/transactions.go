@@ -38,7 +38,7 @@ func (s *Server) findTransaction(r *http.Request) (txnstate.Row, error) {
 	id := r.PathValue("transaction")
 	if s.o.Transactions == nil {
 		return txnstate.Row{}, tiers.E(tiers.TransactionalIDNotFound, "find transaction", id,
-			"this node's control plane does not support transactions")
+			"this node's control database does not support transactions")
 	}
 	return s.o.Transactions.Describe(r.Context(), id)
 }

@@ -93,11 +93,11 @@ type Options struct {
 
 	OpenAtOnce      int           // maximum number of concurrent partition recoveries; 0: 8
 	ClaimEvery      time.Duration // interval between claim checks; 0: 10 s
-	SnapshotEvery   time.Duration // interval between control plane snapshots; 0: 5 min
+	SnapshotEvery   time.Duration // interval between metadata snapshots; 0: 5 min
 	RetainEvery     time.Duration // interval between a partition's retention passes; 0: 5 min
 	CheckpointEvery time.Duration // interval between recovery point checkpoints; 0: 5 s
 
-	// Peers means that other nodes share the control plane. Without Cluster, the broker polls for their
+	// Peers means that other nodes share the control database. Without Cluster, the broker polls for their
 	// changes every WatchEvery (default 250 ms), and leaves garbage collection to them if Guest is set.
 	Peers bool
 	// Cluster is set by package gateway, together with Peers. The broker then follows its view of
@@ -108,7 +108,7 @@ type Options struct {
 	WatchEvery time.Duration
 	ReplicaLag time.Duration // how long an in-sync replica may lag; 0: 30 s
 
-	// RowsSince is when this control plane was created, rebuilt or given the bucket. The orphan sweep
+	// RowsSince is when this control database was created, rebuilt or given the bucket. The orphan sweep
 	// keeps older objects. Zero means that it has tracked every upload.
 	RowsSince  time.Time
 	SnapshotAt time.Time // time of the snapshot that the caller has written
@@ -188,7 +188,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 func (b *Broker) start(ctx context.Context) error {
 	st, err := b.updates.initialTopics(ctx)
 	if err != nil {
-		return tiers.E(tiers.Other, "start", "", "read topics from the control plane: %w", err)
+		return tiers.E(tiers.Other, "start", "", "read topics from the control database: %w", err)
 	}
 	if err := b.updates.checkLeaders(st.Topics); err != nil {
 		return err
@@ -368,7 +368,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	err := errors.Join(hung, b.host.closeSlots(uploads, b.Catalog().slots()), b.host.closeWAL(ctx))
 	if hung == nil && b.o.Journal != nil && b.guard.fenced.Load() == nil && b.o.leased() {
 		if serr := b.guard.snapshot(ctx); serr != nil && b.o.leased() {
-			err = errors.Join(err, tiers.E(tiers.Other, "write the final control plane snapshot", "", "%w", serr))
+			err = errors.Join(err, tiers.E(tiers.Other, "write the final metadata snapshot", "", "%w", serr))
 		}
 	}
 	return err

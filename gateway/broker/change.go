@@ -82,7 +82,7 @@ func (u *catalogUpdater) enter(ctx context.Context, op, place string) error {
 	if u.closing.Load() {
 		return tiers.E(tiers.Closed, op, place, "the node is stopping")
 	}
-	if err := u.o.Disk.Failed(); errors.Is(err, local.ErrGone) { // the control plane was on the same disk
+	if err := u.o.Disk.Failed(); errors.Is(err, local.ErrGone) { // the control database was on the same disk
 		return tiers.E(tiers.StorageFailed, op, place, "%w", err)
 	}
 	select {
@@ -122,7 +122,7 @@ func (u *catalogUpdater) flush(ctx context.Context, consequence string) error {
 	last, err := u.o.Store.LastRev(ctx)
 	if err != nil {
 		wake(u.flushes)
-		return tiers.E(tiers.Other, "read changes", "control plane", "%w", err)
+		return tiers.E(tiers.Other, "read changes", "control database", "%w", err)
 	}
 	if last == u.seen && !u.stale {
 		return nil
@@ -133,7 +133,7 @@ func (u *catalogUpdater) flush(ctx context.Context, consequence string) error {
 	topics, err := u.topicsAt(ctx, last)
 	if err != nil {
 		wake(u.flushes)
-		return tiers.E(tiers.Other, "read topics", "control plane", "%w", err)
+		return tiers.E(tiers.Other, "read topics", "control database", "%w", err)
 	}
 	if err := u.readNodes(ctx); err != nil { // after the topics, which may have the epochs of a later process of this node
 		return err

@@ -44,7 +44,7 @@ func (w *claimWatch) report() (at time.Time, unread error) {
 		return w.at, nil
 	}
 	return w.at, tiers.E(tiers.RemoteUnavailable, "check claim", "cluster/claim",
-		"%d consecutive reads of the bucket's ownership claim failed since it was last verified at %s, so a takeover by another node would go unnoticed: %w",
+		"%d consecutive reads of the bucket's claim failed since it was last verified at %s, so a takeover by another node would go unnoticed: %w",
 		w.misses, w.at.UTC().Format(time.RFC3339), w.err)
 }
 
@@ -159,7 +159,7 @@ func (c *claimReads) next() *claimRead {
 func (g *bucketGuard) watchClaim(ctx context.Context) {
 	every(ctx, g.o.ClaimEvery, func(ctx context.Context) {
 		if err := g.checkClaim(ctx); err != nil && ctx.Err() == nil && g.fenced.Load() == nil {
-			g.o.Log.Warn("failed to read the bucket's ownership claim", "err", err)
+			g.o.Log.Warn("failed to read the bucket's claim", "err", err)
 		}
 	})
 }

@@ -64,7 +64,7 @@ type host struct {
 	guarding, checkpointing silence
 }
 
-// catalogUpdater serializes topic changes and keeps the catalog up to date with the control plane.
+// catalogUpdater serializes topic changes and keeps the catalog up to date with the control database.
 type catalogUpdater struct {
 	*env
 	guard      *bucketGuard

@@ -124,7 +124,7 @@ func checkFree(c *Catalog, name string) error {
 	return nil
 }
 
-// checkCreate validates a request and converts it for the control plane.
+// checkCreate validates a request and converts it for the control database.
 func (b *Broker) checkCreate(r CreateTopic, placed []control.Topic, imported map[string]string) (control.NewTopic, error) {
 	if err := CheckTopicName(r.Name); err != nil {
 		return control.NewTopic{}, err

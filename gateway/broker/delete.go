@@ -109,7 +109,7 @@ func (u *catalogUpdater) removeRow(ctx context.Context, id tiers.TopicID) error 
 }
 
 // withdrawNote removes the marker if the topic still exists. Otherwise, restoring an older control
-// plane would delete its directories.
+// database would delete its directories.
 func (h *host) withdrawNote(ctx context.Context, id tiers.TopicID) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
@@ -225,7 +225,7 @@ func (h *host) finishRemovals(topics []control.Topic) error {
 			h.o.Log.Warn("ignoring partition directories of an unknown topic", "topic_id", id, "dirs", len(ps), "dir", h.o.DataDir)
 		default:
 			return tiers.E(tiers.StorageFailed, "open partition directory", PartitionDir(h.o.DataDir, ps[0]),
-				"the control plane has no topic for this partition directory, so the control plane is out of date: restore its latest state, or move the directory elsewhere to start without these records")
+				"the control database has no topic for this partition directory, so the control database is out of date: restore its latest state, or move the directory elsewhere to start without these records")
 		}
 	}
 	return nil

@@ -93,14 +93,14 @@ func TestIntentOfADeletionAloneDeletesNothing(t *testing.T) {
 	}
 }
 
-// undeletable is a control plane that is too busy to delete a topic.
+// undeletable is a control database that is too busy to delete a topic.
 type undeletable struct{ control.Store }
 
 func (undeletable) DeleteTopic(context.Context, control.Session, tiers.TopicID) (control.Rev, error) {
 	return 0, tiers.E(tiers.TimedOut, "delete topic", "", "nothing was changed")
 }
 
-// TestFailedDeletionLeavesNoNote: with a control plane that predates the topic, a leftover marker
+// TestFailedDeletionLeavesNoNote: with a control database that predates the topic, a leftover marker
 // would delete all of its records. Without the marker, startup fails instead.
 func TestFailedDeletionLeavesNoNote(t *testing.T) {
 	r := newRig(t)
@@ -117,7 +117,7 @@ func TestFailedDeletionLeavesNoNote(t *testing.T) {
 	n.end()
 	r.store, r.change = older, nil
 	_, err := r.tryStart()
-	wantKind(t, "start with the older control plane", err, tiers.StorageFailed, "control plane is out of date")
+	wantKind(t, "start with the older control database", err, tiers.StorageFailed, "control database is out of date")
 	if _, err := r.disk.Stat(PartitionDir(dataDir, tiers.PartitionID{Topic: topic.ID})); err != nil {
 		t.Errorf("the records are gone: %v", err)
 	}

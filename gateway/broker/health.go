@@ -32,7 +32,7 @@ type Health struct {
 	Full     error     // why the disk is full and the partitions are read-only
 	Silent   time.Time // when the disk stopped responding; zero if it responds
 
-	Control   error // why the control plane is unusable until a restart
+	Control   error // why the control database is unusable until a restart
 	HasBucket bool
 	Bucket    error        // result of the last periodic bucket check
 	Stalled   int          // partitions whose uploads keep failing

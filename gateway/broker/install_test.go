@@ -15,7 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// heldSegments is a control plane whose next Segments call waits for an error or a cancellation.
+// heldSegments is a control database whose next Segments call waits for an error or a cancellation.
 type heldSegments struct {
 	control.Store
 	next chan chan error

@@ -26,7 +26,7 @@ func (g *bucketGuard) remember(ctx context.Context, f partition.Fence, o tiers.O
 const publishWait = 3 * time.Second
 
 // publishStart writes the log start of a new leader epoch to the bucket. The previous leader may have
-// stored it in the control plane alone, and a rebuild would then take back what this epoch serves. An
+// stored it in the control database alone, and a rebuild would then take back what this epoch serves. An
 // election must not depend on the bucket, so after a failure the write continues in the background.
 func (h *host) publishStart(s *slot) {
 	if !s.newStart || !h.has(s.identity) {
@@ -56,7 +56,7 @@ func (g *bucketGuard) trimLoop(ctx context.Context) {
 			err = g.o.Store.TrimChanges(ctx, rev)
 		}
 		if err != nil && ctx.Err() == nil {
-			g.o.Log.Warn("trimming the control plane's change log failed and will be retried", "retry_in", g.o.SnapshotEvery, "err", err)
+			g.o.Log.Warn("trimming the control database's change log failed and will be retried", "retry_in", g.o.SnapshotEvery, "err", err)
 		}
 	})
 }

@@ -24,7 +24,7 @@ func (n *node) fence(topic control.Topic, index int32) partition.Fence {
 	return partition.Fence{Partition: id.ID, Gen: id.Gen, Epoch: id.Epoch}
 }
 
-// rowStart is the log start that the control plane has.
+// rowStart is the log start that the control database has.
 func (n *node) rowStart(topic control.Topic, index int32) tiers.Offset {
 	n.t.Helper()
 	topics, err := n.o.Store.Topics(n.t.Context())
@@ -77,7 +77,7 @@ func TestLogStartIsInTheBucketBeforeItIsAcknowledged(t *testing.T) {
 	}
 	// The row is already updated, but a rebuild reads only the bucket.
 	if got := n.rowStart(topic, 1); got != 6 {
-		t.Errorf("the control plane has %d", got)
+		t.Errorf("the control database has %d", got)
 	}
 	wantKind(t, "the same again", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable)
 	if outage() < 2 {
@@ -165,7 +165,7 @@ func TestLogStartSurvivesRestartsAndSnapshots(t *testing.T) {
 	}
 }
 
-// TestLogStartsWithoutABucket: they are stored in the control plane, whose change log stays
+// TestLogStartsWithoutABucket: they are stored in the control database, whose change log stays
 // bounded.
 func TestLogStartsWithoutABucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -21,7 +21,7 @@ func (o *Options) suspended() error {
 	return o.Cluster.Err()
 }
 
-// leased reports whether the control plane is worth waiting for at shutdown.
+// leased reports whether the control database is worth waiting for at shutdown.
 func (o *Options) leased() bool { return o.suspended() == nil }
 
 // followCluster installs each new view.

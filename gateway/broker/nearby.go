@@ -25,7 +25,7 @@ func (b *Broker) NearbyReader(id tiers.PartitionID) *partition.NearbyReader {
 }
 
 // AnnounceCommits tells a leader in the background of the object-first batches that this node has
-// acknowledged, so that consumers do not wait for the leader's next poll of the control plane.
+// acknowledged, so that consumers do not wait for the leader's next poll of the control database.
 func (b *Broker) AnnounceCommits(leader tiers.NodeID) {
 	if b.host.wal != nil && b.o.Format.Level() >= format.NearbyReads {
 		b.announcer.announce(leader, b.host.wal.Progress())

@@ -21,7 +21,7 @@ const (
 	offsetsWait = 5 * time.Second
 )
 
-// offsetCopier copies committed offsets from the control plane to the WAL's commit log, from which a
+// offsetCopier copies committed offsets from the control database to the WAL's commit log, from which a
 // rebuild restores them.
 //
 // An old offset only makes a group read records again, so most commits are copied later. A missing or
@@ -200,7 +200,7 @@ func (c *offsetCopier) classify(ctx context.Context, rows []control.OffsetCommit
 	if len(guarded) == 0 {
 		return urgent, false, nil
 	}
-	// The control plane may have a higher offset that is on its way to the bucket.
+	// The control database may have a higher offset that is on its way to the bucket.
 	stored, err := control.OffsetsOf(ctx, c.o.Store, []string{group}, slices.Collect(maps.Keys(guarded)))
 	for _, row := range stored {
 		if next, ok := guarded[row.Partition]; ok && row.Offset <= next {
@@ -279,7 +279,7 @@ func (r offsetRegistry) SegmentsVersion(ctx context.Context, id tiers.PartitionI
 	return control.SegmentsVersion(ctx, r.Store, id, gen)
 }
 
-// storedOffsets is the control plane as a wal.OffsetSource.
+// storedOffsets is the control database as a wal.OffsetSource.
 type storedOffsets struct{ control.Store }
 
 func (s storedOffsets) Offsets(ctx context.Context, group string) (out []wal.GroupOffset, err error) {

@@ -20,7 +20,7 @@ import (
 //   - it has exactly the form of a key that this cluster writes;
 //   - no row has its segment ID, as read after the partition was listed completely;
 //   - it is a day old by the store's clock, which agrees with the local one;
-//   - it was uploaded after this control plane was created, rebuilt or given the bucket; and
+//   - it was uploaded after this control database was created, rebuilt or given the bucket; and
 //   - the claim was verified immediately before.
 
 const (
@@ -35,7 +35,7 @@ const (
 // SweepRequest holds the options of an orphan sweep.
 type SweepRequest struct {
 	DryRun bool // delete nothing
-	// All includes objects that are older than the control plane. Review a dry run first.
+	// All includes objects that are older than the control database. Review a dry run first.
 	All bool
 }
 
@@ -50,7 +50,7 @@ type SweepReport struct {
 	Orphans Keys // without a row and old enough to delete
 	Deleted int64
 	Young   int64 // without a row and less than a day old, so possibly an upload in progress
-	Unknown Keys  // without a row and older than the control plane
+	Unknown Keys  // without a row and older than the control database
 	Foreign Keys  // under the prefix, but not written by Strandline
 	More    bool  // the sweep reached its orphan limit
 	Err     error // why the sweep is incomplete, or nil
@@ -343,7 +343,7 @@ func (w *sweeper) expired(ctx context.Context, prefix string, key *regexp.Regexp
 
 // String returns a one-line summary of the report.
 func (r SweepReport) String() string {
-	parts := []string{fmt.Sprintf("%s (%d bytes) among %s of %s, %d deleted; kept %d that %s less than a day old, %d that %s the control plane and %d not written by Strandline",
+	parts := []string{fmt.Sprintf("%s (%d bytes) among %s of %s, %d deleted; kept %d that %s less than a day old, %d that %s the control database and %d not written by Strandline",
 		human.Count(r.Orphans.Count, "orphaned object"), r.Orphans.Bytes, human.Count(r.Objects, "object"), human.Count(r.Partitions, "partition"), r.Deleted,
 		r.Young, human.Plural(r.Young, "is", "are"), r.Unknown.Count, human.Plural(r.Unknown.Count, "predates", "predate"), r.Foreign.Count)}
 	if r.DryRun {

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// When nodes share a control plane, each hosts the partitions that list it as a replica. A new
+// When nodes share a control database, each hosts the partitions that list it as a replica. A new
 // leader epoch gets a new slot, whose owner takes over the open log.
 
 // watchLoop polls for the changes of other nodes.
@@ -42,15 +42,15 @@ func (u *catalogUpdater) refresh(ctx context.Context) error {
 func (u *catalogUpdater) readNodes(ctx context.Context) error {
 	nodes, err := u.o.Store.Nodes(ctx)
 	if err != nil {
-		return tiers.E(tiers.Other, "read nodes", "control plane", "%w", err)
+		return tiers.E(tiers.Other, "read nodes", "control database", "%w", err)
 	}
 	if u.o.Peers {
 		u.nodes.Store(&nodes)
 	}
 	for _, n := range nodes {
 		if n.ID == u.o.Node.ID && n.Epoch != u.o.Session.Epoch {
-			u.guard.fence(tiers.E(tiers.StaleFence, "read nodes", "control plane", "another process has started with node ID %d (session %d) and replaced this one (session %d)", n.ID, n.Epoch, u.o.Session.Epoch))
-			return u.guard.lost("read nodes", "control plane")
+			u.guard.fence(tiers.E(tiers.StaleFence, "read nodes", "control database", "another process has started with node ID %d (session %d) and replaced this one (session %d)", n.ID, n.Epoch, u.o.Session.Epoch))
+			return u.guard.lost("read nodes", "control database")
 		}
 	}
 	return nil

@@ -76,7 +76,7 @@ func (n *node) write(what string, records int) (values []string) {
 	return values
 }
 
-// uncancelableStore is a control plane that ignores cancellation, and lets a test intervene right
+// uncancelableStore is a control database that ignores cancellation, and lets a test intervene right
 // before and after a purge.
 type uncancelableStore struct {
 	control.Store

@@ -10,7 +10,7 @@ import (
 )
 
 // A purge empties partitions and restarts them at offset 0, in a new history and leader epoch. One
-// control plane change decides it and deletes the committed offsets. The order is: fence the
+// control database change decides it and deletes the committed offsets. The order is: fence the
 // owners, change the row, publish the change, open new owners that delete the old files, and delete
 // the objects. The partition is closed until its new owner opens.
 

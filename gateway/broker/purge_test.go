@@ -178,7 +178,7 @@ func TestPurgeWaitsForTheBucket(t *testing.T) {
 	})
 }
 
-// rejectingStore is a control plane that rejects purges.
+// rejectingStore is a control database that rejects purges.
 type rejectingStore struct {
 	control.Store
 }

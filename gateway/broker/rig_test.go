@@ -24,7 +24,7 @@ import (
 
 const dataDir = "/data"
 
-// rig is what outlives a broker: disk, control plane and bucket.
+// rig is what outlives a broker: disk, control database and bucket.
 type rig struct {
 	t      *testing.T
 	disk   *mem.FS

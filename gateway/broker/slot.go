@@ -69,7 +69,7 @@ type slotState struct {
 	leaving  *partition.Owner // is closing; lookups return err
 	previous *partition.Owner // hands its log over during a switch; lookups return it until then
 	err      error
-	remote   bool // the cause is the bucket or the control plane, so other replicas would fail too
+	remote   bool // the cause is the bucket or the control database, so other replicas would fail too
 	offline  bool // opening failed, as opposed to being in progress or stopped
 }
 

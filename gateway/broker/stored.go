@@ -42,7 +42,7 @@ func (t *TopicLag) add(l partition.Lag) {
 	t.Segments += l.Segments
 }
 
-// Stored holds the bytes in the bucket according to the control plane.
+// Stored holds the bytes in the bucket according to the control database.
 type Stored struct {
 	Topics  map[tiers.TopicID]int64 // bytes per existing topic
 	Deleted int64                   // bytes of deleted topics, pending deletion

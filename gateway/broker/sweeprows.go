@@ -35,7 +35,7 @@ func (r rowsOf) name(ctx context.Context, n remote.SegmentName) (bool, error) {
 	if !ok {
 		var err error
 		if ids, err = r.read(ctx, n.Partition, n.Gen); err != nil {
-			return false, tiers.E(tiers.Other, "sweep orphaned objects in", n.Partition.String(), "read the partition's remote segments from the control plane: %w", err)
+			return false, tiers.E(tiers.Other, "sweep orphaned objects in", n.Partition.String(), "read the partition's remote segments from the control database: %w", err)
 		}
 		r.gens[n.Gen] = ids
 	}

@@ -66,7 +66,7 @@ func (sw *switcher) checkObjectFirst(op, topic string) error {
 	case sw.o.Cache == nil:
 		return tiers.E(tiers.InvalidConfig, op, topic, "object-first topics need an object store: set bucket")
 	case sw.wal == nil:
-		return tiers.E(tiers.InvalidConfig, op, topic, "this node's control plane does not support object-first topics")
+		return tiers.E(tiers.InvalidConfig, op, topic, "this node's control database does not support object-first topics")
 	}
 	return nil
 }

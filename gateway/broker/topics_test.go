@@ -407,7 +407,7 @@ func TestDeleteTopic(t *testing.T) {
 	}
 }
 
-// TestDirectoriesOfUnknownTopics: the control plane has lost a topic, which a client would soon recreate. If
+// TestDirectoriesOfUnknownTopics: the control database has lost a topic, which a client would soon recreate. If
 // other nodes can delete topics, this node may just have been offline.
 func TestDirectoriesOfUnknownTopics(t *testing.T) {
 	for _, peers := range []bool{false, true} {
@@ -421,7 +421,7 @@ func TestDirectoriesOfUnknownTopics(t *testing.T) {
 			r.start()
 		} else {
 			_, err := r.tryStart()
-			wantKind(t, "start", err, tiers.StorageFailed, "control plane is out of date", "move the directory elsewhere")
+			wantKind(t, "start", err, tiers.StorageFailed, "control database is out of date", "move the directory elsewhere")
 		}
 		if _, err := r.disk.Stat(stray); err != nil {
 			t.Errorf("an unrelated directory was deleted: %v", err)

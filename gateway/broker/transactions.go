@@ -15,7 +15,7 @@ type Drain func(ctx context.Context, topic tiers.TopicID) (release func(), err e
 // DrainWith sets how a switch to object-first ends the transactions that are in its way.
 func (b *Broker) DrainWith(d Drain) { b.drain.Store(&d) }
 
-// draining runs a change that may begin a switch. If the control plane rejects it because a
+// draining runs a change that may begin a switch. If the control database rejects it because a
 // transaction writes to the topic, draining drains the topic and repeats the change.
 func (b *Broker) draining(ctx context.Context, topic string, change func() error) error {
 	err, drain := change(), b.drain.Load()

@@ -12,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
-// walStore is the control plane as the WAL of one session uses it.
+// walStore is the control database as the WAL of one session uses it.
 type walStore struct {
 	store   control.SealStore
 	session control.Session

@@ -36,7 +36,7 @@ func (g *bucketGuard) fence(reason error) {
 		return
 	}
 	if g.o.Cluster == nil { // a member logs why it left
-		g.o.Log.Error("node fenced: it lost its ownership claim on the bucket and stops serving. "+
+		g.o.Log.Error("node fenced: it lost its claim on the bucket and stops serving. "+
 			"If another node took the claim unexpectedly, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
 	}
 	for _, s := range g.catalog.Load().slots() {
@@ -55,18 +55,18 @@ func (g *bucketGuard) snapshotLoop(ctx context.Context) {
 		case tiers.KindOf(err) == tiers.StaleFence:
 			g.fence(err)
 		default:
-			g.o.Log.Warn("writing a control plane snapshot failed and will be retried", "retry_in", g.o.SnapshotEvery, "err", err)
+			g.o.Log.Warn("writing a metadata snapshot failed and will be retried", "retry_in", g.o.SnapshotEvery, "err", err)
 		}
 	})
 }
 
-// Snapshot writes the whole control plane to the bucket, if there is one, and then verifies the
+// Snapshot writes the whole control database to the bucket, if there is one, and then verifies the
 // claim.
 func (b *Broker) Snapshot(ctx context.Context) error {
 	if b.o.Journal == nil {
 		return nil
 	}
-	if err := b.guard.lost("write snapshot", "the control plane"); err != nil {
+	if err := b.guard.lost("write snapshot", "the control database"); err != nil {
 		return err
 	}
 	err := b.guard.snapshot(ctx)

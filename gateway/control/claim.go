@@ -115,7 +115,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		case err != nil:
 			return nil, claimError("acquire bucket claim", b, err)
 		case o.Replaces != "" && old.PutID != o.Replaces:
-			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "node %d renewed or took the bucket's ownership claim while this node was waiting for it to expire", old.Node)
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "node %d renewed or took the bucket's claim while this node was waiting for it to expire", old.Node)
 		case old.Cluster != o.Cluster:
 			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or "+
@@ -131,7 +131,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 					"directory ("+RebuildWarning+"); `strandline serve --take-over` uses this one and discards the other's writes",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), old.Generation)
 		case !old.Released && o.Log != nil:
-			o.Log.Info("taking over the bucket's ownership claim, which the previous process did not release",
+			o.Log.Info("taking over the bucket's claim, which the previous process did not release",
 				"bucket", b.String(), "previous_generation", old.Generation, "previous_node", old.Node, "claim_written_at", old.At.Format(time.RFC3339))
 		}
 		c := &Claim{bucket: b, now: o.Now, rec: ClaimRecord{
@@ -152,7 +152,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			return c, nil
 		}
 	}
-	return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "another process changed the bucket's ownership claim during each of %d attempts; make sure that only one node uses this prefix", claimTries)
+	return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "another process changed the bucket's claim during each of %d attempts; make sure that only one node uses this prefix", claimTries)
 }
 
 // checkGenerationUnused covers stores where If-Match creates a missing object. There a write
@@ -192,7 +192,7 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool, leve
 	}()
 	body, err := json.Marshal(rec)
 	if err != nil {
-		return false, fmt.Errorf("encode the bucket's ownership claim: %w", err)
+		return false, fmt.Errorf("encode the bucket's claim: %w", err)
 	}
 	if body, err = kindClaim.seal(body, false); err != nil {
 		return false, err
@@ -275,7 +275,7 @@ func (c *Claim) rewriteLocked(ctx context.Context, op string, released bool, lev
 			return err
 		}
 	}
-	return tiers.E(tiers.RemoteUnavailable, op, c.bucket.String(), "the object store did not apply the write of the bucket's ownership claim")
+	return tiers.E(tiers.RemoteUnavailable, op, c.bucket.String(), "the object store did not apply the write of the bucket's claim")
 }
 
 // readClaim also returns the ETag. It rereads an undecodable claim, so that corruption in transit
@@ -304,13 +304,13 @@ func decodeClaim(raw []byte) (ClaimRecord, error) {
 	}
 	var rec ClaimRecord
 	if err := json.Unmarshal(body, &rec); err != nil {
-		return ClaimRecord{}, fmt.Errorf("decode the bucket's ownership claim: %w", err)
+		return ClaimRecord{}, fmt.Errorf("decode the bucket's claim: %w", err)
 	}
 	switch {
 	case rec.Cluster == "":
-		return ClaimRecord{}, fmt.Errorf("the bucket's ownership claim has no cluster id")
+		return ClaimRecord{}, fmt.Errorf("the bucket's claim has no cluster id")
 	case rec.Generation < 1:
-		return ClaimRecord{}, fmt.Errorf("the bucket's ownership claim has generation %d; it must be at least 1", rec.Generation)
+		return ClaimRecord{}, fmt.Errorf("the bucket's claim has generation %d; it must be at least 1", rec.Generation)
 	}
 	return rec, format.Level(rec.FormatLevel).Supported()
 }

@@ -1,4 +1,4 @@
-// Package control defines the control plane, which holds cluster metadata. Topics,
+// Package control defines the control database, which holds cluster metadata. Topics,
 // configurations, leader epochs, remote segments, producer ids, group offsets and users are rows
 // of a Store. The bucket holds the cluster's claim, snapshots, and every topic or configuration
 // change, which is written before it is acknowledged.

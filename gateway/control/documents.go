@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Document is a value that the control plane stores without interpreting it.
+// Document is a value that the control database stores without interpreting it.
 type Document struct {
 	Kind    string // namespace of the component that owns the document
 	Key     string // unique within Kind; may be empty
@@ -55,7 +55,7 @@ type DocumentWriter struct {
 
 // Update replaces the body of a document with the result of edit. An empty body stands for a
 // missing document, both as argument and as result. After a conflict with another writer, Update
-// calls edit again. An error of kind RemoteUnavailable means that the change is in the control plane
+// calls edit again. An error of kind RemoteUnavailable means that the change is in the control database
 // but may not be in the bucket.
 //
 // Update publishes even if the body is unchanged, because the call may be the retry of a change
@@ -100,11 +100,11 @@ func (d Document) Clone() Document {
 func (d Document) Check(op string) error {
 	switch {
 	case d.Kind == "":
-		return tiers.E(tiers.InvalidRequest, op, "", "a document to be stored in the metadata database must have a kind, such as acls")
+		return tiers.E(tiers.InvalidRequest, op, "", "a document to be stored in the control database must have a kind, such as acls")
 	case max(len(d.Kind), len(d.Key)) > MaxDocumentName:
-		return tiers.E(tiers.InvalidRequest, op, "", "the kind and the key of a control plane document must each be at most %d bytes", MaxDocumentName)
+		return tiers.E(tiers.InvalidRequest, op, "", "the kind and the key of a control database document must each be at most %d bytes", MaxDocumentName)
 	case !utf8.ValidString(d.Kind) || !utf8.ValidString(d.Key):
-		return tiers.E(tiers.InvalidRequest, op, "", "the kind and the key of a control plane document must be valid UTF-8")
+		return tiers.E(tiers.InvalidRequest, op, "", "the kind and the key of a control database document must be valid UTF-8")
 	case len(d.Body) == 0 || len(d.Body) > MaxDocumentBody:
 		return tiers.E(tiers.InvalidRequest, op, d.Kind+"/"+d.Key, "the metadata document's size is %d bytes; it must be 1 to %d", len(d.Body), MaxDocumentBody)
 	}
@@ -125,7 +125,7 @@ func compareDocuments(a, b Document) int {
 
 func (st State) validDocuments() error {
 	if st.DocumentVersion < 0 {
-		return fmt.Errorf("the metadata database's document version counter %d is negative", st.DocumentVersion)
+		return fmt.Errorf("the control database's document version counter %d is negative", st.DocumentVersion)
 	}
 	seen := make(map[[2]string]bool, len(st.Documents))
 	for _, d := range st.Documents {
@@ -137,7 +137,7 @@ func (st State) validDocuments() error {
 			return fmt.Errorf("duplicate document %q", id)
 		}
 		if d.Version < 1 || d.Version > st.DocumentVersion {
-			return fmt.Errorf("control plane document %q has version %d; it must be between 1 and the latest document version, %d", id, d.Version, st.DocumentVersion)
+			return fmt.Errorf("control database document %q has version %d; it must be between 1 and the latest document version, %d", id, d.Version, st.DocumentVersion)
 		}
 		seen[id] = true
 	}

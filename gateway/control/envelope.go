@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// The envelope of every object that the control plane writes to the bucket;
+// The envelope of every object that the control database writes to the bucket;
 // docs/format/control-objects.md has the layout.
 const (
 	envelopeMajor  = 1

@@ -30,7 +30,7 @@ const (
 	maxBacklog = 64
 )
 
-// Journal replicates the control plane to the bucket. Each topic or configuration change is
+// Journal replicates the control database to the bucket. Each topic or configuration change is
 // written as one object before it is acknowledged; consecutive log start updates share an object.
 // Snapshots hold the full state.
 //
@@ -107,7 +107,7 @@ func (j *Journal) Publish(ctx context.Context, rev Rev) error {
 		j.raisePublished(o[len(o)-1].Rev) // a concurrent snapshot may have published more
 	}
 	if j.published.Load() < int64(rev) {
-		return tiers.E(tiers.InvalidRequest, "publish change", j.bucket.String(), "metadata revision %d cannot be written to the bucket, because the control plane has no such revision", rev)
+		return tiers.E(tiers.InvalidRequest, "publish change", j.bucket.String(), "metadata revision %d cannot be written to the bucket, because the control database has no such revision", rev)
 	}
 	return nil
 }

@@ -100,7 +100,7 @@ func AwaitVacant(ctx context.Context, b remote.Bucket) (ClaimRecord, error) {
 			return rec, nil
 		case lease <= 0:
 			return rec, tiers.E(tiers.Conflict, op, b.String(),
-				"node %d holds the bucket's ownership claim and writes no heartbeats, so it may still be running; make sure that it has stopped, then run `strandline rebuild`", rec.Node)
+				"node %d holds the bucket's claim and writes no heartbeats, so it may still be running; make sure that it has stopped, then run `strandline rebuild`", rec.Node)
 		case rec.PutID != first:
 			return rec, tiers.E(tiers.Conflict, op, b.String(), "node %d (%s) is running and owns the bucket; stop it or choose another prefix", rec.Node, rec.Location)
 		case time.Since(since)-lease > lease/4: // the margin covers clock drift and requests in flight

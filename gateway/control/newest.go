@@ -22,14 +22,14 @@ const (
 	recentUploads = 16
 )
 
-// Ages detects whether the control plane or the bucket was rolled back, for example by restoring
-// a backup. old describes data in the bucket that the control plane state here lacks; lost
+// Ages detects whether the control database or the bucket was rolled back, for example by restoring
+// a backup. old describes data in the bucket that the control database state here lacks; lost
 // describes data missing from the bucket. Both are empty if they agree.
 //
-// A stale control plane would reuse offsets and producer ids and treat newer segments as orphans.
-// A stale bucket lacks segments that the control plane references.
+// A stale control database would reuse offsets and producer ids and treat newer segments as orphans.
+// A stale bucket lacks segments that the control database references.
 //
-// The evidence for old is always written to the control plane first, and that for lost to the
+// The evidence for old is always written to the control database first, and that for lost to the
 // bucket first. last is the result of Store.LastSnapshot. After a clean shutdown the last
 // snapshot is sufficient; with unclean, later uploads are checked too.
 func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean bool) (old, lost string, err error) {
@@ -63,13 +63,13 @@ func ages(ctx context.Context, b remote.Bucket, here State, u *uploads, last int
 	case err != nil || there.Cluster != here.Cluster:
 		return "", "", err
 	case there.Rev > here.Rev:
-		return fmt.Sprintf("metadata revision %d, while the control plane is at revision %d", there.Rev, here.Rev), "", nil
+		return fmt.Sprintf("metadata revision %d, while the control database is at revision %d", there.Rev, here.Rev), "", nil
 	case there.NextProducer > here.NextProducer:
-		return fmt.Sprintf("producer ids up to %d, while the control plane has reserved up to %d", there.NextProducer, here.NextProducer), "", nil
+		return fmt.Sprintf("producer ids up to %d, while the control database has reserved up to %d", there.NextProducer, here.NextProducer), "", nil
 	case there.Snapshots > here.Snapshots:
-		return fmt.Sprintf("%d control plane snapshots, while the control plane has recorded %d", there.Snapshots, here.Snapshots), "", nil
+		return fmt.Sprintf("%d metadata snapshots, while the control database has recorded %d", there.Snapshots, here.Snapshots), "", nil
 	case there.Snapshots < last && rep.Snapshot != "" && len(rep.Damaged) == 0: // a corrupt snapshot does not prove that the bucket was rolled back
-		return "", fmt.Sprintf("its newest control plane snapshot is number %d, expected %d", there.Snapshots, last), nil
+		return "", fmt.Sprintf("its newest metadata snapshot is number %d, expected %d", there.Snapshots, last), nil
 	case u == nil:
 		return "", "", nil
 	}
@@ -81,12 +81,12 @@ func ages(ctx context.Context, b remote.Bucket, here State, u *uploads, last int
 	case err != nil:
 		return "", "", claimError("list recent segments", b, err)
 	case n != nil:
-		return fmt.Sprintf("a segment of %s at offset %d that is missing from the control plane", n.Partition, n.Base), "", nil
+		return fmt.Sprintf("a segment of %s at offset %d that is missing from the control database", n.Partition, n.Base), "", nil
 	}
 	return "", lost, nil
 }
 
-// uploads holds what the checks after a crash need to know about the control plane's segments.
+// uploads holds what the checks after a crash need to know about the control database's segments.
 type uploads struct {
 	parts  map[tiers.PartitionID]*part
 	order  []*part                  // in key order
@@ -94,7 +94,7 @@ type uploads struct {
 	recent []tiers.RemoteSegment    // the finished uploads that started last, newest first
 }
 
-// part holds the control plane's view of a partition whose objects are listed.
+// part holds the control database's view of a partition whose objects are listed.
 type part struct {
 	id    tiers.PartitionID
 	gen   tiers.HistoryGen
@@ -175,9 +175,9 @@ func (u *uploads) lostCopy(ctx context.Context, b remote.Bucket) (string, error)
 	return remote.MetaKey(u.recent[last]) + " is missing (the most recent upload)", nil
 }
 
-// newerSegment finds a complete segment without a row that was uploaded in the control plane's last
+// newerSegment finds a complete segment without a row that was uploaded in the control database's last
 // session or later. A row exists before its objects are written and until they are deleted, so a
-// current control plane has none.
+// current control database has none.
 func (u *uploads) newerSegment(ctx context.Context, b remote.Bucket) (*remote.SegmentName, error) {
 	order, parts, known := u.order, u.parts, u.known
 	g, gctx := errgroup.WithContext(ctx)

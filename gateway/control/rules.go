@@ -130,7 +130,7 @@ func CheckFence(op string, f partition.Fence, row Partition, ok bool, leaderEpoc
 	case f.Epoch != row.Epoch:
 		return tiers.E(tiers.StaleFence, op, place, "the request is from leader epoch %d, but the partition is in leader epoch %d", f.Epoch, row.Epoch)
 	case f.NodeEpoch == 0:
-		return tiers.E(tiers.StaleFence, op, place, "the request has no node epoch: a node must register with the control plane before it writes")
+		return tiers.E(tiers.StaleFence, op, place, "the request has no node epoch: a node must register with the control database before it writes")
 	case f.NodeEpoch != leaderEpoch:
 		return tiers.E(tiers.StaleFence, op, place, "the leader, node %d, restarted after it sent the request: node epoch %d was replaced by %d", row.Leader, f.NodeEpoch, leaderEpoch)
 	}
@@ -283,7 +283,7 @@ const (
 	EpochGap    = 1000
 )
 
-// Unused returns a leader epoch and a producer id above any that a control plane with state st
+// Unused returns a leader epoch and a producer id above any that a control database with state st
 // can have assigned, for use by its replacement.
 func (st State) Unused() (e tiers.LeaderEpoch, producer int64) {
 	e = st.NextEpoch
@@ -418,7 +418,7 @@ func CheckAfter(after, floor, rev Rev) error {
 	case after < floor:
 		return tiers.E(tiers.Conflict, op, "", "metadata changes up to revision %d were removed from the change log: reload the topics", floor)
 	case after > rev:
-		return tiers.E(tiers.Conflict, op, "", "this node has seen metadata revision %d, but the control plane ends at revision %d, so the control plane has been replaced by an older copy", after, rev)
+		return tiers.E(tiers.Conflict, op, "", "this node has seen metadata revision %d, but the control database ends at revision %d, so the control database has been replaced by an older copy", after, rev)
 	}
 	return nil
 }

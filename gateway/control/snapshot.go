@@ -49,7 +49,7 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 		return err
 	}
 	if err := j.prune(ctx); err != nil {
-		j.log.Warn("failed to delete old control plane snapshots; retrying after the next snapshot", "bucket", j.bucket.String(), "err", err)
+		j.log.Warn("failed to delete old metadata snapshots; retrying after the next snapshot", "bucket", j.bucket.String(), "err", err)
 	}
 	return j.store.TrimChanges(ctx, st.Rev)
 }
@@ -119,7 +119,7 @@ func (j *Journal) prune(ctx context.Context) error {
 		return err
 	}
 	if found[len(found)-1].generation > j.generation {
-		return tiers.E(tiers.StaleFence, "prune snapshots", j.bucket.String(), "another process has taken ownership of the bucket (claim generation %d)", found[len(found)-1].generation)
+		return tiers.E(tiers.StaleFence, "prune snapshots", j.bucket.String(), "another process has claimed the bucket (claim generation %d)", found[len(found)-1].generation)
 	}
 	cut := len(found) - keptSnapshots
 	oldest := found[cut]

@@ -38,7 +38,7 @@ func encodeState(st State) (front, back []byte, err error) {
 		back, err = json.Marshal(d.detailsDoc)
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("encode control plane snapshot: %w", err)
+		return nil, nil, fmt.Errorf("encode metadata snapshot: %w", err)
 	}
 	return append(front[:len(front)-1], `,"segments":[`...), append([]byte("],"), back[1:]...), nil
 }

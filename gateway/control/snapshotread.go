@@ -92,7 +92,7 @@ func decodeFirst(raw []byte, d depth) (State, *headDoc, error) {
 	if flags&flagParts != 0 {
 		head := new(headDoc)
 		if err := json.Unmarshal(body, head); err != nil {
-			return State{}, nil, fmt.Errorf("decode control plane snapshot: %w", err)
+			return State{}, nil, fmt.Errorf("decode metadata snapshot: %w", err)
 		}
 		if head.StateParts < 1 || head.StateParts > len(head.Parts) {
 			return State{}, nil, fmt.Errorf("the snapshot lists %d parts, of which %d should hold its state",
@@ -157,7 +157,7 @@ func decodeState(r io.Reader, d depth) (State, error) {
 		err = json.Unmarshal(fields, &doc)
 	}
 	if err != nil {
-		return State{}, fmt.Errorf("decode control plane snapshot: %w", err)
+		return State{}, fmt.Errorf("decode metadata snapshot: %w", err)
 	}
 	st := doc.state()
 	st.Segments = segments

@@ -163,7 +163,7 @@ func (c *capture) inParts(id string, partSize int, put func(index int, raw []byt
 	}
 	body, err := json.Marshal(head)
 	if err != nil {
-		return nil, fmt.Errorf("encode control plane snapshot: %w", err)
+		return nil, fmt.Errorf("encode metadata snapshot: %w", err)
 	}
 	return kindSnapshot.wrap(body, flagParts)
 }

@@ -22,7 +22,7 @@ type Topic struct {
 	CreatedAt  time.Time
 }
 
-// Partition is the control plane's row of a partition.
+// Partition is the control database's row of a partition.
 type Partition struct {
 	Index  int32
 	Gen    tiers.HistoryGen
@@ -155,7 +155,7 @@ type State struct {
 	DocumentVersion int64      // see DocumentStore.DocumentVersion
 }
 
-// Store is a control plane engine. Every implementation must pass gateway/control/controltest.
+// Store is a control database engine. Every implementation must pass gateway/control/controltest.
 // All methods are safe for concurrent use, and a mutation is durable when it returns nil. Errors
 // are *tiers.Error.
 type Store interface {

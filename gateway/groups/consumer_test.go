@@ -98,7 +98,7 @@ func TestConsumersOutliveRestarts(t *testing.T) {
 	})
 }
 
-// TestUnsavedAssignmentIsNotSent: while the control plane's disk is full, no member gets a
+// TestUnsavedAssignmentIsNotSent: while the control database's disk is full, no member gets a
 // partition that a restart would assign to another.
 func TestUnsavedAssignmentIsNotSent(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -274,7 +274,7 @@ func (h heavy) PutGroup(ctx context.Context, ses control.Session, g control.Grou
 }
 
 // TestLargeGroupsRest: a member that keeps changing its metadata, in a group that is slow to save,
-// leaves the control plane idle most of the time. Commits do not wait for those pauses.
+// leaves the control database idle most of the time. Commits do not wait for those pauses.
 func TestLargeGroupsRest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, heavy{model.New(model.Options{})}, Limits{})

@@ -164,7 +164,7 @@ func TestOffsetsSurviveDowntime(t *testing.T) {
 	})
 }
 
-// unreadable is a control plane whose groups cannot be read for a while.
+// unreadable is a control database whose groups cannot be read for a while.
 type unreadable struct {
 	control.Store
 	down atomic.Bool

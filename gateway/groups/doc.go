@@ -3,17 +3,17 @@
 //
 // Membership is a pure state machine: package classic for Kafka's classic protocol and package
 // modern for KIP-848. Each active group has an owner goroutine that holds the machine, its timer
-// and pending requests. An idle group exists only in the control plane.
+// and pending requests. An idle group exists only in the control database.
 //
 // Groups hash into slots, each coordinated by one node. A standalone node holds all slots.
 //
-// Offsets are control plane rows keyed by group, partition id and history, and are not cached. A
+// Offsets are control database rows keyed by group, partition id and history, and are not cached. A
 // recreated topic therefore starts without offsets. A consumer that assigns its own partitions
 // commits without joining the group.
 //
 // # Rules
 //
-// An owner goroutine blocks only on the control plane. G1 to G4 and G7 to G9 also apply to KIP-848
+// An owner goroutine blocks only on the control database. G1 to G4 and G7 to G9 also apply to KIP-848
 // groups, with epochs in place of generations.
 //
 //   - G1: Generations, assignments and member IDs are durable before they are sent, so a restarted
@@ -35,7 +35,7 @@
 //     expire during a rebalance or in the first day after a node starts.
 //   - G8: Only an empty group can be deleted or have its offsets reset, and both changes are
 //     atomic. Offsets of subscribed topics cannot be deleted.
-//   - G9: Members' sessions do not expire because the node was paused or the control plane was
+//   - G9: Members' sessions do not expire because the node was paused or the control database was
 //     unavailable.
 //   - G10: Under KIP-848, a partition moves to another member only after its holder stops listing
 //     it in a heartbeat of the current epoch, or the holder's rebalance timeout or session ends. A
@@ -50,7 +50,7 @@
 //     INCONSISTENT_GROUP_PROTOCOL, and KIP-848 clients get GROUP_ID_NOT_FOUND.
 //   - G14: Every write of group state carries the coordinator's epoch, so a replaced coordinator
 //     fails with NOT_COORDINATOR. A new coordinator loads its groups and their members from the
-//     control plane.
+//     control database.
 //
 // # Design
 //

@@ -105,7 +105,7 @@ func Open(ctx context.Context, o Options) (*Coordinator, error) {
 	c.metrics = newMetrics(o.Registerer, c)
 	c.life, c.endLife = context.WithCancel(context.WithoutCancel(ctx))
 	if err := c.refreshSlots(ctx); err != nil {
-		return nil, errors.Join(tiers.E(tiers.Other, "start", "", "read groups from the control plane: %w", err), c.Close(ctx))
+		return nil, errors.Join(tiers.E(tiers.Other, "start", "", "read groups from the control database: %w", err), c.Close(ctx))
 	}
 	c.tasks.Go(c.expireLoop)
 	if o.WatchEvery > 0 {

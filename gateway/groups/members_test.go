@@ -110,7 +110,7 @@ func TestLateCommitIsNotLost(t *testing.T) {
 	})
 }
 
-// TestUnsavedGenerationIsNotAnnounced: while the control plane's disk is full, no unsaved generation is
+// TestUnsavedGenerationIsNotAnnounced: while the control database's disk is full, no unsaved generation is
 // announced. The group resumes once space is freed.
 func TestUnsavedGenerationIsNotAnnounced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -165,7 +165,7 @@ func (p pending) reject(errs []error, err error) {
 	}
 }
 
-// put stores the rows. The control plane commits atomically and may know of a newer deletion or
+// put stores the rows. The control database commits atomically and may know of a newer deletion or
 // purge. The affected rows then fail and the rest are retried, so each round is smaller.
 func (c *Coordinator) put(ctx context.Context, t *term, rows []pending, errs []error, store Stage) {
 	if store == nil {
@@ -194,7 +194,7 @@ func (c *Coordinator) put(ctx context.Context, t *term, rows []pending, errs []e
 	}
 }
 
-// sift fails the rows that the control plane rejects individually, and returns the others.
+// sift fails the rows that the control database rejects individually, and returns the others.
 func (c *Coordinator) sift(ctx context.Context, rows []pending, errs []error) []pending {
 	topics, err := c.o.Store.Topics(ctx)
 	if err != nil {

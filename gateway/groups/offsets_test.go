@@ -88,7 +88,7 @@ func TestRejectedCommitsDoNotAffectOthers(t *testing.T) {
 }
 
 // TestDeletionInProgressFailsNoOtherCommit: a topic that is deleted in the control
-// plane stays in the catalog until the bucket knows it.
+// database stays in the catalog until the bucket knows it.
 func TestDeletionInProgressFailsNoOtherCommit(t *testing.T) {
 	r := newRig(t)
 	gone := r.create("gone")

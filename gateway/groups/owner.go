@@ -15,7 +15,7 @@ const (
 	// linger is how long the owner of a group without members stays after a commit, so
 	// that a consumer that commits every few seconds does not read the group each time.
 	linger = time.Minute
-	// saveTimeout limits the wait for the control plane when a group is saved or loaded.
+	// saveTimeout limits the wait for the control database when a group is saved or loaded.
 	saveTimeout = 10 * time.Second
 	// retryDelay is the delay before a failed load or save is retried.
 	retryDelay = time.Second
@@ -130,7 +130,7 @@ func (o *owner) handle(s *state, e event) {
 }
 
 // handleHeartbeats processes all queued heartbeats and then responds. If that was slow, it pauses four times
-// as long, so that one busy group cannot monopolize a CPU or the control plane.
+// as long, so that one busy group cannot monopolize a CPU or the control database.
 func (o *owner) handleHeartbeats(s *state, e event) {
 	if err := o.ready(s); err != nil {
 		e.done <- classic.Answer{Call: e.call, Err: err}
@@ -171,7 +171,7 @@ func (o *owner) ready(s *state) error {
 		o.load(s)
 	}
 	if s.group == nil {
-		return tiers.E(tiers.StorageFailed, "read group", "group "+o.id, "the control plane is unavailable: try again")
+		return tiers.E(tiers.StorageFailed, "read group", "group "+o.id, "the control database is unavailable: try again")
 	}
 	if s.group.Unsaved() {
 		return o.save(s)

@@ -79,7 +79,7 @@ func (plainNode) Log(topic string, _ int32) (Log, error) {
 	return nil, tiers.E(tiers.NotLeader, "find partition", topic, "it has no logs")
 }
 
-// stand is a coordinator over a control plane that outlives it: what a test in a
+// stand is a coordinator over a control database that outlives it: what a test in a
 // synctest bubble needs.
 type stand struct {
 	*Coordinator

@@ -101,7 +101,7 @@ func (c *Coordinator) free(ctx context.Context, now control.Slots) (map[int]int6
 	return free, nil
 }
 
-// adopt starts and ends terms to match the control plane, and returns the slots of the new terms.
+// adopt starts and ends terms to match the control database, and returns the slots of the new terms.
 // This node took each of its slots in the current session.
 func (c *Coordinator) adopt(now control.Slots) (begun map[int]bool) {
 	begun = map[int]bool{}

@@ -15,7 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// addNode starts another node on the control plane of s, which checks the slots every second.
+// addNode starts another node on the control database of s, which checks the slots every second.
 func (s *stand) addNode(id tiers.NodeID) *stand {
 	s.t.Helper()
 	o := &stand{t: s.t, store: s.store, node: s.node, lim: s.lim, id: id, watch: time.Second}
@@ -140,7 +140,7 @@ func TestMembersMoveWithASlot(t *testing.T) {
 	})
 }
 
-// unlisted is a control plane that does not list groups for a while.
+// unlisted is a control database that does not list groups for a while.
 type unlisted struct {
 	control.Store
 	down atomic.Bool

@@ -55,7 +55,7 @@ func (s *Server) coordinator(c *call, req *kmsg.FindCoordinatorRequest, key stri
 	case kind != groupCoordinator && kind != transactionCoordinator:
 		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new("Only group and transaction coordinators are supported.")
 	case kind == transactionCoordinator && s.transactions == nil:
-		out.ErrorCode, out.ErrorMessage = codeTransactionalID, new("Transactions are not supported by this control plane.")
+		out.ErrorCode, out.ErrorMessage = codeTransactionalID, new("Transactions are not supported by this control database.")
 	case kind == transactionCoordinator && c.authorizeTransaction(access.Describe, key) != codeNone:
 		out.ErrorCode, out.ErrorMessage = codeTransactionalID, nil
 	case kind == groupCoordinator && c.authorize(key) != codeNone:

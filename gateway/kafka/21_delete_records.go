@@ -23,7 +23,7 @@ const deletions = 64
 // fails with OFFSET_OUT_OF_RANGE. An offset below the log start returns the log start. A duplicate
 // partition fails with INVALID_REQUEST.
 //
-// Success means that the new log start is in the control plane, in the bucket and on disk, so
+// Success means that the new log start is in the control database, in the bucket and on disk, so
 // neither a restart nor a rebuild reverts it. An unreachable bucket is KAFKA_STORAGE_ERROR, which
 // clients retry like REQUEST_TIMED_OUT and which points to the cause.
 func (s *Server) deleteRecords(c *call) response {

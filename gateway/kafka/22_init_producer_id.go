@@ -58,5 +58,5 @@ func (s *Server) initProducerID(c *call) response {
 	return response{resp: resp, code: resp.ErrorCode}
 }
 
-// producerIDTimeout bounds how long the control plane may take. Clients wait for 30 s by default.
+// producerIDTimeout bounds how long the control database may take. Clients wait for 30 s by default.
 const producerIDTimeout = 10 * time.Second

@@ -34,7 +34,7 @@
 //     fatal.
 //   - A3: Passwords are never stored. A change to a SASL user is acknowledged once it is in the
 //     bucket. If the write to the bucket fails, the change still applies and is saved with the next
-//     control-plane snapshot.
+//     metadata snapshot.
 //   - A4: A connection closes at its next request if its user was deleted, or did not
 //     reauthenticate with the same name and mechanism within kafka.session_lifetime.
 //   - A5: The buffer for a request is at most four times the bytes received so far. New clients and

@@ -521,7 +521,7 @@ func (n *fakeNode) ProducerID(context.Context) (int64, error) {
 	return n.producer, nil
 }
 
-// groups returns a coordinator of the node, over a control plane that knows its
+// groups returns a coordinator of the node, over a control database that knows its
 // topics.
 func (n *fakeNode) groups(tb testing.TB) *groups.Coordinator {
 	tb.Helper()

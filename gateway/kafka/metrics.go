@@ -40,7 +40,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "strandline_protocol_errors_total", Help: "Kafka connections closed after a protocol error.",
 		}, []string{"reason"}),
 		logins: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "strandline_logins_total", Help: "SASL logins by mechanism and result: ok, refused (invalid credentials) or failed (control plane unavailable).",
+			Name: "strandline_logins_total", Help: "SASL logins by mechanism and result: ok, refused (invalid credentials) or failed (control database unavailable).",
 		}, []string{"mechanism", "result"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "strandline_certificate_reloads_total", Help: "Certificate reloads by result: ok, or failed (the previous certificate stays in use).",

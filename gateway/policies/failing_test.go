@@ -153,7 +153,7 @@ func TestAutomaticRollback(t *testing.T) {
 	}
 }
 
-// TestFailedRollbackIsRetried: if the control plane rejects the rollback, the next failure retries it,
+// TestFailedRollbackIsRetried: if the control database rejects the rollback, the next failure retries it,
 // even if the policy is quarantined by then.
 func TestFailedRollbackIsRetried(t *testing.T) {
 	r := newRig(t)

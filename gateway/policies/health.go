@@ -15,7 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Cluster connects the catalogs of nodes that share a control plane store and a bucket. They then
+// Cluster connects the catalogs of nodes that share a control database store and a bucket. They then
 // agree on quarantines and automatic rollbacks, and each can read the journals of all.
 type Cluster struct {
 	Node      tiers.NodeID
@@ -132,7 +132,7 @@ func (c *Catalog) updateAllHealth(edit func(*topicHealth)) error {
 func (c *Catalog) tryUpdateHealth(topic string, edit func(*topicHealth)) (ok bool) {
 	err := c.updateHealth(topic, edit)
 	if err != nil && c.life.Err() == nil {
-		c.o.Log.Warn("failed to read or update the failure history of the topic's policies in the control plane", "topic", topic, "err", err)
+		c.o.Log.Warn("failed to read or update the failure history of the topic's policies in the control database", "topic", topic, "err", err)
 	}
 	return err == nil
 }

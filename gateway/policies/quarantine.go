@@ -36,7 +36,7 @@ func (c *Catalog) checkQuarantine(in invocation, pass *plugins.Pass) (quarantine
 		due = quarantine != nil && in.role == partition.RoleActive && p.Trial.add(quarantine)
 	})
 	if err != nil {
-		return plugins.Fail(plugins.Busy, "cannot read the policy state from the control plane: %w", err)
+		return plugins.Fail(plugins.Busy, "cannot read the policy state from the control database: %w", err)
 	}
 	if due {
 		c.startRollback(in, pass, quarantine)

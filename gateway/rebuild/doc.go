@@ -1,4 +1,4 @@
-// Package rebuild restores a cluster from its bucket alone, using the newest control plane
+// Package rebuild restores a cluster from its bucket alone, using the newest control database
 // snapshot, the later changes and a listing of the objects.
 //
 // It takes the claim first, which fences the previous node, and fills the store in one final

@@ -15,7 +15,7 @@ import (
 // perTopic bounds the reads in progress for one topic.
 const perTopic = 16
 
-// finding is a segment that has an object in the bucket or a row in the control plane.
+// finding is a segment that has an object in the bucket or a row in the control database.
 type finding struct {
 	segment  tiers.RemoteSegment
 	name     string             // topic name from the metadata object, for topics that the journal lacks
@@ -196,7 +196,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	case obj.HasCRC && obj.CRC32C != s.CRC32C:
 		f.problem = "the checksum of the records object does not match its metadata"
 	case f.rowState == tiers.CopyFinished && (s.CRC32C != f.segment.CRC32C || s.End != f.segment.End):
-		f.problem = "the metadata object does not match the control plane"
+		f.problem = "the metadata object does not match the control database"
 	case s.Valid() != nil:
 		f.problem = s.Valid().Error()
 	default:

@@ -105,7 +105,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	if r.opts.DryRun {
 		return nil
 	}
-	r.opts.Progress.enter("writing the control plane")
+	r.opts.Progress.enter("writing the control database")
 	if err := r.saveWAL(ctx, claim); err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func CheckEmpty(ctx context.Context, s control.Store) error {
 	}
 	if len(st.Topics) > 0 || len(st.Segments) > 0 || st.Rev > 0 {
 		return tiers.E(tiers.Conflict, "rebuild", "",
-			"the control plane already holds a cluster with %s: rebuild into an empty directory or database, or serve this one", human.Count(len(st.Topics), "topic"))
+			"the control database already holds a cluster with %s: rebuild into an empty directory or database, or serve this one", human.Count(len(st.Topics), "topic"))
 	}
 	return nil
 }

@@ -146,7 +146,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	if err := tw.Flush(); err != nil {
 		return 0, err
 	}
-	fmt.Fprintln(&b, "adopted: segments uploaded after the last control plane snapshot; deleting: obsolete segments that the node will delete")
+	fmt.Fprintln(&b, "adopted: segments uploaded after the last metadata snapshot; deleting: obsolete segments that the node will delete")
 	human.Fprintf(&b, "%s, %s (%d adopted), %s, %s, %s\n", human.Count(len(r.Partitions), "partition"), human.Count(segments, "segment"), adopted,
 		human.Count(records, "offset"), human.Count(bytes, "byte"), human.Count(r.Restored, "committed offset"))
 	if r.InPlace {
@@ -196,13 +196,13 @@ func (r *Report) head(b *strings.Builder) {
 		human.Fprintf(b, "the bucket was held by node %d since %s (generation %d): %s\n", h.Node, stamp(h.At), h.Generation, state)
 	}
 	if r.Journal.Snapshot == "" {
-		fmt.Fprintln(b, "no snapshot of the control plane could be read")
+		fmt.Fprintln(b, "no snapshot of the control database could be read")
 	} else {
-		human.Fprintf(b, "read control plane snapshot %s of %s, then replayed %s and %s\n", r.Journal.Snapshot, stamp(r.Journal.At),
+		human.Fprintf(b, "read metadata snapshot %s of %s, then replayed %s and %s\n", r.Journal.Snapshot, stamp(r.Journal.At),
 			human.Count(r.Journal.Changes, "topic change"), human.Count(r.Journal.LogStarts, "log start update"))
 	}
 	for _, d := range r.Journal.Damaged {
-		human.Fprintf(b, "corrupt control plane snapshot or change object: %s\n", d)
+		human.Fprintf(b, "corrupt metadata snapshot or change object: %s\n", d)
 	}
 	for _, d := range r.Journal.Ignored {
 		human.Fprintf(b, "ignored an object that a node wrote after it had lost the bucket: %s\n", d)

@@ -27,7 +27,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// cluster is nodes in one process that share a control plane and a bucket.
+// cluster is nodes in one process that share a control database and a bucket.
 type cluster struct {
 	t       *testing.T
 	store   control.Store

@@ -1,6 +1,6 @@
 // Package users stores SASL credentials and authenticates clients.
 //
-// A user is a control plane row with a name and keys derived from a password. PLAIN and both SCRAM
+// A user is a control database row with a name and keys derived from a password. PLAIN and both SCRAM
 // mechanisms verify the same keys. A [Login] is one authentication attempt on one connection.
 //
 // # Invariants
@@ -63,7 +63,7 @@ func Open(ctx context.Context, o Options) (*Directory, error) {
 	}
 	secret, err := o.Store.Secret(ctx)
 	if err != nil {
-		return nil, tiers.E(tiers.Other, "open users", "control plane", "%w", err)
+		return nil, tiers.E(tiers.Other, "open users", "control database", "%w", err)
 	}
 	d := &Directory{o: o, secret: secret, work: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)-1))), verified: map[string][32]byte{}, confirmed: map[string]Who{}}
 	_, _ = rand.Read(d.cacheKey[:]) // crypto/rand.Read never returns an error

@@ -120,7 +120,7 @@ func TestAllMechanismsCheckTheSameKeys(t *testing.T) {
 }
 
 // TestUnknownUserLooksLikeAWrongPassword: the responses have the same number and form. The salt
-// is stable, also on another node with the same control plane.
+// is stable, also on another node with the same control database.
 func TestUnknownUserLooksLikeAWrongPassword(t *testing.T) {
 	r := newRig(t)
 	other, err := Open(t.Context(), r.o)

@@ -72,7 +72,7 @@ func (n *node) passed(atLeast int, c command) {
 // tests check every offset and value while members of groups come and go.
 func franz(n *node) {
 	// A real broker has this topic once a group was looked up; ours keeps offsets in
-	// its control plane, but has to mark a topic of that name as internal.
+	// its control database, but has to mark a topic of that name as internal.
 	n.createTopic("__consumer_offsets", nil)
 	records := "20000"
 	if soak() {

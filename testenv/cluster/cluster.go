@@ -245,7 +245,7 @@ func (c *Cluster) anyNode() *Node {
 	return nil
 }
 
-// Row returns a partition's row in the control plane.
+// Row returns a partition's row in the control database.
 func (c *Cluster) Row(topic string, index int32) (tiers.PartitionID, control.Partition) {
 	c.t.Helper()
 	ts, err := c.store.Topics(c.t.Context())

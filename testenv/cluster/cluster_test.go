@@ -205,7 +205,7 @@ func TestAcks(t *testing.T) {
 	wants("two are in sync", all, kerr.NotEnoughReplicas.Code)
 }
 
-// TestOnRealFiles: disks are directories, and the control plane is a SQLite file that all nodes
+// TestOnRealFiles: disks are directories, and the control database is a SQLite file that all nodes
 // share.
 func TestOnRealFiles(t *testing.T) {
 	dir := t.TempDir()

@@ -1,5 +1,5 @@
 // Package cluster runs several nodes in this process, assembled by gateway.Start. They share a control
-// plane and a bucket. The test decides which node leads, stops, crashes or hangs.
+// database and a bucket. The test decides which node leads, stops, crashes or hangs.
 //
 //	c := cluster.Start(t, cluster.Options{})
 //	c.CreateTopic("orders", 1, nil)

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Picture describes the control plane and every replica, for failure messages.
+// Picture describes the control database and every replica, for failure messages.
 func (c *Cluster) Picture() string {
 	topics, err := c.store.Topics(c.t.Context())
 	if err != nil {

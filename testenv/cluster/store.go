@@ -12,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// nodeStore is the control plane as one node sees it. It discards the elections of the node's
+// nodeStore is the control database as one node sees it. It discards the elections of the node's
 // controller, because the test decides them, and it hides topic changes while the node is paused.
 type nodeStore struct {
 	control.Store

@@ -65,7 +65,7 @@ var arrows = map[string]string{
 	"tiers/internal/upload":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault",
 	"tiers/internal/view":        "tiers tiers/local tiers/wal remoteindex",
 
-	// Control-plane operations, shared by the SQL engines.
+	// Control database operations, shared by the SQL engines.
 	"gateway/control/internal/sqlstore": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
 
 	// Typed values and terminal output, shared with cmd.

@@ -8,7 +8,7 @@ import (
 )
 
 // maxOpenFiles limits a disk's open files. Only idle files are closed, so files in use can exceed
-// it. It stays below 8,000 to leave descriptors for the control plane and sockets.
+// it. It stays below 8,000 to leave descriptors for the control database and sockets.
 const maxOpenFiles = 7500
 
 // handles is an LRU cache of open files. One lock guards it and the names and handles of all its

@@ -344,7 +344,7 @@ func TestTVC8PurgeRemovesNothing(t *testing.T) {
 	})
 }
 
-// TestPurgedDirectoryAndOlderControlPlane: a control plane that predates the purge is rejected, even
+// TestPurgedDirectoryAndOlderControlPlane: a control database that predates the purge is rejected, even
 // if the file that records the history is corrupt.
 func TestPurgedDirectoryAndOlderControlPlane(t *testing.T) {
 	n := full(t, mem.New())

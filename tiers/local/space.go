@@ -15,7 +15,7 @@ import (
 )
 
 // A nearly full disk rejects appends to all its logs, leaving space for checkpoints, the control
-// plane and deletions. Reads, uploads and deletions continue. Appends resume automatically.
+// database and deletions. Reads, uploads and deletions continue. Appends resume automatically.
 
 // ErrFull is wrapped in a StorageFailed error when an append is rejected because the disk is
 // full. The log is unchanged.

@@ -12,8 +12,8 @@ import (
 )
 
 // TestLogStartThatHidesRecords: log-start-offset-checkpoint has no checksum. A value above the
-// control plane's is ignored if it would hide records. A value that hides nothing, or that the
-// control plane has, is used.
+// control database's is ignored if it would hide records. A value that hides nothing, or that the
+// control database has, is used.
 func TestLogStartThatHidesRecords(t *testing.T) {
 	for name, c := range map[string]struct {
 		wantText    tiers.Offset // the file

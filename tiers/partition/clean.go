@@ -185,7 +185,7 @@ func (cl *logCleaner) obstacle(s *state, op string) error {
 	case s.catalog.Invalid() != nil:
 		return s.catalog.Invalid()
 	case s.tiered() && cl.deps.Rewrites == nil:
-		return tiers.E(tiers.InvalidConfig, op, s.place, "segments in the bucket cannot be compacted because the control plane does not support replacing them")
+		return tiers.E(tiers.InvalidConfig, op, s.place, "segments in the bucket cannot be compacted because the control database does not support replacing them")
 	case s.id.Seal.Phase == seal.Phase1: // followers may still be fetching the classic records
 		return tiers.E(tiers.OffsetNotAvailable, op, s.place, "the switch to object-first storage must complete first")
 	case s.tiered():

@@ -163,7 +163,7 @@ func TestI12(t *testing.T) {
 	})
 	t.Run("finished is rejected", func(t *testing.T) {
 		w, d := held(t)
-		w.rows.epoch = d.s.id.Epoch // the control plane knows the new epoch
+		w.rows.epoch = d.s.id.Epoch // the control database knows the new epoch
 		d.run("copy.uploaded")
 		if rows := fmt.Sprint(w.rows.list()); rows != "[[0,50) copy-finished [50,120) copy-started]" {
 			t.Fatal(rows)

@@ -24,7 +24,7 @@ type moment struct {
 	bucket *memory.Bucket
 	rows   map[tiers.SegmentID]tiers.RemoteSegment
 
-	remembered tiers.Offset // log start in the control plane
+	remembered tiers.Offset // log start in the control database
 }
 
 func (m moment) rowsLeft() map[tiers.SegmentID]tiers.RemoteSegment { return maps.Clone(m.rows) }

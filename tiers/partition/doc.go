@@ -88,7 +88,7 @@
 //     everything above the recovery point.
 //   - A partition whose log ends below its last acknowledged offset or its recovery point stays
 //     offline, unless the bucket has the missing records or the operator accepts the loss.
-//   - The control plane's log start offset overrides the one checkpointed on disk, unless the
+//   - The control database's log start offset overrides the one checkpointed on disk, unless the
 //     checkpointed one is higher and hides no records. A log that ends below its log start offset
 //     restarts empty at that offset.
 //   - If the bucket has segments beyond the local log end, the partition assumes that the disk lost

@@ -16,7 +16,7 @@ import (
 const replicaLag = 30 * time.Second
 
 // isrMaintainer tracks the progress of a leader's followers, and shrinks or expands the set of
-// in-sync replicas in the control plane.
+// in-sync replicas in the control database.
 type isrMaintainer struct {
 	oneJob
 	others    []plan.Replica  // the followers, in replica order
@@ -98,7 +98,7 @@ func (im *isrMaintainer) inSync() int {
 	return n
 }
 
-// electable returns the followers that the control plane may elect. The result is shared
+// electable returns the followers that the control database may elect. The result is shared
 // between Views and never modified.
 func (im *isrMaintainer) electable() []tiers.NodeID {
 	nodes := make([]tiers.NodeID, 0, 8)

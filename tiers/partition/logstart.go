@@ -12,7 +12,7 @@ import (
 
 // logStartAdvancer raises the log start offset for DeleteRecords (KIP-107) and retention:
 //
-//	request -> advanceJob (control plane and bucket) -> advanceDone (disk, View)
+//	request -> advanceJob (control database and bucket) -> advanceDone (disk, View)
 //
 // The new offset is durable before it is visible, and visible before any data is deleted (R8).
 type logStartAdvancer struct {
@@ -32,7 +32,7 @@ func (la *logStartAdvancer) configure(s *state, old Config) {
 
 func (la *logStartAdvancer) stop(_ *state, err error) { la.failWaiters(err) }
 
-// unconfirmedAdvance is a log start offset that the control plane has but the bucket may not. A
+// unconfirmedAdvance is a log start offset that the control database has but the bucket may not. A
 // restart would apply it, so this owner must too. Each pass retries it, with backoff.
 type unconfirmedAdvance struct {
 	to     tiers.Offset // there is no such advance if this is at or below LogStart
@@ -52,7 +52,7 @@ type logStartResult struct {
 
 // DeleteRecords advances the log start offset to upTo in every tier, even within a segment.
 // tiers.NoOffset means the high watermark. It returns the resulting log start offset, which may
-// already be higher. The offset is durable in the control plane, the bucket and on disk, and
+// already be higher. The offset is durable in the control database, the bucket and on disk, and
 // visible to readers, before the call returns; data is deleted in the background. An offset above
 // the high watermark fails with OffsetOutOfRange (B2).
 func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error) {
@@ -115,7 +115,7 @@ func (la *logStartAdvancer) pending(s *state) bool { return la.target > s.author
 // moving returns a channel that is closed when the latest advance has ended, or nil if none began.
 func (la *logStartAdvancer) moving() <-chan struct{} { return la.ended }
 
-// unconfirmedStart returns the log start offset that the control plane has but the bucket may not.
+// unconfirmedStart returns the log start offset that the control database has but the bucket may not.
 // There is none if the result is at or below LogStart.
 func (la *logStartAdvancer) unconfirmedStart(s *state) tiers.Offset {
 	return min(la.unconfirmed.to, s.marks().HighWatermark)
@@ -211,7 +211,7 @@ func (la *logStartAdvancer) applyLegalHold(s *state) {
 	}
 }
 
-// advanceJob stores the new log start offset in the control plane and the bucket.
+// advanceJob stores the new log start offset in the control database and the bucket.
 type advanceJob struct {
 	tokens    tokens
 	fence     Fence
@@ -238,7 +238,7 @@ type advanceDone struct {
 	err error
 }
 
-// inControlPlane reports whether the control plane has the new log start offset. That is also the
+// inControlPlane reports whether the control database has the new log start offset. That is also the
 // case if Registry.RaiseLogStart failed with RemoteUnavailable.
 func (r advanceDone) inControlPlane() bool {
 	return r.err == nil || tiers.KindOf(r.err) == tiers.RemoteUnavailable

@@ -118,7 +118,7 @@ func TestTrimReachesEveryTier(t *testing.T) {
 	d.end()
 }
 
-// TestTrimSurvivesTheCheckpoint: the control plane's log start applies regardless of the disk's
+// TestTrimSurvivesTheCheckpoint: the control database's log start applies regardless of the disk's
 // checkpoint.
 func TestTrimSurvivesTheCheckpoint(t *testing.T) {
 	w := newWorld(t)
@@ -285,7 +285,7 @@ func TestTrimIsRememberedInPart(t *testing.T) {
 		want tiers.Offset
 	}{
 		"the row has risen":     {unavailable, 5},
-		"nothing was written":   {tiers.E(tiers.StorageFailed, "raise log start", "control plane", "disk full"), 0},
+		"nothing was written":   {tiers.E(tiers.StorageFailed, "raise log start", "control database", "disk full"), 0},
 		"an unclassified error": {errors.New("no"), 0},
 	} {
 		var clock time.Time

@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
-// objectFirst is the state that only a sealed partition has. Its bounds come from the control plane
+// objectFirst is the state that only a sealed partition has. Its bounds come from the control database
 // and the WAL. The local log is a copy that may lag, and nothing is derived from it.
 type objectFirst struct {
 	log     *wal.Log // nil unless the partition is sealed
@@ -30,7 +30,7 @@ func (s *state) refreshWAL() {
 	s.raiseCrossTierStart(s.wal.status.LogStart)
 }
 
-// raiseCrossTierStart applies a cross-tier start that the control plane has published.
+// raiseCrossTierStart applies a cross-tier start that the control database has published.
 func (s *state) raiseCrossTierStart(to tiers.Offset) {
 	if s.sealed() && (to > s.wal.start || s.wal.lineage == nil) {
 		s.wal.start, s.wal.lineage = to, s.id.Seal.FullLineage().TruncateStart(to)

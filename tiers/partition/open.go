@@ -271,7 +271,7 @@ func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
 	return meta.Lineage, nil
 }
 
-// known implements local.Options.Known. It returns the control plane's log start offset, and the
+// known implements local.Options.Known. It returns the control database's log start offset, and the
 // base of the first finished segment that ends above it.
 func (s *state) known() (start, kept tiers.Offset) {
 	kept = tiers.NoOffset
@@ -315,7 +315,7 @@ func (s *state) checkCovered(truth remoteindex.Truth) error {
 	return nil
 }
 
-// lead reconciles the local log with the control plane's partition and segment rows, and records
+// lead reconciles the local log with the control database's partition and segment rows, and records
 // the new leader epoch.
 func (s *state) lead(o opening) error {
 	if err := s.catchUp(o); err != nil {
@@ -410,7 +410,7 @@ func (s *state) discarded(o opening, tail tiers.RemoteSegment, end tiers.Offset)
 	return end > s.local.LogStart() && max(o.epoch, s.local.Lineage().EpochFor(end-1)) > tail.Epochs.Last()
 }
 
-// raiseStart advances the log start offset to the control plane's value. It never infers expiry
+// raiseStart advances the log start offset to the control database's value. It never infers expiry
 // from a missing segment (R15), because that value is raised before any deletion (R8).
 func (s *state) raiseStart() error {
 	start := max(s.authority().Start, s.id.LogStart)

@@ -224,7 +224,7 @@ func TestTrimToTheEnd(t *testing.T) {
 	d.end()
 }
 
-// TestTrimOnAFailingDisk: the control plane stores the log start, but the disk cannot. The
+// TestTrimOnAFailingDisk: the control database stores the log start, but the disk cannot. The
 // client gets an error, nothing is deleted, and a retry or a restart applies the offset.
 func TestTrimOnAFailingDisk(t *testing.T) {
 	w := newWorld(t)

@@ -2,7 +2,7 @@ package partition
 
 import "github.com/strandline-io/strandline/seal"
 
-// During a control plane outage (Deps.Outage), the node has no lease and may have been replaced.
+// During a control database outage (Deps.Outage), the node has no lease and may have been replaced.
 // Its reads are then outdated at worst, because they end at the high watermark.
 //
 // Its writes are safe if every replica has confirmed them. A follower confirms only in the leader's

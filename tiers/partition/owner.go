@@ -107,18 +107,18 @@ type Identity struct {
 	Epoch tiers.LeaderEpoch // fixed for the owner's lifetime
 	Node  tiers.NodeID
 	Replication
-	// LogStart is the log start offset in the control plane. The larger of this and the local value
+	// LogStart is the log start offset in the control database. The larger of this and the local value
 	// applies.
 	LogStart tiers.Offset
 	// Seal is the state of the switch to object-first. An owner serves one phase.
 	Seal seal.State
 }
 
-// Fence is the fencing token that an owner sends with every control plane change. It is checked in
+// Fence is the fencing token that an owner sends with every control database change. It is checked in
 // the change's transaction. A mismatch fails with StaleFence and changes nothing.
 type Fence = catalog.Fence
 
-// Registry is an owner's interface to the control plane: remote segment rows and consumer progress.
+// Registry is an owner's interface to the control database: remote segment rows and consumer progress.
 // gateway/control implements it.
 type Registry interface {
 	Offsets
@@ -138,8 +138,8 @@ type Registry interface {
 	// disk may have been replaced (KIP-903).
 	SetInSync(ctx context.Context, f Fence, in []Member) error
 	// RaiseLogStart advances the log start offset and returns once it is durable in the control
-	// plane and the bucket, if any (R8). A lower offset is a no-op. RemoteUnavailable means that
-	// only the control plane is known to have it, and the caller retries. After any other error
+	// database and the bucket, if any (R8). A lower offset is a no-op. RemoteUnavailable means that
+	// only the control database is known to have it, and the caller retries. After any other error
 	// nothing was written.
 	RaiseLogStart(ctx context.Context, f Fence, o tiers.Offset) error
 }
@@ -165,7 +165,7 @@ type Deps struct {
 	// Suspended returns an error while the node must neither acknowledge nor serve records. Unlike
 	// LeaseError, it can return nil again. It must not block, and may be nil.
 	Suspended func() error
-	// Outage reports what a suspended node may still serve, because no node has the control plane:
+	// Outage reports what a suspended node may still serve, because no node has the control database:
 	// committed records, and acks=all writes that every replica confirms. It must not block, and may be nil.
 	Outage func() (reads, writes bool)
 	// SetElectable, if set, replaces Registry.SetInSync. intact lists the followers that have every

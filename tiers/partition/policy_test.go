@@ -325,7 +325,7 @@ func (d *driven) runUntil(point string) {
 	}
 }
 
-// stuck is a control plane that takes its time to remember log starts.
+// stuck is a control database that takes its time to remember log starts.
 type stuck struct {
 	*rows
 	until chan struct{}
@@ -375,7 +375,7 @@ func TestLegalHoldWaits(t *testing.T) {
 	})
 }
 
-// TestLegalHoldAppliesUnconfirmedStart: a log start that only the control plane has would take
+// TestLegalHoldAppliesUnconfirmedStart: a log start that only the control database has would take
 // effect at the next restart. Setting a legal hold succeeds only once that offset is applied
 // locally too.
 func TestLegalHoldAppliesUnconfirmedStart(t *testing.T) {

@@ -2,7 +2,7 @@ package partition
 
 // Offset commits of polls are batched: those accepted while a job runs go into the next, keeping
 // each consumer's latest. The history is checked on acceptance, when the job is created, and in
-// the control plane's transaction (H6).
+// the control database's transaction (H6).
 
 import (
 	"context"
@@ -102,7 +102,7 @@ func (r PollResult) from(start tiers.Offset) PollResult {
 	return r
 }
 
-// commitJob commits offsets in the control plane.
+// commitJob commits offsets in the control database.
 type commitJob struct {
 	fence    Fence
 	name     tiers.TopicPartition

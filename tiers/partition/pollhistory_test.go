@@ -216,7 +216,7 @@ func TestTVH5_PurgedUnderACommit(t *testing.T) {
 }
 
 // TestH6_TheControlPlaneComparesToo: the row has a new history that the loop has not seen yet. The
-// loop accepts the poll, and the control plane rejects the commit.
+// loop accepts the poll, and the control database rejects the commit.
 func TestH6_TheControlPlaneComparesToo(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

@@ -1,7 +1,7 @@
 package partition
 
 // Retention keeps records that a protected group has not read. A pass first reads the groups'
-// offsets from the control plane, outside the loop, and then decides.
+// offsets from the control database, outside the loop, and then decides.
 
 import (
 	"context"

@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
-// cluster is nodes that have one partition, over one bucket and control plane. Its
+// cluster is nodes that have one partition, over one bucket and control database. Its
 // nodes are driven: nothing happens but what the test does.
 type cluster struct {
 	t     testing.TB
@@ -72,7 +72,7 @@ func (c *cluster) replicas() (all []tiers.NodeID) {
 	return all
 }
 
-// identity returns the identity that the control plane gives to a node.
+// identity returns the identity that the control database gives to a node.
 func (c *cluster) identity(n tiers.NodeID) Identity {
 	id := c.first.id
 	id.Node, id.Epoch, id.LogStart = n, c.epoch, c.first.rows.start

@@ -395,7 +395,7 @@ func wantKind(tb testing.TB, err error, kind tiers.Kind) {
 	}
 }
 
-// rows is the control plane as far as an owner sees it.
+// rows is the control database as far as an owner sees it.
 type rows struct {
 	mu     sync.Mutex
 	epoch  tiers.LeaderEpoch // what a fence must have

@@ -15,9 +15,9 @@ import (
 func (s *state) checkWAL(w *wal.WAL) error {
 	switch {
 	case s.sealed() && w == nil:
-		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition uses object-first storage, but this node has no bucket or its control plane does not support the write-ahead log")
+		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition uses object-first storage, but this node has no bucket or its control database does not support the write-ahead log")
 	case !s.sealed() && w != nil && w.Has(s.id.ID, s.id.Gen):
-		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition was switched to object-first storage, but the control plane predates the switch: stop the node and run `strandline rebuild --in-place`")
+		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition was switched to object-first storage, but the control database predates the switch: stop the node and run `strandline rebuild --in-place`")
 	}
 	return nil
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
-// The simulation runs three nodes with one partition, a bucket and a control plane in one
+// The simulation runs three nodes with one partition, a bucket and a control database in one
 // goroutine. A seed decides which node appends, which job runs, and which response arrives, twice
 // or never. It also decides which node crashes, loses power or sleeps through elections, when the
-// partition is purged, and when the control plane is lost and rebuilt (simloss_test.go). Finally
+// partition is purged, and when the control database is lost and rebuilt (simloss_test.go). Finally
 // all nodes recover, and every guarantee must hold. A failing seed is printed and replays exactly:
 //
 //	STRANDLINE_SIM_SEED=17 go test -run Simulation ./tiers/partition

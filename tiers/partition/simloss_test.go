@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// The simulation deliberately loses the records, in a purge, and the control plane, which a rebuild
+// The simulation deliberately loses the records, in a purge, and the control database, which a rebuild
 // recreates from an old snapshot and the bucket while the disks remain.
 
 // simGrace is how long the bucket keeps what a policy let expire.
@@ -109,7 +109,7 @@ func (s *sim) rebuild() {
 		}
 		rows.byID[row.ID] = row
 	}
-	s.note("the control plane is recreated: %v", rows.list())
+	s.note("the control database is recreated: %v", rows.list())
 	s.again()
 }
 

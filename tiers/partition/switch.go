@@ -16,7 +16,7 @@ import (
 const maxAppendHold = 10 * time.Second
 
 // errPending returns the error with which a pending partition rejects changes. The owner of phase 1
-// can have the same leader epoch, so the control plane could not fence a change that was still in
+// can have the same leader epoch, so the control database could not fence a change that was still in
 // flight.
 func errPending(op, place string) error {
 	return tiers.E(tiers.NotLeader, op, place, "the partition is being switched to object-first storage: retry")

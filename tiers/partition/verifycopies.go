@@ -75,7 +75,7 @@ func (*localEvictor) nextAudit(s *state, op string, checked map[tiers.SegmentID]
 		}
 	}
 	if len(j.pieces) == 0 && slices.ContainsFunc(s.catalog.Deletions(), func(d *catalog.Obsolete) bool { return d.Reason == catalog.ReasonGone && d.Phase == catalog.Unmarked }) {
-		return j, tiers.Unlabeled(tiers.RemoteUnavailable, tiers.E(tiers.Other, op, s.place, "the control plane still lists a segment that is missing from the bucket; retry after the node has removed that entry"))
+		return j, tiers.Unlabeled(tiers.RemoteUnavailable, tiers.E(tiers.Other, op, s.place, "the control database still lists a segment that is missing from the bucket; retry after the node has removed that entry"))
 	}
 	return j, nil
 }

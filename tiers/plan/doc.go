@@ -6,7 +6,7 @@
 //
 // # Rules of the remote tier
 //
-// The control plane stores each remote segment's state:
+// The control database stores each remote segment's state:
 //
 //	CopyStarted --> CopyFinished --> DeleteStarted --> DeleteFinished
 //	     '-------------------------------^
@@ -22,7 +22,7 @@
 //   - R3: A failed upload is deleted and retried under a new segment ID. If it is unknown whether
 //     CopyFinished was recorded, the leader first rereads the segment's state from the control
 //     plane.
-//   - R4: Upload progress is computed from the control plane's remote segments and the log's leader
+//   - R4: Upload progress is computed from the control database's remote segments and the log's leader
 //     epochs. An offset range that no remote segment covers is uploaded if it is on disk, and
 //     otherwise reported as missing.
 //   - R5: Upload progress ends at the first offset after LogStart that no remote segment covers.
@@ -35,7 +35,7 @@
 //     segments expire oldest first by age or size, and expiry stops at a segment that is being
 //     uploaded or is only on disk. Nothing expires while the list of remote segments is invalid or
 //     being reloaded. A future timestamp or clock jump suspends only expiry by age.
-//   - R8: Before anything is deleted, a new log start offset is written to the control plane, the
+//   - R8: Before anything is deleted, a new log start offset is written to the control database, the
 //     bucket and the disk, and is then shown to readers. A failed write to the bucket is reported
 //     and retried. After a crash, the highest stored log start offset applies once it is in the
 //     bucket.

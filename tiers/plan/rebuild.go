@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Found describes a segment that a rebuild discovered in the bucket, in the control plane snapshot,
+// Found describes a segment that a rebuild discovered in the bucket, in the metadata snapshot,
 // or in both.
 type Found struct {
 	Segment tiers.RemoteSegment // from the metadata object, or else the row
@@ -34,7 +34,7 @@ const (
 // RebuildFacts is the input of Rebuild for one partition.
 type RebuildFacts struct {
 	Partition tiers.PartitionID
-	Gen       tiers.HistoryGen // history in the control plane snapshot; 0 selects the highest found
+	Gen       tiers.HistoryGen // history in the metadata snapshot; 0 selects the highest found
 	LogStart  tiers.Offset     // log start in the snapshot; 0 if unknown
 	Found     []Found
 	Prefer    Prefer

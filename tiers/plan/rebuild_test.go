@@ -150,7 +150,7 @@ func TestRebuild(t *testing.T) {
 	}
 }
 
-// An unclean election, rebuilt without a control plane: epoch 1 copied [0,100), lost the leadership
+// An unclean election, rebuilt without a control database: epoch 1 copied [0,100), lost the leadership
 // at 60, epoch 2 went on there.
 func TestRebuildLeavesTheDiscardedTailOut(t *testing.T) {
 	old := found(remote(1, 0, 99, lin(1, 0)), 1, lin(1, 0))

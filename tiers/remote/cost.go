@@ -37,7 +37,7 @@ type Tally struct {
 	Since   time.Time
 	Topics  map[tiers.TopicID]Counts
 	Deleted Counts // deleted topics
-	Cluster Counts // keys outside of topics: claim, control plane, self-test and WAL
+	Cluster Counts // keys outside of topics: claim, control database, self-test and WAL
 	WAL     Counts // the part of Cluster that is for the write-ahead log
 }
 

@@ -55,8 +55,8 @@
 //     success raises the limit by 1/limit.
 //   - L6: Each request that is sent counts toward exactly one price (write, read or delete) and one
 //     line of strandline cost.
-//   - L7: Uploads, deletions and control-plane updates have separate worker pools. Topics take
-//     turns, and uploads that the control plane has already recorded as started go first.
+//   - L7: Uploads, deletions and control database updates have separate worker pools. Topics take
+//     turns, and uploads that the control database has already recorded as started go first.
 //
 // # Design
 //

@@ -190,7 +190,7 @@ func encodeChunkTimes(times []ChunkTime) []byte {
 
 // DecodeMeta decodes a metadata object. The result aliases b. It returns ErrChecksum for a corrupt
 // object and tiers.UnsupportedVersion for a newer format. Segment.MetaSize is len(b), and
-// Segment.State is zero because only the control plane stores it.
+// Segment.State is zero because only the control database stores it.
 func DecodeMeta(b []byte) (*SegmentMeta, error) {
 	m, err := decodeMeta(b)
 	if err != nil {

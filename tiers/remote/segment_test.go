@@ -43,7 +43,7 @@ func sample(size int) (records []byte, m *remote.SegmentMeta) {
 	return records, m
 }
 
-// upload puts both objects of a segment and returns it as the control plane
+// upload puts both objects of a segment and returns it as the control database
 // would know it.
 func upload(t *testing.T, b remote.Bucket, records []byte, m *remote.SegmentMeta) tiers.RemoteSegment {
 	t.Helper()

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// The header of every stored value has the layout of the control plane's objects.
+// The header of every stored value has the layout of the control database's objects.
 const (
 	headerSize  = 28
 	formatMajor = 1

@@ -2,7 +2,7 @@
 //
 // A node buffers record batches of many partitions, uploads them as one immutable WAL object and
 // then commits the object, which assigns the offsets. Every commit, and every other change of the
-// WAL's index, is one numbered entry in the control plane's Store. Each node applies the entries in
+// WAL's index, is one numbered entry in the control database's Store. Each node applies the entries in
 // order to an index in memory. The entries are also published to the bucket as the commit log, so
 // the bucket alone can restore the index. From format level 2, the index also has a copy of the
 // consumer groups' committed offsets. docs/format/wal.md has the layouts.
@@ -14,7 +14,7 @@
 //   - SEAL-W1: A partition's offsets in the write-ahead log (WAL) have no gaps or overlaps, and
 //     their end only grows. See writer.go.
 //   - SEAL-W2: A batch is acknowledged or visible only once it is in the bucket and its offsets are
-//     committed in the control plane. With diskless.ack=commit-log, that commit is in the bucket
+//     committed in the control database. With diskless.ack=commit-log, that commit is in the bucket
 //     too, where every later owner of the bucket finds it. See commit.go and fence.go.
 //   - SEAL-W3: A WAL object is deleted only after the bucket records that no partition needs the
 //     object any more. See cleanup.go.

@@ -268,7 +268,7 @@ func (x *index) update(l *logState, ev event, o *object, now time.Time) {
 }
 
 // Partition identifies one history of an object-first partition. The WAL stores all of it, so that
-// a rebuild can recognize the partition even if the control plane's journal is incomplete.
+// a rebuild can recognize the partition even if the control database's journal is incomplete.
 type Partition struct {
 	ID          tiers.PartitionID
 	Gen         tiers.HistoryGen

@@ -109,7 +109,7 @@ func (l *Log) Register(ctx context.Context, producers []byte) (err error) {
 		if st == nil || st.Gen < l.p.Gen || st.closed {
 			ev.kind, ev.producers = eventCreate, producers
 		} else if _, err := l.open(x); err != nil { // SEAL-W5
-			return tiers.E(tiers.Conflict, "use the write-ahead log of", l.p.place(), "the write-ahead log and the control plane disagree on where object-first storage begins (offset %d in leader epoch %d versus offset %d in leader epoch %d): run `strandline rebuild --in-place`",
+			return tiers.E(tiers.Conflict, "use the write-ahead log of", l.p.place(), "the write-ahead log and the control database disagree on where object-first storage begins (offset %d in leader epoch %d versus offset %d in leader epoch %d): run `strandline rebuild --in-place`",
 				st.Seal.Offset, st.Seal.Epoch, l.p.Seal.Offset, l.p.Seal.Epoch)
 		}
 		e.events = append(e.events, ev)

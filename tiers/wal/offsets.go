@@ -24,14 +24,14 @@ type GroupOffset struct {
 	At        int64 // of the first commit with these values, in Unix milliseconds
 }
 
-// OffsetSource reads committed offsets from the control plane. If it also has the method
+// OffsetSource reads committed offsets from the control database. If it also has the method
 // OffsetsOf(ctx, groups []string) (map[string][]GroupOffset, error), many groups are read at once.
 type OffsetSource interface {
 	Groups(ctx context.Context) ([]string, error)
 	Offsets(ctx context.Context, group string) ([]GroupOffset, error)
 }
 
-// offsetTable is the index's copy of all committed offsets. The control plane has the originals.
+// offsetTable is the index's copy of all committed offsets. The control database has the originals.
 //
 // A commit does not append an entry. Instead, a node later reads the group's offsets and appends the
 // difference, which coalesces commits and repairs any earlier omission. Such a read can be overtaken

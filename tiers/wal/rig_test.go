@@ -66,7 +66,7 @@ func (s *memoryStore) Checkpoint(_ context.Context, seq int64, checkpoint []byte
 	return nil
 }
 
-// rig is a bucket, its claim and a control plane, under a fake clock.
+// rig is a bucket, its claim and a control database, under a fake clock.
 type rig struct {
 	*testing.T
 	Options
@@ -130,7 +130,7 @@ func crash(w *WAL) {
 	w.tasks.Wait()
 }
 
-// loseMachine replaces a node and its control plane with empty ones.
+// loseMachine replaces a node and its control database with empty ones.
 func (r *rig) loseMachine(w *WAL) *WAL {
 	r.Helper()
 	crash(w)

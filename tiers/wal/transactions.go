@@ -165,7 +165,7 @@ type Ending struct {
 	Partitions []tiers.PartitionID
 	Offsets    map[string][]GroupOffset // by group
 	// Store, if set, replaces Store.Append for the entry. It must store the offsets in the control
-	// plane in the same database transaction, or CopyOffsets could separate them from the markers.
+	// database in the same database transaction, or CopyOffsets could separate them from the markers.
 	Store func(ctx context.Context, seq int64, entry []byte) error
 }
 

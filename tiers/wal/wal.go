@@ -32,7 +32,7 @@ type Ack string
 // The values of diskless.ack.
 const (
 	AckCommitLog Ack = "commit-log" // once the bucket has the commit
-	AckCommit    Ack = "commit"     // once the control plane has the commit
+	AckCommit    Ack = "commit"     // once the control database has the commit
 )
 
 // Config holds a node's WAL settings. A zero field selects the value in DefaultConfig.

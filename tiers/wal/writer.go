@@ -279,7 +279,7 @@ func (w *WAL) commitInTurn(f *flush) (int64, error) {
 // plan checks producer sequences and assigns offsets. A rejected batch consumes no offset.
 func (f *flush) plan(x *index, e *entry) error {
 	if x.objects[f.id] != nil || time.Since(f.uploaded) > maxCommitDelay {
-		return tiers.E(tiers.TimedOut, opCommit, "", "the control plane was unavailable; the batch may have been written")
+		return tiers.E(tiers.TimedOut, opCommit, "", "the control database was unavailable; the batch may have been written")
 	}
 	e.object, e.size = f.id, int64(len(f.data))
 	for _, run := range f.runs {

@@ -13,7 +13,7 @@ type Cost struct {
 	Prices  Prices    `json:"prices"`
 	// Topics lists the existing topics, most expensive first.
 	Topics  []CostLine `json:"topics"`
-	Cluster CostLine   `json:"cluster"`        // shared usage: claim, control plane, self-test, WAL
+	Cluster CostLine   `json:"cluster"`        // shared usage: claim, control database, self-test, WAL
 	WAL     CostLine   `json:"wal"`            // the part of Cluster that the object-first topics share
 	Deleted CostLine   `json:"deleted_topics"` // total of all deleted topics
 	Total   CostLine   `json:"total"`
@@ -39,7 +39,7 @@ type CostLine struct {
 	BytesUp   int64  `json:"bytes_up"`
 	BytesDown int64  `json:"bytes_down"`
 
-	StoredBytes int64 `json:"stored_bytes"` // current size according to the control plane
+	StoredBytes int64 `json:"stored_bytes"` // current size according to the control database
 
 	Requests float64 `json:"requests_cost"` // since Cost.Since
 	Egress   float64 `json:"egress_cost"`   // since Cost.Since

@@ -35,7 +35,7 @@ type Sweep struct {
 	Orphans     SweepKeys `json:"orphans"` // unreferenced objects, deleted unless this is a dry run
 	Deleted     int64     `json:"deleted"`
 	Young       int64     `json:"young"`   // unreferenced objects that were kept because they are less than a day old
-	Unknown     SweepKeys `json:"unknown"` // unreferenced objects that predate this control plane
+	Unknown     SweepKeys `json:"unknown"` // unreferenced objects that predate this control database
 	Foreign     SweepKeys `json:"foreign"` // not written by Strandline, and never deleted
 	More        bool      `json:"more"`    // the sweep reached its orphan limit
 	Error       string    `json:"error"`   // reason that the sweep is incomplete, if any
@@ -55,7 +55,7 @@ func (c *Client) Reopen(ctx context.Context, topic string, partition int32, acce
 }
 
 // Sweep deletes unreferenced objects, unless dryRun is set. all includes objects older than this
-// control plane.
+// control database.
 func (c *Client) Sweep(ctx context.Context, dryRun, all bool) (out Sweep, err error) {
 	q := url.Values{"dry_run": {strconv.FormatBool(dryRun)}, "all": {strconv.FormatBool(all)}}
 	return out, c.do(ctx, http.MethodPost, "/v1/sweep?"+q.Encode(), nil, &out)

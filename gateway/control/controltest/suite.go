@@ -1,4 +1,4 @@
-// Package controltest tests control plane engines. It provides a conformance suite, and a
+// Package controltest tests control database engines. It provides a conformance suite, and a
 // differential test that runs the same random operations on two engines and compares their results
 // and state.
 package controltest

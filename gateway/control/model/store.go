@@ -1,4 +1,4 @@
-// Package model is an in-memory control plane. It is the reference that other engines are
+// Package model is an in-memory control database. It is the reference that other engines are
 // compared with, and replaces them in tests.
 //
 // One mutex makes every operation atomic. Arguments and results are copied.
@@ -123,7 +123,7 @@ func (s *Store) apply(ctx context.Context, op string, f func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return tiers.E(tiers.Closed, op, "", "the control plane is closed")
+		return tiers.E(tiers.Closed, op, "", "the control database is closed")
 	}
 	if err := ctx.Err(); err != nil {
 		return tiers.E(tiers.TimedOut, op, "", "the request ended before the operation could start, so nothing was changed: %w", err)
@@ -211,7 +211,7 @@ func (s *Store) LastSnapshot(ctx context.Context) (n int64, err error) {
 
 // Dump returns the whole state.
 func (s *Store) Dump(ctx context.Context) (out control.State, err error) {
-	err = s.do(ctx, "dump control plane", func() (err error) {
+	err = s.do(ctx, "dump control database", func() (err error) {
 		st := control.State{
 			Cluster: s.cluster, Rev: s.rev, NextProducer: s.producer, NextEpoch: s.epoch, Snapshots: s.begun,
 			Topics:   slices.Collect(maps.Values(s.topics)),
@@ -231,13 +231,13 @@ func (s *Store) Dump(ctx context.Context) (out control.State, err error) {
 
 // Load fills an empty store.
 func (s *Store) Load(ctx context.Context, st control.State) error {
-	const op = "load control plane"
+	const op = "load control database"
 	return s.do(ctx, op, func() (err error) {
 		if err := st.Valid(); err != nil {
 			return err
 		}
 		if len(s.topics)+len(s.segments) > 0 || s.rev > 0 {
-			return tiers.E(tiers.Conflict, op, "", "the control plane is not empty: use a new data directory or an empty database")
+			return tiers.E(tiers.Conflict, op, "", "the control database is not empty: use a new data directory or an empty database")
 		}
 		st = st.Normal()
 		s.cluster, s.rev, s.floor = st.Cluster, st.Rev, st.Rev

@@ -1,4 +1,4 @@
-// Package postgres is the control plane that the nodes of a cluster share. It adapts the common SQL
+// Package postgres is the control database that the nodes of a cluster share. It adapts the common SQL
 // store to PostgreSQL 14 or later; docs/format/control-plane.md describes the tables.
 //
 // A transaction that fails because of the connection, a lock or a restart is retried. Each write
@@ -178,7 +178,7 @@ func (s *Store) String() string { return s.place }
 
 // Dump returns the whole state, as of one moment.
 func (s *Store) Dump(ctx context.Context) (st control.State, err error) {
-	err = engine{s}.Read(ctx, "dump control plane", func(tx sqlstore.Tx) (err error) {
+	err = engine{s}.Read(ctx, "dump control database", func(tx sqlstore.Tx) (err error) {
 		st, err = sqlstore.ReadState(tx)
 		return err
 	})
@@ -187,7 +187,7 @@ func (s *Store) Dump(ctx context.Context) (st control.State, err error) {
 
 // ScanState implements [control.ScanState] in a read-only transaction, which blocks no write.
 func (s *Store) ScanState(ctx context.Context, visit sqlstore.Visitor) error {
-	return engine{s}.Read(ctx, "dump control plane", func(tx sqlstore.Tx) error {
+	return engine{s}.Read(ctx, "dump control database", func(tx sqlstore.Tx) error {
 		return sqlstore.ScanState(tx, visit)
 	})
 }

@@ -1,4 +1,4 @@
-// Package sqlite is the control plane in one SQLite file: the shipped engine of a
+// Package sqlite is the control database in one SQLite file: the shipped engine of a
 // single node. The operations are in gateway/control/internal/sqlstore; this package
 // provides their transactions, the schema and the file handling.
 //

@@ -34,7 +34,7 @@ func (s *Store) ScanState(ctx context.Context, visit sqlstore.Visitor) error {
 // readImage runs f on an image of the database. The writer goroutine only creates the image, and f
 // runs on the caller's, so it neither delays commits nor pins the write-ahead log.
 func (s *Store) readImage(ctx context.Context, f func(sqlstore.Tx) error) (err error) {
-	const op = "dump control plane"
+	const op = "dump control database"
 	name := imageName + strconv.FormatInt(s.images.Add(1), 10)
 	defer s.disk.setImage(name, nil)
 	if err := s.do(ctx, op, false, func(d *db) error { return s.createImage(d, name) }); err != nil {

@@ -56,7 +56,7 @@ func write(t *testing.T, fs fsys.FS, name string, b []byte) {
 	}
 }
 
-// alter opens a control plane and changes it behind its back.
+// alter opens a control database and changes it behind its back.
 func alter(t *testing.T, fs fsys.FS, sql string) {
 	t.Helper()
 	s, err := Open(fs, testPath, Options{})
@@ -86,7 +86,7 @@ func TestOpenRejects(t *testing.T) {
 		"a newer format level": {
 			"INSERT INTO meta VALUES ('format_level', 99)", nil, tiers.UnsupportedVersion, "format level 99",
 		},
-		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a Strandline control plane"},
+		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a Strandline control database"},
 		"a file that is no database": {"", garbage, tiers.StorageFailed, "strandline rebuild"},
 		"damaged tables":             {"DROP TABLE meta", nil, tiers.StorageFailed, "meta"},
 	} {

@@ -16,7 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// files are those of a control plane.
+// files are those of a control database.
 var files = []string{"/control.db", "/control.db-wal", "/control.db-logged"}
 
 // copyFile puts a file of one disk on another one.
@@ -86,7 +86,7 @@ func TestEmptiedFile(t *testing.T) {
 	}
 }
 
-// TestLogOfAnotherControlPlane: a recreated control plane, as after a rebuild, has the same number
+// TestLogOfAnotherControlPlane: a recreated control database, as after a rebuild, has the same number
 // of transactions.
 func TestLogOfAnotherControlPlane(t *testing.T) {
 	old, disk := killed(t), killed(t)
@@ -104,7 +104,7 @@ func TestLogOfAnotherControlPlane(t *testing.T) {
 	}
 }
 
-// TestCrashBesideAnOldLog: a new control plane begins where an old one has left its log. A
+// TestCrashBesideAnOldLog: a new control database begins where an old one has left its log. A
 // crash at once must not have the two taken for a pair.
 func TestCrashBesideAnOldLog(t *testing.T) {
 	disk := mem.New()

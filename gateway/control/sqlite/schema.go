@@ -211,7 +211,7 @@ const (
 )
 
 // migrate brings the tables to the newest version, in one transaction. An empty
-// database becomes a control plane with a cluster id.
+// database becomes a control database with a cluster id.
 func migrate(d *db, ms []migration, o Options) (err error) {
 	if err = d.exec("BEGIN IMMEDIATE"); err != nil {
 		return err
@@ -262,7 +262,7 @@ func storedVersion(d *db, newest int64) (int64, error) {
 	case tables == 0:
 		return 0, d.conn.Exec(fmt.Sprintf("PRAGMA application_id = %d", applicationID))
 	case app != applicationID:
-		return 0, tiers.E(tiers.InvalidConfig, "", "", "this SQLite database is not a Strandline control plane: choose another data directory")
+		return 0, tiers.E(tiers.InvalidConfig, "", "", "this SQLite database is not a Strandline control database: choose another data directory")
 	}
 	version, err := d.number("SELECT value FROM meta WHERE key = ?", keyVersion)
 	if err != nil {
@@ -273,7 +273,7 @@ func storedVersion(d *db, newest int64) (int64, error) {
 		return 0, err
 	}
 	if reader > newest {
-		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "the control plane was written by a newer release in format %d; reading it requires support for format %d, and this release supports up to %d: use the newer binary", version, reader, newest)
+		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "the control database was written by a newer release in format %d; reading it requires support for format %d, and this release supports up to %d: use the newer binary", version, reader, newest)
 	}
 	return version, sqlstore.CheckFormatLevel(tx{d})
 }

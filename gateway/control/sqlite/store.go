@@ -59,13 +59,13 @@ type Store struct {
 
 var _ control.Store = (*Store)(nil)
 
-// Open opens the control plane in the file at path, or creates an empty one. The directory must
+// Open opens the control database in the file at path, or creates an empty one. The directory must
 // exist and be durable.
 //
 // Error kinds: Conflict if another process has the file open, UnsupportedVersion if its format is
-// newer than this binary, InvalidConfig if it is not a control plane, and otherwise StorageFailed.
+// newer than this binary, InvalidConfig if it is not a control database, and otherwise StorageFailed.
 func Open(fs fsys.FS, path string, o Options) (*Store, error) {
-	const op = "open control plane"
+	const op = "open control database"
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -163,7 +163,7 @@ func (s *Store) Close() error {
 		close(s.quit)
 		<-s.dead
 		if err := s.release(); err != nil {
-			s.ended = s.explain("close control plane", err)
+			s.ended = s.explain("close control database", err)
 		}
 	})
 	return s.ended

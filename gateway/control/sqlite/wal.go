@@ -79,7 +79,7 @@ func (s *Store) checkWAL() error {
 }
 
 func (s *Store) lost(format string, args ...any) error {
-	return tiers.E(tiers.StorageFailed, "", s.disk.path+walSuffix, "committed transactions are missing from the metadata database: %s. Restore the file; or %s; `strandline serve --take-over` continues with"+
+	return tiers.E(tiers.StorageFailed, "", s.disk.path+walSuffix, "committed transactions are missing from the control database: %s. Restore the file; or %s; `strandline serve --take-over` continues with"+
 		" the remaining data", fmt.Sprintf(format, args...), rebuildAdvice)
 }
 

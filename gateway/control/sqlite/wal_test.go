@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// killed is the disk of a control plane with ten topics whose process was killed. All of
+// killed is the disk of a control database with ten topics whose process was killed. All of
 // it is in the write-ahead log.
 func killed(t *testing.T) *mem.FS {
 	t.Helper()

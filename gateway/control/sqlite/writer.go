@@ -59,7 +59,7 @@ func (s *Store) do(ctx context.Context, op string, write bool, f func(d *db) err
 }
 
 func errClosed(op string) error {
-	return tiers.E(tiers.Closed, op, "", "the control plane is closed")
+	return tiers.E(tiers.Closed, op, "", "the control database is closed")
 }
 
 // loop owns the connection until Close.
@@ -215,12 +215,12 @@ func (s *Store) failIfUnsafe(err error) {
 }
 
 // Err implements control.Store.
-func (s *Store) Err() error { return s.explain("use control plane", s.usable()) }
+func (s *Store) Err() error { return s.explain("use control database", s.usable()) }
 
 // usable returns an error if the store is offline. After a failed commit, reads fail too.
 func (s *Store) usable() error {
 	if s.broken.Load() || s.disk.failed.Load() {
-		return tiers.E(tiers.StorageFailed, "", s.disk.path, "the control plane is offline after a disk failure: repair the disk and restart the node")
+		return tiers.E(tiers.StorageFailed, "", s.disk.path, "the control database is offline after a disk failure: repair the disk and restart the node")
 	}
 	return nil
 }

@@ -360,7 +360,7 @@ func TestCommits(t *testing.T) {
 	if r.g.Epoch() != 2 {
 		t.Error("a purge alone moved the group on")
 	}
-	commit("of the history that it began in", "a", 2, t0, 0) // which the control plane rejects
+	commit("of the history that it began in", "a", 2, t0, 0) // which the control database rejects
 	r.g.Ended(Identity{Member: "a"}, t0, 1)
 	r.beat("a", "t")
 	r.is("a= b=t1")

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// DocumentKind is the kind of the control plane document that holds all ACLs. Its key is empty.
+// DocumentKind is the kind of the control database document that holds all ACLs. Its key is empty.
 // With a single document, each request takes effect atomically.
 const DocumentKind = "acls"
 
@@ -35,7 +35,7 @@ func decodeACLs(body []byte) ([]ACL, error) {
 		err = cmp.Or(err, acl.Check())
 	}
 	if err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "read ACLs", "control plane", "%w", err)
+		return nil, tiers.E(tiers.StorageFailed, "read ACLs", "control database", "%w", err)
 	}
 	return d.ACLs, nil
 }

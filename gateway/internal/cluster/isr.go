@@ -21,7 +21,7 @@ type isrChange struct {
 	done    chan struct{}
 }
 
-// Store returns the control plane as the node's components should use it. Its Nodes reflects the
+// Store returns the control database as the node's components should use it. Its Nodes reflects the
 // leases, and its SetInSync groups concurrent calls.
 func (m *Member) Store() control.Store { return memberStore{m.o.Store, m} }
 

@@ -94,7 +94,7 @@ func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {
 	case err != nil:
 		return tiers.E(tiers.RemoteUnavailable, op, b.String(), "%w", err)
 	case !ok:
-		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has no ownership claim from this cluster, so it may be the wrong bucket: all nodes must use the same bucket and prefix")
+		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has no claim from this cluster, so it may be the wrong bucket: all nodes must use the same bucket and prefix")
 	case held.Instance != want.Instance || held.Generation != want.Generation:
 		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has belonged to another control database since %s: check the control and bucket settings", held.At.Format(time.RFC3339))
 	}

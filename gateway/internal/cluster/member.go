@@ -19,7 +19,7 @@ import (
 // pollInterval is how often a node reads the cluster record if no notification arrives.
 const pollInterval = 250 * time.Millisecond
 
-// Store is a control plane that a cluster can share.
+// Store is a control database that a cluster can share.
 type Store interface {
 	control.Store
 	control.SealStore

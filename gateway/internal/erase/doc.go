@@ -1,9 +1,9 @@
 // Package erase carries out erase requests, which remove the records of given keys from a topic.
 //
-// A request is a document in the control plane, with the end of each partition at the time of the
+// A request is a document in the control database, with the end of each partition at the time of the
 // request. Its keys are stored only as hashes, in a data set. A single node, or the controller of a
 // cluster, advances all requests. Every step can be repeated, so a request resumes after a crash, a
-// failover or a rebuild from whatever state the control plane has.
+// failover or a rebuild from whatever state the control database has.
 //
 // # States
 //

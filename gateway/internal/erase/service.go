@@ -30,7 +30,7 @@ const (
 	documentKind = "erase"
 	setPrefix    = "erase/"
 
-	// keptRequests is how many ended requests stay in the control plane.
+	// keptRequests is how many ended requests stay in the control database.
 	keptRequests = 1000
 )
 

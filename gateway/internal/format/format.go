@@ -18,7 +18,7 @@ type Level int
 const (
 	// Base is everything that release 0.2.0 understands.
 	Base Level = 1
-	// SnapshotParts allows control plane snapshots that consist of several objects.
+	// SnapshotParts allows metadata snapshots that consist of several objects.
 	SnapshotParts Level = 2
 	// RecordPolicies allows replaced values, data sets, erase requests, and rewrites of uncompacted
 	// and object-first topics.
@@ -115,7 +115,7 @@ func (g *Gate) Check(level Level) error {
 	case level > Newest:
 		return tiers.E(tiers.InvalidRequest, opRaise, "", "this release supports up to level %d, not %d", Newest, level)
 	case g == nil || len(g.marks) == 0:
-		return tiers.E(tiers.InvalidConfig, opRaise, "", "the control plane store cannot record a format level")
+		return tiers.E(tiers.InvalidConfig, opRaise, "", "the control database store cannot record a format level")
 	}
 	if voter, ok := g.marks[0].(Voter); ok {
 		return voter.CheckFormatLevel(level)

@@ -24,7 +24,7 @@ import (
 // maxIDs limits the number of transactional IDs. It is compared with the count of the last expiry.
 const maxIDs = 1_000_000
 
-// Store is a control plane that supports transactions.
+// Store is a control database that supports transactions.
 type Store interface {
 	txnstate.Store
 	Topics(ctx context.Context) ([]control.Topic, error)

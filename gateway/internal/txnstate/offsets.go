@@ -25,7 +25,7 @@ func (o Offset) Partition() tiers.PartitionID {
 	return tiers.PartitionID{Topic: o.Topic, Index: o.Index}
 }
 
-// Commit returns the offset as a row of the control plane.
+// Commit returns the offset as a row of the control database.
 func (o Offset) Commit() control.OffsetCommit {
 	return control.OffsetCommit{
 		Group: string(o.Group), Partition: o.Partition(), Gen: o.Gen, Offset: o.Offset, Epoch: o.Epoch,

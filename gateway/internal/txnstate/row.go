@@ -1,4 +1,4 @@
-// Package txnstate defines the row that the control plane keeps for a transactional ID, and the
+// Package txnstate defines the row that the control database keeps for a transactional ID, and the
 // transitions between its states. The transitions are pure functions of the row, so any node can
 // apply them inside a database transaction. Package transactions does that.
 package txnstate

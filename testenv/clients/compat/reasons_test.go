@@ -7,7 +7,7 @@ func reasons() map[string]string {
 		marks        = "Same error. Strandline also returns the log start and end offsets."
 	)
 	return map[string]string{
-		"metadata of `__consumer_offsets`":              "Committed offsets are stored in the metadata database. Read them with OffsetFetch.",
+		"metadata of `__consumer_offsets`":              "Committed offsets are stored in the control database. Read them with OffsetFetch.",
 		"`compression.gzip.level`":                      "0 selects the default level.",
 		"`errors.deadletterqueue.group.enable`":         "Share groups are not supported.",
 		"`follower.replication.throttled.replicas`":     "The value has no effect, and is not parsed.",

@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
 )
 
-// Fence is the fencing token that an owner sends with every control plane change. It is checked in
+// Fence is the fencing token that an owner sends with every control database change. It is checked in
 // the change's transaction. A mismatch fails with StaleFence and changes nothing.
 type Fence struct {
 	Partition tiers.PartitionID
@@ -35,7 +35,7 @@ type Options struct {
 	Place    string // names the partition in errors
 	Leads    bool
 	Registry Registry
-	Rewrites interface { // nil if the control plane does not support rewrites
+	Rewrites interface { // nil if the control database does not support rewrites
 		AbortRewrites(ctx context.Context, f Fence) error
 	}
 	Now    func() time.Time
@@ -134,7 +134,7 @@ func (c *Catalog) Add(seg tiers.RemoteSegment, replaces ...tiers.SegmentID) (err
 	before, x := c.index, c.index
 	for _, seg.State = range []tiers.SegmentState{tiers.CopyStarted, tiers.CopyFinished} {
 		if x, err = x.Apply(seg); err != nil {
-			c.o.Log.Error("failed to add an uploaded segment to the in-memory index of remote segments; reloading the index from the control plane", "segment_id", seg.ID, "err", err)
+			c.o.Log.Error("failed to add an uploaded segment to the in-memory index of remote segments; reloading the index from the control database", "segment_id", seg.ID, "err", err)
 			c.Invalidate()
 			return err
 		}

@@ -31,7 +31,7 @@
 //     of settings.
 //   - CMP-K7: A rewritten remote segment replaces its sources in one transaction and has a higher
 //     generation. A rebuild keeps the newest complete generation and deletes the others. The node
-//     writes a control plane snapshot to the bucket before a tombstone expires and after a policy
+//     writes a metadata snapshot to the bucket before a tombstone expires and after a policy
 //     drops a survivor. If a rewritten object is then lost, a rebuild reports a gap instead of
 //     restoring deleted keys from the old segments.
 //   - CMP-K8: No replica of an untiered partition removes the last record of a key while another

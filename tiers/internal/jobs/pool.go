@@ -23,7 +23,7 @@ const (
 	copyJobs   jobKind = iota // upload or read whole segments; limited by the pool's size
 	removeJobs                // delete or verify objects
 	raiseJobs                 // store log start offsets; concurrent jobs share a bucket request
-	rowJobs                   // read or update rows in the control plane
+	rowJobs                   // read or update rows in the control database
 	pollJobs                  // read records for polls
 	commitJobs                // commit offsets; concurrent jobs share a transaction
 	policyJobs                // load and evaluate policies

@@ -3,7 +3,7 @@ package read
 import "github.com/strandline-io/strandline/tiers"
 
 // Consumers tracks polling consumers and their positions in memory; committed offsets are in the
-// control plane. Consumers with polls in flight are pinned, and the others are evicted in LRU
+// control database. Consumers with polls in flight are pinned, and the others are evicted in LRU
 // order.
 type Consumers struct {
 	Limit  int

@@ -38,7 +38,7 @@ type RebuildOptions struct {
 	Segments       int
 	Partitions     int
 	CompanionBytes int // size of each segment's indexes
-	// Known is the percentage of segments in the control plane snapshot. The rebuild finds the others
+	// Known is the percentage of segments in the metadata snapshot. The rebuild finds the others
 	// by listing the bucket.
 	Known int
 	Log   hclog.Logger

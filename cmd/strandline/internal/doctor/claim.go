@@ -61,7 +61,7 @@ func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 	switch {
 	case s.Claim != nil:
 	case s.Left != "":
-		if c.Found = "the bucket holds cluster " + s.Left + " but has no ownership claim"; s.New {
+		if c.Found = "the bucket holds cluster " + s.Left + " but has no claim"; s.New {
 			return c.fail(restoreAdvice, dataDir)
 		}
 		return c
@@ -75,7 +75,7 @@ func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 	if !s.Claim.Released {
 		held = "is held"
 	}
-	c.Found = fmt.Sprintf("the bucket ownership claim of cluster %s %s (node %d, generation %d, since %s)",
+	c.Found = fmt.Sprintf("the bucket claim of cluster %s %s (node %d, generation %d, since %s)",
 		s.Claim.Cluster, held, s.Claim.Node, s.Claim.Generation, s.Claim.At.UTC().Format(time.RFC3339))
 	switch {
 	case s.Known && running:

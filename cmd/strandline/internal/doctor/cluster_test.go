@@ -39,7 +39,7 @@ func TestCluster(t *testing.T) {
 		{"cluster.node", "cluster.tls", func(l *gateway.Loaded) { l.Cluster.CertFile = l.DataDir + "/none" }},
 		{"cluster.node", "correct the control URL", func(l *gateway.Loaded) { l.Control = pg.URL("two") }},
 		{"bucket.claim", "not in this control database", func(l *gateway.Loaded) { l.Control = pg.URL("two") }},
-		{"bucket.claim", "has no ownership claim", func(l *gateway.Loaded) { l.Bucket = "dir:" + t.TempDir() }},
+		{"bucket.claim", "has no claim", func(l *gateway.Loaded) { l.Bucket = "dir:" + t.TempDir() }},
 		{"bucket", "mount the bucket", func(l *gateway.Loaded) { l.Bucket += "-none" }},
 		{"data_dir", "set the control setting", func(l *gateway.Loaded) { l.Control = "" }},
 		{"control", "unavailable", func(l *gateway.Loaded) { l.Control = pgsrv.URLAt(loopback.Closed(t), "one") }},

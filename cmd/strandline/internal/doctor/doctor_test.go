@@ -213,7 +213,7 @@ func TestInvalidDataDirs(t *testing.T) {
 		t.Fatal(err)
 	}
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &other}), "bucket.claim", Failed, "strandline rebuild")
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "bucket.claim", OK, "has no ownership claim")
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "bucket.claim", OK, "has no claim")
 	if err := os.Rename(aside, claim); err != nil {
 		t.Fatal(err)
 	}

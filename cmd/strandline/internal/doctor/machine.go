@@ -14,7 +14,7 @@ import (
 const (
 	// segmentFiles is the maximum number of segment files that a node keeps open.
 	segmentFiles = 7500
-	// otherFiles covers the control plane, the listeners and bucket connections.
+	// otherFiles covers the control database, the listeners and bucket connections.
 	otherFiles = 500
 	// baseMemory is the memory of a node with 10,000 partitions, excluding caches and requests.
 	baseMemory = 256 << 20

@@ -221,7 +221,7 @@ func TestCompactedPartitionStartsAgainAfterMissingATombstone(t *testing.T) {
 	r.same(source.Admin(), target.Admin())
 }
 
-// startCluster starts three nodes that share an in-memory control plane and bucket.
+// startCluster starts three nodes that share an in-memory control database and bucket.
 func (r *rig) startCluster() (nodes []*gateway.Node) {
 	store, bucket := model.New(model.Options{}), memory.New()
 	for id := range 3 {

@@ -115,7 +115,7 @@ func readWithoutSegments(tx txn) (st control.State, err error) {
 
 // Load restores st into an empty store.
 func (s *Store) Load(ctx context.Context, st control.State) error {
-	const op = "load control plane"
+	const op = "load control database"
 	return s.write(ctx, op, func(tx txn) (err error) {
 		if err = st.Valid(); err != nil {
 			return err
@@ -125,7 +125,7 @@ func (s *Store) Load(ctx context.Context, st control.State) error {
 			return err
 		}
 		if full {
-			return tiers.E(tiers.Conflict, op, s.o.Place, "the control plane is not empty: use a new data directory or an empty database")
+			return tiers.E(tiers.Conflict, op, s.o.Place, "the control database is not empty: use a new data directory or an empty database")
 		}
 		rest := st
 		rest.Segments = nil // they are too many to copy, and inserting them normalizes them

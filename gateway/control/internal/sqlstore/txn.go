@@ -79,8 +79,8 @@ func topicID(row Row, col int) (id tiers.TopicID) {
 
 func instant(row Row, col int) time.Time { return time.UnixMilli(row.Int(col)).UTC() }
 
-// RebuildAdvice is the remedy that errors give for a corrupt control plane.
-const RebuildAdvice = "run `strandline rebuild --in-place`, which recreates the control plane from the bucket and keeps the local records"
+// RebuildAdvice is the remedy that errors give for a corrupt control database.
+const RebuildAdvice = "run `strandline rebuild --in-place`, which recreates the control database from the bucket and keeps the local records"
 
 // corruptRow returns the error for a row that cannot be decoded.
 func corruptRow(table string, err error) error {
