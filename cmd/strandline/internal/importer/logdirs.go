@@ -42,7 +42,7 @@ type replica struct {
 	path                    string
 	highWatermark, logStart tiers.Offset
 	compacted               bool
-	others                  []string // the directories of the replicas that are not used
+	others                  []replica // the replicas whose high watermark is no higher
 }
 
 func (d *LogDirs) problem(format string, args ...any) {
@@ -127,7 +127,7 @@ func listReplicas(dir string, replicas map[string]map[int32]replica) error {
 			if other.highWatermark >= r.highWatermark {
 				r, other = other, r
 			}
-			r.others = slices.Concat(r.others, other.others, []string{other.path})
+			r.others = slices.Concat(r.others, other.others, []replica{other})
 		}
 		replicas[tp.Topic][tp.Partition] = r
 	}
@@ -153,14 +153,14 @@ func (d *LogDirs) scanTopic(
 			continue
 		}
 		// A broker that was down may still have a deleted topic of this name, with a higher watermark.
-		for _, path := range append([]string{r.path}, r.others...) {
-			own, err := readTopicID(path)
+		for _, each := range append([]replica{r}, r.others...) {
+			own, err := readTopicID(each.path)
 			if err != nil {
 				return "", err
 			}
 			if id = cmp.Or(id, own); own != "" && own != id {
 				return "", fmt.Errorf("%s has topic ID %s, but other directories have %s: "+
-					"they are from different topics", path, own, id)
+					"they are from different topics", each.path, own, id)
 			}
 		}
 		l, err := d.scanReplica(ctx, fmt.Sprintf("%s/%d", name, index), r)
@@ -179,12 +179,30 @@ func (d *LogDirs) scanTopic(
 	return cmp.Or(id, "unknown"), nil
 }
 
-func (d *LogDirs) scanReplica(ctx context.Context, place string, r replica) (*partitionLog, error) {
+// longest scans the replicas that share r's high watermark, and returns the one that ends last.
+// A checkpoint lags, so after a crash acknowledged records can lie above it.
+func longest(ctx context.Context, r replica) (best replica, log *partitionLog, _ error) {
 	durable := r.highWatermark
 	if durable == tiers.NoOffset {
 		durable = 1 << 62 // without a checkpoint, garbage may be anywhere among the committed records
 	}
-	l, err := scanLog(ctx, r.path, durable)
+	for _, each := range append([]replica{r}, r.others...) {
+		if each.highWatermark != r.highWatermark {
+			continue
+		}
+		l, err := scanLog(ctx, each.path, durable)
+		if err != nil {
+			return best, nil, err
+		}
+		if log == nil || l.end > log.end {
+			best, log = each, l
+		}
+	}
+	return best, log, nil
+}
+
+func (d *LogDirs) scanReplica(ctx context.Context, place string, r replica) (*partitionLog, error) {
+	r, l, err := longest(ctx, r)
 	if err != nil {
 		return nil, err
 	}

@@ -265,3 +265,17 @@ func TestReplicaOfADeletedTopicIsRejected(t *testing.T) {
 	_, err := NewLogDirs(replica(1, 0), replica(2, 0, 1)).describe(r.ctx, nil)
 	r.fails(err, "different topics")
 }
+
+func TestLongestReplicaWinsAmongEqualWatermarks(t *testing.T) {
+	t.Parallel()
+	replica := func(offsets ...tiers.Offset) string {
+		return files{
+			segmentName("t-0", 0):           data(1, false, "a", offsets...),
+			"replication-offset-checkpoint": []byte("0\n1\nt 0 1\n"),
+		}.write(t)
+	}
+	found, err := NewLogDirs(replica(0), replica(0, 1, 2), replica(0, 1)).describe(t.Context(), nil)
+	if err != nil || len(found.problems) != 1 || !strings.Contains(found.problems[0], "offsets 1 to 2 are above") {
+		t.Errorf("%q, %v", found.problems, err)
+	}
+}
