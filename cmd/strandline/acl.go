@@ -235,7 +235,8 @@ func (f *aclFlags) selects(a client.ACL) bool {
 		len(f.hosts) > 0 && !slices.Contains(f.hosts, a.Host),
 		len(resources) > 0 && !slices.Contains(resources, client.ACL{ResourceType: a.ResourceType, Name: a.Name}),
 		f.prefixed && a.PatternType != "prefixed" && a.ResourceType != "cluster",
-		f.allow != f.deny && f.deny != (a.Permission == "deny"):
+		f.allow != f.deny && f.deny != (a.Permission == "deny"),
+		(f.producer || f.consumer) && !f.deny && a.Permission == "deny": // a role is what acl create allows
 		return false
 	}
 	return len(f.operations) == 0 && !f.producer && !f.consumer ||

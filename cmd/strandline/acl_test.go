@@ -48,6 +48,11 @@ func TestACLCommands(t *testing.T) {
 	if got := s.acls(""); len(got) != 2 || !strings.Contains(got[0], "describe") {
 		t.Errorf("after the deletion: %q", got)
 	}
+	s.must(strings.Fields("acl create --principal ana --deny --operation read --topic orders")...)
+	s.must(strings.Fields("acl delete --principal ana --consumer --topic orders --yes")...)
+	if got := s.acls("--principal ana"); len(got) != 1 || !strings.Contains(got[0], "deny") {
+		t.Errorf("after the deletion of a role: %q", got)
+	}
 }
 
 // The ACLs that --consumer stands for are those that a member of a group needs.

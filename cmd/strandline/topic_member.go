@@ -164,6 +164,10 @@ func (m *member) turn(ctx context.Context, p client.Partition, start startFunc) 
 			next, startErr := start(p)
 			return min(next, p.LastStable), errors.Join(err, startErr)
 		}
+		if end := max(p.LogEnd, progress.End); *progress.Stored > end {
+			human.Fprintf(m.warn, "%s/%d: group %s is at offset %d, beyond the end at %d; see group reset-offsets\n",
+				m.topic.Name, p.Index, m.group, *progress.Stored, end)
+		}
 		return *progress.Stored, nil
 	})
 	if next := m.cursors[p.Index].next; err == nil && next != before {
