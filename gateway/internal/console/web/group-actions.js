@@ -84,7 +84,7 @@ export function deleteGroup({ id, offsets }) {
 }
 
 /** @param {Transaction} transaction */
-export function abortTransaction({ transactional_id: id, partitions }) {
+export function abortTransaction({ transactional_id: id, partitions, started_at: started }) {
   openDialog({
     title: `Abort the transaction of ${id}`,
     verb: "Abort",
@@ -93,8 +93,14 @@ export function abortTransaction({ transactional_id: id, partitions }) {
         notice("This discards the records and offsets of the transaction, and fences its producer", "warn"),
         list(partitions),
       ],
-      apply: () =>
-        api.call("POST", api.namedURL("transaction", id, "/abort")).then(() => "The transaction was aborted"),
+      apply: async () => {
+        /** @type {{transactions: Transaction[]}} */
+        const { transactions } = await api.call("GET", "v1/transactions");
+        if (!transactions.some((t) => t.transactional_id === id && t.started_at === started))
+          throw new Error("This transaction has ended: reload the page");
+        await api.call("POST", api.namedURL("transaction", id, "/abort"));
+        return "The transaction was aborted";
+      },
     }),
   });
 }

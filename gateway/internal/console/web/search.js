@@ -23,6 +23,7 @@ import * as api from "./api.js";
  * @property {number} end where a live tail continues
  * @property {number} [size] the offsets to search in all; undefined before the first step
  * @property {number} [reached] the timestamp at which the search stands
+ * @property {boolean} [failed] whether offsets were left out after an error
  * @property {Found[]} waiting matches that may have to follow those of other partitions
  */
 
@@ -116,7 +117,7 @@ export class Search {
           const step = { ...latest, from: Math.max(known.end, latest.from) };
           if (latest.end <= step.from) continue;
           await this.#step(step, STEP_BYTES, PAGE_SIZE, signal);
-          if (this.failures.has(step.partition)) continue;
+          if (step.failed) continue;
           fresh.push(...step.waiting);
           ends.set(known, latest.end);
           this.skipped ||= step.from < step.to;
@@ -213,10 +214,10 @@ export class Search {
     signal.throwIfAborted();
     if (step instanceof Error) {
       this.failures.set(partition, step.message);
-      cursor.to = from;
+      [cursor.to, cursor.failed] = [from, true];
       return;
     }
-    this.failures.delete(partition);
+    if (!this.#cursors?.some((c) => c.partition === partition && c.failed)) this.failures.delete(partition);
     const narrowed = filter.since !== undefined || filter.until !== undefined;
     cursor.size ??= narrowed ? step.to - step.from + step.matches.length : to - from;
     [cursor.from, cursor.to] = [step.from, step.to];
