@@ -51,7 +51,7 @@ func TestOlderControlPlaneIsRejected(t *testing.T) {
 		"a snapshot of the disk, and a snapshot in the bucket since": {copies: true, snapshot: true, harm: older, wantText: "snapshots", want: 60},
 		"a snapshot of the disk, and a topic since":                  {topic: true, harm: older, wantText: "revision", want: 20},
 		"no write-ahead log":                                         {copies: true, more: true, harm: without("control.db-wal"), wantText: "missing", want: 80},
-		"no control database":                                           {copies: true, more: true, harm: without("control.db", "control.db-wal"), wantText: "is missing", want: 80},
+		"no control database":                                        {copies: true, more: true, harm: without("control.db", "control.db-wal"), wantText: "is missing", want: 80},
 		"the control database of before": {copies: true, more: true, harm: func(disk, old *mem.FS) (*mem.FS, error) {
 			for _, name := range []string{"/data/control.db", "/data/control.db-wal"} {
 				raw, err := fsys.ReadFile(old, name)

@@ -39,7 +39,7 @@ func (o *Owner) verifyWAL(ctx context.Context, deep bool, out *Verified) error {
 	}
 	end, err := o.replaceWALDamage(ctx)
 	if err != nil {
-		return tiers.E(tiers.Other, opVerify, o.place, 
+		return tiers.E(tiers.Other, opVerify, o.place,
 			"offsets from %d are not safe in the bucket (%s), and uploading them from disk failed: %w",
 			damage[0].From, damage[0].Reason, err)
 	}
