@@ -200,7 +200,7 @@ func (c *Config) nodeSettings() []setting {
 		rate("remote.upload_bytes_per_second", &c.Limits.UploadBytes, "Bandwidth limit for segment uploads. 0: no limit. PATCH /v1/limits changes the remote.* limits at run time."),
 		rate("remote.download_bytes_per_second", &c.Limits.DownloadBytes, "Bandwidth limit for segment downloads. 0: no limit."),
 		number("remote.write_requests_per_second", &c.Limits.WriteRequests, 0, 1_000_000, "Rate limit for class A requests (PUT, POST, LIST) on segments. 0: no limit. The bucket's claim, the control "+
-			"plane and deletions are exempt from the remote.* limits."),
+			"database and deletions are exempt from the remote.* limits."),
 		number("remote.read_requests_per_second", &c.Limits.ReadRequests, 0, 1_000_000, "Rate limit for class B requests (GET, HEAD) on segments. 0: no limit."),
 		size("cache.bytes", &c.CacheBytes, 1<<20, "Memory for the remote read cache, including indexes and downloads in flight."),
 		size("cache.meta_bytes", &c.CacheMetaBytes, 256<<10, "Share of cache.bytes for segment indexes, capped at half. A 1 GiB segment needs about 700 KiB."),
