@@ -67,6 +67,9 @@ transactional IDs. --consumer stands for read and describe on topics, and read o
 			if status, err := f.client().ACLs(c.Context()); err == nil {
 				warnUnenforced(c, status)
 			}
+			if f.consumer && !f.deny && len(f.groups) == 0 {
+				fmt.Fprintln(c.ErrOrStderr(), "note: a consumer that joins a group also needs --group")
+			}
 			return f.print(c, "stored", acls)
 		},
 	}
@@ -186,6 +189,8 @@ func (f *aclFlags) combinations() (out []client.ACL, _ error) {
 		return nil, errors.New("name a user with --principal")
 	case len(f.resources()) == 0:
 		return nil, errors.New("name a resource with --topic, --group, --transactional-id or --cluster")
+	case slices.ContainsFunc(f.topics, func(name string) bool { return strings.ContainsAny(name, ", ") }):
+		return nil, errors.New("a topic name has no commas or spaces: repeat --topic for each topic")
 	case f.allow && f.deny:
 		return nil, errors.New("use only one of --allow and --deny")
 	}

@@ -42,6 +42,7 @@ func TestACLCommands(t *testing.T) {
 	s.rejected(2, "select the ACLs", "acl", "delete", "--yes")
 	s.rejected(1, "no ACL matches", "acl", "delete", "--principal", "bo", "--yes")
 	s.rejected(2, "no operation applies to group", "acl", "create", "--principal", "ana", "--producer", "--group", "g")
+	s.rejected(2, "repeat --topic", "acl", "create", "--principal", "ana", "--consumer", "--topic", "a,b")
 	s.rejected(1, `unknown operation "fly"`, "acl", "create", "--principal", "ana", "--operation", "read,fly", "--cluster")
 	s.rejected(1, "not an IP address", "acl", "create", "--principal", "ana", "--consumer", "--topic", "t", "--host", "db")
 	s.must("acl", "delete", "--principal", "ana", "--operation", "read", "--yes")

@@ -101,6 +101,8 @@ func (r *consumer) startOf(c *cobra.Command) (startFunc, error) {
 		return nil, errors.New("--count must be at least 1")
 	case c.Flags().Changed("group") && r.group == "":
 		return nil, errors.New("--group is empty")
+	case r.group == "" && (len(r.brokers) > 0 || r.security != kafkaFlags{}):
+		return nil, errors.New("--brokers and the TLS and SASL flags apply only to --group: records come through the admin API")
 	case r.since != "" && c.Flags().Changed("from"):
 		return nil, errors.New("use only one of --from and --since")
 	case r.since != "":

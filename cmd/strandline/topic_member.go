@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"os/signal"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -46,6 +49,10 @@ func (r *consumer) readInGroup(ctx context.Context, name string, start startFunc
 	if err := m.join(ctx, stop); err != nil {
 		return err
 	}
+	// SIGPIPE would end the process as a member, and the group would wait for its session to expire.
+	broken := make(chan os.Signal, 1)
+	signal.Notify(broken, syscall.SIGPIPE)
+	defer signal.Stop(broken)
 	defer m.leave(ctx)
 	select {
 	case <-m.joined:
@@ -59,6 +66,9 @@ func (r *consumer) readInGroup(ctx context.Context, name string, start startFunc
 				from = earliest
 			}
 			advanced, err := m.turn(ctx, p, from)
+			if errors.Is(err, syscall.EPIPE) {
+				return nil // the reader has had enough, and the page is not committed
+			}
 			if err != nil || r.printed == r.count {
 				return errors.Join(context.Cause(ctx), err)
 			}
@@ -128,6 +138,9 @@ func (m *member) join(ctx context.Context, fail context.CancelCauseFunc) error {
 		for ctx.Err() == nil {
 			m.kafka.PollFetches(ctx).EachError(func(_ string, _ int32, err error) {
 				if code, ok := errors.AsType[*kerr.Error](err); ok && !code.Retriable && !rebalanced(code) {
+					if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) {
+						err = fmt.Errorf("%w (the ACLs apply to --sasl-user or --tls-cert, or else to ANONYMOUS)", err)
+					}
 					fail(fmt.Errorf("join group %s: %w", m.group, err))
 				}
 			})

@@ -26,6 +26,7 @@ func TestConsumeResumesInAGroup(t *testing.T) {
 		t.Errorf("a group that began at the end read %q", got)
 	}
 	s.rejected(2, "name only the topic", "topic", "consume", "orders/0", "-g", "late")
+	s.rejected(2, "apply only to --group", "topic", "consume", "orders", "--sasl-user", "ana")
 }
 
 func TestConsumersOfAGroupSharePartitions(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -118,6 +119,8 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 	if err := dec.Decode(&in); err != nil {
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // the decoder's message names Go types
 			err = fmt.Errorf("unexpected JSON %s", wrong.Value)
+		} else if strings.Contains(err.Error(), "unknown field") {
+			return fmt.Errorf(`decode record: %w (a record has the form {"key": ..., "value": ...})`, err)
 		}
 		return fmt.Errorf("decode record: %w (a key must be text or null; use key_base64 and value_base64 for binary data)", err)
 	}
