@@ -169,6 +169,8 @@ test("a transaction that holds readers back shows on the map, and can be aborted
   await see(page.getByRole("alert"), "a/b"); // the node has no such transaction
   ongoing.started_at = "2026-01-31T14:01:00Z";
   await button(page.getByRole("dialog"), "Abort").click();
+  await see(page.getByRole("dialog"), "orders-0");
+  await button(page.getByRole("dialog"), "Abort").click();
   await see(page.getByRole("alert"), "This transaction has ended");
 });
 
