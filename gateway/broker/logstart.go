@@ -23,7 +23,8 @@ func (g *bucketGuard) remember(ctx context.Context, f partition.Fence, o tiers.O
 }
 
 // publishWait limits how long a new leader epoch waits for its log start to reach the bucket.
-const publishWait = 3 * time.Second
+// It exceeds the longest pause between two attempts of a request (3 s), so a bucket that is back is tried.
+const publishWait = 5 * time.Second
 
 // publishStart writes the log start of a new leader epoch to the bucket. The previous leader may have
 // stored it in the control database alone, and a rebuild would then take back what this epoch serves. An

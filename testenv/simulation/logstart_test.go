@@ -14,7 +14,7 @@ func TestNewLeaderPublishesTheLogStartThatItServes(t *testing.T) {
 		p := w.partitions[0]
 		w.startProducers()
 		leader := w.leaderOf(p)
-		w.bucketRefuses.Add(1)
+		w.changesRefused.Store(true)
 		p.locked(func() { p.trimTo = 1 })
 		w.eventually("the trim", func() error {
 			_, err := w.admin().Trim(w.ctx, "t", 0, admin.Trim{To: new(admin.Position(1)), Confirm: true})
@@ -23,14 +23,16 @@ func TestNewLeaderPublishesTheLogStartThatItServes(t *testing.T) {
 			}
 			return nil
 		})
+		_, old := w.row(p) // its leader answers until it learns of the election
 		w.tasks.Go(func() { w.admin().Drain(w.ctx, leader.id) })
 		for w.leaderOf(p) == leader && w.ctx.Err() == nil {
 			w.sleep(10 * time.Millisecond)
 		}
-		time.AfterFunc(300*time.Millisecond, func() { w.bucketRefuses.Add(-1) })
+		time.AfterFunc(300*time.Millisecond, func() { w.changesRefused.Store(false) })
 		served := func() int64 { // polls quickly, so that the next fault follows at once
 			for until := time.Now().Add(patience); time.Now().Before(until) && w.ctx.Err() == nil; w.sleep(10 * time.Millisecond) {
-				if d, err := w.admin().Topic(w.ctx, "t"); err == nil && d.Detail[0].State == "online" {
+				d, err := w.admin().Topic(w.ctx, "t")
+				if err == nil && d.Detail[0].State == "online" && d.Detail[0].LeaderEpoch > int32(old.Epoch) {
 					return d.Detail[0].LogStart
 				}
 			}

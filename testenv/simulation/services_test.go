@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -70,7 +71,8 @@ func call[T any](ctx context.Context, b bucketClient, op, key string, lost error
 	w := b.p.w
 	leg := func() error {
 		err := b.p.travel(ctx, bucketHost, w.dice.between(time.Millisecond, 20*time.Millisecond))
-		if err == nil && (w.bucketRefuses.Load() > 0 || w.bucketFlaky.Load() > 0 && w.dice.oneIn(4)) {
+		refused := w.bucketRefuses.Load() > 0 || w.changesRefused.Load() && strings.HasPrefix(key, "cluster/change/")
+		if err == nil && (refused || w.bucketFlaky.Load() > 0 && w.dice.oneIn(4)) {
 			err = errors.New("connection reset")
 		}
 		return err
