@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -36,9 +37,15 @@ func (h *host) publishStart(s *slot) {
 	ctx, cancel := context.WithTimeout(s.life, publishWait)
 	defer cancel()
 	rev, err := h.o.Store.LastRev(ctx)
-	if err != nil || h.guard.putChanges(ctx, rev) != nil {
-		wake(h.flushes)
+	for err == nil && h.guard.fenced.Load() == nil {
+		if h.guard.putChanges(ctx, rev) == nil {
+			return
+		}
+		if !pause.For(ctx, 100*time.Millisecond) {
+			break
+		}
 	}
+	wake(h.flushes)
 }
 
 // logStart returns the log start that the slot's owner serves, or 0 if it has none.

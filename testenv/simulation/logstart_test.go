@@ -28,7 +28,7 @@ func TestNewLeaderPublishesTheLogStartThatItServes(t *testing.T) {
 		for w.leaderOf(p) == leader && w.ctx.Err() == nil {
 			w.sleep(10 * time.Millisecond)
 		}
-		time.AfterFunc(300*time.Millisecond, func() { w.changesRefused.Store(false) })
+		time.AfterFunc(1500*time.Millisecond, func() { w.changesRefused.Store(false) })
 		served := func() int64 { // polls quickly, so that the next fault follows at once
 			for until := time.Now().Add(patience); time.Now().Before(until) && w.ctx.Err() == nil; w.sleep(10 * time.Millisecond) {
 				d, err := w.admin().Topic(w.ctx, "t")

@@ -71,7 +71,8 @@ func call[T any](ctx context.Context, b bucketClient, op, key string, lost error
 	w := b.p.w
 	leg := func() error {
 		err := b.p.travel(ctx, bucketHost, w.dice.between(time.Millisecond, 20*time.Millisecond))
-		refused := w.bucketRefuses.Load() > 0 || w.changesRefused.Load() && strings.HasPrefix(key, "cluster/change/")
+		metadata := strings.HasPrefix(key, "cluster/change/") || strings.HasPrefix(key, "cluster/snapshot/")
+		refused := w.bucketRefuses.Load() > 0 || w.changesRefused.Load() && metadata
 		if err == nil && (refused || w.bucketFlaky.Load() > 0 && w.dice.oneIn(4)) {
 			err = errors.New("connection reset")
 		}

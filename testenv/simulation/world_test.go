@@ -43,7 +43,7 @@ type world struct {
 
 	// The number of active faults of each kind.
 	bucketRefuses, bucketFlaky, databaseSlow atomic.Int32
-	changesRefused                           atomic.Bool // the bucket refuses only metadata changes
+	changesRefused                           atomic.Bool // the bucket refuses only metadata changes and snapshots
 
 	partitions []*partition
 	group      *group
