@@ -101,6 +101,7 @@ func TestLocalLossBeforeUpload(t *testing.T) {
 				s.wantUnreadable(tc.from, tc.end)
 				s.must(errors.Join(s.read(tc.from-1), s.read(tc.end), s.acceptLoss()))
 				s.restart()
+				s.awaitSwitch() // the accepted loss lets it finish
 				s.wantNormalService(40, tc.from, tc.end)
 			})
 		}
@@ -134,15 +135,43 @@ func (s *site) switchTopic() {
 	})
 }
 
+// awaitSwitch waits until the partition is open and no switch is in progress.
+func (s *site) awaitSwitch() {
+	eventually(s.t, "the switch", func() bool {
+		o, err := s.Broker().Owner("orders", 0)
+		return err == nil && !o.Identity().Seal.Switching()
+	})
+}
+
+func TestOperatorRequestContinuesInTheNextLeaderEpoch(t *testing.T) {
+	s := newSite(t)
+	s.write(0, 10)
+	first := mustOwner(t, s.Node)
+	s.must(s.Broker().AcrossEpochs(t.Context(), first, func(o *partition.Owner) error {
+		if o == first {
+			s.switchTopic()
+			s.awaitSwitch()
+			s.write(10, 20)
+		}
+		return errors.Join(o.Roll(t.Context()), o.CopyAll(t.Context()))
+	}))
+	if end := mustOwner(t, s.Node).View().RemoteEnd; end != 20 {
+		t.Errorf("the uploads end at offset %d, want 20", end)
+	}
+
+	last := mustOwner(t, s.Node)
+	s.must(s.api.DeleteTopic(t.Context(), "orders"))
+	if s.Broker().AcrossEpochs(t.Context(), last, func(o *partition.Owner) error { return o.Roll(t.Context()) }) == nil {
+		t.Error("a deleted partition was rolled")
+	}
+}
+
 func TestAcceptLossInUploadedClassicPrefix(t *testing.T) {
 	for _, base := range []int{0, 10, 20} {
 		s := newSite(t)
 		s.upload(3)
 		s.switchTopic()
-		eventually(t, "the switch", func() bool {
-			status, err := s.api.SwitchStatus(t.Context(), "orders")
-			return err == nil && status.Done
-		})
+		s.awaitSwitch()
 		s.restart()
 		s.evictPastGap(30)
 		s.write(30, 40)

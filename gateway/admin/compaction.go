@@ -21,7 +21,12 @@ func (s *Server) compactPartition(w http.ResponseWriter, r *http.Request) error 
 	}
 	ctx, done := s.longRequestContext(r)
 	defer done()
-	result, err := o.Compact(ctx)
+	var result partition.CompactionResult
+	err = s.o.Broker.AcrossEpochs(ctx, o, func(current *partition.Owner) (err error) {
+		o = current
+		result, err = o.Compact(ctx)
+		return err
+	})
 	return writePass(w, o, result, err)
 }
 

@@ -140,7 +140,8 @@ func (s *Server) rollPartition(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &in, true); err != nil {
 		return err
 	}
-	if err := o.Roll(r.Context()); err != nil {
+	ctx := r.Context()
+	if err := s.o.Broker.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.Roll(ctx) }); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -153,7 +154,7 @@ func (s *Server) copyPartition(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.inBackground(w, r, o, "upload", o.CopyAll)
+	return s.inBackground(w, r, o, "upload", (*partition.Owner).CopyAll)
 }
 
 // longRequestContext returns a context for a long request. It also ends on shutdown.
@@ -163,9 +164,15 @@ func (s *Server) longRequestContext(r *http.Request) (context.Context, func()) {
 	return ctx, func() { stop(); cancel() }
 }
 
-// inBackground runs do synchronously if the request sets wait. Otherwise do runs in the background
+// inBackground runs task synchronously if the request sets wait. Otherwise it runs in the background
 // until it returns or the server shuts down.
-func (s *Server) inBackground(w http.ResponseWriter, r *http.Request, o *partition.Owner, what string, do func(context.Context) error) error {
+func (s *Server) inBackground(
+	w http.ResponseWriter, r *http.Request, o *partition.Owner, what string,
+	task func(*partition.Owner, context.Context) error,
+) error {
+	do := func(ctx context.Context) error {
+		return s.o.Broker.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return task(o, ctx) })
+	}
 	var in client.Wait
 	if err := readJSON(r, &in, true); err != nil {
 		return err

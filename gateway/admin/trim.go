@@ -6,6 +6,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // trimPartition deletes records from the start of a partition. A dry run or a rejected request
@@ -61,5 +62,5 @@ func (s *Server) retainPartition(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.inBackground(w, r, o, "retention", o.Retain)
+	return s.inBackground(w, r, o, "retention", (*partition.Owner).Retain)
 }

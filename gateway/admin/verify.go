@@ -29,7 +29,12 @@ func (s *Server) verifyPartition(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, done := s.longRequestContext(r)
 	defer done()
-	v, err := o.Verify(ctx, tiers.Offset(in.From), in.Deep)
+	var v partition.Verified
+	err = s.o.Broker.AcrossEpochs(ctx, o, func(current *partition.Owner) (err error) {
+		o = current
+		v, err = o.Verify(ctx, tiers.Offset(in.From), in.Deep)
+		return err
+	})
 	if err != nil {
 		return err
 	}
