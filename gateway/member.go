@@ -156,6 +156,8 @@ func (a slotAssigner) Coordinator(slot int) (tiers.NodeID, bool) {
 	return a.member.State().Coordinator(slot)
 }
 
+func (a slotAssigner) Changed() <-chan struct{} { return a.member.Changed() }
+
 func (n *Node) peerListener() (kafka.Listener, error) {
 	l, err := OpenListener{peerListener, "cluster", &ListenerConfig{Listen: n.c.Cluster.Listen, Advertised: n.c.Cluster.Advertised}}.kafka()
 	l.Trust = n.trust
@@ -185,10 +187,23 @@ func (n *Node) serveCluster(ctx context.Context) error {
 	}})
 	n.onStop("hand over the partitions", func(ctx context.Context) error {
 		replicas.Close() // first, so that no leader adds this node to the in-sync replicas again
-		if err := n.member.HandOver(ctx); err != nil {
-			n.d.Log.Warn("stopping before all nodes have confirmed the new leaders", "err", err)
+		if err := n.handOver(ctx); err != nil {
+			n.d.Log.Warn("stopping before the other nodes have confirmed the new leaders and coordinators", "err", err)
 		}
 		return nil
 	})
 	return nil
+}
+
+// handOver moves the node's leaderships and coordinator slots to other nodes, within one lease.
+func (n *Node) handOver(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, n.c.Cluster.Lease)
+	defer cancel()
+	if err := n.member.HandOver(ctx); err != nil {
+		return err
+	}
+	if leased := n.member.Err() == nil; !leased {
+		return nil
+	}
+	return n.groups.AwaitHandover(ctx)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/gateway/groups/classic"
 	"github.com/strandline-io/strandline/gateway/groups/modern"
 	"github.com/strandline-io/strandline/tiers"
@@ -83,6 +84,8 @@ type Coordinator struct {
 	calls   atomic.Uint64 // source of request IDs
 	seen    atomic.Pointer[topicSnapshot]
 	weight  atomic.Int64 // memory of all groups that have an owner; each owner adds its changes
+
+	adopted notify.Signal // signals that slots was read again
 
 	life    context.Context // bounds the owners and background tasks
 	endLife context.CancelFunc

@@ -15,6 +15,12 @@ type Assigner interface {
 	Coordinator(slot int) (node tiers.NodeID, ok bool)
 }
 
+// announcer is an Assigner that signals its changes, so that slots move before the next periodic check.
+type announcer interface {
+	// Changed returns a channel that is closed when the assignment or the holders may have changed.
+	Changed() <-chan struct{}
+}
+
 // term is the period in which this node coordinates a slot. Its writes carry the slot epoch and
 // are rejected once another node takes over.
 type term struct {
@@ -107,6 +113,7 @@ func (c *Coordinator) adopt(now control.Slots) (begun map[int]bool) {
 	begun = map[int]bool{}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	defer c.adopted.Broadcast()
 	c.slots = now
 	for i, s := range now {
 		mine := s.Epoch > 0 && s.Holder == c.o.Session.Node
@@ -177,13 +184,55 @@ func errGone(group string) error {
 	return tiers.E(tiers.NotCoordinator, "find group", "group "+group, "this node is stopping or does not coordinate the group: rediscover the coordinator")
 }
 
-// watch periodically checks for slots that have moved between nodes.
+// moving reports whether a slot whose holder is selected by from is assigned to another node.
+func (c *Coordinator) moving(from func(tiers.NodeID) bool) bool {
+	if c.o.Assigner == nil {
+		return false
+	}
+	c.mu.Lock()
+	slots := c.slots
+	c.mu.Unlock()
+	for i, s := range slots {
+		if id, ok := c.o.Assigner.Coordinator(i); ok && id != s.Holder && (s.Epoch == 0 || from(s.Holder)) {
+			return true
+		}
+	}
+	return false
+}
+
+// AwaitHandover waits until other nodes have taken this node's slots that are assigned to them. A
+// stopping node serves until then, because some clients give up their partitions if they are directed
+// to a coordinator that refuses connections.
+func (c *Coordinator) AwaitHandover(ctx context.Context) error {
+	for {
+		adopted := c.adopted.Next()
+		if !c.moving(func(holder tiers.NodeID) bool { return holder == c.o.Session.Node }) {
+			return nil
+		}
+		select {
+		case <-adopted:
+		case <-ctx.Done():
+			return tiers.E(tiers.TimedOut, "hand over the coordinator slots", "", "%w", context.Cause(ctx))
+		}
+	}
+}
+
+// watch checks for slots that have moved between nodes: periodically, and after every announcement
+// while one is due to move.
 func (c *Coordinator) watch() {
 	tick := time.NewTicker(c.o.WatchEvery)
 	defer tick.Stop()
-	for failing := false; ; {
+	announced := func() <-chan struct{} { return nil }
+	if a, ok := c.o.Assigner.(announcer); ok {
+		announced = a.Changed
+	}
+	for failing, changed := false, announced(); ; {
 		select {
 		case <-tick.C:
+		case <-changed:
+			if changed = announced(); failing || !c.moving(func(tiers.NodeID) bool { return true }) {
+				continue
+			}
 		case <-c.life.Done():
 			return
 		}

@@ -97,7 +97,7 @@ var arrows = map[string]string{
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control gateway/internal/pause",
 	"gateway/groups/classic":      "tiers",
 	"gateway/groups/modern":       "tiers",
-	"gateway/groups":              "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern",
+	"gateway/groups":              "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern gateway/internal/notify",
 	"gateway/users":               "tiers gateway/control",
 	"gateway/internal/access":     "tiers gateway/control",
 	"gateway/internal/certs":      "",

@@ -161,7 +161,9 @@ func TestRollingRestart(t *testing.T) {
 		}
 		return nil
 	})
-	if g, err := r.store.Group(r.ctx(), "g"); err != nil || g.Generation > 2 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if g, err := r.store.Group(r.ctx(), "g"); err != nil || g.Generation > max(2, 1+l.live.rejoins) {
 		t.Errorf("moving the coordinator rebalanced the group: generation %d, %v", g.Generation, err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -83,10 +84,27 @@ func (l *load) awaitProgress() {
 }
 
 // reader is a consumer's position in each partition, and the last offset that it found missing.
-type reader struct{ next, skipped map[topicPartition]int64 }
+type reader struct {
+	next, skipped map[topicPartition]int64
+
+	// franz-go leaves its group if it picks a stopped node for FindCoordinator twice in a row. It then
+	// rejoins, and goes back to its committed offset once in each partition.
+	rejoins int32
+	rewinds map[topicPartition]int32
+}
+
+func (l *load) onFetchError(rd *reader, err error) {
+	_, lost := errors.AsType[*kgo.ErrDataLoss](err)
+	_, left := errors.AsType[*kgo.ErrGroupSession](err)
+	if left && errors.Is(err, syscall.ECONNREFUSED) {
+		rd.rejoins++
+	} else if lost || left && l.t.Context().Err() == nil {
+		l.t.Error(err)
+	}
+}
 
 func (l *load) read(opts ...kgo.Opt) *reader {
-	rd := &reader{map[topicPartition]int64{}, map[topicPartition]int64{}}
+	rd := &reader{next: map[topicPartition]int64{}, skipped: map[topicPartition]int64{}, rewinds: map[topicPartition]int32{}}
 	c := l.client(append(opts, kgo.ConsumeTopics(l.topics...), kgo.RequestTimeoutOverhead(2*time.Second))...)
 	var running sync.WaitGroup
 	l.t.Cleanup(running.Wait)
@@ -94,15 +112,14 @@ func (l *load) read(opts ...kgo.Opt) *reader {
 		for l.t.Context().Err() == nil {
 			fetches := c.PollFetches(l.t.Context())
 			l.mu.Lock()
-			fetches.EachError(func(_ string, _ int32, err error) {
-				if _, lost := errors.AsType[*kgo.ErrDataLoss](err); lost {
-					l.t.Error(err)
-				}
-			})
+			fetches.EachError(func(_ string, _ int32, err error) { l.onFetchError(rd, err) })
 			for _, rec := range fetches.Records() {
 				p := topicPartition{rec.Topic, rec.Partition}
 				if rec.Topic == "compacted" && rec.Offset > rd.next[p] {
 					rd.next[p], rd.skipped[p] = rec.Offset, rec.Offset
+				}
+				if rec.Offset < rd.next[p] && rd.rewinds[p] < rd.rejoins {
+					rd.next[p], rd.rewinds[p] = rec.Offset, rd.rewinds[p]+1
 				}
 				if (rec.Offset != rd.next[p] || string(rec.Value) != fmt.Sprint(rec.Offset)) && !l.t.Failed() {
 					l.t.Errorf("%v: read %s at offset %d, want offset %d", p, rec.Value, rec.Offset, rd.next[p])

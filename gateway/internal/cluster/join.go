@@ -183,8 +183,6 @@ func (m *Member) HandOver(ctx context.Context) error {
 	if m.lease.status.Store(Stopping); m.Err() != nil {
 		return nil // the other nodes take over when the lease expires
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.o.Lease)
-	defer cancel()
 	if err := m.updateSelf(ctx, func(s *State, n *Node) { s.setStatus(n, Stopping) }); err != nil {
 		return err
 	}
