@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/testenv/bubble"
 )
 
@@ -20,6 +21,32 @@ func TestNodeServesOnlyUnderItsLease(t *testing.T) {
 		}
 		if time.Sleep(time.Second); m.Err() == nil {
 			t.Error("the node serves in the last fifth of its lease")
+		}
+	})
+}
+
+func TestOutageEndsWhenAnotherNodeReturnsWithTheDatabase(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := &Member{o: Options{Lease: 10 * time.Second}, life: t.Context()}
+		m.lease.grant.Store(&grant{at: time.Now().Add(-time.Minute)})
+		m.lease.outage.Store(&grant{at: time.Now()})
+		m.state.Store(&State{Nodes: []Node{
+			{NodeInfo: control.NodeInfo{ID: 2}, Process: "a", Status: Online},
+			{NodeInfo: control.NodeInfo{ID: 3}, Process: "b", Status: Offline},
+		}})
+		for _, step := range []struct {
+			ping   Ping
+			serves bool
+		}{
+			{Ping{2, "a", true}, true},  // its last renewal was a moment later
+			{Ping{3, "b", false}, true}, // it does not know that it is offline
+			{Ping{3, "c", true}, false},
+			{Ping{3, "c", false}, false}, // it may have held elections meanwhile
+		} {
+			_, err := m.AnswerPing(t.Context(), step.ping)
+			if reads, writes := m.Outage(); err != nil || reads != step.serves || writes != step.serves {
+				t.Errorf("after %+v: reads %v, writes %v, %v", step.ping, reads, writes, err)
+			}
 		}
 	})
 }

@@ -15,14 +15,18 @@ import (
 // it. It therefore asks them. While all nodes that were online lack the database too, no election
 // takes place among them, and the node goes on serving what it knows (N8).
 //
-// The answers decide only whether serving is useful. They are no lease, and a node that was offline
-// can still hold elections. Safety rests on the leader instead: it serves only committed records,
-// and acknowledges only what every replica has confirmed in its leader epoch (partition.Deps.Outage).
+// A node that was offline can return with the database and hold elections. Its pings then show that it
+// has a lease, and their receivers stop.
+//
+// The messages decide only whether serving is useful. They are no lease, and can be lost. Safety rests
+// on the leader instead: it serves only committed records, and acknowledges only what every replica
+// has confirmed in its leader epoch (partition.Deps.Outage).
 
 // Ping asks another node whether it has the database.
 type Ping struct {
 	Node    tiers.NodeID
 	Process string
+	Leased  bool // the sender is renewing its lease
 }
 
 // Pong answers a Ping.
@@ -36,16 +40,24 @@ func (m *Member) missesRenewals() bool { return time.Since(m.lease.grant.Load().
 
 // AnswerPing answers another node's Ping.
 func (m *Member) AnswerPing(_ context.Context, p Ping) (Pong, error) {
-	s := m.State()
-	known := s.online(p.Node) && s.Node(p.Node).Process == p.Process
+	known := m.State().knows(p)
+	if !known && p.Leased {
+		m.lease.stranger.Store(&p)
+	}
 	return Pong{known && m.life.Err() == nil && m.missesRenewals()}, nil
 }
+
+// knows reports whether the sender of p is online in s.
+func (s *State) knows(p Ping) bool { return s.online(p.Node) && s.Node(p.Node).Process == p.Process }
 
 // Outage reports what the node may serve without a lease. Writes also need the bucket, because its
 // claim is then the only sign that the cluster was rebuilt with another database.
 func (m *Member) Outage() (reads, writes bool) {
 	confirmed := m.lease.outage.Load()
 	if confirmed == nil || !confirmed.valid(m.o.Lease) || m.life.Err() != nil {
+		return false, false
+	}
+	if p := m.lease.stranger.Load(); p != nil && !m.State().knows(*p) {
 		return false, false
 	}
 	return true, m.Health().Bucket == ""
@@ -106,10 +118,11 @@ func (p *peerProbe) pingAll(ctx context.Context, s *State, ids nodeIDs) ([]Pong,
 	ctx, cancel := context.WithTimeout(ctx, p.o.Lease/2)
 	defer cancel()
 	pongs, errs := make([]Pong, len(ids)), make([]error, len(ids))
+	ping := Ping{p.o.Node, p.process, !p.missesRenewals()}
 	var calls sync.WaitGroup
 	for i, id := range ids {
 		if s.Node(id).Supports() >= format.NodeHealth {
-			calls.Go(func() { pongs[i], errs[i] = p.ping(ctx, id, Ping{p.o.Node, p.process}) })
+			calls.Go(func() { pongs[i], errs[i] = p.ping(ctx, id, ping) })
 		}
 	}
 	calls.Wait()
