@@ -93,6 +93,9 @@ func printCluster(w io.Writer, c client.Cluster) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "NODE\tSTATUS\tKAFKA\tRACK\tLEADERS\tIN SYNC\tVERSION")
 	for _, n := range c.Nodes {
+		if n.Unfit {
+			n.Status = "unfit"
+		}
 		if n.Drained {
 			n.Status += ", drained"
 		}

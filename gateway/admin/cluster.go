@@ -110,7 +110,7 @@ func (s *Server) withNodes(c client.Cluster) client.Cluster {
 		c.Nodes = append(c.Nodes, client.Node{
 			ID: int32(n.ID), Status: string(n.Status), Drained: n.Drained, Controller: n.ID == state.Controller, Rack: n.Rack, Version: n.Version, Kafka: n.Kafka,
 			Leaders: sum.Leaders[n.ID], Replicas: sum.Replicas[n.ID], InSync: sum.InSync[n.ID],
-			NewestFormatLevel: int(n.Supports()),
+			NewestFormatLevel: int(n.Supports()), Unfit: n.Status == cluster.Online && n.Health.Unfit,
 		})
 	}
 	return c

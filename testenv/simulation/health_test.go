@@ -52,6 +52,13 @@ func TestUnfitNodeHandsOverAndTakesBack(t *testing.T) {
 				for _, p := range w.partitions {
 					w.awaitRow("a handover", p, func(row control.Partition) bool { return int32(row.Leader) != m.id })
 				}
+				w.eventually("the status of the node", func() error {
+					c, err := w.machines[1].admin().Cluster(w.ctx)
+					if err == nil && (!c.Nodes[0].Unfit || c.Nodes[1].Unfit) {
+						return fmt.Errorf("only the first node should be unfit: %+v", c.Nodes)
+					}
+					return err
+				})
 				w.awaitServiceFrom(m.id, "service after the handover", w.partitions)
 				w.sleep(replicaLag)
 				w.expectNoElection(func() { w.sleep(3 * lease) })

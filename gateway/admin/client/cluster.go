@@ -11,6 +11,7 @@ type Node struct {
 	ID         int32  `json:"id"`
 	Status     string `json:"status"` // "online", "stopping" or "offline"
 	Drained    bool   `json:"drained"`
+	Unfit      bool   `json:"unfit"` // it is online, but leaves its leaderships to others because of a fault
 	Controller bool   `json:"controller"`
 	Rack       string `json:"rack"`
 	Version    string `json:"version"`

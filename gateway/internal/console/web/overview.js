@@ -71,9 +71,9 @@ function nodeTable({ nodes }) {
     ["Node", (n) => String(n.id)],
     [
       "Status",
-      (n) => n.status,
+      (n) => (n.unfit ? "unfit" : n.status),
       (n) => [
-        badge(n.status, n.status === "online" ? "good" : "bad"),
+        n.unfit ? badge("unfit", "bad") : badge(n.status, n.status === "online" ? "good" : "bad"),
         n.drained && badge("drained", "warn"),
         n.controller && nodes.length > 1 && badge("controller"),
       ],

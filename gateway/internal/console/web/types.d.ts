@@ -23,6 +23,7 @@ export interface Node {
   id: number;
   status: string;
   drained: boolean;
+  unfit: boolean;
   controller: boolean;
   rack: string;
   kafka: string;
