@@ -42,13 +42,12 @@ func (e engine) Read(ctx context.Context, op string, f func(sqlstore.Tx) error) 
 }
 
 func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error) error {
-	if sqlstore.Yields(op) {
-		select {
-		case e.yielding <- struct{}{}:
-			defer func() { <-e.yielding }()
-		case <-ctx.Done():
-			return e.explain(op, ctx.Err())
+	if rows, ok := sqlstore.Yields(ctx); ok {
+		shares := int64(min(1+rows/rowsPerShare, maxYielding))
+		if err := e.yielding.Acquire(ctx, shares); err != nil {
+			return e.explain(op, err)
 		}
+		defer e.yielding.Release(shares)
 	}
 	var w *writer
 	select {

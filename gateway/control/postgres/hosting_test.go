@@ -158,22 +158,31 @@ func commitRoundTrips(t *testing.T, pg *pgsrv.Server) {
 // An election waits for the commits in progress, but for none that came later, however long that takes.
 func exclusiveWaiter(t *testing.T, pg *pgsrv.Server) {
 	t.Helper()
-	ctx, conn := t.Context(), admin(t, pg.URL("waiter"))
-	s := open(t, pg.URL("waiter"), Options{Stall: time.Hour})
+	waitBehindCommits(t, pg, "narrow", 1, maxYielding)
+	waitBehindCommits(t, pg, "wide", 500, 1)
+}
+
+func waitBehindCommits(t *testing.T, pg *pgsrv.Server, schema string, partitions int32, inProgress int) {
+	t.Helper()
+	ctx, conn := t.Context(), admin(t, pg.URL(schema))
+	s := open(t, pg.URL(schema), Options{Stall: time.Hour})
 	ses := must(s.OpenSession(ctx, 1))
-	cs := commitsOf(ctx, s, ses, 1, 1)
-	must(conn.Exec(ctx, "SELECT pg_advisory_lock($1, $2)", lockKey("waiter"), lockKey("groups/g")))
+	cs := commitsOf(ctx, s, ses, 1, partitions)
+	must(conn.Exec(ctx, "SELECT pg_advisory_lock($1, $2)", lockKey(schema), lockKey("groups/g")))
 	waiting := func(n int, age string) func() bool {
 		const query = "SELECT count(*) FROM pg_locks WHERE NOT granted AND classid = $1 AND waitstart < now() - $2::interval"
-		return func() bool { return value[int](t, conn, query, uint32(lockKey("waiter")), age) >= n }
+		return func() bool { return value[int](t, conn, query, uint32(lockKey(schema)), age) >= n }
 	}
 	var writes sync.WaitGroup
 	for range 2 * maxWriters {
 		writes.Go(func() { must(0, s.CommitOffsets(ctx, ses, cs)) })
 	}
-	eventually(t, "the commits wait", waiting(maxYielding, "0"))
+	eventually(t, "the commits wait", waiting(inProgress, "0"))
 	writes.Go(func() { must(s.ProducerIDs(ctx, ses, 1)) })
-	eventually(t, "the exclusive write has a writer and stays in the queue", waiting(maxYielding+1, "500ms"))
+	eventually(t, "the exclusive write has a writer and stays in the queue", waiting(inProgress+1, "500ms"))
+	if waiting(inProgress+2, "0")() {
+		t.Errorf("more than %d commits of %d offsets are in progress", inProgress, partitions)
+	}
 	must(conn.Exec(ctx, "SELECT pg_advisory_unlock_all()"))
 	writes.Wait()
 }

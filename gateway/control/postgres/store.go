@@ -20,6 +20,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
@@ -36,6 +37,8 @@ const (
 	maxYielding = 4 // of the writers; see sqlstore.Yields
 	maxReaders  = 4
 	leaseConns  = 2
+
+	rowsPerShare = 128 // a write that yields counts as one more writer for each such number of rows
 )
 
 // Options configures a Store. The zero value is ready to use.
@@ -58,9 +61,9 @@ type Store struct {
 	place         string // the server, database and schema, without credentials
 	url           string
 	schema        string
-	ignoredSchema string        // a search_path in libpq's options that is not in force
-	busy          sync.Map      // the set of each *socket in use
-	yielding      chan struct{} // has an element for each write that yields to others
+	ignoredSchema string              // a search_path in libpq's options that is not in force
+	busy          sync.Map            // the set of each *socket in use
+	yielding      *semaphore.Weighted // limits the writes that yield to others
 	pool          *pgxpool.Pool
 	leases        *pgxpool.Pool // separate, so that lease renewals never wait for a connection
 	writers       [maxWriters]writer
@@ -113,7 +116,7 @@ func connect(ctx context.Context, url string, o Options, prepare func(*Store, co
 		o.Now = time.Now
 	}
 	c := t.ConnConfig
-	s := &Store{o: o, url: url, idle: make(chan *writer, maxWriters), yielding: make(chan struct{}, maxYielding)}
+	s := &Store{o: o, url: url, idle: make(chan *writer, maxWriters), yielding: semaphore.NewWeighted(maxYielding)}
 	s.place = fmt.Sprintf("%s:%d/%s", c.Host, c.Port, c.Database)
 	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	s.Trust("")

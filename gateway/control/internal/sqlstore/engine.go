@@ -56,7 +56,6 @@ type Dialect struct {
 }
 
 const (
-	opCommitOffsets = "commit offsets"
 	opDeleteTopic   = "delete topic"
 	opPurge         = "purge"
 	opRaiseLogStart = "raise log start"
@@ -73,6 +72,17 @@ func FreesSpace(op string) bool {
 	return false
 }
 
-// Yields reports whether clients can request op faster than the database commits it. An engine with
-// a limited number of writers keeps some of them for other operations, such as elections.
-func Yields(op string) bool { return op == opCommitOffsets }
+type yieldingKey struct{}
+
+// yielding marks a write of the given number of rows that clients can request faster than the database
+// commits it.
+func yielding(ctx context.Context, rows int) context.Context {
+	return context.WithValue(ctx, yieldingKey{}, rows)
+}
+
+// Yields reports whether a write must leave room for others, and its number of rows. Elections and
+// topic changes wait for all writes in progress, so an engine limits the number and size of these.
+func Yields(ctx context.Context) (rows int, ok bool) {
+	rows, ok = ctx.Value(yieldingKey{}).(int)
+	return rows, ok
+}

@@ -69,7 +69,7 @@ func insertOffsets(tx txn, cs []control.OffsetCommit) error {
 // CommitOffsets stores offsets atomically. The number of queries does not depend on the number of
 // partitions, because elections wait for the transaction.
 func (s *Store) CommitOffsets(ctx context.Context, ses control.Session, cs []control.OffsetCommit) error {
-	const op = opCommitOffsets
+	const op = "commit offsets"
 	groups, ids := make([]string, len(cs)), make([]tiers.PartitionID, len(cs))
 	var raising []string
 	for i, c := range cs {
@@ -77,7 +77,7 @@ func (s *Store) CommitOffsets(ctx context.Context, ses control.Session, cs []con
 			raising = append(raising, c.Group)
 		}
 	}
-	return s.writeRows(ctx, op, "groups", groups, func(tx txn) (err error) {
+	return s.writeRows(yielding(ctx, len(cs)), op, "groups", groups, func(tx txn) (err error) {
 		if err := checkSession(tx, op, ses); err != nil || len(cs) == 0 {
 			return err
 		}
