@@ -41,6 +41,7 @@ func BenchmarkFailover(b *testing.B) {
 				drains = append(drains, timed(id, func() { result(r.admin(id).Drain(r.ctx(), id))(r) }))
 				result(r.admin(id).Undrain(r.ctx(), id))(r)
 			}
+			b.Logf("milliseconds after each kill %v, and after each drain %v", kills, drains)
 			b.ReportMetric(slices.Max(kills), "max-kill-ms")
 			b.ReportMetric(slices.Max(drains), "max-drain-ms")
 		})

@@ -201,6 +201,8 @@ func (l *Log) applyBatches(hs []batch.Header, markers map[int]marker) {
 
 // setLineage writes the leader epoch checkpoint and then updates the lineage in memory.
 func (l *Log) setLineage(lineage tiers.Lineage) error {
+	l.o.Disk.epochWrites.Lock()
+	defer l.o.Disk.epochWrites.Unlock()
 	name := path.Join(l.dir, epochFile)
 	if err := fsys.WriteFileAtomic(l.o.FS, name, encodeEpochs(lineage), filePerm); err != nil {
 		return tiers.E(tiers.StorageFailed, "write", name, "%w", err)

@@ -36,6 +36,9 @@ type Disk struct {
 
 	// scans bounds how many lookups decompress records at once.
 	scans chan struct{}
+	// epochWrites bounds how many leader epoch checkpoints are written at once. An election changes
+	// thousands of them, and each blocked write would hold a thread.
+	epochWrites turn
 	// decoders validate produced batches (inspect.go).
 	decoders chan *batch.Decoder
 
@@ -59,6 +62,8 @@ type turn chan struct{}
 
 func (t turn) Lock()   { t <- struct{}{} }
 func (t turn) Unlock() { <-t }
+
+const maxEpochWrites = 16
 
 // startsAt is the index of the log start checkpoint among the checkpoint files.
 const startsAt = 1
@@ -91,6 +96,7 @@ func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 	d := &Disk{
 		fs: fs, dir: dir, out: log, files: handles{limit: maxOpenFiles}, parts: map[tiers.PartitionID]*diskEntry{},
 		mu: make(turn, 1), scans: make(chan struct{}, maxScans), decoders: newDecoders(), due: make(chan struct{}, 1),
+		epochWrites: make(turn, maxEpochWrites),
 		journal: journal{flushing: make(turn, 1), writing: make(turn, 1), due: make(chan struct{}, 1)},
 	}
 	d.freeSpace.spare.Store(math.MaxInt64)
