@@ -202,8 +202,5 @@ func (n *Node) handOver(ctx context.Context) error {
 	if err := n.member.HandOver(ctx); err != nil {
 		return err
 	}
-	if leased := n.member.Err() == nil; !leased {
-		return nil
-	}
 	return n.groups.AwaitHandover(ctx)
 }

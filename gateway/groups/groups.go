@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/gateway/groups/classic"
 	"github.com/strandline-io/strandline/gateway/groups/modern"
+	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/tiers"
 )
 

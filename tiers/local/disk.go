@@ -97,7 +97,7 @@ func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 		fs: fs, dir: dir, out: log, files: handles{limit: maxOpenFiles}, parts: map[tiers.PartitionID]*diskEntry{},
 		mu: make(turn, 1), scans: make(chan struct{}, maxScans), decoders: newDecoders(), due: make(chan struct{}, 1),
 		epochWrites: make(turn, maxEpochWrites),
-		journal: journal{flushing: make(turn, 1), writing: make(turn, 1), due: make(chan struct{}, 1)},
+		journal:     journal{flushing: make(turn, 1), writing: make(turn, 1), due: make(chan struct{}, 1)},
 	}
 	d.freeSpace.spare.Store(math.MaxInt64)
 	if err := fsys.MkdirAllSync(fs, dir, dirPerm); err != nil {

@@ -180,8 +180,9 @@ func (m *Member) Serve(ctx context.Context, at control.NodeInfo) error {
 
 // HandOver moves the node's leaderships to other nodes before it stops.
 func (m *Member) HandOver(ctx context.Context) error {
-	if m.lease.status.Store(Stopping); m.Err() != nil {
-		return nil // the other nodes take over when the lease expires
+	m.lease.status.Store(Stopping)
+	if err := m.Err(); err != nil {
+		return err // the other nodes take over when the lease expires
 	}
 	if err := m.updateSelf(ctx, func(s *State, n *Node) { s.setStatus(n, Stopping) }); err != nil {
 		return err
