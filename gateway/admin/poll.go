@@ -49,7 +49,18 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	res, done, err := s.await(r.Context(), o, poll, time.Duration(in.WaitMS)*time.Millisecond)
+	var res partition.PollResult
+	var done func()
+	deadline := time.Now().Add(time.Duration(in.WaitMS) * time.Millisecond)
+	attempt := func(o *partition.Owner) (err error) {
+		res, done, err = s.await(r.Context(), o, poll, max(time.Until(deadline), 0))
+		return err
+	}
+	if poll.Commit { // an interrupted attempt may have committed, and a second one would skip its records
+		err = attempt(o)
+	} else {
+		err = s.o.Broker.AcrossEpochs(r.Context(), o, attempt)
+	}
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/search"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // Bounds of one step of a search.
@@ -46,7 +47,11 @@ func (s *Server) searchPartition(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer done()
-	res, err := search.Step(ctx, o, step)
+	var res search.Result
+	err = s.o.Broker.AcrossEpochs(ctx, o, func(o *partition.Owner) (err error) {
+		res, err = search.Step(ctx, o, step)
+		return err
+	})
 	if err != nil {
 		return err
 	}

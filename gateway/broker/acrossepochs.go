@@ -8,9 +8,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// AcrossEpochs calls do with o, and again with each successor on this node whose leader epoch made the
-// call fail. A switch or a change of the eligible replicas begins a new epoch under the same leader,
-// which is no reason to fail an operator's request. do must be safe to repeat.
+// AcrossEpochs calls do with o. If a new leader epoch on this node makes the call fail, it repeats the
+// call with the new owner, so do must be safe to repeat. A switch or a change of the eligible replicas
+// begins such an epoch.
 func (b *Broker) AcrossEpochs(ctx context.Context, o *partition.Owner, do func(*partition.Owner) error) error {
 	fenced := []tiers.Kind{tiers.StaleFence, tiers.FencedLeaderEpoch, tiers.NotLeader, tiers.Closed}
 	for {

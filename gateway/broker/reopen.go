@@ -83,7 +83,7 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 	if err != nil {
 		return err
 	}
-	return o.AcceptLoss(ctx)
+	return b.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.AcceptLoss(ctx) })
 }
 
 func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {

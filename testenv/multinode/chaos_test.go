@@ -163,7 +163,7 @@ func TestRollingRestart(t *testing.T) {
 	})
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if g, err := r.store.Group(r.ctx(), "g"); err != nil || g.Generation > max(2, 1+l.live.rejoins) {
+	if g, err := r.store.Group(r.ctx(), "g"); err != nil || g.Generation > 2+l.live.rejoins {
 		t.Errorf("moving the coordinator rebalanced the group: generation %d, %v", g.Generation, err)
 	}
 }

@@ -43,7 +43,7 @@ func (e engine) Read(ctx context.Context, op string, f func(sqlstore.Tx) error) 
 
 func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error) error {
 	if rows, ok := sqlstore.Yields(ctx); ok {
-		shares := int64(min(1+rows/rowsPerShare, maxYielding))
+		shares := int64(min(1+rows/rowsPerShare, maxYielding-1)) // one share remains for small writes
 		if err := e.yielding.Acquire(ctx, shares); err != nil {
 			return e.explain(op, err)
 		}

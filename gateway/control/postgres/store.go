@@ -38,7 +38,7 @@ const (
 	maxReaders  = 4
 	leaseConns  = 2
 
-	rowsPerShare = 128 // a write that yields counts as one more writer for each such number of rows
+	rowsPerShare = 128 // a yielding write takes one of maxYielding shares, and one more per rowsPerShare rows
 )
 
 // Options configures a Store. The zero value is ready to use.

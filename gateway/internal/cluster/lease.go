@@ -19,8 +19,8 @@ type lease struct {
 	status atomic.Value // the Status to report
 	grant  atomic.Pointer[grant]
 	outage atomic.Pointer[grant] // when all nodes last confirmed that they lack the database, or nil
-	// stranger is a ping from a node with a lease that is newer than this node's cluster record, or nil.
-	stranger atomic.Pointer[Ping]
+	// unknownPeer is the last ping from a leased node that this node's cluster record does not list as online.
+	unknownPeer atomic.Pointer[Ping]
 }
 
 // grant is the result of a renewal.
@@ -58,7 +58,7 @@ func (m *Member) renew(ctx context.Context) error {
 	if next.at.Sub(old.at) > m.o.Lease/2 {
 		next.since = next.at
 	}
-	stranger := m.lease.stranger.Load()
+	unknownPeer := m.lease.unknownPeer.Load()
 	var renewed, fenced bool
 	var expired nodeIDs
 	s, err := m.update(ctx, func(s *State) error {
@@ -95,7 +95,7 @@ func (m *Member) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.lease.stranger.CompareAndSwap(stranger, nil) // the record is newer than that ping
+	m.lease.unknownPeer.CompareAndSwap(unknownPeer, nil) // the record is newer than that ping
 	if len(expired) > 0 {
 		m.o.Log.Warn("marking nodes as offline because they did not renew their leases", "nodes", expired)
 	}

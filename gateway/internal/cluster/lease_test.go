@@ -1,11 +1,14 @@
 package cluster
 
 import (
+	"context"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/testenv/bubble"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 func TestNodeServesOnlyUnderItsLease(t *testing.T) {
@@ -47,6 +50,27 @@ func TestOutageEndsWhenAnotherNodeReturnsWithTheDatabase(t *testing.T) {
 			if reads, writes := m.Outage(); err != nil || reads != step.serves || writes != step.serves {
 				t.Errorf("after %+v: reads %v, writes %v, %v", step.ping, reads, writes, err)
 			}
+		}
+	})
+}
+
+func TestNodePingsAsSoonAsItHasTheDatabaseAgain(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := &Member{o: Options{Node: 1, Lease: 10 * time.Second}, life: t.Context()}
+		m.applied.Store(&Progress{})
+		m.lease.grant.Store(&grant{at: time.Now().Add(-time.Minute)})
+		m.state.Store(&State{Nodes: []Node{{NodeInfo: control.NodeInfo{ID: 2}, Process: newProcessID(), Status: Online}}})
+		var leased []bool
+		probe := &peerProbe{Member: m, ping: func(_ context.Context, _ tiers.NodeID, p Ping) (Pong, error) {
+			leased = append(leased, p.Leased)
+			return Pong{}, nil
+		}}
+		probe.step(t.Context())
+		m.lease.grant.Store(&grant{at: time.Now()})
+		probe.step(t.Context())
+		probe.step(t.Context())
+		if !slices.Equal(leased, []bool{false, true}) {
+			t.Errorf("the pings have Leased=%v", leased)
 		}
 	})
 }

@@ -42,7 +42,7 @@ func (m *Member) missesRenewals() bool { return time.Since(m.lease.grant.Load().
 func (m *Member) AnswerPing(_ context.Context, p Ping) (Pong, error) {
 	known := m.State().knows(p)
 	if !known && p.Leased {
-		m.lease.stranger.Store(&p)
+		m.lease.unknownPeer.Store(&p)
 	}
 	return Pong{known && m.life.Err() == nil && m.missesRenewals()}, nil
 }
@@ -57,7 +57,7 @@ func (m *Member) Outage() (reads, writes bool) {
 	if confirmed == nil || !confirmed.valid(m.o.Lease) || m.life.Err() != nil {
 		return false, false
 	}
-	if p := m.lease.stranger.Load(); p != nil && !m.State().knows(*p) {
+	if p := m.lease.unknownPeer.Load(); p != nil && !m.State().knows(*p) {
 		return false, false
 	}
 	return true, m.Health().Bucket == ""
@@ -92,17 +92,19 @@ type peerProbe struct {
 	ping    func(context.Context, tiers.NodeID, Ping) (Pong, error)
 	last    time.Time
 	serving bool // without a lease
+	missed  bool // the last ping was sent without a lease
 }
 
-// step pings the online nodes once per lease, and often while a link or the database is in doubt.
+// step pings the online nodes once per lease, often while a link or the database is in doubt, and
+// at once when the database is back.
 func (p *peerProbe) step(ctx context.Context) {
 	s, missing := p.State(), p.missesRenewals()
 	doubted := func(n Node) bool { return n.Status == Online && len(n.Health.Unreachable) > 0 }
 	p.logOutage()
-	if !missing && !slices.ContainsFunc(s.Nodes, doubted) && time.Since(p.last) < p.o.Lease {
+	if !missing && !p.missed && !slices.ContainsFunc(s.Nodes, doubted) && time.Since(p.last) < p.o.Lease {
 		return
 	}
-	p.last = time.Now()
+	p.last, p.missed = time.Now(), missing
 	others := without(only(s.rotation(0), s.online), p.o.Node)
 	pongs, errs := p.pingAll(ctx, s, others)
 	unreachable := only(others, func(id tiers.NodeID) bool { return errs[slices.Index(others, id)] != nil })

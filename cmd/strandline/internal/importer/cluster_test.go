@@ -90,6 +90,10 @@ func TestImportKeepsOffsetsRecordsSettingsAndGroups(t *testing.T) {
 	_, err = target.Admin().Switch(r.ctx, "t", client.Switch{Action: client.SwitchStart})
 	r.must(err)
 	r.must(r.produce(r.client(target.KafkaAddr()), "new=1"))
+	r.await("the switch", func() bool {
+		status, err := target.Admin().SwitchStatus(r.ctx, "t")
+		return err == nil && status.Done
+	})
 	r.has(target.Admin(), "1:b 2:c 3:z 4:z 5:z 6:z 9:x 13:new")
 	_, err = r.tryPlan(r.cluster(addr), target.Admin(), "t")
 	r.fails(err, "already imported")
