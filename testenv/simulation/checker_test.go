@@ -31,6 +31,8 @@ type record struct {
 	sentAt time.Time
 	era    int
 
+	arrivedBy time.Time // no copy that its producer has sent so far reaches a node later
+
 	offset  int64     // unplaced until it is acknowledged or read
 	newer   *record   // the next record of the key
 	missing time.Time // when a read first skipped it

@@ -66,6 +66,7 @@ func (w *world) erased(p *partition, _ view) error {
 		}
 		permit(forever)
 	})
+	began := time.Now()
 	request, err := w.admin().StartErase(w.ctx, p.topic.name, strings.NewReader(strings.Join(keys, "\n")), admin.EraseOptions{})
 	if err != nil {
 		return err // the node may still carry the request out, at any time
@@ -85,25 +86,32 @@ func (w *world) erased(p *partition, _ view) error {
 	if request.State != admin.EraseComplete {
 		return errors.Join(w.ctx.Err(), fmt.Errorf("%+v", request))
 	}
-	w.wantGone(p, covered)
+	w.wantGone(p, covered, began)
 	return nil
 }
 
 var forever = time.Date(3000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func (w *world) wantGone(p *partition, records []*record) {
-	var values [][]byte
+// wantGone searches for the values of records. A retry that arrives after the request began is rejected,
+// but stays in its WAL object until that is deleted.
+func (w *world) wantGone(p *partition, records []*record, began time.Time) {
+	var values, notRetried [][]byte
 	p.locked(func() {
 		for _, r := range records {
 			// After a loss, the producer may have sent the record again.
 			if !p.unordered[r.key] && r.era == p.era {
 				if r.erased = time.Now(); r.value != nil {
 					values = append(values, fmt.Appendf(nil, "%s#%d ", p, r.id))
+					if r.arrivedBy.Before(began) {
+						notRetried = append(notRetried, values[len(values)-1])
+					}
 				}
 			}
 		}
 	})
-	found := secrets.InBucket(w.bucket, values...)
+	inWAL := func(key string) bool { return strings.HasPrefix(key, "wal/data/") }
+	found := slices.DeleteFunc(secrets.InBucket(w.bucket, values...), inWAL)
+	found = append(found, secrets.InBucket(w.bucket, notRetried...)...)
 	for _, m := range w.machines {
 		m.mu.Lock()
 		disk := m.disk.KillCopy()

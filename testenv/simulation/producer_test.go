@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -76,6 +77,14 @@ func (pr *producer) newRecord() *record {
 	return pr.p.newRecord(pr.before, key, d.oneIn(5))
 }
 
+func (pr *producer) arrivesBy(t time.Time) {
+	pr.p.locked(func() {
+		for _, r := range pr.pending {
+			r.arrivedBy = t
+		}
+	})
+}
+
 func (pr *producer) produce() error {
 	var records []batch.Record
 	for i, r := range pr.pending {
@@ -97,10 +106,13 @@ func (pr *producer) produce() error {
 			node = pr.anyNode() // any node accepts these writes
 		}
 		pr.p.locked(func() { pr.p.writers[node] = true })
+		earlier := pr.pending[0].arrivedBy
+		pr.arrivesBy(time.Now().Add(patience))
 		resp, err := send[*kmsg.ProduceResponse](pr.client, node, requestTimeout, req)
 		if err != nil {
 			return err
 		}
+		pr.arrivesBy(slices.MaxFunc([]time.Time{earlier, time.Now()}, time.Time.Compare))
 		result, what := resp.Topics[0].Partitions[0], fmt.Sprintf("produce to %s on node %d", pr.p, node)
 		if result.ErrorCode == 0 {
 			pr.p.acknowledged(pr.before, pr.pending, result.BaseOffset)

@@ -21,6 +21,18 @@ import (
 // parallelScans is how many objects FindObjects holds in memory.
 const parallelScans = 4
 
+// AwaitBuffered waits until the batches that this node has buffered so far are in the bucket, where
+// FindObjects can see them. Objects are committed in order, so the newest batch finishes last.
+func (w *WAL) AwaitBuffered(ctx context.Context) error {
+	w.buffer.mu.Lock()
+	newest := w.buffer.newest
+	w.buffer.mu.Unlock()
+	if newest == nil {
+		return nil
+	}
+	return w.wait(ctx, newest.done)
+}
+
 // FindObjects reads all WAL objects, committed or not, and returns the keys of those that hold a
 // record whose key matches. An object that cannot be decoded may hold any record.
 func (w *WAL) FindObjects(ctx context.Context, match func(key []byte) bool) (keys []string, _ error) {
@@ -46,7 +58,8 @@ func (w *WAL) FindObjects(ctx context.Context, match func(key []byte) bool) (key
 			return nil
 		})
 	}
-	return keys, g.Wait()
+	err = g.Wait()
+	return keys, err
 }
 
 func holdsKey(batches []byte, match func(key []byte) bool) (found bool) {

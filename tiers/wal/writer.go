@@ -54,6 +54,7 @@ type buffer struct {
 	batches  []*Pending
 	bytes    int64
 	inFlight map[int64]int // unacknowledged batches by producer ID
+	newest   *Pending      // the batch that was buffered last, or nil
 	blocked  bool          // a buffered batch comes from a producer that can send no more
 }
 
@@ -91,7 +92,7 @@ func (l *Log) buffer(ctx context.Context, data []byte, h batch.Header, serial in
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	before := b.bytes
-	b.batches, b.bytes = append(b.batches, p), b.bytes+h.Size()
+	b.batches, b.bytes, b.newest = append(b.batches, p), b.bytes+h.Size(), p
 	if b.inFlight[h.ProducerID]++; !b.blocked && (waiting || h.ProducerID >= 0 && b.inFlight[h.ProducerID] >= maxInFlight) {
 		b.blocked = true
 		signal(b.wake)

@@ -105,6 +105,10 @@ func (j *job) dropAllObjects(ctx context.Context, t control.Topic) {
 func (j *job) dropWALObjects(ctx context.Context, keys Keys, online []tiers.NodeID) (err error) {
 	w := j.o.Broker.WAL()
 	if !j.walSearched {
+		// A node with a slow bucket may still hold a producer's retry of an erased record.
+		if _, errs := j.calls.buffered.Scatter(ctx, nodeCalls(online, nil), nodeCall.node); cmp.Or(errs...) != nil {
+			return cmp.Or(errs...)
+		}
 		if j.walObjects, err = w.FindObjects(ctx, keys.match); err != nil {
 			return err
 		}

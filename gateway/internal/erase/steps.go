@@ -72,6 +72,7 @@ type calls struct {
 	objects  mesh.Method[target, struct{}]
 	leader   mesh.Method[target, onDisk]
 	follower mesh.Method[target, onDisk]
+	buffered mesh.Method[nodeCall, struct{}]
 	writing  mesh.Method[nodeCall, bool]
 	caches   mesh.Method[nodeCall, struct{}]
 	wake     mesh.Method[struct{}, struct{}]
@@ -87,6 +88,7 @@ func (s *Service) register() {
 		objects:  mesh.Register(m, "erase.objects", withKeys(s, s.dropObjects)),
 		leader:   mesh.Register(m, "erase.leader-files", withOwner(s, s.dropLeaderFiles)),
 		follower: mesh.Register(m, "erase.files", s.dropFiles),
+		buffered: mesh.Register(m, "erase.buffered", s.awaitBuffered),
 		writing:  mesh.Register(m, "erase.writing", s.writing),
 		caches:   mesh.Register(m, "erase.caches", s.dropCaches),
 		wake:     mesh.Register(m, "erase.wake", s.wakeUp),
@@ -197,6 +199,13 @@ func (s *Service) dropFiles(ctx context.Context, t target) (out onDisk, err erro
 		err = nil
 	}
 	return out, err
+}
+
+func (s *Service) awaitBuffered(ctx context.Context, _ nodeCall) (_ struct{}, err error) {
+	if w := s.o.Broker.WAL(); w != nil {
+		err = w.AwaitBuffered(ctx)
+	}
+	return struct{}{}, err
 }
 
 func (s *Service) writing(_ context.Context, c nodeCall) (bool, error) {
