@@ -259,7 +259,13 @@ func (m *member) consume() error {
 	if position < 0 {
 		position = max(0, committed)
 	}
-	m.positions[p], _ = m.fetch(p, position, 1<<20, 200*time.Millisecond) // after an error, the position stays
+	for range 4 { // a fetch ends with its segment, so one alone would hardly outpace the producers
+		m.positions[p], _ = m.fetch(p, position, 1<<20, 200*time.Millisecond) // after an error, the position stays
+		if m.positions[p] == position || m.positions[p] >= p.view().end {
+			break
+		}
+		position = m.positions[p]
+	}
 	if m.w.dice.oneIn(25) {
 		m.w.sleep(m.w.dice.between(0, 3*sessionTimeout)) // the member may be expelled before it commits
 	}
