@@ -20,8 +20,11 @@ PKGS      ?= ./...
 MUTANTS   ?= all
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
-# The slowest packages come first, so that they do not run alone at the end.
-TESTED     = $(patsubst ./...,./testenv/multinode ./testenv/e2e ./testenv/simulation ./...,$(PKGS))
+# The packages that run clusters of real processes or simulate one keep the cores busy. The others
+# spend much of their time waiting for timeouts, so they run one more at a time than there are cores.
+BUSY       = multinode e2e simulation
+OTHERS     = $(filter-out $(addprefix %/testenv/,$(BUSY)),$(shell $(GO) list ./...))
+AT_ONCE    = $(shell expr `getconf _NPROCESSORS_ONLN` + 1)
 LINT       = $(GO) tool -modfile=.ci/tools.mod golangci-lint
 CONSOLE    = gateway/internal/console
 NPM        = npm --prefix $(CONSOLE) --loglevel=error
@@ -42,8 +45,13 @@ s3srv:
 	@cd testenv/s3srv/server && $(GO) tool -n versitygw >/dev/null
 
 test: s3srv tools
-	$(GO) test -timeout 20m $(TESTED)
-	@if [ '$(PKGS)' = ./... ] && $(HAS_BROWSER); then $(MAKE) console-test; fi
+ifeq ($(PKGS),./...)
+	$(GO) test -timeout 20m $(addprefix ./testenv/,$(BUSY))
+	@$(GO) test -timeout 20m -p $(AT_ONCE) $(OTHERS)
+	@if $(HAS_BROWSER); then $(MAKE) console-test; fi
+else
+	$(GO) test -timeout 20m $(PKGS)
+endif
 
 # Needs Node.js 20 and Chromium.
 console: console-lint console-test
@@ -67,7 +75,7 @@ dist:
 # SQLite, translated to Go, shares no memory between goroutines and is twenty times slower with
 # race instrumentation. SHORT=-short reduces the data sizes and rounds of the largest tests.
 race: s3srv tools
-	$(GO) test -race $(SHORT) -gcflags='github.com/ncruces/go-sqlite3-wasm/...=-race=false' -timeout 30m $(PKGS)
+	$(GO) test -race $(SHORT) -p $(AT_ONCE) -gcflags='github.com/ncruces/go-sqlite3-wasm/...=-race=false' -timeout 30m $(PKGS)
 
 # Lists the tests that are skipped because a tool is missing.
 tools:
