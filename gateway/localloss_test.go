@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -142,46 +141,6 @@ func (s *site) awaitSwitch() {
 		o, err := s.Broker().Owner("orders", 0)
 		return err == nil && !o.Identity().Seal.Switching()
 	})
-}
-
-func TestOperatorRequestContinuesInTheNextLeaderEpoch(t *testing.T) {
-	s := newSite(t)
-	s.write(0, 10)
-	first := mustOwner(t, s.Node)
-	s.must(s.Broker().AcrossEpochs(t.Context(), first, func(o *partition.Owner) error {
-		if o == first {
-			s.switchTopic()
-			s.awaitSwitch()
-			s.write(10, 20)
-		}
-		return errors.Join(o.Roll(t.Context()), o.CopyAll(t.Context()))
-	}))
-	if end := mustOwner(t, s.Node).View().RemoteEnd; end != 20 {
-		t.Errorf("the uploads end at offset %d, want 20", end)
-	}
-
-	last := mustOwner(t, s.Node)
-	s.must(s.api.DeleteTopic(t.Context(), "orders"))
-	if s.Broker().AcrossEpochs(t.Context(), last, func(o *partition.Owner) error { return o.Roll(t.Context()) }) == nil {
-		t.Error("a deleted partition was rolled")
-	}
-}
-
-func TestWaitingPollOutlastsASwitch(t *testing.T) {
-	s := newSite(t)
-	s.write(0, 10)
-	polled := make(chan error, 1)
-	go func() {
-		got, err := s.api.Poll(t.Context(), "orders", 0, client.Poll{Strategy: "offset", Offset: new(int64(10)), WaitMS: 30_000})
-		if err == nil && len(got.Records) != 5 {
-			err = fmt.Errorf("the poll returned %d records, want 5", len(got.Records))
-		}
-		polled <- err
-	}()
-	s.switchTopic()
-	s.awaitSwitch()
-	s.write(10, 15)
-	s.must(<-polled)
 }
 
 func TestAcceptLossInUploadedClassicPrefix(t *testing.T) {

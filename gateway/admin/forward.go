@@ -107,10 +107,15 @@ func (s *Server) coordinatorOf(group string) tiers.NodeID {
 	return s.o.Broker.Node().ID
 }
 
+// forwardGrace is how long a stopping node waits for forwarded requests. The other node does not know
+// of the stop, so a long poll there would not end by itself.
+const forwardGrace = 2 * time.Second
+
 // forward passes an authorized request to another node and copies the response.
 func (s *Server) forward(w http.ResponseWriter, r *http.Request, node tiers.NodeID, grant access.Grant) error {
-	ctx, done := s.longRequestContext(r)
-	defer done()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(s.life, func() { time.AfterFunc(forwardGrace, cancel) })()
 	caller, err := json.Marshal(forwardedCaller{grant, r.RemoteAddr})
 	if err != nil {
 		return err
@@ -124,6 +129,9 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, node tiers.Node
 		out.Body = nil
 	}
 	resp, err := s.mesh.Do(node, out)
+	if err != nil && s.life.Err() != nil {
+		return tiers.E(tiers.Closed, "forward request", "", "this node is stopping, and node %d has not responded", node)
+	}
 	if err != nil {
 		return err
 	}

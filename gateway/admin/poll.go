@@ -6,11 +6,13 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -52,15 +54,13 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 	var res partition.PollResult
 	var done func()
 	deadline := time.Now().Add(time.Duration(in.WaitMS) * time.Millisecond)
-	attempt := func(o *partition.Owner) (err error) {
+	_ = s.o.Broker.AcrossEpochs(r.Context(), o, func(o *partition.Owner) error { // err has the result
 		res, done, err = s.await(r.Context(), o, poll, max(time.Until(deadline), 0))
+		if _, rejected := errors.AsType[rejectedPoll](err); poll.Commit && !rejected {
+			return nil // the attempt may have committed, and a second one would skip its records
+		}
 		return err
-	}
-	if poll.Commit { // an interrupted attempt may have committed, and a second one would skip its records
-		err = attempt(o)
-	} else {
-		err = s.o.Broker.AcrossEpochs(r.Context(), o, attempt)
-	}
+	})
 	if err != nil {
 		return err
 	}
@@ -136,6 +136,11 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 	return out, nil
 }
 
+// rejectedPoll is the error of a poll whose owner was already stopped or sealing, so it committed nothing.
+type rejectedPoll struct{ error }
+
+func (e rejectedPoll) Unwrap() error { return e.error }
+
 // await polls until records arrive, the wait ends or the server stops. done releases the memory
 // reserved for the records.
 func (s *Server) await(ctx context.Context, o *partition.Owner, poll partition.PollRequest, wait time.Duration) (res partition.PollResult, done func(), err error) {
@@ -149,9 +154,12 @@ func (s *Server) await(ctx context.Context, o *partition.Owner, poll partition.P
 		if done, err = s.reserve(ctx, int64(poll.MaxBytes)); err != nil {
 			return res, nil, err
 		}
+		rejects := o.View().Err != nil || o.Identity().Seal.Phase == seal.Pending
 		res, err = o.Poll(ctx, poll)
 		if err != nil {
-			done()
+			if done(); rejects {
+				err = rejectedPoll{err}
+			}
 			return res, nil, err
 		}
 		if len(res.Records) > 0 || wait <= 0 {

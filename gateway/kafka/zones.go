@@ -135,7 +135,7 @@ func (s *Server) routeToZone(z zone, t control.Topic, rt *kmsg.MetadataResponseT
 func (s *Server) allowsZones() bool {
 	allowed := s.relay.broker.Format().Level() >= format.NearbyReads
 	if !allowed {
-		s.warn("zone", "a client's zone is ignored below format level 2; run `strandline cluster raise-level 2`")
+		s.warn("zone", "a client's zone is ignored below format level 2; run `strandline cluster raise-level 2 --yes`")
 	}
 	return allowed
 }

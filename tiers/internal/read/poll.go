@@ -42,7 +42,8 @@ func CheckPoll(r PollRequest, place string) error {
 	case r.From > PollLast:
 		return tiers.E(tiers.InvalidRequest, op, place, "the request has the unknown value %d for where to start reading", r.From)
 	case r.Group == "" && (r.From == PollNext || r.Commit):
-		return tiers.E(tiers.InvalidRequest, op, place, "a consumer or group name is required to read from or commit an offset")
+		return tiers.E(tiers.InvalidRequest, op, place,
+			`a consumer or group name is required to read from or commit an offset: set one, or use the strategy "first"`)
 	case r.Count < 1:
 		return tiers.E(tiers.InvalidRequest, op, place, "the record limit must be at least 1, not %d", r.Count)
 	case r.MaxBytes < 1:
