@@ -156,6 +156,10 @@ func TestX6SwitchAbortsAWholeTransaction(t *testing.T) {
 	p.want(p.stage(1, -1, ""), nil)
 	_, err := n.Admin().Switch(t.Context(), "log", client.Switch{Action: client.SwitchStart})
 	must(t, err)
+	open, err := kadm.NewClient(kafka(t, n)).ListTransactions(t.Context(), nil, []string{"Ongoing"})
+	if must(t, err); len(open) > 0 {
+		t.Fatalf("the switch began with the open transactions %v", open.TransactionalIDs())
+	}
 	p.want(p.end(true), kerr.ProducerFenced)
 	p.wantOffset(true, -1, nil)
 	p.want(p.init(time.Minute), nil)
