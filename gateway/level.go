@@ -30,11 +30,10 @@ func (n *Node) openFormatGate(ctx context.Context) error {
 	if err := n.format.Resume(ctx); err != nil || n.journal == nil || n.format.Check(format.Newest) != nil {
 		return err
 	}
-	// A new installation has no earlier release to return to.
 	rev, err := n.store.LastRev(ctx)
 	snapshot, unread := n.store.LastSnapshot(ctx)
 	if err = cmp.Or(err, unread); err != nil || rev > 0 || snapshot > 0 {
 		return err
 	}
-	return n.format.Require(ctx, format.Newest)
+	return n.format.Initialize(ctx, format.Newest)
 }

@@ -77,7 +77,9 @@ func (s *Server) raiseFormatLevel(w http.ResponseWriter, r *http.Request) error 
 	switch {
 	case level < format.Base:
 		return tiers.E(tiers.InvalidRequest, op, "", "level must be between %d and %d", format.Base, format.Newest)
-	case level < gate.Level():
+	case level == format.Base && level < gate.Level():
+		// No raise leads to Base. Any other level is included in a higher one, so a script that asks
+		// for it keeps working on a newer installation.
 		return tiers.E(tiers.Conflict, op, "", "the level is %d and cannot be lowered", gate.Level())
 	}
 	ctx, done := s.longRequestContext(r)

@@ -38,9 +38,9 @@ func newZones(t testing.TB) *rig {
 		g.Go(func() error { return r.tryStart(id, "STRANDLINE_NODE_RACK="+rack(id)) })
 	}
 	r.must(g.Wait())
-	result(r.admin(1).RaiseFormatLevel(r.ctx(), 2))(r)
+	level := result(r.admin(1).RaiseFormatLevel(r.ctx(), 2))(r).FormatLevel
 	for id := int32(1); id <= 3; id++ {
-		r.awaitMetric(id, "strandline_format_level", 2)
+		r.awaitMetric(id, "strandline_format_level", float64(level))
 	}
 	return r
 }

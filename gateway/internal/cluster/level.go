@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -85,9 +84,8 @@ func (m *Member) openFormatGate(ctx context.Context) error {
 	if err := m.format.Resume(ctx); err != nil {
 		return err
 	}
-	if s := m.State(); m.o.FirstLevel > format.Base && s.record.Rev == 0 && s.SnapshotsDone == 0 &&
-		s.Claim.Replaces == "" {
-		if err := m.format.Require(ctx, m.o.FirstLevel); err != nil && !errors.Is(err, format.ErrHeldBack) {
+	if s := m.State(); s.record.Rev == 0 && s.SnapshotsDone == 0 && s.Claim.Replaces == "" {
+		if err := m.format.Initialize(ctx, m.o.FirstLevel); err != nil {
 			return err
 		}
 	}

@@ -42,8 +42,11 @@ const (
 	// Imports allows topics that are being imported, or were.
 	Imports Level = 2
 
+	// Release 0.3.0 supports everything above. New features belong to level 3, and an operation that
+	// 0.3.0 could do must not require it.
+
 	// Newest is the highest level that this release supports.
-	Newest = SnapshotParts
+	Newest Level = 3
 )
 
 // Supported returns an UnsupportedVersion error if a newer release is needed for data at level l.
@@ -150,6 +153,18 @@ func (g *Gate) Require(ctx context.Context, level Level) error {
 	g.level.Store(int64(level))
 	if g.Log != nil {
 		g.Log.Info("format level is in force; releases that do not support it cannot start", "format_level", int(level))
+	}
+	return nil
+}
+
+// Initialize gives a new installation, which has no earlier release to return to, the highest level
+// up to limit that all of its nodes support. It leaves a level above Base alone, because the release
+// that chose it may still be in use.
+func (g *Gate) Initialize(ctx context.Context, limit Level) error {
+	for level := limit; level > Base && g.Level() == Base; level-- {
+		if err := g.Require(ctx, level); !errors.Is(err, ErrHeldBack) {
+			return err
+		}
 	}
 	return nil
 }
