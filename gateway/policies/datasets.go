@@ -110,7 +110,8 @@ func (c *Catalog) dataSetVersions(ctx context.Context, prefix string) ([]DataSet
 	for _, info := range all {
 		if m := dataSetID.FindStringSubmatch(info.ID); m != nil {
 			version, _ := strconv.Atoi(m[2])
-			out = append(out, DataSet{m[1], version, info.Keys, info.Bytes, info.StoredAt, m[3] != ""})
+			deleted := m[3] != "" || info.Reserved // either way, the number is taken and has no keys
+			out = append(out, DataSet{m[1], version, info.Keys, info.Bytes, info.StoredAt, deleted})
 		}
 	}
 	slices.SortFunc(out, func(a, b DataSet) int { return cmp.Or(strings.Compare(a.Name, b.Name), a.Version-b.Version) })

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"strings"
 	"sync"
 	"time"
@@ -49,21 +50,45 @@ func NewStore(open func() (remote.Bucket, error)) *Store {
 }
 
 // Put stores a set under a new ID. It may be repeated with the same Set.
+//
+// A set that is too large for a conditional write first reserves the ID with its header alone, and
+// then overwrites that. The reservation has the set's own key, so it also excludes writers of release
+// 0.3.0, and their readers reject it as corrupt. It stays after a failure, because the upload may
+// still arrive and must not replace another set.
 func (s *Store) Put(ctx context.Context, id string, set *Set) error {
 	const op = "store data set"
 	b, err := s.open()
 	if err != nil {
 		return err
 	}
-	_, err = b.Put(ctx, Prefix+id, remote.BytesBody(set.stored), remote.PutOptions{If: remote.Cond{Absent: true}})
+	first := set.stored
+	if len(first) > remote.MaxConditional {
+		first = first[:headerSize]
+	}
+	o, err := b.Put(ctx, Prefix+id, remote.BytesBody(first), remote.PutOptions{If: remote.Cond{Absent: true}})
 	if errors.Is(err, remote.ErrPrecondition) {
-		header := make([]byte, headerSize) // its random salt identifies a set
-		if _, err = b.ReadAt(ctx, Prefix+id, header, 0); err == nil && !bytes.HasPrefix(set.stored, header) {
+		var header []byte // its random salt identifies a set
+		if o, header, err = readHeader(ctx, b, id); err == nil && !bytes.Equal(header, set.stored[:headerSize]) {
 			return tiers.E(tiers.Conflict, op, id, "%w", ErrExists)
 		}
 	}
+	if err == nil && isReservation(o) {
+		_, err = b.Put(ctx, Prefix+id, remote.BytesBody(set.stored), remote.PutOptions{})
+	}
 	return failure(op, id, err)
 }
+
+func readHeader(ctx context.Context, b remote.Bucket, id string) (remote.Object, []byte, error) {
+	body, o, err := b.Get(ctx, Prefix+id, remote.Range{Len: headerSize})
+	if err != nil {
+		return o, nil, err
+	}
+	header, err := io.ReadAll(io.LimitReader(body, headerSize))
+	return o, header, errors.Join(err, body.Close())
+}
+
+// isReservation reports whether an object is only a header. Even an empty set is longer.
+func isReservation(o remote.Object) bool { return o.Size == headerSize }
 
 // Load returns a stored set. Concurrent callers share one download and one copy.
 func (s *Store) Load(ctx context.Context, id string) (*Set, error) {
@@ -139,28 +164,34 @@ type Info struct {
 	Keys     int
 	Bytes    int64
 	StoredAt time.Time
+	// Reserved means that the ID is taken, but the keys are still being stored or never arrived.
+	Reserved bool
 
 	etag string
 }
 
 func infoOf(id string, o remote.Object) Info {
-	return Info{id, int(max(0, o.Size-headerSize-crcSize) / hashSize), o.Size, o.Modified, o.ETag}
+	keys := int(max(0, o.Size-headerSize-crcSize) / hashSize)
+	return Info{ID: id, Keys: keys, Bytes: o.Size, StoredAt: o.Modified, Reserved: isReservation(o), etag: o.ETag}
 }
 
-// Stat describes a stored set without loading it.
+// Stat describes a stored set without loading it. A reservation counts as missing.
 func (s *Store) Stat(ctx context.Context, id string) (Info, error) {
 	b, err := s.open()
 	if err != nil {
 		return Info{}, err
 	}
 	o, err := b.Stat(ctx, Prefix+id)
+	if err == nil && isReservation(o) {
+		err = remote.ErrNotFound
+	}
 	if errors.Is(err, remote.ErrNotFound) {
 		s.forget(id)
 	}
 	return infoOf(id, o), failure("find data set", id, err)
 }
 
-// List describes the sets whose IDs start with prefix, in the order of their IDs.
+// List describes the sets and reservations whose IDs start with prefix, in the order of their IDs.
 func (s *Store) List(ctx context.Context, prefix string) ([]Info, error) {
 	b, err := s.open()
 	if err != nil {

@@ -33,11 +33,8 @@ func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote
 }
 
 func (b *Bucket) put(ctx context.Context, key string, body remote.Body, cond remote.Cond) (remote.Object, error) {
-	if err := remote.CheckKey(key); err != nil {
+	if err := remote.CheckPut(key, body.Size(), cond); err != nil {
 		return remote.Object{}, err
-	}
-	if cond.Absent && cond.ETag != "" {
-		return remote.Object{}, fmt.Errorf("%w: a write cannot require both that the object is absent and that it has an ETag", remote.ErrPrecondition)
 	}
 	if err := b.mkdir(path.Dir(b.file(key))); err != nil {
 		return remote.Object{}, err

@@ -125,6 +125,9 @@ func (b *Bucket) FlipBit(key string, off int64) error {
 func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (out remote.Object, err error) {
 	call := Call{Op: OpPut, Key: key, Len: body.Size(), If: o.If}
 	err = b.do(ctx, call, func(fault *Fault) error {
+		if err := remote.CheckPut(key, body.Size(), o.If); err != nil {
+			return err
+		}
 		content, crc, err := read(body)
 		switch {
 		case err != nil:

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -103,20 +102,6 @@ func (b *Bucket) begin(ctx context.Context, op remote.Op, key string, grace time
 		pass = nil // ctx has ended: the request will not be sent
 	}
 	return &flight{began: time.Now(), grace: grace, pass: pass}
-}
-
-// checkCond rejects contradictory conditions, and conditional bodies so large that the store's
-// error response could be lost.
-func (b *Bucket) checkCond(key string, size int64, c remote.Cond) error {
-	switch {
-	case c == remote.Cond{}:
-		return nil
-	case c.Absent && c.ETag != "":
-		return tiers.E(tiers.InvalidRequest, "put", b.place(key), "a write cannot require both that the object is absent and that it has ETag %s", c.ETag)
-	case size > MaxConditional:
-		return tiers.E(tiers.MessageTooLarge, "put", b.place(key), "conditional write of %d bytes exceeds the limit of %d bytes", size, MaxConditional)
-	}
-	return nil
 }
 
 // badListing returns the error for an invalid listing response.

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Sizes of uploads, in bytes. S3's own limits are 5 MiB for every part but the
@@ -18,9 +20,8 @@ const (
 	DefaultPartSize  = 16 << 20
 	DefaultSinglePut = 32 << 20
 
-	// MaxConditional limits the body of a conditional write. A store that rejects one closes the
-	// connection with the body unread; above this size, a connection reset hides the error response.
-	MaxConditional = 256 << 10
+	// MaxConditional limits the body of a conditional write.
+	MaxConditional = remote.MaxConditional
 )
 
 // Values of bucket URL options.

@@ -21,10 +21,8 @@ const (
 // Delete removes keys in batches of 1,000. It continues after a failure and reports the first key
 // that failed.
 func (b *Bucket) Delete(ctx context.Context, keys ...string) error {
-	for _, key := range keys {
-		if err := remote.CheckKey(key); err != nil {
-			return remote.Fail("delete", key, err)
-		}
+	if err := remote.CheckDelete(keys); err != nil {
+		return err
 	}
 	if len(keys) == 1 {
 		return b.deleteOne(ctx, keys[0])

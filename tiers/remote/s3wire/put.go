@@ -14,10 +14,7 @@ import (
 
 // Put atomically stores body under key. Bodies above Config.SinglePut use a multipart upload.
 func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (remote.Object, error) {
-	if err := remote.CheckKey(key); err != nil {
-		return remote.Object{}, remote.Fail("put", key, err)
-	}
-	if err := b.checkCond(key, body.Size(), o.If); err != nil {
+	if err := remote.CheckPut(key, body.Size(), o.If); err != nil {
 		return remote.Object{}, err
 	}
 	if body.Size() > b.cfg.SinglePut {
