@@ -80,11 +80,15 @@ type chunker struct {
 	removed func()
 
 	chunk
-	seen tiers.Offset // the end of the source's last batch
+	seen    tiers.Offset // the end of the source's last batch
+	decoder *batch.Decoder
 }
 
 func newChunker(from tiers.Offset, emit func(chunk) ([]byte, error)) *chunker {
-	return &chunker{emit: emit, removed: func() {}, chunk: chunk{base: from, next: from}, seen: from}
+	return &chunker{
+		emit: emit, removed: func() {}, chunk: chunk{base: from, next: from}, seen: from,
+		decoder: batch.NewDecoder(math.MaxInt32),
+	}
 }
 
 // add is a visitor.
@@ -95,7 +99,7 @@ func (c *chunker) add(b batch.Batch, committed bool) (err error) {
 	if c.seen = b.Next(); !committed || b.Count == 0 {
 		return nil
 	}
-	if b.BaseOffset < c.next { // the log starts within the batch
+	if b = correct(c.decoder, b); b.BaseOffset < c.next { // the log starts within the batch
 		if b, err = cutBefore(b, c.next); err != nil {
 			return err
 		}
@@ -157,10 +161,7 @@ func cutBefore(b batch.Batch, from tiers.Offset) (batch.Batch, error) {
 	h.BaseOffset, h.LastOffsetDelta = from, int32(b.Last()-from)
 	var out batch.Batch
 	if err == nil {
-		out.Bytes, err = new(batch.Rewriter).Rewrite(h, kept)
-	}
-	if err == nil {
-		out.Header, err = batch.Parse(out.Bytes)
+		out, err = encode(h, kept)
 	}
 	if err != nil {
 		return out, permanent("the batch at offset %d is invalid: %w", b.BaseOffset, err)

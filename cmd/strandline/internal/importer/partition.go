@@ -245,7 +245,7 @@ func (p *partition) compareTail(ctx context.Context, b bounds) error {
 		if !committed {
 			return nil
 		}
-		err := decoder.Records(b.Bytes, func(r batch.Record) bool {
+		err := decoder.Records(correct(decoder, b).Bytes, func(r batch.Record) bool {
 			if sum, ok := ours[r.Offset]; r.Offset >= from && r.Offset < to && (!ok || sum != digest(seed, r)) {
 				differs = r.Offset
 			}

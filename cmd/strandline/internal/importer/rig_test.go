@@ -55,11 +55,16 @@ func (r *rig) cluster(addr string) *Cluster {
 }
 
 func (r *rig) tryPlan(s Source, admin *client.Client, topics ...string) (*Import, error) {
-	return New(r.ctx, Options{Admin: admin, Source: s, Topics: topics, Warn: func(format string, args ...any) {
+	return r.planWith(Options{Admin: admin, Source: s, Topics: topics})
+}
+
+func (r *rig) planWith(o Options) (*Import, error) {
+	o.Warn = func(format string, args ...any) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.warnings = append(r.warnings, fmt.Sprintf(format, args...))
-	}})
+	}
+	return New(r.ctx, o)
 }
 
 func (r *rig) plan(s Source, admin *client.Client) *Import {
