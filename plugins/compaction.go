@@ -69,6 +69,9 @@ type Verdict struct {
 	Replace *Replacement // nil unless the record is kept with another value or other headers
 }
 
+// NoReason is the Reason of a verdict that the host gives in place of the policy.
+const NoReason = 1<<16 - 1
+
 // Replacement is the new content of a record. The key, offset and timestamp never change.
 type Replacement struct {
 	Value      []byte // nil keeps the value

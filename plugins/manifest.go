@@ -44,6 +44,10 @@ type Manifest struct {
 	Config       json.RawMessage `json:"config_schema,omitempty"`
 	Needs        Needs           `json:"needs,omitzero"`
 	Capabilities []Capability    `json:"capabilities,omitempty"`
+
+	// DropSuperseded makes the host drop superseded records, so that the policy sees only survivors.
+	// Without it, a superseded record stays unless the policy drops it.
+	DropSuperseded bool `json:"drop_superseded,omitempty"`
 }
 
 // Needs lists the input and resources that a policy requests. Zero fields take defaults.
@@ -64,6 +68,9 @@ type Needs struct {
 
 // RecordsMinor is the ABI minor version that added MayReplace, Needs.Newer and Needs.DataSet.
 const RecordsMinor = 2
+
+// SurvivorsMinor is the ABI minor version that added Manifest.DropSuperseded. It is the newest one.
+const SurvivorsMinor = 3
 
 // Size limits of a manifest.
 const (
@@ -108,8 +115,9 @@ func (m Manifest) Valid() error {
 		return fmt.Errorf("manifest: kinds is empty; list %q, %q or both", Retention, Compaction)
 	case repeats(m.Kinds):
 		return fmt.Errorf("manifest: kinds %q contain a duplicate", m.Kinds)
-	case m.ABIMinor < 0 || m.ABIMinor > RecordsMinor:
-		return fmt.Errorf("manifest: abi_minor %d is not supported; this release supports 0 to 2", m.ABIMinor)
+	case m.ABIMinor < 0 || m.ABIMinor > SurvivorsMinor:
+		return fmt.Errorf("manifest: abi_minor %d is not supported; this release supports 0 to %d",
+			m.ABIMinor, SurvivorsMinor)
 	case len(m.Reasons) > MaxReasons:
 		return fmt.Errorf("manifest: %d reasons are listed; the limit is %d", len(m.Reasons), MaxReasons)
 	case len(m.Metrics) > MaxMetrics:
@@ -165,6 +173,13 @@ func (m Manifest) validNeeds() error {
 	if usesRecords && (m.ABIMinor < RecordsMinor || !m.Decides(Compaction)) {
 		return fmt.Errorf(`manifest: needs.newer, needs.dataset and the capability %q require "abi_minor": %d `+
 			"and the kind %q", MayReplace, RecordsMinor, Compaction)
+	}
+	if m.DropSuperseded && (m.ABIMinor < SurvivorsMinor || !m.Decides(Compaction)) {
+		return fmt.Errorf(`manifest: drop_superseded requires "abi_minor": %d and the kind %q`, SurvivorsMinor, Compaction)
+	}
+	if m.DropSuperseded && m.Needs.Newer {
+		return errors.New("manifest: drop_superseded drops the older versions that needs.newer counts; " +
+			"remove drop_superseded to keep some of them")
 	}
 	return nil
 }

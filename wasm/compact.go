@@ -2,7 +2,7 @@ package wasm
 
 import (
 	"errors"
-	"fmt"
+	"slices"
 
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/abi"
@@ -38,19 +38,49 @@ func (p parts) next(records []plugins.Record, show abi.Show) (n, payload int) {
 // input, so these limits fail a policy only if a single record exceeds them. Fuel grows with the
 // input, so a call that runs out of it is not repeated.
 //
-// Each replacement differs from its record, and the policy would keep the result unchanged.
+// Each replacement differs from its record and depends on no other record, and the policy would keep
+// the result unchanged.
 func (r *Run) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
 	verdicts, err := r.compact(b, false)
-	if err == nil && r.policy.Manifest.Asks(plugins.MayReplace) {
-		err = r.checkFixedPoint(b, verdicts)
+	if err != nil || !r.policy.Manifest.Asks(plugins.MayReplace) {
+		return verdicts, err
 	}
-	if err != nil {
+	if err := r.checkIndependence(b, verdicts); err != nil {
+		return nil, err
+	}
+	if err := r.checkFixedPoint(b, verdicts); err != nil {
 		return nil, err
 	}
 	return verdicts, nil
 }
 
+// compact hides the superseded records from a module that leaves them to the host, and drops them.
 func (r *Run) compact(b *plugins.Batch, recheck bool) ([]plugins.Verdict, error) {
+	superseded := func(rec plugins.Record) bool { return rec.Superseded }
+	if !r.policy.Manifest.DropSuperseded || !slices.ContainsFunc(b.Records, superseded) {
+		return r.compactInParts(b, recheck)
+	}
+	survivors := *b
+	survivors.Records = slices.DeleteFunc(slices.Clone(b.Records), superseded)
+	var decided []plugins.Verdict
+	if len(survivors.Records) > 0 {
+		var err error
+		if decided, err = r.compactInParts(&survivors, recheck); err != nil {
+			return nil, err
+		}
+	}
+	verdicts := make([]plugins.Verdict, len(b.Records))
+	for i := range b.Records {
+		if b.Records[i].Superseded {
+			verdicts[i] = plugins.Verdict{Drop: true, Reason: plugins.NoReason}
+		} else {
+			verdicts[i], decided = decided[0], decided[1:]
+		}
+	}
+	return verdicts, nil
+}
+
+func (r *Run) compactInParts(b *plugins.Batch, recheck bool) ([]plugins.Verdict, error) {
 	show := abi.ShowFor(r.policy.Manifest.Needs)
 	var all []plugins.Verdict
 	for rest := b.Records; ; {
@@ -76,7 +106,7 @@ func (r *Run) compact(b *plugins.Batch, recheck bool) ([]plugins.Verdict, error)
 		case n == 0:
 			return nil, err
 		default:
-			return nil, fmt.Errorf("%w (in the call for offsets [%d,%d))", err, rest[0].Offset, rest[n-1].Offset+1)
+			return nil, r.locate(part, show, err)
 		}
 	}
 }

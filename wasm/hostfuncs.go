@@ -42,7 +42,7 @@ func hostFunctions() []hostFunction { return append(abiFunctions(), wasi()...) }
 func logLine(s *session, mem api.Memory, stack []uint64) {
 	level := hclog.Level(min(max(int32(stack[0]), int32(hclog.Trace)), int32(hclog.Error)))
 	at, size := uint32(stack[1]), uint32(stack[2])
-	s.lines.add(level, s.read(mem, at, min(size, maxLine+1)))
+	s.lines.add(level, s.read(mem, at, min(size, maxMessage+1)))
 }
 
 func addMetric(s *session, _ api.Memory, stack []uint64) {

@@ -2,9 +2,7 @@ package wasm
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/tetratelabs/wazero"
@@ -25,19 +23,18 @@ const (
 // instance is a running module with its own memory. It is discarded after a failure, because its
 // state is then unknown.
 type instance struct {
-	ctx       context.Context // carries the session
-	session   *session
-	regions   *regions
-	region    *region
-	module    api.Module
-	gauge     api.MutableGlobal
-	retain    api.Function // looked up once, because each lookup allocates a stack
-	compact   api.Function
-	arena     uint32 // address of the input and output buffer
-	size      uint32 // of the arena
-	calls     int
-	spareFuel int64 // left over from earlier batches
-	stack     [4]uint64
+	ctx     context.Context // carries the session
+	session *session
+	regions *regions
+	region  *region
+	module  api.Module
+	gauge   api.MutableGlobal
+	retain  api.Function // looked up once, because each lookup allocates a stack
+	compact api.Function
+	arena   uint32 // address of the input and output buffer
+	size    uint32 // of the arena
+	calls   int
+	stack   [4]uint64
 }
 
 // start creates an instance with an input and output buffer of the given size.
@@ -62,19 +59,19 @@ func (i *instance) begin(p *Policy) (err error) {
 	conf := wazero.NewModuleConfig().WithName("").WithStartFunctions().WithRandSource(i.session.random)
 	i.module, err = p.engine.InstantiateModule(i.ctx, p.compiled, conf)
 	if err != nil {
-		return classifyAbort(err)
+		return i.session.aborted(err)
 	}
 	for _, name := range []string{meter.Start, abi.Initialize} {
 		if f := i.module.ExportedFunction(name); f != nil {
 			if err := i.session.call(i.ctx, f, i.stack[:]); err != nil {
-				return classifyAbort(err)
+				return i.session.aborted(err)
 			}
 		}
 	}
 	i.gauge = i.module.ExportedGlobal(meter.Gauge).(api.MutableGlobal)
 	i.stack[0] = uint64(i.size)
 	if err := i.session.call(i.ctx, i.module.ExportedFunction(abi.Alloc), i.stack[:]); err != nil {
-		return classifyAbort(err)
+		return i.session.aborted(err)
 	}
 	i.arena = uint32(i.stack[0])
 	if end := uint64(i.arena) + uint64(i.size); i.arena == 0 || i.arena%8 != 0 || end > uint64(i.module.Memory().Size()) {
@@ -86,7 +83,7 @@ func (i *instance) begin(p *Policy) (err error) {
 	}
 	i.stack[0], i.stack[1] = uint64(i.arena), uint64(len(p.config))
 	if err := i.session.call(i.ctx, i.module.ExportedFunction(abi.Configure), i.stack[:]); err != nil {
-		return configureError{classifyAbort(err)}
+		return configureError{i.session.aborted(err)}
 	}
 	i.refundFuel()
 	if status := abi.Status(int32(i.stack[0])); status != abi.OK {
@@ -146,27 +143,15 @@ func (i *instance) call(f api.Function, in int, output []byte, fuel int64, limit
 	err := i.session.call(i.ctx, f, i.stack[:])
 	i.refundFuel()
 	if err != nil {
-		return classifyAbort(err)
+		return i.session.aborted(err)
 	}
 	switch n := int32(i.stack[0]); {
 	case n < 0:
-		return plugins.Fail(plugins.Status, "%w%s", abi.Status(n), message(output))
+		return i.session.failed(abi.Status(n), output)
 	case int(n) != len(output):
 		return plugins.Fail(plugins.Output, "the policy returned an output size of %d bytes, expected %d", n, len(output))
 	}
 	return nil
-}
-
-// message returns the error text that accompanies a status.
-func message(output []byte) string {
-	if len(output) < 2 {
-		return ""
-	}
-	n := int(binary.LittleEndian.Uint16(output))
-	if n == 0 || n > len(output)-2 {
-		return ""
-	}
-	return ": " + plain(output[2:2+n], 512)
 }
 
 // close frees the instance. Views of its memory must not be used any more.
@@ -176,24 +161,4 @@ func (i *instance) close() error {
 	}
 	used := int(i.module.Memory().Size())
 	return errors.Join(i.module.Close(i.ctx), i.regions.give(i.region, used))
-}
-
-// classifyAbort classifies an aborted call. Host errors pass through; anything else becomes a trap with a
-// stack trace.
-func classifyAbort(err error) error {
-	if f, ok := errors.AsType[*plugins.Failure](err); ok {
-		return f
-	}
-	text, _, _ := strings.Cut(err.Error(), "\n\nGo runtime stack trace")
-	what, trace, _ := strings.Cut(text, "\nwasm stack trace:\n")
-	var in []string
-	for line := range strings.Lines(trace) {
-		if name, _, ok := strings.Cut(strings.TrimSpace(line), "("); ok && len(in) < 5 {
-			in = append(in, strings.TrimPrefix(name, "."))
-		}
-	}
-	if len(in) > 0 {
-		what += " in " + strings.Join(in, ", called by ")
-	}
-	return plugins.Fail(plugins.Trap, "%s", plain([]byte(what), 512))
 }

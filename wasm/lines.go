@@ -21,9 +21,17 @@ type lines struct {
 	suppressed int    // in all calls
 	partial    []byte // an incomplete line of standard output
 	last       string // the last line logged in this call
+	report     report // in this call
+	muted      bool   // the call repeats an earlier one, whose lines were logged
 }
 
 func (l *lines) add(level hclog.Level, text []byte) {
+	if level == hclog.Error {
+		l.report = report{text: plain(text, maxMessage)}
+	}
+	if l.muted {
+		return
+	}
 	if l.count++; l.count > maxLines {
 		l.suppressed++
 		return
@@ -56,6 +64,7 @@ func (l *lines) write(b []byte) {
 
 func (l *lines) flush() {
 	if len(l.partial) > 0 {
+		l.report.printed(l.partial)
 		l.add(hclog.Info, l.partial)
 		l.partial = l.partial[:0]
 	}
@@ -67,7 +76,7 @@ func (l *lines) end() {
 	if more := l.count - maxLines; more > 0 {
 		l.log.Warn("policy log output truncated", "lines", more)
 	}
-	l.count, l.last = 0, ""
+	l.count, l.last, l.report = 0, "", report{}
 }
 
 // plain truncates text and neutralizes control characters, including line breaks.

@@ -20,7 +20,7 @@ func recordFunctions() []hostFunction {
 type batchCall struct {
 	replacements *abi.Replacements // nil for raw input, whose replacements are ignored
 	dataSet      plugins.DataSet
-	recheck      bool // the records are the policy's own output
+	recheck      bool // the policy has already seen the records
 }
 
 // UseDataSet sets the data set of a policy whose manifest has needs.dataset. Without one, a lookup
@@ -59,32 +59,4 @@ func inDataSet(s *session, mem api.Memory, stack []uint64) {
 	if stack[0] = 0; len(key) <= maxKey && set.Contains(key) {
 		stack[0] = 1
 	}
-}
-
-// checkFixedPoint passes the replaced records of a batch to the policy again, and fails unless it
-// keeps them unchanged. Otherwise every pass would rewrite them, and a policy that hashes or appends
-// would alter them further each time. Samples cannot show this, because a policy replaces only
-// records that it understands, so every batch is checked. That costs one more evaluation in the
-// life of a replaced record.
-func (r *Run) checkFixedPoint(b *plugins.Batch, verdicts []plugins.Verdict) error {
-	again := *b
-	again.Records = nil
-	for i, v := range verdicts {
-		if v.Replace != nil {
-			again.Records = append(again.Records, b.Records[i].With(v.Replace))
-		}
-	}
-	if len(again.Records) == 0 {
-		return nil
-	}
-	extra := r.parts.extra
-	verdicts, err := r.compact(&again, true)
-	r.parts.extra = extra
-	for i, v := range verdicts {
-		if v.Drop || v.Replace != nil {
-			return plugins.Fail(plugins.Output, "offset %d: the policy would change or drop its own replacement in the "+
-				"next pass; it must keep a record that it has replaced", again.Records[i].Offset)
-		}
-	}
-	return err
 }

@@ -32,6 +32,7 @@ type Run struct {
 	minBuffer int    // minimum buffer size for input and output
 	size      uint32 // current buffer size
 	memory    int64  // bytes taken from the host's budget
+	spareFuel int64  // left over from earlier batches
 	used      Usage
 	parts     parts
 	dataSet   plugins.DataSet
@@ -172,7 +173,7 @@ func (r *Run) put(q request) error {
 		}
 	}
 	i := r.inst
-	i.session.now, i.session.batch = q.now, nil
+	i.session.now, i.session.batch, i.session.lines.muted = q.now, nil, q.batch.recheck
 	if q.kind == plugins.Compaction {
 		q.batch.dataSet = r.dataSet
 		i.session.batch = &q.batch
@@ -185,7 +186,7 @@ func (r *Run) put(q request) error {
 		return fmt.Errorf("cannot encode the policy's input: %w", err)
 	}
 	fuel, limit := q.budget(p.limits)
-	available := fuel + i.spareFuel
+	available := fuel + r.spareFuel
 	err := i.call(i.decides(q.kind), q.in, output, available, limit)
 	left := max(0, i.session.left)
 	r.used.Calls++
@@ -194,7 +195,7 @@ func (r *Run) put(q request) error {
 	if q.kind == plugins.Compaction {
 		// A garbage collector may clean up after a large batch during a small one. The cap keeps an
 		// endless loop from spending the savings of a whole task.
-		i.spareFuel = min(left, max(fuel, i.spareFuel))
+		r.spareFuel = min(left, max(fuel, r.spareFuel))
 	}
 	if err != nil && i.region.full {
 		return fmt.Errorf("%w (%w: it is limited to %d KiB by policies.memory_bytes or needs.memory_pages)",
@@ -238,7 +239,7 @@ func (r *Run) reserveMemory(q request) error {
 func (r *Run) start(q request) (err error) {
 	p := r.policy
 	log := p.host.conf.Log.Named("policy."+p.Manifest.Name).With("policy", p.String(), "partition", q.about.String())
-	r.inst, err = p.start(r.ctx, newSession(q.now, q.seed, len(p.Manifest.Metrics), lines{log: log}), r.size)
+	r.inst, err = p.start(r.ctx, newSession(q.now, q.seed, len(p.Manifest.Metrics), lines{log: log, muted: q.batch.recheck}), r.size)
 	r.used.Instances++
 	return err
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // selfTest runs a policy on sample input. The results must not depend on the instance, on earlier
-// calls or on the batch size, and Compact checks that replacements are fixed points. One instance
+// calls or on the batch size, and replacements must be fixed points. One instance
 // must also allocate a buffer for thousands of segments.
 func (p *Policy) selfTest(ctx context.Context) error {
 	var before outputs
@@ -81,7 +81,10 @@ func testCompaction(r *Run) ([]plugins.Verdict, error) {
 		var got []plugins.Verdict
 		for records := range slices.Chunk(all, size) {
 			batch.Records = records
-			vs, err := r.Compact(batch)
+			vs, err := r.compact(batch, false) // Compact would start an instance for each replacement
+			if err == nil {
+				err = r.checkFixedPoint(batch, vs)
+			}
 			if err != nil {
 				return nil, err
 			}

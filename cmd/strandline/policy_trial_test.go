@@ -55,7 +55,7 @@ func TestPolicyTrialsTakeRecordsAndLimits(t *testing.T) {
 	}
 	s.stdin = strings.NewReader(good)
 	s.shows("2        keep", "policy", "test", "--module", module, "--records", "-")
-	s.rejected(1, "in the call for offsets [0,1)", trial("test", `{"key":"!"}`)...)
+	s.rejected(1, "(at offset 0)", trial("test", `{"key":"!"}`)...)
 	s.rejected(1, "line 2: expected one UTF-8 JSON object", trial("test", "{}\nplain text")...)
 	s.rejected(1, "no record has a key", trial("test", "{}")...)
 	s.rejected(1, "there are no records", trial("test", "")...)

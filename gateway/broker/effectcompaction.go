@@ -20,7 +20,8 @@ type CompactionEffect struct {
 }
 
 // CompactionEffects returns the partitions from which compaction would remove records after a change
-// of settings. It returns none unless the change lets compaction remove more, or sooner.
+// of settings, or in which a policy would keep superseded ones. It returns none unless the change
+// lets compaction remove more, or sooner.
 func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []ConfigOp) ([]CompactionEffect, error) {
 	t, ok := b.Catalog().Topic(topic)
 	if !ok {
@@ -42,7 +43,7 @@ func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []Conf
 	counts, errs := b.leaders.preview.Scatter(ctx, requests, leader)
 	var out []CompactionEffect
 	for i, n := range counts {
-		if errs[i] != nil || n.Superseded+n.Tombstones+n.PolicyDropped+n.PolicyReplaced+n.Keyless > 0 {
+		if errs[i] != nil || n.Superseded+n.Tombstones+n.PolicyDropped+n.PolicyReplaced+n.Keyless+n.SupersededKept > 0 {
 			out = append(out, CompactionEffect{t.Partitions[i].Index, n, errs[i]})
 		}
 	}

@@ -20,7 +20,8 @@ func (c *Catalog) TryCompaction(ctx context.Context, p partition.Policy) error {
 
 // OpenCompactor implements partition.CompactionPolicies.
 func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name tiers.TopicPartition, role partition.PolicyRole) (partition.Compactor, error) {
-	out, dryRun := &compactor{catalog: c, caller: invocation{p, name, plugins.Compaction, role}}, role == partition.RoleDryRun
+	out := &compactor{catalog: c, task: ctx, caller: invocation{p, name, plugins.Compaction, role}}
+	dryRun := role == partition.RoleDryRun
 	if !dryRun {
 		if err := c.checkQuarantine(out.caller, nil); err != nil {
 			return nil, err
@@ -53,24 +54,41 @@ func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name ti
 type compactor struct {
 	*wasm.Run
 	catalog *Catalog
+	task    context.Context
 	caller  invocation
 	invoked bool
 	took    time.Duration
 	err     error // of the last call
 }
 
-func (r *compactor) Compact(b *plugins.Batch) (verdicts []plugins.Verdict, _ error) {
+func (r *compactor) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
+	return r.measure(r.Run.Compact, b)
+}
+
+func (r *compactor) Repeat(b *plugins.Batch) ([]plugins.Verdict, error) {
+	return r.measure(r.Run.Repeat, b)
+}
+
+func (r *compactor) measure(
+	call func(*plugins.Batch) ([]plugins.Verdict, error), b *plugins.Batch,
+) (verdicts []plugins.Verdict, _ error) {
 	began := time.Now()
-	verdicts, r.err = r.Run.Compact(b)
+	verdicts, r.err = call(b)
 	r.invoked, r.took = true, r.took+time.Since(began)
 	return verdicts, r.err
 }
 
 func (r *compactor) Close() {
-	if used := r.Run.Close(); r.invoked && r.caller.role != partition.RoleDryRun {
-		r.catalog.metrics.observe(r.Manifest(), r.took, used, r.err)
-		_ = r.catalog.recordResult(r.caller, nil, r.err) // the next OpenCompactor reports a quarantine
+	used := r.Run.Close()
+	if !r.invoked || r.caller.role == partition.RoleDryRun {
+		return
 	}
+	if r.task.Err() != nil && !plugins.ClassOf(r.err).OwnFault() { // an interrupted pass neither succeeds nor fails
+		r.catalog.metrics.addUsage(r.Manifest(), r.took, used)
+		return
+	}
+	r.catalog.metrics.observe(r.Manifest(), r.took, used, r.err)
+	_ = r.catalog.recordResult(r.caller, nil, r.err) // the next OpenCompactor reports a quarantine
 }
 
 // NoteCompaction implements partition.CompactionPolicies. The journal gets counts but no keys, so it

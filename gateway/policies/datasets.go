@@ -82,7 +82,7 @@ func (c *Catalog) PushDataSet(ctx context.Context, name string, r io.Reader, enc
 	if err != nil {
 		return next, err
 	}
-	if err := c.requireRecordPolicies(ctx); err != nil {
+	if err := c.require(ctx, format.RecordPolicies); err != nil {
 		return next, err
 	}
 	versions, err := c.dataSetVersions(ctx, name+"/")
@@ -185,18 +185,30 @@ func (c *Catalog) Admit(ctx context.Context, p partition.Policy) error {
 		}
 	}
 	found, err := c.inspect(ctx, p.Module)
-	if err != nil || found.Manifest.ABIMinor < plugins.RecordsMinor {
+	if err != nil {
 		return err
 	}
-	return c.requireRecordPolicies(ctx)
+	return c.require(ctx, levelOf(found.Manifest))
 }
 
-func (c *Catalog) requireRecordPolicies(ctx context.Context) error {
+// levelOf returns the format level from which every node can load a module. An older node would stop
+// compacting the partitions that it leads.
+func levelOf(m plugins.Manifest) format.Level {
+	switch {
+	case m.ABIMinor >= plugins.SurvivorsMinor:
+		return format.SurvivorPolicies
+	case m.ABIMinor >= plugins.RecordsMinor:
+		return format.RecordPolicies
+	}
+	return format.Base
+}
+
+func (c *Catalog) require(ctx context.Context, level format.Level) error {
 	var gate *format.Gate
 	if c.o.Format != nil {
 		gate = c.o.Format()
 	}
-	return gate.Require(ctx, format.RecordPolicies)
+	return gate.Require(ctx, level)
 }
 
 // checkDataSet fails unless a compaction policy has a data set exactly if it reads one. A missing one

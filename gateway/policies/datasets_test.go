@@ -107,6 +107,28 @@ func TestRecordPoliciesNeedTheFormatLevel(t *testing.T) {
 	}
 }
 
+// Release 0.3.0 supports level 2, and cannot load a module of ABI 1.3.
+func TestModulesRaiseOnlyTheLevelOfTheirABI(t *testing.T) {
+	for minor, want := range []format.Level{1, 1, 2, 3} {
+		r := newRig(t)
+		r.useGate(&levelMark{})
+		module, err := wasm.SetManifest(moody(t, "new", "1"),
+			plugins.Manifest{Name: "new", Version: "1", Kinds: []plugins.Kind{plugins.Retention}, ABIMinor: minor})
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := r.Push(t.Context(), module, "", false)
+		if got := r.o.Format().Level(); err != nil || got != want {
+			t.Errorf("pushing ABI 1.%d: level %d, %v", minor, got, err)
+		}
+		r.useGate(&levelMark{})
+		err = r.Admit(t.Context(), partition.Policy{Module: m.Digest})
+		if got := r.o.Format().Level(); err != nil || got != want {
+			t.Errorf("attaching ABI 1.%d: level %d, %v", minor, got, err)
+		}
+	}
+}
+
 // Release 0.2.0 accepted a module that traps on empty settings.
 func TestSelfTestWithoutSettingsIgnoresConfigure(t *testing.T) {
 	raw, err := os.ReadFile(filepath.Join("..", "..", "wasm", "testdata", "hostile", "badconfig.wasm"))

@@ -46,6 +46,10 @@ func (m metrics) observe(man plugins.Manifest, took time.Duration, used wasm.Usa
 		result = string(plugins.ClassOf(err))
 	}
 	m.calls.WithLabelValues(man.Name, result).Inc()
+	m.addUsage(man, took, used)
+}
+
+func (m metrics) addUsage(man plugins.Manifest, took time.Duration, used wasm.Usage) {
 	m.seconds.WithLabelValues(man.Name).Add(took.Seconds())
 	m.fuel.WithLabelValues(man.Name).Add(float64(used.Fuel))
 	if used.Suppressed > 0 {

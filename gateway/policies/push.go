@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/wasm"
@@ -33,10 +32,8 @@ func (c *Catalog) Push(ctx context.Context, module []byte, signature string, rep
 			return Module{}, err
 		}
 	}
-	if found.Manifest.ABIMinor >= plugins.RecordsMinor {
-		if err := c.requireRecordPolicies(ctx); err != nil {
-			return Module{}, err
-		}
+	if err := c.require(ctx, levelOf(found.Manifest)); err != nil {
+		return Module{}, err
 	}
 	if signature != "" { // first, so that the module is never visible without it
 		_, err = b.Put(ctx, signatureOf(digest), remote.BytesBody([]byte(signature)), remote.PutOptions{})

@@ -22,6 +22,10 @@ type CompactionCounts struct {
 	Pinned int64 `json:"pinned,omitempty"`
 	// PolicyReplaced counts the kept records whose value or headers the policy replaced.
 	PolicyReplaced int64 `json:"policy_replaced,omitempty"`
+	// SupersededKept counts the kept records that compaction without the policy would remove as superseded.
+	SupersededKept int64 `json:"superseded_kept,omitempty"`
+	// WouldFail is set by a preview of settings if a pass would fail instead of making the counted changes.
+	WouldFail string `json:"would_fail,omitempty"`
 
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing

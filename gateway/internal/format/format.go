@@ -45,6 +45,9 @@ const (
 	// Release 0.3.0 supports everything above. New features belong to level 3, and an operation that
 	// 0.3.0 could do must not require it.
 
+	// SurvivorPolicies allows modules of policy ABI 1.3, which can leave superseded records to the host.
+	SurvivorPolicies Level = 3
+
 	// Newest is the highest level that this release supports.
 	Newest Level = 3
 )

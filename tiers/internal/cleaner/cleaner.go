@@ -107,6 +107,9 @@ type Round struct {
 	marks    []marks // for each segment that starts below End
 	calls    uint32  // of the policy
 
+	installed int  // the number of leading segments whose marks have taken effect
+	applied   bool // all of them have, and so has the erasure
+
 	// Buffers of eachRecord.
 	records [prefetchRecords]batch.Record
 	hashes  [prefetchRecords]keyHash

@@ -72,6 +72,7 @@ type marks struct {
 	unread           bool         // the segment was skipped, so it cannot be rewritten
 	digest           uint64       // of the batches; Rewrite must read the same ones
 	replaced         replacements
+	removed          [causes]int64 // the dropped records by cause
 }
 
 func (m *marks) changed() bool { return len(m.drop) > 0 || len(m.stamp) > 0 || len(m.replaced.at) > 0 }
@@ -316,6 +317,8 @@ func (d *decider) mark(c *candidate) {
 	}
 	if shared || !c.Cause.Drops() {
 		d.current.keepBatch(c)
+	} else {
+		d.current.removed[c.Cause]++
 	}
 	d.Records[c.Cause]++
 	if d.log.Explain != nil {

@@ -46,6 +46,7 @@ func (p *Pass) apply(ctx context.Context, round *Round) error {
 	if len(round.Erasable) > 0 {
 		p.eraseRound(ctx, round)
 	}
+	round.applied = true
 	if erases || p.Retry && p.hasPolicy() {
 		return p.Host.Publish(ctx, p.Result.At)
 	}
@@ -59,6 +60,7 @@ func (p *Pass) rewrite(ctx context.Context, round *Round) error {
 		if err := p.rewriteGroup(ctx, round, g, p.units[g.First:g.Next]); err != nil {
 			return err
 		}
+		round.installed = g.Next
 	}
 	return nil
 }

@@ -74,8 +74,15 @@ type Pass struct {
 
 func (p *Pass) hasPolicy() bool { return p.Policy != nil || p.Shadow != nil }
 
-// Run compacts the log in rounds, starting at a checkpoint.
+// Run compacts the log in rounds, starting at a checkpoint. If it fails, Result counts only the
+// changes that were installed, and the error describes them.
 func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
+	err := p.runRounds(ctx, checkpoint)
+	p.ErasureErr = p.Result.WithChanges(p.ErasureErr)
+	return p.Result.WithChanges(err)
+}
+
+func (p *Pass) runRounds(ctx context.Context, checkpoint Checkpoint) error {
 	due := int64(Never)
 	if p.hasPolicy() && p.PolicyInterval > 0 {
 		due = p.Result.At.UnixMilli() + p.PolicyInterval.Milliseconds()
@@ -97,10 +104,12 @@ func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
 			p.Result.add(round)
 			return nil
 		}
-		err = p.apply(ctx, round)
-		if p.Result.add(round); err != nil {
+		if err := p.apply(ctx, round); err != nil {
+			round.abandon()
+			p.Result.add(round)
 			return err
 		}
+		p.Result.add(round)
 		// Another round continues with the records that did not fit the key map or the erasure.
 		more = round.End < end || len(round.Erasable) > 0 && round.Records[Unreplicated] > 0
 		due, p.KeptNewest = min(due, round.Due), round.Records[Newest] > 0

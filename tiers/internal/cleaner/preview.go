@@ -2,7 +2,9 @@ package cleaner
 
 import (
 	"context"
+	"errors"
 
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/read"
@@ -23,28 +25,37 @@ func (p *Pass) Preview(ctx context.Context) (CompactionCounts, error) {
 	}
 	log := new(p.Rules)
 	log.Start, log.Lineage, log.Aborted = v.LogStart, v.Lineage, map[int64][]local.AbortedTxn{}
-	log.MaxDropPercent, log.DryRun = 100, true
+	log.DryRun = true
 	log.Segments = []Segment{{Base: v.LogStart, End: v.LastStable, Read: func(visit func(batch.Batch) error) error {
 		return p.readCommitted(ctx, log, visit)
 	}}}
 	if p.Policy != nil {
 		policy, err := p.Policy(ctx)
 		if err != nil {
-			return CompactionCounts{}, err
+			return CompactionCounts{WouldFail: policyFault(err)}, err
 		}
 		defer policy.Close()
 		log.Policy, log.CountNewer = policy, policy.Manifest().Needs.Newer
 	}
 	round, err := log.DecideAll(log.newKeyMap(previewMapBytes, int64(v.LastStable-v.LogStart)))
-	if err != nil {
-		return CompactionCounts{}, err
+	if err != nil && !errors.Is(err, plugins.ErrDropLimit) {
+		return CompactionCounts{WouldFail: policyFault(err)}, err
 	}
 	n := round.Records
 	return CompactionCounts{
 		Kept: n[Latest] + n[Ordinary] + n[PolicyKept] + n[Pinned], Superseded: n[Superseded],
 		Tombstones: n[Expired] + n[Retained], PolicyDropped: n[PolicyDropped],
 		Keyless: n[Keyless], PolicyReplaced: round.Replaced,
+		SupersededKept: n[PolicyKept], WouldFail: policyFault(err),
 	}, nil
+}
+
+// policyFault returns the text of an error that the policy would cause in a pass too, or else "".
+func policyFault(err error) string {
+	if errors.Is(err, plugins.ErrDropLimit) || plugins.ClassOf(err).OwnFault() {
+		return err.Error()
+	}
+	return ""
 }
 
 // readCommitted visits the data batches of log, and adds the aborted transactions that it meets.

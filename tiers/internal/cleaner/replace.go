@@ -2,10 +2,15 @@ package cleaner
 
 // A round decides everything before it rewrites anything (EC1), and the replaced values of a tiered
 // partition may fit neither in memory nor on disk. The marks therefore record only which records are
-// replaced, and the rewrite calls the policy again for those. A policy is a function of its input, so
-// it returns the same replacements.
+// replaced, and the rewrite calls the policy again for those. The host has checked by then that each
+// replacement depends only on its own record. A digest catches a policy that still answers differently,
+// before its segment is installed.
 
 import (
+	"encoding/binary"
+
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -16,7 +21,42 @@ type replacements struct {
 	at, superseded bitset
 	newer          []uint32 // by position; missing elements are 0
 	growth         int64    // bytes by which the records can grow, at most
+
+	decided, written tally
 }
+
+// tally identifies a set of replacements, in any order.
+type tally struct {
+	count  int64
+	digest uint64
+}
+
+func (t *tally) add(offset tiers.Offset, c *plugins.Replacement) {
+	var d xxhash.Digest
+	d.ResetWithSeed(uint64(offset))
+	write := func(b []byte) {
+		var size [4]byte
+		binary.LittleEndian.PutUint32(size[:], uint32(len(b)))
+		_, _ = d.Write(size[:]) // it never fails
+		_, _ = d.Write(b)
+	}
+	write(c.Value)
+	for _, h := range c.Headers {
+		write([]byte(h.Key))
+		write(h.Value)
+	}
+	t.count++
+	t.digest += d.Sum64()
+}
+
+// repeater is a policy that can skip its checks for records that it has already decided.
+type repeater interface {
+	Repeat(*plugins.Batch) ([]plugins.Verdict, error)
+}
+
+type repeating struct{ repeater }
+
+func (r repeating) Compact(b *plugins.Batch) ([]plugins.Verdict, error) { return r.Repeat(b) }
 
 func (m *replacements) add(position int, rec *plugins.Record, growth int) {
 	m.at.set(position)
@@ -79,6 +119,7 @@ func (d *decider) markReplacement(c *candidate, rec *plugins.Record) error {
 	}
 	c.Before, c.After = content(rec), after
 	d.current.replaced.add(c.position, rec, encodedSize(after)-encodedSize(c.Before))
+	d.current.replaced.decided.add(rec.Offset, after)
 	d.Replaced++
 	return nil
 }
@@ -133,7 +174,11 @@ func (w *groupWriter) replace(m *replacements, positions []int, inTxn bool) erro
 	if len(input) == 0 {
 		return nil
 	}
-	verdicts, err := invoke(w.log.Policy, w.nextCall(input))
+	policy := w.log.Policy
+	if r, ok := policy.(repeater); ok {
+		policy = repeating{r}
+	}
+	verdicts, err := invoke(policy, w.nextCall(input))
 	if err != nil {
 		return err
 	}
@@ -148,6 +193,12 @@ func (w *groupWriter) replace(m *replacements, positions []int, inTxn bool) erro
 			return err
 		}
 		rec.Value, rec.Headers = after.Value, recordHeaders(after.Headers)
+		m.written.add(rec.Offset, after)
+	}
+	if m.written.count == m.decided.count && m.written != m.decided {
+		return plugins.Fail(plugins.Output,
+			"at or before offset %d: the policy replaced a record differently in two calls; "+
+				"a verdict must depend only on its record and the policy's settings", input[len(input)-1].Offset)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package cleaner
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -24,6 +25,10 @@ type CompactionCounts struct {
 	Pinned int64 `json:"pinned,omitempty"`
 	// PolicyReplaced counts the kept records whose value or headers the policy replaced.
 	PolicyReplaced int64 `json:"policy_replaced,omitempty"`
+	// SupersededKept counts the kept records that compaction without the policy would remove as superseded.
+	SupersededKept int64 `json:"superseded_kept,omitempty"`
+	// WouldFail is set by a preview if a pass would fail instead of making the counted changes.
+	WouldFail string `json:"would_fail,omitempty"`
 
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing (EC5)
@@ -57,6 +62,7 @@ func (r *CompactionResult) add(round *Round) {
 	r.End, r.ShadowErr = round.End, cmp.Or(r.ShadowErr, round.ShadowErr)
 	// Every round starts at the log start.
 	r.Kept = n[Latest] + n[Ordinary] + n[Newest] + n[Retained] + n[PolicyKept] + n[Pinned] + n[Unreplicated]
+	r.SupersededKept = n[PolicyKept]
 	r.PolicyReplaced += round.Replaced
 	r.Superseded += n[Superseded]
 	r.Tombstones += n[Expired]
@@ -65,6 +71,39 @@ func (r *CompactionResult) add(round *Round) {
 	r.Unreadable += n[Unreadable]
 	r.Deferred, r.Pinned = n[Pinned]+n[Unreplicated], n[Pinned]
 	r.ShadowDifferences += round.ShadowDifferences
+}
+
+// abandon corrects the counts of a round that has failed. The records that it has not removed count as kept.
+func (r *Round) abandon() {
+	if r.applied {
+		return
+	}
+	var removed [causes]int64
+	r.Replaced = 0
+	for _, m := range r.marks[:r.installed] {
+		r.Replaced += m.replaced.decided.count
+		for c, n := range m.removed {
+			removed[c] += n
+		}
+	}
+	for c := Superseded; c < causes; c++ {
+		r.Records[Latest] += r.Records[c] - removed[c]
+		r.Records[c] = removed[c]
+	}
+}
+
+// WithChanges adds to the error of a pass what the pass had changed by then, if anything.
+func (r CompactionResult) WithChanges(err error) error {
+	if err == nil || r.Written == 0 {
+		return err
+	}
+	others, segments := r.Tombstones+r.Keyless+r.Unreadable, "segments"
+	if r.Replaced == 1 {
+		segments = "segment"
+	}
+	return fmt.Errorf("%w; the pass had already rewritten %d %s, and these changes remain: "+
+		"%d removed as superseded, %d dropped by the policy, %d replaced by the policy, %d removed for other reasons",
+		err, r.Replaced, segments, r.Superseded, r.PolicyDropped, r.PolicyReplaced, others)
 }
 
 // Limits on the records of one key that ExplainCompaction returns, and on those with their content.

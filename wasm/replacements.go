@@ -1,0 +1,78 @@
+package wasm
+
+// A pass decides everything before its first rewrite, and then asks the policy for each replacement
+// again. The checks in this file make sure that the second answer will be the first one, and that the
+// next pass will not change it. Samples cannot show either, because a policy replaces only records
+// that it understands, so every batch is checked. That costs two more evaluations in the life of a
+// replaced record.
+
+import (
+	"slices"
+
+	"github.com/strandline-io/strandline/plugins"
+)
+
+// Repeat returns the verdicts for records that Compact has already decided, possibly in another run.
+// It does not check the replacements again, and ignores the policy's log lines and counters.
+func (r *Run) Repeat(b *plugins.Batch) ([]plugins.Verdict, error) {
+	extra := r.parts.extra
+	defer func() { r.parts.extra = extra }()
+	return r.compact(b, true)
+}
+
+// checkIndependence fails unless each replacement depends only on its own record. It passes each
+// replaced record alone to a new instance, starting with the last one, so that the policy has seen
+// none of the records that preceded it.
+func (r *Run) checkIndependence(b *plugins.Batch, verdicts []plugins.Verdict) error {
+	if !slices.ContainsFunc(verdicts, func(v plugins.Verdict) bool { return v.Replace != nil }) {
+		return nil
+	}
+	if err := r.drop(); err != nil {
+		return err
+	}
+	limit, fuel := r.used.FuelLimit, r.used.Fuel // the base budgets of these calls would hide a tight margin
+	defer func() { r.used.FuelLimit, r.used.Fuel = limit, fuel }()
+	alone := *b
+	alone.Flags &^= plugins.BatchLast
+	for i, want := range slices.Backward(verdicts) {
+		if want.Replace == nil {
+			continue
+		}
+		alone.Records, alone.BaseOffset = b.Records[i:i+1], b.Records[i].Offset
+		got, err := r.Repeat(&alone)
+		if err != nil {
+			return err
+		}
+		r.inst.calls-- // together, these calls leak no more than one batch
+		if want.Reason = got[0].Reason; !want.Equal(got[0]) {
+			return plugins.Fail(plugins.Output, "offset %d: the policy decides differently when it sees this record alone; "+
+				"a replacement must depend only on its own record and the settings, "+
+				"not on other records, earlier calls or random numbers", alone.BaseOffset)
+		}
+	}
+	return nil
+}
+
+// checkFixedPoint passes the replaced records of a batch to the policy again, and fails unless it
+// keeps them unchanged. Otherwise every pass would rewrite them, and a policy that hashes or appends
+// would alter them further each time.
+func (r *Run) checkFixedPoint(b *plugins.Batch, verdicts []plugins.Verdict) error {
+	again := *b
+	again.Records = nil
+	for i, v := range verdicts {
+		if v.Replace != nil {
+			again.Records = append(again.Records, b.Records[i].With(v.Replace))
+		}
+	}
+	if len(again.Records) == 0 {
+		return nil
+	}
+	verdicts, err := r.Repeat(&again)
+	for i, v := range verdicts {
+		if v.Drop || v.Replace != nil {
+			return plugins.Fail(plugins.Output, "offset %d: the policy would change or drop its own replacement in the "+
+				"next pass; it must keep a record that it has replaced", again.Records[i].Offset)
+		}
+	}
+	return err
+}
