@@ -27,8 +27,8 @@ the policy is deterministic, handles empty input, stays within its buffers and u
 a third of its fuel (instruction budget). Exits with 1 if a case fails.
 
 With --records, the command runs a compaction policy on your records instead of the cases,
-counts its decisions and shows the first replaced records before and after. Offsets count
-the file's records from 0.`,
+counts its decisions and shows the first replaced records before and after. If the file's
+offsets are missing or do not ascend, its records are numbered from 0.`,
 		Example: "  strandline policy test keep\n  strandline policy test --verbose\n" +
 			"  strandline topic consume users/0 --json -n 10000 | strandline policy test erase --records - --admin node1:8092",
 		Args: cobra.MaximumNArgs(1),

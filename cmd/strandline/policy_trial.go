@@ -19,6 +19,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // trialFlags select the module, the input and the limits of the commands that run a policy locally.
@@ -142,7 +143,7 @@ func (f *trialFlags) readRecords(in io.Reader, now int64) (records []plugins.Rec
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
-		out := plugins.Record{Key: r.Key, Value: r.Value, Timestamp: now}
+		out := plugins.Record{Key: r.Key, Value: r.Value, Timestamp: now, Offset: tiers.Offset(r.Offset)}
 		if !r.Timestamp.IsZero() {
 			out.Timestamp = r.Timestamp.UnixMilli()
 		}

@@ -93,6 +93,8 @@ func (s fileSet) copyDir(from, to string) {
 func (s fileSet) finish(l Language, manifest, name string) fileSet {
 	text, _ := files.ReadFile(manifest)
 	s[Manifest] = strings.Replace(string(text), "policy-name", name, 1)
-	s[l.Source] = strings.Replace(s[l.Source], "github.com/strandline-io/strandline/plugins/sdk/go/tlp", "policy/tlp", 1)
+	for file, text := range s {
+		s[file] = strings.Replace(text, "github.com/strandline-io/strandline/plugins/sdk/go/tlp", "policy/tlp", 1)
+	}
 	return s
 }

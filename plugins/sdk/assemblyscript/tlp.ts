@@ -43,7 +43,7 @@ export class Pass {
   get freeDiskBytes(): i64 { return this.appended(136); }
   private appended(at: u32): i64 { return at + 8 > this.header ? -1 : load<i64>(part(changetype<usize>(this), this.total, at, 8)); }
   segment(i: u32): Segment {
-    assert(i < this.count);
+    assert(i < this.count, "segment index out of range");
     return changetype<Segment>(changetype<usize>(this) + this.segments + i * this.stride);
   }
 }
@@ -78,7 +78,7 @@ export enum Tier { Local, Remote }
 export class Decisions {
   /** Decides segment i. reason is an index into the manifest's reasons; arg is shown with it. */
   set(i: u32, action: Action, reason: u16 = 0, tier: Tier = Tier.Local, arg: u32 = 0): void {
-    assert(i < items);
+    assert(i < items, "segment or record index out of range");
     const at = changetype<usize>(this) + 8 * i;
     store<u8>(at, <u8>action);
     store<u8>(at, <u8>tier, 1);
@@ -113,7 +113,7 @@ export class Batch {
   get length(): u32 { return this.count; }
   get topic(): string { return text(this.part(this.topicAt, this.topicLen), this.topicLen); }
   record(i: u32): Record {
-    assert(i < this.count);
+    assert(i < this.count, "record index out of range");
     return changetype<Record>(changetype<usize>(this) + this.records + i * this.stride);
   }
   /** The address of the key's r.keyLen bytes, for load<u8>(at). */
@@ -187,7 +187,7 @@ export class Headers {
 export class Verdicts {
   /** Drops a record. reason is an index into the manifest's reasons. */
   drop(i: u32, reason: u16 = 0): void {
-    assert(i < items);
+    assert(i < items, "segment or record index out of range");
     store<u8>(changetype<usize>(this) + i, 1);
     if (reasons != 0) store<u16>(reasons + 2 * i, reason); // only if the host requested reasons
   }
@@ -197,13 +197,13 @@ export class Verdicts {
    * when it sees the record again.
    */
   replaceValue(i: u32, value: usize, len: u32, reason: u16 = 0): void {
-    assert(i < items);
+    assert(i < items, "segment or record index out of range");
     hostReplaceValue(i, value, len);
     if (reasons != 0) store<u16>(reasons + 2 * i, reason);
   }
   /** Keeps a record with the list instead of all of its headers. Requires "replace" and needs.headers. */
   replaceHeaders(i: u32, list: HeaderList, reason: u16 = 0): void {
-    assert(i < items);
+    assert(i < items, "segment or record index out of range");
     hostReplaceHeaders(i, list.bytes.dataStart, list.bytes.length);
     if (reasons != 0) store<u16>(reasons + 2 * i, reason);
   }
@@ -370,7 +370,8 @@ export function count(metric: u32, n: u64): void { hostMetric(metric, <u32>n, <u
 
 /** Handles a throw or a failed assertion. The build passes it to asc with --use abort. */
 export function abort(message: string | null, file: string | null, line: u32, _column: u32): void {
-  log(Level.Error, (message || "assertion failed") + " at " + file! + ":" + line.toString());
+  const place = file === null ? "" : " at " + file + ":" + line.toString();
+  log(Level.Error, "panic" + place + ": " + (message === null ? "assertion failed" : message));
   unreachable();
 }
 

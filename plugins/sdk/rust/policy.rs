@@ -44,3 +44,25 @@ impl Policy for TieredAge {
 }
 
 export_policy!(TieredAge);
+
+// Run with `cargo test`. The cases of `strandline policy test` check the compiled module.
+#[cfg(test)]
+mod tests {
+    use super::tlp::testing::{configure, TestPass};
+    use super::tlp::Segment;
+    use super::*;
+
+    #[test]
+    fn old_segments_expire() {
+        let policy: TieredAge = configure(r#"{"drop_local_ms": 100, "expire_ms": 1000}"#).unwrap();
+        let segment = |max_timestamp, flags| {
+            let mut s = Segment::default();
+            (s.max_timestamp, s.flags) = (max_timestamp, flags);
+            s
+        };
+        let mut pass = TestPass::new([segment(0, IN_BUCKET), segment(800, ON_DISK | IN_BUCKET), segment(900, ACTIVE)]);
+        pass.head.now = 1000;
+        let actions: Vec<Action> = pass.retain(&policy).unwrap().iter().map(|d| d.action).collect();
+        assert_eq!(actions, [Action::Expire, Action::DropLocal, Action::Keep]);
+    }
+}

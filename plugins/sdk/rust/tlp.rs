@@ -2,12 +2,17 @@
 //! (docs/format/policy-abi.md) without dependencies.
 //!
 //! Implement [`Policy`] and pass it to [`export_policy!`]. The default decision is to keep. Times
-//! are Unix milliseconds, and end offsets are exclusive.
+//! are Unix milliseconds, and end offsets are exclusive. To call a policy from a unit test, use the
+//! module `testing`.
 #![allow(dead_code, clippy::all)]
 
 use std::cell::Cell;
 use std::ops::Deref;
 use std::{mem, slice, str};
+
+#[cfg(test)]
+#[path = "tlp-testing.rs"]
+pub mod testing;
 
 /// A policy. Implement the methods for the kinds that `policy.json` declares.
 pub trait Policy: Sized {
@@ -52,6 +57,7 @@ impl<H> Facts<'_, H> {
 pub type Pass<'a> = Facts<'a, PassHead>;
 
 #[repr(C)]
+#[derive(Clone, Default)]
 pub struct PassHead {
     magic: u32,
     header: u16,
@@ -89,6 +95,7 @@ pub const LAST_BATCH: u32 = 4; // of a batch
 pub const UNCOMPACTED: u32 = 8; // of a batch: the topic is not compacted, so no record is superseded
 
 #[repr(C)]
+#[derive(Clone, Default)]
 pub struct Segment {
     pub base: i64,
     pub end: i64,
@@ -123,7 +130,7 @@ impl Segment {
 }
 
 #[repr(u8)]
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Action {
     #[default]
     Keep,
@@ -135,7 +142,7 @@ pub enum Action {
 }
 
 #[repr(u8)]
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Tier {
     #[default]
     Local,
@@ -143,7 +150,7 @@ pub enum Tier {
 }
 
 #[repr(C)]
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Decision {
     pub action: Action,
     pub tier: Tier,
@@ -181,8 +188,9 @@ impl Pass<'_> {
     pub fn len(&self) -> usize {
         self.count as usize
     }
+    #[track_caller]
     pub fn segment(&self, i: usize) -> &Segment {
-        assert!(i < self.len());
+        assert!(i < self.len(), "segment index out of range");
         self.item(self.segments, self.stride, i)
     }
     /// All segments, contiguous and in offset order.
@@ -198,6 +206,7 @@ impl Pass<'_> {
 pub type Batch<'a> = Facts<'a, BatchHead>;
 
 #[repr(C)]
+#[derive(Clone, Default)]
 pub struct BatchHead {
     magic: u32,
     header: u16,
@@ -255,8 +264,9 @@ impl Batch<'_> {
     pub fn len(&self) -> usize {
         self.count as usize
     }
+    #[track_caller]
     pub fn record(&self, i: usize) -> &Record {
-        assert!(i < self.len());
+        assert!(i < self.len(), "record index out of range");
         self.item(self.records, self.stride, i)
     }
     pub fn records(&self) -> impl Iterator<Item = &Record> + '_ {
@@ -279,6 +289,7 @@ impl Batch<'_> {
     }
     /// The number of later records with the same key in the range being compacted. Requires
     /// `needs.newer`.
+    #[track_caller]
     pub fn newer(&self, r: &Record) -> u32 {
         let size = mem::size_of::<Record>();
         assert!(self.stride as usize >= size + 4, "newer counts require needs.newer and abi_minor 2 in policy.json");
@@ -287,19 +298,35 @@ impl Batch<'_> {
     }
     /// Key and value of each header, if the manifest requests them.
     pub fn headers<'b>(&'b self, r: &Record) -> impl Iterator<Item = (&'b [u8], &'b [u8])> + 'b {
-        let mut rest = self.part(r.headers, r.headers_len);
-        std::iter::from_fn(move || {
-            if rest.is_empty() {
-                return None;
-            }
-            let (len, more) = rest.split_at(2);
-            let (key, more) = more.split_at(u16::from_le_bytes(len.try_into().unwrap()) as usize);
-            let (len, more) = more.split_at(4);
-            let (value, more) = more.split_at(u32::from_le_bytes(len.try_into().unwrap()) as usize);
-            rest = more;
-            Some((key, value))
-        })
+        decode_headers(self.part(r.headers, r.headers_len))
     }
+}
+
+fn decode_headers(mut rest: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    std::iter::from_fn(move || {
+        if rest.is_empty() {
+            return None;
+        }
+        let (len, more) = rest.split_at(2);
+        let (key, more) = more.split_at(u16::from_le_bytes(len.try_into().unwrap()) as usize);
+        let (len, more) = more.split_at(4);
+        let (value, more) = more.split_at(u32::from_le_bytes(len.try_into().unwrap()) as usize);
+        rest = more;
+        Some((key, value))
+    })
+}
+
+#[track_caller]
+fn encode_headers<'h>(headers: impl IntoIterator<Item = (&'h [u8], &'h [u8])>) -> Vec<u8> {
+    let mut all = Vec::new();
+    for (key, value) in headers {
+        let key_len = u16::try_from(key.len()).expect("a header key exceeds 65,535 bytes");
+        all.extend_from_slice(&key_len.to_le_bytes());
+        all.extend_from_slice(key);
+        all.extend_from_slice(&(value.len() as u32).to_le_bytes());
+        all.extend_from_slice(value);
+    }
+    all
 }
 
 /// The decisions for the records of a [`Batch`].
@@ -310,6 +337,7 @@ pub struct Verdicts<'a> {
 
 impl Verdicts<'_> {
     /// Drops a record. `reason` is an index into the manifest's reasons.
+    #[track_caller]
     pub fn drop(&mut self, i: usize, reason: u16) {
         self.drop[i] = 1;
         self.cite(i, reason);
@@ -323,20 +351,14 @@ impl Verdicts<'_> {
     }
     /// Keeps a record with these keys and values instead of all of its headers. Requires the
     /// capability `replace` and `needs.headers`.
+    #[track_caller]
     pub fn replace_headers<'h>(
         &mut self,
         i: usize,
         headers: impl IntoIterator<Item = (&'h [u8], &'h [u8])>,
         reason: u16,
     ) {
-        let mut all = Vec::new();
-        for (key, value) in headers {
-            let key_len = u16::try_from(key.len()).expect("a header key exceeds 65,535 bytes");
-            all.extend_from_slice(&key_len.to_le_bytes());
-            all.extend_from_slice(key);
-            all.extend_from_slice(&(value.len() as u32).to_le_bytes());
-            all.extend_from_slice(value);
-        }
+        let all = encode_headers(headers);
         unsafe { host::replace_headers(i, all.as_ptr(), all.len()) };
         self.cite(i, reason);
     }
@@ -373,6 +395,13 @@ impl Settings {
         };
         let all = split(json).chunks_exact(2).map(setting).collect();
         Settings { all }
+    }
+    fn apply<P: Policy>(&self) -> Result<P, String> {
+        let policy = P::configure(self)?;
+        match self.all.iter().find(|s| !s.known.get()) {
+            Some(unknown) => Err(format!("there is no setting {}", unknown.name)),
+            None => Ok(policy),
+        }
     }
     /// The JSON text of a setting, for a parser such as serde_json.
     pub fn json(&self, name: &str) -> Option<&str> {
@@ -476,8 +505,11 @@ pub fn count(metric: u32, n: u64) {
     unsafe { host::metric(metric, n as u32, (n >> 32) as u32) }
 }
 
-// Lets `cargo test` link on the author's machine.
-#[cfg(not(target_arch = "wasm32"))]
+#[cfg(test)]
+use testing::host;
+
+// Lets the policy link on the author's machine.
+#[cfg(not(any(test, target_arch = "wasm32")))]
 mod host {
     pub unsafe fn log(_level: u32, _text: *const u8, _len: usize) {}
     pub unsafe fn metric(_id: u32, _low: u32, _high: u32) {}
@@ -488,7 +520,7 @@ mod host {
     }
 }
 
-#[cfg(target_arch = "wasm32")]
+#[cfg(all(not(test), target_arch = "wasm32"))]
 mod host {
     #[link(wasm_import_module = "tlp")]
     extern "C" {
@@ -556,16 +588,17 @@ pub mod exports {
     }
 
     pub unsafe fn configure<P: Policy>(json: *const u8, len: usize, to: &mut Option<P>) -> i32 {
-        std::panic::set_hook(Box::new(|info| log(ERROR, &info.to_string())));
-        let json = str::from_utf8(slice::from_raw_parts(json, len)).unwrap_or("");
-        let s = Settings::parse(json);
-        let policy = P::configure(&s).and_then(|policy| {
-            match s.all.iter().find(|s| !s.known.get()) {
-                Some(unknown) => Err(format!("there is no setting {}", unknown.name)),
-                None => Ok(policy),
+        std::panic::set_hook(Box::new(|info| {
+            let payload = info.payload();
+            let message = payload.downcast_ref::<String>().map(String::as_str);
+            let message = message.or(payload.downcast_ref::<&str>().copied()).unwrap_or("no message");
+            match info.location() {
+                Some(at) => log(ERROR, &format!("panic at {}:{}: {}", at.file(), at.line(), message)),
+                None => log(ERROR, &format!("panic: {}", message)),
             }
-        });
-        match policy {
+        }));
+        let json = str::from_utf8(slice::from_raw_parts(json, len)).unwrap_or("");
+        match Settings::parse(json).apply() {
             Ok(p) => {
                 *to = Some(p);
                 0
@@ -577,8 +610,9 @@ pub mod exports {
         }
     }
 
-    /// Writes an error message to the output buffer.
+    /// Writes as much of an error message as fits to the output buffer. The host takes the rest from the log.
     unsafe fn fail(why: &str, out: *mut u8, capacity: usize) -> i32 {
+        log(ERROR, why);
         if capacity >= 2 {
             let len = why.len().min(capacity - 2).min(512);
             *(out as *mut u16) = len as u16;

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -14,7 +15,7 @@ import (
 // Sample is an author's own input for a compaction policy.
 type Sample struct {
 	Settings []byte           // a JSON object; empty is {}
-	Records  []plugins.Record // of one partition, oldest first; their offsets are ignored
+	Records  []plugins.Record // of one partition, oldest first
 	Now      int64
 
 	Uncompacted bool
@@ -24,12 +25,19 @@ type Sample struct {
 const batchRecords = 4096
 
 // batches divides the records as a node does, which on a compacted topic never shows a policy a
-// record without a key. Offsets count the records from 0.
+// record without a key. Unless the offsets ascend, as those of one partition do, they count the records
+// from 0.
 func (s Sample) batches() ([]*plugins.Batch, error) {
 	const day = 24 * 3600 * 1000
 	records, flags := slices.Clone(s.Records), plugins.BatchExplain
-	for i := range records {
-		records[i].Offset = tiers.Offset(i)
+	if !ascending(records) {
+		for i := range records {
+			records[i].Offset = tiers.Offset(i)
+		}
+	}
+	var end tiers.Offset
+	if len(records) > 0 {
+		end = records[len(records)-1].Offset + 1
 	}
 	if countNewer(records, s.Uncompacted); s.Uncompacted {
 		flags |= plugins.BatchUncompacted
@@ -44,11 +52,21 @@ func (s Sample) batches() ([]*plugins.Batch, error) {
 	for part := range slices.Chunk(records, batchRecords) {
 		out = append(out, &plugins.Batch{
 			Topic: "sample", Flags: flags, Now: s.Now, TombstoneHorizon: s.Now - day, Seed: 1,
-			Seq: uint32(len(out)), BaseOffset: part[0].Offset, CleanBefore: tiers.Offset(len(s.Records)), Records: part,
+			Seq: uint32(len(out)), BaseOffset: part[0].Offset, CleanBefore: end, Records: part,
 		})
 	}
 	out[len(out)-1].Flags |= plugins.BatchLast
 	return out, nil
+}
+
+// ascending reports whether the offsets ascend in a range that a batch can encode.
+func ascending(records []plugins.Record) bool {
+	for i, r := range records {
+		if r.Offset < 0 || i > 0 && r.Offset <= records[i-1].Offset || r.Offset-records[0].Offset > math.MaxUint32 {
+			return false
+		}
+	}
+	return true
 }
 
 // countNewer sets Newer and Superseded from the later records with the same key.
@@ -129,6 +147,8 @@ func (o *Outcome) add(v plugins.Verdict, reasons []string) {
 	reason := ""
 	if int(v.Reason) < len(reasons) {
 		reason = reasons[v.Reason]
+	} else if v.Reason == plugins.NoReason {
+		reason = "superseded; the node drops it without the policy"
 	}
 	i := slices.IndexFunc(o.Tallies, func(t Tally) bool { return t.Decision == decision(v) && t.Reason == reason })
 	if i < 0 {

@@ -69,6 +69,7 @@ func TestRecordABI(t *testing.T) {
 			if seen := r.Close().Metrics[0]; err != nil || seen != 9 || verdicts[4].Reason != 3 || verdicts[6].Reason != 2 {
 				t.Errorf("the policy counted %d records and decided %+v, %v", seen, verdicts, err)
 			}
+			reportsItsPanic(t, tr, p)
 			if l.Name == "go" {
 				failsCases(t, tr)
 				needsItsManifest(t, module, p.Manifest)
@@ -77,10 +78,24 @@ func TestRecordABI(t *testing.T) {
 	}
 }
 
+func reportsItsPanic(t *testing.T, tr trial, p Project) {
+	t.Helper()
+	const message = "this message is much longer than the output buffer of a small batch"
+	source, _ := os.ReadFile(filepath.Join(p.Dir, p.Language.Source))
+	before, _, _ := strings.Cut(string(source), message)
+	want := fmt.Sprintf("panic at %s:%d: %s (at offset 102)", p.Language.Source, 1+strings.Count(before, "\n"), message)
+	c := parseCase(t, "partition: {log_start: 100}\nrecords: [{key: a, times: 2}, {key: panic}, {key: b}]")
+	if err := tr.compaction(c); !strings.HasSuffix(fmt.Sprint(err), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
 func failsCases(t *testing.T, tr trial) {
 	t.Helper()
 	for text, want := range map[string]string{
 		`records: [{key: append, value: v}]`:                                "offset 0: the policy would change or drop its own",
+		`records: [{key: sum, value: v, times: 2}]`:                         "offset 1: the policy decides differently when it sees this record alone",
+		`records: [{key: goroutine}]`:                                       "panic at main.go:48: in a goroutine",
 		`records: [{key: listed, value: v}]`:                                "expected keep\nvalue before: v\nvalue after:  gone",
 		`records: [{key: listed, value: v, after: {value: x}}]`:             "value produced: gone\nvalue expected: x",
 		`records: [{key: other, value: v, after: {value: x}}]`:              "expected replace",

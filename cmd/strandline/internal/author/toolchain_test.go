@@ -1,13 +1,18 @@
 package author
 
 import (
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/sdk"
+	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/wasm"
 )
 
@@ -52,6 +57,67 @@ func TestNewCompactionProjects(t *testing.T) {
 				t.Fatalf("%+v, %v", p, err)
 			}
 			passesCases(t, p.Dir)
+		})
+	}
+}
+
+// rustHarnessTest covers the parts of the unit test host that the templates do not use.
+const rustHarnessTest = `
+#[test]
+fn harness() {
+    struct P;
+    impl Policy for P {
+        fn configure(_: &Settings) -> Result<Self, String> { Ok(P) }
+        fn compact(&self, b: &tlp::Batch, out: &mut tlp::Verdicts) -> Result<(), String> {
+            let r = b.record(0);
+            let seen = format!("{} {} {} {} {}", r.key_hash, b.newer(r), r.attributes, b.topic(), tlp::in_dataset(b.value(r)));
+            out.replace_value(0, seen.as_bytes(), 2);
+            out.replace_headers(0, b.headers(r).skip(1), 2);
+            Ok(())
+        }
+    }
+    let mut r = tlp::testing::TestRecord::new("%s", "value");
+    (r.newer, r.headers) = (7, vec![("a".into(), "1".into()), ("b".into(), "2".into())]);
+    let mut batch = tlp::testing::TestBatch::new([r.clone()]);
+    (batch.head.value_prefix, batch.dataset) = (3, vec!["val".into()]);
+    let v = &batch.compact(&P).unwrap()[0];
+    assert_eq!((v.replaced, v.reason, &v.headers[..]), (true, 2, &r.headers[1..]));
+    assert_eq!(String::from_utf8_lossy(&v.value), "%d 7 32 test true");
+}
+`
+
+// TestNewProjectsPassTheirUnitTests needs only one Go project, because the Go templates are also
+// packages of this module.
+func TestNewProjectsPassTheirUnitTests(t *testing.T) {
+	for _, c := range []struct {
+		language string
+		kind     plugins.Kind
+		command  []string
+		want     string
+	}{
+		{"go", plugins.Compaction, []string{"go", "test", "-vet=off", "."}, "ok"},
+		{"rust", plugins.Retention, []string{"cargo", "test", "--offline"}, "2 passed"},
+		{"rust", plugins.Compaction, []string{"cargo", "test", "--offline"}, "2 passed"},
+	} {
+		t.Run(c.language+"/"+string(c.kind), func(t *testing.T) {
+			if _, err := exec.LookPath(c.command[0]); err != nil {
+				testenv.Missing(t, c.command[0], installRust)
+			}
+			p, err := Create(c.language, c.kind, filepath.Join(t.TempDir(), "keep"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if c.language == "rust" {
+				key := strings.Repeat("key", 26)
+				source, _ := os.ReadFile(filepath.Join(p.Dir, p.Language.Source))
+				source = fmt.Appendf(source, rustHarnessTest, key, xxhash.Sum64String(key))
+				writeFiles(t, p.Dir, map[string]string{p.Language.Source: string(source)})
+			}
+			cmd := exec.CommandContext(t.Context(), c.command[0], c.command[1:]...)
+			cmd.Dir, cmd.Env = p.Dir, append(os.Environ(), "GOFLAGS=", "GOWORK=off")
+			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), c.want) {
+				t.Errorf("%v: %s", err, out)
+			}
 		})
 	}
 }

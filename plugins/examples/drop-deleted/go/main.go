@@ -8,11 +8,7 @@ import (
 	"github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 )
 
-// Indexes into "reasons" in policy.json.
-const (
-	superseded = 1
-	deleted    = 2
-)
+const deleted = 1 // an index into "reasons" in policy.json
 
 type policy struct{}
 
@@ -24,10 +20,7 @@ func (*policy) Valid() error { return nil }
 
 func (*policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 	for i, r := range b.Records() {
-		switch {
-		case r.Has(tlp.Superseded):
-			out.Drop(i, superseded)
-		case !r.Has(tlp.ValueCut) && isDeleted(b.Value(r)):
+		if !r.Has(tlp.ValueCut) && isDeleted(b.Value(r)) {
 			out.Drop(i, deleted)
 		}
 	}

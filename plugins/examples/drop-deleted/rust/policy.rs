@@ -6,9 +6,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use tlp::{Batch, Policy, Settings, Verdicts};
 
-// Indexes into "reasons" in policy.json.
-const SUPERSEDED: u16 = 1;
-const DELETED: u16 = 2;
+const DELETED: u16 = 1; // an index into "reasons" in policy.json
 
 struct DropDeleted;
 
@@ -19,9 +17,7 @@ impl Policy for DropDeleted {
 
     fn compact(&self, batch: &Batch, out: &mut Verdicts) -> Result<(), String> {
         for (i, r) in batch.records().enumerate() {
-            if r.has(tlp::SUPERSEDED) {
-                out.drop(i, SUPERSEDED);
-            } else if !r.has(tlp::VALUE_CUT) && is_deleted(batch.value(r)) {
+            if !r.has(tlp::VALUE_CUT) && is_deleted(batch.value(r)) {
                 out.drop(i, DELETED);
             }
         }

@@ -3,11 +3,7 @@ package main
 
 import "github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 
-// Indexes into "reasons" in policy.json.
-const (
-	superseded = 1
-	listed     = 2
-)
+const listed = 1 // an index into "reasons" in policy.json
 
 type policy struct{}
 
@@ -19,10 +15,7 @@ func (*policy) Valid() error { return nil }
 
 func (*policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 	for i, r := range b.Records() {
-		switch {
-		case r.Has(tlp.Superseded):
-			out.Drop(i, superseded)
-		case tlp.InDataSet(b.Key(r)):
+		if tlp.InDataSet(b.Key(r)) {
 			out.Drop(i, listed)
 		}
 	}

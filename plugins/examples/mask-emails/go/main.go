@@ -1,4 +1,4 @@
-// This policy masks the email addresses in the values of an uncompacted topic.
+// This policy masks the email addresses in the values of a topic.
 package main
 
 import (

@@ -9,11 +9,7 @@ import (
 	"github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 )
 
-// Indexes into "reasons" in policy.json.
-const (
-	superseded = 1
-	redacted   = 2
-)
+const redacted = 1 // an index into "reasons" in policy.json
 
 const placeholder = `"REDACTED"`
 
@@ -36,8 +32,6 @@ func (p *policy) Valid() error {
 func (p *policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 	for i, r := range b.Records() {
 		switch {
-		case r.Has(tlp.Superseded):
-			out.Drop(i, superseded)
 		case r.Timestamp < 0 || b.Now-r.Timestamp < p.AgeMs: // of unknown age, or recent
 		case r.Has(tlp.ValueCut):
 			tlp.Log(tlp.Warn, "a value is too long to redact")

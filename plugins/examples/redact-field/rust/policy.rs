@@ -6,9 +6,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use tlp::{Batch, Policy, Settings, Verdicts};
 
-// Indexes into "reasons" in policy.json.
-const SUPERSEDED: u16 = 1;
-const REDACTED: u16 = 2;
+const REDACTED: u16 = 1; // an index into "reasons" in policy.json
 
 const PLACEHOLDER: &str = "\"REDACTED\"";
 
@@ -28,9 +26,7 @@ impl Policy for RedactField {
 
     fn compact(&self, batch: &Batch, out: &mut Verdicts) -> Result<(), String> {
         for (i, r) in batch.records().enumerate() {
-            if r.has(tlp::SUPERSEDED) {
-                out.drop(i, SUPERSEDED);
-            } else if r.timestamp < 0 || batch.now - r.timestamp < self.age_ms {
+            if r.timestamp < 0 || batch.now - r.timestamp < self.age_ms {
                 continue; // of unknown age, or recent
             } else if r.has(tlp::VALUE_CUT) {
                 tlp::log(tlp::WARN, "a value is too long to redact");

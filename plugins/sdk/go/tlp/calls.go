@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"path"
 	"runtime"
+	"strings"
 	"unsafe"
 )
 
@@ -39,6 +41,12 @@ func alloc(size uint32) unsafe.Pointer {
 //go:wasmexport tlp_configure
 func configure(at unsafe.Pointer, size uint32) (status int32) {
 	defer runtime.Gosched() // lets the garbage collector run between calls
+	defer func() {
+		if e := recover(); e != nil {
+			Log(Error, panicText(e))
+			status = badSettings
+		}
+	}()
 	if settings == nil {
 		Log(Error, "no policy: call tlp.Retention or tlp.Compaction in an init function")
 		return internal
@@ -114,11 +122,12 @@ func begin(out []byte, magic string, count uint32) []byte {
 	return out
 }
 
-// respond runs the policy. After a failure, the output buffer holds the error message.
+// respond runs the policy. After a failure, the output buffer holds as much of the error message as
+// fits, and the host takes the rest from the log.
 func respond(out []byte, decide func() error) (n int32) {
 	defer func() {
 		if e := recover(); e != nil {
-			n = fail(out, fmt.Sprint("panic: ", e))
+			n = fail(out, panicText(e))
 		}
 	}()
 	if err := decide(); err != nil {
@@ -127,7 +136,30 @@ func respond(out []byte, decide func() error) (n int32) {
 	return int32(len(out))
 }
 
+// panicText describes a panic with the innermost line of the author's code. Call it from a deferred
+// function, while the frames that panicked are still on the stack.
+func panicText(value any) string {
+	_, self, _, _ := runtime.Caller(0)
+	sdk := path.Dir(self) + "/"
+	project := strings.TrimSuffix(sdk, "tlp/")
+	callers := make([]uintptr, 256)
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers)])
+	for more := true; more; {
+		var f runtime.Frame
+		f, more = frames.Next()
+		file, inProject := strings.CutPrefix(f.File, project)
+		if !inProject {
+			file = path.Base(file)
+		}
+		if strings.HasPrefix(f.Function, "main.") || inProject && !strings.HasPrefix(f.File, sdk) {
+			return fmt.Sprintf("panic at %s:%d: %v", file, f.Line, value)
+		}
+	}
+	return fmt.Sprint("panic: ", value)
+}
+
 func fail(out []byte, why string) int32 {
+	Log(Error, why)
 	le.PutUint16(out, uint16(copy(out[2:], why[:min(len(why), 512)])))
 	return internal
 }

@@ -12,7 +12,8 @@
 //	func main() {} // never runs
 //
 // The default decision is to keep. Times are Unix milliseconds, and end offsets are exclusive. A
-// Pass or Batch is valid only during the call.
+// Pass or Batch is valid only during the call. To call a policy from a unit test, use TestPass or
+// TestBatch.
 package tlp
 
 import (
@@ -252,8 +253,12 @@ func InDataSet(key []byte) bool {
 
 // Headers iterates over the header keys and values, if the manifest requests them.
 func (b *Batch) Headers(r *Record) iter.Seq2[[]byte, []byte] {
+	return decodeHeaders(b.part(r.headers, r.headersLen))
+}
+
+func decodeHeaders(all []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
-		for rest := b.part(r.headers, r.headersLen); len(rest) > 0; {
+		for rest := all; len(rest) > 0; {
 			key, more := cut(rest[2:], uint32(le.Uint16(rest)))
 			value, next := cut(more[4:], le.Uint32(more))
 			if !yield(key, value) {
@@ -297,7 +302,12 @@ type Header struct{ Key, Value []byte }
 // ReplaceHeaders keeps record i with these headers instead of all of its own. It requires the
 // capability "replace" and needs.headers.
 func ReplaceHeaders(v *Verdicts, i int, headers []Header, reason uint16) {
-	var all []byte
+	all := encodeHeaders(headers)
+	hostReplaceHeaders(uint32(i), unsafe.Pointer(unsafe.SliceData(all)), uint32(len(all)))
+	v.cite(i, reason)
+}
+
+func encodeHeaders(headers []Header) (all []byte) {
 	for _, h := range headers {
 		if len(h.Key) > 0xffff {
 			panic("a header key exceeds 65,535 bytes")
@@ -305,8 +315,7 @@ func ReplaceHeaders(v *Verdicts, i int, headers []Header, reason uint16) {
 		all = append(le.AppendUint16(all, uint16(len(h.Key))), h.Key...)
 		all = append(le.AppendUint32(all, uint32(len(h.Value))), h.Value...)
 	}
-	hostReplaceHeaders(uint32(i), unsafe.Pointer(unsafe.SliceData(all)), uint32(len(all)))
-	v.cite(i, reason)
+	return all
 }
 
 func (v *Verdicts) cite(i int, reason uint16) {

@@ -4,3 +4,9 @@ records:
   - {value: ada@example.org invited bob+news@example.org, after: {value: "*** invited ***"}}
   - {value: meet @ noon}
   - {key: a, tombstone: true}
+---
+name: a compacted topic still loses its superseded records
+records:
+  - {key: a, value: ada@example.org}
+  - {key: a, tombstone: true}
+expect: {drop: 0}

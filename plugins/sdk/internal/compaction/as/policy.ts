@@ -1,9 +1,9 @@
-// Keeps the latest record of each key, and erases keys that start with one of the prefixes.
-import { Attribute, Batch, Settings, Verdicts, compaction, configure } from "./tlp";
+// Erases keys that start with one of the prefixes. The policy sees only the latest record of each
+// key, because drop_superseded in policy.json leaves the others to the node.
+import { Batch, Settings, Verdicts, compaction, configure } from "./tlp";
 export { tlp_abi_1, tlp_alloc, tlp_configure, tlp_compaction } from "./tlp";
 
-// Indexes into "reasons" in policy.json.
-const SUPERSEDED: u16 = 1, ERASED: u16 = 2;
+const ERASED: u16 = 1; // an index into "reasons" in policy.json
 
 const prefixes: ArrayBuffer[] = []; // UTF-8, so that no key has to be decoded
 
@@ -25,7 +25,6 @@ function erased(key: usize, len: u32): bool {
 compaction((b: Batch, out: Verdicts): void => {
   for (let i: u32 = 0; i < b.length; i++) {
     const r = b.record(i);
-    if (r.has(Attribute.Superseded)) out.drop(i, SUPERSEDED);
-    else if (erased(b.key(r), r.keyLen)) out.drop(i, ERASED);
+    if (erased(b.key(r), r.keyLen)) out.drop(i, ERASED);
   }
 });

@@ -1,7 +1,8 @@
-// Keeps the latest record of each key, and erases keys that start with one of the prefixes.
+// Erases keys that start with one of the prefixes. The policy sees only the latest record of each
+// key, because drop_superseded in policy.json leaves the others to the node.
 #include "tlp.h"
 
-enum { KEPT, SUPERSEDED, ERASED }; // "reasons" in policy.json
+enum { KEPT, ERASED }; // "reasons" in policy.json
 
 static tlp_text_list prefixes;
 
@@ -21,8 +22,7 @@ static int erased(tlp_bytes key) {
 static int32_t compact(const tlp_batch *b, const tlp_verdicts *out) {
 	for (uint32_t i = 0; i < b->count; i++) {
 		const tlp_record *r = tlp_record_at(b, i);
-		if (r->attributes & TLP_SUPERSEDED) tlp_drop(out, i, SUPERSEDED);
-		else if (erased(tlp_key(b, r))) tlp_drop(out, i, ERASED);
+		if (erased(tlp_key(b, r))) tlp_drop(out, i, ERASED);
 	}
 	return 0;
 }

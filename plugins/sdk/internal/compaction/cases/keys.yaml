@@ -1,5 +1,5 @@
 # Records are numbered from 0. A record is superseded if a later one has the same key.
-# Records that "expect" does not list must be kept.
+# The node drops those (drop_superseded). Records that "expect" does not list must be kept.
 name: the latest record of each key survives
 records:
   - {key: a, value: old, times: 2}

@@ -1,5 +1,5 @@
-// This policy keeps the latest record of each key, and erases keys that start with one of the
-// configured prefixes.
+// This policy erases keys that start with one of the configured prefixes. It sees only the latest
+// record of each key, because drop_superseded in policy.json leaves the others to the node.
 package main
 
 import (
@@ -10,11 +10,7 @@ import (
 	"github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 )
 
-// Indexes into "reasons" in policy.json.
-const (
-	superseded = 1
-	erased     = 2
-)
+const erased = 1 // an index into "reasons" in policy.json
 
 type policy struct {
 	Prefixes []string `json:"prefixes"`
@@ -33,10 +29,7 @@ func (p *policy) Valid() error {
 
 func (p *policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 	for i, r := range b.Records() {
-		switch {
-		case r.Has(tlp.Superseded):
-			out.Drop(i, superseded)
-		case p.erases(b.Key(r)):
+		if p.erases(b.Key(r)) {
 			out.Drop(i, erased)
 		}
 	}

@@ -1,11 +1,10 @@
-//! Keeps the latest record of each key, and erases keys that start with one of the prefixes.
+//! Erases keys that start with one of the prefixes. The policy sees only the latest record of each
+//! key, because drop_superseded in policy.json leaves the others to the node.
 mod tlp;
 
 use tlp::{Batch, Policy, Settings, Verdicts};
 
-// Indexes into "reasons" in policy.json.
-const SUPERSEDED: u16 = 1;
-const ERASED: u16 = 2;
+const ERASED: u16 = 1; // an index into "reasons" in policy.json
 
 struct KeyPrefix {
     prefixes: Vec<String>,
@@ -23,9 +22,7 @@ impl Policy for KeyPrefix {
     fn compact(&self, batch: &Batch, out: &mut Verdicts) -> Result<(), String> {
         for (i, r) in batch.records().enumerate() {
             let key = batch.key(r);
-            if r.has(tlp::SUPERSEDED) {
-                out.drop(i, SUPERSEDED);
-            } else if self.prefixes.iter().any(|p| key.starts_with(p.as_bytes())) {
+            if self.prefixes.iter().any(|p| key.starts_with(p.as_bytes())) {
                 out.drop(i, ERASED);
             }
         }
@@ -34,3 +31,22 @@ impl Policy for KeyPrefix {
 }
 
 export_policy!(KeyPrefix);
+
+// Run with `cargo test`. The cases of `strandline policy test` check the compiled module.
+#[cfg(test)]
+mod tests {
+    use super::tlp::testing::{configure, TestBatch, TestRecord};
+    use super::*;
+
+    #[test]
+    fn only_the_prefix_is_erased() {
+        let policy: KeyPrefix = configure(r#"{"prefixes": ["customer/42/"]}"#).unwrap();
+        let batch = TestBatch::new([
+            TestRecord::new("customer/42/email", "ada@example.com"),
+            TestRecord::new("customer/421/email", "bob@example.com"),
+        ]);
+        let verdicts = batch.compact(&policy).unwrap();
+        assert!(verdicts[0].dropped && verdicts[0].reason == ERASED);
+        assert!(!verdicts[1].dropped);
+    }
+}

@@ -1,10 +1,13 @@
 // Uses ABI 1.2. It drops a record with two newer ones, blanks the values of listed keys, and on
-// an uncompacted topic removes the headers with one-byte keys. It mishandles the key "append".
+// an uncompacted topic removes the headers with one-byte keys. It mishandles the keys "append"
+// and "sum", and panics at the key "panic".
 package main
 
 import "policy/tlp"
 
 type rewriter struct{}
+
+var sum []byte
 
 func init() { tlp.Compaction(&rewriter{}) }
 
@@ -31,8 +34,19 @@ func (*rewriter) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 		if !r.Has(tlp.Tombstone) && tlp.InDataSet(b.Key(r)) {
 			tlp.ReplaceValue(out, i, []byte("gone"), 3)
 		}
-		if string(b.Key(r)) == "append" {
+		switch string(b.Key(r)) {
+		case "append":
 			tlp.ReplaceValue(out, i, append(b.Value(r), '!'), 3)
+		case "sum":
+			if sum = append(sum, b.Value(r)...); b.Newer(r) == 0 {
+				tlp.ReplaceValue(out, i, sum, 3)
+				sum = nil
+			}
+		case "panic":
+			panic("this message is much longer than the output buffer of a small batch")
+		case "goroutine":
+			go func() { panic("in a goroutine") }()
+			select {}
 		}
 	}
 	return nil
