@@ -75,18 +75,40 @@ func activateCompaction(c *cobra.Command, a *adminFlags, topic, policy string, c
 		return err
 	}
 	if harm := harmOf(modules); harm != "" && !yes {
+		if p, err := node.TopicPolicy(ctx, topic); err == nil && p.Compaction != nil && p.Compaction.Digest != "" {
+			harm += ", and would take the place of " + cmp.Or(p.Compaction.Name, p.Compaction.Digest)
+		}
 		return usageError{fmt.Errorf("nothing was changed: %s can permanently %s; "+
 			"preview it with `strandline policy explain`, then add --yes", policy, harm)}
 	}
-	if !yes { // the previous policy may have kept records that this one removes
-		if err := checkDeletion(c, a, topic, changes, false); err != nil {
-			return err
-		}
-	}
-	if err := node.AlterConfigs(ctx, topic, changes); err != nil {
+	if err := checkDeletion(c, a, topic, changes, yes); err != nil {
 		return err
 	}
-	return showCompactionPolicy(c, a, topic, node.TopicPolicy)
+	return changeCompactionPolicy(c, a, topic, func(ctx context.Context, topic string) (client.TopicPolicy, error) {
+		if err := node.AlterConfigs(ctx, topic, changes); err != nil {
+			return client.TopicPolicy{}, err
+		}
+		return node.TopicPolicy(ctx, topic)
+	})
+}
+
+// supersededHint explains a count of superseded records that a policy keeps.
+const supersededHint = `unless the policy keeps old versions on purpose, add "drop_superseded": true and ` +
+	`"abi_minor": 3 to its policy.json`
+
+// printPolicyWarnings prints the partitions in which a policy would fail, and how many superseded
+// records it would keep.
+func printPolicyWarnings(w io.Writer, topic string, effects []client.CompactionEffect) {
+	var kept int64
+	for _, e := range effects {
+		if kept += e.SupersededKept; e.WouldFail != "" {
+			human.Fprintf(w, "warning: compaction of %s/%d would fail and change nothing: %s\n",
+				topic, e.Partition, e.WouldFail)
+		}
+	}
+	if kept > 0 {
+		human.Fprintf(w, "warning: the policy keeps %s; %s\n", human.Count(kept, "superseded record"), supersededHint)
+	}
 }
 
 // harmOf returns what one of the modules can do that plain compaction cannot, or "".
@@ -102,17 +124,35 @@ func harmOf(modules []client.PolicyModule) string {
 	return ""
 }
 
-// showCompactionPolicy prints the compaction policy that call returns for the topic.
-func showCompactionPolicy(c *cobra.Command, a *adminFlags, topic string, call func(context.Context, string) (client.TopicPolicy, error)) error {
-	p, err := call(c.Context(), topic)
-	switch {
-	case err != nil:
+// changeCompactionPolicy changes a topic's compaction policy and prints the old and the new one.
+func changeCompactionPolicy(
+	c *cobra.Command, a *adminFlags, topic string, change func(context.Context, string) (client.TopicPolicy, error),
+) error {
+	before, err := a.client().TopicPolicy(c.Context(), topic)
+	if err != nil {
 		return err
-	case a.json:
-		return printJSON(c, p)
 	}
-	printCompactionPolicy(c.OutOrStdout(), p)
+	after, err := change(c.Context(), topic)
+	if err != nil {
+		return err
+	}
+	out, w := policyChange{after, compactionAttachedTo(before), compactionAttachedTo(after)}, c.OutOrStdout()
+	if a.json {
+		return printJSON(c, out)
+	}
+	if out.From.Digest != "" && out.From != out.To {
+		fmt.Fprintf(w, "topic %s no longer uses %v\n", topic, out.From)
+		fmt.Fprintf(w, "a topic has one compaction policy; to undo: strandline policy rollback %s --kind compaction\n", topic)
+	}
+	printCompactionPolicy(w, after)
 	return nil
+}
+
+func compactionAttachedTo(t client.TopicPolicy) attached {
+	if t.Compaction == nil {
+		return attached{}
+	}
+	return attached{t.Compaction.Name, t.Compaction.Digest, t.Compaction.Settings}
 }
 
 func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
@@ -121,6 +161,9 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 		return
 	}
 	human.Fprintf(w, "%s compaction policy: %s\n", t.Topic, strings.TrimSpace(cmp.Or(policy.Name, policy.Digest, "none")+" "+policy.Settings))
+	if len(policy.Partitions) == 0 {
+		fmt.Fprintln(w, "  the topic is not compacted")
+	}
 	if policy.DataSet != "" {
 		human.Fprintf(w, "  data set: %s\n", policy.DataSet)
 	}
@@ -130,8 +173,10 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	if policy.Reverted != "" {
 		human.Fprintf(w, "  rolled back to this policy automatically: %s\n", policy.Reverted)
 	}
+	keepsSuperseded := false
 	for _, p := range policy.Partitions {
 		text := p.State
+		keepsSuperseded = keepsSuperseded || p.LastPass != nil && p.LastPass.SupersededKept > 0
 		if !p.ProbationEnd.IsZero() && p.Error == "" {
 			text += ", on probation until " + timeText(p.ProbationEnd.UnixMilli()) + " (until then, a background pass removes nothing if the policy would drop a key's latest record or replace a record)"
 		}
@@ -144,6 +189,9 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 			}
 		}
 		human.Fprintf(w, "  %s/%d: %s\n", t.Topic, p.Partition, text)
+	}
+	if keepsSuperseded {
+		fmt.Fprintf(w, "  superseded records stay: %s\n", supersededHint)
 	}
 }
 
@@ -173,6 +221,9 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 		return printJSON(c, pass)
 	}
 	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
+	if pass.Error != "" {
+		human.Fprintf(w, "the compaction pass would fail: %s\n", pass.Error)
+	}
 	switch {
 	case q.Key == nil && q.Offset == nil:
 		human.Fprintf(w, "%s/%d dry run: %s\n", f.topic, f.partition, countsText(pass.CompactionCounts))
@@ -196,8 +247,8 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 			printChange(w, recordWith(r.Offset, r.Before), recordWith(r.Offset, r.After))
 		}
 	}
-	if pass.Error != "" {
-		human.Fprintf(w, "  the compaction pass would fail: %s\n", pass.Error)
+	if pass.SupersededKept > 0 {
+		fmt.Fprintf(w, "  superseded records stay: %s\n", supersededHint)
 	}
 	fmt.Fprint(w, unexaminedText(pass, "they are in the active segment, not uploaded yet or newer than min.compaction.lag.ms, or cleaner.map_bytes is too small for their keys"))
 	return w.Flush()

@@ -80,6 +80,9 @@ func printInspection(w io.Writer, m wasm.Inspection) error {
 	line("size", humanBytes(int64(m.Size)))
 	line("kinds", words(man.Kinds))
 	line("capabilities", words(man.Capabilities))
+	if man.DropSuperseded {
+		line("superseded records", "dropped by the node")
+	}
 	line("memory", human.Count(int(m.Pages), "page")+" of 64 KiB initially")
 	line("imports", words(m.Imports))
 	line("reasons", words(man.Reasons))

@@ -22,7 +22,7 @@ an older policy, find it with "policy list" and use "policy activate".`,
 				if err := checkCompactionRollback(c, &a, args[0], yes); err != nil {
 					return err
 				}
-				return showCompactionPolicy(c, &a, args[0], a.client().RollbackCompactionPolicy)
+				return changeCompactionPolicy(c, &a, args[0], a.client().RollbackCompactionPolicy)
 			}
 			return changePolicy(c, &a, args[0], func(node *client.Client) error {
 				_, err := node.RollbackPolicy(c.Context(), args[0])

@@ -45,7 +45,7 @@ Expired segments stay in the bucket, as trash, for strandline.retention.policy.g
 				if err != nil {
 					return err
 				}
-				if p.Digest != "" || p.Compaction != nil || !all {
+				if !all || p.Digest != "" || p.Compaction != nil && p.Compaction.Digest+p.Compaction.Shadow != "" {
 					out = append(out, p)
 				}
 			}

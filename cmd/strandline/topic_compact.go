@@ -136,6 +136,7 @@ func countsText(n client.CompactionCounts) string {
 			parts = append(parts, fmt.Sprintf("%d %s", count, label))
 		}
 	}
+	add(n.SupersededKept, "superseded but kept by the policy")
 	add(n.Tombstones, "dropped as expired tombstones")
 	add(n.PolicyDropped, "dropped by the policy")
 	add(n.PolicyReplaced, "replaced by the policy")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -24,9 +25,13 @@ func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[st
 	}
 	w := c.ErrOrStderr()
 	printRetentionEffects(w, topic, preview.Effects)
-	printCompactionEffects(w, topic, preview.Compaction)
+	deletions := slices.DeleteFunc(slices.Clone(preview.Compaction), func(e client.CompactionEffect) bool {
+		return e.Unknown == "" && e.Superseded+e.Keyless+e.PolicyDropped+e.PolicyReplaced+e.Tombstones == 0
+	})
+	printCompactionEffects(w, topic, deletions)
+	printPolicyWarnings(w, topic, preview.Compaction)
 	switch {
-	case yes:
+	case yes, len(preview.Effects)+len(deletions) == 0:
 		return nil
 	case interactive(c):
 		return confirm(c)
@@ -104,7 +109,10 @@ func printCompactionEffects(w io.Writer, topic string, effects []client.Compacti
 		}
 		add(e.Tombstones, "tombstone", " after delete.retention.ms")
 		text := fmt.Sprintf("%s; it keeps %s", strings.Join(parts, ", "), human.Count(e.Kept, "record"))
-		if e.Unknown != "" {
+		switch {
+		case e.Unknown != "" && e.WouldFail != "":
+			text = "an unknown number of records"
+		case e.Unknown != "":
 			text = "an unknown number of records: " + e.Unknown
 		}
 		human.Fprintf(w, "  %s/%d: %s\n", topic, e.Partition, text)

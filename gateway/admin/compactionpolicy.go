@@ -5,7 +5,9 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
@@ -27,6 +29,10 @@ func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *clien
 	if r, ok := s.o.Policies.RevertedCompaction(t.Name); ok && r.To == p {
 		out.Reverted = r.String()
 	}
+	if p.Module == "" && shadow.Module == "" && !s.compacted(t.Name) { // no cleaner runs
+		out.Partitions = []client.PartitionCompaction{}
+		return out
+	}
 	var errs []error
 	out.Partitions, errs = s.peers.compaction.Scatter(ctx, broker.PartitionsOf(t), s.o.Broker.LeaderOf)
 	for i, err := range errs {
@@ -35,6 +41,14 @@ func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *clien
 		}
 	}
 	return out
+}
+
+// compacted reports whether a topic's cleanup.policy, which may be the node's default, includes compact.
+func (s *Server) compacted(topic string) bool {
+	configs, _ := s.o.Broker.TopicConfigs(topic) // a deleted topic is not
+	return slices.ContainsFunc(configs, func(c broker.ConfigEntry) bool {
+		return c.Name == "cleanup.policy" && strings.Contains(c.Value, "compact")
+	})
 }
 
 func (s *Server) rollbackCompaction(w http.ResponseWriter, r *http.Request) error {

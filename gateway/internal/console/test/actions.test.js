@@ -147,6 +147,30 @@ test("a record policy is uploaded, tried, activated and rolled back, and a key i
   await see(region(page, "Erase requests"), "2 keys");
 });
 
+test("a dry run and an activation whose pass would fail show that first", async (t) => {
+  const configs = { "cleanup.policy": "compact", "strandline.compaction.policy": "builtin:keep-latest" };
+  await server.call("topics", { name: "doomed", configs });
+  const records = Array.from({ length: 20 }, (_, i) => ({ key: `k${i}`, value: "v" }));
+  await server.call("topics/doomed/produce", { records });
+  const page = await open(t, "topic?topic=doomed&tab=policy", "admin");
+  for (const [action, verb] of [
+    ["Dry run", "Run"],
+    ["Activate", "Preview"],
+  ]) {
+    await button(region(page, "Record policy"), action).click();
+    await control(page, "Policy").selectOption("builtin:key-prefix");
+    await dialog(page).locator("[name=settings]").fill('{"prefixes": ["k"]}');
+    if (action === "Dry run") await control(page, "Include the newest records").check();
+    await press(page, verb);
+    const verdict = dialog(page).locator(".outcome > :first-child");
+    assert.match(await verdict.innerText(), /would fail and change nothing/);
+    const [box, frame] = [await verdict.boundingBox(), await dialog(page).boundingBox()];
+    assert(box.y >= frame.y && box.y + box.height <= frame.y + frame.height, "the verdict is out of view");
+    if (action === "Activate") await see(dialog(page), "It replaces keep-latest");
+    await press(page, "Cancel");
+  }
+});
+
 test("a preview of something that has changed since is not applied", async (t) => {
   const policy = (name) => server.call("topics/moving/configs", { "strandline.compaction.policy": name }, "PATCH");
   const create = () => server.call("topics", { name: "moving", configs: { "cleanup.policy": "compact" } });

@@ -104,7 +104,8 @@ export function openDialog({ title, verb, first = verb, fields, plan }) {
       else if (shown) toast(failure(error));
     });
     [form.ariaBusy, submit.disabled, inputs.disabled, cancel.textContent] = [null, false, false, "Cancel"];
-    (outcome.querySelector("input") ?? submit).focus();
+    (outcome.querySelector("input") ?? submit).focus({ preventScroll: true });
+    outcome.scrollIntoView(); // a long result starts with its verdict, far above the button
   };
 
   form.onsubmit = (event) => (event.preventDefault(), run());

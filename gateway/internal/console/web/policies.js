@@ -7,6 +7,7 @@ import { eraseCard } from "./erase.js";
 import * as format from "./format.js";
 import { activatePolicy, dryRunPolicy, rollBack, uploadPolicy } from "./policy-actions.js";
 import { href } from "./route.js";
+import { supersededNotice } from "./settings.js";
 import { table } from "./table.js";
 import { ACTIVE_POLICY } from "./tiermap.js";
 import { actionCard, badge, card, facts, failure, heading, notice, topicLink } from "./widgets.js";
@@ -108,6 +109,7 @@ function compactionCard(topic, policies) {
     ],
     policy?.reverted && notice(`The policy was rolled back: ${policy.reverted}`, "warn"),
     failed && notice(`Partition ${failed.partition}: ${failed.error}`, "bad"),
+    supersededNotice(policy?.partitions.flatMap((p) => p.last_pass ?? []) ?? []),
     facts([
       ["Policy", policy?.name || policy?.digest || "None"],
       ["Settings", policy?.digest && policy.settings && h("code", {}, policy.settings)],

@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import * as format from "./format.js";
 import { payload } from "./payload.js";
 import { query } from "./route.js";
-import { compactionEffect, isCompacted, planChanges } from "./settings.js";
+import { compactionEffect, isCompacted, planChanges, supersededNotice } from "./settings.js";
 import { badge, facts, notice } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
@@ -99,8 +99,9 @@ export async function dryRunPolicy({ name, partitions, configs }) {
       const unexamined = `Offsets ${format.offsets(pass.end, pass.log_end)} were not examined: they are in the active segment, not uploaded yet or newer than min.compaction.lag.ms`;
       return {
         preview: [
-          notice(`A pass would delete ${compactionEffect(pass)}`, "info"),
-          pass.error && notice(`The pass would fail: ${pass.error}`, "bad"),
+          pass.error && notice(`The pass would fail and change nothing: ${pass.error}`, "bad"),
+          notice(`${pass.error ? "Otherwise, it" : "A pass"} would delete ${compactionEffect(pass)}`, "info"),
+          supersededNotice([pass]),
           pass.end < pass.log_end && notice(unexamined, "warn"),
           h("div.samples", {}, await Promise.all(pass.records.map((decision) => sample(url, decision, signal)))),
         ],
@@ -181,9 +182,12 @@ export async function activatePolicy({ name, configs }, kind) {
         kind === "retention"
           ? "The policy decides from now on which segments expire. It expires nothing in its first three passes"
           : "The policy can permanently change records, also future ones. It starts after strandline.compaction.policy.probation.ms";
+      const current = configs[setting] !== module.digest && configs[setting];
+      const replaced = modules.find((m) => m.digest === current);
       return {
         preview: [
           plan.preview || h("p", {}, "It would delete none of the records that it can examine now."),
+          current && notice(`It replaces ${replaced ? option(replaced)[1] : current}, which stops running`, "warn"),
           notice(effect, "warn"),
         ],
         confirm: name,

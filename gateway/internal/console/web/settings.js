@@ -95,15 +95,22 @@ export async function planChanges(topic, changes, signal) {
     signal,
   );
   const switches = changes["diskless.enable"]?.toLowerCase() === "true";
+  const deletions = compaction.filter((e) => !e.would_fail && (e.unknown || removals(e).length > 0));
+  const failures = compaction.filter((e) => e.would_fail);
   const preview = [
+    failures.length > 0 && [
+      notice("With these settings, compaction would fail and change nothing", "bad"),
+      list(failures.map((e) => `${topic}/${e.partition}: ${e.would_fail}`)),
+    ],
+    supersededNotice(compaction),
     effects.length > 0 && [
       notice("With these settings, retention deletes the following", "warn"),
       list(effects.map((e) => `${topic}/${e.partition}: ${retentionEffect(e)}`)),
     ],
-    compaction.length > 0 && [
+    deletions.length > 0 && [
       notice("With these settings, compaction permanently deletes the following", "warn"),
       list(
-        compaction.map(
+        deletions.map(
           (e) =>
             `${topic}/${e.partition}: ${e.unknown ? `an unknown number of records: ${e.unknown}` : compactionEffect(e)}`,
         ),
@@ -132,14 +139,24 @@ function retentionEffect(e) {
   return `all records at offsets ${format.offsets(e.log_start, e.new_log_start)}, ${format.count(e.segments, "segment")}, ${size}`;
 }
 
+/** Warns of the superseded records that a policy keeps. @param {CompactionCounts[]} partitions */
+export function supersededNotice(partitions) {
+  const kept = partitions.reduce((sum, counts) => sum + (counts.superseded_kept ?? 0), 0);
+  const remedy = "Unless it keeps old versions on purpose, declare drop_superseded in its manifest";
+  return kept > 0 && notice(`The policy keeps ${format.count(kept, "superseded record")}. ${remedy}`, "warn");
+}
+
 /** Describes what a compaction pass removes. @param {CompactionCounts} counts */
-export function compactionEffect({ superseded, keyless, policy_dropped, policy_replaced, tombstones, kept }) {
-  const parts = [
+export const compactionEffect = (counts) =>
+  `${removals(counts).join(", ") || "nothing"}; it keeps ${format.count(counts.kept, "record")}`;
+
+/** @param {CompactionCounts} counts */
+function removals({ superseded, keyless, policy_dropped, policy_replaced, tombstones }) {
+  return [
     superseded && format.count(superseded, "superseded record"),
     keyless && `${format.count(keyless, "record")} without a key`,
     policy_dropped && `${format.count(policy_dropped, "record")} that the policy drops`,
     policy_replaced && `the old content of ${format.count(policy_replaced, "record")} that the policy replaces`,
     tombstones && `${format.count(tombstones, "tombstone")} after delete.retention.ms`,
-  ];
-  return `${parts.filter(Boolean).join(", ") || "nothing"}; it keeps ${format.count(kept, "record")}`;
+  ].filter(Boolean);
 }

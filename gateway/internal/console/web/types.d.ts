@@ -218,6 +218,7 @@ export interface PartitionCompaction {
   partition: number;
   error: string;
   probation_end?: string;
+  last_pass: CompactionCounts | null;
 }
 export interface PartitionPolicy {
   partition: number;
@@ -263,6 +264,8 @@ export interface CompactionCounts {
   keyless: number;
   policy_dropped: number;
   policy_replaced?: number;
+  superseded_kept?: number;
+  would_fail?: string;
   shadow_differences: number;
   probation?: boolean;
 }
