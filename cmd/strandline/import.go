@@ -19,7 +19,7 @@ import (
 
 type importFlags struct {
 	adminFlags
-	kafka                     kafkaFlags
+	kafka                     sourceFlags
 	from                      string
 	logDirs, settings         []string
 	all, dryRun, follow, sure bool
@@ -37,11 +37,13 @@ keeps their partitions, offsets and timestamps. The source is only read, and an 
 topic is never overwritten. After an interruption, the same command resumes.
 
 A topic rejects other writers until the final step, which checks that the source is no
-longer in use, compares both sides, copies the groups' offsets and opens the topic.
---follow postpones that step: stop the source's clients, then run the command without it.`,
+longer in use, compares both sides, adopts changed settings, copies the groups' offsets
+and opens the topic. --follow postpones that step, and --wait runs it as soon as the
+source's writers, transactions and group members are gone.`,
 		Example: `  strandline import orders --from kafka:9092 --dry-run
   strandline import orders payments --from kafka:9092 --follow
-  strandline import --all --log-dir /var/lib/kafka/data`,
+  strandline import orders payments --from kafka:9092 --wait
+  strandline import --all --log-dir /var/lib/kafka/data --adopt-settings`,
 		RunE: f.run,
 	}
 	f.add(cmd)
@@ -53,7 +55,14 @@ longer in use, compares both sides, copies the groups' offsets and opens the top
 	fs.BoolVar(&f.dryRun, "dry-run", false, "show the plan and change nothing")
 	fs.BoolVarP(&f.follow, "follow", "f",
 		false, "keep copying new records until interrupted, without opening the topics")
-	fs.BoolVarP(&f.sure, "yes", "y", false, "continue although the log directories are incomplete")
+	fs.BoolVar(&f.options.Wait, "wait",
+		false, "keep copying until the source's clients are gone, then open the topics")
+	fs.BoolVarP(&f.sure, "yes", "y",
+		false, "continue although the source is incomplete, and adopt changed settings that remove records")
+	fs.BoolVar(&f.options.AdoptSettings, "adopt-settings",
+		false, "with --log-dir, apply the topics' settings from the metadata log")
+	fs.StringArrayVar(&f.options.Groups, "group",
+		nil, "a group to copy even if the source does not list it; can be given several times")
 	fs.StringArrayVarP(&f.settings, "set", "s",
 		nil, "a setting of the new topics as NAME=VALUE; can be given several times")
 	fs.Int16VarP(&f.replicas, "replication-factor", "r",
@@ -73,6 +82,14 @@ func (f *importFlags) check(topics []string) (err error) {
 		return errors.New("name the topics to import, or use --all")
 	case f.follow && f.from == "":
 		return errors.New("--follow needs a running cluster: use --from")
+	case f.follow && f.options.Wait:
+		return errors.New("--follow never opens the topics, and --wait does: give one of them")
+	case f.options.AdoptSettings && f.from != "":
+		return errors.New("--adopt-settings needs --log-dir: the settings of a running cluster are always adopted")
+	case slices.ContainsFunc(f.options.Groups, func(g string) bool {
+		return g == "" || slices.Contains(f.options.SkipGroups, g) || slices.Contains(f.options.SkipGroups, "*")
+	}):
+		return errors.New("--group needs the name of a group that --skip-group does not cover")
 	case slices.Contains(topics, "__consumer_offsets"):
 		return errors.New("__consumer_offsets cannot be imported as a topic: " +
 			"the groups' offsets are copied with their topics")
@@ -91,8 +108,16 @@ func (f *importFlags) run(c *cobra.Command, topics []string) error {
 	}
 	stderr := &sharedWriter{w: c.ErrOrStderr()}
 	f.options.Warn = func(format string, args ...any) { human.Fprintf(stderr, format+"\n", args...) }
+	if f.sure || interactive(c) {
+		f.options.Confirm = func(question string) bool {
+			stderr.mu.Lock() // progress lines would hide the question
+			defer stderr.mu.Unlock()
+			human.Fprintf(stderr.w, "%s\n", question)
+			return f.sure || confirm(c) == nil
+		}
+	}
 	if f.options.Source = importer.NewLogDirs(f.logDirs...); f.from != "" {
-		options, err := f.kafka.options()
+		options, err := f.kafka.options(c.Context())
 		if err != nil {
 			return err
 		}
@@ -115,8 +140,8 @@ func (f *importFlags) run(c *cobra.Command, topics []string) error {
 	}
 	switch {
 	case f.dryRun:
-		return nil
-	case len(im.Plan.Problems) == 0 || f.sure:
+		return im.Failure()
+	case len(im.Plan.Problems) == 0 || f.sure || f.follow:
 	case !interactive(c):
 		return usageError{errors.New("nothing was imported, because the copy may be incomplete: " +
 			"review the problems, and add --yes to continue")}
@@ -153,9 +178,9 @@ func (f *importFlags) copy(c *cobra.Command, im *importer.Import, stderr io.Writ
 	stop()
 	result := "the topics are open"
 	switch {
-	case err != nil && ctx.Err() != nil && f.follow: // an interrupt is the normal end
+	case errors.Is(err, context.Canceled) && ctx.Err() != nil && f.follow: // an interrupt is the normal end
 		result = "to open the topics, run the command without --follow"
-	case err != nil && ctx.Err() != nil:
+	case err != nil && ctx.Err() != nil && !f.follow:
 		return errors.New("interrupted: run the command again to resume")
 	case err != nil:
 		return err
@@ -168,15 +193,25 @@ func (f *importFlags) copy(c *cobra.Command, im *importer.Import, stderr io.Writ
 
 func printImportPlan(w io.Writer, plan importer.Plan) {
 	for _, t := range plan.Topics {
-		if t.Action == importer.Done {
+		switch t.Action {
+		case importer.Done:
 			human.Fprintf(w, "%s: already imported\n", t.Name)
 			continue
+		case importer.Skip:
+			human.Fprintf(w, "%s: cannot be imported: %s\n", t.Name, t.Error)
+			continue
+		case importer.Open:
+			human.Fprintf(w, "%s: open the copy as it is\n", t.Name)
+		default:
+			human.Fprintf(w, "%s: %s, %s\n", t.Name, t.Action, human.Count(len(t.Partitions), "partition"))
 		}
-		human.Fprintf(w, "%s: %s, %s\n", t.Name, t.Action, human.Count(len(t.Partitions), "partition"))
 		for i, r := range t.Partitions {
 			human.Fprintf(w, "  %s/%d: offsets [%d,%d)\n", t.Name, i, r.Start, r.End)
 		}
 		human.Fprintf(w, "  settings %s\n", settingsText(t.Configs))
+		for _, change := range t.Changes {
+			human.Fprintf(w, "  in the final step, %s\n", change)
+		}
 		for _, name := range slices.Sorted(maps.Keys(t.Skipped)) {
 			human.Fprintf(w, "  not applied: %s (%s)\n", name, t.Skipped[name])
 		}

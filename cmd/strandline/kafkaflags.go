@@ -80,12 +80,10 @@ func (f *kafkaFlags) sasl() (sasl.Mechanism, error) {
 	if f.user == "" || f.passwordFile == "" {
 		return nil, errors.New("SASL needs both --sasl-user and --sasl-password-file")
 	}
-	content, err := os.ReadFile(f.passwordFile)
+	password, err := f.password()
 	if err != nil {
-		return nil, fmt.Errorf("read --sasl-password-file: %w", err)
+		return nil, err
 	}
-	password, _, _ := strings.Cut(strings.TrimPrefix(string(content), "\ufeff"), "\n")
-	password = strings.TrimSuffix(password, "\r")
 	switch keyword(f.mechanism) {
 	case "plain":
 		return plain.Auth{User: f.user, Pass: password}.AsMechanism(), nil
@@ -95,4 +93,13 @@ func (f *kafkaFlags) sasl() (sasl.Mechanism, error) {
 		return scram.Auth{User: f.user, Pass: password}.AsSha512Mechanism(), nil
 	}
 	return nil, fmt.Errorf("--sasl-mechanism %q: choose PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512", f.mechanism)
+}
+
+func (f *kafkaFlags) password() (string, error) {
+	content, err := os.ReadFile(f.passwordFile)
+	if err != nil {
+		return "", fmt.Errorf("read --sasl-password-file: %w", err)
+	}
+	line, _, _ := strings.Cut(strings.TrimPrefix(string(content), "\ufeff"), "\n")
+	return strings.TrimSuffix(line, "\r"), nil
 }

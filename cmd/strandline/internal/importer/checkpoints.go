@@ -67,17 +67,17 @@ func (c checkpoint) of(tp tiers.TopicPartition) tiers.Offset {
 	return tiers.NoOffset
 }
 
-// firstEpochStart returns where a partition's oldest leader epoch starts, or NoOffset. Kafka moves
-// that offset along with the log start.
-func firstEpochStart(dir string) (tiers.Offset, error) {
-	start := tiers.NoOffset
-	err := readEntries(filepath.Join(dir, "leader-epoch-checkpoint"), 2,
-		func(_ []string, _ int32, offset tiers.Offset) {
-			if start == tiers.NoOffset {
+// readEpochs returns where a partition's oldest leader epoch starts, or NoOffset, and its newest epoch.
+// Kafka moves that offset along with the log start.
+func readEpochs(dir string) (start tiers.Offset, newest tiers.LeaderEpoch, err error) {
+	start, newest = tiers.NoOffset, tiers.NoEpoch
+	err = readEntries(filepath.Join(dir, "leader-epoch-checkpoint"), 2,
+		func(_ []string, epoch int32, offset tiers.Offset) {
+			if newest = max(newest, tiers.LeaderEpoch(epoch)); start == tiers.NoOffset {
 				start = offset
 			}
 		})
-	return start, err
+	return start, newest, err
 }
 
 // readTopicID returns the topic ID of a partition, which is empty before Kafka 2.8.

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -15,16 +17,17 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/batch"
 )
 
 // Cluster is a running Kafka cluster. It is read without a consumer group.
 type Cluster struct {
 	kafka *kgo.Client
 	admin *kadm.Client
-	names []string
-	ids   map[string]kadm.TopicID // zero before Kafka 2.8
-	known kadm.ListedGroups       // the groups that have had offsets of the topics
+
+	mu        sync.Mutex
+	described bool                               // DescribeConfigs has been tried
+	refuses   bool                               // and failed then, so it is not tried again
+	holes     map[tiers.TopicPartition]knownHole // the last offsets that had no batch
 }
 
 // NewCluster returns a source that connects on first use. The caller must close it.
@@ -37,201 +40,149 @@ func NewCluster(brokers []string, options ...kgo.Opt) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{
-		kafka: kafka, admin: kadm.NewClient(kafka), ids: map[string]kadm.TopicID{}, known: kadm.ListedGroups{},
-	}, nil
+	return &Cluster{kafka: kafka, admin: kadm.NewClient(kafka), holes: map[tiers.TopicPartition]knownHole{}}, nil
 }
 
 // Close closes the connections.
 func (c *Cluster) Close() { c.kafka.Close() }
 
-func (c *Cluster) describe(ctx context.Context, names []string) (description, error) {
+func (c *Cluster) describe(ctx context.Context, s selection) (description, error) {
 	d := description{live: true}
-	m, err := c.admin.Metadata(ctx, names...)
+	m, err := c.admin.Metadata(ctx, s.names...)
 	if err != nil {
 		return d, fmt.Errorf("connect to the source: %w (check --from and the TLS and SASL flags)", err)
 	}
+	d.origin = fmt.Sprintf("cluster %s, ", m.Cluster)
 	for _, t := range m.Topics.Sorted() {
-		if len(names) == 0 && isInternal(t.Topic) {
+		if len(s.names) == 0 && isInternal(t.Topic) {
 			continue
 		}
-		if t.Err != nil {
-			return d, fmt.Errorf("find topic %s in the source: %w", t.Topic, t.Err)
+		found := sourceTopic{name: t.Topic, id: tiers.TopicID(t.ID), count: max(len(t.Partitions), 1)}
+		found.identity = fmt.Sprintf("%stopic ID %s", d.origin, found.id)
+		if errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
+			found.err = errDeleted
+		} else if t.Err != nil {
+			found.err = fmt.Errorf("find topic %s in the source: %w", t.Topic, t.Err)
 		}
-		c.names, c.ids[t.Topic] = append(c.names, t.Topic), t.ID
-		identity := fmt.Sprintf("cluster %s, topic ID %s", m.Cluster, tiers.TopicID(t.ID))
-		configs, err := c.configs(ctx, t.Topic)
-		if errors.Is(err, kerr.TopicAuthorizationFailed) {
-			d.notes = append(d.notes,
-				t.Topic+": the source denies DescribeConfigs, so the settings are unknown and nothing will expire")
-		} else if err != nil {
-			return d, fmt.Errorf("read the settings of topic %s in the source: %w", t.Topic, err)
-		}
-		d.topics = append(d.topics, sourceTopic{t.Topic, identity, configs})
+		d.topics = append(d.topics, found)
 	}
-	return d, nil
+	unknown, err := c.readConfigs(ctx, d.topics)
+	for _, t := range d.topics {
+		if t.err == nil && t.configs == nil {
+			d.notes = append(d.notes, fmt.Sprintf("%s: the source refuses DescribeConfigs (%v), "+
+				"so the settings are unknown and nothing will expire", t.name, unknown[t.name]))
+		}
+	}
+	return d, err
 }
 
-func (c *Cluster) configs(ctx context.Context, topic string) (map[string]string, error) {
-	all, err := c.admin.DescribeTopicConfigs(ctx, topic)
-	if err != nil {
-		return nil, err
+// readConfigs sets the settings of the topics, and returns why some stay unknown. A source that does
+// not implement the request may answer with any error, or close the connection.
+func (c *Cluster) readConfigs(ctx context.Context, topics []sourceTopic) (map[string]error, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	unknown := map[string]error{}
+	for some := range slices.Chunk(topics, 100) {
+		req, byName := kmsg.NewPtrDescribeConfigsRequest(), map[string]*sourceTopic{}
+		for i, t := range some {
+			if t.err == nil {
+				byName[t.name], unknown[t.name] = &some[i], errors.New("no settings in the response")
+				req.Resources = append(req.Resources,
+					kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name})
+			}
+		}
+		if c.refuses || len(req.Resources) == 0 {
+			continue
+		}
+		resp, err := req.RequestWith(ctx, c.kafka)
+		if err != nil && (c.described || ctx.Err() != nil) {
+			return nil, fmt.Errorf("read the source's settings: %w", err)
+		}
+		if c.described, c.refuses = true, err != nil; c.refuses {
+			for _, t := range topics {
+				unknown[t.name] = err
+			}
+			break
+		}
+		for _, r := range resp.Resources {
+			if t := byName[r.ResourceName]; t != nil && r.ErrorCode == 0 {
+				t.configs = configsOf(r)
+			} else if t != nil {
+				unknown[t.name] = kerr.ErrorForCode(r.ErrorCode)
+			}
+		}
 	}
-	r, err := all.On(topic, nil)
-	if err = cmp.Or(err, r.Err); err != nil {
-		return nil, err
+	return unknown, nil
+}
+
+func configsOf(r kmsg.DescribeConfigsResponseResource) map[string]string {
+	if len(r.Configs) == 0 {
+		return nil
 	}
 	out := map[string]string{}
 	for _, setting := range r.Configs {
 		if setting.Value != nil {
-			out[setting.Key] = *setting.Value
+			out[setting.Name] = *setting.Value
 		}
 	}
-	return out, nil
+	return out
 }
 
-func (c *Cluster) bounds(ctx context.Context) (map[string][]bounds, error) {
-	m, err := c.admin.Metadata(ctx, c.names...)
+func (c *Cluster) bounds(ctx context.Context, topics []sourceTopic) (map[string][]bounds, map[string]error, error) {
+	names := slices.Collect(maps.Keys(namesOf(topics)))
+	m, err := c.admin.Metadata(ctx, names...)
 	if err != nil {
-		return nil, fmt.Errorf("read the source's metadata: %w", err)
-	}
-	for _, name := range c.names {
-		if t := m.Topics[name]; errors.Is(t.Err, kerr.UnknownTopicOrPartition) || t.Err == nil && t.ID != c.ids[name] {
-			return nil, permanent("topic %s was deleted in the source", name)
-		}
+		return nil, nil, fmt.Errorf("read the source's metadata: %w", err)
 	}
 	// In this order, start <= stable <= end holds although the offsets move.
 	var lists [3]kadm.ListedOffsets
+	var failure error // of the brokers that did not answer
 	for i, list := range []func(context.Context, ...string) (kadm.ListedOffsets, error){
 		c.admin.ListStartOffsets, c.admin.ListCommittedOffsets, c.admin.ListEndOffsets,
 	} {
-		if lists[i], err = list(ctx, c.names...); err != nil {
-			return nil, fmt.Errorf("list the source's offsets: %w", err)
+		lists[i], err = list(ctx, names...)
+		if _, partial := errors.AsType[*kadm.ShardErrors](err); err != nil && !partial {
+			return nil, nil, fmt.Errorf("list the source's offsets: %w", err)
+		}
+		failure = cmp.Or(failure, err)
+	}
+	out, errs := map[string][]bounds{}, map[string]error{}
+	for _, t := range topics {
+		if all, err := boundsOf(t, m.Topics[t.name], lists, failure); err != nil {
+			errs[t.name] = err
+		} else {
+			out[t.name] = all
 		}
 	}
-	out := map[string][]bounds{}
-	for _, name := range c.names {
-		t := m.Topics[name]
-		if t.Err != nil {
-			return nil, fmt.Errorf("find topic %s in the source: %w", name, t.Err)
-		}
-		for index := range int32(len(t.Partitions)) {
-			var at [3]tiers.Offset
-			for i, list := range lists {
-				o, ok := list.Lookup(name, index)
-				if !ok || o.Err != nil || o.Offset < 0 {
-					return nil, fmt.Errorf("list the source's offsets of %s/%d: %w",
-						name, index, cmp.Or[error](o.Err, kerr.LeaderNotAvailable))
-				}
-				at[i] = tiers.Offset(o.Offset)
+	return out, errs, nil
+}
+
+func boundsOf(s sourceTopic, t kadm.TopicDetail, lists [3]kadm.ListedOffsets, failure error) (out []bounds, _ error) {
+	switch {
+	case errors.Is(t.Err, kerr.UnknownTopicOrPartition), t.Err == nil && t.Topic != "" && tiers.TopicID(t.ID) != s.id:
+		return nil, errDeleted
+	case t.Err != nil || len(t.Partitions) == 0:
+		return nil, fmt.Errorf("find topic %s in the source: %w", s.name, cmp.Or[error](t.Err, kerr.LeaderNotAvailable))
+	}
+	for index := range int32(len(t.Partitions)) {
+		var at [3]tiers.Offset
+		for i, list := range lists {
+			o, ok := list.Lookup(s.name, index)
+			if !ok || o.Err != nil || o.Offset < 0 {
+				return nil, fmt.Errorf("list the source's offsets of %s/%d: %w",
+					s.name, index, cmp.Or[error](o.Err, failure, kerr.LeaderNotAvailable))
 			}
-			p := t.Partitions[index]
-			out[name] = append(out[name],
-				bounds{start: at[0], stable: at[1], end: at[2], leader: p.Leader, epoch: p.LeaderEpoch})
+			at[i] = tiers.Offset(o.Offset)
 		}
+		p := t.Partitions[index]
+		out = append(out, bounds{
+			start: at[0], stable: at[1], end: at[2],
+			leader: p.Leader, epoch: p.LeaderEpoch, id: s.id, compacted: s.everCompacted,
+		})
 	}
 	return out, nil
 }
 
 func (*Cluster) locate(tp tiers.TopicPartition, _ tiers.Offset) string {
 	return fmt.Sprintf("%s/%d in the source", tp.Topic, tp.Partition)
-}
-
-// maxEmptyFetches is how often a fetch below the end may return nothing. That happens under a quota,
-// and while the source reads its own remote storage, so it never proves that the offsets are empty.
-const maxEmptyFetches = 20
-
-func (c *Cluster) read(ctx context.Context, tp tiers.TopicPartition, b bounds, from, to tiers.Offset, f visitor) error {
-	for empty := 0; from < to; {
-		p, err := c.fetch(ctx, tp, b, from)
-		if err != nil {
-			return fmt.Errorf("fetch offset %d of %s: %w", from, c.locate(tp, from), err)
-		}
-		next, err := visitFetched(p, from, to, f)
-		if invalid, ok := errors.AsType[invalidBatch](err); ok {
-			return permanent("%s, offset %d: %w", c.locate(tp, next), next, invalid.error)
-		}
-		switch {
-		case err != nil:
-			return err
-		case next > from:
-			from, empty = next, 0
-		case empty == maxEmptyFetches:
-			return fmt.Errorf("%s returns no records at offset %d", c.locate(tp, from), from)
-		default:
-			empty++
-			_ = pause(ctx, 100*time.Millisecond) // the next fetch reports the end of ctx
-		}
-	}
-	return nil
-}
-
-// fetch names the leader epoch, so it fails after an election, which may have truncated the log.
-func (c *Cluster) fetch(
-	ctx context.Context, tp tiers.TopicPartition, b bounds, from tiers.Offset,
-) (kmsg.FetchResponseTopicPartition, error) {
-	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.CurrentLeaderEpoch = tp.Partition, b.epoch
-	p.FetchOffset, p.PartitionMaxBytes = int64(from), chunkBytes
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel, req.SessionEpoch = 500, 1, chunkBytes, 1, -1
-	req.Topics = []kmsg.FetchRequestTopic{{
-		Topic: tp.Topic, TopicID: c.ids[tp.Topic],
-		Partitions: []kmsg.FetchRequestTopicPartition{p},
-	}}
-	resp, err := req.RequestWith(ctx, c.kafka.Broker(int(b.leader)))
-	if err != nil {
-		return kmsg.FetchResponseTopicPartition{}, err
-	}
-	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
-		return kmsg.FetchResponseTopicPartition{}, kerr.ErrorForCode(resp.ErrorCode)
-	}
-	out := resp.Topics[0].Partitions[0]
-	return out, kerr.ErrorForCode(out.ErrorCode)
-}
-
-// invalidBatch distinguishes an error in the source's bytes from one of the visitor.
-type invalidBatch struct{ error }
-
-// visitFetched visits the complete batches of a read_committed response that overlap [from, to), and
-// returns the offset to continue at.
-func visitFetched(p kmsg.FetchResponseTopicPartition, from, to tiers.Offset, f visitor) (tiers.Offset, error) {
-	pending, aborting := p.AbortedTransactions, map[int64]bool{}
-	slices.SortFunc(pending, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset)
-	})
-	for rest := p.RecordBatches; from < to; {
-		h, err := parseHeader(rest)
-		if errors.Is(err, errIncomplete) || err == nil && h.Size() > int64(len(rest)) {
-			break
-		}
-		b, marker := batch.Batch{Header: h}, noMarker
-		if err == nil {
-			b.Bytes, rest = rest[:h.Size()], rest[h.Size():]
-			_, err = batch.CheckStored(b.Bytes)
-		}
-		if err == nil {
-			marker, err = markerOf(b)
-		}
-		if err != nil {
-			return from, invalidBatch{err}
-		}
-		if h.BaseOffset >= to {
-			return to, nil
-		}
-		for ; len(pending) > 0 && tiers.Offset(pending[0].FirstOffset) <= h.Last(); pending = pending[1:] {
-			aborting[pending[0].ProducerID] = true
-		}
-		if marker == abortMarker {
-			delete(aborting, h.ProducerID)
-		}
-		if h.Next() <= from {
-			continue
-		}
-		if err := f(b, !h.Control() && (!h.Transactional() || !aborting[h.ProducerID])); err != nil {
-			return from, err
-		}
-		from = h.Next()
-	}
-	return from, nil
 }

@@ -280,9 +280,9 @@ type busySource struct {
 	calls int64
 }
 
-func (s *busySource) groups(ctx context.Context) ([]group, error) {
+func (s *busySource) groups(ctx context.Context, topics []sourceTopic, expected []string) ([]group, error) {
 	s.act()
-	return s.Cluster.groups(ctx)
+	return s.Cluster.groups(ctx, topics, expected)
 }
 
 // An exactly-once application nearly always has offsets in an open transaction.
@@ -406,9 +406,10 @@ func TestGroupThatIsNoLongerListedIsAskedFor(t *testing.T) {
 	r.commit(addr, "deleted", 1)
 	cluster := r.cluster(addr)
 	im := r.plan(cluster, target.Admin())
+	r.must(im.rememberGroups(r.ctx, im.seen.groups))
 	deleted, err := kadm.NewClient(producer).DeleteGroup(r.ctx, "deleted")
 	r.must(cmp.Or(err, deleted.Err))
-	if listed, err := cluster.listGroups(r.ctx); err != nil || listed["deleted"].State != unlisted {
+	if listed, err := cluster.listGroups(r.ctx, im.expectedGroups()); err != nil || listed["deleted"].State != unlisted {
 		t.Errorf("the groups are %v, %v", listed, err)
 	}
 	if r.must(im.Finish(r.ctx)); len(im.seen.groups) > 0 {

@@ -14,12 +14,12 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// unlisted is the state of a group that the source has stopped listing.
+// unlisted is the state of a group that the source does not list.
 const unlisted = "Unlisted"
 
 // listGroups lists the groups. Kafka silently omits those that have no coordinator, so it fails if it
-// can see that a coordinator is offline, and adds the groups that were listed before.
-func (c *Cluster) listGroups(ctx context.Context) (kadm.ListedGroups, error) {
+// can see that a coordinator is offline, and adds the expected groups.
+func (c *Cluster) listGroups(ctx context.Context, expected []string) (kadm.ListedGroups, error) {
 	m, _ := c.admin.Metadata(ctx, offsetsTopic) // the user need not be allowed to describe it
 	for _, p := range m.Topics[offsetsTopic].Partitions {
 		if p.Leader < 0 {
@@ -30,17 +30,17 @@ func (c *Cluster) listGroups(ctx context.Context) (kadm.ListedGroups, error) {
 	if err != nil {
 		return nil, err
 	}
-	for name, g := range c.known {
+	for _, name := range expected {
 		if _, ok := listed[name]; !ok {
-			g.State = unlisted
-			listed[name] = g
+			listed[name] = kadm.ListedGroup{Group: name, State: unlisted}
 		}
 	}
 	return listed, nil
 }
 
-func (c *Cluster) groups(ctx context.Context) (out []group, _ error) {
-	listed, err := c.listGroups(ctx)
+func (c *Cluster) groups(ctx context.Context, topics []sourceTopic, expected []string) (out []group, _ error) {
+	imported := namesOf(topics)
+	listed, err := c.listGroups(ctx, expected)
 	if err != nil {
 		return nil, fmt.Errorf("list the source's groups: %w", err)
 	}
@@ -53,12 +53,9 @@ func (c *Cluster) groups(ctx context.Context) (out []group, _ error) {
 		}
 		fetched := c.admin.FetchManyOffsets(kadm.RequireStable(ctx), names...)
 		for _, l := range some {
-			g, err := c.group(ctx, l, fetched[l.Group])
+			g, err := c.group(ctx, l, fetched[l.Group], imported)
 			if err != nil {
 				g.err = fmt.Errorf("read group %s in the source: %w (--skip-group leaves a group behind)", l.Group, err)
-			}
-			if len(g.offsets) > 0 {
-				c.known[l.Group] = l
 			}
 			if g.err != nil || g.active || g.pending || len(g.offsets) > 0 {
 				out = append(out, g)
@@ -68,11 +65,19 @@ func (c *Cluster) groups(ctx context.Context) (out []group, _ error) {
 	return out, nil
 }
 
-func (c *Cluster) group(ctx context.Context, l kadm.ListedGroup, fetched kadm.FetchOffsetsResponse) (group, error) {
+func (c *Cluster) group(
+	ctx context.Context, l kadm.ListedGroup, fetched kadm.FetchOffsetsResponse, imported map[string]bool,
+) (group, error) {
 	g, err := group{name: l.Group, offsets: map[tiers.TopicPartition]commit{}}, fetched.Err
 	fetched.Fetched.Each(func(o kadm.OffsetResponse) {
-		if _, imported := c.ids[o.Topic]; !imported {
+		if !imported[o.Topic] {
+			if o.At >= 0 && !slices.Contains(g.others, o.Topic) {
+				g.others = append(g.others, o.Topic)
+			}
 			return
+		}
+		if !slices.Contains(g.topics, o.Topic) {
+			g.topics = append(g.topics, o.Topic)
 		}
 		if errors.Is(o.Err, kerr.UnstableOffsetCommit) {
 			g.pending = true
@@ -90,8 +95,11 @@ func (c *Cluster) group(ctx context.Context, l kadm.ListedGroup, fetched kadm.Fe
 		return g, err
 	}
 	topics, known, err := c.subscriptions(ctx, l)
-	g.active = !known && len(g.offsets) > 0 ||
-		slices.ContainsFunc(topics, func(t string) bool { return slices.Contains(c.names, t) })
+	if errors.Is(err, kerr.GroupIDNotFound) { // it has only offsets, or was deleted meanwhile
+		return g, nil
+	}
+	topics = slices.DeleteFunc(topics, func(t string) bool { return !imported[t] })
+	g.active, g.topics = !known && len(g.offsets) > 0 || len(topics) > 0, append(g.topics, topics...)
 	return g, err
 }
 

@@ -1,14 +1,13 @@
 package importer
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
-	"time"
-
-	"golang.org/x/sync/errgroup"
+	"sync"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
@@ -17,115 +16,38 @@ import (
 // offsetsPerRequest keeps a request below 1 MiB even if every commit has the largest metadata.
 const offsetsPerRequest = 150
 
-// observation is the state of the source at one time.
-type observation struct {
-	at     time.Time
-	bounds map[string][]bounds
-	groups []group
-}
-
-func (im *Import) observe(ctx context.Context) (o observation, err error) {
-	o.at = time.Now()
-	if !slices.Contains(im.o.SkipGroups, "*") {
-		if o.groups, err = im.o.Source.groups(ctx); err != nil {
-			return o, err
-		}
-		o.groups = slices.DeleteFunc(o.groups, func(g group) bool { return slices.Contains(im.o.SkipGroups, g.name) })
-		if i := slices.IndexFunc(o.groups, func(g group) bool { return g.err != nil }); i >= 0 {
-			return o, o.groups[i].err
-		}
-	}
-	o.bounds, err = im.o.Source.bounds(ctx) // after the groups, so that no offset is beyond the end
-	return o, err
-}
-
-// Finish catches up, checks that the source is no longer in use, compares both sides, copies the
-// groups' offsets and opens the topics. After an error, the remaining topics can be resumed.
+// Finish catches up, checks that the source is no longer in use, adopts its settings, compares both
+// sides, copies the groups' offsets and opens the topics. A topic that fails does not stop the others,
+// and can be resumed.
 func (im *Import) Finish(ctx context.Context) error {
-	return im.retry(ctx, patience, func() error {
-		if im.dropOpened(ctx); len(im.topics) == 0 { // the response to the last request was lost
-			return nil
+	im.patience = patience
+	err := im.retry(ctx, patience, func() error {
+		im.dropOpened(ctx) // the response to the last request may have been lost
+		for _, step := range []func(context.Context) error{
+			im.catchUp, im.awaitQuiet, im.lookAgain, im.compare, im.adoptSettings, im.copyOffsets, im.open,
+		} {
+			if len(im.topics) == 0 {
+				break
+			}
+			if err := step(ctx); err != nil {
+				return err
+			}
 		}
-		if err := im.catchUp(ctx); err != nil {
-			return err
-		}
-		if err := im.awaitQuiet(ctx); err != nil {
-			return err
-		}
-		if err := im.compare(ctx); err != nil {
-			return err
-		}
-		if err := im.copyOffsets(ctx); err != nil {
-			return err
-		}
-		return im.open(ctx)
+		return nil
 	})
+	if err == nil {
+		im.openOrphans(ctx)
+	}
+	return errors.Join(err, im.Failure(), im.late)
 }
 
-// awaitQuiet fails unless the source is unchanged for Options.Quiet. The time since the plan counts.
-func (im *Import) awaitQuiet(ctx context.Context) error {
-	for first := true; im.live; first = false {
-		now, err := im.observe(ctx)
-		if err != nil {
-			return err
-		}
-		users, changes := im.users(now), im.changes(im.seen, now)
-		if len(users) > 0 || len(changes) > 0 && !first {
-			return permanent("the topics were not opened, because the source is still in use:\n  %s\n"+
-				"stop these clients and run the command again, which resumes", strings.Join(append(users, changes...),
-				"\n  "))
-		}
-		if len(changes) == 0 {
-			now.at = im.seen.at
-		}
-		im.seen = now
-		left := im.o.Quiet - time.Since(now.at)
-		if left <= 0 && len(changes) == 0 || !first {
-			break
-		}
-		if err := pause(ctx, left); err != nil {
-			return err
-		}
+// lookAgain reads the settings that the source has after its clients have stopped.
+func (im *Import) lookAgain(ctx context.Context) error {
+	added, err := im.refresh(ctx)
+	if added && err == nil {
+		return errAgain
 	}
-	return nil
-}
-
-// users lists the open transactions and active groups.
-func (im *Import) users(o observation) (out []string) {
-	for _, t := range im.topics {
-		for i, b := range o.bounds[t.name] {
-			if b.stable < b.end {
-				out = append(out,
-					fmt.Sprintf("%s/%d has an open transaction or a writer at offset %d", t.name, i, b.stable))
-			}
-		}
-	}
-	for _, g := range o.groups {
-		if g.active {
-			out = append(out, fmt.Sprintf("group %s has active members (--skip-group leaves a group behind)", g.name))
-		} else if g.pending {
-			out = append(out, fmt.Sprintf("group %s has offsets in an open transaction", g.name))
-		}
-	}
-	return out
-}
-
-// changes lists the writes and commits between two observations.
-func (im *Import) changes(was, now observation) (out []string) {
-	for _, t := range im.topics {
-		for i, b := range now.bounds[t.name] {
-			if old := was.bounds[t.name]; i >= len(old) || old[i].end != b.end {
-				out = append(out, fmt.Sprintf("%s/%d has a writer: its end moved to offset %d", t.name, i, b.end))
-			}
-		}
-	}
-	for _, g := range now.groups {
-		i := slices.IndexFunc(was.groups, func(old group) bool { return old.name == g.name })
-		if !g.active && (i < 0 || !maps.Equal(was.groups[i].offsets, g.offsets)) {
-			out = append(out, fmt.Sprintf("group %s is committing offsets", g.name))
-		}
-	}
-	return out
+	return err
 }
 
 // compare copies the last records, and makes sure that both sides have the same offsets and the same
@@ -134,7 +56,7 @@ func (im *Import) compare(ctx context.Context) error {
 	if err := im.copyUpTo(ctx, im.seen.bounds, im.seen.at); err != nil {
 		return err
 	}
-	return im.eachPartition(ctx, func(ctx context.Context, p *partition) error {
+	im.eachPartition(lightWorkers, func(p *partition) error {
 		b := im.seen.bounds[p.tp.Topic][p.tp.Partition]
 		if err := p.resume(ctx, b); err != nil {
 			return err
@@ -144,18 +66,25 @@ func (im *Import) compare(ctx context.Context) error {
 		}
 		return p.trim(ctx, b.start)
 	})
+	return im.settle(ctx)
 }
 
 func (im *Import) copyOffsets(ctx context.Context) error {
-	ends := map[tiers.TopicPartition]tiers.Offset{}
+	ends, topics := map[tiers.TopicPartition]tiers.Offset{}, map[string]*topic{}
 	for _, t := range im.topics {
+		topics[t.name] = t
 		for _, p := range t.partitions {
 			ends[p.tp] = p.end()
 		}
 	}
-	tasks, ctx := errgroup.WithContext(ctx)
-	tasks.SetLimit(4 * workers) // concurrent groups share a write to the bucket
-	for _, g := range im.seen.groups {
+	for _, note := range im.missingGroups() {
+		if !slices.Contains(im.Plan.Notes, note) {
+			im.note("%s", note)
+			im.o.Warn("note: %s", note)
+		}
+	}
+	var mu sync.Mutex // guards topic.err
+	inParallel(im.seen.groups, lightWorkers, func(g group) {
 		var offsets []client.ImportedOffset
 		for tp, c := range g.offsets {
 			end, ok := ends[tp]
@@ -172,35 +101,86 @@ func (im *Import) copyOffsets(ctx context.Context) error {
 			})
 		}
 		for some := range slices.Chunk(offsets, offsetsPerRequest) {
-			tasks.Go(func() error {
-				if err := im.o.Admin.ImportOffsets(ctx, g.name, client.ImportedOffsets{Offsets: some}); err != nil {
-					return fmt.Errorf("copy the offsets of group %s: %w", g.name, err)
+			if err := im.o.Admin.ImportOffsets(ctx, g.name, client.ImportedOffsets{Offsets: some}); err != nil {
+				mu.Lock()
+				for _, o := range some {
+					topics[o.Topic].err = fmt.Errorf("copy the offsets of group %s: %w", g.name, err)
 				}
-				return nil
-			})
+				mu.Unlock()
+			}
 		}
-	}
-	return tasks.Wait()
+	})
+	return im.settle(ctx)
 }
 
 func (im *Import) open(ctx context.Context) error {
-	for _, t := range im.topics {
+	inParallel(im.topics, lightWorkers, func(t *topic) {
 		change := client.ImportChange{TopicID: t.target.ID}
 		for _, p := range t.partitions {
 			change.OpenAt = append(change.OpenAt, p.at.End)
 			p.resumed = false // after an error, the node may have lost records
 		}
-		if err := im.o.Admin.ChangeImport(ctx, t.name, change); err != nil {
-			return err
-		}
+		t.err = im.o.Admin.ChangeImport(ctx, t.name, change)
+	})
+	opened := im.healthy()
+	im.topics = slices.DeleteFunc(im.topics, func(t *topic) bool { return t.err == nil })
+	if len(opened) > 0 {
+		im.afterOpening(ctx, opened)
 	}
-	now, err := im.o.Source.bounds(ctx)
+	return im.settle(ctx)
+}
+
+// afterOpening looks for records that reached the source too late, and removes the bookmarks.
+func (im *Import) afterOpening(ctx context.Context, opened []*topic) {
+	var names, late []string
+	var sources []sourceTopic
+	for _, t := range opened {
+		names, sources = append(names, t.name), append(sources, t.sourceTopic)
+	}
+	im.opened += len(opened)
+	now, errs, err := im.o.Source.bounds(ctx, sources)
+	for _, name := range names {
+		err = cmp.Or(err, errs[name])
+	}
 	if err != nil {
 		im.o.Warn("the topics are open, but the source could not be checked for late writes: %v", err)
-	} else if late := im.changes(im.seen, observation{bounds: now}); len(late) > 0 {
-		return permanent("the topics are open, but they lack records that reached the source "+
-			"during the final step:\n  %s",
-			strings.Join(late, "\n  "))
 	}
-	return nil
+	for _, u := range changes(opened, im.seen, observation{bounds: now}) {
+		late = append(late, u.detail)
+	}
+	if len(late) > 0 {
+		im.late = errors.Join(im.late, fmt.Errorf("the topics are open, but they lack records that reached the source "+
+			"during the final step:\n  %s", strings.Join(late, "\n  ")))
+	}
+	im.forget(ctx, names)
+}
+
+// openOrphans opens the copies of the topics that the source has deleted, as they are.
+func (im *Import) openOrphans(ctx context.Context) {
+	for _, t := range im.orphans {
+		err := im.retry(ctx, patience, func() error {
+			set := map[string]*string{}
+			for name, value := range im.o.Configs {
+				set[name] = &value
+			}
+			detail, err := im.o.Admin.Topic(ctx, t.Name)
+			if err == nil && len(set) > 0 {
+				err = im.o.Admin.AlterConfigs(ctx, t.Name, set)
+			}
+			if err != nil {
+				return err
+			}
+			change := client.ImportChange{TopicID: t.ID}
+			for _, p := range detail.Detail {
+				change.OpenAt = append(change.OpenAt, p.LogEnd)
+			}
+			return im.o.Admin.ChangeImport(ctx, t.Name, change)
+		})
+		if err != nil {
+			im.failed = append(im.failed, topicError{t.Name, err})
+			continue
+		}
+		im.opened++
+		im.forget(ctx, []string{t.Name})
+	}
 }

@@ -1,11 +1,12 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,124 +19,55 @@ import (
 const (
 	// workers is how many partitions are copied at once. Each needs about three chunks of memory.
 	workers = 4
+	// lightWorkers is how many small requests run at once. They share writes to the bucket.
+	lightWorkers = 16
 	// followEvery is the time between two rounds that copy the source's new records.
 	followEvery = 250 * time.Millisecond
 	// patience is how long Finish retries without progress. It outlasts a restart of either side.
 	patience = 2 * time.Minute
+	// yieldFor is how long Follow leaves the copying to another run that got in its way.
+	yieldFor = 10 * time.Second
 )
 
 // Options configures an import.
 type Options struct {
-	Admin       *client.Client
-	Source      Source
-	Topics      []string          // empty: all
-	Configs     map[string]string // override the source's settings
-	Replication *int16            // nil: the node's default
-	SkipGroups  []string          // neither checked nor copied; * stands for all
-	Quiet       time.Duration     // how long the source must be unchanged before the topics open
-	Warn        func(format string, args ...any)
-}
-
-// Plan describes what an import will do.
-type Plan struct {
-	Topics   []TopicPlan `json:"topics"`
-	Groups   []string    `json:"groups"`   // whose offsets will be copied
-	Problems []string    `json:"problems"` // reasons why the copy may be incomplete, which need confirmation
-	Notes    []string    `json:"notes"`
-}
-
-// The values of TopicPlan.Action.
-const (
-	Create = "create"
-	Resume = "resume"
-	Done   = "done" // the topic was already imported and opened
-)
-
-// TopicPlan describes the import of one topic.
-type TopicPlan struct {
-	Name       string            `json:"name"`
-	Action     string            `json:"action"`
-	Partitions []Range           `json:"partitions"` // the source's offsets
-	Configs    map[string]string `json:"configs"`
-	Skipped    map[string]string `json:"skipped_configs,omitempty"` // with the reasons
-}
-
-// Range is the half-open range of offsets [Start, End).
-type Range struct {
-	Start int64 `json:"start"`
-	End   int64 `json:"end"`
+	Admin         *client.Client
+	Source        Source
+	Topics        []string          // empty: all
+	Configs       map[string]string // override the source's settings
+	AdoptSettings bool              // use the settings in the metadata log of a log directory
+	Replication   *int16            // nil: the node's default
+	Groups        []string          // copied even if the source does not list them
+	SkipGroups    []string          // neither checked nor copied; * stands for all
+	Quiet         time.Duration     // how long the source must be unchanged before the topics open
+	Wait          bool              // Finish waits for the source's clients to stop
+	Warn          func(format string, args ...any)
+	// Confirm asks whether to adopt settings that remove records. If it is nil, they are not adopted.
+	Confirm func(question string) bool
 }
 
 // Import is one run of an import. Only Progress may be called concurrently with the other methods.
 type Import struct {
 	Plan Plan
 
-	o      Options
-	live   bool
-	topics []*topic // that are not open yet
-	seen   observation
+	o         Options
+	live      bool
+	patience  time.Duration // for one topic; 0 means forever
+	seen      observation
+	refreshed time.Time
+	answers   map[string]bool // of Confirm
+	waits     int64           // how often Finish has waited for the source
+
+	known   map[string]string // the identities of the source's topics that were planned
+	topics  []*topic          // that are not open yet
+	orphans []client.Topic    // named, but deleted in the source before the plan
+	gone    []string          // deleted in the source since the plan
+	failed  []topicError
+	opened  int
+	late    error // records reached the source while their topics were being opened
 
 	copiedBytes, copiedRecords atomic.Int64
 	remaining                  atomic.Pointer[func() int64]
-}
-
-type topic struct {
-	sourceTopic
-	tombstoneLife time.Duration // delete.retention.ms; negative unless the source compacts the topic
-	target        client.Topic
-	partitions    []*partition
-	ends          []atomic.Int64 // of the partitions, for Progress
-}
-
-// New reads the source and plans the import. It changes nothing.
-func New(ctx context.Context, o Options) (*Import, error) {
-	d, err := o.Source.describe(ctx, o.Topics)
-	if err != nil {
-		return nil, err
-	}
-	if len(d.topics) == 0 {
-		return nil, errors.New("the source has no topics")
-	}
-	im := &Import{o: o, live: d.live}
-	im.Plan = Plan{
-		Groups: []string{}, Problems: append([]string{}, d.problems...),
-		Notes: append([]string{}, d.notes...),
-	}
-	err = im.retry(ctx, patience, func() (err error) { // a partition or group may be changing its leader
-		im.seen, err = im.observe(ctx)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	for _, g := range im.seen.groups {
-		im.Plan.Groups = append(im.Plan.Groups, g.name)
-	}
-	for _, s := range d.topics {
-		t := &topic{sourceTopic: s, tombstoneLife: -1}
-		if ms, err := strconv.ParseInt(s.configs["delete.retention.ms"], 10, 64); err == nil && s.compacted() {
-			t.tombstoneLife = time.Duration(min(ms, 1<<43)) * time.Millisecond
-		}
-		planned, err := im.begin(ctx, t, len(im.seen.bounds[s.name]), true)
-		if err != nil {
-			return nil, err
-		}
-		plan := TopicPlan{Name: s.name, Action: Resume, Configs: planned.Topic.Configs, Skipped: planned.Skipped}
-		for _, b := range im.seen.bounds[s.name] {
-			plan.Partitions = append(plan.Partitions, Range{int64(b.start), int64(b.stable)})
-		}
-		if planned.Topic.Import == nil {
-			plan.Action = Done
-		} else if im.topics = append(im.topics, t); planned.Topic.ID == "" {
-			plan.Action = Create
-		}
-		im.Plan.Topics = append(im.Plan.Topics, plan)
-	}
-	if len(im.topics) == 0 {
-		return nil, errors.New("nothing to do: the topics were already imported and opened, " +
-			"and an import never overwrites a topic")
-	}
-	return im, nil
 }
 
 func (im *Import) begin(ctx context.Context, t *topic, partitions int, checkOnly bool) (client.Import, error) {
@@ -160,7 +92,10 @@ func (im *Import) prepare(ctx context.Context, t *topic, partitions int) error {
 	if err != nil {
 		return err
 	}
-	if begun.Topic.Import == nil || t.target.ID != "" && t.target.ID != begun.Topic.ID {
+	if t.target.ID == "" {
+		t.target = begun.Topic // so that dropOpened recognizes it
+	}
+	if begun.Topic.Import == nil || t.target.ID != begun.Topic.ID {
 		return permanent("topic %s was opened or recreated during the import", t.name)
 	}
 	t.target, t.ends = begun.Topic, make([]atomic.Int64, partitions)
@@ -175,10 +110,27 @@ func (im *Import) prepare(ctx context.Context, t *topic, partitions int) error {
 	return nil
 }
 
+// readBounds returns the bounds of the topics, and marks the topics that have none as failed.
+func (im *Import) readBounds(ctx context.Context) (map[string][]bounds, error) {
+	if len(im.topics) == 0 {
+		return map[string][]bounds{}, nil
+	}
+	all, errs, err := im.o.Source.bounds(ctx, im.sources())
+	for _, t := range im.topics {
+		t.err = errs[t.name]
+	}
+	return all, err
+}
+
 // catchUp copies the records that the source has now.
 func (im *Import) catchUp(ctx context.Context) error {
+	if time.Since(im.refreshed) >= refreshEvery {
+		if _, err := im.refresh(ctx); err != nil {
+			return err
+		}
+	}
 	asOf := time.Now()
-	all, err := im.o.Source.bounds(ctx)
+	all, err := im.readBounds(ctx)
 	if err != nil {
 		return err
 	}
@@ -187,11 +139,10 @@ func (im *Import) catchUp(ctx context.Context) error {
 
 func (im *Import) copyUpTo(ctx context.Context, all map[string][]bounds, asOf time.Time) error {
 	ends := map[string][]atomic.Int64{}
-	for _, t := range im.topics {
-		if err := im.prepare(ctx, t, len(all[t.name])); err != nil {
-			return err
+	for _, t := range im.healthy() {
+		if t.err = im.prepare(ctx, t, len(all[t.name])); t.err == nil {
+			ends[t.name] = t.ends
 		}
-		ends[t.name] = t.ends
 	}
 	im.remaining.Store(new(func() (n int64) {
 		for name, copied := range ends {
@@ -201,53 +152,78 @@ func (im *Import) copyUpTo(ctx context.Context, all map[string][]bounds, asOf ti
 		}
 		return n
 	}))
-	err := im.eachPartition(ctx, func(ctx context.Context, p *partition) error {
+	if err := im.storeOrigins(ctx); err != nil {
+		return im.unlessOpened(ctx, err)
+	}
+	im.eachPartition(workers, func(p *partition) error {
 		return p.catchUp(ctx, all[p.tp.Topic][p.tp.Partition], asOf)
 	})
-	if err != nil {
-		return err
+	for _, t := range im.healthy() {
+		t.unchecked = false
 	}
-	return im.storeSynced(ctx)
+	im.storeSynced(ctx)
+	if err := im.storeOrigins(ctx); err != nil { // of the topics that were unchecked
+		return im.unlessOpened(ctx, err)
+	}
+	return im.settle(ctx)
 }
 
-// eachPartition calls f for several partitions at once. A transient error does not stop the others.
-func (im *Import) eachPartition(ctx context.Context, f func(context.Context, *partition) error) error {
-	var retriable atomic.Pointer[error]
-	tasks, ctx := errgroup.WithContext(ctx)
-	tasks.SetLimit(workers)
-	for _, t := range im.topics {
-		for _, p := range t.partitions {
-			tasks.Go(func() error {
-				err := f(ctx, p)
-				if err == nil || !transient(err) {
-					return err
-				}
-				retriable.CompareAndSwap(nil, &err)
-				return nil
-			})
+// unlessOpened returns errAgain instead of err if another run has opened a topic meanwhile.
+func (im *Import) unlessOpened(ctx context.Context, err error) error {
+	before := im.opened
+	if im.dropOpened(ctx); im.opened > before {
+		return errAgain
+	}
+	return err
+}
+
+func inParallel[T any](items []T, limit int, f func(T)) {
+	var tasks errgroup.Group
+	tasks.SetLimit(limit)
+	for _, item := range items {
+		tasks.Go(func() error { f(item); return nil })
+	}
+	_ = tasks.Wait() // no task fails
+}
+
+// eachPartition calls f for several partitions at once, and stores the errors in their topics. Only a
+// permanent error skips the topic's remaining partitions.
+func (im *Import) eachPartition(limit int, f func(*partition) error) {
+	var all []*partition
+	for _, t := range im.healthy() {
+		all = append(all, t.partitions...)
+	}
+	var mu sync.Mutex // guards topic.err
+	hopeless := func(t *topic) bool { return t.err != nil && !transient(t.err) }
+	inParallel(all, limit, func(p *partition) {
+		mu.Lock()
+		skip := hopeless(p.topic)
+		mu.Unlock()
+		if skip {
+			return
 		}
-	}
-	if err := tasks.Wait(); err != nil || retriable.Load() == nil {
-		return err
-	}
-	return *retriable.Load()
+		err := f(p)
+		mu.Lock()
+		defer mu.Unlock()
+		if err != nil && !hopeless(p.topic) {
+			p.topic.err = err
+		}
+	})
 }
 
 // storeSynced tells a later run how recently the compacted topics had caught up. Each call changes
 // the topic, so the stored time may lag by a tenth of delete.retention.ms.
-func (im *Import) storeSynced(ctx context.Context) error {
-	for _, t := range im.topics {
+func (im *Import) storeSynced(ctx context.Context) {
+	for _, t := range im.healthy() {
 		synced := slices.MinFunc(t.partitions, func(a, b *partition) int { return a.synced.Compare(b.synced) }).synced
 		if t.tombstoneLife < 0 || synced.Sub(t.target.Import.Synced) < max(t.tombstoneLife/10, 10*time.Second) {
 			continue
 		}
-		if err := im.o.Admin.ChangeImport(ctx, t.name,
-			client.ImportChange{TopicID: t.target.ID, Synced: &synced}); err != nil {
-			return err
+		t.err = im.o.Admin.ChangeImport(ctx, t.name, client.ImportChange{TopicID: t.target.ID, Synced: &synced})
+		if t.err == nil {
+			t.target.Import.Synced = synced
 		}
-		t.target.Import.Synced = synced
 	}
-	return nil
 }
 
 // Progress returns what this run has copied, and how many offsets it still has to copy.
@@ -258,19 +234,53 @@ func (im *Import) Progress() (records, bytes, remaining int64) {
 	return im.copiedRecords.Load(), im.copiedBytes.Load(), remaining
 }
 
-// Follow copies the source's records as they arrive. It returns when ctx ends, after a permanent
-// error, or with nil once another run has opened all topics.
+// Follow copies the source's records as they arrive, until ctx ends or no topic is left. It returns
+// the errors of the topics that it gave up. Otherwise the result is nil once another run has opened them.
 func (im *Import) Follow(ctx context.Context) error {
-	for round := 1; len(im.topics) > 0; round++ {
-		err := im.retry(ctx, 0, func() error { return im.catchUp(ctx) })
-		if err != nil || round%8 == 0 {
-			if im.dropOpened(ctx) {
-				continue
+	for _, t := range im.orphans {
+		im.gone = append(im.gone, t.Name)
+	}
+	var err error
+	var watched time.Time
+	for round := 1; err == nil && len(im.topics) > 0; round++ {
+		err = im.retry(ctx, 0, func() error {
+			err := im.catchUp(ctx)
+			if time.Since(watched) >= refreshEvery {
+				watched = time.Now()
+				im.watchGroups(ctx)
 			}
-		}
-		if err != nil {
+			if isRace(err) {
+				return im.yield(ctx)
+			}
 			return err
+		})
+		if round%8 == 0 {
+			im.dropOpened(ctx)
 		}
+		if err == nil && len(im.topics) > 0 {
+			err = pause(ctx, followEvery)
+		}
+	}
+	if ctx.Err() != nil {
+		return cmp.Or(im.Failure(), ctx.Err())
+	}
+	return errors.Join(err, im.Failure())
+}
+
+// watchGroups remembers the groups that use the topics now. The final step reports any errors.
+func (im *Import) watchGroups(ctx context.Context) {
+	if im.skips("*") || len(im.topics) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, refreshEvery)
+	defer cancel()
+	now, _ := im.o.Source.groups(ctx, im.sources(), nil)
+	_ = im.rememberGroups(ctx, slices.Concat(im.seen.groups, now))
+}
+
+// yield waits while another run, usually the final step, copies the same partitions.
+func (im *Import) yield(ctx context.Context) error {
+	for began := time.Now(); len(im.topics) > 0 && time.Since(began) < yieldFor; im.dropOpened(ctx) {
 		if err := pause(ctx, followEvery); err != nil {
 			return err
 		}
@@ -278,32 +288,26 @@ func (im *Import) Follow(ctx context.Context) error {
 	return nil
 }
 
-// dropOpened forgets the topics that are open, and reports whether there were any.
-func (im *Import) dropOpened(ctx context.Context) bool {
-	listed, _ := im.o.Admin.Topics(ctx) // a later call tries again
-	before := len(im.topics)
-	im.topics = slices.DeleteFunc(im.topics, func(t *topic) bool {
-		return slices.ContainsFunc(listed, func(l client.Topic) bool { return l.ID == t.target.ID && l.Import == nil })
-	})
-	return len(im.topics) < before
-}
-
 // retry repeats f after transient errors, until it has made no progress for a time. 0 means forever.
+// The errors of single topics have their own limit, in settle.
 func (im *Import) retry(ctx context.Context, limit time.Duration, f func() error) error {
 	var warned string
 	for since, delay := time.Now(), 50*time.Millisecond; ; delay = min(2*delay, 5*time.Second) {
-		before := im.copiedBytes.Load()
+		before := im.copiedBytes.Load() + im.waits
 		err := f()
-		if im.copiedBytes.Load() > before {
+		if im.copiedBytes.Load()+im.waits > before || errors.Is(err, errAgain) {
 			since, delay = time.Now(), 50*time.Millisecond
 		}
 		if err == nil || ctx.Err() != nil || !transient(err) {
 			return err
 		}
+		if _, ok := errors.AsType[topicError](err); ok {
+			since, delay = time.Now(), min(delay, time.Second) // the other topics wait too
+		}
 		if limit > 0 && time.Since(since) > limit {
 			return fmt.Errorf("%w; run the command again to resume", err)
 		}
-		if err.Error() != warned {
+		if err.Error() != warned && !isRace(err) && !errors.Is(err, errAgain) {
 			warned = err.Error()
 			im.o.Warn("retrying: %v", err)
 		}

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
@@ -26,10 +27,10 @@ var partitionDirName = regexp.MustCompile(`^([a-zA-Z0-9._-]+)-(0|[1-9][0-9]{0,5}
 
 // LogDirs is the log directories of one or more stopped brokers of a cluster.
 type LogDirs struct {
-	dirs     []string
-	logs     map[string][]*partitionLog // by topic; a missing partition is empty
-	imported []string
-	found    description
+	dirs  []string
+	logs  map[string][]*partitionLog // by topic; a missing partition is empty
+	all   []string                   // the names of the topics
+	found description
 }
 
 // NewLogDirs returns a source that reads the directories on first use.
@@ -42,7 +43,6 @@ type replica struct {
 	path                    string
 	highWatermark, logStart tiers.Offset
 	compacted               bool
-	others                  []replica // the replicas whose high watermark is no higher
 }
 
 func (d *LogDirs) problem(format string, args ...any) {
@@ -53,51 +53,81 @@ func (d *LogDirs) note(format string, args ...any) {
 	d.found.notes = append(d.found.notes, fmt.Sprintf(format, args...))
 }
 
-func (d *LogDirs) describe(ctx context.Context, names []string) (description, error) {
-	replicas := map[string]map[int32]replica{}
+func (d *LogDirs) describe(ctx context.Context, s selection) (description, error) {
+	replicas := map[string]map[int32][]replica{}
 	for _, dir := range d.dirs {
 		if err := listReplicas(dir, replicas); err != nil {
 			return d.found, err
 		}
 	}
-	counts, err := partitionCounts(replicas[metadataTopic][0].path)
+	metadata, err := newestKraft(replicas[metadataTopic][0])
 	if err != nil {
 		d.note("partition counts are inferred from the directories, "+
 			"so the last partitions of a topic may be missing: %v", err)
 	}
-	if d.imported = names; len(names) == 0 {
-		d.imported = slices.DeleteFunc(slices.Sorted(maps.Keys(replicas)), isInternal)
+	counts, names := metadata.partitionCounts(), s.names
+	if d.all = slices.Sorted(maps.Keys(replicas)); len(names) == 0 {
+		names = slices.DeleteFunc(slices.Clone(d.all), isInternal)
 		for _, name := range slices.Sorted(maps.Keys(counts)) {
 			if replicas[name] == nil && !isInternal(name) {
 				d.problem("%s: all partitions are missing, so the topic is not imported", name)
 			}
 		}
 	}
-	for _, name := range d.imported {
+	for _, name := range names {
 		if replicas[name] == nil {
 			return d.found, fmt.Errorf("the log directories have no partition of topic %s", name)
 		}
 		id, err := d.scanTopic(ctx, name, replicas[name], counts[name])
-		if err != nil {
-			return d.found, err
+		t := sourceTopic{name: name, identity: "log directory, topic ID " + id, count: len(d.logs[name]), err: err}
+		if err == nil {
+			t.configs = d.offerSettings(name, metadata.settingsOf(name, id), wasCompacted(replicas[name]), s.settings)
 		}
-		d.found.topics = append(d.found.topics, sourceTopic{name: name, identity: "log directory, topic ID " + id})
-		if slices.ContainsFunc(slices.Collect(maps.Values(replicas[name])),
-			func(r replica) bool { return r.compacted }) {
-			d.note("%s: the source compacted this topic; to continue that, use --set cleanup.policy=compact", name)
-		}
+		d.found.topics = append(d.found.topics, t)
 	}
-	if replicas[offsetsTopic] == nil && counts[offsetsTopic] == 0 {
+	switch {
+	case !s.groups:
+	case replicas[offsetsTopic] == nil && counts[offsetsTopic] == 0:
 		d.note("there are no group offsets to import, because %s is not in the log directories", offsetsTopic)
-		return d.found, nil
+	default:
+		if _, err := d.scanTopic(ctx, offsetsTopic, replicas[offsetsTopic], counts[offsetsTopic]); err != nil {
+			return d.found, fmt.Errorf("%w; %s", err, skipGroupsHint)
+		}
 	}
-	_, err = d.scanTopic(ctx, offsetsTopic, replicas[offsetsTopic], counts[offsetsTopic])
-	return d.found, err
+	return d.found, ctx.Err()
 }
 
-// listReplicas adds the partitions of a log directory. Among several replicas of a partition, the one
-// with the highest checkpointed high watermark stays.
-func listReplicas(dir string, replicas map[string]map[int32]replica) error {
+func wasCompacted(partitions map[int32][]replica) bool {
+	return slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(partitions))...),
+		func(r replica) bool { return r.compacted })
+}
+
+// offerSettings describes a topic's settings in the metadata log, and returns them if they are adopted.
+func (d *LogDirs) offerSettings(name string, found map[string]string, compacted, adopt bool) map[string]string {
+	if _, known := found[cleanupPolicy]; found != nil && !known && compacted { // by the default of a broker
+		found[cleanupPolicy] = "compact"
+	}
+	var pairs []string
+	for _, setting := range slices.Sorted(maps.Keys(found)) {
+		pairs = append(pairs, setting+"="+found[setting])
+	}
+	switch {
+	case found == nil && compacted:
+		d.note("%s: the source compacted this topic, and its settings are unknown; "+
+			"to continue that, use --set cleanup.policy=compact", name)
+	case found == nil:
+		d.note("%s: the settings are unknown without its records in %s, so nothing expires and nothing is compacted; "+
+			"a changelog needs --set cleanup.policy=compact", name, metadataTopic)
+	case adopt:
+		return found
+	case len(found) > 0:
+		d.note("%s: the source has the settings %s, which --adopt-settings applies", name, strings.Join(pairs, " "))
+	}
+	return nil
+}
+
+// listReplicas adds the partitions of a log directory.
+func listReplicas(dir string, replicas map[string]map[int32][]replica) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("read the log directory: %w", err)
@@ -119,17 +149,11 @@ func listReplicas(dir string, replicas map[string]map[int32]replica) error {
 		}
 		index, _ := strconv.Atoi(m[2]) // it matched the pattern
 		tp := tiers.TopicPartition{Topic: m[1], Partition: int32(index)}
-		r := replica{path, marks.of(tp), starts.of(tp), cleaned.of(tp) != tiers.NoOffset, nil}
+		r := replica{path, marks.of(tp), starts.of(tp), cleaned.of(tp) != tiers.NoOffset}
 		if found = true; replicas[tp.Topic] == nil {
-			replicas[tp.Topic] = map[int32]replica{}
+			replicas[tp.Topic] = map[int32][]replica{}
 		}
-		if other, ok := replicas[tp.Topic][tp.Partition]; ok {
-			if other.highWatermark >= r.highWatermark {
-				r, other = other, r
-			}
-			r.others = slices.Concat(r.others, other.others, []replica{other})
-		}
-		replicas[tp.Topic][tp.Partition] = r
+		replicas[tp.Topic][tp.Partition] = append(replicas[tp.Topic][tp.Partition], r)
 	}
 	if !found {
 		return fmt.Errorf("%s has no partition directories such as orders-0: give a directory of the broker's log.dirs",
@@ -140,7 +164,7 @@ func listReplicas(dir string, replicas map[string]map[int32]replica) error {
 
 // scanTopic scans the partitions of a topic, and returns its ID. count is 0 if it is unknown.
 func (d *LogDirs) scanTopic(
-	ctx context.Context, name string, replicas map[int32]replica, count int32,
+	ctx context.Context, name string, replicas map[int32][]replica, count int32,
 ) (id string, _ error) {
 	for index := range replicas {
 		count = max(count, index+1)
@@ -153,7 +177,7 @@ func (d *LogDirs) scanTopic(
 			continue
 		}
 		// A broker that was down may still have a deleted topic of this name, with a higher watermark.
-		for _, each := range append([]replica{r}, r.others...) {
+		for _, each := range r {
 			own, err := readTopicID(each.path)
 			if err != nil {
 				return "", err
@@ -179,36 +203,44 @@ func (d *LogDirs) scanTopic(
 	return cmp.Or(id, "unknown"), nil
 }
 
-// longest scans the replicas that share r's high watermark, and returns the one that ends last.
-// A checkpoint lags, so after a crash acknowledged records can lie above it.
-func longest(ctx context.Context, r replica) (best replica, log *partitionLog, _ error) {
-	durable := r.highWatermark
-	if durable == tiers.NoOffset {
-		durable = 1 << 62 // without a checkpoint, garbage may be anywhere among the committed records
-	}
-	for _, each := range append([]replica{r}, r.others...) {
-		if each.highWatermark != r.highWatermark {
-			continue
+// newest scans a partition's replicas and returns the one that Kafka would have kept: the longest of
+// those in the newest leader epoch. The others are shorter, or have diverged and would be truncated.
+// The result has the highest checkpointed high watermark of all. A checkpoint lags, so after a crash
+// acknowledged records can lie above it.
+func (d *LogDirs) newest(ctx context.Context, replicas []replica) (best replica, log *partitionLog, _ error) {
+	highest := slices.MaxFunc(replicas, func(a, b replica) int { return cmp.Compare(a.highWatermark, b.highWatermark) })
+	for _, r := range replicas {
+		durable := r.highWatermark
+		if durable == tiers.NoOffset {
+			durable = 1 << 62 // without a checkpoint, garbage may be anywhere among the committed records
 		}
-		l, err := scanLog(ctx, each.path, durable)
-		if err != nil {
+		l, err := scanLog(ctx, r.path, durable)
+		if err == nil {
+			var elected tiers.LeaderEpoch
+			_, elected, err = readEpochs(r.path)
+			l.epoch = max(l.epoch, elected) // a new leader need not have written anything
+		}
+		switch {
+		case err != nil && r.highWatermark == highest.highWatermark:
 			return best, nil, err
-		}
-		if log == nil || l.end > log.end {
-			best, log = each, l
+		case err != nil:
+			d.note("a replica with a lower high watermark is not used: %v", err)
+		case log == nil || cmp.Or(cmp.Compare(l.epoch, log.epoch), cmp.Compare(l.end, log.end)) > 0:
+			best, log = r, l
 		}
 	}
+	best.highWatermark = highest.highWatermark
 	return best, log, nil
 }
 
-func (d *LogDirs) scanReplica(ctx context.Context, place string, r replica) (*partitionLog, error) {
-	r, l, err := longest(ctx, r)
+func (d *LogDirs) scanReplica(ctx context.Context, place string, replicas []replica) (*partitionLog, error) {
+	r, l, err := d.newest(ctx, replicas)
 	if err != nil {
 		return nil, err
 	}
 	start := r.logStart
 	if start == tiers.NoOffset { // Kafka 3 omits the entry if the log starts in remote storage
-		if start, err = firstEpochStart(r.path); err != nil {
+		if start, _, err = readEpochs(r.path); err != nil {
 			return nil, err
 		}
 	}
@@ -244,14 +276,18 @@ func (d *LogDirs) scanReplica(ctx context.Context, place string, r replica) (*pa
 	return l, nil
 }
 
-func (d *LogDirs) bounds(context.Context) (map[string][]bounds, error) {
+func (d *LogDirs) bounds(_ context.Context, topics []sourceTopic) (map[string][]bounds, map[string]error, error) {
 	out := map[string][]bounds{}
-	for _, name := range d.imported {
-		for _, l := range d.logs[name] {
-			out[name] = append(out[name], bounds{start: l.start, stable: l.end, end: l.end})
+	for _, t := range topics {
+		for _, l := range d.logs[t.name] {
+			b := bounds{start: l.start, stable: l.end, end: l.end}
+			for _, s := range l.segments {
+				b.bytes += s.size
+			}
+			out[t.name] = append(out[t.name], b)
 		}
 	}
-	return out, nil
+	return out, nil, nil
 }
 
 func (d *LogDirs) read(ctx context.Context, tp tiers.TopicPartition, _ bounds, from, to tiers.Offset, f visitor) error {

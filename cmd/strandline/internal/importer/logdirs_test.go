@@ -226,9 +226,10 @@ func FuzzSource(f *testing.F) {
 		dir := files{segmentName(".", 0): in, "partition.metadata": in}.write(t)
 		_, _ = readCheckpoint(filepath.Join(dir, "partition.metadata"))
 		_, _ = readTopicID(dir)
-		_, _ = partitionCounts(dir)
-		applyMetadata(map[tiers.TopicID]kraftTopic{}, in)
-		_ = applyCommit(map[string]map[tiers.TopicPartition]commit{}, []string{"t"}, batch.Record{Key: in, Value: in})
+		_, _ = readKraft(dir)
+		newKraft().apply(in)
+		_ = applyCommit(map[string]map[tiers.TopicPartition]commit{}, map[string]bool{"t": true},
+			batch.Record{Key: in, Value: in})
 		checked := func() *chunker {
 			return newChunker(1, func(c chunk) ([]byte, error) {
 				for b, err := range batch.Split(c.batches) {
@@ -262,8 +263,9 @@ func TestReplicaOfADeletedTopicIsRejected(t *testing.T) {
 		}.write(t)
 	}
 	r := newRig(t)
-	_, err := NewLogDirs(replica(1, 0), replica(2, 0, 1)).describe(r.ctx, nil)
-	r.fails(err, "different topics")
+	found, err := NewLogDirs(replica(1, 0), replica(2, 0, 1)).describe(r.ctx, selection{})
+	r.must(err)
+	r.fails(found.topics[0].err, "different topics")
 }
 
 func TestLongestReplicaWinsAmongEqualWatermarks(t *testing.T) {
@@ -274,8 +276,56 @@ func TestLongestReplicaWinsAmongEqualWatermarks(t *testing.T) {
 			"replication-offset-checkpoint": []byte("0\n1\nt 0 1\n"),
 		}.write(t)
 	}
-	found, err := NewLogDirs(replica(0), replica(0, 1, 2), replica(0, 1)).describe(t.Context(), nil)
+	found, err := NewLogDirs(replica(0), replica(0, 1, 2), replica(0, 1)).describe(t.Context(), selection{})
 	if err != nil || len(found.problems) != 1 || !strings.Contains(found.problems[0], "offsets 1 to 2 are above") {
 		t.Errorf("%q, %v", found.problems, err)
 	}
+}
+
+func TestNewestEpochWinsAmongReplicas(t *testing.T) {
+	t.Parallel()
+	r, target := newRig(t), testenv.Start(t)
+	replica := func(epochs string, epoch tiers.LeaderEpoch, key string, offsets ...tiers.Offset) string {
+		log := data(1, false, "a", 0)
+		if len(offsets) > 0 {
+			tail := data(1, false, key, offsets...)
+			batch.Stamp(tail, offsets[0], epoch)
+			log = append(log, tail...)
+		}
+		return files{
+			segmentName("t-0", 0): log, "t-0/leader-epoch-checkpoint": []byte(epochs),
+			"replication-offset-checkpoint": []byte("0\n1\nt 0 1\n"),
+		}.write(t)
+	}
+	diverged, newer, elected := replica("", 7, "x", 1, 2, 3), replica("", 8, "b", 1, 2), replica("0\n2\n7 0\n9 1\n", 0, "")
+	for _, c := range []struct {
+		dirs []string
+		want string
+	}{
+		{[]string{diverged, newer}, "0:a 1:b 2:b"},
+		{[]string{newer, diverged}, "0:a 1:b 2:b"},
+		{[]string{diverged, elected}, "0:a"},
+	} {
+		r.must(r.plan(NewLogDirs(c.dirs...), target.Admin()).Finish(r.ctx))
+		r.has(target.Admin(), c.want)
+		r.must(target.Admin().DeleteTopic(r.ctx, "t"))
+	}
+}
+
+func TestUnreadableTopicsOfALogDirectoryDoNotStopTheOthers(t *testing.T) {
+	t.Parallel()
+	r, target := newRig(t), testenv.Start(t)
+	good := data(1, false, "a", 0)
+	old, corrupt := slices.Clone(good), slices.Clone(good)
+	old[magicAt], corrupt[len(good)-1] = 1, 1
+	dir := files{
+		segmentName(offsetsTopic+"-0", 0): old, segmentName("old-0", 0): old, segmentName("corrupt-0", 0): corrupt,
+		segmentName("t-0", 0): good,
+	}.write(t)
+	_, err := r.tryPlan(NewLogDirs(dir), target.Admin())
+	r.fails(err, offsetsTopic, "--skip-group '*'")
+	im := r.planned(Options{Source: NewLogDirs(dir), Admin: target.Admin(), SkipGroups: []string{"*"}})
+	r.fails(im.Finish(r.ctx), "the import of old, corrupt failed", "old-0", "corrupt-0", "the other topics are open")
+	r.hasTopics(target.Admin(), "corrupt* t")
+	r.has(target.Admin(), "0:a")
 }

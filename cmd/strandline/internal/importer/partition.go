@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"maps"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"time"
 
@@ -24,6 +26,8 @@ const (
 	maxRestarts = 3
 	// requestTimeout ends a request to a node that has stopped responding.
 	requestTimeout = 5 * time.Minute
+
+	fellBehind = "the copy fell behind by delete.retention.ms and may have missed deletions"
 )
 
 // partition is the copy of one partition. One goroutine at a time uses it.
@@ -40,6 +44,7 @@ type partition struct {
 	resumed bool  // at is current, and matches the source in leader epoch epoch
 	epoch   int32 // of the source
 	at      client.ImportPosition
+	checked bool // checkCopied has succeeded
 
 	synced   time.Time // no tombstone can be missed until delete.retention.ms after this time
 	suspect  bool      // a tombstone may have been missed
@@ -59,6 +64,11 @@ func (p *partition) catchUp(ctx context.Context, b bounds, asOf time.Time) (err 
 			return err
 		}
 	}
+	if p.topic.unchecked && !p.checked {
+		if err := p.checkCopied(ctx, b); err != nil {
+			return err
+		}
+	}
 	for {
 		if err := p.copy(ctx, b); err != nil {
 			return err
@@ -68,7 +78,7 @@ func (p *partition) catchUp(ctx context.Context, b bounds, asOf time.Time) (err 
 		} else if whole {
 			break
 		}
-		if err := p.restart(ctx); err != nil {
+		if err := p.restart(ctx, fellBehind); err != nil {
 			return err
 		}
 	}
@@ -92,9 +102,28 @@ func (p *partition) resume(ctx context.Context, b bounds) error {
 		return err
 	}
 	if first && at.End > at.LogStart && p.late() { // an earlier run may have stopped as a suspect
-		return p.restart(ctx)
+		return p.restart(ctx, fellBehind)
 	}
 	return nil
+}
+
+// checkCopied starts the partition again if 0.3.0 has copied a batch that needs a correction.
+func (p *partition) checkCopied(ctx context.Context, b bounds) error {
+	decoder, from := batch.NewDecoder(math.MaxInt32), max(tiers.Offset(p.at.LogStart), b.start)
+	if p.tp.Partition == 0 && from < p.end() {
+		p.o.Warn("%s: reading the copied records again, because an earlier release may have copied them", p.tp.Topic)
+	}
+	err := p.o.Source.read(ctx, p.tp, b, from, min(p.end(), b.stable), func(b batch.Batch, committed bool) error {
+		if committed && correct(decoder, b).Header != b.Header {
+			return errEnough
+		}
+		return nil
+	})
+	if errors.Is(err, errEnough) {
+		err = p.restart(ctx, "the copy may have batches with wrong timestamps or offsets")
+	}
+	p.checked = err == nil
+	return err
 }
 
 func (p *partition) late() bool {
@@ -142,6 +171,10 @@ func (p *partition) copy(ctx context.Context, b bounds) error {
 	})
 	c.removed = func() { p.suspect = p.suspect || p.late() }
 	err := p.o.Source.read(ctx, p.tp, b, from, b.stable, c.add)
+	if err == nil && c.seen < b.stable && p.live && !b.compacted {
+		p.o.Warn("warning: %s: the source has no records at offsets %d to %d, although it is not known to compact them",
+			p, c.seen, b.stable-1)
+	}
 	if err == nil {
 		err = c.finish(b.stable)
 	}
@@ -199,11 +232,11 @@ func (p *partition) missedNoTombstone(ctx context.Context, b bounds) (bool, erro
 }
 
 // restart empties the partition.
-func (p *partition) restart(ctx context.Context) (err error) {
+func (p *partition) restart(ctx context.Context, reason string) (err error) {
 	if p.restarts++; p.restarts > maxRestarts {
 		return permanent("%s is compacted faster than it can be copied: raise delete.retention.ms in the source", p)
 	}
-	p.o.Warn("%s: starting again, because the copy fell behind by delete.retention.ms and may have missed deletions", p)
+	p.o.Warn("%s: starting again, because %s", p, reason)
 	p.suspect, p.records = true, -1 // until the purge is confirmed
 	history := &client.History{Partition: p.tp.Partition, HistoryGen: p.at.HistoryGen}
 	if err := p.o.Admin.ChangeImport(ctx, p.tp.Topic,
@@ -222,12 +255,12 @@ func (p *partition) compareTail(ctx context.Context, b bounds) error {
 	const remedy = "the source was truncated or replaced; delete the topic here and import it again"
 	p.topic.ends[p.tp.Partition].Store(p.at.End)
 	if p.end() > b.end {
-		now, err := p.o.Source.bounds(ctx)
-		if err != nil {
+		now, errs, err := p.o.Source.bounds(ctx, []sourceTopic{p.topic.sourceTopic})
+		if err := cmp.Or(err, errs[p.tp.Topic]); err != nil {
 			return err
 		}
 		if all := now[p.tp.Topic]; int(p.tp.Partition) >= len(all) || p.end() <= all[p.tp.Partition].end {
-			return fmt.Errorf("%s has advanced in another run of the import", p)
+			return fmt.Errorf("%s has advanced: %w", p, errOvertaken)
 		}
 		return permanent("%s ends at offset %d here, but at %d in the source: %s", p, p.end(), b.end, remedy)
 	}
@@ -241,7 +274,7 @@ func (p *partition) compareTail(ctx context.Context, b bounds) error {
 	}
 	from, to, differs := max(from, b.start), min(p.end(), b.stable), tiers.NoOffset
 	decoder := batch.NewDecoder(math.MaxInt32)
-	err = p.o.Source.read(ctx, p.tp, b, from, to, func(b batch.Batch, committed bool) error {
+	err = p.o.Source.read(ctx, p.tp, b.sampled(), from, to, func(b batch.Batch, committed bool) error {
 		if !committed {
 			return nil
 		}
@@ -260,9 +293,15 @@ func (p *partition) compareTail(ctx context.Context, b bounds) error {
 	if err != nil {
 		return err
 	}
-	for offset := range ours {
-		if offset >= from && offset < to && p.topic.configs != nil && !p.topic.compacted() {
-			differs = offset
+	maps.DeleteFunc(ours, func(offset tiers.Offset, _ uint64) bool { return offset < from || offset >= to })
+	if len(ours) > 0 && p.topic.configs != nil && !p.topic.everCompacted && p.live {
+		// The source may have begun to compact the topic since its settings were read.
+		now, err := p.o.Source.describe(ctx, selection{names: []string{p.tp.Topic}})
+		if err != nil {
+			return err
+		}
+		if len(now.topics) > 0 && now.topics[0].err == nil && !settings(now.topics[0].configs).compacts() {
+			differs = slices.Min(slices.Collect(maps.Keys(ours)))
 		}
 	}
 	if differs != tiers.NoOffset {

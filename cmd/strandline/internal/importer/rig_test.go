@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -76,7 +77,7 @@ func (r *rig) plan(s Source, admin *client.Client) *Import {
 
 // catchUp is one round of Follow.
 func (r *rig) catchUp(im *Import) error {
-	return im.retry(r.ctx, 0, func() error { return im.catchUp(r.ctx) })
+	return cmp.Or(im.retry(r.ctx, 0, func() error { return im.catchUp(r.ctx) }), im.Failure())
 }
 
 func (r *rig) warned(text string) bool {
@@ -161,6 +162,75 @@ func (r *rig) await(what string, done func() bool) {
 	for !done() {
 		if pause(r.ctx, 10*time.Millisecond) != nil {
 			r.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+func (r *rig) planned(o Options) *Import {
+	r.Helper()
+	im, err := r.planWith(o)
+	r.must(err)
+	return im
+}
+
+func (r *rig) alter(admin *client.Client, pairs string) {
+	r.Helper()
+	changes := map[string]*string{}
+	for name, value := range parseSettings(pairs) {
+		changes[name] = &value
+	}
+	r.must(admin.AlterConfigs(r.ctx, "t", changes))
+}
+
+func parseSettings(pairs string) settings {
+	out := settings{}
+	for pair := range strings.FieldsSeq(pairs) {
+		name, value, _ := strings.Cut(pair, "=")
+		out[name] = value
+	}
+	return out
+}
+
+// hasSettings checks some of the overrides of t. An empty value stands for none.
+func (r *rig) hasSettings(admin *client.Client, pairs string) {
+	r.Helper()
+	t, err := admin.Topic(r.ctx, "t")
+	r.must(err)
+	for name, want := range parseSettings(pairs) {
+		if t.Configs[name] != want {
+			r.Errorf("%s is %q, want %q; the warnings are %q", name, t.Configs[name], want, r.warnings)
+		}
+	}
+}
+
+// hasTopics checks the names of the topics, in which a closed one is followed by an asterisk.
+func (r *rig) hasTopics(admin *client.Client, want string) {
+	r.Helper()
+	if got := r.topics(admin); got != want {
+		r.Errorf("the topics are %q, want %q", got, want)
+	}
+}
+
+func (r *rig) topics(admin *client.Client) string {
+	r.Helper()
+	listed, err := admin.Topics(r.ctx)
+	r.must(err)
+	var names []string
+	for _, t := range listed {
+		if t.Import != nil {
+			t.Name += "*"
+		}
+		names = append(names, t.Name)
+	}
+	slices.Sort(names)
+	return strings.Join(names, " ")
+}
+
+func (r *rig) mentions(lines []string, words ...string) {
+	r.Helper()
+	for _, w := range words {
+		if !strings.Contains(strings.Join(lines, "\n"), w) {
+			r.Errorf("want %q in %q", w, lines)
 		}
 	}
 }

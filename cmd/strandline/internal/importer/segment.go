@@ -101,6 +101,7 @@ type span struct{ from, to tiers.Offset } // half open
 type partitionLog struct {
 	segments   []segmentFile
 	start, end tiers.Offset
+	epoch      tiers.LeaderEpoch      // the newest
 	aborted    map[int64][]span       // by producer, in order; includes the open transactions
 	open       map[int64]tiers.Offset // first offsets of the transactions without a marker
 	hole       span                   // the first offsets that are in no batch
@@ -114,7 +115,9 @@ func scanLog(ctx context.Context, dir string, durable tiers.Offset) (*partitionL
 	if err != nil {
 		return nil, err
 	}
-	l := &partitionLog{segments: segments, aborted: map[int64][]span{}, open: map[int64]tiers.Offset{}}
+	l := &partitionLog{
+		segments: segments, epoch: tiers.NoEpoch, aborted: map[int64][]span{}, open: map[int64]tiers.Offset{},
+	}
 	if len(segments) > 0 {
 		l.start, l.end = segments[0].base, segments[0].base
 	}
@@ -186,7 +189,7 @@ func (l *partitionLog) scanBatch(b batch.Batch, segment tiers.Offset) error {
 	if err := l.advance(b.BaseOffset); err != nil {
 		return err
 	}
-	l.end = b.Next()
+	l.end, l.epoch = b.Next(), max(l.epoch, b.LeaderEpoch)
 	switch from, open := l.open[b.ProducerID]; {
 	case marker != noMarker:
 		if open && marker == abortMarker {

@@ -23,50 +23,78 @@ import (
 
 // Source is a [Cluster] or [LogDirs].
 type Source interface {
-	// describe returns the named topics, or all but the internal ones if there are no names. It
-	// precedes the other calls, which concern the same topics.
-	describe(ctx context.Context, names []string) (description, error)
-	// bounds returns the current bounds of each topic's partitions.
-	bounds(ctx context.Context) (map[string][]bounds, error)
+	// describe returns the selected topics. It precedes the other calls, and is repeated if the
+	// source is live.
+	describe(ctx context.Context, s selection) (description, error)
+	// bounds returns the current bounds of each topic's partitions, or the reason why it has none.
+	bounds(ctx context.Context, topics []sourceTopic) (map[string][]bounds, map[string]error, error)
 	// read calls f in order for the batches that overlap [from, to), whose checksums it has verified.
 	// committed is false for markers and aborted records. A batch is valid only during the call.
 	read(ctx context.Context, tp tiers.TopicPartition, b bounds, from, to tiers.Offset, f visitor) error
-	// groups returns the consumer groups that use the topics.
-	groups(ctx context.Context) ([]group, error)
+	// groups returns the consumer groups that use the topics. It asks for the expected ones even if
+	// the source does not list them.
+	groups(ctx context.Context, topics []sourceTopic, expected []string) ([]group, error)
+	// applications describes the users of the topics that will not simply resume after the import.
+	applications(ctx context.Context, topics []sourceTopic, groups []group) []string
 	// locate names the place where an offset is stored, for errors.
 	locate(tp tiers.TopicPartition, offset tiers.Offset) string
 }
 
 type visitor func(b batch.Batch, committed bool) error
 
+type selection struct {
+	names    []string // empty: all but the internal topics
+	groups   bool     // the groups will be read
+	settings bool     // Options.AdoptSettings
+}
+
 type description struct {
 	topics   []sourceTopic
 	live     bool     // the source can change
+	origin   string   // the prefix of the topics' identities, if no other source has it
 	problems []string // reasons why the copy may be incomplete, which need confirmation
 	notes    []string
 }
 
 type sourceTopic struct {
-	name     string
-	identity string            // differs between any two topics, as far as the source can tell
-	configs  map[string]string // nil if unknown
+	name          string
+	identity      string            // differs between any two topics, as far as the source can tell
+	id            tiers.TopicID     // for fetches; zero before Kafka 2.8
+	count         int               // of the partitions
+	configs       map[string]string // nil if unknown
+	everCompacted bool              // as far as this run knows
+	err           error             // why the topic cannot be imported
 }
 
-// compacted reports whether the source is known to compact the topic.
-func (t sourceTopic) compacted() bool {
-	return strings.Contains(t.configs["cleanup.policy"], "compact")
+func namesOf(topics []sourceTopic) map[string]bool {
+	names := map[string]bool{}
+	for _, t := range topics {
+		names[t.name] = true
+	}
+	return names
 }
 
-// bounds are the offsets of a source partition.
+// bounds are the offsets of a source partition, and what it takes to read them.
 type bounds struct {
 	start, stable, end tiers.Offset // log start, last stable offset and high watermark
+	bytes              int64        // 0 if unknown
 	leader, epoch      int32
+	id                 tiers.TopicID
+	compacted          bool
+	sample             bool // only a few batches will be read
+}
+
+func (b bounds) sampled() bounds {
+	b.sample = true
+	return b
 }
 
 type group struct {
 	name    string
-	active  bool // a member may be consuming one of the topics
-	pending bool // an open transaction has offsets of one of the topics
+	active  bool     // a member may be consuming one of the topics
+	pending bool     // an open transaction has offsets of one of the topics
+	topics  []string // that it uses
+	others  []string // the topics that are not imported, and in which it has offsets
 	offsets map[tiers.TopicPartition]commit
 	err     error // the group could not be read, which matters unless it is skipped
 }
@@ -75,6 +103,16 @@ type commit struct {
 	offset   tiers.Offset
 	metadata string
 }
+
+var (
+	errDeleted = errors.New("the source has no such topic")
+	// errAgain repeats a step without a warning.
+	errAgain = errors.New("the import has changed")
+	// errOvertaken and a conflict mean that another run is copying the same partition.
+	errOvertaken = errors.New("another run of the import is copying it")
+)
+
+func isRace(err error) bool { return errors.Is(err, errOvertaken) || isKind(err, tiers.Conflict) }
 
 // permanentError is an error that a retry cannot resolve.
 type permanentError struct{ error }
@@ -85,7 +123,7 @@ func permanent(format string, args ...any) error { return permanentError{fmt.Err
 
 // transient reports whether resuming may get past err. Unclassified errors come from the network.
 func transient(err error) bool {
-	if _, ok := errors.AsType[permanentError](err); ok {
+	if _, ok := errors.AsType[permanentError](err); ok || errors.Is(err, errDeleted) {
 		return false
 	}
 	if p, ok := errors.AsType[*client.Problem](err); ok {

@@ -1,0 +1,177 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+)
+
+const (
+	// sampleBytes is the size of a fetch that needs only a few batches.
+	sampleBytes = 256 << 10
+
+	// A fetch below the end returns nothing if compaction left no batch there, but also under a quota
+	// and while the source reads its own remote storage. So it is repeated before isHole is asked:
+	// briefly if the topic is compacted, and otherwise for as long as an empty fetch is tolerated.
+	compactedEmptyFetches = 2
+	maxEmptyFetches       = 20
+
+	earliestLocal = -4 // the ListOffsets timestamp of the first offset outside remote storage
+)
+
+// knownHole is a range of offsets that have no batch in a leader epoch.
+type knownHole struct {
+	span
+	id    tiers.TopicID
+	epoch int32
+}
+
+func (c *Cluster) read(ctx context.Context, tp tiers.TopicPartition, b bounds, from, to tiers.Offset, f visitor) error {
+	c.mu.Lock()
+	hole := c.holes[tp]
+	c.mu.Unlock()
+	for empty := 0; from < to; {
+		if hole.id == b.id && hole.epoch == b.epoch && hole.from <= from && to <= hole.to {
+			return nil
+		}
+		p, throttled, err := c.fetch(ctx, tp, b, from)
+		if err != nil {
+			return fmt.Errorf("fetch offset %d of %s: %w", from, c.locate(tp, from), err)
+		}
+		next, err := visitFetched(p, from, to, f)
+		if invalid, ok := errors.AsType[invalidBatch](err); ok {
+			return permanent("%s, offset %d: %w", c.locate(tp, next), next, invalid.error)
+		}
+		suspicious := empty == maxEmptyFetches || b.compacted && empty >= compactedEmptyFetches
+		switch {
+		case err != nil:
+			return err
+		case next > from:
+			from, empty = next, 0
+		case suspicious && !throttled && endsBefore(p, from, b) && c.isHole(ctx, tp, b, from):
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.holes[tp] = knownHole{span{from, b.stable}, b.id, b.epoch}
+			return nil
+		case empty == maxEmptyFetches:
+			return fmt.Errorf("%s returns no records at offset %d", c.locate(tp, from), from)
+		default:
+			empty++
+			_ = pause(ctx, 100*time.Millisecond) // the next fetch reports the end of ctx
+		}
+	}
+	return nil
+}
+
+// endsBefore reports whether a response has nothing at or above from, although it could have.
+func endsBefore(p kmsg.FetchResponseTopicPartition, from tiers.Offset, b bounds) bool {
+	for found, err := range batch.Split(p.RecordBatches) {
+		if err != nil || found.Next() > from {
+			return false
+		}
+	}
+	return tiers.Offset(p.HighWatermark) >= b.stable && (p.LastStableOffset < 0 || p.LastStableOffset >= int64(b.stable))
+}
+
+// isHole reports whether the offsets from an empty fetch to the end have no batch: they are not in
+// remote storage, and a fetch of the last one is empty too. Before a later batch, Kafka would skip to it.
+func (c *Cluster) isHole(ctx context.Context, tp tiers.TopicPartition, b bounds, from tiers.Offset) bool {
+	p := kmsg.NewListOffsetsRequestTopicPartition()
+	p.Partition, p.CurrentLeaderEpoch, p.Timestamp = tp.Partition, b.epoch, earliestLocal
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	resp, err := req.RequestWith(ctx, c.kafka.Broker(int(b.leader)))
+	if err != nil || len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
+		return false
+	}
+	const sinceTieredStorage = 8
+	if local := resp.Topics[0].Partitions[0]; resp.Version >= sinceTieredStorage &&
+		(kerr.IsRetriable(kerr.ErrorForCode(local.ErrorCode)) || local.Offset > int64(from)) {
+		return false
+	}
+	last, throttled, err := c.fetch(ctx, tp, b, b.stable-1)
+	return err == nil && !throttled && endsBefore(last, from, b)
+}
+
+// fetch names the leader epoch, so it fails after an election, which may have truncated the log.
+func (c *Cluster) fetch(
+	ctx context.Context, tp tiers.TopicPartition, b bounds, from tiers.Offset,
+) (out kmsg.FetchResponseTopicPartition, throttled bool, _ error) {
+	size := int32(chunkBytes)
+	if b.sample {
+		size = sampleBytes
+	}
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition, p.CurrentLeaderEpoch = tp.Partition, b.epoch
+	p.FetchOffset, p.PartitionMaxBytes = int64(from), size
+	req := kmsg.NewPtrFetchRequest()
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel, req.SessionEpoch = 500, 1, size, 1, -1
+	req.Topics = []kmsg.FetchRequestTopic{{
+		Topic: tp.Topic, TopicID: b.id,
+		Partitions: []kmsg.FetchRequestTopicPartition{p},
+	}}
+	resp, err := req.RequestWith(ctx, c.kafka.Broker(int(b.leader)))
+	if err != nil {
+		return out, false, err
+	}
+	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
+		return out, true, kerr.ErrorForCode(resp.ErrorCode)
+	}
+	out = resp.Topics[0].Partitions[0]
+	return out, resp.ThrottleMillis > 0, kerr.ErrorForCode(out.ErrorCode)
+}
+
+// invalidBatch distinguishes an error in the source's bytes from one of the visitor.
+type invalidBatch struct{ error }
+
+// visitFetched visits the complete batches of a read_committed response that overlap [from, to), and
+// returns the offset to continue at.
+func visitFetched(p kmsg.FetchResponseTopicPartition, from, to tiers.Offset, f visitor) (tiers.Offset, error) {
+	pending, aborting := p.AbortedTransactions, map[int64]bool{}
+	slices.SortFunc(pending, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+		return cmp.Compare(a.FirstOffset, b.FirstOffset)
+	})
+	for rest := p.RecordBatches; from < to; {
+		h, err := parseHeader(rest)
+		if errors.Is(err, errIncomplete) || err == nil && h.Size() > int64(len(rest)) {
+			break
+		}
+		b, marker := batch.Batch{Header: h}, noMarker
+		if err == nil {
+			b.Bytes, rest = rest[:h.Size()], rest[h.Size():]
+			_, err = batch.CheckStored(b.Bytes)
+		}
+		if err == nil {
+			marker, err = markerOf(b)
+		}
+		if err != nil {
+			return from, invalidBatch{err}
+		}
+		if h.BaseOffset >= to {
+			return to, nil
+		}
+		for ; len(pending) > 0 && tiers.Offset(pending[0].FirstOffset) <= h.Last(); pending = pending[1:] {
+			aborting[pending[0].ProducerID] = true
+		}
+		if marker == abortMarker {
+			delete(aborting, h.ProducerID)
+		}
+		if h.Next() <= from {
+			continue
+		}
+		if err := f(b, !h.Control() && (!h.Transactional() || !aborting[h.ProducerID])); err != nil {
+			return from, err
+		}
+		from = h.Next()
+	}
+	return from, nil
+}

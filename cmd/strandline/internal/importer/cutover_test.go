@@ -1,0 +1,135 @@
+package importer
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+)
+
+func TestWaitOpensTheTopicsOnceTheClientsAreGone(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	addr := source.KafkaAddr()
+	r.must(r.produce(producer, "a=1"))
+	txn := r.client(addr, kgo.TransactionalID("x"))
+	member := r.client(addr, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+	r.must(txn.BeginTransaction())
+	r.must(r.produce(txn, "b=2"))
+	r.must(member.PollRecords(r.ctx, 1).Err())
+	r.fails(r.plan(r.cluster(addr), target.Admin()).Finish(r.ctx), "again with --wait")
+
+	im, done := r.planned(Options{Source: r.cluster(addr), Admin: target.Admin(), Wait: true}), make(chan error, 1)
+	go func() { done <- im.Finish(r.ctx) }()
+	r.await("the first report", func() bool {
+		return r.warned("waiting for a transaction or writer of topic t, the members of group g")
+	})
+	r.must(txn.EndTransaction(r.ctx, kgo.TryCommit))
+	r.await("the second report", func() bool { return r.warned("waiting for the members of group g") })
+	r.await("the copy to continue", func() bool { return r.partition(target.Admin()).LogEnd == 3 })
+	r.hasTopics(target.Admin(), "t*")
+	r.must(member.CommitUncommittedOffsets(r.ctx))
+	member.Close()
+	r.must(<-done)
+	r.hasTopics(target.Admin(), "t")
+	r.same(source.Admin(), target.Admin())
+	if o := r.committed(target.KafkaAddr()); o.At != 1 {
+		t.Errorf("the group has %+v", o)
+	}
+}
+
+// overtakenSource lets another run act while a follower has read its bounds but not sent its batches.
+type overtakenSource struct {
+	*Cluster
+	act func()
+}
+
+func (s *overtakenSource) bounds(
+	ctx context.Context, topics []sourceTopic,
+) (map[string][]bounds, map[string]error, error) {
+	if act := s.act; act != nil {
+		s.act = nil
+		act()
+	}
+	return s.Cluster.bounds(ctx, topics)
+}
+
+func TestFollowerYieldsToTheFinalStepQuietly(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	r.must(r.produce(producer, "a=1"))
+	overtaken := &overtakenSource{Cluster: r.cluster(source.KafkaAddr())}
+	follower, final := r.plan(overtaken, target.Admin()), r.plan(r.cluster(source.KafkaAddr()), target.Admin())
+	r.must(r.catchUp(follower))
+	r.must(r.catchUp(final))
+	r.must(r.produce(producer, "b=2"))
+	r.must(r.catchUp(follower)) // the final step's position is now stale
+	r.must(r.produce(producer, "c=3"))
+	r.must(r.catchUp(final)) // and now the follower's
+	reading, followed := make(chan struct{}), make(chan error, 1)
+	overtaken.act = func() { close(reading) }
+	go func() { followed <- follower.Follow(r.ctx) }()
+	<-reading
+	r.must(final.Finish(r.ctx))
+	r.must(<-followed)
+	r.same(source.Admin(), target.Admin())
+	if len(r.warnings) > 0 {
+		t.Errorf("the runs printed %q", r.warnings)
+	}
+}
+
+func TestTopicsAppearAndDisappearInTheSource(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	source.CreateTopic("recreated", 1, nil)
+	source.CreateTopic("stays", 1, nil)
+	r.must(r.produce(producer, "a=1"))
+	addr := source.KafkaAddr()
+	im := r.plan(r.cluster(addr), target.Admin())
+	r.must(r.catchUp(im))
+	r.must(source.Admin().DeleteTopic(r.ctx, "t"))
+	r.must(source.Admin().DeleteTopic(r.ctx, "recreated"))
+	source.CreateTopic("recreated", 1, nil)
+	source.CreateTopic("new", 1, nil)
+	r.must(r.catchUp(im))
+	im.refreshed = time.Time{}
+	r.fails(r.catchUp(im), "the import of recreated failed", "delete the topic")
+	r.hasTopics(target.Admin(), "new* recreated* stays* t*")
+	r.mentions(r.warnings, "t: the source has deleted the topic", "new is new in the source")
+
+	r.must(target.Admin().DeleteTopic(r.ctx, "recreated"))
+	final := r.plan(r.cluster(addr), target.Admin())
+	r.mentions(final.Plan.Notes, "t: the source has deleted the topic")
+	source.CreateTopic("last", 1, nil)
+	r.must(final.Finish(r.ctx))
+	r.hasTopics(target.Admin(), "last new recreated stays t*")
+
+	named, err := r.tryPlan(r.cluster(addr), target.Admin(), "t")
+	r.must(err)
+	r.mentions(named.Plan.Problems, "may lack its last records")
+	r.must(named.Finish(r.ctx))
+	r.hasTopics(target.Admin(), "last new recreated stays t")
+	r.has(target.Admin(), "0:a")
+	_, err = r.tryPlan(r.cluster(addr), target.Admin(), "stays", "typo")
+	r.fails(err, "typo: the source has no such topic")
+}
+
+func TestTruncatedTopicDoesNotStopTheOthers(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	source.CreateTopic("u", 1, nil)
+	r.must(r.produce(producer, "a=1"))
+	r.must(r.catchUp(r.plan(r.cluster(source.KafkaAddr()), target.Admin())))
+	_, err := source.Admin().Purge(r.ctx, "t",
+		client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: 1}}})
+	r.must(err)
+	r.fails(r.plan(r.cluster(source.KafkaAddr()), target.Admin()).Finish(r.ctx), "the import of t failed", "truncated")
+	r.hasTopics(target.Admin(), "t* u")
+}
