@@ -1,7 +1,6 @@
 package importer
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -24,13 +23,9 @@ const (
 // errIncomplete means that the input ends within a batch.
 var errIncomplete = errors.New("the batch is incomplete")
 
-// parseHeader parses the start of a batch, and explains older message formats.
+// parseHeader parses the start of a batch of format 2.
 func parseHeader(b []byte) (batch.Header, error) {
-	switch {
-	case len(b) > magicAt && b[magicAt] < 2 && !bytes.Equal(b[8:12], make([]byte, 4)):
-		return batch.Header{}, fmt.Errorf("message format v%d is not supported, "+
-			"only the format of Kafka 0.11 and later", b[magicAt])
-	case len(b) < batch.HeaderSize:
+	if len(b) < batch.HeaderSize {
 		return batch.Header{}, errIncomplete
 	}
 	h, err := batch.Parse(b)

@@ -74,10 +74,12 @@ func (c *Cluster) read(ctx context.Context, tp tiers.TopicPartition, b bounds, f
 
 // endsBefore reports whether a response has nothing at or above from, although it could have.
 func endsBefore(p kmsg.FetchResponseTopicPartition, from tiers.Offset, b bounds) bool {
-	for found, err := range batch.Split(p.RecordBatches) {
+	for rest := p.RecordBatches; len(rest) > 0; {
+		found, size, err := firstBatch(rest)
 		if err != nil || found.Next() > from {
 			return false
 		}
+		rest = rest[size:]
 	}
 	return tiers.Offset(p.HighWatermark) >= b.stable && (p.LastStableOffset < 0 || p.LastStableOffset >= int64(b.stable))
 }
@@ -141,21 +143,18 @@ func visitFetched(p kmsg.FetchResponseTopicPartition, from, to tiers.Offset, f v
 		return cmp.Compare(a.FirstOffset, b.FirstOffset)
 	})
 	for rest := p.RecordBatches; from < to; {
-		h, err := parseHeader(rest)
-		if errors.Is(err, errIncomplete) || err == nil && h.Size() > int64(len(rest)) {
+		b, size, err := firstBatch(rest)
+		if errors.Is(err, errIncomplete) {
 			break
 		}
-		b, marker := batch.Batch{Header: h}, noMarker
-		if err == nil {
-			b.Bytes, rest = rest[:h.Size()], rest[h.Size():]
-			_, err = batch.CheckStored(b.Bytes)
-		}
+		h, marker := b.Header, noMarker
 		if err == nil {
 			marker, err = markerOf(b)
 		}
 		if err != nil {
 			return from, invalidBatch{err}
 		}
+		rest = rest[size:]
 		if h.BaseOffset >= to {
 			return to, nil
 		}
@@ -174,4 +173,23 @@ func visitFetched(p kmsg.FetchResponseTopicPartition, from, to tiers.Offset, f v
 		from = h.Next()
 	}
 	return from, nil
+}
+
+// firstBatch returns the verified batch at the start of b, and its size there.
+func firstBatch(b []byte) (first batch.Batch, size int64, err error) {
+	if size = legacySize(b); size > int64(len(b)) {
+		return first, 0, errIncomplete
+	} else if size > 0 {
+		first, err = upgrade(b[:size])
+		return first, size, err
+	}
+	if first.Header, err = parseHeader(b); err != nil {
+		return first, 0, err
+	}
+	if size = first.Size(); size > int64(len(b)) {
+		return first, 0, errIncomplete
+	}
+	first.Bytes = b[:size]
+	_, err = batch.CheckStored(first.Bytes)
+	return first, size, err
 }

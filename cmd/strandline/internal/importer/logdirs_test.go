@@ -221,6 +221,8 @@ func FuzzSource(f *testing.F) {
 	f.Add(slices.Concat(data(2, true, "a", 0, 2), marker(2, abortMarker, 3), data(-1, false, "b", 9)))
 	f.Add(offsetCommit(0, "g", 1))
 	f.Add(metadataLog(2))
+	f.Add(configRecord("t", "retention.ms", "1"))
+	f.Add(slices.Concat(message(0, 1, 0, "a", nil), wrapper(1, 3, 0, message(1, 0, 0, "b", nil))))
 	f.Add([]byte("0\n1\nt 0 3\n"))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		dir := files{segmentName(".", 0): in, "partition.metadata": in}.write(t)

@@ -45,6 +45,7 @@ type partition struct {
 	epoch   int32 // of the source
 	at      client.ImportPosition
 	checked bool // checkCopied has succeeded
+	thinned bool // compareTail has warned
 
 	synced   time.Time // no tombstone can be missed until delete.retention.ms after this time
 	suspect  bool      // a tombstone may have been missed
@@ -276,6 +277,11 @@ func (p *partition) compareTail(ctx context.Context, b bounds) error {
 	decoder := batch.NewDecoder(math.MaxInt32)
 	err = p.o.Source.read(ctx, p.tp, b.sampled(), from, to, func(b batch.Batch, committed bool) error {
 		if !committed {
+			for offset := range ours {
+				if offset >= b.BaseOffset && offset < b.Next() && b.Transactional() {
+					differs = offset
+				}
+			}
 			return nil
 		}
 		err := decoder.Records(correct(decoder, b).Bytes, func(r batch.Record) bool {
@@ -293,19 +299,15 @@ func (p *partition) compareTail(ctx context.Context, b bounds) error {
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(ours, func(offset tiers.Offset, _ uint64) bool { return offset < from || offset >= to })
-	if len(ours) > 0 && p.topic.configs != nil && !p.topic.everCompacted && p.live {
-		// The source may have begun to compact the topic since its settings were read.
-		now, err := p.o.Source.describe(ctx, selection{names: []string{p.tp.Topic}})
-		if err != nil {
-			return err
-		}
-		if len(now.topics) > 0 && now.topics[0].err == nil && !settings(now.topics[0].configs).compacts() {
-			differs = slices.Min(slices.Collect(maps.Keys(ours)))
-		}
-	}
 	if differs != tiers.NoOffset {
 		return permanent("%s differs from the source at offset %d: %s", p, differs, remedy)
+	}
+	// A truncation leaves no gaps, so these records were compacted or erased.
+	maps.DeleteFunc(ours, func(offset tiers.Offset, _ uint64) bool { return offset < from || offset >= to })
+	if len(ours) > 0 && p.topic.configs != nil && !p.topic.everCompacted && !p.thinned {
+		p.thinned = true
+		p.o.Warn("warning: %s: the copy keeps records that the source has removed, such as offset %d",
+			p, slices.Min(slices.Collect(maps.Keys(ours))))
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
@@ -48,6 +49,37 @@ func (w *window) at(position, n, ahead int64) ([]byte, error) {
 	return w.buffer[position-w.from:][:n], nil
 }
 
+// batchAt returns the batch at a position, with its bytes if it is wanted, and its size in the file.
+func (w *window) batchAt(position int64, wanted func(batch.Header) bool) (b batch.Batch, size int64, _ error) {
+	head, err := w.at(position, batch.HeaderSize, 8<<10)
+	if err != nil {
+		return b, 0, err
+	}
+	size = legacySize(head)
+	legacy := size > 0 // its offsets are known only once it is decoded
+	if !legacy {
+		b.Header, err = parseHeader(head)
+		size = b.Size()
+	}
+	if err == nil && size > min(w.size-position, client.MaxImportBytes) {
+		err = errIncomplete
+	}
+	if err == nil && (legacy || wanted(b.Header)) {
+		var whole []byte
+		if whole, err = w.at(position, size, 256<<10); err != nil {
+			return b, 0, err
+		}
+		b, _, err = firstBatch(whole)
+	}
+	if err != nil {
+		return b, 0, invalidBatch{err}
+	}
+	if !wanted(b.Header) {
+		b.Bytes = nil
+	}
+	return b, size, nil
+}
+
 // walk calls f for each batch in the first size bytes of a file. Only batches that wanted selects have
 // their bytes, with a verified checksum. It returns the position after the last batch that f accepted.
 func walk(
@@ -59,27 +91,14 @@ func walk(
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	for w := (window{file: file, size: size}); position < size; {
-		head, err := w.at(position, batch.HeaderSize, 8<<10)
+		b, length, err := w.batchAt(position, wanted)
 		if err != nil {
 			return position, err
-		}
-		var b batch.Batch
-		if b.Header, err = parseHeader(head); err == nil && b.Size() > size-position {
-			err = errIncomplete
-		}
-		if err == nil && wanted(b.Header) {
-			if b.Bytes, err = w.at(position, b.Size(), 256<<10); err != nil {
-				return position, err
-			}
-			_, err = batch.CheckStored(b.Bytes)
-		}
-		if err != nil {
-			return position, invalidBatch{err}
 		}
 		if err := f(b); err != nil {
 			return position, err
 		}
-		position += b.Size()
+		position += length
 	}
 	return position, nil
 }
