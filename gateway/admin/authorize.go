@@ -34,11 +34,7 @@ func (s *Server) mux(routes []route, authenticate func(header string) access.Gra
 			if resolveNames(r); s.mayBeRebound(r) {
 				writeProblem(w, http.StatusForbidden, "forbidden", fmt.Sprintf("without tokens, a browser cannot make changes "+
 					"through the host name %q: set admin.token_file, or use the node's IP address", hostOf(r.Host)))
-			} else if s.mesh == nil || !grant.Scope.Includes(rt.scope) {
-				s.serveRoute(w, r, rt, grant)
-			} else if node := s.nodeFor(r); s.mesh.IsLocal(node) {
-				s.serveRoute(w, r, rt, grant)
-			} else if err := s.forward(w, r, node, grant); err != nil {
+			} else if err := s.dispatch(w, r, rt, grant); err != nil {
 				s.fail(w, r, err)
 			}
 		})
@@ -47,7 +43,8 @@ func (s *Server) mux(routes []route, authenticate func(header string) access.Gra
 }
 
 // serveRoute authorizes a request before its body is read, runs the handler and audits the result.
-func (s *Server) serveRoute(w http.ResponseWriter, r *http.Request, rt route, grant access.Grant) {
+// The caller sends the error.
+func (s *Server) serveRoute(w http.ResponseWriter, r *http.Request, rt route, grant access.Grant) error {
 	r = r.WithContext(context.WithValue(r.Context(), stateKey{}, &requestState{grant: grant}))
 	r.Body = http.MaxBytesReader(w, r.Body, rt.bodyLimit())
 	var err error
@@ -60,7 +57,7 @@ func (s *Server) serveRoute(w http.ResponseWriter, r *http.Request, rt route, gr
 	case grant.Scope == scopePublic: // not audited, so that unauthenticated callers cannot fill the log
 		w.Header().Set("WWW-Authenticate", `Bearer realm="strandline"`)
 		writeProblem(w, http.StatusUnauthorized, "unauthorized", "the token is missing or invalid; set "+client.TokenVariable+", or send the header Authorization: Bearer TOKEN")
-		return
+		return nil
 	default:
 		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer realm="strandline", error="insufficient_scope", scope="%s"`, rt.scope))
 		result = "denied"
@@ -69,9 +66,7 @@ func (s *Server) serveRoute(w http.ResponseWriter, r *http.Request, rt route, gr
 	if rt.scope == scopeAdmin || r.Method == http.MethodDelete {
 		s.audit(r, rt, result, err)
 	}
-	if err != nil {
-		s.fail(w, r, err)
-	}
+	return err
 }
 
 type stateKey struct{}

@@ -51,7 +51,9 @@ func (s *Server) registerMethods() {
 			_ = json.Unmarshal([]byte(r.Header.Get(callerHeader)), &caller) // the zero grant allows nothing
 			r.RemoteAddr = caller.Address
 			resolveNames(r)
-			s.serveRoute(w, r, rt, caller.Grant)
+			if err := s.serveRoute(w, r, rt, caller.Grant); err != nil {
+				s.fail(w, r, err)
+			}
 		}))
 	}
 }
@@ -111,8 +113,11 @@ func (s *Server) coordinatorOf(group string) tiers.NodeID {
 // of the stop, so a long poll there would not end by itself.
 const forwardGrace = 2 * time.Second
 
-// forward passes an authorized request to another node and copies the response.
-func (s *Server) forward(w http.ResponseWriter, r *http.Request, node tiers.NodeID, grant access.Grant) error {
+// forward passes an authorized request to another node and copies the response. If the request may be
+// repeated, it returns a problem that calls for that as an error instead.
+func (s *Server) forward(
+	w http.ResponseWriter, r *http.Request, node tiers.NodeID, grant access.Grant, repeatable bool,
+) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(s.life, func() { time.AfterFunc(forwardGrace, cancel) })()
@@ -136,6 +141,11 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, node tiers.Node
 		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if repeatable {
+		if err := epochProblem(resp); err != nil {
+			return err
+		}
+	}
 	w.Header()["Content-Type"] = resp.Header["Content-Type"]
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only for a test's recorder
 	w.WriteHeader(resp.StatusCode)

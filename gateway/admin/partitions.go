@@ -140,8 +140,7 @@ func (s *Server) rollPartition(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &in, true); err != nil {
 		return err
 	}
-	ctx := r.Context()
-	if err := s.o.Broker.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.Roll(ctx) }); err != nil {
+	if err := o.Roll(r.Context()); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -170,9 +169,6 @@ func (s *Server) inBackground(
 	w http.ResponseWriter, r *http.Request, o *partition.Owner, what string,
 	task func(*partition.Owner, context.Context) error,
 ) error {
-	do := func(ctx context.Context) error {
-		return s.o.Broker.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return task(o, ctx) })
-	}
 	var in client.Wait
 	if err := readJSON(r, &in, true); err != nil {
 		return err
@@ -180,14 +176,15 @@ func (s *Server) inBackground(
 	if in.Wait {
 		ctx, done := s.longRequestContext(r)
 		defer done()
-		if err := do(ctx); err != nil {
+		if err := task(o, ctx); err != nil {
 			return err
 		}
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
 	s.tasks.Go(func() {
-		if err := do(s.life); err != nil && s.life.Err() == nil {
+		err := s.o.Broker.AcrossEpochs(s.life, o, func(o *partition.Owner) error { return task(o, s.life) })
+		if err != nil && s.life.Err() == nil {
 			s.o.Log.Warn("partition task requested through the admin API failed and will be retried", "task", what, "partition", o.Identity().Name.String(), "err", err)
 		}
 	})

@@ -10,7 +10,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/search"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // Bounds of one step of a search.
@@ -47,11 +46,7 @@ func (s *Server) searchPartition(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer done()
-	var res search.Result
-	err = s.o.Broker.AcrossEpochs(ctx, o, func(o *partition.Owner) (err error) {
-		res, err = search.Step(ctx, o, step)
-		return err
-	})
+	res, err := search.Step(ctx, o, step)
 	if err != nil {
 		return err
 	}

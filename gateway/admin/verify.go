@@ -29,12 +29,7 @@ func (s *Server) verifyPartition(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, done := s.longRequestContext(r)
 	defer done()
-	var v partition.Verified
-	err = s.o.Broker.AcrossEpochs(ctx, o, func(current *partition.Owner) (err error) {
-		o = current
-		v, err = o.Verify(ctx, tiers.Offset(in.From), in.Deep)
-		return err
-	})
+	v, err := o.Verify(ctx, tiers.Offset(in.From), in.Deep)
 	if err != nil {
 		return err
 	}

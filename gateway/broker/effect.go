@@ -42,7 +42,8 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 	for _, tp := range PartitionsOf(t) {
 		requests = append(requests, forecastRequest{tp, t.Configs}, forecastRequest{tp, next})
 	}
-	forecasts, errs := b.leaders.forecast.Scatter(ctx, requests, func(r forecastRequest) tiers.NodeID { return b.LeaderOf(r.Partition) })
+	partitionOf := func(r forecastRequest) tiers.TopicPartition { return r.Partition }
+	forecasts, errs := OnLeaders(ctx, b, b.leaders.forecast, requests, partitionOf)
 	var out []Effect
 	for i, p := range t.Partitions {
 		old, e := forecasts[2*i], Effect{Partition: p.Index, Unknown: cmp.Or(errs[2*i], errs[2*i+1])}
@@ -87,7 +88,7 @@ type holdings struct {
 
 func (b *Broker) holdings(ctx context.Context, topic string, index int32) (holdings, error) {
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
-	return b.leaders.holdings.Call(ctx, b.LeaderOf(tp), tp)
+	return callLeader(ctx, b, b.leaders.holdings, tp, tp)
 }
 
 func (b *Broker) localHoldings(ctx context.Context, tp tiers.TopicPartition) (holdings, error) {

@@ -39,8 +39,8 @@ func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []Conf
 	for _, tp := range PartitionsOf(t) {
 		requests = append(requests, previewRequest{tp, next, time.Now().Add(previewTime)})
 	}
-	leader := func(r previewRequest) tiers.NodeID { return b.LeaderOf(r.Partition) }
-	counts, errs := b.leaders.preview.Scatter(ctx, requests, leader)
+	partitionOf := func(r previewRequest) tiers.TopicPartition { return r.Partition }
+	counts, errs := OnLeaders(ctx, b, b.leaders.preview, requests, partitionOf)
 	var out []CompactionEffect
 	for i, n := range counts {
 		if errs[i] != nil || n.Superseded+n.Tombstones+n.PolicyDropped+n.PolicyReplaced+n.Keyless+n.SupersededKept > 0 {

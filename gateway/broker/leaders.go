@@ -108,7 +108,7 @@ func (b *Broker) localStatus(_ context.Context, tp tiers.TopicPartition) (Partit
 
 // ListOffset looks up a timestamp on the partition's leader, as partition.Owner.ListOffset does.
 func (b *Broker) ListOffset(ctx context.Context, tp tiers.TopicPartition, timestamp int64) (partition.OffsetAt, error) {
-	return b.leaders.listOffset.Call(ctx, b.LeaderOf(tp), offsetRequest{tp, timestamp})
+	return callLeader(ctx, b, b.leaders.listOffset, tp, offsetRequest{tp, timestamp})
 }
 
 func (b *Broker) localOffset(ctx context.Context, r offsetRequest) (partition.OffsetAt, error) {

@@ -64,7 +64,7 @@ func (b *Broker) SetProgress(ctx context.Context, s control.Session, topic strin
 	const op = "store progress"
 	t, _ := b.Catalog().Topic(topic)
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
-	status, err := b.leaders.status.Call(ctx, b.LeaderOf(tp), tp)
+	status, err := callLeader(ctx, b, b.leaders.status, tp, tp)
 	v := status.Marks
 	switch {
 	case err != nil:
@@ -88,14 +88,14 @@ func (b *Broker) SetProgress(ctx context.Context, s control.Session, topic strin
 func (b *Broker) ForgetProgress(ctx context.Context, s control.Session, topic string, index int32, group string) error {
 	t, _ := b.Catalog().Topic(topic)
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
-	if _, err := b.leaders.status.Call(ctx, b.LeaderOf(tp), tp); err != nil {
+	if _, err := callLeader(ctx, b, b.leaders.status, tp, tp); err != nil {
 		return err
 	}
 	defer b.OffsetsChanged(group)
 	if err := b.o.Store.DeleteOffsets(ctx, s, group, []tiers.PartitionID{{Topic: t.ID, Index: index}}); err != nil {
 		return err
 	}
-	_, err := b.leaders.resetLastPolled.Call(ctx, b.LeaderOf(tp), groupRequest{tp, group})
+	_, err := callLeader(ctx, b, b.leaders.resetLastPolled, tp, groupRequest{tp, group})
 	return err
 }
 

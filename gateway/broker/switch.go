@@ -122,10 +122,10 @@ func (b *Broker) checkSwitchOnLeaders(ctx context.Context, topic string) error {
 		return err
 	}
 	t, _ := b.Catalog().Topic(topic)
-	_, errs := b.leaders.checkSwitch.Scatter(ctx, slices.DeleteFunc(PartitionsOf(t), func(tp tiers.TopicPartition) bool {
+	_, errs := OnLeaders(ctx, b, b.leaders.checkSwitch, slices.DeleteFunc(PartitionsOf(t), func(tp tiers.TopicPartition) bool {
 		p := t.Partitions[tp.Partition]
 		return p.Seal.Phase != seal.Classic || b.o.Mesh.IsLocal(p.Leader)
-	}), b.LeaderOf)
+	}), itself)
 	return cmp.Or(errs...)
 }
 

@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"path"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// dispatch runs a request here or on the node that must run it. An operator's request for a partition
+// follows the leader: if the leader epoch ends under it, it runs again, wherever the next leader is.
+func (s *Server) dispatch(w http.ResponseWriter, r *http.Request, rt route, grant access.Grant) error {
+	if !grant.Scope.Includes(rt.scope) {
+		return s.serveRoute(w, r, rt, grant)
+	}
+	repeatable := rt.followsLeader()
+	run := func(r *http.Request) error {
+		if s.mesh != nil {
+			if node := s.nodeFor(r); !s.mesh.IsLocal(node) {
+				return s.forward(w, r, node, grant, repeatable)
+			}
+		}
+		return s.serveRoute(w, r, rt, grant)
+	}
+	if !repeatable {
+		return run(r)
+	}
+	tp, err := s.partitionOf(r)
+	if err != nil {
+		return run(r)
+	}
+	body, unread := io.ReadAll(http.MaxBytesReader(w, r.Body, rt.bodyLimit()))
+	attempt := func(tiers.NodeID) error {
+		again := r.WithContext(r.Context())
+		again.Body = io.NopCloser(bytes.NewReader(body))
+		if unread != nil { // the handler reports it
+			again.Body = io.NopCloser(io.MultiReader(again.Body, failingReader{unread}))
+			return s.serveRoute(w, again, rt, grant)
+		}
+		return run(again)
+	}
+	return s.o.Broker.OnLeader(r.Context(), tp, attempt)
+}
+
+// followsLeader reports whether a route runs on a partition's leader and is safe to repeat.
+func (rt route) followsLeader() bool {
+	method, pattern, _ := rt.split()
+	switch path.Base(pattern) {
+	case "produce", "poll", "import": // a second attempt could duplicate or skip records
+		return false
+	case "reopen": // another replica has lost other records than those whose loss was accepted
+		return false
+	case "progress": // the group's coordinator changes it
+		return method == http.MethodGet
+	}
+	return strings.HasPrefix(pattern, partitionPath)
+}
+
+type failingReader struct{ err error }
+
+func (f failingReader) Read([]byte) (int, error) { return 0, f.err }
+
+// epochProblem returns the error of a response that reports the end of a leader epoch, or nil. The
+// body of the response stays readable.
+func epochProblem(resp *http.Response) error {
+	if resp.StatusCode < http.StatusBadRequest {
+		return nil
+	}
+	var read bytes.Buffer
+	var p client.Problem
+	_ = json.NewDecoder(io.TeeReader(resp.Body, &read)).Decode(&p) // another body has no kind
+	resp.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(&read, resp.Body), resp.Body}
+	for kind := range statuses() {
+		if err := tiers.Unlabeled(kind, errors.New(p.Detail)); kind.String() == p.Kind && broker.EpochEnded(err) {
+			return err
+		}
+	}
+	return nil
+}
