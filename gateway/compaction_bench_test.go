@@ -3,11 +3,14 @@ package gateway_test
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -41,6 +44,32 @@ func BenchmarkErase(b *testing.B) {
 	}
 }
 
+// BenchmarkParallelPasses compacts eight partitions of a million records at once, on the real disk.
+// Run it with -benchtime 1x.
+func BenchmarkParallelPasses(b *testing.B) {
+	for _, cores := range []int{1, 2} {
+		b.Run(fmt.Sprint("cores=", cores), func(b *testing.B) {
+			defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cores))
+			for range b.N {
+				b.StopTimer()
+				node := startTable(b, 8, "")
+				var owners []*partition.Owner
+				for p := range int32(8) {
+					owners = append(owners, fillTable(b, node, p, 1e6, 1e5))
+				}
+				var passes errgroup.Group
+				b.StartTimer()
+				for _, o := range owners {
+					passes.Go(func() error { _, err := o.Compact(b.Context()); return err })
+				}
+				if err := passes.Wait(); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
 func eraseEveryTenth(b *testing.B, api *client.Client, keys int) {
 	b.Helper()
 	var file bytes.Buffer
@@ -63,44 +92,67 @@ func eraseEveryTenth(b *testing.B, api *client.Client, keys int) {
 	}
 }
 
-func benchmarkPass(b *testing.B, keys int, policy string, erase bool) {
+func mustBench(b *testing.B, err error) {
 	b.Helper()
-	const perBatch = 160
-	records := 10_000_000
-	must := func(err error) {
-		if err != nil {
-			b.Fatal(err)
-		}
+	if err != nil {
+		b.Fatal(err)
 	}
-	b.StopTimer()
-	ctx, c := b.Context(), testenv.Config()
+}
+
+// startTable starts a node without a bucket, and creates the compacted topic "table".
+func startTable(b *testing.B, partitions int32, policy string) *gateway.Node {
+	b.Helper()
+	c := testenv.Config()
 	c.DataDir, c.Bucket, c.Cleaner.CheckInterval = b.TempDir(), "", time.Hour
 	if testing.Short() {
-		records, keys, c.Cleaner.MapBytes = records/100, keys/100, partition.DefaultCleanerMapBytes/100
+		c.Cleaner.MapBytes = partition.DefaultCleanerMapBytes / 100
 	}
-	node, err := gateway.Start(ctx, c, gateway.Deps{Compiler: wasm.InProcess{}})
-	must(err)
-	defer func() { must(node.Stop(ctx)) }()
-	_, err = client.New(node.AdminAddr(), nil).CreateTopic(ctx, client.NewTopic{Name: "table", Configs: map[string]string{
-		"cleanup.policy": "compact", "segment.bytes": "134217728", "strandline.ack": "os", "strandline.compaction.policy": policy,
-	}})
-	must(err)
-	o, err := node.Broker().Owner("table", 0)
-	must(err)
+	node, err := gateway.Start(b.Context(), c, gateway.Deps{Compiler: wasm.InProcess{}})
+	mustBench(b, err)
+	b.Cleanup(func() { mustBench(b, node.Stop(context.WithoutCancel(b.Context()))) })
+	_, err = client.New(node.AdminAddr(), nil).CreateTopic(b.Context(), client.NewTopic{
+		Name: "table", Partitions: &partitions, Configs: map[string]string{
+			"cleanup.policy": "compact", "segment.bytes": "134217728", "strandline.ack": "os",
+			"strandline.compaction.policy": policy,
+		},
+	})
+	mustBench(b, err)
+	return node
+}
+
+// fillTable writes every key once and then random updates, and closes the last segment.
+func fillTable(b *testing.B, node *gateway.Node, index int32, records, keys int) *partition.Owner {
+	b.Helper()
+	const perBatch = 160
+	o, err := node.Broker().Owner("table", index)
+	mustBench(b, err)
 	rng, recs, value := rand.New(rand.NewPCG(1, 0)), make([]partition.Record, perBatch), make([]byte, 86)
 	for n := range records {
-		key := n // every key once, then random updates
+		key := n
 		if n >= keys {
 			key = rng.IntN(keys)
 		}
-		if recs[n%perBatch] = (partition.Record{Key: fmt.Appendf(nil, "key-%08d", key), Value: value}); (n+1)%perBatch == 0 {
+		recs[n%perBatch] = partition.Record{Key: fmt.Appendf(nil, "key-%08d", key), Value: value}
+		if (n+1)%perBatch == 0 {
 			draft, err := o.Draft(recs)
-			must(err)
-			_, err = draft.Append(ctx)
-			must(err)
+			mustBench(b, err)
+			_, err = draft.Append(b.Context())
+			mustBench(b, err)
 		}
 	}
-	must(o.Roll(ctx))
+	mustBench(b, o.Roll(b.Context()))
+	return o
+}
+
+func benchmarkPass(b *testing.B, keys int, policy string, erase bool) {
+	b.Helper()
+	b.StopTimer()
+	ctx, records := b.Context(), 10_000_000
+	if testing.Short() {
+		records, keys = records/100, keys/100
+	}
+	node := startTable(b, 1, policy)
+	o := fillTable(b, node, 0, records, keys)
 	if b.SetBytes(o.LocalBytes()); erase {
 		eraseEveryTenth(b, client.New(node.AdminAddr(), nil), keys)
 		return

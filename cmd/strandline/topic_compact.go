@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
@@ -32,39 +33,15 @@ standard error. If a partition fails, the others are still compacted.`,
 			if err != nil {
 				return err
 			}
-			// One timer covers all partitions, so that many short passes also report progress.
-			node := a.client()
-			var current atomic.Int64
-			stop := showProgress(c.Context(), c.ErrOrStderr(), func(ctx context.Context) string {
-				i := current.Load()
-				text := fmt.Sprintf("compacting %s/%d", topic, partitions[i])
-				if len(partitions) > 1 {
-					text += fmt.Sprintf(" (%d of %s done)", i, human.Count(len(partitions), "partition"))
-				}
-				s, err := node.Compaction(ctx, topic, partitions[i])
-				if ctx.Err() != nil || current.Load() != i { // the pass has ended
-					return ""
-				}
-				if step := compactionProgress(s); err == nil && step != "" {
-					text += ": " + step
-				}
-				return text
-			})
-			var failed error
-			passes := []client.CompactionPass{}
-			for i, p := range partitions {
-				current.Store(int64(i))
-				pass, err := compactOnLeader(c.Context(), node, topic, p)
-				if err != nil {
-					failed, pass = errors.Join(failed, fmt.Errorf("%s/%d was not fully compacted: %w", topic, p, err)), client.CompactionPass{Partition: p, Error: err.Error()}
-				} else if !a.json {
+			run := newCompaction(a.client(), topic, partitions)
+			stop := showProgress(c.Context(), c.ErrOrStderr(), run.progress)
+			passes, failed := run.run(c.Context())
+			stop()
+			for _, pass := range passes {
+				if !a.json && pass.Error == "" {
 					printPass(c.OutOrStdout(), topic, pass)
 				}
-				if passes = append(passes, pass); c.Context().Err() != nil {
-					break
-				}
 			}
-			stop()
 			if a.json {
 				return errors.Join(failed, printJSON(c, map[string]any{"topic": topic, "partitions": passes}))
 			}
@@ -75,20 +52,106 @@ standard error. If a partition fails, the others are still compacted.`,
 	return cmd
 }
 
-// compactOnLeader runs a pass, and repeats it if the partition's leader changes meanwhile.
-func compactOnLeader(ctx context.Context, node *client.Client, topic string, p int32) (client.CompactionPass, error) {
-	const lastDelay = 4 * time.Second
-	for delay := lastDelay / 32; ; delay *= 2 {
-		pass, err := node.Compact(ctx, topic, p)
-		if problem, ok := errors.AsType[*client.Problem](err); !ok || problem.Kind != tiers.NotLeader.String() || delay > lastDelay {
-			return pass, err
+// compactionsAtOnce is enough to keep the cleaners of several nodes busy.
+const compactionsAtOnce = 16
+
+// compaction is one run of the command. All partitions are compacted before any is confirmed, so that
+// each leader writes one metadata snapshot for all of them.
+type compaction struct {
+	node       *client.Client
+	topic      string
+	partitions []int32
+	done       []atomic.Bool // by position in partitions: the pass has ended
+}
+
+func newCompaction(node *client.Client, topic string, partitions []int32) *compaction {
+	return &compaction{node, topic, partitions, make([]atomic.Bool, len(partitions))}
+}
+
+// run returns a result for each partition, or only the error if ctx ends.
+func (c *compaction) run(ctx context.Context) ([]client.CompactionPass, error) {
+	passes, errs := make([]client.CompactionPass, len(c.partitions)), make([]error, len(c.partitions))
+	c.each(ctx, errs, func(i int) (err error) {
+		passes[i], err = c.node.CompactUnconfirmed(ctx, c.topic, c.partitions[i])
+		c.done[i].Store(!isNotLeader(err))
+		return err
+	})
+	c.each(ctx, errs, func(i int) error {
+		if !passes[i].Unconfirmed {
+			return nil
 		}
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if err := c.node.ConfirmCompaction(ctx, c.topic, c.partitions[i]); err != nil {
+			return fmt.Errorf("its segments were rewritten, but no metadata snapshot records that yet: %w", err)
+		}
+		passes[i].Unconfirmed = false
+		return nil
+	})
+	if ctx.Err() != nil {
+		return []client.CompactionPass{}, fmt.Errorf("%s was not fully compacted, but the passes that have begun continue: %w",
+			c.topic, ctx.Err())
+	}
+	for i, p := range c.partitions {
+		if errs[i] != nil {
+			passes[i] = client.CompactionPass{Partition: p, Error: errs[i].Error()}
+			errs[i] = fmt.Errorf("%s/%d was not fully compacted: %w", c.topic, p, errs[i])
 		}
 	}
+	return passes, errors.Join(errs...)
 }
+
+// each runs a step for the partitions that have not failed. It repeats the step during a failover.
+func (c *compaction) each(ctx context.Context, errs []error, step func(i int) error) {
+	const lastDelay = 4 * time.Second
+	var steps errgroup.Group
+	steps.SetLimit(compactionsAtOnce)
+	for i := range c.partitions {
+		if errs[i] != nil || ctx.Err() != nil {
+			continue
+		}
+		steps.Go(func() error {
+			errs[i] = step(i)
+			for delay := lastDelay / 32; isNotLeader(errs[i]) && delay <= lastDelay && pause(ctx, delay) == nil; delay *= 2 {
+				errs[i] = step(i)
+			}
+			return nil
+		})
+	}
+	_ = steps.Wait() // errs has the errors
+}
+
+func isNotLeader(err error) bool {
+	problem, ok := errors.AsType[*client.Problem](err)
+	return ok && problem.Kind == tiers.NotLeader.String()
+}
+
+// progress describes the first partition whose pass has not ended.
+func (c *compaction) progress(ctx context.Context) string {
+	first, done := -1, 0
+	for i := range c.done {
+		if c.done[i].Load() {
+			done++
+		} else if first < 0 {
+			first = i
+		}
+	}
+	if first < 0 {
+		return "compacting " + c.topic + ": " + publishing
+	}
+	text := fmt.Sprintf("compacting %s/%d", c.topic, c.partitions[first])
+	if len(c.partitions) > 1 {
+		text += fmt.Sprintf(" (%d of %s done)", done, human.Count(len(c.partitions), "partition"))
+	}
+	s, err := c.node.Compaction(ctx, c.topic, c.partitions[first])
+	if ctx.Err() != nil || c.done[first].Load() {
+		return ""
+	}
+	if step := compactionProgress(s); err == nil && step != "" {
+		text += ": " + step
+	}
+	return text
+}
+
+const publishing = "recording the result in a metadata snapshot"
 
 func printPass(w io.Writer, topic string, pass client.CompactionPass) {
 	rewritten := "no segment changed"
@@ -109,10 +172,15 @@ func printPass(w io.Writer, topic string, pass client.CompactionPass) {
 // compactionProgress describes the pass that is running on a partition. It returns "" if there is
 // none: the other states describe an earlier pass, and the result reports a failure of this one.
 func compactionProgress(s client.PartitionCompaction) string {
+	if s.Waiting != "" {
+		return s.Waiting
+	}
 	var step string
 	switch s.State {
 	case "queued":
-		return "waiting for the log cleaner, which compacts one partition at a time"
+		return "waiting for the log cleaner"
+	case "publishing":
+		return publishing
 	case "mapping":
 		step = "indexing keys"
 	case "deciding":

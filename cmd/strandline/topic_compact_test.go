@@ -89,14 +89,15 @@ func TestTopicCompactShowsProgress(t *testing.T) {
 
 func TestCompactionProgress(t *testing.T) {
 	for state, want := range map[string]string{
-		"queued":    "waiting for the log cleaner, which compacts one partition at a time",
-		"mapping":   "indexing keys; 2.0 KiB read so far, including repeated reads",
-		"deciding":  "selecting the records to keep; 2.0 KiB read so far, including repeated reads",
-		"rewriting": "rewriting segments; 2.0 KiB read so far, including repeated reads",
-		"idle":      "",
-		"failed":    "",
-		"blocked":   "",
-		"offline":   "",
+		"queued":     "waiting for the log cleaner",
+		"publishing": "recording the result in a metadata snapshot",
+		"mapping":    "indexing keys; 2.0 KiB read so far, including repeated reads",
+		"deciding":   "selecting the records to keep; 2.0 KiB read so far, including repeated reads",
+		"rewriting":  "rewriting segments; 2.0 KiB read so far, including repeated reads",
+		"idle":       "",
+		"failed":     "",
+		"blocked":    "",
+		"offline":    "",
 	} {
 		if got := compactionProgress(client.PartitionCompaction{State: state, BytesRead: 2 << 10}); got != want {
 			t.Errorf("%s: got %q, want %q", state, got, want)

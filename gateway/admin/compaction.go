@@ -19,15 +19,33 @@ func (s *Server) compactPartition(w http.ResponseWriter, r *http.Request) error 
 	if err := readJSON(r, &struct{}{}, true); err != nil {
 		return err
 	}
+	compact, unconfirmed := o.Compact, r.URL.Query().Get("unconfirmed") == "true"
+	if unconfirmed {
+		compact = o.CompactUnconfirmed
+	}
 	ctx, done := s.longRequestContext(r)
 	defer done()
-	var result partition.CompactionResult
-	err = s.o.Broker.AcrossEpochs(ctx, o, func(current *partition.Owner) (err error) {
-		o = current
-		result, err = o.Compact(ctx)
+	result, err := compact(ctx)
+	if err != nil {
+		return writePass(w, o, result, err)
+	}
+	out := passOf(o, result)
+	out.Unconfirmed = unconfirmed
+	return writeJSON(w, http.StatusOK, out)
+}
+
+func (s *Server) confirmCompaction(w http.ResponseWriter, r *http.Request) error {
+	o, _, err := s.owner(r)
+	if err != nil {
 		return err
-	})
-	return writePass(w, o, result, err)
+	}
+	ctx, done := s.longRequestContext(r)
+	defer done()
+	if err := o.ConfirmCompaction(ctx); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 func writePass(w http.ResponseWriter, o *partition.Owner, result partition.CompactionResult, err error) error {
@@ -82,6 +100,7 @@ func (s *Server) compactionIn(ctx context.Context, topic string, index int32) cl
 		status, err = o.CompactionStatus(ctx)
 	}
 	out := client.PartitionCompaction{Partition: index, State: status.Phase, BytesRead: status.BytesRead, FirstDirty: int64(status.FirstDirty), ProbationEnd: status.ProbationEnd.UTC()}
+	out.Waiting = status.Waiting
 	switch {
 	case err != nil:
 		out.State, out.Error = "offline", err.Error()

@@ -73,6 +73,10 @@ func (s *Server) nodeRoutes() []route {
 }
 
 func (s *Server) topicRoutes() []route {
+	const (
+		compact = "POST " + partitionPath + "/compact?unconfirmed=boolean"
+		confirm = "POST " + partitionPath + "/compaction/confirm"
+	)
 	wait, background := optional{client.Wait{}}, responses{202: nil, 204: nil}
 	return []route{
 		{"GET /v1/topics?sizes=boolean", scopeRead, s.listTopics, "List topics", nil, returns(client.Topics{})},
@@ -93,7 +97,8 @@ func (s *Server) topicRoutes() []route {
 		{"POST " + partitionPath + "/trim", scopeAdmin, s.trimPartition, "Trim partition", client.Trim{}, returns(client.Trimmed{})},
 		{"POST " + partitionPath + "/reopen", scopeAdmin, s.reopenPartition, "Reopen partition", optional{client.Reopen{}}, noContent()},
 		{"POST " + partitionPath + "/verify", scopeAdmin, s.verifyPartition, "Verify partition", optional{client.Verify{}}, returns(client.Verified{})},
-		{"POST " + partitionPath + "/compact", scopeAdmin, s.compactPartition, "Compact partition", nil, returns(client.CompactionPass{})},
+		{compact, scopeAdmin, s.compactPartition, "Compact partition", nil, returns(client.CompactionPass{})},
+		{confirm, scopeAdmin, s.confirmCompaction, "Confirm compaction", nil, noContent()},
 		{"GET " + partitionPath + "/compaction", scopeRead, s.getCompaction, "Get compaction status", nil, returns(client.PartitionCompaction{})},
 	}
 }

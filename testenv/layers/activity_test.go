@@ -19,7 +19,7 @@ var activityFiles = map[string]string{
 	"indexReloader":     "reload.go",
 	"isrMaintainer":     "isr.go",
 	"localEvictor":      "evict.go",
-	"logCleaner":        "clean.go cleanpass.go cleaninstall.go erasekeys.go erasure.go",
+	"logCleaner":        "clean.go cleanjob.go cleanpass.go cleaninstall.go cleanpublish.go erasekeys.go erasure.go",
 	"logStartAdvancer":  "logstart.go",
 	"policyEvaluator":   "policy.go policyexplain.go policyshadow.go",
 	"poller":            "poll.go pollcommit.go",

@@ -102,7 +102,7 @@ var arrows = map[string]string{
 	"gateway/internal/access":     "tiers gateway/control",
 	"gateway/internal/certs":      "",
 	"gateway/internal/dataset":    "tiers tiers/remote",
-	"gateway/internal/erase":      "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh",
+	"gateway/internal/erase":      "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh gateway/internal/pause",
 	"gateway/internal/search":     "tiers tiers/batch tiers/local tiers/partition",
 	"gateway/internal/console":    "",
 	"gateway/kafka":               "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",

@@ -11,7 +11,6 @@ import (
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
 )
@@ -21,6 +20,7 @@ import (
 // of an untiered partition compacts its own log, and the leader removes deleted keys from all of them.
 type logCleaner struct {
 	deps       CleanerDeps
+	queue      *jobs.Cleaner
 	checkAt    time.Time
 	retry      jobs.Backoff
 	checkpoint *cleaner.Checkpoint // nil until it is loaded
@@ -30,28 +30,53 @@ type logCleaner struct {
 	queried    bool // the followers have no unfinished erasure of an earlier leader
 
 	policySince time.Time    // when the policy last changed; zero if it has not since the partition opened
-	publishedAt time.Time    // the start of the last pass that called CleanerDeps.Publish
+	publishedAt time.Time    // the start of the last pass that found or put its rewrites in a snapshot
 	proposedEnd tiers.Offset // of the segments that the retention policy wants compacted
 
 	keptNewestAt tiers.Offset // the log end at which a pass kept a record for being the newest, or 0
 
-	erases          []*eraseCall              // they precede other passes
-	reloads         []chan<- error            // callers of ReloadSegments
-	waiting, served []chan<- CompactionResult // callers of Compact, for the next and the current pass
-	running         *cleaner.Progress         // nil between passes
-	cancel          context.CancelFunc        // of the pass, once it has a worker
-	cancelErasure   context.CancelCauseFunc   // ends the pass's wait for followers; may be nil
-	committing      chan struct{}             // non-nil during a remote replacement; closed after it
-	awaitsReload    chan<- error              // the pass, while it waits for the catalog; has capacity 1
+	// rewrites covers the replacements in the bucket so far, including those of earlier owners. It is 0
+	// after one with an unknown outcome, because only a ticket from after the reload covers that.
+	rewrites jobs.Ticket
+	// unconfirmed means that a pass ended before a snapshot and the followers had its policy's changes.
+	unconfirmed bool
+
+	erases          []*eraseCall            // they precede other passes
+	reloads         []chan<- error          // callers of ReloadSegments
+	confirms        []chan<- error          // callers of ConfirmCompaction, until the pass ends
+	waiting, served []passCall              // callers of Compact, for the next and the current pass
+	running         *cleanJob               // nil between passes
+	publishing      bool                    // the pass only waits for its snapshot
+	cancelErasure   context.CancelCauseFunc // ends the pass's wait for followers; may be nil
+	committing      chan struct{}           // non-nil during a remote replacement; closed after it
+	awaitsReload    chan<- error            // the pass, while it waits for the catalog; has capacity 1
+}
+
+// passCall is a caller that waits for a pass.
+type passCall struct {
+	result chan<- CompactionResult // has capacity 1
+	early  bool                    // the caller confirms the result later, and does not wait for the snapshot
+}
+
+// answer sends a result to the callers and forgets them.
+func answer(calls *[]passCall, r CompactionResult) {
+	for _, call := range *calls {
+		call.result <- r
+	}
+	*calls = nil
 }
 
 func (*logCleaner) jobBudget() int { return 1 }
 
 func (cl *logCleaner) prepare(s *state, d Deps) {
-	if cl.deps = d.Cleaner; s.config.Compaction.On {
+	cl.deps, cl.queue = d.Cleaner, jobs.CleanerOf(d.Scheduler)
+	cl.rewrites = cl.queue.Snapshots.Ticket()
+	if s.config.Compaction.On {
 		cl.scheduleCheck(s)
 	}
 }
+
+func (cl *logCleaner) scheduler() *jobs.Cleaner { return cl.queue }
 
 // failure returns why the last pass failed, or nil.
 func (cl *logCleaner) failure() error { return cl.last.Err }
@@ -81,9 +106,9 @@ func (cl *logCleaner) reloaded(_ *state, err error) {
 
 // failWaiting fails the callers whose pass has not begun.
 func (cl *logCleaner) failWaiting(err error) {
-	notifyAll(&cl.waiting, CompactionResult{Err: err})
+	answer(&cl.waiting, CompactionResult{Err: err})
 	for _, call := range cl.erases {
-		call.result <- CompactionResult{Err: err}
+		call.result <- eraseResult{err: err}
 	}
 	cl.erases = nil
 }
@@ -126,8 +151,8 @@ func (c Config) compactionDiffers(old Config) bool {
 }
 
 func (cl *logCleaner) interrupt() {
-	if cl.cancel != nil {
-		cl.cancel()
+	if cl.running != nil {
+		cl.running.Yield()
 	}
 }
 
@@ -135,7 +160,8 @@ func (cl *logCleaner) stop(s *state, err error) {
 	cl.interrupt()
 	cl.failWaiting(err)
 	notifyAll(&cl.reloads, err)
-	notifyAll(&cl.served, CompactionResult{Err: err})
+	notifyAll(&cl.confirms, err)
+	answer(&cl.served, CompactionResult{Err: err})
 	cl.setLast(s, CompactionResult{})
 }
 
@@ -152,12 +178,12 @@ func (cl *logCleaner) setLast(s *state, r CompactionResult) {
 	cl.last = r
 }
 
-func (cl *logCleaner) request(s *state, result chan<- CompactionResult) {
+func (cl *logCleaner) request(s *state, call passCall) {
 	if err := cl.blocked(s); err != nil {
-		result <- CompactionResult{Err: err}
+		call.result <- CompactionResult{Err: err}
 		return
 	}
-	cl.waiting = append(cl.waiting, result)
+	cl.waiting = append(cl.waiting, call)
 }
 
 // blocked returns why the partition cannot be compacted now.
@@ -204,6 +230,9 @@ func (cl *logCleaner) plan(s *state) {
 	if cl.cancelErasure != nil && !s.canErase() {
 		cl.cancelErasure(errLeftISR)
 	}
+	if cl.running != nil && cl.outranked() {
+		cl.interrupt()
+	}
 	if cl.running == nil && s.catalog.Settled() && len(cl.erases) > 0 {
 		cl.start(s, cl.erases[0])
 		cl.erases = cl.erases[1:]
@@ -214,7 +243,7 @@ func (cl *logCleaner) plan(s *state) {
 	cl.scheduleCheck(s)
 	s.evictOutdated()
 	if err := cl.blocked(s); err != nil {
-		notifyAll(&cl.waiting, CompactionResult{Err: err})
+		answer(&cl.waiting, CompactionResult{Err: err})
 		return
 	}
 	if len(cl.waiting) > 0 || cl.retry.Due(now) && cl.needsPass(s, now) {
@@ -222,10 +251,23 @@ func (cl *logCleaner) plan(s *state) {
 	}
 }
 
+// outranked reports whether a caller should not wait for the running job.
+func (cl *logCleaner) outranked() bool {
+	p := cl.running.Priority
+	idle := p == jobs.Background || cl.publishing && len(cl.served)+len(cl.confirms) == 0
+	return len(cl.erases) > 0 && p < jobs.Erase || len(cl.waiting) > 0 && idle
+}
+
 func (cl *logCleaner) start(s *state, erase *eraseCall) {
-	cl.running = &cleaner.Progress{}
-	cl.running.Phase.Store("queued")
-	s.todo = append(s.todo, cleanJob{s.id.Name, cl.running, erase})
+	priority := jobs.Background
+	if erase != nil {
+		priority = jobs.Erase
+	} else if len(cl.waiting) > 0 {
+		priority = jobs.Request
+	}
+	cl.running = &cleanJob{cl.queue.NewJob(s.id.Name.Topic, priority), s.id.Name, &cleaner.Progress{}, erase}
+	cl.running.progress.Phase.Store("queued")
+	s.todo = append(s.todo, *cl.running)
 }
 
 func (cl *logCleaner) scheduleCheck(s *state) {
@@ -234,6 +276,9 @@ func (cl *logCleaner) scheduleCheck(s *state) {
 
 func (cl *logCleaner) needsPass(s *state, now time.Time) bool {
 	if s.pendingErasure() != nil && s.canErase() || cl.keptNewestAt > 0 && cl.keptNewestAt < s.view.LastStable {
+		return true
+	}
+	if cl.unconfirmed {
 		return true
 	}
 	c, overdue := s.config.Compaction, int64(math.MinInt64)
@@ -278,81 +323,10 @@ func (cl *logCleaner) status(s *state) CompactionStatus {
 		out.ProbationEnd = end
 	}
 	if cl.running != nil {
-		out.Phase, _ = cl.running.Phase.Load().(string)
-		out.BytesRead = cl.running.BytesRead.Load()
+		out.Phase, _ = cl.running.progress.Phase.Load().(string)
+		out.BytesRead, out.Waiting = cl.running.progress.BytesRead.Load(), cl.running.Waiting()
 	}
 	return out
-}
-
-// cleanJob runs a pass. It is one job rather than a chain, because the worker that it occupies is
-// what limits the node to one key map. It changes the state only through cleanPass.callLoop.
-type cleanJob struct {
-	name     tiers.TopicPartition
-	progress *cleaner.Progress
-	erase    *eraseCall // nil for a compaction pass
-}
-
-func (j cleanJob) point() Point { return pointAt("clean.pass", j.name, tiers.NoOffset) }
-
-func (j cleanJob) run(ctx context.Context, t tools) outcome {
-	p := newCleanPass(t.owner, j.progress)
-	p.Result.Err = p.exclusively(ctx, func(ctx context.Context, cancel context.CancelFunc) error {
-		if j.erase != nil {
-			return p.eraseKeys(ctx, cancel, j.erase.Erased)
-		}
-		return p.compact(ctx, cancel)
-	})
-	return cleanDone{p, j.erase}
-}
-
-type cleanDone struct {
-	*cleanPass
-	erase *eraseCall
-}
-
-func (r cleanDone) on(s *state) {
-	cl := &s.cleaner
-	cl.running, cl.cancel, cl.cancelErasure, cl.committing = nil, nil, nil, nil
-	s.catalog.Unknown(catalog.Cleaner) // a rewrite was started and is not in the index
-	if r.erase != nil {
-		r.erase.result <- r.Result
-	}
-	if s.offline() != nil || r.erase != nil {
-		return
-	}
-	if !r.Result.Probation {
-		countPass(s.metrics, r.Result)
-	}
-	interrupted := r.Result.Err != nil && (r.invalid(s) != nil || s.authority().Start != r.start || r.cancelled)
-	if interrupted { // not a failure: the next pass sees the new log and settings
-		cl.waiting, cl.served = append(cl.waiting, cl.served...), nil
-		r.Result.Err = nil
-	}
-	// A follower's pass repeats the leader's decisions, so only its failures are worth a journal entry.
-	if c := r.config.Compaction; c.hasPolicy() && cl.deps.Policies != nil && (r.Result.End > 0 && s.id.Leads() || r.Result.Err != nil) {
-		cl.deps.Policies.NoteCompaction(s.id.Name, c, r.Result)
-	}
-	switch {
-	case interrupted:
-		return
-	case r.Result.Err != nil:
-		// A retry reads the log again, so the delay grows to about an hour by default.
-		cl.retry.At = s.now().Add(cmp.Or(cl.deps.CheckInterval, DefaultCleanerInterval) << min(cl.retry.Failures, 8))
-		cl.retry.Failures++
-		s.log.Warn("compaction failed", "failures", cl.retry.Failures, "retry_at", cl.retry.At.UTC().Format(time.RFC3339), "err", r.Result.Err)
-	case r.Result.Probation:
-		if r.invalid(s) != nil {
-			return
-		}
-		cl.retry = jobs.Backoff{At: cl.probationEnd(s)}
-		s.log.Info("compaction postponed until the trial period of the policy ends, because the policy would drop or replace live records (strandline.compaction.policy.probation.ms)",
-			"would_drop", r.Result.PolicyDropped, "would_replace", r.Result.PolicyReplaced, "until", cl.retry.At)
-	default:
-		cl.retry = jobs.Backoff{}
-		s.log.Debug("compaction finished", "end_offset", r.Result.End, "segments", r.Result.Replaced, "bytes_before", r.Result.BytesBefore, "bytes_after", r.Result.BytesAfter)
-	}
-	cl.setLast(s, r.Result)
-	notifyAll(&cl.served, r.Result)
 }
 
 func (c Compaction) hasPolicy() bool { return c.Policy != Policy{} || c.Shadow != Policy{} }

@@ -161,7 +161,7 @@ func TestReplacementIsPublishedAndAnnounced(t *testing.T) {
 		var calls []string
 		failing := true
 		r.publish = func(context.Context) error {
-			if calls = append(calls, "snapshot"); failing && len(calls) > 2 {
+			if calls = append(calls, "snapshot"); failing && len(calls) > 3 {
 				return errors.New("the bucket is unreachable")
 			}
 			return nil
@@ -175,14 +175,14 @@ func TestReplacementIsPublishedAndAnnounced(t *testing.T) {
 		r.config.Compaction.MaxDropPercent, r.config.Retention.Delay, r.limits.CheckInterval = 100, 0, 1000*time.Hour
 		r.useRecordPolicy(func(*plugins.Batch, plugins.Record) plugins.Verdict { return replaceValue("x") })
 		r.write("a=1 b=1 |")
-		if _, err := r.o.Compact(r.t.Context()); err == nil || strings.Join(calls, " ") != "mark snapshot snapshot" {
+		if _, err := r.o.Compact(r.t.Context()); err == nil || strings.Join(calls, " ") != "mark snapshot announce snapshot" {
 			r.t.Fatalf("the first pass: %v, %v", calls, err)
 		}
 		r.config.Rewritten = true
 		r.must(r.o.Configure(r.t.Context(), r.config))
 		time.Sleep(time.Hour)
 		calls, failing = nil, false
-		if r.compact(); strings.Join(calls, " ") != "snapshot announce" {
+		if r.compact(); strings.Join(calls, " ") != "announce snapshot" {
 			r.t.Errorf("the retry: %v", calls)
 		}
 		r.wantValues("0:x 1:x")

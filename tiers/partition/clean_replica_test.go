@@ -10,7 +10,7 @@ import (
 func (d *driven) compact() CompactionResult {
 	d.t.Helper()
 	result := make(chan CompactionResult, 1)
-	d.step(func(s *state) { s.cleaner.request(s, result) })
+	d.step(func(s *state) { s.cleaner.request(s, passCall{result: result}) })
 	d.serve(d.take("clean.pass"))
 	return <-result
 }
@@ -110,7 +110,7 @@ func TestM1RewriteWaitsForAReload(t *testing.T) {
 	l.roll()
 	l.runAll()
 	result := make(chan CompactionResult, 1)
-	l.step(func(s *state) { s.cleaner.request(s, result) })
+	l.step(func(s *state) { s.cleaner.request(s, passCall{result: result}) })
 	pass := l.take("clean.pass")
 	l.step(func(s *state) { s.catalog.Invalidate() })
 	reload := l.take("index.reload")

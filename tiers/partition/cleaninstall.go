@@ -10,60 +10,12 @@ package partition
 
 import (
 	"context"
-	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
-
-// Publish calls CleanerDeps.Publish, unless no replaced segment is left in the bucket or a pass
-// that began after since has called it. The rewrites of a policy are always published, because a
-// rebuild from an older snapshot could take a stray copy of their sources for the log (CMP-K14).
-func (p *cleanPass) Publish(ctx context.Context, since time.Time) error {
-	needed := p.config.Remote && p.config.Compaction.hasPolicy() && (p.Result.Written > 0 || p.resumesRewrite())
-	err := p.callLoop(ctx, func(s *state) error {
-		for row := range s.index().All() {
-			needed = needed || row.State == tiers.DeleteStarted && !s.cleaner.publishedAt.After(since)
-		}
-		return nil
-	})
-	if err != nil || !needed {
-		return err
-	}
-	if err := p.snapshot(ctx); err != nil {
-		return err
-	}
-	return p.callLoop(ctx, func(s *state) error { s.cleaner.publishedAt = p.Result.At; return nil })
-}
-
-// resumesRewrite reports whether the previous pass may have failed after it had replaced records.
-func (p *cleanPass) resumesRewrite() bool { return p.Retry && p.config.Rewritten }
-
-func (p *cleanPass) snapshot(ctx context.Context) error {
-	publish := p.owner.deps.Cleaner.Publish
-	if publish == nil {
-		return nil
-	}
-	if err := p.owner.tools().mayDelete(ctx); err != nil {
-		return err
-	}
-	return publish(ctx)
-}
-
-// MarkRewritten implements cleaner.Host. The mark reaches the bucket before the first rewrite does,
-// because a rebuild that restores the rewrite cannot derive it.
-func (p *cleanPass) MarkRewritten(ctx context.Context) error {
-	mark := p.owner.deps.Cleaner.MarkRewritten
-	if mark == nil || p.config.Rewritten {
-		return nil
-	}
-	if err := mark(ctx, p.owner.id.ID.Topic); err != nil || !p.config.Remote {
-		return err
-	}
-	return p.snapshot(ctx)
-}
 
 // NewCleaned implements cleaner.Host.
 func (p *cleanPass) NewCleaned(ctx context.Context, from, end tiers.Offset) (out *local.Cleaned, err error) {
@@ -84,9 +36,15 @@ func (s *state) swap(c *local.Cleaned) error {
 
 // Install implements cleaner.Host. If it fails after its first row write, cleanDone reports the
 // unknown outcome to the catalog.
-func (p *cleanPass) Install(ctx context.Context, out *local.Cleaned, f *local.SegmentFiles, old []tiers.SegmentID) error {
+func (p *cleanPass) Install(
+	ctx context.Context, out *local.Cleaned, f *local.SegmentFiles, old []tiers.SegmentID,
+) (err error) {
+	defer func() { p.uncertain = p.uncertain && err != nil }()
 	if len(old) == 0 {
-		return p.ifValid(ctx, func(s *state) error { return s.swap(out) })
+		return p.ifValid(ctx, func(s *state) error {
+			p.uncertain = true
+			return s.swap(out)
+		})
 	}
 	a, err := p.uploadRewrite(ctx, f)
 	if err != nil {
@@ -97,10 +55,12 @@ func (p *cleanPass) Install(ctx context.Context, out *local.Cleaned, f *local.Se
 	if err := p.ifValid(ctx, func(s *state) error { s.cleaner.committing = committing; return nil }); err != nil {
 		return err
 	}
+	p.uncertain = true
 	if err := p.owner.deps.Cleaner.Rewrites.ReplaceSegments(ctx, a.fence, a.Row, old); err != nil {
 		return err
 	}
 	return p.callLoop(ctx, func(s *state) error {
+		s.cleaner.rewrites = s.cleaner.queue.Snapshots.Ticket()
 		if err := s.outdated(p.tokens); err != nil {
 			return err
 		}

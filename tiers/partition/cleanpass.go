@@ -9,12 +9,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 )
 
 // cleanPass connects a cleaner.Pass to the loop. It belongs to a worker.
 type cleanPass struct {
 	cleaner.Pass
 	owner *Owner
+	job   *jobs.CleanerJob // nil if the work does not wait for the node's cleaner
 
 	// The state when the pass began.
 	tokens   tokens
@@ -25,13 +27,13 @@ type cleanPass struct {
 
 	onRequest string // the operation, if it does not depend on cleanup.policy
 	dryRun    bool
-	cancelled bool
+	resumes   bool // see logCleaner.unconfirmed
+	uncertain bool // an installation failed, and may have taken effect
 }
 
 func newCleanPass(o *Owner, progress *cleaner.Progress) *cleanPass {
 	p := &cleanPass{owner: o}
 	p.Host, p.Reader, p.Progress = p, o.reader, progress
-	p.MapBytes, p.BytesPerSecond = cmp.Or(o.deps.Cleaner.MapBytes, DefaultCleanerMapBytes), o.deps.Cleaner.BytesPerSecond
 	return p
 }
 
@@ -102,30 +104,24 @@ func (p *cleanPass) opener(policy Policy, role PolicyRole) func(context.Context)
 	}
 }
 
-// exclusively runs a pass while no step of an erasure runs.
-func (p *cleanPass) exclusively(ctx context.Context, run func(context.Context, context.CancelFunc) error) error {
+func (p *cleanPass) compact(ctx context.Context) error {
+	if err := p.reserve(ctx, CompactionQuery{}); err != nil {
+		return err
+	}
 	if err := p.owner.cleaning.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer p.owner.cleaning.Release(1)
-	ctx, cancel := context.WithCancel(ctx)
-	defer func() {
-		p.cancelled = ctx.Err() != nil
-		cancel()
-	}()
-	return run(ctx, cancel)
-}
-
-func (p *cleanPass) compact(ctx context.Context, cancel context.CancelFunc) error {
+	defer p.Free()
 	var checkpoint cleaner.Checkpoint
 	err := p.callLoop(ctx, func(s *state) error {
 		cl := &s.cleaner
-		cl.cancel, cl.served, cl.waiting, cl.keptNewestAt = cancel, cl.waiting, nil, 0
+		cl.served, cl.waiting, cl.keptNewestAt = cl.waiting, nil, 0
 		// A policy must see every record, with its key mapped.
 		if checkpoint = cl.progress(s); len(cl.served) > 0 || s.config.Compaction.hasPolicy() {
 			checkpoint.FirstDirty = s.authority().Start
 		}
-		p.Probation, p.Retry = len(cl.served) == 0 && s.now().Before(cl.probationEnd(s)), cl.retry.Failures > 0
+		p.Probation, p.resumes = len(cl.served) == 0 && s.now().Before(cl.probationEnd(s)), cl.unconfirmed
 		return p.begin(s)
 	})
 	if err != nil {
@@ -135,7 +131,7 @@ func (p *cleanPass) compact(ctx context.Context, cancel context.CancelFunc) erro
 	var unfinished int64
 	unfinished, p.ErasureErr = p.resumeErasures(ctx)
 	err = p.Run(ctx, checkpoint)
-	replaced := p.Result.PolicyReplaced > 0 && !p.Result.Probation || p.resumesRewrite()
+	replaced := p.Result.PolicyReplaced > 0 && !p.Result.Probation || p.resumes && p.config.Rewritten
 	if announce := p.owner.deps.Cleaner.Announce; err == nil && announce != nil && replaced {
 		err = announce(ctx, p.owner.id.ID)
 	}
@@ -146,6 +142,9 @@ func (p *cleanPass) compact(ctx context.Context, cancel context.CancelFunc) erro
 func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
 	if p.dryRun = true; q.Policy != (Policy{}) {
 		p.onRequest = "compact"
+	}
+	if err := p.reserve(ctx, q); err != nil {
+		return err
 	}
 	if err := p.callLoop(ctx, p.begin); err != nil {
 		return err

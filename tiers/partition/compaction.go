@@ -1,8 +1,9 @@
 package partition
 
-// This file is the API of log compaction. clean.go schedules passes, and cleanpass.go and
-// cleaninstall.go have the steps that a pass takes on the loop. erasure.go coordinates the replicas of an untiered
-// partition. The pass itself is in tiers/internal/cleaner.
+// This file is the API of log compaction. clean.go decides when a pass runs, and cleanjob.go takes it
+// through the node's cleaner. cleanpass.go, cleaninstall.go and cleanpublish.go have the steps that a
+// pass takes on the loop. erasure.go coordinates the replicas of an untiered partition. The pass
+// itself is in tiers/internal/cleaner.
 
 import (
 	"context"
@@ -12,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 )
 
 // Compaction holds a topic's compaction settings. The zero value compacts nothing.
@@ -120,11 +122,12 @@ type (
 // CompactionStatus is the state of a partition's log cleaner.
 type CompactionStatus struct {
 	Blocked      error  // why the partition cannot be compacted now, or nil
-	Phase        string // idle, queued, mapping, deciding or rewriting
+	Phase        string // idle, queued, mapping, deciding, rewriting or publishing
 	BytesRead    int64  // by the running pass
 	FirstDirty   tiers.Offset
 	ProbationEnd time.Time        // zero unless the policy is on probation
 	Last         CompactionResult // At is zero if no pass has ended under the current settings
+	Waiting      string           // what the running pass is waiting for, if that is other work of the node
 }
 
 // Compaction returns the partition's compaction settings.
@@ -134,14 +137,23 @@ func (o *Owner) Compaction() Compaction { return o.config.Load().Compaction }
 // tiered partition uploads its closed segments first. The leader of an untiered partition also waits
 // until its followers have removed the keys that the pass deletes. Probation does not apply. The
 // pass continues if ctx ends.
-func (o *Owner) Compact(ctx context.Context) (CompactionResult, error) {
+func (o *Owner) Compact(ctx context.Context) (CompactionResult, error) { return o.compact(ctx, false) }
+
+// CompactUnconfirmed is like Compact, but does not wait for the metadata snapshot that records a
+// policy's changes in the bucket. To share one snapshot between many partitions, call it for all of
+// them, and then call ConfirmCompaction for each.
+func (o *Owner) CompactUnconfirmed(ctx context.Context) (CompactionResult, error) {
+	return o.compact(ctx, true)
+}
+
+func (o *Owner) compact(ctx context.Context, early bool) (CompactionResult, error) {
 	if o.View().log.Tiered && o.Compaction().On {
 		if err := o.copyAndPrune(ctx); err != nil {
 			return CompactionResult{}, err
 		}
 	}
 	result := make(chan CompactionResult, 1)
-	if err := o.do(ctx, "compact", func(s *state) { s.cleaner.request(s, result) }); err != nil {
+	if err := o.do(ctx, "compact", func(s *state) { s.cleaner.request(s, passCall{result, early}) }); err != nil {
 		return CompactionResult{}, err
 	}
 	return o.awaitPass(ctx, result)
@@ -151,6 +163,11 @@ func (o *Owner) awaitPass(ctx context.Context, result <-chan CompactionResult) (
 	select {
 	case r := <-result:
 		return r, r.Err
+	case <-o.done:
+		if len(result) > 0 {
+			return o.awaitPass(ctx, result)
+		}
+		return CompactionResult{}, o.closed("compact")
 	case <-ctx.Done():
 		return CompactionResult{}, tiers.E(tiers.TimedOut, "compact", o.place, "stopped waiting for the pass: %w", context.Cause(ctx))
 	}
@@ -175,10 +192,11 @@ type CompactionQuery struct {
 // reports it.
 func (o *Owner) ExplainCompaction(ctx context.Context, q CompactionQuery) (CompactionResult, error) {
 	result := make(chan CompactionResult, 1)
-	// The cleaner's worker runs it, so the node never holds two key maps.
+	p := newCleanPass(o, &cleaner.Progress{})
+	p.job = o.cleanerQueue.NewJob(o.id.Name.Topic, jobs.Request)
+	defer p.job.Yield()
 	o.deps.Scheduler.Go(pointAt("clean.explain", o.id.Name, tiers.NoOffset), func() {
-		p := newCleanPass(o, &cleaner.Progress{})
-		p.Result.Err = p.explain(ctx, q)
+		p.Result.Err = p.job.Run(ctx, func(ctx context.Context) error { return p.explain(ctx, q) }, nil)
 		result <- p.Result
 	})
 	r, err := o.awaitPass(ctx, result)

@@ -6,10 +6,13 @@ package partition
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 )
 
@@ -24,8 +27,16 @@ const opErase = "erase from"
 
 type eraseCall struct {
 	Erased
-	result chan CompactionResult // has capacity 1
+	result chan eraseResult // has capacity 1, and gets exactly one result
 }
+
+type eraseResult struct {
+	records int64
+	err     error
+}
+
+// ErrUncounted is wrapped by an error of EraseKeys if it may have removed more records than it reports.
+var ErrUncounted = errors.New("its last rewrite may have taken effect")
 
 // EraseBound returns the bound of an erase request that begins now.
 func (o *Owner) EraseBound(ctx context.Context) (EraseBound, error) {
@@ -102,15 +113,51 @@ func (o *Owner) EraseKeys(ctx context.Context, e Erased) (int64, error) {
 	if err == nil {
 		err = o.UploadThrough(ctx, end)
 	}
-	call := &eraseCall{e, make(chan CompactionResult, 1)}
+	call := &eraseCall{e, make(chan eraseResult, 1)}
 	if err == nil {
-		err = o.try(ctx, opErase, func(s *state) error { return s.cleaner.addErase(s, call) })
+		err = o.try(context.WithoutCancel(ctx), opErase, func(s *state) error { return s.cleaner.addErase(s, call) })
 	}
 	if err != nil {
 		return 0, err
 	}
-	r, err := o.awaitPass(ctx, call.result)
-	return r.PolicyDropped, err
+	select {
+	case r := <-call.result:
+		return r.records, r.err
+	case <-ctx.Done():
+		return 0, tiers.E(tiers.TimedOut, opErase, o.place, "%w, and %w", context.Cause(ctx), ErrUncounted)
+	}
+}
+
+// erased returns the result of a pass for an erase request.
+func (p *cleanPass) erased() eraseResult {
+	o, err := p.owner, p.Result.Err
+	if closed := o.checkOpen(opErase); err != nil && closed != nil {
+		err = closed
+	} else if errors.Is(err, jobs.ErrYielded) {
+		err = cleaner.Waiting(o.id.Name, "the rewrite starts again, because the partition or its settings changed")
+	}
+	if err != nil && p.uncertain {
+		err = fmt.Errorf("%w, and %w", err, ErrUncounted)
+	}
+	return eraseResult{p.Result.PolicyDropped, err}
+}
+
+// EraseProgress describes what a call of EraseKeys is doing or waiting for.
+func (o *Owner) EraseProgress(ctx context.Context) (text string, bytesRead int64, _ error) {
+	status, err := query(ctx, o, opErase, func(s *state) (CompactionStatus, error) {
+		switch cl := &s.cleaner; {
+		case cl.running != nil && cl.running.erase != nil && len(cl.erases) > 0:
+			return CompactionStatus{Waiting: "rewriting segments for one erase request after another"}, nil
+		case cl.running != nil && cl.running.erase != nil:
+			return cl.status(s), nil
+		case cl.running != nil && len(cl.erases) > 0:
+			return CompactionStatus{Waiting: "waiting for a compaction pass to stop"}, nil
+		case len(cl.erases) > 0:
+			return CompactionStatus{Waiting: "reading the list of remote segments from the control database"}, nil
+		}
+		return CompactionStatus{Waiting: "uploading the newest records"}, nil
+	})
+	return cmp.Or(status.Waiting, "rewriting segments"), status.BytesRead, err
 }
 
 func (cl *logCleaner) addErase(s *state, call *eraseCall) error {
@@ -121,11 +168,15 @@ func (cl *logCleaner) addErase(s *state, call *eraseCall) error {
 	return err
 }
 
-func (p *cleanPass) eraseKeys(ctx context.Context, cancel context.CancelFunc, e Erased) error {
+func (p *cleanPass) eraseKeys(ctx context.Context, e Erased) error {
+	if err := p.owner.cleaning.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer p.owner.cleaning.Release(1)
 	p.onRequest = opErase
 	var end tiers.Offset
 	err := p.callLoop(ctx, func(s *state) error {
-		s.cleaner.cancel, end = cancel, e.EndIn(&s.view.log, s.id.Gen)
+		end = e.EndIn(&s.view.log, s.id.Gen)
 		return p.begin(s)
 	})
 	if err != nil {

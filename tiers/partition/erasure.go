@@ -79,7 +79,7 @@ func (p *cleanPass) maxErasable(s *state, units []cleaner.Unit) int {
 	if !p.mayErase || !s.canErase() || len(units) == 0 || units[len(units)-1].End < s.rankedErasureStart() {
 		return 0
 	}
-	return int(max(p.MapBytes/mapBytesPerErased, 1))
+	return int(max(p.owner.mapBytes()/mapBytesPerErased, 1))
 }
 
 // resumeErasures repeats the erasures that a failure or a leader change interrupted, and then sets

@@ -117,7 +117,7 @@ func (o *Owner) mayDiscard(r ReplicaRequest) bool {
 
 // Erase runs a step of the leader's erasure on this follower. ErasureQuery returns the stored
 // erasure, if any. The other steps first wait for the follower's own compaction pass. They do not
-// use the cleaner's worker, which may be waiting for the caller's node.
+// enter the node's cleaner, whose jobs may be waiting for the caller's node.
 func (o *Owner) Erase(ctx context.Context, r ErasureRequest) (pending *Erasure, _ error) {
 	if r.Epoch != o.id.Epoch || o.id.Leads() {
 		return nil, tiers.E(tiers.FencedLeaderEpoch, "compact", o.place, "this node is not a follower in leader epoch %d", r.Epoch)

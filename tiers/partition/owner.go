@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/internal/metrics"
 	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
@@ -212,6 +213,7 @@ type Owner struct {
 	appendBudget     *semaphore.Weighted  // bytes of appends in progress
 	appendBudgetSize int64
 	cleaning         *semaphore.Weighted // held by a compaction pass or a step of an erasure
+	cleanerQueue     *jobs.Cleaner
 	transactions     *openTransactions
 
 	// Channels to the loop. mail and successors are unbuffered. A queued append can be withdrawn

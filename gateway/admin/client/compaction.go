@@ -45,6 +45,8 @@ type CompactionPass struct {
 	Records          []RecordDecision `json:"records"` // set by a dry run for a key, an offset or a sample
 	Error            string           `json:"error"`
 	ShadowError      string           `json:"shadow_error"`
+
+	Unconfirmed bool `json:"unconfirmed,omitempty"` // the caller must still call ConfirmCompaction
 }
 
 // RecordDecision explains what a compaction pass would do with one record.
@@ -78,18 +80,31 @@ type ContentHeader struct {
 // PartitionCompaction is the state of a partition's log cleaner.
 type PartitionCompaction struct {
 	Partition  int32           `json:"partition"`
-	State      string          `json:"state"` // idle, queued, mapping, deciding, rewriting, failed, blocked or offline
+	State      string          `json:"state"` // idle, queued, mapping, deciding, rewriting, publishing, failed, blocked or offline
 	Error      string          `json:"error"` // set if State is failed, blocked or offline
 	BytesRead  int64           `json:"bytes_read"`
 	FirstDirty int64           `json:"first_dirty"`
 	LastPass   *CompactionPass `json:"last_pass"`
 
 	ProbationEnd time.Time `json:"probation_end,omitzero"` // set while the policy is on probation
+	Waiting      string    `json:"waiting,omitempty"`      // set while the pass waits for other work of the node
 }
 
 // Compact runs a compaction pass over a partition and waits for it.
 func (c *Client) Compact(ctx context.Context, topic string, partition int32) (out CompactionPass, err error) {
 	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/compact", nil, &out)
+}
+
+// CompactUnconfirmed is like Compact, but may return before a metadata snapshot has recorded the result
+// in the bucket. To share one snapshot between many partitions, call it for all of them, and then
+// call ConfirmCompaction for each result that is Unconfirmed.
+func (c *Client) CompactUnconfirmed(ctx context.Context, topic string, partition int32) (out CompactionPass, err error) {
+	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/compact?unconfirmed=true", nil, &out)
+}
+
+// ConfirmCompaction waits until a metadata snapshot in the bucket has a partition's rewrites.
+func (c *Client) ConfirmCompaction(ctx context.Context, topic string, partition int32) error {
+	return c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/compaction/confirm", nil, nil)
 }
 
 // Compaction returns the state of a partition's log cleaner.

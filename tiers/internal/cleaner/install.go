@@ -13,8 +13,8 @@ import (
 //
 // If a rewrite is lost before its replacement is published, a rebuild falls back to its sources.
 // That is harmless while every record that it removed is still superseded. Replacements are
-// therefore published before a tombstone expires, and before and after a policy drops survivors or
-// replaces records.
+// therefore published before a tombstone expires, and before a policy drops survivors or replaces
+// records. The Host publishes the policy's own rewrites after the pass.
 func (p *Pass) apply(ctx context.Context, round *Round) error {
 	erases := round.Records[PolicyDropped] > 0 || round.Replaced > 0
 	if round.Replaced > 0 || erases && p.Rules.Uncompacted {
@@ -47,9 +47,6 @@ func (p *Pass) apply(ctx context.Context, round *Round) error {
 		p.eraseRound(ctx, round)
 	}
 	round.applied = true
-	if erases || p.Retry && p.hasPolicy() {
-		return p.Host.Publish(ctx, p.Result.At)
-	}
 	return nil
 }
 
@@ -66,12 +63,21 @@ func (p *Pass) rewrite(ctx context.Context, round *Round) error {
 }
 
 func (p *Pass) rewriteGroup(ctx context.Context, round *Round, g Group, units []Unit) error {
+	var size int64
+	for i := g.First; i < g.Next; i++ {
+		size += round.sizeAfter(i)
+	}
+	release, err := p.Host.ReserveDisk(ctx, size)
+	if err != nil {
+		return err
+	}
+	defer release()
 	out, err := p.Host.NewCleaned(ctx, units[0].Base, units[len(units)-1].End)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	aborted, err := round.Rewrite(g, func(b []byte) error { return cmp.Or(out.Append(b), p.throttle(ctx, len(b))) })
+	aborted, err := round.Rewrite(g, func(b []byte) error { return cmp.Or(out.Append(b), p.Host.Pace(ctx, len(b))) })
 	if err != nil {
 		return err
 	}

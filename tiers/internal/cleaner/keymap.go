@@ -62,6 +62,13 @@ func (s *slot) pin()                 { s.state |= pinnedBit }
 // NewKeyMap returns a map of at most size bytes, or less if that is enough for maxKeys keys.
 func NewKeyMap(size, maxKeys int64, s Survivor) *KeyMap { return newKeyMap(size, maxKeys, s, false) }
 
+// MapBytesFor returns the size, up to limit, that is enough for any kind of map with maxKeys keys. A
+// small log may grow while its pass waits, so the size has a minimum.
+func MapBytesFor(maxKeys, limit int64) int64 {
+	const largestSlot, smallest = 36, 1 << 20
+	return min(limit, max(smallest, min(maxKeys, limit)*largestSlot*4/3))
+}
+
 // newKeyMap is NewKeyMap for the rules of l.
 func (l *Log) newKeyMap(size, maxKeys int64) *KeyMap {
 	if l.Uncompacted && !l.CountNewer {

@@ -19,6 +19,10 @@ type Host interface {
 	// Describe returns the units below limit, and sets the fields of log that depend on the state of
 	// the partition. With aged, it stops at the first unit that min.compaction.lag.ms protects.
 	Describe(ctx context.Context, log *Log, limit tiers.Offset, aged bool) ([]Unit, error)
+	// Pace is called for all bytes that are read or written. It may wait, and fails once ctx has ended.
+	Pace(ctx context.Context, bytes int) error
+	// ReserveDisk waits until there is room for the temporary files of a rewrite.
+	ReserveDisk(ctx context.Context, bytes int64) (release func(), _ error)
 	// NewCleaned creates the temporary files of a rewrite.
 	NewCleaned(ctx context.Context, from, end tiers.Offset) (*local.Cleaned, error)
 	// Install replaces the local segments that out covers, after the remote segments old if there are any.
@@ -57,20 +61,20 @@ type Pass struct {
 	SegmentBytes   int64
 	Window         time.Duration // see Round.Groups
 	MapBytes       int64
-	BytesPerSecond int64 // 0: no limit
-	Probation      bool  // the policy must not drop a survivor
-	Retry          bool  // the previous pass failed
+	Probation      bool // the policy must not drop a survivor
 
 	Result     CompactionResult // the caller sets At
 	ErasureErr error            // why the replicas could not remove deleted keys together
 	KeptNewest bool             // a record stays only until a newer one arrives
 
-	keys        *KeyMap
-	units       []Unit   // of the current round
-	reasons     []string // of the policy
-	scanner     Scanner
-	throttledTo time.Time
+	keys    *KeyMap
+	units   []Unit   // of the current round
+	reasons []string // of the policy
+	scanner Scanner
 }
+
+// Free drops the key map and the buffers of a pass that has run.
+func (p *Pass) Free() { p.keys, p.units, p.scanner = nil, nil, Scanner{} }
 
 func (p *Pass) hasPolicy() bool { return p.Policy != nil || p.Shadow != nil }
 

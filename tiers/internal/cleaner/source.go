@@ -3,7 +3,6 @@ package cleaner
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -129,23 +128,5 @@ func (p *Pass) readRemote(ctx context.Context, row tiers.RemoteSegment, visit fu
 
 func (p *Pass) countRead(ctx context.Context, n int) error {
 	p.Progress.BytesRead.Add(int64(n))
-	return p.throttle(ctx, n)
-}
-
-// throttle waits until n more bytes fit BytesPerSecond.
-func (p *Pass) throttle(ctx context.Context, n int) error {
-	rate := p.BytesPerSecond
-	if rate <= 0 {
-		return ctx.Err()
-	}
-	const burst = 100 * time.Millisecond
-	if earliest := time.Now().Add(-burst); p.throttledTo.Before(earliest) {
-		p.throttledTo = earliest
-	}
-	p.throttledTo = p.throttledTo.Add(time.Duration(n) * time.Second / time.Duration(rate))
-	select {
-	case <-time.After(time.Until(p.throttledTo)):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
+	return p.Host.Pace(ctx, n)
 }

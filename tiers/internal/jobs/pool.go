@@ -2,6 +2,7 @@
 package jobs
 
 import (
+	"math"
 	"slices"
 	"sync"
 
@@ -28,7 +29,7 @@ const (
 	commitJobs                // commit offsets; concurrent jobs share a transaction
 	policyJobs                // load and evaluate policies
 	walJobs                   // read the WAL or rebuild a sealed log
-	cleanJobs                 // compact logs: one at a time, because each holds a key map
+	cleanJobs                 // compact logs; they wait in the Cleaner
 	jobKinds
 )
 
@@ -77,6 +78,8 @@ func kindOf(p Point) jobKind {
 type Pool struct {
 	mu    sync.Mutex
 	kinds [jobKinds]workers
+
+	cleaner *Cleaner
 }
 
 // workers holds the limits and queues of one job kind.
@@ -84,7 +87,7 @@ type workers struct {
 	size, running int
 	ofTopic       int            // limit per topic; 0 means no limit
 	of            map[string]int // running jobs by topic, if ofTopic is set
-	first, then   turns
+	first, then   turns[func()]
 }
 
 // free reports whether a topic may start another job.
@@ -102,11 +105,11 @@ func (w *workers) count(topic string, by int) {
 
 // NewPool returns a pool that runs up to size uploads concurrently.
 func NewPool(size int) *Pool {
-	p := &Pool{}
+	p := &Pool{cleaner: NewCleaner()}
 	p.kinds[copyJobs].size = max(size, 1)
 	p.kinds[removeJobs].size = removeWorkers
 	p.kinds[raiseJobs].size = raiseWorkers
-	p.kinds[cleanJobs].size = 1
+	p.kinds[cleanJobs].size = math.MaxInt
 	p.kinds[rowJobs].size = rowWorkers
 	p.kinds[pollJobs].size = pollWorkers
 	p.kinds[commitJobs].size = commitWorkers
@@ -174,19 +177,20 @@ func (p *Pool) Jobs() []Jobs {
 		w := &p.kinds[i]
 		out[i] = Jobs{name, w.running, w.first.n + w.then.n}
 	}
+	out[cleanJobs].Running, out[cleanJobs].Waiting = p.cleaner.counts()
 	return out
 }
 
 // turns is a round-robin queue of jobs by topic.
-type turns struct {
+type turns[T any] struct {
 	n      int
 	order  []string // topics with queued jobs, in round-robin order
-	queues map[string][]func()
+	queues map[string][]T
 }
 
-func (t *turns) push(topic string, f func()) {
+func (t *turns[T]) push(topic string, f T) {
 	if t.queues == nil {
-		t.queues = map[string][]func(){}
+		t.queues = map[string][]T{}
 	}
 	if len(t.queues[topic]) == 0 {
 		t.order = append(t.order, topic)
@@ -195,11 +199,16 @@ func (t *turns) push(topic string, f func()) {
 	t.n++
 }
 
-// pop dequeues the next job of a topic that may accepts. It returns nil if there is none.
-func (t *turns) pop(may func(topic string) bool) (topic string, f func()) {
+// peek returns the job that pop(anyTopic) would. The queue must not be empty.
+func (t *turns[T]) peek() T { return t.queues[t.order[0]][0] }
+
+func anyTopic(string) bool { return true }
+
+// pop dequeues the next job of a topic that may accepts. It returns the zero value if there is none.
+func (t *turns[T]) pop(may func(topic string) bool) (topic string, f T) {
 	at := slices.IndexFunc(t.order, may)
 	if at < 0 {
-		return "", nil
+		return "", f
 	}
 	t.n--
 	topic = t.order[at]
@@ -210,7 +219,7 @@ func (t *turns) pop(may func(topic string) bool) (topic string, f func()) {
 	}
 	q := t.queues[topic]
 	f = q[0]
-	q[0] = nil
+	clear(q[:1])
 	if q = q[1:]; len(q) > 0 {
 		t.queues[topic] = q
 		t.order = append(t.order, topic)
