@@ -68,6 +68,9 @@ func (m *machine) config() gateway.Config {
 	c.SnapshotInterval, c.RetentionCheck, c.DrainTimeout = 20*time.Second, 3*time.Second, 10*time.Second
 	c.Cleaner.CheckInterval, c.Cleaner.MapBytes = 3*time.Second, 64<<10
 	c.Topics.AutoCreate = false
+	if m.w.tune != nil {
+		m.w.tune(&c)
+	}
 	return c
 }
 

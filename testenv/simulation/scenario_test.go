@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -20,8 +21,15 @@ import (
 // scenario runs play on a healthy cluster with the given topics, and then reads all of their records.
 func scenario(t *testing.T, topics []*topic, play func(w *world)) {
 	t.Helper()
+	scenarioWith(t, nil, topics, play)
+}
+
+// scenarioWith is scenario for nodes with other settings.
+func scenarioWith(t *testing.T, tune func(*gateway.Config), topics []*topic, play func(w *world)) {
+	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t.Context(), 0)
+		w.tune = tune
 		for _, m := range w.machines {
 			w.repeat(time.Second, m.supervise)
 		}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/testenv/internal/memnet"
@@ -39,7 +40,8 @@ type world struct {
 	bucket   *memory.Bucket
 	database atomic.Pointer[model.Store] // replaced by a rebuild
 	machines []*machine
-	upgraded bool // the cluster began at format level 1
+	upgraded bool                  // the cluster began at format level 1
+	tune     func(*gateway.Config) // may be nil
 
 	// The number of active faults of each kind.
 	bucketRefuses, bucketFlaky, databaseSlow atomic.Int32

@@ -17,7 +17,8 @@ import (
 const bucketCopies = "old versions, replicas and backups of objects, if the object store keeps them"
 
 // clean reports whether no copy is left. It removes what it can, even if something blocks the rest.
-func (j *job) clean(ctx context.Context, t control.Topic, keys Keys, online []tiers.NodeID) bool {
+func (j *job) clean(ctx context.Context, t control.Topic, keys Keys) bool {
+	online, offline := j.nodes()
 	j.request.Status.Remaining = nil
 	if j.o.Bucket {
 		j.request.Status.Remaining = []string{bucketCopies}
@@ -25,13 +26,15 @@ func (j *job) clean(ctx context.Context, t control.Topic, keys Keys, online []ti
 	j.dropAllFiles(ctx, t, online)
 	j.dropAllObjects(ctx, t)
 	if t.UsesSeal() {
-		j.note(j.dropWALObjects(ctx, keys, online))
+		j.log.note(j.dropWALObjects(ctx, keys, online))
 	}
-	if len(j.waiting)+len(j.failed) > 0 {
+	unfinished, blocked := j.log.noted()
+	if unfinished {
 		return false
 	}
+	defer j.log.doing("clearing the commit journals and caches of the nodes")()
 	_, errs := j.calls.caches.Scatter(ctx, nodeCalls(online, nil), nodeCall.node)
-	return j.note(cmp.Or(errs...)) && len(j.blocked) == 0
+	return j.log.note(cmp.Or(errs...)) && !blocked && len(offline) == 0
 }
 
 func nodeCalls(nodes []tiers.NodeID, objects []string) (out []nodeCall) {
@@ -43,6 +46,7 @@ func nodeCalls(nodes []tiers.NodeID, objects []string) (out []nodeCall) {
 
 // dropAllFiles cleans the disks. A leader comes before the other nodes, because they copy its files.
 func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.NodeID) {
+	defer j.log.doing("removing old segments from the disks")()
 	leaders := j.request.targets(t)
 	uploads := make([]tiers.Offset, len(leaders))
 	checked := func(x target, d onDisk, err error) bool {
@@ -51,7 +55,7 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 			st.Remaining = append(st.Remaining, fmt.Sprintf("%s that recovery saved on node %d, such as %s",
 				human.Count(len(d.Saved), "file"), x.Node, d.Saved[0]))
 		}
-		return err == nil || j.note(fmt.Errorf("node %d: %w", x.Node, err))
+		return err == nil || j.log.note(fmt.Errorf("node %d: %w", x.Node, err))
 	}
 	var others []target
 	disks, errs := j.calls.leader.Scatter(ctx, leaders, target.leader)
@@ -61,7 +65,7 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 		}
 		if disks[i].End != j.request.Bounds[i].RewrittenBelow { // an unclean election has changed the log
 			j.request.Status.Partitions[i].Rewritten, j.objectsGone = false, nil
-			j.note(waiting("%s/%d has changed and is rewritten again", t.Name, i))
+			j.log.note(waiting("%s/%d has changed and is rewritten again", t.Name, i))
 			continue
 		}
 		x.LogStart, x.End = disks[i].LogStart, disks[i].End
@@ -83,26 +87,29 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 
 // upload makes the leaders upload the offsets below the targets' ends.
 func (j *job) upload(ctx context.Context, targets []target) {
+	defer j.log.doing("uploading the segments of " + human.Count(len(targets), "partition"))()
 	_, errs := j.calls.upload.Scatter(ctx, targets, target.leader)
 	for _, err := range errs {
-		j.note(err)
+		j.log.note(err)
 	}
 }
 
 func (j *job) dropAllObjects(ctx context.Context, t control.Topic) {
+	defer j.log.doing("searching the bucket for old segments")()
 	if j.objectsGone == nil {
 		j.objectsGone = map[int32]bool{}
 	}
 	targets := slices.DeleteFunc(j.request.targets(t), func(x target) bool { return j.objectsGone[x.Partition.Index] })
 	_, errs := j.calls.objects.Scatter(ctx, targets, target.leader)
 	for i, x := range targets {
-		j.objectsGone[x.Partition.Index] = j.note(errs[i])
+		j.objectsGone[x.Partition.Index] = j.log.note(errs[i])
 	}
 }
 
 // dropWALObjects releases the objects of the write-ahead log that hold a matching key. An object does
 // not show which of its batches were rejected, or to which topic they belong, so any match counts.
 func (j *job) dropWALObjects(ctx context.Context, keys Keys, online []tiers.NodeID) (err error) {
+	defer j.log.doing("searching the write-ahead log")()
 	w := j.o.Broker.WAL()
 	if !j.walSearched {
 		// A node with a slow bucket may still hold a producer's retry of an erased record.
@@ -133,13 +140,12 @@ func (j *job) dropWALObjects(ctx context.Context, keys Keys, online []tiers.Node
 		switch {
 		case !ok || int(id.Index) >= len(t.Partitions): // the records of a deleted topic are released anyway
 		case j.setting(t, "remote.log.copy.disable") == "true":
-			j.note(tiers.Unlabeled(tiers.InvalidConfig, fmt.Errorf("topic %s shares objects of the write-ahead log with "+
+			j.log.note(tiers.Unlabeled(tiers.InvalidConfig, fmt.Errorf("topic %s shares objects of the write-ahead log with "+
 				"erased records, and its uploads are paused: set remote.log.copy.disable=false", t.Name)))
 		default:
 			targets = append(targets, target{Partition: id, Node: t.Partitions[id.Index].Leader, End: end})
 		}
 	}
-	slices.Sort(j.blocked) // the order of holders varies
 	j.upload(ctx, targets)
 	return waiting("%s of the write-ahead log %s being deleted",
 		human.Count(len(left), "object"), human.Plural(len(left), "is", "are"))

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -25,15 +25,12 @@ const (
 	// idleDelay is how soon a request is found if the call that announces it was lost.
 	idleDelay = time.Minute
 
-	// patience is how long a step may fail before the request counts as blocked.
-	patience = time.Minute
 	// abandonAfter is how long a request may stay in preparation.
 	abandonAfter = time.Hour
 	// tidyEvery is how often ended requests and the keys of interrupted dry runs are deleted.
 	tidyEvery = 24 * time.Hour
 
-	maxReasons = 20 // of each kind in a status
-	maxRounds  = 8  // requests that are worked on at once, each with its keys in memory
+	maxRounds = 8 // requests that are worked on at once, each with its keys in memory
 )
 
 // Run advances the requests until ctx ends. In a cluster, the controller calls it.
@@ -50,11 +47,10 @@ func (s *Service) Run(ctx context.Context) {
 			wait = lastDelay
 		}
 		for _, r := range all {
-			preparing := r.Status.State == client.ErasePreparing && time.Since(r.Status.RequestedAt) < abandonAfter
 			switch id := r.Selector.ID; {
 			case r.ended():
 				delete(started, id)
-			case !started[id] && !preparing:
+			case !started[id]:
 				started[id] = true
 				jobs.Go(func() { (&job{Service: s, turn: make(chan struct{}, 1)}).run(ctx, id, rounds) })
 			}
@@ -71,23 +67,10 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// run repeats rounds until the stored request has ended. Each begins with the stored state, so that
-// a failed write has no effect.
+// run repeats rounds until the stored request has ended.
 func (j *job) run(ctx context.Context, id string, rounds *semaphore.Weighted) {
-	for delay := firstDelay; rounds.Acquire(ctx, 1) == nil; delay = min(2*delay, lastDelay) {
-		d, err := j.o.Documents.Store.Document(ctx, documentKind, id)
-		if j.request = new(request); err == nil && (json.Unmarshal(d.Body, j.request) != nil || j.request.ended()) {
-			rounds.Release(1)
-			return
-		}
-		if err == nil {
-			j.round(ctx)
-		}
-		rounds.Release(1)
-		select {
-		case <-ctx.Done():
-		case <-time.After(delay):
-		}
+	for delay := firstDelay; j.round(ctx, id, rounds) && pause.For(ctx, delay); {
+		delay = min(2*delay, lastDelay)
 	}
 }
 
@@ -116,70 +99,64 @@ type job struct {
 	objectsGone map[int32]bool // by partition
 	walSearched bool
 	walObjects  []string // that held a matching record, and may still exist
-	failingFrom time.Time
+	log         roundLog
 
-	// The findings of the current round.
-	turn             chan struct{} // guards them and request while partitions are rewritten
-	waiting, blocked []string
-	failed           []string // unexpected errors, which count as blocking after patience
+	turn  chan struct{} // guards shown, the writes of the request, and request while partitions are rewritten
+	shown reasons       // of the stored status
 }
 
-// waiting returns the error of a step that is making normal progress.
-func waiting(format string, args ...any) error {
-	return tiers.Unlabeled(tiers.OffsetNotAvailable, fmt.Errorf(format, args...))
-}
-
-// note records why a step has not completed, and reports whether it has.
-func (j *job) note(err error) (done bool) {
-	if err == nil {
+// round takes a request as far as it can go now, and stores why it can go no further. It begins with
+// the stored state, so that a failed write has no effect. It reports whether another round is needed.
+func (j *job) round(ctx context.Context, id string, rounds *semaphore.Weighted) (again bool) {
+	d, err := j.o.Documents.Store.Document(ctx, documentKind, id)
+	if err != nil {
 		return true
 	}
-	list := &j.failed
-	switch tiers.KindOf(err) {
-	case tiers.OffsetNotAvailable:
-		list = &j.waiting
-	case tiers.InvalidConfig, tiers.PolicyViolation:
-		list = &j.blocked
-	default:
+	j.request = new(request)
+	if json.Unmarshal(d.Body, j.request) != nil || j.request.ended() {
+		return false
 	}
-	if text := strings.ReplaceAll(err.Error(), op+" ", ""); len(*list) < maxReasons && !slices.Contains(*list, text) {
-		*list = append(*list, text)
-	}
-	return false
-}
-
-// round takes a request as far as it can go now, and stores why it can go no further.
-func (j *job) round(ctx context.Context) {
-	j.waiting, j.blocked, j.failed = nil, nil, nil
 	st := &j.request.Status
-	if j.note(j.advance(ctx)) && j.request.ended() || ctx.Err() != nil {
-		return
+	before := reasons{st.Waiting, st.Blocked}
+	j.shown = before
+	j.log.begin()
+	stopReporting := j.report(ctx, id)
+	queued := j.log.doing(fmt.Sprintf("waiting for other erase requests, of which %d run at once", maxRounds))
+	err = rounds.Acquire(ctx, 1)
+	queued()
+	if err == nil {
+		err = j.advance(ctx)
+		rounds.Release(1)
 	}
-	switch {
-	case len(j.failed) == 0:
-		j.failingFrom = time.Time{}
-	case j.failingFrom.IsZero():
-		j.failingFrom = time.Now()
-	case time.Since(j.failingFrom) > patience:
-		j.blocked, j.failed = append(j.blocked, j.failed...), nil
+	stopReporting()
+	if j.log.note(err) && j.request.ended() || ctx.Err() != nil {
+		return false
 	}
-	if len(j.blocked) > 0 && !slices.Equal(j.blocked, st.Blocked) {
-		j.o.Log.Warn("erase request is blocked", "topic", st.Topic, "request", st.ID, "reasons", strings.Join(j.blocked, "; "))
+	_, offline := j.nodes()
+	now := j.log.summary(offline, true)
+	if len(now.blocked) > 0 && !slices.Equal(now.blocked, before.blocked) {
+		j.o.Log.Warn("erase request is blocked",
+			"topic", st.Topic, "request", id, "reasons", strings.Join(now.blocked, "; "))
 	}
 	if j.request.ended() { // the last state was not stored, and the next round reads the previous one
-		return
+		err = j.show(ctx, id, now)
+	} else {
+		j.shown = now
+		err = j.store(ctx)
 	}
-	st.Waiting, st.Blocked = slices.Concat(j.waiting, j.failed), j.blocked
-	if err := j.save(ctx, j.request); err != nil && ctx.Err() == nil {
-		j.o.Log.Warn("storing the state of an erase request failed and will be retried", "request", st.ID, "err", err)
+	if err != nil && ctx.Err() == nil {
+		j.o.Log.Warn("storing the state of an erase request failed and will be retried", "request", id, "err", err)
 	}
+	return true
 }
 
 func (j *job) advance(ctx context.Context) error {
 	r, b := j.request, j.o.Broker
 	switch r.Status.State {
 	case client.ErasePreparing:
-		return j.end(ctx, r, "the node that received it failed before it had stored the keys")
+		if err := j.awaitKeys(ctx); err != nil || r.ended() {
+			return err
+		}
 	case client.EraseFinishing:
 		return j.finish(ctx)
 	}
@@ -195,98 +172,65 @@ func (j *job) advance(ctx context.Context) error {
 	if err := j.check(t); err != nil {
 		return err
 	}
+	loaded := j.log.doing("loading the keys")
 	keys, err := j.load(ctx, r.Selector)
+	loaded()
 	if errors.Is(err, dataset.ErrNotFound) || tiers.KindOf(err) == tiers.CorruptMessage {
 		return j.end(ctx, r, "its stored keys are missing or corrupt; submit the request again")
 	}
 	if err != nil {
 		return err
 	}
-	online := j.checkNodes()
-	if !j.rewrite(ctx, t) || !j.clean(ctx, t, keys, online) {
+	if !j.rewrite(ctx, t) {
 		return nil
 	}
-	r.Status.State, r.Status.Waiting, r.Status.Blocked = client.EraseFinishing, nil, nil
-	if err := j.save(ctx, r); err != nil {
+	if now, ok := b.Catalog().TopicByID(r.TopicID); ok { // the leaders may have changed meanwhile
+		t = now
+	}
+	if !j.clean(ctx, t, keys) {
+		return nil
+	}
+	if err := j.enter(ctx, client.EraseFinishing); err != nil {
 		return err
 	}
 	return j.finish(ctx)
 }
 
+// awaitKeys resolves a request of release 0.3.0, which records it before it stores the keys.
+func (j *job) awaitKeys(ctx context.Context) error {
+	r := j.request
+	_, err := j.o.Sets.Stat(ctx, setPrefix+r.Selector.ID)
+	switch deadline := r.Status.RequestedAt.Add(abandonAfter); {
+	case err == nil:
+		return j.enter(ctx, client.EraseRewriting)
+	case !errors.Is(err, dataset.ErrNotFound):
+		return err
+	case time.Now().Before(deadline):
+		return waiting("the keys are not stored yet; if the command that made the request has failed, "+
+			"repeat it, and this request will be abandoned at %s", deadline.Format(time.RFC3339))
+	}
+	return j.end(ctx, r, "the node that received it failed before it had stored the keys")
+}
+
 func (j *job) finish(ctx context.Context) error {
+	defer j.log.doing("recording the result in a metadata snapshot, and deleting the keys")()
 	if err := j.o.Broker.Snapshot(ctx); err != nil {
 		return err
 	}
 	return j.end(ctx, j.request, "")
 }
 
-// checkNodes returns the nodes that are online. The others block the request, because any node can
-// have a former replica or cached segments.
-func (j *job) checkNodes() (online []tiers.NodeID) {
+func (j *job) nodes() (online, offline []tiers.NodeID) {
 	b := j.o.Broker
 	if b.Cluster() == nil {
-		return []tiers.NodeID{b.Node().ID}
+		return []tiers.NodeID{b.Node().ID}, nil
 	}
 	for _, n := range b.Nodes() {
 		if n.Away() {
-			j.blocked = append(j.blocked, fmt.Sprintf("node %d is offline and may hold copies: "+
-				"start it, with an empty disk if its own is lost", n.ID))
+			offline = append(offline, n.ID)
 		} else {
 			online = append(online, n.ID)
 		}
 	}
-	return online
-}
-
-// rewrite runs the first stage on the partitions that need it, and reports whether all have had it.
-// The leaders work in parallel, each on one partition at a time.
-func (j *job) rewrite(ctx context.Context, t control.Topic) bool {
-	r, st := j.request, &j.request.Status
-	byLeader := map[tiers.NodeID][]target{}
-	for i, x := range r.targets(t) {
-		if !st.Partitions[i].Rewritten {
-			byLeader[x.Node] = append(byLeader[x.Node], x)
-		}
-	}
-	if len(byLeader) == 0 {
-		st.State = client.EraseCleaning
-		return true
-	}
-	st.State, st.Interrupted, r.Writing = client.EraseRewriting, st.Interrupted || r.Writing, true
-	if !j.note(j.save(ctx, r)) {
-		return false
-	}
-	var leaders sync.WaitGroup
-	for _, targets := range byLeader {
-		leaders.Go(func() {
-			for _, x := range targets {
-				result, err := j.calls.rewrite.Call(ctx, x.Node, x)
-				j.record(ctx, x.Partition.Index, result, err)
-			}
-		})
-	}
-	leaders.Wait()
-	r.Writing = false
-	if slices.ContainsFunc(st.Partitions, func(p client.ErasePartition) bool { return !p.Rewritten }) {
-		return false
-	}
-	st.State, st.Waiting = client.EraseCleaning, nil
-	return j.note(j.save(ctx, r))
-}
-
-// record stores the result of rewriting one partition.
-func (j *job) record(ctx context.Context, index int32, result rewritten, err error) {
-	j.turn <- struct{}{}
-	defer func() { <-j.turn }()
-	st := &j.request.Status
-	p := &st.Partitions[index]
-	p.Records, st.Records = p.Records+result.Records, st.Records+result.Records
-	if p.Rewritten = j.note(err); p.Rewritten {
-		j.request.Bounds[index].RewrittenBelow = result.End
-	} else if !slices.Contains([]tiers.Kind{tiers.OffsetNotAvailable, tiers.InvalidConfig, tiers.PolicyViolation}, tiers.KindOf(err)) {
-		st.Interrupted = true // a rewrite may have taken effect without a response
-	}
-	if p.Rewritten || result.Records > 0 {
-		j.note(j.save(ctx, j.request))
-	}
+	return online, offline
 }

@@ -47,6 +47,13 @@ func (r *request) targets(t control.Topic) []target {
 type rewritten struct {
 	Records int64
 	End     tiers.Offset
+	Counted bool // Records is exact, even if the call failed
+}
+
+// activity describes a rewrite in progress.
+type activity struct {
+	Step      string
+	BytesRead int64
 }
 
 // onDisk describes a node's files of a partition.
@@ -68,6 +75,7 @@ type calls struct {
 	count    mesh.Method[target, int64]
 	bound    mesh.Method[target, partition.EraseBound]
 	rewrite  mesh.Method[target, rewritten]
+	progress mesh.Method[target, activity]
 	upload   mesh.Method[target, struct{}]
 	objects  mesh.Method[target, struct{}]
 	leader   mesh.Method[target, onDisk]
@@ -84,7 +92,8 @@ func (s *Service) register() {
 		count:    mesh.Register(m, "erase.count", withKeys(s, count)),
 		bound:    mesh.Register(m, "erase.bound", withOwner(s, currentBound)),
 		upload:   mesh.Register(m, "erase.upload", withOwner(s, upload)),
-		rewrite:  mesh.Register(m, "erase.rewrite", withKeys(s, rewrite)),
+		rewrite:  mesh.Register(m, "erase.rewrite", s.rewriteLocal),
+		progress: mesh.Register(m, "erase.progress", withOwner(s, progress)),
 		objects:  mesh.Register(m, "erase.objects", withKeys(s, s.dropObjects)),
 		leader:   mesh.Register(m, "erase.leader-files", withOwner(s, s.dropLeaderFiles)),
 		follower: mesh.Register(m, "erase.files", s.dropFiles),
@@ -131,9 +140,20 @@ func upload(ctx context.Context, o *partition.Owner, t target) (struct{}, error)
 	return struct{}{}, o.UploadThrough(ctx, t.End)
 }
 
-func rewrite(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (rewritten, error) {
+func (s *Service) rewriteLocal(ctx context.Context, t target) (rewritten, error) {
+	out, err := withKeys(s, eraseKeys)(ctx, t)
+	out.Counted = !errors.Is(err, partition.ErrUncounted)
+	return out, err
+}
+
+func eraseKeys(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (rewritten, error) {
 	n, err := o.EraseKeys(ctx, e)
-	return rewritten{n, o.EraseEnd(e.EraseBound)}, err
+	return rewritten{Records: n, End: o.EraseEnd(e.EraseBound)}, err
+}
+
+func progress(ctx context.Context, o *partition.Owner, _ target) (out activity, err error) {
+	out.Step, out.BytesRead, err = o.EraseProgress(ctx)
+	return out, err
 }
 
 type scanKey struct {

@@ -47,6 +47,9 @@ const (
 
 	// SurvivorPolicies allows modules of policy ABI 1.3, which can leave superseded records to the host.
 	SurvivorPolicies Level = 3
+	// EraseProgress is the support that a leader needs to describe its rewrite for an erase request. It
+	// stores nothing, so the level need not be in force.
+	EraseProgress Level = 3
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 3
