@@ -107,19 +107,26 @@ func (r *report) printed(line []byte) {
 // locate adds the offsets of a failed call to its error. If the policy crashed or returned an error,
 // it repeats the call with half of the records until one remains that fails in the same way.
 func (r *Run) locate(b plugins.Batch, show abi.Show, err error) error {
+	reproduces := func(records []plugins.Record) bool {
+		part := b
+		part.Records = records
+		_, payload := parts{}.next(records, show)
+		_, again := r.compactPart(&part, show, payload, true)
+		return sameFailure(err, again)
+	}
 	class := plugins.ClassOf(err)
 	narrow := class == plugins.Trap || class == plugins.Exit || class == plugins.Status
+	if narrow && reproduces(nil) { // no record causes it, as when the module cannot start
+		return err
+	}
 	for narrow && len(b.Records) > 1 {
-		middle := len(b.Records) / 2
-		narrow = false
-		for _, records := range [][]plugins.Record{b.Records[:middle], b.Records[middle:]} {
-			half := b
-			half.Records = records
-			_, payload := parts{}.next(records, show)
-			if _, again := r.compactPart(&half, show, payload, true); sameFailure(err, again) {
-				b, narrow = half, true
-				break
-			}
+		switch middle := len(b.Records) / 2; {
+		case reproduces(b.Records[:middle]):
+			b.Records = b.Records[:middle]
+		case reproduces(b.Records[middle:]):
+			b.Records = b.Records[middle:]
+		default:
+			narrow = false
 		}
 	}
 	first, last := b.Records[0].Offset, b.Records[len(b.Records)-1].Offset
