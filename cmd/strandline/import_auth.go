@@ -21,7 +21,7 @@ import (
 type sourceFlags struct {
 	kafkaFlags
 	tokenURL, scope string
-	extensions      map[string]string
+	extensions      []string
 }
 
 const sourceMechanisms = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM"
@@ -33,7 +33,7 @@ func (f *sourceFlags) add(c *cobra.Command) {
 	fs.StringVar(&f.tokenURL, "oauth-token-url", "",
 		"OAUTHBEARER's token endpoint; --sasl-user is the client ID, and the password is its secret")
 	fs.StringVar(&f.scope, "oauth-scope", "", "scope of the OAuth token")
-	fs.StringToStringVar(&f.extensions, "oauth-extension", nil,
+	fs.StringArrayVar(&f.extensions, "oauth-extension", nil,
 		"a SASL extension as NAME=VALUE; can be given several times")
 }
 
@@ -70,8 +70,14 @@ func (f *sourceFlags) oauth() (sasl.Mechanism, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := importer.OAuth{
-		TokenURL: f.tokenURL, ClientID: f.user, Secret: secret, Scope: f.scope, Extensions: f.extensions,
+	o := importer.OAuth{TokenURL: f.tokenURL, ClientID: f.user, Secret: secret, Scope: f.scope}
+	o.Extensions = map[string]string{}
+	for _, pair := range f.extensions {
+		name, value, ok := strings.Cut(pair, "=")
+		if !ok || name == "" {
+			return nil, fmt.Errorf("--oauth-extension %q: use the form NAME=VALUE", pair)
+		}
+		o.Extensions[name] = value
 	}
 	if f.ca != "" { // the token endpoint may have a certificate of the brokers' CA, or a public one
 		config, err := (&kafkaFlags{ca: f.ca}).tlsConfig()

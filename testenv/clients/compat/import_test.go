@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"bufio"
 	"cmp"
 	"fmt"
 	"math/rand/v2"
@@ -100,11 +101,13 @@ func (o *orders) write(commit bool, options ...kgo.Opt) {
 }
 
 // A Java consumer group stops on Kafka and continues on Strandline. The records come first from the
-// running broker, with a crash on either side, and then from its log directory.
+// running broker, with a crash on either side and a source that changes, and then from its log directory.
 func TestImportFromKafka(t *testing.T) {
 	dataDir, bucket, logDir := filepath.Join(t.TempDir(), "data"), "dir:"+t.TempDir(), t.TempDir()
 	target := ecosystemOn(t, dataDir, bucket)
-	source, pid := target.withApache("log.dirs=" + logDir + "\nlog.retention.hours=100\n")
+	source, pid := target.withApache("log.dirs=" + logDir + "\nlog.retention.hours=100\n" +
+		"share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n" +
+		"share.coordinator.state.topic.num.partitions=1\n")
 	admin, program := kadm.NewClient(source.client), binary.Build(t)
 	_, err := admin.CreateTopic(source.ctx, 2, 1, nil, "orders")
 	source.must(err)
@@ -112,6 +115,10 @@ func TestImportFromKafka(t *testing.T) {
 		"cleanup.policy": new("compact"), "segment.ms": new("100"), "min.cleanable.dirty.ratio": new("0"),
 		"message.timestamp.type": new("LogAppendTime"),
 	}, "table")
+	source.must(err)
+	_, err = admin.CreateTopic(source.ctx, 1, 1, map[string]*string{"retention.ms": new("86400000")}, "audit")
+	source.must(err)
+	_, err = admin.CreateTopic(source.ctx, 1, 1, nil, "temporary")
 	source.must(err)
 	o := &orders{ecosystem: source}
 	for _, codec := range []kgo.CompressionCodec{
@@ -147,21 +154,21 @@ func TestImportFromKafka(t *testing.T) {
 		out, _, _ := binary.Run(source.ctx, program, nil, "topic", "consume", "orders", "--admin", target.node.Admin)
 		return strings.Count(out, "order-") == len(o.committed)
 	})
+	source.changeDuringImport(target)
 	_, _ = follow.Process.Kill(), follow.Wait()
 	target.node.Kill()
 	target = ecosystemOn(t, dataDir, bucket)
 	o.write(false, kgo.TransactionalID("x"))
 	o.write(true)
-	want := [][]string{source.dump("orders"), source.dump("table")}
+	topics, want := []string{"orders", "table", "audit", "late"}, [][]string{}
+	for _, topic := range topics {
+		want = append(want, source.dump(topic))
+	}
 
-	check := func(e ecosystem, from ...string) string {
+	check := func(e ecosystem, out string) {
 		t.Helper()
-		out, errs, err := binary.Run(e.ctx, program, nil,
-			append([]string{"import", "--all", "--admin", e.node.Admin}, from...)...)
-		if t.Log(out, errs); err != nil {
-			t.Fatal(err)
-		}
-		for i, topic := range []string{"orders", "table"} {
+		t.Log(out)
+		for i, topic := range topics {
 			if got := e.dump(topic); !slices.Equal(got, want[i]) {
 				t.Errorf("%s has\n%s\nwant\n%s", topic, strings.Join(got, "\n"), strings.Join(want[i], "\n"))
 			}
@@ -173,10 +180,16 @@ func TestImportFromKafka(t *testing.T) {
 		if slices.Sort(expected); !slices.Equal(all, expected) {
 			t.Errorf("the group read %q, want %q", all, expected)
 		}
-		return out
 	}
-	if out := check(target, "--from", source.addr); !strings.Contains(out, "retention.ms=360000000") {
-		t.Error("the broker's retention was not applied")
+	out := source.cutOver(target, program)
+	check(target, out)
+	for _, text := range []string{
+		"retention.ms=360000000", "audit: retention.ms changes from 86400000 to -1", "share group workers cannot run here",
+		"temporary: the source has deleted the topic", "a Flink job needs a savepoint",
+	} {
+		if !strings.Contains(out, text) {
+			t.Errorf("the final step did not print %q", text)
+		}
 	}
 
 	second := newEcosystem(t)
@@ -190,9 +203,124 @@ func TestImportFromKafka(t *testing.T) {
 	}
 	source.must(syscall.Kill(pid, syscall.SIGTERM))
 	second.await("the broker to stop", func() bool { return !running() })
-	if out := check(second, "--log-dir", logDir); strings.Contains(out, "inferred") {
+	out, errs, err := binary.Run(second.ctx, program, nil,
+		"import", "--all", "--admin", second.node.Admin, "--log-dir", logDir, "--adopt-settings")
+	if err != nil {
+		t.Fatal(err, out, errs)
+	}
+	check(second, out+errs)
+	if strings.Contains(out, "inferred") || !strings.Contains(out, "cleanup.policy=compact") ||
+		strings.Contains(out, "86400000") || !strings.Contains(out, "share groups") {
 		t.Error("the metadata log was not read")
 	}
+}
+
+// changeDuringImport raises a retention and writes a record that only the new one keeps, deletes a
+// topic, and creates one.
+func (e ecosystem) changeDuringImport(target ecosystem) {
+	e.Helper()
+	admin := kadm.NewClient(e.client)
+	altered, err := admin.AlterTopicConfigs(e.ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("-1")}}, "audit")
+	e.must(err)
+	e.must(altered[0].Err)
+	e.must(e.client.ProduceSync(e.ctx, &kgo.Record{Topic: "audit", Timestamp: time.Now().AddDate(0, 0, -2)}).FirstErr())
+	_, err = admin.DeleteTopic(e.ctx, "temporary")
+	e.must(err)
+	_, err = admin.CreateTopic(e.ctx, 1, 1, nil, "late")
+	e.must(err)
+	e.produce("late", "first")
+	target.consume("late", "first")
+}
+
+// cutOver runs the final step with --wait while a consumer and a share group are running, and stops the
+// consumer. It returns the output.
+func (e ecosystem) cutOver(target ecosystem, program string) string {
+	e.Helper()
+	member, err := kgo.NewClient(kgo.SeedBrokers(e.addr), kgo.ConsumerGroup("slow"), kgo.ConsumeTopics("late"))
+	e.must(err)
+	defer member.Close()
+	e.must(member.PollFetches(e.ctx).Err())
+	worker, err := kgo.NewClient(kgo.SeedBrokers(e.addr), kgo.ShareGroup("workers"), kgo.ConsumeTopics("late"))
+	e.must(err)
+	defer worker.Close()
+	go worker.PollFetches(e.ctx)
+	e.await("the share group", func() bool {
+		all, _ := kadm.NewClient(e.client).DescribeShareGroups(e.ctx, "workers")
+		return len(all["workers"].Members) > 0
+	})
+
+	cmd := exec.CommandContext(e.ctx, program, "import", "--all", "--wait", "--from", e.addr, "--admin", target.node.Admin)
+	binary.DieWithParent(cmd)
+	pipe, err := cmd.StdoutPipe()
+	e.must(err)
+	cmd.Stderr = cmd.Stdout
+	e.must(cmd.Start())
+	var out strings.Builder
+	for lines := bufio.NewScanner(pipe); lines.Scan(); {
+		if fmt.Fprintln(&out, lines.Text()); lines.Text() == "waiting for the members of group slow" {
+			member.Close()
+		}
+	}
+	if err := cmd.Wait(); err != nil {
+		e.Fatal(err, out.String())
+	}
+	return out.String()
+}
+
+// BenchmarkFinalStep measures the final step for 200 partitions and ten groups after --follow, without
+// a quiet period. Each partition has 1,000 records of 100 bytes that are not uploaded yet.
+func BenchmarkFinalStep(b *testing.B) {
+	kafka, ours := startBoth(b, "dir:"+b.TempDir())
+	must := func(err error) {
+		b.Helper()
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	ctx, program := b.Context(), binary.Build(b)
+	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	must(err)
+	defer client.Close()
+	admin, table := kadm.NewClient(client), "| Topics | Partitions of each | Final step, s |\n|---|---|---|"
+	for _, partitions := range []int32{200, 10, 1} {
+		var topics []string
+		for i := range 200 / partitions {
+			topics = append(topics, fmt.Sprintf("t%d-%d", partitions, i))
+		}
+		created, err := admin.CreateTopics(ctx, partitions, 1, nil, topics...)
+		must(cmp.Or(err, created.Error()))
+		var results kgo.FirstErrPromise
+		var offsets kadm.Offsets
+		for _, topic := range topics {
+			for p := range partitions {
+				offsets.AddOffset(topic, p, 500, -1)
+				for range 1000 {
+					client.Produce(ctx, &kgo.Record{Topic: topic, Partition: p, Value: make([]byte, 100)}, results.Promise())
+				}
+			}
+		}
+		must(results.Err())
+		for g := range 10 {
+			must(admin.CommitAllOffsets(ctx, fmt.Sprintf("g%d-%d", partitions, g), offsets))
+		}
+		args := append([]string{"import", "--from", kafka.addr, "--admin", ours.admin, "--quiet-period", "0s"}, topics...)
+		follow := exec.CommandContext(ctx, program, append(args, "--follow")...)
+		binary.DieWithParent(follow)
+		progress, err := follow.StderrPipe()
+		must(cmp.Or(err, follow.Start()))
+		for lines := bufio.NewScanner(progress); lines.Scan() && !strings.HasPrefix(lines.Text(), "copied 200000 "); {
+			continue
+		}
+		syscall.Sync() // the broker's writeback would otherwise delay the node's fsync
+
+		began := time.Now()
+		if out, errs, err := binary.Run(ctx, program, nil, append(args, "--wait")...); err != nil {
+			b.Fatal(err, out, errs)
+		}
+		table += fmt.Sprintf("\n| %d | %d | %.1f |", len(topics), partitions, time.Since(began).Seconds())
+		must(follow.Wait())
+	}
+	b.Log("\n" + table)
 }
 
 // BenchmarkImport compares an import into a node with a directory bucket to a franz-go consumer of the
