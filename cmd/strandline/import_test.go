@@ -33,6 +33,9 @@ func TestImportOfAnIncompleteDirectoryNeedsConfirmation(t *testing.T) {
 	}{
 		{"old", "exactly one of --from and --log-dir", 2},
 		{"old --follow --log-dir DIR", "needs a running cluster", 2},
+		{"old --follow --wait --from 127.0.0.1:1", "give one of them", 2},
+		{"old --adopt-settings --from 127.0.0.1:1", "needs --log-dir", 2},
+		{"old --group g --skip-group * --log-dir DIR", "--skip-group does not cover", 2},
 		{"new --log-dir DIR", "no partition of topic new", 1},
 		{"old --dry-run --log-dir DIR", "old/1: offsets [3000,3001)", 0},
 		{"old --log-dir DIR", "problem: old: partitions [0] are missing", 2},

@@ -241,13 +241,13 @@ func (im *Import) Follow(ctx context.Context) error {
 		im.gone = append(im.gone, t.Name)
 	}
 	var err error
-	var watched time.Time
+	var watchAt time.Time
 	for round := 1; err == nil && len(im.topics) > 0; round++ {
 		err = im.retry(ctx, 0, func() error {
 			err := im.catchUp(ctx)
-			if time.Since(watched) >= refreshEvery {
-				watched = time.Now()
+			if now := time.Now(); now.After(watchAt) {
 				im.watchGroups(ctx)
+				watchAt = now.Add(max(refreshEvery, 10*time.Since(now))) // a source can have many groups
 			}
 			if isRace(err) {
 				return im.yield(ctx)
@@ -272,8 +272,6 @@ func (im *Import) watchGroups(ctx context.Context) {
 	if im.skips("*") || len(im.topics) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, refreshEvery)
-	defer cancel()
 	now, _ := im.o.Source.groups(ctx, im.sources(), nil)
 	_ = im.rememberGroups(ctx, slices.Concat(im.seen.groups, now))
 }

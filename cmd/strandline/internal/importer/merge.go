@@ -60,20 +60,21 @@ type origins struct {
 // merged is the result of comparing a topic's settings with the source's.
 type merged struct {
 	here, wanted settings
+	blind        bool // the source's settings are unknown
 	origins      origins
 	changes      map[string]*string // nil resets a setting
 }
 
 // merge adopts the source's settings, except those that were set or changed here. stored may be nil.
 func merge(here settings, stored *origins, set map[string]string, t *topic) merged {
-	m := merged{here: here, wanted: t.wanted, changes: map[string]*string{}}
+	m := merged{here: here, wanted: t.wanted, blind: t.configs == nil, changes: map[string]*string{}}
 	if stored != nil {
 		m.origins = origins{maps.Clone(stored.Adopted), slices.Clone(stored.Set), slices.Clone(stored.Unknown)}
 	}
 	if m.origins.Adopted == nil {
 		m.origins.Adopted = map[string]string{}
 	}
-	if t.configs == nil { // a retention that came from the source may have been raised since
+	if m.blind { // a retention that came from the source may have been raised since
 		m.wanted = maps.Clone(here)
 		for _, name := range []string{retentionMs, retentionBytes} {
 			if stored != nil && !m.local(name) && here.deletes() {
@@ -81,16 +82,16 @@ func merge(here settings, stored *origins, set map[string]string, t *topic) merg
 			}
 		}
 	}
-	for _, name := range m.names() {
+	for _, name := range keysOf(here, m.wanted) {
 		switch {
 		case here.show(name) != m.wanted.show(name) && stored == nil:
 			m.origins.Unknown = append(m.origins.Unknown, name)
-		case here.show(name) == m.wanted.show(name) && t.configs != nil:
+		case here.show(name) == m.wanted.show(name) && !m.blind:
 			m.origins.record(name, here)
 		}
 	}
 	m.origins.pin(set)
-	for _, name := range m.names() {
+	for _, name := range keysOf(here, m.wanted) {
 		if value, ok := m.wanted[name]; !m.local(name) && ok {
 			m.change(name, &value)
 		} else if !m.local(name) {
@@ -117,10 +118,13 @@ func (o *origins) pin(set map[string]string) {
 	o.Set = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(o.Set, maps.Keys(set)))))
 }
 
-func (m merged) names() []string {
-	all := slices.AppendSeq(slices.Collect(maps.Keys(m.here)), maps.Keys(m.wanted))
-	slices.Sort(all)
-	return slices.Compact(all)
+// keysOf returns the sorted names that occur in any of the settings.
+func keysOf(all ...settings) (names []string) {
+	for _, s := range all {
+		names = slices.AppendSeq(names, maps.Keys(s))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // local reports whether a setting wins over the source's. If its origin is unknown, the value that
@@ -202,7 +206,7 @@ func (m merged) applied() *origins {
 // describe lists the changes, and the settings that stay different from the source's.
 func (m merged) describe() (out []string) {
 	result := m.result()
-	for _, name := range (merged{here: m.here, wanted: unite(m.wanted, result)}).names() {
+	for _, name := range keysOf(m.here, m.wanted, result) {
 		was, now, source := m.here.show(name), result.show(name), m.wanted.show(name)
 		text := fmt.Sprintf("%s stays %s", name, now)
 		if was != now {
@@ -213,6 +217,8 @@ func (m merged) describe() (out []string) {
 			continue
 		case slices.Contains(m.origins.Set, name):
 			text += ", as given with --set"
+		case m.blind:
+			text += ", because the source's settings are unknown"
 		case now != source && slices.Contains(m.origins.Unknown, name):
 			text += fmt.Sprintf(", although the source has %s; it may have been set here, and --set changes it", source)
 		case now != source && m.local(name):
@@ -222,11 +228,5 @@ func (m merged) describe() (out []string) {
 		}
 		out = append(out, text)
 	}
-	return out
-}
-
-func unite(a, b settings) settings {
-	out := maps.Clone(a)
-	maps.Copy(out, b)
 	return out
 }

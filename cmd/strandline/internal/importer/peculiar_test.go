@@ -142,6 +142,23 @@ func TestGroupsThatTheSourceDoesNotListAreRememberedOrNamed(t *testing.T) {
 	}
 }
 
+func TestSettingsThatBecomeUnknownLetNothingExpire(t *testing.T) {
+	t.Parallel()
+	r, target := newRig(t), testenv.Start(t)
+	c, addr := r.fake(parseSettings("retention.ms=3600000 segment.ms=900000"))
+	r.must(r.catchUp(r.plan(r.cluster(addr), target.Admin())))
+	c.ControlKey(kmsg.DescribeConfigs.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		return nil, errors.New("closes the connection"), true
+	})
+	source, err := NewCluster([]string{addr}, kgo.RequestRetries(1))
+	r.must(err)
+	defer source.Close()
+	r.must(r.plan(source, target.Admin()).Finish(r.ctx))
+	r.hasSettings(target.Admin(), "retention.ms=-1 segment.ms=900000")
+	r.mentions(r.warnings, "because the source's settings are unknown")
+}
+
 func TestPlanNamesTheApplicationsThatWillNotResume(t *testing.T) {
 	t.Parallel()
 	r, target := newRig(t), testenv.Start(t)

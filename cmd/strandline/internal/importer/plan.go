@@ -161,7 +161,6 @@ func (im *Import) planSettings(ctx context.Context, t *topic, here target, plan 
 		plan.Action, t.groups = Resume, here.groups[t.name]
 		_, marked := here.settings[t.name]
 		t.unchecked = !marked
-		t.everCompacted = t.everCompacted || settings(plan.Configs).compacts()
 		if err := im.readWanted(ctx, t); err != nil {
 			return err
 		}

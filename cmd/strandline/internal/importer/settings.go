@@ -217,14 +217,19 @@ func (im *Import) hasExpired(ctx context.Context, topic string, all []bounds, ms
 // expiryNotes describes the topics from which retention can remove records as soon as they open.
 func (im *Import) expiryNotes(ctx context.Context, topics []*topic, all map[string][]bounds) (notes []string) {
 	const remedy = "so retention can remove them as soon as the topic opens; --set %s=-1 keeps them"
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // the oldest records may be in remote storage
+	defer cancel()
 	var mu sync.Mutex
 	inParallel(topics, lightWorkers, func(t *topic) {
 		var found []string
 		if ms := t.planned.limit(retentionMs); ms >= 0 {
-			// The copy reports a partition that cannot be read.
-			if expired, _ := im.hasExpired(ctx, t.name, all[t.name], ms); expired {
-				found = append(found, fmt.Sprintf("%s has records older than %s=%d, "+remedy,
-					t.name, retentionMs, ms, retentionMs))
+			if expired, err := im.hasExpired(ctx, t.name, all[t.name], ms); expired || err != nil {
+				verb := "has"
+				if err != nil { // the copy reports it, unless the source was only slow
+					verb = "may have"
+				}
+				found = append(found, fmt.Sprintf("%s %s records older than %s=%d, "+remedy,
+					t.name, verb, retentionMs, ms, retentionMs))
 			}
 		}
 		if n := t.planned.limit(retentionBytes); stricter(n, settings(t.configs).limit(retentionBytes)) ||
