@@ -51,7 +51,10 @@ func (s *Server) serveRoute(w http.ResponseWriter, r *http.Request, rt route, gr
 	result := "failed"
 	switch {
 	case grant.Scope.Includes(rt.scope):
-		if err = rt.handle(w, r); err == nil {
+		if err = rt.checkQuery(r); err == nil {
+			err = rt.handle(w, r)
+		}
+		if err == nil {
 			result = "ok"
 		}
 	case grant.Scope == scopePublic: // not audited, so that unauthenticated callers cannot fill the log
