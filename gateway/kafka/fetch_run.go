@@ -151,6 +151,7 @@ func (f *fetching) run(c *call) {
 		f.wait(c.gone)
 	}
 	f.addTails()
+	f.addStandIns()
 }
 
 // addTails adds the batches without records to the response. They move most consumers to the log
