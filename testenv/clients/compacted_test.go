@@ -44,5 +44,6 @@ func compactedLog(n *node) {
 		}
 	}
 	wantOffsets("0 3 ")
+	n.script(".venv/bin/python", "compacted_position.py")
 	n.script(".venv/bin/python", "compacted_legacy.py")
 }
