@@ -46,27 +46,28 @@ func openKeyFile(c *cobra.Command, name string) (io.ReadCloser, error) {
 
 func dataSetPushCommand() *cobra.Command {
 	var a adminFlags
-	var encoding string
+	var format keyFileFlags
 	cmd := &cobra.Command{
 		Use:   "push NAME FILE",
 		Short: "Upload a file of keys as the next version of a data set",
 		Long: `FILE has one key per line, or is - for standard input. Each line is taken literally, including
-quotes and commas. Blank lines and duplicates are ignored. The node stores only hashes of the keys.
+quotes and commas, unless --column reads the file as CSV. Blank lines and duplicates are ignored.
+The node stores only hashes of the keys.
 
 Topics keep the version that they use until you activate their policy with --dataset again.`,
 		Example: "  strandline policy dataset push erased customers.txt\n" +
 			"  strandline policy dataset push erased ids.hex --key-encoding hex",
 		Args: exactly("the name of the data set", "the file of keys"),
 		RunE: func(c *cobra.Command, args []string) error {
-			keys, err := openKeyFile(c, args[1])
+			keys, err := format.read(c, args[1])
 			if err != nil {
 				return err
 			}
-			defer func() { _ = keys.Close() }() // it was only read
-			d, err := a.client().PushDataSet(c.Context(), args[0], keys, encoding)
+			d, err := a.client().PushDataSet(c.Context(), args[0], keys.Body(), format.encoding)
 			if err != nil {
 				return err
 			}
+			format.warnOfOtherReadings(c, keys)
 			if a.json {
 				return printJSON(c, d)
 			}
@@ -75,7 +76,7 @@ Topics keep the version that they use until you activate their policy with --dat
 		},
 	}
 	a.add(cmd)
-	addKeyEncoding(cmd, &encoding)
+	format.add(cmd)
 	return cmd
 }
 

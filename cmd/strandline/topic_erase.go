@@ -1,11 +1,13 @@
 package main
 
 import (
-	"bytes"
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -18,107 +20,149 @@ import (
 
 type eraseFlags struct {
 	adminFlags
-	file, prefix, encoding    string
+	files, prefixes           []string
+	format                    keyFileFlags
 	dryRun, wait, yes, status bool
+	listUnmatched, skipCount  bool
 }
 
 func topicEraseCommand() *cobra.Command {
 	var f eraseFlags
 	cmd := &cobra.Command{
-		Use:   "erase TOPIC (--keys-file FILE | --key-prefix PREFIX | --status)",
+		Use:   "erase TOPIC ((--keys-file FILE | --key-prefix PREFIX)... | --status)",
 		Short: "Remove the records of some keys from every tier",
 		Long: `Removes the matching records that the topic has now, and nothing else. The topic need not
 be compacted. Offsets do not change, later records of the same keys stay, and erased
 records cannot be restored.
 
-Without --yes, the command counts the records first and asks on a terminal. The work
+Each line of a file is a key exactly as written, unless --column reads it as CSV. The
+command first reads the topic to count the keys that have no record. If such a line would
+match without its quotes or further columns, the command erases the other keys and fails.
+
+Without --yes, the command shows a dry run first and asks on a terminal. The work
 continues in the background, also after a crash. With --wait, the command succeeds only
 when no disk, cache or object of any node holds the records, and fails if something such
 as an offline node prevents that. Progress goes to standard error.`,
 		Example: "  strandline topic erase events --key-prefix customer-42/ --dry-run\n" +
 			"  strandline topic erase events --keys-file customers.txt --yes --wait\n" +
+			"  strandline topic erase events --keys-file export.csv --column customer_id --dry-run --list-unmatched\n" +
 			"  strandline topic erase events --status --wait",
 		Args: exactly("TOPIC"),
 		RunE: func(c *cobra.Command, args []string) error { return f.run(c, args[0]) },
 	}
 	f.add(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&f.file, "keys-file", "", "file with one key per line, or - for standard input")
-	flags.StringVar(&f.prefix, "key-prefix", "", "erase the keys that begin with this prefix")
-	addKeyEncoding(cmd, &f.encoding)
+	flags.StringArrayVar(&f.files, "keys-file", nil,
+		"file with one key per line, or - for standard input; can be given several times")
+	flags.StringArrayVar(&f.prefixes, "key-prefix", nil,
+		"erase the keys that begin with this prefix; can be given several times")
+	f.format.add(cmd)
+	flags.BoolVar(&f.listUnmatched, "list-unmatched", false, "list the line numbers of the keys that have no record")
+	flags.BoolVar(&f.skipCount, "skip-count", false,
+		"with --yes, start at once, without counting the keys that have no record or checking their quotes and columns")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only count the matching records")
 	flags.BoolVar(&f.wait, "wait", false, "wait until every copy is gone")
-	flags.BoolVar(&f.yes, "yes", false, "erase without counting and asking first")
+	flags.BoolVar(&f.yes, "yes", false, "erase without asking first")
 	flags.BoolVar(&f.status, "status", false, "show the topic's erase requests instead of making one")
 	return cmd
 }
 
-func (f *eraseFlags) run(c *cobra.Command, topic string) error {
-	modes := []bool{f.file != "", c.Flags().Changed("key-prefix"), f.status}
-	given := slices.DeleteFunc(modes, func(set bool) bool { return !set })
-	switch {
-	case len(given) != 1:
-		return usageError{errors.New("pass exactly one of --keys-file, --key-prefix and --status")}
+func (f *eraseFlags) validate() error {
+	switch selects := len(f.files)+len(f.prefixes) > 0; {
+	case selects == f.status:
+		return errors.New("pass either --status, or at least one of --keys-file and --key-prefix")
 	case f.dryRun && (f.wait || f.status):
-		return usageError{errors.New("--dry-run cannot be combined with --wait or --status")}
-	case f.status:
+		return errors.New("--dry-run cannot be combined with --wait or --status")
+	case len(f.files) == 0 && (f.listUnmatched || f.format.column != ""):
+		return errors.New("--list-unmatched and --column require --keys-file")
+	case f.skipCount && (f.listUnmatched || f.dryRun || !f.yes):
+		return errors.New("--skip-count requires --yes, and cannot be combined with --dry-run or --list-unmatched")
+	}
+	return nil
+}
+
+func (f *eraseFlags) run(c *cobra.Command, topic string) error {
+	if err := f.validate(); err != nil {
+		return usageError{err}
+	}
+	if f.status {
 		return f.showStatus(c, topic)
 	}
-	submit := f.submitter(c, topic)
-	if f.dryRun || !f.yes {
-		stop := showProgress(c.Context(), c.ErrOrStderr(), func(context.Context) string { return "counting records" })
-		count, err := submit(true)
-		if stop(); err != nil {
-			return err
-		}
-		if f.dryRun {
-			return f.print(c, count)
-		}
-		printErase(c.ErrOrStderr(), count)
-		if f.file == "-" || !interactive(c) {
-			return usageError{errors.New("nothing was erased: pass --yes to confirm")}
-		}
-		if err := confirm(c); err != nil {
-			return err
-		}
-	}
-	request, err := submit(false)
+	s, err := f.selection(c, topic)
 	if err != nil {
 		return err
 	}
-	if f.wait {
-		request, err = awaitErase(c.Context(), f.client(), request, c.ErrOrStderr(), 0)
+	if !f.dryRun && !f.yes {
+		if err := s.ask(c); err != nil {
+			return err
+		}
 	}
-	return errors.Join(f.print(c, request), err)
+	results, misread, err := s.submitAndCheck(c, f.dryRun)
+	if len(results) == 0 {
+		return err
+	}
+	for i := 0; i < len(results) && f.wait && err == nil; i++ {
+		unmatched := results[i].UnmatchedKeys // is not stored at format level 2
+		results[i].Erase, err = awaitErase(c.Context(), f.client(), results[i].Erase, c.ErrOrStderr(), 0)
+		results[i].UnmatchedKeys = unmatched
+	}
+	return errors.Join(s.print(c, results), err, misread)
 }
 
-// submitter returns a function that sends the keys. If a question follows the count, it sends the same
-// keys twice, even if the file is a pipe or changes meanwhile.
-func (f *eraseFlags) submitter(c *cobra.Command, topic string) func(dryRun bool) (client.Erase, error) {
-	sent := bytes.NewBufferString(f.prefix)
-	return func(dryRun bool) (client.Erase, error) {
-		var keys io.Reader = bytes.NewReader(sent.Bytes())
-		if f.file != "" && sent.Len() == 0 {
-			file, err := openKeyFile(c, f.file)
-			if err != nil {
-				return client.Erase{}, err
-			}
-			defer func() { _ = file.Close() }() // it was only read
-			if keys = file; !f.dryRun && !f.yes {
-				keys = io.TeeReader(file, sent)
+// submitAndCheck returns the results of submit, and the error of checkKeys.
+func (s *eraseSelection) submitAndCheck(c *cobra.Command, dryRun bool) (_ []eraseResult, misread, err error) {
+	if dryRun || s.keys != nil && !s.skipCount {
+		defer showProgress(c.Context(), c.ErrOrStderr(), func(context.Context) string { return "counting records" })()
+	}
+	results, err := s.submit(c.Context(), dryRun)
+	if len(results) > 0 && s.keys != nil && !s.skipCount {
+		misread = s.checkKeys(c.Context(), results[0].Erase)
+		results[0].Matches = nil
+	}
+	return results, misread, err
+}
+
+// ask shows a dry run, and fails unless the user confirms it.
+func (s *eraseSelection) ask(c *cobra.Command) error {
+	results, misread, err := s.submitAndCheck(c, true)
+	if err != nil {
+		return err
+	}
+	s.printText(c.ErrOrStderr(), results)
+	if misread != nil {
+		human.Fprintf(c.ErrOrStderr(), "warning: %s\n", misread.Error())
+	}
+	if slices.Contains(s.files, "-") || !interactive(c) {
+		return usageError{errors.New("nothing was erased: pass --yes to confirm")}
+	}
+	return confirm(c)
+}
+
+func (s *eraseSelection) print(c *cobra.Command, results []eraseResult) error {
+	switch {
+	case !s.json:
+		s.printText(c.OutOrStdout(), results)
+		return nil
+	case s.requests() == 1:
+		return printJSON(c, results[0])
+	}
+	return printJSON(c, map[string]any{"requests": results})
+}
+
+func (s *eraseSelection) printText(to io.Writer, results []eraseResult) {
+	w := bufio.NewWriter(to)
+	for _, r := range results {
+		printErase(w, r.Erase, r.subject)
+		if !r.Prefix && r.UnmatchedKeys == nil && !s.skipCount {
+			human.Fprintf(w, "  %s\n", errUnmatchedUnknown.Error())
+		}
+		for _, file := range slices.Sorted(maps.Keys(r.UnmatchedLines)) {
+			for _, line := range r.UnmatchedLines[file] {
+				human.Fprintf(w, "  no record: %s:%d\n", file, line)
 			}
 		}
-		o := client.EraseOptions{Prefix: f.file == "", Encoding: f.encoding, DryRun: dryRun}
-		return f.client().StartErase(c.Context(), topic, keys, o)
 	}
-}
-
-func (f *eraseFlags) print(c *cobra.Command, e client.Erase) error {
-	if f.json {
-		return printJSON(c, e)
-	}
-	printErase(c.OutOrStdout(), e)
-	return nil
+	_ = w.Flush() // as for other output
 }
 
 // staleObstacle is how long a request can still report an obstacle that the operator has removed.
@@ -142,7 +186,7 @@ func (f *eraseFlags) showStatus(c *cobra.Command, topic string) error {
 		human.Fprintf(c.OutOrStdout(), "topic %s has no erase requests\n", topic)
 	}
 	for _, e := range all {
-		printErase(c.OutOrStdout(), e)
+		printErase(c.OutOrStdout(), e, "")
 	}
 	return err
 }
@@ -196,10 +240,11 @@ func erasedText(e client.Erase) string {
 	return human.Count(e.Records, "record")
 }
 
-func printErase(w io.Writer, e client.Erase) {
+// printErase prints a request. prefix, if set, names its key prefix.
+func printErase(w io.Writer, e client.Erase, prefix string) {
 	what := human.Count(e.Keys, "key")
 	if e.Prefix {
-		what = "a key prefix"
+		what = cmp.Or(prefix, "a key prefix")
 	}
 	switch e.State {
 	case client.EraseDryRun:
@@ -213,6 +258,9 @@ func printErase(w io.Writer, e client.Erase) {
 		if p.Records > 0 && len(e.Partitions) > 1 {
 			human.Fprintf(w, "  %s/%d: %s\n", e.Topic, p.Partition, human.Count(p.Records, "record"))
 		}
+	}
+	if n := e.UnmatchedKeys; n != nil && *n > 0 {
+		human.Fprintf(w, "  %d of %s matched no record\n", *n, what)
 	}
 	for _, reason := range e.Blocked {
 		human.Fprintf(w, "  obstacle: %s\n", reason)

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -23,8 +24,8 @@ func TestTopicErase(t *testing.T) {
 	}
 	erase := func(args ...string) []string { return append([]string{"topic", "erase", "c"}, args...) }
 
-	s.rejected(2, "exactly one of", erase()...)
-	s.rejected(2, "exactly one of", erase("--keys-file", file, "--key-prefix", "a")...)
+	s.rejected(2, "either --status", erase()...)
+	s.rejected(2, "either --status", erase("--keys-file", file, "--status")...)
 	s.rejected(1, "must have 1 to", erase("--key-prefix", "", "--yes")...)
 	s.rejected(2, "pass --yes", erase("--keys-file", file)...)
 	s.shows("erasing 2 keys would remove 2 records", erase("--keys-file", file, "--dry-run")...)
@@ -59,5 +60,71 @@ func TestTopicErase(t *testing.T) {
 	s.must("topic", "delete", "slow", "--yes")
 	for range 2 { // while it ends, and afterwards
 		s.rejected(1, "abandoned", "topic", "erase", "slow", "--status", "--wait")
+	}
+}
+
+// eraseShell returns a shell whose topic c has one record for each key, and a function that writes a file.
+func eraseShell(t *testing.T, keys ...string) (_ *shell, write func(name, content string) string) {
+	s, dir := newShell(t), t.TempDir()
+	s.must("topic", "create", "c", "--set", "file.delete.delay.ms=0")
+	var records []client.Record
+	for _, key := range keys {
+		records = append(records, client.Record{Key: []byte(key), Value: []byte(key)})
+	}
+	s.writeRecords(records...)
+	return s, func(name, content string) string {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+}
+
+func TestEraseTakesEveryFileAndPrefix(t *testing.T) {
+	s, write := eraseShell(t, "1/a", "2/a", "33/a", "4/a", "x", "y", "z")
+	first, second := write("first", "x\nnobody"), write("second", "\nnobody\ny\n")
+	args := []string{
+		"topic", "erase", "c", "--key-prefix", "1/", "--keys-file", first, "--key-prefix", "2/",
+		"--keys-file", second, "--key-prefix", "33/", "--yes", "--wait",
+	}
+	s.rejected(1, "must have 1 to", append(args, "--key-prefix", "")...)
+	s.rejected(1, "third: line 2 begins or ends", append(args, "--keys-file", write("third", "z\nz "))...)
+	s.shows("has no erase requests", "topic", "erase", "c", "--status")
+
+	got := decode[struct{ Requests []eraseResult }](t, s.must(append(args, "--json", "--list-unmatched")...)).Requests
+	s.holds("3:4/a", "6:z")
+	if len(got) != 4 || got[3].State != client.EraseComplete || *got[0].UnmatchedKeys != 1 ||
+		!reflect.DeepEqual(got[0].UnmatchedLines, map[string][]int{first: {2}, second: {2}}) {
+		t.Errorf("the requests: %+v", got)
+	}
+	s.shows("1 of 3 keys matched no record", "topic", "erase", "c", "--status")
+}
+
+func TestEraseFailsIfALineWasMeantAsCSV(t *testing.T) {
+	s, write := eraseShell(t, "cust-1", "cust-2", "Smith, J", "Smith", "a,b", "a", "plain")
+	erase := func(content string, args ...string) []string {
+		return append([]string{"topic", "erase", "c", "--keys-file", write("keys", content)}, args...)
+	}
+	for _, line := range []string{`"cust-1"`, "cust-1,2026-12-01", "cust-1;1,5", `"Smith, J"`, `"Smith, J",x`} {
+		s.rejected(1, "keys:3) matches no record as written, but would match 1 record",
+			erase("plain\n\n"+line, "--dry-run")...)
+	}
+	s.shows("1 of 1 key matched no record", erase(`"cust-1"`, "--dry-run", "--literal")...)
+	s.shows("keys:2\n", erase("a,b\n\"nobody\",x", "--dry-run", "--list-unmatched")...)
+	s.must(erase("cust-1\n\"cust-1\"", "--dry-run")...)
+	s.must(erase(`"cust-1"`, "--dry-run", "--key-prefix", "cust-")...)
+
+	s.rejected(1, "pass --column", erase("plain\na,b\n\"cust-1\"\ncust-2,2026-12-01\n", "--yes", "--wait")...)
+	s.holds("0:cust-1", "1:cust-2", "2:Smith, J", "3:Smith", "5:a")
+	const table = "Date;Customer\n2026-12-01;cust-1\n2026-12-02;Smith, J\n2026-12-03;Smith, K\n"
+	s.shows("erased 2 records", erase(table, "--column", "customer", "--yes", "--wait")...)
+	s.holds("1:cust-2", "3:Smith", "5:a")
+	s.shows("erased 1 record", erase("a\n\"Smith\"", "--skip-count", "--yes", "--wait")...)
+
+	push := []string{"policy", "dataset", "push", "erased", write("keys", table)}
+	for flag, warns := range map[string]bool{"--json": true, "--literal": false, "--column=Customer": false} {
+		if _, errs, code := s.run(append(push, flag)...); code != 0 || strings.Contains(errs, "keys:1 has quotes") != warns {
+			t.Errorf("a push with %s: %d %s", flag, code, errs)
+		}
 	}
 }

@@ -1,25 +1,21 @@
 package admin
 
 import (
-	"encoding/base64"
-	"encoding/hex"
 	"io"
 	"net/http"
 	"strconv"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/tiers"
 )
 
-const (
-	opErase      = "erase from"
-	maxKeyPrefix = 64 << 10
-)
+const opErase = "erase from"
 
 func (s *Server) eraseRoutes() []route {
-	const start = "POST " + topicPath + "/erase?dry_run=boolean&confirm=boolean&prefix=boolean&encoding"
+	const start = "POST " + topicPath + "/erase?dry_run=boolean&confirm=boolean&prefix=boolean&matches=boolean&encoding"
 	return []route{
 		{start, scopeAdmin, s.startErase, "Erase records", keyFile, responses{200: client.Erase{}, 202: client.Erase{}}},
 		{"GET " + topicPath + "/erase", scopeRead, s.listErases, "List erase requests", nil, returns(client.Erases{})},
@@ -58,12 +54,13 @@ func (s *Server) readErase(r *http.Request, body io.Reader) (keys erase.Keys, dr
 	for name := range query {
 		switch name {
 		case "encoding":
-		case "dry_run", "confirm", "prefix":
+		case "dry_run", "confirm", "prefix", "matches":
 			if flags[name], err = strconv.ParseBool(query.Get(name)); err != nil {
 				return keys, false, invalidErase(topic, name+" must be true or false; the body has the keys or the prefix")
 			}
 		default:
-			return keys, false, invalidErase(topic, "unknown query parameter; use dry_run, confirm, prefix or encoding")
+			return keys, false, invalidErase(topic,
+				"unknown query parameter; use dry_run, confirm, prefix, matches or encoding")
 		}
 	}
 	switch {
@@ -71,8 +68,12 @@ func (s *Server) readErase(r *http.Request, body io.Reader) (keys erase.Keys, dr
 		err = errNoErase(topic)
 	case flags["dry_run"] == flags["confirm"]:
 		err = invalidErase(topic, "set either dry_run=true to count the records, or confirm=true to erase them")
+	case flags["prefix"] && flags["matches"]:
+		err = invalidErase(topic, "matches=true requires a list of keys, not a prefix")
 	case flags["prefix"]:
 		keys, err = readPrefix(topic, body, query.Get("encoding"))
+	case flags["matches"]:
+		keys.Set, keys.Order, err = dataset.ParseInOrder(body, dataset.Encoding(query.Get("encoding")))
 	default:
 		keys.Set, err = dataset.Parse(body, dataset.Encoding(query.Get("encoding")))
 	}
@@ -80,26 +81,12 @@ func (s *Server) readErase(r *http.Request, body io.Reader) (keys erase.Keys, dr
 }
 
 func readPrefix(topic string, body io.Reader, encoding string) (erase.Keys, error) {
-	prefix, err := io.ReadAll(io.LimitReader(body, maxKeyPrefix+1))
+	prefix, err := io.ReadAll(io.LimitReader(body, maxBody)) // more than any valid prefix
 	if err != nil {
 		return erase.Keys{}, tiers.E(tiers.InvalidRequest, opErase, topic, "read the key prefix: %w", err)
 	}
-	tooLong := len(prefix) > maxKeyPrefix
-	switch encoding {
-	case "", "text":
-	case "hex":
-		prefix, err = hex.AppendDecode(nil, prefix)
-	case "base64":
-		prefix, err = base64.StdEncoding.AppendDecode(nil, prefix)
-	default:
-		return erase.Keys{}, invalidErase(topic, "the encoding is unknown: use text, hex or base64")
-	}
-	switch {
-	case err != nil:
-		return erase.Keys{}, tiers.E(tiers.InvalidRequest, opErase, topic, "the key prefix is not valid %s", encoding)
-	case len(prefix) == 0 || tooLong:
-		return erase.Keys{}, tiers.E(tiers.InvalidRequest, opErase, topic,
-			"the key prefix must have 1 to %d bytes; `strandline topic trim` deletes all records", maxKeyPrefix)
+	if prefix, err = human.KeyPrefix(prefix, encoding); err != nil {
+		return erase.Keys{}, invalidErase(topic, err.Error())
 	}
 	return erase.Prefix(prefix), nil
 }

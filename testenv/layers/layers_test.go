@@ -101,7 +101,7 @@ var arrows = map[string]string{
 	"gateway/users":               "tiers gateway/control",
 	"gateway/internal/access":     "tiers gateway/control",
 	"gateway/internal/certs":      "",
-	"gateway/internal/dataset":    "tiers tiers/remote",
+	"gateway/internal/dataset":    "tiers tiers/remote gateway/human",
 	"gateway/internal/erase":      "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh gateway/internal/pause",
 	"gateway/internal/search":     "tiers tiers/batch tiers/local tiers/partition",
 	"gateway/internal/console":    "",

@@ -33,6 +33,13 @@ type Erase struct {
 	Interrupted bool             `json:"interrupted"` // a failure may have left Records too low
 	Partitions  []ErasePartition `json:"partitions"`
 
+	// UnmatchedKeys is the number of distinct keys that had no record. It is nil for a prefix, for a
+	// request without EraseOptions.Matches, and while some node runs release 0.3.0.
+	UnmatchedKeys *int `json:"unmatched_keys,omitempty"`
+	// Matches has a bit for each line of the keys that is not blank; see Matched. It is only in the
+	// response to a request with EraseOptions.Matches, and only if UnmatchedKeys is.
+	Matches []byte `json:"matches,omitempty"`
+
 	Waiting   []string `json:"waiting"`   // steps in progress
 	Blocked   []string `json:"blocked"`   // obstacles that need an operator
 	Remaining []string `json:"remaining"` // possible copies that Strandline does not remove
@@ -40,6 +47,11 @@ type Erase struct {
 
 // Ended reports whether the request is complete or abandoned.
 func (e Erase) Ended() bool { return e.State == EraseComplete || e.State == EraseAbandoned }
+
+// Matched reports whether Matches shows a record for a key of the request, counting from 0.
+func (e Erase) Matched(key int) bool {
+	return key/8 < len(e.Matches) && e.Matches[key/8]>>(key%8)&1 == 1
+}
 
 // ErasePartition is the progress of an erase request in one partition.
 type ErasePartition struct {
@@ -58,6 +70,9 @@ type EraseOptions struct {
 	Prefix   bool   // the input is one key prefix instead of one key per line
 	Encoding string // of the keys or the prefix: text (the default), hex or base64
 	DryRun   bool   // only count the records
+	// Matches finds out which keys have records, by reading the whole topic before the request starts.
+	// Release 0.3.0 rejects it.
+	Matches bool
 }
 
 // StartErase starts to erase the records of the given keys that a topic has now. A dry run reads the
@@ -69,6 +84,9 @@ func (c *Client) StartErase(ctx context.Context, topic string, keys io.Reader, o
 	}
 	if o.Prefix {
 		v.Set("prefix", "true")
+	}
+	if o.Matches {
+		v.Set("matches", "true")
 	}
 	if o.Encoding != "" {
 		v.Set("encoding", o.Encoding)

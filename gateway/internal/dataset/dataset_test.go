@@ -56,7 +56,7 @@ func TestParseNamesTheLineButNotTheKey(t *testing.T) {
 		{"a\nsecret\xe9\n", Text, "line 2 is not UTF-8"},
 		{"\ufeffsecret\xe9\n", Text, "line 1 is not UTF-8"},
 		{"s\x00e\x00\n\x00", Text, "line 1 is not UTF-8"},
-		{"a\n" + strings.Repeat("secret,", maxLine/7+1), Text, "line 2 is longer than 1 MiB"},
+		{"a\n" + strings.Repeat("secret,", 1<<20/7+1), Text, "line 2 is longer than 1 MiB"},
 		{"\n\n", Text, "no keys"},
 		{"61\nsecret", Hex, "line 2 is not valid hex"},
 		{"secret!", Base64, "line 1 is not valid base64"},
@@ -102,6 +102,22 @@ func TestContainsIsExact(t *testing.T) {
 			if got, want := s.Contains(customer(i)), i%2 == 0 && i < 2*n; got != want {
 				t.Fatalf("%d keys: Contains(key %d) = %v", n, i, got)
 			}
+		}
+	}
+}
+
+func TestParseInOrder(t *testing.T) {
+	var file []byte
+	for i := range 3000 {
+		file = append(append(file, customer(i%2000)...), "\n\n"[:1+i%2]...)
+	}
+	s, indexes, err := ParseInOrder(bytes.NewReader(file), Text)
+	if err != nil || s.Len() != 2000 || len(indexes) != 3000 {
+		t.Fatalf("%d indexes: %v", len(indexes), err)
+	}
+	for i, got := range indexes {
+		if want, ok := s.Index(customer(i % 2000)); !ok || got != want {
+			t.Fatalf("key %d has the index %d, want %d", i, got, want)
 		}
 	}
 }
@@ -175,7 +191,7 @@ func FuzzParse(f *testing.F) {
 		Parse(bytes.NewReader(file), Hex)
 		Parse(bytes.NewReader(file), Base64)
 		s, err := Parse(bytes.NewReader(file), Text)
-		if err != nil || file[0] >= 0xfe || bytes.Contains(file, []byte(byteOrderMark)) {
+		if err != nil || file[0] >= 0xfe || bytes.Contains(file, []byte("\ufeff")) {
 			return
 		}
 		want := map[string]bool{}

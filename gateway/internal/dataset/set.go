@@ -10,12 +10,13 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // MaxKeys is the maximum number of keys in a set.
-const MaxKeys = 10_000_000
+const MaxKeys = human.MaxKeys
 
 // The layout of the stored form (docs/format/data-sets.md).
 const (
@@ -69,14 +70,21 @@ func (s *Set) Len() int { return len(s.hashes) / hashSize }
 
 // Contains reports whether the set has the key.
 func (s *Set) Contains(key []byte) bool {
-	h := hashOf(&s.salt, key)
+	_, ok := s.Index(key)
+	return ok
+}
+
+// Index returns a number below Len that identifies a key of the set, in every copy of the set.
+func (s *Set) Index(key []byte) (index uint32, ok bool) { return s.find(hashOf(&s.salt, key)) }
+
+func (s *Set) find(h hash) (index uint32, ok bool) {
 	p := h.high >> s.shift
 	for i := s.starts[p]; i < s.starts[p+1]; i++ {
 		if hashAt(s.hashes, i) == h {
-			return true
+			return i, true
 		}
 	}
-	return false
+	return 0, false
 }
 
 // Of returns a set of the given keys, of which there must be at most MaxKeys.
@@ -92,8 +100,8 @@ func Of(keys ...[]byte) *Set {
 // a small part of a large set at a time.
 type builder struct {
 	salt  [saltSize]byte
-	parts [256][]hash
-	added int
+	parts [256][]hash // each in the order of addition
+	order []byte      // the part of each key that was added
 }
 
 func newBuilder() *builder {
@@ -105,25 +113,41 @@ func newBuilder() *builder {
 func (b *builder) add(key []byte) {
 	h := hashOf(&b.salt, key)
 	b.parts[h.high>>56] = append(b.parts[h.high>>56], h)
-	b.added++
+	b.order = append(b.order, byte(h.high>>56))
 }
 
 func (b *builder) finish() *Set {
-	be, count := binary.BigEndian, 0
-	for i, part := range b.parts {
-		slices.SortFunc(part, hash.compare)
-		b.parts[i] = slices.Compact(part)
-		count += len(b.parts[i])
-	}
-	out := append(make([]byte, 0, headerSize+count*hashSize+crcSize), magic...)
+	be := binary.BigEndian
+	out := append(make([]byte, 0, headerSize+len(b.order)*hashSize+crcSize), magic...)
 	out = be.AppendUint16(be.AppendUint16(out, version), headerSize)
-	out = append(be.AppendUint32(out, uint32(count)), b.salt[:]...)
+	out = append(be.AppendUint32(out, 0), b.salt[:]...)
+	var sorted []hash
 	for _, part := range b.parts {
-		for _, h := range part {
+		sorted = append(sorted[:0], part...)
+		slices.SortFunc(sorted, hash.compare)
+		for _, h := range slices.Compact(sorted) {
 			out = be.AppendUint64(be.AppendUint64(out, h.high), h.low)
 		}
 	}
+	be.PutUint32(out[countAt:], uint32((len(out)-headerSize)/hashSize))
 	return index(be.AppendUint32(out, remote.CRC32C(out)), headerSize)
+}
+
+// indexesIn returns the index in s of each key that was added, and releases the hashes. It looks them up
+// part by part, which reads s almost in sequence.
+func (b *builder) indexesIn(s *Set) []uint32 {
+	var byPart [len(b.parts)][]uint32
+	for p, part := range b.parts {
+		byPart[p], b.parts[p] = make([]uint32, len(part)), nil
+		for i, h := range part {
+			byPart[p][i], _ = s.find(h)
+		}
+	}
+	indexes := make([]uint32, len(b.order))
+	for i, p := range b.order {
+		indexes[i], byPart[p] = byPart[p][0], byPart[p][1:]
+	}
+	return indexes
 }
 
 // index returns the set for a valid stored form, which it retains.

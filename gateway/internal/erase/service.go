@@ -18,6 +18,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -49,9 +50,10 @@ type Options struct {
 
 // Service accepts erase requests, and serves their steps on this node. It is safe for concurrent use.
 type Service struct {
-	o     Options
-	calls calls
-	wake  chan struct{}
+	o      Options
+	calls  calls
+	survey mesh.Method[surveyCall, surveyed]
+	wake   chan struct{}
 
 	mu      sync.Mutex
 	scanned map[scanKey]map[tiers.SegmentID]tiers.Offset // see partition.Owner.DropErasedObjects
@@ -61,6 +63,7 @@ type Service struct {
 func New(o Options) *Service {
 	s := &Service{o: o, wake: make(chan struct{}, 1), scanned: map[scanKey]map[tiers.SegmentID]tiers.Offset{}}
 	s.register()
+	s.survey = mesh.Register(o.Broker.Mesh(), "erase.survey", s.surveyPartitions)
 	return s
 }
 
@@ -69,10 +72,12 @@ type Keys struct {
 	Set *dataset.Set
 	// PrefixLength, if positive, means that Set has a key prefix of this length instead of keys.
 	PrefixLength int
+	// Order, if not nil, asks which keys have records. It has the index in Set of each key as submitted.
+	Order []uint32
 }
 
 // Prefix selects the keys that begin with a prefix, which must not be empty.
-func Prefix(prefix []byte) Keys { return Keys{dataset.Of(prefix), len(prefix)} }
+func Prefix(prefix []byte) Keys { return Keys{Set: dataset.Of(prefix), PrefixLength: len(prefix)} }
 
 func (k Keys) match(key []byte) bool {
 	if k.PrefixLength == 0 {
@@ -89,7 +94,7 @@ type selector struct {
 
 func (s *Service) load(ctx context.Context, sel selector) (Keys, error) {
 	set, err := s.o.Sets.Load(ctx, setPrefix+sel.ID)
-	return Keys{set, sel.PrefixLength}, err
+	return Keys{Set: set, PrefixLength: sel.PrefixLength}, err
 }
 
 // request is the document of an erase request (docs/format/erase-requests.md).
@@ -158,12 +163,19 @@ func (s *Service) Count(ctx context.Context, t control.Topic, keys Keys) (_ clie
 	if err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set); err != nil {
 		return client.Erase{}, err
 	}
-	counts, errs := s.calls.count.Scatter(ctx, r.targets(t), target.leader)
-	for i, n := range counts {
+	var found findings
+	if s.canSurvey(keys) {
+		found, err = s.surveyTopic(ctx, t, r.Selector, keys)
+	} else {
+		var errs []error
+		found.records, errs = s.calls.count.Scatter(ctx, r.targets(t), target.leader)
+		err = cmp.Or(errs...)
+	}
+	for i, n := range found.records {
 		r.Status.Partitions[i].Records, r.Status.Records = n, r.Status.Records+n
 	}
 	r.Status.ID, r.Status.State = "", client.EraseDryRun
-	return shown(r), cmp.Or(errs...)
+	return found.addTo(shown(r)), err
 }
 
 // Start records a request for the records that t has now. The request is in the bucket when it returns.
@@ -183,11 +195,15 @@ func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client
 	if err := s.o.Broker.Format().Require(ctx, format.RecordPolicies); err != nil {
 		return client.Erase{}, err
 	}
-	if err := s.save(ctx, r); err != nil {
-		return client.Erase{}, err
+	var found findings
+	var err error
+	if keys.Order != nil && s.canSurvey(keys) {
+		found, err = s.prepareWithSurvey(ctx, t, r, keys)
+	} else {
+		err = s.prepare(ctx, r, keys)
 	}
-	if err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set); err != nil {
-		return client.Erase{}, errors.Join(err, s.end(context.WithoutCancel(ctx), r, "its keys could not be stored"))
+	if err != nil {
+		return client.Erase{}, err
 	}
 	r.Status.State = client.EraseRewriting
 	if err := s.save(ctx, r); err != nil {
@@ -198,7 +214,18 @@ func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client
 		return client.Erase{}, tiers.E(tiers.RemoteUnavailable, op, t.Name,
 			"request %s has started, but it is not in the bucket yet, so a rebuild would lose it: %w", r.Status.ID, err)
 	}
-	return shown(r), nil
+	return found.addTo(shown(r)), nil
+}
+
+// prepare stores the keys of a new request.
+func (s *Service) prepare(ctx context.Context, r *request, keys Keys) error {
+	if err := s.save(ctx, r); err != nil {
+		return err
+	}
+	if err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set); err != nil {
+		return errors.Join(err, s.end(context.WithoutCancel(ctx), r, "its keys could not be stored"))
+	}
+	return nil
 }
 
 func (s *Service) wakeController(ctx context.Context) {

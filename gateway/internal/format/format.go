@@ -50,6 +50,9 @@ const (
 	// EraseProgress is the support that a leader needs to describe its rewrite for an erase request. It
 	// stores nothing, so the level need not be in force.
 	EraseProgress Level = 3
+	// UnmatchedKeys is the support that all nodes need to find the keys of an erase request that have no
+	// record. Their number is stored only if the level is in force.
+	UnmatchedKeys Level = 3
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 3

@@ -142,6 +142,7 @@ test("a record policy is uploaded, tried, activated and rolled back, and a key i
   await control(page, "Keys").fill("cy\nnobody\n");
   await press(page, "Count the records");
   await see(dialog(page), "Erasing 2 keys permanently removes 1 record");
+  await see(dialog(page), "1 key matched no record");
   await finish(page, "Erase", "people");
   await until(async () => (await values("people")).join() === "redacted,last");
   await see(region(page, "Erase requests"), "2 keys");

@@ -18,7 +18,18 @@ const stateBadge = ({ state, blocked }) =>
   badge(state, state === "complete" ? "good" : blocked.length > 0 ? "bad" : "info");
 
 /** @param {Erase} e */
-const notes = (e) => [...e.blocked, ...e.waiting.slice(0, 1), ...e.remaining.map((place) => `not removed: ${place}`)];
+const unmatched = (e) =>
+  e.unmatched_keys
+    ? [`${format.count(e.unmatched_keys, "key")} matched no record; quotes and commas are part of a key`]
+    : [];
+
+/** @param {Erase} e */
+const notes = (e) => [
+  ...e.blocked,
+  ...e.waiting.slice(0, 1),
+  ...unmatched(e),
+  ...e.remaining.map((place) => `not removed: ${place}`),
+];
 
 /** @param {string} topic */
 export async function eraseCard(topic) {

@@ -368,6 +368,7 @@ export interface Erase {
   state: string;
   requested_at: string;
   keys: number;
+  unmatched_keys?: number;
   prefix: boolean;
   records: number;
   interrupted: boolean;

@@ -1,0 +1,143 @@
+package keylist
+
+import (
+	"bytes"
+	"hash/maphash"
+	"io"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/human"
+)
+
+// Readings holds keys that the author of a List may have meant instead of its lines. They serve only to
+// count records, and must never select any.
+type Readings struct {
+	keys List // with positions in the List in place of line numbers
+}
+
+// Len returns the number of keys.
+func (r *Readings) Len() int { return r.keys.Len() }
+
+// Body returns the keys as text, one per line.
+func (r *Readings) Body() io.Reader { return r.keys.Body() }
+
+// Origin returns the position in the List of the line that has a reading. It does not decrease with i.
+func (r *Readings) Origin(i int) int { return int(r.keys.lines[i]) }
+
+// OtherReadings returns what the suspect keys of a text list are when they are unquoted or cut to their
+// first column, in parts that each fit a request. It omits the readings that are erased anyway, because
+// the list has them too or because they begin with one of the prefixes.
+func (l *List) OtherReadings(suspect func(position int) bool, prefixes [][]byte) iter.Seq[*Readings] {
+	return func(yield func(*Readings) bool) {
+		var listed func(key []byte) bool // most lists have no other reading, and do not need it
+		part := new(Readings)
+		for position, line := range l.all() {
+			if !suspect(position) || l.fileOf(position).table {
+				continue
+			}
+			for _, key := range readings(line) {
+				if listed == nil {
+					listed = l.lookup()
+				}
+				if listed(key) || slices.ContainsFunc(prefixes, func(p []byte) bool { return bytes.HasPrefix(key, p) }) {
+					continue
+				}
+				if part.Len() == human.MaxKeys {
+					if !yield(part) {
+						return
+					}
+					part = new(Readings)
+				}
+				part.keys.add(position, key)
+			}
+		}
+		if part.Len() > 0 {
+			yield(part)
+		}
+	}
+}
+
+// lookup returns a test for the keys of the list. It compares hashes of 64 bits, so it is wrong about one
+// key in 2^40 at the largest size.
+func (l *List) lookup() func(key []byte) bool {
+	seed := maphash.MakeSeed()
+	table := make([]uint64, l.Len()+l.Len()/2+1) // with linear probing; 0 is a free slot
+	slot := func(key []byte) (*uint64, uint64) {
+		h := max(maphash.Bytes(seed, key), 1)
+		i := h % uint64(len(table))
+		for table[i] != 0 && table[i] != h {
+			i = (i + 1) % uint64(len(table))
+		}
+		return &table[i], h
+	}
+	for _, key := range l.all() {
+		s, h := slot(key)
+		*s = h
+	}
+	return func(key []byte) bool {
+		s, h := slot(key)
+		return *s == h
+	}
+}
+
+// FirstWithOtherReading returns the position of the first key of a text list that has quotes or columns.
+func (l *List) FirstWithOtherReading() (position int, ok bool) {
+	for position, line := range l.all() {
+		if len(readings(line)) > 0 && !l.fileOf(position).table {
+			return position, true
+		}
+	}
+	return 0, false
+}
+
+// readings returns the valid keys, other than the line itself, that a line of a table could stand for.
+func readings(line []byte) (keys [][]byte) {
+	if !bytes.ContainsAny(line, separators+`"'“`) {
+		return nil
+	}
+	valid, _ := human.KeyDecoder("text")
+	add := func(key []byte) {
+		key = bytes.TrimSpace(key)
+		known := slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
+		if _, err := valid(key); err == nil && len(key) > 0 && !known && !bytes.Equal(key, line) {
+			keys = append(keys, key)
+		}
+	}
+	if cell, ok := unquoteFirst(line); ok {
+		add(cell)
+		if formula, ok := unquoteFirst(cell); ok && cell[0] == '=' {
+			add(formula)
+		}
+		return keys
+	}
+	for _, separator := range []byte(separators) {
+		if cell, _, ok := bytes.Cut(line, []byte{separator}); ok {
+			add(cell)
+		}
+	}
+	if line[0] == '\'' { // marks a number as text in a spreadsheet
+		add(line[1:])
+	}
+	return keys
+}
+
+// unquoteFirst returns the content of a line's first cell, if it is quoted. Spreadsheets write ="007" to keep zeros.
+func unquoteFirst(line []byte) (cell []byte, ok bool) {
+	for _, q := range [][2]string{{`"`, `"`}, {`="`, `"`}, {`'`, `'`}, {"“", "”"}} {
+		rest, quoted := bytes.CutPrefix(line, []byte(q[0]))
+		for closing := []byte(q[1]); quoted; {
+			var text []byte
+			if text, rest, quoted = bytes.Cut(rest, closing); !quoted {
+				return nil, false
+			}
+			cell = append(cell, text...)
+			if after := bytes.TrimSpace(rest); len(after) == 0 || strings.IndexByte(separators, after[0]) >= 0 {
+				return cell, true
+			}
+			cell, rest = append(cell, closing...), bytes.TrimPrefix(rest, closing) // a quote within the cell is doubled
+		}
+	}
+	return nil, false
+}

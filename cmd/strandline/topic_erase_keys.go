@@ -1,0 +1,161 @@
+package main
+
+// What `topic erase` selects, and the check that a file of keys was read as its author meant it.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/cmd/strandline/internal/keylist"
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
+)
+
+// eraseSelection is everything that one command erases. The keys of all files form one request, and
+// each prefix another, because that is what a request can hold at format level 2.
+type eraseSelection struct {
+	*eraseFlags
+	topic   string
+	keys    *keylist.List // nil without --keys-file
+	decoded [][]byte      // the prefixes
+}
+
+// eraseResult is a request, or a dry run, with what only the command knows about it.
+type eraseResult struct {
+	client.Erase
+	UnmatchedLines map[string][]int `json:"unmatched_lines,omitzero"` // by file
+
+	subject string // names a key prefix, if there are several
+}
+
+// selection reads and validates all input, so that a mistake in any part starts no request.
+func (f *eraseFlags) selection(c *cobra.Command, topic string) (_ *eraseSelection, err error) {
+	s := &eraseSelection{eraseFlags: f, topic: topic}
+	for _, text := range f.prefixes {
+		prefix, err := human.KeyPrefix([]byte(text), f.format.encoding)
+		if err != nil {
+			return nil, err
+		}
+		s.decoded = append(s.decoded, prefix)
+	}
+	if len(f.files) > 0 {
+		s.keys, err = f.format.read(c, f.files...)
+	}
+	return s, err
+}
+
+func (s *eraseSelection) requests() int { return len(s.prefixes) + min(1, len(s.files)) }
+
+// submit makes the requests, or their dry runs. It returns those that were made, also with an error.
+func (s *eraseSelection) submit(ctx context.Context, dryRun bool) (results []eraseResult, err error) {
+	defer func() {
+		if err != nil && !dryRun && len(results) > 0 {
+			err = fmt.Errorf("only %d of %d requests have started, so repeat the command: %w",
+				len(results), s.requests(), err)
+		}
+	}()
+	if s.keys != nil { // first, so that no prefix removes its records while they are counted
+		o := client.EraseOptions{Encoding: s.format.encoding, DryRun: dryRun, Matches: !s.skipCount}
+		e, err := s.send(ctx, s.keys, o)
+		if err != nil {
+			return nil, err
+		}
+		results = append(results, eraseResult{Erase: e, UnmatchedLines: s.unmatchedLines(e)})
+	}
+	for i, prefix := range s.prefixes {
+		o := client.EraseOptions{Prefix: true, Encoding: s.format.encoding, DryRun: dryRun}
+		e, err := s.client().StartErase(ctx, s.topic, strings.NewReader(prefix), o)
+		if err != nil {
+			return results, err
+		}
+		result := eraseResult{Erase: e}
+		if len(s.prefixes) > 1 {
+			result.subject = fmt.Sprintf("key prefix %d of %d", i+1, len(s.prefixes))
+		}
+		results = append(results, result)
+	}
+	return results, nil
+}
+
+// send submits keys. It does without the matches if the node runs release 0.3.0.
+func (s *eraseSelection) send(
+	ctx context.Context, keys interface{ Body() io.Reader }, o client.EraseOptions,
+) (client.Erase, error) {
+	e, err := s.client().StartErase(ctx, s.topic, keys.Body(), o)
+	if p, ok := errors.AsType[*client.Problem](err); ok && strings.Contains(p.Detail, "unknown query parameter") {
+		o.Matches = false
+		return s.client().StartErase(ctx, s.topic, keys.Body(), o)
+	}
+	return e, err
+}
+
+func (s *eraseSelection) unmatchedLines(e client.Erase) map[string][]int {
+	if !s.listUnmatched || e.UnmatchedKeys == nil {
+		return nil
+	}
+	lines := map[string][]int{}
+	for i := range s.keys.Len() {
+		if !e.Matched(i) {
+			place := s.keys.Place(i)
+			lines[place.File] = append(lines[place.File], place.Line)
+		}
+	}
+	return lines
+}
+
+var errUnmatchedUnknown = errors.New("the keys that matched no record are unknown until every node is upgraded")
+
+// checkKeys fails if the records of a line may remain, because the line has quotes or further columns. It
+// only counts the records of those other readings. literal is the response for the keys as written.
+func (s *eraseSelection) checkKeys(ctx context.Context, literal client.Erase) error {
+	var unlisted error
+	if literal.UnmatchedKeys == nil && s.listUnmatched {
+		unlisted = errUnmatchedUnknown
+	}
+	if !s.format.checksReadings() {
+		return unlisted
+	}
+	var misread []int // positions in the list
+	var records int64
+	for readings := range s.keys.OtherReadings(func(i int) bool { return !literal.Matched(i) }, s.decoded) {
+		e, err := s.send(ctx, readings, client.EraseOptions{DryRun: true, Matches: true})
+		if err != nil {
+			return fmt.Errorf("check whether the keys are quoted or have further columns: %w", err)
+		}
+		records += e.Records
+		for i := range readings.Len() {
+			if e.Matched(i) && literal.UnmatchedKeys != nil {
+				misread = append(misread, readings.Origin(i))
+			}
+		}
+	}
+	if records == 0 {
+		return unlisted
+	}
+	return s.misreadError(slices.Compact(misread), records)
+}
+
+func (s *eraseSelection) misreadError(positions []int, records int64) error {
+	cause := fmt.Sprintf("some lines would match %s without quotes or further columns, and until every node is "+
+		"upgraded it is unknown whether they match any as written", human.Count(records, "record"))
+	if n := len(positions); n > 0 {
+		var places []string
+		for _, position := range positions[:min(n, 3)] {
+			places = append(places, s.keys.Place(position).String())
+		}
+		if n > len(places) {
+			places = append(places, "...")
+		}
+		cause = fmt.Sprintf("%s (%s) %s no record as written, but would match %s without quotes or further columns",
+			human.Count(n, "line"), strings.Join(places, ", "), human.Plural(n, "matches", "match"),
+			human.Count(records, "record"))
+	}
+	return fmt.Errorf("%s; only keys as written are erased, so pass --column 1 or --column NAME to read the file "+
+		"as CSV, or --literal if the keys are right", cause)
+}

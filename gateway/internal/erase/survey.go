@@ -1,0 +1,182 @@
+package erase
+
+// A survey finds out which keys have records. It is a pass of its own before the request, because a
+// rewrite that a crash interrupts would leave no trace of the keys that it had found.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+const (
+	// A survey waits for a failover by reading the remaining partitions again, until surveyRetries
+	// attempts in a row have finished none.
+	surveyRetries = 120
+	surveyDelay   = 250 * time.Millisecond
+)
+
+// bitmap is a set of small numbers, laid out as client.Erase.Matches.
+type bitmap []byte
+
+func newBitmap(size int) bitmap    { return make(bitmap, (size+7)/8) }
+func (b bitmap) add(i uint32)      { b[i/8] |= 1 << (i % 8) }
+func (b bitmap) has(i uint32) bool { return b[i/8]>>(i%8)&1 == 1 }
+
+// surveyCall addresses the partitions that one node leads, so that they share a bitmap.
+type surveyCall struct {
+	Selector   selector
+	Node       tiers.NodeID
+	Topic      tiers.TopicID
+	Partitions []int32
+}
+
+// surveyed is the result of a surveyCall, also of one that failed.
+type surveyed struct {
+	Records map[int32]int64 // of the partitions that were read to their end
+	Matched bitmap          // by dataset.Set.Index
+}
+
+// findings is the result for a topic. Without a survey, it has no more than records.
+type findings struct {
+	records   []int64 // by partition
+	unmatched *int
+	matches   bitmap // by position in Keys.Order
+}
+
+func (f findings) addTo(e client.Erase) client.Erase {
+	e.UnmatchedKeys, e.Matches = f.unmatched, f.matches
+	return e
+}
+
+func (s *Service) canSurvey(keys Keys) bool {
+	return keys.PrefixLength == 0 && s.o.Broker.Format().Check(format.UnmatchedKeys) == nil
+}
+
+// prepareWithSurvey is like prepare, but does not record the request, which would be abandoned during
+// a long survey. If this node fails meanwhile, Run deletes the keys.
+func (s *Service) prepareWithSurvey(ctx context.Context, t control.Topic, r *request, keys Keys) (findings, error) {
+	var found findings
+	err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set)
+	if err == nil {
+		found, err = s.surveyTopic(ctx, t, r.Selector, keys)
+	}
+	if err != nil {
+		err = tiers.E(tiers.KindOf(err), op, t.Name, "nothing was erased, because counting the records failed: %w", err)
+		return found, errors.Join(err, s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID))
+	}
+	if s.o.Broker.Format().Level() >= format.UnmatchedKeys {
+		r.Status.UnmatchedKeys = found.unmatched
+	}
+	return found, nil
+}
+
+// surveyTopic has the leaders read the partitions of t. The keys must be stored.
+func (s *Service) surveyTopic(ctx context.Context, t control.Topic, sel selector, keys Keys) (findings, error) {
+	records, matched := map[int32]int64{}, newBitmap(keys.Set.Len())
+	count := len(t.Partitions) // without any that are added meanwhile
+	for retries := 0; ; retries++ {
+		calls := surveyCalls(t.ID, t.Partitions[:count], sel, records)
+		results, errs := s.survey.Scatter(ctx, calls, func(c surveyCall) tiers.NodeID { return c.Node })
+		for _, r := range results {
+			maps.Copy(records, r.Records)
+			if len(r.Records) > 0 {
+				retries = 0
+			}
+			for i := range min(len(matched), len(r.Matched)) {
+				matched[i] |= r.Matched[i]
+			}
+		}
+		err := cmp.Or(errs...)
+		if err == nil {
+			return newFindings(keys, records, matched), nil
+		}
+		if !leaderMayChange(err) || retries == surveyRetries {
+			return findings{}, err
+		}
+		select {
+		case <-ctx.Done():
+			return findings{}, err
+		case <-time.After(surveyDelay):
+		}
+		if now, ok := s.o.Broker.Catalog().TopicByID(t.ID); ok && len(now.Partitions) >= count {
+			t = now
+		}
+	}
+}
+
+// surveyCalls groups the partitions that have no count yet by their leaders.
+func surveyCalls(topic tiers.TopicID, all []control.Partition, sel selector, counted map[int32]int64) []surveyCall {
+	byLeader := map[tiers.NodeID][]int32{}
+	for _, p := range all {
+		if _, done := counted[p.Index]; !done {
+			byLeader[p.Leader] = append(byLeader[p.Leader], p.Index)
+		}
+	}
+	var calls []surveyCall
+	for node, partitions := range byLeader {
+		calls = append(calls, surveyCall{sel, node, topic, partitions})
+	}
+	return calls
+}
+
+func leaderMayChange(err error) bool {
+	return slices.Contains([]tiers.Kind{
+		tiers.NotLeader, tiers.TimedOut, tiers.Closed, tiers.FencedLeaderEpoch, tiers.UnknownLeaderEpoch,
+		tiers.OffsetNotAvailable, tiers.StaleFence,
+	}, tiers.KindOf(err))
+}
+
+func newFindings(keys Keys, records map[int32]int64, matched bitmap) findings {
+	f := findings{records: make([]int64, len(records)), unmatched: new(keys.Set.Len())}
+	for i := range f.records {
+		f.records[i] = records[int32(i)]
+	}
+	for _, b := range matched {
+		*f.unmatched -= bits.OnesCount8(b)
+	}
+	f.matches = newBitmap(len(keys.Order))
+	for position, index := range keys.Order {
+		if matched.has(index) {
+			f.matches.add(uint32(position))
+		}
+	}
+	return f
+}
+
+// surveyPartitions runs on a leader. It stops at the first partition that fails.
+func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed, error) {
+	keys, err := s.load(ctx, c.Selector)
+	if err != nil {
+		return surveyed{}, err
+	}
+	out := surveyed{map[int32]int64{}, newBitmap(keys.Set.Len())}
+	match := func(key []byte) bool {
+		index, ok := keys.Set.Index(key)
+		if ok {
+			out.Matched.add(index)
+		}
+		return ok
+	}
+	for _, index := range c.Partitions {
+		o, err := s.o.Broker.OwnerByID(c.Topic, index)
+		if err != nil {
+			return out, err
+		}
+		n, err := o.CountKeys(ctx, match)
+		if err != nil {
+			return out, err
+		}
+		out.Records[index] = n
+	}
+	return out, nil
+}
