@@ -30,7 +30,10 @@ func (w *WAL) AwaitBuffered(ctx context.Context) error {
 	if newest == nil {
 		return nil
 	}
-	return w.wait(ctx, newest.done)
+	if err := w.wait(ctx, newest.done); err != nil {
+		return err
+	}
+	return w.awaitObjectWrites(ctx)
 }
 
 // FindObjects reads all WAL objects, committed or not, and returns the keys of those that hold a

@@ -29,3 +29,23 @@ func TestAwaitBufferedWaitsForASlowEarlierObject(t *testing.T) {
 		}
 	})
 }
+
+func TestTheLoserOfAHedgedWriteEndsByItselfBeforeAnErase(t *testing.T) {
+	withRig(t, func(r *rig) {
+		w := r.start()
+		l := r.lead(w, switched(0))
+		for range 20 { // earns a hedge
+			r.write(l, "a")
+		}
+		hold := make(chan struct{})
+		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: dataPrefix, Hold: hold})
+		r.write(l, "hedged")
+		ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+		defer cancel()
+		if w.AwaitBuffered(ctx) == nil {
+			r.Errorf("the first request was cancelled, or is not awaited")
+		}
+		close(hold)
+		r.must(w.AwaitBuffered(r.Context()))
+	})
+}

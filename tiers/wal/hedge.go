@@ -17,11 +17,16 @@ const (
 
 // hedger repeats slow writes of one kind and size. Both requests store the same bytes under the same
 // key, so the loser leaves no object of its own.
+//
+// It does not cancel the loser. MinIO saves a copy of an object before it overwrites it, and if that
+// request is cancelled, the copy stays on its drive even after the object is deleted.
 type hedger struct {
 	mu      sync.Mutex
 	samples [31]time.Duration // a ring of the latest latencies
 	writes  int
 	budget  float64
+
+	unfinished sync.Map // has a channel for each request in flight, which is closed when it ends
 }
 
 // delay returns how long a write may take before it is repeated.
@@ -52,22 +57,28 @@ func (h *hedger) spend() bool {
 	return true
 }
 
-// do calls write, and calls it a second time if it is slow. The first success cancels the other call.
+// do calls write, and calls it a second time if it is slow. It returns at the first success.
 func (h *hedger) do(ctx context.Context, m metrics, write func(context.Context) error) (err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	began, results := time.Now(), make(chan error, 2)
-	attempt := func() { results <- write(ctx) }
+	attempt := func() {
+		ended := make(chan struct{})
+		h.unfinished.Store(ended, nil)
+		go func() {
+			results <- write(ctx)
+			h.unfinished.Delete(ended)
+			close(ended)
+		}()
+	}
 	slow := time.NewTimer(h.delay())
 	defer slow.Stop()
-	go attempt()
+	attempt()
 	for running := 1; running > 0; {
 		select {
 		case <-slow.C:
 			if h.spend() {
 				m.hedges.Inc()
 				running++
-				go attempt()
+				attempt()
 			}
 		case err = <-results:
 			if running--; err == nil {
@@ -77,6 +88,24 @@ func (h *hedger) do(ctx context.Context, m metrics, write func(context.Context) 
 		}
 	}
 	return err
+}
+
+// awaitObjectWrites waits for the requests for WAL objects that are in flight. A loser among them
+// could create its object again after it was deleted.
+func (w *WAL) awaitObjectWrites(ctx context.Context) error {
+	var requests []chan struct{}
+	for i := range w.objectWrites {
+		for key := range w.objectWrites[i].unfinished.Range {
+			ended, _ := key.(chan struct{})
+			requests = append(requests, ended)
+		}
+	}
+	for _, ended := range requests {
+		if err := w.wait(ctx, ended); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // objectHedger returns the hedger for a WAL object. Large objects take longer, so each range of

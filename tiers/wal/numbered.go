@@ -72,7 +72,8 @@ func (p *publisher) write(ctx context.Context, seq int64) error {
 		}
 		return p.confirmByClaim(ctx, seq)
 	}
-	err := p.commitWrites.do(ctx, p.metrics, func(ctx context.Context) error {
+	attempts, cancel := context.WithCancel(ctx)
+	err := p.commitWrites.do(attempts, p.metrics, func(ctx context.Context) error {
 		if !canFence(p.o.Bucket) {
 			return put(ctx, p.o.Bucket, key, raw)
 		}
@@ -87,6 +88,7 @@ func (p *publisher) write(ctx context.Context, seq int64) error {
 		}
 		return nil
 	})
+	cancel() // the loser holds no records, and must not outlast its turn
 	if err != nil {
 		return err
 	}
