@@ -3,12 +3,21 @@ package kafka
 import (
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
 // standInVersion is the first version of Fetch whose responses get stand-ins. librdkafka has used it since 1.3, whereas
 // kafka-go (version 10) and kafka-python 2.0 (version 4) would deliver a control batch to the application.
 const standInVersion = 11
+
+// failsOnEmptyBatches reports whether the client may misread a response that has only empty batches. kafka-python 2.0
+// crashes, and kafka-go returns to offset 1 and delivers the log again. Java consumers need those batches to reach
+// the end, but unlike kafka-go they use fetch sessions.
+func failsOnEmptyBatches(req *kmsg.FetchRequest) bool {
+	return req.Version <= 4 || req.Version == 10 && req.SessionEpoch == -1
+}
 
 // addStandIns puts a control batch at the last readable offset of each partition, if that offset has no record because
 // of an erase request, a policy or an import (CMP-K12). librdkafka skips empty batches, but moves a consumer's position

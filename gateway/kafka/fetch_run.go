@@ -73,6 +73,7 @@ type fetching struct {
 	pulls    []*pull
 	iso      partition.Isolation
 	version  int16
+	hideTail bool // see failsOnEmptyBatches
 	minBytes int
 	maxBytes int
 	deadline time.Time
@@ -108,7 +109,7 @@ const (
 
 func (s *Server) newFetching(c *call, req *kmsg.FetchRequest, parts []wanted) *fetching {
 	f := &fetching{
-		srv: s, iso: partition.Isolation(req.IsolationLevel), version: req.Version,
+		srv: s, iso: partition.Isolation(req.IsolationLevel), version: req.Version, hideTail: failsOnEmptyBatches(req),
 		maxBytes: min(max(int(req.MaxBytes), 0), s.lim.FetchMaxBytes, c.conn.pace.most()), slow: c.conn.pace.slow(),
 		deadline: c.arrived.Add(s.fetchWait(req.MaxWaitMillis)),
 		coldDone: make(chan coldRead), left: make(chan struct{}),
@@ -296,7 +297,7 @@ func (f *fetching) read(ctx context.Context, p *pull, n int, minOne bool) readOu
 	out := readOutcome{reserved: int64(n)}
 	req := partition.ReadRequest{
 		From: p.at, CurrentEpoch: p.want.current, FetchedEpoch: p.want.fetched, MaxBytes: n, MinOne: minOne, Isolation: f.iso,
-		HideEmptyTail: f.version <= 4, // kafka-python 2.0 crashes on a response of only empty batches
+		HideEmptyTail: f.hideTail,
 		Alloc: func(n int) []byte {
 			b := f.srv.buffers.get(n)
 			out.buffers = append(out.buffers, b)

@@ -45,5 +45,6 @@ func compactedLog(n *node) {
 	}
 	wantOffsets("0 3 ")
 	n.script(".venv/bin/python", "compacted_position.py")
+	n.passed(1, command{path: n.build("test", ".", "-c"), args: []string{"-test.v", "-test.run=ErasedTail"}})
 	n.script(".venv/bin/python", "compacted_legacy.py")
 }

@@ -141,3 +141,23 @@ func committed(ctx context.Context, t *testing.T, cl *kafka.Client, want int64) 
 		t.Errorf("committed %d of %d records", sum, want)
 	}
 }
+
+// TestErasedTail reads the log of compacted_test.go, and waits at its end without starting again.
+func TestErasedTail(t *testing.T) {
+	conn, err := kafka.DialLeader(t.Context(), "tcp", broker(t), "compacted", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	var offsets []int64
+	for range 6 {
+		batch := conn.ReadBatchWith(kafka.ReadBatchConfig{MinBytes: 1, MaxBytes: 1 << 20, MaxWait: 50 * time.Millisecond})
+		for m, err := batch.ReadMessage(); err == nil; m, err = batch.ReadMessage() {
+			offsets = append(offsets, m.Offset)
+		}
+		_ = batch.Close()
+	}
+	if fmt.Sprint(offsets) != "[0 3]" {
+		t.Errorf("read the offsets %v, want [0 3]", offsets)
+	}
+}
