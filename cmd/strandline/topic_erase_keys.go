@@ -142,8 +142,8 @@ func (s *eraseSelection) checkKeys(ctx context.Context, literal client.Erase) er
 }
 
 func (s *eraseSelection) misreadError(positions []int, records int64) error {
-	cause := fmt.Sprintf("some lines would match %s without quotes or further columns, and until every node is "+
-		"upgraded it is unknown whether they match any as written", human.Count(records, "record"))
+	reading, remedy := "without quotes or further columns", "pass --column 1 or --column NAME to read the file as CSV"
+	lines := "some lines, which cannot be checked one by one until every node is upgraded,"
 	if n := len(positions); n > 0 {
 		var places []string
 		for _, position := range positions[:min(n, 3)] {
@@ -152,10 +152,12 @@ func (s *eraseSelection) misreadError(positions []int, records int64) error {
 		if n > len(places) {
 			places = append(places, "...")
 		}
-		cause = fmt.Sprintf("%s (%s) %s no record as written, but would match %s without quotes or further columns",
-			human.Count(n, "line"), strings.Join(places, ", "), human.Plural(n, "matches", "match"),
-			human.Count(records, "record"))
+		lines = fmt.Sprintf("%s (%s) %s no record as written, but",
+			human.Count(n, "line"), strings.Join(places, ", "), human.Plural(n, "matches", "match"))
+		if s.keys.Decomposed(positions[0]) {
+			reading, remedy = "with composed accents", "convert the file to Unicode NFC"
+		}
 	}
-	return fmt.Errorf("%s; only keys as written are erased, so pass --column 1 or --column NAME to read the file "+
-		"as CSV, or --literal if the keys are right", cause)
+	return fmt.Errorf("%s would match %s %s; only keys as written are erased, so %s, or pass --literal if the "+
+		"keys are right", lines, human.Count(records, "record"), reading, remedy)
 }

@@ -101,7 +101,7 @@ func TestEraseTakesEveryFileAndPrefix(t *testing.T) {
 }
 
 func TestEraseFailsIfALineWasMeantAsCSV(t *testing.T) {
-	s, write := eraseShell(t, "cust-1", "cust-2", "Smith, J", "Smith", "a,b", "a", "plain")
+	s, write := eraseShell(t, "cust-1", "cust-2", "Smith, J", "Smith", "a,b", "a", "plain", "\u00e9")
 	erase := func(content string, args ...string) []string {
 		return append([]string{"topic", "erase", "c", "--keys-file", write("keys", content)}, args...)
 	}
@@ -109,6 +109,8 @@ func TestEraseFailsIfALineWasMeantAsCSV(t *testing.T) {
 		s.rejected(1, "keys:3) matches no record as written, but would match 1 record",
 			erase("plain\n\n"+line, "--dry-run")...)
 	}
+	s.rejected(1, "convert the file to Unicode NFC", erase("e\u0301,x", "--dry-run", "--column", "1")...)
+	s.must(erase("\u00e9", "--yes", "--wait")...)
 	s.shows("1 of 1 key matched no record", erase(`"cust-1"`, "--dry-run", "--literal")...)
 	s.shows("keys:2\n", erase("a,b\n\"nobody\",x", "--dry-run", "--list-unmatched")...)
 	s.must(erase("cust-1\n\"cust-1\"", "--dry-run")...)

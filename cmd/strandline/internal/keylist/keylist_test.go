@@ -79,7 +79,7 @@ func TestReadings(t *testing.T) {
 		`"=""007""",x`:   `["=\"007\"" "007"]`,
 		`"{""id"":7}",x`: `["{\"id\":7}"]`,
 	} {
-		if got := fmt.Sprintf("%q", readings([]byte(line))); got != want {
+		if got := fmt.Sprintf("%q", cellReadings([]byte(line))); got != want {
 			t.Errorf("%s: got %s, want %s", line, got, want)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/strandline-io/strandline/gateway/human"
 )
 
@@ -26,18 +28,18 @@ func (r *Readings) Body() io.Reader { return r.keys.Body() }
 // Origin returns the position in the List of the line that has a reading. It does not decrease with i.
 func (r *Readings) Origin(i int) int { return int(r.keys.lines[i]) }
 
-// OtherReadings returns what the suspect keys of a text list are when they are unquoted or cut to their
-// first column, in parts that each fit a request. It omits the readings that are erased anyway, because
-// the list has them too or because they begin with one of the prefixes.
+// OtherReadings returns what the suspect keys of a text list are when they are unquoted, cut to their
+// first column or composed, in parts that each fit a request. It omits the readings that are erased
+// anyway, because the list has them too or because they begin with one of the prefixes.
 func (l *List) OtherReadings(suspect func(position int) bool, prefixes [][]byte) iter.Seq[*Readings] {
 	return func(yield func(*Readings) bool) {
 		var listed func(key []byte) bool // most lists have no other reading, and do not need it
 		part := new(Readings)
 		for position, line := range l.all() {
-			if !suspect(position) || l.fileOf(position).table {
+			if !suspect(position) {
 				continue
 			}
-			for _, key := range readings(line) {
+			for _, key := range l.readings(position, line) {
 				if listed == nil {
 					listed = l.lookup()
 				}
@@ -85,23 +87,49 @@ func (l *List) lookup() func(key []byte) bool {
 // FirstWithOtherReading returns the position of the first key of a text list that has quotes or columns.
 func (l *List) FirstWithOtherReading() (position int, ok bool) {
 	for position, line := range l.all() {
-		if len(readings(line)) > 0 && !l.fileOf(position).table {
+		if !l.fileOf(position).table && len(cellReadings(line)) > 0 {
 			return position, true
 		}
 	}
 	return 0, false
 }
 
-// readings returns the valid keys, other than the line itself, that a line of a table could stand for.
-func readings(line []byte) (keys [][]byte) {
+// Decomposed reports whether the key at a position is not in Unicode's usual form, NFC. It looks the
+// same as the key in that form, but its accents are characters of their own.
+func (l *List) Decomposed(position int) bool {
+	for i, line := range l.all() {
+		if i == position {
+			return !norm.NFC.IsNormal(line)
+		}
+	}
+	return false
+}
+
+func (l *List) readings(position int, line []byte) (keys [][]byte) {
+	if !l.fileOf(position).table {
+		keys = cellReadings(line)
+	}
+	if composed := norm.NFC.Bytes(line); !bytes.Equal(composed, line) && isKey(composed) {
+		keys = append(keys, composed)
+	}
+	return keys
+}
+
+func isKey(text []byte) bool {
+	keyOf, _ := human.KeyDecoder("text")
+	_, err := keyOf(text)
+	return err == nil && len(text) > 0
+}
+
+// cellReadings returns the valid keys, other than the line itself, that a line of a table could stand for.
+func cellReadings(line []byte) (keys [][]byte) {
 	if !bytes.ContainsAny(line, separators+`"'“`) {
 		return nil
 	}
-	valid, _ := human.KeyDecoder("text")
 	add := func(key []byte) {
 		key = bytes.TrimSpace(key)
 		known := slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
-		if _, err := valid(key); err == nil && len(key) > 0 && !known && !bytes.Equal(key, line) {
+		if isKey(key) && !known && !bytes.Equal(key, line) {
 			keys = append(keys, key)
 		}
 	}
