@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -100,13 +101,8 @@ func (s *Service) surveyTopic(ctx context.Context, t control.Topic, sel selector
 		if err == nil {
 			return newFindings(keys, records, matched), nil
 		}
-		if !leaderMayChange(err) || retries == surveyRetries {
+		if !leaderMayChange(err) || retries == surveyRetries || !pause.For(ctx, surveyDelay) {
 			return findings{}, err
-		}
-		select {
-		case <-ctx.Done():
-			return findings{}, err
-		case <-time.After(surveyDelay):
 		}
 		if now, ok := s.o.Broker.Catalog().TopicByID(t.ID); ok && len(now.Partitions) >= count {
 			t = now
