@@ -13,7 +13,7 @@ import (
 // defaults. None of these commands has a flag that selects what to delete. A new command is strict until it is listed.
 func lastFlagWins(c *cobra.Command) bool {
 	return slices.Contains([]string{
-		"bench", "config", "control", "demo", "doctor", "rebuild", "serve", "user",
+		"bench", "config", "control", "demo", "doctor", "import", "rebuild", "serve", "user",
 		"topic add-partitions", "topic consume", "topic create", "topic produce",
 		"policy attach", "policy bench", "policy build", "policy explain", "policy journal", "policy new",
 		"policy push", "policy sign", "policy status", "policy test", "policy verify",
