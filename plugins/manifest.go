@@ -175,7 +175,8 @@ func (m Manifest) validNeeds() error {
 			"and the kind %q", MayReplace, RecordsMinor, Compaction)
 	}
 	if m.DropSuperseded && (m.ABIMinor < SurvivorsMinor || !m.Decides(Compaction)) {
-		return fmt.Errorf(`manifest: drop_superseded requires "abi_minor": %d and the kind %q`, SurvivorsMinor, Compaction)
+		return fmt.Errorf(`manifest: drop_superseded requires "abi_minor": %d and the kind %q`,
+			SurvivorsMinor, Compaction)
 	}
 	if m.DropSuperseded && m.Needs.Newer {
 		return errors.New("manifest: drop_superseded drops the older versions that needs.newer counts; " +

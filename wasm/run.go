@@ -239,7 +239,8 @@ func (r *Run) reserveMemory(q request) error {
 func (r *Run) start(q request) (err error) {
 	p := r.policy
 	log := p.host.conf.Log.Named("policy."+p.Manifest.Name).With("policy", p.String(), "partition", q.about.String())
-	r.inst, err = p.start(r.ctx, newSession(q.now, q.seed, len(p.Manifest.Metrics), lines{log: log, muted: q.batch.recheck}), r.size)
+	s := newSession(q.now, q.seed, len(p.Manifest.Metrics), lines{log: log, muted: q.batch.recheck})
+	r.inst, err = p.start(r.ctx, s, r.size)
 	r.used.Instances++
 	return err
 }

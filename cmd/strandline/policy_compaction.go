@@ -142,7 +142,7 @@ func changeCompactionPolicy(
 	}
 	if out.From.Digest != "" && out.From != out.To {
 		fmt.Fprintf(w, "topic %s no longer uses %v\n", topic, out.From)
-		fmt.Fprintf(w, "a topic has one compaction policy; to undo: strandline policy rollback %s --kind compaction\n", topic)
+		fmt.Fprintf(w, "to undo: strandline policy rollback %s --kind compaction\n", topic)
 	}
 	printCompactionPolicy(w, after)
 	return nil

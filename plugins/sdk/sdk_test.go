@@ -32,7 +32,8 @@ func (echo) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 
 func TestBatchOfAUnitTest(t *testing.T) {
 	headers := []tlp.Header{{Key: []byte("a"), Value: []byte("1")}, {Key: []byte("b"), Value: []byte("2")}}
-	batch := tlp.TestBatch{Header: tlp.Batch{Now: 5, BaseOffset: 100, ValuePrefix: 3}, Topic: "t", DataSet: []string{"k"}}
+	batch := tlp.TestBatch{Header: tlp.Batch{Now: 5, BaseOffset: 100, ValuePrefix: 3}, Topic: "t"}
+	batch.DataSet = []string{"k"}
 	if verdicts, err := batch.Compact(echo{}); err != nil || len(verdicts) > 0 {
 		t.Errorf("an empty batch: %v, %v", verdicts, err)
 	}

@@ -100,7 +100,11 @@ impl TestBatch {
     /// Calls a policy, and returns its verdict for each record.
     pub fn compact(&self, policy: &impl Policy) -> Result<Vec<TestVerdict>, String> {
         let (head, buffer) = self.build();
-        let unchanged = |r: &TestRecord| TestVerdict { value: r.value.clone(), headers: r.headers.clone(), ..Default::default() };
+        let unchanged = |r: &TestRecord| TestVerdict {
+            value: r.value.clone(),
+            headers: r.headers.clone(),
+            ..Default::default()
+        };
         VERDICTS.with(|v| v.replace(self.records.iter().map(unchanged).collect()));
         DATASET.with(|d| d.replace(self.dataset.clone()));
         let (mut drop, mut reasons) = (vec![0; self.records.len()], vec![0; self.records.len()]);
@@ -185,7 +189,8 @@ pub(super) mod host {
 
 /// Uses the seed 0. The SDK has no dependencies.
 fn xxhash64(mut b: &[u8]) -> u64 {
-    const P: [u64; 5] = [0x9e3779b185ebca87, 0xc2b2ae3d27d4eb4f, 0x165667b19e3779f9, 0x85ebca77c2b2ae63, 0x27d4eb2f165667c5];
+    const P: [u64; 5] =
+        [0x9e3779b185ebca87, 0xc2b2ae3d27d4eb4f, 0x165667b19e3779f9, 0x85ebca77c2b2ae63, 0x27d4eb2f165667c5];
     let mix = |h: u64, by: u32, times: u64, plus: u64| h.rotate_left(by).wrapping_mul(times).wrapping_add(plus);
     let round = |acc: u64, input: u64| mix(acc.wrapping_add(input.wrapping_mul(P[1])), 31, P[0], 0);
     let word = |b: &[u8]| u64::from_le_bytes(b[..8].try_into().unwrap());

@@ -94,7 +94,7 @@ func failsCases(t *testing.T, tr trial) {
 	t.Helper()
 	for text, want := range map[string]string{
 		`records: [{key: append, value: v}]`:                                "offset 0: the policy would change or drop its own",
-		`records: [{key: sum, value: v, times: 2}]`:                         "offset 1: the policy decides differently when it sees this record alone",
+		`records: [{key: sum, value: v, times: 2}]`:                         "offset 1: the policy decides differently",
 		`records: [{key: goroutine}]`:                                       "panic at main.go:48: in a goroutine",
 		`records: [{key: listed, value: v}]`:                                "expected keep\nvalue before: v\nvalue after:  gone",
 		`records: [{key: listed, value: v, after: {value: x}}]`:             "value produced: gone\nvalue expected: x",

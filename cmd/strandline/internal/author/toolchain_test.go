@@ -70,7 +70,8 @@ fn harness() {
         fn configure(_: &Settings) -> Result<Self, String> { Ok(P) }
         fn compact(&self, b: &tlp::Batch, out: &mut tlp::Verdicts) -> Result<(), String> {
             let r = b.record(0);
-            let seen = format!("{} {} {} {} {}", r.key_hash, b.newer(r), r.attributes, b.topic(), tlp::in_dataset(b.value(r)));
+            let listed = tlp::in_dataset(b.value(r));
+            let seen = format!("{} {} {} {} {}", r.key_hash, b.newer(r), r.attributes, b.topic(), listed);
             out.replace_value(0, seen.as_bytes(), 2);
             out.replace_headers(0, b.headers(r).skip(1), 2);
             Ok(())

@@ -149,8 +149,8 @@ test("a record policy is uploaded, tried, activated and rolled back, and a key i
 });
 
 test("a dry run and an activation whose pass would fail show that first", async (t) => {
-  const configs = { "cleanup.policy": "compact", "strandline.compaction.policy": "builtin:keep-latest" };
-  await server.call("topics", { name: "doomed", configs });
+  const settings = { "cleanup.policy": "compact", "strandline.compaction.policy": "builtin:keep-latest" };
+  await server.call("topics", { name: "doomed", configs: settings });
   const records = Array.from({ length: 20 }, (_, i) => ({ key: `k${i}`, value: "v" }));
   await server.call("topics/doomed/produce", { records });
   const page = await open(t, "topic?topic=doomed&tab=policy", "admin");
