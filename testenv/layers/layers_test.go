@@ -41,11 +41,11 @@ var arrows = map[string]string{
 	"tiers/fsys/mem":          "tiers/fsys",
 	"tiers/local":             "tiers tiers/batch tiers/fsys",
 	"tiers/remote":            "tiers tiers/batch",
-	"tiers/remote/s3wire":     "tiers tiers/remote",
+	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract",
 	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
 	"tiers/remote/minio":      "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
-	"tiers/remote/dir":        "tiers tiers/remote tiers/fsys",
-	"tiers/remote/memory":     "tiers tiers/remote",
+	"tiers/remote/dir":        "tiers tiers/remote tiers/fsys tiers/remote/internal/contract",
+	"tiers/remote/memory":     "tiers tiers/remote tiers/remote/internal/contract",
 	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
 	"tiers/remote/buckettest": "tiers tiers/remote",
 	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal",
@@ -85,6 +85,9 @@ var arrows = map[string]string{
 
 	// Shared by both S3 drivers.
 	"tiers/remote/internal/awsenv": "tiers/fsys tiers/remote/s3wire",
+
+	// Shared by all drivers.
+	"tiers/remote/internal/contract": "tiers tiers/remote",
 
 	// Gateway: partition is the only entry point to a log.
 	"gateway/control":             "seal tiers tiers/remote tiers/partition gateway/internal/format",

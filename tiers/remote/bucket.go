@@ -23,11 +23,21 @@ var (
 	ErrBadKey         = errors.New("illegal object key")                              // see CheckKey
 )
 
+// Size limits of a Put, in bytes.
+const (
+	// MaxConditional limits the body of a conditional Put. A store that rejects one closes the
+	// connection with the body unread; above this size, a connection reset hides the error response.
+	MaxConditional = 256 << 10
+	// MaxObject is the largest object that all supported stores accept.
+	MaxObject = 5 << 40
+)
+
 // Bucket is one prefix of an object store. Keys are relative to the prefix. All
 // methods are safe for concurrent use.
 type Bucket interface {
 	// Put atomically stores body under key. It sends the body's CRC-32C, and the store rejects a
-	// mismatch. If the condition o.If fails, Put changes nothing and returns ErrPrecondition.
+	// mismatch. If the condition o.If fails, Put changes nothing and returns ErrPrecondition. A
+	// conditional body has at most MaxConditional bytes. The result's Modified is from the writer's clock.
 	Put(ctx context.Context, key string, body Body, o PutOptions) (Object, error)
 	// Get opens the object, or the range r of it, for reading.
 	Get(ctx context.Context, key string, r Range) (io.ReadCloser, Object, error)
@@ -37,9 +47,9 @@ type Bucket interface {
 	// Stat returns the object's attributes, including its CRC-32C if the store keeps one.
 	Stat(ctx context.Context, key string) (Object, error)
 	// List yields objects in byte order of their keys and stops at the first error. A truncated or
-	// repeating listing is an error.
+	// repeating listing is an error. Only Stat is sure to report a CRC-32C.
 	List(ctx context.Context, o ListOptions) iter.Seq2[Object, error]
-	// Delete removes keys and ignores missing ones.
+	// Delete removes keys and ignores missing ones. If a key is illegal, it removes none.
 	Delete(ctx context.Context, keys ...string) error
 	// AbortStale removes incomplete uploads older than olderThan and returns their number.
 	AbortStale(ctx context.Context, olderThan time.Duration) (int, error)
@@ -89,7 +99,7 @@ type Range struct {
 // ListOptions filters a listing.
 type ListOptions struct {
 	Prefix     string
-	StartAfter string // list only the keys that sort after this one
+	StartAfter string // list only the keys and common prefixes that sort after this one
 	Delimiter  string // "/" or empty
 }
 

@@ -61,6 +61,9 @@ func (p *Passage) respondedAs(err error) {
 }
 
 func (b *gated) Put(ctx context.Context, key string, body Body, o PutOptions) (out Object, err error) {
+	if body.Size() < 0 || body.Size() > MaxObject {
+		return b.Bucket.Put(ctx, key, body, o) // the driver rejects it unread
+	}
 	crc, err := BodyCRC32C(body) // otherwise the driver may read the body twice, and both reads would count
 	if err != nil {
 		return Object{}, Fail("put", key, err)

@@ -10,12 +10,17 @@ import (
 
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/internal/contract"
 )
 
 // List yields the objects that o selects, opening each for its size and ETag. An object with a
 // corrupt trailer is yielded without an ETag, so that it does not hide the others.
 func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {
 	return func(yield func(remote.Object, error) bool) {
+		if err := contract.CheckList(o); err != nil {
+			yield(remote.Object{}, err)
+			return
+		}
 		l := &listing{b: b, ctx: ctx, o: o, yield: yield}
 		dir := o.Prefix[:strings.LastIndexByte(o.Prefix, '/')+1] // the directory that contains all matching keys
 		if dir != "" && remote.CheckKey(strings.TrimSuffix(dir, "/")) != nil {
@@ -110,10 +115,13 @@ func (l *listing) emit(obj remote.Object) error {
 	return nil
 }
 
-// common yields a directory as a common prefix if it contains a matching key.
+// common yields a directory as a common prefix if it sorts after StartAfter and contains a key.
 func (l *listing) common(prefix string) error {
+	if prefix <= l.o.StartAfter {
+		return nil
+	}
 	found := false
-	below := &listing{b: l.b, ctx: l.ctx, o: remote.ListOptions{Prefix: prefix, StartAfter: l.o.StartAfter}}
+	below := &listing{b: l.b, ctx: l.ctx, o: remote.ListOptions{Prefix: prefix}}
 	below.yield = func(remote.Object, error) bool { found = true; return false }
 	if err := below.walk(prefix); err != nil && !errors.Is(err, errStop) {
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/internal/contract"
 )
 
 const lockCount = 256
@@ -33,7 +34,7 @@ func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote
 }
 
 func (b *Bucket) put(ctx context.Context, key string, body remote.Body, cond remote.Cond) (remote.Object, error) {
-	if err := remote.CheckPut(key, body.Size(), cond); err != nil {
+	if err := contract.CheckPut(key, body.Size(), cond); err != nil {
 		return remote.Object{}, err
 	}
 	if err := b.mkdir(path.Dir(b.file(key))); err != nil {
@@ -129,9 +130,9 @@ func finish(f fsys.File, t trailer) error {
 // copyBody writes the body and returns its CRC-32C. It fails if the body has a different known
 // checksum.
 func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, err error) {
-	r, err := body.Open(0, body.Size())
+	r, err := contract.OpenBody(body)
 	if err != nil {
-		return 0, fmt.Errorf("read the data to upload: %w", err)
+		return 0, err
 	}
 	defer func() { _ = r.Close() }() // it was only read
 	buf := make([]byte, min(body.Size(), 256<<10))
@@ -267,6 +268,9 @@ func (b *Bucket) lockFile(ctx context.Context, name string) (io.Closer, error) {
 
 // Delete removes objects.
 func (b *Bucket) Delete(ctx context.Context, keys ...string) error {
+	if err := contract.CheckDelete(keys); err != nil {
+		return err
+	}
 	dirs := map[string]string{} // one key per directory to sync; a missing key may have an unsynced deletion
 	var errs []error
 	for _, key := range keys {
@@ -285,9 +289,6 @@ func (b *Bucket) Delete(ctx context.Context, keys ...string) error {
 }
 
 func (b *Bucket) remove(ctx context.Context, key string) error {
-	if err := remote.CheckKey(key); err != nil {
-		return err
-	}
 	unlock, err := b.lock(ctx, key)
 	if err != nil {
 		return err

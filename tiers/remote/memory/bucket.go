@@ -1,5 +1,6 @@
 // Package memory implements an in-memory bucket for tests, with fault injection and a call log. As
-// in S3, ETags are MD5 digests, listings are in byte order and writes are atomic.
+// in S3, ETags are MD5 digests, listings are in byte order and writes are atomic. It accepts only
+// the requests that every supported store accepts.
 package memory
 
 import (
@@ -12,18 +13,21 @@ import (
 	"io"
 	"iter"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/internal/contract"
 )
 
 // Bucket implements remote.Bucket in memory. It is safe for concurrent use.
 type Bucket struct {
 	mu      sync.Mutex
 	objects map[string]object
+	under   map[string]int // the number of objects in and below each directory
 	now     func() time.Time
 	caps    remote.Caps
 	lenient bool
@@ -48,6 +52,7 @@ var _ remote.Bucket = (*Bucket)(nil)
 func New() *Bucket {
 	return &Bucket{
 		objects: map[string]object{},
+		under:   map[string]int{},
 		now:     time.Now,
 		caps:    remote.Caps{ConditionalPut: true, StoresCRC32C: true},
 	}
@@ -82,7 +87,9 @@ func (b *Bucket) CloneAnd(f func()) *Bucket {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	f()
-	return &Bucket{objects: maps.Clone(b.objects), now: b.now, caps: b.caps, lenient: b.lenient}
+	return &Bucket{
+		objects: maps.Clone(b.objects), under: maps.Clone(b.under), now: b.now, caps: b.caps, lenient: b.lenient,
+	}
 }
 
 // Keys returns the sorted keys with the given prefix, bypassing faults and the call log.
@@ -125,7 +132,7 @@ func (b *Bucket) FlipBit(key string, off int64) error {
 func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (out remote.Object, err error) {
 	call := Call{Op: OpPut, Key: key, Len: body.Size(), If: o.If}
 	err = b.do(ctx, call, func(fault *Fault) error {
-		if err := remote.CheckPut(key, body.Size(), o.If); err != nil {
+		if err := contract.CheckPut(key, body.Size(), o.If); err != nil {
 			return err
 		}
 		content, crc, err := read(body)
@@ -176,16 +183,44 @@ func (b *Bucket) put(ctx context.Context, key string, n object, cond remote.Cond
 	if err := cond.Check(ok, old.etag); err != nil && !b.lenient {
 		return remote.Object{}, err
 	}
+	if !ok {
+		if err := b.checkNesting(key); err != nil {
+			return remote.Object{}, err
+		}
+		b.countUnderParents(key, 1)
+	}
 	n.etag, n.modified = `"`+hex.EncodeToString(sum[:])+`"`, b.now().UTC()
 	b.objects[key] = n
 	return b.describe(key, n), nil
 }
 
+// checkNesting rejects a key that is, or is under, the directory of another. Amazon S3 accepts both
+// objects, but stores that keep objects in files reject or hide one.
+func (b *Bucket) checkNesting(key string) error {
+	if b.under[key] > 0 {
+		return fmt.Errorf("%w: the key is an existing directory", remote.ErrBadKey)
+	}
+	for dir := path.Dir(key); dir != "."; dir = path.Dir(dir) {
+		if _, ok := b.objects[dir]; ok {
+			return fmt.Errorf("%w: a prefix of the key is an existing object", remote.ErrBadKey)
+		}
+	}
+	return nil
+}
+
+func (b *Bucket) countUnderParents(key string, change int) {
+	for dir := path.Dir(key); dir != "."; dir = path.Dir(dir) {
+		if b.under[dir] += change; b.under[dir] == 0 {
+			delete(b.under, dir)
+		}
+	}
+}
+
 // read reads a body and verifies its size and CRC-32C.
 func read(body remote.Body) ([]byte, uint32, error) {
-	r, err := body.Open(0, body.Size())
+	r, err := contract.OpenBody(body)
 	if err != nil {
-		return nil, 0, fmt.Errorf("read the data to upload: %w", err)
+		return nil, 0, err
 	}
 	content := make([]byte, body.Size())
 	_, err = io.ReadFull(r, content)
@@ -211,6 +246,12 @@ func (b *Bucket) describe(key string, o object) remote.Object {
 		out.CRC32C, out.HasCRC = o.crc, true
 	}
 	return out
+}
+
+// withoutCRC removes the checksum, which the S3 drivers report neither in a listing nor for a Get.
+func withoutCRC(o remote.Object) remote.Object {
+	o.CRC32C, o.HasCRC = 0, false
+	return o
 }
 
 // lookUp returns an object and its description.
@@ -245,7 +286,7 @@ func (b *Bucket) Get(ctx context.Context, key string, r remote.Range) (body io.R
 	if err != nil {
 		return nil, remote.Object{}, remote.Fail("get", key, err)
 	}
-	return body, out, nil
+	return body, withoutCRC(out), nil
 }
 
 // ReadAt reads a part of an object.
@@ -290,6 +331,9 @@ func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remot
 		var all []remote.Object
 		breakAt, broken := -1, error(nil)
 		err := b.do(ctx, Call{Op: OpList, Key: o.Prefix}, func(fault *Fault) error {
+			if err := contract.CheckList(o); err != nil {
+				return err
+			}
 			all = b.all()
 			if fault != nil && fault.Cut {
 				breakAt, broken = int(fault.CutAfter), fault.Err
@@ -305,6 +349,9 @@ func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remot
 		}
 		n := 0
 		for out := range remote.Select(slices.Values(all), o) {
+			if out.Key <= o.StartAfter { // a common prefix
+				continue
+			}
 			if n == breakAt {
 				yield(remote.Object{}, remote.Fail("list", o.Prefix, broken))
 				return
@@ -326,18 +373,24 @@ func (b *Bucket) all() []remote.Object {
 	defer b.mu.Unlock()
 	all := make([]remote.Object, 0, len(b.objects))
 	for _, key := range slices.Sorted(maps.Keys(b.objects)) {
-		all = append(all, b.describe(key, b.objects[key]))
+		all = append(all, withoutCRC(b.describe(key, b.objects[key])))
 	}
 	return all
 }
 
 // Delete removes objects.
 func (b *Bucket) Delete(ctx context.Context, keys ...string) error {
+	if err := contract.CheckDelete(keys); err != nil {
+		return err
+	}
 	var errs []error
 	for _, key := range keys {
 		err := b.do(ctx, Call{Op: OpDelete, Key: key}, func(*Fault) error {
 			b.mu.Lock()
 			defer b.mu.Unlock()
+			if _, ok := b.objects[key]; ok {
+				b.countUnderParents(key, -1)
+			}
 			delete(b.objects, key)
 			return nil
 		})

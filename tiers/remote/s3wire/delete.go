@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/internal/contract"
 )
 
 // Limits of Delete.
@@ -21,7 +22,7 @@ const (
 // Delete removes keys in batches of 1,000. It continues after a failure and reports the first key
 // that failed.
 func (b *Bucket) Delete(ctx context.Context, keys ...string) error {
-	if err := remote.CheckDelete(keys); err != nil {
+	if err := contract.CheckDelete(keys); err != nil {
 		return err
 	}
 	if len(keys) == 1 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/internal/contract"
 )
 
 // maxEmptyPages limits the number of consecutive empty pages in a listing. A versioned bucket returns
@@ -17,6 +18,10 @@ const maxEmptyPages = 2000
 // List yields objects and prefixes in byte order, requesting pages on demand.
 func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {
 	return func(yield func(remote.Object, error) bool) {
+		if err := contract.CheckList(o); err != nil {
+			yield(remote.Object{}, err)
+			return
+		}
 		l := lister{b: b, o: o, last: o.StartAfter}
 		for {
 			page, err := l.next(ctx)

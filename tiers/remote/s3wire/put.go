@@ -10,11 +10,12 @@ import (
 	"sync"
 
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/internal/contract"
 )
 
 // Put atomically stores body under key. Bodies above Config.SinglePut use a multipart upload.
 func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (remote.Object, error) {
-	if err := remote.CheckPut(key, body.Size(), o.If); err != nil {
+	if err := contract.CheckPut(key, body.Size(), o.If); err != nil {
 		return remote.Object{}, err
 	}
 	if body.Size() > b.cfg.SinglePut {
@@ -60,12 +61,8 @@ func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 		}
 		return src, err
 	}
-	src, err := body.Open(0, body.Size())
+	src, err := contract.OpenBody(body)
 	if err != nil {
-		return nil, fmt.Errorf("open the data to upload: %w", err)
-	}
-	if err := checkLength(src, body.Size()); err != nil {
-		_ = src.Close()
 		return nil, err
 	}
 	return &summed{ReadSeekCloser: src, sum: Sum{CRC32C: encodeCRC(crc)}, crc: crc}, nil
@@ -88,7 +85,7 @@ func effectOf(c remote.Cond) effect {
 }
 
 func (b *Bucket) stored(key string, size int64, etag string, crc uint32) remote.Object {
-	o := remote.Object{Key: key, Size: size, ETag: TrimETag(etag)}
+	o := remote.Object{Key: key, Size: size, ETag: TrimETag(etag), Modified: b.cfg.Now().UTC()}
 	if b.checksum() == ChecksumCRC32C {
 		o.CRC32C, o.HasCRC = crc, true
 	}
@@ -101,19 +98,6 @@ func (b *Bucket) compare(key string, sent Sum, got string) error {
 		return nil
 	}
 	return failf("put", b.place(key), "%w: the upload had CRC-32C %s, but the store reports %s", remote.ErrChecksum, sent.CRC32C, got)
-}
-
-// checkLength rejects a short body before any of it is sent. Its CRC may match the available bytes,
-// and versitygw 1.8 then stores them although Content-Length was larger.
-func checkLength(src io.Seeker, size int64) error {
-	end, err := src.Seek(0, io.SeekEnd)
-	if err == nil && end != size {
-		err = fmt.Errorf("the data to upload has %d bytes, expected %d: %w", end, size, io.ErrUnexpectedEOF)
-	}
-	if err == nil {
-		_, err = src.Seek(0, io.SeekStart)
-	}
-	return err
 }
 
 // errBodyChanged is detected before the object becomes visible.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -45,7 +46,7 @@ func formatRange(r remote.Range) (string, error) {
 		return "", fmt.Errorf("the byte range's offset %d and length %d must not be negative", r.Off, r.Len)
 	case r.Off == 0 && r.Len == 0:
 		return "", nil
-	case r.Len == 0:
+	case r.Len == 0 || r.Len > math.MaxInt64-r.Off:
 		return fmt.Sprintf("bytes=%d-", r.Off), nil
 	}
 	return fmt.Sprintf("bytes=%d-%d", r.Off, r.Off+r.Len-1), nil
