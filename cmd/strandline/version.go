@@ -2,10 +2,19 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
+)
+
+// release is the newest release in CHANGELOG.md, with a suffix if the source has changed since. It is
+// in the source because Go knows no version for a build from an archive or an untagged commit.
+const (
+	release    = "0.3.0" + unreleased
+	unreleased = "+dev"
 )
 
 func versionCommand() *cobra.Command {
@@ -20,17 +29,22 @@ func versionCommand() *cobra.Command {
 	}
 }
 
-// version returns the module version, or the commit for a development build.
+// version returns the release, and for an unreleased build the commit if Go has recorded it.
 func version() string {
-	b, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "unknown"
+	build, _ := debug.ReadBuildInfo()
+	return versionOf(release, build)
+}
+
+// pseudoVersion matches the module version that Go derives from an untagged commit.
+var pseudoVersion = regexp.MustCompile(`\d{14}-([0-9a-f]{12})(\+dirty)?$`)
+
+func versionOf(release string, build *debug.BuildInfo) string {
+	if build == nil || !strings.HasSuffix(release, unreleased) {
+		return release
 	}
-	v := b.Main.Version
-	for _, s := range b.Settings {
-		if s.Key == "vcs.revision" && v == "(devel)" {
-			v = "devel-" + s.Value[:min(12, len(s.Value))]
-		}
+	m := pseudoVersion.FindStringSubmatch(build.Main.Version)
+	if m == nil {
+		return release
 	}
-	return v
+	return release + "." + m[1] + strings.ReplaceAll(m[2], "+", ".")
 }
