@@ -6,7 +6,7 @@
 # make clients third-party clients and their test suites against the binary; takes minutes
 # make stores  both S3 drivers and the demo against MinIO and SeaweedFS from PATH
 # make compat  compare responses with Apache Kafka's and write docs/COMPATIBILITY.md
-# make soak    the long runs: more crash points, more kills, longer fuzzing, whole suites
+# make soak    the long runs: more crash points, more kills, longer fuzzing, whole suites, the largest sizes on MinIO
 # make mutants check that tests detect injected bugs: MUTANTS=all, names (R14-*) or a shard (2/3)
 # make simulation-mutants  check that the cluster simulation alone detects a set of mutants
 # make cluster a temporary PostgreSQL and three nodes on this machine
@@ -121,7 +121,7 @@ clients:
 
 # Needs minio and weed on PATH (conda-forge: minio-server, seaweedfs).
 stores:
-	STRANDLINE_TEST_STORES=1 $(GO) test -count=1 -parallel 8 -timeout 10m ./testenv/stores
+	STRANDLINE_TEST_STORES=1 $(GO) test -count=1 -parallel 8 -timeout 1h ./testenv/stores
 
 # Needs a JDK 17 and Maven, and an idle machine for its measurements.
 compat:

@@ -31,6 +31,7 @@ func TestStores(t *testing.T) {
 	if os.Getenv("STRANDLINE_TEST_STORES") == "" {
 		t.Skip("needs minio and weed on PATH: run make stores")
 	}
+	t.Parallel()
 	for _, product := range []s3srv.Product{s3srv.MinIO, s3srv.SeaweedFS} {
 		t.Run(string(product), func(t *testing.T) {
 			t.Parallel()
