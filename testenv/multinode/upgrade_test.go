@@ -2,12 +2,14 @@ package multinode
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/testenv/binary"
 )
@@ -49,12 +51,35 @@ func (l *load) replace(id int32, program string) {
 	l.eventually(func() error { _, err := l.run("cluster", "status", "--check", l.at(id)); return err })
 }
 
-// expectHeldBack checks what node 1 reports while the given nodes last ran 0.2.0.
-func (r *rig) expectHeldBack(status, rejection string) {
+// expectHeldBack checks what node 1 reports while the given nodes last ran a release that supports
+// up to a level.
+func (r *rig) expectHeldBack(level int, status, rejection string) {
 	r.t.Helper()
-	r.contains(r.cli("cluster", "status", r.at(1)), "format level: 1 (level 2 is held back by "+status+")")
-	_, err := r.run("cluster", "raise-level", "2", "--yes", r.at(1))
+	want := fmt.Sprintf("format level: %d (level 3 is held back by %s)", level, status)
+	r.contains(r.cli("cluster", "status", r.at(1)), want)
+	_, err := r.run("cluster", "raise-level", fmt.Sprint(level+1), "--yes", r.at(1))
 	r.rejected(err, "held back by "+rejection)
+}
+
+// useLevel2 commits a transaction and erases a key of it through a node, in partitions that each
+// node leads.
+func (r *rig) useLevel2(id int32) {
+	r.t.Helper()
+	topic := fmt.Sprint("erased-through-", id)
+	r.create(topic, spread(), "file.delete.delay.ms=0")
+	c := r.client(kgo.TransactionalID(topic))
+	defer c.Close()
+	r.must(c.BeginTransaction())
+	var records []*kgo.Record
+	for i := range int32(3) {
+		for _, key := range []string{"kept", "erased"} {
+			records = append(records, &kgo.Record{Topic: topic, Partition: i, Key: []byte(key), Value: []byte(key)})
+		}
+	}
+	r.must(c.ProduceSync(r.ctx(), records...).FirstErr())
+	r.must(c.EndTransaction(r.ctx(), kgo.TryCommit))
+	r.contains(r.cli("topic", "erase", topic, "--key-prefix=erased", "--yes", "--wait", r.at(id)), "erased 3 records")
+	r.expect(topic, []string{"kept"})
 }
 
 // runRelease runs a released program with the bucket of the rig, and returns how it failed.
@@ -71,12 +96,26 @@ func (r *rig) runRelease(version string, args ...string) error {
 
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	old := binary.Release(t, "0.2.0")
+	rollingUpgrade(t, "0.3.0", 2)
+}
+
+func TestRollingUpgradeFromLevel1(t *testing.T) {
+	if os.Getenv("STRANDLINE_SOAK") == "" {
+		t.Skip("set STRANDLINE_SOAK")
+	}
+	t.Parallel()
+	rollingUpgrade(t, "0.2.0", 1)
+}
+
+// rollingUpgrade upgrades a cluster of a release that supports up to a format level.
+func rollingUpgrade(t *testing.T, release string, level int) {
+	t.Helper()
+	old := binary.Release(t, release)
 	r := newRig(t, stableLease, "STRANDLINE_SNAPSHOT_INTERVAL=5s", "STRANDLINE_RETENTION_CHECK_INTERVAL=2s",
 		"STRANDLINE_TOPICS_DEFAULTS_MIN_INSYNC_REPLICAS=2", "STRANDLINE_TOPICS_DEFAULTS_SEGMENT_MS=5000",
 		"STRANDLINE_CLEANER_CHECK_INTERVAL=2s", "STRANDLINE_CLEANER_MAP_BYTES=65536")
 	r.pace = 100 * time.Millisecond
-	r.schema = "released" // not opened yet, so 0.2.0 creates the tables
+	r.schema = "released" // not opened yet, so the release creates the tables
 	for _, n := range r.nodes {
 		n.program = old
 	}
@@ -90,27 +129,36 @@ func TestRollingUpgrade(t *testing.T) {
 	r.useSchema(r.schema) // migrates under the running nodes
 
 	l.replace(1, thisRelease)
-	r.expectHeldBack("nodes 2, 3", "node 2 (online, supports level 1), node 3 (online")
-	_, err := r.run("cluster", "raise-level", "2", "--yes", r.at(2))
-	r.rejected(err, "node 2 runs a release without format levels")
-	r.contains(r.cli("cluster", "status", r.at(2)), "format level: unknown (node 2 runs a release that is too old")
+	r.expectHeldBack(level, "nodes 2, 3", fmt.Sprintf("node 2 (online, supports level %d), node 3 (online", level))
+	_, err := r.run("cluster", "raise-level", fmt.Sprint(level+1), "--yes", r.at(2))
+	if level == 1 {
+		r.rejected(err, "node 2 runs a release without format levels")
+		r.contains(r.cli("cluster", "status", r.at(2)), "format level: unknown (node 2 runs a release that is too old")
+	} else {
+		r.rejected(err, "this release supports up to level 2")
+		r.useLevel2(1) // the other nodes run the release
+	}
 	r.cli("topic", "switch", "switching", "--wait", r.at(1))
 	l.replace(2, thisRelease)
 	l.replace(3, thisRelease)
-	r.contains(r.cli("cluster", "status", r.at(3)), "format level: 1 (every node supports level 2)")
+	r.contains(r.cli("cluster", "status", r.at(3)), fmt.Sprintf("format level: %d (every node supports level 3)", level))
 
-	// A node that returns to 0.2.0 counts as old again, also after it has stopped.
+	// A node that returns to the release counts as old again, also after it has stopped.
 	l.replace(3, old)
-	r.expectHeldBack("node 3", "node 3 (online")
+	if level > 1 {
+		r.useLevel2(3) // the other nodes have been upgraded
+	}
+	r.expectHeldBack(level, "node 3", "node 3 (online")
 	r.stop(3)
-	r.expectHeldBack("node 3", "node 3 (offline")
+	r.expectHeldBack(level, "node 3", "node 3 (offline")
 	l.replace(3, thisRelease)
 
 	r.stop(3)
-	r.contains(r.cli("cluster", "raise-level", "2", "--yes", r.at(1)), "raised the format level from 1 to 2")
+	raised := r.cli("cluster", "raise-level", fmt.Sprint(level+1), "--yes", r.at(1))
+	r.contains(raised, fmt.Sprintf("raised the format level from %d to %d", level, level+1))
 	r.nodes[3].program = old
 	r.rejected(r.tryStart(3), "newer release")
-	r.rejected(r.runRelease("0.2.0", "rebuild", "--in-place", "--control", r.pg.URL("downgraded")), "newer release")
+	r.rejected(r.runRelease(release, "rebuild", "--in-place", "--control", r.pg.URL("downgraded")), "newer release")
 	r.rejected(r.runRelease("0.1.0", "rebuild", "--data-dir", t.TempDir()), "NEEDS A NEWER STRANDLINE RELEASE")
 	r.nodes[3].program = thisRelease
 	r.start(3) // fails if a rejected rebuild has taken the claim
@@ -125,17 +173,17 @@ func TestRebuildRestoresTheFormatLevel(t *testing.T) {
 	r.start(1)
 	r.create("t", [][]int32{{1}})
 	r.produce("t", values("v", 0, 10))
-	r.cli("cluster", "raise-level", "2", "--yes", r.at(1))
+	r.cli("cluster", "raise-level", "3", "--yes", r.at(1))
 	r.stop(1)
 	r.cli("rebuild", "--in-place", "--control", r.pg.URL("second"))
 	r.useSchema("second")
 	record := result(r.store.ReadCluster(r.ctx()))(r)
 	level := result(r.store.FormatLevel(r.ctx()))(r)
-	if level != 2 || !strings.Contains(string(record.Body), `"format":2`) {
+	if level != 3 || !strings.Contains(string(record.Body), `"format":3`) {
 		t.Fatalf("the rebuilt database has level %d and the cluster record %s", level, record.Body)
 	}
 	r.start(1)
-	r.contains(r.cli("cluster", "status", r.at(1)), "format level: 2 NODE")
+	r.contains(r.cli("cluster", "status", r.at(1)), "format level: 3 NODE")
 	r.expect("t", values("v", 0, 10))
 }
 
@@ -153,4 +201,19 @@ func TestEachMarkInTheDatabaseStopsTheRelease(t *testing.T) {
 	r.useSchema("second")
 	r.must(r.store.RaiseFormatLevel(r.ctx(), 2))
 	r.rejected(r.tryStart(1), "was written by a newer release: upgrade Strandline")
+}
+
+func TestEachMarkOfLevel3StopsItsPredecessor(t *testing.T) {
+	t.Parallel()
+	const want = "format level 3 was set by a newer release"
+	old := binary.Release(t, "0.3.0")
+	r := newRig(t)
+	r.nodes[1].program = old
+	record := result(r.store.ReadCluster(r.ctx()))(r)
+	result(r.store.SwapCluster(r.ctx(), record, []byte(`{"format":3}`), false))(r)
+	r.rejected(r.tryStart(1), want)
+
+	r.useSchema("second")
+	r.must(r.store.RaiseFormatLevel(r.ctx(), 3))
+	r.rejected(r.tryStart(1), want)
 }

@@ -45,14 +45,19 @@ func fixtureRecord(topic string, offset int64) batch.Record {
 	}
 }
 
-// fixtureBatch is the idempotent batch at a base offset. Consecutive batches use different codecs.
-func fixtureBatch(t *testing.T, topic string, base int64) []byte {
-	t.Helper()
-	var records []batch.Record
+// fixtureRecords are the records of the batch at a base offset.
+func fixtureRecords(topic string, base int64) (records []batch.Record) {
 	for i := range int64(batchRecords) {
 		records = append(records, fixtureRecord(topic, base+i))
 	}
-	b, err := batch.Builder{Codec: batch.Codec(base / batchRecords % 5), ProducerID: 7, BaseSequence: int32(base)}.Build(records)
+	return records
+}
+
+// fixtureBatch is the idempotent batch at a base offset. Consecutive batches use different codecs.
+func fixtureBatch(t *testing.T, topic string, base int64) []byte {
+	t.Helper()
+	builder := batch.Builder{Codec: batch.Codec(base / batchRecords % 5), ProducerID: 7, BaseSequence: int32(base)}
+	b, err := builder.Build(fixtureRecords(topic, base))
 	must(t, err)
 	return b
 }

@@ -60,7 +60,7 @@ func routes(t *testing.T) (names []string) {
 	return names
 }
 
-// TestGenerateNode writes node.zip: two policy modules, and the data directory and bucket after a
+// TestGenerateNode writes node.zip: three policy modules, and the data directory and bucket after a
 // clean stop ("stopped") and after more writes and a power failure ("killed").
 func TestGenerateNode(t *testing.T) {
 	out, root := generateInto(t), t.TempDir()
@@ -71,6 +71,7 @@ func TestGenerateNode(t *testing.T) {
 
 	n, p = serve(t, root+"/killed", fixtureSettings...) // in the next leader epoch
 	n.writeTails()
+	n.writeLevel2(root)
 	must(t, p.Stop(t.Context()))
 	must(t, os.CopyFS(root+"/stopped", os.DirFS(root+"/killed")))
 
@@ -96,6 +97,7 @@ func TestGenerateCluster(t *testing.T) {
 	n, stop := serveCluster(t, root, url, fixtureSettings...)
 	n.writeTopics(root)
 	n.writeTails()
+	n.writeLevel2(root)
 	n.run("cluster drain 3")
 	stop()
 

@@ -79,39 +79,45 @@ func TestReleasedDataOpens(t *testing.T) {
 }
 
 func TestReleasedClusterOpens(t *testing.T) {
-	const release = "0.2.0"
-	for mode, end := range map[string]int64{"open": 35, "rebuild": 30, "rebuild-in-place": 35} {
-		t.Run(mode, func(t *testing.T) {
-			t.Parallel()
-			dir, url := extract(t, release+"/cluster"), pgsrv.Start(t).URL("strandline")
-			switch mode {
-			case "open":
-				dump, err := os.ReadFile(dir + "/control.sql")
-				must(t, err)
-				db, err := pgx.Connect(t.Context(), url)
-				must(t, err)
-				_, err = db.Exec(t.Context(), string(dump))
-				must(t, errors.Join(err, db.Close(t.Context())))
-			case "rebuild":
-				must(t, errors.Join(os.RemoveAll(dir+"/data-1"), os.RemoveAll(dir+"/data-2"), os.RemoveAll(dir+"/data-3")))
-				run(t, rebuildArgs(dir, "--control", url)...)
-			default:
-				run(t, rebuildArgs(dir, "--control", url, "--in-place")...)
-			}
-			n, _ := serveCluster(t, dir, url, fixtureSettings...)
-			n.checkFixture(release, end)
-			if mode != "rebuild" {
-				n.run("topic roll keyed-local") // each replica compacts on its own, and the leader may be another
-				n.await("topic compact keyed-local")
-				n.checkLocalRecords(release, "stopped")
-			}
-			if mode == "open" {
-				n.expect("cluster status", "online, drained")
-			}
-			n.extend(release, end)
-			n.checkExtended(release, end)
-		})
+	for _, release := range releases[1:] { // 0.1.0 had no clusters
+		for mode, end := range map[string]int64{"open": 35, "rebuild": 30, "rebuild-in-place": 35} {
+			t.Run(release+"/"+mode, func(t *testing.T) {
+				t.Parallel()
+				openCluster(t, release, mode, end)
+			})
+		}
 	}
+}
+
+func openCluster(t *testing.T, release, mode string, end int64) {
+	t.Helper()
+	dir, url := extract(t, release+"/cluster"), pgsrv.Start(t).URL("strandline")
+	switch mode {
+	case "open":
+		dump, err := os.ReadFile(dir + "/control.sql")
+		must(t, err)
+		db, err := pgx.Connect(t.Context(), url)
+		must(t, err)
+		_, err = db.Exec(t.Context(), string(dump))
+		must(t, errors.Join(err, db.Close(t.Context())))
+	case "rebuild":
+		must(t, errors.Join(os.RemoveAll(dir+"/data-1"), os.RemoveAll(dir+"/data-2"), os.RemoveAll(dir+"/data-3")))
+		run(t, rebuildArgs(dir, "--control", url)...)
+	default:
+		run(t, rebuildArgs(dir, "--control", url, "--in-place")...)
+	}
+	n, _ := serveCluster(t, dir, url, fixtureSettings...)
+	n.checkFixture(release, end)
+	if mode != "rebuild" {
+		n.run("topic roll keyed-local") // each replica compacts on its own, and the leader may be another
+		n.await("topic compact keyed-local")
+		n.checkLocalRecords(release, "stopped")
+	}
+	if mode == "open" {
+		n.expect("cluster status", "online, drained")
+	}
+	n.extend(release, end)
+	n.checkExtended(release, end)
 }
 
 // start opens the fixture of 0.1.0 in this process.
@@ -145,17 +151,23 @@ func TestReleasedUserAuthenticates(t *testing.T) {
 	const sasl = "STRANDLINE_KAFKA_SASL=SCRAM-SHA-512"
 	startIn(t, extract(t, "0.1.0/node")+"/stopped", 0, sasl).checkRecords("held", 0, 10, alice)
 
-	n := startIn(t, extract(t, "0.2.0/node")+"/stopped", 0, append(fixtureSettings, sasl)...)
-	n.checkRecords("held", 0, 10, alice)
-	cl := n.client(alice)
-	defer cl.Close()
-	if _, err := kadm.NewClient(cl).ListEndOffsets(t.Context(), "tiered"); !errors.Is(err, kerr.TopicAuthorizationFailed) {
-		t.Errorf("a topic without an ACL: %v", err)
+	for _, release := range releases[1:] { // 0.1.0 had no ACLs
+		n := startIn(t, extract(t, release+"/node")+"/stopped", 0, append(fixtureSettings, sasl)...)
+		n.checkRecords("held", 0, 10, alice)
+		cl := n.client(alice)
+		_, err := kadm.NewClient(cl).ListEndOffsets(t.Context(), "tiered")
+		cl.Close()
+		if !errors.Is(err, kerr.TopicAuthorizationFailed) {
+			t.Errorf("%s: a topic without an ACL: %v", release, err)
+		}
 	}
 }
 
 func TestReleasedPolicyModuleRuns(t *testing.T) {
-	for release, reason := range map[string]string{"0.1.0": "older than the topic keeps", "0.2.0": "older than the retention time"} {
+	for release, reason := range map[string]string{
+		"0.1.0": "older than the topic keeps", "0.2.0": "older than the retention time",
+		"0.3.0": "older than the retention time",
+	} {
 		dir := extract(t, release+"/node")
 		startIn(t, dir+"/stopped", 0).expect("policy explain trimmed "+dir+"/keep.wasm", reason)
 	}
@@ -199,6 +211,9 @@ func (n node) checkFixture(release string, tieredEnd int64) {
 	n.checkOffsets("keyed", 0, 10, []int64{6, 7, 8, 9})
 	n.checkOffsets("keyed-erased", 0, 10, []int64{6, 8, 9})
 	n.checkACLs()
+	if hasLevel2(release) {
+		n.checkLevel2()
+	}
 }
 
 func (n node) checkACLs() {
@@ -243,6 +258,9 @@ func (n node) extend(release string, tieredEnd int64) {
 	n.fill("keyed-erased", 10, 15)
 	n.upload("keyed-erased")
 	n.await("topic compact keyed-erased")
+	if hasLevel2(release) {
+		n.finishLevel2()
+	}
 }
 
 func (n node) checkExtended(release string, tieredEnd int64) {
@@ -252,6 +270,9 @@ func (n node) checkExtended(release string, tieredEnd int64) {
 		n.checkRecords("switched", 0, 25)
 		n.checkRecords("object-first", 0, 25)
 		n.checkOffsets("keyed-erased", 0, 15, []int64{12, 13, 14})
+	}
+	if hasLevel2(release) {
+		n.checkFinishedLevel2()
 	}
 }
 
