@@ -158,10 +158,10 @@ func TestUpdateSDK(t *testing.T) {
 // TestUpdateReleasedProjects checks that the projects of each release pass their cases with this SDK.
 func TestUpdateReleasedProjects(t *testing.T) {
 	if os.Getenv("STRANDLINE_SOAK") == "" {
-		t.Skip("builds eight modules; set STRANDLINE_SOAK=1")
+		t.Skip("builds twelve modules; set STRANDLINE_SOAK=1")
 	}
 	h := openHost(t)
-	for _, version := range []string{"0.1.0", "0.2.0"} {
+	for _, version := range []string{"0.1.0", "0.2.0", "0.3.0"} {
 		for _, l := range sdk.Languages() {
 			t.Run(version+"/"+l.Name, func(t *testing.T) {
 				dir := filepath.Join(t.TempDir(), "keep")
