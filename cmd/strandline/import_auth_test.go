@@ -29,12 +29,14 @@ func securedSource(t *testing.T, mechanism string, accepts func(message []byte) 
 		c.KeepControl()
 		switch resp := req.ResponseKind().(type) {
 		case *kmsg.SASLHandshakeResponse:
-			if resp.SupportedMechanisms = []string{mechanism}; req.(*kmsg.SASLHandshakeRequest).Mechanism != mechanism {
+			resp.SupportedMechanisms = []string{mechanism}
+			if req.(*kmsg.SASLHandshakeRequest).Mechanism != mechanism {
 				resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 			}
 			return resp, nil, true
 		case *kmsg.SASLAuthenticateResponse:
-			if resp.SASLAuthBytes = accepts(req.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); resp.SASLAuthBytes == nil {
+			resp.SASLAuthBytes = accepts(req.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
+			if resp.SASLAuthBytes == nil {
 				resp.ErrorCode = kerr.SaslAuthenticationFailed.Code
 			}
 			return resp, nil, true

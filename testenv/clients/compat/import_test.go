@@ -58,8 +58,9 @@ func (e ecosystem) javaConsumer(n int) []string {
 	e.must(err)
 	out, err := exec.CommandContext(e.ctx, "java", "-XX:TieredStopAtLevel=1", "-cp",
 		strings.TrimSpace(string(classpath)),
-		"org.apache.kafka.tools.consumer.ConsoleConsumer", "--bootstrap-server", e.addr, "--topic", "orders", "--group", "billing",
-		"--from-beginning", "--isolation-level", "read_committed", "--max-messages", fmt.Sprint(n), "--timeout-ms", "60000").Output()
+		"org.apache.kafka.tools.consumer.ConsoleConsumer", "--bootstrap-server", e.addr, "--topic", "orders",
+		"--group", "billing", "--from-beginning", "--isolation-level", "read_committed",
+		"--max-messages", fmt.Sprint(n), "--timeout-ms", "60000").Output()
 	e.must(err)
 	return slices.DeleteFunc(strings.Split(string(out), "\n"),
 		func(line string) bool { return !strings.HasPrefix(line, "order-") })
@@ -122,7 +123,8 @@ func TestImportFromKafka(t *testing.T) {
 	source.must(err)
 	o := &orders{ecosystem: source}
 	for _, codec := range []kgo.CompressionCodec{
-		kgo.GzipCompression(), kgo.NoCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
+		kgo.GzipCompression(), kgo.NoCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(),
+		kgo.ZstdCompression(),
 	} {
 		o.write(true, kgo.ProducerBatchCompression(codec))
 	}
@@ -184,7 +186,8 @@ func TestImportFromKafka(t *testing.T) {
 	out := source.cutOver(target, program)
 	check(target, out)
 	for _, text := range []string{
-		"retention.ms=360000000", "audit: retention.ms changes from 86400000 to -1", "share group workers cannot run here",
+		"retention.ms=360000000", "audit: retention.ms changes from 86400000 to -1",
+		"share group workers cannot run here",
 		"temporary: the source has deleted the topic", "a Flink job needs a savepoint",
 	} {
 		if !strings.Contains(out, text) {
@@ -220,7 +223,8 @@ func TestImportFromKafka(t *testing.T) {
 func (e ecosystem) changeDuringImport(target ecosystem) {
 	e.Helper()
 	admin := kadm.NewClient(e.client)
-	altered, err := admin.AlterTopicConfigs(e.ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("-1")}}, "audit")
+	altered, err := admin.AlterTopicConfigs(e.ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("-1")}},
+		"audit")
 	e.must(err)
 	e.must(altered[0].Err)
 	e.must(e.client.ProduceSync(e.ctx, &kgo.Record{Topic: "audit", Timestamp: time.Now().AddDate(0, 0, -2)}).FirstErr())
@@ -249,7 +253,8 @@ func (e ecosystem) cutOver(target ecosystem, program string) string {
 		return len(all["workers"].Members) > 0
 	})
 
-	cmd := exec.CommandContext(e.ctx, program, "import", "--all", "--wait", "--from", e.addr, "--admin", target.node.Admin)
+	cmd := exec.CommandContext(e.ctx, program, "import", "--all", "--wait", "--from", e.addr, "--admin",
+		target.node.Admin)
 	binary.DieWithParent(cmd)
 	pipe, err := cmd.StdoutPipe()
 	e.must(err)
@@ -257,7 +262,8 @@ func (e ecosystem) cutOver(target ecosystem, program string) string {
 	e.must(cmd.Start())
 	var out strings.Builder
 	for lines := bufio.NewScanner(pipe); lines.Scan(); {
-		if fmt.Fprintln(&out, lines.Text()); lines.Text() == "waiting for the members of group slow" {
+		fmt.Fprintln(&out, lines.Text())
+		if lines.Text() == "waiting for the members of group slow" {
 			member.Close()
 		}
 	}
@@ -295,7 +301,8 @@ func BenchmarkFinalStep(b *testing.B) {
 			for p := range partitions {
 				offsets.AddOffset(topic, p, 500, -1)
 				for range 1000 {
-					client.Produce(ctx, &kgo.Record{Topic: topic, Partition: p, Value: make([]byte, 100)}, results.Promise())
+					client.Produce(ctx, &kgo.Record{Topic: topic, Partition: p, Value: make([]byte, 100)},
+						results.Promise())
 				}
 			}
 		}
@@ -303,13 +310,16 @@ func BenchmarkFinalStep(b *testing.B) {
 		for g := range 10 {
 			must(admin.CommitAllOffsets(ctx, fmt.Sprintf("g%d-%d", partitions, g), offsets))
 		}
-		args := append([]string{"import", "--from", kafka.addr, "--admin", ours.admin, "--quiet-period", "0s"}, topics...)
+		args := append([]string{"import", "--from", kafka.addr, "--admin", ours.admin, "--quiet-period", "0s"},
+			topics...)
 		follow := exec.CommandContext(ctx, program, append(args, "--follow")...)
 		binary.DieWithParent(follow)
 		progress, err := follow.StderrPipe()
 		must(cmp.Or(err, follow.Start()))
-		for lines := bufio.NewScanner(progress); lines.Scan() && !strings.HasPrefix(lines.Text(), "copied 200000 "); {
-			continue
+		for lines := bufio.NewScanner(progress); lines.Scan(); {
+			if strings.HasPrefix(lines.Text(), "copied 200000 ") {
+				break
+			}
 		}
 		syscall.Sync() // the broker's writeback would otherwise delay the node's fsync
 

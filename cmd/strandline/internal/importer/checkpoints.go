@@ -73,7 +73,8 @@ func readEpochs(dir string) (start tiers.Offset, newest tiers.LeaderEpoch, err e
 	start, newest = tiers.NoOffset, tiers.NoEpoch
 	err = readEntries(filepath.Join(dir, "leader-epoch-checkpoint"), 2,
 		func(_ []string, epoch int32, offset tiers.Offset) {
-			if newest = max(newest, tiers.LeaderEpoch(epoch)); start == tiers.NoOffset {
+			newest = max(newest, tiers.LeaderEpoch(epoch))
+			if start == tiers.NoOffset {
 				start = offset
 			}
 		})

@@ -94,7 +94,8 @@ func (c *chunker) add(b batch.Batch, committed bool) (err error) {
 	if c.seen = b.Next(); !committed || b.Count == 0 {
 		return nil
 	}
-	if b = correct(c.decoder, b); b.BaseOffset < c.next { // the log starts within the batch
+	b = correct(c.decoder, b)
+	if b.BaseOffset < c.next { // the log starts within the batch
 		if b, err = cutBefore(b, c.next); err != nil {
 			return err
 		}

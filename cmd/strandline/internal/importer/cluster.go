@@ -87,8 +87,9 @@ func (c *Cluster) readConfigs(ctx context.Context, topics []sourceTopic) (map[st
 		for i, t := range some {
 			if t.err == nil {
 				byName[t.name], unknown[t.name] = &some[i], errors.New("no settings in the response")
-				req.Resources = append(req.Resources,
-					kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name})
+				req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+					ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name,
+				})
 			}
 		}
 		if c.refuses || len(req.Resources) == 0 {
@@ -98,7 +99,8 @@ func (c *Cluster) readConfigs(ctx context.Context, topics []sourceTopic) (map[st
 		if err != nil && (c.described || ctx.Err() != nil) {
 			return nil, fmt.Errorf("read the source's settings: %w", err)
 		}
-		if c.described, c.refuses = true, err != nil; c.refuses {
+		c.described, c.refuses = true, err != nil
+		if c.refuses {
 			for _, t := range topics {
 				unknown[t.name] = err
 			}

@@ -409,7 +409,8 @@ func TestGroupThatIsNoLongerListedIsAskedFor(t *testing.T) {
 	r.must(im.rememberGroups(r.ctx, im.seen.groups))
 	deleted, err := kadm.NewClient(producer).DeleteGroup(r.ctx, "deleted")
 	r.must(cmp.Or(err, deleted.Err))
-	if listed, err := cluster.listGroups(r.ctx, im.expectedGroups()); err != nil || listed["deleted"].State != unlisted {
+	if listed, err := cluster.listGroups(r.ctx, im.expectedGroups()); err != nil ||
+		listed["deleted"].State != unlisted {
 		t.Errorf("the groups are %v, %v", listed, err)
 	}
 	if r.must(im.Finish(r.ctx)); len(im.seen.groups) > 0 {

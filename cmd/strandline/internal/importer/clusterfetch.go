@@ -81,7 +81,8 @@ func endsBefore(p kmsg.FetchResponseTopicPartition, from tiers.Offset, b bounds)
 		}
 		rest = rest[size:]
 	}
-	return tiers.Offset(p.HighWatermark) >= b.stable && (p.LastStableOffset < 0 || p.LastStableOffset >= int64(b.stable))
+	return tiers.Offset(p.HighWatermark) >= b.stable &&
+		(p.LastStableOffset < 0 || p.LastStableOffset >= int64(b.stable))
 }
 
 // isHole reports whether the offsets from an empty fetch to the end have no batch: they are not in
@@ -90,7 +91,9 @@ func (c *Cluster) isHole(ctx context.Context, tp tiers.TopicPartition, b bounds,
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Partition, p.CurrentLeaderEpoch, p.Timestamp = tp.Partition, b.epoch, earliestLocal
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{
+		Topic: tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p},
+	}}
 	resp, err := req.RequestWith(ctx, c.kafka.Broker(int(b.leader)))
 	if err != nil || len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
 		return false

@@ -171,7 +171,8 @@ func (im *Import) copyUpTo(ctx context.Context, all map[string][]bounds, asOf ti
 // unlessOpened returns errAgain instead of err if another run has opened a topic meanwhile.
 func (im *Import) unlessOpened(ctx context.Context, err error) error {
 	before := im.opened
-	if im.dropOpened(ctx); im.opened > before {
+	im.dropOpened(ctx)
+	if im.opened > before {
 		return errAgain
 	}
 	return err

@@ -90,7 +90,8 @@ func (k *kraft) replay(path string, from tiers.Offset) (tiers.Offset, error) {
 	decoder, next := batch.NewDecoder(0), from
 	position, err := walk(path, info.Size(), func(h batch.Header) bool { return !h.Control() && h.Next() > from },
 		func(b batch.Batch) error {
-			if next = max(next, b.Next()); b.Bytes == nil {
+			next = max(next, b.Next())
+			if b.Bytes == nil {
 				return nil
 			}
 			return decoder.Records(b.Bytes, func(r batch.Record) bool {
@@ -137,7 +138,8 @@ func (k *kraft) apply(value []byte) {
 			}
 			set = k.configs[resource]
 		}
-		if delete(set, name); to != nil {
+		delete(set, name)
+		if to != nil {
 			set[name] = *to
 		}
 	}

@@ -155,7 +155,8 @@ func TestIncompleteOrCorruptLogDirectory(t *testing.T) {
 			"1 open transaction, from offset 2", "",
 		},
 		"remote only": {
-			files{segmentName("t-1", 8): nil, "t-1/leader-epoch-checkpoint": []byte("0\n1\n0 3\n")}, "t/1: offsets 3 to 7 are only in remote storage", "",
+			files{segmentName("t-1", 8): nil, "t-1/leader-epoch-checkpoint": []byte("0\n1\n0 3\n")},
+			"t/1: offsets 3 to 7 are only in remote storage", "",
 		},
 		"checksum":        {changed(len(second)-1, 1), "", place},
 		"old format":      {changed(magicAt, 1), "", place + "message format v1"},
@@ -299,7 +300,8 @@ func TestNewestEpochWinsAmongReplicas(t *testing.T) {
 			"replication-offset-checkpoint": []byte("0\n1\nt 0 1\n"),
 		}.write(t)
 	}
-	diverged, newer, elected := replica("", 7, "x", 1, 2, 3), replica("", 8, "b", 1, 2), replica("0\n2\n7 0\n9 1\n", 0, "")
+	diverged, newer := replica("", 7, "x", 1, 2, 3), replica("", 8, "b", 1, 2)
+	elected := replica("0\n2\n7 0\n9 1\n", 0, "")
 	for _, c := range []struct {
 		dirs []string
 		want string

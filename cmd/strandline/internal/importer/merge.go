@@ -155,7 +155,8 @@ func (m merged) change(name string, to *string) {
 func (m merged) result() settings {
 	out := maps.Clone(m.here)
 	for name, value := range m.changes {
-		if delete(out, name); value != nil {
+		delete(out, name)
+		if value != nil {
 			out[name] = *value
 		}
 	}

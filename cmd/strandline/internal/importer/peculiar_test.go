@@ -66,7 +66,8 @@ func TestLastOffsetsWithoutABatchAreSkipped(t *testing.T) {
 			})
 			r.must(r.plan(r.cluster(addr), target.Admin()).Finish(r.ctx))
 			r.has(target.Admin(), "0:a 1:b")
-			if p := r.partition(target.Admin()); p.LogEnd != 5 || r.warned("no records at offsets 2 to 4") != (policy == "delete") {
+			if p := r.partition(target.Admin()); p.LogEnd != 5 ||
+				r.warned("no records at offsets 2 to 4") != (policy == "delete") {
 				t.Errorf("the log ends at %d, and the warnings are %q", p.LogEnd, r.warnings)
 			}
 		})
@@ -97,7 +98,9 @@ func TestEmptyFetchesAloneDoNotProveThatThereAreNoRecords(t *testing.T) {
 					return nil
 				}
 				resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-				resp.Topics = []kmsg.ListOffsetsResponseTopic{{Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: 5}}}}
+				resp.Topics = []kmsg.ListOffsetsResponseTopic{{
+					Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: 5}},
+				}}
 				return resp
 			})
 			err := source.read(r.ctx, tiers.TopicPartition{Topic: "t"}, im.seen.bounds["t"][0], 0, 5,
@@ -116,7 +119,9 @@ func TestGroupsThatTheSourceDoesNotListAreRememberedOrNamed(t *testing.T) {
 	c, addr := r.fake(nil)
 	answer(c, kmsg.DescribeConfigs, func(req *kmsg.DescribeConfigsRequest) kmsg.Response {
 		resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
-		resp.Resources = []kmsg.DescribeConfigsResponseResource{{ResourceName: "t", ErrorCode: kerr.InvalidRequest.Code}}
+		resp.Resources = []kmsg.DescribeConfigsResponseResource{{
+			ResourceName: "t", ErrorCode: kerr.InvalidRequest.Code,
+		}}
 		return resp
 	})
 	follower := r.plan(r.cluster(addr), target.Admin())

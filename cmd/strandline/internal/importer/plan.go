@@ -109,7 +109,7 @@ func (im *Import) planDeleted(d description, here target) error {
 		im.orphans = append(im.orphans, t)
 		im.Plan.Topics = append(im.Plan.Topics, TopicPlan{Name: s.name, Action: Open, Configs: t.Configs})
 		im.Plan.Problems = append(im.Plan.Problems,
-			s.name+": the source has deleted the topic, so the copy may lack its last records, and has no group offsets")
+			s.name+": the source has deleted the topic, so the copy may lack its last records and its groups")
 	}
 	for _, name := range slices.Sorted(maps.Keys(here.topics)) {
 		if len(im.o.Topics) == 0 && orphaned(here.topics[name]) &&
@@ -219,7 +219,8 @@ func (im *Import) planOffsets(ctx context.Context) error {
 func (im *Import) missingGroups() (out []string) {
 	for _, name := range im.expectedGroups() {
 		if !im.skips(name) && !slices.ContainsFunc(im.seen.groups, func(g group) bool { return g.name == name }) {
-			out = append(out, fmt.Sprintf("group %s has no offsets of these topics in the source, and is not copied", name))
+			out = append(out, fmt.Sprintf(
+				"group %s has no offsets of these topics in the source, and is not copied", name))
 		}
 	}
 	return out

@@ -113,7 +113,7 @@ func errInUse(uses []use) error {
 		lines = append(lines, u.detail)
 	}
 	return permanent("the topics were not opened, because the source is still in use:\n  %s\n"+
-		"stop these clients and run the command again with --wait, which resumes and opens the topics once they are gone",
+		"stop these clients and run the command again with --wait, which opens the topics once they are gone",
 		strings.Join(abridged(lines), "\n  "))
 }
 
@@ -184,7 +184,9 @@ func changes(topics []*topic, was, now observation) (out []use) {
 	for _, g := range now.groups {
 		i := slices.IndexFunc(was.groups, func(old group) bool { return old.name == g.name })
 		if !g.active && (i < 0 || !maps.Equal(was.groups[i].offsets, g.offsets)) {
-			out = append(out, use{"the commits of group " + g.name, fmt.Sprintf("group %s is committing offsets", g.name)})
+			out = append(out, use{
+				"the commits of group " + g.name, fmt.Sprintf("group %s is committing offsets", g.name),
+			})
 		}
 	}
 	for _, t := range topics {

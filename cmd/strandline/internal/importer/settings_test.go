@@ -69,7 +69,8 @@ func TestFinalStepAdoptsChangedSettings(t *testing.T) {
 				keys, records = c.keys, "0:a 1:a"
 			}
 			r.produceOld(producer, keys)
-			o := Options{Source: r.cluster(source.KafkaAddr()), Admin: target.Admin(), Configs: parseSettings(c.setFirst)}
+			o := Options{Source: r.cluster(source.KafkaAddr()), Admin: target.Admin()}
+			o.Configs = parseSettings(c.setFirst)
 			r.must(r.catchUp(r.planned(o)))
 			if c.began030 {
 				r.must(target.Admin().DeleteGroup(r.ctx, settingsBookmarks))
@@ -85,7 +86,8 @@ func TestFinalStepAdoptsChangedSettings(t *testing.T) {
 			r.must(final.Finish(r.ctx))
 			r.hasSettings(target.Admin(), c.want)
 			r.mentions(r.warnings, c.shown)
-			if r.must(target.Admin().Retain(r.ctx, "t", 0, true)); c.removes {
+			r.must(target.Admin().Retain(r.ctx, "t", 0, true))
+			if c.removes {
 				records = ""
 			}
 			r.has(target.Admin(), records)
@@ -105,7 +107,9 @@ func TestPlanWarnsOfRecordsThatExpireAtOnce(t *testing.T) {
 		"": false, "retention.ms=3600000": true, "retention.ms=3600000 cleanup.policy=compact": false,
 		"retention.bytes=1": true,
 	} {
-		im := r.planned(Options{Source: r.cluster(source.KafkaAddr()), Admin: target.Admin(), Configs: parseSettings(set)})
+		im := r.planned(Options{
+			Source: r.cluster(source.KafkaAddr()), Admin: target.Admin(), Configs: parseSettings(set),
+		})
 		if strings.Contains(strings.Join(im.Plan.Notes, ""), "as soon as the topic opens") != warns {
 			t.Errorf("with %q, the notes are %q", set, im.Plan.Notes)
 		}

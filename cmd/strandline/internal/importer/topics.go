@@ -115,7 +115,8 @@ func (im *Import) settle(ctx context.Context) (retry error) {
 	failed := len(im.failed)
 	im.topics = slices.DeleteFunc(im.topics, func(t *topic) bool {
 		err := t.err
-		switch t.err = nil; {
+		t.err = nil
+		switch {
 		case err == nil:
 			return false
 		case errors.Is(err, errDeleted):
@@ -165,7 +166,8 @@ func (im *Import) Failure() error {
 	}
 	var names, causes []string
 	for _, f := range failed {
-		if names = append(names, f.topic); !slices.Contains(causes, f.Error()) {
+		names = append(names, f.topic)
+		if !slices.Contains(causes, f.Error()) {
 			causes = append(causes, f.Error())
 		}
 	}
