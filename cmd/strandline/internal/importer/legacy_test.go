@@ -58,7 +58,8 @@ func TestOldMessageFormatsKeepWhatAConsumerSees(t *testing.T) {
 			&kmsg.FetchResponseTopicPartition{RecordBatches: batches}, kgo.DefaultDecompressor(), nil)
 		r.must(fetched.Err)
 		for _, record := range fetched.Records {
-			lines = append(lines, fmt.Sprint(record.Offset, record.Key, record.Value, record.Value == nil))
+			lines = append(lines,
+				fmt.Sprintf("%d %q %q %v", record.Offset, record.Key, record.Value, record.Value == nil))
 		}
 		return lines
 	}

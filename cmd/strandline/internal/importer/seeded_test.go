@@ -149,7 +149,7 @@ func (m *migration) consume(node *testenv.Node, t *changingTopic) []string {
 		fetches.EachRecord(func(r *kgo.Record) {
 			line := fmt.Sprintf("%d@%d %d %s=%s", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value)
 			if t.compacted {
-				seen[fmt.Sprint(r.Partition, r.Key)] = line
+				seen[fmt.Sprintf("%d %s", r.Partition, r.Key)] = line
 			} else {
 				seen[line] = line
 			}
