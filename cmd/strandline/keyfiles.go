@@ -39,7 +39,8 @@ func (f *keyFileFlags) warnOfOtherReadings(c *cobra.Command, keys *keylist.List)
 	}
 	if position, ok := keys.FirstWithOtherReading(); ok {
 		human.Fprintf(c.ErrOrStderr(), "warning: %s has quotes or several columns, which became part of its key; "+
-			"pass --column to read the file as CSV, or --literal if the keys are right\n", keys.Place(position).String())
+			"pass --column to read the file as CSV, or --literal if the keys are right\n",
+			keys.Place(position).String())
 	}
 }
 

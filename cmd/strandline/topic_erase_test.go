@@ -125,7 +125,8 @@ func TestEraseFailsIfALineWasMeantAsCSV(t *testing.T) {
 
 	push := []string{"policy", "dataset", "push", "erased", write("keys", table)}
 	for flag, warns := range map[string]bool{"--json": true, "--literal": false, "--column=Customer": false} {
-		if _, errs, code := s.run(append(push, flag)...); code != 0 || strings.Contains(errs, "keys:1 has quotes") != warns {
+		_, errs, code := s.run(append(push, flag)...)
+		if code != 0 || strings.Contains(errs, "keys:1 has quotes") != warns {
 			t.Errorf("a push with %s: %d %s", flag, code, errs)
 		}
 	}

@@ -95,7 +95,8 @@ func TestAMarkerStandsInForARemovedLastRecord(t *testing.T) {
 				if b.Control() && b.Count == 1 && b.ProducerID == -1 && !b.Transactional() {
 					content = "marker"
 				}
-				if got += fmt.Sprintf("[%d,%d) %s ", b.BaseOffset, b.Next(), content); err != nil || !batch.VerifyCRC(b.Bytes) {
+				got += fmt.Sprintf("[%d,%d) %s ", b.BaseOffset, b.Next(), content)
+				if err != nil || !batch.VerifyCRC(b.Bytes) {
 					t.Errorf("%s: the batch at offset %d is invalid: %v", name, b.BaseOffset, err)
 				}
 			}

@@ -150,8 +150,9 @@ func TestErasedTail(t *testing.T) {
 	}
 	defer conn.Close()
 	var offsets []int64
+	config := kafka.ReadBatchConfig{MinBytes: 1, MaxBytes: 1 << 20, MaxWait: 50 * time.Millisecond}
 	for range 6 {
-		batch := conn.ReadBatchWith(kafka.ReadBatchConfig{MinBytes: 1, MaxBytes: 1 << 20, MaxWait: 50 * time.Millisecond})
+		batch := conn.ReadBatchWith(config)
 		for m, err := batch.ReadMessage(); err == nil; m, err = batch.ReadMessage() {
 			offsets = append(offsets, m.Offset)
 		}

@@ -124,7 +124,7 @@ func findLayout(lines *lineReader, f Format) (shape layout, skipped int, _ error
 	if notNumber == nil {
 		return shape, 0, errors.New("the file has no rows")
 	}
-	return shape, 0, fmt.Errorf("no header row has the column %q; pass the column's number if there is no header", f.Column)
+	return shape, 0, fmt.Errorf("no header row has the column %q; without a header, pass its number", f.Column)
 }
 
 // onlyLayout returns the layout if there is no doubt about it. Its errors continue the sentence "line N".
@@ -135,7 +135,8 @@ func onlyLayout(found []layout) (layout, error) {
 	case len(found) > 1 && found[0].separator == found[1].separator:
 		return layout{}, errors.New("has two columns of that name; rename one")
 	case len(found) > 1:
-		return layout{}, fmt.Errorf("has both %q and %q; pass --column-separator", found[0].separator, found[1].separator)
+		return layout{}, fmt.Errorf("has both %q and %q; pass --column-separator",
+			found[0].separator, found[1].separator)
 	case found[0].column >= found[0].width:
 		return layout{}, fmt.Errorf("has only %s", human.Count(found[0].width, "column"))
 	}

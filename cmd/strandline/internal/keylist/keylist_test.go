@@ -59,7 +59,8 @@ func TestADoubtfulTableIsRejectedWithoutItsKeys(t *testing.T) {
 		{"\n", "1", "no rows"},
 		{"secret\tAnn\n", "", "pass --column"},
 	} {
-		if got := describe(c.file, Format{Column: c.column}); !strings.Contains(got, c.want) || strings.Contains(got, "secret") {
+		got := describe(c.file, Format{Column: c.column})
+		if !strings.Contains(got, c.want) || strings.Contains(got, "secret") {
 			t.Errorf("%q: got %q, want %q", c.file, got, c.want)
 		}
 	}

@@ -61,7 +61,8 @@ func (l *List) Read(name string, r io.Reader, f Format) error {
 			return fmt.Errorf("line %d %w%s", line, err, columnHint(f, text))
 		}
 		if l.Len() == human.MaxKeys {
-			return fmt.Errorf("there are more than %d keys, counting duplicates; remove those with sort -u", human.MaxKeys)
+			return fmt.Errorf("there are more than %d keys, counting duplicates; remove those with sort -u",
+				human.MaxKeys)
 		}
 		if f.Encoding != "" && f.Encoding != "text" {
 			text = bytes.TrimSpace(text)

@@ -43,7 +43,8 @@ func (l *List) OtherReadings(suspect func(position int) bool, prefixes [][]byte)
 				if listed == nil {
 					listed = l.lookup()
 				}
-				if listed(key) || slices.ContainsFunc(prefixes, func(p []byte) bool { return bytes.HasPrefix(key, p) }) {
+				begins := func(prefix []byte) bool { return bytes.HasPrefix(key, prefix) }
+				if listed(key) || slices.ContainsFunc(prefixes, begins) {
 					continue
 				}
 				if part.Len() == human.MaxKeys {
