@@ -65,6 +65,7 @@ func TestTopicErase(t *testing.T) {
 
 // eraseShell returns a shell whose topic c has one record for each key, and a function that writes a file.
 func eraseShell(t *testing.T, keys ...string) (_ *shell, write func(name, content string) string) {
+	t.Helper()
 	s, dir := newShell(t), t.TempDir()
 	s.must("topic", "create", "c", "--set", "file.delete.delay.ms=0")
 	var records []client.Record
