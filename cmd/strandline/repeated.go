@@ -22,19 +22,24 @@ func lastFlagWins(c *cobra.Command) bool {
 
 // rejectRepeatedFlags makes it an error to give two different values to a flag that holds one. Otherwise a command
 // such as `topic trim --to 5 --to 9` would report success for only a part of what it was given. Switches and the
-// address of the node select nothing, so they can be overridden.
+// settings of a connection select nothing, so they can be overridden.
 func rejectRepeatedFlags(c *cobra.Command) {
 	if lastFlagWins(c) {
 		return
 	}
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		if _, list := f.Value.(pflag.SliceValue); !list && f.Value.Type() != "bool" && f.Name != "admin" {
+		if _, list := f.Value.(pflag.SliceValue); !list && f.Value.Type() != "bool" && !connects(f) {
 			f.Value = &singleValue{Value: f.Value}
 		}
 	})
 	for _, sub := range c.Commands() {
 		rejectRepeatedFlags(sub)
 	}
+}
+
+func connects(f *pflag.Flag) bool {
+	family, _, _ := strings.Cut(f.Name, "-")
+	return slices.Contains([]string{"admin", "oauth", "sasl", "tls"}, family)
 }
 
 // singleValue is a flag value that cannot be changed once it is set.
