@@ -70,3 +70,6 @@ func (s *Server) command(ctx context.Context) (cmd *exec.Cmd, health string, err
 	}
 	return cmd, "/healthz", nil
 }
+
+// Dir returns the directory in which the server stores its objects, or "" for an external server.
+func (s *Server) Dir() string { return s.dir }
