@@ -7,7 +7,7 @@
 //
 // # States
 //
-//  1. Preparing: the request is recorded, and its data set may be missing.
+//  1. Preparing: release 0.3.0 has recorded the request, and its data set may be missing.
 //  2. Rewriting: each leader rewrites the segments that serve its log and have a matching record.
 //     Consumers then no longer get the records.
 //  3. Cleaning: the other copies are removed. These are the local segments of all replicas, the

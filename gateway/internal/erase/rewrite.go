@@ -43,7 +43,7 @@ func (j *job) rewrite(ctx context.Context, t control.Topic) bool {
 			calls.SetLimit(rewritesAtOnce)
 			for _, x := range targets {
 				calls.Go(func() error {
-					j.rewritePartition(ctx, tiers.TopicPartition{Topic: t.Name, Partition: x.Partition.Index}, x)
+					j.rewritePartition(ctx, partitionOf(t)(x), x)
 					return nil
 				})
 			}

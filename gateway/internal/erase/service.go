@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -117,7 +118,7 @@ func (r *request) ended() bool { return r.Status.Ended() }
 func newRequest(t control.Topic, keys Keys, now time.Time) *request {
 	id := now.UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
 	r := &request{Selector: selector{id, keys.PrefixLength}, TopicID: t.ID, Status: client.Erase{
-		ID: id, Topic: t.Name, State: client.ErasePreparing, RequestedAt: now.UTC(),
+		ID: id, Topic: t.Name, State: client.EraseRewriting, RequestedAt: now.UTC(),
 		Keys: keys.Set.Len(), Prefix: keys.PrefixLength > 0,
 	}}
 	for _, p := range t.Partitions {
@@ -168,7 +169,7 @@ func (s *Service) Count(ctx context.Context, t control.Topic, keys Keys) (_ clie
 		found, err = s.surveyTopic(ctx, t, r.Selector, keys)
 	} else {
 		var errs []error
-		found.records, errs = s.calls.count.Scatter(ctx, r.targets(t), target.leader)
+		found.records, errs = broker.OnLeaders(ctx, s.o.Broker, s.calls.count, r.targets(t), partitionOf(t))
 		err = cmp.Or(errs...)
 	}
 	for i, n := range found.records {
@@ -184,7 +185,7 @@ func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client
 		return client.Erase{}, err
 	}
 	r := newRequest(t, keys, s.o.Broker.Now())
-	bounds, errs := s.calls.bound.Scatter(ctx, r.targets(t), target.leader)
+	bounds, errs := broker.OnLeaders(ctx, s.o.Broker, s.calls.bound, r.targets(t), partitionOf(t))
 	if err := cmp.Or(errs...); err != nil {
 		return client.Erase{}, tiers.E(tiers.Other, op, t.Name,
 			"nothing was erased, because a partition has no working leader; try again after the failover: %w", err)
@@ -195,18 +196,12 @@ func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client
 	if err := s.o.Broker.Format().Require(ctx, format.RecordPolicies); err != nil {
 		return client.Erase{}, err
 	}
-	var found findings
-	var err error
-	if keys.Order != nil && s.canSurvey(keys) {
-		found, err = s.prepareWithSurvey(ctx, t, r, keys)
-	} else {
-		err = s.prepare(ctx, r, keys)
-	}
+	found, err := s.prepare(ctx, t, r, keys)
 	if err != nil {
-		return client.Erase{}, err
+		err = tiers.E(tiers.KindOf(err), op, t.Name, "nothing was erased: %w", err)
+		return client.Erase{}, errors.Join(err, s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID))
 	}
-	r.Status.State = client.EraseRewriting
-	if err := s.save(ctx, r); err != nil {
+	if err := s.save(ctx, r); err != nil { // the write may still take effect, so the keys stay
 		return client.Erase{}, err
 	}
 	defer s.wakeController(ctx)
@@ -217,15 +212,22 @@ func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client
 	return found.addTo(shown(r)), nil
 }
 
-// prepare stores the keys of a new request.
-func (s *Service) prepare(ctx context.Context, r *request, keys Keys) error {
-	if err := s.save(ctx, r); err != nil {
-		return err
+// prepare stores the keys of a new request, and finds those without records if keys.Order asks for it.
+// The request is recorded afterwards, so it never waits for a node that has failed. If this one fails
+// meanwhile, Run deletes the keys.
+func (s *Service) prepare(ctx context.Context, t control.Topic, r *request, keys Keys) (findings, error) {
+	err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set)
+	if err != nil || keys.Order == nil || !s.canSurvey(keys) {
+		return findings{}, err
 	}
-	if err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set); err != nil {
-		return errors.Join(err, s.end(context.WithoutCancel(ctx), r, "its keys could not be stored"))
+	found, err := s.surveyTopic(ctx, t, r.Selector, keys)
+	if err != nil {
+		return found, fmt.Errorf("counting the records failed: %w", err)
 	}
-	return nil
+	if s.o.Broker.Format().Level() >= format.UnmatchedKeys {
+		r.Status.UnmatchedKeys = found.unmatched
+	}
+	return found, nil
 }
 
 func (s *Service) wakeController(ctx context.Context) {

@@ -30,6 +30,12 @@ type target struct {
 
 func (t target) leader() tiers.NodeID { return t.Node }
 
+func partitionOf(t control.Topic) func(target) tiers.TopicPartition {
+	return func(x target) tiers.TopicPartition {
+		return tiers.TopicPartition{Topic: t.Name, Partition: x.Partition.Index}
+	}
+}
+
 // targets returns the partitions of a request, each with its leader.
 func (r *request) targets(t control.Topic) []target {
 	out := make([]target, len(r.Status.Partitions))

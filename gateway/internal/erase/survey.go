@@ -6,7 +6,6 @@ package erase
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"math/bits"
 	"slices"
@@ -61,24 +60,6 @@ func (f findings) addTo(e client.Erase) client.Erase {
 
 func (s *Service) canSurvey(keys Keys) bool {
 	return keys.PrefixLength == 0 && s.o.Broker.Format().Check(format.UnmatchedKeys) == nil
-}
-
-// prepareWithSurvey is like prepare, but does not record the request, which would be abandoned during
-// a long survey. If this node fails meanwhile, Run deletes the keys.
-func (s *Service) prepareWithSurvey(ctx context.Context, t control.Topic, r *request, keys Keys) (findings, error) {
-	var found findings
-	err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set)
-	if err == nil {
-		found, err = s.surveyTopic(ctx, t, r.Selector, keys)
-	}
-	if err != nil {
-		err = tiers.E(tiers.KindOf(err), op, t.Name, "nothing was erased, because counting the records failed: %w", err)
-		return found, errors.Join(err, s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID))
-	}
-	if s.o.Broker.Format().Level() >= format.UnmatchedKeys {
-		r.Status.UnmatchedKeys = found.unmatched
-	}
-	return found, nil
 }
 
 // surveyTopic has the leaders read the partitions of t. The keys must be stored.
