@@ -33,7 +33,7 @@ func (c *Config) transactionSettings() []setting {
 		duration("transactions.id_expiry", &t.IDExpiry, time.Second, 3650*day,
 			"How long an unused transactional ID is kept, Kafka's transactional.id.expiration.ms."),
 		duration("transactions.switch_drain", &t.SwitchDrain, time.Millisecond, time.Hour,
-			"How long a switch to object-first waits for the topic's open transactions before it aborts them."),
+			"How long a switch to object-first waits for the topic's open transactions, while it keeps new ones out."),
 	}
 }
 

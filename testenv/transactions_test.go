@@ -154,7 +154,7 @@ func TestX6SwitchAbortsAWholeTransaction(t *testing.T) {
 	p.commit()
 	p.write(0, "open")
 	p.want(p.stage(1, -1, ""), nil)
-	_, err := n.Admin().Switch(t.Context(), "log", client.Switch{Action: client.SwitchStart})
+	_, err := n.Admin().Switch(t.Context(), "log", client.Switch{Action: client.SwitchStart, AbortTransactions: true})
 	must(t, err)
 	open, err := kadm.NewClient(kafka(t, n)).ListTransactions(t.Context(), nil, []string{"Ongoing"})
 	if must(t, err); len(open) > 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 type switchFlags struct {
@@ -53,6 +55,8 @@ A partition passes through three phases:
 	flags.BoolVar(&f.status, "status", false, "only show the progress of the switch for each partition")
 	flags.BoolVar(&f.abort, "abort", false, "cancel the switch for partitions that are still pending; they keep classic (disk-first) storage")
 	flags.BoolVar(&f.AllowOfflineReplicas, "allow-offline-replicas", false, "switch even if some replicas are not in sync")
+	flags.BoolVar(&f.AbortTransactions, "abort-transactions", false,
+		"abort the transactions that outlast transactions.switch_drain instead of trying again; Flink loses their records")
 	flags.Int64Var(&f.reseal, "reseal", 0, "lower the seal (the offset where the disk-first log ends) of --partition to this `offset`; possible only until the partition accepts a new record")
 	flags.BoolVar(&f.force, "force-phase2", false, "complete the stuck switch of --partition to object-first storage; records that neither the bucket nor this node has are lost, which needs --accept-loss")
 	flags.Int32Var(&f.partition, "partition", 0, "the partition for --reseal or --force-phase2")
@@ -63,14 +67,16 @@ A partition passes through three phases:
 // resolve checks the combination of flags and completes the request.
 func (f *switchFlags) resolve(given func(flag string) bool) error {
 	modes, override := 0, f.force || given("reseal")
-	for _, on := range []bool{f.DryRun || f.AllowOfflineReplicas, f.status, f.abort, f.force, given("reseal")} {
+	starts := f.DryRun || f.AllowOfflineReplicas || f.AbortTransactions
+	for _, on := range []bool{starts, f.status, f.abort, f.force, given("reseal")} {
 		if on {
 			modes++
 		}
 	}
 	switch {
 	case modes > 1:
-		return errors.New("--status, --abort, --reseal and --force-phase2 cannot be combined with each other, --dry-run or --allow-offline-replicas")
+		return errors.New("--status, --abort, --reseal and --force-phase2 cannot be combined with each other, " +
+			"--dry-run, --allow-offline-replicas or --abort-transactions")
 	case f.wait && (f.DryRun || f.abort):
 		return errors.New("--wait cannot be combined with --dry-run or --abort")
 	case override && !given("partition"):
@@ -108,7 +114,7 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 	if f.status {
 		st, err = f.client().SwitchStatus(c.Context(), topic)
 	} else {
-		st, err = f.client().Switch(c.Context(), topic, f.Switch)
+		st, err = f.request(c, topic)
 	}
 	if err == nil && f.wait {
 		st, err = awaitSwitch(c.Context(), f.client(), st, c.ErrOrStderr())
@@ -134,13 +140,36 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 	return err
 }
 
+// request repeats a switch that open transactions prevent. New transactions can begin during the pauses,
+// whose length varies so that the attempts do not keep missing a periodic commit.
+func (f *switchFlags) request(c *cobra.Command, topic string) (client.SwitchStatus, error) {
+	for {
+		began := time.Now()
+		st, err := f.client().Switch(c.Context(), topic, f.Switch)
+		problem, ok := errors.AsType[*client.Problem](err)
+		if !ok || problem.Kind != tiers.ConcurrentTransactions.String() {
+			return st, err
+		}
+		drain := max(time.Since(began), 200*time.Millisecond)
+		delay := drain/2 + rand.N(drain)
+		human.Fprintf(c.ErrOrStderr(), "%s; the next attempt is in %s\n", problem.Detail, delay.Round(100*time.Millisecond))
+		if pause(c.Context(), delay) != nil {
+			return st, fmt.Errorf("the switch has not begun: %w", err)
+		}
+	}
+}
+
 // warnOfTransactions names the open transactions that a switch would wait for.
 func (f *switchFlags) warnOfTransactions(c *cobra.Command, topic string) {
 	all, _ := f.client().Transactions(c.Context(), false) // the switch reports a node that is unavailable
+	effect := "the switch waits until it has ended"
+	if f.AbortTransactions {
+		effect = "unless it ends within transactions.switch_drain, the switch aborts it and fences its producer"
+	}
 	for _, t := range all {
 		if slices.ContainsFunc(t.Partitions, func(p string) bool { return p[:max(0, strings.LastIndex(p, "-"))] == topic }) {
-			human.Fprintf(c.ErrOrStderr(), "warning: the transaction of %s has been open since %s; unless it ends within "+
-				"transactions.switch_drain, the switch aborts it and fences its producer\n", t.ID, startedAt(t))
+			human.Fprintf(c.ErrOrStderr(), "warning: the transaction of %s has been open since %s; %s\n",
+				t.ID, startedAt(t), effect)
 		}
 	}
 }

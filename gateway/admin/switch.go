@@ -29,11 +29,14 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	// A field that the action ignores is rejected: dry_run must never be taken for a real request.
-	forStart, forOverride := in.DryRun || in.AllowOfflineReplicas, in.Partition != nil || in.Offset != nil || in.AcceptLoss
+	forStart := in.DryRun || in.AllowOfflineReplicas || in.AbortTransactions
+	forOverride := in.Partition != nil || in.Offset != nil || in.AcceptLoss
 	var discarded []seal.Range
 	switch b, ctx := s.o.Broker, r.Context(); {
 	case in.Action == client.SwitchStart && !forOverride:
-		err = b.Switch(ctx, t.Name, broker.SwitchOptions{DryRun: in.DryRun, AllowOfflineReplicas: in.AllowOfflineReplicas})
+		err = b.Switch(ctx, t.Name, broker.SwitchOptions{
+			DryRun: in.DryRun, AllowOfflineReplicas: in.AllowOfflineReplicas, AbortTransactions: in.AbortTransactions,
+		})
 	case in.Action == client.SwitchAbort && !forStart && !forOverride:
 		err = b.AbortSwitch(ctx, t.Name)
 	case in.Action == client.SwitchReseal && !forStart && in.Partition != nil && in.Offset != nil:
@@ -43,7 +46,7 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 		discarded, err = b.ForcePhase2(ctx, t.Name, *in.Partition, in.AcceptLoss)
 	default:
 		err = tiers.E(tiers.InvalidRequest, "switch topic", t.Name,
-			"the action is unknown, lacks a required field or has a field that it does not take: action must be start (optional: dry_run, allow_offline_replicas), abort, reseal (with partition, offset and accept_loss) or force-phase2 (with partition; optional: accept_loss)")
+			"the action is unknown, lacks a required field or has a field that it does not take: action must be start (optional: dry_run, allow_offline_replicas, abort_transactions), abort, reseal (with partition, offset and accept_loss) or force-phase2 (with partition; optional: accept_loss)")
 	}
 	if err != nil {
 		return err

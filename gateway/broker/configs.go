@@ -107,7 +107,8 @@ func (b *Broker) alterConfigs(
 		_, err := b.o.Store.SetConfigs(ctx, b.updates.validated(), before.ID, before.Rev, next)
 		return err
 	}
-	err = b.draining(ctx, topic, func() error { return b.updates.changeWithPolicies(ctx, attaches, op, topic, decide, store) })
+	change := func() error { return b.updates.changeWithPolicies(ctx, attaches, op, topic, decide, store) }
+	err = b.draining(ctx, topic, false, change)
 	if err != nil && !errors.Is(err, errDone) {
 		return b.explainSwitchOff(ctx, topic, err)
 	}

@@ -22,12 +22,13 @@ const opSwitch = "switch topic"
 type SwitchOptions struct {
 	DryRun               bool // only check the preconditions
 	AllowOfflineReplicas bool // do not require every replica to be in sync
+	AbortTransactions    bool // abort those that outlast the drain, instead of failing with ConcurrentTransactions
 }
 
 // Switch begins to switch the classic partitions of a topic to object-first, and restarts those that
 // are pending. It returns once that is recorded; SwitchStatus reports the progress.
 func (b *Broker) Switch(ctx context.Context, topic string, o SwitchOptions) error {
-	return b.draining(ctx, topic, func() error { return b.trySwitch(ctx, topic, o) })
+	return b.draining(ctx, topic, o.AbortTransactions, func() error { return b.trySwitch(ctx, topic, o) })
 }
 
 func (b *Broker) trySwitch(ctx context.Context, topic string, o SwitchOptions) error {

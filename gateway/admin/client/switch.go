@@ -21,6 +21,7 @@ type Switch struct {
 	Partition            *int32 `json:"partition,omitempty"`              // reseal and force-phase2
 	Offset               *int64 `json:"offset,omitempty"`                 // reseal only
 	AcceptLoss           bool   `json:"accept_loss,omitempty"`            // reseal and force-phase2
+	AbortTransactions    bool   `json:"abort_transactions,omitempty"`     // start only
 }
 
 // SwitchStatus is the state of a topic's switch.

@@ -43,7 +43,7 @@ type Options struct {
 
 	MaxTimeout  time.Duration // Kafka's transaction.max.timeout.ms; default 15 min
 	IDExpiry    time.Duration // Kafka's transactional.id.expiration.ms; default 7 days
-	SwitchDrain time.Duration // how long a switch waits before it aborts transactions; default 10 s
+	SwitchDrain time.Duration // how long a switch waits for transactions; default 10 s
 }
 
 // Coordinator serves transactions on one node. All methods are safe for concurrent use.
@@ -79,7 +79,8 @@ func Open(ctx context.Context, o Options) *Coordinator {
 	c.decisions = openDecisions(o.FS, o.DataDir+"/"+decisionsFile, o.Log)
 	c.resumes = mesh.Register(o.Broker.Mesh(), "transactions.resume",
 		func(ctx context.Context, _ tiers.NodeID) (struct{}, error) { return struct{}{}, c.resume(ctx) })
-	o.Broker.DrainWith(c.drain)
+	o.Broker.DrainWith(c.drainWith(false))
+	o.Broker.AbortWith(c.drainWith(true))
 	c.tasks.Go(c.watch)
 	return c
 }

@@ -3,9 +3,11 @@ package transactions
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
@@ -84,9 +86,14 @@ const (
 	drainGrace = 30 * time.Second
 )
 
-// drain implements broker.Drain (X6). Transactions that have the topic may finish, and are aborted
-// in all their partitions if that takes longer than SwitchDrain.
-func (c *Coordinator) drain(ctx context.Context, topic tiers.TopicID) (release func(), err error) {
+// drainWith returns a broker.Drain (X6). Transactions that have the topic may finish. If that takes
+// longer than SwitchDrain, the drain fails, or aborts them in all their partitions if abort is set.
+// An abort loses the records of a producer that does not write them again, such as Flink.
+func (c *Coordinator) drainWith(abort bool) broker.Drain {
+	return func(ctx context.Context, topic tiers.TopicID) (func(), error) { return c.drain(ctx, topic, abort) }
+}
+
+func (c *Coordinator) drain(ctx context.Context, topic tiers.TopicID, abort bool) (release func(), err error) {
 	abortAt := c.o.Broker.Now().Add(c.o.SwitchDrain)
 	ctx, cancel := context.WithTimeout(ctx, c.o.SwitchDrain+drainGrace/2)
 	defer cancel()
@@ -103,7 +110,13 @@ func (c *Coordinator) drain(ctx context.Context, topic tiers.TopicID) (release f
 			return release, nil
 		}
 		for _, r := range rows {
-			if r.State == txnstate.Ongoing && !c.o.Broker.Now().Before(abortAt) {
+			switch {
+			case r.State != txnstate.Ongoing || c.o.Broker.Now().Before(abortAt):
+			case !abort:
+				err = tiers.Unlabeled(tiers.ConcurrentTransactions, fmt.Errorf(
+					"nothing was changed, because the transaction of %q did not end within "+
+						"transactions.switch_drain (%s): try again, or raise that setting", r.ID, c.o.SwitchDrain))
+			default:
 				_, failed := c.abort(ctx, r, "one of its topics is being switched to object-first storage")
 				err = cmp.Or(err, failed)
 			}
