@@ -41,7 +41,8 @@ func (n node) begin(cl *kgo.Client, name string) {
 	var records []*kgo.Record
 	for _, topic := range transactionTopics {
 		for i := range 2 {
-			records = append(records, &kgo.Record{Topic: topic, Key: fmt.Append(nil, name, "-", i), Value: []byte(topic)})
+			key := fmt.Append(nil, name, "-", i)
+			records = append(records, &kgo.Record{Topic: topic, Key: key, Value: []byte(topic)})
 		}
 	}
 	must(n.t, cl.ProduceSync(n.t.Context(), records...).FirstErr())

@@ -78,7 +78,8 @@ func testLargestBatch(t *testing.T, s store) {
 
 func testLargestImportCall(t *testing.T, s store) {
 	n, value := s.start(t), noise(client.MaxImportBytes-1024)
-	batches, err := batch.Builder{ProducerID: -1}.Build([]batch.Record{{Timestamp: time.Now().UnixMilli(), Value: value}})
+	record := batch.Record{Timestamp: time.Now().UnixMilli(), Value: value}
+	batches, err := batch.Builder{ProducerID: -1}.Build([]batch.Record{record})
 	must(t, err)
 	begun, err := n.api().BeginImport(n.ctx(), client.NewImport{Topic: client.NewTopic{Name: "t"}, Source: "test"})
 	must(t, err)
@@ -97,7 +98,9 @@ func testLargestTransaction(t *testing.T, s store) {
 	cl := n.client(kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute))
 	must(t, cl.BeginTransaction())
 	var records []*kgo.Record
-	offsets := kmsg.TxnOffsetCommitRequestTopic{Topic: "t"}
+	topics, err := kadm.NewClient(cl).ListTopics(n.ctx(), "t")
+	must(t, err)
+	offsets := kmsg.TxnOffsetCommitRequestTopic{Topic: "t", TopicID: topics["t"].ID}
 	for i := range int32(partitions) {
 		records = append(records, &kgo.Record{Topic: "t", Partition: i, Value: []byte("v")})
 		offsets.Partitions = append(offsets.Partitions,

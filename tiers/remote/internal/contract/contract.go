@@ -47,7 +47,8 @@ func CheckList(o remote.ListOptions) error {
 	if o.Delimiter == "" || o.Delimiter == "/" {
 		return nil
 	}
-	return remote.Fail("list", o.Prefix, fmt.Errorf("%w: the delimiter is %q, but only / is allowed", remote.ErrBadKey, o.Delimiter))
+	return remote.Fail("list", o.Prefix,
+		fmt.Errorf("%w: the delimiter is %q, but only / is allowed", remote.ErrBadKey, o.Delimiter))
 }
 
 // OpenBody opens a whole body, and rejects one that cannot seek or has another length than it declares.
