@@ -101,6 +101,9 @@ func (im *Import) forget(ctx context.Context, topics []string) {
 
 // rememberGroups stores the names of the groups, because some sources list a group only while it runs.
 func (im *Import) rememberGroups(ctx context.Context, seen []group) error {
+	if !im.live {
+		return nil
+	}
 	for _, t := range im.topics {
 		for _, g := range seen {
 			if slices.Contains(g.topics, t.name) && !slices.Contains(t.groups, g.name) {

@@ -406,7 +406,7 @@ func TestGroupThatIsNoLongerListedIsAskedFor(t *testing.T) {
 	r.commit(addr, "deleted", 1)
 	cluster := r.cluster(addr)
 	im := r.plan(cluster, target.Admin())
-	r.must(im.rememberGroups(r.ctx, im.seen.groups))
+	r.must(r.catchUp(im))
 	deleted, err := kadm.NewClient(producer).DeleteGroup(r.ctx, "deleted")
 	r.must(cmp.Or(err, deleted.Err))
 	if listed, err := cluster.listGroups(r.ctx, im.expectedGroups()); err != nil ||

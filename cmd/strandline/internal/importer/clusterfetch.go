@@ -28,7 +28,8 @@ const (
 	earliestLocal = -4 // the ListOffsets timestamp of the first offset outside remote storage
 )
 
-// knownHole is a range of offsets that have no batch in a leader epoch.
+// knownHole is a range of offsets that had no batch in a leader epoch. That is an inference, so each
+// read fetches them once more.
 type knownHole struct {
 	span
 	id    tiers.TopicID
@@ -40,9 +41,6 @@ func (c *Cluster) read(ctx context.Context, tp tiers.TopicPartition, b bounds, f
 	hole := c.holes[tp]
 	c.mu.Unlock()
 	for empty := 0; from < to; {
-		if hole.id == b.id && hole.epoch == b.epoch && hole.from <= from && to <= hole.to {
-			return nil
-		}
 		p, throttled, err := c.fetch(ctx, tp, b, from)
 		if err != nil {
 			return fmt.Errorf("fetch offset %d of %s: %w", from, c.locate(tp, from), err)
@@ -52,11 +50,14 @@ func (c *Cluster) read(ctx context.Context, tp tiers.TopicPartition, b bounds, f
 			return permanent("%s, offset %d: %w", c.locate(tp, next), next, invalid.error)
 		}
 		suspicious := empty == maxEmptyFetches || b.compacted && empty >= compactedEmptyFetches
+		known := hole.id == b.id && hole.epoch == b.epoch && hole.from <= from && to <= hole.to
 		switch {
 		case err != nil:
 			return err
 		case next > from:
 			from, empty = next, 0
+		case known && !throttled && endsBefore(p, from, b):
+			return nil
 		case suspicious && !throttled && endsBefore(p, from, b) && c.isHole(ctx, tp, b, from):
 			c.mu.Lock()
 			defer c.mu.Unlock()

@@ -2,6 +2,9 @@ package importer
 
 import (
 	"context"
+	"errors"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -80,6 +83,34 @@ func TestFollowerYieldsToTheFinalStepQuietly(t *testing.T) {
 	r.same(source.Admin(), target.Admin())
 	if len(r.warnings) > 0 {
 		t.Errorf("the runs printed %q", r.warnings)
+	}
+}
+
+// lossyNetwork loses the response to the request that opens topic t.
+type lossyNetwork struct{ meanwhile func() }
+
+func (n lossyNetwork) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := http.DefaultTransport.RoundTrip(req)
+	if err != nil || !strings.HasSuffix(req.URL.Path, "/t/import") {
+		return resp, err
+	}
+	n.meanwhile()
+	return nil, errors.Join(errors.New("the response was lost"), resp.Body.Close())
+}
+
+func TestLateWritesAreReportedAfterALostResponse(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	r.must(r.produce(producer, "a=1"))
+	var late error
+	network := lossyNetwork{func() { late = r.produce(producer, "late=1") }}
+	admin := client.New(target.AdminAddr(), &http.Client{Transport: network})
+	err := r.plan(r.cluster(source.KafkaAddr()), admin).Finish(r.ctx)
+	r.must(late)
+	r.fails(err, "they lack records", "t/0 has a writer")
+	if g, _ := admin.Group(r.ctx, settingsBookmarks); len(g.Offsets) > 0 {
+		t.Errorf("the bookmarks remain: %+v", g.Offsets)
 	}
 }
 

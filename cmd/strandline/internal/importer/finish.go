@@ -121,23 +121,25 @@ func (im *Import) open(ctx context.Context) error {
 			p.resumed = false // after an error, the node may have lost records
 		}
 		t.err = im.o.Admin.ChangeImport(ctx, t.name, change)
+		t.unanswered = t.unanswered || t.err != nil && transient(t.err) && !isRace(t.err)
 	})
 	opened := im.healthy()
 	im.topics = slices.DeleteFunc(im.topics, func(t *topic) bool { return t.err == nil })
-	if len(opened) > 0 {
-		im.afterOpening(ctx, opened)
-	}
+	im.opened += len(opened)
+	im.afterOpening(ctx, opened)
 	return im.settle(ctx)
 }
 
 // afterOpening looks for records that reached the source too late, and removes the bookmarks.
 func (im *Import) afterOpening(ctx context.Context, opened []*topic) {
+	if len(opened) == 0 {
+		return
+	}
 	var names, late []string
 	var sources []sourceTopic
 	for _, t := range opened {
 		names, sources = append(names, t.name), append(sources, t.sourceTopic)
 	}
-	im.opened += len(opened)
 	now, errs, err := im.o.Source.bounds(ctx, sources)
 	for _, name := range names {
 		err = cmp.Or(err, errs[name])

@@ -155,6 +155,9 @@ func (im *Import) copyUpTo(ctx context.Context, all map[string][]bounds, asOf ti
 	if err := im.storeOrigins(ctx); err != nil {
 		return im.unlessOpened(ctx, err)
 	}
+	if err := im.rememberGroups(ctx, im.seen.groups); err != nil { // they may stop during the copy
+		return im.unlessOpened(ctx, err)
+	}
 	im.eachPartition(workers, func(p *partition) error {
 		return p.catchUp(ctx, all[p.tp.Topic][p.tp.Partition], asOf)
 	})
@@ -274,7 +277,7 @@ func (im *Import) watchGroups(ctx context.Context) {
 		return
 	}
 	now, _ := im.o.Source.groups(ctx, im.sources(), nil)
-	_ = im.rememberGroups(ctx, slices.Concat(im.seen.groups, now))
+	_ = im.rememberGroups(ctx, now)
 }
 
 // yield waits while another run, usually the final step, copies the same partitions.

@@ -172,9 +172,13 @@ func (p *partition) copy(ctx context.Context, b bounds) error {
 	})
 	c.removed = func() { p.suspect = p.suspect || p.late() }
 	err := p.o.Source.read(ctx, p.tp, b, from, b.stable, c.add)
-	if err == nil && c.seen < b.stable && p.live && !b.compacted {
-		p.o.Warn("warning: %s: the source has no records at offsets %d to %d, although it is not known to compact them",
-			p, c.seen, b.stable-1)
+	if err == nil && c.seen < b.stable && p.live {
+		cause := "although it is not known to compact them"
+		if b.compacted {
+			cause = "probably because of compaction"
+		}
+		p.o.Warn("warning: %s: the source returns no records at offsets %d to %d, %s; the copy has a gap there",
+			p, c.seen, b.stable-1, cause)
 	}
 	if err == nil {
 		err = c.finish(b.stable)

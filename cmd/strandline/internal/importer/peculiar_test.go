@@ -66,12 +66,32 @@ func TestLastOffsetsWithoutABatchAreSkipped(t *testing.T) {
 			})
 			r.must(r.plan(r.cluster(addr), target.Admin()).Finish(r.ctx))
 			r.has(target.Admin(), "0:a 1:b")
-			if p := r.partition(target.Admin()); p.LogEnd != 5 ||
-				r.warned("no records at offsets 2 to 4") != (policy == "delete") {
+			if p := r.partition(target.Admin()); p.LogEnd != 5 || !r.warned("no records at offsets 2 to 4") {
 				t.Errorf("the log ends at %d, and the warnings are %q", p.LogEnd, r.warnings)
 			}
 		})
 	}
+}
+
+func TestFinalStepFindsRecordsThatWereTakenForAGap(t *testing.T) {
+	t.Parallel()
+	r, target := newRig(t), testenv.Start(t)
+	c, addr := r.fake(map[string]string{cleanupPolicy: "compact"})
+	var recovered atomic.Bool
+	serveFetches(c, func(offset int64) ([]byte, int32) {
+		switch {
+		case offset < 2:
+			return data(-1, false, "a", 0, 1), 0
+		case recovered.Load():
+			return data(-1, false, "b", 2, 3, 4), 0
+		}
+		return nil, 0
+	})
+	im := r.plan(r.cluster(addr), target.Admin())
+	r.must(r.catchUp(im))
+	recovered.Store(true)
+	r.fails(im.Finish(r.ctx), "differs from the source at offset 4")
+	r.hasTopics(target.Admin(), "t*")
 }
 
 func TestEmptyFetchesAloneDoNotProveThatThereAreNoRecords(t *testing.T) {
@@ -144,6 +164,19 @@ func TestGroupsThatTheSourceDoesNotListAreRememberedOrNamed(t *testing.T) {
 	named, err := target.Admin().Group(r.ctx, "named")
 	if o := r.committed(target.KafkaAddr()); err != nil || o.At != 2 || named.Offsets[0].Committed != 3 {
 		t.Errorf("the groups have %+v and %+v: %v", o, named, err)
+	}
+}
+
+func TestGroupThatOnlyThePlanSawIsCopied(t *testing.T) {
+	t.Parallel()
+	r, target := newRig(t), testenv.Start(t)
+	c, addr := r.fake(nil)
+	r.commit(addr, "g", 2)
+	im := r.plan(r.cluster(addr), target.Admin())
+	answer(c, kmsg.ListGroups, func(req *kmsg.ListGroupsRequest) kmsg.Response { return req.ResponseKind() })
+	r.must(im.Finish(r.ctx))
+	if o := r.committed(target.KafkaAddr()); o.At != 2 {
+		t.Errorf("the group has %+v, and the warnings are %q", o, r.warnings)
 	}
 }
 

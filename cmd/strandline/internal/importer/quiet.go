@@ -55,7 +55,7 @@ func (im *Import) awaitQuiet(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := im.rememberGroups(ctx, slices.Concat(im.seen.groups, now.groups)); err != nil {
+		if err := im.rememberGroups(ctx, now.groups); err != nil {
 			return im.unlessOpened(ctx, err)
 		}
 		before := len(im.topics)

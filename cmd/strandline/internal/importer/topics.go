@@ -28,8 +28,9 @@ type topic struct {
 	partitions    []*partition
 	ends          []atomic.Int64 // of the partitions, for Progress
 
-	fresh     bool // this run creates it
-	unchecked bool // an earlier release may have copied batches without correcting them
+	fresh      bool // this run creates it
+	unchecked  bool // an earlier release may have copied batches without correcting them
+	unanswered bool // a request to open it failed, but may have taken effect
 
 	planned       settings          // as the plan shows them
 	wanted        settings          // the overrides that configs amount to; nil until readWanted
@@ -190,11 +191,17 @@ func (im *Import) dropOpened(ctx context.Context) {
 			open[l.Name] = l.ID
 		}
 	}
+	var unanswered []*topic
 	before := len(im.topics)
 	im.topics = slices.DeleteFunc(im.topics, func(t *topic) bool {
-		return t.target.ID != "" && open[t.name] == t.target.ID
+		isOpen := t.target.ID != "" && open[t.name] == t.target.ID
+		if isOpen && t.unanswered {
+			unanswered = append(unanswered, t)
+		}
+		return isOpen
 	})
 	im.opened += before - len(im.topics)
+	im.afterOpening(ctx, unanswered)
 }
 
 // refresh reads the source's topics and settings again, and reports whether there are new topics.
