@@ -208,8 +208,8 @@ func (o *Owner) ExplainCompaction(ctx context.Context, q CompactionQuery) (Compa
 
 // PreviewCompaction counts the records that compaction under c would remove in the end, if nothing
 // more were appended. It reads the log as a consumer does, so it includes the active segment, does
-// not wait for the cleaner, and works on a topic that is not compacted yet. Delays and the policy's
-// drop limit are ignored: every tombstone counts as expired.
+// not wait for the cleaner, and works on a topic that is not compacted yet. Delays are ignored, so
+// every tombstone counts as expired. A policy that exceeds its drop limit is reported in WouldFail.
 func (o *Owner) PreviewCompaction(ctx context.Context, c Config) (CompactionCounts, error) {
 	p := newCleanPass(o, nil)
 	if p.setRules(c, o.deps.Now()); o.deps.Cleaner.Policies != nil {
