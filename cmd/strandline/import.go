@@ -58,7 +58,7 @@ source's writers, transactions and group members are gone.`,
 	fs.BoolVar(&f.options.Wait, "wait",
 		false, "keep copying until the source's clients are gone, then open the topics")
 	fs.BoolVarP(&f.sure, "yes", "y",
-		false, "continue although the source is incomplete, and adopt changed settings that remove records")
+		false, "continue although the source is incomplete; changed settings that would remove records are not adopted")
 	fs.BoolVar(&f.options.AdoptSettings, "adopt-settings",
 		false, "with --log-dir, apply the topics' settings from the metadata log")
 	fs.StringArrayVar(&f.options.Groups, "group",
@@ -108,12 +108,12 @@ func (f *importFlags) run(c *cobra.Command, topics []string) error {
 	}
 	stderr := &sharedWriter{w: c.ErrOrStderr()}
 	f.options.Warn = func(format string, args ...any) { human.Fprintf(stderr, format+"\n", args...) }
-	if f.sure || interactive(c) {
+	if interactive(c) && !f.sure { // scripts pass --yes for an incomplete source, and must not lose records by it
 		f.options.Confirm = func(question string) bool {
 			stderr.mu.Lock() // progress lines would hide the question
 			defer stderr.mu.Unlock()
 			human.Fprintf(stderr.w, "%s\n", question)
-			return f.sure || confirm(c) == nil
+			return confirm(c) == nil
 		}
 	}
 	if f.options.Source = importer.NewLogDirs(f.logDirs...); f.from != "" {
