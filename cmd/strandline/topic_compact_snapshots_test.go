@@ -38,8 +38,9 @@ func compactPartitions(s *shell, partitions int, settings ...string) int {
 	}
 	s.must("topic", "roll", "c")
 	s.must("topic", "compact", "c")
-	s.must(append([]string{"topic", "config", "c", "--yes", "--set", "strandline.compaction.policy=key-prefix",
-		"--set", `strandline.compaction.policy.config={"prefixes":["42/"]}`}, settings...)...)
+	settings = append(settings, "--set", "strandline.compaction.policy=key-prefix",
+		"--set", `strandline.compaction.policy.config={"prefixes":["42/"]}`)
+	s.must(append([]string{"topic", "config", "c", "--yes"}, settings...)...)
 	before := s.snapshotsWritten()
 	if out := s.must("topic", "compact", "c"); strings.Count(out, "1 dropped by the policy") != partitions {
 		s.t.Fatal(out)

@@ -4,14 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 )
 
 func TestObstaclesBlockOnlyWhileTheyLast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var l roundLog
 		want := func(when string, got reasons, waiting, blocked int) {
 			t.Helper()

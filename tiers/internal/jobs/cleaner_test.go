@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/strandline-io/strandline/testenv/bubble"
 )
 
 // heldJob reserves memory, and then works until it is finished or cancelled.
@@ -63,7 +65,7 @@ func wantWorking(t *testing.T, want string, jobs ...*heldJob) {
 }
 
 func TestUrgentJobsDoNotWaitForWorkers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := &Cleaner{workers: 2}
 		a, b, queued := hold(t, c, "t", Background, 0), hold(t, c, "t", Background, 0), hold(t, c, "t", Background, 0)
 		request, erase := hold(t, c, "t", Request, 0), hold(t, c, "t", Erase, 0)
@@ -82,7 +84,7 @@ func TestUrgentJobsDoNotWaitForWorkers(t *testing.T) {
 }
 
 func TestTopicsTakeTurnsInTheCleaner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := &Cleaner{workers: 1}
 		var all []*heldJob
 		for _, topic := range []string{"large", "large", "large", "small"} {
@@ -95,7 +97,7 @@ func TestTopicsTakeTurnsInTheCleaner(t *testing.T) {
 }
 
 func TestMemoryIsTakenOnlyFromLowerPriorities(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := &Cleaner{workers: 4}
 		older, newer := hold(t, c, "t", Background, 40), hold(t, c, "t", Background, 40)
 		first := hold(t, c, "t", Request, 60)
@@ -114,7 +116,7 @@ func TestMemoryIsTakenOnlyFromLowerPriorities(t *testing.T) {
 }
 
 func TestBackgroundPassesPauseForAnErase(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := &Cleaner{workers: 1}
 		pass, request := hold(t, c, "t", Background, 0), hold(t, c, "t", Request, 0)
 		erase := hold(t, c, "t", Erase, 0)
@@ -132,7 +134,7 @@ func TestBackgroundPassesPauseForAnErase(t *testing.T) {
 }
 
 func TestJobsShareTheRateLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, began := NewCleaner(), time.Now()
 		var readers sync.WaitGroup
 		for range 4 {
@@ -148,7 +150,7 @@ func TestJobsShareTheRateLimit(t *testing.T) {
 // A job that never ends fails the test as a deadlock of the bubble.
 func TestEveryCleanerJobEndsWithinTheLimits(t *testing.T) {
 	for seed := range uint64(20) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			c, rng := &Cleaner{workers: 3}, rand.New(rand.NewPCG(seed, 0))
 			var used [resources]atomic.Int64
 			var all sync.WaitGroup

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -30,7 +31,7 @@ func (w *slowWriter) write(ctx context.Context) error {
 
 func TestSnapshotCoversOnlyEarlierTickets(t *testing.T) {
 	for _, failure := range []error{nil, errors.New("the bucket is down")} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var s Snapshots
 			var callers sync.WaitGroup
 			w := &slowWriter{err: failure}
@@ -62,7 +63,7 @@ func TestSnapshotCoversOnlyEarlierTickets(t *testing.T) {
 }
 
 func TestCancelledWriterFailsNobodyElse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var s Snapshots
 		var w slowWriter
 		ticket := s.Ticket()
@@ -79,7 +80,7 @@ func TestCancelledWriterFailsNobodyElse(t *testing.T) {
 func TestLingeringPassesShareASnapshot(t *testing.T) {
 	const quiet = 10 * time.Second
 	for passes, want := range map[int]int32{1: 1, 30: 1, 60: 2} { // 60 outlast the limit
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var s Snapshots
 			var w slowWriter
 			var all sync.WaitGroup
