@@ -54,7 +54,9 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request, rt route, gran
 func (rt route) followsLeader() bool {
 	method, pattern, _ := rt.split()
 	switch path.Base(pattern) {
-	case "produce", "poll", "import": // a second attempt could duplicate or skip records
+	case "produce", "poll": // a second attempt could duplicate or skip records
+		return false
+	case "batches": // the importer resumes by itself, and a copy of the body would evade the memory budget
 		return false
 	case "reopen": // another replica has lost other records than those whose loss was accepted
 		return false
