@@ -117,10 +117,11 @@ func (p *cleanPass) confirm(ctx context.Context) error {
 func (o *Owner) ConfirmCompaction(ctx context.Context) error {
 	const op = "confirm the compaction of"
 	t, err := query(ctx, o, op, func(s *state) (jobs.Ticket, error) {
-		if !s.config.Remote || !s.config.Compaction.hasPolicy() && !s.cleaner.unconfirmed {
+		cl := &s.cleaner // the policy may have been removed since the pass
+		if !s.config.Remote || !s.config.Compaction.hasPolicy() && !cl.unconfirmed && !cl.publishing {
 			return 0, nil
 		}
-		return s.cleaner.ticket(s), s.checkLeader(op)
+		return cl.ticket(s), s.checkLeader(op)
 	})
 	if err != nil || t == 0 {
 		return err
