@@ -138,3 +138,35 @@ func TestUnconfirmedPassWaitsForItsConfirmation(t *testing.T) {
 		}
 	})
 }
+
+// slowToLoad is a policy that calls load before it is opened.
+type slowToLoad struct {
+	verdictFunc
+	load func()
+}
+
+func (p slowToLoad) OpenCompactor(context.Context, Policy, tiers.TopicPartition, PolicyRole) (Compactor, error) {
+	p.load()
+	return p.verdictFunc, nil
+}
+
+func TestDryRunOutlastsARewriteOfItsSegments(t *testing.T) {
+	onTier(t, "local", func(r *cleanRig) {
+		loaded, earlier := make(chan struct{}), r.tweak
+		superseded := func(rec plugins.Record) (bool, error) { return rec.Superseded, nil }
+		r.tweak = func(d *Deps) { earlier(d); d.Cleaner.Policies = slowToLoad{superseded, func() { <-loaded }} }
+		r.usePolicy(superseded)
+		r.write("a=1 a=2 b=1 c=1 |")
+		go func() {
+			defer close(loaded)
+			time.Sleep(time.Second)
+			if n, err := r.eraseKey("b"); n != 1 || err != nil {
+				r.t.Errorf("erased %d records: %v", n, err)
+			}
+		}()
+		result, err := r.o.ExplainCompaction(r.t.Context(), CompactionQuery{})
+		if err != nil || result.Superseded != 1 || result.Kept != 2 {
+			r.t.Errorf("%+v, %v", result, err)
+		}
+	})
+}

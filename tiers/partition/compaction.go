@@ -191,6 +191,18 @@ type CompactionQuery struct {
 // a policy for uncompacted topics. If the policy exceeds its drop limit, only the result's Err
 // reports it.
 func (o *Owner) ExplainCompaction(ctx context.Context, q CompactionQuery) (CompactionResult, error) {
+	const attempts = 5 // a pass or an erase runs beside it, and may replace the segments that it is reading
+	r, err := o.dryRun(ctx, q)
+	for i := 1; i < attempts && tiers.KindOf(err) == tiers.Conflict; i++ {
+		r, err = o.dryRun(ctx, q)
+	}
+	if errors.Is(err, plugins.ErrDropLimit) {
+		return r, nil
+	}
+	return r, err
+}
+
+func (o *Owner) dryRun(ctx context.Context, q CompactionQuery) (CompactionResult, error) {
 	result := make(chan CompactionResult, 1)
 	p := newCleanPass(o, &cleaner.Progress{})
 	p.job = o.cleanerQueue.NewJob(o.id.Name.Topic, jobs.Request)
@@ -199,11 +211,7 @@ func (o *Owner) ExplainCompaction(ctx context.Context, q CompactionQuery) (Compa
 		p.Result.Err = p.job.Run(ctx, func(ctx context.Context) error { return p.explain(ctx, q) }, nil)
 		result <- p.Result
 	})
-	r, err := o.awaitPass(ctx, result)
-	if errors.Is(err, plugins.ErrDropLimit) {
-		return r, nil
-	}
-	return r, err
+	return o.awaitPass(ctx, result)
 }
 
 // PreviewCompaction counts the records that compaction under c would remove in the end, if nothing
