@@ -170,3 +170,22 @@ func TestDryRunOutlastsARewriteOfItsSegments(t *testing.T) {
 		}
 	})
 }
+
+// The other partitions of the command may take long, and should still share the snapshot.
+func TestUnconfirmedPassOutwaitsSlowPartitionsButNotALostCaller(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		var snapshots atomic.Int32
+		r.publish = func(context.Context) error { snapshots.Add(1); return nil }
+		r.limits.CheckInterval = DefaultCleanerInterval
+		r.usePolicy(func(rec plugins.Record) (bool, error) { return string(rec.Key) == "a", nil })
+		r.write("a=1 b=1 |")
+		_, err := r.o.CompactUnconfirmed(r.t.Context())
+		r.must(err)
+		for want := range int32(2) {
+			time.Sleep(4 * time.Minute)
+			if got := snapshots.Load(); got != want {
+				r.t.Fatalf("%d snapshots in the state %s, want %d", got, r.phase(), want)
+			}
+		}
+	})
+}

@@ -80,6 +80,10 @@ func (p *cleanPass) MarkRewritten(ctx context.Context) error {
 	return o.cover(ctx, o.cleanerQueue.Snapshots.MarkTicket(o.id.ID.Topic))
 }
 
+// confirmPeriods is for how many check intervals after the node's last pass a caller of
+// CompactUnconfirmed is expected to confirm. It may still be compacting other partitions.
+const confirmPeriods = 20
+
 // confirm ends a pass whose policy has changed records, by waiting for a snapshot. A rebuild from an
 // older one could take a stray copy of the sources for the log (CMP-K14). The pass holds no resource
 // by now, so unless a caller is waiting, it gives other partitions time to join the snapshot.
@@ -91,8 +95,12 @@ func (p *cleanPass) confirm(ctx context.Context) error {
 	}
 	var t jobs.Ticket
 	var awaited bool
+	quiet := cmp.Or(p.owner.deps.Cleaner.CheckInterval, DefaultCleanerInterval)
 	err := p.callLoop(ctx, func(s *state) error {
 		cl := &s.cleaner
+		if len(cl.served) > 0 {
+			quiet *= confirmPeriods
+		}
 		cl.served = slices.DeleteFunc(cl.served, func(call passCall) bool {
 			if call.early {
 				call.result <- p.Result
@@ -107,7 +115,7 @@ func (p *cleanPass) confirm(ctx context.Context) error {
 		return err
 	}
 	if !awaited {
-		p.owner.cleanerQueue.Snapshots.Linger(ctx, t, cmp.Or(p.owner.deps.Cleaner.CheckInterval, DefaultCleanerInterval))
+		p.owner.cleanerQueue.Snapshots.Linger(ctx, t, quiet)
 	}
 	return p.Result.WithChanges(p.publish(ctx, t))
 }
