@@ -3,6 +3,7 @@ package multinode
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -73,6 +74,7 @@ func TestEraseOnABusyCluster(t *testing.T) {
 		t.Skip("takes minutes and needs minio on PATH: run make soak")
 	}
 	const keys = 1_000_000
+	t.Setenv("MINIO_API_DELETE_CLEANUP_INTERVAL", "5s") // how often MinIO empties its trash
 	r, minio := newRig(t), s3srv.StartProduct(t, s3srv.MinIO)
 	bucket := minio.Bucket(t)
 	r.direct, r.env = true, []string{
@@ -120,7 +122,7 @@ func TestEraseOnABusyCluster(t *testing.T) {
 		t.Fatal(failed)
 	}
 
-	r.nodes[4].dir = minio.Dir()
+	r.nodes[4].dir = filepath.Join(minio.Dir(), "data", bucket.Name)
 	for id := range int32(4) {
 		if r.storedOn(id+1, "an erased value") || r.storedOn(id+1, "customer 1") {
 			t.Errorf("%s holds an erased record", r.nodes[id+1].dir)
@@ -129,6 +131,13 @@ func TestEraseOnABusyCluster(t *testing.T) {
 	if !r.storedOn(4, "a kept value") {
 		t.Error("the search does not find the kept records in the bucket")
 	}
+	r.nodes[4].dir = minio.Dir()
+	r.eventually(func() error {
+		if r.storedOn(4, "an erased value") {
+			return errors.New("MinIO's drive holds an erased record outside the bucket")
+		}
+		return nil
+	})
 	kept, err := r.admin(1).StartErase(ctx, "events", strings.NewReader("kept-"), client.EraseOptions{Prefix: true, DryRun: true})
 	if err != nil || kept.Records != keys {
 		t.Errorf("%d records are left, want %d: %v", kept.Records, keys, err)
