@@ -74,7 +74,6 @@ func TestEraseOnABusyCluster(t *testing.T) {
 		t.Skip("takes minutes and needs minio on PATH: run make soak")
 	}
 	const keys = 1_000_000
-	t.Setenv("MINIO_API_DELETE_CLEANUP_INTERVAL", "5s") // how often MinIO empties its trash
 	r, minio := newRig(t), s3srv.StartProduct(t, s3srv.MinIO)
 	bucket := minio.Bucket(t)
 	r.direct, r.env = true, []string{
