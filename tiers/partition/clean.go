@@ -56,12 +56,18 @@ type logCleaner struct {
 type passCall struct {
 	result chan<- CompactionResult // has capacity 1
 	early  bool                    // the caller confirms the result later, and does not wait for the snapshot
+	// interrupted has the changes of the passes that this caller has waited for in vain.
+	interrupted CompactionResult
+}
+
+func (call passCall) answer(r CompactionResult) {
+	call.result <- cleaner.Continued(call.interrupted, r)
 }
 
 // answer sends a result to the callers and forgets them.
 func answer(calls *[]passCall, r CompactionResult) {
 	for _, call := range *calls {
-		call.result <- r
+		call.answer(r)
 	}
 	*calls = nil
 }

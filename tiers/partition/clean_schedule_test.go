@@ -189,3 +189,22 @@ func TestUnconfirmedPassOutwaitsSlowPartitionsButNotALostCaller(t *testing.T) {
 		}
 	})
 }
+
+func TestInterruptedPassCountsWhatItHadRemoved(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		r.publish = func(context.Context) error { time.Sleep(time.Minute); return errors.New("interrupted") }
+		r.usePolicy(func(rec plugins.Record) (bool, error) { return string(rec.Key) == "a", nil })
+		r.write("a=1 b=1 c=1 |")
+		compacted := make(chan CompactionResult, 1)
+		go func() {
+			result, _ := r.o.Compact(r.t.Context())
+			compacted <- result
+		}()
+		time.Sleep(time.Second)
+		_, err := r.eraseKey("b")
+		r.must(err)
+		if result := <-compacted; result.PolicyDropped != 1 || result.Written != 1 {
+			r.t.Errorf("the pass that made way: %+v", result)
+		}
+	})
+}

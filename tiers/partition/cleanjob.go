@@ -114,6 +114,9 @@ func (r cleanDone) on(s *state) {
 	outdated := r.invalid(s) != nil || s.authority().Start != r.start
 	interrupted := r.Result.Err != nil && (outdated || errors.Is(r.Result.Err, jobs.ErrYielded))
 	if interrupted { // not a failure: the next pass sees the new log and settings
+		for i := range cl.served {
+			cl.served[i].interrupted = cleaner.Continued(cl.served[i].interrupted, r.Result)
+		}
 		cl.waiting, cl.served = append(cl.waiting, cl.served...), nil
 		r.Result.Err = nil
 	}

@@ -103,7 +103,7 @@ func (p *cleanPass) confirm(ctx context.Context) error {
 		}
 		cl.served = slices.DeleteFunc(cl.served, func(call passCall) bool {
 			if call.early {
-				call.result <- p.Result
+				call.answer(p.Result)
 			}
 			return call.early
 		})

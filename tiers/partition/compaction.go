@@ -153,7 +153,8 @@ func (o *Owner) compact(ctx context.Context, early bool) (CompactionResult, erro
 		}
 	}
 	result := make(chan CompactionResult, 1)
-	if err := o.do(ctx, "compact", func(s *state) { s.cleaner.request(s, passCall{result, early}) }); err != nil {
+	call := passCall{result: result, early: early}
+	if err := o.do(ctx, "compact", func(s *state) { s.cleaner.request(s, call) }); err != nil {
 		return CompactionResult{}, err
 	}
 	return o.awaitPass(ctx, result)

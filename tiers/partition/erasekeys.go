@@ -104,7 +104,8 @@ func (o *Owner) EraseKeys(ctx context.Context, e Erased) (int64, error) {
 			return 0, cleaner.ErrUntiered(s.place, "erase records")
 		case v.LastStable < end:
 			return 0, cleaner.Waiting(s.id.Name,
-				"the records from offset %d on belong to an open transaction or are not replicated yet", v.LastStable)
+				"the records from offset %d on belong to an open transaction (see `strandline transaction list`) "+
+					"or are not replicated yet", v.LastStable)
 		case s.sealed(): // the WAL releases whole extents, which may not end where a segment does
 			return v.LogEnd, nil
 		}

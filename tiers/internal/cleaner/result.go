@@ -73,6 +73,22 @@ func (r *CompactionResult) add(round *Round) {
 	r.ShadowDifferences += round.ShadowDifferences
 }
 
+// Continued adds to the result of a pass the changes that an interrupted pass had made before it.
+func Continued(interrupted, r CompactionResult) CompactionResult {
+	if interrupted.Written == 0 {
+		return r
+	}
+	r.Superseded += interrupted.Superseded
+	r.Tombstones += interrupted.Tombstones
+	r.PolicyDropped += interrupted.PolicyDropped
+	r.PolicyReplaced += interrupted.PolicyReplaced
+	r.Keyless += interrupted.Keyless
+	r.Unreadable += interrupted.Unreadable
+	r.Replaced, r.Written = r.Replaced+interrupted.Replaced, r.Written+interrupted.Written
+	r.BytesBefore, r.BytesAfter = r.BytesBefore+interrupted.BytesBefore, r.BytesAfter+interrupted.BytesAfter
+	return r
+}
+
 // abandon corrects the counts of a round that has failed. The records that it has not removed count as kept.
 func (r *Round) abandon() {
 	if r.applied {
