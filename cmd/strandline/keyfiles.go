@@ -67,6 +67,14 @@ func (f *keyFileFlags) read(c *cobra.Command, names ...string) (*keylist.List, e
 		if name == "-" {
 			name = "stdin"
 		}
+		warned := false
+		format.Spans = func(line int) {
+			if !warned {
+				human.Fprintf(c.ErrOrStderr(), "warning: the row at %s:%d continues on later lines; "+
+					"if a stray quote causes that, the keys on those lines are skipped\n", name, line)
+			}
+			warned = true
+		}
 		if err := errors.Join(list.Read(name, file, format), file.Close()); err != nil {
 			return nil, err
 		}

@@ -116,6 +116,7 @@ func (s *eraseSelection) submitAndCheck(c *cobra.Command, dryRun bool) (_ []eras
 	}
 	results, err := s.submit(c.Context(), dryRun)
 	if len(results) > 0 && s.keys != nil && !s.skipCount {
+		s.warnIfNothingMatched(c, results[0].Erase)
 		misread = s.checkKeys(c.Context(), results[0].Erase)
 		results[0].Matches = nil
 	}
@@ -212,7 +213,11 @@ func awaitErase(
 		} else if time.Since(reached) > unreachable {
 			return e, errors.Join(fmt.Errorf("the state of erase request %s is unknown", e.ID), err)
 		}
-		if text := eraseProgress(e); text != shown && time.Since(shownAt) >= progressInterval && !e.Ended() {
+		text := eraseProgress(e)
+		if err != nil {
+			text = fmt.Sprintf("the state of the request is unknown, and the command tries again for %s: %v", unreachable, err)
+		}
+		if text != shown && time.Since(shownAt) >= progressInterval && !e.Ended() {
 			human.Fprintf(progress, "%s\n", text)
 			shown, shownAt = text, time.Now()
 		}

@@ -109,6 +109,13 @@ func (s *eraseSelection) unmatchedLines(e client.Erase) map[string][]int {
 	return lines
 }
 
+// warnIfNothingMatched covers a table whose keys are not in its first column, which checkKeys misses.
+func (s *eraseSelection) warnIfNothingMatched(c *cobra.Command, e client.Erase) {
+	if e.UnmatchedKeys != nil && *e.UnmatchedKeys == e.Keys {
+		s.format.warnOfOtherReadings(c, s.keys)
+	}
+}
+
 var errUnmatchedUnknown = errors.New("the keys that matched no record are unknown until every node is upgraded")
 
 // checkKeys fails if the records of a line may remain, because the line has quotes or further columns. It
@@ -142,7 +149,10 @@ func (s *eraseSelection) checkKeys(ctx context.Context, literal client.Erase) er
 }
 
 func (s *eraseSelection) misreadError(positions []int, records int64) error {
-	reading, remedy := "without quotes or further columns", "pass --column 1 or --column NAME to read the file as CSV"
+	reading, remedy := "without quotes or further columns", "put each key on a line of its own, without quotes"
+	if s.format.column == "" && s.keys.Len() > 1 { // a single line may be a list of keys
+		remedy = "pass --column 1 or --column NAME to read the file as CSV, or " + remedy
+	}
 	lines := "some lines, which cannot be checked one by one until every node is upgraded,"
 	if n := len(positions); n > 0 {
 		var places []string

@@ -132,3 +132,18 @@ func TestEraseFailsIfALineWasMeantAsCSV(t *testing.T) {
 		}
 	}
 }
+
+func TestEraseExplainsListsThatMayHideKeys(t *testing.T) {
+	s, write := eraseShell(t, "a", "b", "c")
+	for _, c := range []struct{ content, flag, want string }{
+		{"a; b; c", "--json", "so put each key on a line of its own"},
+		{"'a'\n'b'", "--column=1", "so put each key on a line of its own"},
+		{"ticket,key\n7,a\n8,b", "--json", "keys:1 has quotes or several columns"},
+		{"key,name\na,\"Al\nb,Bo\nc,Cy\"", "--column=key", "keys:2 continues on later lines"},
+	} {
+		_, errs, _ := s.run("topic", "erase", "c", "--keys-file", write("keys", c.content), "--dry-run", c.flag)
+		if !strings.Contains(errs, c.want) {
+			t.Errorf("%q: want %q in %q", c.content, c.want, errs)
+		}
+	}
+}

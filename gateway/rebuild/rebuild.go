@@ -116,6 +116,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	if err := j.Format.Resume(ctx); err != nil { // first, because a level may add tables
 		return err
 	}
+	r.markErases()
 	if err := s.Load(ctx, r.state); err != nil {
 		return err
 	}

@@ -181,6 +181,7 @@ func (j *job) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	j.log.forgetFailure() // the bucket works, and other failures show at once
 	if !j.rewrite(ctx, t) {
 		return nil
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -160,7 +159,7 @@ func (s *Service) Count(ctx context.Context, t control.Topic, keys Keys) (_ clie
 	}
 	r := newRequest(t, keys, s.o.Broker.Now())
 	// The leaders load the set from the store. If this node fails, Run deletes it.
-	defer func() { err = errors.Join(err, s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID)) }()
+	defer func() { err = cmp.Or(err, s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID)) }()
 	if err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set); err != nil {
 		return client.Erase{}, err
 	}
@@ -198,8 +197,8 @@ func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client
 	}
 	found, err := s.prepare(ctx, t, r, keys)
 	if err != nil {
-		err = tiers.E(tiers.KindOf(err), op, t.Name, "nothing was erased: %w", err)
-		return client.Erase{}, errors.Join(err, s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID))
+		_ = s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID) // Run deletes them otherwise
+		return client.Erase{}, tiers.E(tiers.KindOf(err), op, t.Name, "nothing was erased: %w", err)
 	}
 	if err := s.save(ctx, r); err != nil { // the write may still take effect, so the keys stay
 		return client.Erase{}, err

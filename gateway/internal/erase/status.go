@@ -41,6 +41,7 @@ type roundLog struct {
 
 	// These outlast a round.
 	failingFrom time.Time
+	lastFailure string // of the previous round, until this one has loaded the keys
 	offlineFrom map[tiers.NodeID]time.Time
 }
 
@@ -52,7 +53,18 @@ func waiting(format string, args ...any) error {
 func (l *roundLog) begin() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.lastFailure = ""
+	if len(l.failed) > 0 {
+		l.lastFailure = l.failed[0]
+	}
 	l.reasons, l.failed = reasons{}, nil
+}
+
+// forgetFailure stops showing why the previous round failed.
+func (l *roundLog) forgetFailure() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lastFailure = ""
 }
 
 // note records why a step has not completed, and reports whether it has.
@@ -106,7 +118,7 @@ func (l *roundLog) watch(describe func(context.Context) string) (done func()) {
 
 func (l *roundLog) describeSteps(ctx context.Context) []string {
 	l.mu.Lock()
-	steps := maps.Clone(l.steps)
+	steps, lastFailure := maps.Clone(l.steps), l.lastFailure
 	l.mu.Unlock()
 	keys := slices.Sorted(maps.Keys(steps))
 	texts := make([]string, min(len(keys), maxReasons))
@@ -117,6 +129,9 @@ func (l *roundLog) describeSteps(ctx context.Context) []string {
 		calls.Go(func() { texts[i] = steps[keys[i]](ctx) })
 	}
 	calls.Wait()
+	if lastFailure != "" && len(texts) > 0 {
+		texts[0] += "; the previous attempt failed: " + lastFailure
+	}
 	return texts
 }
 

@@ -41,4 +41,13 @@ func TestStatusShowsTheStepsInProgress(t *testing.T) {
 	if got := fmt.Sprint(l.describeSteps(t.Context())); got != "[second third]" {
 		t.Error(got)
 	}
+	l.note(errors.New("no bucket"))
+	l.begin()
+	if got := l.describeSteps(t.Context())[0]; got != "second; the previous attempt failed: no bucket" {
+		t.Error(got)
+	}
+	l.forgetFailure()
+	if got := l.describeSteps(t.Context())[0]; got != "second" {
+		t.Error(got)
+	}
 }

@@ -39,11 +39,13 @@ func readColumn(r io.Reader, f Format, add func(line int, text []byte) error) (c
 	if err != nil {
 		return 0, err
 	}
-	return shape.width, readRows(lines, skipped, shape, add)
+	return shape.width, readRows(lines, skipped, shape, f.Spans, add)
 }
 
 // readRows reads the rest of a file, after the given number of lines.
-func readRows(lines io.Reader, skipped int, shape layout, add func(line int, text []byte) error) error {
+func readRows(
+	lines io.Reader, skipped int, shape layout, spans func(line int), add func(line int, text []byte) error,
+) error {
 	rows := csv.NewReader(lines)
 	rows.Comma, rows.FieldsPerRecord, rows.ReuseRecord = shape.separator, -1, true
 	var key []byte
@@ -59,6 +61,9 @@ func readRows(lines io.Reader, skipped int, shape layout, add func(line int, tex
 		}
 		line, _ := rows.FieldPos(0)
 		line += skipped
+		if spans != nil && slices.ContainsFunc(row, func(cell string) bool { return strings.Contains(cell, "\n") }) {
+			spans(line)
+		}
 		switch {
 		case !slices.ContainsFunc(row, hasText), slices.Equal(row, shape.header): // as in concatenated files
 		case len(row) != shape.width:

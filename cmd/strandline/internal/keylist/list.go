@@ -24,6 +24,8 @@ type Format struct {
 	// Column, if set, makes the file a CSV file. It is a name in the header row or a number from 1.
 	Column    string
 	Separator rune // of the columns, or 0 to detect it
+	// Spans, if set, is called with the first line of each row that continues on later lines.
+	Spans func(line int)
 }
 
 // Place is where a key was written.
