@@ -20,8 +20,10 @@ func TestTopicSwitchWaitsForTransactions(t *testing.T) {
 		if r.Method == http.MethodPost && attempts.Add(1) == 1 {
 			w.Header().Set("Content-Type", "application/problem+json")
 			w.WriteHeader(http.StatusServiceUnavailable)
-			body = client.Problem{Title: "Service Unavailable", Status: http.StatusServiceUnavailable,
-				Kind: tiers.ConcurrentTransactions.String(), Detail: "a transaction is open"}
+			body = client.Problem{
+				Title: "Service Unavailable", Status: http.StatusServiceUnavailable,
+				Kind: tiers.ConcurrentTransactions.String(), Detail: "a transaction is open",
+			}
 		}
 		_ = json.NewEncoder(w).Encode(body)
 	}))

@@ -35,7 +35,7 @@ func Languages() []Language {
 func (l Language) Project(name string) map[string]string {
 	out := l.sources()
 	out.copyDir(Cases, Cases)
-	return out.finish(l, Manifest, name)
+	return out.finish(Manifest, name)
 }
 
 // CompactionProject returns the files of a new compaction policy, keyed by slash-separated path.
@@ -44,7 +44,7 @@ func (l Language) CompactionProject(name string) map[string]string {
 	out := l.sources()
 	out.copyDir(template+l.Name, "")
 	out.copyDir(template+Cases, Cases)
-	return out.finish(l, template+Manifest, name)
+	return out.finish(template+Manifest, name)
 }
 
 // SDK returns the files of a project that belong to the SDK, keyed by slash-separated path.
@@ -90,7 +90,7 @@ func (s fileSet) copyDir(from, to string) {
 }
 
 // finish adds the manifest and points the Go import at the project's copy of the SDK.
-func (s fileSet) finish(l Language, manifest, name string) fileSet {
+func (s fileSet) finish(manifest, name string) fileSet {
 	text, _ := files.ReadFile(manifest)
 	s[Manifest] = strings.Replace(string(text), "policy-name", name, 1)
 	for file, text := range s {

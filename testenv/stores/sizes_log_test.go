@@ -45,6 +45,7 @@ func (s store) largest(t *testing.T, prefix string) (size int64, count int) {
 }
 
 func testLargestSegment(t *testing.T, s store) {
+	t.Helper()
 	n, value := s.start(t), noise(990_000)
 	count := math.MaxInt32/len(value) + 1
 	n.run(fmt.Sprint("topic create t --set segment.bytes=", math.MaxInt32))
@@ -63,6 +64,7 @@ func testLargestSegment(t *testing.T, s store) {
 
 // The batch nearly fills a request of kafka.max_request_bytes, and exceeds diskless.buffer_bytes.
 func testLargestBatch(t *testing.T, s store) {
+	t.Helper()
 	const size = 100<<20 - 1024
 	n, value, topics := s.start(t), noise(size-1024), map[string]bool{"classic": false, "object-first": true}
 	for topic, diskless := range topics {
@@ -77,6 +79,7 @@ func testLargestBatch(t *testing.T, s store) {
 }
 
 func testLargestImportCall(t *testing.T, s store) {
+	t.Helper()
 	n, value := s.start(t), noise(client.MaxImportBytes-1024)
 	record := batch.Record{Timestamp: time.Now().UnixMilli(), Value: value}
 	batches, err := batch.Builder{ProducerID: -1}.Build([]batch.Record{record})
@@ -92,6 +95,7 @@ func testLargestImportCall(t *testing.T, s store) {
 
 // The commit-log entry of this transaction is too large for a conditional write.
 func testLargestTransaction(t *testing.T, s store) {
+	t.Helper()
 	const partitions = 10_000
 	n, id := s.start(t), strings.Repeat("i", 1024)
 	n.run(fmt.Sprint("topic create t --set diskless.enable=true --partitions ", partitions))
@@ -129,6 +133,7 @@ func testLargestTransaction(t *testing.T, s store) {
 
 // However many segments a snapshot lists, it consists of parts like these.
 func testLargestSnapshotParts(t *testing.T, s store) {
+	t.Helper()
 	ctx, db := t.Context(), model.New(model.Options{})
 	bucket := remote.WithRetry(s.open(t, "p"), remote.RetryOptions{})
 	cluster, err := db.Cluster(ctx)

@@ -210,6 +210,7 @@ func (s store) testKeys(t *testing.T, count int) {
 }
 
 func testLargestModule(t *testing.T, s store) {
+	t.Helper()
 	n, module := s.start(t), blankModule(t)
 	const header = 1 + 4 // a custom section's ID, and a length of this size in LEB128
 	section := append([]byte("\x03pad"), noise(wasm.MaxModule-len(module)-header-4)...)

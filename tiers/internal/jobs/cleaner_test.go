@@ -27,6 +27,7 @@ type heldJob struct {
 const memoryLimit = 100
 
 func hold(t *testing.T, c *Cleaner, topic string, p Priority, memory int64) *heldJob {
+	t.Helper()
 	j := &heldJob{CleanerJob: c.NewJob(topic, p), finish: make(chan struct{}), result: make(chan error, 1)}
 	go func() {
 		j.result <- j.Run(t.Context(), func(ctx context.Context) error {

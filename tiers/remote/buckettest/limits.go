@@ -27,20 +27,20 @@ func checkConditionalSize(c on) {
 	if !conditional(t, b) {
 		return
 	}
-	putIf := func(key string, body []byte, cond remote.Cond) (remote.Object, error) {
-		return b.Put(t.Context(), key, remote.BytesBody(body), remote.PutOptions{If: cond})
+	putIf := func(body []byte, cond remote.Cond) (remote.Object, error) {
+		return b.Put(t.Context(), "k", remote.BytesBody(body), remote.PutOptions{If: cond})
 	}
 	largest, tooLarge := noise(7, remote.MaxConditional), noise(8, remote.MaxConditional+1)
-	_, err := putIf("k", tooLarge, remote.Cond{Absent: true})
+	_, err := putIf(tooLarge, remote.Cond{Absent: true})
 	wantKind(t, "oversized create", err, tiers.MessageTooLarge)
 	wantAbsent(t, b, "k")
-	o, err := putIf("k", largest, remote.Cond{Absent: true})
+	o, err := putIf(largest, remote.Cond{Absent: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = putIf("k", tooLarge, remote.Cond{ETag: o.ETag})
+	_, err = putIf(tooLarge, remote.Cond{ETag: o.ETag})
 	wantKind(t, "oversized replacement", err, tiers.MessageTooLarge)
-	_, err = putIf("k", []byte("x"), remote.Cond{Absent: true, ETag: o.ETag})
+	_, err = putIf([]byte("x"), remote.Cond{Absent: true, ETag: o.ETag})
 	wantKind(t, "both conditions", err, tiers.InvalidRequest)
 	got, _ := get(t, b, "k", remote.Range{})
 	wantBytes(t, "get", got, largest)
