@@ -218,7 +218,7 @@ export interface PartitionCompaction {
   partition: number;
   error: string;
   probation_end?: string;
-  last_pass: CompactionCounts | null;
+  last_pass: CompactionPass | null;
 }
 export interface PartitionPolicy {
   partition: number;
