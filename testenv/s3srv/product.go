@@ -49,7 +49,6 @@ func (s *Server) command(ctx context.Context) (cmd *exec.Cmd, health string, err
 		cmd.Env = []string{
 			"HOME=" + s.dir, "MINIO_ROOT_USER=" + s.AccessKey, "MINIO_ROOT_PASSWORD=" + s.SecretKey,
 			"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off",
-			"MINIO_API_DELETE_CLEANUP_INTERVAL=10s", // how often it empties its trash
 		}
 		return cmd, "/minio/health/cluster", nil
 	case SeaweedFS:
