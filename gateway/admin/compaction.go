@@ -25,7 +25,11 @@ func (s *Server) compactPartition(w http.ResponseWriter, r *http.Request) error 
 	}
 	ctx, done := s.longRequestContext(r)
 	defer done()
-	result, err := compact(ctx)
+	var result partition.CompactionResult
+	err = onceReplicated(ctx, o, func() (err error) {
+		result, err = compact(ctx)
+		return err
+	})
 	if err != nil {
 		return writePass(w, o, result, err)
 	}

@@ -2,17 +2,21 @@ package admin
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"path"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // dispatch runs a request here or on the node that must run it. An operator's request for a partition
@@ -64,6 +68,21 @@ func (rt route) followsLeader() bool {
 		return method == http.MethodGet
 	}
 	return strings.HasPrefix(pattern, partitionPath)
+}
+
+// onceReplicated repeats do for a moment if it may have failed only because the high watermark lags. That
+// is normal after an election, until the followers have fetched from the new leader, and after a roll.
+func onceReplicated(ctx context.Context, o *partition.Owner, do func() error) error {
+	const attempts, interval = 40, 50 * time.Millisecond
+	for attempt := 1; ; attempt++ {
+		committed := o.View().HighWatermark
+		err := do()
+		kind := tiers.KindOf(err)
+		early := (kind == tiers.OffsetNotAvailable || kind == tiers.OffsetOutOfRange) && committed < o.View().LogEnd
+		if !early || attempt == attempts || !pause.For(ctx, interval) {
+			return err
+		}
+	}
 }
 
 type failingReader struct{ err error }

@@ -176,7 +176,7 @@ func (s *Server) inBackground(
 	if in.Wait {
 		ctx, done := s.longRequestContext(r)
 		defer done()
-		if err := task(o, ctx); err != nil {
+		if err := onceReplicated(ctx, o, func() error { return task(o, ctx) }); err != nil {
 			return err
 		}
 		w.WriteHeader(http.StatusNoContent)

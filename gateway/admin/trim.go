@@ -30,7 +30,11 @@ func (s *Server) trimPartition(w http.ResponseWriter, r *http.Request) error {
 	case !in.DryRun:
 		return tiers.E(tiers.InvalidRequest, "trim", topic, "nothing was deleted: set dry_run to preview the deletion, or confirm to delete the records")
 	}
-	done, err := trim(r.Context(), topic, index, trimOf(in))
+	var done broker.Trimmed
+	err = onceReplicated(r.Context(), o, func() (err error) {
+		done, err = trim(r.Context(), topic, index, trimOf(in))
+		return err
+	})
 	if err != nil {
 		return err
 	}
