@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 )
 
@@ -44,11 +45,13 @@ func (n *Node) openTransactions(ctx context.Context) error {
 		return nil
 	}
 	t := n.c.Transactions.withDefaults()
+	documents, _ := n.store.(control.DocumentStore)
 	n.transactions = transactions.Open(ctx, transactions.Options{
+		Cluster: n.member, Documents: control.DocumentWriter{Store: documents, Session: n.session},
 		Broker: n.broker, Groups: n.groups, Store: store, Session: n.session, FS: n.d.FS, DataDir: n.c.DataDir,
 		Log: n.d.Log.Named("transactions"), Registerer: n.d.Registry,
 		MaxTimeout: t.MaxTimeout, IDExpiry: t.IDExpiry, SwitchDrain: t.SwitchDrain,
 	})
 	n.onStop("stop the transaction coordinator", n.transactions.Close)
-	return nil
+	return n.transactions.Enroll(ctx)
 }

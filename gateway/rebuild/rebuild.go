@@ -117,6 +117,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 		return err
 	}
 	r.markErases()
+	r.dropOutdatedRoster()
 	if err := s.Load(ctx, r.state); err != nil {
 		return err
 	}

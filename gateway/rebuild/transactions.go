@@ -3,10 +3,22 @@ package rebuild
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 )
+
+// dropOutdatedRoster removes the list of the nodes that may have a commit decision if it comes from an
+// older snapshot, which may lack a node. The cluster then waits for unknown nodes.
+func (r *run) dropOutdatedRoster() {
+	if len(r.journal.Damaged) > 0 {
+		isRoster := func(d control.Document) bool { return d.Kind == txnstate.RosterKind }
+		r.state.Documents = slices.DeleteFunc(r.state.Documents, isRoster)
+	}
+}
 
 // writeTransactions names the partitions whose transactions the rebuild affects.
 func (r *Report) writeTransactions(w io.Writer) {

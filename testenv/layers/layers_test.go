@@ -73,7 +73,7 @@ var arrows = map[string]string{
 
 	"gateway/internal/pause":        "",
 	"gateway/internal/txnstate":     "seal tiers tiers/partition gateway/control",
-	"gateway/internal/transactions": "gateway/internal/pause seal tiers tiers/fsys tiers/wal tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh gateway/internal/txnstate",
+	"gateway/internal/transactions": "gateway/internal/cluster gateway/internal/pause seal tiers tiers/fsys tiers/wal tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh gateway/internal/txnstate",
 
 	// Several nodes.
 	"gateway/internal/mesh":    "tiers",
@@ -94,7 +94,7 @@ var arrows = map[string]string{
 	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
-	"gateway/rebuild":             "seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
+	"gateway/rebuild":             "gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
 	"gateway/broker":              "gateway/internal/pause gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human gateway/internal/format",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control gateway/internal/dataset gateway/internal/format",
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control gateway/internal/pause",

@@ -27,8 +27,17 @@ func scenario(t *testing.T, topics []*topic, play func(w *world)) {
 // scenarioWith is scenario for nodes with other settings.
 func scenarioWith(t *testing.T, tune func(*gateway.Config), topics []*topic, play func(w *world)) {
 	t.Helper()
+	scenarioFrom(t, 0, tune, topics, play)
+}
+
+// upgradedSeed selects a cluster that begins at format level 1.
+const upgradedSeed = 4
+
+// scenarioFrom is scenarioWith for the cluster that a seed selects.
+func scenarioFrom(t *testing.T, seed uint64, tune func(*gateway.Config), topics []*topic, play func(w *world)) {
+	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t.Context(), 0)
+		w := newWorld(t.Context(), seed)
 		w.tune = tune
 		for _, m := range w.machines {
 			w.repeat(time.Second, m.supervise)

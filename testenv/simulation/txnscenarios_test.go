@@ -2,7 +2,9 @@ package simulation
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,10 +15,12 @@ import (
 
 // patientProducer takes over the partitions of a scenario. It uses the original protocol, and its
 // transactions outlast the faults.
-func (w *world) patientProducer() *txnProducer {
+func (w *world) patientProducer() *txnProducer { return w.patientProducerOf("patient") }
+
+func (w *world) patientProducerOf(id string) *txnProducer {
 	l := &txnLedger{w: w, partitions: w.partitions}
 	w.partitions = nil
-	pr := &txnProducer{client: w.newClient(), l: l, name: "patient", sequence: map[*partition]int32{}}
+	pr := &txnProducer{client: w.newClient(), l: l, name: id, sequence: map[*partition]int32{}}
 	w.eventually("InitProducerId", func() error {
 		resp, err := coordinate(pr, &kmsg.InitProducerIDRequest{
 			Version: 4, TransactionalID: &pr.name, TransactionTimeoutMillis: 900_000, ProducerID: -1, ProducerEpoch: -1,
@@ -79,33 +83,89 @@ func TestX7UncleanElectionLosesAnAbortMarker(t *testing.T) {
 	})
 }
 
-// The database is lost when one partition has its commit marker. The leader of the other one starts
-// long before the node that has the decision.
-func TestX8CommitOutlivesTheDatabase(t *testing.T) {
-	scenario(t, []*topic{{name: "t", partitions: 2, replicas: 1}}, func(w *world) {
-		pr := w.patientProducer()
-		reached, missed := pr.l.partitions[0], pr.l.partitions[1]
-		pr.begin(true, reached, missed)
-		late := w.leaderOf(missed)
-		startLate := restart(w, late)
-		w.eventually("the first marker", func() error {
-			if pr.end(true) == nil {
-				w.fail("the commit succeeded without one of its partitions")
-			}
-			f, err := pr.l.fetch(pr.client, reached, 0)
-			if len(f.numbers) == 0 {
-				return errors.Join(err, errors.New("nothing is committed"))
-			}
-			return nil
-		})
-		others := slices.DeleteFunc(slices.Clone(w.machines[:]), func(m *machine) bool { return m == late })
-		startOthers := all(restart(w, others[0]), restart(w, others[1]))
-		w.rebuild(true)
-		startLate()
-		w.sleep(time.Minute)
-		startOthers()
-		pr.l.wantOnly(0)
+// coordinator returns the machine that coordinates a transactional ID.
+func (w *world) coordinator(id string) (m *machine) {
+	c := w.newClient()
+	defer c.close()
+	m = w.machines[0]
+	w.eventually("FindCoordinator", func() error {
+		find := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: id, CoordinatorType: 1}
+		found, err := send[*kmsg.FindCoordinatorResponse](c, c.anyNode(), time.Second, find)
+		if err != nil || found.ErrorCode != 0 {
+			return fmt.Errorf("%+v, %v", found, err)
+		}
+		m = w.machines[found.NodeID-1]
+		return nil
 	})
+	return m
+}
+
+// idOn returns a transactional ID that m coordinates while all nodes are online.
+func idOn(m *machine) string {
+	for i := 0; ; i++ {
+		if id := fmt.Sprint("patient-", i); control.SlotOf(id)%nodes == int(m.id-1) {
+			return id
+		}
+	}
+}
+
+// awaitWarning waits until the readiness check of m has a warning with the given text.
+func (w *world) awaitWarning(m *machine, text string) {
+	w.eventually("a warning", func() error {
+		ready, err := m.admin().Ready(w.ctx)
+		if !strings.Contains(strings.Join(ready.Warnings, "\n"), text) {
+			return fmt.Errorf("%s warns of %q, not of %q: %v", m.name, ready.Warnings, text, err)
+		}
+		return nil
+	})
+}
+
+// The database is lost when one partition has its commit marker. Both leaders start long before the
+// node that has the decision, and that node has no replica.
+func TestX8CommitOutlivesTheDatabase(t *testing.T) {
+	topics := []*topic{{name: "t", partitions: 2, replicas: 1}}
+	t.Run("new cluster", func(t *testing.T) { scenario(t, topics, loseDatabaseAmidCommit) })
+	t.Run("level 2", func(t *testing.T) { scenarioFrom(t, upgradedSeed, nil, topics, loseDatabaseAmidCommit) })
+}
+
+func loseDatabaseAmidCommit(w *world) {
+	reached, missed := w.partitions[0], w.partitions[1]
+	first, second := w.leaderOf(reached), w.leaderOf(missed)
+	spare := slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m == first || m == second })[0]
+	pr := w.patientProducerOf(idOn(spare))
+	w.eventually("the coordinator", func() error {
+		if m := w.coordinator(pr.name); m != spare || first == second {
+			return fmt.Errorf("the coordinator is %s, and the leaders are %s and %s", m.name, first.name, second.name)
+		}
+		return nil
+	})
+	pr.begin(true, reached, missed)
+	startSecond := restart(w, second)
+	w.eventually("the first marker", func() error {
+		if pr.end(true) == nil {
+			w.fail("the commit succeeded without one of its partitions")
+		}
+		f, err := pr.l.fetch(pr.client, reached, 0)
+		if len(f.numbers) == 0 {
+			return errors.Join(err, errors.New("nothing is committed"))
+		}
+		return nil
+	})
+	startFirst := restart(w, first) // before the coordinator, whose successor would save the decision too
+	startSpare := restart(w, spare)
+	w.rebuild(true)
+	all(startFirst, startSecond)()
+	w.sleep(20 * time.Second)
+	awaited := fmt.Sprintf("nodes [%d]", spare.id)
+	if w.upgraded {
+		awaited = "any node that has not started"
+	}
+	if f, _ := pr.l.fetch(pr.client, missed, 0); f.stable > 0 {
+		missed.fail("the transaction ended before the node with its decision started")
+	}
+	w.awaitWarning(second, awaited)
+	startSpare()
+	pr.l.wantOnly(0)
 }
 
 func bothKinds() []*topic {
@@ -129,13 +189,7 @@ func TestCoordinatorChangesBetweenJoins(t *testing.T) {
 	scenario(t, bothKinds(), func(w *world) {
 		pr := w.patientProducer()
 		pr.begin(true, pr.l.partitions[0])
-		find := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: pr.name, CoordinatorType: 1}
-		found, err := send[*kmsg.FindCoordinatorResponse](pr.client, 1, time.Second, find)
-		if err != nil || found.ErrorCode != 0 {
-			w.fail("FindCoordinator: %+v, %v", found, err)
-			return
-		}
-		start := restart(w, w.machines[found.NodeID-1])
+		start := restart(w, w.coordinator(pr.name))
 		w.eventually("the second write", func() error { return pr.write(pr.l.partitions[1], pr.l.all[0]) })
 		w.eventually("the commit", func() error { return pr.end(true) })
 		pr.l.wantOnly(0)

@@ -47,6 +47,8 @@ const (
 
 	// SurvivorPolicies allows modules of policy ABI 1.3, which can leave superseded records to the host.
 	SurvivorPolicies Level = 3
+	// CoordinatorRoster allows the document that lists the nodes that may have saved a commit decision.
+	CoordinatorRoster Level = 3
 	// EraseProgress is the support that a leader needs to describe its rewrite for an erase request. It
 	// stores nothing, so the level need not be in force.
 	EraseProgress Level = 3

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
@@ -36,6 +37,8 @@ type Options struct {
 	Groups     *groups.Coordinator // holds the slots
 	Store      Store
 	Session    control.Session
+	Cluster    *cluster.Member        // nil on a single node
+	Documents  control.DocumentWriter // without Publish; its Store may be nil
 	FS         fsys.FS
 	DataDir    string
 	Log        hclog.Logger

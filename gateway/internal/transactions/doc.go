@@ -23,5 +23,5 @@
 //   - X7: A transaction that has lost its marker is ended by the partition's leader: with the outcome
 //     in the bucket if there is one, and otherwise with an abort. It never joins a later transaction.
 //   - X8: A commit that has reached one partition reaches all, even if the database is lost meanwhile.
-//     See resume.go.
+//     See resume.go and roster.go.
 package transactions

@@ -76,7 +76,7 @@ func (c *Coordinator) AbortIn(ctx context.Context, tp tiers.TopicPartition, p tx
 	if row, listed := listing(rows, p.ID, open[0].id); listed {
 		return c.Abort(ctx, row)
 	}
-	return c.endOrphans(ctx, open, nil)
+	return c.endOrphans(ctx, open)
 }
 
 const (

@@ -17,7 +17,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -27,12 +26,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-const (
-	// resumeWait is how long after its start a node waits for the decisions of an offline node.
-	resumeWait = 5 * time.Minute
-	// decisionLifetime is the time for which partitions remember a producer, and so recognize a repeat.
-	decisionLifetime = 24 * time.Hour
-)
+// decisionLifetime is the time for which partitions remember a producer, and so recognize a repeat.
+const decisionLifetime = 24 * time.Hour
 
 // saveDecision saves a commit that the loss of the database could split. If the disk fails, the
 // transaction still completes.
@@ -88,7 +83,8 @@ func (c *Coordinator) resumeOne(ctx context.Context, d decision) error {
 	if err != nil {
 		return err
 	}
-	if c.decisions.forget(d.key()); logged && row.State.Prepared() {
+	c.decisions.forget(d.key())
+	if logged && row.State.Prepared() {
 		c.o.Log.Info("resuming a commit that the control database lacks", "transactional_id", string(d.ID), "as", row.ID)
 		c.deliver(row)
 	}
@@ -135,29 +131,4 @@ func (c *Coordinator) restore(ctx context.Context, d decision) (txnstate.Row, er
 		})
 		return nil
 	})
-}
-
-// allResumed reports whether orphans may be ended. A rebuild restarts every node, so it is enough that
-// each has resumed its decisions once since this one started. A rebuilt database lists no nodes until
-// they register, but it has the replicas.
-func (w *watcher) allResumed(ctx context.Context) bool {
-	if w.resumed = w.resumed || w.o.Broker.Now().Sub(w.started) >= resumeWait; w.resumed {
-		return true
-	}
-	nodes := map[tiers.NodeID]bool{w.o.Session.Node: true}
-	for _, n := range w.o.Broker.Nodes() {
-		nodes[n.ID] = true
-	}
-	for _, t := range w.o.Broker.Catalog().Topics() {
-		for _, p := range t.Partitions {
-			for _, id := range p.Replicas {
-				nodes[id] = true
-			}
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, passTimeout/4)
-	defer cancel()
-	_, errs := w.resumes.Scatter(ctx, slices.Collect(maps.Keys(nodes)), func(id tiers.NodeID) tiers.NodeID { return id })
-	w.resumed = errors.Join(errs...) == nil
-	return w.resumed
 }

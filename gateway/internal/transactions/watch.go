@@ -32,10 +32,11 @@ const (
 // watcher is the state of the background loop.
 type watcher struct {
 	*Coordinator
-	held    map[*partition.Owner]tiers.Offset // last stable offsets that were held back in the last pass
-	expired time.Time                         // when IDs were last expired
-	started time.Time
-	resumed bool // every node has resumed its decisions, or is no longer awaited
+	held     map[*partition.Owner]tiers.Offset // last stable offsets that were held back in the last pass
+	expired  time.Time                         // when IDs were last expired
+	started  time.Time
+	resumed  bool   // every node has resumed its decisions, or is no longer awaited
+	reported string // the awaited nodes that were last logged
 }
 
 func (c *Coordinator) watch() {
@@ -61,15 +62,18 @@ func (w *watcher) pass() (busy bool, err error) {
 	defer cancel()
 	w.decisions.flush()
 	unresumed := w.resume(ctx)
-	suspects := w.suspects(ctx) // before the rows; see endOrphans
-	if !w.allResumed(ctx) {
-		suspects = nil
-	}
+	suspects := w.suspects(ctx) // before the rows; see unlisted
+	awaited := w.awaited(ctx)
 	rows, err := w.o.Store.Transactions(ctx, txnstate.InProgress)
 	if err != nil {
 		return true, err
 	}
-	err = errors.Join(unresumed, w.endOrphans(ctx, suspects, rows), w.advance(ctx, rows))
+	orphans := unlisted(suspects, rows)
+	warnings := w.reportWait(orphans, awaited)
+	if awaited != "" {
+		orphans = nil
+	}
+	err = errors.Join(unresumed, w.endOrphans(ctx, orphans), w.advance(ctx, rows, warnings))
 	if now := w.o.Broker.Now(); now.Sub(w.expired) >= min(expiryInterval, w.o.IDExpiry) {
 		left, failed := w.o.Store.ExpireTransactions(ctx, w.o.Session, now.Add(-w.o.IDExpiry))
 		if err = errors.Join(err, failed); failed == nil {
@@ -81,10 +85,10 @@ func (w *watcher) pass() (busy bool, err error) {
 }
 
 // advance aborts this node's transactions that have timed out, and completes those that are prepared.
-func (c *Coordinator) advance(ctx context.Context, rows []txnstate.Row) (err error) {
+// It adds its warnings to stalled, and publishes them.
+func (c *Coordinator) advance(ctx context.Context, rows []txnstate.Row, stalled []string) (err error) {
 	now := c.o.Broker.Now()
 	var open, oldest int64
-	var stalled []string
 	for _, r := range rows {
 		if text := warning(&r, now); text != "" && len(stalled) < maxWarnings {
 			stalled = append(stalled, text)
@@ -198,14 +202,19 @@ func (c *Coordinator) openIn(ctx context.Context, tp tiers.TopicPartition) (out 
 	return out, err
 }
 
-// endOrphans ends the suspects that no row lists (X7). A row lists a partition from before the first
+// unlisted returns the suspects that no row lists. A row lists a partition from before the first
 // batch until after the marker. If rows was read after the suspects, a transaction that is still open
 // has therefore lost its marker.
-func (c *Coordinator) endOrphans(ctx context.Context, suspects []suspect, rows []txnstate.Row) (err error) {
-	for _, s := range suspects {
-		if _, listed := listing(rows, s.producer.ID, s.id); listed {
-			continue
-		}
+func unlisted(suspects []suspect, rows []txnstate.Row) []suspect {
+	return slices.DeleteFunc(suspects, func(s suspect) bool {
+		_, listed := listing(rows, s.producer.ID, s.id)
+		return listed
+	})
+}
+
+// endOrphans ends transactions that have lost their marker (X7).
+func (c *Coordinator) endOrphans(ctx context.Context, orphans []suspect) (err error) {
+	for _, s := range orphans {
 		ended, failed := s.log.EndOrphan(ctx, s.producer)
 		if err = cmp.Or(err, failed); ended {
 			c.metrics.orphans.Inc()

@@ -31,6 +31,9 @@ type Store interface {
 	DrainTopic(ctx context.Context, s control.Session, topic tiers.TopicID, until time.Time) error
 }
 
+// RosterKind is the kind of the document that lists the nodes that may have saved a commit decision.
+const RosterKind = "transaction-coordinators"
+
 // Edit changes a row.
 type Edit func(*Row, Tables) error
 
