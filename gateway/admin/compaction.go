@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -94,18 +95,27 @@ func (s *Server) getCompaction(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, http.StatusOK, s.compactionIn(r.Context(), o.Identity().Name.Topic, index))
+	out, err := s.localCompaction(r.Context(), tiers.TopicPartition{Topic: o.Identity().Name.Topic, Partition: index})
+	if err != nil {
+		return err
+	}
+	return writeJSON(w, http.StatusOK, out)
 }
 
-func (s *Server) compactionIn(ctx context.Context, topic string, index int32) client.PartitionCompaction {
+// localCompaction describes a partition's cleaner in any state, unless its leader epoch has ended.
+func (s *Server) localCompaction(ctx context.Context, tp tiers.TopicPartition) (client.PartitionCompaction, error) {
 	var status partition.CompactionStatus
-	o, err := s.o.Broker.Owner(topic, index)
+	o, err := s.o.Broker.Owner(tp.Topic, tp.Partition)
 	if err == nil {
 		status, err = o.CompactionStatus(ctx)
 	}
-	out := client.PartitionCompaction{Partition: index, State: status.Phase, BytesRead: status.BytesRead, FirstDirty: int64(status.FirstDirty), ProbationEnd: status.ProbationEnd.UTC()}
-	out.Waiting = status.Waiting
+	out := client.PartitionCompaction{
+		Partition: tp.Partition, State: status.Phase, Waiting: status.Waiting, BytesRead: status.BytesRead,
+		FirstDirty: int64(status.FirstDirty), ProbationEnd: status.ProbationEnd.UTC(),
+	}
 	switch {
+	case broker.EpochEnded(err):
+		return out, err
 	case err != nil:
 		out.State, out.Error = "offline", err.Error()
 	case status.Blocked != nil:
@@ -116,5 +126,5 @@ func (s *Server) compactionIn(ctx context.Context, topic string, index int32) cl
 	if !status.Last.At.IsZero() {
 		out.LastPass = passOf(o, status.Last)
 	}
-	return out
+	return out, nil
 }

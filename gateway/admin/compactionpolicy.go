@@ -34,7 +34,7 @@ func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *clien
 		return out
 	}
 	var errs []error
-	out.Partitions, errs = s.peers.compaction.Scatter(ctx, broker.PartitionsOf(t), s.o.Broker.LeaderOf)
+	out.Partitions, errs = describePartitions(ctx, s, s.peers.compaction, t)
 	for i, err := range errs {
 		if err != nil {
 			out.Partitions[i] = client.PartitionCompaction{Partition: int32(i), State: "offline", Error: err.Error()}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/tiers"
@@ -35,8 +37,8 @@ func (s *Server) registerMethods() {
 	m := s.mesh
 	s.peers = peerMethods{
 		partition:  mesh.Register(m, "admin.partition", s.localPartition),
-		policy:     mesh.Register(m, "admin.policy", infallible(s.policyIn)),
-		compaction: mesh.Register(m, "admin.compaction", infallible(s.compactionIn)),
+		policy:     mesh.Register(m, "admin.policy", s.localPolicy),
+		compaction: mesh.Register(m, "admin.compaction", s.localCompaction),
 		switching:  mesh.Register(m, "admin.switch", s.localSwitchStatus),
 		produce:    mesh.Register(m, "admin.produce", s.produceShare),
 		checkEmpty: mesh.Register(m, "admin.check-empty", s.checkGroupEmpty),
@@ -58,10 +60,12 @@ func (s *Server) registerMethods() {
 	}
 }
 
-func infallible[Out any](f func(context.Context, string, int32) Out) func(context.Context, tiers.TopicPartition) (Out, error) {
-	return func(ctx context.Context, tp tiers.TopicPartition) (Out, error) {
-		return f(ctx, tp.Topic, tp.Partition), nil
-	}
+// describePartitions asks the leaders about every partition of t.
+func describePartitions[Out any](
+	ctx context.Context, s *Server, m mesh.Method[tiers.TopicPartition, Out], t control.Topic,
+) ([]Out, []error) {
+	itself := func(tp tiers.TopicPartition) tiers.TopicPartition { return tp }
+	return broker.OnLeaders(ctx, s.o.Broker, broker.Briefly, m, broker.PartitionsOf(t), itself)
 }
 
 // onEveryNode calls a method on this node and on the others that are online.

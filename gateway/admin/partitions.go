@@ -9,39 +9,40 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
+// localPartition describes a partition in any state, unless its leader epoch has ended.
 func (s *Server) localPartition(ctx context.Context, tp tiers.TopicPartition) (client.Partition, error) {
 	t, _ := s.o.Broker.Catalog().Topic(tp.Topic)
 	if int(tp.Partition) >= len(t.Partitions) {
 		return client.Partition{}, tiers.E(tiers.UnknownTopicOrPartition, "describe", tp.String(), "")
 	}
-	return s.partition(ctx, t, t.Partitions[tp.Partition]), nil
-}
-
-// partition describes a partition in any state.
-func (s *Server) partition(ctx context.Context, t control.Topic, p control.Partition) client.Partition {
+	p := t.Partitions[tp.Partition]
 	out := client.Partition{Index: p.Index, State: "online", LeaderEpoch: int32(p.Epoch), HistoryGen: int32(p.Gen)}
+	offline := func(err error) (client.Partition, error) {
+		if broker.EpochEnded(err) {
+			return client.Partition{}, err
+		}
+		out.State, out.Reason = "offline", err.Error()
+		return out, nil
+	}
 	owner, err := s.o.Broker.Owner(t.Name, p.Index)
 	if err != nil {
-		out.State, out.Reason = "offline", err.Error()
-		return out
+		return offline(err)
 	}
 	v := owner.View()
 	out.LeaderEpoch = int32(v.Epoch)
 	out.LogStart, out.LocalLogStart, out.RemoteEnd = int64(v.LogStart), int64(v.LocalLogStart), int64(v.RemoteEnd)
 	out.LastStable, out.HighWatermark, out.LogEnd = int64(v.LastStable), int64(v.HighWatermark), int64(v.LogEnd)
 	if v.Err != nil {
-		out.State, out.Reason = "offline", v.Err.Error()
-		return out
+		return offline(v.Err)
 	}
 	segments, err := owner.Segments(ctx)
 	if err != nil {
-		out.State, out.Reason = "offline", err.Error()
-		return out
+		return offline(err)
 	}
 	for _, seg := range segments {
 		if seg.Tier == "local" || seg.Tier == "both" {
@@ -66,7 +67,7 @@ func (s *Server) partition(ctx context.Context, t control.Topic, p control.Parti
 	if lag := owner.Lag(); lag.Segments > 0 {
 		out.CopyLagSeconds = max(0, time.Since(lag.Oldest).Seconds())
 	}
-	return out
+	return out, nil
 }
 
 // partitionOf returns the partition that the path names.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
@@ -195,7 +194,7 @@ func (s *Server) policyOf(ctx context.Context, t control.Topic) client.TopicPoli
 	if r, ok := s.o.Policies.Reverted(t.Name); ok && r.To == p {
 		out.Reverted = fmt.Sprintf("%s failed after activation and was rolled back at %s: %v", r.From.Module, r.At.UTC().Format(time.RFC3339), r.Err)
 	}
-	states, errs := s.peers.policy.Scatter(ctx, broker.PartitionsOf(t), s.o.Broker.LeaderOf)
+	states, errs := describePartitions(ctx, s, s.peers.policy, t)
 	for i, in := range states {
 		if errs[i] != nil {
 			in = client.PartitionPolicy{Partition: int32(i), State: "offline", Error: errs[i].Error()}
@@ -208,16 +207,15 @@ func (s *Server) policyOf(ctx context.Context, t control.Topic) client.TopicPoli
 	return out
 }
 
-func (s *Server) policyIn(ctx context.Context, topic string, index int32) client.PartitionPolicy {
-	out := client.PartitionPolicy{Partition: index, State: "deciding"}
+func (s *Server) localPolicy(ctx context.Context, tp tiers.TopicPartition) (client.PartitionPolicy, error) {
+	out := client.PartitionPolicy{Partition: tp.Partition, State: "deciding"}
 	var state partition.PolicyState
-	o, err := s.o.Broker.Owner(topic, index)
+	o, err := s.o.Broker.Owner(tp.Topic, tp.Partition)
 	if err == nil {
 		state, err = o.PolicyState(ctx)
 	}
 	if err != nil {
-		out.State, out.Error = "offline", err.Error()
-		return out
+		return out, err
 	}
 	out.Probation, out.Shadow = state.Probation, shadowOf(state.Shadow)
 	if t := state.Trash; t.Segments > 0 {
@@ -239,7 +237,7 @@ func (s *Server) policyIn(ctx context.Context, topic string, index int32) client
 	if l := state.Last; !l.At.IsZero() {
 		out.LastPass, out.Expired, out.Freed, out.Cut = &l.At, l.Expired, l.Freed, len(l.Cuts)
 	}
-	return out
+	return out, nil
 }
 
 func shadowOf(x partition.Shadow) *client.Shadow {

@@ -99,7 +99,7 @@ func (s *Server) getTopic(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	detail, errs := s.peers.partition.Scatter(r.Context(), broker.PartitionsOf(t), s.o.Broker.LeaderOf)
+	detail, errs := describePartitions(r.Context(), s, s.peers.partition, t)
 	for i, p := range t.Partitions {
 		if errs[i] != nil {
 			detail[i] = client.Partition{Index: p.Index, State: "offline", Reason: errs[i].Error(), LeaderEpoch: int32(p.Epoch), HistoryGen: int32(p.Gen)}

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/pause"
@@ -16,22 +17,40 @@ func EpochEnded(err error) bool {
 	return kind == tiers.StaleFence || kind == tiers.FencedLeaderEpoch || kind == tiers.NotLeader || kind == tiers.Closed
 }
 
-// OnLeader calls do with the leader of a partition. If the leader epoch ends under the call, it
-// repeats the call with the next leader, so do must be safe to repeat. It does not follow a
-// partition through a purge or the deletion of its topic, and gives up if no leader is ready in time.
-func (b *Broker) OnLeader(ctx context.Context, tp tiers.TopicPartition, do func(leader tiers.NodeID) error) error {
-	return b.onLeaders(ctx, []tiers.TopicPartition{tp}, func([]int) []error { return []error{do(b.LeaderOf(tp))} })[0]
+// Patience is how long a request waits for the next leader of a partition.
+type Patience time.Duration
+
+const (
+	// Briefly suits a status, which must still be shown if a partition stays unavailable.
+	Briefly = Patience(time.Second)
+	// ThroughElection outlasts a new epoch whose leader is online.
+	ThroughElection = Patience(maxRemoteOpen)
+	// ThroughFailover also waits for a leader that has failed to be replaced.
+	ThroughFailover = Patience(30 * time.Second)
+)
+
+func (p Patience) outlasts(err error) bool {
+	kind := tiers.KindOf(err)
+	failover := kind == tiers.TimedOut || kind == tiers.UnknownLeaderEpoch || kind == tiers.OffsetNotAvailable
+	return EpochEnded(err) || p == ThroughFailover && failover
 }
 
-// OnLeaders is OnLeader for a method of many partitions, with one request to each leader.
+// OnLeader is FollowLeaders for one partition, through an election.
+func (b *Broker) OnLeader(ctx context.Context, tp tiers.TopicPartition, do func(leader tiers.NodeID) error) error {
+	attempt := func([]int) []error { return []error{do(b.LeaderOf(tp))} }
+	return b.FollowLeaders(ctx, ThroughElection, []tiers.TopicPartition{tp}, attempt)[0]
+}
+
+// OnLeaders is FollowLeaders for a method of many partitions, with one request to each leader.
 func OnLeaders[In, Out any](
-	ctx context.Context, b *Broker, m mesh.Method[In, Out], ins []In, partitionOf func(In) tiers.TopicPartition,
+	ctx context.Context, b *Broker, patience Patience,
+	m mesh.Method[In, Out], ins []In, partitionOf func(In) tiers.TopicPartition,
 ) ([]Out, []error) {
 	outs, partitions := make([]Out, len(ins)), make([]tiers.TopicPartition, len(ins))
 	for i, in := range ins {
 		partitions[i] = partitionOf(in)
 	}
-	errs := b.onLeaders(ctx, partitions, func(pending []int) []error {
+	errs := b.FollowLeaders(ctx, patience, partitions, func(pending []int) []error {
 		again := make([]In, len(pending))
 		for k, i := range pending {
 			again[k] = ins[i]
@@ -48,29 +67,34 @@ func OnLeaders[In, Out any](
 func callLeader[In, Out any](
 	ctx context.Context, b *Broker, m mesh.Method[In, Out], tp tiers.TopicPartition, in In,
 ) (Out, error) {
-	outs, errs := OnLeaders(ctx, b, m, []In{in}, func(In) tiers.TopicPartition { return tp })
+	outs, errs := OnLeaders(ctx, b, ThroughElection, m, []In{in}, func(In) tiers.TopicPartition { return tp })
 	return outs[0], errs[0]
 }
 
 func itself(tp tiers.TopicPartition) tiers.TopicPartition { return tp }
 
-// onLeaders repeats attempt with the indexes of the partitions whose epoch ended under it. The pauses
-// add up to maxRemoteOpen, and start over with each new epoch.
-func (b *Broker) onLeaders(ctx context.Context, tps []tiers.TopicPartition, attempt func(pending []int) []error) []error {
-	const firstPause = maxRemoteOpen >> 8
+// FollowLeaders calls attempt with the indexes of the partitions, and again with those whose leader epoch
+// ended under it, so attempt must be safe to repeat. It does not follow a partition through a purge or
+// the deletion of its topic. Its pauses add up to the patience, and start over with each new epoch.
+func (b *Broker) FollowLeaders(
+	ctx context.Context, patience Patience, tps []tiers.TopicPartition, attempt func(pending []int) []error,
+) []error {
+	const firstPause, longestPause = 20 * time.Millisecond, 500 * time.Millisecond
 	errs, pending, seen := make([]error, len(tps)), make([]int, len(tps)), b.Catalog()
 	for i := range pending {
 		pending[i] = i
 	}
-	for wait := firstPause; ; wait *= 2 {
+	for waited := time.Duration(0); ; {
 		for k, err := range attempt(pending) {
 			errs[pending[k]] = err
 		}
-		pending = slices.DeleteFunc(pending, func(i int) bool { return !EpochEnded(errs[i]) })
-		if len(pending) == 0 || wait >= maxRemoteOpen || b.Fenced() != nil || !pause.For(ctx, wait) {
+		pending = slices.DeleteFunc(pending, func(i int) bool { return !patience.outlasts(errs[i]) })
+		wait := min(max(waited, firstPause), longestPause)
+		if len(pending) == 0 || waited >= time.Duration(patience) || b.Fenced() != nil || !pause.For(ctx, wait) {
 			return errs
 		}
-		refreshing, cancel := context.WithTimeout(ctx, maxRemoteOpen)
+		waited += wait
+		refreshing, cancel := context.WithTimeout(ctx, min(time.Duration(patience), maxRemoteOpen))
 		err := b.Refresh(refreshing)
 		cancel()
 		now := b.Catalog()
@@ -83,9 +107,10 @@ func (b *Broker) onLeaders(ctx context.Context, tps []tiers.TopicPartition, atte
 			}
 			before, p := was.Partitions[index], t.Partitions[index]
 			if p.Epoch > before.Epoch {
-				wait = firstPause
+				waited = 0
 			}
-			return p.Gen != before.Gen || p.Placement.Leaderless() || b.offline(p.Leader)
+			failed := p.Placement.Leaderless() || b.offline(p.Leader)
+			return p.Gen != before.Gen || failed && patience != ThroughFailover
 		})
 		if err != nil || len(pending) == 0 {
 			return errs
@@ -94,7 +119,7 @@ func (b *Broker) onLeaders(ctx context.Context, tps []tiers.TopicPartition, atte
 	}
 }
 
-// AcrossEpochs is OnLeader for work that cannot move to another node. It calls do with o, and repeats
+// AcrossEpochs is FollowLeaders for work that cannot move to another node. It calls do with o, and repeats
 // the call with the new owner if a new leader epoch begins on this node. A switch or a change of the
 // eligible replicas begins such an epoch.
 func (b *Broker) AcrossEpochs(ctx context.Context, o *partition.Owner, do func(*partition.Owner) error) error {

@@ -129,7 +129,7 @@ func (b *Broker) awaitHold(ctx context.Context, topic string) error {
 			return err
 		}
 	}
-	_, errs := OnLeaders(ctx, b, b.leaders.confirmHold, PartitionsOf(t), itself)
+	_, errs := OnLeaders(ctx, b, ThroughElection, b.leaders.confirmHold, PartitionsOf(t), itself)
 	for i, err := range errs {
 		if leader := t.Partitions[i].Leader; err != nil && !b.o.Mesh.IsLocal(leader) {
 			return fmt.Errorf("the legal hold is stored, but node %d has not confirmed it; repeat the request: %w", leader, err)

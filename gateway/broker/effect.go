@@ -43,7 +43,7 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 		requests = append(requests, forecastRequest{tp, t.Configs}, forecastRequest{tp, next})
 	}
 	partitionOf := func(r forecastRequest) tiers.TopicPartition { return r.Partition }
-	forecasts, errs := OnLeaders(ctx, b, b.leaders.forecast, requests, partitionOf)
+	forecasts, errs := OnLeaders(ctx, b, ThroughElection, b.leaders.forecast, requests, partitionOf)
 	var out []Effect
 	for i, p := range t.Partitions {
 		old, e := forecasts[2*i], Effect{Partition: p.Index, Unknown: cmp.Or(errs[2*i], errs[2*i+1])}

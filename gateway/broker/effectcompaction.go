@@ -40,7 +40,7 @@ func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []Conf
 		requests = append(requests, previewRequest{tp, next, time.Now().Add(previewTime)})
 	}
 	partitionOf := func(r previewRequest) tiers.TopicPartition { return r.Partition }
-	counts, errs := OnLeaders(ctx, b, b.leaders.preview, requests, partitionOf)
+	counts, errs := OnLeaders(ctx, b, ThroughElection, b.leaders.preview, requests, partitionOf)
 	var out []CompactionEffect
 	for i, n := range counts {
 		if errs[i] != nil || n.Superseded+n.Tombstones+n.PolicyDropped+n.PolicyReplaced+n.Keyless+n.SupersededKept > 0 {

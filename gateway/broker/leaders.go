@@ -94,7 +94,7 @@ type PartitionStatus struct {
 
 // Statuses returns a status or an error for each partition, with one request to each leader.
 func (b *Broker) Statuses(ctx context.Context, partitions []tiers.TopicPartition) ([]PartitionStatus, []error) {
-	return b.leaders.status.Scatter(ctx, partitions, b.LeaderOf)
+	return OnLeaders(ctx, b, Briefly, b.leaders.status, partitions, itself)
 }
 
 func (b *Broker) localStatus(_ context.Context, tp tiers.TopicPartition) (PartitionStatus, error) {

@@ -95,7 +95,7 @@ func (b *Broker) topicBytes(ctx context.Context, topic string) (total int64) {
 	if !ok {
 		return -1
 	}
-	statuses, errs := b.Statuses(ctx, PartitionsOf(t))
+	statuses, errs := b.leaders.status.Scatter(ctx, PartitionsOf(t), b.LeaderOf)
 	for i, s := range statuses {
 		if errs[i] != nil || s.TotalBytes < 0 {
 			return -1

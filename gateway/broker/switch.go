@@ -123,10 +123,11 @@ func (b *Broker) checkSwitchOnLeaders(ctx context.Context, topic string) error {
 		return err
 	}
 	t, _ := b.Catalog().Topic(topic)
-	_, errs := OnLeaders(ctx, b, b.leaders.checkSwitch, slices.DeleteFunc(PartitionsOf(t), func(tp tiers.TopicPartition) bool {
+	elsewhere := slices.DeleteFunc(PartitionsOf(t), func(tp tiers.TopicPartition) bool {
 		p := t.Partitions[tp.Partition]
 		return p.Seal.Phase != seal.Classic || b.o.Mesh.IsLocal(p.Leader)
-	}), itself)
+	})
+	_, errs := OnLeaders(ctx, b, ThroughElection, b.leaders.checkSwitch, elsewhere, itself)
 	return cmp.Or(errs...)
 }
 

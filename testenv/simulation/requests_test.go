@@ -107,6 +107,13 @@ func TestPartitionRequestsFollowTheLeader(t *testing.T) {
 			"segments": func(a *admin.Client) error { _, err := a.Segments(w.ctx, "t", 0); return err },
 			"compact":  func(a *admin.Client) error { _, err := a.Compact(w.ctx, "t", 0); return err },
 			"copy":     func(a *admin.Client) error { return a.Copy(w.ctx, "t", 0, true) },
+			"describe": func(a *admin.Client) error {
+				t, err := a.Topic(w.ctx, "t")
+				if err == nil && t.Detail[0].State != "online" {
+					err = fmt.Errorf("the partition is %s: %s", t.Detail[0].State, t.Detail[0].Reason)
+				}
+				return err
+			},
 			"dry run": func(a *admin.Client) error {
 				_, err := a.ExplainCompaction(w.ctx, "t", 0, admin.CompactionQuery{})
 				return err
@@ -135,6 +142,22 @@ func TestPartitionRequestsFollowTheLeader(t *testing.T) {
 				w.fail("undrain: %w", err)
 			}
 			w.sleep(time.Second)
+		}
+	})
+}
+
+func TestEraseWaitsForAFailover(t *testing.T) {
+	scenario(t, []*topic{{name: "t", erased: true}}, func(w *world) {
+		p := w.partitions[0]
+		w.startProducers()
+		w.sleep(2 * time.Second)
+		leader := w.leaderOf(p)
+		start := crash((*mem.FS).KillCopy)(w, leader)
+		defer start()
+		other := w.machines[leader.id%nodes].admin()
+		e, err := other.StartErase(w.ctx, "t", strings.NewReader("absent"), admin.EraseOptions{})
+		if err != nil || len(e.Partitions) != 1 {
+			w.fail("the request is %+v: %v", e, err)
 		}
 	})
 }

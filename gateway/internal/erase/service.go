@@ -168,7 +168,7 @@ func (s *Service) Count(ctx context.Context, t control.Topic, keys Keys) (_ clie
 		found, err = s.surveyTopic(ctx, t, r.Selector, keys)
 	} else {
 		var errs []error
-		found.records, errs = broker.OnLeaders(ctx, s.o.Broker, s.calls.count, r.targets(t), partitionOf(t))
+		found.records, errs = onLeaders(ctx, s, t, r, s.calls.count)
 		err = cmp.Or(errs...)
 	}
 	for i, n := range found.records {
@@ -178,16 +178,23 @@ func (s *Service) Count(ctx context.Context, t control.Topic, keys Keys) (_ clie
 	return found.addTo(shown(r)), err
 }
 
+// onLeaders calls m, which must change nothing, for every partition of t.
+func onLeaders[Out any](
+	ctx context.Context, s *Service, t control.Topic, r *request, m mesh.Method[target, Out],
+) ([]Out, []error) {
+	return broker.OnLeaders(ctx, s.o.Broker, broker.ThroughFailover, m, r.targets(t), partitionOf(t))
+}
+
 // Start records a request for the records that t has now. The request is in the bucket when it returns.
 func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client.Erase, error) {
 	if err := s.check(t); err != nil {
 		return client.Erase{}, err
 	}
 	r := newRequest(t, keys, s.o.Broker.Now())
-	bounds, errs := broker.OnLeaders(ctx, s.o.Broker, s.calls.bound, r.targets(t), partitionOf(t))
+	bounds, errs := onLeaders(ctx, s, t, r, s.calls.bound)
 	if err := cmp.Or(errs...); err != nil {
 		return client.Erase{}, tiers.E(tiers.Other, op, t.Name,
-			"nothing was erased, because a partition has no working leader; try again after the failover: %w", err)
+			"nothing was erased, because a partition has no working leader; see `strandline cluster status`: %w", err)
 	}
 	for _, b := range bounds {
 		r.Bounds = append(r.Bounds, bound{EraseBound: b})

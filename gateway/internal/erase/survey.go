@@ -9,20 +9,12 @@ import (
 	"maps"
 	"math/bits"
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
-	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
-)
-
-const (
-	// A survey waits for a failover by reading the remaining partitions again, until surveyRetries
-	// attempts in a row have finished none.
-	surveyRetries = 120
-	surveyDelay   = 250 * time.Millisecond
 )
 
 // bitmap is a set of small numbers, laid out as client.Erase.Matches.
@@ -65,52 +57,37 @@ func (s *Service) canSurvey(keys Keys) bool {
 // surveyTopic has the leaders read the partitions of t. The keys must be stored.
 func (s *Service) surveyTopic(ctx context.Context, t control.Topic, sel selector, keys Keys) (findings, error) {
 	records, matched := map[int32]int64{}, newBitmap(keys.Set.Len())
-	count := len(t.Partitions) // without any that are added meanwhile
-	for retries := 0; ; retries++ {
-		calls := surveyCalls(t.ID, t.Partitions[:count], sel, records)
-		results, errs := s.survey.Scatter(ctx, calls, func(c surveyCall) tiers.NodeID { return c.Node })
-		for _, r := range results {
+	partitions := broker.PartitionsOf(t)
+	errs := s.o.Broker.FollowLeaders(ctx, broker.ThroughFailover, partitions, func(pending []int) []error {
+		byLeader := map[tiers.NodeID][]int32{}
+		for _, i := range pending {
+			leader := s.o.Broker.LeaderOf(partitions[i])
+			byLeader[leader] = append(byLeader[leader], int32(i))
+		}
+		var calls []surveyCall
+		for node, indexes := range byLeader {
+			calls = append(calls, surveyCall{sel, node, t.ID, indexes})
+		}
+		results, failures := s.survey.Scatter(ctx, calls, func(c surveyCall) tiers.NodeID { return c.Node })
+		errs := make([]error, len(pending))
+		for k, r := range results {
 			maps.Copy(records, r.Records)
-			if len(r.Records) > 0 {
-				retries = 0
-			}
 			for i := range min(len(matched), len(r.Matched)) {
 				matched[i] |= r.Matched[i]
 			}
+			for _, index := range calls[k].Partitions {
+				if _, counted := records[index]; !counted {
+					position, _ := slices.BinarySearch(pending, int(index))
+					errs[position] = failures[k]
+				}
+			}
 		}
-		err := cmp.Or(errs...)
-		if err == nil {
-			return newFindings(keys, records, matched), nil
-		}
-		if !leaderMayChange(err) || retries == surveyRetries || !pause.For(ctx, surveyDelay) {
-			return findings{}, err
-		}
-		if now, ok := s.o.Broker.Catalog().TopicByID(t.ID); ok && len(now.Partitions) >= count {
-			t = now
-		}
+		return errs
+	})
+	if err := cmp.Or(errs...); err != nil {
+		return findings{}, err
 	}
-}
-
-// surveyCalls groups the partitions that have no count yet by their leaders.
-func surveyCalls(topic tiers.TopicID, all []control.Partition, sel selector, counted map[int32]int64) []surveyCall {
-	byLeader := map[tiers.NodeID][]int32{}
-	for _, p := range all {
-		if _, done := counted[p.Index]; !done {
-			byLeader[p.Leader] = append(byLeader[p.Leader], p.Index)
-		}
-	}
-	var calls []surveyCall
-	for node, partitions := range byLeader {
-		calls = append(calls, surveyCall{sel, node, topic, partitions})
-	}
-	return calls
-}
-
-func leaderMayChange(err error) bool {
-	return slices.Contains([]tiers.Kind{
-		tiers.NotLeader, tiers.TimedOut, tiers.Closed, tiers.FencedLeaderEpoch, tiers.UnknownLeaderEpoch,
-		tiers.OffsetNotAvailable, tiers.StaleFence,
-	}, tiers.KindOf(err))
+	return newFindings(keys, records, matched), nil
 }
 
 func newFindings(keys Keys, records map[int32]int64, matched bitmap) findings {
