@@ -100,30 +100,30 @@ func (g *generatedBucket) List(ctx context.Context, o remote.ListOptions) iter.S
 	}
 }
 
-func check(b *testing.B, err error) {
-	b.Helper()
+func check(tb testing.TB, err error) {
+	tb.Helper()
 	if err != nil {
-		b.Fatal(err)
+		tb.Fatal(err)
 	}
 }
 
 // generate turns base into the bucket of a stopped node with topics of 100 partitions.
-func generate(b *testing.B, base remote.Bucket, partitions, segments int) *generatedBucket {
-	b.Helper()
-	ctx, store := b.Context(), model.New(model.Options{})
+func generate(tb testing.TB, base remote.Bucket, partitions, segments int) *generatedBucket {
+	tb.Helper()
+	ctx, store := tb.Context(), model.New(model.Options{})
 	g := &generatedBucket{Bucket: base, topics: map[tiers.TopicID]control.Topic{}, perPartition: segments / partitions, at: control.Instant(time.Now())}
 	session, err := store.OpenSession(ctx, 1)
-	check(b, err)
+	check(tb, err)
 	for i := range partitions / 100 {
 		t, err := store.CreateTopic(ctx, session, control.NewTopic{ID: tiers.TopicID{1, byte(i >> 8), byte(i)}, Name: fmt.Sprintf("t%04d", i), Partitions: 100})
-		check(b, err)
+		check(tb, err)
 		g.topics[t.ID] = t
 		for _, p := range t.Partitions {
 			g.partitions = append(g.partitions, tiers.PartitionID{Topic: t.ID, Index: p.Index})
 		}
 	}
 	st, err := store.Dump(ctx)
-	check(b, err)
+	check(tb, err)
 	g.cluster = st.Cluster
 	g.metaSize = int64(len(g.meta(g.segment(g.partitions[0], 0))))
 	for _, id := range g.partitions {
@@ -132,8 +132,8 @@ func generate(b *testing.B, base remote.Bucket, partitions, segments int) *gener
 		}
 	}
 	claim, err := control.AcquireClaim(ctx, g, control.ClaimOptions{Cluster: st.Cluster, Node: 1, Instance: "generated", Now: time.Now})
-	check(b, err)
-	check(b, errors.Join(control.NewJournal(g, fixedState{store, st}, claim, hclog.NewNullLogger()).Snapshot(ctx), claim.Release(ctx)))
+	check(tb, err)
+	check(tb, errors.Join(control.NewJournal(g, fixedState{store, st}, claim, hclog.NewNullLogger()).Snapshot(ctx), claim.Release(ctx)))
 	return g
 }
 
