@@ -63,7 +63,9 @@ func Build(t testing.TB) string {
 }
 
 func build(ctx context.Context, out string) error {
-	b, err := exec.CommandContext(ctx, "go", "build", "-o", out, "github.com/strandline-io/strandline/cmd/strandline").CombinedOutput()
+	const program = "github.com/strandline-io/strandline/cmd/strandline"
+	// Linking takes half as long without debug information, which stack traces do not need.
+	b, err := exec.CommandContext(ctx, "go", "build", "-ldflags=-w", "-o", out, program).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, b)
 	}
