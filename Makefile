@@ -25,7 +25,7 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 BUSY       = multinode e2e simulation
 OTHERS     = $(filter-out $(addprefix %/testenv/,$(BUSY)),$(shell $(GO) list ./...))
 AT_ONCE    = $(shell expr `getconf _NPROCESSORS_ONLN` + 1)
-LINT       = $(GO) tool -modfile=.ci/tools.mod golangci-lint
+LINT       = GOGC=400 GOMEMLIMIT=4GiB $(GO) tool -modfile=.ci/tools.mod golangci-lint
 CONSOLE    = gateway/internal/console
 NPM        = npm --prefix $(CONSOLE) --loglevel=error
 HAS_BROWSER = [ -d $(CONSOLE)/node_modules ] && command -v "$${CHROMIUM:-chromium}" >/dev/null
@@ -73,9 +73,12 @@ dist:
 	CGO_ENABLED=0 GOFLAGS=-trimpath .ci/dist dist $(PLATFORMS)
 
 # SQLite, translated to Go, shares no memory between goroutines and is twenty times slower with
-# race instrumentation. SHORT=-short reduces the data sizes and rounds of the largest tests.
+# race instrumentation. SHORT=-short reduces the data sizes and rounds of the largest tests, and leaves
+# out those that repeat one sequence of operations with a fault at each step.
+SWEEPS = AtEveryOperation|AtEveryStep|EveryOperationFails|CrashDuring|CrashCopies|SQLiteAgainstModel
 race: s3srv tools
-	$(GO) test -race $(SHORT) -p $(AT_ONCE) -gcflags='github.com/ncruces/go-sqlite3-wasm/...=-race=false' -timeout 30m $(PKGS)
+	$(GO) test -race $(SHORT) $(if $(SHORT),-skip '$(SWEEPS)') -p $(AT_ONCE) \
+	  -gcflags='github.com/ncruces/go-sqlite3-wasm/...=-race=false' -timeout 30m $(PKGS)
 
 # Lists the tests that are skipped because a tool is missing.
 tools:

@@ -295,6 +295,8 @@ func TestReplicatedCompactionModel(t *testing.T) {
 	seeds := uint64(24)
 	if os.Getenv("STRANDLINE_SOAK") != "" {
 		seeds = 1000
+	} else if testing.Short() {
+		seeds = 4
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

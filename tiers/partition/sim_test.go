@@ -416,6 +416,8 @@ func seedRange(t *testing.T, n uint64) (from, to uint64) {
 	to = n
 	if os.Getenv("STRANDLINE_SOAK") != "" {
 		to = 50 * n
+	} else if testing.Short() {
+		to = n / 10
 	}
 	if text := os.Getenv("STRANDLINE_SIM_SEED"); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)
@@ -453,7 +455,8 @@ func TestSimulation(t *testing.T) {
 			s.end()
 		})
 	}
-	if from == 0 && !t.Failed() && (acked < int(to) || elections < int(to) || expired < int(to)/10 || min(purges, rebuilds, kept) < int(to)/10) {
+	thin := min(acked, elections) < int(to) || min(expired, purges, rebuilds, kept) < int(to)/10
+	if from == 0 && !t.Failed() && !testing.Short() && thin {
 		t.Errorf("only %d records were acknowledged, in %d epochs with %d purges and %d rebuilds, and policies have let some expire in %d seeds, %d segments into the trash",
 			acked, elections, purges, rebuilds, expired, kept)
 	}

@@ -134,7 +134,7 @@ func TestSealSimulation(t *testing.T) {
 		})
 	}
 	for event, seeds := range reached {
-		if from == 0 && !t.Failed() && seeds < to/10 {
+		if from == 0 && !t.Failed() && !testing.Short() && seeds < to/10 {
 			t.Errorf("only %d of %d seeds reached %q", seeds, to, event)
 		}
 	}
