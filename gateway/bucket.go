@@ -85,6 +85,7 @@ func (n *Node) openBucket(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	direct := b
 	b = remote.WithRetry(remote.WithMetrics(b, n.d.Registry), remote.RetryOptions{Logger: n.d.Log.Named("bucket"), Registerer: n.d.Registry})
 	if n.c.BucketHedge {
 		b = remote.WithHedge(b, remote.HedgeOptions{Registerer: n.d.Registry})
@@ -93,6 +94,7 @@ func (n *Node) openBucket(ctx context.Context) error {
 		return err
 	}
 	n.bucket = b
+	n.probeRaces(ctx, direct)
 	o := remote.CacheOptions{Bytes: n.c.CacheBytes, MetaBytes: n.c.CacheMetaBytes, Concurrency: concurrentDownloads, ReadAhead: readAheadBytes, Registerer: n.d.Registry}
 	if s := n.openSpool(); s != nil { // a nil *Spool in an interface would not be nil
 		o.Disk, n.spool = s, s

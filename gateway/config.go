@@ -55,6 +55,8 @@ type Config struct {
 	UploadOnStop     bool // Stop uploads the active segments
 	LogLevel         string
 	LogFormat        string
+
+	ConditionalWrites string // WritesProbe, WritesRacy or WritesAtomic
 }
 
 // S3Config holds the S3 settings that are not part of the bucket URL.
@@ -123,6 +125,8 @@ func DefaultConfig() Config {
 			MinSession: 6 * time.Second, MaxSession: 30 * time.Minute, InitialDelay: 500 * time.Millisecond, MaxSize: 10_000, MaxBytes: 128 << 20,
 			Session: 45 * time.Second, Interval: 5 * time.Second, KeepOffsets: 7 * 24 * time.Hour, CheckEvery: 10 * time.Minute,
 		},
+		ConditionalWrites: WritesProbe,
+
 		DiskMinFree:      256 << 20,
 		Cleaner:          partition.CleanerLimits{MapBytes: partition.DefaultCleanerMapBytes, CheckInterval: partition.DefaultCleanerInterval},
 		CopyWorkers:      4,
@@ -197,6 +201,10 @@ func (c *Config) nodeSettings() []setting {
 		number("copy.workers", &c.CopyWorkers, 1, 1024, "Maximum number of concurrent segment uploads."),
 		boolean("remote.hedge", &c.BucketHedge, "Send a second request for a small ranged read from the bucket that takes longer than both the p95 latency and 250 ms, and use the first response. "+
 			"Limited to 5 per second and 2% of requests."),
+		choice("remote.conditional_writes", &c.ConditionalWrites, []string{WritesProbe, WritesRacy, WritesAtomic},
+			"Whether two simultaneous conditional writes of one key can both succeed in the object store. "+
+				"With racy, every object-first commit also reads the bucket's claim. "+
+				"With probe, it does so until a test at each start has found no race. atomic skips that test."),
 		rate("remote.upload_bytes_per_second", &c.Limits.UploadBytes, "Bandwidth limit for segment uploads. 0: no limit. PATCH /v1/limits changes the remote.* limits at run time."),
 		rate("remote.download_bytes_per_second", &c.Limits.DownloadBytes, "Bandwidth limit for segment downloads. 0: no limit."),
 		number("remote.write_requests_per_second", &c.Limits.WriteRequests, 0, 1_000_000, "Rate limit for class A requests (PUT, POST, LIST) on segments. 0: no limit. The bucket's claim, the control "+

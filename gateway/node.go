@@ -106,6 +106,8 @@ type Node struct {
 	replaces  string // PutID of the claim that auto_rebuild found vacant
 	leaseLost chan error
 
+	racyWrites atomic.Bool // see races.go
+
 	serving  atomic.Bool
 	draining atomic.Bool
 	undo     []undo // run by Stop in reverse order

@@ -382,7 +382,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 		o.Journal, o.Claim, o.Cache = n.journal, n.claim, n.cache
 		o.SnapshotAt = n.d.Now() // openSession has written one
 		o.ClaimAt = n.claimAt
-		o.RowsSince = n.rows
+		o.RowsSince, o.RacyWrites = n.rows, n.racyWrites.Load
 		o.Seals, _ = n.store.(control.SealStore)
 		if o.WAL, o.Registerer = n.c.Diskless, n.d.Registry; n.member != nil {
 			n.shareBroker(&o)

@@ -59,6 +59,7 @@ func (c *Config) checkValues() error {
 	var errs []error
 	scratch := *c
 	scratch.Diskless, scratch.Transactions = c.Diskless.WithDefaults(), c.Transactions.withDefaults()
+	scratch.ConditionalWrites = cmp.Or(c.ConditionalWrites, WritesProbe)
 	cleaner := DefaultConfig().Cleaner
 	scratch.Cleaner.MapBytes, scratch.Cleaner.CheckInterval = cmp.Or(c.Cleaner.MapBytes, cleaner.MapBytes), cmp.Or(c.Cleaner.CheckInterval, cleaner.CheckInterval)
 	scratch.Topics.Defaults = map[string]string{} // set is called below

@@ -82,6 +82,7 @@ type Options struct {
 	// bucket, the node has classic topics only.
 	Seals      control.SealStore
 	WAL        wal.Config
+	RacyWrites func() bool           // see wal.Options
 	Generation int64                 // generation of Claim
 	Registerer prometheus.Registerer // for the WAL's metrics; may be nil
 

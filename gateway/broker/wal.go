@@ -37,7 +37,7 @@ func (h *host) openWAL(ctx context.Context) (err error) {
 	}
 	o := wal.Options{
 		Config: h.o.WAL, Bucket: h.o.Cache.Bucket(), Store: walStore{h.o.Seals, h.o.Session}, Generation: h.o.Generation,
-		Log: h.o.Log.Named("wal"), Registerer: h.o.Registerer,
+		Log: h.o.Log.Named("wal"), Registerer: h.o.Registerer, RacyWrites: h.o.RacyWrites,
 	}
 	o.Extended = func() bool { return h.o.Format.Level() >= format.NumberedWAL }
 	// Unlike checkClaim, this never waits behind another read, and it works while the broker closes.

@@ -75,6 +75,7 @@ func newSite(t *testing.T, driver string) *site {
 	c.S3.AccessKey, c.S3.SecretKey = s.bucket.AccessKey, s.bucket.SecretKey
 	c.Kafka.Listen, c.Admin.Listen = "127.0.0.1:0", "127.0.0.1:0"
 	c.DiskMinFree = 0
+	c.ConditionalWrites = gateway.WritesRacy // the race probe's requests would use up the injected faults
 	c.DrainTimeout = 5 * time.Second
 	s.config = c
 	return s

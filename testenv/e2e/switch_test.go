@@ -31,6 +31,7 @@ func newMachine(tb testing.TB, b s3srv.Bucket, driver, kafka, config string) *ma
 	m := &machine{TB: tb, data: tb.TempDir() + "/data"}
 	m.options = binary.Options{Path: binary.Build(tb), Kafka: kafka, Config: config, Env: []string{
 		"AWS_ACCESS_KEY_ID=" + b.AccessKey, "AWS_SECRET_ACCESS_KEY=" + b.SecretKey, "STRANDLINE_BUCKET=" + b.URL(driver, "main"), "STRANDLINE_DATA_DIR=" + m.data,
+		"STRANDLINE_REMOTE_CONDITIONAL_WRITES=atomic", // the race probe would add to the measured requests
 	}}
 	m.Process = binary.Serve(tb, m.options)
 	return m

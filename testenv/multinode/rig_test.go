@@ -74,6 +74,7 @@ func newRig(t testing.TB, env ...string) *rig {
 	r.bucket = bucket.URL("s3", "")
 	r.env = append([]string{
 		"STRANDLINE_BUCKET=" + r.bucket, "STRANDLINE_S3_ACCESS_KEY=" + bucket.AccessKey, "STRANDLINE_S3_SECRET_KEY=" + bucket.SecretKey,
+		"STRANDLINE_REMOTE_CONDITIONAL_WRITES=atomic", // the race probe's requests would use up the injected faults
 		"STRANDLINE_CLUSTER_LEASE=3s", "STRANDLINE_CLUSTER_BALANCE_DELAY=500ms", "STRANDLINE_LOG_FORMAT=text", "STRANDLINE_GROUPS_INITIAL_REBALANCE_DELAY=0s",
 	}, env...)
 	for id := int32(1); id <= 4; id++ {

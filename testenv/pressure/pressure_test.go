@@ -60,6 +60,7 @@ func newSite(t testing.TB, driver string, change func(*gateway.Config)) *site {
 	c.S3.AccessKey, c.S3.SecretKey = s.bucket.AccessKey, s.bucket.SecretKey
 	c.Kafka.Listen, c.Admin.Listen = "127.0.0.1:0", "127.0.0.1:0"
 	c.DrainTimeout = 10 * time.Second
+	c.ConditionalWrites = gateway.WritesRacy // the race probe would add to the counted requests
 	if change != nil {
 		change(&c)
 	}

@@ -129,7 +129,7 @@ func (p *publisher) confirm(ctx context.Context, seq int64) error {
 	p.mu.RLock()
 	near := seq <= p.published+fenceWidth
 	p.mu.RUnlock()
-	if !near || !p.fenceable.Load() {
+	if !near || !p.fenceable.Load() || p.o.RacyWrites != nil && p.o.RacyWrites() {
 		return p.confirmByClaim(ctx, seq)
 	}
 	p.markPublished(seq)

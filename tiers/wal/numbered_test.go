@@ -2,6 +2,7 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -407,5 +408,44 @@ func TestFenceBeginsAfterTheLastWriteOfTheOldOwner(t *testing.T) {
 				r.Errorf("%s is not a fence", key)
 			}
 		}
+	})
+}
+
+// lateBucket checks a commit's condition, and writes the object only once release is closed.
+type lateBucket struct {
+	remote.Bucket
+	holds   atomic.Bool
+	release chan struct{}
+}
+
+func (b *lateBucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (remote.Object, error) {
+	if _, err := b.Stat(ctx, key); o.If.Absent && b.holds.Load() && errors.Is(err, remote.ErrNotFound) {
+		<-b.release
+		o.If = remote.Cond{}
+	}
+	return b.Bucket.Put(ctx, key, body, o)
+}
+
+func TestCommitThatOverwritesAFenceIsNotAcknowledged(t *testing.T) {
+	withLevel2(t, func(r *rig) {
+		late := &lateBucket{Bucket: r.bucket, release: make(chan struct{})}
+		r.Bucket, r.RacyWrites = late, func() bool { return true }
+		old := r.lead(r.start(), switched(0))
+		r.write(old, "a")
+		r.write(old, "b")
+		late.holds.Store(true)
+		data, h := build(plain, "lost")
+		p, err := old.Append(r.Context(), data, h)
+		r.must(err)
+		time.Sleep(time.Second)
+
+		r.Bucket, r.store = r.bucket, new(memoryStore)
+		w := r.start()
+		l := r.lead(w, switched(0))
+		r.write(l, "c")
+		close(late.release)
+		_, _, err = p.Wait(r.Context())
+		r.wantKind(err, tiers.NotLeader)
+		r.wantLog(r.loseMachine(w).Attach(switched(0)), "100=a", "110=b", "120=c")
 	})
 }

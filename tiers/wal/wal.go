@@ -67,6 +67,9 @@ type Options struct {
 	Generation int64 // of the node's claim on the bucket
 	// CheckClaim reads the claim and fails with StaleFence if another node has taken it.
 	CheckClaim func(context.Context) error
+	// RacyWrites reports whether two conditional writes of one key may both succeed. A fence then proves
+	// nothing, so every commit reads the claim. Nil means that they cannot.
+	RacyWrites func() bool
 	// CleansUp reports whether this node deletes objects and writes the periodic checkpoints. Nil
 	// means that it does.
 	CleansUp func() bool

@@ -58,15 +58,16 @@ func (e *checker) bucketChecks(ctx context.Context) []Check {
 	checks := []Check{first, e.selfTest(ctx, r)}
 	if checks[1].Status == OK {
 		checks = append(checks, e.probes(ctx)...)
+		checks = append(checks, e.races(ctx, r.Bucket)) // the recorder is not safe for concurrent use
 	} else {
 		checks = append(checks, skipped(probeNames())...)
 	}
 	return append(append(checks, e.claim(ctx), e.settings(ctx)), costChecks(e.c)...)
 }
 
-// probeNames returns the names of the checks that probes runs.
+// probeNames returns the names of the checks that need a bucket that has passed the self-test.
 func probeNames() []string {
-	return []string{"bucket.latency", "bucket.clock", "bucket.throughput"}
+	return []string{"bucket.latency", "bucket.clock", "bucket.throughput", "bucket.races"}
 }
 
 // afterBucket lists the checks that need a reachable bucket.
