@@ -53,17 +53,26 @@ const (
 )
 
 // Poll returns available records without waiting for more. With Commit, the offset is durable
-// before it returns. A failed poll commits nothing, except that the outcome is unknown after
-// TimedOut, Closed, NotLeader or FencedLeaderEpoch. Error kinds: HistoryChanged after a
+// before it returns. A failed poll commits nothing, unless the caller left, the node was fenced or
+// the control database failed. Error kinds: HistoryChanged after a
 // concurrent purge, Busy for too many concurrent polls, and those of Read. All are retriable
 // except OffsetOutOfRange, CorruptMessage and InvalidRequest.
 func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
-	const op = "poll"
 	if err := read.CheckPoll(r, o.place); err != nil {
 		return PollResult{}, err
 	}
+	accepted := new(acceptance)
+	res, err := o.poll(ctx, r, accepted)
+	if c := accepted.close(); c != nil && err != nil && o.epochEnded() {
+		return o.completeCommit(ctx, c)
+	}
+	return res, err
+}
+
+func (o *Owner) poll(ctx context.Context, r PollRequest, accepted *acceptance) (PollResult, error) {
+	const op = "poll"
 	response := make(chan pollResponse, 1)
-	if err := o.do(ctx, op, func(s *state) { s.poller.begin(s, pollCall{ctx, r, response}) }); err != nil {
+	if err := o.do(ctx, op, func(s *state) { s.poller.begin(s, pollCall{ctx, r, response, accepted}) }); err != nil {
 		return PollResult{}, err
 	}
 	var ended error
@@ -113,6 +122,7 @@ type pollCall struct {
 	ctx      context.Context //nolint:containedctx // no offset is committed for a caller that has canceled
 	request  PollRequest
 	response chan<- pollResponse // has capacity 1
+	accepted *acceptance
 }
 
 type pollResponse struct {

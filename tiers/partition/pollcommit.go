@@ -7,6 +7,7 @@ package partition
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -42,8 +43,44 @@ type pendingResponse struct {
 	result PollResult
 }
 
+// acceptance gives a poll's caller the result before the loop commits its offset. The end of a leader
+// epoch stops the loop but not the commit, so the caller must then deliver the records by itself.
+type acceptance struct{ commit atomic.Pointer[acceptedCommit] }
+
+type acceptedCommit struct {
+	Progress
+	fence  Fence
+	result PollResult
+}
+
+// offer reports whether the caller is still waiting. Otherwise the offset must not be committed.
+func (a *acceptance) offer(c *acceptedCommit) bool { return a.commit.CompareAndSwap(nil, c) }
+
+// close rejects later offers, and returns the earlier one or nil.
+func (a *acceptance) close() *acceptedCommit { return a.commit.Swap(new(acceptedCommit)) }
+
+// epochEnded reports whether the owner was fenced by a new leader epoch of the same history.
+func (o *Owner) epochEnded() bool {
+	reason := o.fenced.Load()
+	return reason != nil && tiers.KindOf(*reason) == tiers.FencedLeaderEpoch
+}
+
+// completeCommit repeats a commit that may have been applied. The control database still checks the
+// history and the session (H6).
+func (o *Owner) completeCommit(ctx context.Context, c *acceptedCommit) (PollResult, error) {
+	if err := o.deps.Registry.Advance(ctx, c.fence, []Progress{c.Progress}); err != nil {
+		return PollResult{}, tiers.E(tiers.Other, "poll", o.place, "commit the offset of group %q: %w", c.Group, err)
+	}
+	return c.result.from(o.View().LogStart), nil
+}
+
 // queueCommit queues the offset commit of an accepted poll.
 func (pl *poller) queueCommit(s *state, r pollDone, res PollResult) {
+	progress := Progress{Group: r.request.Group, Since: r.Stored, Next: r.Next, Epoch: r.Epoch}
+	if !pl.calls[r.ticket].accepted.offer(&acceptedCommit{progress, s.fence(), res}) {
+		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.TimedOut, "poll", s.place, "the poll was canceled"))
+		return
+	}
 	i := slices.IndexFunc(pl.commits, func(c pollCommit) bool { return c.Group == r.request.Group && c.tokens == r.tokens })
 	if i < 0 {
 		i = len(pl.commits)
@@ -96,7 +133,9 @@ func (r PollResult) from(start tiers.Offset) PollResult {
 		return r
 	}
 	start = min(start, r.Next)
-	r.Records = slices.DeleteFunc(r.Records, func(rec Record) bool { return rec.Offset < start })
+	for len(r.Records) > 0 && r.Records[0].Offset < start { // not in place: the caller shares the array
+		r.Records = r.Records[1:]
+	}
 	r.Skipped += int64(start - r.From)
 	r.From, r.LogStart = start, max(r.LogStart, start)
 	return r

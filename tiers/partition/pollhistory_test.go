@@ -21,7 +21,7 @@ func onward(group string, commit bool) PollRequest {
 func (d *driven) poll(r PollRequest) <-chan pollResponse {
 	d.t.Helper()
 	response := make(chan pollResponse, 1)
-	d.step(func(s *state) { s.poller.begin(s, pollCall{d.t.Context(), r, response}) })
+	d.step(func(s *state) { s.poller.begin(s, pollCall{d.t.Context(), r, response, new(acceptance)}) })
 	return response
 }
 
