@@ -19,24 +19,7 @@ func (n *Node) openErase(ctx context.Context) error {
 		FS: n.d.FS, DataDir: n.c.DataDir, Disk: n.disk, Bucket: n.bucket != nil,
 		Prune: n.pruneCaches, Log: n.d.Log.Named("erase"),
 	})
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		if n.member != nil {
-			n.member.WhileController(ctx, n.erase.Run)
-		} else {
-			n.erase.Run(ctx)
-		}
-	}()
-	n.onStop("stop the erase requests", func(stop context.Context) error {
-		cancel()
-		select {
-		case <-stopped:
-		case <-stop.Done(): // the requests resume at the next start
-		}
-		return nil
-	})
+	n.startDuty(ctx, "stop the erase requests", n.erase.Run)
 	return nil
 }
 

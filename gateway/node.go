@@ -31,6 +31,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/policies"
@@ -98,6 +99,7 @@ type Node struct {
 	erase         *erase.Service // nil if the control database has no documents
 	groups        *groups.Coordinator
 	transactions  *transactions.Coordinator // nil if the store does not support them
+	switching     *switching.Service
 	users         *users.Directory
 	kafka         *kafka.Server
 	admin         *admin.Server
@@ -143,7 +145,7 @@ type step = func(context.Context) error
 // steps returns the steps of a start, in order.
 func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
-	services := []step{n.openPolicies, n.openBroker, n.startCachePruning, n.openErase, n.openGroups, n.openTransactions, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
+	services := []step{n.openPolicies, n.openBroker, n.startCachePruning, n.openErase, n.openGroups, n.openTransactions, n.openSwitching, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
 	}

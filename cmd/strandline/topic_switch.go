@@ -26,6 +26,7 @@ type switchFlags struct {
 	wait, status, abort, force bool
 	partition                  int32
 	reseal                     int64
+	drain                      time.Duration
 }
 
 func topicSwitchCommand() *cobra.Command {
@@ -42,6 +43,9 @@ A partition passes through three phases:
   phase-1   new records go to the bucket; the records below the seal are being uploaded
   phase-2   every acknowledged record is in the bucket, and the disk is only a cache
 
+If transactions are writing to the topic, the switch keeps new ones out for a limited
+time (the drain) and waits for the others. It keeps trying until they have ended.
+
 --status shows the cause and the remedy if a partition is stuck. --reseal and
 --force-phase2 are for a partition whose records below the seal were lost in phase 1.`,
 		Example: "  strandline topic switch orders --dry-run\n  strandline topic switch orders --wait\n  strandline topic switch orders --force-phase2 --partition 3",
@@ -53,10 +57,13 @@ A partition passes through three phases:
 	flags.BoolVar(&f.DryRun, "dry-run", false, "only check that the topic can be switched")
 	flags.BoolVar(&f.wait, "wait", false, "show progress and wait until every partition has completed the switch (phase 2)")
 	flags.BoolVar(&f.status, "status", false, "only show the progress of the switch for each partition")
-	flags.BoolVar(&f.abort, "abort", false, "cancel the switch for partitions that are still pending; they keep classic (disk-first) storage")
+	flags.BoolVar(&f.abort, "abort", false,
+		"cancel a switch that waits for transactions or is still pending; the partitions keep classic (disk-first) storage")
 	flags.BoolVar(&f.AllowOfflineReplicas, "allow-offline-replicas", false, "switch even if some replicas are not in sync")
 	flags.BoolVar(&f.AbortTransactions, "abort-transactions", false,
-		"abort the transactions that outlast transactions.switch_drain instead of trying again; Flink loses their records")
+		"abort the transactions that outlast the drain instead of trying again; Flink loses their records")
+	flags.DurationVar(&f.drain, "drain", 0,
+		"how long each attempt delays new transactions while it waits for open ones (default: transactions.switch_drain)")
 	flags.Int64Var(&f.reseal, "reseal", 0, "lower the seal (the offset where the disk-first log ends) of --partition to this `offset`; possible only until the partition accepts a new record")
 	flags.BoolVar(&f.force, "force-phase2", false, "complete the stuck switch of --partition to object-first storage; records that neither the bucket nor this node has are lost, which needs --accept-loss")
 	flags.Int32Var(&f.partition, "partition", 0, "the partition for --reseal or --force-phase2")
@@ -67,7 +74,7 @@ A partition passes through three phases:
 // resolve checks the combination of flags and completes the request.
 func (f *switchFlags) resolve(given func(flag string) bool) error {
 	modes, override := 0, f.force || given("reseal")
-	starts := f.DryRun || f.AllowOfflineReplicas || f.AbortTransactions
+	starts := f.DryRun || f.AllowOfflineReplicas || f.AbortTransactions || given("drain")
 	for _, on := range []bool{starts, f.status, f.abort, f.force, given("reseal")} {
 		if on {
 			modes++
@@ -76,7 +83,9 @@ func (f *switchFlags) resolve(given func(flag string) bool) error {
 	switch {
 	case modes > 1:
 		return errors.New("--status, --abort, --reseal and --force-phase2 cannot be combined with each other, " +
-			"--dry-run, --allow-offline-replicas or --abort-transactions")
+			"--dry-run, --allow-offline-replicas, --drain or --abort-transactions")
+	case given("drain") && (f.drain < time.Millisecond || f.drain > time.Hour):
+		return errors.New("--drain must be between 1ms and 1h")
 	case f.wait && (f.DryRun || f.abort):
 		return errors.New("--wait cannot be combined with --dry-run or --abort")
 	case override && !given("partition"):
@@ -90,7 +99,7 @@ func (f *switchFlags) resolve(given func(flag string) bool) error {
 	case override:
 		f.Action, f.Partition, f.Offset = client.SwitchReseal, &f.partition, &f.reseal
 	default:
-		f.Action = client.SwitchStart
+		f.Action, f.DrainMS = client.SwitchStart, f.drain.Milliseconds()
 	}
 	return nil
 }
@@ -133,15 +142,16 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 	case f.DryRun:
 		human.Fprintf(out, "dry run: topic %s can be switched to object-first storage; nothing was changed\n", topic)
 	case f.abort:
-		fmt.Fprintln(out, "canceled the switch for the pending partitions; they use classic (disk-first) storage again")
+		fmt.Fprintln(out, "canceled the switch for the waiting or pending partitions; they use classic (disk-first) storage")
 	case !f.status:
 		human.Fprintf(out, "the switch continues in the background; follow it with: strandline topic switch %s --status --wait\n", topic)
 	}
 	return err
 }
 
-// request repeats a switch that open transactions prevent. New transactions can begin during the pauses,
-// whose length varies so that the attempts do not keep missing a periodic commit.
+// request repeats a switch that open transactions prevent, which the cluster does by itself only from format
+// level 3. New transactions can begin during the pauses, whose length varies so that the attempts do not keep
+// missing a periodic commit.
 func (f *switchFlags) request(c *cobra.Command, topic string) (client.SwitchStatus, error) {
 	for {
 		began := time.Now()
@@ -164,7 +174,7 @@ func (f *switchFlags) warnOfTransactions(c *cobra.Command, topic string) {
 	all, _ := f.client().Transactions(c.Context(), false) // the switch reports a node that is unavailable
 	effect := "the switch waits until it has ended"
 	if f.AbortTransactions {
-		effect = "unless it ends within transactions.switch_drain, the switch aborts it and fences its producer"
+		effect = "unless it ends within the drain, the switch aborts it and fences its producer"
 	}
 	for _, t := range all {
 		if slices.ContainsFunc(t.Partitions, func(p string) bool { return p[:max(0, strings.LastIndex(p, "-"))] == topic }) {
@@ -178,6 +188,7 @@ func (f *switchFlags) warnOfTransactions(c *cobra.Command, topic string) {
 func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, progress io.Writer) (_ client.SwitchStatus, err error) {
 	var shown string
 	var shownAt time.Time
+	var attempts int
 	discarded := st.Discarded
 	for ; !st.Done && err == nil; st, err = a.SwitchStatus(ctx, st.Topic) {
 		phases, left, stuck := map[string]int{}, int64(0), ""
@@ -189,13 +200,21 @@ func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, 
 				stuck = stuckText(p)
 			}
 		}
-		if n := phases[seal.Classic.String()]; n > 0 {
+		if n := phases[seal.Classic.String()]; n > 0 && st.Waiting == nil {
 			return st, fmt.Errorf("topic %s still uses classic (disk-first) storage for %s: the switch to object-first storage was aborted or never started", st.Topic, human.Count(n, "partition"))
 		}
 		pending, phase1 := phases[seal.Pending.String()], phases[seal.Phase1.String()]
 		line := fmt.Sprintf("switching partitions: %d pending, %d uploading older records (phase 1, %s left), %d done\n%s", pending, phase1, human.Count(left, "offset"), len(st.Partitions)-pending-phase1, stuck)
+		if w := st.Waiting; w != nil && phases[seal.Classic.String()] > 0 {
+			if line = shown; w.Attempts != attempts { // the transactions can change much more often
+				line = waitingText(w)
+			}
+		}
 		if line != shown && time.Since(shownAt) >= time.Second {
 			shown, shownAt = line, time.Now()
+			if st.Waiting != nil {
+				attempts = st.Waiting.Attempts
+			}
 			fmt.Fprint(progress, line)
 		}
 		select {
@@ -206,6 +225,22 @@ func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, 
 	}
 	st.Discarded = discarded
 	return st, err
+}
+
+// waitingText describes a switch that has not begun, with the oldest transactions in its way.
+func waitingText(w *client.SwitchWaiting) string {
+	const shown = 5
+	var b strings.Builder
+	human.Fprintf(&b, "the switch has not begun after %s: %s\n", human.Count(w.Attempts, "attempt"), w.Cause)
+	for _, t := range w.Transactions[:min(len(w.Transactions), shown)] {
+		human.Fprintf(&b, "  waiting for the transaction of %s, %s since %s\n",
+			t.ID, t.State, timeText(t.StartedAt.UnixMilli()))
+	}
+	if more := len(w.Transactions) - shown; more > 0 {
+		fmt.Fprintf(&b, "  and for %d more: see `strandline transaction list`\n", more)
+	}
+	human.Fprintf(&b, "  remedy: %s\n", w.Remedy)
+	return b.String()
 }
 
 func stuckText(p client.SwitchPartition) string {
@@ -227,6 +262,9 @@ func printSwitch(w io.Writer, st client.SwitchStatus) error {
 		fmt.Fprintln(tw)
 	}
 	err := tw.Flush()
+	if st.Waiting != nil {
+		fmt.Fprint(w, waitingText(st.Waiting))
+	}
 	for _, p := range st.Partitions {
 		if p.Remedy != "" {
 			fmt.Fprint(w, stuckText(p))

@@ -34,3 +34,27 @@ func TestTopicSwitchWaitsForTransactions(t *testing.T) {
 		t.Errorf("status %d: %s%s", code, progress, out)
 	}
 }
+
+func TestTopicSwitchFollowsAStoredRequest(t *testing.T) {
+	t.Parallel()
+	var drainMS atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		st := client.SwitchStatus{Topic: "t", Done: drainMS.Load() > 0}
+		if r.Method == http.MethodPost {
+			var in client.Switch
+			_ = json.NewDecoder(r.Body).Decode(&in)
+			drainMS.Store(in.DrainMS)
+			st.Partitions = []client.SwitchPartition{{Phase: "classic"}}
+			st.Waiting = &client.SwitchWaiting{
+				Attempts: 1, Remedy: "be patient", Transactions: []client.SwitchTransaction{{ID: "sink-7"}},
+			}
+		}
+		_ = json.NewEncoder(w).Encode(st)
+	}))
+	defer server.Close()
+	s := &shell{t: t, admin: server.Listener.Addr().String()}
+	out, progress, code := s.run("topic", "switch", "t", "--wait", "--drain", "70s")
+	if code != 0 || drainMS.Load() != 70_000 || !strings.Contains(progress, "transaction of sink-7") {
+		t.Errorf("status %d, drain_ms %d: %s%s", code, drainMS.Load(), progress, out)
+	}
+}

@@ -30,6 +30,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/users"
@@ -72,6 +73,7 @@ type Options struct {
 	ProbesListen string             // optional host:port for probes and metrics, without TLS or tokens
 
 	Transactions *transactions.Coordinator // nil if the node has no transactions
+	Switching    *switching.Service        // nil: a switch makes one attempt
 
 	// Bind opens a listener on host:port. Nil listens on TCP.
 	Bind func(ctx context.Context, address string) (net.Listener, error)
@@ -97,6 +99,9 @@ type Server struct {
 
 // New returns a Server. Call Start to open its listeners.
 func New(o Options) *Server {
+	if o.Switching == nil && o.Broker != nil {
+		o.Switching = switching.Direct(o.Broker)
+	}
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}

@@ -6,7 +6,6 @@ import (
 	"net/http"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -29,16 +28,14 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	// A field that the action ignores is rejected: dry_run must never be taken for a real request.
-	forStart := in.DryRun || in.AllowOfflineReplicas || in.AbortTransactions
+	forStart := in.DryRun || in.AllowOfflineReplicas || in.AbortTransactions || in.DrainMS != 0
 	forOverride := in.Partition != nil || in.Offset != nil || in.AcceptLoss
 	var discarded []seal.Range
 	switch b, ctx := s.o.Broker, r.Context(); {
 	case in.Action == client.SwitchStart && !forOverride:
-		err = b.Switch(ctx, t.Name, broker.SwitchOptions{
-			DryRun: in.DryRun, AllowOfflineReplicas: in.AllowOfflineReplicas, AbortTransactions: in.AbortTransactions,
-		})
+		err = s.o.Switching.Start(ctx, t, in)
 	case in.Action == client.SwitchAbort && !forStart && !forOverride:
-		err = b.AbortSwitch(ctx, t.Name)
+		err = s.o.Switching.Abort(ctx, t)
 	case in.Action == client.SwitchReseal && !forStart && in.Partition != nil && in.Offset != nil:
 		discarded = make([]seal.Range, 1)
 		discarded[0], err = b.Reseal(ctx, t.Name, *in.Partition, tiers.Offset(*in.Offset), in.AcceptLoss)
@@ -46,7 +43,7 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 		discarded, err = b.ForcePhase2(ctx, t.Name, *in.Partition, in.AcceptLoss)
 	default:
 		err = tiers.E(tiers.InvalidRequest, "switch topic", t.Name,
-			"the action is unknown, lacks a required field or has a field that it does not take: action must be start (optional: dry_run, allow_offline_replicas, abort_transactions), abort, reseal (with partition, offset and accept_loss) or force-phase2 (with partition; optional: accept_loss)")
+			"the action is unknown, lacks a required field or has a field that it does not take: action must be start (optional: dry_run, allow_offline_replicas, abort_transactions, drain_ms), abort, reseal (with partition, offset and accept_loss) or force-phase2 (with partition; optional: accept_loss)")
 	}
 	if err != nil {
 		return err
@@ -56,11 +53,15 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 
 // writeSwitchStatus responds with each partition's status on its leader.
 func (s *Server) writeSwitchStatus(ctx context.Context, w http.ResponseWriter, topic string, discarded []seal.Range) error {
+	waiting, err := s.o.Switching.Waiting(ctx, topic) // first, because it refreshes the catalog
+	if err != nil {
+		return err
+	}
 	out, err := s.localSwitchStatus(ctx, topic)
 	if err != nil {
 		return err
 	}
-	out.Discarded = offsetRanges(discarded)
+	out.Discarded, out.Waiting = offsetRanges(discarded), waiting
 	byLeader := map[tiers.NodeID][]int{}
 	for i, p := range out.Partitions {
 		if leader := s.o.Broker.LeaderOf(tiers.TopicPartition{Topic: topic, Partition: p.Partition}); !s.mesh.IsLocal(leader) {

@@ -157,11 +157,11 @@ type Broker struct {
 	gc       *collector
 	offsets  *offsetCopier
 
-	leaders              leaderMethods
-	announcer            *announcer
-	producers            producerIDs
-	drain, abortingDrain atomic.Pointer[Drain]
-	trashes              chan string // topics whose records a default policy has expired
+	leaders   leaderMethods
+	announcer *announcer
+	producers producerIDs
+	drain     atomic.Pointer[Drain]
+	trashes   chan string // topics whose records a default policy has expired
 }
 
 // Open reads the topics and opens their partitions in the background. A recovering partition

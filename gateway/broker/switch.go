@@ -20,20 +20,24 @@ const opSwitch = "switch topic"
 
 // SwitchOptions holds the options of [Broker.Switch].
 type SwitchOptions struct {
-	DryRun               bool // only check the preconditions
-	AllowOfflineReplicas bool // do not require every replica to be in sync
-	AbortTransactions    bool // abort those that outlast the drain, instead of failing with ConcurrentTransactions
+	DryRun               bool          // only check the preconditions
+	AllowOfflineReplicas bool          // do not require every replica to be in sync
+	SkipDrain            bool          // fail with ConcurrentTransactions instead of waiting for transactions
+	Topic                tiers.TopicID // if set, a topic with another ID is not switched
 }
 
 // Switch begins to switch the classic partitions of a topic to object-first, and restarts those that
 // are pending. It returns once that is recorded; SwitchStatus reports the progress.
 func (b *Broker) Switch(ctx context.Context, topic string, o SwitchOptions) error {
-	return b.draining(ctx, topic, o.AbortTransactions, func() error { return b.trySwitch(ctx, topic, o) })
+	return b.draining(ctx, topic, o.SkipDrain, func() error { return b.trySwitch(ctx, topic, o) })
 }
 
 func (b *Broker) trySwitch(ctx context.Context, topic string, o SwitchOptions) error {
 	leadersErr := b.checkSwitchOnLeaders(ctx, topic)
 	return b.switcher.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
+		if cmp.Or(o.Topic, e.topic.ID) != e.topic.ID {
+			return tiers.E(tiers.UnknownTopicOrPartition, opSwitch, topic, "the topic was deleted and created again")
+		}
 		if !slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return !p.Seal.Sealed() }) {
 			return nil
 		}

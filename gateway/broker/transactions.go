@@ -15,17 +15,11 @@ type Drain func(ctx context.Context, topic tiers.TopicID) (release func(), err e
 // DrainWith sets how a switch to object-first ends the transactions that are in its way.
 func (b *Broker) DrainWith(d Drain) { b.drain.Store(&d) }
 
-// AbortWith sets the Drain of a switch with SwitchOptions.AbortTransactions.
-func (b *Broker) AbortWith(d Drain) { b.abortingDrain.Store(&d) }
-
 // draining runs a change that may begin a switch. If the control database rejects it because a
 // transaction writes to the topic, draining drains the topic and repeats the change.
-func (b *Broker) draining(ctx context.Context, topic string, abort bool, change func() error) error {
+func (b *Broker) draining(ctx context.Context, topic string, skip bool, change func() error) error {
 	err, drain := change(), b.drain.Load()
-	if abort {
-		drain = b.abortingDrain.Load()
-	}
-	if tiers.KindOf(err) != tiers.ConcurrentTransactions || drain == nil {
+	if tiers.KindOf(err) != tiers.ConcurrentTransactions || drain == nil || skip {
 		return err
 	}
 	t, _ := b.Catalog().Topic(topic)

@@ -2,10 +2,12 @@ package kafka
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -43,7 +45,8 @@ func (s *Server) addPartitionsToTxn(c *call) response {
 	code := codeNotAttempted
 	if invalid == codeNone {
 		code = s.coordinate(c, req.TransactionalID, 2, func(ctx context.Context) error {
-			return s.transactions.Add(ctx, req.TransactionalID, txnstate.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, ids)
+			producer := txnstate.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+			return holdWhileConcurrent(ctx, func() error { return s.transactions.Add(ctx, req.TransactionalID, producer, ids) })
 		})
 	}
 	for _, t := range resp.Topics {
@@ -52,4 +55,23 @@ func (s *Server) addPartitionsToTxn(c *call) response {
 		}
 	}
 	return response{resp: resp, code: firstError(invalid, code)}
+}
+
+const (
+	// maxJoinHold is well below the shortest default timeout of a client, which is franz-go's 10 s.
+	maxJoinHold = 4 * time.Second
+	// lastJoinPoll is shorter than the pause between two drains.
+	lastJoinPoll = 250 * time.Millisecond
+)
+
+// holdWhileConcurrent repeats join for a while if a switch is draining the topic, or the previous
+// transaction is still ending. Clients repeat CONCURRENT_TRANSACTIONS, but sarama only 50 times, 20 ms apart.
+func holdWhileConcurrent(ctx context.Context, join func() error) error {
+	end := time.Now().Add(maxJoinHold)
+	for delay := 10 * time.Millisecond; ; delay = min(2*delay, lastJoinPoll) {
+		err := join()
+		if tiers.KindOf(err) != tiers.ConcurrentTransactions || time.Now().After(end) || !pause.For(ctx, delay) {
+			return err
+		}
+	}
 }

@@ -3,12 +3,13 @@ package client
 import (
 	"context"
 	"net/http"
+	"time"
 )
 
 // The values of Switch.Action.
 const (
 	SwitchStart       = "start"        // switch the topic, or restart a pending switch
-	SwitchAbort       = "abort"        // return the pending partitions to the classic log
+	SwitchAbort       = "abort"        // cancel a waiting switch, and make pending partitions classic again
 	SwitchReseal      = "reseal"       // move the seal of Partition down to Offset
 	SwitchForcePhase2 = "force-phase2" // complete the switch of Partition without its in-sync replicas
 )
@@ -22,6 +23,7 @@ type Switch struct {
 	Offset               *int64 `json:"offset,omitempty"`                 // reseal only
 	AcceptLoss           bool   `json:"accept_loss,omitempty"`            // reseal and force-phase2
 	AbortTransactions    bool   `json:"abort_transactions,omitempty"`     // start only
+	DrainMS              int64  `json:"drain_ms,omitempty"`               // start only; 0: transactions.switch_drain
 }
 
 // SwitchStatus is the state of a topic's switch.
@@ -29,7 +31,25 @@ type SwitchStatus struct {
 	Topic      string            `json:"topic"`
 	Done       bool              `json:"done"` // every record of the topic is in the bucket
 	Partitions []SwitchPartition `json:"partitions"`
-	Discarded  []OffsetRange     `json:"discarded"` // offsets that this request's override discarded
+	Discarded  []OffsetRange     `json:"discarded"`         // offsets that this request's override discarded
+	Waiting    *SwitchWaiting    `json:"waiting,omitempty"` // set while the switch is requested and has not begun
+}
+
+// SwitchWaiting describes a switch that the cluster keeps trying to begin.
+type SwitchWaiting struct {
+	RequestedAt  time.Time           `json:"requested_at"`
+	Attempts     int                 `json:"attempts"` // that have failed
+	DrainMS      int64               `json:"drain_ms"`
+	Transactions []SwitchTransaction `json:"transactions"` // that are writing to the topic, oldest first
+	Cause        string              `json:"cause"`        // why the last attempt failed
+	Remedy       string              `json:"remedy"`
+}
+
+// SwitchTransaction is a transaction that a switch waits for.
+type SwitchTransaction struct {
+	ID        string    `json:"transactional_id"`
+	State     string    `json:"state"`
+	StartedAt time.Time `json:"started_at"`
 }
 
 // OffsetRange is the half-open range of offsets [Start, End).

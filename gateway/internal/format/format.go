@@ -55,6 +55,8 @@ const (
 	// UnmatchedKeys is the support that all nodes need to find the keys of an erase request that have no
 	// record. Their number is stored only if the level is in force.
 	UnmatchedKeys Level = 3
+	// SwitchIntents allows stored requests for a switch that waits for transactions.
+	SwitchIntents Level = 3
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 3

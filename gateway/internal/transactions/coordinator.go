@@ -82,8 +82,9 @@ func Open(ctx context.Context, o Options) *Coordinator {
 	c.decisions = openDecisions(o.FS, o.DataDir+"/"+decisionsFile, o.Log)
 	c.resumes = mesh.Register(o.Broker.Mesh(), "transactions.resume",
 		func(ctx context.Context, _ tiers.NodeID) (struct{}, error) { return struct{}{}, c.resume(ctx) })
-	o.Broker.DrainWith(c.drainWith(false))
-	o.Broker.AbortWith(c.drainWith(true))
+	o.Broker.DrainWith(func(ctx context.Context, topic tiers.TopicID) (func(), error) {
+		return c.Drain(ctx, topic, o.SwitchDrain, false)
+	})
 	c.tasks.Go(c.watch)
 	return c
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
@@ -82,27 +81,30 @@ func (c *Coordinator) AbortIn(ctx context.Context, tp tiers.TopicPartition, p tx
 const (
 	// drainPoll is the interval at which a drain reads the transactions.
 	drainPoll = 50 * time.Millisecond
-	// drainGrace is how long a drain lasts after its aborts, if its node does not end it.
-	drainGrace = 30 * time.Second
+	// drainGrace is how long a drain lasts beyond its limit, if its node does not end it.
+	drainGrace = 2 * time.Second
+	// abortGrace is drainGrace for a drain that must also deliver the markers of its aborts.
+	abortGrace = 30 * time.Second
 )
 
-// drainWith returns a broker.Drain (X6). Transactions that have the topic may finish. If that takes
-// longer than SwitchDrain, the drain fails, or aborts them in all their partitions if abort is set.
-// An abort loses the records of a producer that does not write them again, such as Flink.
-func (c *Coordinator) drainWith(abort bool) broker.Drain {
-	return func(ctx context.Context, topic tiers.TopicID) (func(), error) { return c.drain(ctx, topic, abort) }
-}
-
-func (c *Coordinator) drain(ctx context.Context, topic tiers.TopicID, abort bool) (release func(), err error) {
-	abortAt := c.o.Broker.Now().Add(c.o.SwitchDrain)
-	ctx, cancel := context.WithTimeout(ctx, c.o.SwitchDrain+drainGrace/2)
+// Drain keeps new transactions out of a topic until release is called (X6). Those that have the topic may
+// finish. If that takes longer than limit, Drain fails, or aborts them in all their partitions if abort is
+// set. An abort loses the records of a producer that does not write them again, such as Flink.
+func (c *Coordinator) Drain(
+	ctx context.Context, topic tiers.TopicID, limit time.Duration, abort bool,
+) (release func(), err error) {
+	end, grace := c.o.Broker.Now().Add(limit), drainGrace
+	if abort {
+		grace = abortGrace
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit+abortGrace/2)
 	defer cancel()
 	release = func() {
 		ctx, cancel := context.WithTimeout(c.life, attemptTimeout)
 		defer cancel()
 		_ = c.o.Store.DrainTopic(ctx, c.o.Session, topic, time.Time{}) // the drain also ends by itself
 	}
-	for err = c.o.Store.DrainTopic(ctx, c.o.Session, topic, abortAt.Add(drainGrace)); err == nil; {
+	for err = c.o.Store.DrainTopic(ctx, c.o.Session, topic, end.Add(grace)); err == nil; {
 		var rows []txnstate.Row
 		rows, err = c.List(ctx, true)
 		rows = slices.DeleteFunc(rows, func(r txnstate.Row) bool { return !r.Lists(topic) })
@@ -111,12 +113,12 @@ func (c *Coordinator) drain(ctx context.Context, topic tiers.TopicID, abort bool
 		}
 		for _, r := range rows {
 			switch {
-			case r.State != txnstate.Ongoing || c.o.Broker.Now().Before(abortAt):
+			case c.o.Broker.Now().Before(end):
 			case !abort:
 				err = tiers.Unlabeled(tiers.ConcurrentTransactions, fmt.Errorf(
-					"nothing was changed, because the transaction of %q did not end within "+
-						"transactions.switch_drain (%s): try again, or raise that setting", r.ID, c.o.SwitchDrain))
-			default:
+					"nothing was changed, because the transaction of %q did not end within the drain of %s: "+
+						"try again, or use a longer one (--drain or transactions.switch_drain)", r.ID, limit))
+			case r.State == txnstate.Ongoing:
 				_, failed := c.abort(ctx, r, "one of its topics is being switched to object-first storage")
 				err = cmp.Or(err, failed)
 			}

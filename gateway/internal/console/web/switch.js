@@ -27,8 +27,9 @@ function uploaded(p) {
 }
 
 /** @param {Topic} topic @param {SwitchStatus} status */
-function summary(topic, { done, partitions }) {
+function summary(topic, { done, partitions, waiting }) {
   if (done) return notice("The topic is object-first, and every record is in the bucket", "good");
+  if (waiting) return notice(`The switch has not begun: ${waiting.cause}; ${waiting.remedy}`, "warn");
   if (partitions.every((p) => step(p) === 0))
     return notice("The topic is classic: it acknowledges records from disk and uploads them later", "info");
   const stuck = partitions.filter((p) => p.remedy).length;
@@ -75,6 +76,7 @@ function abortSwitch({ name }) {
 export async function switchTab(topic) {
   const status = await api.required(api.switchStatus(topic.name));
   const partitions = status.partitions.toSorted((a, b) => step(a) - step(b));
+  const abortable = status.waiting !== undefined || partitions.some((p) => step(p) === 1);
   return [
     summary(topic, status),
     h(
@@ -88,7 +90,7 @@ export async function switchTab(topic) {
       "Partitions",
       [
         partitions.some((p) => step(p) === 0) && action("Switch to object-first", () => startSwitch(topic)),
-        partitions.some((p) => step(p) === 1) && action("Abort the switch", () => abortSwitch(topic)),
+        abortable && action("Abort the switch", () => abortSwitch(topic)),
       ],
       table("partitions", partitions, [
         ["Partition", (p) => String(p.partition), (p) => topicLink(topic.name, p.partition)],

@@ -135,6 +135,11 @@ export interface ConsumerPosition {
 export interface SwitchStatus {
   done: boolean;
   partitions: SwitchPartition[];
+  waiting?: SwitchWaiting;
+}
+export interface SwitchWaiting {
+  cause: string;
+  remedy: string;
 }
 export interface SwitchPartition {
   partition: number;

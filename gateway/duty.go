@@ -1,0 +1,25 @@
+package gateway
+
+import "context"
+
+// startDuty runs background work on a single node, or in a cluster while this node is the controller.
+func (n *Node) startDuty(ctx context.Context, stopStep string, run func(context.Context)) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		if n.member != nil {
+			n.member.WhileController(ctx, run)
+		} else {
+			run(ctx)
+		}
+	}()
+	n.onStop(stopStep, func(stop context.Context) error {
+		cancel()
+		select {
+		case <-stopped:
+		case <-stop.Done(): // the work resumes at the next start
+		}
+		return nil
+	})
+}

@@ -1,0 +1,12 @@
+// Package switching starts switches to object-first storage, and keeps trying those that open
+// transactions delay. The broker takes a switch through its phases once it has begun.
+//
+// No transaction spans a seal, and Flink does not write an aborted transaction again, so a switch has to
+// find a moment without transactions. An attempt drains the topic: it keeps new transactions out for a
+// limited time, and waits for the others. If the first attempt expires, the request is stored as an
+// intent, and the controller makes further attempts. It drains one topic at a time and pauses in
+// between, so the producers that a drain has held get their turn before the next one.
+//
+// A switch cannot be undone, so a cancellation that succeeds must be final. The controller marks the
+// intent before it begins the switch, and a marked intent cannot be canceled.
+package switching
