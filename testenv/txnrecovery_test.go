@@ -66,6 +66,41 @@ func TestX7RebuildRestoresOutcomes(t *testing.T) {
 	wantVisible(t, n, 0, "committed", "later")
 }
 
+// The segment has committed records, an abort whose marker follows the last stable offset, and a
+// transaction that is open during two stops.
+func TestCleanStopUploadsUpToTheLastStableOffset(t *testing.T) {
+	t.Parallel()
+	for name, settings := range map[string]map[string]string{"delete": nil, "compact": {"cleanup.policy": "compact"}} {
+		t.Run(name, func(t *testing.T) {
+			n := startLog(t, 1, settings)
+			a, b := newTxnProducer(t, n, "a", false), newTxnProducer(t, n, "b", true)
+			a.write(0, "committed")
+			a.commit()
+			a.write(0, "aborted")
+			b.write(0, "open")
+			a.abort()
+			rebuilt := func(stopped *testenv.Node) *testenv.Node {
+				disk, bucket := mem.New(), stopped.Bucket.Clone()
+				_, err := gateway.Rebuild(t.Context(), stopped.Config, gateway.RebuildDeps{FS: disk, Bucket: bucket})
+				must(t, err)
+				n, err := testenv.Open(t, stopped.Config, disk, bucket)
+				must(t, err)
+				return n
+			}
+			for range 2 {
+				n.Shutdown()
+				wantVisible(t, rebuilt(n), 0, "committed")
+				n = n.Restart()
+			}
+			b.moveTo(n)
+			b.commit()
+			wantVisible(t, n, 0, "committed", "open")
+			n.Shutdown()
+			wantVisible(t, rebuilt(n), 0, "committed", "open")
+		})
+	}
+}
+
 func TestX7RebuildInPlaceAbortsOpenTransactions(t *testing.T) {
 	n := startLog(t, 1, nil)
 	a, b := newTxnProducer(t, n, "a", false), newTxnProducer(t, n, "b", true)

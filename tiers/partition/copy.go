@@ -34,6 +34,7 @@ type uploader struct {
 	trouble   *CopyTrouble // why uploads are failing, or nil
 	idle      uploadIdle
 	waiters   []copyWaiter    // callers of CopyAll
+	final     bool            // the waiters also want the stable part of a segment with an open transaction
 	repairs   []*repairUpload // precede other uploads
 	gapLogged bool            // a gap in the remote log has been reported
 
@@ -173,13 +174,16 @@ func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, unt
 		copied = min(copied, s.coveredFrom(v.LocalLogStart))
 	}
 	segs := localFacts(s.local.Segments())
+	if up.final && len(up.waiters) > 0 {
+		segs = plan.SplitAt(segs, s.uploadable(v))
+	}
 	facts := plan.CopyFacts{Segments: segs, Copied: copied, LogStart: v.LogStart, LastStable: s.uploadable(v), Lineage: v.Lineage}
 	next, ok := plan.Copy(facts)
 	if hole || next.Hole > 0 {
 		up.reportGap(s, copied, next)
 	}
 	if !ok {
-		return tiers.RemoteSegment{}, undecided(segs, max(copied, v.LogStart)), false
+		return tiers.RemoteSegment{}, facts.NextClosedEnd(noLimit), false
 	}
 	next = s.trimUpload(facts, s.skipDamaged(facts, next))
 	return tiers.RemoteSegment{Base: next.Segment.Base, End: next.Segment.Next, Epochs: next.Epochs, MaxTimestamp: next.Segment.MaxTimestamp}, 0, true
@@ -199,16 +203,6 @@ func (up *uploader) reportGap(s *state, copied tiers.Offset, next plan.CopyNext)
 	}
 	s.log.Error("a range of offsets is missing from both the bucket and the local disk; restore the objects, skip the range with `strandline topic reopen TOPIC --accept-loss`, or delete all records below gap_end with `strandline topic trim`",
 		"remote_end", v.RemoteEnd, "gap_end", ends, "uploaded_end", copied, "missing_offsets", next.Hole, "local_log_start", v.LocalLogStart)
-}
-
-// undecided returns the end of the first closed segment above at, or noLimit if there is none.
-func undecided(segs []plan.LocalSegment, at tiers.Offset) tiers.Offset {
-	for _, seg := range segs {
-		if seg.Next > at && !seg.Active {
-			return seg.Next
-		}
-	}
-	return noLimit
 }
 
 // startJob registers the segment in state CopyStarted.

@@ -21,9 +21,12 @@ type copyWaiter struct {
 
 // CopyAll uploads every segment that is closed at the time of the call. It returns when RemoteEnd
 // covers them, or on the first error.
-func (o *Owner) CopyAll(ctx context.Context) error {
+func (o *Owner) CopyAll(ctx context.Context) error { return o.copyAll(ctx, false) }
+
+func (o *Owner) copyAll(ctx context.Context, final bool) error {
 	_ = o.awaitConsolidated(ctx, "upload") // the closed segments can be uploaded even if this fails
 	return o.await(ctx, "upload", "; uploads continue in the background", func(s *state, response chan<- error) {
+		s.uploader.final = final || s.uploader.final && len(s.uploader.waiters) > 0
 		s.uploader.addWaiter(s, response)
 	})
 }

@@ -57,7 +57,8 @@ func (o *Owner) DiskOnly() (d DiskOnly) {
 }
 
 // UploadDiskOnly rolls the active segment and waits until the bucket has every record, or until an
-// upload fails. It does nothing on a follower or while uploads are disabled.
+// upload fails. If a transaction is open, it fails after uploading the records below the last stable
+// offset. It does nothing on a follower or while uploads are disabled.
 func (o *Owner) UploadDiskOnly(ctx context.Context) error {
 	if !o.id.Leads() || !o.View().log.Tiered || o.DiskOnly().Bytes == 0 {
 		return nil
@@ -67,7 +68,7 @@ func (o *Owner) UploadDiskOnly(ctx context.Context) error {
 			return err
 		}
 	}
-	return o.CopyAll(ctx)
+	return o.copyAll(ctx, o.wal == nil)
 }
 
 // uploadAge returns the age at which the active segment is rolled for upload, or 0 for no limit.

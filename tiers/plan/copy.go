@@ -45,6 +45,29 @@ func Copy(f CopyFacts) (CopyNext, bool) {
 	return CopyNext{s, epochs, max(s.Base-at, 0)}, true
 }
 
+// NextClosedEnd returns the last stable offset at which the next closed segment can be uploaded, or
+// none if there is no such segment.
+func (f CopyFacts) NextClosedEnd(none tiers.Offset) tiers.Offset {
+	for _, s := range f.Segments {
+		if s.Next > max(f.Copied, f.LogStart) && !s.Active {
+			return s.Next
+		}
+	}
+	return none
+}
+
+// SplitAt returns the segments as if the closed one that spans o had been rolled there, so that Copy
+// can choose its first part. Only the offsets of the two parts are meaningful.
+func SplitAt(segs []LocalSegment, o tiers.Offset) []LocalSegment {
+	i := slices.IndexFunc(segs, func(s LocalSegment) bool { return !s.Active && s.Base < o && o < s.Next })
+	if i < 0 {
+		return segs
+	}
+	segs = slices.Insert(slices.Clone(segs), i, segs[i])
+	segs[i].Next, segs[i+1].Base = o, o
+	return segs
+}
+
 // SegmentLineage returns the lineage of [base, next). Its first entry is at base even if the log
 // starts later, because a valid segment needs an epoch for every offset.
 func SegmentLineage(l tiers.Lineage, base, next tiers.Offset) tiers.Lineage {

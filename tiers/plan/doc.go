@@ -16,7 +16,8 @@
 // remoteindex and partition enforce these rules together.
 //
 //   - R1: Closed segments up to LastStable are uploaded in order, one at a time per partition. A
-//     segment's end offset is the next segment's base offset.
+//     segment's end offset is the next segment's base offset. A clean stop also uploads the part
+//     of a segment that is below LastStable.
 //   - R2: An upload records the state CopyStarted, writes the records object and then the metadata
 //     object, verifies both, records CopyFinished and advances RemoteEnd.
 //   - R3: A failed upload is deleted and retried under a new segment ID. If it is unknown whether
