@@ -50,8 +50,17 @@ func (n *Node) openTransactions(ctx context.Context) error {
 		Cluster: n.member, Documents: control.DocumentWriter{Store: documents, Session: n.session},
 		Broker: n.broker, Groups: n.groups, Store: store, Session: n.session, FS: n.d.FS, DataDir: n.c.DataDir,
 		Log: n.d.Log.Named("transactions"), Registerer: n.d.Registry,
-		MaxTimeout: t.MaxTimeout, IDExpiry: t.IDExpiry, SwitchDrain: t.SwitchDrain,
+		MaxTimeout: t.MaxTimeout, IDExpiry: t.IDExpiry, SwitchDrain: t.SwitchDrain, Rebuilt: n.rebuilt(),
 	})
 	n.onStop("stop the transaction coordinator", n.transactions.Close)
 	return n.transactions.Enroll(ctx)
+}
+
+// rebuilt reports whether the control database was filled from the bucket or from an export. The export
+// of release 0.3.0 has no transactional IDs either.
+func (n *Node) rebuilt() bool {
+	if n.member != nil {
+		return n.member.State().Claim.Replaces != ""
+	}
+	return n.claim != nil && n.claim.Rebuilt()
 }

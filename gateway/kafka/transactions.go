@@ -79,7 +79,7 @@ func (s *Server) coordinate(c *call, id string, fencedSince int16, do func(conte
 		if c.version < fencedSince {
 			return codeInvalidProducerEpoch
 		}
-	case tiers.Conflict: // a node holds the format level back
+	case tiers.Conflict: // a node holds the format level back, or a rebuild has lost the outcome of a commit
 		s.warnRejected(c, err)
 		return codeTransactionalID
 	case tiers.InvalidRequest, tiers.InvalidTxnTimeout, tiers.PolicyViolation:

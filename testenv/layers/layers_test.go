@@ -73,7 +73,7 @@ var arrows = map[string]string{
 
 	"gateway/internal/pause":        "",
 	"gateway/internal/txnstate":     "seal tiers tiers/partition gateway/control",
-	"gateway/internal/transactions": "gateway/internal/cluster gateway/internal/pause seal tiers tiers/fsys tiers/wal tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh gateway/internal/txnstate",
+	"gateway/internal/transactions": "tiers/batch gateway/internal/cluster gateway/internal/pause seal tiers tiers/fsys tiers/wal tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh gateway/internal/txnstate",
 
 	// Several nodes.
 	"gateway/internal/mesh":    "tiers",

@@ -93,6 +93,7 @@ type txnProducer struct {
 	epoch    int16
 	sequence map[*partition]int32
 	last     *transaction // the last one that committed
+	database *model.Store // at the last initialization
 }
 
 func (pr *txnProducer) step() {
@@ -131,11 +132,15 @@ func coordinate[R kmsg.Response](pr *txnProducer, req kmsg.Request, code func(R)
 
 // judgeTxn also accepts the errors of a transaction that has timed out or was lost in a rebuild.
 func (pr *txnProducer) judgeTxn(what string, code int16) error {
+	if what == "EndTxn" && code == kerr.TransactionalIDAuthorizationFailed.Code && pr.database != pr.w.database.Load() {
+		return kerr.TransactionalIDAuthorizationFailed // the outcome is unknown
+	}
 	return pr.judge(what+" of "+pr.name, code, kerr.ConcurrentTransactions, kerr.ProducerFenced,
 		kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping)
 }
 
 func (pr *txnProducer) initialize() error {
+	pr.database = pr.w.database.Load()
 	resp, err := coordinate(pr, &kmsg.InitProducerIDRequest{
 		Version: 4, TransactionalID: &pr.name, TransactionTimeoutMillis: 8000, ProducerID: -1, ProducerEpoch: -1,
 	}, func(r *kmsg.InitProducerIDResponse) int16 { return r.ErrorCode })

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -165,7 +166,42 @@ func loseDatabaseAmidCommit(w *world) {
 	}
 	w.awaitWarning(second, awaited)
 	startSpare()
+	w.eventually("the repeated commit", func() error { return pr.end(true) })
 	pr.l.wantOnly(0)
+}
+
+// After the loss of every disk and the database, the leader that has a producer's last transaction starts
+// late. The other partitions show only the commit before it.
+func TestX9CommitAwaitsEveryPartition(t *testing.T) {
+	kind := &topic{name: "direct", partitions: 3, settings: settings{"diskless.enable": "true"}}
+	scenario(t, []*topic{kind, {name: "t", replicas: 1}}, func(w *world) {
+		pr := w.patientProducer()
+		classic := pr.l.partitions[3]
+		pr.begin(true, pr.l.partitions[:3]...)
+		w.eventually("the commit", func() error { return pr.end(true) })
+		pr.begin(false, classic)
+		w.eventually("the abort", func() error { return pr.end(false) })
+		late := w.leaderOf(classic)
+		var starts []func()
+		for _, m := range w.machines {
+			starts = append(starts, restart(w, m))
+			m.crash(emptyDisk)
+		}
+		w.rebuild(false)
+		all(slices.Delete(slices.Clone(starts), int(late.id-1), int(late.id))...)()
+		for until := time.Now().Add(30 * time.Second); time.Now().Before(until) && w.sleep(time.Second); {
+			if err := pr.end(true); err == nil || errors.Is(err, kerr.InvalidProducerIDMapping) {
+				w.fail("a commit got the answer %v while a partition was offline", err)
+			}
+		}
+		starts[late.id-1]()
+		w.eventually("the outcome", func() error {
+			if err := pr.end(true); !errors.Is(err, kerr.InvalidProducerIDMapping) {
+				return fmt.Errorf("the commit of an aborted transaction got the answer %v", err)
+			}
+			return nil
+		})
+	})
 }
 
 func bothKinds() []*topic {

@@ -49,6 +49,9 @@ const (
 	SurvivorPolicies Level = 3
 	// CoordinatorRoster allows the document that lists the nodes that may have saved a commit decision.
 	CoordinatorRoster Level = 3
+	// RecalledCommits is the support that all nodes need to find the outcome of a commit from before a
+	// rebuild. It stores nothing, so the level need not be in force.
+	RecalledCommits Level = 3
 	// EraseProgress is the support that a leader needs to describe its rewrite for an erase request. It
 	// stores nothing, so the level need not be in force.
 	EraseProgress Level = 3

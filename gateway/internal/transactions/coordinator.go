@@ -20,6 +20,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // maxIDs limits the number of transactional IDs. It is compared with the count of the last expiry.
@@ -44,6 +45,9 @@ type Options struct {
 	Log        hclog.Logger
 	Registerer prometheus.Registerer // may be nil
 
+	// Rebuilt means that the database may lack transactional IDs that producers still use.
+	Rebuilt bool
+
 	MaxTimeout  time.Duration // Kafka's transaction.max.timeout.ms; default 15 min
 	IDExpiry    time.Duration // Kafka's transactional.id.expiration.ms; default 7 days
 	SwitchDrain time.Duration // how long a switch waits for transactions; default 10 s
@@ -55,6 +59,7 @@ type Coordinator struct {
 	metrics *metrics
 	markers mesh.Method[markerRequest, []markerResult]
 	resumes mesh.Method[tiers.NodeID, struct{}]
+	traces  mesh.Method[traceRequest, trace]
 	ids     atomic.Int64  // number of rows at the last expiry
 	wake    chan struct{} // a transaction has begun
 	stalled atomic.Pointer[[]string]
@@ -65,8 +70,9 @@ type Coordinator struct {
 	end   context.CancelFunc
 	tasks sync.WaitGroup
 
-	mu         sync.Mutex // guards deliveries, and orders the start of a task with Close
+	mu         sync.Mutex // guards the maps, and orders the start of a task with Close
 	deliveries map[deliveryKey]chan struct{}
+	orphans    map[producerIn]partition.ProducerState // before their abort; only after a rebuild
 }
 
 // Open starts a coordinator.
@@ -76,9 +82,11 @@ func Open(ctx context.Context, o Options) *Coordinator {
 	o.SwitchDrain = cmp.Or(o.SwitchDrain, 10*time.Second)
 	c := &Coordinator{
 		o: o, metrics: newMetrics(o.Registerer), wake: make(chan struct{}, 1), deliveries: map[deliveryKey]chan struct{}{},
+		orphans: map[producerIn]partition.ProducerState{},
 	}
 	c.life, c.end = context.WithCancel(context.WithoutCancel(ctx))
 	c.markers = mesh.Register(o.Broker.Mesh(), "transactions.markers", c.appendMarkers)
+	c.traces = mesh.Register(o.Broker.Mesh(), "transactions.trace", c.trace)
 	c.decisions = openDecisions(o.FS, o.DataDir+"/"+decisionsFile, o.Log)
 	c.resumes = mesh.Register(o.Broker.Mesh(), "transactions.resume",
 		func(ctx context.Context, _ tiers.NodeID) (struct{}, error) { return struct{}{}, c.resume(ctx) })

@@ -24,4 +24,6 @@
 //     in the bucket if there is one, and otherwise with an abort. It never joins a later transaction.
 //   - X8: A commit that has reached one partition reaches all, even if the database is lost meanwhile.
 //     See resume.go and roster.go.
+//   - X9: After a rebuild, a repeated commit succeeds only if it had committed, and is reported as
+//     aborted only if it was. See outcome.go.
 package transactions

@@ -120,6 +120,14 @@ func (c *Coordinator) End(
 	row, err := c.coordinate(ctx, id, func(r *txnstate.Row, _ txnstate.Tables, newID txnstate.NewID) error {
 		return r.End(p, commit, raise, newID)
 	})
+	forgotten := commit && c.o.Rebuilt && tiers.KindOf(err) == tiers.InvalidProducerIDMapping
+	if forgotten && c.o.Broker.Format().Check(format.RecalledCommits) == nil {
+		next := p // it cannot begin a transaction
+		if raise {
+			next.Epoch++
+		}
+		return next, c.recall(ctx, id, p)
+	}
 	return row.Producer, cmp.Or(err, c.await(ctx, row))
 }
 

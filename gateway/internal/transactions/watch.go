@@ -138,14 +138,14 @@ func (c *Coordinator) Stalled() []string {
 // abort aborts the transaction that seen describes, if it is still ongoing, and starts to deliver its
 // markers. It returns the current row.
 func (c *Coordinator) abort(ctx context.Context, seen txnstate.Row, reason string) (txnstate.Row, error) {
-	aborted := false
+	forced := false
 	row, err := c.update(ctx, c.o.Session, seen.ID, func(r *txnstate.Row, _ txnstate.Tables, id txnstate.NewID) error {
-		if aborted = r.State == txnstate.Ongoing && r.Writer == seen.Writer && r.Serial == seen.Serial; !aborted {
+		if forced = r.State == txnstate.Ongoing && r.Writer == seen.Writer && r.Serial == seen.Serial; !forced {
 			return nil
 		}
 		return r.Abort(id)
 	})
-	if err == nil && aborted {
+	if err == nil && forced {
 		c.o.Log.Warn("aborted a transaction", "transactional_id", seen.ID, "reason", reason, "timeout_ms", seen.TimeoutMs)
 	}
 	if row.State.Prepared() {
@@ -215,6 +215,7 @@ func unlisted(suspects []suspect, rows []txnstate.Row) []suspect {
 // endOrphans ends transactions that have lost their marker (X7).
 func (c *Coordinator) endOrphans(ctx context.Context, orphans []suspect) (err error) {
 	for _, s := range orphans {
+		c.noteOrphan(s)
 		ended, failed := s.log.EndOrphan(ctx, s.producer)
 		if err = cmp.Or(err, failed); ended {
 			c.metrics.orphans.Inc()
