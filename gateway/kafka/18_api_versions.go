@@ -34,6 +34,7 @@ func (s *Server) apiVersions(c *call) response {
 		resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{}
 		return response{resp: resp, code: code}
 	}
+	c.conn.needsNewEpoch.Store(needsNewEpoch(req.ClientSoftwareName, req.ClientSoftwareVersion))
 	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(s.apis))
 	for _, a := range s.apis {
 		resp.ApiKeys = append(resp.ApiKeys, versionsOf(a))

@@ -41,6 +41,8 @@ type conn struct {
 	first     firstBatches
 	flow      wal.Flow
 
+	needsNewEpoch atomic.Bool // see the function of that name
+
 	pace          pace          // rate at which the client receives responses
 	errorThrottle errorThrottle // throttles repeated errors
 	out           []byte        // reused buffer for the response being encoded
@@ -205,7 +207,7 @@ func (c *conn) dispatch(f frame, q *call) (goOn bool) {
 		return false
 	}
 	a := c.reader.apis[f.key]
-	q.needs, q.hintedID = a.needs, hintedClientID(f.body)
+	q.needs, q.hintedID = a.needs, c.usableHint(f.body)
 	ans := a.serve(c.srv, q)
 	if ans.complete != nil {
 		c.completeAsync(q, ans.complete)

@@ -17,10 +17,10 @@ import (
 
 // A client that names its zone is told that a node there leads each object-first partition.
 //
-// The leader epoch stays the real one, so the node can change without it. Clients accept that from
-// Metadata, where they ignore only older epochs. They need not notice it at once, because every node
-// keeps serving the partition. The choice depends only on the cluster's state, so all nodes give the
-// same answer and a producer's batches stay in order on one connection.
+// The leader epoch stays the real one, so the node can change without it. Most clients accept that
+// from Metadata, where they ignore only older epochs. They need not notice it at once, because every
+// node keeps serving the partition. The choice depends only on the cluster's state, so all nodes give
+// the same answer and a producer's batches stay in order on one connection.
 
 // zoneHint precedes the zone in a client ID.
 const zoneHint = "diskless_az="
@@ -32,6 +32,32 @@ func hintedClientID(body []byte) string {
 		return ""
 	}
 	return clientID(body)
+}
+
+// usableHint is hintedClientID for a client that can follow its zone's node.
+func (c *conn) usableHint(body []byte) string {
+	id := hintedClientID(body)
+	if id == "" || !c.needsNewEpoch.Load() {
+		return id
+	}
+	c.srv.warn("zone client", "a client's zone is ignored, because librdkafka 2.4 to 2.6 would stall when the "+
+		"zone's node stops; upgrade it to 2.8 or later", "client_id", id)
+	return ""
+}
+
+// needsNewEpoch reports whether a client's software follows a new leader only in a higher leader epoch.
+// librdkafka does from 2.4.0 until 2.8.0. Hiding the epoch would not help, because it then ignores the
+// metadata of any partition whose epoch it has ever seen. Its bindings report either its version or
+// their own with a suffix such as -rdkafka-2.5.3.
+func needsNewEpoch(name, version string) bool {
+	if _, library, found := strings.Cut(version, "rdkafka-"); found {
+		version = library
+	} else if name != "librdkafka" && !strings.HasPrefix(name, "confluent-kafka-") {
+		return false
+	}
+	return slices.ContainsFunc([]string{"2.4.", "2.5.", "2.6.", "2.7."}, func(affected string) bool {
+		return strings.HasPrefix(strings.TrimPrefix(version, "v"), affected)
+	})
 }
 
 // hintedRack returns the rack that a client ID names, or "". Kafka Streams and Connect append their

@@ -54,3 +54,23 @@ func TestZoneNode(t *testing.T) {
 		t.Error("a client was sent away from the leader during the switch")
 	}
 }
+
+func TestClientsThatNeedANewEpoch(t *testing.T) {
+	for software, want := range map[[2]string]bool{
+		{"librdkafka", "2.3.0"}:                                  false,
+		{"librdkafka", "2.4.0"}:                                  true,
+		{"librdkafka", "v2.6.1-3-gabcdef"}:                       true,
+		{"librdkafka", "2.8.0"}:                                  false,
+		{"librdkafka", "2.40.0"}:                                 false,
+		{"confluent-kafka-go", "2.5.0"}:                          true,
+		{"confluent-kafka-python", "2.5.3-rdkafka-2.5.3"}:        true,
+		{"confluent-kafka-python", "2.5.3-rdkafka-2.8.0"}:        false,
+		{"confluent-kafka-javascript", "1.0.0-librdkafka-2.6.1"}: true,
+		{"apache-kafka-java", "2.5.1"}:                           false,
+		{"", ""}:                                                 false,
+	} {
+		if got := needsNewEpoch(software[0], software[1]); got != want {
+			t.Errorf("%q: %t", software, got)
+		}
+	}
+}
