@@ -13,6 +13,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -40,15 +42,36 @@ func ExportControl(ctx context.Context, c Config) (raw []byte, st control.State,
 	if st, err = store.Dump(ctx); err != nil {
 		return nil, st, err
 	}
-	raw, err = control.EncodeSnapshot(st)
+	exported, err := withTransactions(ctx, store, st)
+	if err != nil {
+		return nil, st, err
+	}
+	raw, err = control.EncodeSnapshot(exported)
 	return raw, st, cmp.Or(err, st.Valid())
+}
+
+// withTransactions adds the transactional IDs, which are not part of a snapshot, to the state of store.
+func withTransactions(ctx context.Context, store *sqlite.Store, st control.State) (control.State, error) {
+	level, err := store.FormatLevel(ctx)
+	if err != nil || level < format.Transactions {
+		return st, err
+	}
+	rows, err := store.Transactions(ctx, txnstate.Idle)
+	if err != nil {
+		return st, err
+	}
+	return txnstate.Export(st, rows)
 }
 
 // ImportControl loads the export of a stopped single node into the empty database c.Control, and
 // transfers the bucket's claim to it. It checks that the export is current and reads it back.
 func ImportControl(ctx context.Context, c Config, raw []byte, log hclog.Logger) (st control.State, err error) {
 	const op = "import"
-	if st, err = control.DecodeSnapshot(raw); err != nil {
+	var rows []txnstate.Row
+	if st, err = control.DecodeSnapshot(raw); err == nil {
+		st, rows, err = txnstate.Import(st)
+	}
+	if err != nil {
 		return st, tiers.E(tiers.InvalidRequest, op, "", "the file is not an intact export: %w", err)
 	}
 	opened, err := openConfigured(ctx, c, dir.Options{Existing: true})
@@ -70,6 +93,10 @@ func ImportControl(ctx context.Context, c Config, raw []byte, log hclog.Logger) 
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	return st, cluster.Bind(ctx, store, b, holder, false, func() error {
+		// The IDs come first, because nodes can start on a database that has the rest.
+		if err := store.LoadTransactions(ctx, rows); err != nil {
+			return err
+		}
 		if err := store.Load(ctx, st); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/testenv/faultproxy"
@@ -104,6 +105,11 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 	r.extendBothKinds(0, 10)
 	_, err = kadm.NewClient(r.client()).CommitOffsets(r.ctx(), "g", kadm.Offsets{"classic": {0: {At: 7, LeaderEpoch: -1}}})
 	r.must(err)
+	ids := func() (kadm.DescribedTransactions, error) {
+		return kadm.NewClient(r.client()).DescribeTransactions(r.ctx(), "kept")
+	}
+	producer, _, err := r.client(kgo.TransactionalID("kept")).ProducerID(r.ctx())
+	r.must(err)
 	r.stop(1)
 	_, err = r.run("control", "import", stale, "--control", r.pg.URL("first"))
 	r.rejected(err, "run `strandline control export` again")
@@ -123,6 +129,12 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 		}
 		if err != nil || got["classic"][0].At != 7 {
 			t.Errorf("committed offsets: %v, %v", got, err)
+		}
+		return nil
+	})
+	r.eventually(func() error {
+		if got, err := ids(); err != nil || got["kept"].Err != nil || got["kept"].ProducerID != producer {
+			return fmt.Errorf("the transactional IDs are %+v, want producer %d: %v", got, producer, err)
 		}
 		return nil
 	})

@@ -3,6 +3,7 @@ package sqlstore
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -36,10 +37,39 @@ func (s *Store) UpdateTransaction(
 				return err
 			}
 		}
-		return tx.Exec(upsert("transactions", "id", "id, activity, updated_at, body"),
-			[]byte(id), int64(u.Row.Activity()), u.Row.UpdatedMs, u.Body)
+		return writeTransaction(tx, &u.Row, u.Body)
 	})
 	return u.Row, err
+}
+
+func writeTransaction(tx txn, r *txnstate.Row, body []byte) error {
+	return tx.Exec(upsert("transactions", "id", "id, activity, updated_at, body"),
+		[]byte(r.ID), int64(r.Activity()), r.UpdatedMs, body)
+}
+
+// transactionsPage is the most rows that one database transaction handles in bulk.
+const transactionsPage = 10_000
+
+// LoadTransactions stores the rows of another database as they are. It can be repeated.
+func (s *Store) LoadTransactions(ctx context.Context, rows []txnstate.Row) error {
+	for page := range slices.Chunk(rows, transactionsPage) {
+		err := s.write(ctx, "load transactional IDs", func(tx txn) error {
+			for _, r := range page {
+				body, err := json.Marshal(r)
+				if err == nil {
+					err = writeTransaction(tx, &r, body)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func readTransaction(tx txn, id string) (body []byte, err error) {
