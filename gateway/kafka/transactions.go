@@ -68,11 +68,18 @@ func (c *call) authorizeTransaction(op access.Operation, id string) int16 {
 // coordinate runs a producer's request to its coordinator and returns the error code. fencedSince is
 // the first version of the API that has PRODUCER_FENCED (KIP-588).
 func (s *Server) coordinate(c *call, id string, fencedSince int16, do func(context.Context) error) int16 {
+	ctx, cancel := context.WithTimeout(c.gone, transactionTimeout)
+	defer cancel()
+	return s.coordinateWithin(ctx, c, id, fencedSince, do)
+}
+
+// coordinateWithin is coordinate for a request with its own time limit.
+func (s *Server) coordinateWithin(
+	ctx context.Context, c *call, id string, fencedSince int16, do func(context.Context) error,
+) int16 {
 	if code := c.authorizeTransaction(access.Write, id); code != codeNone {
 		return code
 	}
-	ctx, cancel := context.WithTimeout(c.gone, transactionTimeout)
-	defer cancel()
 	err := do(ctx)
 	switch tiers.KindOf(err) {
 	case tiers.ProducerFenced:

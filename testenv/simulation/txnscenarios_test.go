@@ -248,3 +248,33 @@ func TestEachEpochHasItsOwnOutcome(t *testing.T) {
 		pr.l.wantOnly(committed)
 	})
 }
+
+// kafkajs sends a commit once, and waits for 30 s.
+func TestCommitIsHeldThroughAShortFault(t *testing.T) {
+	scenario(t, bothKinds(), func(w *world) {
+		pr := w.patientProducer()
+		commit := func(want error) {
+			req := &kmsg.EndTxnRequest{
+				Version: 1, TransactionalID: pr.name, ProducerID: pr.id, ProducerEpoch: pr.epoch, Commit: true,
+			}
+			resp, err := send[*kmsg.EndTxnResponse](pr.client, w.coordinator(pr.name).id, 30*time.Second, req)
+			if err == nil {
+				err = kerr.ErrorForCode(resp.ErrorCode)
+			}
+			if !errors.Is(err, want) {
+				w.fail("the commit got the answer %v, want %v", err, want)
+			}
+		}
+		pr.begin(true, pr.l.partitions...)
+		w.bucketRefuses.Add(1)
+		time.AfterFunc(7*time.Second, func() { w.bucketRefuses.Add(-1) })
+		commit(nil)
+		pr.l.wantOnly(0)
+
+		pr.begin(true, pr.l.partitions...)
+		w.bucketRefuses.Add(1)
+		commit(kerr.ConcurrentTransactions)
+		w.bucketRefuses.Add(-1)
+		w.eventually("the repeated commit", func() error { return pr.end(true) })
+	})
+}

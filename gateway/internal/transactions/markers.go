@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// attemptTimeout limits one attempt to deliver markers, and a request's wait for the delivery.
+	// attemptTimeout limits one attempt to deliver markers, and a brief wait for the delivery.
 	attemptTimeout = 5 * time.Second
 	// deliveryTimeout limits all attempts. The coordinator then reads the row and starts again, so a
 	// node that has lost the slot stops.
@@ -39,22 +39,32 @@ type delivery struct {
 
 func isObjectFirst(p txnstate.Participant) bool { return p.ObjectFirst }
 
-// await waits until the transaction of a prepared row is complete (X3).
+// await waits until the transaction of a prepared row is complete (X3), or ctx ends. It watches the row
+// too, because this node's delivery can give up, and another node's can finish first.
 func (c *Coordinator) await(ctx context.Context, row txnstate.Row) error {
-	if !row.State.Prepared() {
-		return nil
+	for key := keyOf(&row); row.State.Prepared() && keyOf(&row) == key; {
+		select {
+		case <-c.deliver(row):
+			return nil
+		case <-time.After(busyInterval):
+			if now, err := c.o.Store.Transaction(ctx, row.ID); err == nil && now.State != "" {
+				row = now
+			}
+			continue
+		case <-ctx.Done():
+		case <-c.life.Done():
+		}
+		return tiers.E(tiers.ConcurrentTransactions, "end transaction", row.ID,
+			"the transaction is in state %s, and not every partition has its marker yet: retry", row.State)
 	}
-	timeout := time.NewTimer(attemptTimeout)
-	defer timeout.Stop()
-	select {
-	case <-c.deliver(row):
-		return nil
-	case <-timeout.C:
-	case <-ctx.Done():
-	case <-c.life.Done():
-	}
-	return tiers.E(tiers.ConcurrentTransactions, "end transaction", row.ID,
-		"the transaction is in state %s, and not every partition has its marker yet: retry", row.State)
+	return nil
+}
+
+// awaitBriefly is await for a request that every client repeats.
+func (c *Coordinator) awaitBriefly(ctx context.Context, row txnstate.Row) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	return c.await(ctx, row)
 }
 
 // deliver completes a prepared transaction in the background, unless this node is already doing so.

@@ -45,7 +45,7 @@ func (c *Coordinator) Abort(ctx context.Context, seen txnstate.Row) error {
 		return tiers.E(tiers.InvalidTxnState, "abort transaction", seen.ID,
 			"the transaction has already ended, and the ID is in state %s", row.State)
 	}
-	return c.await(ctx, row)
+	return c.awaitBriefly(ctx, row)
 }
 
 // Producers returns the producers of a partition that is object-first or that this node leads.

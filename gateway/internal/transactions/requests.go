@@ -42,7 +42,7 @@ func (c *Coordinator) Init(
 			again = r.State.Active()
 			return r.Init(old, timeout, newID)
 		})
-		if err = cmp.Or(err, c.await(ctx, row)); err != nil || !again {
+		if err = cmp.Or(err, c.awaitBriefly(ctx, row)); err != nil || !again {
 			return row.Producer, err
 		}
 	}
@@ -112,8 +112,8 @@ func (c *Coordinator) Stage(id string, p txnstate.Producer, begin bool) groups.S
 }
 
 // End commits or aborts a transaction, and returns the producer for the next one. With raise, that
-// has a new epoch. If the markers take too long, End fails with ConcurrentTransactions and can be
-// repeated.
+// has a new epoch. If ctx ends before the markers are delivered, End fails with ConcurrentTransactions
+// and can be repeated.
 func (c *Coordinator) End(
 	ctx context.Context, id string, p txnstate.Producer, commit, raise bool,
 ) (txnstate.Producer, error) {
