@@ -278,3 +278,35 @@ func TestCommitIsHeldThroughAShortFault(t *testing.T) {
 		w.eventually("the repeated commit", func() error { return pr.end(true) })
 	})
 }
+
+// An abort reaches a classic partition while the bucket is down, but a commit must not.
+func TestX8OnlyAnAbortPrecedesTheWAL(t *testing.T) {
+	scenario(t, bothKinds(), func(w *world) {
+		pr := w.patientProducer()
+		classic := pr.l.partitions[0]
+		stable := func() error {
+			f, err := pr.l.fetch(pr.client, classic, 0)
+			if err == nil && f.stable < f.highWatermark {
+				err = fmt.Errorf("the last stable offset is %d of %d", f.stable, f.highWatermark)
+			}
+			return err
+		}
+		pr.begin(true, pr.l.partitions...)
+		w.bucketRefuses.Add(1)
+		if pr.end(true) == nil || stable() == nil {
+			w.fail("a commit took effect without the bucket")
+		}
+		w.bucketRefuses.Add(-1)
+		w.eventually("the commit", func() error { return pr.end(true) })
+
+		w.eventually("a short timeout", pr.initialize)
+		pr.begin(false, pr.l.partitions...)
+		w.bucketRefuses.Add(1)
+		w.eventually("the abort in the classic partition", stable)
+		if row, _ := w.database.Load().Transaction(w.ctx, pr.name); !row.State.Prepared() {
+			w.fail("the transaction is in state %s before the bucket has its marker", row.State)
+		}
+		w.bucketRefuses.Add(-1)
+		pr.l.wantOnly(0)
+	})
+}

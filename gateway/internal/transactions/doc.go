@@ -1,8 +1,9 @@
 // Package transactions coordinates Kafka transactions. docs/TRANSACTIONS.md describes them for users.
 //
 // One database commit decides a transaction. Markers then carry the decision to the partitions: first
-// in one WAL entry for all object-first ones, and then through the leaders of the classic ones. The
-// group offsets are stored with that entry if there is one, and otherwise with the decision.
+// in one WAL entry for all object-first ones, and then through the leaders of the classic ones. An abort
+// goes to both at once. The group offsets are stored with that entry if there is one, and otherwise with
+// the decision.
 //
 // Every request locks the row of its transactional ID and applies a transition of package txnstate.
 // Partition leaders and group coordinators therefore use the database directly, and a new coordinator

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
@@ -100,20 +102,31 @@ func (c *Coordinator) complete(row txnstate.Row) error {
 	defer cancel()
 	d := delivery{Row: row, left: slices.DeleteFunc(slices.Clone(row.Partitions), isObjectFirst)}
 	logged := len(d.left) == len(row.Partitions)
+	log := func() error {
+		if logged {
+			return nil
+		}
+		return insist(ctx, func() error { return c.logMarkers(ctx, &row) })
+	}
 	c.saveDecision(&row)
+	var markers errgroup.Group
+	if !row.State.Committed() { // classic partitions need not wait for the bucket
+		markers.Go(log)
+	} else if err := log(); err != nil { // first, because a loss of the database before that entry aborts it
+		return err
+	}
+	markers.Go(func() error { return insist(ctx, func() error { return c.sendMarkers(ctx, &d) }) })
+	if err := markers.Wait(); err != nil {
+		return err
+	}
+	c.decisions.forget(keyOf(&row))
+	return insist(ctx, func() error { return c.finish(ctx, &d) })
+}
+
+// insist repeats try until it succeeds or ctx ends.
+func insist(ctx context.Context, try func() error) error {
 	for delay := 5 * time.Millisecond; ; delay = min(2*delay, 500*time.Millisecond) {
-		var err error
-		if !logged { // first, because a loss of the database before that entry aborts the transaction
-			err = c.logMarkers(ctx, &row)
-		}
-		if logged = err == nil; logged {
-			err = c.sendMarkers(ctx, &d)
-		}
-		if err == nil {
-			c.decisions.forget(keyOf(&row))
-			err = c.finish(ctx, &d)
-		}
-		if err == nil || !pause.For(ctx, delay) {
+		if err := try(); err == nil || !pause.For(ctx, delay) {
 			return err
 		}
 	}

@@ -45,7 +45,12 @@ func (c *Coordinator) Abort(ctx context.Context, seen txnstate.Row) error {
 		return tiers.E(tiers.InvalidTxnState, "abort transaction", seen.ID,
 			"the transaction has already ended, and the ID is in state %s", row.State)
 	}
-	return c.awaitBriefly(ctx, row)
+	if err = c.awaitBriefly(ctx, row); err != nil {
+		err = tiers.E(tiers.ConcurrentTransactions, "abort transaction", seen.ID,
+			"the abort is decided and has released the partitions that are available; it completes by itself "+
+				"once the others have a leader and enough replicas, and the bucket is reachable")
+	}
+	return err
 }
 
 // Producers returns the producers of a partition that is object-first or that this node leads.

@@ -61,8 +61,10 @@ func (w *watcher) pass() (busy bool, err error) {
 	ctx, cancel := context.WithTimeout(w.life, passTimeout)
 	defer cancel()
 	w.decisions.flush()
-	unresumed := w.resume(ctx)
-	suspects := w.suspects(ctx) // before the rows; see unlisted
+	brief, stop := context.WithTimeout(ctx, passTimeout/2) // the WAL may be waiting for the bucket
+	defer stop()
+	unresumed := w.resume(brief)
+	suspects := w.suspects(brief) // before the rows; see unlisted
 	awaited := w.awaited(ctx)
 	rows, err := w.o.Store.Transactions(ctx, txnstate.InProgress)
 	if err != nil {
@@ -73,7 +75,7 @@ func (w *watcher) pass() (busy bool, err error) {
 	if awaited != "" {
 		orphans = nil
 	}
-	err = errors.Join(unresumed, w.endOrphans(ctx, orphans), w.advance(ctx, rows, warnings))
+	err = errors.Join(unresumed, w.advance(ctx, rows, warnings), w.endOrphans(ctx, orphans))
 	if now := w.o.Broker.Now(); now.Sub(w.expired) >= min(expiryInterval, w.o.IDExpiry) {
 		left, failed := w.o.Store.ExpireTransactions(ctx, w.o.Session, now.Add(-w.o.IDExpiry))
 		if err = errors.Join(err, failed); failed == nil {
