@@ -80,6 +80,10 @@ func (f *importFlags) check(topics []string) (err error) {
 		return errors.New("give exactly one of --from and --log-dir")
 	case f.all == (len(topics) > 0):
 		return errors.New("name the topics to import, or use --all")
+	case strings.Contains(f.from, "://"):
+		return errors.New("--from takes HOST:PORT without a protocol; --tls and --sasl-mechanism select that")
+	case slices.ContainsFunc(topics, func(t string) bool { return strings.Contains(t, ",") }):
+		return errors.New("separate the topics with spaces, not commas")
 	case f.follow && f.from == "":
 		return errors.New("--follow needs a running cluster: use --from")
 	case f.follow && f.options.Wait:
@@ -176,7 +180,7 @@ func (f *importFlags) copy(c *cobra.Command, im *importer.Import, stderr io.Writ
 	}
 	err := step(ctx)
 	stop()
-	result := "the topics are open"
+	result := im.Outcome()
 	switch {
 	case errors.Is(err, context.Canceled) && ctx.Err() != nil && f.follow: // an interrupt is the normal end
 		result = "to open the topics, run the command without --follow"
@@ -184,6 +188,10 @@ func (f *importFlags) copy(c *cobra.Command, im *importer.Import, stderr io.Writ
 		return errors.New("interrupted: run the command again to resume")
 	case err != nil:
 		return err
+	}
+	if groups := im.CopiedGroups(); !f.json && len(groups) > 0 {
+		human.Fprintf(c.OutOrStdout(), "copied the offsets of %s: %s\n",
+			human.Count(len(groups), "group"), strings.Join(groups, ", "))
 	}
 	if !f.json {
 		fmt.Fprintf(c.OutOrStdout(), "%s; %s\n", copied(), result)

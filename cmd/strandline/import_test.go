@@ -36,6 +36,8 @@ func TestImportOfAnIncompleteDirectoryNeedsConfirmation(t *testing.T) {
 		{"old --follow --wait --from 127.0.0.1:1", "give one of them", 2},
 		{"old --adopt-settings --from 127.0.0.1:1", "needs --log-dir", 2},
 		{"old --group g --skip-group * --log-dir DIR", "--skip-group does not cover", 2},
+		{"old --from PLAINTEXT://127.0.0.1:1", "without a protocol", 2},
+		{"old,new --log-dir DIR", "with spaces", 2},
 		{"new --log-dir DIR", "no partition of topic new", 1},
 		{"old --dry-run --log-dir DIR", "old/1: offsets [3000,3001)", 0},
 		{"old --log-dir DIR", "problem: old: partitions [0] are missing", 2},

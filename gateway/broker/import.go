@@ -5,7 +5,6 @@ package broker
 // Topic.Configs. Like settings, they reach the bucket before they take effect.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -13,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -194,15 +195,20 @@ func (b *Broker) OpenImported(ctx context.Context, id tiers.TopicID, ends []tier
 		return tiers.E(tiers.InvalidRequest, opImport, t.Name,
 			"the topic has %d partitions, but its source has %d", len(t.Partitions), len(ends))
 	}
-	got, errs := b.leaders.flushImport.Scatter(ctx, PartitionsOf(t), b.LeaderOf)
-	if err := cmp.Or(errs...); err != nil {
-		return err
+	var flushes errgroup.Group
+	flushes.SetLimit(finalUploads)
+	for i, tp := range PartitionsOf(t) {
+		flushes.Go(func() error {
+			end, err := b.leaders.flushImport.Call(ctx, b.LeaderOf(tp), tp)
+			if err == nil && end != ends[i] {
+				return tiers.E(tiers.Conflict, opImport, t.Name, "partition %d ends at offset %d instead of %d",
+					i, end, ends[i])
+			}
+			return err
+		})
 	}
-	for i, end := range ends {
-		if got[i] != end {
-			return tiers.E(tiers.Conflict, opImport, t.Name, "partition %d ends at offset %d instead of %d",
-				i, got[i], end)
-		}
+	if err := flushes.Wait(); err != nil {
+		return err
 	}
 	return b.changeImport(ctx, id, func(now *control.Topic) error {
 		if !slices.EqualFunc(t.Partitions, now.Partitions,

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -99,8 +100,36 @@ func (im *Import) forget(ctx context.Context, topics []string) {
 	}
 }
 
+// watchGroups remembers the groups that use the topics now, if a look is due. The final step reports
+// any errors.
+func (im *Import) watchGroups(ctx context.Context, topics []*topic) {
+	began := time.Now()
+	if began.Before(im.watchAt) {
+		return
+	}
+	if im.live && !im.skips("*") && len(topics) > 0 {
+		now, _ := im.o.Source.groups(ctx, im.sources(), nil)
+		_ = im.rememberGroups(ctx, topics, now)
+	}
+	im.watchAt = began.Add(max(refreshEvery, 10*time.Since(began))) // a source can have many groups
+}
+
+// keepWatchingGroups calls watchGroups during a round of copying, which can outlast a group. Until stop
+// returns, its goroutine owns Import.watchAt and the topics' groups, and the set of topics must not change.
+func (im *Import) keepWatchingGroups(ctx context.Context) (stop func()) {
+	topics := im.healthy()
+	copying, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for pause(copying, time.Until(im.watchAt)) == nil {
+			im.watchGroups(ctx, topics)
+		}
+	})
+	return func() { cancel(); watcher.Wait() }
+}
+
 // rememberGroups stores the names of the groups, because some sources list a group only while it runs.
-func (im *Import) rememberGroups(ctx context.Context, seen []group) error {
+func (im *Import) rememberGroups(ctx context.Context, healthy []*topic, seen []group) error {
 	if !im.live {
 		return nil
 	}
@@ -111,7 +140,7 @@ func (im *Import) rememberGroups(ctx context.Context, seen []group) error {
 			}
 		}
 	}
-	due := slices.DeleteFunc(im.healthy(), func(t *topic) bool {
+	due := slices.DeleteFunc(slices.Clone(healthy), func(t *topic) bool {
 		return len(t.groups) == 0 || t.target.ID == "" || time.Since(t.groupsStored) < renewEvery
 	})
 	if len(due) == 0 {

@@ -13,27 +13,31 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
 )
+
+// retryTimeout is how long one request to the source is repeated.
+const retryTimeout = 10 * time.Second
 
 // Cluster is a running Kafka cluster. It is read without a consumer group.
 type Cluster struct {
 	kafka *kgo.Client
 	admin *kadm.Client
 
-	mu        sync.Mutex
-	described bool                               // DescribeConfigs has been tried
-	refuses   bool                               // and failed then, so it is not tried again
-	holes     map[tiers.TopicPartition]knownHole // the last offsets that had no batch
+	// Only describe uses these.
+	described bool // the source has answered DescribeConfigs
+	refused   bool // it has refused the request
+
+	mu    sync.Mutex
+	holes map[tiers.TopicPartition]knownHole // the last offsets that had no batch
 }
 
 // NewCluster returns a source that connects on first use. The caller must close it.
 func NewCluster(brokers []string, options ...kgo.Opt) (*Cluster, error) {
 	kafka, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(brokers...), kgo.ClientID("strandline-import"), kgo.RetryTimeout(10 * time.Second),
+		kgo.SeedBrokers(brokers...), kgo.ClientID("strandline-import"), kgo.RetryTimeout(retryTimeout),
 		kgo.BrokerMaxReadBytes(client.MaxImportBytes + chunkBytes),
 		kgo.MetadataMinAge(10 * time.Millisecond), // also the lifetime of kadm's cached metadata
 	}, options...)...)
@@ -66,7 +70,7 @@ func (c *Cluster) describe(ctx context.Context, s selection) (description, error
 		}
 		d.topics = append(d.topics, found)
 	}
-	unknown, err := c.readConfigs(ctx, d.topics)
+	unknown, err := c.readConfigs(ctx, m.Brokers.NodeIDs(), d.topics)
 	for _, t := range d.topics {
 		if t.err == nil && t.configs == nil {
 			d.notes = append(d.notes, fmt.Sprintf("%s: the source refuses DescribeConfigs (%v), "+
@@ -74,60 +78,6 @@ func (c *Cluster) describe(ctx context.Context, s selection) (description, error
 		}
 	}
 	return d, err
-}
-
-// readConfigs sets the settings of the topics, and returns why some stay unknown. A source that does
-// not implement the request may answer with any error, or close the connection.
-func (c *Cluster) readConfigs(ctx context.Context, topics []sourceTopic) (map[string]error, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	unknown := map[string]error{}
-	for some := range slices.Chunk(topics, 100) {
-		req, byName := kmsg.NewPtrDescribeConfigsRequest(), map[string]*sourceTopic{}
-		for i, t := range some {
-			if t.err == nil {
-				byName[t.name], unknown[t.name] = &some[i], errors.New("no settings in the response")
-				req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-					ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name,
-				})
-			}
-		}
-		if c.refuses || len(req.Resources) == 0 {
-			continue
-		}
-		resp, err := req.RequestWith(ctx, c.kafka)
-		if err != nil && (c.described || ctx.Err() != nil) {
-			return nil, fmt.Errorf("read the source's settings: %w", err)
-		}
-		c.described, c.refuses = true, err != nil
-		if c.refuses {
-			for _, t := range topics {
-				unknown[t.name] = err
-			}
-			break
-		}
-		for _, r := range resp.Resources {
-			if t := byName[r.ResourceName]; t != nil && r.ErrorCode == 0 {
-				t.configs = configsOf(r)
-			} else if t != nil {
-				unknown[t.name] = kerr.ErrorForCode(r.ErrorCode)
-			}
-		}
-	}
-	return unknown, nil
-}
-
-func configsOf(r kmsg.DescribeConfigsResponseResource) map[string]string {
-	if len(r.Configs) == 0 {
-		return nil
-	}
-	out := map[string]string{}
-	for _, setting := range r.Configs {
-		if setting.Value != nil {
-			out[setting.Name] = *setting.Value
-		}
-	}
-	return out
 }
 
 func (c *Cluster) bounds(ctx context.Context, topics []sourceTopic) (map[string][]bounds, map[string]error, error) {

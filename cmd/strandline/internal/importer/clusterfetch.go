@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -25,6 +27,10 @@ const (
 	compactedEmptyFetches = 2
 	maxEmptyFetches       = 20
 
+	// fetchWait is the time that a source gets to find the records, for example in its remote storage.
+	// It delays all fetches behind an empty one, because a broker serves a connection in order.
+	fetchWait = 500 * time.Millisecond
+
 	earliestLocal = -4 // the ListOffsets timestamp of the first offset outside remote storage
 )
 
@@ -38,10 +44,14 @@ type knownHole struct {
 
 func (c *Cluster) read(ctx context.Context, tp tiers.TopicPartition, b bounds, from, to tiers.Offset, f visitor) error {
 	c.mu.Lock()
-	hole := c.holes[tp]
+	last := c.holes[tp]
 	c.mu.Unlock()
 	for empty := 0; from < to; {
-		p, throttled, err := c.fetch(ctx, tp, b, from)
+		hasty, wait := b.hasty && from >= b.hastyFrom && empty == 0, fetchWait
+		if hasty {
+			wait = 0
+		}
+		p, throttled, err := c.fetch(ctx, tp, b, from, wait)
 		if err != nil {
 			return fmt.Errorf("fetch offset %d of %s: %w", from, c.locate(tp, from), err)
 		}
@@ -50,7 +60,7 @@ func (c *Cluster) read(ctx context.Context, tp tiers.TopicPartition, b bounds, f
 			return permanent("%s, offset %d: %w", c.locate(tp, next), next, invalid.error)
 		}
 		suspicious := empty == maxEmptyFetches || b.compacted && empty >= compactedEmptyFetches
-		known := hole.id == b.id && hole.epoch == b.epoch && hole.from <= from && to <= hole.to
+		known := last.id == b.id && last.epoch == b.epoch && last.from <= from && last.to == b.stable
 		switch {
 		case err != nil:
 			return err
@@ -58,7 +68,9 @@ func (c *Cluster) read(ctx context.Context, tp tiers.TopicPartition, b bounds, f
 			from, empty = next, 0
 		case known && !throttled && endsBefore(p, from, b):
 			return nil
-		case suspicious && !throttled && endsBefore(p, from, b) && c.isHole(ctx, tp, b, from):
+		case hasty && !throttled && endsBefore(p, from, b) && c.isHole(ctx, tp, b, from, 0):
+			return nil
+		case suspicious && !throttled && endsBefore(p, from, b) && c.isHole(ctx, tp, b, from, fetchWait):
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.holes[tp] = knownHole{span{from, b.stable}, b.id, b.epoch}
@@ -88,7 +100,9 @@ func endsBefore(p kmsg.FetchResponseTopicPartition, from tiers.Offset, b bounds)
 
 // isHole reports whether the offsets from an empty fetch to the end have no batch: they are not in
 // remote storage, and a fetch of the last one is empty too. Before a later batch, Kafka would skip to it.
-func (c *Cluster) isHole(ctx context.Context, tp tiers.TopicPartition, b bounds, from tiers.Offset) bool {
+func (c *Cluster) isHole(
+	ctx context.Context, tp tiers.TopicPartition, b bounds, from tiers.Offset, wait time.Duration,
+) bool {
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Partition, p.CurrentLeaderEpoch, p.Timestamp = tp.Partition, b.epoch, earliestLocal
 	req := kmsg.NewPtrListOffsetsRequest()
@@ -104,27 +118,76 @@ func (c *Cluster) isHole(ctx context.Context, tp tiers.TopicPartition, b bounds,
 		(kerr.IsRetriable(kerr.ErrorForCode(local.ErrorCode)) || local.Offset > int64(from)) {
 		return false
 	}
-	last, throttled, err := c.fetch(ctx, tp, b, b.stable-1)
+	last, throttled, err := c.fetch(ctx, tp, b, b.stable-1, wait)
 	return err == nil && !throttled && endsBefore(last, from, b)
 }
 
-// fetch names the leader epoch, so it fails after an election, which may have truncated the log.
+// recheck sends one fetch to each leader, so that its partitions share the wait.
+func (c *Cluster) recheck(ctx context.Context, holes []hole) (doubtful []hole) {
+	byLeader := map[int32][]hole{}
+	for _, h := range holes {
+		byLeader[h.leader] = append(byLeader[h.leader], h)
+	}
+	var mu sync.Mutex // guards doubtful
+	inParallel(slices.Collect(maps.Values(byLeader)), lightWorkers, func(left []hole) {
+		for again := true; again && len(left) > 0; { // one partition's records end the wait of all
+			leader := c.kafka.Broker(int(left[0].leader))
+			resp, err := fetchRequest(sampleBytes, fetchWait, left...).RequestWith(ctx, leader)
+			before := len(left)
+			mu.Lock()
+			left = slices.DeleteFunc(left, func(h hole) bool {
+				empty := err == nil && showsHole(resp, h)
+				if !empty {
+					doubtful = append(doubtful, h)
+				}
+				return !empty
+			})
+			mu.Unlock()
+			again = len(left) < before
+		}
+	})
+	return doubtful
+}
+
+func showsHole(resp *kmsg.FetchResponse, h hole) bool {
+	for _, t := range resp.Topics {
+		if t.Topic != h.tp.Topic && (t.Topic != "" || t.TopicID != h.id) {
+			continue
+		}
+		for _, p := range t.Partitions {
+			if p.Partition == h.tp.Partition {
+				return resp.ThrottleMillis == 0 && p.ErrorCode == 0 && endsBefore(p, h.from, h.bounds)
+			}
+		}
+	}
+	return false
+}
+
+// fetchRequest names the leader epochs, so it fails after an election, which may have truncated a log.
+func fetchRequest(size int32, wait time.Duration, positions ...hole) *kmsg.FetchRequest {
+	req := kmsg.NewPtrFetchRequest()
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, size
+	req.IsolationLevel, req.SessionEpoch = 1, -1
+	for _, at := range positions {
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != at.tp.Topic {
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: at.tp.Topic, TopicID: at.id})
+		}
+		p, t := kmsg.NewFetchRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
+		p.Partition, p.CurrentLeaderEpoch = at.tp.Partition, at.epoch
+		p.FetchOffset, p.PartitionMaxBytes = int64(at.from), size
+		t.Partitions = append(t.Partitions, p)
+	}
+	return req
+}
+
 func (c *Cluster) fetch(
-	ctx context.Context, tp tiers.TopicPartition, b bounds, from tiers.Offset,
+	ctx context.Context, tp tiers.TopicPartition, b bounds, from tiers.Offset, wait time.Duration,
 ) (out kmsg.FetchResponseTopicPartition, throttled bool, _ error) {
 	size := int32(chunkBytes)
 	if b.sample {
 		size = sampleBytes
 	}
-	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.CurrentLeaderEpoch = tp.Partition, b.epoch
-	p.FetchOffset, p.PartitionMaxBytes = int64(from), size
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel, req.SessionEpoch = 500, 1, size, 1, -1
-	req.Topics = []kmsg.FetchRequestTopic{{
-		Topic: tp.Topic, TopicID: b.id,
-		Partitions: []kmsg.FetchRequestTopicPartition{p},
-	}}
+	req := fetchRequest(size, wait, hole{tp, from, b})
 	resp, err := req.RequestWith(ctx, c.kafka.Broker(int(b.leader)))
 	if err != nil {
 		return out, false, err

@@ -8,9 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 func TestWaitOpensTheTopicsOnceTheClientsAreGone(t *testing.T) {
@@ -29,7 +31,7 @@ func TestWaitOpensTheTopicsOnceTheClientsAreGone(t *testing.T) {
 	im, done := r.planned(Options{Source: r.cluster(addr), Admin: target.Admin(), Wait: true}), make(chan error, 1)
 	go func() { done <- im.Finish(r.ctx) }()
 	r.await("the first report", func() bool {
-		return r.warned("waiting for a transaction or writer of topic t, the members of group g")
+		return r.warned("waiting for an open transaction in topic t, the members of group g")
 	})
 	r.must(txn.EndTransaction(r.ctx, kgo.TryCommit))
 	r.await("the second report", func() bool { return r.warned("waiting for the members of group g") })
@@ -130,7 +132,7 @@ func TestTopicsAppearAndDisappearInTheSource(t *testing.T) {
 	source.CreateTopic("new", 1, nil)
 	r.must(r.catchUp(im))
 	im.refreshed = time.Time{}
-	r.fails(r.catchUp(im), "the import of recreated failed", "delete the topic")
+	r.fails(r.catchUp(im), "the import of recreated failed", "created it again: delete the topic in Strandline")
 	r.hasTopics(target.Admin(), "new* recreated* stays* t*")
 	r.mentions(r.warnings, "t: the source has deleted the topic", "new is new in the source")
 
@@ -140,6 +142,7 @@ func TestTopicsAppearAndDisappearInTheSource(t *testing.T) {
 	source.CreateTopic("last", 1, nil)
 	r.must(final.Finish(r.ctx))
 	r.hasTopics(target.Admin(), "last new recreated stays t*")
+	r.mentions([]string{final.Outcome()}, "open, except t, which the source has deleted")
 
 	named, err := r.tryPlan(r.cluster(addr), target.Admin(), "t")
 	r.must(err)
@@ -163,4 +166,78 @@ func TestTruncatedTopicDoesNotStopTheOthers(t *testing.T) {
 	r.must(err)
 	r.fails(r.plan(r.cluster(source.KafkaAddr()), target.Admin()).Finish(r.ctx), "the import of t failed", "truncated")
 	r.hasTopics(target.Admin(), "t* u")
+}
+
+func TestGroupsOwnOffsetsAndMembersOnTheNode(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	addr := source.KafkaAddr()
+	r.must(r.produce(producer, "a=1", "b=2"))
+	r.commit(addr, "g", 1)
+	r.must(r.catchUp(r.plan(r.cluster(addr), target.Admin())))
+	for _, group := range []string{"g", "rehearsal"} {
+		r.must(kadm.NewClient(r.client(target.KafkaAddr())).CommitAllOffsets(r.ctx, group,
+			kadm.Offsets{"t": {0: {Topic: "t", At: 2}, 1: {Topic: "t", Partition: 1}}}))
+	}
+	member := r.client(target.KafkaAddr(), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+	r.await("the member", func() bool { g, _ := target.Admin().Group(r.ctx, "g"); return g.Members > 0 })
+
+	im := r.planned(Options{Source: r.cluster(addr), Admin: target.Admin(), Wait: true, SkipGroups: []string{"typo"}})
+	r.mentions(im.Plan.Notes, "group g has active members in Strandline", "--skip-group typo matches no group",
+		"group g has offsets of t/1 in Strandline that the source lacks; the final step deletes them",
+		"group rehearsal has offsets of t/0, t/1 in Strandline that the source lacks; they stay")
+	done := make(chan error, 1)
+	go func() { done <- im.Finish(r.ctx) }()
+	r.await("the report", func() bool { return r.warned("for the members of group g in Strandline") || len(done) > 0 })
+	member.Close()
+	r.must(<-done)
+	for group, want := range map[string]int{"g": 1, "rehearsal": 2} {
+		if g, err := target.Admin().Group(r.ctx, group); err != nil || len(g.Offsets) != want {
+			t.Errorf("group %s has %+v: %v", group, g.Offsets, err)
+		}
+	}
+	r.mentions(im.CopiedGroups(), "g")
+}
+
+func TestRunAfterTheCutoverReportsLateWrites(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	r.must(r.produce(producer, "a=1"))
+	r.must(r.plan(r.cluster(source.KafkaAddr()), target.Admin()).Finish(r.ctx))
+	r.must(r.produce(r.client(target.KafkaAddr()), "new=1"))
+	for _, want := range []string{"nothing to do", "not imported, up to offset 1", "not imported, up to offset 2"} {
+		_, err := r.tryPlan(r.cluster(source.KafkaAddr()), target.Admin())
+		r.fails(err, want)
+		r.must(r.produce(producer, "late=1"))
+	}
+}
+
+// slowSource calls held before every read.
+type slowSource struct {
+	*Cluster
+	held func()
+}
+
+func (s *slowSource) read(ctx context.Context, tp tiers.TopicPartition, b bounds, from, to tiers.Offset, f visitor) error {
+	s.held()
+	return s.Cluster.read(ctx, tp, b, from, to, f)
+}
+
+func TestGroupsAreRememberedDuringALongCopy(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	source, target, producer := r.nodes(nil)
+	r.must(r.produce(producer, "a=1"))
+	slow := &slowSource{r.cluster(source.KafkaAddr()), func() {}}
+	im := r.plan(slow, target.Admin())
+	r.commit(source.KafkaAddr(), "g", 1)
+	im.watchAt = time.Now()
+	slow.held = func() {
+		for _, err := target.Admin().Group(r.ctx, groupBookmarks); err != nil && pause(r.ctx, time.Millisecond) == nil; {
+			_, err = target.Admin().Group(r.ctx, groupBookmarks)
+		}
+	}
+	r.must(r.catchUp(im))
 }

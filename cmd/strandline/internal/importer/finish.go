@@ -58,7 +58,7 @@ func (im *Import) compare(ctx context.Context) error {
 	}
 	im.eachPartition(lightWorkers, func(p *partition) error {
 		b := im.seen.bounds[p.tp.Topic][p.tp.Partition]
-		if err := p.resume(ctx, b); err != nil {
+		if err := p.resume(ctx, b, im.seen.at); err != nil {
 			return err
 		}
 		if p.end() != b.end {
@@ -66,7 +66,28 @@ func (im *Import) compare(ctx context.Context) error {
 		}
 		return p.trim(ctx, b.start)
 	})
+	im.recheckHoles(ctx)
 	return im.settle(ctx)
+}
+
+// recheckHoles makes sure that the source still has no batches where the copies end in a gap.
+func (im *Import) recheckHoles(ctx context.Context) {
+	var holes []hole
+	for _, t := range im.healthy() {
+		for i, p := range t.partitions {
+			b := im.seen.bounds[t.name][i]
+			if from := max(p.end()-p.unseen, b.start); from < p.end() {
+				holes = append(holes, hole{p.tp, from, b})
+			}
+		}
+	}
+	doubtful := im.o.Source.recheck(ctx, holes)
+	im.eachPartition(lightWorkers, func(p *partition) error {
+		if i := slices.IndexFunc(doubtful, func(h hole) bool { return h.tp == p.tp }); i >= 0 {
+			return p.compareTail(ctx, doubtful[i].bounds, false)
+		}
+		return nil
+	})
 }
 
 func (im *Import) copyOffsets(ctx context.Context) error {
@@ -83,7 +104,7 @@ func (im *Import) copyOffsets(ctx context.Context) error {
 			im.o.Warn("note: %s", note)
 		}
 	}
-	var mu sync.Mutex // guards topic.err
+	var mu sync.Mutex // guards topic.err and copiedGroups
 	inParallel(im.seen.groups, lightWorkers, func(g group) {
 		var offsets []client.ImportedOffset
 		for tp, c := range g.offsets {
@@ -100,17 +121,31 @@ func (im *Import) copyOffsets(ctx context.Context) error {
 				Offset: int64(min(c.offset, end)), Metadata: []byte(c.metadata),
 			})
 		}
+		if len(offsets) == 0 {
+			return
+		}
+		err := im.deleteOwnOffsets(ctx, g)
 		for some := range slices.Chunk(offsets, offsetsPerRequest) {
-			if err := im.o.Admin.ImportOffsets(ctx, g.name, client.ImportedOffsets{Offsets: some}); err != nil {
-				mu.Lock()
-				for _, o := range some {
-					topics[o.Topic].err = fmt.Errorf("copy the offsets of group %s: %w", g.name, err)
-				}
-				mu.Unlock()
+			if err == nil {
+				err = im.o.Admin.ImportOffsets(ctx, g.name, client.ImportedOffsets{Offsets: some})
 			}
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if err == nil {
+			im.copiedGroups = append(im.copiedGroups, g.name)
+			return
+		}
+		for _, o := range offsets {
+			topics[o.Topic].err = fmt.Errorf("copy the offsets of group %s to Strandline: %w", g.name, err)
 		}
 	})
 	return im.settle(ctx)
+}
+
+// CopiedGroups returns the sorted names of the groups whose offsets Finish has copied.
+func (im *Import) CopiedGroups() []string {
+	return slices.Compact(slices.Sorted(slices.Values(im.copiedGroups)))
 }
 
 func (im *Import) open(ctx context.Context) error {

@@ -52,20 +52,26 @@ type Import struct {
 
 	o         Options
 	live      bool
+	origin    string        // see description
 	patience  time.Duration // for one topic; 0 means forever
 	seen      observation
 	refreshed time.Time
-	answers   map[string]bool // of Confirm
-	waits     int64           // how often Finish has waited for the source
+	watchAt   time.Time                // of the next look for groups
+	answers   map[string]bool          // of Confirm
+	checks    map[string]client.Import // of readWanted, by the source's settings
+	uploaded  time.Time                // when startUploads last ran
+	waits     int64                    // how often Finish has waited for the source
 
 	known   map[string]string // the identities of the source's topics that were planned
 	topics  []*topic          // that are not open yet
 	orphans []client.Topic    // named, but deleted in the source before the plan
 	gone    []string          // deleted in the source since the plan
+	closed  []string          // the copies that stay closed because the source has deleted their topics
 	failed  []topicError
 	opened  int
 	late    error // records reached the source while their topics were being opened
 
+	copiedGroups               []string
 	copiedBytes, copiedRecords atomic.Int64
 	remaining                  atomic.Pointer[func() int64]
 }
@@ -155,12 +161,14 @@ func (im *Import) copyUpTo(ctx context.Context, all map[string][]bounds, asOf ti
 	if err := im.storeOrigins(ctx); err != nil {
 		return im.unlessOpened(ctx, err)
 	}
-	if err := im.rememberGroups(ctx, im.seen.groups); err != nil { // they may stop during the copy
+	if err := im.rememberGroups(ctx, im.healthy(), im.seen.groups); err != nil { // they may stop during the copy
 		return im.unlessOpened(ctx, err)
 	}
+	stop := im.keepWatchingGroups(ctx)
 	im.eachPartition(workers, func(p *partition) error {
 		return p.catchUp(ctx, all[p.tp.Topic][p.tp.Partition], asOf)
 	})
+	stop()
 	for _, t := range im.healthy() {
 		t.unchecked = false
 	}
@@ -245,14 +253,11 @@ func (im *Import) Follow(ctx context.Context) error {
 		im.gone = append(im.gone, t.Name)
 	}
 	var err error
-	var watchAt time.Time
+	im.watchAt = time.Time{}
 	for round := 1; err == nil && len(im.topics) > 0; round++ {
 		err = im.retry(ctx, 0, func() error {
 			err := im.catchUp(ctx)
-			if now := time.Now(); now.After(watchAt) {
-				im.watchGroups(ctx)
-				watchAt = now.Add(max(refreshEvery, 10*time.Since(now))) // a source can have many groups
-			}
+			im.watchGroups(ctx, im.healthy())
 			if isRace(err) {
 				return im.yield(ctx)
 			}
@@ -269,15 +274,6 @@ func (im *Import) Follow(ctx context.Context) error {
 		return cmp.Or(im.Failure(), ctx.Err())
 	}
 	return errors.Join(err, im.Failure())
-}
-
-// watchGroups remembers the groups that use the topics now. The final step reports any errors.
-func (im *Import) watchGroups(ctx context.Context) {
-	if im.skips("*") || len(im.topics) == 0 {
-		return
-	}
-	now, _ := im.o.Source.groups(ctx, im.sources(), nil)
-	_ = im.rememberGroups(ctx, now)
 }
 
 // yield waits while another run, usually the final step, copies the same partitions.

@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
@@ -107,10 +106,6 @@ func (d *LogDirs) offerSettings(name string, found map[string]string, compacted,
 	if _, known := found[cleanupPolicy]; found != nil && !known && compacted { // by the default of a broker
 		found[cleanupPolicy] = "compact"
 	}
-	var pairs []string
-	for _, setting := range slices.Sorted(maps.Keys(found)) {
-		pairs = append(pairs, setting+"="+found[setting])
-	}
 	switch {
 	case found == nil && compacted:
 		d.note("%s: the source compacted this topic, and its settings are unknown; "+
@@ -121,7 +116,7 @@ func (d *LogDirs) offerSettings(name string, found map[string]string, compacted,
 	case adopt:
 		return found
 	case len(found) > 0:
-		d.note("%s: the source has the settings %s, which --adopt-settings applies", name, strings.Join(pairs, " "))
+		d.note("%s: the source has the settings %s, which --adopt-settings applies", name, settings(found))
 	}
 	return nil
 }
@@ -302,3 +297,6 @@ func (d *LogDirs) locate(tp tiers.TopicPartition, offset tiers.Offset) string {
 	}
 	return fmt.Sprintf("%s/%d in the log directories", tp.Topic, tp.Partition)
 }
+
+// recheck has nothing to do, because a file has no batches that a read does not return.
+func (*LogDirs) recheck(context.Context, []hole) []hole { return nil }

@@ -20,6 +20,14 @@ const (
 // settings are a topic's overrides. Those of an import always include the three above.
 type settings map[string]string
 
+func (s settings) String() string {
+	var pairs []string
+	for _, name := range keysOf(s) {
+		pairs = append(pairs, name+"="+s[name])
+	}
+	return strings.Join(pairs, " ")
+}
+
 func (s settings) compacts() bool { return strings.Contains(s[cleanupPolicy], "compact") }
 
 func (s settings) deletes() bool { return strings.Contains(s[cleanupPolicy], "delete") }
@@ -161,6 +169,15 @@ func (m merged) result() settings {
 		}
 	}
 	return out
+}
+
+// mayRemoveMore reports whether an adopted setting tightens retention or starts compaction.
+func (m merged) mayRemoveMore() bool {
+	next, adopted := m.result(), !m.local(cleanupPolicy)
+	return adopted && next.compacts() && !m.here.compacts() ||
+		slices.ContainsFunc([]string{retentionMs, retentionBytes}, func(name string) bool {
+			return !m.local(name) && stricter(next.limit(name), m.here.limit(name))
+		})
 }
 
 // keepLimit keeps retention.ms or retention.bytes from becoming stricter than it is here.

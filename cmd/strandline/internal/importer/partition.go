@@ -47,6 +47,12 @@ type partition struct {
 	checked bool // checkCopied has succeeded
 	thinned bool // compareTail has warned
 
+	compared   client.ImportPosition // at the last comparison of the newest records
+	comparedAt time.Time
+	// unseen is how many of the copy's last offsets had no batch in the source. That is inferred from empty
+	// fetches, so they are fetched again before later records are copied, and before the topic opens.
+	unseen tiers.Offset
+
 	synced   time.Time // no tombstone can be missed until delete.retention.ms after this time
 	suspect  bool      // a tombstone may have been missed
 	records  int64     // in the copy; -1 if unknown
@@ -60,8 +66,8 @@ func (p *partition) end() tiers.Offset { return tiers.Offset(p.at.End) }
 // catchUp copies the records below the last stable offset of b, which was read at the time asOf.
 func (p *partition) catchUp(ctx context.Context, b bounds, asOf time.Time) (err error) {
 	defer func() { p.resumed = err == nil }()
-	if !p.resumed || p.epoch != b.epoch || p.end() > b.end {
-		if err := p.resume(ctx, b); err != nil {
+	if !p.resumed || p.epoch != b.epoch || p.end() > b.end || p.unseen > 0 && p.end() < b.stable {
+		if err := p.resume(ctx, b, time.Now()); err != nil {
 			return err
 		}
 	}
@@ -89,17 +95,24 @@ func (p *partition) catchUp(ctx context.Context, b bounds, asOf time.Time) (err 
 	return nil
 }
 
-// resume reads the partition's position on the node, and checks it against the source.
-func (p *partition) resume(ctx context.Context, b bounds) error {
+// resume reads the partition's position on the node, and checks it against the source, unless it was
+// checked after the time since which the source is unchanged.
+func (p *partition) resume(ctx context.Context, b bounds, unchangedSince time.Time) error {
 	first, was := p.at.HistoryGen == 0, p.at
 	at, err := p.post(ctx, 0, nil)
 	if err != nil {
 		return err
 	}
-	if p.at, p.epoch = at, b.epoch; at != was {
+	current := at == p.compared && p.comparedAt.After(unchangedSince) && p.epoch == b.epoch && b.epoch >= 0 &&
+		at.End == int64(b.end)
+	p.at, p.epoch = at, b.epoch
+	if at != was {
 		p.records = -1
 	}
-	if err := p.compareTail(ctx, b); err != nil {
+	if current {
+		return nil
+	}
+	if err := p.compareTail(ctx, b, p.end() == b.stable); err != nil {
 		return err
 	}
 	if first && at.End > at.LogStart && p.late() { // an earlier run may have stopped as a suspect
@@ -172,6 +185,7 @@ func (p *partition) copy(ctx context.Context, b bounds) error {
 	})
 	c.removed = func() { p.suspect = p.suspect || p.late() }
 	err := p.o.Source.read(ctx, p.tp, b, from, b.stable, c.add)
+	p.unseen = max(b.stable-c.seen, 0)
 	if err == nil && c.seen < b.stable && p.live {
 		cause := "although it is not known to compact them"
 		if b.compacted {
@@ -255,10 +269,13 @@ func (p *partition) restart(ctx context.Context, reason string) (err error) {
 	return err
 }
 
-// compareTail fails unless the newest records of the copy are those of the source.
-func (p *partition) compareTail(ctx context.Context, b bounds) error {
+// compareTail fails unless the newest records of the copy are those of the source. If it is hasty, it does
+// not wait for the last offsets to appear in the source, and leaves them to recheck.
+func (p *partition) compareTail(ctx context.Context, b bounds, hasty bool) error {
 	const remedy = "the source was truncated or replaced; delete the topic here and import it again"
 	p.topic.ends[p.tp.Partition].Store(p.at.End)
+	p.comparedAt, p.unseen = time.Time{}, 0
+	began := time.Now()
 	if p.end() > b.end {
 		now, errs, err := p.o.Source.bounds(ctx, []sourceTopic{p.topic.sourceTopic})
 		if err := cmp.Or(err, errs[p.tp.Topic]); err != nil {
@@ -278,8 +295,15 @@ func (p *partition) compareTail(ctx context.Context, b bounds) error {
 		return err
 	}
 	from, to, differs := max(from, b.start), min(p.end(), b.stable), tiers.NoOffset
-	decoder := batch.NewDecoder(math.MaxInt32)
+	b.hasty = hasty
+	if !b.compacted { // the source must still have the copy's records
+		for offset := range ours {
+			b.hastyFrom = max(b.hastyFrom, offset+1)
+		}
+	}
+	decoder, seen := batch.NewDecoder(math.MaxInt32), from
 	err = p.o.Source.read(ctx, p.tp, b.sampled(), from, to, func(b batch.Batch, committed bool) error {
+		seen = b.Next()
 		if !committed {
 			for offset := range ours {
 				if offset >= b.BaseOffset && offset < b.Next() && b.Transactional() {
@@ -306,6 +330,7 @@ func (p *partition) compareTail(ctx context.Context, b bounds) error {
 	if differs != tiers.NoOffset {
 		return permanent("%s differs from the source at offset %d: %s", p, differs, remedy)
 	}
+	p.compared, p.comparedAt, p.unseen = p.at, began, max(to-seen, 0)
 	// A truncation leaves no gaps, so these records were compacted or erased.
 	maps.DeleteFunc(ours, func(offset tiers.Offset, _ uint64) bool { return offset < from || offset >= to })
 	if len(ours) > 0 && p.topic.configs != nil && !p.topic.everCompacted && !p.thinned {
@@ -337,6 +362,9 @@ func (p *partition) tail(
 			sums[tiers.Offset(r.Offset)] = digest(seed, record)
 		}
 		if page.Next >= p.at.End {
+			if len(sums) < tailRecords { // the offsets before them are a gap, which must be compared too
+				from = tiers.Offset(p.at.LogStart)
+			}
 			return sums, from, nil
 		}
 		if req.Offset != nil && page.Next <= *req.Offset {

@@ -5,6 +5,8 @@ package importer
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -92,6 +94,93 @@ func TestFinalStepFindsRecordsThatWereTakenForAGap(t *testing.T) {
 	recovered.Store(true)
 	r.fails(im.Finish(r.ctx), "differs from the source at offset 4")
 	r.hasTopics(target.Admin(), "t*")
+}
+
+// More than the compared records follow the gap, so only a check before they are copied finds its records.
+func TestGapIsFetchedAgainBeforeLaterRecordsAreCopied(t *testing.T) {
+	t.Parallel()
+	r, target := newRig(t), testenv.Start(t)
+	c, addr := r.fake(map[string]string{cleanupPolicy: "compact"})
+	var recovered atomic.Bool
+	answer(c, kmsg.Fetch, func(req *kmsg.FetchRequest) kmsg.Response {
+		if recovered.Load() {
+			return nil
+		}
+		return emptyFetch(req)
+	})
+	im := r.plan(r.cluster(addr), target.Admin())
+	r.must(r.catchUp(im))
+	recovered.Store(true)
+	r.must(r.produce(r.client(addr), slices.Repeat([]string{"b=1"}, 2*tailRecords)...))
+	r.fails(r.catchUp(im), "differs from the source at offset 4")
+}
+
+func emptyFetch(req *kmsg.FetchRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.FetchResponse)
+	for _, t := range req.Topics {
+		topic := kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+		for _, p := range t.Partitions {
+			topic.Partitions = append(topic.Partitions,
+				kmsg.FetchResponseTopicPartition{Partition: p.Partition, HighWatermark: 5, LastStableOffset: -1})
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return resp
+}
+
+// A broker holds an empty fetch for its whole wait, and the other fetches of the connection with it.
+func TestFinalStepWaitsOnceForAllGaps(t *testing.T) {
+	t.Parallel()
+	for _, slow := range []bool{false, true} { // the source has the records, but needs the wait to find them
+		t.Run(fmt.Sprint("slow=", slow), func(t *testing.T) {
+			t.Parallel()
+			r, target := newRig(t), testenv.Start(t)
+			c, addr := r.fake(map[string]string{cleanupPolicy: "compact"})
+			r.must(c.CreateTopic("u", 1, map[string]string{cleanupPolicy: "compact"}))
+			r.must(r.client(addr).ProduceSync(r.ctx, &kgo.Record{Topic: "u", Key: []byte("a")}).FirstErr())
+			var waits atomic.Int32
+			var final atomic.Bool
+			answer(c, kmsg.Fetch, func(req *kmsg.FetchRequest) kmsg.Response {
+				if final.Load() && req.MaxWaitMillis > 0 {
+					waits.Add(1)
+					if slow {
+						return nil
+					}
+				}
+				return emptyFetch(req)
+			})
+			r.must(r.catchUp(r.plan(r.cluster(addr), target.Admin())))
+			final.Store(true)
+			err := r.plan(r.cluster(addr), target.Admin()).Finish(r.ctx)
+			if slow {
+				r.fails(err, "t/0 differs from the source", "u/0 differs from the source")
+			} else if err != nil || waits.Load() != 1 {
+				t.Errorf("%d fetches waited: %v", waits.Load(), err)
+			}
+		})
+	}
+}
+
+func TestFailedConnectionDoesNotMakeSettingsUnknown(t *testing.T) {
+	t.Parallel()
+	for _, failures := range []int32{1, maxRefusals} {
+		r, target := newRig(t), testenv.Start(t)
+		c, addr := r.fake(parseSettings("retention.ms=3600000"))
+		var calls atomic.Int32
+		c.ControlKey(kmsg.DescribeConfigs.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			return nil, errors.New("closes the connection"), calls.Add(1) <= failures
+		})
+		source, err := NewCluster([]string{addr}, kgo.RequestRetries(0))
+		r.must(err)
+		t.Cleanup(source.Close)
+		im := r.plan(source, target.Admin())
+		if known := im.Plan.Topics[0].Configs[retentionMs] != "-1"; known != (failures < maxRefusals) {
+			t.Errorf("after %d failures, the plan is %+v", failures, im.Plan)
+		}
+		r.must(im.Finish(r.ctx))
+		r.hasSettings(target.Admin(), "retention.ms=3600000")
+	}
 }
 
 func TestEmptyFetchesAloneDoNotProveThatThereAreNoRecords(t *testing.T) {

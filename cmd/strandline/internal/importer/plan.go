@@ -51,12 +51,15 @@ type Range struct {
 
 // New reads the source and plans the import. It changes nothing.
 func New(ctx context.Context, o Options) (*Import, error) {
-	im := &Import{o: o, known: map[string]string{}, answers: map[string]bool{}, refreshed: time.Now()}
+	im := &Import{
+		o: o, known: map[string]string{}, answers: map[string]bool{}, checks: map[string]client.Import{},
+		refreshed: time.Now(), watchAt: time.Now().Add(refreshEvery),
+	}
 	d, err := o.Source.describe(ctx, im.selection())
 	if err != nil {
 		return nil, err
 	}
-	im.live = d.live
+	im.live, im.origin = d.live, d.origin
 	im.Plan = Plan{
 		Groups: []string{}, Problems: append([]string{}, d.problems...),
 		Notes: append([]string{}, d.notes...),
@@ -68,6 +71,7 @@ func New(ctx context.Context, o Options) (*Import, error) {
 	if err := im.planDeleted(d, here); err != nil {
 		return nil, err
 	}
+	var done []sourceTopic
 	for _, s := range d.topics {
 		if errors.Is(s.err, errDeleted) {
 			continue
@@ -75,7 +79,12 @@ func New(ctx context.Context, o Options) (*Import, error) {
 		if err := im.planTopic(ctx, s, here); err != nil {
 			return nil, err
 		}
+		if im.Plan.Topics[len(im.Plan.Topics)-1].Action == Done {
+			done = append(done, s)
+		}
 	}
+	late := abridged(im.lateWrites(ctx, done))
+	im.Plan.Notes = append(im.Plan.Notes, late...)
 	switch {
 	case len(im.topics)+len(im.orphans) > 0:
 		return im, im.planOffsets(ctx)
@@ -83,27 +92,32 @@ func New(ctx context.Context, o Options) (*Import, error) {
 		return nil, im.Failure()
 	case len(im.Plan.Topics) == 0:
 		return nil, errors.New("the source has no topics")
+	case len(late) > 0:
+		return nil, fmt.Errorf("the topics were already imported and opened, "+
+			"and an import never overwrites a topic, but:\n  %s", strings.Join(late, "\n  "))
 	}
-	return nil, errors.New("nothing to do: the topics were already imported and opened, " +
-		"and an import never overwrites a topic")
+	return nil, errors.New("nothing to do: the topics were already imported and opened" + im.exceptDeleted() +
+		", and an import never overwrites a topic")
 }
 
 func (im *Import) note(format string, args ...any) {
 	im.Plan.Notes = append(im.Plan.Notes, fmt.Sprintf(format, args...))
 }
 
+// copiesFromSource reports whether t is an unfinished copy of a topic that this source has or had.
+func (im *Import) copiesFromSource(t client.Topic) bool {
+	return im.origin != "" && t.Import != nil && strings.HasPrefix(t.Import.Source, im.origin)
+}
+
 // planDeleted handles the topics that the source does not have. Their copies are never deleted, and
 // open only if they are named.
 func (im *Import) planDeleted(d description, here target) error {
-	orphaned := func(t client.Topic) bool {
-		return d.origin != "" && t.Import != nil && strings.HasPrefix(t.Import.Source, d.origin)
-	}
 	for _, s := range d.topics {
 		if !errors.Is(s.err, errDeleted) {
 			continue
 		}
 		t := here.topics[s.name]
-		if !orphaned(t) {
+		if !im.copiesFromSource(t) {
 			return fmt.Errorf("find topic %s: %w", s.name, s.err)
 		}
 		im.orphans = append(im.orphans, t)
@@ -112,9 +126,10 @@ func (im *Import) planDeleted(d description, here target) error {
 			s.name+": the source has deleted the topic, so the copy may lack its last records and its groups")
 	}
 	for _, name := range slices.Sorted(maps.Keys(here.topics)) {
-		if len(im.o.Topics) == 0 && orphaned(here.topics[name]) &&
+		if len(im.o.Topics) == 0 && im.copiesFromSource(here.topics[name]) &&
 			!slices.ContainsFunc(d.topics, func(s sourceTopic) bool { return s.name == name }) {
 			im.note("%s", deletedText(name))
+			im.closed = append(im.closed, name)
 		}
 	}
 	return nil
@@ -147,6 +162,10 @@ func (im *Import) planTopic(ctx context.Context, s sourceTopic, here target) err
 }
 
 func (im *Import) planSettings(ctx context.Context, t *topic, here target, plan *TopicPlan) error {
+	if old := here.topics[t.name]; im.copiesFromSource(old) && old.Import.Source != t.identity {
+		return permanent("the source has deleted topic %s and created it again: "+
+			"delete the topic in Strandline, and run the command again", t.name)
+	}
 	planned, err := im.begin(ctx, t, t.count, true)
 	if err != nil {
 		return err
@@ -171,6 +190,10 @@ func (im *Import) planSettings(ctx context.Context, t *topic, here target, plan 
 			}
 		}
 		plan.Configs, plan.Skipped, plan.Changes = m.result(), t.skipped, m.describe()
+		if m.mayRemoveMore() {
+			im.note("%s: if the changed settings would remove records, the final step needs a confirmation "+
+				"on a terminal, and otherwise keeps safer ones", t.name)
+		}
 	}
 	t.planned = plan.Configs
 	return nil
@@ -196,7 +219,12 @@ func (im *Import) planOffsets(ctx context.Context) error {
 		im.Plan.Groups = append(im.Plan.Groups, g.name)
 	}
 	im.Plan.Notes = append(im.Plan.Notes, im.missingGroups()...)
-	if im.live && len(im.seen.groups) == 0 && !im.skips("*") {
+	for _, name := range im.o.SkipGroups {
+		if !im.skips("*") && !slices.Contains(im.seen.skipped, name) {
+			im.note("--skip-group %s matches no group that uses these topics", name)
+		}
+	}
+	if im.live && len(im.seen.groups)+len(im.seen.skipped) == 0 && !im.skips("*") {
 		im.note("the source lists no group that uses these topics; " +
 			"if it lists only running groups, as Event Hubs does, name the others with --group")
 	}
@@ -211,7 +239,7 @@ func (im *Import) planOffsets(ctx context.Context) error {
 		}
 	}
 	im.Plan.Notes = slices.Concat(im.Plan.Notes, im.expiryNotes(ctx, im.topics, im.seen.bounds),
-		im.o.Source.applications(ctx, im.sources(), im.seen.groups))
+		im.o.Source.applications(ctx, im.sources(), im.seen.groups), im.targetGroupNotes(ctx))
 	return nil
 }
 

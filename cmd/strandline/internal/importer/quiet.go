@@ -14,15 +14,18 @@ import (
 const (
 	// remindEvery is the time after which a wait is reported again although nothing has changed.
 	remindEvery = 30 * time.Second
+	// uploadEvery limits the segments that a long wait adds to each partition.
+	uploadEvery = 5 * time.Minute
 	// maxShown limits the users of the source that a message lists.
 	maxShown = 20
 )
 
 // observation is the state of the source at one time.
 type observation struct {
-	at     time.Time
-	bounds map[string][]bounds
-	groups []group
+	at      time.Time
+	bounds  map[string][]bounds
+	groups  []group
+	skipped []string // the groups that Options.SkipGroups names
 }
 
 func (im *Import) observe(ctx context.Context) (o observation, err error) {
@@ -31,7 +34,13 @@ func (im *Import) observe(ctx context.Context) (o observation, err error) {
 		if o.groups, err = im.o.Source.groups(ctx, im.sources(), im.expectedGroups()); err != nil {
 			return o, err
 		}
+		for _, g := range o.groups {
+			if im.skips(g.name) {
+				o.skipped = append(o.skipped, g.name)
+			}
+		}
 		o.groups = slices.DeleteFunc(o.groups, func(g group) bool { return im.skips(g.name) })
+		im.markActiveHere(ctx, o.groups)
 		if i := slices.IndexFunc(o.groups, func(g group) bool { return g.err != nil }); i >= 0 {
 			return o, o.groups[i].err
 		}
@@ -55,7 +64,7 @@ func (im *Import) awaitQuiet(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := im.rememberGroups(ctx, now.groups); err != nil {
+		if err := im.rememberGroups(ctx, im.healthy(), now.groups); err != nil {
 			return im.unlessOpened(ctx, err)
 		}
 		before := len(im.topics)
@@ -64,7 +73,7 @@ func (im *Import) awaitQuiet(ctx context.Context) error {
 		} else if len(im.topics) < before {
 			return errAgain // the groups of the remaining topics may be idle
 		}
-		users, changed := users(im.topics, now), changes(im.topics, im.seen, now)
+		users, changed := users(im.topics, im.seen, now), changes(im.topics, im.seen, now)
 		if !im.o.Wait && (len(users) > 0 || len(changed) > 0 && !first) {
 			return errInUse(append(users, changed...))
 		}
@@ -76,10 +85,14 @@ func (im *Import) awaitQuiet(ctx context.Context) error {
 		if len(users)+len(changed) == 0 && began.Sub(now.at) >= im.o.Quiet {
 			break
 		}
-		left := im.o.Quiet - time.Since(now.at)
+		took := time.Since(began)
 		if im.o.Wait {
 			w.report(im, users, changed)
-			err = im.copyMeanwhile(ctx, left, time.Since(began))
+		}
+		im.startUploads(ctx)
+		left := im.o.Quiet - time.Since(now.at)
+		if im.o.Wait {
+			err = im.copyMeanwhile(ctx, left, took)
 		} else {
 			err = pause(ctx, left)
 		}
@@ -88,6 +101,19 @@ func (im *Import) awaitQuiet(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// startUploads rolls the partitions, so that the node uploads their records during the wait. A topic opens
+// only after its last upload, and a partition can hold 64 MiB.
+func (im *Import) startUploads(ctx context.Context) {
+	if time.Since(im.uploaded) < uploadEvery {
+		return
+	}
+	im.uploaded = time.Now()
+	im.eachPartition(lightWorkers, func(p *partition) error {
+		_ = im.o.Admin.Roll(ctx, p.tp.Topic, p.tp.Partition) // opening the topic rolls it too, and reports errors
+		return nil
+	})
 }
 
 // copyMeanwhile is one round of waiting. A source that is slow to observe is observed less often.
@@ -112,7 +138,7 @@ func errInUse(uses []use) error {
 	for _, u := range uses {
 		lines = append(lines, u.detail)
 	}
-	return permanent("the topics were not opened, because the source is still in use:\n  %s\n"+
+	return permanent("the topics were not opened, because they are still in use:\n  %s\n"+
 		"stop these clients and run the command again with --wait, which opens the topics once they are gone",
 		strings.Join(abridged(lines), "\n  "))
 }
@@ -155,8 +181,11 @@ func (w *waitReport) report(im *Import, users, changed []use) {
 }
 
 // users lists the active groups and open transactions.
-func users(topics []*topic, o observation) (out []use) {
+func users(topics []*topic, was, o observation) (out []use) {
 	for _, g := range o.groups {
+		if g.activeHere {
+			out = append(out, use{"the members of group " + g.name + " in Strandline", activeHereText(g.name)})
+		}
 		if g.active {
 			out = append(out, use{"the members of group " + g.name, fmt.Sprintf("group %s has active members "+
 				"(a closed Streams application stays a member until its session expires)", g.name)})
@@ -168,12 +197,15 @@ func users(topics []*topic, o observation) (out []use) {
 	}
 	for _, t := range topics {
 		for i, b := range o.bounds[t.name] {
-			if b.stable < b.end {
-				out = append(out, use{
-					"a transaction or writer of topic " + t.name,
-					fmt.Sprintf("%s/%d has an open transaction or a writer at offset %d", t.name, i, b.stable),
-				})
+			if b.stable == b.end {
+				continue
 			}
+			who := "the writers of topic " + t.name // the end was read after the last stable offset
+			if old := was.bounds[t.name]; i < len(old) && old[i].stable == b.stable {
+				who = "an open transaction in topic " + t.name
+			}
+			out = append(out,
+				use{who, fmt.Sprintf("%s/%d has an open transaction or a writer at offset %d", t.name, i, b.stable)})
 		}
 	}
 	return out

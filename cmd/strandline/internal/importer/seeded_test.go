@@ -25,6 +25,8 @@ type migration struct {
 	source, target *testenv.Node
 	plain, txn     *kgo.Client
 	follower       *Import
+	quirks         quirks
+	keys           int // that are unique
 
 	topics  []*changingTopic
 	created int
@@ -35,16 +37,25 @@ type changingTopic struct {
 	name       string
 	partitions int32
 	compacted  bool     // at some time
-	local      settings // changed on the target
-	here       bool
+	local      settings // changed on the target, or given with --set
+	follower   *Import  // that last copied it
 }
 
-func (m *migration) options() Options {
+func (m *migration) options(set settings) Options {
+	source, err := NewCluster([]string{m.source.KafkaAddr()}, m.quirks.dialer())
+	m.must(err)
+	m.Cleanup(source.Close)
 	return Options{
-		Source: m.cluster(m.source.KafkaAddr()), Admin: m.target.Admin(), Wait: true,
-		Confirm: func(string) bool { return true },
+		Source: source, Admin: m.target.Admin(), Configs: set, Wait: true, Confirm: func(string) bool { return true },
 	}
 }
+
+func (m *migration) connect() {
+	m.plain = m.client(m.source.KafkaAddr(), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ManualFlushing())
+	m.txn = m.client(m.source.KafkaAddr(), kgo.TransactionalID("x"))
+}
+
+func (m *migration) pick(values ...string) string { return values[m.random.IntN(len(values))] }
 
 func (m *migration) create() {
 	t := &changingTopic{name: fmt.Sprint("t", m.created), partitions: 1 + m.random.Int32N(2), local: settings{}}
@@ -52,39 +63,67 @@ func (m *migration) create() {
 	m.topics, m.created = append(m.topics, t), m.created+1
 }
 
+// write produces one batch. Each key with the prefix wrongTime has a later timestamp than all before it.
 func (m *migration) write(cl *kgo.Client, t *changingTopic, partition int32, keys ...string) {
-	var records []*kgo.Record
+	var results kgo.FirstErrPromise
 	for _, key := range keys {
-		records = append(records,
-			&kgo.Record{Topic: t.name, Partition: partition, Key: []byte(key), Value: fmt.Append(nil, m.random.Int())})
+		r := &kgo.Record{Topic: t.name, Partition: partition, Key: []byte(key), Value: fmt.Append(nil, m.random.Int())}
+		if key == wrongTime || key == wrongOffsets {
+			m.keys++
+			r.Key, r.Timestamp = fmt.Append(r.Key, m.keys), time.Now().Add(time.Duration(m.keys)*time.Minute)
+		}
+		cl.Produce(m.ctx, r, results.Promise())
 	}
-	m.must(cl.ProduceSync(m.ctx, records...).FirstErr())
+	m.must(cmp.Or(cl.Flush(m.ctx), results.Err()))
 }
 
 func (m *migration) follow() {
-	m.follower.refreshed = time.Time{}
+	m.follower.refreshed, m.follower.watchAt = time.Time{}, time.Time{}
 	m.must(m.catchUp(m.follower))
-	m.follower.watchGroups(m.ctx)
+	m.follower.watchGroups(m.ctx, m.follower.healthy())
 	for _, t := range m.topics {
-		t.here = true
+		if t.follower != m.follower {
+			maps.Copy(t.local, m.follower.o.Configs)
+		}
+		t.follower = m.follower
 	}
 }
 
-// step makes one random change, and returns its name.
-func (m *migration) step() string {
-	pick := func(values ...string) string { return values[m.random.IntN(len(values))] }
-	index, admin := m.random.IntN(len(m.topics)), m.source.Admin()
-	t, group := m.topics[index], pick("g1", "g2", "g3")
+// deck returns every kind of change at least once, in a random order.
+func (m *migration) deck() []string {
+	actions := slices.Repeat([]string{
+		"produce", "produce", "transaction", "create", "delete", "grow", "trim", "set", "set", "set here", "--set",
+		"compact", "commit", "commit", "run a group", "delete group", "wrong time", "wrong offsets",
+		"follow", "follow", "follow", "restart", "crash",
+	}, 2)
+	actions = append(actions, "gap")
+	m.random.Shuffle(len(actions), func(i, j int) { actions[i], actions[j] = actions[j], actions[i] })
+	return actions
+}
+
+// step makes a change in a random place, and describes it.
+func (m *migration) step(action string) string {
+	pick, index, admin := m.pick, m.random.IntN(len(m.topics)), m.source.Admin()
+	t, group := m.topics[index], pick("g1", "g2", "named")
 	p := m.random.Int32N(t.partitions)
 	detail, err := admin.Topic(m.ctx, t.name)
 	m.must(err)
 	at := detail.Detail[p]
 	offset := at.LogStart + m.random.Int64N(at.LastStable-at.LogStart+1)
-	action := pick("produce", "produce", "produce", "transaction", "create", "delete", "grow", "trim", "set", "set",
-		"set here", "compact", "commit", "commit", "delete group", "follow", "follow", "follow", "restart", "crash")
+	commit := func(group string) error {
+		return kadm.NewClient(m.client(m.source.KafkaAddr())).CommitAllOffsets(m.ctx, group,
+			kadm.Offsets{t.name: {p: {Topic: t.name, Partition: p, At: offset, LeaderEpoch: -1}}})
+	}
 	switch action {
 	case "produce":
 		m.write(m.plain, t, p, pick("a", "b", "c"), pick("a", "b", "c"), pick("d", "e"))
+	case "wrong time":
+		m.write(m.plain, t, p, wrongTime, wrongTime)
+	case "wrong offsets":
+		m.write(m.plain, t, p, wrongOffsets, wrongOffsets, wrongOffsets)
+	case "gap":
+		m.write(m.plain, t, p, noBatch, noBatch)
+		m.follow()
 	case "transaction":
 		m.must(m.txn.BeginTransaction())
 		m.write(m.txn, t, p, pick("a", "x"))
@@ -101,7 +140,7 @@ func (m *migration) step() string {
 	case "grow":
 		t.partitions++
 		_, err = admin.AddPartitions(m.ctx, t.name, client.PartitionCount{Partitions: t.partitions})
-		m.plain, m.txn = m.client(m.source.KafkaAddr()), m.client(m.source.KafkaAddr(), kgo.TransactionalID("x"))
+		m.connect()
 	case "trim":
 		if !t.compacted {
 			_, err = admin.Trim(m.ctx, t.name, p, client.Trim{To: new(client.Position(offset)), Confirm: true})
@@ -110,7 +149,7 @@ func (m *migration) step() string {
 		name := pick(retentionMs, "segment.ms")
 		err = admin.AlterConfigs(m.ctx, t.name, map[string]*string{name: new(pick("3600000", "7200000", "604800000"))})
 	case "set here":
-		if name := pick(retentionMs, "segment.ms"); t.here {
+		if name := pick(retentionMs, "segment.ms"); t.follower != nil {
 			t.local[name] = "99999999"
 			err = m.target.Admin().AlterConfigs(m.ctx, t.name, map[string]*string{name: new(t.local[name])})
 		}
@@ -120,9 +159,16 @@ func (m *migration) step() string {
 		m.must(cmp.Or(admin.Roll(m.ctx, t.name, p), admin.Copy(m.ctx, t.name, p, true)))
 		_, _ = admin.Compact(m.ctx, t.name, p) // a pass may be running already
 		err = admin.AlterConfigs(m.ctx, t.name, map[string]*string{cleanupPolicy: new(pick("compact", "delete"))})
+	case "--set":
+		m.follower = m.planned(m.options(settings{pick(retentionMs, "segment.ms"): "88888888"}))
+		m.follow()
 	case "commit":
-		err = kadm.NewClient(m.client(m.source.KafkaAddr())).CommitAllOffsets(m.ctx, group,
-			kadm.Offsets{t.name: {p: {Topic: t.name, Partition: p, At: offset, LeaderEpoch: -1}}})
+		err = commit(group)
+	case "run a group": // which the source lists only meanwhile
+		m.quirks.unlisted.Delete("brief")
+		err = commit("brief")
+		m.follow()
+		m.quirks.unlisted.Store("brief", true)
 	case "delete group":
 		_ = admin.DeleteGroup(m.ctx, group) // it need not exist
 	case "follow":
@@ -131,7 +177,7 @@ func (m *migration) step() string {
 		m.target = m.target.Kill()
 		fallthrough
 	case "restart":
-		m.follower = m.planned(m.options())
+		m.follower = m.planned(m.options(nil))
 	}
 	m.must(err)
 	return fmt.Sprintf("%s %s/%d", action, t.name, p)
@@ -148,9 +194,16 @@ func (m *migration) consume(node *testenv.Node, t *changingTopic) []string {
 		m.must(fetches.Err())
 		fetches.EachRecord(func(r *kgo.Record) {
 			line := fmt.Sprintf("%d@%d %d %s=%s", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value)
-			if t.compacted {
+			if hasKey(r, wrongTime) {
+				listed, err := kadm.NewClient(cl).ListOffsetsAfterMilli(m.ctx, r.Timestamp.UnixMilli(), t.name)
+				m.must(err)
+				line += fmt.Sprint(", found by time at ", listed[t.name][r.Partition].Offset)
+			}
+			switch {
+			case hasKey(r, noBatch) && node == m.source:
+			case t.compacted:
 				seen[fmt.Sprintf("%d %s", r.Partition, r.Key)] = line
-			} else {
+			default:
 				seen[line] = line
 			}
 			if string(r.Key) == "last" {
@@ -165,6 +218,11 @@ func (m *migration) consume(node *testenv.Node, t *changingTopic) []string {
 func (m *migration) state(node *testenv.Node, overrides bool) (lines []string) {
 	for _, t := range m.topics {
 		lines = append(append(lines, t.name), m.consume(node, t)...)
+		detail, err := node.Admin().Topic(m.ctx, t.name)
+		m.must(err)
+		for i, p := range detail.Detail {
+			lines = append(lines, fmt.Sprintf("%s/%d ends at %d", t.name, i, p.LogEnd))
+		}
 		entries, err := node.Admin().Configs(m.ctx, t.name)
 		m.must(err)
 		for _, e := range entries {
@@ -174,7 +232,7 @@ func (m *migration) state(node *testenv.Node, overrides bool) (lines []string) {
 			lines = append(lines, e.Name+"="+e.Value)
 		}
 	}
-	for _, name := range []string{"g1", "g2", "g3"} {
+	for _, name := range []string{"g1", "g2", "named", "brief"} {
 		g, _ := node.Admin().Group(m.ctx, name) // it need not exist
 		for _, o := range g.Offsets {
 			lines = append(lines, fmt.Sprint(name, " ", o.Topic, o.Partition, o.Committed, o.LogStart, o.End))
@@ -183,25 +241,44 @@ func (m *migration) state(node *testenv.Node, overrides bool) (lines []string) {
 	return lines
 }
 
+// cutOver runs the final step beside a follower. The source goes on changing while a transaction delays it.
+func (m *migration) cutOver() {
+	m.must(m.txn.BeginTransaction())
+	m.write(m.txn, m.topics[0], 0, "x")
+	o := m.options(settings{m.pick(retentionMs, "segment.ms", "max.message.bytes"): "77777777"})
+	o.Groups = []string{"named"}
+	follower, final := m.planned(m.options(nil)), m.planned(o)
+	done := make(chan error, 2)
+	go func() { done <- follower.Follow(m.ctx) }()
+	go func() { done <- final.Finish(m.ctx) }()
+	m.await("the final step to wait", func() bool { return m.warned("waiting for") || len(done) > 0 })
+	for _, action := range []string{"create", "set", "commit", "wrong time", "wrong offsets", "produce"} {
+		m.Log(m.step(action))
+	}
+	for _, t := range m.topics {
+		maps.Copy(t.local, o.Configs)
+		for p := range t.partitions {
+			m.write(m.plain, t, p, "last")
+		}
+	}
+	m.write(m.plain, m.topics[len(m.topics)-1], 0, noBatch)
+	m.must(m.txn.EndTransaction(m.ctx, m.random.IntN(2) == 0))
+	m.must(<-done)
+	m.must(<-done)
+}
+
 func migrate(t *testing.T, seed uint64) {
 	t.Helper()
 	m := &migration{rig: newRig(t), random: rand.New(rand.NewPCG(seed, 0))}
 	m.source, m.target = testenv.Start(t), testenv.Start(t)
-	m.plain, m.txn = m.client(m.source.KafkaAddr()), m.client(m.source.KafkaAddr(), kgo.TransactionalID("x"))
+	m.quirks.unlisted.Store("named", true)
+	m.connect()
 	m.create()
-	m.follower = m.planned(m.options())
-	for range 50 {
-		t.Log(m.step())
+	m.follower = m.planned(m.options(nil))
+	for _, action := range m.deck() {
+		t.Log(m.step(action))
 	}
-	for _, topic := range m.topics {
-		for p := range topic.partitions {
-			m.write(m.plain, topic, p, "last")
-		}
-	}
-	followed := make(chan error, 1)
-	go func() { followed <- m.follower.Follow(m.ctx) }()
-	m.must(m.planned(m.options()).Finish(m.ctx))
-	m.must(<-followed)
+	m.cutOver()
 
 	names := m.left
 	for _, topic := range m.topics {

@@ -26,16 +26,23 @@ func (im *Import) readWanted(ctx context.Context, t *topic) error {
 	if t.wanted != nil {
 		return nil
 	}
-	planned, err := im.o.Admin.BeginImport(ctx, client.NewImport{
-		Topic: client.NewTopic{
-			Name: "import-check-" + rand.Text(), Partitions: new(int32(1)), Replication: new(int16(1)), CheckOnly: true,
-		},
-		Source: t.identity, SourceConfigs: t.configs, Synced: time.Now(),
-	})
-	if err != nil {
-		return fmt.Errorf("check the source's settings of topic %s: %w", t.name, err)
+	key := fmt.Sprintf("%q", t.configs) // most topics have the same settings
+	planned, ok := im.checks[key]
+	if !ok {
+		var err error
+		planned, err = im.o.Admin.BeginImport(ctx, client.NewImport{
+			Topic: client.NewTopic{
+				Name: "import-check-" + rand.Text(), Partitions: new(int32(1)), Replication: new(int16(1)),
+				CheckOnly: true,
+			},
+			Source: t.identity, SourceConfigs: t.configs, Synced: time.Now(),
+		})
+		if err != nil {
+			return fmt.Errorf("check the source's settings of topic %s: %w", t.name, err)
+		}
+		im.checks[key] = planned
 	}
-	t.wanted, t.skipped = planned.Topic.Configs, planned.Skipped
+	t.wanted, t.skipped = maps.Clone(planned.Topic.Configs), maps.Clone(planned.Skipped)
 	maps.DeleteFunc(t.skipped, func(name, _ string) bool { _, set := im.o.Configs[name]; return set })
 	return nil
 }

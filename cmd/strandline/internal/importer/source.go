@@ -31,6 +31,9 @@ type Source interface {
 	// read calls f in order for the batches that overlap [from, to), whose checksums it has verified.
 	// committed is false for markers and aborted records. A batch is valid only during the call.
 	read(ctx context.Context, tp tiers.TopicPartition, b bounds, from, to tiers.Offset, f visitor) error
+	// recheck takes partitions that seemed to have no batch from an offset on. It returns those of which
+	// that is no longer certain.
+	recheck(ctx context.Context, holes []hole) []hole
 	// groups returns the consumer groups that use the topics. It asks for the expected ones even if
 	// the source does not list them.
 	groups(ctx context.Context, topics []sourceTopic, expected []string) ([]group, error)
@@ -82,6 +85,17 @@ type bounds struct {
 	id                 tiers.TopicID
 	compacted          bool
 	sample             bool // only a few batches will be read
+	// If hasty is set, a read from the offset hastyFrom on does not wait for a fetch that returns nothing.
+	// The caller must pass the missing offsets to recheck before it relies on them.
+	hasty     bool
+	hastyFrom tiers.Offset
+}
+
+// hole is the offsets of a partition from one on up to the last stable offset.
+type hole struct {
+	tp   tiers.TopicPartition
+	from tiers.Offset
+	bounds
 }
 
 func (b bounds) sampled() bounds {
@@ -90,13 +104,14 @@ func (b bounds) sampled() bounds {
 }
 
 type group struct {
-	name    string
-	active  bool     // a member may be consuming one of the topics
-	pending bool     // an open transaction has offsets of one of the topics
-	topics  []string // that it uses
-	others  []string // the topics that are not imported, and in which it has offsets
-	offsets map[tiers.TopicPartition]commit
-	err     error // the group could not be read, which matters unless it is skipped
+	name       string
+	active     bool     // a member may be consuming one of the topics
+	activeHere bool     // it has members on the node, which therefore rejects its offsets
+	pending    bool     // an open transaction has offsets of one of the topics
+	topics     []string // that it uses
+	others     []string // the topics that are not imported, and in which it has offsets
+	offsets    map[tiers.TopicPartition]commit
+	err        error // the group could not be read, which matters unless it is skipped
 }
 
 type commit struct {

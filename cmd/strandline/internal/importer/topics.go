@@ -150,8 +150,26 @@ func (im *Import) deleted(t *topic) {
 		im.o.Warn("%s: the source deleted the topic before anything was copied", t.name)
 	} else {
 		im.o.Warn("%s", deletedText(t.name))
+		im.closed = append(im.closed, t.name)
 	}
 	im.gone = append(im.gone, t.name)
+}
+
+// Outcome describes the topics after Finish or Follow has returned nil.
+func (im *Import) Outcome() string { return "the topics are open" + im.exceptDeleted() }
+
+func (im *Import) exceptDeleted() string {
+	if len(im.closed) == 0 {
+		return ""
+	}
+	return except(im.closed) + ", which the source has deleted"
+}
+
+func except(closed []string) string {
+	if len(closed) == 0 {
+		return ""
+	}
+	return ", except " + strings.Join(slices.Sorted(slices.Values(closed)), ", ")
 }
 
 // Failure describes the topics that were given up, or is nil.
@@ -177,14 +195,23 @@ func (im *Import) Failure() error {
 	}
 	text := fmt.Sprintf("the import of %s failed:\n  %s", strings.Join(names, ", "), strings.Join(causes, "\n  "))
 	if im.opened > 0 {
-		text += "\nthe other topics are open; do not start an application here before all its topics are"
+		left := slices.AppendSeq(slices.Clone(im.closed), maps.Keys(namesOf(im.sources())))
+		left = slices.DeleteFunc(left, func(name string) bool { return slices.Contains(names, name) })
+		text += "\nthe other topics are open" + except(left) +
+			"; do not start an application here before all its topics are"
 	}
 	return permanentError{errors.New(text)}
 }
 
 // dropOpened forgets the topics that are open.
 func (im *Import) dropOpened(ctx context.Context) {
-	listed, _ := im.o.Admin.Topics(ctx) // a later call tries again
+	listed, err := im.o.Admin.Topics(ctx)
+	if err != nil {
+		return // a later call tries again
+	}
+	im.closed = slices.DeleteFunc(im.closed, func(name string) bool {
+		return !slices.ContainsFunc(listed, func(l client.Topic) bool { return l.Name == name && l.Import != nil })
+	})
 	open := map[string]string{}
 	for _, l := range listed {
 		if l.Import == nil {
@@ -243,12 +270,14 @@ func (im *Import) add(ctx context.Context, fresh []sourceTopic) error {
 		if err := im.planTopic(ctx, s, here); err != nil {
 			return err
 		}
-		im.gone = slices.DeleteFunc(im.gone, func(name string) bool { return name == s.name })
+		same := func(name string) bool { return name == s.name }
+		im.gone, im.closed = slices.DeleteFunc(im.gone, same), slices.DeleteFunc(im.closed, same)
 		switch plan := im.Plan.Topics[len(im.Plan.Topics)-1]; plan.Action {
 		case Skip:
 			im.o.Warn("%s is not imported, and the other topics continue: %s", s.name, plan.Error)
 		case Create, Resume:
-			im.o.Warn("%s is new in the source, and is imported too, with the settings %v", s.name, plan.Configs)
+			im.o.Warn("%s is new in the source, and is imported too, with the settings %s",
+				s.name, settings(plan.Configs).String())
 		}
 	}
 	all, _, _ := im.o.Source.bounds(ctx, fresh) // the copy reports errors
