@@ -76,7 +76,13 @@ func (e ecosystem) launch(dir string, args ...string) (signal func(os.Signal)) {
 	classpath, err := os.ReadFile("../" + dir + "/classpath")
 	e.must(err)
 	options := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", strings.TrimSpace(string(classpath))}
-	cmd := exec.CommandContext(e.ctx, "java", append(options, args...)...)
+	return e.start("java", append(options, args...)...)
+}
+
+// start starts a program and returns a function that signals it and waits for its end. A failed test
+// prints the output.
+func (e ecosystem) start(program string, args ...string) (signal func(os.Signal)) {
+	cmd := exec.CommandContext(e.ctx, program, args...)
 	var log strings.Builder
 	cmd.Stdout, cmd.Stderr = &log, &log
 	binary.DieWithParent(cmd)
@@ -84,7 +90,7 @@ func (e ecosystem) launch(dir string, args ...string) (signal func(os.Signal)) {
 	signal = func(s os.Signal) { _, _ = cmd.Process.Signal(s), cmd.Wait() }
 	e.Cleanup(func() {
 		if signal(syscall.SIGTERM); e.Failed() {
-			e.Logf("%s:\n%s", args[0], &log)
+			e.Logf("%s:\n%s", program, &log)
 		}
 	})
 	return signal

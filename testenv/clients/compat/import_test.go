@@ -189,6 +189,7 @@ func TestImportFromKafka(t *testing.T) {
 		"retention.ms=360000000", "audit: retention.ms changes from 86400000 to -1",
 		"share group workers cannot run here",
 		"temporary: the source has deleted the topic", "a Flink job needs a savepoint",
+		"the topics are open, except temporary,",
 	} {
 		if !strings.Contains(out, text) {
 			t.Errorf("the final step did not print %q", text)

@@ -8,7 +8,10 @@ import org.apache.flink.connector.kafka.source.KafkaSource;
 import org.apache.flink.streaming.api.datastream.DataStream;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 
-/** Copies "source" to "classic" and "object-first". Arguments: the broker, then settings as NAME=VALUE. */
+/**
+ * Copies one topic to others exactly once. Arguments: the broker, then Flink's settings as NAME=VALUE. The setting
+ * copy.from names the input, and copy.to the outputs, separated by commas.
+ */
 public class Copy {
     public static void main(String[] args) throws Exception {
         Configuration config = new Configuration();
@@ -19,11 +22,11 @@ public class Copy {
         StreamExecutionEnvironment env = StreamExecutionEnvironment.createLocalEnvironment(1, config);
         KafkaSource<String> source = KafkaSource.<String>builder()
             .setBootstrapServers(args[0])
-            .setTopics("source")
+            .setTopics(config.getString("copy.from", "source"))
             .setValueOnlyDeserializer(new SimpleStringSchema())
             .build();
         DataStream<String> values = env.fromSource(source, WatermarkStrategy.noWatermarks(), "source").uid("source");
-        for (String topic : new String[] {"classic", "object-first"}) {
+        for (String topic : config.getString("copy.to", "classic,object-first").split(",")) {
             values.sinkTo(KafkaSink.<String>builder()
                 .setBootstrapServers(args[0])
                 .setDeliveryGuarantee(DeliveryGuarantee.EXACTLY_ONCE)
