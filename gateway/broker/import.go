@@ -108,6 +108,10 @@ func (b *Broker) BeginImport(ctx context.Context, r Import) (_ control.Topic, sk
 	r.Configs = set
 	t, errs := b.createTopics(ctx, []CreateTopic{r.CreateTopic},
 		map[string]string{importSource: r.Source, importSynced: strconv.FormatInt(r.Synced.UnixMilli(), 10)})
+	if now, ok := b.Catalog().Topic(r.Name); ok && tiers.KindOf(errs[0]) == tiers.TopicExists {
+		now, err = b.resumeImport(ctx, now, r) // another run was faster
+		return now, nil, err
+	}
 	return t[0], skipped, errs[0]
 }
 
@@ -120,7 +124,11 @@ func (b *Broker) resumeImport(ctx context.Context, t control.Topic, r Import) (c
 	case state.Source != r.Source:
 		return t, tiers.E(tiers.TopicExists, opImport, t.Name, "the topic exists, and an import never overwrites one")
 	case state.Running && int(r.Partitions) > len(t.Partitions):
-		return b.AddPartitions(ctx, t.Name, r.Partitions, r.CheckOnly)
+		grown, err := b.AddPartitions(ctx, t.Name, r.Partitions, r.CheckOnly)
+		if now, _ := b.Catalog().TopicByID(t.ID); err != nil && len(now.Partitions) >= int(r.Partitions) {
+			return now, nil // another run was faster
+		}
+		return grown, err
 	}
 	return t, nil
 }

@@ -274,8 +274,8 @@ func (e ecosystem) cutOver(target ecosystem, program string) string {
 	return out.String()
 }
 
-// BenchmarkFinalStep measures the final step for 200 partitions and ten groups after --follow, without
-// a quiet period. Each partition has 1,000 records of 100 bytes that are not uploaded yet.
+// BenchmarkFinalStep measures the final step for 200 partitions and ten groups after --follow, beyond
+// the quiet period. Each partition has 1,000 records of 100 bytes that are not uploaded yet.
 func BenchmarkFinalStep(b *testing.B) {
 	kafka, ours := startBoth(b, "dir:"+b.TempDir())
 	must := func(err error) {
@@ -288,11 +288,17 @@ func BenchmarkFinalStep(b *testing.B) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	must(err)
 	defer client.Close()
-	admin, table := kadm.NewClient(client), "| Topics | Partitions of each | Final step, s |\n|---|---|---|"
-	for _, partitions := range []int32{200, 10, 1} {
+	admin := kadm.NewClient(client)
+	table := "| Topics | Partitions of each | Quiet period | Time beyond it, s |\n|---|---|---|---|"
+	const byDefault = 3 * time.Second
+	for run, c := range []struct {
+		partitions int32
+		quiet      time.Duration
+	}{{200, byDefault}, {10, byDefault}, {1, byDefault}, {200, 0}, {1, 0}} {
 		var topics []string
+		partitions := c.partitions
 		for i := range 200 / partitions {
-			topics = append(topics, fmt.Sprintf("t%d-%d", partitions, i))
+			topics = append(topics, fmt.Sprintf("t%d-%d", run, i))
 		}
 		created, err := admin.CreateTopics(ctx, partitions, 1, nil, topics...)
 		must(cmp.Or(err, created.Error()))
@@ -309,10 +315,10 @@ func BenchmarkFinalStep(b *testing.B) {
 		}
 		must(results.Err())
 		for g := range 10 {
-			must(admin.CommitAllOffsets(ctx, fmt.Sprintf("g%d-%d", partitions, g), offsets))
+			must(admin.CommitAllOffsets(ctx, fmt.Sprintf("g%d-%d", run, g), offsets))
 		}
-		args := append([]string{"import", "--from", kafka.addr, "--admin", ours.admin, "--quiet-period", "0s"},
-			topics...)
+		args := append([]string{"import", "--from", kafka.addr, "--admin", ours.admin, "--quiet-period",
+			c.quiet.String()}, topics...)
 		follow := exec.CommandContext(ctx, program, append(args, "--follow")...)
 		binary.DieWithParent(follow)
 		progress, err := follow.StderrPipe()
@@ -328,7 +334,8 @@ func BenchmarkFinalStep(b *testing.B) {
 		if out, errs, err := binary.Run(ctx, program, nil, append(args, "--wait")...); err != nil {
 			b.Fatal(err, out, errs)
 		}
-		table += fmt.Sprintf("\n| %d | %d | %.1f |", len(topics), partitions, time.Since(began).Seconds())
+		table += fmt.Sprintf("\n| %d | %d | %s | %.1f |",
+			len(topics), partitions, c.quiet, (time.Since(began) - c.quiet).Seconds())
 		must(follow.Wait())
 	}
 	b.Log("\n" + table)

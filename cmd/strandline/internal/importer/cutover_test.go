@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -220,7 +221,9 @@ type slowSource struct {
 	held func()
 }
 
-func (s *slowSource) read(ctx context.Context, tp tiers.TopicPartition, b bounds, from, to tiers.Offset, f visitor) error {
+func (s *slowSource) read(
+	ctx context.Context, tp tiers.TopicPartition, b bounds, from, to tiers.Offset, f visitor,
+) error {
 	s.held()
 	return s.Cluster.read(ctx, tp, b, from, to, f)
 }
@@ -235,9 +238,27 @@ func TestGroupsAreRememberedDuringALongCopy(t *testing.T) {
 	r.commit(source.KafkaAddr(), "g", 1)
 	im.watchAt = time.Now()
 	slow.held = func() {
-		for _, err := target.Admin().Group(r.ctx, groupBookmarks); err != nil && pause(r.ctx, time.Millisecond) == nil; {
-			_, err = target.Admin().Group(r.ctx, groupBookmarks)
+		for pause(r.ctx, time.Millisecond) == nil {
+			if _, err := target.Admin().Group(r.ctx, groupBookmarks); err == nil {
+				return
+			}
 		}
 	}
 	r.must(r.catchUp(im))
+}
+
+// The final step and --follow find a new topic or partition at the same time.
+func TestRunsMayCreateATopicAndItsPartitionsAtOnce(t *testing.T) {
+	t.Parallel()
+	r, admin := newRig(t), testenv.Start(t).Admin()
+	for partitions := range int32(3) {
+		inParallel(make([]int, lightWorkers), lightWorkers, func(int) {
+			_, err := admin.BeginImport(r.ctx, client.NewImport{
+				Topic: client.NewTopic{Name: "t", Partitions: new(partitions + 1)}, Source: "s", Synced: time.Now(),
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
 }

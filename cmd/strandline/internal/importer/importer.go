@@ -145,10 +145,9 @@ func (im *Import) catchUp(ctx context.Context) error {
 
 func (im *Import) copyUpTo(ctx context.Context, all map[string][]bounds, asOf time.Time) error {
 	ends := map[string][]atomic.Int64{}
+	inParallel(im.healthy(), lightWorkers, func(t *topic) { t.err = im.prepare(ctx, t, len(all[t.name])) })
 	for _, t := range im.healthy() {
-		if t.err = im.prepare(ctx, t, len(all[t.name])); t.err == nil {
-			ends[t.name] = t.ends
-		}
+		ends[t.name] = t.ends
 	}
 	im.remaining.Store(new(func() (n int64) {
 		for name, copied := range ends {

@@ -35,8 +35,8 @@ func (im *Import) lateWrites(ctx context.Context, topics []sourceTopic) (notes [
 			var late tiers.Offset
 			tp := tiers.TopicPartition{Topic: t.name, Partition: int32(i)}
 			if late, err = im.lateWrite(ctx, tp, all[t.name][i], here); late != tiers.NoOffset {
-				found = append(found, fmt.Sprintf("%s/%d: the source has records that were not imported, up to offset %d",
-					t.name, i, late))
+				found = append(found, fmt.Sprintf(
+					"%s/%d: the source has records that were not imported, up to offset %d", t.name, i, late))
 			}
 		}
 		if err != nil {

@@ -97,5 +97,5 @@ func (im *Import) targetGroupNotes(ctx context.Context) (notes []string) {
 }
 
 func activeHereText(group string) string {
-	return fmt.Sprintf("group %s has active members in Strandline, which must stop before its offsets can be copied", group)
+	return "group " + group + " has active members in Strandline, which must stop before its offsets can be copied"
 }
