@@ -317,8 +317,9 @@ func BenchmarkFinalStep(b *testing.B) {
 		for g := range 10 {
 			must(admin.CommitAllOffsets(ctx, fmt.Sprintf("g%d-%d", run, g), offsets))
 		}
-		args := append([]string{"import", "--from", kafka.addr, "--admin", ours.admin, "--quiet-period",
-			c.quiet.String()}, topics...)
+		args := append([]string{
+			"import", "--from", kafka.addr, "--admin", ours.admin, "--quiet-period", c.quiet.String(),
+		}, topics...)
 		follow := exec.CommandContext(ctx, program, append(args, "--follow")...)
 		binary.DieWithParent(follow)
 		progress, err := follow.StderrPipe()
