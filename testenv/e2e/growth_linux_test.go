@@ -30,7 +30,9 @@ func TestFiveMillionSegmentsOnMinIO(t *testing.T) {
 	location, _, err := s3wire.ParseURL(c.Bucket)
 	check(t, err)
 	location.Credentials = s3wire.Credentials{AccessKey: server.AccessKey, SecretKey: server.SecretKey}
-	store, err := s3.Open(ctx, location)
+	driver, err := s3.Open(ctx, location)
+	check(t, err)
+	store, err := s3wire.Negotiate(ctx, driver)
 	check(t, err)
 	bucket := generate(t, store, partitions, segments)
 	check(t, bucket.rebuild(ctx, c))
