@@ -27,7 +27,12 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/garbage"
+	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/offsetbackup"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -149,13 +154,13 @@ func orElse[T comparable](v *T, otherwise T) {
 // them to its components. All methods are safe for concurrent use.
 type Broker struct {
 	*env
-	guard    *bucketGuard
+	guard    *guard.Guard
 	host     *host
 	updates  *catalogUpdater
-	configs  *configurator
+	configs  *topicconfig.Validator
 	switcher *switcher
-	gc       *collector
-	offsets  *offsetCopier
+	gc       *garbage.Collector
+	offsets  *offsetbackup.Copier
 
 	leaders   leaderMethods
 	announcer *announcer
@@ -168,14 +173,14 @@ type Broker struct {
 // returns NotLeader. One that cannot be opened is offline and does not affect the others.
 func Open(ctx context.Context, o Options) (*Broker, error) {
 	o = o.withDefaults()
-	settings, err := newTopicSettings(o.Cache != nil, o.Defaults)
+	settings, err := topicconfig.New(o.Cache != nil, o.Defaults)
 	if o.Peers || o.AnyReplication {
-		settings, err = newReplicatedSettings(o.Cache != nil, o.Peers, o.Defaults)
+		settings, err = topicconfig.NewReplicated(o.Cache != nil, o.Peers, o.Defaults)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := o.Format.Require(ctx, settings.levelOf(settings.static)); err != nil {
+	if err := o.Format.Require(ctx, settings.LevelOf(settings.Static)); err != nil {
 		return nil, tiers.E(tiers.Other, "apply topic defaults", "", "%w", err)
 	}
 	b := assemble(ctx, o, settings)
@@ -203,6 +208,8 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.host.openWAL(ctx); err != nil {
 		return err
 	}
+	b.offsets.SetWAL(b.wal)
+	b.gc.SetWAL(b.wal)
 	b.updates.seen = st.Rev
 	b.host.install(st.Topics, false)
 	b.startTasks()
@@ -245,10 +252,10 @@ func (b *Broker) startTasks() {
 	b.task(b.noteTrashes)
 	if b.wal != nil {
 		b.task(b.switcher.switchLoop)
-		b.task(b.offsets.loop)
+		b.task(b.offsets.Loop)
 	}
 	if b.o.Claim != nil {
-		b.task(b.guard.watchClaim)
+		b.task(b.guard.WatchClaim)
 	}
 	if m := b.o.Cluster; m != nil {
 		b.watchHealth(m)
@@ -256,23 +263,23 @@ func (b *Broker) startTasks() {
 		b.task(b.updates.followCluster)
 		b.task(b.host.resignLoop)
 		b.task(b.host.strayLoop)
-		b.task(func(ctx context.Context) { every(ctx, guardEvery, b.electRebuilt) })
-		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.deleteLoop) })
-		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.sweepLoop) })
+		b.task(func(ctx context.Context) { pause.Every(ctx, guardEvery, b.electRebuilt) })
+		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.DeleteLoop) })
+		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.SweepLoop) })
 		return
 	}
 	if b.o.Peers {
 		b.task(b.updates.watchLoop)
 	}
 	if b.o.Cache != nil && !b.o.Guest {
-		b.task(b.gc.deleteLoop)
-		b.task(b.gc.sweepLoop)
+		b.task(b.gc.DeleteLoop)
+		b.task(b.gc.SweepLoop)
 		b.task(b.verifyUploads)
 	}
 	if b.o.Journal != nil {
-		b.task(b.guard.snapshotLoop)
+		b.task(b.guard.SnapshotLoop)
 	} else {
-		b.task(b.guard.trimLoop)
+		b.task(b.guard.TrimLoop)
 	}
 }
 
@@ -295,8 +302,8 @@ func (b *Broker) Now() time.Time { return b.o.Now() }
 
 // Fenced returns an error while this node must not serve requests.
 func (b *Broker) Fenced() error {
-	b.guard.checkLease()
-	if e := b.guard.fenced.Load(); e != nil {
+	b.guard.CheckLease()
+	if e := b.guard.Fenced(); e != nil {
 		return e
 	}
 	return b.o.suspended()
@@ -308,7 +315,7 @@ func (b *Broker) Catalog() *Catalog { return b.catalog.Load() }
 // Owner returns the owner of a partition. It fails with UnknownTopicOrPartition if the partition
 // does not exist, NotLeader while it opens or closes, and StorageFailed while it is offline.
 func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
-	b.guard.checkLease()
+	b.guard.CheckLease()
 	e, ok := b.Catalog().byName[topic]
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", topic, "there is no such topic")
@@ -319,7 +326,7 @@ func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
 // OwnerByID is like Owner, but takes a topic ID. It fails with UnknownTopicID if the topic does not
 // exist.
 func (b *Broker) OwnerByID(id tiers.TopicID, index int32) (*partition.Owner, error) {
-	b.guard.checkLease()
+	b.guard.CheckLease()
 	e, ok := b.Catalog().byID[id]
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicID, "find partition", id.String(), "there is no topic with this id")
@@ -361,14 +368,16 @@ func (b *Broker) Close(ctx context.Context) error {
 		ctx, cancel = m.WhileLeased(ctx)
 		defer cancel()
 	}
-	if hung == nil && b.guard.fenced.Load() == nil && b.o.leased() {
-		b.offsets.close(ctx)
+	if hung == nil && b.guard.Fenced() == nil && b.o.leased() {
+		copying, release := shareOfDeadline(ctx, 0.2)
+		b.offsets.Close(copying)
+		release()
 	}
 	uploads, cancel := shareOfDeadline(ctx, 0.5) // the rest is reserved for the snapshot
 	defer cancel()
 	err := errors.Join(hung, b.host.closeSlots(uploads, b.Catalog().slots()), b.host.closeWAL(ctx))
-	if hung == nil && b.o.Journal != nil && b.guard.fenced.Load() == nil && b.o.leased() {
-		if serr := b.guard.snapshot(ctx); serr != nil && b.o.leased() {
+	if hung == nil && b.o.Journal != nil && b.guard.Fenced() == nil && b.o.leased() {
+		if serr := b.guard.Snapshot(ctx); serr != nil && b.o.leased() {
 			err = errors.Join(err, tiers.E(tiers.Other, "write the final metadata snapshot", "", "%w", serr))
 		}
 	}

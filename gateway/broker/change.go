@@ -76,7 +76,7 @@ var errDone = errors.New("no change of the topic metadata is needed")
 
 // enter takes the operations token.
 func (u *catalogUpdater) enter(ctx context.Context, op, place string) error {
-	if err := u.guard.lost(op, place); err != nil {
+	if err := u.guard.Lost(op, place); err != nil {
 		return err
 	}
 	if u.closing.Load() {
@@ -103,14 +103,6 @@ func (v *env) whileAlive(ctx context.Context) (context.Context, context.CancelFu
 	ctx, cancel := context.WithCancel(ctx)
 	release := context.AfterFunc(v.life, cancel)
 	return ctx, func() { release(); cancel() }
-}
-
-// lost returns an error if this node's claim was lost.
-func (g *bucketGuard) lost(op, place string) error {
-	if reason := g.fenced.Load(); reason != nil {
-		return tiers.E(tiers.StaleFence, op, place, "%w", reason)
-	}
-	return nil
 }
 
 // flush publishes the stored changes and then updates the catalog. consequence describes the
@@ -160,12 +152,12 @@ func (u *catalogUpdater) topicsAt(ctx context.Context, rev control.Rev) ([]contr
 }
 
 func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, consequence string) error {
-	err := u.guard.putChanges(ctx, rev)
+	err := u.guard.PutChanges(ctx, rev)
 	if err == nil {
 		u.publishing.Store(nil)
 		return nil
 	}
-	if u.guard.fenced.Load() != nil {
+	if u.guard.Fenced() != nil {
 		return err
 	}
 	unpublished := func(consequence string) *tiers.Error {
@@ -174,27 +166,6 @@ func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, consequen
 	u.publishing.Store(unpublished(notVisible))
 	wake(u.flushes)
 	return unpublished(consequence)
-}
-
-// putChanges publishes the changes up to rev, and then verifies the claim, because a node that took
-// over earlier would not read them.
-func (g *bucketGuard) putChanges(ctx context.Context, rev control.Rev) error {
-	if g.o.Journal == nil {
-		return nil
-	}
-	publish := func() error { return g.o.Journal.Publish(ctx, rev) }
-	err := publish()
-	if err != nil && g.o.Disk.Full() != nil { // the bucket may be a directory on this disk
-		err = g.o.Disk.ForDeletion(publish)
-	}
-	if err == nil {
-		err = g.checkClaim(ctx)
-	}
-	if tiers.KindOf(err) == tiers.StaleFence {
-		g.fence(err)
-		return g.lost("publish", "the change")
-	}
-	return err
 }
 
 // flushOnDemand retries unpublished changes with backoff.

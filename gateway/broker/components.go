@@ -4,11 +4,14 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/garbage"
+	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
+	"github.com/strandline-io/strandline/gateway/internal/offsetbackup"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -20,7 +23,7 @@ import (
 // channels that wake background tasks.
 type env struct {
 	o        Options
-	settings *topicSettings
+	settings *topicconfig.Table
 	wal      *wal.WAL // set at startup; nil if the node has only classic topics
 
 	catalog atomic.Pointer[Catalog]
@@ -36,21 +39,10 @@ type env struct {
 	switches  chan struct{} // a switch may be able to advance
 }
 
-// bucketGuard watches the claim, writes the journal and fences the node when the claim is lost.
-// Every deletion in the bucket needs its permission.
-type bucketGuard struct {
-	*env
-	fenced     atomic.Pointer[tiers.Error]
-	claim      claimWatch
-	reads      claimReads
-	snapshotAt atomic.Pointer[time.Time]
-	unreadable atomic.Pointer[error] // why snapshots are rejected; nil after a successful one
-}
-
 // host runs this node's replicas: it opens, hands over, reopens and deletes their logs.
 type host struct {
 	*env
-	guard    *bucketGuard
+	guard    *guard.Guard
 	registry partition.Registry
 	policies func() partition.Policies // returns the policy catalog for one partition
 
@@ -67,7 +59,7 @@ type host struct {
 // catalogUpdater serializes topic changes and keeps the catalog up to date with the control database.
 type catalogUpdater struct {
 	*env
-	guard      *bucketGuard
+	guard      *guard.Guard
 	host       *host
 	publishing atomic.Pointer[tiers.Error] // why the last change is not in the bucket yet
 
@@ -78,45 +70,52 @@ type catalogUpdater struct {
 	stale bool          // a purge has fenced slots that must be replaced
 }
 
-// configurator validates topic settings and the policies that they name.
-type configurator struct{ *env }
-
 // switcher moves partitions through the phases of the switch to object-first.
 type switcher struct {
 	*env
-	guard   *bucketGuard
+	guard   *guard.Guard
 	updates *catalogUpdater
-	configs *configurator
+	configs *topicconfig.Validator
 
 	prefixChecks chan struct{} // one token for each partition whose uploads are being verified
 }
 
-// collector deletes the objects of deleted topics and purged histories, and orphaned objects.
-type collector struct {
-	*env
-	guard  *bucketGuard
-	host   *host
-	sweeps sweeps
-}
-
-func assemble(ctx context.Context, o Options, settings *topicSettings) *Broker {
+func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Broker {
 	token := func() chan struct{} { return make(chan struct{}, 1) }
 	v := &env{o: o, settings: settings, flushes: token(), deletions: token(), switches: token()}
 	v.life, v.endLife = context.WithCancel(context.WithoutCancel(ctx))
 	v.catalog.Store(newCatalog(nil))
-	b := &Broker{env: v, configs: &configurator{v}, producers: producerIDs{turn: token()}, trashes: make(chan string, 100)}
-	b.guard = &bucketGuard{env: v, claim: claimWatch{at: o.ClaimAt}}
-	b.guard.snapshotAt.Store(&o.SnapshotAt)
-	b.offsets = newOffsetCopier(v)
+	b := &Broker{env: v, producers: producerIDs{turn: token()}, trashes: make(chan string, 100)}
+	b.configs = topicconfig.NewValidator(settings, topicconfig.ValidatorOptions{
+		Policies: o.Policies, Cleaner: o.Cleaner,
+		Topic: func(name string) (control.Topic, bool) { return b.Catalog().Topic(name) },
+	})
+	b.guard = guard.New(v.life, guard.Options{
+		Claim: o.Claim, Journal: o.Journal, Store: o.Store, Cluster: o.Cluster, Disk: o.Disk, Log: o.Log, Now: o.Now,
+		ClaimEvery: o.ClaimEvery, SnapshotEvery: o.SnapshotEvery, ClaimAt: o.ClaimAt, SnapshotAt: o.SnapshotAt,
+		OnFence: func(e *tiers.Error) {
+			for _, s := range b.Catalog().slots() {
+				s.state.Load().fence(e)
+			}
+		},
+	})
+	b.offsets = offsetbackup.New(offsetbackup.Options{
+		Store: o.Store, Cluster: o.Cluster, Format: o.Format, Log: o.Log, Ack: o.WAL.Ack,
+		Topic:    func(id tiers.TopicID) (control.Topic, bool) { return b.Catalog().TopicByID(id) },
+		Snapshot: b.Snapshot, SnapshotEvery: o.SnapshotEvery,
+	})
 	b.host = &host{
 		env: v, guard: b.guard, policies: b.partitionPolicies,
-		registry: control.RegistryOf(offsetRegistry{o.Store, b.offsets}, o.Session, b.guard.remember),
+		registry: control.RegistryOf(b.offsets.Watching(o.Store), o.Session, b.remember),
 		openings: make(chan struct{}, o.OpenAtOnce), reopens: token(), rows: rowsAsOf{turn: token()},
 	}
 	b.updates = &catalogUpdater{env: v, guard: b.guard, host: b.host, ops: token()}
 	b.switcher = &switcher{env: v, guard: b.guard, updates: b.updates, configs: b.configs}
 	b.switcher.prefixChecks = make(chan struct{}, prefixChecksAtOnce)
-	b.gc = &collector{env: v, guard: b.guard, host: b.host, sweeps: sweeps{turn: token()}}
+	b.gc = garbage.New(b.guard, garbage.Options{
+		Store: o.Store, Session: o.Session, Cache: o.Cache, FS: o.FS, DataDir: o.DataDir, Log: o.Log, Now: o.Now,
+		RowsSince: o.RowsSince, MustWait: b.host.mustWait, Deletions: v.deletions,
+	})
 	b.registerMethods()
 	b.registerErasure()
 	b.registerRewrites()

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -45,7 +46,7 @@ func (b *Broker) createTopics(ctx context.Context, requests []CreateTopic, impor
 		case errs[i] != nil:
 		case r.CheckOnly:
 			topics[i], errs[i] = preview(wanted[i]), checkFree(b.Catalog(), r.Name)
-			errs[i] = cmp.Or(errs[i], b.o.Format.Check(b.settings.levelOf(wanted[i].Configs)))
+			errs[i] = cmp.Or(errs[i], b.o.Format.Check(b.settings.LevelOf(wanted[i].Configs)))
 		default:
 			valid, placed = append(valid, i), append(placed, preview(wanted[i]))
 		}
@@ -54,7 +55,7 @@ func (b *Broker) createTopics(ctx context.Context, requests []CreateTopic, impor
 		return topics, errs
 	}
 	attaches := slices.ContainsFunc(wanted, func(t control.NewTopic) bool {
-		return slices.ContainsFunc(policySettingNames(), func(name string) bool { return t.Configs[name] != "" })
+		return slices.ContainsFunc(topicconfig.PolicySettingNames(), func(name string) bool { return t.Configs[name] != "" })
 	})
 	err := b.updates.changeWithPolicies(ctx, attaches, op, requests[valid[0]].Name, func(*Catalog) error { return nil }, func(ctx context.Context) error {
 		for _, i := range valid {
@@ -76,17 +77,17 @@ func (b *Broker) createTopics(ctx context.Context, requests []CreateTopic, impor
 // prepare validates a request and its policies, and places its partitions, given the existing
 // topics.
 func (b *Broker) prepare(ctx context.Context, r CreateTopic, placed []control.Topic, imported map[string]string) (want control.NewTopic, err error) {
-	if r.Configs, err = b.configs.resolveConfigs(ctx, r.Configs); err != nil {
+	if r.Configs, err = b.configs.ResolveConfigs(ctx, r.Configs); err != nil {
 		return want, err
 	}
 	if want, err = b.checkCreate(r, placed, imported); err != nil {
 		return want, err
 	}
-	if _, err = b.configs.try(ctx, nil, want.Configs); err != nil {
+	if _, err = b.configs.Try(ctx, nil, want.Configs); err != nil {
 		return want, err
 	}
 	empty := control.Topic{Name: want.Name, Partitions: preview(want).Partitions}
-	return want, cmp.Or(b.settings.checkRewritable("create topic", empty, want.Configs), b.configs.checkReplacing(ctx, empty, want.Configs))
+	return want, cmp.Or(b.settings.CheckRewritable("create topic", empty, want.Configs), b.configs.CheckReplacing(ctx, empty, want.Configs))
 }
 
 func preview(n control.NewTopic) control.Topic {
@@ -142,15 +143,15 @@ func (b *Broker) checkCreate(r CreateTopic, placed []control.Topic, imported map
 			configs[name] = *v
 		}
 	}
-	configs, err = b.settings.check("create topic", r.Name, configs)
+	configs, err = b.settings.Check("create topic", r.Name, configs)
 	if err != nil {
 		return control.NewTopic{}, err
 	}
-	if err := keepImport("create topic", control.Topic{Name: r.Name, Configs: imported}, configs); err != nil {
+	if err := topicconfig.KeepImport("create topic", control.Topic{Name: r.Name, Configs: imported}, configs); err != nil {
 		return control.NewTopic{}, err
 	}
-	b.settings.applyDisklessDefault(configs, b.o.Format.Level())
-	if err := b.switcher.checkObjectFirst("create topic", r.Name); err != nil && diskless(configs) {
+	b.settings.ApplyDisklessDefault(configs, b.o.Format.Level())
+	if err := b.switcher.checkObjectFirst("create topic", r.Name); err != nil && topicconfig.Diskless(configs) {
 		return control.NewTopic{}, err
 	}
 	want := control.NewTopic{Name: r.Name, Partitions: n, Configs: configs}

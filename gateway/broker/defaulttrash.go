@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
@@ -44,7 +45,7 @@ func (n noting) Note(j partition.Judgement) {
 
 // graceFromDefaultOnly reports whether a topic's grace period comes only from a node default.
 func graceFromDefaultOnly(t control.Topic) bool {
-	return t.Configs[policyModule] == "" && t.Configs[previousPolicy] == ""
+	return t.Configs[topicconfig.PolicyModule] == "" && t.Configs[topicconfig.PreviousPolicy] == ""
 }
 
 func (b *Broker) noteTrashes(ctx context.Context) {
@@ -73,7 +74,7 @@ func (b *Broker) noteTrash(ctx context.Context, topic string) error {
 	}, func(ctx context.Context) error {
 		next := map[string]string{}
 		maps.Copy(next, t.Configs)
-		next[previousPolicy] = " "
+		next[topicconfig.PreviousPolicy] = " "
 		_, err := b.o.Store.SetConfigs(ctx, b.updates.validated(), t.ID, t.Rev, next)
 		return err
 	})

@@ -80,7 +80,7 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 			if !ok {
 				return errDone // an earlier request already deleted the topic
 			}
-			return b.configs.checkHold(op, t.Configs, t.Name)
+			return b.configs.CheckHold(op, t.Configs, t.Name)
 		},
 		func(ctx context.Context) error { return b.updates.removeRow(ctx, id) })
 	if err != nil && !errors.Is(err, errDone) {
@@ -275,4 +275,15 @@ func ParsePartitionDir(name string) (tiers.PartitionID, bool) {
 		return tiers.PartitionID{}, false
 	}
 	return tiers.PartitionID{Topic: id, Index: int32(index)}, true
+}
+
+// mustWait reports whether a segment's topic or history is still visible to clients or still
+// closing.
+func (h *host) mustWait(s tiers.RemoteSegment) bool {
+	// The order of these checks matters: a topic retires before it leaves the catalog.
+	if e := h.catalog.Load().byID[s.Partition.Topic]; e != nil {
+		i := int(s.Partition.Index)
+		return i >= len(e.slots) || e.slots[i].identity.Gen <= s.Gen || !e.slots[i].alone()
+	}
+	return h.retiring.of(s.Partition.Topic) != nil
 }

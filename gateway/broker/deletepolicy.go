@@ -3,9 +3,9 @@ package broker
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -22,68 +22,47 @@ func (u *catalogUpdater) changeWithPolicies(ctx context.Context, lock bool, op, 
 	return u.change(ctx, op, place, decide, act)
 }
 
-// checkPoliciesExist verifies that the policies of a change still exist. It runs within
-// changeWithPolicies, which excludes their deletion.
-func (cf *configurator) checkPoliciesExist(ctx context.Context, before, next map[string]string) error {
-	for _, p := range append(cf.settings.addedPolicies(before, next), cf.settings.broughtCompaction(before, next)...) {
-		if err := cf.o.Policies.Has(ctx, p.Module); err != nil {
-			return err
-		}
-		if catalog, ok := cf.o.Policies.(dataSetCatalog); ok {
-			if err := catalog.Admit(ctx, p); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
 // DeletePolicy removes a module from the bucket. It fails with Conflict if a topic uses the module
 // as its policy, shadow policy or rollback target.
 func (b *Broker) DeletePolicy(ctx context.Context, digest string) error {
 	const op = "delete policy"
 	if b.o.Policies == nil {
-		return errNoPolicies(digest)
+		return topicconfig.NoPolicies(digest)
 	}
 	name := cmp.Or(b.o.Policies.Name(ctx, digest), digest)
 	needed := func(c *Catalog) error {
-		if uses := b.configs.usesOf(c, digest); len(uses) > 0 {
+		if uses := b.configs.UsesOf(c.Topics(), digest); len(uses) > 0 {
 			return tiers.E(tiers.Conflict, op, name, "nothing was deleted, because the policy is in use: %s", strings.Join(uses, "; "))
 		}
 		return nil
 	}
 	return b.updates.changeWithPolicies(ctx, true, op, digest, needed, func(ctx context.Context) error {
-		if err := b.guard.mayDelete(ctx); err != nil {
+		if err := b.guard.MayDelete(ctx); err != nil {
 			return err
 		}
 		return b.o.Policies.Delete(ctx, digest)
 	})
 }
 
-// usesOf describes each use of a module.
-func (cf *configurator) usesOf(c *Catalog, digest string) (uses []string) {
-	names := func(setting string, set map[string]string) bool { // matches even if the setting has no effect now
-		v, _ := cf.settings.value(cf.settings.byName[setting], set)
-		return v == digest
+// DeleteDataSet removes one version of a data set, given as NAME@VERSION. It fails with Conflict if
+// a topic names that version or keeps it for a rollback.
+func (b *Broker) DeleteDataSet(ctx context.Context, name string) error {
+	const op = "delete data set"
+	catalog, err := b.configs.DataSets(name)
+	if err != nil {
+		return err
 	}
-	if names(policyModule, nil) || names(shadowModule, nil) || names(compactionModule, nil) || names(compactionShadow, nil) {
-		uses = append(uses, "it is the default for new topics (topics.defaults)")
-	}
-	for _, t := range c.Topics() {
-		_, before := cf.policyOf(t)
-		_, _, beforeCompaction := cf.compactionPolicyOf(t)
-		switch {
-		case names(compactionModule, t.Configs) || names(compactionShadow, t.Configs):
-			uses = append(uses, t.Name+" uses it for compaction")
-		case beforeCompaction.Module == digest:
-			uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`", t.Name, previousCompaction))
-		case names(policyModule, t.Configs):
-			uses = append(uses, t.Name+" uses it for retention")
-		case names(shadowModule, t.Configs):
-			uses = append(uses, t.Name+" uses it as a shadow policy ("+shadowModule+")")
-		case before.Module == digest:
-			uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`", t.Name, previousPolicy))
+	needed := func(c *Catalog) error {
+		if uses := b.configs.UsesOfDataSet(c.Topics(), name); len(uses) > 0 {
+			return tiers.E(tiers.Conflict, op, name, "nothing was deleted, because the data set is in use: %s",
+				strings.Join(uses, "; "))
 		}
+		return nil
 	}
-	return uses
+	return b.updates.changeWithPolicies(ctx, true, op, name, needed, func(ctx context.Context) error {
+		if err := b.guard.MayDelete(ctx); err != nil {
+			return err
+		}
+		return catalog.DeleteDataSet(ctx, name)
+	})
 }

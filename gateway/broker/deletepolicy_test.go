@@ -61,7 +61,7 @@ func TestUnsetRollbackTarget(t *testing.T) {
 	wantKind(t, "a rollback", n.DeletePolicy(t.Context(), digest("1")), tiers.Conflict, "strandline topic config orders --unset "+previousPolicy)
 	unset(previousPolicy)
 	topic, _ := n.Catalog().Topic("orders")
-	if grace := n.settings.config(topic.Configs).Retention.Envelope.Grace; grace != 24*time.Hour || topic.Configs[policySettings] != "" {
+	if grace := n.settings.Config(topic.Configs).Retention.Envelope.Grace; grace != 24*time.Hour || topic.Configs[policySettings] != "" {
 		t.Errorf("grace %s, %v", grace, topic.Configs)
 	}
 	if err := n.set(policyModule, digest("2")); err != nil {
@@ -86,7 +86,7 @@ func TestDefaultPolicyThatIsTakenBack(t *testing.T) {
 	topic := n.create("orders", 1, "segment.bytes", "5000")
 	grace := func() time.Duration {
 		topic, _ = n.Catalog().Topic("orders")
-		return n.settings.config(topic.Configs).Retention.Envelope.Grace
+		return n.settings.Config(topic.Configs).Retention.Envelope.Grace
 	}
 	evaluation := partition.Judgement{Pass: &plugins.Pass{Topic: "orders"}, Judged: partition.Judged{Expired: 1}}
 	n.host.deps(partition.Identity{}).Policies.Note(evaluation)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -26,18 +27,18 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "alter configs", topic, "there is no such topic")
 	}
-	ops, err := b.configs.resolve(ctx, ops)
+	ops, err := b.configs.Resolve(ctx, ops)
 	if err != nil {
 		return nil, err
 	}
-	next, err := b.settings.alter("alter configs", t, ops, replace)
+	next, err := b.settings.Alter("alter configs", t, ops, replace)
 	if err != nil {
 		return nil, b.explainSwitchOff(ctx, topic, err)
 	}
-	if err := b.o.Format.Check(b.settings.levelOf(next)); err != nil {
+	if err := b.o.Format.Check(b.settings.LevelOf(next)); err != nil {
 		return nil, err
 	}
-	before, after := b.settings.config(t.Configs), b.settings.config(next)
+	before, after := b.settings.Config(t.Configs), b.settings.Config(next)
 	var requests []forecastRequest
 	for _, tp := range PartitionsOf(t) {
 		requests = append(requests, forecastRequest{tp, t.Configs}, forecastRequest{tp, next})
@@ -69,7 +70,7 @@ func (b *Broker) localForecast(ctx context.Context, r forecastRequest) (partitio
 	if err != nil {
 		return partition.Forecast{}, err
 	}
-	return o.Forecast(ctx, b.settings.config(r.Configs))
+	return o.Forecast(ctx, b.settings.Config(r.Configs))
 }
 
 // deletesMore reports whether a partition could lose more under after than under
@@ -118,7 +119,7 @@ func remoteBytes(s partition.SegmentInfo) int64 {
 // errors unchanged.
 func (b *Broker) explainSwitchOff(ctx context.Context, topic string, err error) error {
 	t, ok := b.Catalog().Topic(topic)
-	if !ok || !errors.Is(err, errSwitchOff) {
+	if !ok || !errors.Is(err, topicconfig.ErrSwitchOff) {
 		return err
 	}
 	var segments int
@@ -145,5 +146,5 @@ func (b *Broker) explainSwitchOff(ctx context.Context, topic string, err error) 
 	}
 	return tiers.E(tiers.InvalidConfig, "alter configs", topic,
 		"%w: it would delete %s in %s of %d bytes that %s only in the bucket%s. To keep them and stop uploading, set remote.storage.enable=true and remote.log.copy.disable=true. To delete them, set remote.storage.enable=false and remote.log.delete.on.disable=true",
-		errSwitchOff, human.Count(offsets, "offset"), human.Count(segments, "segment"), size, human.Plural(offsets, "exists", "exist"), also)
+		topicconfig.ErrSwitchOff, human.Count(offsets, "offset"), human.Count(segments, "segment"), size, human.Plural(offsets, "exists", "exist"), also)
 }

@@ -27,12 +27,12 @@ func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []Conf
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "alter configs", topic, "there is no such topic")
 	}
-	ops, _, err := b.configs.checkPolicy(ctx, topic, ops, false)
+	ops, _, err := b.configs.CheckPolicy(ctx, topic, ops, false)
 	if err != nil {
 		return nil, err
 	}
-	next, err := b.settings.alter("alter configs", t, ops, false)
-	if err != nil || !compactsMore(b.settings.config(t.Configs), b.settings.config(next)) {
+	next, err := b.settings.Alter("alter configs", t, ops, false)
+	if err != nil || !compactsMore(b.settings.Config(t.Configs), b.settings.Config(next)) {
 		return nil, err
 	}
 	var requests []previewRequest
@@ -81,7 +81,7 @@ func (b *Broker) localPreview(ctx context.Context, r previewRequest) (partition.
 	}
 	ctx, cancel := context.WithDeadline(ctx, r.Deadline)
 	defer cancel()
-	counts, err := o.PreviewCompaction(ctx, b.settings.config(r.Configs))
+	counts, err := o.PreviewCompaction(ctx, b.settings.Config(r.Configs))
 	if err != nil && ctx.Err() != nil {
 		err = errPreviewTime
 	}

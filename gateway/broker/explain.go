@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -40,7 +41,7 @@ func (b *Broker) Explain(ctx context.Context, topic string, index int32) (Explai
 	if err != nil {
 		return Explained{}, err
 	}
-	c := b.settings.effective(t.Configs)
+	c := b.settings.Effective(t.Configs)
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
 	f, err := b.leaders.forecast.Call(ctx, b.LeaderOf(tp), forecastRequest{tp, t.Configs})
 	if err != nil {
@@ -51,7 +52,7 @@ func (b *Broker) Explain(ctx context.Context, topic string, index int32) (Explai
 
 // SumOf returns the total sizes of the given segments of a partition of t.
 func (b *Broker) SumOf(t control.Topic, segments []partition.SegmentInfo) Sums {
-	copied := b.settings.remote(t.Configs)
+	copied := b.settings.Remote(t.Configs)
 	var out Sums
 	for _, s := range segments {
 		out.Local += localBytes(s)
@@ -80,7 +81,7 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 		return []string{"the topic's retention policy module decides what expires: see `strandline policy explain`"}
 	}
 	if c.Keyed && total.Age < 0 && total.Bytes < 0 {
-		return []string{"nothing expires: " + cleanupPolicy + " does not include delete, or retention.* sets no limit"}
+		return []string{"nothing expires: " + topicconfig.CleanupPolicy + " does not include delete, or retention.* sets no limit"}
 	}
 	if g := c.Retention.Groups; g != "" {
 		out = append(out, "records do not expire until the groups "+g+" have consumed them")

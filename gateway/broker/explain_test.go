@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -76,7 +77,11 @@ func TestSumsCountEachByteOnce(t *testing.T) {
 		{Tier: "local", State: "copying", Bytes: 1000},
 		{Tier: "local", State: "active", Bytes: 10_000},
 	}
-	b := assemble(t.Context(), Options{}, settingsOf(t, true, nil))
+	settings, err := topicconfig.New(true, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := assemble(t.Context(), Options{}, settings)
 	got := b.SumOf(control.Topic{}, segments)
 	if want := (Sums{Local: 11_110, Remote: 11, Both: 10, CopyLag: 1100}); got != want || got.Total() != 11_111 {
 		t.Errorf("%+v, total %d", got, got.Total())

@@ -57,7 +57,7 @@ func (b *Broker) CheckFit(op, place string) error {
 // database.
 func (b *Broker) FencedForReads() error {
 	err := b.Fenced()
-	if err != nil && b.o.Cluster != nil && b.guard.fenced.Load() == nil {
+	if err != nil && b.o.Cluster != nil && b.guard.Fenced() == nil {
 		return b.o.Cluster.ReadErr()
 	}
 	return err

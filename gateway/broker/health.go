@@ -87,21 +87,14 @@ type OnHold struct {
 
 // Health checks the node and each of its replicas.
 func (b *Broker) Health() Health {
-	h := Health{Offline: []string{}, SnapshotAt: *b.guard.snapshotAt.Load(), HasBucket: b.o.Cache != nil}
-	h.ClaimAt, h.Unclaimed = b.guard.claim.report()
-	h.Bucket = b.guard.claim.last()
+	bucket := b.guard.Status()
+	h := Health{Offline: []string{}, SnapshotAt: bucket.SnapshotAt, HasBucket: b.o.Cache != nil, Fenced: b.guard.Fenced()}
+	h.ClaimAt, h.Unclaimed, h.Bucket, h.Publishing = bucket.ClaimAt, bucket.Unclaimed, bucket.Bucket, bucket.Unreadable
 	h.Disk, h.DiskDown = b.o.Disk.Room(), b.o.Disk.Failed()
 	h.DiskGone, h.Full, h.Control = errors.Is(h.DiskDown, local.ErrGone), h.Disk.Full, b.o.Store.Err()
-	b.gc.sweeps.mu.Lock()
-	h.Sweeping, h.Swept = b.gc.sweeps.failing, b.gc.sweeps.last
-	b.gc.sweeps.mu.Unlock()
-	if e := b.guard.fenced.Load(); e != nil {
-		h.Fenced = e
-	}
+	h.Swept, h.Sweeping = b.gc.Swept(), b.gc.Failing()
 	if e := b.updates.publishing.Load(); e != nil {
 		h.Publishing = e
-	} else if e := b.guard.unreadable.Load(); e != nil {
-		h.Publishing = *e
 	}
 	if b.wal != nil && h.Fenced == nil {
 		if topics, _ := b.wal.Usage(); len(topics) > 0 { // nothing else waits for the WAL

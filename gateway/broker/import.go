@@ -10,24 +10,16 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-const (
-	opImport = "import"
-
-	// importSource identifies the source, so that an import resumes only from the same topic.
-	importSource = "strandline.import.source"
-	// importSynced exists until the topic opens. It holds ImportState.Synced in Unix milliseconds.
-	importSynced = "strandline.import.synced"
-)
+const opImport = "import"
 
 // ImportState describes the import of a topic. It is zero for a topic that was not imported.
 type ImportState struct {
@@ -39,45 +31,11 @@ type ImportState struct {
 
 // ImportOf returns the state of a topic's import.
 func ImportOf(t control.Topic) ImportState {
-	s := ImportState{Source: t.Configs[importSource], Running: importing(t.Configs)}
+	s := ImportState{Source: t.Configs[topicconfig.ImportSource], Running: topicconfig.Importing(t.Configs)}
 	if s.Running {
-		s.Synced = time.UnixMilli(integerOrZero(t.Configs[importSynced]))
+		s.Synced = time.UnixMilli(topicconfig.IntegerOrZero(t.Configs[topicconfig.ImportSynced]))
 	}
 	return s
-}
-
-func importing(set map[string]string) bool { return set[importSynced] != "" }
-
-// keepImport copies the import's state to a topic's next settings.
-func keepImport(op string, t control.Topic, next map[string]string) error {
-	for _, name := range []string{importSource, importSynced} {
-		if value, ok := t.Configs[name]; ok {
-			next[name] = value
-		}
-	}
-	if importing(next) && diskless(next) {
-		return tiers.E(tiers.InvalidConfig, op, t.Name,
-			"a topic cannot be object-first while it is being imported: "+
-				"switch it after `strandline import` has opened it")
-	}
-	return nil
-}
-
-// effective is the configuration that a topic's partitions run with. During an import nothing
-// expires or is compacted, and uploaded segments leave the disk at once.
-func (s *topicSettings) effective(set map[string]string) partition.Config {
-	c := s.config(set)
-	if !importing(set) {
-		return c
-	}
-	c.Importing, c.Compaction = true, partition.Compaction{}
-	r := &c.Retention
-	r.Policy, r.Shadow = partition.Policy{}, partition.Policy{}
-	r.Total.Bytes, r.Total.Age, r.Local.Bytes, r.Local.Age = -1, -1, -1, -1
-	if c.Remote && !r.CopyPaused {
-		r.Local.Bytes, c.Local.SegmentBytes = 0, min(c.Local.SegmentBytes, partition.ImportSegmentBytes)
-	}
-	return c
 }
 
 // Import is a request to begin the import of a topic.
@@ -100,14 +58,15 @@ func (b *Broker) BeginImport(ctx context.Context, r Import) (_ control.Topic, sk
 		t, err = b.resumeImport(ctx, t, r)
 		return t, nil, err
 	}
-	set, skipped := b.settings.adopt(r.SourceConfigs)
+	set, skipped := b.settings.Adopt(r.SourceConfigs)
 	for name, value := range r.Configs {
 		set[name] = value
 		delete(skipped, name)
 	}
 	r.Configs = set
-	t, errs := b.createTopics(ctx, []CreateTopic{r.CreateTopic},
-		map[string]string{importSource: r.Source, importSynced: strconv.FormatInt(r.Synced.UnixMilli(), 10)})
+	t, errs := b.createTopics(ctx, []CreateTopic{r.CreateTopic}, map[string]string{
+		topicconfig.ImportSource: r.Source, topicconfig.ImportSynced: strconv.FormatInt(r.Synced.UnixMilli(), 10),
+	})
 	if now, ok := b.Catalog().Topic(r.Name); ok && tiers.KindOf(errs[0]) == tiers.TopicExists {
 		now, err = b.resumeImport(ctx, now, r) // another run was faster
 		return now, nil, err
@@ -133,51 +92,10 @@ func (b *Broker) resumeImport(ctx context.Context, t control.Topic, r Import) (c
 	return t, nil
 }
 
-// adopt returns the overrides that give a topic the source's settings. The settings that decide
-// which records are deleted are always stored, so that this node's defaults never delete imported
-// records. If one of them is unknown or cannot be applied, nothing expires.
-func (s *topicSettings) adopt(source map[string]string) (set map[string]*string, skipped map[string]string) {
-	keepAll := map[string]string{"retention.ms": "-1", "retention.bytes": "-1", cleanupPolicy: byRetention}
-	set, skipped = map[string]*string{}, map[string]string{}
-	for name, value := range source {
-		if strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.") {
-			continue
-		}
-		t := s.byName[name]
-		if t == nil {
-			skipped[name] = "unknown setting"
-			continue
-		}
-		usual, _ := s.value(t, nil)
-		switch value, err := t.check(value); {
-		case err != nil:
-			skipped[name] = err.Error()
-		case keepAll[name] == "" && value == usual, name == control.DisklessEnable && value == "false":
-		case name == control.DisklessEnable || guardsRecords(name):
-			skipped[name] = "set it after the import"
-		default:
-			set[name] = &value
-		}
-	}
-	if slices.ContainsFunc(slices.Collect(maps.Keys(skipped)), guardsRecords) {
-		delete(set, "retention.ms")
-		delete(set, "retention.bytes")
-	}
-	for name, value := range keepAll {
-		if set[name] != nil {
-			continue
-		}
-		if set[name] = &value; s.static[policyModule] != "" {
-			set[policyModule] = new("")
-		}
-	}
-	return set, skipped
-}
-
 // NoteImportSynced stores ImportState.Synced.
 func (b *Broker) NoteImportSynced(ctx context.Context, id tiers.TopicID, synced time.Time) error {
 	return b.changeImport(ctx, id, func(now *control.Topic) error {
-		now.Configs[importSynced] = strconv.FormatInt(synced.UnixMilli(), 10)
+		now.Configs[topicconfig.ImportSynced] = strconv.FormatInt(synced.UnixMilli(), 10)
 		return nil
 	})
 }
@@ -197,7 +115,7 @@ func (b *Broker) OpenImported(ctx context.Context, id tiers.TopicID, ends []tier
 	switch {
 	case !ok:
 		return errImportDeleted(id)
-	case !importing(t.Configs):
+	case !topicconfig.Importing(t.Configs):
 		return nil
 	case len(ends) != len(t.Partitions):
 		return tiers.E(tiers.InvalidRequest, opImport, t.Name,
@@ -223,7 +141,7 @@ func (b *Broker) OpenImported(ctx context.Context, id tiers.TopicID, ends []tier
 			func(a, b control.Partition) bool { return a.Gen == b.Gen }) {
 			return tiers.E(tiers.Conflict, opImport, t.Name, "a partition was added or purged meanwhile")
 		}
-		delete(now.Configs, importSynced)
+		delete(now.Configs, topicconfig.ImportSynced)
 		return nil
 	})
 }
@@ -249,7 +167,7 @@ func (b *Broker) changeImport(ctx context.Context, id tiers.TopicID, edit func(*
 		if t, ok = c.TopicByID(id); !ok {
 			return errImportDeleted(id)
 		}
-		if !importing(t.Configs) {
+		if !topicconfig.Importing(t.Configs) {
 			return errDone
 		}
 		t.Configs = maps.Clone(t.Configs)

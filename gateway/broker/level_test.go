@@ -44,7 +44,7 @@ func TestNewSettingNeedsItsFormatLevel(t *testing.T) {
 				r, vote := newRig(t), &oneVote{format.ErrHeldBack}
 				r.change = func(o *Options) { o.Format = format.NewGate(vote) }
 				n := r.start()
-				*n.settings.byName[name] = n.settings.byName[name].since(format.Newest)
+				n.settings.SetLevel(name, format.Newest)
 				n.create("old", 1, "segment.ms", "1000")
 				if err := c.run(n); !errors.Is(err, format.ErrHeldBack) {
 					t.Fatalf("got %v while the level is held back", err)

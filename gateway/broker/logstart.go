@@ -13,12 +13,12 @@ import (
 // remember returns nil once a raised log start is in the bucket under a valid claim. No record
 // below it may be deleted earlier. It does not take the operations token. It fails with
 // RemoteUnavailable, which is retried, or StaleFence.
-func (g *bucketGuard) remember(ctx context.Context, f partition.Fence, o tiers.Offset, rev control.Rev) error {
-	err := g.putChanges(ctx, rev)
-	if err == nil || g.fenced.Load() != nil {
+func (b *Broker) remember(ctx context.Context, f partition.Fence, o tiers.Offset, rev control.Rev) error {
+	err := b.guard.PutChanges(ctx, rev)
+	if err == nil || b.guard.Fenced() != nil {
 		return err
 	}
-	wake(g.flushes) // the row is already stored, so a restart uses this log start in any case
+	wake(b.flushes) // the row is already stored, so a restart uses this log start in any case
 	return tiers.E(tiers.RemoteUnavailable, "publish log start offset", f.Partition.String(),
 		"failed to record the new log start offset %d in the bucket; no records were deleted yet, and the deletion will be retried: %w", o, err)
 }
@@ -37,8 +37,8 @@ func (h *host) publishStart(s *slot) {
 	ctx, cancel := context.WithTimeout(s.life, publishWait)
 	defer cancel()
 	rev, err := h.o.Store.LastRev(ctx)
-	for err == nil && h.guard.fenced.Load() == nil {
-		if h.guard.putChanges(ctx, rev) == nil {
+	for err == nil && h.guard.Fenced() == nil {
+		if h.guard.PutChanges(ctx, rev) == nil {
 			return
 		}
 		if !pause.For(ctx, 100*time.Millisecond) {
@@ -54,17 +54,4 @@ func (s *slot) logStart() tiers.Offset {
 		return o.View().LogStart
 	}
 	return 0
-}
-
-// trimLoop deletes old changes on a node without a bucket, where no snapshot trims them.
-func (g *bucketGuard) trimLoop(ctx context.Context) {
-	every(ctx, g.o.SnapshotEvery, func(ctx context.Context) {
-		rev, err := g.o.Store.LastRev(ctx)
-		if err == nil {
-			err = g.o.Store.TrimChanges(ctx, rev)
-		}
-		if err != nil && ctx.Err() == nil {
-			g.o.Log.Warn("trimming the control database's change log failed and will be retried", "retry_in", g.o.SnapshotEvery, "err", err)
-		}
-	})
 }

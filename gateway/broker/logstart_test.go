@@ -1,9 +1,6 @@
 package broker
 
 import (
-	"context"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -147,7 +144,7 @@ func TestLogStartSurvivesRestartsAndSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 5 {
-		if err := n.guard.snapshot(t.Context()); err != nil {
+		if err := n.guard.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -188,81 +185,6 @@ func TestLogStartsWithoutABucket(t *testing.T) {
 		n.create("payments", 1) // the trimmed changes are not needed
 		n.end()
 	})
-}
-
-// slowClaim blocks each check until the test releases it.
-type slowClaim struct {
-	began atomic.Int64
-	let   chan error
-}
-
-func (c *slowClaim) Check(ctx context.Context) error {
-	c.began.Add(1)
-	select {
-	case err := <-c.let:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// TestReadsOfTheClaimAreShared by all callers that arrived before the read began, and by no later
-// caller.
-func TestReadsOfTheClaimAreShared(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		claim := &slowClaim{let: make(chan error)}
-		r.change = func(o *Options) { o.Claim, o.ClaimEvery = claim, time.Hour }
-		n := r.start()
-		synctest.Wait() // the startup read is in progress
-		for claim.began.Load() > 0 && n.guard.reads.busy() {
-			claim.let <- nil
-			synctest.Wait()
-		}
-		claim.began.Store(0)
-
-		var wg sync.WaitGroup
-		var first error
-		var later [100]error
-		wg.Go(func() { first = n.guard.checkClaim(t.Context()) })
-		synctest.Wait()
-		for i := range later {
-			wg.Go(func() { later[i] = n.guard.checkClaim(t.Context()) })
-		}
-		synctest.Wait()
-		if got := claim.began.Load(); got != 1 {
-			t.Fatalf("%d reads at once", got)
-		}
-		claim.let <- nil
-		synctest.Wait()
-		if got := claim.began.Load(); got != 2 {
-			t.Fatalf("%d reads for 101 askers", got)
-		}
-		rejected := tiers.E(tiers.RemoteUnavailable, "read", "claim", "unavailable")
-		claim.let <- rejected
-		wg.Wait()
-		if first != nil {
-			t.Error(first)
-		}
-		for _, err := range later {
-			wantKind(t, "a caller that arrived during a read", err, tiers.RemoteUnavailable)
-		}
-		if got := claim.began.Load(); got != 2 {
-			t.Errorf("%d reads, want no more than were requested", got)
-		}
-		// A canceled caller stops waiting.
-		ctx, leave := context.WithCancel(t.Context())
-		leave()
-		wantKind(t, "a canceled caller", n.guard.checkClaim(ctx), tiers.TimedOut)
-		n.end()
-	})
-}
-
-// busy reports whether a read is in progress.
-func (c *claimReads) busy() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.running
 }
 
 // TestReopenUsesNoUnrememberedStart: the bucket rejected a raised log start, and then the disk

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -75,7 +76,7 @@ func (u *catalogUpdater) flushCluster(ctx context.Context, consequence string) e
 
 // resignLoop hands classic partitions whose log has failed here to another in-sync replica.
 func (h *host) resignLoop(ctx context.Context) {
-	every(ctx, guardEvery, func(ctx context.Context) {
+	pause.Every(ctx, guardEvery, func(ctx context.Context) {
 		_ = h.withdraw(ctx, h.sharedISRs()) // the next pass retries
 		rules := map[tiers.PartitionID]cluster.Rule{}
 		for _, e := range h.catalog.Load().entries {
@@ -97,7 +98,7 @@ func (h *host) resignLoop(ctx context.Context) {
 func (h *host) removeReplica(s *slot) {
 	id := s.identity.ID
 	for {
-		err := h.guard.mayDelete(s.life) // a rebuild must not expect the log here
+		err := h.guard.MayDelete(s.life) // a rebuild must not expect the log here
 		if err == nil {
 			err = errors.Join(h.o.FS.RemoveAll(PartitionDir(h.o.DataDir, id)), h.o.Disk.Forget(id))
 		}

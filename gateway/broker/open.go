@@ -193,7 +193,7 @@ func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opene
 	h.ownersChanged.Broadcast()
 	// fence stores the reason before it reads the slots, and the owner is stored here before the reason
 	// is read, so one of the two sees the other.
-	if reason := h.guard.fenced.Load(); reason != nil {
+	if reason := h.guard.Fenced(); reason != nil {
 		owner.Fence(reason)
 	}
 	if reason := s.purged.Load(); reason != nil { // likewise slot.endHistory
@@ -217,8 +217,8 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Scheduler:   h.o.Scheduler,
 		Policies:    h.policies(),
 		Cleaner:     h.o.Cleaner,
-		MayDelete:   h.guard.mayDelete,
-		LeaseError:  h.guard.leaseCheck(),
+		MayDelete:   h.guard.MayDelete,
+		LeaseError:  h.guard.LeaseCheck(),
 		Suspended:   h.o.suspended,
 		RetainEvery: h.o.RetainEvery,
 		ReplicaLag:  h.o.ReplicaLag,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -15,7 +16,7 @@ import (
 
 // watchLoop polls for the changes of other nodes.
 func (u *catalogUpdater) watchLoop(ctx context.Context) {
-	every(ctx, u.o.WatchEvery, func(ctx context.Context) {
+	pause.Every(ctx, u.o.WatchEvery, func(ctx context.Context) {
 		if err := u.refresh(ctx); err != nil && ctx.Err() == nil {
 			u.o.Log.Warn("reading the metadata changes of other nodes failed and will be retried", "err", err)
 		}
@@ -49,8 +50,8 @@ func (u *catalogUpdater) readNodes(ctx context.Context) error {
 	}
 	for _, n := range nodes {
 		if n.ID == u.o.Node.ID && n.Epoch != u.o.Session.Epoch {
-			u.guard.fence(tiers.E(tiers.StaleFence, "read nodes", "control database", "another process has started with node ID %d (session %d) and replaced this one (session %d)", n.ID, n.Epoch, u.o.Session.Epoch))
-			return u.guard.lost("read nodes", "control database")
+			u.guard.Fence(tiers.E(tiers.StaleFence, "read nodes", "control database", "another process has started with node ID %d (session %d) and replaced this one (session %d)", n.ID, n.Epoch, u.o.Session.Epoch))
+			return u.guard.Lost("read nodes", "control database")
 		}
 	}
 	return nil

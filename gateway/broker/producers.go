@@ -19,7 +19,7 @@ type producerIDs struct {
 // ProducerID returns a producer ID that has never been assigned.
 func (b *Broker) ProducerID(ctx context.Context) (int64, error) {
 	const op = "allocate producer ID"
-	if err := b.guard.lost(op, ""); err != nil {
+	if err := b.guard.Lost(op, ""); err != nil {
 		return 0, err
 	}
 	p := &b.producers

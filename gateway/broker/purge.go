@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -35,7 +36,7 @@ func (b *Broker) PlanPurge(ctx context.Context, topic string, partitions ...int3
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "purge", topic, "there is no such topic")
 	}
-	if err := b.configs.checkHold("purge", t.Configs, topic); err != nil {
+	if err := b.configs.CheckHold("purge", t.Configs, topic); err != nil {
 		return nil, err
 	}
 	if len(partitions) == 0 {
@@ -116,7 +117,7 @@ func (b *Broker) purgeLocal(ctx context.Context, r purgeRequest) (struct{}, erro
 	here := func(leader tiers.NodeID) bool { return leader == b.o.Node.ID }
 	err := b.updates.change(ctx, "purge", r.Topic,
 		func(c *Catalog) error {
-			if t, ok := c.TopicByID(r.ID); ok && r.Importing && !importing(t.Configs) {
+			if t, ok := c.TopicByID(r.ID); ok && r.Importing && !topicconfig.Importing(t.Configs) {
 				return tiers.E(tiers.PolicyViolation, "purge", r.Topic, "the topic is not being imported")
 			}
 			return b.checkPurge(c, r.ID, r.Topic, r.Histories, here)
@@ -138,7 +139,7 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 	case len(hs) == 0:
 		return tiers.E(tiers.InvalidRequest, op, topic, "no partitions were given")
 	}
-	if err := b.configs.checkHold(op, t.Configs, topic); err != nil {
+	if err := b.configs.CheckHold(op, t.Configs, topic); err != nil {
 		return err
 	}
 	for _, h := range hs {

@@ -42,7 +42,7 @@ func (h *host) checkDisk() {
 			h.o.Log.Debug("disk is still offline", "err", err)
 		}
 	})
-	if h.guard.fenced.Load() != nil {
+	if h.guard.Fenced() != nil {
 		return
 	}
 	gone := h.o.Disk.Failed()
@@ -88,7 +88,7 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 
 func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
 	const op = "reopen partition"
-	if err := h.guard.lost(op, topic); err != nil {
+	if err := h.guard.Lost(op, topic); err != nil {
 		return err
 	}
 	e, ok := h.catalog.Load().byName[topic]
@@ -166,11 +166,11 @@ func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt 
 	}
 	ctx, cancel := context.WithTimeout(ctx, h.o.ClaimEvery) // the partition can open with the old log start
 	defer cancel()
-	err = h.guard.putChanges(ctx, rev)
+	err = h.guard.PutChanges(ctx, rev)
 	switch {
 	case err == nil:
 		return row, nil
-	case h.guard.fenced.Load() != nil:
+	case h.guard.Fenced() != nil:
 		return had, err
 	}
 	wake(h.flushes)

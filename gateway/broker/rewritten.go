@@ -9,57 +9,16 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
-	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // WAL returns the write-ahead log, or nil if the node has only classic topics.
 func (b *Broker) WAL() *wal.WAL { return b.wal }
-
-func replicated(t control.Topic) bool {
-	return slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return len(p.Replicas) > 1 })
-}
-
-// checkRewritable rejects settings under which the replicas of t would have to make such a rewrite,
-// or keep its result, without the bucket.
-func (s *topicSettings) checkRewritable(op string, t control.Topic, next map[string]string) error {
-	switch {
-	case !replicated(t) || s.remote(next):
-	case s.config(next).Compaction.Uncompacted && (s.remote(t.Configs) || !s.config(t.Configs).Compaction.Uncompacted):
-		return tiers.E(tiers.InvalidConfig, op, t.Name,
-			"a policy on an uncompacted topic with several replicas needs remote storage: set %s=true", enableRemote)
-	case next[control.Rewritten] != "" && s.remote(t.Configs):
-		return tiers.E(tiers.InvalidConfig, op, t.Name,
-			"remote storage cannot be disabled, because a policy or an erase request has rewritten records that "+
-				"the replicas read from the bucket: copy the records to a new topic, or reduce the replicas to one")
-	}
-	return nil
-}
-
-// checkReplacing rejects a change that attaches a policy which replaces records to such a topic.
-func (cf *configurator) checkReplacing(ctx context.Context, t control.Topic, next map[string]string) error {
-	p := cf.settings.config(next).Compaction.Policy
-	if !replicated(t) || cf.settings.remote(next) || !slices.Contains(cf.settings.broughtCompaction(t.Configs, next), p) {
-		return nil
-	}
-	policy, err := cf.o.Cleaner.Policies.OpenCompactor(ctx, p, tiers.TopicPartition{Topic: t.Name}, partition.RoleDryRun)
-	if err != nil {
-		return err
-	}
-	defer policy.Close()
-	if policy.Manifest().Asks(plugins.MayReplace) {
-		return tiers.E(tiers.InvalidConfig, "attach a policy to", t.Name,
-			"a policy that replaces records needs remote storage on a topic with several replicas: set %s=true", enableRemote)
-	}
-	return nil
-}
 
 // markRewritten implements partition.CleanerDeps.MarkRewritten.
 func (b *Broker) markRewritten(ctx context.Context, id tiers.TopicID) error {

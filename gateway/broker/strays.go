@@ -6,13 +6,15 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 )
 
 // strayLoop reports the files that replicas have saved before a truncation. A replica repairs itself
 // without an operator, but the files may hold the only copy of a record, so they are not deleted.
 func (h *host) strayLoop(ctx context.Context) {
 	h.reportStrays(ctx)
-	every(ctx, time.Hour, h.reportStrays)
+	pause.Every(ctx, time.Hour, h.reportStrays)
 }
 
 func (h *host) reportStrays(ctx context.Context) {

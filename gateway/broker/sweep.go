@@ -4,108 +4,40 @@ import (
 	"context"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/gateway/internal/garbage"
+	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// The parts of an interrupted upload are billed but not listed. After a day, no upload is still in
-// progress.
-const (
-	sweepEvery = 24 * time.Hour
-	sweepAge   = 24 * time.Hour
-	// sweepRest delays the first sweep, which would compete with startup.
-	sweepRest = 10 * time.Minute
+// The types of the orphan sweep.
+type (
+	// SweepRequest holds the options of an orphan sweep.
+	SweepRequest = garbage.SweepRequest
+	// SweepReport is the result of an orphan sweep.
+	SweepReport = garbage.SweepReport
+	// SweepTotals counts objects since the process started.
+	SweepTotals = garbage.SweepTotals
+	// Keys counts objects and lists the first few keys.
+	Keys = garbage.Keys
 )
 
-// sweptFile holds the time of the last sweep across restarts. docs/format/checkpoints.md has the
-// format.
-const sweptFile = "last-sweep"
-
-// sweepLoop aborts stale multipart uploads at once and then daily, and deletes orphans a day
-// after the last sweep.
-func (gc *collector) sweepLoop(ctx context.Context) {
-	gc.dropUploads(ctx)
-	at, err := ReadStamp(gc.o.FS, gc.sweptPath())
-	if err != nil {
-		gc.o.Log.Warn("failed to read the time of the last sweep for orphaned objects; the next sweep runs in a day", "err", err)
-	}
-	gc.sweeps.recall(at)
-	for pause.For(ctx, max(sweepRest, gc.untilSweep())) {
-		if gc.untilSweep() <= 0 {
-			gc.dropUploads(ctx)
-			gc.dropOrphans(ctx)
-		}
-	}
+// Sweep deletes orphaned objects, one partition at a time. A partition that cannot be listed
+// completely is skipped and reported in Err. Sweep fails with InvalidConfig without a bucket, and
+// with Conflict while another sweep runs.
+func (b *Broker) Sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
+	return b.gc.Sweep(ctx, r)
 }
 
-func (gc *collector) sweptPath() string { return gc.o.DataDir + "/" + sweptFile }
+// Swept returns the report of the last sweep, nil if there was none.
+func (b *Broker) Swept() *SweepReport { return b.gc.Swept() }
 
-// untilSweep returns the time until the next sweep. A missing or future timestamp restarts the
-// interval.
-func (gc *collector) untilSweep() time.Duration {
-	now, at := gc.o.Now(), gc.sweeps.lastAt()
-	if at.IsZero() || at.After(now) {
-		gc.stampSweep(now)
-		at = now
-	}
-	return at.Add(sweepEvery).Sub(now)
-}
+// SweepTotals returns the cumulative results of all sweeps.
+func (b *Broker) SweepTotals() SweepTotals { return b.gc.SweepTotals() }
 
-// stampSweep saves the time of a sweep.
-func (gc *collector) stampSweep(at time.Time) {
-	gc.sweeps.setAt(at)
-	if err := WriteStamp(gc.o.FS, gc.sweptPath(), at); err != nil {
-		gc.o.Log.Warn("failed to save the time of the last sweep for orphaned objects; the sweep may run again after a restart", "err", err)
-	}
-}
+// ReadStamp returns the time in a timestamp file, or zero if the file is missing. A corrupt file is
+// a CorruptMessage error.
+func ReadStamp(files fsys.FS, name string) (time.Time, error) { return garbage.ReadStamp(files, name) }
 
-// recall sets the time that an earlier process saved, unless this one has already swept.
-func (s *sweeps) recall(at time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.at.IsZero() {
-		s.at = at
-	}
-}
-
-func (s *sweeps) setAt(at time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.at = at
-}
-
-func (s *sweeps) lastAt() time.Time {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.at
-}
-
-func (gc *collector) dropUploads(ctx context.Context) {
-	if gc.guard.fenced.Load() != nil {
-		return
-	}
-	err := gc.guard.checkClaim(ctx)
-	var dropped int
-	if err == nil {
-		dropped, err = gc.o.Cache.Bucket().AbortStale(ctx, sweepAge)
-	}
-	if dropped > 0 {
-		gc.o.Log.Info("aborted stale multipart uploads", "uploads", dropped, "older_than", sweepAge)
-	}
-	if err != nil && ctx.Err() == nil && gc.guard.fenced.Load() == nil {
-		gc.o.Log.Warn("aborting stale multipart uploads failed and will be retried", "retry_in", sweepEvery, "err", err)
-	}
-}
-
-func (gc *collector) dropOrphans(ctx context.Context) {
-	rep, err := gc.sweep(ctx, SweepRequest{})
-	switch {
-	case ctx.Err() != nil || gc.guard.fenced.Load() != nil:
-	case err != nil:
-		gc.o.Log.Warn("sweep for orphaned objects failed and will be retried", "retry_in", sweepEvery, "err", err)
-	case rep.Err != nil:
-		gc.o.Log.Warn("sweep for orphaned objects was incomplete and will be retried", "retry_in", sweepEvery, "err", rep.Err)
-	case rep.Orphans.Count+rep.Unknown.Count+rep.Foreign.Count > 0:
-		gc.o.Log.Info("sweep for orphaned objects finished", "orphans", rep.Orphans.Count, "orphan_bytes", rep.Orphans.Bytes, "deleted", rep.Deleted,
-			"kept_older_than_control_plane", rep.Unknown.Count, "kept_not_written_by_strandline", rep.Foreign.Count)
-	}
+// WriteStamp replaces a timestamp file. It truncates the time to seconds.
+func WriteStamp(files fsys.FS, name string, at time.Time) error {
+	return garbage.WriteStamp(files, name, at)
 }

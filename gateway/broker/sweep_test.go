@@ -157,20 +157,68 @@ func TestSweepThatWasBrokenOffDoesNotCount(t *testing.T) {
 		synctest.Wait()
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		before := n.gc.sweeps.lastAt()
+		before := n.gc.SweptAt()
 		if rep, err := n.Sweep(ctx, SweepRequest{}); err != nil || rep.Err == nil {
 			t.Fatal(rep, err)
 		}
-		if at := n.gc.sweeps.lastAt(); !at.Equal(before) {
+		if at := n.gc.SweptAt(); !at.Equal(before) {
 			t.Errorf("it counts as that of %v", at)
 		}
 		time.Sleep(time.Hour)
-		if rep, err := n.Sweep(t.Context(), SweepRequest{DryRun: true}); err != nil || rep.Err != nil || !n.gc.sweeps.lastAt().Equal(before) {
+		if rep, err := n.Sweep(t.Context(), SweepRequest{DryRun: true}); err != nil || rep.Err != nil || !n.gc.SweptAt().Equal(before) {
 			t.Errorf("a dry run counts: %v, %v", rep, err)
 		}
-		if _, err := n.Sweep(t.Context(), SweepRequest{}); err != nil || !n.gc.sweeps.lastAt().Equal(time.Now()) || !r.swept() {
+		if _, err := n.Sweep(t.Context(), SweepRequest{}); err != nil || !n.gc.SweptAt().Equal(time.Now()) || !r.swept() {
 			t.Error("a requested sweep does not count")
 		}
 		n.end()
 	})
 }
+
+// TestFailedCopies: objects of a failed upload without a row are deleted after a day. The live
+// segment with the same offsets is kept.
+func TestFailedCopies(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.change = quiet
+		n := r.start()
+		topic := n.create("orders", 1)
+		n.fill("orders", 0, 5)
+		live := r.bucket.Keys("topics/")
+		if len(live) != 2 {
+			t.Fatal(live)
+		}
+		name, err := remote.ParseKey(live[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		dead := name.Segment()
+		dead.ID = tiers.SegmentID{1, 2, 3}
+		for _, key := range []string{remote.SegmentKey(dead), remote.MetaKey(dead)} {
+			if _, err := r.bucket.Put(t.Context(), key, remote.BytesBody([]byte("a copy that was cut off")), remote.PutOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(24*time.Hour + time.Minute) // the first daily sweep: they are a day old
+		time.Sleep(24 * time.Hour)
+		synctest.Wait()
+		if left := r.bucket.Keys("topics/"); !slices.Equal(left, live) {
+			t.Errorf("left %q, want %q", left, live)
+		}
+		if rep := n.Swept(); rep == nil || rep.Err != nil || n.SweepTotals().Deleted != 2 {
+			t.Errorf("%+v, %+v", rep, n.SweepTotals())
+		}
+		if got := n.values("orders"); len(got) != 5 {
+			t.Errorf("%d records of %s are left", len(got), topic.Name)
+		}
+		n.end()
+	})
+}
+
+// The collector's limits.
+const (
+	giveUpAfter = 10
+	orphanAge   = 24 * time.Hour
+	sweepRest   = 10 * time.Minute
+	sweptFile   = "last-sweep"
+)

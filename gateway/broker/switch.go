@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -41,14 +42,14 @@ func (b *Broker) trySwitch(ctx context.Context, topic string, o SwitchOptions) e
 		if !slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return !p.Seal.Sealed() }) {
 			return nil
 		}
-		configs, err := b.settings.alter(opSwitch, e.topic, []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}, false)
+		configs, err := b.settings.Alter(opSwitch, e.topic, []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}, false)
 		if err == nil {
 			err = cmp.Or(b.switcher.checkSwitch(e, configs, o), leadersErr)
 		}
 		if err != nil || o.DryRun {
-			return cmp.Or(err, b.o.Format.Check(b.settings.levelOf(configs)))
+			return cmp.Or(err, b.o.Format.Check(b.settings.LevelOf(configs)))
 		}
-		if err := b.o.Format.Require(ctx, b.settings.levelOf(configs)); err != nil {
+		if err := b.o.Format.Require(ctx, b.settings.LevelOf(configs)); err != nil {
 			return err
 		}
 		return b.switcher.beginSwitch(ctx, e.topic, configs)
@@ -81,7 +82,7 @@ func (sw *switcher) checkSwitch(e *entry, configs map[string]string, o SwitchOpt
 	reject := func(format string, args ...any) error {
 		return tiers.E(tiers.InvalidConfig, opSwitch, e.topic.Name, format, args...)
 	}
-	if sw.settings.config(configs).Retention.CopyPaused {
+	if sw.settings.Config(configs).Retention.CopyPaused {
 		return reject("uploads are paused, but the switch must upload the existing records: set remote.log.copy.disable=false")
 	}
 	for i, p := range e.topic.Partitions {
@@ -198,7 +199,7 @@ func (b *Broker) AbortSwitch(ctx context.Context, topic string) error {
 			}
 			if !t.UsesSeal() {
 				delete(t.Configs, control.DisklessEnable)
-				t.Configs[enableRemote] = "true"
+				t.Configs[topicconfig.EnableRemote] = "true"
 			}
 			return err
 		})
@@ -223,7 +224,7 @@ func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers
 		}
 		return b.wal.CloseForReseal(ctx, wal.Partition{ID: s.identity.ID, Gen: p.Gen, Topic: topic, Seal: p.Seal, LeaderEpoch: p.Epoch, LogStart: p.LogStart})
 	})
-	b.offsets.noteAll() // those above the new seal were lowered
+	b.offsets.NoteAll() // those above the new seal were lowered
 	return lost, err
 }
 
@@ -249,7 +250,7 @@ func (sw *switcher) override(ctx context.Context, topic string, index int32, dec
 		if !sw.has(s.identity) {
 			return tiers.E(tiers.NotLeader, opSwitch, place, "this node has no replica of the partition: send the request to one of the nodes %v", was.Replicas)
 		}
-		if err := sw.configs.checkHold(opSwitch, e.topic.Configs, topic); err != nil {
+		if err := sw.configs.CheckHold(opSwitch, e.topic.Configs, topic); err != nil {
 			return err
 		}
 		rows, err := sw.o.Store.Segments(ctx, s.identity.ID, was.Gen)

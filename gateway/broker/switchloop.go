@@ -32,7 +32,7 @@ const (
 func (sw *switcher) switchLoop(ctx context.Context) {
 	var again <-chan time.Time
 	readySince := map[tiers.TopicID]time.Time{}
-	for delay, failing := firstSwitchCheck, false; sw.guard.fenced.Load() == nil; {
+	for delay, failing := firstSwitchCheck, false; sw.guard.Fenced() == nil; {
 		select {
 		case <-sw.switches:
 			delay = firstSwitchCheck

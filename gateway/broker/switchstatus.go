@@ -26,7 +26,7 @@ func (b *Broker) SwitchStatus(topic string) ([]SwitchProgress, error) {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "describe switch", topic, "there is no such topic")
 	}
 	out := make([]SwitchProgress, len(e.slots))
-	paused := b.settings.config(e.topic.Configs).Retention.CopyPaused
+	paused := b.settings.Config(e.topic.Configs).Retention.CopyPaused
 	for i, s := range e.slots {
 		p, st := &out[i], s.state.Load()
 		if p.Partition = e.topic.Partitions[i]; st.owner != nil {

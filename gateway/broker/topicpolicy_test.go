@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
@@ -299,3 +300,11 @@ func TestHealthReportsFailingPolicies(t *testing.T) {
 		t.Errorf("%+v", h.OnHoldBy)
 	}
 }
+
+const (
+	policyModule   = topicconfig.PolicyModule
+	policySettings = topicconfig.PolicySettings
+	shadowModule   = topicconfig.ShadowModule
+	previousPolicy = topicconfig.PreviousPolicy
+	legalHold      = topicconfig.LegalHold
+)

@@ -355,7 +355,7 @@ func TestUnpublishedDeletionKeepsTheObjects(t *testing.T) {
 	err := n.DeleteTopic(t.Context(), topic.ID)
 	wantKind(t, "delete", err, tiers.RemoteUnavailable)
 	wake(n.deletions)
-	if err := newDeletion(n.gc).round(t.Context()); err != nil {
+	if err := n.gc.DeleteReady(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if keys := r.bucket.Keys(remote.TopicPrefix(topic.ID)); len(keys) != 2 {
@@ -488,4 +488,49 @@ func containsSuffix[T interface{ Name() string }](files []T, suffix string) bool
 		}
 	}
 	return false
+}
+
+func TestTopicNames(t *testing.T) {
+	for _, name := range []string{"a", "A.b_c-9", "...", strings.Repeat("x", 249), "__consumer_offsets"} {
+		if err := CheckTopicName(name); err != nil {
+			t.Errorf("%q: %v", name, err)
+		}
+	}
+	for _, name := range []string{"", ".", "..", strings.Repeat("x", 250), "a/b", "../../etc/passwd", "a\x00", "a b", "tоpic" /* a Cyrillic o */, "a\n", "a:b", "%2e%2e"} {
+		if err := CheckTopicName(name); tiers.KindOf(err) != tiers.InvalidTopic {
+			t.Errorf("%q: got %v", name, err)
+		}
+	}
+}
+
+func TestPartitionDirIsReadBack(t *testing.T) {
+	id := tiers.PartitionID{Topic: tiers.TopicID{0xab, 15: 1}, Index: 12}
+	dir := PartitionDir("/data", id)
+	if dir != "/data/ab000000000000000000000000000001-12" {
+		t.Errorf("directory %s: data directories of earlier versions would not be found", dir)
+	}
+	if got, ok := ParsePartitionDir(strings.TrimPrefix(dir, "/data/")); !ok || got != id {
+		t.Errorf("read back as %v, %v", got, ok)
+	}
+	for _, name := range []string{"control.db", "ab000000000000000000000000000001", "ab000000000000000000000000000001-", "ab000000000000000000000000000001-01", "ab000000000000000000000000000001-1x", "ab000000000000000000000000000001--1", "topic-1"} {
+		if id, ok := ParsePartitionDir(name); ok {
+			t.Errorf("%s is taken for %v", name, id)
+		}
+	}
+}
+
+// TestSettingsAreText: invalid UTF-8 would grow in a snapshot beyond the topic's limit, and make
+// that snapshot unreadable.
+func TestSettingsAreText(t *testing.T) {
+	r := newRig(t)
+	n := r.start()
+	n.create("orders", 1)
+	err := n.set("leader.replication.throttled.replicas", strings.Repeat("\xff", 500_000))
+	wantKind(t, "bytes", err, tiers.InvalidConfig, "not UTF-8")
+	if err := n.Snapshot(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, rep, err := control.ReadJournal(t.Context(), r.bucket); err != nil || len(rep.Damaged) > 0 {
+		t.Errorf("%v, %.200q", err, rep.Damaged)
+	}
 }

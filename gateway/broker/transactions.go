@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/offsetbackup"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -40,7 +41,7 @@ func (b *Broker) EndInWAL(ctx context.Context, t wal.Ending, offsets map[string]
 	t.Offsets = map[string][]wal.GroupOffset{}
 	for group, commits := range offsets {
 		for _, c := range commits {
-			t.Offsets[group] = append(t.Offsets[group], groupOffset(c))
+			t.Offsets[group] = append(t.Offsets[group], offsetbackup.GroupOffset(c))
 		}
 	}
 	if err := b.wal.EndTransaction(ctx, t); err != nil {

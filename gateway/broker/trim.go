@@ -41,7 +41,7 @@ func (b *Broker) PlanTrim(ctx context.Context, topic string, index int32, t Trim
 		return Trimmed{}, err
 	}
 	if in, ok := b.Catalog().Topic(topic); ok {
-		if err := b.configs.checkHold("trim", in.Configs, topic); err != nil {
+		if err := b.configs.CheckHold("trim", in.Configs, topic); err != nil {
 			return Trimmed{}, err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -44,9 +43,9 @@ func (h *host) openWAL(ctx context.Context) (err error) {
 	o.CheckClaim = func(ctx context.Context) error {
 		err := h.o.Claim.Check(ctx)
 		if tiers.KindOf(err) == tiers.StaleFence {
-			h.guard.fence(err)
+			h.guard.Fence(err)
 		}
-		return cmp.Or(h.guard.lost("check claim", ""), err)
+		return cmp.Or(h.guard.Lost("check claim", ""), err)
 	}
 	if h.o.Peers {
 		o.PollEvery = h.o.WatchEvery
@@ -62,7 +61,7 @@ func (h *host) closeWAL(ctx context.Context) error {
 	if h.wal == nil {
 		return nil
 	}
-	if err := h.wal.Close(ctx); err != nil && h.guard.fenced.Load() == nil && h.o.leased() {
+	if err := h.wal.Close(ctx); err != nil && h.guard.Fenced() == nil && h.o.leased() {
 		return tiers.E(tiers.Other, "publish the last WAL commits", "", "%w", err)
 	}
 	return nil
@@ -86,29 +85,4 @@ func (sw *switcher) dropDeletedTopics(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// walObjects sweeps the WAL objects that were never committed, under the same conditions as segments.
-func (w *sweeper) walObjects(ctx context.Context) error {
-	if w.gc.wal == nil {
-		return nil
-	}
-	uncommitted, listed, err := w.gc.wal.Uncommitted(ctx)
-	if err != nil {
-		return w.unlisted(remote.WALPrefix, err)
-	}
-	w.rep.Objects += int64(listed)
-	var orphans []string
-	for _, o := range uncommitted {
-		switch {
-		case o.Modified.IsZero() || !o.Modified.Before(w.oldest):
-			w.rep.Young++
-		case o.Modified.Before(w.since) && !w.rep.All:
-			w.rep.Unknown.add(o)
-		default:
-			w.rep.Orphans.add(o)
-			orphans = append(orphans, o.Key)
-		}
-	}
-	return w.delete(ctx, orphans)
 }

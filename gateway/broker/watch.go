@@ -2,62 +2,16 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// every runs f each time the interval has passed, until ctx ends.
-func every(ctx context.Context, interval time.Duration, f func(context.Context)) {
-	t := time.NewTicker(interval)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			f(ctx)
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
 // Fence permanently stops this node from serving, because it has lost the bucket. Only Close may
 // follow.
 func (b *Broker) Fence(reason error) {
-	b.guard.fence(reason)
-}
-
-func (g *bucketGuard) fence(reason error) {
-	e := tiers.E(tiers.NotLeader, "serve requests on", "this node", "the node was replaced by another node or process and no longer serves requests: %w", reason)
-	if !g.fenced.CompareAndSwap(nil, e) {
-		return
-	}
-	if g.o.Cluster == nil { // a member logs why it left
-		g.o.Log.Error("node fenced: it lost its claim on the bucket and stops serving. "+
-			"If another node took the claim unexpectedly, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
-	}
-	for _, s := range g.catalog.Load().slots() {
-		s.state.Load().fence(e)
-	}
-}
-
-func (g *bucketGuard) snapshotLoop(ctx context.Context) {
-	every(ctx, g.o.SnapshotEvery, func(ctx context.Context) {
-		if g.fenced.Load() != nil {
-			return
-		}
-		err := g.snapshot(ctx)
-		switch {
-		case err == nil || ctx.Err() != nil:
-		case tiers.KindOf(err) == tiers.StaleFence:
-			g.fence(err)
-		default:
-			g.o.Log.Warn("writing a metadata snapshot failed and will be retried", "retry_in", g.o.SnapshotEvery, "err", err)
-		}
-	})
+	b.guard.Fence(reason)
 }
 
 // Snapshot writes the whole control database to the bucket, if there is one, and then verifies the
@@ -66,30 +20,17 @@ func (b *Broker) Snapshot(ctx context.Context) error {
 	if b.o.Journal == nil {
 		return nil
 	}
-	if err := b.guard.lost("write snapshot", "the control database"); err != nil {
+	if err := b.guard.Lost("write snapshot", "the control database"); err != nil {
 		return err
 	}
-	err := b.guard.snapshot(ctx)
+	err := b.guard.Snapshot(ctx)
 	if err == nil {
-		err = b.guard.checkClaim(ctx)
+		err = b.guard.CheckClaim(ctx)
 	}
 	if tiers.KindOf(err) == tiers.StaleFence {
 		b.Fence(err)
 	}
 	return err
-}
-
-func (g *bucketGuard) snapshot(ctx context.Context) error {
-	if err := g.o.Journal.Snapshot(ctx); err != nil {
-		if errors.Is(err, control.ErrUnreadable) {
-			g.unreadable.Store(&err)
-		}
-		return err
-	}
-	g.unreadable.Store(nil)
-	now := g.o.Now()
-	g.snapshotAt.Store(&now)
-	return nil
 }
 
 // Limits on the checkpoint rate. With 10,000 partitions, one checkpoint takes about 70 ms.

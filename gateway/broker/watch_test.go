@@ -176,7 +176,7 @@ func TestSnapshotMayOvertakeAChange(t *testing.T) {
 		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change", Err: remote.ErrUnavailable})
 		_, err := n.CreateTopic(t.Context(), CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
 		wantKind(t, "create", err, tiers.RemoteUnavailable)
-		if err := n.guard.snapshot(t.Context()); err != nil {
+		if err := n.guard.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := r.store.Changes(t.Context(), 0); tiers.KindOf(err) != tiers.Conflict {

@@ -17,6 +17,12 @@ const module = "github.com/strandline-io/strandline"
 // * allows everything: those packages are the top layer, and no package imports them. An entry that
 // ends in /... stands for all packages below it.
 var arrows = map[string]string{
+	// The broker's duties, which cannot see its fields.
+	"gateway/internal/topicconfig":  "tiers tiers/batch tiers/partition plugins gateway/control gateway/internal/format",
+	"gateway/internal/guard":        "tiers tiers/local gateway/control gateway/internal/cluster gateway/internal/pause",
+	"gateway/internal/offsetbackup": "tiers tiers/wal gateway/control gateway/internal/cluster gateway/internal/format",
+	"gateway/internal/garbage":      "tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human gateway/internal/guard gateway/internal/pause",
+
 	// Pure packages.
 	"tiers":           "",
 	"tiers/batch":     "tiers",
@@ -95,7 +101,7 @@ var arrows = map[string]string{
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/rebuild":             "gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker":              "gateway/internal/pause gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human gateway/internal/format",
+	"gateway/broker":              "gateway/internal/garbage gateway/internal/guard gateway/internal/offsetbackup gateway/internal/topicconfig gateway/internal/pause gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human gateway/internal/format",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control gateway/internal/dataset gateway/internal/format",
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control gateway/internal/pause",
 	"gateway/groups/classic":      "tiers",

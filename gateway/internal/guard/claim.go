@@ -1,4 +1,4 @@
-package broker
+package guard
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -55,11 +56,11 @@ func (w *claimWatch) last() error {
 	return w.err
 }
 
-// checkClaim reads the claim, for at most ClaimEvery. If another node holds it, this node is fenced
+// CheckClaim reads the claim, for at most ClaimEvery. If another node holds it, this node is fenced
 // and the error is StaleFence. After any error, the caller must not do anything irreversible.
 //
 // A read counts only for callers that arrived before it began. Later callers share the next read.
-func (g *bucketGuard) checkClaim(ctx context.Context) error {
+func (g *Guard) CheckClaim(ctx context.Context) error {
 	if g.o.Claim == nil {
 		return nil
 	}
@@ -75,12 +76,12 @@ func (g *bucketGuard) checkClaim(ctx context.Context) error {
 	}
 }
 
-// checkLease fences the node if its claim has a lease that has ended. It runs on the request
+// CheckLease fences the node if its claim has a lease that has ended. It runs on the request
 // path, because a process that resumes after a pause can see a request before any timer fires.
-func (g *bucketGuard) checkLease() {
+func (g *Guard) CheckLease() {
 	if leased, ok := g.o.Claim.(leasedClaim); ok {
 		if err := leased.LeaseError(); err != nil {
-			g.fence(err)
+			g.Fence(err)
 		}
 	}
 }
@@ -88,8 +89,8 @@ func (g *bucketGuard) checkLease() {
 // leasedClaim is a claim that can expire.
 type leasedClaim interface{ LeaseError() error }
 
-// leaseCheck returns the value for partition.Deps.LeaseError.
-func (g *bucketGuard) leaseCheck() func() error {
+// LeaseCheck returns the value for partition.Deps.LeaseError.
+func (g *Guard) LeaseCheck() func() error {
 	if leased, ok := g.o.Claim.(leasedClaim); ok {
 		return leased.LeaseError
 	}
@@ -97,22 +98,22 @@ func (g *bucketGuard) leaseCheck() func() error {
 }
 
 // readClaims performs r and then the reads that were requested meanwhile.
-func (g *bucketGuard) readClaims(r *claimRead) {
+func (g *Guard) readClaims(r *claimRead) {
 	for ; r != nil; r = g.reads.next() {
 		r.err = g.readClaim()
 		close(r.done)
 	}
 }
 
-func (g *bucketGuard) readClaim() error {
+func (g *Guard) readClaim() error {
 	ctx, cancel := context.WithTimeout(g.life, g.o.ClaimEvery)
 	defer cancel()
 	began := g.o.Now()
 	err := g.o.Claim.Check(ctx)
 	switch {
 	case tiers.KindOf(err) == tiers.StaleFence:
-		g.fence(err)
-		return g.lost("check claim", "this node")
+		g.Fence(err)
+		return g.Lost("check claim", "this node")
 	case g.life.Err() != nil: // the error comes from the shutdown
 		return err
 	}
@@ -155,18 +156,18 @@ func (c *claimReads) next() *claimRead {
 	return r
 }
 
-// watchClaim reads the claim periodically. An unreachable bucket does not fence the node.
-func (g *bucketGuard) watchClaim(ctx context.Context) {
-	every(ctx, g.o.ClaimEvery, func(ctx context.Context) {
-		if err := g.checkClaim(ctx); err != nil && ctx.Err() == nil && g.fenced.Load() == nil {
+// WatchClaim reads the claim periodically. An unreachable bucket does not fence the node.
+func (g *Guard) WatchClaim(ctx context.Context) {
+	pause.Every(ctx, g.o.ClaimEvery, func(ctx context.Context) {
+		if err := g.CheckClaim(ctx); err != nil && ctx.Err() == nil && g.fenced.Load() == nil {
 			g.o.Log.Warn("failed to read the bucket's claim", "err", err)
 		}
 	})
 }
 
-// mayDelete must succeed immediately before segment objects are deleted.
-func (g *bucketGuard) mayDelete(ctx context.Context) error {
-	if err := g.lost("delete objects", "this node"); err != nil {
+// MayDelete must succeed immediately before segment objects are deleted.
+func (g *Guard) MayDelete(ctx context.Context) error {
+	if err := g.Lost("delete objects", "this node"); err != nil {
 		return err
 	}
 	if m := g.o.Cluster; m != nil { // the deletion may follow from a change that is not published yet
@@ -175,5 +176,5 @@ func (g *bucketGuard) mayDelete(ctx context.Context) error {
 			return err
 		}
 	}
-	return g.checkClaim(ctx)
+	return g.CheckClaim(ctx)
 }

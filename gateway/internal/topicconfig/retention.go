@@ -1,4 +1,4 @@
-package broker
+package topicconfig
 
 import (
 	"fmt"
@@ -38,7 +38,7 @@ func retentionSettings() []TopicSetting {
 }
 
 const (
-	cleanupPolicy = "cleanup.policy"
+	CleanupPolicy = "cleanup.policy"
 	byRetention   = "delete"
 	byKey         = "compact"
 )
@@ -46,7 +46,7 @@ const (
 // cleanup returns the setting cleanup.policy.
 func cleanup() TopicSetting {
 	t := TopicSetting{
-		Name: cleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention, Valid: "delete, compact, both with a comma between them, or empty",
+		Name: CleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention, Valid: "delete, compact, both with a comma between them, or empty",
 		Doc:   "What happens to old records. delete applies retention.*. compact keeps the latest record of each key, on local disk and in the bucket, and requires every record to have a key. An empty value keeps everything.",
 		added: func(value string) bool { return value == "" },
 		apply: func(c *partition.Config, value string) { c.Keyed = slices.Contains(words(value), byKey) },
@@ -70,8 +70,8 @@ func cleanup() TopicSetting {
 }
 
 // deletes reports whether records expire by age and size.
-func (s *topicSettings) deletes(set map[string]string) bool {
-	v, _ := s.value(s.byName[cleanupPolicy], set)
+func (s *Table) deletes(set map[string]string) bool {
+	v, _ := s.value(s.byName[CleanupPolicy], set)
 	return slices.Contains(words(v), byRetention)
 }
 
@@ -85,7 +85,7 @@ func age(n int64) time.Duration {
 
 // resolveRetention resolves the local limits, which never exceed the total ones, and disables
 // deletions that the topic did not request.
-func (s *topicSettings) resolveRetention(c *partition.Config, set map[string]string) {
+func (s *Table) resolveRetention(c *partition.Config, set map[string]string) {
 	r := &c.Retention
 	if !s.deletes(set) {
 		r.Total.Bytes, r.Total.Age = -1, -1
@@ -97,7 +97,7 @@ func (s *topicSettings) resolveRetention(c *partition.Config, set map[string]str
 	// not.
 	if r.Policy.Module == "" {
 		r.Policy, r.Shadow = partition.Policy{}, partition.Policy{}
-		if set[previousPolicy] == "" { // otherwise expired records may still be in their grace period
+		if set[PreviousPolicy] == "" { // otherwise expired records may still be in their grace period
 			r.Envelope.Grace = 0
 		}
 	}
@@ -106,7 +106,7 @@ func (s *topicSettings) resolveRetention(c *partition.Config, set map[string]str
 	} else if r.Shadow.Settings == "" {
 		r.Shadow.Settings = r.Policy.Settings
 	}
-	r.ForgetRemote = r.ForgetRemote && s.bucket && !c.Remote && set[enableRemote] == "false"
+	r.ForgetRemote = r.ForgetRemote && s.bucket && !c.Remote && set[EnableRemote] == "false"
 }
 
 // narrower returns the local limit, capped at the total limit. -1 means no limit.
@@ -122,8 +122,8 @@ func narrower(local, total int64) int64 {
 
 // checkTogether checks settings that must agree with each other, whatever their
 // source.
-func (s *topicSettings) checkTogether(set map[string]string) error {
-	if err := s.checkDiskless(set); err != nil && diskless(set) {
+func (s *Table) checkTogether(set map[string]string) error {
+	if err := s.checkDiskless(set); err != nil && Diskless(set) {
 		return err
 	}
 	number := func(name string) int64 {
@@ -132,7 +132,7 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 		return n
 	}
 	for _, unit := range []string{"ms", "bytes"} {
-		if !s.remote(set) {
+		if !s.Remote(set) {
 			break // Kafka also ignores local.* when nothing is uploaded
 		}
 		total, local := number("retention."+unit), number("local.retention."+unit)
@@ -141,12 +141,12 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 				unit, local, unit, total))
 		}
 	}
-	if module, source := s.value(s.byName[policyModule], set); module != "" && source == SourceTopic && !s.deletes(set) {
-		return invalidValue(policyModule + " requires that " + cleanupPolicy + " includes delete: use compact,delete")
+	if module, source := s.value(s.byName[PolicyModule], set); module != "" && source == SourceTopic && !s.deletes(set) {
+		return invalidValue(PolicyModule + " requires that " + CleanupPolicy + " includes delete: use compact,delete")
 	}
-	for _, name := range []string{compactionModule, compactionShadow} {
-		if set[name] != "" && !s.config(set).Compaction.On {
-			return invalidValue(name + " requires " + cleanupPolicy + " to include compact, or " + uncompactedPolicy +
+	for _, name := range []string{CompactionModule, compactionShadow} {
+		if set[name] != "" && !s.Config(set).Compaction.On {
+			return invalidValue(name + " requires " + CleanupPolicy + " to include compact, or " + uncompactedPolicy +
 				"=true (`policy activate --uncompacted`) to apply the policy without compacting the topic")
 		}
 	}
@@ -156,10 +156,10 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 	return nil
 }
 
-const enableRemote = "remote.storage.enable"
+const EnableRemote = "remote.storage.enable"
 
-// remote reports whether segments are uploaded under these settings.
-func (s *topicSettings) remote(set map[string]string) bool {
-	v, _ := s.value(s.byName[enableRemote], set)
+// Remote reports whether segments are uploaded under these settings.
+func (s *Table) Remote(set map[string]string) bool {
+	v, _ := s.value(s.byName[EnableRemote], set)
 	return v == "true"
 }

@@ -1,4 +1,4 @@
-package broker
+package topicconfig
 
 import (
 	"errors"
@@ -14,9 +14,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-func settingsOf(t *testing.T, bucket bool, defaults map[string]string) *topicSettings {
+func settingsOf(t *testing.T, bucket bool, defaults map[string]string) *Table {
 	t.Helper()
-	s, err := newTopicSettings(bucket, defaults)
+	s, err := New(bucket, defaults)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestKafkaDefaults(t *testing.T) {
 }
 
 func TestSettingsReachThePartition(t *testing.T) {
-	got := settingsOf(t, true, map[string]string{"segment.ms": "5000"}).config(map[string]string{
+	got := settingsOf(t, true, map[string]string{"segment.ms": "5000"}).Config(map[string]string{
 		"segment.bytes": "65536", "segment.index.bytes": "1200", "segment.jitter.ms": "300", "index.interval.bytes": "1",
 		"max.message.bytes": "1000", "message.timestamp.type": "LogAppendTime",
 		"message.timestamp.before.max.ms": "0", "message.timestamp.after.max.ms": "9223372036854775807",
@@ -149,14 +149,14 @@ func TestSettingsReachThePartition(t *testing.T) {
 	if got != want {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
-	plain := settingsOf(t, true, nil).config(nil)
+	plain := settingsOf(t, true, nil).Config(nil)
 	if !plain.Remote || plain.Ack != partition.AckFsync || plain.TimestampBefore != 0 || plain.TimestampAfter != time.Hour {
 		t.Errorf("defaults: %+v", plain)
 	}
-	if settingsOf(t, false, nil).config(nil).Remote {
+	if settingsOf(t, false, nil).Config(nil).Remote {
 		t.Error("a node without a bucket copies to it")
 	}
-	if got := settingsOf(t, true, nil).config(map[string]string{"segment.ms": "9223372036854775807"}).Local.SegmentAge; got != math.MaxInt64 {
+	if got := settingsOf(t, true, nil).Config(map[string]string{"segment.ms": "9223372036854775807"}).Local.SegmentAge; got != math.MaxInt64 {
 		t.Errorf("an unlimited segment.ms became %s", got)
 	}
 }
@@ -216,7 +216,7 @@ func TestRetentionReachesThePartition(t *testing.T) {
 		}},
 	} {
 		c.want.On, c.want.Envelope = true, plugins.DefaultEnvelope()
-		if got := settingsOf(t, c.bucket, c.defaults).config(c.set).Retention; got != c.want {
+		if got := settingsOf(t, c.bucket, c.defaults).Config(c.set).Retention; got != c.want {
 			t.Errorf("%s:\n got %+v\nwant %+v", name, got, c.want)
 		}
 	}
@@ -225,8 +225,8 @@ func TestRetentionReachesThePartition(t *testing.T) {
 // TestCompactedTopicBesideADefaultPolicy: the node's default retention policy does not apply to a
 // compacted topic, even if the default was added later.
 func TestCompactedTopicBesideADefaultPolicy(t *testing.T) {
-	s := settingsOf(t, true, map[string]string{policyModule: "builtin:tiered-age"})
-	set, err := s.check("create topic", "t", map[string]string{"cleanup.policy": "compact"})
+	s := settingsOf(t, true, map[string]string{PolicyModule: "builtin:tiered-age"})
+	set, err := s.Check("create topic", "t", map[string]string{"cleanup.policy": "compact"})
 	if err != nil {
 		t.Error(err)
 	}
@@ -242,7 +242,7 @@ func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 	with := settingsOf(t, true, nil)
 	without := settingsOf(t, false, nil)
 	for name, c := range map[string]struct {
-		s    *topicSettings
+		s    *Table
 		set  map[string]string
 		want string
 	}{
@@ -250,7 +250,7 @@ func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 		"unknown, ours":             {with, map[string]string{"strandline.acks": "os"}, `did you mean "strandline.ack"?`},
 		"unknown, far":              {with, map[string]string{"zzz": "1"}, `unknown setting "zzz"`},
 		"clean up how":              {with, map[string]string{"cleanup.policy": "delete,compress"}, "(use delete or compact): compress"},
-		"policy, compact":           {with, map[string]string{"cleanup.policy": "compact", policyModule: "sha256:" + strings.Repeat("0", 64)}, "use compact,delete"},
+		"policy, compact":           {with, map[string]string{"cleanup.policy": "compact", PolicyModule: "sha256:" + strings.Repeat("0", 64)}, "use compact,delete"},
 		"unknown codec":             {with, map[string]string{"compression.type": "brotli"}, "choose one of"},
 		"two replicas":              {with, map[string]string{"min.insync.replicas": "2"}, "a single node has only one replica"},
 		"no bucket":                 {without, map[string]string{"remote.storage.enable": "true"}, "needs an object store"},
@@ -276,7 +276,7 @@ func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 		"local bytes":               {with, map[string]string{"retention.bytes": "10", "local.retention.bytes": "11"}, "exceeds retention.bytes=10"},
 		"lags":                      {with, map[string]string{"min.compaction.lag.ms": "9", "max.compaction.lag.ms": "8"}, "is more than max.compaction.lag.ms=8"},
 	} {
-		_, err := c.s.check("create topic", "t", c.set)
+		_, err := c.s.Check("create topic", "t", c.set)
 		if tiers.KindOf(err) != tiers.InvalidConfig || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want ...%s...", name, err, c.want)
 		}
@@ -284,7 +284,7 @@ func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 }
 
 func TestValuesAreStoredInOneForm(t *testing.T) {
-	got, err := settingsOf(t, true, nil).check("create topic", "t", map[string]string{
+	got, err := settingsOf(t, true, nil).Check("create topic", "t", map[string]string{
 		"preallocate": " TRUE", "segment.bytes": "+0100 ", "min.cleanable.dirty.ratio": "0.50", "leader.replication.throttled.replicas": " a, ,b ",
 	})
 	want := map[string]string{"preallocate": "true", "segment.bytes": "100", "min.cleanable.dirty.ratio": "0.5", "leader.replication.throttled.replicas": "a,b"}
@@ -331,7 +331,7 @@ func TestAlterFollowsKafka(t *testing.T) {
 		"remote on":        {map[string]string{"remote.storage.enable": "false"}, []ConfigOp{{"remote.storage.enable", OpSet, new("true")}}, false, map[string]string{"remote.storage.enable": "true"}, 0},
 		"remote by delete": {map[string]string{"remote.storage.enable": "false"}, []ConfigOp{{"remote.storage.enable", OpDelete, nil}}, false, map[string]string{}, 0},
 	} {
-		got, err := s.alter("alter configs", control.Topic{Name: "t", Configs: c.before}, c.ops, c.replace)
+		got, err := s.Alter("alter configs", control.Topic{Name: "t", Configs: c.before}, c.ops, c.replace)
 		if (err != nil) != (c.kind != tiers.Other) || tiers.KindOf(err) != c.kind {
 			t.Errorf("%s: got error %v, want kind %v", name, err, c.kind)
 			continue
@@ -355,7 +355,7 @@ func TestSettingsOfCommonTools(t *testing.T) {
 		},
 		"Kafka 4.4, all defaults": {"remote.copy.lag.ms": "0", "remote.copy.lag.bytes": "-1", "max.decompressed.message.bytes": "2147483639", "errors.deadletterqueue.group.enable": "false"},
 	} {
-		got, err := settingsOf(t, true, nil).check("create topic", "t", set)
+		got, err := settingsOf(t, true, nil).Check("create topic", "t", set)
 		if err != nil || !equal(got, set) {
 			t.Errorf("%s: %v, %v", tool, got, err)
 		}
@@ -396,8 +396,8 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 		"off already":                {map[string]string{enable: "false"}, []ConfigOp{{clearRollback, OpSet, new("false")}}, true},
 		"off, and whatever was said": {map[string]string{enable: "false", clearRollback: "true"}, []ConfigOp{{clearRollback, OpDelete, nil}}, true},
 	} {
-		_, err := s.alter("alter configs", control.Topic{Name: "t", Configs: c.before}, c.ops, false)
-		if (err == nil) != c.ok || err != nil && (tiers.KindOf(err) != tiers.InvalidConfig || !errors.Is(err, errSwitchOff)) {
+		_, err := s.Alter("alter configs", control.Topic{Name: "t", Configs: c.before}, c.ops, false)
+		if (err == nil) != c.ok || err != nil && (tiers.KindOf(err) != tiers.InvalidConfig || !errors.Is(err, ErrSwitchOff)) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -405,8 +405,8 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 	// deletes nothing: only the topic's own setting can request a deletion.
 	s = settingsOf(t, true, map[string]string{enable: "false"})
 	for _, before := range []map[string]string{{enable: "true"}, {enable: "true", clearRollback: "true"}} {
-		_, err := s.alter("alter configs", control.Topic{Name: "t", Configs: before}, []ConfigOp{{enable, OpDelete, nil}}, false)
-		if !errors.Is(err, errSwitchOff) {
+		_, err := s.Alter("alter configs", control.Topic{Name: "t", Configs: before}, []ConfigOp{{enable, OpDelete, nil}}, false)
+		if !errors.Is(err, ErrSwitchOff) {
 			t.Errorf("dropping the setting: got %v", err)
 		}
 	}
@@ -415,7 +415,7 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 func TestDescribeReportsSourcesAndSynonyms(t *testing.T) {
 	s := settingsOf(t, true, map[string]string{"segment.bytes": "1000"})
 	entries := map[string]ConfigEntry{}
-	for _, e := range s.describe(map[string]string{"segment.bytes": "2000", "retention.ms": "5"}) {
+	for _, e := range s.Describe(map[string]string{"segment.bytes": "2000", "retention.ms": "5"}) {
 		entries[e.Name] = e
 	}
 	check := func(name, want string, source int8, synonyms ...ConfigSynonym) {
@@ -441,24 +441,11 @@ func TestDescribeReportsSourcesAndSynonyms(t *testing.T) {
 }
 
 func TestNodeDefaultsAreChecked(t *testing.T) {
-	if err := CheckTopicDefaults(false, map[string]string{"remote.storage.enable": "true"}); tiers.KindOf(err) != tiers.InvalidConfig {
+	if _, err := New(false, map[string]string{"remote.storage.enable": "true"}); tiers.KindOf(err) != tiers.InvalidConfig {
 		t.Errorf("got %v", err)
 	}
-	if err := CheckTopicDefaults(true, map[string]string{"remote.storage.enable": "true", "segment.bytes": "16384"}); err != nil {
+	if _, err := New(true, map[string]string{"remote.storage.enable": "true", "segment.bytes": "16384"}); err != nil {
 		t.Error(err)
-	}
-}
-
-func TestTopicNames(t *testing.T) {
-	for _, name := range []string{"a", "A.b_c-9", "...", strings.Repeat("x", 249), "__consumer_offsets"} {
-		if err := CheckTopicName(name); err != nil {
-			t.Errorf("%q: %v", name, err)
-		}
-	}
-	for _, name := range []string{"", ".", "..", strings.Repeat("x", 250), "a/b", "../../etc/passwd", "a\x00", "a b", "tоpic" /* a Cyrillic o */, "a\n", "a:b", "%2e%2e"} {
-		if err := CheckTopicName(name); tiers.KindOf(err) != tiers.InvalidTopic {
-			t.Errorf("%q: got %v", name, err)
-		}
 	}
 }
 
@@ -471,45 +458,28 @@ func TestClosest(t *testing.T) {
 	}
 }
 
-func TestPartitionDirIsReadBack(t *testing.T) {
-	id := tiers.PartitionID{Topic: tiers.TopicID{0xab, 15: 1}, Index: 12}
-	dir := PartitionDir("/data", id)
-	if dir != "/data/ab000000000000000000000000000001-12" {
-		t.Errorf("directory %s: data directories of earlier versions would not be found", dir)
+func TestTopicFromAClusterAcceptsOtherChanges(t *testing.T) {
+	s, _ := New(true, nil)
+	topic := control.Topic{Configs: map[string]string{minInSync: "2"}}
+	if next, err := s.Alter("alter configs", topic, []ConfigOp{{"retention.ms", OpSet, new("5")}}, false); err != nil || next[minInSync] != "2" {
+		t.Errorf("%v, %v", next, err)
 	}
-	if got, ok := ParsePartitionDir(strings.TrimPrefix(dir, "/data/")); !ok || got != id {
-		t.Errorf("read back as %v, %v", got, ok)
+	if _, err := s.Alter("alter configs", topic, []ConfigOp{{minInSync, OpSet, new("3")}}, false); err == nil {
+		t.Error("a single node accepted a new value above 1")
 	}
-	for _, name := range []string{"control.db", "ab000000000000000000000000000001", "ab000000000000000000000000000001-", "ab000000000000000000000000000001-01", "ab000000000000000000000000000001-1x", "ab000000000000000000000000000001--1", "topic-1"} {
-		if id, ok := ParsePartitionDir(name); ok {
-			t.Errorf("%s is taken for %v", name, id)
+}
+
+func wantKind(t *testing.T, what string, err error, want tiers.Kind, words ...string) {
+	t.Helper()
+	if err == nil || tiers.KindOf(err) != want {
+		t.Errorf("%s: got %v, want %v", what, err, want)
+		return
+	}
+	for _, w := range words {
+		if !strings.Contains(err.Error(), w) {
+			t.Errorf("%s: %q does not contain %q", what, err, w)
 		}
 	}
 }
 
-// TestSettingsAreText: invalid UTF-8 would grow in a snapshot beyond the topic's limit, and make
-// that snapshot unreadable.
-func TestSettingsAreText(t *testing.T) {
-	r := newRig(t)
-	n := r.start()
-	n.create("orders", 1)
-	err := n.set("leader.replication.throttled.replicas", strings.Repeat("\xff", 500_000))
-	wantKind(t, "bytes", err, tiers.InvalidConfig, "not UTF-8")
-	if err := n.Snapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if _, rep, err := control.ReadJournal(t.Context(), r.bucket); err != nil || len(rep.Damaged) > 0 {
-		t.Errorf("%v, %.200q", err, rep.Damaged)
-	}
-}
-
-func TestTopicFromAClusterAcceptsOtherChanges(t *testing.T) {
-	s, _ := newTopicSettings(true, nil)
-	topic := control.Topic{Configs: map[string]string{minInSync: "2"}}
-	if next, err := s.alter("alter configs", topic, []ConfigOp{{"retention.ms", OpSet, new("5")}}, false); err != nil || next[minInSync] != "2" {
-		t.Errorf("%v, %v", next, err)
-	}
-	if _, err := s.alter("alter configs", topic, []ConfigOp{{minInSync, OpSet, new("3")}}, false); err == nil {
-		t.Error("a single node accepted a new value above 1")
-	}
-}
+func digest(digit string) string { return "sha256:" + strings.Repeat(digit, 64) }

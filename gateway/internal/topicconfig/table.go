@@ -1,4 +1,4 @@
-package broker
+package topicconfig
 
 import (
 	"math"
@@ -151,7 +151,7 @@ func ownSettings() []TopicSetting {
 }
 
 // applyFlush lets Kafka's flush settings strengthen strandline.ack. They never weaken it.
-func (s *topicSettings) applyFlush(c *partition.Config, set map[string]string) {
+func (s *Table) applyFlush(c *partition.Config, set map[string]string) {
 	messages, _ := s.value(s.byName["flush.messages"], set)
 	interval, _ := s.value(s.byName["flush.ms"], set)
 	ms, _ := strconv.ParseInt(interval, 10, 64) // validated when it was set
@@ -183,21 +183,22 @@ func window(n int64) time.Duration {
 	return max(d, time.Millisecond)
 }
 
-// topicSettings is the table of topic settings, with the node's defaults.
-type topicSettings struct {
+// Table is the table of topic settings, with the node's defaults.
+type Table struct {
 	list   []TopicSetting
 	byName map[string]*TopicSetting
-	static map[string]string // the node's own defaults
+	Static map[string]string // the node's own defaults
 	bucket bool              // whether the node has a bucket
 }
 
-func newTopicSettings(bucket bool, defaults map[string]string) (*topicSettings, error) {
+// New returns the settings of a single node.
+func New(bucket bool, defaults map[string]string) (*Table, error) {
 	return newSettings(TopicSettings(bucket), bucket, defaults)
 }
 
-// newReplicatedSettings accept any min.insync.replicas. It is enforced only with peers: on a
+// NewReplicated returns settings that accept any min.insync.replicas. It is enforced only with peers: on a
 // single node the effective value is the number of replicas, one.
-func newReplicatedSettings(bucket, peers bool, defaults map[string]string) (*topicSettings, error) {
+func NewReplicated(bucket, peers bool, defaults map[string]string) (*Table, error) {
 	list, setting := TopicSettings(bucket), replicasInSync()
 	if !peers {
 		setting.apply, setting.Stored = nil, true
@@ -206,24 +207,18 @@ func newReplicatedSettings(bucket, peers bool, defaults map[string]string) (*top
 	return newSettings(list, bucket, defaults)
 }
 
-func newSettings(list []TopicSetting, bucket bool, defaults map[string]string) (*topicSettings, error) {
-	s := &topicSettings{list: list, byName: map[string]*TopicSetting{}, bucket: bucket}
+func newSettings(list []TopicSetting, bucket bool, defaults map[string]string) (*Table, error) {
+	s := &Table{list: list, byName: map[string]*TopicSetting{}, bucket: bucket}
 	for i := range s.list {
 		s.byName[s.list[i].Name] = &s.list[i]
 	}
-	static, err := s.check("check", "topic defaults", defaults)
-	s.static = static
+	static, err := s.Check("check", "topic defaults", defaults)
+	s.Static = static
 	return s, err
 }
 
-// CheckTopicDefaults validates a node's default topic settings.
-func CheckTopicDefaults(bucket bool, defaults map[string]string) error {
-	_, err := newTopicSettings(bucket, defaults)
-	return err
-}
-
 // find returns the setting, or an error that names the closest one.
-func (s *topicSettings) find(op, place, name string) (*TopicSetting, error) {
+func (s *Table) find(op, place, name string) (*TopicSetting, error) {
 	if t, ok := s.byName[name]; ok {
 		return t, nil
 	}
@@ -237,8 +232,8 @@ func (s *topicSettings) find(op, place, name string) (*TopicSetting, error) {
 	return nil, tiers.E(tiers.InvalidConfig, op, place, "unknown setting %q", name)
 }
 
-// check validates settings individually and in combination, and returns their stored form.
-func (s *topicSettings) check(op, place string, set map[string]string) (map[string]string, error) {
+// Check validates settings individually and in combination, and returns their stored form.
+func (s *Table) Check(op, place string, set map[string]string) (map[string]string, error) {
 	out := make(map[string]string, len(set))
 	for name, value := range set {
 		t, err := s.find(op, place, name)
@@ -261,21 +256,21 @@ func (s *topicSettings) check(op, place string, set map[string]string) (map[stri
 }
 
 // value returns a setting's effective value and its source.
-func (s *topicSettings) value(t *TopicSetting, set map[string]string) (value string, source int8) {
+func (s *Table) value(t *TopicSetting, set map[string]string) (value string, source int8) {
 	if v, ok := set[t.Name]; ok {
 		if t.Name == control.DisklessEnable && set[inheritedDiskless] != "" {
 			return v, SourceStatic
 		}
 		return v, SourceTopic
 	}
-	if v, ok := s.static[t.Name]; ok && !ignoresNodeDefault(t.Name, set) {
+	if v, ok := s.Static[t.Name]; ok && !ignoresNodeDefault(t.Name, set) {
 		return v, SourceStatic
 	}
 	return t.Default, SourceDefault
 }
 
-// config converts topic settings to a partition's configuration.
-func (s *topicSettings) config(set map[string]string) partition.Config {
+// Config converts topic settings to a partition's configuration.
+func (s *Table) Config(set map[string]string) partition.Config {
 	var c partition.Config
 	c.Retention.On, c.Rewritten = true, set[control.Rewritten] != ""
 	for i := range s.list {

@@ -1,4 +1,4 @@
-package broker
+package topicconfig
 
 import (
 	"context"
@@ -6,13 +6,14 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 const (
-	compactionDataSet = compactionModule + ".dataset"
+	CompactionDataSet = CompactionModule + ".dataset"
 	shadowDataSet     = compactionShadow + ".dataset"
 )
 
@@ -29,7 +30,7 @@ type dataSetCatalog interface {
 	DeleteDataSet(ctx context.Context, name string) error
 }
 
-func (cf *configurator) dataSets(name string) (dataSetCatalog, error) {
+func (cf *Validator) DataSets(name string) (dataSetCatalog, error) {
 	catalog, ok := cf.o.Policies.(dataSetCatalog)
 	if !ok {
 		return nil, tiers.E(tiers.InvalidConfig, "find data set", name, "data sets are not enabled on this node")
@@ -39,12 +40,12 @@ func (cf *configurator) dataSets(name string) (dataSetCatalog, error) {
 
 // resolveDataSet pins the data set that o sets. An empty name deletes the setting, so that it does not
 // raise the format level.
-func (cf *configurator) resolveDataSet(ctx context.Context, o ConfigOp) (ConfigOp, error) {
+func (cf *Validator) resolveDataSet(ctx context.Context, o ConfigOp) (ConfigOp, error) {
 	name := strings.TrimSpace(*o.Value)
 	if name == "" {
 		return ConfigOp{Name: o.Name, Op: OpDelete}, nil
 	}
-	catalog, err := cf.dataSets(name)
+	catalog, err := cf.DataSets(name)
 	if err == nil {
 		name, err = catalog.ResolveDataSet(ctx, name)
 	}
@@ -67,43 +68,20 @@ func dataSetSetting(module string, apply func(*partition.Config, string)) TopicS
 	}.since(format.RecordPolicies)
 }
 
-// DeleteDataSet removes one version of a data set, given as NAME@VERSION. It fails with Conflict if
-// a topic names that version or keeps it for a rollback.
-func (b *Broker) DeleteDataSet(ctx context.Context, name string) error {
-	const op = "delete data set"
-	catalog, err := b.configs.dataSets(name)
-	if err != nil {
-		return err
-	}
-	needed := func(c *Catalog) error {
-		if uses := b.configs.usesOfDataSet(c, name); len(uses) > 0 {
-			return tiers.E(tiers.Conflict, op, name, "nothing was deleted, because the data set is in use: %s",
-				strings.Join(uses, "; "))
-		}
-		return nil
-	}
-	return b.updates.changeWithPolicies(ctx, true, op, name, needed, func(ctx context.Context) error {
-		if err := b.guard.mayDelete(ctx); err != nil {
-			return err
-		}
-		return catalog.DeleteDataSet(ctx, name)
-	})
-}
-
-// usesOfDataSet describes each use of NAME@VERSION, even one that has no effect now.
-func (cf *configurator) usesOfDataSet(c *Catalog, name string) (uses []string) {
-	for _, setting := range []string{compactionDataSet, shadowDataSet} {
+// UsesOfDataSet describes each use of NAME@VERSION, even one that has no effect now.
+func (cf *Validator) UsesOfDataSet(topics []control.Topic, name string) (uses []string) {
+	for _, setting := range []string{CompactionDataSet, shadowDataSet} {
 		if v, _ := cf.settings.value(cf.settings.byName[setting], nil); v == name {
 			uses = append(uses, "it is the default for new topics (topics.defaults)")
 		}
-		for _, t := range c.Topics() {
+		for _, t := range topics {
 			if t.Configs[setting] == name {
 				uses = append(uses, t.Name+" names it in "+setting)
 			}
 		}
 	}
-	for _, t := range c.Topics() {
-		if _, _, previous := cf.compactionPolicyOf(t); previous.DataSet == name {
+	for _, t := range topics {
+		if _, _, previous := cf.CompactionPolicyOf(t); previous.DataSet == name {
 			uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`",
 				t.Name, previousCompaction))
 		}

@@ -1,4 +1,4 @@
-package broker
+package topicconfig
 
 import (
 	"slices"
@@ -11,7 +11,7 @@ import (
 )
 
 func TestValuesThatOnlyKafkaAcceptedNeedTheFormatLevel(t *testing.T) {
-	s, _ := newTopicSettings(true, nil)
+	s, _ := New(true, nil)
 	for _, c := range []struct {
 		name, value string
 		applied     func(partition.Config) bool
@@ -21,41 +21,41 @@ func TestValuesThatOnlyKafkaAcceptedNeedTheFormatLevel(t *testing.T) {
 		{"max.message.bytes", "0", func(c partition.Config) bool { return c.MaxMessageBytes == 1 }},
 		{"segment.index.bytes", "4", func(c partition.Config) bool { return c.Local.IndexBytes == 12 }},
 	} {
-		set, err := s.check("create topic", "t", map[string]string{c.name: c.value})
-		if err != nil || !c.applied(s.config(set)) || s.levelOf(set) != format.KafkaValues {
-			t.Errorf("%s=%s: level %d, %+v, %v", c.name, c.value, s.levelOf(set), s.config(set), err)
+		set, err := s.Check("create topic", "t", map[string]string{c.name: c.value})
+		if err != nil || !c.applied(s.Config(set)) || s.LevelOf(set) != format.KafkaValues {
+			t.Errorf("%s=%s: level %d, %+v, %v", c.name, c.value, s.LevelOf(set), s.Config(set), err)
 		}
-		if usual := map[string]string{c.name: s.byName[c.name].Default}; s.levelOf(usual) != format.Base {
-			t.Errorf("%v needs level %d", usual, s.levelOf(usual))
+		if usual := map[string]string{c.name: s.byName[c.name].Default}; s.LevelOf(usual) != format.Base {
+			t.Errorf("%v needs level %d", usual, s.LevelOf(usual))
 		}
 	}
 }
 
 func TestInheritedDisklessIsNotTheTopicsOwnSetting(t *testing.T) {
-	byDefault, _ := newTopicSettings(true, map[string]string{control.DisklessEnable: "true"})
-	plain, _ := newTopicSettings(true, nil)
+	byDefault, _ := New(true, map[string]string{control.DisklessEnable: "true"})
+	plain, _ := New(true, nil)
 	set := map[string]string{}
-	want := func(what string, s *topicSettings, source int8) {
+	want := func(what string, s *Table, source int8) {
 		t.Helper()
-		all := s.describe(set)
+		all := s.Describe(set)
 		e := all[slices.IndexFunc(all, func(e ConfigEntry) bool { return e.Name == control.DisklessEnable })]
-		if e.Value != "true" || e.Source != source || !diskless(set) {
+		if e.Value != "true" || e.Source != source || !Diskless(set) {
 			t.Fatalf("%s: %+v, want source %d", what, e, source)
 		}
 	}
-	alter := func(s *topicSettings, replace bool, ops ...ConfigOp) (err error) {
-		next, err := s.alter("alter configs", control.Topic{Name: "t", Configs: set}, ops, replace)
+	alter := func(s *Table, replace bool, ops ...ConfigOp) (err error) {
+		next, err := s.Alter("alter configs", control.Topic{Name: "t", Configs: set}, ops, replace)
 		if err == nil {
 			set = next
 		}
 		return err
 	}
 	unset := ConfigOp{control.DisklessEnable, OpDelete, nil}
-	byDefault.applyDisklessDefault(set, format.Newest)
+	byDefault.ApplyDisklessDefault(set, format.Newest)
 	want("created", byDefault, SourceStatic)
 	for _, step := range []struct {
 		what    string
-		s       *topicSettings
+		s       *Table
 		replace bool
 		op      ConfigOp
 		source  int8
@@ -71,7 +71,7 @@ func TestInheritedDisklessIsNotTheTopicsOwnSetting(t *testing.T) {
 		want(step.what, step.s, step.source)
 	}
 	set = map[string]string{}
-	if byDefault.applyDisklessDefault(set, format.Base); byDefault.levelOf(set) != format.Base {
+	if byDefault.ApplyDisklessDefault(set, format.Base); byDefault.LevelOf(set) != format.Base {
 		t.Errorf("creating %v raises the format level", set)
 	}
 	wantKind(t, "switching back", alter(plain, false, unset), tiers.InvalidConfig, "cannot be switched back")

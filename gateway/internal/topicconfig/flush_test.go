@@ -1,4 +1,4 @@
-package broker
+package topicconfig
 
 import (
 	"testing"
@@ -8,7 +8,7 @@ import (
 )
 
 func TestFlushSettingsOnlyStrengthenTheAckMode(t *testing.T) {
-	s, err := newTopicSettings(false, nil)
+	s, err := New(false, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +25,7 @@ func TestFlushSettingsOnlyStrengthenTheAckMode(t *testing.T) {
 		{"interval", "flush.ms", "1", partition.AckInterval, time.Millisecond},
 		{"fsync", "flush.ms", "5000", partition.AckFsync, time.Second},
 	} {
-		if got := s.config(map[string]string{"strandline.ack": c.ack, c.name: c.value}); got.Ack != c.want || got.FlushEvery != c.every {
+		if got := s.Config(map[string]string{"strandline.ack": c.ack, c.name: c.value}); got.Ack != c.want || got.FlushEvery != c.every {
 			t.Errorf("%+v: got %v every %v", c, got.Ack, got.FlushEvery)
 		}
 	}

@@ -1,4 +1,4 @@
-package broker
+package garbage
 
 import (
 	"context"
@@ -29,9 +29,9 @@ func (g *pendingCounter) Doomed(ctx context.Context, limit int) ([]tiers.RemoteS
 // topic that is deleted after that has rows of its own.
 func TestSweepReadsPendingDeletionsOnce(t *testing.T) {
 	a := newAttic(t, memory.New())
-	defer a.b.o.Cache.Close()
+	defer a.gc.o.Cache.Close()
 	store := &pendingCounter{Store: a.store}
-	a.b.o.Store = store
+	a.gc.o.Store = store
 	const partitions = 30
 	var topics []control.Topic // in the order in which they are listed
 	var kept int

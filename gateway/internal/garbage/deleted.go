@@ -1,4 +1,4 @@
-package broker
+package garbage
 
 import (
 	"context"
@@ -21,19 +21,13 @@ const (
 // giveUpAfter is the number of consecutive failed deletions that ends a round.
 const giveUpAfter = 10
 
-// deleteLoop deletes the segments that are pending deletion, and retries while the bucket fails.
-func (gc *collector) deleteLoop(ctx context.Context) {
+// DeleteLoop deletes the segments that are pending deletion, and retries while the bucket fails.
+func (gc *Collector) DeleteLoop(ctx context.Context) {
 	g := newDeletion(gc)
-	wake(gc.deletions) // resume the deletions of an earlier run or controller
-	for {
-		select {
-		case <-gc.deletions:
-		case <-ctx.Done():
-			return
-		}
+	for { // the first round resumes the deletions of an earlier run or controller
 		for wait := firstDeleteRetry; ; wait = min(2*wait, lastDeleteRetry) {
 			err := g.round(ctx)
-			if err == nil || ctx.Err() != nil || gc.guard.fenced.Load() != nil {
+			if err == nil || ctx.Err() != nil || gc.guard.Fenced() != nil {
 				break
 			}
 			gc.o.Log.Warn("deleting the remote segments of deleted or purged topics failed and will be retried", "retry_in", wait, "err", err)
@@ -41,18 +35,26 @@ func (gc *collector) deleteLoop(ctx context.Context) {
 				return
 			}
 		}
+		select {
+		case <-gc.o.Deletions:
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 
+// DeleteReady tries once to delete each segment that is ready, and returns the failures.
+func (gc *Collector) DeleteReady(ctx context.Context) error { return newDeletion(gc).round(ctx) }
+
 // deletion tracks failures across rounds, so that a locked object does not block the others.
 type deletion struct {
-	*collector
+	*Collector
 	failures map[tiers.SegmentID]int  // number of failed attempts
 	tried    map[tiers.SegmentID]bool // failed in this round
 }
 
-func newDeletion(gc *collector) *deletion {
-	return &deletion{collector: gc, failures: map[tiers.SegmentID]int{}}
+func newDeletion(gc *Collector) *deletion {
+	return &deletion{Collector: gc, failures: map[tiers.SegmentID]int{}}
 }
 
 // round tries once to delete each segment that is ready, and returns the failures.
@@ -83,7 +85,7 @@ func (g *deletion) round(ctx context.Context) (left error) {
 func (g *deletion) pick(pending []tiers.RemoteSegment) []tiers.RemoteSegment {
 	var next []tiers.RemoteSegment
 	for _, s := range pending {
-		if g.tried[s.ID] || g.host.mustWait(s) {
+		if g.tried[s.ID] || g.o.MustWait(s) {
 			continue
 		}
 		if n := g.failures[s.ID]; len(next) > 0 && n != g.failures[next[0].ID] {
@@ -132,17 +134,6 @@ func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (rejec
 	return tiers.E(tiers.RemoteUnavailable, "delete objects", "", "%d of the remote segments could not be deleted: %w", count, last), nil
 }
 
-// mustWait reports whether a segment's topic or history is still visible to clients or still
-// closing.
-func (h *host) mustWait(s tiers.RemoteSegment) bool {
-	// The order of these checks matters: a topic retires before it leaves the catalog.
-	if e := h.catalog.Load().byID[s.Partition.Topic]; e != nil {
-		i := int(s.Partition.Index)
-		return i >= len(e.slots) || e.slots[i].identity.Gen <= s.Gen || !e.slots[i].alone()
-	}
-	return h.retiring.of(s.Partition.Topic) != nil
-}
-
 func (g *deletion) recordFailure(s tiers.RemoteSegment) {
 	g.tried[s.ID] = true
 	g.failures[s.ID]++
@@ -158,7 +149,7 @@ func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSe
 		ids[i] = s.ID
 	}
 	// A node that has taken over the bucket may still need these segments.
-	if err := g.guard.mayDelete(ctx); err != nil {
+	if err := g.guard.MayDelete(ctx); err != nil {
 		return nil, err
 	}
 	g.o.Cache.EvictFromDisk(ctx, pending...)

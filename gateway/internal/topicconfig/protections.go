@@ -1,4 +1,4 @@
-package broker
+package topicconfig
 
 import (
 	"maps"
@@ -14,12 +14,12 @@ const ackMode = "strandline.ack"
 // guardsRecords reports whether a setting is one of Strandline's own that decide which records are
 // deleted. It matches by prefix, so that a new policy setting is covered without being listed.
 func guardsRecords(name string) bool {
-	return name == legalHold ||
+	return name == LegalHold ||
 		strings.HasPrefix(name, "strandline.retention.") || strings.HasPrefix(name, "strandline.compaction.")
 }
 
 // protects reports whether removing an override could lose records.
-func (s *topicSettings) protects(name, value string) bool {
+func (s *Table) protects(name, value string) bool {
 	var safety func(string) int64 // ranks the values of a setting whose override can also weaken it
 	switch {
 	case name == ackMode:
@@ -27,9 +27,9 @@ func (s *topicSettings) protects(name, value string) bool {
 	case !guardsRecords(name):
 		return false
 	case strings.HasSuffix(name, ".max.percent"):
-		safety = func(v string) int64 { return -integerOrZero(v) }
+		safety = func(v string) int64 { return -IntegerOrZero(v) }
 	case strings.HasSuffix(name, ".grace.ms"), strings.HasSuffix(name, ".probation.ms"):
-		safety = integerOrZero
+		safety = IntegerOrZero
 	default:
 		return true
 	}
@@ -37,7 +37,8 @@ func (s *topicSettings) protects(name, value string) bool {
 	return safety(value) > safety(fallback)
 }
 
-func integerOrZero(v string) int64 {
+// IntegerOrZero parses a stored value.
+func IntegerOrZero(v string) int64 {
 	n, _ := strconv.ParseInt(v, 10, 64)
 	return n
 }
@@ -45,7 +46,7 @@ func integerOrZero(v string) int64 {
 // startReplacement returns the overrides that a request to replace all settings starts from, and
 // the operations to apply to them. Tools that know only Kafka's settings send such requests, so a
 // protection stays unless the request names it. Deleting any other setting is the same as omitting it.
-func (s *topicSettings) startReplacement(set map[string]string, ops []ConfigOp) (map[string]string, []ConfigOp) {
+func (s *Table) startReplacement(set map[string]string, ops []ConfigOp) (map[string]string, []ConfigOp) {
 	kept := map[string]string{}
 	for name, value := range set {
 		if s.protects(name, value) {
@@ -58,8 +59,8 @@ func (s *topicSettings) startReplacement(set map[string]string, ops []ConfigOp) 
 	})
 }
 
-// unnamedResets returns the sorted overrides of a topic that next lacks and ops do not name.
-func unnamedResets(t control.Topic, ops []ConfigOp, next map[string]string) []string {
+// UnnamedResets returns the sorted overrides of a topic that next lacks and ops do not name.
+func UnnamedResets(t control.Topic, ops []ConfigOp, next map[string]string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(SetOf(t))), func(name string) bool {
 		_, stays := next[name]
 		return stays || slices.ContainsFunc(ops, func(o ConfigOp) bool { return o.Name == name })

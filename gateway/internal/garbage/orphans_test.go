@@ -1,4 +1,4 @@
-package broker
+package garbage
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -28,7 +28,7 @@ import (
 // would act on the rows.
 type sweepRig struct {
 	t       failing
-	b       *Broker
+	gc      *Collector
 	store   *model.Store
 	bucket  *memory.Bucket
 	session control.Session
@@ -53,10 +53,10 @@ func newAttic(t failing, bucket remote.Bucket) *sweepRig {
 		a.bucket.SetClock(func() time.Time { return a.now })
 	}
 	cache := remote.NewCache(bucket, remote.CacheOptions{})
-	a.b = assemble(context.Background(), Options{FS: mem.New(), Store: a.store, Cache: cache, Log: hclog.NewNullLogger(), Now: func() time.Time { return a.now }, RowsSince: a.now.Add(-long)}, nil)
-	a.b.gc.sweeps.turn = make(chan struct{}, 1)
-	a.b.life = context.Background()
-	a.b.catalog.Store(newCatalog(nil))
+	log, now := hclog.NewNullLogger(), func() time.Time { return a.now }
+	a.gc = New(guard.New(context.Background(), guard.Options{Store: a.store, Log: log, Now: now}), Options{
+		FS: mem.New(), Store: a.store, Cache: cache, Log: log, Now: now, RowsSince: a.now.Add(-long),
+	})
 	var err error
 	a.session, err = a.store.OpenSession(context.Background(), 1)
 	a.must(err)
@@ -113,7 +113,7 @@ func (a *sweepRig) put(key string, age time.Duration) {
 
 func (a *sweepRig) sweep(r SweepRequest) SweepReport {
 	a.t.Helper()
-	rep, err := a.b.Sweep(context.Background(), r)
+	rep, err := a.gc.Sweep(context.Background(), r)
 	a.must(err)
 	return rep
 }
@@ -179,47 +179,7 @@ func TestSweepDeletesExactlyTheOrphans(t *testing.T) {
 		if again := a.sweep(SweepRequest{All: all}); again.Orphans.Count != 0 {
 			t.Fatalf("second sweep: %s", again)
 		}
-		a.b.o.Cache.Close()
-	})
-}
-
-// TestFailedCopies: objects of a failed upload without a row are deleted after a day. The live
-// segment with the same offsets is kept.
-func TestFailedCopies(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		r.change = quiet
-		n := r.start()
-		topic := n.create("orders", 1)
-		n.fill("orders", 0, 5)
-		live := r.bucket.Keys("topics/")
-		if len(live) != 2 {
-			t.Fatal(live)
-		}
-		name, err := remote.ParseKey(live[0])
-		if err != nil {
-			t.Fatal(err)
-		}
-		dead := name.Segment()
-		dead.ID = tiers.SegmentID{1, 2, 3}
-		for _, key := range []string{remote.SegmentKey(dead), remote.MetaKey(dead)} {
-			if _, err := r.bucket.Put(t.Context(), key, remote.BytesBody([]byte("a copy that was cut off")), remote.PutOptions{}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		time.Sleep(sweepEvery + time.Minute) // the first daily sweep: they are a day old
-		time.Sleep(sweepEvery)
-		synctest.Wait()
-		if left := r.bucket.Keys("topics/"); !slices.Equal(left, live) {
-			t.Errorf("left %q, want %q", left, live)
-		}
-		if rep := n.Swept(); rep == nil || rep.Err != nil || n.SweepTotals().Deleted != 2 {
-			t.Errorf("%+v, %+v", rep, n.SweepTotals())
-		}
-		if got := n.values("orders"); len(got) != 5 {
-			t.Errorf("%d records of %s are left", len(got), topic.Name)
-		}
-		n.end()
+		a.gc.o.Cache.Close()
 	})
 }
 
@@ -245,19 +205,23 @@ func TestPartialListingDeletesNothing(t *testing.T) {
 		if left := a.left(); len(left) != 3 || !strings.HasPrefix(left[0], broken) {
 			t.Errorf("left %q", left)
 		}
-		if a.b.gc.sweeps.failing == nil {
+		if a.gc.sweeps.failing == nil {
 			t.Error("health does not report it")
 		}
 		bucket.Add(memory.Fault{Ops: memory.OpList, Key: "topics/", Err: why})
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || !errors.Is(rep.Err, why) {
 			t.Errorf("no list of topics: %s", rep)
 		}
-		if rep := a.sweep(SweepRequest{}); rep.Deleted != 3 || rep.Err != nil || a.b.gc.sweeps.failing != nil {
+		if rep := a.sweep(SweepRequest{}); rep.Deleted != 3 || rep.Err != nil || a.gc.sweeps.failing != nil {
 			t.Errorf("healed: %s", rep)
 		}
-		a.b.o.Cache.Close()
+		a.gc.o.Cache.Close()
 	})
 }
+
+type fakeClaim struct{ result error }
+
+func (c *fakeClaim) Check(context.Context) error { return c.result }
 
 // TestSweepChecksTheClaimBeforeEachDelete: a node that took the bucket over may have rows that
 // this one lacks.
@@ -265,24 +229,26 @@ func TestSweepChecksTheClaimBeforeEachDelete(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newAttic(t, memory.New())
 		claim := &fakeClaim{}
-		a.b.o.Claim, a.b.o.ClaimEvery = claim, time.Minute
+		a.gc.guard = guard.New(t.Context(), guard.Options{
+			Claim: claim, ClaimEvery: time.Minute, Log: a.gc.o.Log, Now: a.gc.o.Now, OnFence: func(*tiers.Error) {},
+		})
 		topic := a.topic("orders", 2)
 		for p := range int32(2) {
 			for range 2 {
 				a.put(remote.SegmentKey(a.segment(topic.ID, p, 1)), 2*orphanAge)
 			}
 		}
-		claim.setResult(tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is unavailable"))
+		claim.result = tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is unavailable")
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || rep.Err == nil || len(a.left()) != 4 {
 			t.Errorf("the claim was not read: %s", rep)
 		}
-		claim.setResult(tiers.E(tiers.StaleFence, "check claim", "bucket", "node 2 took it over"))
+		claim.result = tiers.E(tiers.StaleFence, "check claim", "bucket", "node 2 took it over")
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || rep.Err == nil || len(a.left()) != 4 {
 			t.Errorf("the claim was lost: %s", rep)
 		}
-		_, err := a.b.Sweep(t.Context(), SweepRequest{})
+		_, err := a.gc.Sweep(t.Context(), SweepRequest{})
 		wantKind(t, "fenced", err, tiers.StaleFence)
-		a.b.o.Cache.Close()
+		a.gc.o.Cache.Close()
 	})
 }
 
@@ -297,7 +263,7 @@ func TestSweepRejectsClockSkew(t *testing.T) {
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || tiers.KindOf(rep.Err) != tiers.Conflict || len(a.left()) != 1 {
 			t.Errorf("off by %s: %s", off, rep)
 		}
-		a.b.o.Cache.Close()
+		a.gc.o.Cache.Close()
 	}
 }
 
@@ -320,12 +286,12 @@ func TestSweepOfAStoreWithoutTimestamps(t *testing.T) {
 	a := newAttic(t, bucket)
 	topic := a.topic("orders", 1)
 	a.put(remote.SegmentKey(a.segment(topic.ID, 0, 1)), 2*orphanAge)
-	a.b.o.Cache.Close()
-	a.b.o.Cache = remote.NewCache(untimed{bucket}, remote.CacheOptions{})
+	a.gc.o.Cache.Close()
+	a.gc.o.Cache = remote.NewCache(untimed{bucket}, remote.CacheOptions{})
 	if rep := a.sweep(SweepRequest{All: true}); rep.Deleted != 0 || rep.Young != 1 || len(a.left()) != 1 {
 		t.Errorf("%s", rep)
 	}
-	a.b.o.Cache.Close()
+	a.gc.o.Cache.Close()
 }
 
 // lateRow is a store in which a row comes while the bucket is listed.
@@ -354,12 +320,12 @@ func TestSweepReadsTheRowsAfterTheListing(t *testing.T) {
 	topic := a.topic("orders", 1)
 	s := a.segment(topic.ID, 0, 1)
 	a.put(remote.SegmentKey(s), 2*orphanAge)
-	a.b.o.Cache.Close()
-	a.b.o.Cache = remote.NewCache(lateRow{bucket, func() { a.row(s, tiers.CopyStarted) }}, remote.CacheOptions{})
+	a.gc.o.Cache.Close()
+	a.gc.o.Cache = remote.NewCache(lateRow{bucket, func() { a.row(s, tiers.CopyStarted) }}, remote.CacheOptions{})
 	if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || rep.Orphans.Count != 0 || len(a.left()) != 1 {
 		t.Errorf("%s", rep)
 	}
-	a.b.o.Cache.Close()
+	a.gc.o.Cache.Close()
 }
 
 // TestSweepRemovesLeftSelfTests and nothing else there.
@@ -378,7 +344,7 @@ func TestSweepRemovesLeftSelfTests(t *testing.T) {
 		if left := bucket.Keys(""); !slices.Equal(left, others) {
 			t.Errorf("left %q", left)
 		}
-		a.b.o.Cache.Close()
+		a.gc.o.Cache.Close()
 	})
 }
 
@@ -401,7 +367,7 @@ func TestSweepKnowsPendingDeletions(t *testing.T) {
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 1 || len(a.left()) != 0 {
 			t.Errorf("%s, left %q", rep, a.left())
 		}
-		a.b.o.Cache.Close()
+		a.gc.o.Cache.Close()
 	})
 }
 
@@ -428,15 +394,15 @@ func TestSweepStopsOnAnUnavailableBucket(t *testing.T) {
 	bucket.Clear()
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
-	if rep, err := a.b.Sweep(gone, SweepRequest{}); err != nil || !errors.Is(rep.Err, context.Canceled) || rep.Deleted != 0 {
+	if rep, err := a.gc.Sweep(gone, SweepRequest{}); err != nil || !errors.Is(rep.Err, context.Canceled) || rep.Deleted != 0 {
 		t.Errorf("broken off: %s, %v", rep, err)
 	}
-	a.b.gc.sweeps.turn <- struct{}{}
-	_, err := a.b.Sweep(t.Context(), SweepRequest{})
+	a.gc.sweeps.turn <- struct{}{}
+	_, err := a.gc.Sweep(t.Context(), SweepRequest{})
 	wantKind(t, "two sweeps", err, tiers.Conflict, "in progress")
-	a.b.o.Cache.Close()
-	a.b.o.Cache = nil
-	_, err = a.b.Sweep(t.Context(), SweepRequest{})
+	a.gc.o.Cache.Close()
+	a.gc.o.Cache = nil
+	_, err = a.gc.Sweep(t.Context(), SweepRequest{})
 	wantKind(t, "no bucket", err, tiers.InvalidConfig)
 }
 
@@ -457,7 +423,7 @@ func TestStubbornOrphans(t *testing.T) {
 				a.bucket.Add(memory.Fault{Ops: memory.OpDelete, Key: key, Sticky: true, Err: remote.ErrDenied})
 			}
 		}
-		rep, err := a.b.Sweep(t.Context(), SweepRequest{})
+		rep, err := a.gc.Sweep(t.Context(), SweepRequest{})
 		if err != nil || rep.Err == nil || !strings.Contains(rep.Err.Error(), "20 of 500 orphaned objects could not be deleted") {
 			t.Errorf("%v, %v", rep, err)
 		}
@@ -476,6 +442,19 @@ func TestSelfTestKeys(t *testing.T) {
 	} {
 		if got := selfTestKey.MatchString(key); got != ours {
 			t.Errorf("%s: %v", key, got)
+		}
+	}
+}
+
+func wantKind(t *testing.T, what string, err error, want tiers.Kind, words ...string) {
+	t.Helper()
+	if err == nil || tiers.KindOf(err) != want {
+		t.Errorf("%s: got %v, want %v", what, err, want)
+		return
+	}
+	for _, w := range words {
+		if !strings.Contains(err.Error(), w) {
+			t.Errorf("%s: %q does not contain %q", what, err, w)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package broker
+package topicconfig
 
 import (
 	"cmp"
@@ -28,30 +28,31 @@ func disklessSettings() []TopicSetting {
 // This mark keeps that value from being reported as the topic's own, which tools would copy or delete.
 const inheritedDiskless = "strandline.diskless.inherited"
 
-func diskless(set map[string]string) bool { return set[control.DisklessEnable] == "true" }
+// Diskless reports whether the settings make a topic object-first.
+func Diskless(set map[string]string) bool { return set[control.DisklessEnable] == "true" }
 
 // ignoresNodeDefault reports whether a topic is exempt from the node's default for a setting, so
 // that changing a default neither switches a topic nor invalidates an object-first one.
 func ignoresNodeDefault(name string, set map[string]string) bool {
-	return name == control.DisklessEnable || diskless(set) && (name == enableRemote || name == cleanupPolicy)
+	return name == control.DisklessEnable || Diskless(set) && (name == EnableRemote || name == CleanupPolicy)
 }
 
 // checkDiskless returns why a topic with these settings cannot be object-first.
-func (s *topicSettings) checkDiskless(set map[string]string) error {
+func (s *Table) checkDiskless(set map[string]string) error {
 	switch {
 	case !s.bucket:
 		return invalidValue("object-first topics need an object store: set bucket")
-	case !s.remote(set):
+	case !s.Remote(set):
 		return invalidValue("object-first topics need remote.storage.enable=true")
 	}
 	return nil
 }
 
-// applyDisklessDefault makes a new topic object-first if that is the node's default and the topic
+// ApplyDisklessDefault makes a new topic object-first if that is the node's default and the topic
 // qualifies. Creating such a topic must not raise the format level.
-func (s *topicSettings) applyDisklessDefault(set map[string]string, level format.Level) {
+func (s *Table) ApplyDisklessDefault(set map[string]string, level format.Level) {
 	_, explicit := set[control.DisklessEnable]
-	if !explicit && !importing(set) && diskless(s.static) && s.checkDiskless(set) == nil && !s.config(set).Keyed {
+	if !explicit && !Importing(set) && Diskless(s.Static) && s.checkDiskless(set) == nil && !s.Config(set).Keyed {
 		set[control.DisklessEnable] = "true"
 		if level >= format.KafkaValues {
 			set[inheritedDiskless] = "true"
@@ -60,32 +61,32 @@ func (s *topicSettings) applyDisklessDefault(set map[string]string, level format
 }
 
 // inheritsDiskless reports whether an object-first topic has no diskless.enable of its own after ops.
-func (s *topicSettings) inheritsDiskless(t control.Topic, ops []ConfigOp) bool {
+func (s *Table) inheritsDiskless(t control.Topic, ops []ConfigOp) bool {
 	inherited := t.Configs[inheritedDiskless] != ""
 	if i := slices.IndexFunc(ops, func(o ConfigOp) bool { return o.Name == control.DisklessEnable }); i >= 0 {
-		return ops[i].Op == OpDelete && diskless(t.Configs) && (inherited || diskless(s.static))
+		return ops[i].Op == OpDelete && Diskless(t.Configs) && (inherited || Diskless(s.Static))
 	}
 	return inherited
 }
 
 // alterDiskless completes next, the result of ops, for a topic that is or becomes object-first.
-func (s *topicSettings) alterDiskless(t control.Topic, ops []ConfigOp, next map[string]string) error {
+func (s *Table) alterDiskless(t control.Topic, ops []ConfigOp, next map[string]string) error {
 	names := func(name string) bool {
 		return slices.ContainsFunc(ops, func(o ConfigOp) bool { return o.Name == name })
 	}
 	value, _ := s.byName[control.DisklessEnable].check(cmp.Or(next[control.DisklessEnable], "false"))
 	switch {
-	case diskless(t.Configs) && !names(control.DisklessEnable), s.inheritsDiskless(t, ops):
+	case Diskless(t.Configs) && !names(control.DisklessEnable), s.inheritsDiskless(t, ops):
 		next[control.DisklessEnable] = "true" // also if AlterConfigs replaces all settings
-	case diskless(t.Configs) && value == "false":
+	case Diskless(t.Configs) && value == "false":
 		return tiers.E(tiers.InvalidConfig, "alter configs", t.Name, "an object-first topic cannot be switched back to classic: copy its records to a new topic instead")
-	case !diskless(t.Configs) && value == "true":
-		if !names(enableRemote) {
-			delete(next, enableRemote) // the switch turns remote storage on
+	case !Diskless(t.Configs) && value == "true":
+		if !names(EnableRemote) {
+			delete(next, EnableRemote) // the switch turns remote storage on
 		}
-		_, own := next[cleanupPolicy]
-		if policy, ok := s.static[cleanupPolicy]; ok && !own {
-			next[cleanupPolicy] = policy // a topic that is compacted by default must not start to expire
+		_, own := next[CleanupPolicy]
+		if policy, ok := s.Static[CleanupPolicy]; ok && !own {
+			next[CleanupPolicy] = policy // a topic that is compacted by default must not start to expire
 		}
 	}
 	return nil

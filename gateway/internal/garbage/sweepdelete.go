@@ -1,4 +1,4 @@
-package broker
+package garbage
 
 import (
 	"context"
@@ -36,7 +36,7 @@ func (w *sweeper) delete(ctx context.Context, keys []string) error {
 
 // remove deletes keys in one request. rejected is the store's error.
 func (w *sweeper) remove(ctx context.Context, keys ...string) (rejected, err error) {
-	if err := w.gc.guard.mayDelete(ctx); err != nil {
+	if err := w.gc.guard.MayDelete(ctx); err != nil {
 		return nil, err
 	}
 	if err := w.bucket.Delete(ctx, keys...); err != nil {

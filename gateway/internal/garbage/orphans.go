@@ -1,4 +1,4 @@
-package broker
+package garbage
 
 import (
 	"context"
@@ -85,32 +85,36 @@ type sweeps struct {
 type SweepTotals struct{ Found, Deleted, Foreign int64 }
 
 // Swept returns the report of the last sweep, nil if there was none.
-func (b *Broker) Swept() *SweepReport {
-	b.gc.sweeps.mu.Lock()
-	defer b.gc.sweeps.mu.Unlock()
-	return b.gc.sweeps.last
+func (gc *Collector) Swept() *SweepReport {
+	gc.sweeps.mu.Lock()
+	defer gc.sweeps.mu.Unlock()
+	return gc.sweeps.last
 }
 
 // SweepTotals returns the cumulative results of all sweeps.
-func (b *Broker) SweepTotals() SweepTotals {
-	b.gc.sweeps.mu.Lock()
-	defer b.gc.sweeps.mu.Unlock()
-	return b.gc.sweeps.totals
+func (gc *Collector) SweepTotals() SweepTotals {
+	gc.sweeps.mu.Lock()
+	defer gc.sweeps.mu.Unlock()
+	return gc.sweeps.totals
 }
 
-// Sweep deletes orphaned objects, one partition at a time. A partition that cannot be listed
-// completely is skipped and reported in Err. Sweep fails with InvalidConfig without a bucket, and
-// with Conflict while another sweep runs.
-func (b *Broker) Sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
-	return b.gc.sweep(ctx, r)
+// Failing returns the error of the last sweep that was not a dry run.
+func (gc *Collector) Failing() error {
+	gc.sweeps.mu.Lock()
+	defer gc.sweeps.mu.Unlock()
+	return gc.sweeps.failing
 }
 
-func (gc *collector) sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
+// SweptAt returns when the last sweep other than a dry run completed, possibly in an earlier process.
+func (gc *Collector) SweptAt() time.Time { return gc.sweeps.lastAt() }
+
+// Sweep implements the broker's Sweep.
+func (gc *Collector) Sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
 	const op = "sweep orphaned objects on"
 	if gc.o.Cache == nil {
 		return SweepReport{}, tiers.E(tiers.InvalidConfig, op, "this node", "no bucket is configured")
 	}
-	if err := gc.guard.lost(op, "this node"); err != nil {
+	if err := gc.guard.Lost(op, "this node"); err != nil {
 		return SweepReport{}, err
 	}
 	select {
@@ -124,13 +128,13 @@ func (gc *collector) sweep(ctx context.Context, r SweepRequest) (SweepReport, er
 	w.rep.Took = gc.o.Now().Sub(w.rep.Began)
 	w.rep.Err = errors.Join(w.errs...)
 	gc.noteSweep(w.rep)
-	if !r.DryRun && ctx.Err() == nil && gc.guard.fenced.Load() == nil {
+	if !r.DryRun && ctx.Err() == nil && gc.guard.Fenced() == nil {
 		gc.stampSweep(gc.o.Now())
 	}
 	return w.rep, nil
 }
 
-func (gc *collector) noteSweep(r SweepReport) {
+func (gc *Collector) noteSweep(r SweepReport) {
 	gc.sweeps.mu.Lock()
 	defer gc.sweeps.mu.Unlock()
 	gc.sweeps.last = &r
@@ -148,7 +152,7 @@ const maxSweepErrors = 10
 
 // sweeper is one sweep. It belongs to one goroutine.
 type sweeper struct {
-	gc          *collector
+	gc          *Collector
 	bucket      remote.Bucket
 	rep         SweepReport
 	errs        []error
@@ -247,7 +251,7 @@ func (w *sweeper) stopReason(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return tiers.E(tiers.TimedOut, "sweep orphaned objects in", w.bucket.String(), "the sweep was interrupted: %w", context.Cause(ctx))
-	case w.gc.guard.fenced.Load() != nil:
+	case w.gc.guard.Fenced() != nil:
 		return tiers.Unlabeled(tiers.RemoteUnavailable, tiers.E(tiers.Other, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped because this node was fenced and no longer serves requests"))
 	case len(w.errs) >= maxSweepErrors:
 		return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped after %d errors", len(w.errs))
@@ -353,4 +357,29 @@ func (r SweepReport) String() string {
 		parts = append(parts, "the sweep is incomplete: "+r.Err.Error())
 	}
 	return strings.Join(parts, "; ")
+}
+
+// walObjects sweeps the WAL objects that were never committed, under the same conditions as segments.
+func (w *sweeper) walObjects(ctx context.Context) error {
+	if w.gc.wal == nil {
+		return nil
+	}
+	uncommitted, listed, err := w.gc.wal.Uncommitted(ctx)
+	if err != nil {
+		return w.unlisted(remote.WALPrefix, err)
+	}
+	w.rep.Objects += int64(listed)
+	var orphans []string
+	for _, o := range uncommitted {
+		switch {
+		case o.Modified.IsZero() || !o.Modified.Before(w.oldest):
+			w.rep.Young++
+		case o.Modified.Before(w.since) && !w.rep.All:
+			w.rep.Unknown.add(o)
+		default:
+			w.rep.Orphans.add(o)
+			orphans = append(orphans, o.Key)
+		}
+	}
+	return w.delete(ctx, orphans)
 }

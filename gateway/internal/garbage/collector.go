@@ -1,0 +1,49 @@
+package garbage
+
+import (
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/guard"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// Options holds the dependencies of a Collector.
+type Options struct {
+	Store   control.Store
+	Session control.Session
+	Cache   *remote.Cache // nil without a bucket
+	FS      fsys.FS
+	DataDir string
+	Log     hclog.Logger
+	Now     func() time.Time
+
+	// RowsSince is when the control database was created, rebuilt or given the bucket, or zero if it has
+	// tracked every upload.
+	RowsSince time.Time
+	// MustWait reports whether a segment's topic or history is still visible to clients or still closing.
+	MustWait func(tiers.RemoteSegment) bool
+	// Deletions signals that segments may be ready for deletion.
+	Deletions <-chan struct{}
+}
+
+// Collector deletes the objects of deleted topics and purged histories, and orphaned objects.
+type Collector struct {
+	o      Options
+	guard  *guard.Guard
+	wal    *wal.WAL // nil if the node has only classic topics
+	sweeps sweeps
+}
+
+// New returns a Collector that deletes only with the guard's permission.
+func New(g *guard.Guard, o Options) *Collector {
+	return &Collector{o: o, guard: g, sweeps: sweeps{turn: make(chan struct{}, 1)}}
+}
+
+// SetWAL must precede any concurrent use.
+func (gc *Collector) SetWAL(w *wal.WAL) { gc.wal = w }

@@ -1,0 +1,4 @@
+// Package topicconfig defines the topic settings: their defaults and valid values, the rules for changing
+// them, and the configuration that they give a partition. A [Table] does no I/O. A [Validator] also checks
+// the policies and data sets that the settings name.
+package topicconfig
