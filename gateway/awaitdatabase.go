@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -34,9 +35,7 @@ func (n *Node) awaitDatabase(try step) step {
 				n.d.Log.Warn("waiting for the control database", "err", err)
 				logged = time.Now()
 			}
-			select {
-			case <-time.After(databaseRetry):
-			case <-ctx.Done():
+			if !pause.For(ctx, databaseRetry) {
 				return err
 			}
 		}

@@ -64,7 +64,7 @@ func InspectCluster(ctx context.Context, files fsys.FS, c Config, b remote.Bucke
 }
 
 // noTopics replaces a database that has no tables.
-type noTopics struct{ control.Store }
+type noTopics struct{ control.Forwarder }
 
 func (noTopics) Topics(context.Context) ([]control.Topic, error) { return nil, nil }
 

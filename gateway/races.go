@@ -9,7 +9,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -51,7 +51,7 @@ func (n *Node) probeRaces(ctx context.Context, b remote.Bucket) {
 
 // awaitRaceProbe repeats the probe until it has a result, and reports whether the store passed.
 func (n *Node) awaitRaceProbe(ctx context.Context, b remote.Bucket) bool {
-	for delay := raceProbeRetry; ; delay = min(2*delay, time.Hour) {
+	for retry := pause.Doubling(raceProbeRetry, time.Hour); ; {
 		races, err := remote.ProbeRaces(ctx, b)
 		switch {
 		case races:
@@ -65,7 +65,7 @@ func (n *Node) awaitRaceProbe(ctx context.Context, b remote.Bucket) bool {
 		}
 		n.d.Log.Info("the race probe failed and will be repeated; until then, object-first commits also read the claim",
 			"err", err)
-		if !pause.For(ctx, delay) {
+		if !retry.Wait(ctx) {
 			return false
 		}
 	}

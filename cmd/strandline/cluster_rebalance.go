@@ -14,6 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 // throttleFlag is the --throttle flag. The rate is nil unless the flag is given.
@@ -160,9 +161,7 @@ func evacuate(c *cobra.Command, api *client.Client, in client.Rebalance) error {
 			left = status.Nodes[i].Replicas
 			human.Fprintf(c.ErrOrStderr(), "node %d has %s left\n", node, human.Count(left, "replica"))
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !pause.For(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

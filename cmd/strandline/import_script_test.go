@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 func TestImportScriptKeepsTheSaferSetting(t *testing.T) {
@@ -24,7 +25,7 @@ func TestImportScriptKeepsTheSaferSetting(t *testing.T) {
 	follow.SetOut(io.Discard)
 	follow.SetErr(io.Discard)
 	go func() { stopped <- follow.ExecuteContext(following) }()
-	for api := client.New(target.admin, nil); pause(t.Context(), progressInterval/100) == nil; {
+	for api := client.New(target.admin, nil); pause.For(t.Context(), progressInterval/100); {
 		if topic, err := api.Topic(t.Context(), "orders"); err == nil && topic.Detail[0].LogEnd == 2 {
 			break
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 // progressInterval is the time between progress lines. Shorter operations print none.
@@ -17,20 +18,11 @@ func showProgress(ctx context.Context, w io.Writer, line func(context.Context) s
 	ctx, cancel := context.WithCancel(ctx)
 	var task sync.WaitGroup
 	task.Go(func() {
-		for pause(ctx, progressInterval) == nil {
+		for pause.For(ctx, progressInterval) {
 			if text := line(ctx); text != "" {
 				human.Fprintf(w, "%s\n", text)
 			}
 		}
 	})
 	return func() { cancel(); task.Wait() }
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

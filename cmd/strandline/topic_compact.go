@@ -14,6 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -110,7 +111,8 @@ func (c *compaction) each(ctx context.Context, errs []error, step func(i int) er
 		}
 		steps.Go(func() error {
 			errs[i] = step(i)
-			for delay := lastDelay / 32; isNotLeader(errs[i]) && delay <= lastDelay && pause(ctx, delay) == nil; delay *= 2 {
+			retry := pause.Doubling(lastDelay/32, 2*lastDelay)
+			for isNotLeader(errs[i]) && retry.Delay() <= lastDelay && retry.Wait(ctx) {
 				errs[i] = step(i)
 			}
 			return nil

@@ -17,6 +17,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 const (
@@ -162,8 +163,8 @@ func (r *consumer) run(c *cobra.Command, target string) error {
 		if !r.follow {
 			return nil
 		}
-		if err := pause(ctx, followInterval); err != nil {
-			return err
+		if !pause.For(ctx, followInterval) {
+			return ctx.Err()
 		}
 	}
 }
@@ -243,7 +244,7 @@ func (r *consumer) poll(ctx context.Context, partition int32, req client.Poll) (
 func (r *consumer) retry(ctx context.Context, request func() error) error {
 	for attempt := 0; ; attempt++ {
 		err := request()
-		if problem, ok := errors.AsType[*client.Problem](err); !ok || !problem.Retryable || attempt == maxReadRetries || pause(ctx, followInterval) != nil {
+		if problem, ok := errors.AsType[*client.Problem](err); !ok || !problem.Retryable || attempt == maxReadRetries || !pause.For(ctx, followInterval) {
 			return err
 		}
 		if attempt == 0 {

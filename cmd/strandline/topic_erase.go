@@ -16,6 +16,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 type eraseFlags struct {
@@ -199,13 +200,13 @@ func awaitErase(
 ) (client.Erase, error) {
 	const unreachable = time.Minute
 	began, reached, shownAt, shown := time.Now(), time.Now(), time.Now(), ""
-	for delay := 20 * time.Millisecond; !e.Ended(); delay = min(2*delay, time.Second) {
+	for poll := pause.Doubling(20*time.Millisecond, time.Second); !e.Ended(); {
 		if len(e.Blocked) > 0 && time.Since(began) >= patience {
 			return e, fmt.Errorf("the erase is incomplete: %s; it continues once that is resolved, and "+
 				"`strandline topic erase %s --status --wait` waits for it", strings.Join(e.Blocked, "; "), e.Topic)
 		}
-		if err := pause(ctx, delay); err != nil {
-			return e, fmt.Errorf("stopped waiting; the erase continues in the background: %w", err)
+		if !poll.Wait(ctx) {
+			return e, fmt.Errorf("stopped waiting; the erase continues in the background: %w", ctx.Err())
 		}
 		all, err := node.Erases(ctx, e.Topic)
 		if i := slices.IndexFunc(all, func(o client.Erase) bool { return o.ID == e.ID }); i >= 0 {

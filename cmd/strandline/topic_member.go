@@ -17,6 +17,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 // groupTimeout limits connecting, committing and leaving. The last two also run after an interrupt.
@@ -77,7 +78,7 @@ func (r *consumer) readInGroup(ctx context.Context, name string, start startFunc
 		if !moved && !r.follow && assignment > 0 && assignment == m.assignment.Load() {
 			return nil
 		}
-		if !moved && pause(ctx, followInterval) == nil && r.follow {
+		if !moved && pause.For(ctx, followInterval) && r.follow {
 			if err := refresh(); err != nil {
 				return err
 			}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -163,7 +164,7 @@ func (f *switchFlags) request(c *cobra.Command, topic string) (client.SwitchStat
 		drain := max(time.Since(began), 200*time.Millisecond)
 		delay := drain/2 + rand.N(drain)
 		human.Fprintf(c.ErrOrStderr(), "%s; the next attempt is in %s\n", problem.Detail, delay.Round(100*time.Millisecond))
-		if pause(c.Context(), delay) != nil {
+		if !pause.For(c.Context(), delay) {
 			return st, fmt.Errorf("the switch has not begun: %w", err)
 		}
 	}
@@ -217,9 +218,7 @@ func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, 
 			}
 			fmt.Fprint(progress, line)
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !pause.For(ctx, 100*time.Millisecond) {
 			return st, fmt.Errorf("stopped waiting; the switch continues in the background: %w", context.Cause(ctx))
 		}
 	}

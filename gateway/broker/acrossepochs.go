@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )

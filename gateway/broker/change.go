@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 )
@@ -176,7 +176,7 @@ func (u *catalogUpdater) flushOnDemand(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for wait := firstFlush; pause.For(ctx, wait); wait = min(2*wait, lastFlush) {
+		for retry := pause.Doubling(firstFlush, lastFlush); retry.Wait(ctx); {
 			if u.flushOnce(ctx) {
 				break
 			}

@@ -18,7 +18,7 @@ func (v *oneVote) CheckFormatLevel(format.Level) error                  { return
 
 func TestNewSettingNeedsItsFormatLevel(t *testing.T) {
 	const name, value = "segment.jitter.ms", "5"
-	ops := []ConfigOp{{name, OpSet, new(value)}}
+	ops := setting(name, new(value))
 	create := func(checkOnly bool) func(*node) error {
 		return func(n *node) error {
 			set := map[string]*string{name: new(value)}

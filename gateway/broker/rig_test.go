@@ -201,3 +201,5 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 	t.Fatalf("never happened: %s", what)
 }
+
+func setting(name string, value *string) []ConfigOp { return []ConfigOp{{Name: name, Value: value}} }

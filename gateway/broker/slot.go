@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -88,7 +89,7 @@ func reopenPause(err error, failures int) time.Duration {
 	if transient(err) {
 		first, last = firstReopen, lastReopen
 	}
-	return min(first<<min(failures, 10), last)
+	return pause.Doubled(first, last, failures)
 }
 
 // transient reports whether err is transient, such as an unavailable bucket or a full disk.
@@ -102,15 +103,7 @@ func transient(err error) bool {
 
 // rest waits for d or a request to retry. It returns false if the slot was closed.
 func (s *slot) rest(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-s.nudge:
-	case <-s.life.Done():
-		return false
-	}
-	return s.life.Err() == nil
+	return pause.Unless(s.life, d, s.nudge)
 }
 
 // end allows a new series of attempts.

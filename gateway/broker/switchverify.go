@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -52,12 +53,10 @@ func (sw *switcher) verifyPrefix(ctx context.Context, s *slot, c *prefixCheck) {
 		}
 		c.err.Store(&err)
 		for waited := time.Duration(0); waited == 0 || waited < prefixDamageRetry && len(c.owner.Damage()) > 0; {
-			select {
-			case <-time.After(prefixRetry):
-				waited += prefixRetry
-			case <-ctx.Done():
+			if !pause.For(ctx, prefixRetry) {
 				return
 			}
+			waited += prefixRetry
 		}
 	}
 	s.prefix.CompareAndSwap(c, nil)

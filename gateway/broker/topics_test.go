@@ -208,7 +208,7 @@ func TestAlterConfigsReachesThePartitions(t *testing.T) {
 	n := r.start()
 	n.create("orders", 2)
 	alter := func(name, v string) error {
-		return n.AlterConfigs(t.Context(), "orders", []ConfigOp{{name, OpSet, &v}}, false, false)
+		return n.AlterConfigs(t.Context(), "orders", setting(name, &v), false, false)
 	}
 	if _, err := n.append("orders", 1, "v"); err != nil {
 		t.Fatal(err)
@@ -219,7 +219,7 @@ func TestAlterConfigsReachesThePartitions(t *testing.T) {
 	_, err := n.append("orders", 1, "v")
 	wantKind(t, "append after the limit fell", err, tiers.MessageTooLarge)
 
-	if err = n.AlterConfigs(t.Context(), "orders", []ConfigOp{{"max.message.bytes", OpDelete, nil}}, false, true); err != nil {
+	if err = n.AlterConfigs(t.Context(), "orders", []ConfigOp{{Name: "max.message.bytes", Op: OpDelete}}, false, true); err != nil {
 		t.Error(err)
 	}
 	if topic, _ := n.Catalog().Topic("orders"); topic.Configs["max.message.bytes"] != "10" {
@@ -239,7 +239,7 @@ func TestAlterConfigsReachesThePartitions(t *testing.T) {
 	err = n.AlterConfigs(t.Context(), "other", nil, true, false)
 	wantKind(t, "no topic", err, tiers.UnknownTopicOrPartition)
 	v := "10"
-	err = n.AlterConfigs(t.Context(), "other", []ConfigOp{{"max.message.bytes", OpSet, &v}}, false, false)
+	err = n.AlterConfigs(t.Context(), "other", setting("max.message.bytes", &v), false, false)
 	wantKind(t, "a setting of no topic", err, tiers.UnknownTopicOrPartition)
 	_, err = n.TopicConfigs("other")
 	wantKind(t, "describe no topic", err, tiers.UnknownTopicOrPartition)
@@ -287,7 +287,7 @@ func TestChangesAreInTheBucketBeforeTheResponse(t *testing.T) {
 	if got := read()["orders"]; got.ID != topic.ID {
 		t.Errorf("create: the bucket has %+v", got)
 	}
-	if err := n.AlterConfigs(t.Context(), "orders", []ConfigOp{{"segment.ms", OpSet, new("5")}}, false, false); err != nil {
+	if err := n.AlterConfigs(t.Context(), "orders", setting("segment.ms", new("5")), false, false); err != nil {
 		t.Fatal(err)
 	}
 	if got := read()["orders"]; got.Configs["segment.ms"] != "5" {

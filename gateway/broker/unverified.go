@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -28,8 +28,8 @@ func (b *Broker) verifyUploads(ctx context.Context) {
 	b.o.Log.Info("checking that all uploaded local segments are still in the bucket, because this node took the bucket over")
 	awaitTried(ctx, b.Catalog().slots())
 	seen := map[tiers.PartitionID]bool{}
-	for rest := time.Second; !b.verifyPartitions(ctx, seen); rest = min(2*rest, time.Minute) {
-		if !pause.For(ctx, rest) {
+	for retry := pause.Doubling(time.Second, time.Minute); !b.verifyPartitions(ctx, seen); {
+		if !retry.Wait(ctx) {
 			return
 		}
 	}

@@ -11,9 +11,7 @@ import (
 //
 // If s lacks the optional method OffsetsOf, the function calls Offsets for each group.
 func OffsetsOf(ctx context.Context, s Store, groups []string, ids []tiers.PartitionID) (out []OffsetCommit, err error) {
-	if bulk, ok := s.(interface {
-		OffsetsOf(context.Context, []string, []tiers.PartitionID) ([]OffsetCommit, error)
-	}); ok {
+	if bulk, ok := s.(OffsetsStore); ok {
 		return bulk.OffsetsOf(ctx, groups, ids)
 	}
 	for _, group := range groups {

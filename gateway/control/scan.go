@@ -16,9 +16,7 @@ type segmentRows = iter.Seq2[tiers.RemoteSegment, error]
 //
 // If s lacks the optional method ScanState, the function falls back to Dump.
 func ScanState(ctx context.Context, s Store, visit func(State, iter.Seq2[tiers.RemoteSegment, error]) error) error {
-	if scanner, ok := s.(interface {
-		ScanState(context.Context, func(State, segmentRows) error) error
-	}); ok {
+	if scanner, ok := s.(ScanStore); ok {
 		return scanner.ScanState(ctx, visit)
 	}
 	st, err := s.Dump(ctx)

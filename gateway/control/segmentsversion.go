@@ -13,9 +13,7 @@ import (
 // The token is empty if the partition does not exist or s lacks the optional method
 // SegmentsVersion. The caller must then read the rows.
 func SegmentsVersion(ctx context.Context, s Store, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
-	v, ok := s.(interface {
-		SegmentsVersion(context.Context, tiers.PartitionID, tiers.HistoryGen) (string, error)
-	})
+	v, ok := s.(SegmentsVersionStore)
 	if !ok {
 		return "", nil
 	}

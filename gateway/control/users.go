@@ -110,9 +110,7 @@ type UserEdit func(u *User, exists bool) (keep bool, err error)
 // EditUser reads, changes and stores a user, so that no change by another node is lost. If s lacks
 // the optional method EditUser, the steps are separate, and the caller must serialize them.
 func EditUser(ctx context.Context, s Store, ses Session, name string, edit UserEdit) error {
-	if editor, ok := s.(interface {
-		EditUser(context.Context, Session, string, UserEdit) error
-	}); ok {
+	if editor, ok := s.(UserEditStore); ok {
 		return editor.EditUser(ctx, ses, name, edit)
 	}
 	u, exists, err := s.User(ctx, name)

@@ -21,6 +21,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/users"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -171,20 +172,17 @@ func (s *Server) Advertised(name string) string {
 // accept takes connections until its listener is closed.
 func (s *Server) accept(l *listener) {
 	half := s.halfOf(l)
-	for pause := time.Duration(0); ; {
+	for retry := pause.Doubling(5*time.Millisecond, time.Second); ; {
 		nc, err := l.ln.Accept()
 		switch {
 		case err == nil:
-			pause = 0
+			retry.Reset()
 			s.admit(nc, l)
 		case half.stopping.Load() || errors.Is(err, net.ErrClosed):
 			return
 		default: // most likely out of file descriptors
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			s.warn("accept", "accept failed", "listener", l.Name, "err", err, "retry_in", pause)
-			select {
-			case <-time.After(pause):
-			case <-half.draining.Done():
+			s.warn("accept", "accept failed", "listener", l.Name, "err", err, "retry_in", retry.Delay())
+			if !retry.Wait(half.draining) {
 				return
 			}
 		}

@@ -62,7 +62,7 @@ func TestClockSet(t *testing.T) {
 				t.Error(why)
 			}
 			pass("right again", time.Second, -month, 0, 0)
-			if !d.s.retention.clock.set.IsZero() {
+			if !d.s.retention.clock.Jumped.IsZero() {
 				t.Error("it is not trusted")
 			}
 			pass("set for good", retainEvery, month, 0, 0)
@@ -77,7 +77,7 @@ func TestClockSetSize(t *testing.T) {
 	_, d, clock := settable(t, true, keep(func(r *Retention) { r.Total = plan.Limits{Bytes: 0, Age: week} }))
 	*clock = setClock(clock.Add(time.Minute), month)
 	d.mustRetain()
-	if v := d.View(); v.LogStart != 6 || d.s.retention.clock.set.IsZero() {
+	if v := d.View(); v.LogStart != 6 || d.s.retention.clock.Jumped.IsZero() {
 		t.Errorf("%+v", v.Watermarks)
 	}
 	d.end()

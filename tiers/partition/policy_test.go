@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/wallclock"
 )
 
 // goPolicy is a policy written in Go. As a shadow policy it keeps everything, or fails if its settings
@@ -236,7 +237,7 @@ func TestPolicyWhenTheClockWasSet(t *testing.T) {
 		}
 		*clock = clock.Add(time.Second)
 	}
-	*clock = clock.Add(clockStableAfter)
+	*clock = clock.Add(wallclock.StableAfter)
 	d.mustRetain()
 	if v := d.View(); v.LogStart != 6 {
 		t.Errorf("%+v", v.Watermarks)

@@ -45,7 +45,9 @@ type pendingResponse struct {
 
 // acceptance gives a poll's caller the result before the loop commits its offset. The end of a leader
 // epoch stops the loop but not the commit, so the caller must then deliver the records by itself.
-type acceptance struct{ commit atomic.Pointer[acceptedCommit] }
+type acceptance struct {
+	commit atomic.Pointer[acceptedCommit]
+}
 
 type acceptedCommit struct {
 	Progress

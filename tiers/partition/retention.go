@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
+	"github.com/strandline-io/strandline/tiers/internal/wallclock"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -27,7 +28,7 @@ const retainEvery = 5 * time.Minute
 type retentionEnforcer struct {
 	every          time.Duration
 	at             time.Time // of the next pass; zero means immediately
-	clock          wallClock
+	clock          wallclock.Clock
 	rolled         bool           // the last pass rolled the active segment, so the next one does not
 	failures       int            // consecutive
 	queryingGroups bool           // the offsets of protected groups are being read
@@ -39,7 +40,7 @@ type retentionEnforcer struct {
 func (*retentionEnforcer) jobBudget() int { return 1 }
 
 func (re *retentionEnforcer) prepare(s *state, d Deps) {
-	re.every, re.clock.trusted = cmp.Or(max(d.RetainEvery, 0), retainEvery), s.opened
+	re.every, re.clock.Trusted = cmp.Or(max(d.RetainEvery, 0), retainEvery), s.opened
 	re.at = s.opened.Add(s.jitter(re.passInterval(s))) // spreads the passes of a node's partitions
 }
 
@@ -161,7 +162,7 @@ func (re *retentionEnforcer) limits(s *state) (total, onDisk plan.Limits) {
 	case s.policy.failure() != nil && s.full() != nil:
 		onDisk.Bytes = 0
 	}
-	if !re.clock.set.IsZero() {
+	if !re.clock.Jumped.IsZero() {
 		total.Age, onDisk.Age = plan.Forever, plan.Forever
 	}
 	return total, onDisk

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 // RetryOptions configures WithRetry. Zero fields take their defaults.
@@ -186,14 +188,10 @@ func (t *tries) again(ctx context.Context, err error) error {
 	wait := t.delay(err)
 	t.r.retries.WithLabelValues(t.op).Inc()
 	t.r.o.Logger.Debug("retrying object store request", "op", t.op, "key", t.key, "attempt", t.failed, "retry_in", wait, "err", err)
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if !pause.For(ctx, wait) {
 		return gaveUp(ctx, err)
 	}
+	return nil
 }
 
 // gaveUp combines the context's error with the store's last error. The retrier's own timeout is

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -149,12 +150,12 @@ func (p *publisher) confirmByClaim(ctx context.Context, seq int64) error {
 // node that has failed.
 func (p *publisher) followLoop() {
 	for p.wait(p.life, p.foreign) == nil {
-		for delay, done := 10*time.Millisecond, false; !done; delay = min(2*delay, adoptAfter/4) {
+		for poll, done := pause.Doubling(10*time.Millisecond, adoptAfter/4), false; !done; {
 			err := p.retry(opPublish, func(ctx context.Context) (err error) {
 				done, err = p.follow(ctx)
 				return err
 			})
-			if err != nil || !done && !p.sleep(delay, nil) {
+			if err != nil || !done && !poll.Wait(p.life) {
 				return
 			}
 		}

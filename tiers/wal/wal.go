@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -244,7 +245,7 @@ const (
 // retry calls try until it succeeds or the WAL stops. Skipping a failed step instead would let a
 // producer's later batches overtake its earlier ones.
 func (w *WAL) retry(op string, try func(context.Context) error) error {
-	for delay := 50 * time.Millisecond; w.life.Err() == nil; delay = min(2*delay, 2*time.Second) {
+	for retry := pause.Doubling(50*time.Millisecond, 2*time.Second); w.life.Err() == nil; {
 		err := try(w.life)
 		if tiers.KindOf(err) == tiers.StaleFence {
 			w.stop(tiers.E(tiers.NotLeader, op, "", "another node or process took over from this node: %w", err))
@@ -257,7 +258,7 @@ func (w *WAL) retry(op string, try func(context.Context) error) error {
 		if w.noteFailure(op, err); err == nil {
 			return nil
 		}
-		w.sleep(delay, nil)
+		retry.Wait(w.life)
 	}
 	return context.Cause(w.life)
 }
@@ -280,14 +281,7 @@ func (w *WAL) noteFailure(op string, err error) {
 
 // sleep waits for d or for wake. It reports whether the WAL is still running.
 func (w *WAL) sleep(d time.Duration, wake <-chan struct{}) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-wake:
-	case <-w.life.Done():
-	}
-	return w.life.Err() == nil
+	return pause.Unless(w.life, d, wake)
 }
 
 // wait receives from c, or returns why the caller must stop waiting.

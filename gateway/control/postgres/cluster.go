@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -69,7 +70,7 @@ func (s *Store) Changed() <-chan struct{} { return s.changed.Next() }
 
 // listenLoop turns notifications into Changed signals. It ignores errors, because callers poll.
 func (s *Store) listenLoop() {
-	for open := true; open; open = s.pause(time.Second) {
+	for open := true; open; open = pause.For(s.life, time.Second) {
 		conn, err := s.dial(s.life)
 		if err != nil {
 			continue

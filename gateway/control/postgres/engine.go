@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -92,7 +93,7 @@ func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error)
 
 // retry runs attempt until it succeeds, fails permanently, or again returns false.
 func (s *Store) retry(ctx context.Context, again func() bool, attempt func(*tx) error) error {
-	for delay := 5 * time.Millisecond; ; delay = min(2*delay, 250*time.Millisecond) {
+	for retry := pause.Doubling(5*time.Millisecond, 250*time.Millisecond); ; {
 		if err := cmp.Or(s.life.Err(), ctx.Err()); err != nil {
 			return err
 		}
@@ -101,12 +102,7 @@ func (s *Store) retry(ctx context.Context, again func() bool, attempt func(*tx) 
 		err := s.transact(bounded, attempt)
 		release()
 		cancel()
-		if !transient(err) || !again() {
-			return err
-		}
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if !transient(err) || !again() || !retry.Wait(ctx) {
 			return err
 		}
 	}

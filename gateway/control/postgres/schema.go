@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -116,7 +117,7 @@ CREATE INDEX ON transactions (id) WHERE activity > 0;
 func (s *Store) migrate(ctx context.Context) error {
 	connected, began := false, time.Now()
 	again := func() bool { // the pause lets the other nodes use the tables that the attempt waited for
-		return connected && time.Since(began) < patience && s.pause(2*migrationLockTimeout)
+		return connected && time.Since(began) < patience && pause.For(s.life, 2*migrationLockTimeout)
 	}
 	return s.retry(ctx, again, func(t *tx) error {
 		connected = true

@@ -11,6 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 // After a failover, or when a firewall loses its state, a connection can stay open and never deliver
@@ -87,7 +89,7 @@ func (s *socket) silence() time.Duration {
 
 // watch calls f with the connections in use that have been silent for at least d, until Close.
 func (s *Store) watch(d time.Duration, f func([]*socket)) {
-	for s.pause(watchEvery) {
+	for pause.For(s.life, watchEvery) {
 		var waiting []*socket
 		for key := range s.busy.Range {
 			if c, _ := key.(*socket); c.silence() >= d {
@@ -98,15 +100,6 @@ func (s *Store) watch(d time.Duration, f func([]*socket)) {
 			f(waiting)
 		}
 	}
-}
-
-// pause waits for d, and reports whether the store is still open.
-func (s *Store) pause(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-s.life.Done():
-	}
-	return s.life.Err() == nil
 }
 
 // dropSilent closes the waiting connections that will get no response.
@@ -125,7 +118,7 @@ func (s *Store) dropSilent(waiting []*socket) {
 			_ = c.Close() // its user gets the error
 		}
 	}
-	s.pause(s.o.Stall / 2)
+	pause.For(s.life, s.o.Stall/2)
 }
 
 // workingBackends returns the sessions that are not waiting for their client, or have only just responded.

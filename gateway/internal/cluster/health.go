@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )

@@ -23,29 +23,17 @@ type isrChange struct {
 
 // Store returns the control database as the node's components should use it. Its Nodes reflects the
 // leases, and its SetInSync groups concurrent calls.
-func (m *Member) Store() control.Store { return memberStore{m.o.Store, m} }
+func (m *Member) Store() control.Store {
+	return memberStore{control.Forwarder{Store: m.o.Store}, m}
+}
 
 type memberStore struct {
-	control.Store
+	control.Forwarder
 	m *Member
 }
 
 func (s memberStore) Nodes(context.Context) ([]control.NodeInfo, error) {
 	return s.m.State().Infos(), nil
-}
-
-func (s memberStore) SegmentBytes(ctx context.Context) (map[tiers.TopicID]int64, error) {
-	return control.SegmentBytes(ctx, s.Store)
-}
-
-func (s memberStore) OffsetsOf(
-	ctx context.Context, groups []string, ids []tiers.PartitionID,
-) ([]control.OffsetCommit, error) {
-	return control.OffsetsOf(ctx, s.Store, groups, ids)
-}
-
-func (s memberStore) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
-	return control.SegmentsVersion(ctx, s.Store, id, gen)
 }
 
 func (s memberStore) SetInSync(ctx context.Context, f partition.Fence, members []partition.Member) error {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -58,19 +58,19 @@ func (s *Service) Run(ctx context.Context) {
 		if err == nil && time.Since(tidied) > tidyEvery && s.tidy(ctx, all) == nil {
 			tidied = time.Now()
 		}
-		select {
-		case <-ctx.Done():
+		if !pause.Unless(ctx, wait, s.wake) {
 			return
-		case <-s.wake:
-		case <-time.After(wait):
 		}
 	}
 }
 
 // run repeats rounds until the stored request has ended.
 func (j *job) run(ctx context.Context, id string, rounds *semaphore.Weighted) {
-	for delay := firstDelay; j.round(ctx, id, rounds) && pause.For(ctx, delay); {
-		delay = min(2*delay, lastDelay)
+	retry := pause.Doubling(firstDelay, lastDelay)
+	for j.round(ctx, id, rounds) {
+		if !retry.Wait(ctx) {
+			return
+		}
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -25,13 +25,14 @@ const giveUpAfter = 10
 func (gc *Collector) DeleteLoop(ctx context.Context) {
 	g := newDeletion(gc)
 	for { // the first round resumes the deletions of an earlier run or controller
-		for wait := firstDeleteRetry; ; wait = min(2*wait, lastDeleteRetry) {
+		for retry := pause.Doubling(firstDeleteRetry, lastDeleteRetry); ; {
 			err := g.round(ctx)
 			if err == nil || ctx.Err() != nil || gc.guard.Fenced() != nil {
 				break
 			}
-			gc.o.Log.Warn("deleting the remote segments of deleted or purged topics failed and will be retried", "retry_in", wait, "err", err)
-			if !pause.For(ctx, wait) {
+			gc.o.Log.Warn("deleting the remote segments of deleted or purged topics failed and will be retried",
+				"retry_in", retry.Delay(), "err", err)
+			if !retry.Wait(ctx) {
 				return
 			}
 		}

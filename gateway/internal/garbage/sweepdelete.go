@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/gateway/internal/pause"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )

@@ -282,11 +282,13 @@ func (c *Copier) BackUp(ctx context.Context, group string) (err error) {
 }
 
 // Watching returns a store whose commits are copied too.
-func (c *Copier) Watching(s control.Store) control.Store { return offsetRegistry{s, c} }
+func (c *Copier) Watching(s control.Store) control.Store {
+	return offsetRegistry{control.Forwarder{Store: s}, c}
+}
 
 // offsetRegistry notes the commits of HTTP polls.
 type offsetRegistry struct {
-	control.Store
+	control.Forwarder
 	copier *Copier
 }
 
@@ -300,15 +302,13 @@ func (r offsetRegistry) CommitOffsets(ctx context.Context, s control.Session, ro
 	return err
 }
 
-func (r offsetRegistry) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
-	return control.SegmentsVersion(ctx, r.Store, id, gen)
-}
-
 // storedOffsets is the control database as a wal.OffsetSource.
-type storedOffsets struct{ control.Store }
+type storedOffsets struct{ store control.Store }
+
+func (s storedOffsets) Groups(ctx context.Context) ([]string, error) { return s.store.Groups(ctx) }
 
 func (s storedOffsets) Offsets(ctx context.Context, group string) (out []wal.GroupOffset, err error) {
-	rows, err := s.Store.Offsets(ctx, group)
+	rows, err := s.store.Offsets(ctx, group)
 	for _, row := range rows {
 		out = append(out, GroupOffset(row))
 	}
@@ -316,7 +316,7 @@ func (s storedOffsets) Offsets(ctx context.Context, group string) (out []wal.Gro
 }
 
 func (s storedOffsets) OffsetsOf(ctx context.Context, groups []string) (map[string][]wal.GroupOffset, error) {
-	rows, err := control.OffsetsOf(ctx, s.Store, groups, nil)
+	rows, err := control.OffsetsOf(ctx, s.store, groups, nil)
 	out := make(map[string][]wal.GroupOffset, len(groups))
 	for _, row := range rows {
 		out[row.Group] = append(out[row.Group], GroupOffset(row))

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -108,10 +109,7 @@ func (f *Fetch) watch(ctx context.Context, leader tiers.NodeID, deadline time.Ti
 func (f *Fetch) awaitIdle(ctx context.Context, answers []answer) bool {
 	for _, a := range answers {
 		if a.From < visibleEnd(a.Watermarks, f.isolation) {
-			select {
-			case <-time.After(idlePause):
-			case <-ctx.Done():
-			}
+			pause.For(ctx, idlePause)
 			break
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/pause"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -125,8 +125,8 @@ func (c *Coordinator) complete(row txnstate.Row) error {
 
 // insist repeats try until it succeeds or ctx ends.
 func insist(ctx context.Context, try func() error) error {
-	for delay := 5 * time.Millisecond; ; delay = min(2*delay, 500*time.Millisecond) {
-		if err := try(); err == nil || !pause.For(ctx, delay) {
+	for retry := pause.Doubling(5*time.Millisecond, 500*time.Millisecond); ; {
+		if err := try(); err == nil || !retry.Wait(ctx) {
 			return err
 		}
 	}

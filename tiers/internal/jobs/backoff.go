@@ -3,6 +3,8 @@ package jobs
 import (
 	"math/rand/v2"
 	"time"
+
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 // Backoff holds the number of consecutive failures and the time of the next attempt.
@@ -19,10 +21,7 @@ const (
 
 // Next returns the backoff after one more failure.
 func (b Backoff) Next(now time.Time, jitter func(time.Duration) time.Duration) Backoff {
-	delay := MaxDelay
-	if b.Failures < 6 {
-		delay = min(FirstDelay<<b.Failures, MaxDelay)
-	}
+	delay := pause.Doubled(FirstDelay, MaxDelay, b.Failures)
 	return Backoff{Failures: b.Failures + 1, At: now.Add(jitter(delay))}
 }
 

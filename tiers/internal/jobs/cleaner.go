@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 // Priority orders the jobs of the log cleaner.
@@ -238,10 +240,7 @@ func (c *Cleaner) Pace(ctx context.Context, n int, rate int64) error {
 	c.pacedTo = c.pacedTo.Add(time.Duration(n) * time.Second / time.Duration(rate))
 	wait := time.Until(c.pacedTo)
 	c.mu.Unlock()
-	select {
-	case <-time.After(wait):
-	case <-ctx.Done():
-	}
+	pause.For(ctx, wait)
 	return ctx.Err()
 }
 

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/internal/contract"
@@ -248,7 +249,7 @@ func (b *Bucket) lock(ctx context.Context, key string) (unlock func(), err error
 
 // lockFile polls for the lock, because a blocking flock cannot be cancelled.
 func (b *Bucket) lockFile(ctx context.Context, name string) (io.Closer, error) {
-	for wait := time.Millisecond; ; wait = min(2*wait, lockWait) {
+	for retry := pause.Doubling(time.Millisecond, lockWait); ; {
 		held, err := b.fs.Lock(name)
 		if err == nil {
 			return held, nil
@@ -256,11 +257,7 @@ func (b *Bucket) lockFile(ctx context.Context, name string) (io.Closer, error) {
 		if !errors.Is(err, fsys.ErrLocked) {
 			return nil, b.missing(diskError(err))
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !retry.Wait(ctx) {
 			return nil, ctx.Err()
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -142,7 +143,7 @@ func (c cuttable) Read(p []byte) (int, error) {
 func linger(ctx, gctx context.Context) (context.Context, context.CancelFunc) {
 	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(gctx, func() {
-		if pause(lasting, lingerTime) {
+		if pause.For(lasting, lingerTime) {
 			cancel()
 		}
 	})
@@ -188,7 +189,7 @@ func (b *Bucket) abandon(ctx context.Context, key, id string, err error) error {
 		if errors.Is(aerr, remote.ErrNotFound) {
 			return err
 		}
-		if !pause(ctx, time.Duration(try)*abortPause) {
+		if !pause.For(ctx, time.Duration(try)*abortPause) {
 			break
 		}
 	}
@@ -197,18 +198,6 @@ func (b *Bucket) abandon(ctx context.Context, key, id string, err error) error {
 	}
 	// The abort error is not wrapped, because it does not describe the object.
 	return fmt.Errorf("%w (could not abort the incomplete upload: %s)", err, aerr.Error())
-}
-
-// pause sleeps for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // abort aborts the upload for a full key. It returns ErrNotFound if the upload does not exist.

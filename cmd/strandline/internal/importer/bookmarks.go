@@ -15,6 +15,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -121,7 +122,7 @@ func (im *Import) keepWatchingGroups(ctx context.Context) (stop func()) {
 	copying, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		for pause(copying, time.Until(im.watchAt)) == nil {
+		for pause.For(copying, time.Until(im.watchAt)) {
 			im.watchGroups(ctx, topics)
 		}
 	})

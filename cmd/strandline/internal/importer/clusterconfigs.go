@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 // maxRefusals is how often a broker that works must fail DescribeConfigs before the settings count as unknown.
@@ -82,8 +84,8 @@ func (c *Cluster) describeConfigs(
 		} else if time.Since(began) > retryTimeout && attempt >= len(brokers) {
 			return nil, err
 		}
-		if err := pause(ctx, followEvery); err != nil {
-			return nil, err
+		if !pause.For(ctx, followEvery) {
+			return nil, ctx.Err()
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
@@ -79,7 +80,7 @@ func (c *Cluster) read(ctx context.Context, tp tiers.TopicPartition, b bounds, f
 			return fmt.Errorf("%s returns no records at offset %d", c.locate(tp, from), from)
 		default:
 			empty++
-			_ = pause(ctx, 100*time.Millisecond) // the next fetch reports the end of ctx
+			pause.For(ctx, 100*time.Millisecond) // the next fetch reports the end of ctx
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -238,7 +239,7 @@ func TestGroupsAreRememberedDuringALongCopy(t *testing.T) {
 	r.commit(source.KafkaAddr(), "g", 1)
 	im.watchAt = time.Now()
 	slow.held = func() {
-		for pause(r.ctx, time.Millisecond) == nil {
+		for pause.For(r.ctx, time.Millisecond) {
 			if _, err := target.Admin().Group(r.ctx, groupBookmarks); err == nil {
 				return
 			}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -266,7 +267,8 @@ func (im *Import) Follow(ctx context.Context) error {
 			im.dropOpened(ctx)
 		}
 		if err == nil && len(im.topics) > 0 {
-			err = pause(ctx, followEvery)
+			pause.For(ctx, followEvery)
+			err = ctx.Err()
 		}
 	}
 	if ctx.Err() != nil {
@@ -278,8 +280,8 @@ func (im *Import) Follow(ctx context.Context) error {
 // yield waits while another run, usually the final step, copies the same partitions.
 func (im *Import) yield(ctx context.Context) error {
 	for began := time.Now(); len(im.topics) > 0 && time.Since(began) < yieldFor; im.dropOpened(ctx) {
-		if err := pause(ctx, followEvery); err != nil {
-			return err
+		if !pause.For(ctx, followEvery) {
+			return ctx.Err()
 		}
 	}
 	return nil
@@ -289,15 +291,17 @@ func (im *Import) yield(ctx context.Context) error {
 // The errors of single topics have their own limit, in settle.
 func (im *Import) retry(ctx context.Context, limit time.Duration, f func() error) error {
 	var warned string
-	for since, delay := time.Now(), 50*time.Millisecond; ; delay = min(2*delay, 5*time.Second) {
+	for since, retry := time.Now(), pause.Doubling(50*time.Millisecond, 5*time.Second); ; {
 		before := im.copiedBytes.Load() + im.waits
 		err := f()
 		if im.copiedBytes.Load()+im.waits > before || errors.Is(err, errAgain) {
-			since, delay = time.Now(), 50*time.Millisecond
+			since = time.Now()
+			retry.Reset()
 		}
 		if err == nil || ctx.Err() != nil || !transient(err) {
 			return err
 		}
+		delay := retry.Next()
 		if _, ok := errors.AsType[topicError](err); ok {
 			since, delay = time.Now(), min(delay, time.Second) // the other topics wait too
 		}
@@ -308,8 +312,8 @@ func (im *Import) retry(ctx context.Context, limit time.Duration, f func() error
 			warned = err.Error()
 			im.o.Warn("retrying: %v", err)
 		}
-		if err := pause(ctx, delay); err != nil {
-			return err
+		if !pause.For(ctx, delay) {
+			return ctx.Err()
 		}
 	}
 }

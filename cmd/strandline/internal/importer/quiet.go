@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 const (
@@ -94,7 +96,8 @@ func (im *Import) awaitQuiet(ctx context.Context) error {
 		if im.o.Wait {
 			err = im.copyMeanwhile(ctx, left, took)
 		} else {
-			err = pause(ctx, left)
+			pause.For(ctx, left)
+			err = ctx.Err()
 		}
 		if err != nil {
 			return err
@@ -130,7 +133,8 @@ func (im *Import) copyMeanwhile(ctx context.Context, left, took time.Duration) e
 	if left > 0 {
 		delay = min(delay, left)
 	}
-	return pause(ctx, delay)
+	pause.For(ctx, delay)
+	return ctx.Err()
 }
 
 func errInUse(uses []use) error {

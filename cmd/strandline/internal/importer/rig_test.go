@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 // rig runs imports and keeps their warnings.
@@ -160,7 +161,7 @@ func (r *rig) committed(addr string) kadm.Offset {
 func (r *rig) await(what string, done func() bool) {
 	r.Helper()
 	for !done() {
-		if pause(r.ctx, 10*time.Millisecond) != nil {
+		if !pause.For(r.ctx, 10*time.Millisecond) {
 			r.Fatalf("timed out waiting for %s", what)
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -152,14 +151,3 @@ func transient(err error) bool {
 
 // isInternal reports whether a topic belongs to Kafka itself, like __consumer_offsets.
 func isInternal(topic string) bool { return strings.HasPrefix(topic, "__") }
-
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
