@@ -52,6 +52,9 @@ func (s *Server) getGroup(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	progress, err := s.o.Groups.Progress(r.Context(), id, slices.Collect(maps.Keys(readers))...)
+	if err == nil {
+		err = s.o.Transactions.AwaitOffsets(r.Context(), id, nil)
+	}
 	if err != nil {
 		return err
 	}

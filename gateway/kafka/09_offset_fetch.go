@@ -74,6 +74,9 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, req *kms
 	if err == nil {
 		have, err = s.groups.Fetch(c.gone, g.Group)
 	}
+	if err == nil && len(have) > 0 && s.transactions != nil {
+		err = s.transactions.AwaitOffsets(c.gone, g.Group, unstable)
+	}
 	if err != nil {
 		out.ErrorCode = groupCode(err)
 		return out

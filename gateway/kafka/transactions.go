@@ -44,6 +44,7 @@ type txnCoordinator interface {
 	Stage(id string, p txnstate.Producer, begin bool) groups.Stage
 	End(ctx context.Context, id string, p txnstate.Producer, commit, raise bool) (txnstate.Producer, error)
 	Unstable(ctx context.Context, group string) (map[tiers.PartitionID]bool, error)
+	AwaitOffsets(ctx context.Context, group string, hidden map[tiers.PartitionID]bool) error
 
 	Coordinates(id string) bool
 	List(ctx context.Context, onlyActive bool) ([]txnstate.Row, error)

@@ -37,6 +37,10 @@ func (willingCoordinator) Unstable(context.Context, string) (map[tiers.Partition
 	return nil, nil
 }
 
+func (willingCoordinator) AwaitOffsets(context.Context, string, map[tiers.PartitionID]bool) error {
+	return nil
+}
+
 func (willingCoordinator) AbortIn(context.Context, tiers.TopicPartition, txnstate.Producer) error {
 	return nil
 }

@@ -310,3 +310,48 @@ func TestX8OnlyAnAbortPrecedesTheWAL(t *testing.T) {
 		pr.l.wantOnly(0)
 	})
 }
+
+// The database has a commit's WAL entry and its offsets, but the bucket does not.
+func TestX10OffsetsAreHiddenUntilTheyAreDurable(t *testing.T) {
+	kinds := []*topic{{name: "direct", settings: settings{"diskless.enable": "true"}}, transactionalTopic}
+	scenario(t, kinds, func(w *world) {
+		pr := w.patientProducer()
+		direct := pr.l.partitions[0]
+		offsetShown := func() bool {
+			resp, err := coordinate(pr, &kmsg.OffsetFetchRequest{Version: 6, Group: pr.name},
+				func(r *kmsg.OffsetFetchResponse) int16 { return r.ErrorCode })
+			return err == nil && len(resp.Topics) > 0
+		}
+		groupShown := func() bool {
+			g, err := w.admin().Group(w.ctx, pr.name)
+			return err == nil && len(g.Offsets) > 0
+		}
+		endShown := func() bool {
+			resp, err := send[*kmsg.DescribeProducersResponse](pr.client, w.leaderOf(direct).id, time.Minute,
+				&kmsg.DescribeProducersRequest{
+					Topics: []kmsg.DescribeProducersRequestTopic{{Topic: direct.topic.name, Partitions: []int32{0}}},
+				})
+			if err != nil {
+				return false
+			}
+			producers := resp.Topics[0].Partitions[0].ActiveProducers
+			return len(producers) > 0 && producers[0].CurrentTxnStartOffset < 0
+		}
+		pr.begin(true, direct)
+		w.eventually("the offset", func() error { return pr.stage(pr.l.all[0]) })
+		w.bucketRefuses.Add(1)
+		_ = pr.end(true)
+		if row, _ := w.database.Load().Transaction(w.ctx, pr.name); !row.OffsetsStored {
+			w.fail("the database lacks the offsets: %+v", row)
+		}
+		for _, durable := range []bool{false, true} {
+			if shown := [...]bool{offsetShown(), groupShown(), endShown()}; shown != [...]bool{durable, durable, durable} {
+				w.fail("the offset, the group and the producer show the commit: %v, want %t", shown, durable)
+			}
+			if !durable {
+				w.bucketRefuses.Add(-1)
+				w.eventually("the commit", func() error { return pr.end(true) })
+			}
+		}
+	})
+}

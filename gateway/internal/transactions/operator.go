@@ -55,11 +55,23 @@ func (c *Coordinator) Abort(ctx context.Context, seen txnstate.Row) error {
 
 // Producers returns the producers of a partition that is object-first or that this node leads.
 func (c *Coordinator) Producers(ctx context.Context, tp tiers.TopicPartition) ([]partition.ProducerState, error) {
-	_, log, err := c.o.Broker.ProducersOf(tp)
+	id, log, err := c.o.Broker.ProducersOf(tp)
 	if err != nil {
 		return nil, err
 	}
-	return log.Producers(ctx, false)
+	producers, err := log.Producers(ctx, false)
+	if _, classic := log.(*partition.Owner); classic || err != nil {
+		return producers, err
+	}
+	err = c.awaitLogged(ctx, txnstate.InProgress, func(r *txnstate.Row) bool {
+		return r.Listed()[id].ObjectFirst && slices.ContainsFunc(producers, func(p partition.ProducerState) bool {
+			return p.ID == r.Writer.ID && p.Ended(r.Serial)
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return producers, nil
 }
 
 // AbortIn aborts the whole transaction that a producer has open in such a partition.
