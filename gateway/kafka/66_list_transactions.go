@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -39,14 +40,23 @@ func (s *Server) listTransactions(c *call) response {
 	}
 	ctx, cancel := context.WithTimeout(c.gone, transactionTimeout)
 	defer cancel()
-	rows, err := s.transactions.List(ctx, req.DurationFilterMillis >= 0)
+	idle := states[txnstate.Empty] || states[txnstate.CompleteCommit] || states[txnstate.CompleteAbort]
+	rows, err := s.transactions.Find(ctx, transactions.Query{
+		OnlyActive: req.DurationFilterMillis >= 0 || len(states) > 0 && !idle,
+		ID: func(id string) bool {
+			return s.transactions.Coordinates(id) && (orEmpty(req.TransactionalIDPattern) == "" || pattern.MatchString(id))
+		},
+		Row: func(r *txnstate.Row) bool {
+			return (len(states) == 0 || states[r.State]) && (len(producers) == 0 || producers[r.Producer.ID]) &&
+				(req.DurationFilterMillis < 0 || time.Now().UnixMilli()-r.StartedMs > req.DurationFilterMillis)
+		},
+	})
+	if tiers.KindOf(err) == tiers.PolicyViolation {
+		s.warnRejected(c, err)
+	}
 	resp.ErrorCode = groupCode(err)
 	for _, r := range rows {
-		switch {
-		case len(states) > 0 && !states[r.State], len(producers) > 0 && !producers[r.Producer.ID]:
-		case req.DurationFilterMillis >= 0 && time.Now().UnixMilli()-r.StartedMs <= req.DurationFilterMillis:
-		case orEmpty(req.TransactionalIDPattern) != "" && !pattern.MatchString(r.ID):
-		case s.transactions.Coordinates(r.ID) && c.allowed(c.needs, r.ID):
+		if c.allowed(c.needs, r.ID) {
 			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
 				TransactionalID: r.ID, ProducerID: r.Producer.ID, TransactionState: string(r.State),
 			})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -47,7 +48,7 @@ type txnCoordinator interface {
 	AwaitOffsets(ctx context.Context, group string, hidden map[tiers.PartitionID]bool) error
 
 	Coordinates(id string) bool
-	List(ctx context.Context, onlyActive bool) ([]txnstate.Row, error)
+	Find(ctx context.Context, q transactions.Query) ([]txnstate.Row, error)
 	Describe(ctx context.Context, id string) (txnstate.Row, error)
 	Producers(ctx context.Context, tp tiers.TopicPartition) ([]partition.ProducerState, error)
 	AbortIn(ctx context.Context, tp tiers.TopicPartition, p txnstate.Producer) error

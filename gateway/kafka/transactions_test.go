@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -49,8 +50,11 @@ func (willingCoordinator) Describe(_ context.Context, id string) (txnstate.Row, 
 	return txnstate.Row{ID: id, State: txnstate.Empty}, nil
 }
 
-func (willingCoordinator) List(context.Context, bool) ([]txnstate.Row, error) {
-	return []txnstate.Row{{ID: "tx", State: txnstate.Empty}}, nil
+func (willingCoordinator) Find(_ context.Context, q transactions.Query) ([]txnstate.Row, error) {
+	if r := (txnstate.Row{ID: "tx", State: txnstate.Empty}); q.ID(r.ID) && q.Row(&r) {
+		return []txnstate.Row{r}, nil
+	}
+	return nil, nil
 }
 
 func (willingCoordinator) Producers(context.Context, tiers.TopicPartition) ([]partition.ProducerState, error) {

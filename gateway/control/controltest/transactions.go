@@ -36,6 +36,14 @@ func (b txnBench) expectRows(least txnstate.Activity, want int) {
 	rows, err := b.store.Transactions(b.ctx, least)
 	b.must(err)
 	equal(b.t, "rows", len(rows), want)
+	active := 0
+	b.must(b.store.ScanTransactions(b.ctx, func(string) bool { return true }, func(r txnstate.Row) error {
+		if r.Activity() >= least {
+			active++
+		}
+		return nil
+	}))
+	equal(b.t, "scanned rows", active, want)
 }
 
 func testTransactions(base *bench) {

@@ -67,6 +67,17 @@ func (s *Store) transactionRows(least txnstate.Activity) (out []txnstate.Row, _ 
 	return out, nil
 }
 
+// ScanTransactions visits the rows whose ID is wanted.
+func (s *Store) ScanTransactions(ctx context.Context, wanted func(id string) bool, visit func(txnstate.Row) error) error {
+	rows, err := s.Transactions(ctx, txnstate.Idle)
+	for _, r := range rows {
+		if err == nil && wanted(r.ID) {
+			err = visit(r)
+		}
+	}
+	return err
+}
+
 // ExpireTransactions deletes the idle rows that last changed before a time.
 func (s *Store) ExpireTransactions(ctx context.Context, ses control.Session, before time.Time) (left int64, err error) {
 	const op = "expire transactional IDs"

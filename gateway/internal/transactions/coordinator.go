@@ -23,8 +23,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// maxIDs limits the number of transactional IDs. It is compared with the count of the last expiry.
-const maxIDs = 1_000_000
+// maxIDs limits the number of transactional IDs. It is compared with the count of the last expiry. A
+// Flink job with 170 subtasks and a checkpoint every 10 s keeps about half as many for the default week.
+const maxIDs = 20_000_000
 
 // Store is a control database that supports transactions.
 type Store interface {
@@ -94,6 +95,7 @@ func Open(ctx context.Context, o Options) *Coordinator {
 		return c.Drain(ctx, topic, o.SwitchDrain, false)
 	})
 	c.tasks.Go(c.watch)
+	c.tasks.Go(c.expire)
 	return c
 }
 

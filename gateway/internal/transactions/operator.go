@@ -15,12 +15,41 @@ import (
 
 // The requests of operators. Any node serves them.
 
+// maxListed is the most IDs in one list.
+const maxListed = 1_000_000
+
+// Query selects transactional IDs.
+type Query struct {
+	OnlyActive bool
+	ID         func(string) bool // checked first, because it needs no row
+	Row        func(*txnstate.Row) bool
+}
+
 // List returns the rows of all transactional IDs, or only of those with an active transaction.
 func (c *Coordinator) List(ctx context.Context, onlyActive bool) ([]txnstate.Row, error) {
-	if onlyActive {
-		return c.o.Store.Transactions(ctx, txnstate.InProgress)
+	return c.Find(ctx, Query{onlyActive, func(string) bool { return true }, func(*txnstate.Row) bool { return true }})
+}
+
+// Find returns the rows that match q. It holds no others in memory, except for the active ones.
+func (c *Coordinator) Find(ctx context.Context, q Query) (out []txnstate.Row, _ error) {
+	if q.OnlyActive {
+		rows, err := c.o.Store.Transactions(ctx, txnstate.InProgress)
+		return slices.DeleteFunc(rows, func(r txnstate.Row) bool { return !q.ID(r.ID) || !q.Row(&r) }), err
 	}
-	return c.o.Store.Transactions(ctx, txnstate.Idle)
+	err := c.o.Store.ScanTransactions(ctx, q.ID, func(r txnstate.Row) error {
+		if q.Row(&r) {
+			out = append(out, r)
+		}
+		if len(out) > maxListed {
+			return tiers.E(tiers.PolicyViolation, "list transactional IDs", "",
+				"there are more than %d: list only the open transactions, or filter by ID", maxListed)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 // Describe returns the row of a transactional ID.

@@ -21,6 +21,7 @@ const (
 	busyInterval   = time.Second      // between passes while there are transactions
 	idleInterval   = 10 * time.Second // between passes otherwise
 	expiryInterval = 10 * time.Minute
+	expiryRest     = 50
 	passTimeout    = 10 * time.Second
 	// stallAge is the age at which a prepared transaction is reported.
 	stallAge = 30 * time.Second
@@ -33,14 +34,13 @@ const (
 type watcher struct {
 	*Coordinator
 	held     map[*partition.Owner]tiers.Offset // last stable offsets that were held back in the last pass
-	expired  time.Time                         // when IDs were last expired
 	started  time.Time
 	resumed  bool   // every node has resumed its decisions, or is no longer awaited
 	reported string // the awaited nodes that were last logged
 }
 
 func (c *Coordinator) watch() {
-	w := watcher{Coordinator: c, expired: c.o.Broker.Now(), started: c.o.Broker.Now()}
+	w := watcher{Coordinator: c, started: c.o.Broker.Now()}
 	for failing := false; pause.For(c.life, busyInterval); {
 		var busy bool
 		var err error
@@ -76,14 +76,27 @@ func (w *watcher) pass() (busy bool, err error) {
 		orphans = nil
 	}
 	err = errors.Join(unresumed, w.advance(ctx, rows, warnings), w.endOrphans(ctx, orphans))
-	if now := w.o.Broker.Now(); now.Sub(w.expired) >= min(expiryInterval, w.o.IDExpiry) {
-		left, failed := w.o.Store.ExpireTransactions(ctx, w.o.Session, now.Add(-w.o.IDExpiry))
-		if err = errors.Join(err, failed); failed == nil {
-			w.expired = now
-			w.ids.Store(left)
+	return len(rows)+len(w.held) > 0, err
+}
+
+// expire deletes unused IDs. With millions of them that takes a while, so it does not delay the passes,
+// and it rests for at least expiryRest times as long as it works.
+func (c *Coordinator) expire() {
+	interval := min(expiryInterval, c.o.IDExpiry)
+	for rest := interval; pause.For(c.life, rest); {
+		if !c.inUse() || c.o.Broker.Fenced() != nil {
+			continue
+		}
+		began := time.Now()
+		left, err := c.o.Store.ExpireTransactions(c.life, c.o.Session, c.o.Broker.Now().Add(-c.o.IDExpiry))
+		rest = interval
+		if err == nil {
+			c.ids.Store(left)
+			rest = max(rest, expiryRest*time.Since(began))
+		} else if c.life.Err() == nil {
+			c.o.Log.Warn("expiring transactional IDs failed and will be retried", "err", err)
 		}
 	}
-	return len(rows)+len(w.held) > 0, err
 }
 
 // advance aborts this node's transactions that have timed out, and completes those that are prepared.

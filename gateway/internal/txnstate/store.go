@@ -24,6 +24,9 @@ type Store interface {
 	Transaction(ctx context.Context, id string) (Row, error)
 	// Transactions returns the rows that have at least the given activity, sorted by ID.
 	Transactions(ctx context.Context, least Activity) ([]Row, error)
+	// ScanTransactions visits the rows whose ID is wanted, in order, until visit fails. It does not load
+	// them all at once, and may miss concurrent changes.
+	ScanTransactions(ctx context.Context, wanted func(id string) bool, visit func(Row) error) error
 	// ExpireTransactions deletes the idle rows that last changed before a time. It returns the
 	// number of rows that remain.
 	ExpireTransactions(ctx context.Context, s control.Session, before time.Time) (int64, error)

@@ -114,20 +114,70 @@ func readTransactions(tx txn, least txnstate.Activity) (out []txnstate.Row, err 
 	return out, err
 }
 
-// ExpireTransactions deletes the idle rows that last changed before a time.
-func (s *Store) ExpireTransactions(ctx context.Context, ses control.Session, before time.Time) (left int64, err error) {
-	const op = "expire transactional IDs"
-	err = s.writeRows(ctx, op, "transactions", []string{""}, func(tx txn) (err error) {
-		if err := checkSession(tx, op, ses); err != nil {
+// ScanTransactions visits the rows whose ID is wanted, a page at a time.
+func (s *Store) ScanTransactions(ctx context.Context, wanted func(id string) bool, visit func(txnstate.Row) error) error {
+	const query = "SELECT id, body FROM transactions WHERE id >= $1 ORDER BY id LIMIT $2"
+	for from, seen := "\x00", transactionsPage; seen == transactionsPage; {
+		var page []txnstate.Row
+		var last string
+		err := s.read(ctx, "list transactions", func(tx txn) error {
+			page, seen = nil, 0
+			return tx.Query(query, []any{[]byte(from), int64(transactionsPage)}, func(row Row) error {
+				last, seen = string(row.Bytes(0)), seen+1
+				if !wanted(last) {
+					return nil
+				}
+				r, err := txnstate.Decode(last, row.Bytes(1))
+				page = append(page, r)
+				return err
+			})
+		})
+		for i := 0; err == nil && i < len(page); i++ {
+			err = visit(page[i])
+		}
+		if err != nil {
 			return err
 		}
-		if err := tx.Exec("DELETE FROM transactions WHERE activity = 0 AND updated_at < $1", before.UnixMilli()); err != nil {
-			return err
+		from = last + "\x00"
+	}
+	return nil
+}
+
+// ExpireTransactions deletes the idle rows that last changed before a time. There can be millions of
+// rows, so it reads a page at a time, and writes only for a page that has such a row.
+func (s *Store) ExpireTransactions(ctx context.Context, ses control.Session, before time.Time) (left int64, _ error) {
+	const (
+		op     = "expire transactional IDs"
+		query  = "SELECT id, activity, updated_at FROM transactions WHERE id >= $1 ORDER BY id LIMIT $2"
+		remove = "DELETE FROM transactions WHERE id >= $1 AND id <= $2 AND activity = 0 AND updated_at < $3"
+	)
+	for from, seen := []byte{0}, transactionsPage; seen == transactionsPage; {
+		var last []byte
+		var expired int
+		err := s.read(ctx, op, func(tx txn) error {
+			seen, expired = 0, 0
+			return tx.Query(query, []any{from, int64(transactionsPage)}, func(row Row) error {
+				last, seen = append(last[:0], row.Bytes(0)...), seen+1
+				if txnstate.Activity(row.Int(1)) == txnstate.Idle && row.Int(2) < before.UnixMilli() {
+					expired++
+				}
+				return nil
+			})
+		})
+		if err == nil && expired > 0 {
+			err = s.writeRows(ctx, op, "transactions", []string{""}, func(tx txn) error {
+				if err := checkSession(tx, op, ses); err != nil {
+					return err
+				}
+				return tx.Exec(remove, from, last, before.UnixMilli())
+			})
 		}
-		left, err = tx.number("SELECT count(*) FROM transactions")
-		return err
-	})
-	return left, err
+		if err != nil {
+			return 0, err
+		}
+		left, from = left+int64(seen-expired), append(last, 0)
+	}
+	return left, nil
 }
 
 // drainKey is the key in the meta table that holds the end of a topic's drain.
