@@ -44,7 +44,8 @@ func (s *Server) listTransactions(c *call) response {
 	rows, err := s.transactions.Find(ctx, transactions.Query{
 		OnlyActive: req.DurationFilterMillis >= 0 || len(states) > 0 && !idle,
 		ID: func(id string) bool {
-			return s.transactions.Coordinates(id) && (orEmpty(req.TransactionalIDPattern) == "" || pattern.MatchString(id))
+			return s.transactions.Coordinates(id) &&
+				(orEmpty(req.TransactionalIDPattern) == "" || pattern.MatchString(id))
 		},
 		Row: func(r *txnstate.Row) bool {
 			return (len(states) == 0 || states[r.State]) && (len(producers) == 0 || producers[r.Producer.ID]) &&

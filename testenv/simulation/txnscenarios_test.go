@@ -345,7 +345,8 @@ func TestX10OffsetsAreHiddenUntilTheyAreDurable(t *testing.T) {
 			w.fail("the database lacks the offsets: %+v", row)
 		}
 		for _, durable := range []bool{false, true} {
-			if shown := [...]bool{offsetShown(), groupShown(), endShown()}; shown != [...]bool{durable, durable, durable} {
+			shown := [...]bool{offsetShown(), groupShown(), endShown()}
+			if shown != [...]bool{durable, durable, durable} {
 				w.fail("the offset, the group and the producer show the commit: %v, want %t", shown, durable)
 			}
 			if !durable {

@@ -68,7 +68,9 @@ func (s *Store) transactionRows(least txnstate.Activity) (out []txnstate.Row, _ 
 }
 
 // ScanTransactions visits the rows whose ID is wanted.
-func (s *Store) ScanTransactions(ctx context.Context, wanted func(id string) bool, visit func(txnstate.Row) error) error {
+func (s *Store) ScanTransactions(
+	ctx context.Context, wanted func(id string) bool, visit func(txnstate.Row) error,
+) error {
 	rows, err := s.Transactions(ctx, txnstate.Idle)
 	for _, r := range rows {
 		if err == nil && wanted(r.ID) {

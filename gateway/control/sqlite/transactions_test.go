@@ -35,7 +35,8 @@ func TestManyTransactionalIDs(t *testing.T) {
 	for from := 0; from < total; from += step {
 		rows := make([]txnstate.Row, step)
 		for i := range rows { // one in 1,000 is old
-			rows[i] = txnstate.Row{ID: fmt.Sprintf("job-%08d", from+i), State: txnstate.Empty, UpdatedMs: int64(i % 1000)}
+			id := fmt.Sprintf("job-%08d", from+i)
+			rows[i] = txnstate.Row{ID: id, State: txnstate.Empty, UpdatedMs: int64(i % 1000)}
 		}
 		must(store.LoadTransactions(ctx, rows))
 	}
@@ -46,7 +47,8 @@ func TestManyTransactionalIDs(t *testing.T) {
 	}
 	t.Logf("the expiry of %d IDs took %s", total, time.Since(began))
 	seen, last := 0, ""
-	must(store.ScanTransactions(ctx, func(id string) bool { return strings.HasSuffix(id, "00") }, func(r txnstate.Row) error {
+	wanted := func(id string) bool { return strings.HasSuffix(id, "00") }
+	must(store.ScanTransactions(ctx, wanted, func(r txnstate.Row) error {
 		if r.ID <= last || r.UpdatedMs == 0 {
 			return fmt.Errorf("the scan returned %+v after %s", r, last)
 		}

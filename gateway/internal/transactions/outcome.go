@@ -107,7 +107,8 @@ const recallPoll = 500 * time.Millisecond
 // producer's newest transaction committed.
 func (c *Coordinator) recall(ctx context.Context, id string, p txnstate.Producer) error {
 	reject := func(kind tiers.Kind, why string) error {
-		return tiers.E(kind, "commit transaction", id, "the control database was rebuilt without producer %d, and %s", p.ID, why)
+		return tiers.E(kind, "commit transaction", id,
+			"the control database was rebuilt without producer %d, and %s", p.ID, why)
 	}
 	found, err := c.inquire(ctx, p)
 	for err != nil && pause.For(ctx, recallPoll) {

@@ -153,7 +153,8 @@ func (w *watcher) reportWait(orphans []suspect, awaited string) []string {
 	if awaited != w.reported {
 		w.reported = awaited
 		w.o.Log.Warn("waiting for saved commit decisions before aborting transactions that the control database lacks",
-			"awaited", awaited, "transactions", len(orphans), "first_partition", first.String(), "at_most", left.String())
+			"awaited", awaited, "transactions", len(orphans), "first_partition", first.String(),
+			"at_most", left.String())
 	}
 	return []string{fmt.Sprintf("a transaction that the control database lacks holds back %s, because %s may have "+
 		"the decision to commit it: start all nodes, or it is aborted in %s", first, awaited, left)}

@@ -12,14 +12,15 @@ func TestExportKeepsRowsAndDocuments(t *testing.T) {
 		{ID: "\xff", State: Ongoing, Offsets: []Offset{{Metadata: make([]byte, control.MaxDocumentBody)}}},
 		{ID: "b", State: CompleteCommit, Producer: Producer{7, 1}, Serial: 3},
 	}
-	before := control.State{Documents: []control.Document{{Kind: "acls", Version: 2, Body: []byte("x")}}, DocumentVersion: 2}
+	acls := control.Document{Kind: "acls", Version: 2, Body: []byte("x")}
+	before := control.State{Documents: []control.Document{acls}, DocumentVersion: 2}
 	exported, err := Export(before, rows)
 	if err != nil || len(exported.Documents) != 3 {
 		t.Fatalf("the export has %d documents: %v", len(exported.Documents), err)
 	}
 	after, got, err := Import(exported)
 	if err != nil || !reflect.DeepEqual(after, before) || !reflect.DeepEqual(got, rows) {
-		t.Errorf("imported %d rows and %d documents that differ from the original: %v", len(got), len(after.Documents), err)
+		t.Errorf("imported %d rows and %d documents that differ: %v", len(got), len(after.Documents), err)
 	}
 }
 

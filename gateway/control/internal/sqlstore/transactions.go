@@ -115,7 +115,9 @@ func readTransactions(tx txn, least txnstate.Activity) (out []txnstate.Row, err 
 }
 
 // ScanTransactions visits the rows whose ID is wanted, a page at a time.
-func (s *Store) ScanTransactions(ctx context.Context, wanted func(id string) bool, visit func(txnstate.Row) error) error {
+func (s *Store) ScanTransactions(
+	ctx context.Context, wanted func(id string) bool, visit func(txnstate.Row) error,
+) error {
 	const query = "SELECT id, body FROM transactions WHERE id >= $1 ORDER BY id LIMIT $2"
 	for from, seen := "\x00", transactionsPage; seen == transactionsPage; {
 		var page []txnstate.Row
