@@ -55,8 +55,8 @@ func (n *Node) awaitRaceProbe(ctx context.Context, b remote.Bucket) bool {
 		races, err := remote.ProbeRaces(ctx, b)
 		switch {
 		case races:
-			n.d.Log.Warn("the object store's conditional writes race, so every object-first commit also reads the claim; " +
-				"set remote.conditional_writes=racy, and see docs/OBJECT_STORES.md")
+			n.d.Log.Warn("the object store's conditional writes race, so every object-first commit also reads " +
+				"the claim; set remote.conditional_writes=racy, and see docs/OBJECT_STORES.md")
 			return false
 		case err == nil:
 			return true

@@ -59,12 +59,12 @@ time (the drain) and waits for the others. It keeps trying until they have ended
 	flags.BoolVar(&f.wait, "wait", false, "show progress and wait until every partition has completed the switch (phase 2)")
 	flags.BoolVar(&f.status, "status", false, "only show the progress of the switch for each partition")
 	flags.BoolVar(&f.abort, "abort", false,
-		"cancel a switch that waits for transactions or is still pending; the partitions keep classic (disk-first) storage")
+		"cancel a switch that is still waiting or pending; the partitions keep classic (disk-first) storage")
 	flags.BoolVar(&f.AllowOfflineReplicas, "allow-offline-replicas", false, "switch even if some replicas are not in sync")
 	flags.BoolVar(&f.AbortTransactions, "abort-transactions", false,
 		"abort the transactions that outlast the drain instead of trying again; Flink loses their records")
 	flags.DurationVar(&f.drain, "drain", 0,
-		"how long each attempt delays new transactions while it waits for open ones (default: transactions.switch_drain)")
+		"how long each attempt delays new transactions to wait for open ones (default: transactions.switch_drain)")
 	flags.Int64Var(&f.reseal, "reseal", 0, "lower the seal (the offset where the disk-first log ends) of --partition to this `offset`; possible only until the partition accepts a new record")
 	flags.BoolVar(&f.force, "force-phase2", false, "complete the stuck switch of --partition to object-first storage; records that neither the bucket nor this node has are lost, which needs --accept-loss")
 	flags.Int32Var(&f.partition, "partition", 0, "the partition for --reseal or --force-phase2")
@@ -143,7 +143,7 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 	case f.DryRun:
 		human.Fprintf(out, "dry run: topic %s can be switched to object-first storage; nothing was changed\n", topic)
 	case f.abort:
-		fmt.Fprintln(out, "canceled the switch for the waiting or pending partitions; they use classic (disk-first) storage")
+		fmt.Fprintln(out, "canceled the switch; the waiting or pending partitions use classic (disk-first) storage")
 	case !f.status:
 		human.Fprintf(out, "the switch continues in the background; follow it with: strandline topic switch %s --status --wait\n", topic)
 	}
@@ -189,7 +189,7 @@ func (f *switchFlags) warnOfTransactions(c *cobra.Command, topic string) {
 func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, progress io.Writer) (_ client.SwitchStatus, err error) {
 	var shown string
 	var shownAt time.Time
-	var attempts int
+	attempts := -1
 	discarded := st.Discarded
 	for ; !st.Done && err == nil; st, err = a.SwitchStatus(ctx, st.Topic) {
 		phases, left, stuck := map[string]int{}, int64(0), ""
@@ -206,9 +206,10 @@ func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, 
 		}
 		pending, phase1 := phases[seal.Pending.String()], phases[seal.Phase1.String()]
 		line := fmt.Sprintf("switching partitions: %d pending, %d uploading older records (phase 1, %s left), %d done\n%s", pending, phase1, human.Count(left, "offset"), len(st.Partitions)-pending-phase1, stuck)
-		if w := st.Waiting; w != nil && phases[seal.Classic.String()] > 0 {
-			if line = shown; w.Attempts != attempts { // the transactions can change much more often
-				line = waitingText(w)
+		if st.Waiting != nil {
+			line = shown
+			if st.Waiting.Attempts != attempts { // the transactions can change much more often
+				line = waitingText(st.Waiting)
 			}
 		}
 		if line != shown && time.Since(shownAt) >= time.Second {

@@ -46,7 +46,9 @@ func (s *Server) addPartitionsToTxn(c *call) response {
 	if invalid == codeNone {
 		code = s.coordinate(c, req.TransactionalID, 2, func(ctx context.Context) error {
 			producer := txnstate.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
-			return holdWhileConcurrent(ctx, func() error { return s.transactions.Add(ctx, req.TransactionalID, producer, ids) })
+			return holdWhileConcurrent(ctx, func() error {
+				return s.transactions.Add(ctx, req.TransactionalID, producer, ids)
+			})
 		})
 	}
 	for _, t := range resp.Topics {

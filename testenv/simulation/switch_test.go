@@ -241,3 +241,49 @@ func TestSwitchFailsRetriablyWithoutAnIntent(t *testing.T) {
 		}
 	})
 }
+
+func TestDrainEndsWithItsNode(t *testing.T) {
+	drainScenarioFrom(t, upgradedSeed, func(w *world, d drainedTopic) {
+		first, m := d.open(defaultDrain), w.machines[0]
+		long := admin.Switch{Action: admin.SwitchStart, DrainMS: (30 * time.Minute).Milliseconds()}
+		w.tasks.Go(func() { m.admin().Switch(w.ctx, "t", long) })
+		d.awaitDrain()
+		m.crash((*mem.FS).KillCopy)
+		w.sleep(5 * time.Second)
+		w.eventually("the restart", w.checkHealth)
+		d.commit(d.open(defaultDrain))
+		d.commit(first)
+	})
+}
+
+// The request's own drain is the controller's too, so status shows it and an abort ends it.
+func TestAbortCancelsARequestThatWouldAbortTransactions(t *testing.T) {
+	for _, stored := range []bool{false, true} {
+		drainScenario(t, func(w *world, d drainedTopic) {
+			first, result := d.open(defaultDrain), make(chan error, 1)
+			if stored {
+				d.request(time.Second)
+			}
+			go func() {
+				forced := admin.Switch{Action: admin.SwitchStart, AbortTransactions: true, DrainMS: 4000}
+				_, err := w.admin().Switch(w.ctx, "t", forced)
+				result <- err
+			}()
+			d.awaitDrain()
+			if st, err := w.admin().SwitchStatus(w.ctx, "t"); err != nil || st.Waiting == nil {
+				w.fail("the status is %+v, %v", st, err)
+			}
+			if _, err := w.admin().Switch(w.ctx, "t", admin.Switch{Action: admin.SwitchAbort}); err != nil {
+				w.fail("the abort: %v", err)
+			}
+			if err := <-result; err == nil {
+				w.fail("the canceled request succeeded")
+			}
+			w.sleep(5 * time.Second)
+			d.commit(first)
+			if !d.classic() {
+				w.fail("the switch began after it was canceled")
+			}
+		})
+	}
+}

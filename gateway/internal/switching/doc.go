@@ -3,8 +3,8 @@
 //
 // No transaction spans a seal, and Flink does not write an aborted transaction again, so a switch has to
 // find a moment without transactions. An attempt drains the topic: it keeps new transactions out for a
-// limited time, and waits for the others. If the first attempt expires, the request is stored as an
-// intent, and the controller makes further attempts. It drains one topic at a time and pauses in
+// limited time, and waits for the others. A request that finds transactions is stored as an
+// intent, and the controller makes all attempts. It drains one topic at a time and pauses in
 // between, so the producers that a drain has held get their turn before the next one.
 //
 // A switch cannot be undone, so a cancellation that succeeds must be final. The controller marks the

@@ -28,6 +28,7 @@ type request struct {
 	RequestedMs          int64         `json:"requested_ms"`
 	DrainMs              int64         `json:"drain_ms,omitempty"` // 0: transactions.switch_drain
 	AllowOfflineReplicas bool          `json:"allow_offline_replicas,omitempty"`
+	AbortTransactions    bool          `json:"abort_transactions,omitempty"`
 }
 
 // decode returns nil for an empty body.

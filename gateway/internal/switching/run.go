@@ -76,15 +76,17 @@ func (d *driver) pass(ctx context.Context) error {
 	var due waiting
 	for id, w := range all {
 		drain, open := d.drainOf(w.request), blockers(rows, id)
-		if d.schedules[id] == nil { // the request or the previous controller may just have drained the topic
+		if d.schedules[id] == nil {
 			d.schedules[id] = new(schedule)
-			d.rest(w.request)
+			if w.Attempts > 0 { // the previous controller may just have drained the topic
+				d.rest(w.request)
+			}
 		}
 		s := d.schedules[id]
 		if len(open) > 0 {
 			s.observe(now, time.UnixMilli(open[0].StartedMs), drain)
 		}
-		ready := !now.Before(s.next) || len(open) == 0 && w.Obstacle == ""
+		ready := w.Attempts == 0 || !now.Before(s.next) || len(open) == 0 && w.Obstacle == ""
 		if ready && (due.intent == nil || s.next.Before(d.schedules[due.Topic].next)) {
 			due = w
 		}
@@ -143,10 +145,11 @@ func (d *driver) attempt(ctx context.Context, w waiting) error {
 	failure := d.try(ctx, w)
 	d.rest(w.request)
 	if ctx.Err() != nil || errors.Is(failure, errReplaced) {
-		return nil
+		return ctx.Err()
 	}
 	if failure != nil {
-		d.o.Log.Info("a switch to object-first storage could not begin and will be retried", "topic", w.name, "err", failure)
+		d.o.Log.Info("a switch to object-first storage could not begin and will be retried",
+			"topic", w.name, "err", failure)
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -154,7 +157,11 @@ func (d *driver) attempt(ctx context.Context, w waiting) error {
 		if in == nil || failure == nil {
 			return nil, nil
 		}
-		in.Attempts, in.Obstacle, in.Beginning = in.Attempts+1, "", false
+		in.Beginning = false
+		if in.request != w.request {
+			return in, nil
+		}
+		in.Attempts, in.Obstacle = in.Attempts+1, ""
 		if !delayed(failure) {
 			in.Obstacle = failure.Error()
 		}
@@ -179,7 +186,7 @@ func (d *driver) try(ctx context.Context, w waiting) error {
 			}
 		}
 	})
-	err := d.drained(draining, w.name, w.request, false, func() error {
+	err := d.drained(draining, w.name, w.request, func() error {
 		err := d.update(ctx, w.Topic, func(in *intent) (*intent, error) {
 			if in == nil || in.request != w.request {
 				return nil, errReplaced

@@ -29,6 +29,9 @@ const (
 	maxDrain = time.Hour // as for transactions.switch_drain
 	// maxSuggestedDrain stays below the default delivery.timeout.ms of the Java producer, two minutes.
 	maxSuggestedDrain = 90 * time.Second
+	// attemptPatience is how long a request waits for its first attempt, beyond the drain.
+	attemptPatience = 20 * time.Second
+	intentPoll      = 50 * time.Millisecond
 	// cancelPatience is how long a cancellation waits for an intent that is marked as beginning.
 	cancelPatience = 10 * time.Second
 	statusTimeout  = 5 * time.Second
@@ -88,8 +91,9 @@ func hasClassic(t control.Topic) bool {
 	return slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return p.Seal.Phase == seal.Classic })
 }
 
-// Start begins a topic's switch. If transactions outlast the drain, it stores an intent, or fails with
-// ConcurrentTransactions if it cannot. If there is an intent already, Start replaces its options.
+// Start begins a topic's switch. If transactions are in its way, it stores an intent, or replaces the
+// options of the stored one, and waits for the first attempt. Where intents cannot be stored, it drains
+// the topic itself, and fails with ConcurrentTransactions if the drain expires.
 func (s *Service) Start(ctx context.Context, t control.Topic, in client.Switch) error {
 	if in.DrainMS < 0 || in.DrainMS > maxDrain.Milliseconds() {
 		return tiers.E(tiers.InvalidRequest, opSwitch, t.Name,
@@ -97,23 +101,19 @@ func (s *Service) Start(ctx context.Context, t control.Topic, in client.Switch) 
 	}
 	r := request{
 		Topic: t.ID, RequestedMs: s.o.Broker.Now().UnixMilli(),
-		DrainMs: in.DrainMS, AllowOfflineReplicas: in.AllowOfflineReplicas,
+		DrainMs: in.DrainMS, AllowOfflineReplicas: in.AllowOfflineReplicas, AbortTransactions: in.AbortTransactions,
 	}
 	err := s.begin(ctx, t.Name, r, in.DryRun)
 	if !delayed(err) || s.o.Transactions == nil {
 		return err
 	}
-	stored, err := s.read(ctx, t.ID)
-	if err != nil {
+	if !s.stores() {
+		return s.drained(ctx, t.Name, r, func() error { return s.begin(ctx, t.Name, r, false) })
+	}
+	if err := s.store(ctx, r); err != nil {
 		return err
 	}
-	if stored == nil || in.AbortTransactions { // otherwise this drain could directly follow the controller's
-		err := s.drained(ctx, t.Name, r, in.AbortTransactions, func() error { return s.begin(ctx, t.Name, r, false) })
-		if !delayed(err) || in.AbortTransactions || !s.stores() {
-			return err
-		}
-	}
-	return s.store(ctx, t.Name, r)
+	return s.awaitAttempt(ctx, t.Name, r)
 }
 
 // begin fails with ConcurrentTransactions if a transaction has the topic, except in a dry run.
@@ -124,10 +124,10 @@ func (s *Service) begin(ctx context.Context, name string, r request, dryRun bool
 }
 
 // drained calls do while the topic has no transactions.
-func (s *Service) drained(ctx context.Context, name string, r request, abort bool, do func() error) error {
+func (s *Service) drained(ctx context.Context, name string, r request, do func() error) error {
 	s.o.Log.Info("delaying new transactions for a switch to object-first storage",
 		"topic", name, "drain", s.drainOf(r).String())
-	release, err := s.o.Transactions.Drain(ctx, r.Topic, s.drainOf(r), abort)
+	release, err := s.o.Transactions.Drain(ctx, r.Topic, s.drainOf(r), r.AbortTransactions)
 	if err != nil {
 		return tiers.E(tiers.Other, opSwitch, name, "%w", err)
 	}
@@ -135,19 +135,47 @@ func (s *Service) drained(ctx context.Context, name string, r request, abort boo
 	return do()
 }
 
-func (s *Service) store(ctx context.Context, name string, r request) error {
-	err := s.update(ctx, r.Topic, func(in *intent) (*intent, error) {
+func (s *Service) store(ctx context.Context, r request) error {
+	defer s.wakeController(ctx)
+	return s.update(ctx, r.Topic, func(in *intent) (*intent, error) {
 		if in == nil {
-			return &intent{Format: documentFormat, request: r, Attempts: 1}, nil
+			return &intent{Format: documentFormat, request: r}, nil
 		}
-		in.DrainMs, in.AllowOfflineReplicas = r.DrainMs, r.AllowOfflineReplicas
+		r.RequestedMs = in.RequestedMs
+		in.request = r
+		if r.AbortTransactions { // the next attempt is due at once, and the request waits for it
+			in.Attempts = 0
+		}
 		return in, nil
 	})
-	if err != nil {
+}
+
+// awaitAttempt waits for the first attempt of an intent, unless other topics delay it for long.
+func (s *Service) awaitAttempt(ctx context.Context, name string, r request) error {
+	for end := time.Now().Add(s.drainOf(r) + attemptPatience); ; {
+		in, err := s.read(ctx, r.Topic)
+		switch {
+		case err != nil:
+			return tiers.E(tiers.Other, opSwitch, name, "the request is stored, but reading its state failed: %w", err)
+		case in == nil:
+			return s.checkBegun(ctx, name, r.Topic)
+		case in.Attempts > 0 || time.Now().After(end):
+			return s.publish(ctx, opSwitch, name)
+		case !pause.For(ctx, intentPoll):
+			return tiers.E(tiers.TimedOut, opSwitch, name, "stopped waiting; the request is stored and continues")
+		}
+	}
+}
+
+// checkBegun fails if a topic's intent has ended without a switch.
+func (s *Service) checkBegun(ctx context.Context, name string, topic tiers.TopicID) error {
+	if err := s.o.Broker.Refresh(ctx); err != nil {
 		return err
 	}
-	s.wakeController(ctx)
-	return s.publish(ctx, opSwitch, name)
+	if t, _ := s.o.Broker.Catalog().TopicByID(topic); hasClassic(t) {
+		return tiers.E(tiers.Conflict, opSwitch, name, "another request canceled the switch")
+	}
+	return nil
 }
 
 // publish makes the intents survive a rebuild.
@@ -188,7 +216,7 @@ func (s *Service) cancel(ctx context.Context, t control.Topic) (canceled bool, e
 			canceled = in != nil
 			return nil, nil
 		})
-		if !errors.Is(err, beginning) || time.Now().After(end) || !pause.For(ctx, 50*time.Millisecond) {
+		if !errors.Is(err, beginning) || time.Now().After(end) || !pause.For(ctx, intentPoll) {
 			break
 		}
 	}
@@ -247,6 +275,9 @@ func describe(name string, in *intent, drain time.Duration, rows []txnstate.Row,
 	const step = 10 * time.Second
 	longer = min((longer + step - 1).Truncate(step), maxSuggestedDrain)
 	out.Cause = fmt.Sprintf("open transactions outlasted the drain of %s", drain)
+	if in.Attempts == 0 {
+		out.Cause = "transactions are open, and the first drain has not ended"
+	}
 	switch {
 	case in.Obstacle != "":
 		out.Cause, out.Remedy = in.Obstacle, "remove the cause; the switch is retried automatically"

@@ -11,10 +11,10 @@ import (
 )
 
 const golden = `{"format":1,"topic":"01000000000000000000000000000000","requested_ms":5,"drain_ms":70000,` +
-	`"allow_offline_replicas":true,"attempts":3,"obstacle":"offline","beginning":true}`
+	`"allow_offline_replicas":true,"abort_transactions":true,"attempts":3,"obstacle":"offline","beginning":true}`
 
 func TestStoredIntent(t *testing.T) {
-	want := intent{documentFormat, request{tiers.TopicID{1}, 5, 70_000, true}, 3, "offline", true}
+	want := intent{documentFormat, request{tiers.TopicID{1}, 5, 70_000, true, true}, 3, "offline", true}
 	if got, err := decode([]byte(golden)); err != nil || *got != want {
 		t.Errorf("decoded %+v, %v", got, err)
 	}

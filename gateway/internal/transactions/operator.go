@@ -127,10 +127,11 @@ func (c *Coordinator) AbortIn(ctx context.Context, tp tiers.TopicPartition, p tx
 const (
 	// drainPoll is the interval at which a drain reads the transactions.
 	drainPoll = 50 * time.Millisecond
-	// drainGrace is how long a drain lasts beyond its limit, if its node does not end it.
-	drainGrace = 2 * time.Second
-	// abortGrace is drainGrace for a drain that must also deliver the markers of its aborts.
-	abortGrace = 30 * time.Second
+	// drainLease is how long a drain outlasts its node, which renews it at intervals of drainRenewal.
+	drainLease   = 5 * time.Second
+	drainRenewal = time.Second
+	// abortPatience is how long a drain waits for the markers of its aborts.
+	abortPatience = 15 * time.Second
 )
 
 // Drain keeps new transactions out of a topic until release is called (X6). Those that have the topic may
@@ -139,18 +140,21 @@ const (
 func (c *Coordinator) Drain(
 	ctx context.Context, topic tiers.TopicID, limit time.Duration, abort bool,
 ) (release func(), err error) {
-	end, grace := c.o.Broker.Now().Add(limit), drainGrace
-	if abort {
-		grace = abortGrace
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit+abortGrace/2)
+	end := c.o.Broker.Now().Add(limit)
+	ctx, cancel := context.WithTimeout(ctx, limit+abortPatience)
 	defer cancel()
 	release = func() {
 		ctx, cancel := context.WithTimeout(c.life, attemptTimeout)
 		defer cancel()
 		_ = c.o.Store.DrainTopic(ctx, c.o.Session, topic, time.Time{}) // the drain also ends by itself
 	}
-	for err = c.o.Store.DrainTopic(ctx, c.o.Session, topic, end.Add(grace)); err == nil; {
+	for renewed := (time.Time{}); err == nil; {
+		if now := c.o.Broker.Now(); now.Sub(renewed) >= drainRenewal {
+			renewed, err = now, c.o.Store.DrainTopic(ctx, c.o.Session, topic, now.Add(drainLease))
+		}
+		if err != nil {
+			break
+		}
 		var rows []txnstate.Row
 		rows, err = c.List(ctx, true)
 		rows = slices.DeleteFunc(rows, func(r txnstate.Row) bool { return !r.Lists(topic) })
