@@ -128,8 +128,8 @@ stores:
 
 # Needs a JDK 17 and Maven, and an idle machine for its measurements.
 compat:
-	testenv/clients/install java ecosystem
-	STRANDLINE_TEST_COMPAT=docs/COMPATIBILITY.md $(GO) test -count=1 -timeout 20m -v ./testenv/clients/compat
+	testenv/clients/install node python java ecosystem
+	STRANDLINE_TEST_COMPAT=docs/COMPATIBILITY.md $(GO) test -count=1 -timeout 90m -v ./testenv/clients/compat
 	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestStreamsCountsExactlyOnce ./testenv/multinode
 
 soak: s3srv

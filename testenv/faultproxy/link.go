@@ -19,6 +19,7 @@ type Link struct {
 	frozen   bool
 	conns    map[net.Conn]bool // false once silenced
 	latency  time.Duration
+	lateness time.Duration // of responses
 	trigger  []byte
 	bytes    int64
 	requests int
@@ -78,6 +79,9 @@ func (l *Link) forward(from, to net.Conn, response bool, answered *atomic.Bool) 
 		if answered.Swap(response) && !response && err == nil {
 			l.requests, latency = l.requests+1, l.latency
 		}
+		if response && err == nil {
+			latency = l.lateness
+		}
 		l.mu.Unlock()
 		if latency > 0 {
 			<-time.After(latency)
@@ -129,6 +133,13 @@ func (l *Link) Delay(latency time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.latency = latency
+}
+
+// DelayResponses delays what the server sends, so that a request takes effect well before its client knows.
+func (l *Link) DelayResponses(lateness time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lateness = lateness
 }
 
 // Reset closes the open connections, and so discards the traffic that Freeze holds.

@@ -35,11 +35,16 @@ func newEcosystem(t *testing.T) ecosystem {
 	return ecosystemOn(t, filepath.Join(t.TempDir(), "data"), "dir:"+t.TempDir())
 }
 
-func ecosystemOn(t *testing.T, dataDir, bucket string) ecosystem {
+func skipOutsideCompat(t *testing.T) {
 	t.Helper()
 	if os.Getenv("STRANDLINE_TEST_COMPAT") == "" {
 		t.Skip("needs a JDK and minutes; to run it: make compat")
 	}
+}
+
+func ecosystemOn(t *testing.T, dataDir, bucket string) ecosystem {
+	t.Helper()
+	skipOutsideCompat(t)
 	config := fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {accept_any_replication: true}\n", dataDir, bucket)
 	node := binary.Serve(t, binary.Options{Path: binary.Build(t), Config: config})
 	addr := node.Kafka
@@ -73,27 +78,45 @@ func (e ecosystem) java(args ...string) (stop func()) {
 
 // launch starts an application with the archives of a directory, and returns a function that ends it.
 func (e ecosystem) launch(dir string, args ...string) (signal func(os.Signal)) {
+	return e.startJava(dir, args...).signal
+}
+
+func (e ecosystem) startJava(dir string, args ...string) *process {
 	classpath, err := os.ReadFile("../" + dir + "/classpath")
 	e.must(err)
 	options := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", strings.TrimSpace(string(classpath))}
 	return e.start("java", append(options, args...)...)
 }
 
-// start starts a program and returns a function that signals it and waits for its end. A failed test
-// prints the output.
-func (e ecosystem) start(program string, args ...string) (signal func(os.Signal)) {
-	cmd := exec.CommandContext(e.ctx, program, args...)
-	var log strings.Builder
-	cmd.Stdout, cmd.Stderr = &log, &log
-	binary.DieWithParent(cmd)
-	e.must(cmd.Start())
-	signal = func(s os.Signal) { _, _ = cmd.Process.Signal(s), cmd.Wait() }
+// process is a running application.
+type process struct {
+	cmd  *exec.Cmd
+	done chan struct{}
+	log  strings.Builder // may be read once done is closed
+}
+
+// signal signals the process and waits for its end.
+func (p *process) signal(s os.Signal) {
+	_ = p.cmd.Process.Signal(s)
+	<-p.done
+}
+
+// start starts a program. A failed test prints its output.
+func (e ecosystem) start(program string, args ...string) *process {
+	p := &process{cmd: exec.CommandContext(e.ctx, program, args...), done: make(chan struct{})}
+	p.cmd.Stdout, p.cmd.Stderr = &p.log, &p.log
+	binary.DieWithParent(p.cmd)
+	e.must(p.cmd.Start())
+	go func() {
+		defer close(p.done)
+		_ = p.cmd.Wait()
+	}()
 	e.Cleanup(func() {
-		if signal(syscall.SIGTERM); e.Failed() {
-			e.Logf("%s:\n%s", program, &log)
+		if p.signal(syscall.SIGTERM); e.Failed() {
+			e.Logf("%s:\n%s", program, &p.log)
 		}
 	})
-	return signal
+	return p
 }
 
 func (e ecosystem) create(topic string, settings map[string]*string) {

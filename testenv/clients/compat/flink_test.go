@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,7 +16,7 @@ import (
 // flinkJob is a process that runs flink/Copy.java.
 type flinkJob struct {
 	ecosystem
-	signal      func(os.Signal)
+	*process
 	rest        string // the URL of Flink's REST API
 	checkpoints string
 }
@@ -27,7 +26,7 @@ func (e ecosystem) flink(interval string, settings ...string) flinkJob {
 	addr := free(e)
 	_, port, _ := net.SplitHostPort(addr)
 	j := flinkJob{ecosystem: e, rest: "http://" + addr, checkpoints: e.TempDir()}
-	j.signal = e.launch("flink", append([]string{
+	j.process = e.startJava("flink", append([]string{
 		"-Djava.io.tmpdir=" + e.TempDir(), "../flink/Copy.java", e.addr, "restart-strategy.type=none",
 		"rest.bind-address=127.0.0.1", "rest.bind-port=" + port,
 		"jobmanager.bind-host=127.0.0.1", "taskmanager.bind-host=127.0.0.1",
@@ -90,10 +89,15 @@ func (j flinkJob) stopWithSavepoint() string {
 	return strings.TrimPrefix(result.Operation.Location, "file:")
 }
 
-// newestCheckpoint returns the directory of Flink's last complete checkpoint.
-func (j flinkJob) newestCheckpoint() string {
+func (j flinkJob) completeCheckpoints() []string {
 	found, err := filepath.Glob(j.checkpoints + "/*/chk-*/_metadata")
 	j.must(err)
+	return found
+}
+
+// newestCheckpoint returns the directory of Flink's last complete checkpoint.
+func (j flinkJob) newestCheckpoint() string {
+	found := j.completeCheckpoints()
 	if len(found) == 0 {
 		j.Fatal("there is no checkpoint")
 	}

@@ -86,7 +86,7 @@ func TestImportResumesAStatefulApplication(t *testing.T) {
 		{
 			"Quix Streams", "changelog__wordcount--lines--groupby--word--default", false,
 			func(e ecosystem, state string) func(os.Signal) {
-				return e.start(quixPython, "../quix/wordcount.py", e.addr, state)
+				return e.start(quixPython, "../quix/wordcount.py", e.addr, state).signal
 			},
 		},
 	} {

@@ -19,7 +19,8 @@ public class Copy {
             String[] setting = args[i].split("=", 2);
             config.setString(setting[0], setting[1]);
         }
-        StreamExecutionEnvironment env = StreamExecutionEnvironment.createLocalEnvironment(1, config);
+        int parallelism = Integer.parseInt(config.getString("parallelism.default", "1"));
+        StreamExecutionEnvironment env = StreamExecutionEnvironment.createLocalEnvironment(parallelism, config);
         KafkaSource<String> source = KafkaSource.<String>builder()
             .setBootstrapServers(args[0])
             .setTopics(config.getString("copy.from", "source"))
@@ -38,6 +39,11 @@ public class Copy {
                     .build())
                 .build()).uid(topic);
         }
-        env.execute();
+        try {
+            env.execute();
+        } catch (Exception e) {
+            e.printStackTrace();
+            Runtime.getRuntime().halt(1); // a producer's thread may never end
+        }
     }
 }
