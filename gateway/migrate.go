@@ -94,7 +94,7 @@ func ImportControl(ctx context.Context, c Config, raw []byte, log hclog.Logger) 
 	defer func() { err = errors.Join(err, store.Close()) }()
 	return st, cluster.Bind(ctx, store, b, holder, false, func() error {
 		// The IDs come first, because nodes can start on a database that has the rest.
-		if err := store.LoadTransactions(ctx, rows); err != nil {
+		if err := replaceTransactions(ctx, store, rows); err != nil {
 			return err
 		}
 		if err := store.Load(ctx, st); err != nil {
@@ -106,6 +106,29 @@ func ImportControl(ctx context.Context, c Config, raw []byte, log hclog.Logger) 
 		}
 		return err
 	})
+}
+
+// transactionLoader is a store that can take the transactional IDs of another.
+type transactionLoader interface {
+	ClearTransactions(ctx context.Context) error
+	LoadTransactions(ctx context.Context, rows []txnstate.Row) error
+	Transactions(ctx context.Context, least txnstate.Activity) ([]txnstate.Row, error)
+}
+
+// replaceTransactions makes rows the only transactional IDs of a database, and reads them back. An
+// otherwise empty database can have those of a failed import.
+func replaceTransactions(ctx context.Context, store transactionLoader, rows []txnstate.Row) error {
+	if err := store.ClearTransactions(ctx); err != nil {
+		return err
+	}
+	if err := store.LoadTransactions(ctx, rows); err != nil {
+		return err
+	}
+	loaded, err := store.Transactions(ctx, txnstate.Idle)
+	if err == nil && !reflect.DeepEqual(loaded, rows) {
+		err = tiers.E(tiers.StorageFailed, "load transactional IDs", "", "the stored rows do not match the export")
+	}
+	return err
 }
 
 // checkExport verifies that st is the last state that used the bucket, and returns the claim's holder.
@@ -147,6 +170,11 @@ func rebuildCluster(
 	}
 	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
 	err = cluster.Bind(ctx, store, b, o.Instance, !o.InPlace, func() (err error) {
+		if loader, ok := into.(transactionLoader); ok {
+			if err := replaceTransactions(ctx, loader, nil); err != nil {
+				return err
+			}
+		}
 		rep, err = rebuild.Run(ctx, b, store, o)
 		return err
 	})

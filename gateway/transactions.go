@@ -50,7 +50,8 @@ func (n *Node) openTransactions(ctx context.Context) error {
 		Cluster: n.member, Documents: control.DocumentWriter{Store: documents, Session: n.session},
 		Broker: n.broker, Groups: n.groups, Store: store, Session: n.session, FS: n.d.FS, DataDir: n.c.DataDir,
 		Log: n.d.Log.Named("transactions"), Registerer: n.d.Registry,
-		MaxTimeout: t.MaxTimeout, IDExpiry: t.IDExpiry, SwitchDrain: t.SwitchDrain, Rebuilt: n.rebuilt(),
+		MaxTimeout: t.MaxTimeout, IDExpiry: t.IDExpiry, SwitchDrain: t.SwitchDrain,
+		Rebuilt: n.rebuilt(), RebuiltAt: n.databaseSince(),
 	})
 	n.onStop("stop the transaction coordinator", n.transactions.Close)
 	return n.transactions.Enroll(ctx)
@@ -63,4 +64,12 @@ func (n *Node) rebuilt() bool {
 		return n.member.State().Claim.Replaces != ""
 	}
 	return n.claim != nil && n.claim.Rebuilt()
+}
+
+// databaseSince returns when the control database was first used.
+func (n *Node) databaseSince() time.Time {
+	if n.member != nil {
+		return n.member.State().Claim.Since
+	}
+	return n.rows.Add(-time.Second) // it was rounded up
 }

@@ -42,14 +42,20 @@ func TestX9RepeatedCommitGetsTheTruth(t *testing.T) {
 		forced := start("forced", true)
 		newTxnProducer(t, n, "forced", modern)
 
+		// A node records the time of a rebuild in whole seconds, and the markers must precede it.
+		<-time.After(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
 		if settings == nil {
 			n.Shutdown()
 			n = withoutDatabase(t, n, n.FS, n.Bucket)
 		} else {
 			n = n.Rebuild()
 		}
+		aborted := kerr.InvalidProducerIDMapping
+		if settings == nil && !modern { // it could be the rest of the earlier commit
+			aborted = kerr.TransactionalIDAuthorizationFailed
+		}
 		for p, want := range map[*txnProducer]error{
-			committed: nil, open: kerr.InvalidProducerIDMapping, forced: kerr.InvalidProducerIDMapping,
+			committed: nil, open: aborted, forced: kerr.InvalidProducerIDMapping,
 			&stale: kerr.ProducerFenced, traceless: kerr.TransactionalIDAuthorizationFailed,
 		} {
 			p.moveTo(n)

@@ -48,6 +48,8 @@ type Options struct {
 
 	// Rebuilt means that the database may lack transactional IDs that producers still use.
 	Rebuilt bool
+	// RebuiltAt precedes every marker that was written with this database.
+	RebuiltAt time.Time
 
 	MaxTimeout  time.Duration // Kafka's transaction.max.timeout.ms; default 15 min
 	IDExpiry    time.Duration // Kafka's transactional.id.expiration.ms; default 7 days

@@ -7,10 +7,9 @@ package transactions
 // write the records again, and a false success would lose them. The coordinator therefore asks every
 // partition for the producer's last marker, and answers from the newest ones.
 //
-// Markers are ordered by their serial. One that replaces a lost marker has the previous serial instead,
-// so it can belong to a later transaction than it seems. A leader knows the ones that it has written
-// for orphans since its start. Any other is recognizable only by its time, and makes the outcome unknown
-// if it contradicts the newest marker.
+// Markers are ordered by their serial. One that replaces a lost marker has the partition's previous serial
+// instead, so it can belong to a later transaction than it seems. Any marker that was written after the
+// rebuild may be such a replacement, and the outcome is unknown unless they all agree with the newest one.
 
 import (
 	"cmp"
@@ -20,6 +19,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
@@ -38,11 +38,12 @@ const (
 
 // trace is what one partition has of a producer.
 type trace struct {
-	Partition tiers.TopicPartition
-	Known     bool
-	State     partition.ProducerState
-	Orphaned  bool    // the last marker aborts a transaction that the rebuild left open
-	Outcome   outcome // of the last marker, if it was requested and found
+	Partition   tiers.TopicPartition
+	Known       bool
+	State       partition.ProducerState
+	ObjectFirst bool
+	Orphaned    bool    // the last marker aborts a transaction that the rebuild left open
+	Outcome     outcome // of the last marker, if it was requested and found
 }
 
 // writer returns the epoch of the last transaction. A marker that raises the epoch leaves none of its batches.
@@ -55,7 +56,7 @@ func (t trace) writer() int16 {
 
 // deciding returns the outcome of an epoch's newest transaction if the producer states settle it, and
 // otherwise the traces whose markers must agree.
-func deciding(traces []trace, epoch int16, now time.Time) (outcome, []trace) {
+func deciding(traces []trace, epoch int16, rebuilt, now time.Time) (outcome, []trace) {
 	if slices.ContainsFunc(traces, func(t trace) bool { return t.Known && t.writer() > epoch }) {
 		return superseded, nil
 	}
@@ -65,9 +66,15 @@ func deciding(traces []trace, epoch int16, now time.Time) (outcome, []trace) {
 		return unknown, nil
 	case slices.ContainsFunc(traces, func(t trace) bool { return t.State.OpenFrom != tiers.NoOffset }):
 		return undecided, nil
-	case slices.ContainsFunc(traces, func(t trace) bool { return t.Orphaned }):
-		// A marker that raised the epoch is that of the same transaction, which may thus be partial.
-		if !slices.ContainsFunc(traces, func(t trace) bool { return t.State.Epoch != epoch }) {
+	}
+	replaced := func(t trace) bool {
+		return t.State.CoordinatorEpoch < 0 || t.State.LastTimestamp >= rebuilt.UnixMilli()
+	}
+	// An orphan can be the rest of a commit whose decision was lost, unless it is in the WAL, which gets a
+	// commit first, or no other marker can belong to its transaction.
+	for _, orphan := range traces {
+		rival := func(t trace) bool { return !t.Orphaned && (replaced(t) || compareSerials(t.State, orphan.State) > 0) }
+		if orphan.Orphaned && (orphan.ObjectFirst || !slices.ContainsFunc(traces, rival)) {
 			return aborted, nil
 		}
 	}
@@ -78,7 +85,7 @@ func deciding(traces []trace, epoch int16, now time.Time) (outcome, []trace) {
 		return unknown, nil // a partition may have forgotten a later transaction of this epoch
 	}
 	return unknown, slices.DeleteFunc(traces, func(t trace) bool {
-		return !t.Orphaned && t.State.LastTimestamp < first.LastTimestamp
+		return !t.Orphaned && !replaced(t) && t.State.LastTimestamp < first.LastTimestamp
 	})
 }
 
@@ -109,6 +116,9 @@ func (c *Coordinator) recall(ctx context.Context, id string, p txnstate.Producer
 	reject := func(kind tiers.Kind, why string) error {
 		return tiers.E(kind, "commit transaction", id,
 			"the control database was rebuilt without producer %d, and %s", p.ID, why)
+	}
+	if err := c.o.Broker.Format().Check(format.RecalledCommits); err != nil {
+		return reject(tiers.Conflict, "its outcome is unknown while a node runs an older release")
 	}
 	found, err := c.inquire(ctx, p)
 	for err != nil && pause.For(ctx, recallPoll) {
@@ -142,7 +152,7 @@ func (c *Coordinator) inquire(ctx context.Context, p txnstate.Producer) (outcome
 	if err != nil {
 		return unknown, err
 	}
-	found, newest := deciding(traces, p.Epoch, c.o.Broker.Now())
+	found, newest := deciding(traces, p.Epoch, c.o.RebuiltAt, c.o.Broker.Now())
 	if found == undecided {
 		return found, fmt.Errorf("the transaction of producer %d is still open", p.ID)
 	}
@@ -212,7 +222,8 @@ func (c *Coordinator) trace(ctx context.Context, r traceRequest) (trace, error) 
 	c.mu.Lock()
 	orphan, noted := c.orphans[producerIn{id, r.Producer}]
 	c.mu.Unlock()
-	t.Known, t.State = true, producers[i]
+	_, classic := log.(*partition.Owner)
+	t.Known, t.State, t.ObjectFirst = true, producers[i], !classic
 	t.Orphaned = noted && orphan.Epoch == t.State.Epoch && orphan.CoordinatorEpoch == t.State.CoordinatorEpoch
 	if !r.Read {
 		return t, nil

@@ -120,8 +120,7 @@ func (c *Coordinator) End(
 	row, err := c.coordinate(ctx, id, func(r *txnstate.Row, _ txnstate.Tables, newID txnstate.NewID) error {
 		return r.End(p, commit, raise, newID)
 	})
-	forgotten := commit && c.o.Rebuilt && tiers.KindOf(err) == tiers.InvalidProducerIDMapping
-	if forgotten && c.o.Broker.Format().Check(format.RecalledCommits) == nil {
+	if commit && c.o.Rebuilt && tiers.KindOf(err) == tiers.InvalidProducerIDMapping {
 		next := p // it cannot begin a transaction
 		if raise {
 			next.Epoch++

@@ -50,6 +50,11 @@ func writeTransaction(tx txn, r *txnstate.Row, body []byte) error {
 // transactionsPage is the most rows that one database transaction handles in bulk.
 const transactionsPage = 10_000
 
+// ClearTransactions deletes all rows, such as those of a failed import.
+func (s *Store) ClearTransactions(ctx context.Context) error {
+	return s.write(ctx, "delete transactional IDs", func(tx txn) error { return tx.Exec("DELETE FROM transactions") })
+}
+
 // LoadTransactions stores the rows of another database as they are. It can be repeated.
 func (s *Store) LoadTransactions(ctx context.Context, rows []txnstate.Row) error {
 	for page := range slices.Chunk(rows, transactionsPage) {
