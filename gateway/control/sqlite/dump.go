@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -16,6 +17,29 @@ import (
 // defaultCopyPages is the size (16 MB) up to which copying the database is cheaper than the fsync
 // calls of a checkpoint.
 const defaultCopyPages = 4000
+
+// The sizes of the page cache in KiB. The larger one holds the rows of a sqlstore.LoadRun.
+const (
+	cacheKiB     = 16 << 10
+	loadCacheKiB = 128 << 10
+)
+
+// Load fills an empty database with a state.
+func (s *Store) Load(ctx context.Context, st control.State) error {
+	if len(st.Segments) <= sqlstore.LoadRun || strconv.IntSize < 64 { // SQLite has only 32 MiB on 32-bit systems
+		return s.operations.Load(ctx, st)
+	}
+	resize := func(ctx context.Context, kib int) error {
+		return s.do(ctx, "resize the cache of the control database", false, func(d *db) error {
+			return d.conn.Exec("PRAGMA cache_size = -" + strconv.Itoa(kib))
+		})
+	}
+	if err := resize(ctx, loadCacheKiB); err != nil {
+		return err
+	}
+	err := s.operations.Load(ctx, st)
+	return cmp.Or(err, resize(context.WithoutCancel(ctx), cacheKiB))
+}
 
 // Dump returns the whole state.
 func (s *Store) Dump(ctx context.Context) (st control.State, err error) {

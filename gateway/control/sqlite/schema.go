@@ -315,7 +315,8 @@ func configure(d *db, walPages int64) error {
 		return err
 	}
 	const full = 2
-	err = d.conn.Exec("PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 67108864; PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON; PRAGMA trusted_schema = OFF")
+	err = d.conn.Exec(fmt.Sprintf("PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 67108864; "+
+		"PRAGMA cache_size = -%d; PRAGMA cell_size_check = ON; PRAGMA trusted_schema = OFF", cacheKiB))
 	if err != nil {
 		return err
 	}

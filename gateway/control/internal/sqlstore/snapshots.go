@@ -1,8 +1,10 @@
 package sqlstore
 
 import (
+	"bytes"
 	"context"
 	"iter"
+	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -133,6 +135,32 @@ func (s *Store) Load(ctx context.Context, st control.State) error {
 	})
 }
 
+// LoadRun is the number of segments that Load inserts in the order of their IDs.
+const LoadRun = 400_000
+
+// inLoadOrder yields segments in an order that suits both of the table's indexes. The given order is that
+// of the primary key, but IDs are random, so each insert would read and write a page of their index once
+// it outgrows the cache. Sorting each run visits that index once per run, and only the run's rows need
+// to stay cached.
+func inLoadOrder(segments []tiers.RemoteSegment) iter.Seq[tiers.RemoteSegment] {
+	return func(yield func(tiers.RemoteSegment) bool) {
+		for run := range slices.Chunk(segments, LoadRun) {
+			sorted := make([]*tiers.RemoteSegment, len(run))
+			for i := range run {
+				sorted[i] = &run[i]
+			}
+			if len(segments) > LoadRun {
+				slices.SortFunc(sorted, func(a, b *tiers.RemoteSegment) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+			}
+			for _, seg := range sorted {
+				if !yield(*seg) {
+					return
+				}
+			}
+		}
+	}
+}
+
 func load(tx txn, st control.State, segments []tiers.RemoteSegment) error {
 	if err := setCluster(tx, st.Cluster); err != nil {
 		return err
@@ -157,7 +185,7 @@ func load(tx txn, st control.State, segments []tiers.RemoteSegment) error {
 			return err
 		}
 	}
-	for _, seg := range segments {
+	for seg := range inLoadOrder(segments) {
 		if err := insertSegment(tx, seg, now.Doomed(seg)); err != nil {
 			return err
 		}
