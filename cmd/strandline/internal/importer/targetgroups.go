@@ -76,7 +76,10 @@ func (im *Import) targetGroupNotes(ctx context.Context) (notes []string) {
 		}
 		g, fate := group{name: l.ID}, "they stay, because the source has no offsets of the group"
 		if i := slices.IndexFunc(im.seen.groups, func(g group) bool { return g.name == l.ID }); i >= 0 {
-			g, fate = im.seen.groups[i], "the final step deletes them"
+			g = im.seen.groups[i]
+		}
+		if len(g.offsets) > 0 {
+			fate = "the final step deletes them"
 		}
 		var own []tiers.TopicPartition
 		if resumes {
