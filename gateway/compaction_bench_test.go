@@ -70,6 +70,40 @@ func BenchmarkParallelPasses(b *testing.B) {
 	}
 }
 
+// BenchmarkEraseBesidePasses erases one record while throttled passes with a policy occupy every worker of
+// the cleaner. The time ends when the rewrite is done. Run it with -benchtime 1x.
+func BenchmarkEraseBesidePasses(b *testing.B) {
+	b.StopTimer()
+	const partitions = 4
+	node := startTable(b, partitions, "keep-latest", func(c *gateway.Config) {
+		c.Cleaner.CheckInterval, c.Cleaner.BytesPerSecond = 100*time.Millisecond, 1<<20
+	})
+	ctx, api := b.Context(), client.New(node.AdminAddr(), nil)
+	for p := range int32(partitions) {
+		fillTable(b, node, p, 1e6, 1e5)
+	}
+	_, err := api.CreateTopic(ctx, client.NewTopic{Name: "events"})
+	mustBench(b, err)
+	for i := range b.N {
+		key := fmt.Append(nil, i)
+		_, err = api.Produce(ctx, "events", client.Record{Key: key, Value: key})
+		mustBench(b, err)
+		if pass, err := api.Compaction(ctx, "table", 0); err != nil || pass.BytesRead == 0 {
+			b.Fatalf("no pass is running: %+v, %v", pass, err)
+		}
+		b.StartTimer()
+		request, err := api.StartErase(ctx, "events", bytes.NewReader(key), client.EraseOptions{})
+		for ; err == nil && request.Records == 0; time.Sleep(5 * time.Millisecond) {
+			var all []client.Erase
+			if all, err = api.Erases(ctx, "events"); err == nil {
+				request = all[i]
+			}
+		}
+		b.StopTimer()
+		mustBench(b, err)
+	}
+}
+
 func eraseEveryTenth(b *testing.B, api *client.Client, keys int) {
 	b.Helper()
 	var file bytes.Buffer
@@ -100,12 +134,15 @@ func mustBench(b *testing.B, err error) {
 }
 
 // startTable starts a node without a bucket, and creates the compacted topic "table".
-func startTable(b *testing.B, partitions int32, policy string) *gateway.Node {
+func startTable(b *testing.B, partitions int32, policy string, tune ...func(*gateway.Config)) *gateway.Node {
 	b.Helper()
 	c := testenv.Config()
 	c.DataDir, c.Bucket, c.Cleaner.CheckInterval = b.TempDir(), "", time.Hour
 	if testing.Short() {
 		c.Cleaner.MapBytes = partition.DefaultCleanerMapBytes / 100
+	}
+	for _, f := range tune {
+		f(&c)
 	}
 	node, err := gateway.Start(b.Context(), c, gateway.Deps{Compiler: wasm.InProcess{}})
 	mustBench(b, err)
