@@ -145,7 +145,10 @@ type step = func(context.Context) error
 // steps returns the steps of a start, in order.
 func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
-	services := []step{n.openPolicies, n.openBroker, n.startCachePruning, n.openErase, n.openGroups, n.openTransactions, n.openSwitching, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
+	services := []step{
+		n.openPolicies, n.openBroker, n.startCachePruning, n.openErase, n.openGroups, n.openTransactions,
+		n.openSwitching, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka,
+	}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
 	}

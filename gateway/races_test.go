@@ -25,7 +25,9 @@ type probedBucket struct {
 
 func (*probedBucket) String() string { return "s3://probed" }
 
-func (b *probedBucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (remote.Object, error) {
+func (b *probedBucket) Put(
+	ctx context.Context, key string, body remote.Body, o remote.PutOptions,
+) (remote.Object, error) {
 	if time.Now().Before(b.downUntil) {
 		return remote.Object{}, remote.ErrUnavailable
 	}

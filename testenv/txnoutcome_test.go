@@ -66,7 +66,8 @@ func TestX9RepeatedCommitGetsTheTruth(t *testing.T) {
 
 		// The node has forgotten that it aborted the transaction, and must still not report a success.
 		n = n.Restart()
-		if open.moveTo(n); open.end(true) == nil {
+		open.moveTo(n)
+		if open.end(true) == nil {
 			t.Error("the aborted transaction is reported as committed after a restart")
 		}
 	})

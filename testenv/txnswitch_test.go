@@ -16,11 +16,13 @@ func TestX6SwitchAbortsNothingByDefault(t *testing.T) {
 	p := newTxnProducer(t, n, "slow", false)
 	p.write(0, "open")
 	err := n.Admin().AlterConfigs(ctx, "log", map[string]*string{"diskless.enable": new("true")})
-	if problem, ok := errors.AsType[*client.Problem](err); !ok || !problem.Retryable || !strings.Contains(problem.Detail, "slow") {
+	problem, ok := errors.AsType[*client.Problem](err)
+	if !ok || !problem.Retryable || !strings.Contains(problem.Detail, "slow") {
 		t.Fatalf("diskless.enable during a transaction returned %v", err)
 	}
 	st, err := n.Admin().Switch(ctx, "log", start)
-	if must(t, err); st.Waiting == nil || len(st.Waiting.Transactions) != 1 || st.Waiting.Transactions[0].ID != "slow" {
+	must(t, err)
+	if st.Waiting == nil || len(st.Waiting.Transactions) != 1 || st.Waiting.Transactions[0].ID != "slow" {
 		t.Fatalf("a switch during a transaction returned %+v", st)
 	}
 	other := newTxnProducer(t, n, "new", false) // the drain has ended

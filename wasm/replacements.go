@@ -44,7 +44,8 @@ func (r *Run) checkIndependence(b *plugins.Batch, verdicts []plugins.Verdict) er
 			return err
 		}
 		r.inst.calls-- // together, these calls leak no more than one batch
-		if want.Reason = got[0].Reason; !want.Equal(got[0]) {
+		want.Reason = got[0].Reason
+		if !want.Equal(got[0]) {
 			return plugins.Fail(plugins.Output, "offset %d: the policy decides differently when it sees this record "+
 				"alone; a replacement must depend only on its own record and the settings, "+
 				"not on other records, earlier calls or random numbers", alone.BaseOffset)

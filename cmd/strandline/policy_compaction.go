@@ -101,7 +101,8 @@ const supersededHint = `unless the policy keeps old versions on purpose, add "dr
 func printPolicyWarnings(w io.Writer, topic string, effects []client.CompactionEffect) {
 	var kept int64
 	for _, e := range effects {
-		if kept += e.SupersededKept; e.WouldFail != "" {
+		kept += e.SupersededKept
+		if e.WouldFail != "" {
 			human.Fprintf(w, "warning: compaction of %s/%d would fail and change nothing: %s\n",
 				topic, e.Partition, e.WouldFail)
 		}

@@ -88,8 +88,8 @@ func (c *compaction) run(ctx context.Context) ([]client.CompactionPass, error) {
 		return nil
 	})
 	if ctx.Err() != nil {
-		return []client.CompactionPass{}, fmt.Errorf("%s was not fully compacted, but the passes that have begun continue: %w",
-			c.topic, ctx.Err())
+		return []client.CompactionPass{}, fmt.Errorf(
+			"%s was not fully compacted, but the passes that have begun continue: %w", c.topic, ctx.Err())
 	}
 	for i, p := range c.partitions {
 		if errs[i] != nil {

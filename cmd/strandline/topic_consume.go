@@ -244,7 +244,8 @@ func (r *consumer) poll(ctx context.Context, partition int32, req client.Poll) (
 func (r *consumer) retry(ctx context.Context, request func() error) error {
 	for attempt := 0; ; attempt++ {
 		err := request()
-		if problem, ok := errors.AsType[*client.Problem](err); !ok || !problem.Retryable || attempt == maxReadRetries || !pause.For(ctx, followInterval) {
+		problem, ok := errors.AsType[*client.Problem](err)
+		if !ok || !problem.Retryable || attempt == maxReadRetries || !pause.For(ctx, followInterval) {
 			return err
 		}
 		if attempt == 0 {

@@ -43,7 +43,9 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 		discarded, err = b.ForcePhase2(ctx, t.Name, *in.Partition, in.AcceptLoss)
 	default:
 		err = tiers.E(tiers.InvalidRequest, "switch topic", t.Name,
-			"the action is unknown, lacks a required field or has a field that it does not take: action must be start (optional: dry_run, allow_offline_replicas, abort_transactions, drain_ms), abort, reseal (with partition, offset and accept_loss) or force-phase2 (with partition; optional: accept_loss)")
+			"the action is unknown, lacks a required field or has a field that it does not take: action must be start "+
+				"(optional: dry_run, allow_offline_replicas, abort_transactions, drain_ms), abort, reseal (with partition, "+
+				"offset and accept_loss) or force-phase2 (with partition; optional: accept_loss)")
 	}
 	if err != nil {
 		return err

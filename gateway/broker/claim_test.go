@@ -59,7 +59,8 @@ func TestUnreadClaimIsReported(t *testing.T) {
 func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 	for name, block := range map[string]func(*node, *slot){
 		"new settings": func(n *node, _ *slot) {
-			_ = n.AlterConfigs(context.WithoutCancel(n.t.Context()), "orders", setting("max.message.bytes", new("1000")), false, false)
+			_ = n.AlterConfigs(context.WithoutCancel(n.t.Context()), "orders", setting("max.message.bytes", new("1000")), false,
+				false)
 		},
 		"closing": func(n *node, s *slot) { _ = s.close(context.WithoutCancel(n.t.Context())) },
 	} {

@@ -81,7 +81,9 @@ func (b *Broker) alterConfigs(
 		before, next = t, set
 		return nil
 	}
-	attaches := !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool { return slices.Contains(topicconfig.PolicySettingNames(), o.Name) })
+	attaches := !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool {
+		return slices.Contains(topicconfig.PolicySettingNames(), o.Name)
+	})
 	store := func(ctx context.Context) error {
 		if err := b.admitSettings(ctx, before.Configs, next); err != nil {
 			return err
@@ -97,7 +99,8 @@ func (b *Broker) alterConfigs(
 	if err != nil && !errors.Is(err, errDone) {
 		return b.explainSwitchOff(ctx, topic, err)
 	}
-	if !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool { return o.Name == topicconfig.LegalHold && o.Op != OpDelete }) {
+	setsHold := func(o ConfigOp) bool { return o.Name == topicconfig.LegalHold && o.Op != OpDelete }
+	if !checkOnly && slices.ContainsFunc(ops, setsHold) {
 		return b.awaitHold(ctx, topic)
 	}
 	return nil

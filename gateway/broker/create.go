@@ -87,7 +87,8 @@ func (b *Broker) prepare(ctx context.Context, r CreateTopic, placed []control.To
 		return want, err
 	}
 	empty := control.Topic{Name: want.Name, Partitions: preview(want).Partitions}
-	return want, cmp.Or(b.settings.CheckRewritable("create topic", empty, want.Configs), b.configs.CheckReplacing(ctx, empty, want.Configs))
+	return want, cmp.Or(b.settings.CheckRewritable("create topic", empty, want.Configs),
+		b.configs.CheckReplacing(ctx, empty, want.Configs))
 }
 
 func preview(n control.NewTopic) control.Topic {

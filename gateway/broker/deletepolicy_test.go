@@ -61,7 +61,8 @@ func TestUnsetRollbackTarget(t *testing.T) {
 	wantKind(t, "a rollback", n.DeletePolicy(t.Context(), digest("1")), tiers.Conflict, "strandline topic config orders --unset "+previousPolicy)
 	unset(previousPolicy)
 	topic, _ := n.Catalog().Topic("orders")
-	if grace := n.settings.Config(topic.Configs).Retention.Envelope.Grace; grace != 24*time.Hour || topic.Configs[policySettings] != "" {
+	grace := n.settings.Config(topic.Configs).Retention.Envelope.Grace
+	if grace != 24*time.Hour || topic.Configs[policySettings] != "" {
 		t.Errorf("grace %s, %v", grace, topic.Configs)
 	}
 	if err := n.set(policyModule, digest("2")); err != nil {

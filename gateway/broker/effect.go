@@ -146,5 +146,6 @@ func (b *Broker) explainSwitchOff(ctx context.Context, topic string, err error) 
 	}
 	return tiers.E(tiers.InvalidConfig, "alter configs", topic,
 		"%w: it would delete %s in %s of %d bytes that %s only in the bucket%s. To keep them and stop uploading, set remote.storage.enable=true and remote.log.copy.disable=true. To delete them, set remote.storage.enable=false and remote.log.delete.on.disable=true",
-		topicconfig.ErrSwitchOff, human.Count(offsets, "offset"), human.Count(segments, "segment"), size, human.Plural(offsets, "exists", "exist"), also)
+		topicconfig.ErrSwitchOff, human.Count(offsets, "offset"), human.Count(segments, "segment"), size,
+		human.Plural(offsets, "exists", "exist"), also)
 }

@@ -81,7 +81,8 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 		return []string{"the topic's retention policy module decides what expires: see `strandline policy explain`"}
 	}
 	if c.Keyed && total.Age < 0 && total.Bytes < 0 {
-		return []string{"nothing expires: " + topicconfig.CleanupPolicy + " does not include delete, or retention.* sets no limit"}
+		return []string{"nothing expires: " + topicconfig.CleanupPolicy +
+			" does not include delete, or retention.* sets no limit"}
 	}
 	if g := c.Retention.Groups; g != "" {
 		out = append(out, "records do not expire until the groups "+g+" have consumed them")

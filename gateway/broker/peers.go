@@ -50,7 +50,9 @@ func (u *catalogUpdater) readNodes(ctx context.Context) error {
 	}
 	for _, n := range nodes {
 		if n.ID == u.o.Node.ID && n.Epoch != u.o.Session.Epoch {
-			u.guard.Fence(tiers.E(tiers.StaleFence, "read nodes", "control database", "another process has started with node ID %d (session %d) and replaced this one (session %d)", n.ID, n.Epoch, u.o.Session.Epoch))
+			u.guard.Fence(tiers.E(tiers.StaleFence, "read nodes", "control database",
+				"another process has started with node ID %d (session %d) and replaced this one (session %d)", n.ID, n.Epoch,
+				u.o.Session.Epoch))
 			return u.guard.Lost("read nodes", "control database")
 		}
 	}

@@ -165,7 +165,8 @@ func TestSweepThatWasBrokenOffDoesNotCount(t *testing.T) {
 			t.Errorf("it counts as that of %v", at)
 		}
 		time.Sleep(time.Hour)
-		if rep, err := n.Sweep(t.Context(), SweepRequest{DryRun: true}); err != nil || rep.Err != nil || !n.gc.SweptAt().Equal(before) {
+		rep, err := n.Sweep(t.Context(), SweepRequest{DryRun: true})
+		if err != nil || rep.Err != nil || !n.gc.SweptAt().Equal(before) {
 			t.Errorf("a dry run counts: %v, %v", rep, err)
 		}
 		if _, err := n.Sweep(t.Context(), SweepRequest{}); err != nil || !n.gc.SweptAt().Equal(time.Now()) || !r.swept() {

@@ -42,7 +42,8 @@ func (b *Broker) trySwitch(ctx context.Context, topic string, o SwitchOptions) e
 		if !slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return !p.Seal.Sealed() }) {
 			return nil
 		}
-		configs, err := b.settings.Alter(opSwitch, e.topic, []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}, false)
+		enable := []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}
+		configs, err := b.settings.Alter(opSwitch, e.topic, enable, false)
 		if err == nil {
 			err = cmp.Or(b.switcher.checkSwitch(e, configs, o), leadersErr)
 		}

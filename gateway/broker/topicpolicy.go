@@ -47,14 +47,19 @@ func (b *Broker) RollbackPolicy(ctx context.Context, topic string) (partition.Po
 	}
 	now, before := b.PolicyOf(t)
 	if before == (partition.Policy{}) {
-		return partition.Policy{}, tiers.E(tiers.Conflict, op, topic, "the topic has no previous retention policy to roll back to: unset %s to use retention.* instead", topicconfig.PolicyModule)
+		return partition.Policy{}, tiers.E(tiers.Conflict, op, topic,
+			"the topic has no previous retention policy to roll back to: unset %s to use retention.* instead",
+			topicconfig.PolicyModule)
 	}
 	return before, b.restorePolicy(ctx, op, topic, now, before)
 }
 
 // restorePolicy replaces the topic's policy if it is still from.
 func (b *Broker) restorePolicy(ctx context.Context, op, topic string, from, to partition.Policy) error {
-	ops := []ConfigOp{{Name: topicconfig.PolicyModule, Value: &to.Module}, {Name: topicconfig.PolicySettings, Value: &to.Settings}}
+	ops := []ConfigOp{
+		{Name: topicconfig.PolicyModule, Value: &to.Module},
+		{Name: topicconfig.PolicySettings, Value: &to.Settings},
+	}
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic, _ map[string]string) error {
 		if now, _ := b.PolicyOf(t); now != from {
 			return tiers.E(tiers.Conflict, op, topic, "another request changed the topic's retention policy concurrently")
@@ -90,7 +95,8 @@ func (b *Broker) RollbackCompactionPolicy(ctx context.Context, topic string) err
 	}
 	from, _, to := b.CompactionPolicyOf(t)
 	if to.Module == "" {
-		return tiers.E(tiers.Conflict, op, topic, "the topic has no previous compaction policy; unset %s to compact without one", topicconfig.CompactionModule)
+		return tiers.E(tiers.Conflict, op, topic,
+			"the topic has no previous compaction policy; unset %s to compact without one", topicconfig.CompactionModule)
 	}
 	return b.restoreCompaction(ctx, op, topic, from, to)
 }
@@ -107,7 +113,10 @@ func (b *Broker) RevertCompactionPolicy(ctx context.Context, topic string, from 
 
 // restoreCompaction replaces the topic's compaction policy if it is still from.
 func (b *Broker) restoreCompaction(ctx context.Context, op, topic string, from, to partition.Policy) error {
-	ops := []ConfigOp{{Name: topicconfig.CompactionModule, Value: &to.Module}, {Name: topicconfig.CompactionConfig, Value: &to.Settings}}
+	ops := []ConfigOp{
+		{Name: topicconfig.CompactionModule, Value: &to.Module},
+		{Name: topicconfig.CompactionConfig, Value: &to.Settings},
+	}
 	ops = append(ops, ConfigOp{Name: topicconfig.CompactionDataSet, Value: &to.DataSet})
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic, _ map[string]string) error {
 		if now, _, _ := b.CompactionPolicyOf(t); now != from {

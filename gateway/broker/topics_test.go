@@ -219,7 +219,8 @@ func TestAlterConfigsReachesThePartitions(t *testing.T) {
 	_, err := n.append("orders", 1, "v")
 	wantKind(t, "append after the limit fell", err, tiers.MessageTooLarge)
 
-	if err = n.AlterConfigs(t.Context(), "orders", []ConfigOp{{Name: "max.message.bytes", Op: OpDelete}}, false, true); err != nil {
+	err = n.AlterConfigs(t.Context(), "orders", []ConfigOp{{Name: "max.message.bytes", Op: OpDelete}}, false, true)
+	if err != nil {
 		t.Error(err)
 	}
 	if topic, _ := n.Catalog().Topic("orders"); topic.Configs["max.message.bytes"] != "10" {

@@ -39,7 +39,8 @@ func (f *fetching) addStandIn(p *pull) {
 	piece := p.records[len(p.records)-1]
 	var last batch.Batch
 	for b, err := range batch.Split(piece) {
-		if last = b; err != nil {
+		last = b
+		if err != nil {
 			return
 		}
 	}

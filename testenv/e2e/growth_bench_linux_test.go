@@ -133,7 +133,8 @@ func generate(tb testing.TB, base remote.Bucket, partitions, segments int) *gene
 	}
 	claim, err := control.AcquireClaim(ctx, g, control.ClaimOptions{Cluster: st.Cluster, Node: 1, Instance: "generated", Now: time.Now})
 	check(tb, err)
-	check(tb, errors.Join(control.NewJournal(g, fixedState{store, st}, claim, hclog.NewNullLogger()).Snapshot(ctx), claim.Release(ctx)))
+	check(tb, errors.Join(control.NewJournal(g, fixedState{store, st}, claim, hclog.NewNullLogger()).Snapshot(ctx),
+		claim.Release(ctx)))
 	return g
 }
 

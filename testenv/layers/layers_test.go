@@ -21,7 +21,8 @@ var arrows = map[string]string{
 	"gateway/internal/topicconfig":  "tiers tiers/batch tiers/partition plugins gateway/control gateway/internal/format",
 	"gateway/internal/guard":        "tiers tiers/local gateway/control gateway/internal/cluster",
 	"gateway/internal/offsetbackup": "tiers tiers/wal gateway/control gateway/internal/cluster gateway/internal/format",
-	"gateway/internal/garbage":      "tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human gateway/internal/guard",
+	"gateway/internal/garbage": "tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human " +
+		"gateway/internal/guard",
 
 	// Pure packages.
 	"tiers/internal/wallclock": "plugins",
@@ -56,8 +57,9 @@ var arrows = map[string]string{
 	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
 	"tiers/remote/buckettest": "tiers tiers/remote",
 	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal",
-	"tiers/partition":         "tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys tiers/local tiers/remote remoteindex plugins tiers/internal/...",
-	"wasm":                    "tiers plugins plugins/abi wasm/meter",
+	"tiers/partition": "tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys " +
+		"tiers/local tiers/remote remoteindex plugins tiers/internal/...",
+	"wasm": "tiers plugins plugins/abi wasm/meter",
 
 	// The work of a partition that runs outside its loop. None of these may import tiers/partition.
 	"tiers/internal/catalog":     "tiers tiers/remote remoteindex tiers/internal/fault tiers/internal/jobs",
@@ -78,16 +80,19 @@ var arrows = map[string]string{
 	// Typed values and terminal output, shared with cmd.
 	"gateway/human": "",
 
-	"internal/pause":                "",
-	"gateway/internal/txnstate":     "seal tiers tiers/partition gateway/control",
-	"gateway/internal/transactions": "tiers/batch gateway/internal/cluster seal tiers tiers/fsys tiers/wal tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh gateway/internal/txnstate",
+	"internal/pause":            "",
+	"gateway/internal/txnstate": "seal tiers tiers/partition gateway/control",
+	"gateway/internal/transactions": "tiers/batch gateway/internal/cluster seal tiers tiers/fsys tiers/wal " +
+		"tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh " +
+		"gateway/internal/txnstate",
 
 	// Several nodes.
-	"gateway/internal/mesh":    "tiers",
-	"gateway/internal/relay":   "tiers tiers/local tiers/partition gateway/internal/mesh",
-	"gateway/internal/format":  "tiers",
-	"gateway/internal/notify":  "",
-	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify gateway/internal/format gateway/human seal",
+	"gateway/internal/mesh":   "tiers",
+	"gateway/internal/relay":  "tiers tiers/local tiers/partition gateway/internal/mesh",
+	"gateway/internal/format": "tiers",
+	"gateway/internal/notify": "",
+	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify " +
+		"gateway/internal/format gateway/human seal",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",
 
 	// Shared by both S3 drivers.
@@ -101,26 +106,35 @@ var arrows = map[string]string{
 	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
-	"gateway/rebuild":             "gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker":              "gateway/internal/garbage gateway/internal/guard gateway/internal/offsetbackup gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human gateway/internal/format",
-	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control gateway/internal/dataset gateway/internal/format",
-	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control",
-	"gateway/groups/classic":      "tiers",
-	"gateway/groups/modern":       "tiers",
-	"gateway/groups":              "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern gateway/internal/notify",
-	"gateway/users":               "tiers gateway/control",
-	"gateway/internal/access":     "tiers gateway/control",
-	"gateway/internal/certs":      "",
-	"gateway/internal/dataset":    "tiers tiers/remote gateway/human",
-	"gateway/internal/switching":  "seal tiers gateway/admin/client gateway/broker gateway/control gateway/internal/format gateway/internal/mesh gateway/internal/transactions gateway/internal/txnstate",
-	"gateway/internal/erase":      "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh",
-	"gateway/internal/search":     "tiers tiers/batch tiers/local tiers/partition",
-	"gateway/internal/console":    "",
-	"gateway/kafka":               "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
-	"gateway/admin":               "gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/search gateway/internal/console gateway/internal/dataset gateway/internal/erase gateway/human gateway/internal/format",
-	"gateway/gatewaytest":         "gateway gateway/admin/client",
-	"gateway/admin/client":        "gateway/human",
-	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
+	"gateway/rebuild": "gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local " +
+		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
+	"gateway/broker": "gateway/internal/garbage gateway/internal/guard gateway/internal/offsetbackup " +
+		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
+		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +
+		"gateway/human gateway/internal/format",
+	"gateway/policies":         "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control gateway/internal/dataset gateway/internal/format",
+	"gateway/replica":          "tiers tiers/partition gateway/broker gateway/control",
+	"gateway/groups/classic":   "tiers",
+	"gateway/groups/modern":    "tiers",
+	"gateway/groups":           "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern gateway/internal/notify",
+	"gateway/users":            "tiers gateway/control",
+	"gateway/internal/access":  "tiers gateway/control",
+	"gateway/internal/certs":   "",
+	"gateway/internal/dataset": "tiers tiers/remote gateway/human",
+	"gateway/internal/switching": "seal tiers gateway/admin/client gateway/broker gateway/control " +
+		"gateway/internal/format gateway/internal/mesh gateway/internal/transactions gateway/internal/txnstate",
+	"gateway/internal/erase":   "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh",
+	"gateway/internal/search":  "tiers tiers/batch tiers/local tiers/partition",
+	"gateway/internal/console": "",
+	"gateway/kafka":            "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
+	"gateway/admin": "gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
+		"gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker " +
+		"gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies " +
+		"gateway/admin/client gateway/internal/access gateway/internal/search gateway/internal/console " +
+		"gateway/internal/dataset gateway/internal/erase gateway/human gateway/internal/format",
+	"gateway/gatewaytest":  "gateway gateway/admin/client",
+	"gateway/admin/client": "gateway/human",
+	"gateway":              "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 
 	// Top layer.
 	"cmd/...":     "*",

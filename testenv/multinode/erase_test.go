@@ -131,7 +131,8 @@ func TestEraseOnABusyCluster(t *testing.T) {
 	if !r.storedOn(4, "a kept value") {
 		t.Error("the search does not find the kept records in the bucket")
 	}
-	kept, err := r.admin(1).StartErase(ctx, "events", strings.NewReader("kept-"), client.EraseOptions{Prefix: true, DryRun: true})
+	kept, err := r.admin(1).StartErase(ctx, "events", strings.NewReader("kept-"),
+		client.EraseOptions{Prefix: true, DryRun: true})
 	if err != nil || kept.Records != keys {
 		t.Errorf("%d records are left, want %d: %v", kept.Records, keys, err)
 	}

@@ -72,7 +72,8 @@ func send[R kmsg.Response](c *client, node int32, timeout time.Duration, req kms
 		return resp, fmt.Errorf("%s to node %d: %w", kmsg.NameForKey(req.Key()), node, err)
 	}
 	resp = req.ResponseKind().(R)
-	if body = body[4:]; resp.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() { // the correlation ID
+	body = body[4:]
+	if resp.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() { // the correlation ID
 		body = body[1:] // no tags
 	}
 	if err = resp.ReadFrom(body); err != nil {

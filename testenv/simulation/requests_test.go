@@ -61,7 +61,8 @@ func (w *world) watchErase(topic string, earlier int, midway func()) {
 		switch {
 		case e.Ended() && midway == nil:
 			return
-		case e.Ended(), len(e.Blocked) > 0, time.Since(explained) > 3*lease, midway != nil && time.Since(began) > 5*time.Second:
+		case e.Ended(), len(e.Blocked) > 0, time.Since(explained) > 3*lease,
+			midway != nil && time.Since(began) > 5*time.Second:
 			w.fail("after %s, the erase request is %+v", time.Since(began), e)
 		case midway != nil && strings.Contains(strings.Join(e.Waiting, ""), "rewriting segments"):
 			midway()

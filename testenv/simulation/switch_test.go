@@ -205,7 +205,8 @@ func TestAbortCancelsAWaitingSwitchAndEndsItsDrain(t *testing.T) {
 		}
 		d.commit(d.open(0))
 		d.commit(first)
-		if w.sleep(2 * defaultDrain); !d.classic() {
+		w.sleep(2 * defaultDrain)
+		if !d.classic() {
 			w.fail("the switch began after it was canceled")
 		}
 	})
@@ -236,7 +237,8 @@ func TestSwitchFailsRetriablyWithoutAnIntent(t *testing.T) {
 			w.fail("the request returned %v", err)
 		}
 		d.commit(first)
-		if w.sleep(3 * time.Second); !d.classic() {
+		w.sleep(3 * time.Second)
+		if !d.classic() {
 			w.fail("the switch began after the request had failed")
 		}
 	})

@@ -182,7 +182,8 @@ func TestReplacementIsPublishedAndAnnounced(t *testing.T) {
 		r.must(r.o.Configure(r.t.Context(), r.config))
 		time.Sleep(time.Hour)
 		calls, failing = nil, false
-		if r.compact(); strings.Join(calls, " ") != "announce snapshot" {
+		r.compact()
+		if strings.Join(calls, " ") != "announce snapshot" {
 			r.t.Errorf("the retry: %v", calls)
 		}
 		r.wantValues("0:x 1:x")

@@ -133,7 +133,8 @@ func TestUnconfirmedPassWaitsForItsConfirmation(t *testing.T) {
 			r.t.Errorf("%d snapshots, and the status is %+v", snapshots.Load(), status)
 		}
 		r.restart() // the next owner cannot know what its predecessor has published
-		if r.compact(); snapshots.Load() != 2 {
+		r.compact()
+		if snapshots.Load() != 2 {
 			r.t.Errorf("%d snapshots after a pass of the next owner", snapshots.Load())
 		}
 	})

@@ -418,7 +418,9 @@ type lateBucket struct {
 	release chan struct{}
 }
 
-func (b *lateBucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (remote.Object, error) {
+func (b *lateBucket) Put(
+	ctx context.Context, key string, body remote.Body, o remote.PutOptions,
+) (remote.Object, error) {
 	if _, err := b.Stat(ctx, key); o.If.Absent && b.holds.Load() && errors.Is(err, remote.ErrNotFound) {
 		<-b.release
 		o.If = remote.Cond{}

@@ -79,8 +79,9 @@ type ContentHeader struct {
 
 // PartitionCompaction is the state of a partition's log cleaner.
 type PartitionCompaction struct {
-	Partition  int32           `json:"partition"`
-	State      string          `json:"state"` // idle, queued, mapping, deciding, rewriting, publishing, failed, blocked or offline
+	Partition int32 `json:"partition"`
+	// idle, queued, mapping, deciding, rewriting, publishing, failed, blocked or offline
+	State      string          `json:"state"`
 	Error      string          `json:"error"` // set if State is failed, blocked or offline
 	BytesRead  int64           `json:"bytes_read"`
 	FirstDirty int64           `json:"first_dirty"`
@@ -98,7 +99,9 @@ func (c *Client) Compact(ctx context.Context, topic string, partition int32) (ou
 // CompactUnconfirmed is like Compact, but may return before a metadata snapshot has recorded the result
 // in the bucket. To share one snapshot between many partitions, call it for all of them, and then
 // call ConfirmCompaction for each result that is Unconfirmed.
-func (c *Client) CompactUnconfirmed(ctx context.Context, topic string, partition int32) (out CompactionPass, err error) {
+func (c *Client) CompactUnconfirmed(
+	ctx context.Context, topic string, partition int32,
+) (out CompactionPass, err error) {
 	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/compact?unconfirmed=true", nil, &out)
 }
 

@@ -394,7 +394,8 @@ func TestSweepStopsOnAnUnavailableBucket(t *testing.T) {
 	bucket.Clear()
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
-	if rep, err := a.gc.Sweep(gone, SweepRequest{}); err != nil || !errors.Is(rep.Err, context.Canceled) || rep.Deleted != 0 {
+	rep, err := a.gc.Sweep(gone, SweepRequest{})
+	if err != nil || !errors.Is(rep.Err, context.Canceled) || rep.Deleted != 0 {
 		t.Errorf("broken off: %s, %v", rep, err)
 	}
 	a.gc.sweeps.turn <- struct{}{}

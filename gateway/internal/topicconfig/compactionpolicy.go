@@ -21,9 +21,11 @@ const (
 
 func compactionPolicySettings() []TopicSetting {
 	return []TopicSetting{
-		policyName(CompactionModule, "Policy that decides which records survive compaction, by name, NAME@VERSION or digest. The digest is stored. If empty, the latest record of each key is kept.",
+		policyName(CompactionModule, "Policy that decides which records survive compaction, by name, NAME@VERSION or "+
+			"digest. The digest is stored. If empty, the latest record of each key is kept.",
 			func(c *partition.Config, v string) { c.Compaction.Policy.Module = v }),
-		policyConfig(CompactionConfig, "Settings of strandline.compaction.policy. They are kept when another version of that policy is activated, and cleared for a different policy.",
+		policyConfig(CompactionConfig, "Settings of strandline.compaction.policy. They are kept when another version of "+
+			"that policy is activated, and cleared for a different policy.",
 			func(c *partition.Config, v string) { c.Compaction.Policy.Settings = cmp.Or(v, "{}") }),
 		policyName(compactionShadow, "Compaction policy that runs in every pass without effect. strandline policy status counts the records that it decides differently.",
 			func(c *partition.Config, v string) { c.Compaction.Shadow.Module = v }),

@@ -25,7 +25,8 @@ func TestFlushSettingsOnlyStrengthenTheAckMode(t *testing.T) {
 		{"interval", "flush.ms", "1", partition.AckInterval, time.Millisecond},
 		{"fsync", "flush.ms", "5000", partition.AckFsync, time.Second},
 	} {
-		if got := s.Config(map[string]string{"strandline.ack": c.ack, c.name: c.value}); got.Ack != c.want || got.FlushEvery != c.every {
+		got := s.Config(map[string]string{"strandline.ack": c.ack, c.name: c.value})
+		if got.Ack != c.want || got.FlushEvery != c.every {
 			t.Errorf("%+v: got %v every %v", c, got.Ack, got.FlushEvery)
 		}
 	}

@@ -86,7 +86,8 @@ func (s *Table) Adopt(source map[string]string) (set map[string]*string, skipped
 		if set[name] != nil {
 			continue
 		}
-		if set[name] = &value; s.Static[PolicyModule] != "" {
+		set[name] = &value
+		if s.Static[PolicyModule] != "" {
 			set[PolicyModule] = new("")
 		}
 	}

@@ -71,7 +71,8 @@ func TestInheritedDisklessIsNotTheTopicsOwnSetting(t *testing.T) {
 		want(step.what, step.s, step.source)
 	}
 	set = map[string]string{}
-	if byDefault.ApplyDisklessDefault(set, format.Base); byDefault.LevelOf(set) != format.Base {
+	byDefault.ApplyDisklessDefault(set, format.Base)
+	if byDefault.LevelOf(set) != format.Base {
 		t.Errorf("creating %v raises the format level", set)
 	}
 	wantKind(t, "switching back", alter(plain, false, unset), tiers.InvalidConfig, "cannot be switched back")

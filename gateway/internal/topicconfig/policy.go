@@ -61,11 +61,15 @@ func decidingSettings() []TopicSetting {
 		"Consumer groups that must consume a record before a limit or policy can expire it. A group without committed offsets protects all records. Manual deletions ignore this setting.")
 	groups.apply = func(c *partition.Config, v string) { c.Retention.Groups = v }
 	return []TopicSetting{
-		policyName(PolicyModule, "Retention policy (a WebAssembly module) that replaces retention.* and local.retention.*: a pushed or built-in module from strandline policy list, by name, NAME@VERSION or digest. The digest is stored. Empty: none.",
+		policyName(PolicyModule, "Retention policy (a WebAssembly module) that replaces retention.* and "+
+			"local.retention.*: a pushed or built-in module from strandline policy list, by name, NAME@VERSION or digest. "+
+			"The digest is stored. Empty: none.",
 			func(c *partition.Config, v string) { c.Retention.Policy.Module = v }),
-		policyConfig(PolicySettings, "JSON settings passed to the policy in strandline.retention.policy. They are kept when the topic moves to another version of the same policy, but not to a different policy.",
+		policyConfig(PolicySettings, "JSON settings passed to the policy in strandline.retention.policy. They are kept "+
+			"when the topic moves to another version of the same policy, but not to a different policy.",
 			func(c *partition.Config, v string) { c.Retention.Policy.Settings = cmp.Or(v, "{}") }),
-		policyName(ShadowModule, "Retention policy to evaluate in every retention check without applying its decisions. strandline policy status shows where they differ from the decisions in effect.",
+		policyName(ShadowModule, "Retention policy to evaluate in every retention check without applying its decisions. "+
+			"strandline policy status shows where they differ from the decisions in effect.",
 			func(c *partition.Config, v string) { c.Retention.Shadow.Module = v }),
 		policyConfig(shadowSettings, "JSON settings passed to the policy in strandline.retention.policy.shadow. Empty: the settings of strandline.retention.policy.",
 			func(c *partition.Config, v string) { c.Retention.Shadow.Settings = v }),

@@ -46,7 +46,8 @@ const (
 // cleanup returns the setting cleanup.policy.
 func cleanup() TopicSetting {
 	t := TopicSetting{
-		Name: CleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention, Valid: "delete, compact, both with a comma between them, or empty",
+		Name: CleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention,
+		Valid: "delete, compact, both with a comma between them, or empty",
 		Doc:   "What happens to old records. delete applies retention.*. compact keeps the latest record of each key, on local disk and in the bucket, and requires every record to have a key. An empty value keeps everything.",
 		added: func(value string) bool { return value == "" },
 		apply: func(c *partition.Config, value string) { c.Keyed = slices.Contains(words(value), byKey) },

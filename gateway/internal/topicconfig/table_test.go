@@ -156,7 +156,8 @@ func TestSettingsReachThePartition(t *testing.T) {
 	if settingsOf(t, false, nil).Config(nil).Remote {
 		t.Error("a node without a bucket copies to it")
 	}
-	if got := settingsOf(t, true, nil).Config(map[string]string{"segment.ms": "9223372036854775807"}).Local.SegmentAge; got != math.MaxInt64 {
+	got := settingsOf(t, true, nil).Config(map[string]string{"segment.ms": "9223372036854775807"}).Local.SegmentAge
+	if got != math.MaxInt64 {
 		t.Errorf("an unlimited segment.ms became %s", got)
 	}
 }
@@ -246,11 +247,14 @@ func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 		set  map[string]string
 		want string
 	}{
-		"unknown":                   {with, map[string]string{"retention.mss": "1"}, `did you mean "retention.ms"?`},
-		"unknown, ours":             {with, map[string]string{"strandline.acks": "os"}, `did you mean "strandline.ack"?`},
-		"unknown, far":              {with, map[string]string{"zzz": "1"}, `unknown setting "zzz"`},
-		"clean up how":              {with, map[string]string{"cleanup.policy": "delete,compress"}, "(use delete or compact): compress"},
-		"policy, compact":           {with, map[string]string{"cleanup.policy": "compact", PolicyModule: "sha256:" + strings.Repeat("0", 64)}, "use compact,delete"},
+		"unknown":       {with, map[string]string{"retention.mss": "1"}, `did you mean "retention.ms"?`},
+		"unknown, ours": {with, map[string]string{"strandline.acks": "os"}, `did you mean "strandline.ack"?`},
+		"unknown, far":  {with, map[string]string{"zzz": "1"}, `unknown setting "zzz"`},
+		"clean up how":  {with, map[string]string{"cleanup.policy": "delete,compress"}, "(use delete or compact): compress"},
+		"policy, compact": {with, map[string]string{
+			"cleanup.policy": "compact",
+			PolicyModule:     "sha256:" + strings.Repeat("0", 64),
+		}, "use compact,delete"},
 		"unknown codec":             {with, map[string]string{"compression.type": "brotli"}, "choose one of"},
 		"two replicas":              {with, map[string]string{"min.insync.replicas": "2"}, "a single node has only one replica"},
 		"no bucket":                 {without, map[string]string{"remote.storage.enable": "true"}, "needs an object store"},
@@ -405,7 +409,8 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 	// deletes nothing: only the topic's own setting can request a deletion.
 	s = settingsOf(t, true, map[string]string{enable: "false"})
 	for _, before := range []map[string]string{{enable: "true"}, {enable: "true", clearRollback: "true"}} {
-		_, err := s.Alter("alter configs", control.Topic{Name: "t", Configs: before}, []ConfigOp{{enable, OpDelete, nil}}, false)
+		_, err := s.Alter("alter configs", control.Topic{Name: "t", Configs: before}, []ConfigOp{{enable, OpDelete, nil}},
+			false)
 		if !errors.Is(err, ErrSwitchOff) {
 			t.Errorf("dropping the setting: got %v", err)
 		}
@@ -461,7 +466,8 @@ func TestClosest(t *testing.T) {
 func TestTopicFromAClusterAcceptsOtherChanges(t *testing.T) {
 	s, _ := New(true, nil)
 	topic := control.Topic{Configs: map[string]string{minInSync: "2"}}
-	if next, err := s.Alter("alter configs", topic, []ConfigOp{{"retention.ms", OpSet, new("5")}}, false); err != nil || next[minInSync] != "2" {
+	next, err := s.Alter("alter configs", topic, []ConfigOp{{"retention.ms", OpSet, new("5")}}, false)
+	if err != nil || next[minInSync] != "2" {
 		t.Errorf("%v, %v", next, err)
 	}
 	if _, err := s.Alter("alter configs", topic, []ConfigOp{{minInSync, OpSet, new("3")}}, false); err == nil {

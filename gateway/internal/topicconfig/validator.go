@@ -39,7 +39,9 @@ func NewValidator(settings *Table, o ValidatorOptions) *Validator { return &Vali
 
 // CheckPolicy resolves and loads the policies of a change before the token is taken. The change
 // itself reports other errors.
-func (cf *Validator) CheckPolicy(ctx context.Context, topic string, ops []ConfigOp, replace bool) ([]ConfigOp, Policies, error) {
+func (cf *Validator) CheckPolicy(
+	ctx context.Context, topic string, ops []ConfigOp, replace bool,
+) ([]ConfigOp, Policies, error) {
 	ops, err := cf.Resolve(ctx, ops)
 	if err != nil {
 		return nil, Policies{}, err
@@ -136,7 +138,8 @@ func (cf *Validator) resolveModule(ctx context.Context, o ConfigOp) (ConfigOp, e
 // LiftQuarantine releases a policy from quarantine when a change sets it again or promotes it from shadow.
 func (cf *Validator) LiftQuarantine(t control.Topic, ops []ConfigOp) {
 	for _, o := range ops {
-		if (o.Name == PolicyModule || o.Name == CompactionModule) && o.Op == OpSet && o.Value != nil && *o.Value != "" && cf.o.Policies != nil &&
+		if (o.Name == PolicyModule || o.Name == CompactionModule) && o.Op == OpSet && o.Value != nil && *o.Value != "" &&
+			cf.o.Policies != nil &&
 			(*o.Value == t.Configs[o.Name] || *o.Value == t.Configs[o.Name+".shadow"]) {
 			cf.o.Policies.Forgive(*o.Value)
 		}
@@ -218,7 +221,8 @@ func (cf *Validator) UsesOf(topics []control.Topic, digest string) (uses []strin
 		v, _ := cf.settings.value(cf.settings.byName[setting], set)
 		return v == digest
 	}
-	if names(PolicyModule, nil) || names(ShadowModule, nil) || names(CompactionModule, nil) || names(compactionShadow, nil) {
+	if names(PolicyModule, nil) || names(ShadowModule, nil) || names(CompactionModule, nil) ||
+		names(compactionShadow, nil) {
 		uses = append(uses, "it is the default for new topics (topics.defaults)")
 	}
 	for _, t := range topics {
@@ -234,7 +238,8 @@ func (cf *Validator) UsesOf(topics []control.Topic, digest string) (uses []strin
 		case names(ShadowModule, t.Configs):
 			uses = append(uses, t.Name+" uses it as a shadow policy ("+ShadowModule+")")
 		case before.Module == digest:
-			uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`", t.Name, PreviousPolicy))
+			uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s "+
+				"--unset %s`", t.Name, PreviousPolicy))
 		}
 	}
 	return uses

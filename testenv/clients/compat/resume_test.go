@@ -103,7 +103,8 @@ func TestImportResumesAStatefulApplication(t *testing.T) {
 			signal(syscall.SIGTERM)
 			source.transact("lines", kgo.TryCommit, "b")
 
-			if out := target.importFrom(source, "--all", "--wait"); app.lingers {
+			out := target.importFrom(source, "--all", "--wait")
+			if app.lingers {
 				target.wantText(out, "waiting for the members of group wordcount")
 			}
 			second := newEcosystem(t)

@@ -409,7 +409,10 @@ func TestRealStore(t *testing.T) {
 			l.Config.Bucket = b.URL(driver, "main")
 			l.Config.S3 = gateway.S3Config{AccessKey: b.AccessKey, SecretKey: b.SecretKey}
 			r := Run(t.Context(), Options{Syncs: syncs, Loaded: l})
-			for _, name := range []string{"bucket", "bucket.promises", "bucket.latency", "bucket.throughput", "bucket.claim", "bucket.clock", "bucket.races"} {
+			for _, name := range []string{
+				"bucket", "bucket.promises", "bucket.latency", "bucket.throughput", "bucket.claim",
+				"bucket.clock", "bucket.races",
+			} {
 				want(t, r, name, OK, "")
 			}
 			if c := check(t, r, "bucket.settings"); strings.Contains(c.Found, "checksum") {

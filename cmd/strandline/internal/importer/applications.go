@@ -73,7 +73,8 @@ func leftBehind(groups []group, all []string, imported map[string]bool) (notes [
 		missing := slices.DeleteFunc(slices.Clone(all), func(t string) bool {
 			return imported[t] || !slices.Contains(g.others, t) && !holdsState(t, g.name)
 		})
-		if slices.Sort(missing); len(missing) > 0 {
+		slices.Sort(missing)
+		if len(missing) > 0 {
 			notes = append(notes, fmt.Sprintf("group %s also uses %s, which this run does not import: "+
 				"import all its topics before you start it here", g.name, strings.Join(abridged(missing), ", ")))
 		}

@@ -113,7 +113,8 @@ func (k *kraft) apply(value []byte) {
 	}
 	switch r := (kbin.Reader{Src: value[3:]}); value[1] {
 	case topicRecord:
-		if name, id := r.CompactString(), r.Uuid(); r.Ok() {
+		name, id := r.CompactString(), r.Uuid()
+		if r.Ok() {
 			k.topics[id] = kraftTopic{name: name}
 		}
 	case partitionRecord:

@@ -50,10 +50,12 @@ func parseLegacy(b []byte) (m legacyMessage, rest []byte, _ error) {
 		return m, nil, errors.New("the checksum does not match")
 	}
 	magic, attributes := r.Int8(), r.Int8()
-	if m.Timestamp, m.magic, m.codec = -1, magic, batch.Codec(attributes&7); magic == 1 {
+	m.Timestamp, m.magic, m.codec = -1, magic, batch.Codec(attributes&7)
+	if magic == 1 {
 		m.Timestamp, m.appendTime = r.Int64(), attributes&8 != 0
 	}
-	if m.Key, m.Value = r.NullableBytes(), r.NullableBytes(); !r.Ok() || len(r.Src) > 0 {
+	m.Key, m.Value = r.NullableBytes(), r.NullableBytes()
+	if !r.Ok() || len(r.Src) > 0 {
 		return m, nil, errMalformed
 	}
 	return m, b[size:], nil

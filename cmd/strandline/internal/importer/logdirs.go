@@ -65,7 +65,8 @@ func (d *LogDirs) describe(ctx context.Context, s selection) (description, error
 			"so the last partitions of a topic may be missing: %v", err)
 	}
 	counts, names := metadata.partitionCounts(), s.names
-	if d.all = slices.Sorted(maps.Keys(replicas)); len(names) == 0 {
+	d.all = slices.Sorted(maps.Keys(replicas))
+	if len(names) == 0 {
 		names = slices.DeleteFunc(slices.Clone(d.all), isInternal)
 		for _, name := range slices.Sorted(maps.Keys(counts)) {
 			if replicas[name] == nil && !isInternal(name) {

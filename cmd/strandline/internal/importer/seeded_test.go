@@ -149,7 +149,8 @@ func (m *migration) step(action string) string {
 		name := pick(retentionMs, "segment.ms")
 		err = admin.AlterConfigs(m.ctx, t.name, map[string]*string{name: new(pick("3600000", "7200000", "604800000"))})
 	case "set here":
-		if name := pick(retentionMs, "segment.ms"); t.follower != nil {
+		name := pick(retentionMs, "segment.ms")
+		if t.follower != nil {
 			t.local[name] = "99999999"
 			err = m.target.Admin().AlterConfigs(m.ctx, t.name, map[string]*string{name: new(t.local[name])})
 		}
@@ -284,7 +285,8 @@ func migrate(t *testing.T, seed uint64) {
 	for _, topic := range m.topics {
 		names = append(names, topic.name)
 	}
-	if slices.Sort(names); fmt.Sprint(names) != "["+m.rig.topics(m.target.Admin())+"]" {
+	slices.Sort(names)
+	if fmt.Sprint(names) != "["+m.rig.topics(m.target.Admin())+"]" {
 		t.Errorf("the topics are %s, want %s", m.rig.topics(m.target.Admin()), names)
 	}
 	if want, got := m.state(m.source, true), m.state(m.target, false); !slices.Equal(got, want) {

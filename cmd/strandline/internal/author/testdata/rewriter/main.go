@@ -38,7 +38,8 @@ func (*rewriter) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 		case "append":
 			tlp.ReplaceValue(out, i, append(b.Value(r), '!'), 3)
 		case "sum":
-			if sum = append(sum, b.Value(r)...); b.Newer(r) == 0 {
+			sum = append(sum, b.Value(r)...)
+			if b.Newer(r) == 0 {
 				tlp.ReplaceValue(out, i, sum, 3)
 				sum = nil
 			}
