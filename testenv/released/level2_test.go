@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -31,6 +32,33 @@ func (n node) checkLevel2() {
 	n.checkOffsets("erase-cleaning", 0, 10, []int64{0, 1, 2, 3, 5, 6, 7, 8, 9})
 	n.checkCommitted("transactional", "committed-0", "committed-1")
 	n.checkCommitted("transactional-object-first", "committed-0", "committed-1")
+}
+
+// abortOrphans ends the open transaction like `kafka-transactions abort`. The bucket of a release does not
+// list its nodes, so the leaders would wait five minutes for a node that might have committed it.
+func (n node) abortOrphans() {
+	n.t.Helper()
+	ctx, admin := n.t.Context(), kadm.NewClient(n.client())
+	defer admin.Close()
+	topics := kadm.TopicsSet{}
+	for _, topic := range transactionTopics {
+		topics.Add(topic, 0)
+	}
+	described, err := admin.DescribeProducers(ctx, topics)
+	must(n.t, err)
+	open := slices.DeleteFunc(described.SortedProducers(), func(p kadm.DescribedProducer) bool {
+		return p.CurrentTxnStartOffset < 0
+	})
+	if len(open) == 0 {
+		n.t.Fatal("the transaction was aborted before every possible coordinator had started")
+	}
+	for _, p := range open {
+		abort := kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch}
+		abort.Topics.Add(p.Topic, p.Partition)
+		written, err := admin.WriteTxnMarkers(ctx, abort)
+		must(n.t, err)
+		written.EachPartition(func(r kadm.TxnMarkersPartitionResponse) { must(n.t, r.Err) })
+	}
 }
 
 // finishLevel2 ends the open transaction, the erase requests and the import, and runs the policy with

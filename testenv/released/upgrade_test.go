@@ -113,6 +113,9 @@ func openCluster(t *testing.T, release, mode string, end int64) {
 		n.await("topic compact keyed-local")
 		n.checkLocalRecords(release, "stopped")
 	}
+	if mode == "rebuild-in-place" && hasLevel2(release) {
+		n.abortOrphans()
+	}
 	if mode == "open" {
 		n.expect("cluster status", "online, drained")
 	}
