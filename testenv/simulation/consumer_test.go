@@ -115,6 +115,9 @@ func decode(batches []byte, from int64) (got map[int64]batch.Record, next int64,
 			return got, next, fmt.Errorf("the batch at offset %d has a wrong checksum", b.BaseOffset)
 		case next > from && int64(b.BaseOffset) < next:
 			return got, next, fmt.Errorf("the batch at offset %d overlaps the one before it", b.BaseOffset)
+		case b.Control() && b.ProducerID == -1: // stands in for a removed record, so the checker sees a skipped offset
+			next = max(next, int64(b.Next()))
+			continue
 		}
 		err = decoder.Records(b.Bytes, func(r batch.Record) bool {
 			r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
