@@ -81,6 +81,7 @@ func (c *cluster) connect(opts ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(opts,
 		kgo.SeedBrokers(strings.Split(c.addr, ",")...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(200*time.Millisecond), kgo.UnknownTopicRetries(-1), kgo.AlwaysRetryEOF(),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), // kafkajs cannot read the default, Snappy
 		kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, direct[addr])
 		}))...)
