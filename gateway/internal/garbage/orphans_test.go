@@ -399,7 +399,7 @@ func TestSweepStopsOnAnUnavailableBucket(t *testing.T) {
 		t.Errorf("broken off: %s, %v", rep, err)
 	}
 	a.gc.sweeps.turn <- struct{}{}
-	_, err := a.gc.Sweep(t.Context(), SweepRequest{})
+	_, err = a.gc.Sweep(t.Context(), SweepRequest{})
 	wantKind(t, "two sweeps", err, tiers.Conflict, "in progress")
 	a.gc.o.Cache.Close()
 	a.gc.o.Cache = nil

@@ -156,9 +156,9 @@ func TestSettingsReachThePartition(t *testing.T) {
 	if settingsOf(t, false, nil).Config(nil).Remote {
 		t.Error("a node without a bucket copies to it")
 	}
-	got := settingsOf(t, true, nil).Config(map[string]string{"segment.ms": "9223372036854775807"}).Local.SegmentAge
-	if got != math.MaxInt64 {
-		t.Errorf("an unlimited segment.ms became %s", got)
+	age := settingsOf(t, true, nil).Config(map[string]string{"segment.ms": "9223372036854775807"}).Local.SegmentAge
+	if age != math.MaxInt64 {
+		t.Errorf("an unlimited segment.ms became %s", age)
 	}
 }
 
