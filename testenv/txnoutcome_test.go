@@ -24,6 +24,7 @@ func (p *txnProducer) lostResponse() {
 
 func TestX9RepeatedCommitGetsTheTruth(t *testing.T) {
 	inEveryMode(t, func(t *testing.T, modern bool, settings map[string]string) {
+		t.Helper()
 		n := startLog(t, 2, settings)
 		start := func(name string, earlier bool) *txnProducer {
 			p := newTxnProducer(t, n, name, modern)

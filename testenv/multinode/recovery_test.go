@@ -134,7 +134,7 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 	})
 	r.eventually(func() error {
 		if got, err := ids(); err != nil || got["kept"].Err != nil || got["kept"].ProducerID != producer {
-			return fmt.Errorf("the transactional IDs are %+v, want producer %d: %v", got, producer, err)
+			return fmt.Errorf("the transactional IDs are %+v, want producer %d: %w", got, producer, err)
 		}
 		return nil
 	})

@@ -168,7 +168,7 @@ func TestSwitchCompletesUnderCheckpointsAMinuteApart(t *testing.T) {
 // The second subtask gets its first record during a long drain. The checkpoint waits for that record,
 // and the drain waits for the checkpoint to commit the first subtask's transaction.
 func TestDrainDoesNotStallACheckpointForGood(t *testing.T) {
-	drainScenario(t, func(w *world, d drainedTopic) {
+	drainScenario(t, func(_ *world, d drainedTopic) {
 		const long = 30 * time.Second
 		first := d.open(defaultDrain)
 		d.request(time.Second)

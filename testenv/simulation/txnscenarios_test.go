@@ -93,7 +93,7 @@ func (w *world) coordinator(id string) (m *machine) {
 		find := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: id, CoordinatorType: 1}
 		found, err := send[*kmsg.FindCoordinatorResponse](c, c.anyNode(), time.Second, find)
 		if err != nil || found.ErrorCode != 0 {
-			return fmt.Errorf("%+v, %v", found, err)
+			return fmt.Errorf("%+v, %w", found, err)
 		}
 		m = w.machines[found.NodeID-1]
 		return nil
@@ -115,7 +115,7 @@ func (w *world) awaitWarning(m *machine, text string) {
 	w.eventually("a warning", func() error {
 		ready, err := m.admin().Ready(w.ctx)
 		if !strings.Contains(strings.Join(ready.Warnings, "\n"), text) {
-			return fmt.Errorf("%s warns of %q, not of %q: %v", m.name, ready.Warnings, text, err)
+			return fmt.Errorf("%s warns of %q, not of %q: %w", m.name, ready.Warnings, text, err)
 		}
 		return nil
 	})
@@ -197,7 +197,7 @@ func TestX9CommitAwaitsEveryPartition(t *testing.T) {
 		starts[late.id-1]()
 		w.eventually("the outcome", func() error {
 			if err := pr.end(true); !errors.Is(err, kerr.InvalidProducerIDMapping) {
-				return fmt.Errorf("the commit of an aborted transaction got the answer %v", err)
+				return fmt.Errorf("the commit of an aborted transaction got the answer %w", err)
 			}
 			return nil
 		})

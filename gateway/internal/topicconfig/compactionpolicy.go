@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
+// The settings that select a compaction policy.
 const (
 	CompactionModule   = "strandline.compaction.policy"
 	CompactionConfig   = CompactionModule + ".config"
@@ -54,6 +55,7 @@ func PolicySettingNames() []string {
 	return []string{PolicyModule, ShadowModule, CompactionModule, compactionShadow, CompactionDataSet, shadowDataSet}
 }
 
+// CompactionPolicyOf returns a topic's compaction policy, its shadow policy and the one before it.
 func (cf *Validator) CompactionPolicyOf(t control.Topic) (active, shadow, previous partition.Policy) {
 	c := cf.settings.Config(t.Configs).Compaction
 	previous.Module, previous.Settings, _ = strings.Cut(t.Configs[previousCompaction], " ")

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
+// The settings that name data sets.
 const (
 	CompactionDataSet = CompactionModule + ".dataset"
 	shadowDataSet     = compactionShadow + ".dataset"
@@ -30,6 +31,7 @@ type dataSetCatalog interface {
 	DeleteDataSet(ctx context.Context, name string) error
 }
 
+// DataSets returns the catalog of data sets, or an error about the named set if the node has none.
 func (cf *Validator) DataSets(name string) (dataSetCatalog, error) {
 	catalog, ok := cf.o.Policies.(dataSetCatalog)
 	if !ok {

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
+// The settings of the legal hold and of retention policies.
 const (
 	LegalHold      = "strandline.legal.hold"
 	PolicyModule   = "strandline.retention.policy"
@@ -97,6 +98,7 @@ func (s *Table) policyOf(set map[string]string) partition.Policy {
 	return s.Config(set).Retention.Policy
 }
 
+// PolicyOf returns a topic's current and previous retention policies.
 func (cf *Validator) PolicyOf(t control.Topic) (now, before partition.Policy) {
 	before.Module, before.Settings, _ = strings.Cut(t.Configs[PreviousPolicy], " ")
 	return cf.settings.policyOf(t.Configs), before
@@ -117,6 +119,7 @@ func SetOf(t control.Topic) map[string]string {
 // Policies holds a topic's active and shadow policies of each kind.
 type Policies struct{ policy, Shadow, compaction, compactionShadow partition.Policy }
 
+// PairOf returns the policies that the settings select.
 func (s *Table) PairOf(set map[string]string) Policies {
 	c := s.Config(set)
 	return Policies{c.Retention.Policy, c.Retention.Shadow, c.Compaction.Policy, c.Compaction.Shadow}

@@ -37,6 +37,7 @@ func retentionSettings() []TopicSetting {
 	}
 }
 
+// The setting cleanup.policy and its values.
 const (
 	CleanupPolicy = "cleanup.policy"
 	byRetention   = "delete"
@@ -157,6 +158,7 @@ func (s *Table) checkTogether(set map[string]string) error {
 	return nil
 }
 
+// EnableRemote is the setting that turns uploads on.
 const EnableRemote = "remote.storage.enable"
 
 // Remote reports whether segments are uploaded under these settings.

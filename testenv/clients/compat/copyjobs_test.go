@@ -224,7 +224,8 @@ func (r *copyRun) keepRunning() bool {
 	if r.stranded = r.rebuildAborted && r.resumed && failedCommit; r.stranded {
 		return false
 	}
-	if r.exitsLeft--; r.exitsLeft < 0 {
+	r.exitsLeft--
+	if r.exitsLeft < 0 {
 		r.Fatal("the job exited more often than the fault allows")
 	}
 	r.Logf("the job exited, and its output ends with:\n%s", log[max(0, len(log)-1000):])

@@ -72,13 +72,13 @@ func (e ecosystem) file(format string, args ...any) string {
 
 // java starts an application and returns a function that stops it cleanly.
 func (e ecosystem) java(args ...string) (stop func()) {
-	signal := e.launch("ecosystem", args...)
+	signal := e.launch(args...)
 	return func() { signal(syscall.SIGTERM) }
 }
 
-// launch starts an application with the archives of a directory, and returns a function that ends it.
-func (e ecosystem) launch(dir string, args ...string) (signal func(os.Signal)) {
-	return e.startJava(dir, args...).signal
+// launch starts an application with the archives of Kafka's ecosystem, and returns a function that ends it.
+func (e ecosystem) launch(args ...string) (signal func(os.Signal)) {
+	return e.startJava("ecosystem", args...).signal
 }
 
 func (e ecosystem) startJava(dir string, args ...string) *process {
@@ -112,7 +112,8 @@ func (e ecosystem) start(program string, args ...string) *process {
 		_ = p.cmd.Wait()
 	}()
 	e.Cleanup(func() {
-		if p.signal(syscall.SIGTERM); e.Failed() {
+		p.signal(syscall.SIGTERM)
+		if e.Failed() {
 			e.Logf("%s:\n%s", program, &p.log)
 		}
 	})

@@ -48,7 +48,7 @@ func TestEcosystemConnectExactlyOnce(t *testing.T) {
 			return err == nil && resp.Body.Close() == nil && resp.StatusCode < http.StatusMultipleChoices
 		})
 	}
-	signal := e.launch("ecosystem", worker...)
+	signal := e.launch(worker...)
 	configure("poll")
 	e.wantCommitted("lines", "a", "b")
 	configure("interval")
@@ -57,7 +57,7 @@ func TestEcosystemConnectExactlyOnce(t *testing.T) {
 	signal(syscall.SIGKILL)
 
 	e.must(os.WriteFile(in, []byte("a\nb\nc\nd\n"), 0o600))
-	e.launch("ecosystem", worker...)
+	e.launch(worker...)
 	e.consume("lines", "d")
 	configure("poll")
 	e.wantCommitted("lines", "a", "b", "c", "d")

@@ -151,8 +151,10 @@ func (r *report) clients(t *testing.T, printf func(string, ...any)) {
 	printf("| kcat (librdkafka) | Debian's | codecs, offset lookups, a consumer group |")
 	printf("| Kafka's command-line tools | %s | 19 tools, among them TransactionalMessageCopier and DumpLogSegments, which reads the files of a partition |\n", r.version)
 	printf("`make compat` also tests [`strandline import`](MIGRATION.md), MirrorMaker 2, a distributed Connect worker, and a Streams application that restores its state from a compacted, tiered and rebuilt changelog.")
-	printf("It kills and restarts three exactly-once applications: Streams, a Connect source, and Flink's Kafka sink, which it restores from a checkpoint.")
-	printf("It also runs exactly-once copy jobs in Flink, Streams, librdkafka and kafkajs through a switch, a rolling restart, a killed follower, a bucket pause and the loss of every disk and the database.\n")
+	printf("It kills and restarts three exactly-once applications: Streams, a Connect source, and Flink's Kafka sink, " +
+		"which it restores from a checkpoint.")
+	printf("It also runs exactly-once copy jobs in Flink, Streams, librdkafka and kafkajs through a switch, a rolling " +
+		"restart, a killed follower, a bucket pause and the loss of every disk and the database.\n")
 }
 
 func find(t *testing.T, in []byte, pattern string) string {

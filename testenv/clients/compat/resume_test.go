@@ -28,15 +28,15 @@ func kafkaWith(t *testing.T, topics ...string) (source, target ecosystem) {
 	return source, target
 }
 
-// transact writes values in one transaction.
-func (e ecosystem) transact(topic string, end kgo.TransactionEndTry, values ...string) {
+// transact writes values to the topic "lines" in one transaction.
+func (e ecosystem) transact(end kgo.TransactionEndTry, values ...string) {
 	e.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(e.addr), kgo.TransactionalID("input"))
 	e.must(err)
 	defer client.Close()
 	e.client = client
 	e.must(client.BeginTransaction())
-	e.produce(topic, values...)
+	e.produce("lines", values...)
 	e.must(client.EndTransaction(e.ctx, end))
 }
 
@@ -78,7 +78,7 @@ func TestImportResumesAStatefulApplication(t *testing.T) {
 		{
 			"Kafka Streams", "wordcount-KSTREAM-AGGREGATE-STATE-STORE-0000000003-changelog", true,
 			func(e ecosystem, state string) func(os.Signal) {
-				return e.launch("ecosystem", "../ecosystem/WordCount.java", e.addr, state,
+				return e.launch("../ecosystem/WordCount.java", e.addr, state,
 					"processing.guarantee=exactly_once_v2", "statestore.cache.max.bytes=0",
 					"repartition.purge.interval.ms=100", "session.timeout.ms=20000")
 			},
@@ -92,16 +92,16 @@ func TestImportResumesAStatefulApplication(t *testing.T) {
 	} {
 		t.Run(app.name, func(t *testing.T) {
 			source, target := kafkaWith(t, "lines", "counts")
-			source.transact("lines", kgo.TryCommit, "a b", "a c")
-			source.transact("lines", kgo.TryAbort, "a b c")
-			source.transact("lines", kgo.TryCommit, "c")
+			source.transact(kgo.TryCommit, "a b", "a c")
+			source.transact(kgo.TryAbort, "a b c")
+			source.transact(kgo.TryCommit, "c")
 			state := t.TempDir()
 			signal := app.start(source, state)
 			before := []string{"a=1", "b=1", "a=2", "c=1", "c=2"}
 			source.wantCommitted("counts", before...)
 			target.wantText(target.importFrom(source, "lines", "counts", "--dry-run"), "also uses", app.changelog)
 			signal(syscall.SIGTERM)
-			source.transact("lines", kgo.TryCommit, "b")
+			source.transact(kgo.TryCommit, "b")
 
 			out := target.importFrom(source, "--all", "--wait")
 			if app.lingers {
