@@ -21,8 +21,8 @@ const (
 // pinnedDataSet matches a stored data set setting.
 var pinnedDataSet = regexp.MustCompile(`^[a-z0-9._-]+@[1-9][0-9]*$`)
 
-// dataSetCatalog is the optional part of Policies that concerns data sets.
-type dataSetCatalog interface {
+// DataSetCatalog is the optional part of Policies that concerns data sets.
+type DataSetCatalog interface {
 	// ResolveDataSet returns the NAME@VERSION of an existing data set.
 	ResolveDataSet(ctx context.Context, name string) (string, error)
 	// Admit is the last check before a topic's settings name the policy.
@@ -32,8 +32,8 @@ type dataSetCatalog interface {
 }
 
 // DataSets returns the catalog of data sets, or an error about the named set if the node has none.
-func (cf *Validator) DataSets(name string) (dataSetCatalog, error) {
-	catalog, ok := cf.o.Policies.(dataSetCatalog)
+func (cf *Validator) DataSets(name string) (DataSetCatalog, error) {
+	catalog, ok := cf.o.Policies.(DataSetCatalog)
 	if !ok {
 		return nil, tiers.E(tiers.InvalidConfig, "find data set", name, "data sets are not enabled on this node")
 	}

@@ -206,7 +206,7 @@ func (cf *Validator) CheckPoliciesExist(ctx context.Context, before, next map[st
 		if err := cf.o.Policies.Has(ctx, p.Module); err != nil {
 			return err
 		}
-		if catalog, ok := cf.o.Policies.(dataSetCatalog); ok {
+		if catalog, ok := cf.o.Policies.(DataSetCatalog); ok {
 			if err := catalog.Admit(ctx, p); err != nil {
 				return err
 			}
