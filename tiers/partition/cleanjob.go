@@ -81,12 +81,14 @@ func (p *cleanPass) ReserveDisk(ctx context.Context, bytes int64) (release func(
 
 // Pace implements cleaner.Host.
 func (p *cleanPass) Pace(ctx context.Context, bytes int) error {
+	priority := jobs.Request // a pass without a job only reads, for a caller that waits
 	if p.job != nil {
 		if err := p.job.GiveWay(ctx); err != nil {
 			return err
 		}
+		priority = p.job.Priority
 	}
-	return p.owner.cleanerQueue.Pace(ctx, bytes, p.owner.deps.Cleaner.BytesPerSecond)
+	return p.owner.cleanerQueue.Pace(ctx, priority, bytes, p.owner.deps.Cleaner.BytesPerSecond)
 }
 
 type cleanDone struct {

@@ -57,7 +57,8 @@ type Cleaner struct {
 	budgets [resources]budget
 	erasing int           // running jobs of priority Erase
 	resume  chan struct{} // closed when erasing returns to 0
-	pacedTo time.Time     // when the bytes that were read and written so far fit the rate limit
+	// pacedTo is when the bytes that jobs of a priority or higher have read and written fit the rate limit.
+	pacedTo [priorities]time.Time
 }
 
 // NewCleaner returns a Cleaner with a worker for each core, up to a limit.
@@ -227,18 +228,21 @@ func (j *CleanerJob) GiveWay(ctx context.Context) error {
 }
 
 // Pace waits until n more bytes fit a rate in bytes per second, which all jobs share. A rate of 0
-// is no limit.
-func (c *Cleaner) Pace(ctx context.Context, n int, rate int64) error {
+// is no limit. A job does not wait for the bytes of lower priorities, which make up for it later.
+func (c *Cleaner) Pace(ctx context.Context, p Priority, n int, rate int64) error {
 	if rate <= 0 {
 		return ctx.Err()
 	}
 	const burst = 100 * time.Millisecond
 	c.mu.Lock()
-	if earliest := time.Now().Add(-burst); c.pacedTo.Before(earliest) {
-		c.pacedTo = earliest
+	earliest := time.Now().Add(-burst)
+	for lower, to := range c.pacedTo[:p+1] {
+		if to.Before(earliest) {
+			to = earliest
+		}
+		c.pacedTo[lower] = to.Add(time.Duration(n) * time.Second / time.Duration(rate))
 	}
-	c.pacedTo = c.pacedTo.Add(time.Duration(n) * time.Second / time.Duration(rate))
-	wait := time.Until(c.pacedTo)
+	wait := time.Until(c.pacedTo[p])
 	c.mu.Unlock()
 	pause.For(ctx, wait)
 	return ctx.Err()

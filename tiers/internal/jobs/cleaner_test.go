@@ -139,11 +139,28 @@ func TestJobsShareTheRateLimit(t *testing.T) {
 		c, began := NewCleaner(), time.Now()
 		var readers sync.WaitGroup
 		for range 4 {
-			readers.Go(func() { _ = c.Pace(t.Context(), 1000, 100) })
+			readers.Go(func() { _ = c.Pace(t.Context(), Background, 1000, 100) })
 		}
 		readers.Wait()
 		if took := time.Since(began).Round(time.Second); took != 40*time.Second {
 			t.Errorf("4,000 bytes at 100 per second took %s on the fake clock", took)
+		}
+	})
+}
+
+func TestUrgentJobsDoNotWaitForTheRateLimitOfOthers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, began := NewCleaner(), time.Now()
+		go func() { _ = c.Pace(t.Context(), Background, 1000, 100) }()
+		synctest.Wait()
+		for _, step := range []struct {
+			priority Priority
+			want     time.Duration
+		}{{Erase, time.Second}, {Background, 12 * time.Second}} {
+			_ = c.Pace(t.Context(), step.priority, 100, 100)
+			if took := time.Since(began).Round(time.Second); took != step.want {
+				t.Errorf("priority %d got its bytes after %s on the fake clock, want %s", step.priority, took, step.want)
+			}
 		}
 	})
 }
