@@ -31,13 +31,20 @@ func MayRace(b Bucket) bool {
 // the key, which SelfTest cannot detect. b must not retry, because a retry is no longer simultaneous.
 func ProbeRaces(ctx context.Context, b Bucket) (races bool, _ error) {
 	s := &selfTest{b: b, prefix: SelfTestPrefix + rand.Text() + "/"}
+	// A store may apply a canceled write after the deletion of its key, so requests outlive ctx briefly.
+	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(raceCleanUp, cancel) })()
 	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raceCleanUp)
+		ctx, cancel := context.WithTimeout(requests, raceCleanUp)
 		defer cancel()
 		_ = b.Delete(ctx, s.keys...) // the orphan sweep removes leftovers
 	}()
 	for decided, failed := 0, 0; decided < racePairs; {
-		both, err := s.race(ctx, s.key(fmt.Sprint("race-", len(s.keys))))
+		if ctx.Err() != nil {
+			return false, Fail("race conditional writes", b.String(), ctx.Err())
+		}
+		both, err := s.race(requests, s.key(fmt.Sprint("race-", len(s.keys))))
 		switch {
 		case both:
 			return true, nil
