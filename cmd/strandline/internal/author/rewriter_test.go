@@ -95,7 +95,7 @@ func failsCases(t *testing.T, tr trial) {
 	for text, want := range map[string]string{
 		`records: [{key: append, value: v}]`:                                "offset 0: the policy would change or drop its own",
 		`records: [{key: sum, value: v, times: 2}]`:                         "offset 1: the policy decides differently",
-		`records: [{key: goroutine}]`:                                       "panic at main.go:48: in a goroutine",
+		`records: [{key: goroutine}]`:                                       "panic at main.go:49: in a goroutine",
 		`records: [{key: listed, value: v}]`:                                "expected keep\nvalue before: v\nvalue after:  gone",
 		`records: [{key: listed, value: v, after: {value: x}}]`:             "value produced: gone\nvalue expected: x",
 		`records: [{key: other, value: v, after: {value: x}}]`:              "expected replace",
