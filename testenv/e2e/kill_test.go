@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/testenv/binary"
+	"github.com/strandline-io/strandline/testenv/pgsrv"
 )
 
 // rounds is how often TestKill kills; STRANDLINE_SOAK=1 multiplies it.
@@ -30,12 +30,11 @@ func rounds() int {
 // find it again.
 func freePort(t *testing.T) string {
 	t.Helper()
-	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	addr, err := pgsrv.FreeAddr(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	return l.Addr().String()
+	return addr
 }
 
 // TestKill kills the program at random moments while idempotent producers write:

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/testenv/binary"
+	"github.com/strandline-io/strandline/testenv/pgsrv"
 )
 
 // apache starts a real broker that is its own controller, and returns its address,
@@ -72,12 +73,11 @@ func apacheNode(t testing.TB, id int, controller, extra string) (addr string, pi
 // free returns a loopback address that is currently unused.
 func free(t testing.TB) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := pgsrv.FreeAddr(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	return l.Addr().String()
+	return addr
 }
 
 const properties = `process.roles=broker,controller

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/testenv/binary"
 )
 
 // BenchmarkCommits measures transactions per second. Each writes one record of 1 KiB to two of four
@@ -31,6 +33,29 @@ func BenchmarkCommits(b *testing.B) {
 		table += fmt.Sprintf("\n| %d | %.0f | %.0f | %.2f | %.0f | %.2f |", producers, theirs, cached, cached/theirs, durable, durable/theirs)
 	}
 	b.Log("\n" + table)
+}
+
+// BenchmarkCommitsAgainstRelease alternates between this build and release 0.3.0, both with default settings.
+func BenchmarkCommitsAgainstRelease(b *testing.B) {
+	var builds [2]contender
+	for i, path := range []string{binary.Release(b, "0.3.0"), binary.Build(b)} {
+		config := fmt.Sprintf("data_dir: %q\nbucket: %q\n", b.TempDir(), "dir:"+b.TempDir())
+		builds[i].addr = binary.Serve(b, binary.Options{Path: path, Config: config}).Kafka
+	}
+	for _, setting := range []string{"", "diskless.enable=true"} {
+		for _, producers := range []int{1, 32} {
+			var ratios []float64
+			for round := range 9 {
+				topic := fmt.Sprint("commits-", len(setting), "-", producers, "-", round)
+				var rates [2]float64
+				for _, i := range []int{round % 2, 1 - round%2} {
+					rates[i] = builds[i].with(setting).commitRate(b, topic, producers, time.Second)
+				}
+				ratios = append(ratios, rates[1]/rates[0])
+			}
+			b.Logf("settings %q, %d producers: %.2f of the release's rate", setting, producers, middle(ratios))
+		}
+	}
 }
 
 func (c contender) commitRate(b *testing.B, topic string, producers int, lasts time.Duration) float64 {

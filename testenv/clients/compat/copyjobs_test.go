@@ -87,10 +87,29 @@ func copyFaults() []copyFault {
 
 func TestCopyJobsAreExactlyOnce(t *testing.T) {
 	skipOutsideCompat(t)
+	runCopyJobs(t, func(string) bool { return true })
+}
+
+// TestClientsCopyExactlyOnce runs in `make clients`, which installs neither Flink nor Streams.
+func TestClientsCopyExactlyOnce(t *testing.T) {
+	if os.Getenv("STRANDLINE_TEST_CLIENTS") == "" {
+		t.Skip("needs third-party clients; to run it: make clients")
+	}
+	cells := []string{"librdkafka/switch/sparse", "kafkajs/bucket pause/steady", "kafkajs/loss during a commit/sparse"}
+	runCopyJobs(t, func(cell string) bool { return slices.Contains(cells, cell) })
+}
+
+func runCopyJobs(t *testing.T, selected func(cell string) bool) {
+	t.Helper()
 	for _, job := range copyJobs() {
 		for _, fault := range copyFaults() {
 			for _, input := range []string{"sparse", "steady"} {
-				t.Run(job.name+"/"+fault.name+"/"+input, func(t *testing.T) {
+				cell := job.name + "/" + fault.name + "/" + input
+				if !selected(cell) {
+					continue
+				}
+				t.Run(cell, func(t *testing.T) {
+					t.Parallel()
 					r := &copyRun{cluster: newCluster(t), exitsLeft: fault.exits}
 					r.createOnAll("source", 2, fault.settings)
 					r.createOnAll("copy", 1, fault.settings)
