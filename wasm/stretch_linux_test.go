@@ -1,21 +1,11 @@
 package wasm
 
 import (
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/plugins"
 )
-
-func cpuTime(t testing.TB) time.Duration {
-	t.Helper()
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
 
 // TestFuelSlicesAreShort bounds the time of one fuel slice, during which the garbage collector is
 // blocked. It measures CPU time, which a busy machine barely affects.
