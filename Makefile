@@ -25,6 +25,8 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 BUSY       = multinode e2e simulation
 OTHERS     = $(filter-out $(addprefix %/testenv/,$(BUSY)),$(shell $(GO) list ./...))
 AT_ONCE    = $(shell expr `getconf _NPROCESSORS_ONLN` + 1)
+# Most tests have small heaps, and spend a fifth of their time collecting them with the default GOGC.
+TEST       = $(GO) test -exec 'env GOGC=400'
 LINT       = GOGC=400 GOMEMLIMIT=4GiB $(GO) tool -modfile=.ci/tools.mod golangci-lint
 CONSOLE    = gateway/internal/console
 NPM        = npm --prefix $(CONSOLE) --loglevel=error
@@ -46,11 +48,11 @@ s3srv:
 
 test: s3srv tools
 ifeq ($(PKGS),./...)
-	$(GO) test -timeout 20m $(addprefix ./testenv/,$(BUSY))
-	@$(GO) test -timeout 20m -p $(AT_ONCE) $(OTHERS)
+	$(TEST) -timeout 20m $(addprefix ./testenv/,$(BUSY))
+	@$(TEST) -timeout 20m -p $(AT_ONCE) $(OTHERS)
 	@if $(HAS_BROWSER); then $(MAKE) console-test; fi
 else
-	$(GO) test -timeout 20m $(PKGS)
+	$(TEST) -timeout 20m $(PKGS)
 endif
 
 # Needs Node.js 20 and Chromium.
@@ -77,7 +79,7 @@ dist:
 # out those that repeat one sequence of operations with a fault at each step.
 SWEEPS = AtEveryOperation|AtEveryStep|EveryOperationFails|CrashDuring|CrashCopies|SQLiteAgainstModel
 race: s3srv tools
-	$(GO) test -race $(SHORT) $(if $(SHORT),-skip '$(SWEEPS)') -p $(AT_ONCE) \
+	$(TEST) -race $(SHORT) $(if $(SHORT),-skip '$(SWEEPS)') -p $(AT_ONCE) \
 	  -gcflags='github.com/ncruces/go-sqlite3-wasm/...=-race=false' -timeout 30m $(PKGS)
 
 # Lists the tests that are skipped because a tool is missing.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -77,9 +78,14 @@ func Run(ctx context.Context, path string, env []string, args ...string) (stdout
 	cmd := exec.CommandContext(ctx, path, args...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
-	cmd.Env = append(os.Environ(), env...)
+	cmd.Env = environ(env)
 	err = cmd.Run()
 	return out.String(), errs.String(), err
+}
+
+// environ restores the default of GOGC, which make raises for the tests themselves.
+func environ(extra []string) []string {
+	return slices.Concat(os.Environ(), []string{"GOGC=100"}, extra)
 }
 
 // Options configure the server process.
@@ -141,7 +147,7 @@ func start(t testing.TB, o Options) (*Process, error) {
 		admin = "127.0.0.1:0"
 	}
 	cmd := exec.Command(o.Path, "serve", "--config", file) //nolint:noctx // ended by pid, so that a test can choose the signal
-	cmd.Env = append(os.Environ(), o.Env...)
+	cmd.Env = environ(o.Env)
 	cmd.Env = append(cmd.Env, "STRANDLINE_KAFKA_LISTEN="+kafka, "STRANDLINE_ADMIN_LISTEN="+admin)
 	DieWithParent(cmd)
 	stdout, err := cmd.StdoutPipe()

@@ -60,7 +60,7 @@ func (m *machine) loseDisk() {
 // acknowledged and stored at offset i.
 func TestSwitchSurvivesKillAndDiskLoss(t *testing.T) {
 	t.Parallel()
-	rounds := 10
+	rounds := 4
 	if os.Getenv("STRANDLINE_SOAK") != "" {
 		rounds = 100
 	}

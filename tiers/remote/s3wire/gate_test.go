@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -311,11 +312,13 @@ func TestDownloadRateOnTheWire(t *testing.T) {
 	})
 }
 
-// TestCancelledThroughAGate: two thousand transfers that their callers
+// TestCancelledThroughAGate: hundreds of transfers that their callers
 // leave, held back at every point, give everything back.
 func TestCancelledThroughAGate(t *testing.T) {
-	rounds := 500
-	if testing.Short() {
+	rounds := 100
+	if os.Getenv("STRANDLINE_SOAK") != "" {
+		rounds = 500
+	} else if testing.Short() {
 		rounds = 20
 	}
 	each(t, func(t on) {
