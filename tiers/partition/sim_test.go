@@ -25,7 +25,7 @@ import (
 //
 //	STRANDLINE_SIM_SEED=17 go test -run Simulation ./tiers/partition
 const (
-	simSeeds  = 400
+	simSeeds  = 1000
 	simEvents = 300
 )
 
@@ -415,7 +415,7 @@ func seedRange(t *testing.T, n uint64) (from, to uint64) {
 	t.Helper()
 	to = n
 	if os.Getenv("STRANDLINE_SOAK") != "" {
-		to = 100 * n
+		to = 50 * n
 	} else if testing.Short() {
 		to = n / 10
 	}
