@@ -28,8 +28,9 @@ local records. The old file is renamed to control.db.before-TIME.
 With --control it restores into an empty PostgreSQL database and touches no data
 directory. Add --in-place if the nodes still have their disks.
 
-The report lists recovered, overlapping and missing data. If uploaded data is missing,
-the rest is still restored and the exit status is 1.`,
+The report lists recovered, overlapping and missing data, and its last line says whether
+anything was lost. If uploaded data is missing, the rest is still restored and the exit
+status is 1.`,
 		Example: "  strandline rebuild --bucket 's3://logs/main?region=eu-central-1' --data-dir /var/lib/strandline --dry-run",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -57,6 +58,9 @@ the rest is still restored and the exit status is 1.`,
 			}
 			if err := validate(); err != nil {
 				return usageError{err}
+			}
+			if l.LogLevel == "info" {
+				l.LogLevel = "warn" // the report has what the informational lines say
 			}
 			progress := new(rebuild.Progress)
 			stop := showProgress(c.Context(), c.ErrOrStderr(), func(context.Context) string { return progress.String() })

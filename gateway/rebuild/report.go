@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"text/tabwriter"
@@ -110,7 +109,7 @@ func (r *Report) orphan(key string, size int64, why string) {
 // Whole reports whether all uploaded data was recovered.
 func (r *Report) Whole() bool {
 	for _, p := range r.Partitions {
-		if len(p.Gaps) > 0 || slices.ContainsFunc(p.Problems, func(q Problem) bool { return q.Loss }) {
+		if !p.whole() {
 			return false
 		}
 	}
@@ -157,6 +156,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	}
 	r.details(&b)
 	human.Fprintf(&b, "%d LIST, %d GET, %d HEAD requests in %.2f s\n", r.Lists, r.Gets, r.Stats, r.Seconds)
+	fmt.Fprintln(&b, "result:", r.verdict())
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
 }

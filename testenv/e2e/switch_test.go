@@ -113,7 +113,10 @@ func switchRound(t *testing.T, m *machine, random *rand.Rand) {
 	progress()
 	<-time.After(time.Duration(random.IntN(30)) * time.Millisecond) // the moment of the disk loss
 	m.loseDisk()
-	m.run("rebuild")
+	report, log, err := binary.Run(ctx, m.options.Path, m.options.Env, "rebuild")
+	if err != nil || !strings.Contains(report, "\nresult: nothing is missing") || strings.Contains(log, "taking over") {
+		t.Fatalf("want a report with its result and no informational lines: %v\n%s%s", err, report, log)
+	}
 	m.Process = binary.Serve(t, m.options)
 	progress()
 	finish.Store(true)
