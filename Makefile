@@ -2,10 +2,10 @@
 # make race    the same under the race detector
 # make lint    golangci-lint, gofumpt and go vet
 # make fuzz    every fuzz target for FUZZTIME each
-# make bench   the benchmarks whose results are in docs/BENCHMARKS.md
+# make bench   the benchmarks whose results are in docs/reference/benchmarks.md
 # make clients third-party clients and their test suites against the binary; takes minutes
 # make stores  both S3 drivers and the demo against MinIO and SeaweedFS from PATH
-# make compat  compare responses with Apache Kafka's and write docs/COMPATIBILITY.md
+# make compat  compare responses with Apache Kafka's and write docs/reference/compatibility.md
 # make soak    the long runs: more crash points, more kills, longer fuzzing, whole suites, the largest sizes on MinIO
 # make mutants check that tests detect injected bugs: MUTANTS=all, names (R14-*) or a shard (2/3)
 # make simulation-mutants  check that the cluster simulation alone detects a set of mutants
@@ -117,7 +117,7 @@ bench: s3srv
 # Compares throughput with Apache Kafka, and rewrites the table and chart. Needs Java 17, Maven and an idle machine.
 bench-peers:
 	testenv/clients/install java
-	STRANDLINE_TEST_COMPAT=docs/BENCHMARKS.md $(GO) test -v -run '^$$' -bench Peers -benchtime 1x -timeout 30m ./testenv/clients/compat
+	STRANDLINE_TEST_COMPAT=docs/reference/benchmarks.md $(GO) test -v -run '^$$' -bench Peers -benchtime 1x -timeout 30m ./testenv/clients/compat
 
 # Needs a C compiler, Node.js 20, Python 3 with venv, Java 17 and Maven.
 clients:
@@ -131,7 +131,7 @@ stores:
 # Needs a JDK 17, Maven, Node.js 20 and Python 3 with venv, and an idle machine for its measurements.
 compat:
 	testenv/clients/install node python java ecosystem
-	STRANDLINE_TEST_COMPAT=docs/COMPATIBILITY.md $(GO) test -count=1 -timeout 90m -v ./testenv/clients/compat
+	STRANDLINE_TEST_COMPAT=docs/reference/compatibility.md $(GO) test -count=1 -timeout 90m -v ./testenv/clients/compat
 	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestStreamsCountsExactlyOnce ./testenv/multinode
 
 soak: s3srv
@@ -153,7 +153,7 @@ demo:
 	$(GO) run ./cmd/strandline demo
 
 docs:
-	$(GO) run ./cmd/strandline config reference > docs/CONFIGURATION.md
+	$(GO) run ./cmd/strandline config reference > docs/reference/configuration.md
 
 clean:
 	rm -rf bin dist

@@ -189,8 +189,8 @@ func (c *Config) nodeSettings() []setting {
 		size("disk.min_free_bytes", &c.DiskMinFree, 0, "Free space below which produce requests are rejected, reserved for checkpoints, the control database "+
 			"and deletions. Capped at 5% of the disk. 0: reject only after a write fails."),
 		address("bucket", &c.Bucket, "Object store for closed segments: s3://BUCKET/PREFIX?endpoint=URL&region=NAME&driver=s3|minio or "+
-			"dir:PATH; OBJECT_STORES.md lists all options. Empty: all data stays on local disk. The value memory: is for "+
-			"experiments and loses its data on exit."),
+			"dir:PATH; docs/operate/bucket.md lists all options. Empty: all data stays on local disk. "+
+			"The value memory: is for experiments and loses its data on exit."),
 		boolean("create_bucket", &c.CreateBucket, "Create the S3 bucket at the first start if it does not exist."),
 		boolean("auto_rebuild", &c.AutoRebuild, "Rebuild an empty data directory from the bucket once the previous node has stopped. With this setting, the node writes heartbeats to the bucket, and exits if none succeeds for the duration of claim_lease."),
 		duration("claim_lease", &c.ClaimLease, 0, 24*time.Hour, "With auto_rebuild, how long the node keeps serving without a successful heartbeat to the bucket, at least 1s. A replacement node waits 25% longer before it takes over."),

@@ -344,7 +344,7 @@ func TestDefaultsAreValid(t *testing.T) {
 // TestReferenceIsCurrent compares the page with the tables. To regenerate it:
 // STRANDLINE_TEST_UPDATE=1 go test ./gateway -run TestReferenceIsCurrent.
 func TestReferenceIsCurrent(t *testing.T) {
-	const page = "../docs/CONFIGURATION.md"
+	const page = "../docs/reference/configuration.md"
 	want := ConfigReference()
 	if os.Getenv("STRANDLINE_TEST_UPDATE") != "" {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// identityFile ties a data directory to one node of a cluster. docs/format/checkpoints.md has the format.
+// identityFile ties a data directory to one node of a cluster. docs/internals/format/checkpoints.md has the format.
 const identityFile = "node-identity"
 
 type identity struct {

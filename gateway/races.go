@@ -56,7 +56,7 @@ func (n *Node) awaitRaceProbe(ctx context.Context, b remote.Bucket) bool {
 		switch {
 		case races:
 			n.d.Log.Warn("the object store's conditional writes race, so every object-first commit also reads " +
-				"the claim; set remote.conditional_writes=racy, and see docs/OBJECT_STORES.md")
+				"the claim; set remote.conditional_writes=racy, and see docs/operate/bucket.md")
 			return false
 		case err == nil:
 			return true

@@ -7,7 +7,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 )
 
-// ConfigReference generates docs/CONFIGURATION.md from the node and topic settings.
+// ConfigReference generates docs/reference/configuration.md from the node and topic settings.
 func ConfigReference() string {
 	var b strings.Builder
 	b.WriteString(`# Configuration

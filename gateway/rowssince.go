@@ -12,7 +12,7 @@ import (
 
 // RowsSinceFile records when the control database was created, was rebuilt or took the bucket over.
 // The orphan sweep can prove that an object without a row is an orphan only if it was uploaded
-// after that time. docs/format/checkpoints.md has the format.
+// after that time. docs/internals/format/checkpoints.md has the format.
 const RowsSinceFile = "rows-since"
 
 // rowsSince returns the time in RowsSinceFile. It stores now if the file is missing or corrupt,

@@ -16,7 +16,7 @@ import (
 
 // StartsFile lists the starts of a data directory that may hold the bucket's claim, one per
 // line. If none of them holds it, the directory is an old copy or was replaced by a rebuild.
-// docs/format/checkpoints.md has the format.
+// docs/internals/format/checkpoints.md has the format.
 const StartsFile = "claim-starts"
 
 const startsVersion = "0"

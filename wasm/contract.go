@@ -21,7 +21,8 @@ func checkImports(m *meter.Module) error {
 		at := slices.IndexFunc(have, func(f hostFunction) bool { return f.module == e.Module && f.name == e.Name })
 		switch {
 		case at < 0 || e.Kind != meter.Func:
-			return plugins.Fail(plugins.Import, "the module imports the %s %s.%s, but only functions of %q and WASI preview 1 are available; see docs/format/policy-abi.md",
+			return plugins.Fail(plugins.Import, "the module imports the %s %s.%s, "+
+				"but only functions of %q and WASI preview 1 are available; see docs/internals/format/policy-abi.md",
 				e.Kind, plain([]byte(e.Module), 60), plain([]byte(e.Name), 60), abi.Host)
 		case !sameTypes(e.Type.Params, have[at].params) || !sameTypes(e.Type.Results, have[at].results):
 			return plugins.Fail(plugins.Import, "the module imports %s.%s with the wrong signature", e.Module, e.Name)

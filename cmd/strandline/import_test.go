@@ -58,7 +58,7 @@ func TestImportOfAnIncompleteDirectoryNeedsConfirmation(t *testing.T) {
 	}
 }
 
-// The source's user has only the permissions that docs/MIGRATION.md lists.
+// The source's user has only the permissions that docs/guide/migration.md lists.
 func TestImportFromASourceWithTLSAndSASL(t *testing.T) {
 	authority, password := certs.New(t), filepath.Join(t.TempDir(), "password")
 	node := startNode(t, func(c *gateway.Config, _ *gateway.Deps) {

@@ -133,8 +133,8 @@ func TestProposalsThatAreDone(t *testing.T) {
 // the policy from "policy new".
 func TestSettingsInExamples(t *testing.T) {
 	text := policyExplainCommand().Example + policyActivateCommand().Example
-	for _, page := range []string{"RETENTION_POLICIES.md", "POLICY_AUTHORS.md"} {
-		raw, err := os.ReadFile(filepath.Join("..", "..", "docs", page))
+	for _, page := range []string{"policies.md", "writing-a-policy.md"} {
+		raw, err := os.ReadFile(filepath.Join("..", "..", "docs", "guide", page))
 		if err != nil {
 			t.Fatal(err)
 		}

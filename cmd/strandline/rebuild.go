@@ -84,7 +84,8 @@ status is 1.`,
 	}
 	addConfigFlags(cmd.Flags())
 	cmd.Flags().Lookup("data-dir").Usage = "Data directory to rebuild into: empty or missing, unless --in-place."
-	cmd.Flags().Lookup("bucket").Usage = "Bucket to rebuild from: s3://BUCKET/PREFIX?endpoint=URL&region=NAME or dir:PATH; OBJECT_STORES.md lists all options."
+	cmd.Flags().Lookup("bucket").Usage = "Bucket to rebuild from: s3://BUCKET/PREFIX?endpoint=URL&region=NAME " +
+		"or dir:PATH; docs/operate/bucket.md lists all options."
 	cmd.Flags().StringVar(&data, "data", "", "alias of --data-dir")
 	cmd.Flags().Lookup("data").Hidden = true
 	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the local records and replace only the control database (control.db)")

@@ -1,5 +1,5 @@
 # Three nodes with PostgreSQL and MinIO, for evaluation. Kafka clients are not authenticated.
-# See docs/DEPLOY.md.
+# See docs/operate/node.md.
 name: strandline-cluster
 
 x-node: &node

@@ -1,4 +1,4 @@
-# One node with MinIO, for evaluation. Kafka clients are not authenticated. See docs/DEPLOY.md.
+# One node with MinIO, for evaluation. Kafka clients are not authenticated. See docs/operate/node.md.
 name: strandline
 
 services:

@@ -1,5 +1,5 @@
 # Three nodes with an external PostgreSQL database and bucket, for Kubernetes 1.28 or later.
-# Set the image and create the three Secrets first: see docs/DEPLOY.md.
+# Set the image and create the three Secrets first: see docs/operate/node.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

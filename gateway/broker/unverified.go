@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// unverifiedFile marks that the bucket may lack uploaded segments. docs/format/checkpoints.md has the
+// unverifiedFile marks that the bucket may lack uploaded segments. docs/internals/format/checkpoints.md has the
 // format.
 const unverifiedFile = "copies-in-doubt"
 

@@ -14,7 +14,7 @@ import (
 )
 
 // The envelope of every object that the control database writes to the bucket;
-// docs/format/control-objects.md has the layout.
+// docs/internals/format/control-objects.md has the layout.
 const (
 	envelopeMajor  = 1
 	envelopeMinor  = 0

@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// The binary form of segments in a snapshot's parts; docs/format/control-objects.md has the layout.
+// The binary form of segments in a snapshot's parts; docs/internals/format/control-objects.md has the layout.
 // Consecutive rows are similar, so each number is stored as the difference from the previous row's.
 // A row takes about 45 bytes, a seventh of its JSON.
 

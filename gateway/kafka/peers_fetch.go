@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Fetch between nodes uses v17 of the client API, with three differences (docs/format/peers.md):
+// Fetch between nodes uses v17 of the client API, with three differences (docs/internals/format/peers.md):
 //
 //   - Partitions without changes are omitted from the response. There is no fetch session, because
 //     each request carries the replica's whole state.

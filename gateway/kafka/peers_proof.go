@@ -10,7 +10,7 @@ import (
 )
 
 // How nodes prove that they know the cluster secret without revealing it is specified in
-// docs/format/peers.md. The dialing node goes first, so an unauthenticated caller gets nothing to
+// docs/internals/format/peers.md. The dialing node goes first, so an unauthenticated caller gets nothing to
 // test guesses against.
 
 // proofMechanism is the mechanism's name in SaslHandshake.

@@ -489,7 +489,7 @@ func TestResponsesOfAnySize(t *testing.T) {
 	}
 }
 
-// TestFormatBetweenNodes is docs/format/peers.md in bytes.
+// TestFormatBetweenNodes is docs/internals/format/peers.md in bytes.
 func TestFormatBetweenNodes(t *testing.T) {
 	trust := secretOf(1, "s")
 	g := greeting{from: 2, to: 1, nonce: nonce{0xaa}, cluster: "c"}

@@ -18,7 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Version N of the data set NAME has the ID named/NAME/N (docs/format/data-sets.md). Deleting it
+// Version N of the data set NAME has the ID named/NAME/N (docs/internals/format/data-sets.md). Deleting it
 // leaves an empty set named/NAME/N.deleted, so that NAME@N never identifies other keys. Probation and
 // the journal rely on that.
 const (

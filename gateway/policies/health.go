@@ -25,7 +25,7 @@ type Cluster struct {
 }
 
 const (
-	healthKind     = "policy-health/1" // one document per topic (docs/format/policy-journal.md)
+	healthKind     = "policy-health/1" // one document per topic (docs/internals/format/policy-journal.md)
 	maxTracked     = 16                // policies per topic; the oldest is dropped
 	clusterTimeout = 30 * time.Second
 )

@@ -21,7 +21,7 @@ import (
 )
 
 // The journal records applied decisions, newly blocked decisions and failures
-// (docs/format/policy-journal.md). It is informational, so callers never wait for the writer.
+// (docs/internals/format/policy-journal.md). It is informational, so callers never wait for the writer.
 // Dropped entries are counted.
 
 const (

@@ -20,7 +20,7 @@ import (
 // MaxModule is the maximum size of a module in bytes.
 const MaxModule = wasm.MaxModule
 
-// prefix is the key prefix of modules and their related objects (docs/format/policy-modules.md).
+// prefix is the key prefix of modules and their related objects (docs/internals/format/policy-modules.md).
 const prefix = "policies/"
 
 var (

@@ -12,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// A version object maps NAME@VERSION to a digest (docs/format/policy-modules.md). It is created
+// A version object maps NAME@VERSION to a digest (docs/internals/format/policy-modules.md). It is created
 // with a conditional write, so only one of several concurrent pushes succeeds.
 
 const versions = prefix + "versions/"

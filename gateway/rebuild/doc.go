@@ -7,7 +7,7 @@
 // # Steps
 //
 //  1. Take the bucket claim.
-//  2. Replay the newest snapshot and the later changes (docs/format/control-objects.md). Raise each
+//  2. Replay the newest snapshot and the later changes (docs/internals/format/control-objects.md). Raise each
 //     log start offset to the value in the partition's newest segment metadata.
 //  3. Read all segment metadata objects, and add the completely uploaded segments that the snapshot
 //     does not list as finished. An object counts as corrupt only if two reads fail identically;

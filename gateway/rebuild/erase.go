@@ -3,7 +3,7 @@ package rebuild
 import "encoding/json"
 
 // markErases sets the field "writing" of the unfinished erase requests, which makes their counts lower
-// bounds (docs/format/erase-requests.md). The bucket can have rewrites that the snapshot does not count.
+// bounds (docs/internals/format/erase-requests.md). The bucket can have rewrites that the snapshot does not count.
 func (r *run) markErases() {
 	for i, d := range r.state.Documents {
 		var request map[string]json.RawMessage

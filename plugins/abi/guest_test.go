@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// The reader of a policy, written from docs/format/policy-abi.md and from nothing
+// The reader of a policy, written from docs/internals/format/policy-abi.md and from nothing
 // else: it uses no name of this package.
 
 func i64(b []byte, at int) int64        { return int64(binary.LittleEndian.Uint64(b[at:])) }

@@ -1,5 +1,5 @@
 // Package sdk embeds the project templates for policy authors. Each language has an SDK for the ABI
-// (docs/format/policy-abi.md) and examples, which make identical decisions in all languages.
+// (docs/internals/format/policy-abi.md) and examples, which make identical decisions in all languages.
 //
 // The files are copied into a new project, so building a policy needs no Strandline package.
 package sdk

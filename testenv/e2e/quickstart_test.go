@@ -26,7 +26,7 @@ func TestQuickStart(t *testing.T) {
 	if exec.CommandContext(t.Context(), "curl", "--json", "{}", "--version").Run() != nil {
 		testenv.Missing(t, "curl --json", "install curl 7.82 or later")
 	}
-	page, err := os.ReadFile("../../docs/QUICKSTART.md")
+	page, err := os.ReadFile("../../docs/guide/quickstart.md")
 	if err != nil {
 		t.Fatal(err)
 	}

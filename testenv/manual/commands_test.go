@@ -12,7 +12,7 @@ import (
 
 var (
 	// testCommand matches "-run PATTERN ./PACKAGE", and the shell function "bench PATTERN ./PACKAGE"
-	// of docs/BENCHMARKS.md.
+	// of docs/reference/benchmarks.md.
 	testCommand = regexp.MustCompile("(-run|`bench| bench) '?([\\w|/=.]+)'? \\./([\\w/]+)")
 	testFunc    = regexp.MustCompile(`(?m)^func ((?:Test|Benchmark)\w+)\(`)
 )
@@ -48,7 +48,8 @@ func readAll(t *testing.T, repo fs.FS, pattern string) (texts []string) {
 // method that a page gives for a figure.
 func TestCommandsNameExistingTests(t *testing.T) {
 	repo := os.DirFS("../..")
-	commands := testCommand.FindAllStringSubmatch(strings.Join(readAll(t, repo, "docs/*.md"), "\n"), -1)
+	pages := append(readAll(t, repo, "docs/*.md"), readAll(t, repo, "docs/*/*.md")...)
+	commands := testCommand.FindAllStringSubmatch(strings.Join(pages, "\n"), -1)
 	if len(commands) < 20 {
 		t.Fatalf("only %d commands were found", len(commands))
 	}

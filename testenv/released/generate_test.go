@@ -174,7 +174,7 @@ func (n node) writeTails() {
 }
 
 // dropUnsynced turns a kill into a power failure. It removes the segment bytes that were synced only
-// in the commit journal, whose format is in docs/format/checkpoints.md.
+// in the commit journal, whose format is in docs/internals/format/checkpoints.md.
 func dropUnsynced(t *testing.T, dir string) {
 	t.Helper()
 	files, err := filepath.Glob(dir + "/*.journal")

@@ -107,7 +107,7 @@ func (s store) testVerdict(t *testing.T) {
 	}
 }
 
-// testSuite runs the driver suite, except for the deviations that docs/OBJECT_STORES.md lists.
+// testSuite runs the driver suite, except for the deviations that docs/operate/bucket.md lists.
 func (s store) testSuite(t *testing.T) {
 	t.Parallel()
 	deviations := map[s3srv.Product]map[string]string{s3srv.SeaweedFS: {

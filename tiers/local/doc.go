@@ -9,7 +9,7 @@
 // # Checkpoint rules
 //
 // The checkpoints of recovery points and log start offsets are written every 5 s and after a
-// segment roll, at most four times per second per disk. docs/format/checkpoints.md has their
+// segment roll, at most four times per second per disk. docs/internals/format/checkpoints.md has their
 // format.
 //
 //   - C1: The stored recovery point never exceeds the synced offset.

@@ -19,7 +19,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// The format of the commit journal is in docs/format/checkpoints.md.
+// The format of the commit journal is in docs/internals/format/checkpoints.md.
 const (
 	journalSuffix  = ".journal"
 	journalVersion = 1

@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// State files hold checksummed JSON next to the segments; see docs/format/checkpoints.md.
+// State files hold checksummed JSON next to the segments; see docs/internals/format/checkpoints.md.
 const (
 	integrityFile = "integrity-checkpoint"
 	damageFile    = "damage-checkpoint"

@@ -1,6 +1,6 @@
 package partition
 
-// A policy can replace retention.* (docs/RETENTION_POLICIES.md). It is untrusted code, so it runs outside the loop
+// A policy can replace retention.* (docs/guide/policies.md). It is untrusted code, so it runs outside the loop
 // and only proposes:
 //
 //	a pass (retention.go) -> facts -> evaluateJob: the policy -> evaluateDone: the envelope -> logstart.go, evictTo

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// The layout is docs/format/segment-meta.md. All numbers are big endian.
+// The layout is docs/internals/format/segment-meta.md. All numbers are big endian.
 const (
 	metaMagic      = "SLSM"
 	metaMajor      = 1

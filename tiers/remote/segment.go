@@ -7,7 +7,7 @@ import "github.com/strandline-io/strandline/tiers"
 const ChunkSize = 256 << 10
 
 // SegmentMeta is the metadata object of a remote segment. It holds everything needed to read the
-// segment and rebuild its partition. See docs/format/segment-meta.md.
+// segment and rebuild its partition. See docs/internals/format/segment-meta.md.
 type SegmentMeta struct {
 	Cluster   string // cluster id
 	TopicName string // at upload time, for display; the topic ID is authoritative

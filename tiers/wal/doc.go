@@ -5,7 +5,7 @@
 // WAL's index, is one numbered entry in the control database's Store. Each node applies the entries in
 // order to an index in memory. The entries are also published to the bucket as the commit log, so
 // the bucket alone can restore the index. From format level 2, the index also has a copy of the
-// consumer groups' committed offsets. docs/format/wal.md has the layouts.
+// consumer groups' committed offsets. docs/internals/format/wal.md has the layouts.
 //
 // # Rules
 //

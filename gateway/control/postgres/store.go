@@ -1,5 +1,5 @@
 // Package postgres is the control database that the nodes of a cluster share. It adapts the common SQL
-// store to PostgreSQL 14 or later; docs/format/control-plane.md describes the tables.
+// store to PostgreSQL 14 or later; docs/internals/format/control-plane.md describes the tables.
 //
 // A transaction that fails because of the connection, a lock or a restart is retried. Each write
 // also stores a writer ID and a sequence number. They resolve a commit whose response was lost, and

@@ -14,5 +14,5 @@
 //
 // Invariants: synchronous=FULL, WAL, one process per file (a lock file beside
 // it), SQLite >= 3.51.3 (the WAL-reset bug). The tables are described in
-// docs/format/control-plane.md, and a golden test keeps docs/format/control-plane.sql current.
+// docs/internals/format/control-plane.md, and a golden test keeps docs/internals/format/control-plane.sql current.
 package sqlite

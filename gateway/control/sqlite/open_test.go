@@ -289,12 +289,12 @@ func TestGoldenSchema(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../docs/format/control-plane.sql")
+	page, err := os.ReadFile("../../../docs/internals/format/control-plane.sql")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if want := text + ";\n"; string(page) != want {
-		t.Errorf("docs/format/control-plane.sql must be\n%s", want)
+		t.Errorf("docs/internals/format/control-plane.sql must be\n%s", want)
 	}
 }
 

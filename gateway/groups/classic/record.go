@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Record is a group's persistent state. docs/format/group-members.md describes Members.
+// Record is a group's persistent state. docs/internals/format/group-members.md describes Members.
 type Record struct {
 	Generation   int32
 	ProtocolType string

@@ -13,7 +13,7 @@ import (
 )
 
 // RecordVersion is the first byte of a record. Classic groups use other values.
-// docs/format/group-consumers.md describes the format.
+// docs/internals/format/group-consumers.md describes the format.
 const RecordVersion = 3
 
 // Flags of a member's partition.

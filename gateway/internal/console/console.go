@@ -1,6 +1,6 @@
 // Package console embeds the web console, a client of the admin API.
 //
-// The files in web are ES modules that browsers run without a build step. See docs/CONSOLE.md.
+// The files in web are ES modules that browsers run without a build step. See docs/operate/console.md.
 package console
 
 import (

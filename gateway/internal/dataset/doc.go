@@ -3,5 +3,5 @@
 //
 // [Parse] reads a file with one key per line, and a [Store] keeps the resulting [Set] beside the
 // policy modules. A set holds salted hashes, so neither its memory nor its stored form
-// (docs/format/data-sets.md) contains a key. No error of this package quotes its input.
+// (docs/internals/format/data-sets.md) contains a key. No error of this package quotes its input.
 package dataset

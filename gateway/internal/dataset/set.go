@@ -18,7 +18,7 @@ import (
 // MaxKeys is the maximum number of keys in a set.
 const MaxKeys = human.MaxKeys
 
-// The layout of the stored form (docs/format/data-sets.md).
+// The layout of the stored form (docs/internals/format/data-sets.md).
 const (
 	magic      = "SLDS"
 	version    = 1

@@ -97,7 +97,7 @@ func (s *Service) load(ctx context.Context, sel selector) (Keys, error) {
 	return Keys{Set: set, PrefixLength: sel.PrefixLength}, err
 }
 
-// request is the document of an erase request (docs/format/erase-requests.md).
+// request is the document of an erase request (docs/internals/format/erase-requests.md).
 type request struct {
 	Selector selector      `json:"selector"`
 	TopicID  tiers.TopicID `json:"topic_id"`

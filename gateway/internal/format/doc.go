@@ -5,7 +5,7 @@
 //
 // The level is recorded in up to three places, called marks: the cluster record, the bucket and the
 // control database. A release refuses to use any of them if it has a level that the release does
-// not support. docs/format/levels.md describes the marks.
+// not support. docs/internals/format/levels.md describes the marks.
 //
 // # Rules
 //

@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// stampVersion is the format version of timestamp files; see docs/format/checkpoints.md.
+// stampVersion is the format version of timestamp files; see docs/internals/format/checkpoints.md.
 const stampVersion = "0"
 
 // ReadStamp returns the time in a timestamp file, or zero if the file is missing. A corrupt file is

@@ -16,7 +16,7 @@ const (
 	sweepRest = 10 * time.Minute
 )
 
-// sweptFile holds the time of the last sweep across restarts. docs/format/checkpoints.md has the
+// sweptFile holds the time of the last sweep across restarts. docs/internals/format/checkpoints.md has the
 // format.
 const sweptFile = "last-sweep"
 

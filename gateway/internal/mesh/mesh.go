@@ -1,6 +1,6 @@
 // Package mesh carries requests between the nodes of a cluster. It runs HTTP/2 over connections
 // that the inter-node listener has authenticated, so it needs no port or credentials of its own.
-// docs/format/peers.md describes the protocol.
+// docs/internals/format/peers.md describes the protocol.
 package mesh
 
 import (

@@ -6,5 +6,5 @@
 // bucket if the leader is in another rack, and otherwise through the leader. Before it responds, the
 // leaders confirm that the records were not purged, deleted or rewritten in the meantime (R17).
 //
-// The messages need format.NearbyReads. docs/format/peers.md describes them.
+// The messages need format.NearbyReads. docs/internals/format/peers.md describes them.
 package relay

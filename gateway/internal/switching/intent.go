@@ -13,7 +13,7 @@ const (
 	documentFormat = 1
 )
 
-// intent is a switch that has been requested and has not begun. docs/format/control-plane.md describes it.
+// intent is a switch that has been requested and has not begun. docs/internals/format/control-plane.md describes it.
 type intent struct {
 	Format int `json:"format"`
 	request

@@ -17,7 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// The file of commits that are being delivered; docs/format/control-plane.md has the layout.
+// The file of commits that are being delivered; docs/internals/format/control-plane.md has the layout.
 const (
 	decisionsFile  = "commit-decisions"
 	decisionsMagic = "STRT\x01" // ends with the format version

@@ -1,4 +1,4 @@
-// Package transactions coordinates Kafka transactions. docs/TRANSACTIONS.md describes them for users.
+// Package transactions coordinates Kafka transactions. docs/guide/transactions.md describes them for users.
 //
 // One database commit decides a transaction. Markers then carry the decision to the partitions: first
 // in one WAL entry for all object-first ones, and then through the leaders of the classic ones. An abort

@@ -1,5 +1,5 @@
 // The AssemblyScript SDK for Strandline policies. It implements version 1 of the "tlp" ABI
-// (docs/format/policy-abi.md) without dependencies.
+// (docs/internals/format/policy-abi.md) without dependencies.
 //
 //	configure((s: Settings): string | null => ...);      returns null or an error message
 //	retention((p: Pass, out: Decisions): void => ...);   out.set(i, ...) decides p.segment(i)

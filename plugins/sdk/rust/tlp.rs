@@ -1,5 +1,5 @@
 //! The Rust SDK for Strandline policies. It implements version 1 of the "tlp" ABI
-//! (docs/format/policy-abi.md) without dependencies.
+//! (docs/internals/format/policy-abi.md) without dependencies.
 //!
 //! Implement [`Policy`] and pass it to [`export_policy!`]. The default decision is to keep. Times
 //! are Unix milliseconds, and end offsets are exclusive. To call a policy from a unit test, use the

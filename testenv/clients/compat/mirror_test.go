@@ -23,7 +23,7 @@ func (e ecosystem) withApache(properties string) (_ ecosystem, pid int) {
 }
 
 // An inherited diskless.enable needs no configuration. A topic's own Strandline settings need the
-// exclusion of docs/MIGRATION.md.
+// exclusion of docs/guide/migration.md.
 func TestEcosystemMirrorMakerToKafka(t *testing.T) {
 	source := newEcosystem(t)
 	source.addr = binary.Serve(t, binary.Options{Path: binary.Build(t), Config: fmt.Sprintf(
@@ -39,7 +39,7 @@ func TestEcosystemMirrorMakerToKafka(t *testing.T) {
 	source.produce("own", "c")
 	target, _ := source.withApache("")
 
-	page, err := os.ReadFile("../../../docs/MIGRATION.md")
+	page, err := os.ReadFile("../../../docs/guide/migration.md")
 	source.must(err)
 	target.java("org.apache.kafka.connect.mirror.MirrorMaker", target.file(`clusters=plain,excluding,target
 plain.bootstrap.servers=%s

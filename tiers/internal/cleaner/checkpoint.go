@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Checkpoint is the cleaner's progress in one partition (docs/format/checkpoints.md). Losing it
+// Checkpoint is the cleaner's progress in one partition (docs/internals/format/checkpoints.md). Losing it
 // only causes repeated work.
 type Checkpoint struct {
 	FirstDirty tiers.Offset

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// The layout is docs/format/dir-object.md: the body, then the trailer. All
+// The layout is docs/internals/format/dir-object.md: the body, then the trailer. All
 // numbers are big endian.
 const (
 	trailerMagic     = "SLDO"

@@ -208,7 +208,7 @@ func (c Config) URL(driver string) string {
 }
 
 // ParseURL parses s3://BUCKET/PREFIX?endpoint=...&region=...&driver=s3|minio, with the options in
-// docs/OBJECT_STORES.md, and applies the defaults. A URL must not contain credentials, because it
+// docs/operate/bucket.md, and applies the defaults. A URL must not contain credentials, because it
 // is printed and logged.
 func ParseURL(raw string) (c Config, driver string, err error) {
 	if c, driver, err = ParseURLOptions(raw); err != nil {

@@ -176,7 +176,8 @@ func (p *probe) conditions(ctx context.Context) error {
 	}
 	if unsupported(err) || errors.Is(err, remote.ErrPrecondition) {
 		return p.reject("conditional writes are not enforced by the store (%w), so two nodes could own the same bucket prefix; "+
-			"if you can ensure that only one node ever runs, add single_writer=true to the bucket URL (see docs/OBJECT_STORES.md)", err)
+			"if you can ensure that only one node ever runs, add single_writer=true to the bucket URL "+
+			"(see docs/operate/bucket.md)", err)
 	}
 	if err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// The layout is docs/format/cache-files.md. All numbers are big endian.
+// The layout is docs/internals/format/cache-files.md. All numbers are big endian.
 const (
 	magic         = "SLCP"
 	major         = 1

@@ -408,7 +408,7 @@ func TestOpenRejects(t *testing.T) {
 
 var update = flag.Bool("update", false, "regenerate the golden files")
 
-// The layout is docs/format/cache-files.md.
+// The layout is docs/internals/format/cache-files.md.
 func TestGoldenFile(t *testing.T) {
 	const name = "testdata/piece-1.0"
 	got := encode(remote.PieceID{Segment: tiers.SegmentID{1, 2, 3, 15: 0xff}, Chunk: 258}, []byte("what was read from the bucket"))

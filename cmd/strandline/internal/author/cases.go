@@ -20,7 +20,7 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// Case is a test case: segments or records, and the expected decisions. docs/POLICY_AUTHORS.md
+// Case is a test case: segments or records, and the expected decisions. docs/guide/writing-a-policy.md
 // describes its fields.
 type Case struct {
 	Name      string            `yaml:"name"` // default: the file name

@@ -157,7 +157,7 @@ func rejectsSettings(t *testing.T, h Host, module []byte) {
 // documented returns the cases of the guide.
 func documented(t *testing.T) []Case {
 	t.Helper()
-	guide, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "POLICY_AUTHORS.md"))
+	guide, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "guide", "writing-a-policy.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

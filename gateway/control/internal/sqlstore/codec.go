@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// This file encodes the structured columns, as described in docs/format/control-plane.md. The
+// This file encodes the structured columns, as described in docs/internals/format/control-plane.md. The
 // decoders check every length against a limit before they allocate.
 
 var errShort = errors.New("unexpected end of data")

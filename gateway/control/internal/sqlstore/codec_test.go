@@ -14,7 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// The bytes that docs/format/control-plane.md shows.
+// The bytes that docs/internals/format/control-plane.md shows.
 const (
 	goldenLineage = "03" + "00" + "64" + "02" + "0a" + "01" + "ac02"
 	goldenTopic   = "03" + "000102030405060708090a0b0c0d0e0f" + "0174" + "07" + "80a8a8949567" +

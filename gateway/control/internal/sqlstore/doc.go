@@ -1,7 +1,7 @@
 // Package sqlstore implements the control database's operations for any SQL database. An adapter
 // embeds [Store] and supplies an [Engine], the schema, Dump (using [ReadState]), Err and Close.
 // Every exported method of Store therefore becomes part of the adapter's public API. The database
-// owns all state; docs/format/control-plane.md describes the tables.
+// owns all state; docs/internals/format/control-plane.md describes the tables.
 //
 // # SQL
 //

@@ -1,5 +1,5 @@
 // Package tlp is the Go SDK for Strandline policies. It implements version 1 of the "tlp" ABI
-// (docs/format/policy-abi.md).
+// (docs/internals/format/policy-abi.md).
 //
 //	type keep struct {
 //		Days int64 `json:"days"` // a setting; unknown settings are rejected
