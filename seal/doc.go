@@ -39,7 +39,7 @@
 //   - SEAL-P4: Followers fetch only the records below the seal offset. A follower is in sync once
 //     it fetches at the seal offset with the last recorded epoch. See tiers/partition/replicate.go.
 //   - SEAL-P5, SEAL-L10: Lookups of a leader epoch's end offset use the recorded epochs, so they
-//     reveal a log that diverges below the seal offset. See tiers/partition/epochs.go.
+//     reveal a log that diverges below the seal offset. See tiers/internal/read/reader.go.
 //   - SEAL-P6: No local segment spans the seal offset. See tiers/partition/consolidate.go and
 //     tiers/partition/switch.go.
 //   - SEAL-P10, SEAL-L9: Only the leader instance that registered with the WAL last may remove

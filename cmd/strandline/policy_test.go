@@ -138,7 +138,8 @@ func TestSettingsInExamples(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text += string(raw)
+		retention, _, _ := strings.Cut(string(raw), "\n## Compaction policies\n")
+		text += retention
 	}
 	found := regexp.MustCompile(`strandline policy .* --config '(\{[^']+\})'`).FindAllStringSubmatch(text, -1)
 	if len(found) < 6 {

@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The node is not responding to scrapes."
-          manual: docs/operate/running.md
+          manual: docs/operate/failures.md#what-each-failure-costs
 
       - alert: StrandlineFenced
         expr: strandline_fenced == 1
@@ -31,14 +31,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Records are missing or corrupt. Run strandline verify."
-          manual: docs/operate/durability.md
+          manual: docs/operate/failures.md#unreadable-ranges
 
       - alert: StrandlineObjectsMissing
         expr: increase(strandline_copies_gone_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "Segments disappeared from the bucket. Check its lifecycle rules."
-          manual: docs/operate/monitoring.md
+          manual: docs/operate/failures.md#verify
 
       - alert: StrandlineDiskFull
         expr: strandline_disk_full == 1
@@ -46,7 +46,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk is full, so partitions are read-only."
-          manual: docs/operate/failures.md
+          manual: docs/operate/failures.md#disk-failures
 
       - alert: StrandlineDiskFilling
         expr: predict_linear(strandline_disk_free_bytes[1h], 4 * 3600) < 0
@@ -54,7 +54,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk will be full within four hours."
-          manual: docs/guide/topics.md
+          manual: docs/guide/topics.md#retention
 
       - alert: StrandlineDiskUnresponsive
         expr: strandline_disk_silent_seconds > 0
@@ -62,7 +62,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Disk I/O hangs."
-          manual: docs/operate/failures.md
+          manual: docs/operate/failures.md#disk-failures
 
       - alert: StrandlineBucketUnavailable
         expr: max without (reason) (strandline_bucket_up) == 0
@@ -70,7 +70,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The bucket is unavailable."
-          manual: docs/operate/bucket-operations.md
+          manual: docs/operate/bucket.md#outages
 
       - alert: StrandlineUploadsFailing
         expr: strandline_copies_failing > 0
@@ -78,7 +78,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Uploads are failing for {{ $value }} partitions."
-          manual: docs/operate/bucket-operations.md
+          manual: docs/operate/bucket.md#outages
 
       - alert: StrandlineRecordsUnprotected
         expr: strandline_disk_only_age_seconds{remote_storage="true"} > 3600
@@ -86,7 +86,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Records have been only on disk for more than an hour."
-          manual: docs/operate/durability.md
+          manual: docs/guide/concepts.md#uploads
 
       - alert: StrandlineWALWritesFailing
         expr: increase(strandline_wal_write_failures_total[2m]) > 0
@@ -94,7 +94,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Writes to object-first topics are failing."
-          manual: docs/guide/switch.md
+          manual: docs/operate/monitoring.md#object-first-topics
 
       - alert: StrandlineRetentionFailing
         expr: increase(strandline_retention_failures_total[15m]) > 0
@@ -102,7 +102,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Retention cannot delete segments."
-          manual: docs/guide/topics.md
+          manual: docs/guide/topics.md#retention
 
       - alert: StrandlinePolicyFailing
         expr: strandline_policy_hold_partitions > 0
@@ -110,7 +110,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A failing policy has suspended retention in {{ $value }} partitions."
-          manual: docs/guide/policies.md
+          manual: docs/guide/policies.md#failures
 
       - alert: StrandlineCompactionFailing
         expr: strandline_compaction_failing_partitions > 0
@@ -118,7 +118,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Compaction is failing in {{ $value }} partitions."
-          manual: docs/guide/compaction.md
+          manual: docs/guide/topics.md#failed-passes
 
       - alert: StrandlineCertificateExpiring
         expr: strandline_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -126,7 +126,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A TLS certificate expires within 14 days."
-          manual: docs/operate/authentication.md
+          manual: docs/operate/security.md#certificates
 
       - alert: StrandlineLeaseLost
         expr: strandline_cluster_lease_valid == 0
@@ -134,7 +134,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The node cannot renew its lease. Check PostgreSQL."
-          manual: docs/operate/cluster.md
+          manual: docs/operate/cluster.md#failover
 
       - alert: StrandlinePartitionsLeaderless
         expr: strandline_cluster_leaderless_partitions > 0 and strandline_cluster_controller == 1
@@ -142,7 +142,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no leader."
-          manual: docs/operate/cluster.md
+          manual: docs/operate/failures.md#what-each-failure-costs
 
       - alert: StrandlinePartitionsUnderReplicated
         expr: strandline_cluster_under_replicated_partitions > 0 and strandline_cluster_controller == 1
@@ -150,4 +150,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions are under-replicated."
-          manual: docs/operate/cluster.md
+          manual: docs/operate/cluster.md#failover

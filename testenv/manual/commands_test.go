@@ -48,7 +48,7 @@ func readAll(t *testing.T, repo fs.FS, pattern string) (texts []string) {
 // method that a page gives for a figure.
 func TestCommandsNameExistingTests(t *testing.T) {
 	repo := os.DirFS("../..")
-	pages := append(readAll(t, repo, "docs/*.md"), readAll(t, repo, "docs/*/*.md")...)
+	pages := slices.Concat(readAll(t, repo, "*.md"), readAll(t, repo, "docs/*.md"), readAll(t, repo, "docs/*/*.md"))
 	commands := testCommand.FindAllStringSubmatch(strings.Join(pages, "\n"), -1)
 	if len(commands) < 20 {
 		t.Fatalf("only %d commands were found", len(commands))

@@ -23,6 +23,7 @@ var (
 	link        = regexp.MustCompile(`\]\(([^)\s]+)[^)]*\)`)
 	pageRef     = regexp.MustCompile(`\bdocs/[\w/.-]+\.\w+(?:#[\w-]+)?`)
 	sourceRef   = regexp.MustCompile("`((?:cmd|gateway|plugins|remoteindex|seal|testenv|tiers|wasm)/[\\w/.-]+)`")
+	goFileRef   = regexp.MustCompile(`\b(?:cmd|gateway|plugins|remoteindex|seal|testenv|tiers|wasm)/[\w/]+\.go\b`)
 	sourceFile  = regexp.MustCompile(`\.(go|md|c|h|rs|ts|js|html|ya?ml|service)$|(Make|Docker)file$`)
 )
 
@@ -41,8 +42,11 @@ func anchors(page string) (out []string) {
 
 // references returns the targets that a file names, relative to the repository root.
 func references(name, text string) (targets []string) {
+	if path.Base(name) == "doc.go" {
+		targets = goFileRef.FindAllString(text, -1)
+	}
 	if path.Ext(name) != ".md" {
-		return pageRef.FindAllString(text, -1)
+		return append(targets, pageRef.FindAllString(text, -1)...)
 	}
 	text = codeBlock.ReplaceAllString(text, "")
 	for _, m := range sourceRef.FindAllStringSubmatch(text, -1) {

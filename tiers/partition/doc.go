@@ -3,7 +3,7 @@
 //
 // Each operation has its own file and follows the same steps: package plan decides, the loop
 // creates a job, a worker runs it, and the outcome's on method checks its fencing tokens and
-// applies it atomically. See docs/internals/concurrency.md.
+// applies it atomically. See docs/internals/architecture.md#concurrency.
 //
 // Background work is divided into activities (activity.go), none of which uses another's fields.
 // What they know about remote segments belongs to package catalog, and decisions about the remote

@@ -26,7 +26,7 @@
 //   - SEAL-W7: Records are removed from the WAL only if they are below the cross-tier start or in a
 //     remote segment whose objects were verified. See tiers/partition/prune.go.
 //   - SEAL-W8: A leader reads the WAL commits of other nodes before it responds to an offset lookup
-//     or rejects a fetch beyond its log end. See tiers/partition/walread.go.
+//     or rejects a fetch beyond its log end. See syncLogEnd in tiers/partition/fetch.go.
 //
 // [Log.Register] both creates a partition's WAL and registers its leader. The WAL starts at the
 // seal offset, with the producer state of the leader's log.

@@ -1,6 +1,7 @@
 // Package console embeds the web console, a client of the admin API.
 //
-// The files in web are ES modules that browsers run without a build step. See docs/operate/console.md.
+// The files in web are ES modules that browsers run without a build step.
+// See docs/operate/monitoring.md#web-console.
 package console
 
 import (
