@@ -30,6 +30,8 @@ func (c *Config) accessSettings() []setting {
 		text("admin.token_file", &c.Admin.TokenFile, "File of bearer tokens for the admin API, one per line, each optionally followed by a scope and a name. Changes apply without a restart. Empty: requests need no token."),
 		text("admin.tls.cert_file", &c.Admin.CertFile, "Certificate chain (PEM). If set, admin.listen serves HTTPS. The file is reloaded when it changes and on SIGHUP."),
 		text("admin.tls.key_file", &c.Admin.KeyFile, "Private key of admin.tls.cert_file (PEM)."),
+		boolean("admin.profiles", &c.Admin.Profiles,
+			"Serve Go's profiles and execution traces at /v1/profiles/NAME, for the admin scope only."),
 		text("admin.probes_listen", &c.Admin.ProbesListen, "Address of an additional listener that serves only /livez, /readyz, /startupz and /metrics, without TLS or tokens. Empty: none."),
 		boolean("acls.enable", &c.ACLs.Enable, "Enforce Kafka ACLs on all client listeners. Operations that no ACL allows are denied."),
 		text("acls.super_users", &c.ACLs.SuperUsers, "Principals that bypass ACLs, separated by semicolons, such as User:admin;User:CN=ops. Equivalent to Kafka's super.users."),

@@ -90,6 +90,7 @@ type AdminConfig struct {
 	TokenFile         string // if empty, requests need no token
 	CertFile, KeyFile string // if empty, the listener serves plain HTTP
 	ProbesListen      string // if empty, there is no probes listener
+	Profiles          bool   // serve Go's profiles
 }
 
 // TopicsConfig configures topic creation.

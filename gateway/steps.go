@@ -461,7 +461,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		Listen: n.c.Admin.Listen, Broker: n.broker, Groups: n.groups, Users: n.users, Policies: n.policies, Gatherer: n.d.Registry, Version: n.d.Version,
 		Kafka: n.advertised, Bucket: n.bucketName(), Gate: n.gate, Prices: n.c.Prices, Pool: n.pool, Config: keys, Unready: n.unready, Log: n.d.Log.Named("admin"), Bind: n.d.Bind,
 		Authorizer: n.access.authorizer, TLS: n.access.adminTLS(), ProbesListen: n.c.Admin.ProbesListen,
-		Transactions: n.transactions, Erase: n.erase, Switching: n.switching,
+		Transactions: n.transactions, Erase: n.erase, Switching: n.switching, Profiles: n.c.Admin.Profiles,
 	})
 	if err := n.admin.Start(ctx); err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -71,6 +72,7 @@ type Options struct {
 	Authorizer   *access.Authorizer // nil allows everything
 	TLS          *tls.Config        // nil serves plain HTTP
 	ProbesListen string             // optional host:port for probes and metrics, without TLS or tokens
+	Profiles     bool               // serve Go's profiles
 
 	Transactions *transactions.Coordinator // nil if the node has no transactions
 	Switching    *switching.Service        // nil: a switch makes one attempt
@@ -91,6 +93,8 @@ type Server struct {
 	started      startup
 	recordMemory *semaphore.Weighted // memory budget for records in requests and responses, in bytes
 	bodies       *semaphore.Weighted // memory budget for partially received produce bodies, in bytes
+
+	samplingBlocks, samplingMutexes atomic.Bool // that profile is being recorded
 
 	life    context.Context // bounds background tasks; ends at Shutdown
 	endLife context.CancelFunc

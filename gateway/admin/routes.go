@@ -67,6 +67,7 @@ func (s *Server) nodeRoutes() []route {
 		{"GET /v1/cost", scopeRead, s.getCost, "Get bucket cost", nil, returns(client.Cost{})},
 		{"GET /v1/limits", scopeRead, s.getLimits, "Get bucket limits", nil, returns(client.Limits{})},
 		{"PATCH /v1/limits", scopeAdmin, s.patchLimits, "Change bucket limits", client.LimitChanges{}, returns(client.Limits{})},
+		{"GET /v1/profiles/{profile}?seconds=integer", scopeAdmin, s.getProfile, "Get profile", nil, returns(profileFile)},
 		{"GET /v1/sweep", scopeRead, s.lastSweep, "Get last sweep", nil, returns(client.Sweep{})},
 		{"POST /v1/sweep?dry_run=boolean&all=boolean", scopeAdmin, s.sweepBucket, "Sweep bucket", nil, returns(client.Sweep{})},
 	}
