@@ -36,6 +36,8 @@ type Config struct {
 	Diskless     wal.Config
 	Cleaner      partition.CleanerLimits
 
+	SchemaRegistry SchemaRegistryConfig
+
 	MemoryBytes      int64 // see Loaded.FitMemory
 	DiskMinFree      int64
 	CopyWorkers      int64
@@ -175,7 +177,9 @@ const redacted = "(secret)"
 
 // settings binds every key to c, in the order of the reference.
 func (c *Config) settings() []setting {
-	return slices.Concat(c.nodeSettings(), c.clusterSettings(), c.disklessSettings(), c.costSettings(), c.listenerSettings(), c.accessSettings(), c.groupSettings(), c.transactionSettings(), c.policySettings(), c.topicSettings())
+	return slices.Concat(c.nodeSettings(), c.clusterSettings(), c.disklessSettings(), c.costSettings(),
+		c.listenerSettings(), c.accessSettings(), c.groupSettings(), c.transactionSettings(), c.policySettings(),
+		c.schemaRegistrySettings(), c.topicSettings())
 }
 
 func (c *Config) nodeSettings() []setting {

@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/policies"
+	"github.com/strandline-io/strandline/internal/registry"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -29,6 +30,8 @@ type PoliciesConfig struct {
 	Timeout          time.Duration
 	LoadedBytes      int64 // total for idle compiled modules
 	FuelPerByte      int64
+
+	AllowUnsignedRules bool
 }
 
 func defaultPolicies() PoliciesConfig {
@@ -64,6 +67,8 @@ func (c *Config) policySettings() []setting {
 	return []setting{
 		text("policies.keys", &p.Keys, "Comma-separated Ed25519 public keys of trusted policy signers, as printed by `strandline policy sign`."),
 		boolean("policies.require_signature", &p.RequireSignature, "Load only policies signed with one of policies.keys. Built-in policies are exempt."),
+		boolean("policies.allow_unsigned_rules", &p.AllowUnsignedRules,
+			"Accept rules, which cannot be signed, although policies.require_signature is set."),
 		text("policies.capabilities", &p.Capabilities, "Comma-separated capabilities that a policy's manifest may request: expire, drop_latest, read_values, "+
 			"read_headers, replace. A module that requests others is rejected. Built-in policies are exempt."),
 		size("policies.memory_bytes", &p.MemoryBytes, plugins.PageSize, "Memory limit of a running policy, at most 64MiB."),
@@ -99,6 +104,10 @@ func (n *Node) openPolicies(context.Context) error {
 	if err != nil {
 		return tiers.E(tiers.InvalidConfig, "start", "policies", "%w", err)
 	}
+	schemas, err := registry.New(n.c.SchemaRegistry.client())
+	if err != nil {
+		return tiers.E(tiers.InvalidConfig, "start", "schema_registry", "%w", err)
+	}
 	directory := n.c.DataDir + "/" + policiesSubdir
 	modules := n.moduleStore(directory + "/modules")
 	n.dataSets = dataset.NewStore(modules)
@@ -110,6 +119,7 @@ func (n *Node) openPolicies(context.Context) error {
 			})
 		},
 		Grant: grant, Loaded: n.c.Policies.LoadedBytes,
+		Registry: schemas, AllowUnsignedRules: n.c.Policies.AllowUnsignedRules,
 		Keys: keys, RequireSignature: n.c.Policies.RequireSignature, Cluster: n.policyCluster(),
 		FS: n.d.FS, Journal: directory + "/journal", Now: n.d.Now, Log: n.d.Log.Named("policies"), Registerer: n.d.Registry,
 	})

@@ -50,6 +50,7 @@ func (c *Config) Validate() error {
 		c.checkPorts(),
 		c.checkCluster(),
 		c.checkPolicies(),
+		c.checkSchemaRegistry(),
 		c.checkTopicDefaults(),
 	)
 }

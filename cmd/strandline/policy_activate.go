@@ -15,9 +15,11 @@ func policyActivateCommand() *cobra.Command {
 	var kind kindFlag
 	var config, dataSet string
 	var yes, uncompacted bool
+	var ruleFile ruleFlags
+	var percent int
 	cmd := &cobra.Command{
-		Use:   "activate TOPIC POLICY",
-		Short: "Activate a retention or compaction policy for a topic",
+		Use:   "activate TOPIC POLICY | TOPIC --rules FILE",
+		Short: "Activate rules, or a retention or compaction policy, for a topic",
 		Long: `POLICY is a name, NAME@VERSION or digest. The node loads and tests it first. If a policy
 was quarantined (suspended after repeated failures), activating it again resumes it.
 
@@ -31,9 +33,19 @@ strandline.compaction.policy.probation.ms, or when you run "strandline topic com
 
 --dataset pins a version of a data set, by default the newest. Like the settings, it carries
 over to another version of the same policy. --uncompacted lets a compaction policy run on a
-topic whose cleanup.policy lacks compact.`,
-		Example: "  strandline policy activate orders keep --config '{\"expire_ms\": 2592000000}'\n  strandline policy activate orders keep@1.1.0",
-		Args:    exactly("the name of the topic", "the policy"),
+topic whose cleanup.policy lacks compact.
+
+--rules replaces the topic's rules, which run before its compaction policy, if it has one.
+The command first tries them on the topic's records, and needs --yes outside a terminal. If
+they change more records than a pass may, it offers to raise that limit.`,
+		Example: "  strandline policy activate orders keep --config '{\"expire_ms\": 2592000000}'\n" +
+			"  strandline policy activate orders keep@1.1.0\n  strandline policy activate users --rules rules.yaml",
+		Args: func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("rules") {
+				return exactly("the name of the topic")(c, args)
+			}
+			return exactly("the name of the topic", "the policy")(c, args)
+		},
 		RunE: func(c *cobra.Command, args []string) error {
 			config, err := readPolicyConfig(config)
 			if err != nil {
@@ -45,6 +57,14 @@ topic whose cleanup.policy lacks compact.`,
 			}
 			if c.Flags().Changed("uncompacted") {
 				changes["strandline.compaction.policy.uncompacted"] = new(strconv.FormatBool(uncompacted))
+			}
+			if c.Flags().Changed("max-percent") {
+				changes[percentSetting] = new(strconv.Itoa(percent))
+			}
+			if withRules, err := selectsRules(c, []string{"max-percent"}, []string{"config"}); err != nil {
+				return err
+			} else if withRules {
+				return activateRules(c, &a, args[0], ruleFile, changes, yes)
 			}
 			if len(changes) > 0 && plugins.Kind(kind) == plugins.Retention {
 				return usageError{errors.New("--dataset and --uncompacted apply to compaction only")}
@@ -67,6 +87,8 @@ topic whose cleanup.policy lacks compact.`,
 	}
 	a.add(cmd)
 	kind.add(cmd)
+	ruleFile.add(cmd, "the topic's "+formatSetting)
+	cmd.Flags().IntVar(&percent, "max-percent", 0, "share of the live records that --rules may change in one pass")
 	cmd.Flags().StringVar(&config, "config", "", "settings of the policy, as a JSON object or @FILE")
 	cmd.Flags().StringVar(&dataSet, "dataset", "", "data set of a compaction policy, as NAME or NAME@VERSION")
 	cmd.Flags().BoolVar(&uncompacted, "uncompacted", false, "run a compaction policy on a topic that is not compacted")

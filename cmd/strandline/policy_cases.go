@@ -18,9 +18,11 @@ import (
 func policyTestCommand() *cobra.Command {
 	var verbose bool
 	var f trialFlags
+	var ruleFile ruleFlags
+	var schemas []string
 	cmd := &cobra.Command{
 		Use:   "test [DIR]",
-		Short: "Build a policy and run its test cases (runs locally)",
+		Short: "Build a policy and run its test cases, or try rules on sample records (runs locally)",
 		Long: `Runs every .yaml, .yml and .json file under DIR/cases and lists other files as skipped.
 A case describes segments or records and the expected decisions. Each case also checks that
 the policy is deterministic, handles empty input, stays within its buffers and uses at most
@@ -28,11 +30,23 @@ a third of its fuel (instruction budget). Exits with 1 if a case fails.
 
 With --records, the command runs a compaction policy on your records instead of the cases,
 counts its decisions and shows the first replaced records before and after. If the file's
-offsets are missing or do not ascend, its records are numbered from 0.`,
+offsets are missing or do not ascend, its records are numbered from 0.
+
+With --rules, it runs a rule file on those records. Avro and Protobuf values need --schema.`,
 		Example: "  strandline policy test keep\n  strandline policy test --verbose\n" +
-			"  strandline topic consume users/0 --json -n 10000 | strandline policy test erase --records - --admin node1:8092",
+			"  strandline topic consume users/0 --json -n 10000 | " +
+			"strandline policy test erase --records - --admin node1:8092\n" +
+			"  strandline policy test --rules rules.yaml --records sample.json --schema user.avsc",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			switch withRules, err := selectsRules(c, []string{"schema"}, []string{"module", "config"}); {
+			case err != nil:
+				return err
+			case withRules && len(args) > 0:
+				return usageError{errors.New("--rules are tested on their own; remove the DIR argument")}
+			case withRules:
+				return testRules(c, &f, ruleFile, schemas)
+			}
 			module, err := moduleUnderTest(c, args, f.module)
 			if err != nil {
 				return err
@@ -73,6 +87,9 @@ offsets are missing or do not ascend, its records are numbered from 0.`,
 	}
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the policy's log output")
 	f.add(cmd)
+	ruleFile.add(cmd, "that of --schema, or json")
+	cmd.Flags().StringArrayVar(&schemas, "schema", nil,
+		"schema for --rules, as [ID=]FILE[,REFERENCE...]; without an ID it serves all records (repeatable)")
 	return cmd
 }
 

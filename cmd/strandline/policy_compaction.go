@@ -141,12 +141,26 @@ func changeCompactionPolicy(
 	if a.json {
 		return printJSON(c, out)
 	}
-	if out.From.Digest != "" && out.From != out.To {
+	replacesModule := out.From.Digest != "" && out.From != out.To
+	if replacesModule {
 		fmt.Fprintf(w, "topic %s no longer uses %v\n", topic, out.From)
+	}
+	replacesRules := rulesOf(before) != "" && rulesOf(before) != rulesOf(after)
+	if replacesRules {
+		fmt.Fprintf(w, "topic %s no longer uses its previous rules\n", topic)
+	}
+	if replacesModule || replacesRules {
 		fmt.Fprintf(w, "to undo: strandline policy rollback %s --kind compaction\n", topic)
 	}
 	printCompactionPolicy(w, after)
 	return nil
+}
+
+func rulesOf(t client.TopicPolicy) string {
+	if t.Compaction == nil {
+		return ""
+	}
+	return t.Compaction.Rules
 }
 
 func compactionAttachedTo(t client.TopicPolicy) attached {
@@ -161,7 +175,14 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	if policy == nil {
 		return
 	}
-	human.Fprintf(w, "%s compaction policy: %s\n", t.Topic, strings.TrimSpace(cmp.Or(policy.Name, policy.Digest, "none")+" "+policy.Settings))
+	name := strings.TrimSpace(cmp.Or(policy.Name, policy.Digest, "none") + " " + policy.Settings)
+	if policy.Digest == "" && policy.Rules != "" {
+		name = "only rules"
+	}
+	human.Fprintf(w, "%s compaction policy: %s\n", t.Topic, name)
+	if policy.Rules != "" {
+		printRules(w, policy.Format, policy.Rules)
+	}
 	if len(policy.Partitions) == 0 {
 		fmt.Fprintln(w, "  the topic is not compacted")
 	}
@@ -221,15 +242,27 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 	case a.json:
 		return printJSON(c, pass)
 	}
-	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
+	one := q.Key != nil || q.Offset != nil
+	if err := printDryRun(c.OutOrStdout(), f.topic, pass, one); err != nil || one {
+		return err
+	}
+	var totals ruleTotals
+	totals.add(fmt.Sprintf("%s/%d", f.topic, f.partition), pass.RuleReport)
+	return totals.print(c.OutOrStdout())
+}
+
+// printDryRun prints the dry run of a partition, or of one key or offset in it.
+func printDryRun(out io.Writer, topic string, pass client.CompactionPass, one bool) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	if pass.Error != "" {
 		human.Fprintf(w, "the compaction pass would fail: %s\n", pass.Error)
 	}
 	switch {
-	case q.Key == nil && q.Offset == nil:
-		human.Fprintf(w, "%s/%d dry run: %s\n", f.topic, f.partition, countsText(pass.CompactionCounts))
+	case !one:
+		human.Fprintf(w, "%s/%d dry run: %s\n", topic, pass.Partition, countsText(pass.CompactionCounts))
 	case len(pass.Records) == 0:
-		human.Fprintf(w, "%s/%d has no matching record below offset %d, where compaction would stop; other partitions were not searched\n", f.topic, f.partition, pass.End)
+		human.Fprintf(w, "%s/%d has no matching record below offset %d, where compaction would stop; "+
+			"other partitions were not searched\n", topic, pass.Partition, pass.End)
 	}
 	if len(pass.Records) > 0 {
 		fmt.Fprintln(w, "OFFSET\tTIME\tRESULT\tCAUSE\tPOLICY'S REASON")
@@ -251,7 +284,12 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 	if pass.SupersededKept > 0 {
 		fmt.Fprintf(w, "  superseded records stay: %s\n", supersededHint)
 	}
-	fmt.Fprint(w, unexaminedText(pass, "they are in the active segment, not uploaded yet or newer than min.compaction.lag.ms, or cleaner.map_bytes is too small for their keys"))
+	causes := "they are in the active segment, not uploaded yet or newer than min.compaction.lag.ms, " +
+		"or cleaner.map_bytes is too small for their keys"
+	if pass.RuleReport != nil {
+		causes = "they were not committed yet"
+	}
+	fmt.Fprint(w, unexaminedText(pass, causes))
 	return w.Flush()
 }
 
@@ -263,6 +301,9 @@ func printCompactionJournal(w io.Writer, all []client.PolicyDecision) (rest []cl
 		if d.Compaction == nil {
 			rest = append(rest, d)
 			continue
+		}
+		if d.Rules != "" && d.Digest != "" {
+			d.Policy = "rules and " + d.Policy
 		}
 		if d.DataSet != "" {
 			d.Policy += " with " + d.DataSet

@@ -25,6 +25,7 @@ type explainFlags struct {
 	offset  int64
 	dataSet string
 	sample  bool
+	rules   ruleFlags
 }
 
 func policyExplainCommand() *cobra.Command {
@@ -44,16 +45,29 @@ signature is read from FILE.sig.
 For compaction it counts the records that a pass would remove or replace. --key and --offset
 show the decisions for individual records, also on a topic without a policy, and the content
 of a replaced record before and after. --sample does that for the first records that the policy
-drops or replaces. --dataset alone tries the topic's policy with another data set.`,
+drops or replaces. --dataset alone tries the topic's policy with another data set.
+
+--rules tries a rule file in place of the topic's rules. It covers all committed records of
+all partitions, unless you name one, and counts the records that each rule matches.`,
 		Example: "  strandline policy explain orders\n" +
 			"  strandline policy explain orders/3 keep/keep.wasm --config '{\"expire_ms\": 2592000000}'\n" +
-			"  strandline policy explain orders keep@0.1.0",
+			"  strandline policy explain orders keep@0.1.0\n  strandline policy explain users --rules rules.yaml --sample",
 		Args: cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
+			subject := f.topic
+			if subject == "" && len(args) > 0 {
+				subject = args[0]
+			}
 			if err := f.read(args); err != nil {
 				return err
 			}
-			var err error
+			withRules, err := selectsRules(c, nil, nil)
+			if err != nil {
+				return err
+			}
+			if withRules {
+				return f.explainRules(c, &a, subject)
+			}
 			if f.config, err = readPolicyConfig(f.config); err != nil {
 				return err
 			}
@@ -73,6 +87,7 @@ drops or replaces. --dataset alone tries the topic's policy with another data se
 	}
 	a.add(cmd)
 	f.kind.add(cmd)
+	f.rules.add(cmd, "the topic's "+formatSetting)
 	cmd.Flags().StringVar(&f.key, "key", "", "explain what compaction would do with the records of this key")
 	cmd.Flags().Int64Var(&f.offset, "offset", 0, "explain what compaction would do with the record at this offset")
 	cmd.Flags().BoolVar(&f.sample, "sample", false, "show up to ten records that the policy drops, and ten that it replaces")

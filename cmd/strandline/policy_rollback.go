@@ -42,7 +42,7 @@ func checkCompactionRollback(c *cobra.Command, a *adminFlags, topic string, yes 
 		return nil
 	}
 	p, err := a.client().TopicPolicy(c.Context(), topic)
-	if err != nil || p.Compaction == nil || p.Compaction.PreviousSettings == "" {
+	if err != nil || p.Compaction == nil || p.Compaction.PreviousSettings+p.Compaction.PreviousRules == "" {
 		return err // the rollback itself reports that there is no previous policy
 	}
 	changes := map[string]*string{
@@ -51,6 +51,11 @@ func checkCompactionRollback(c *cobra.Command, a *adminFlags, topic string, yes 
 	}
 	if p.Compaction.DataSet != p.Compaction.PreviousDataSet {
 		changes["strandline.compaction.policy.dataset"] = &p.Compaction.PreviousDataSet
+	}
+	if p.Compaction.PreviousRules != "" {
+		changes[rulesSetting], changes[formatSetting] = &p.Compaction.PreviousRules, &p.Compaction.PreviousFormat
+	} else if p.Compaction.Rules != "" {
+		changes[rulesSetting] = nil
 	}
 	return checkDeletion(c, a, topic, changes, false)
 }

@@ -45,7 +45,8 @@ Expired segments stay in the bucket, as trash, for strandline.retention.policy.g
 				if err != nil {
 					return err
 				}
-				if !all || p.Digest != "" || p.Compaction != nil && p.Compaction.Digest+p.Compaction.Shadow != "" {
+				if !all || p.Digest != "" ||
+					p.Compaction != nil && p.Compaction.Digest+p.Compaction.Shadow+rulesOf(p) != "" {
 					out = append(out, p)
 				}
 			}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -20,21 +21,27 @@ import (
 
 func topicCompactCommand() *cobra.Command {
 	var a adminFlags
+	var now bool
 	cmd := &cobra.Command{
 		Use:   "compact TOPIC/PARTITION | TOPIC",
 		Short: "Compact all closed segments now, and wait for the result",
 		Long: `Runs a compaction pass on local disk and in the bucket, regardless of
 min.cleanable.dirty.ratio. The active segment and segments within min.compaction.lag.ms
 are left alone; "strandline topic roll" closes the active segment. Progress goes to
-standard error. If a partition fails, the others are still compacted.`,
-		Example: "  strandline topic roll customers && strandline topic compact customers",
-		Args:    exactly("TOPIC/PARTITION or TOPIC"),
+standard error. If a partition fails, the others are still compacted.
+
+--now first rolls the active segment, so that the pass and the topic's rules cover every
+record written so far. The command then fails if a record was out of reach.`,
+		Example: "  strandline topic roll customers && strandline topic compact customers\n" +
+			"  strandline topic compact customers --now",
+		Args: exactly("TOPIC/PARTITION or TOPIC"),
 		RunE: func(c *cobra.Command, args []string) error {
 			topic, partitions, err := partitionsOf(c, &a, args[0])
 			if err != nil {
 				return err
 			}
 			run := newCompaction(a.client(), topic, partitions)
+			run.now = now
 			stop := showProgress(c.Context(), c.ErrOrStderr(), run.progress)
 			passes, failed := run.run(c.Context())
 			stop()
@@ -50,6 +57,7 @@ standard error. If a partition fails, the others are still compacted.`,
 		},
 	}
 	a.add(cmd)
+	cmd.Flags().BoolVar(&now, "now", false, "also roll and upload the active segment, to cover all records")
 	return cmd
 }
 
@@ -63,15 +71,20 @@ type compaction struct {
 	topic      string
 	partitions []int32
 	done       []atomic.Bool // by position in partitions: the pass has ended
+	now        bool          // the passes must cover all records
 }
 
 func newCompaction(node *client.Client, topic string, partitions []int32) *compaction {
-	return &compaction{node, topic, partitions, make([]atomic.Bool, len(partitions))}
+	return &compaction{node: node, topic: topic, partitions: partitions, done: make([]atomic.Bool, len(partitions))}
 }
 
 // run returns a result for each partition, or only the error if ctx ends.
 func (c *compaction) run(ctx context.Context) ([]client.CompactionPass, error) {
 	passes, errs := make([]client.CompactionPass, len(c.partitions)), make([]error, len(c.partitions))
+	written, err := c.roll(ctx, errs)
+	if err != nil {
+		return []client.CompactionPass{}, err
+	}
 	c.each(ctx, errs, func(i int) (err error) {
 		passes[i], err = c.node.CompactUnconfirmed(ctx, c.topic, c.partitions[i])
 		c.done[i].Store(!isNotLeader(err))
@@ -95,9 +108,47 @@ func (c *compaction) run(ctx context.Context) ([]client.CompactionPass, error) {
 		if errs[i] != nil {
 			passes[i] = client.CompactionPass{Partition: p, Error: errs[i].Error()}
 			errs[i] = fmt.Errorf("%s/%d was not fully compacted: %w", c.topic, p, errs[i])
+		} else if passes[i].End < written[p] {
+			errs[i] = fmt.Errorf("%s/%d was not fully compacted: the records from offset %d on are newer than "+
+				"min.compaction.lag.ms, share a segment with uncommitted records, or have a new leader; try again later",
+				c.topic, p, passes[i].End)
 		}
 	}
 	return passes, errors.Join(errs...)
+}
+
+// roll closes the active segments if the passes must cover all records, and returns the offset that
+// each pass must then reach.
+func (c *compaction) roll(ctx context.Context, errs []error) (map[int32]int64, error) {
+	if !c.now {
+		return nil, nil
+	}
+	before, err := c.node.Topic(ctx, c.topic)
+	if err != nil {
+		return nil, err
+	}
+	written := map[int32]int64{}
+	for _, p := range before.Detail {
+		written[p.Index] = p.HighWatermark
+	}
+	c.each(ctx, errs, func(i int) error { return c.node.Roll(ctx, c.topic, c.partitions[i]) })
+	return written, c.awaitStable(ctx)
+}
+
+// awaitStable gives replication and short transactions a few seconds to commit the records written so
+// far, because a pass skips a segment that has uncommitted ones.
+func (c *compaction) awaitStable(ctx context.Context) error {
+	const lastDelay = 2 * time.Second
+	first, err := c.node.Topic(ctx, c.topic)
+	lags := func(p client.Partition) bool {
+		return int(p.Index) < len(first.Detail) && p.LastStable < first.Detail[p.Index].LogEnd &&
+			slices.Contains(c.partitions, p.Index)
+	}
+	retry := pause.Doubling(lastDelay/64, 2*lastDelay)
+	for t := first; err == nil && slices.ContainsFunc(t.Detail, lags) && retry.Delay() <= lastDelay && retry.Wait(ctx); {
+		t, err = c.node.Topic(ctx, c.topic)
+	}
+	return err
 }
 
 // each runs a step for the partitions that have not failed. It repeats the step during a failover.
@@ -161,6 +212,10 @@ func printPass(w io.Writer, topic string, pass client.CompactionPass) {
 		rewritten = fmt.Sprintf("rewrote %s of segments as %s", humanBytes(pass.BytesBefore), humanBytes(pass.BytesAfter))
 	}
 	human.Fprintf(w, "%s/%d: %s; %s\n", topic, pass.Partition, countsText(pass.CompactionCounts), rewritten)
+	if r := pass.RuleReport; r != nil && r.Undecoded > 0 {
+		human.Fprintf(w, "  the first record that the rules could not decode is at offset %d: %s\n",
+			r.UndecodedOffset, r.UndecodedCause)
+	}
 	if pass.Pinned > 0 {
 		fmt.Fprintln(w, "  a key's latest record cannot be dropped while another record of the key remains: "+
 			"if the policy keeps superseded records, it must drop all records of that key (see `strandline policy explain --key`)")
@@ -210,6 +265,14 @@ func countsText(n client.CompactionCounts) string {
 	add(n.Tombstones, "dropped as expired tombstones")
 	add(n.PolicyDropped, "dropped by the policy")
 	add(n.PolicyReplaced, "replaced by the policy")
+	if r := n.RuleReport; r != nil {
+		var tooCostly int64
+		for _, rule := range r.Rules {
+			tooCostly = max(tooCostly, rule.TooCostly)
+		}
+		add(r.Undecoded, "not decoded by the rules")
+		add(tooCostly, "over the cost limit of a rule")
+	}
 	add(n.Keyless, "dropped for having no key")
 	add(n.Unreadable, "dropped as aborted or below the log start offset")
 	add(n.Pinned, "kept so as not to expose another record of the key")

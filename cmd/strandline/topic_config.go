@@ -109,6 +109,9 @@ func showConfigs(ctx context.Context, c *cobra.Command, a *adminFlags, topic str
 	tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "SETTING\tVALUE\tSOURCE\tDEFAULT")
 	for _, e := range entries {
+		if e.Name == rulesSetting && e.Value != "" { // a whole file would widen every row
+			e.Value = "(see `strandline policy status`)"
+		}
 		human.Fprintf(tw, "%s\t%s\t%s\t%s\n", e.Name, e.Value, e.Source, e.Default)
 	}
 	return tw.Flush()

@@ -23,15 +23,11 @@ func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[st
 	if err != nil || len(preview.Effects)+len(preview.Compaction) == 0 {
 		return err
 	}
-	w := c.ErrOrStderr()
-	printRetentionEffects(w, topic, preview.Effects)
-	deletions := slices.DeleteFunc(slices.Clone(preview.Compaction), func(e client.CompactionEffect) bool {
-		return e.Unknown == "" && e.Superseded+e.Keyless+e.PolicyDropped+e.PolicyReplaced+e.Tombstones == 0
-	})
-	printCompactionEffects(w, topic, deletions)
-	printPolicyWarnings(w, topic, preview.Compaction)
+	if err := printPreview(c, topic, preview); err != nil {
+		return err
+	}
 	switch {
-	case yes, len(preview.Effects)+len(deletions) == 0:
+	case yes, len(preview.Effects)+len(deletionsOf(preview)) == 0:
 		return nil
 	case interactive(c):
 		return confirm(c)
@@ -39,8 +35,28 @@ func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[st
 		return usageError{errors.New("nothing was changed: pass --yes to confirm")}
 	}
 	// Scripts have always changed compaction settings without --yes.
-	fmt.Fprintln(w, "warning: applying the change without confirmation, because the input or the output is not a terminal")
+	fmt.Fprintln(c.ErrOrStderr(),
+		"warning: applying the change without confirmation, because the input or the output is not a terminal")
 	return nil
+}
+
+// deletionsOf returns the partitions in which compaction would or might change records.
+func deletionsOf(preview client.ConfigCheck) []client.CompactionEffect {
+	return slices.DeleteFunc(slices.Clone(preview.Compaction), func(e client.CompactionEffect) bool {
+		return e.Unknown == "" && e.Superseded+e.Keyless+e.PolicyDropped+e.PolicyReplaced+e.Tombstones == 0
+	})
+}
+
+func printPreview(c *cobra.Command, topic string, preview client.ConfigCheck) error {
+	w := c.ErrOrStderr()
+	printRetentionEffects(w, topic, preview.Effects)
+	printCompactionEffects(w, topic, deletionsOf(preview))
+	printPolicyWarnings(w, topic, preview.Compaction)
+	var totals ruleTotals
+	for _, e := range preview.Compaction {
+		totals.add(fmt.Sprintf("%s/%d", topic, e.Partition), e.RuleReport)
+	}
+	return totals.print(w)
 }
 
 // interactive reports whether the command may ask a question. A script that captures the output
@@ -55,8 +71,10 @@ func isTerminal(stream any) bool {
 }
 
 // confirm asks whether to continue. Any answer but yes is an error, as is an interrupt.
-func confirm(c *cobra.Command) error {
-	fmt.Fprint(c.ErrOrStderr(), "Apply the change? [y/N] ")
+func confirm(c *cobra.Command) error { return confirmQuestion(c, "Apply the change?") }
+
+func confirmQuestion(c *cobra.Command, question string) error {
+	fmt.Fprint(c.ErrOrStderr(), question, " [y/N] ")
 	answers := make(chan string, 1)
 	go func() {
 		line, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n') // the end of the input is a no

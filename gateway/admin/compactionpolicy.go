@@ -5,12 +5,10 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -18,18 +16,19 @@ import (
 
 func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *client.CompactionPolicy {
 	p, shadow, previous := s.o.Broker.CompactionPolicyOf(t)
-	if cmp.Or(p.Module, shadow.Module, previous.Module) == "" {
+	if cmp.Or(p, shadow, previous) == (partition.Policy{}) {
 		return nil
 	}
 	out := &client.CompactionPolicy{Digest: p.Module, Settings: p.Settings, Shadow: shadow.Module, Previous: previous.Module}
 	out.PreviousSettings, out.DataSet, out.PreviousDataSet = previous.Settings, p.DataSet, previous.DataSet
+	out.Rules, out.Format, out.PreviousRules, out.PreviousFormat = p.Rules, p.Format, previous.Rules, previous.Format
 	if p.Module != "" {
 		out.Name = s.o.Policies.Name(ctx, p.Module)
 	}
 	if r, ok := s.o.Policies.RevertedCompaction(t.Name); ok && r.To == p {
 		out.Reverted = r.String()
 	}
-	if p.Module == "" && shadow.Module == "" && !s.compacted(t.Name) { // no cleaner runs
+	if cmp.Or(p, shadow) == (partition.Policy{}) && !s.compacted(t.Name) { // no cleaner runs
 		out.Partitions = []client.PartitionCompaction{}
 		return out
 	}
@@ -45,10 +44,7 @@ func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *clien
 
 // compacted reports whether a topic's cleanup.policy, which may be the node's default, includes compact.
 func (s *Server) compacted(topic string) bool {
-	configs, _ := s.o.Broker.TopicConfigs(topic) // a deleted topic is not
-	return slices.ContainsFunc(configs, func(c broker.ConfigEntry) bool {
-		return c.Name == "cleanup.policy" && strings.Contains(c.Value, "compact")
-	})
+	return strings.Contains(s.topicSetting(topic, "cleanup.policy"), "compact")
 }
 
 func (s *Server) rollbackCompaction(w http.ResponseWriter, r *http.Request) error {
@@ -80,7 +76,8 @@ func (s *Server) explainCompaction(w http.ResponseWriter, r *http.Request) error
 	ctx, done := s.longRequestContext(r)
 	defer done()
 	explain := func(p partition.Policy) error {
-		if q.Policy, err = s.withDataSet(ctx, o.Identity().Name.Topic, p, params.Get("dataset")); err != nil {
+		topic := o.Identity().Name.Topic
+		if q.Policy, err = s.withDataSet(ctx, topic, s.withRules(topic, p), params.Get("dataset")); err != nil {
 			return err
 		}
 		result, err := o.ExplainCompaction(ctx, q)
@@ -105,10 +102,7 @@ func (s *Server) withDataSet(
 	if dataSet == "" {
 		return p, nil
 	}
-	if t, ok := s.o.Broker.Catalog().Topic(topic); ok && p.Module == "" {
-		p, _, _ = s.o.Broker.CompactionPolicyOf(t)
-	}
-	if p.Module == "" {
+	if p = cmp.Or(p, s.compactionPolicy(topic)); p == (partition.Policy{}) {
 		return p, tiers.E(tiers.InvalidRequest, "explain compaction", topic,
 			"the topic has no compaction policy to read the data set; name a policy")
 	}

@@ -132,9 +132,14 @@ func (s *Server) policyJournal(w http.ResponseWriter, r *http.Request) error {
 		d := client.PolicyDecision{
 			At: e.At, Topic: e.Topic, Partition: e.Partition, Policy: e.Module, Digest: e.Module, Settings: string(e.Settings),
 			Expired: e.Expired, Freed: e.Freed, Cuts: []client.PolicyCut{}, Shadow: e.Shadow, Class: string(e.Class), Error: e.Error,
-			Compaction: (*client.CompactionCounts)(e.Compaction), DataSet: e.DataSet,
+			DataSet: e.DataSet, Rules: e.Rules,
 		}
-		if m := s.o.Policies.Inspect(r.Context(), e.Module); m.Err == nil {
+		if e.Compaction != nil {
+			d.Compaction = new(countsOf(*e.Compaction))
+		}
+		if e.Module == "" {
+			d.Policy = "rules"
+		} else if m := s.o.Policies.Inspect(r.Context(), e.Module); m.Err == nil {
 			d.Policy = m.String()
 		}
 		for _, c := range e.Cuts {

@@ -138,6 +138,7 @@ func (s *Server) userRoutes() []route {
 // policyRoutes require the admin scope wherever the caller can supply code, even for a dry run.
 func (s *Server) policyRoutes() []route {
 	const explainCompaction = partitionPath + "/compaction/explain?policy&settings&dataset&signature&key&offset=integer&sample=boolean"
+	const explainRules = "POST " + partitionPath + "/rules/explain"
 	return []route{
 		{"GET /v1/policies", scopeRead, s.listPolicies, "List policies", nil, returns(policyList{})},
 		{"POST /v1/policies?signature&settings&replace=boolean", scopeAdmin, s.pushPolicy, "Push policy", wasmModule, responses{201: client.PolicyModule{}}},
@@ -152,6 +153,7 @@ func (s *Server) policyRoutes() []route {
 		{"GET " + partitionPath + "/policy?policy&settings", scopeRead, s.explainPolicy, "Explain retention policy", nil, returns(proposalList{})},
 		{"POST " + partitionPath + "/policy?settings&signature", scopeAdmin, s.explainModule, "Explain retention module", wasmModule, returns(proposalList{})},
 		{"POST " + explainCompaction, scopeAdmin, s.explainCompaction, "Explain compaction", optional{wasmModule}, returns(client.CompactionPass{})},
+		{explainRules, scopeAdmin, s.explainRules, "Explain rules", client.RulesQuery{}, returns(client.CompactionPass{})},
 	}
 }
 

@@ -82,7 +82,7 @@ func (b *Broker) alterConfigs(
 		return nil
 	}
 	attaches := !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool {
-		return slices.Contains(topicconfig.PolicySettingNames(), o.Name)
+		return slices.Contains(topicconfig.PolicySettingNames(), o.Name) || o.Name == topicconfig.Rules
 	})
 	store := func(ctx context.Context) error {
 		if err := b.admitSettings(ctx, before.Configs, next); err != nil {

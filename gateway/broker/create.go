@@ -88,7 +88,7 @@ func (b *Broker) prepare(ctx context.Context, r CreateTopic, placed []control.To
 	}
 	empty := control.Topic{Name: want.Name, Partitions: preview(want).Partitions}
 	return want, cmp.Or(b.settings.CheckRewritable("create topic", empty, want.Configs),
-		b.configs.CheckReplacing(ctx, empty, want.Configs))
+		b.configs.CheckFit(ctx, empty, want.Configs))
 }
 
 func preview(n control.NewTopic) control.Topic {

@@ -20,8 +20,8 @@ type CompactionEffect struct {
 }
 
 // CompactionEffects returns the partitions from which compaction would remove records after a change
-// of settings, or in which a policy would keep superseded ones. It returns none unless the change
-// lets compaction remove more, or sooner.
+// of settings, or in which a policy would keep superseded ones or rules would run. It returns none unless
+// the change lets compaction remove more, or sooner.
 func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []ConfigOp) ([]CompactionEffect, error) {
 	t, ok := b.Catalog().Topic(topic)
 	if !ok {
@@ -43,7 +43,8 @@ func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []Conf
 	counts, errs := OnLeaders(ctx, b, ThroughElection, b.leaders.preview, requests, partitionOf)
 	var out []CompactionEffect
 	for i, n := range counts {
-		if errs[i] != nil || n.Superseded+n.Tombstones+n.PolicyDropped+n.PolicyReplaced+n.Keyless+n.SupersededKept > 0 {
+		counted := n.Superseded + n.Tombstones + n.PolicyDropped + n.PolicyReplaced + n.Keyless + n.SupersededKept
+		if errs[i] != nil || counted > 0 || n.RuleReport != nil {
 			out = append(out, CompactionEffect{t.Partitions[i].Index, n, errs[i]})
 		}
 	}
@@ -61,7 +62,7 @@ func compactsMore(before, after partition.Config) bool {
 	}
 	return a.Policy != b.Policy || a.ByTimestamp != b.ByTimestamp || a.ByHeader != b.ByHeader ||
 		a.DeleteRetention < b.DeleteRetention || a.MinLag < b.MinLag ||
-		a.Policy.Module != "" && a.MaxDropPercent > b.MaxDropPercent
+		a.Policy != partition.Policy{} && a.MaxDropPercent > b.MaxDropPercent
 }
 
 // previewRequest carries its own deadline, so that a leader still returns the partitions that it

@@ -94,7 +94,7 @@ func (b *Broker) RollbackCompactionPolicy(ctx context.Context, topic string) err
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 	}
 	from, _, to := b.CompactionPolicyOf(t)
-	if to.Module == "" {
+	if to == (partition.Policy{}) {
 		return tiers.E(tiers.Conflict, op, topic,
 			"the topic has no previous compaction policy; unset %s to compact without one", topicconfig.CompactionModule)
 	}
@@ -105,7 +105,7 @@ func (b *Broker) RollbackCompactionPolicy(ctx context.Context, topic string) err
 func (b *Broker) RevertCompactionPolicy(ctx context.Context, topic string, from partition.Policy, worked func(partition.Policy) bool) (to partition.Policy, err error) {
 	t, _ := b.Catalog().Topic(topic)
 	active, _, previous := b.CompactionPolicyOf(t)
-	if active != from || previous.Module == "" || !worked(previous) {
+	if active != from || previous == (partition.Policy{}) || !worked(previous) {
 		return to, nil
 	}
 	return previous, b.restoreCompaction(ctx, "revert compaction policy", topic, from, previous)
@@ -113,11 +113,7 @@ func (b *Broker) RevertCompactionPolicy(ctx context.Context, topic string, from 
 
 // restoreCompaction replaces the topic's compaction policy if it is still from.
 func (b *Broker) restoreCompaction(ctx context.Context, op, topic string, from, to partition.Policy) error {
-	ops := []ConfigOp{
-		{Name: topicconfig.CompactionModule, Value: &to.Module},
-		{Name: topicconfig.CompactionConfig, Value: &to.Settings},
-	}
-	ops = append(ops, ConfigOp{Name: topicconfig.CompactionDataSet, Value: &to.DataSet})
+	ops := topicconfig.RestoreCompaction(to)
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic, _ map[string]string) error {
 		if now, _, _ := b.CompactionPolicyOf(t); now != from {
 			return tiers.E(tiers.Conflict, op, topic, "the topic's compaction policy was changed concurrently by another request")

@@ -1,6 +1,7 @@
 package policies
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"time"
@@ -15,13 +16,28 @@ var _ partition.CompactionPolicies = (*Catalog)(nil)
 
 // TryCompaction is Try for a compaction policy.
 func (c *Catalog) TryCompaction(ctx context.Context, p partition.Policy) error {
+	if p.Rules != "" {
+		return c.tryRules(ctx, p)
+	}
 	return c.try(ctx, p, plugins.Compaction)
 }
 
 // OpenCompactor implements partition.CompactionPolicies.
 func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name tiers.TopicPartition, role partition.PolicyRole) (partition.Compactor, error) {
-	out := &compactor{catalog: c, task: ctx, caller: invocation{p, name, plugins.Compaction, role}}
-	dryRun := role == partition.RoleDryRun
+	caller := invocation{p, name, plugins.Compaction, role}
+	if p.Rules != "" {
+		return c.openRules(ctx, caller)
+	}
+	module, err := c.openModule(ctx, caller)
+	if err != nil {
+		return nil, err
+	}
+	return module, nil
+}
+
+func (c *Catalog) openModule(ctx context.Context, caller invocation) (*compactor, error) {
+	out := &compactor{catalog: c, task: ctx, caller: caller}
+	p, dryRun := moduleOf(caller.Policy), caller.role == partition.RoleDryRun
 	if !dryRun {
 		if err := c.checkQuarantine(out.caller, nil); err != nil {
 			return nil, err
@@ -31,6 +47,9 @@ func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name ti
 	err := c.with(ctx, p, !dryRun, func(policy *wasm.Policy) error {
 		if err := checkKind(policy, plugins.Compaction); err != nil {
 			return err
+		}
+		if caller.Rules != "" && !policy.Manifest.Needs.DataSet { // the data set is that of the rules
+			p.DataSet = ""
 		}
 		set, err := c.loadDataSet(ctx, policy.Manifest, p)
 		if err != nil {
@@ -95,14 +114,19 @@ func (r *compactor) Close() {
 // retains nothing of an erased record.
 func (c *Catalog) NoteCompaction(name tiers.TopicPartition, config partition.Compaction, r partition.CompactionResult) {
 	note := func(p partition.Policy, shadow bool, err error) {
-		if p.Module == "" || plugins.ClassOf(err) == plugins.Quarantine {
+		if p == (partition.Policy{}) || plugins.ClassOf(err) == plugins.Quarantine {
 			return
 		}
 		c.note(Entry{
-			Version: journalVersion, At: r.At.UTC(), Topic: name.Topic, Partition: name.Partition, Module: p.Module, Settings: json.RawMessage(p.Settings),
+			Version: journalVersion, At: r.At.UTC(), Topic: name.Topic, Partition: name.Partition,
+			Module: p.Module, Settings: json.RawMessage(cmp.Or(p.Settings, "{}")), Rules: p.Rules,
 			Compaction: &r.CompactionCounts, Shadow: shadow, Class: plugins.ClassOf(err), Error: errorText(err),
 			DataSet: p.DataSet,
 		})
+	}
+	if report := r.RuleReport; report != nil && report.Undecoded > 0 {
+		c.o.Log.Warn("rules skipped records that could not be decoded", "partition", name.String(),
+			"records", report.Undecoded, "first_offset", report.UndecodedOffset, "cause", report.UndecodedCause)
 	}
 	if r.Written > 0 || r.Probation || r.Err != nil {
 		note(config.Policy, false, r.Err)

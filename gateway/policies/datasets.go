@@ -184,6 +184,9 @@ func (c *Catalog) Admit(ctx context.Context, p partition.Policy) error {
 			return err
 		}
 	}
+	if p.Module == "" { // the setting of the rules has its own level
+		return nil
+	}
 	found, err := c.inspect(ctx, p.Module)
 	if err != nil {
 		return err
@@ -230,7 +233,11 @@ func (c *Catalog) loadDataSet(ctx context.Context, m plugins.Manifest, p partiti
 	if err := checkDataSet(m, p); err != nil || p.DataSet == "" {
 		return nil, err
 	}
-	d, err := parseDataSet("load data set", p.DataSet)
+	return c.readDataSet(ctx, p.DataSet)
+}
+
+func (c *Catalog) readDataSet(ctx context.Context, name string) (plugins.DataSet, error) {
+	d, err := parseDataSet("load data set", name)
 	if err != nil {
 		return nil, err
 	}

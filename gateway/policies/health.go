@@ -55,7 +55,7 @@ type policyHealth struct {
 
 // of returns the record of a policy, and adds it if necessary.
 func (h *topicHealth) of(kind plugins.Kind, p partition.Policy) *policyHealth {
-	settings := fmt.Sprintf("%x", sha256.Sum256([]byte(p.Settings+p.DataSet)))
+	settings := fmt.Sprintf("%x", sha256.Sum256([]byte(p.Settings+p.DataSet+p.Format+p.Rules)))
 	i := slices.IndexFunc(h.Policies, func(x policyHealth) bool { return x.Kind == kind && x.Module == p.Module && x.Settings == settings })
 	if i < 0 {
 		h.Policies = append(h.Policies[max(0, len(h.Policies)+1-maxTracked):], policyHealth{Kind: kind, Module: p.Module, Settings: settings})

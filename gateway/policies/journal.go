@@ -53,6 +53,7 @@ type Entry struct {
 	// Compaction is set for a compaction pass. Pass and Decisions are then empty.
 	Compaction *partition.CompactionCounts `json:"compaction,omitempty"`
 	DataSet    string                      `json:"dataset,omitempty"` // NAME@VERSION
+	Rules      string                      `json:"rules,omitempty"`   // Module is empty if the policy has only rules
 }
 
 func entryOf(j partition.Judgement) Entry {
@@ -92,8 +93,8 @@ func (c *Catalog) note(e Entry) {
 func (c *Catalog) noteFailure(in invocation, pass *plugins.Pass, class plugins.Class, reported error) {
 	e := Entry{
 		Version: journalVersion, At: c.o.Now().UTC(), Topic: in.Topic, Partition: in.Partition, Module: in.Module, Settings: json.RawMessage(in.Settings),
-		DataSet: in.DataSet,
-		Cuts:    []plugins.Cut{}, Decisions: []plugins.Decision{}, Shadow: in.role == partition.RoleShadow, Class: class, Error: reported.Error(),
+		DataSet: in.DataSet, Rules: in.Rules,
+		Cuts: []plugins.Cut{}, Decisions: []plugins.Decision{}, Shadow: in.role == partition.RoleShadow, Class: class, Error: reported.Error(),
 	}
 	if pass != nil {
 		e.Pass = *pass

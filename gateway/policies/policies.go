@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/internal/registry"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -43,6 +44,9 @@ type Options struct {
 
 	DataSets *dataset.Store      // nil: a store of the catalog's own, beside the modules
 	Format   func() *format.Gate // nil: the format level cannot rise
+
+	Registry           *registry.Client // nil: rules can read only JSON
+	AllowUnsignedRules bool             // rules run despite RequireSignature
 }
 
 // Catalog manages the policies of a node. It is safe for concurrent use. Loads and journal writes

@@ -36,6 +36,11 @@ var arrows = map[string]string{
 	"plugins/builtin":          "tiers plugins",
 	"wasm/meter":               "",
 
+	// Fields and rules. Only the registry client does I/O.
+	"internal/field":    "plugins",
+	"internal/rules":    "plugins internal/field",
+	"internal/registry": "internal/field",
+
 	// What is copied to authors of policies.
 	"plugins/sdk":            "",
 	"plugins/sdk/go/tlp":     "",
@@ -112,7 +117,8 @@ var arrows = map[string]string{
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
 		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +
 		"gateway/human gateway/internal/format",
-	"gateway/policies":         "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control gateway/internal/dataset gateway/internal/format",
+	"gateway/policies": "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control " +
+		"gateway/internal/dataset gateway/internal/format internal/field internal/registry internal/rules",
 	"gateway/replica":          "tiers tiers/partition gateway/broker gateway/control",
 	"gateway/groups/classic":   "tiers",
 	"gateway/groups/modern":    "tiers",
@@ -134,7 +140,8 @@ var arrows = map[string]string{
 		"gateway/internal/dataset gateway/internal/erase gateway/human gateway/internal/format",
 	"gateway/gatewaytest":  "gateway gateway/admin/client",
 	"gateway/admin/client": "gateway/human",
-	"gateway":              "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
+	"gateway": "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm " +
+		"gateway/... internal/registry",
 
 	// Top layer.
 	"cmd/...":     "*",

@@ -312,7 +312,9 @@ func (cl *logCleaner) progress(s *state) cleaner.Checkpoint {
 		}
 	}
 	c, a, out := s.config.Compaction, s.authority(), *cl.checkpoint
-	rules := xxhash.Sum64(fmt.Appendf(nil, "%t %t %q %q %q", s.tiered(), c.ByTimestamp, c.ByHeader, c.Policy, c.Shadow))
+	rules := xxhash.Sum64(fmt.Appendf(nil, "%t %t %q {%q %q %q} {%q %q %q}%s%s", s.tiered(), c.ByTimestamp, c.ByHeader,
+		c.Policy.Module, c.Policy.Settings, c.Policy.DataSet, c.Shadow.Module, c.Shadow.Settings, c.Shadow.DataSet,
+		c.Policy.Format, c.Policy.Rules)) // without rules, the checkpoints of 0.3.0 stay valid
 	if c.Uncompacted {
 		rules = ^rules
 	}

@@ -149,7 +149,8 @@ func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
 	if err := p.callLoop(ctx, p.begin); err != nil {
 		return err
 	}
-	p.mayErase, p.Policy, p.Shadow = true, p.opener(cmp.Or(q.Policy, p.config.Compaction.Policy), RoleDryRun), nil
+	policy := cmp.Or(q.Policy, p.config.Compaction.Policy)
+	p.mayErase, p.Policy, p.Shadow, p.WholeLog = true, p.opener(policy, RoleDryRun), nil, policy.Rules != ""
 	return p.Explain(ctx, q.Key, q.Offset, q.Sample)
 }
 

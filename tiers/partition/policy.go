@@ -26,6 +26,9 @@ type Policy struct {
 	Module   string // digest of the WebAssembly module
 	Settings string // canonical JSON
 	DataSet  string `json:",omitempty"` // NAME@VERSION of a compaction policy's data set, if it reads one
+
+	// Rules precede the module of a compaction policy, which may have none. They read values in Format.
+	Rules, Format string `json:",omitempty"`
 }
 
 // Answer is a policy's result for one pass.

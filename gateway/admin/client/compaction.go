@@ -29,6 +29,8 @@ type CompactionCounts struct {
 
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing
+
+	RuleReport *RuleReport `json:"rule_report,omitempty"` // nil unless the policy has rules
 }
 
 // CompactionPass is the result of a compaction pass or a dry run.
@@ -128,6 +130,12 @@ type CompactionPolicy struct {
 	PreviousSettings string `json:"previous_settings,omitempty"`
 	DataSet          string `json:"dataset,omitempty"` // NAME@VERSION
 	PreviousDataSet  string `json:"previous_dataset,omitempty"`
+
+	// Rules run before the module. Digest is empty if the topic has only rules.
+	Rules          string `json:"rules,omitempty"`
+	Format         string `json:"format,omitempty"` // in which the rules read values
+	PreviousRules  string `json:"previous_rules,omitempty"`
+	PreviousFormat string `json:"previous_format,omitempty"`
 }
 
 // RollbackCompactionPolicy restores a topic's previous compaction policy.

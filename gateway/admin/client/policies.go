@@ -112,6 +112,7 @@ type PolicyDecision struct {
 
 	Compaction *CompactionCounts `json:"compaction,omitempty"` // set for a compaction pass
 	DataSet    string            `json:"dataset,omitempty"`    // NAME@VERSION
+	Rules      string            `json:"rules,omitempty"`      // Digest is empty if the policy has only rules
 }
 
 // PolicyCut is an action that a safety rule blocked.

@@ -60,6 +60,8 @@ const (
 	UnmatchedKeys Level = 3
 	// SwitchIntents allows stored requests for a switch that waits for transactions.
 	SwitchIntents Level = 3
+	// Rules allows the topic settings of rules, which an earlier release would ignore.
+	Rules Level = 3
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 3

@@ -151,8 +151,17 @@ func (s *Table) CheckRewritable(op string, t control.Topic, next map[string]stri
 	return nil
 }
 
-// CheckReplacing rejects a change that attaches a policy which replaces records to such a topic.
-func (cf *Validator) CheckReplacing(ctx context.Context, t control.Topic, next map[string]string) error {
+// CheckFit rejects a change that attaches a compaction policy which does not fit the topic's replicas
+// or schemas.
+func (cf *Validator) CheckFit(ctx context.Context, t control.Topic, next map[string]string) error {
+	if err := cf.checkReplacing(ctx, t, next); err != nil {
+		return err
+	}
+	return cf.checkSchemas(ctx, t.Name, t.Configs, next)
+}
+
+// checkReplacing rejects a policy that replaces records on a replicated topic without remote storage.
+func (cf *Validator) checkReplacing(ctx context.Context, t control.Topic, next map[string]string) error {
 	p := cf.settings.Config(next).Compaction.Policy
 	if !replicated(t) || cf.settings.Remote(next) || !slices.Contains(cf.settings.broughtCompaction(t.Configs, next), p) {
 		return nil

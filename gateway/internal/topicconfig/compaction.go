@@ -48,7 +48,7 @@ func survivorSetting() TopicSetting {
 // resolveCompaction applies the rules that involve several settings.
 func resolveCompaction(config *partition.Config, deletes bool) {
 	c := &config.Compaction
-	c.Uncompacted = c.Uncompacted && !config.Keyed && (c.Policy.Module != "" || c.Shadow.Module != "")
+	c.Uncompacted = c.Uncompacted && !config.Keyed && cmp.Or(c.Policy.Module, c.Policy.Rules, c.Shadow.Module) != ""
 	if c.On = config.Keyed || c.Uncompacted; !c.On {
 		*c = partition.Compaction{MaxDropPercent: c.MaxDropPercent} // a dry run of a policy checks the limit
 		return
@@ -59,9 +59,5 @@ func resolveCompaction(config *partition.Config, deletes bool) {
 		c.MaxLag = 0
 	}
 	c.Shadow.Settings = cmp.Or(c.Shadow.Settings, c.Policy.Settings)
-	for _, p := range []*partition.Policy{&c.Policy, &c.Shadow} {
-		if p.Module == "" {
-			*p = partition.Policy{}
-		}
-	}
+	resolveRules(c)
 }

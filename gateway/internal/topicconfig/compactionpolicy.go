@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
@@ -58,15 +57,13 @@ func PolicySettingNames() []string {
 // CompactionPolicyOf returns a topic's compaction policy, its shadow policy and the one before it.
 func (cf *Validator) CompactionPolicyOf(t control.Topic) (active, shadow, previous partition.Policy) {
 	c := cf.settings.Config(t.Configs).Compaction
-	previous.Module, previous.Settings, _ = strings.Cut(t.Configs[previousCompaction], " ")
-	previous.Module, previous.DataSet, _ = strings.Cut(previous.Module, "/")
-	return c.Policy, c.Shadow, previous
+	return c.Policy, c.Shadow, parseRollback(t.Configs[previousCompaction])
 }
 
 // broughtCompaction returns the compaction policies that a change adds to a topic.
 func (s *Table) broughtCompaction(before, next map[string]string) []partition.Policy {
 	now, was := s.Config(next).Compaction, s.Config(before).Compaction
 	return slices.DeleteFunc([]partition.Policy{now.Policy, now.Shadow}, func(p partition.Policy) bool {
-		return p.Module == "" || p == was.Policy || p == was.Shadow
+		return p == partition.Policy{} || p == was.Policy || p == was.Shadow
 	})
 }

@@ -139,10 +139,8 @@ func rememberUnder(key string, was, now partition.Policy, before, next map[strin
 		if p, ok := before[key]; ok {
 			next[key] = p
 		}
-	case was.DataSet != "":
-		next[key] = was.Module + "/" + was.DataSet + " " + was.Settings
 	case was != (partition.Policy{}):
-		next[key] = was.Module + " " + was.Settings
+		next[key] = rollbackValue(was)
 	}
 }
 

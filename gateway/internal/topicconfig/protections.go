@@ -14,7 +14,7 @@ const ackMode = "strandline.ack"
 // guardsRecords reports whether a setting is one of Strandline's own that decide which records are
 // deleted. It matches by prefix, so that a new policy setting is covered without being listed.
 func guardsRecords(name string) bool {
-	return name == LegalHold ||
+	return name == LegalHold || name == ValueFormat ||
 		strings.HasPrefix(name, "strandline.retention.") || strings.HasPrefix(name, "strandline.compaction.")
 }
 

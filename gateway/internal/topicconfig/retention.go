@@ -146,7 +146,7 @@ func (s *Table) checkTogether(set map[string]string) error {
 	if module, source := s.value(s.byName[PolicyModule], set); module != "" && source == SourceTopic && !s.deletes(set) {
 		return invalidValue(PolicyModule + " requires that " + CleanupPolicy + " includes delete: use compact,delete")
 	}
-	for _, name := range []string{CompactionModule, compactionShadow} {
+	for _, name := range []string{CompactionModule, compactionShadow, Rules} {
 		if set[name] != "" && !s.Config(set).Compaction.On {
 			return invalidValue(name + " requires " + CleanupPolicy + " to include compact, or " + uncompactedPolicy +
 				"=true (`policy activate --uncompacted`) to apply the policy without compacting the topic")

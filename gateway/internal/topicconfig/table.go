@@ -56,7 +56,9 @@ const (
 
 // TopicSettings lists all topic settings by name. bucket indicates whether the node has a bucket.
 func TopicSettings(bucket bool) []TopicSetting {
-	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket), retentionSettings(), decidingSettings(), compactionSettings(), compactionPolicySettings(), ownSettings(), disklessSettings(), storedSettings())
+	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket),
+		retentionSettings(), decidingSettings(), compactionSettings(), compactionPolicySettings(), ruleSettings(),
+		ownSettings(), disklessSettings(), storedSettings())
 	slices.SortFunc(all, func(a, b TopicSetting) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }

@@ -57,7 +57,7 @@ func (cf *Validator) CheckPolicy(
 	}
 	p, err := cf.Try(ctx, t.Configs, next)
 	if err == nil {
-		err = cf.CheckReplacing(ctx, t, next)
+		err = cf.CheckFit(ctx, t, next)
 	}
 	return ops, p, err
 }
@@ -70,6 +70,9 @@ func (cf *Validator) ownSettings(ctx context.Context, t control.Topic, ops []Con
 	ops = cf.dropSettings(ctx, t, ops, PolicyModule, PolicySettings, from, before)
 	from, _, before = cf.CompactionPolicyOf(t)
 	ops = cf.dropSettings(ctx, t, ops, CompactionModule, CompactionConfig, from, before)
+	if from.Rules != "" { // they may read the data set, and Try rejects one that nothing reads
+		return ops
+	}
 	return cf.dropSettings(ctx, t, ops, CompactionModule, CompactionDataSet, from, before)
 }
 
@@ -203,8 +206,10 @@ func (cf *Validator) tryCompaction(ctx context.Context, before, next map[string]
 // changeWithPolicies, which excludes their deletion.
 func (cf *Validator) CheckPoliciesExist(ctx context.Context, before, next map[string]string) error {
 	for _, p := range append(cf.settings.addedPolicies(before, next), cf.settings.broughtCompaction(before, next)...) {
-		if err := cf.o.Policies.Has(ctx, p.Module); err != nil {
-			return err
+		if p.Module != "" { // rules need none
+			if err := cf.o.Policies.Has(ctx, p.Module); err != nil {
+				return err
+			}
 		}
 		if catalog, ok := cf.o.Policies.(DataSetCatalog); ok {
 			if err := catalog.Admit(ctx, p); err != nil {

@@ -107,6 +107,8 @@ type Round struct {
 	marks    []marks // for each segment that starts below End
 	calls    uint32  // of the policy
 
+	ruleReport *plugins.RuleReport // set by DecideAll if the policy has rules
+
 	installed int  // the number of leading segments whose marks have taken effect
 	applied   bool // all of them have, and so has the erasure
 

@@ -62,6 +62,7 @@ type Pass struct {
 	Window         time.Duration // see Round.Groups
 	MapBytes       int64
 	Probation      bool // the policy must not drop a survivor
+	WholeLog       bool // Explain also covers the committed records that no pass could reach yet
 
 	Result     CompactionResult // the caller sets At
 	ErasureErr error            // why the replicas could not remove deleted keys together
@@ -199,6 +200,9 @@ func (p *Pass) decide(ctx context.Context, log *Log, from tiers.Offset, maxKeys 
 func (p *Pass) Explain(ctx context.Context, key []byte, offset *tiers.Offset, sample bool) error {
 	p.findNewest(ctx)
 	log, err := p.open(ctx, view.NoLimit, true)
+	if v := p.Reader.Latest(); err == nil && p.WholeLog && v.LogStart < v.LastStable {
+		p.coverCommitted(ctx, log, v)
+	}
 	if err != nil || len(log.Segments) == 0 {
 		return err
 	}

@@ -11,6 +11,11 @@ const (
 	callBytes   = 1 << 20
 )
 
+// ruleReporter is a policy whose first stage is a topic's rules.
+type ruleReporter interface {
+	RuleReport() *plugins.RuleReport
+}
+
 // policyQueue collects records across record batches, so that small batches share a policy call.
 type policyQueue struct {
 	candidates []candidate

@@ -8,6 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -24,11 +25,7 @@ func (p *Pass) Preview(ctx context.Context) (CompactionCounts, error) {
 		return CompactionCounts{}, v.Err
 	}
 	log := new(p.Rules)
-	log.Start, log.Lineage, log.Aborted = v.LogStart, v.Lineage, map[int64][]local.AbortedTxn{}
-	log.DryRun = true
-	log.Segments = []Segment{{Base: v.LogStart, End: v.LastStable, Read: func(visit func(batch.Batch) error) error {
-		return p.readCommitted(ctx, log, visit)
-	}}}
+	p.coverCommitted(ctx, log, v)
 	if p.Policy != nil {
 		policy, err := p.Policy(ctx)
 		if err != nil {
@@ -46,8 +43,17 @@ func (p *Pass) Preview(ctx context.Context) (CompactionCounts, error) {
 		Kept: n[Latest] + n[Ordinary] + n[PolicyKept] + n[Pinned], Superseded: n[Superseded],
 		Tombstones: n[Expired] + n[Retained], PolicyDropped: n[PolicyDropped],
 		Keyless: n[Keyless], PolicyReplaced: round.Replaced,
-		SupersededKept: n[PolicyKept], WouldFail: policyFault(err),
+		SupersededKept: n[PolicyKept], WouldFail: policyFault(err), RuleReport: round.ruleReport,
 	}, nil
+}
+
+// coverCommitted makes log a dry run over all committed records of v, as one segment.
+func (p *Pass) coverCommitted(ctx context.Context, log *Log, v *view.View) {
+	log.Start, log.Lineage, log.Aborted = v.LogStart, v.Lineage, map[int64][]local.AbortedTxn{}
+	log.DryRun = true
+	log.Segments = []Segment{{Base: v.LogStart, End: v.LastStable, Read: func(visit func(batch.Batch) error) error {
+		return p.readCommitted(ctx, log, visit)
+	}}}
 }
 
 // policyFault returns the text of an error that the policy would cause in a pass too, or else "".
@@ -70,6 +76,11 @@ func (p *Pass) readCommitted(ctx context.Context, log *Log, visit func(batch.Bat
 		})
 		if err != nil || len(res.Records) == 0 {
 			return err
+		}
+		if p.WholeLog { // a preview has a time limit instead
+			if err := p.countRead(ctx, len(res.Records)); err != nil {
+				return err
+			}
 		}
 		for _, txn := range res.Aborted {
 			if known := log.Aborted[txn.ProducerID]; len(known) == 0 || known[len(known)-1].Last < txn.Last {

@@ -32,6 +32,8 @@ type CompactionCounts struct {
 
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing (EC5)
+
+	RuleReport *plugins.RuleReport `json:"rule_report,omitempty"` // nil unless the policy has rules
 }
 
 // CompactionResult describes a pass or a dry run.
@@ -60,7 +62,8 @@ type RecordDecision struct {
 func (r *CompactionResult) add(round *Round) {
 	n := round.Records
 	r.End, r.ShadowErr = round.End, cmp.Or(r.ShadowErr, round.ShadowErr)
-	// Every round starts at the log start.
+	// Every round starts at the log start, so the first one has shown the rules every record.
+	r.RuleReport = cmp.Or(r.RuleReport, round.ruleReport)
 	r.Kept = n[Latest] + n[Ordinary] + n[Newest] + n[Retained] + n[PolicyKept] + n[Pinned] + n[Unreplicated]
 	r.SupersededKept = n[PolicyKept]
 	r.PolicyReplaced += round.Replaced

@@ -31,5 +31,8 @@ func (l *Log) DecideAll(keys *KeyMap) (*Round, error) {
 			width *= 2
 		}
 	}
+	if rules, ok := l.Policy.(ruleReporter); ok {
+		r.ruleReport = rules.RuleReport()
+	}
 	return r, d.finish()
 }

@@ -113,6 +113,7 @@ function compactionCard(topic, policies) {
     facts([
       ["Policy", policy?.name || policy?.digest || "None"],
       ["Settings", policy?.digest && policy.settings && h("code", {}, policy.settings)],
+      ["Rules", policy?.rules && h("pre", {}, policy.rules)],
       ["Data set", policy?.dataset],
       ["Probation", probation && `No record is dropped or replaced before ${format.time(probation)}`],
     ]),

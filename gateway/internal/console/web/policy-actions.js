@@ -213,6 +213,10 @@ async function rollbackChanges(topic, kind) {
   if (compaction?.dataset !== compaction?.previous_dataset) {
     changes[`${setting}.dataset`] = compaction?.previous_dataset ?? null;
   }
+  if (compaction?.rules || compaction?.previous_rules) {
+    changes["strandline.compaction.rules"] = compaction.previous_rules ?? null;
+  }
+  if (compaction?.previous_format) changes["strandline.value.format"] = compaction.previous_format;
   return changes;
 }
 
@@ -227,13 +231,15 @@ export function rollBack({ topic }, kind) {
       const digest = changes[`strandline.${kind}.policy`] ?? "";
       const module = (await modulesOf(kind)).find((m) => m.digest === digest);
       const { preview, confirm } = await planChanges(topic, changes, signal);
-      const target = module ? `${module.name}@${module.version}` : digest || "no policy";
+      const rules = changes["strandline.compaction.rules"] ? "its previous rules" : "";
+      const policy = module ? `${module.name}@${module.version}` : digest;
+      const target = [rules, policy].filter(Boolean).join(" and ") || "no policy";
       return {
         preview: [
           h("p", {}, `The topic returns to ${target}. Records that were deleted or replaced do not come back.`),
           preview,
         ],
-        confirm: confirm || (digest && topic),
+        confirm: confirm || ((digest || rules) && topic),
         async apply() {
           if (JSON.stringify(await rollbackChanges(topic, kind)) !== JSON.stringify(changes))
             throw new Error("The topic's policy has changed since the preview");

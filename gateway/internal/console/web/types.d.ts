@@ -216,6 +216,9 @@ export interface CompactionPolicy {
   previous: string;
   previous_settings?: string;
   previous_dataset?: string;
+  rules?: string;
+  previous_rules?: string;
+  previous_format?: string;
   reverted?: string;
   partitions: PartitionCompaction[];
 }

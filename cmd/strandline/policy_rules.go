@@ -1,0 +1,148 @@
+package main
+
+// The flags and the output that the commands for rules share.
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/internal/rules"
+)
+
+// The topic settings that the commands for rules change.
+const (
+	rulesSetting   = "strandline.compaction.rules"
+	formatSetting  = "strandline.value.format"
+	percentSetting = "strandline.compaction.policy.max.percent"
+)
+
+// ruleFlags select a rule file.
+type ruleFlags struct {
+	file, format string
+}
+
+func (f *ruleFlags) add(cmd *cobra.Command, defaultFormat string) {
+	cmd.Flags().StringVar(&f.file, "rules", "", "YAML file with rules that drop records and redact fields")
+	cmd.Flags().StringVar(&f.format, "value-format", "",
+		"format of the values that --rules read: json, avro or protobuf (default: "+defaultFormat+")")
+}
+
+// selectsRules reports whether the command concerns rules. It rejects the flags that do not go with its mode.
+func selectsRules(c *cobra.Command, onlyWith, notWith []string) (bool, error) {
+	selected, wrong, text := c.Flags().Changed("rules"), append(onlyWith, "value-format"), "--%s requires --rules"
+	if selected {
+		wrong, text = notWith, "--%s does not apply to --rules"
+	}
+	if i := slices.IndexFunc(wrong, c.Flags().Changed); i >= 0 {
+		return selected, usageError{fmt.Errorf(text, wrong[i])}
+	}
+	if kind := c.Flags().Lookup("kind"); selected && kind != nil && kind.Value.String() == "retention" {
+		return selected, usageError{errors.New("--rules apply to compaction only")}
+	}
+	return selected, nil
+}
+
+// read returns the text of the file as UTF-8 with line feeds, and the rules in it.
+func (f *ruleFlags) read() (string, *rules.Set, error) {
+	if !slices.Contains([]field.Format{"", field.JSON, field.Avro, field.Protobuf}, field.Format(f.format)) {
+		return "", nil, usageError{fmt.Errorf("--value-format must be json, avro or protobuf, not %q", f.format)}
+	}
+	text, err := readText(f.file, rules.MaxBytes)
+	if err != nil {
+		return "", nil, usageError{fmt.Errorf("read --rules: %w", err)}
+	}
+	set, err := rules.Parse(text)
+	if err != nil {
+		return "", nil, usageError{fmt.Errorf("%s: %w", f.file, err)}
+	}
+	return text, set, nil
+}
+
+// readText reads a text file in any of the encodings that human.Lines accepts.
+func readText(name string, limit int) (string, error) {
+	file, err := os.Open(name)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	var text strings.Builder
+	for line, err := range human.Lines(file) {
+		if err != nil {
+			return "", err
+		}
+		text.WriteString(string(line) + "\n")
+		if text.Len() > limit {
+			return "", fmt.Errorf("%s has more than %d bytes", name, limit)
+		}
+	}
+	return text.String(), nil
+}
+
+// ruleTotals adds up the reports of several partitions.
+type ruleTotals struct {
+	client.RuleReport
+	undecodedIn string // the partition of the first undecoded record
+}
+
+func (t *ruleTotals) add(partition string, r *client.RuleReport) {
+	if r == nil {
+		return
+	}
+	for i, count := range r.Rules {
+		if i == len(t.Rules) {
+			t.Rules = append(t.Rules, client.RuleCount{Line: count.Line, Rule: count.Rule})
+		}
+		t.Rules[i].Matched += count.Matched
+		t.Rules[i].Skipped += count.Skipped
+		t.Rules[i].TooCostly += count.TooCostly
+	}
+	if t.Undecoded == 0 {
+		t.UndecodedOffset, t.UndecodedCause, t.undecodedIn = r.UndecodedOffset, r.UndecodedCause, partition
+	}
+	t.Undecoded += r.Undecoded
+}
+
+// print writes a table of the rules, and warns of those that may not do what their author meant.
+func (t *ruleTotals) print(w io.Writer) error {
+	if len(t.Rules) == 0 {
+		return nil
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "LINE\tMATCHED\tFIELD MISSING OR OF ANOTHER TYPE\tRULE")
+	for _, r := range t.Rules {
+		human.Fprintf(table, "%d\t%d\t%d\t%s\n", r.Line, r.Matched, r.Skipped, r.Rule)
+	}
+	err := table.Flush()
+	for _, r := range t.Rules {
+		if r.Matched == 0 {
+			fmt.Fprintf(w, "warning: the rule at line %d matched no record\n", r.Line)
+		}
+		if r.TooCostly > 0 {
+			fmt.Fprintf(w, "warning: the rule at line %d skipped %s on which its condition exceeded the cost limit\n",
+				r.Line, human.Count(r.TooCostly, "record"))
+		}
+	}
+	if t.Undecoded > 0 {
+		human.Fprintf(w, "warning: the rules left %s unchanged that they could not decode; first, offset %d of %s: %s\n",
+			human.Count(t.Undecoded, "record"), t.UndecodedOffset, t.undecodedIn, t.UndecodedCause)
+	}
+	return err
+}
+
+// printRules prints the text of a topic's rules, indented.
+func printRules(w io.Writer, format, text string) {
+	human.Fprintf(w, "  rules over %s values:\n", format)
+	for line := range strings.Lines(text) {
+		human.Fprintf(w, "    %s\n", strings.TrimRight(line, "\r\n"))
+	}
+}

@@ -1,0 +1,124 @@
+//go:build unix
+
+package gateway_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/sr"
+	"github.com/twmb/franz-go/pkg/sr/srfake"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// BenchmarkRules measures the CPU time of a pass with one rule, as a multiple of plain compaction of
+// the same 100,000 records of 1 KiB and 25 fields. A tenth of them is superseded, so every pass
+// rewrites the whole log. The drop rule matches another tenth. Run it with -benchtime 3x.
+func BenchmarkRules(b *testing.B) {
+	registry := srfake.New()
+	defer registry.Close()
+	avroSchema, protoSchema := benchSchemas()
+	registry.SeedSchema("avro", 1, 1, sr.Schema{Schema: avroSchema})
+	registry.SeedSchema("protobuf", 1, 2, sr.Schema{Schema: protoSchema, Type: sr.TypeProtobuf})
+	for _, format := range []string{"json", "avro", "protobuf"} {
+		b.Run(format, func(b *testing.B) {
+			var plain, drop, redact float64
+			for range b.N {
+				plain += passSeconds(b, registry.URL(), format, "")
+				drop += passSeconds(b, registry.URL(), format, "- drop: value.id % 10 == 5")
+				redact += passSeconds(b, registry.URL(), format, "- redact: [s10]")
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(plain/float64(b.N), "plain-cpu-s")
+			b.ReportMetric(drop/plain, "drop/plain")
+			b.ReportMetric(redact/plain, "redact/plain")
+		})
+	}
+}
+
+// A benchmark record has an ID, and pairs of a string and a number.
+const benchPairs = 12
+
+func benchSchemas() (avro, protobuf string) {
+	avro, protobuf = `{"name": "id", "type": "long"}`, "int64 id = 1;"
+	for i := range benchPairs {
+		avro += fmt.Sprintf(`, {"name": "s%d", "type": "string"}, {"name": "n%[1]d", "type": "long"}`, i)
+		protobuf += fmt.Sprintf("string s%d = %d; int64 n%[1]d = %[3]d;", i, 2+2*i, 3+2*i)
+	}
+	return `{"type": "record", "name": "R", "fields": [` + avro + `]}`, `syntax = "proto3"; message R {` + protobuf + `}`
+}
+
+func benchValue(format string, id int64) (value []byte) {
+	text := strings.Repeat("lorem ipsu", 8)
+	switch format {
+	case "json":
+		value = fmt.Appendf(nil, `{"id":%d`, id)
+		for i := range benchPairs {
+			value = fmt.Appendf(value, `,"s%d":%q,"n%[1]d":%[3]d`, i, text[:65], id)
+		}
+		return append(value, '}')
+	case "avro":
+		value = binary.AppendVarint([]byte{0, 0, 0, 0, 1}, id)
+		for range benchPairs {
+			value = binary.AppendVarint(append(binary.AppendVarint(value, int64(len(text))), text...), id)
+		}
+		return value
+	}
+	value = protowire.AppendVarint([]byte{0, 0, 0, 0, 2, 0, 8}, uint64(id))
+	for i := range protowire.Number(benchPairs) {
+		value = protowire.AppendString(protowire.AppendTag(value, 2+2*i, protowire.BytesType), text[:79])
+		value = protowire.AppendVarint(protowire.AppendTag(value, 3+2*i, protowire.VarintType), uint64(id))
+	}
+	return value
+}
+
+// passSeconds returns the CPU time of the process during one pass over a new topic.
+func passSeconds(b *testing.B, registry, format, rules string) float64 {
+	b.Helper()
+	const records, perBatch = 100_000, 100
+	node := startTable(b, 1, "", func(c *gateway.Config) { c.SchemaRegistry.URL = registry })
+	ctx, api := b.Context(), client.New(node.AdminAddr(), nil)
+	mustBench(b, api.AlterConfigs(ctx, "table", map[string]*string{
+		"strandline.compaction.rules": &rules, "strandline.value.format": &format,
+		"strandline.compaction.policy.max.percent": new("100"),
+	}))
+	o, err := node.Broker().Owner("table", 0)
+	mustBench(b, err)
+	for first := int64(0); first < records; first += perBatch {
+		var batch []partition.Record
+		for id := first; id < first+perBatch; id++ {
+			key := fmt.Appendf(nil, "key-%d-%d", id/10, max(id%10, 1))
+			batch = append(batch, partition.Record{Key: key, Value: benchValue(format, id)})
+		}
+		draft, err := o.Draft(batch)
+		mustBench(b, err)
+		_, err = draft.Append(ctx)
+		mustBench(b, err)
+	}
+	mustBench(b, o.Roll(ctx))
+	runtime.GC()
+	before := processTime(b)
+	res, err := o.Compact(ctx)
+	took := processTime(b) - before
+	if changed := res.PolicyDropped + res.PolicyReplaced; err != nil || rules != "" && changed < records/10 {
+		b.Fatalf("%+v: %v", res, err)
+	}
+	mustBench(b, api.DeleteTopic(ctx, "table"))
+	return took.Seconds()
+}
+
+func processTime(b *testing.B) time.Duration {
+	b.Helper()
+	var usage syscall.Rusage
+	mustBench(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}

@@ -1,0 +1,36 @@
+package gateway
+
+import (
+	"fmt"
+
+	"github.com/strandline-io/strandline/internal/registry"
+)
+
+// SchemaRegistryConfig locates the Confluent-compatible registry from which rules read schemas.
+type SchemaRegistryConfig struct {
+	URL                string // comma-separated; empty: none
+	Username, Password string
+	Token              string
+}
+
+func (c *Config) schemaRegistrySettings() []setting {
+	r := &c.SchemaRegistry
+	return []setting{
+		address("schema_registry.url", &r.URL, "Comma-separated URLs of a Confluent-compatible schema registry, "+
+			"from which rules read Avro and Protobuf schemas. Empty: rules can read only JSON."),
+		secret("schema_registry.username", &r.Username, "User name or API key for the schema registry."),
+		secret("schema_registry.password", &r.Password, "Password or API secret for the schema registry."),
+		secret("schema_registry.token", &r.Token, "Bearer token for the schema registry, instead of a user name."),
+	}
+}
+
+func (r SchemaRegistryConfig) client() registry.Config {
+	return registry.Config{URLs: r.URL, Username: r.Username, Password: r.Password, Token: r.Token}
+}
+
+func (c *Config) checkSchemaRegistry() error {
+	if err := c.SchemaRegistry.client().Valid(); err != nil {
+		return fmt.Errorf("schema_registry: %w", err)
+	}
+	return nil
+}

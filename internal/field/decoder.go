@@ -1,0 +1,207 @@
+package field
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/strandline-io/strandline/plugins"
+)
+
+// Format is the encoding of a topic's values.
+type Format string
+
+// The formats. Avro and Protobuf have Confluent's framing.
+const (
+	JSON     Format = "json"
+	Avro     Format = "avro"
+	Protobuf Format = "protobuf"
+)
+
+// Limits of one value.
+const (
+	MaxDepth  = 100
+	MaxFields = 1 << 19 // including the elements of lists
+	MaxBytes  = 1 << 30
+
+	// An Avro null takes no bytes, so a short value could otherwise claim MaxFields of them.
+	freeFields    = 4096
+	fieldsPerByte = 4
+)
+
+// maxUnusableIDs limits the failed lookups of a Decoder. Values in another format can look like any ID.
+const maxUnusableIDs = 1000
+
+var (
+	errDepth     = fmt.Errorf("the value is nested more than %d levels deep", MaxDepth)
+	errFields    = errors.New("the value has too many fields and list elements")
+	errTruncated = errors.New("the value ends early or has an invalid length")
+	errUTF8      = errors.New("the value has text that is not UTF-8")
+)
+
+// ErrUnavailable marks a failed schema lookup that says nothing about the value, and may succeed later.
+var ErrUnavailable = errors.New("the schema registry is unavailable")
+
+// ID identifies a schema in a registry, either by number or by GUID.
+type ID struct {
+	Number int32
+	GUID   [16]byte
+}
+
+// String returns the form that the registry's API uses.
+func (id ID) String() string {
+	if g := id.GUID; g != [16]byte{} {
+		return fmt.Sprintf("%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])
+	}
+	return fmt.Sprint(id.Number)
+}
+
+// Lookup finds a schema. An error that does not wrap ErrUnavailable means that the ID is unusable.
+type Lookup func(ID) (*Schema, error)
+
+// Decoder decodes one value after another, and reuses its memory. It belongs to one goroutine.
+type Decoder struct {
+	format   Format
+	lookup   Lookup
+	schemas  map[ID]lookupResult
+	unusable int
+
+	src      []byte
+	nodes    []node
+	maxNodes int
+	frames   []frame // ordered by position
+	splices  []splice
+	seen     []int32 // a stack, for the open Protobuf messages
+}
+
+type lookupResult struct {
+	schema *Schema
+	err    error
+}
+
+// NewDecoder returns a decoder. JSON needs no lookup.
+func NewDecoder(format Format, lookup Lookup) *Decoder {
+	return &Decoder{format: format, lookup: lookup, schemas: map[ID]lookupResult{}}
+}
+
+// Decode checks and indexes a record's value. The result is valid until the next call.
+func (d *Decoder) Decode(value []byte, headers []plugins.Header) (Value, error) {
+	d.src, d.nodes, d.frames, d.splices, d.seen = value, d.nodes[:0], d.frames[:0], d.splices[:0], d.seen[:0]
+	d.maxNodes = min(MaxFields, freeFields+fieldsPerByte*len(value))
+	var err error
+	switch {
+	case len(value) > MaxBytes:
+		err = fmt.Errorf("the value has more than %d bytes", MaxBytes)
+	case d.format == JSON && (len(value) > idBytes && value[0] == byNumber || slices.ContainsFunc(headers, holdsID)):
+		err = errors.New("the record seems to have a schema ID; for Avro or Protobuf, set strandline.value.format " +
+			"(JSON Schema is not supported)")
+	case d.format == JSON:
+		err = d.decodeJSON()
+	default:
+		err = d.decodeFramed(headers)
+	}
+	if err != nil {
+		return Value{}, err
+	}
+	return Value{d, &d.nodes[0]}, nil
+}
+
+// Confluent's framing is a version byte, the schema's ID and, in Protobuf, the position of the message
+// in the schema. It is in a header, or else it precedes the payload.
+const (
+	idHeader = "__value_schema_id"
+	byNumber = 0
+	byGUID   = 1
+	idBytes  = 4
+)
+
+func holdsID(h plugins.Header) bool { return h.Key == idHeader }
+
+func (d *Decoder) decodeFramed(headers []plugins.Header) error {
+	framing, inHeader := d.src, false
+	for _, h := range slices.Backward(headers) {
+		if holdsID(h) {
+			framing, inHeader = h.Value, true
+			break
+		}
+	}
+	var id ID
+	switch {
+	case len(framing) > idBytes && framing[0] == byNumber:
+		id.Number, framing = int32(binary.BigEndian.Uint32(framing[1:])), framing[1+idBytes:]
+	case len(framing) > len(id.GUID) && framing[0] == byGUID:
+		id.GUID, framing = [16]byte(framing[1:]), framing[1+len(id.GUID):]
+	default:
+		return errors.New("the record has no schema ID in its value or its headers")
+	}
+	schema, err := d.schema(id)
+	if err != nil {
+		return err
+	}
+	root := schema.roots[0]
+	if d.format == Protobuf {
+		if root, framing, err = schema.message(framing); err != nil {
+			return err
+		}
+	}
+	start := len(d.src) - len(framing)
+	if inHeader {
+		start = 0
+	}
+	if d.format == Protobuf {
+		return d.decodeProtobuf(root, start)
+	}
+	return d.decodeAvro(root, start)
+}
+
+func (d *Decoder) schema(id ID) (*Schema, error) {
+	found, known := d.schemas[id]
+	if known {
+		return found.schema, found.err
+	}
+	if d.unusable == maxUnusableIDs {
+		return nil, fmt.Errorf("schema %s was not looked up, because %d other IDs were unusable", id, d.unusable)
+	}
+	found.schema, found.err = d.lookup(id)
+	if errors.Is(found.err, ErrUnavailable) {
+		return nil, found.err
+	}
+	if found.err == nil && found.schema.format != d.format {
+		found.err = fmt.Errorf("schema %s has the format %s, but strandline.value.format is %s",
+			id, found.schema.format, d.format)
+	}
+	if found.err != nil {
+		d.unusable++
+	}
+	d.schemas[id] = found
+	return found.schema, found.err
+}
+
+// noParent is the parent of the root.
+const noParent = -1
+
+// add appends a node as the last child of parent. The pointer is valid until the next call.
+func (d *Decoder) add(parent int32, name []byte, s *shape, head int) (int32, *node, error) {
+	i := int32(len(d.nodes))
+	if int(i) >= d.maxNodes {
+		return 0, nil, errFields
+	}
+	d.nodes = append(d.nodes, node{})
+	n := &d.nodes[i]
+	n.name, n.shape, n.head, n.start, n.end = name, s, int32(head), int32(head), int32(head)
+	if s != nil {
+		n.kind = s.kind
+	}
+	if parent != noParent {
+		p := &d.nodes[parent]
+		if p.last == 0 {
+			p.first = i
+		} else {
+			d.nodes[p.last].next = i
+		}
+		p.last = i
+		p.children++
+	}
+	return i, n, nil
+}

@@ -1,0 +1,127 @@
+package field
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+)
+
+// Redacted replaces a string.
+const Redacted = "REDACTED"
+
+// splice replaces the bytes [from, end) of the value.
+type splice struct {
+	from, end int32
+	with      string
+}
+
+// frame is a length prefix at head that counts the bytes [start, end).
+type frame struct{ head, start, end int32 }
+
+// Redact marks the fields at a path of the decoded value for Edited, and reports whether there are any.
+// A string becomes Redacted. Anything else becomes null where the schema allows that, and otherwise the
+// zero value of its type. If the schema allows neither, Redact fails and the value must not be edited.
+func (d *Decoder) Redact(path Path) (found bool, err error) {
+	if found, err = d.redactBelow(&d.nodes[0], path); err != nil {
+		return false, fmt.Errorf("%s cannot be redacted: %w", path, err)
+	}
+	return found, nil
+}
+
+func (d *Decoder) redactBelow(n *node, path Path) (found bool, _ error) {
+	if len(path) == 0 {
+		return true, d.blank(n)
+	}
+	step := path[0]
+	if n.kind == Opaque && n.shape.symbols == nil {
+		return false, errOpaque
+	}
+	for i, position := n.first, 0; i != 0; i, position = d.nodes[i].next, position+1 {
+		child := &d.nodes[i]
+		named := n.kind == Object && step.Index == ByName && string(child.name) == step.Name
+		if !named && step.Index != Every && (n.kind != List || step.Index != position) || child.hidden && len(path) > 1 {
+			continue
+		}
+		below, err := d.redactBelow(child, path[1:])
+		if err != nil {
+			return false, err
+		}
+		found = found || below
+	}
+	return found, nil
+}
+
+func (d *Decoder) blank(n *node) error {
+	with := "null"
+	switch s := n.shape; {
+	case s == nil && n.kind == String:
+		with = `"` + Redacted + `"`
+	case s == nil:
+	case s.noBlank != nil:
+		return s.noBlank
+	case s.blankMembers:
+		_, err := d.redactBelow(n, Path{{Index: Every}})
+		return err
+	default:
+		with = s.blank
+	}
+	if old := d.src[n.head:n.end]; len(old) > 0 && string(old) != with {
+		d.splices = append(d.splices, splice{n.head, n.end, with})
+	}
+	return nil
+}
+
+// Edited appends the value with the marked changes to dst. Without any, it returns dst and false.
+func (d *Decoder) Edited(dst []byte) (_ []byte, changed bool) {
+	if len(d.splices) == 0 {
+		return dst, false
+	}
+	slices.SortFunc(d.splices, func(a, b splice) int { return cmp.Or(int(a.from-b.from), int(b.end-a.end)) })
+	e := editor{src: d.src, splices: d.splices, frames: d.frames, zigzag: d.format == Avro}
+	out := e.appendRange(dst, 0, int32(len(d.src)))
+	return out, !bytes.Equal(out[len(dst):], d.src)
+}
+
+// editor consumes splices and frames in the order of their positions. Any two of them are either
+// disjoint or nested.
+type editor struct {
+	src     []byte
+	splices []splice
+	frames  []frame
+	zigzag  bool // the encoding of length prefixes
+}
+
+func (e *editor) appendRange(dst []byte, at, end int32) []byte {
+	for len(e.splices) > 0 && e.splices[0].from < end {
+		s := e.splices[0]
+		if s.from < at { // it lies within the previous splice
+			e.splices = e.splices[1:]
+			continue
+		}
+		for len(e.frames) > 0 && e.frames[0].end <= s.from {
+			e.frames = e.frames[1:]
+		}
+		if len(e.frames) == 0 || e.frames[0].start > s.from {
+			dst = append(append(dst, e.src[at:s.from]...), s.with...)
+			at, e.splices = s.end, e.splices[1:]
+			continue
+		}
+		f := e.frames[0]
+		e.frames = e.frames[1:]
+		dst, at = e.appendFrame(append(dst, e.src[at:f.head]...), f), f.end
+	}
+	return append(dst, e.src[at:end]...)
+}
+
+func (e *editor) appendFrame(dst []byte, f frame) []byte {
+	head := len(dst)
+	dst = e.appendRange(dst, f.start, f.end)
+	size := uint64(len(dst) - head)
+	if e.zigzag {
+		size *= 2
+	}
+	var prefix [binary.MaxVarintLen64]byte
+	return slices.Insert(dst, head, binary.AppendUvarint(prefix[:0], size)...)
+}

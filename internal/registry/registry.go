@@ -1,0 +1,216 @@
+// Package registry reads schemas from a Confluent-compatible schema registry, and caches them compiled.
+// It never writes to the registry, and its errors contain no credentials.
+//
+// Only an answer that names a missing schema, subject or version counts as such. Any other failure
+// wraps field.ErrUnavailable, so that a wrong URL or password delays a pass instead of making it
+// skip records.
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/sr"
+
+	"github.com/strandline-io/strandline/internal/field"
+)
+
+const (
+	requestTimeout = 10 * time.Second
+	failureLife    = time.Minute // how long an unknown or invalid schema is remembered
+	cacheBytes     = 16 << 20    // of schema text; the cache is emptied when it has more
+	entryBytes     = 1 << 10     // counted for each entry besides its text
+)
+
+// Config locates a registry.
+type Config struct {
+	URLs               string // comma-separated; the next is tried if one is unreachable
+	Username, Password string
+	Token              string
+
+	Transport http.RoundTripper // nil: the default
+	Now       func() time.Time  // nil: time.Now
+}
+
+// Valid checks the settings. Its errors do not repeat them.
+func (c Config) Valid() error {
+	if c.Token != "" && c.Username+c.Password != "" {
+		return errors.New("set either a token or a username and password")
+	}
+	for _, text := range c.urls() {
+		switch u, err := url.Parse(text); {
+		case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery+u.Fragment != "":
+			return errors.New("each URL must have the form http://HOST:PORT or https://HOST:PORT, with an optional path")
+		case u.User != nil:
+			return errors.New("a URL must not contain credentials: set the username and password separately")
+		}
+	}
+	return nil
+}
+
+func (c Config) urls() []string {
+	return strings.FieldsFunc(c.URLs, func(c rune) bool { return c == ',' || c == ' ' })
+}
+
+// Client is safe for concurrent use.
+type Client struct {
+	api *sr.Client
+	now func() time.Time
+
+	mu     sync.Mutex
+	cache  map[field.ID]entry
+	cached int // bytes
+}
+
+type entry struct {
+	schema *field.Schema
+	err    error
+	at     time.Time
+}
+
+// New returns a client, or nil if c has no URL. It sends no request.
+func New(c Config) (*Client, error) {
+	if err := c.Valid(); err != nil || len(c.urls()) == 0 {
+		return nil, err
+	}
+	options := []sr.ClientOpt{
+		sr.URLs(c.urls()...), sr.UserAgent("strandline"),
+		sr.HTTPClient(&http.Client{Timeout: requestTimeout, Transport: c.Transport}),
+	}
+	if c.Token != "" {
+		options = append(options, sr.BearerToken(c.Token))
+	} else if c.Username != "" {
+		options = append(options, sr.BasicAuth(c.Username, c.Password))
+	}
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	api, err := sr.NewClient(options...)
+	return &Client{api: api, now: c.Now, cache: map[field.ID]entry{}}, err
+}
+
+// Schema returns the schema with an ID.
+func (c *Client) Schema(ctx context.Context, id field.ID) (*field.Schema, error) {
+	c.mu.Lock()
+	e, ok := c.cache[id]
+	c.mu.Unlock()
+	if ok && (e.err == nil || c.now().Sub(e.at) < failureLife) {
+		return e.schema, e.err
+	}
+	f := fetch{api: c.api, seen: map[sr.SchemaReference]bool{}}
+	schema, err := f.compile(ctx, id)
+	if errors.Is(err, field.ErrUnavailable) {
+		return nil, err
+	}
+	if err != nil {
+		err = fmt.Errorf("schema %s: %w", id, err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cached > cacheBytes {
+		c.cache, c.cached = map[field.ID]entry{}, 0
+	}
+	c.cache[id], c.cached = entry{schema, err, c.now()}, c.cached+entryBytes+f.bytes
+	return schema, err
+}
+
+// Versions returns the usable schemas of a subject, including the soft-deleted ones, which old records
+// may still have. A subject that does not exist has none.
+func (c *Client) Versions(ctx context.Context, subject string) ([]*field.Schema, error) {
+	versions, err := c.api.Schemas(sr.WithParams(ctx, sr.ShowDeleted), subject)
+	if err = classify(err); errors.Is(err, field.ErrUnavailable) {
+		return nil, err
+	}
+	var schemas []*field.Schema
+	for _, v := range versions {
+		switch schema, err := c.Schema(ctx, field.ID{Number: int32(v.ID)}); {
+		case errors.Is(err, field.ErrUnavailable):
+			return nil, err
+		case err == nil:
+			schemas = append(schemas, schema)
+		}
+	}
+	return schemas, nil
+}
+
+var errUnknown = errors.New("the schema registry does not have it")
+
+func classify(err error) error {
+	const noSubject, noVersion, noSchema = 40401, 40402, 40403
+	response, answered := errors.AsType[*sr.ResponseError](err)
+	switch {
+	case err == nil:
+		return nil
+	case !answered:
+		return fmt.Errorf("%w: %w", field.ErrUnavailable, err)
+	case response.ErrorCode == noSubject || response.ErrorCode == noVersion || response.ErrorCode == noSchema,
+		response.StatusCode == http.StatusUnprocessableEntity:
+		return errUnknown
+	}
+	// The body is left out, because a proxy may echo the request's credentials in it.
+	return fmt.Errorf("%w: GET %s returned status %d; check the schema_registry settings",
+		field.ErrUnavailable, response.URL, response.StatusCode)
+}
+
+// fetch reads one schema with its references.
+type fetch struct {
+	api        *sr.Client
+	seen       map[sr.SchemaReference]bool
+	references []field.File // each after those that it uses
+	bytes      int
+}
+
+func (f *fetch) compile(ctx context.Context, id field.ID) (_ *field.Schema, err error) {
+	var found sr.SubjectSchema
+	switch {
+	case id.GUID != [16]byte{}:
+		found, err = f.api.SchemaByGUID(ctx, id.String())
+		// An older registry has no such route, and a malformed value must not hold up every pass.
+		if response, ok := errors.AsType[*sr.ResponseError](err); ok && response.StatusCode == http.StatusNotFound {
+			return nil, errUnknown
+		}
+	case id.Number < 0:
+		return nil, errUnknown
+	default:
+		found.Schema, err = f.api.SchemaByID(ctx, int(id.Number))
+	}
+	if err != nil {
+		return nil, classify(err)
+	}
+	format, ok := map[sr.SchemaType]field.Format{sr.TypeAvro: field.Avro, sr.TypeProtobuf: field.Protobuf}[found.Type]
+	if !ok {
+		return nil, errors.New("JSON Schema is not supported")
+	}
+	if err := f.addReferences(ctx, found.Schema); err != nil {
+		return nil, err
+	}
+	return field.Compile(format, field.File{Name: "schema-" + id.String(), Text: found.Schema.Schema}, f.references)
+}
+
+func (f *fetch) addReferences(ctx context.Context, of sr.Schema) error {
+	f.bytes += len(of.Schema)
+	for _, r := range of.References {
+		if f.seen[r] {
+			continue
+		}
+		if len(f.seen) == field.MaxReferences || f.bytes > field.MaxSchemaBytes || r.Subject == "" || r.Version < -1 {
+			return errors.New("its references are invalid, too many or too large")
+		}
+		f.seen[r] = true
+		found, err := f.api.SchemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), r.Subject, r.Version)
+		if err != nil {
+			return fmt.Errorf("reference %s: %w", r.Name, classify(err))
+		}
+		if err := f.addReferences(ctx, found.Schema); err != nil {
+			return err
+		}
+		f.references = append(f.references, field.File{Name: r.Name, Text: found.Schema.Schema})
+	}
+	return nil
+}

@@ -1,0 +1,120 @@
+package rules
+
+import (
+	"slices"
+	"strings"
+
+	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/ast"
+	"cel.dev/cel-go/common/operators"
+	"cel.dev/cel-go/common/overloads"
+	"go.yaml.in/yaml/v3"
+)
+
+// The names that conditions can use.
+const (
+	keyVariable       = "key"
+	valueVariable     = "value"
+	headersVariable   = "headers"
+	timestampVariable = "timestamp"
+	ageVariable       = "age"
+	listedFunction    = "listed"
+)
+
+// strictOperators maps CEL's operators that accept operands of different types to functions that do
+// not. In CEL, value.version != "1" is true if the version is the number 1.
+var strictOperators = map[string]string{
+	operators.Equals: "@equal", operators.NotEquals: "@unequal", operators.In: "@among",
+}
+
+// maxCost limits one evaluation of a condition with a loop, in CEL's units of about one operation.
+const maxCost = 250_000
+
+func newEnvironment(s *scope) (*cel.Env, error) {
+	strict := func(operator string, binding cel.OverloadOpt) cel.EnvOption {
+		name := strictOperators[operator]
+		return cel.Function(name, cel.Overload(name, []*cel.Type{cel.DynType, cel.DynType}, cel.BoolType, binding))
+	}
+	listed := []cel.FunctionOpt{cel.SingletonUnaryBinding(s.listed)}
+	for _, t := range []*cel.Type{cel.StringType, cel.BytesType, cel.IntType, cel.UintType} {
+		listed = append(listed, cel.Overload(listedFunction+"_"+t.String(), []*cel.Type{t}, cel.BoolType))
+	}
+	return cel.NewEnv(
+		cel.Variable(keyVariable, cel.StringType), cel.Variable(valueVariable, cel.DynType),
+		cel.Variable(headersVariable, cel.MapType(cel.StringType, cel.StringType)),
+		cel.Variable(timestampVariable, cel.TimestampType), cel.Variable(ageVariable, cel.DurationType),
+		cel.Function(listedFunction, listed...),
+		strict(operators.Equals, cel.BinaryBinding(s.equal)), strict(operators.NotEquals, cel.BinaryBinding(s.unequal)),
+		strict(operators.In, cel.BinaryBinding(s.among)),
+		cel.CrossTypeNumericComparisons(true), cel.EnableErrorOnBadPresenceTest(true), cel.ParserRecursionLimit(50),
+		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals(), cel.ValidateRegexLiterals()),
+	)
+}
+
+// condition is a compiled CEL expression.
+type condition struct {
+	program cel.Program
+	usage
+}
+
+func compile(env *cel.Env, f file, n *yaml.Node) (*condition, error) {
+	checked, issues := env.Compile(n.Value)
+	if issues.Err() != nil {
+		return nil, explainIssue(f, n, issues)
+	}
+	if t := checked.OutputType(); !t.IsExactType(cel.BoolType) && !t.IsExactType(cel.DynType) {
+		return nil, mistakeAt(n, "the condition has the type %s, but must be true or false", t)
+	}
+	c := &condition{usage: usageOf(checked.NativeRep())}
+	if len(c.variables) == 0 {
+		return nil, mistakeAt(n, "the condition does not depend on the record: use key, value, headers, timestamp or age")
+	}
+	if c.computedPattern {
+		return nil, mistakeAt(n, "the pattern of matches must be a string literal")
+	}
+	// The first compilation has reported mistakes in terms of the operators that the author wrote.
+	parsed, _ := env.Parse(n.Value)
+	ast.PostOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(makeStrict))
+	if checked, issues = env.Check(parsed); issues.Err() != nil {
+		return nil, explainIssue(f, n, issues)
+	}
+	options := []cel.ProgramOption{cel.EvalOptions(cel.OptOptimize)}
+	if c.loops { // counting is slow, and without a loop each operation runs at most once
+		options = append(options, cel.CostLimit(maxCost))
+	}
+	var err error
+	if c.program, err = env.Program(checked, options...); err != nil {
+		return nil, mistakeAt(n, "%v", err)
+	}
+	return c, nil
+}
+
+// makeStrict replaces a lenient operator, unless it tests for null.
+func makeStrict(e ast.Expr) {
+	if e.Kind() != ast.CallKind {
+		return
+	}
+	call := e.AsCall()
+	if name := strictOperators[call.FunctionName()]; name != "" && !slices.ContainsFunc(call.Args(), isNull) {
+		e.SetKindCase(ast.NewExprFactory().NewCall(e.ID(), name, call.Args()...))
+	}
+}
+
+func explainIssue(f file, n *yaml.Node, issues *cel.Issues) error {
+	first := issues.Errors()[0]
+	text := strings.TrimSuffix(first.Message, " (in container '')")
+	text, _, _ = strings.Cut(text, " expecting {")
+	switch {
+	case strings.HasPrefix(text, "undeclared reference"):
+		text += "; a condition can use key, value.FIELD, headers, timestamp, age and listed(), and strings need quotes"
+	case strings.HasPrefix(text, "invalid "+overloads.TypeConvertDuration):
+		text += `; the largest unit is hours, as in duration("720h")`
+	case strings.ContainsAny(text, "\u2018\u2019\u201c\u201d"):
+		text += "; use straight quotes"
+	case strings.Contains(text, "\u00a0"):
+		text += "; replace the no-break space with a plain one"
+	case n.LineComment != "" && strings.HasPrefix(text, "Syntax error"):
+		text += `; if the " #" is part of the condition, ` + quoteHint
+	}
+	return f.locate(n, first.Location.Line(), first.Location.Column()+1, text)
+}

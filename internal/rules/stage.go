@@ -1,0 +1,256 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/plugins"
+)
+
+// Module is the compaction policy that follows the rules.
+type Module interface {
+	plugins.Compactor
+	// Repeat is Compact for records that the module has already decided.
+	Repeat(*plugins.Batch) ([]plugins.Verdict, error)
+	Manifest() plugins.Manifest
+}
+
+// Inputs are the dependencies of a Stage.
+type Inputs struct {
+	Decoder *field.Decoder
+	DataSet plugins.DataSet // required if the set needs one
+	Module  Module          // may be nil
+}
+
+// Stage is a compaction policy that applies plain compaction, then the rules, and then a module to the
+// records that are left. If the module decides about superseded records itself, the rules apply to those
+// too. A replacement is valid until the next call.
+type Stage struct {
+	set      *Set
+	in       Inputs
+	stopped  func() error
+	manifest plugins.Manifest
+	report   plugins.RuleReport
+
+	values       []byte // of the replacements of one call
+	replacements []plugins.Replacement
+	redacting    []int // the rules that have matched the current record
+}
+
+// Begin returns the stage for one pass, which ctx can interrupt. The set must not be used again.
+func (s *Set) Begin(ctx context.Context, in Inputs) *Stage {
+	s.scope.dataSet = in.DataSet
+	st := &Stage{set: s, in: in, stopped: ctx.Err, manifest: plugins.Manifest{Name: "rules", DropSuperseded: true}}
+	if in.Module != nil {
+		st.manifest = in.Module.Manifest()
+	}
+	m := &st.manifest
+	m.Capabilities = slices.Concat(m.Capabilities, s.Capabilities())
+	if m.Reasons = slices.Clone(m.Reasons); len(m.Reasons) == 0 {
+		m.Reasons = []string{""} // a module's reason 0 is always valid
+	}
+	for _, r := range s.rules {
+		m.Reasons = append(m.Reasons, fmt.Sprintf("line %d: %s", r.start.Line, r.String()))
+		st.report.Rules = append(st.report.Rules, plugins.RuleCount{Line: r.start.Line, Rule: r.String()})
+	}
+	return st
+}
+
+// Manifest returns the module's manifest with the capabilities of the rules, and a reason for each.
+func (st *Stage) Manifest() plugins.Manifest { return st.manifest }
+
+// RuleReport returns the counts so far.
+func (st *Stage) RuleReport() *plugins.RuleReport {
+	out := st.report
+	out.Rules = slices.Clone(out.Rules)
+	return &out
+}
+
+// Compact implements plugins.Compactor.
+func (st *Stage) Compact(b *plugins.Batch) ([]plugins.Verdict, error) { return st.run(b, false) }
+
+// Repeat is Compact for records that the stage has already decided to replace.
+func (st *Stage) Repeat(b *plugins.Batch) ([]plugins.Verdict, error) { return st.run(b, true) }
+
+func (st *Stage) run(b *plugins.Batch, repeat bool) (verdicts []plugins.Verdict, err error) {
+	verdicts = make([]plugins.Verdict, len(b.Records))
+	st.values, st.replacements, st.set.scope.now = st.values[:0], st.replacements[:0], b.Now
+	for i := range b.Records {
+		switch r := &b.Records[i]; {
+		case r.Superseded && st.manifest.DropSuperseded:
+			verdicts[i] = plugins.Verdict{Drop: true, Reason: plugins.NoReason}
+		case r.Value == nil && b.Flags&plugins.BatchUncompacted == 0:
+			verdicts[i].Reason = plugins.NoReason
+		default:
+			if verdicts[i], err = st.decide(r); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if st.in.Module == nil || repeat && !st.in.Module.Manifest().Asks(plugins.MayReplace) {
+		return verdicts, nil
+	}
+	if err := st.addModule(b, verdicts, repeat); err != nil {
+		return nil, err
+	}
+	return verdicts, nil
+}
+
+// addModule shows the module the records as the rules leave them, and merges its verdicts.
+func (st *Stage) addModule(b *plugins.Batch, verdicts []plugins.Verdict, repeat bool) error {
+	rest := *b
+	rest.Records = nil
+	var positions []int
+	for i, v := range verdicts {
+		if !v.Drop {
+			rest.Records, positions = append(rest.Records, b.Records[i].With(v.Replace)), append(positions, i)
+		}
+	}
+	if len(positions) == 0 {
+		return nil
+	}
+	call := st.in.Module.Compact
+	if repeat {
+		call = st.in.Module.Repeat
+	}
+	decided, err := call(&rest)
+	if err != nil {
+		return err
+	}
+	for i, v := range decided {
+		ours := verdicts[positions[i]]
+		switch {
+		case v.Drop && repeat: // a drop may depend on the other records, and the first call kept this one
+			v = ours
+		case v.Drop || ours.Replace == nil:
+		case v.Replace == nil:
+			v = ours
+		case v.Replace.Value == nil: // the module changes only headers
+			v.Replace = &plugins.Replacement{
+				Value: ours.Replace.Value, SetHeaders: v.Replace.SetHeaders, Headers: v.Replace.Headers,
+			}
+		}
+		verdicts[positions[i]] = v
+	}
+	return nil
+}
+
+func (st *Stage) reason(rule int) uint16 {
+	return uint16(len(st.manifest.Reasons) - len(st.set.rules) + rule)
+}
+
+// decide applies the rules to one record. It decodes the value when the first rule needs it.
+func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
+	if err := st.stopped(); err != nil {
+		return plugins.Verdict{}, err
+	}
+	value := lazyValue{stage: st}
+	st.set.scope.record, st.redacting = r, st.redacting[:0]
+	for i := range st.set.rules {
+		rule, count := &st.set.rules[i], &st.report.Rules[i]
+		switch result := value.apply(rule); {
+		case errors.Is(value.err, field.ErrUnavailable):
+			return plugins.Verdict{}, value.err
+		case result == skipped:
+			count.Skipped++
+		case result == tooCostly:
+			count.TooCostly++
+		case result == match && rule.drops():
+			count.Matched++
+			return plugins.Verdict{Drop: true, Reason: st.reason(i)}, nil
+		case result == match:
+			st.redacting = append(st.redacting, i)
+		}
+	}
+	verdict := plugins.Verdict{Reason: plugins.NoReason}
+	if value.err == nil && len(st.redacting) > 0 {
+		verdict, value.err = st.redact(r)
+	}
+	if value.err != nil {
+		st.countUndecoded(r, value.err)
+	}
+	return verdict, nil
+}
+
+// redact applies all matching redactions, or none if one of them is impossible.
+func (st *Stage) redact(r *plugins.Record) (plugins.Verdict, error) {
+	keep, applied := plugins.Verdict{Reason: plugins.NoReason}, st.redacting[:0]
+	for _, i := range st.redacting {
+		hasField := false
+		for _, t := range st.set.rules[i].targets {
+			found, err := st.in.Decoder.Redact(t.Path)
+			if err != nil {
+				return keep, err
+			}
+			hasField = hasField || found
+		}
+		if hasField {
+			applied = append(applied, i)
+		} else {
+			st.report.Rules[i].Skipped++
+		}
+	}
+	values, changed := st.in.Decoder.Edited(st.values)
+	after := slices.Clip(values[len(st.values):])
+	if changed && after == nil { // a Protobuf message without fields is empty, but never null
+		after = []byte{}
+	}
+	if err := (plugins.Record{Value: r.Value}).CheckGrowth(len(after)); err != nil {
+		return keep, err
+	}
+	for _, i := range applied {
+		st.report.Rules[i].Matched++
+	}
+	if !changed {
+		return keep, nil
+	}
+	st.values, st.replacements = values, append(st.replacements, plugins.Replacement{Value: after})
+	return plugins.Verdict{Reason: st.reason(applied[0]), Replace: &st.replacements[len(st.replacements)-1]}, nil
+}
+
+func (st *Stage) countUndecoded(r *plugins.Record, cause error) {
+	if st.report.Undecoded == 0 {
+		st.report.UndecodedOffset, st.report.UndecodedCause = int64(r.Offset), cause.Error()
+	}
+	st.report.Undecoded++
+}
+
+// lazyValue decodes the current record's value at most once.
+type lazyValue struct {
+	stage *Stage
+	tried bool
+	err   error
+}
+
+// load returns match if the value is available to rules.
+func (v *lazyValue) load() outcome {
+	s := v.stage.set.scope
+	if s.record.Value == nil {
+		return skipped
+	}
+	if !v.tried {
+		v.tried = true
+		s.value, v.err = v.stage.in.Decoder.Decode(s.record.Value, s.record.Headers)
+	}
+	if v.err != nil {
+		return noMatch
+	}
+	return match
+}
+
+func (v *lazyValue) apply(r *rule) outcome {
+	result := match
+	if r.when != nil && r.when.variables[valueVariable] {
+		result = v.load()
+	}
+	if result == match && r.when != nil {
+		result = v.stage.set.scope.evaluate(r.when)
+	}
+	if result == match && !r.drops() {
+		result = v.load()
+	}
+	return result
+}
