@@ -3,6 +3,7 @@ package rules
 import (
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/common/ast"
@@ -65,6 +66,9 @@ func compile(env *cel.Env, f file, n *yaml.Node) (*condition, error) {
 	if t := checked.OutputType(); !t.IsExactType(cel.BoolType) && !t.IsExactType(cel.DynType) {
 		return nil, mistakeAt(n, "the condition has the type %s, but must be true or false", t)
 	}
+	if n.Style&yaml.LiteralStyle == 0 && endsInComment(env, n.Value) {
+		return nil, mistakeAt(n, "YAML joins the lines of the condition, so // hides all that follows; use a # comment")
+	}
 	c := &condition{usage: usageOf(checked.NativeRep())}
 	if len(c.variables) == 0 {
 		return nil, mistakeAt(n, "the condition does not depend on the record: use key, value, headers, timestamp or age")
@@ -87,6 +91,15 @@ func compile(env *cel.Env, f file, n *yaml.Node) (*condition, error) {
 		return nil, mistakeAt(n, "%v", err)
 	}
 	return c, nil
+}
+
+// endsInComment reports whether a valid expression ignores what is appended to it.
+func endsInComment(env *cel.Env, text string) bool {
+	if !strings.Contains(text, "//") {
+		return false
+	}
+	_, issues := env.Parse(strings.TrimSpace(text) + ")")
+	return issues.Err() == nil
 }
 
 // makeStrict replaces a lenient operator, unless it tests for null.
@@ -113,6 +126,8 @@ func explainIssue(f file, n *yaml.Node, issues *cel.Issues) error {
 		text += "; use straight quotes"
 	case strings.Contains(text, "\u00a0"):
 		text += "; replace the no-break space with a plain one"
+	case strings.Contains(text, "token recognition") && len(text) > utf8.RuneCountInString(text):
+		text += `; write a field name that is not ASCII in brackets, as in value["größe"]`
 	case n.LineComment != "" && strings.HasPrefix(text, "Syntax error"):
 		text += `; if the " #" is part of the condition, ` + quoteHint
 	}

@@ -179,7 +179,7 @@ func (f file) locate(n *yaml.Node, line, column int, text string) error {
 
 func readRule(n *yaml.Node) (d draft, err error) {
 	if n.Kind != yaml.MappingNode {
-		return d, mistakeAt(n, `expected "drop: CONDITION" or "redact: [PATH, ...]", with a space after the colon`)
+		return d, mistakeAt(n, `expected "drop: CONDITION" or "redact: [PATH]", with a plain space after the colon`)
 	}
 	parts := map[string]*yaml.Node{}
 	for i := 0; i < len(n.Content); i += 2 {

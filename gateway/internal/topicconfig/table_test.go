@@ -80,6 +80,8 @@ func TestKafkaDefaults(t *testing.T) {
 		"diskless.enable":                            {TypeBoolean, "false"},
 		"strandline.switch.local.hold.bytes":         {TypeLong, "10737418240"},
 		"strandline.compaction.survivor":             {TypeString, "offset"},
+		"strandline.compaction.rules":                {TypeString, ""},
+		"strandline.value.format":                    {TypeString, "json"},
 		"strandline.compaction.policy":               {TypeString, ""},
 		"strandline.compaction.policy.config":        {TypeString, ""},
 		"strandline.compaction.policy.shadow":        {TypeString, ""},
