@@ -1,5 +1,5 @@
 // Package rules compiles a topic's rules, which drop records and redact fields, and applies them as
-// a stage of a compaction pass. docs/RULES.md describes the language. The package does no I/O.
+// a stage of a compaction pass. The package does no I/O.
 //
 // What a rule removes is gone for good, so every doubt keeps the record:
 //
