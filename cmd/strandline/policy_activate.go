@@ -10,6 +10,13 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
+func activateArgs(c *cobra.Command, args []string) error {
+	if c.Flags().Changed("rules") {
+		return exactly("the name of the topic")(c, args)
+	}
+	return exactly("the name of the topic", "the policy")(c, args)
+}
+
 func policyActivateCommand() *cobra.Command {
 	var a adminFlags
 	var kind kindFlag
@@ -40,12 +47,7 @@ The command first tries them on the topic's records, and needs --yes outside a t
 they change more records than a pass may, it offers to raise that limit.`,
 		Example: "  strandline policy activate orders keep --config '{\"expire_ms\": 2592000000}'\n" +
 			"  strandline policy activate orders keep@1.1.0\n  strandline policy activate users --rules rules.yaml",
-		Args: func(c *cobra.Command, args []string) error {
-			if c.Flags().Changed("rules") {
-				return exactly("the name of the topic")(c, args)
-			}
-			return exactly("the name of the topic", "the policy")(c, args)
-		},
+		Args: activateArgs,
 		RunE: func(c *cobra.Command, args []string) error {
 			config, err := readPolicyConfig(config)
 			if err != nil {

@@ -175,10 +175,12 @@ func (d *Decoder) protoEntry(parent int32, s *shape, at, end, depth int) error {
 		at = f.end
 	}
 	name := d.src[key.start:key.end]
-	if key.kind == Number {
+	switch key.kind {
+	case Number:
 		name = fmt.Append(nil, Value{d, &key}.Number())
-	} else if key.kind == Bool {
+	case Bool:
 		name = fmt.Append(nil, key.bits != 0)
+	default:
 	}
 	if value.number == 0 {
 		_, _, err := d.add(parent, name, s.element, end)

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/sr"
+	"github.com/twmb/franz-go/pkg/sr" //nolint:depguard // a separate module, without the Kafka protocol
 
 	"github.com/strandline-io/strandline/internal/field"
 )

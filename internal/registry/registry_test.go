@@ -100,7 +100,8 @@ func TestGUIDIsUnknownToARegistryWithoutGUIDs(t *testing.T) {
 
 func TestInvalidSettings(t *testing.T) {
 	for _, c := range []Config{
-		{URLs: "127.0.0.1:8081"}, {URLs: "http://u:dummy@127.0.0.1"},
+		{URLs: "127.0.0.1:8081"},
+		{URLs: "http://u:dummy@127.0.0.1"},
 		{URLs: "http://127.0.0.1", Token: "dummy", Username: "u"},
 	} {
 		if _, err := New(c); err == nil || strings.Contains(err.Error(), "dummy") {

@@ -24,8 +24,8 @@ const (
 
 // strictOperators maps CEL's operators that accept operands of different types to functions that do
 // not. In CEL, value.version != "1" is true if the version is the number 1.
-var strictOperators = map[string]string{
-	operators.Equals: "@equal", operators.NotEquals: "@unequal", operators.In: "@among",
+func strictOperators() map[string]string {
+	return map[string]string{operators.Equals: "@equal", operators.NotEquals: "@unequal", operators.In: "@among"}
 }
 
 // maxCost limits one evaluation of a condition with a loop, in CEL's units of about one operation.
@@ -33,7 +33,7 @@ const maxCost = 250_000
 
 func newEnvironment(s *scope) (*cel.Env, error) {
 	strict := func(operator string, binding cel.OverloadOpt) cel.EnvOption {
-		name := strictOperators[operator]
+		name := strictOperators()[operator]
 		return cel.Function(name, cel.Overload(name, []*cel.Type{cel.DynType, cel.DynType}, cel.BoolType, binding))
 	}
 	listed := []cel.FunctionOpt{cel.SingletonUnaryBinding(s.listed)}
@@ -108,7 +108,7 @@ func makeStrict(e ast.Expr) {
 		return
 	}
 	call := e.AsCall()
-	if name := strictOperators[call.FunctionName()]; name != "" && !slices.ContainsFunc(call.Args(), isNull) {
+	if name := strictOperators()[call.FunctionName()]; name != "" && !slices.ContainsFunc(call.Args(), isNull) {
 		e.SetKindCase(ast.NewExprFactory().NewCall(e.ID(), name, call.Args()...))
 	}
 }

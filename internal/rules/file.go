@@ -109,16 +109,20 @@ func (f file) document(text string) (found *yaml.Node, _ error) {
 
 const quoteHint = "put the whole condition in single quotes"
 
-// syntaxHints name the usual causes of the YAML parser's errors, by the line that has them.
-var syntaxHints = []struct {
+// syntaxHint names a usual cause of the YAML parser's errors, by the line that has it.
+type syntaxHint struct {
 	line *regexp.Regexp
 	hint string
-}{
-	{regexp.MustCompile(`^ *\t`), "the line is indented with a tab; use spaces"},
-	{regexp.MustCompile("^ *```"), "the line is a Markdown fence; remove it"},
-	{regexp.MustCompile(`^[ -]*(\w+:)?\x{a0}`), "the line has a no-break space; use a plain space"},
-	{regexp.MustCompile(`^[ -]*redact: *\[[^'"\]#]*\[`), "put a path with brackets in single quotes, as in ['a[*].b']"},
-	{regexp.MustCompile(`^[ -]*(drop|when): +([!\[{]|"[^"\\]*" *[^ #]|[^'"|>#][^#]*: )`), quoteHint},
+}
+
+func syntaxHints() []syntaxHint {
+	return []syntaxHint{
+		{regexp.MustCompile(`^ *\t`), "the line is indented with a tab; use spaces"},
+		{regexp.MustCompile("^ *```"), "the line is a Markdown fence; remove it"},
+		{regexp.MustCompile(`^[ -]*(\w+:)?\x{a0}`), "the line has a no-break space; use a plain space"},
+		{regexp.MustCompile(`^[ -]*redact: *\[[^'"\]#]*\[`), "put a path with brackets in single quotes, as in ['a[*].b']"},
+		{regexp.MustCompile(`^[ -]*(drop|when): +([!\[{]|"[^"\\]*" *[^ #]|[^'"|>#][^#]*: )`), quoteHint},
+	}
 }
 
 var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
@@ -128,8 +132,9 @@ func (f file) syntaxError(err error) error {
 	if found := yamlLine.FindStringSubmatch(err.Error()); found != nil {
 		m.Line, _ = strconv.Atoi(found[1]) // 0 if the parser names no line
 	}
+	hints := syntaxHints()
 	for i := max(m.Line-2, 0); i < len(f.lines); i++ { // the parser's line is only approximate
-		for _, h := range syntaxHints {
+		for _, h := range hints {
 			if h.line.MatchString(f.lines[i]) {
 				return &Mistake{Line: i + 1, Text: "invalid YAML: " + h.hint}
 			}
