@@ -132,7 +132,8 @@ type ruleCompactor struct {
 
 func (r *ruleCompactor) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
 	verdicts, err := r.Stage.Compact(b)
-	if r.worked = err == nil; errors.Is(err, field.ErrUnavailable) {
+	r.worked = err == nil
+	if errors.Is(err, field.ErrUnavailable) {
 		err = tiers.E(tiers.RemoteUnavailable, "apply rules", r.caller.TopicPartition.String(), "%w", err)
 	}
 	return verdicts, err

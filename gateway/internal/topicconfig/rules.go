@@ -62,7 +62,8 @@ func rollbackValue(p partition.Policy) string {
 	if p.DataSet != "" {
 		value += "/" + p.DataSet
 	}
-	if value += " " + p.Settings; p.Rules != "" {
+	value += " " + p.Settings
+	if p.Rules != "" {
 		value += "\n" + p.Format + "\n" + p.Rules
 	}
 	return value
