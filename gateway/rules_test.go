@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -110,5 +111,31 @@ func TestCompactionModelWithRules(t *testing.T) {
 			m.node = m.node.Rebuild()
 			m.check()
 		})
+	}
+}
+
+func TestAutomaticRollbackKeepsTheRules(t *testing.T) {
+	const rules, module = "strandline.compaction.rules", "strandline.compaction.policy"
+	node := testenv.Start(t)
+	node.CreateTopic("t", 1, map[string]string{"cleanup.policy": "compact", rules: "- drop: key != 'a'"})
+	b := node.Broker()
+	revertAfter := func(name, value string) partition.Policy {
+		t.Helper()
+		if err := b.AlterConfigs(t.Context(), "t", []broker.ConfigOp{{Name: name, Value: &value}}, false, false); err != nil {
+			t.Fatal(err)
+		}
+		topic, _ := b.Catalog().Topic("t")
+		active, _, _ := b.CompactionPolicyOf(topic)
+		to, err := b.RevertCompactionPolicy(t.Context(), "t", active, func(partition.Policy) bool { return true })
+		if err != nil {
+			t.Fatal(err)
+		}
+		return to
+	}
+	if to := revertAfter(rules, "- drop: key == 'a'"); to != (partition.Policy{}) {
+		t.Errorf("withdrawn rules returned: %q", to)
+	}
+	if to := revertAfter(module, "builtin:keep-latest"); to.Module != "" || to.Rules != "- drop: key == 'a'" {
+		t.Errorf("a failing module was replaced by %q", to)
 	}
 }

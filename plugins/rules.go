@@ -1,21 +1,9 @@
 package plugins
 
+import "github.com/strandline-io/strandline/internal/rulereport"
+
 // RuleReport describes how a topic's rules applied to the records of a pass or a dry run.
-type RuleReport struct {
-	Rules []RuleCount `json:"rules"`
-	// Undecoded counts the records that a rule could not read or redact, and that no other rule dropped.
-	Undecoded       int64  `json:"undecoded"`
-	UndecodedOffset int64  `json:"undecoded_offset,omitempty"` // of the first one
-	UndecodedCause  string `json:"undecoded_cause,omitempty"`  // of the first one
-}
+type RuleReport = rulereport.Report
 
 // RuleCount counts the records that reached one rule.
-type RuleCount struct {
-	Line    int    `json:"line"`
-	Rule    string `json:"rule"`    // its text, on one line and possibly shortened
-	Matched int64  `json:"matched"` // including records that are already redacted
-	// Skipped counts the records that lack a field which the rule needs, or have it with another type.
-	Skipped int64 `json:"skipped"`
-	// TooCostly counts the records for which the condition exceeded its cost limit.
-	TooCostly int64 `json:"too_costly,omitempty"`
-}
+type RuleCount = rulereport.Count

@@ -31,7 +31,7 @@ are left alone; "strandline topic roll" closes the active segment. Progress goes
 standard error. If a partition fails, the others are still compacted.
 
 --now first rolls the active segment, so that the pass and the topic's rules cover every
-record written so far. The command then fails if a record was out of reach.`,
+committed record so far. The command then fails if a record was out of reach.`,
 		Example: "  strandline topic roll customers && strandline topic compact customers\n" +
 			"  strandline topic compact customers --now",
 		Args: exactly("TOPIC/PARTITION or TOPIC"),
@@ -129,7 +129,10 @@ func (c *compaction) roll(ctx context.Context, errs []error) (map[int32]int64, e
 	}
 	written := map[int32]int64{}
 	for _, p := range before.Detail {
-		written[p.Index] = p.HighWatermark
+		written[p.Index] = p.LogEnd
+		if i := slices.Index(c.partitions, p.Index); i >= 0 && p.State == "offline" { // its end is unknown
+			errs[i] = fmt.Errorf("it is offline: %s", p.Reason)
+		}
 	}
 	c.each(ctx, errs, func(i int) error { return c.node.Roll(ctx, c.topic, c.partitions[i]) })
 	return written, c.awaitStable(ctx)

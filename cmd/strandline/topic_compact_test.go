@@ -146,3 +146,24 @@ func TestTopicCompactFollowsALeaderChange(t *testing.T) {
 		t.Fatalf("got %q, %v", out, err)
 	}
 }
+
+func TestCompactNowKnowsWhereEachLogEnds(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var body any = client.CompactionPass{End: 5}
+		if r.Method == http.MethodGet {
+			body = client.Topic{Partitions: 2, Detail: []client.Partition{
+				{Index: 0, State: "offline", Reason: "no leader"},
+				{Index: 1, State: "online", HighWatermark: 5, LastStable: 7, LogEnd: 7}, // no wait for stability
+			}}
+		}
+		_ = json.NewEncoder(w).Encode(body)
+	}))
+	defer server.Close()
+	_, err := run(t, "topic", "compact", "c", "--now", "--admin", server.Listener.Addr().String())
+	for _, want := range []string{"c/0 was not fully compacted: it is offline", "c/1 was not fully compacted"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

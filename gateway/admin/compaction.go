@@ -66,7 +66,7 @@ func writePass(w http.ResponseWriter, o *partition.Owner, result partition.Compa
 func passOf(o *partition.Owner, r partition.CompactionResult) *client.CompactionPass {
 	v := o.View()
 	out := &client.CompactionPass{
-		CompactionCounts: countsOf(r.CompactionCounts), Partition: o.Identity().Name.Partition, At: r.At.UTC(),
+		CompactionCounts: client.CompactionCounts(r.CompactionCounts), Partition: o.Identity().Name.Partition, At: r.At.UTC(),
 		End: int64(max(r.End, v.LogStart)), LogEnd: int64(v.LogEnd), SegmentsReplaced: r.Replaced, SegmentsWritten: r.Written,
 		BytesBefore: r.BytesBefore, BytesAfter: r.BytesAfter, Records: []client.RecordDecision{}, Error: message(r.Err), ShadowError: message(r.ShadowErr),
 	}

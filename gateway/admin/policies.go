@@ -135,7 +135,7 @@ func (s *Server) policyJournal(w http.ResponseWriter, r *http.Request) error {
 			DataSet: e.DataSet, Rules: e.Rules,
 		}
 		if e.Compaction != nil {
-			d.Compaction = new(countsOf(*e.Compaction))
+			d.Compaction = new(client.CompactionCounts(*e.Compaction))
 		}
 		if e.Module == "" {
 			d.Policy = "rules"

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -55,7 +55,10 @@ func (s *Server) compactionPolicy(topic string) (p partition.Policy) {
 // withRules puts a topic's rules before a module that is being tried, as activating it would.
 func (s *Server) withRules(topic string, p partition.Policy) partition.Policy {
 	if own := s.compactionPolicy(topic); p.Module != "" && own.Rules != "" {
-		p.Rules, p.Format, p.DataSet = own.Rules, own.Format, own.DataSet
+		p.Rules, p.Format = own.Rules, own.Format
+		if topicconfig.RulesUseDataSet(own) {
+			p.DataSet = own.DataSet
+		}
 	}
 	return p
 }
@@ -69,24 +72,4 @@ func (s *Server) topicSetting(topic, name string) string {
 		}
 	}
 	return ""
-}
-
-func countsOf(n partition.CompactionCounts) client.CompactionCounts {
-	return client.CompactionCounts{
-		Kept: n.Kept, Superseded: n.Superseded, Tombstones: n.Tombstones, PolicyDropped: n.PolicyDropped,
-		Keyless: n.Keyless, Unreadable: n.Unreadable, Deferred: n.Deferred, Pinned: n.Pinned,
-		PolicyReplaced: n.PolicyReplaced, SupersededKept: n.SupersededKept, WouldFail: n.WouldFail,
-		ShadowDifferences: n.ShadowDifferences, Probation: n.Probation, RuleReport: reportOf(n.RuleReport),
-	}
-}
-
-func reportOf(r *plugins.RuleReport) *client.RuleReport {
-	if r == nil {
-		return nil
-	}
-	out := &client.RuleReport{Undecoded: r.Undecoded, UndecodedOffset: r.UndecodedOffset, UndecodedCause: r.UndecodedCause}
-	for _, count := range r.Rules {
-		out.Rules = append(out.Rules, client.RuleCount(count))
-	}
-	return out
 }

@@ -208,7 +208,7 @@ func (s *Server) checkConfigs(w http.ResponseWriter, r *http.Request, topic stri
 		}
 		for _, e := range removals {
 			out.Compaction = append(out.Compaction, client.CompactionEffect{
-				CompactionCounts: countsOf(e.CompactionCounts), Partition: e.Partition, Unknown: message(e.Unknown),
+				CompactionCounts: client.CompactionCounts(e.CompactionCounts), Partition: e.Partition, Unknown: message(e.Unknown),
 			})
 		}
 	}

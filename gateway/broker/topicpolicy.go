@@ -101,11 +101,13 @@ func (b *Broker) RollbackCompactionPolicy(ctx context.Context, topic string) err
 	return b.restoreCompaction(ctx, op, topic, from, to)
 }
 
-// RevertCompactionPolicy is RevertPolicy for the compaction policy.
+// RevertCompactionPolicy is RevertPolicy for the compaction policy. Only modules fail, so it never
+// changes the rules, which the operator may have withdrawn.
 func (b *Broker) RevertCompactionPolicy(ctx context.Context, topic string, from partition.Policy, worked func(partition.Policy) bool) (to partition.Policy, err error) {
 	t, _ := b.Catalog().Topic(topic)
 	active, _, previous := b.CompactionPolicyOf(t)
-	if active != from || previous == (partition.Policy{}) || !worked(previous) {
+	sameRules := previous.Rules == active.Rules && previous.Format == active.Format
+	if active != from || previous == (partition.Policy{}) || !sameRules || !worked(previous) {
 		return to, nil
 	}
 	return previous, b.restoreCompaction(ctx, "revert compaction policy", topic, from, previous)

@@ -7,6 +7,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -173,7 +174,8 @@ func (f *fetch) compile(ctx context.Context, id field.ID) (_ *field.Schema, err 
 		found, err = f.api.SchemaByGUID(ctx, id.String())
 		// An older registry has no such route, and a malformed value must not hold up every pass.
 		if response, ok := errors.AsType[*sr.ResponseError](err); ok && response.StatusCode == http.StatusNotFound {
-			return nil, errUnknown
+			_, err := f.api.SupportedTypes(ctx) // fails too if the URL is wrong
+			return nil, cmp.Or(classify(err), errUnknown)
 		}
 	case id.Number < 0:
 		return nil, errUnknown

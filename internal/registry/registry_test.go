@@ -90,11 +90,15 @@ func TestOnlyTheRegistrysOwnAnswerMakesASchemaUnusable(t *testing.T) {
 }
 
 func TestGUIDIsUnknownToARegistryWithoutGUIDs(t *testing.T) {
-	server := httptest.NewServer(http.NotFoundHandler())
+	routes := http.NewServeMux()
+	routes.HandleFunc("/schemas/types", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `["AVRO"]`) })
+	server := httptest.NewServer(routes)
 	defer server.Close()
-	_, err := connect(t, Config{URLs: server.URL}).Schema(t.Context(), field.ID{GUID: [16]byte{1}})
-	if !errors.Is(err, errUnknown) {
-		t.Error(err)
+	for path, want := range map[string]error{"": errUnknown, "/wrong": field.ErrUnavailable} {
+		_, err := connect(t, Config{URLs: server.URL + path}).Schema(t.Context(), field.ID{GUID: [16]byte{1}})
+		if !errors.Is(err, want) {
+			t.Errorf("path %q: %v", path, err)
+		}
 	}
 }
 

@@ -66,7 +66,7 @@ func compile(env *cel.Env, f file, n *yaml.Node) (*condition, error) {
 	if t := checked.OutputType(); !t.IsExactType(cel.BoolType) && !t.IsExactType(cel.DynType) {
 		return nil, mistakeAt(n, "the condition has the type %s, but must be true or false", t)
 	}
-	if n.Style&yaml.LiteralStyle == 0 && endsInComment(env, n.Value) {
+	if n.Style&yaml.LiteralStyle == 0 && hasComment(env, n.Value) {
 		return nil, mistakeAt(n, "YAML joins the lines of the condition, so // hides all that follows; use a # comment")
 	}
 	c := &condition{usage: usageOf(checked.NativeRep())}
@@ -93,13 +93,10 @@ func compile(env *cel.Env, f file, n *yaml.Node) (*condition, error) {
 	return c, nil
 }
 
-// endsInComment reports whether a valid expression ignores what is appended to it.
-func endsInComment(env *cel.Env, text string) bool {
-	if !strings.Contains(text, "//") {
-		return false
-	}
-	_, issues := env.Parse(strings.TrimSpace(text) + ")")
-	return issues.Err() == nil
+// hasComment reports whether a valid expression has // outside its strings, where @ is a syntax error.
+func hasComment(env *cel.Env, text string) bool {
+	_, issues := env.Parse(strings.ReplaceAll(text, "//", "@@"))
+	return issues.Err() != nil
 }
 
 // makeStrict replaces a lenient operator, unless it tests for null.

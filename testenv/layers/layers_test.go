@@ -18,7 +18,8 @@ const module = "github.com/strandline-io/strandline"
 // ends in /... stands for all packages below it. Every package but the pure ones may import internal/pause.
 var arrows = map[string]string{
 	// The broker's duties, which cannot see its fields.
-	"gateway/internal/topicconfig":  "tiers tiers/batch tiers/partition plugins gateway/control gateway/internal/format",
+	"gateway/internal/topicconfig": "tiers tiers/batch tiers/partition plugins gateway/control gateway/internal/format " +
+		"internal/rules",
 	"gateway/internal/guard":        "tiers tiers/local gateway/control gateway/internal/cluster",
 	"gateway/internal/offsetbackup": "tiers tiers/wal gateway/control gateway/internal/cluster gateway/internal/format",
 	"gateway/internal/garbage": "tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human " +
@@ -31,15 +32,16 @@ var arrows = map[string]string{
 	"remoteindex":              "tiers",
 	"seal":                     "tiers remoteindex",
 	"tiers/plan":               "tiers remoteindex plugins",
-	"plugins":                  "tiers",
+	"plugins":                  "tiers internal/rulereport",
 	"plugins/abi":              "tiers plugins",
 	"plugins/builtin":          "tiers plugins",
 	"wasm/meter":               "",
 
 	// Fields and rules. Only the registry client does I/O.
-	"internal/field":    "plugins",
-	"internal/rules":    "plugins internal/field",
-	"internal/registry": "internal/field",
+	"internal/field":      "plugins",
+	"internal/rules":      "plugins internal/field",
+	"internal/registry":   "internal/field",
+	"internal/rulereport": "",
 
 	// What is copied to authors of policies.
 	"plugins/sdk":            "",
@@ -133,13 +135,14 @@ var arrows = map[string]string{
 	"gateway/internal/search":  "tiers tiers/batch tiers/local tiers/partition",
 	"gateway/internal/console": "",
 	"gateway/kafka":            "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
-	"gateway/admin": "gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
+	"gateway/admin": "gateway/internal/topicconfig " +
+		"gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
 		"gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker " +
 		"gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies " +
 		"gateway/admin/client gateway/internal/access gateway/internal/search gateway/internal/console " +
 		"gateway/internal/dataset gateway/internal/erase gateway/human gateway/internal/format",
 	"gateway/gatewaytest":  "gateway gateway/admin/client",
-	"gateway/admin/client": "gateway/human",
+	"gateway/admin/client": "gateway/human internal/rulereport",
 	"gateway": "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm " +
 		"gateway/... internal/registry",
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
@@ -15,7 +16,7 @@ const (
 )
 
 func ruleSettings() []TopicSetting {
-	rules := TopicSetting{
+	text := TopicSetting{
 		Name: Rules, Type: TypeString, Valid: "rules in YAML",
 		Doc: "Rules that drop records and redact fields in every compaction pass, before strandline.compaction.policy " +
 			"and within its limits. Set them with strandline policy activate --rules.",
@@ -28,7 +29,7 @@ func ruleSettings() []TopicSetting {
 		apply: func(c *partition.Config, v string) { c.Compaction.Policy.Rules = v },
 	}
 	return []TopicSetting{
-		rules.since(format.Rules),
+		text.since(format.Rules),
 		oneOf(ValueFormat, "", "json", []string{"json", "avro", "protobuf"},
 			"Format in which strandline.compaction.rules read values. avro and protobuf need Confluent's framing and "+
 				"the node setting schema_registry.url.",
@@ -52,7 +53,18 @@ func resolveRules(c *partition.Compaction) {
 	c.Shadow.Rules, c.Shadow.Format = p.Rules, p.Format
 	if c.Shadow.Module == "" {
 		c.Shadow = partition.Policy{}
+	} else if c.Shadow.DataSet == "" && RulesUseDataSet(*p) {
+		c.Shadow.DataSet = p.DataSet
 	}
+}
+
+// RulesUseDataSet reports whether the rules of p call listed().
+func RulesUseDataSet(p partition.Policy) bool {
+	if p.Rules == "" {
+		return false
+	}
+	set, err := rules.Parse(p.Rules)
+	return err == nil && set.NeedsDataSet()
 }
 
 // rollbackValue returns the stored form of a rollback target: "DIGEST[/DATASET] SETTINGS", followed by
@@ -70,8 +82,8 @@ func rollbackValue(p partition.Policy) string {
 }
 
 func parseRollback(value string) (p partition.Policy) {
-	value, rules, _ := strings.Cut(value, "\n")
-	p.Format, p.Rules, _ = strings.Cut(rules, "\n")
+	value, rest, _ := strings.Cut(value, "\n")
+	p.Format, p.Rules, _ = strings.Cut(rest, "\n")
 	p.Module, p.Settings, _ = strings.Cut(value, " ")
 	p.Module, p.DataSet, _ = strings.Cut(p.Module, "/")
 	return p

@@ -1,6 +1,9 @@
 package topicconfig
 
 import (
+	"context"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -47,5 +50,38 @@ func TestReplacingAllSettingsKeepsRulesAndTheirFormat(t *testing.T) {
 	topic := control.Topic{Name: "t", Configs: map[string]string{Rules: "- redact: a", ValueFormat: "avro"}}
 	if next, err := table.Alter("test", topic, nil, true); err != nil || next[Rules] == "" || next[ValueFormat] != "avro" {
 		t.Error(next, err)
+	}
+}
+
+func TestRulesCannotBeANodeDefault(t *testing.T) {
+	_, err := New(true, map[string]string{CleanupPolicy: byKey, Rules: "- redact: a"})
+	if err == nil || !strings.Contains(err.Error(), "for each topic") {
+		t.Error(err)
+	}
+}
+
+// namedByDigest gives each module its own name.
+type namedByDigest struct{ Modules }
+
+func (namedByDigest) Name(_ context.Context, module string) string { return module }
+
+func TestOnlyRulesThatReadTheDataSetPassItOn(t *testing.T) {
+	table, err := New(true, map[string]string{CleanupPolicy: byKey})
+	if err != nil {
+		t.Fatal(err)
+	}
+	validator := NewValidator(table, ValidatorOptions{Policies: namedByDigest{}})
+	for rules, want := range map[string]bool{"- redact: email": false, "- drop: listed(key)": true} {
+		topic := control.Topic{Name: "t", Configs: map[string]string{
+			Rules: rules, CompactionModule: "builtin:key-prefix", CompactionDataSet: "keys@1",
+			"strandline.compaction.policy.shadow": "builtin:keep-latest",
+		}}
+		ops := validator.ownSettings(t.Context(), topic, []ConfigOp{{Name: CompactionModule, Value: new("other")}})
+		if kept := !slices.Contains(ops, ConfigOp{Name: CompactionDataSet, Op: OpDelete}); kept != want {
+			t.Errorf("%s: another module inherits the data set: %t", rules, kept)
+		}
+		if shadow := table.Config(topic.Configs).Compaction.Shadow; (shadow.DataSet == "keys@1") != want {
+			t.Errorf("%s: the shadow has the data set %q", rules, shadow.DataSet)
+		}
 	}
 }

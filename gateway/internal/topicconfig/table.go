@@ -214,6 +214,10 @@ func newSettings(list []TopicSetting, bucket bool, defaults map[string]string) (
 	for i := range s.list {
 		s.byName[s.list[i].Name] = &s.list[i]
 	}
+	if defaults[Rules] != "" { // a default would bypass the rules' validation and the format level
+		return s, tiers.E(tiers.InvalidConfig, "check", "topic defaults",
+			"%s has no default: activate rules for each topic", Rules)
+	}
 	static, err := s.Check("check", "topic defaults", defaults)
 	s.Static = static
 	return s, err

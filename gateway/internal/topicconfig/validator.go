@@ -70,7 +70,7 @@ func (cf *Validator) ownSettings(ctx context.Context, t control.Topic, ops []Con
 	ops = cf.dropSettings(ctx, t, ops, PolicyModule, PolicySettings, from, before)
 	from, _, before = cf.CompactionPolicyOf(t)
 	ops = cf.dropSettings(ctx, t, ops, CompactionModule, CompactionConfig, from, before)
-	if from.Rules != "" { // they may read the data set, and Try rejects one that nothing reads
+	if RulesUseDataSet(from) {
 		return ops
 	}
 	return cf.dropSettings(ctx, t, ops, CompactionModule, CompactionDataSet, from, before)

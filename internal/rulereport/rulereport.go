@@ -1,0 +1,23 @@
+// Package rulereport defines the counts of a topic's rules. The cleaner and the admin client share
+// these types, so that their two CompactionCounts stay convertible.
+package rulereport
+
+// Report describes how a topic's rules applied to the records of a pass or a dry run.
+type Report struct {
+	Rules []Count `json:"rules"`
+	// Undecoded counts the records that a rule could not read or redact, and that no other rule dropped.
+	Undecoded       int64  `json:"undecoded"`
+	UndecodedOffset int64  `json:"undecoded_offset,omitempty"` // of the first one
+	UndecodedCause  string `json:"undecoded_cause,omitempty"`  // of the first one
+}
+
+// Count counts the records that reached one rule.
+type Count struct {
+	Line    int    `json:"line"`
+	Rule    string `json:"rule"`    // its text, on one line and possibly shortened
+	Matched int64  `json:"matched"` // including records that are already redacted
+	// Skipped counts the records that lack a field which the rule needs, or have it with another type.
+	Skipped int64 `json:"skipped"`
+	// TooCostly counts the records for which the condition exceeded its cost limit.
+	TooCostly int64 `json:"too_costly,omitempty"`
+}
