@@ -85,7 +85,7 @@ func (up *uploader) failBlockedWaiters(s *state, until tiers.Offset) {
 	reason := "no segment is left to upload"
 	if until != noLimit {
 		reason = fmt.Sprintf("the segment that ends at offset %d has uncommitted records or an open transaction; "+
-			"wait for it to end, or see `strandline transaction list` and abort it", until)
+			"while the node runs, wait for it to end, or see `strandline transaction list` and abort it", until)
 	}
 	up.failWaiters(tiers.E(tiers.OffsetNotAvailable, "upload", s.place,
 		"uploads stopped at offset %d (the last stable offset is %d): %s", s.view.RemoteEnd, s.view.LastStable, reason))

@@ -282,8 +282,9 @@ func describe(name string, in *intent, drain time.Duration, rows []txnstate.Row,
 	case in.Obstacle != "":
 		out.Cause, out.Remedy = in.Obstacle, "remove the cause; the switch is retried automatically"
 	case longer > drain:
-		out.Remedy = fmt.Sprintf("wait for the next attempts, or allow a longer drain, which delays new transactions "+
-			"for as long: `strandline topic switch %s --drain %.0fs`", name, longer.Seconds())
+		out.Remedy = fmt.Sprintf("wait for the next attempts, use `strandline transaction abort` if a producer is stuck, "+
+			"or allow a longer drain, which delays new transactions for as long: "+
+			"`strandline topic switch %s --drain %.0fs`", name, longer.Seconds())
 	default:
 		out.Remedy = "wait for the next attempts, or pause the producers"
 	}
