@@ -71,9 +71,7 @@ func printRulesOutcome(c *cobra.Command, out author.RulesOutcome, r *plugins.Rul
 	}
 	totals := ruleTotals{undecodedIn: "the sample"}
 	totals.Undecoded, totals.UndecodedOffset, totals.UndecodedCause = r.Undecoded, r.UndecodedOffset, r.UndecodedCause
-	for _, count := range r.Rules {
-		totals.Rules = append(totals.Rules, client.RuleCount(count))
-	}
+	totals.Rules = r.Rules
 	return totals.print(w)
 }
 

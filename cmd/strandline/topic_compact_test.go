@@ -152,7 +152,7 @@ func TestCompactNowKnowsWhereEachLogEnds(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var body any = client.CompactionPass{End: 5}
 		if r.Method == http.MethodGet {
-			body = client.TopicDetail{Topic: client.Topic{Partitions: 2}, Detail: []client.Partition{
+			body = client.TopicDetail{Topic: client.Topic{Name: "c", Partitions: 2}, Detail: []client.Partition{
 				{Index: 0, State: "offline", Reason: "no leader"},
 				{Index: 1, State: "online", HighWatermark: 5, LastStable: 7, LogEnd: 7}, // no wait for stability
 			}}
