@@ -13,6 +13,8 @@ import (
 
 	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/strandline-io/strandline/gateway"
 )
 
 // operation is an operation of the served OpenAPI document.
@@ -29,9 +31,10 @@ func (n *securedNode) operations() map[string]operation {
 	for _, schema := range doc.Components.Schemas {
 		schema.Value.AdditionalProperties.Has = new(false) // an undocumented field fails the test
 	}
+	names := strings.NewReplacer("{partition}", "0", "{policy}", "custom", "{file}", "main.js", "{profile}", "heap")
 	out := map[string]operation{}
 	for path, item := range doc.Paths.Map() {
-		path = strings.NewReplacer("{partition}", "0", "{policy}", "custom", "{file}", "main.js").Replace(path)
+		path = names.Replace(path)
 		for method, op := range item.Operations() {
 			out[op.OperationID] = operation{op, method, regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, "x")}
 		}
@@ -133,6 +136,7 @@ func examples(t *testing.T) []example {
 		{"ChangeTopicSettings", "check_only=true", `{"retention.ms": "1"}`},
 		{"ChangeTopicSettings", "", `{"cleanup.policy": "compact,delete", "strandline.compaction.policy": "keep-latest"}`},
 		{"ExplainCompaction", "key=k", ""},
+		{"ExplainRules", "", `{"rules": "- drop: value.id == 1", "sample": true}`},
 		{"CompactPartition", "", ""},
 		{},
 		{"ChangeTopicSettings", "", `{"strandline.retention.policy": null, "strandline.compaction.policy": null}`},
@@ -149,7 +153,7 @@ func examples(t *testing.T) []example {
 }
 
 func TestResponsesMatchTheDocument(t *testing.T) {
-	n, script := startSecured(t, nil), examples(t)
+	n, script := startSecured(t, func(c *gateway.Config) { c.Admin.Profiles = true }), examples(t)
 	ops := n.operations()
 	producer, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr()), kgo.TransactionalID("x"), kgo.AllowAutoTopicCreation())
 	check(t, err)
