@@ -200,7 +200,9 @@ func (l *Life) loseDisk() error {
 		if err != nil {
 			return err
 		}
-		copied[i] = tiered + 1
+		if l.set["remote.storage.enable"] != "false" { // otherwise the node may be deleting the copies right now
+			copied[i] = tiered + 1
+		}
 	}
 	l.use(l.node.Rebuild())
 	rctx, rcancel := l.node.Context()
