@@ -214,6 +214,20 @@ func TestClientsAcrossLeaderChanges(t *testing.T) {
 	}
 }
 
+func TestLeaderShrinksTheISRBelowItsMinimum(t *testing.T) {
+	c := Start(t, Options{})
+	c.CreateTopic("r", 1, map[string]string{"min.insync.replicas": "2"})
+	w := c.begin("r", 1, 1)
+	c.Crash(2)
+	c.AwaitInSync("r", 0, 1, 3)
+	c.Pause(3)
+	c.AwaitInSync("r", 0, 1)
+	c.Resume(3)
+	c.Start(2)
+	c.AwaitInSync("r", 0, 1, 2, 3)
+	w.stop()
+}
+
 // trouble replaces the leader of a partition in one of the ways in which that happens,
 // and waits until all replicas are in sync again.
 func (c *Cluster) trouble(rnd *rand.Rand, topic string, index int32) {

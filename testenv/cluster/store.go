@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -72,6 +73,14 @@ func (s nodeStore) EditReplicas(ctx context.Context, ses control.Session, _ []ti
 	topics, err := s.Topics(ctx)
 	if err = cmp.Or(paused, recordErr, nodesErr, err); err != nil {
 		return 0, err
+	}
+	// A change of the eligible replicas begins a leader epoch, which this store would discard while the
+	// leader waits for it. With a minimum of one in-sync replica, there are none.
+	for i := range topics {
+		configs := map[string]string{}
+		maps.Copy(configs, topics[i].Configs)
+		configs["min.insync.replicas"] = "1"
+		topics[i].Configs = configs
 	}
 	return 0, control.EditReplicas(topics, func(topics []control.Topic) error { return edit(record.Body, topics) }, func(t control.Topic, changed []control.Partition) (err error) {
 		before := topics[slices.IndexFunc(topics, func(old control.Topic) bool { return old.ID == t.ID })]
