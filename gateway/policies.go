@@ -108,6 +108,7 @@ func (n *Node) openPolicies(context.Context) error {
 	if err != nil {
 		return tiers.E(tiers.InvalidConfig, "start", "schema_registry", "%w", err)
 	}
+	n.schemas = schemas
 	directory := n.c.DataDir + "/" + policiesSubdir
 	modules := n.moduleStore(directory + "/modules")
 	n.dataSets = dataset.NewStore(modules)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/transactions"
 )
 
 const (
@@ -40,7 +41,7 @@ type usageMetrics struct {
 	bytes, tierBytes, end, topicsUnlisted, lag, lagUnlisted, lagComplete *prometheus.Desc
 }
 
-func newUsageMetrics(b *broker.Broker, g *groups.Coordinator) *usageMetrics {
+func newUsageMetrics(b *broker.Broker, g *groups.Coordinator, t *transactions.Coordinator) *usageMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("strandline_"+name, help, labels, nil)
 	}
@@ -51,7 +52,7 @@ func newUsageMetrics(b *broker.Broker, g *groups.Coordinator) *usageMetrics {
 			if err != nil {
 				return nil, err
 			}
-			return g.Lags(ctx, listed)
+			return t.Lags(ctx, g, listed)
 		},
 		bytes:          desc("topic_bytes", "Size of the partitions that this node leads, counting a segment in both tiers once. Reported for the 200 largest topics.", "topic"),
 		tierBytes:      desc("topic_tier_bytes", "Size of the partitions that this node leads, by tier: local or remote.", "topic", "tier"),
@@ -61,6 +62,10 @@ func newUsageMetrics(b *broker.Broker, g *groups.Coordinator) *usageMetrics {
 		lagUnlisted:    desc("group_lag_unlisted", "Pairs of group and topic omitted from the consumer lag metric because of the limit on time series or an unusable group ID."),
 		lagComplete:    desc("group_lag_complete", "1 if the lag of all consumer groups is known, 0 if a partition or the control database was unavailable."),
 	}
+}
+
+func (n *Node) collectUsage(context.Context) error {
+	return n.d.Registry.Register(newUsageMetrics(n.broker, n.groups, n.transactions))
 }
 
 func ledTopics(b *broker.Broker) (out []topicUsage) {

@@ -19,7 +19,7 @@ func TestUsageMetricsAreBounded(t *testing.T) {
 		for i := range int64(1005) {
 			topics, lags[fmt.Sprint(i)] = append(topics, topicUsage{name: fmt.Sprint(i), total: i}), map[string]int64{"t": i}
 		}
-		m, registry, available := newUsageMetrics(nil, nil), prometheus.NewPedanticRegistry(), make(chan struct{})
+		m, registry, available := newUsageMetrics(nil, nil, nil), prometheus.NewPedanticRegistry(), make(chan struct{})
 		m.topics = func() []topicUsage { return topics }
 		m.lags = func(context.Context) (map[string]map[string]int64, error) { <-available; return lags, nil }
 		registry.MustRegister(m)

@@ -21,6 +21,9 @@ func printChange(w io.Writer, before, after plugins.Record) {
 
 func recordWith(offset int64, content *client.RecordContent) plugins.Record {
 	r := plugins.Record{Offset: tiers.Offset(offset), Value: content.Value}
+	if d := content.Decoded; d != nil && d.JSON != "" {
+		r.Value = []byte(d.JSON)
+	}
 	for _, h := range content.Headers {
 		r.Headers = append(r.Headers, plugins.Header(h))
 	}

@@ -176,6 +176,10 @@ func topicDescribeCommand() *cobra.Command {
 			if t.Import != nil {
 				human.Fprintf(w, "being imported from %s; rejects writes until `strandline import` opens it\n", t.Import.Source)
 			}
+			if at := t.SwitchRequestedAt; at != nil {
+				human.Fprintf(w, "a switch to object-first storage has been waiting since %s: "+
+					"see `strandline topic switch %s --status`\n", timeText(at.UnixMilli()), t.Name)
+			}
 			if len(t.Configs) > 0 {
 				human.Fprintf(w, "settings %s\n", settingsText(t.Configs))
 			}

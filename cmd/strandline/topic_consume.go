@@ -18,6 +18,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/internal/rules"
 )
 
 const (
@@ -35,6 +36,8 @@ type consumer struct {
 	group                  string
 	brokers                []string
 	security               kafkaFlags
+	where                  string
+	decode                 bool
 
 	api      *client.Client
 	topic    client.TopicDetail
@@ -42,7 +45,10 @@ type consumer struct {
 	out      *bufio.Writer
 	warn     io.Writer
 	terminal bool
+	detect   bool // decode as soon as a record has a schema ID
 	printed  int
+
+	undecoded, unexamined int64
 }
 
 // cursor is the next offset to read in one history of a partition.
@@ -65,14 +71,20 @@ partitions without a committed offset. Joining needs access to a Kafka listener.
 
 Values are escaped on a terminal and unchanged in a pipe or file. A null value is an
 empty line. --json prints one object per line with the partition, offset, timestamp, key,
-value and headers, using base64 for binary data.`,
+value and headers, using base64 for binary data.
+
+Avro and Protobuf values are decoded to JSON with the node's schema registry: on a terminal
+by default, and elsewhere with --decode. With --json, the result is the field "decoded".
+--where prints only the records that match a condition, written as in a rule.`,
 		Example: `  strandline topic consume orders
   strandline topic consume orders --from -10 --follow
   strandline topic consume orders/3 --since 1h -n 100 --json
+  strandline topic consume orders --decode --where 'value.total > 100'
   strandline topic consume orders --group billing --follow`,
 		Args: exactly("TOPIC or TOPIC/PARTITION"),
 		RunE: func(c *cobra.Command, args []string) error {
 			err := r.run(c, args[0])
+			r.printTotals()
 			if r.follow && c.Context().Err() != nil { // an interrupt is the normal end
 				err = nil
 			}
@@ -88,6 +100,8 @@ value and headers, using base64 for binary data.`,
 	cmd.Flags().IntVarP(&r.count, "count", "n", 0, "stop after this many records")
 	cmd.Flags().BoolVarP(&r.follow, "follow", "f", false, "wait for new records until interrupted")
 	cmd.Flags().StringVarP(&r.separator, "key-separator", "K", "", `print the key and this text before each value; \t is a tab`)
+	cmd.Flags().BoolVar(&r.decode, "decode", false, "print Avro and Protobuf values as JSON (default: on a terminal)")
+	cmd.Flags().StringVar(&r.where, "where", "", "print only the records that match this `condition`")
 	return cmd
 }
 
@@ -102,6 +116,8 @@ func (r *consumer) startOf(c *cobra.Command) (startFunc, error) {
 		return nil, errors.New("--count must be at least 1")
 	case c.Flags().Changed("group") && r.group == "":
 		return nil, errors.New("--group is empty")
+	case c.Flags().Changed("where") && strings.TrimSpace(r.where) == "":
+		return nil, errors.New("--where is empty")
 	case r.group == "" && (len(r.brokers) > 0 || r.security != kafkaFlags{}):
 		return nil, errors.New("--brokers and the TLS and SASL flags apply only to --group: records come through the admin API")
 	case r.since != "" && c.Flags().Changed("from"):
@@ -136,6 +152,11 @@ func (r *consumer) run(c *cobra.Command, target string) error {
 	if err != nil {
 		return usageError{err}
 	}
+	if r.where != "" {
+		if _, err := rules.ParseFilter(r.where); err != nil {
+			return usageError{fmt.Errorf("--where: %w", err)}
+		}
+	}
 	name, only := target, int32(-1)
 	if strings.Contains(target, "/") {
 		if r.group != "" {
@@ -148,6 +169,7 @@ func (r *consumer) run(c *cobra.Command, target string) error {
 	file, ok := c.OutOrStdout().(*os.File)
 	r.terminal, r.separator, r.count = ok && term.IsTerminal(int(file.Fd())), expandTabs(r.separator), cmp.Or(r.count, math.MaxInt)
 	r.api, r.out, r.warn, r.cursors = r.client(), bufio.NewWriter(c.OutOrStdout()), c.ErrOrStderr(), map[int32]*cursor{}
+	r.detect = r.terminal && !r.json && !c.Flags().Changed("decode")
 	if r.group != "" {
 		return r.readInGroup(c.Context(), name, start)
 	}
@@ -211,18 +233,36 @@ func (r *consumer) read(ctx context.Context, p client.Partition, start startFunc
 			return nil
 		}
 		var page client.Polled
-		page, err = r.poll(ctx, p.Index, client.Poll{Strategy: "offset", Offset: &at.next, Count: min(batchRecords, r.count-r.printed)})
+		page, err = r.page(ctx, p.Index, at.next)
 		if history = page.HistoryGen; err != nil || history != at.history {
 			continue
 		}
 		if page.Skipped > 0 {
 			r.reportSkipped(p.Index, page.Skipped)
 		}
-		if at.next, err = min(page.Next, p.LastStable), r.print(page, p.LastStable); r.group != "" {
+		at.next, err = r.print(page, p.LastStable)
+		if r.group != "" {
 			break
 		}
 	}
 	return err
+}
+
+// page reads the records from an offset on.
+func (r *consumer) page(ctx context.Context, partition int32, from int64) (client.Polled, error) {
+	req := client.Poll{Strategy: "offset", Offset: &from, Count: batchRecords, Where: r.where, Decode: r.decode}
+	if r.where == "" {
+		req.Count = min(req.Count, r.count-r.printed)
+	}
+	page, err := r.poll(ctx, partition, req)
+	if err != nil || !r.needsDecoding(page) {
+		return page, err
+	}
+	r.detect, req.Decode = false, true
+	if decoded, err := r.poll(ctx, partition, req); err == nil {
+		r.decode, page = true, decoded
+	}
+	return page, nil
 }
 
 func (r *consumer) reportSkipped(partition int32, offsets int64) {
@@ -252,34 +292,4 @@ func (r *consumer) retry(ctx context.Context, request func() error) error {
 			human.Fprintf(r.warn, "retrying: %v\n", err)
 		}
 	}
-}
-
-// print writes the records of a page that are below end.
-func (r *consumer) print(page client.Polled, end int64) error {
-	text := func(b []byte) string {
-		if r.terminal {
-			return human.Escape(string(b))
-		}
-		return string(b)
-	}
-	for _, record := range page.Records {
-		switch {
-		case record.Offset >= end:
-			continue
-		case r.json:
-			fmt.Fprintln(r.out, encodeRecord(page.Partition, record))
-		case r.separator != "":
-			fmt.Fprintln(r.out, text(record.Key)+r.separator+text(record.Value))
-		default:
-			fmt.Fprintln(r.out, text(record.Value))
-		}
-		r.printed++
-	}
-	return r.out.Flush()
-}
-
-// encodeRecord returns a record's JSON with an additional partition field.
-func encodeRecord(partition int32, r client.Record) string {
-	raw, _ := r.MarshalJSON() // every record can be encoded
-	return fmt.Sprintf(`{"partition":%d,%s`, partition, raw[1:])
 }

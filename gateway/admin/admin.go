@@ -35,6 +35,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/users"
+	"github.com/strandline-io/strandline/internal/registry"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -76,6 +77,7 @@ type Options struct {
 
 	Transactions *transactions.Coordinator // nil if the node has no transactions
 	Switching    *switching.Service        // nil: a switch makes one attempt
+	Schemas      *registry.Client          // nil: only JSON is decoded
 
 	// Bind opens a listener on host:port. Nil listens on TCP.
 	Bind func(ctx context.Context, address string) (net.Listener, error)

@@ -81,7 +81,7 @@ func (s *Server) explainCompaction(w http.ResponseWriter, r *http.Request) error
 			return err
 		}
 		result, err := o.ExplainCompaction(ctx, q)
-		return writePass(w, o, result, err)
+		return s.writeDryRun(w, r, o, result, err)
 	}
 	if len(module) > 0 {
 		return s.o.Policies.Lend(module, params.Get("signature"), params.Get("settings"), explain)

@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/console"
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -55,9 +58,18 @@ func (s *Server) listConsumers(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	undurable, err := s.o.Transactions.Undurable(r.Context(), func(group string) bool {
+		return slices.ContainsFunc(commits, func(c control.OffsetCommit) bool { return c.Group == group })
+	})
+	if err != nil {
+		return err
+	}
 	out := consumerList{[]consumerPosition{}}
 	for _, c := range commits {
-		out.Consumers = append(out.Consumers, consumerPosition{c.Group, c.Partition.Index, int64(c.Offset)})
+		same := func(o txnstate.Offset) bool { return o.Partition() == c.Partition && string(o.Group) == c.Group }
+		if !slices.ContainsFunc(undurable, same) {
+			out.Consumers = append(out.Consumers, consumerPosition{c.Group, c.Partition.Index, int64(c.Offset)})
+		}
 	}
 	return writeJSON(w, http.StatusOK, out)
 }

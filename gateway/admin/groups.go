@@ -196,6 +196,8 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	moved, err := do(r.Context(), id, reset)
 	if err == nil && in.Confirm {
 		err = s.o.Broker.BackUpOffsets(r.Context(), id)
+	} else if err == nil {
+		err = s.o.Transactions.AwaitOffsets(r.Context(), id, nil)
 	}
 	if err != nil {
 		return err

@@ -46,10 +46,18 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	inspector, err := s.inspector(r.Context(), in.Where)
+	if err != nil {
+		return err
+	}
 	if poll.Commit && poll.Group != "" {
 		if _, err := s.peers.checkEmpty.Call(r.Context(), s.coordinatorOf(poll.Group), poll.Group); err != nil {
 			return err
 		}
+	}
+	// A poll that commits cannot fail afterwards, so it waits for the group's transactions first.
+	if err := s.awaitStart(r.Context(), poll, poll.Commit); err != nil {
+		return err
 	}
 	var res partition.PollResult
 	var done func()
@@ -65,14 +73,25 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer done()
+	if err := s.awaitStart(r.Context(), poll, !poll.Commit); err != nil {
+		return err
+	}
 	out := client.Polled{
-		Topic: o.Identity().Name.Topic, Partition: index, HistoryGen: int32(res.Gen), Records: make([]client.Record, len(res.Records)),
+		Topic: o.Identity().Name.Topic, Partition: index, HistoryGen: int32(res.Gen), Records: []client.Record{},
 		From: int64(res.From), Next: int64(res.Next), Skipped: res.Skipped, LogStart: int64(res.LogStart), End: int64(res.End),
 	}
-	for i, rec := range res.Records {
-		out.Records[i] = recordOf(rec, in.Base64)
+	if err := addRecords(&out, in, inspector, res.Records); err != nil {
+		return err
 	}
 	return writeJSON(w, http.StatusOK, out)
+}
+
+// awaitStart waits, if due is set, until the committed offset from which a poll starts is durable.
+func (s *Server) awaitStart(ctx context.Context, poll partition.PollRequest, due bool) error {
+	if !due || poll.Group == "" || poll.From != partition.PollNext {
+		return nil
+	}
+	return s.o.Transactions.AwaitOffsets(ctx, poll.Group, nil)
 }
 
 // checkGroupEmpty fails if the group has members. It does not block new members, because a poll may
@@ -119,6 +138,9 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 		return out, tiers.E(tiers.InvalidRequest, op, "", `offset and strategy "offset" must be used together`)
 	case (in.Timestamp != nil) != (from == partition.PollTime):
 		return out, tiers.E(tiers.InvalidRequest, op, "", `timestamp and strategy "timestamp" must be used together`)
+	case in.AutoCommit && (in.Where != "" || in.Decode):
+		return out, tiers.E(tiers.InvalidRequest, op, "",
+			"where and decode cannot be combined with auto_commit; set the progress to the response's next instead")
 	case out.Count < 1 || out.Count > maxPollCount:
 		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d; it must be between 1 and %d", out.Count, maxPollCount)
 	case out.MaxBytes < 1 || out.MaxBytes > maxPollBytes:

@@ -43,6 +43,9 @@ func (s *Server) getProgress(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	p, err := s.o.Broker.Progress(r.Context(), topic, index, group)
+	if err == nil {
+		err = s.o.Transactions.AwaitOffsets(r.Context(), group, nil)
+	}
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ func (s *Server) explainRules(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	result, err := o.ExplainCompaction(ctx, q)
-	return writePass(w, o, result, err)
+	return s.writeDryRun(w, r, o, result, err)
 }
 
 // compactionPolicy returns a topic's compaction policy, or the zero Policy.

@@ -41,6 +41,9 @@ func (s *Server) searchPartition(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), searchTimeout)
 	defer cancel()
+	if step.Inspector, err = s.inspector(ctx, in.Where); err != nil {
+		return err
+	}
 	done, err := s.reserve(ctx, searchMemory+int64(step.Count*step.Preview))
 	if err != nil {
 		return err
@@ -52,12 +55,13 @@ func (s *Server) searchPartition(w http.ResponseWriter, r *http.Request) error {
 	}
 	out := client.Searched{
 		Matches: []client.Match{}, From: int64(res.From), To: int64(res.To), HistoryGen: history,
-		Reached: res.Reached, Bytes: res.Bytes, BucketBytes: res.BucketBytes,
+		Reached: res.Reached, Bytes: res.Bytes, BucketBytes: res.BucketBytes, Unexamined: res.Unexamined,
 	}
 	for _, m := range res.Matches {
 		out.Matches = append(out.Matches, client.Match{
 			Record: recordOf(m.Record, in.Base64), Truncated: m.Truncated,
 			KeyBytes: m.KeyBytes, ValueBytes: m.ValueBytes, HeaderCount: m.HeaderCount,
+			Decoded: m.Decoded, DecodedBytes: m.DecodedBytes,
 		})
 	}
 	return writeJSON(w, http.StatusOK, out)
@@ -72,6 +76,7 @@ func searchOf(in client.Search) (search.Request, error) {
 		From: tiers.Offset(in.From), To: tiers.Offset(*cmp.Or(in.To, new(int64(math.MaxInt64)))),
 		OldestFirst: in.OldestFirst, Count: cmp.Or(in.Count, defaultMatches),
 		MaxBytes: cmp.Or(in.MaxBytes, defaultSearchBytes), Preview: cmp.Or(in.PreviewBytes, defaultPreview),
+		Decode: in.Decode,
 	}
 	invalid := func(format string, args ...any) (search.Request, error) {
 		return out, tiers.E(tiers.InvalidRequest, "search", "", format, args...)

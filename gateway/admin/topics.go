@@ -106,6 +106,7 @@ func (s *Server) getTopic(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	out := client.TopicDetail{Topic: topicOf(t), Detail: detail, Assignments: s.assignmentsOf(t)}
+	out.SwitchRequestedAt = s.o.Switching.RequestedAt(r.Context(), t)
 	for _, p := range s.o.Broker.WaitingProducers(r.Context(), t) {
 		out.WaitingProducers = append(out.WaitingProducers, client.WaitingProducer{
 			ClientID: p.Client, RecordsPerSecond: p.RecordsPerSecond, RecordsInFlight: p.RecordsInFlight, Remedy: p.Remedy(),

@@ -20,8 +20,8 @@ func (s *Server) transactionRoutes() []route {
 
 func (s *Server) listTransactions(w http.ResponseWriter, r *http.Request) error {
 	var rows []txnstate.Row
-	var err error
-	if s.o.Transactions != nil {
+	err := s.o.Broker.Fenced() // a rebuild may have decided otherwise than this node's database
+	if err == nil && s.o.Transactions != nil {
 		rows, err = s.o.Transactions.List(r.Context(), r.URL.Query().Get("all") != "true")
 	}
 	if err != nil {
@@ -39,6 +39,9 @@ func (s *Server) findTransaction(r *http.Request) (txnstate.Row, error) {
 	if s.o.Transactions == nil {
 		return txnstate.Row{}, tiers.E(tiers.TransactionalIDNotFound, "find transaction", id,
 			"this node's control database does not support transactions")
+	}
+	if err := s.o.Broker.Fenced(); err != nil {
+		return txnstate.Row{}, err
 	}
 	return s.o.Transactions.Describe(r.Context(), id)
 }

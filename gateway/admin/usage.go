@@ -38,7 +38,7 @@ func (s *Server) localGroupsWithLag(ctx context.Context, _ tiers.NodeID) ([]clie
 	if err != nil {
 		return nil, err
 	}
-	lags, err := s.o.Groups.Lags(ctx, listed)
+	lags, err := s.o.Transactions.Lags(ctx, s.o.Groups, listed)
 	out := make([]client.Group, len(listed))
 	for i, g := range listed {
 		out[i] = groupOf(g)

@@ -102,6 +102,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 			return err
 		}
 	}
+	r.noteWaitingSwitches()
 	if r.opts.DryRun {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
+	"github.com/strandline-io/strandline/seal"
 )
 
 // dropOutdatedRoster removes the list of the nodes that may have a commit decision if it comes from an
@@ -19,6 +20,24 @@ func (r *run) dropOutdatedRoster() {
 		r.state.Documents = slices.DeleteFunc(r.state.Documents, isRoster)
 	}
 }
+
+// noteWaitingSwitches names the topics whose switch was waiting for transactions, because the rebuild ends
+// those and the switch then begins.
+func (r *run) noteWaitingSwitches() {
+	for _, d := range r.state.Documents {
+		if d.Kind != "switch" {
+			continue
+		}
+		for _, t := range r.state.Topics {
+			if d.Key == t.ID.Hex() && slices.ContainsFunc(t.Partitions, isClassic) {
+				r.report.Note("topic %s has a stored request to switch to object-first storage, "+
+					"which the node carries out once it has started", t.Name)
+			}
+		}
+	}
+}
+
+func isClassic(p control.Partition) bool { return p.Seal.Phase == seal.Classic }
 
 // writeTransactions names the partitions whose transactions the rebuild affects.
 func (r *Report) writeTransactions(w io.Writer) {

@@ -2,6 +2,7 @@ package field
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -106,6 +107,9 @@ func mustDecode(t fataler, d *Decoder, value []byte) any {
 	v, err := d.Decode(value, nil)
 	if err != nil {
 		t.Fatalf("decode %q: %v", value, err)
+	}
+	if text, err := v.JSON(MaxBytes); err != nil || !json.Valid(text) {
+		t.Fatalf("%q is shown as %q: %v", value, text, err)
 	}
 	return native(v)
 }

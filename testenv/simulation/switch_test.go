@@ -195,6 +195,35 @@ func TestWaitingSwitchOutlivesTheController(t *testing.T) {
 	})
 }
 
+func TestWaitingSwitchIsShownAndOutlivesARebuild(t *testing.T) {
+	drainScenario(t, func(w *world, d drainedTopic) {
+		requested := func() bool {
+			topic, err := w.admin().Topic(w.ctx, "t")
+			return err == nil && topic.SwitchRequestedAt != nil
+		}
+		defer d.open(defaultDrain).close()
+		before := requested()
+		d.request(0)
+		if before || !requested() {
+			w.fail("the topic shows a waiting switch: %t before the request, %t after it", before, requested())
+		}
+		var starts []func()
+		for _, m := range w.machines {
+			starts = append(starts, restart(w, m))
+		}
+		w.rebuild(true)
+		if w.log.tail(1, "topic t has a stored request to switch") == "" {
+			w.fail("the rebuild's report omits the switch")
+		}
+		all(starts...)()
+		d.awaitSwitch()
+		if n := d.readAll(d.p)[0]; n != 0 {
+			w.fail("the transaction that the rebuild aborted has %d copies of its record", n)
+		}
+		d.all = nil
+	})
+}
+
 func TestAbortCancelsAWaitingSwitchAndEndsItsDrain(t *testing.T) {
 	drainScenario(t, func(w *world, d drainedTopic) {
 		first := d.open(defaultDrain)

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
 )
 
@@ -326,6 +327,31 @@ func TestX10OffsetsAreHiddenUntilTheyAreDurable(t *testing.T) {
 			g, err := w.admin().Group(w.ctx, pr.name)
 			return err == nil && len(g.Offsets) > 0
 		}
+		lagShown := func() bool {
+			groups, err := w.admin().GroupsWithLag(w.ctx)
+			if err != nil {
+				w.fail("the list of groups fails: %v", err)
+			}
+			return slices.ContainsFunc(groups, func(g admin.Group) bool { return g.ID == pr.name && *g.Lag >= 0 })
+		}
+		metricShown := func() bool {
+			return slices.ContainsFunc(w.machines, func(m *machine) bool {
+				text, _ := m.admin().Metrics(w.ctx)
+				return strings.Contains(text, `strandline_group_lag{group="`+pr.name)
+			})
+		}
+		progressShown := func() bool {
+			p, err := w.admin().Progress(w.ctx, transactionalTopic.name, 0, admin.Reader{Group: pr.name})
+			return err == nil && p.Stored != nil
+		}
+		pollShown := func() bool {
+			_, err := w.admin().Poll(w.ctx, transactionalTopic.name, 0, admin.Poll{Group: pr.name})
+			return err == nil
+		}
+		resetShown := func() bool {
+			_, err := w.admin().Reset(w.ctx, pr.name, admin.Reset{ShiftBy: new(int64(0)), DryRun: true})
+			return err == nil
+		}
 		endShown := func() bool {
 			resp, err := send[*kmsg.DescribeProducersResponse](pr.client, w.leaderOf(direct).id, time.Minute,
 				&kmsg.DescribeProducersRequest{
@@ -345,9 +371,13 @@ func TestX10OffsetsAreHiddenUntilTheyAreDurable(t *testing.T) {
 			w.fail("the database lacks the offsets: %+v", row)
 		}
 		for _, durable := range []bool{false, true} {
-			shown := [...]bool{offsetShown(), groupShown(), endShown()}
-			if shown != [...]bool{durable, durable, durable} {
-				w.fail("the offset, the group and the producer show the commit: %v, want %t", shown, durable)
+			for name, shown := range map[string]func() bool{
+				"OffsetFetch": offsetShown, "the group": groupShown, "the producer": endShown, "the lag": lagShown,
+				"the metric": metricShown, "the progress": progressShown, "a poll": pollShown, "a reset": resetShown,
+			} {
+				if shown() != durable {
+					w.fail("%s shows the commit: %t, want %t", name, !durable, durable)
+				}
 			}
 			if !durable {
 				w.bucketRefuses.Add(-1)

@@ -71,6 +71,7 @@ type RecordDecision struct {
 type RecordContent struct {
 	Value   []byte          `json:"value_base64,omitempty"`
 	Headers []ContentHeader `json:"headers"`
+	Decoded *Decoded        `json:"decoded,omitempty"` // set if the value has a schema ID
 }
 
 // ContentHeader is a header of a RecordContent.

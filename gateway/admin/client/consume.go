@@ -20,9 +20,13 @@ type Poll struct {
 	AutoCommit bool     `json:"auto_commit,omitempty"` // store the progress before responding
 	WaitMS     int      `json:"wait_ms,omitempty"`     // maximum wait for records
 	Base64     bool     `json:"base64,omitempty"`      // encode all keys and values as base64
+
+	// These cannot be combined with AutoCommit. Count and MaxBytes limit the records before Where applies.
+	Where  string `json:"where,omitempty"`  // return only the records that match this condition of a rule
+	Decode bool   `json:"decode,omitempty"` // set Polled.Decoded
 }
 
-// Polled is the result of a poll. It is also a valid produce request.
+// Polled is the result of a poll. Without Where and Decode, it is also a valid produce request.
 type Polled struct {
 	Topic      string   `json:"topic"`
 	Partition  int32    `json:"partition"`
@@ -33,6 +37,9 @@ type Polled struct {
 	Skipped    int64    `json:"skipped"` // offsets that were removed before this consumer had read them
 	LogStart   int64    `json:"log_start"`
 	End        int64    `json:"end"` // end of the readable records
+
+	Decoded    []*Decoded `json:"decoded,omitempty"` // for each record; nil if it has no schema ID
+	Unexamined Unexamined `json:"unexamined,omitzero"`
 }
 
 // Reader identifies a consumer or a group. Set exactly one field.

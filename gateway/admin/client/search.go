@@ -14,6 +14,7 @@ type Search struct {
 	Header    string   `json:"header,omitempty"`     // NAME, or NAME=VALUE with the whole value
 	Since     *Instant `json:"since,omitempty"`
 	Until     *Instant `json:"until,omitempty"` // exclusive
+	Where     string   `json:"where,omitempty"` // a condition, as in a rule
 
 	// From and To limit the search to the offsets [From, To). To continue a search, copy them and
 	// HistoryGen from the previous result.
@@ -26,6 +27,7 @@ type Search struct {
 	MaxBytes     int64 `json:"max_bytes,omitempty"`     // or after reading this much; 0 selects 16 MiB
 	PreviewBytes int   `json:"preview_bytes,omitempty"` // keys and values are cut to this size; 0 selects 16 KiB
 	Base64       bool  `json:"base64,omitempty"`        // encode all keys and values as base64
+	Decode       bool  `json:"decode,omitempty"`        // set Match.Decoded, and look for Text there too
 }
 
 // Searched is the result of one step of a search.
@@ -39,6 +41,8 @@ type Searched struct {
 	Reached     int64 `json:"reached"`      // timestamp of the last record examined, or -1
 	Bytes       int64 `json:"bytes"`        // size of the batches that the step read
 	BucketBytes int64 `json:"bucket_bytes"` // the part of Bytes that is stored only in the bucket
+
+	Unexamined Unexamined `json:"unexamined,omitzero"`
 }
 
 // Match is a record that a search found. If it is truncated, a poll at its offset returns all of it.
@@ -48,6 +52,10 @@ type Match struct {
 	KeyBytes    int    `json:"key_bytes"`
 	ValueBytes  int    `json:"value_bytes"`
 	HeaderCount int    `json:"header_count"`
+
+	// Decoded is set if the value has a schema ID. Its JSON is cut to the preview size, like the value.
+	Decoded      *Decoded `json:"decoded,omitempty"`
+	DecodedBytes int      `json:"decoded_bytes,omitempty"`
 }
 
 // Search runs one step of a search.

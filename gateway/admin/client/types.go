@@ -62,6 +62,8 @@ type TopicDetail struct {
 	Assignments []Assignment `json:"assignments"` // empty on a single node
 
 	WaitingProducers []WaitingProducer `json:"waiting_producers,omitempty"`
+	// SwitchRequestedAt is set while a switch to object-first is requested and has not begun.
+	SwitchRequestedAt *time.Time `json:"switch_requested_at,omitempty"`
 }
 
 // WaitingProducer is a client whose throughput is limited by the latency of an object-first topic.

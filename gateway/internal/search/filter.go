@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
@@ -23,15 +24,18 @@ type matcher struct {
 
 func newMatcher(f Filter) matcher { return matcher{f, bytes.ToLower([]byte(f.Text))} }
 
-func (m matcher) matches(r batch.Record) bool {
+// admits tests everything but the text.
+func (m matcher) admits(r batch.Record) bool {
 	switch {
 	case m.Since != nil && r.Timestamp < *m.Since, m.Until != nil && r.Timestamp >= *m.Until:
 		return false
 	case m.Key != nil && (r.Key == nil || !bytes.Equal(m.Key, r.Key)):
 		return false
-	case m.Header != "" && !slices.ContainsFunc(r.Headers, m.isHeader):
-		return false
 	}
+	return m.Header == "" || slices.ContainsFunc(r.Headers, m.isHeader)
+}
+
+func (m matcher) findsText(r batch.Record) bool {
 	return m.hasText(r.Key) || m.hasText(r.Value) ||
 		slices.ContainsFunc(r.Headers, func(h batch.RecordHeader) bool { return m.hasText(h.Value) })
 }
@@ -54,11 +58,18 @@ type Match struct {
 	batch.Record
 	KeyBytes, ValueBytes, HeaderCount int // of the whole record
 	Truncated                         bool
+	Decoded                           *client.Decoded
+	DecodedBytes                      int // of the whole JSON
 }
 
-// matchOf copies up to preview bytes of the key and of the value, and as many of all headers together.
-func matchOf(r batch.Record, preview int) Match {
-	m := Match{Record: r, KeyBytes: len(r.Key), ValueBytes: len(r.Value), HeaderCount: len(r.Headers)}
+// matchOf copies up to preview bytes of the key, of the value and of its decoded form, and as many of all
+// headers together.
+func matchOf(r batch.Record, decoded *client.Decoded, preview int) Match {
+	m := Match{Record: r, KeyBytes: len(r.Key), ValueBytes: len(r.Value), HeaderCount: len(r.Headers), Decoded: decoded}
+	if decoded != nil {
+		m.DecodedBytes = len(decoded.JSON)
+		decoded.JSON = strings.Clone(strings.ToValidUTF8(decoded.JSON[:min(m.DecodedBytes, preview)], ""))
+	}
 	cut := func(b []byte, n int) []byte {
 		m.Truncated = m.Truncated || len(b) > n
 		return bytes.Clone(b[:min(len(b), n)])

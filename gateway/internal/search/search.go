@@ -6,10 +6,12 @@
 package search
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -24,6 +26,9 @@ type Request struct {
 	Count       int   // the step ends with this many matches
 	MaxBytes    int64 // or once it has read this many bytes
 	Preview     int   // keys, values and headers are cut to this size
+
+	Inspector *Inspector // has the condition, if there is one
+	Decode    bool
 }
 
 // Result is the outcome of a step.
@@ -34,6 +39,7 @@ type Result struct {
 	// lets a caller merge partitions by time.
 	Reached            int64
 	Bytes, BucketBytes int64 // of the batches that the step read, in all and from the bucket
+	Unexamined         client.Unexamined
 }
 
 const (
@@ -41,6 +47,8 @@ const (
 	maxPiece   = 1 << 20
 	// windowBytes is the intended size of a window of a backward search.
 	windowBytes = 2 << 20
+	// maxDecodedBytes limits the JSON of one value, before it is cut to the preview.
+	maxDecodedBytes = 4 << 20
 )
 
 // errWide ends the scan of a window that is far larger than intended.
@@ -106,14 +114,40 @@ func (s *step) done() bool {
 	return s.From >= s.To || len(s.result.Matches) >= s.Count || s.result.Bytes >= s.MaxBytes
 }
 
+// match returns nil unless the record satisfies the filter and the condition.
+func (s *step) match(r batch.Record, missed *client.Unexamined) (*Match, error) {
+	if !s.matcher.admits(r) {
+		return nil, nil
+	}
+	hasText := s.matcher.findsText(r)
+	if !hasText && !s.Decode {
+		return nil, nil
+	}
+	if matches, err := s.Inspector.Matches(r, missed); !matches {
+		return nil, err
+	}
+	var decoded *client.Decoded
+	if s.Decode {
+		decoded = s.Inspector.ShowRecord(r, maxDecodedBytes)
+	}
+	if !hasText && (decoded == nil || !s.matcher.hasText([]byte(decoded.JSON))) {
+		return nil, nil
+	}
+	return new(matchOf(r, decoded, s.Preview)), nil
+}
+
 func (s *step) forward(ctx context.Context) error {
 	for piece := firstPiece; !s.done(); piece = min(4*piece, maxPiece) {
-		_, next, err := s.read(ctx, s.From, piece, func(r batch.Record) {
-			if len(s.result.Matches) < s.Count {
-				if s.result.Reached = r.Timestamp; s.matcher.matches(r) {
-					s.result.Matches = append(s.result.Matches, matchOf(r, s.Preview))
-				}
+		_, next, err := s.read(ctx, s.From, piece, func(r batch.Record) error {
+			if len(s.result.Matches) == s.Count {
+				return nil
 			}
+			s.result.Reached = r.Timestamp
+			m, err := s.match(r, &s.result.Unexamined)
+			if m != nil {
+				s.result.Matches = append(s.result.Matches, *m)
+			}
+			return err
 		})
 		if err != nil {
 			return err
@@ -148,18 +182,24 @@ func (s *step) backward(ctx context.Context) error {
 // batch, which the next window would otherwise read again.
 func (s *step) window(ctx context.Context, from tiers.Offset, limit int64) error {
 	var found []Match
+	// missed[i] counts the records between found[i-1] and found[i], because those before the first match that is
+	// kept are left to the next step.
+	missed := make([]client.Unexamined, 1)
 	wanted, oldest, before := s.Count-len(s.result.Matches), int64(-1), s.result.Bytes
 	for at, piece := from, firstPiece; at < s.To; piece = min(2*piece, maxPiece) {
 		if s.result.Bytes-before > limit {
 			return errWide
 		}
-		first, next, err := s.read(ctx, at, piece, func(r batch.Record) {
+		first, next, err := s.read(ctx, at, piece, func(r batch.Record) error {
 			if oldest < 0 {
 				oldest = r.Timestamp
 			}
-			if s.matcher.matches(r) {
-				found = append(found[max(0, len(found)+1-wanted):], matchOf(r, s.Preview))
+			m, err := s.match(r, &missed[len(found)])
+			if m != nil {
+				excess := max(0, len(found)+1-wanted)
+				found, missed = append(found[excess:], *m), append(missed[excess:], client.Unexamined{})
 			}
+			return err
 		})
 		if err != nil {
 			return err
@@ -167,7 +207,10 @@ func (s *step) window(ctx context.Context, from tiers.Offset, limit int64) error
 		from, at = min(from, first), next
 	}
 	if s.To = max(from, s.From); len(found) == wanted {
-		s.To, oldest = found[0].Offset, found[0].Timestamp
+		s.To, oldest, missed = found[0].Offset, found[0].Timestamp, missed[1:]
+	}
+	for _, m := range missed {
+		s.result.Unexamined.Add(m)
 	}
 	if oldest >= 0 {
 		s.result.Reached = oldest
@@ -180,7 +223,7 @@ func (s *step) window(ctx context.Context, from tiers.Offset, limit int64) error
 // read reads about size bytes at an offset, and visits the committed records of those batches that are
 // in the step's range. It returns the offsets that the batches cover.
 func (s *step) read(
-	ctx context.Context, at tiers.Offset, size int, visit func(batch.Record),
+	ctx context.Context, at tiers.Offset, size int, visit func(batch.Record) error,
 ) (first, next tiers.Offset, err error) {
 	res, err := s.log.Read(ctx, partition.ReadRequest{
 		From: at, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, Isolation: partition.ReadCommitted,
@@ -201,9 +244,17 @@ func (s *step) read(
 		s.result.BucketBytes += int64(len(res.Records))
 	}
 	first = at
+	var stopped error
+	examine := func(r batch.Record) bool {
+		stopped = cmp.Or(visit(r), ctx.Err()) // a condition can take long
+		return stopped == nil
+	}
 	for b, err := range batch.Split(res.Records) {
 		if err == nil && b.BaseOffset < s.To && !b.Control() && !aborted(b.Header, res.Aborted) {
-			err = s.decode(b, visit)
+			err = s.decode(b, examine)
+		}
+		if stopped != nil {
+			return 0, 0, stopped
 		}
 		if err != nil {
 			return 0, 0, tiers.E(tiers.CorruptMessage, "search", "", "read the batch at offset %d: %w", max(at, next), err)
@@ -213,15 +264,12 @@ func (s *step) read(
 	return first, next, context.Cause(ctx)
 }
 
-func (s *step) decode(b batch.Batch, visit func(batch.Record)) error {
+func (s *step) decode(b batch.Batch, visit func(batch.Record) bool) error {
 	if !batch.VerifyCRC(b.Bytes) {
 		return errors.New("the batch does not match its checksum")
 	}
 	return s.decoder.Records(b.Bytes, func(r batch.Record) bool {
-		if s.From <= r.Offset && r.Offset < s.To {
-			visit(r)
-		}
-		return r.Offset < s.To
+		return r.Offset < s.From || r.Offset < s.To && visit(r)
 	})
 }
 

@@ -251,6 +251,20 @@ func (s *Service) Waiting(ctx context.Context, name string) (*client.SwitchWaiti
 	return describe(t.Name, in, s.drainOf(in.request), blockers(rows, t.ID), s.o.Broker.Now()), nil
 }
 
+// RequestedAt returns when a topic's intent was stored. It returns nil if there is none, or if the database
+// does not respond at once.
+func (s *Service) RequestedAt(ctx context.Context, t control.Topic) *time.Time {
+	if !hasClassic(t) || !s.stores() || s.o.Broker.Fenced() != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
+	defer cancel()
+	if in, _ := s.read(ctx, t.ID); in != nil {
+		return new(time.UnixMilli(in.RequestedMs).UTC())
+	}
+	return nil
+}
+
 // blockers returns the transactions that have a topic, oldest first.
 func blockers(rows []txnstate.Row, topic tiers.TopicID) []txnstate.Row {
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r txnstate.Row) bool { return !r.Lists(topic) })

@@ -27,6 +27,6 @@
 //     See resume.go and roster.go.
 //   - X9: After a rebuild, a repeated commit succeeds only if it had committed, and is reported as
 //     aborted only if it was. See outcome.go.
-//   - X10: A request for group offsets or producers shows no transaction's effect before its WAL entry
-//     is durable. See durable.go.
+//   - X10: Group offsets, lags and producers show no transaction's effect before its WAL entry is
+//     durable. See durable.go.
 package transactions

@@ -1,0 +1,73 @@
+package admin
+
+// Conditions and decoded values in the responses that carry records.
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/internal/search"
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// maxSampleBytes limits a decoded value in a dry run, which has up to 40.
+const maxSampleBytes = 1 << 20
+
+func (s *Server) inspector(ctx context.Context, where string) (*search.Inspector, error) {
+	return search.NewInspector(ctx, s.o.Schemas, where, s.o.Broker.Now())
+}
+
+// addRecords adds the records of a poll that satisfy its condition. Decoded values can be far larger than
+// the records, so the page ends early once they exceed a multiple of the poll's size limit.
+func addRecords(out *client.Polled, in client.Poll, inspector *search.Inspector, records []partition.Record) error {
+	left := perRecordByte * max(in.MaxBytes, defaultBytes)
+	for _, r := range records {
+		if left <= 0 {
+			out.Next = int64(r.Offset)
+			break
+		}
+		matches, err := inspector.Matches(r, &out.Unexamined)
+		if err != nil {
+			return err
+		}
+		if !matches {
+			continue
+		}
+		out.Records = append(out.Records, recordOf(r, in.Base64))
+		if !in.Decode {
+			continue
+		}
+		decoded := inspector.ShowRecord(r, maxPollBytes)
+		out.Decoded = append(out.Decoded, decoded)
+		if decoded != nil {
+			left -= len(decoded.JSON)
+		}
+	}
+	return nil
+}
+
+// writeDryRun is writePass with the decoded form of the replaced records.
+func (s *Server) writeDryRun(
+	w http.ResponseWriter, r *http.Request, o *partition.Owner, result partition.CompactionResult, err error,
+) error {
+	if err != nil {
+		return writePass(w, o, result, err)
+	}
+	inspector, err := s.inspector(r.Context(), "")
+	if err != nil {
+		return err
+	}
+	out := passOf(o, result)
+	show := func(content *client.RecordContent, of *plugins.Replacement) {
+		if content != nil {
+			content.Decoded = inspector.Show(of.Value, of.Headers, maxSampleBytes)
+		}
+	}
+	for i, d := range result.Records {
+		show(out.Records[i].Before, d.Before)
+		show(out.Records[i].After, d.After)
+	}
+	return writeJSON(w, http.StatusOK, out)
+}

@@ -1,0 +1,56 @@
+package rules
+
+import (
+	"fmt"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/plugins"
+)
+
+// Filter is the condition of a rule on its own. It belongs to one goroutine.
+type Filter struct {
+	scope *scope
+	when  *condition
+}
+
+// ParseFilter compiles a condition. A fault in it is a *Mistake.
+func ParseFilter(text string) (*Filter, error) {
+	if len(text) > MaxBytes {
+		return nil, &Mistake{Text: fmt.Sprintf("the condition has %d bytes; the limit is %d", len(text), MaxBytes)}
+	}
+	f := &Filter{scope: &scope{}}
+	env, err := newEnvironment(f.scope)
+	if err != nil {
+		return nil, fmt.Errorf("prepare the language of conditions: %w", err)
+	}
+	// A literal block that begins in line 0 has its text from line 1, without YAML's changes.
+	block := &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.LiteralStyle, Value: text}
+	if f.when, err = compile(env, file{lineBreak.Split(text, -1)}, block); err != nil {
+		return nil, err
+	}
+	if f.when.usesDataSet {
+		return nil, &Mistake{Text: "only a rule can use a data set; try the rule in a dry run"}
+	}
+	return f, nil
+}
+
+// Matches reports whether a rule with the condition would match a record at the time now. It calls decode
+// only if the condition needs the value. An error means that the record was not examined.
+func (f *Filter) Matches(r *plugins.Record, now int64, decode func() (field.Value, error)) (_ bool, err error) {
+	f.scope.record, f.scope.now = r, now
+	if f.when.variables[valueVariable] {
+		if r.Value == nil {
+			return false, nil
+		}
+		if f.scope.value, err = decode(); err != nil {
+			return false, err
+		}
+	}
+	result := f.scope.evaluate(f.when)
+	if result == tooCostly {
+		return false, fmt.Errorf("the condition exceeds its cost limit of %d operations", maxCost)
+	}
+	return result == match, nil
+}
