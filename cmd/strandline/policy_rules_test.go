@@ -78,9 +78,9 @@ func TestRulesFromDryRunToRollback(t *testing.T) {
 	s.must("topic", "config", "c", "--set", "strandline.legal.hold=true")
 	s.expect(1, "topic compact c --now", "legal hold")
 	s.must("topic", "config", "c", "--unset", "strandline.legal.hold")
-	s.expect(0, "topic compact c --now", counts, "offset 3: the value is not valid JSON")
+	s.expect(1, "topic compact c --now", counts, "offset 3: the value is not valid JSON", "1 record could not be decoded")
 	s.wantValues(`a={"email":"REDACTED"}`, `c={"deleted":true`, `d={"id":7}`)
-	s.expect(0, "topic compact c --now", "no segment changed")
+	s.expect(0, "topic compact c --now --accept-undecoded", "no segment changed")
 	s.expect(0, "policy journal c", "c/0 rules {} "+counts)
 	s.expect(0, "policy status", "- redact: [email]", "1 not decoded")
 
@@ -90,9 +90,9 @@ func TestRulesFromDryRunToRollback(t *testing.T) {
 	s.expect(1, "policy activate c --yes"+listed, "needs a data set")
 	s.must("policy", "dataset", "push", "ids", tempFile(t, "ids", "7\n"))
 	s.expect(0, "policy activate c --yes --dataset ids"+listed, "no longer uses its previous rules")
-	s.expect(0, "topic compact c --now", "2 dropped by the policy")
+	s.expect(0, "topic compact c --now --accept-undecoded", "2 dropped by the policy")
 	s.expect(0, "policy rollback c", "- redact: [email]")
-	s.expect(0, "topic compact c --now", "1 replaced by the policy")
+	s.expect(0, "topic compact c --now --accept-undecoded", "1 replaced by the policy")
 	s.wantValues(`a={"email":"REDACTED"}`, `c={"deleted":true`, `f={"email":"REDACTED"}`, `g={"id":8}`)
 }
 
@@ -163,7 +163,7 @@ func TestRulesOverAvro(t *testing.T) {
 	s.must("topic", "config", "c", "--set", "segment.ms=1000000")
 	s.wantValues(free, paid, unknown, team)
 	down.Store(false)
-	s.expect(0, "topic compact c --now", "1 dropped by the policy, 2 replaced by the policy, 1 not decoded")
+	s.expect(0, "topic compact c --now --accept-undecoded", "1 dropped by the policy, 2 replaced by the policy, 1 not decoded")
 	s.wantValues("b=\x00\x00\x00\x00\x01\x10REDACTED\x02", unknown, "d=\x00\x00\x00\x00\x02\x10REDACTED\x04")
 }
 

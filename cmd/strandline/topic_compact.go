@@ -21,7 +21,7 @@ import (
 
 func topicCompactCommand() *cobra.Command {
 	var a adminFlags
-	var now bool
+	var now, acceptUndecoded bool
 	cmd := &cobra.Command{
 		Use:   "compact TOPIC/PARTITION | TOPIC",
 		Short: "Compact all closed segments now, and wait for the result",
@@ -31,7 +31,8 @@ are left alone; "strandline topic roll" closes the active segment. Progress goes
 standard error. If a partition fails, the others are still compacted.
 
 --now first rolls the active segment, so that the pass and the topic's rules cover every
-committed record so far. The command then fails if a record was out of reach.`,
+committed record so far. The command then fails if a record was out of reach, or if
+the rules could not be applied to one.`,
 		Example: "  strandline topic roll customers && strandline topic compact customers\n" +
 			"  strandline topic compact customers --now",
 		Args: exactly("TOPIC/PARTITION or TOPIC"),
@@ -41,7 +42,7 @@ committed record so far. The command then fails if a record was out of reach.`,
 				return err
 			}
 			run := newCompaction(a.client(), topic, partitions)
-			run.now = now
+			run.now, run.acceptUndecoded = now, acceptUndecoded
 			stop := showProgress(c.Context(), c.ErrOrStderr(), run.progress)
 			passes, failed := run.run(c.Context())
 			stop()
@@ -58,6 +59,8 @@ committed record so far. The command then fails if a record was out of reach.`,
 	}
 	a.add(cmd)
 	cmd.Flags().BoolVar(&now, "now", false, "also roll and upload the active segment, to cover all records")
+	cmd.Flags().BoolVar(&acceptUndecoded, "accept-undecoded", false,
+		"with --now, succeed although records could not be decoded and therefore stay unchanged")
 	return cmd
 }
 
@@ -72,6 +75,8 @@ type compaction struct {
 	partitions []int32
 	done       []atomic.Bool // by position in partitions: the pass has ended
 	now        bool          // the passes must cover all records
+
+	acceptUndecoded bool
 }
 
 func newCompaction(node *client.Client, topic string, partitions []int32) *compaction {
@@ -112,9 +117,30 @@ func (c *compaction) run(ctx context.Context) ([]client.CompactionPass, error) {
 			errs[i] = fmt.Errorf("%s/%d was not fully compacted: the records from offset %d on are newer than "+
 				"min.compaction.lag.ms, share a segment with uncommitted records, or have a new leader; try again later",
 				c.topic, p, passes[i].End)
+		} else if c.now {
+			errs[i] = c.checkRules(passes[i])
 		}
 	}
 	return passes, errors.Join(errs...)
+}
+
+// checkRules fails if a record is still stored that the rules may have been meant to change.
+func (c *compaction) checkRules(pass client.CompactionPass) error {
+	r := pass.RuleReport
+	var cause string
+	switch {
+	case r == nil:
+		return nil
+	case slices.ContainsFunc(r.Rules, func(rule client.RuleCount) bool { return rule.TooCostly > 0 }):
+		cause = "a condition exceeded its cost limit on some records; simplify it"
+	case pass.Deferred > 0:
+		cause = human.Count(pass.Deferred, "record") + " could not be dropped yet"
+	case r.Undecoded > 0 && !c.acceptUndecoded:
+		cause = human.Count(r.Undecoded, "record") + " could not be decoded; if that is expected, pass --accept-undecoded"
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s/%d was compacted, but its rules did not reach every record: %s", c.topic, pass.Partition, cause)
 }
 
 // roll closes the active segments if the passes must cover all records, and returns the offset that
