@@ -150,6 +150,12 @@ test("any bytes appear as bounded text, and a large record hides no other", asyn
   const page = await open(t, "topic?topic=bytes&tab=records", "data");
   const record = (offset) => page.getByLabel(`Offset ${offset} of partition 0`);
   await record(0).waitFor();
+  const heights = await page.locator("article").evaluateAll((all) => all.map((a) => a.offsetHeight));
+  assert(heights.length === 5 && heights.every((height) => height < 40), `closed records are ${heights} px high`);
+  for (const offset of range(0, 4)) {
+    await record(offset).getByRole("button", { expanded: false }).click();
+    await record(offset).getByRole("button", { expanded: true }).waitFor();
+  }
   assert.deepEqual(await record(0).locator("pre").allInnerTexts(), [
     MARKUP,
     "\\u{1b}[31m\\u{202e}\\u{d}",

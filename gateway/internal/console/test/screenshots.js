@@ -13,6 +13,7 @@ const VIEWS = {
   records: "topic?topic=orders&tab=records",
   switch: "topic?topic=orders&tab=switch",
   policy: "topic?topic=payments&tab=policy",
+  rules: "topic?topic=orders&tab=policy",
   settings: "topic?topic=orders&tab=settings",
   group: "group?group=warehouse",
   policies: "policies",
@@ -32,6 +33,14 @@ await seed(server, 3, (p, i) => 1500 + (((i + 3) * (p + 5) * 7919) % 1700));
 const browser = await launchBrowser();
 const page = await browser.newPage({ viewport: DESKTOP });
 const capture = (name) => page.screenshot({ path: path.join(process.argv[2] ?? "../../../tmp", `${name}.png`) });
+async function tryRules() {
+  await page.getByRole("button", { name: "Edit rules" }).click();
+  const dialog = page.getByRole("dialog");
+  const rules = `- drop: value.order % 1000 == 0\n- redact: [cents, currency]\n  when: age > duration("168h")\n`;
+  await dialog.getByRole("textbox", { name: "Rules" }).fill(rules);
+  await dialog.getByRole("button", { name: "Dry run" }).click();
+  await dialog.getByLabel("to confirm").waitFor();
+}
 await show(page, server, "");
 await signIn(page, "admin");
 for (const [name, view] of Object.entries(VIEWS)) {
@@ -41,6 +50,8 @@ for (const [name, view] of Object.entries(VIEWS)) {
     await page.getByRole("button", { name: "Remote segment" }).nth(8).click();
     await page.getByText("Zoom in").waitFor();
   }
+  if (name === "records") await page.locator("article button").nth(2).click();
+  if (name === "rules") await tryRules();
   for (const colorScheme of ["light", "dark"]) {
     await page.emulateMedia({ colorScheme });
     await capture(`${name}-${colorScheme}`);

@@ -27,7 +27,8 @@ async function request(url, { method = "GET", body, signal }) {
     if (token.get()) headers.set("Authorization", `Bearer ${token.get()}`);
     const response = await fetch(url, { method, headers, body: json ? JSON.stringify(body) : body, signal });
     const type = response.headers.get("Content-Type");
-    if (type === "application/problem+json") return new Error((await response.json()).detail);
+    if (type === "application/problem+json")
+      return new Error((await response.json()).detail, { cause: response.status });
     // A node that is not ready returns its regular health document with status 503.
     if (type === "application/json" && (response.ok || url === "readyz")) return await response.json();
     return response.ok ? await response.text() : new Error(`The request failed with HTTP status ${response.status}`);

@@ -9,6 +9,7 @@ import { failure, notice } from "./widgets.js";
  * @typedef {object} Plan
  * @property {Child} [preview] shown first; without it, the plan is applied at once
  * @property {string | false} [confirm] a name that the user must type, because records would be deleted
+ * @property {string} [verb] replaces that of the action
  * @property {() => Promise<string>} [apply] returns the message for the user; a dry run has none
  *
  * @typedef {object} Action
@@ -16,6 +17,7 @@ import { failure, notice } from "./widgets.js";
  * @property {string} verb the label of the button
  * @property {string} [first] the label of the button before the preview
  * @property {Child} [fields]
+ * @property {boolean} [beside] shows the preview beside the fields, where it stays while they are edited
  * @property {(values: Values, signal: AbortSignal) => Promise<Plan>} plan must change nothing
  */
 
@@ -62,25 +64,28 @@ export class Values extends FormData {
 }
 
 /** @param {Action} subject */
-export function openDialog({ title, verb, first = verb, fields, plan }) {
+export function openDialog({ title, verb, first = verb, fields, beside, plan }) {
   const closing = new AbortController();
   const inputs = /** @type {HTMLFieldSetElement} */ (h("fieldset", {}, ...(fields ? [fields] : [])));
-  const outcome = h("div.outcome", { "aria-live": "polite" });
+  const outcome = h("div.outcome", { "aria-live": "polite", tabindex: beside && 0 });
+  const confirmation = h("div.confirmation");
   const submit = /** @type {HTMLButtonElement} */ (h("button.primary", {}, first));
   const cancel = h("button", { type: "button", onclick: () => dialog.close() }, "Cancel");
-  const form = /** @type {HTMLFormElement} */ (h("form", {}, h("h2", {}, title), inputs, outcome));
+  const form = /** @type {HTMLFormElement} */ (h("form", {}, h("h2", {}, title), inputs, outcome, confirmation));
   form.append(h("div.row.pager", {}, cancel, submit));
-  const dialog = /** @type {HTMLDialogElement} */ (h("dialog", { "aria-label": title }, form));
+  const dialog = /** @type {HTMLDialogElement} */ (
+    h(beside ? "dialog.editor" : "dialog", { "aria-label": title }, form)
+  );
 
   /** @type {Plan | undefined} */
   let shown;
   /** @param {Plan | undefined} next @param {Child} [content] */
   const show = (next, content = next?.preview) => {
     shown = next;
-    outcome.replaceChildren(
-      ...(content ? h("div", {}, content, next?.confirm && nameField(next.confirm)).childNodes : []),
-    );
-    submit.textContent = next?.apply ? verb : first;
+    outcome.replaceChildren(...(content ? h("div", {}, content).childNodes : []));
+    outcome.classList.remove("stale");
+    confirmation.replaceChildren(...(next?.confirm ? [nameField(next.confirm)] : []));
+    submit.textContent = next?.apply ? (next.verb ?? verb) : first;
     submit.className = next?.confirm ? "danger" : "primary";
   };
   const advance = async () => {
@@ -104,12 +109,18 @@ export function openDialog({ title, verb, first = verb, fields, plan }) {
       else if (shown) toast(failure(error));
     });
     [form.ariaBusy, submit.disabled, inputs.disabled, cancel.textContent] = [null, false, false, "Cancel"];
-    (outcome.querySelector("input") ?? submit).focus({ preventScroll: true });
-    outcome.scrollIntoView(); // a long result starts with its verdict, far above the button
+    (confirmation.querySelector("input") ?? submit).focus({ preventScroll: true });
+    outcome.scrollTo(0, 0);
+    outcome.scrollIntoView({ block: beside ? "nearest" : "start" }); // a long result starts with its verdict
   };
 
   form.onsubmit = (event) => (event.preventDefault(), run());
-  inputs.oninput = () => form.ariaBusy || show(undefined); // a preview holds only for the values that it was made of
+  // A preview holds only for the values that it was made of.
+  inputs.oninput = () => {
+    if (form.ariaBusy) return;
+    show(undefined, beside && [...outcome.childNodes]);
+    outcome.classList.add("stale");
+  };
   dialog.onclose = () => (closing.abort(), dialog.remove());
   addEventListener("hashchange", () => dialog.close(), { signal: closing.signal });
   document.body.append(dialog);

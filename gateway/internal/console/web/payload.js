@@ -3,12 +3,15 @@
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { param } from "./route.js";
-import { badge } from "./widgets.js";
+import { badge, notice } from "./widgets.js";
+
+/** @import { Decoded, Match } from "./types.js" */
 
 const JSON_BYTES = 16_384;
 const TEXT_BYTES = 2048;
 const HEX_BYTES = 256;
 const MAX_INDENT = 20;
+const LINE_BYTES = 300;
 
 /** @param {string} base64 */
 export const decode = (base64) => Uint8Array.from(atob(base64), (c) => c.charCodeAt(0));
@@ -38,6 +41,41 @@ export function payload(base64, size, download) {
         shown < size && h("small", {}, `Only the first ${format.bytes(shown)} are shown.`),
       ),
   );
+}
+
+/** Shows a record's value, decoded if it has a schema. @param {Match} match @param {() => unknown} [download] */
+export function valueView({ record, value_bytes, decoded, decoded_bytes = 0 }, download) {
+  const raw = () => payload(record.value_base64 ?? record.value, value_bytes, download);
+  if (!decoded || param("format")) return raw();
+  if (!decoded.json) return [raw(), notice(`Not decoded: ${decoded.error}`, "warn")];
+  const shown = new TextEncoder().encode(decoded.json).length;
+  return h(
+    "div",
+    {},
+    h("pre", { tabindex: 0 }, indentJSON(decoded.json) ?? decoded.json),
+    h(
+      "div.row",
+      {},
+      badge(`${decoded.format}, schema ${decoded.schema_id}`, "info"),
+      download && h("button", { onclick: download }, `Download ${format.bytes(value_bytes)}`),
+      shown < decoded_bytes && h("small", {}, `Only the first ${format.bytes(shown)} are shown.`),
+    ),
+  );
+}
+
+/** Returns all of a value as indented JSON or as text, if it is either. @param {string} base64 @param {Decoded} [decoded] */
+export function readable(base64, decoded) {
+  const text = decoded?.json ?? asText(decode(base64), false);
+  return indentJSON(text) ?? text;
+}
+
+/** Shows the beginning of a key or a value. @param {string | null | undefined} base64 @param {Decoded} [decoded] */
+export function oneLine(base64, decoded) {
+  if (decoded?.json && !param("format")) return decoded.json.slice(0, LINE_BYTES);
+  if (!base64) return badge(base64 === "" ? "empty" : "null");
+  const bytes = decode(base64.slice(0, (4 * LINE_BYTES) / 3));
+  const text = param("format") === "hex" ? undefined : asText(bytes, bytes.length === LINE_BYTES);
+  return text?.replace(/\s+/g, " ") ?? hex(bytes);
 }
 
 /**
@@ -72,13 +110,15 @@ function asText(bytes, truncated) {
 }
 
 /** @param {Uint8Array} bytes */
+const hex = (bytes) => [...bytes].map((b) => b.toString(16).padStart(2, "0")).join(" ");
+
+/** @param {Uint8Array} bytes */
 function hexDump(bytes) {
   const lines = [];
   for (let at = 0; at < bytes.length; at += 16) {
-    const row = [...bytes.subarray(at, at + 16)];
-    const hex = row.map((b) => b.toString(16).padStart(2, "0")).join(" ");
-    const ascii = row.map((b) => (b >= 0x20 && b < 0x7f ? String.fromCharCode(b) : ".")).join("");
-    lines.push(`${at.toString(16).padStart(4, "0")}  ${hex.padEnd(47)}  ${ascii}`);
+    const row = bytes.subarray(at, at + 16);
+    const ascii = [...row].map((b) => (b >= 0x20 && b < 0x7f ? String.fromCharCode(b) : ".")).join("");
+    lines.push(`${at.toString(16).padStart(4, "0")}  ${hex(row).padEnd(47)}  ${ascii}`);
   }
   return lines.join("\n");
 }

@@ -7,6 +7,7 @@ import { eraseCard } from "./erase.js";
 import * as format from "./format.js";
 import { activatePolicy, dryRunPolicy, rollBack, uploadPolicy } from "./policy-actions.js";
 import { href } from "./route.js";
+import { editRules } from "./rules.js";
 import { supersededNotice } from "./settings.js";
 import { table } from "./table.js";
 import { ACTIVE_POLICY } from "./tiermap.js";
@@ -100,18 +101,21 @@ function compactionCard(topic, policies) {
   const policy = policies.compaction;
   const probation = policy?.partitions.find((p) => p.probation_end)?.probation_end;
   const failed = policy?.partitions.find((p) => p.error);
+  const undecoded = policy?.partitions.reduce((n, p) => n + (p.last_pass?.rule_report?.undecoded ?? 0), 0) ?? 0;
   return actionCard(
     "Record policy",
     [
+      action("Edit rules", () => editRules(topic)),
       action("Dry run", () => dryRunPolicy(topic)),
       action("Activate", () => activatePolicy(topic, "compaction")),
       policy && action("Roll back", () => rollBack(policies, "compaction")),
     ],
     policy?.reverted && notice(`The policy was rolled back: ${policy.reverted}`, "warn"),
     failed && notice(`Partition ${failed.partition}: ${failed.error}`, "bad"),
+    undecoded > 0 && notice(`The last pass could not decode ${format.count(undecoded, "record")}`, "warn"),
     supersededNotice(policy?.partitions.flatMap((p) => p.last_pass ?? []) ?? []),
     facts([
-      ["Policy", policy?.name || policy?.digest || "None"],
+      ["Policy", policy?.name || policy?.digest || (!policy?.rules && "None")],
       ["Settings", policy?.digest && policy.settings && h("code", {}, policy.settings)],
       ["Rules", policy?.rules && h("pre", {}, policy.rules)],
       ["Data set", policy?.dataset],

@@ -4,12 +4,11 @@ import * as api from "./api.js";
 import { checkbox, choice, field, openDialog, textArea } from "./dialog.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
-import { payload } from "./payload.js";
 import { query } from "./route.js";
+import { samples } from "./samples.js";
 import { compactionEffect, isCompacted, planChanges, supersededNotice } from "./settings.js";
-import { badge, facts, notice } from "./widgets.js";
+import { notice } from "./widgets.js";
 
-/** @import { Child } from "./dom.js" */
 /** @import { Values } from "./dialog.js" */
 /** @import { Changes } from "./settings.js" */
 /** @import * as T from "./types.js" */
@@ -103,7 +102,7 @@ export async function dryRunPolicy({ name, partitions, configs }) {
           notice(`${pass.error ? "Otherwise, it" : "A pass"} would delete ${compactionEffect(pass)}`, "info"),
           supersededNotice([pass]),
           pass.end < pass.log_end && notice(unexamined, "warn"),
-          h("div.samples", {}, await Promise.all(pass.records.map((decision) => sample(url, decision, signal)))),
+          await samples(url, pass, signal),
         ],
       };
     },
@@ -117,44 +116,6 @@ async function closeActiveSegment(topic, url, signal) {
   if (configs.some((c) => c.name === "remote.storage.enable" && c.value === "true")) {
     await api.call("POST", `${url}/copy`, { wait: true }, signal);
   }
-}
-
-/** @param {string} url of a partition @param {T.RecordDecision} decision @param {AbortSignal} signal */
-async function sample(url, { offset, drop, reason, before, after }, signal) {
-  /** @type {T.Searched} */
-  const { matches } = await api.call("POST", `${url}/search`, { from: offset, to: offset + 1, base64: true }, signal);
-  const [found] = matches;
-  const stored = found && payload(found.record.value_base64 ?? found.record.value, found.value_bytes);
-  /** @param {T.RecordContent} content @returns {Child} */
-  const show = ({ value_base64, headers }) => [
-    payload(value_base64 ?? ""),
-    headers
-      .slice(0, 20)
-      .map((header) => h("div.row", {}, h("code", {}, `${header.key} =`), payload(header.value_base64 ?? ""))),
-  ];
-  return h(
-    "section",
-    { "aria-label": `Offset ${offset}` },
-    h(
-      "div.row",
-      {},
-      h("h3", {}, `Offset ${format.number(offset)}`),
-      badge(drop ? "dropped" : "replaced", drop ? "bad" : "warn"),
-      reason,
-    ),
-    found && facts([["Key", payload(found.record.key_base64 ?? found.record.key, found.key_bytes)]]),
-    h(
-      "div.sample",
-      {},
-      h("div", { role: "group", "aria-label": "Before" }, h("small", {}, "Before"), before ? show(before) : stored),
-      h(
-        "div",
-        { role: "group", "aria-label": "After" },
-        h("small", {}, "After"),
-        after ? show(after) : h("p", {}, "No record"),
-      ),
-    ),
-  );
 }
 
 /** @param {T.Topic} topic @param {Kind} kind */

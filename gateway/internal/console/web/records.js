@@ -4,7 +4,7 @@ import * as api from "./api.js";
 import { toast } from "./dialog.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
-import { decode, payload } from "./payload.js";
+import { decode, oneLine, payload, valueView } from "./payload.js";
 import { integerParam, param } from "./route.js";
 import { Search } from "./search.js";
 import { empty, facts, failure, form, input, notice, select } from "./widgets.js";
@@ -15,7 +15,8 @@ import { empty, facts, failure, form, input, notice, select } from "./widgets.js
 const DEFAULT_BUDGET = 256 << 20;
 const RENDER_MS = 100;
 const MAX_FAILURES = 3;
-const PARAMETERS = ["topic", "partition", "key", "text", "header", "start", "until", "order", "budget"];
+const COLUMNS = ["Time", "Partition / offset", "Key", "Value"];
+const PARAMETERS = ["topic", "partition", "key", "text", "header", "where", "start", "until", "order", "budget"];
 
 /** @type {{key: string, search: Search} | undefined} */
 let current;
@@ -37,11 +38,11 @@ function renderSoon(search) {
 function queryOf(topic) {
   const [start, until] = [format.parsePosition(param("start")), format.parsePosition(param("until"))];
   if ((until.timestamp ?? Infinity) <= (start.timestamp ?? -1)) throw new Error("Until must be later than From");
-  const [key, text, header] = ["key", "text", "header"].map((name) => param(name) || undefined);
+  const [key, text, header, where] = ["key", "text", "header", "where"].map((name) => param(name) || undefined);
   return {
     topic,
     partition: integerParam("partition"),
-    filter: { key, text, header, since: start.timestamp, until: until.timestamp },
+    filter: { key, text, header, where, since: start.timestamp, until: until.timestamp },
     from: start.offset,
     to: until.offset,
     oldestFirst: param("order") === "oldest",
@@ -77,6 +78,7 @@ export async function recordsTab(topic) {
 function searchForm({ partitions }) {
   const position = { placeholder: "Offset, time or 15m" };
   const fields = form(
+    input("Condition", "where", { placeholder: 'As in a rule: value.status == "paid"', spellcheck: "false" }),
     input("Text", "text", { placeholder: "In any field" }),
     input("Key", "key", { placeholder: "The whole key" }),
     input("Header", "header", { placeholder: "NAME[=VALUE]" }),
@@ -120,7 +122,7 @@ function summary(search) {
 
 /** @param {Search} search */
 function results(search) {
-  const { state, query, failures } = search;
+  const { state, query, failures, unexamined } = search;
   const records = [...search.found, ...search.unordered];
   const [searching, tailing] = [state === "searching", state === "tailing"];
   const open = !query.oldestFirst && query.to === undefined && query.filter.until === undefined;
@@ -157,6 +159,12 @@ function results(search) {
         .map(([partition, why]) => notice(`Partition ${partition} was not searched: ${why}`, "warn")),
       failures.size > MAX_FAILURES &&
         notice(`${format.count(failures.size - MAX_FAILURES, "more partition")} failed`, "warn"),
+      unexamined &&
+        notice(
+          `The condition could not be tested on ${format.count(unexamined.records, "record")}, ` +
+            `such as offset ${unexamined.offset} of partition ${unexamined.partition}: ${unexamined.cause}`,
+          "warn",
+        ),
       search.skipped && notice("The live tail shows only the newest records; search again to see all", "info"),
     ),
     (records.length > 0 || search.complete) &&
@@ -164,7 +172,14 @@ function results(search) {
         "div.card.records",
         {},
         records.length > 0
-          ? records.map((found) => recordView(query.topic, found))
+          ? [
+              h(
+                "div.line",
+                { "aria-hidden": "true" },
+                COLUMNS.map((name) => h("small", {}, name)),
+              ),
+              records.map((found) => recordView(query.topic, found)),
+            ]
           : empty(`No record matches${failures.size > 0 ? " in the other partitions" : ""}.`),
       ),
     state === "idle" &&
@@ -181,7 +196,29 @@ const valueOf = (pair) => pair.value_base64 ?? pair.value;
 
 /** @param {string} topic @param {Found} found */
 function recordView(topic, found) {
-  const { record, partition } = found;
+  const { record, partition, open = false } = found;
+  const onclick = () => {
+    found.open = !open;
+    dispatchEvent(new Event("console:loaded"));
+  };
+  return h(
+    "article",
+    { "aria-label": `Offset ${record.offset} of partition ${partition}` },
+    h(
+      "button.line",
+      { "aria-expanded": String(open), onclick },
+      h("small", {}, format.time(record.timestamp)),
+      h("strong", {}, h("small", {}, `${partition} / `), format.number(record.offset)),
+      h("code", {}, oneLine(keyOf(record))),
+      h("code", {}, oneLine(valueOf(record), found.decoded)),
+    ),
+    open && recordDetail(topic, found),
+  );
+}
+
+/** @param {string} topic @param {Found} found */
+function recordDetail(topic, found) {
+  const { record } = found;
   /** @param {string} part @param {(whole: Polled["records"][number]) => string | null | undefined} pick */
   const saver = (part, pick) => () => download(topic, found, part, pick).catch((error) => toast(failure(error)));
   const headers = record.headers.map((header, i) =>
@@ -198,24 +235,14 @@ function recordView(topic, found) {
     ),
   );
   const omitted = found.header_count - headers.length;
-  return h(
-    "article",
-    { "aria-label": `Offset ${record.offset} of partition ${partition}` },
-    h(
-      "div",
-      {},
-      h("h2", {}, format.number(record.offset)),
-      h("small", {}, `Partition ${partition}`, h("br"), format.time(record.timestamp)),
-    ),
-    facts([
-      ["Key", payload(keyOf(record), found.key_bytes, saver("key", keyOf))],
-      ["Value", payload(valueOf(record), found.value_bytes, saver("value", valueOf))],
-      [
-        "Headers",
-        found.header_count > 0 && [headers, omitted > 0 && h("small", {}, `and ${format.number(omitted)} more`)],
-      ],
-    ]),
-  );
+  return facts([
+    ["Key", payload(keyOf(record), found.key_bytes, saver("key", keyOf))],
+    ["Value", valueView(found, saver("value", valueOf))],
+    [
+      "Headers",
+      found.header_count > 0 && [headers, omitted > 0 && h("small", {}, `and ${format.number(omitted)} more`)],
+    ],
+  ]);
 }
 
 /**

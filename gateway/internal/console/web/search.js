@@ -3,13 +3,13 @@
 
 import * as api from "./api.js";
 
-/** @import { Match, Searched, TopicDetail } from "./types.js" */
-/** @typedef {Match & {partition: number, history: number}} Found */
+/** @import { Match, Searched, TopicDetail, Unexamined } from "./types.js" */
+/** @typedef {Match & {partition: number, history: number, open?: boolean}} Found */
 /**
  * @typedef {object} Query
  * @property {string} topic
  * @property {number} [partition]
- * @property {{key?: string, text?: string, header?: string, since?: number, until?: number}} filter
+ * @property {{key?: string, text?: string, header?: string, where?: string, since?: number, until?: number}} filter
  * @property {number} [from]
  * @property {number} [to]
  * @property {boolean} oldestFirst
@@ -46,6 +46,8 @@ export class Search {
   state = "idle";
   /** Whether the live tail has passed over records. */
   skipped = false;
+  /** @type {(Unexamined & {partition: number}) | undefined} the records that the condition could not be tested on */
+  unexamined;
 
   /** @type {Cursor[] | undefined} */
   #cursors;
@@ -206,12 +208,14 @@ export class Search {
       count,
       max_bytes: bytes,
       base64: true,
+      decode: true,
     };
     /** @type {Searched | Error} */
     const step = await api
       .call("POST", `${api.topicURL(topic)}/partitions/${partition}/search`, request, signal)
       .catch((error) => error);
     signal.throwIfAborted();
+    if (step instanceof Error && filter.where && step.cause === 400) throw step; // a mistake, in every partition
     if (step instanceof Error) {
       this.failures.set(partition, step.message);
       [cursor.to, cursor.failed] = [from, true];
@@ -223,6 +227,8 @@ export class Search {
     [cursor.from, cursor.to] = [step.from, step.to];
     if (step.reached >= 0) cursor.reached = step.reached;
     cursor.waiting.push(...step.matches.map((match) => ({ ...match, partition, history })));
+    if (step.unexamined)
+      (this.unexamined ??= { ...step.unexamined, partition, records: 0 }).records += step.unexamined.records;
     this.bytes += step.bytes;
     this.bucketBytes += step.bucket_bytes;
   }

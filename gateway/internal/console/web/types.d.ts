@@ -276,6 +276,31 @@ export interface CompactionCounts {
   would_fail?: string;
   shadow_differences: number;
   probation?: boolean;
+  rule_report?: Report;
+}
+export interface Report {
+  rules: Count[];
+  undecoded: number;
+  undecoded_offset?: number;
+  undecoded_cause?: string;
+}
+export interface Count {
+  line: number;
+  rule: string;
+  matched: number;
+  skipped: number;
+  too_costly?: number;
+}
+export interface Decoded {
+  schema_id: string;
+  format?: string;
+  json?: string;
+  error?: string;
+}
+export interface Unexamined {
+  records: number;
+  offset: number;
+  cause: string;
 }
 export interface Polled {
   history_gen: number;
@@ -300,6 +325,7 @@ export interface Searched {
   reached: number;
   bytes: number;
   bucket_bytes: number;
+  unexamined?: Unexamined;
 }
 export interface Match {
   record: Record;
@@ -307,6 +333,8 @@ export interface Match {
   key_bytes: number;
   value_bytes: number;
   header_count: number;
+  decoded?: Decoded;
+  decoded_bytes?: number;
 }
 export interface Produced {
   records: Written[];
@@ -363,6 +391,7 @@ export interface RecordDecision {
 export interface RecordContent {
   value_base64?: string;
   headers: ContentHeader[];
+  decoded?: Decoded;
 }
 export interface ContentHeader {
   key: string;
