@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -78,7 +78,7 @@ type Claim struct {
 
 	rec ClaimRecord // immutable; each write adds PutID, At, Released and FormatLevel to a copy
 
-	mu    sync.Mutex // held during a write
+	turn  pause.Turn // held during a write; guards the next two fields
 	etag  string     // of the latest version known to be this holder's
 	level int        // the FormatLevel of that version
 
@@ -254,9 +254,18 @@ func (c *Claim) Release(ctx context.Context) error {
 // rewrite replaces this holder's claim. A write can lose to an earlier one of the same holder
 // whose outcome was unknown, so only Check decides that the claim is lost.
 func (c *Claim) rewrite(ctx context.Context, op string, released bool) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	if err := c.lock(ctx, op); err != nil {
+		return err
+	}
+	defer c.turn.Release()
 	return c.rewriteLocked(ctx, op, released, 0)
+}
+
+func (c *Claim) lock(ctx context.Context, op string) error {
+	if err := c.turn.Take(ctx); err != nil {
+		return tiers.E(tiers.TimedOut, op, c.bucket.String(), "an earlier write of the claim has not ended: %w", err)
+	}
+	return nil
 }
 
 func (c *Claim) rewriteLocked(ctx context.Context, op string, released bool, level int) error {

@@ -4,7 +4,5 @@ import "strings"
 
 // Rebuilt reports whether the holder's control database comes from a rebuild.
 func (c *Claim) Rebuilt() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	return strings.HasPrefix(c.rec.Line, "rebuild-")
 }

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -48,11 +48,11 @@ type Journal struct {
 	log        hclog.Logger
 	sizes      snapshotSizes
 
-	turn      chan struct{} // semaphore held while writing changes
-	published atomic.Int64  // Rev up to which the bucket has every change
-	guarded   atomic.Bool   // this start has written the downgrade guard
-	snapshots sync.Mutex    // one snapshot at a time
-	seq       int64         // number of this process's next snapshot
+	turn      pause.Turn   // held while writing changes
+	published atomic.Int64 // Rev up to which the bucket has every change
+	guarded   atomic.Bool  // this start has written the downgrade guard
+	snapshots pause.Turn   // one snapshot at a time
+	seq       int64        // number of this process's next snapshot
 }
 
 // NewJournal returns a journal of s in b. Call Snapshot before serving: it makes
@@ -69,9 +69,8 @@ func NewJournal(b remote.Bucket, s Store, c *Claim, log hclog.Logger) *Journal {
 func (j *Journal) Published() Rev { return Rev(j.published.Load()) }
 
 func newJournal(b remote.Bucket, s Store, generation int64, log hclog.Logger) *Journal {
-	j := &Journal{bucket: b, store: s, generation: generation, log: log, turn: make(chan struct{}, 1)}
+	j := &Journal{bucket: b, store: s, generation: generation, log: log}
 	j.sizes = defaultSizes()
-	j.turn <- struct{}{}
 	return j
 }
 
@@ -81,12 +80,10 @@ func (j *Journal) Publish(ctx context.Context, rev Rev) error {
 	if j.published.Load() >= int64(rev) {
 		return nil
 	}
-	select {
-	case <-j.turn:
-	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "publish change", j.bucket.String(), "%w", ctx.Err())
+	if err := j.turn.Take(ctx); err != nil {
+		return tiers.E(tiers.TimedOut, "publish change", j.bucket.String(), "%w", err)
 	}
-	defer func() { j.turn <- struct{}{} }()
+	defer j.turn.Release()
 	if j.published.Load() >= int64(rev) {
 		return nil
 	}

@@ -58,8 +58,10 @@ func (m bucketMark) FormatLevel(ctx context.Context) (format.Level, error) {
 	if err != nil {
 		return 0, err
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	if err := c.lock(ctx, "read format level"); err != nil {
+		return 0, err
+	}
+	defer c.turn.Release()
 	return max(format.Base, format.Level(c.level)), nil
 }
 
@@ -88,8 +90,10 @@ func (m bucketMark) RaiseFormatLevel(ctx context.Context, to format.Level) error
 
 // raiseLevel stores a format level in the claim, unless it has that level.
 func (c *Claim) raiseLevel(ctx context.Context, op string, to int) (err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	if err := c.lock(ctx, op); err != nil {
+		return err
+	}
+	defer c.turn.Release()
 	if c.level < to {
 		err = c.rewriteLocked(ctx, op, false, to)
 	}

@@ -15,8 +15,10 @@ import (
 // snapshots, and deletes none after a failure. A very large snapshot raises the format level. If an
 // older node prevents that and could not read the snapshot, the error wraps ErrUnreadable.
 func (j *Journal) Snapshot(ctx context.Context) error {
-	j.snapshots.Lock()
-	defer j.snapshots.Unlock()
+	if err := j.snapshots.Take(ctx); err != nil {
+		return tiers.E(tiers.TimedOut, "write snapshot", j.bucket.String(), "the previous one has not ended: %w", err)
+	}
+	defer j.snapshots.Release()
 	if err := j.store.BeginSnapshot(ctx); err != nil {
 		return err
 	}
