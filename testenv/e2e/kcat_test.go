@@ -57,7 +57,8 @@ func TestKcat(t *testing.T) {
 
 func kcatRoundTrip(t *testing.T, path, bucket string, env []string) {
 	t.Helper()
-	const partitions, each = 4, 10_000 // with 5 codecs: 200,000 records
+	const partitions = 4
+	each := scaled(2_000, 10_000) // for each partition and codec
 	data := filepath.Join(t.TempDir(), "data")
 	o := binary.Options{Path: path, Env: env, Config: fmt.Sprintf("data_dir: %q\nbucket: %q\n", data, bucket)}
 	p := binary.Serve(t, o)

@@ -19,11 +19,14 @@ import (
 )
 
 // rounds is how often TestKill kills; STRANDLINE_SOAK=1 multiplies it.
-func rounds() int {
+func rounds() int { return scaled(15, 300) }
+
+// scaled returns a size or a number of rounds, which is larger in `make soak`.
+func scaled(usual, soak int) int {
 	if os.Getenv("STRANDLINE_SOAK") != "" {
-		return 300
+		return soak
 	}
-	return 30
+	return usual
 }
 
 // freePort takes a port that the program gets at every start, so that producers

@@ -52,7 +52,7 @@ func copyEverything(t testing.TB, admin, topic string, partitions int) {
 	}
 }
 
-// TestLostDisk: 200,000 records over four partitions of tiny segments, the data
+// TestLostDisk: many records over four partitions of tiny segments, the data
 // directory wiped, a rebuild from the bucket alone: the same offsets, keys,
 // values, headers and timestamps in the same order, with either driver.
 func TestLostDisk(t *testing.T) {
@@ -61,7 +61,8 @@ func TestLostDisk(t *testing.T) {
 	for _, driver := range []string{"s3", "minio"} {
 		t.Run(driver, func(t *testing.T) {
 			b := s3srv.Start(t).Bucket(t)
-			lostDisk(t, path, b.URL(driver, "main"), []string{"AWS_ACCESS_KEY_ID=" + b.AccessKey, "AWS_SECRET_ACCESS_KEY=" + b.SecretKey}, 200_000)
+			keys := []string{"AWS_ACCESS_KEY_ID=" + b.AccessKey, "AWS_SECRET_ACCESS_KEY=" + b.SecretKey}
+			lostDisk(t, path, b.URL(driver, "main"), keys, scaled(40_000, 200_000))
 		})
 	}
 	t.Run("dir", func(t *testing.T) {

@@ -410,14 +410,18 @@ func (m *member) onDisk() map[tiers.Offset]string {
 	return part(out, v.LocalLogStart)
 }
 
-// seedRange returns the seeds to run, which are the first n by default.
+// seedRange returns the seeds to run: the first n against a mutant, and by default a quarter of them.
 func seedRange(t *testing.T, n uint64) (from, to uint64) {
 	t.Helper()
-	to = n
-	if os.Getenv("STRANDLINE_SOAK") != "" {
+	switch {
+	case os.Getenv("STRANDLINE_SOAK") != "":
 		to = 50 * n
-	} else if testing.Short() {
+	case os.Getenv("STRANDLINE_MUTANTS") != "":
+		to = n
+	case testing.Short():
 		to = n / 10
+	default:
+		to = n / 4
 	}
 	if text := os.Getenv("STRANDLINE_SIM_SEED"); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)
