@@ -24,6 +24,7 @@ const requestTimeout = lease + 2*time.Second
 // the checker needs. It belongs to one goroutine.
 type client struct {
 	w       *world
+	dice    *dice
 	conns   map[int32]net.Conn
 	leaders map[*partition]int32 // kept until a request fails, however outdated
 	id      string
@@ -31,13 +32,13 @@ type client struct {
 }
 
 func (w *world) newClient() *client {
-	return &client{w: w, conns: map[int32]net.Conn{}, leaders: map[*partition]int32{}}
+	return &client{w: w, dice: w.newDice(), conns: map[int32]net.Conn{}, leaders: map[*partition]int32{}}
 }
 
 // inZone gives the client a zone hint, a client.rack or neither.
 func (c *client) inZone() *client {
 	c.id, c.rack = "", ""
-	switch rack := pick(c.w.dice, c.w.machines).rack(); c.w.dice.below(3) {
+	switch rack := pick(c.dice, c.w.machines).rack(); c.dice.below(3) {
 	case 0:
 		c.id = "simulation,diskless_az=" + rack
 	case 1:
@@ -96,7 +97,7 @@ func exchange(conn net.Conn, timeout time.Duration, request []byte) ([]byte, err
 	return body, err
 }
 
-func (c *client) anyNode() int32 { return pick(c.w.dice, c.w.machines).id }
+func (c *client) anyNode() int32 { return pick(c.dice, c.w.machines).id }
 
 // judge returns the error for a Kafka error code. Faults must not cause errors that make clients
 // give up, so it is a violation unless it is retriable or expected.
@@ -134,14 +135,16 @@ func (c *client) atLeader(p *partition, f func(node int32) error) error {
 }
 
 // admin returns a client of a node's admin API. Its requests time out.
-func (m *machine) admin() *admin.Client {
+func (m *machine) admin() *admin.Client { return m.adminWithin(20 * time.Second) }
+
+func (m *machine) adminWithin(timeout time.Duration) *admin.Client {
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		return m.w.clients.Dial(ctx, address)
 	}
 	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true}
-	return admin.New(m.adminAddress(), &http.Client{Transport: transport, Timeout: 20 * time.Second})
+	return admin.New(m.adminAddress(), &http.Client{Transport: transport, Timeout: timeout})
 }
 
 // admin returns a client of any node's admin API.

@@ -94,6 +94,9 @@ func (c *client) fetch(p *partition, from int64, maxBytes int32, wait time.Durat
 }
 
 func (c *client) countNearbyRead(p *partition, node int32) {
+	if c.w.single() {
+		return
+	}
 	switch _, row := c.w.row(p); {
 	case int32(row.Leader) == node:
 	case c.rack != "":
@@ -144,11 +147,11 @@ func (c *client) tail(p *partition) func() {
 
 // browse asks for the bounds of a partition, and reads a little at any offset.
 func (c *client) browse(p *partition) {
-	if c.w.dice.oneIn(8) {
+	if c.dice.oneIn(8) {
 		c.inZone()
 	}
-	_, _ = c.listOffset(p, pick(c.w.dice, []int64{earliest, latest}))
-	_, _ = c.fetch(p, c.w.dice.below(p.view().end+1), int32(1+c.w.dice.below(4096)), time.Second)
+	_, _ = c.listOffset(p, pick(c.dice, []int64{earliest, latest}))
+	_, _ = c.fetch(p, c.dice.below(p.view().end+1), int32(1+c.dice.below(4096)), time.Second)
 }
 
 // readAll reads a partition from its start to its known end, so that the checker sees every offset.

@@ -1,13 +1,16 @@
 // Package simulation tests a whole cluster under seeded faults. It has only test files.
 //
 // Three nodes run in this process, assembled by gateway.Start, with their real controller and a fake
-// clock. The network, disks, bucket and control database are in memory. Clients use the Kafka
-// protocol and the admin API, and the checker judges every response as it arrives.
+// clock. The network, disks, bucket and control database are in memory. TestSingleNode runs one node
+// instead, with SQLite on its simulated disk. In every fifth seed the nodes are busy: their cleaner is
+// throttled, uploads queue up, and the database and the bucket are slow. Clients use the Kafka protocol
+// and the admin API, and the checker judges every response as it arrives.
 //
 // A seed chooses a schedule of episodes. Each episode injects one fault or several overlapping ones
 // into a healthy cluster, and ends them. The cluster must then recover, with an operator's help only
-// where the manual requires it, and every partition is read in full. The schedule depends on the
-// seed alone, but goroutine interleavings vary, so a failure may take several runs to reproduce.
+// where the manual requires it, and every partition is read in full. At the end, every request must
+// finish and the warnings must stop. The schedule depends on the seed alone, but goroutine interleavings
+// vary, so a failure may take several runs to reproduce.
 //
 // # Extending the simulation
 //
@@ -15,7 +18,7 @@
 //	a kind of topic             topics in workload_test.go
 //	a client                    startWorkload in workload_test.go
 //	an administrative request   chores in workload_test.go
-//	a fault                     faults in faults_test.go
+//	a fault                     faults in faults_test.go, or singleNode in single_test.go
 //	a rule for responses        checker_test.go, groups_test.go or transactions_test.go
 //	one sequence of faults      a test that calls scenario
 //	a state to reach            goals in goals_test.go

@@ -41,7 +41,10 @@ func (w *world) finish() {
 			w.saw(g.name)
 		}
 	}
-	for _, m := range w.machines[:nodes-1] {
+	w.awaitEndOfRequests()
+	w.expectQuiet()
+	w.readAll()
+	for _, m := range w.machines[1:] {
 		w.eventually("a drain", func() error { _, err := w.admin().Drain(w.ctx, m.id); return err })
 		w.readAll()
 	}
@@ -132,8 +135,9 @@ func (w *world) compacted(p *partition, before view) error {
 
 // verified is `strandline verify --deep`. No fault corrupts data, so it must find nothing to repair.
 func (w *world) verified(p *partition, _ view) error {
+	a := pick(w.dice, w.machines).adminWithin(patience) // a step reads hundreds of objects
 	for from := int64(0); from >= 0; {
-		v, err := w.admin().Verify(w.ctx, p.topic.name, p.index, admin.Verify{From: from, Deep: true})
+		v, err := a.Verify(w.ctx, p.topic.name, p.index, admin.Verify{From: from, Deep: true})
 		if err != nil {
 			return err
 		}

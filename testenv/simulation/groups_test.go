@@ -247,7 +247,7 @@ func (m *member) consume() error {
 	if err == nil {
 		err = m.judge("Heartbeat", resp.ErrorCode, groupErrors...)
 	}
-	p := pick(m.w.dice, m.g.partitions)
+	p := pick(m.dice, m.g.partitions)
 	position, assigned := m.positions[p]
 	if err != nil || !assigned || m.neglects(p) {
 		return err
@@ -266,10 +266,10 @@ func (m *member) consume() error {
 		}
 		position = m.positions[p]
 	}
-	if m.w.dice.oneIn(25) {
-		m.w.sleep(m.w.dice.between(0, 3*sessionTimeout)) // the member may be expelled before it commits
+	if m.dice.oneIn(25) {
+		m.w.sleep(m.dice.between(0, 3*sessionTimeout)) // the member may be expelled before it commits
 	}
-	if m.generation > 1 && m.w.dice.oneIn(10) {
+	if m.generation > 1 && m.dice.oneIn(10) {
 		_ = m.commit(p, m.generation-1) // an asynchronous commit that a rebalance has overtaken
 	}
 	return m.commit(p, m.generation)

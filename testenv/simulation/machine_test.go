@@ -19,6 +19,8 @@ import (
 const (
 	lease      = 3 * time.Second
 	replicaLag = 4 * time.Second
+	// busyCleanerRate makes the passes of the workload's topics queue up, and take seconds each.
+	busyCleanerRate = 128 << 10
 )
 
 // machine is a host with a disk and a service manager, which starts the node whenever it is not
@@ -27,6 +29,7 @@ type machine struct {
 	w    *world
 	id   int32
 	name string
+	dice *dice // for the latency and the faults of its services
 
 	mu      sync.Mutex
 	disk    *mem.FS
@@ -48,7 +51,7 @@ type process struct {
 }
 
 func newMachine(w *world, id int32) *machine {
-	return &machine{w: w, id: id, name: fmt.Sprint("node-", id), disk: mem.New()}
+	return &machine{w: w, id: id, name: fmt.Sprint("node-", id), dice: w.newDice(), disk: mem.New()}
 }
 
 // rack puts the last two nodes together, so that fetches are relayed both within and between racks.
@@ -68,6 +71,12 @@ func (m *machine) config() gateway.Config {
 	c.SnapshotInterval, c.RetentionCheck, c.DrainTimeout = 20*time.Second, 3*time.Second, 10*time.Second
 	c.Cleaner.CheckInterval, c.Cleaner.MapBytes = 3*time.Second, 64<<10
 	c.Topics.AutoCreate = false
+	if m.w.single() {
+		c.Control, c.NodeRack = "", ""
+	}
+	if m.w.busy {
+		c.CopyWorkers, c.Cleaner.BytesPerSecond = 2, busyCleanerRate
+	}
 	if m.w.tune != nil {
 		m.w.tune(&c)
 	}
@@ -107,10 +116,13 @@ func (p *process) run(ctx context.Context, disk *mem.FS) {
 			(*f)()
 		}
 	})
-	node, err := gateway.Start(ctx, p.config(), gateway.Deps{
-		FS: disk, Store: p.w.database.Load().Through(p.transact), Bucket: bucketClient{p.w.bucket, p},
-		Bind: p.host.Listen, Dial: p.host.Dial, Log: p.logger(p),
-	})
+	deps := gateway.Deps{
+		FS: disk, Bucket: bucketClient{p.w.bucket, p}, Bind: p.host.Listen, Dial: p.host.Dial, Log: p.logger(p),
+	}
+	if !p.w.single() {
+		deps.Store = p.w.database.Load().Through(p.transact)
+	}
+	node, err := gateway.Start(ctx, p.config(), deps)
 	if err != nil {
 		p.w.note("%s did not start: %v", p.name, err) // a violation only if the cluster does not recover
 		return

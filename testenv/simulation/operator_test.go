@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,6 +47,10 @@ func (w *world) permitLoss(p *partition, limit int64, why string) {
 	}
 	id := tiers.PartitionID{Topic: t.ID, Index: p.index}
 	segments, _ := w.database.Load().Segments(context.Background(), id, row.Gen) // fails only if the store is closed
+	if w.single() {
+		segments = slices.DeleteFunc(slices.Clone(w.own.read(w.machines[0], false).Segments),
+			func(s tiers.RemoteSegment) bool { return s.Partition != id || s.Gen != row.Gen })
+	}
 	p.locked(func() {
 		for _, s := range segments {
 			if s.State == tiers.CopyFinished && !p.discarded[s.ID] {
@@ -180,6 +185,9 @@ func (w *world) unstickSwitch(p *partition) error {
 
 // checkHealth is `strandline cluster status --check` on every node. It also ends drains.
 func (w *world) checkHealth() error {
+	if w.single() {
+		return w.checkReady()
+	}
 	for _, m := range w.machines {
 		c, err := m.admin().Cluster(w.ctx)
 		if err != nil {

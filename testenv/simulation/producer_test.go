@@ -41,14 +41,14 @@ func (pr *producer) step() {
 	}
 	if pr.pending == nil {
 		pr.before = now
-		for range 1 + pr.w.dice.below(5) {
+		for range 1 + pr.dice.below(5) {
 			pr.pending = append(pr.pending, pr.newRecord())
 		}
 	}
 	if pr.produce() != nil {
 		return
 	}
-	if pr.w.dice.oneIn(10) { // as if the response had been lost
+	if pr.dice.oneIn(10) { // as if the response had been lost
 		pr.w.saw("acknowledged batch sent again")
 		return
 	}
@@ -69,7 +69,7 @@ func (pr *producer) initialize() error {
 
 // newRecord uses a window of keys that moves on, so that keys are updated and then left alone.
 func (pr *producer) newRecord() *record {
-	d := pr.w.dice
+	d := pr.dice
 	key := fmt.Sprintf("%s.%d.%d", pr.name, pr.before.era, int64(pr.sequence)/8+d.below(5))
 	if d.oneIn(8) {
 		key = erasedPrefix + key
@@ -102,7 +102,7 @@ func (pr *producer) produce() error {
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: pr.p.index, Records: encoded}},
 	}}}
 	return pr.atLeader(pr.p, func(node int32) error {
-		if pr.p.topic.objectFirst() && pr.w.dice.oneIn(4) {
+		if pr.p.topic.objectFirst() && pr.dice.oneIn(4) {
 			node = pr.anyNode() // any node accepts these writes
 		}
 		pr.p.locked(func() { pr.p.writers[node] = true })

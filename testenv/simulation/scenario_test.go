@@ -3,8 +3,6 @@ package simulation
 // Scenarios put the simulated cluster through one chosen sequence of faults.
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -39,10 +37,7 @@ func scenarioFrom(t *testing.T, seed uint64, tune func(*gateway.Config), topics 
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t.Context(), seed)
 		w.tune = tune
-		for _, m := range w.machines {
-			w.repeat(time.Second, m.supervise)
-		}
-		w.eventually("the first start", w.checkHealth)
+		w.start()
 		for _, kind := range topics {
 			w.create(kind)
 		}
@@ -50,13 +45,9 @@ func scenarioFrom(t *testing.T, seed uint64, tune func(*gateway.Config), topics 
 			play(w)
 			w.readAll()
 		}
-		w.cancel(nil)
-		if v, ok := errors.AsType[violation](context.Cause(w.ctx)); ok {
-			t.Errorf("%v\n%s", v, w.log.tail(40, ""))
+		if err := w.end(); err != nil {
+			t.Errorf("%v\n%s", err, w.log.tail(40, ""))
 		}
-		w.clients.Close()
-		w.tasks.Wait()
-		time.Sleep(patience) // lets abandoned requests time out
 	})
 }
 

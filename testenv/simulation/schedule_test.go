@@ -40,6 +40,23 @@ func (e episode) String() string {
 	return strings.Join(parts, "; ")
 }
 
+// source returns the episode as an element of the list that replay takes.
+func (e episode) source(d *deployment) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "{calm: %d * ms, ", e.calm.Milliseconds())
+	if e.switches != nil {
+		fmt.Fprintf(&b, "switches: %s.topic(%q), ", d.name, e.switches.name)
+	}
+	b.WriteString("strikes: []strike{\n")
+	for _, s := range e.strikes {
+		fmt.Fprintf(&b, "\t\t\t{%s.fault(%q), %d, %d * ms, %d * ms},\n",
+			d.name, s.name, s.node, s.after.Milliseconds(), s.lasts.Milliseconds())
+	}
+	return b.String() + "\t\t}}"
+}
+
+const ms = time.Millisecond
+
 func (e episode) has(t trait) bool {
 	return slices.ContainsFunc(e.strikes, func(s strike) bool { return s.traits&t != 0 })
 }
@@ -56,13 +73,14 @@ const (
 // plan returns the schedule of a seed. Half of the episodes have overlapping faults. The others take
 // single faults from the list in turn, so that consecutive seeds cover it. In every other round
 // through the list, those all outlast the lease.
-func plan(seed uint64) []episode {
+func (dep *deployment) plan(seed uint64) []episode {
+	faults := dep.faults
 	d := newDice(seed, 0)
 	draw := func(f *fault, latest time.Duration) strike {
 		longest := pick(d, []time.Duration{lease / 2, 2 * lease, 5 * lease})
 		return strike{
-			f, int32(1 + d.below(nodes)),
-			d.between(0, latest).Round(time.Millisecond), d.between(0, longest).Round(time.Millisecond),
+			f, int32(1 + d.below(int64(dep.size))),
+			d.between(0, latest).Round(ms), d.between(0, longest).Round(ms),
 		}
 	}
 	var episodes []episode
@@ -72,17 +90,17 @@ func plan(seed uint64) []episode {
 		if turn/n%2 == 0 && single.lasts < lease {
 			single.lasts += lease
 		}
-		several := episode{calm: d.between(0, 2*lease), strikes: []strike{draw(pick(d, faults), firstStrikeWithin)}}
+		several := episode{calm: d.between(0, 2*lease).Round(ms), strikes: []strike{draw(pick(d, faults), firstStrikeWithin)}}
 		for size := int(2 + d.below(3)); len(several.strikes) < size; {
 			if f := pick(d, faults); !several.has(f.traits & dropsDatabase) {
 				several.strikes = append(several.strikes, draw(f, 3*lease))
 			}
 		}
-		episodes = append(episodes, episode{calm: d.between(0, 2*lease), strikes: []strike{single}}, several)
+		episodes = append(episodes, episode{calm: d.between(0, 2*lease).Round(ms), strikes: []strike{single}}, several)
 	}
 	d.rand.Shuffle(len(episodes), func(i, j int) { episodes[i], episodes[j] = episodes[j], episodes[i] })
 	order := d.rand.Perm(len(episodes))
-	for _, t := range topics {
+	for _, t := range dep.topics {
 		if t.switched {
 			episodes[order[0]].switches, order = t, order[1:]
 		}

@@ -33,6 +33,14 @@ func (p *process) travel(ctx context.Context, service string, latency time.Durat
 	return err
 }
 
+// slowed returns a service's latency in this run.
+func (w *world) slowed(usual time.Duration) time.Duration {
+	if w.busy {
+		return 3 * usual
+	}
+	return usual
+}
+
 // databasePatience is how long the PostgreSQL store tries to begin an operation.
 const databasePatience = 30 * time.Second
 
@@ -40,10 +48,10 @@ const databasePatience = 30 * time.Second
 // unreachable database, and leaves the outcome of a commit unknown only if ctx ends.
 func (p *process) transact(ctx context.Context, op string, apply func() error) error {
 	latency := func() time.Duration {
-		if p.w.databaseSlow.Load() > 0 && p.w.dice.oneIn(8) {
-			return p.w.dice.between(0, lease)
+		if p.w.databaseSlow.Load() > 0 && p.dice.oneIn(8) {
+			return p.dice.between(0, lease)
 		}
-		return p.w.dice.between(200*time.Microsecond, 2*time.Millisecond)
+		return p.w.slowed(p.dice.between(200*time.Microsecond, 2*time.Millisecond))
 	}
 	bounded, cancel := context.WithTimeout(ctx, databasePatience)
 	defer cancel()
@@ -70,10 +78,10 @@ var errWriteUnconfirmed = fmt.Errorf("%w: %w", remote.ErrUnknownOutcome, remote.
 func call[T any](ctx context.Context, b bucketClient, op, key string, lost error, f func() (T, error)) (T, error) {
 	w := b.p.w
 	leg := func() error {
-		err := b.p.travel(ctx, bucketHost, w.dice.between(time.Millisecond, 20*time.Millisecond))
+		err := b.p.travel(ctx, bucketHost, w.slowed(b.p.dice.between(time.Millisecond, 20*time.Millisecond)))
 		metadata := strings.HasPrefix(key, "cluster/change/") || strings.HasPrefix(key, "cluster/snapshot/")
 		refused := w.bucketRefuses.Load() > 0 || w.changesRefused.Load() && metadata
-		if err == nil && (refused || w.bucketFlaky.Load() > 0 && w.dice.oneIn(4)) {
+		if err == nil && (refused || w.bucketFlaky.Load() > 0 && b.p.dice.oneIn(4)) {
 			err = errors.New("connection reset")
 		}
 		return err

@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -54,28 +53,33 @@ var required = []string{
 	"transaction committed", "transaction fenced",
 }
 
-func TestSimulation(t *testing.T) {
+func TestSimulation(t *testing.T) { cluster.test(t, firstDefaultSeed, defaultSeeds) }
+
+// test runs count seeds, unless the flags or the environment select others.
+func (d *deployment) test(t *testing.T, first, count uint64) {
+	t.Helper()
 	// Little happens at one simulated instant, so more threads would mostly wake each other.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	total := &tally{}
 	switch {
 	case *firstSeed != 0:
-		runSeeds(t, *firstSeed, *seedCount, total)
+		d.runSeeds(t, *firstSeed, *seedCount, total)
 	case os.Getenv("STRANDLINE_SIMULATION_MUTANTS") != "":
-		runSeeds(t, 1, coveringSeeds, total)
+		d.runSeeds(t, 1, coveringSeeds, total)
 	case os.Getenv("STRANDLINE_SOAK") != "":
 		began := time.Now()
-		if runSeeds(t, 1, coveringSeeds, total); !t.Failed() {
+		d.runSeeds(t, 1, coveringSeeds, total)
+		if !t.Failed() && d == cluster {
 			checkCoverage(t, total)
 		}
 		for time.Since(began) < soakTime && !t.Failed() {
-			runSeeds(t, 1+rand.Uint64N(1e15), coveringSeeds, total)
+			d.runSeeds(t, 1+rand.Uint64N(1e15), coveringSeeds, total)
 		}
 	case testing.Short():
-		runSeeds(t, firstDefaultSeed, 1, total)
+		d.runSeeds(t, first, 1, total)
 	default:
-		runSeeds(t, firstDefaultSeed, defaultSeeds, total)
+		d.runSeeds(t, first, count, total)
 	}
 	for _, event := range slices.Sorted(maps.Keys(total.counts)) {
 		if !t.Failed() {
@@ -108,10 +112,11 @@ func checkCoverage(t *testing.T, total *tally) {
 func TestCoveringSeedsHaveEachFaultAlone(t *testing.T) {
 	alone := map[*fault]bool{}
 	for seed := range uint64(coveringSeeds) {
-		if first, second := describe(seed+1), describe(seed+1); first != second {
+		describe := func() string { return cluster.describe(seed+1, cluster.plan(seed+1)) }
+		if first, second := describe(), describe(); first != second {
 			t.Errorf("the schedule does not depend on the seed alone:\n%s\n%s", first, second)
 		}
-		for _, e := range plan(seed + 1) {
+		for _, e := range cluster.plan(seed + 1) {
 			alone[e.strikes[0].fault] = alone[e.strikes[0].fault] || e.single() && e.strikes[0].lasts >= lease
 		}
 	}
@@ -122,19 +127,19 @@ func TestCoveringSeedsHaveEachFaultAlone(t *testing.T) {
 	}
 }
 
-func runSeeds(t *testing.T, first, count uint64, total *tally) {
+func (d *deployment) runSeeds(t *testing.T, first, count uint64, total *tally) {
 	t.Helper()
 	for seed := first; seed < first+count; seed++ {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
-			var clock atomic.Int64
-			defer watch(seed, &clock)()
-			bubble.Test(t, func(t *testing.T) { simulate(t, seed, &clock, total) })
+			for event, n := range d.replay(t, seed, d.plan(seed)).counts {
+				total.add(event, n)
+			}
 		})
 	}
 }
 
 // watch ends the process with all stacks if clock stands still. It runs outside the bubble.
-func watch(seed uint64, clock *atomic.Int64) (stop func()) {
+func watch(schedule string, clock *atomic.Int64) (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		for last := int64(-1); sleep(ctx, stallTime); {
@@ -143,37 +148,53 @@ func watch(seed uint64, clock *atomic.Int64) (stop func()) {
 				continue
 			}
 			debug.SetTraceback("all")
-			panic("the simulated clock stands still\n" + describe(seed))
+			panic("the simulated clock stands still\n" + schedule)
 		}
 	}()
 	return stop
 }
 
-// describe returns a seed's schedule and the command that runs it.
-func describe(seed uint64) string {
+// describe returns a schedule as the source of a test.
+func (d *deployment) describe(seed uint64, episodes []episode) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Schedule of seed %d:\n", seed)
-	for i, e := range plan(seed) {
-		fmt.Fprintf(&b, "  episode %d: %s\n", i+1, e)
+	b.WriteString("Paste this test, remove the episodes that it does not need, and run it with -count 10 -artifacts:\n")
+	fmt.Fprintf(&b, "func TestSeed%d(t *testing.T) {\n\t%s.replay(t, %[1]d, []episode{\n", seed, d.name)
+	for _, e := range episodes {
+		fmt.Fprintf(&b, "\t\t%s,\n", e.source(d))
 	}
-	fmt.Fprintf(&b, "To run it again, and keep the whole log:\n"+
-		"  go test ./testenv/simulation -run TestSimulation -seed %d -count 10 -failfast -artifacts\n", seed)
-	return b.String()
+	return b.String() + "\t})\n}\n"
 }
 
-func simulate(t *testing.T, seed uint64, clock *atomic.Int64, total *tally) {
+// replay runs the whole workload through the episodes, and returns the events that occurred.
+func (d *deployment) replay(t *testing.T, seed uint64, episodes []episode) (events *tally) {
 	t.Helper()
-	w := newWorld(t.Context(), seed)
-	w.repeat(time.Second, func() { clock.Add(1) })
-	for _, m := range w.machines {
-		w.repeat(time.Second, m.supervise)
-	}
-	w.eventually("the first start", w.checkHealth)
+	var clock atomic.Int64
+	defer watch(d.describe(seed, episodes), &clock)()
+	bubble.Test(t, func(t *testing.T) {
+		w := d.newWorld(t.Context(), seed)
+		w.busy, events = seed%5 == 2, w.tally
+		w.repeat(time.Second, func() { clock.Add(1) })
+		w.simulate(d.topics, episodes)
+		w.tally.add("simulated seconds", int(time.Since(w.began).Seconds()))
+		if err := w.end(); err != nil {
+			t.Errorf("%v\n\nEnd of the log:\n%s\nEvents:\n%s\n%s",
+				err, w.log.tail(30, ""), w.log.tail(30, noteMark), d.describe(seed, episodes))
+			whole := w.log.tail(math.MaxInt, "")
+			if err := os.WriteFile(filepath.Join(t.ArtifactDir(), "log"), []byte(whole), 0o600); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	return events
+}
+
+func (w *world) simulate(kinds []*topic, episodes []episode) {
+	w.start()
 	if !w.upgraded { // transactions would raise the format level
 		w.startTransactions()
 	}
-	w.startWorkload()
-	for i, e := range plan(seed) {
+	w.startWorkload(kinds)
+	for i, e := range episodes {
 		if w.ctx.Err() == nil {
 			w.note("episode %d: %s", i+1, e)
 			w.play(e)
@@ -182,21 +203,5 @@ func simulate(t *testing.T, seed uint64, clock *atomic.Int64, total *tally) {
 	if w.ctx.Err() == nil {
 		w.note("final checks")
 		w.finish()
-	}
-	w.cancel(nil)
-	if v, ok := errors.AsType[violation](context.Cause(w.ctx)); ok {
-		t.Errorf("%v\n\nEnd of the log:\n%s\nEvents:\n%s\n%s",
-			v, w.log.tail(30, ""), w.log.tail(30, noteMark), describe(seed))
-		whole := w.log.tail(math.MaxInt, "")
-		if err := os.WriteFile(filepath.Join(t.ArtifactDir(), "log"), []byte(whole), 0o600); err != nil {
-			t.Error(err)
-		}
-	}
-	w.tally.add("simulated seconds", int(time.Since(w.began).Seconds()))
-	w.clients.Close()
-	w.tasks.Wait()
-	time.Sleep(patience) // lets the abandoned requests of killed processes time out
-	for event, n := range w.tally.counts {
-		total.add(event, n)
 	}
 }

@@ -151,7 +151,7 @@ func (pr *txnProducer) initialize() error {
 }
 
 func (pr *txnProducer) transact() error {
-	d, began := pr.w.dice, time.Now()
+	d, began := pr.dice, time.Now()
 	t := &transaction{eras: map[*partition]int{}, database: pr.w.database.Load()}
 	for _, p := range pr.l.partitions {
 		if d.oneIn(2) {
@@ -230,7 +230,7 @@ func (pr *txnProducer) write(p *partition, t *transaction) error {
 	}}
 	for range 3 {
 		err = pr.atLeader(p, func(node int32) error {
-			if p.topic.objectFirst() && pr.w.dice.oneIn(2) {
+			if p.topic.objectFirst() && pr.dice.oneIn(2) {
 				node = pr.anyNode()
 			}
 			p.locked(func() { p.writers[node] = true })

@@ -1,28 +1,20 @@
 package simulation
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
 // The producer uses a node that does not lead the partition, and the operator asks a third one.
 func TestTopicDescriptionNamesAWaitingProducer(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t.Context(), 0)
-		for _, m := range w.machines {
-			w.repeat(time.Second, m.supervise)
-		}
-		w.eventually("the first start", w.checkHealth)
-		w.create(&topic{name: "changes", settings: settings{"diskless.enable": "true"}})
+	scenario(t, []*topic{objectFirstTopic("changes", 0)}, func(w *world) {
 		_, row := w.row(w.partitions[0])
+		w.partitions = nil // the checker does not know the records
 		writer := int32(row.Leader)%nodes + 1
 
 		records, err := batch.Builder{ProducerID: -1}.Build([]batch.Record{{Value: []byte("a")}, {Offset: 1}})
@@ -46,13 +38,5 @@ func TestTopicDescriptionNamesAWaitingProducer(t *testing.T) {
 		if w.log.tail(1, "client_id=connector") == "" {
 			w.fail("the log does not name the producer")
 		}
-
-		w.cancel(nil)
-		if v, ok := errors.AsType[violation](context.Cause(w.ctx)); ok {
-			t.Errorf("%v\n%s", v, w.log.tail(30, ""))
-		}
-		w.clients.Close()
-		w.tasks.Wait()
-		time.Sleep(patience) // lets abandoned requests time out
 	})
 }

@@ -88,6 +88,9 @@ func (t *topic) replicated() bool  { return t.replicas != 1 }
 
 // create creates a topic whose segments roll, upload and leave the disk within seconds.
 func (w *world) create(t *topic) {
+	if w.single() && t.replicated() {
+		t = unreplicated(t)[0]
+	}
 	configs := settings{
 		"segment.bytes": fmt.Sprint(2048 + w.dice.below(8192)), "retention.ms": "-1", "file.delete.delay.ms": "4000",
 		"local.retention.ms":           milliseconds(w.dice.between(time.Second, retention/2)),
@@ -110,14 +113,14 @@ func (w *world) create(t *topic) {
 }
 
 // startWorkload creates the topics and starts the clients, which run until the end.
-func (w *world) startWorkload() {
+func (w *world) startWorkload(kinds []*topic) {
 	if !w.upgraded {
 		if _, err := w.admin().PushPolicy(w.ctx, secrets.Policy, "", false); err != nil {
 			w.fail("push a policy: %w", err)
 		}
 		defer w.repeat(20*time.Second, w.eraseSome)
 	}
-	for _, t := range topics {
+	for _, t := range kinds {
 		if !t.newest || !w.upgraded {
 			w.create(t)
 		}

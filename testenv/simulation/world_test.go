@@ -2,8 +2,10 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,13 +27,33 @@ const (
 
 const nodes = 3
 
+// deployment is a number of nodes, with the topics and the faults that apply to it.
+type deployment struct {
+	name   string // of its variable
+	size   int32
+	topics []*topic
+	faults []*fault
+}
+
+var cluster = &deployment{name: "cluster", size: nodes, topics: topics, faults: faults}
+
+func (d *deployment) fault(name string) *fault {
+	return d.faults[slices.IndexFunc(d.faults, func(f *fault) bool { return f.name == name })]
+}
+
+func (d *deployment) topic(name string) *topic {
+	return d.topics[slices.IndexFunc(d.topics, func(t *topic) bool { return t.name == name })]
+}
+
 // world is one run of the simulation. It is safe for concurrent use.
 type world struct {
 	ctx    context.Context // ends with the run, or at the first violation
 	cancel context.CancelCauseFunc
 	tasks  sync.WaitGroup
 	began  time.Time
-	dice   *dice
+	seed   uint64
+	dice   *dice         // for faults and operators; the network, the nodes and the clients have their own
+	stream atomic.Uint64 // the last one that a generator has taken
 	tally  *tally
 	log    *logBuffer
 
@@ -39,7 +61,9 @@ type world struct {
 	clients  *memnet.Host
 	bucket   *memory.Bucket
 	database atomic.Pointer[model.Store] // replaced by a rebuild
+	own      ownDatabase                 // takes its place on a single node
 	machines []*machine
+	busy     bool                  // the nodes have a backlog of cleaner passes and uploads, and a distant database
 	upgraded bool                  // the cluster began at format level 1
 	tune     func(*gateway.Config) // may be nil
 
@@ -53,22 +77,50 @@ type world struct {
 	transactions *txnLedger // nil if the run has none
 }
 
-func newWorld(ctx context.Context, seed uint64) *world {
-	w := &world{began: time.Now(), dice: newDice(seed, 1), tally: &tally{}, log: &logBuffer{}, bucket: memory.New()}
+func newWorld(ctx context.Context, seed uint64) *world { return cluster.newWorld(ctx, seed) }
+
+func (d *deployment) newWorld(ctx context.Context, seed uint64) *world {
+	w := &world{began: time.Now(), seed: seed, tally: &tally{}, log: &logBuffer{}, bucket: memory.New()}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	w.net = memnet.New(func() time.Duration { return w.dice.between(100*time.Microsecond, 2*time.Millisecond) })
+	w.dice = w.newDice()
+	latency := w.newDice()
+	w.net = memnet.New(func() time.Duration { return latency.between(100*time.Microsecond, 2*time.Millisecond) })
 	w.clients = w.net.Host(clientHost)
 	w.database.Store(model.New(model.Options{}))
-	if w.upgraded = seed%5 == 4; w.upgraded { // a cluster with a past stays at format level 1
-		cluster, _ := w.database.Load().Cluster(ctx)
-		if err := w.database.Load().Load(ctx, control.State{Cluster: cluster, Rev: 1}); err != nil {
+	if w.upgraded = seed%5 == 4 && d.size > 1; w.upgraded { // a cluster with a past stays at format level 1
+		id, _ := w.database.Load().Cluster(ctx)
+		if err := w.database.Load().Load(ctx, control.State{Cluster: id, Rev: 1}); err != nil {
 			panic(err)
 		}
 	}
-	for id := range int32(nodes) {
+	for id := range d.size {
 		w.machines = append(w.machines, newMachine(w, id+1))
 	}
 	return w
+}
+
+// newDice returns a generator of its own for a component, whose choices then do not depend on how its
+// goroutine interleaves with others.
+func (w *world) newDice() *dice { return newDice(w.seed, w.stream.Add(1)) }
+
+// start runs the service managers, and waits until the nodes are healthy.
+func (w *world) start() {
+	for _, m := range w.machines {
+		w.repeat(time.Second, m.supervise)
+	}
+	w.eventually("the first start", w.checkHealth)
+}
+
+// end stops the run, and returns its violation, if there was one.
+func (w *world) end() error {
+	w.cancel(nil)
+	w.clients.Close()
+	w.tasks.Wait()
+	time.Sleep(patience) // lets the abandoned requests of killed processes time out
+	if v, ok := errors.AsType[violation](context.Cause(w.ctx)); ok {
+		return v
+	}
+	return nil
 }
 
 // violation is a broken guarantee.
@@ -104,8 +156,9 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // repeat calls step in the background until the run ends, after random pauses of up to longest.
 func (w *world) repeat(longest time.Duration, step func()) {
+	pauses := w.newDice()
 	w.tasks.Go(func() {
-		for w.sleep(w.dice.between(time.Millisecond, longest)) {
+		for w.sleep(pauses.between(time.Millisecond, longest)) {
 			step()
 		}
 	})
@@ -130,6 +183,9 @@ func (w *world) eventually(what string, try func() error) {
 // row returns a partition's row in the control database, bypassing all faults.
 func (w *world) row(p *partition) (control.Topic, control.Partition) {
 	topics, _ := w.database.Load().Topics(context.Background()) // fails only if the store is closed
+	if w.single() {
+		topics = w.own.read(w.machines[0], false).Topics
+	}
 	for _, t := range topics {
 		if t.Name == p.topic.name {
 			return t, t.Partitions[p.index]
@@ -193,6 +249,19 @@ func (l *logBuffer) Write(line []byte) (int, error) {
 	defer l.mu.Unlock()
 	l.lines = append(l.lines, string(line))
 	return len(line), nil
+}
+
+func (l *logBuffer) length() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.lines)
+}
+
+// since returns the lines that were written after length had returned n.
+func (l *logBuffer) since(n int) []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.lines[n:])
 }
 
 // tail returns the last n lines that contain text.
