@@ -33,11 +33,12 @@ type switchFlags struct {
 func topicSwitchCommand() *cobra.Command {
 	var f switchFlags
 	cmd := &cobra.Command{
-		Use:   "switch TOPIC",
-		Short: "Switch a live topic to object-first storage, which writes records to the bucket first",
+		Use:   "switch TOPIC...",
+		Short: "Switch live topics to object-first storage, which writes records to the bucket first",
 		Long: `Ends the classic (disk-first) log of each partition at an offset called the seal, and
 writes later records to the write-ahead log in the bucket. Offsets continue without a
-gap, and clients keep running. A topic cannot be switched back.
+gap, and clients keep running. A topic cannot be switched back. Of several topics, all
+are checked before the first one begins.
 
 A partition passes through three phases:
   pending   produce requests are held while the seal offset is determined
@@ -49,9 +50,10 @@ time (the drain) and waits for the others. It keeps trying until they have ended
 
 --status shows the cause and the remedy if a partition is stuck. --reseal and
 --force-phase2 are for a partition whose records below the seal were lost in phase 1.`,
-		Example: "  strandline topic switch orders --dry-run\n  strandline topic switch orders --wait\n  strandline topic switch orders --force-phase2 --partition 3",
-		Args:    exactly("TOPIC"),
-		RunE:    func(c *cobra.Command, args []string) error { return f.run(c, args[0]) },
+		Example: "  strandline topic switch orders --dry-run\n  strandline topic switch orders payments --wait\n" +
+			"  strandline topic switch orders --force-phase2 --partition 3",
+		Args: func(c *cobra.Command, args []string) error { return exactly("TOPIC")(c, args[:min(len(args), 1)]) },
+		RunE: f.run,
 	}
 	f.add(cmd)
 	flags := cmd.Flags()
@@ -105,38 +107,107 @@ func (f *switchFlags) resolve(given func(flag string) bool) error {
 	return nil
 }
 
-func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
+// topicSwitch is one topic of the command.
+type topicSwitch struct {
+	topic  string
+	uses   string // says whether the command has switched it
+	status client.SwitchStatus
+	err    error
+}
+
+// run begins with all topics before it waits for any. A topic that fails does not stop the others.
+func (f *switchFlags) run(c *cobra.Command, args []string) error {
 	if err := f.resolve(c.Flags().Changed); err != nil {
 		return usageError{err}
 	}
-	uses := "now uses"
+	if err := f.checkSeveral(c.Context(), args); err != nil {
+		return err
+	}
+	var all []topicSwitch
+	for i, topic := range args {
+		if !slices.Contains(args[:i], topic) {
+			all = append(all, f.begin(c, topic))
+		}
+	}
+	var errs []error
+	statuses := []client.SwitchStatus{}
+	for _, t := range all {
+		if t.err == nil && f.wait {
+			t.status, t.err = awaitSwitch(c.Context(), f.client(), t.status, c.ErrOrStderr())
+		}
+		switch {
+		case t.err != nil && len(args) > 1:
+			errs = append(errs, fmt.Errorf("%s: %w", t.topic, t.err))
+		case t.err != nil:
+			return t.err
+		case f.json:
+			statuses = append(statuses, t.status)
+		default:
+			errs = append(errs, f.print(c.OutOrStdout(), t, len(args) > 1))
+		}
+	}
+	if f.json && len(args) == 1 {
+		return printJSON(c, statuses[0])
+	}
+	if f.json {
+		errs = append(errs, printJSON(c, map[string]any{"topics": statuses}))
+	}
+	return errors.Join(errs...)
+}
+
+// checkSeveral fails unless each of several topics can be switched, because a switch cannot be undone.
+func (f *switchFlags) checkSeveral(ctx context.Context, topics []string) error {
+	switch {
+	case len(topics) == 1:
+		return nil
+	case f.Partition != nil:
+		return usageError{errors.New("--reseal and --force-phase2 take one topic")}
+	case f.status || f.DryRun || f.Action != client.SwitchStart:
+		return nil
+	}
+	var errs []error
+	dryRun := f.Switch
+	dryRun.DryRun = true
+	for _, topic := range topics {
+		_, err := f.client().Switch(ctx, topic, dryRun)
+		if _, answered := errors.AsType[*client.Problem](err); err != nil && !answered {
+			return err
+		}
+		errs = append(errs, err)
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("no topic was switched: %w", err)
+	}
+	return nil
+}
+
+// begin makes the request for one topic, or reads its status.
+func (f *switchFlags) begin(c *cobra.Command, topic string) topicSwitch {
+	t := topicSwitch{topic: topic, uses: "now uses"}
 	if f.status && !f.wait {
-		uses = "uses"
+		t.uses = "uses"
 	} else if !f.status && !f.json && f.Action == client.SwitchStart {
 		// The next request reports any error.
 		if before, err := f.client().SwitchStatus(c.Context(), topic); err == nil && before.Done {
-			uses = "already uses"
+			t.uses = "already uses"
 		} else {
 			f.warnOfTransactions(c, topic)
 		}
 	}
-	var st client.SwitchStatus
 	if f.status {
-		st, err = f.client().SwitchStatus(c.Context(), topic)
+		t.status, t.err = f.client().SwitchStatus(c.Context(), topic)
 	} else {
-		st, err = f.request(c, topic)
+		t.status, t.err = f.request(c, topic)
 	}
-	if err == nil && f.wait {
-		st, err = awaitSwitch(c.Context(), f.client(), st, c.ErrOrStderr())
+	return t
+}
+
+func (f *switchFlags) print(out io.Writer, t topicSwitch, heading bool) error {
+	topic, st, uses := t.topic, t.status, t.uses
+	if heading {
+		human.Fprintf(out, "%s:\n", topic)
 	}
-	if err != nil {
-		return err
-	}
-	if f.json {
-		return printJSON(c, st)
-	}
-	out := c.OutOrStdout()
-	err = printSwitch(out, st)
+	err := printSwitch(out, st)
 	switch {
 	case st.Done:
 		human.Fprintf(out, "topic %s %s object-first storage\n", topic, uses)
