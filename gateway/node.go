@@ -37,6 +37,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/gateway/users"
+	"github.com/strandline-io/strandline/internal/registry"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -95,6 +96,7 @@ type Node struct {
 	trust         *kafka.Trust    // nil on a single node
 	policies      *policies.Catalog
 	dataSets      *dataset.Store
+	schemas       *registry.Client // nil without a schema registry
 	broker        *broker.Broker
 	erase         *erase.Service // nil if the control database has no documents
 	groups        *groups.Coordinator

@@ -110,7 +110,7 @@ func (n *Node) openPolicies(context.Context) error {
 	}
 	directory := n.c.DataDir + "/" + policiesSubdir
 	modules := n.moduleStore(directory + "/modules")
-	n.dataSets = dataset.NewStore(modules)
+	n.dataSets, n.schemas = dataset.NewStore(modules), schemas
 	n.policies = policies.New(policies.Options{
 		Modules: modules, DataSets: n.dataSets, Format: func() *format.Gate { return n.format },
 		Host: func(ctx context.Context) (*wasm.Host, error) {

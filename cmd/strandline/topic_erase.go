@@ -21,6 +21,7 @@ import (
 
 type eraseFlags struct {
 	adminFlags
+	receiptFlags
 	files, prefixes           []string
 	format                    keyFileFlags
 	dryRun, wait, yes, status bool
@@ -30,11 +31,16 @@ type eraseFlags struct {
 func topicEraseCommand() *cobra.Command {
 	var f eraseFlags
 	cmd := &cobra.Command{
-		Use:   "erase TOPIC ((--keys-file FILE | --key-prefix PREFIX)... | --status)",
-		Short: "Remove the records of some keys from every tier",
+		Use:   "erase [TOPIC[:key|:field=PATH|:header=NAME]]... ((--keys-file FILE | --key-prefix PREFIX)... | --status)",
+		Short: "Remove the records of some keys or customers from every tier",
 		Long: `Removes the matching records that the topic has now, and nothing else. The topic need not
 be compacted. Offsets do not change, later records of the same keys stay, and erased
 records cannot be restored.
+
+The list is compared with each record's key, or else with --field or --header. A suffix
+such as orders:field=customer.id or users:key decides that for one topic or --topic-prefix.
+Such a request, like any for several topics, has one receipt. --status without a topic
+lists the receipts, also after the command was interrupted.
 
 Each line of a file is a key exactly as written, unless --column reads it as CSV. The
 command first reads the topic to count the keys that have no record. If such a line would
@@ -47,11 +53,13 @@ as an offline node prevents that. Progress goes to standard error.`,
 		Example: "  strandline topic erase events --key-prefix customer-42/ --dry-run\n" +
 			"  strandline topic erase events --keys-file customers.txt --yes --wait\n" +
 			"  strandline topic erase events --keys-file export.csv --column customer_id --dry-run --list-unmatched\n" +
+			"  strandline topic erase users:key --topic-prefix shop. --field customer.id --keys-file ids --receipt r.json\n" +
 			"  strandline topic erase events --status --wait",
-		Args: exactly("TOPIC"),
-		RunE: func(c *cobra.Command, args []string) error { return f.run(c, args[0]) },
+		Args: cobra.ArbitraryArgs,
+		RunE: f.run,
 	}
 	f.add(cmd)
+	f.receiptFlags.addTo(cmd)
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.files, "keys-file", nil,
 		"file with one key per line, or - for standard input; can be given several times")
@@ -64,16 +72,26 @@ as an offline node prevents that. Progress goes to standard error.`,
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only count the matching records")
 	flags.BoolVar(&f.wait, "wait", false, "wait until every copy is gone")
 	flags.BoolVar(&f.yes, "yes", false, "erase without asking first")
-	flags.BoolVar(&f.status, "status", false, "show the topic's erase requests instead of making one")
+	flags.BoolVar(&f.status, "status", false,
+		"show the topic's erase requests, or without a topic the receipts, instead of making a request")
 	return cmd
 }
 
-func (f *eraseFlags) validate() error {
+func (f *eraseFlags) validate(args []string) error {
+	compares := len(f.topicPrefixes)+len(f.fields)+len(f.headers) > 0 || f.acceptUndecodable
 	switch selects := len(f.files)+len(f.prefixes) > 0; {
 	case selects == f.status:
 		return errors.New("pass either --status, or at least one of --keys-file and --key-prefix")
 	case f.dryRun && (f.wait || f.status):
-		return errors.New("--dry-run cannot be combined with --wait or --status")
+		return errors.New("--dry-run cannot be combined with --wait, --receipt or --status")
+	case selects && len(args)+len(f.topicPrefixes) == 0:
+		return errors.New("TOPIC is missing: name at least one topic, or pass --topic-prefix")
+	case f.request != "" && (selects || len(args) > 0):
+		return errors.New("--request requires --status, and takes no topic")
+	case f.status && (compares || len(args) > 1):
+		return errors.New("--status takes one topic, or none to show the requests for several topics")
+	case f.status && f.receiptFile != "" && f.request == "":
+		return errors.New("--status --receipt requires --request")
 	case len(f.files) == 0 && (f.listUnmatched || f.format.column != ""):
 		return errors.New("--list-unmatched and --column require --keys-file")
 	case f.skipCount && (f.listUnmatched || f.dryRun || !f.yes):
@@ -82,14 +100,23 @@ func (f *eraseFlags) validate() error {
 	return nil
 }
 
-func (f *eraseFlags) run(c *cobra.Command, topic string) error {
-	if err := f.validate(); err != nil {
+func (f *eraseFlags) run(c *cobra.Command, args []string) error {
+	f.wait = f.wait || f.receiptFile != ""
+	if err := f.validate(args); err != nil {
 		return usageError{err}
 	}
-	if f.status {
-		return f.showStatus(c, topic)
+	release, err := f.reserveReceipt()
+	if err != nil {
+		return err
 	}
-	s, err := f.selection(c, topic)
+	defer release()
+	if f.status && len(args) == 0 {
+		return f.showReceipts(c)
+	}
+	if f.status {
+		return f.showStatus(c, args[0])
+	}
+	s, err := f.selection(c, args)
 	if err != nil {
 		return err
 	}
@@ -103,11 +130,22 @@ func (f *eraseFlags) run(c *cobra.Command, topic string) error {
 		return err
 	}
 	for i := 0; i < len(results) && f.wait && err == nil; i++ {
-		unmatched := results[i].UnmatchedKeys // is not stored at format level 2
-		results[i].Erase, err = awaitErase(c.Context(), f.client(), results[i].Erase, c.ErrOrStderr(), 0)
-		results[i].UnmatchedKeys = unmatched
+		err = s.await(c, &results[i])
 	}
 	return errors.Join(s.print(c, results), err, misread)
+}
+
+// await waits for a request that the command has made, and updates r.
+func (s *eraseSelection) await(c *cobra.Command, r *eraseResult) (err error) {
+	if r.receipt == nil {
+		unmatched := r.UnmatchedKeys // is not stored at format level 2
+		r.Erase, err = awaitErase(c.Context(), s.client(), r.Erase, c.ErrOrStderr(), 0)
+		r.UnmatchedKeys = unmatched
+		return err
+	}
+	human.Fprintf(c.ErrOrStderr(), "request %s has started\n", r.ID)
+	*r.receipt, err = awaitReceipt(c.Context(), s.client(), *r.receipt, c.ErrOrStderr(), 0)
+	return errors.Join(err, s.writeReceipt(r.receipt))
 }
 
 // submitAndCheck returns the results of submit, and the error of checkKeys.
@@ -145,6 +183,11 @@ func (s *eraseSelection) print(c *cobra.Command, results []eraseResult) error {
 	case !s.json:
 		s.printText(c.OutOrStdout(), results)
 		return nil
+	case results[0].receipt != nil:
+		return printJSON(c, struct {
+			*client.EraseReceipt
+			UnmatchedLines map[string][]int `json:"unmatched_lines,omitzero"`
+		}{results[0].receipt, results[0].UnmatchedLines})
 	case s.requests() == 1:
 		return printJSON(c, results[0])
 	}
@@ -154,7 +197,11 @@ func (s *eraseSelection) print(c *cobra.Command, results []eraseResult) error {
 func (s *eraseSelection) printText(to io.Writer, results []eraseResult) {
 	w := bufio.NewWriter(to)
 	for _, r := range results {
-		printErase(w, r.Erase, r.subject)
+		if r.receipt != nil {
+			printReceipt(w, *r.receipt)
+		} else {
+			printErase(w, r.Erase, r.subject)
+		}
 		if !r.Prefix && r.UnmatchedKeys == nil && !s.skipCount {
 			human.Fprintf(w, "  %s\n", errUnmatchedUnknown.Error())
 		}
@@ -198,19 +245,38 @@ func (f *eraseFlags) showStatus(c *cobra.Command, topic string) error {
 func awaitErase(
 	ctx context.Context, node *client.Client, e client.Erase, progress io.Writer, patience time.Duration,
 ) (client.Erase, error) {
+	return awaitRequest(ctx, e, statusCommand(e.Topic), progress, patience, func() (client.Erase, error) {
+		all, err := node.Erases(ctx, e.Topic)
+		if i := slices.IndexFunc(all, func(o client.Erase) bool { return o.ID == e.ID }); i >= 0 {
+			return all[i], nil
+		}
+		return e, cmp.Or(err, errors.New("the node does not list it"))
+	})
+}
+
+func statusCommand(topic string) string {
+	return "strandline topic erase " + topic + " --status --wait"
+}
+
+// awaitRequest is awaitErase for any source of the status. resume is the command that waits again.
+func awaitRequest(
+	ctx context.Context, e client.Erase, resume string, progress io.Writer, patience time.Duration,
+	status func() (client.Erase, error),
+) (client.Erase, error) {
 	const unreachable = time.Minute
 	began, reached, shownAt, shown := time.Now(), time.Now(), time.Now(), ""
 	for poll := pause.Doubling(20*time.Millisecond, time.Second); !e.Ended(); {
 		if len(e.Blocked) > 0 && time.Since(began) >= patience {
 			return e, fmt.Errorf("the erase is incomplete: %s; it continues once that is resolved, and "+
-				"`strandline topic erase %s --status --wait` waits for it", strings.Join(e.Blocked, "; "), e.Topic)
+				"`%s` waits for it", strings.Join(e.Blocked, "; "), resume)
 		}
 		if !poll.Wait(ctx) {
-			return e, fmt.Errorf("stopped waiting; the erase continues in the background: %w", ctx.Err())
+			return e, fmt.Errorf("stopped waiting; the erase continues in the background, and `%s` waits for it: %w",
+				resume, ctx.Err())
 		}
-		all, err := node.Erases(ctx, e.Topic)
-		if i := slices.IndexFunc(all, func(o client.Erase) bool { return o.ID == e.ID }); i >= 0 {
-			e, reached = all[i], time.Now()
+		now, err := status()
+		if err == nil {
+			e, reached = now, time.Now()
 		} else if time.Since(reached) > unreachable {
 			return e, errors.Join(fmt.Errorf("the state of erase request %s is unknown", e.ID), err)
 		}
@@ -222,6 +288,9 @@ func awaitErase(
 			human.Fprintf(progress, "%s\n", text)
 			shown, shownAt = text, time.Now()
 		}
+	}
+	if e.State == client.EraseIncomplete {
+		return e, fmt.Errorf("the erase has ended, and is incomplete: %s", strings.Join(e.Blocked, "; "))
 	}
 	if e.State != client.EraseComplete {
 		return e, fmt.Errorf("the erase was abandoned: %s", strings.Join(e.Blocked, "; "))
@@ -248,25 +317,39 @@ func erasedText(e client.Erase) string {
 
 // printErase prints a request. prefix, if set, names its key prefix.
 func printErase(w io.Writer, e client.Erase, prefix string) {
-	what := human.Count(e.Keys, "key")
+	what := printHeadline(w, e, prefix)
+	for _, p := range e.Partitions {
+		if p.Records > 0 && len(e.Partitions) > 1 {
+			human.Fprintf(w, "  %s/%d: %s\n", e.Topic, p.Partition, human.Count(p.Records, "record"))
+		}
+	}
+	if e.By != nil {
+		human.Fprintf(w, "  by %s; `strandline topic erase --status --request %s` shows all topics\n", e.By.String(), e.ID)
+		printComparison(w, e, "  ")
+	}
+	printFindings(w, e, what, statusCommand(e.Topic))
+}
+
+// printHeadline prints the state of a request, and returns how it has named the keys.
+func printHeadline(w io.Writer, e client.Erase, prefix string) (what string) {
+	what = human.Count(e.Keys, "key")
 	if e.Prefix {
 		what = cmp.Or(prefix, "a key prefix")
 	}
 	switch e.State {
 	case client.EraseDryRun:
 		human.Fprintf(w, "dry run: erasing %s would remove %s from %s\n", what, erasedText(e), e.Topic)
-	case client.EraseComplete:
-		human.Fprintf(w, "request %s for %s is complete: erased %s from %s\n", e.ID, what, erasedText(e), e.Topic)
+	case client.EraseComplete, client.EraseIncomplete:
+		human.Fprintf(w, "request %s for %s is %s: erased %s from %s\n", e.ID, what, e.State, erasedText(e), e.Topic)
 	default:
 		human.Fprintf(w, "request %s for %s is %s\n", e.ID, what, eraseProgress(e))
 	}
-	for _, p := range e.Partitions {
-		if p.Records > 0 && len(e.Partitions) > 1 {
-			human.Fprintf(w, "  %s/%d: %s\n", e.Topic, p.Partition, human.Count(p.Records, "record"))
-		}
-	}
+	return what
+}
+
+func printFindings(w io.Writer, e client.Erase, keys, resume string) {
 	if n := e.UnmatchedKeys; n != nil && *n > 0 {
-		human.Fprintf(w, "  %d of %s matched no record\n", *n, what)
+		human.Fprintf(w, "  %d of %s matched no record\n", *n, keys)
 	}
 	for _, reason := range e.Blocked {
 		human.Fprintf(w, "  obstacle: %s\n", reason)
@@ -275,6 +358,6 @@ func printErase(w io.Writer, e client.Erase, prefix string) {
 		human.Fprintf(w, "  not removed: %s\n", place)
 	}
 	if !e.Ended() && e.State != client.EraseDryRun && len(e.Blocked) == 0 {
-		human.Fprintf(w, "  follow it with `strandline topic erase %s --status --wait`\n", e.Topic)
+		human.Fprintf(w, "  follow it with `%s`\n", resume)
 	}
 }

@@ -21,9 +21,10 @@ import (
 // each prefix another, because that is what a request can hold at format level 2.
 type eraseSelection struct {
 	*eraseFlags
-	topic   string
-	keys    *keylist.List // nil without --keys-file
-	decoded [][]byte      // the prefixes
+	topic   string               // of a request without a receipt
+	targets []client.EraseTarget // of one with a receipt
+	keys    *keylist.List        // nil without --keys-file
+	decoded [][]byte             // the prefixes
 }
 
 // eraseResult is a request, or a dry run, with what only the command knows about it.
@@ -31,12 +32,22 @@ type eraseResult struct {
 	client.Erase
 	UnmatchedLines map[string][]int `json:"unmatched_lines,omitzero"` // by file
 
-	subject string // names a key prefix, if there are several
+	subject string               // names a key prefix, if there are several
+	receipt *client.EraseReceipt // if it is set, Erase only sums it up
 }
 
 // selection reads and validates all input, so that a mistake in any part starts no request.
-func (f *eraseFlags) selection(c *cobra.Command, topic string) (_ *eraseSelection, err error) {
-	s := &eraseSelection{eraseFlags: f, topic: topic}
+func (f *eraseFlags) selection(c *cobra.Command, args []string) (_ *eraseSelection, err error) {
+	s := &eraseSelection{eraseFlags: f}
+	s.targets, err = f.parseTargets(args)
+	switch {
+	case err != nil:
+		return nil, usageError{err}
+	case s.targets == nil:
+		s.topic = args[0]
+	case s.requests() > 1:
+		return nil, usageError{errors.New("a request with a receipt takes either files of keys or one --key-prefix")}
+	}
 	for _, text := range f.prefixes {
 		prefix, err := human.KeyPrefix([]byte(text), f.format.encoding)
 		if err != nil {
@@ -62,19 +73,19 @@ func (s *eraseSelection) submit(ctx context.Context, dryRun bool) (results []era
 	}()
 	if s.keys != nil { // first, so that no prefix removes its records while they are counted
 		o := client.EraseOptions{Encoding: s.format.encoding, DryRun: dryRun, Matches: !s.skipCount}
-		e, err := s.send(ctx, s.keys, o)
+		result, err := s.send(ctx, s.keys, o)
 		if err != nil {
 			return nil, err
 		}
-		results = append(results, eraseResult{Erase: e, UnmatchedLines: s.unmatchedLines(e)})
+		result.UnmatchedLines = s.unmatchedLines(result.Erase)
+		results = append(results, result)
 	}
 	for i, prefix := range s.prefixes {
 		o := client.EraseOptions{Prefix: true, Encoding: s.format.encoding, DryRun: dryRun}
-		e, err := s.client().StartErase(ctx, s.topic, strings.NewReader(prefix), o)
+		result, err := s.sendOnce(ctx, strings.NewReader(prefix), o)
 		if err != nil {
 			return results, err
 		}
-		result := eraseResult{Erase: e}
 		if len(s.prefixes) > 1 {
 			result.subject = fmt.Sprintf("key prefix %d of %d", i+1, len(s.prefixes))
 		}
@@ -86,13 +97,21 @@ func (s *eraseSelection) submit(ctx context.Context, dryRun bool) (results []era
 // send submits keys. It does without the matches if the node runs release 0.3.0.
 func (s *eraseSelection) send(
 	ctx context.Context, keys interface{ Body() io.Reader }, o client.EraseOptions,
-) (client.Erase, error) {
-	e, err := s.client().StartErase(ctx, s.topic, keys.Body(), o)
+) (eraseResult, error) {
+	e, err := s.sendOnce(ctx, keys.Body(), o)
 	if p, ok := errors.AsType[*client.Problem](err); ok && strings.Contains(p.Detail, "unknown query parameter") {
 		o.Matches = false
-		return s.client().StartErase(ctx, s.topic, keys.Body(), o)
+		return s.sendOnce(ctx, keys.Body(), o)
 	}
 	return e, err
+}
+
+func (s *eraseSelection) sendOnce(ctx context.Context, keys io.Reader, o client.EraseOptions) (eraseResult, error) {
+	if s.targets != nil {
+		return s.sendToTopics(ctx, keys, o)
+	}
+	e, err := s.client().StartErase(ctx, s.topic, keys, o)
+	return eraseResult{Erase: e}, err
 }
 
 func (s *eraseSelection) unmatchedLines(e client.Erase) map[string][]int {

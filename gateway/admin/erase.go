@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"io"
 	"net/http"
+	"net/url"
+	"slices"
 	"strconv"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -15,10 +18,17 @@ import (
 const opErase = "erase from"
 
 func (s *Server) eraseRoutes() []route {
-	const start = "POST " + topicPath + "/erase?dry_run=boolean&confirm=boolean&prefix=boolean&matches=boolean&encoding"
+	const (
+		options = "?dry_run=boolean&confirm=boolean&prefix=boolean&matches=boolean&encoding"
+		start   = "POST " + topicPath + "/erase" + options
+		group   = "POST /v1/erase" + options + "&target=array&accept_undecodable=boolean"
+	)
+	receipt := responses{200: client.EraseReceipt{}, 202: client.EraseReceipt{}}
 	return []route{
 		{start, scopeAdmin, s.startErase, "Erase records", keyFile, responses{200: client.Erase{}, 202: client.Erase{}}},
 		{"GET " + topicPath + "/erase", scopeRead, s.listErases, "List erase requests", nil, returns(client.Erases{})},
+		{group, scopeAdmin, s.eraseTopics, "Erase from topics", keyFile, receipt},
+		{"GET /v1/erase?id", scopeRead, s.listReceipts, "List erase receipts", nil, returns(client.EraseReceipts{})},
 	}
 }
 
@@ -31,7 +41,7 @@ func (s *Server) startErase(w http.ResponseWriter, r *http.Request) error {
 	var keys erase.Keys
 	var dryRun bool
 	if err == nil {
-		keys, dryRun, err = s.readErase(r, body)
+		keys, dryRun, err = s.readErase(r.PathValue("topic"), r.URL.Query(), body)
 	}
 	if err != nil {
 		_, _ = io.Copy(io.Discard, body) // a client that is still sending would miss the response
@@ -48,8 +58,68 @@ func (s *Server) startErase(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, status, out)
 }
 
-func (s *Server) readErase(r *http.Request, body io.Reader) (keys erase.Keys, dryRun bool, err error) {
-	topic, query := r.PathValue("topic"), r.URL.Query()
+// eraseTopics is startErase for a request that has a receipt.
+func (s *Server) eraseTopics(w http.ResponseWriter, r *http.Request) error {
+	ctx, done := s.longRequestContext(r)
+	defer done()
+	body := &longBody{ctx, r.Body, http.NewResponseController(w)}
+	order, dryRun, err := s.readOrder(r, body)
+	if err != nil {
+		_, _ = io.Copy(io.Discard, body) // a client that is still sending would miss the response
+		return err
+	}
+	run, status := s.o.Erase.StartGroup, http.StatusAccepted
+	if dryRun {
+		run, status = s.o.Erase.CountGroup, http.StatusOK
+	}
+	out, err := run(ctx, order)
+	auditRequest(r, map[string]any{"id": out.ID, "keys": order.Keys.Set.Len()})
+	if err != nil {
+		return err
+	}
+	return writeJSON(w, status, out)
+}
+
+// anyTopics stands for the topic in the errors of a request that can have several.
+const anyTopics = "topics"
+
+func (s *Server) readOrder(r *http.Request, body io.Reader) (o erase.Order, dryRun bool, err error) {
+	query := r.URL.Query()
+	for _, text := range query["target"] {
+		target, err := client.ParseEraseTarget(text)
+		if err != nil {
+			return o, false, invalidErase(anyTopics, err.Error())
+		}
+		o.Targets = append(o.Targets, target)
+	}
+	if o.AcceptUndecodable, err = strconv.ParseBool(cmp.Or(query.Get("accept_undecodable"), "false")); err != nil {
+		return o, false, invalidErase(anyTopics, "accept_undecodable must be true or false")
+	}
+	query.Del("target")
+	query.Del("accept_undecodable")
+	o.RequestedBy = stateOf(r).grant.Principal
+	o.Keys, dryRun, err = s.readErase(anyTopics, query, body)
+	return o, dryRun, err
+}
+
+func (s *Server) listReceipts(w http.ResponseWriter, r *http.Request) error {
+	if s.o.Erase == nil {
+		return errNoErase(anyTopics)
+	}
+	all, err := s.o.Erase.Receipts(r.Context())
+	if err != nil {
+		return err
+	}
+	if query := r.URL.Query(); query.Has("id") {
+		all = slices.DeleteFunc(all, func(e client.EraseReceipt) bool { return e.ID != query.Get("id") })
+		if len(all) == 0 {
+			return problem{http.StatusNotFound, "not found", "no erase request with a receipt has this ID"}
+		}
+	}
+	return writeJSON(w, http.StatusOK, client.EraseReceipts{Requests: all})
+}
+
+func (s *Server) readErase(topic string, query url.Values, body io.Reader) (keys erase.Keys, dryRun bool, err error) {
 	flags := map[string]bool{}
 	for name := range query {
 		switch name {
@@ -60,7 +130,7 @@ func (s *Server) readErase(r *http.Request, body io.Reader) (keys erase.Keys, dr
 			}
 		default:
 			return keys, false, invalidErase(topic,
-				"unknown query parameter; use dry_run, confirm, prefix, matches or encoding")
+				"unknown query parameter; /v1/openapi.json lists those of this route")
 		}
 	}
 	switch {

@@ -111,6 +111,7 @@ func examples(t *testing.T) []example {
 		{"SearchRecords", "", `{"key": "k", "since": "2020-01-01T00:00:00Z", "oldest_first": true}`},
 		{"CreateACLs", "", acls},
 		{"EraseRecords", "dry_run=true", "k"},
+		{"EraseFromTopics", "dry_run=true&target=x:field=id&accept_undecodable=true", "k"},
 		{"SetConsumerProgress", "consumer=c", `{"offset": 1, "history_gen": 1}`},
 		{"GetConsumerProgress", "consumer=c", ""},
 		{"DeleteConsumerProgress", "consumer=c", ""},

@@ -42,6 +42,7 @@ var arrows = map[string]string{
 	"internal/rules":      "plugins internal/field",
 	"internal/registry":   "internal/field",
 	"internal/rulereport": "",
+	"internal/selection":  "tiers tiers/batch",
 
 	// What is copied to authors of policies.
 	"plugins/sdk":            "",
@@ -63,14 +64,15 @@ var arrows = map[string]string{
 	"tiers/remote/memory":     "tiers tiers/remote tiers/remote/internal/contract",
 	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
 	"tiers/remote/buckettest": "tiers tiers/remote",
-	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal",
+	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal internal/selection",
 	"tiers/partition": "tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys " +
 		"tiers/local tiers/remote remoteindex plugins tiers/internal/...",
 	"wasm": "tiers plugins plugins/abi wasm/meter",
 
 	// The work of a partition that runs outside its loop. None of these may import tiers/partition.
-	"tiers/internal/catalog":     "tiers tiers/remote remoteindex tiers/internal/fault tiers/internal/jobs",
-	"tiers/internal/cleaner":     "tiers tiers/batch tiers/local tiers/remote plugins remoteindex tiers/internal/read tiers/internal/view",
+	"tiers/internal/catalog": "tiers tiers/remote remoteindex tiers/internal/fault tiers/internal/jobs",
+	"tiers/internal/cleaner": "tiers tiers/batch tiers/local tiers/remote plugins remoteindex " +
+		"tiers/internal/read tiers/internal/view internal/selection",
 	"tiers/internal/fault":       "tiers tiers/remote",
 	"tiers/internal/jobs":        "tiers",
 	"tiers/internal/metrics":     "",
@@ -131,7 +133,9 @@ var arrows = map[string]string{
 	"gateway/internal/dataset": "tiers tiers/remote gateway/human",
 	"gateway/internal/switching": "seal tiers gateway/admin/client gateway/broker gateway/control " +
 		"gateway/internal/format gateway/internal/mesh gateway/internal/transactions gateway/internal/txnstate",
-	"gateway/internal/erase":   "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh",
+	"gateway/internal/erase": "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker " +
+		"gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh " +
+		"plugins tiers/batch internal/field internal/registry internal/selection",
 	"gateway/internal/search":  "tiers tiers/batch tiers/local tiers/partition",
 	"gateway/internal/console": "",
 	"gateway/kafka":            "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",

@@ -55,12 +55,17 @@ func (o *Owner) EraseEnd(b EraseBound) tiers.Offset { return b.EndIn(o.latest(),
 
 // CountKeys counts the records whose key matches, in every tier.
 func (o *Owner) CountKeys(ctx context.Context, match func(key []byte) bool) (int64, error) {
+	return o.CountErased(ctx, Erased{Match: match})
+}
+
+// CountErased is CountKeys for any selection. It ignores the bound.
+func (o *Owner) CountErased(ctx context.Context, e Erased) (int64, error) {
 	if err := o.syncLogEnd(ctx, opErase); err != nil {
 		return 0, err
 	}
 	p := newCleanPass(o, nil)
 	p.setRules(*o.config.Load(), o.deps.Now())
-	return p.CountKeys(ctx, match)
+	return p.CountErased(ctx, e)
 }
 
 // UploadThrough closes the segments below end. In a tiered partition it also uploads them, and
@@ -116,7 +121,13 @@ func (o *Owner) EraseKeys(ctx context.Context, e Erased) (int64, error) {
 	}
 	call := &eraseCall{e, make(chan eraseResult, 1)}
 	if err == nil {
-		err = o.try(context.WithoutCancel(ctx), opErase, func(s *state) error { return s.cleaner.addErase(s, call) })
+		err = o.try(context.WithoutCancel(ctx), opErase, func(s *state) error {
+			err := s.checkLeader(opErase)
+			if err == nil {
+				s.cleaner.erases = append(s.cleaner.erases, call)
+			}
+			return err
+		})
 	}
 	if err != nil {
 		return 0, err
@@ -161,14 +172,6 @@ func (o *Owner) EraseProgress(ctx context.Context) (text string, bytesRead int64
 	return cmp.Or(status.Waiting, "rewriting segments"), status.BytesRead, err
 }
 
-func (cl *logCleaner) addErase(s *state, call *eraseCall) error {
-	err := s.checkLeader(opErase)
-	if err == nil {
-		cl.erases = append(cl.erases, call)
-	}
-	return err
-}
-
 func (p *cleanPass) eraseKeys(ctx context.Context, e Erased) error {
 	if err := p.owner.cleaning.Acquire(ctx, 1); err != nil {
 		return err
@@ -203,7 +206,9 @@ func (o *Owner) DropErasedObjects(ctx context.Context, e Erased, scanned map[tie
 		if s.config.Retention.LegalHold {
 			return s.heldErr(opErase)
 		}
-		if s.catalog.Complete() {
+		// An object that is being written serves no reader yet, and may hold an undecodable record that stays.
+		base := s.uploader.currentBase()
+		if s.catalog.Complete() && !s.catalog.Writing(catalog.Cleaner) && (base == tiers.NoOffset || base >= e.End) {
 			rows, err := cleaner.Deletable(&s.view.log, s.id.Gen, found)
 			for _, row := range rows {
 				s.catalog.CondemnNow(row, catalog.ReasonErased)

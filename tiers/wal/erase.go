@@ -3,6 +3,7 @@ package wal
 // What an erase request needs to remove the WAL objects that hold its records.
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -13,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strandline-io/strandline/internal/selection"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -39,6 +41,48 @@ func (w *WAL) AwaitBuffered(ctx context.Context) error {
 // FindObjects reads all WAL objects, committed or not, and returns the keys of those that hold a
 // record whose key matches. An object that cannot be decoded may hold any record.
 func (w *WAL) FindObjects(ctx context.Context, match func(key []byte) bool) (keys []string, _ error) {
+	return w.findObjects(ctx, func(context.Context) selection.Judge { return selection.ByKey(match) }, nil)
+}
+
+// FindRecords is FindObjects for the records of one topic that a judge matches or cannot decode. Only
+// the index knows the topic of a batch, and not that of a rejected, uncommitted or pruned one. Every
+// batch therefore counts unless the index assigns it to another topic.
+func (w *WAL) FindRecords(
+	ctx context.Context, topic tiers.TopicID, newJudge func(context.Context) selection.Judge,
+) (keys []string, _ error) {
+	var foreign map[string][]byteRange
+	_, err := w.submit(ctx, tiers.PartitionID{}, func(x *index, _ *entry) error {
+		foreign = x.rangesOutside(topic)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return w.findObjects(ctx, newJudge, foreign)
+}
+
+// byteRange is the bytes [from,end) of an object.
+type byteRange struct{ from, end int64 }
+
+// rangesOutside returns the extents of all other topics by the key of their object.
+func (x *index) rangesOutside(topic tiers.TopicID) map[string][]byteRange {
+	byObject, byKey := map[*object][]byteRange{}, map[string][]byteRange{}
+	for id, l := range x.logs {
+		for _, e := range l.extents {
+			if id.Topic != topic && e.object != nil {
+				byObject[e.object] = append(byObject[e.object], byteRange{e.pos, e.pos + e.size})
+			}
+		}
+	}
+	for id, o := range x.objects {
+		byKey[id.key()] = byObject[o]
+	}
+	return byKey
+}
+
+func (w *WAL) findObjects(
+	ctx context.Context, newJudge func(context.Context) selection.Judge, skipped map[string][]byteRange,
+) (keys []string, _ error) {
 	listed, err := listData(ctx, w.o.Bucket, remote.ListOptions{Prefix: dataPrefix})
 	if err != nil {
 		return nil, err
@@ -49,33 +93,52 @@ func (w *WAL) FindObjects(ctx context.Context, match func(key []byte) bool) (key
 	for _, o := range listed {
 		g.Go(func() error {
 			data := make([]byte, o.Size)
-			switch _, err := w.o.Bucket.ReadAt(ctx, o.Key, data, 0); {
-			case errors.Is(err, remote.ErrNotFound):
-			case err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, remote.ErrChecksum):
+			_, err := w.o.Bucket.ReadAt(ctx, o.Key, data, 0)
+			if errors.Is(err, remote.ErrNotFound) {
+				return nil
+			}
+			if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, remote.ErrChecksum) {
 				return unavailable(err)
-			case holdsKey(data[min(headerSize, len(data)):], match):
+			}
+			holds, err := holdsMatch(data, skipped[o.Key], newJudge(ctx))
+			if holds {
 				mu.Lock()
 				defer mu.Unlock()
 				keys = append(keys, o.Key)
 			}
-			return nil
+			return err
 		})
 	}
 	err = g.Wait()
 	return keys, err
 }
 
-func holdsKey(batches []byte, match func(key []byte) bool) (found bool) {
-	decoder := batch.NewDecoder(0)
-	for b, err := range batch.Split(batches) {
-		if err == nil && !b.Control() {
-			err = decoder.Records(b.Bytes, func(r batch.Record) bool { found = r.Key != nil && match(r.Key); return !found })
+// holdsMatch searches the batches of an object that do not begin in a skipped range.
+func holdsMatch(data []byte, skipped []byteRange, judge selection.Judge) (found bool, failure error) {
+	slices.SortFunc(skipped, func(a, b byteRange) int { return cmp.Compare(a.from, b.from) })
+	decoder, pos := batch.NewDecoder(0), int64(headerSize)
+	for b, err := range batch.Split(data[min(headerSize, len(data)):]) {
+		if err != nil || !batch.VerifyCRC(b.Bytes) {
+			return true, nil
 		}
-		if found || err != nil || !batch.VerifyCRC(b.Bytes) {
-			return true
+		for len(skipped) > 0 && skipped[0].end <= pos {
+			skipped = skipped[1:]
 		}
+		if !b.Control() && (len(skipped) == 0 || pos < skipped[0].from) {
+			err = decoder.Records(b.Bytes, func(r batch.Record) bool {
+				verdict, cause := judge(&r)
+				if found = verdict == selection.Matches || verdict == selection.Undecodable; !found {
+					failure = cause
+				}
+				return !found && failure == nil
+			})
+		}
+		if found || err != nil || failure != nil {
+			return failure == nil, failure
+		}
+		pos += b.Size()
 	}
-	return false
+	return false, nil
 }
 
 // Writing reports whether this node may still commit one of the objects with the given keys.

@@ -17,6 +17,9 @@ const (
 	EraseFinishing = "finishing" // the keys are being deleted
 	EraseComplete  = "complete"
 	EraseAbandoned = "abandoned" // Blocked has the reason
+	// EraseIncomplete means that the request has ended, and that some records may remain. Blocked has the
+	// reason. Only a request of EraseTopics can end so.
+	EraseIncomplete = "incomplete"
 )
 
 // Erase is the status of a request to erase records. It never contains their keys.
@@ -40,13 +43,23 @@ type Erase struct {
 	// response to a request with EraseOptions.Matches, and only if UnmatchedKeys is.
 	Matches []byte `json:"matches,omitempty"`
 
+	// These are set only for a topic of an EraseReceipt, whose ID it has.
+	TopicID      string             `json:"topic_id,omitempty"`
+	By           *EraseBy           `json:"by,omitempty"`
+	OtherRecords int64              `json:"other_records,omitempty"` // of the keys whose survivor matched
+	Undecodable  []EraseUndecodable `json:"undecodable,omitempty"`
+	// Compared is the number of records that have what By names. It is nil if the topic was not read first.
+	Compared *int64 `json:"compared,omitempty"`
+
 	Waiting   []string `json:"waiting"`   // steps in progress
 	Blocked   []string `json:"blocked"`   // obstacles that need an operator
 	Remaining []string `json:"remaining"` // possible copies that Strandline does not remove
 }
 
-// Ended reports whether the request is complete or abandoned.
-func (e Erase) Ended() bool { return e.State == EraseComplete || e.State == EraseAbandoned }
+// Ended reports whether the request is complete, incomplete or abandoned.
+func (e Erase) Ended() bool {
+	return e.State == EraseComplete || e.State == EraseIncomplete || e.State == EraseAbandoned
+}
 
 // Matched reports whether Matches shows a record for a key of the request, counting from 0.
 func (e Erase) Matched(key int) bool {
@@ -58,6 +71,10 @@ type ErasePartition struct {
 	Partition int32 `json:"partition"`
 	Records   int64 `json:"records"`
 	Rewritten bool  `json:"rewritten"` // consumers no longer get the records
+
+	// These are set only for a topic of an EraseReceipt.
+	EndOffset    *int64 `json:"end_offset,omitempty"` // the request covers the offsets below it
+	OtherRecords int64  `json:"other_records,omitempty"`
 }
 
 // Erases lists erase requests, oldest first.
@@ -78,6 +95,11 @@ type EraseOptions struct {
 // StartErase starts to erase the records of the given keys that a topic has now. A dry run reads the
 // whole topic before it returns.
 func (c *Client) StartErase(ctx context.Context, topic string, keys io.Reader, o EraseOptions) (out Erase, err error) {
+	v := o.values()
+	return out, c.send(ctx, http.MethodPost, topicPath(topic)+"/erase?"+v.Encode(), "application/octet-stream", keys, &out)
+}
+
+func (o EraseOptions) values() url.Values {
 	v := url.Values{"confirm": {"true"}}
 	if o.DryRun {
 		v = url.Values{"dry_run": {"true"}}
@@ -91,7 +113,7 @@ func (c *Client) StartErase(ctx context.Context, topic string, keys io.Reader, o
 	if o.Encoding != "" {
 		v.Set("encoding", o.Encoding)
 	}
-	return out, c.send(ctx, http.MethodPost, topicPath(topic)+"/erase?"+v.Encode(), "application/octet-stream", keys, &out)
+	return v
 }
 
 // Erases returns the erase requests of a topic, oldest first.

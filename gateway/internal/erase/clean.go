@@ -106,8 +106,22 @@ func (j *job) dropAllObjects(ctx context.Context, t control.Topic) {
 	}
 }
 
-// dropWALObjects releases the objects of the write-ahead log that hold a matching key. An object does
-// not show which of its batches were rejected, or to which topic they belong, so any match counts.
+// findWALObjects returns the objects of the write-ahead log that may hold a selected record. An object does
+// not show which of its batches were rejected, or to which topic they belong, so any matching key counts.
+// That would not do for a field, because the values of most other topics are undecodable.
+func (j *job) findWALObjects(ctx context.Context, keys Keys) ([]string, error) {
+	w, sel := j.o.Broker.WAL(), j.request.Selector
+	if sel.By == nil {
+		return w.FindObjects(ctx, keys.match)
+	}
+	newJudge, err := j.topicJudges(ctx, sel, keys)
+	if err != nil {
+		return nil, err
+	}
+	return w.FindRecords(ctx, j.request.TopicID, newJudge)
+}
+
+// dropWALObjects releases the objects that findWALObjects returns.
 func (j *job) dropWALObjects(ctx context.Context, keys Keys, online []tiers.NodeID) (err error) {
 	defer j.log.doing("searching the write-ahead log")()
 	w := j.o.Broker.WAL()
@@ -116,7 +130,7 @@ func (j *job) dropWALObjects(ctx context.Context, keys Keys, online []tiers.Node
 		if _, errs := j.calls.buffered.Scatter(ctx, nodeCalls(online, nil), nodeCall.node); cmp.Or(errs...) != nil {
 			return cmp.Or(errs...)
 		}
-		if j.walObjects, err = w.FindObjects(ctx, keys.match); err != nil {
+		if j.walObjects, err = j.findWALObjects(ctx, keys); err != nil {
 			return err
 		}
 		j.walSearched = true

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/internal/selection"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -60,26 +61,28 @@ func (j *job) rewrite(ctx context.Context, t control.Topic) bool {
 
 // rewritePartition follows a partition from leader to leader, and stores the result.
 func (j *job) rewritePartition(ctx context.Context, tp tiers.TopicPartition, x target) {
-	var total rewritten
+	var removed selection.Tally
+	var last rewritten
 	var uncounted bool
 	err := j.o.Broker.OnLeader(ctx, tp, func(leader tiers.NodeID) error {
 		x := x
 		x.Node = leader
 		defer j.log.watch(func(ctx context.Context) string { return j.describeRewrite(ctx, tp, x) })()
 		result, err := j.calls.rewrite.Call(ctx, leader, x)
-		total.Records, total.End = total.Records+result.Records, result.End
+		last, removed.Matched, removed.Others = result, removed.Matched+result.Records, removed.Others+result.Tally.Others
 		uncounted = uncounted || !result.Counted && mayHaveRewritten(err)
 		return err
 	})
 	defer j.lock()()
 	st := &j.request.Status
 	p := &st.Partitions[tp.Partition]
-	p.Records, st.Records = p.Records+total.Records, st.Records+total.Records
+	j.request.addRemoved(tp.Partition, removed)
 	p.Rewritten, st.Interrupted = j.log.note(err), st.Interrupted || uncounted
 	if p.Rewritten {
-		j.request.Bounds[tp.Partition].RewrittenBelow = total.End
+		j.request.Bounds[tp.Partition].RewrittenBelow = last.End
+		j.request.setUndecodable(tp.Partition, last.Tally)
 	}
-	if p.Rewritten || total.Records > 0 {
+	if p.Rewritten || removed.Matched+removed.Others > 0 {
 		j.log.note(j.store(ctx))
 	}
 }

@@ -40,20 +40,26 @@ func (s *Service) Run(ctx context.Context) {
 	rounds := semaphore.NewWeighted(maxRounds)
 	started, tidied := map[string]bool{}, time.Now().Add(time.Hour-tidyEvery)
 	for {
-		all, err := s.requests(ctx)
+		all, err := s.read(ctx)
 		wait := idleDelay
 		if err != nil && ctx.Err() == nil {
 			s.o.Log.Warn("reading the erase requests failed and will be retried", "err", err)
 			wait = lastDelay
 		}
-		for _, r := range all {
-			switch id := r.Selector.ID; {
-			case r.ended():
+		start := func(id string, needed bool, run func()) {
+			if !needed {
 				delete(started, id)
-			case !started[id]:
+			} else if !started[id] {
 				started[id] = true
-				jobs.Go(func() { (&job{Service: s, turn: make(chan struct{}, 1)}).run(ctx, id, rounds) })
+				jobs.Go(run)
 			}
+		}
+		for _, r := range all.requests {
+			id := r.Selector.ID
+			start(id, !r.done(), func() { (&job{Service: s, turn: make(chan struct{}, 1)}).run(ctx, id, rounds) })
+		}
+		for _, g := range all.groups {
+			start(g.ID, !g.ended() && g.cleaned(), func() { s.runGroup(ctx, g) })
 		}
 		if err == nil && time.Since(tidied) > tidyEvery && s.tidy(ctx, all) == nil {
 			tidied = time.Now()
@@ -64,7 +70,10 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// run repeats rounds until the stored request has ended.
+// done reports whether a request needs no job. The group finishes a part.
+func (r *request) done() bool { return r.ended() || r.Selector.Group != "" && r.cleaned() }
+
+// run repeats rounds until the stored request is done.
 func (j *job) run(ctx context.Context, id string, rounds *semaphore.Weighted) {
 	retry := pause.Doubling(firstDelay, lastDelay)
 	for j.round(ctx, id, rounds) {
@@ -72,23 +81,55 @@ func (j *job) run(ctx context.Context, id string, rounds *semaphore.Weighted) {
 			return
 		}
 	}
+	_, _ = j.wakeUp(ctx, struct{}{}) // it may have been the last part of a group
 }
 
-func (s *Service) tidy(ctx context.Context, all []*request) error {
+// tidy deletes the oldest ended requests, and what interrupted calls have left behind.
+func (s *Service) tidy(ctx context.Context, all stored) error {
 	sets, err := s.o.Sets.List(ctx, setPrefix)
 	for _, set := range sets {
-		needed := slices.ContainsFunc(all, func(r *request) bool { return setPrefix+r.Selector.ID == set.ID && !r.ended() })
+		owner, _, _ := strings.Cut(strings.TrimPrefix(set.ID, setPrefix), ".")
+		needed := slices.ContainsFunc(all.requests, func(r *request) bool { return r.Status.ID == owner && !r.ended() })
 		if !needed && time.Since(set.StoredAt) > tidyEvery {
 			err = errors.Join(err, s.o.Sets.Delete(ctx, set.ID))
 		}
 	}
-	for _, r := range all[:max(0, len(all)-keptRequests)] {
-		if r.ended() {
-			remove := func([]byte) ([]byte, error) { return nil, nil }
-			err = errors.Join(err, s.o.Documents.Update(ctx, documentKind, r.Selector.ID, remove))
+	groups, requests := all.obsolete(time.Now())
+	remove := func([]byte) ([]byte, error) { return nil, nil }
+	for _, id := range groups {
+		if failed := s.o.Documents.Update(ctx, groupKind, id, remove); failed != nil {
+			return errors.Join(err, failed) // a group must not outlast its parts
 		}
 	}
+	for _, r := range requests {
+		err = errors.Join(err, s.o.Documents.Update(ctx, documentKind, r.Selector.ID, remove))
+	}
 	return err
+}
+
+// obsolete returns the documents to delete.
+func (all stored) obsolete(now time.Time) (groups []string, requests []*request) {
+	newer := 0
+	for _, r := range slices.Backward(all.requests) {
+		if r.Selector.Group != "" {
+			continue
+		}
+		if newer++; newer > keptRequests && r.ended() {
+			requests = append(requests, r)
+		}
+	}
+	newer = 0
+	for _, g := range slices.Backward(all.groups) {
+		if newer += g.Parts; newer > keptParts && g.ended() {
+			groups, requests = append(groups, g.ID), append(requests, g.parts...)
+		}
+	}
+	for _, r := range all.unowned {
+		if r.ended() || now.Sub(r.Status.RequestedAt) > tidyEvery {
+			requests = append(requests, r)
+		}
+	}
+	return groups, requests
 }
 
 // job is an unfinished request, with what this process has learned about it.
@@ -113,7 +154,7 @@ func (j *job) round(ctx context.Context, id string, rounds *semaphore.Weighted) 
 		return true
 	}
 	j.request = new(request)
-	if json.Unmarshal(d.Body, j.request) != nil || j.request.ended() {
+	if json.Unmarshal(d.Body, j.request) != nil || j.request.done() {
 		return false
 	}
 	st := &j.request.Status
@@ -129,7 +170,7 @@ func (j *job) round(ctx context.Context, id string, rounds *semaphore.Weighted) 
 		rounds.Release(1)
 	}
 	stopReporting()
-	if j.log.note(err) && j.request.ended() || ctx.Err() != nil {
+	if j.log.note(err) && j.request.done() || ctx.Err() != nil {
 		return false
 	}
 	_, offline := j.nodes()
@@ -138,7 +179,7 @@ func (j *job) round(ctx context.Context, id string, rounds *semaphore.Weighted) 
 		j.o.Log.Warn("erase request is blocked",
 			"topic", st.Topic, "request", id, "reasons", strings.Join(now.blocked, "; "))
 	}
-	if j.request.ended() { // the last state was not stored, and the next round reads the previous one
+	if j.request.done() { // the last state was not stored, and the next round reads the previous one
 		err = j.show(ctx, id, now)
 	} else {
 		j.shown = now
@@ -213,8 +254,13 @@ func (j *job) awaitKeys(ctx context.Context) error {
 	return j.end(ctx, r, "the node that received it failed before it had stored the keys")
 }
 
+const finishing = "recording the result in a metadata snapshot, and deleting the keys"
+
 func (j *job) finish(ctx context.Context) error {
-	defer j.log.doing("recording the result in a metadata snapshot, and deleting the keys")()
+	if j.request.done() {
+		return nil
+	}
+	defer j.log.doing(finishing)()
 	if err := j.o.Broker.Snapshot(ctx); err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/internal/registry"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -33,6 +34,8 @@ const (
 
 	// keptRequests is how many ended requests stay in the control database.
 	keptRequests = 1000
+	// keptParts is the same for the parts of groups.
+	keptParts = 5 * maxTopics
 )
 
 // Options holds the dependencies of a Service.
@@ -45,6 +48,7 @@ type Options struct {
 	Disk      *local.Disk
 	Bucket    bool                        // the node has a bucket
 	Prune     func(context.Context) error // removes deleted segments from the node's caches
+	Registry  *registry.Client            // nil: fields can be read only in JSON
 	Log       hclog.Logger
 }
 
@@ -80,20 +84,34 @@ type Keys struct {
 func Prefix(prefix []byte) Keys { return Keys{Set: dataset.Of(prefix), PrefixLength: len(prefix)} }
 
 func (k Keys) match(key []byte) bool {
-	if k.PrefixLength == 0 {
-		return k.Set.Contains(key)
+	_, ok := k.index(key)
+	return ok
+}
+
+// index returns the Set.Index of what matches a key.
+func (k Keys) index(key []byte) (uint32, bool) {
+	if len(key) < k.PrefixLength {
+		return 0, false
 	}
-	return len(key) >= k.PrefixLength && k.Set.Contains(key[:k.PrefixLength])
+	return k.Set.Index(key[:cmp.Or(k.PrefixLength, len(key))])
 }
 
 // selector names the stored Keys of a request.
 type selector struct {
 	ID           string `json:"id"`
 	PrefixLength int    `json:"prefix_length,omitempty"`
+
+	// These are set for a part of a group. No data set has the ID of a part, so a release that ignores
+	// them finds no keys, and cannot compare the list with the wrong part of a record.
+	Group string          `json:"group,omitempty"`
+	By    *client.EraseBy `json:"by,omitempty"`
 }
 
+// erasesOthers reports whether a matching survivor takes its key's other records with it.
+func (sel selector) erasesOthers() bool { return sel.By != nil && sel.By.Compacted }
+
 func (s *Service) load(ctx context.Context, sel selector) (Keys, error) {
-	set, err := s.o.Sets.Load(ctx, setPrefix+sel.ID)
+	set, err := s.o.Sets.Load(ctx, setPrefix+cmp.Or(sel.Group, sel.ID))
 	return Keys{Set: set, PrefixLength: sel.PrefixLength}, err
 }
 
@@ -114,9 +132,16 @@ type bound struct {
 
 func (r *request) ended() bool { return r.Status.Ended() }
 
+// cleaned reports whether the request has nothing left to remove.
+func (r *request) cleaned() bool { return r.ended() || r.Status.State == client.EraseFinishing }
+
+func newID(now time.Time) string {
+	return now.UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
+}
+
 func newRequest(t control.Topic, keys Keys, now time.Time) *request {
-	id := now.UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
-	r := &request{Selector: selector{id, keys.PrefixLength}, TopicID: t.ID, Status: client.Erase{
+	id := newID(now)
+	r := &request{Selector: selector{ID: id, PrefixLength: keys.PrefixLength}, TopicID: t.ID, Status: client.Erase{
 		ID: id, Topic: t.Name, State: client.EraseRewriting, RequestedAt: now.UTC(),
 		Keys: keys.Set.Len(), Prefix: keys.PrefixLength > 0,
 	}}
@@ -165,7 +190,7 @@ func (s *Service) Count(ctx context.Context, t control.Topic, keys Keys) (_ clie
 	}
 	var found findings
 	if s.canSurvey(keys) {
-		found, err = s.surveyTopic(ctx, t, r.Selector, keys)
+		found, err = s.surveyKeys(ctx, t, r.Selector, keys)
 	} else {
 		var errs []error
 		found.records, errs = onLeaders(ctx, s, t, r, s.calls.count)
@@ -191,13 +216,8 @@ func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client
 		return client.Erase{}, err
 	}
 	r := newRequest(t, keys, s.o.Broker.Now())
-	bounds, errs := onLeaders(ctx, s, t, r, s.calls.bound)
-	if err := cmp.Or(errs...); err != nil {
-		return client.Erase{}, tiers.E(tiers.Other, op, t.Name,
-			"nothing was erased, because a partition has no working leader; see `strandline cluster status`: %w", err)
-	}
-	for _, b := range bounds {
-		r.Bounds = append(r.Bounds, bound{EraseBound: b})
+	if err := s.bind(ctx, t, r); err != nil {
+		return client.Erase{}, err
 	}
 	if err := s.o.Broker.Format().Require(ctx, format.RecordPolicies); err != nil {
 		return client.Erase{}, err
@@ -211,11 +231,32 @@ func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client
 		return client.Erase{}, err
 	}
 	defer s.wakeController(ctx)
-	if err := s.o.Broker.Snapshot(ctx); err != nil {
-		return client.Erase{}, tiers.E(tiers.RemoteUnavailable, op, t.Name,
-			"request %s has started, but it is not in the bucket yet, so a rebuild would lose it: %w", r.Status.ID, err)
+	if err := s.publish(ctx, r.Status.ID); err != nil {
+		return client.Erase{}, err
 	}
 	return found.addTo(shown(r)), nil
+}
+
+// bind limits a request to the records that t has now.
+func (s *Service) bind(ctx context.Context, t control.Topic, r *request) error {
+	bounds, errs := onLeaders(ctx, s, t, r, s.calls.bound)
+	if err := cmp.Or(errs...); err != nil {
+		return tiers.E(tiers.Other, op, t.Name,
+			"nothing was erased, because a partition has no working leader; see `strandline cluster status`: %w", err)
+	}
+	for _, b := range bounds {
+		r.Bounds = append(r.Bounds, bound{EraseBound: b})
+	}
+	return nil
+}
+
+// publish stores a request that has started in the bucket.
+func (s *Service) publish(ctx context.Context, id string) error {
+	if err := s.o.Broker.Snapshot(ctx); err != nil {
+		return tiers.E(tiers.RemoteUnavailable, "erase records", "",
+			"request %s has started, but it is not in the bucket yet, so a rebuild would lose it: %w", id, err)
+	}
+	return nil
 }
 
 // prepare stores the keys of a new request, and finds those without records if keys.Order asks for it.
@@ -226,7 +267,7 @@ func (s *Service) prepare(ctx context.Context, t control.Topic, r *request, keys
 	if err != nil || keys.Order == nil || !s.canSurvey(keys) {
 		return findings{}, err
 	}
-	found, err := s.surveyTopic(ctx, t, r.Selector, keys)
+	found, err := s.surveyKeys(ctx, t, r.Selector, keys)
 	if err != nil {
 		return found, fmt.Errorf("counting the records failed: %w", err)
 	}
@@ -246,9 +287,9 @@ func (s *Service) wakeController(ctx context.Context) {
 
 // List returns the requests for topics of a name, oldest first.
 func (s *Service) List(ctx context.Context, topic string) ([]client.Erase, error) {
-	all, err := s.requests(ctx)
+	all, err := s.read(ctx)
 	out := []client.Erase{}
-	for _, r := range all {
+	for _, r := range all.requests {
 		if r.Status.Topic == topic {
 			out = append(out, shown(r))
 		}
@@ -259,6 +300,9 @@ func (s *Service) List(ctx context.Context, topic string) ([]client.Erase, error
 // shown returns the status of a request, with empty lists in place of null.
 func shown(r *request) client.Erase {
 	out := r.Status
+	if r.done() && !r.ended() {
+		out.Waiting, out.Blocked = []string{"waiting for the request to finish in all of its topics"}, nil
+	}
 	for _, list := range []*[]string{&out.Waiting, &out.Blocked, &out.Remaining} {
 		*list = append([]string{}, *list...)
 	}
@@ -277,24 +321,37 @@ func (s *Service) requests(ctx context.Context) ([]*request, error) {
 	return all, err
 }
 
-// save stores a request. An ended request stays ended, even if a former controller still works on it.
+// save stores a request. One that is done stays so, even if a former controller still works on it.
 func (s *Service) save(ctx context.Context, r *request) error {
 	return s.o.Documents.Update(ctx, documentKind, r.Selector.ID, func(body []byte) ([]byte, error) {
 		var stored request
-		if json.Unmarshal(body, &stored) == nil && stored.ended() {
+		if json.Unmarshal(body, &stored) == nil && stored.done() {
 			return nil, tiers.E(tiers.InvalidRequest, op, r.Status.Topic, "request %s has ended", r.Status.ID)
 		}
 		return json.Marshal(r)
 	})
 }
 
-// end deletes the keys of a request and stores its last state. A reason abandons it.
+// edit changes a stored request, unless it has ended.
+func (s *Service) edit(ctx context.Context, id string, change func(*request)) error {
+	return s.o.Documents.Update(ctx, documentKind, id, func(body []byte) ([]byte, error) {
+		var r request
+		if json.Unmarshal(body, &r) != nil || r.ended() {
+			return body, nil //nolint:nilerr // it was deleted after it had ended
+		}
+		change(&r)
+		return json.Marshal(&r)
+	})
+}
+
+// end deletes the keys of a request, unless they are those of a group, and stores its last state. A
+// reason abandons it.
 func (s *Service) end(ctx context.Context, r *request, reason string) error {
 	if err := s.o.Sets.Delete(ctx, setPrefix+r.Selector.ID); err != nil {
 		return err
 	}
 	st := &r.Status
-	st.State, st.EndedAt, st.Waiting, st.Blocked, r.Bounds = client.EraseComplete, s.o.Broker.Now().UTC(), nil, nil, nil
+	r.conclude(s.o.Broker.Now(), false)
 	if reason != "" {
 		st.State, st.Blocked = client.EraseAbandoned, []string{reason}
 	}

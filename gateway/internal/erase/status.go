@@ -6,7 +6,6 @@ package erase
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -194,14 +193,7 @@ func (j *job) report(ctx context.Context, id string) (stop func()) {
 func (j *job) show(ctx context.Context, id string, now reasons) error {
 	defer j.lock()()
 	j.shown = now
-	return j.o.Documents.Update(ctx, documentKind, id, func(body []byte) ([]byte, error) {
-		var r request
-		if json.Unmarshal(body, &r) != nil || r.ended() {
-			return body, nil //nolint:nilerr // the next round ends the job
-		}
-		r.Status.Waiting, r.Status.Blocked = now.waiting, now.blocked
-		return json.Marshal(&r)
-	})
+	return j.edit(ctx, id, func(r *request) { r.Status.Waiting, r.Status.Blocked = now.waiting, now.blocked })
 }
 
 // store saves the request with the reasons that are shown. The caller must hold the lock.

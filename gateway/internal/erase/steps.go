@@ -9,10 +9,12 @@ import (
 	"io/fs"
 	"maps"
 	"strings"
+	"sync/atomic"
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/internal/selection"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -53,7 +55,8 @@ func (r *request) targets(t control.Topic) []target {
 type rewritten struct {
 	Records int64
 	End     tiers.Offset
-	Counted bool // Records is exact, even if the call failed
+	Counted bool            // Records is exact, even if the call failed
+	Tally   selection.Tally `json:",omitzero"` // not from release 0.3.0
 }
 
 // activity describes a rewrite in progress.
@@ -130,12 +133,16 @@ func withKeys[Out any](
 		if err != nil {
 			return out, err
 		}
-		return step(ctx, o, t, partition.Erased{EraseBound: t.Bound, Match: keys.match})
+		records, err := s.records(t.Selector, t.Partition.Index, keys.match)
+		if err != nil {
+			return out, err
+		}
+		return step(ctx, o, t, partition.Erased{EraseBound: t.Bound, Records: records})
 	})
 }
 
 func count(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (int64, error) {
-	return o.CountKeys(ctx, e.Match)
+	return o.CountErased(ctx, e)
 }
 
 func currentBound(ctx context.Context, o *partition.Owner, _ target) (partition.EraseBound, error) {
@@ -153,8 +160,11 @@ func (s *Service) rewriteLocal(ctx context.Context, t target) (rewritten, error)
 }
 
 func eraseKeys(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (rewritten, error) {
+	var tally atomic.Pointer[selection.Tally] // the pass can outlast the call
+	tally.Store(new(selection.Tally))
+	e.Records.Report = func(t selection.Tally) { tally.Store(&t) }
 	n, err := o.EraseKeys(ctx, e)
-	return rewritten{Records: n, End: o.EraseEnd(e.EraseBound)}, err
+	return rewritten{Records: n, End: o.EraseEnd(e.EraseBound), Tally: *tally.Load()}, err
 }
 
 func progress(ctx context.Context, o *partition.Owner, _ target) (out activity, err error) {

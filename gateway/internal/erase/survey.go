@@ -14,7 +14,9 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/internal/selection"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // bitmap is a set of small numbers, laid out as client.Erase.Matches.
@@ -30,12 +32,13 @@ type surveyCall struct {
 	Node       tiers.NodeID
 	Topic      tiers.TopicID
 	Partitions []int32
+	Others     bool // also count the other records of the keys whose survivor matches
 }
 
 // surveyed is the result of a surveyCall, also of one that failed.
 type surveyed struct {
-	Records map[int32]int64 // of the partitions that were read to their end
-	Matched bitmap          // by dataset.Set.Index
+	Tallies map[int32]selection.Tally // of the partitions that were read to their end
+	Matched bitmap                    // by dataset.Set.Index
 }
 
 // findings is the result for a topic. Without a survey, it has no more than records.
@@ -54,9 +57,26 @@ func (s *Service) canSurvey(keys Keys) bool {
 	return keys.PrefixLength == 0 && s.o.Broker.Format().Check(format.UnmatchedKeys) == nil
 }
 
-// surveyTopic has the leaders read the partitions of t. The keys must be stored.
-func (s *Service) surveyTopic(ctx context.Context, t control.Topic, sel selector, keys Keys) (findings, error) {
-	records, matched := map[int32]int64{}, newBitmap(keys.Set.Len())
+// surveyKeys surveys the topic of a request that is no part of a group.
+func (s *Service) surveyKeys(ctx context.Context, t control.Topic, sel selector, keys Keys) (findings, error) {
+	matched := newBitmap(keys.Set.Len())
+	tallies, err := s.surveyTopic(ctx, t, sel, matched, false)
+	if err != nil {
+		return findings{}, err
+	}
+	f := newFindings(keys, matched)
+	for i := range int32(len(tallies)) {
+		f.records = append(f.records, tallies[i].Matched)
+	}
+	return f, nil
+}
+
+// surveyTopic has the leaders read the partitions of t, and adds the keys that they find to matched. The
+// keys must be stored.
+func (s *Service) surveyTopic(
+	ctx context.Context, t control.Topic, sel selector, matched bitmap, others bool,
+) (map[int32]selection.Tally, error) {
+	tallies := map[int32]selection.Tally{}
 	partitions := broker.PartitionsOf(t)
 	errs := s.o.Broker.FollowLeaders(ctx, broker.ThroughFailover, partitions, func(pending []int) []error {
 		byLeader := map[tiers.NodeID][]int32{}
@@ -66,17 +86,17 @@ func (s *Service) surveyTopic(ctx context.Context, t control.Topic, sel selector
 		}
 		var calls []surveyCall
 		for node, indexes := range byLeader {
-			calls = append(calls, surveyCall{sel, node, t.ID, indexes})
+			calls = append(calls, surveyCall{sel, node, t.ID, indexes, others})
 		}
 		results, failures := s.survey.Scatter(ctx, calls, func(c surveyCall) tiers.NodeID { return c.Node })
 		errs := make([]error, len(pending))
 		for k, r := range results {
-			maps.Copy(records, r.Records)
+			maps.Copy(tallies, r.Tallies)
 			for i := range min(len(matched), len(r.Matched)) {
 				matched[i] |= r.Matched[i]
 			}
 			for _, index := range calls[k].Partitions {
-				if _, counted := records[index]; !counted {
+				if _, counted := tallies[index]; !counted {
 					position, _ := slices.BinarySearch(pending, int(index))
 					errs[position] = failures[k]
 				}
@@ -84,17 +104,11 @@ func (s *Service) surveyTopic(ctx context.Context, t control.Topic, sel selector
 		}
 		return errs
 	})
-	if err := cmp.Or(errs...); err != nil {
-		return findings{}, err
-	}
-	return newFindings(keys, records, matched), nil
+	return tallies, cmp.Or(errs...)
 }
 
-func newFindings(keys Keys, records map[int32]int64, matched bitmap) findings {
-	f := findings{records: make([]int64, len(records)), unmatched: new(keys.Set.Len())}
-	for i := range f.records {
-		f.records[i] = records[int32(i)]
-	}
+func newFindings(keys Keys, matched bitmap) findings {
+	f := findings{unmatched: new(keys.Set.Len())}
 	for _, b := range matched {
 		*f.unmatched -= bits.OnesCount8(b)
 	}
@@ -113,9 +127,9 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 	if err != nil {
 		return surveyed{}, err
 	}
-	out := surveyed{map[int32]int64{}, newBitmap(keys.Set.Len())}
+	out := surveyed{map[int32]selection.Tally{}, newBitmap(keys.Set.Len())}
 	match := func(key []byte) bool {
-		index, ok := keys.Set.Index(key)
+		index, ok := keys.index(key)
 		if ok {
 			out.Matched.add(index)
 		}
@@ -126,11 +140,19 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 		if err != nil {
 			return out, err
 		}
-		n, err := o.CountKeys(ctx, match)
+		records, err := s.records(c.Selector, index, match)
 		if err != nil {
 			return out, err
 		}
-		out.Records[index] = n
+		var tally selection.Tally
+		records.Report = func(t selection.Tally) { tally = t }
+		if !c.Others {
+			records.Survivors = nil
+		}
+		if _, err := o.CountErased(ctx, partition.Erased{Records: records}); err != nil {
+			return out, err
+		}
+		out.Tallies[index] = tally
 	}
 	return out, nil
 }

@@ -58,6 +58,8 @@ const (
 	// UnmatchedKeys is the support that all nodes need to find the keys of an erase request that have no
 	// record. Their number is stored only if the level is in force.
 	UnmatchedKeys Level = 3
+	// EraseGroups allows erase requests for several topics, or by a field or a header.
+	EraseGroups Level = 3
 	// SwitchIntents allows stored requests for a switch that waits for transactions.
 	SwitchIntents Level = 3
 	// Rules allows the topic settings of rules, which an earlier release would ignore.

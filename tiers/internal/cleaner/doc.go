@@ -50,4 +50,8 @@
 //   - CMP-K15: An erase request removes exactly the matching records that were written before it.
 //   - CMP-K16: An object-first partition is rewritten only below the start of its write-ahead log,
 //     from which replicas and readers could otherwise get the old records again.
+//   - CMP-K17: An erase request that removes a key's survivor also removes the key's other records from
+//     before the request, even if it is interrupted. This is the only exception to CMP-K15.
+//   - CMP-K18: An erase request keeps and counts the records of the log that it cannot decode. In a copy
+//     that no reader needs, such a record counts as a match.
 package cleaner

@@ -56,6 +56,15 @@ func holdsAny(offsets []tiers.Offset) func(from, end tiers.Offset) bool {
 // markIf replaces the round's marks. It calls drop for each keyed record of the batches whose offset
 // range is selected, and reads only the segments that have such a batch.
 func (r *Round) markIf(selected func(from, end tiers.Offset) bool, drop func(*batch.Record, keyHash) bool) error {
+	return r.markRecords(selected, func(rec *batch.Record, hash keyHash) (bool, error) {
+		return rec.Key != nil && drop(rec, hash), nil
+	})
+}
+
+// markRecords is markIf for all records, with a function that can fail.
+func (r *Round) markRecords(
+	selected func(from, end tiers.Offset) bool, drop func(*batch.Record, keyHash) (bool, error),
+) error {
 	r.marks = make([]marks, len(r.log.Segments))
 	for i, seg := range r.log.Segments {
 		m := &r.marks[i]
@@ -67,12 +76,13 @@ func (r *Round) markIf(selected func(from, end tiers.Offset) bool, drop func(*ba
 			m.records, m.digest = m.records+int(b.Count), addToDigest(m.digest, b.Header)
 			if !b.Control() && selected(b.BaseOffset, b.Next()) {
 				err = r.eachRecord(b, func(rec *batch.Record, hash keyHash) error {
-					if rec.Key != nil && drop(rec, hash) {
+					drops, err := drop(rec, hash)
+					if drops {
 						m.drop.set(position)
 						dropped++
 					}
 					position++
-					return nil
+					return err
 				})
 			}
 			if dropped < int(b.Count) {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/strandline-io/strandline/internal/selection"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/read"
@@ -48,16 +49,12 @@ func Waiting(name tiers.TopicPartition, format string, args ...any) error {
 	return tiers.Unlabeled(tiers.OffsetNotAvailable, fmt.Errorf("%s/%d: %s", name.Topic, name.Partition, text))
 }
 
-// Erased selects the records of an erase request.
-type Erased struct {
-	EraseBound
-	Match func(key []byte) bool // is not called for a null key
-}
-
 // EraseKeys removes the selected records, which lie below end, from the segments that serve the log.
 // It rewrites each segment that has one right after reading it, so its memory does not depend on the
-// size of the log. Result.PolicyDropped counts the records.
+// size of the log. Result.PolicyDropped counts the matching records.
 func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset) error {
+	x := newEraser(ctx, e)
+	defer x.report()
 	p.Rules.Erasing = true
 	log, err := p.open(ctx, view.NoLimit, false)
 	if err != nil {
@@ -66,11 +63,14 @@ func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset) error 
 	if err := p.checkReach(ctx, log, end); err != nil {
 		return err
 	}
+	if err := p.settleKeys(ctx, x, log, end); err != nil {
+		return err
+	}
 	p.Progress.Phase.Store("rewriting")
 	for i, u := range Before(p.units, func(u Unit) bool { return u.Base >= end }) {
 		one := *log
 		one.Segments = log.Segments[i : i+1]
-		if err := p.eraseUnit(ctx, &one, u, e, end); err != nil && p.Reader.Latest().LogStart < u.End {
+		if err := p.eraseUnit(ctx, &one, u, x, end); err != nil && p.Reader.Latest().LogStart < u.End {
 			return err
 		}
 	}
@@ -94,64 +94,69 @@ func (p *Pass) checkReach(ctx context.Context, log *Log, end tiers.Offset) error
 	})
 }
 
-func (p *Pass) eraseUnit(ctx context.Context, log *Log, u Unit, e Erased, end tiers.Offset) error {
+func (p *Pass) eraseUnit(ctx context.Context, log *Log, u Unit, x *eraser, end tiers.Offset) error {
 	r := log.newRound(NewKeyMap(0, 0, Survivor{}), log.Start)
-	var count int64
-	err := r.markIf(func(from, _ tiers.Offset) bool { return from < end }, func(rec *batch.Record, _ keyHash) bool {
-		drop := rec.Offset < end && e.Match(rec.Key)
-		if drop {
-			count++
+	tally, found := x.tally, false // its removals count only after the rewrite
+	below := func(from, _ tiers.Offset) bool { return from < end }
+	err := r.markRecords(below, func(rec *batch.Record, _ keyHash) (drop bool, err error) {
+		if rec.Offset < end {
+			drop, err = x.selects(rec, log.Start, &tally)
 		}
-		return drop
+		found = found || drop
+		return drop, err
 	})
-	found := count > 0
 	// A read skips the duplicate and the discarded parts of remote segments.
 	if len(u.rows) > 1 || len(u.pieces) == 1 && u.pieces[0].End < u.End {
 		for _, row := range u.rows {
 			if err == nil && !found {
-				found, _, err = p.scanObject(ctx, row, e)
+				found, _, err = p.scanObject(ctx, row, x, false)
 			}
 		}
 	}
-	if err != nil || !found {
-		return err
+	if err == nil && found && p.Result.Written == 0 {
+		err = p.Host.MarkRewritten(ctx)
 	}
-	if p.Result.Written == 0 {
-		if err := p.Host.MarkRewritten(ctx); err != nil {
-			return err
-		}
+	if err == nil && found {
+		err = p.rewriteGroup(ctx, r, Group{0, 1}, []Unit{u})
 	}
-	if err := p.rewriteGroup(ctx, r, Group{0, 1}, []Unit{u}); err != nil {
-		return err
+	if err == nil {
+		x.tally, p.Result.PolicyDropped = tally, tally.Matched
 	}
-	p.Result.PolicyDropped += count
-	return nil
+	return err
 }
 
 // scanObject reports whether the records object of seg holds a selected record, and returns the end
-// of its batches. It needs no metadata object. An object that cannot be decoded may hold any record.
+// of its batches. It needs no metadata object. An object that cannot be decoded may hold any record,
+// and so may an undecodable value, unless the object is vetted: the request has chosen to keep that value.
 func (p *Pass) scanObject(
-	ctx context.Context, seg tiers.RemoteSegment, e Erased,
+	ctx context.Context, seg tiers.RemoteSegment, x *eraser, vetted bool,
 ) (found bool, end tiers.Offset, err error) {
-	var readErr error
+	var failure error // that says nothing about the object
 	fill := func(dst []byte, pos int64) error {
 		n, err := p.Reader.Cache.Bucket().ReadAt(ctx, remote.SegmentKey(seg), dst, pos)
-		if readErr = err; n == len(dst) {
-			readErr = p.countRead(ctx, n)
+		if failure = err; n == len(dst) {
+			failure = p.countRead(ctx, n)
 		}
-		return readErr
+		return failure
 	}
 	decoder := batch.NewDecoder(p.Rules.MaxBatchBytes)
 	err = p.scanner.Scan(fill, seg.Size, 0, view.NoLimit, func(b batch.Batch) error {
-		if end = b.Next(); found || b.Control() {
+		if end = b.Next(); found {
 			return nil
 		}
-		return decoder.Records(b.Bytes, func(rec batch.Record) bool {
-			found = rec.Key != nil && e.follows(seg.Gen, b.LeaderEpoch, rec.Offset) && e.Match(rec.Key)
-			return !found
+		return eachData(decoder, b, func(rec *batch.Record) error {
+			if found || !x.bound.follows(seg.Gen, b.LeaderEpoch, rec.Offset) {
+				return nil
+			}
+			verdict, err := x.judge(rec)
+			if err != nil && verdict != selection.Undecodable {
+				failure = err
+			}
+			found = verdict == selection.Matches || verdict == selection.Undecodable && !vetted || x.keys.Has(rec.Key)
+			return failure
 		})
 	})
-	return found || err != nil, end, readErr
+	return found || err != nil, end, failure
 }
 
 // Leftover is a segment in the bucket that does not serve the log, and holds an erased record.
@@ -162,12 +167,21 @@ type Leftover struct {
 
 // FindLeftovers lists the objects of a partition. It reads those that do not serve the log of v,
 // because they are replaced, expired, discarded or orphaned. scanned has the segments that earlier
-// calls have read, with their end offsets if they hold a selected record, and 0 otherwise.
+// calls have read, with their end offsets if they hold a selected record, and 0 otherwise. It also
+// marks the segments that have served the log since the rewrite. Their undecodable values are those
+// that the request has kept, and every later compaction would otherwise make it wait again.
 func (p *Pass) FindLeftovers(
 	ctx context.Context, id tiers.PartitionID, e Erased, scanned map[tiers.SegmentID]tiers.Offset,
 ) (found []Leftover, _ error) {
-	v := p.Reader.Latest()
+	const wasServed = -1
+	v, x := p.Reader.Latest(), newEraser(ctx, e)
+	if err := x.loadKeys(ctx); err != nil {
+		return nil, err
+	}
 	served := Served(v)
+	for id := range served {
+		scanned[id] = wasServed
+	}
 	for o, err := range p.Reader.Cache.Bucket().List(ctx, remote.ListOptions{Prefix: remote.PartitionPrefix(id)}) {
 		if err != nil {
 			return nil, tiers.E(tiers.RemoteUnavailable, "list the objects of", p.Reader.Place, "%w", err)
@@ -179,12 +193,12 @@ func (p *Pass) FindLeftovers(
 		}
 		seg := name.Segment()
 		end, known := scanned[name.ID]
-		if seg.Size = o.Size; !known {
-			holds, last, err := p.scanObject(ctx, seg, e)
+		if seg.Size = o.Size; !known || end == wasServed {
+			holds, last, err := p.scanObject(ctx, seg, x, known)
 			if err != nil && !errors.Is(err, remote.ErrNotFound) {
 				return nil, tiers.E(tiers.RemoteUnavailable, "read", o.Key, "%w", err)
 			}
-			if holds && err == nil {
+			if end = 0; holds && err == nil {
 				end = max(last, seg.Base+1)
 			}
 			scanned[name.ID] = end
@@ -214,22 +228,6 @@ func Served(v *view.View) map[tiers.SegmentID]bool {
 		}
 		from = next.From
 	}
-}
-
-// CountKeys counts the records of the log that have a matching key, including aborted ones and those
-// of open transactions. It reads as a consumer does, and needs no Host.
-func (p *Pass) CountKeys(ctx context.Context, match func(key []byte) bool) (count int64, _ error) {
-	v := p.Reader.Latest()
-	decoder := batch.NewDecoder(p.Rules.MaxBatchBytes)
-	err := p.Reader.EachBatch(ctx, v.LogStart, v.HighWatermark, read.ReadUncommitted, func(b batch.Batch) error {
-		return decoder.Records(b.Bytes, func(rec batch.Record) bool {
-			if rec.Offset >= v.LogStart && rec.Key != nil && match(rec.Key) {
-				count++
-			}
-			return true
-		})
-	})
-	return count, errors.Join(v.Err, err)
 }
 
 // Deletable returns the leftovers that no reader or rebuild needs, given a View with a complete index.

@@ -1,0 +1,137 @@
+package erase
+
+// The topics of a request, and what it compares in each.
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Limits of one request.
+const (
+	maxTopics   = 1000
+	maxCompared = 16  // fields and headers of a topic
+	maxName     = 256 // bytes of a path or a header name
+)
+
+// choice is a topic of a request.
+type choice struct {
+	by    client.EraseBy
+	named bool // not only by a prefix
+}
+
+func invalid(format string, args ...any) error {
+	return tiers.E(tiers.InvalidRequest, "erase records", "", format, args...)
+}
+
+// choose applies targets to the names of all topics. Every target must select one.
+func choose(targets []client.EraseTarget, topics []string) (map[string]choice, error) {
+	if len(targets) == 0 {
+		return nil, invalid("name at least one topic")
+	}
+	precedence := func(t client.EraseTarget) int {
+		if t.Prefix {
+			return len(t.Topic)
+		}
+		return control.MaxTopicName + 1
+	}
+	chosen, chosenBy := map[string]choice{}, map[string]int{}
+	for _, t := range targets {
+		selected := slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
+			return name != t.Topic && (!t.Prefix || !strings.HasPrefix(name, t.Topic))
+		})
+		if err := checkTarget(t, len(selected)); err != nil {
+			return nil, err
+		}
+		for _, name := range selected {
+			if precedence(t) > chosenBy[name] {
+				chosen[name], chosenBy[name] = choice{named: !t.Prefix}, precedence(t)
+			}
+			if c := chosen[name]; precedence(t) == chosenBy[name] {
+				chosen[name] = choice{with(c.by, t), c.named}
+			}
+			if by := chosen[name].by; len(by.Fields)+len(by.Headers) > maxCompared {
+				return nil, invalid("a request can compare at most %d fields and headers of a topic", maxCompared)
+			}
+		}
+	}
+	if len(chosen) > maxTopics {
+		return nil, invalid("the request covers %d topics, and at most %d are allowed", len(chosen), maxTopics)
+	}
+	return chosen, nil
+}
+
+func checkTarget(t client.EraseTarget, selected int) error {
+	switch {
+	case t.Prefix && strings.HasPrefix(t.Topic, "_"):
+		return invalid("a prefix cannot begin with an underscore, because topics such as _schemas hold the state " +
+			"of other systems; name such topics one by one")
+	case selected == 0 && t.Prefix:
+		return tiers.E(tiers.UnknownTopicOrPartition, "find topics", t.Topic+"*", "no topic begins with this prefix")
+	case selected == 0:
+		return tiers.E(tiers.UnknownTopicOrPartition, "find topic", t.Topic, "there is no such topic")
+	case len(t.Field)+len(t.Header) > maxName:
+		return invalid("a path or a header name can have at most %d bytes", maxName)
+	case t.Field != "":
+		_, err := parsePaths([]string{t.Field})
+		return err
+	}
+	return nil
+}
+
+func with(by client.EraseBy, t client.EraseTarget) client.EraseBy {
+	switch {
+	case t.Field == "" && t.Header == "":
+		by.Key = true
+	case t.Field != "" && !slices.Contains(by.Fields, t.Field):
+		by.Fields = append(by.Fields, t.Field)
+	case t.Header != "" && !slices.Contains(by.Headers, t.Header):
+		by.Headers = append(by.Headers, t.Header)
+	}
+	return by
+}
+
+// pin completes a choice with the settings of its topic, and checks that a request can start there.
+func (s *Service) pin(ctx context.Context, t control.Topic, c choice, keys Keys) (*client.EraseBy, error) {
+	by := c.by
+	if len(by.Fields)+len(by.Headers) > 0 {
+		if keys.PrefixLength > 0 {
+			return nil, invalid("a key prefix is compared only with keys; use a list for a field or a header")
+		}
+		by.Compacted = strings.Contains(s.setting(t, "cleanup.policy"), "compact")
+	}
+	if len(by.Fields) > 0 {
+		by.Format = s.setting(t, "strandline.value.format")
+	}
+	if _, err := s.judges(&by, nil); err != nil {
+		return nil, fmt.Errorf("%s %s: %w", op, t.Name, err)
+	}
+	if c.named && needsSchemas(by) { // the topics of a prefix need not all have the field
+		if err := s.checkSchemas(ctx, t.Name, by); err != nil {
+			return nil, err
+		}
+	}
+	return &by, s.check(t)
+}
+
+// checkSchemas rejects a path that no version of the subject TOPIC-value has, if the subject exists.
+func (s *Service) checkSchemas(ctx context.Context, topic string, by client.EraseBy) error {
+	schemas, err := s.o.Registry.Versions(ctx, topic+"-value")
+	if err != nil {
+		return tiers.E(tiers.RemoteUnavailable, op, topic, "nothing was erased: %w", err)
+	}
+	paths, err := parsePaths(by.Fields)
+	for _, path := range paths {
+		if len(schemas) > 0 && !slices.ContainsFunc(schemas, func(s *field.Schema) bool { return s.Has(path) }) {
+			return tiers.E(tiers.InvalidRequest, op, topic, "no schema of %s-value has the field %s", topic, path)
+		}
+	}
+	return err
+}

@@ -1,0 +1,164 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strandline-io/strandline/internal/selection"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// valueErase selects the value "secret". A value that begins with a question mark is undecodable.
+type valueErase struct {
+	Erased
+	tally    selection.Tally
+	stored   []selection.KeyHash
+	storeErr error
+	failAt   string // a value whose second verdict is not available
+	seen     bool
+}
+
+func (r *cleanRig) eraseValues(compacted bool) *valueErase {
+	e := &valueErase{Erased: Erased{EraseBound: r.eraseBound().EraseBound}}
+	e.Records = &selection.Records{
+		NewJudge: func(context.Context) selection.Judge { return e.judge },
+		Report:   func(t selection.Tally) { e.tally = t },
+	}
+	if compacted {
+		e.Records.Survivors = e
+	}
+	return e
+}
+
+func (e *valueErase) judge(r *batch.Record) (selection.Verdict, error) {
+	value := string(r.Value)
+	if value == e.failAt && value != "" {
+		if e.seen = !e.seen; !e.seen {
+			return selection.Lacks, errors.New("no registry")
+		}
+	}
+	switch {
+	case value == "secret":
+		return selection.Matches, nil
+	case strings.HasPrefix(value, "?"):
+		return selection.Undecodable, errors.New("malformed")
+	}
+	return selection.Differs, nil
+}
+
+func (e *valueErase) Load(context.Context) (selection.KeySet, error) {
+	if e.stored == nil {
+		return nil, nil
+	}
+	return func(key selection.KeyHash) bool { return slices.Contains(e.stored, key) }, nil
+}
+
+func (e *valueErase) Store(ctx context.Context, keys []selection.KeyHash) (selection.KeySet, error) {
+	if e.storeErr != nil {
+		return nil, e.storeErr
+	}
+	e.stored = keys
+	return e.Load(ctx)
+}
+
+func (e *valueErase) wantTally(r *cleanRig, want string) {
+	r.t.Helper()
+	if got := fmt.Sprint(e.tally.Matched, e.tally.Others, e.tally.Undecodable, e.tally.Offsets); got != want {
+		r.t.Errorf("the counts are %s, want %s", got, want)
+	}
+}
+
+func TestK17EraseOfASurvivorExposesNoOlderValue(t *testing.T) {
+	onEveryTier(t, func(r *cleanRig) {
+		r.write("a=old b=old c=secret d=? e=old | a=secret b=secret c=new d=secret _=secret | b=new |")
+		r.abortedWrite("e=secret")
+		e := r.eraseValues(true)
+		_, err := r.o.CountErased(r.t.Context(), e.Erased)
+		r.must(err)
+		e.wantTally(r, "6 2 0 []")
+		r.write("a=later")
+		e.storeErr = errors.New("no bucket")
+		if _, err := r.o.EraseKeys(r.t.Context(), e.Erased); !errors.Is(err, e.storeErr) || e.tally.Matched > 0 {
+			r.t.Errorf("%d records were removed before the keys were stored: %v", e.tally.Matched, err)
+		}
+		e.storeErr = nil
+		r.erase(e.Erased)
+		e.wantTally(r, "6 2 0 []")
+		r.wantValues("1:old 4:old 7:new 10:new 13:later")
+	})
+}
+
+// The survivor precedes a record that it outranks, so the second attempt no longer finds it.
+func TestK17ResumedEraseRemembersTheSurvivors(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		r.config.Compaction.ByTimestamp = true
+		r.restart()
+		r.write("a=secret@9 b=best@9 | c=?@1 a=outranked@5 b=secret@5 |")
+		e := r.eraseValues(true)
+		e.failAt = "?"
+		if n, err := r.o.EraseKeys(r.t.Context(), e.Erased); n != 1 || err == nil {
+			r.t.Fatalf("the first attempt removed %d records: %v", n, err)
+		}
+		e.failAt = ""
+		r.restart()
+		r.erase(e.Erased)
+		r.wantValues("1:best 2:?")
+	})
+}
+
+func TestK18UndecodableRecordsStayOnlyInTheLog(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		r.config.Compaction = Compaction{}
+		r.restart()
+		r.write("a=?secret b=1 | a=? b=? c=1 d=? |")
+		_, err := r.o.DeleteRecords(r.t.Context(), 1)
+		r.must(err)
+		var orphan string
+		for row := range r.o.latest().Index.All() {
+			data, _ := r.bucket.Bytes(remote.SegmentKey(row))
+			row.ID[0] ^= 0xff
+			orphan = remote.SegmentKey(row)
+			_, err := r.bucket.Put(r.t.Context(), orphan, remote.BytesBody(data), remote.PutOptions{})
+			r.must(err)
+		}
+		e := r.eraseValues(false)
+		r.erase(e.Erased)
+		e.wantTally(r, "0 0 3 [{2 4} {5 6}]")
+		r.wantValues("1:1 2:? 3:? 4:1 5:?")
+		if _, ok := r.bucket.Bytes(orphan); ok {
+			r.t.Error("an orphan with an undecodable record remains")
+		}
+	})
+}
+
+// A rewrite is in the bucket before it serves the log, and it has the undecodable records that stay.
+func TestK18EraseSparesARewriteInProgress(t *testing.T) {
+	onTier(t, "remote", func(r *cleanRig) {
+		r.write("a=? b=1 b=2 |")
+		e, scanned := r.eraseValues(true), map[tiers.SegmentID]tiers.Offset{}
+		_, err := r.o.EraseKeys(r.t.Context(), e.Erased)
+		r.must(errors.Join(err, r.o.DropErasedObjects(r.t.Context(), e.Erased, scanned)))
+		hold, done := make(chan struct{}), make(chan error)
+		r.bucket.Add(memory.Fault{Ops: memory.OpStat, Key: remote.TopicsPrefix, Hold: hold})
+		go func() { _, err := r.o.Compact(r.t.Context()); done <- err }()
+		synctest.Wait()
+		wantKind(r.t, r.o.DropErasedObjects(r.t.Context(), e.Erased, scanned), tiers.OffsetNotAvailable)
+		time.Sleep(time.Second)
+		close(hold)
+		r.must(<-done)
+		// The segment that the pass has replaced has only what the request chose to keep.
+		r.must(r.o.DropErasedObjects(r.t.Context(), e.Erased, scanned))
+		time.Sleep(10 * time.Minute)
+		r.restart()
+		r.wantValues("0:? 2:2")
+	})
+}
