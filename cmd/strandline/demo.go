@@ -106,7 +106,7 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 	s.report("using data directory %s and bucket %s", s.config.DataDir, s.config.Bucket)
 	for _, step := range []func(context.Context) error{
 		s.start, s.create, s.produce(20, "in the first leader epoch"), s.restart, s.produce(40, "in the second leader epoch"), s.tier, s.eraseCustomer,
-		s.switchUnderLoad, s.eraseOnRequest, s.applyPolicy, s.applyRules, s.transfer,
+		s.switchUnderLoad, s.eraseOnRequest, s.applyPolicy, s.applyRules, s.eraseEverywhere, s.transfer,
 		s.produce(100, "to the write-ahead log in the bucket"), s.loseMachine, s.rebuild, s.start,
 		s.checkErased, s.checkRules, s.checkTransfer, s.compare, s.serve,
 	} {

@@ -16,12 +16,13 @@ import (
 )
 
 const (
-	demoTable     = "customers"
-	demoCustomers = 100
-	demoVersions  = 5 // of each customer
-	demoErased    = "42/"
-	demoForgotten = "7/address"
-	demoTableEnd  = demoCustomers*demoVersions + 2 // with the records that follow the switch
+	demoTable      = "customers"
+	demoCustomers  = 100
+	demoVersions   = 5 // of each customer
+	demoErased     = "42/"
+	demoForgotten  = "7/address"
+	demoEverywhere = "13/address"                   // is erased by key here, and by a field from the events
+	demoTableEnd   = demoCustomers*demoVersions + 2 // with the records that follow the switch
 )
 
 // eraseCustomer uploads a compacted topic and then rewrites it with a compaction policy.
@@ -87,7 +88,23 @@ func (s *demoRun) eraseOnRequest(ctx context.Context) error {
 
 // checkErased verifies that the rebuilt topic has exactly the latest values of the other customers.
 func (s *demoRun) checkErased(ctx context.Context) error {
-	cl, err := s.kafka(kgo.ConsumeTopics(demoTable))
+	const want = demoCustomers - 2 // three are erased, and one has joined
+	err := s.checkSurvivors(ctx, demoTable, demoTableEnd, want, func(r *kgo.Record) bool {
+		key := string(r.Key)
+		erased := strings.HasPrefix(key, demoErased) || key == demoForgotten || key == demoEverywhere
+		return !erased && string(r.Value) == strconv.Itoa(demoVersions)
+	})
+	if err == nil {
+		s.report("the topic %s has the latest value of %d keys, and no erased record came back", demoTable, want)
+	}
+	return err
+}
+
+// checkSurvivors reads a topic of one partition up to end. It must have want records, all of them expected.
+func (s *demoRun) checkSurvivors(
+	ctx context.Context, topic string, end int64, want int, expected func(*kgo.Record) bool,
+) error {
+	cl, err := s.kafka(kgo.ConsumeTopics(topic))
 	if err != nil {
 		return err
 	}
@@ -95,22 +112,20 @@ func (s *demoRun) checkErased(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	count := 0
-	for next := int64(0); next < demoTableEnd; {
+	for next := int64(0); next < end; {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("consume topic %s: %w", demoTable, err)
+			return fmt.Errorf("consume topic %s: %w", topic, err)
 		}
 		for r := range fetches.RecordsAll() {
-			erased := strings.HasPrefix(string(r.Key), demoErased) || string(r.Key) == demoForgotten
-			if erased || string(r.Value) != strconv.Itoa(demoVersions) {
-				return fmt.Errorf("the rebuild restored a record that had been removed, at offset %d of topic %s", r.Offset, demoTable)
+			if !expected(r) {
+				return fmt.Errorf("the rebuild restored a removed record or value at offset %d of topic %s", r.Offset, topic)
 			}
 			count, next = count+1, r.Offset+1
 		}
 	}
-	if count != demoCustomers-1 {
-		return fmt.Errorf("topic %s has %d records after the rebuild, expected %d", demoTable, count, demoCustomers-1)
+	if count != want {
+		return fmt.Errorf("topic %s has %d records after the rebuild, expected %d", topic, count, want)
 	}
-	s.report("the topic %s has the latest value of %d keys, and no erased record came back", demoTable, count)
 	return nil
 }

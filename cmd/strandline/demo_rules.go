@@ -1,12 +1,12 @@
 package main
 
-// The steps of the demo that apply rules to a topic of JSON events.
+// The steps of the demo that apply rules to a topic of JSON events, and erase from it by a field.
 
 import (
 	"context"
 	"fmt"
+	"io"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -17,11 +17,15 @@ const (
 	demoEvents     = "signups"
 	demoEventCount = 100
 	demoTestEvery  = 10 // the first of so many events is a test
+	demoActive     = 20 // the customers that have events
 	demoRules      = "- drop: value.test == true\n- redact: [email]\n"
 )
 
+func demoCustomerOf(event int64) string { return fmt.Sprintf("%d/address", event%demoActive) }
+
 func demoEvent(i int64, email string) string {
-	return fmt.Sprintf(`{"id": %d, "test": %t, "email": %q}`, i, i%demoTestEvery == 0, email)
+	const form = `{"id": %d, "customer": %q, "test": %t, "email": %q}`
+	return fmt.Sprintf(form, i, demoCustomerOf(i), i%demoTestEvery == 0, email)
 }
 
 // applyRules drops the test events of an uncompacted topic, and redacts the addresses in the others.
@@ -52,31 +56,35 @@ func (s *demoRun) applyRules(ctx context.Context) error {
 	return nil
 }
 
-// checkRules verifies that the rebuilt topic has exactly the records that the rules left.
-func (s *demoRun) checkRules(ctx context.Context) error {
-	cl, err := s.kafka(kgo.ConsumeTopics(demoEvents))
+// eraseEverywhere erases one customer from two topics: by key in the table, and by a field in the events.
+func (s *demoRun) eraseEverywhere(ctx context.Context) error {
+	a := s.admin()
+	receipt, err := a.EraseTopics(ctx, strings.NewReader(demoEverywhere), client.EraseTopicsOptions{
+		Targets: []client.EraseTarget{{Topic: demoTable}, {Topic: demoEvents, Field: "customer"}},
+	})
+	if err == nil {
+		receipt, err = awaitReceipt(ctx, a, receipt, io.Discard, 0)
+	}
 	if err != nil {
 		return err
 	}
-	defer cl.Close()
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
-	count := 0
-	for next := int64(0); next < demoEventCount; {
-		fetches := cl.PollFetches(ctx)
-		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("consume topic %s: %w", demoEvents, err)
-		}
-		for r := range fetches.RecordsAll() {
-			if r.Offset%demoTestEvery == 0 || string(r.Value) != demoEvent(r.Offset, "REDACTED") {
-				return fmt.Errorf("the rebuild undid a rule at offset %d of topic %s", r.Offset, demoEvents)
-			}
-			count, next = count+1, r.Offset+1
-		}
+	var counts []string
+	for _, t := range receipt.Topics {
+		counts = append(counts, fmt.Sprintf("%s of %s by %s", erasedText(t), t.Topic, t.By))
 	}
-	if want := demoEventCount - demoEventCount/demoTestEvery; count != want {
-		return fmt.Errorf("topic %s has %d records after the rebuild, expected %d", demoEvents, count, want)
-	}
-	s.report("the topic %s has %d events, and no test event or address came back", demoEvents, count)
+	s.report("one request erased a customer everywhere: %s", strings.Join(counts, " and "))
 	return nil
+}
+
+// checkRules verifies that the rebuilt topic has exactly the records that the rules and the erasure left.
+func (s *demoRun) checkRules(ctx context.Context) error {
+	const want = demoEventCount - demoEventCount/demoTestEvery - demoEventCount/demoActive
+	err := s.checkSurvivors(ctx, demoEvents, demoEventCount, want, func(r *kgo.Record) bool {
+		removed := r.Offset%demoTestEvery == 0 || demoCustomerOf(r.Offset) == demoEverywhere
+		return !removed && string(r.Value) == demoEvent(r.Offset, "REDACTED")
+	})
+	if err == nil {
+		s.report("the topic %s has %d events, and no test event, address or erased customer came back", demoEvents, want)
+	}
+	return err
 }

@@ -17,7 +17,13 @@ func TestDemo(t *testing.T) {
 		demoOptions
 		want []string
 	}{
-		"generated":   {demoOptions{records: 4000}, []string{`evicted [1-9]\d* records`, `sealed at offset \d+, last classic leader epoch 1, the write-ahead log holds .* \(leader epoch 1\) is in segment topics/`, "had not released", "99 records kept, 400 superseded, 1 dropped by the policy", "latest value of 99 keys", "all 4000 records are the same"}},
+		"generated": {demoOptions{records: 4000}, []string{
+			`evicted [1-9]\d* records`,
+			`sealed at offset \d+, last classic leader epoch 1, the write-ahead log holds .* \(leader epoch 1\) ` +
+				`is in segment topics/`,
+			"had not released", "99 records kept, 400 superseded, 1 dropped by the policy", "latest value of 98 keys",
+			"1 record of customers by key and 5 records of signups by field customer", "all 4000 records are the same",
+		}},
 		"three lines": {demoOptions{records: 1, file: file}, []string{"all 3 records are the same"}},
 	} {
 		t.Run(name, func(t *testing.T) {
