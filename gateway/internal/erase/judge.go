@@ -90,7 +90,10 @@ func (s *Service) judges(by *client.EraseBy, listed func([]byte) bool) (func(con
 	}
 	paths, err := parsePaths(by.Fields)
 	return func(ctx context.Context) selection.Judge {
-		lookup := func(id field.ID) (*field.Schema, error) { return s.o.Registry.Schema(ctx, id) }
+		var lookup field.Lookup
+		if s.o.Registry != nil {
+			lookup = func(id field.ID) (*field.Schema, error) { return s.o.Registry.Schema(ctx, id) }
+		}
 		j := &judge{by: *by, paths: paths, listed: listed, decoder: field.NewDecoder(field.Format(by.Format), lookup)}
 		return j.judge
 	}, err
