@@ -133,6 +133,9 @@ func (f *switchFlags) run(c *cobra.Command, args []string) error {
 	statuses := []client.SwitchStatus{}
 	for _, t := range all {
 		if t.err == nil && f.wait {
+			if len(args) > 1 && !t.status.Done {
+				human.Fprintf(c.ErrOrStderr(), "waiting for topic %s\n", t.topic)
+			}
 			t.status, t.err = awaitSwitch(c.Context(), f.client(), t.status, c.ErrOrStderr())
 		}
 		switch {
