@@ -2,6 +2,7 @@ package field
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"strconv"
 )
@@ -23,10 +24,7 @@ func (v Value) Identifiers(path Path, visit func(text []byte)) (failed error) {
 	}
 	step, position, found := path[0], 0, false
 	descend := func(child Value) {
-		if err := child.Identifiers(path[1:], visit); failed == nil {
-			failed = err
-		}
-		found = true
+		found, failed = true, cmp.Or(failed, child.Identifiers(path[1:], visit))
 	}
 	for i := v.n.first; i != 0; i = v.d.nodes[i].next {
 		child := &v.d.nodes[i]

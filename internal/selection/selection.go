@@ -94,7 +94,8 @@ type Range struct{ Start, End tiers.Offset }
 
 // AddUndecodable counts a record. Offsets must ascend.
 func (t *Tally) AddUndecodable(o tiers.Offset, cause error) {
-	if t.Undecodable++; t.Cause == "" {
+	t.Undecodable++
+	if t.Cause == "" {
 		t.Cause = cause.Error()
 	}
 	if n := len(t.Offsets); n > 0 && t.Offsets[n-1].End == o {

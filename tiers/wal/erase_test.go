@@ -2,11 +2,37 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/selection"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
+
+func TestUndecodableRecordsMatchUnlessAnotherTopicOwnsThem(t *testing.T) {
+	withRig(t, func(r *rig) {
+		w, owner, other := r.start(), switched(0).ID.Topic, tiers.TopicID{8}
+		r.write(r.lead(w, switched(0)), "a")
+		want := func(topic tiers.TopicID, verdict selection.Verdict, objects int) {
+			judge := func(*batch.Record) (selection.Verdict, error) { return verdict, errors.New("no schema") }
+			keys, err := w.FindRecords(r.Context(), topic, func(context.Context) selection.Judge { return judge })
+			if len(keys) != objects || (err != nil) != (verdict != selection.Undecodable) {
+				r.Errorf("topic %s, verdict %d: %v, %v", topic, verdict, keys, err)
+			}
+		}
+		want(owner, selection.Undecodable, 1)
+		want(owner, selection.Lacks, 0) // the verdict is not known yet
+		want(other, selection.Undecodable, 0)
+		data, _ := r.bucket.Bytes(r.bucket.Keys(dataPrefix)[0])
+		_, err := r.bucket.Put(r.Context(), objectID{1}.key(), remote.BytesBody(data), remote.PutOptions{})
+		r.must(err)
+		want(other, selection.Undecodable, 1) // no commit names the topic of the copy
+	})
+}
 
 func TestAwaitBufferedWaitsForASlowEarlierObject(t *testing.T) {
 	withRig(t, func(r *rig) {

@@ -94,7 +94,8 @@ func (s *Service) surveyGroup(
 		}
 		r.Status.Compared = new(int64)
 		for index, t := range tallies {
-			if *r.Status.Compared += t.Compared; dryRun {
+			*r.Status.Compared += t.Compared
+			if dryRun {
 				r.addRemoved(index, t)
 				r.setUndecodable(index, t)
 			}
@@ -206,7 +207,8 @@ func (s *Service) read(ctx context.Context) (out stored, _ error) {
 			out.unowned = append(out.unowned, r)
 			continue
 		}
-		if out.requests = append(out.requests, r); g != nil {
+		out.requests = append(out.requests, r)
+		if g != nil {
 			g.parts = append(g.parts, r)
 		}
 	}
@@ -263,7 +265,9 @@ func (s *Service) finishGroup(ctx context.Context, g *group) error {
 		return err
 	}
 	var ended bool
-	err = s.editGroup(ctx, g.ID, func(g *group) { g.EndedAt, g.Failure, g.FailingFrom, ended = now, "", time.Time{}, true })
+	err = s.editGroup(ctx, g.ID, func(g *group) {
+		g.EndedAt, g.Failure, g.FailingFrom, ended = now, "", time.Time{}, true
+	})
 	if err == nil && ended {
 		s.o.Log.Info("erase request ended", "request", g.ID, "topics", g.Parts)
 	}

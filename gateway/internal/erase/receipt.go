@@ -24,7 +24,12 @@ func (r *request) addRemoved(index int32, t selection.Tally) {
 // setUndecodable replaces the undecodable records of a partition, which every attempt counts anew.
 func (r *request) setUndecodable(index int32, t selection.Tally) {
 	st := &r.Status
-	st.Undecodable = slices.DeleteFunc(st.Undecodable, func(u client.EraseUndecodable) bool { return u.Partition == index })
+	at, found := slices.BinarySearchFunc(st.Undecodable, index, func(u client.EraseUndecodable, index int32) int {
+		return cmp.Compare(u.Partition, index)
+	})
+	if found {
+		st.Undecodable = slices.Delete(st.Undecodable, at, at+1)
+	}
 	if t.Undecodable == 0 {
 		return
 	}
@@ -32,8 +37,7 @@ func (r *request) setUndecodable(index int32, t selection.Tally) {
 	for _, offsets := range t.Offsets {
 		u.Offsets = append(u.Offsets, client.OffsetRange{Start: int64(offsets.Start), End: int64(offsets.End)})
 	}
-	st.Undecodable = append(st.Undecodable, u)
-	slices.SortFunc(st.Undecodable, func(a, b client.EraseUndecodable) int { return cmp.Compare(a.Partition, b.Partition) })
+	st.Undecodable = slices.Insert(st.Undecodable, at, u)
 }
 
 func (r *request) undecodable() (records int64) {
@@ -51,9 +55,10 @@ func (r *request) conclude(now time.Time, acceptUndecodable bool) {
 	if n == 0 {
 		return
 	}
-	kept := fmt.Sprintf("%s of %s that could not be decoded", human.Count(n, "record"), st.Topic)
-	if st.Remaining = append(st.Remaining, kept); !acceptUndecodable {
-		st.State, st.Blocked = client.EraseIncomplete, []string{kept + " may match"}
+	records := human.Count(n, "record")
+	st.Remaining = append(st.Remaining, fmt.Sprintf("%s of %s that could not be decoded", records, st.Topic))
+	if !acceptUndecodable {
+		st.State, st.Blocked = client.EraseIncomplete, []string{records + " could not be decoded, and may match"}
 	}
 }
 

@@ -114,13 +114,15 @@ func (all stored) obsolete(now time.Time) (groups []string, requests []*request)
 		if r.Selector.Group != "" {
 			continue
 		}
-		if newer++; newer > keptRequests && r.ended() {
+		newer++
+		if newer > keptRequests && r.ended() {
 			requests = append(requests, r)
 		}
 	}
 	newer = 0
 	for _, g := range slices.Backward(all.groups) {
-		if newer += g.Parts; newer > keptParts && g.ended() {
+		newer += g.Parts
+		if newer > keptParts && g.ended() {
 			groups, requests = append(groups, g.ID), append(requests, g.parts...)
 		}
 	}

@@ -52,10 +52,10 @@ func choose(targets []client.EraseTarget, topics []string) (map[string]choice, e
 		}
 		for _, name := range selected {
 			if precedence(t) > chosenBy[name] {
-				chosen[name], chosenBy[name] = choice{named: !t.Prefix}, precedence(t)
+				chosen[name], chosenBy[name] = choice{}, precedence(t)
 			}
-			if c := chosen[name]; precedence(t) == chosenBy[name] {
-				chosen[name] = choice{with(c.by, t), c.named}
+			if precedence(t) == chosenBy[name] {
+				chosen[name] = choice{with(chosen[name].by, t), !t.Prefix}
 			}
 			if by := chosen[name].by; len(by.Fields)+len(by.Headers) > maxCompared {
 				return nil, invalid("a request can compare at most %d fields and headers of a topic", maxCompared)

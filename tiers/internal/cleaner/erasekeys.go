@@ -134,14 +134,16 @@ func (p *Pass) scanObject(
 	var failure error // that says nothing about the object
 	fill := func(dst []byte, pos int64) error {
 		n, err := p.Reader.Cache.Bucket().ReadAt(ctx, remote.SegmentKey(seg), dst, pos)
-		if failure = err; n == len(dst) {
+		failure = err
+		if n == len(dst) {
 			failure = p.countRead(ctx, n)
 		}
 		return failure
 	}
 	decoder := batch.NewDecoder(p.Rules.MaxBatchBytes)
 	err = p.scanner.Scan(fill, seg.Size, 0, view.NoLimit, func(b batch.Batch) error {
-		if end = b.Next(); found {
+		end = b.Next()
+		if found {
 			return nil
 		}
 		return eachData(decoder, b, func(rec *batch.Record) error {
@@ -193,12 +195,14 @@ func (p *Pass) FindLeftovers(
 		}
 		seg := name.Segment()
 		end, known := scanned[name.ID]
-		if seg.Size = o.Size; !known || end == wasServed {
+		seg.Size = o.Size
+		if !known || end == wasServed {
 			holds, last, err := p.scanObject(ctx, seg, x, known)
 			if err != nil && !errors.Is(err, remote.ErrNotFound) {
 				return nil, tiers.E(tiers.RemoteUnavailable, "read", o.Key, "%w", err)
 			}
-			if end = 0; holds && err == nil {
+			end = 0
+			if holds && err == nil {
 				end = max(last, seg.Base+1)
 			}
 			scanned[name.ID] = end

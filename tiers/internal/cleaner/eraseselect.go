@@ -36,13 +36,13 @@ type eraser struct {
 	keys  selection.KeySet // whose survivor matches
 	tally selection.Tally
 
-	// Below judgedEnd, only the records at suspects match or are undecodable. This saves decoding the
-	// others a second time.
-	judgedEnd tiers.Offset
-	suspects  []tiers.Offset
+	// The verdicts below judgedEnd are known, which saves decoding those records a second time.
+	judgedEnd            tiers.Offset
+	matches, undecodable []tiers.Offset
 }
 
-const maxSuspects = 1 << 20
+// maxRemembered limits eraser.matches and eraser.undecodable together.
+const maxRemembered = 1 << 20
 
 func newEraser(ctx context.Context, e Erased) *eraser {
 	if e.Records == nil {
@@ -60,10 +60,7 @@ func (x *eraser) report() {
 // selects reports whether a record is to be removed, and counts it in t. An undecodable record stays,
 // unless it lies below start, where no reader needs it.
 func (x *eraser) selects(rec *batch.Record, start tiers.Offset, t *selection.Tally) (bool, error) {
-	verdict, err := selection.Differs, error(nil)
-	if _, suspect := slices.BinarySearch(x.suspects, rec.Offset); suspect || rec.Offset >= x.judgedEnd {
-		verdict, err = x.judge(rec)
-	}
+	verdict, err := x.recall(rec)
 	if verdict == selection.Differs || verdict == selection.Matches {
 		t.Compared++
 	}
@@ -155,19 +152,35 @@ func (p *Pass) matchingSurvivors(x *eraser, log *Log, end tiers.Offset) (map[sel
 	return found, err
 }
 
-// judgeOnce judges a record and remembers the verdict for selects. Offsets must ascend.
+// judgeOnce judges a record and remembers the verdict for recall. Offsets must ascend.
 func (x *eraser) judgeOnce(rec *batch.Record) (selection.Verdict, error) {
 	verdict, err := x.judge(rec)
 	if err != nil && verdict != selection.Undecodable {
 		return verdict, err
 	}
-	if len(x.suspects) < maxSuspects {
-		if verdict == selection.Matches || verdict == selection.Undecodable {
-			x.suspects = append(x.suspects, rec.Offset)
-		}
-		x.judgedEnd = rec.Offset + 1
+	if len(x.matches)+len(x.undecodable) == maxRemembered {
+		return verdict, nil
+	}
+	x.judgedEnd = rec.Offset + 1
+	switch verdict {
+	case selection.Matches:
+		x.matches = append(x.matches, rec.Offset)
+	case selection.Undecodable:
+		x.undecodable = append(x.undecodable, rec.Offset)
+	default:
 	}
 	return verdict, nil
+}
+
+// recall is judge with the memory of judgeOnce, which does not tell Lacks from Differs.
+func (x *eraser) recall(rec *batch.Record) (selection.Verdict, error) {
+	if _, needsCause := slices.BinarySearch(x.undecodable, rec.Offset); needsCause || rec.Offset >= x.judgedEnd {
+		return x.judge(rec)
+	}
+	if _, matches := slices.BinarySearch(x.matches, rec.Offset); matches {
+		return selection.Matches, nil
+	}
+	return selection.Differs, nil
 }
 
 // eachBelow visits the data records of log below end. competes means that one could be a survivor.
@@ -220,7 +233,7 @@ func (p *Pass) CountErased(ctx context.Context, e Erased) (matched int64, _ erro
 			return 0, err
 		}
 		x.keys = func(key selection.KeyHash) bool { _, ok := found[key]; return ok }
-		x.judgedEnd, x.suspects = 0, nil // Compared needs every verdict
+		x.judgedEnd = 0 // Compared needs every verdict
 	}
 	decoder := batch.NewDecoder(p.Rules.MaxBatchBytes)
 	err := p.Reader.EachBatch(ctx, v.LogStart, v.HighWatermark, read.ReadUncommitted, func(b batch.Batch) error {
