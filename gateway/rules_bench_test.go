@@ -81,10 +81,12 @@ func benchValue(format string, id int64) (value []byte) {
 	return value
 }
 
-// passSeconds returns the CPU time of the process during one pass over a new topic.
-func passSeconds(b *testing.B, registry, format, rules string) float64 {
+const benchRecords = 100_000
+
+// startValueTable starts a node whose topic "table" has benchRecords records in closed segments.
+func startValueTable(b *testing.B, registry, format, rules string) (*client.Client, *partition.Owner) {
 	b.Helper()
-	const records, perBatch = 100_000, 100
+	const perBatch = 100
 	node := startTable(b, 1, "", func(c *gateway.Config) { c.SchemaRegistry.URL = registry })
 	ctx, api := b.Context(), client.New(node.AdminAddr(), nil)
 	mustBench(b, api.AlterConfigs(ctx, "table", map[string]*string{
@@ -93,7 +95,7 @@ func passSeconds(b *testing.B, registry, format, rules string) float64 {
 	}))
 	o, err := node.Broker().Owner("table", 0)
 	mustBench(b, err)
-	for first := int64(0); first < records; first += perBatch {
+	for first := int64(0); first < benchRecords; first += perBatch {
 		var batch []partition.Record
 		for id := first; id < first+perBatch; id++ {
 			key := fmt.Appendf(nil, "key-%d-%d", id/10, max(id%10, 1))
@@ -105,11 +107,19 @@ func passSeconds(b *testing.B, registry, format, rules string) float64 {
 		mustBench(b, err)
 	}
 	mustBench(b, o.Roll(ctx))
+	return api, o
+}
+
+// passSeconds returns the CPU time of the process during one pass over a new topic.
+func passSeconds(b *testing.B, registry, format, rules string) float64 {
+	b.Helper()
+	ctx := b.Context()
+	api, o := startValueTable(b, registry, format, rules)
 	runtime.GC()
 	before := processTime(b)
 	res, err := o.Compact(ctx)
 	took := processTime(b) - before
-	if changed := res.PolicyDropped + res.PolicyReplaced; err != nil || rules != "" && changed < records/10 {
+	if changed := res.PolicyDropped + res.PolicyReplaced; err != nil || rules != "" && changed < benchRecords/10 {
 		b.Fatalf("%+v: %v", res, err)
 	}
 	mustBench(b, api.DeleteTopic(ctx, "table"))

@@ -1,0 +1,64 @@
+//go:build unix
+
+package gateway_test
+
+import (
+	"bytes"
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/sr"
+	"github.com/twmb/franz-go/pkg/sr/srfake"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+)
+
+// BenchmarkFieldErase measures the CPU time of a whole erase request by a field, as a multiple of plain
+// compaction of the same records, which are those of BenchmarkRules. A tenth of them matches, each the
+// survivor of its key. "counted" includes the read that finds the unmatched keys. Run it with -benchtime 3x.
+func BenchmarkFieldErase(b *testing.B) {
+	registry := srfake.New()
+	defer registry.Close()
+	avroSchema, protoSchema := benchSchemas()
+	registry.SeedSchema("avro", 1, 1, sr.Schema{Schema: avroSchema})
+	registry.SeedSchema("protobuf", 1, 2, sr.Schema{Schema: protoSchema, Type: sr.TypeProtobuf})
+	for _, format := range []string{"json", "avro", "protobuf"} {
+		b.Run(format, func(b *testing.B) {
+			var plain, erase, counted float64
+			for range b.N {
+				plain += passSeconds(b, registry.URL(), format, "")
+				erase += eraseSeconds(b, registry.URL(), format, false)
+				counted += eraseSeconds(b, registry.URL(), format, true)
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(plain/float64(b.N), "plain-cpu-s")
+			b.ReportMetric(erase/plain, "erase/plain")
+			b.ReportMetric(counted/plain, "counted/plain")
+		})
+	}
+}
+
+func eraseSeconds(b *testing.B, registry, format string, count bool) float64 {
+	b.Helper()
+	api, _ := startValueTable(b, registry, format, "")
+	var list bytes.Buffer
+	for id := 5; id < benchRecords; id += 10 {
+		fmt.Fprintln(&list, id)
+	}
+	runtime.GC()
+	before := processTime(b)
+	r, err := api.EraseTopics(b.Context(), &list, client.EraseTopicsOptions{
+		EraseOptions: client.EraseOptions{Matches: count}, Targets: []client.EraseTarget{{Topic: "table", Field: "id"}},
+	})
+	for ; err == nil && !r.Ended(); time.Sleep(100 * time.Millisecond) {
+		r, err = api.EraseReceipt(b.Context(), r.ID)
+	}
+	took := processTime(b) - before
+	if err != nil || r.State != client.EraseComplete || r.Records != benchRecords/10 {
+		b.Fatalf("%+v: %v", r, err)
+	}
+	mustBench(b, api.DeleteTopic(b.Context(), "table"))
+	return took.Seconds()
+}
