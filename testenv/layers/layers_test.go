@@ -64,7 +64,7 @@ var arrows = map[string]string{
 	"tiers/remote/memory":     "tiers tiers/remote tiers/remote/internal/contract",
 	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
 	"tiers/remote/buckettest": "tiers tiers/remote",
-	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal internal/selection",
+	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal internal/selection internal/invariants",
 	"tiers/partition": "tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys " +
 		"tiers/local tiers/remote remoteindex plugins tiers/internal/...",
 	"wasm": "tiers plugins plugins/abi wasm/meter",
@@ -81,7 +81,7 @@ var arrows = map[string]string{
 	"tiers/internal/repair":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault tiers/internal/upload tiers/internal/view",
 	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex tiers/internal/read tiers/internal/upload tiers/internal/view",
 	"tiers/internal/upload":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault",
-	"tiers/internal/view":        "tiers tiers/local tiers/wal remoteindex",
+	"tiers/internal/view":        "tiers tiers/local tiers/wal remoteindex internal/invariants",
 
 	// Control database operations, shared by the SQL engines.
 	"gateway/control/internal/sqlstore": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
@@ -90,6 +90,7 @@ var arrows = map[string]string{
 	"gateway/human": "",
 
 	"internal/pause":            "",
+	"internal/invariants":       "",
 	"gateway/internal/txnstate": "seal tiers tiers/partition gateway/control",
 	"gateway/internal/transactions": "tiers/batch gateway/internal/cluster seal tiers tiers/fsys tiers/wal " +
 		"tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh " +

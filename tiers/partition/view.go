@@ -136,7 +136,11 @@ func (s *state) onPublished(v *View) {
 	old := s.view
 	s.view = v
 	s.lagGauge.Set(s.metrics.CopyLag, v.lag.Bytes)
-	if old != nil && old.log.Files != nil && old.log.Files != v.log.Files {
+	if old == nil {
+		return
+	}
+	v.log.Assert(&old.log)
+	if old.log.Files != nil && old.log.Files != v.log.Files {
 		old.log.Files.Drop()
 	}
 }

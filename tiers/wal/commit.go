@@ -203,6 +203,7 @@ func (w *WAL) apply(e *entry, raw []byte, own bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.index.apply(e, now)
+	w.index.assert()
 	w.unpublished = append(w.unpublished, appliedEntry{e, raw, now, own})
 	visible := e.published
 	if w.o.Ack == AckCommit && now.Sub(w.unpublished[0].at) < maxUnpublished {
