@@ -44,7 +44,9 @@ func (r *consumer) print(page client.Polled, end int64) (next int64, _ error) {
 		fmt.Fprintln(r.out, r.line(page.Partition, record, decoded))
 		r.printed++
 	}
-	r.note(&r.unexamined, page.Partition, page.Unexamined)
+	if page.Unexamined.Offset < next { // otherwise all of them are read again, or not needed
+		r.note(&r.unexamined, page.Partition, page.Unexamined)
+	}
 	return next, r.out.Flush()
 }
 

@@ -184,6 +184,9 @@ func (s *eraseSelection) print(c *cobra.Command, results []eraseResult) error {
 		s.printText(c.OutOrStdout(), results)
 		return nil
 	case results[0].receipt != nil:
+		for _, t := range results[0].receipt.Topics {
+			warnOfNoField(c.ErrOrStderr(), t, "")
+		}
 		return printJSON(c, struct {
 			*client.EraseReceipt
 			UnmatchedLines map[string][]int `json:"unmatched_lines,omitzero"`

@@ -210,12 +210,16 @@ func printComparison(w io.Writer, t client.Erase, indent string) {
 		human.Fprintf(w, "%sand %s of the same keys, so that no older value returns\n",
 			indent, human.Count(t.OtherRecords, "other record"))
 	}
-	if t.Compared != nil && *t.Compared == 0 {
-		human.Fprintf(w, "%swarning: no record of %s has a %s\n", indent, t.Topic, t.By.String())
-	}
+	warnOfNoField(w, t, indent)
 	for _, u := range t.Undecodable {
 		human.Fprintf(w, "%s%s/%d: %s could not be decoded, at %s: %s\n",
 			indent, t.Topic, u.Partition, human.Count(u.Records, "record"), offsetsText(u), u.Cause)
+	}
+}
+
+func warnOfNoField(w io.Writer, t client.Erase, indent string) {
+	if t.Compared != nil && *t.Compared == 0 {
+		human.Fprintf(w, "%swarning: no record of %s has a %s\n", indent, t.Topic, t.By.String())
 	}
 }
 

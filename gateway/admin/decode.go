@@ -5,6 +5,7 @@ package admin
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/search"
@@ -19,12 +20,15 @@ func (s *Server) inspector(ctx context.Context, where string) (*search.Inspector
 	return search.NewInspector(ctx, s.o.Schemas, where, s.o.Broker.Now())
 }
 
-// addRecords adds the records of a poll that satisfy its condition. Decoded values can be far larger than
-// the records, so the page ends early once they exceed a multiple of the poll's size limit.
-func addRecords(out *client.Polled, in client.Poll, inspector *search.Inspector, records []partition.Record) error {
-	left := perRecordByte * max(in.MaxBytes, defaultBytes)
-	for _, r := range records {
-		if left <= 0 {
+// addRecords adds the records of a poll that satisfy its condition. The page ends early if the condition is
+// slow, or once the decoded values, which can be far larger than the records, exceed a multiple of the size limit.
+func addRecords(
+	ctx context.Context, out *client.Polled, in client.Poll, inspector *search.Inspector, records []partition.Record,
+) error {
+	left, inspects := perRecordByte*max(in.MaxBytes, defaultBytes), in.Where != "" || in.Decode
+	began := time.Now()
+	for i, r := range records {
+		if inspects && i > 0 && (left <= 0 || time.Since(began) > search.StepTime || ctx.Err() != nil) {
 			out.Next = int64(r.Offset)
 			break
 		}

@@ -80,7 +80,7 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 		Topic: o.Identity().Name.Topic, Partition: index, HistoryGen: int32(res.Gen), Records: []client.Record{},
 		From: int64(res.From), Next: int64(res.Next), Skipped: res.Skipped, LogStart: int64(res.LogStart), End: int64(res.End),
 	}
-	if err := addRecords(&out, in, inspector, res.Records); err != nil {
+	if err := addRecords(r.Context(), &out, in, inspector, res.Records); err != nil {
 		return err
 	}
 	return writeJSON(w, http.StatusOK, out)

@@ -3,12 +3,14 @@ package field
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"strconv"
 )
 
 var (
 	errContainer = errors.New("the field is a list or an object; extend the path, for example with [*]")
+	errEmbedded  = errors.New("the path leads into a string that holds JSON")
 	errNoID      = errors.New("the field is neither a string nor an integer")
 )
 
@@ -23,6 +25,13 @@ func (v Value) Identifiers(path Path, visit func(text []byte)) (failed error) {
 		return errOpaque
 	}
 	step, position, found := path[0], 0, false
+	// These could hold the identifier where the path does not reach it.
+	switch {
+	case v.n.kind == List && step.Index == ByName && v.Width() > 0:
+		return errContainer
+	case v.n.kind == String && looksLikeJSON(v.Bytes()):
+		return errEmbedded
+	}
 	descend := func(child Value) {
 		found, failed = true, cmp.Or(failed, child.Identifiers(path[1:], visit))
 	}
@@ -43,6 +52,11 @@ func (v Value) Identifiers(path Path, visit func(text []byte)) (failed error) {
 		}
 	}
 	return failed
+}
+
+func looksLikeJSON(text []byte) bool {
+	text = bytes.TrimSpace(text)
+	return len(text) > 2 && (text[0] == '{' || text[0] == '[') && json.Valid(text)
 }
 
 func (v Value) identifier(visit func([]byte)) error {

@@ -217,8 +217,8 @@ func (o *Owner) DropErasedObjects(ctx context.Context, e Erased, scanned map[tie
 				return err
 			}
 		}
-		return cleaner.Waiting(s.id.Name, "old segments are deleted from the bucket after file.delete.delay.ms (%s); %d left",
-			s.config.Retention.Delay, len(found))
+		return cleaner.Waiting(s.id.Name, "old segments are deleted from the bucket after file.delete.delay.ms (%s), "+
+			"once no upload or rewrite is running; %d left", s.config.Retention.Delay, len(found))
 	})
 }
 

@@ -50,6 +50,8 @@ type Erase struct {
 	Undecodable  []EraseUndecodable `json:"undecodable,omitempty"`
 	// Compared is the number of records that have what By names. It is nil if the topic was not read first.
 	Compared *int64 `json:"compared,omitempty"`
+	// Incomplete is set in a topic's list, where the server reports EraseIncomplete as EraseAbandoned.
+	Incomplete bool `json:"incomplete,omitempty"`
 
 	Waiting   []string `json:"waiting"`   // steps in progress
 	Blocked   []string `json:"blocked"`   // obstacles that need an operator
@@ -120,5 +122,10 @@ func (o EraseOptions) values() url.Values {
 func (c *Client) Erases(ctx context.Context, topic string) ([]Erase, error) {
 	var out Erases
 	err := c.do(ctx, http.MethodGet, topicPath(topic)+"/erase", nil, &out)
+	for i, e := range out.Requests {
+		if e.Incomplete {
+			out.Requests[i].State = EraseIncomplete
+		}
+	}
 	return out.Requests, err
 }

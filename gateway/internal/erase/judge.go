@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
@@ -64,6 +65,10 @@ func (j *judge) compareFields(raw []byte) (failed error) {
 	if err != nil {
 		if len(raw) == 0 { // it is not valid, but it holds nothing either
 			return nil
+		}
+		// In a value without framing, what looks like a GUID is data, and the cause outlasts the record.
+		if id, _ := field.SchemaID(raw, j.headers); id.GUID != [16]byte{} && !errors.Is(err, field.ErrUnavailable) {
+			return errors.New(strings.ReplaceAll(err.Error(), id.String(), "with that GUID"))
 		}
 		return err
 	}

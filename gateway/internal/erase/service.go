@@ -290,9 +290,19 @@ func (s *Service) List(ctx context.Context, topic string) ([]client.Erase, error
 	all, err := s.read(ctx)
 	out := []client.Erase{}
 	for _, r := range all.requests {
-		if r.Status.Topic == topic {
-			out = append(out, shown(r))
+		if r.Status.Topic != topic {
+			continue
 		}
+		st := shown(r)
+		i := slices.IndexFunc(all.groups, func(g *group) bool { return g.ID == r.Selector.Group })
+		if i >= 0 && r.done() && !r.ended() { // the obstacle is in another topic, or concerns all
+			receipt := all.groups[i].receipt()
+			st.Waiting, st.Blocked = append(st.Waiting, receipt.Waiting...), receipt.Blocked
+		}
+		if st.State == client.EraseIncomplete { // clients of release 0.3.0 would wait for it to end
+			st.State, st.Incomplete = client.EraseAbandoned, true
+		}
+		out = append(out, st)
 	}
 	return out, err
 }

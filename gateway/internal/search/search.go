@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
@@ -42,6 +43,9 @@ type Result struct {
 	Unexamined         client.Unexamined
 }
 
+// StepTime is how long a step with a condition begins to read further batches.
+const StepTime = 5 * time.Second
+
 const (
 	firstPiece = 16 << 10
 	maxPiece   = 1 << 20
@@ -61,6 +65,7 @@ type step struct {
 	view    *partition.View // at the start of the step
 	matcher matcher
 	decoder *batch.Decoder
+	began   time.Time
 }
 
 // Step continues a search. It always makes progress, for which it may read beyond MaxBytes by a few
@@ -70,7 +75,7 @@ func Step(ctx context.Context, log *partition.Owner, r Request) (Result, error) 
 	if s.view.Err != nil {
 		return Result{}, s.view.Err
 	}
-	s.result.Reached = -1
+	s.result.Reached, s.began = -1, time.Now()
 	err := s.narrow(ctx)
 	switch {
 	case err != nil:
@@ -111,7 +116,8 @@ func (s *step) narrow(ctx context.Context) error {
 }
 
 func (s *step) done() bool {
-	return s.From >= s.To || len(s.result.Matches) >= s.Count || s.result.Bytes >= s.MaxBytes
+	slow := s.Inspector.where != nil && s.result.Bytes > 0 && time.Since(s.began) > StepTime
+	return s.From >= s.To || len(s.result.Matches) >= s.Count || s.result.Bytes >= s.MaxBytes || slow
 }
 
 // match returns nil unless the record satisfies the filter and the condition.

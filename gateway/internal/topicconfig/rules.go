@@ -31,7 +31,7 @@ func ruleSettings() []TopicSetting {
 	return []TopicSetting{
 		text.since(format.Rules),
 		oneOf(ValueFormat, "", "json", []string{"json", "avro", "protobuf"},
-			"Format in which strandline.compaction.rules read values. avro and protobuf need Confluent's framing and "+
+			"Format in which rules and erase requests read values. avro and protobuf need Confluent's framing and "+
 				"the node setting schema_registry.url.",
 			func(c *partition.Config, v string) { c.Compaction.Policy.Format = v }).since(format.Rules),
 	}

@@ -135,6 +135,15 @@ test("a search in which a partition fails does not claim to be complete", async 
   assert.equal(await page.getByText("no more match").count(), 0);
 });
 
+test("a leader that cannot decode is searched without that", async (t) => {
+  const page = await open(t, "topic?topic=events&tab=records&text=refund", "data");
+  await see(page, "no more match");
+  const old = { status: 400, contentType: "application/problem+json", json: { detail: 'unknown field "decode"' } };
+  await page.route("**/1/search", (r) => (r.request().postDataJSON().decode ? r.fulfill(old) : r.continue()));
+  await search(page, { Text: "event 25 " });
+  await expectEvents(page, [25]);
+});
+
 test("any bytes appear as bounded text, and a large record hides no other", async (t) => {
   const binary = Buffer.from(Array.from({ length: 900_001 }, (_, i) => 255 - i));
   await server.call("topics", { name: "bytes" });

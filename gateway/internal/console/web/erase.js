@@ -11,11 +11,15 @@ import { actionCard, badge, failure, notice } from "./widgets.js";
 /** @import { Erase } from "./types.js" */
 
 /** @param {Erase} e */
-const subject = (e) => (e.prefix ? "a key prefix" : format.count(e.keys, "key"));
+function subject({ prefix, keys, by }) {
+  const compared = [...(by?.fields ?? []), ...(by?.headers ?? []).map((name) => `header ${name}`)];
+  const list = prefix ? "a key prefix" : format.count(keys, "key");
+  return compared.length > 0 ? `${list} in ${compared.join(", ")}` : list;
+}
 
 /** @param {Erase} e */
-const stateBadge = ({ state, blocked }) =>
-  badge(state, state === "complete" ? "good" : blocked.length > 0 ? "bad" : "info");
+const stateBadge = ({ state, incomplete, blocked }) =>
+  badge(incomplete ? "incomplete" : state, state === "complete" ? "good" : blocked.length > 0 ? "bad" : "info");
 
 /** @param {Erase} e */
 const unmatched = (e) =>

@@ -23,6 +23,7 @@ import * as api from "./api.js";
  * @property {number} end where a live tail continues
  * @property {number} [size] the offsets to search in all; undefined before the first step
  * @property {number} [reached] the timestamp at which the search stands
+ * @property {boolean} [plain] whether its leader is of release 0.3.0, which cannot decode
  * @property {boolean} [failed] whether offsets were left out after an error
  * @property {Found[]} waiting matches that may have to follow those of other partitions
  */
@@ -195,7 +196,10 @@ export class Search {
     this.changed();
   }
 
-  /** @param {Cursor} cursor @param {number} bytes @param {number} count @param {AbortSignal} signal */
+  /**
+   * @param {Cursor} cursor @param {number} bytes @param {number} count @param {AbortSignal} signal
+   * @returns {Promise<void>}
+   */
   async #step(cursor, bytes, count, signal) {
     const { partition, history, from, to } = cursor;
     const { topic, filter, oldestFirst } = this.query;
@@ -208,13 +212,17 @@ export class Search {
       count,
       max_bytes: bytes,
       base64: true,
-      decode: true,
+      decode: cursor.plain ? undefined : true,
     };
     /** @type {Searched | Error} */
     const step = await api
       .call("POST", `${api.topicURL(topic)}/partitions/${partition}/search`, request, signal)
       .catch((error) => error);
     signal.throwIfAborted();
+    if (step instanceof Error && !cursor.plain && step.message.includes('unknown field "decode"')) {
+      cursor.plain = true;
+      return this.#step(cursor, bytes, count, signal);
+    }
     if (step instanceof Error && filter.where && step.cause === 400) throw step; // a mistake, in every partition
     if (step instanceof Error) {
       this.failures.set(partition, step.message);

@@ -397,6 +397,10 @@ export interface ContentHeader {
   key: string;
   value_base64?: string;
 }
+export interface EraseBy {
+  fields?: string[];
+  headers?: string[];
+}
 export interface Erases {
   requests: Erase[];
 }
@@ -409,6 +413,8 @@ export interface Erase {
   prefix: boolean;
   records: number;
   interrupted: boolean;
+  incomplete?: boolean;
+  by?: EraseBy;
   partitions: ErasePartition[];
   waiting: string[];
   blocked: string[];
