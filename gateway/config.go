@@ -40,6 +40,7 @@ type Config struct {
 
 	MemoryBytes      int64 // see Loaded.FitMemory
 	DiskMinFree      int64
+	DiskEvict        bool // uploaded segments are evicted when disk space is low
 	CopyWorkers      int64
 	BucketHedge      bool
 	CreateBucket     bool
@@ -131,6 +132,7 @@ func DefaultConfig() Config {
 		ConditionalWrites: WritesProbe,
 
 		DiskMinFree:      256 << 20,
+		DiskEvict:        true,
 		Cleaner:          partition.CleanerLimits{MapBytes: partition.DefaultCleanerMapBytes, CheckInterval: partition.DefaultCleanerInterval},
 		CopyWorkers:      4,
 		BucketHedge:      true,
@@ -193,6 +195,9 @@ func (c *Config) nodeSettings() []setting {
 			"0: the limit of the container or machine."),
 		size("disk.min_free_bytes", &c.DiskMinFree, 0, "Free space below which produce requests are rejected, reserved for checkpoints, the control database "+
 			"and deletions. Capped at 5% of the disk. 0: reject only after a write fails."),
+		boolean("disk.evict", &c.DiskEvict, "When disk space is low, roll, upload and evict segments regardless of "+
+			"local.retention.* and retention policies, and delay writes until that has made room. "+
+			"If false, writes are rejected once the disk is full."),
 		address("bucket", &c.Bucket, "Object store for closed segments: s3://BUCKET/PREFIX?endpoint=URL&region=NAME&driver=s3|minio or "+
 			"dir:PATH; docs/operate/bucket.md lists all options. Empty: all data stays on local disk. "+
 			"The value memory: is for experiments and loses its data on exit."),

@@ -179,12 +179,13 @@ func (n *Node) serveCluster(ctx context.Context) error {
 		return err
 	}
 	dialer := kafka.Dialer{Trust: n.trust, Epoch: n.session.Epoch, Dial: n.d.Dial}
-	replicas := replica.New(replica.Options{Broker: n.broker, Log: n.d.Log.Named("replica"), Dial: func(ctx context.Context, to control.NodeInfo) (replica.Leader, error) {
+	dial := func(ctx context.Context, to control.NodeInfo) (replica.Leader, error) {
 		if n.d.DialPeer != nil {
 			return n.d.DialPeer(ctx, dialer, to)
 		}
 		return dialer.Connect(ctx, to)
-	}})
+	}
+	replicas := replica.New(replica.Options{Broker: n.broker, Space: n.space, Log: n.d.Log.Named("replica"), Dial: dial})
 	n.onStop("hand over the partitions", func(ctx context.Context) error {
 		replicas.Close() // first, so that no leader adds this node to the in-sync replicas again
 		if err := n.handOver(ctx); err != nil {

@@ -37,6 +37,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/gateway/users"
+	"github.com/strandline-io/strandline/internal/diskgate"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -77,6 +78,7 @@ type Node struct {
 	d Deps
 
 	disk          *local.Disk
+	space         *diskgate.Gate
 	store         control.Store
 	bucket        remote.Bucket   // nil: none
 	gate          *remote.Gate    // nil: no bucket
@@ -146,8 +148,8 @@ type step = func(context.Context) error
 func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
 	services := []step{
-		n.openPolicies, n.openBroker, n.startCachePruning, n.openErase, n.openGroups, n.openTransactions,
-		n.openSwitching, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka,
+		n.openPolicies, n.openBroker, n.startEvictor, n.startCachePruning, n.openErase, n.openGroups,
+		n.openTransactions, n.openSwitching, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka,
 	}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})

@@ -24,6 +24,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/users"
+	"github.com/strandline-io/strandline/internal/diskgate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -43,6 +44,10 @@ func (n *Node) openDisk(context.Context) error {
 	}
 	n.disk, n.d.FS = disk, lockedDirFS{n.d.FS, n.c.DataDir}
 	disk.KeepFree(n.c.DiskMinFree)
+	if files, err := OpenFileLimit(); err == nil {
+		disk.LimitOpenFiles(segmentFilesFor(files))
+	}
+	n.space = diskgate.New(disk.Full)
 	n.onStop("unlock the data directory", func(context.Context) error { return disk.Close() })
 	return nil
 }
@@ -359,6 +364,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 		FS:                n.d.FS,
 		DataDir:           n.c.DataDir,
 		Disk:              n.disk,
+		Space:             n.space,
 		Scheduler:         n.d.Scheduler,
 		Policies:          n.policies,
 		Cleaner:           n.cleanerDeps(),

@@ -32,6 +32,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/offsetbackup"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/internal/diskgate"
 	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -68,6 +69,7 @@ type Options struct {
 	FS        fsys.FS
 	DataDir   string
 	Disk      *local.Disk
+	Space     *diskgate.Gate // delays writes while disk space is low; may be nil
 	Scheduler partition.Scheduler
 	Policies  Policies           // nil disables policies
 	Metrics   *partition.Metrics // may be nil
@@ -274,6 +276,7 @@ func (b *Broker) startTasks() {
 	if b.o.Cache != nil && !b.o.Guest {
 		b.task(b.gc.DeleteLoop)
 		b.task(b.gc.SweepLoop)
+		b.verifying.Store(true)
 		b.task(b.verifyUploads)
 	}
 	if b.o.Journal != nil {

@@ -34,6 +34,8 @@ type env struct {
 	tasks   sync.WaitGroup
 	closing atomic.Bool
 
+	verifying atomic.Bool // see VerifyingCopies
+
 	flushes   chan struct{} // a change may be unpublished
 	deletions chan struct{} // segments may be ready for deletion
 	switches  chan struct{} // a switch may be able to advance

@@ -29,6 +29,9 @@ func (h *host) owners() (out []*partition.Owner) {
 	return out
 }
 
+// Owners returns the owners of this node's open replicas, including followers.
+func (b *Broker) Owners() []*partition.Owner { return b.host.owners() }
+
 // DiskOnly sums the records that are not in the bucket, for topics with and without remote storage.
 func (b *Broker) DiskOnly() (tiered, untiered partition.DiskOnly) {
 	for _, o := range b.host.owners() {

@@ -211,6 +211,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		FS:          h.o.FS,
 		Dir:         PartitionDir(h.o.DataDir, id.ID),
 		Disk:        h.o.Disk,
+		Space:       h.o.Space,
 		Cache:       h.o.Cache,
 		WAL:         h.wal,
 		Registry:    h.registry,

@@ -19,10 +19,14 @@ func DoubtCopies(files fsys.FS, dir string, now time.Time) error {
 	return WriteStamp(files, dir+"/"+unverifiedFile, now)
 }
 
+// VerifyingCopies reports whether the verification that DoubtCopies requests is unfinished.
+func (b *Broker) VerifyingCopies() bool { return b.verifying.Load() }
+
 // verifyUploads performs the verification that DoubtCopies requests, and retries until it succeeds.
 func (b *Broker) verifyUploads(ctx context.Context) {
 	name := b.o.DataDir + "/" + unverifiedFile
 	if at, err := ReadStamp(b.o.FS, name); err == nil && at.IsZero() {
+		b.verifying.Store(false)
 		return
 	}
 	b.o.Log.Info("checking that all uploaded local segments are still in the bucket, because this node took the bucket over")
@@ -33,6 +37,7 @@ func (b *Broker) verifyUploads(ctx context.Context) {
 			return
 		}
 	}
+	b.verifying.Store(false)
 	if err := b.o.FS.Remove(name); err != nil {
 		b.o.Log.Warn("failed to remove the marker file that requests a check of uploaded segments; the check runs again at the next startup", "file", name, "err", err)
 		return

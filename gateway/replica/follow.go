@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/internal/diskgate"
 	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -29,6 +30,8 @@ type Options struct {
 	// Wait is how long a leader may wait for new data, like replica.fetch.wait.max.ms. Zero means
 	// 500 ms.
 	Wait time.Duration
+	// Space delays fetched records while disk space is low. It may be nil.
+	Space *diskgate.Gate
 }
 
 const (
@@ -36,6 +39,9 @@ const (
 	minBackoff       = 50 * time.Millisecond // after a partition or a leader fails
 	maxBackoff       = time.Second
 	applyConcurrency = 64 // partitions that apply responses concurrently, so that their syncs overlap
+
+	// spaceWait is how long the records of a response wait for disk space before they are discarded.
+	spaceWait = 250 * time.Millisecond
 
 	// A new leader needs a moment to open its partitions, so a follower retries often at first.
 	electionRetries = 20
@@ -254,12 +260,19 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answe
 	errs := make([]error, len(owners))
 	var g errgroup.Group
 	g.SetLimit(applyConcurrency)
+	patience, cancel := context.WithTimeout(f.life, spaceWait)
+	defer cancel()
 	for i, o := range owners {
 		if !responses[i].News(fs[i]) {
 			continue
 		}
 		g.Go(func() error {
-			errs[i] = applyResponse(f.life, o, fs[i], responses[i])
+			a := responses[i]
+			if f.o.Space.Admit(patience, len(a.Records), nil) != nil && !f.o.Space.Overdraw(len(a.Records)) {
+				a.Records = nil // eviction still needs the high watermark
+			}
+			defer f.o.Space.Done(len(a.Records))
+			errs[i] = applyResponse(f.life, o, fs[i], a)
 			return nil
 		})
 	}

@@ -25,6 +25,12 @@ var arrows = map[string]string{
 	"gateway/internal/garbage": "tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human " +
 		"gateway/internal/guard",
 
+	// Disk space.
+	"internal/diskgate": "",
+	"internal/eviction": "tiers",
+	"gateway/internal/diskcache": "tiers tiers/local tiers/partition internal/diskgate internal/eviction " +
+		"gateway/broker gateway/human gateway/internal/format gateway/internal/mesh",
+
 	// Pure packages.
 	"tiers/internal/wallclock": "plugins",
 	"tiers":                    "",
@@ -54,7 +60,7 @@ var arrows = map[string]string{
 	// I/O, each kind behind one interface.
 	"tiers/fsys":              "",
 	"tiers/fsys/mem":          "tiers/fsys",
-	"tiers/local":             "tiers tiers/batch tiers/fsys",
+	"tiers/local":             "tiers tiers/batch tiers/fsys internal/eviction",
 	"tiers/remote":            "tiers tiers/batch",
 	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract",
 	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
@@ -65,7 +71,7 @@ var arrows = map[string]string{
 	"tiers/remote/buckettest": "tiers tiers/remote",
 	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal",
 	"tiers/partition": "tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys " +
-		"tiers/local tiers/remote remoteindex plugins tiers/internal/...",
+		"tiers/local tiers/remote remoteindex plugins tiers/internal/... internal/diskgate internal/eviction",
 	"wasm": "tiers plugins plugins/abi wasm/meter",
 
 	// The work of a partition that runs outside its loop. None of these may import tiers/partition.
@@ -79,7 +85,7 @@ var arrows = map[string]string{
 	"tiers/internal/repair":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault tiers/internal/upload tiers/internal/view",
 	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex tiers/internal/read tiers/internal/upload tiers/internal/view",
 	"tiers/internal/upload":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault",
-	"tiers/internal/view":        "tiers tiers/local tiers/wal remoteindex",
+	"tiers/internal/view":        "tiers tiers/local tiers/plan tiers/wal remoteindex internal/eviction",
 
 	// Control database operations, shared by the SQL engines.
 	"gateway/control/internal/sqlstore": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
@@ -118,10 +124,10 @@ var arrows = map[string]string{
 	"gateway/broker": "gateway/internal/garbage gateway/internal/guard gateway/internal/offsetbackup " +
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
 		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +
-		"gateway/human gateway/internal/format",
+		"gateway/human gateway/internal/format internal/diskgate",
 	"gateway/policies": "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control " +
 		"gateway/internal/dataset gateway/internal/format internal/field internal/registry internal/rules",
-	"gateway/replica":          "tiers tiers/partition gateway/broker gateway/control",
+	"gateway/replica":          "tiers tiers/partition gateway/broker gateway/control internal/diskgate",
 	"gateway/groups/classic":   "tiers",
 	"gateway/groups/modern":    "tiers",
 	"gateway/groups":           "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern gateway/internal/notify",
@@ -144,7 +150,7 @@ var arrows = map[string]string{
 	"gateway/gatewaytest":  "gateway gateway/admin/client",
 	"gateway/admin/client": "gateway/human internal/rulereport",
 	"gateway": "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm " +
-		"gateway/... internal/registry",
+		"gateway/... internal/diskgate internal/registry",
 
 	// Top layer.
 	"cmd/...":     "*",
@@ -155,7 +161,8 @@ var arrows = map[string]string{
 // pure packages import none of the impure ones, and no clock is read in them
 // (golangci-lint's forbidigo sees to that).
 var (
-	pure   = strings.Fields("tiers tiers/batch tiers/plan seal remoteindex plugins plugins/abi plugins/builtin wasm/meter gateway/groups/classic gateway/groups/modern")
+	pure = strings.Fields("tiers tiers/batch tiers/plan seal remoteindex plugins plugins/abi plugins/builtin " +
+		"wasm/meter gateway/groups/classic gateway/groups/modern internal/eviction")
 	impure = strings.Fields("os net net/http io/fs path path/filepath math/rand math/rand/v2 log log/slog sync sync/atomic context")
 )
 

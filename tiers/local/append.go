@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -18,10 +19,10 @@ const (
 	maxPreallocation = 16 << 20
 )
 
-// Append writes the stamped batches in data, whose headers are hs, in one write without syncing.
-// The first must start at LogEnd. It updates the lineage, indexes and producer state. A failed
-// append is rolled back; if that fails too, the log is Broken. It returns ErrFull while the disk
-// is full.
+// Append writes the stamped batches in data, whose headers are hs, in one write. It syncs only if
+// the open file limit requires it. The first batch must start at LogEnd. It updates the lineage,
+// indexes and producer state. A failed append is rolled back; if that fails too, the log is Broken.
+// It returns ErrFull while the disk is full.
 func (l *Log) Append(data []byte, hs []batch.Header) error {
 	if err := l.usable("append"); err != nil {
 		return err
@@ -29,7 +30,7 @@ func (l *Log) Append(data []byte, hs []batch.Header) error {
 	if len(hs) == 0 && len(data) == 0 {
 		return nil
 	}
-	if err := l.o.Disk.Full(); err != nil {
+	if err := l.o.Disk.Full(); err != nil && !l.o.Disk.exempts(hs) {
 		return err
 	}
 	lineage, markers, err := l.planAppend(data, hs)
@@ -39,7 +40,23 @@ func (l *Log) Append(data []byte, hs []batch.Header) error {
 	if hs[len(hs)-1].Last()-l.end > maxRelative {
 		return tiers.E(tiers.InvalidRequest, "append", l.place, "%d batches span more than 2^31 offsets: append fewer at once", len(hs))
 	}
-	err = l.append(data, hs, lineage)
+	if l.overflows(data, hs) {
+		if err := l.Roll(); err != nil {
+			return err
+		}
+	}
+	if l.mayStayUnsynced() {
+		return l.store(data, hs, lineage, markers)
+	}
+	l.o.Disk.briefUses.Lock()
+	defer l.o.Disk.briefUses.Unlock()
+	err = l.store(data, hs, lineage, markers)
+	return cmp.Or(err, l.Sync())
+}
+
+// store writes validated batches and applies them.
+func (l *Log) store(data []byte, hs []batch.Header, lineage tiers.Lineage, markers map[int]marker) error {
+	err := l.append(data, hs, lineage)
 	if errors.Is(err, ErrFull) { // detected by a space check
 		return err
 	}
@@ -54,20 +71,14 @@ func (l *Log) Append(data []byte, hs []batch.Header) error {
 	return nil
 }
 
-// append writes validated batches, after rolling and updating the leader epoch checkpoint if
-// needed.
+// append writes validated batches, after updating the leader epoch checkpoint if needed.
 func (l *Log) append(data []byte, hs []batch.Header, lineage tiers.Lineage) error {
-	if l.overflows(data, hs) {
-		if err := l.Roll(); err != nil {
-			return err
-		}
-	}
 	if !slices.Equal(lineage, l.lineage) {
 		if err := l.setLineage(lineage); err != nil {
 			return err
 		}
 	}
-	return l.write(data)
+	return l.write(data, hs)
 }
 
 // planAppend validates the batches. It returns the resulting lineage, and the markers of the
@@ -118,7 +129,7 @@ func (l *Log) overflows(data []byte, hs []batch.Header) bool {
 
 // write appends data to the active segment. On failure it truncates the file again, so that a
 // failed append cannot reappear after a crash.
-func (l *Log) write(data []byte) error {
+func (l *Log) write(data []byte, hs []batch.Header) error {
 	s := l.active()
 	if l.dirty == nil {
 		h, err := s.log.acquire()
@@ -129,7 +140,7 @@ func (l *Log) write(data []byte) error {
 		l.dirtyFrom, _ = s.extent()
 	}
 	size, _ := s.extent()
-	if err := l.reserve(size, int64(len(data))); err != nil {
+	if err := l.reserve(size, int64(len(data))); err != nil && !l.o.Disk.exempts(hs) {
 		return err
 	}
 	n, err := l.dirty.WriteAt(data, size)
@@ -147,14 +158,14 @@ func (l *Log) write(data []byte) error {
 	return tiers.E(tiers.StorageFailed, "append", l.place, "%w", err)
 }
 
-// reserve preallocates at least n bytes after size, without using the disk's minimum free space.
-// Preallocation is only an optimization. It fails if the disk is rejecting appends.
+// reserve preallocates at least n bytes after size, unless that would use the space that eviction
+// keeps free. Preallocation is only an optimization. It fails if the disk is rejecting appends.
 func (l *Log) reserve(size, n int64) error {
 	end, d := size+n, l.o.Disk
-	if end <= l.reserved {
+	ahead := min(max(end, minPreallocation), maxPreallocation, (d.freeSpace.spare.Load()-d.freeSpace.keep.Load())/2)
+	if end <= l.reserved || ahead < minPreallocation {
 		return d.take(n)
 	}
-	ahead := min(max(end, minPreallocation), maxPreallocation, max(d.freeSpace.spare.Load()/2, minPreallocation))
 	upTo := max(end, min(end+ahead, l.o.Config.SegmentBytes))
 	if err := d.take(upTo - size); err != nil {
 		return err
@@ -241,8 +252,7 @@ func (l *Log) Sync() error {
 
 func (l *Log) markDurable() {
 	l.flushed.Store(int64(l.end))
-	l.dirty.release()
-	l.dirty = nil
+	l.releaseDirty()
 }
 
 // Roll closes the active segment and starts an empty one at LogEnd, with a
@@ -254,6 +264,8 @@ func (l *Log) Roll() error {
 	if err := l.usable("roll"); err != nil {
 		return err
 	}
+	l.o.Disk.briefUses.Lock()
+	defer l.o.Disk.briefUses.Unlock()
 	err := l.roll()
 	l.o.Disk.noteNoSpace(err)
 	return err
@@ -321,10 +333,7 @@ func (l *Log) Close() error {
 		err = l.prepareClose()
 	}
 	l.closed = true
-	if l.dirty != nil {
-		l.dirty.release()
-		l.dirty = nil
-	}
+	l.releaseDirty()
 	l.o.Disk.detach(l, err == nil)
 	l.current.Release()
 	return err

@@ -34,6 +34,10 @@ type Disk struct {
 	freeSpace freeSpace
 	due       chan struct{} // requests a checkpoint before the next periodic one
 
+	// The shares of the open file limit; see openfiles.go.
+	unsyncedLeft atomic.Int64
+	briefUses    turn
+
 	// scans bounds how many lookups decompress records at once.
 	scans chan struct{}
 	// epochWrites bounds how many leader epoch checkpoints are written at once. An election changes
@@ -94,12 +98,13 @@ func (e *diskEntry) sample() {
 // process holds the lock. It durably removes the clean-shutdown marker before any write.
 func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 	d := &Disk{
-		fs: fs, dir: dir, out: log, files: handles{limit: maxOpenFiles}, parts: map[tiers.PartitionID]*diskEntry{},
+		fs: fs, dir: dir, out: log, parts: map[tiers.PartitionID]*diskEntry{},
 		mu: make(turn, 1), scans: make(chan struct{}, maxScans), decoders: newDecoders(), due: make(chan struct{}, 1),
 		epochWrites: make(turn, maxEpochWrites),
 		journal:     journal{flushing: make(turn, 1), writing: make(turn, 1), due: make(chan struct{}, 1)},
 	}
 	d.freeSpace.spare.Store(math.MaxInt64)
+	d.LimitOpenFiles(math.MaxInt32)
 	if err := fsys.MkdirAllSync(fs, dir, dirPerm); err != nil {
 		return nil, tiers.E(tiers.StorageFailed, "open disk", dir, "%w", err)
 	}

@@ -3,12 +3,13 @@ package local
 import (
 	"container/list"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// maxOpenFiles limits a disk's open files. Only idle files are closed, so files in use can exceed
-// it. It stays below 8,000 to leave descriptors for the control database and sockets.
+// maxOpenFiles is the largest size of a disk's file cache. Only idle files are closed, so files in
+// use can exceed it; openfiles.go limits those.
 const maxOpenFiles = 7500
 
 // handles is an LRU cache of open files. One lock guards it and the names and handles of all its
@@ -18,6 +19,8 @@ type handles struct {
 	limit int
 	open  int
 	idle  list.List // of *handle, most recently used first
+
+	releasing atomic.Int64 // the sum of file.dropped
 }
 
 // file is a file that is opened when it is needed. Its name may change while it
@@ -31,6 +34,7 @@ type file struct {
 	h        *handle // guarded by cache.mu
 	owners   int     // number of segments that use the file; guarded by cache.mu
 	obsolete bool    // delete on the last release; guarded by cache.mu
+	dropped  int64   // the size of an obsolete segment file; guarded by cache.mu
 }
 
 // handle is a reference-counted open file.
@@ -196,6 +200,14 @@ func (f *file) markObsolete() {
 	f.obsolete = true
 }
 
+// markDropped is markObsolete for a segment file, whose size counts in Disk.Releasing.
+func (f *file) markDropped(size int64) {
+	f.cache.mu.Lock()
+	defer f.cache.mu.Unlock()
+	f.cache.releasing.Add(size - f.dropped)
+	f.obsolete, f.dropped = true, size
+}
+
 func (f *file) pendingDeletion() bool {
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
@@ -206,7 +218,7 @@ func (f *file) pendingDeletion() bool {
 func (f *file) unref() error {
 	f.cache.mu.Lock()
 	f.owners--
-	last, remove, name := f.owners == 0, f.obsolete, f.name
+	last, remove, name, dropped := f.owners == 0, f.obsolete, f.name, f.dropped
 	f.cache.mu.Unlock()
 	if !last {
 		return nil
@@ -215,6 +227,7 @@ func (f *file) unref() error {
 	if !remove {
 		return nil
 	}
+	defer f.cache.releasing.Add(-dropped)
 	return removeIfThere(f.fs, name)
 }
 

@@ -35,6 +35,8 @@ const (
 const journalPadding = 256 << 10
 
 type journal struct {
+	maxSegments int // per file
+
 	committing atomic.Int32 // calls of Log.Commit in progress
 	due        chan struct{}
 	flushing   turn
@@ -136,7 +138,7 @@ func (d *Disk) enqueue(name string, segment *handle, entry []byte) (f *journalFi
 		j.next++
 	}
 	f = j.files[len(j.files)-1]
-	if f.sealed || f.bytes > maxJournalBytes || f.segments[name] == nil && len(f.segments) >= maxJournalSegments {
+	if f.sealed || f.bytes > maxJournalBytes || f.segments[name] == nil && len(f.segments) >= j.maxSegments {
 		return nil, nil, false
 	}
 	if f.segments[name] == nil {

@@ -128,6 +128,7 @@ type Log struct {
 	integrity integrity
 
 	dirty     *handle // of the active segment, while it has unsynced bytes
+	staysOpen bool    // it counts against Disk.unsyncedLeft
 	dirtyFrom int64   // position of the first of them
 	reserved  int64   // preallocated size of the active segment
 	removals  int     // makes the names of dropped files unique

@@ -6,11 +6,14 @@ import (
 	"io/fs"
 	"math"
 	"path"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
+	"github.com/strandline-io/strandline/internal/eviction"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
@@ -38,11 +41,16 @@ type Room struct {
 	Full        error // why appends are currently rejected, or nil
 }
 
+// Resume returns the free space at which a full disk accepts appends again. The margin above Floor
+// prevents flapping.
+func (r Room) Resume() int64 { return r.Floor + r.Floor/4 }
+
 // freeSpace tracks free space. mu is never held during I/O, so a stalled disk does not block status
 // queries.
 type freeSpace struct {
 	full  atomic.Pointer[error] // read by the logs with every append
 	spare atomic.Int64          // bytes that appends may use before the next check
+	keep  atomic.Int64          // the part of spare that preallocation must not use
 
 	spaceCheck sync.Mutex // held during a space check
 	failed     bool       // the last check failed and was logged
@@ -52,6 +60,8 @@ type freeSpace struct {
 	mu                   sync.Mutex
 	least                int64 // set by KeepFree
 	seen                 Room
+	cause                error               // of seen.Full
+	contents             string              // set by SetContents
 	reclaim              func() (freed bool) // set by Neighbour
 	failedWrites         uint64              // writes that failed for lack of space, regardless of the reported free space
 	failedWritesAtResume uint64              // value of the previous field when appends last resumed
@@ -91,12 +101,39 @@ func (d *Disk) Room() Room {
 	return d.freeSpace.seen
 }
 
+// SetContents sets the description of what holds the disk's space, which becomes part of the error
+// of a full disk.
+func (d *Disk) SetContents(contents string) {
+	r := &d.freeSpace
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.contents = contents
+	if r.seen.Full != nil {
+		d.rejectAppends(r.cause)
+	}
+}
+
+// Releasing returns the bytes of dropped segments whose files are kept for their readers.
+func (d *Disk) Releasing() int64 { return d.files.releasing.Load() }
+
 // Full returns an error while the disk is too full for appends.
 func (d *Disk) Full() error {
 	if err := d.freeSpace.full.Load(); err != nil {
 		return *err
 	}
 	return nil
+}
+
+// exempts reports whether batches may be written although free space is below the floor. Transaction
+// markers may use half of it, because an open transaction keeps segments from being uploaded.
+func (d *Disk) exempts(hs []batch.Header) bool {
+	if d.Failed() != nil || slices.ContainsFunc(hs, func(h batch.Header) bool { return !h.Control() }) {
+		return false
+	}
+	r := &d.freeSpace
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failedWrites == r.failedWritesAtResume && r.seen.Free > r.seen.Floor/2
 }
 
 // take charges an append against the free space seen at the last check, and checks again once
@@ -130,7 +167,7 @@ func (d *Disk) CheckRoom() {
 		d.rejectAppends(fmt.Errorf("%w: %d bytes are free and %d are reserved (disk.min_free_bytes); free disk space and writes resume automatically", ErrFull, now.Free, now.Floor))
 	case now.Full == nil:
 		d.keepReserve(now)
-	case now.known && now.Free < now.Floor+now.Floor/4: // hysteresis prevents flapping at the limit
+	case now.known && now.Free < now.Resume():
 	case now.failedWrites > now.failedWritesAtResume && !d.probeSucceeds():
 	default:
 		d.reopen(now)
@@ -156,6 +193,7 @@ func (d *Disk) measure() spaceCheck {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seen.Free, r.seen.Total, r.seen.Floor = free, total, min(r.least, total/20)
+	r.keep.Store(eviction.Headroom(total))
 	if spare := int64(math.MaxInt64); err != nil || r.seen.Floor <= 0 {
 		r.spare.Store(spare)
 	} else { // avoid checking on every append near the floor
@@ -222,6 +260,10 @@ func (d *Disk) spendReserve(err error) bool {
 func (d *Disk) rejectAppends(why error) {
 	r := &d.freeSpace
 	first := r.seen.Full == nil
+	r.cause = why
+	if r.contents != "" {
+		why = fmt.Errorf("%w; %s", why, r.contents)
+	}
 	r.seen.Full = tiers.E(tiers.StorageFailed, "append", d.dir, "%w", why)
 	full := r.seen.Full // a copy, because readers use it without the lock
 	r.full.Store(&full)

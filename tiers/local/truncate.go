@@ -107,9 +107,9 @@ func (l *Log) cutTo(o tiers.Offset) error {
 // the remaining bytes to its readers.
 func (l *Log) shorten(old *segment, o tiers.Offset) (*segment, error) {
 	if l.dirty != nil {
-		defer l.dirty.release() // the handle remembers a failed sync
-		l.dirty = nil
+		defer l.dirty.retain().release() // the handle remembers a failed sync
 	}
+	l.releaseDirty()
 	s := newSegment(&l.o, l.dir, old.base)
 	s.log = old.log.share()
 	size, next := old.extent()
@@ -189,10 +189,7 @@ func (st Start) valid() error {
 // begin creates an empty log in a directory without segments. The .log file is created last, so the
 // directory counts as empty until then.
 func (l *Log) begin(st Start) error {
-	if l.dirty != nil {
-		l.dirty.release()
-		l.dirty = nil
-	}
+	l.releaseDirty()
 	if err := l.removeSnapshots(func(o tiers.Offset) bool { return o != st.At }); err != nil {
 		return err
 	}
@@ -236,7 +233,8 @@ func (l *Log) drop(s *segment) error {
 		s.log.restoreName(s.path(logSuffix))
 		return err
 	}
-	s.log.markObsolete()
+	size, _ := s.extent()
+	s.log.markDropped(size)
 	err := l.o.FS.SyncDir(l.dir)
 	// Rename the indexes even after an error, because a new segment may reuse their names.
 	for _, f := range []*file{s.index, s.time} {

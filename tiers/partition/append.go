@@ -83,9 +83,9 @@ type PendingAppend struct {
 }
 
 // StartAppend is the first half of Append: it validates and queues the batch. Calls made
-// in order are applied in order. It blocks only while the queue is full or a switch is pending. ctx has no
-// effect after it returns. If it returns an error, nothing was written. Otherwise the
-// caller must call Wait exactly once.
+// in order are applied in order. It blocks only while the queue is full, disk space is low or a switch
+// is pending. ctx has no effect after it returns. If it returns an error, nothing was written.
+// Otherwise the caller must call Wait exactly once.
 func (o *Owner) StartAppend(ctx context.Context, r AppendRequest) (*PendingAppend, error) {
 	p, err := o.startAppend(ctx, r)
 	if err == nil {
@@ -191,13 +191,17 @@ func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 	}
 }
 
-// enqueue reserves memory budget for c and adds it to the append queue.
+// enqueue reserves disk space and memory budget for c, and adds it to the append queue.
 func (o *Owner) enqueue(ctx context.Context, c *appendCall) error {
+	if err := o.deps.Space.Admit(ctx, c.space(), o.fence); err != nil {
+		return tiers.E(tiers.StorageFailed, "append", o.place, "%w", err)
+	}
 	if err := o.appendBudget.Acquire(ctx, o.budgetOf(c)); err != nil {
+		o.deps.Space.Done(c.space())
 		return tiers.E(tiers.TimedOut, "append", o.place, "the batch was not written because the partition's append queue of %d bytes stayed full: %w", o.appendBudgetSize, context.Cause(ctx))
 	}
 	if o.holdsAppends() {
-		o.appendBudget.Release(o.budgetOf(c))
+		o.release(c)
 		return errPending("append", o.place)
 	}
 	select {
@@ -213,9 +217,23 @@ func (o *Owner) enqueue(ctx context.Context, c *appendCall) error {
 // budgetOf returns the part of the append memory budget that c occupies.
 func (o *Owner) budgetOf(c *appendCall) int64 { return min(int64(len(c.data)), o.appendBudgetSize) }
 
+// space returns the disk space that c waits for. A marker waits for none, because it allows uploads.
+func (c *appendCall) space() int {
+	if c.header.Control() {
+		return 0
+	}
+	return len(c.data)
+}
+
+// release returns what enqueue has reserved.
+func (o *Owner) release(c *appendCall) {
+	o.appendBudget.Release(o.budgetOf(c))
+	o.deps.Space.Done(c.space())
+}
+
 // withdraw releases a call that the loop will not process, and returns the reason.
 func (o *Owner) withdraw(ctx context.Context, c *appendCall) error {
-	o.appendBudget.Release(o.budgetOf(c))
+	o.release(c)
 	c.data = nil
 	switch {
 	case isClosed(o.fence):

@@ -8,7 +8,6 @@ package partition
 import (
 	"slices"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -16,24 +15,8 @@ import (
 
 // outdatedEnd returns the end of the last rewritten remote segment that starts below limit and
 // differs from the local log, or 0 if there is none. It can exceed the log end of a follower.
-func (s *state) outdatedEnd(limit tiers.Offset) (end tiers.Offset) {
-	segs, a := s.local.Segments(), s.authority()
-	for row := range s.index().All() {
-		if row.Generation == 0 || row.State != tiers.CopyFinished || row.Base >= limit {
-			continue
-		}
-		from, to := remoteindex.SafeRange(row, a.Between(a.Start, noLimit))
-		if to <= max(from, s.local.LocalLogStart()) {
-			continue
-		}
-		for len(segs) > 1 && segs[0].Next < to {
-			segs = segs[1:]
-		}
-		if !view.SameRecords(segs[0], row) {
-			end = max(end, to)
-		}
-	}
-	return end
+func (s *state) outdatedEnd(limit tiers.Offset) tiers.Offset {
+	return view.OutdatedEnd(s.index(), s.authority(), s.local.Segments(), s.local.LocalLogStart(), limit)
 }
 
 // outdatedEndFor returns outdatedEnd for the next View, without a scan after a mere append.

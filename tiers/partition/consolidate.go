@@ -110,8 +110,11 @@ type consolidateJob struct {
 
 func (j consolidateJob) point() Point { return pointAt("consolidate.read", j.name, j.from) }
 
-func (j consolidateJob) run(ctx context.Context, _ tools) outcome {
+func (j consolidateJob) run(ctx context.Context, t tools) outcome {
 	records, err := j.log.Read(ctx, wal.ReadRequest{From: j.from, End: j.end, MaxBytes: drainBytes, MinOne: true})
+	if space := t.owner.deps.Space; space.Admit(ctx, len(records), t.owner.closing) == nil {
+		space.Done(len(records)) // before the write, because the loop may discard the outcome
+	}
 	return consolidateDone{j, records, err}
 }
 

@@ -173,7 +173,7 @@ func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, unt
 	if hole { // local segments after the gap may still lack a copy
 		copied = min(copied, s.coveredFrom(v.LocalLogStart))
 	}
-	segs := localFacts(s.local.Segments())
+	segs := view.LocalFacts(s.local.Segments())
 	if up.final && len(up.waiters) > 0 {
 		segs = plan.SplitAt(segs, s.uploadable(v))
 	}

@@ -37,23 +37,13 @@ func (o *Owner) RemoteStorage() bool { return o.deps.Cache != nil && o.config.Lo
 
 // DiskOnly returns what the partition would lose with its disk. Unlike Lag, it includes the active
 // segment and excludes records that are in the WAL. It does not wait for the loop.
-func (o *Owner) DiskOnly() (d DiskOnly) {
+func (o *Owner) DiskOnly() DiskOnly {
 	v, drop := o.pinned()
 	defer drop()
 	if v.log.Files == nil {
 		return DiskOnly{Bytes: v.lag.Bytes, Oldest: v.lag.Oldest}
 	}
-	for _, seg := range v.log.Files.Segments() {
-		if v.log.Uploaded(max(seg.Base, v.RemoteEnd), o.id.replicated(seg.Next)) {
-			continue
-		}
-		first := seg.FirstAppend
-		if first.IsZero() || first.After(seg.Modified) {
-			first = seg.Modified
-		}
-		d.Add(DiskOnly{Bytes: seg.Size, Oldest: first})
-	}
-	return d
+	return v.log.DiskOnly(o.id.replicated(noLimit))
 }
 
 // UploadDiskOnly rolls the active segment and waits until the bucket has every record, or until an

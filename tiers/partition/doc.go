@@ -94,9 +94,9 @@
 //   - If the bucket has segments beyond the local log end, the partition assumes that the disk lost
 //     their records and adds them to its log, unless a later leader epoch has begun locally. Such
 //     segments are always added if the local log does not know their leader epoch.
-//   - Appends stop after a disk-full error, or when free space falls below the smaller of
-//     disk.min_free_bytes and 5% of the disk. They resume once free space reaches 125% of that
-//     threshold and a test write succeeds.
+//   - Appends wait while FreeSpace can make room. They stop after a disk-full error, or when free
+//     space falls below the smaller of disk.min_free_bytes and 5% of the disk. They resume once free
+//     space reaches 125% of that threshold and a test write succeeds.
 //
 // # Disabling remote storage
 //

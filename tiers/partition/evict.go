@@ -6,10 +6,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/eviction"
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -34,14 +36,53 @@ type Gone struct {
 //	        -> verifyCopiesDone: delete the files, or upload the segment again
 type localEvictor struct {
 	oneJob
-	to   tiers.Offset // segments that end at or below this offset are to be evicted
-	gone *Gone        // the last remote copy that was found missing
+	to     tiers.Offset // segments that end at or below this offset are to be evicted
+	forced tiers.Offset // the part of to that FreeSpace has requested
+	retry  jobs.Backoff // of FreeSpace; retention has its own
+	gone   *Gone        // the last remote copy that was found missing
 }
 
 func (ev *localEvictor) configure(s *state, old Config) {
 	if s.config.retentionDiffers(old) {
-		ev.to = tiers.NoOffset
+		ev.to, ev.forced = tiers.NoOffset, tiers.NoOffset
 	}
+}
+
+// giveUp leaves the pending evictions to a later pass.
+func (ev *localEvictor) giveUp(s *state) {
+	ev.to, ev.forced, ev.retry = tiers.NoOffset, tiers.NoOffset, ev.retry.Next(s.now(), s.jitter)
+}
+
+// DiskUsage describes the local segments for the node's eviction plan.
+func (o *Owner) DiskUsage(ctx context.Context) (eviction.Log, error) {
+	return query(ctx, o, "measure disk usage", func(s *state) (eviction.Log, error) {
+		if err := s.offline(); err != nil {
+			return eviction.Log{}, err
+		}
+		l := s.view.log.DiskUsage(s.local.Segments(), !s.evictor.retry.Due(s.now()))
+		l.UploadedEnd, l.StableEnd = s.evictableEnd(s.view.Watermarks), s.uploadable(s.view)
+		l.SwitchFrom, l.UploadFails = s.heldForFollowers(), s.uploader.stall() != nil
+		return l, nil
+	})
+}
+
+// FreeSpace starts a step of the node's eviction plan, regardless of local retention. It does nothing
+// while uploads are disabled.
+func (o *Owner) FreeSpace(ctx context.Context, step eviction.Step) error {
+	return o.do(ctx, "free disk space", func(s *state) {
+		if s.checkOpen() != nil || !s.tiered() {
+			return
+		}
+		ev, active := &s.evictor, s.local.Active()
+		if active.Base < step.UploadEnd && step.UploadEnd <= active.Next && s.onRoll() != nil {
+			ev.giveUp(s)
+		}
+		if step.UploadEnd > 0 && !s.id.Leads() && s.catalog.Settled() {
+			s.catalog.Invalidate() // only a reload shows the leader's uploads
+		}
+		ev.forced = max(ev.forced, min(step.EvictEnd, s.evictableEnd(s.marks())))
+		ev.evictTo(s, ev.to)
+	})
 }
 
 // refresh evicts segments after an upload or a log start change. It never rolls, or a client that
@@ -55,7 +96,7 @@ func (ev *localEvictor) refresh(s *state) {
 // evictTo evicts the local segments that end at or below o. Segments below the log start are
 // deleted immediately, and the others after their remote copies are verified.
 func (ev *localEvictor) evictTo(s *state, o tiers.Offset) {
-	ev.to = min(o, s.heldForFollowers())
+	ev.to = min(max(o, ev.forced), s.heldForFollowers())
 	ev.deleteBelow(s, min(o, s.authority().Start))
 }
 
@@ -78,7 +119,7 @@ func (ev *localEvictor) plan(s *state) {
 	to := min(ev.to, segs[min(len(segs), verifyBatch)-1].Next)
 	pieces := s.evictionPieces(v.LocalLogStart, to)
 	if len(pieces) == 0 { // the rows have changed: the next pass decides again
-		ev.to = tiers.NoOffset
+		ev.giveUp(s)
 		return
 	}
 	ev.busy = true
@@ -124,7 +165,7 @@ func (r verifyCopiesDone) on(s *state) {
 	case s.offline() != nil:
 		return
 	case r.staleIndex:
-		f.to = tiers.NoOffset
+		f.to, f.forced = tiers.NoOffset, tiers.NoOffset
 		s.catalog.Invalidate()
 		return
 	case r.Late || r.tokens != s.tokens() || r.replaced(s):
@@ -135,7 +176,9 @@ func (r verifyCopiesDone) on(s *state) {
 	began := s.local.LocalLogStart()
 	s.evictor.deleteBelow(s, min(f.to, r.end(s)))
 	if r.Err != nil || s.local.LocalLogStart() == began {
-		f.to = tiers.NoOffset // a later pass tries again
+		f.giveUp(s)
+	} else {
+		f.retry = jobs.Backoff{}
 	}
 	switch {
 	case errors.Is(r.Err, upload.ErrGone):
@@ -209,13 +252,15 @@ func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 			reason := catalog.ReasonCopied
 			if seg.Next <= s.authority().Start {
 				reason = s.catalog.ReasonOf(seg.Next)
+			} else if seg.Next <= ev.forced {
+				reason = catalog.ReasonSpace
 			}
 			s.metrics.Deleted("local", reason, seg.Size)
 		}
 		s.log.Debug("evicted local segments", "segments", len(gone), "bytes", bytes, "local_log_start", s.local.LocalLogStart())
 	}
 	if err != nil {
-		ev.to = tiers.NoOffset
+		ev.giveUp(s)
 		s.retention.fail(s, s.diskFailed("evict local segments", err))
 	}
 }

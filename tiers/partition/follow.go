@@ -91,6 +91,7 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 		}
 		return s.onCut(to)
 	}
+	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark) // a full disk needs it for eviction
 	if len(hs) > 0 {
 		if first := hs[0].BaseOffset; first < sent.Next { // the leader's log starts inside this batch
 			if err := s.local.BeginAt(first); err != nil {
@@ -105,7 +106,6 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 		}
 		s.matched = s.local.LogEnd()
 	}
-	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark)
 	return s.onLeaderStart(f.LogStart)
 }
 

@@ -5,21 +5,15 @@ package partition
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
 // Forecast predicts what retention will delete if nothing is appended. It includes segments that
 // must first be rolled or uploaded, and those that expire before the next pass.
-type Forecast struct {
-	LogStart    tiers.Offset // current value
-	NewStart    tiers.Offset // after retention
-	Segments    int          // readable segments that end between the two, each counted once
-	LocalBytes  int64        // to delete from disk
-	RemoteBytes int64        // to delete from the bucket
-}
+type Forecast = view.Forecast
 
 // Forecast simulates retention (R6-R10) under c, using the current offsets of its protected
 // groups.
@@ -32,7 +26,8 @@ func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
 		if err := s.offline(); err != nil {
 			return Forecast{}, err
 		}
-		return forecast(s.forecastFacts(c), protected, s.onSegments(protected), s.view.LogStart, c.deletesRemote(), s.now().Add(s.retention.interval())), nil
+		segments, nextPass := s.onSegments(protected), s.now().Add(s.retention.interval())
+		return view.Predict(s.forecastFacts(c), protected, segments, s.view.LogStart, c.deletesRemote(), nextPass), nil
 	})
 }
 
@@ -48,29 +43,10 @@ func (s *state) forecastFacts(c Config) plan.PassFacts {
 	}
 	return plan.PassFacts{
 		Total: plan.TotalFacts{
-			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: v.Lineage.TruncateStart(floor),
+			Rows: rows, Local: view.LocalFacts(s.local.Segments()), Lineage: v.Lineage.TruncateStart(floor),
 			Floor: floor, LogEnd: v.log.End, Copying: tiers.NoOffset, Limits: limits,
 			Switched: v.log.Sealed,
 		},
 		HighWatermark: v.HighWatermark, RemoteEnd: max(v.RemoteEnd, floor), Copied: c.Remote && !c.Retention.CopyPaused, Local: onDisk,
 	}
-}
-
-// forecast counts the readable segments that repeated retention passes would delete. If deletesRemote
-// is set, all remote segments count toward RemoteBytes.
-func forecast(f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, start tiers.Offset, deletesRemote bool, now time.Time) Forecast {
-	out := Forecast{LogStart: start, NewStart: plan.Settle(f, protected, now)}
-	for _, s := range segments {
-		deleted := s.Ends(start, out.NewStart)
-		if deleted {
-			out.Segments++
-		}
-		if deleted && s.Tier != "remote" {
-			out.LocalBytes += s.Bytes
-		}
-		if (deleted || deletesRemote && s.Readable()) && s.Tier != "local" {
-			out.RemoteBytes += s.Bytes
-		}
-	}
-	return out
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -36,7 +37,7 @@ func (d *driven) forecast(c Config) Forecast {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	return forecast(d.s.forecastFacts(c), protected, d.s.onSegments(protected), d.View().LogStart, c.deletesRemote(), d.s.now())
+	return view.Predict(d.s.forecastFacts(c), protected, d.s.onSegments(protected), d.View().LogStart, c.deletesRemote(), d.s.now())
 }
 
 // TestForecastIsWhatRetentionDoes: what is announced under other settings is what

@@ -36,6 +36,10 @@ func (o *Owner) Import(ctx context.Context, batches []byte) (end tiers.Offset, e
 		if err := o.paceImport(ctx); err != nil {
 			return 0, err
 		}
+		if err := o.deps.Space.Admit(ctx, len(batches), o.fence); err != nil {
+			return 0, tiers.E(tiers.StorageFailed, opImport, o.place, "%w", err)
+		}
+		defer o.deps.Space.Done(len(batches))
 		if base, _, err = produce.CheckImported(ctx, o.deps.Disk, o.place, batches, o.id.Epoch); err != nil {
 			return 0, err
 		}

@@ -73,7 +73,7 @@ func (l *looping) finishStep(s *state) {
 	}
 	l.owner.publish(s)
 	for _, c := range l.appended {
-		l.owner.appendBudget.Release(l.owner.budgetOf(c))
+		l.owner.release(c)
 		close(c.done)
 	}
 	if l.ran != nil {

@@ -85,13 +85,5 @@ func (s *state) uploadGap(o opening, gap upload.Gap) (err error) {
 // StoreLostRange records in the bucket that the offsets of m.Segment are given up, for a partition
 // that has no owner. m provides the identity and the lineage. It returns the rows to register.
 func StoreLostRange(ctx context.Context, b remote.Bucket, m remote.SegmentMeta, newID func() tiers.SegmentID) (rows []tiers.RemoteSegment, err error) {
-	for _, l := range upload.SplitGap(m.Lineage, m.Segment.Base, m.Segment.End) {
-		a := upload.Segment{Row: l.Row(m.Segment), Lineage: m.Lineage.TruncateEnd(l.End), Cluster: m.Cluster, Name: tiers.TopicPartition{Topic: m.TopicName, Partition: m.Segment.Partition.Index}}
-		a.Row.ID, a.Row.State = newID(), tiers.CopyFinished
-		if err := a.Put(ctx, b, l.Files()); err != nil {
-			return nil, err
-		}
-		rows = append(rows, a.Row)
-	}
-	return rows, nil
+	return upload.StoreGap(ctx, b, m, newID)
 }

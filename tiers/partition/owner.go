@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/strandline-io/strandline/internal/diskgate"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -150,8 +151,9 @@ type Deps struct {
 	FS        fsys.FS
 	Dir       string // partition directory
 	Disk      *local.Disk
-	Cache     *remote.Cache // nil if the node has no bucket
-	WAL       *wal.WAL      // nil if the node cannot host object-first partitions
+	Space     *diskgate.Gate // delays writes while disk space is low; may be nil
+	Cache     *remote.Cache  // nil if the node has no bucket
+	WAL       *wal.WAL       // nil if the node cannot host object-first partitions
 	Registry  Registry
 	Policies  Policies // nil if the node runs no retention policies
 	Scheduler Scheduler

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/internal/wallclock"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
@@ -297,7 +298,7 @@ func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.Pa
 	total, onDisk := re.limits(s)
 	return s.timestamps.correct(plan.PassFacts{
 		Total: plan.TotalFacts{
-			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: a.Lineage,
+			Rows: rows, Local: view.LocalFacts(s.local.Segments()), Lineage: a.Lineage,
 			Floor: a.Start, LogEnd: a.End, Copying: s.uploader.currentBase(), Limits: total, Suspended: !s.catalog.Complete(),
 			Switched: a.Sealed,
 		},

@@ -10,33 +10,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // SegmentInfo is a segment in one or both tiers.
-type SegmentInfo struct {
-	Base, Next   tiers.Offset
-	Tier         string // "local", "remote", "both", or "wal" for records that are not in a segment yet
-	State        string // "active", "closed", "copying", "trash" (deletegrace.go), or a tiers.SegmentState
-	Bytes        int64
-	MaxTimestamp int64
-	Epochs       tiers.Lineage
-	Key          string // of the records object
-	Why          string // explains the segment's placement or its next transition
-	InWAL        bool   // the segment is not uploaded yet, and the WAL in the bucket has its records
-}
-
-// Readable reports whether the segment has records that readers can find in some tier.
-func (i SegmentInfo) Readable() bool {
-	return i.Base < i.Next && (i.Tier != "remote" || i.State == tiers.CopyFinished.String())
-}
-
-// Ends reports whether moving the log start removes all remaining records of the segment.
-func (i SegmentInfo) Ends(from, to tiers.Offset) bool {
-	return i.Readable() && i.Next > from && i.Next <= to
-}
+type SegmentInfo = view.SegmentInfo
 
 // Segments lists the segments of both tiers, by base.
 func (o *Owner) Segments(ctx context.Context) ([]SegmentInfo, error) {
@@ -63,7 +44,7 @@ func (s *state) onSegments(protected tiers.Offset) []SegmentInfo {
 	var out []SegmentInfo
 	both := map[tiers.Offset]bool{}
 	for row := range s.index().All() {
-		info, seg := remoteInfo(row), (*local.Segment)(nil)
+		info, seg := view.RemoteInfo(row, remote.SegmentKey(row)), (*local.Segment)(nil)
 		if row.State == tiers.CopyFinished {
 			seg = closedByRange[[2]tiers.Offset{row.Base, row.End}]
 		}
@@ -87,13 +68,6 @@ func (s *state) onSegments(protected tiers.Offset) []SegmentInfo {
 	return out
 }
 
-func remoteInfo(row tiers.RemoteSegment) SegmentInfo {
-	return SegmentInfo{
-		Base: row.Base, Next: row.End, Tier: "remote", State: row.State.String(), Bytes: row.Size,
-		MaxTimestamp: row.MaxTimestamp, Epochs: row.Epochs, Key: remote.SegmentKey(row),
-	}
-}
-
 func (s *state) localInfo(v *View, seg local.Segment) SegmentInfo {
 	info := SegmentInfo{
 		Base: seg.Base, Next: seg.Next, Tier: "local", State: "closed", Bytes: seg.Size, MaxTimestamp: seg.MaxTimestamp,
@@ -106,22 +80,6 @@ func (s *state) localInfo(v *View, seg local.Segment) SegmentInfo {
 		info.State, info.Key = "copying", s.uploader.currentKey()
 	}
 	return info
-}
-
-// localFacts converts segments to the input of package plan.
-func localFacts(segs []local.Segment) []plan.LocalSegment {
-	out := make([]plan.LocalSegment, len(segs))
-	for i, seg := range segs {
-		out[i] = localFact(seg)
-	}
-	return out
-}
-
-func localFact(seg local.Segment) plan.LocalSegment {
-	return plan.LocalSegment{
-		Base: seg.Base, Next: seg.Next, Size: seg.Size, IndexSize: seg.IndexSize, MaxTimestamp: seg.MaxTimestamp,
-		FirstAppend: seg.FirstAppend, Modified: seg.Modified, Active: seg.Active,
-	}
 }
 
 // rollLimits returns the limits of the active segment.
@@ -139,7 +97,7 @@ func (s *state) rollLimits() plan.RollLimits {
 
 // rollBefore reports whether the active segment must roll before h, counting the batches in g.
 func (s *state) rollBefore(g *gathered, h batch.Header) bool {
-	a := localFact(s.local.Active())
+	a := view.LocalFact(s.local.Active())
 	if n := int64(len(g.data)); n > 0 {
 		a.Size += n
 		a.IndexSize += (n/max(s.config.Local.IndexInterval, 1) + 1) * read.OffsetEntry // an upper bound

@@ -5,6 +5,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -95,7 +96,7 @@ func (ro *segmentRoller) tick(s *state, now time.Time) {
 	if at := ro.nextDeadline(s); at.IsZero() || now.Before(at) {
 		return
 	}
-	if plan.Roll(localFact(s.local.Active()), plan.Incoming{}, s.rollLimits(), now) != plan.Stay && s.onRoll() == nil {
+	if plan.Roll(view.LocalFact(s.local.Active()), plan.Incoming{}, s.rollLimits(), now) != plan.Stay && s.onRoll() == nil {
 		ro.retry = jobs.Backoff{}
 		return
 	}

@@ -7,6 +7,7 @@ package partition
 import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -17,7 +18,7 @@ func (s *state) verifyLocalSegments(o opening) error {
 		return nil
 	}
 	truth := s.authority().Whole()
-	below, why := plan.Mistrust(localFacts(s.local.Segments()), s.wholeCopies(), truth)
+	below, why := plan.Mistrust(view.LocalFacts(s.local.Segments()), s.wholeCopies(), truth)
 	if below == 0 {
 		return nil
 	}

@@ -62,6 +62,9 @@ const (
 	SwitchIntents Level = 3
 	// Rules allows the topic settings of rules, which an earlier release would ignore.
 	Rules Level = 3
+	// UploadRequests is the support that all nodes need for a follower that is low on disk space to request
+	// uploads. It stores nothing, so the level need not be in force.
+	UploadRequests Level = 3
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 3

@@ -14,6 +14,7 @@ const (
 	ReasonAge       = "age"
 	ReasonSize      = "size"
 	ReasonCopied    = "copied"    // evicted from disk after its upload (local.retention.*)
+	ReasonSpace     = "space"     // evicted from disk because space was low
 	ReasonTrim      = "trim"      // DeleteRecords
 	ReasonDisable   = "disable"   // remote storage was switched off
 	ReasonLeftover  = "leftover"  // remains of a failed upload

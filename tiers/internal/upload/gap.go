@@ -2,12 +2,14 @@ package upload
 
 import (
 	"bytes"
+	"context"
 	"math"
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Gap is a run of lost offsets that one batch can span.
@@ -41,4 +43,20 @@ func (l Gap) Files() *local.SegmentFiles {
 func (l Gap) Row(seg tiers.RemoteSegment) tiers.RemoteSegment {
 	seg.Base, seg.End, seg.Epochs, seg.MaxTimestamp = l.From, l.End, tiers.Lineage{{Epoch: l.Epoch, Start: l.From}}, -1
 	return seg
+}
+
+// StoreGap uploads segments without records for the offsets of m.Segment, and returns their rows.
+func StoreGap(
+	ctx context.Context, b remote.Bucket, m remote.SegmentMeta, newID func() tiers.SegmentID,
+) (rows []tiers.RemoteSegment, err error) {
+	name := tiers.TopicPartition{Topic: m.TopicName, Partition: m.Segment.Partition.Index}
+	for _, l := range SplitGap(m.Lineage, m.Segment.Base, m.Segment.End) {
+		a := Segment{Row: l.Row(m.Segment), Lineage: m.Lineage.TruncateEnd(l.End), Cluster: m.Cluster, Name: name}
+		a.Row.ID, a.Row.State = newID(), tiers.CopyFinished
+		if err := a.Put(ctx, b, l.Files()); err != nil {
+			return nil, err
+		}
+		rows = append(rows, a.Row)
+	}
+	return rows, nil
 }

@@ -3,6 +3,7 @@ package view
 import (
 	"time"
 
+	"github.com/strandline-io/strandline/internal/eviction"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 )
@@ -29,6 +30,38 @@ func (d DiskOnly) Age(now time.Time) time.Duration {
 		return 0
 	}
 	return max(0, now.Sub(d.Oldest))
+}
+
+// DiskOnly sums the local segments with records below end that the bucket lacks. The caller holds a
+// reference to v.Files.
+func (v *View) DiskOnly(end tiers.Offset) (d DiskOnly) {
+	for _, seg := range v.Files.Segments() {
+		if v.Uploaded(max(seg.Base, v.RemoteEnd), min(seg.Next, end)) {
+			continue
+		}
+		first := seg.FirstAppend
+		if first.IsZero() || first.After(seg.Modified) {
+			first = seg.Modified
+		}
+		d.Add(DiskOnly{Bytes: seg.Size, Oldest: first})
+	}
+	return d
+}
+
+// DiskUsage describes the local segments for an eviction plan. The caller adds the limits that only
+// the loop knows. failed means that the last eviction has failed recently.
+func (v *View) DiskUsage(onDisk []local.Segment, failed bool) eviction.Log {
+	l := eviction.Log{Leads: v.Leads, CommittedEnd: min(v.HighWatermark, v.LocalLogEnd)}
+	for _, seg := range onDisk {
+		l.Segments = append(l.Segments, eviction.Segment{End: seg.Next, Bytes: seg.Size, Written: seg.Modified})
+	}
+	switch {
+	case !v.Tiered:
+		l.Whole = eviction.Paused
+	case failed:
+		l.Whole = eviction.EvictionFails
+	}
+	return l
 }
 
 // Lag describes the closed segments waiting for upload. It excludes the active segment.

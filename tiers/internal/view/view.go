@@ -145,6 +145,29 @@ func SameRecords(seg local.Segment, row tiers.RemoteSegment) bool {
 	return seg.Base == row.Base && seg.Next == row.End && seg.Size == row.Size && (row.Generation == 0 || seg.SwappedCRC == row.CRC32C)
 }
 
+// OutdatedEnd returns the end of the last rewritten remote segment that starts below limit and
+// differs from the local segments, or 0 if there is none.
+func OutdatedEnd(
+	x *remoteindex.Index, a Authority, segs []local.Segment, localStart, limit tiers.Offset,
+) (end tiers.Offset) {
+	for row := range x.All() {
+		if row.Generation == 0 || row.State != tiers.CopyFinished || row.Base >= limit {
+			continue
+		}
+		from, to := remoteindex.SafeRange(row, a.Between(a.Start, NoLimit))
+		if to <= max(from, localStart) {
+			continue
+		}
+		for len(segs) > 1 && segs[0].Next < to {
+			segs = segs[1:]
+		}
+		if !SameRecords(segs[0], row) {
+			end = max(end, to)
+		}
+	}
+	return end
+}
+
 // StaleEnd returns the end of the last local segment that may still hold a record which the leader
 // has erased below end, or 0 if there is none. Such a segment is outdated, or has bytes below the
 // leader's log start that no pass has read.

@@ -40,6 +40,13 @@ func (s *Spool) victim(n, spare int64) (f *file, fits bool) {
 	return f, false
 }
 
+// Bytes returns the size of the cache, which GiveWay frees as needed.
+func (s *Spool) Bytes() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.used
+}
+
 // spare returns the free space above the reserve, which may be negative. Unknown free space causes
 // no eviction.
 func (s *Spool) spare() int64 {

@@ -176,7 +176,8 @@ func evaluateSpace(free, total int64) Check {
 	case free < noSpace:
 		return c.fail("free disk space: produce requests are rejected when the disk is full")
 	case free < lowSpace, free < total/lowParts:
-		return c.warn("free disk space, or lower local.retention.bytes or local.retention.ms: produce requests are rejected when the disk is full")
+		return c.warn("free disk space, or lower local.retention.*: uploaded segments are evicted early, " +
+			"and produce requests are rejected if other data fills the disk")
 	}
 	return c
 }

@@ -46,7 +46,7 @@ func evaluateFiles(limit uint64, connections int64) Check {
 	advice := fmt.Sprintf("raise the open file limit to %d or more (LimitNOFILE= in the systemd unit, ulimit -n, or --ulimit nofile= for a container)", want)
 	switch {
 	case limit < segmentFiles+otherFiles:
-		c.Found += fmt.Sprintf("; segment files alone may need %d", segmentFiles)
+		c.Found += fmt.Sprintf("; to fit, the node keeps fewer than %d segment files open and is slower", segmentFiles)
 		return c.fail("%s", advice)
 	case limit < want:
 		c.Found += fmt.Sprintf(", too few for %d segment files plus %d connections (kafka.max_connections)", segmentFiles, connections)

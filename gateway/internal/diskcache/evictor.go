@@ -1,0 +1,254 @@
+// Package diskcache keeps space free on a node's disk by treating uploaded segments as a cache.
+//
+// One goroutine repeats a round: it measures the disk, collects the segments of all replicas, plans
+// with package eviction, grants writes their credit, and passes the steps to the partitions. It
+// deletes nothing itself. Only a leader uploads, so a follower's step also goes to its leader.
+package diskcache
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/internal/diskgate"
+	"github.com/strandline-io/strandline/internal/eviction"
+	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+const (
+	minPause  = 10 * time.Millisecond // between any two rounds
+	busyPause = 40 * time.Millisecond // while steps are in progress; it grows until they free space
+	slowPause = 320 * time.Millisecond
+	idlePause = time.Second
+
+	planLifetime = 30 * time.Second // of a plan without steps, while the free space hardly changes
+	callTimeout  = 2 * time.Second  // for one call on all partitions
+	callsAtOnce  = 16
+)
+
+// Options configure an Evictor.
+type Options struct {
+	Broker     *broker.Broker
+	Disk       *local.Disk
+	Gate       *diskgate.Gate
+	Evict      bool         // if false, the Evictor only reports what fills the disk
+	Expendable func() int64 // returns the bytes of the read cache, which shrinks as needed; may be nil
+	Log        hclog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Evictor frees disk space. Its fields belong to the goroutine that calls Run.
+type Evictor struct {
+	o       Options
+	leaders *leaders // nil on a single node
+	report  reporter
+
+	last    plan
+	relaxed bool // the last round found ample space and a writable disk
+	awaited map[*partition.Owner]awaited
+}
+
+// plan is a decision and its inputs.
+type plan struct {
+	eviction.Decision
+	at     time.Time
+	disk   eviction.Disk
+	owners []*partition.Owner
+	logs   []eviction.Log // indexed like owners
+}
+
+// awaited is a requested upload that depends on other nodes.
+type awaited struct {
+	end   tiers.Offset
+	since time.Time
+}
+
+// New returns an Evictor. In a cluster, it registers the method with which followers request uploads.
+func New(o Options) *Evictor {
+	registerMetrics(o.Registerer, o.Gate)
+	return &Evictor{o: o, leaders: newLeaders(o.Broker, o.Log), report: reporter{log: o.Log}}
+}
+
+// Run frees space until ctx ends, and then opens the gate.
+func (e *Evictor) Run(ctx context.Context) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	defer e.o.Gate.Grant(diskgate.Grant{Open: true})
+	if e.leaders != nil {
+		tasks.Go(func() { e.leaders.run(ctx) })
+	}
+	for wait := busyPause; ; {
+		before := e.last.disk.Spare
+		switch busy := e.round(ctx); {
+		case !busy:
+			wait = idlePause
+		case wait == idlePause || e.last.disk.Spare > before:
+			wait = busyPause
+		default:
+			wait = min(2*wait, slowPause)
+		}
+		if !e.rest(ctx, wait) {
+			return
+		}
+	}
+}
+
+// rest waits until the next round is due. While the disk has ample space, the broker's periodic
+// measurement is enough.
+func (e *Evictor) rest(ctx context.Context, wait time.Duration) bool {
+	for pause.For(ctx, minPause) {
+		select {
+		case <-e.o.Gate.Low():
+			return true
+		case <-ctx.Done():
+		case <-time.After(wait - minPause):
+			room := e.o.Disk.Room()
+			if !e.relaxed || !e.space(room).Ample() || room.Total != e.last.disk.Total {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (e *Evictor) space(room local.Room) eviction.Disk {
+	d := eviction.Disk{Total: room.Total, Spare: room.Free - room.Resume(), Releasing: e.o.Disk.Releasing()}
+	if e.o.Expendable != nil {
+		d.Spare += e.o.Expendable()
+	}
+	return d
+}
+
+// round reports whether steps are in progress or writes are waiting.
+func (e *Evictor) round(ctx context.Context) (busy bool) {
+	gate := e.o.Gate.Status()
+	e.o.Disk.CheckRoom()
+	room := e.o.Disk.Room()
+	disk := e.space(room)
+	switch {
+	case disk.Ample():
+		e.last = plan{Decision: eviction.Decision{Headroom: eviction.Headroom(disk.Total)}, disk: disk}
+		e.awaited = nil
+	case gate.Waiting > 0 || room.Full != nil || !e.last.holdsFor(disk):
+		e.last = e.plan(ctx, disk)
+	}
+	e.relaxed = disk.Ample() && room.Full == nil
+	p := &e.last
+	credit := disk.Credit(p.Headroom)
+	if room.Full != nil {
+		credit = min(credit, 0)
+	}
+	contents := p.describe(room)
+	e.o.Disk.SetContents(contents)
+	e.o.Gate.Grant(diskgate.Grant{
+		Finished: gate.Finished, Credit: credit, Overdraft: p.Headroom / 2,
+		Open: credit <= 0 && !p.Relief, Reason: contents,
+	})
+	waiting := e.o.Gate.Status().Waiting
+	e.report.round(p, room, waiting)
+	e.apply(ctx, p)
+	return len(p.Steps) > 0 || p.Relief || waiting > 0
+}
+
+// holdsFor reports whether p had nothing to do and the disk has hardly changed since. Planning wakes
+// every partition, which an idle node with a full cache should not do every second.
+func (p *plan) holdsFor(now eviction.Disk) bool {
+	change := max(now.Spare-p.disk.Spare, p.disk.Spare-now.Spare)
+	return len(p.Steps) == 0 && !p.Relief && change < p.Headroom/8 && time.Since(p.at) < planLifetime
+}
+
+func (e *Evictor) plan(ctx context.Context, disk eviction.Disk) plan {
+	p := plan{at: time.Now(), disk: disk, owners: e.o.Broker.Owners()}
+	p.logs = make([]eviction.Log, len(p.owners))
+	hold := e.hold()
+	each(ctx, len(p.owners), func(ctx context.Context, i int) { p.logs[i] = usage(ctx, p.owners[i], hold) })
+
+	waits := map[*partition.Owner]awaited{}
+	for i, o := range p.owners {
+		if end, ok := p.logs[i].Awaited(); ok && e.awaited[o].end == end {
+			waits[o] = e.awaited[o]
+			p.logs[i].Waited = p.at.Sub(waits[o].since)
+		}
+	}
+	p.Decision = eviction.Plan(disk, p.logs)
+	for i, step := range p.Steps {
+		if end, ok := p.logs[i].Awaited(); ok && step.UploadEnd > 0 && waits[p.owners[i]].end != end {
+			waits[p.owners[i]] = awaited{end, p.at}
+		}
+	}
+	e.awaited = waits
+	return p
+}
+
+// hold returns why the node must keep all segments, or eviction.Uploaded if it need not.
+func (e *Evictor) hold() eviction.Use {
+	switch {
+	case !e.o.Evict:
+		return eviction.Disabled
+	case e.o.Broker.Fenced() != nil:
+		return eviction.Suspended
+	case e.o.Broker.VerifyingCopies():
+		return eviction.TakeOver
+	}
+	return eviction.Uploaded
+}
+
+// usage returns the segments of a replica, or none if it is offline.
+func usage(ctx context.Context, o *partition.Owner, hold eviction.Use) (l eviction.Log) {
+	bytes := o.LocalBytes()
+	if bytes == 0 {
+		return l
+	}
+	if !o.RemoteStorage() {
+		hold = eviction.Untiered
+	}
+	if hold == eviction.Uploaded {
+		l, err := o.DiskUsage(ctx)
+		if tiers.KindOf(err) != tiers.TimedOut {
+			return l
+		}
+		hold = eviction.Busy
+	}
+	return eviction.Log{Segments: []eviction.Segment{{Bytes: bytes}}, Whole: hold}
+}
+
+// apply starts the steps of a plan. The next plan repeats those that have had no effect.
+func (e *Evictor) apply(ctx context.Context, p *plan) {
+	if len(p.Steps) == 0 {
+		return
+	}
+	var requests []uploadRequest
+	for i, step := range p.Steps {
+		if id := p.owners[i].Identity(); step.UploadEnd > 0 && !id.Leads() {
+			requests = append(requests, uploadRequest{id.ID.Topic, id.ID.Index, id.Epoch, step.UploadEnd, id.Leader})
+		}
+	}
+	if len(requests) > 0 && e.leaders != nil {
+		e.leaders.request(requests)
+	}
+	each(ctx, len(p.owners), func(ctx context.Context, i int) {
+		if step, ok := p.Steps[i]; ok {
+			_ = p.owners[i].FreeSpace(ctx, step) // the partition logs its own failures
+		}
+	})
+}
+
+// each calls f for 0 to n-1, several at a time and with a common deadline.
+func each(ctx context.Context, n int, f func(ctx context.Context, i int)) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	var g errgroup.Group
+	g.SetLimit(callsAtOnce)
+	for i := range n {
+		g.Go(func() error { f(ctx, i); return nil })
+	}
+	_ = g.Wait() // no call returns an error
+}
