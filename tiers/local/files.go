@@ -9,6 +9,26 @@ import (
 // Files opens the closed segment with this base offset for upload. If it has a corrupt batch, the
 // error is of kind CorruptMessage.
 func (s *Snapshot) Files(base tiers.Offset) (*SegmentFiles, error) {
+	f, err := s.unindexedFiles(base)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.readIndexes(); err != nil {
+		return nil, s.readFailed(s.segs[s.floor(base)], err)
+	}
+	return f, nil
+}
+
+// FilesToIndex is FilesOf for a caller that reads and validates every batch anyway. A whole segment
+// is not read, so the caller must pass each batch to Index and then call FinishIndexes.
+func (s *Snapshot) FilesToIndex(r Range) (*SegmentFiles, error) {
+	if i := s.floor(r.From); r == (Range{s.segs[i].base, s.next(i)}) {
+		return s.unindexedFiles(r.From)
+	}
+	return s.FilesOf(r)
+}
+
+func (s *Snapshot) unindexedFiles(base tiers.Offset) (*SegmentFiles, error) {
 	i := s.floor(base)
 	seg := s.segs[i]
 	if seg.base != base || i+1 == len(s.segs) {
@@ -17,15 +37,13 @@ func (s *Snapshot) Files(base tiers.Offset) (*SegmentFiles, error) {
 	if err := seg.checkMissing(base, s.next(i)); err != nil {
 		return nil, s.readFailed(seg, err)
 	}
-	f := &SegmentFiles{Segment: seg.facts(s.segs[i+1].base), Log: seg.log}
+	f := &SegmentFiles{Segment: seg.facts(s.segs[i+1].base), Log: seg.log, interval: s.interval}
+	f.fresh = &segment{base: base, next: base, newest: -1, newestAt: base}
 	seg.mu.RLock()
 	f.TxnIndex = encodeTxnIndex(seg.aborted)
 	seg.mu.RUnlock()
 	var err error
-	if f.OffsetIndex, f.TimeIndex, err = seg.indexFiles(f.Segment, s.interval); err == nil {
-		f.Producers, err = s.producersFile(i, f.Segment.Next)
-	}
-	if err == nil {
+	if f.Producers, err = s.producersFile(i, f.Segment.Next); err == nil {
 		f.Producers, err = s.withOutcomes(f.Producers, f.Segment.Next)
 	}
 	if err != nil {
@@ -34,20 +52,36 @@ func (s *Snapshot) Files(base tiers.Offset) (*SegmentFiles, error) {
 	return f, nil
 }
 
-// indexFiles rebuilds the indexes by reading every batch, so that the uploaded segment is valid
+// readIndexes rebuilds the indexes by reading every batch, so that the uploaded segment is valid
 // and matches its indexes even if the local files were damaged.
-func (s *segment) indexFiles(facts Segment, interval int64) (offsets, times []byte, err error) {
-	w := newWalker(s.log, facts.Size, facts.Next, int(min(scanWindow, max(facts.Size, batch.HeaderSize))))
-	fresh := &segment{base: s.base, next: s.base, newest: -1, newestAt: s.base}
-	for fresh.size < facts.Size {
+func (f *SegmentFiles) readIndexes() error {
+	size, fresh := f.Segment.Size, f.fresh
+	w := newWalker(f.Log, size, f.Segment.Next, int(min(scanWindow, max(size, batch.HeaderSize))))
+	for fresh.size < size {
 		h, _, err := w.batch(fresh.size, fresh.next)
 		if err != nil {
-			return nil, nil, err
+			return err
 		}
-		fresh.add(h, fresh.size, interval)
+		f.Index(h)
 	}
-	fresh.addTime()
-	return encodeOffsetIndex(fresh.offsets), encodeTimeIndex(fresh.times), nil
+	f.FinishIndexes()
+	return nil
+}
+
+// Index adds the next batch to the indexes, unless they are finished.
+func (f *SegmentFiles) Index(h batch.Header) {
+	if f.fresh != nil {
+		f.fresh.add(h, f.fresh.size, f.interval)
+	}
+}
+
+// FinishIndexes sets OffsetIndex and TimeIndex, unless they are finished.
+func (f *SegmentFiles) FinishIndexes() {
+	if f.fresh != nil {
+		f.fresh.addTime()
+		f.OffsetIndex, f.TimeIndex = encodeOffsetIndex(f.fresh.offsets), encodeTimeIndex(f.fresh.times)
+		f.fresh = nil
+	}
 }
 
 // Producers returns the producer snapshot at o, which must be within the log or at its end.

@@ -259,4 +259,7 @@ type SegmentFiles struct {
 	TimeIndex   []byte
 	TxnIndex    []byte
 	Producers   []byte // snapshot at Segment.Next
+
+	fresh    *segment // holds the indexes until they are finished; see FilesToIndex
+	interval int64    // index.interval.bytes
 }

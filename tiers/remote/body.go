@@ -41,11 +41,24 @@ type section struct{ *io.SectionReader }
 func (section) Close() error { return nil }
 
 // WithCRC attaches a precomputed CRC-32C to body. Put fails if the content does not match it.
-func WithCRC(body Body, crc uint32) Body { return knownCRC{body, crc} }
+func WithCRC(body Body, crc uint32) Body { return knownCRC{body, crc, nil} }
+
+// WithChunkCRCs is WithCRC that also attaches the CRC-32C of every ChunkSize bytes, which spares a
+// multipart upload from reading each part twice.
+func WithChunkCRCs(body Body, crc uint32, chunks []uint32) Body { return knownCRC{body, crc, &chunks} }
+
+// KnownChunkCRCs returns the checksums attached by WithChunkCRCs, or nil.
+func KnownChunkCRCs(body Body) []uint32 {
+	if k, ok := body.(knownCRC); ok && k.chunks != nil {
+		return *k.chunks
+	}
+	return nil
+}
 
 type knownCRC struct {
 	Body
-	crc uint32
+	crc    uint32
+	chunks *[]uint32 // a pointer keeps bodies comparable
 }
 
 // KnownCRC32C returns the checksum attached by WithCRC, if any.

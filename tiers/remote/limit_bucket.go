@@ -69,7 +69,7 @@ func (b *gated) Put(ctx context.Context, key string, body Body, o PutOptions) (o
 		return Object{}, Fail("put", key, err)
 	}
 	err = b.pass(ctx, OpPut, key, func(p *Passage) error {
-		out, err = b.Bucket.Put(ctx, key, WithCRC(pacedBody{body, ctx, p}, crc), o)
+		out, err = b.Bucket.Put(ctx, key, WithChunkCRCs(pacedBody{body, ctx, p}, crc, KnownChunkCRCs(body)), o)
 		return err
 	})
 	return out, err

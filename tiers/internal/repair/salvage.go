@@ -170,7 +170,7 @@ func UploadLocal(ctx context.Context, bucket remote.Bucket, seg *upload.Segment,
 		return nil, tiers.E(tiers.Closed, "upload", seg.Name.String(), "the partition was closed")
 	}
 	defer files.Drop()
-	f, err := files.FilesOf(local.Range{From: seg.Row.Base, To: seg.Row.End})
+	f, err := files.FilesToIndex(local.Range{From: seg.Row.Base, To: seg.Row.End})
 	if err != nil {
 		err = tiers.E(tiers.StorageFailed, "open segment", seg.Name.String(), "segment at offset %d: %w", seg.Row.Base, err)
 	} else {

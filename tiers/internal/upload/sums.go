@@ -46,6 +46,8 @@ type batchWalk struct {
 	next, end tiers.Offset  // the allowed offset range of the remaining batches
 	lineage   tiers.Lineage // the epoch of each offset; nothing is known below its start
 
+	each func(batch.Header) // called for each valid batch; may be nil
+
 	head    []byte // header bytes of the current batch
 	header  batch.Header
 	left    int64 // remaining bytes of the current batch, once its header is complete
@@ -85,7 +87,11 @@ func (w *batchWalk) begin() error {
 	switch {
 	case err != nil:
 		return tiers.E(tiers.CorruptMessage, "check batch", "", "at byte %d: %w", w.walked, err)
-	case h.BaseOffset < w.next || h.Next() > w.end:
+	case h.Magic != 2 || h.LastOffsetDelta < 0 || h.Count < 0 || int64(h.Count) > int64(h.LastOffsetDelta)+1:
+		return tiers.E(tiers.CorruptMessage, "check batch", "",
+			"the batch at byte %d has an invalid header: magic %d, last offset delta %d, record count %d",
+			w.walked, h.Magic, h.LastOffsetDelta, h.Count)
+	case h.BaseOffset < w.next || h.BaseOffset >= w.end || h.Next() > w.end:
 		return tiers.E(tiers.CorruptMessage, "check batch", "", "the batch at byte %d has offsets [%d,%d), outside the expected range [%d,%d)", w.walked, h.BaseOffset, h.Next(), w.next, w.end)
 	}
 	if e := w.lineage.EpochFor(h.BaseOffset); e != tiers.NoEpoch && e != h.LeaderEpoch {
@@ -100,6 +106,9 @@ func (w *batchWalk) begin() error {
 func (w *batchWalk) complete() error {
 	if w.crc != w.header.CRC {
 		return tiers.E(tiers.CorruptMessage, "check batch", "", "the batch at byte %d (offset %d) has CRC-32C %08x, but its header has %08x", w.walked, w.header.BaseOffset, w.crc, w.header.CRC)
+	}
+	if w.each != nil {
+		w.each(w.header)
 	}
 	w.next, w.walked = w.header.Next(), w.walked+w.header.Size()
 	w.offsets += w.header.Next() - w.header.BaseOffset

@@ -25,18 +25,21 @@ type Segment struct {
 }
 
 // Put writes the records object and then the metadata object, and verifies both before it reports
-// success (R2). It sets the fields of Row that depend on the content.
+// success (R2). It sets the fields of Row that depend on the content. It reads the records twice: once
+// to validate, index and sum them, and once to send them. A store that needs MD5 sums adds a third read.
 func (a *Segment) Put(ctx context.Context, bucket remote.Bucket, f *local.SegmentFiles) error {
-	sums, err := sumRecords(f.Log, f.Segment.Size, batchWalk{next: a.Row.Base, end: a.Row.End, lineage: a.Lineage})
+	walk := batchWalk{next: a.Row.Base, end: a.Row.End, lineage: a.Lineage, each: f.Index}
+	sums, err := sumRecords(f.Log, f.Segment.Size, walk)
 	if err != nil {
 		return tiers.E(tiers.CorruptMessage, "read segment", a.Name.String(), "segment at offset %d: %w", a.Row.Base, err)
 	}
+	f.FinishIndexes()
 	if a.Dense && sums.offsets != a.Row.End-a.Row.Base { // the upload would allow pruning the missing records from the WAL
 		return tiers.E(tiers.CorruptMessage, "read segment", a.Name.String(), "segment [%d,%d) is incomplete and has only %d records: stop the node and delete the partition's directory to rebuild it from the bucket", a.Row.Base, a.Row.End, sums.offsets)
 	}
 	a.Row.Size, a.Row.CRC32C = f.Segment.Size, sums.whole
 	a.Row.MaxTimestamp, a.Row.HasAborted = f.Segment.MaxTimestamp, len(f.TxnIndex) > 0
-	body := remote.WithCRC(remote.ReaderAtBody(f.Log, 0, f.Segment.Size), sums.whole)
+	body := remote.WithChunkCRCs(remote.ReaderAtBody(f.Log, 0, f.Segment.Size), sums.whole, sums.chunks)
 	if err := putVerified(ctx, bucket, remote.SegmentKey(a.Row), body, sums.whole); err != nil {
 		return err
 	}

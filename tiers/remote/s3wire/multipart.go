@@ -101,7 +101,7 @@ func (b *Bucket) sendParts(ctx context.Context, key, id string, body remote.Body
 // fails.
 func (b *Bucket) sendPart(ctx, gctx context.Context, key, id string, number int, body remote.Body, c cut) (Part, uint32, error) {
 	op := fmt.Sprintf("upload part %d", number)
-	src, err := openSummed(body, c.off, c.n, b.partChecksum())
+	src, err := b.openPart(body, c)
 	if err != nil {
 		return Part{}, 0, remote.Fail(op, b.place(key), err)
 	}
@@ -118,6 +118,54 @@ func (b *Bucket) sendPart(ctx, gctx context.Context, key, id string, number int,
 		return Part{}, 0, err
 	}
 	return Part{Number: number, ETag: TrimETag(got.ETag), CRC32C: src.sum.CRC32C}, src.crc, nil
+}
+
+// openPart opens a part together with its checksum. If the checksums of its chunks are known, it does
+// not read the part in advance.
+func (b *Bucket) openPart(body remote.Body, c cut) (*summed, error) {
+	const chunk = remote.ChunkSize
+	chunks, end := remote.KnownChunkCRCs(body), c.off+c.n
+	aligned := c.off%chunk == 0 && (end%chunk == 0 || end == body.Size())
+	known := int64(len(chunks)) == (body.Size()+chunk-1)/chunk
+	if !aligned || !known || b.partChecksum() != ChecksumCRC32C {
+		return openSummed(body, c.off, c.n, b.partChecksum())
+	}
+	var crc uint32
+	for at := c.off; at < end; at += chunk {
+		crc = combineCRC(crc, chunks[at/chunk], min(chunk, end-at))
+	}
+	src, err := body.Open(c.off, c.n)
+	if err != nil {
+		return nil, fmt.Errorf("open the data to upload at byte %d: %w", c.off, err)
+	}
+	src = &checked{ReadSeekCloser: src, size: c.n, want: crc}
+	return &summed{ReadSeekCloser: src, sum: Sum{CRC32C: encodeCRC(crc)}, crc: crc}, nil
+}
+
+// checked is a part that withholds its last bytes if it does not match its checksum, so that even a
+// store that ignores the checksum never receives all of it.
+type checked struct {
+	io.ReadSeekCloser
+	size, at  int64
+	want, crc uint32 // crc covers the bytes that were read since the start of the part
+}
+
+func (c *checked) Read(p []byte) (int, error) {
+	n, err := c.ReadSeekCloser.Read(p)
+	c.at, c.crc = c.at+int64(n), remote.UpdateCRC32C(c.crc, p[:n])
+	if n > 0 && c.at == c.size && c.crc != c.want {
+		return 0, errBodyChanged
+	}
+	return n, err
+}
+
+func (c *checked) Seek(offset int64, whence int) (int64, error) {
+	at, err := c.ReadSeekCloser.Seek(offset, whence)
+	c.at = at
+	if at == 0 {
+		c.crc = 0
+	}
+	return at, err
 }
 
 // cuttable is a part's body that fails when ctx ends, so that the store rejects the part. After the
