@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"math"
 
 	"github.com/strandline-io/strandline/gateway/internal/diskcache"
 )
@@ -9,7 +10,7 @@ import (
 // startEvictor starts to keep space free on the disk.
 func (n *Node) startEvictor(ctx context.Context) error {
 	o := diskcache.Options{
-		Broker: n.broker, Disk: n.disk, Gate: n.space, Evict: n.c.DiskEvict,
+		Broker: n.broker, Disk: n.disk, Gate: n.space, Evict: n.c.DiskEvict, Bucket: n.bucket != nil,
 		Log: n.d.Log.Named("disk"), Registerer: n.d.Registry,
 	}
 	if n.spool != nil && n.c.CacheDir == "" { // another directory may be on another disk
@@ -19,9 +20,10 @@ func (n *Node) startEvictor(ctx context.Context) error {
 	return nil
 }
 
-// segmentFilesFor returns how many files the logs may open under an open file limit. Connections
-// may use half of it, and the rest also covers the control database and the bucket.
-func segmentFilesFor(files uint64) int {
-	half := connectionsFor(files)
-	return half - min(half/4, 500)
+// segmentFilesFor returns how many files the logs may open under an open file limit. What the
+// connections leave also covers the control database and the bucket.
+func segmentFilesFor(files uint64, maxConnections int64) int {
+	half := int64(connectionsFor(files))
+	rest := int64(min(files, math.MaxInt32)) - min(maxConnections, half)
+	return int(max(rest-min(rest/4, 500), 1))
 }

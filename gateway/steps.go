@@ -45,7 +45,7 @@ func (n *Node) openDisk(context.Context) error {
 	n.disk, n.d.FS = disk, lockedDirFS{n.d.FS, n.c.DataDir}
 	disk.KeepFree(n.c.DiskMinFree)
 	if files, err := OpenFileLimit(); err == nil {
-		disk.LimitOpenFiles(segmentFilesFor(files))
+		disk.LimitOpenFiles(segmentFilesFor(files, n.c.Kafka.MaxConnections))
 	}
 	n.space = diskgate.New(disk.Full)
 	n.onStop("unlock the data directory", func(context.Context) error { return disk.Close() })

@@ -35,6 +35,7 @@ type env struct {
 	closing atomic.Bool
 
 	verifying atomic.Bool // see VerifyingCopies
+	verified  sync.Map    // the IDs of the partitions that it has finished
 
 	flushes   chan struct{} // a change may be unpublished
 	deletions chan struct{} // segments may be ready for deletion

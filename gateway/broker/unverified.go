@@ -2,11 +2,13 @@ package broker
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // unverifiedFile marks that the bucket may lack uploaded segments. docs/internals/format/checkpoints.md has the
@@ -19,8 +21,11 @@ func DoubtCopies(files fsys.FS, dir string, now time.Time) error {
 	return WriteStamp(files, dir+"/"+unverifiedFile, now)
 }
 
-// VerifyingCopies reports whether the verification that DoubtCopies requests is unfinished.
-func (b *Broker) VerifyingCopies() bool { return b.verifying.Load() }
+// VerifyingCopies reports whether a partition awaits the verification that DoubtCopies requests.
+func (b *Broker) VerifyingCopies(id tiers.PartitionID) bool {
+	_, verified := b.verified.Load(id)
+	return b.verifying.Load() && !verified
+}
 
 // verifyUploads performs the verification that DoubtCopies requests, and retries until it succeeds.
 func (b *Broker) verifyUploads(ctx context.Context) {
@@ -31,8 +36,13 @@ func (b *Broker) verifyUploads(ctx context.Context) {
 	}
 	b.o.Log.Info("checking that all uploaded local segments are still in the bucket, because this node took the bucket over")
 	awaitTried(ctx, b.Catalog().slots())
-	seen := map[tiers.PartitionID]bool{}
-	for retry := pause.Doubling(time.Second, time.Minute); !b.verifyPartitions(ctx, seen); {
+	var rolled sync.Map
+	for retry := pause.Doubling(time.Second, time.Minute); ; {
+		// A roll waits for consolidation, which may need the space that verified partitions free.
+		verified := b.verifyEach(ctx, &b.verified, lookForCopies)
+		if b.verifyEach(ctx, &rolled, rollSealed) && verified {
+			break
+		}
 		if !retry.Wait(ctx) {
 			return
 		}
@@ -45,26 +55,38 @@ func (b *Broker) verifyUploads(ctx context.Context) {
 	b.o.Log.Info("finished checking local segments against the bucket; missing segments will be uploaded again")
 }
 
-// verifyPartitions reports whether all partitions have been verified.
-func (b *Broker) verifyPartitions(ctx context.Context, seen map[tiers.PartitionID]bool) bool {
-	all := true
+func lookForCopies(ctx context.Context, o *partition.Owner) error { return o.LookForCopies(ctx) }
+
+// rollSealed starts the upload that replaces a partition's WAL objects, which the bucket may also lack.
+func rollSealed(ctx context.Context, o *partition.Owner) error {
+	if !o.Identity().Seal.Sealed() {
+		return nil
+	}
+	return o.Roll(ctx)
+}
+
+// verifyEach runs a step for the partitions that are not done, and reports whether all are done.
+func (b *Broker) verifyEach(
+	ctx context.Context, done *sync.Map, step func(context.Context, *partition.Owner) error,
+) bool {
+	logAt, all := b.o.Log.Warn, true
 	for _, t := range b.Catalog().Topics() {
 		for _, p := range t.Partitions {
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
-			if seen[id] {
+			if _, ok := done.Load(id); ok {
 				continue
 			}
 			o, err := b.OwnerByID(t.ID, p.Index)
-			if err == nil && p.Seal.Sealed() {
-				err = o.Roll(ctx) // the bucket may also lack WAL objects, which the upload replaces
+			if err == nil {
+				err = step(ctx, o)
 			}
 			if err == nil {
-				err = o.LookForCopies(ctx)
+				done.Store(id, true)
+				continue
 			}
-			if seen[id] = err == nil; err != nil {
-				b.o.Log.Debug("verifying a partition's uploads failed and will be retried", "partition", tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String(), "err", err)
-				all = false
-			}
+			logAt("verifying a partition's uploads failed and will be retried",
+				"partition", tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String(), "err", err)
+			logAt, all = b.o.Log.Debug, false
 		}
 	}
 	return all

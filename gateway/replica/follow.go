@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -143,7 +144,8 @@ type fetcher struct {
 	leader     tiers.NodeID
 	wire       Leader
 	backoffs   map[tiers.PartitionID]backoff
-	turn       int // selects the first partition of a request
+	delayed    map[tiers.PartitionID]time.Time // since when records have waited for disk space
+	turn       int                             // selects the first partition of a request
 }
 
 // backoff is a partition's backoff after consecutive failures.
@@ -170,6 +172,7 @@ func (r *Replicas) fetchFrom(leader tiers.NodeID) {
 			f.disconnect()
 			f.assignment = a
 			clear(f.backoffs)
+			f.delayed = map[tiers.PartitionID]time.Time{}
 		}
 		err := f.round(a.owners)
 		if err == nil || a.life.Err() != nil {
@@ -262,14 +265,15 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answe
 	g.SetLimit(applyConcurrency)
 	patience, cancel := context.WithTimeout(f.life, spaceWait)
 	defer cancel()
+	now, waitsSince := time.Now(), make([]time.Time, len(owners))
 	for i, o := range owners {
 		if !responses[i].News(fs[i]) {
 			continue
 		}
 		g.Go(func() error {
-			a := responses[i]
-			if f.o.Space.Admit(patience, len(a.Records), nil) != nil && !f.o.Space.Overdraw(len(a.Records)) {
-				a.Records = nil // eviction still needs the high watermark
+			a, since := responses[i], cmp.Or(f.delayed[fs[i].Partition], now)
+			if f.o.Space.AdmitReplica(patience, len(a.Records), since) != nil {
+				a.Records, waitsSince[i] = nil, since // eviction still needs the high watermark
 			}
 			defer f.o.Space.Done(len(a.Records))
 			errs[i] = applyResponse(f.life, o, fs[i], a)
@@ -277,6 +281,7 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answe
 		})
 	}
 	_ = g.Wait() // the errors are in errs
+	f.noteDelays(fs, responses, waitsSince)
 	stale := false
 	for i, err := range errs {
 		if len(responses[i].Records) > 0 {
@@ -302,6 +307,19 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answe
 	if stale && f.o.Broker.Cluster() == nil { // a cluster member is notified of new leaders
 		if err := f.o.Broker.Refresh(f.life); err != nil && !errors.Is(err, context.Canceled) {
 			f.o.Log.Debug("failed to refresh partition leaders", "err", err)
+		}
+	}
+}
+
+// noteDelays remembers the partitions whose records were discarded. A response may have no room for a
+// partition that still has records to fetch.
+func (f *fetcher) noteDelays(fs []Fetch, responses []Answer, since []time.Time) {
+	for i, a := range responses {
+		switch {
+		case !since[i].IsZero():
+			f.delayed[fs[i].Partition] = since[i]
+		case !a.empty():
+			delete(f.delayed, fs[i].Partition)
 		}
 	}
 }

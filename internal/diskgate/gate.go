@@ -5,16 +5,30 @@
 // before it starts, and waits in line if none is left. Writes that are admitted but unfinished may
 // be missing from a measurement, so they count against the next credit too.
 //
+// When the credit is used up, the disk still has a reserve, which two kinds of writes may use. A
+// follower may use half of it, because its leader has accepted the records already and cannot
+// upload them before they are replicated. A write that is overdue, because it would soon time out,
+// may use three quarters. Overdue writes go first, oldest first, so neither kind starves the other.
+//
 // Waiting helps only if space will be freed. Otherwise the gate is opened, and the disk itself
 // rejects writes once it is full.
 package diskgate
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
+)
+
+// How long a write waits until it is overdue. An acks=all write may wait at the leader and then at a
+// follower.
+const (
+	maxPatience     = 5 * time.Second // and at most a third of the write's timeout
+	replicaPatience = 500 * time.Millisecond
 )
 
 // Gate admits the writes of one disk. It is safe for concurrent use. A nil Gate admits everything.
@@ -22,33 +36,50 @@ type Gate struct {
 	full func() error
 	low  chan struct{}
 
-	mu        sync.Mutex
-	admitted  int64 // bytes since the start
-	finished  int64 // the part of admitted that was written or withdrawn
-	limit     int64 // writes wait once admitted has reached it
-	lowAt     int64 // Low signals once admitted has reached it
-	overdraft int64 // see Overdraw
-	open      bool
-	reason    string
-	waiters   list.List // of *waiter, oldest first
-	waited    time.Duration
+	mu       sync.Mutex
+	admitted int64 // bytes since the start
+	finished int64 // the part of admitted that was written or withdrawn
+	grant    Grant
+	blocked  bool      // an overdue write found no room in the last grant
+	waiters  list.List // of *write, in order of arrival
+	waited   time.Duration
 }
 
-type waiter struct {
-	bytes    int64
+type write struct {
+	bytes          int64
+	replica        bool
+	since, overdue time.Time
+
+	place    *list.Element
 	admitted chan struct{}
 }
 
 // New returns an open gate. full returns an error while the disk rejects writes; it must not block.
-func New(full func() error) *Gate { return &Gate{full: full, low: make(chan struct{}, 1), open: true} }
+func New(full func() error) *Gate {
+	return &Gate{full: full, low: make(chan struct{}, 1), grant: Grant{Open: true}}
+}
 
 // Admit waits until n bytes may be written, or until stop is closed. Unless it returns an error, the
 // caller must call Done after the write.
 func (g *Gate) Admit(ctx context.Context, n int, stop <-chan struct{}) error {
-	if g == nil || n == 0 {
+	now, patience := time.Now(), maxPatience
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, deadline.Sub(now)/3)
+	}
+	return g.admit(ctx, write{bytes: int64(n), since: now, overdue: now.Add(patience)}, stop)
+}
+
+// AdmitReplica is Admit for fetched records. A follower cannot wait for long, so it fetches them
+// again, and keeps its place in line by passing the time of its first attempt.
+func (g *Gate) AdmitReplica(ctx context.Context, n int, since time.Time) error {
+	return g.admit(ctx, write{bytes: int64(n), replica: true, since: since, overdue: since.Add(replicaPatience)}, nil)
+}
+
+func (g *Gate) admit(ctx context.Context, request write, stop <-chan struct{}) error {
+	if g == nil || request.bytes == 0 {
 		return nil
 	}
-	place, w := g.enter(int64(n))
+	w := g.enter(request)
 	if w == nil {
 		return nil
 	}
@@ -66,37 +97,53 @@ func (g *Gate) Admit(ctx context.Context, n int, stop <-chan struct{}) error {
 		return nil
 	default:
 	}
-	g.waiters.Remove(place)
+	g.waiters.Remove(w.place)
 	if ctx.Err() != nil {
-		return fmt.Errorf("the write was still waiting for disk space (%w); %s", context.Cause(ctx), g.reason)
+		return fmt.Errorf("the write was still waiting for disk space (%w); %s", context.Cause(ctx), g.grant.Reason)
 	}
 	g.admitted += w.bytes
 	return nil
 }
 
-// enter admits a write, or else puts it in line and returns its place.
-func (g *Gate) enter(n int64) (*list.Element, *waiter) {
+// enter admits a write and returns nil, or else puts it in line.
+func (g *Gate) enter(request write) *write {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.waiters.Len() == 0 && g.hasCredit() {
-		g.take(n)
-		return nil, nil
+	if !g.blocked && g.fits(&request, false) {
+		g.take(request.bytes)
+		return nil
 	}
 	if g.waiters.Len() == 0 {
 		g.signalLow()
 	}
-	w := &waiter{n, make(chan struct{})}
-	return g.waiters.PushBack(w), w
+	w := new(request)
+	w.admitted, w.place = make(chan struct{}), g.waiters.PushBack(w)
+	return w
 }
 
-// hasCredit ignores the size of the next write, which could otherwise exceed every credit.
-func (g *Gate) hasCredit() bool { return g.open || g.admitted < g.limit && g.full() == nil }
+// fits reports whether w may start. Any credit is enough for a write, which could otherwise exceed
+// every credit.
+func (g *Gate) fits(w *write, overdue bool) bool {
+	credit := g.grant.Finished + g.grant.Credit - g.admitted
+	switch {
+	case g.grant.Open:
+		return true
+	case g.full() != nil:
+		return false
+	case credit > 0:
+		return true
+	case overdue:
+		return w.bytes <= credit+g.grant.Reserve*3/4
+	}
+	return w.replica && w.bytes <= credit+g.grant.Reserve/2
+}
 
 func (g *Gate) take(n int64) {
-	g.admitted += n
-	if !g.open && g.admitted >= g.lowAt {
+	half := g.grant.Finished + g.grant.Credit/2
+	if !g.grant.Open && g.admitted < half && half <= g.admitted+n {
 		g.signalLow()
 	}
+	g.admitted += n
 }
 
 func (g *Gate) signalLow() {
@@ -106,18 +153,14 @@ func (g *Gate) signalLow() {
 	}
 }
 
-// Overdraw admits n bytes without credit, from an allowance that only a positive credit renews. It
-// is for followers, whose leader cannot upload a segment before they have all of it. If it returns
-// true, the caller must call Done.
-func (g *Gate) Overdraw(n int) bool {
+// Piece returns how many of n bytes to write at once, so that the write cannot fill the disk.
+func (g *Gate) Piece(n int) int {
+	if g == nil {
+		return n
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.overdraft <= 0 {
-		return false
-	}
-	g.overdraft -= int64(n)
-	g.admitted += int64(n)
-	return true
+	return int(min(int64(n), cmp.Or(g.grant.Reserve/2, int64(n))))
 }
 
 // Done ends an admitted write of n bytes, whether or not it succeeded.
@@ -135,25 +178,38 @@ func (g *Gate) Low() <-chan struct{} { return g.low }
 
 // Grant is the result of a measurement.
 type Grant struct {
-	Finished  int64  // Status.Finished before the measurement
-	Credit    int64  // bytes that may be written; not positive if writes must wait
-	Overdraft int64  // the allowance of Overdraw
-	Open      bool   // no write waits
-	Reason    string // for the error of a write that gives up
+	Finished int64  // Status.Finished before the measurement
+	Credit   int64  // bytes that may be written; not positive if writes must wait
+	Reserve  int64  // bytes that the disk has beyond the credit
+	Open     bool   // no write waits
+	Reason   string // for the error of a write that gives up
 }
 
-// Grant replaces the credit, and admits the waiting writes that it covers.
+// Grant replaces the credit, and admits the waiting writes that it covers. While writes wait, it must
+// be called regularly, because only it notices that one has become overdue.
 func (g *Gate) Grant(r Grant) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.limit, g.lowAt, g.open, g.reason = r.Finished+r.Credit, r.Finished+r.Credit/2, r.Open, r.Reason
-	if r.Credit > 0 {
-		g.overdraft = r.Overdraft
+	g.grant, g.blocked = r, false
+	var overdue, others []*write
+	now := time.Now()
+	for e := g.waiters.Front(); e != nil; e = e.Next() {
+		if w, _ := e.Value.(*write); now.Before(w.overdue) {
+			others = append(others, w)
+		} else {
+			overdue = append(overdue, w)
+		}
 	}
-	for g.waiters.Len() > 0 && g.hasCredit() {
-		w, _ := g.waiters.Remove(g.waiters.Front()).(*waiter)
-		g.take(w.bytes)
-		close(w.admitted)
+	slices.SortStableFunc(overdue, func(a, b *write) int { return a.since.Compare(b.since) })
+	for i, w := range slices.Concat(overdue, others) {
+		if g.fits(w, i < len(overdue)) {
+			g.waiters.Remove(w.place)
+			g.take(w.bytes)
+			close(w.admitted)
+		} else if i < len(overdue) {
+			g.blocked = true
+			return
+		}
 	}
 }
 

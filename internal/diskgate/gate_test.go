@@ -76,12 +76,35 @@ func TestWaitEnds(t *testing.T) {
 	})
 }
 
-func TestOnlyCreditRenewsTheOverdraft(t *testing.T) {
-	g := New(writable)
-	for i, credit := range []int64{1, 0, 1} {
-		g.Grant(Grant{Credit: credit, Overdraft: 5})
-		if g.Overdraw(5) != (credit > 0) || g.Overdraw(1) {
-			t.Errorf("grant %d", i)
+func TestFollowersAndOverdueWritesShareTheReserve(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		g, began := New(writable), time.Now()
+		follow := func(n int) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			defer cancel()
+			return g.AdmitReplica(ctx, n, time.Now()) == nil
 		}
-	}
+		g.Grant(Grant{Reserve: 80})
+		first, second := start(t, g, 20, nil), start(t, g, 30, nil)
+		if first() || !follow(40) || follow(1) || g.Piece(100) != 40 {
+			t.Fatal("a follower gets exactly half of the reserve, and a producer none")
+		}
+		time.Sleep(maxPatience)
+		g.Grant(Grant{Reserve: 80})
+		if !first() || second() {
+			t.Fatal("overdue writes get exactly three quarters of the reserve")
+		}
+		g.Grant(Grant{Finished: 25, Reserve: 80})
+		if second() || follow(1) {
+			t.Fatal("a follower has overtaken an overdue write")
+		}
+
+		older := make(chan error, 1)
+		go func() { older <- g.AdmitReplica(t.Context(), 30, began.Add(-time.Second)) }()
+		synctest.Wait()
+		g.Grant(Grant{Finished: 30, Reserve: 80})
+		if second() || len(older) == 0 {
+			t.Fatal("a follower has lost its place in line")
+		}
+	})
 }

@@ -16,11 +16,12 @@ const (
 	Active                 // it must be rolled first
 	Busy                   // its partition did not respond in time
 	Unconfirmed            // its upload waits for a follower, which may itself be waiting for space
+	Retrying               // its upload or eviction has begun to fail
 
 	Untiered      // its topic has no remote storage
 	Paused        // its topic has remote.log.copy.disable=true
-	UploadFails   // an upload of its partition has failed
-	EvictionFails // a remote copy could not be verified, or a file operation has failed
+	UploadFails   // the uploads of its partition keep failing
+	EvictionFails // the verification of a remote copy or a file operation keeps failing
 	Transaction   // an open transaction delays its upload
 	Replicas      // its upload has long been waiting for other nodes
 	Switch        // a follower needs it during a switch to object-first
@@ -38,8 +39,20 @@ func (u Use) Held() bool { return u >= Untiered }
 // Limits on Log.Waited.
 const (
 	unconfirmedAfter = 250 * time.Millisecond // other segments are rolled instead
-	stalledAfter     = 20 * time.Second       // writes no longer wait for the upload
+	overdueAfter     = 500 * time.Millisecond // see Step.Overdue
 )
+
+// maxFailures is how often an operation may fail while writes wait for it. With the backoff of a
+// partition, that takes up to 15 s.
+const maxFailures = 4
+
+// Failing returns the use of segments whose upload or eviction has failed some times in a row.
+func Failing(failures int, lasting Use) Use {
+	if failures > maxFailures {
+		return lasting
+	}
+	return Retrying
+}
 
 // Segment is a local segment.
 type Segment struct {
@@ -58,9 +71,11 @@ type Log struct {
 	StableEnd    tiers.Offset // below CommittedEnd if a transaction is open
 	SwitchFrom   tiers.Offset // followers need the segments that end above it
 
-	Whole       Use // unless it is Uploaded, the use of every segment
-	UploadFails bool
-	Waited      time.Duration // since the upload of Awaited was requested
+	Whole          Use // unless it is Uploaded, the use of every segment
+	UploadFailures int // in a row
+
+	Waited  time.Duration // since the upload of Awaited was requested
+	Stalled bool          // writes should no longer wait for that upload
 }
 
 // Awaited returns the end of the next segment to upload, if that depends on another node: the
@@ -87,13 +102,13 @@ func (l *Log) use(i int, previous Use) Use {
 		return Switch
 	case s.End <= l.UploadedEnd && !active:
 		return Uploaded
-	case l.UploadFails:
-		return UploadFails
+	case l.UploadFailures > 0:
+		return Failing(l.UploadFailures, UploadFails)
 	case active:
 		return Active
 	case s.End > l.StableEnd && l.StableEnd < l.CommittedEnd:
 		return Transaction
-	case l.Waited >= stalledAfter:
+	case l.Stalled:
 		return Replicas
 	case l.Waited >= unconfirmedAfter && s.End > l.CommittedEnd:
 		return Unconfirmed

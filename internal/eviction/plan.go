@@ -8,7 +8,7 @@
 //	Spare space below   Action
 //	2 x headroom        Segments are rolled and uploaded, unless enough are uploaded already.
 //	1 x headroom        Uploaded segments are evicted, oldest first.
-//	headroom / 2        Writes wait.
+//	headroom / 2        Writes wait. The rest is the reserve of package diskgate.
 //
 // A plan depends only on the current state, so repeating it before its steps have finished selects
 // the same segments. It is advice: each partition checks a step against its own state, and verifies
@@ -46,6 +46,12 @@ func (d Disk) Credit(headroom int64) int64 { return min(d.Spare-headroom/2, head
 type Step struct {
 	EvictEnd  tiers.Offset // evict the segments that end at or below it
 	UploadEnd tiers.Offset // roll and upload the segments that start below it
+
+	// Overdue is the end of a follower's segment that has waited for its upload. The leader's segment
+	// may end later, in records that a follower has no space for. It then uploads the committed part,
+	// or the nodes would wait for each other. The replica that lags most can always evict that part.
+	Overdue tiers.Offset
+	Reload  bool // a follower reads the leader's uploads from the control database
 }
 
 // Decision is the result of Plan.
@@ -88,18 +94,23 @@ func Plan(disk Disk, logs []Log) Decision {
 	for _, c := range first(candidates[Uploaded], need, oldest) {
 		d.Steps[c.log] = Step{EvictEnd: c.End}
 	}
-	if h == 0 { // an upload would not make the disk writable
-		return d
-	}
 
 	need = 2*h - disk.Spare - disk.Releasing - d.Usage[Uploaded].Bytes - d.Usage[Busy].Bytes
+	if h == 0 { // an upload would not make the disk writable
+		need = 0
+	}
 	uploads := slices.Concat(
 		first(candidates[Uploading], need, oldest),
-		first(candidates[Active], need-d.Usage[Uploading].Bytes, largest),
 		candidates[Unconfirmed], candidates[Replicas], // only a step lets a follower notice an upload
+		first(candidates[Active], need-d.Usage[Uploading].Bytes, largest),
 	)
 	for _, c := range uploads {
-		d.Steps[c.log] = Step{EvictEnd: d.Steps[c.log].EvictEnd, UploadEnd: c.End}
+		step, l := d.Steps[c.log], &logs[c.log]
+		step.UploadEnd = c.End
+		if !l.Leads && l.Waited >= overdueAfter {
+			step.Overdue, _ = l.Awaited()
+		}
+		d.Steps[c.log] = step
 	}
 	return d
 }

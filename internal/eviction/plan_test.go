@@ -29,6 +29,7 @@ func with(l Log, change func(*Log)) Log {
 func TestPlan(t *testing.T) {
 	type steps = map[int]Step
 	cached := leader(0, 3, 100, 100, 100, 0)
+	stalled := with(leader(0, 0, 100, 100, 100), func(l *Log) { l.Leads, l.Waited, l.Stalled = false, time.Hour, true })
 	for name, c := range map[string]struct {
 		disk   Disk
 		logs   []Log
@@ -77,9 +78,15 @@ func TestPlan(t *testing.T) {
 		"a switch": {
 			Disk{}, []Log{with(cached, func(l *Log) { l.SwitchFrom = 0 })}, steps{}, false,
 		},
+		"writes wait for a retry, and other logs make room meanwhile": {
+			Disk{},
+			[]Log{with(leader(0, 0, 300, 0), func(l *Log) { l.UploadFailures = maxFailures }), leader(0, 0, 10)},
+			steps{1: {UploadEnd: 1}},
+			true,
+		},
 		"failing uploads": {
 			Disk{},
-			[]Log{with(leader(0, 1, 8, 100, 100), func(l *Log) { l.UploadFails = true })},
+			[]Log{with(leader(0, 1, 8, 100, 100), func(l *Log) { l.UploadFailures = maxFailures + 1 })},
 			steps{0: {EvictEnd: 1}},
 			true,
 		},
@@ -92,11 +99,15 @@ func TestPlan(t *testing.T) {
 			steps{0: {UploadEnd: 1}, 1: {UploadEnd: 1}},
 			true,
 		},
-		"a stalled follower keeps asking": {
-			Disk{Spare: 10},
-			[]Log{with(leader(0, 0, 100, 100, 100), func(l *Log) { l.Leads, l.Waited = false, time.Hour })},
-			steps{0: {UploadEnd: 1}},
-			false,
+		"an overdue follower names its first segment": {
+			Disk{},
+			[]Log{with(leader(0, 0, 100, 100, 100), func(l *Log) { l.Leads, l.Waited = false, overdueAfter })},
+			steps{0: {UploadEnd: 2, Overdue: 1}},
+			true,
+		},
+		"a stalled follower keeps asking": {Disk{Spare: 10}, []Log{stalled}, steps{0: {UploadEnd: 1, Overdue: 1}}, false},
+		"a full stalled follower keeps asking": {
+			Disk{Spare: -10}, []Log{stalled}, steps{0: {UploadEnd: 1, Overdue: 1}}, false,
 		},
 	} {
 		c.disk.Total = 10_000
@@ -117,7 +128,8 @@ func TestPlanEvictsOnlyCopiesAndNeverDelaysInVain(t *testing.T) {
 			}
 			offset := func() tiers.Offset { return tiers.Offset(random.IntN(2 * len(sizes))) }
 			l := leader(random.Int64N(50), offset(), sizes...)
-			l.SwitchFrom, l.StableEnd, l.CommittedEnd, l.UploadFails = offset(), offset(), offset(), random.IntN(5) == 0
+			l.SwitchFrom, l.StableEnd, l.CommittedEnd = offset(), offset(), offset()
+			l.UploadFailures, l.Stalled = max(random.IntN(30)-22, 0), random.IntN(4) == 0
 			l.Waited = time.Duration(random.IntN(4)) * 10 * time.Second
 			if random.IntN(4) == 0 {
 				l.Whole = []Use{Untiered, Paused, EvictionFails, TakeOver, Suspended, Disabled}[random.IntN(6)]
@@ -132,7 +144,7 @@ func TestPlanEvictsOnlyCopiesAndNeverDelaysInVain(t *testing.T) {
 				t.Fatalf("step %+v for %+v", step, l)
 			}
 		}
-		if d.Relief && len(d.Steps) == 0 {
+		if d.Relief && len(d.Steps) == 0 && d.Usage[Retrying].Bytes == 0 {
 			t.Fatalf("writes would wait although nothing happens: %+v, %+v", disk, logs)
 		}
 	}

@@ -60,7 +60,7 @@ var arrows = map[string]string{
 	// I/O, each kind behind one interface.
 	"tiers/fsys":              "",
 	"tiers/fsys/mem":          "tiers/fsys",
-	"tiers/local":             "tiers tiers/batch tiers/fsys internal/eviction",
+	"tiers/local":             "tiers tiers/batch tiers/fsys",
 	"tiers/remote":            "tiers tiers/batch",
 	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract",
 	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
@@ -85,7 +85,8 @@ var arrows = map[string]string{
 	"tiers/internal/repair":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault tiers/internal/upload tiers/internal/view",
 	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex tiers/internal/read tiers/internal/upload tiers/internal/view",
 	"tiers/internal/upload":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault",
-	"tiers/internal/view":        "tiers tiers/local tiers/plan tiers/wal remoteindex internal/eviction",
+	"tiers/internal/view": "tiers tiers/local tiers/plan tiers/wal remoteindex internal/eviction " +
+		"tiers/internal/jobs",
 
 	// Control database operations, shared by the SQL engines.
 	"gateway/control/internal/sqlstore": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",

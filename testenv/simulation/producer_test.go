@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -25,6 +26,8 @@ type producer struct {
 
 	before  view // at the first attempt of the pending batch
 	pending []*record
+
+	timeoutMillis int32 // of a produce request; 0 means 2 s
 }
 
 func (w *world) newProducer(p *partition, name string) *producer {
@@ -97,7 +100,8 @@ func (pr *producer) produce() error {
 	if err != nil {
 		panic(err)
 	}
-	req := &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 2000, Topics: []kmsg.ProduceRequestTopic{{
+	timeout := cmp.Or(pr.timeoutMillis, 2000)
+	req := &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: timeout, Topics: []kmsg.ProduceRequestTopic{{
 		Topic:      pr.p.topic.name,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: pr.p.index, Records: encoded}},
 	}}}

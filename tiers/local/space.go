@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/strandline-io/strandline/internal/eviction"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -113,6 +112,9 @@ func (d *Disk) SetContents(contents string) {
 	}
 }
 
+// SetHeadroom stops preallocation from using the last bytes above the floor, which eviction keeps free.
+func (d *Disk) SetHeadroom(bytes int64) { d.freeSpace.keep.Store(bytes) }
+
 // Releasing returns the bytes of dropped segments whose files are kept for their readers.
 func (d *Disk) Releasing() int64 { return d.files.releasing.Load() }
 
@@ -193,7 +195,6 @@ func (d *Disk) measure() spaceCheck {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seen.Free, r.seen.Total, r.seen.Floor = free, total, min(r.least, total/20)
-	r.keep.Store(eviction.Headroom(total))
 	if spare := int64(math.MaxInt64); err != nil || r.seen.Floor <= 0 {
 		r.spare.Store(spare)
 	} else { // avoid checking on every append near the floor

@@ -31,9 +31,12 @@ func TestPreallocationLeavesTheHeadroom(t *testing.T) {
 	disk.SetCapacity(4 << 20)
 	create(t, disk, "/hog", 3<<20)
 	n.disk.KeepFree(1000)
-	add(t, l, 0, 1)
-	if ops := faulty.Ops(fsys.OpPreallocate); len(ops) > 0 {
-		t.Error(ops)
+	for want, headroom := range []int64{1 << 20, 0} {
+		n.disk.SetHeadroom(headroom)
+		add(t, l, 0, 1)
+		if ops := faulty.Ops(fsys.OpPreallocate); len(ops) != want {
+			t.Errorf("with a headroom of %d: %v", headroom, ops)
+		}
 	}
 }
 

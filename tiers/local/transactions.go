@@ -184,6 +184,32 @@ func (s *Snapshot) withOutcomes(snapshot []byte, at tiers.Offset) ([]byte, error
 	return p.snapshot(), nil
 }
 
+// Outcome is how a transaction ends.
+type Outcome struct {
+	ProducerID int64
+	Commit     bool
+	Marker     tiers.Offset
+}
+
+// AddOutcomes completes the producer snapshot of f with outcomes whose markers the log may lack. They
+// must belong to the transactions that are open at the end of f.
+func (s *Snapshot) AddOutcomes(f *SegmentFiles, outcomes []Outcome) error {
+	if len(outcomes) == 0 {
+		return nil
+	}
+	p := newProducers(s.place)
+	if err := p.loadSnapshot(f.Producers, s.now()); err != nil {
+		return err
+	}
+	for _, o := range outcomes {
+		if _, open := p.open[o.ProducerID]; open {
+			p.byID[o.ProducerID].outcome = marker{abort: !o.Commit}.outcomeAt(o.Marker)
+		}
+	}
+	f.Producers = p.snapshot()
+	return nil
+}
+
 func (m marker) outcomeAt(o tiers.Offset) outcome {
 	if m.abort {
 		return outcome{outcomeAbort, o}

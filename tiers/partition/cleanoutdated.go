@@ -44,10 +44,11 @@ func (s *state) evictUploaded(end tiers.Offset) {
 }
 
 // trimUpload restricts an upload of a compacted log to offsets that the bucket lacks. Replicas roll
-// at different offsets, and an overlapping upload would take the place of a rewrite.
+// at different offsets, and an overlapping upload would take the place of a rewrite. It also
+// skips the part of a segment that was uploaded early for a follower.
 func (s *state) trimUpload(f plan.CopyFacts, next plan.CopyNext) plan.CopyNext {
 	v, seg := s.view, &next.Segment
-	if !s.config.Compaction.On && !s.config.Rewritten && v.log.OutdatedEnd <= seg.Base {
+	if !s.config.Compaction.On && !s.config.Rewritten && v.log.OutdatedEnd <= seg.Base && !s.uploader.hurried(seg.Base) {
 		return next
 	}
 	if max(seg.Base, f.LogStart) < f.Copied && f.Copied < seg.Next {

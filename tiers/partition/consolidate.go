@@ -111,8 +111,10 @@ type consolidateJob struct {
 func (j consolidateJob) point() Point { return pointAt("consolidate.read", j.name, j.from) }
 
 func (j consolidateJob) run(ctx context.Context, t tools) outcome {
-	records, err := j.log.Read(ctx, wal.ReadRequest{From: j.from, End: j.end, MaxBytes: drainBytes, MinOne: true})
-	if space := t.owner.deps.Space; space.Admit(ctx, len(records), t.owner.closing) == nil {
+	space := t.owner.deps.Space
+	read := wal.ReadRequest{From: j.from, End: j.end, MaxBytes: space.Piece(drainBytes), MinOne: true}
+	records, err := j.log.Read(ctx, read)
+	if space.Admit(ctx, len(records), t.owner.closing) == nil {
 		space.Done(len(records)) // before the write, because the loop may discard the outcome
 	}
 	return consolidateDone{j, records, err}

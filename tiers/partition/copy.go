@@ -21,6 +21,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -35,6 +36,7 @@ type uploader struct {
 	idle      uploadIdle
 	waiters   []copyWaiter    // callers of CopyAll
 	final     bool            // the waiters also want the stable part of a segment with an open transaction
+	overdue   tiers.Offset    // a follower has needed the uploads up to here; see eviction.Step
 	repairs   []*repairUpload // precede other uploads
 	gapLogged bool            // a gap in the remote log has been reported
 
@@ -72,6 +74,24 @@ func (up *uploader) retryNow() { up.retry.At = time.Time{} }
 // stall returns why uploads are failing, or nil.
 func (up *uploader) stall() *CopyTrouble { return up.trouble }
 
+// failures returns how many uploads have failed in a row.
+func (up *uploader) failures() int {
+	if up.trouble == nil {
+		return 0
+	}
+	return max(up.retry.Failures, 1)
+}
+
+// hurry uploads the stable records below end without waiting for the rest of their segment.
+func (up *uploader) hurry(s *state, end tiers.Offset) {
+	if s.id.Leads() && end > 0 && end <= s.view.LastStable {
+		up.overdue, up.idle = max(up.overdue, end), uploadIdle{}
+	}
+}
+
+// hurried reports whether hurry may have split the segment that starts at base.
+func (up *uploader) hurried(base tiers.Offset) bool { return base < up.overdue }
+
 // currentBase returns the base offset of the segment being uploaded, or NoOffset.
 func (up *uploader) currentBase() tiers.Offset {
 	if up.current == nil {
@@ -91,6 +111,8 @@ type attempt struct {
 	files  *view.Files // each job takes its own reference
 	began  time.Time
 	repair *repairUpload // nil for a segment of the local log
+
+	outcomes []local.Outcome // of transactions whose markers may not be on disk yet
 }
 
 // newSegment describes a new remote segment with the offsets and the epochs of like.
@@ -140,7 +162,11 @@ func (up *uploader) plan(s *state) {
 		up.failBlockedWaiters(s, until)
 		return
 	}
-	a := attempt{Segment: s.newSegment(seg, v.Lineage), tokens: s.tokens()}
+	outcomes, err := v.log.OutcomesInWAL(seg.End)
+	if err != nil { // the partition is leaving the WAL
+		return
+	}
+	a := attempt{Segment: s.newSegment(seg, v.Lineage), tokens: s.tokens(), outcomes: outcomes}
 	a.Dense, a.Validated = s.sealed() && seg.Base >= s.id.Seal.Offset, seg.Base >= s.validatedFrom()
 	if old, ok := up.missing[seg.Base]; ok && old.End == seg.End {
 		a.Row = replacing(a.Row, old)
@@ -174,10 +200,12 @@ func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, unt
 		copied = min(copied, s.coveredFrom(v.LocalLogStart))
 	}
 	segs := view.LocalFacts(s.local.Segments())
-	if up.final && len(up.waiters) > 0 {
-		segs = plan.SplitAt(segs, s.uploadable(v))
+	if up.final && len(up.waiters) > 0 || copied < up.overdue {
+		segs = plan.SplitAt(segs, v.LastStable)
 	}
-	facts := plan.CopyFacts{Segments: segs, Copied: copied, LogStart: v.LogStart, LastStable: s.uploadable(v), Lineage: v.Lineage}
+	facts := plan.CopyFacts{
+		Segments: segs, Copied: copied, LogStart: v.LogStart, LastStable: v.LastStable, Lineage: v.Lineage,
+	}
 	next, ok := plan.Copy(facts)
 	if hole || next.Hole > 0 {
 		up.reportGap(s, copied, next)
@@ -242,7 +270,7 @@ func (j uploadJob) run(ctx context.Context, t tools) outcome {
 	if j.repair != nil {
 		r.err = r.Put(ctx, t.cache.Bucket(), j.repair.files)
 	} else {
-		r.damage, r.err = repair.UploadLocal(ctx, t.cache.Bucket(), &r.Segment, j.files)
+		r.damage, r.err = repair.UploadLocal(ctx, t.cache.Bucket(), &r.Segment, j.files, j.outcomes)
 	}
 	return r
 }

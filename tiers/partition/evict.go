@@ -59,9 +59,9 @@ func (o *Owner) DiskUsage(ctx context.Context) (eviction.Log, error) {
 		if err := s.offline(); err != nil {
 			return eviction.Log{}, err
 		}
-		l := s.view.log.DiskUsage(s.local.Segments(), !s.evictor.retry.Due(s.now()))
-		l.UploadedEnd, l.StableEnd = s.evictableEnd(s.view.Watermarks), s.uploadable(s.view)
-		l.SwitchFrom, l.UploadFails = s.heldForFollowers(), s.uploader.stall() != nil
+		l := s.view.log.DiskUsage(s.local.Segments(), s.evictor.retry, s.now())
+		l.UploadedEnd, l.SwitchFrom = s.evictableEnd(s.view.Watermarks), s.heldForFollowers()
+		l.UploadFailures = s.uploader.failures()
 		return l, nil
 	})
 }
@@ -77,9 +77,10 @@ func (o *Owner) FreeSpace(ctx context.Context, step eviction.Step) error {
 		if active.Base < step.UploadEnd && step.UploadEnd <= active.Next && s.onRoll() != nil {
 			ev.giveUp(s)
 		}
-		if step.UploadEnd > 0 && !s.id.Leads() && s.catalog.Settled() {
-			s.catalog.Invalidate() // only a reload shows the leader's uploads
+		if step.Reload {
+			s.catalog.Invalidate()
 		}
+		s.uploader.hurry(s, step.Overdue)
 		ev.forced = max(ev.forced, min(step.EvictEnd, s.evictableEnd(s.marks())))
 		ev.evictTo(s, ev.to)
 	})

@@ -37,7 +37,8 @@ func (d *driven) forecast(c Config) Forecast {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	return view.Predict(d.s.forecastFacts(c), protected, d.s.onSegments(protected), d.View().LogStart, c.deletesRemote(), d.s.now())
+	segments := d.s.onSegments(protected)
+	return view.Predict(d.s.forecastFacts(c), protected, segments, d.View().LogStart, c.deletesRemote(), d.s.now())
 }
 
 // TestForecastIsWhatRetentionDoes: what is announced under other settings is what

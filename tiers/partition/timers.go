@@ -96,7 +96,8 @@ func (ro *segmentRoller) tick(s *state, now time.Time) {
 	if at := ro.nextDeadline(s); at.IsZero() || now.Before(at) {
 		return
 	}
-	if plan.Roll(view.LocalFact(s.local.Active()), plan.Incoming{}, s.rollLimits(), now) != plan.Stay && s.onRoll() == nil {
+	active := view.LocalFact(s.local.Active())
+	if plan.Roll(active, plan.Incoming{}, s.rollLimits(), now) != plan.Stay && s.onRoll() == nil {
 		ro.retry = jobs.Backoff{}
 		return
 	}

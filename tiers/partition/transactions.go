@@ -265,15 +265,6 @@ func (o *Owner) AwaitMarkers(ctx context.Context) {
 	}
 }
 
-// uploadable returns the offset up to which every transaction has its marker in the local log. A
-// segment is uploaded with the outcomes of its transactions, which come from there.
-func (s *state) uploadable(v *View) tiers.Offset {
-	if !s.sealed() || v.LocalLogEnd >= v.LogEnd {
-		return v.LastStable
-	}
-	return min(v.LastStable, s.wal.log.StableBelow(v.LocalLogEnd))
-}
-
 // Producers returns the producers of a classic partition, or only those with an open transaction.
 func (o *Owner) Producers(ctx context.Context, onlyOpen bool) ([]ProducerState, error) {
 	const op = "describe producers"

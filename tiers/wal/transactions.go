@@ -120,6 +120,22 @@ func (l *Log) StableBelow(end tiers.Offset) tiers.Offset {
 	return st.stableBelow(end)
 }
 
+// Outcomes returns the markers of the transactions that are open at an offset.
+func (l *Log) Outcomes(at tiers.Offset) (out []local.Outcome, _ error) {
+	l.w.mu.RLock()
+	defer l.w.mu.RUnlock()
+	st, err := l.open(l.w.index)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range st.markersFrom(at) {
+		if m.first != tiers.NoOffset && m.first < at {
+			out = append(out, local.Outcome{ProducerID: m.ProducerID, Commit: m.Commit, Marker: m.offset})
+		}
+	}
+	return out, nil
+}
+
 // Aborted returns the aborted transactions that overlap [from, end) and whose marker the WAL has. The
 // caller has those whose marker is below known. If the WAL has been pruned beyond that, the error is
 // ErrPruned. LastStable is not set in the result.

@@ -61,6 +61,11 @@ func TestSEALW6TransactionEndsOnce(t *testing.T) {
 			if stable := l.StableBelow(121); stable != 111 {
 				r.Errorf("below the commit marker, the last stable offset is %d", stable)
 			}
+			for at, want := range map[tiers.Offset]string{110: "[{9 false 110}]", 111: "[]", 121: "[{9 true 121}]"} {
+				if got, err := l.Outcomes(at); err != nil || fmt.Sprint(got) != want {
+					r.Errorf("the outcomes at offset %d are %v (%v), want %s", at, got, err, want)
+				}
+			}
 			if got := w.index.offsets.groups["g"][switched(0).ID].Offset; got != 2 {
 				r.Errorf("the group offset is %d", got)
 			}

@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	minPause  = 10 * time.Millisecond // between any two rounds
-	busyPause = 40 * time.Millisecond // while steps are in progress; it grows until they free space
+	minPause  = 10 * time.Millisecond // between any two rounds; longer after a slow one
+	busyPause = 40 * time.Millisecond // while steps are in progress; it grows if they free no space
 	slowPause = 320 * time.Millisecond
 	idlePause = time.Second
 
@@ -40,6 +40,7 @@ type Options struct {
 	Disk       *local.Disk
 	Gate       *diskgate.Gate
 	Evict      bool         // if false, the Evictor only reports what fills the disk
+	Bucket     bool         // the node has one
 	Expendable func() int64 // returns the bytes of the read cache, which shrinks as needed; may be nil
 	Log        hclog.Logger
 	Registerer prometheus.Registerer
@@ -53,7 +54,7 @@ type Evictor struct {
 
 	last    plan
 	relaxed bool // the last round found ample space and a writable disk
-	awaited map[*partition.Owner]awaited
+	waits   waits
 }
 
 // plan is a decision and its inputs.
@@ -63,12 +64,6 @@ type plan struct {
 	disk   eviction.Disk
 	owners []*partition.Owner
 	logs   []eviction.Log // indexed like owners
-}
-
-// awaited is a requested upload that depends on other nodes.
-type awaited struct {
-	end   tiers.Offset
-	since time.Time
 }
 
 // New returns an Evictor. In a cluster, it registers the method with which followers request uploads.
@@ -85,17 +80,17 @@ func (e *Evictor) Run(ctx context.Context) {
 	if e.leaders != nil {
 		tasks.Go(func() { e.leaders.run(ctx) })
 	}
-	for wait := busyPause; ; {
-		before := e.last.disk.Spare
-		switch busy := e.round(ctx); {
-		case !busy:
-			wait = idlePause
-		case wait == idlePause || e.last.disk.Spare > before:
-			wait = busyPause
-		default:
-			wait = min(2*wait, slowPause)
+	for progress := time.Now(); ; {
+		before, began := e.last.disk.Spare, time.Now()
+		busy := e.round(ctx)
+		if !busy || e.last.disk.Spare > before {
+			progress = began
 		}
-		if !e.rest(ctx, wait) {
+		wait := idlePause
+		if busy {
+			wait = min(max(time.Since(progress)/16, busyPause), slowPause)
+		}
+		if !e.rest(ctx, min(max(2*time.Since(began), minPause), slowPause), wait) {
 			return
 		}
 	}
@@ -103,13 +98,13 @@ func (e *Evictor) Run(ctx context.Context) {
 
 // rest waits until the next round is due. While the disk has ample space, the broker's periodic
 // measurement is enough.
-func (e *Evictor) rest(ctx context.Context, wait time.Duration) bool {
-	for pause.For(ctx, minPause) {
+func (e *Evictor) rest(ctx context.Context, least, wait time.Duration) bool {
+	for pause.For(ctx, least) {
 		select {
 		case <-e.o.Gate.Low():
 			return true
 		case <-ctx.Done():
-		case <-time.After(wait - minPause):
+		case <-time.After(wait - least):
 			room := e.o.Disk.Room()
 			if !e.relaxed || !e.space(room).Ample() || room.Total != e.last.disk.Total {
 				return true
@@ -136,7 +131,7 @@ func (e *Evictor) round(ctx context.Context) (busy bool) {
 	switch {
 	case disk.Ample():
 		e.last = plan{Decision: eviction.Decision{Headroom: eviction.Headroom(disk.Total)}, disk: disk}
-		e.awaited = nil
+		e.waits = nil
 	case gate.Waiting > 0 || room.Full != nil || !e.last.holdsFor(disk):
 		e.last = e.plan(ctx, disk)
 	}
@@ -146,10 +141,13 @@ func (e *Evictor) round(ctx context.Context) (busy bool) {
 	if room.Full != nil {
 		credit = min(credit, 0)
 	}
+	if e.o.Evict && e.o.Bucket {
+		e.o.Disk.SetHeadroom(min(2*p.Headroom, eviction.Headroom(disk.Total)))
+	}
 	contents := p.describe(room)
 	e.o.Disk.SetContents(contents)
 	e.o.Gate.Grant(diskgate.Grant{
-		Finished: gate.Finished, Credit: credit, Overdraft: p.Headroom / 2,
+		Finished: gate.Finished, Credit: credit, Reserve: p.Headroom / 2,
 		Open: credit <= 0 && !p.Relief, Reason: contents,
 	})
 	waiting := e.o.Gate.Status().Waiting
@@ -168,34 +166,28 @@ func (p *plan) holdsFor(now eviction.Disk) bool {
 func (e *Evictor) plan(ctx context.Context, disk eviction.Disk) plan {
 	p := plan{at: time.Now(), disk: disk, owners: e.o.Broker.Owners()}
 	p.logs = make([]eviction.Log, len(p.owners))
-	hold := e.hold()
-	each(ctx, len(p.owners), func(ctx context.Context, i int) { p.logs[i] = usage(ctx, p.owners[i], hold) })
-
-	waits := map[*partition.Owner]awaited{}
+	each(ctx, len(p.owners), func(ctx context.Context, i int) {
+		p.logs[i] = usage(ctx, p.owners[i], e.hold(p.owners[i]))
+	})
+	replicas := make([]replica, len(p.owners))
 	for i, o := range p.owners {
-		if end, ok := p.logs[i].Awaited(); ok && e.awaited[o].end == end {
-			waits[o] = e.awaited[o]
-			p.logs[i].Waited = p.at.Sub(waits[o].since)
-		}
+		id := o.Identity()
+		replicas[i] = replica{id.ID, id.Leader}
 	}
+	e.waits = e.waits.continued(replicas, p.logs, p.at)
 	p.Decision = eviction.Plan(disk, p.logs)
-	for i, step := range p.Steps {
-		if end, ok := p.logs[i].Awaited(); ok && step.UploadEnd > 0 && waits[p.owners[i]].end != end {
-			waits[p.owners[i]] = awaited{end, p.at}
-		}
-	}
-	e.awaited = waits
+	e.waits.begin(replicas, p.logs, p.Steps, p.at)
 	return p
 }
 
-// hold returns why the node must keep all segments, or eviction.Uploaded if it need not.
-func (e *Evictor) hold() eviction.Use {
+// hold returns why a replica must keep all segments, or eviction.Uploaded if it need not.
+func (e *Evictor) hold(o *partition.Owner) eviction.Use {
 	switch {
 	case !e.o.Evict:
 		return eviction.Disabled
 	case e.o.Broker.Fenced() != nil:
 		return eviction.Suspended
-	case e.o.Broker.VerifyingCopies():
+	case e.o.Broker.VerifyingCopies(o.Identity().ID):
 		return eviction.TakeOver
 	}
 	return eviction.Uploaded
@@ -228,7 +220,9 @@ func (e *Evictor) apply(ctx context.Context, p *plan) {
 	var requests []uploadRequest
 	for i, step := range p.Steps {
 		if id := p.owners[i].Identity(); step.UploadEnd > 0 && !id.Leads() {
-			requests = append(requests, uploadRequest{id.ID.Topic, id.ID.Index, id.Epoch, step.UploadEnd, id.Leader})
+			requests = append(requests, uploadRequest{
+				id.ID.Topic, id.ID.Index, id.Epoch, step.UploadEnd, step.Overdue, p.owners[i],
+			})
 		}
 	}
 	if len(requests) > 0 && e.leaders != nil {

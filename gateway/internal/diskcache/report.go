@@ -25,6 +25,7 @@ func wording(u eviction.Use) (field, text string) {
 		eviction.Active:      {"active", "in active segments"},
 		eviction.Busy:        {"busy", "in partitions that do not respond (check the disk)"},
 		eviction.Unconfirmed: {"unconfirmed", "in segments that are not fully replicated yet"},
+		eviction.Retrying:    {"retrying", "in partitions that retry an upload or eviction (check the bucket)"},
 		eviction.Untiered: {
 			"untiered", "in topics without remote storage (set a bucket and remote.storage.enable, or lower retention.*)",
 		},
@@ -41,7 +42,7 @@ func wording(u eviction.Use) (field, text string) {
 		eviction.Switch: {
 			"switch", "kept for lagging followers during a switch (lower strandline.switch.local.hold.bytes)",
 		},
-		eviction.TakeOver:  {"take_over", "kept until the node has verified the bucket after --take-over"},
+		eviction.TakeOver:  {"take_over", "kept until the node has verified the bucket after --take-over (see its log)"},
 		eviction.Suspended: {"suspended", "kept while the node lacks the control database or the bucket's claim"},
 		eviction.Disabled:  {"evict_disabled", "kept because disk.evict is false (lower local.retention.*)"},
 	}[u]

@@ -165,12 +165,17 @@ func (r segmentRecords) inspect(ctx context.Context) (out []Damage, found salvag
 
 // UploadLocal uploads the offsets of seg from the local log. If corruption is why that fails, it
 // returns the damage too.
-func UploadLocal(ctx context.Context, bucket remote.Bucket, seg *upload.Segment, files *view.Files) (damage []Damage, err error) {
+func UploadLocal(
+	ctx context.Context, bucket remote.Bucket, seg *upload.Segment, files *view.Files, outcomes []local.Outcome,
+) (damage []Damage, err error) {
 	if !files.Share() {
 		return nil, tiers.E(tiers.Closed, "upload", seg.Name.String(), "the partition was closed")
 	}
 	defer files.Drop()
 	f, err := files.FilesToIndex(local.Range{From: seg.Row.Base, To: seg.Row.End})
+	if err == nil {
+		err = files.AddOutcomes(f, outcomes)
+	}
 	if err != nil {
 		err = tiers.E(tiers.StorageFailed, "open segment", seg.Name.String(), "segment at offset %d: %w", seg.Row.Base, err)
 	} else {

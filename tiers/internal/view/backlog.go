@@ -5,6 +5,7 @@ import (
 
 	"github.com/strandline-io/strandline/internal/eviction"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -49,19 +50,28 @@ func (v *View) DiskOnly(end tiers.Offset) (d DiskOnly) {
 }
 
 // DiskUsage describes the local segments for an eviction plan. The caller adds the limits that only
-// the loop knows. failed means that the last eviction has failed recently.
-func (v *View) DiskUsage(onDisk []local.Segment, failed bool) eviction.Log {
-	l := eviction.Log{Leads: v.Leads, CommittedEnd: min(v.HighWatermark, v.LocalLogEnd)}
+// the loop knows. evictions is the backoff of failed evictions.
+func (v *View) DiskUsage(onDisk []local.Segment, evictions jobs.Backoff, now time.Time) eviction.Log {
+	l := eviction.Log{Leads: v.Leads, CommittedEnd: min(v.HighWatermark, v.LocalLogEnd), StableEnd: v.LastStable}
 	for _, seg := range onDisk {
 		l.Segments = append(l.Segments, eviction.Segment{End: seg.Next, Bytes: seg.Size, Written: seg.Modified})
 	}
 	switch {
 	case !v.Tiered:
 		l.Whole = eviction.Paused
-	case failed:
-		l.Whole = eviction.EvictionFails
+	case !evictions.Due(now):
+		l.Whole = eviction.Failing(evictions.Failures, eviction.EvictionFails)
 	}
 	return l
+}
+
+// OutcomesInWAL returns how the transactions that are open at an offset end, if the local log may lack
+// their markers. An upload must not wait for those: the records before them may not fit on the disk.
+func (v *View) OutcomesInWAL(at tiers.Offset) ([]local.Outcome, error) {
+	if v.WAL == nil || v.LocalLogEnd >= v.LogEnd {
+		return nil, nil
+	}
+	return v.WAL.Outcomes(at)
 }
 
 // Lag describes the closed segments waiting for upload. It excludes the active segment.

@@ -68,7 +68,8 @@ type Forecast struct {
 // Predict counts the readable segments that repeated retention passes would delete. If deletesRemote
 // is set, all remote segments count toward RemoteBytes.
 func Predict(
-	f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, start tiers.Offset, deletesRemote bool, now time.Time,
+	f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, start tiers.Offset, deletesRemote bool,
+	now time.Time,
 ) Forecast {
 	out := Forecast{LogStart: start, NewStart: plan.Settle(f, protected, now)}
 	for _, s := range segments {
