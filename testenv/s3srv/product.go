@@ -22,11 +22,17 @@ const (
 // update checks and telemetry disabled.
 func StartProduct(tb testing.TB, p Product) *Server {
 	tb.Helper()
+	return StartProductIn(tb, p, roots()...)
+}
+
+// StartProductIn is StartProduct with the objects below the first suitable one of some directories.
+func StartProductIn(tb testing.TB, p Product, parents ...string) *Server {
+	tb.Helper()
 	binary, err := exec.LookPath(string(p))
 	if err != nil {
 		tb.Fatalf("%v; install minio-server and seaweedfs, for example from conda-forge", err)
 	}
-	s, err := launchProduct(tb.Context(), p, binary)
+	s, err := launchProduct(tb.Context(), p, binary, parents)
 	if err != nil {
 		tb.Fatal(err)
 	}

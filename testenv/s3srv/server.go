@@ -136,11 +136,11 @@ func launchChild(ctx context.Context) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return launchProduct(ctx, "", binary)
+	return launchProduct(ctx, "", binary, roots())
 }
 
-func launchProduct(ctx context.Context, product Product, binary string) (*Server, error) {
-	dir, err := makeDir()
+func launchProduct(ctx context.Context, product Product, binary string, parents []string) (*Server, error) {
+	dir, err := makeDir(parents)
 	if err != nil {
 		return nil, err
 	}
@@ -168,11 +168,10 @@ func freePort(ctx context.Context) (int, error) {
 	return ln.Addr().(*net.TCPAddr).Port, nil
 }
 
-// makeDir creates the server's directory on a file system with user xattrs: next to the test
-// binary, where the go command cleans up, or else in the temporary directory.
-func makeDir() (string, error) {
+// makeDir creates the server's directory in the first of the parents that has user xattrs.
+func makeDir(parents []string) (string, error) {
 	var tried []error
-	for _, root := range roots() {
+	for _, root := range parents {
 		dir, err := os.MkdirTemp(root, "s3srv-")
 		if err == nil {
 			if err = checkXattrs(dir); err == nil {
@@ -185,6 +184,7 @@ func makeDir() (string, error) {
 	return "", fmt.Errorf("no directory for the S3 server's data: it needs user xattrs (ext4, xfs, btrfs, tmpfs); point TMPDIR at one that has them: %w", errors.Join(tried...))
 }
 
+// roots returns the directory of the test binary, where the go command cleans up, and the temporary one.
 func roots() []string {
 	var r []string
 	if exe, err := os.Executable(); err == nil {

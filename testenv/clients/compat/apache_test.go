@@ -22,14 +22,21 @@ func apache(t testing.TB) (addr string, pid int, version string) {
 	return apacheNode(t, 1, free(t), "")
 }
 
-// apacheNode starts one broker with further properties. Node 1 is also the controller.
-func apacheNode(t testing.TB, id int, controller, extra string) (addr string, pid int, version string) {
+// apacheNode starts one broker with further properties, and the archives of further directories of
+// testenv/clients. Node 1 is also the controller.
+func apacheNode(t testing.TB, id int, controller, extra string, plugins ...string) (
+	addr string, pid int, version string,
+) {
 	t.Helper()
-	b, err := os.ReadFile("../java/classpath")
-	if err != nil {
-		t.Fatalf("%v: run `make compat`, which installs Kafka's archives", err)
+	var archives []string
+	for _, name := range append([]string{"java"}, plugins...) {
+		b, err := os.ReadFile("../" + name + "/classpath")
+		if err != nil {
+			t.Fatalf("%v: run `testenv/clients/install %s`, which installs Kafka's archives", err, name)
+		}
+		archives = append(archives, strings.TrimSpace(string(b)))
 	}
-	classpath := strings.TrimSpace(string(b))
+	classpath := strings.Join(archives, ":")
 	dir := t.TempDir()
 	addr, quorum := free(t), "--standalone"
 	if id > 1 {

@@ -91,14 +91,25 @@ func BenchmarkPeers(b *testing.B) {
 			r.label, theirs, cached, cached/theirs, durable, durable/theirs, middle(r.uploaded))
 	}
 	table += fmt.Sprintf("\nA loop that appends 1 MiB and calls `fdatasync` reaches %.0f thousand KiB/s on this disk.\n", middle([]float64{diskRate(b), diskRate(b), diskRate(b)})/1000)
-	b.Log("\n" + table)
-	if page := filepath.Join("../../..", os.Getenv("STRANDLINE_TEST_COMPAT")); strings.HasSuffix(page, ".md") {
-		text, err := os.ReadFile(page)
-		check(b, err)
-		text = regexp.MustCompile(`(?s)(<!-- bench-peers -->\n).*(<!-- /bench-peers -->)`).ReplaceAll(text, []byte("${1}"+table+"${2}"))
-		check(b, os.WriteFile(page, text, 0o600))
-		check(b, os.WriteFile(filepath.Join(filepath.Dir(page), "peers.svg"), chart(rows, kafka.name), 0o600))
+	if dir := publish(b, "bench-peers", table); dir != "" {
+		check(b, os.WriteFile(filepath.Join(dir, "peers.svg"), chart(rows, kafka.name), 0o600))
 	}
+}
+
+// publish logs a table. If STRANDLINE_TEST_COMPAT names a Markdown page, it also replaces a marked
+// section there, and returns the page's directory.
+func publish(b *testing.B, section, table string) (dir string) {
+	b.Helper()
+	b.Log("\n" + table)
+	page := filepath.Join("../../..", os.Getenv("STRANDLINE_TEST_COMPAT"))
+	if !strings.HasSuffix(page, ".md") {
+		return ""
+	}
+	text, err := os.ReadFile(page)
+	check(b, err)
+	marked := regexp.MustCompile(`(?s)(<!-- ` + section + ` -->\n).*(<!-- /` + section + ` -->)`)
+	check(b, os.WriteFile(page, marked.ReplaceAll(text, []byte("${1}"+table+"${2}")), 0o600))
+	return filepath.Dir(page)
 }
 
 const peersMethod = `Strandline runs with tiering on, and uploads segments of 32 MiB to a directory bucket on the same disk during the runs.
