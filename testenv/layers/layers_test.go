@@ -26,8 +26,9 @@ var arrows = map[string]string{
 		"gateway/internal/guard",
 
 	// Disk space.
-	"internal/diskgate": "",
-	"internal/eviction": "tiers",
+	"internal/diskgate":  "",
+	"internal/eviction":  "tiers",
+	"internal/pagecache": "",
 	"gateway/internal/diskcache": "tiers tiers/local tiers/partition internal/diskgate internal/eviction " +
 		"gateway/broker gateway/human gateway/internal/format gateway/internal/mesh",
 
@@ -60,12 +61,12 @@ var arrows = map[string]string{
 	// I/O, each kind behind one interface.
 	"tiers/fsys":              "",
 	"tiers/fsys/mem":          "tiers/fsys",
-	"tiers/local":             "tiers tiers/batch tiers/fsys",
+	"tiers/local":             "tiers tiers/batch tiers/fsys internal/pagecache",
 	"tiers/remote":            "tiers tiers/batch",
 	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract",
 	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
 	"tiers/remote/minio":      "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
-	"tiers/remote/dir":        "tiers tiers/remote tiers/fsys tiers/remote/internal/contract",
+	"tiers/remote/dir":        "tiers tiers/remote tiers/fsys tiers/remote/internal/contract internal/pagecache",
 	"tiers/remote/memory":     "tiers tiers/remote tiers/remote/internal/contract",
 	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
 	"tiers/remote/buckettest": "tiers tiers/remote",

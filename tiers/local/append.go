@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/strandline-io/strandline/internal/pagecache"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -145,6 +146,7 @@ func (l *Log) write(data []byte, hs []batch.Header) error {
 	}
 	n, err := l.dirty.WriteAt(data, size)
 	if err == nil && n == len(data) {
+		l.writeBehind(size, size+int64(n))
 		return nil
 	}
 	err = fmt.Errorf("wrote %d of %d bytes: %w", n, len(data), err)
@@ -156,6 +158,18 @@ func (l *Log) write(data []byte, hs []batch.Header) error {
 	}
 	l.reserved = 0
 	return tiers.E(tiers.StorageFailed, "append", l.place, "%w", err)
+}
+
+// writeBehindBytes is the unit in which unsynced records go to the disk.
+const writeBehindBytes = 1 << 20
+
+// writeBehind starts to write the units that an append of [from, to) has completed, unless the log syncs
+// every append. A roll would otherwise have to sync the whole segment, during which nothing is appended.
+func (l *Log) writeBehind(from, to int64) {
+	first, end := from-from%writeBehindBytes, to-to%writeBehindBytes
+	if from > l.dirtyFrom && first < end {
+		pagecache.StartWrite(l.dirty.File, first, end-first)
+	}
 }
 
 // reserve preallocates at least n bytes after size, unless that would use the space that eviction

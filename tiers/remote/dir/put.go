@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/pagecache"
 	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -82,6 +83,10 @@ func (b *Bucket) mkdir(dir string) error {
 	return nil
 }
 
+// streamedBytes is the size from which an object stays out of the page cache. Smaller ones include WAL
+// objects, which other nodes read at once.
+const streamedBytes = 16 << 20
+
 // writeTemp writes a whole object under a temporary name.
 func (b *Bucket) writeTemp(ctx context.Context, body remote.Body) (name string, t trailer, err error) {
 	t = trailer{size: body.Size(), written: b.now().UTC()}
@@ -92,7 +97,11 @@ func (b *Bucket) writeTemp(ctx context.Context, body remote.Body) (name string, 
 	if err != nil {
 		return "", t, b.missing(diskError(err))
 	}
-	if t.crc, err = copyBody(ctx, f, body); err == nil {
+	var to io.Writer = f
+	if body.Size() >= streamedBytes {
+		to = &pagecache.Stream{File: f}
+	}
+	if t.crc, err = copyBody(ctx, to, body); err == nil {
 		err = finish(f, t)
 	}
 	if cerr := f.Close(); err == nil {
