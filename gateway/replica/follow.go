@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/internal/diskgate"
 	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -29,6 +31,8 @@ type Options struct {
 	// Wait is how long a leader may wait for new data, like replica.fetch.wait.max.ms. Zero means
 	// 500 ms.
 	Wait time.Duration
+	// Space delays fetched records while disk space is low. It may be nil.
+	Space *diskgate.Gate
 }
 
 const (
@@ -36,6 +40,9 @@ const (
 	minBackoff       = 50 * time.Millisecond // after a partition or a leader fails
 	maxBackoff       = time.Second
 	applyConcurrency = 64 // partitions that apply responses concurrently, so that their syncs overlap
+
+	// spaceWait is how long the records of a response wait for disk space before they are discarded.
+	spaceWait = 250 * time.Millisecond
 
 	// A new leader needs a moment to open its partitions, so a follower retries often at first.
 	electionRetries = 20
@@ -137,7 +144,8 @@ type fetcher struct {
 	leader     tiers.NodeID
 	wire       Leader
 	backoffs   map[tiers.PartitionID]backoff
-	turn       int // selects the first partition of a request
+	delayed    map[tiers.PartitionID]time.Time // since when records have waited for disk space
+	turn       int                             // selects the first partition of a request
 }
 
 // backoff is a partition's backoff after consecutive failures.
@@ -164,6 +172,7 @@ func (r *Replicas) fetchFrom(leader tiers.NodeID) {
 			f.disconnect()
 			f.assignment = a
 			clear(f.backoffs)
+			f.delayed = map[tiers.PartitionID]time.Time{}
 		}
 		err := f.round(a.owners)
 		if err == nil || a.life.Err() != nil {
@@ -254,16 +263,25 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answe
 	errs := make([]error, len(owners))
 	var g errgroup.Group
 	g.SetLimit(applyConcurrency)
+	patience, cancel := context.WithTimeout(f.life, spaceWait)
+	defer cancel()
+	now, waitsSince := time.Now(), make([]time.Time, len(owners))
 	for i, o := range owners {
 		if !responses[i].News(fs[i]) {
 			continue
 		}
 		g.Go(func() error {
-			errs[i] = applyResponse(f.life, o, fs[i], responses[i])
+			a, since := responses[i], cmp.Or(f.delayed[fs[i].Partition], now)
+			if f.o.Space.AdmitReplica(patience, len(a.Records), since) != nil {
+				a.Records, waitsSince[i] = nil, since // eviction still needs the high watermark
+			}
+			defer f.o.Space.Done(len(a.Records))
+			errs[i] = applyResponse(f.life, o, fs[i], a)
 			return nil
 		})
 	}
 	_ = g.Wait() // the errors are in errs
+	f.noteDelays(fs, responses, waitsSince)
 	stale := false
 	for i, err := range errs {
 		if len(responses[i].Records) > 0 {
@@ -289,6 +307,19 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answe
 	if stale && f.o.Broker.Cluster() == nil { // a cluster member is notified of new leaders
 		if err := f.o.Broker.Refresh(f.life); err != nil && !errors.Is(err, context.Canceled) {
 			f.o.Log.Debug("failed to refresh partition leaders", "err", err)
+		}
+	}
+}
+
+// noteDelays remembers the partitions whose records were discarded. A response may have no room for a
+// partition that still has records to fetch.
+func (f *fetcher) noteDelays(fs []Fetch, responses []Answer, since []time.Time) {
+	for i, a := range responses {
+		switch {
+		case !since[i].IsZero():
+			f.delayed[fs[i].Partition] = since[i]
+		case !a.empty():
+			delete(f.delayed, fs[i].Partition)
 		}
 	}
 }

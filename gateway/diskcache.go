@@ -1,0 +1,29 @@
+package gateway
+
+import (
+	"context"
+	"math"
+
+	"github.com/strandline-io/strandline/gateway/internal/diskcache"
+)
+
+// startEvictor starts to keep space free on the disk.
+func (n *Node) startEvictor(ctx context.Context) error {
+	o := diskcache.Options{
+		Broker: n.broker, Disk: n.disk, Gate: n.space, Evict: n.c.DiskEvict, Bucket: n.bucket != nil,
+		Log: n.d.Log.Named("disk"), Registerer: n.d.Registry,
+	}
+	if n.spool != nil && n.c.CacheDir == "" { // another directory may be on another disk
+		o.Expendable = n.spool.Bytes
+	}
+	n.startTask(ctx, "stop freeing disk space", diskcache.New(o).Run)
+	return nil
+}
+
+// segmentFilesFor returns how many files the logs may open under an open file limit. What the
+// connections leave also covers the control database and the bucket.
+func segmentFilesFor(files uint64, maxConnections int64) int {
+	half := int64(connectionsFor(files))
+	rest := int64(min(files, math.MaxInt32)) - min(maxConnections, half)
+	return int(max(rest-min(rest/4, 500), 1))
+}
