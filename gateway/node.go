@@ -31,6 +31,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/kafka"
@@ -104,6 +105,7 @@ type Node struct {
 	kafka         *kafka.Server
 	admin         *admin.Server
 	access        accessState
+	quotas        *quota.Service // nil if the control database has no documents
 
 	replaces  string // PutID of the claim that auto_rebuild found vacant
 	leaseLost chan error
@@ -147,7 +149,7 @@ func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
 	services := []step{
 		n.openPolicies, n.openBroker, n.startCachePruning, n.openErase, n.openGroups, n.openTransactions,
-		n.openSwitching, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka,
+		n.openSwitching, n.openUsers, n.openAccess, n.openQuotas, n.openAdmin, n.awaitPartitions, n.openKafka,
 	}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})

@@ -462,6 +462,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		Kafka: n.advertised, Bucket: n.bucketName(), Gate: n.gate, Prices: n.c.Prices, Pool: n.pool, Config: keys, Unready: n.unready, Log: n.d.Log.Named("admin"), Bind: n.d.Bind,
 		Authorizer: n.access.authorizer, TLS: n.access.adminTLS(), ProbesListen: n.c.Admin.ProbesListen,
 		Transactions: n.transactions, Erase: n.erase, Switching: n.switching, Profiles: n.c.Admin.Profiles,
+		Quotas: n.quotas,
 	})
 	if err := n.admin.Start(ctx); err != nil {
 		return err
@@ -543,6 +544,7 @@ func (n *Node) openKafka(ctx context.Context) error {
 		Groups:     n.groups,
 		Users:      n.users,
 		Authorizer: n.access.authorizer,
+		Quotas:     n.quotas,
 		Listeners:  listeners,
 		Limits:     limits,
 		Log:        n.d.Log.Named("kafka"),

@@ -31,6 +31,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/policies"
@@ -76,6 +77,7 @@ type Options struct {
 
 	Transactions *transactions.Coordinator // nil if the node has no transactions
 	Switching    *switching.Service        // nil: a switch makes one attempt
+	Quotas       *quota.Service            // nil limits nothing
 
 	// Bind opens a listener on host:port. Nil listens on TCP.
 	Bind func(ctx context.Context, address string) (net.Listener, error)

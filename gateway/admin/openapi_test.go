@@ -110,6 +110,7 @@ func examples(t *testing.T) []example {
 		{"PollRecords", "", `{"group": "x", "auto_commit": true, "strategy": "timestamp", "timestamp": "2020-01-01T00:00:00Z"}`},
 		{"SearchRecords", "", `{"key": "k", "since": "2020-01-01T00:00:00Z", "oldest_first": true}`},
 		{"CreateACLs", "", acls},
+		{"ChangeQuota", "", `{"entity": {"user": "x"}, "limits": {"request_percentage": 0.5, "producer_byte_rate": null}}`},
 		{"EraseRecords", "dry_run=true", "k"},
 		{"SetConsumerProgress", "consumer=c", `{"offset": 1, "history_gen": 1}`},
 		{"GetConsumerProgress", "consumer=c", ""},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -46,6 +47,12 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := s.awaitQuotas(w, r, quota.Fetch, quota.BucketRead); err != nil {
+		return err
+	}
+	for _, kind := range []quota.Kind{quota.Fetch, quota.BucketRead} {
+		poll.MaxBytes = min(poll.MaxBytes, s.o.Quotas.ReadSize(quotaClient(r), kind))
+	}
 	if poll.Commit && poll.Group != "" {
 		if _, err := s.peers.checkEmpty.Call(r.Context(), s.coordinatorOf(poll.Group), poll.Group); err != nil {
 			return err
@@ -65,6 +72,7 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer done()
+	s.chargePoll(r, o, res)
 	out := client.Polled{
 		Topic: o.Identity().Name.Topic, Partition: index, HistoryGen: int32(res.Gen), Records: make([]client.Record, len(res.Records)),
 		From: int64(res.From), Next: int64(res.Next), Skipped: res.Skipped, LogStart: int64(res.LogStart), End: int64(res.End),

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -55,10 +56,14 @@ func (s *Server) produceToTopic(w http.ResponseWriter, r *http.Request) error {
 // produce writes the records of a request. choose selects the partition of each record, or one for
 // all of them.
 func (s *Server) produce(w http.ResponseWriter, r *http.Request, choose func([]partition.Record) ([]int32, error)) error {
+	if err := s.awaitQuotas(w, r, quota.Produce); err != nil {
+		return err
+	}
 	in := &body{ReadCloser: r.Body, s: s, ctx: r.Context()}
 	defer in.end()
 	r.Body = in
 	rs, warnings, err := s.recordsOf(r)
+	s.o.Quotas.Charge(quotaClient(r), quota.Produce, float64(in.came))
 	if err != nil {
 		return err
 	}

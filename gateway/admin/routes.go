@@ -44,7 +44,9 @@ func returns(body any) responses { return responses{http.StatusOK: body} }
 func noContent() responses       { return responses{http.StatusNoContent: nil} }
 
 func (s *Server) routes() []route {
-	return slices.Concat(s.probeRoutes(), s.nodeRoutes(), s.clusterRoutes(), s.topicRoutes(), s.eraseRoutes(), s.importRoutes(), s.recordRoutes(), s.groupRoutes(), s.transactionRoutes(), s.userRoutes(), s.aclRoutes(), s.policyRoutes(), s.consoleRoutes())
+	return slices.Concat(s.probeRoutes(), s.nodeRoutes(), s.clusterRoutes(), s.topicRoutes(), s.eraseRoutes(),
+		s.importRoutes(), s.recordRoutes(), s.groupRoutes(), s.transactionRoutes(), s.userRoutes(), s.aclRoutes(),
+		s.quotaRoutes(), s.policyRoutes(), s.consoleRoutes())
 }
 
 // probeRoutes are also served on the probes listener.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/search"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -39,6 +40,10 @@ func (s *Server) searchPartition(w http.ResponseWriter, r *http.Request) error {
 	if in.HistoryGen != 0 && in.HistoryGen != history {
 		return tiers.E(tiers.HistoryChanged, "search", o.Identity().Name.String(), "the partition was purged: start again")
 	}
+	if err := s.awaitQuotas(w, r, quota.BucketRead); err != nil {
+		return err
+	}
+	step.MaxBytes = min(step.MaxBytes, int64(s.o.Quotas.ReadSize(quotaClient(r), quota.BucketRead)))
 	ctx, cancel := context.WithTimeout(r.Context(), searchTimeout)
 	defer cancel()
 	done, err := s.reserve(ctx, searchMemory+int64(step.Count*step.Preview))
@@ -50,6 +55,7 @@ func (s *Server) searchPartition(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	s.o.Quotas.Charge(quotaClient(r), quota.BucketRead, float64(res.BucketBytes))
 	out := client.Searched{
 		Matches: []client.Match{}, From: int64(res.From), To: int64(res.To), HistoryGen: history,
 		Reached: res.Reached, Bytes: res.Bytes, BucketBytes: res.BucketBytes,

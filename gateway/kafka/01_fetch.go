@@ -48,6 +48,7 @@ func (s *Server) fetch(c *call) response {
 	f.confirmRelayed(c)
 	f.reauthorize(c)
 	f.recheck()
+	f.chargeQuotas(c)
 	reported := sc.finish(f.pulls)
 	a := &fetchResponse{
 		version: req.Version, session: sc.id(), topics: byTopic(reported), committed: f.iso == partition.ReadCommitted,

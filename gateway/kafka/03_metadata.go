@@ -10,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -122,7 +123,12 @@ func (s *Server) missingTopic(ctx context.Context, c *call, req *kmsg.MetadataRe
 	if denied := c.authorizeCreation(name); denied != codeNone {
 		return control.Topic{}, denied
 	}
+	if c.usage.quotas.Admit(c.usage.client, quota.Mutation, 0) > 0 {
+		return control.Topic{}, codeUnknownPartition // clients retry; muting would also stall their other topics
+	}
+	c.usage.stopClock()
 	t, err := s.dir.AutoCreate(ctx, name)
+	c.usage.quotas.Charge(c.usage.client, quota.Mutation, float64(len(t.Partitions)))
 	if code := codeOf(err); code != codeUnknownPartition {
 		c.audit(access.Topic, name, code, "auto_create", true)
 	}

@@ -17,6 +17,7 @@ import (
 //   - v1: validate only, error messages
 //   - v4: -1 partitions and replicas stand for the defaults (in every version here)
 //   - v5: the topic as created, with its configs; flexible
+//   - v6: a topic above the quota is rejected (KIP-599)
 //   - v7: topic id
 //
 // A replica assignment requires a partition count and replication factor of -1. Every occurrence of
@@ -70,7 +71,7 @@ func (s *Server) createAll(ctx context.Context, c *call, req *kmsg.CreateTopicsR
 			continue
 		} else if r, err := topicRequest(&t, req.ValidateOnly); err != nil {
 			codes[i], messages[i] = codeOf(err), detail(err)
-		} else {
+		} else if codes[i], messages[i] = s.admitTopic(ctx, c, r); codes[i] == codeNone {
 			valid, positions = append(valid, r), append(positions, i)
 		}
 	}
@@ -79,6 +80,19 @@ func (s *Server) createAll(ctx context.Context, c *call, req *kmsg.CreateTopicsR
 		topics[i], codes[i], messages[i] = created[k], codeOf(errs[k]), detail(errs[k])
 	}
 	return topics, codes, messages
+}
+
+// admitTopic charges a client with a quota for a topic, unless the request is invalid.
+func (s *Server) admitTopic(ctx context.Context, c *call, r broker.CreateTopic) (code int16, msg *string) {
+	if !c.limitsMutations() {
+		return codeNone, nil
+	}
+	r.CheckOnly = true
+	previews, errs := s.dir.CreateTopics(ctx, []broker.CreateTopic{r})
+	if errs[0] != nil {
+		return codeOf(errs[0]), detail(errs[0])
+	}
+	return c.admitMutation(len(previews[0].Partitions), 6)
 }
 
 func topicRequest(t *kmsg.CreateTopicsRequestTopic, checkOnly bool) (broker.CreateTopic, error) {

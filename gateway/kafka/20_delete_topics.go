@@ -13,7 +13,7 @@ import (
 // DeleteTopics: v0-6.
 //
 //   - v4: flexible
-//   - v5: error messages
+//   - v5: error messages; a topic above the quota is rejected (KIP-599)
 //   - v6: by name or by id (KIP-516); both at once is INVALID_REQUEST
 func (s *Server) deleteTopics(c *call) response {
 	req, _ := c.req.(*kmsg.DeleteTopicsRequest)
@@ -69,6 +69,9 @@ func (s *Server) deleteTopic(ctx context.Context, c *call, rt *kmsg.DeleteTopics
 		return codeTopicAuthorization, nil
 	}
 	rt.TopicID = t.ID
+	if code, msg = c.admitMutation(len(t.Partitions), 5); code != codeNone {
+		return code, msg
+	}
 	err := s.dir.DeleteTopic(ctx, t.ID)
 	return codeOf(err), detail(err)
 }

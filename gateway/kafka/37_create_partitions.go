@@ -12,7 +12,7 @@ import (
 // CreatePartitions: v0-3. The count is the new total.
 //
 //   - v2: flexible
-//   - v3: throttling may be rejected (KIP-599); nothing is throttled
+//   - v3: a topic above the quota is rejected (KIP-599)
 //
 // An assignment lists the replicas of each new partition.
 func (s *Server) createPartitions(c *call) response {
@@ -35,6 +35,8 @@ func (s *Server) createPartitions(c *call) response {
 			rt.ErrorCode, rt.ErrorMessage = codeInvalidRequest, new("The request names this topic twice.")
 		} else if denied := c.authorize(t.Topic); denied != codeNone {
 			rt.ErrorCode = denied
+		} else if throttled, msg := s.admitPartitions(ctx, c, t); throttled != codeNone {
+			rt.ErrorCode, rt.ErrorMessage = throttled, msg
 		} else if err := s.addPartitions(ctx, t, req.ValidateOnly); err != nil {
 			rt.ErrorCode, rt.ErrorMessage = codeOf(err), detail(err)
 		}
@@ -45,6 +47,18 @@ func (s *Server) createPartitions(c *call) response {
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return response{resp: resp, code: code}
+}
+
+// admitPartitions charges a client with a quota for the new partitions, unless the request is invalid.
+func (s *Server) admitPartitions(ctx context.Context, c *call, t *kmsg.CreatePartitionsRequestTopic) (int16, *string) {
+	if !c.limitsMutations() {
+		return codeNone, nil
+	}
+	now, _ := s.dir.Topic(t.Topic)
+	if err := s.addPartitions(ctx, t, true); err != nil {
+		return codeOf(err), detail(err)
+	}
+	return c.admitMutation(int(t.Count)-len(now.Partitions), 3)
 }
 
 func (s *Server) addPartitions(ctx context.Context, t *kmsg.CreatePartitionsRequestTopic, checkOnly bool) error {

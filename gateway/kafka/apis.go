@@ -32,6 +32,7 @@ type call struct {
 	arrived  time.Time
 	hintedID string // the client ID, if it has a zone hint
 	frame    frame  // the frame that req was decoded from and points into
+	usage    usage
 
 	rejections     int   // resources rejected so far, counted by audit
 	pipelineCharge int64 // bytes of Server.pipelined that the request holds
@@ -117,6 +118,7 @@ func apis() []api {
 		{46, 0, 0, (*Server).listPartitionReassignments, onCluster(access.Describe)},
 		{47, 0, 0, (*Server).offsetDelete, onGroup(access.Delete)},
 		{48, 0, 1, (*Server).describeClientQuotas, onCluster(access.DescribeConfigs)},
+		{49, 0, 1, (*Server).alterClientQuotas, onCluster(access.AlterConfigs)},
 		{50, 0, 0, (*Server).describeUserScramCredentials, onCluster(access.Describe)},
 		{51, 0, 0, (*Server).alterUserScramCredentials, onCluster(access.Alter)},
 		{60, 0, 2, (*Server).describeCluster, exempt()},

@@ -134,6 +134,7 @@ func requiredByKafka() map[int16][]permission {
 	set([]int16{44}, onTopic(access.AlterConfigs))
 	set([]int16{47}, onGroup(access.Delete), onTopic(access.Read))
 	set([]int16{48}, onCluster(access.DescribeConfigs))
+	set([]int16{49}, onCluster(access.AlterConfigs))
 	set([]int16{68}, onGroup(access.Read), onTopic(access.Describe))
 	return out
 }

@@ -33,6 +33,7 @@ func newRig(tb testing.TB, lim Limits) *rig {
 		tb.Fatal(err)
 	}
 	r.srv = srv
+	r.openQuotas()
 	r.at = &listener{Listener: Listener{Name: "test"}, host: "localhost", port: 9092}
 	return r
 }

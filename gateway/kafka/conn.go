@@ -37,11 +37,14 @@ type conn struct {
 	peer      tiers.NodeID  // authenticated node, on an inter-node listener
 	authState authState     // SASL state
 	caller    access.Caller
+	greeted   bool // authentication is over, and the reader has started
 	pipeline  pipeline
 	first     firstBatches
 	flow      wal.Flow
 
 	needsNewEpoch atomic.Bool // see the function of that name
+
+	fetchThrottled bool // the last fetch exceeded a quota
 
 	pace          pace          // rate at which the client receives responses
 	errorThrottle errorThrottle // throttles repeated errors
@@ -98,6 +101,7 @@ func (c *conn) serve() {
 		return
 	}
 	frames := make(chan frame)
+	c.greeted = true
 	go c.read(frames)
 	for f := range frames {
 		if !c.handle(f) {
@@ -134,8 +138,10 @@ func (c *conn) read(frames chan<- frame) {
 			c.end(err)
 			return
 		}
+		f.throttledUntil = c.chargeProduce(f)
 		select {
 		case frames <- f:
+			c.mute(f.throttledUntil)
 		case <-c.done:
 			c.srv.release(f)
 			return
@@ -172,8 +178,13 @@ func (c *conn) handle(f frame) (goOn bool) {
 	defer c.rest.begin()
 	c.pace.requestArrived(f.arrived)
 	q := &call{ctx: c.half.ctx, gone: c.gone, conn: c, version: f.version, arrived: f.arrived, frame: f}
-	defer q.release()
-	c.guarded(f, func() { goOn = c.dispatch(f, q) })
+	c.guarded(f, func() {
+		defer q.release()
+		goOn = c.dispatch(f, q)
+	})
+	if goOn && q.usage.until.After(f.throttledUntil) { // the reader waits for the rest
+		c.mute(q.usage.until)
+	}
 	return goOn
 }
 
@@ -208,7 +219,13 @@ func (c *conn) dispatch(f frame, q *call) (goOn bool) {
 	}
 	a := c.reader.apis[f.key]
 	q.needs, q.hintedID = a.needs, c.usableHint(f.body)
+	q.usage = c.usageOf(f)
+	if !computes(f.key) {
+		q.usage.stopClock()
+	}
 	ans := a.serve(c.srv, q)
+	q.usage.chargeRequestTime()
+	f.throttledUntil = q.usage.until
 	if ans.complete != nil {
 		c.completeAsync(q, ans.complete)
 		return true
@@ -231,7 +248,7 @@ func (c *conn) respond(f frame, ans response) (goOn bool) {
 	if c.half == c.srv.clients { // followers back off per partition, so one failing partition must not delay the others
 		pause = c.errorThrottle.after(f.key, ans.code, time.Now())
 	}
-	ans.report(pause)
+	ans.report(max(pause, f.throttleTime()))
 	if err := c.write(f, ans); err != nil {
 		c.srv.log.Debug("response write failed", "peer", c.nc.RemoteAddr().String(), "api", apiName(f.key), "err", err)
 		return false

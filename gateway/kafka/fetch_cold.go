@@ -17,7 +17,7 @@ type coldRead struct {
 // goCold reads a partition from the bucket on a separate goroutine. A fetch does not repeat an
 // attempt that returned nothing.
 func (f *fetching) goCold(p *pull) {
-	n, minOne := f.budget(p)
+	n, minOne := f.coldBudget(p)
 	minOne = minOne && !f.first
 	if p.cold == coldOver {
 		return
@@ -101,6 +101,7 @@ func (f *fetching) warmed(c coldRead) {
 	f.promised -= c.p.promised
 	f.first = f.first && !c.p.first
 	c.p.cold = coldOver
+	c.r.res.Remote = true // a relayed read does not report its source
 	had := c.p.size
 	if f.bring(c.p, c.r); c.p.size > had || len(c.p.tail) > 0 {
 		c.p.cold = coldNone // a fetch that waits for min_bytes may find the next records in the bucket too

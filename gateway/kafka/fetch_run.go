@@ -79,6 +79,7 @@ type fetching struct {
 	deadline time.Time
 	relayed  *relay.Fetch // the partitions that other nodes lead; nil if there are none
 	zone     zone         // of the consumer's rack; nil until it is needed
+	quota    fetchQuota
 
 	slow     bool // the consumer is slow, or its rate is unknown
 	size     int
@@ -119,6 +120,7 @@ func (s *Server) newFetching(c *call, req *kmsg.FetchRequest, parts []wanted) *f
 		f.iso = partition.ReadUncommitted
 	}
 	f.minBytes = min(int(req.MinBytes), f.maxBytes)
+	f.applyQuotas(c)
 	block := make([]pull, len(parts))
 	f.pulls = make([]*pull, 0, len(parts))
 	for i, w := range parts {
@@ -148,6 +150,7 @@ func (f *fetching) run(c *call) {
 	defer close(f.left)
 	f.sweep()
 	f.prefetch()
+	c.usage.stopClock()
 	if !f.enough() && time.Now().Before(f.deadline) || f.colds > 0 {
 		f.wait(c.gone)
 	}
@@ -238,6 +241,9 @@ func (f *fetching) sweep() {
 // Reservations of reads from the bucket count as used, so that all reads together stay within the
 // limit.
 func (f *fetching) budget(p *pull) (n int, minOne bool) {
+	if f.quota.withheld {
+		return 0, false
+	}
 	return max(min(p.want.maxBytes-p.size, f.maxBytes-f.size-f.promised), 0), f.size == 0
 }
 
@@ -333,6 +339,9 @@ func (f *fetching) reconcile(reserved int64, bs []buffer) int64 {
 func (f *fetching) bring(p *pull, r readOutcome) {
 	f.buffers = append(f.buffers, r.buffers...)
 	f.reserved += r.reserved
+	if r.res.Remote || p.at < p.view.LocalLogStart { // the leader of a relayed partition may have read the bucket
+		f.quota.bucketRead += len(r.res.Records)
+	}
 	if r.res.View != nil {
 		if had := p.size > 0; f.otherHistory(p, r.res.View) && had {
 			return // the read continued a purged history; the change triggers another read

@@ -43,6 +43,8 @@ type frame struct {
 	pooled       buffer // holds body, except for Produce
 	charge       charge // the frame's memory reservation
 	arrived      time.Time
+
+	throttledUntil time.Time // end of the throttle time that the request has caused; zero if there is none
 }
 
 // frameReader splits a connection's input into frames. The reader goroutine owns it.

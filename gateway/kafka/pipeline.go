@@ -71,6 +71,7 @@ func (p *pipeline) drain() {
 // completeAsync takes over a started request and its resources, and responds in its turn.
 func (c *conn) completeAsync(q *call, complete func() response) {
 	owned, header := *q, frame{key: q.frame.key, version: q.version, corr: q.frame.corr, arrived: q.arrived}
+	header.throttledUntil = q.usage.until
 	q.frame, q.pipelineCharge = frame{}, 0
 	previous, done := c.pipeline.push(owned.pipelineCharge)
 	c.rest.end()

@@ -19,6 +19,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/internal/pause"
@@ -38,6 +39,7 @@ type Options struct {
 	Bind       Bind                  // nil listens on TCP
 
 	Transactions *transactions.Coordinator // nil rejects transactional producers
+	Quotas       *quota.Service            // nil limits nothing
 }
 
 // Bind opens a listener on an address, host:port.
@@ -56,6 +58,7 @@ type Server struct {
 
 	authorizer   *access.Authorizer
 	transactions txnCoordinator // may be nil
+	quotas       *quota.Service // may be nil
 
 	// These are nil on a single node.
 	member *cluster.Member
@@ -93,6 +96,7 @@ func newServer(o Options, d directory, g *groups.Coordinator) (*Server, error) {
 		dir: d, groups: g, users: o.Users, lim: lim, log: o.Log, metrics: newMetrics(o.Registerer),
 		apis:      newTable(apis()),
 		open:      o.Bind,
+		quotas:    o.Quotas,
 		requests:  newIntake(lim.InFlightRequestBytes, lim.MaxRequestBytes),
 		pipelined: semaphore.NewWeighted(lim.pipelineBytes()),
 		responses: newBudget(lim.InFlightResponseBytes),

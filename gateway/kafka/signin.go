@@ -103,7 +103,9 @@ func (c *conn) step(ctx context.Context, payload []byte, arrived time.Time) ([]b
 		c.srv.warn("login failed", "credential lookup failed", "listener", c.listener.Name, "err", err)
 	default:
 		s.who, s.until = who, time.Time{}
-		c.caller.Principal = "User:" + who.Name
+		if !c.greeted { // later the reader uses the principal, which cannot change
+			c.caller.Principal = "User:" + who.Name
+		}
 		if life := c.srv.lim.SessionLifetime; life > 0 {
 			s.until = time.Now().Add(life)
 		}

@@ -10,12 +10,14 @@ import (
 	"github.com/strandline-io/strandline/testenv/binary"
 )
 
-// BenchmarkAgainstRelease compares the throughput of this build with that of release 0.2.0. Each run
-// starts a new node, the two take turns going first, and the client is always this build.
+// BenchmarkAgainstRelease compares the throughput of this build with those of two releases. Each run
+// starts a new node, the order alternates, and the client is always this build.
 func BenchmarkAgainstRelease(b *testing.B) {
 	const runs = 21
 	client := &toolbox{TB: b, path: binary.Build(b)}
-	programs := []struct{ name, path string }{{"current", client.path}, {"0.2.0", binary.Release(b, "0.2.0")}}
+	programs := []struct{ name, path string }{
+		{"0.3.0", binary.Release(b, "0.3.0")}, {"current", client.path}, {"0.2.0", binary.Release(b, "0.2.0")},
+	}
 	m := medians{}
 	for range runs {
 		for _, program := range programs {

@@ -128,14 +128,19 @@ var arrows = map[string]string{
 	"gateway/users":            "tiers gateway/control",
 	"gateway/internal/access":  "tiers gateway/control",
 	"gateway/internal/certs":   "",
+	"gateway/internal/quota":   "tiers gateway/control gateway/internal/format",
 	"gateway/internal/dataset": "tiers tiers/remote gateway/human",
 	"gateway/internal/switching": "seal tiers gateway/admin/client gateway/broker gateway/control " +
 		"gateway/internal/format gateway/internal/mesh gateway/internal/transactions gateway/internal/txnstate",
 	"gateway/internal/erase":   "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh",
 	"gateway/internal/search":  "tiers tiers/batch tiers/local tiers/partition",
 	"gateway/internal/console": "",
-	"gateway/kafka":            "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human",
-	"gateway/admin": "gateway/internal/topicconfig " +
+	"gateway/kafka": "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay " +
+		"gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition " +
+		"tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control " +
+		"gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human " +
+		"gateway/internal/quota",
+	"gateway/admin": "gateway/internal/topicconfig gateway/internal/quota " +
 		"gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
 		"gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker " +
 		"gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies " +

@@ -110,6 +110,7 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 	}
 	producer, _, err := r.client(kgo.TransactionalID("kept")).ProducerID(r.ctx())
 	r.must(err)
+	r.cli("quota", "set", "--user", "ana", "--produce", "3MiB", "--admin", r.nodes[1].Admin)
 	r.stop(1)
 	_, err = r.run("control", "import", stale, "--control", r.pg.URL("first"))
 	r.rejected(err, "run `strandline control export` again")
@@ -120,6 +121,7 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 	r.schema = "first"
 	r.rejected(r.tryStart(1, "STRANDLINE_NODE_ID=7"), "check node.id")
 	r.start(1, 2)
+	r.contains(r.cli("quota", "list", "--admin", r.nodes[2].Admin), "3.0 MiB/s")
 	r.extendBothKinds(10, 20)
 	admin := kadm.NewClient(r.client())
 	r.eventually(func() error {

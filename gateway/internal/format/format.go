@@ -62,6 +62,8 @@ const (
 	SwitchIntents Level = 3
 	// Rules allows the topic settings of rules, which an earlier release would ignore.
 	Rules Level = 3
+	// Quotas allows the document of client quotas, which an earlier release would not enforce.
+	Quotas Level = 3
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 3

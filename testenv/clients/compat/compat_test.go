@@ -47,6 +47,7 @@ func TestCompatibility(t *testing.T) {
 		{title: "Transactions (KIP-890)", questions: modernTransactionQuestions()},
 		{title: "Topic deletion", questions: deleteQuestions()},
 		{title: "Values and sources of topic settings", questions: settingQuestions(theirs)}, // deletes topics too
+		{title: "Quotas", questions: quotaQuestions()},                                       // last, because they stay
 	}
 	for i := range sections {
 		s := &sections[i]

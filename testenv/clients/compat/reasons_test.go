@@ -36,5 +36,10 @@ func reasons() map[string]string {
 		"stage an offset without adding its group":      "Offsets are stored with their transaction, so the group needs no marker and need not be listed.",
 		"stage an offset as an unknown member":          "Staging an offset does not create the group. Both errors make a client abort the transaction and rejoin.",
 		"a classic member joins":                        "Online migration between group protocols is not supported. Stop all members first.",
+
+		"fetch a batch above the quota": "Kafka never delivers a batch larger than ten seconds of the quota. " +
+			"Strandline delivers it, and throttles afterwards.",
+		"a quota for an IP address":         "Connection rate quotas are not supported.",
+		"a quota for reads from the bucket": "Kafka has no such quota for a client.",
 	}
 }

@@ -228,6 +228,24 @@ test("a group with any name is reset and deleted", async (t) => {
   await see(page, "There are no groups");
 });
 
+test("quotas are set, edited and deleted", async (t) => {
+  const page = await open(t, "quotas", "admin");
+  await button(page, "Set quotas").click();
+  await dialog(page).getByLabel("User", { exact: true }).fill("ana");
+  await control(page, "Produce").fill("1.5");
+  await control(page, "Request time").fill("20");
+  await finish(page, "Save");
+  await see(page, "1.5 MiB/s");
+  await button(page, "Edit").click();
+  await control(page, "Request time").fill("");
+  await finish(page, "Save");
+  const { quotas } = await server.call("quotas");
+  assert.deepEqual(quotas, [{ entity: { user: "ana" }, limits: { producer_byte_rate: 1.5 * 2 ** 20 } }]);
+  await button(page, "Delete").click();
+  await finish(page, "Delete");
+  await see(page, "There are no quotas");
+});
+
 test("a user and ACLs from the console let a Kafka client in", async (t) => {
   const secured = new Server(["--admin-token-file=tokens", "--config=config.yaml"]);
   const config =

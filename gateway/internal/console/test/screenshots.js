@@ -17,6 +17,7 @@ const VIEWS = {
   group: "group?group=warehouse",
   policies: "policies",
   access: "access",
+  quotas: "quotas",
 };
 /** The views that are also captured with a dialog, and the button that opens it. */
 const DIALOGS = {
@@ -24,6 +25,7 @@ const DIALOGS = {
   policy: "Dry run",
   group: "Reset offsets",
   access: "Create ACL",
+  quotas: "Set quotas",
   switch: "Delete topic",
 };
 

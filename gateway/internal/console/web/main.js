@@ -8,6 +8,7 @@ import { h, patch } from "./dom.js";
 import { groupPage, groupsPage } from "./groups.js";
 import { overviewPage } from "./overview.js";
 import { policiesPage } from "./policies.js";
+import { quotasPage } from "./quotas.js";
 import { stopSearch } from "./records.js";
 import { current, href, param } from "./route.js";
 import { topicPage, topicsPage } from "./topics.js";
@@ -28,6 +29,7 @@ const PAGES = [
   { name: "group", section: "Groups", view: groupPage, nested: true },
   { name: "policies", section: "Policies", view: policiesPage },
   { name: "access", section: "Access", view: accessPage },
+  { name: "quotas", section: "Quotas", view: quotasPage },
 ];
 
 const app = /** @type {HTMLElement} */ (document.getElementById("app"));
