@@ -133,6 +133,7 @@ compat:
 	testenv/clients/install node python java ecosystem
 	STRANDLINE_TEST_COMPAT=docs/reference/compatibility.md $(GO) test -count=1 -timeout 90m -v ./testenv/clients/compat
 	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestStreamsCountsExactlyOnce ./testenv/multinode
+	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestOAuthClients ./testenv/clients
 
 soak: s3srv
 	testenv/clients/install

@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/certs"
+	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -78,10 +79,11 @@ func keepAuditEvents(sub hclog.Logger) hclog.Logger {
 	return sub
 }
 
-// accessState is the part of a Node that openAccess creates.
+// accessState is the part of a Node that openOAuth and openAccess create.
 type accessState struct {
 	authorizer *access.Authorizer
-	adminKeys  *certs.Keyring // nil without TLS
+	adminKeys  *certs.Keyring  // nil without TLS
+	verifier   *oauth.Verifier // nil without an issuer
 }
 
 func (a accessState) adminTLS() *tls.Config {
@@ -99,6 +101,7 @@ func (n *Node) openAccess(ctx context.Context) (err error) {
 	n.access.authorizer, err = access.Open(ctx, access.Options{
 		ACLs: n.c.ACLs.Enable, SuperUsers: n.c.ACLs.superUsers(), AllowIfNoACL: n.c.ACLs.AllowIfNoACL, TokenFile: n.c.Admin.TokenFile,
 		Documents: control.DocumentWriter{Store: documents, Session: n.session, Publish: n.broker.Snapshot}, Log: n.d.Log,
+		Issued: n.issuedGrant(),
 	})
 	if err != nil {
 		return err
@@ -133,7 +136,7 @@ func (n *Node) openAccess(ctx context.Context) (err error) {
 func (c *Config) warnAboutAccess(log hclog.Logger, hasACLs bool) {
 	switch host, _, _ := splitAddress("", c.Admin.Listen); {
 	case isLoopback(host):
-	case c.Admin.TokenFile == "":
+	case !c.Admin.authenticates():
 		log.Warn("admin API is exposed without authentication, so any caller can read and delete data; set admin.token_file", "address", c.Admin.Listen)
 	case c.Admin.CertFile == "":
 		log.Warn("admin API is exposed without TLS, so tokens cross the network unencrypted; set admin.tls.cert_file", "address", c.Admin.Listen)

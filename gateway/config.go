@@ -28,6 +28,7 @@ type Config struct {
 	Kafka    KafkaConfig
 	Admin    AdminConfig
 	ACLs     ACLConfig
+	OAuth    OAuthConfig
 	Topics   TopicsConfig
 	Groups   groups.Limits
 
@@ -89,10 +90,12 @@ type AdminConfig struct {
 	Listen      string
 	AllowRemote bool
 
-	TokenFile         string // if empty, requests need no token
+	TokenFile         string // if empty and without OAuth, requests need no token
 	CertFile, KeyFile string // if empty, the listener serves plain HTTP
 	ProbesListen      string // if empty, there is no probes listener
 	Profiles          bool   // serve Go's profiles
+
+	OAuth AdminOAuthConfig
 }
 
 // TopicsConfig configures topic creation.
@@ -146,6 +149,7 @@ func DefaultConfig() Config {
 		Prices:           defaultPrices(),
 		Policies:         defaultPolicies(),
 		Cluster:          defaultCluster(),
+		OAuth:            defaultOAuth(),
 		Diskless:         wal.DefaultConfig(),
 	}
 }
@@ -180,7 +184,7 @@ const redacted = "(secret)"
 func (c *Config) settings() []setting {
 	return slices.Concat(c.nodeSettings(), c.clusterSettings(), c.disklessSettings(), c.costSettings(),
 		c.listenerSettings(), c.accessSettings(), c.groupSettings(), c.transactionSettings(), c.policySettings(),
-		c.schemaRegistrySettings(), c.topicSettings())
+		c.oauthSettings(), c.schemaRegistrySettings(), c.topicSettings())
 }
 
 func (c *Config) nodeSettings() []setting {

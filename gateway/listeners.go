@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/users"
 )
@@ -71,7 +72,8 @@ func (l *ListenerConfig) settings(key string) []setting {
 		text(key+".tls.client_ca_file", &l.TLS.ClientCAFile, "Absolute path of the CA certificates that verify clients (PEM)."),
 		choice(key+".tls.client_certificates", &l.TLS.ClientCertificates, []string{certificatesNone, certificatesOptional, certificatesRequired},
 			"Whether clients must present a certificate, Kafka's ssl.client.auth. An optional certificate is verified if present."),
-		text(key+".sasl", &l.SASL, "Comma-separated SASL mechanisms: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512. Empty: no SASL. PLAIN requires "+
+		text(key+".sasl", &l.SASL, "Comma-separated SASL mechanisms: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER. "+
+			"Empty: no SASL. PLAIN and OAUTHBEARER require "+
 			"TLS or a loopback address. Add users with `strandline user create`."),
 		boolean(key+".allow_anonymous", &l.AllowAnonymous, "Allow the listener to be reachable from other machines without authentication. Unless ACLs are "+
 			"enabled, any client can then read, write and delete data."),
@@ -82,12 +84,13 @@ func (l *ListenerConfig) settings(key string) []setting {
 // mechanisms parses the SASL setting.
 func (l *ListenerConfig) mechanisms() ([]users.Mechanism, error) {
 	var out []users.Mechanism
+	known := append(users.Mechanisms(), oauth.Mechanism)
 	for word := range strings.SplitSeq(l.SASL, ",") {
 		m := users.Mechanism(strings.ToUpper(strings.TrimSpace(word)))
 		switch {
 		case m == "" && l.SASL == "":
-		case !slices.Contains(users.Mechanisms(), m):
-			return nil, fmt.Errorf("invalid SASL mechanisms %q: choose from %v, separated by commas", l.SASL, users.Mechanisms())
+		case !slices.Contains(known, m):
+			return nil, fmt.Errorf("invalid SASL mechanisms %q: choose from %v, separated by commas", l.SASL, known)
 		case !slices.Contains(out, m):
 			out = append(out, m)
 		}
@@ -117,6 +120,9 @@ func (l *ListenerConfig) checkReach(key, host string) error {
 	case !encrypted && slices.Contains(mechanisms, users.Plain):
 		return fmt.Errorf("%s.sasl has PLAIN and %s can be reached from other machines without TLS: passwords would cross the network in the clear; "+
 			"set %s.tls.cert_file, or use SCRAM-SHA-512", key, l.Listen, key)
+	case !encrypted && slices.Contains(mechanisms, oauth.Mechanism):
+		return fmt.Errorf("%s.sasl has OAUTHBEARER and %s can be reached from other machines without TLS: "+
+			"tokens would cross the network in the clear; set %[1]s.tls.cert_file", key, l.Listen)
 	case l.AllowPlaintext:
 	case !encrypted && !known:
 		return fmt.Errorf("%s.listen %s can be reached from other machines, without encryption or authentication: "+

@@ -35,6 +35,7 @@ func (l *Loaded) resolvePaths() error {
 		{"cache.dir", "", &l.CacheDir},
 		{"bucket", "dir:", &l.Bucket},
 		{"admin.token_file", "", &l.Admin.TokenFile},
+		{"oauth.ca_file", "", &l.OAuth.CAFile},
 		{"admin.tls.cert_file", "", &l.Admin.CertFile},
 		{"admin.tls.key_file", "", &l.Admin.KeyFile},
 	} {

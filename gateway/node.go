@@ -149,7 +149,8 @@ func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
 	services := []step{
 		n.openPolicies, n.openBroker, n.startCachePruning, n.openErase, n.openGroups, n.openTransactions,
-		n.openSwitching, n.openUsers, n.openAccess, n.openQuotas, n.openAdmin, n.awaitPartitions, n.openKafka,
+		n.openSwitching, n.openUsers, n.openOAuth, n.openAccess, n.openQuotas, n.openAdmin, n.awaitPartitions,
+		n.openKafka,
 	}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})

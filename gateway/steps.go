@@ -545,6 +545,8 @@ func (n *Node) openKafka(ctx context.Context) error {
 		Users:      n.users,
 		Authorizer: n.access.authorizer,
 		Quotas:     n.quotas,
+		Tokens:     n.access.verifier,
+		Audience:   n.c.OAuth.Audience,
 		Listeners:  listeners,
 		Limits:     limits,
 		Log:        n.d.Log.Named("kafka"),

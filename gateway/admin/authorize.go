@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/oauth"
 )
 
 // apiHandler serves all routes. Tokens make the Host check unnecessary, so a reverse proxy works.
@@ -57,9 +59,10 @@ func (s *Server) serveRoute(w http.ResponseWriter, r *http.Request, rt route, gr
 		if err == nil {
 			result = "ok"
 		}
+	case errors.Is(grant.Err, access.ErrNoScope):
+		result, err = "denied", problem{http.StatusForbidden, "forbidden", grant.Err.Error()}
 	case grant.Scope == scopePublic: // not audited, so that unauthenticated callers cannot fill the log
-		w.Header().Set("WWW-Authenticate", `Bearer realm="strandline"`)
-		writeProblem(w, http.StatusUnauthorized, "unauthorized", "the token is missing or invalid; set "+client.TokenVariable+", or send the header Authorization: Bearer TOKEN")
+		rejectToken(w, grant.Err)
 		return nil
 	default:
 		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer realm="strandline", error="insufficient_scope", scope="%s"`, rt.scope))
@@ -70,6 +73,20 @@ func (s *Server) serveRoute(w http.ResponseWriter, r *http.Request, rt route, gr
 		s.audit(r, rt, result, err)
 	}
 	return err
+}
+
+// rejectToken responds to a caller that is not authenticated. cause may be nil.
+func rejectToken(w http.ResponseWriter, cause error) {
+	if errors.Is(cause, oauth.ErrUnavailable) {
+		sendProblem(w, client.Problem{
+			Type: "about:blank", Status: http.StatusServiceUnavailable, Detail: cause.Error(),
+			Kind: "issuer unavailable", Retryable: true,
+		})
+		return
+	}
+	w.Header().Set("WWW-Authenticate", `Bearer realm="strandline"`)
+	writeProblem(w, http.StatusUnauthorized, "unauthorized", cmp.Or(message(cause), "the token is missing or invalid")+
+		"; set "+client.TokenVariable+", or send the header Authorization: Bearer TOKEN")
 }
 
 type stateKey struct{}

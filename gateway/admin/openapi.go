@@ -31,7 +31,8 @@ func (s *Server) getOpenAPI(w http.ResponseWriter, _ *http.Request) error {
 		"openapi": "3.0.3",
 		"info": object{
 			"title": "Strandline admin API", "version": "1",
-			"description": "If the node has admin.token_file, each operation requires the scope in x-scope. The admin scope includes data, and data includes read.",
+			"description": "If the node has admin.token_file or admin.oauth, each operation requires the scope in x-scope. " +
+				"The admin scope includes data, and data includes read.",
 		},
 		"paths":      paths,
 		"components": object{"schemas": schemas, "securitySchemes": object{"token": object{"type": "http", "scheme": "bearer"}}},

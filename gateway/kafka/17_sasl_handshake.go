@@ -27,12 +27,12 @@ func (s *Server) saslHandshake(c *call) response {
 	at, requested := &c.conn.authState, users.Mechanism(req.Mechanism)
 	again := at.who != nil
 	switch {
-	case len(resp.SupportedMechanisms) == 0, at.login != nil, again && (s.lim.SessionLifetime == 0 || req.Version == 0):
+	case len(resp.SupportedMechanisms) == 0, at.login != nil, again && (at.until.IsZero() || req.Version == 0):
 		resp.ErrorCode = codeIllegalSASLState
 	case !c.conn.listener.takes(requested), again && requested != at.mechanism:
 		resp.ErrorCode = codeUnsupportedMechanism
 	default:
-		at.mechanism, at.login, at.raw = requested, s.users.Begin(requested), req.Version == 0
+		at.mechanism, at.login, at.raw = requested, s.beginLogin(requested), req.Version == 0
 	}
 	return response{resp: resp, code: resp.ErrorCode, last: resp.ErrorCode != codeNone}
 }

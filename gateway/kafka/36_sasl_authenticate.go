@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,11 +14,11 @@ import (
 //   - v1: session lifetime, before whose end the client must reauthenticate (KIP-368)
 //   - v2: flexible
 //
-// SASL_AUTHENTICATION_FAILED (58) is delayed, and is identical for all invalid credentials. Clients
+// SASL_AUTHENTICATION_FAILED (58) is delayed, and is identical for all invalid passwords. Clients
 // treat it as fatal, so if the credentials could not be checked, the connection is closed instead
 // and the client reconnects. Without a preceding SaslHandshake, the error is ILLEGAL_SASL_STATE
 // (34).
-func (s *Server) saslAuthenticate(c *call) response {
+func (*Server) saslAuthenticate(c *call) response {
 	req, _ := c.req.(*kmsg.SASLAuthenticateRequest)
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	resp.Version = req.Version
@@ -37,8 +38,8 @@ func (s *Server) saslAuthenticate(c *call) response {
 		return response{hangUp: true, code: codeOf(err)}
 	}
 	resp.SASLAuthBytes = payload
-	if c.conn.authState.login == nil {
-		resp.SessionLifetimeMillis = s.lim.SessionLifetime.Milliseconds()
+	if at := &c.conn.authState; at.login == nil && !at.until.IsZero() {
+		resp.SessionLifetimeMillis = max(time.Until(at.until).Round(time.Millisecond).Milliseconds(), 1) // 0 means no limit
 	}
 	return response{resp: resp}
 }

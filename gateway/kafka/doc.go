@@ -36,7 +36,8 @@
 //     bucket. If the write to the bucket fails, the change still applies and is saved with the next
 //     metadata snapshot.
 //   - A4: A connection closes at its next request if its user was deleted, or did not
-//     reauthenticate with the same name and mechanism within kafka.session_lifetime.
+//     reauthenticate with the same name and mechanism within kafka.session_lifetime and the life
+//     of its token.
 //   - A5: The buffer for a request is at most four times the bytes received so far. New clients and
 //     clients slower than 1 MiB/s share half of the request and response memory.
 //   - A6: A client has 10 s to send its first request, 30 s to log in, 10 s to send each 64 KiB and

@@ -19,6 +19,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/users"
@@ -40,6 +41,9 @@ type Options struct {
 
 	Transactions *transactions.Coordinator // nil rejects transactional producers
 	Quotas       *quota.Service            // nil limits nothing
+
+	Tokens   *oauth.Verifier // for listeners with OAUTHBEARER
+	Audience string          // that those tokens need
 }
 
 // Bind opens a listener on an address, host:port.
@@ -59,6 +63,8 @@ type Server struct {
 	authorizer   *access.Authorizer
 	transactions txnCoordinator // may be nil
 	quotas       *quota.Service // may be nil
+	tokens       *oauth.Verifier
+	audience     string
 
 	// These are nil on a single node.
 	member *cluster.Member
@@ -97,6 +103,8 @@ func newServer(o Options, d directory, g *groups.Coordinator) (*Server, error) {
 		apis:      newTable(apis()),
 		open:      o.Bind,
 		quotas:    o.Quotas,
+		tokens:    o.Tokens,
+		audience:  o.Audience,
 		requests:  newIntake(lim.InFlightRequestBytes, lim.MaxRequestBytes),
 		pipelined: semaphore.NewWeighted(lim.pipelineBytes()),
 		responses: newBudget(lim.InFlightResponseBytes),

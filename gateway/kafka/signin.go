@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/gateway/users"
 )
 
@@ -25,10 +26,10 @@ const (
 // authState is the authentication state of a connection. The handler owns it.
 type authState struct {
 	mechanism users.Mechanism
-	login     *users.Login // nil unless a login is in progress
-	who       *users.Who   // nil until authenticated
-	until     time.Time    // end of the session; zero if it does not expire
-	raw       bool         // the login began with SaslHandshake v0
+	login     login      // nil unless a login is in progress
+	who       *users.Who // nil until authenticated
+	until     time.Time  // end of the session; zero if it does not expire
+	raw       bool       // the login began with SaslHandshake v0
 }
 
 // signIn authenticates the client and reports whether it succeeded.
@@ -91,23 +92,22 @@ func (c *conn) step(ctx context.Context, payload []byte, arrived time.Time) ([]b
 	case err == nil && s.who != nil && s.who.Name != who.Name:
 		err = users.ErrRefused // reauthentication must not change the user
 	}
+	finished := s.login
 	s.login = nil
 	result := "ok"
 	switch {
 	case errors.Is(err, users.ErrRefused):
 		result = "refused"
-		c.srv.warn("login", "authentication failed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "mechanism", s.mechanism)
+		c.srv.warn("login", "authentication failed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name,
+			"mechanism", s.mechanism, "err", err)
 		c.wait(time.Until(arrived.Add(rejectionDelay)))
 	case err != nil:
 		result = "failed"
 		c.srv.warn("login failed", "credential lookup failed", "listener", c.listener.Name, "err", err)
 	default:
-		s.who, s.until = who, time.Time{}
+		s.who, s.until = who, c.srv.sessionEnd(finished)
 		if !c.greeted { // later the reader uses the principal, which cannot change
 			c.caller.Principal = "User:" + who.Name
-		}
-		if life := c.srv.lim.SessionLifetime; life > 0 {
-			s.until = time.Now().Add(life)
 		}
 	}
 	c.srv.metrics.logins.WithLabelValues(string(s.mechanism), result).Inc()
@@ -132,7 +132,11 @@ func (c *conn) checkSession(key int16) error {
 		return nil
 	}
 	if !s.until.IsZero() && time.Now().After(s.until) {
-		return badFrame("session", "the client did not reauthenticate within %v (kafka.session_lifetime)", c.srv.lim.SessionLifetime)
+		return badFrame("session", "the client did not reauthenticate before the end of its session "+
+			"(kafka.session_lifetime, or the expiry of its token)")
+	}
+	if s.mechanism == oauth.Mechanism { // its user is not in the directory
+		return nil
 	}
 	if gone, err := c.srv.users.Gone(c.gone, s.who); err == nil && gone {
 		return badFrame("session", "user %s was deleted", s.who.Name)

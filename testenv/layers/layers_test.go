@@ -128,6 +128,7 @@ var arrows = map[string]string{
 	"gateway/users":            "tiers gateway/control",
 	"gateway/internal/access":  "tiers gateway/control",
 	"gateway/internal/certs":   "",
+	"gateway/internal/oauth":   "",
 	"gateway/internal/quota":   "tiers gateway/control gateway/internal/format",
 	"gateway/internal/dataset": "tiers tiers/remote gateway/human",
 	"gateway/internal/switching": "seal tiers gateway/admin/client gateway/broker gateway/control " +
@@ -139,8 +140,8 @@ var arrows = map[string]string{
 		"gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition " +
 		"tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control " +
 		"gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human " +
-		"gateway/internal/quota",
-	"gateway/admin": "gateway/internal/topicconfig gateway/internal/quota " +
+		"gateway/internal/quota gateway/internal/oauth",
+	"gateway/admin": "gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +
 		"gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
 		"gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker " +
 		"gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies " +

@@ -38,11 +38,12 @@ type Caller struct {
 
 // Options configures an Authorizer.
 type Options struct {
-	ACLs         bool                   // enforce ACLs
-	Documents    control.DocumentWriter // stores the ACLs
-	SuperUsers   []string               // principals that bypass ACLs
-	AllowIfNoACL bool                   // allow access to resources that no ACL covers
-	TokenFile    string                 // if empty, HTTP callers need no token
+	ACLs         bool                     // enforce ACLs
+	Documents    control.DocumentWriter   // stores the ACLs
+	SuperUsers   []string                 // principals that bypass ACLs
+	AllowIfNoACL bool                     // allow access to resources that no ACL covers
+	TokenFile    string                   // static tokens
+	Issued       func(token string) Grant // evaluates other tokens; without either, HTTP callers need none
 	Log          hclog.Logger
 }
 
@@ -75,7 +76,7 @@ func (a *Authorizer) sources() map[string]func(context.Context) error {
 	if a.ACLsEnabled() {
 		out["acls"] = a.loadACLs
 	}
-	if a.TokensEnabled() {
+	if a.o.TokenFile != "" {
 		out["tokens"] = a.loadTokens
 	}
 	return out

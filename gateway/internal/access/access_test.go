@@ -138,11 +138,14 @@ func TestTokenFileIsReloaded(t *testing.T) {
 			file, header string
 			want         Grant
 		}{
-			{token, "bearer  " + token, Grant{"Token:admin", ScopeAdmin}},
-			{token, "Basic " + token, Grant{Anonymous, ScopePublic}},
-			{"\ufeff# team\r\n\r" + token + "\tREAD\u00a0grafana # dashboards\r\n", "Bearer " + token, Grant{"Token:grafana", ScopeRead}},
-			{"invalid", "Bearer " + token, Grant{"Token:grafana", ScopeRead}},
-			{"", "Bearer " + token, Grant{Anonymous, ScopePublic}},
+			{token, "bearer  " + token, Grant{"Token:admin", ScopeAdmin, nil}},
+			{token, "Basic " + token, Grant{Anonymous, ScopePublic, nil}},
+			{
+				"\ufeff# team\r\n\r" + token + "\tREAD\u00a0grafana # dashboards\r\n",
+				"Bearer " + token, Grant{"Token:grafana", ScopeRead, nil},
+			},
+			{"invalid", "Bearer " + token, Grant{"Token:grafana", ScopeRead, nil}},
+			{"", "Bearer " + token, Grant{Anonymous, ScopePublic, nil}},
 		} {
 			must(t, os.WriteFile(o.TokenFile, []byte(step.file), 0o600))
 			time.Sleep(time.Second)

@@ -36,7 +36,11 @@ func (s Scope) Includes(required Scope) bool { return required >= ScopePublic &&
 type Grant struct {
 	Principal string
 	Scope     Scope
+	Err       error `json:"-"` // why an issuer's token grants nothing
 }
+
+// ErrNoScope is the error of a valid token whose claims are mapped to no scope.
+var ErrNoScope = errors.New("the token is valid, but admin.oauth maps none of its claims to a scope")
 
 // tokens is keyed by digest, so the duration of a lookup reveals nothing about a token.
 type tokens map[[sha256.Size]byte]Grant
@@ -45,18 +49,28 @@ type tokens map[[sha256.Size]byte]Grant
 var tokenSyntax = regexp.MustCompile(`^[A-Za-z0-9._~+/-]{16,}=*$`)
 
 // TokensEnabled reports whether HTTP callers need a token.
-func (a *Authorizer) TokensEnabled() bool { return a.o.TokenFile != "" }
+func (a *Authorizer) TokensEnabled() bool { return a.o.TokenFile != "" || a.o.Issued != nil }
 
 // Authenticate evaluates an HTTP Authorization header. A missing or unknown token has ScopePublic.
 func (a *Authorizer) Authenticate(header string) Grant {
 	if !a.TokensEnabled() {
-		return Grant{Anonymous, ScopeAdmin}
+		return Grant{Principal: Anonymous, Scope: ScopeAdmin}
 	}
 	scheme, token, _ := strings.Cut(header, " ")
-	if g, ok := (*a.tokens.Load())[sha256.Sum256([]byte(strings.TrimSpace(token)))]; ok && strings.EqualFold(scheme, "Bearer") {
-		return g
+	token = strings.TrimSpace(token)
+	none := Grant{Principal: Anonymous, Scope: ScopePublic}
+	if !strings.EqualFold(scheme, "Bearer") {
+		return none
 	}
-	return Grant{Anonymous, ScopePublic}
+	if static := a.tokens.Load(); static != nil {
+		if g, ok := (*static)[sha256.Sum256([]byte(token))]; ok {
+			return g
+		}
+	}
+	if a.o.Issued != nil && strings.Contains(token, ".") {
+		return a.o.Issued(token)
+	}
+	return none
 }
 
 // loadTokens reads the token file. An empty file is an error at startup. Later it revokes all tokens.
@@ -125,6 +139,6 @@ func (t tokens) add(fields []string) error {
 	if len(fields) == 3 {
 		name = fields[2]
 	}
-	t[digest] = Grant{"Token:" + name, scope}
+	t[digest] = Grant{Principal: "Token:" + name, Scope: scope}
 	return nil
 }

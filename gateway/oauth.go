@@ -1,0 +1,160 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/oauth"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+)
+
+// OAuthConfig describes the OpenID Connect issuer whose tokens the node accepts.
+type OAuthConfig struct {
+	Issuer         string // empty: none
+	KeysURL        string // empty: from the issuer's discovery document
+	CAFile         string // empty: the system's authorities
+	Algorithms     string // comma-separated
+	PrincipalClaim string
+	Audience       string // of tokens for Kafka listeners
+}
+
+// AdminOAuthConfig lets the admin API accept the issuer's tokens. The zero value does not.
+type AdminOAuthConfig struct {
+	Audience          string
+	Claim             string
+	Read, Data, Admin string // comma-separated values of Claim that grant each scope
+}
+
+func defaultOAuth() OAuthConfig { return OAuthConfig{Algorithms: "RS256,ES256", PrincipalClaim: "sub"} }
+
+func (c *Config) oauthSettings() []setting {
+	o, a := &c.OAuth, &c.Admin.OAuth
+	const grant = "Comma-separated values of admin.oauth.claim that grant the "
+	return []setting{
+		address("oauth.issuer", &o.Issuer, "URL of an OpenID Connect issuer, exactly as in the iss claim of its tokens."),
+		address("oauth.jwks_url", &o.KeysURL, "URL of the issuer's keys. Empty: from its discovery document."),
+		text("oauth.ca_file", &o.CAFile, "CA certificates (PEM) that verify the issuer. Empty: those of the system."),
+		text("oauth.algorithms", &o.Algorithms, "Comma-separated signature algorithms that tokens may use: "+
+			"RS, PS or ES with 256, 384 or 512, and EdDSA."),
+		text("oauth.principal_claim", &o.PrincipalClaim, "Claim that holds the user's name. Dots select a nested claim."),
+		text("oauth.audience", &o.Audience, "Audience that tokens need on listeners with OAUTHBEARER."),
+		text("admin.oauth.audience", &a.Audience, "Audience that the issuer's tokens need for the admin API. "+
+			"If set, requests need such a token, or one from admin.token_file."),
+		text("admin.oauth.claim", &a.Claim, "Claim that selects a token's scope, "+
+			"such as scope, groups or realm_access.roles."),
+		text("admin.oauth.read", &a.Read, grant+"read scope."),
+		text("admin.oauth.data", &a.Data, grant+"data scope."),
+		text("admin.oauth.admin", &a.Admin, grant+"admin scope."),
+	}
+}
+
+func (a AdminOAuthConfig) enabled() bool { return a != AdminOAuthConfig{} }
+
+// authenticates reports whether requests need a token.
+func (a AdminConfig) authenticates() bool { return a.TokenFile != "" || a.OAuth.enabled() }
+
+func (c *Config) checkOAuth() error {
+	o, a := c.OAuth, c.Admin.OAuth
+	forKafka := slices.ContainsFunc(c.Kafka.Opened(), func(l OpenListener) bool {
+		mechanisms, _ := l.mechanisms() // the listener's own check reports the error
+		return slices.Contains(mechanisms, oauth.Mechanism)
+	})
+	switch {
+	case !forKafka && !a.enabled() && o.Issuer+o.KeysURL+o.Audience == "":
+		return nil
+	case !forKafka && !a.enabled():
+		return errors.New("the oauth settings are unused: add OAUTHBEARER to a listener's sasl, or set admin.oauth")
+	case o.Issuer == "" || o.PrincipalClaim == "":
+		return errors.New("OAUTHBEARER and admin.oauth need oauth.issuer and oauth.principal_claim")
+	case forKafka && o.Audience == "":
+		return errors.New("OAUTHBEARER needs oauth.audience, or tokens meant for any other service would be accepted")
+	case a.enabled() && (a.Audience == "" || a.Claim == "" || strings.Trim(a.Read+a.Data+a.Admin, ", ") == ""):
+		return errors.New("admin.oauth needs audience, claim and at least one of read, data and admin")
+	case a.enabled() && a.Audience == o.Audience:
+		return errors.New("admin.oauth.audience must differ from oauth.audience, because ACLs do not apply to the admin API")
+	}
+	if _, err := oauth.ParseAlgorithms(o.Algorithms); err != nil {
+		return fmt.Errorf("oauth.algorithms: %w", err)
+	}
+	key := "oauth.jwks_url"
+	if o.KeysURL == "" { // otherwise the issuer is only a name
+		key = "oauth.issuer"
+	}
+	if err := oauth.CheckURL(cmp.Or(o.KeysURL, o.Issuer)); err != nil {
+		return fmt.Errorf("%s: %w", key, err)
+	}
+	return nil
+}
+
+// openOAuth starts to fetch the issuer's keys. An unreachable issuer does not delay the start.
+func (n *Node) openOAuth(ctx context.Context) error {
+	o := n.c.OAuth
+	if o.Issuer == "" {
+		return nil
+	}
+	algorithms, err := oauth.ParseAlgorithms(o.Algorithms)
+	if err != nil {
+		return tiers.E(tiers.InvalidConfig, "start", "oauth.algorithms", "%w", err)
+	}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	if o.CAFile != "" {
+		pem, err := fsys.ReadFile(fsys.OS{}, o.CAFile)
+		roots := x509.NewCertPool()
+		if err == nil && !roots.AppendCertsFromPEM(pem) {
+			err = fmt.Errorf("%s has no PEM certificate", o.CAFile)
+		}
+		if err != nil {
+			return tiers.E(tiers.InvalidConfig, "start", "oauth.ca_file", "%w", err)
+		}
+		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
+	}
+	n.access.verifier = oauth.New(oauth.Options{
+		Issuer: o.Issuer, KeysURL: o.KeysURL, Algorithms: algorithms, PrincipalClaim: o.PrincipalClaim,
+		Transport: transport, Log: n.d.Log.Named("oauth"), Registerer: n.d.Registry,
+	})
+	n.startTask(ctx, "stop fetching the issuer's keys", n.access.verifier.Run)
+	return nil
+}
+
+// adminTokenWait outlasts two fetches of the issuer's keys and the pause between them.
+const adminTokenWait = 20 * time.Second
+
+// issuedGrant returns the function that evaluates the issuer's tokens for the admin API, or nil.
+func (n *Node) issuedGrant() func(token string) access.Grant {
+	a := n.c.Admin.OAuth
+	if !a.enabled() {
+		return nil
+	}
+	return func(token string) access.Grant {
+		ctx, cancel := context.WithTimeout(context.Background(), adminTokenWait)
+		defer cancel()
+		id, err := n.access.verifier.Verify(ctx, token, a.Audience)
+		if err != nil {
+			return access.Grant{Principal: access.Anonymous, Scope: access.ScopePublic, Err: err}
+		}
+		grant := access.Grant{Principal: "User:" + id.Name, Scope: access.ScopePublic}
+		for scope, values := range map[access.Scope]string{
+			access.ScopeRead: a.Read, access.ScopeData: a.Data, access.ScopeAdmin: a.Admin,
+		} {
+			for value := range strings.SplitSeq(values, ",") {
+				if value = strings.TrimSpace(value); value != "" && id.Has(a.Claim, value) {
+					grant.Scope = max(grant.Scope, scope)
+				}
+			}
+		}
+		if grant.Scope == access.ScopePublic {
+			grant.Err = access.ErrNoScope
+		}
+		return grant
+	}
+}
