@@ -5,14 +5,14 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG TARGETOS TARGETARCH
-RUN --mount=type=cache,target=/root/.cache/go-build CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -ldflags=-s -o /out/strandline ./cmd/strandline
-RUN mkdir /out/state
+RUN --mount=type=cache,target=/root/.cache/go-build GOFLAGS=-trimpath GOOS=$TARGETOS GOARCH=$TARGETARCH docs/deploy/image-files /
 
-FROM gcr.io/distroless/static-debian13:nonroot
-COPY --from=build /out/strandline /usr/local/bin/strandline
-COPY --from=build --chown=65532:65532 /out/state /var/lib/strandline
+FROM scratch
+COPY --from=build /image/root /
+COPY --from=build --chown=65532:65532 /image/state /var/lib/strandline
 USER 65532:65532
 ENV STRANDLINE_DATA_DIR=/var/lib/strandline/data
+ENV PATH=/usr/local/bin
 VOLUME /var/lib/strandline
 EXPOSE 9092 8092
 ENTRYPOINT ["/usr/local/bin/strandline"]

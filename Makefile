@@ -95,7 +95,7 @@ tools:
 	@command -v pgbouncer >/dev/null 2>&1 || [ -x /usr/sbin/pgbouncer ] || echo "skipped: PostgreSQL behind PgBouncer; to run it: apt-get install pgbouncer"
 	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "skipped: tests that run the released binaries; to run them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR"
 	@$(HAS_BROWSER) || echo "skipped: the web console's browser tests; to run them: install Chromium and Node.js 20, then run make console"
-	@for tool in docker-compose kubernetes-validate promtool; do command -v $$tool >/dev/null || \
+	@for tool in docker-compose helm kubernetes-validate promtool; do command -v $$tool >/dev/null || \
 	  echo "skipped: checking deployment files with $$tool; to run it: .ci/validators DIR, then add DIR/bin to PATH"; done
 	@command -v systemd-analyze >/dev/null || echo "skipped: checking the systemd unit; to run it: apt-get install systemd"
 	@echo "skipped: test suites of third-party clients, which take minutes; to run them: make clients"

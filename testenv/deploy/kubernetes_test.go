@@ -5,20 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"go.yaml.in/yaml/v3"
-
-	"github.com/strandline-io/strandline/testenv/binary"
-	"github.com/strandline-io/strandline/testenv/pgsrv"
-	"github.com/strandline-io/strandline/testenv/s3srv"
 )
 
 type statefulSet struct {
@@ -26,6 +18,7 @@ type statefulSet struct {
 	Spec     struct {
 		ServiceName          string
 		Replicas             int
+		Ordinals             struct{ Start int }
 		Template             struct{ Spec podSpec }
 		VolumeClaimTemplates []struct{ Metadata struct{ Name string } }
 	}
@@ -45,6 +38,10 @@ type podSpec struct {
 		VolumeMounts []struct{ Name, MountPath string }
 
 		StartupProbe, ReadinessProbe, LivenessProbe probe
+	}
+	Volumes []struct {
+		Name   string
+		Secret struct{ SecretName string }
 	}
 }
 
@@ -82,16 +79,12 @@ func TestKubernetes(t *testing.T) {
 	var set statefulSet
 	check(t, json.Unmarshal(asJSON, &set))
 
-	s, bucket := newSite(t), s3srv.StartOwn(t).Bucket(t)
-	endpoint := strings.TrimPrefix(bucket.Endpoint, "http://")
-	s.addrs["postgres:5432"], s.addrs[endpoint] = pgsrv.Start(t).Addr, endpoint
+	s := newSite(t)
+	env := s.clusterStorage()
 	pods := make([]node, set.Spec.Replicas)
 	for i := range pods {
 		pods[i] = set.pod(t, i)
-		maps.Copy(pods[i].env, map[string]string{ // the Secret strandline-storage
-			"STRANDLINE_CONTROL": pgsrv.URLAt("postgres:5432", "strandline"), "STRANDLINE_BUCKET": bucket.URL("s3", ""),
-			"STRANDLINE_S3_ACCESS_KEY": bucket.AccessKey, "STRANDLINE_S3_SECRET_KEY": bucket.SecretKey,
-		})
+		maps.Copy(pods[i].env, env)
 	}
 	admin := s.start(pods...)[0].Admin
 
@@ -104,9 +97,5 @@ func TestKubernetes(t *testing.T) {
 	}
 	s.get(ports["metrics"]+"/metrics", "")
 
-	user, file := scram.Auth{User: "app", Pass: "correct horse"}, filepath.Join(t.TempDir(), "password")
-	check(t, os.WriteFile(file, []byte(user.Pass), 0o600))
-	t.Setenv("STRANDLINE_TOKEN", token)
-	run(t, "", binary.Build(t), "user", "create", user.User, "--password-file", file, "--admin", admin)
-	s.roundTrip(ports["kafka"], len(pods), kgo.SASL(user.AsSha512Mechanism()))
+	s.roundTrip(ports["kafka"], len(pods), s.createUser(admin))
 }

@@ -3,6 +3,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -72,13 +73,16 @@ type node struct {
 	volume    string // the persistent directory
 	tokenFile string // where the deployment puts the tokens
 	grace     time.Duration
+	files     map[string]string // other mounted files, by path
 }
 
 // containerNode returns a node with the defaults of the image.
 func containerNode(t *testing.T, host string) node {
 	t.Helper()
 	image := read(t, "../../Dockerfile")
-	if directive(t, image, "CMD ") != `["serve"]` || directive(t, image, "ENTRYPOINT ") != `["`+directive(t, image, "COPY --from=build /out/strandline ")+`"]` {
+	_, installed, _ := strings.Cut(directive(t, read(t, files+"image-files"), "CGO_ENABLED=0 "), `"$root`)
+	installed, _, _ = strings.Cut(installed, `"`)
+	if directive(t, image, "CMD ") != `["serve"]` || directive(t, image, "ENTRYPOINT ") != `["`+installed+`"]` {
 		t.Fatal("the image does not run strandline serve")
 	}
 	name, value, _ := strings.Cut(directive(t, image, "ENV "), "=")
@@ -119,7 +123,7 @@ func (s *site) resolve(addr string) string {
 func (s *site) load(n node) (binary.Options, *gateway.Loaded) {
 	t, root := s.t, s.t.TempDir()
 	relocate := func(path string) string {
-		if path != n.tokenFile && (n.volume == "" || !strings.HasPrefix(path, n.volume+"/")) {
+		if path != n.tokenFile && n.files[path] == "" && (n.volume == "" || !strings.HasPrefix(path, n.volume+"/")) {
 			t.Fatalf("%s is not mounted on %s", path, n.host)
 		}
 		return root + path
@@ -131,6 +135,10 @@ func (s *site) load(n node) (binary.Options, *gateway.Loaded) {
 	check(t, os.MkdirAll(root+n.volume, 0o700))
 	check(t, os.MkdirAll(root+filepath.Dir(n.tokenFile), 0o700))
 	check(t, os.WriteFile(root+n.tokenFile, []byte(token), 0o600))
+	for path, content := range n.files {
+		check(t, os.MkdirAll(root+filepath.Dir(path), 0o700))
+		check(t, os.WriteFile(root+path, []byte(content), 0o600))
+	}
 	check(t, os.WriteFile(root+"/config.yaml", []byte(o.Config), 0o600))
 	l, err := gateway.Load(gateway.Sources{File: root + "/config.yaml", Environ: o.Env})
 	check(t, err)
@@ -143,7 +151,7 @@ func (s *site) load(n node) (binary.Options, *gateway.Loaded) {
 
 // start runs the nodes at the same time, as an orchestrator does, and waits until they are ready.
 func (s *site) start(nodes ...node) []*binary.Process {
-	options := make([]binary.Options, len(nodes))
+	options, probes := make([]binary.Options, len(nodes)), make([]string, len(nodes))
 	for i, n := range nodes {
 		o, l := s.load(n)
 		// Other hosts cannot reach a listener on a node's own loopback interface.
@@ -162,7 +170,7 @@ func (s *site) start(nodes ...node) []*binary.Process {
 			}
 		}
 		o.Kafka, o.Admin = listeners["STRANDLINE_KAFKA_LISTEN"], listeners["STRANDLINE_ADMIN_LISTEN"]
-		options[i] = o
+		options[i], probes[i] = o, listeners["STRANDLINE_ADMIN_PROBES_LISTEN"]
 	}
 	var group errgroup.Group
 	processes := make([]*binary.Process, len(nodes))
@@ -173,8 +181,8 @@ func (s *site) start(nodes ...node) []*binary.Process {
 		})
 	}
 	check(s.t, group.Wait())
-	for _, p := range processes {
-		s.get(p.Admin+"/readyz", "")
+	for i, p := range processes {
+		s.get(cmp.Or(probes[i], p.Admin)+"/readyz", "")
 	}
 	return processes
 }
