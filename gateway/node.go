@@ -31,6 +31,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/kafka"
@@ -108,6 +109,7 @@ type Node struct {
 	kafka         *kafka.Server
 	admin         *admin.Server
 	access        accessState
+	quotas        *quota.Service // nil if the control database has no documents
 
 	replaces  string // PutID of the claim that auto_rebuild found vacant
 	leaseLost chan error
@@ -151,8 +153,8 @@ func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
 	services := []step{
 		n.openPolicies, n.openBroker, n.startEvictor, n.startCachePruning, n.openErase, n.openGroups,
-		n.openTransactions, n.collectUsage, n.openSwitching, n.openUsers, n.openAccess, n.openAdmin,
-		n.awaitPartitions, n.openKafka,
+		n.openTransactions, n.collectUsage, n.openSwitching, n.openUsers, n.openOAuth, n.openAccess,
+		n.openQuotas, n.openAdmin, n.awaitPartitions, n.openKafka,
 	}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -50,6 +51,12 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := s.awaitQuotas(w, r, quota.Fetch, quota.BucketRead); err != nil {
+		return err
+	}
+	for _, kind := range []quota.Kind{quota.Fetch, quota.BucketRead} {
+		poll.MaxBytes = min(poll.MaxBytes, s.o.Quotas.ReadSize(quotaClient(r), kind))
+	}
 	if poll.Commit && poll.Group != "" {
 		if _, err := s.peers.checkEmpty.Call(r.Context(), s.coordinatorOf(poll.Group), poll.Group); err != nil {
 			return err
@@ -73,6 +80,7 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer done()
+	s.chargePoll(r, o, res)
 	if err := s.awaitStart(r.Context(), poll, !poll.Commit); err != nil {
 		return err
 	}

@@ -67,6 +67,8 @@ const (
 	// UploadRequests is the support that all nodes need for a follower that is low on disk space to request
 	// uploads. It stores nothing, so the level need not be in force.
 	UploadRequests Level = 3
+	// Quotas allows the document of client quotas, which an earlier release would not enforce.
+	Quotas Level = 3
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 3

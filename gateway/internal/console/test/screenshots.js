@@ -18,6 +18,7 @@ const VIEWS = {
   group: "group?group=warehouse",
   policies: "policies",
   access: "access",
+  quotas: "quotas",
 };
 /** The views that are also captured with a dialog, and the button that opens it. */
 const DIALOGS = {
@@ -25,6 +26,7 @@ const DIALOGS = {
   policy: "Dry run",
   group: "Reset offsets",
   access: "Create ACL",
+  quotas: "Set quotas",
   switch: "Delete topic",
 };
 
