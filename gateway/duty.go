@@ -1,21 +1,6 @@
 package gateway
 
-import (
-	"context"
-	"sync"
-)
-
-// startTask runs background work on this node until it stops.
-func (n *Node) startTask(ctx context.Context, stopStep string, run func(context.Context)) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	var task sync.WaitGroup
-	task.Go(func() { run(ctx) })
-	n.onStop(stopStep, func(context.Context) error {
-		cancel()
-		task.Wait()
-		return nil
-	})
-}
+import "context"
 
 // startDuty runs background work on a single node, or in a cluster while this node is the controller.
 func (n *Node) startDuty(ctx context.Context, stopStep string, run func(context.Context)) {
