@@ -49,8 +49,10 @@ the letter case of units and choices. Topic settings sent through the Kafka prot
 	b.WriteString(`
 ## Topic settings
 
-Topic settings use Kafka's names. Set them at creation or with ` + "`strandline topic config`" + `. Each has a
-node-wide default: ` + "`segment.bytes`" + ` has the key ` + "`topics.defaults.segment_bytes`" + `, and ` + "`strandline.ack`" + ` has
+Topic settings use Kafka's names. Set them at creation or with ` + "`strandline topic config`" + `. Each except
+` + "`strandline.compaction.rules`" + ` has a node-wide default:
+` + "`segment.bytes`" + ` has the key ` + "`topics.defaults.segment_bytes`" + `,
+and ` + "`strandline.ack`" + ` has
 ` + "`topics.defaults.ack`" + `. The default of ` + "`remote.storage.enable`" + ` is true on a node with a bucket.
 
 | Setting | Values | Default | Meaning |

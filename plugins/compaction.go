@@ -53,6 +53,9 @@ type Record struct {
 	// Newer counts the committed records of the key at higher offsets, below Batch.CleanBefore. It is
 	// 0 for a null key, and unless the manifest sets Needs.Newer.
 	Newer uint32
+
+	// Fields has the content of each path in Manifest.Fields. A FieldCodec sets it.
+	Fields []Field `json:",omitempty"`
 }
 
 // Header is a header of a record.
@@ -77,4 +80,7 @@ type Replacement struct {
 	Value      []byte // nil keeps the value
 	SetHeaders bool   // Headers replace all headers of the record
 	Headers    []Header
+
+	// Edits are the policy's changes of fields, from which a FieldCodec derives Value.
+	Edits []FieldEdit `json:",omitempty"`
 }

@@ -48,6 +48,9 @@ type Manifest struct {
 	// DropSuperseded makes the host drop superseded records, so that the policy sees only survivors.
 	// Without it, a superseded record stays unless the policy drops it.
 	DropSuperseded bool `json:"drop_superseded,omitempty"`
+	// Fields lists paths in a record's value, such as customer.email. The host decodes the value, passes
+	// these fields to the policy, and applies the policy's edits of them.
+	Fields []string `json:"fields,omitempty"`
 }
 
 // Needs lists the input and resources that a policy requests. Zero fields take defaults.
@@ -64,6 +67,14 @@ type Needs struct {
 	Newer bool `json:"newer,omitempty"`
 	// DataSet requests lookups in the data set that is attached with the policy.
 	DataSet bool `json:"dataset,omitempty"`
+	// DataSetValues requires that data set to have a value for each key.
+	DataSetValues bool `json:"dataset_values,omitempty"`
+}
+
+// ReadsDataSet reports whether the policy needs a data set to make decisions of a kind. Before
+// FieldsMinor, only compaction had one.
+func (m Manifest) ReadsDataSet(k Kind) bool {
+	return m.Needs.DataSet && (k == Compaction || m.ABIMinor >= FieldsMinor)
 }
 
 // RecordsMinor is the ABI minor version that added MayReplace, Needs.Newer and Needs.DataSet.
@@ -131,7 +142,7 @@ func (m Manifest) Valid() error {
 	case repeats(m.Capabilities):
 		return fmt.Errorf("manifest: capabilities %q contain a duplicate", m.Capabilities)
 	}
-	return errors.Join(m.validWords(), m.validNeeds())
+	return errors.Join(m.validWords(), m.validNeeds(), m.validFields())
 }
 
 func (m Manifest) validWords() error {
@@ -166,10 +177,16 @@ func (m Manifest) validNeeds() error {
 	if m.Needs.Headers && !m.Asks(MayReadHeaders) {
 		return fmt.Errorf("manifest: needs.headers requires the capability %q", MayReadHeaders)
 	}
-	if m.Asks(MayReplace) && m.Needs.ValuePrefix == 0 && !m.Needs.Headers {
-		return fmt.Errorf("manifest: the capability %q requires needs.value_prefix or needs.headers", MayReplace)
+	if m.Asks(MayReplace) && m.Needs.ValuePrefix == 0 && !m.Needs.Headers && len(m.Fields) == 0 {
+		return fmt.Errorf("manifest: the capability %q requires needs.value_prefix or needs.headers, or fields", MayReplace)
 	}
-	usesRecords := m.Asks(MayReplace) || m.Needs.Newer || m.Needs.DataSet
+	if m.Needs.DataSetValues && (m.ABIMinor < FieldsMinor || !m.Needs.DataSet) {
+		return fmt.Errorf(`manifest: needs.dataset_values requires "abi_minor": %d and needs.dataset`, FieldsMinor)
+	}
+	if m.Needs.DataSet && m.ABIMinor < FieldsMinor && !m.Decides(Compaction) {
+		return fmt.Errorf(`manifest: needs.dataset requires "abi_minor": %d in a retention policy`, FieldsMinor)
+	}
+	usesRecords := m.Asks(MayReplace) || m.Needs.Newer || m.Needs.DataSet && m.ABIMinor < FieldsMinor
 	if usesRecords && (m.ABIMinor < RecordsMinor || !m.Decides(Compaction)) {
 		return fmt.Errorf(`manifest: needs.newer, needs.dataset and the capability %q require "abi_minor": %d `+
 			"and the kind %q", MayReplace, RecordsMinor, Compaction)

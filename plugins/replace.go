@@ -8,9 +8,19 @@ import (
 	"slices"
 )
 
-// DataSet is a set of keys in which a compaction policy can look up byte strings.
+// DataSet is a set of keys in which a policy can look up byte strings.
 type DataSet interface {
 	Contains(key []byte) bool
+}
+
+// MaxDataSetValue is the maximum size of a value in a data set, in bytes.
+const MaxDataSetValue = 255
+
+// ValuedDataSet is a DataSet with a short text for each key.
+type ValuedDataSet interface {
+	DataSet
+	// Lookup returns the value of a key. The caller must not change it.
+	Lookup(key []byte) (value []byte, found bool)
 }
 
 // With returns the record after a replacement, which may be nil.
@@ -63,8 +73,9 @@ func (v Verdict) Equal(other Verdict) bool {
 	if v.Drop != other.Drop || v.Reason != other.Reason || a == nil || b == nil {
 		return v == other
 	}
-	return (a.Value == nil) == (b.Value == nil) && bytes.Equal(a.Value, b.Value) &&
-		a.SetHeaders == b.SetHeaders && sameHeaders(a.Headers, b.Headers)
+	// Equal edits give equal values, whether or not they are applied yet.
+	sameValue := len(a.Edits) > 0 || (a.Value == nil) == (b.Value == nil) && bytes.Equal(a.Value, b.Value)
+	return sameValue && sameEdits(a.Edits, b.Edits) && a.SetHeaders == b.SetHeaders && sameHeaders(a.Headers, b.Headers)
 }
 
 // contentSize returns the size of the value and the headers, with their lengths as the ABI encodes them.
@@ -92,6 +103,8 @@ func (m Manifest) checkReplacement(r *Record, p *Replacement) error {
 	switch {
 	case !m.Asks(MayReplace):
 		return fmt.Errorf("replacing a record requires the capability %q in the policy's manifest", MayReplace)
+	case p.Value != nil && len(p.Edits) > 0:
+		return errors.New("the policy both replaced a value and edited its fields; do only one")
 	case p.Value != nil && r.Value == nil:
 		return errors.New("the policy replaced a null value; skip tombstones")
 	case p.Value != nil && len(r.Value) > int(m.Needs.ValuePrefix):

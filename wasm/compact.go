@@ -41,38 +41,39 @@ func (p parts) next(records []plugins.Record, show abi.Show) (n, payload int) {
 // Each replacement differs from its record and depends on no other record, and the policy would keep
 // the result unchanged.
 func (r *Run) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
-	verdicts, err := r.compact(b, false)
+	b, verdicts, err := r.decide(b, false)
 	if err != nil || !r.policy.Manifest.Asks(plugins.MayReplace) {
 		return verdicts, err
 	}
-	if err := r.checkIndependence(b, verdicts); err != nil {
-		return nil, err
-	}
-	if err := r.checkFixedPoint(b, verdicts); err != nil {
+	if err := r.checkReplacements(b, verdicts); err != nil {
 		return nil, err
 	}
 	return verdicts, nil
 }
 
-// compact hides the superseded records from a module that leaves them to the host, and drops them.
+// compact hides the superseded records from a module that leaves them to the host, and drops them. It
+// also hides the records whose fields could not be read, and keeps them.
 func (r *Run) compact(b *plugins.Batch, recheck bool) ([]plugins.Verdict, error) {
-	superseded := func(rec plugins.Record) bool { return rec.Superseded }
-	if !r.policy.Manifest.DropSuperseded || !slices.ContainsFunc(b.Records, superseded) {
+	m := &r.policy.Manifest
+	hidden := func(rec plugins.Record) bool {
+		return m.DropSuperseded && rec.Superseded || len(rec.Fields) < len(m.Fields)
+	}
+	if !slices.ContainsFunc(b.Records, hidden) {
 		return r.compactInParts(b, recheck)
 	}
-	survivors := *b
-	survivors.Records = slices.DeleteFunc(slices.Clone(b.Records), superseded)
+	shown := *b
+	shown.Records = slices.DeleteFunc(slices.Clone(b.Records), hidden)
 	var decided []plugins.Verdict
-	if len(survivors.Records) > 0 {
+	if len(shown.Records) > 0 {
 		var err error
-		if decided, err = r.compactInParts(&survivors, recheck); err != nil {
+		if decided, err = r.compactInParts(&shown, recheck); err != nil {
 			return nil, err
 		}
 	}
 	verdicts := make([]plugins.Verdict, len(b.Records))
-	for i := range b.Records {
-		if b.Records[i].Superseded {
-			verdicts[i] = plugins.Verdict{Drop: true, Reason: plugins.NoReason}
+	for i, rec := range b.Records {
+		if hidden(rec) {
+			verdicts[i] = plugins.Verdict{Drop: m.DropSuperseded && rec.Superseded, Reason: plugins.NoReason}
 		} else {
 			verdicts[i], decided = decided[0], decided[1:]
 		}
@@ -81,7 +82,7 @@ func (r *Run) compact(b *plugins.Batch, recheck bool) ([]plugins.Verdict, error)
 }
 
 func (r *Run) compactInParts(b *plugins.Batch, recheck bool) ([]plugins.Verdict, error) {
-	show := abi.ShowFor(r.policy.Manifest.Needs)
+	show := abi.ShowOf(r.policy.Manifest)
 	var all []plugins.Verdict
 	for rest := b.Records; ; {
 		n, payload := r.parts.next(rest, show)

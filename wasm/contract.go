@@ -34,11 +34,16 @@ func checkImports(m *meter.Module) error {
 // checkMinor verifies that a module declares the minor version of its imports, so that the manifest
 // alone shows which releases can run it.
 func checkMinor(m *meter.Module, man plugins.Manifest) error {
-	for _, f := range recordFunctions() {
-		imported := func(e meter.Extern) bool { return f.module == e.Module && f.name == e.Name }
-		if man.ABIMinor < plugins.RecordsMinor && slices.ContainsFunc(m.Imports, imported) {
-			return plugins.Fail(plugins.ABI, `the module imports %s.%s, which requires "abi_minor": %d in its manifest`,
-				f.module, f.name, plugins.RecordsMinor)
+	for _, added := range []struct {
+		minor     int
+		functions []hostFunction
+	}{{plugins.RecordsMinor, recordFunctions()}, {plugins.FieldsMinor, fieldFunctions()}} {
+		for _, f := range added.functions {
+			imported := func(e meter.Extern) bool { return f.module == e.Module && f.name == e.Name }
+			if man.ABIMinor < added.minor && slices.ContainsFunc(m.Imports, imported) {
+				return plugins.Fail(plugins.ABI, `the module imports %s.%s, which requires "abi_minor": %d in its manifest`,
+					f.module, f.name, added.minor)
+			}
 		}
 	}
 	return nil

@@ -31,10 +31,10 @@ func types(ts ...api.ValueType) []api.ValueType { return ts }
 
 // abiFunctions returns the host functions of the tlp ABI.
 func abiFunctions() []hostFunction {
-	return append([]hostFunction{
+	return slices.Concat([]hostFunction{
 		{abi.Host, abi.Log, types(i32, i32, i32), nil, 1000, logLine},
 		{abi.Host, abi.Metric, types(i32, i32, i32), nil, 100, addMetric},
-	}, recordFunctions()...)
+	}, recordFunctions(), fieldFunctions())
 }
 
 func hostFunctions() []hostFunction { return append(abiFunctions(), wasi()...) }

@@ -16,11 +16,18 @@ func recordFunctions() []hostFunction {
 	}
 }
 
+// fieldFunctions returns the host functions that ABI minor version 3 added.
+func fieldFunctions() []hostFunction {
+	return []hostFunction{
+		{abi.Host, abi.EditField, types(i32, i32, i32, i32, i32), nil, 500, editField},
+		{abi.Host, abi.Lookup, types(i32, i32, i32, i32), types(i32), 500, lookUp},
+	}
+}
+
 // batchCall is the state of a tlp_compaction call that the record functions use.
 type batchCall struct {
 	replacements *abi.Replacements // nil for raw input, whose replacements are ignored
-	dataSet      plugins.DataSet
-	recheck      bool // the policy has already seen the records
+	recheck      bool              // the policy has already seen the records
 }
 
 // UseDataSet sets the data set of a policy whose manifest has needs.dataset. Without one, a lookup
@@ -47,16 +54,45 @@ func replace(set func(*abi.Replacements, uint32, []byte) error) func(*session, a
 	}
 }
 
-func inDataSet(s *session, mem api.Memory, stack []uint64) {
-	const maxKey = 1 << 20 // no data set has a longer one
-	set := s.inBatch("looked up a key").dataSet
-	if set == nil {
+// readKey returns the key of a lookup, and whether any data set can have a key of its length.
+func (s *session) readKey(mem api.Memory, stack []uint64) (key []byte, possible bool) {
+	const maxKey = 1 << 20
+	switch {
+	case !s.mayLookUp:
+		panic(plugins.Fail(plugins.Trap, "the policy looked up a key outside of a compaction call, "+
+			`or of a retention call with "abi_minor": %d`, plugins.FieldsMinor))
+	case s.dataSet == nil:
 		panic(plugins.Fail(plugins.Config, "the policy looked up a key, but has no data set; "+
 			"set needs.dataset in its manifest, and give it one with --dataset"))
 	}
-	key := s.read(mem, uint32(stack[0]), uint32(stack[1]))
+	key = s.read(mem, uint32(stack[0]), uint32(stack[1]))
 	s.pay(int64(len(key)))
-	if stack[0] = 0; len(key) <= maxKey && set.Contains(key) {
+	return key, len(key) <= maxKey
+}
+
+func inDataSet(s *session, mem api.Memory, stack []uint64) {
+	key, possible := s.readKey(mem, stack)
+	stack[0] = 0
+	if possible && s.dataSet.Contains(key) {
 		stack[0] = 1
+	}
+}
+
+// lookUp copies as much of a key's value as fits, and returns its length, or -1 for a missing key.
+func lookUp(s *session, mem api.Memory, stack []uint64) {
+	key, possible := s.readKey(mem, stack)
+	set, ok := s.dataSet.(plugins.ValuedDataSet)
+	if !ok {
+		panic(plugins.Fail(plugins.Config, "the policy looked up a value, but its data set has only keys; "+
+			"set needs.dataset_values in its manifest, and give it a data set with values"))
+	}
+	out := s.read(mem, uint32(stack[2]), uint32(stack[3]))
+	stack[0] = api.EncodeI32(-1)
+	if !possible {
+		return
+	}
+	if value, found := set.Lookup(key); found {
+		copy(out, value)
+		stack[0] = uint64(len(value))
 	}
 }

@@ -17,29 +17,59 @@ import (
 func (r *Run) Repeat(b *plugins.Batch) ([]plugins.Verdict, error) {
 	extra := r.parts.extra
 	defer func() { r.parts.extra = extra }()
-	return r.compact(b, true)
+	_, verdicts, err := r.decide(b, true)
+	return verdicts, err
+}
+
+// checkedBlanks is about how many replacements of a run are checked although they only redact or remove
+// fields. Checking all would triple the time of a pass, and the host derives their content from the record
+// alone. At worst, the policy chooses other records in the rewrite, which then fails without having written
+// a wrong value, or blanks more fields in the next pass. A policy that could drop a record because of its
+// blanks always gets checkFixedPoint.
+const checkedBlanks = 1000
+
+// needsCheck reports whether a verdict has a replacement, except for one that only blanks fields if skipBlanks is set.
+func needsCheck(v plugins.Verdict, skipBlanks bool) bool {
+	sets := func(e plugins.FieldEdit) bool { return e.Action == plugins.EditSet }
+	p := v.Replace
+	return p != nil && (!skipBlanks || len(p.Edits) == 0 || p.SetHeaders || slices.ContainsFunc(p.Edits, sets))
+}
+
+// checkReplacements runs both checks on the verdicts for a batch.
+func (r *Run) checkReplacements(b *plugins.Batch, verdicts []plugins.Verdict) error {
+	skipBlanks := r.blanks >= checkedBlanks
+	for _, v := range verdicts {
+		if v.Replace != nil && !needsCheck(v, true) {
+			r.blanks++
+		}
+	}
+	if err := r.checkIndependence(b, verdicts, skipBlanks); err != nil {
+		return err
+	}
+	return r.checkFixedPoint(b, verdicts, skipBlanks && !r.policy.Manifest.Asks(plugins.MayDropLatest))
 }
 
 // checkIndependence fails unless each replacement depends only on its own record. It passes each
 // replaced record alone to a new instance, starting with the last one, so that the policy has seen
 // none of the records that preceded it.
-func (r *Run) checkIndependence(b *plugins.Batch, verdicts []plugins.Verdict) error {
-	if !slices.ContainsFunc(verdicts, func(v plugins.Verdict) bool { return v.Replace != nil }) {
+func (r *Run) checkIndependence(b *plugins.Batch, verdicts []plugins.Verdict, skipBlanks bool) error {
+	if !slices.ContainsFunc(verdicts, func(v plugins.Verdict) bool { return needsCheck(v, skipBlanks) }) {
 		return nil
 	}
 	if err := r.drop(); err != nil {
 		return err
 	}
 	limit, fuel := r.used.FuelLimit, r.used.Fuel // the base budgets of these calls would hide a tight margin
-	defer func() { r.used.FuelLimit, r.used.Fuel = limit, fuel }()
+	extra := r.parts.extra
+	defer func() { r.used.FuelLimit, r.used.Fuel, r.parts.extra = limit, fuel, extra }()
 	alone := *b
 	alone.Flags &^= plugins.BatchLast
 	for i, want := range slices.Backward(verdicts) {
-		if want.Replace == nil {
+		if !needsCheck(want, skipBlanks) {
 			continue
 		}
 		alone.Records, alone.BaseOffset = b.Records[i:i+1], b.Records[i].Offset
-		got, err := r.Repeat(&alone)
+		got, err := r.compact(&alone, true)
 		if err != nil {
 			return err
 		}
@@ -57,12 +87,12 @@ func (r *Run) checkIndependence(b *plugins.Batch, verdicts []plugins.Verdict) er
 // checkFixedPoint passes the replaced records of a batch to the policy again, and fails unless it
 // keeps them unchanged. Otherwise every pass would rewrite them, and a policy that hashes or appends
 // would alter them further each time.
-func (r *Run) checkFixedPoint(b *plugins.Batch, verdicts []plugins.Verdict) error {
+func (r *Run) checkFixedPoint(b *plugins.Batch, verdicts []plugins.Verdict, skipBlanks bool) error {
 	again := *b
 	again.Records = nil
 	for i, v := range verdicts {
-		if v.Replace != nil {
-			again.Records = append(again.Records, b.Records[i].With(v.Replace))
+		if needsCheck(v, skipBlanks) {
+			again.Records = append(slices.Grow(again.Records, len(verdicts)-i), b.Records[i].With(v.Replace))
 		}
 	}
 	if len(again.Records) == 0 {

@@ -36,6 +36,10 @@ type Run struct {
 	used      Usage
 	parts     parts
 	dataSet   plugins.DataSet
+
+	codec      plugins.FieldCodec
+	withFields []plugins.Record // the buffer of decide
+	blanks     int              // the replacements so far that only redact or remove fields
 }
 
 // Usage is the resource usage of a run.
@@ -174,8 +178,9 @@ func (r *Run) put(q request) error {
 	}
 	i := r.inst
 	i.session.now, i.session.batch, i.session.lines.muted = q.now, nil, q.batch.recheck
+	i.session.mayLookUp = q.kind == plugins.Compaction || p.Manifest.ABIMinor >= plugins.FieldsMinor
+	i.session.dataSet = r.dataSet
 	if q.kind == plugins.Compaction {
-		q.batch.dataSet = r.dataSet
 		i.session.batch = &q.batch
 	}
 	input, output, ok := i.input(q.in, q.out)

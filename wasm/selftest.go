@@ -41,9 +41,12 @@ func (p *Policy) runSamples(ctx context.Context, bufferSize int) (a outputs, err
 	}
 	defer r.Close()
 	r.minBuffer = bufferSize
-	if p.Manifest.Needs.DataSet {
+	if p.Manifest.Needs.DataSetValues {
+		r.UseDataSet(sampleValues{})
+	} else if p.Manifest.Needs.DataSet {
 		r.UseDataSet(sampleDataSet{})
 	}
+	r.UseFields(missingFields(len(p.Manifest.Fields)))
 	if p.Manifest.Decides(plugins.Retention) {
 		if a.decisions, err = testRetention(r); err != nil {
 			return a, err
@@ -81,9 +84,9 @@ func testCompaction(r *Run) ([]plugins.Verdict, error) {
 		var got []plugins.Verdict
 		for records := range slices.Chunk(all, size) {
 			batch.Records = records
-			vs, err := r.compact(batch, false) // Compact would start an instance for each replacement
+			_, vs, err := r.decide(batch, false) // Compact would start an instance for each replacement
 			if err == nil {
-				err = r.checkFixedPoint(batch, vs)
+				err = r.checkFixedPoint(batch, vs, false)
 			}
 			if err != nil {
 				return nil, err
@@ -106,6 +109,13 @@ func sameVerdicts(a, b []plugins.Verdict) bool { return slices.EqualFunc(a, b, p
 type sampleDataSet struct{}
 
 func (sampleDataSet) Contains(key []byte) bool { return len(key) > 0 && key[len(key)-1]%2 == 1 }
+
+// sampleValues is empty, because only the policy knows which values are valid.
+type sampleValues struct{}
+
+func (sampleValues) Contains([]byte) bool { return false }
+
+func (sampleValues) Lookup([]byte) (value []byte, found bool) { return nil, false }
 
 // samplePass returns a partition with segments of various ages in all tiers.
 func samplePass() *plugins.Pass {

@@ -26,6 +26,9 @@ type session struct {
 	lines lines
 	batch *batchCall // nil unless the call is tlp_compaction
 
+	mayLookUp bool            // the call is one that can have a data set
+	dataSet   plugins.DataSet // may be nil
+
 	// State of the instance.
 	task    context.Context // its end aborts a call
 	region  *region

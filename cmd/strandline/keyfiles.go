@@ -44,16 +44,36 @@ func (f *keyFileFlags) warnOfOtherReadings(c *cobra.Command, keys *keylist.List)
 	}
 }
 
-// read reads the keys of all files, of which one may be - for standard input.
-func (f *keyFileFlags) read(c *cobra.Command, names ...string) (*keylist.List, error) {
+func (f *keyFileFlags) format(c *cobra.Command) (keylist.Format, error) {
 	format := keylist.Format{Encoding: f.encoding, Column: f.column}
 	switch separator := []rune(strings.ReplaceAll(f.separator, `\t`, "\t")); {
 	case f.column == "" && (c.Flags().Changed("column") || len(separator) > 0):
-		return nil, usageError{errors.New("pass --column with the name or the number of a column")}
+		return format, usageError{errors.New("pass --column with the name or the number of a column")}
 	case len(separator) > 1 || strings.ContainsAny(f.separator, "\"\r\n"):
-		return nil, usageError{errors.New("--column-separator must be one character other than a quote")}
+		return format, usageError{errors.New("--column-separator must be one character other than a quote")}
 	case len(separator) == 1:
 		format.Separator = separator[0]
+	}
+	return format, nil
+}
+
+// warnOfSpans returns a keylist.Format.Spans that warns once.
+func warnOfSpans(c *cobra.Command, name string) func(line int) {
+	warned := false
+	return func(line int) {
+		if !warned {
+			human.Fprintf(c.ErrOrStderr(), "warning: the row at %s:%d continues on later lines; "+
+				"if a stray quote causes that, the keys on those lines are skipped\n", name, line)
+		}
+		warned = true
+	}
+}
+
+// read reads the keys of all files, of which one may be - for standard input.
+func (f *keyFileFlags) read(c *cobra.Command, names ...string) (*keylist.List, error) {
+	format, err := f.format(c)
+	if err != nil {
+		return nil, err
 	}
 	list := new(keylist.List)
 	for i, name := range names {
@@ -67,14 +87,7 @@ func (f *keyFileFlags) read(c *cobra.Command, names ...string) (*keylist.List, e
 		if name == "-" {
 			name = "stdin"
 		}
-		warned := false
-		format.Spans = func(line int) {
-			if !warned {
-				human.Fprintf(c.ErrOrStderr(), "warning: the row at %s:%d continues on later lines; "+
-					"if a stray quote causes that, the keys on those lines are skipped\n", name, line)
-			}
-			warned = true
-		}
+		format.Spans = warnOfSpans(c, name)
 		if err := errors.Join(list.Read(name, file, format), file.Close()); err != nil {
 			return nil, err
 		}

@@ -29,7 +29,7 @@ the share of its fuel that the policy used.`,
 			if err != nil {
 				return err
 			}
-			h, sample, err := f.open(c, false)
+			h, sample, err := f.open(c, module, false)
 			if err != nil {
 				return err
 			}

@@ -19,7 +19,6 @@ func policyTestCommand() *cobra.Command {
 	var verbose bool
 	var f trialFlags
 	var ruleFile ruleFlags
-	var schemas []string
 	cmd := &cobra.Command{
 		Use:   "test [DIR]",
 		Short: "Build a policy and run its test cases, or try rules on sample records (runs locally)",
@@ -32,26 +31,27 @@ With --records, the command runs a compaction policy on your records instead of 
 counts its decisions and shows the first replaced records before and after. If the file's
 offsets are missing or do not ascend, its records are numbered from 0.
 
-With --rules, it runs a rule file on those records. Avro and Protobuf values need --schema.`,
+With --rules, it runs a rule file on those records. Rules, and policies with fields, need --schema
+for values that have a schema ID.`,
 		Example: "  strandline policy test keep\n  strandline policy test --verbose\n" +
 			"  strandline topic consume users/0 --json -n 10000 | " +
 			"strandline policy test erase --records - --admin node1:8092\n" +
 			"  strandline policy test --rules rules.yaml --records sample.json --schema user.avsc",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			switch withRules, err := selectsRules(c, []string{"schema"}, []string{"module", "config"}); {
+			switch withRules, err := selectsRules(c, "module", "config"); {
 			case err != nil:
 				return err
 			case withRules && len(args) > 0:
 				return usageError{errors.New("--rules are tested on their own; remove the DIR argument")}
 			case withRules:
-				return testRules(c, &f, ruleFile, schemas)
+				return testRules(c, &f, ruleFile)
 			}
 			module, err := moduleUnderTest(c, args, f.module)
 			if err != nil {
 				return err
 			}
-			h, sample, err := f.open(c, verbose)
+			h, sample, err := f.open(c, module, verbose)
 			switch {
 			case err != nil:
 				return err
@@ -87,9 +87,7 @@ With --rules, it runs a rule file on those records. Avro and Protobuf values nee
 	}
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the policy's log output")
 	f.add(cmd)
-	ruleFile.add(cmd, "that of --schema, or json")
-	cmd.Flags().StringArrayVar(&schemas, "schema", nil,
-		"schema for --rules, as [ID=]FILE[,REFERENCE...]; without an ID it serves all records (repeatable)")
+	ruleFile.addFile(cmd)
 	return cmd
 }
 

@@ -22,11 +22,17 @@ type attached struct {
 	Name     string `json:"name"`   // NAME@VERSION, empty if the module cannot be read
 	Digest   string `json:"digest"` // empty: none, retention.* decides
 	Settings string `json:"settings"`
+	DataSet  string `json:"dataset,omitempty"` // of a retention policy
 }
 
-func attachedTo(p client.TopicPolicy) attached { return attached{p.Name, p.Digest, p.Settings} }
+func attachedTo(p client.TopicPolicy) attached {
+	return attached{p.Name, p.Digest, p.Settings, p.DataSet}
+}
 
 func (p attached) String() string {
+	if p.DataSet != "" {
+		p.Settings += " and the data set " + p.DataSet
+	}
 	switch {
 	case p.Digest == "":
 		return "no policy (the retention.* settings apply)"

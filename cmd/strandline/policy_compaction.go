@@ -36,24 +36,46 @@ func (k *kindFlag) add(cmd *cobra.Command) {
 	cmd.Flags().Var(k, "kind", "kind of policy: retention or compaction (default: retention, unless the policy or topic has only compaction)")
 }
 
-// compaction reports whether a command concerns compaction. Without the flag it checks the policy
-// or, if that is empty, at the topic. Lookup errors are left for the command's own request to report.
+// compaction reports whether a command concerns compaction.
 func (k *kindFlag) compaction(ctx context.Context, node *client.Client, topic, policy string) bool {
+	return k.only(ctx, node, topic, policy) == plugins.Compaction
+}
+
+// compactionWith is compaction for a command that has a data set, where a policy of both kinds means compaction.
+func (k *kindFlag) compactionWith(ctx context.Context, node *client.Client, topic, policy string, dataSet bool) bool {
+	kind := k.only(ctx, node, topic, policy)
+	return kind == plugins.Compaction || dataSet && kind == ""
+}
+
+// only returns the kind that the flag selects. Without the flag it returns the only kind of the policy or,
+// if that is empty, of the topic's policies, and otherwise "". Lookup errors are left for the command's own
+// request to report.
+func (k *kindFlag) only(ctx context.Context, node *client.Client, topic, policy string) plugins.Kind {
+	var retains, compacts bool
 	switch {
 	case *k != "":
-		return plugins.Kind(*k) == plugins.Compaction
+		return plugins.Kind(*k)
 	case policy == "":
-		p, err := node.TopicPolicy(ctx, topic)
-		return err == nil && p.Compaction != nil && p.Digest == "" && p.Previous == ""
+		p, _ := node.TopicPolicy(ctx, topic)
+		retains, compacts = p.Digest != "" || p.Previous != "", p.Compaction != nil
 	case isModuleFile(policy):
 		module, _ := readModule(policy)
-		found, err := wasm.Inspect(module)
-		return err == nil && !found.Manifest.Decides(plugins.Retention)
+		found, _ := wasm.Inspect(module)
+		retains, compacts = found.Manifest.Decides(plugins.Retention), found.Manifest.Decides(plugins.Compaction)
+	default:
+		modules, _ := modulesNamed(ctx, node, policy)
+		for _, m := range modules {
+			retains = retains || slices.Contains(m.Kinds, string(plugins.Retention))
+			compacts = compacts || slices.Contains(m.Kinds, string(plugins.Compaction))
+		}
 	}
-	modules, _ := modulesNamed(ctx, node, policy)
-	return len(modules) > 0 && !slices.ContainsFunc(modules, func(m client.PolicyModule) bool {
-		return !slices.Equal(m.Kinds, []string{string(plugins.Compaction)})
-	})
+	switch {
+	case retains == compacts:
+		return ""
+	case retains:
+		return plugins.Retention
+	}
+	return plugins.Compaction
 }
 
 func isModuleFile(policy string) bool {
@@ -167,7 +189,7 @@ func compactionAttachedTo(t client.TopicPolicy) attached {
 	if t.Compaction == nil {
 		return attached{}
 	}
-	return attached{t.Compaction.Name, t.Compaction.Digest, t.Compaction.Settings}
+	return attached{Name: t.Compaction.Name, Digest: t.Compaction.Digest, Settings: t.Compaction.Settings}
 }
 
 func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
@@ -182,6 +204,8 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	human.Fprintf(w, "%s compaction policy: %s\n", t.Topic, name)
 	if policy.Rules != "" {
 		printRules(w, policy.Format, policy.Rules)
+	} else if policy.Format != "" {
+		human.Fprintf(w, "  value format: %s\n", policy.Format)
 	}
 	if len(policy.Partitions) == 0 {
 		fmt.Fprintln(w, "  the topic is not compacted")
@@ -219,9 +243,11 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 
 func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error {
 	if plugins.Kind(f.kind) == plugins.Retention {
-		return usageError{errors.New("--key, --offset, --sample and --dataset apply to compaction only")}
+		return usageError{errors.New("--key, --offset, --sample and --value-format apply to compaction only")}
 	}
-	q := client.CompactionQuery{Policy: f.policy, Settings: f.config, DataSet: f.dataSet, Sample: f.sample}
+	q := client.CompactionQuery{
+		Policy: f.policy, Settings: f.config, DataSet: f.dataSet, Sample: f.sample, Format: f.rules.format,
+	}
 	if c.Flags().Changed("key") {
 		q.Key = []byte(f.key)
 	}
@@ -240,15 +266,25 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 	case err != nil:
 		return err
 	case a.json:
-		return printJSON(c, pass)
+		return cmp.Or(printJSON(c, pass), f.checkPasses(pass))
 	}
 	one := q.Key != nil || q.Offset != nil
 	if err := printDryRun(c.OutOrStdout(), f.topic, pass, one); err != nil || one {
-		return err
+		return cmp.Or(err, f.checkPasses(pass))
 	}
 	var totals ruleTotals
 	totals.add(fmt.Sprintf("%s/%d", f.topic, f.partition), pass.RuleReport)
-	return totals.print(c.OutOrStdout())
+	return cmp.Or(totals.print(c.OutOrStdout()), f.checkPasses(pass))
+}
+
+// checkPasses implements --check. Without it, a dry run that predicts a failure has itself succeeded.
+func (f *explainFlags) checkPasses(passes ...client.CompactionPass) error {
+	for _, pass := range passes {
+		if f.check && pass.Error != "" {
+			return fmt.Errorf("the compaction of %s/%d would fail", f.topic, pass.Partition)
+		}
+	}
+	return nil
 }
 
 // printDryRun prints the dry run of a partition, or of one key or offset in it.
@@ -286,7 +322,7 @@ func printDryRun(out io.Writer, topic string, pass client.CompactionPass, one bo
 	}
 	causes := "they are in the active segment, not uploaded yet or newer than min.compaction.lag.ms, " +
 		"or cleaner.map_bytes is too small for their keys"
-	if pass.RuleReport != nil {
+	if pass.RuleReport != nil && len(pass.RuleReport.Rules) > 0 {
 		causes = "they were not committed yet"
 	}
 	fmt.Fprint(w, unexaminedText(pass, causes))

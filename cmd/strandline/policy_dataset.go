@@ -4,18 +4,20 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func policyDataSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dataset",
-		Short: "Upload, list and delete the sets of keys that compaction policies read",
-		Long: `A data set holds up to ten million keys. A topic pins one version of it:
+		Short: "Upload, list and delete the sets of keys that rules and policies read",
+		Long: `A data set holds up to ten million keys, optionally with values. A topic pins one version of it:
 
   strandline policy dataset push erased customers.txt
   strandline policy activate customers erase-listed --dataset erased --yes`,
@@ -47,6 +49,7 @@ func openKeyFile(c *cobra.Command, name string) (io.ReadCloser, error) {
 func dataSetPushCommand() *cobra.Command {
 	var a adminFlags
 	var format keyFileFlags
+	var valueColumn string
 	cmd := &cobra.Command{
 		Use:   "push NAME FILE",
 		Short: "Upload a file of keys as the next version of a data set",
@@ -54,30 +57,53 @@ func dataSetPushCommand() *cobra.Command {
 quotes and commas, unless --column reads the file as CSV. Blank lines and duplicates are ignored.
 The node stores only hashes of the keys.
 
+With --value-column, each key also has a text of up to 255 bytes, which rules and policies can
+look up. The node stores these values in clear.
+
 Topics keep the version that they use until you activate their policy with --dataset again.`,
 		Example: "  strandline policy dataset push erased customers.txt\n" +
-			"  strandline policy dataset push erased ids.hex --key-encoding hex",
+			"  strandline policy dataset push erased ids.hex --key-encoding hex\n" +
+			"  strandline policy dataset push retention tenants.csv --column tenant --value-column days",
 		Args: exactly("the name of the data set", "the file of keys"),
 		RunE: func(c *cobra.Command, args []string) error {
-			keys, err := format.read(c, args[1])
+			d, err := format.push(c, a.client(), args[0], args[1], valueColumn)
 			if err != nil {
 				return err
 			}
-			d, err := a.client().PushDataSet(c.Context(), args[0], keys.Body(), format.encoding)
-			if err != nil {
-				return err
-			}
-			format.warnOfOtherReadings(c, keys)
 			if a.json {
 				return printJSON(c, d)
 			}
-			_, err = human.Fprintf(c.OutOrStdout(), "pushed %s@%d with %s\n", d.Name, d.Version, human.Count(d.Keys, "key"))
+			content := human.Count(d.Keys, "key")
+			if d.Values {
+				content += " and " + human.Count(d.Keys, "value")
+			}
+			_, err = human.Fprintf(c.OutOrStdout(), "pushed %s@%d with %s\n", d.Name, d.Version, content)
 			return err
 		},
 	}
 	a.add(cmd)
 	format.add(cmd)
+	cmd.Flags().StringVar(&valueColumn, "value-column", "", "read a value for each key from this column, as for --column")
 	return cmd
+}
+
+func (f *keyFileFlags) push(c *cobra.Command, node *client.Client, name, file, values string) (client.DataSet, error) {
+	if c.Flags().Changed("value-column") {
+		rows, err := f.readValues(c, file, values)
+		if err != nil {
+			return client.DataSet{}, err
+		}
+		return node.PushDataSetValues(c.Context(), name, rows, f.encoding)
+	}
+	keys, err := f.read(c, file)
+	if err != nil {
+		return client.DataSet{}, err
+	}
+	d, err := node.PushDataSet(c.Context(), name, keys.Body(), f.encoding)
+	if err == nil {
+		f.warnOfOtherReadings(c, keys)
+	}
+	return d, err
 }
 
 func dataSetListCommand() *cobra.Command {
@@ -104,8 +130,12 @@ func dataSetListCommand() *cobra.Command {
 				for _, topic := range d.RollbackTopics {
 					d.Topics = append(d.Topics, topic+" (rollback)")
 				}
-				human.Fprintf(w, "%s@%d\t%d\t%s\t%s\t%s\n",
-					d.Name, d.Version, d.Keys, humanBytes(d.Bytes), timeText(d.PushedAt.UnixMilli()), words(d.Topics))
+				keys := strconv.Itoa(d.Keys)
+				if d.Values {
+					keys += " with values"
+				}
+				human.Fprintf(w, "%s@%d\t%s\t%s\t%s\t%s\n",
+					d.Name, d.Version, keys, humanBytes(d.Bytes), timeText(d.PushedAt.UnixMilli()), words(d.Topics))
 			}
 			return w.Flush()
 		},

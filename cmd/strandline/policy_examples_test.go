@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,13 +12,10 @@ import (
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/wasm"
 )
-
-// cargoTarget is shared by the tests that build Rust examples, so that serde is compiled once. They
-// must not run in parallel.
-var cargoTarget string
 
 // useDebianCrates makes cargo work offline, and build quickly except for a benchmark.
 func useDebianCrates(t testing.TB, root string) {
@@ -28,25 +26,30 @@ func useDebianCrates(t testing.TB, root string) {
 	}
 	config := fmt.Sprintf("source.crates-io.replace-with = \"debian\"\nsource.debian.directory = %q\n", registry)
 	if _, isTest := t.(*testing.T); isTest {
-		config += fmt.Sprintf("profile.release = {opt-level = 1, lto = false}\nbuild.target-dir = %q", cargoTarget)
+		config += "profile.release = {opt-level = 1, lto = false}\n"
 	}
 	writeFile(t, filepath.Join(root, ".cargo", "config.toml"), config)
 }
 
-// buildExample builds a copy of an example, and returns the project's directory and module.
+// buildExample builds an example as the manual says: unchanged, in a new project. It returns the project's
+// directory and module.
 func buildExample(t testing.TB, name, language string) (dir, module string) {
 	t.Helper()
-	root, example := t.TempDir(), filepath.Join("plugins", "examples", name, language)
-	for _, part := range []string{example, filepath.Join("plugins", "sdk")} {
-		if err := os.CopyFS(filepath.Join(root, part), os.DirFS(filepath.Join("..", "..", part))); err != nil {
-			t.Fatal(err)
+	root, example := t.TempDir(), os.DirFS(filepath.Join("..", "..", "plugins", "examples", name, language))
+	dir = filepath.Join(root, "mine")
+	if _, err := author.Create(language, plugins.Compaction, dir); err != nil {
+		t.Fatal(err)
+	}
+	os.RemoveAll(filepath.Join(dir, "cases"))
+	for _, pattern := range []string{"main.go", "policy.*", "Cargo.toml", "cases/*"} {
+		files, _ := fs.Glob(example, pattern)
+		for _, file := range files {
+			text, _ := fs.ReadFile(example, file)
+			writeFile(t, filepath.Join(dir, file), string(text))
 		}
 	}
-	dir = filepath.Join(root, example)
-	writeFile(t, filepath.Join(root, "go.mod"), "module github.com/strandline-io/strandline\n\ngo 1.24\n")
 	if language == "rust" {
 		useDebianCrates(t, root)
-		_ = os.Remove(filepath.Join(dir, "Cargo.lock")) // an author's own build may have left one
 	}
 	p, err := author.Open(dir)
 	if err == nil {
@@ -61,39 +64,36 @@ func buildExample(t testing.TB, name, language string) (dir, module string) {
 	return dir, p.Module()
 }
 
-// TestDropDeletedExample runs the example's cases, and compacts with it on a node with default settings.
-func TestDropDeletedExample(t *testing.T) {
-	for _, language := range []string{"go", "rust"} {
-		t.Run(language, func(t *testing.T) {
-			dir, module := buildExample(t, "drop-deleted", language)
-			cacheCodeInTempDir(t)
-			s := newShellWith(t, func(c *gateway.Config, d *gateway.Deps) {
-				c.DataDir, d.FS, d.Compiler = t.TempDir(), nil, wasm.InProcess{}
-			})
-			s.must("topic", "create", "c", "--set", "cleanup.policy=compact", "--set", "min.cleanable.dirty.ratio=1")
-			s.shows("ok    deleted: everything else is kept", "policy", "test", dir, "--module", module)
-			for _, size := range []int{0, 1 << 10, 1<<20 - 200} {
-				for _, deleted := range []bool{true, false} {
-					r := client.Record{
-						Key:   fmt.Appendf(nil, "%d-%t", size, deleted),
-						Value: fmt.Appendf(nil, `{"text":%q,"deleted":%t}`, strings.Repeat("x", size), deleted),
-					}
-					if _, err := client.New(s.admin, nil).ProduceTo(t.Context(), "c", 0, r); err != nil {
-						t.Fatal(err)
-					}
-				}
+// TestParseJSONExample runs the example's cases, and compacts with it on a node with default settings.
+func TestParseJSONExample(t *testing.T) {
+	dir, module := buildExample(t, "parse-json", "rust")
+	cacheCodeInTempDir(t)
+	s := newShellWith(t, func(c *gateway.Config, d *gateway.Deps) {
+		c.DataDir, d.FS, d.Compiler = t.TempDir(), nil, wasm.InProcess{}
+	})
+	s.must("topic", "create", "c", "--set", "cleanup.policy=compact", "--set", "min.cleanable.dirty.ratio=1")
+	s.shows("ok    deleted: everything else is kept", "policy", "test", dir, "--module", module)
+	for _, size := range []int{0, 1 << 10, 1<<20 - 200} {
+		for _, deleted := range []bool{true, false} {
+			r := client.Record{
+				Key:   fmt.Appendf(nil, "%d-%t", size, deleted),
+				Value: fmt.Appendf(nil, `{"text":%q,"deleted":%t}`, strings.Repeat("x", size), deleted),
 			}
-			s.writeKeys(0, "not JSON")
-			records := writeFile(t, filepath.Join(dir, "records.json"), s.must("topic", "consume", "c", "--json"))
-			s.shows("3        drop      the value is marked as deleted", "policy", "test", "--module", module, "--records", records)
+			if _, err := client.New(s.admin, nil).ProduceTo(t.Context(), "c", 0, r); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	s.writeKeys(0, "not JSON")
+	records := writeFile(t, filepath.Join(dir, "records.json"), s.must("topic", "consume", "c", "--json"))
+	s.shows("3        drop      the value is marked as deleted",
+		"policy", "test", "--module", module, "--records", records)
 
-			s.must("policy", "push", module)
-			s.must("policy", "activate", "c", "drop-deleted-"+language, "--yes")
-			s.shows("4 records kept, 0 superseded, 3 dropped by the policy", "topic", "compact", "c")
-			left := s.must("topic", "consume", "c")
-			if strings.Contains(left, `"deleted":true`) || strings.Count(left, `"deleted":false`) != 3 {
-				t.Errorf("the wrong records are left: %.200s", left)
-			}
-		})
+	s.must("policy", "push", module)
+	s.must("policy", "activate", "c", "parse-json", "--yes")
+	s.shows("4 records kept, 0 superseded, 3 dropped by the policy", "topic", "compact", "c")
+	left := s.must("topic", "consume", "c")
+	if strings.Contains(left, `"deleted":true`) || strings.Count(left, `"deleted":false`) != 3 {
+		t.Errorf("the wrong records are left: %.200s", left)
 	}
 }

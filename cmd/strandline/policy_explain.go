@@ -25,6 +25,7 @@ type explainFlags struct {
 	offset  int64
 	dataSet string
 	sample  bool
+	check   bool
 	rules   ruleFlags
 }
 
@@ -48,7 +49,10 @@ of a replaced record before and after. --sample does that for the first records 
 drops or replaces. --dataset alone tries the topic's policy with another data set.
 
 --rules tries a rule file in place of the topic's rules. It covers all committed records of
-all partitions, unless you name one, and counts the records that each rule matches.`,
+all partitions, unless you name one, and counts the records that each rule matches.
+
+A dry run exits with 0 even if it shows that the compaction pass would fail, for example by
+exceeding the percentage limit. With --check it then exits with 1.`,
 		Example: "  strandline policy explain orders\n" +
 			"  strandline policy explain orders/3 keep/keep.wasm --config '{\"expire_ms\": 2592000000}'\n" +
 			"  strandline policy explain orders keep@0.1.0\n  strandline policy explain users --rules rules.yaml --sample",
@@ -61,7 +65,7 @@ all partitions, unless you name one, and counts the records that each rule match
 			if err := f.read(args); err != nil {
 				return err
 			}
-			withRules, err := selectsRules(c, nil, nil)
+			withRules, err := selectsRules(c)
 			if err != nil {
 				return err
 			}
@@ -71,9 +75,12 @@ all partitions, unless you name one, and counts the records that each rule match
 			if f.config, err = readPolicyConfig(f.config); err != nil {
 				return err
 			}
-			aboutRecords := c.Flags().Changed("key") || c.Flags().Changed("offset") || f.dataSet != "" || f.sample
-			if aboutRecords || f.kind.compaction(c.Context(), a.client(), f.topic, f.policy) {
+			aboutRecords := c.Flags().Changed("key") || c.Flags().Changed("offset") || f.rules.format != "" || f.sample
+			if aboutRecords || f.kind.compactionWith(c.Context(), a.client(), f.topic, f.policy, f.dataSet != "") {
 				return f.explainCompaction(c, &a)
+			}
+			if f.check {
+				return usageError{errors.New("--check applies to compaction only")}
 			}
 			out, err := f.query(c.Context(), a.client())
 			if err != nil {
@@ -91,8 +98,9 @@ all partitions, unless you name one, and counts the records that each rule match
 	cmd.Flags().StringVar(&f.key, "key", "", "explain what compaction would do with the records of this key")
 	cmd.Flags().Int64Var(&f.offset, "offset", 0, "explain what compaction would do with the record at this offset")
 	cmd.Flags().BoolVar(&f.sample, "sample", false, "show up to ten records that the policy drops, and ten that it replaces")
+	cmd.Flags().BoolVar(&f.check, "check", false, "exit with 1 if the compaction pass would fail")
 	cmd.Flags().StringVar(&f.config, "config", "", "settings of POLICY or FILE, as a JSON object or @FILE")
-	cmd.Flags().StringVar(&f.dataSet, "dataset", "", "data set of the compaction policy, as NAME or NAME@VERSION")
+	cmd.Flags().StringVar(&f.dataSet, "dataset", "", "data set of the policy, as NAME or NAME@VERSION")
 	cmd.Flags().StringVar(&f.topic, "topic", "", "alternative to the TOPIC argument")
 	cmd.Flags().Int32Var(&f.partition, "partition", 0, "alternative to the /PARTITION suffix of the TOPIC argument")
 	cmd.Flags().StringVar(&f.policy, "policy", "", "alternative to the POLICY argument")
@@ -125,14 +133,15 @@ func (f *explainFlags) read(args []string) (err error) {
 }
 
 func (f *explainFlags) query(ctx context.Context, node *client.Client) ([]client.Proposal, error) {
-	if !isModuleFile(f.policy) {
-		return node.ExplainPolicy(ctx, f.topic, f.partition, f.policy, f.config)
+	q := client.RetentionQuery{Policy: f.policy, Settings: f.config, DataSet: f.dataSet}
+	if isModuleFile(f.policy) {
+		module, signature, err := readSigned(f.policy)
+		if err != nil {
+			return nil, err
+		}
+		q.Module, q.Signature = module, strings.TrimSpace(signature)
 	}
-	module, signature, err := readSigned(f.policy)
-	if err != nil {
-		return nil, err
-	}
-	return node.ExplainModule(ctx, f.topic, f.partition, module, strings.TrimSpace(signature), f.config)
+	return node.ExplainRetention(ctx, f.topic, f.partition, q)
 }
 
 func printProposals(w io.Writer, all []client.Proposal) error {

@@ -83,6 +83,9 @@ func printInspection(w io.Writer, m wasm.Inspection) error {
 	if man.DropSuperseded {
 		line("superseded records", "dropped by the node")
 	}
+	if len(man.Fields) > 0 {
+		line("fields", words(man.Fields))
+	}
 	line("memory", human.Count(int(m.Pages), "page")+" of 64 KiB initially")
 	line("imports", words(m.Imports))
 	line("reasons", words(man.Reasons))

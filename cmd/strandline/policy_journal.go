@@ -60,6 +60,9 @@ func printJournal(w io.Writer, all []client.PolicyDecision) error {
 		if d.Error != "" {
 			notDone = "failed: " + d.Error
 		}
+		if d.DataSet != "" {
+			d.Policy += " with " + d.DataSet
+		}
 		if d.Shadow {
 			notDone = "shadow policy " + notDone
 		}

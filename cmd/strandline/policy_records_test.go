@@ -147,7 +147,8 @@ func TestKeepVersionsExample(t *testing.T) {
 }
 
 func TestRedactFieldExample(t *testing.T) {
-	const old, young, redacted = `{"id":1,"email":"ada@example.org"}`, `{"email":"bob@example.org"}`, `{"email":"REDACTED","id":1}`
+	const old, young = `{"id":1,"email":"ada@example.org"}`, `{"email":"bob@example.org"}`
+	const redacted = `{"id":1,"email":"REDACTED"}`
 	for _, language := range []string{"go", "rust"} {
 		t.Run(language, func(t *testing.T) {
 			s, module := startExample(t, "redact-field", language, "cleanup.policy=compact")
@@ -167,6 +168,9 @@ func TestRedactFieldExample(t *testing.T) {
 			s.shows(`"policy_replaced": 1`, "policy", "journal", "c", "--json")
 			if out := s.must("topic", "compact", "c"); strings.Contains(out, "replaced") {
 				t.Errorf("the second pass: %s", out)
+			}
+			if language == "rust" {
+				redactsEveryFormat(t, module)
 			}
 		})
 	}

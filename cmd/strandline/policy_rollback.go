@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -52,8 +54,11 @@ func checkCompactionRollback(c *cobra.Command, a *adminFlags, topic string, yes 
 	if p.Compaction.DataSet != p.Compaction.PreviousDataSet {
 		changes["strandline.compaction.policy.dataset"] = &p.Compaction.PreviousDataSet
 	}
+	if p.Compaction.Format != p.Compaction.PreviousFormat {
+		changes[formatSetting] = new(cmp.Or(p.Compaction.PreviousFormat, "json"))
+	}
 	if p.Compaction.PreviousRules != "" {
-		changes[rulesSetting], changes[formatSetting] = &p.Compaction.PreviousRules, &p.Compaction.PreviousFormat
+		changes[rulesSetting] = &p.Compaction.PreviousRules
 	} else if p.Compaction.Rules != "" {
 		changes[rulesSetting] = nil
 	}

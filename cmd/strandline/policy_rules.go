@@ -32,19 +32,28 @@ type ruleFlags struct {
 }
 
 func (f *ruleFlags) add(cmd *cobra.Command, defaultFormat string) {
+	f.addFile(cmd)
+	addValueFormat(cmd, &f.format, defaultFormat)
+}
+
+func (f *ruleFlags) addFile(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.file, "rules", "", "YAML file with rules that drop records and redact fields")
-	cmd.Flags().StringVar(&f.format, "value-format", "",
-		"format of the values that --rules read: json, avro or protobuf (default: "+defaultFormat+")")
+}
+
+func addValueFormat(cmd *cobra.Command, to *string, defaultFormat string) {
+	cmd.Flags().StringVar(to, "value-format", "",
+		"format of the values whose fields rules or the policy read: json, avro or protobuf (default: "+defaultFormat+")")
 }
 
 // selectsRules reports whether the command concerns rules. It rejects the flags that do not go with its mode.
-func selectsRules(c *cobra.Command, onlyWith, notWith []string) (bool, error) {
-	selected, wrong, text := c.Flags().Changed("rules"), append(onlyWith, "value-format"), "--%s requires --rules"
-	if selected {
-		wrong, text = notWith, "--%s does not apply to --rules"
+func selectsRules(c *cobra.Command, notWith ...string) (bool, error) {
+	selected := c.Flags().Changed("rules")
+	if i := slices.IndexFunc(notWith, c.Flags().Changed); selected && i >= 0 {
+		return selected, usageError{fmt.Errorf("--%s does not apply to --rules", notWith[i])}
 	}
-	if i := slices.IndexFunc(wrong, c.Flags().Changed); i >= 0 {
-		return selected, usageError{fmt.Errorf(text, wrong[i])}
+	format := field.Format(c.Flags().Lookup("value-format").Value.String())
+	if !slices.Contains([]field.Format{"", field.JSON, field.Avro, field.Protobuf}, format) {
+		return selected, usageError{fmt.Errorf("--value-format must be json, avro or protobuf, not %q", format)}
 	}
 	if kind := c.Flags().Lookup("kind"); selected && kind != nil && kind.Value.String() == "retention" {
 		return selected, usageError{errors.New("--rules apply to compaction only")}
@@ -54,9 +63,6 @@ func selectsRules(c *cobra.Command, onlyWith, notWith []string) (bool, error) {
 
 // read returns the text of the file as UTF-8 with line feeds, and the rules in it.
 func (f *ruleFlags) read() (string, *rules.Set, error) {
-	if !slices.Contains([]field.Format{"", field.JSON, field.Avro, field.Protobuf}, field.Format(f.format)) {
-		return "", nil, usageError{fmt.Errorf("--value-format must be json, avro or protobuf, not %q", f.format)}
-	}
 	text, err := readText(f.file, rules.MaxBytes)
 	if err != nil {
 		return "", nil, usageError{fmt.Errorf("read --rules: %w", err)}
@@ -114,11 +120,10 @@ func (t *ruleTotals) add(partition string, r *client.RuleReport) {
 
 // print writes a table of the rules, and warns of those that may not do what their author meant.
 func (t *ruleTotals) print(w io.Writer) error {
-	if len(t.Rules) == 0 {
-		return nil
-	}
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "LINE\tMATCHED\tFIELD MISSING OR OF ANOTHER TYPE\tRULE")
+	if len(t.Rules) > 0 {
+		fmt.Fprintln(table, "LINE\tMATCHED\tFIELD MISSING OR OF ANOTHER TYPE\tRULE")
+	}
 	for _, r := range t.Rules {
 		human.Fprintf(table, "%d\t%d\t%d\t%s\n", r.Line, r.Matched, r.Skipped, r.Rule)
 	}
@@ -133,7 +138,7 @@ func (t *ruleTotals) print(w io.Writer) error {
 		}
 	}
 	if t.Undecoded > 0 {
-		human.Fprintf(w, "warning: the rules left %s unchanged that they could not decode; first, offset %d of %s: %s\n",
+		human.Fprintf(w, "warning: the policy left %s unchanged that it could not decode; first, offset %d of %s: %s\n",
 			human.Count(t.Undecoded, "record"), t.UndecodedOffset, t.undecodedIn, t.UndecodedCause)
 	}
 	return err

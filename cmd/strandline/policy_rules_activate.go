@@ -23,9 +23,6 @@ func activateRules(
 		return err
 	}
 	changes[rulesSetting] = &text
-	if f.format != "" {
-		changes[formatSetting] = &f.format
-	}
 	node := a.client()
 	preview, err := node.PreviewConfigs(c.Context(), topic, changes)
 	if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -49,11 +50,11 @@ func (f *explainFlags) explainRules(c *cobra.Command, a *adminFlags, subject str
 	}
 	switch {
 	case a.json:
-		return printJSON(c, map[string]any{"topic": f.topic, "partitions": passes})
+		return cmp.Or(printJSON(c, map[string]any{"topic": f.topic, "partitions": passes}), f.checkPasses(passes...))
 	case one:
-		return nil
+		return f.checkPasses(passes...)
 	case len(totals.Rules) == 0:
 		human.Fprintf(c.OutOrStdout(), "%s has no records to try the rules on\n", subject)
 	}
-	return totals.print(c.OutOrStdout())
+	return cmp.Or(totals.print(c.OutOrStdout()), f.checkPasses(passes...))
 }

@@ -70,6 +70,11 @@ func TestRulesFromDryRunToRollback(t *testing.T) {
 	s.expect(0, "policy explain c --sample"+rules, "c/0 dry run: "+counts, "c/1 dry run", "1 1 2 drop when value.deleted",
 		`after: {"email":"REDACTED"}`, "line 3 matched no record", "offset 3 of c/0: the value is not valid JSON")
 	s.expect(0, "policy explain c --key b"+rules, "dropped by the policy line 1: drop when value.deleted")
+	s.expect(0, "policy explain c --check"+rules)
+	s.must("topic", "config", "c", "--set", percentSetting+"=10")
+	s.expect(0, "policy explain c"+rules, "the compaction pass would fail")
+	s.expect(1, "policy explain c --check --json"+rules, "the compaction of c/0 would fail")
+	s.must("topic", "config", "c", "--unset", percentSetting)
 	s.expect(2, "policy activate c"+rules, "1 record that the policy drops", "pass --yes")
 	s.expect(2, "policy activate c --yes --max-percent 10"+rules, "add --max-percent 100")
 	s.wantValues(before...)

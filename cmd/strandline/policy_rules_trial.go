@@ -20,15 +20,15 @@ import (
 )
 
 // testRules prints how a rule file decides the author's records.
-func testRules(c *cobra.Command, f *trialFlags, file ruleFlags, schemaFlags []string) error {
+func testRules(c *cobra.Command, f *trialFlags, file ruleFlags) error {
 	_, set, err := file.read()
 	if err != nil {
 		return err
 	}
 	if f.records == "" || set.NeedsDataSet() != (f.dataSet != "") {
-		return usageError{errors.New("--rules requires --records, and --dataset exactly if a rule calls listed()")}
+		return usageError{errors.New("--rules requires --records, and --dataset exactly if a rule reads a data set")}
 	}
-	schemas, format, err := readSchemas(schemaFlags, field.Format(file.format))
+	schemas, format, err := readSchemas(f.schemas, field.Format(f.format))
 	if err != nil {
 		return usageError{err}
 	}
@@ -44,7 +44,7 @@ func testRules(c *cobra.Command, f *trialFlags, file ruleFlags, schemaFlags []st
 	}
 	in := rules.Inputs{Decoder: field.NewDecoder(format, schemas.find)}
 	if f.dataSet != "" {
-		if in.DataSet, err = f.readDataSet(c); err != nil {
+		if in.DataSet, err = f.readDataSet(c, set.NeedsValues()); err != nil {
 			return fmt.Errorf("--dataset %s: %w", f.dataSet, err)
 		}
 	}

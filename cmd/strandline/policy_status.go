@@ -92,6 +92,9 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 		return err
 	}
 	for _, t := range all {
+		if t.DataSet != "" {
+			human.Fprintf(w, "%s retention policy's data set: %s\n", t.Topic, t.DataSet)
+		}
 		printCompactionPolicy(w, t)
 		if t.Reverted != "" {
 			human.Fprintf(w, "%s: the policy was rolled back automatically: %s\n", t.Topic, t.Reverted)

@@ -3,10 +3,12 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -18,8 +20,11 @@ import (
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/policies"
+	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/wasm"
 )
 
 // trialFlags select the module, the input and the limits of the commands that run a policy locally.
@@ -27,6 +32,8 @@ type trialFlags struct {
 	module, records, config string
 	nodeConfig              string
 	dataSet, keyEncoding    string
+	format                  string
+	schemas                 []string
 	uncompacted             bool
 	node                    adminFlags // without a default address, so that the commands work offline
 
@@ -52,7 +59,11 @@ func (f *trialFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.module, "module", "", "use this prebuilt .wasm file instead of building DIR (see policy attach)")
 	flags.StringVar(&f.records, "records", "", `file with the output of "topic consume --json", or - for standard input`)
 	flags.StringVar(&f.config, "config", "", "settings of the policy, as a JSON object or @FILE")
-	flags.StringVar(&f.dataSet, "dataset", "", "file with the keys of the policy's data set, one per line")
+	flags.StringVar(&f.dataSet, "dataset", "",
+		"file with the keys of the policy's data set, one per line, and their values in a second column if it needs them")
+	addValueFormat(cmd, &f.format, "that of --schema, or json")
+	flags.StringArrayVar(&f.schemas, "schema", nil,
+		"schema of the values, as [ID=]FILE[,REFERENCE...]; without an ID it serves all records (repeatable)")
 	addKeyEncoding(cmd, &f.keyEncoding)
 	flags.BoolVar(&f.uncompacted, "uncompacted", false, "treat --records as those of a topic that is not compacted")
 	flags.StringVar(&f.node.address, "admin", "", "use the policy limits of the node at this admin address")
@@ -60,9 +71,16 @@ func (f *trialFlags) add(cmd *cobra.Command) {
 }
 
 // open returns a host with the node's limits, and the author's input.
-func (f *trialFlags) open(c *cobra.Command, verbose bool) (h author.Host, s author.Sample, err error) {
+func (f *trialFlags) open(c *cobra.Command, module []byte, verbose bool) (h author.Host, s author.Sample, err error) {
 	if h.Grant, err = f.grant(c); err != nil {
 		return h, s, err
+	}
+	found, err := wasm.Inspect(module)
+	if err != nil {
+		return h, s, err
+	}
+	if h.Format, h.Schemas, err = f.schemasFor(found.Manifest); err != nil {
+		return h, s, usageError{err}
 	}
 	config, err := readPolicyConfig(f.config)
 	if err != nil {
@@ -77,7 +95,7 @@ func (f *trialFlags) open(c *cobra.Command, verbose bool) (h author.Host, s auth
 		}
 	}
 	if f.dataSet != "" {
-		if h.DataSet, err = f.readDataSet(c); err != nil {
+		if h.DataSet, err = f.readDataSet(c, found.Manifest.Needs.DataSetValues); err != nil {
 			return h, s, fmt.Errorf("--dataset %s: %w", f.dataSet, err)
 		}
 	}
@@ -86,7 +104,27 @@ func (f *trialFlags) open(c *cobra.Command, verbose bool) (h author.Host, s auth
 	return h, s, err
 }
 
-func (f *trialFlags) readDataSet(c *cobra.Command) (plugins.DataSet, error) {
+// schemasFor returns the format and the schemas with which a module reads its fields.
+func (f *trialFlags) schemasFor(m plugins.Manifest) (field.Format, field.Lookup, error) {
+	if len(m.Fields) == 0 && (f.format != "" || len(f.schemas) > 0) {
+		return "", nil, errors.New(`--schema and --value-format require --rules, or "fields" in policy.json`)
+	}
+	schemas, format, err := readSchemas(f.schemas, field.Format(f.format))
+	if err != nil {
+		return "", nil, err
+	}
+	paths, err := rules.PathsOf(m)
+	return format, schemas.find, cmp.Or(err, paths.CheckSchemas(slices.Collect(maps.Values(schemas))))
+}
+
+func (f *trialFlags) readDataSet(c *cobra.Command, values bool) (plugins.DataSet, error) {
+	if values {
+		rows, err := (&keyFileFlags{encoding: f.keyEncoding, column: "1"}).readValues(c, f.dataSet, "2")
+		if err != nil {
+			return nil, err
+		}
+		return policies.ReadValues(rows, f.keyEncoding)
+	}
 	keys, err := openKeyFile(c, f.dataSet)
 	if err != nil {
 		return nil, err

@@ -17,12 +17,6 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	dir, err := os.MkdirTemp("", "cargo-")
-	if err != nil {
-		panic(err)
-	}
-	defer os.RemoveAll(dir)
-	cargoTarget = dir
 	m.Run()
 }
 

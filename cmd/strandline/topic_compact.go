@@ -216,7 +216,7 @@ func printPass(w io.Writer, topic string, pass client.CompactionPass) {
 	}
 	human.Fprintf(w, "%s/%d: %s; %s\n", topic, pass.Partition, countsText(pass.CompactionCounts), rewritten)
 	if r := pass.RuleReport; r != nil && r.Undecoded > 0 {
-		human.Fprintf(w, "  the first record that the rules could not decode is at offset %d: %s\n",
+		human.Fprintf(w, "  the first record that the policy could not decode is at offset %d: %s\n",
 			r.UndecodedOffset, r.UndecodedCause)
 	}
 	if pass.Pinned > 0 {
@@ -273,7 +273,7 @@ func countsText(n client.CompactionCounts) string {
 		for _, rule := range r.Rules {
 			tooCostly = max(tooCostly, rule.TooCostly)
 		}
-		add(r.Undecoded, "not decoded by the rules")
+		add(r.Undecoded, "not decoded by the policy")
 		add(tooCostly, "over the cost limit of a rule")
 	}
 	add(n.Keyless, "dropped for having no key")

@@ -32,6 +32,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/users"
@@ -91,6 +92,7 @@ type Server struct {
 	probes       net.Listener
 	servers      []*http.Server
 	started      startup
+	rules        topicconfig.RuleCache
 	recordMemory *semaphore.Weighted // memory budget for records in requests and responses, in bytes
 	bodies       *semaphore.Weighted // memory budget for partially received produce bodies, in bytes
 

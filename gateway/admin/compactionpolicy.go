@@ -77,7 +77,11 @@ func (s *Server) explainCompaction(w http.ResponseWriter, r *http.Request) error
 	defer done()
 	explain := func(p partition.Policy) error {
 		topic := o.Identity().Name.Topic
-		if q.Policy, err = s.withDataSet(ctx, topic, s.withRules(topic, p), params.Get("dataset")); err != nil {
+		p = s.withRules(topic, p, params.Get("format"))
+		if q.Policy, err = s.withDataSet(ctx, topic, p, params.Get("dataset")); err != nil {
+			return err
+		}
+		if err := s.o.Policies.CheckSchemas(ctx, topic, q.Policy); err != nil {
 			return err
 		}
 		result, err := o.ExplainCompaction(ctx, q)

@@ -26,7 +26,11 @@ func (s *Server) pushDataSet(w http.ResponseWriter, r *http.Request) error {
 	ctx, done := s.longRequestContext(r)
 	defer done()
 	keys := &longBody{ctx, r.Body, http.NewResponseController(w)}
-	d, err := s.o.Policies.PushDataSet(ctx, r.PathValue("dataset"), keys, r.URL.Query().Get("encoding"))
+	push := s.o.Policies.PushDataSet
+	if r.URL.Query().Get("values") == "true" {
+		push = s.o.Policies.PushDataSetValues
+	}
+	d, err := push(ctx, r.PathValue("dataset"), keys, r.URL.Query().Get("encoding"))
 	if err != nil {
 		_, _ = io.Copy(io.Discard, keys) // a client that is still sending would miss the response
 		return err
@@ -68,16 +72,17 @@ func (s *Server) listDataSets(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) dataSetOf(d policies.DataSet) client.DataSet {
 	out := client.DataSet{
-		Name: d.Name, Version: d.Version, Keys: d.Keys, Bytes: d.Bytes, PushedAt: d.PushedAt.UTC(),
+		Name: d.Name, Version: d.Version, Keys: d.Keys, Bytes: d.Bytes, PushedAt: d.PushedAt.UTC(), Values: d.Values,
 		Topics: []string{}, ShadowTopics: []string{}, RollbackTopics: []string{},
 	}
 	for _, t := range s.o.Broker.Catalog().Topics() {
-		switch active, shadow, previous := s.o.Broker.CompactionPolicyOf(t); d.String() {
-		case active.DataSet:
+		active, shadow, previous := s.o.Broker.CompactionPolicyOf(t)
+		switch retention, before := s.o.Broker.PolicyOf(t); d.String() {
+		case active.DataSet, retention.DataSet:
 			out.Topics = append(out.Topics, t.Name)
-		case shadow.DataSet:
+		case shadow.DataSet, s.o.Broker.ShadowOf(t).DataSet:
 			out.ShadowTopics = append(out.ShadowTopics, t.Name)
-		case previous.DataSet:
+		case previous.DataSet, before.DataSet:
 			out.RollbackTopics = append(out.RollbackTopics, t.Name)
 		}
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -187,7 +188,7 @@ func (s *Server) policyOf(ctx context.Context, t control.Topic) client.TopicPoli
 	p, before := s.o.Broker.PolicyOf(t)
 	out := client.TopicPolicy{
 		Topic: t.Name, Digest: p.Module, Settings: p.Settings, Shadow: s.o.Broker.ShadowOf(t).Module, Previous: before.Module, Partitions: []client.PartitionPolicy{},
-		Compaction: s.compactionPolicyOf(ctx, t),
+		Compaction: s.compactionPolicyOf(ctx, t), DataSet: p.DataSet,
 	}
 	if p.Module == "" {
 		return out
@@ -265,7 +266,7 @@ func (s *Server) explainPolicy(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	return writeProposals(w, r, o, p)
+	return s.writeProposals(w, r, o, p)
 }
 
 // explainModule is explainPolicy for a module in the request body.
@@ -280,12 +281,24 @@ func (s *Server) explainModule(w http.ResponseWriter, r *http.Request) error {
 	}
 	q := r.URL.Query()
 	return s.o.Policies.Lend(module, q.Get("signature"), q.Get("settings"), func(p partition.Policy) error {
-		return writeProposals(w, r, o, p)
+		return s.writeProposals(w, r, o, p)
 	})
 }
 
 // writeProposals responds with the actions that a policy proposes for a partition.
-func writeProposals(w http.ResponseWriter, r *http.Request, o *partition.Owner, p partition.Policy) error {
+func (s *Server) writeProposals(w http.ResponseWriter, r *http.Request, o *partition.Owner, p partition.Policy) error {
+	if name := r.URL.Query().Get("dataset"); name != "" {
+		t, err := s.topic(r)
+		if err != nil {
+			return err
+		}
+		own, _ := s.o.Broker.PolicyOf(t)
+		if p = cmp.Or(p, own); p.Module != "" { // otherwise AskPolicy reports that there is no policy
+			if p.DataSet, err = s.o.Policies.ResolveDataSet(r.Context(), name); err != nil {
+				return err
+			}
+		}
+	}
 	proposals, err := o.AskPolicy(r.Context(), p)
 	if err != nil {
 		return err

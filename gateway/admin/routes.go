@@ -138,7 +138,11 @@ func (s *Server) userRoutes() []route {
 
 // policyRoutes require the admin scope wherever the caller can supply code, even for a dry run.
 func (s *Server) policyRoutes() []route {
-	const explainCompaction = partitionPath + "/compaction/explain?policy&settings&dataset&signature&key&offset=integer&sample=boolean"
+	const explainCompaction = partitionPath +
+		"/compaction/explain?policy&settings&dataset&format&signature&key&offset=integer&sample=boolean"
+	const pushDataSet = "POST /v1/datasets/{dataset}?encoding&values=boolean"
+	const explainPolicy = "GET " + partitionPath + "/policy?policy&settings&dataset"
+	const explainModule = "POST " + partitionPath + "/policy?settings&signature&dataset"
 	const explainRules = "POST " + partitionPath + "/rules/explain"
 	return []route{
 		{"GET /v1/policies", scopeRead, s.listPolicies, "List policies", nil, returns(policyList{})},
@@ -146,13 +150,13 @@ func (s *Server) policyRoutes() []route {
 		{"DELETE /v1/policies/{policy}", scopeAdmin, s.deletePolicy, "Delete policy", nil, noContent()},
 		{"GET /v1/policies/journal?topic&limit=integer&replay=boolean", scopeRead, s.policyJournal, "Get policy journal", nil, returns(decisionList{})},
 		{"GET /v1/datasets", scopeRead, s.listDataSets, "List data sets", nil, returns(dataSetList{})},
-		{"POST /v1/datasets/{dataset}?encoding", scopeAdmin, s.pushDataSet, "Push data set", keyFile, responses{201: client.DataSet{}}},
+		{pushDataSet, scopeAdmin, s.pushDataSet, "Push data set", keyFile, responses{201: client.DataSet{}}},
 		{"DELETE /v1/datasets/{dataset}", scopeAdmin, s.deleteDataSet, "Delete data set", nil, noContent()},
 		{"GET " + topicPath + "/policy", scopeRead, s.getPolicy, "Get policy status", nil, returns(client.TopicPolicy{})},
 		{"POST " + topicPath + "/policy/rollback", scopeAdmin, s.rollbackPolicy, "Roll back retention policy", nil, returns(client.TopicPolicy{})},
 		{"POST " + topicPath + "/compaction/rollback", scopeAdmin, s.rollbackCompaction, "Roll back compaction policy", nil, returns(client.TopicPolicy{})},
-		{"GET " + partitionPath + "/policy?policy&settings", scopeRead, s.explainPolicy, "Explain retention policy", nil, returns(proposalList{})},
-		{"POST " + partitionPath + "/policy?settings&signature", scopeAdmin, s.explainModule, "Explain retention module", wasmModule, returns(proposalList{})},
+		{explainPolicy, scopeRead, s.explainPolicy, "Explain retention policy", nil, returns(proposalList{})},
+		{explainModule, scopeAdmin, s.explainModule, "Explain retention module", wasmModule, returns(proposalList{})},
 		{"POST " + explainCompaction, scopeAdmin, s.explainCompaction, "Explain compaction", optional{wasmModule}, returns(client.CompactionPass{})},
 		{explainRules, scopeAdmin, s.explainRules, "Explain rules", client.RulesQuery{}, returns(client.CompactionPass{})},
 	}

@@ -52,13 +52,18 @@ func (s *Server) compactionPolicy(topic string) (p partition.Policy) {
 	return p
 }
 
-// withRules puts a topic's rules before a module that is being tried, as activating it would.
-func (s *Server) withRules(topic string, p partition.Policy) partition.Policy {
-	if own := s.compactionPolicy(topic); p.Module != "" && own.Rules != "" {
-		p.Rules, p.Format = own.Rules, own.Format
-		if topicconfig.RulesUseDataSet(own) {
-			p.DataSet = own.DataSet
-		}
+// withRules puts a topic's rules before a module that is being tried, as activating it would, and gives
+// it the named format or the topic's. The zero policy stands for the topic's own.
+func (s *Server) withRules(topic string, p partition.Policy, format string) partition.Policy {
+	own := s.compactionPolicy(topic)
+	if p.Module == "" && format == "" {
+		return p
+	}
+	if p = cmp.Or(p, own); p != (partition.Policy{}) {
+		p.Rules, p.Format = own.Rules, cmp.Or(format, s.topicSetting(topic, topicconfig.ValueFormat))
+	}
+	if s.rules.UseDataSet(own) {
+		p.DataSet = own.DataSet
 	}
 	return p
 }

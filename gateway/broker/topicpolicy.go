@@ -56,10 +56,7 @@ func (b *Broker) RollbackPolicy(ctx context.Context, topic string) (partition.Po
 
 // restorePolicy replaces the topic's policy if it is still from.
 func (b *Broker) restorePolicy(ctx context.Context, op, topic string, from, to partition.Policy) error {
-	ops := []ConfigOp{
-		{Name: topicconfig.PolicyModule, Value: &to.Module},
-		{Name: topicconfig.PolicySettings, Value: &to.Settings},
-	}
+	ops := topicconfig.RestoreRetention(to)
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic, _ map[string]string) error {
 		if now, _ := b.PolicyOf(t); now != from {
 			return tiers.E(tiers.Conflict, op, topic, "another request changed the topic's retention policy concurrently")
@@ -106,7 +103,7 @@ func (b *Broker) RollbackCompactionPolicy(ctx context.Context, topic string) err
 func (b *Broker) RevertCompactionPolicy(ctx context.Context, topic string, from partition.Policy, worked func(partition.Policy) bool) (to partition.Policy, err error) {
 	t, _ := b.Catalog().Topic(topic)
 	active, _, previous := b.CompactionPolicyOf(t)
-	sameRules := previous.Rules == active.Rules && previous.Format == active.Format
+	sameRules := previous.Rules == active.Rules && (active.Rules == "" || previous.Format == active.Format)
 	if active != from || previous == (partition.Policy{}) || !sameRules || !worked(previous) {
 		return to, nil
 	}
@@ -115,7 +112,7 @@ func (b *Broker) RevertCompactionPolicy(ctx context.Context, topic string, from 
 
 // restoreCompaction replaces the topic's compaction policy if it is still from.
 func (b *Broker) restoreCompaction(ctx context.Context, op, topic string, from, to partition.Policy) error {
-	ops := topicconfig.RestoreCompaction(to)
+	ops := topicconfig.RestoreCompaction(from, to)
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic, _ map[string]string) error {
 		if now, _, _ := b.CompactionPolicyOf(t); now != from {
 			return tiers.E(tiers.Conflict, op, topic, "the topic's compaction policy was changed concurrently by another request")

@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -16,23 +19,54 @@ var _ partition.CompactionPolicies = (*Catalog)(nil)
 
 // TryCompaction is Try for a compaction policy.
 func (c *Catalog) TryCompaction(ctx context.Context, p partition.Policy) error {
-	if p.Rules != "" {
-		return c.tryRules(ctx, p)
+	module, err := c.tryRules(ctx, p)
+	if err != nil || p.Module == "" {
+		return err
 	}
-	return c.try(ctx, p, plugins.Compaction)
+	if err := c.try(ctx, module, plugins.Compaction); err != nil {
+		return err
+	}
+	m, err := c.ManifestOf(ctx, module, false)
+	if err != nil {
+		return err
+	}
+	if _, err := c.pathsOf(m, p); err != nil {
+		return tiers.E(tiers.InvalidConfig, "attach policy", p.Module, "%w", err)
+	}
+	return nil
 }
 
 // OpenCompactor implements partition.CompactionPolicies.
 func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name tiers.TopicPartition, role partition.PolicyRole) (partition.Compactor, error) {
-	caller := invocation{p, name, plugins.Compaction, role}
-	if p.Rules != "" {
-		return c.openRules(ctx, caller)
-	}
-	module, err := c.openModule(ctx, caller)
+	set, err := c.compileRules(p)
 	if err != nil {
 		return nil, err
 	}
-	return module, nil
+	out := &ruleCompactor{catalog: c, caller: invocation{p, name, plugins.Compaction, role}}
+	in := rules.Inputs{Decoder: c.newDecoder(ctx, p)}
+	if set.NeedsDataSet() {
+		if in.DataSet, err = c.readDataSet(ctx, p.DataSet, set.NeedsValues()); err != nil {
+			return nil, err
+		}
+	}
+	if p.Module != "" {
+		if out.module, err = c.openModule(ctx, out.caller); err != nil {
+			return nil, err
+		}
+		in.Module = out.module
+		switch paths, err := c.pathsOf(out.module.Manifest(), p); {
+		case err != nil:
+			out.module.Close()
+			return nil, err
+		case len(paths) > 0:
+			in.Fields = paths.Codec(in.Decoder)
+			out.module.UseFields(in.Fields)
+		case p.Rules == "":
+			return out.module, nil
+		}
+	}
+	out.Stage = set.Begin(ctx, in)
+	return out, nil
 }
 
 func (c *Catalog) openModule(ctx context.Context, caller invocation) (*compactor, error) {
@@ -51,7 +85,7 @@ func (c *Catalog) openModule(ctx context.Context, caller invocation) (*compactor
 		if caller.Rules != "" && !policy.Manifest.Needs.DataSet { // the data set is that of the rules
 			p.DataSet = ""
 		}
-		set, err := c.loadDataSet(ctx, policy.Manifest, p)
+		set, err := c.loadDataSet(ctx, policy.Manifest, plugins.Compaction, p)
 		if err != nil {
 			return err
 		}
@@ -102,7 +136,8 @@ func (r *compactor) Close() {
 	if !r.invoked || r.caller.role == partition.RoleDryRun {
 		return
 	}
-	if r.task.Err() != nil && !plugins.ClassOf(r.err).OwnFault() { // an interrupted pass neither succeeds nor fails
+	interrupted := r.task.Err() != nil || errors.Is(r.err, field.ErrUnavailable)
+	if interrupted && !plugins.ClassOf(r.err).OwnFault() { // the policy has neither succeeded nor failed
 		r.catalog.metrics.addUsage(r.Manifest(), r.took, used)
 		return
 	}
@@ -125,7 +160,8 @@ func (c *Catalog) NoteCompaction(name tiers.TopicPartition, config partition.Com
 		})
 	}
 	if report := r.RuleReport; report != nil && report.Undecoded > 0 {
-		c.o.Log.Warn("rules skipped records that could not be decoded", "partition", name.String(),
+		c.metrics.undecoded.Add(float64(report.Undecoded))
+		c.o.Log.Warn("compaction policy skipped records that could not be decoded", "partition", name.String(),
 			"records", report.Undecoded, "first_offset", report.UndecodedOffset, "cause", report.UndecodedCause)
 	}
 	if r.Written > 0 || r.Probation || r.Err != nil {

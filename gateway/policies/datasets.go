@@ -38,6 +38,7 @@ type DataSet struct {
 	Keys     int
 	Bytes    int64
 	PushedAt time.Time
+	Values   bool // each key has a value
 
 	deleted bool
 }
@@ -68,8 +69,32 @@ func ReadKeys(r io.Reader, encoding string) (plugins.DataSet, error) {
 	return set, nil
 }
 
+// ReadValues is ReadKeys for lines that consist of a key, a tab and a value.
+func ReadValues(r io.Reader, encoding string) (plugins.DataSet, error) {
+	set, err := dataset.ParseValues(r, dataset.Encoding(encoding))
+	if err != nil {
+		return nil, err
+	}
+	return set.ForPolicy(), nil
+}
+
 // PushDataSet stores the keys in r as the next version of a data set. See ReadKeys for the format.
 func (c *Catalog) PushDataSet(ctx context.Context, name string, r io.Reader, encoding string) (DataSet, error) {
+	return c.pushDataSet(ctx, name, format.RecordPolicies, func() (*dataset.Set, error) {
+		return dataset.Parse(r, dataset.Encoding(encoding))
+	})
+}
+
+// PushDataSetValues is PushDataSet for the format of ReadValues.
+func (c *Catalog) PushDataSetValues(ctx context.Context, name string, r io.Reader, encoding string) (DataSet, error) {
+	return c.pushDataSet(ctx, name, format.DataSetValues, func() (*dataset.Set, error) {
+		return dataset.ParseValues(r, dataset.Encoding(encoding))
+	})
+}
+
+func (c *Catalog) pushDataSet(
+	ctx context.Context, name string, level format.Level, parse func() (*dataset.Set, error),
+) (DataSet, error) {
 	const op = "push data set"
 	next, err := parseDataSet(op, name)
 	if err != nil {
@@ -78,11 +103,11 @@ func (c *Catalog) PushDataSet(ctx context.Context, name string, r io.Reader, enc
 	if next.Version != 0 {
 		return next, tiers.E(tiers.InvalidRequest, op, name, "the node assigns the version; give only the name")
 	}
-	set, err := dataset.Parse(r, dataset.Encoding(encoding))
+	set, err := parse()
 	if err != nil {
 		return next, err
 	}
-	if err := c.require(ctx, format.RecordPolicies); err != nil {
+	if err := c.require(ctx, level); err != nil {
 		return next, err
 	}
 	versions, err := c.dataSetVersions(ctx, name+"/")
@@ -102,7 +127,7 @@ func (c *Catalog) PushDataSet(ctx context.Context, name string, r io.Reader, enc
 	return c.statDataSet(ctx, op, next)
 }
 
-// dataSetVersions lists the versions whose IDs continue with prefix, including the deleted ones,
+// dataSetVersions lists the names and versions whose IDs continue with prefix, including the deleted ones,
 // sorted by name and version.
 func (c *Catalog) dataSetVersions(ctx context.Context, prefix string) ([]DataSet, error) {
 	all, err := c.o.DataSets.List(ctx, namedSets+prefix)
@@ -111,7 +136,7 @@ func (c *Catalog) dataSetVersions(ctx context.Context, prefix string) ([]DataSet
 		if m := dataSetID.FindStringSubmatch(info.ID); m != nil {
 			version, _ := strconv.Atoi(m[2])
 			deleted := m[3] != "" || info.Reserved // either way, the number is taken and has no keys
-			out = append(out, DataSet{m[1], version, info.Keys, info.Bytes, info.StoredAt, deleted})
+			out = append(out, DataSet{Name: m[1], Version: version, deleted: deleted})
 		}
 	}
 	slices.SortFunc(out, func(a, b DataSet) int { return cmp.Or(strings.Compare(a.Name, b.Name), a.Version-b.Version) })
@@ -121,7 +146,19 @@ func (c *Catalog) dataSetVersions(ctx context.Context, prefix string) ([]DataSet
 // DataSets lists all versions of all data sets, sorted by name and version.
 func (c *Catalog) DataSets(ctx context.Context) ([]DataSet, error) {
 	all, err := c.dataSetVersions(ctx, "")
-	return slices.DeleteFunc(all, func(d DataSet) bool { return d.deleted }), err
+	var out []DataSet
+	for _, d := range all {
+		if d.deleted {
+			continue
+		}
+		switch d, err := c.statDataSet(ctx, "list data sets", d); {
+		case err == nil:
+			out = append(out, d)
+		case !errors.Is(err, dataset.ErrNotFound): // otherwise it was just deleted
+			return nil, err
+		}
+	}
+	return out, err
 }
 
 // ResolveDataSet returns the NAME@VERSION of an existing data set. NAME selects its newest version.
@@ -146,10 +183,13 @@ func (c *Catalog) ResolveDataSet(ctx context.Context, name string) (string, erro
 
 func (c *Catalog) statDataSet(ctx context.Context, op string, d DataSet) (DataSet, error) {
 	info, err := c.o.DataSets.Stat(ctx, d.id())
+	if err == nil {
+		info, err = c.o.DataSets.Describe(ctx, info)
+	}
 	if errors.Is(err, dataset.ErrNotFound) {
 		return d, errNoDataSet(op, d.String())
 	}
-	d.Keys, d.Bytes, d.PushedAt = info.Keys, info.Bytes, info.StoredAt
+	d.Keys, d.Bytes, d.PushedAt, d.Values = info.Keys, info.Bytes, info.StoredAt, info.Values
 	return d, err
 }
 
@@ -214,29 +254,49 @@ func (c *Catalog) require(ctx context.Context, level format.Level) error {
 	return gate.Require(ctx, level)
 }
 
-// checkDataSet fails unless a compaction policy has a data set exactly if it reads one. A missing one
-// could make it drop every record, and an unused one would suggest that its keys are being erased.
-func checkDataSet(m plugins.Manifest, p partition.Policy) error {
-	switch {
-	case m.Needs.DataSet && p.DataSet == "":
+// checkDataSet fails unless a policy has a data set exactly if it reads one. A missing one could make it
+// drop every record, and an unused one would suggest that its keys are being erased.
+func checkDataSet(m plugins.Manifest, kind plugins.Kind, p partition.Policy) error {
+	switch reads := m.ReadsDataSet(kind); {
+	case reads && p.DataSet == "":
 		return plugins.Fail(plugins.Config, "%s needs a data set; name one with --dataset, or in the topic setting "+
-			"strandline.compaction.policy.dataset (.shadow.dataset for a shadow policy)", m.Name)
-	case !m.Needs.DataSet && p.DataSet != "":
+			"strandline.%s.policy.dataset (.shadow.dataset for a shadow policy)", m.Name, kind)
+	case !reads && p.DataSet != "":
 		return plugins.Fail(plugins.Config, "%s does not read a data set (needs.dataset in its manifest), but would be "+
 			"given %s; remove the data set with --dataset ''", m.Name, p.DataSet)
 	}
 	return nil
 }
 
-// loadDataSet returns the data set of a compaction policy, or nil if it reads none.
-func (c *Catalog) loadDataSet(ctx context.Context, m plugins.Manifest, p partition.Policy) (plugins.DataSet, error) {
-	if err := checkDataSet(m, p); err != nil || p.DataSet == "" {
-		return nil, err
-	}
-	return c.readDataSet(ctx, p.DataSet)
+func errNoValues(name string) error {
+	return plugins.Fail(plugins.Config, "the policy looks up values, but the data set %s has only keys; "+
+		"push it with --value-column", name)
 }
 
-func (c *Catalog) readDataSet(ctx context.Context, name string) (plugins.DataSet, error) {
+// checkValues fails unless NAME@VERSION has values. It does not load the set.
+func (c *Catalog) checkValues(ctx context.Context, name string) error {
+	const op = "find data set"
+	d, err := parseDataSet(op, name)
+	if err == nil {
+		d, err = c.statDataSet(ctx, op, d)
+	}
+	if err == nil && !d.Values {
+		return tiers.E(tiers.InvalidConfig, "attach data set", "", "%w", errNoValues(name))
+	}
+	return err
+}
+
+// loadDataSet returns the data set of a module, or nil if it reads none.
+func (c *Catalog) loadDataSet(
+	ctx context.Context, m plugins.Manifest, kind plugins.Kind, p partition.Policy,
+) (plugins.DataSet, error) {
+	if err := checkDataSet(m, kind, p); err != nil || p.DataSet == "" {
+		return nil, err
+	}
+	return c.readDataSet(ctx, p.DataSet, m.Needs.DataSetValues)
+}
+
+func (c *Catalog) readDataSet(ctx context.Context, name string, needsValues bool) (plugins.DataSet, error) {
 	d, err := parseDataSet("load data set", name)
 	if err != nil {
 		return nil, err
@@ -247,6 +307,8 @@ func (c *Catalog) readDataSet(ctx context.Context, name string) (plugins.DataSet
 		return nil, plugins.Fail(plugins.Missing, "data set %s not found; push the keys again and attach the new version", d)
 	case err != nil:
 		return nil, err
+	case needsValues && !set.HasValues():
+		return nil, errNoValues(name)
 	}
-	return set, nil
+	return set.ForPolicy(), nil
 }

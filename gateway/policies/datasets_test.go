@@ -149,3 +149,16 @@ func TestSelfTestWithoutSettingsIgnoresConfigure(t *testing.T) {
 		t.Errorf("with settings: %v", err)
 	}
 }
+
+func TestOnlyValuesNeedLevel3(t *testing.T) {
+	r := newRig(t)
+	r.useGate(&levelMark{})
+	r.pushKeys(t, "ids")
+	if level := r.o.Format().Level(); level != format.RecordPolicies {
+		t.Errorf("keys raised the level to %d", level)
+	}
+	d, err := r.PushDataSetValues(t.Context(), "ids", strings.NewReader("a\t"+strings.Repeat("1", 40)), "")
+	if level := r.o.Format().Level(); err != nil || d.Keys != 1 || !d.Values || level != 3 {
+		t.Errorf("pushed %+v at level %d: %v", d, level, err)
+	}
+}

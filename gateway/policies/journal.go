@@ -60,6 +60,7 @@ func entryOf(j partition.Judgement) Entry {
 	return Entry{
 		Version: journalVersion, At: j.At.UTC(), Topic: j.Pass.Topic, Partition: j.Pass.Partition, Module: j.Policy.Module, Settings: json.RawMessage(j.Policy.Settings),
 		Expired: j.Expired, Freed: j.Freed, Cuts: append([]plugins.Cut{}, j.Cuts...), Pass: *j.Pass, Decisions: j.Decisions,
+		DataSet: j.Policy.DataSet,
 	}
 }
 
@@ -284,7 +285,8 @@ func (c *Catalog) Replay(ctx context.Context, e Entry) (same bool, err error) {
 	if e.Compaction != nil {
 		return false, errors.New("compaction policy decisions cannot be replayed: the policy journal does not store their input, because that would retain deleted records")
 	}
-	a, err := c.invoke(ctx, partition.Policy{Module: e.Module, Settings: string(e.Settings)}, &e.Pass, false)
+	p := partition.Policy{Module: e.Module, Settings: string(e.Settings), DataSet: e.DataSet}
+	a, err := c.invoke(ctx, p, &e.Pass, false)
 	if err != nil && e.Class != "" && plugins.ClassOf(err) == e.Class {
 		return true, nil
 	}

@@ -17,6 +17,7 @@ type metrics struct {
 	own          *prometheus.CounterVec
 	droppedLines *prometheus.CounterVec
 	dropped      prometheus.Counter
+	undecoded    prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) metrics {
@@ -32,9 +33,13 @@ func newMetrics(reg prometheus.Registerer) metrics {
 		dropped: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "strandline_policy_journal_left_out_total", Help: "Policy journal entries dropped because the queue was full or a write failed.",
 		}),
+		undecoded: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "strandline_policy_undecoded_records_total",
+			Help: "Records left unchanged because rules or a module could not read or edit their fields, counted in every pass.",
+		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.calls, m.seconds, m.fuel, m.own, m.droppedLines, m.dropped)
+		reg.MustRegister(m.calls, m.seconds, m.fuel, m.own, m.droppedLines, m.dropped, m.undecoded)
 	}
 	return m
 }

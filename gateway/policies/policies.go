@@ -45,7 +45,7 @@ type Options struct {
 	DataSets *dataset.Store      // nil: a store of the catalog's own, beside the modules
 	Format   func() *format.Gate // nil: the format level cannot rise
 
-	Registry           *registry.Client // nil: rules can read only JSON
+	Registry           *registry.Client // nil: only JSON without a schema ID can be decoded
 	AllowUnsignedRules bool             // rules run despite RequireSignature
 }
 

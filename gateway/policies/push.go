@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/wasm"
@@ -20,6 +21,9 @@ func (c *Catalog) Push(ctx context.Context, module []byte, signature string, rep
 		return Module{}, err
 	}
 	found, err := wasm.Inspect(module)
+	if err == nil {
+		_, err = rules.PathsOf(found.Manifest)
+	}
 	if err != nil {
 		return Module{}, tiers.E(tiers.InvalidRequest, op, digest, "%w", err)
 	}

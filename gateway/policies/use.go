@@ -1,6 +1,7 @@
 package policies
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -78,13 +79,14 @@ func (c *Catalog) Try(ctx context.Context, p partition.Policy) error {
 func (c *Catalog) try(ctx context.Context, p partition.Policy, kind plugins.Kind) error {
 	const op = "attach policy"
 	c.Forgive(p.Module) // the operator may have fixed the cause
+	needsValues := false
 	err := c.with(ctx, p, true, func(policy *wasm.Policy) error {
-		if err := checkKind(policy, kind); err != nil || kind != plugins.Compaction {
-			return err
-		}
-		return checkDataSet(policy.Manifest, p)
+		needsValues = policy.Manifest.Needs.DataSetValues
+		return cmp.Or(checkKind(policy, kind), checkDataSet(policy.Manifest, kind, p))
 	})
 	switch {
+	case err == nil && needsValues:
+		return c.checkValues(ctx, p.DataSet)
 	case err == nil:
 		return nil
 	case plugins.ClassOf(err) == plugins.Busy:
@@ -293,10 +295,15 @@ func (c *Catalog) invoke(ctx context.Context, p partition.Policy, pass *plugins.
 		if err := checkKind(policy, plugins.Retention); err != nil {
 			return err
 		}
+		set, err := c.loadDataSet(ctx, policy.Manifest, plugins.Retention, p)
+		if err != nil {
+			return err
+		}
 		r, err := policy.Begin(ctx)
 		if err != nil {
 			return err
 		}
+		r.UseDataSet(set)
 		began := time.Now()
 		a.Decisions, err = r.Retain(pass)
 		took := time.Since(began)

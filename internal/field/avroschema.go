@@ -82,13 +82,13 @@ func avroPrimitive(n *avro.SchemaNode) *shape {
 	case "double":
 		return &shape{kind: Number, encoding: float64Bits, blank: strings.Repeat("\x00", 8)}
 	case "string":
-		s := &shape{kind: String, encoding: delimited, blank: avroLong(len(Redacted)) + Redacted}
+		s := &shape{kind: String, encoding: delimited, blank: avroLong(len(Redacted)) + Redacted, logical: n.LogicalType}
 		if n.LogicalType == "uuid" {
 			s.noBlank = errors.New("it is or contains a UUID that cannot be null")
 		}
 		return s
 	case "bytes":
-		s := &shape{kind: Bytes, encoding: delimited, blank: "\x00"}
+		s := &shape{kind: Bytes, encoding: delimited, blank: "\x00", logical: n.LogicalType}
 		switch n.LogicalType { // Java cannot read a number from no bytes
 		case "decimal":
 			s.blank = "\x02\x00"
@@ -142,6 +142,7 @@ func (names avroNames) union(n *avro.SchemaNode, namespace string) (*shape, erro
 			return nil, err
 		}
 		branch := *shared
+		branch.union = s
 		if null >= 0 && (branch.kind != String || branch.noBlank != nil) {
 			branch.blank, branch.blankMembers, branch.noBlank = avroLong(null), false, nil
 		} else {

@@ -68,8 +68,8 @@ func TestValuesOfConfluentSerializers(t *testing.T) {
 	}
 }
 
-// A blank could violate a JSON Schema.
-func TestJSONWithASchemaIDIsNotDecoded(t *testing.T) {
+// A blank could violate the JSON Schema.
+func TestJSONWithASchemaIDNeedsTheSchema(t *testing.T) {
 	d := NewDecoder(JSON, nil)
 	_, inValue := d.Decode(framed('{', '}'), nil)
 	_, inHeader := d.Decode([]byte("{}"), []plugins.Header{{Key: idHeader, Value: framed()}})

@@ -12,7 +12,7 @@ import (
 // Format is the encoding of a topic's values.
 type Format string
 
-// The formats. Avro and Protobuf have Confluent's framing.
+// The formats. Avro and Protobuf have Confluent's framing, and JSON may have it with a JSON Schema.
 const (
 	JSON     Format = "json"
 	Avro     Format = "avro"
@@ -73,6 +73,10 @@ type Decoder struct {
 	frames   []frame // ordered by position
 	splices  []splice
 	seen     []int32 // a stack, for the open Protobuf messages
+
+	appended string     // the fields that Set adds to the root of a Protobuf value
+	json     subschemas // only the root of the value's JSON Schema; nil if it has none
+	payload  int        // the start of a value with a JSON Schema, after its framing
 }
 
 type lookupResult struct {
@@ -80,7 +84,7 @@ type lookupResult struct {
 	err    error
 }
 
-// NewDecoder returns a decoder. JSON needs no lookup.
+// NewDecoder returns a decoder. JSON without a schema ID needs no lookup.
 func NewDecoder(format Format, lookup Lookup) *Decoder {
 	return &Decoder{format: format, lookup: lookup, schemas: map[ID]lookupResult{}}
 }
@@ -89,15 +93,15 @@ func NewDecoder(format Format, lookup Lookup) *Decoder {
 func (d *Decoder) Decode(value []byte, headers []plugins.Header) (Value, error) {
 	d.src, d.nodes, d.frames, d.splices, d.seen = value, d.nodes[:0], d.frames[:0], d.splices[:0], d.seen[:0]
 	d.maxNodes = min(MaxFields, freeFields+fieldsPerByte*len(value))
+	d.appended, d.json = "", nil
 	var err error
 	switch {
 	case len(value) > MaxBytes:
 		err = fmt.Errorf("the value has more than %d bytes", MaxBytes)
-	case d.format == JSON && (len(value) > idBytes && value[0] == byNumber || slices.ContainsFunc(headers, holdsID)):
-		err = errors.New("the record seems to have a schema ID; for Avro or Protobuf, set strandline.value.format " +
-			"(JSON Schema is not supported)")
-	case d.format == JSON:
-		err = d.decodeJSON()
+	case d.format == JSON && (len(value) <= idBytes || value[0] > byGUID) && !slices.ContainsFunc(headers, holdsID):
+		err = d.decodeJSON(0)
+	case d.lookup == nil:
+		err = errors.New("the record seems to have a schema ID, but no schemas are available")
 	default:
 		err = d.decodeFramed(headers)
 	}
@@ -139,7 +143,7 @@ func (d *Decoder) decodeFramed(headers []plugins.Header) error {
 	if err != nil {
 		return err
 	}
-	root := schema.roots[0]
+	var root *shape
 	if d.format == Protobuf {
 		if root, framing, err = schema.message(framing); err != nil {
 			return err
@@ -149,10 +153,15 @@ func (d *Decoder) decodeFramed(headers []plugins.Header) error {
 	if inHeader {
 		start = 0
 	}
-	if d.format == Protobuf {
+	switch d.format {
+	case Protobuf:
 		return d.decodeProtobuf(root, start)
+	case Avro:
+		return d.decodeAvro(schema.roots[0], start)
+	default:
+		d.json, d.payload = schema.json, start
+		return d.decodeJSON(start)
 	}
-	return d.decodeAvro(root, start)
 }
 
 func (d *Decoder) schema(id ID) (*Schema, error) {
@@ -168,7 +177,7 @@ func (d *Decoder) schema(id ID) (*Schema, error) {
 		return nil, found.err
 	}
 	if found.err == nil && found.schema.format != d.format {
-		found.err = fmt.Errorf("schema %s has the format %s, but strandline.value.format is %s",
+		found.err = fmt.Errorf("schema %s has the format %s, not %s; set strandline.value.format",
 			id, found.schema.format, d.format)
 	}
 	if found.err != nil {

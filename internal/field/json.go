@@ -13,15 +13,15 @@ import (
 	"unicode/utf8"
 )
 
-func (d *Decoder) decodeJSON() error {
-	end, err := d.jsonValue(noParent, nil, skipSpace(d.src, 0), 0)
+func (d *Decoder) decodeJSON(start int) error {
+	end, err := d.jsonValue(noParent, nil, skipSpace(d.src, start), 0)
 	if err != nil {
 		return err
 	}
 	if end = skipSpace(d.src, end); end < len(d.src) {
 		return errJSON(end)
 	}
-	if !utf8.Valid(d.src) {
+	if !utf8.Valid(d.src[start:]) {
 		return errUTF8
 	}
 	return nil
@@ -210,10 +210,12 @@ func scanDigits(src []byte, at int) (end int) {
 	return end
 }
 
+// longestNumber is more digits than a float64 can use.
+const longestNumber = 400
+
 // jsonNumber implements Value.Number for JSON.
 func jsonNumber(text []byte) any {
-	const longest = 400 // more digits than a float64 can use
-	if len(text) > longest {
+	if len(text) > longestNumber {
 		return nil
 	}
 	if bytes.ContainsAny(text, ".eE") {

@@ -135,7 +135,7 @@ func (records protoRecords) record(m protoreflect.MessageDescriptor) *record {
 	records[m.FullName()] = r
 	for i := range fields.Len() {
 		f := fields.Get(i)
-		added := &member{name: []byte(f.Name()), shape: records.field(f), slot: i}
+		added := &member{name: []byte(f.Name()), shape: records.field(f), number: f.Number(), slot: i}
 		if oneof := f.ContainingOneof(); oneof != nil {
 			added.slot = oneof.Fields().Get(0).Index()
 		}
@@ -163,7 +163,8 @@ func (records protoRecords) field(f protoreflect.FieldDescriptor) *shape {
 		return s
 	}
 	s := records.single(f)
-	if f.Cardinality() != protoreflect.Required && f.Kind() != protoreflect.StringKind {
+	s.required = f.Cardinality() == protoreflect.Required
+	if !s.required && f.Kind() != protoreflect.StringKind {
 		s.blank, s.noBlank = "", nil
 	}
 	return s

@@ -24,7 +24,12 @@ type frame struct{ head, start, end int32 }
 // A string becomes Redacted. Anything else becomes null where the schema allows that, and otherwise the
 // zero value of its type. If the schema allows neither, Redact fails and the value must not be edited.
 func (d *Decoder) Redact(path Path) (found bool, err error) {
-	if found, err = d.redactBelow(&d.nodes[0], path); err != nil {
+	if d.json != nil {
+		found, err = d.redactWithin(path)
+	} else {
+		found, err = d.redactBelow(&d.nodes[0], path)
+	}
+	if err != nil {
 		return false, fmt.Errorf("%s cannot be redacted: %w", path, err)
 	}
 	return found, nil
@@ -75,12 +80,12 @@ func (d *Decoder) blank(n *node) error {
 
 // Edited appends the value with the marked changes to dst. Without any, it returns dst and false.
 func (d *Decoder) Edited(dst []byte) (_ []byte, changed bool) {
-	if len(d.splices) == 0 {
+	if len(d.splices) == 0 && d.appended == "" {
 		return dst, false
 	}
 	slices.SortFunc(d.splices, func(a, b splice) int { return cmp.Or(int(a.from-b.from), int(b.end-a.end)) })
 	e := editor{src: d.src, splices: d.splices, frames: d.frames, zigzag: d.format == Avro}
-	out := e.appendRange(dst, 0, int32(len(d.src)))
+	out := append(e.appendRange(dst, 0, int32(len(d.src))), d.appended...)
 	return out, !bytes.Equal(out[len(dst):], d.src)
 }
 

@@ -4,6 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // Limits of a schema together with its references.
@@ -15,10 +18,11 @@ const (
 // File is the text of a schema. The name of a Protobuf file is, or ends in, the path that imports it.
 type File struct{ Name, Text string }
 
-// Schema is a compiled Avro or Protobuf schema. It is safe for concurrent use.
+// Schema is a compiled Avro, Protobuf or JSON schema. It is safe for concurrent use.
 type Schema struct {
 	format Format
-	roots  []*shape // the type of an Avro schema, or the top-level messages of a Protobuf file
+	roots  []*shape   // the type of an Avro schema, or the top-level messages of a Protobuf file
+	json   subschemas // only the root of a JSON Schema
 }
 
 // shape is the type of a field at one place in a schema.
@@ -26,12 +30,15 @@ type shape struct {
 	kind     Kind
 	encoding encoding
 	unsigned bool
-	narrow   bool // the number has 32 bits
-	size     int  // of an Avro fixed
+	narrow   bool   // the number has 32 bits
+	size     int    // of an Avro fixed
+	required bool   // a Protobuf field is
+	logical  string // the logical type of an Avro string or bytes
 
 	record   *record          // of an Object that is not a map; shared by all places with that type
 	element  *shape           // of a List or a map
 	branches []*shape         // of an Avro union, which is never the shape of a node
+	union    *shape           // of which it is a branch
 	symbols  map[int64][]byte // of an enum
 	key      *shape           // of a Protobuf map
 	packed   *shape           // element, in the packed form of a repeated Protobuf field
@@ -77,6 +84,7 @@ type member struct {
 	shape *shape
 
 	// Protobuf only.
+	number protowire.Number
 	slot   int   // shared by the members of a oneof
 	absent *node // the value of a field without explicit presence that is not on the wire
 }
@@ -104,6 +112,8 @@ func Compile(format Format, file File, references []File) (_ *Schema, err error)
 		return compileAvro(file, references)
 	case format == Protobuf:
 		return compileProtobuf(file, references)
+	case format == JSON:
+		return compileJSONSchema(file, references)
 	}
 	return nil, fmt.Errorf("schemas in the format %s are not supported", format)
 }
@@ -112,10 +122,18 @@ func Compile(format Format, file File, references []File) (_ *Schema, err error)
 func (s *Schema) Format() Format { return s.format }
 
 // Has reports whether a value of the schema can have a field at a path.
-func (s *Schema) Has(path Path) bool { return len(s.shapesAt(path)) > 0 }
+func (s *Schema) Has(path Path) bool {
+	if s.json != nil {
+		return s.json.has(path)
+	}
+	return len(s.shapesAt(path)) > 0
+}
 
 // CheckRedact fails if a value of the schema can have a field at a path that cannot be redacted.
 func (s *Schema) CheckRedact(path Path) error {
+	if err := s.json.at(path).checkRedact(map[*jsonschema.Schema]bool{}); err != nil {
+		return fmt.Errorf("%s cannot be redacted: %w", path, err)
+	}
 	visited := map[*record]bool{}
 	for todo := s.shapesAt(path); len(todo) > 0; todo = todo[1:] {
 		switch next := todo[0]; {

@@ -96,8 +96,11 @@ func New(c Config) (*Client, error) {
 	return &Client{api: api, now: c.Now, cache: map[field.ID]entry{}}, err
 }
 
-// Schema returns the schema with an ID.
+// Schema returns the schema with an ID. A nil Client has none.
 func (c *Client) Schema(ctx context.Context, id field.ID) (*field.Schema, error) {
+	if c == nil {
+		return nil, errors.New("the record seems to have a schema ID, but schema_registry.url is not set")
+	}
 	c.mu.Lock()
 	e, ok := c.cache[id]
 	c.mu.Unlock()
@@ -185,10 +188,9 @@ func (f *fetch) compile(ctx context.Context, id field.ID) (_ *field.Schema, err 
 	if err != nil {
 		return nil, classify(err)
 	}
-	format, ok := map[sr.SchemaType]field.Format{sr.TypeAvro: field.Avro, sr.TypeProtobuf: field.Protobuf}[found.Type]
-	if !ok {
-		return nil, errors.New("JSON Schema is not supported")
-	}
+	format := map[sr.SchemaType]field.Format{
+		sr.TypeAvro: field.Avro, sr.TypeProtobuf: field.Protobuf, sr.TypeJSON: field.JSON,
+	}[found.Type]
 	if err := f.addReferences(ctx, found.Schema); err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func TestOnlyTheRegistrysOwnAnswerMakesASchemaUnusable(t *testing.T) {
 		{404, `{"error_code": 40403}`, false},
 		{200, `{"schema": "{"}`, false},
 		{200, circular, false},
-		{200, `{"schema": "{}", "schemaType": "JSON"}`, false},
+		{200, `{"schema": "{", "schemaType": "JSON"}`, false},
 		{404, `{"error_code": 404}`, true},
 		{401, "wrong password: dummy-password", true},
 		{500, `{"error_code": 50001}`, true},

@@ -2,10 +2,11 @@
 // these types, so that their two CompactionCounts stay convertible.
 package rulereport
 
-// Report describes how a topic's rules applied to the records of a pass or a dry run.
+// Report describes how a topic's rules applied to the records of a pass or a dry run. A module that
+// reads fields has one too, even without rules.
 type Report struct {
 	Rules []Count `json:"rules"`
-	// Undecoded counts the records that a rule could not read or redact, and that no other rule dropped.
+	// Undecoded counts the records whose fields could not be read or edited, and that no other rule dropped.
 	Undecoded       int64  `json:"undecoded"`
 	UndecodedOffset int64  `json:"undecoded_offset,omitempty"` // of the first one
 	UndecodedCause  string `json:"undecoded_cause,omitempty"`  // of the first one

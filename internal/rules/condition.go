@@ -20,6 +20,7 @@ const (
 	timestampVariable = "timestamp"
 	ageVariable       = "age"
 	listedFunction    = "listed"
+	lookupFunction    = "lookup"
 )
 
 // strictOperators maps CEL's operators that accept operands of different types to functions that do
@@ -37,14 +38,16 @@ func newEnvironment(s *scope) (*cel.Env, error) {
 		return cel.Function(name, cel.Overload(name, []*cel.Type{cel.DynType, cel.DynType}, cel.BoolType, binding))
 	}
 	listed := []cel.FunctionOpt{cel.SingletonUnaryBinding(s.listed)}
+	lookup := []cel.FunctionOpt{cel.SingletonUnaryBinding(s.lookup)}
 	for _, t := range []*cel.Type{cel.StringType, cel.BytesType, cel.IntType, cel.UintType} {
 		listed = append(listed, cel.Overload(listedFunction+"_"+t.String(), []*cel.Type{t}, cel.BoolType))
+		lookup = append(lookup, cel.Overload(lookupFunction+"_"+t.String(), []*cel.Type{t}, cel.StringType))
 	}
 	return cel.NewEnv(
 		cel.Variable(keyVariable, cel.StringType), cel.Variable(valueVariable, cel.DynType),
 		cel.Variable(headersVariable, cel.MapType(cel.StringType, cel.StringType)),
 		cel.Variable(timestampVariable, cel.TimestampType), cel.Variable(ageVariable, cel.DurationType),
-		cel.Function(listedFunction, listed...),
+		cel.Function(listedFunction, listed...), cel.Function(lookupFunction, lookup...),
 		strict(operators.Equals, cel.BinaryBinding(s.equal)), strict(operators.NotEquals, cel.BinaryBinding(s.unequal)),
 		strict(operators.In, cel.BinaryBinding(s.among)),
 		cel.CrossTypeNumericComparisons(true), cel.EnableErrorOnBadPresenceTest(true), cel.ParserRecursionLimit(50),
@@ -116,7 +119,8 @@ func explainIssue(f file, n *yaml.Node, issues *cel.Issues) error {
 	text, _, _ = strings.Cut(text, " expecting {")
 	switch {
 	case strings.HasPrefix(text, "undeclared reference"):
-		text += "; a condition can use key, value.FIELD, headers, timestamp, age and listed(), and strings need quotes"
+		text += "; a condition can use key, value.FIELD, headers, timestamp, age, listed() and lookup(), " +
+			"and strings need quotes"
 	case strings.HasPrefix(text, "invalid "+overloads.TypeConvertDuration):
 		text += `; the largest unit is hours, as in duration("720h")`
 	case strings.ContainsAny(text, "\u2018\u2019\u201c\u201d"):

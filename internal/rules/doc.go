@@ -1,5 +1,6 @@
 // Package rules compiles a topic's rules, which drop records and redact fields, and applies them as
-// a stage of a compaction pass. The package does no I/O.
+// a stage of a compaction pass. It also reads and edits fields for the module that follows them. The package
+// does no I/O.
 //
 // What a rule removes is gone for good, so every doubt keeps the record:
 //

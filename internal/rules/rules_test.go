@@ -27,7 +27,7 @@ func begin(t *testing.T, text string, module Module) *Stage {
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
-	return set.Begin(t.Context(), Inputs{field.NewDecoder(field.JSON, nil), keySet{"42", "k"}, module})
+	return set.Begin(t.Context(), Inputs{field.NewDecoder(field.JSON, nil), keySet{"42", "k"}, module, nil})
 }
 
 func record(value string) plugins.Record {
@@ -121,8 +121,8 @@ func TestCostlyConditionKeepsTheRecord(t *testing.T) {
 	manyFields, manyOperations := `value.l.all(a, size(value.l) > 0) || true`, `[value.l].all(l, l.all(a, l.all(b, true)))`
 	for _, condition := range []string{manyFields, manyOperations} {
 		st := begin(t, dropRule(condition), nil)
-		if got := results(t, st, 0, record(value)); got[0] != "keep" || st.report.Rules[0].TooCostly != 1 {
-			t.Errorf("%v, %+v", got, st.report)
+		if got := results(t, st, 0, record(value)); got[0] != "keep" || st.RuleReport().Rules[0].TooCostly != 1 {
+			t.Errorf("%v, %+v", got, st.RuleReport())
 		}
 	}
 }
@@ -164,8 +164,9 @@ func TestStage(t *testing.T) {
 
 func TestRedactionThatGrowsTooMuchIsCounted(t *testing.T) {
 	st := begin(t, "- redact: '[*]'", nil)
-	if got := results(t, st, 0, record("["+strings.Repeat(`"",`, 99)+"0]")); got[0] != "keep" || st.report.Undecoded != 1 {
-		t.Errorf("%v, %+v", got, st.report)
+	grown := record("[" + strings.Repeat(`"",`, 99) + "0]")
+	if got := results(t, st, 0, grown); got[0] != "keep" || st.RuleReport().Undecoded != 1 {
+		t.Errorf("%v, %+v", got, st.RuleReport())
 	}
 }
 

@@ -100,22 +100,37 @@ func (s *scope) headers() ref.Val {
 	return &object{scope: s, members: all}
 }
 
-// listed looks up a string or bytes as they are, and an integer by its decimal form.
-func (s *scope) listed(v ref.Val) ref.Val {
-	var key []byte
+// keyOf takes a string or bytes as they are, and an integer by its decimal form.
+func keyOf(v ref.Val) (key []byte, ok bool) {
 	switch v := v.(type) {
 	case types.String:
-		key = []byte(v)
+		return []byte(v), true
 	case types.Bytes:
-		key = v
+		return v, true
 	case types.Int:
-		key = strconv.AppendInt(nil, int64(v), 10)
+		return strconv.AppendInt(nil, int64(v), 10), true
 	case types.Uint:
-		key = strconv.AppendUint(nil, uint64(v), 10)
-	default:
-		return unusable()
+		return strconv.AppendUint(nil, uint64(v), 10), true
 	}
-	return types.Bool(s.dataSet.Contains(key))
+	return nil, false
+}
+
+func (s *scope) listed(v ref.Val) ref.Val {
+	if key, ok := keyOf(v); ok {
+		return types.Bool(s.dataSet.Contains(key))
+	}
+	return unusable()
+}
+
+// lookup treats a missing key as a missing field, so that it never matches as an empty value would.
+func (s *scope) lookup(v ref.Val) ref.Val {
+	key, ok := keyOf(v)
+	if set, hasValues := s.dataSet.(plugins.ValuedDataSet); ok && hasValues {
+		if value, found := set.Lookup(key); found {
+			return types.String(value)
+		}
+	}
+	return unusable()
 }
 
 func isNumber(v ref.Val) bool {

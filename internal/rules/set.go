@@ -45,6 +45,9 @@ func (r *rule) String() string {
 	return text
 }
 
+// None returns a set without rules, whose stage only runs a module.
+func None() *Set { return &Set{scope: &scope{}} }
+
 // Parse compiles a rule file. A fault in the file is a *Mistake.
 func Parse(text string) (*Set, error) {
 	f, drafts, err := readFile(text)
@@ -98,12 +101,9 @@ func (s *Set) mistakeIn(r rule, at read, format string, args ...any) error {
 // Without schemas it accepts everything.
 func (s *Set) CheckSchemas(schemas []*field.Schema) error {
 	const unknown = "no schema of the topic has the field %s"
-	exists := func(p field.Path) bool {
-		return len(schemas) == 0 || slices.ContainsFunc(schemas, func(s *field.Schema) bool { return s.Has(p) })
-	}
 	for _, r := range s.rules {
 		for _, t := range r.targets {
-			if !exists(t.Path) {
+			if !anyHas(schemas, t.Path) {
 				return mistakeAt(t.at, unknown, t)
 			}
 			for _, schema := range schemas {
@@ -116,7 +116,7 @@ func (s *Set) CheckSchemas(schemas []*field.Schema) error {
 			continue
 		}
 		for _, at := range r.when.reads {
-			if !exists(at.path) {
+			if !anyHas(schemas, at.path) {
 				return s.mistakeIn(r, at, unknown, at.path)
 			}
 		}
@@ -124,12 +124,21 @@ func (s *Set) CheckSchemas(schemas []*field.Schema) error {
 	return nil
 }
 
+func anyHas(schemas []*field.Schema, p field.Path) bool {
+	return len(schemas) == 0 || slices.ContainsFunc(schemas, func(s *field.Schema) bool { return s.Has(p) })
+}
+
 // Len returns the number of rules.
 func (s *Set) Len() int { return len(s.rules) }
 
-// NeedsDataSet reports whether a condition calls listed.
+// NeedsDataSet reports whether a condition calls listed or lookup.
 func (s *Set) NeedsDataSet() bool {
 	return slices.ContainsFunc(s.rules, func(r rule) bool { return r.when != nil && r.when.usesDataSet })
+}
+
+// NeedsValues reports whether a condition calls lookup.
+func (s *Set) NeedsValues() bool {
+	return slices.ContainsFunc(s.rules, func(r rule) bool { return r.when != nil && r.when.usesValues })
 }
 
 // Capabilities returns what a module would have to request to do the same.

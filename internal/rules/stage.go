@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // Module is the compaction policy that follows the rules.
@@ -21,8 +22,9 @@ type Module interface {
 // Inputs are the dependencies of a Stage.
 type Inputs struct {
 	Decoder *field.Decoder
-	DataSet plugins.DataSet // required if the set needs one
+	DataSet plugins.DataSet // required if the set needs one; a plugins.ValuedDataSet if it needs values
 	Module  Module          // may be nil
+	Fields  *Fields         // the module's codec, if it has one
 }
 
 // Stage is a compaction policy that applies plain compaction, then the rules, and then a module to the
@@ -33,11 +35,14 @@ type Stage struct {
 	in       Inputs
 	stopped  func() error
 	manifest plugins.Manifest
-	report   plugins.RuleReport
+
+	counts    []plugins.RuleCount
+	undecoded *undecoded
 
 	values       []byte // of the replacements of one call
 	replacements []plugins.Replacement
-	redacting    []int // the rules that have matched the current record
+	redacting    []int            // the rules that have matched the current record
+	rest         []plugins.Record // the module's input
 }
 
 // Begin returns the stage for one pass, which ctx can interrupt. The set must not be used again.
@@ -47,6 +52,10 @@ func (s *Set) Begin(ctx context.Context, in Inputs) *Stage {
 	if in.Module != nil {
 		st.manifest = in.Module.Manifest()
 	}
+	st.undecoded = &undecoded{batch: map[tiers.Offset]bool{}}
+	if in.Fields != nil {
+		in.Fields.undecoded = st.undecoded
+	}
 	m := &st.manifest
 	m.Capabilities = slices.Concat(m.Capabilities, s.Capabilities())
 	if m.Reasons = slices.Clone(m.Reasons); len(m.Reasons) == 0 {
@@ -54,7 +63,7 @@ func (s *Set) Begin(ctx context.Context, in Inputs) *Stage {
 	}
 	for _, r := range s.rules {
 		m.Reasons = append(m.Reasons, fmt.Sprintf("line %d: %s", r.start.Line, r.String()))
-		st.report.Rules = append(st.report.Rules, plugins.RuleCount{Line: r.start.Line, Rule: r.String()})
+		st.counts = append(st.counts, plugins.RuleCount{Line: r.start.Line, Rule: r.String()})
 	}
 	return st
 }
@@ -63,11 +72,7 @@ func (s *Set) Begin(ctx context.Context, in Inputs) *Stage {
 func (st *Stage) Manifest() plugins.Manifest { return st.manifest }
 
 // RuleReport returns the counts so far.
-func (st *Stage) RuleReport() *plugins.RuleReport {
-	out := st.report
-	out.Rules = slices.Clone(out.Rules)
-	return &out
-}
+func (st *Stage) RuleReport() *plugins.RuleReport { return st.undecoded.report(st.counts) }
 
 // Compact implements plugins.Compactor.
 func (st *Stage) Compact(b *plugins.Batch) ([]plugins.Verdict, error) { return st.run(b, false) }
@@ -78,6 +83,7 @@ func (st *Stage) Repeat(b *plugins.Batch) ([]plugins.Verdict, error) { return st
 func (st *Stage) run(b *plugins.Batch, repeat bool) (verdicts []plugins.Verdict, err error) {
 	verdicts = make([]plugins.Verdict, len(b.Records))
 	st.values, st.replacements, st.set.scope.now = st.values[:0], st.replacements[:0], b.Now
+	clear(st.undecoded.batch)
 	for i := range b.Records {
 		switch r := &b.Records[i]; {
 		case r.Superseded && st.manifest.DropSuperseded:
@@ -102,13 +108,14 @@ func (st *Stage) run(b *plugins.Batch, repeat bool) (verdicts []plugins.Verdict,
 // addModule shows the module the records as the rules leave them, and merges its verdicts.
 func (st *Stage) addModule(b *plugins.Batch, verdicts []plugins.Verdict, repeat bool) error {
 	rest := *b
-	rest.Records = nil
-	var positions []int
+	rest.Records = st.rest[:0]
+	positions := make([]int, 0, len(verdicts))
 	for i, v := range verdicts {
 		if !v.Drop {
 			rest.Records, positions = append(rest.Records, b.Records[i].With(v.Replace)), append(positions, i)
 		}
 	}
+	st.rest = rest.Records
 	if len(positions) == 0 {
 		return nil
 	}
@@ -150,7 +157,7 @@ func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
 	value := lazyValue{stage: st}
 	st.set.scope.record, st.redacting = r, st.redacting[:0]
 	for i := range st.set.rules {
-		rule, count := &st.set.rules[i], &st.report.Rules[i]
+		rule, count := &st.set.rules[i], &st.counts[i]
 		switch result := value.apply(rule); {
 		case errors.Is(value.err, field.ErrUnavailable):
 			return plugins.Verdict{}, value.err
@@ -170,7 +177,8 @@ func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
 		verdict, value.err = st.redact(r)
 	}
 	if value.err != nil {
-		st.countUndecoded(r, value.err)
+		st.undecoded.add(r, value.err)
+		st.undecoded.batch[r.Offset] = true
 	}
 	return verdict, nil
 }
@@ -190,7 +198,7 @@ func (st *Stage) redact(r *plugins.Record) (plugins.Verdict, error) {
 		if hasField {
 			applied = append(applied, i)
 		} else {
-			st.report.Rules[i].Skipped++
+			st.counts[i].Skipped++
 		}
 	}
 	values, changed := st.in.Decoder.Edited(st.values)
@@ -201,21 +209,19 @@ func (st *Stage) redact(r *plugins.Record) (plugins.Verdict, error) {
 	if err := (plugins.Record{Value: r.Value}).CheckGrowth(len(after)); err != nil {
 		return keep, err
 	}
+	if changed {
+		if err := st.in.Decoder.CheckEdit(r.Value, after); err != nil {
+			return keep, err
+		}
+	}
 	for _, i := range applied {
-		st.report.Rules[i].Matched++
+		st.counts[i].Matched++
 	}
 	if !changed {
 		return keep, nil
 	}
 	st.values, st.replacements = values, append(st.replacements, plugins.Replacement{Value: after})
 	return plugins.Verdict{Reason: st.reason(applied[0]), Replace: &st.replacements[len(st.replacements)-1]}, nil
-}
-
-func (st *Stage) countUndecoded(r *plugins.Record, cause error) {
-	if st.report.Undecoded == 0 {
-		st.report.UndecodedOffset, st.report.UndecodedCause = int64(r.Offset), cause.Error()
-	}
-	st.report.Undecoded++
 }
 
 // lazyValue decodes the current record's value at most once.

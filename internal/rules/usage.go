@@ -17,7 +17,7 @@ type usage struct {
 	variables map[string]bool
 	reads     []read
 
-	usesDataSet, loops, computedPattern bool
+	usesDataSet, usesValues, loops, computedPattern bool
 }
 
 // read is a field of the value that a condition uses.
@@ -160,6 +160,8 @@ func (w *usageWalker) walkCall(call ast.CallExpr, bound bindings) *field.Path {
 		w.computedPattern = w.computedPattern || args[1].Kind() != ast.LiteralKind
 	case listedFunction:
 		w.usesDataSet = true
+	case lookupFunction:
+		w.usesDataSet, w.usesValues = true, true
 	}
 	for _, arg := range args {
 		w.use(arg, bound, extent)

@@ -16,6 +16,7 @@ type Show struct {
 	ValuePrefix uint32 // bytes of each value
 	Headers     bool
 	Newer       bool
+	Fields      int `json:",omitempty"` // the number of paths in the manifest
 }
 
 // ShowFor returns the parts of records that a policy with the given needs sees.
@@ -23,9 +24,16 @@ func ShowFor(n plugins.Needs) Show {
 	return Show{ValuePrefix: n.ValuePrefix, Headers: n.Headers, Newer: n.Newer}
 }
 
+// ShowOf is ShowFor with the fields of a manifest.
+func ShowOf(m plugins.Manifest) Show {
+	show := ShowFor(m.Needs)
+	show.Fields = len(m.Fields)
+	return show
+}
+
 func (s Show) stride() int {
-	if s.Newer {
-		return recordStride + newerSize
+	if s.Newer || s.Fields > 0 {
+		return recordStride + newerSize + fieldSize*s.Fields
 	}
 	return recordStride
 }
@@ -48,7 +56,7 @@ func BatchSize(b *plugins.Batch, show Show) int {
 	n := batchHeader + show.stride()*len(b.Records) + len(b.Topic)
 	for i := range b.Records {
 		r := &b.Records[i]
-		n += len(r.Key) + len(show.value(r.Value)) + show.headersSize(r.Headers)
+		n += len(r.Key) + len(show.value(r.Value)) + show.headersSize(r.Headers) + fieldsSize(show.fieldsOf(r))
 	}
 	return n
 }
@@ -137,6 +145,13 @@ func (w *blob) record(at []byte, r *plugins.Record, delta uint32, show Show) {
 	}
 	if show.Newer {
 		le.PutUint32(at[recordStride:], r.Newer)
+	}
+	if show.Fields > 0 {
+		le.PutUint16(at[recordStride+4:], uint16(show.Fields))
+		if !show.Newer {
+			le.PutUint16(at[recordStride+6:], noNewer)
+		}
+		w.fields(at[recordStride+newerSize:], show.fieldsOf(r))
 	}
 }
 

@@ -25,6 +25,12 @@ const (
 	InDataSet      = "in_dataset"
 )
 
+// The imports of minor version 3.
+const (
+	EditField = "edit_field"
+	Lookup    = "lookup"
+)
+
 // Magic numbers: four letters, the first one at the lowest address.
 const (
 	magicPass      = 'T' | 'L'<<8 | 'R'<<16 | '1'<<24
@@ -40,7 +46,8 @@ const (
 	segmentStride = 64
 	batchHeader   = 96
 	recordStride  = 48
-	newerSize     = 8 // appended to each record with Show.Newer
+	newerSize     = 8 // appended to each record with Show.Newer or Show.Fields
+	fieldSize     = 16
 	outHeader     = 16
 	decisionSize  = 8
 )

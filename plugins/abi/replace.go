@@ -7,8 +7,8 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// Replacements collects a module's calls of replace_value and replace_headers during one batch.
-// A later call for a record overrides an earlier one of the same function.
+// Replacements collects a module's calls of replace_value, replace_headers and edit_field during one
+// batch. A later call for a record overrides an earlier one of the same function and field.
 type Replacements struct {
 	Records []plugins.Record
 
@@ -54,8 +54,12 @@ func (p *Replacements) at(i uint32, size int) (*plugins.Replacement, error) {
 // AddTo adds the replacements to the verdicts, except for dropped records and unchanged content.
 func (p *Replacements) AddTo(verdicts []plugins.Verdict) {
 	for i, change := range p.changes {
-		if !verdicts[i].Drop {
-			verdicts[i].Replace = p.Records[i].Change(change)
+		if verdicts[i].Drop {
+			continue
+		}
+		verdicts[i].Replace = p.Records[i].Change(change)
+		if verdicts[i].Replace == nil && len(change.Edits) > 0 { // only the codec knows their effect
+			verdicts[i].Replace = &plugins.Replacement{Edits: change.Edits}
 		}
 	}
 }

@@ -54,6 +54,17 @@ func (l Language) SDK() map[string]string {
 	return out
 }
 
+// goMod also gives the SDK its import path in this repository, so that the examples build unchanged.
+const goMod = `module policy
+
+go 1.24
+
+// Strandline's examples import the SDK in ./tlp by this path.
+require github.com/strandline-io/strandline/plugins/sdk/go v0.0.0
+
+replace github.com/strandline-io/strandline/plugins/sdk/go => ./
+`
+
 const cargoConfig = `# Every instance of the policy has its own stack, which is 1 MiB by default.
 [target.wasm32-unknown-unknown]
 rustflags = ["-C", "link-arg=-zstack-size=65536"]
@@ -68,7 +79,7 @@ func (l Language) sources() fileSet {
 	case "go":
 		out.copyDir("go/example", "")
 		out.copyDir("go/tlp", "tlp")
-		out["go.mod"] = "module policy\n\ngo 1.24\n"
+		out["go.mod"] = goMod
 	case "rust":
 		out.copyDir("rust", "")
 		out[".cargo/config.toml"] = cargoConfig

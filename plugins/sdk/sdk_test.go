@@ -3,6 +3,7 @@ package sdk_test
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,5 +54,34 @@ func TestBatchOfAUnitTest(t *testing.T) {
 		if !reflect.DeepEqual(verdicts[i], want) {
 			t.Errorf("got %+v, want %+v", verdicts[i], want)
 		}
+	}
+}
+
+// copier sets fields to the elements of field 0, and the last one to the value of the key in field 1.
+type copier struct{ echo }
+
+func (copier) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
+	r := b.Record(0)
+	elements := slices.Collect(b.Field(r, 0).Elements())
+	number, _ := elements[0].Float()
+	text, _ := elements[1].Text()
+	key, _ := b.Field(r, 1).Key()
+	value, _ := tlp.Lookup(key)
+	_, isNumber := elements[1].Int()
+	_, found := tlp.Lookup([]byte(text))
+	for i, v := range []any{number, text, value, isNumber || found, int(b.Field(b.Record(1), 1).Kind)} {
+		tlp.SetField(out, 0, i, v, 1)
+	}
+	tlp.RedactField(out, 1, 0, 1)
+	return nil
+}
+
+func TestFieldsOfAUnitTest(t *testing.T) {
+	batch := tlp.TestBatch{Values: map[string]string{"-4": "four"}}
+	batch.Records = []tlp.TestRecord{{Key: "odd", Fields: []any{[]any{1.5, "b"}, -4}}, {}}
+	verdicts, err := batch.Compact(copier{})
+	want := map[int]any{0: 1.5, 1: "b", 2: "four", 3: false, 4: int64(tlp.FieldMissing)}
+	if err != nil || !reflect.DeepEqual(verdicts[0].Edits, want) || verdicts[1].Edits[0] != tlp.Redacted {
+		t.Errorf("%+v, %v", verdicts, err)
 	}
 }

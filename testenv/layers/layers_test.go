@@ -39,7 +39,7 @@ var arrows = map[string]string{
 
 	// Fields and rules. Only the registry client does I/O.
 	"internal/field":      "plugins",
-	"internal/rules":      "plugins internal/field",
+	"internal/rules":      "tiers plugins internal/field",
 	"internal/registry":   "internal/field",
 	"internal/rulereport": "",
 
@@ -128,7 +128,7 @@ var arrows = map[string]string{
 	"gateway/users":            "tiers gateway/control",
 	"gateway/internal/access":  "tiers gateway/control",
 	"gateway/internal/certs":   "",
-	"gateway/internal/dataset": "tiers tiers/remote gateway/human",
+	"gateway/internal/dataset": "tiers tiers/remote plugins gateway/human",
 	"gateway/internal/switching": "seal tiers gateway/admin/client gateway/broker gateway/control " +
 		"gateway/internal/format gateway/internal/mesh gateway/internal/transactions gateway/internal/txnstate",
 	"gateway/internal/erase":   "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh",

@@ -35,9 +35,9 @@ func (r *rig) fill(topic string, n int, record func(i int) (key, value string)) 
 	r.must(c.Flush(r.t.Context()))
 }
 
-// startSlowPolicy makes every node parse JSON in WebAssembly for minutes.
+// startSlowPolicy makes every node match a regular expression in WebAssembly for minutes.
 func (r *rig) startSlowPolicy(at string) {
-	root, example := r.t.TempDir(), filepath.Join("plugins", "examples", "redact-field", "go")
+	root, example := r.t.TempDir(), filepath.Join("plugins", "examples", "mask-emails", "go")
 	for _, part := range []string{example, filepath.Join("plugins", "sdk")} {
 		r.must(os.CopyFS(filepath.Join(root, part), os.DirFS(filepath.Join("..", "..", part))))
 	}
@@ -46,8 +46,7 @@ func (r *rig) startSlowPolicy(at string) {
 	r.cli("policy", "build", filepath.Join(root, example))
 	built, _ := filepath.Glob(filepath.Join(root, example, "*.wasm"))
 	r.cli("policy", "push", built[0], "--admin", at)
-	r.create("slow", spread(), "cleanup.policy=compact", "strandline.compaction.policy=redact-field-go",
-		`strandline.compaction.policy.config={"field":"email","age_ms":0}`)
+	r.create("slow", spread(), "cleanup.policy=compact", "strandline.compaction.policy=mask-emails")
 	var fields strings.Builder
 	for i := range 30 {
 		fmt.Fprintf(&fields, `"f%d":%d,`, i, i)

@@ -25,9 +25,9 @@ import (
 type Policy struct {
 	Module   string // digest of the WebAssembly module
 	Settings string // canonical JSON
-	DataSet  string `json:",omitempty"` // NAME@VERSION of a compaction policy's data set, if it reads one
+	DataSet  string `json:",omitempty"` // NAME@VERSION of the policy's data set, if it reads one
 
-	// Rules precede the module of a compaction policy, which may have none. They read values in Format.
+	// Rules precede the module of a compaction policy, which may have none. Both read values in Format, or JSON.
 	Rules, Format string `json:",omitempty"`
 }
 

@@ -30,7 +30,7 @@ type CompactionCounts struct {
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing
 
-	RuleReport *RuleReport `json:"rule_report,omitempty"` // nil unless the policy has rules
+	RuleReport *RuleReport `json:"rule_report,omitempty"` // nil unless the policy has rules or fields
 }
 
 // CompactionPass is the result of a compaction pass or a dry run.
@@ -153,6 +153,7 @@ type CompactionQuery struct {
 	Offset    *int64 // if not nil, explain the record at this offset
 	DataSet   string // NAME or NAME@VERSION; without Policy or Module, it replaces that of the topic's policy
 	Sample    bool   // without Key and Offset, explain the first records that the policy drops or replaces
+	Format    string // json, avro or protobuf, for a policy that reads fields; empty: the topic's
 }
 
 // ExplainCompaction returns what a compaction pass would do now, and changes nothing.
@@ -160,6 +161,9 @@ func (c *Client) ExplainCompaction(ctx context.Context, topic string, partition 
 	v := url.Values{"policy": {q.Policy}, "settings": {q.Settings}, "signature": {q.Signature}}
 	if q.DataSet != "" {
 		v.Set("dataset", q.DataSet)
+	}
+	if q.Format != "" {
+		v.Set("format", q.Format)
 	}
 	if q.Sample {
 		v.Set("sample", "true")

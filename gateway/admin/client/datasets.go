@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// DataSet describes one version of a set of keys for compaction policies.
+// DataSet describes one version of a set of keys for policies.
 type DataSet struct {
 	Name           string    `json:"name"`
 	Version        int       `json:"version"`
@@ -18,14 +18,25 @@ type DataSet struct {
 	Topics         []string  `json:"topics"`          // topics whose policy reads it
 	ShadowTopics   []string  `json:"shadow_topics"`   // topics whose shadow policy reads it
 	RollbackTopics []string  `json:"rollback_topics"` // topics that would roll back to it
+
+	Values bool `json:"values,omitempty"` // each key has a value
 }
 
 // PushDataSet streams a file with one key per line, and stores it as the next version of a data set.
 // The encoding of the keys is "text", "hex" or "base64"; empty means text.
 func (c *Client) PushDataSet(ctx context.Context, name string, keys io.Reader, encoding string) (DataSet, error) {
+	return c.pushDataSet(ctx, name, keys, url.Values{"encoding": {encoding}})
+}
+
+// PushDataSetValues is PushDataSet for lines that consist of a key, a tab and a text of up to 255 bytes.
+func (c *Client) PushDataSetValues(ctx context.Context, name string, rows io.Reader, encoding string) (DataSet, error) {
+	return c.pushDataSet(ctx, name, rows, url.Values{"encoding": {encoding}, "values": {"true"}})
+}
+
+func (c *Client) pushDataSet(ctx context.Context, name string, lines io.Reader, q url.Values) (DataSet, error) {
 	var out DataSet
-	path := "/v1/datasets/" + url.PathEscape(name) + "?" + url.Values{"encoding": {encoding}}.Encode()
-	err := c.send(ctx, http.MethodPost, path, "application/octet-stream", io.NopCloser(keys), &out)
+	path := "/v1/datasets/" + url.PathEscape(name) + "?" + q.Encode()
+	err := c.send(ctx, http.MethodPost, path, "application/octet-stream", io.NopCloser(lines), &out)
 	return out, err
 }
 

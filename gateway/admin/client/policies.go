@@ -39,6 +39,7 @@ type TopicPolicy struct {
 	Partitions []PartitionPolicy `json:"partitions"`
 
 	Compaction *CompactionPolicy `json:"compaction,omitempty"` // nil if the topic never had a compaction policy
+	DataSet    string            `json:"dataset,omitempty"`    // NAME@VERSION of the retention policy's data set
 }
 
 // PartitionPolicy is the retention policy status of a partition.
@@ -181,24 +182,44 @@ func (c *Client) RollbackPolicy(ctx context.Context, topic string) (out TopicPol
 
 // ExplainModule is like ExplainPolicy, for a module that has not been pushed.
 func (c *Client) ExplainModule(ctx context.Context, topic string, partition int32, module []byte, signature, settings string) ([]Proposal, error) {
-	var out struct {
-		Segments []Proposal `json:"segments"`
-	}
-	q := url.Values{"signature": {signature}, "settings": {settings}}
-	err := c.sendModule(ctx, partitionPath(topic, partition)+"/policy?"+q.Encode(), module, &out)
-	return out.Segments, err
+	q := RetentionQuery{Module: append([]byte{}, module...), Signature: signature, Settings: settings}
+	return c.ExplainRetention(ctx, topic, partition, q)
 }
 
 // ExplainPolicy evaluates the topic's policy, or a named one, for a partition without applying the
 // result.
 func (c *Client) ExplainPolicy(ctx context.Context, topic string, partition int32, policy, settings string) ([]Proposal, error) {
+	return c.ExplainRetention(ctx, topic, partition, RetentionQuery{Policy: policy, Settings: settings})
+}
+
+// RetentionQuery selects what ExplainRetention evaluates.
+type RetentionQuery struct {
+	Policy    string // a pushed or built-in policy; empty: the topic's
+	Module    []byte // if not nil, a module that was not pushed, instead of Policy
+	Signature string // signature of Module
+	Settings  string // settings of Policy or Module
+	DataSet   string // NAME or NAME@VERSION; without Policy or Module, it replaces that of the topic's policy
+}
+
+// ExplainRetention is ExplainPolicy or ExplainModule with a data set.
+func (c *Client) ExplainRetention(
+	ctx context.Context, topic string, partition int32, q RetentionQuery,
+) (_ []Proposal, err error) {
 	var out struct {
 		Segments []Proposal `json:"segments"`
 	}
-	path := partitionPath(topic, partition) + "/policy"
-	if policy != "" {
-		path += "?" + url.Values{"policy": {policy}, "settings": {settings}}.Encode()
+	path, v := partitionPath(topic, partition)+"/policy?", url.Values{}
+	for name, value := range map[string]string{"settings": q.Settings, "dataset": q.DataSet} {
+		if value != "" {
+			v.Set(name, value)
+		}
 	}
-	err := c.do(ctx, http.MethodGet, path, nil, &out)
+	if q.Module != nil {
+		v.Set("signature", q.Signature)
+		err = c.sendModule(ctx, path+v.Encode(), q.Module, &out)
+	} else {
+		v.Set("policy", q.Policy)
+		err = c.do(ctx, http.MethodGet, path+v.Encode(), nil, &out)
+	}
 	return out.Segments, err
 }

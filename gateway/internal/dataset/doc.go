@@ -1,5 +1,5 @@
-// Package dataset implements data sets: immutable sets of record keys, which compaction policies and
-// erase requests look keys up in.
+// Package dataset implements data sets: immutable sets of record keys, which policies and
+// erase requests look keys up in. A set from [ParseValues] also has a short value for each key, in clear.
 //
 // [Parse] reads a file with one key per line, and a [Store] keeps the resulting [Set] beside the
 // policy modules. A set holds salted hashes, so neither its memory nor its stored form

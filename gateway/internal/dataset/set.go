@@ -22,13 +22,14 @@ const MaxKeys = human.MaxKeys
 const (
 	magic      = "SLDS"
 	version    = 1
+	versionAt  = 4
 	countAt    = 8
 	saltAt     = 12
 	saltSize   = 16
 	headerSize = saltAt + saltSize
 	hashSize   = 16
 	crcSize    = 4
-	maxSize    = 1<<16 + MaxKeys*hashSize + crcSize
+	maxSize    = 1<<16 + MaxKeys*(hashSize+endSize) + MaxValueBytes + crcSize
 )
 
 // hash is the first half of the SHA-256 of a salt and a key. At 128 bits, the chance that a set of
@@ -58,6 +59,7 @@ type Set struct {
 	stored []byte
 	salt   [saltSize]byte
 	hashes []byte // the part of stored that holds the hashes, in ascending order
+	values []byte // the part that follows them; empty without values
 
 	// The hashes whose high half, shifted right by shift, equals p are those in
 	// [starts[p],starts[p+1]). There are four to eight of them on average.
@@ -116,11 +118,15 @@ func (b *builder) add(key []byte) {
 	b.order = append(b.order, byte(h.high>>56))
 }
 
+func appendHeader(dst []byte, version uint16, count int, salt *[saltSize]byte) []byte {
+	be := binary.BigEndian
+	dst = be.AppendUint16(be.AppendUint16(append(dst, magic...), version), headerSize)
+	return append(be.AppendUint32(dst, uint32(count)), salt[:]...)
+}
+
 func (b *builder) finish() *Set {
 	be := binary.BigEndian
-	out := append(make([]byte, 0, headerSize+len(b.order)*hashSize+crcSize), magic...)
-	out = be.AppendUint16(be.AppendUint16(out, version), headerSize)
-	out = append(be.AppendUint32(out, 0), b.salt[:]...)
+	out := appendHeader(make([]byte, 0, headerSize+len(b.order)*hashSize+crcSize), version, 0, &b.salt)
 	var sorted []hash
 	for _, part := range b.parts {
 		sorted = append(sorted[:0], part...)
@@ -152,7 +158,9 @@ func (b *builder) indexesIn(s *Set) []uint32 {
 
 // index returns the set for a valid stored form, which it retains.
 func index(stored []byte, header int) *Set {
-	s := &Set{stored: stored, salt: [saltSize]byte(stored[saltAt:]), hashes: stored[header : len(stored)-crcSize]}
+	end := header + int(binary.BigEndian.Uint32(stored[countAt:]))*hashSize
+	s := &Set{stored: stored, salt: [saltSize]byte(stored[saltAt:])}
+	s.hashes, s.values = stored[header:end], stored[end:len(stored)-crcSize]
 	width := bits.Len(uint(s.Len() / 8))
 	s.starts, s.shift = make([]uint32, 1<<width+1), 64-width
 	for i := range uint32(s.Len()) {
@@ -173,13 +181,20 @@ func decode(stored []byte) (*Set, error) {
 	if be.Uint32(stored[end:]) != remote.CRC32C(stored[:end]) {
 		return nil, errors.New("checksum mismatch")
 	}
-	if v := be.Uint16(stored[4:]); v != version {
+	v := be.Uint16(stored[versionAt:])
+	if v != version && v != valuedVersion {
 		return nil, tiers.E(tiers.UnsupportedVersion, "decode data set", "",
 			"format version %d is newer than this release; upgrade the node", v)
 	}
 	header, count := int(be.Uint16(stored[6:])), be.Uint32(stored[countAt:])
-	if header < headerSize || count > MaxKeys || header+int(count)*hashSize != end {
+	values := header + int(count)*hashSize
+	if header < headerSize || count > MaxKeys || values > end || v == version && values < end {
 		return nil, fmt.Errorf("a header of %d bytes and %d keys do not fit %d bytes", header, count, len(stored))
+	}
+	if v == valuedVersion {
+		if err := checkValues(stored[values:end], int(count)); err != nil {
+			return nil, err
+		}
 	}
 	for i := uint32(1); i < count; i++ {
 		if hashAt(stored[header:], i-1).compare(hashAt(stored[header:], i)) >= 0 {

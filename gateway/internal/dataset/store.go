@@ -3,6 +3,7 @@ package dataset
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"strings"
@@ -161,11 +162,12 @@ func (s *Store) Delete(ctx context.Context, id string) error {
 // Info describes a stored set.
 type Info struct {
 	ID       string
-	Keys     int
+	Keys     int // too high for a set with values, until Describe
 	Bytes    int64
 	StoredAt time.Time
 	// Reserved means that the ID is taken, but the keys are still being stored or never arrived.
 	Reserved bool
+	Values   bool // set by Describe
 
 	etag string
 }
@@ -189,6 +191,19 @@ func (s *Store) Stat(ctx context.Context, id string) (Info, error) {
 		s.forget(id)
 	}
 	return infoOf(id, o), failure("find data set", id, err)
+}
+
+// Describe completes the description of a set that may have values, from its header.
+func (s *Store) Describe(ctx context.Context, info Info) (Info, error) {
+	b, err := s.open()
+	if err != nil {
+		return info, err
+	}
+	_, header, err := readHeader(ctx, b, info.ID)
+	if len(header) == headerSize && binary.BigEndian.Uint16(header[versionAt:]) == valuedVersion {
+		info.Keys, info.Values = int(binary.BigEndian.Uint32(header[countAt:])), true
+	}
+	return info, failure("describe data set", info.ID, err)
 }
 
 // List describes the sets and reservations whose IDs start with prefix, in the order of their IDs.

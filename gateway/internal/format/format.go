@@ -45,7 +45,8 @@ const (
 	// Release 0.3.0 supports everything above. New features belong to level 3, and an operation that
 	// 0.3.0 could do must not require it.
 
-	// SurvivorPolicies allows modules of policy ABI 1.3, which can leave superseded records to the host.
+	// SurvivorPolicies allows modules of policy ABI 1.3, which can leave superseded records and the
+	// decoding of fields to the host.
 	SurvivorPolicies Level = 3
 	// CoordinatorRoster allows the document that lists the nodes that may have saved a commit decision.
 	CoordinatorRoster Level = 3
@@ -62,6 +63,8 @@ const (
 	SwitchIntents Level = 3
 	// Rules allows the topic settings of rules, which an earlier release would ignore.
 	Rules Level = 3
+	// DataSetValues allows data sets with values, and the settings that give a retention policy a data set.
+	DataSetValues Level = 3
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 3

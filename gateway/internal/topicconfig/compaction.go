@@ -46,7 +46,7 @@ func survivorSetting() TopicSetting {
 }
 
 // resolveCompaction applies the rules that involve several settings.
-func resolveCompaction(config *partition.Config, deletes bool) {
+func (s *Table) resolveCompaction(config *partition.Config, deletes bool) {
 	c := &config.Compaction
 	c.Uncompacted = c.Uncompacted && !config.Keyed && cmp.Or(c.Policy.Module, c.Policy.Rules, c.Shadow.Module) != ""
 	if c.On = config.Keyed || c.Uncompacted; !c.On {
@@ -59,5 +59,5 @@ func resolveCompaction(config *partition.Config, deletes bool) {
 		c.MaxLag = 0
 	}
 	c.Shadow.Settings = cmp.Or(c.Shadow.Settings, c.Policy.Settings)
-	resolveRules(c)
+	s.resolveRules(c)
 }

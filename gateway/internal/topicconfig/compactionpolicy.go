@@ -51,7 +51,7 @@ func compactionPolicySettings() []TopicSetting {
 
 // PolicySettingNames returns the settings whose value is a policy or a data set.
 func PolicySettingNames() []string {
-	return []string{PolicyModule, ShadowModule, CompactionModule, compactionShadow, CompactionDataSet, shadowDataSet}
+	return append(dataSetSettings(), PolicyModule, ShadowModule, CompactionModule, compactionShadow)
 }
 
 // CompactionPolicyOf returns a topic's compaction policy, its shadow policy and the one before it.

@@ -16,7 +16,21 @@ import (
 const (
 	CompactionDataSet = CompactionModule + ".dataset"
 	shadowDataSet     = compactionShadow + ".dataset"
+	RetentionDataSet  = PolicyModule + ".dataset"
 )
+
+func dataSetSettings() []string {
+	return []string{CompactionDataSet, shadowDataSet, RetentionDataSet, ShadowModule + ".dataset"}
+}
+
+// RestoreRetention returns the operations that give a topic the retention policy p.
+func RestoreRetention(p partition.Policy) []ConfigOp {
+	return []ConfigOp{
+		{Name: PolicyModule, Value: &p.Module},
+		{Name: PolicySettings, Value: &p.Settings},
+		{Name: RetentionDataSet, Value: &p.DataSet},
+	}
+}
 
 // pinnedDataSet matches a stored data set setting.
 var pinnedDataSet = regexp.MustCompile(`^[a-z0-9._-]+@[1-9][0-9]*$`)
@@ -72,7 +86,7 @@ func dataSetSetting(module string, apply func(*partition.Config, string)) TopicS
 
 // UsesOfDataSet describes each use of NAME@VERSION, even one that has no effect now.
 func (cf *Validator) UsesOfDataSet(topics []control.Topic, name string) (uses []string) {
-	for _, setting := range []string{CompactionDataSet, shadowDataSet} {
+	for _, setting := range dataSetSettings() {
 		if v, _ := cf.settings.value(cf.settings.byName[setting], nil); v == name {
 			uses = append(uses, "it is the default for new topics (topics.defaults)")
 		}
@@ -83,9 +97,11 @@ func (cf *Validator) UsesOfDataSet(topics []control.Topic, name string) (uses []
 		}
 	}
 	for _, t := range topics {
-		if _, _, previous := cf.CompactionPolicyOf(t); previous.DataSet == name {
-			uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`",
-				t.Name, previousCompaction))
+		for _, previous := range []string{previousCompaction, PreviousPolicy} {
+			if parseRollback(t.Configs[previous]).DataSet == name {
+				uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run "+
+					"`strandline topic config %[1]s --unset %s`", t.Name, previous))
+			}
 		}
 	}
 	return uses

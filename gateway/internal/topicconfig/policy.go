@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -74,6 +75,10 @@ func decidingSettings() []TopicSetting {
 			func(c *partition.Config, v string) { c.Retention.Shadow.Module = v }),
 		policyConfig(shadowSettings, "JSON settings passed to the policy in strandline.retention.policy.shadow. Empty: the settings of strandline.retention.policy.",
 			func(c *partition.Config, v string) { c.Retention.Shadow.Settings = v }),
+		dataSetSetting(PolicyModule, func(c *partition.Config, v string) { c.Retention.Policy.DataSet = v }).
+			since(format.DataSetValues),
+		dataSetSetting(ShadowModule, func(c *partition.Config, v string) { c.Retention.Shadow.DataSet = v }).
+			since(format.DataSetValues),
 		groups,
 		boolean(LegalHold, "", "false",
 			"Whether the topic is on legal hold. No record expires, and DeleteRecords, purges and topic deletion fail with POLICY_VIOLATION.",
@@ -100,8 +105,7 @@ func (s *Table) policyOf(set map[string]string) partition.Policy {
 
 // PolicyOf returns a topic's current and previous retention policies.
 func (cf *Validator) PolicyOf(t control.Topic) (now, before partition.Policy) {
-	before.Module, before.Settings, _ = strings.Cut(t.Configs[PreviousPolicy], " ")
-	return cf.settings.policyOf(t.Configs), before
+	return cf.settings.policyOf(t.Configs), parseRollback(t.Configs[PreviousPolicy])
 }
 
 // SetOf returns the settings that were set explicitly on a topic.
@@ -130,6 +134,11 @@ func (s *Table) PairOf(set map[string]string) Policies {
 func (s *Table) remember(before, next map[string]string) {
 	was, now := s.PairOf(before), s.PairOf(next)
 	rememberUnder(PreviousPolicy, was.policy, now.policy, before, next)
+	reformatted := was.compaction
+	reformatted.Format = now.compaction.Format
+	if reformatted == now.compaction && reformatted.Rules == "" { // the module may not read fields at all
+		was.compaction = reformatted
+	}
 	rememberUnder(previousCompaction, was.compaction, now.compaction, before, next)
 }
 
@@ -152,6 +161,7 @@ func (s *Table) clearRollback(next map[string]string, keepSettings bool) {
 	}
 	if s.policyOf(next) == (partition.Policy{}) && !keepSettings {
 		delete(next, PolicySettings)
+		delete(next, RetentionDataSet)
 	}
 }
 

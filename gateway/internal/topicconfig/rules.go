@@ -1,11 +1,11 @@
 package topicconfig
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
-	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
@@ -31,51 +31,42 @@ func ruleSettings() []TopicSetting {
 	return []TopicSetting{
 		text.since(format.Rules),
 		oneOf(ValueFormat, "", "json", []string{"json", "avro", "protobuf"},
-			"Format in which strandline.compaction.rules read values. avro and protobuf need Confluent's framing and "+
-				"the node setting schema_registry.url.",
+			"Format in which rules and compaction policies read the fields of values. avro and protobuf need "+
+				"Confluent's framing and the node setting schema_registry.url. json also covers JSON Schema.",
 			func(c *partition.Config, v string) { c.Compaction.Policy.Format = v }).since(format.Rules),
 	}
 }
 
 // resolveRules reduces the policies to the parts that take effect. A shadow policy follows the same
 // rules as the active one, so that it is compared on the same records.
-func resolveRules(c *partition.Compaction) {
+func (s *Table) resolveRules(c *partition.Compaction) {
 	p := &c.Policy
 	if p.Module == "" {
 		p.Settings = ""
 	}
-	if p.Rules == "" {
+	if p.Rules == "" && p.Format == "json" { // as in the releases without formats
 		p.Format = ""
 	}
+	c.Shadow.Rules, c.Shadow.Format = p.Rules, p.Format
 	if p.Module == "" && p.Rules == "" {
 		*p = partition.Policy{}
 	}
-	c.Shadow.Rules, c.Shadow.Format = p.Rules, p.Format
 	if c.Shadow.Module == "" {
 		c.Shadow = partition.Policy{}
-	} else if c.Shadow.DataSet == "" && RulesUseDataSet(*p) {
+	} else if c.Shadow.DataSet == "" && s.rules.UseDataSet(*p) {
 		c.Shadow.DataSet = p.DataSet
 	}
 }
 
-// RulesUseDataSet reports whether the rules of p call listed().
-func RulesUseDataSet(p partition.Policy) bool {
-	if p.Rules == "" {
-		return false
-	}
-	set, err := rules.Parse(p.Rules)
-	return err == nil && set.NeedsDataSet()
-}
-
 // rollbackValue returns the stored form of a rollback target: "DIGEST[/DATASET] SETTINGS", followed by
-// "\nFORMAT\nRULES" if it has rules. Canonical settings have no line break.
+// "\nFORMAT\nRULES" if it has either. Canonical settings have no line break.
 func rollbackValue(p partition.Policy) string {
 	value := p.Module
 	if p.DataSet != "" {
 		value += "/" + p.DataSet
 	}
 	value += " " + p.Settings
-	if p.Rules != "" {
+	if p.Format != "" {
 		value += "\n" + p.Format + "\n" + p.Rules
 	}
 	return value
@@ -89,31 +80,40 @@ func parseRollback(value string) (p partition.Policy) {
 	return p
 }
 
-// RestoreCompaction returns the operations that give a topic the compaction policy p. Without rules they
-// set nothing that needs format level 3.
-func RestoreCompaction(p partition.Policy) []ConfigOp {
+// RestoreCompaction returns the operations that change a topic's compaction policy from one to another.
+// They set nothing that needs format level 3, unless one of the policies does.
+func RestoreCompaction(from, to partition.Policy) []ConfigOp {
 	ops := []ConfigOp{
-		{Name: CompactionModule, Value: &p.Module},
-		{Name: CompactionConfig, Value: &p.Settings},
-		{Name: CompactionDataSet, Value: &p.DataSet},
+		{Name: CompactionModule, Value: &to.Module},
+		{Name: CompactionConfig, Value: &to.Settings},
+		{Name: CompactionDataSet, Value: &to.DataSet},
 	}
-	if p.Rules == "" {
+	if from.Format != "" || to.Format != "" {
+		ops = append(ops, ConfigOp{Name: ValueFormat, Value: new(cmp.Or(to.Format, "json"))})
+	}
+	if to.Rules == "" {
 		return append(ops, ConfigOp{Name: Rules, Op: OpDelete})
 	}
-	return append(ops, ConfigOp{Name: Rules, Value: &p.Rules}, ConfigOp{Name: ValueFormat, Value: &p.Format})
+	return append(ops, ConfigOp{Name: Rules, Value: &to.Rules})
 }
 
-// schemaChecker is the optional part of Policies that compares rules with a topic's schemas.
+// schemaChecker is the optional part of Policies that compares a policy with a topic's schemas.
 type schemaChecker interface {
 	CheckSchemas(ctx context.Context, topic string, p partition.Policy) error
 }
 
-// checkSchemas checks the rules of next, if they or their format are new. Other changes of a topic
-// therefore do not depend on the schema registry.
+// checkSchemas checks the rules and the module of next, if they or their format are new. Other changes of
+// a topic therefore do not depend on the schema registry.
 func (cf *Validator) checkSchemas(ctx context.Context, topic string, before, next map[string]string) error {
 	was, now := cf.settings.Config(before).Compaction.Policy, cf.settings.Config(next).Compaction.Policy
+	if now.Rules == was.Rules && now.Format == was.Format {
+		now.Rules = ""
+	}
+	if now.Module == was.Module && now.Format == was.Format {
+		now.Module = ""
+	}
 	checker, ok := cf.o.Policies.(schemaChecker)
-	if !ok || now.Rules == "" || now.Rules == was.Rules && now.Format == was.Format {
+	if !ok || now.Rules == "" && now.Module == "" {
 		return nil
 	}
 	return checker.CheckSchemas(ctx, topic, now)

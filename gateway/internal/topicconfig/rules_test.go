@@ -23,9 +23,10 @@ func TestRollbackRestoresRulesAndOnlyRulesNeedLevel3(t *testing.T) {
 		{Module: "builtin:key-prefix", Settings: "{}", DataSet: "keys@1"},
 		{Rules: "- drop: listed(key) # a/b\n\n- redact: a\n", Format: "avro", DataSet: "keys@2"},
 		{Module: "builtin:keep-latest", Settings: "{}", Rules: "- redact: b", Format: "json"},
+		{Module: "builtin:key-prefix", Settings: "{}", Format: "protobuf"},
 		{Module: "builtin:keep-latest", Settings: "{}"},
 	} {
-		if topic.Configs, err = table.Alter("test", topic, RestoreCompaction(p), false); err != nil {
+		if topic.Configs, err = table.Alter("test", topic, RestoreCompaction(last, p), false); err != nil {
 			t.Fatal(err)
 		}
 		active, _, previous := NewValidator(table, ValidatorOptions{}).CompactionPolicyOf(topic)
@@ -83,5 +84,45 @@ func TestOnlyRulesThatReadTheDataSetPassItOn(t *testing.T) {
 		if shadow := table.Config(topic.Configs).Compaction.Shadow; (shadow.DataSet == "keys@1") != want {
 			t.Errorf("%s: the shadow has the data set %q", rules, shadow.DataSet)
 		}
+	}
+}
+
+func TestRulesAreCompiledOnce(t *testing.T) {
+	var cache RuleCache
+	p := partition.Policy{Rules: "- drop: lookup(key) == 'a'"}
+	if allocs := testing.AllocsPerRun(10, func() { cache.UseDataSet(p) }); allocs > 0 || !cache.UseDataSet(p) {
+		t.Errorf("%v allocations", allocs)
+	}
+}
+
+func TestOnlyARetentionDataSetNeedsLevel3(t *testing.T) {
+	table, err := New(true, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for dataSet, want := range map[string]format.Level{"": format.Base, "keys@1": format.DataSetValues} {
+		ops := RestoreRetention(partition.Policy{Module: "builtin:time-size", Settings: "{}", DataSet: dataSet})
+		if dataSet == "" {
+			ops, _ = NewValidator(table, ValidatorOptions{}).Resolve(t.Context(), ops)
+		}
+		set, err := table.Alter("test", control.Topic{Configs: map[string]string{}}, ops, false)
+		if level := table.LevelOf(set); err != nil || level != want {
+			t.Errorf("the data set %q needs level %d: %v", dataSet, level, err)
+		}
+	}
+}
+
+func TestAValueFormatAloneKeepsTheRollbackTarget(t *testing.T) {
+	table, err := New(true, map[string]string{CleanupPolicy: byKey})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const previous = "builtin:key-prefix {}"
+	topic := control.Topic{Configs: map[string]string{
+		CompactionModule: "builtin:keep-latest", previousCompaction: previous,
+	}}
+	next, err := table.Alter("test", topic, []ConfigOp{{Name: ValueFormat, Value: new("avro")}}, false)
+	if err != nil || next[previousCompaction] != previous {
+		t.Error(next, err)
 	}
 }

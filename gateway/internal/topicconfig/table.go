@@ -191,6 +191,7 @@ type Table struct {
 	byName map[string]*TopicSetting
 	Static map[string]string // the node's own defaults
 	bucket bool              // whether the node has a bucket
+	rules  RuleCache
 }
 
 // New returns the settings of a single node.
@@ -288,6 +289,6 @@ func (s *Table) Config(set map[string]string) partition.Config {
 	}
 	s.applyFlush(&c, set)
 	s.resolveRetention(&c, set)
-	resolveCompaction(&c, s.deletes(set))
+	s.resolveCompaction(&c, s.deletes(set))
 	return c
 }

@@ -68,9 +68,10 @@ func (cf *Validator) CheckPolicy(
 func (cf *Validator) ownSettings(ctx context.Context, t control.Topic, ops []ConfigOp) []ConfigOp {
 	from, before := cf.PolicyOf(t)
 	ops = cf.dropSettings(ctx, t, ops, PolicyModule, PolicySettings, from, before)
+	ops = cf.dropSettings(ctx, t, ops, PolicyModule, RetentionDataSet, from, before)
 	from, _, before = cf.CompactionPolicyOf(t)
 	ops = cf.dropSettings(ctx, t, ops, CompactionModule, CompactionConfig, from, before)
-	if RulesUseDataSet(from) {
+	if cf.settings.rules.UseDataSet(from) {
 		return ops
 	}
 	return cf.dropSettings(ctx, t, ops, CompactionModule, CompactionDataSet, from, before)
@@ -81,7 +82,7 @@ func (cf *Validator) dropSettings(
 	ctx context.Context, t control.Topic, ops []ConfigOp, module, settings string, from, before partition.Policy,
 ) []ConfigOp {
 	to, kept := "", before.Settings
-	if settings == CompactionDataSet {
+	if slices.Contains(dataSetSettings(), settings) {
 		kept = before.DataSet
 	}
 	for _, o := range ops {
@@ -114,7 +115,7 @@ func (cf *Validator) Resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp, e
 			continue
 		}
 		var err error
-		if o.Name == CompactionDataSet || o.Name == shadowDataSet {
+		if slices.Contains(dataSetSettings(), o.Name) {
 			out[i], err = cf.resolveDataSet(ctx, o)
 		} else {
 			out[i], err = cf.resolveModule(ctx, o)

@@ -129,8 +129,38 @@ export class Batch {
   }
   /** The number of later records with the same key in the range being compacted. Requires needs.newer. */
   newer(r: Record): u32 {
-    assert(this.stride >= offsetof<Record>() + 4, "newer counts require needs.newer and abi_minor 2 in policy.json");
-    return load<u32>(changetype<usize>(r) + offsetof<Record>());
+    const tail = changetype<usize>(r) + offsetof<Record>();
+    const counted = this.stride >= offsetof<Record>() + 8 && (load<u16>(tail, 6) & 1) == 0;
+    assert(counted, "newer counts require needs.newer and abi_minor 2 in policy.json");
+    return load<u32>(tail);
+  }
+  /** The field at an index of "fields" in policy.json. */
+  field(r: Record, index: u32): Field {
+    const tail = changetype<usize>(r) + offsetof<Record>();
+    const listed = this.stride >= offsetof<Record>() + 8 && index < load<u16>(tail, 4);
+    assert(listed, 'field index out of range; list the paths under "fields" in policy.json');
+    return changetype<Field>(tail + 8 + offsetof<Field>() * index);
+  }
+  /** The address of the f.length bytes of a String or Bytes. */
+  content(f: Field): usize {
+    assert(f.kind == FieldKind.String || f.kind == FieldKind.Bytes, "the field is neither a string nor bytes");
+    return this.part(<u32>f.bits, f.length);
+  }
+  /** A copy of a String, or null for another kind. */
+  text(f: Field): string | null { return f.kind == FieldKind.String ? text(this.content(f), f.length) : null; }
+  /** One of the list.length fields of a List. */
+  element(list: Field, i: u32): Field {
+    assert(list.kind == FieldKind.List && i < list.length, "element index out of range");
+    return changetype<Field>(this.part(<u32>list.bits + <u32>offsetof<Field>() * i, <u32>offsetof<Field>()));
+  }
+  /** A field as a key of a data set: a string or bytes as they are, an integer in decimal, or else null. */
+  fieldKey(f: Field): ArrayBuffer | null {
+    if (f.kind == FieldKind.Int) return String.UTF8.encode(f.int.toString());
+    if (f.kind == FieldKind.Uint) return String.UTF8.encode(f.uint.toString());
+    if (f.kind != FieldKind.String && f.kind != FieldKind.Bytes) return null;
+    const key = new ArrayBuffer(f.length);
+    memory.copy(changetype<usize>(key), this.content(f), f.length);
+    return key;
   }
   /** Headers, if the manifest requests them: for (let h = b.headers(r); h.next();) ... */
   headers(r: Record): Headers { return new Headers(this.part(r.headersAt, r.headersLen), r.headersLen); }
@@ -158,6 +188,36 @@ export class Record {
 }
 
 export enum Attribute { Tombstone = 1, NoKey = 2, InTransaction = 8, Superseded = 16, ValueCut = 32 }
+
+export enum FieldKind {
+  Missing, // also every field of a tombstone
+  Null,
+  Bool,
+  Int,
+  Uint, // an integer above the range of Int
+  Float,
+  String, // UTF-8 text, or the symbol of an enum
+  Bytes,
+  List, // the fields that a path with [*] selects, of which there is at least one
+  Other, // an object, a list, or a number that no other kind can hold
+}
+
+/** The content of a record's value at one of the paths in policy.json. A getter of another kind panics. */
+@unmanaged
+export class Field {
+  kind: FieldKind;
+  length: u32; // the bytes of a String or Bytes, or the fields of a List
+  bits: u64;
+
+  get bool(): bool { return this.bitsOf(FieldKind.Bool) != 0; }
+  get int(): i64 { return <i64>this.bitsOf(FieldKind.Int); }
+  get uint(): u64 { return this.bitsOf(FieldKind.Uint); }
+  get float(): f64 { return reinterpret<f64>(this.bitsOf(FieldKind.Float)); }
+  private bitsOf(kind: FieldKind): u64 {
+    assert(this.kind == kind, "the field has another kind; check its kind first");
+    return this.bits;
+  }
+}
 
 export class Headers {
   key: usize = 0;
@@ -207,6 +267,38 @@ export class Verdicts {
     hostReplaceHeaders(i, list.bytes.dataStart, list.bytes.length);
     if (reasons != 0) store<u16>(reasons + 2 * i, reason);
   }
+  /**
+   * Keeps a record with the fields at an index of "fields" redacted, as a rule would do it. Like all edits, it
+   * requires the capability "replace". If the schema forbids one edit of a record, the node applies none of
+   * them and counts the record.
+   */
+  redactField(i: u32, index: u32, reason: u16 = 0): void { this.edit(i, index, 16, 0, 0, reason); }
+  /** Keeps a record without the fields at an index of "fields". In Avro they become null. */
+  removeField(i: u32, index: u32, reason: u16 = 0): void { this.edit(i, index, 17, 0, 0, reason); }
+  /** Keeps a record with null in the fields at an index of "fields". */
+  setFieldToNull(i: u32, index: u32, reason: u16 = 0): void { this.edit(i, index, FieldKind.Null, 0, 0, reason); }
+  /** Keeps a record with a bool, a number, a string or an ArrayBuffer in the fields at an index of "fields". */
+  setField<T>(i: u32, index: u32, value: T, reason: u16 = 0): void {
+    const number = memory.data(8);
+    if (isString<T>()) {
+      const utf8 = String.UTF8.encode(changetype<string>(value));
+      this.edit(i, index, FieldKind.String, changetype<usize>(utf8), utf8.byteLength, reason);
+    } else if (value instanceof ArrayBuffer) {
+      this.edit(i, index, FieldKind.Bytes, changetype<usize>(value), changetype<ArrayBuffer>(value).byteLength, reason);
+    } else if (isFloat<T>()) {
+      store<f64>(number, <f64>value);
+      this.edit(i, index, FieldKind.Float, number, 8, reason);
+    } else {
+      store<i64>(number, <i64>value);
+      const kind = isBoolean<T>() ? FieldKind.Bool : isSigned<T>() ? FieldKind.Int : FieldKind.Uint;
+      this.edit(i, index, kind, number, 8, reason);
+    }
+  }
+  private edit(i: u32, index: u32, operation: u32, content: usize, len: u32, reason: u16): void {
+    assert(i < items, "segment or record index out of range");
+    hostEditField(i, index, operation, content, len);
+    if (reasons != 0) store<u16>(reasons + 2 * i, reason);
+  }
 }
 
 /** The new headers of a record. */
@@ -228,10 +320,18 @@ export class HeaderList {
 
 /**
  * Whether the data set that is attached with the policy has the len bytes at the address key. Requires
- * needs.dataset, and works only within a compaction call.
+ * needs.dataset, and works only within a compaction call, or with abi_minor 3 also within a retention call.
  */
 export function inDataSet(key: usize, len: u32): bool { return hostInDataSet(key, len) != 0; }
 
+/** The value of a key in the policy's data set, or null. Requires needs.dataset and needs.dataset_values. */
+export function lookup(key: usize, len: u32): string | null {
+  const value = memory.data(255), size = hostLookup(key, len, value, 255);
+  return size < 0 ? null : text(value, size);
+}
+
+@external("tlp", "lookup") declare function hostLookup(key: usize, len: u32, value: usize, capacity: u32): i32;
+@external("tlp", "edit_field") declare function hostEditField(i: u32, field: u32, op: u32, at: usize, len: u32): void;
 @external("tlp", "replace_value") declare function hostReplaceValue(record: u32, value: usize, len: u32): void;
 @external("tlp", "replace_headers") declare function hostReplaceHeaders(record: u32, headers: usize, len: u32): void;
 @external("tlp", "in_dataset") declare function hostInDataSet(key: usize, len: u32): u32;

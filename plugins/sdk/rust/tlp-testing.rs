@@ -22,12 +22,14 @@ pub struct TestPass {
     pub head: PassHead,
     pub topic: String,
     pub segments: Vec<Segment>,
+    /// The data set.
+    pub values: Values,
 }
 
 impl TestPass {
     pub fn new(segments: impl IntoIterator<Item = Segment>) -> TestPass {
         let head = PassHead { protected_end: i64::MAX, retention_ms: -1, retention_bytes: -1, ..Default::default() };
-        TestPass { head, topic: "test".into(), segments: segments.into_iter().collect() }
+        TestPass { head, topic: "test".into(), segments: segments.into_iter().collect(), values: Vec::new() }
     }
 
     /// Calls a policy, and returns its decision for each segment.
@@ -41,6 +43,8 @@ impl TestPass {
         };
         let buffer = lay_out(&self.segments, self.topic.as_bytes());
         let mut out = vec![Decision::default(); self.segments.len()];
+        DATASET.with(RefCell::take);
+        VALUES.with(|v| v.replace(self.values.clone()));
         policy.retain(&Facts { head: &head, all: bytes(&buffer) }, &mut out)?;
         Ok(out)
     }
@@ -48,6 +52,17 @@ impl TestPass {
 
 /// Keys and values.
 pub type Headers = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// The keys and values of a data set.
+pub type Values = Vec<(Vec<u8>, String)>;
+
+/// An edit of a field.
+#[derive(Clone, Debug, PartialEq)]
+pub enum TestEdit {
+    Redact,
+    Remove,
+    Set(Field<'static>),
+}
 
 /// A record of a [`TestBatch`].
 #[derive(Clone, Debug, Default)]
@@ -59,6 +74,15 @@ pub struct TestRecord {
     /// Such as `TOMBSTONE`, `NO_KEY` or `SUPERSEDED`.
     pub attributes: u32,
     pub newer: u32,
+    /// The content of each path in policy.json.
+    pub fields: Vec<TestField>,
+}
+
+/// The content of a path. One with `[*]` has `Many`.
+#[derive(Clone, Debug)]
+pub enum TestField {
+    One(Field<'static>),
+    Many(Vec<Field<'static>>),
 }
 
 impl TestRecord {
@@ -75,6 +99,8 @@ pub struct TestVerdict {
     pub reason: u16,
     pub value: Vec<u8>,
     pub headers: Headers,
+    /// With their field indexes. They do not change `value`.
+    pub edits: Vec<(usize, TestEdit)>,
 }
 
 /// The input of a compaction policy.
@@ -86,6 +112,8 @@ pub struct TestBatch {
     pub records: Vec<TestRecord>,
     /// The keys that `in_dataset` finds.
     pub dataset: Vec<Vec<u8>>,
+    /// A data set with values.
+    pub values: Values,
 }
 
 #[repr(C)]
@@ -94,7 +122,8 @@ struct Entry(Record, u32, u32);
 impl TestBatch {
     pub fn new(records: impl IntoIterator<Item = TestRecord>) -> TestBatch {
         let head = BatchHead { value_prefix: u32::MAX, ..Default::default() };
-        TestBatch { head, topic: "test".into(), records: records.into_iter().collect(), dataset: Vec::new() }
+        let records = records.into_iter().collect();
+        TestBatch { head, topic: "test".into(), records, dataset: Vec::new(), values: Vec::new() }
     }
 
     /// Calls a policy, and returns its verdict for each record.
@@ -107,6 +136,7 @@ impl TestBatch {
         };
         VERDICTS.with(|v| v.replace(self.records.iter().map(unchanged).collect()));
         DATASET.with(|d| d.replace(self.dataset.clone()));
+        VALUES.with(|v| v.replace(self.values.clone()));
         let (mut drop, mut reasons) = (vec![0; self.records.len()], vec![0; self.records.len()]);
         let mut out = Verdicts { drop: &mut drop, reasons: &mut reasons };
         policy.compact(&Facts { head: &head, all: bytes(&buffer) }, &mut out)?;
@@ -119,7 +149,8 @@ impl TestBatch {
     }
 
     fn build(&self) -> (BatchHead, Vec<u64>) {
-        let (stride, count) = (mem::size_of::<Entry>(), self.records.len());
+        let width = self.records.iter().map(|r| r.fields.len()).max().unwrap_or(0);
+        let (stride, count) = (mem::size_of::<Entry>() + width * FIELD_SIZE, self.records.len());
         let mut blob = Vec::new();
         let mut put = |data: &[u8]| {
             blob.extend_from_slice(data);
@@ -137,11 +168,27 @@ impl TestBatch {
                 key_hash: if r.attributes & NO_KEY == 0 { xxhash64(&r.key) } else { 0 },
                 key, key_len, value, value_len, headers, headers_len,
             };
-            entries.push(Entry(record, r.newer, 0));
+            entries.extend_from_slice(bytes(&[Entry(record, r.newer, width as u32)]));
+            for field in &r.fields {
+                entries.extend(match field {
+                    TestField::One(field) => field_entry(field, &mut put),
+                    TestField::Many(all) => {
+                        let elements: Vec<u8> = all.iter().flat_map(|f| field_entry(f, &mut put)).collect();
+                        bytes(&[8 | (all.len() as u64) << 32, put(&elements).0 as u64]).to_vec()
+                    }
+                });
+            }
+            entries.resize((i + 1) * stride, 0);
         }
         let head = BatchHead { stride: stride as u16, count: count as u32, topic, topic_len, ..self.head.clone() };
         (head, lay_out(&entries, &blob))
     }
+}
+
+fn field_entry(field: &Field, put: &mut impl FnMut(&[u8]) -> (u32, u32)) -> Vec<u8> {
+    let (kind, number, content) = field.encode();
+    let (at, len) = put(content);
+    bytes(&[kind as u64 | (len as u64) << 32, number.unwrap_or(at as u64)]).to_vec()
 }
 
 /// Copies items and their data to one aligned buffer. The header stays outside of it.
@@ -159,6 +206,7 @@ fn bytes<T>(items: &[T]) -> &[u8] {
 thread_local! {
     static VERDICTS: RefCell<Vec<TestVerdict>> = RefCell::default();
     static DATASET: RefCell<Vec<Vec<u8>>> = RefCell::default();
+    static VALUES: RefCell<Values> = RefCell::default();
 }
 
 pub(super) mod host {
@@ -176,7 +224,27 @@ pub(super) mod host {
         replace(record, |v| v.headers = headers.map(|(key, value)| (key.to_vec(), value.to_vec())).collect());
     }
     pub unsafe fn in_dataset(key: *const u8, len: usize) -> u32 {
-        DATASET.with(|d| d.borrow().iter().any(|k| k == slice::from_raw_parts(key, len))) as u32
+        let listed = DATASET.with(|d| d.borrow().iter().any(|k| k == slice::from_raw_parts(key, len)));
+        (listed || lookup(key, len, [].as_mut_ptr(), 0) >= 0) as u32
+    }
+    pub unsafe fn lookup(key: *const u8, len: usize, to: *mut u8, capacity: usize) -> i32 {
+        VALUES.with(|all| match all.borrow().iter().find(|(k, _)| k == slice::from_raw_parts(key, len)) {
+            Some((_, value)) => {
+                to.copy_from(value.as_ptr(), value.len().min(capacity));
+                value.len() as i32
+            }
+            None => -1,
+        })
+    }
+    pub unsafe fn edit_field(record: usize, field: usize, operation: u32, content: *const u8, len: usize) {
+        let content: &'static [u8] = slice::from_raw_parts(content, len).to_vec().leak();
+        let bits = if operation < 6 && len == 8 { u64::from_le_bytes(content.try_into().unwrap()) } else { 0 };
+        let edit = match operation {
+            REDACT => TestEdit::Redact,
+            REMOVE => TestEdit::Remove,
+            kind => TestEdit::Set(Field::decode(bytes(&[kind as u64 | (len as u64) << 32, bits]), content)),
+        };
+        replace(record, |v| v.edits.push((field, edit)));
     }
     fn replace(record: usize, change: impl FnOnce(&mut TestVerdict)) {
         VERDICTS.with(|all| {

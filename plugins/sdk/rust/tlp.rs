@@ -6,6 +6,7 @@
 //! module `testing`.
 #![allow(dead_code, clippy::all)]
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::ops::Deref;
 use std::{mem, slice, str};
@@ -291,14 +292,113 @@ impl Batch<'_> {
     /// `needs.newer`.
     #[track_caller]
     pub fn newer(&self, r: &Record) -> u32 {
-        let size = mem::size_of::<Record>();
-        assert!(self.stride as usize >= size + 4, "newer counts require needs.newer and abi_minor 2 in policy.json");
-        let at = r as *const Record as usize - self.all.as_ptr() as usize + size;
-        u32::from_le_bytes(self.part(at as u32, 4).try_into().unwrap())
+        let tail = self.tail(r);
+        let counted = tail.len() >= 8 && tail[6] & NO_NEWER == 0;
+        assert!(counted, "newer counts require needs.newer and abi_minor 2 in policy.json");
+        u32::from_le_bytes(tail[..4].try_into().unwrap())
+    }
+    /// The field at an index of `fields` in policy.json.
+    #[track_caller]
+    pub fn field<'b>(&'b self, r: &Record, index: usize) -> Field<'b> {
+        let tail = self.tail(r);
+        let listed = tail.len() >= 8 && index < u16::from_le_bytes([tail[4], tail[5]]) as usize;
+        assert!(listed, "field index out of range; list the paths under \"fields\" in policy.json");
+        Field::decode(&tail[8 + index * FIELD_SIZE..], self.all)
+    }
+    /// The rest of a record's entry: its newer count and its fields.
+    fn tail(&self, r: &Record) -> &[u8] {
+        let at = r as *const Record as usize - self.all.as_ptr() as usize;
+        &self.all[at..][mem::size_of::<Record>()..self.stride as usize]
     }
     /// Key and value of each header, if the manifest requests them.
     pub fn headers<'b>(&'b self, r: &Record) -> impl Iterator<Item = (&'b [u8], &'b [u8])> + 'b {
         decode_headers(self.part(r.headers, r.headers_len))
+    }
+}
+
+const NO_NEWER: u8 = 1;
+const FIELD_SIZE: usize = 16;
+const REDACT: u32 = 16;
+const REMOVE: u32 = 17;
+
+/// The content of a record's value at one of the paths in policy.json.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Field<'a> {
+    /// Also every field of a tombstone.
+    Missing,
+    Null,
+    Bool(bool),
+    Int(i64),
+    /// An integer above the range of `Int`.
+    Uint(u64),
+    Float(f64),
+    /// A string, or the symbol of an enum.
+    Text(&'a str),
+    Bytes(&'a [u8]),
+    /// The fields that a path with `[*]` selects, of which there is at least one.
+    List(Elements<'a>),
+    /// An object, a list, or a number that no other variant can hold.
+    Other,
+}
+
+impl<'a> Field<'a> {
+    fn decode(entry: &[u8], all: &'a [u8]) -> Field<'a> {
+        let len = u32::from_le_bytes(entry[4..8].try_into().unwrap()) as usize;
+        let bits = u64::from_le_bytes(entry[8..16].try_into().unwrap());
+        let content = |size: usize| &all[bits as usize..][..size];
+        match entry[0] {
+            0 => Field::Missing,
+            1 => Field::Null,
+            2 => Field::Bool(bits != 0),
+            3 => Field::Int(bits as i64),
+            4 => Field::Uint(bits),
+            5 => Field::Float(f64::from_bits(bits)),
+            6 => Field::Text(str::from_utf8(content(len)).unwrap()),
+            7 => Field::Bytes(content(len)),
+            8 => Field::List(Elements { entries: content(len * FIELD_SIZE), all }),
+            _ => Field::Other,
+        }
+    }
+    /// The kind in the ABI, and a number or the content.
+    fn encode(&self) -> (u32, Option<u64>, &'a [u8]) {
+        match *self {
+            Field::Missing => (0, None, &[]),
+            Field::Null => (1, None, &[]),
+            Field::Bool(b) => (2, Some(b as u64), &[]),
+            Field::Int(n) => (3, Some(n as u64), &[]),
+            Field::Uint(n) => (4, Some(n), &[]),
+            Field::Float(n) => (5, Some(n.to_bits()), &[]),
+            Field::Text(text) => (6, None, text.as_bytes()),
+            Field::Bytes(bytes) => (7, None, bytes),
+            Field::List(_) => (8, None, &[]),
+            Field::Other => (9, None, &[]),
+        }
+    }
+    /// The field as a key of a data set: a string or bytes as they are, and an integer in decimal.
+    pub fn key(&self) -> Option<Cow<'a, [u8]>> {
+        match *self {
+            Field::Int(n) => Some(n.to_string().into_bytes().into()),
+            Field::Uint(n) => Some(n.to_string().into_bytes().into()),
+            Field::Text(text) => Some(text.as_bytes().into()),
+            Field::Bytes(bytes) => Some(bytes.into()),
+            _ => None,
+        }
+    }
+}
+
+/// Iterates over the fields of a [`Field::List`].
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Elements<'a> {
+    entries: &'a [u8],
+    all: &'a [u8],
+}
+
+impl<'a> Iterator for Elements<'a> {
+    type Item = Field<'a>;
+    fn next(&mut self) -> Option<Field<'a>> {
+        let entry = self.entries.get(..FIELD_SIZE)?;
+        self.entries = &self.entries[FIELD_SIZE..];
+        Some(Field::decode(entry, self.all))
     }
 }
 
@@ -362,6 +462,31 @@ impl Verdicts<'_> {
         unsafe { host::replace_headers(i, all.as_ptr(), all.len()) };
         self.cite(i, reason);
     }
+    /// Keeps a record with the fields at an index of `fields` redacted, as a rule would do it. Like all
+    /// edits, it requires the capability `replace`. If the schema forbids one edit of a record, the node
+    /// applies none of them and counts the record.
+    pub fn redact_field(&mut self, i: usize, index: usize, reason: u16) {
+        self.edit(i, index, REDACT, &[], reason);
+    }
+    /// Keeps a record without the fields at an index of `fields`. In Avro they become null.
+    pub fn remove_field(&mut self, i: usize, index: usize, reason: u16) {
+        self.edit(i, index, REMOVE, &[], reason);
+    }
+    /// Keeps a record with another value in the fields at an index of `fields`. The policy must not
+    /// change the result again.
+    #[track_caller]
+    pub fn set_field(&mut self, i: usize, index: usize, value: Field, reason: u16) {
+        let settable = !matches!(value, Field::Missing | Field::List(_) | Field::Other);
+        assert!(settable, "a field cannot be set to Missing, List or Other");
+        match value.encode() {
+            (kind, Some(number), _) => self.edit(i, index, kind, &number.to_le_bytes(), reason),
+            (kind, None, content) => self.edit(i, index, kind, content, reason),
+        }
+    }
+    fn edit(&mut self, i: usize, index: usize, operation: u32, content: &[u8], reason: u16) {
+        unsafe { host::edit_field(i, index, operation, content.as_ptr(), content.len()) };
+        self.cite(i, reason);
+    }
     fn cite(&mut self, i: usize, reason: u16) {
         if let Some(r) = self.reasons.get_mut(i) {
             *r = reason; // only if the host requested reasons
@@ -370,9 +495,16 @@ impl Verdicts<'_> {
 }
 
 /// Whether the data set that is attached with the policy has the key. Requires `needs.dataset`, and
-/// works only within `compact`.
+/// works only within `compact`, or with `abi_minor` 3 also within `retain`.
 pub fn in_dataset(key: &[u8]) -> bool {
     unsafe { host::in_dataset(key.as_ptr(), key.len()) != 0 }
+}
+
+/// The value of a key in the policy's data set. Requires `needs.dataset` and `needs.dataset_values`.
+pub fn lookup(key: &[u8]) -> Option<String> {
+    let mut value = [0; 255];
+    let len = unsafe { host::lookup(key.as_ptr(), key.len(), value.as_mut_ptr(), value.len()) };
+    Some(String::from_utf8_lossy(&value[..usize::try_from(len).ok()?]).into())
 }
 
 /// Settings: one JSON object. Each getter returns its default if the setting is absent.
@@ -518,6 +650,10 @@ mod host {
     pub unsafe fn in_dataset(_key: *const u8, _len: usize) -> u32 {
         0
     }
+    pub unsafe fn edit_field(_record: usize, _field: usize, _operation: u32, _content: *const u8, _len: usize) {}
+    pub unsafe fn lookup(_key: *const u8, _len: usize, _value: *mut u8, _capacity: usize) -> i32 {
+        -1
+    }
 }
 
 #[cfg(all(not(test), target_arch = "wasm32"))]
@@ -529,6 +665,8 @@ mod host {
         pub fn replace_value(record: usize, value: *const u8, len: usize);
         pub fn replace_headers(record: usize, headers: *const u8, len: usize);
         pub fn in_dataset(key: *const u8, len: usize) -> u32;
+        pub fn edit_field(record: usize, field: usize, operation: u32, content: *const u8, len: usize);
+        pub fn lookup(key: *const u8, len: usize, value: *mut u8, capacity: usize) -> i32;
     }
 }
 

@@ -2,6 +2,7 @@ package author
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -61,6 +62,9 @@ func Bench(ctx context.Context, h Host, module []byte, sample Sample, calls int)
 }
 
 func benchCompaction(ctx context.Context, h Host, p *wasm.Policy, sample Sample, calls int) (s Speed, err error) {
+	if len(p.Manifest.Fields) > 0 && sample.Records == nil {
+		return s, errors.New("a policy with fields needs records that have them; pass --records")
+	}
 	batches := []*plugins.Batch{manyRecords(batchRecords)}
 	if sample.Records != nil {
 		if batches, err = sample.batches(); err != nil {
@@ -93,13 +97,16 @@ func measure(ctx context.Context, h Host, p *wasm.Policy, s Speed, invoke func(*
 		}
 		for start := time.Now(); len(ours) < times && time.Since(start) < benchTime; {
 			began := time.Now()
-			if err := invoke(r); err != nil {
+			if err := invoke(r.Run); err != nil {
 				r.Close()
 				return nil, nil, used, err
 			}
 			middle := time.Now()
 			native()
 			ours, theirs = append(ours, middle.Sub(began)), append(theirs, time.Since(middle))
+		}
+		if times == 1 {
+			h.warnUndecoded(r)
 		}
 		return ours, theirs, r.Close(), nil
 	}

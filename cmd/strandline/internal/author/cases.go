@@ -32,7 +32,7 @@ type Case struct {
 	Expect    map[string]places `yaml:"expect"` // by action
 	Envelope  *Envelope         `yaml:"envelope"`
 	Error     string            `yaml:"error"`   // the expected failure class, such as E_CONFIG
-	DataSet   keyList           `yaml:"dataset"` // default: that of the Host
+	DataSet   dataSet           `yaml:"dataset"` // default: that of the Host
 }
 
 // Partition holds the partition-level input of a case.
@@ -280,6 +280,28 @@ func (p *Partition) UnmarshalYAML(decode func(any) error) error {
 	}
 	type partition Partition
 	return decode((*partition)(p))
+}
+
+// dataSet is the data set of a case: a list of keys, or a mapping from keys to values.
+type dataSet struct{ plugins.DataSet }
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (d *dataSet) UnmarshalYAML(n *yaml.Node) error {
+	if n.Kind != yaml.MappingNode {
+		var keys keyList
+		err := n.Decode(&keys)
+		d.DataSet = keys
+		return err
+	}
+	var values valueMap
+	err := n.Decode(&values)
+	for key, value := range values {
+		if value == "" || len(value) > plugins.MaxDataSetValue {
+			return fmt.Errorf("line %d: the value of %q must have 1 to %d bytes", n.Line, key, plugins.MaxDataSetValue)
+		}
+	}
+	d.DataSet = values
+	return err
 }
 
 // settings are passed to the policy as JSON.

@@ -2,6 +2,7 @@ package author
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/abi"
 	"github.com/strandline-io/strandline/wasm"
@@ -25,18 +28,46 @@ type Host struct {
 	Warn func(string)
 	// DataSet is given to a policy that needs one.
 	DataSet plugins.DataSet
+	// Format and Schemas decode the values for a policy with fields. The default is JSON without schemas.
+	Format  field.Format
+	Schemas field.Lookup
+}
+
+// task is a run with the codec of its fields.
+type task struct {
+	*wasm.Run
+	fields *rules.Fields
+}
+
+// warnUndecoded reports the records that the policy did not see, or whose edits were impossible.
+func (h Host) warnUndecoded(t task) {
+	if r := t.fields.RuleReport(); r.Undecoded > 0 {
+		h.warnf("the policy left %s unchanged that it could not decode; first, offset %d: %s",
+			human.Count(r.Undecoded, "record"), r.UndecodedOffset, r.UndecodedCause)
+	}
+}
+
+func (h Host) codec(m plugins.Manifest) (*rules.Fields, error) {
+	paths, err := rules.PathsOf(m)
+	return paths.Codec(field.NewDecoder(cmp.Or(h.Format, field.JSON), h.Schemas)), err
 }
 
 // begin starts a task. A lookup fails unless the policy has declared its data set, as on a node.
-func (h Host) begin(ctx context.Context, p *wasm.Policy) (*wasm.Run, error) {
+func (h Host) begin(ctx context.Context, p *wasm.Policy) (t task, err error) {
 	if h.DataSet != nil && !p.Manifest.Needs.DataSet {
-		return nil, errors.New(`a data set requires "needs": {"dataset": true} in policy.json`)
+		return t, errors.New(`a data set requires "needs": {"dataset": true} in policy.json`)
 	}
-	r, err := p.Begin(ctx)
-	if err == nil {
-		r.UseDataSet(h.DataSet)
+	if _, valued := h.DataSet.(plugins.ValuedDataSet); valued && !p.Manifest.Needs.DataSetValues {
+		return t, errors.New(`a data set with values requires "needs": {"dataset_values": true} in policy.json`)
 	}
-	return r, err
+	if t.fields, err = h.codec(p.Manifest); err != nil {
+		return t, err
+	}
+	if t.Run, err = p.Begin(ctx); err == nil {
+		t.UseDataSet(h.DataSet)
+		t.UseFields(t.fields)
+	}
+	return t, err
 }
 
 func (h Host) warnf(format string, args ...any) {
@@ -61,8 +92,8 @@ func Check(ctx context.Context, h Host, module []byte, c Case) error {
 	if c.Settings == nil {
 		settings = nil
 	}
-	if c.DataSet != nil {
-		h.DataSet = c.DataSet
+	if c.DataSet.DataSet != nil {
+		h.DataSet = c.DataSet.DataSet
 	}
 	p, err := h.load(ctx, module, settings)
 	if err == nil {
@@ -156,7 +187,8 @@ func (t trial) warnBlocked(pass *plugins.Pass, ds []plugins.Decision) {
 // warnHidden reports the input of a failed case that the manifest hides from the policy.
 func (t trial) warnHidden(records []plugins.Record) {
 	needs := t.Manifest.Needs
-	if needs.ValuePrefix == 0 && slices.ContainsFunc(records, func(r plugins.Record) bool { return len(r.Value) > 0 }) {
+	hasValue := func(r plugins.Record) bool { return len(r.Value) > 0 }
+	if needs.ValuePrefix == 0 && len(t.Manifest.Fields) == 0 && slices.ContainsFunc(records, hasValue) {
 		t.host.warnf(`the policy sees empty values: to read them, add the capability "read_values" and needs.value_prefix to policy.json`)
 	}
 	if !needs.Headers && slices.ContainsFunc(records, func(r plugins.Record) bool { return len(r.Headers) > 0 }) {
@@ -187,7 +219,10 @@ func (t trial) compaction(c *Case) error {
 	if len(wrong) > 0 {
 		t.warnHidden(batch.Records)
 	}
-	show := abi.ShowFor(t.Manifest.Needs)
+	if err := t.addFields(batch); err != nil {
+		return err
+	}
+	show := abi.ShowOf(t.Manifest)
 	input, err := abi.AppendBatch(nil, batch, show)
 	if err != nil {
 		return err
@@ -202,6 +237,15 @@ func (t trial) compaction(c *Case) error {
 	return errors.Join(append(wrong, t.checkRequirements(
 		request{plugins.Compaction, input, abi.VerdictsSize(len(vs), true), len(vs), payload},
 		request{plugins.Compaction, empty, abi.VerdictsSize(0, true), 0, 0}))...)
+}
+
+// addFields gives the records of a batch their fields, if the policy has any.
+func (t trial) addFields(b *plugins.Batch) error {
+	codec, err := t.host.codec(t.Manifest)
+	if err != nil || len(t.Manifest.Fields) == 0 {
+		return err
+	}
+	return codec.Read(b.Records, true)
 }
 
 // checkVerdict compares a verdict with the expected decision and, if after is set, the expected content.
@@ -287,7 +331,8 @@ func (t trial) with(invoke func(*wasm.Run) error) error {
 		return err
 	}
 	defer r.Close()
-	return invoke(r)
+	defer t.host.warnUndecoded(r)
+	return invoke(r.Run)
 }
 
 func (t trial) reason(i uint16) string {
@@ -322,8 +367,10 @@ func (e *Envelope) check(pass *plugins.Pass, ds []plugins.Decision) error {
 	if e == nil {
 		return nil
 	}
-	rules := plugins.Envelope{MinAge: e.MinAge.Duration, MinBytes: int64(e.MinBytes), LocalBytes: int64(e.LocalBytes), Percent: or(e.Percent, 100)}
-	_, cuts := rules.Clamp(pass, pass, ds, 0)
+	limits := plugins.Envelope{
+		MinAge: e.MinAge.Duration, MinBytes: int64(e.MinBytes), LocalBytes: int64(e.LocalBytes), Percent: or(e.Percent, 100),
+	}
+	_, cuts := limits.Clamp(pass, pass, ds, 0)
 	got := slices.Repeat([]string{"nothing"}, len(ds))
 	for _, c := range cuts {
 		i := slices.IndexFunc(pass.Segments, func(s plugins.Segment) bool { return s.Base == c.Base })

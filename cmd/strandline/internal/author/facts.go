@@ -152,10 +152,19 @@ func (c *Case) replacements() (out []*plugins.Replacement) {
 	return out
 }
 
-// keyList is the data set of a case.
+// keyList is a data set without values.
 type keyList []string
 
 func (l keyList) Contains(key []byte) bool { return slices.Contains(l, string(key)) }
+
+// valueMap is a data set with values.
+type valueMap map[string]string
+
+func (m valueMap) Contains(key []byte) bool { return m[string(key)] != "" }
+
+func (m valueMap) Lookup(key []byte) (value []byte, found bool) {
+	return []byte(m[string(key)]), m.Contains(key)
+}
 
 func or[T any](v *T, without T) T {
 	if v == nil {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/sdk"
 )
@@ -97,6 +98,9 @@ func ReadManifest(file string) (plugins.Manifest, error) {
 		return plugins.Manifest{}, err
 	}
 	m, err := plugins.ParseManifest(bytes.TrimPrefix(raw, []byte("\ufeff")))
+	if err == nil {
+		_, err = rules.PathsOf(m)
+	}
 	if err != nil {
 		return m, fmt.Errorf("%s: %w", file, err)
 	}

@@ -1,6 +1,7 @@
 package author
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -135,10 +136,13 @@ func Evaluate(ctx context.Context, h Host, module []byte, s Sample) (Outcome, er
 		for i, v := range verdicts {
 			out.add(v, p.Manifest.Reasons)
 			if v.Replace != nil && len(out.Changes) < shownChanges {
-				out.Changes = append(out.Changes, [2]plugins.Record{b.Records[i], b.Records[i].With(v.Replace)})
+				after := b.Records[i].With(v.Replace)
+				after.Value = bytes.Clone(after.Value) // the codec reuses it
+				out.Changes = append(out.Changes, [2]plugins.Record{b.Records[i], after})
 			}
 		}
 	}
+	h.warnUndecoded(r)
 	out.Usage = r.Close()
 	return out, checkMargin(out.Fuel, out.FuelLimit)
 }
@@ -147,8 +151,10 @@ func (o *Outcome) add(v plugins.Verdict, reasons []string) {
 	reason := ""
 	if int(v.Reason) < len(reasons) {
 		reason = reasons[v.Reason]
-	} else if v.Reason == plugins.NoReason {
+	} else if v.Reason == plugins.NoReason && v.Drop {
 		reason = "superseded; the node drops it without the policy"
+	} else if v.Reason == plugins.NoReason {
+		reason = "not decoded; the node keeps it without the policy"
 	}
 	i := slices.IndexFunc(o.Tallies, func(t Tally) bool { return t.Decision == decision(v) && t.Reason == reason })
 	if i < 0 {

@@ -33,7 +33,7 @@ records:
 expect: {drop: 0..1}
 `
 
-// TestRecordABI checks newer counts, data sets and replacements through each SDK.
+// TestRecordABI checks newer counts, data sets, replacements and fields through each SDK.
 func TestRecordABI(t *testing.T) {
 	h := openHost(t)
 	h.Host, _ = wasm.Open(t.Context(), wasm.Config{Interpret: true, Log: hclog.NewNullLogger()}) // starts faster
@@ -45,7 +45,7 @@ func TestRecordABI(t *testing.T) {
 		t.Run(l.Name, func(t *testing.T) {
 			p := create(t, l.Name, "rewriter", filepath.Join("testdata", "rewriter"))
 			p.Manifest = plugins.Manifest{
-				Name: "rewriter", Version: "1", Kinds: []plugins.Kind{plugins.Compaction}, ABIMinor: 2,
+				Name: "rewriter", Version: "1", Kinds: []plugins.Kind{plugins.Compaction}, ABIMinor: 3,
 				Reasons: reasons(), Metrics: []string{"seen"},
 				Needs: plugins.Needs{ValuePrefix: 100, Headers: true, Newer: true, DataSet: true},
 				Capabilities: []plugins.Capability{
@@ -59,7 +59,7 @@ func TestRecordABI(t *testing.T) {
 			}
 			defer policy.Close()
 			with := h
-			with.DataSet = cases[0].DataSet
+			with.DataSet = cases[0].DataSet.DataSet
 			tr := trial{policy, t.Context(), with}
 			if err := tr.compaction(&cases[0]); err != nil {
 				t.Error(err)
@@ -70,6 +70,7 @@ func TestRecordABI(t *testing.T) {
 				t.Errorf("the policy counted %d records and decided %+v, %v", seen, verdicts, err)
 			}
 			reportsItsPanic(t, tr, p)
+			editsFields(t, h, module, p)
 			if l.Name == "go" {
 				failsCases(t, tr)
 				needsItsManifest(t, module, p.Manifest)
@@ -95,7 +96,7 @@ func failsCases(t *testing.T, tr trial) {
 	for text, want := range map[string]string{
 		`records: [{key: append, value: v}]`:                                "offset 0: the policy would change or drop its own",
 		`records: [{key: sum, value: v, times: 2}]`:                         "offset 1: the policy decides differently",
-		`records: [{key: goroutine}]`:                                       "panic at main.go:49: in a goroutine",
+		`records: [{key: goroutine}]`:                                       "panic at main.go:51: in a goroutine",
 		`records: [{key: listed, value: v}]`:                                "expected keep\nvalue before: v\nvalue after:  gone",
 		`records: [{key: listed, value: v, after: {value: x}}]`:             "value produced: gone\nvalue expected: x",
 		`records: [{key: other, value: v, after: {value: x}}]`:              "expected replace",
@@ -128,6 +129,11 @@ func needsItsManifest(t *testing.T, module []byte, m plugins.Manifest) {
 	}
 	if !strings.Contains(fmt.Sprint(err), `which requires "abi_minor": 2`) {
 		t.Errorf("new imports with abi_minor 1: %v", err)
+	}
+	m.ABIMinor = 2
+	module, _ = wasm.SetManifest(module, m)
+	if _, err := wasm.Inspect(module); !strings.Contains(fmt.Sprint(err), `edit_field, which requires "abi_minor": 3`) {
+		t.Errorf("new imports with abi_minor 2: %v", err)
 	}
 }
 

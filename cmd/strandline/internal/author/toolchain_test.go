@@ -49,12 +49,16 @@ func passesCases(t *testing.T, dir string) {
 	}
 }
 
+// TestNewCompactionProjects builds Rust without cargo, which the other projects use.
 func TestNewCompactionProjects(t *testing.T) {
 	for _, l := range sdk.Languages() {
 		t.Run(l.Name, func(t *testing.T) {
 			p, err := Create(l.Name, plugins.Compaction, filepath.Join(t.TempDir(), "erase"))
 			if err != nil || !p.Manifest.Decides(plugins.Compaction) {
 				t.Fatalf("%+v, %v", p, err)
+			}
+			if err := os.RemoveAll(filepath.Join(p.Dir, cargoManifest)); err != nil {
+				t.Fatal(err)
 			}
 			passesCases(t, p.Dir)
 		})
@@ -74,15 +78,24 @@ fn harness() {
             let seen = format!("{} {} {} {} {}", r.key_hash, b.newer(r), r.attributes, b.topic(), listed);
             out.replace_value(0, seen.as_bytes(), 2);
             out.replace_headers(0, b.headers(r).skip(1), 2);
+            if let tlp::Field::List(mut all) = b.field(r, 1) {
+                out.set_field(0, 0, all.next().unwrap(), 2);
+                out.set_field(0, 1, tlp::Field::Text(&tlp::lookup(&b.field(r, 0).key().unwrap()).unwrap()), 2);
+                out.remove_field(0, 2, 2);
+            }
             Ok(())
         }
     }
     let mut r = tlp::testing::TestRecord::new("%s", "value");
     (r.newer, r.headers) = (7, vec![("a".into(), "1".into()), ("b".into(), "2".into())]);
+    use tlp::{testing::{TestEdit::*, TestField::*}, Field::*};
+    r.fields = vec![One(Int(-4)), Many(vec![Float(1.5), Text("b")])];
     let mut batch = tlp::testing::TestBatch::new([r.clone()]);
+    batch.values = vec![("-4".into(), "four".into())];
     (batch.head.value_prefix, batch.dataset) = (3, vec!["val".into()]);
     let v = &batch.compact(&P).unwrap()[0];
     assert_eq!((v.replaced, v.reason, &v.headers[..]), (true, 2, &r.headers[1..]));
+    assert_eq!(v.edits, [(0, Set(Float(1.5))), (1, Set(Text("four"))), (2, Remove)]);
     assert_eq!(String::from_utf8_lossy(&v.value), "%d 7 32 test true");
 }
 `
@@ -140,14 +153,6 @@ func TestCargoProjectWithDependency(t *testing.T) {
 	files["units/src/lib.rs"] = "pub const DAY: i64 = 86_400_000;"
 	writeFiles(t, dir, files)
 	passesCases(t, dir)
-}
-
-func TestRustProjectWithoutCargo(t *testing.T) {
-	p := create(t, "rust", "keep", "")
-	if err := os.Remove(filepath.Join(p.Dir, cargoManifest)); err != nil {
-		t.Fatal(err)
-	}
-	passesCases(t, p.Dir)
 }
 
 // rejectsWrongTypes checks that the reader policy names a setting that has the wrong type.

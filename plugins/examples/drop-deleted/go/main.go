@@ -1,14 +1,13 @@
-// This policy keeps the latest record of each key, unless its value is a JSON object with
-// "deleted": true.
+// This policy keeps the latest record of each key, unless the field "deleted" of its value is true.
+// The node decodes the value, so the policy works for JSON, Avro and Protobuf.
 package main
 
-import (
-	"encoding/json"
+import "github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 
-	"github.com/strandline-io/strandline/plugins/sdk/go/tlp"
+const (
+	deletedField = 0 // an index into "fields" in policy.json
+	deleted      = 1 // an index into "reasons"
 )
-
-const deleted = 1 // an index into "reasons" in policy.json
 
 type policy struct{}
 
@@ -20,16 +19,9 @@ func (*policy) Valid() error { return nil }
 
 func (*policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 	for i, r := range b.Records() {
-		if !r.Has(tlp.ValueCut) && isDeleted(b.Value(r)) {
+		if yes, _ := b.Field(r, deletedField).Bool(); yes {
 			out.Drop(i, deleted)
 		}
 	}
 	return nil
-}
-
-// isDeleted is false for invalid JSON, because an error would stop the partition's compaction. It
-// decodes into a map, because a struct field would also match "Deleted".
-func isDeleted(value []byte) bool {
-	var fields map[string]json.RawMessage
-	return json.Unmarshal(value, &fields) == nil && string(fields["deleted"]) == "true"
 }

@@ -1,5 +1,5 @@
 //! Keeps the last few versions of each key, three by default.
-#[path = "../../../sdk/rust/tlp.rs"]
+#[cfg_attr(in_repository, path = "../../../sdk/rust/tlp.rs")]
 mod tlp;
 
 use tlp::{Batch, Policy, Settings, Verdicts};

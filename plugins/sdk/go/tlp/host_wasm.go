@@ -16,3 +16,9 @@ func hostReplaceHeaders(record uint32, headers unsafe.Pointer, size uint32)
 
 //go:wasmimport tlp in_dataset
 func hostInDataSet(key unsafe.Pointer, size uint32) uint32
+
+//go:wasmimport tlp edit_field
+func hostEditField(record, field, operation uint32, content unsafe.Pointer, size uint32)
+
+//go:wasmimport tlp lookup
+func hostLookup(key unsafe.Pointer, size uint32, value unsafe.Pointer, capacity uint32) int32

@@ -16,6 +16,7 @@ type TestPass struct {
 	Header   Pass // its exported fields, such as Now
 	Topic    string
 	Segments []Segment
+	Values   map[string]string // the data set
 }
 
 // Retain calls a policy, and returns its decision for each segment. A Header.ProtectedEnd of 0 stands
@@ -33,6 +34,9 @@ func (t TestPass) Retain(policy Retainer) ([]Decision, error) {
 	p.topic, p.length = p.segments+p.count*uint32(p.stride), uint32(len(t.Topic))
 	p.total = p.topic + p.length
 	out := make([]Decision, p.count)
+	testHost.Lock()
+	defer testHost.Unlock()
+	testHost.dataSet, testHost.values = nil, t.Values
 	return out, policy.Retain(layOut(p, t.Segments, []byte(t.Topic)), out)
 }
 
@@ -42,6 +46,8 @@ type TestBatch struct {
 	Topic   string
 	Records []TestRecord // at consecutive offsets
 	DataSet []string     // the keys that InDataSet finds
+
+	Values map[string]string // a data set with values
 }
 
 // TestRecord is a record of a TestBatch.
@@ -51,7 +57,20 @@ type TestRecord struct {
 	Timestamp  int64
 	Attributes uint32 // such as Tombstone, NoKey or Superseded
 	Newer      uint32
+
+	// Fields has the content of each path in policy.json: a value that SetField takes, a []any of such values
+	// for a path with [*], or FieldMissing or FieldOther.
+	Fields []any
 }
+
+// TestEdit is an edit that sets no value.
+type TestEdit string
+
+// The edits of RedactField and RemoveField.
+const (
+	Redacted TestEdit = "redacted"
+	Removed  TestEdit = "removed"
+)
 
 // TestVerdict is the decision for a TestRecord, and its content afterwards.
 type TestVerdict struct {
@@ -59,6 +78,9 @@ type TestVerdict struct {
 	Reason            uint16
 	Value             string
 	Headers           []Header
+
+	// Edits has a TestEdit or the new value, in which an int is an int64, by field index. They do not change Value.
+	Edits map[int]any
 }
 
 // Compact calls a policy, and returns its verdict for each record.
@@ -72,7 +94,7 @@ func (t TestBatch) Compact(policy Compactor) ([]TestVerdict, error) {
 	}
 	testHost.Lock()
 	defer testHost.Unlock()
-	testHost.verdicts, testHost.dataSet = verdicts, t.DataSet
+	testHost.verdicts, testHost.dataSet, testHost.values = verdicts, t.DataSet, t.Values
 	out := &Verdicts{drop: make([]byte, len(verdicts)), reasons: make([]uint16, len(verdicts))}
 	err := policy.Compact(t.build(), out)
 	for i := range verdicts {
@@ -86,13 +108,17 @@ func (t TestBatch) Compact(policy Compactor) ([]TestVerdict, error) {
 func (t TestBatch) build() *Batch {
 	type entry struct {
 		Record
-		newer, _ uint32
+		recordTail
 	}
-	b := t.Header
+	b, width := t.Header, 0
+	for _, r := range t.Records {
+		width = max(width, len(r.Fields))
+	}
 	if b.ValuePrefix == 0 {
 		b.ValuePrefix = math.MaxUint32
 	}
 	b.header, b.stride, b.count = uint16(unsafe.Sizeof(b)), uint16(unsafe.Sizeof(entry{})), uint32(len(t.Records))
+	b.stride += uint16(width) * uint16(fieldSize)
 	b.records = uint32(b.header)
 	b.blob = b.records + b.count*uint32(b.stride)
 	var blob []byte
@@ -101,9 +127,9 @@ func (t TestBatch) build() *Batch {
 		return b.blob + uint32(len(blob)-len(s)), uint32(len(s))
 	}
 	b.topic, b.length = put(t.Topic)
-	entries := make([]entry, b.count)
+	var entries []byte
 	for i, r := range t.Records {
-		e := &entries[i]
+		e := &entry{recordTail: recordTail{fields: uint16(width)}}
 		e.OffsetDelta, e.Attributes, e.Timestamp, e.newer = uint32(i), r.Attributes, r.Timestamp, r.Newer
 		e.key, e.keyLen = put(r.Key)
 		e.value, e.ValueLen = put(r.Value)
@@ -114,9 +140,48 @@ func (t TestBatch) build() *Batch {
 		if !e.Has(NoKey) {
 			e.KeyHash = xxHash64([]byte(r.Key))
 		}
+		entries = appendFields(append(entries, unsafe.Slice((*byte)(unsafe.Pointer(e)), unsafe.Sizeof(*e))...), r.Fields, put)
+		entries = append(entries, make([]byte, (width-len(r.Fields))*int(fieldSize))...)
 	}
 	b.total = b.blob + uint32(len(blob))
 	return layOut(b, entries, blob)
+}
+
+// appendFields appends the entries of fields, and gives their content to put.
+func appendFields(entries []byte, fields []any, put func(string) (at, length uint32)) []byte {
+	for _, field := range fields {
+		var e fieldEntry
+		refer := func(kind FieldKind, content string, length int) {
+			at, _ := put(content)
+			e = fieldEntry{kind, uint32(length), uint64(at)}
+		}
+		switch v := field.(type) {
+		case FieldKind:
+			e.Kind = v
+		case nil:
+			e.Kind = FieldNull
+		case bool:
+			e = fieldEntry{Kind: FieldBool, bits: map[bool]uint64{true: 1}[v]}
+		case int:
+			e = fieldEntry{Kind: FieldInt, bits: uint64(v)}
+		case int64:
+			e = fieldEntry{Kind: FieldInt, bits: uint64(v)}
+		case uint64:
+			e = fieldEntry{Kind: FieldInt + FieldKind(v>>63), bits: v}
+		case float64:
+			e = fieldEntry{Kind: FieldFloat, bits: math.Float64bits(v)}
+		case string:
+			refer(FieldString, v, len(v))
+		case []byte:
+			refer(FieldBytes, string(v), len(v))
+		case []any:
+			refer(FieldList, string(appendFields(nil, v, put)), len(v))
+		default:
+			panic("TestRecord.Fields has a value of an unsupported type")
+		}
+		entries = le.AppendUint64(le.AppendUint32(le.AppendUint32(entries, uint32(e.Kind)), e.length), e.bits)
+	}
+	return entries
 }
 
 // layOut copies a header, its items and their data to one aligned buffer.

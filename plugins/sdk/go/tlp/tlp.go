@@ -38,8 +38,8 @@ type Retainer interface {
 // Compactor is a compaction policy.
 type Compactor interface {
 	Settings
-	// Compact calls out.Drop for each record to remove, and ReplaceValue or ReplaceHeaders
-	// for each record to change.
+	// Compact calls out.Drop for each record to remove, and functions such as RedactField or
+	// ReplaceValue for each record to change.
 	Compact(b *Batch, out *Verdicts) error
 }
 
@@ -236,17 +236,15 @@ var warnedOfValues bool
 // Newer returns the number of later records with the same key in the range being compacted. It
 // requires needs.newer. r must come from b, and not be a copy.
 func (b *Batch) Newer(r *Record) uint32 {
-	if uintptr(b.stride) < unsafe.Sizeof(*r)+4 {
+	tail := b.tail(r)
+	if tail == nil || tail.flags&noNewer != 0 {
 		panic("newer counts require needs.newer and abi_minor 2 in policy.json")
 	}
-	if uintptr(unsafe.Pointer(r))-uintptr(unsafe.Pointer(b))-uintptr(b.records) >= uintptr(b.count)*uintptr(b.stride) {
-		panic("a copy of a record has no newer count")
-	}
-	return *(*uint32)(unsafe.Add(unsafe.Pointer(r), unsafe.Sizeof(*r)))
+	return tail.newer
 }
 
 // InDataSet reports whether the data set that is attached with the policy has the key. It requires
-// needs.dataset, and works only within Compact.
+// needs.dataset, and works only within Compact, or with abi_minor 3 also within Retain.
 func InDataSet(key []byte) bool {
 	return hostInDataSet(unsafe.Pointer(unsafe.SliceData(key)), uint32(len(key))) != 0
 }

@@ -3,16 +3,16 @@ records:
   - key: a
     age: 31d
     value: '{"id": 12345678901234567890, "email": "ada@example.org", "note": "a<b"}'
-    after: {value: '{"email":"REDACTED","id":12345678901234567890,"note":"a<b"}'}
+    after: {value: '{"id": 12345678901234567890, "email": "REDACTED", "note": "a<b"}'}
   - {key: b, age: 29d, value: '{"email": "bob@example.org"}'}
   - {key: c, age: none, value: '{"email": "eve@example.org"}'}
 ---
 name: everything else is unchanged
-settings: {field: phone, age_ms: 0}
+settings: {age_ms: 0}
 records:
-  - {key: a, value: '{"id": 1, "phone": "REDACTED"}'}
-  - {key: b, value: '{"email": "bob@example.org"}'}
-  - {key: c, value: '["phone"]'}
+  - {key: a, value: '{"id": 1, "email": "REDACTED"}'}
+  - {key: b, value: '{"phone": "555-0100"}'}
+  - {key: c, value: '["email"]'}
   - {key: d, value: not JSON}
   - {key: e, tombstone: true}
 ---

@@ -1,4 +1,4 @@
-// Uses ABI 1.2. It drops a record with two newer ones, blanks the values of listed keys, and on
+// Uses ABI 1.3. It drops a record with two newer ones, blanks the values of listed keys, and on
 // an uncompacted topic removes the headers with one-byte keys. It mishandles the keys "append"
 // and "sum", and panics at the key "panic".
 package main
@@ -43,6 +43,8 @@ func (*rewriter) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 				tlp.ReplaceValue(out, i, sum, 3)
 				sum = nil
 			}
+		case "fields":
+			editFields(b, r, out, i)
 		case "panic":
 			panic("this message is much longer than the output buffer of a small batch")
 		case "goroutine":
@@ -51,4 +53,36 @@ func (*rewriter) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 		}
 	}
 	return nil
+}
+
+// editFields copies the elements of field 0 to the fields from 4 on. If the data set has a value for the
+// key in field 1, it sets field 2 to that, and otherwise redacts it. It removes field 3.
+func editFields(b *tlp.Batch, r *tlp.Record, out *tlp.Verdicts, i int) {
+	to := 4
+	for f := range b.Field(r, 0).Elements() {
+		var value any
+		switch f.Kind {
+		case tlp.FieldBool:
+			value, _ = f.Bool()
+		case tlp.FieldInt:
+			value, _ = f.Int()
+		case tlp.FieldUint:
+			value, _ = f.Uint()
+		case tlp.FieldFloat:
+			value, _ = f.Float()
+		case tlp.FieldString:
+			value, _ = f.Text()
+		case tlp.FieldBytes:
+			value, _ = f.Bytes()
+		}
+		tlp.SetField(out, i, to, value, 4)
+		to++
+	}
+	key, _ := b.Field(r, 1).Key()
+	if value, ok := tlp.Lookup(key); ok {
+		tlp.SetField(out, i, 2, value, 4)
+	} else {
+		tlp.RedactField(out, i, 2, 4)
+	}
+	tlp.RemoveField(out, i, 3, 4)
 }

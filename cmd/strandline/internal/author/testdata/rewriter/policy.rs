@@ -1,8 +1,9 @@
-// Uses ABI 1.2. It drops a record with two newer ones, blanks the values of listed keys, and on
-// an uncompacted topic removes the headers with one-byte keys. It panics at the key "panic".
+// Uses ABI 1.3. It drops a record with two newer ones, blanks the values of listed keys, and on
+// an uncompacted topic removes the headers with one-byte keys. It panics at the key "panic", and edits
+// the fields of the key "fields" as main.go does.
 mod tlp;
 
-use tlp::{Batch, Policy, Settings, Verdicts};
+use tlp::{Batch, Field, Policy, Settings, Verdicts};
 
 struct Rewriter;
 
@@ -16,6 +17,16 @@ impl Policy for Rewriter {
             tlp::count(0, 1);
             if b.key(r) == b"panic" {
                 panic!("this message is much longer than the output buffer of a small batch");
+            }
+            if b.key(r) == b"fields" {
+                if let Field::List(elements) = b.field(r, 0) {
+                    elements.enumerate().for_each(|(n, f)| out.set_field(i, 4 + n, f, 4));
+                }
+                match b.field(r, 1).key().and_then(|key| tlp::lookup(&key)) {
+                    Some(value) => out.set_field(i, 2, Field::Text(&value), 4),
+                    None => out.redact_field(i, 2, 4),
+                }
+                out.remove_field(i, 3, 4);
             }
             if b.newer(r) >= 2 {
                 out.drop(i, 1);

@@ -1,5 +1,6 @@
 //! Keeps the latest record of each key, unless its value is a JSON object with "deleted": true.
-#[path = "../../../sdk/rust/tlp.rs"]
+//! It shows how to use a library. The example drop-deleted does the same with fields, for any format.
+#[cfg_attr(in_repository, path = "../../../sdk/rust/tlp.rs")]
 mod tlp;
 
 use serde_json::value::RawValue;
