@@ -5,6 +5,9 @@ package gateway_test
 import (
 	"encoding/binary"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"syscall"
@@ -17,25 +20,61 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/wasm"
 )
 
 // BenchmarkRules measures the CPU time of a pass with one rule, as a multiple of plain compaction of
 // the same 100,000 records of 1 KiB and 25 fields. A tenth of them is superseded, so every pass
 // rewrites the whole log. The drop rule matches another tenth. Run it with -benchtime 3x.
 func BenchmarkRules(b *testing.B) {
+	benchFields(b, benchPolicy{rules: "- drop: value.id % 10 == 5"}, benchPolicy{rules: "- redact: [s10]"})
+}
+
+// BenchmarkModuleFields is BenchmarkRules for a Go module that does the same with fields.
+func BenchmarkModuleFields(b *testing.B) {
+	file := filepath.Join(b.TempDir(), "fields.wasm")
+	build := exec.Command("go", "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", file, "./testdata/fields")
+	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
+	if out, err := build.CombinedOutput(); err != nil {
+		b.Fatalf("%v: %s", err, out)
+	}
+	code, err := os.ReadFile(file)
+	mustBench(b, err)
+	reading := func(path string, may plugins.Capability) benchPolicy {
+		module, err := wasm.Attach(code, plugins.Manifest{
+			Name: "fields", Version: "1", Kinds: []plugins.Kind{plugins.Compaction}, ABIMinor: plugins.FieldsMinor,
+			DropSuperseded: true, Fields: []string{path},
+			Capabilities: []plugins.Capability{plugins.MayReadValues, may},
+		})
+		mustBench(b, err)
+		return benchPolicy{module: module}
+	}
+	benchFields(b, reading("id", plugins.MayDropLatest), reading("s10", plugins.MayReplace))
+}
+
+// benchPolicy is plain compaction, rules or a module.
+type benchPolicy struct {
+	rules  string
+	module []byte
+}
+
+func benchFields(b *testing.B, dropping, redacting benchPolicy) {
+	b.Helper()
 	registry := srfake.New()
 	defer registry.Close()
 	avroSchema, protoSchema := benchSchemas()
 	registry.SeedSchema("avro", 1, 1, sr.Schema{Schema: avroSchema})
 	registry.SeedSchema("protobuf", 1, 2, sr.Schema{Schema: protoSchema, Type: sr.TypeProtobuf})
+	node := startTable(b, 1, "", func(c *gateway.Config) { c.SchemaRegistry.URL = registry.URL() })
 	for _, format := range []string{"json", "avro", "protobuf"} {
 		b.Run(format, func(b *testing.B) {
 			var plain, drop, redact float64
 			for range b.N {
-				plain += passSeconds(b, registry.URL(), format, "")
-				drop += passSeconds(b, registry.URL(), format, "- drop: value.id % 10 == 5")
-				redact += passSeconds(b, registry.URL(), format, "- redact: [s10]")
+				plain += passSeconds(b, node, format, benchPolicy{})
+				drop += passSeconds(b, node, format, dropping)
+				redact += passSeconds(b, node, format, redacting)
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(plain/float64(b.N), "plain-cpu-s")
@@ -63,7 +102,7 @@ func benchValue(format string, id int64) (value []byte) {
 	case "json":
 		value = fmt.Appendf(nil, `{"id":%d`, id)
 		for i := range benchPairs {
-			value = fmt.Appendf(value, `,"s%d":%q,"n%[1]d":%[3]d`, i, text[:65], id)
+			value = fmt.Appendf(value, `,"s%d":"%s","n%[1]d":%[3]d`, i, text[:65], id)
 		}
 		return append(value, '}')
 	case "avro":
@@ -82,15 +121,23 @@ func benchValue(format string, id int64) (value []byte) {
 }
 
 // passSeconds returns the CPU time of the process during one pass over a new topic.
-func passSeconds(b *testing.B, registry, format, rules string) float64 {
+func passSeconds(b *testing.B, node *gateway.Node, format string, p benchPolicy) float64 {
 	b.Helper()
 	const records, perBatch = 100_000, 100
-	node := startTable(b, 1, "", func(c *gateway.Config) { c.SchemaRegistry.URL = registry })
 	ctx, api := b.Context(), client.New(node.AdminAddr(), nil)
-	mustBench(b, api.AlterConfigs(ctx, "table", map[string]*string{
-		"strandline.compaction.rules": &rules, "strandline.value.format": &format,
-		"strandline.compaction.policy.max.percent": new("100"),
-	}))
+	settings := map[string]string{
+		"cleanup.policy": "compact", "segment.bytes": "134217728", "strandline.ack": "os",
+		"strandline.compaction.rules": p.rules, "strandline.value.format": format,
+		"strandline.compaction.policy.max.percent": "100",
+	}
+	if p.module != nil {
+		pushed, err := api.PushPolicy(ctx, p.module, "", true)
+		mustBench(b, err)
+		settings["strandline.compaction.policy"] = pushed.Digest
+	}
+	mustBench(b, api.DeleteTopic(ctx, "table"))
+	_, err := api.CreateTopic(ctx, client.NewTopic{Name: "table", Configs: settings})
+	mustBench(b, err)
 	o, err := node.Broker().Owner("table", 0)
 	mustBench(b, err)
 	for first := int64(0); first < records; first += perBatch {
@@ -109,10 +156,9 @@ func passSeconds(b *testing.B, registry, format, rules string) float64 {
 	before := processTime(b)
 	res, err := o.Compact(ctx)
 	took := processTime(b) - before
-	if changed := res.PolicyDropped + res.PolicyReplaced; err != nil || rules != "" && changed < records/10 {
+	if err != nil || len(p.rules)+len(p.module) > 0 && res.PolicyDropped+res.PolicyReplaced < records/10 {
 		b.Fatalf("%+v: %v", res, err)
 	}
-	mustBench(b, api.DeleteTopic(ctx, "table"))
 	return took.Seconds()
 }
 
