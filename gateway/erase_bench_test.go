@@ -9,9 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/sr"
-	"github.com/twmb/franz-go/pkg/sr/srfake"
-
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
@@ -19,18 +17,14 @@ import (
 // compaction of the same records, which are those of BenchmarkRules. A tenth of them matches, each the
 // survivor of its key. "counted" includes the read that finds the unmatched keys. Run it with -benchtime 3x.
 func BenchmarkFieldErase(b *testing.B) {
-	registry := srfake.New()
-	defer registry.Close()
-	avroSchema, protoSchema := benchSchemas()
-	registry.SeedSchema("avro", 1, 1, sr.Schema{Schema: avroSchema})
-	registry.SeedSchema("protobuf", 1, 2, sr.Schema{Schema: protoSchema, Type: sr.TypeProtobuf})
+	node := startWithSchemas(b)
 	for _, format := range []string{"json", "avro", "protobuf"} {
 		b.Run(format, func(b *testing.B) {
 			var plain, erase, counted float64
 			for range b.N {
-				plain += passSeconds(b, registry.URL(), format, "")
-				erase += eraseSeconds(b, registry.URL(), format, false)
-				counted += eraseSeconds(b, registry.URL(), format, true)
+				plain += passSeconds(b, node, format, benchPolicy{})
+				erase += eraseSeconds(b, node, format, false)
+				counted += eraseSeconds(b, node, format, true)
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(plain/float64(b.N), "plain-cpu-s")
@@ -40,9 +34,10 @@ func BenchmarkFieldErase(b *testing.B) {
 	}
 }
 
-func eraseSeconds(b *testing.B, registry, format string, count bool) float64 {
+func eraseSeconds(b *testing.B, node *gateway.Node, format string, count bool) float64 {
 	b.Helper()
-	api, _ := startValueTable(b, registry, format, "")
+	fillValueTable(b, node, format, benchPolicy{})
+	api := client.New(node.AdminAddr(), nil)
 	var list bytes.Buffer
 	for id := 5; id < benchRecords; id += 10 {
 		fmt.Fprintln(&list, id)
@@ -59,6 +54,5 @@ func eraseSeconds(b *testing.B, registry, format string, count bool) float64 {
 	if err != nil || r.State != client.EraseComplete || r.Records != benchRecords/10 {
 		b.Fatalf("%+v: %v", r, err)
 	}
-	mustBench(b, api.DeleteTopic(b.Context(), "table"))
 	return took.Seconds()
 }

@@ -17,29 +17,41 @@ import (
 func (r *Run) Repeat(b *plugins.Batch) ([]plugins.Verdict, error) {
 	extra := r.parts.extra
 	defer func() { r.parts.extra = extra }()
-	return r.compact(b, true)
+	_, verdicts, err := r.decide(b, true)
+	return verdicts, err
+}
+
+func replaces(v plugins.Verdict) bool { return v.Replace != nil }
+
+// checkReplacements runs both checks on the verdicts for a batch.
+func (r *Run) checkReplacements(b *plugins.Batch, verdicts []plugins.Verdict) error {
+	if err := r.checkIndependence(b, verdicts); err != nil {
+		return err
+	}
+	return r.checkFixedPoint(b, verdicts)
 }
 
 // checkIndependence fails unless each replacement depends only on its own record. It passes each
 // replaced record alone to a new instance, starting with the last one, so that the policy has seen
 // none of the records that preceded it.
 func (r *Run) checkIndependence(b *plugins.Batch, verdicts []plugins.Verdict) error {
-	if !slices.ContainsFunc(verdicts, func(v plugins.Verdict) bool { return v.Replace != nil }) {
+	if !slices.ContainsFunc(verdicts, replaces) {
 		return nil
 	}
 	if err := r.drop(); err != nil {
 		return err
 	}
 	limit, fuel := r.used.FuelLimit, r.used.Fuel // the base budgets of these calls would hide a tight margin
-	defer func() { r.used.FuelLimit, r.used.Fuel = limit, fuel }()
+	extra := r.parts.extra
+	defer func() { r.used.FuelLimit, r.used.Fuel, r.parts.extra = limit, fuel, extra }()
 	alone := *b
 	alone.Flags &^= plugins.BatchLast
 	for i, want := range slices.Backward(verdicts) {
-		if want.Replace == nil {
+		if !replaces(want) {
 			continue
 		}
 		alone.Records, alone.BaseOffset = b.Records[i:i+1], b.Records[i].Offset
-		got, err := r.Repeat(&alone)
+		got, err := r.compact(&alone, true)
 		if err != nil {
 			return err
 		}
@@ -61,8 +73,8 @@ func (r *Run) checkFixedPoint(b *plugins.Batch, verdicts []plugins.Verdict) erro
 	again := *b
 	again.Records = nil
 	for i, v := range verdicts {
-		if v.Replace != nil {
-			again.Records = append(again.Records, b.Records[i].With(v.Replace))
+		if replaces(v) {
+			again.Records = append(slices.Grow(again.Records, len(verdicts)-i), b.Records[i].With(v.Replace))
 		}
 	}
 	if len(again.Records) == 0 {

@@ -1,8 +1,11 @@
 package field
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/binary"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -34,11 +37,20 @@ func readFraming(value []byte, headers []plugins.Header) (id ID, rest []byte, in
 	return ID{}, nil, false, false
 }
 
-// JSON returns the field as conditions see it, for people to read. Bytes are in base64, a number that
+// JSON returns the field as conditions see it, on one line. Bytes are in base64, a number that
 // JSON cannot express is a string, and an Opaque field is null. Names repeat in every element of a list,
 // so a small value can have a large result: JSON fails above limit bytes.
 func (v Value) JSON(limit int) ([]byte, error) {
-	out := v.appendJSON(nil, limit)
+	var out []byte
+	if v.n.shape == nil { // it is JSON already, possibly on several lines
+		var line bytes.Buffer
+		if err := json.Compact(&line, v.d.src[v.n.start:v.n.end]); err != nil {
+			return nil, errors.New("the value is not valid JSON")
+		}
+		out = line.Bytes()
+	} else {
+		out = v.appendJSON(nil, limit)
+	}
 	if len(out) > limit {
 		return nil, fmt.Errorf("the decoded value has more than %d bytes", limit)
 	}
@@ -46,23 +58,22 @@ func (v Value) JSON(limit int) ([]byte, error) {
 }
 
 func (v Value) appendJSON(out []byte, limit int) []byte {
-	switch kind := v.Kind(); {
-	case v.n.shape == nil:
-		return append(out, v.d.src[v.n.start:v.n.end]...)
-	case kind == Bool:
+	switch v.Kind() {
+	case Bool:
 		return strconv.AppendBool(out, v.Bool())
-	case kind == Number:
+	case Number:
 		return appendNumber(out, v.Number())
-	case kind == String:
+	case String:
 		return appendQuoted(out, v.Bytes())
-	case kind == Bytes:
+	case Bytes:
 		return append(base64.StdEncoding.AppendEncode(append(out, '"'), v.Bytes()), '"')
-	case kind == List:
+	case List:
 		return append(v.appendChildren(append(out, '['), limit), ']')
-	case kind == Object:
+	case Object:
 		return append(v.appendChildren(append(out, '{'), limit), '}')
+	default:
+		return append(out, "null"...)
 	}
-	return append(out, "null"...)
 }
 
 func (v Value) appendChildren(out []byte, limit int) []byte {

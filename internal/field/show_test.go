@@ -21,3 +21,14 @@ func TestJSONOfBinaryValues(t *testing.T) {
 		t.Errorf("%s exceeds the limit", got)
 	}
 }
+
+func TestJSONOfAValueWithAJSONSchema(t *testing.T) {
+	d := decoderFor(mustCompile(t, JSON, `{"type": "object"}`))
+	value, err := d.Decode(framed([]byte("{\n  \"id\": 12345678901234567890\n}\n")...), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := value.JSON(100); string(got) != `{"id":12345678901234567890}` {
+		t.Errorf("got %s: %v", got, err)
+	}
+}
