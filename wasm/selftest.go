@@ -86,7 +86,7 @@ func testCompaction(r *Run) ([]plugins.Verdict, error) {
 			batch.Records = records
 			_, vs, err := r.decide(batch, false) // Compact would start an instance for each replacement
 			if err == nil {
-				err = r.checkFixedPoint(batch, vs, false)
+				err = r.checkFixedPoint(batch, vs)
 			}
 			if err != nil {
 				return nil, err

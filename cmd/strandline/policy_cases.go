@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/sdk"
 )
@@ -108,8 +110,6 @@ func testRecords(c *cobra.Command, h author.Host, module []byte, sample author.S
 	fmt.Fprintf(w, "used %.1f%% of the fuel and %s of memory\n",
 		100*float64(out.Fuel)/float64(out.FuelLimit), humanBytes(int64(out.Pages)*plugins.PageSize))
 	err = errors.Join(w.Flush(), err)
-	for _, change := range out.Changes {
-		printChange(c.OutOrStdout(), change[0], change[1])
-	}
+	printChanges(c.OutOrStdout(), out.Changes, field.NewDecoder(cmp.Or(h.Format, field.JSON), h.Schemas))
 	return err
 }

@@ -178,7 +178,8 @@ func TestPolicyTestRunsRulesOffline(t *testing.T) {
 		{"key":"c","value":"\u0000\u0000\u0000\u0000\u0002\u0002c\u0002"}`)
 	args := []string{"policy", "test", "--rules", tempFile(t, "r.yaml", avroRules), "--records", records}
 	out, err := run(t, append(args, "--schema", "1="+tempFile(t, "account.avsc", avroAccount))...)
-	for _, want := range []string{"1 dropped by the policy, 1 replaced", "REDACTED", "no --schema has the ID 2"} {
+	const after = `{"email":"REDACTED","plan":"PAID"}`
+	for _, want := range []string{"1 dropped by the policy, 1 replaced", after, "no --schema has the ID 2"} {
 		if err != nil || !strings.Contains(out, want) {
 			t.Errorf("no %q in %s: %v", want, out, err)
 		}

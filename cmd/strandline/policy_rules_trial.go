@@ -57,18 +57,16 @@ func testRules(c *cobra.Command, f *trialFlags, file ruleFlags) error {
 	if err != nil {
 		return err
 	}
-	return printRulesOutcome(c, out, stage.RuleReport())
+	return printRulesOutcome(c, out, stage.RuleReport(), in.Decoder)
 }
 
-func printRulesOutcome(c *cobra.Command, out author.RulesOutcome, r *plugins.RuleReport) error {
+func printRulesOutcome(c *cobra.Command, out author.RulesOutcome, r *plugins.RuleReport, decoder *field.Decoder) error {
 	w := c.OutOrStdout()
 	fmt.Fprintln(w, countsText(client.CompactionCounts{
 		Kept: out.Kept, Superseded: out.Superseded, Keyless: out.Keyless,
 		PolicyDropped: out.Dropped, PolicyReplaced: out.Replaced,
 	}))
-	for _, change := range out.Changes {
-		printChange(w, change[0], change[1])
-	}
+	printChanges(w, out.Changes, decoder)
 	totals := ruleTotals{undecodedIn: "the sample"}
 	totals.Undecoded, totals.UndecodedOffset, totals.UndecodedCause = r.Undecoded, r.UndecodedOffset, r.UndecodedCause
 	totals.Rules = r.Rules

@@ -45,6 +45,8 @@ func appendQuoted(dst []byte, text string) []byte {
 		switch {
 		case c == '"' || c == '\\':
 			dst = append(dst, '\\', c)
+		case c == '\n':
+			dst = append(dst, `\n`...)
 		case c < ' ':
 			dst = fmt.Appendf(dst, `\u%04x`, c)
 		default:

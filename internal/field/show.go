@@ -64,7 +64,7 @@ func (v Value) appendJSON(out []byte, limit int) []byte {
 	case Number:
 		return appendNumber(out, v.Number())
 	case String:
-		return appendQuoted(out, v.Bytes())
+		return appendQuoted(out, string(v.Bytes()))
 	case Bytes:
 		return append(base64.StdEncoding.AppendEncode(append(out, '"'), v.Bytes()), '"')
 	case List:
@@ -86,7 +86,7 @@ func (v Value) appendChildren(out []byte, limit int) []byte {
 			out = append(out, ',')
 		}
 		if v.Kind() == Object {
-			out = append(appendQuoted(out, name), ':')
+			out = append(appendQuoted(out, string(name)), ':')
 		}
 		out = child.appendJSON(out, limit)
 	}
@@ -104,23 +104,4 @@ func appendNumber(out []byte, number any) []byte {
 		return strconv.AppendFloat(out, f, 'e', -1, 64)
 	}
 	return strconv.AppendFloat(out, f, 'f', -1, 64)
-}
-
-// appendQuoted escapes only what JSON requires, so that a search for the text finds it. The decoder has
-// checked that text is UTF-8.
-func appendQuoted(out, text []byte) []byte {
-	out = append(out, '"')
-	for _, c := range text {
-		switch {
-		case c == '"' || c == '\\':
-			out = append(out, '\\', c)
-		case c == '\n':
-			out = append(out, `\n`...)
-		case c < ' ':
-			out = fmt.Appendf(out, `\u%04x`, c)
-		default:
-			out = append(out, c)
-		}
-	}
-	return append(out, '"')
 }
