@@ -168,7 +168,8 @@ func TestRulesOverAvro(t *testing.T) {
 	s.must("topic", "config", "c", "--set", "segment.ms=1000000")
 	s.wantValues(free, paid, unknown, team)
 	down.Store(false)
-	s.expect(0, "topic compact c --now --accept-undecoded", "1 dropped by the policy, 2 replaced by the policy, 1 not decoded")
+	s.expect(0, "topic compact c --now --accept-undecoded",
+		"1 dropped by the policy, 2 replaced by the policy, 1 not decoded")
 	s.wantValues("b=\x00\x00\x00\x00\x01\x10REDACTED\x02", unknown, "d=\x00\x00\x00\x00\x02\x10REDACTED\x04")
 }
 

@@ -55,7 +55,8 @@ func TestConsumeDecodesAndFilters(t *testing.T) {
 		}
 	}
 	s.expect(0, "topic consume c --decode --where value.plan=='PAID' -n 1 -g one", proto)
-	s.expect(0, "topic consume c --decode --json", `"headers":[],"decoded":`+avro+"}", "offset 3 was not decoded: schema 9")
+	s.expect(0, "topic consume c --decode --json", `"headers":[],"decoded":`+avro+"}",
+		"offset 3 was not decoded: schema 9")
 	s.expect(0, "topic consume c --where value.plan=='x'", "--where skipped 2 records")
 	s.expect(2, "topic consume c --where value.plan==PAID", "line 1, column 13: undeclared reference")
 	s.expect(2, "topic consume c --where listed(key)", "only a rule can use a data set")

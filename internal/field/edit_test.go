@@ -51,7 +51,7 @@ func TestEditsOfJSON(t *testing.T) {
 		to           any
 		want         string // the value, or a part of the error
 	}{
-		{`{ "a": 1 , "b": 1e400 }`, "a", "x\"\n<", `{ "a": "x\"\u000a<" , "b": 1e400 }`},
+		{`{ "a": 1 , "b": 1e400 }`, "a", "x\"\n<", `{ "a": "x\"\n<" , "b": 1e400 }`},
 		{`{"a":1,"\u0061":2}`, "a", nil, `{"a":null,"\u0061":null}`},
 		{`{"a":[{},{"b":1},{"c":2}]}`, "a[*].b", true, `{"a":[{"b":true},{"b":true},{"c":2,"b":true}]}`},
 		{`{}`, "a[*].b", 1.5, `{}`},

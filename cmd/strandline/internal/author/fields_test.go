@@ -20,7 +20,7 @@ records:
     value: '{"gone": 1, "id": -7, "to": 0, "all": [null, true, -3, 18446744073709551615, 1.5, "é\n"], "c": {}}'
     after:
       value: '{"id": -7, "to": "seven", "all": [null, true, -3, 18446744073709551615, 1.5, "é\n"],
-        "c": {"0":null,"1":true,"2":-3,"3":18446744073709551615,"4":1.5,"5":"é\u000a"}}'
+        "c": {"0":null,"1":true,"2":-3,"3":18446744073709551615,"4":1.5,"5":"é\n"}}'
   - {key: fields, value: '{"id": "e", "to": "x", "gone": []}', after: {value: '{"id": "e", "to": "REDACTED"}'}}
   - {key: other, value: null}
 `
