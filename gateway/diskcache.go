@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"math"
+	"strings"
 
 	"github.com/strandline-io/strandline/gateway/internal/diskcache"
 )
@@ -12,6 +13,9 @@ func (n *Node) startEvictor(ctx context.Context) error {
 	o := diskcache.Options{
 		Broker: n.broker, Disk: n.disk, Gate: n.space, Evict: n.c.DiskEvict, Bucket: n.bucket != nil,
 		Log: n.d.Log.Named("disk"), Registerer: n.d.Registry,
+	}
+	if path, isDir := strings.CutPrefix(n.c.Bucket, "dir:"); isDir {
+		o.SameDisk = diskcache.SameDevice(path, n.c.DataDir)
 	}
 	if n.spool != nil && n.c.CacheDir == "" { // another directory may be on another disk
 		o.Expendable = n.spool.Bytes

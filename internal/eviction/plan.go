@@ -33,6 +33,10 @@ type Disk struct {
 	Total     int64
 	Spare     int64 // free space above the level at which a full disk accepts writes again; may be negative
 	Releasing int64 // of evicted segments that a reader or an upload still has open
+
+	// HoldsBucket means that an upload takes as much of the disk as the eviction after it frees, so only
+	// the segments that are uploaded already can make room.
+	HoldsBucket bool
 }
 
 // Ample reports whether a plan would have no steps, whatever the logs are.
@@ -80,7 +84,11 @@ func Plan(disk Disk, logs []Log) Decision {
 	d := Decision{Steps: map[int]Step{}}
 	candidates := d.classify(logs)
 	capacity := disk.Spare + disk.Releasing
-	for _, u := range d.Usage[:Untiered] {
+	evictable := d.Usage[:Untiered]
+	if disk.HoldsBucket {
+		evictable, candidates[Active] = d.Usage[:Uploading], nil
+	}
+	for _, u := range evictable {
 		capacity += u.Bytes
 	}
 	h := Headroom(min(capacity, disk.Total))

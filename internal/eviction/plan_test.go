@@ -52,6 +52,12 @@ func TestPlan(t *testing.T) {
 			steps{1: {EvictEnd: 1}},
 			true,
 		},
+		"a bucket on the same disk gains nothing from a roll": {
+			Disk{Spare: 10, HoldsBucket: true}, []Log{leader(0, 0, 500)}, steps{}, false,
+		},
+		"a bucket on the same disk needs no second copies": {
+			Disk{Spare: 90, HoldsBucket: true}, []Log{cached}, steps{0: {EvictEnd: 1}}, true,
+		},
 		"space that is being released": {Disk{Spare: 90, Releasing: 10}, []Log{cached}, steps{}, true},
 		"space that is not released in time": {
 			Disk{Spare: 10, Releasing: 90}, []Log{cached}, steps{0: {EvictEnd: 1}}, true,

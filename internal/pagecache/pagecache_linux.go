@@ -1,9 +1,7 @@
 package pagecache
 
 import (
-	"errors"
 	"os"
-	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -14,11 +12,11 @@ func startWrite(fd int, off, n int64) error {
 }
 
 func writeAndDrop(fd int, off, n int64) error {
-	err := unix.SyncFileRange(fd, off, n, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
-	skipped := []error{unix.ENOSYS, unix.EOPNOTSUPP, unix.EINVAL, unix.ESPIPE, unix.EPERM, unix.EINTR}
-	if slices.ContainsFunc(skipped, func(e error) bool { return errors.Is(err, e) }) {
-		return nil // the sync writes the range
+	// Any error of the waiting call may be one that the sync would no longer report, so support is tested first.
+	if startWrite(fd, off, n) != nil {
+		return nil //nolint:nilerr // the sync writes the range
 	}
+	err := unix.SyncFileRange(fd, off, n, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
 	_ = unix.Fadvise(fd, off, n, unix.FADV_DONTNEED) // only advice
 	return os.NewSyscallError("sync_file_range", err)
 }

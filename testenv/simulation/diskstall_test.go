@@ -5,10 +5,13 @@ package simulation
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -112,6 +115,32 @@ func TestObjectFirstTransactionLargerThanTheDiskEnds(t *testing.T) {
 			if meta.Segment.End <= records && len(local.AbortedLater(meta.Producers)) != 1 {
 				w.fail("the segment at offset %d lacks the outcome of the transaction", meta.Segment.Base)
 			}
+		}
+	})
+}
+
+// The disk is almost empty, and its credit is less than the writes that are in flight together.
+func TestBurstBeyondTheCreditOfAnEmptyDiskIsAdmitted(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := singleNode.newWorld(t.Context(), 0)
+		w.start()
+		w.create(hoarding("t", 1, 1, nil))
+		m, slow := w.machines[0], func() { time.Sleep(300 * time.Millisecond) }
+		m.currentDisk().SetCapacity(16 << 20)
+		w.sleep(2 * time.Second)
+		m.onDisk.Store(&slow)
+		var producers sync.WaitGroup
+		for range 5 {
+			producers.Go(func() {
+				if _, err := m.admin().ProduceTo(w.ctx, "t", 0, admin.Record{Value: make([]byte, 900<<10)}); err != nil {
+					w.fail("a write failed: %w", err)
+				}
+			})
+		}
+		producers.Wait()
+		m.onDisk.Store(nil)
+		if err := w.end(); err != nil {
+			t.Errorf("%v\n%s", err, w.log.tail(20, ""))
 		}
 	})
 }

@@ -82,7 +82,7 @@ func (up *uploader) failures() int {
 	return max(up.retry.Failures, 1)
 }
 
-// hurry uploads the stable records below end without waiting for the rest of their segment.
+// hurry uploads the stable part of the segment that holds end, without waiting for the rest.
 func (up *uploader) hurry(s *state, end tiers.Offset) {
 	if s.id.Leads() && end > 0 && end <= s.view.LastStable {
 		up.overdue, up.idle = max(up.overdue, end), uploadIdle{}
@@ -163,7 +163,7 @@ func (up *uploader) plan(s *state) {
 		return
 	}
 	outcomes, err := v.log.OutcomesInWAL(seg.End)
-	if err != nil { // the partition is leaving the WAL
+	if err != nil { // the partition is leaving the WAL, or a marker has yet to reach the bucket
 		return
 	}
 	a := attempt{Segment: s.newSegment(seg, v.Lineage), tokens: s.tokens(), outcomes: outcomes}

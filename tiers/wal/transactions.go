@@ -120,7 +120,8 @@ func (l *Log) StableBelow(end tiers.Offset) tiers.Offset {
 	return st.stableBelow(end)
 }
 
-// Outcomes returns the markers of the transactions that are open at an offset.
+// Outcomes returns the markers of the transactions that are open at an offset. It fails while one of them is
+// missing from the commit log, because a rebuild would then decide otherwise.
 func (l *Log) Outcomes(at tiers.Offset) (out []local.Outcome, _ error) {
 	l.w.mu.RLock()
 	defer l.w.mu.RUnlock()
@@ -128,8 +129,14 @@ func (l *Log) Outcomes(at tiers.Offset) (out []local.Outcome, _ error) {
 	if err != nil {
 		return nil, err
 	}
+	published := st.endAt(l.w.published)
 	for _, m := range st.markersFrom(at) {
-		if m.first != tiers.NoOffset && m.first < at {
+		switch {
+		case m.first == tiers.NoOffset || m.first >= at:
+		case m.offset >= published:
+			return nil, tiers.E(tiers.OffsetNotAvailable, "read outcomes of", l.p.place(),
+				"the marker at offset %d is not in the bucket yet", m.offset)
+		default:
 			out = append(out, local.Outcome{ProducerID: m.ProducerID, Commit: m.Commit, Marker: m.offset})
 		}
 	}

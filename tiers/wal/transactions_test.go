@@ -3,10 +3,12 @@ package wal
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 // sendIn buffers ten records of the transaction with the given serial.
@@ -36,6 +38,28 @@ func (r *rig) wantTransactions(l *Log, want string) {
 	if got := fmt.Sprintf("stable %d, end %d, aborted %v", s.End-s.Unstable, s.End, aborted); err != nil || got != want {
 		r.Fatalf("%s (%v), want %s", got, err, want)
 	}
+}
+
+func TestOutcomeIsUnknownUntilTheBucketHasIt(t *testing.T) {
+	withLevel2(t, func(r *rig) {
+		r.Ack = AckCommit
+		w := r.start()
+		l := r.lead(w, switched(0))
+		r.lead(w, switched(1))
+		r.acked(r.sendIn(l, 1, 0), 100)
+		time.Sleep(time.Second)
+		hold := make(chan struct{})
+		r.bucket.Add(memory.Fault{Key: indexPrefix, Hold: hold})
+		r.must(w.EndTransaction(r.Context(), ending(1, true)))
+		if got, err := l.Outcomes(110); err == nil {
+			r.Errorf("the outcomes are %v before the commit log has them", got)
+		}
+		close(hold)
+		time.Sleep(time.Second)
+		if got, err := l.Outcomes(110); fmt.Sprint(got) != "[{9 true 110}]" {
+			r.Errorf("the outcomes are %v: %v", got, err)
+		}
+	})
 }
 
 func TestSEALW6TransactionEndsOnce(t *testing.T) {

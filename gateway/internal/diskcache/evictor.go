@@ -41,6 +41,7 @@ type Options struct {
 	Gate       *diskgate.Gate
 	Evict      bool         // if false, the Evictor only reports what fills the disk
 	Bucket     bool         // the node has one
+	SameDisk   bool         // the bucket is a directory on this disk
 	Expendable func() int64 // returns the bytes of the read cache, which shrinks as needed; may be nil
 	Log        hclog.Logger
 	Registerer prometheus.Registerer
@@ -53,7 +54,7 @@ type Evictor struct {
 	report  reporter
 
 	last    plan
-	relaxed bool // the last round found ample space and a writable disk
+	relaxed bool // the last round found ample space and a writable disk, and left no write waiting
 	waits   waits
 }
 
@@ -116,6 +117,7 @@ func (e *Evictor) rest(ctx context.Context, least, wait time.Duration) bool {
 
 func (e *Evictor) space(room local.Room) eviction.Disk {
 	d := eviction.Disk{Total: room.Total, Spare: room.Free - room.Resume(), Releasing: e.o.Disk.Releasing()}
+	d.HoldsBucket = e.o.SameDisk
 	if e.o.Expendable != nil {
 		d.Spare += e.o.Expendable()
 	}
@@ -135,7 +137,6 @@ func (e *Evictor) round(ctx context.Context) (busy bool) {
 	case gate.Waiting > 0 || room.Full != nil || !e.last.holdsFor(disk):
 		e.last = e.plan(ctx, disk)
 	}
-	e.relaxed = disk.Ample() && room.Full == nil
 	p := &e.last
 	credit := disk.Credit(p.Headroom)
 	if room.Full != nil {
@@ -151,6 +152,7 @@ func (e *Evictor) round(ctx context.Context) (busy bool) {
 		Open: credit <= 0 && !p.Relief, Reason: contents,
 	})
 	waiting := e.o.Gate.Status().Waiting
+	e.relaxed = disk.Ample() && room.Full == nil && waiting == 0
 	e.report.round(p, room, waiting)
 	e.apply(ctx, p)
 	return len(p.Steps) > 0 || p.Relief || waiting > 0

@@ -27,7 +27,8 @@ func wording(u eviction.Use) (field, text string) {
 		eviction.Unconfirmed: {"unconfirmed", "in segments that are not fully replicated yet"},
 		eviction.Retrying:    {"retrying", "in partitions that retry an upload or eviction (check the bucket)"},
 		eviction.Untiered: {
-			"untiered", "in topics without remote storage (set a bucket and remote.storage.enable, or lower retention.*)",
+			"untiered", "in topics without remote storage " +
+				"(set remote.storage.enable, with a bucket, or lower retention.*)",
 		},
 		eviction.Paused:      {"paused", "in topics whose uploads are paused (unset remote.log.copy.disable)"},
 		eviction.UploadFails: {"upload_fails", "in partitions whose uploads fail (check the bucket)"},

@@ -328,12 +328,16 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 
 // producersAt returns the producer snapshot at the end of row, or nil if no tier has it.
 func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSegment) []byte {
+	meta, err := p.Cache.Meta(ctx, row)
+	if err == nil && v.WAL != nil { // it may have outcomes whose markers the local log lacks
+		return meta.Producers
+	}
 	if row.End >= v.Files.Start() {
 		if snapshot, err := v.Files.Producers(row.End); err == nil {
 			return snapshot
 		}
 	}
-	if meta, err := p.Cache.Meta(ctx, row); err == nil {
+	if err == nil {
 		return meta.Producers
 	}
 	return nil

@@ -26,7 +26,8 @@ type Segment struct {
 
 // Put writes the records object and then the metadata object, and verifies both before it reports
 // success (R2). It sets the fields of Row that depend on the content. It reads the records twice: once
-// to validate, index and sum them, and once to send them. A store that needs MD5 sums adds a third read.
+// to validate, index and sum them, and once to send them. A store that needs MD5 sums adds a read,
+// and so does an upload of part of a segment, whose indexes are built first.
 func (a *Segment) Put(ctx context.Context, bucket remote.Bucket, f *local.SegmentFiles) error {
 	walk := batchWalk{next: a.Row.Base, end: a.Row.End, lineage: a.Lineage, each: f.Index}
 	sums, err := sumRecords(f.Log, f.Segment.Size, walk)
