@@ -53,7 +53,7 @@ const (
 type FieldEdit struct {
 	Field  int // index into Manifest.Fields
 	Action EditAction
-	Value  Field // for EditSet; its kind is from FieldNull to FieldBytes
+	Value  Field // for EditSet; from FieldNull to FieldBytes, or FieldOther for content that is too large
 }
 
 func sameEdits(a, b []FieldEdit) bool {

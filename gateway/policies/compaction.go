@@ -33,6 +33,13 @@ func (c *Catalog) TryCompaction(ctx context.Context, p partition.Policy) error {
 	if _, err := c.pathsOf(m, p); err != nil {
 		return tiers.E(tiers.InvalidConfig, "attach policy", p.Module, "%w", err)
 	}
+	set, err := c.compileRules(p)
+	if err == nil {
+		err = set.CheckEditedFields(m)
+	}
+	if err != nil {
+		return tiers.E(tiers.InvalidConfig, "attach policy", p.Module, "invalid rules: %w", err)
+	}
 	return nil
 }
 

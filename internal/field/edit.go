@@ -4,12 +4,15 @@ package field
 // changes may replace a whole parent, so each needs an Edited and a Decode of its own.
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/strandline-io/strandline/plugins"
 )
 
 var (
@@ -22,9 +25,10 @@ var (
 // value must not be edited.
 func (d *Decoder) Set(path Path, value any) error {
 	found := slices.Contains(path, Step{Index: Every}) // such a path may select nothing
+	var grown growth
 	err := d.eachParent(&d.nodes[0], path, func(parent *node, last Step) error {
 		found = true
-		return d.setIn(parent, last, value)
+		return cmp.Or(d.setIn(parent, last, value, &grown), grown.check(d))
 	})
 	if err == nil && !found {
 		err = errNoPlace
@@ -92,7 +96,19 @@ func (d *Decoder) replace(from, end int32, with string) {
 	}
 }
 
-func (d *Decoder) setIn(parent *node, last Step, value any) error {
+// growth ends a Set early. Each field that a path selects gets its own copy of the new value, so the result
+// could otherwise exhaust the memory before its size is checked.
+type growth struct{ splices, bytes int }
+
+func (g *growth) check(d *Decoder) error {
+	for _, s := range d.splices[g.splices:] {
+		g.bytes += len(s.with) - int(s.end-s.from)
+	}
+	g.splices = len(d.splices)
+	return plugins.Record{Value: d.src}.CheckGrowth(len(d.src) + g.bytes)
+}
+
+func (d *Decoder) setIn(parent *node, last Step, value any, grown *growth) error {
 	found := last.Index == Every
 	for i, selected := range d.children(parent, last) {
 		if !selected {
@@ -105,6 +121,9 @@ func (d *Decoder) setIn(parent *node, last Step, value any) error {
 		}
 		found = true
 		d.replace(n.head, n.end, string(with))
+		if err := grown.check(d); err != nil {
+			return err
+		}
 	}
 	switch {
 	case found:

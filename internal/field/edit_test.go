@@ -218,3 +218,23 @@ func TestEditsOfProtobufChangeOnlyTheirFields(t *testing.T) {
 		t.Errorf("a required field was removed: %x", got)
 	}
 }
+
+func TestSetOfManyElementsStopsAtTheGrowthLimit(t *testing.T) {
+	d := NewDecoder(JSON, nil)
+	for path, element := range map[string]string{"a[*]": "0", "a[*].x": "{}"} {
+		mustDecode(t, d, []byte(`{"a":[`+strings.Repeat(element+",", 2000)+element+`]}`))
+		if err := d.Set(mustPath(t, path), strings.Repeat("x", 3000)); err == nil || len(d.splices) > 10 {
+			t.Errorf("%s: %d splices: %v", path, len(d.splices), err)
+		}
+	}
+}
+
+func TestSetDoesNotRoundAnInteger(t *testing.T) {
+	d := decoderFor(mustCompile(t, Avro,
+		`{"type": "record", "name": "R", "fields": [{"name": "a", "type": ["null", "float", "long"]}]}`))
+	mustDecode(t, d, framed(0))
+	err := d.Set(mustPath(t, "a"), int64(1<<24+1))
+	if got, _ := d.Edited(nil); err != nil || string(got) != string(framed(4, 0x82, 0x80, 0x80, 0x10)) {
+		t.Errorf("got %x: %v", got, err)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/big"
 	"regexp"
 	"slices"
 	"strconv"
@@ -92,7 +93,7 @@ func (s *shape) number(value any) (bits uint64, ok bool) {
 	case uint64:
 		switch {
 		case isFloat:
-			return s.number(float64(v))
+			return s.exactFloat(new(big.Float).SetUint64(v))
 		case v <= math.MaxInt64:
 			return s.number(int64(v))
 		}
@@ -100,13 +101,23 @@ func (s *shape) number(value any) (bits uint64, ok bool) {
 	case int64:
 		switch {
 		case isFloat:
-			return s.number(float64(v))
+			return s.exactFloat(new(big.Float).SetInt64(v))
 		case s.unsigned:
 			return uint64(v), v >= 0 && (!s.narrow || v <= math.MaxUint32)
 		}
 		return uint64(v), !s.narrow || int64(int32(v)) == v
 	}
 	return 0, false
+}
+
+// exactFloat converts an integer, unless that would round it.
+func (s *shape) exactFloat(integer *big.Float) (bits uint64, ok bool) {
+	f, accuracy := integer.Float64()
+	if s.encoding == float32Bits {
+		_, accuracy = integer.Float32()
+	}
+	bits, ok = s.number(f)
+	return bits, ok && accuracy == big.Exact
 }
 
 // appendBranch appends the index of an Avro type in its union, if it is part of one.

@@ -34,9 +34,13 @@ var (
 type referenceLoader []File
 
 func (references referenceLoader) Load(url string) (any, error) {
-	i := slices.IndexFunc(references, func(r File) bool {
-		return url == r.Name || strings.HasSuffix(url, "/"+strings.TrimLeft(r.Name, "./"))
-	})
+	i := -1
+	for k, r := range references { // the longest name that ends the URL
+		matches := url == r.Name || strings.HasSuffix(url, "/"+strings.TrimLeft(r.Name, "./"))
+		if matches && (i < 0 || len(r.Name) > len(references[i].Name)) {
+			i = k
+		}
+	}
 	if i < 0 { // the name of a local file includes its directory
 		i = slices.IndexFunc(references, func(r File) bool { return path.Base(url) == path.Base(r.Name) })
 	}
@@ -46,11 +50,21 @@ func (references referenceLoader) Load(url string) (any, error) {
 	return jsonschema.UnmarshalJSON(strings.NewReader(references[i].Text))
 }
 
+// compilePattern takes a pattern that Go lacks, such as a lookahead, to match nothing. The schema's values can
+// then be read, and only edits that depend on the pattern are refused.
+func compilePattern(pattern string) (jsonschema.Regexp, error) {
+	if compiled, err := regexp.Compile(pattern); err == nil {
+		return compiled, nil
+	}
+	return regexp.Compile(`[^\s\S]`)
+}
+
 func compileJSONSchema(file File, references []File) (*Schema, error) {
 	const location = "registry://schemas/root"
 	c := jsonschema.NewCompiler()
 	c.DefaultDraft(jsonschema.Draft7) // as in Confluent's registry
 	c.AssertFormat()
+	c.UseRegexpEngine(compilePattern)
 	c.UseLoader(referenceLoader(references))
 	document, err := jsonschema.UnmarshalJSON(strings.NewReader(file.Text))
 	if err == nil {
@@ -178,7 +192,7 @@ func (all subschemas) blank(kind Kind) string {
 		Null:   {{"null", nil}},
 		Bool:   {{"null", nil}, {"false", false}},
 		Number: {{"null", nil}, {"0", json.Number("0")}},
-		String: {{`"` + Redacted + `"`, Redacted}, {"null", nil}},
+		String: {{`"` + Redacted + `"`, Redacted}, {"null", nil}, {`""`, ""}},
 		List:   {{"null", nil}, {"[]", []any{}}},
 		Object: {{"null", nil}, {"{}", map[string]any{}}},
 	}
@@ -246,13 +260,18 @@ func (d *Decoder) redactWithin(path Path) (found bool, err error) {
 	return found, err
 }
 
-// CheckEdit fails if edits have made a valid value invalid under its JSON Schema. Call it before
-// decoding another record. Edits in the other formats are always valid.
-func (d *Decoder) CheckEdit(before, after []byte) error {
+// CheckResult fails if an edited value is invalid under its JSON Schema. Call it before decoding another
+// record. Edits in the other formats are always valid.
+func (d *Decoder) CheckResult(after []byte) error {
 	if d.json == nil {
 		return nil
 	}
-	err := validateText(d.json[0], after[d.payload:])
+	return validateText(d.json[0], after[d.payload:])
+}
+
+// CheckEdit is CheckResult after redactions alone, which may also leave an invalid value invalid.
+func (d *Decoder) CheckEdit(before, after []byte) error {
+	err := d.CheckResult(after)
 	if errors.Is(err, errInvalidEdit) && errors.Is(validateText(d.json[0], before[d.payload:]), errInvalidEdit) {
 		return nil // serializers need not validate, and the value's fields must still be redacted
 	}

@@ -102,3 +102,14 @@ func FuzzJSONSchema(f *testing.F) {
 		}
 	})
 }
+
+func TestJSONSchemaWithShortStringsLookaheadsAndSimilarReferences(t *testing.T) {
+	d := decoderFor(mustCompile(t, JSON, `{"properties": {"name": {"type": "string", "pattern": "^(?!test).+"},
+		"to": {"$ref": "billing/address.json"}}}`,
+		File{"address.json", `{"properties": {"zip": {"type": "string"}}}`},
+		File{"billing/address.json", `{"properties": {"zip": {"type": "string", "maxLength": 5}}}`}))
+	got := mustRedact(t, d, framed([]byte(`{"name":"a","to":{"zip":"12345"}}`)...), mustPath(t, "to.zip"))
+	if want := framed([]byte(`{"name":"a","to":{"zip":""}}`)...); string(got) != string(want) {
+		t.Errorf("got %q", got)
+	}
+}

@@ -218,6 +218,7 @@ func (f *Fields) Edit(record int, edits []plugins.FieldEdit) (value []byte, ok b
 
 func (f *Fields) edit(r *plugins.Record, edits []plugins.FieldEdit, decoded bool) (_ []byte, err error) {
 	value, d := r.Value, f.decoder
+	onlyRedacts := !slices.ContainsFunc(edits, func(e plugins.FieldEdit) bool { return e.Action != plugins.EditRedact })
 	for ; len(edits) > 0; decoded = false {
 		if !decoded {
 			_, err = d.Decode(value, r.Headers)
@@ -241,13 +242,19 @@ func (f *Fields) edit(r *plugins.Record, edits []plugins.FieldEdit, decoded bool
 	if string(value) == string(r.Value) {
 		return nil, nil
 	}
-	return value, d.CheckEdit(r.Value, value)
+	if onlyRedacts {
+		return value, d.CheckEdit(r.Value, value)
+	}
+	return value, d.CheckResult(value)
 }
 
 // mark marks the first edit, or all leading redactions, and returns the other edits.
 func (f *Fields) mark(d *field.Decoder, edits []plugins.FieldEdit) (rest []plugins.FieldEdit, err error) {
 	switch first := edits[0]; first.Action {
 	case plugins.EditSet:
+		if first.Value.Kind == plugins.FieldOther {
+			return nil, errors.New("the new content of a field is too large for the record")
+		}
 		return edits[1:], d.Set(f.paths[first.Field], valueOf(first.Value))
 	case plugins.EditRemove:
 		return edits[1:], d.Remove(f.paths[first.Field])

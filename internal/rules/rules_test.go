@@ -348,3 +348,18 @@ func FuzzRules(f *testing.F) {
 		}
 	})
 }
+
+func TestDropConditionMustNotReadAFieldThatTheModuleEdits(t *testing.T) {
+	set, err := Parse("- drop: value.user.email == 'x'\n- redact: a\n  when: value.b == 1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, rejected := range map[string]bool{"user.email": true, "user": true, "user.name": false, "b": false} {
+		m := plugins.Manifest{Fields: []string{path}}
+		reading := set.CheckEditedFields(m)
+		m.Capabilities = []plugins.Capability{plugins.MayReplace}
+		if editing := set.CheckEditedFields(m); reading != nil || (editing != nil) != rejected {
+			t.Errorf("%s: %v for a module that reads it, and %v for one that edits", path, reading, editing)
+		}
+	}
+}

@@ -93,6 +93,28 @@ func (s *Set) checkRedactedReads() error {
 	return nil
 }
 
+// CheckEditedFields rejects a drop condition that reads a field which the topic's module may change, because a
+// later pass would decide by the changed value.
+func (s *Set) CheckEditedFields(m plugins.Manifest) error {
+	for _, text := range m.Fields {
+		path, err := field.ParsePath(text)
+		if err != nil || !m.Asks(plugins.MayReplace) {
+			return err
+		}
+		for _, r := range s.rules {
+			if !r.drops() {
+				continue
+			}
+			if k := slices.IndexFunc(r.when.reads, func(at read) bool { return at.changedBy(path) }); k >= 0 {
+				return s.mistakeIn(r, r.when.reads[k], "the condition depends on %s, which the policy %s may change, so "+
+					"a later pass could drop records by the changed value; test another field, or drop them in the policy",
+					path, m.Name)
+			}
+		}
+	}
+	return nil
+}
+
 func (s *Set) mistakeIn(r rule, at read, format string, args ...any) error {
 	return s.file.locate(r.condition, at.line, at.column, fmt.Sprintf(format, args...))
 }

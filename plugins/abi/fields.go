@@ -58,7 +58,7 @@ func (w *blob) fields(to []byte, fields []plugins.Field) {
 // EditField records a call of edit_field for record i, with a copy of its content. The edits of a
 // record take effect in the order of their first calls.
 func (p *Replacements) EditField(i, field, op uint32, content []byte) error {
-	change, err := p.at(i, len(content))
+	change, err := p.at(i, 0)
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,13 @@ func (p *Replacements) EditField(i, field, op uint32, content []byte) error {
 		return plugins.Fail(plugins.Output, "offset %d: the policy edited field %d, but its manifest lists %d",
 			r.Offset, field, len(r.Fields))
 	}
-	edit, ok := readEdit(op, content)
+	// Content that cannot fit is not copied. The codec then keeps the record and counts it.
+	edit, ok := plugins.FieldEdit{Value: plugins.Field{Kind: plugins.FieldOther}}, true
+	kind := plugins.FieldKind(op)
+	if op > uint32(plugins.FieldBytes) || kind != plugins.FieldString && kind != plugins.FieldBytes ||
+		r.CheckGrowth(len(content)) == nil {
+		edit, ok = readEdit(op, content)
+	}
 	if !ok {
 		return plugins.Fail(plugins.Output, "offset %d: the policy edited field %d with the operation %d and "+
 			"%d bytes, which is invalid; a string must be UTF-8", r.Offset, field, op, len(content))

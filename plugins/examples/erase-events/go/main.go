@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/strandline-io/strandline/plugins/sdk/go/tlp"
@@ -21,7 +22,12 @@ func init() { tlp.Compaction(&policy{}) }
 
 func main() {} // required by Go, never called
 
-func (*policy) Valid() error { return nil }
+func (p *policy) Valid() error {
+	if slices.Contains(p.Customers, "") { // an unset Protobuf string is empty
+		return errors.New("customers: an empty ID would erase every event without a customer")
+	}
+	return nil
+}
 
 func (p *policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 	for i, r := range b.Records() {
