@@ -10,6 +10,8 @@ RUN --mount=type=cache,target=/root/.cache/go-build GOFLAGS=-trimpath GOOS=$TARG
 FROM scratch
 COPY --from=build /image/root /
 COPY --from=build --chown=65532:65532 /image/state /var/lib/strandline
+COPY --from=build --chown=65532:65532 /image/state /home/nonroot
+WORKDIR /home/nonroot
 USER 65532:65532
 ENV STRANDLINE_DATA_DIR=/var/lib/strandline/data
 ENV PATH=/usr/local/bin

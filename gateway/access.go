@@ -28,7 +28,9 @@ type ACLConfig struct {
 
 func (c *Config) accessSettings() []setting {
 	return []setting{
-		text("admin.token_file", &c.Admin.TokenFile, "File of bearer tokens for the admin API, one per line, each optionally followed by a scope and a name. Changes apply without a restart. Empty: requests need no token."),
+		text("admin.token_file", &c.Admin.TokenFile, "File of bearer tokens for the admin API, one per line, each "+
+			"optionally followed by a scope and a name. "+
+			"Changes apply without a restart. Empty: requests need no token, unless admin.oauth is set."),
 		text("admin.tls.cert_file", &c.Admin.CertFile, "Certificate chain (PEM). If set, admin.listen serves HTTPS. The file is reloaded when it changes and on SIGHUP."),
 		text("admin.tls.key_file", &c.Admin.KeyFile, "Private key of admin.tls.cert_file (PEM)."),
 		boolean("admin.profiles", &c.Admin.Profiles,

@@ -12,6 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/tiers"
@@ -96,15 +99,30 @@ func (c *Config) checkOAuth() error {
 	return nil
 }
 
+// CheckIssuer fetches the keys of the issuer once, as a node would.
+func (o OAuthConfig) CheckIssuer(ctx context.Context) error {
+	v, err := o.verifier(hclog.NewNullLogger(), nil)
+	if err != nil {
+		return err
+	}
+	return v.FetchKeys(ctx)
+}
+
 // openOAuth starts to fetch the issuer's keys. An unreachable issuer does not delay the start.
-func (n *Node) openOAuth(ctx context.Context) error {
-	o := n.c.OAuth
-	if o.Issuer == "" {
+func (n *Node) openOAuth(ctx context.Context) (err error) {
+	if n.c.OAuth.Issuer == "" {
 		return nil
 	}
+	if n.access.verifier, err = n.c.OAuth.verifier(n.d.Log.Named("oauth"), n.d.Registry); err == nil {
+		n.startTask(ctx, "stop fetching the issuer's keys", n.access.verifier.Run)
+	}
+	return err
+}
+
+func (o OAuthConfig) verifier(log hclog.Logger, registerer prometheus.Registerer) (*oauth.Verifier, error) {
 	algorithms, err := oauth.ParseAlgorithms(o.Algorithms)
 	if err != nil {
-		return tiers.E(tiers.InvalidConfig, "start", "oauth.algorithms", "%w", err)
+		return nil, tiers.E(tiers.InvalidConfig, "start", "oauth.algorithms", "%w", err)
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
 	if o.CAFile != "" {
@@ -114,16 +132,14 @@ func (n *Node) openOAuth(ctx context.Context) error {
 			err = fmt.Errorf("%s has no PEM certificate", o.CAFile)
 		}
 		if err != nil {
-			return tiers.E(tiers.InvalidConfig, "start", "oauth.ca_file", "%w", err)
+			return nil, tiers.E(tiers.InvalidConfig, "start", "oauth.ca_file", "%w", err)
 		}
 		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
 	}
-	n.access.verifier = oauth.New(oauth.Options{
+	return oauth.New(oauth.Options{
 		Issuer: o.Issuer, KeysURL: o.KeysURL, Algorithms: algorithms, PrincipalClaim: o.PrincipalClaim,
-		Transport: transport, Log: n.d.Log.Named("oauth"), Registerer: n.d.Registry,
-	})
-	n.startTask(ctx, "stop fetching the issuer's keys", n.access.verifier.Run)
-	return nil
+		Transport: transport, Log: log, Registerer: registerer,
+	}), nil
 }
 
 // adminTokenWait outlasts two fetches of the issuer's keys and the pause between them.
@@ -153,7 +169,8 @@ func (n *Node) issuedGrant() func(token string) access.Grant {
 			}
 		}
 		if grant.Scope == access.ScopePublic {
-			grant.Err = access.ErrNoScope
+			grant.Err = fmt.Errorf("%w: its claim %s is missing, or has none of the configured values",
+				access.ErrNoScope, a.Claim)
 		}
 		return grant
 	}

@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	_ "time/tzdata" // conditions can name a time zone, and the container image has no database of them
 
 	"github.com/spf13/cobra"
 

@@ -49,6 +49,7 @@ type consumer struct {
 	printed  int
 
 	undecoded, unexamined int64
+	explained             bool // a slow poll was reported
 }
 
 // cursor is the next offset to read in one history of a partition.
@@ -271,6 +272,7 @@ func (r *consumer) reportSkipped(partition int32, offsets int64) {
 
 func (r *consumer) poll(ctx context.Context, partition int32, req client.Poll) (page client.Polled, err error) {
 	err = r.retry(ctx, func() (err error) {
+		defer r.explainWait(partition)()
 		page, err = r.api.Poll(ctx, r.topic.Name, partition, req)
 		if err == nil && req.Offset != nil && page.Next <= *req.Offset && page.HistoryGen == r.cursors[partition].history {
 			// A new leader's high watermark can lag.
@@ -279,6 +281,25 @@ func (r *consumer) poll(ctx context.Context, partition int32, req client.Poll) (
 		return err
 	})
 	return page, err
+}
+
+// explainWait warns once if a poll is slow, until stop is called.
+func (r *consumer) explainWait(partition int32) (stop func()) {
+	const slow = 5 * time.Second
+	warned := make(chan struct{})
+	timer := time.AfterFunc(slow, func() {
+		defer close(warned)
+		if !r.explained {
+			human.Fprintf(r.warn, "%s/%d: waiting for the node, which is reading the bucket or applying a quota; "+
+				"see `strandline quota list`\n", r.topic.Name, partition)
+		}
+		r.explained = true
+	})
+	return func() {
+		if !timer.Stop() {
+			<-warned
+		}
+	}
 }
 
 func (r *consumer) retry(ctx context.Context, request func() error) error {

@@ -9,12 +9,14 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/internal/pause"
 )
 
 const (
@@ -159,6 +161,12 @@ func (p *producer) flush(ctx context.Context, batch []inputRecord) error {
 		records[i] = batch[i].Record
 	}
 	_, err := p.send(ctx, records)
+	for attempt := 0; throttled(err) && pause.For(ctx, time.Second); attempt++ {
+		if attempt == 0 {
+			human.Fprintf(p.warn, "retrying: %v\n", err)
+		}
+		_, err = p.send(ctx, records)
+	}
 	if err == nil {
 		p.written += len(batch)
 		return nil
@@ -171,6 +179,12 @@ func (p *producer) flush(ctx context.Context, batch []inputRecord) error {
 		return fmt.Errorf("line %d %s: %w", batch[0].line, strings.Replace(outcome, "were", "was", 1), err)
 	}
 	return fmt.Errorf("lines %d to %d %s: %w", batch[0].line, batch[len(batch)-1].line, outcome, err)
+}
+
+// throttled reports whether the node has rejected a request for now, without any effect.
+func throttled(err error) bool {
+	problem, ok := errors.AsType[*client.Problem](err)
+	return ok && problem.Status == http.StatusTooManyRequests && len(problem.Records) == 0
 }
 
 func (p *producer) read(ctx context.Context, in io.Reader, queue chan<- inputRecord, budget *semaphore.Weighted) error {

@@ -31,6 +31,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
@@ -79,6 +80,7 @@ type Options struct {
 
 	Transactions *transactions.Coordinator // nil if the node has no transactions
 	Switching    *switching.Service        // nil: a switch makes one attempt
+	Tokens       *oauth.Verifier           // nil without an issuer
 	Schemas      *registry.Client          // nil: only JSON is decoded
 	Quotas       *quota.Service            // nil limits nothing
 

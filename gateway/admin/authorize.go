@@ -86,7 +86,7 @@ func rejectToken(w http.ResponseWriter, cause error) {
 	}
 	w.Header().Set("WWW-Authenticate", `Bearer realm="strandline"`)
 	writeProblem(w, http.StatusUnauthorized, "unauthorized", cmp.Or(message(cause), "the token is missing or invalid")+
-		"; set "+client.TokenVariable+", or send the header Authorization: Bearer TOKEN")
+		"; set "+client.TokenVariable+" to a valid one, or send the header Authorization: Bearer TOKEN")
 }
 
 type stateKey struct{}

@@ -61,7 +61,8 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	if !s.started.over(h) {
 		reasons = append(reasons, opening(h))
 	}
-	return writeHealth(w, r, reasons, slices.Concat(s.clusterWarnings(), warnings(h), s.o.Transactions.Stalled(), damageWarnings(s.o.Broker.Damage())))
+	return writeHealth(w, r, reasons, slices.Concat(s.clusterWarnings(), warnings(h), s.o.Transactions.Stalled(),
+		damageWarnings(s.o.Broker.Damage()), s.o.Tokens.Warnings()))
 }
 
 // warnings lists problems that do not affect readiness.

@@ -87,8 +87,8 @@ func (s *Server) awaitQuotas(w http.ResponseWriter, r *http.Request, kinds ...qu
 		}
 		if debt <= time.Until(deadline) {
 			select {
-			case <-time.After(debt):
-				continue
+			case <-time.After(debt): // even if others have run up new debt, or they could starve this request
+				return nil
 			case <-changed:
 				continue
 			case <-r.Context().Done():

@@ -277,6 +277,9 @@ func batchSize(records []byte) int {
 // errors.
 func (f *fetching) readHot(p *pull, first bool) {
 	n, minOne := f.budget(p)
+	if p.view.LogStart <= p.at && p.at < p.view.LocalLogStart { // a leader in this rack reads the bucket for it
+		n, minOne = f.coldBudget(p)
+	}
 	if n == 0 && !minOne && !first {
 		return
 	}

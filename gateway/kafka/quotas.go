@@ -110,6 +110,9 @@ func (c *conn) mute(until time.Time) {
 	if until.IsZero() {
 		return
 	}
+	if by := c.unmuteBy.Load(); by != nil && by.Before(until) {
+		until = *by
+	}
 	t := time.NewTimer(min(time.Until(until), c.srv.lim.IdleTimeout))
 	defer t.Stop()
 	select {
@@ -118,6 +121,14 @@ func (c *conn) mute(until time.Time) {
 	case <-c.done:
 	case <-c.gone.Done():
 	case <-c.half.draining.Done():
+	}
+}
+
+// limitMutes ends every mute just before the session does. The client's reauthentication may be queued after
+// requests that it sent in time, and reading those too late would close the connection. The debt remains.
+func (c *conn) limitMutes(sessionEnd time.Time) {
+	if !sessionEnd.IsZero() {
+		c.unmuteBy.Store(new(sessionEnd.Add(-min(time.Second, time.Until(sessionEnd)/20))))
 	}
 }
 

@@ -106,6 +106,7 @@ func (c *conn) step(ctx context.Context, payload []byte, arrived time.Time) ([]b
 		c.srv.warn("login failed", "credential lookup failed", "listener", c.listener.Name, "err", err)
 	default:
 		s.who, s.until = who, c.srv.sessionEnd(finished)
+		c.limitMutes(s.until)
 		if !c.greeted { // later the reader uses the principal, which cannot change
 			c.caller.Principal = "User:" + who.Name
 		}

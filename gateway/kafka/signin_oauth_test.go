@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/internal/oauth"
+	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/testenv/issuer"
@@ -51,6 +52,15 @@ func TestSessionEndsWithItsToken(t *testing.T) {
 		renewing.do(kmsg.NewPtrMetadataRequest())
 		expiring.send(kmsg.NewPtrMetadataRequest())
 		expiring.closed()
+
+		throttled := r.pipe()
+		login(throttled, "ana", codeNone)
+		r.node.create(t, "known", 1)
+		expectCodes(t, throttled.do(quotaRequest("user=ana", quota.Produce, 1)), codeNone)
+		for range 2 { // the first is throttled for longer than the session lasts
+			expectCodes(t, throttled.do(produceOf(1, "known", 0, makeBatch(t, 1, 100))), codeNone)
+		}
+		login(throttled, "ana", codeNone)
 
 		r.srv.lim.SessionLifetime = time.Second
 		if ms := login(r.pipe(), "ana", codeNone); ms != 1000 {

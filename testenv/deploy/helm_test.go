@@ -49,6 +49,7 @@ func TestHelmSchema(t *testing.T) {
 		"tls.clusterSecret=":               "tls.allowPlaintext",
 		"cluster.enabled=false":            "need cluster.enabled",
 		"cluster.zones[1].firstNodeID=101": "different names and node IDs",
+		"volume.size=100GB":                "size",
 		"cluster.replica=5":                "replica",
 		"settings.drain_timeout=5m":        "the chart sets",
 	} {

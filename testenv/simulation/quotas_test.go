@@ -3,6 +3,7 @@ package simulation
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -44,5 +45,32 @@ func TestQuotasReachEveryNodeAndOutlastARebuild(t *testing.T) {
 		wantOnEveryNode("after the rebuild", true)
 		change(nil)
 		wantOnEveryNode("without the quota", false)
+	})
+}
+
+// A node passes a fetch on to a leader in its own rack, so only that leader reads the bucket.
+func TestBucketQuotaCoversRelayedFetches(t *testing.T) {
+	kind := objectFirstTopic("t", 1)
+	kind.partitions, kind.settings["local.retention.ms"] = nodes, "1000"
+	scenario(t, []*topic{kind}, func(w *world) {
+		w.startProducers()
+		p := w.partitions[slices.IndexFunc(w.partitions, func(p *partition) bool { return w.leaderOf(p).id == 2 })]
+		written := p.view()
+		w.eventually("the eviction", func() error { return w.evicted(p, written) })
+		quota := admin.QuotaChange{Entity: admin.QuotaEntity{DefaultUser: true}}
+		quota.Limits = map[string]*float64{"bucket_read_byte_rate": new(1.0)}
+		if _, err := w.admin().ChangeQuota(w.ctx, quota); err != nil {
+			w.fail("set the quota: %w", err)
+		}
+		w.sleep(2 * time.Second)
+		for _, served := range []bool{true, false} {
+			c := w.newClient()
+			c.leaders[p] = 3
+			if next, err := c.fetch(p, 0, 1<<20, time.Second); err != nil || (next > 0) != served {
+				w.fail("a new connection read up to offset %d, want records: %t: %v", next, served, err)
+			}
+			c.close()
+		}
+		w.partitions = nil // the quota would not let them be read
 	})
 }

@@ -11,6 +11,8 @@ secrets:
   tokens: strandline-tokens
   # Optional files for a cluster's database connection, mounted at /etc/postgres.
   postgres: strandline-postgres
+  # Optional further files that settings name, such as oauth.ca_file, mounted at /etc/strandline/files.
+  files: ""
 
 tls:
   # A Secret with tls.crt and tls.key, for Kafka clients and the admin API. The certificate must name
@@ -32,6 +34,7 @@ cluster:
   zoneLabel: topology.kubernetes.io/zone
 
 # Settings by their full names, such as acls.enable or topics.defaults.retention.ms.
+# With --set, escape their dots: --set 'settings.acls\.enable=true'.
 settings:
   kafka.sasl: SCRAM-SHA-512
 

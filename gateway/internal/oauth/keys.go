@@ -51,6 +51,7 @@ type Verifier struct {
 	o       Options
 	keys    atomic.Pointer[[]jose.JSONWebKey]
 	next    atomic.Pointer[fetch] // the fetch that has not started yet
+	failure atomic.Pointer[error] // of the last fetch
 	fetches *prometheus.CounterVec
 }
 
@@ -95,6 +96,18 @@ func (v *Verifier) awaitFetch(ctx context.Context) error {
 	return ErrUnavailable
 }
 
+// Warnings describes a failure of the last fetch. A nil Verifier has none.
+func (v *Verifier) Warnings() []string {
+	if v == nil {
+		return nil
+	}
+	if err := v.failure.Load(); err != nil && *err != nil {
+		return []string{fmt.Sprintf("fetching the keys of the OAuth issuer failed, so only tokens signed with the "+
+			"%d known keys are accepted: %v", len(*v.keys.Load()), *err)}
+	}
+	return nil
+}
+
 // Run keeps the keys up to date until ctx ends.
 func (v *Verifier) Run(ctx context.Context) {
 	defer func() {
@@ -104,7 +117,8 @@ func (v *Verifier) Run(ctx context.Context) {
 	}()
 	for failing := false; ctx.Err() == nil; {
 		f := v.next.Swap(newFetch())
-		f.err = v.fetchKeys(ctx)
+		f.err = v.FetchKeys(ctx)
+		v.failure.Store(&f.err)
 		close(f.done)
 		result, interval := "ok", refreshInterval
 		if f.err != nil {
@@ -127,7 +141,8 @@ func (v *Verifier) Run(ctx context.Context) {
 	}
 }
 
-func (v *Verifier) fetchKeys(ctx context.Context) error {
+// FetchKeys replaces the keys with those that the issuer has now.
+func (v *Verifier) FetchKeys(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	address := v.o.KeysURL
@@ -157,7 +172,12 @@ func (v *Verifier) fetchKeys(ctx context.Context) error {
 	if set.Keys == nil {
 		return fmt.Errorf("%s is not a JSON Web Key Set", address)
 	}
-	v.keys.Store(new(signingKeys(set.Keys)))
+	keys := signingKeys(set.Keys)
+	v.keys.Store(&keys)
+	if len(keys) == 0 {
+		return fmt.Errorf("none of the %d keys at %s is a public signing key; RSA keys need at least %d bits",
+			len(set.Keys), address, minRSABits)
+	}
 	return nil
 }
 

@@ -62,7 +62,7 @@ func TestClaims(t *testing.T) {
 			"aud": {nil, "other"},
 			"exp": {nil, now, "never"},
 			"nbf": {now + 100},
-			"sub": {nil, "", 7, "a\nb"},
+			"sub": {nil, "", 7, "a\nb", "ANONYMOUS"},
 		} {
 			for _, value := range values {
 				r.want(fmt.Sprint(name, "=", value), r.issuer.Token("ana", claims{name: value}), ErrInvalid)

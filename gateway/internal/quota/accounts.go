@@ -17,6 +17,9 @@ const (
 	maxDelay = math.MaxInt32 * time.Millisecond
 	// maxRequestDelay is Kafka's bound for the request quota, whose measurements include pauses of the node.
 	maxRequestDelay = time.Second
+	// maxEarlierDebt bounds what a request must wait for besides its own bytes. The first Produce request of a
+	// connection is always served, so short-lived producers could otherwise run up hours for the others.
+	maxEarlierDebt = 2 * time.Minute
 )
 
 // burst returns the amount that an unused account holds.
@@ -70,6 +73,9 @@ func (as *accounts) charge(l limit, amount float64, strict bool, now time.Time) 
 	balance := l.burst()
 	if known {
 		balance = min(balance, a.balanceAt(now))
+	}
+	if l.kind.countsBytes() && amount > 0 {
+		balance = max(balance, -l.rate*maxEarlierDebt.Seconds())
 	}
 	a = account{balance, now, l.rate, l.burst()}
 	before := a.delay()

@@ -77,6 +77,7 @@ func TestAccountDelays(t *testing.T) {
 		{Produce, time.Second, 1000, 0, false, 150 * time.Millisecond}, // a higher quota repays the debt sooner
 		{Produce, time.Hour, 100, 200, false, time.Second},             // an idle hour saves up one second
 		{Fetch, 0, 1, 1e12, false, maxDelay},
+		{Fetch, 0, 1, 5, false, maxEarlierDebt + 5*time.Second},
 		{Mutation, 0, 1, 20, true, 0},
 		{Mutation, 0, 1, 20, true, 9 * time.Second},
 		{Mutation, 9 * time.Second, 1, 1, true, 0}, // the rejected change cost nothing

@@ -121,7 +121,7 @@ func (s *Service) charge(c Client, kind Kind, amount float64, strict bool) time.
 	s.delayed.WithLabelValues(string(kind)).Add(delay.Seconds())
 	if s.mayLog(l.entity, now) {
 		s.o.Log.Info("client throttled by a quota", "user", c.User, "client_id", c.ID[:min(len(c.ID), maxNameBytes)],
-			"quota", string(kind), "limit", l.rate, "entity", l.entity.String(), "delay", delay)
+			"quota", string(kind), "limit", l.rate, "entity", l.entity.String(), "delay", delay.String())
 	}
 	return delay
 }

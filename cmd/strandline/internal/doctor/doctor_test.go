@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -305,6 +307,17 @@ func TestCertificates(t *testing.T) {
 }
 
 // A disk that is full, read-only or broken: what to do, and no file is left.
+func TestIssuer(t *testing.T) {
+	issuer := httptest.NewServer(http.NotFoundHandler())
+	defer issuer.Close()
+	l := loaded(t)
+	l.Config.OAuth.Issuer = issuer.URL
+	l.Config.Admin.OAuth = gateway.AdminOAuthConfig{Audience: "admin", Claim: "groups", Admin: "platform"}
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "oauth.issuer", Failed, "404")
+	l.Config.OAuth.CAFile = t.TempDir() + "/missing.pem"
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "oauth.issuer", Failed, "missing.pem")
+}
+
 func TestDisksThatFail(t *testing.T) {
 	for wantText, f := range map[string]fsys.Fault{
 		"free disk space":  {Kinds: fsys.OpWrite, Skip: 3, Err: syscall.ENOSPC},

@@ -32,6 +32,9 @@ func (e *checker) listeners(ctx context.Context) []Check {
 	if a := e.c.Admin; a.CertFile != "" {
 		checks = append(checks, certificate("admin.tls", kafka.Certificate{CertFile: a.CertFile, KeyFile: a.KeyFile}, time.Now()))
 	}
+	if e.c.OAuth.Issuer != "" {
+		checks = append(checks, e.issuer(ctx))
+	}
 	if address := e.c.Admin.ProbesListen; address != "" {
 		checks = append(checks, e.port(ctx, "admin.probes_listen", address, node))
 	}
@@ -79,6 +82,15 @@ func (e *checker) port(ctx context.Context, name, address string, node *client.C
 
 // renewBefore is the remaining validity below which a certificate causes a warning.
 const renewBefore = 14 * 24 * time.Hour
+
+// issuer fetches the keys that verify tokens.
+func (e *checker) issuer(ctx context.Context) Check {
+	const name = "oauth.issuer"
+	if err := e.c.OAuth.CheckIssuer(ctx); err != nil {
+		return ok(name, "%v", err).fail("correct oauth.issuer, oauth.jwks_url or oauth.ca_file, or no token is accepted")
+	}
+	return ok(name, "its signing keys were fetched")
+}
 
 // certificate checks a listener's TLS files.
 func certificate(name string, files kafka.Certificate, now time.Time) Check {

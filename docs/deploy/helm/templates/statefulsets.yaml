@@ -1,7 +1,7 @@
 {{- $layout := include "strandline.layout" . | fromJson }}
 {{- $labels := include "strandline.labels" . }}
 {{- $values := .Values }}
-{{- $mounts := dict "tokens" $values.secrets.tokens "tls" $values.tls.secret "cluster-tls" $values.tls.clusterSecret }}
+{{- $mounts := dict "files" $values.secrets.files "tokens" $values.secrets.tokens "tls" $values.tls.secret "cluster-tls" $values.tls.clusterSecret }}
 {{- range $layout.sets }}
 {{- $name := list $.Release.Name (lower .name) | compact | join "-" }}
 ---
