@@ -52,7 +52,8 @@ func redactsEveryFormat(t *testing.T, module string) {
 			"\x00\x0a\x01a", "\x00\x0a\x08REDACTED",
 		},
 		{
-			"json", "a.json", sr.Schema{Schema: `{"properties": {"email": {"type": "string"}}}`, Type: sr.TypeJSON},
+			"json", "a.json",
+			sr.Schema{Schema: `{"properties": {"email": {"type": "string"}}}`, Type: sr.TypeJSON},
 			`{"email":"a"}`, `{"email":"REDACTED"}`,
 		},
 	} {

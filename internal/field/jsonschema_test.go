@@ -63,7 +63,7 @@ func TestPathsOfAJSONSchema(t *testing.T) {
 	s := compileJSONUser(t)
 	for path, want := range map[string]string{
 		"name": "", "id": "", "score": "", "code": "", "home": "", "home.street": "", "tags[*]": "", "free.any.thing": "",
-		"age": "fixed", "uuid": "fixed", "plan": "fixed", "nmae": "absent", "home.stret": "absent", "name.first": "absent",
+		"age": "fixed", "uuid": "fixed", "plan": "fixed", "nick": "absent", "home.stret": "absent", "name.first": "absent",
 	} {
 		p := mustPath(t, path)
 		if has, err := s.Has(p), s.CheckRedact(p); has == (want == "absent") || (err != nil) != (want == "fixed") {

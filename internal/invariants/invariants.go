@@ -9,6 +9,8 @@ import (
 
 // Enabled reports whether this is a test binary of Strandline itself. Programs that embed a node never
 // assert, even in their tests.
+//
+//nolint:gochecknoglobals // a constant of the binary
 var Enabled = sync.OnceValue(func() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && strings.HasPrefix(info.Path, "github.com/strandline-io/strandline/") &&

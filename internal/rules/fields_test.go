@@ -26,13 +26,20 @@ func TestFieldsAreTypedAndMissingOnesAreNotZero(t *testing.T) {
 	records := []plugins.Record{
 		record(`{"n": 1, "n": 0, "o": {"s": "\u00e9"}, "l": [{"q": null}, false, {"q": 2}], "big": 1` +
 			strings.Repeat("0", 30) + "}"),
-		{}, record("{"),
+		{},
+		record("{"),
 	}
 	want := []plugins.Field{
-		{Kind: plugins.FieldInt}, {Kind: plugins.FieldString, Bytes: []byte("é")}, {Kind: plugins.FieldOther},
+		{Kind: plugins.FieldInt},
+		{Kind: plugins.FieldString, Bytes: []byte("é")},
+		{Kind: plugins.FieldOther},
 		{Kind: plugins.FieldBool},
 		{Kind: plugins.FieldList, Elements: []plugins.Field{{Kind: plugins.FieldNull}, {Kind: plugins.FieldInt, Bits: 2}}},
-		{}, {}, {}, {}, {Kind: plugins.FieldOther},
+		{},
+		{},
+		{},
+		{},
+		{Kind: plugins.FieldOther},
 	}
 	for _, repeat := range []bool{false, true} {
 		if err := f.Read(records, repeat); err != nil || !reflect.DeepEqual(records[0].Fields, want) {

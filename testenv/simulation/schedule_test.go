@@ -73,14 +73,14 @@ const (
 // plan returns the schedule of a seed. Half of the episodes have overlapping faults. The others take
 // single faults from the list in turn, so that consecutive seeds cover it. In every other round
 // through the list, those all outlast the lease.
-func (dep *deployment) plan(seed uint64) []episode {
-	faults := dep.faults
-	d := newDice(seed, 0)
+func (d *deployment) plan(seed uint64) []episode {
+	faults := d.faults
+	dice := newDice(seed, 0)
 	draw := func(f *fault, latest time.Duration) strike {
-		longest := pick(d, []time.Duration{lease / 2, 2 * lease, 5 * lease})
+		longest := pick(dice, []time.Duration{lease / 2, 2 * lease, 5 * lease})
 		return strike{
-			f, int32(1 + d.below(int64(dep.size))),
-			d.between(0, latest).Round(ms), d.between(0, longest).Round(ms),
+			f, int32(1 + dice.below(int64(d.size))),
+			dice.between(0, latest).Round(ms), dice.between(0, longest).Round(ms),
 		}
 	}
 	var episodes []episode
@@ -90,17 +90,17 @@ func (dep *deployment) plan(seed uint64) []episode {
 		if turn/n%2 == 0 && single.lasts < lease {
 			single.lasts += lease
 		}
-		several := episode{calm: d.between(0, 2*lease).Round(ms), strikes: []strike{draw(pick(d, faults), firstStrikeWithin)}}
-		for size := int(2 + d.below(3)); len(several.strikes) < size; {
-			if f := pick(d, faults); !several.has(f.traits & dropsDatabase) {
+		several := episode{calm: dice.between(0, 2*lease).Round(ms), strikes: []strike{draw(pick(dice, faults), firstStrikeWithin)}}
+		for size := int(2 + dice.below(3)); len(several.strikes) < size; {
+			if f := pick(dice, faults); !several.has(f.traits & dropsDatabase) {
 				several.strikes = append(several.strikes, draw(f, 3*lease))
 			}
 		}
-		episodes = append(episodes, episode{calm: d.between(0, 2*lease).Round(ms), strikes: []strike{single}}, several)
+		episodes = append(episodes, episode{calm: dice.between(0, 2*lease).Round(ms), strikes: []strike{single}}, several)
 	}
-	d.rand.Shuffle(len(episodes), func(i, j int) { episodes[i], episodes[j] = episodes[j], episodes[i] })
-	order := d.rand.Perm(len(episodes))
-	for _, t := range dep.topics {
+	dice.rand.Shuffle(len(episodes), func(i, j int) { episodes[i], episodes[j] = episodes[j], episodes[i] })
+	order := dice.rand.Perm(len(episodes))
+	for _, t := range d.topics {
 		if t.switched {
 			episodes[order[0]].switches, order = t, order[1:]
 		}

@@ -127,6 +127,25 @@ func TestCoveringSeedsHaveEachFaultAlone(t *testing.T) {
 	}
 }
 
+func TestScheduleIsPrintedAsItsOwnSource(t *testing.T) {
+	got := cluster.describe(7, []episode{
+		{calm: 5 * ms, switches: cluster.topic("switched"), strikes: []strike{
+			{cluster.fault("crash"), 2, 10 * ms, 3000 * ms},
+		}},
+	})
+	const want = `func TestSeed7(t *testing.T) {
+	cluster.replay(t, 7, []episode{
+		{calm: 5 * ms, switches: cluster.topic("switched"), strikes: []strike{
+			{cluster.fault("crash"), 2, 10 * ms, 3000 * ms},
+		}},
+	})
+}
+`
+	if !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%s", got)
+	}
+}
+
 func (d *deployment) runSeeds(t *testing.T, first, count uint64, total *tally) {
 	t.Helper()
 	for seed := first; seed < first+count; seed++ {

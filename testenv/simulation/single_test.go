@@ -135,7 +135,7 @@ func (w *world) checkReady() error {
 	a := w.admin()
 	health, err := a.Ready(w.ctx)
 	if err != nil || health.Status != "ok" {
-		return fmt.Errorf("the node is not ready: %+v, %v", health, err)
+		return errors.Join(fmt.Errorf("the node is not ready: %+v", health), err)
 	}
 	c, err := a.Cluster(w.ctx)
 	if err == nil && len(c.Problems)+len(c.Offline) > 0 {

@@ -142,7 +142,8 @@ func TestTokenFileIsReloaded(t *testing.T) {
 			{token, "Basic " + token, Grant{Anonymous, ScopePublic, nil}},
 			{
 				"\ufeff# team\r\n\r" + token + "\tREAD\u00a0grafana # dashboards\r\n",
-				"Bearer " + token, Grant{"Token:grafana", ScopeRead, nil},
+				"Bearer " + token,
+				Grant{"Token:grafana", ScopeRead, nil},
 			},
 			{"invalid", "Bearer " + token, Grant{"Token:grafana", ScopeRead, nil}},
 			{"", "Bearer " + token, Grant{Anonymous, ScopePublic, nil}},

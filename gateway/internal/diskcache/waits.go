@@ -28,16 +28,16 @@ type waits map[replica]wait
 
 // continued returns the waits that have not ended, and notes them in their logs. A long queue of
 // uploads is no stall as long as it moves.
-func (old waits) continued(replicas []replica, logs []eviction.Log, now time.Time) waits {
+func (ws waits) continued(replicas []replica, logs []eviction.Log, now time.Time) waits {
 	moved := map[tiers.NodeID]bool{}
 	for i, r := range replicas {
-		if w, ok := old[r]; ok && logs[i].UploadedEnd >= w.end {
+		if w, ok := ws[r]; ok && logs[i].UploadedEnd >= w.end {
 			moved[r.leader] = true
 		}
 	}
 	left := waits{}
 	for i, r := range replicas {
-		w, l := old[r], &logs[i]
+		w, l := ws[r], &logs[i]
 		if end, ok := l.Awaited(); !ok || end != w.end {
 			continue
 		}

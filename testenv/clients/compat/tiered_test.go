@@ -95,7 +95,7 @@ func startTiered(b *testing.B, parent string) []tieredSide {
 	if data.Dev == other.Dev {
 		b.Fatalf("%s is on the data disk: set STRANDLINE_TEST_REMOTE_DIR to a directory on another one", parent)
 	}
-	remote, err := os.MkdirTemp(parent, "strandline-tiers-")
+	remote, err := os.MkdirTemp(parent, "strandline-tiers-") //nolint:usetesting // on another disk
 	check(b, err)
 	b.Cleanup(func() { check(b, os.RemoveAll(remote)) })
 	check(b, os.Mkdir(remote+"/kafka", 0o700))

@@ -120,14 +120,13 @@ func (p *Pass) matchingSurvivors(x *eraser, log *Log, end tiers.Offset) (map[sel
 		}
 		return contender{log.Survivor.rank(rec), rec.Offset}
 	}
-	challenge := func(rec *batch.Record, competes bool) error {
+	challenge := func(rec *batch.Record, competes bool) {
 		if competes && len(found) > 0 {
 			key := selection.HashKey(rec.Key)
 			if best, ok := found[key]; ok && contenderOf(rec).outranks(best) {
 				delete(found, key)
 			}
 		}
-		return nil
 	}
 	err := p.eachBelow(log, end, func(rec *batch.Record, competes bool) error {
 		verdict, err := x.judgeOnce(rec)
@@ -135,7 +134,8 @@ func (p *Pass) matchingSurvivors(x *eraser, log *Log, end tiers.Offset) (map[sel
 		case err != nil || !competes:
 			return err
 		case verdict != selection.Matches:
-			return challenge(rec, competes)
+			challenge(rec, competes)
+			return nil
 		case len(found) == selection.MaxSurvivors:
 			return tiers.E(tiers.InvalidConfig, "erase from", log.Name.String(),
 				"more than %d keys match; erase a part of the list first, and this request then continues", len(found))
@@ -147,7 +147,10 @@ func (p *Pass) matchingSurvivors(x *eraser, log *Log, end tiers.Offset) (map[sel
 		return nil
 	})
 	if err == nil && ranked && len(found) > 0 { // an earlier record can outrank a matching one
-		err = p.eachBelow(log, end, challenge)
+		err = p.eachBelow(log, end, func(rec *batch.Record, competes bool) error {
+			challenge(rec, competes)
+			return nil
+		})
 	}
 	return found, err
 }

@@ -21,10 +21,8 @@ func (v *View) check(previous *View) error {
 	if err := marks.Valid(); err != nil {
 		return fmt.Errorf("%w: %+v", err, now)
 	}
-	if previous.Err != nil || previous.Tokens != v.Tokens || !v.Leads {
-		return nil
-	}
-	if now.LogStart < was.LogStart || now.LastStable < was.LastStable || now.HighWatermark < was.HighWatermark {
+	fell := now.LogStart < was.LogStart || now.LastStable < was.LastStable || now.HighWatermark < was.HighWatermark
+	if fell && v.Leads && previous.Err == nil && previous.Tokens == v.Tokens {
 		return fmt.Errorf("a leader's offsets fell from %+v to %+v without a new fencing token", was, now)
 	}
 	return nil
