@@ -257,7 +257,8 @@ func (c *Config) listenerSettings() []setting {
 		duration("kafka.idle_timeout", &k.IdleTimeout, time.Second, 24*time.Hour, "A connection without a request for this long is closed, Kafka's connections.max.idle.ms."),
 		duration("kafka.session_lifetime", &k.SessionLifetime, 0, 30*24*time.Hour, "Time after which a SASL client must reauthenticate or be disconnected, Kafka's connections.max.reauth.ms. 0: no limit."),
 		text("admin.listen", &c.Admin.Listen, "Address of the admin API, health probes and metrics. Port 0 selects a free port."),
-		boolean("admin.allow_remote", &c.Admin.AllowRemote, "Allow admin.listen to be reachable from other machines without admin.token_file. Every caller then has full access."),
+		boolean("admin.allow_remote", &c.Admin.AllowRemote, "Allow admin.listen to be reachable from other machines "+
+			"without admin.token_file or admin.oauth. Every caller then has full access."),
 	}...)
 }
 

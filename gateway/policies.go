@@ -75,7 +75,8 @@ func (c *Config) policySettings() []setting {
 		number("policies.fuel", &p.Fuel, 1, 1<<50, "Base execution budget (fuel) for one policy invocation. A WebAssembly instruction uses about one unit."),
 		number("policies.fuel_per_segment", &p.FuelPerSegment, 0, 1<<30, "Execution budget (fuel) added to policies.fuel for each segment or record that a policy invocation evaluates."),
 		number("policies.fuel_per_byte", &p.FuelPerByte, 0, 1<<30,
-			"Execution budget (fuel) added to policies.fuel for each byte of keys, values and headers that a compaction policy sees."),
+			"Execution budget (fuel) added to policies.fuel for each byte of keys, values, fields and headers "+
+				"that a compaction policy sees."),
 		duration("policies.timeout", &p.Timeout, 10*time.Millisecond, 20*time.Second, "CPU time limit for one policy invocation. "+
 			"A compaction policy gets at least 250ms, and gets the limit once for every 256 KiB of a larger record."),
 		size("policies.loaded_bytes", &p.LoadedBytes, 1<<20, "Memory for idle compiled policies. The least recently used are evicted and reloaded on demand."),

@@ -17,7 +17,7 @@ func (c *Config) schemaRegistrySettings() []setting {
 	r := &c.SchemaRegistry
 	return []setting{
 		address("schema_registry.url", &r.URL, "Comma-separated URLs of a Confluent-compatible schema registry, "+
-			"from which rules read Avro and Protobuf schemas. Empty: rules can read only JSON."),
+			"with which rules, policies, erase requests and readers decode values. Empty: only plain JSON is decoded."),
 		secret("schema_registry.username", &r.Username, "User name or API key for the schema registry."),
 		secret("schema_registry.password", &r.Password, "Password or API secret for the schema registry."),
 		secret("schema_registry.token", &r.Token, "Bearer token for the schema registry, instead of a user name."),

@@ -222,8 +222,8 @@ func (c *Config) checkAdminListener() error {
 	host, _, err := splitAddress("admin.listen", c.Admin.Listen)
 	if err == nil && !isLoopback(host) && !c.Admin.AllowRemote && !c.Admin.authenticates() {
 		err = fmt.Errorf("admin.listen %s can be reached from other machines and has no authentication: any caller could "+
-			"delete topics; listen on 127.0.0.1, set admin.token_file, or set admin.allow_remote if the network "+
-			"is trusted", c.Admin.Listen)
+			"delete topics; listen on 127.0.0.1, set admin.token_file or admin.oauth, "+
+			"or set admin.allow_remote if the network is trusted", c.Admin.Listen)
 	}
 	return err
 }

@@ -108,7 +108,7 @@ func testRecords(c *cobra.Command, h author.Host, module []byte, sample author.S
 		fmt.Fprintf(w, "%d\tdrop\tno key; compaction removes such records without the policy\n", out.Keyless)
 	}
 	fmt.Fprintf(w, "used %.1f%% of the fuel and %s of memory\n",
-		100*float64(out.Fuel)/float64(out.FuelLimit), humanBytes(int64(out.Pages)*plugins.PageSize))
+		100*float64(out.Fuel)/float64(max(out.FuelLimit, 1)), humanBytes(int64(out.Pages)*plugins.PageSize))
 	err = errors.Join(w.Flush(), err)
 	printChanges(c.OutOrStdout(), out.Changes, field.NewDecoder(cmp.Or(h.Format, field.JSON), h.Schemas))
 	return err

@@ -93,7 +93,8 @@ func redactsEveryFormat(t *testing.T, module string) {
 		}
 		s.wantValues("a=superseded", "a"+id1+c.before, "b"+id9+c.before, "c"+id2+c.before)
 		down.Store(false)
-		s.expect(0, "topic compact c --now", "2 replaced by the policy, 1 not decoded", "offset 2: schema 9")
+		s.expect(0, "topic compact c --now --accept-undecoded",
+			"2 replaced by the policy, 1 not decoded", "offset 2: schema 9")
 		s.wantValues("a"+id1+c.after, "b"+id9+c.before, "c"+id2+c.after)
 		s.expect(0, "policy status c", "1 not decoded")
 		s.expect(0, "policy journal c", "1 not decoded")
@@ -120,7 +121,8 @@ func TestDropDeletedExample(t *testing.T) {
 	s.produceValues(`a={"deleted":false}`, "b="+large, `c={"deleted":true`, `d={"deleted":true,"email":"d"}`)
 	s.expect(0, "policy activate c drop-deleted-go --yes")
 	s.expect(0, "policy activate c --yes --rules "+tempFile(t, "r.yaml", "- redact: email"))
-	s.expect(0, "topic compact c --now", "2 records kept, 0 superseded, 2 dropped by the policy, 1 not decoded")
+	s.expect(0, "topic compact c --now --accept-undecoded",
+		"2 records kept, 0 superseded, 2 dropped by the policy, 1 not decoded")
 	s.wantValues(`a={"deleted":false}`, `c={"deleted":true`)
 }
 

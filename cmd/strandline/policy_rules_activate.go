@@ -32,6 +32,10 @@ func activateRules(
 	if err := printPreview(c, topic, preview); err != nil {
 		return err
 	}
+	if decodesNothing(preview.Compaction) {
+		return usageError{errors.New("nothing was changed: the rules could not decode any record; " +
+			"pass the format of the values with --value-format")}
+	}
 	if exceeds >= 0 {
 		if yes || !interactive(c) {
 			return usageError{fmt.Errorf("nothing was changed: the rules change more records of %s/%d than a pass may; "+
@@ -65,4 +69,16 @@ func activateRules(
 
 func exceedsLimit(e client.CompactionEffect) bool {
 	return strings.HasPrefix(e.WouldFail, plugins.ErrDropLimit.Error())
+}
+
+// decodesNothing reports whether every record of a dry run has another format than the topic's setting.
+func decodesNothing(effects []client.CompactionEffect) bool {
+	var undecoded, examined int64
+	for _, e := range effects {
+		examined += e.Kept + e.PolicyDropped
+		if r := e.RuleReport; r != nil && strings.Contains(r.UndecodedCause, formatSetting) {
+			undecoded += r.Undecoded
+		}
+	}
+	return undecoded > 0 && undecoded >= examined
 }

@@ -152,6 +152,7 @@ func TestRulesOverAvro(t *testing.T) {
 	s.produceValues(free, paid, unknown)
 	rules := " --rules " + tempFile(t, "r.yaml", avroRules)
 	s.expect(0, "policy explain c"+rules, "3 not decoded", "set strandline.value.format")
+	s.expect(2, "policy activate c --yes --uncompacted"+rules, "could not decode any record", "--value-format")
 	s.expect(1, "policy explain c --value-format protobuf"+rules, "the schemas of c-value are avro")
 	activate := "policy activate c --yes --uncompacted --value-format avro"
 	s.expect(1, activate+" --rules "+tempFile(t, "r.yaml", "- redact: emial"), "line 1, column 11: no schema")

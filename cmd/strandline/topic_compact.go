@@ -140,7 +140,7 @@ func (c *compaction) checkRules(pass client.CompactionPass) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("%s/%d was compacted, but its rules did not reach every record: %s", c.topic, pass.Partition, cause)
+	return fmt.Errorf("%s/%d was compacted, but its policy did not reach every record: %s", c.topic, pass.Partition, cause)
 }
 
 // roll closes the active segments if the passes must cover all records, and returns the offset that

@@ -48,8 +48,8 @@ type consumer struct {
 	detect   bool // decode as soon as a record has a schema ID
 	printed  int
 
-	undecoded, unexamined int64
-	explained             bool // a slow poll was reported
+	undecoded, unexamined, inapplicable int64
+	explained                           bool // a slow poll was reported
 }
 
 // cursor is the next offset to read in one history of a partition.

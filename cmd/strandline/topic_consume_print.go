@@ -44,6 +44,7 @@ func (r *consumer) print(page client.Polled, end int64) (next int64, _ error) {
 		fmt.Fprintln(r.out, r.line(page.Partition, record, decoded))
 		r.printed++
 	}
+	r.inapplicable += page.Unexamined.Inapplicable
 	if page.Unexamined.Offset < next { // otherwise all of them are read again, or not needed
 		r.note(&r.unexamined, page.Partition, page.Unexamined)
 	}
@@ -84,6 +85,10 @@ func (r *consumer) note(total *int64, partition int32, more client.Unexamined) {
 func (r *consumer) printTotals() {
 	if r.undecoded > 1 {
 		human.Fprintf(r.warn, "%s were printed without decoding\n", human.Count(r.undecoded, "record"))
+	}
+	if r.inapplicable > 0 {
+		human.Fprintf(r.warn, "--where skipped %s in which a field is missing or has another type\n",
+			human.Count(r.inapplicable, "record"))
 	}
 	if r.unexamined > 0 {
 		human.Fprintf(r.warn, "--where skipped %s that it could not examine\n", human.Count(r.unexamined, "record"))

@@ -58,6 +58,7 @@ func TestConsumeDecodesAndFilters(t *testing.T) {
 	s.expect(0, "topic consume c --decode --json", `"headers":[],"decoded":`+avro+"}",
 		"offset 3 was not decoded: schema 9")
 	s.expect(0, "topic consume c --where value.plan=='x'", "--where skipped 2 records")
+	s.expect(0, "topic consume c --where value.emial=='c'", "skipped 4 records in which a field is missing")
 	s.expect(2, "topic consume c --where value.plan==PAID", "line 1, column 13: undeclared reference")
 	s.expect(2, "topic consume c --where listed(key)", "only a rule can use a data set")
 	s.expect(0, "policy explain c --sample --value-format avro --rules "+tempFile(t, "r.yaml", "- redact: email"),

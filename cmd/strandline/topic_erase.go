@@ -156,7 +156,7 @@ func (s *eraseSelection) submitAndCheck(c *cobra.Command, dryRun bool) (_ []eras
 	results, err := s.submit(c.Context(), dryRun)
 	if len(results) > 0 && s.keys != nil && !s.skipCount {
 		s.warnIfNothingMatched(c, results[0].Erase)
-		misread = s.checkKeys(c.Context(), results[0].Erase)
+		misread = errors.Join(s.checkKeys(c.Context(), results[0].Erase), s.checkTextKeys(c.Context(), results[0]))
 		results[0].Matches = nil
 	}
 	return results, misread, err
@@ -185,7 +185,7 @@ func (s *eraseSelection) print(c *cobra.Command, results []eraseResult) error {
 		return nil
 	case results[0].receipt != nil:
 		for _, t := range results[0].receipt.Topics {
-			warnOfNoField(c.ErrOrStderr(), t, "")
+			printWarnings(c.ErrOrStderr(), t, "")
 		}
 		return printJSON(c, struct {
 			*client.EraseReceipt

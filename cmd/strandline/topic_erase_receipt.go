@@ -210,15 +210,18 @@ func printComparison(w io.Writer, t client.Erase, indent string) {
 		human.Fprintf(w, "%sand %s of the same keys, so that no older value returns\n",
 			indent, human.Count(t.OtherRecords, "other record"))
 	}
-	warnOfNoField(w, t, indent)
+	printWarnings(w, t, indent)
 	for _, u := range t.Undecodable {
 		human.Fprintf(w, "%s%s/%d: %s could not be decoded, at %s: %s\n",
 			indent, t.Topic, u.Partition, human.Count(u.Records, "record"), offsetsText(u), u.Cause)
 	}
 }
 
-func warnOfNoField(w io.Writer, t client.Erase, indent string) {
-	if t.Compared != nil && *t.Compared == 0 {
+func printWarnings(w io.Writer, t client.Erase, indent string) {
+	for _, text := range t.Warnings {
+		human.Fprintf(w, "%swarning: %s\n", indent, text)
+	}
+	if t.Compared != nil && *t.Compared == 0 && len(t.Undecodable) == 0 {
 		human.Fprintf(w, "%swarning: no record of %s has a %s\n", indent, t.Topic, t.By.String())
 	}
 }

@@ -155,3 +155,28 @@ func TestSwitchTakesSeveralTopics(t *testing.T) {
 		t.Errorf("the status: %s", out)
 	}
 }
+
+func TestEraseNamesKeysAndSchemasThatItCannotMatch(t *testing.T) {
+	registry := srfake.New()
+	defer registry.Close()
+	for version, name := range []string{"email", "email_address"} {
+		registry.SeedSchema("renamed-value", version+1, version+1, sr.Schema{
+			Schema: `{"type": "record", "name": "R", "fields": [{"name": "` + name + `", "type": "string"}]}`,
+		})
+	}
+	s := newShellWith(t, func(c *gateway.Config, _ *gateway.Deps) { c.SchemaRegistry.URL = registry.URL() })
+	s.fill("plain", "", keyed("3", "a"))
+	s.fill("framed", "", keyed("\x00\x00\x00\x00\x04\x023", "a"))
+	s.fill("renamed", "--set strandline.value.format=avro",
+		keyed("a", "\x00\x00\x00\x00\x01\x023"), keyed("b", "\x00\x00\x00\x00\x02\x023"))
+	const try = "topic erase --keys-file - --dry-run "
+	s.with("3").expect(1, try+"plain framed", "the keys of framed begin with a zero byte")
+	s.with("3").expect(1, try+"framed", "the keys of framed begin with a zero byte")
+	s.with("3").expect(0, try+"plain framed --literal")
+	const warning = "the field email is missing from 1 of the 2 versions of renamed-value"
+	s.with("3").expect(0, try+"renamed --field email", "1 record", warning)
+	out := s.with("3").must(strings.Fields(try + "renamed --field email --field email_address")...)
+	if strings.Contains(out, "warning") || !strings.Contains(out, "2 records") {
+		t.Errorf("with both names:\n%s", out)
+	}
+}

@@ -53,8 +53,8 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The disk will be full within four hours."
-          manual: docs/guide/topics.md#retention
+          summary: "The disk will be full within four hours, unless it holds uploaded segments that the node can evict."
+          manual: docs/operate/node.md#disk-space
 
       - alert: StrandlineDiskUnresponsive
         expr: strandline_disk_silent_seconds > 0

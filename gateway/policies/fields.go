@@ -5,6 +5,7 @@ package policies
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/strandline-io/strandline/internal/field"
@@ -58,7 +59,7 @@ func (c *Catalog) CheckSchemas(ctx context.Context, topic string, p partition.Po
 	}
 	all, err := c.o.Registry.Versions(ctx, topic+"-value")
 	if err != nil {
-		return tiers.E(tiers.RemoteUnavailable, op, topic, "%w", err)
+		return tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("%s %s: %w", op, topic, err))
 	}
 	format := formatOf(p)
 	fitting := slices.DeleteFunc(slices.Clone(all), func(s *field.Schema) bool { return s.Format() != format })

@@ -6,6 +6,7 @@ package policies
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/strandline-io/strandline/internal/field"
@@ -86,7 +87,7 @@ func (r *ruleCompactor) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
 	verdicts, err := r.Stage.Compact(b)
 	r.worked = err == nil
 	if errors.Is(err, field.ErrUnavailable) {
-		err = tiers.E(tiers.RemoteUnavailable, "read the values of", r.caller.TopicPartition.String(), "%w", err)
+		err = tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("read the values of %s: %w", r.caller.TopicPartition, err))
 	}
 	return verdicts, err
 }

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"errors"
 	"fmt"
 
 	"go.yaml.in/yaml/v3"
@@ -8,6 +9,9 @@ import (
 	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
 )
+
+// ErrInapplicable means that a condition needed a missing field or met another type.
+var ErrInapplicable = errors.New("a field is missing or has another type")
 
 // Filter is the condition of a rule on its own. It belongs to one goroutine.
 type Filter struct {
@@ -48,9 +52,12 @@ func (f *Filter) Matches(r *plugins.Record, now int64, decode func() (field.Valu
 			return false, err
 		}
 	}
-	result := f.scope.evaluate(f.when)
-	if result == tooCostly {
+	switch result := f.scope.evaluate(f.when); result {
+	case tooCostly:
 		return false, fmt.Errorf("the condition exceeds its cost limit of %d operations", maxCost)
+	case skipped:
+		return false, ErrInapplicable
+	default:
+		return result == match, nil
 	}
-	return result == match, nil
 }

@@ -151,7 +151,7 @@ func TestStage(t *testing.T) {
 	wantReport := &plugins.RuleReport{
 		Undecoded: 2, UndecodedOffset: 4, UndecodedCause: "the value is not valid JSON at byte 16",
 		Rules: []plugins.RuleCount{
-			{Line: 2, Rule: "redact email, cards[*].number", Matched: 3, Skipped: 1},
+			{Line: 2, Rule: "redact email, cards[*].number", Matched: 3, Skipped: 3},
 			{Line: 3, Rule: "drop when value.deleted == true", Matched: 1, Skipped: 3},
 			{Line: 4, Rule: `redact phone when age > duration("2h")`, Matched: 1},
 			{Line: 6, Rule: `drop when key == "gone"`, Matched: 1},

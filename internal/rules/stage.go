@@ -187,17 +187,18 @@ func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
 func (st *Stage) redact(r *plugins.Record) (plugins.Verdict, error) {
 	keep, applied := plugins.Verdict{Reason: plugins.NoReason}, st.redacting[:0]
 	for _, i := range st.redacting {
-		hasField := false
+		hasField, hasAll := false, true
 		for _, t := range st.set.rules[i].targets {
 			found, err := st.in.Decoder.Redact(t.Path)
 			if err != nil {
 				return keep, err
 			}
-			hasField = hasField || found
+			hasField, hasAll = hasField || found, hasAll && found
 		}
 		if hasField {
 			applied = append(applied, i)
-		} else {
+		}
+		if !hasAll { // the other paths must not hide one that was renamed
 			st.counts[i].Skipped++
 		}
 	}

@@ -64,8 +64,8 @@ func (p *Replacements) EditField(i, field, op uint32, content []byte) error {
 	}
 	r := &p.Records[i]
 	if uint64(field) >= uint64(len(r.Fields)) {
-		return plugins.Fail(plugins.Output, "offset %d: the policy edited field %d, but its manifest lists %d",
-			r.Offset, field, len(r.Fields))
+		return plugins.Fail(plugins.Output, "offset %d: the policy edited field %d, but its manifest lists only %d, "+
+			"which are numbered from 0", r.Offset, field, len(r.Fields))
 	}
 	// Content that cannot fit is not copied. The codec then keeps the record and counts it.
 	edit, ok := plugins.FieldEdit{Value: plugins.Field{Kind: plugins.FieldOther}}, true

@@ -90,7 +90,8 @@ func (d *deployment) plan(seed uint64) []episode {
 		if turn/n%2 == 0 && single.lasts < lease {
 			single.lasts += lease
 		}
-		several := episode{calm: dice.between(0, 2*lease).Round(ms), strikes: []strike{draw(pick(dice, faults), firstStrikeWithin)}}
+		several := episode{calm: dice.between(0, 2*lease).Round(ms)}
+		several.strikes = []strike{draw(pick(dice, faults), firstStrikeWithin)}
 		for size := int(2 + dice.below(3)); len(several.strikes) < size; {
 			if f := pick(dice, faults); !several.has(f.traits & dropsDatabase) {
 				several.strikes = append(several.strikes, draw(f, 3*lease))

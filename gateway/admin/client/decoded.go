@@ -15,6 +15,9 @@ type Unexamined struct {
 	Records int64  `json:"records"`
 	Offset  int64  `json:"offset"` // of one of them
 	Cause   string `json:"cause"`  // for that one
+
+	// Inapplicable counts other records, in which the condition needed a missing field or met another type.
+	Inapplicable int64 `json:"inapplicable,omitempty"`
 }
 
 // Add adds the records of other, and keeps the first example.
@@ -22,5 +25,5 @@ func (u *Unexamined) Add(other Unexamined) {
 	if u.Records == 0 {
 		u.Offset, u.Cause = other.Offset, other.Cause
 	}
-	u.Records += other.Records
+	u.Records, u.Inapplicable = u.Records+other.Records, u.Inapplicable+other.Inapplicable
 }

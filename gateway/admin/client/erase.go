@@ -50,6 +50,8 @@ type Erase struct {
 	Undecodable  []EraseUndecodable `json:"undecodable,omitempty"`
 	// Compared is the number of records that have what By names. It is nil if the topic was not read first.
 	Compared *int64 `json:"compared,omitempty"`
+	// Warnings name reasons why the request may not match records that its author meant.
+	Warnings []string `json:"warnings,omitempty"`
 	// Incomplete is set in a topic's list, where the server reports EraseIncomplete as EraseAbandoned.
 	Incomplete bool `json:"incomplete,omitempty"`
 

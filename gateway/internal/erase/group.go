@@ -70,11 +70,14 @@ func (s *Service) newGroup(ctx context.Context, o Order) (g *group, topics []con
 	}
 	for i, name := range slices.Sorted(maps.Keys(chosen)) {
 		t := all[name]
-		by, err := s.pin(ctx, t, chosen[name], o.Keys)
+		by, err := s.pin(t, chosen[name], o.Keys)
 		if err != nil {
 			return nil, nil, err
 		}
 		r := newRequest(t, o.Keys, now)
+		if r.Status.Warnings, err = s.checkSchemas(ctx, name, *by, chosen[name].named); err != nil {
+			return nil, nil, err
+		}
 		r.Selector.ID, r.Selector.Group, r.Selector.By = fmt.Sprintf("%s.%d", g.ID, i), g.ID, by
 		r.Status.ID, r.Status.TopicID, r.Status.By = g.ID, t.ID.String(), by
 		g.parts, topics = append(g.parts, r), append(topics, t)

@@ -99,7 +99,7 @@ func with(by client.EraseBy, t client.EraseTarget) client.EraseBy {
 }
 
 // pin completes a choice with the settings of its topic, and checks that a request can start there.
-func (s *Service) pin(ctx context.Context, t control.Topic, c choice, keys Keys) (*client.EraseBy, error) {
+func (s *Service) pin(t control.Topic, c choice, keys Keys) (*client.EraseBy, error) {
 	by := c.by
 	if len(by.Fields)+len(by.Headers) > 0 {
 		if keys.PrefixLength > 0 {
@@ -113,25 +113,35 @@ func (s *Service) pin(ctx context.Context, t control.Topic, c choice, keys Keys)
 	if _, err := s.judges(&by, nil); err != nil {
 		return nil, fmt.Errorf("%s %s: %w", op, t.Name, err)
 	}
-	if c.named && needsSchemas(by) { // the topics of a prefix need not all have the field
-		if err := s.checkSchemas(ctx, t.Name, by); err != nil {
-			return nil, err
-		}
-	}
 	return &by, s.check(t)
 }
 
-// checkSchemas rejects a path that no version of the subject TOPIC-value has, if the subject exists.
-func (s *Service) checkSchemas(ctx context.Context, topic string, by client.EraseBy) error {
+// checkSchemas compares the paths with the subject TOPIC-value, if that exists. It rejects a path that no
+// version has, except in the topics of a prefix, which need not all have it. It warns if some versions have none
+// of the paths, because a renamed field looks like that.
+func (s *Service) checkSchemas(
+	ctx context.Context, topic string, by client.EraseBy, named bool,
+) (warnings []string, _ error) {
+	if !needsSchemas(by) {
+		return nil, nil
+	}
 	schemas, err := s.o.Registry.Versions(ctx, topic+"-value")
 	if err != nil {
-		return tiers.E(tiers.RemoteUnavailable, op, topic, "nothing was erased: %w", err)
+		return nil, tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("%s %s: nothing was erased: %w", op, topic, err))
 	}
 	paths, err := parsePaths(by.Fields)
 	for _, path := range paths {
-		if len(schemas) > 0 && !slices.ContainsFunc(schemas, func(s *field.Schema) bool { return s.Has(path) }) {
-			return tiers.E(tiers.InvalidRequest, op, topic, "no schema of %s-value has the field %s", topic, path)
+		if named && len(schemas) > 0 && !slices.ContainsFunc(schemas, func(s *field.Schema) bool { return s.Has(path) }) {
+			return nil, tiers.E(tiers.InvalidRequest, op, topic, "no schema of %s-value has the field %s", topic, path)
 		}
 	}
-	return err
+	lacking := slices.DeleteFunc(slices.Clone(schemas), func(s *field.Schema) bool {
+		return slices.ContainsFunc(paths, s.Has)
+	})
+	if 0 < len(lacking) && len(lacking) < len(schemas) {
+		warnings = []string{fmt.Sprintf("the field %s is missing from %d of the %d versions of %s-value, so their "+
+			"records stay; if it was renamed, name both fields", strings.Join(by.Fields, " or "), len(lacking),
+			len(schemas), topic)}
+	}
+	return warnings, err
 }

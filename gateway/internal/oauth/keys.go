@@ -35,6 +35,8 @@ const (
 	minRSABits       = 2048
 )
 
+var errNoKeys = errors.New("there is no public signing key")
+
 // Options configures a Verifier.
 type Options struct {
 	Issuer         string // the exact value of the iss claim
@@ -88,7 +90,7 @@ func (v *Verifier) awaitFetch(ctx context.Context) error {
 	}
 	select {
 	case <-f.done:
-		if f.err == nil {
+		if f.err == nil || errors.Is(f.err, errNoKeys) {
 			return nil
 		}
 	case <-ctx.Done():
@@ -175,8 +177,8 @@ func (v *Verifier) FetchKeys(ctx context.Context) error {
 	keys := signingKeys(set.Keys)
 	v.keys.Store(&keys)
 	if len(keys) == 0 {
-		return fmt.Errorf("none of the %d keys at %s is a public signing key; RSA keys need at least %d bits",
-			len(set.Keys), address, minRSABits)
+		return fmt.Errorf("%w among the %d at %s; RSA keys need at least %d bits",
+			errNoKeys, len(set.Keys), address, minRSABits)
 	}
 	return nil
 }

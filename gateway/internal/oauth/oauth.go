@@ -116,7 +116,7 @@ func (v *Verifier) Verify(ctx context.Context, token, audience string) (Identity
 	case claims.ValidateWithLeeway(jwt.Expected{Time: now}, clockSkew) != nil:
 		return Identity{}, invalid("it is not valid yet")
 	case id.Name == "" || len(id.Name) > maxNameBytes || strings.ContainsFunc(id.Name, unicode.IsControl):
-		return Identity{}, invalid("its claim " + v.o.PrincipalClaim + " is missing or is not a name; see oauth.principal_claim")
+		return Identity{}, invalid("its principal claim " + v.o.PrincipalClaim + " is missing or is not a name")
 	case id.Name == "ANONYMOUS":
 		return Identity{}, invalid("it names the user of unauthenticated connections")
 	}

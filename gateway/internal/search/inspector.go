@@ -118,10 +118,12 @@ func (in *Inspector) Matches(r batch.Record, missed *client.Unexamined) (bool, e
 		value, _, err := in.decode(record.Value, record.Headers)
 		return value, err
 	})
-	if errors.Is(err, field.ErrUnavailable) {
-		return false, tiers.E(tiers.RemoteUnavailable, "evaluate the condition", "", "%w", err)
-	}
-	if err != nil {
+	switch {
+	case errors.Is(err, field.ErrUnavailable):
+		return false, tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("evaluate the condition: %w", err))
+	case errors.Is(err, rules.ErrInapplicable):
+		missed.Inapplicable++
+	case err != nil:
 		missed.Add(client.Unexamined{Records: 1, Offset: int64(r.Offset), Cause: err.Error()})
 	}
 	return matches, nil

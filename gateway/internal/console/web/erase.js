@@ -13,8 +13,8 @@ import { actionCard, badge, failure, notice } from "./widgets.js";
 /** @param {Erase} e */
 function subject({ prefix, keys, by }) {
   const compared = [...(by?.fields ?? []), ...(by?.headers ?? []).map((name) => `header ${name}`)];
-  const list = prefix ? "a key prefix" : format.count(keys, "key");
-  return compared.length > 0 ? `${list} in ${compared.join(", ")}` : list;
+  const listed = prefix ? "a key prefix" : format.count(keys, "key");
+  return compared.length > 0 ? `${listed} in ${compared.join(", ")}` : listed;
 }
 
 /** @param {Erase} e */

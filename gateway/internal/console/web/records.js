@@ -165,6 +165,8 @@ function results(search) {
             `such as offset ${unexamined.offset} of partition ${unexamined.partition}: ${unexamined.cause}`,
           "warn",
         ),
+      search.inapplicable > 0 &&
+        notice(`In ${format.count(search.inapplicable, "record")}, a field is missing or has another type`, "info"),
       search.skipped && notice("The live tail shows only the newest records; search again to see all", "info"),
     ),
     (records.length > 0 || search.complete) &&

@@ -49,6 +49,8 @@ export class Search {
   skipped = false;
   /** @type {(Unexamined & {partition: number}) | undefined} the records that the condition could not be tested on */
   unexamined;
+  /** The records in which the condition needed a missing field or met another type. */
+  inapplicable = 0;
 
   /** @type {Cursor[] | undefined} */
   #cursors;
@@ -235,7 +237,8 @@ export class Search {
     [cursor.from, cursor.to] = [step.from, step.to];
     if (step.reached >= 0) cursor.reached = step.reached;
     cursor.waiting.push(...step.matches.map((match) => ({ ...match, partition, history })));
-    if (step.unexamined)
+    this.inapplicable += step.unexamined?.inapplicable ?? 0;
+    if (step.unexamined?.records)
       (this.unexamined ??= { ...step.unexamined, partition, records: 0 }).records += step.unexamined.records;
     this.bytes += step.bytes;
     this.bucketBytes += step.bucket_bytes;

@@ -298,6 +298,7 @@ export interface Decoded {
   error?: string;
 }
 export interface Unexamined {
+  inapplicable?: number;
   records: number;
   offset: number;
   cause: string;
