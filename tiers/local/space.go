@@ -55,6 +55,7 @@ type freeSpace struct {
 	failed     bool       // the last check failed and was logged
 	pause      int        // space checks between two probes
 	waiting    int        // space checks until the next probe
+	probedFree int64      // free space at the last probe that failed
 
 	mu                   sync.Mutex
 	least                int64 // set by KeepFree
@@ -170,7 +171,7 @@ func (d *Disk) CheckRoom() {
 	case now.Full == nil:
 		d.keepReserve(now)
 	case now.known && now.Free < now.Resume():
-	case now.failedWrites > now.failedWritesAtResume && !d.probeSucceeds():
+	case now.failedWrites > now.failedWritesAtResume && !d.probeSucceeds(now.Free):
 	default:
 		d.reopen(now)
 	}
@@ -273,11 +274,11 @@ func (d *Disk) rejectAppends(why error) {
 	}
 }
 
-// probeSucceeds reports whether a probe write succeeds. It backs off after a failure. The caller
-// holds spaceCheck.
-func (d *Disk) probeSucceeds() bool {
+// probeSucceeds reports whether a probe write succeeds. It backs off after a failure, until
+// the reported free space has grown. The caller holds spaceCheck.
+func (d *Disk) probeSucceeds(free int64) bool {
 	r := &d.freeSpace
-	if r.waiting > 0 {
+	if r.waiting > 0 && free < r.probedFree+reserveSize {
 		r.waiting--
 		return false
 	}
@@ -285,7 +286,7 @@ func (d *Disk) probeSucceeds() bool {
 		return true
 	}
 	r.pause = min(max(1, 2*r.pause), maxProbePause)
-	r.waiting = r.pause
+	r.waiting, r.probedFree = r.pause, free
 	return false
 }
 
