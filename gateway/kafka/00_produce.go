@@ -71,7 +71,8 @@ func (s *Server) produce(c *call) response {
 	if req.TransactionID != nil {
 		s.verifyWrites(ctx, req, writes)
 	}
-	first := &c.conn.first
+	first, body := &c.conn.first, c.frame.pooled
+	c.frame.pooled = buffer{} // a log may still use the batch of an append that failed
 	s.eachWrite(writes, func(w *write) error {
 		w.header = producerHeader(w.batch)
 		if err := first.admit(w); err != nil {
@@ -84,6 +85,9 @@ func (s *Server) produce(c *call) response {
 		s.eachWrite(writes, func(w *write) error { return first.observe(w, w.wait(ctx)) })
 		markAbortable(req.Version, writes)
 		code = firstError(code, s.pointToLeaders(c, resp))
+		if code == codeNone {
+			s.buffers.put(body)
+		}
 		if req.Acks == 0 {
 			return response{hangUp: code != codeNone, code: code}
 		}

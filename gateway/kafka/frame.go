@@ -40,7 +40,7 @@ type frame struct {
 	key, version int16
 	corr         int32
 	body         []byte // after the correlation id
-	pooled       buffer // holds body, except for Produce
+	pooled       buffer // holds body, except for a small Produce
 	charge       charge // the frame's memory reservation
 	arrived      time.Time
 
@@ -206,8 +206,8 @@ func (*frameReader) whole(fr *frame, n int) int {
 const decodedCost = 24
 
 func (f *frameReader) alloc(fr *frame, n int) []byte {
-	if fr.key == keyProduce {
-		return make([]byte, n) // not pooled, because the logs may retain it
+	if fr.key == keyProduce && n < 1<<minPooled {
+		return make([]byte, n) // a connection may have hundreds of these in flight
 	}
 	fr.pooled = f.srv.buffers.get(n)
 	return fr.pooled.bytes()

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -193,5 +194,20 @@ func TestPipelinedConnectionIsNotIdle(t *testing.T) {
 		r.wantResponse(c, 1, 0, 0)
 		r.wantResponse(c, c.send(r.request("slow", 1)), 0, 1)
 		c.closed()
+	})
+}
+
+// After a timeout, the log may still write the batch.
+func TestTheBufferOfAFailedAppendIsNotReused(t *testing.T) {
+	testPipeline(t, Limits{}, func(r pipelineRig) {
+		for round := range 20 { // the race detector makes a pool drop a quarter of its buffers
+			r.wantResponse(r.flood(r.request("slow", 20<<10), 1), 1, codeTimedOut, -1)
+			kept := r.slow.appended[round].Batch
+			want := slices.Clone(kept)
+			r.wantResponse(r.flood(r.request("fast", 21<<10), 1), 1, codeNone, int32(round))
+			if !slices.Equal(kept, want) {
+				t.Fatal("another request overwrote the batch")
+			}
+		}
 	})
 }

@@ -19,7 +19,7 @@ import (
 // AppendRequest is one batch of a Produce request.
 type AppendRequest struct {
 	// Batch is exactly one record batch v2 as received from the client. Append modifies it in place,
-	// so the caller must not use it afterwards.
+	// and the caller may reuse its memory only after a success.
 	Batch []byte
 	// AllowZstd is false for Produce versions below 7, which do not support zstd.
 	AllowZstd bool
@@ -40,6 +40,9 @@ type AppendResult struct {
 // drainBytes limits one group commit. All its appends wait for one sync, so it should not greatly
 // exceed what a disk can write during a sync.
 const drainBytes = 4 << 20
+
+// gatherBytes limits the batches that are copied into one write. Larger copies cost more than they save.
+const gatherBytes = 256 << 10
 
 // appendCall is an append in progress. The loop owns its fields from the send until done is
 // closed; otherwise the caller does.
@@ -396,17 +399,17 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 
 // onAdd adds an accepted batch to the group commit, after rolling the segment if that is due.
 func (s *state) onAdd(g *gathered, c *appendCall) {
-	if s.rollBefore(g, c.header) {
+	roll := s.rollBefore(g, c.header)
+	if roll || len(g.data)+len(c.data) > gatherBytes {
 		s.onWrite(g)
-		if g.err == nil {
-			g.err = s.onRoll()
-		}
-		if g.err != nil {
-			c.err = g.err
-			return
-		}
 	}
-	s.stamp(g, c)
+	if roll && g.err == nil {
+		g.err = s.onRoll()
+	}
+	c.err = g.err
+	if c.err == nil {
+		s.stamp(g, c)
+	}
 }
 
 // stamp sets the batch's offsets, its leader epoch and, for LogAppendTime topics, its timestamp. It
@@ -424,17 +427,16 @@ func (s *state) stamp(g *gathered, c *appendCall) {
 	c.header, c.result = h, s.result(h, g.next)
 	g.next = h.Next()
 	g.headers, g.calls = append(g.headers, h), append(g.calls, c)
-	switch len(g.calls) {
-	case 1:
+	if len(g.calls) == 1 {
 		g.data = c.data // avoids a copy in the common case of one batch
-	case 2:
-		g.group = s.buffers.Get()
-		*g.group = append(append((*g.group)[:0], g.data...), c.data...)
-		g.data = *g.group
-	default:
-		*g.group = append(*g.group, c.data...)
-		g.data = *g.group
+		return
 	}
+	if g.group == nil {
+		g.group = s.buffers.Get()
+		*g.group = append((*g.group)[:0], g.data...)
+	}
+	*g.group = append(*g.group, c.data...)
+	g.data = *g.group
 }
 
 func (s *state) result(h batch.Header, base tiers.Offset) AppendResult {

@@ -333,15 +333,10 @@ func (o *Owner) await(ctx context.Context, op, after string, step func(s *state,
 
 // checkOpen returns an error if the owner is fenced or closing.
 func (o *Owner) checkOpen(op string) error {
-	if err := o.fencedErr(op); err != nil {
-		return err
-	}
-	select {
-	case <-o.closing:
+	if isClosed(o.closing) {
 		return o.closed(op)
-	default:
-		return nil
 	}
+	return o.fencedErr(op)
 }
 
 // closed returns the error for calls on a closed owner: the fencing reason, if it was fenced.
