@@ -32,7 +32,8 @@ func Headroom(capacity int64) int64 { return min(max(capacity, 0)/4, maxHeadroom
 type Disk struct {
 	Total     int64
 	Spare     int64 // free space above the level at which a full disk accepts writes again; may be negative
-	Releasing int64 // of evicted segments that a reader or an upload still has open
+	Releasing int64 // of deleted segments whose space is not free yet
+	Freeing   int64 // the part of Releasing that no reader or upload can hold up
 
 	// HoldsBucket means that an upload takes as much of the disk as the eviction after it frees, so only
 	// the segments that are uploaded already can make room.
@@ -95,7 +96,7 @@ func Plan(disk Disk, logs []Log) Decision {
 	d.Headroom, d.Relief = h, h > 0 && disk.Spare < h
 
 	// Space that is being released counts as free, until waiting for it would delay writes.
-	need := h - h/4 - disk.Spare
+	need := h - h/4 - disk.Spare - disk.Freeing
 	if soon := disk.Spare + disk.Releasing; soon < h {
 		need = max(need, h+h/4-soon)
 	}

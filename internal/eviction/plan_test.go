@@ -62,6 +62,9 @@ func TestPlan(t *testing.T) {
 		"space that is not released in time": {
 			Disk{Spare: 10, Releasing: 90}, []Log{cached}, steps{0: {EvictEnd: 1}}, true,
 		},
+		"space that the file system is freeing": {
+			Disk{Spare: 10, Releasing: 90, Freeing: 90}, []Log{cached}, steps{}, true,
+		},
 		"the largest active segment": {
 			Disk{Spare: 150}, []Log{leader(0, 0, 50), leader(5, 0, 200)}, steps{1: {UploadEnd: 1}}, false,
 		},

@@ -10,13 +10,41 @@ import (
 )
 
 // StartWrite begins to write n bytes at off to the disk, and does not wait for them. The next sync
-// reports any failure.
-func StartWrite(f io.Writer, off, n int64) {
-	_ = control(f, func(fd int) error { return startWrite(fd, off, n) })
+// reports any failure. The result is false for a file that has no descriptor.
+func StartWrite(f io.Writer, off, n int64) (hasDescriptor bool) {
+	_ = control(f, func(fd int) error {
+		hasDescriptor = true
+		return startWrite(fd, off, n)
+	})
+	return hasDescriptor
 }
 
-// window is the unit in which a Stream writes to the disk.
+// Drop drops a whole file from the cache, except for pages that are not on the disk yet.
+func Drop(f io.ReaderAt) { _ = control(f, func(fd int) error { return drop(fd, 0, 0) }) }
+
+// window is the unit in which large files are written to the disk and dropped from the cache.
 const window = 4 << 20
+
+// Evicted reports whether the start of a file is known not to be in the cache.
+func Evicted(f io.ReaderAt) (evicted bool) {
+	_ = control(f, func(fd int) error {
+		evicted = wouldWait(fd)
+		return nil
+	})
+	return evicted
+}
+
+// DropBehind drops the windows that a read of [from, to) has completed from the cache, for a reader that
+// goes through a file of the given size in order.
+func DropBehind(f io.ReaderAt, from, to, size int64) {
+	if to < size {
+		to -= to % window
+	}
+	from -= from % window
+	if from < to {
+		_ = control(f, func(fd int) error { return drop(fd, from, to-from) })
+	}
+}
 
 // Stream writes a large new file that will not be read soon. Left to itself, the kernel would cache the
 // file at the expense of others, and queue all of it at the final sync, ahead of their syncs. A Stream
@@ -40,7 +68,7 @@ func (s *Stream) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func control(f io.Writer, call func(fd int) error) error {
+func control(f any, call func(fd int) error) error {
 	file, ok := f.(syscall.Conn)
 	if !ok {
 		return nil

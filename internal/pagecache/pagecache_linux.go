@@ -1,6 +1,7 @@
 package pagecache
 
 import (
+	"errors"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +18,14 @@ func writeAndDrop(fd int, off, n int64) error {
 		return nil //nolint:nilerr // the sync writes the range
 	}
 	err := unix.SyncFileRange(fd, off, n, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
-	_ = unix.Fadvise(fd, off, n, unix.FADV_DONTNEED) // only advice
+	_ = drop(fd, off, n) // only advice
 	return os.NewSyscallError("sync_file_range", err)
+}
+
+func drop(fd int, off, n int64) error { return unix.Fadvise(fd, off, n, unix.FADV_DONTNEED) }
+
+// wouldWait reports whether reading the first byte needs the disk. If so, the kernel starts that read.
+func wouldWait(fd int) bool {
+	_, err := unix.Preadv2(fd, [][]byte{{0}}, 0, unix.RWF_NOWAIT)
+	return errors.Is(err, unix.EAGAIN)
 }

@@ -29,6 +29,8 @@ var arrows = map[string]string{
 	"internal/diskgate":  "",
 	"internal/eviction":  "tiers",
 	"internal/pagecache": "",
+
+	"tiers/internal/crcjoin": "",
 	"gateway/internal/diskcache": "tiers tiers/local tiers/partition internal/diskgate internal/eviction " +
 		"gateway/broker gateway/human gateway/internal/format gateway/internal/mesh",
 
@@ -64,12 +66,12 @@ var arrows = map[string]string{
 	"tiers/fsys/mem":          "tiers/fsys",
 	"tiers/local":             "tiers tiers/batch tiers/fsys internal/pagecache",
 	"tiers/remote":            "tiers tiers/batch",
-	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract",
+	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract tiers/internal/crcjoin",
 	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
 	"tiers/remote/minio":      "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
 	"tiers/remote/dir":        "tiers tiers/remote tiers/fsys tiers/remote/internal/contract internal/pagecache",
 	"tiers/remote/memory":     "tiers tiers/remote tiers/remote/internal/contract",
-	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
+	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys internal/pagecache",
 	"tiers/remote/buckettest": "tiers tiers/remote",
 	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal internal/selection internal/invariants",
 	"tiers/partition": "tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys " +
@@ -87,7 +89,8 @@ var arrows = map[string]string{
 	"tiers/internal/read":        "seal tiers tiers/batch tiers/local tiers/plan tiers/remote tiers/wal remoteindex tiers/internal/fault tiers/internal/metrics tiers/internal/repair tiers/internal/view",
 	"tiers/internal/repair":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault tiers/internal/upload tiers/internal/view",
 	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex tiers/internal/read tiers/internal/upload tiers/internal/view",
-	"tiers/internal/upload":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault",
+	"tiers/internal/upload": "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
+		"tiers/internal/crcjoin",
 	"tiers/internal/view": "tiers tiers/local tiers/plan tiers/wal remoteindex internal/eviction " +
 		"tiers/internal/jobs internal/invariants",
 

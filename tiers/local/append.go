@@ -163,11 +163,12 @@ func (l *Log) write(data []byte, hs []batch.Header) error {
 // writeBehindBytes is the unit in which unsynced records go to the disk.
 const writeBehindBytes = 1 << 20
 
-// writeBehind starts to write the units that an append of [from, to) has completed, unless the log syncs
-// every append. A roll would otherwise have to sync the whole segment, during which nothing is appended.
+// writeBehind starts to write the units that an append of [from, to) has completed, unless a sync of the
+// segment is likely to follow. Otherwise a roll or a flush of the commit journal would write them all at
+// once, and producers would wait for that.
 func (l *Log) writeBehind(from, to int64) {
 	first, end := from-from%writeBehindBytes, to-to%writeBehindBytes
-	if from > l.dirtyFrom && first < end {
+	if first < end && (from > l.dirtyFrom || to-from <= maxJournalEntry) {
 		pagecache.StartWrite(l.dirty.File, first, end-first)
 	}
 }

@@ -50,6 +50,8 @@ type Disk struct {
 	Buffers Buffers
 	journal journal
 
+	precedence precedence
+
 	mu      turn
 	parts   map[tiers.PartitionID]*diskEntry
 	order   []*diskEntry // parts sorted by ID; nil when it must be rebuilt
@@ -66,6 +68,15 @@ type turn chan struct{}
 
 func (t turn) Lock()   { t <- struct{}{} }
 func (t turn) Unlock() { <-t }
+
+func (t turn) TryLock() bool {
+	select {
+	case t <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
 
 const maxEpochWrites = 16
 
@@ -103,6 +114,7 @@ func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 		epochWrites: make(turn, maxEpochWrites),
 		journal:     journal{flushing: make(turn, 1), writing: make(turn, 1), due: make(chan struct{}, 1)},
 	}
+	d.files.closers = make(turn, maxClosers)
 	d.freeSpace.spare.Store(math.MaxInt64)
 	d.LimitOpenFiles(math.MaxInt32)
 	if err := fsys.MkdirAllSync(fs, dir, dirPerm); err != nil {
@@ -444,6 +456,7 @@ func (d *Disk) Close() error {
 	}
 	d.closed = true
 	d.files.closeIdle()
+	d.files.awaitFreeing()
 	return errors.Join(err, d.lock.Close())
 }
 

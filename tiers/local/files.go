@@ -20,12 +20,18 @@ func (s *Snapshot) Files(base tiers.Offset) (*SegmentFiles, error) {
 }
 
 // FilesToIndex is FilesOf for a caller that reads and validates every batch anyway. A whole segment
-// is not read, so the caller must pass each batch to Index and then call FinishIndexes.
+// is not read, so the caller must pass each batch to Index and then call FinishIndexes. Its reads
+// yield to producers' syncs unless closed segments are piling up.
 func (s *Snapshot) FilesToIndex(r Range) (*SegmentFiles, error) {
-	if i := s.floor(r.From); r == (Range{s.segs[i].base, s.next(i)}) {
-		return s.unindexedFiles(r.From)
+	i := s.floor(r.From)
+	if r != (Range{s.segs[i].base, s.next(i)}) {
+		return s.FilesOf(r)
 	}
-	return s.FilesOf(r)
+	f, err := s.unindexedFiles(r.From)
+	if err == nil {
+		f.Log = s.forUpload(i, f.Segment.Size)
+	}
+	return f, err
 }
 
 func (s *Snapshot) unindexedFiles(base tiers.Offset) (*SegmentFiles, error) {

@@ -2,6 +2,7 @@ package local
 
 import (
 	"container/list"
+	"runtime"
 	"sync"
 	"sync/atomic"
 
@@ -21,6 +22,8 @@ type handles struct {
 	idle  list.List // of *handle, most recently used first
 
 	releasing atomic.Int64 // the sum of file.dropped
+	freeing   atomic.Int64 // the part of releasing whose files are being closed; see remove
+	closers   turn         // has a token for each of those files
 }
 
 // file is a file that is opened when it is needed. Its name may change while it
@@ -227,8 +230,45 @@ func (f *file) unref() error {
 	if !remove {
 		return nil
 	}
-	defer f.cache.releasing.Add(-dropped)
-	return removeIfThere(f.fs, name)
+	return f.remove(name, dropped)
+}
+
+const (
+	slowToFree = 4 << 20 // the size from which a file's space is freed in the background
+	maxClosers = 8       // such files at once; callers free further ones themselves
+)
+
+// remove deletes the file's name. Freeing the space of a large file takes milliseconds per MiB, and the
+// caller may be the goroutine that appends. The file therefore stays open across the deletion, which
+// leaves that work to the final close, on another goroutine. Windows cannot delete an open file.
+func (f *file) remove(name string, size int64) error {
+	c := f.cache
+	if size < slowToFree || runtime.GOOS == "windows" || !c.closers.TryLock() {
+		defer c.releasing.Add(-size)
+		return removeIfThere(f.fs, name)
+	}
+	c.freeing.Add(size)
+	last, failed := f.fs.OpenFile(name, fsys.ReadOnly, 0)
+	err := removeIfThere(f.fs, name)
+	go func() {
+		if failed == nil {
+			closeAll([]fsys.File{last})
+		}
+		c.freeing.Add(-size)
+		c.releasing.Add(-size)
+		c.closers.Unlock()
+	}()
+	return err
+}
+
+// awaitFreeing waits until the files that were deleted so far are closed.
+func (c *handles) awaitFreeing() {
+	for range cap(c.closers) {
+		c.closers.Lock()
+	}
+	for range cap(c.closers) {
+		c.closers.Unlock()
+	}
 }
 
 // rename renames the file. Readers use the new name even if the rename fails, because the old name

@@ -78,7 +78,11 @@ func (l *Log) Commit() error {
 	j := &l.o.Disk.journal
 	concurrent := j.committing.Add(1) > 1
 	defer j.committing.Add(-1)
-	if l.dirty == nil || l.usable("sync") != nil || !l.commitToJournal(concurrent) {
+	if l.dirty == nil || l.usable("sync") != nil {
+		return l.Sync()
+	}
+	defer l.precedence.endSync(l.precedence.beginSync())
+	if !l.commitToJournal(concurrent) {
 		return l.Sync()
 	}
 	l.markDurable()

@@ -52,6 +52,7 @@ func Open(o Options) (*Log, Recovery, error) {
 		return nil, Recovery{}, err
 	}
 	l := &Log{o: o, logDir: logDir{fs: o.FS, dir: genDir(o.Dir, o.Gen), place: o.Name.String(), now: o.Now, out: o.Log}}
+	l.precedence = &o.Disk.precedence
 	saved, err := o.Disk.attach(l)
 	if err != nil {
 		return nil, Recovery{}, err

@@ -22,6 +22,8 @@ type logDir struct {
 	place string
 	now   func() time.Time
 	out   hclog.Logger
+
+	precedence *precedence // of the disk
 }
 
 // snapshotPath returns the path of the producer snapshot at o.

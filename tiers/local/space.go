@@ -116,8 +116,12 @@ func (d *Disk) SetContents(contents string) {
 // SetHeadroom stops preallocation from using the last bytes above the floor, which eviction keeps free.
 func (d *Disk) SetHeadroom(bytes int64) { d.freeSpace.keep.Store(bytes) }
 
-// Releasing returns the bytes of dropped segments whose files are kept for their readers.
+// Releasing returns the bytes of dropped segments whose space is not free yet, mostly because
+// their files are kept for readers.
 func (d *Disk) Releasing() int64 { return d.files.releasing.Load() }
+
+// Freeing returns the part of Releasing that has no readers, and that the file system is freeing.
+func (d *Disk) Freeing() int64 { return d.files.freeing.Load() }
 
 // Full returns an error while the disk is too full for appends.
 func (d *Disk) Full() error {

@@ -49,6 +49,8 @@ func (l *Log) Swap(c *Cleaned) error {
 	}
 	l.removals++
 	for _, old := range l.segs[first:next] {
+		size, _ := old.extent()
+		old.log.markDropped(size)
 		for _, f := range []*file{old.log, old.index, old.time} {
 			f.markObsolete()
 			if err := f.rename(fmt.Sprintf("%s.%d%s", f.path(), l.removals, deletedSuffix)); err != nil && !isNotExist(err) {

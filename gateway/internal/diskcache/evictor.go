@@ -69,7 +69,7 @@ type plan struct {
 
 // New returns an Evictor. In a cluster, it registers the method with which followers request uploads.
 func New(o Options) *Evictor {
-	registerMetrics(o.Registerer, o.Gate)
+	registerMetrics(o.Registerer, o.Gate, o.Disk)
 	return &Evictor{o: o, leaders: newLeaders(o.Broker, o.Log), report: reporter{log: o.Log}}
 }
 
@@ -117,7 +117,7 @@ func (e *Evictor) rest(ctx context.Context, least, wait time.Duration) bool {
 
 func (e *Evictor) space(room local.Room) eviction.Disk {
 	d := eviction.Disk{Total: room.Total, Spare: room.Free - room.Resume(), Releasing: e.o.Disk.Releasing()}
-	d.HoldsBucket = e.o.SameDisk
+	d.HoldsBucket, d.Freeing = e.o.SameDisk, e.o.Disk.Freeing()
 	if e.o.Expendable != nil {
 		d.Spare += e.o.Expendable()
 	}

@@ -75,7 +75,7 @@ func (p *plan) describe(room local.Room) string {
 		other -= p.Usage[u].Bytes
 	}
 	if p.disk.Releasing > 0 {
-		parts = append(parts, human.FormatSize(p.disk.Releasing)+" in evicted segments that are still being read")
+		parts = append(parts, human.FormatSize(p.disk.Releasing)+" in deleted segments that are being read or freed")
 	}
 	parts = append(parts, human.FormatSize(max(other, 0))+" in other files")
 	return "the disk has " + strings.Join(parts, ", ")
@@ -131,7 +131,7 @@ func (r *reporter) round(p *plan, room local.Room, waiting int) {
 	}
 }
 
-func registerMetrics(reg prometheus.Registerer, gate *diskgate.Gate) {
+func registerMetrics(reg prometheus.Registerer, gate *diskgate.Gate, disk *local.Disk) {
 	auto := promauto.With(reg)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "strandline_disk_waiting_writes", Help: "Writes that wait until uploads and eviction free disk space.",
@@ -139,4 +139,8 @@ func registerMetrics(reg prometheus.Registerer, gate *diskgate.Gate) {
 	auto.NewCounterFunc(prometheus.CounterOpts{
 		Name: "strandline_disk_wait_seconds_total", Help: "Time that writes have waited for disk space.",
 	}, func() float64 { return gate.Status().Waited.Seconds() })
+	auto.NewCounterFunc(prometheus.CounterOpts{
+		Name: "strandline_disk_yield_seconds_total",
+		Help: "Time for which uploads and reads from the bucket have paused for producers' syncs.",
+	}, func() float64 { return disk.Yielded().Seconds() })
 }

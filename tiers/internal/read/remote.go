@@ -65,6 +65,7 @@ func (rd *Reader) notCovered(v *view.View, r Request, from tiers.Offset) (Result
 func (rd *Reader) readPiece(ctx context.Context, v *view.View, r Request, p remoteindex.Piece, end tiers.Offset) (res Result, found bool, err error) {
 	defer func() { rd.Damage.NoteRemoteRead(rd.Latest, p, err) }()
 	res = Result{View: v, Remote: true}
+	rd.Disk.YieldToSyncs()
 	s, err := rd.OpenSegment(ctx, p.Segment)
 	if err != nil {
 		return res, false, err

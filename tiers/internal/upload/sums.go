@@ -5,6 +5,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/crcjoin"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -28,8 +29,8 @@ func sumRecords(r io.ReaderAt, size int64, walk batchWalk) (recordSums, error) {
 		if n, err := r.ReadAt(buf, off); n < len(buf) {
 			return recordSums{}, err
 		}
-		sums.chunks = append(sums.chunks, remote.CRC32C(buf))
-		sums.whole = remote.UpdateCRC32C(sums.whole, buf)
+		crc := remote.CRC32C(buf)
+		sums.chunks, sums.whole = append(sums.chunks, crc), crcjoin.Join(sums.whole, crc, int64(len(buf)))
 		if err := walk.feed(buf); err != nil {
 			return recordSums{}, err
 		}

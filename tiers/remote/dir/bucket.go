@@ -28,6 +28,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/pagecache"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -208,6 +209,9 @@ func (b *body) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n, err := b.o.file.ReadAt(p[:min(int64(len(p)), b.end-b.off)], b.off)
+	if b.o.size >= streamedBytes {
+		pagecache.DropBehind(b.o.file, b.off, b.off+int64(n), b.o.size)
+	}
 	b.off += int64(n)
 	if b.whole {
 		b.crc = remote.UpdateCRC32C(b.crc, p[:n])

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers/internal/crcjoin"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -92,7 +93,7 @@ func (b *Bucket) sendParts(ctx context.Context, key, id string, body remote.Body
 	}
 	var crc uint32
 	for i, c := range cuts {
-		crc = combineCRC(crc, crcs[i], c.n)
+		crc = crcjoin.Join(crc, crcs[i], c.n)
 	}
 	return parts, crc, nil
 }
@@ -132,7 +133,7 @@ func (b *Bucket) openPart(body remote.Body, c cut) (*summed, error) {
 	}
 	var crc uint32
 	for at := c.off; at < end; at += chunk {
-		crc = combineCRC(crc, chunks[at/chunk], min(chunk, end-at))
+		crc = crcjoin.Join(crc, chunks[at/chunk], min(chunk, end-at))
 	}
 	src, err := body.Open(c.off, c.n)
 	if err != nil {

@@ -11,26 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pgregory.net/rapid"
-
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
-
-func TestCombineCRC(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		a := rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "a")
-		b := rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "b")
-		got := combineCRC(remote.CRC32C(a), remote.CRC32C(b), int64(len(b)))
-		if want := remote.CRC32C(append(append([]byte(nil), a...), b...)); got != want {
-			t.Fatalf("%08x, want %08x", got, want)
-		}
-	})
-	big := bytes.Repeat([]byte("strandline"), 1<<20)
-	if got := combineCRC(remote.CRC32C(big[:3]), remote.CRC32C(big[3:]), int64(len(big)-3)); got != remote.CRC32C(big) {
-		t.Errorf("%08x, want %08x", got, remote.CRC32C(big))
-	}
-}
 
 func TestCutParts(t *testing.T) {
 	const mib = 1 << 20

@@ -21,11 +21,13 @@ import (
 	"io/fs"
 	"path"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/strandline-io/strandline/internal/pagecache"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -52,6 +54,8 @@ const (
 	// hanging is the number of blocked reads at which the spool is disabled, since each occupies a
 	// goroutine and a thread.
 	hanging = 16
+	// inPageCache is the number of new files that stay in the page cache while the disk writes them.
+	inPageCache = 64
 )
 
 // Spool implements remote.PieceStore.
@@ -59,6 +63,9 @@ type Spool struct {
 	fs  fsys.FS
 	o   Options
 	met metrics
+
+	onDisk atomic.Bool // the files are those of the operating system, as far as a write has shown
+	recent []string    // the newest files, oldest first; only the writer uses it
 
 	mu        sync.Mutex
 	closed    bool
@@ -201,6 +208,7 @@ func (s *Spool) read(name string) ([]byte, error) {
 	done := make(chan outcome, 1)
 	go func() {
 		b, err := fsys.ReadFile(s.fs, name)
+		s.uncache(name)
 		done <- outcome{b, err}
 	}()
 	timer := time.NewTimer(ioTimeout)
@@ -354,7 +362,23 @@ func (s *Spool) writeFile(name string, b []byte) error {
 	if err != nil {
 		return errors.Join(err, s.remove(temp))
 	}
+	s.recent = append(s.recent, name)
+	if len(s.recent) > inPageCache {
+		s.uncache(s.recent[0])
+		s.recent = s.recent[1:]
+	}
 	return nil
+}
+
+// uncache drops a file from the page cache, where it would displace the newest segments.
+func (s *Spool) uncache(name string) {
+	if !s.onDisk.Load() {
+		return
+	}
+	if f, err := s.fs.OpenFile(name, fsys.ReadOnly, 0); err == nil { // it may have been evicted
+		pagecache.Drop(f)
+		_ = f.Close() // it was not even read
+	}
 }
 
 func (s *Spool) writeTemp(temp string, b []byte) error {
@@ -369,6 +393,7 @@ func (s *Spool) writeTemp(temp string, b []byte) error {
 		return err
 	}
 	_, err = f.Write(b)
+	s.onDisk.Store(pagecache.StartWrite(f, 0, int64(len(b))))
 	return errors.Join(err, f.Close())
 }
 
