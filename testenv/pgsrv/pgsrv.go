@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -77,13 +78,42 @@ func (s *Server) create(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := s.run(ctx, s.bin+"/initdb", "-D", "data", "-U", "postgres", "--auth=trust", "--no-sync", "--no-locale"); err != nil {
+	if err := s.initialize(ctx); err != nil {
 		return err
 	}
 	if s.Addr, err = FreeAddr(ctx); err != nil {
 		return err
 	}
 	return s.Resume(ctx)
+}
+
+// empty is a tar archive of a new data directory. Extracting it takes a tenth of the time of initdb.
+var empty struct {
+	sync.Mutex
+	archive []byte
+}
+
+// initialize creates the data directory.
+func (s *Server) initialize(ctx context.Context) error {
+	empty.Lock()
+	defer empty.Unlock()
+	if empty.archive != nil {
+		extract := s.command(ctx, "tar", "-xpf", "-")
+		extract.Stdin = bytes.NewReader(empty.archive)
+		if out, err := extract.CombinedOutput(); err != nil {
+			return fmt.Errorf("tar: %w\n%s", err, out)
+		}
+		return nil
+	}
+	err := s.run(ctx, s.bin+"/initdb", "-D", "data", "-U", "postgres", "--auth=trust", "--no-sync", "--no-locale")
+	if err != nil {
+		return err
+	}
+	archive, err := s.command(ctx, "tar", "-cf", "-", "data").Output()
+	if err == nil {
+		empty.archive = archive
+	}
+	return err
 }
 
 // FreeAddr returns an unused loopback address for a server that restarts. Its port is below the
