@@ -24,11 +24,13 @@ const (
 	lowSpace  = 5 << 30
 	noSpace   = 256 << 20
 	lowParts  = 10
+	fullParts = 20      // a node keeps at most this part of a disk free
 	lowInodes = 100_000 // a segment takes four
 
 	cacheSubdir = "cache" // in the data directory, unless cache.dir names another
 
 	syncTime  = 5 * time.Second // at most, for each size
+	syncSpace = 128 << 20       // free space that the test needs; it writes about a tenth of that
 	syncCount = 200             // maximum writes of each size, unless Options.Syncs is set
 )
 
@@ -112,6 +114,9 @@ func (e *checker) disk(ctx context.Context, dir string) []Check {
 		checks = append(checks, evaluateInodes(left))
 	}
 	checks = append(checks, e.cacheDisk(path.Clean(e.c.DataDir))...)
+	if err == nil && free < syncSpace {
+		return append(checks, skip("disk.sync", "the test would use up space that a running node needs"))
+	}
 	small, large, err := e.syncs(ctx, dir)
 	if err != nil {
 		return append(checks, syncFailed(dir, err))
@@ -173,7 +178,7 @@ func evaluateSpace(free, total int64) Check {
 	c := ok("disk.space", "%s free of %s", human.FormatSize(free), human.FormatSize(total))
 	c.Values = map[string]float64{"free_bytes": float64(free), "total_bytes": float64(total)}
 	switch {
-	case free < noSpace:
+	case free < min(noSpace, total/fullParts):
 		return c.fail("free disk space: produce requests are rejected when the disk is full")
 	case free < lowSpace, free < total/lowParts:
 		return c.warn("free disk space, or lower local.retention.*: uploaded segments are evicted early, " +

@@ -490,3 +490,16 @@ func TestReportForms(t *testing.T) {
 		t.Errorf("%d checks, %d of a known status", len(r.Checks), total)
 	}
 }
+
+type nearlyFull struct{ fsys.OS }
+
+func (nearlyFull) Free(string) (free, total int64, err error) { return 9 << 20, 160 << 20, nil }
+
+func TestANearlyFullDiskGetsNoTestFile(t *testing.T) {
+	faulty := fsys.NewFaulty(nearlyFull{})
+	hits := faulty.Add(fsys.Fault{Kinds: fsys.OpWrite, Name: probePrefix})
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: loaded(t), FS: faulty}), "disk.sync", Skipped, "space")
+	if hits() > 0 {
+		t.Error("the test file was written")
+	}
+}

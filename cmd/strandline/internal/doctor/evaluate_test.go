@@ -58,6 +58,7 @@ func TestEvaluations(t *testing.T) {
 		{"space: enough", evaluateSpace(50<<30, 100<<30), OK, "50.0 GiB"},
 		{"space: a small part", evaluateSpace(50<<30, 1000<<30), Warn, "retention"},
 		{"space: little", evaluateSpace(1<<30, 2<<30), Warn, "retention"},
+		{"space: a small cache", evaluateSpace(36<<20, 160<<20), Warn, "retention"},
 		{"space: none", evaluateSpace(1<<20, 100<<30), Failed, "free disk space"},
 		{"inodes: enough", evaluateInodes(lowInodes), OK, ""},
 		{"inodes: few", evaluateInodes(lowInodes - 1), Warn, "segment.bytes"},
