@@ -144,3 +144,18 @@ func TestBurstBeyondTheCreditOfAnEmptyDiskIsAdmitted(t *testing.T) {
 		}
 	})
 }
+
+// Each failed upload takes seconds, because it retries its requests.
+func TestWritesStopWaitingForAnUnavailableBucket(t *testing.T) {
+	scenarioWith(t, smallFloor, []*topic{hoarding("t", 1, 1, nil)}, func(w *world) {
+		w.shrinkAboveSmallFloor(w.leaderOf(w.partitions[0]))
+		w.bucketRefuses.Add(1)
+		began := time.Now()
+		w.fill("check the bucket")
+		if took := time.Since(began); took > 30*time.Second {
+			w.fail("the rest of the disk was used only after %s", took)
+		}
+		w.bucketRefuses.Add(-1)
+		w.flood(2, smallBatch, func(error) {})
+	})
+}

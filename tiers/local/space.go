@@ -23,6 +23,8 @@ import (
 // full. The log is unchanged.
 var ErrFull = errors.New("the disk is full")
 
+const resumes = "writes resume automatically once space is free"
+
 const (
 	reserveFile = "reserve" // holds space for starting on a disk that other programs have filled
 	probeFile   = "probe"   // written to test whether the disk accepts writes
@@ -171,7 +173,8 @@ func (d *Disk) CheckRoom() {
 	case now.known && now.Free < now.Floor:
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		d.rejectAppends(fmt.Errorf("%w: %d bytes are free and %d are reserved (disk.min_free_bytes); free disk space and writes resume automatically", ErrFull, now.Free, now.Floor))
+		d.rejectAppends(fmt.Errorf("%w: %d bytes are free and %d are reserved (disk.min_free_bytes); %s",
+			ErrFull, now.Free, now.Floor, resumes))
 	case now.Full == nil:
 		d.keepReserve(now)
 	case now.known && now.Free < now.Resume():
@@ -236,7 +239,7 @@ func (d *Disk) noteNoSpace(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failedWrites++
-	d.rejectAppends(fmt.Errorf("%w: a write failed (%w); free disk space and writes resume automatically", ErrFull, err))
+	d.rejectAppends(fmt.Errorf("%w: a write failed (%w); %s", ErrFull, err, resumes))
 }
 
 // ForDeletion runs a write that deletions depend on. If the disk is full, it releases the reserve

@@ -56,6 +56,7 @@ type Evictor struct {
 	last    plan
 	relaxed bool // the last round found ample space and a writable disk, and left no write waiting
 	waits   waits
+	outage  outage
 }
 
 // plan is a decision and its inputs.
@@ -133,7 +134,7 @@ func (e *Evictor) round(ctx context.Context) (busy bool) {
 	switch {
 	case disk.Ample():
 		e.last = plan{Decision: eviction.Decision{Headroom: eviction.Headroom(disk.Total)}, disk: disk}
-		e.waits = nil
+		e.waits, e.outage = nil, outage{}
 	case gate.Waiting > 0 || room.Full != nil || !e.last.holdsFor(disk):
 		e.last = e.plan(ctx, disk)
 	}
@@ -178,6 +179,9 @@ func (e *Evictor) plan(ctx context.Context, disk eviction.Disk) plan {
 	}
 	e.waits = e.waits.continued(replicas, p.logs, p.at)
 	p.Decision = eviction.Plan(disk, p.logs)
+	if e.outage.lasts(&p) {
+		p.Relief = false // the steps remain, and writes wait again as soon as one succeeds
+	}
 	e.waits.begin(replicas, p.logs, p.Steps, p.at)
 	return p
 }

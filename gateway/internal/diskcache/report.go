@@ -77,7 +77,8 @@ func (p *plan) describe(room local.Room) string {
 	if p.disk.Releasing > 0 {
 		parts = append(parts, human.FormatSize(p.disk.Releasing)+" in deleted segments that are being read or freed")
 	}
-	parts = append(parts, human.FormatSize(max(other, 0))+" in other files")
+	const rest = " in indexes, preallocated space, partitions that are not open, and other files"
+	parts = append(parts, human.FormatSize(max(other, 0))+rest)
 	return "the disk has " + strings.Join(parts, ", ")
 }
 
