@@ -88,7 +88,7 @@ func (s *Server) create(ctx context.Context) (err error) {
 }
 
 // empty is a tar archive of a new data directory. Extracting it takes a tenth of the time of initdb.
-var empty struct {
+var empty struct { //nolint:gochecknoglobals // shared by the tests of a process
 	sync.Mutex
 	archive []byte
 }
