@@ -28,7 +28,7 @@ const window = 4 << 20
 // Evicted reports whether the start of a file is known not to be in the cache.
 func Evicted(f io.ReaderAt) (evicted bool) {
 	_ = control(f, func(fd int) error {
-		evicted = wouldWait(fd)
+		evicted = startEvicted(fd)
 		return nil
 	})
 	return evicted

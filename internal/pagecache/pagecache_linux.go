@@ -1,8 +1,8 @@
 package pagecache
 
 import (
-	"errors"
 	"os"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,8 +24,17 @@ func writeAndDrop(fd int, off, n int64) error {
 
 func drop(fd int, off, n int64) error { return unix.Fadvise(fd, off, n, unix.FADV_DONTNEED) }
 
-// wouldWait reports whether reading the first byte needs the disk. If so, the kernel starts that read.
-func wouldWait(fd int) bool {
-	_, err := unix.Preadv2(fd, [][]byte{{0}}, 0, unix.RWF_NOWAIT)
-	return errors.Is(err, unix.EAGAIN)
+// startEvicted asks mincore about the first page. A read with RWF_NOWAIT would not tell: it starts to
+// load the page, and succeeds if the disk answers before the call returns.
+func startEvicted(fd int) bool {
+	page, err := unix.Mmap(fd, 0, 1, unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return false
+	}
+	defer unix.Munmap(page) //nolint:errcheck // fails only for a range that is not mapped
+	var resident byte
+	//nolint:gosec // x/sys has no wrapper; the kernel writes one byte for each page
+	_, _, errno := unix.Syscall(
+		unix.SYS_MINCORE, uintptr(unsafe.Pointer(&page[0])), 1, uintptr(unsafe.Pointer(&resident)))
+	return errno == 0 && resident&1 == 0
 }

@@ -8,4 +8,4 @@ func writeAndDrop(int, int64, int64) error { return nil }
 
 func drop(int, int64, int64) error { return nil }
 
-func wouldWait(int) bool { return false }
+func startEvicted(int) bool { return false }

@@ -43,7 +43,7 @@ func TestAnUploadLeavesThePageCacheAsItFindsIt(t *testing.T) {
 	must(t, unix.Fadvise(int(segment.Fd()), 0, 0, unix.FADV_DONTNEED))
 	var system unix.Statfs_t
 	if unix.Statfs(dir, &system) != nil || system.Type != unix.EXT4_SUPER_MAGIC || cached() > 0 {
-		t.Skip("the file system keeps the pages, or may not support reads that do not wait")
+		t.Skip("the file system keeps the pages, or may not report them")
 	}
 	upload()
 	if after := cached(); after > before/2 {
