@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/strandline-io/strandline/internal/registry"
@@ -26,6 +27,15 @@ func (c *Config) schemaRegistrySettings() []setting {
 
 func (r SchemaRegistryConfig) client() registry.Config {
 	return registry.Config{URLs: r.URL, Username: r.Username, Password: r.Password, Token: r.Token}
+}
+
+// Check sends one request to the registry, as a node would. It succeeds if none is configured.
+func (r SchemaRegistryConfig) Check(ctx context.Context) error {
+	c, err := registry.New(r.client())
+	if c == nil || err != nil {
+		return err
+	}
+	return c.Check(ctx)
 }
 
 func (c *Config) checkSchemaRegistry() error {

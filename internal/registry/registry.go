@@ -143,6 +143,16 @@ func (c *Client) Versions(ctx context.Context, subject string) ([]*field.Schema,
 	return schemas, nil
 }
 
+// Check reports whether the registry answers and accepts the credentials, by asking for schema 1. It
+// need not exist.
+func (c *Client) Check(ctx context.Context) error {
+	_, err := c.api.SchemaByID(ctx, 1)
+	if err = classify(err); errors.Is(err, field.ErrUnavailable) {
+		return err
+	}
+	return nil
+}
+
 var errUnknown = errors.New("the schema registry does not have it")
 
 func classify(err error) error {

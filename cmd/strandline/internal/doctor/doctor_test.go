@@ -306,7 +306,22 @@ func TestCertificates(t *testing.T) {
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "kafka.tls", Failed, "not a valid certificate and key pair")
 }
 
-// A disk that is full, read-only or broken: what to do, and no file is left.
+func TestSchemaRegistry(t *testing.T) {
+	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer right" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		http.Error(w, `{"error_code": 40403, "message": "Schema not found"}`, http.StatusNotFound)
+	}))
+	defer registry.Close()
+	l := loaded(t)
+	l.Config.SchemaRegistry = gateway.SchemaRegistryConfig{URL: registry.URL, Token: "wrong"}
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "schema_registry", Failed, "401")
+	l.Config.SchemaRegistry.Token = "right"
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "schema_registry", OK, "answers")
+}
+
 func TestIssuer(t *testing.T) {
 	issuer := httptest.NewServer(http.NotFoundHandler())
 	defer issuer.Close()
@@ -318,6 +333,7 @@ func TestIssuer(t *testing.T) {
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "oauth.issuer", Failed, "missing.pem")
 }
 
+// A disk that is full, read-only or broken: what to do, and no file is left.
 func TestDisksThatFail(t *testing.T) {
 	for wantText, f := range map[string]fsys.Fault{
 		"free disk space":  {Kinds: fsys.OpWrite, Skip: 3, Err: syscall.ENOSPC},

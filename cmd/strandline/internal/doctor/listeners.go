@@ -35,6 +35,9 @@ func (e *checker) listeners(ctx context.Context) []Check {
 	if e.c.OAuth.Issuer != "" {
 		checks = append(checks, e.issuer(ctx))
 	}
+	if e.c.SchemaRegistry.URL != "" {
+		checks = append(checks, e.schemaRegistry(ctx))
+	}
 	if address := e.c.Admin.ProbesListen; address != "" {
 		checks = append(checks, e.port(ctx, "admin.probes_listen", address, node))
 	}
@@ -90,6 +93,14 @@ func (e *checker) issuer(ctx context.Context) Check {
 		return ok(name, "%v", err).fail("correct oauth.issuer, oauth.jwks_url or oauth.ca_file, or no token is accepted")
 	}
 	return ok(name, "its signing keys were fetched")
+}
+
+func (e *checker) schemaRegistry(ctx context.Context) Check {
+	const name = "schema_registry"
+	if err := e.c.SchemaRegistry.Check(ctx); err != nil {
+		return ok(name, "%v", err).fail("correct the schema_registry settings, or rules and erase requests will wait")
+	}
+	return ok(name, "it answers requests for schemas")
 }
 
 // certificate checks a listener's TLS files.
