@@ -57,6 +57,7 @@ type Step struct {
 	// or the nodes would wait for each other. The replica that lags most can always evict that part.
 	Overdue tiers.Offset
 	Reload  bool // a follower reads the leader's uploads from the control database
+	Retry   bool // the bucket works again, so failed uploads and evictions need not wait for their backoff
 }
 
 // Decision is the result of Plan.

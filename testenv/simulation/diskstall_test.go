@@ -159,3 +159,31 @@ func TestWritesStopWaitingForAnUnavailableBucket(t *testing.T) {
 		w.flood(2, smallBatch, func(error) {})
 	})
 }
+
+// After a long outage, each partition's backoff is up to a minute.
+func TestAllPartitionsRetryOnceTheBucketIsBack(t *testing.T) {
+	kind := hoarding("t", 4*nodes, 1, settings{"strandline.upload.max.age.ms": "3000"})
+	scenarioWith(t, smallFloor, []*topic{kind}, func(w *world) {
+		m, own := w.leaderOf(w.partitions[0]), 0
+		w.bucketRefuses.Add(1)
+		for _, p := range w.partitions {
+			if w.leaderOf(p) == m {
+				own++
+				pr := w.newProducer(p, "first")
+				w.eventually("a write", func() error { _, err := pr.writeBatch(smallBatch); return err })
+				pr.close()
+			}
+		}
+		w.shrinkAboveSmallFloor(m)
+		w.sleep(3 * time.Minute)
+		w.fill("check the bucket")
+		w.bucketRefuses.Add(-1)
+		recovered := func() int { return strings.Count(w.log.tail(own, "uploads succeed again"), "succeed again") }
+		for recovered() == 0 && w.sleep(100*time.Millisecond) {
+		}
+		w.sleep(10 * time.Second) // covers the pause of an attempt that is in progress
+		if got := recovered(); got != own || own < 2 {
+			w.fail("%d of %d partitions upload again", got, own)
+		}
+	})
+}

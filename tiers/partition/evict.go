@@ -80,6 +80,10 @@ func (o *Owner) FreeSpace(ctx context.Context, step eviction.Step) error {
 		if step.Reload {
 			s.catalog.Invalidate()
 		}
+		if step.Retry {
+			s.uploader.retryNow()
+			ev.retry.At = s.now()
+		}
 		s.uploader.hurry(s, step.Overdue)
 		ev.forced = max(ev.forced, min(step.EvictEnd, s.evictableEnd(s.marks())))
 		ev.evictTo(s, ev.to)

@@ -134,7 +134,7 @@ func (e *Evictor) round(ctx context.Context) (busy bool) {
 	switch {
 	case disk.Ample():
 		e.last = plan{Decision: eviction.Decision{Headroom: eviction.Headroom(disk.Total)}, disk: disk}
-		e.waits, e.outage = nil, outage{}
+		e.waits, e.outage.since = nil, time.Time{}
 	case gate.Waiting > 0 || room.Full != nil || !e.last.holdsFor(disk):
 		e.last = e.plan(ctx, disk)
 	}
@@ -179,9 +179,7 @@ func (e *Evictor) plan(ctx context.Context, disk eviction.Disk) plan {
 	}
 	e.waits = e.waits.continued(replicas, p.logs, p.at)
 	p.Decision = eviction.Plan(disk, p.logs)
-	if e.outage.lasts(&p) {
-		p.Relief = false // the steps remain, and writes wait again as soon as one succeeds
-	}
+	e.outage.adjust(&p)
 	e.waits.begin(replicas, p.logs, p.Steps, p.at)
 	return p
 }

@@ -58,31 +58,3 @@ func (ws waits) begin(replicas []replica, logs []eviction.Log, steps map[int]evi
 		}
 	}
 }
-
-// outageAfter is how long writes wait for uploads that fail.
-const outageAfter = 15 * time.Second
-
-// outage detects that writes wait in vain. The failure counts of the logs are not enough: each attempt
-// retries its requests, and the logs take turns, so their counts may take minutes to rise.
-type outage struct {
-	uploaded tiers.Offset // the sum of the logs' UploadedEnd
-	since    time.Time    // when an upload last finished or writes began to wait; zero if they do not
-}
-
-// lasts reports whether uploads fail, and none has finished while writes waited for outageAfter.
-func (o *outage) lasts(p *plan) bool {
-	if !p.Relief {
-		*o = outage{}
-		return false
-	}
-	var uploaded tiers.Offset
-	failing := false
-	for _, l := range p.logs {
-		uploaded += l.UploadedEnd
-		failing = failing || l.UploadFailures > 0 || l.Whole == eviction.Retrying
-	}
-	if uploaded != o.uploaded || o.since.IsZero() {
-		o.uploaded, o.since = uploaded, p.at
-	}
-	return failing && p.at.Sub(o.since) >= outageAfter
-}
