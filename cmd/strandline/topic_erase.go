@@ -105,7 +105,7 @@ func (f *eraseFlags) run(c *cobra.Command, args []string) error {
 	if err := f.validate(args); err != nil {
 		return usageError{err}
 	}
-	release, err := f.reserveReceipt()
+	release, err := f.reserveReceipt(f.request)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -125,12 +126,16 @@ func awaitReceipt(
 	return r, err
 }
 
-// reserveReceipt fails if the receipt could not be written later. release removes a file that stayed empty.
-func (f *receiptFlags) reserveReceipt() (release func(), _ error) {
+// reserveReceipt fails if the receipt could not be written later, or would replace anything but an earlier
+// state of the given request. release removes a file that stayed empty.
+func (f *receiptFlags) reserveReceipt(request string) (release func(), _ error) {
 	if f.receiptFile == "" {
 		return func() {}, nil
 	}
-	_, missing := os.Stat(f.receiptFile)
+	existing, missing := os.Stat(f.receiptFile)
+	if missing == nil && existing.Mode().IsRegular() && existing.Size() > 0 && !isReceiptOf(f.receiptFile, request) {
+		return nil, fmt.Errorf("%s exists and is not this request's receipt: choose another file", f.receiptFile)
+	}
 	file, err := os.OpenFile(f.receiptFile, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("create the receipt: %w", err)
@@ -140,6 +145,12 @@ func (f *receiptFlags) reserveReceipt() (release func(), _ error) {
 			_ = os.Remove(f.receiptFile) // the command reports why there is no receipt
 		}
 	}, file.Close()
+}
+
+func isReceiptOf(file, request string) bool {
+	var r client.EraseReceipt
+	text, err := os.ReadFile(filepath.Clean(file))
+	return err == nil && json.Unmarshal(text, &r) == nil && request != "" && r.ID == request
 }
 
 func (f *receiptFlags) writeReceipt(r *client.EraseReceipt) error {

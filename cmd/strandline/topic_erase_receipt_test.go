@@ -82,6 +82,9 @@ func TestEraseACustomerFromSeveralTopics(t *testing.T) {
 	if again := s.must("topic", "erase", "--status", "--request", r.ID, "--json"); again != string(text) {
 		t.Errorf("the receipt has become %s", again)
 	}
+	s.expect(1, request+" --yes --receipt "+file, "is not this request's receipt")
+	s.expect(1, "topic erase --status --request none --receipt "+file, "is not this request's receipt")
+	s.expect(0, "topic erase --status --request "+r.ID+" --receipt "+file, "is complete")
 	s.holds("1:4712")
 	s.expect(0, "topic erase audit --status", "erased 1 record from audit", "--request "+r.ID)
 	s.expect(1, "topic erase --status --request none", "no erase request")
