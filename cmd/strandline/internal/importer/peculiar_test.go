@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -163,13 +164,14 @@ func TestFinalStepWaitsOnceForAllGaps(t *testing.T) {
 
 func TestFailedConnectionDoesNotMakeSettingsUnknown(t *testing.T) {
 	t.Parallel()
-	for _, failures := range []int32{1, maxRefusals} {
+	for _, failures := range []int32{1, math.MaxInt32} {
 		r, target := newRig(t), testenv.Start(t)
 		c, addr := r.fake(parseSettings("retention.ms=3600000"))
-		var calls atomic.Int32
+		var left atomic.Int32
+		left.Store(failures)
 		c.ControlKey(kmsg.DescribeConfigs.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 			c.KeepControl()
-			return nil, errors.New("closes the connection"), calls.Add(1) <= failures
+			return nil, errors.New("closes the connection"), left.Add(-1) >= 0
 		})
 		source, err := NewCluster([]string{addr}, kgo.RequestRetries(0))
 		r.must(err)
@@ -178,6 +180,7 @@ func TestFailedConnectionDoesNotMakeSettingsUnknown(t *testing.T) {
 		if known := im.Plan.Topics[0].Configs[retentionMs] != "-1"; known != (failures < maxRefusals) {
 			t.Errorf("after %d failures, the plan is %+v", failures, im.Plan)
 		}
+		left.Store(0)
 		r.must(im.Finish(r.ctx))
 		r.hasSettings(target.Admin(), "retention.ms=3600000")
 	}
