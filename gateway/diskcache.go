@@ -20,7 +20,8 @@ func (n *Node) startEvictor(ctx context.Context) error {
 	if n.spool != nil && n.c.CacheDir == "" { // another directory may be on another disk
 		o.Expendable = n.spool.Bytes
 	}
-	n.startTask(ctx, "stop freeing disk space", diskcache.New(o).Run)
+	n.evictor = diskcache.New(o)
+	n.startTask(ctx, "stop freeing disk space", n.evictor.Run)
 	return nil
 }
 

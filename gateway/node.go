@@ -29,6 +29,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/diskcache"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/quota"
@@ -81,6 +82,7 @@ type Node struct {
 
 	disk          *local.Disk
 	space         *diskgate.Gate
+	evictor       *diskcache.Evictor
 	store         control.Store
 	bucket        remote.Bucket   // nil: none
 	gate          *remote.Gate    // nil: no bucket

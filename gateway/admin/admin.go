@@ -70,6 +70,7 @@ type Options struct {
 	Prices   remote.Prices      // object store prices
 	Pool     *partition.Pool    // runs the broker's jobs; nil with a custom scheduler
 	Unready  func() string      // returns why the node is not ready, or ""; may be nil
+	Warnings func() []string    // returns further warnings for /readyz; may be nil
 	Log      hclog.Logger
 
 	Erase        *erase.Service     // nil rejects erase requests
@@ -122,6 +123,9 @@ func New(o Options) *Server {
 	}
 	if o.Unready == nil {
 		o.Unready = func() string { return "" }
+	}
+	if o.Warnings == nil {
+		o.Warnings = func() []string { return nil }
 	}
 	if o.Kafka == nil {
 		o.Kafka = func() []string { return nil }

@@ -146,6 +146,11 @@ func TestSlowUploadsDelayProducers(t *testing.T) {
 		if took := time.Since(began); took < 1500*time.Millisecond {
 			w.fail("twice the disk's size was written in %s, before any upload", took)
 		}
+		health, err := m.admin().Ready(w.ctx)
+		if got := fmt.Sprint(health.Warnings); !strings.Contains(got, "writes are delayed until uploads have freed") {
+			w.fail("/readyz warns %s: %v", got, err)
+		}
+		w.expectQuiet()
 	})
 }
 

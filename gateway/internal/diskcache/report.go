@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -97,6 +98,7 @@ const (
 	logStepsEvery = time.Hour // a full cache is a normal state
 	logDelayEvery = time.Minute
 	delayedAfter  = time.Second
+	warnDelayFor  = 10 * time.Second // delays recur with each upload, and a probe should not miss them
 )
 
 // reporter logs the state of a disk that is low on space, at limited rates.
@@ -104,6 +106,22 @@ type reporter struct {
 	log                     hclog.Logger
 	waitingSince            time.Time // zero if no write waited after the last round
 	steps, delayed, blocked time.Time // when each event was last logged
+	lastDelay               atomic.Pointer[delay]
+}
+
+// delay is a moment at which writes had waited for delayedAfter.
+type delay struct {
+	at       time.Time
+	contents string
+}
+
+// Warnings reports that writes are being delayed, or just were. It is safe for concurrent use.
+func (e *Evictor) Warnings() []string {
+	d := e.report.lastDelay.Load()
+	if d == nil || time.Since(d.at) > warnDelayFor {
+		return nil
+	}
+	return []string{"writes are delayed until uploads have freed disk space; " + d.contents}
 }
 
 func (r *reporter) round(p *plan, room local.Room, waiting int) {
@@ -124,8 +142,11 @@ func (r *reporter) round(p *plan, room local.Room, waiting int) {
 		r.log.Info("disk space is low; uploading and evicting segments before their local retention ends",
 			p.fields(room)...)
 	}
-	if waiting > 0 && now.Sub(r.waitingSince) >= delayedAfter && due(&r.delayed, logDelayEvery) {
-		r.log.Warn("delaying writes until uploads have freed disk space", p.fields(room)...)
+	if waiting > 0 && now.Sub(r.waitingSince) >= delayedAfter {
+		r.lastDelay.Store(&delay{now, p.describe(room)})
+		if due(&r.delayed, logDelayEvery) {
+			r.log.Warn("delaying writes until uploads have freed disk space", p.fields(room)...)
+		}
 	}
 	if !p.disk.Ample() && p.disk.Spare <= 0 && !p.Relief && due(&r.blocked, logDelayEvery) {
 		r.log.Warn("disk space is low, and eviction cannot free enough", p.fields(room)...)
