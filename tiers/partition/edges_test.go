@@ -55,6 +55,7 @@ func TestR16AbortBehindASegmentWithOthers(t *testing.T) {
 	d.roll()
 	d.must(one("5"))
 	d.runAll()
+	w.forgetOutcomes(w.rowAt(t, 0))
 	for _, drop := range []tiers.Offset{0, 4, 5} {
 		d.dropLocal(drop)
 		r := readAt(2)
@@ -64,6 +65,23 @@ func TestR16AbortBehindASegmentWithOthers(t *testing.T) {
 		}
 	}
 	d.end()
+}
+
+// forgetOutcomes invalidates the producer snapshot of a remote segment, so that only the transaction
+// indexes show how its open transactions ended.
+func (w *world) forgetOutcomes(row tiers.RemoteSegment) {
+	raw, _ := w.bucket.Bytes(remote.MetaKey(row))
+	meta, err := remote.DecodeMeta(raw)
+	if err == nil {
+		meta.Producers = make([]byte, len(meta.Producers)) // the row has the object's size
+		raw, err = remote.EncodeMeta(meta)
+	}
+	if err == nil {
+		_, err = w.bucket.Put(w.t.Context(), remote.MetaKey(row), remote.BytesBody(raw), remote.PutOptions{})
+	}
+	if err != nil {
+		w.t.Fatal(err)
+	}
 }
 
 // TestR2WrongMetadataObject: an upload fails if the store returns a valid metadata object other than
