@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
@@ -50,9 +51,22 @@ func NewCluster(brokers []string, options ...kgo.Opt) (*Cluster, error) {
 // Close closes the connections.
 func (c *Cluster) Close() { c.kafka.Close() }
 
+// metadata describes the named topics, or all, as the source has them now. kadm alone would answer from
+// the client's cache, and the final step could then miss a topic or a partition.
+func (c *Cluster) metadata(ctx context.Context, names ...string) (kadm.Metadata, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	for _, name := range names {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	if _, err := c.kafka.RequestCachedMetadata(ctx, req, time.Nanosecond); err != nil {
+		return kadm.Metadata{}, err
+	}
+	return c.admin.Metadata(ctx, names...)
+}
+
 func (c *Cluster) describe(ctx context.Context, s selection) (description, error) {
 	d := description{live: true}
-	m, err := c.admin.Metadata(ctx, s.names...)
+	m, err := c.metadata(ctx, s.names...)
 	if err != nil {
 		return d, fmt.Errorf("connect to the source: %w (check --from and the TLS and SASL flags)", err)
 	}
@@ -82,7 +96,7 @@ func (c *Cluster) describe(ctx context.Context, s selection) (description, error
 
 func (c *Cluster) bounds(ctx context.Context, topics []sourceTopic) (map[string][]bounds, map[string]error, error) {
 	names := slices.Collect(maps.Keys(namesOf(topics)))
-	m, err := c.admin.Metadata(ctx, names...)
+	m, err := c.metadata(ctx, names...)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the source's metadata: %w", err)
 	}

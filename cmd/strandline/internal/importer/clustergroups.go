@@ -20,7 +20,7 @@ const unlisted = "Unlisted"
 // listGroups lists the groups. Kafka silently omits those that have no coordinator, so it fails if it
 // can see that a coordinator is offline, and adds the expected groups.
 func (c *Cluster) listGroups(ctx context.Context, expected []string) (kadm.ListedGroups, error) {
-	m, _ := c.admin.Metadata(ctx, offsetsTopic) // the user need not be allowed to describe it
+	m, _ := c.metadata(ctx, offsetsTopic) // the user need not be allowed to describe it
 	for _, p := range m.Topics[offsetsTopic].Partitions {
 		if p.Leader < 0 {
 			return nil, fmt.Errorf("%s/%d has no leader", offsetsTopic, p.Partition)

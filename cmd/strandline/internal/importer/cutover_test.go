@@ -126,7 +126,8 @@ func TestTopicsAppearAndDisappearInTheSource(t *testing.T) {
 	source.CreateTopic("stays", 1, nil)
 	r.must(r.produce(producer, "a=1"))
 	addr := source.KafkaAddr()
-	im := r.plan(r.cluster(addr), target.Admin())
+	longCache := kgo.MetadataMinAge(time.Minute) // the import must not decide anything from cached metadata
+	im := r.plan(r.cluster(addr, longCache), target.Admin())
 	r.must(r.catchUp(im))
 	r.must(source.Admin().DeleteTopic(r.ctx, "t"))
 	r.must(source.Admin().DeleteTopic(r.ctx, "recreated"))
@@ -139,7 +140,7 @@ func TestTopicsAppearAndDisappearInTheSource(t *testing.T) {
 	r.mentions(r.warnings, "t: the source has deleted the topic", "new is new in the source")
 
 	r.must(target.Admin().DeleteTopic(r.ctx, "recreated"))
-	final := r.plan(r.cluster(addr), target.Admin())
+	final := r.plan(r.cluster(addr, longCache), target.Admin())
 	r.mentions(final.Plan.Notes, "t: the source has deleted the topic")
 	source.CreateTopic("last", 1, nil)
 	r.must(final.Finish(r.ctx))

@@ -49,8 +49,8 @@ func (r *rig) fails(err error, words ...string) {
 	}
 }
 
-func (r *rig) cluster(addr string) *Cluster {
-	c, err := NewCluster([]string{addr})
+func (r *rig) cluster(addr string, options ...kgo.Opt) *Cluster {
+	c, err := NewCluster([]string{addr}, options...)
 	r.must(err)
 	r.Cleanup(c.Close)
 	return c
