@@ -382,13 +382,13 @@ func TestLogLimiterCountsSuppressedLines(t *testing.T) {
 	at := time.Unix(1000, 0)
 	var got []string
 	for _, s := range []int{0, 1, 9, 10, 11, 30} {
-		n, ok := q.allow("a", at.Add(time.Duration(s)*time.Second))
+		n, ok := q.allow("a", at.Add(time.Duration(s)*time.Second), quietFor)
 		got = append(got, fmt.Sprint(s, ok, n))
 	}
 	if want := "[0 true 0 1 false 0 9 false 0 10 true 2 11 false 0 30 true 1]"; fmt.Sprint(got) != want {
 		t.Errorf("got %v, want %s", got, want)
 	}
-	if _, ok := q.allow("b", at); !ok {
+	if _, ok := q.allow("b", at, quietFor); !ok {
 		t.Error("another reason was held back")
 	}
 }

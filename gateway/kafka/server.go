@@ -256,8 +256,16 @@ func (s *Server) leave(c *conn, ip string) {
 
 // warn logs at most one line per reason every ten seconds, because clients control the rate.
 func (s *Server) warn(reason, msg string, args ...any) {
-	if skipped, ok := s.quiet.allow(reason, time.Now()); ok {
+	if skipped, ok := s.quiet.allow(reason, time.Now(), quietFor); ok {
 		s.log.Warn(msg, append(args, "not_logged", skipped)...)
+	}
+}
+
+// advise logs at most one line per reason every hour, for a harmless condition that lasts until an
+// operator ends it.
+func (s *Server) advise(reason, msg string, args ...any) {
+	if _, ok := s.quiet.allow(reason, time.Now(), time.Hour); ok {
+		s.log.Warn(msg, args...)
 	}
 }
 
@@ -270,13 +278,13 @@ type logLimiter struct {
 
 const quietFor = 10 * time.Second
 
-func (q *logLimiter) allow(reason string, now time.Time) (skipped int, ok bool) {
+func (q *logLimiter) allow(reason string, now time.Time, interval time.Duration) (skipped int, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.last == nil {
 		q.last, q.held = map[string]time.Time{}, map[string]int{}
 	}
-	if t, seen := q.last[reason]; seen && now.Sub(t) < quietFor {
+	if t, seen := q.last[reason]; seen && now.Sub(t) < interval {
 		q.held[reason]++
 		return 0, false
 	}

@@ -40,7 +40,7 @@ func (c *conn) usableHint(body []byte) string {
 	if id == "" || !c.needsNewEpoch.Load() {
 		return id
 	}
-	c.srv.warn("zone client", "a client's zone is ignored, because librdkafka 2.4 to 2.6 would stall when the "+
+	c.srv.advise("zone client", "a client's zone is ignored, because librdkafka 2.4 to 2.6 would stall when the "+
 		"zone's node stops; upgrade it to 2.8 or later", "client_id", id)
 	return ""
 }
@@ -161,7 +161,7 @@ func (s *Server) routeToZone(z zone, t control.Topic, rt *kmsg.MetadataResponseT
 func (s *Server) allowsZones() bool {
 	allowed := s.relay.broker.Format().Level() >= format.NearbyReads
 	if !allowed {
-		s.warn("zone", "a client's zone is ignored below format level 2; run `strandline cluster raise-level 2 --yes`")
+		s.advise("zone", "a client's zone is ignored below format level 2; run `strandline cluster raise-level 2 --yes`")
 	}
 	return allowed
 }

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,6 +34,25 @@ func TestClientThatNeedsANewEpochGetsTheRealLeader(t *testing.T) {
 				}
 				return nil
 			})
+		}
+	})
+}
+
+// The zone stays ignored until an operator raises the format level, which may be weeks after an upgrade.
+func TestIgnoredZoneIsLoggedOnceAnHour(t *testing.T) {
+	spread := &topic{name: "t", partitions: 3, settings: settings{"diskless.enable": "true"}}
+	scenarioFrom(t, upgradedSeed, nil, []*topic{spread}, func(w *world) {
+		c := w.newClient()
+		defer c.close()
+		c.id = "app,diskless_az=" + w.machines[0].rack()
+		for range 6 {
+			if _, err := send[*kmsg.MetadataResponse](c, 1, time.Second, &kmsg.MetadataRequest{Version: 9}); err != nil {
+				w.fail("Metadata: %w", err)
+			}
+			w.sleep(15 * time.Second)
+		}
+		if logged := w.log.tail(10, "zone is ignored"); strings.Count(logged, "\n") != 1 {
+			w.fail("want one warning:\n%s", logged)
 		}
 	})
 }
