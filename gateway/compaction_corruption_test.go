@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -47,7 +48,7 @@ func (s *site) compact() {
 }
 
 func (s *site) awaitOneSegment() {
-	eventually(s.t, "the deletion of replaced objects", func() bool {
+	await.True(s.t, "the deletion of replaced objects", func() bool {
 		objects := 0
 		for range s.objects.List(s.t.Context(), remote.ListOptions{Prefix: remote.TopicsPrefix}) {
 			objects++
@@ -139,7 +140,7 @@ func TestDeletedSegmentsLeaveTheDiskCache(t *testing.T) {
 			s.rebuild(false)
 			s.must(s.read(0))
 			var chunk string
-			eventually(t, "a cached chunk", func() bool {
+			await.True(t, "a cached chunk", func() bool {
 				shards, _ := s.disk.ReadDir("/cache")
 				for _, shard := range shards {
 					files, _ := s.disk.ReadDir("/cache/" + shard.Name())
@@ -152,7 +153,7 @@ func TestDeletedSegmentsLeaveTheDiskCache(t *testing.T) {
 				return chunk != ""
 			})
 			remove(s)
-			eventually(t, "the removal of the chunk", func() bool { _, err := s.disk.Stat(chunk); return err != nil })
+			await.True(t, "the removal of the chunk", func() bool { _, err := s.disk.Stat(chunk); return err != nil })
 		})
 	}
 }

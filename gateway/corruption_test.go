@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -252,7 +253,7 @@ func TestTruncatedLogServesAfterAcceptedLoss(t *testing.T) {
 	s.wantReported(10, 15)
 	produce(t, s.Node, 15, 20)
 	s.must(s.api.Roll(t.Context(), "orders", 0))
-	eventually(t, "the upload of the next segment", func() bool {
+	await.True(t, "the upload of the next segment", func() bool {
 		_ = s.api.Copy(t.Context(), "orders", 0, true) // fails for the corrupt segment, and ends the backoff
 		return mustOwner(t, s.Node).RemoteBytes() > 0
 	})
@@ -272,7 +273,7 @@ func TestAcceptLossKeepsIntactBatches(t *testing.T) {
 	}{
 		"remote": {nil, remoteOnly, 10},
 		"object-first": {[]func(*Config){objectFirst}, func(s *site) {
-			eventually(s.t, "pruning", func() bool { return mustOwner(s.t, s.Node).View().WAL.Start == 30 })
+			await.True(s.t, "pruning", func() bool { return mustOwner(s.t, s.Node).View().WAL.Start == 30 })
 			remoteOnly(s)
 		}, 10},
 		"active":     {nil, func(s *site) { s.corruptSegment(30); s.wantUnreadable(30, 35) }, 30},
@@ -308,7 +309,7 @@ func TestVerifyRepairsFromAnotherCopy(t *testing.T) {
 		"corrupt object":   {nil, true, func(s *site) { s.corruptObject(10, ".log") }},
 		"corrupt file":     {nil, true, func(s *site) { s.corruptSegment(10) }},
 		"corrupt copy of the WAL": {[]func(*Config){objectFirst}, true, func(s *site) {
-			eventually(s.t, "consolidation", func() bool { return mustOwner(s.t, s.Node).View().LocalLogEnd == 40 })
+			await.True(s.t, "consolidation", func() bool { return mustOwner(s.t, s.Node).View().LocalLogEnd == 40 })
 			s.corruptSegment(30)
 		}},
 	} {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -48,7 +49,7 @@ func TestCrashAtEveryOperationOfADeletion(t *testing.T) {
 	if err := n.Broker().DeleteTopic(t.Context(), ids["deleted"]); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the objects go", func() bool { return len(b.Keys(remote.TopicPrefix(ids["deleted"]))) == 0 })
+	await.True(t, "the objects go", func() bool { return len(b.Keys(remote.TopicPrefix(ids["deleted"]))) == 0 })
 	disk.OnOp(nil)
 	stopNode(t, n)
 	mu.Lock()
@@ -95,7 +96,7 @@ func (w world) check(t *testing.T, c Config, ids map[string]tiers.TopicID) bool 
 	defer stopNode(t, n)
 	end := func(topic string) tiers.Offset {
 		var e tiers.Offset
-		eventually(t, fmt.Sprintf("%s opens after a crash after %v", topic, w.after), func() bool {
+		await.True(t, fmt.Sprintf("%s opens after a crash after %v", topic, w.after), func() bool {
 			o, err := n.Broker().Owner(topic, 0)
 			if err == nil {
 				e = o.View().LogEnd
@@ -114,7 +115,7 @@ func (w world) check(t *testing.T, c Config, ids map[string]tiers.TopicID) bool 
 		}
 		return true
 	}
-	eventually(t, "the objects go", func() bool { return len(w.bucket.Keys(remote.TopicPrefix(id))) == 0 })
+	await.True(t, "the objects go", func() bool { return len(w.bucket.Keys(remote.TopicPrefix(id))) == 0 })
 	files, err := w.disk.ReadDir(c.DataDir)
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -159,7 +160,7 @@ func TestHungUploadLeavesTimeForTheFinalSnapshot(t *testing.T) {
 func TestObjectFirstRecordsAreNotDiskOnly(t *testing.T) {
 	s := newSite(t, func(c *Config) { c.Topics.Defaults["diskless.enable"] = "true" })
 	produce(t, s.Node, 0, 10)
-	eventually(t, "consolidation", func() bool { return mustOwner(t, s.Node).View().LocalLogEnd == 10 })
+	await.True(t, "consolidation", func() bool { return mustOwner(t, s.Node).View().LocalLogEnd == 10 })
 	if p := s.describe(); p.DiskOnlyBytes != 0 {
 		t.Errorf("%+v", p)
 	}
@@ -171,7 +172,7 @@ func TestObjectFirstRecordsAreNotDiskOnly(t *testing.T) {
 func TestActiveSegmentIsUploadedByAge(t *testing.T) {
 	s := newSite(t, func(c *Config) { c.Topics.Defaults["strandline.upload.max.age.ms"] = "1000" })
 	produce(t, s.Node, 0, 10)
-	eventually(t, "the upload", func() bool { return s.describe().RemoteEnd == 10 })
+	await.True(t, "the upload", func() bool { return s.describe().RemoteEnd == 10 })
 	if p := s.describe(); p.DiskOnlyBytes != 0 || p.DiskOnlySeconds != 0 {
 		t.Errorf("%+v", p)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -46,7 +47,7 @@ func backlog(t *testing.T, uploaded int) *site {
 func (s *site) evictPastGap(end int) {
 	s.t.Helper()
 	s.set("local.retention.bytes", "0")
-	eventually(s.t, "eviction", func() bool {
+	await.True(s.t, "eviction", func() bool {
 		o := mustOwner(s.t, s.Node)
 		_, _ = o.CopyAll(s.t.Context()), o.Retain(s.t.Context()) // both report the gap, and end the backoff
 		return o.View().LocalLogStart == tiers.Offset(end)
@@ -129,7 +130,7 @@ func TestFailedUploadOfAnEvictedCorruptSegment(t *testing.T) {
 
 func (s *site) switchTopic() {
 	s.set("diskless.enable", "true")
-	eventually(s.t, "the seal", func() bool {
+	await.True(s.t, "the seal", func() bool {
 		o, err := s.Broker().Owner("orders", 0)
 		return err == nil && o.Identity().Seal.Sealed()
 	})
@@ -137,7 +138,7 @@ func (s *site) switchTopic() {
 
 // awaitSwitch waits until the partition is open and no switch is in progress.
 func (s *site) awaitSwitch() {
-	eventually(s.t, "the switch", func() bool {
+	await.True(s.t, "the switch", func() bool {
 		o, err := s.Broker().Owner("orders", 0)
 		return err == nil && !o.Identity().Seal.Switching()
 	})
@@ -211,7 +212,7 @@ func TestEvictionContinuesAfterARemoteGap(t *testing.T) {
 		s.write(base, base+10)
 		s.must(s.api.Roll(t.Context(), "orders", 0))
 	}
-	eventually(t, "the uploads", func() bool { return s.describe().DiskOnlyBytes == 0 })
+	await.True(t, "the uploads", func() bool { return s.describe().DiskOnlyBytes == 0 })
 	s.removeObject(30, ".log") // must be uploaded again
 	s.evictPastGap(50)
 	s.wantUnreadable(10, 20)
@@ -245,7 +246,7 @@ func TestCorruptCopyOfTheWALIsConsolidatedAgain(t *testing.T) {
 	for _, verify := range []bool{false, true} {
 		s := newSite(t, objectFirst)
 		s.write(0, 10)
-		eventually(t, "consolidation", func() bool { return mustOwner(t, s.Node).View().LocalLogEnd == 10 })
+		await.True(t, "consolidation", func() bool { return mustOwner(t, s.Node).View().LocalLogEnd == 10 })
 		s.editSegment(0, func(f fsys.File, _ int64) error {
 			_, err := f.WriteAt([]byte{0xff}, 16) // the magic of the first batch
 			return err

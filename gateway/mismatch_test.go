@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -375,7 +376,9 @@ func TestClaimOfAStartThatWasGivenUp(t *testing.T) {
 	b.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/claim", Hold: hold, Adrift: true})
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		eventually(t, "the claim is requested", func() bool { return len(b.Calls(memory.OpPut, "cluster/claim")) > puts })
+		await.True(t, "the claim is requested", func() bool {
+			return len(b.Calls(memory.OpPut, "cluster/claim")) > puts
+		})
 		cancel()
 	}()
 	if _, err := Start(ctx, c, Deps{FS: disk, Bucket: b}); err == nil {
@@ -386,7 +389,7 @@ func TestClaimOfAStartThatWasGivenUp(t *testing.T) {
 		t.Fatal("it started")
 	}
 	close(hold)
-	eventually(t, "the first one's claim is there", func() bool {
+	await.True(t, "the first one's claim is there", func() bool {
 		now, _, err := control.ReadClaim(t.Context(), b)
 		return err == nil && now.Instance != was.Instance
 	})

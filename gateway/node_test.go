@@ -21,6 +21,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -293,7 +294,7 @@ func TestClientsComeOncePartitionsAreOpen(t *testing.T) {
 	wantKind(t, "the slow one", err, tiers.NotLeader)
 	consume(t, n, 10)
 	close(hold)
-	eventually(t, "the slow one opens", func() bool { _, err := n.Broker().Owner("slow", 0); return err == nil })
+	await.True(t, "the slow one opens", func() bool { _, err := n.Broker().Owner("slow", 0); return err == nil })
 }
 
 func TestTwoNodesOnOneDataDirectory(t *testing.T) {
@@ -481,7 +482,7 @@ func TestStopCompletesRequestsInFlight(t *testing.T) {
 	<-reached
 	stopped := make(chan error, 1)
 	go func() { stopped <- n.Stop(t.Context()) }()
-	eventually(t, "the node is not ready", func() bool { return n.unready() != "" })
+	await.True(t, "the node is not ready", func() bool { return n.unready() != "" })
 	select {
 	case err := <-stopped:
 		t.Fatalf("it stopped with a produce in flight: %v", err)
@@ -551,20 +552,6 @@ func TestStopThatIsCutOffLosesNothing(t *testing.T) {
 	if err := errors.Join(a.Roll(t.Context(), "orders", 0), a.Copy(t.Context(), "orders", 0, true)); err != nil {
 		t.Error(err)
 	}
-}
-
-// eventually waits for something that happens on its own.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for range 30_000 {
-		if ok() {
-			return
-		}
-		<-tick.C
-	}
-	t.Fatalf("never happened: %s", what)
 }
 
 func wantKind(t *testing.T, what string, err error, want tiers.Kind, words ...string) {

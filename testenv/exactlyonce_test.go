@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/testenv/internal/secrets"
 )
@@ -76,7 +77,7 @@ func (c *counter) start() {
 	c.t.Cleanup(c.session.Close)
 	_, _, err = c.session.Client().ProducerID(ctx)
 	must(c.t, err)
-	until(c.t, "the end of the predecessor's transaction", func() bool {
+	await.True(c.t, "the end of the predecessor's transaction", func() bool {
 		topic, err := c.n.Admin().Topic(ctx, "counts")
 		return err == nil && topic.Detail[0].LastStable == topic.Detail[0].LogEnd
 	})

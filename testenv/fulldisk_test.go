@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 )
 
@@ -49,8 +50,8 @@ func TestDeletionsOnAFullDisk(t *testing.T) {
 				t.Fatal(err)
 			}
 			n.FS.SetCapacity(0)
-			until(t, "records are taken again", func() bool { return produce() == nil })
-			until(t, "the reserve is back", func() bool {
+			await.True(t, "records are taken again", func() bool { return produce() == nil })
+			await.True(t, "the reserve is back", func() bool {
 				st, err := n.FS.Stat(testenv.DataDir + "/reserve")
 				return err == nil && st.Size() > 0
 			})

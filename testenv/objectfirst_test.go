@@ -13,6 +13,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -51,7 +52,10 @@ func switchState(t *testing.T, n *testenv.Node) client.SwitchPartition {
 // awaitPhase waits until the partition serves in one of the phases.
 func awaitPhase(t *testing.T, n *testenv.Node, phases ...string) (p client.SwitchPartition) {
 	t.Helper()
-	until(t, fmt.Sprint(phases), func() bool { p = switchState(t, n); return slices.Contains(phases, p.Phase) && p.LogEnd >= 0 })
+	await.True(t, fmt.Sprint(phases), func() bool {
+		p = switchState(t, n)
+		return slices.Contains(phases, p.Phase) && p.LogEnd >= 0
+	})
 	return p
 }
 
@@ -132,7 +136,7 @@ func TestUnconsolidatedRecords(t *testing.T) {
 	}
 	gate.Open()
 	rollAndCopy(t, n)
-	until(t, "pruned", func() bool { return switchState(t, n).WALStart == 20 })
+	await.True(t, "pruned", func() bool { return switchState(t, n).WALStart == 20 })
 	agree(t, "in a segment", n.Rebuild(), 13, times)
 }
 
@@ -159,7 +163,7 @@ func TestRetentionAndLegalHoldAcrossTheSeal(t *testing.T) {
 			}
 			agree(t, "on hold", n, 0, times)
 			alter(t, n, "strandline.legal.hold", "false")
-			until(t, "expired", func() bool { retain(t, n); return switchState(t, n).LogStart >= 20 })
+			await.True(t, "expired", func() bool { retain(t, n); return switchState(t, n).LogStart >= 20 })
 			if p := awaitPhase(t, n.Rebuild(), "phase-2"); p.LogStart < 20 || p.LogEnd != 21 {
 				t.Fatalf("%+v", p)
 			}
@@ -182,7 +186,7 @@ func TestWALCostSweepAndDeletion(t *testing.T) {
 	n = n.Rebuild()
 	expect(t, n, 3)
 	succeeds(t, n.Admin().DeleteTopic(t.Context(), "log"))
-	until(t, "the commit log drops the topic", func() bool {
+	await.True(t, "the commit log drops the topic", func() bool {
 		r, err := wal.Recover(t.Context(), n.Bucket)
 		return err == nil && len(r.Partitions()) == 0
 	})
@@ -193,7 +197,7 @@ func TestWALOutageIsReported(t *testing.T) {
 	n.Bucket.Add(memory.Fault{Key: "wal/data/", Sticky: true, Err: remote.ErrDenied})
 	done := make(chan error, 1)
 	kafka(t, n).Produce(t.Context(), &kgo.Record{Topic: "log", Timestamp: time.UnixMilli(5)}, func(_ *kgo.Record, err error) { done <- err })
-	until(t, "a warning", func() bool {
+	await.True(t, "a warning", func() bool {
 		h, _ := n.Admin().Ready(t.Context())
 		return strings.Contains(fmt.Sprint(h.Warnings), "upload WAL object")
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -35,7 +36,7 @@ func wantCommitted(t *testing.T, n *testenv.Node, group string, want int64) {
 
 func awaitOffsetInBucket(t *testing.T, n *testenv.Node, group string, want tiers.Offset) {
 	t.Helper()
-	until(t, "the offset is in the bucket", func() bool {
+	await.True(t, "the offset is in the bucket", func() bool {
 		r, err := wal.Recover(t.Context(), n.Bucket)
 		succeeds(t, err)
 		groups, _ := r.Offsets()

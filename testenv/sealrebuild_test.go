@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -158,7 +159,9 @@ func TestDiskLossInPhase1(t *testing.T) {
 	n.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "topics/", Sticky: true, Err: remote.ErrDenied})
 	alter(t, n, "diskless.enable", "true")
 	write(t, n, 4, 2)
-	until(t, "the cause is reported", func() bool { return strings.Contains(switchState(t, n).Cause, "uploads are failing") })
+	await.True(t, "the cause is reported", func() bool {
+		return strings.Contains(switchState(t, n).Cause, "uploads are failing")
+	})
 	for _, how := range []string{"rebuild", "reopen", client.SwitchForcePhase2} {
 		t.Run(how, func(t *testing.T) {
 			n, report := rebuildFrom(t, n.Config, n.Bucket.Clone(), how == "rebuild")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -122,7 +123,9 @@ func TestDiskCacheOutlivesTheProcess(t *testing.T) {
 	n := configured(t, func(c *gateway.Config) { c.CacheDiskBytes = 64 << 20 })
 	inBucket(t, n, count)
 	consumeFrom(t, n, 0, count)
-	until(t, "each segment has a piece of records and a metadata object on disk", func() bool { return cached(t, n) == 2*count })
+	await.True(t, "each segment has a piece of records and a metadata object on disk", func() bool {
+		return cached(t, n) == 2*count
+	})
 	n = n.Restart()
 	n.Bucket.Add(memory.Fault{Ops: memory.OpRead, Key: "topics/", Sticky: true, Err: remote.ErrUnavailable})
 	before := len(n.Bucket.Calls(memory.OpRead, ".log"))
@@ -139,13 +142,13 @@ func TestDiskCacheShrinksOnAFullDisk(t *testing.T) {
 	n := configured(t, func(c *gateway.Config) { c.CacheDiskBytes, c.DiskMinFree = 64<<20, floor })
 	inBucket(t, n, count)
 	consumeFrom(t, n, 0, count)
-	until(t, "the disk cache has all of it", func() bool { return cached(t, n) == 2*count })
+	await.True(t, "the disk cache has all of it", func() bool { return cached(t, n) == 2*count })
 	free, total, err := n.FS.Free(testenv.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.FS.SetCapacity(total - free + floor - 1)
-	until(t, "the disk cache is empty", func() bool {
+	await.True(t, "the disk cache is empty", func() bool {
 		if err := n.Broker().ReadOnly(); err != nil {
 			t.Fatal(err)
 		}
@@ -177,19 +180,4 @@ func cached(t *testing.T, n *testenv.Node) (pieces int) {
 		}
 	}
 	return pieces
-}
-
-// until waits until f holds.
-func until(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	end := time.After(30 * time.Second)
-	for !f() {
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatal("never: " + what)
-		}
-	}
 }

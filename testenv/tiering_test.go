@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -86,7 +87,7 @@ func smallDisks(t *testing.T, n *testenv.Node, partitions int32) (waiting int64)
 	t.Helper()
 	for p := range partitions {
 		var only int64
-		until(t, fmt.Sprintf("partition %d has a small disk", p), func() (small bool) {
+		await.True(t, fmt.Sprintf("partition %d has a small disk", p), func() (small bool) {
 			small, only = smallDisk(t, n, p)
 			return small
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -172,7 +173,7 @@ func TestX6SwitchAbortsAWholeTransaction(t *testing.T) {
 	}
 	p.want(err, nil)
 	p.commit()
-	until(t, "the last owner", func() bool { // each phase has its own
+	await.True(t, "the last owner", func() bool { // each phase has its own
 		o, err := n.Broker().Owner("log", 0)
 		return err == nil && o.Identity().Seal.Phase == seal.Phase2 && o.View().LastStable == 6
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -200,7 +201,7 @@ func TestX8CommitOutlivesTheDatabase(t *testing.T) {
 			faults.Add(fsys.Fault{Kinds: fsys.OpWrite, Name: topic.ID.Hex(), Sticky: true, Hold: held})
 			bucket := n.Bucket.Clone()
 			go cl.EndTransaction(ctx, kgo.TryCommit)
-			until(t, "the other topic's marker", func() bool { return len(committedValues(t, n, "other")) == 1 })
+			await.True(t, "the other topic's marker", func() bool { return len(committedValues(t, n, "other")) == 1 })
 			if c.purge {
 				_, err = n.Admin().Purge(ctx, "purged", client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: 1}}})
 				must(t, err)

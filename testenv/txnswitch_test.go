@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/seal"
 )
 
@@ -29,11 +30,11 @@ func TestX6SwitchAbortsNothingByDefault(t *testing.T) {
 	other.write(0, "later")
 	other.commit()
 	p.commit()
-	until(t, "the switch", func() bool {
+	await.True(t, "the switch", func() bool {
 		st, err := n.Admin().SwitchStatus(ctx, "log")
 		return err == nil && st.Done
 	})
-	until(t, "the last owner", func() bool { // each phase has its own
+	await.True(t, "the last owner", func() bool { // each phase has its own
 		o, err := n.Broker().Owner("log", 0)
 		return err == nil && o.Identity().Seal.Phase >= seal.Phase2 && o.View().LastStable == 4
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -165,7 +166,9 @@ func TestSwitchVerifiesTheUploadedPrefix(t *testing.T) {
 		alter(t, n, "diskless.enable", "true")
 		want := []int64{0, 1, 2}
 		if !onDisk {
-			until(t, "the damage is reported", func() bool { return strings.Contains(switchState(t, n).Cause, "[1,2)") })
+			await.True(t, "the damage is reported", func() bool {
+				return strings.Contains(switchState(t, n).Cause, "[1,2)")
+			})
 			awaitPhase(t, n, "phase-1")
 			succeeds(t, n.Admin().Reopen(t.Context(), "log", 0, true))
 			want = []int64{0, 2}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -76,7 +77,7 @@ func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 			go func() { _, err := n.append("orders", 0, "v"); responded <- err }()
 			<-reached
 			go func() { block(n, hung); close(blocked) }()
-			eventually(t, "the slot is held", func() bool {
+			await.True(t, "the slot is held", func() bool {
 				if hung.mu.TryLock() {
 					hung.mu.Unlock()
 					return false
@@ -85,7 +86,7 @@ func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 			})
 			fenced := make(chan struct{})
 			go func() { n.Fence(errors.New("another node")); close(fenced) }()
-			eventually(t, "the other partition is fenced", func() bool {
+			await.True(t, "the other partition is fenced", func() bool {
 				_, err := n.append("orders", 1, "v")
 				return tiers.KindOf(err) == tiers.NotLeader
 			})
@@ -108,7 +109,7 @@ func TestReplacedNodeDeletesNoObjects(t *testing.T) {
 	if err := n.DeleteTopic(t.Context(), topic.ID); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "both deletes are tried", func() bool { return hits() >= 2 })
+	await.True(t, "both deletes are tried", func() bool { return hits() >= 2 })
 	takeOver(t, n)
 	r.bucket.Clear()
 	wantKind(t, "delete objects", n.gc.DeleteReady(t.Context()), tiers.StaleFence, "took over the bucket")
@@ -131,7 +132,7 @@ func TestClaimThatIsNotReadKeepsTheObjects(t *testing.T) {
 	if err := n.DeleteTopic(t.Context(), topic.ID); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "both deletes are tried", func() bool { return hits() >= 2 })
+	await.True(t, "both deletes are tried", func() bool { return hits() >= 2 })
 	r.bucket.Add(memory.Fault{Ops: memory.OpGet, Key: "cluster/claim", Sticky: true, Err: remote.ErrUnavailable})
 	before := hits()
 	wantKind(t, "delete objects", n.gc.DeleteReady(t.Context()), tiers.RemoteUnavailable)
@@ -139,7 +140,7 @@ func TestClaimThatIsNotReadKeepsTheObjects(t *testing.T) {
 		t.Errorf("%d deletes were sent although the claim was not read", after-before)
 	}
 	r.bucket.Clear()
-	eventually(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
+	await.True(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
 }
 
 // TestReplacedNodeConfirmsNoChange: no later start reads the change, so it must not be acknowledged
@@ -172,7 +173,7 @@ func TestChangeIsConfirmedOnceTheClaimIsRead(t *testing.T) {
 		t.Error("the topic is visible")
 	}
 	bucket.Clear()
-	eventually(t, "the topic becomes visible", func() bool { _, ok := n.Catalog().Topic("orders"); return ok })
+	await.True(t, "the topic becomes visible", func() bool { _, ok := n.Catalog().Topic("orders"); return ok })
 }
 
 // takeOver is another start on the rig's bucket.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -91,7 +92,7 @@ func TestDefaultPolicyThatIsTakenBack(t *testing.T) {
 	}
 	evaluation := partition.Judgement{Pass: &plugins.Pass{Topic: "orders"}, Judged: partition.Judged{Expired: 1}}
 	n.host.deps(partition.Identity{}).Policies.Note(evaluation)
-	eventually(t, "the topic notes it", func() bool {
+	await.True(t, "the topic notes it", func() bool {
 		topic, _ = n.Catalog().Topic("orders")
 		return topic.Configs[previousPolicy] != ""
 	})

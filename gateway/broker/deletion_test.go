@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -26,15 +27,18 @@ func TestDeletionResumesAfterARestart(t *testing.T) {
 	if err := n.DeleteTopic(t.Context(), topic.ID); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a delete is tried", func() bool { return hits() > 0 })
+	await.True(t, "a delete is tried", func() bool { return hits() > 0 })
 	n.end()
 	if keys := r.bucket.Keys(remote.TopicPrefix(topic.ID)); len(keys) != 4 {
 		t.Fatalf("keys %v before the restart", keys)
 	}
 	r.bucket.Clear()
 	r.start()
-	eventually(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
-	eventually(t, "the rows go", func() bool { d, err := r.store.Doomed(t.Context(), 10); return err == nil && len(d) == 0 })
+	await.True(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
+	await.True(t, "the rows go", func() bool {
+		d, err := r.store.Doomed(t.Context(), 10)
+		return err == nil && len(d) == 0
+	})
 	if keys := r.bucket.Keys(remote.TopicPrefix(other.ID)); len(keys) != 2 {
 		t.Errorf("the neighbour has %v", keys)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -62,11 +63,14 @@ func TestPurge(t *testing.T) {
 		t.Errorf("the next record of the neighbour got offset %d", got)
 	}
 	old := remote.PartitionPrefix(tiers.PartitionID{Topic: topic.ID}) // nothing of the new history is there yet
-	eventually(t, "the old objects go", func() bool { return len(r.bucket.Keys(old)) == 0 })
+	await.True(t, "the old objects go", func() bool { return len(r.bucket.Keys(old)) == 0 })
 	if len(r.bucket.Keys(remote.PartitionPrefix(tiers.PartitionID{Topic: topic.ID, Index: 1}))) == 0 {
 		t.Error("the objects of the neighbour went too")
 	}
-	eventually(t, "their rows go", func() bool { d, err := r.store.Doomed(t.Context(), 9); return err == nil && len(d) == 0 })
+	await.True(t, "their rows go", func() bool {
+		d, err := r.store.Doomed(t.Context(), 9)
+		return err == nil && len(d) == 0
+	})
 	n.end()
 	again := r.start()
 	again.Settle(t.Context())
@@ -150,7 +154,7 @@ func TestTVH9PurgeThatFailsStaysClosed(t *testing.T) {
 				t.Fatalf("a record was taken at %d", got)
 			}
 			r.faulty.Clear()
-			eventually(t, "it serves, from 0 on", func() bool { return n.next(0) == 0 })
+			await.True(t, "it serves, from 0 on", func() bool { return n.next(0) == 0 })
 			n.end()
 		})
 	}
@@ -173,7 +177,7 @@ func TestPurgeWaitsForTheBucket(t *testing.T) {
 		if len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 {
 			t.Error("objects went before the purge was in the bucket")
 		}
-		eventually(t, "it serves, from 0 on", func() bool { return n.next(0) == 0 })
+		await.True(t, "it serves, from 0 on", func() bool { return n.next(0) == 0 })
 		n.end()
 	})
 }
@@ -197,7 +201,7 @@ func TestPurgeThatDidNotHappen(t *testing.T) {
 		n.create("t", 1)
 		n.next(0)
 		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.StorageFailed, "no space")
-		eventually(t, "it serves again", func() bool { return n.next(0) == 1 })
+		await.True(t, "it serves again", func() bool { return n.next(0) == 1 })
 		n.end()
 	})
 }
@@ -253,10 +257,10 @@ func TestDeletePurged(t *testing.T) {
 	cancel()
 	wantKind(t, "the purge", <-outcome, tiers.TimedOut, "the purge continues in the background")
 	go func() { outcome <- n.DeleteTopic(t.Context(), topic.ID) }()
-	eventually(t, "the topic goes", func() bool { _, ok := n.Catalog().Topic("t"); return !ok })
+	await.True(t, "the topic goes", func() bool { _, ok := n.Catalog().Topic("t"); return !ok })
 	close(hold)
 	must(t, <-outcome)
-	eventually(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
+	await.True(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
 	files, err := r.disk.ReadDir(dataDir)
 	must(t, err)
 	for _, f := range files {

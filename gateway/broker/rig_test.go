@@ -187,19 +187,4 @@ func wantKind(t *testing.T, what string, err error, want tiers.Kind, words ...st
 	}
 }
 
-// eventually yields to background work until ok holds. In a synctest bubble time
-// passes at once; elsewhere each round costs a millisecond.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for range 60_000 {
-		if ok() {
-			return
-		}
-		<-tick.C
-	}
-	t.Fatalf("never happened: %s", what)
-}
-
 func setting(name string, value *string) []ConfigOp { return []ConfigOp{{Name: name, Value: value}} }

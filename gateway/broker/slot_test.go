@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -60,7 +61,9 @@ func TestHealthReportsMissingSegments(t *testing.T) {
 	n.create("orders", 1, "local.retention.bytes", "0")
 	r.bucket.Add(memory.Fault{Key: "topics/", Ops: memory.OpStat, Skip: 2, Err: remote.ErrNotFound}) // behind the copy's own
 	n.fill("orders", 0, 1)
-	eventually(t, "it is copied again and leaves the disk", func() bool { return n.owner("orders", 0).View().LocalLogStart == 1 })
+	await.True(t, "it is copied again and leaves the disk", func() bool {
+		return n.owner("orders", 0).View().LocalLogStart == 1
+	})
 	if h := n.Health(); h.Gone != 1 || h.GoneBy.Partition != "orders-0" || h.GoneBy.End != 1 {
 		t.Errorf("%+v", h)
 	}

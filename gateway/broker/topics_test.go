@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -334,7 +335,7 @@ func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 		t.Errorf("only %d tries", hits())
 	}
 	n.bucket.Clear()
-	eventually(t, "the topic becomes visible", func() bool { _, ok := b.Catalog().Topic("orders"); return ok })
+	await.True(t, "the topic becomes visible", func() bool { _, ok := b.Catalog().Topic("orders"); return ok })
 	topic, err := b.AutoCreate(t.Context(), "orders")
 	if err != nil || topic.ID.IsZero() {
 		t.Errorf("after the bucket is back: %+v, %v", topic, err)
@@ -342,7 +343,7 @@ func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 	if _, ok := b.Catalog().Topic("others"); ok {
 		t.Error("a rejected change was applied")
 	}
-	eventually(t, "health recovers", func() bool { return b.Health().Publishing == nil })
+	await.True(t, "health recovers", func() bool { return b.Health().Publishing == nil })
 }
 
 // TestUnpublishedDeletionKeepsTheObjects: until the deletion is in the bucket a
@@ -363,7 +364,7 @@ func TestUnpublishedDeletionKeepsTheObjects(t *testing.T) {
 		t.Errorf("keys %v: objects went before the deletion was in the bucket", keys)
 	}
 	r.bucket.Clear()
-	eventually(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
+	await.True(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
 	if _, ok := n.Catalog().Topic("orders"); ok {
 		t.Error("the topic is still there")
 	}
@@ -391,7 +392,7 @@ func TestDeleteTopic(t *testing.T) {
 			t.Errorf("the directory of partition %d is left", i)
 		}
 	}
-	eventually(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
+	await.True(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
 	if keys := r.bucket.Keys(remote.TopicPrefix(other.ID)); len(keys) != 2 {
 		t.Errorf("the neighbour has %v", keys)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -354,7 +355,7 @@ func TestClientThatLeavesDoesNotKeepSettingsFromThePartitions(t *testing.T) {
 		t.Error("a change that is not in the bucket was confirmed")
 	}
 	close(hold)
-	eventually(t, "the partition has the setting", func() bool {
+	await.True(t, "the partition has the setting", func() bool {
 		_, err := n.append("orders", 0, "v")
 		return tiers.KindOf(err) == tiers.MessageTooLarge
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -206,13 +207,7 @@ func (c *cluster) values() map[tiers.Offset]string {
 // eventually yields to background work until ok holds.
 func (c *cluster) eventually(what string, ok func() bool) {
 	c.t.Helper()
-	for range 20_000 {
-		if ok() {
-			return
-		}
-		time.Sleep(time.Millisecond)
-	}
-	c.t.Fatalf("never happened: %s", what)
+	await.True(c.t, what, ok)
 }
 
 // inSync is who is in sync of r-0.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv/faultproxy"
 	"github.com/strandline-io/strandline/testenv/s3srv"
 	"github.com/strandline-io/strandline/tiers"
@@ -267,16 +268,7 @@ func (s *site) keys(prefix string) []string {
 // eventually waits until f holds.
 func (s *site) eventually(what string, f func() bool) {
 	s.t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	end := time.After(patience)
-	for !f() {
-		select {
-		case <-tick.C:
-		case <-end:
-			s.t.Fatal("never: " + what)
-		}
-	}
+	await.True(s.t, what, f)
 }
 
 func admin(n *gateway.Node) *client.Client { return client.New(n.AdminAddr(), nil) }

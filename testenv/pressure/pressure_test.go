@@ -21,6 +21,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv/faultproxy"
 	"github.com/strandline-io/strandline/testenv/s3srv"
 	"github.com/strandline-io/strandline/tiers"
@@ -116,20 +117,7 @@ func (s *site) owner(topic string, index int32) *partition.Owner {
 // eventually waits until f reports no problem.
 func (s *site) eventually(what string, f func() error) {
 	s.t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	end := time.After(patience)
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-end:
-			s.t.Fatalf("never: %s: %v", what, err)
-		}
-	}
+	await.Success(s.t, what, f)
 }
 
 func records(tb testing.TB, n, size int) []byte {

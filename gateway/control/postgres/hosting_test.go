@@ -17,6 +17,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv/faultproxy"
 	"github.com/strandline-io/strandline/testenv/pgsrv"
 	"github.com/strandline-io/strandline/tiers"
@@ -59,15 +60,6 @@ func newDatabase(t *testing.T, pg *pgsrv.Server, name string) string {
 	return "postgres://postgres@" + pg.Addr + "/" + name + "?sslmode=disable"
 }
 
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for began := time.Now(); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 // commitsOf creates topics, and returns a commit for each of their partitions.
 func commitsOf(ctx context.Context, s *Store, ses control.Session, topics, partitions int32) (cs []control.OffsetCommit) {
 	for i := range topics {
@@ -100,7 +92,7 @@ func silentConnections(t *testing.T, pg *pgsrv.Server) {
 	if _, err := s.EditReplicas(ctx, ses, nil, func([]byte, []control.Topic) error { silence(); return nil }); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the store listens again", func() bool {
+	await.True(t, "the store listens again", func() bool {
 		changed := s.Changed()
 		must(s.ProducerIDs(ctx, ses, 1))
 		select {
@@ -141,7 +133,7 @@ func commitRoundTrips(t *testing.T, pg *pgsrv.Server) {
 		"read":   func() error { _, err := control.OffsetsOf(ctx, s, groups, nil); return err },
 	} {
 		// On a slow machine, the store's checks for stalled sessions add round trips of their own.
-		eventually(t, "a "+name+" of 500 offsets takes at most 25 round trips", func() bool {
+		await.True(t, "a "+name+" of 500 offsets takes at most 25 round trips", func() bool {
 			before := link.RoundTrips()
 			must(0, run())
 			return link.RoundTrips()-before <= 25
@@ -177,9 +169,9 @@ func waitBehindCommits(t *testing.T, pg *pgsrv.Server, schema string, partitions
 	for range 2 * maxWriters {
 		writes.Go(func() { must(0, s.CommitOffsets(ctx, ses, cs)) })
 	}
-	eventually(t, "the commits wait", waiting(inProgress, "0"))
+	await.True(t, "the commits wait", waiting(inProgress, "0"))
 	writes.Go(func() { must(s.ProducerIDs(ctx, ses, 1)) })
-	eventually(t, "the exclusive write has a writer and stays in the queue", waiting(inProgress+1, "500ms"))
+	await.True(t, "the exclusive write has a writer and stays in the queue", waiting(inProgress+1, "500ms"))
 	if waiting(inProgress+2, "0")() {
 		t.Errorf("more than %d commits of %d offsets are in progress", inProgress, partitions)
 	}
@@ -290,7 +282,7 @@ func passwordRotation(t *testing.T, pg *pgsrv.Server) {
 	write := func(password string) { must(0, os.WriteFile(file, []byte("*:*:*:app:"+password), 0o600)) }
 	must(conn.Exec(ctx, "CREATE ROLE app LOGIN PASSWORD 'first'; CREATE SCHEMA rotated AUTHORIZATION app"))
 	must(0, pg.RequirePassword("app"))
-	eventually(t, "a login without the password is rejected", func() bool {
+	await.True(t, "a login without the password is rejected", func() bool {
 		s, _, err := Inspect(ctx, url)
 		if err == nil {
 			s.Close()

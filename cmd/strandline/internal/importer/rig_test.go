@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/internal/await"
 )
 
 // rig runs imports and keeps their warnings.
@@ -160,11 +160,7 @@ func (r *rig) committed(addr string) kadm.Offset {
 
 func (r *rig) await(what string, done func() bool) {
 	r.Helper()
-	for !done() {
-		if !pause.For(r.ctx, 10*time.Millisecond) {
-			r.Fatalf("timed out waiting for %s", what)
-		}
-	}
+	await.True(r, what, done)
 }
 
 func (r *rig) planned(o Options) *Import {
