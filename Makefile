@@ -30,7 +30,6 @@ TEST       = $(GO) test -exec 'env GOGC=400'
 LINT       = GOGC=400 GOMEMLIMIT=4GiB $(GO) tool -modfile=.ci/tools.mod golangci-lint
 CONSOLE    = gateway/internal/console
 NPM        = npm --prefix $(CONSOLE) --loglevel=error
-HAS_BROWSER = [ -d $(CONSOLE)/node_modules ] && command -v "$${CHROMIUM:-chromium}" >/dev/null
 
 .PHONY: all build test race lint fmt fuzz bench bench-peers clients stores compat soak mutants cluster demo docs s3srv tools clean
 .PHONY: simulation-mutants console console-lint console-test dist
@@ -50,7 +49,6 @@ test: s3srv tools
 ifeq ($(PKGS),./...)
 	$(TEST) -timeout 20m $(addprefix ./testenv/,$(BUSY))
 	@$(TEST) -timeout 20m -p $(AT_ONCE) $(OTHERS)
-	@if $(HAS_BROWSER); then $(MAKE) console-test; fi
 else
 	$(TEST) -timeout 20m $(PKGS)
 endif
@@ -94,10 +92,10 @@ tools:
 	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "skipped: the PostgreSQL store and clusters of real processes; to run them: apt-get install postgresql"
 	@command -v pgbouncer >/dev/null 2>&1 || [ -x /usr/sbin/pgbouncer ] || echo "skipped: PostgreSQL behind PgBouncer; to run it: apt-get install pgbouncer"
 	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "skipped: tests that run the released binaries; to run them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR"
-	@$(HAS_BROWSER) || echo "skipped: the web console's browser tests; to run them: install Chromium and Node.js 20, then run make console"
 	@for tool in docker-compose helm kubernetes-validate promtool; do command -v $$tool >/dev/null || \
 	  echo "skipped: checking deployment files with $$tool; to run it: .ci/validators DIR, then add DIR/bin to PATH"; done
 	@command -v systemd-analyze >/dev/null || echo "skipped: checking the systemd unit; to run it: apt-get install systemd"
+	@echo "skipped: the web console's browser tests, which need Chromium and Node.js 20; to run them: make console"
 	@echo "skipped: test suites of third-party clients, which take minutes; to run them: make clients"
 
 lint:

@@ -53,14 +53,17 @@ var required = []string{
 	"transaction committed", "transaction fenced",
 }
 
+func TestMain(m *testing.M) {
+	runtime.GOMAXPROCS(1) // little happens at one simulated instant, so more threads would mostly wake each other
+	debug.SetGCPercent(400)
+	m.Run()
+}
+
 func TestSimulation(t *testing.T) { cluster.test(t, firstDefaultSeed, defaultSeeds) }
 
 // test runs count seeds, unless the flags or the environment select others.
 func (d *deployment) test(t *testing.T, first, count uint64) {
 	t.Helper()
-	// Little happens at one simulated instant, so more threads would mostly wake each other.
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	total := &tally{}
 	switch {
 	case *firstSeed != 0:
@@ -69,15 +72,14 @@ func (d *deployment) test(t *testing.T, first, count uint64) {
 		d.runSeeds(t, 1, coveringSeeds, total)
 	case os.Getenv("STRANDLINE_SOAK") != "":
 		began := time.Now()
-		d.runSeeds(t, 1, coveringSeeds, total)
-		if !t.Failed() && d == cluster {
-			checkCoverage(t, total)
-		}
+		d.cover(t, total)
 		for time.Since(began) < soakTime && !t.Failed() {
 			d.runSeeds(t, 1+rand.Uint64N(1e15), coveringSeeds, total)
 		}
 	case testing.Short():
 		d.runSeeds(t, first, 1, total)
+	case os.Getenv("STRANDLINE_SIMULATION_COVERAGE") != "":
+		d.cover(t, total)
 	default:
 		d.runSeeds(t, first, count, total)
 	}
@@ -88,23 +90,38 @@ func (d *deployment) test(t *testing.T, first, count uint64) {
 	}
 }
 
-func checkCoverage(t *testing.T, total *tally) {
+// cover runs the covering seeds, and requires that every fault and required event occurs. Interleavings
+// decide whether some events do, so a missing one gets a few more seeds before it counts as unreachable.
+func (d *deployment) cover(t *testing.T, total *tally) {
 	t.Helper()
-	events := slices.Clone(required)
-	for _, f := range faults {
-		events = append(events, f.name)
+	d.runSeeds(t, 1, coveringSeeds, total)
+	for seed := uint64(coveringSeeds + 1); !t.Failed(); seed++ {
+		missing := slices.DeleteFunc(d.events(), func(event string) bool { return total.counts[event] > 0 })
+		if len(missing) == 0 {
+			return
+		}
+		if seed > 3*coveringSeeds {
+			t.Fatalf("these events did not occur in any seed: %q", missing)
+		}
+		d.runSeeds(t, seed, 1, total)
+	}
+}
+
+// events lists what must occur in the covering seeds.
+func (d *deployment) events() (names []string) {
+	for _, f := range d.faults {
+		names = append(names, f.name)
+	}
+	if d != cluster { // the other events need replicas, or do not depend on the number of nodes
+		return names
 	}
 	for _, c := range chores {
-		events = append(events, c.name)
+		names = append(names, c.name)
 	}
 	for _, g := range goals {
-		events = append(events, g.name)
+		names = append(names, g.name)
 	}
-	for _, event := range events {
-		if total.counts[event] == 0 {
-			t.Errorf("%q did not occur in any seed", event)
-		}
-	}
+	return append(names, required...)
 }
 
 // Only a single fault has to leave partitions in service, so each must also occur alone, and for
