@@ -28,7 +28,8 @@ func legacySize(b []byte) int64 {
 	if len(b) <= magicAt || b[magicAt] >= 2 || binary.BigEndian.Uint32(b[lengthAt:]) == 0 {
 		return 0
 	}
-	return framing + int64(binary.BigEndian.Uint32(b[lengthAt:]))
+	// A damaged length still includes the magic byte, so that those bytes are reported as an old message.
+	return max(framing+int64(binary.BigEndian.Uint32(b[lengthAt:])), magicAt+1)
 }
 
 type legacyMessage struct {
@@ -41,7 +42,7 @@ type legacyMessage struct {
 // parseLegacy parses the message at the start of b, and returns the bytes that follow.
 func parseLegacy(b []byte) (m legacyMessage, rest []byte, _ error) {
 	size := legacySize(b)
-	if size <= magicAt || size > int64(len(b)) {
+	if size == 0 || size > int64(len(b)) {
 		return m, nil, errMalformed
 	}
 	r := kbin.Reader{Src: b[:size]}

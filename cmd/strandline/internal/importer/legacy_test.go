@@ -81,6 +81,7 @@ func TestOldMessageFormatsKeepWhatAConsumerSees(t *testing.T) {
 
 func FuzzUpgrade(f *testing.F) {
 	f.Add(message(0, 0, 0, "a", nil))
+	f.Add([]byte{lengthAt + 3: 1, magicAt: 0}) // the length ends before the magic byte
 	f.Add(wrapper(1, 8, 0, message(1, 0, 0, "e", nil), message(1, 2, 0, "f", nil)))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		if size := legacySize(in); size > magicAt && size <= int64(len(in)) {
