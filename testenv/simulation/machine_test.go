@@ -36,6 +36,8 @@ type machine struct {
 	holds   int
 	process *process // nil: not running
 
+	release func() // ends the hold of stopNodes or crashNodes; only the scenario's goroutine uses it
+
 	pauses atomic.Int32
 	onDisk atomic.Pointer[func()] // called after each change of the disk, before the node learns of it
 }
@@ -48,6 +50,8 @@ type process struct {
 	kill      context.CancelFunc
 	host      *memnet.Host
 	terminate context.CancelFunc // requests a clean stop
+
+	node atomic.Pointer[gateway.Node] // nil until it has started
 }
 
 func newMachine(w *world, id int32) *machine {
@@ -122,11 +126,15 @@ func (p *process) run(ctx context.Context, disk *mem.FS) {
 	if !p.w.single() {
 		deps.Store = p.w.database.Load().Through(p.transact)
 	}
+	if p.w.intercept != nil {
+		p.w.intercept(p.machine, &deps)
+	}
 	node, err := gateway.Start(ctx, p.config(), deps)
 	if err != nil {
 		p.w.note("%s did not start: %v", p.name, err) // a violation only if the cluster does not recover
 		return
 	}
+	p.node.Store(node)
 	select {
 	case <-ctx.Done():
 	case err := <-node.LeaseLost():

@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -34,15 +35,23 @@ const upgradedSeed = 4
 // scenarioFrom is scenarioWith for the cluster that a seed selects.
 func scenarioFrom(t *testing.T, seed uint64, tune func(*gateway.Config), topics []*topic, play func(w *world)) {
 	t.Helper()
+	scenarioAfter(t, seed, func(w *world) { w.tune = tune }, topics, play)
+}
+
+// scenarioAfter is scenarioFrom for a world that prepare changes before its nodes start.
+func scenarioAfter(t *testing.T, seed uint64, prepare func(w *world), topics []*topic, play func(w *world)) {
+	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t.Context(), seed)
-		w.tune = tune
+		prepare(w)
 		w.start()
 		for _, kind := range topics {
 			w.create(kind)
 		}
 		if w.ctx.Err() == nil {
-			play(w)
+			var playing sync.WaitGroup
+			playing.Go(func() { play(w) }) // a failed step ends this goroutine
+			playing.Wait()
 			w.readAll()
 		}
 		if err := w.end(); err != nil {
