@@ -24,6 +24,33 @@ func TestVerifyCommand(t *testing.T) {
 	}
 }
 
+func TestVerifyPrintsTheFindingsOnFollowers(t *testing.T) {
+	const missing = "[0,1): the oldest segments are missing"
+	for name, c := range map[string]struct {
+		found client.VerifiedFollower
+		want  string // before the totals
+		fails bool
+	}{
+		"intact": {client.VerifiedFollower{Node: 1, Segments: 1}, "", false},
+		"repaired": {
+			client.VerifiedFollower{Node: 1, Repairs: []string{"[1,2)"}},
+			"events/0: repaired the follower on node 1: [1,2)\n", false,
+		},
+		"damaged": {
+			client.VerifiedFollower{Node: 1, Problems: []string{missing}},
+			"events/0: the follower on node 1: " + missing + "\n", true,
+		},
+	} {
+		result := verifyResult{Topic: "events"}
+		result.addFollower(c.found)
+		var out strings.Builder
+		err := printVerified(&out, []verifyResult{result})
+		if got, _, _ := strings.Cut(out.String(), "partitions: 1"); got != c.want || (err != nil) != c.fails {
+			t.Errorf("%s: printed %q and returned %v", name, out.String(), err)
+		}
+	}
+}
+
 func TestUnreadableRangeIsNamedUntilAccepted(t *testing.T) {
 	s := newShell(t)
 	s.must("topic", "config", "orders", "--set", "local.retention.bytes=1")

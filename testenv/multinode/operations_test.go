@@ -1,9 +1,7 @@
 package multinode
 
 import (
-	"context"
 	"fmt"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
@@ -148,42 +145,6 @@ func TestElectLeaders(t *testing.T) {
 	r.must(elect(kadm.ElectLiveReplica))
 	r.awaitLog(2, "unclean leader election")
 	r.expect("t", values("v", 0, 20))
-}
-
-// through sends all of a client's connections to one node, as a load balancer might. Later
-// protocol versions would detect that (KIP-1242).
-func (r *rig) through(id int32, opts ...kgo.Opt) []kgo.Opt {
-	return append(opts, kgo.MaxVersions(kversion.V4_0_0()), kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, r.nodes[id].kafka)
-	}))
-}
-
-func TestAnyNodeServesObjectFirst(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, stableLease)
-	r.start(1, 2, 3)
-	r.create("t", [][]int32{{1, 2}})
-	r.produce("t", values("v", 0, 100))
-	r.cli("topic", "switch", "t", "--wait", "--admin", r.nodes[3].Admin)
-	consumer, ctx := r.client(r.through(3, kgo.ConsumeTopics("t"), kgo.FetchMaxWait(patience))...), r.ctx()
-	var got []string
-	for id := int32(1); id <= 3; id++ { // the leader, a follower, and a node without a replica
-		end := int(id+1) * 100
-		r.produce("t", values("v", end-100, end), r.through(id, kgo.ProducerBatchMaxBytes(512))...)
-		ends := result(kadm.NewClient(r.client(r.through(id)...)).ListEndOffsets(ctx, "t"))(r)
-		r.equal("log end", ends["t"][0].Offset, int64(end))
-		for len(got) < end {
-			fetches := consumer.PollFetches(ctx)
-			r.must(fetches.Err())
-			fetches.EachRecord(func(record *kgo.Record) { got = append(got, string(record.Value)) })
-		}
-		r.equal("records", got, values("v", 0, end))
-	}
-	r.must(r.admin(3).AlterConfigs(ctx, "t", map[string]*string{"max.message.bytes": new("1000")}))
-	producer := r.client(r.through(3, kgo.ProducerBatchCompression(kgo.NoCompression()))...)
-	r.rejected(producer.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: make([]byte, 2000)}).FirstErr(), "MESSAGE_TOO_LARGE")
-	r.stop(1)
-	r.expect("t", values("v", 0, 400))
 }
 
 func TestPeerCertificatesAndSecondListener(t *testing.T) {

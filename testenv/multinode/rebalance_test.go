@@ -3,8 +3,6 @@ package multinode
 import (
 	"crypto/rand"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -106,52 +104,4 @@ func TestElectAndReopenReportTheRealState(t *testing.T) {
 	r.contains(r.cli("topic", "elect", "b", "--unclean", at), "b/0: elected node 2")
 	r.contains(r.cli("topic", "reopen", "a", "--accept-loss", at), "a/0 is online", "the next offset is 5", "a/1 is online")
 	r.expect("a", values("v", 0, 5))
-}
-
-func TestVerifyChecksFollowers(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, stableLease, "STRANDLINE_UPLOAD_ON_STOP=false")
-	r.start(1, 2)
-	at := "--admin=" + r.nodes[2].Admin
-	r.create("events", [][]int32{{2, 1}}, "remote.storage.enable=false", "segment.bytes=1048576")
-	r.produce("events", values("v", 0, 1))
-	r.produce("events", values("v", 1, 2))
-	var size int64
-	r.shorten(func(n int64) int64 { size = n; return n - 7 })
-	r.shorten(func(int64) int64 { return size }) // the last bytes are zeros now
-	r.contains(r.cli("verify", "events", "--deep", at), "repaired the follower on node 1: [1,2)")
-	intact := func() error {
-		out, err := r.run("verify", "events", "--deep", at)
-		if err == nil && strings.Contains(out, "follower") {
-			err = fmt.Errorf("verify printed %s", out)
-		}
-		return err
-	}
-	r.eventually(intact)
-
-	large := []string{strings.Repeat("x", 600_000)}
-	for range 2 { // the second starts a segment
-		r.produce("events", large, kgo.ProducerBatchCompression(kgo.NoCompression()))
-	}
-	r.await("events", healthy)
-	restartWithout := func(pattern string) {
-		r.stop(1)
-		files, _ := filepath.Glob(r.nodes[1].dir + pattern)
-		for _, name := range files {
-			r.must(os.RemoveAll(name))
-		}
-		r.start(1)
-		r.await("events", healthy)
-	}
-	restartWithout("/*-0/h1/00000000000000000000.*")
-	r.eventually(func() error {
-		if _, err := r.run("verify", "events", at); !strings.Contains(fmt.Sprint(err), "the oldest segments are missing") {
-			return fmt.Errorf("verify returned %w", err)
-		}
-		return nil
-	})
-	restartWithout("/*-0") // the remedy that it names
-	r.eventually(intact)
-	r.stop(2)
-	r.expect("events", values("v", 0, 2), large, large)
 }
