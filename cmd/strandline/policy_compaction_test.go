@@ -124,6 +124,9 @@ func TestFaultyCompactionPolicyDropsNothing(t *testing.T) {
 		s.rejected(1, "E_TRAP", "topic", "compact", "c/0")
 	}
 	s.rejected(1, "E_QUARANTINE", "topic", "compact", "c/0")
+	if out := s.must("policy", "journal", "c"); strings.Count(out, "E_TRAP") != 5 {
+		t.Errorf("want the five failures in:\n%s", out)
+	}
 	s.must("topic", "config", "c", "--unset", "strandline.compaction.policy", "--set", "strandline.compaction.policy.shadow=faulty")
 	s.shows("2 records kept, 1 superseded", "topic", "compact", "c/2")
 	s.shows("the shadow policy failed: run policy faulty", "policy", "status", "c")

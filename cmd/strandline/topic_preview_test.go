@@ -46,6 +46,17 @@ func TestCompactionSettingsArePreviewed(t *testing.T) {
 	}
 }
 
+func TestDeletingOnlySecondCopiesNeedsConfirmation(t *testing.T) {
+	s := manualCompaction(t, "1")
+	s.writeKeys(0, "a", "a")
+	s.must("topic", "compact", "c")
+	disable := []string{
+		"topic", "config", "c", "--set", "remote.storage.enable=false", "--set", "remote.log.delete.on.disable=true",
+	}
+	s.rejected(2, "c/0: no records", disable...)
+	s.must(append(disable, "--yes")...)
+}
+
 func TestOnlyYesConfirms(t *testing.T) {
 	for answer, want := range map[string]bool{"y\n": true, " YES\r\n": true, "n\n": false, "\n": false, "": false, "yes?\n": false} {
 		c := &cobra.Command{}

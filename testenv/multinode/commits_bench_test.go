@@ -77,3 +77,9 @@ func BenchmarkOffsetCommitLoad(b *testing.B) {
 	stop()
 	committers.Wait()
 }
+
+func (r *rig) reassign(adm *kadm.Client, topic string, replicas ...int32) error {
+	r.t.Helper()
+	req := kadm.AlterPartitionAssignmentsReq{topic: {0: replicas}}
+	return result(adm.AlterPartitionAssignments(r.ctx(), req))(r)[topic][0].Err
+}

@@ -3,7 +3,9 @@ package multinode
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -135,4 +137,20 @@ func TestEraseOnABusyCluster(t *testing.T) {
 	if err != nil || kept.Records != keys {
 		t.Errorf("%d records are left, want %d: %v", kept.Records, keys, err)
 	}
+}
+
+// storedOn reports whether a file in a node's data directory contains text.
+func (r *rig) storedOn(id int32, text string) (found bool) {
+	r.must(filepath.WalkDir(r.nodes[id].dir, func(name string, e fs.DirEntry, err error) error {
+		var content []byte
+		if err == nil && e.Type().IsRegular() {
+			content, err = os.ReadFile(name)
+		}
+		found = found || bytes.Contains(content, []byte(text))
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	}))
+	return found
 }

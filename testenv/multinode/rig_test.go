@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -297,4 +298,46 @@ func (r *rig) rejected(err error, want string) {
 	if err == nil || !strings.Contains(err.Error(), want) {
 		r.t.Fatalf("got %v, want an error with %q", err, want)
 	}
+}
+
+// result fails the test if a call returns an error: result(f())(r).
+func result[T any](value T, err error) func(*rig) T {
+	return func(r *rig) T {
+		r.t.Helper()
+		r.must(err)
+		return value
+	}
+}
+
+func (r *rig) equal(what string, got, want any) {
+	r.t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		r.t.Fatalf("%s: got %+v, want %+v", what, got, want)
+	}
+}
+
+func (r *rig) contains(text string, parts ...string) {
+	r.t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(strings.Join(strings.Fields(text), " "), part) {
+			r.t.Fatalf("%q is not in:\n%s", part, text)
+		}
+	}
+}
+
+// stableLease keeps a busy machine from causing elections in tests that expect none.
+const stableLease = "STRANDLINE_CLUSTER_LEASE=60s"
+
+func wantText(text string, parts ...string) error {
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			return fmt.Errorf("%q is not in %q", part, text)
+		}
+	}
+	return nil
+}
+
+func (r *rig) awaitLog(id int32, parts ...string) {
+	r.t.Helper()
+	r.eventually(func() error { return wantText(r.nodes[id].Log(), parts...) })
 }
