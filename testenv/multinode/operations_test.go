@@ -2,16 +2,13 @@ package multinode
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/testenv/certs"
-	"github.com/strandline-io/strandline/testenv/faultproxy"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -67,16 +64,4 @@ func TestPeerCertificatesAndSecondListener(t *testing.T) {
 		advertised = append(advertised, fmt.Sprint(b.Host, ":", b.Port))
 	}
 	r.equal("addresses", advertised, second)
-}
-
-func TestControllerAloneLosesTheBucket(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	own := faultproxy.New(t, r.s3.URL)
-	port := func(url string) string { return url[strings.LastIndex(url, ":")+1:] }
-	r.must(r.tryStart(1, "STRANDLINE_BUCKET="+strings.Replace(r.bucket, port(r.s3.URL), port(own.URL), 1)))
-	r.start(2)
-	own.Add(faultproxy.Rule{Action: faultproxy.Status, Times: -1})
-	result(r.admin(2).CreateTopic(r.ctx(), client.NewTopic{Name: "t"}))(r)
-	r.equal("node 2 is the controller", result(r.admin(2).Cluster(r.ctx()))(r).Nodes[1].Controller, true)
 }

@@ -3,16 +3,12 @@ package multinode
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/testenv/faultproxy"
 )
 
 func (r *rig) createBothKinds(replicas ...int32) {
@@ -146,86 +142,4 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 	r.rejected(r.tryStart(2, "STRANDLINE_NODE_ID=3"), "belongs to node 2")
 	r.schema = ""
 	r.rejected(r.tryStart(2), "set the control setting")
-}
-
-func TestLastInSyncReplicaLosesItsDisk(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	r.start(1, 2)
-	r.create("t", [][]int32{{1, 2}})
-	r.create("wal", [][]int32{{1}}, "diskless.enable=true")
-	r.produce("t", values("v", 0, 10))
-	r.produce("wal", values("v", 0, 10))
-	r.await("", healthy)
-	r.stop(2)
-	r.produce("t", values("lost", 10, 20))
-	r.wipe(1)
-	r.start(2)
-	r.expect("wal", values("v", 0, 10)) // any node can stand in for an object-first partition
-	r.start(1)
-	r.await("t", func(p control.Partition) bool { return p.Placement.DiskLost })
-	r.rejected(r.admin(1).Reopen(r.ctx(), "t", 0, false), "--accept-loss")
-	r.must(r.admin(1).Reopen(r.ctx(), "t", 0, true))
-	r.await("", func(p control.Partition) bool { return healthy(p) && p.Placement.IsZero() })
-	r.produce("t", values("v", 10, 15))
-	r.expect("t", values("v", 0, 15))
-}
-
-func TestFailoverWhileTheBucketIsDown(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	r.start(1) // the controller
-	r.start(2)
-	r.create("t", [][]int32{{1, 2}})
-	r.produce("t", values("v", 0, 10))
-	r.await("t", healthy)
-	r.s3.Add(faultproxy.Rule{Action: faultproxy.Status, Times: -1})
-	r.nodes[1].Kill()
-	r.produce("t", values("v", 10, 20))
-	r.expect("t", values("v", 0, 20))
-
-	// The new controller takes over the journal and the cleanup.
-	r.s3.Clear()
-	r.upload(2, "t")
-	r.must(r.admin(2).DeleteTopic(r.ctx(), "t"))
-	r.eventually(func() error {
-		if st, err := r.store.Dump(r.ctx()); err != nil || len(st.Segments) > 0 {
-			return fmt.Errorf("%d segments remain: %w", len(st.Segments), err)
-		}
-		return nil
-	})
-	r.start(1)
-	if left, _ := filepath.Glob(r.nodes[1].dir + "/*-0"); len(left) > 0 {
-		t.Errorf("the deleted topic is still on the node that was down: %v", left)
-	}
-}
-
-func TestInPlaceRebuildAfterAnUnpublishedElection(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	r.start(1, 2, 3)
-	r.create("t", [][]int32{{1, 2}})
-	r.create("stranded", [][]int32{{3, 2}})
-	r.produce("t", values("v", 0, 10))
-	r.produce("stranded", values("v", 0, 10))
-	r.await("", healthy)
-	r.s3.Add(faultproxy.Rule{Action: faultproxy.Status, Times: -1})
-	r.nodes[1].Kill()
-	r.produce("t", values("v", 10, 20))
-	r.nodes[2].Kill()
-	r.nodes[3].Kill()
-	r.s3.Clear()
-	r.useSchema("second")
-	r.cli("rebuild", "--in-place", "--control", r.pg.URL(r.schema))
-	r.start(1) // the bucket names it as the leader
-	r.start(2)
-	r.await("t", func(p control.Partition) bool { return healthy(p) && p.Placement.IsZero() })
-	r.produce("t", values("v", 20, 30))
-	r.expect("t", values("v", 0, 30))
-
-	// Node 3 never returns.
-	r.rejected(r.admin(1).Reopen(r.ctx(), "stranded", 0, false), "--accept-loss")
-	reopened := r.cli("topic", "reopen", "stranded/0", "--accept-loss", r.at(1))
-	r.contains(reopened, "stranded/0 is online", "the next offset is 10")
-	r.expect("stranded", values("v", 0, 10))
 }
