@@ -4,7 +4,6 @@ package multinode
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"reflect"
@@ -283,14 +282,6 @@ func (r *rig) expect(topic string, want ...[]string) {
 			r.t.Fatalf("%s: read %d of %d records", topic, next, len(all))
 		}
 	}
-}
-
-// upload closes and uploads the active segment of partition 0.
-func (r *rig) upload(id int32, topic string) {
-	r.t.Helper()
-	r.eventually(func() error {
-		return errors.Join(r.admin(id).Roll(r.ctx(), topic, 0), r.admin(id).Copy(r.ctx(), topic, 0, true))
-	})
 }
 
 func (r *rig) rejected(err error, want string) {

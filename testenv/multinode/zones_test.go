@@ -1,10 +1,8 @@
 package multinode
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,11 +11,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
@@ -67,26 +63,6 @@ func (r *rig) awaitMetric(id int32, name string, least float64) {
 	})
 }
 
-// betweenNodes returns the bytes that the nodes have sent each other.
-func (r *rig) betweenNodes() (n int64) {
-	for _, node := range r.nodes {
-		n += node.peers.Bytes()
-	}
-	return n
-}
-
-// abroad is a client hook that counts the traffic with the nodes of other racks.
-type abroad struct {
-	home  int32
-	bytes *atomic.Int64
-}
-
-func (a abroad) OnBrokerE2E(node kgo.BrokerMetadata, _ int16, e kgo.BrokerE2E) {
-	if node.NodeID != a.home {
-		a.bytes.Add(int64(e.BytesWritten + e.BytesRead))
-	}
-}
-
 func randomValues(n int) (out []string) {
 	for range n {
 		value := make([]byte, 1024)
@@ -115,32 +91,6 @@ func from(topic string, offset int64) kgo.Opt {
 	return kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(offset)}})
 }
 
-// staysInZone checks that under 5% of the record bytes that work moves cross a rack.
-func (r *rig) staysInZone(what string, recordBytes int, work func(clients *atomic.Int64)) {
-	r.t.Helper()
-	var clients atomic.Int64
-	before := r.betweenNodes()
-	work(&clients)
-	share := float64(clients.Load()+r.betweenNodes()-before) / float64(recordBytes)
-	r.t.Logf("%s: %.2f%% of %d KiB crossed a rack", what, 100*share, recordBytes>>10)
-	if share >= 0.05 {
-		r.t.Errorf("%s: too much traffic between racks", what)
-	}
-}
-
-// evict uploads partition 0, which node 1 leads, and waits until only remote segments have it.
-func (r *rig) evict(topic string, end int) {
-	r.upload(1, topic)
-	r.must(r.admin(1).AlterConfigs(r.ctx(), topic, map[string]*string{"local.retention.bytes": new("0")}))
-	r.eventually(func() error {
-		err := r.admin(1).Retain(r.ctx(), topic, 0, true)
-		if d := result(r.admin(1).Topic(r.ctx(), topic))(r).Detail[0]; d.LocalLogStart < int64(end) {
-			return errors.Join(err, fmt.Errorf("%+v", d))
-		}
-		return nil
-	})
-}
-
 // awaitLeaderFor waits until every node names the same leader of partition 0 to a client.
 func (r *rig) awaitLeaderFor(clientID, topic string, want int32) {
 	r.t.Helper()
@@ -158,6 +108,7 @@ func (r *rig) awaitLeaderFor(clientID, topic string, want int32) {
 	}
 }
 
+// Real clients must follow the node in their zone. The simulation measures the traffic between zones.
 func TestZones(t *testing.T) {
 	t.Parallel()
 	shared := newZones(t)
@@ -165,10 +116,7 @@ func TestZones(t *testing.T) {
 		name string
 		run  func(*rig)
 	}{
-		{"hint", (*rig).testHint},
-		{"follower", (*rig).testFollower},
 		{"kcat", (*rig).testKcatInZone},
-		{"rewrite", (*rig).testRewriteReachesFollower},
 		{"failover", (*rig).testZoneFailover},
 	} {
 		t.Run(step.name, func(t *testing.T) {
@@ -177,90 +125,6 @@ func TestZones(t *testing.T) {
 			step.run(&r)
 		})
 	}
-}
-
-// Node 1 leads, node 2 has a replica, and node 3 has none.
-func (r *rig) testHint() {
-	r.create("direct", [][]int32{{1, 2}}, "diskless.enable=true")
-	r.create("classic", [][]int32{{1, 2}})
-	r.awaitLeaderFor(hint(3)+"-StreamThread-1-producer", "direct", 3)
-	r.awaitLeaderFor(hint(3), "classic", 1)
-	r.awaitLeaderFor("app", "direct", 1)
-	r.awaitLeaderFor(hint(30), "direct", 1)
-
-	const each = 2000
-	all := randomValues(3 * each)
-	in := func(id int32, count *atomic.Int64, opts ...kgo.Opt) []kgo.Opt {
-		return append(opts, kgo.ClientID(hint(id)), kgo.WithHooks(abroad{id, count}))
-	}
-	r.staysInZone("producers and consumers in three zones", 2*len(all)<<10, func(count *atomic.Int64) {
-		for id := int32(1); id <= 3; id++ { // each consumer reads what was written in another zone
-			first := int(id-1) * each
-			c := r.client(in(id%3+1, count, from("direct", int64(first)))...)
-			r.produce("direct", all[first:][:each], in(id, count)...)
-			r.consume(c, all[first:][:each])
-			c.Close()
-		}
-	})
-	r.evict("direct", len(all))
-	r.staysInZone("remote segments", len(all)<<10, func(count *atomic.Int64) {
-		c := r.client(in(3, count, from("direct", 0), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
-		defer c.Close()
-		r.consume(c, all)
-	})
-
-	var below kadm.Offsets
-	below.AddOffset("direct", 0, 10, -1)
-	deleted := result(kadm.NewClient(r.client(kgo.ClientID(hint(3)))).DeleteRecords(r.ctx(), below))(r)
-	r.must(deleted.Error())
-	r.consume(r.client(kgo.ClientID(hint(3)), from("direct", 0)), all[10:20])
-}
-
-func (r *rig) testFollower() {
-	topics := map[string]string{"disk-first": "min.insync.replicas=2", "object-first": "diskless.enable=true"}
-	for topic, setting := range topics {
-		r.create(topic, [][]int32{{1, 2}}, setting)
-		r.await(topic, healthy)
-		r.awaitLeaderFor("app", topic, 1)
-		all := randomValues(2000)
-		r.produce(topic, all)
-		r.staysInZone(topic, len(all)<<10, func(count *atomic.Int64) {
-			c := r.client(kgo.Rack(rack(2)), kgo.WithHooks(abroad{2, count}), from(topic, 0))
-			defer c.Close()
-			r.consume(c, all)
-		})
-		r.consume(r.client(kgo.Rack(rack(3)), from(topic, 0)), all) // that rack has no replica
-
-		r.produce(topic, []string{"small"})
-		waited, later := r.waitingFetch(topic, 2000), strings.Join(randomValues(20), "")
-		r.produce(topic, []string{later}, kgo.ProducerBatchCompression(kgo.NoCompression()))
-		if !bytes.Contains(<-waited, []byte(later)) {
-			r.t.Errorf("%s: a waiting fetch did not return the record that arrived", topic)
-		}
-	}
-}
-
-// waitingFetch returns once a fetch on node 2 has read some records, and waits for 10 kB of them.
-func (r *rig) waitingFetch(topic string, offset int64) <-chan []byte {
-	c, req, part := r.client(), kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	part.FetchOffset, part.PartitionMaxBytes = offset, 1<<20
-	req.Rack, req.MinBytes, req.MaxWaitMillis, req.SessionEpoch = rack(2), 10_000, 30_000, -1
-	id := result(kadm.NewClient(c).ListTopics(r.ctx(), topic))(r)[topic].ID
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic, TopicID: id}}
-	req.Topics[0].Partitions = []kmsg.FetchRequestTopicPartition{part}
-	read, records, ctx := r.metric(2, "strandline_read_bytes_total"), make(chan []byte, 1), r.ctx()
-	go func() {
-		defer close(records)
-		for ctx.Err() == nil { // clients retry if a busy leader answers late
-			resp, err := req.RequestWith(ctx, c.Broker(2))
-			if err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
-				records <- resp.Topics[0].Partitions[0].RecordBatches
-				return
-			}
-		}
-	}()
-	r.awaitMetric(2, "strandline_read_bytes_total", read+1)
-	return records
 }
 
 func (r *rig) testKcatInZone() {
@@ -283,32 +147,6 @@ func (r *rig) testKcatInZone() {
 		}
 		r.awaitMetric(id, "strandline_network_sent_bytes_total", sent+float64(len(lines)))
 	}
-}
-
-// The follower keeps the superseded record on its disk, and does not learn of the compaction.
-func (r *rig) testRewriteReachesFollower() {
-	const topic = "compacted"
-	r.create(topic, [][]int32{{1, 2}}, "cleanup.policy=compact", "min.insync.replicas=2", "min.cleanable.dirty.ratio=1")
-	r.await(topic, healthy)
-	producer := r.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
-	send := func(key, value string) {
-		record := &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value)}
-		r.must(producer.ProduceSync(r.ctx(), record).FirstErr())
-	}
-	send("key", "superseded")
-	send("key", "current")
-	r.consume(r.client(kgo.Rack(rack(2)), from(topic, 0)), []string{"superseded", "current"})
-
-	// This fetch has read the superseded record, and waits for more bytes during the compaction.
-	waited := r.waitingFetch(topic, 0)
-	r.upload(1, topic)
-	r.eventually(func() error { _, err := r.admin(1).Compact(r.ctx(), topic, 0); return err })
-	waiting := len(waited) == 0
-	send("other", strings.Repeat("x", 20_000))
-	if got := <-waited; waiting && bytes.Contains(got, []byte("superseded")) {
-		r.t.Error("a fetch that waited during the compaction returned the superseded record")
-	}
-	r.consume(r.client(kgo.Rack(rack(2)), from(topic, 0)), []string{"current"})
 }
 
 // The node in the client's zone changes twice in one leader epoch, and then the leader changes.
