@@ -43,7 +43,8 @@ func TestAdminAPIOnAnyNode(t *testing.T) {
 		w.equal([]int64{topic.Detail[0].LogEnd, topic.Detail[1].RemoteEnd}, ends)
 		w.equal(topic.Assignments[1].Leader, b.id)
 		cost := checked(api.Cost(ctx))(w).Topics[0]
-		w.require(cost.Writes > 0 && cost.StoredBytes > topic.Detail[1].RemoteBytes, "the cost lacks the upload: %+v", cost)
+		w.require(cost.Writes > 0 && cost.StoredBytes > topic.Detail[1].RemoteBytes,
+			"the cost lacks the upload: %+v", cost)
 		w.equal(checked(api.Sweep(ctx, true, false))(w).Objects, 2)
 		effects := checked(api.CheckConfigs(ctx, "t", changesTo(settings{"retention.bytes": "0"})))(w)
 		w.equal(effects[len(effects)-1].NewLogStart, ends[1])
@@ -61,7 +62,8 @@ func TestAdminAPIOnAnyNode(t *testing.T) {
 		}
 
 		w.switchTopic(api, "t")
-		w.awaitEqual("the log end", func() any { return checked(api.SwitchStatus(ctx, "t"))(w).Partitions[1].LogEnd }, 1)
+		logEnd := func() any { return checked(api.SwitchStatus(ctx, "t"))(w).Partitions[1].LogEnd }
+		w.awaitEqual("the log end", logEnd, 1)
 
 		w.createOn("lone", nil, b)
 		w.stopNodes(b)
@@ -78,7 +80,8 @@ func (w *world) checkForwardedRecords(api *admin.Client) (ends [2]int64) {
 	for i := range 20 {
 		records = append(records, admin.Record{Key: fmt.Append(nil, "k", i), Headers: headers})
 	}
-	_, err := api.Produce(w.ctx, "t", append(records, admin.Record{Key: []byte("large"), Value: make([]byte, 2<<20)})...)
+	large := admin.Record{Key: []byte("large"), Value: make([]byte, 2<<20)}
+	_, err := api.Produce(w.ctx, "t", append(records, large)...)
 	w.rejected(err, "too large")
 	for _, written := range checked(api.Produce(w.ctx, "t", records...))(w) {
 		w.equal(written.Offset, ends[written.Partition]) // the rejected request wrote nothing

@@ -44,7 +44,8 @@ func TestUserChangeRetriedOnAnotherNodeIsPublished(t *testing.T) {
 		}
 		before := snapshots()
 		err := b.admin().DeleteUser(w.ctx, "ana")
-		w.require(err != nil && snapshots() > before, "the retry returned %v after %d snapshots", err, snapshots()-before)
+		written := snapshots() - before
+		w.require(err != nil && written > 0, "the retry returned %v after %d snapshots", err, written)
 	})
 }
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/wasm"
@@ -79,7 +78,7 @@ func TestErasedKeyLeavesEveryUntieredReplica(t *testing.T) {
 		}
 		assign := func(replicas ...int32) {
 			w.must(a.reassign(p, replicas...))
-			w.awaitRow("the reassignment", p, func(row control.Partition) bool { return len(row.Replicas) == len(replicas) })
+			w.awaitEqual("the reassignment", func() any { return len(p.row().Replicas) }, len(replicas))
 		}
 		w.stopNodes(c)
 		assign(a.id, b.id)
@@ -125,6 +124,7 @@ func TestQuarantineAndJournalSurviveALeaderChange(t *testing.T) {
 		for _, entry := range checked(b.admin().PolicyJournal(w.ctx, "table", 20, false))(w) {
 			failures = append(failures, entry.Error)
 		}
-		w.require(strings.Count(fmt.Sprint(failures), "E_TRAP") == 5, "want the first leader's five failures: %q", failures)
+		w.require(strings.Count(fmt.Sprint(failures), "E_TRAP") == 5,
+			"want the first leader's five failures: %q", failures)
 	})
 }

@@ -123,7 +123,8 @@ func TestVerifyChecksFollowers(t *testing.T) {
 		// verify returns the findings on a, over all pages.
 		verify := func(deep bool) (found admin.VerifiedFollower, err error) {
 			for page := (admin.Verified{}); page.Next >= 0; {
-				if page, err = b.admin().Verify(w.ctx, "events", 0, admin.Verify{From: page.Next, Deep: deep}); err != nil {
+				page, err = b.admin().Verify(w.ctx, "events", 0, admin.Verify{From: page.Next, Deep: deep})
+				if err != nil {
 					return found, err
 				}
 				w.require(len(page.Unreadable) == 0, "the leader reports %+v", page)

@@ -28,8 +28,9 @@ func (m *machine) reassign(p *partition, replicas ...int32) error {
 // reassignment returns the replicas that p is gaining and losing, as m lists them.
 func (m *machine) reassignment(p *partition) string {
 	resp := ask[*kmsg.ListPartitionReassignmentsResponse](m, &kmsg.ListPartitionReassignmentsRequest{
-		TimeoutMillis: 2000,
-		Topics:        []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: p.topic.name, Partitions: []int32{p.index}}},
+		TimeoutMillis: 2000, Topics: []kmsg.ListPartitionReassignmentsRequestTopic{{
+			Topic: p.topic.name, Partitions: []int32{p.index},
+		}},
 	})
 	m.w.must(kerr.ErrorForCode(resp.ErrorCode))
 	for _, topic := range resp.Topics {
@@ -78,7 +79,9 @@ func TestReassignAndRemoveNode(t *testing.T) {
 		w.rejected(b.admin().RemoveNode(w.ctx, a.id), "has replicas")
 		w.startNodes(c)
 		for _, moved := range []*partition{p, wal} {
-			w.awaitRow("the move", moved, func(row control.Partition) bool { return settledRow(row) && row.Leader == 3 })
+			w.awaitRow("the move", moved, func(row control.Partition) bool {
+				return settledRow(row) && row.Leader == c.nodeID()
+			})
 		}
 		w.wantValues(p, values...)
 		w.wantValues(wal, values[:10]...)
@@ -93,7 +96,8 @@ func TestReassignAndRemoveNode(t *testing.T) {
 		add := func(replicas ...int32) error {
 			resp := ask[*kmsg.CreatePartitionsResponse](b, &kmsg.CreatePartitionsRequest{
 				Version: 3, TimeoutMillis: 2000, Topics: []kmsg.CreatePartitionsRequestTopic{{
-					Topic: "t", Count: 2, Assignment: []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: replicas}},
+					Topic: "t", Count: 2,
+					Assignment: []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: replicas}},
 				}},
 			})
 			return kerr.ErrorForCode(resp.Topics[0].ErrorCode)

@@ -3,7 +3,6 @@ package simulation
 // Disabling remote storage for a replicated, compacted topic.
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -29,7 +28,7 @@ func TestDisablingRemoteStorageKeepsACompactedLogOnEveryReplica(t *testing.T) {
 			err := a.compact(p) // it is rejected until the remote segments are deleted
 			for _, m := range w.machines {
 				if erased, kept := m.stores("42/email"), m.stores("7/email value"); erased || !kept {
-					err = errors.Join(err, fmt.Errorf("%s stores the erased key: %t, the kept key: %t", m.name, erased, kept))
+					return fmt.Errorf("%s stores the erased key: %t, the kept key: %t", m.name, erased, kept)
 				}
 			}
 			return err

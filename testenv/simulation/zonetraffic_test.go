@@ -250,7 +250,8 @@ func (z *zones) waitingFetch(p *partition, from int64) <-chan []byte {
 	z.tasks.Go(func() {
 		defer close(records)
 		a.request("a waiting fetch of", func(node int32) error {
-			part := checked(send[*kmsg.FetchResponse](a.client, node, time.Minute, req))(z.world).Topics[0].Partitions[0]
+			resp := checked(send[*kmsg.FetchResponse](a.client, node, time.Minute, req))(z.world)
+			part := resp.Topics[0].Partitions[0]
 			if part.ErrorCode == 0 {
 				records <- part.RecordBatches
 			}
