@@ -1,4 +1,9 @@
 // Package multinode tests clusters of real processes on PostgreSQL.
+//
+// These tests are expensive. A test belongs here only if its subject is PostgreSQL, a signal, a released
+// binary, TLS on real sockets, a real file system, a third-party client, or the output of a command that
+// needs a cluster. Failover, drain, reassignment and rebuild also run here, to cover the PostgreSQL store.
+// A test that only stops or kills nodes is a scenario of package simulation.
 package multinode
 
 import (
