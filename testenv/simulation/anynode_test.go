@@ -64,16 +64,16 @@ func (a *application) pipeline(batches [][]batch.Record) {
 	}
 }
 
-// switchTopic switches a topic to object-first, and returns the final status.
-func (w *world) switchTopic(api *admin.Client, topic string) (status admin.SwitchStatus) {
+// switchTopic switches a topic to object-first, and waits until the switch is done.
+func (w *world) switchTopic(api *admin.Client, topic string) {
 	checked(api.Switch(w.ctx, topic, admin.Switch{Action: admin.SwitchStart}))(w)
-	w.retry("the switch", func() (err error) {
-		if status, err = api.SwitchStatus(w.ctx, topic); err == nil && !status.Done {
+	w.retry("the switch", func() error {
+		status, err := api.SwitchStatus(w.ctx, topic)
+		if err == nil && !status.Done {
 			err = fmt.Errorf("the status is %+v", status)
 		}
 		return err
 	})
-	return status
 }
 
 func TestAnyNodeServesObjectFirst(t *testing.T) {
