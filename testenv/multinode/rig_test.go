@@ -1,12 +1,17 @@
 // Package multinode tests clusters of real processes on PostgreSQL.
+//
+// These tests are expensive. A test belongs here only if its subject is PostgreSQL, a signal, a released
+// binary, TLS on real sockets, a real file system, a third-party client, or the output of a command that
+// needs a cluster. Failover, drain, reassignment and rebuild also run here, to cover the PostgreSQL store.
+// A test that only stops or kills nodes is a scenario of package simulation.
 package multinode
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -284,17 +289,51 @@ func (r *rig) expect(topic string, want ...[]string) {
 	}
 }
 
-// upload closes and uploads the active segment of partition 0.
-func (r *rig) upload(id int32, topic string) {
-	r.t.Helper()
-	r.eventually(func() error {
-		return errors.Join(r.admin(id).Roll(r.ctx(), topic, 0), r.admin(id).Copy(r.ctx(), topic, 0, true))
-	})
-}
-
 func (r *rig) rejected(err error, want string) {
 	r.t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
 		r.t.Fatalf("got %v, want an error with %q", err, want)
 	}
+}
+
+// result fails the test if a call returns an error: result(f())(r).
+func result[T any](value T, err error) func(*rig) T {
+	return func(r *rig) T {
+		r.t.Helper()
+		r.must(err)
+		return value
+	}
+}
+
+func (r *rig) equal(what string, got, want any) {
+	r.t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		r.t.Fatalf("%s: got %+v, want %+v", what, got, want)
+	}
+}
+
+func (r *rig) contains(text string, parts ...string) {
+	r.t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(strings.Join(strings.Fields(text), " "), part) {
+			r.t.Fatalf("%q is not in:\n%s", part, text)
+		}
+	}
+}
+
+// stableLease keeps a busy machine from causing elections in tests that expect none.
+const stableLease = "STRANDLINE_CLUSTER_LEASE=60s"
+
+func wantText(text string, parts ...string) error {
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			return fmt.Errorf("%q is not in %q", part, text)
+		}
+	}
+	return nil
+}
+
+func (r *rig) awaitLog(id int32, parts ...string) {
+	r.t.Helper()
+	r.eventually(func() error { return wantText(r.nodes[id].Log(), parts...) })
 }
