@@ -10,6 +10,7 @@
 //	c.Start(1)
 //	c.AwaitInSync("orders", 0, 1, 2, 3)
 //
-// Package simulation tests the real controller on a fake clock, and package multinode with processes
-// and PostgreSQL.
+// Use it for tests that need real sockets or files, such as those of third-party clients. Other tests
+// of a cluster belong in package simulation, which runs the real controller on a fake clock, or in
+// package multinode, which runs processes and PostgreSQL.
 package cluster

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/testenv/internal/memnet"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -40,6 +41,10 @@ type machine struct {
 
 	pauses atomic.Int32
 	onDisk atomic.Pointer[func()] // called after each change of the disk, before the node learns of it
+
+	// These two take effect only with tapFetches.
+	muted     atomic.Bool                            // holds its replica fetches and their responses
+	onFetched atomic.Pointer[func([]replica.Answer)] // called before its replicas get a response
 }
 
 // process is one start of a node. Its goroutines outlive a kill for a moment, but they can no

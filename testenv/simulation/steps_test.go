@@ -44,6 +44,11 @@ func directedAfter(t *testing.T, prepare func(*world), play func(w *world, a, b,
 	})
 }
 
+// intercepting prepares a world in which f changes the dependencies of each process.
+func intercepting(f func(*machine, *gateway.Deps)) func(*world) {
+	return func(w *world) { w.intercept = f }
+}
+
 // manual leaves elected leaders in place, keeps lagging replicas in sync, and uploads nothing at a stop.
 func manual(c *gateway.Config) {
 	c.Cluster.BalanceDelay, c.Cluster.ReplicaLag, c.UploadOnStop = 0, time.Hour, false
@@ -254,6 +259,17 @@ func (w *world) elect(p *partition, m *machine) {
 	w.must(w.storeElection(p, m, false))
 	w.awaitLeader(p)
 	w.equal(p.row().Leader, m.id)
+}
+
+// failOver kills the in-sync replicas, starts another replica, and requests its unclean election.
+func (w *world) failOver(p *partition, to *machine, from ...*machine) {
+	w.crashNodes(from...)
+	w.startNodes(to)
+	w.await("the unclean election of "+to.name, func() bool {
+		w.electUnclean(p, to)
+		return w.leaderOf(p) == to
+	})
+	w.awaitLeader(p)
 }
 
 // storeElection commits an election to the database, bypassing the controller and all faults. Nodes

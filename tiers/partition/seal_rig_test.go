@@ -27,7 +27,7 @@ func (discardStore) Append(context.Context, int64, []byte) error           { ret
 func (discardStore) Checkpoint(context.Context, int64, []byte) error       { return nil }
 func (discardStore) Read(context.Context, int64) ([]byte, [][]byte, error) { return nil, nil, nil }
 
-// sharedWAL opens one WAL for all nodes of a test. In testenv/cluster each node has its own.
+// sharedWAL opens one WAL for all nodes of a test. In testenv/simulation each node has its own.
 func sharedWAL(t *testing.T) *wal.WAL {
 	t.Helper()
 	w, err := wal.Open(t.Context(), wal.Options{
