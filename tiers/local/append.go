@@ -364,11 +364,5 @@ func (l *Log) prepareClose() error {
 		return err
 	}
 	l.ExpireProducers()
-	if err := l.writeSnapshot(l.end, l.prods.snapshot()); err != nil {
-		return err
-	}
-	if err := l.o.FS.SyncDir(l.dir); err != nil {
-		return tiers.E(tiers.StorageFailed, "sync directory", l.dir, "%w", err)
-	}
-	return nil
+	return l.writeSnapshot(l.end, l.prods.snapshot())
 }

@@ -1,7 +1,9 @@
 package local
 
 import (
+	"errors"
 	"math"
+	"syscall"
 	"testing"
 	"time"
 
@@ -276,6 +278,25 @@ func TestProducerSnapshotOfCutHistory(t *testing.T) {
 	l = n.crash()
 	if _, dup, err := l.Producers().Check(idempotent(7, 0, 2, 0, 1), nil); dup || err != nil {
 		t.Errorf("sequence 2 comes next: duplicate %t, %v", dup, err)
+	}
+	n.close()
+}
+
+// Once the segments are evicted, the snapshot at the log end is the only copy of the producer state.
+func TestFailedCloseKeepsTheLastProducerSnapshot(t *testing.T) {
+	faulty := fsys.NewFaulty(mem.New())
+	n := newNode(t, faulty)
+	l := n.open()
+	must(t, put(l, build(t, batch.Builder{LeaderEpoch: 1, ProducerID: 7}, 0, 1)))
+	must(t, l.Roll())
+	must(t, l.DropBefore(1))
+	faulty.Add(fsys.Fault{Kinds: fsys.OpWrite, Name: snapshotSuffix, Err: syscall.ENOSPC})
+	if err := l.Close(); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatal(err)
+	}
+	must(t, n.disk.Close())
+	if _, dup, err := n.open().Producers().Check(idempotent(7, 0, 0, 0, 1), nil); !dup || err != nil {
+		t.Errorf("the batch is sent again: duplicate %t, %v", dup, err)
 	}
 	n.close()
 }

@@ -3,7 +3,6 @@ package local
 import (
 	"errors"
 	"io/fs"
-	"path"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -38,8 +37,13 @@ func (s *segment) toFiles() {
 	s.closed, s.offsets, s.times = true, nil, nil
 }
 
+// writeSnapshot writes a producer snapshot atomically, and syncs the directory. The file that it replaces
+// may be the only copy of the state, because the segments below it may have been evicted.
 func (l *Log) writeSnapshot(at tiers.Offset, b []byte) error {
-	return l.writeFile(path.Join(l.dir, fileName(at, snapshotSuffix)), b)
+	if err := fsys.WriteFileAtomic(l.o.FS, l.snapshotPath(at), b, filePerm); err != nil {
+		return tiers.E(tiers.StorageFailed, "write", l.snapshotPath(at), "%w", err)
+	}
+	return nil
 }
 
 // writeFile writes and syncs a file in place. The write is not atomic, so recovery must validate
