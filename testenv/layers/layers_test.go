@@ -100,6 +100,7 @@ var arrows = map[string]string{
 	// Typed values and terminal output, shared with cmd.
 	"gateway/human": "",
 
+	"internal/await":            "",
 	"internal/pause":            "",
 	"internal/invariants":       "",
 	"gateway/internal/txnstate": "seal tiers tiers/partition gateway/control",
