@@ -75,6 +75,9 @@ func (w *world) erased(p *partition, _ view) error {
 	for deadline := time.Now().Add(patience); !request.Ended() && time.Now().Before(deadline) && w.sleep(250*time.Millisecond); {
 		all, err := w.admin().Erases(w.ctx, p.topic.name)
 		if i := slices.IndexFunc(all, func(e admin.Erase) bool { return e.ID == request.ID }); i >= 0 {
+			if now := all[i]; !slices.Equal(now.Waiting, request.Waiting) {
+				w.note("erase request %s is %s: %s", now.ID, now.State, strings.Join(now.Waiting, "; "))
+			}
 			request = all[i]
 		} else if err == nil {
 			p.fail("erase request %s is lost", request.ID)

@@ -42,14 +42,13 @@ type logCleaner struct {
 	unconfirmed bool
 
 	erases          []*eraseCall            // they precede other passes
-	reloads         []chan<- error          // callers of ReloadSegments
+	reloads         []chan<- error          // callers of ReloadSegments, and a pass that waits for the catalog
 	confirms        []chan<- error          // callers of ConfirmCompaction, until the pass ends
 	waiting, served []passCall              // callers of Compact, for the next and the current pass
 	running         *cleanJob               // nil between passes
 	publishing      bool                    // the pass only waits for its snapshot
 	cancelErasure   context.CancelCauseFunc // ends the pass's wait for followers; may be nil
 	committing      chan struct{}           // non-nil during a remote replacement; closed after it
-	awaitsReload    chan<- error            // the pass, while it waits for the catalog; has capacity 1
 }
 
 // passCall is a caller that waits for a pass.
@@ -101,10 +100,6 @@ func (cl *logCleaner) nextDeadline(s *state) time.Time {
 }
 
 func (cl *logCleaner) reloaded(_ *state, err error) {
-	if cl.awaitsReload != nil {
-		cl.awaitsReload <- err
-		cl.awaitsReload = nil
-	}
 	if notifyAll(&cl.reloads, err); err != nil {
 		cl.failWaiting(err)
 	}

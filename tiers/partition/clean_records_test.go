@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -438,5 +439,45 @@ func TestEraseBoundNeedsTheLease(t *testing.T) {
 		lost.Store(true)
 		_, err := r.o.EraseBound(r.t.Context())
 		wantKind(r.t, err, tiers.NotLeader)
+	})
+}
+
+// interruptedRewrites calls interrupt instead of the first replacement.
+type interruptedRewrites struct {
+	RewriteRegistry
+	interrupt func() error
+}
+
+func (w *interruptedRewrites) ReplaceSegments(
+	ctx context.Context, f Fence, seg tiers.RemoteSegment, old []tiers.SegmentID,
+) error {
+	if interrupt := w.interrupt; interrupt != nil {
+		w.interrupt = nil
+		return interrupt()
+	}
+	return w.RewriteRegistry.ReplaceSegments(ctx, f, seg, old)
+}
+
+// The pass continues with the second segment, while another request waits for a reload.
+func TestEraseOutlastsATrimOfTheSegmentThatItRewrites(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		reloaded, earlier := make(chan error, 1), r.tweak
+		ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
+		defer cancel()
+		rewrites := &interruptedRewrites{r.rows, func() error {
+			_, err := r.o.DeleteRecords(ctx, 2)
+			go func() { reloaded <- r.o.ReloadSegments(ctx) }()
+			synctest.Wait()
+			return errors.Join(err, errors.New("the old segment is gone"))
+		}}
+		r.tweak = func(d *Deps) { earlier(d); d.Cleaner.Rewrites = rewrites }
+		r.config.Compaction = Compaction{}
+		r.restart()
+		r.write("x=secret a=1 | x=secret b=1 |")
+		_, err := r.o.EraseKeys(ctx, r.eraseBound())
+		r.must(err)
+		r.must(<-reloaded)
+		r.wantValues("3:1")
+		r.erase(r.eraseBound())
 	})
 }

@@ -120,7 +120,8 @@ func TestM1RewriteWaitsForAReload(t *testing.T) {
 	for len(result) == 0 {
 		select {
 		case m := <-l.mail:
-			if l.step(m.step); l.s.cleaner.awaitsReload != nil {
+			l.step(m.step)
+			if len(l.s.cleaner.reloads) > 0 {
 				l.step(reload.run(t.Context(), l.tools()).on)
 			}
 			close(m.ran)

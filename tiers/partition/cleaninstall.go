@@ -34,8 +34,7 @@ func (s *state) swap(c *local.Cleaned) error {
 	return err
 }
 
-// Install implements cleaner.Host. If it fails after its first row write, cleanDone reports the
-// unknown outcome to the catalog.
+// Install implements cleaner.Host. If it fails after its first row write, abandonRewrite must follow.
 func (p *cleanPass) Install(
 	ctx context.Context, out *local.Cleaned, f *local.SegmentFiles, old []tiers.SegmentID,
 ) (err error) {
@@ -111,11 +110,12 @@ func (p *cleanPass) whenSettled(ctx context.Context, step func(*state)) error {
 	for {
 		var reloaded chan error
 		err := p.ifValid(ctx, func(s *state) error {
+			s.cleaner.abandonRewrite(s) // an erase pass continues if the failed segment has expired
 			if s.catalog.Settled() {
 				step(s)
 			} else {
 				reloaded = make(chan error, 1)
-				s.cleaner.awaitsReload = reloaded
+				s.cleaner.reloads = append(s.cleaner.reloads, reloaded)
 			}
 			return nil
 		})
@@ -144,4 +144,13 @@ func (cl *logCleaner) beginRewrite(s *state, seg local.Segment) attempt {
 	a := attempt{Segment: s.newSegment(like, lineage), fence: s.fence()}
 	a.Row.Generation = cl.generation
 	return a
+}
+
+// abandonRewrite reports whether a rewrite was started and is not in the index, and then causes a reload.
+func (cl *logCleaner) abandonRewrite(s *state) (unknown bool) {
+	if unknown = s.catalog.Writing(catalog.Cleaner); unknown {
+		s.catalog.Unknown(catalog.Cleaner)
+		cl.rewrites = 0
+	}
+	return unknown
 }

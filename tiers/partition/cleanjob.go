@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
 )
@@ -100,11 +99,7 @@ func (r cleanDone) on(s *state) {
 	cl := &s.cleaner
 	cl.running, cl.publishing, cl.cancelErasure, cl.committing = nil, false, nil, nil
 	notifyAll(&cl.confirms, nil)
-	unknown := s.catalog.Writing(catalog.Cleaner) // a rewrite was started and is not in the index
-	if unknown {
-		s.catalog.Unknown(catalog.Cleaner)
-		cl.rewrites = 0
-	}
+	unknown := cl.abandonRewrite(s)
 	if s.offline() != nil || r.erase != nil {
 		return
 	}
