@@ -36,6 +36,6 @@ func Success(t testing.TB, what string, try func() error) {
 			t.Fatalf("gave up waiting after %s: %s: %v", limit, what, err)
 			return
 		}
-		time.Sleep(min(max(waited/10, shortestPause), longestPause))
+		<-time.After(min(max(waited/10, shortestPause), longestPause))
 	}
 }

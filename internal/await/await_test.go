@@ -3,8 +3,9 @@ package await
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strandline-io/strandline/testenv/bubble"
 )
 
 type recorder struct {
@@ -15,7 +16,7 @@ type recorder struct {
 func (r *recorder) Fatalf(format string, args ...any) { r.failure = fmt.Sprintf(format, args...) }
 
 func TestReturnsSoonAfterTheConditionHolds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		due := time.Now().Add(time.Minute)
 		True(t, "a minute", func() bool { return !time.Now().Before(due) })
 		if late := time.Since(due); late < 0 || late > longestPause {
@@ -25,7 +26,7 @@ func TestReturnsSoonAfterTheConditionHolds(t *testing.T) {
 }
 
 func TestFailsWithTheLastError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, tries := &recorder{TB: t}, 0
 		Success(r, "a leader", func() error {
 			tries++

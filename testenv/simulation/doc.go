@@ -21,6 +21,7 @@
 //	a fault                     faults in faults_test.go, or singleNode in single_test.go
 //	a rule for responses        checker_test.go, groups_test.go or transactions_test.go
 //	one sequence of faults      a test that calls scenario
+//	chosen leaders and records  a test that calls directed, with the steps in steps_test.go
 //	a state to reach            goals in goals_test.go
 //	a step of the runbooks      operate in operator_test.go
 //	an event that must occur    count it with saw, and list it in required in simulation_test.go

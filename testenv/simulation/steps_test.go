@@ -161,7 +161,7 @@ func (w *world) crashNodes(machines ...*machine) {
 }
 
 // wipeNodes gives empty disks to nodes that are down.
-func (w *world) wipeNodes(machines ...*machine) {
+func (*world) wipeNodes(machines ...*machine) {
 	for _, m := range machines {
 		m.crash(emptyDisk)
 	}
@@ -323,7 +323,7 @@ func batchOf(values ...string) []byte {
 }
 
 // produceOn sends one batch to m, once, and returns its base offset or the error in the response.
-func (w *world) produceOn(m *machine, p *partition, acks int16, values ...string) (int64, error) {
+func (*world) produceOn(m *machine, p *partition, acks int16, values ...string) (int64, error) {
 	part := kmsg.ProduceRequestTopicPartition{Partition: p.index, Records: batchOf(values...)}
 	result := ask[*kmsg.ProduceResponse](m, &kmsg.ProduceRequest{
 		Version: 9, Acks: acks, TimeoutMillis: 1000,
