@@ -36,6 +36,7 @@ type machine struct {
 	disk    *mem.FS
 	holds   int
 	process *process // nil: not running
+	command *process // the last one of newCommand
 
 	release func() // ends the hold of stopNodes or crashNodes; only the scenario's goroutine uses it
 
@@ -117,6 +118,14 @@ func (m *machine) newProcess() *process {
 	return p
 }
 
+// newCommand returns a process that works on the disk while the node is down. A crash kills it.
+func (m *machine) newCommand() (*process, *mem.FS) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.command = m.newProcess()
+	return m.command, m.disk
+}
+
 // run serves until ctx ends.
 func (p *process) run(ctx context.Context, disk *mem.FS) {
 	defer p.exit()
@@ -184,7 +193,10 @@ func (m *machine) crashLocked(left func(*mem.FS) *mem.FS) {
 		p.host.Close() // before the copy, so that nothing is acknowledged that the copy lacks
 		p.kill()
 	}
-	m.process, m.disk = nil, left(m.disk)
+	if m.command != nil {
+		m.command.kill()
+	}
+	m.process, m.command, m.disk = nil, nil, left(m.disk)
 }
 
 // stop sends SIGTERM and waits for the process to end.

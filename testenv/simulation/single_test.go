@@ -104,16 +104,15 @@ func (w *world) rebuildSingle(m *machine, inPlace bool) {
 		}
 	}
 	w.eventually("a rebuild", func() error {
-		process := m.newProcess()
-		defer process.kill()
 		if !inPlace {
 			m.crash(emptyDisk)
 		}
-		disk := m.currentDisk()
-		report, err := gateway.Rebuild(w.ctx, m.config(), gateway.RebuildDeps{
+		process, disk := m.newCommand()
+		defer process.kill()
+		report, err := gateway.Rebuild(process.life, m.config(), gateway.RebuildDeps{
 			InPlace: inPlace, FS: disk, Log: m.logger(process), Bucket: bucketClient{w.bucket, process},
 		})
-		if err == nil && disk != m.currentDisk() {
+		if process.life.Err() != nil {
 			err = errors.New("the machine crashed")
 		}
 		if err != nil {
