@@ -273,7 +273,7 @@ func (p *opening) openTxnIndex(i int) error {
 	if s.aborted, err = p.findAborted(p.found[:i+1], s.next); err != nil {
 		return err
 	}
-	return p.writeFile(s.path(txnSuffix), encodeTxnIndex(s.aborted))
+	return p.replaceFile(s.path(txnSuffix), encodeTxnIndex(s.aborted)) // an empty index would be valid
 }
 
 // within checks that the markers of a transaction index are in its segment.

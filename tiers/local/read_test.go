@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -455,7 +456,15 @@ func TestAborted(t *testing.T) {
 	n.close()
 	spoil(t, n.fs, n.file(7, txnSuffix), "zeroed")
 	spoil(t, n.fs, n.file(11, txnSuffix), "cut")
-	l = n.open()
+	disk := n.fs
+	full := fsys.NewFaulty(disk) // an interrupted repair must not leave an empty index, which is valid
+	full.Add(fsys.Fault{Kinds: fsys.OpWrite, Name: txnSuffix, Err: syscall.ENOSPC})
+	n.fs = full
+	if err := n.tryOpen(); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatal(err)
+	}
+	n.fs = disk
+	l = n.crash()
 	check("with damaged indexes")
 	must(t, l.TruncateTo(11))
 	if l.FirstUndecided() != 9 {

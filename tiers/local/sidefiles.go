@@ -40,8 +40,13 @@ func (s *segment) toFiles() {
 // writeSnapshot writes a producer snapshot atomically, and syncs the directory. The file that it replaces
 // may be the only copy of the state, because the segments below it may have been evicted.
 func (l *Log) writeSnapshot(at tiers.Offset, b []byte) error {
-	if err := fsys.WriteFileAtomic(l.o.FS, l.snapshotPath(at), b, filePerm); err != nil {
-		return tiers.E(tiers.StorageFailed, "write", l.snapshotPath(at), "%w", err)
+	return l.replaceFile(l.snapshotPath(at), b)
+}
+
+// replaceFile writes a file that recovery cannot validate or rebuild. A failure leaves the old one.
+func (f logDir) replaceFile(name string, b []byte) error {
+	if err := fsys.WriteFileAtomic(f.fs, name, b, filePerm); err != nil {
+		return tiers.E(tiers.StorageFailed, "write", name, "%w", err)
 	}
 	return nil
 }
