@@ -38,7 +38,12 @@ func (s *state) swap(c *local.Cleaned) error {
 func (p *cleanPass) Install(
 	ctx context.Context, out *local.Cleaned, f *local.SegmentFiles, old []tiers.SegmentID,
 ) (err error) {
-	defer func() { p.uncertain = p.uncertain && err != nil }()
+	defer func() {
+		p.uncertain = p.uncertain && err != nil
+		if err != nil && p.onRequest == opErase { // the pass continues if the segment has expired
+			_ = p.callLoop(ctx, func(s *state) error { s.cleaner.abandonRewrite(s); return nil })
+		}
+	}()
 	if len(old) == 0 {
 		return p.ifValid(ctx, func(s *state) error {
 			p.uncertain = true
@@ -97,20 +102,18 @@ func (p *cleanPass) uploadRewrite(ctx context.Context, f *local.SegmentFiles) (a
 	if err := p.whenSettled(ctx, func(s *state) { a = s.cleaner.beginRewrite(s, f.Segment) }); err != nil {
 		return a, err
 	}
-	if err := t.registry.CopyStarted(ctx, a.fence, a.Row); err != nil {
-		return a, err
+	if err = t.registry.CopyStarted(ctx, a.fence, a.Row); err == nil {
+		err = a.Put(ctx, t.cache.Bucket(), f)
 	}
-	err = a.Put(ctx, t.cache.Bucket(), f)
 	return a, err
 }
 
 // whenSettled runs step once no reload is due. A pass with many groups would otherwise overtake
 // every reload, and uploads would wait until it ends.
-func (p *cleanPass) whenSettled(ctx context.Context, step func(*state)) error {
-	for {
+func (p *cleanPass) whenSettled(ctx context.Context, step func(*state)) (err error) {
+	for err == nil {
 		var reloaded chan error
-		err := p.ifValid(ctx, func(s *state) error {
-			s.cleaner.abandonRewrite(s) // an erase pass continues if the failed segment has expired
+		err = p.ifValid(ctx, func(s *state) error {
 			if s.catalog.Settled() {
 				step(s)
 			} else {
@@ -127,10 +130,8 @@ func (p *cleanPass) whenSettled(ctx context.Context, step func(*state)) error {
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
-		if err != nil {
-			return err
-		}
 	}
+	return err
 }
 
 func (cl *logCleaner) beginRewrite(s *state, seg local.Segment) attempt {
@@ -146,7 +147,7 @@ func (cl *logCleaner) beginRewrite(s *state, seg local.Segment) attempt {
 	return a
 }
 
-// abandonRewrite reports whether a rewrite was started and is not in the index, and then causes a reload.
+// abandonRewrite ends a rewrite that is not in the index, and schedules a reload. It reports whether there was one.
 func (cl *logCleaner) abandonRewrite(s *state) (unknown bool) {
 	if unknown = s.catalog.Writing(catalog.Cleaner); unknown {
 		s.catalog.Unknown(catalog.Cleaner)
