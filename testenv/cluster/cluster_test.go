@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// numbered are n values with a name.
+// numbered returns n distinct values.
 func numbered(name string, n int) (out []string) {
 	for i := range n {
 		out = append(out, fmt.Sprint(name, " ", i))
@@ -47,7 +47,7 @@ func (c *Cluster) read(n int) map[int64]string {
 	return out
 }
 
-// A laid log survives each of the faults that the package offers.
+// A log written by Lay survives each of the faults that the package offers.
 func TestFaults(t *testing.T) {
 	c := Start(t, Options{Nodes: 2})
 	c.CreateTopic("r", 1, nil)

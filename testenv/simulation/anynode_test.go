@@ -101,7 +101,7 @@ func TestAnyNodeServesObjectFirst(t *testing.T) {
 	})
 }
 
-// The partitions are idle after the commit, so no later write carries the news to the other nodes.
+// The partitions are idle after the commit, so no later write propagates the last stable offset.
 func TestEveryNodeServesTheLastStableOffsetOfAnIdlePartition(t *testing.T) {
 	twoNodes(t, nil, func(w *world, a, b *machine) {
 		partitions := w.createAssigned("events", settings{"diskless.enable": "true"}, []*machine{a}, []*machine{b})

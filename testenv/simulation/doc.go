@@ -26,6 +26,11 @@
 //	a step of the runbooks      operate in operator_test.go
 //	an event that must occur    count it with saw, and list it in required in simulation_test.go
 //
+// A scenario calls startProducers, injects faults and calls recover, as in TestTwoOfThreeNodesAreEnough.
+// The checker verifies only the records of those producers. Call mayLoseDiskOnly before a fault that may
+// lose records, or inject an episode with play, which does so. A directed test writes with produce
+// and checks its records with wantValues, as in TestTheFirstReplicaLeadsAgain.
+//
 // The fake clock advances only when every goroutine is blocked on a channel or a timer. Code that
 // waits for a sync.Mutex whose holder is doing I/O therefore stalls the simulation, which then
 // prints all stacks.

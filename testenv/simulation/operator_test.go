@@ -120,7 +120,7 @@ func (w *world) electUnclean(p *partition, via *machine) {
 	}
 }
 
-// recover waits until the cluster is healthy and serves every client again.
+// recover waits until the cluster is healthy and serves every client again. Producers must be running.
 func (w *world) recover(e episode) {
 	w.eventually("recovery", func() error {
 		var errs []error
@@ -133,7 +133,9 @@ func (w *world) recover(e episode) {
 		p.resume()
 	}
 	w.awaitService("service after recovery", w.partitions)
-	w.note("recovered")
+	if w.ctx.Err() == nil {
+		w.note("recovered")
+	}
 }
 
 // keepsEligible reports whether a second replica always has the acknowledged records of p.

@@ -3,6 +3,7 @@ package simulation
 // Scenarios put the simulated cluster through one chosen sequence of faults.
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"testing"
@@ -13,11 +14,11 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// scenario runs play on a healthy cluster with the given topics, and then reads all of their records.
+// scenario runs play on a healthy cluster with the given topics, and then reads the records that the
+// checker knows, such as those of startProducers.
 func scenario(t *testing.T, topics []*topic, play func(w *world)) {
 	t.Helper()
 	scenarioWith(t, nil, topics, play)
@@ -41,8 +42,8 @@ func scenarioFrom(t *testing.T, seed uint64, tune func(*gateway.Config), topics 
 // scenarioAfter is scenarioFrom for a world that prepare changes before its nodes start.
 func scenarioAfter(t *testing.T, seed uint64, prepare func(w *world), topics []*topic, play func(w *world)) {
 	t.Helper()
-	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t.Context(), seed)
+	build := func(ctx context.Context) *world { return newWorld(ctx, seed) }
+	runWorld(t, t.Name(), build, func(w *world) {
 		prepare(w)
 		w.start()
 		for _, kind := range topics {
@@ -53,9 +54,6 @@ func scenarioAfter(t *testing.T, seed uint64, prepare func(w *world), topics []*
 			playing.Go(func() { play(w) }) // a failed step ends this goroutine
 			playing.Wait()
 			w.readAll()
-		}
-		if err := w.end(); err != nil {
-			t.Errorf("%v\n%s", err, w.log.tail(40, ""))
 		}
 	})
 }

@@ -112,7 +112,9 @@ func (d *deployment) plan(seed uint64) []episode {
 // play runs an episode until the cluster has recovered and every partition has been read.
 func (w *world) play(e episode) {
 	w.sleep(e.calm)
-	w.group.wasHealthy(e.calm)
+	if w.group != nil { // a scenario has none
+		w.group.wasHealthy(e.calm)
+	}
 	w.anticipateLosses(e)
 	var striking sync.WaitGroup
 	if e.switches != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -68,8 +69,8 @@ func (c nodePair) leaveAlone(m *machine) {
 	c.awaitInSync(c.p, m)
 }
 
-// rejected checks that a request is invalid and changes nothing.
-func (c nodePair) rejected(message string, request func() error) {
+// wantInvalid checks that a request is invalid and changes nothing.
+func (c nodePair) wantInvalid(message string, request func() error) {
 	before, err := c.p.row(), request()
 	c.require(tiers.KindOf(err) == tiers.InvalidRequest && strings.Contains(err.Error(), message),
 		"got %v, want an invalid request with %q", err, message)
@@ -187,9 +188,10 @@ func TestTVG8OnlyALeaderEpochTriggersTheCheck(t *testing.T) {
 }
 
 func TestTVG9FailedRecreateYieldsLeadership(t *testing.T) {
-	var broken atomic.Bool
+	var broken, held atomic.Bool
 	var disk *fsys.Faulty
 	breakDisk := func(_ *machine, d *gateway.Deps) {
+		d.Store = heldElections{d.Store.(*model.Store), &held}
 		if broken.Load() {
 			disk = fsys.NewFaulty(d.FS)
 			disk.Add(fsys.Fault{Kinds: fsys.OpRemove | fsys.OpRename, Name: ".log", Sticky: true})
@@ -201,9 +203,11 @@ func TestTVG9FailedRecreateYieldsLeadership(t *testing.T) {
 		c.switchTo(seal.Phase2)
 		broken.Store(true)
 		c.startNodes(c.b)
+		held.Store(true) // b must yield without the controller
 		c.must(c.storeElection(c.p, c.b, true))
 		c.awaitInSync(c.p, c.a)
 		c.equal(c.p.row().Leader, c.a.id)
+		held.Store(false)
 		_, err := c.current(c.b).Owner("t", 0)
 		c.equal(tiers.KindOf(err), tiers.StorageFailed)
 		c.equal(len(c.b.broker().Following()), 0)
@@ -230,15 +234,15 @@ func TestTVS1Reseal(t *testing.T) {
 		c.must(err)
 		release := c.holdPuts("topics/")
 		c.switchTo(seal.Phase1)
-		c.rejected("below the current seal offset 100", c.resealOnB(100, true))
-		c.rejected("log start offset 20", c.resealOnB(10, true))
-		c.rejected("batch boundary", c.resealOnB(95, true))
-		c.rejected("discards the records at offsets [90,100)", c.resealOnB(90, false))
+		c.wantInvalid("below the current seal offset 100", c.resealOnB(100, true))
+		c.wantInvalid("log start offset 20", c.resealOnB(10, true))
+		c.wantInvalid("batch boundary", c.resealOnB(95, true))
+		c.wantInvalid("discards the records at offsets [90,100)", c.resealOnB(90, false))
 		c.must(c.resealOnB(90, true)())
 		c.equal(c.p.row().Seal.Offset, 90)
 		c.write("WAL", 90, 110)
 		c.awaitInSync(c.p, c.a, c.b)
-		c.rejected("already written", c.resealOnB(80, true))
+		c.wantInvalid("already written", c.resealOnB(80, true))
 		release()
 		c.awaitPhase(seal.Phase2)
 		for _, m := range []*machine{c.b, c.a} {
@@ -264,7 +268,7 @@ func (c nodePair) awaitOfflineLeader() {
 
 // forceWithLoss checks that phase 2 can be forced only by accepting the loss of these ranges.
 func (c nodePair) forceWithLoss(m *machine, ranges string) {
-	c.rejected(ranges, func() error {
+	c.wantInvalid(ranges, func() error {
 		_, err := c.current(m).ForcePhase2(c.ctx, "t", 0, false)
 		return err
 	})
@@ -281,8 +285,8 @@ func TestTVS3OnlyInSyncReplicaIsLost(t *testing.T) {
 		c.crashNodes(c.a)
 		release()
 		c.startNodes(c.b)
-		c.rejected("unclean elections are not allowed", func() error { return c.storeElection(c.p, c.b, true) })
-		c.rejected("already written", c.resealOnB(80, true))
+		c.wantInvalid("unclean elections are not allowed", func() error { return c.storeElection(c.p, c.b, true) })
+		c.wantInvalid("already written", c.resealOnB(80, true))
 		c.awaitOfflineLeader()
 		c.forceWithLoss(c.b, "[[0,100)]")
 		c.write("WAL", 110, 120)
@@ -334,13 +338,19 @@ func TestTVS4ForcePhase2WithoutAWAL(t *testing.T) {
 }
 
 func TestTVS5ShortLeaderYields(t *testing.T) {
-	pairScenario(t, func(c nodePair) {
+	var held atomic.Bool
+	hold := func(m *machine, d *gateway.Deps) {
+		tapFetches(m, d)
+		d.Store = heldElections{d.Store.(*model.Store), &held}
+	}
+	pairScenarioWith(t, hold, func(c nodePair) {
 		release := c.holdPuts("topics/")
 		c.switchTo(seal.Phase1)
 		c.crashNodes(c.a)
 		c.wipeNodes(c.a)
 		c.a.muted.Store(true)
 		c.startNodes(c.a)
+		held.Store(true) // a must yield without the controller
 		// The controller has noticed the empty disk and elected b. Undo that, as if the loss had been silent.
 		_, err := c.database.Load().EditReplicas(c.ctx, c.sessionOf(c.a), nil, func(_ []byte, all []control.Topic) error {
 			row := &all[0].Partitions[0]
@@ -349,6 +359,7 @@ func TestTVS5ShortLeaderYields(t *testing.T) {
 		})
 		c.must(err)
 		c.await("a to yield", func() bool { return c.leaderOf(c.p) == c.b })
+		held.Store(false)
 		c.a.muted.Store(false)
 		release()
 		c.awaitPhase(seal.Phase2)
@@ -391,7 +402,7 @@ func TestAbortSwitch(t *testing.T) {
 		c.equal(c.p.row().Seal, seal.State{})
 		c.equal(c.bucket.Keys("wal/"), "[]")
 		c.switchTo(seal.Phase2)
-		c.rejected("no partition is in the pending phase", abort)
+		c.wantInvalid("no partition is in the pending phase", abort)
 		c.write("WAL", 100, 110)
 		c.wantRecords(c.p, written("both", 0, 80), written("A", 80, 100), written("WAL", 100, 110))
 	})

@@ -204,24 +204,37 @@ func (d *deployment) describe(seed uint64, episodes []episode) string {
 // replay runs the whole workload through the episodes, and returns the events that occurred.
 func (d *deployment) replay(t *testing.T, seed uint64, episodes []episode) (events *tally) {
 	t.Helper()
-	var clock atomic.Int64
-	defer watch(d.describe(seed, episodes), &clock)()
-	bubble.Test(t, func(t *testing.T) {
-		w := d.newWorld(t.Context(), seed)
+	build := func(ctx context.Context) *world { return d.newWorld(ctx, seed) }
+	runWorld(t, d.describe(seed, episodes), build, func(w *world) {
 		w.busy, events = seed%5 == 2, w.tally
-		w.repeat(time.Second, func() { clock.Add(1) })
 		w.simulate(d.topics, episodes)
 		w.tally.add("simulated seconds", int(time.Since(w.began).Seconds()))
+	})
+	return events
+}
+
+// runWorld runs play on the fake clock. The report of a violation or a stall ends with description.
+func runWorld(t *testing.T, description string, build func(context.Context) *world, play func(*world)) {
+	t.Helper()
+	var clock atomic.Int64
+	defer watch(description, &clock)()
+	bubble.Test(t, func(t *testing.T) {
+		w := build(t.Context())
+		w.tasks.Go(func() {
+			for w.sleep(time.Second) {
+				clock.Add(1)
+			}
+		})
+		play(w)
 		if err := w.end(); err != nil {
 			t.Errorf("%v\n\nEnd of the log:\n%s\nEvents:\n%s\n%s",
-				err, w.log.tail(30, ""), w.log.tail(30, noteMark), d.describe(seed, episodes))
+				err, w.log.tail(30, ""), w.log.tail(30, noteMark), description)
 			whole := w.log.tail(math.MaxInt, "")
 			if err := os.WriteFile(filepath.Join(t.ArtifactDir(), "log"), []byte(whole), 0o600); err != nil {
 				t.Error(err)
 			}
 		}
 	})
-	return events
 }
 
 func (w *world) simulate(kinds []*topic, episodes []episode) {

@@ -87,7 +87,8 @@ func (w *world) equal(got, want any) {
 	w.require(fmt.Sprint(got) == fmt.Sprint(want), "got %v, want %v", got, want)
 }
 
-// retry is eventually as a step. Its pauses begin short, to save simulated time.
+// retry repeats try until it succeeds. Unlike eventually, it ends the scenario after a violation, and
+// its first pauses are short.
 func (w *world) retry(what string, try func() error) {
 	deadline := time.Now().Add(patience)
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
@@ -147,16 +148,21 @@ func (m *machine) broker() *broker.Broker {
 func (w *world) stopNodes(machines ...*machine) {
 	for _, m := range machines {
 		w.note("stopping %s", m.name)
+		w.require(m.release == nil, "%s is already down", m.name)
 		m.release = restart(w, m)
 	}
 }
 
 // crashNodes kills nodes at the same instant. They stay down until startNodes.
-func (w *world) crashNodes(machines ...*machine) {
+func (w *world) crashNodes(machines ...*machine) { w.killNodes((*mem.FS).KillCopy, machines...) }
+
+// killNodes is crashNodes with a choice of what is left of the disks. A power failure leaves a SyncedCopy.
+func (w *world) killNodes(left func(*mem.FS) *mem.FS, machines ...*machine) {
 	for _, m := range machines {
 		w.note("killing %s", m.name)
+		w.require(m.release == nil, "%s is already down", m.name)
 		m.release = m.hold()
-		m.crash((*mem.FS).KillCopy)
+		m.crash(left)
 	}
 }
 
@@ -171,7 +177,9 @@ func (*world) wipeNodes(machines ...*machine) {
 func (w *world) startNodes(machines ...*machine) {
 	for _, m := range machines {
 		w.note("starting %s", m.name)
+		w.require(m.release != nil, "%s was not taken down by stopNodes or crashNodes", m.name)
 		m.release()
+		m.release = nil
 		m.supervise()
 	}
 	for _, m := range machines {
@@ -333,7 +341,9 @@ func (*world) produceOn(m *machine, p *partition, acks int16, values ...string) 
 }
 
 // produce waits for a leader, which must acknowledge each value in a batch of its own with acks=all.
+// After a replica crashes, call awaitInSync first. The checker does not know these records.
 func (w *world) produce(p *partition, values ...string) {
+	w.require(!slices.Contains(w.partitions, p), "%s belongs to the checker; use startProducers or createOn", p)
 	for _, v := range values {
 		w.awaitLeader(p)
 		_, err := w.produceOn(w.leaderOf(p), p, acksAll, v)

@@ -38,7 +38,11 @@ type deployment struct {
 var cluster = &deployment{name: "cluster", size: nodes, topics: topics, faults: faults}
 
 func (d *deployment) fault(name string) *fault {
-	return d.faults[slices.IndexFunc(d.faults, func(f *fault) bool { return f.name == name })]
+	i := slices.IndexFunc(d.faults, func(f *fault) bool { return f.name == name })
+	if i < 0 {
+		panic(fmt.Sprintf("%s has no fault %q", d.name, name))
+	}
+	return d.faults[i]
 }
 
 func (d *deployment) topic(name string) *topic {
