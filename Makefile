@@ -1,4 +1,4 @@
-# make test    all tests that this machine has the tools for; needs only Go
+# make test    the tests that this machine has the tools for; needs only Go. ALL=1 adds the longest ones
 # make race    the same under the race detector
 # make lint    golangci-lint, gofumpt and go vet
 # make fuzz    every fuzz target for FUZZTIME each
@@ -27,6 +27,11 @@ OTHERS     = $(filter-out $(addprefix %/testenv/,$(BUSY)),$(shell $(GO) list ./.
 AT_ONCE    = $(shell expr `getconf _NPROCESSORS_ONLN` + 1)
 # Most tests have small heaps, and spend a fifth of their time collecting them with the default GOGC.
 TEST       = $(GO) test -exec 'env GOGC=400'
+# The longest tests run nodes under load, the released binaries or compilers. CI runs them too.
+LONG       = Chaos RollingUpgrade ElectAndReopenReportTheRealState ReleasesRefuseALaterLevel DowngradeToLevel2 \
+             PolicyOfAnAuthor NewProjects NewCompactionProjects CargoProjectWithDependency ParseJSONExample \
+             ArchiveRunsTheDemoOutsideTheCheckout IdlePartitions SlowClientsDoNotDelayOthers
+SKIP       = $(if $(ALL),,-skip "^Test($$(echo $(LONG) | tr ' ' '|'))\$$")
 LINT       = GOGC=400 GOMEMLIMIT=4GiB $(GO) tool -modfile=.ci/tools.mod golangci-lint
 CONSOLE    = gateway/internal/console
 NPM        = npm --prefix $(CONSOLE) --loglevel=error
@@ -46,11 +51,12 @@ s3srv:
 	@cd testenv/s3srv/server && $(GO) tool -n versitygw >/dev/null
 
 test: s3srv tools
+	@$(if $(ALL),,echo "skipped: the $(words $(LONG)) longest tests; to run them: make test ALL=1")
 ifeq ($(PKGS),./...)
-	$(TEST) -timeout 20m $(addprefix ./testenv/,$(BUSY))
-	@$(TEST) -timeout 20m -p $(AT_ONCE) $(OTHERS)
+	@$(TEST) $(SKIP) -timeout 20m $(addprefix ./testenv/,$(BUSY))
+	@$(TEST) $(SKIP) -timeout 20m -p $(AT_ONCE) $(OTHERS)
 else
-	$(TEST) -timeout 20m $(PKGS)
+	$(TEST) $(SKIP) -timeout 20m $(PKGS)
 endif
 
 # Needs Node.js 20 and Chromium.
