@@ -26,6 +26,7 @@ func FuzzEditField(f *testing.F) {
 		f.Add(uint32(0), uint32(0), op, []byte("\xff\x00\x00\x00\x00\x00\x00\x00"))
 		f.Add(uint32(0), op%2, op, []byte{})
 	}
+	f.Add(uint32(0), uint32(0), uint32(plugins.FieldString), make([]byte, 300))
 	f.Fuzz(func(t *testing.T, record, field, op uint32, content []byte) {
 		p := Replacements{Records: []plugins.Record{{Value: []byte("v"), Fields: make([]plugins.Field, 1)}}}
 		for range 2 {
@@ -40,6 +41,9 @@ func FuzzEditField(f *testing.F) {
 		badValue := v.Kind == plugins.FieldMissing || v.Kind > plugins.FieldBytes ||
 			v.Kind == plugins.FieldBool && v.Bits > 1 ||
 			v.Kind == plugins.FieldString && string(v.Bytes) != strings.ToValidUTF8(string(v.Bytes), "")
+		if p.Records[0].CheckGrowth(len(content)) != nil { // the content is not copied, and the codec rejects the edit
+			badValue = v.Kind != plugins.FieldOther || len(v.Bytes) > 0
+		}
 		if len(edits) != 1 || e.Field != 0 || e.Action == plugins.EditSet && badValue {
 			t.Errorf("accepted %+v", edits)
 		}
