@@ -16,7 +16,7 @@ import (
 )
 
 // crowd is how many connections idle beside those that work, and a tenth of it more are
-// slow in a way of their own. It takes 10 to 30 s, so `make test` alone has a 20th of them.
+// slow in a way of their own. It takes 10 to 30 s, so only CI and `make soak` use all of them.
 const crowd = 10_000
 
 // TestSlowClientsDoNotDelayOthers: idle connections, and clients that read responses slowly, die in the middle

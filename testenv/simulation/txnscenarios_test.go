@@ -221,7 +221,7 @@ func TestLeaderChangesDuringACommit(t *testing.T) {
 	})
 }
 
-// Redpanda's issue 6018: the new coordinator must know the partitions that joined under the old one.
+// The new coordinator must know the partitions that joined under the old one.
 func TestCoordinatorChangesBetweenJoins(t *testing.T) {
 	scenario(t, bothKinds(), func(w *world) {
 		pr := w.patientProducer()
