@@ -21,8 +21,8 @@ import (
 //
 // The topic's strandline.ack determines when a batch is acknowledged. acks=all also waits for every
 // in-sync replica and requires min.insync.replicas of them: the error is NOT_ENOUGH_REPLICAS (19)
-// before the write and NOT_ENOUGH_REPLICAS_AFTER_APPEND (20) after it. acks=0 gets no response, so
-// an error closes the connection.
+// before the write and NOT_ENOUGH_REPLICAS_AFTER_APPEND (20) after it. A follower that is too slow
+// causes REQUEST_TIMED_OUT (7). acks=0 gets no response, so an error closes the connection.
 //
 //   - v3: record batches, exactly one per partition; transactional ID
 //   - v5: log start offset in the response

@@ -147,13 +147,15 @@ func kindCodes() []int16 {
 	}
 }
 
-// codeOf returns the protocol code for an error.
+// codeOf returns the protocol code for an error. As in Kafka, a wait for replicas that runs out of
+// time is REQUEST_TIMED_OUT (7), because the ISR may well be large enough.
 func codeOf(err error) int16 {
 	if err == nil {
 		return codeNone
 	}
 	k := tiers.KindOf(err)
-	if k == tiers.Other && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)) {
+	expired := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	if expired && (k == tiers.Other || k == tiers.ReplicasTimedOut) {
 		k = tiers.TimedOut
 	}
 	code, _ := codeOfKind(k)

@@ -30,7 +30,7 @@ func TestAcks(t *testing.T) {
 		w.must(write(acksAll))
 		resume := pause(w, c)
 		w.must(write(acksLeader))
-		w.equal(write(acksAll), kerr.NotEnoughReplicasAfterAppend)
+		w.equal(write(acksAll), kerr.RequestTimedOut)
 		resume()
 		w.must(write(acksAll))
 		w.stopNodes(c)
