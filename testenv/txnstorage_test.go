@@ -4,12 +4,13 @@ package testenv_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/testenv/internal/secrets"
 	"github.com/strandline-io/strandline/tiers"
@@ -136,12 +137,14 @@ func TestObjectFirstTransactionsAreCompactedAndErased(t *testing.T) {
 	must(t, err)
 	b.commit()
 	var requests []client.Erase
-	for began := time.Now(); len(requests) == 0 || !requests[0].Ended(); time.Sleep(5 * time.Millisecond) {
+	await.Success(t, "the end of the erase request", func() error {
 		requests, err = n.Admin().Erases(ctx, "log")
-		if must(t, err); time.Since(began) > 2*time.Minute {
-			t.Fatalf("the erase request has not ended: %+v", requests)
+		must(t, err)
+		if len(requests) == 0 || !requests[0].Ended() {
+			return fmt.Errorf("the requests are %+v", requests)
 		}
-	}
+		return nil
+	})
 	erased := []byte("customer.")
 	found := append(secrets.InFiles(n.FS.SyncedCopy(), "/", erased), secrets.InBucket(n.Bucket, erased)...)
 	if requests[0].State != client.EraseComplete || len(found) > 0 {

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/testenv/binary"
 	"github.com/strandline-io/strandline/wasm"
@@ -65,9 +65,9 @@ func TestPolicyWithTheRealProgram(t *testing.T) {
 	node("tiered-age", "topic", "config", "events", "--set", "strandline.retention.policy.shadow=tiered-age", "--set", `strandline.retention.policy.shadow.config={"expire_ms":-1}`)
 	node("days@1.0.0", "policy", "activate", "events", "days", "--config", `{"days":0}`)
 	node("yes     events", "policy", "list")
-	for !strings.Contains(run("probation", "policy", "status", "events", "--admin", p.Admin), "instead of expire") { // the change has begun a pass
-		time.Sleep(20 * time.Millisecond)
-	}
+	await.True(t, "the pass that the change began", func() bool {
+		return strings.Contains(run("probation", "policy", "status", "events", "--admin", p.Admin), "instead of expire")
+	})
 	for range 2 {
 		node("probation", "policy", "status", "events")
 		node("instead of expire", "policy", "status", "events")

@@ -25,6 +25,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/postgres"
+	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv/binary"
 	"github.com/strandline-io/strandline/testenv/faultproxy"
 	"github.com/strandline-io/strandline/testenv/pgsrv"
@@ -218,13 +219,7 @@ func spread() [][]int32 { return [][]int32{{1, 2, 3}, {2, 3, 1}, {3, 1, 2}} }
 // eventually repeats try until it succeeds.
 func (r *rig) eventually(try func() error) {
 	r.t.Helper()
-	for ctx, err := r.ctx(), try(); err != nil; err = try() {
-		select {
-		case <-time.After(25 * time.Millisecond):
-		case <-ctx.Done():
-			r.t.Fatalf("gave up waiting: %v", err)
-		}
-	}
+	await.Success(r.t, "the cluster", try)
 }
 
 // await waits until ok holds for every partition of a topic, or of all topics if topic is empty.
