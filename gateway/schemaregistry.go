@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/strandline-io/strandline/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/registry"
 )
 
 // SchemaRegistryConfig locates the Confluent-compatible registry from which rules read schemas.

@@ -1,6 +1,6 @@
 package plugins
 
-import "github.com/strandline-io/strandline/internal/rulereport"
+import "github.com/strandline-io/strandline/plugins/rulereport"
 
 // RuleReport describes how a topic's rules applied to the records of a pass or a dry run.
 type RuleReport = rulereport.Report

@@ -14,8 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
+	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/testenv/internal/secrets"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/testenv"
+	"github.com/strandline-io/strandline/testenv/await"
 )
 
 // TestDeletionsOnAFullDisk: on a completely full disk, an operator can trim, purge and delete. That

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/tiers"
 )
 

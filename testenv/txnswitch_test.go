@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/testenv/await"
 )
 
 // Flink does not write the records of an aborted transaction again.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/plugins/sdk"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // progressInterval is the time between progress lines. Shorter operations print none.

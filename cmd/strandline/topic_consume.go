@@ -17,8 +17,8 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/internal/pause"
-	"github.com/strandline-io/strandline/internal/rules"
+	"github.com/strandline-io/strandline/plugins/rules"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 const (

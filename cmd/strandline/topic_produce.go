@@ -16,7 +16,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 const (

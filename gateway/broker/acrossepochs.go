@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // EpochEnded reports whether an error can mean that a leader epoch ended under the operation.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // In a cluster, the catalog follows the member's View instead of the store.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // strayLoop reports the files that replicas have saved before a truncation. A replica repairs itself

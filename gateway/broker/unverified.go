@@ -5,10 +5,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // unverifiedFile marks that the bucket may lack uploaded segments. docs/internals/format/checkpoints.md has the

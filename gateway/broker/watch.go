@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // Fence permanently stops this node from serving, because it has lost the bucket. Only Close may

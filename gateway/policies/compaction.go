@@ -7,9 +7,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/field"
-	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
+	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/wasm"

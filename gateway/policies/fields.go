@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strandline-io/strandline/internal/field"
-	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
+	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
-	"github.com/strandline-io/strandline/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/registry"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/partition"

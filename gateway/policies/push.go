@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/strandline-io/strandline/internal/rules"
+	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/wasm"

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strandline-io/strandline/internal/await"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/testenv/binary"
 	"github.com/strandline-io/strandline/wasm"
 )

@@ -15,23 +15,23 @@ const module = "github.com/strandline-io/strandline"
 
 // arrows lists, for each package, the packages of this module that its non-test code may import. A
 // * allows everything: those packages are the top layer, and no package imports them. An entry that
-// ends in /... stands for all packages below it. Every package but the pure ones may import internal/pause.
+// ends in /... stands for all packages below it. Every package but the pure ones may import tiers/pause.
 var arrows = map[string]string{
 	// The broker's duties, which cannot see its fields.
 	"gateway/internal/topicconfig": "tiers tiers/batch tiers/partition plugins gateway/control gateway/internal/format " +
-		"internal/rules",
+		"plugins/rules",
 	"gateway/internal/guard":        "tiers tiers/local gateway/control gateway/internal/cluster",
 	"gateway/internal/offsetbackup": "tiers tiers/wal gateway/control gateway/internal/cluster gateway/internal/format",
 	"gateway/internal/garbage": "tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human " +
 		"gateway/internal/guard",
 
 	// Disk space.
-	"internal/diskgate":  "",
-	"internal/eviction":  "tiers",
-	"internal/pagecache": "",
+	"tiers/diskgate":           "",
+	"tiers/eviction":           "tiers",
+	"tiers/internal/pagecache": "",
 
 	"tiers/internal/crcjoin": "",
-	"gateway/internal/diskcache": "tiers tiers/local tiers/partition internal/diskgate internal/eviction " +
+	"gateway/internal/diskcache": "tiers tiers/local tiers/partition tiers/diskgate tiers/eviction " +
 		"gateway/broker gateway/human gateway/internal/format gateway/internal/mesh",
 
 	// Pure packages.
@@ -41,17 +41,17 @@ var arrows = map[string]string{
 	"remoteindex":              "tiers",
 	"seal":                     "tiers remoteindex",
 	"tiers/plan":               "tiers remoteindex plugins",
-	"plugins":                  "tiers internal/rulereport",
+	"plugins":                  "tiers plugins/rulereport",
 	"plugins/abi":              "tiers plugins",
 	"plugins/builtin":          "tiers plugins",
 	"wasm/meter":               "",
 
 	// Fields and rules. Only the registry client does I/O.
-	"internal/field":      "plugins",
-	"internal/rules":      "tiers plugins internal/field",
-	"internal/registry":   "internal/field",
-	"internal/rulereport": "",
-	"internal/selection":  "tiers tiers/batch",
+	"plugins/field":             "plugins",
+	"plugins/rules":             "tiers plugins plugins/field",
+	"gateway/internal/registry": "plugins/field",
+	"plugins/rulereport":        "",
+	"tiers/selection":           "tiers tiers/batch",
 
 	// What is copied to authors of policies.
 	"plugins/sdk":            "",
@@ -64,24 +64,24 @@ var arrows = map[string]string{
 	// I/O, each kind behind one interface.
 	"tiers/fsys":              "",
 	"tiers/fsys/mem":          "tiers/fsys",
-	"tiers/local":             "tiers tiers/batch tiers/fsys internal/pagecache",
+	"tiers/local":             "tiers tiers/batch tiers/fsys tiers/internal/pagecache",
 	"tiers/remote":            "tiers tiers/batch",
 	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract tiers/internal/crcjoin",
 	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
 	"tiers/remote/minio":      "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
-	"tiers/remote/dir":        "tiers tiers/remote tiers/fsys tiers/remote/internal/contract internal/pagecache",
+	"tiers/remote/dir":        "tiers tiers/remote tiers/fsys tiers/remote/internal/contract tiers/internal/pagecache",
 	"tiers/remote/memory":     "tiers tiers/remote tiers/remote/internal/contract",
-	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys internal/pagecache",
+	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys tiers/internal/pagecache",
 	"tiers/remote/buckettest": "tiers tiers/remote",
-	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal internal/selection internal/invariants",
+	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal tiers/selection tiers/internal/invariants",
 	"tiers/partition": "tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys " +
-		"tiers/local tiers/remote remoteindex plugins tiers/internal/... internal/diskgate internal/eviction",
+		"tiers/local tiers/remote remoteindex plugins tiers/internal/... tiers/diskgate tiers/eviction",
 	"wasm": "tiers plugins plugins/abi wasm/meter",
 
 	// The work of a partition that runs outside its loop. None of these may import tiers/partition.
 	"tiers/internal/catalog": "tiers tiers/remote remoteindex tiers/internal/fault tiers/internal/jobs",
 	"tiers/internal/cleaner": "tiers tiers/batch tiers/local tiers/remote plugins remoteindex " +
-		"tiers/internal/read tiers/internal/view internal/selection",
+		"tiers/internal/read tiers/internal/view tiers/selection",
 	"tiers/internal/fault":       "tiers tiers/remote",
 	"tiers/internal/jobs":        "tiers",
 	"tiers/internal/metrics":     "",
@@ -91,8 +91,8 @@ var arrows = map[string]string{
 	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex tiers/internal/read tiers/internal/upload tiers/internal/view",
 	"tiers/internal/upload": "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
 		"tiers/internal/crcjoin",
-	"tiers/internal/view": "tiers tiers/local tiers/plan tiers/wal remoteindex internal/eviction " +
-		"tiers/internal/jobs internal/invariants",
+	"tiers/internal/view": "tiers tiers/local tiers/plan tiers/wal remoteindex tiers/eviction " +
+		"tiers/internal/jobs tiers/internal/invariants",
 
 	// Control database operations, shared by the SQL engines.
 	"gateway/control/internal/sqlstore": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
@@ -100,9 +100,9 @@ var arrows = map[string]string{
 	// Typed values and terminal output, shared with cmd.
 	"gateway/human": "",
 
-	"internal/await":            "",
-	"internal/pause":            "",
-	"internal/invariants":       "",
+	"testenv/await":             "",
+	"tiers/pause":               "",
+	"tiers/internal/invariants": "",
 	"gateway/internal/txnstate": "seal tiers tiers/partition gateway/control",
 	"gateway/internal/transactions": "tiers/batch gateway/internal/cluster seal tiers tiers/fsys tiers/wal " +
 		"tiers/partition gateway/broker gateway/control gateway/groups gateway/internal/format gateway/internal/mesh " +
@@ -133,10 +133,10 @@ var arrows = map[string]string{
 	"gateway/broker": "gateway/internal/garbage gateway/internal/guard gateway/internal/offsetbackup " +
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
 		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +
-		"gateway/human gateway/internal/format internal/diskgate",
+		"gateway/human gateway/internal/format tiers/diskgate",
 	"gateway/policies": "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control " +
-		"gateway/internal/dataset gateway/internal/format internal/field internal/registry internal/rules",
-	"gateway/replica":          "tiers tiers/partition gateway/broker gateway/control internal/diskgate",
+		"gateway/internal/dataset gateway/internal/format plugins/field gateway/internal/registry plugins/rules",
+	"gateway/replica":          "tiers tiers/partition gateway/broker gateway/control tiers/diskgate",
 	"gateway/groups/classic":   "tiers",
 	"gateway/groups/modern":    "tiers",
 	"gateway/groups":           "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern gateway/internal/notify",
@@ -150,25 +150,25 @@ var arrows = map[string]string{
 		"gateway/internal/format gateway/internal/mesh gateway/internal/transactions gateway/internal/txnstate",
 	"gateway/internal/erase": "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker " +
 		"gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh " +
-		"plugins tiers/batch internal/field internal/registry internal/selection",
+		"plugins tiers/batch plugins/field gateway/internal/registry tiers/selection",
 	"gateway/internal/search": "tiers tiers/batch tiers/local tiers/partition plugins gateway/admin/client " +
-		"internal/field internal/registry internal/rules",
+		"plugins/field gateway/internal/registry plugins/rules",
 	"gateway/internal/console": "",
 	"gateway/kafka": "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay " +
 		"gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition " +
 		"tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control " +
 		"gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human " +
 		"gateway/internal/quota gateway/internal/oauth",
-	"gateway/admin": "gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth internal/registry " +
-		"gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
+	"gateway/admin": "gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +
+		"gateway/internal/registry gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
 		"gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker " +
 		"gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies " +
 		"gateway/admin/client gateway/internal/access gateway/internal/search gateway/internal/console " +
 		"gateway/internal/dataset gateway/internal/erase gateway/human gateway/internal/format",
 	"gateway/gatewaytest":  "gateway gateway/admin/client",
-	"gateway/admin/client": "gateway/human internal/rulereport",
+	"gateway/admin/client": "gateway/human plugins/rulereport",
 	"gateway": "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm " +
-		"gateway/... internal/diskgate internal/registry",
+		"gateway/... tiers/diskgate gateway/internal/registry",
 
 	// Top layer.
 	"cmd/...":     "*",
@@ -180,7 +180,7 @@ var arrows = map[string]string{
 // (golangci-lint's forbidigo sees to that).
 var (
 	pure = strings.Fields("tiers tiers/batch tiers/plan seal remoteindex plugins plugins/abi plugins/builtin " +
-		"wasm/meter gateway/groups/classic gateway/groups/modern internal/eviction")
+		"wasm/meter gateway/groups/classic gateway/groups/modern tiers/eviction")
 	impure = strings.Fields("os net net/http io/fs path path/filepath math/rand math/rand/v2 log log/slog sync sync/atomic context")
 )
 
@@ -256,7 +256,7 @@ func violations(name, list string, imports []string) []string {
 			out = append(out, name+" is pure and must not import "+imp)
 		}
 		dep, ours := strings.CutPrefix(imp, module+"/")
-		if !ours || list == "*" || dep == "internal/pause" && !slices.Contains(pure, name) {
+		if !ours || list == "*" || dep == "tiers/pause" && !slices.Contains(pure, name) {
 			continue
 		}
 		if !slices.ContainsFunc(strings.Fields(list), func(pattern string) bool { return match(pattern, dep) }) {

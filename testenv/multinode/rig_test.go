@@ -25,7 +25,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/postgres"
-	"github.com/strandline-io/strandline/internal/await"
+	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/testenv/binary"
 	"github.com/strandline-io/strandline/testenv/faultproxy"
 	"github.com/strandline-io/strandline/testenv/pgsrv"

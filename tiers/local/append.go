@@ -8,10 +8,10 @@ import (
 	"path"
 	"slices"
 
-	"github.com/strandline-io/strandline/internal/pagecache"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/pagecache"
 )
 
 // Bounds on the space that is preallocated beyond the end of the active segment.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pagecache"
+	"github.com/strandline-io/strandline/tiers/internal/pagecache"
 )
 
 // The bounds of a pause; see precedence.

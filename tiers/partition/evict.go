@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/eviction"
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/eviction"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"

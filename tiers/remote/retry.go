@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // RetryOptions configures WithRetry. Zero fields take their defaults.

@@ -3,7 +3,7 @@ package wal
 import (
 	"fmt"
 
-	"github.com/strandline-io/strandline/internal/invariants"
+	"github.com/strandline-io/strandline/tiers/internal/invariants"
 )
 
 // maxAssertedExtents keeps tests and benchmarks of large indexes from taking quadratic time.

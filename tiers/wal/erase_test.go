@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/selection"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
+	"github.com/strandline-io/strandline/tiers/selection"
 )
 
 func TestUndecodableRecordsMatchUnlessAnotherTopicOwnsThem(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/strandline-io/strandline/internal/rulereport"
+	"github.com/strandline-io/strandline/plugins/rulereport"
 )
 
 // RuleReport describes how a topic's rules applied to the records of a pass or a dry run.

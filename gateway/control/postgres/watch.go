@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // After a failover, or when a firewall loses its state, a connection can stay open and never deliver

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // A node without a lease cannot tell whether the database is down or the other nodes have replaced

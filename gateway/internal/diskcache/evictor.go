@@ -15,12 +15,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/broker"
-	"github.com/strandline-io/strandline/internal/diskgate"
-	"github.com/strandline-io/strandline/internal/eviction"
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/diskgate"
+	"github.com/strandline-io/strandline/tiers/eviction"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 const (

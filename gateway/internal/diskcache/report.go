@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/internal/diskgate"
-	"github.com/strandline-io/strandline/internal/eviction"
+	"github.com/strandline-io/strandline/tiers/diskgate"
+	"github.com/strandline-io/strandline/tiers/eviction"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 

@@ -3,8 +3,8 @@ package diskcache
 import (
 	"time"
 
-	"github.com/strandline-io/strandline/internal/eviction"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/eviction"
 )
 
 // stalledAfter is how long writes wait for a leader that finishes none of the awaited uploads.

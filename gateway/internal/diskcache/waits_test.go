@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/eviction"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/eviction"
 )
 
 func TestOnlyALeaderWithoutProgressStalls(t *testing.T) {

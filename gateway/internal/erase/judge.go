@@ -11,11 +11,11 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
-	"github.com/strandline-io/strandline/internal/field"
-	"github.com/strandline-io/strandline/internal/selection"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/selection"
 )
 
 // judge implements selection.Judge for a client.EraseBy.

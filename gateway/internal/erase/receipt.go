@@ -10,7 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/internal/selection"
+	"github.com/strandline-io/strandline/tiers/selection"
 )
 
 // addRemoved counts the records that one attempt has removed from a partition.

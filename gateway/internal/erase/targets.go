@@ -10,7 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/tiers"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // The parts of an interrupted upload are billed but not listed. After a day, no upload is still in

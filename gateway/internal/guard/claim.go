@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // claimMisses is the number of consecutive failed claim reads that causes a health warning.

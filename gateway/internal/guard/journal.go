@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // PutChanges publishes the changes up to rev, and then verifies the claim, because a node that took

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/internal/field"
-	"github.com/strandline-io/strandline/internal/registry"
-	"github.com/strandline-io/strandline/internal/rules"
+	"github.com/strandline-io/strandline/gateway/internal/registry"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
+	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )

@@ -3,7 +3,7 @@ package topicconfig
 import (
 	"sync"
 
-	"github.com/strandline-io/strandline/internal/rules"
+	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 

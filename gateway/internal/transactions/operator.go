@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // The requests of operators. Any node serves them.

@@ -8,12 +8,12 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strandline-io/strandline/internal/selection"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/selection"
 )
 
 // EraseBound separates the records that were written before an erase request from later ones. An end

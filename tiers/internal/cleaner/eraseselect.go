@@ -14,10 +14,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/strandline-io/strandline/internal/selection"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/selection"
 )
 
 // Erased selects the records of an erase request.

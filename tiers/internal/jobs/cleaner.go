@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // Priority orders the jobs of the log cleaner.

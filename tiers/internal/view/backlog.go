@@ -3,8 +3,8 @@ package view
 import (
 	"time"
 
-	"github.com/strandline-io/strandline/internal/eviction"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/eviction"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/local"
 )

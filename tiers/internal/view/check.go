@@ -3,7 +3,7 @@ package view
 import (
 	"fmt"
 
-	"github.com/strandline-io/strandline/internal/invariants"
+	"github.com/strandline-io/strandline/tiers/internal/invariants"
 )
 
 // Assert checks, in test builds, that v may follow the previous View of its partition.

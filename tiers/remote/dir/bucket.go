@@ -28,8 +28,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pagecache"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/pagecache"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 

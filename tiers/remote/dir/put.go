@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pagecache"
-	"github.com/strandline-io/strandline/internal/pause"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/pagecache"
+	"github.com/strandline-io/strandline/tiers/pause"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/internal/contract"
 )

@@ -27,9 +27,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/strandline-io/strandline/internal/pagecache"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/pagecache"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 

@@ -13,10 +13,10 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/internal/field"
-	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/abi"
+	"github.com/strandline-io/strandline/plugins/field"
+	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/wasm"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/wasm"
 )
 

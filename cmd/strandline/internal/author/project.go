@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/plugins/sdk"
 )
 

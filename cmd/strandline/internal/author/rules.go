@@ -3,8 +3,8 @@ package author
 import (
 	"bytes"
 
-	"github.com/strandline-io/strandline/internal/rules"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/rules"
 )
 
 // RulesOutcome is what rules decided for a Sample.

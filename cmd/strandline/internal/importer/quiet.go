@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/pause"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 const (

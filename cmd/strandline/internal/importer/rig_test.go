@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/internal/await"
+	"github.com/strandline-io/strandline/testenv/await"
 )
 
 // rig runs imports and keeps their warnings.

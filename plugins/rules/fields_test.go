@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
 )
 
 func codecFor(t *testing.T, fields ...string) *Fields {

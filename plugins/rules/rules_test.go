@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/tiers"
 )
 

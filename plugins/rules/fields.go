@@ -6,8 +6,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
 )
 
 // Limits on the fields that the paths with [*] select in one value. An Avro null takes no bytes.

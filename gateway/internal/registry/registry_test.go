@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 	"github.com/twmb/franz-go/pkg/sr/srfake"
 
-	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/plugins/field"
 )
 
 func connect(t *testing.T, c Config) *Client {

@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/plugins/field"
 )
 
 // Limits of a rule file. It is a topic setting, and old versions of DescribeConfigs limit those to 32 KiB.

@@ -9,7 +9,7 @@ import (
 	"cel.dev/cel-go/common/overloads"
 	"cel.dev/cel-go/common/types"
 
-	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/plugins/field"
 )
 
 // usage is what a condition can depend on. It may name more than any evaluation needs, but never less.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/tiers"
 )
 

@@ -19,7 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr" //nolint:depguard // a separate module, without the Kafka protocol
 
-	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/plugins/field"
 )
 
 const (

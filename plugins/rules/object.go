@@ -10,7 +10,7 @@ import (
 	"cel.dev/cel-go/common/types/ref"
 	"cel.dev/cel-go/common/types/traits"
 
-	"github.com/strandline-io/strandline/internal/field"
+	"github.com/strandline-io/strandline/plugins/field"
 )
 
 // convert returns a field as a CEL value. The members of an object are converted when they are used.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strandline-io/strandline/internal/field"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
 )
 
 // Set is a compiled rule file. It belongs to one goroutine.
