@@ -42,8 +42,7 @@ const (
 	// Imports allows topics that are being imported, or were.
 	Imports Level = 2
 
-	// Release 0.3.0 supports everything above. New features belong to level 3, and an operation that
-	// 0.3.0 could do must not require it.
+	// Release 0.3.0 supports everything above.
 
 	// SurvivorPolicies allows modules of policy ABI 1.3, which can leave superseded records and the
 	// decoding of fields to the host.
@@ -73,8 +72,11 @@ const (
 	// DataSetValues allows data sets with values, and the settings that give a retention policy a data set.
 	DataSetValues Level = 3
 
+	// Release 0.4.0 supports everything above. New features belong to level 4, and an operation that
+	// 0.4.0 could do must not require it.
+
 	// Newest is the highest level that this release supports.
-	Newest Level = 3
+	Newest Level = 4
 )
 
 // Supported returns an UnsupportedVersion error if a newer release is needed for data at level l.
