@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -29,9 +30,6 @@ func strictOperators() map[string]string {
 	return map[string]string{operators.Equals: "@equal", operators.NotEquals: "@unequal", operators.In: "@among"}
 }
 
-// maxCost limits one evaluation of a condition with a loop, in CEL's units of about one operation.
-const maxCost = 250_000
-
 func newEnvironment(s *scope) (*cel.Env, error) {
 	strict := func(operator string, binding cel.OverloadOpt) cel.EnvOption {
 		name := strictOperators()[operator]
@@ -43,7 +41,7 @@ func newEnvironment(s *scope) (*cel.Env, error) {
 		listed = append(listed, cel.Overload(listedFunction+"_"+t.String(), []*cel.Type{t}, cel.BoolType))
 		lookup = append(lookup, cel.Overload(lookupFunction+"_"+t.String(), []*cel.Type{t}, cel.StringType))
 	}
-	return cel.NewEnv(
+	return cel.NewEnv(append(costFunctions(s),
 		cel.Variable(keyVariable, cel.StringType), cel.Variable(valueVariable, cel.DynType),
 		cel.Variable(headersVariable, cel.MapType(cel.StringType, cel.StringType)),
 		cel.Variable(timestampVariable, cel.TimestampType), cel.Variable(ageVariable, cel.DurationType),
@@ -52,48 +50,103 @@ func newEnvironment(s *scope) (*cel.Env, error) {
 		strict(operators.In, cel.BinaryBinding(s.among)),
 		cel.CrossTypeNumericComparisons(true), cel.EnableErrorOnBadPresenceTest(true), cel.ParserRecursionLimit(50),
 		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals(), cel.ValidateRegexLiterals()),
-	)
+	)...)
 }
 
 // condition is a compiled CEL expression.
 type condition struct {
 	program cel.Program
 	usage
+
+	evaluations, tooCostly int64
 }
 
-func compile(env *cel.Env, f file, n *yaml.Node) (*condition, error) {
-	checked, issues := env.Compile(n.Value)
+// compiler compiles the conditions of one file.
+type compiler struct {
+	env         *cel.Env
+	file        file
+	patterns    map[string]int // the size of each pattern of matches
+	patternSize int            // of all their uses
+}
+
+func newCompiler(s *scope, f file) (*compiler, error) {
+	env, err := newEnvironment(s)
+	if err != nil {
+		return nil, fmt.Errorf("prepare the language of conditions: %w", err)
+	}
+	return &compiler{env: env, file: f, patterns: map[string]int{}}, nil
+}
+
+// parse returns a condition whose types are safe to check.
+func (c *compiler) parse(n *yaml.Node) (*cel.Ast, *rewriter, error) {
+	parsed, issues := c.env.Parse(n.Value)
 	if issues.Err() != nil {
-		return nil, explainIssue(f, n, issues)
+		return nil, nil, explainIssue(c.file, n, issues)
+	}
+	r := &rewriter{compiler: c, tree: parsed.NativeRep(), lastID: ast.MaxID(parsed.NativeRep())}
+	visit(r.tree.Expr(), r.boundTypes)
+	return parsed, r, nil
+}
+
+// check reports the mistakes of a condition in terms of the operators that the author wrote.
+func (c *compiler) check(n *yaml.Node) (*condition, error) {
+	parsed, r, err := c.parse(n)
+	if err != nil {
+		return nil, err
+	}
+	fits := true
+	visit(r.tree.Expr(), func(e ast.Expr) {
+		if e.AsCall().FunctionName() != overloads.Matches {
+			return
+		}
+		for _, arg := range e.AsCall().Args() {
+			if pattern, ok := stringOf(arg); ok {
+				fits = fits && c.measurePattern(pattern)
+			}
+		}
+	})
+	if !fits {
+		return nil, mistakeAt(n, "the patterns of matches are too large; use fewer or smaller repetitions and classes")
+	}
+	checked, issues := c.env.Check(parsed)
+	if issues.Err() != nil {
+		return nil, explainIssue(c.file, n, issues)
 	}
 	if t := checked.OutputType(); !t.IsExactType(cel.BoolType) && !t.IsExactType(cel.DynType) {
 		return nil, mistakeAt(n, "the condition has the type %s, but must be true or false", t)
 	}
-	if n.Style&yaml.LiteralStyle == 0 && hasComment(env, n.Value) {
+	if n.Style&yaml.LiteralStyle == 0 && hasComment(c.env, n.Value) {
 		return nil, mistakeAt(n, "YAML joins the lines of the condition, so // hides all that follows; use a # comment")
 	}
-	c := &condition{usage: usageOf(checked.NativeRep())}
-	if len(c.variables) == 0 {
+	out := &condition{usage: usageOf(checked.NativeRep())}
+	if len(out.variables) == 0 {
 		return nil, mistakeAt(n, "the condition does not depend on the record: use key, value, headers, timestamp or age")
 	}
-	if c.computedPattern {
+	if out.computedPattern {
 		return nil, mistakeAt(n, "the pattern of matches must be a string literal")
 	}
-	// The first compilation has reported mistakes in terms of the operators that the author wrote.
-	parsed, _ := env.Parse(n.Value)
-	ast.PostOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(makeStrict))
-	if checked, issues = env.Check(parsed); issues.Err() != nil {
-		return nil, explainIssue(f, n, issues)
+	return out, nil
+}
+
+func (c *compiler) compile(n *yaml.Node) (*condition, error) {
+	out, err := c.check(n)
+	if err != nil {
+		return nil, err
 	}
-	options := []cel.ProgramOption{cel.EvalOptions(cel.OptOptimize)}
-	if c.loops { // counting is slow, and without a loop each operation runs at most once
-		options = append(options, cel.CostLimit(maxCost))
+	parsed, r, err := c.parse(n)
+	if err != nil {
+		return nil, err
 	}
-	var err error
-	if c.program, err = env.Program(checked, options...); err != nil {
+	visit(r.tree.Expr(), func(e ast.Expr) { r.meter(e, out.loops) })
+	visit(r.tree.Expr(), makeStrict)
+	checked, issues := c.env.Check(parsed)
+	if issues.Err() != nil {
+		return nil, explainIssue(c.file, n, issues)
+	}
+	if out.program, err = c.env.Program(checked, cel.EvalOptions(cel.OptOptimize)); err != nil {
 		return nil, mistakeAt(n, "%v", err)
 	}
-	return c, nil
+	return out, nil
 }
 
 // hasComment reports whether a valid expression has // outside its strings, where @ is a syntax error.

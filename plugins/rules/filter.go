@@ -25,13 +25,13 @@ func ParseFilter(text string) (*Filter, error) {
 		return nil, &Mistake{Text: fmt.Sprintf("the condition has %d bytes; the limit is %d", len(text), MaxBytes)}
 	}
 	f := &Filter{scope: &scope{}}
-	env, err := newEnvironment(f.scope)
+	c, err := newCompiler(f.scope, file{lineBreak.Split(text, -1)})
 	if err != nil {
-		return nil, fmt.Errorf("prepare the language of conditions: %w", err)
+		return nil, err
 	}
 	// A literal block that begins in line 0 has its text from line 1, without YAML's changes.
 	block := &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.LiteralStyle, Value: text}
-	if f.when, err = compile(env, file{lineBreak.Split(text, -1)}, block); err != nil {
+	if f.when, err = c.compile(block); err != nil {
 		return nil, err
 	}
 	if f.when.usesDataSet {
@@ -54,7 +54,10 @@ func (f *Filter) Matches(r *plugins.Record, now int64, decode func() (field.Valu
 	}
 	switch result := f.scope.evaluate(f.when); result {
 	case tooCostly:
-		return false, fmt.Errorf("the condition exceeds its cost limit of %d operations", maxCost)
+		if f.when.usuallyTooCostly() {
+			return false, ErrTooCostly
+		}
+		return false, fmt.Errorf("the condition exceeds its cost limit of %d steps", maxSteps)
 	case skipped:
 		return false, ErrInapplicable
 	default:

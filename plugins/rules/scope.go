@@ -15,8 +15,8 @@ import (
 	"github.com/strandline-io/strandline/plugins/field"
 )
 
-// maxSteps limits the work of one evaluation that CEL's cost does not count: a step visits a field or
-// copies eight bytes.
+// maxSteps limits the work of one evaluation and the memory that it allocates: a step visits a field
+// or copies eight bytes.
 const maxSteps = 2_000_000
 
 // scope gives conditions the current record.
@@ -40,8 +40,10 @@ const (
 
 func (s *scope) evaluate(c *condition) outcome {
 	s.steps = 0
+	c.evaluations++
 	result, _, err := c.program.Eval(s)
 	if _, cancelled := errors.AsType[interpreter.EvalCancelledError](err); cancelled || s.steps > maxSteps {
+		c.tooCostly++
 		return tooCostly
 	}
 	switch matches, ok := result.(types.Bool); {
@@ -140,7 +142,7 @@ func isNumber(v ref.Val) bool {
 
 // equal compares two numbers, or two values of one type.
 func (s *scope) equal(a, b ref.Val) ref.Val {
-	if !s.spend(1) || types.IsError(a) || types.IsError(b) {
+	if !s.spend(1+min(lengthOf(a), lengthOf(b))/scanBytes) || types.IsError(a) || types.IsError(b) {
 		return unusable()
 	}
 	if a.Type().TypeName() != b.Type().TypeName() && (!isNumber(a) || !isNumber(b)) {

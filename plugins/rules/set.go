@@ -55,14 +55,14 @@ func Parse(text string) (*Set, error) {
 		return nil, err
 	}
 	s := &Set{file: f, scope: &scope{}}
-	env, err := newEnvironment(s.scope)
+	c, err := newCompiler(s.scope, f)
 	if err != nil {
-		return nil, fmt.Errorf("prepare the language of conditions: %w", err)
+		return nil, err
 	}
 	for _, d := range drafts {
 		r := rule{draft: d}
 		if d.condition != nil {
-			if r.when, err = compile(env, f, d.condition); err != nil {
+			if r.when, err = c.compile(d.condition); err != nil {
 				return nil, err
 			}
 		}

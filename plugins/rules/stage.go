@@ -35,6 +35,7 @@ type Stage struct {
 	in       Inputs
 	stopped  func() error
 	manifest plugins.Manifest
+	dryRun   bool
 
 	counts    []plugins.RuleCount
 	undecoded *undecoded
@@ -83,6 +84,7 @@ func (st *Stage) Repeat(b *plugins.Batch) ([]plugins.Verdict, error) { return st
 func (st *Stage) run(b *plugins.Batch, repeat bool) (verdicts []plugins.Verdict, err error) {
 	verdicts = make([]plugins.Verdict, len(b.Records))
 	st.values, st.replacements, st.set.scope.now = st.values[:0], st.replacements[:0], b.Now
+	st.dryRun = b.Flags&plugins.BatchDryRun != 0
 	clear(st.undecoded.batch)
 	for i := range b.Records {
 		switch r := &b.Records[i]; {
@@ -151,18 +153,20 @@ func (st *Stage) reason(rule int) uint16 {
 
 // decide applies the rules to one record. It decodes the value when the first rule needs it.
 func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
-	if err := st.stopped(); err != nil {
-		return plugins.Verdict{}, err
-	}
 	value := lazyValue{stage: st}
 	st.set.scope.record, st.redacting = r, st.redacting[:0]
 	for i := range st.set.rules {
+		if err := st.stopped(); err != nil {
+			return plugins.Verdict{}, err
+		}
 		rule, count := &st.set.rules[i], &st.counts[i]
 		switch result := value.apply(rule); {
 		case errors.Is(value.err, field.ErrUnavailable):
 			return plugins.Verdict{}, value.err
 		case result == skipped:
 			count.Skipped++
+		case result == tooCostly && st.dryRun && rule.when.usuallyTooCostly():
+			return plugins.Verdict{}, plugins.Fail(plugins.Fuel, "line %d: %w", rule.start.Line, ErrTooCostly)
 		case result == tooCostly:
 			count.TooCostly++
 		case result == match && rule.drops():

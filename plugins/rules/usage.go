@@ -139,10 +139,7 @@ func (w *usageWalker) walkName(name string, bound bindings) *field.Path {
 }
 
 func (w *usageWalker) walkCall(call ast.CallExpr, bound bindings) *field.Path {
-	args, extent := call.Args(), content
-	if call.IsMemberFunction() {
-		args = append([]ast.Expr{call.Target()}, args...)
-	}
+	args, extent := operands(call), content
 	switch call.FunctionName() {
 	case operators.Index:
 		w.useAll(bound, args[1])

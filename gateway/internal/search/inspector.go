@@ -30,6 +30,7 @@ var errNoRegistry = errors.New("the record seems to have a schema ID, but the no
 type Inspector struct {
 	lookup   field.Lookup
 	where    *rules.Filter // may be nil
+	stopped  func() error
 	now      int64
 	decoders map[field.Format]*field.Decoder
 	schemas  map[field.ID]*field.Schema
@@ -37,11 +38,11 @@ type Inspector struct {
 	outage   error // of the registry, which is then not asked again
 }
 
-// NewInspector returns an inspector that looks up schemas until ctx ends. The registry may be nil, and the
+// NewInspector returns an inspector that works until ctx ends. The registry may be nil, and the
 // condition empty.
 func NewInspector(ctx context.Context, schemas *registry.Client, where string, now time.Time) (*Inspector, error) {
 	in := &Inspector{
-		now: now.UnixMilli(), decoders: map[field.Format]*field.Decoder{},
+		stopped: ctx.Err, now: now.UnixMilli(), decoders: map[field.Format]*field.Decoder{},
 		schemas: map[field.ID]*field.Schema{}, unusable: map[field.ID]error{},
 	}
 	in.lookup = func(id field.ID) (*field.Schema, error) {
@@ -108,10 +109,14 @@ func headersOf(r batch.Record) []plugins.Header {
 }
 
 // Matches reports whether a record satisfies the condition, if there is one. A record that could not be
-// examined does not, and is added to missed. Matches fails if the schema registry is unavailable.
+// examined does not, and is added to missed. Matches fails if the schema registry is unavailable, the caller
+// has left, or the condition is too costly for most records.
 func (in *Inspector) Matches(r batch.Record, missed *client.Unexamined) (bool, error) {
 	if in.where == nil {
 		return true, nil
+	}
+	if err := in.stopped(); err != nil {
+		return false, err
 	}
 	record := plugins.Record{Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: headersOf(r)}
 	matches, err := in.where.Matches(&record, in.now, func() (field.Value, error) {
@@ -121,6 +126,8 @@ func (in *Inspector) Matches(r batch.Record, missed *client.Unexamined) (bool, e
 	switch {
 	case errors.Is(err, field.ErrUnavailable):
 		return false, tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("evaluate the condition: %w", err))
+	case errors.Is(err, rules.ErrTooCostly):
+		return false, tiers.E(tiers.InvalidRequest, "evaluate the condition", "", "%w", err)
 	case errors.Is(err, rules.ErrInapplicable):
 		missed.Inapplicable++
 	case err != nil:
