@@ -27,6 +27,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/diskcache"
@@ -89,6 +90,7 @@ type Node struct {
 	pool          *partition.Pool // nil: Deps.Scheduler runs the jobs
 	cache         *remote.Cache   // nil: no bucket
 	spool         *spool.Spool    // nil: no disk cache
+	clock         *ageclock.Clock
 	claim         *control.Claim
 	claimAt       time.Time // when the claim was taken
 	closedCleanly bool      // the last snapshot is in the bucket
@@ -152,7 +154,7 @@ type step = func(context.Context) error
 
 // steps returns the steps of a start, in order.
 func (n *Node) steps() []step {
-	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
+	storage := []step{n.prepareBucket, n.openDisk, n.openBucket, n.openClock}
 	services := []step{
 		n.openPolicies, n.openBroker, n.startEvictor, n.startCachePruning, n.openErase, n.openGroups,
 		n.openTransactions, n.collectUsage, n.openSwitching, n.openUsers, n.openOAuth, n.openAccess,

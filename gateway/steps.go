@@ -378,6 +378,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 		SnapshotEvery:     n.c.SnapshotInterval,
 		RetainEvery:       n.c.RetentionCheck,
 		Now:               n.d.Now,
+		Clock:             n.clock,
 	}
 	if o.Scheduler == nil {
 		n.pool = partition.NewPool(int(n.c.CopyWorkers))
@@ -424,6 +425,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 func (n *Node) openGroups(ctx context.Context) error {
 	o := groups.Options{
 		Node: groups.NodeOf(n.broker), Store: n.store, Session: n.session, Limits: n.c.Groups, Log: n.d.Log.Named("groups"), Registerer: n.d.Registry,
+		Clock: n.clock,
 	}
 	if n.member != nil {
 		n.shareGroups(&o)

@@ -84,6 +84,9 @@ func checkCluster(c client.Cluster) error {
 func printCluster(w io.Writer, c client.Cluster) error {
 	human.Fprintf(w, "cluster %s\npartitions: %d, without a leader: %d, under-replicated: %d, being reassigned: %d\n", c.ClusterID, c.Partitions, c.Leaderless, c.UnderReplicated, c.Reassigning)
 	human.Fprintf(w, "format level: %s\n", describeLevel(c))
+	if c.Clock != "" {
+		human.Fprintf(w, "warning: %s\n", c.Clock)
+	}
 	if c.Stale != "" {
 		human.Fprintf(w, "warning: this status may be outdated: %s\n", c.Stale)
 	}

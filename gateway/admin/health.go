@@ -86,6 +86,9 @@ func warnings(h broker.Health) []string {
 			"segments still on disk are uploaded again and the others are lost; check for a lifecycle rule or another process that deletes objects",
 			h.Gone, g.Partition, g.Base, g.End, g.At.UTC().Format(time.RFC3339), g.Err))
 	}
+	if h.Clock != "" {
+		out = append(out, h.Clock)
+	}
 	if h.Held > 0 {
 		out = append(out, held(h))
 	}
@@ -160,6 +163,7 @@ func (s *Server) getCluster(w http.ResponseWriter, _ *http.Request) error {
 		Offline:    append([]string{}, h.Offline...),
 		Disk:       client.Disk{FreeBytes: h.Disk.Free, TotalBytes: h.Disk.Total, FloorBytes: h.Disk.Floor, ReadOnly: message(h.Full), Offline: message(h.DiskDown)},
 		BucketDown: message(h.Bucket),
+		Clock:      h.Clock,
 		Stalled:    h.Stalled,
 		Problems:   problems(h),
 	}))

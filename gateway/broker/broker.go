@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/garbage"
@@ -124,6 +125,7 @@ type Options struct {
 
 	NewID func() tiers.SegmentID // nil: random
 	Now   func() time.Time       // nil: time.Now
+	Clock *ageclock.Clock        // for deletion by age; nil trusts Now
 }
 
 func (o Options) withDefaults() Options {
@@ -302,6 +304,9 @@ func (b *Broker) Node() Node { return b.o.Node }
 
 // Now returns the current time on the node's clock.
 func (b *Broker) Now() time.Time { return b.o.Now() }
+
+// Clock returns the clock for deletion by age, which may be nil.
+func (b *Broker) Clock() *ageclock.Clock { return b.o.Clock }
 
 // Fenced returns an error while this node must not serve requests.
 func (b *Broker) Fenced() error {

@@ -116,6 +116,7 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	b.switcher = &switcher{env: v, guard: b.guard, updates: b.updates, configs: b.configs}
 	b.switcher.prefixChecks = make(chan struct{}, prefixChecksAtOnce)
 	b.gc = garbage.New(b.guard, garbage.Options{
+		Clock: o.Clock,
 		Store: o.Store, Session: o.Session, Cache: o.Cache, FS: o.FS, DataDir: o.DataDir, Log: o.Log, Now: o.Now,
 		RowsSince: o.RowsSince, MustWait: b.host.mustWait, Deletions: v.deletions,
 	})

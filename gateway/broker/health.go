@@ -46,6 +46,8 @@ type Health struct {
 	Sweeping  error        // why the last sweep was not complete
 	Swept     *SweepReport // the last sweep, or nil if none has run
 
+	Clock string // how the node's clock disagrees with the store's, or ""
+
 	WAL           error // why appends to object-first topics are waiting
 	Consolidation error // one partition's failure to consolidate or prune its WAL
 
@@ -102,6 +104,7 @@ func (b *Broker) Health() Health {
 		}
 	}
 	now := b.o.Now()
+	h.Clock = b.o.Clock.Warning()
 	h.Silent = b.host.silentSince(now)
 	for _, s := range b.Catalog().slots() {
 		if b.has(s.identity) {

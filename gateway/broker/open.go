@@ -225,6 +225,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		ReplicaLag:  h.o.ReplicaLag,
 		Cluster:     h.o.Node.Cluster,
 		Now:         h.o.Now,
+		TimeBounds:  h.o.Clock.Bounds,
 		NewID:       h.o.NewID,
 		Log:         h.o.Log.Named("partition").With("partition", id.Name.String()),
 		Metrics:     h.o.Metrics,

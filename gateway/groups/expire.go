@@ -82,6 +82,7 @@ func (c *Coordinator) expireGroup(ctx context.Context, id string, keep time.Dura
 	inUse := false
 	e := c.event(func(s *state, now time.Time, call classic.Call) []classic.Answer {
 		inUse = !s.group.AtRest()
+		now = c.o.Clock.Earlier(now)
 		old := now.Add(-keep) // equally old offsets of one topic expire together
 		expired := once(func(topic string) bool { return s.group.Expired(now, keep, topic, old) })
 		for _, m := range offsets {

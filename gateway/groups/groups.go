@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups/classic"
 	"github.com/strandline-io/strandline/gateway/groups/modern"
+	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -72,6 +73,7 @@ type Options struct {
 	Store      control.Store
 	Session    control.Session
 	Limits     Limits
+	Clock      *ageclock.Clock       // by which offsets expire; nil trusts Node.Now
 	WatchEvery time.Duration         // interval between slot ownership checks; 0 on a standalone node
 	Log        hclog.Logger          // nil: nothing is logged
 	Registerer prometheus.Registerer // nil: metrics are kept, but not exposed

@@ -23,7 +23,9 @@ var arrows = map[string]string{
 	"gateway/internal/guard":        "tiers tiers/local gateway/control gateway/internal/cluster",
 	"gateway/internal/offsetbackup": "tiers tiers/wal gateway/control gateway/internal/cluster gateway/internal/format",
 	"gateway/internal/garbage": "tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human " +
-		"gateway/internal/guard",
+		"gateway/internal/guard gateway/internal/ageclock",
+
+	"gateway/internal/ageclock": "",
 
 	// Disk space.
 	"tiers/diskgate":           "",
@@ -130,16 +132,18 @@ var arrows = map[string]string{
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/rebuild": "gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker": "gateway/internal/garbage gateway/internal/guard gateway/internal/offsetbackup " +
+	"gateway/broker": "gateway/internal/garbage gateway/internal/ageclock " +
+		"gateway/internal/guard gateway/internal/offsetbackup " +
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
 		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +
 		"gateway/human gateway/internal/format tiers/diskgate",
 	"gateway/policies": "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control " +
 		"gateway/internal/dataset gateway/internal/format plugins/field gateway/internal/registry plugins/rules",
-	"gateway/replica":          "tiers tiers/partition gateway/broker gateway/control tiers/diskgate",
-	"gateway/groups/classic":   "tiers",
-	"gateway/groups/modern":    "tiers",
-	"gateway/groups":           "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern gateway/internal/notify",
+	"gateway/replica":        "tiers tiers/partition gateway/broker gateway/control tiers/diskgate",
+	"gateway/groups/classic": "tiers",
+	"gateway/groups/modern":  "tiers",
+	"gateway/groups": "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic " +
+		"gateway/groups/modern gateway/internal/notify gateway/internal/ageclock",
 	"gateway/users":            "tiers gateway/control",
 	"gateway/internal/access":  "tiers gateway/control",
 	"gateway/internal/certs":   "",

@@ -247,7 +247,7 @@ func (cl *logCleaner) plan(s *state) {
 		answer(&cl.waiting, CompactionResult{Err: err})
 		return
 	}
-	if len(cl.waiting) > 0 || cl.retry.Due(now) && cl.needsPass(s, now) {
+	if len(cl.waiting) > 0 || cl.retry.Due(now) && cl.needsPass(s, s.ageTime(now)) {
 		cl.start(s, nil)
 	}
 }

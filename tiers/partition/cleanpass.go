@@ -56,6 +56,9 @@ func (p *cleanPass) invalid(s *state) error {
 	if p.tokens != s.tokens() || s.config.compactionDiffers(p.config) {
 		return tiers.E(tiers.Conflict, "compact", s.place, "the log or its settings changed during the pass")
 	}
+	if s.clockWasAhead(p.Rules.Now) {
+		return tiers.E(tiers.Conflict, "compact", s.place, "the clock was set back during the pass")
+	}
 	if p.onRequest != "" {
 		return s.cleaner.obstacle(s, p.onRequest)
 	}
@@ -82,7 +85,10 @@ func (p *cleanPass) begin(s *state) error {
 
 func (p *cleanPass) setRules(config Config, now time.Time) {
 	c := config.Compaction
+	now, later := p.owner.deps.timeBounds(now)
 	p.Rules = cleaner.Log{
+		ClockSkew: later.Sub(now).Milliseconds(),
+
 		Name: p.owner.id.Name, Now: now.UnixMilli(), DeleteRetention: c.DeleteRetention.Milliseconds(), MaxDropPercent: c.MaxDropPercent,
 		Survivor: cleaner.Survivor{Timestamp: c.ByTimestamp, Header: c.ByHeader}, MaxBatchBytes: cmp.Or(config.MaxDecompressedBytes, batch.DefaultMaxValidated),
 	}
@@ -161,7 +167,7 @@ func (p *cleanPass) Describe(ctx context.Context, log *cleaner.Log, limit tiers.
 			limit = min(limit, s.rewritableEnd())
 		}
 		if units = s.closedUnits(limit, log.Erasing); aged {
-			units = s.aged(units, p.Result.At)
+			units = s.aged(units, time.UnixMilli(p.Rules.Now))
 		}
 		log.Replicated, log.MaxErasable = !s.tiered() && !s.id.alone(), p.maxErasable(s, units)
 		log.Follower = !s.id.Leads()

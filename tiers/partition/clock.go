@@ -27,3 +27,24 @@ func (re *retentionEnforcer) clockJumped() bool { return !re.clock.Jumped.IsZero
 func (re *retentionEnforcer) clockDrift(now time.Time) time.Duration {
 	return wallclock.Drift(re.clock.Trusted, now)
 }
+
+// timeBounds applies Deps.TimeBounds, if it is set.
+func (d Deps) timeBounds(now time.Time) (earlier, later time.Time) {
+	if d.TimeBounds == nil {
+		return now, now
+	}
+	return d.TimeBounds(now)
+}
+
+// ageTime converts a time of the node's clock to the time at which the ages of records are measured.
+// Every decision to delete records for their age must use it. Timers must not.
+func (s *state) ageTime(now time.Time) time.Time {
+	earlier, _ := s.timeBounds(now)
+	return earlier
+}
+
+// clockWasAhead reports whether the clock has been set back since a decision that used the given
+// ageTime, in milliseconds. Such a decision must be discarded.
+func (s *state) clockWasAhead(decided int64) bool {
+	return decided > s.ageTime(s.now()).Add(time.Minute).UnixMilli()
+}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
@@ -81,4 +82,70 @@ func TestClockSetSize(t *testing.T) {
 		t.Errorf("%+v", v.Watermarks)
 	}
 	d.end()
+}
+
+// behind makes the reference of a driven partition lag behind the node's clock.
+func (d *driven) behind(by *time.Duration) {
+	d.s.timeBounds = func(now time.Time) (time.Time, time.Time) { return now.Add(-*by), now }
+}
+
+func TestRecordsAgeByTheEarlierClock(t *testing.T) {
+	for remote, evicted := range map[bool]tiers.Offset{false: 0, true: 6} {
+		_, d, clock := settable(t, remote, keep(func(r *Retention) { r.Total.Age, r.Local.Age = week, week }))
+		lag := month + time.Hour
+		*clock = clock.Add(month)
+		d.behind(&lag)
+		d.mustRetain()
+		if v := d.View(); v.LogStart != 0 || v.LocalLogStart != evicted {
+			t.Errorf("while the clocks disagree: %+v", v.Watermarks)
+		}
+		*clock = clock.Add(2 * week)
+		d.mustRetain()
+		if v := d.View(); v.LogStart != 6 {
+			t.Errorf("once the records are old by both clocks: %+v", v.Watermarks)
+		}
+		d.end()
+	}
+}
+
+func TestPolicyDecisionUnderAWrongClockIsDiscarded(t *testing.T) {
+	var p goPolicy
+	var lag time.Duration
+	_, d, clock := withPolicy(t, 3, &p, nothing)
+	truth := clock.UnixMilli()
+	*clock = clock.Add(month)
+	d.behind(&lag)
+	p = func(pass *plugins.Pass) ([]plugins.Decision, error) {
+		lag = month // the error is found while the policy runs
+		if pass.Now > truth {
+			return greedy(pass)
+		}
+		return make([]plugins.Decision, len(pass.Segments)), nil
+	}
+	d.mustRetain()
+	if v := d.View(); v.LogStart != 0 || lag == 0 {
+		t.Errorf("%+v", v.Watermarks)
+	}
+	d.end()
+}
+
+func TestTombstoneOutlastsAWrongClock(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		compact := func(lag time.Duration) {
+			r.must(r.o.do(r.t.Context(), "set the clock", func(s *state) {
+				s.timeBounds = func(now time.Time) (time.Time, time.Time) { return now.Add(-lag), now }
+				r.o.deps.TimeBounds = s.timeBounds
+			}))
+			r.compact()
+		}
+		r.write("a=1 b=1 | a | c=1")
+		compact(month)
+		compact(0)
+		r.want(1, 2, 3)
+		time.Sleep(time.Hour)
+		compact(time.Hour)
+		r.want(1, 2, 3)
+		compact(0)
+		r.want(1, 3)
+	})
 }

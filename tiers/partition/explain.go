@@ -27,7 +27,8 @@ func (s *state) onExplain(protected tiers.Offset) explaining {
 	e := explaining{
 		facts: plan.ExplainFacts{
 			LogStart: v.LogStart, Copied: s.tiered(), Paused: s.bucket && s.config.Remote && s.config.Retention.CopyPaused,
-			Limits: total, Local: onDisk, Roll: s.rollLimits(), Held: tiers.NoOffset, Unavailable: !s.catalog.Complete(), ClockSet: s.retention.clockJumped(), Now: s.now(),
+			Limits: total, Local: onDisk, Roll: s.rollLimits(), Held: tiers.NoOffset, Unavailable: !s.catalog.Complete(),
+			ClockSet: s.retention.clockJumped(), Now: s.ageTime(s.now()),
 			Policy: s.config.Retention.Policy != (Policy{}), LegalHold: s.config.Retention.LegalHold, Protected: protected,
 		},
 		truth: v.log.Whole(),

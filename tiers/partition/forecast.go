@@ -26,7 +26,7 @@ func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
 		if err := s.offline(); err != nil {
 			return Forecast{}, err
 		}
-		segments, nextPass := s.onSegments(protected), s.now().Add(s.retention.interval())
+		segments, nextPass := s.onSegments(protected), s.ageTime(s.now()).Add(s.retention.interval())
 		return view.Predict(s.forecastFacts(c), protected, segments, s.view.LogStart, c.deletesRemote(), nextPass), nil
 	})
 }

@@ -20,8 +20,10 @@ type logStartAdvancer struct {
 	target      tiers.Offset  // has no effect at or below the log start
 	reason      string        // why target was requested
 	ended       chan struct{} // closed when the latest job ends; nil before the first job
+	from        tiers.Offset  // the log start when that job began
 	waiters     []logStartWaiter
 	unconfirmed unconfirmedAdvance
+	lines       catalog.StartLog
 }
 
 func (la *logStartAdvancer) configure(s *state, old Config) {
@@ -30,7 +32,15 @@ func (la *logStartAdvancer) configure(s *state, old Config) {
 	}
 }
 
-func (la *logStartAdvancer) stop(_ *state, err error) { la.failWaiters(err) }
+func (la *logStartAdvancer) stop(s *state, err error) {
+	la.failWaiters(err)
+	la.lines.Flush(s.log)
+}
+
+// report logs an advance of the log start, at a limited rate.
+func (la *logStartAdvancer) report(s *state, from, to tiers.Offset, reason string) {
+	la.lines.Add(s.log, s.now(), from, to, reason)
+}
 
 // unconfirmedAdvance is a log start offset that the control database has but the bucket may not. A
 // restart would apply it, so this owner must too. Each pass retries it, with backoff.
@@ -175,6 +185,7 @@ func (la *logStartAdvancer) resetTarget(s *state) {
 
 // plan responds to waiters whose target is published and starts the next advance.
 func (la *logStartAdvancer) plan(s *state) {
+	la.lines.Tick(s.log, s.plannedAt)
 	la.waiters = slices.DeleteFunc(la.waiters, func(c logStartWaiter) bool {
 		if c.target > s.view.LogStart {
 			return false
@@ -191,6 +202,7 @@ func (la *logStartAdvancer) plan(s *state) {
 			return
 		}
 	}
+	la.from = s.view.LogStart
 	la.busy, la.ended = true, make(chan struct{})
 	s.todo = append(s.todo, advanceJob{s.tokens(), s.fence(), s.id.Name, la.target, la.reason, s.producersToKeep(la.target)})
 }
@@ -264,7 +276,7 @@ func (r advanceDone) on(s *state) {
 			s.logStart.fail(s, s.diskFailed("advance log start offset", err))
 			return
 		}
-		s.log.Debug("log start offset advanced", "log_start", r.to, "reason", r.reason)
+		s.logStart.report(s, s.logStart.from, r.to, r.reason)
 		s.uploader.forgetGap() // the gap may now be below the log start
 		s.catalog.RecordAdvance(r.to, r.reason)
 		s.retention.clearFailures(s)

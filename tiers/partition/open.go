@@ -142,7 +142,7 @@ func newState(id Identity, c Config, d Deps) *state {
 		id: id, place: id.Name.String(), opened: d.Now(), cluster: d.Cluster, bucket: d.Cache != nil,
 		now: d.Now, newID: d.NewID, jitter: d.Jitter, log: d.Log.With("partition", id.Name.String()), metrics: d.Metrics.collectors(),
 		full: d.Disk.Full, policies: d.Policies, buffers: &d.Disk.Buffers, progress: replication.NewTracker(),
-		transactions: new(openTransactions),
+		transactions: new(openTransactions), timeBounds: d.timeBounds,
 	}
 	if s.jitter == nil {
 		s.jitter = jobs.Jitter
@@ -414,6 +414,9 @@ func (s *state) discarded(o opening, tail tiers.RemoteSegment, end tiers.Offset)
 // from a missing segment (R15), because that value is raised before any deletion (R8).
 func (s *state) raiseStart() error {
 	start := max(s.authority().Start, s.id.LogStart)
+	if s.id.Leads() {
+		s.logStart.report(s, s.authority().Start, start, catalog.ReasonBelow)
+	}
 	if start > s.local.LogEnd() && s.id.LogStart <= s.local.LogEnd() {
 		return tiers.E(tiers.StorageFailed, "open", s.place,
 			"the log-start-offset-checkpoint file is corrupt: it has log start offset %d, above the log end offset %d; remove the partition's line from the file", start, s.local.LogEnd())

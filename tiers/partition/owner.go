@@ -184,6 +184,9 @@ type Deps struct {
 	// RetainEvery is the interval between retention passes, like Kafka's
 	// log.retention.check.interval.ms. Zero means 5 minutes.
 	RetainEvery time.Duration
+	// TimeBounds returns the earliest and the latest time that it may be when the node's clock shows now.
+	// Records age by the earlier one. It must not block. Nil trusts the node's clock.
+	TimeBounds func(now time.Time) (earlier, later time.Time)
 	// Acknowledged is the high watermark of an earlier owner in this process, or 0. A log that
 	// ends below it has lost acknowledged records. It opens only with AcceptLoss, and then
 	// continues at this offset.

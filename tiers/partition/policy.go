@@ -124,7 +124,8 @@ func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, f
 	}
 	segments := make([]plugins.Segment, 0, s.index().Rows()+len(f.Total.Local))
 	p := &plugins.Pass{
-		Topic: s.id.Name.Topic, Partition: s.id.Name.Partition, LeaderEpoch: s.id.Epoch, Flags: flags, Now: now.UnixMilli(),
+		Topic: s.id.Name.Topic, Partition: s.id.Name.Partition, LeaderEpoch: s.id.Epoch, Flags: flags,
+		Now:      s.ageTime(now).UnixMilli(),
 		LogStart: m.LogStart, LocalLogStart: m.LocalLogStart, HighWatermark: m.HighWatermark, LastStable: m.LastStable, RemoteEnd: s.evictableEnd(m),
 		Protected: protected, RetentionMs: milliseconds(r.Total.Age), RetentionBytes: r.Total.Bytes, Segments: plan.AppendLayout(segments, f, s.timestamps.correctRows(s.index().All())),
 	}
@@ -217,6 +218,8 @@ func (r evaluateDone) on(s *state) {
 	switch {
 	case s.offline() != nil || s.closing:
 	case r.config != s.config.Retention || r.tokens != s.tokens() || !s.catalog.Complete():
+		s.retention.scheduleBy(now)
+	case s.clockWasAhead(r.pass.Now):
 		s.retention.scheduleBy(now)
 	case r.err != nil:
 		s.policy.beginHold(s, now, r.err)

@@ -128,7 +128,7 @@ func (re *retentionEnforcer) dueOnceCopied(s *state) bool {
 	}
 	f := re.facts(s, s.rowList())
 	active := f.Total.Local[len(f.Total.Local)-1]
-	return active.Base <= s.view.LastStable && plan.DueOnceCopied(f, s.now())
+	return active.Base <= s.view.LastStable && plan.DueOnceCopied(f, s.ageTime(s.now()))
 }
 
 func (re *retentionEnforcer) addWaiter(s *state, response chan<- error) {
@@ -215,12 +215,16 @@ func (re *retentionEnforcer) startPass(s *state) {
 func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Offset) {
 	re.checkClock(s, now)
 	var p plan.Pass
-	failed := re.failures
-	if re.withinLimits(s, now) {
+	failed, aged := re.failures, s.ageTime(now)
+	if re.withinLimits(s, aged) {
 		p = re.localPass(s, now)
 	} else {
 		f := re.facts(s, s.rowList())
-		p = plan.Retention(f, now)
+		p = plan.Retention(f, aged)
+		if f.Copied { // eviction deletes no records, so a store whose clock is behind must not delay it
+			onDisk := re.localPass(s, now)
+			p.DropBefore, p.Roll = onDisk.DropBefore, onDisk.Roll
+		}
 		p.Protect(f, protected)
 	}
 	if p.ByAge {

@@ -20,21 +20,22 @@ import (
 
 // environment holds the identity and dependencies of an owner. It never changes.
 type environment struct {
-	id       Identity
-	place    string // names the partition in errors
-	opened   time.Time
-	cluster  string
-	bucket   bool // the node has an object store
-	now      func() time.Time
-	newID    func() tiers.SegmentID
-	jitter   func(time.Duration) time.Duration
-	log      hclog.Logger
-	metrics  *metrics.Set
-	full     func() error // returns an error while the disk is full
-	policies Policies     // nil if the node runs no policies
-	buffers  *local.Buffers
-	damage   *repair.Log
-	progress *replication.Tracker // of the followers
+	id         Identity
+	place      string // names the partition in errors
+	opened     time.Time
+	cluster    string
+	bucket     bool // the node has an object store
+	now        func() time.Time
+	timeBounds func(time.Time) (earlier, later time.Time)
+	newID      func() tiers.SegmentID
+	jitter     func(time.Duration) time.Duration
+	log        hclog.Logger
+	metrics    *metrics.Set
+	full       func() error // returns an error while the disk is full
+	policies   Policies     // nil if the node runs no policies
+	buffers    *local.Buffers
+	damage     *repair.Log
+	progress   *replication.Tracker // of the followers
 
 	transactions *openTransactions
 }

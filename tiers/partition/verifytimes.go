@@ -53,7 +53,7 @@ func (tv *timestampVerifier) expirable(s *state, now time.Time, end tiers.Offset
 	job, size := verifyTimesJob{tokens: s.tokens(), name: s.id.Name}, int64(0)
 	for _, seg := range s.datedSegments(min(end, tv.validatedFrom)) {
 		_, verified := tv.results[seg.Span]
-		expiredAnyway := age >= 0 && now.Sub(seg.Written) >= age
+		expiredAnyway := age >= 0 && s.ageTime(now).Sub(seg.Written) >= age
 		// A segment without any timestamp ages by its write time already.
 		suspect := seg.Claimed >= 0 && seg.Written.Sub(time.UnixMilli(seg.Claimed)) > tolerance
 		if suspect && !verified && !expiredAnyway && size < verifyJobBytes {

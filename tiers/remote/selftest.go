@@ -35,6 +35,9 @@ func SelfTest(ctx context.Context, b Bucket) error {
 	return nil
 }
 
+// ErrNoClock means that Clock cannot read the time of this store.
+var ErrNoClock = errors.New("the store does not report modification times of objects")
+
 // Clock returns the store's time by writing a temporary object. Object ages must be measured
 // against this clock.
 func Clock(ctx context.Context, b Bucket) (time.Time, error) {
@@ -49,7 +52,7 @@ func Clock(ctx context.Context, b Bucket) (time.Time, error) {
 		err = cerr
 	}
 	if err == nil && o.Modified.IsZero() {
-		err = errors.New("the store does not report modification times of objects")
+		err = ErrNoClock
 	}
 	return o.Modified, Fail("read the object store's clock", b.String(), err)
 }

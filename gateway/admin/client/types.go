@@ -33,6 +33,8 @@ type Cluster struct {
 	Leaderless      int    `json:"leaderless"`
 	Reassigning     int    `json:"reassigning"`
 	Stale           string `json:"stale"` // why this node's view of the cluster may be outdated, if it may
+	// Clock describes how this node's clock disagrees with the object store's, if it does.
+	Clock string `json:"clock_warning,omitempty"`
 	// Problems lists what else keeps clients from producing or consuming, or leaves records with too few
 	// copies, on any node.
 	Problems []string `json:"problems"`

@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -22,6 +23,7 @@ type Options struct {
 	DataDir string
 	Log     hclog.Logger
 	Now     func() time.Time
+	Clock   *ageclock.Clock
 
 	// RowsSince is when the control database was created, rebuilt or given the bucket, or zero if it has
 	// tracked every upload.

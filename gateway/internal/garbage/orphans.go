@@ -196,7 +196,7 @@ func (w *sweeper) run(ctx context.Context) error {
 	return nil
 }
 
-// storeClock returns the store's time, or an error if it differs too much from the local time.
+// storeClock returns the earlier of the store's time and the node's, or an error if they differ too much.
 func (w *sweeper) storeClock(ctx context.Context) (time.Time, error) {
 	before := w.gc.o.Now()
 	at, err := remote.Clock(ctx, w.bucket)
@@ -207,6 +207,9 @@ func (w *sweeper) storeClock(ctx context.Context) (time.Time, error) {
 	case at.Before(before.Add(-clockTrust)) || at.After(after.Add(clockTrust)):
 		return at, tiers.E(tiers.Conflict, "sweep orphaned objects in", w.bucket.String(),
 			"the object store's clock shows %s and this machine's %s: correct the clocks; nothing was deleted", at.UTC().Format(time.RFC3339), after.UTC().Format(time.RFC3339))
+	}
+	if earlier := w.gc.o.Clock.Earlier(after); earlier.Before(at) {
+		return earlier, nil
 	}
 	return at, nil
 }

@@ -86,7 +86,8 @@ func (gc *Collector) dropUploads(ctx context.Context) {
 	err := gc.guard.CheckClaim(ctx)
 	var dropped int
 	if err == nil {
-		dropped, err = gc.o.Cache.Bucket().AbortStale(ctx, sweepAge)
+		now := gc.o.Now() // the driver measures ages by this clock
+		dropped, err = gc.o.Cache.Bucket().AbortStale(ctx, sweepAge+now.Sub(gc.o.Clock.Earlier(now)))
 	}
 	if dropped > 0 {
 		gc.o.Log.Info("aborted stale multipart uploads", "uploads", dropped, "older_than", sweepAge)

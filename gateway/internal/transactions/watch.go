@@ -88,7 +88,8 @@ func (c *Coordinator) expire() {
 			continue
 		}
 		began := time.Now()
-		left, err := c.o.Store.ExpireTransactions(c.life, c.o.Session, c.o.Broker.Now().Add(-c.o.IDExpiry))
+		now := c.o.Broker.Clock().Earlier(c.o.Broker.Now())
+		left, err := c.o.Store.ExpireTransactions(c.life, c.o.Session, now.Add(-c.o.IDExpiry))
 		rest = interval
 		if err == nil {
 			c.ids.Store(left)

@@ -54,6 +54,7 @@ type Log struct {
 
 	MaxBatchBytes   int64 // after decompression; 0: batch.DefaultMaxDecompressed
 	Now             int64
+	ClockSkew       int64 // how much later than Now it may be, while clocks disagree
 	DeleteRetention int64
 	Survivor        Survivor
 

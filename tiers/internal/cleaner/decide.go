@@ -327,4 +327,7 @@ func (d *decider) mark(c *candidate) {
 }
 
 // deleteHorizon is after Now, so no later round of the same pass removes the tombstone (CMP-K2).
-func (r *Round) deleteHorizon() int64 { return r.log.Now + max(r.log.DeleteRetention, 1) }
+// It counts from the later clock, so that correcting a clock cannot shorten the retention.
+func (r *Round) deleteHorizon() int64 {
+	return r.log.Now + r.log.ClockSkew + max(r.log.DeleteRetention, 1)
+}

@@ -90,7 +90,7 @@ func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
 func (p *Pass) runRounds(ctx context.Context, checkpoint Checkpoint) error {
 	due := int64(Never)
 	if p.hasPolicy() && p.PolicyInterval > 0 {
-		due = p.Result.At.UnixMilli() + p.PolicyInterval.Milliseconds()
+		due = p.Rules.Now + p.PolicyInterval.Milliseconds()
 	}
 	p.findNewest(ctx)
 	for end, more := view.NoLimit, true; more; {
