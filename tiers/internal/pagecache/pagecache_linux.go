@@ -1,7 +1,7 @@
 package pagecache
 
 import (
-	"os"
+	"fmt"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -19,7 +19,10 @@ func writeAndDrop(fd int, off, n int64) error {
 	}
 	err := unix.SyncFileRange(fd, off, n, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
 	_ = drop(fd, off, n) // only advice
-	return os.NewSyscallError("sync_file_range", err)
+	if err != nil {
+		return fmt.Errorf("sync_file_range: %w", err)
+	}
+	return nil
 }
 
 func drop(fd int, off, n int64) error { return unix.Fadvise(fd, off, n, unix.FADV_DONTNEED) }
