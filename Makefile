@@ -6,7 +6,7 @@
 # make clients third-party clients and their test suites against the binary; takes minutes
 # make stores  both S3 drivers and the demo against MinIO and SeaweedFS from PATH
 # make compat  compare responses with Apache Kafka's and write docs/reference/compatibility.md
-# make soak    the long runs: more crash points, more kills, longer fuzzing, whole suites, the largest sizes on MinIO
+# make soak    the long runs: more crash points, more kills, random fuzzing, whole suites, the largest sizes on MinIO
 # make mutants check that tests detect injected bugs: MUTANTS=all, names (R14-*) or a shard (2/3)
 # make simulation-mutants  check that the cluster simulation alone detects a set of mutants
 # make cluster a temporary PostgreSQL and three nodes on this machine
@@ -28,7 +28,7 @@ AT_ONCE    = $(shell expr `getconf _NPROCESSORS_ONLN` + 1)
 # Most tests have small heaps, and spend a fifth of their time collecting them with the default GOGC.
 TEST       = $(GO) test -exec 'env GOGC=400'
 # The longest tests run nodes under load, the released binaries or compilers. CI runs them too.
-LONG       = Chaos RollingUpgrade ElectAndReopenReportTheRealState ReleasesRefuseALaterLevel DowngradeToLevel2 \
+LONG       = Chaos RollingUpgrade ElectAndReopenReportTheRealState ReleasesRefuseALaterLevel Downgrade \
              PolicyOfAnAuthor NewProjects NewCompactionProjects CargoProjectWithDependency ParseJSONExample \
              ArchiveRunsTheDemoOutsideTheCheckout IdlePartitions SlowClientsDoNotDelayOthers
 SKIP       = $(if $(ALL),,-skip "^Test($$(echo $(LONG) | tr ' ' '|'))\$$")
@@ -80,10 +80,13 @@ dist:
 
 # SQLite, translated to Go, shares no memory between goroutines and is twenty times slower with
 # race instrumentation. SHORT=-short reduces the data sizes and rounds of the largest tests, and leaves
-# out those that repeat one sequence of operations with a fault at each step.
+# out those that repeat one sequence of operations with a fault at each step, the longest ones, and those
+# that limit elapsed time. TESTS='TestA|TestB' selects tests.
 SWEEPS = AtEveryOperation|AtEveryStep|EveryOperationFails|CrashDuring|CrashCopies|SQLiteAgainstModel
+TIMED  = CompileBombs|FailingTakesNoTime
 race: s3srv tools
-	$(TEST) -race $(SHORT) $(if $(SHORT),-skip '$(SWEEPS)') -p $(AT_ONCE) \
+	$(TEST) -race $(SHORT) $(if $(TESTS),-run '^($(TESTS))$$') -p $(AT_ONCE) \
+	  $(if $(SHORT),-skip "$(SWEEPS)|^Test($(TIMED)|$$(echo $(LONG) | tr ' ' '|'))\$$") \
 	  -gcflags='github.com/ncruces/go-sqlite3-wasm/...=-race=false' -timeout 30m $(PKGS)
 
 # Lists the tests that are skipped because a tool is missing.
