@@ -55,7 +55,7 @@ func (l *load) replace(id int32, program string) {
 // up to a level.
 func (r *rig) expectHeldBack(level int, status, rejection string) {
 	r.t.Helper()
-	want := fmt.Sprintf("format level: %d (level 3 is held back by %s)", level, status)
+	want := fmt.Sprintf("format level: %d (level 4 is held back by %s)", level, status)
 	r.contains(r.cli("cluster", "status", r.at(1)), want)
 	_, err := r.run("cluster", "raise-level", fmt.Sprint(level+1), "--yes", r.at(1))
 	r.rejected(err, "held back by "+rejection)
@@ -82,6 +82,31 @@ func (r *rig) useLevel2(id int32) {
 	r.expect(topic, []string{"kept"})
 }
 
+// useLevel3 sets a quota, applies rules and erases by field through a node, in partitions that each
+// node leads.
+func (r *rig) useLevel3(id int32) {
+	r.t.Helper()
+	topic, dir := fmt.Sprint("fields-through-", id), r.t.TempDir()
+	r.must(os.WriteFile(dir+"/rules", []byte(`- drop: value.id == "dropped"`), 0o600))
+	r.must(os.WriteFile(dir+"/ids", []byte("erased\n"), 0o600))
+	r.cli("quota", "set", "--user", topic, "--produce=1MiB", r.at(id))
+	r.create(topic, spread(), "file.delete.delay.ms=0")
+	c := r.client()
+	defer c.Close()
+	var records []*kgo.Record
+	for i := range int32(3) {
+		for _, name := range []string{"kept", "dropped", "erased"} {
+			records = append(records, &kgo.Record{Topic: topic, Partition: i, Value: fmt.Appendf(nil, `{"id":%q}`, name)})
+		}
+	}
+	r.must(c.ProduceSync(r.ctx(), records...).FirstErr())
+	erased := r.cli("topic", "erase", topic, "--field=id", "--keys-file", dir+"/ids", "--yes", "--wait", r.at(id))
+	r.contains(erased, "erased 3 records")
+	r.cli("policy", "activate", topic, "--rules", dir+"/rules", "--uncompacted", "--yes", r.at(id))
+	r.eventually(func() error { _, err := r.run("topic", "compact", topic, "--now", r.at(id)); return err })
+	r.expect(topic, []string{`{"id":"kept"}`})
+}
+
 // runRelease runs a released program with the bucket of the rig, and returns how it failed.
 func (r *rig) runRelease(version string, args ...string) error {
 	env := slices.DeleteFunc(slices.Clone(r.env), func(v string) bool {
@@ -96,15 +121,17 @@ func (r *rig) runRelease(version string, args ...string) error {
 
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	rollingUpgrade(t, "0.3.0", 2)
+	rollingUpgrade(t, "0.4.0", 3)
 }
 
-func TestRollingUpgradeFromLevel1(t *testing.T) {
+func TestRollingUpgradeFromEarlierReleases(t *testing.T) {
 	if os.Getenv("STRANDLINE_SOAK") == "" {
 		t.Skip("set STRANDLINE_SOAK")
 	}
 	t.Parallel()
-	rollingUpgrade(t, "0.2.0", 1)
+	for release, level := range map[string]int{"0.2.0": 1, "0.3.0": 2} {
+		t.Run(release, func(t *testing.T) { rollingUpgrade(t, release, level) })
+	}
 }
 
 // rollingUpgrade upgrades a cluster of a release that supports up to a format level.
@@ -135,18 +162,24 @@ func rollingUpgrade(t *testing.T, release string, level int) {
 		r.rejected(err, "node 2 runs a release without format levels")
 		r.contains(r.cli("cluster", "status", r.at(2)), "format level: unknown (node 2 runs a release that is too old")
 	} else {
-		r.rejected(err, "this release supports up to level 2")
+		r.rejected(err, fmt.Sprint("this release supports up to level ", level))
 		r.useLevel2(1) // the other nodes run the release
+	}
+	if level > 2 {
+		r.useLevel3(1)
 	}
 	r.cli("topic", "switch", "switching", "--wait", r.at(1))
 	l.replace(2, thisRelease)
 	l.replace(3, thisRelease)
-	r.contains(r.cli("cluster", "status", r.at(3)), fmt.Sprintf("format level: %d (every node supports level 3)", level))
+	r.contains(r.cli("cluster", "status", r.at(3)), fmt.Sprintf("format level: %d (every node supports level 4)", level))
 
 	// A node that returns to the release counts as old again, also after it has stopped.
 	l.replace(3, old)
 	if level > 1 {
 		r.useLevel2(3) // the other nodes have been upgraded
+	}
+	if level > 2 {
+		r.useLevel3(3)
 	}
 	r.expectHeldBack(level, "node 3", "node 3 (online")
 	r.stop(3)
@@ -173,17 +206,17 @@ func TestRebuildRestoresTheFormatLevel(t *testing.T) {
 	r.start(1)
 	r.create("t", [][]int32{{1}})
 	r.produce("t", values("v", 0, 10))
-	r.cli("cluster", "raise-level", "3", "--yes", r.at(1))
+	r.cli("cluster", "raise-level", "4", "--yes", r.at(1))
 	r.stop(1)
 	r.cli("rebuild", "--in-place", "--control", r.pg.URL("second"))
 	r.useSchema("second")
 	record := result(r.store.ReadCluster(r.ctx()))(r)
 	level := result(r.store.FormatLevel(r.ctx()))(r)
-	if level != 3 || !strings.Contains(string(record.Body), `"format":3`) {
+	if level != 4 || !strings.Contains(string(record.Body), `"format":4`) {
 		t.Fatalf("the rebuilt database has level %d and the cluster record %s", level, record.Body)
 	}
 	r.start(1)
-	r.contains(r.cli("cluster", "status", r.at(1)), "format level: 3 NODE")
+	r.contains(r.cli("cluster", "status", r.at(1)), "format level: 4 NODE")
 	r.expect("t", values("v", 0, 10))
 }
 
@@ -203,17 +236,22 @@ func TestEachMarkInTheDatabaseStopsTheRelease(t *testing.T) {
 	r.rejected(r.tryStart(1), "was written by a newer release: upgrade Strandline")
 }
 
-func TestEachMarkOfLevel3StopsItsPredecessor(t *testing.T) {
+func TestEachMarkOfALevelStopsItsPredecessor(t *testing.T) {
 	t.Parallel()
-	const want = "format level 3 was set by a newer release"
-	old := binary.Release(t, "0.3.0")
+	const want = "format level 4 was set by a newer release"
+	old := binary.Release(t, "0.4.0")
 	r := newRig(t)
 	r.nodes[1].program = old
 	record := result(r.store.ReadCluster(r.ctx()))(r)
-	result(r.store.SwapCluster(r.ctx(), record, []byte(`{"format":3}`), false))(r)
+	result(r.store.SwapCluster(r.ctx(), record, []byte(`{"format":4}`), false))(r)
 	r.rejected(r.tryStart(1), want)
 
 	r.useSchema("second")
-	r.must(r.store.RaiseFormatLevel(r.ctx(), 3))
+	r.must(r.store.RaiseFormatLevel(r.ctx(), 4))
 	r.rejected(r.tryStart(1), want)
+
+	r.nodes[1].program = binary.Release(t, "0.3.0")
+	r.useSchema("third")
+	r.must(r.store.RaiseFormatLevel(r.ctx(), 3))
+	r.rejected(r.tryStart(1), "format level 3 was set by a newer release")
 }

@@ -10,17 +10,18 @@ import (
 	"github.com/strandline-io/strandline/testenv/binary"
 )
 
-const levelTooNew = "format level 3 was set by a newer release, and this one supports up to level 2"
+const levelTooNew = "was set by a newer release, and this one supports up to level "
 
 // lockedOut lists the releases that do not support a format level.
-var lockedOut = map[int][]string{2: releases[:2], 3: releases[:3]}
+var lockedOut = map[int][]string{2: releases[:2], 3: releases[:3], 4: releases[:4]}
 
 // rejections holds what each release prints when it meets a later format level in the control
 // database, and in the bucket.
 var rejections = map[string]struct{ database, bucket string }{
 	"0.1.0": {"use the newer", "NEEDS A NEWER STRANDLINE RELEASE"},
 	"0.2.0": {"use the newer binary", "upgrade Strandline"},
-	"0.3.0": {levelTooNew, levelTooNew},
+	"0.3.0": {levelTooNew + "2", levelTooNew + "2"},
+	"0.4.0": {levelTooNew + "3", levelTooNew + "3"},
 }
 
 func expectNoStart(t *testing.T, release string, o binary.Options, want string) {
@@ -53,7 +54,7 @@ func TestDowngradeWorksBeforeTheLevelRises(t *testing.T) {
 	old, dir := binary.Release(t, release), extract(t, release+"/node")+"/stopped"
 	n, p := serve(t, dir)
 	n.extend(release, 35)
-	n.expect("cluster status", "format level: 1 (every node supports level 3)")
+	n.expect("cluster status", "format level: 1 (every node supports level 4)")
 	must(t, p.Stop(t.Context()))
 
 	n, p = serveRelease(t, release, options(t, dir))
@@ -140,7 +141,7 @@ func TestLevelOfANodeWithoutABucket(t *testing.T) {
 	n.fill("t", 0, 5)
 	must(t, p.Stop(t.Context()))
 
-	for _, level := range []int{2, 3} {
+	for _, level := range []int{2, 3, 4} {
 		p = binary.Serve(t, o)
 		node{t, p.Kafka, p.Admin}.run(fmt.Sprint("cluster raise-level --yes ", level))
 		p.Kill()

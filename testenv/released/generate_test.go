@@ -71,7 +71,7 @@ func TestGenerateNode(t *testing.T) {
 
 	n, p = serve(t, root+"/killed", fixtureSettings...) // in the next leader epoch
 	n.writeTails()
-	n.writeLevel2(root)
+	n.writeLevel3(n.writeLevel2(root))
 	must(t, p.Stop(t.Context()))
 	must(t, os.CopyFS(root+"/stopped", os.DirFS(root+"/killed")))
 
@@ -97,7 +97,7 @@ func TestGenerateCluster(t *testing.T) {
 	n, stop := serveCluster(t, root, url, fixtureSettings...)
 	n.writeTopics(root)
 	n.writeTails()
-	n.writeLevel2(root)
+	n.writeLevel3(n.writeLevel2(root))
 	n.run("cluster drain 3")
 	stop()
 

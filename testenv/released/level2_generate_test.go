@@ -39,8 +39,9 @@ TLP_CONFIGURE(configure)
 TLP_COMPACTION(compact)
 `
 
-// writeLevel2 stores what the comment of transactionTopics describes. It leaves blank.wasm in root.
-func (n node) writeLevel2(root string) {
+// writeLevel2 stores what the comment of transactionTopics describes. It leaves blank.wasm in root,
+// and returns the producer of the open transaction.
+func (n node) writeLevel2(root string) *kgo.Client {
 	const evict = " --set local.retention.bytes=0"
 	for _, topic := range []string{
 		"transactional" + evict, "transactional-object-first --set diskless.enable=true", "replaced" + evict,
@@ -68,6 +69,7 @@ func (n node) writeLevel2(root string) {
 	must(n.t, os.WriteFile(keys, []byte("committed-0\n"), 0o600))
 	n.run("topic erase erase-waiting --yes --keys-file " + keys)
 	n.awaitErase("erase-waiting", client.EraseRewriting)
+	return cl
 }
 
 func (n node) writeReplaced(root string) {

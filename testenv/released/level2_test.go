@@ -19,8 +19,11 @@ import (
 	"github.com/strandline-io/strandline/testenv/binary"
 )
 
+// levelOf is the format level of the fixtures that have raised it.
+var levelOf = map[string]int{"0.3.0": 2, "0.4.0": 3}
+
 // hasLevel2 reports whether the fixtures of a release use the features of format level 2.
-func hasLevel2(release string) bool { return release >= "0.3.0" }
+func hasLevel2(release string) bool { return levelOf[release] >= 2 }
 
 // checkLevel2 checks the state that does not change by itself.
 func (n node) checkLevel2() {
@@ -34,7 +37,7 @@ func (n node) checkLevel2() {
 	n.checkCommitted("transactional-object-first", "committed-0", "committed-1")
 }
 
-// abortOrphans ends the open transaction like `kafka-transactions abort`. The bucket of a release does not
+// abortOrphans ends the open transaction like `kafka-transactions abort`. At level 2 the bucket does not
 // list its nodes, so the leaders would wait five minutes for a node that might have committed it.
 func (n node) abortOrphans() {
 	n.t.Helper()
@@ -95,9 +98,6 @@ func (n node) checkFinishedLevel2() {
 	}
 	n.checkRecords("imported", 0, 25)
 	n.checkReplaced(15, "key-2", "key-12")
-	if c, err := client.New(n.admin, nil).Cluster(n.t.Context()); err != nil || c.FormatLevel != 2 {
-		n.t.Errorf("the format level is %d, want it unchanged: %v", c.FormatLevel, err)
-	}
 }
 
 // consume returns the committed records of a topic, up to the first that has the last key.
@@ -171,10 +171,19 @@ func TestReleasedOpenTransactionCommits(t *testing.T) {
 	n.checkCommitted("transactional-object-first", "committed-0", "committed-1", "open-0", "open-1")
 }
 
-// Nothing that 0.3.0 could do raises the level, or stores anything that it cannot read.
-func TestDowngradeToLevel2(t *testing.T) {
+// Nothing that a release could do raises the level, or stores anything that it cannot read.
+func TestDowngrade(t *testing.T) {
 	t.Parallel()
-	const release = "0.3.0"
+	for _, release := range releases[2:] {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			downgrade(t, release)
+		})
+	}
+}
+
+func downgrade(t *testing.T, release string) {
+	t.Helper()
 	old, dir := binary.Release(t, release), extract(t, release+"/node")+"/stopped"
 	n, p := serve(t, dir)
 	n.extend(release, 35)
@@ -191,7 +200,7 @@ func TestDowngradeToLevel2(t *testing.T) {
 	n.run("topic create large --set retention.ms=-1 --set file.delete.delay.ms=0")
 	n.fill("large", 0, 15)
 	n.run("topic erase large --yes --keys-file " + file)
-	n.expect("cluster status", "format level: 2 (every node supports level")
+	n.expect("cluster status", fmt.Sprintf("format level: %d (every node supports level", levelOf[release]))
 	must(t, p.Stop(t.Context()))
 
 	n, p = serveRelease(t, release, options(t, dir))

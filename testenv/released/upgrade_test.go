@@ -113,7 +113,7 @@ func openCluster(t *testing.T, release, mode string, end int64) {
 		n.await("topic compact keyed-local")
 		n.checkLocalRecords(release, "stopped")
 	}
-	if mode == "rebuild-in-place" && hasLevel2(release) {
+	if mode == "rebuild-in-place" && levelOf[release] == 2 {
 		n.abortOrphans()
 	}
 	if mode == "open" {
@@ -169,7 +169,7 @@ func TestReleasedUserAuthenticates(t *testing.T) {
 func TestReleasedPolicyModuleRuns(t *testing.T) {
 	for release, reason := range map[string]string{
 		"0.1.0": "older than the topic keeps", "0.2.0": "older than the retention time",
-		"0.3.0": "older than the retention time",
+		"0.3.0": "older than the retention time", "0.4.0": "older than the retention time",
 	} {
 		dir := extract(t, release+"/node")
 		startIn(t, dir+"/stopped", 0).expect("policy explain trimmed "+dir+"/keep.wasm", reason)
@@ -216,6 +216,9 @@ func (n node) checkFixture(release string, tieredEnd int64) {
 	n.checkACLs()
 	if hasLevel2(release) {
 		n.checkLevel2()
+	}
+	if hasLevel3(release) {
+		n.checkLevel3()
 	}
 }
 
@@ -264,6 +267,9 @@ func (n node) extend(release string, tieredEnd int64) {
 	if hasLevel2(release) {
 		n.finishLevel2()
 	}
+	if hasLevel3(release) {
+		n.finishLevel3()
+	}
 }
 
 func (n node) checkExtended(release string, tieredEnd int64) {
@@ -276,6 +282,10 @@ func (n node) checkExtended(release string, tieredEnd int64) {
 	}
 	if hasLevel2(release) {
 		n.checkFinishedLevel2()
+		n.expect("cluster status", fmt.Sprint("format level: ", levelOf[release]))
+	}
+	if hasLevel3(release) {
+		n.checkFinishedLevel3()
 	}
 }
 
