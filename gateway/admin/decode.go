@@ -16,8 +16,8 @@ import (
 // maxSampleBytes limits a decoded value in a dry run, which has up to 40.
 const maxSampleBytes = 1 << 20
 
-func (s *Server) inspector(ctx context.Context, where string) (*search.Inspector, error) {
-	return search.NewInspector(ctx, s.o.Schemas, where, s.o.Broker.Now())
+func (s *Server) inspector(ctx context.Context, topic, where string) (*search.Inspector, error) {
+	return search.NewInspector(ctx, s.o.Schemas, topic, where, s.o.Broker.Now())
 }
 
 // addRecords adds the records of a poll that satisfy its condition. The page ends early if the condition is
@@ -59,7 +59,7 @@ func (s *Server) writeDryRun(
 	if err != nil {
 		return writePass(w, o, result, err)
 	}
-	inspector, err := s.inspector(r.Context(), "")
+	inspector, err := s.inspector(r.Context(), r.PathValue("topic"), "")
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -146,6 +147,9 @@ func (s *Server) readErase(topic string, query url.Values, body io.Reader) (keys
 		keys.Set, keys.Order, err = dataset.ParseInOrder(body, dataset.Encoding(query.Get("encoding")))
 	default:
 		keys.Set, err = dataset.Parse(body, dataset.Encoding(query.Get("encoding")))
+	}
+	if err == nil && s.o.Broker.Format().Level() >= format.ListSpelling {
+		keys.Set = keys.Set.Spelled(dataset.Encoding(query.Get("encoding")))
 	}
 	return keys, flags["dry_run"], err
 }

@@ -47,7 +47,7 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	inspector, err := s.inspector(r.Context(), in.Where)
+	inspector, err := s.inspector(r.Context(), r.PathValue("topic"), in.Where)
 	if err != nil {
 		return err
 	}

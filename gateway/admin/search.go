@@ -46,7 +46,7 @@ func (s *Server) searchPartition(w http.ResponseWriter, r *http.Request) error {
 	step.MaxBytes = min(step.MaxBytes, int64(s.o.Quotas.ReadSize(quotaClient(r), quota.BucketRead)))
 	ctx, cancel := context.WithTimeout(r.Context(), searchTimeout)
 	defer cancel()
-	if step.Inspector, err = s.inspector(ctx, in.Where); err != nil {
+	if step.Inspector, err = s.inspector(ctx, r.PathValue("topic"), in.Where); err != nil {
 		return err
 	}
 	done, err := s.reserve(ctx, searchMemory+int64(step.Count*step.Preview))

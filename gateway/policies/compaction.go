@@ -50,7 +50,7 @@ func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name ti
 		return nil, err
 	}
 	out := &ruleCompactor{catalog: c, caller: invocation{p, name, plugins.Compaction, role}}
-	in := rules.Inputs{Decoder: c.newDecoder(ctx, p)}
+	in := rules.Inputs{Decoder: c.newDecoder(ctx, name.Topic, p)}
 	if set.NeedsDataSet() {
 		if in.DataSet, err = c.readDataSet(ctx, p.DataSet, set.NeedsValues()); err != nil {
 			return nil, err

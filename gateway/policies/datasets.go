@@ -14,6 +14,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/field"
+	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -66,7 +68,7 @@ func ReadKeys(r io.Reader, encoding string) (plugins.DataSet, error) {
 	if err != nil {
 		return nil, err
 	}
-	return set, nil
+	return set.Spelled(dataset.Encoding(encoding)), nil
 }
 
 // ReadValues is ReadKeys for lines that consist of a key, a tab and a value.
@@ -75,25 +77,25 @@ func ReadValues(r io.Reader, encoding string) (plugins.DataSet, error) {
 	if err != nil {
 		return nil, err
 	}
-	return set.ForPolicy(), nil
+	return set.Spelled(dataset.Encoding(encoding)).ForPolicy(), nil
 }
 
 // PushDataSet stores the keys in r as the next version of a data set. See ReadKeys for the format.
 func (c *Catalog) PushDataSet(ctx context.Context, name string, r io.Reader, encoding string) (DataSet, error) {
-	return c.pushDataSet(ctx, name, format.RecordPolicies, func() (*dataset.Set, error) {
+	return c.pushDataSet(ctx, name, encoding, format.RecordPolicies, func() (*dataset.Set, error) {
 		return dataset.Parse(r, dataset.Encoding(encoding))
 	})
 }
 
 // PushDataSetValues is PushDataSet for the format of ReadValues.
 func (c *Catalog) PushDataSetValues(ctx context.Context, name string, r io.Reader, encoding string) (DataSet, error) {
-	return c.pushDataSet(ctx, name, format.DataSetValues, func() (*dataset.Set, error) {
+	return c.pushDataSet(ctx, name, encoding, format.DataSetValues, func() (*dataset.Set, error) {
 		return dataset.ParseValues(r, dataset.Encoding(encoding))
 	})
 }
 
 func (c *Catalog) pushDataSet(
-	ctx context.Context, name string, level format.Level, parse func() (*dataset.Set, error),
+	ctx context.Context, name, encoding string, level format.Level, parse func() (*dataset.Set, error),
 ) (DataSet, error) {
 	const op = "push data set"
 	next, err := parseDataSet(op, name)
@@ -109,6 +111,9 @@ func (c *Catalog) pushDataSet(
 	}
 	if err := c.require(ctx, level); err != nil {
 		return next, err
+	}
+	if c.gate().Level() >= format.ListSpelling {
+		set = set.Spelled(dataset.Encoding(encoding))
 	}
 	versions, err := c.dataSetVersions(ctx, name+"/")
 	if err != nil {
@@ -247,11 +252,22 @@ func levelOf(m plugins.Manifest) format.Level {
 }
 
 func (c *Catalog) require(ctx context.Context, level format.Level) error {
-	var gate *format.Gate
-	if c.o.Format != nil {
-		gate = c.o.Format()
+	return c.gate().Require(ctx, level)
+}
+
+func (c *Catalog) gate() *format.Gate {
+	if c.o.Format == nil {
+		return nil
 	}
-	return gate.Require(ctx, level)
+	return c.o.Format()
+}
+
+// checkDecimals fails if a node of release 0.4.0 would compare the bytes of a decimal with a data set.
+func (c *Catalog) checkDecimals(set *rules.Set, schemas []*field.Schema) error {
+	if !slices.ContainsFunc(schemas, set.ListsDecimal) {
+		return nil
+	}
+	return c.gate().Check(format.ListSpelling)
 }
 
 // checkDataSet fails unless a policy has a data set exactly if it reads one. A missing one could make it

@@ -37,8 +37,8 @@ func (c *Catalog) pathsOf(m plugins.Manifest, p partition.Policy) (rules.Paths, 
 	return paths, c.checkFormat(p)
 }
 
-func (c *Catalog) newDecoder(ctx context.Context, p partition.Policy) *field.Decoder {
-	return field.NewDecoder(formatOf(p), func(id field.ID) (*field.Schema, error) { return c.o.Registry.Schema(ctx, id) })
+func (c *Catalog) newDecoder(ctx context.Context, topic string, p partition.Policy) *field.Decoder {
+	return field.NewDecoder(formatOf(p), c.o.Registry.Lookup(ctx, topic+"-value"))
 }
 
 // CheckSchemas rejects a policy whose rules or fields do not fit the schemas of the subject TOPIC-value,
@@ -69,6 +69,9 @@ func (c *Catalog) CheckSchemas(ctx context.Context, topic string, p partition.Po
 	}
 	if err := set.CheckSchemas(fitting); err != nil {
 		return tiers.E(tiers.InvalidConfig, op, topic, "invalid rules: %w", err)
+	}
+	if err := c.checkDecimals(set, fitting); err != nil {
+		return tiers.E(tiers.InvalidConfig, op, topic, "upgrade all nodes before a rule looks up a decimal: %w", err)
 	}
 	if err := paths.CheckSchemas(fitting); err != nil {
 		return tiers.E(tiers.InvalidConfig, op, topic, "%w", err)

@@ -91,7 +91,7 @@ func avroPrimitive(n *avro.SchemaNode) *shape {
 		s := &shape{kind: Bytes, encoding: delimited, blank: "\x00", logical: n.LogicalType}
 		switch n.LogicalType { // Java cannot read a number from no bytes
 		case "decimal":
-			s.blank = "\x02\x00"
+			s.blank, s.scale = "\x02\x00", int64(n.Scale)
 		case "big-decimal":
 			s.blank = "\x06\x02\x00\x00"
 		}
@@ -113,7 +113,7 @@ func (names avroNames) define(n *avro.SchemaNode) (*shape, error) {
 			s.symbols[int64(i)] = []byte(symbol)
 		}
 	case "fixed":
-		*s = shape{kind: Bytes, encoding: fixedBytes, size: n.Size}
+		*s = shape{kind: Bytes, encoding: fixedBytes, size: n.Size, logical: n.LogicalType, scale: int64(n.Scale)}
 		if n.Size > maxBlankFixed {
 			s.noBlank = fmt.Errorf("it is or contains a fixed type of more than %d bytes", maxBlankFixed)
 		} else {
@@ -127,6 +127,10 @@ func (names avroNames) define(n *avro.SchemaNode) (*shape, error) {
 				return nil, err
 			}
 			s.record.add(&member{name: []byte(n.Fields[i].Name), shape: of})
+		}
+		if digits := s.record.byName["value"]; name == variableDecimal && digits != nil && digits.shape.kind == Bytes &&
+			digits.shape.encoding == delimited {
+			s.logical, digits.shape = name, avroPrimitive(&avro.SchemaNode{Type: "bytes", LogicalType: "decimal"})
 		}
 	}
 	return s, nil

@@ -51,7 +51,7 @@ type ID struct {
 // String returns the form that the registry's API uses.
 func (id ID) String() string {
 	if g := id.GUID; g != [16]byte{} {
-		return fmt.Sprintf("%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])
+		return string(AppendUUID(nil, g[:]))
 	}
 	return fmt.Sprint(id.Number)
 }
@@ -76,6 +76,11 @@ type Decoder struct {
 	appended string     // the fields that Set adds to the root of a Protobuf value
 	json     subschemas // only the root of the value's JSON Schema; nil if it has none
 	payload  int        // the start of a value with a JSON Schema, after its framing
+	missed   error      // see Missed
+
+	embedded     *connectType // the last embedded schema, which most values repeat
+	embeddedText []byte
+	checker      *Decoder // of edited envelopes
 }
 
 type lookupResult struct {
@@ -92,13 +97,15 @@ func NewDecoder(format Format, lookup Lookup) *Decoder {
 func (d *Decoder) Decode(value []byte, headers []plugins.Header) (Value, error) {
 	d.src, d.nodes, d.frames, d.splices, d.seen = value, d.nodes[:0], d.frames[:0], d.splices[:0], d.seen[:0]
 	d.maxNodes = min(MaxFields, freeFields+fieldsPerByte*len(value))
-	d.appended, d.json = "", nil
+	d.appended, d.json, d.missed = "", nil, nil
 	var err error
 	switch {
 	case len(value) > MaxBytes:
 		err = fmt.Errorf("the value has more than %d bytes", MaxBytes)
 	case d.format == JSON && (len(value) <= idBytes || value[0] > byGUID) && !slices.ContainsFunc(headers, holdsID):
-		err = d.decodeJSON(0)
+		if err = d.decodeJSON(0); err == nil {
+			d.bindEnvelope()
+		}
 	case d.lookup == nil:
 		err = errors.New("the record seems to have a schema ID, but no schemas are available")
 	default:
@@ -142,13 +149,17 @@ func (d *Decoder) decodeFramed(headers []plugins.Header) error {
 	}
 	switch d.format {
 	case Protobuf:
-		return d.decodeProtobuf(root, start)
+		err = d.decodeProtobuf(root, start)
 	case Avro:
-		return d.decodeAvro(schema.roots[0], start)
+		err = d.decodeAvro(schema.roots[0], start)
 	default:
 		d.json, d.payload = schema.json, start
-		return d.decodeJSON(start)
+		err = d.decodeJSON(start)
 	}
+	if err == nil && schema.encrypted != nil {
+		Value{d, &d.nodes[0]}.markEncrypted(schema.encrypted, false)
+	}
+	return err
 }
 
 func (d *Decoder) schema(id ID) (*Schema, error) {

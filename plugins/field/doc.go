@@ -11,7 +11,7 @@
 //
 //   - A value is either decoded completely or rejected. An ambiguous value is rejected.
 //   - An edit changes only the named fields, and the result is valid under the writer's schema. With a
-//     JSON Schema, that holds once [Decoder.CheckEdit] has accepted it.
+//     JSON Schema or an embedded schema, that holds once [Decoder.CheckEdit] has accepted it.
 //   - Repeating an edit changes nothing.
 //   - Errors contain no part of a value, because they are logged and outlast the record.
 //

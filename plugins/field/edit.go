@@ -62,6 +62,7 @@ func (d *Decoder) Remove(path Path) error {
 
 // eachParent calls visit for the fields below n that a path selects without its last step.
 func (d *Decoder) eachParent(n *node, path Path, visit func(parent *node, last Step) error) error {
+	d.noteMissed(n, path[0])
 	switch {
 	case n.kind == Opaque && n.shape.symbols == nil:
 		return errOpaque
@@ -141,6 +142,8 @@ func (d *Decoder) setIn(parent *node, last Step, value any, grown *growth) error
 // encode returns the bytes that give a field another value.
 func (d *Decoder) encode(parent, n *node, value any) ([]byte, error) {
 	switch {
+	case n.traits&encrypted != 0:
+		return nil, ErrEncrypted
 	case d.format == JSON:
 		return appendJSON(nil, value)
 	case d.format == Avro:

@@ -42,10 +42,20 @@ func TestIdentifiers(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%q: %v", c.value, err)
 		}
-		var got []string
-		err = v.Identifiers(mustPath(t, c.path), func(text []byte) { got = append(got, string(text)) })
+		got, err := identifiers(v, mustPath(t, c.path), Listing{})
 		if strings.Join(got, " ") != c.want || (err != nil) != c.fails {
 			t.Errorf("%s of %q: %q, %v", c.path, c.value, got, err)
 		}
 	}
+}
+
+func identifiers(v Value, path Path, list Listing) (texts []string, _ error) {
+	err := v.Each(path, func(v Value) error {
+		text, err := list.Identifier(v)
+		if err == nil {
+			texts = append(texts, string(text))
+		}
+		return err
+	})
+	return texts, err
 }

@@ -227,6 +227,9 @@ func (all subschemas) checkRedact(visited map[*jsonschema.Schema]bool) error {
 
 // blankWithin is Decoder.blank for a field with a JSON Schema.
 func (d *Decoder) blankWithin(n *node, schemas subschemas) error {
+	if n.traits&encrypted != 0 {
+		return ErrEncrypted
+	}
 	if with := schemas.blank(n.kind); with != "" {
 		d.replace(n.head, n.end, with)
 		return nil
@@ -260,19 +263,23 @@ func (d *Decoder) redactWithin(path Path) (found bool, err error) {
 	return found, err
 }
 
-// CheckResult fails if an edited value is invalid under its JSON Schema. Call it before decoding another
-// record. Edits in the other formats are always valid.
+// CheckResult fails if an edited value is invalid under its JSON Schema or its embedded schema. Call it
+// before decoding another record. Edits in the other formats are always valid.
 func (d *Decoder) CheckResult(after []byte) error {
-	if d.json == nil {
-		return nil
+	switch {
+	case d.json != nil:
+		return validateText(d.json[0], after[d.payload:])
+	case len(d.nodes) > 0 && d.nodes[0].traits&envelope != 0:
+		return d.checkEnvelope(after)
 	}
-	return validateText(d.json[0], after[d.payload:])
+	return nil
 }
 
-// CheckEdit is CheckResult after redactions alone, which may also leave an invalid value invalid.
+// CheckEdit checks the result of redactions. Unlike CheckResult, it accepts an invalid value if that was
+// already invalid before.
 func (d *Decoder) CheckEdit(before, after []byte) error {
 	err := d.CheckResult(after)
-	if errors.Is(err, errInvalidEdit) && errors.Is(validateText(d.json[0], before[d.payload:]), errInvalidEdit) {
+	if err != nil && !errors.Is(err, errCostlySchema) && errors.Is(d.CheckResult(before), err) {
 		return nil // serializers need not validate, and the value's fields must still be redacted
 	}
 	return err

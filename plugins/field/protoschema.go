@@ -104,7 +104,9 @@ func parseProtobuf(file File) (*descriptorpb.FileDescriptorProto, error) {
 	if err != nil {
 		return nil, err
 	}
-	result, err := parser.ResultFromAST(tree, true, report)
+	// Confluent's Java serializer spells out the entry type of a map, which the parser's validation
+	// forbids. Linking validates the result in any case.
+	result, err := parser.ResultFromAST(tree, !strings.Contains(file.Text, "map_entry"), report)
 	if err != nil {
 		return nil, err
 	}

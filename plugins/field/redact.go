@@ -43,6 +43,7 @@ func (d *Decoder) redactBelow(n *node, path Path) (found bool, _ error) {
 	if n.kind == Opaque && n.shape.symbols == nil {
 		return false, errOpaque
 	}
+	d.noteMissed(n, step)
 	for i, position := n.first, 0; i != 0; i, position = d.nodes[i].next, position+1 {
 		child := &d.nodes[i]
 		named := n.kind == Object && step.Index == ByName && string(child.name) == step.Name
@@ -58,15 +59,24 @@ func (d *Decoder) redactBelow(n *node, path Path) (found bool, _ error) {
 	return found, nil
 }
 
+// Missed returns why the edits of the current value may have left a field that their paths were meant to
+// reach, or nil. The other fields can still be edited.
+func (d *Decoder) Missed() error { return d.missed }
+
+func (d *Decoder) noteMissed(n *node, step Step) {
+	d.missed = cmp.Or(d.missed, Value{d, n}.hides(step))
+}
+
 func (d *Decoder) blank(n *node) error {
-	with := "null"
+	var with string
 	switch s := n.shape; {
-	case s == nil && n.kind == String:
-		with = `"` + Redacted + `"`
-	case s == nil:
-	case s.noBlank != nil:
+	case n.traits&encrypted != 0:
+		return ErrEncrypted
+	case s == nil && jsonBlank(n) != "":
+		with = jsonBlank(n)
+	case s != nil && s.noBlank != nil:
 		return s.noBlank
-	case s.blankMembers:
+	case s == nil || s.blankMembers:
 		_, err := d.redactBelow(n, Path{{Index: Every}})
 		return err
 	default:

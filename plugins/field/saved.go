@@ -42,6 +42,7 @@ func (d *Decoder) Restore(s *Saved, place int) bool {
 		return false
 	}
 	d.src, d.json, d.payload, d.splices, d.appended = v.src, v.json, v.payload, d.splices[:0], ""
+	d.missed = nil
 	d.nodes = append(d.nodes[:0], s.nodes[v.nodes:v.nodeEnd]...)
 	d.frames = append(d.frames[:0], s.frames[v.frames:v.framesEnd]...)
 	return true

@@ -23,6 +23,8 @@ type Schema struct {
 	format Format
 	roots  []*shape   // the type of an Avro schema, or the top-level messages of a Protobuf file
 	json   subschemas // only the root of a JSON Schema
+
+	encrypted []string // patterns of field names
 }
 
 // shape is the type of a field at one place in a schema.
@@ -33,7 +35,8 @@ type shape struct {
 	narrow   bool   // the number has 32 bits
 	size     int    // of an Avro fixed
 	required bool   // a Protobuf field is
-	logical  string // the logical type of an Avro string or bytes
+	logical  string // the logical type in Avro
+	scale    int64  // of a decimal
 
 	record   *record          // of an Object that is not a map; shared by all places with that type
 	element  *shape           // of a List or a map
@@ -127,6 +130,11 @@ func (s *Schema) Has(path Path) bool {
 		return s.json.has(path)
 	}
 	return len(s.shapesAt(path)) > 0
+}
+
+// HasDecimal reports whether a field at a path can be an Avro decimal.
+func (s *Schema) HasDecimal(path Path) bool {
+	return slices.ContainsFunc(s.shapesAt(path), (*shape).isDecimal)
 }
 
 // CheckRedact fails if a value of the schema can have a field at a path that cannot be redacted.

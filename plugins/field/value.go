@@ -37,7 +37,20 @@ type node struct {
 	kind    Kind
 	escaped bool // a JSON string has escapes
 	hidden  bool // it only marks bytes of a repeated Protobuf field, for redaction
+	traits  traits
 }
+
+// traits are what an embedded schema or a registry's rules add to the type of a field.
+type traits uint8
+
+const (
+	envelope     traits = 1 << iota // the root has an embedded schema
+	required                        // the field cannot be null
+	fixedMembers                    // its members cannot be removed
+	inBase64
+	decimal // node.bits has the scale of one in base64
+	encrypted
+)
 
 // Value is a field of the value that a Decoder has decoded last.
 type Value struct {

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -57,6 +58,7 @@ type Fields struct {
 	fields  []plugins.Field // of all records
 	saved   field.Saved     // their indexes, once the module has edited a record
 	editing bool
+	missed  error // why the current edit may have left a field
 
 	// The edited values since the last Read, and those between the two Reads before.
 	values, earlier []byte
@@ -207,11 +209,14 @@ func (f *Fields) Edit(record int, edits []plugins.FieldEdit) (value []byte, ok b
 	if r.Value == nil {
 		return nil, true
 	}
-	f.editing = true
+	f.editing, f.missed = true, nil
 	value, err := f.edit(r, edits, f.decoder.Restore(&f.saved, record))
 	if err != nil {
 		f.count(r, err)
 		return nil, false
+	}
+	if f.missed != nil {
+		f.count(r, f.missed)
 	}
 	return value, true
 }
@@ -225,6 +230,7 @@ func (f *Fields) edit(r *plugins.Record, edits []plugins.FieldEdit, decoded bool
 		}
 		if err == nil {
 			edits, err = f.mark(d, edits)
+			f.missed = cmp.Or(f.missed, d.Missed())
 		}
 		if err != nil {
 			return nil, err

@@ -31,9 +31,9 @@ func (s *scope) convert(v field.Value) ref.Val {
 		content := v.Bytes()
 		s.spend(len(content) / 8)
 		if v.Kind() == field.Bytes {
-			return types.Bytes(content)
+			return s.converted(v, types.Bytes(content))
 		}
-		return types.String(content)
+		return s.converted(v, types.String(content))
 	case field.List:
 		if !s.spend(v.Width()) {
 			break

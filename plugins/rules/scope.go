@@ -26,6 +26,9 @@ type scope struct {
 	value   field.Value // set if the condition uses it
 	now     int64
 	steps   int
+
+	origins   origins
+	undecided error // why a field of the record could not be compared
 }
 
 // outcome is the result of a condition.
@@ -41,6 +44,7 @@ const (
 func (s *scope) evaluate(c *condition) outcome {
 	s.steps = 0
 	c.evaluations++
+	clear(s.origins)
 	result, _, err := c.program.Eval(s)
 	if _, cancelled := errors.AsType[interpreter.EvalCancelledError](err); cancelled || s.steps > maxSteps {
 		c.tooCostly++
@@ -118,7 +122,7 @@ func keyOf(v ref.Val) (key []byte, ok bool) {
 }
 
 func (s *scope) listed(v ref.Val) ref.Val {
-	if key, ok := keyOf(v); ok {
+	if key, ok := s.identifier(v); ok {
 		return types.Bool(s.dataSet.Contains(key))
 	}
 	return unusable()
@@ -126,7 +130,7 @@ func (s *scope) listed(v ref.Val) ref.Val {
 
 // lookup treats a missing key as a missing field, so that it never matches as an empty value would.
 func (s *scope) lookup(v ref.Val) ref.Val {
-	key, ok := keyOf(v)
+	key, ok := s.identifier(v)
 	if set, hasValues := s.dataSet.(plugins.ValuedDataSet); ok && hasValues {
 		if value, found := set.Lookup(key); found {
 			return types.String(value)

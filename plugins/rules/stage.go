@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,6 +155,7 @@ func (st *Stage) reason(rule int) uint16 {
 // decide applies the rules to one record. It decodes the value when the first rule needs it.
 func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
 	value := lazyValue{stage: st}
+	st.set.scope.undecided = nil
 	st.set.scope.record, st.redacting = r, st.redacting[:0]
 	for i := range st.set.rules {
 		if err := st.stopped(); err != nil {
@@ -179,9 +181,10 @@ func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
 	verdict := plugins.Verdict{Reason: plugins.NoReason}
 	if value.err == nil && len(st.redacting) > 0 {
 		verdict, value.err = st.redact(r)
+		value.err = cmp.Or(value.err, st.in.Decoder.Missed())
 	}
-	if value.err != nil {
-		st.undecoded.add(r, value.err)
+	if cause := cmp.Or(value.err, st.set.scope.undecided); cause != nil {
+		st.undecoded.add(r, cause)
 		st.undecoded.batch[r.Offset] = true
 	}
 	return verdict, nil

@@ -23,6 +23,7 @@ const (
 	magic      = "SLDS"
 	version    = 1
 	versionAt  = 4
+	lengthAt   = 6
 	countAt    = 8
 	saltAt     = 12
 	saltSize   = 16
@@ -69,6 +70,31 @@ type Set struct {
 
 // Len returns the number of distinct keys.
 func (s *Set) Len() int { return len(s.hashes) / hashSize }
+
+// The values of the byte that extends the header from format level 4.
+const (
+	spelledAsText  = 1
+	spelledAsBytes = 2
+)
+
+// IsText reports whether the keys were written as text, and whether the set records that.
+func (s *Set) IsText() (text, recorded bool) {
+	recorded = binary.BigEndian.Uint16(s.stored[lengthAt:]) > headerSize
+	return recorded && s.stored[headerSize] == spelledAsText, recorded
+}
+
+// Spelled returns a copy of a new set that records the encoding of its file. Storing it needs format level 4.
+func (s *Set) Spelled(encoding Encoding) *Set {
+	spelling := spelledAsBytes
+	if cmp.Or(encoding, Text) == Text {
+		spelling = spelledAsText
+	}
+	out := slices.Concat(s.stored[:headerSize], []byte{byte(spelling)}, s.stored[headerSize:])
+	end := len(out) - crcSize
+	binary.BigEndian.PutUint16(out[lengthAt:], headerSize+1)
+	binary.BigEndian.PutUint32(out[end:], remote.CRC32C(out[:end]))
+	return index(out, headerSize+1)
+}
 
 // Contains reports whether the set has the key.
 func (s *Set) Contains(key []byte) bool {
@@ -186,7 +212,7 @@ func decode(stored []byte) (*Set, error) {
 		return nil, tiers.E(tiers.UnsupportedVersion, "decode data set", "",
 			"format version %d is newer than this release; upgrade the node", v)
 	}
-	header, count := int(be.Uint16(stored[6:])), be.Uint32(stored[countAt:])
+	header, count := int(be.Uint16(stored[lengthAt:])), be.Uint32(stored[countAt:])
 	values := header + int(count)*hashSize
 	if header < headerSize || count > MaxKeys || values > end || v == version && values < end {
 		return nil, fmt.Errorf("a header of %d bytes and %d keys do not fit %d bytes", header, count, len(stored))

@@ -114,7 +114,7 @@ func (j *job) findWALObjects(ctx context.Context, keys Keys) ([]string, error) {
 	if sel.By == nil {
 		return w.FindObjects(ctx, keys.match)
 	}
-	newJudge, err := j.topicJudges(ctx, sel, keys)
+	newJudge, err := j.topicJudges(ctx, j.request.TopicID, sel, keys)
 	if err != nil {
 		return nil, err
 	}

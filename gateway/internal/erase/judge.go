@@ -23,6 +23,7 @@ type judge struct {
 	by      client.EraseBy
 	paths   []field.Path
 	listed  func([]byte) bool // is called for everything that is compared, so that a survey sees every match
+	list    field.Listing
 	decoder *field.Decoder
 
 	headers []plugins.Header
@@ -73,11 +74,19 @@ func (j *judge) compareFields(raw []byte) (failed error) {
 		return err
 	}
 	for _, path := range j.paths {
-		if err := value.Identifiers(path, j.compare); err != nil && failed == nil {
+		if err := value.Each(path, j.compareField); err != nil && failed == nil {
 			failed = fmt.Errorf("%s: %w", path, err)
 		}
 	}
 	return failed
+}
+
+func (j *judge) compareField(v field.Value) error {
+	text, err := j.list.Identifier(v)
+	if err == nil {
+		j.compare(text)
+	}
+	return err
 }
 
 func needsSchemas(by client.EraseBy) bool {
@@ -85,7 +94,9 @@ func needsSchemas(by client.EraseBy) bool {
 }
 
 // judges returns the constructor of the judges for a request. A nil by compares the key.
-func (s *Service) judges(by *client.EraseBy, listed func([]byte) bool) (func(context.Context) selection.Judge, error) {
+func (s *Service) judges(
+	topic tiers.TopicID, by *client.EraseBy, keys Keys, listed func([]byte) bool,
+) (func(context.Context) selection.Judge, error) {
 	if by == nil {
 		by = &client.EraseBy{Key: true}
 	}
@@ -97,9 +108,11 @@ func (s *Service) judges(by *client.EraseBy, listed func([]byte) bool) (func(con
 	return func(ctx context.Context) selection.Judge {
 		var lookup field.Lookup
 		if s.o.Registry != nil {
-			lookup = func(id field.ID) (*field.Schema, error) { return s.o.Registry.Schema(ctx, id) }
+			t, _ := s.o.Broker.Catalog().TopicByID(topic)
+			lookup = s.o.Registry.Lookup(ctx, t.Name+"-value")
 		}
 		j := &judge{by: *by, paths: paths, listed: listed, decoder: field.NewDecoder(field.Format(by.Format), lookup)}
+		j.list = field.ListingOf(keys.Set)
 		return j.judge
 	}, err
 }
@@ -116,11 +129,13 @@ func parsePaths(texts []string) (paths []field.Path, _ error) {
 }
 
 // records returns the selection for one partition of a request.
-func (s *Service) records(sel selector, index int32, listed func([]byte) bool) (*selection.Records, error) {
-	newJudge, err := s.judges(sel.By, listed)
+func (s *Service) records(
+	sel selector, id tiers.PartitionID, keys Keys, listed func([]byte) bool,
+) (*selection.Records, error) {
+	newJudge, err := s.judges(id.Topic, sel.By, keys, listed)
 	out := &selection.Records{NewJudge: newJudge}
 	if sel.erasesOthers() {
-		out.Survivors = survivorStore{s.o.Sets, fmt.Sprintf("%s%s.%d", setPrefix, sel.ID, index)}
+		out.Survivors = survivorStore{s.o.Sets, fmt.Sprintf("%s%s.%d", setPrefix, sel.ID, id.Index)}
 	}
 	return out, err
 }
@@ -128,9 +143,9 @@ func (s *Service) records(sel selector, index int32, listed func([]byte) bool) (
 // topicJudges is judges for records whose partition is unknown. They also match the keys whose survivor
 // matched in any partition.
 func (s *Service) topicJudges(
-	ctx context.Context, sel selector, keys Keys,
+	ctx context.Context, topic tiers.TopicID, sel selector, keys Keys,
 ) (func(context.Context) selection.Judge, error) {
-	newJudge, err := s.judges(sel.By, keys.match)
+	newJudge, err := s.judges(topic, sel.By, keys, keys.match)
 	if err != nil || !sel.erasesOthers() {
 		return newJudge, err
 	}

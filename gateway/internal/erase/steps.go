@@ -133,7 +133,7 @@ func withKeys[Out any](
 		if err != nil {
 			return out, err
 		}
-		records, err := s.records(t.Selector, t.Partition.Index, keys.match)
+		records, err := s.records(t.Selector, t.Partition, keys, keys.match)
 		if err != nil {
 			return out, err
 		}

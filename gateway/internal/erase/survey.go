@@ -140,7 +140,7 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 		if err != nil {
 			return out, err
 		}
-		records, err := s.records(c.Selector, index, match)
+		records, err := s.records(c.Selector, o.Identity().ID, keys, match)
 		if err != nil {
 			return out, err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -110,7 +111,7 @@ func (s *Service) pin(t control.Topic, c choice, keys Keys) (*client.EraseBy, er
 	if len(by.Fields) > 0 {
 		by.Format = s.setting(t, "strandline.value.format")
 	}
-	if _, err := s.judges(&by, nil); err != nil {
+	if _, err := s.judges(t.ID, &by, keys, nil); err != nil {
 		return nil, fmt.Errorf("%s %s: %w", op, t.Name, err)
 	}
 	return &by, s.check(t)
@@ -130,7 +131,11 @@ func (s *Service) checkSchemas(
 		return nil, tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("%s %s: nothing was erased: %w", op, topic, err))
 	}
 	paths, err := parsePaths(by.Fields)
+	heldBack := s.o.Broker.Format().Check(format.ListSpelling)
 	for _, path := range paths {
+		if heldBack != nil && slices.ContainsFunc(schemas, func(s *field.Schema) bool { return s.HasDecimal(path) }) {
+			return nil, fmt.Errorf("%s %s: %s is a decimal, which release 0.4.0 misreads: %w", op, topic, path, heldBack)
+		}
 		if named && len(schemas) > 0 && !slices.ContainsFunc(schemas, func(s *field.Schema) bool { return s.Has(path) }) {
 			return nil, tiers.E(tiers.InvalidRequest, op, topic, "no schema of %s-value has the field %s", topic, path)
 		}

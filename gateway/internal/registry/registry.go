@@ -31,7 +31,7 @@ const (
 
 // Config locates a registry.
 type Config struct {
-	URLs               string // comma-separated; the next is tried if one is unreachable
+	URLs               string // comma-separated; the next is tried if one is unavailable
 	Username, Password string
 	Token              string
 
@@ -61,12 +61,18 @@ func (c Config) urls() []string {
 
 // Client is safe for concurrent use.
 type Client struct {
-	api *sr.Client
-	now func() time.Time
+	servers []*sr.Client
+	now     func() time.Time
 
 	mu     sync.Mutex
-	cache  map[field.ID]entry
+	cache  map[cacheKey]entry
 	cached int // bytes
+}
+
+// cacheKey includes the subject, because each context of a registry has its own IDs.
+type cacheKey struct {
+	subject string
+	id      field.ID
 }
 
 type entry struct {
@@ -81,7 +87,7 @@ func New(c Config) (*Client, error) {
 		return nil, err
 	}
 	options := []sr.ClientOpt{
-		sr.URLs(c.urls()...), sr.UserAgent("strandline"),
+		sr.UserAgent("strandline"),
 		sr.HTTPClient(&http.Client{Timeout: requestTimeout, Transport: c.Transport}),
 	}
 	if c.Token != "" {
@@ -92,23 +98,41 @@ func New(c Config) (*Client, error) {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	api, err := sr.NewClient(options...)
-	return &Client{api: api, now: c.Now, cache: map[field.ID]entry{}}, err
+	client := &Client{now: c.Now, cache: map[cacheKey]entry{}}
+	for _, address := range c.urls() {
+		server, err := sr.NewClient(append(options, sr.URLs(address))...)
+		if err != nil {
+			return nil, err
+		}
+		client.servers = append(client.servers, server)
+	}
+	return client, nil
 }
 
-// Schema returns the schema with an ID. A nil Client has none.
-func (c *Client) Schema(ctx context.Context, id field.ID) (*field.Schema, error) {
+// Lookup returns Schema for one subject.
+func (c *Client) Lookup(ctx context.Context, subject string) field.Lookup {
+	return func(id field.ID) (*field.Schema, error) { return c.Schema(ctx, subject, id) }
+}
+
+// Schema returns the schema with an ID. The subject, which need not exist, selects the registry's context
+// as it does for Confluent's deserializers. A nil Client has none.
+func (c *Client) Schema(ctx context.Context, subject string, id field.ID) (*field.Schema, error) {
 	if c == nil {
 		return nil, errors.New("the record seems to have a schema ID, but schema_registry.url is not set")
 	}
 	c.mu.Lock()
-	e, ok := c.cache[id]
+	e, ok := c.cache[cacheKey{subject, id}]
 	c.mu.Unlock()
 	if ok && (e.err == nil || c.now().Sub(e.at) < failureLife) {
 		return e.schema, e.err
 	}
-	f := fetch{api: c.api, seen: map[sr.SchemaReference]bool{}}
-	schema, err := f.compile(ctx, id)
+	var f fetch
+	var schema *field.Schema
+	err := c.ask(ctx, func(server *sr.Client) (err error) {
+		f = fetch{api: server, seen: map[sr.SchemaReference]bool{}}
+		schema, err = f.compile(ctx, subject, id)
+		return err
+	})
 	if errors.Is(err, field.ErrUnavailable) {
 		return nil, err
 	}
@@ -118,22 +142,26 @@ func (c *Client) Schema(ctx context.Context, id field.ID) (*field.Schema, error)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cached > cacheBytes {
-		c.cache, c.cached = map[field.ID]entry{}, 0
+		c.cache, c.cached = map[cacheKey]entry{}, 0
 	}
-	c.cache[id], c.cached = entry{schema, err, c.now()}, c.cached+entryBytes+f.bytes
+	c.cache[cacheKey{subject, id}], c.cached = entry{schema, err, c.now()}, c.cached+entryBytes+f.bytes
 	return schema, err
 }
 
 // Versions returns the usable schemas of a subject, including the soft-deleted ones, which old records
 // may still have. A subject that does not exist has none.
 func (c *Client) Versions(ctx context.Context, subject string) ([]*field.Schema, error) {
-	versions, err := c.api.Schemas(sr.WithParams(ctx, sr.ShowDeleted), subject)
-	if err = classify(err); errors.Is(err, field.ErrUnavailable) {
+	var versions []sr.SubjectSchema
+	err := c.ask(ctx, func(server *sr.Client) (err error) {
+		versions, err = server.Schemas(sr.WithParams(ctx, sr.ShowDeleted), subject)
+		return classify(err)
+	})
+	if errors.Is(err, field.ErrUnavailable) {
 		return nil, err
 	}
 	var schemas []*field.Schema
 	for _, v := range versions {
-		switch schema, err := c.Schema(ctx, field.ID{Number: int32(v.ID)}); {
+		switch schema, err := c.Schema(ctx, subject, field.ID{Number: int32(v.ID)}); {
 		case errors.Is(err, field.ErrUnavailable):
 			return nil, err
 		case err == nil:
@@ -146,8 +174,11 @@ func (c *Client) Versions(ctx context.Context, subject string) ([]*field.Schema,
 // Check reports whether the registry answers and accepts the credentials, by asking for schema 1. It
 // need not exist.
 func (c *Client) Check(ctx context.Context) error {
-	_, err := c.api.SchemaByID(ctx, 1)
-	if err = classify(err); errors.Is(err, field.ErrUnavailable) {
+	err := c.ask(ctx, func(server *sr.Client) error {
+		_, err := server.SchemaByID(ctx, 1)
+		return classify(err)
+	})
+	if errors.Is(err, field.ErrUnavailable) {
 		return err
 	}
 	return nil
@@ -180,7 +211,7 @@ type fetch struct {
 	bytes      int
 }
 
-func (f *fetch) compile(ctx context.Context, id field.ID) (_ *field.Schema, err error) {
+func (f *fetch) compile(ctx context.Context, subject string, id field.ID) (_ *field.Schema, err error) {
 	var found sr.SubjectSchema
 	switch {
 	case id.GUID != [16]byte{}:
@@ -193,7 +224,7 @@ func (f *fetch) compile(ctx context.Context, id field.ID) (_ *field.Schema, err 
 	case id.Number < 0:
 		return nil, errUnknown
 	default:
-		found.Schema, err = f.api.SchemaByID(ctx, int(id.Number))
+		found, err = f.byNumber(ctx, subject, id)
 	}
 	if err != nil {
 		return nil, classify(err)
@@ -201,14 +232,45 @@ func (f *fetch) compile(ctx context.Context, id field.ID) (_ *field.Schema, err 
 	format := map[sr.SchemaType]field.Format{
 		sr.TypeAvro: field.Avro, sr.TypeProtobuf: field.Protobuf, sr.TypeJSON: field.JSON,
 	}[found.Type]
-	if err := f.addReferences(ctx, found.Schema); err != nil {
+	if err := f.addReferences(ctx, found); err != nil {
 		return nil, err
 	}
-	return field.Compile(format, field.File{Name: "schema-" + id.String(), Text: found.Schema.Schema}, f.references)
+	file := field.File{Name: "schema-" + id.String(), Text: found.Schema.Schema}
+	schema, err := field.Compile(format, file, f.references)
+	if err != nil || found.SchemaRuleSet == nil {
+		return schema, err
+	}
+	for _, rule := range found.SchemaRuleSet.DomainRules {
+		if rule.Type == "ENCRYPT" && !rule.Disabled {
+			schema.Encrypt(rule.Tags, append(f.references, file), cmp.Or(found.SchemaMetadata, &sr.SchemaMetadata{}).Tags)
+		}
+	}
+	return schema, nil
 }
 
-func (f *fetch) addReferences(ctx context.Context, of sr.Schema) error {
-	f.bytes += len(of.Schema)
+// byNumber asks again without the subject if the registry rejects it, because a topic's schemas can be
+// registered under any name.
+func (f *fetch) byNumber(ctx context.Context, subject string, id field.ID) (found sr.SubjectSchema, _ error) {
+	path := "/schemas/ids/" + id.String()
+	err := f.api.Do(sr.WithParams(ctx, sr.Subject(subject)), http.MethodGet, path, nil, &found)
+	response, answered := errors.AsType[*sr.ResponseError](err)
+	if answered && (response.StatusCode == http.StatusForbidden || errors.Is(classify(err), errUnknown)) {
+		err = f.api.Do(ctx, http.MethodGet, path, nil, &found)
+	}
+	return found, err
+}
+
+// qualify puts the subject of a reference into its parent's context, as in ":.context:subject".
+func qualify(subject, parent string) string {
+	if strings.HasPrefix(subject, ":.") || !strings.HasPrefix(parent, ":.") {
+		return subject
+	}
+	name, _, _ := strings.Cut(parent[1:], ":")
+	return ":" + name + ":" + subject
+}
+
+func (f *fetch) addReferences(ctx context.Context, of sr.SubjectSchema) error {
+	f.bytes += len(of.Schema.Schema)
 	for _, r := range of.References {
 		if f.seen[r] {
 			continue
@@ -217,11 +279,11 @@ func (f *fetch) addReferences(ctx context.Context, of sr.Schema) error {
 			return errors.New("its references are invalid, too many or too large")
 		}
 		f.seen[r] = true
-		found, err := f.api.SchemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), r.Subject, r.Version)
+		found, err := f.api.SchemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), qualify(r.Subject, of.Subject), r.Version)
 		if err != nil {
 			return fmt.Errorf("reference %s: %w", r.Name, classify(err))
 		}
-		if err := f.addReferences(ctx, found.Schema); err != nil {
+		if err := f.addReferences(ctx, found); err != nil {
 			return err
 		}
 		f.references = append(f.references, field.File{Name: r.Name, Text: found.Schema.Schema})

@@ -40,7 +40,9 @@ type Inspector struct {
 
 // NewInspector returns an inspector that works until ctx ends. The registry may be nil, and the
 // condition empty.
-func NewInspector(ctx context.Context, schemas *registry.Client, where string, now time.Time) (*Inspector, error) {
+func NewInspector(
+	ctx context.Context, schemas *registry.Client, topic, where string, now time.Time,
+) (*Inspector, error) {
 	in := &Inspector{
 		stopped: ctx.Err, now: now.UnixMilli(), decoders: map[field.Format]*field.Decoder{},
 		schemas: map[field.ID]*field.Schema{}, unusable: map[field.ID]error{},
@@ -51,7 +53,7 @@ func NewInspector(ctx context.Context, schemas *registry.Client, where string, n
 		}
 		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
-		return schemas.Schema(ctx, id)
+		return schemas.Schema(ctx, topic+"-value", id)
 	}
 	if where == "" {
 		return in, nil

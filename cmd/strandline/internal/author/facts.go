@@ -157,10 +157,14 @@ type keyList []string
 
 func (l keyList) Contains(key []byte) bool { return slices.Contains(l, string(key)) }
 
+func (keyList) IsText() (text, recorded bool) { return true, true }
+
 // valueMap is a data set with values.
 type valueMap map[string]string
 
 func (m valueMap) Contains(key []byte) bool { return m[string(key)] != "" }
+
+func (valueMap) IsText() (text, recorded bool) { return true, true }
 
 func (m valueMap) Lookup(key []byte) (value []byte, found bool) {
 	return []byte(m[string(key)]), m.Contains(key)
