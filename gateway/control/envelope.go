@@ -117,6 +117,9 @@ func (k envelopeKind) unwrap(b []byte) ([]byte, uint32, error) {
 	}
 	body := b[head:]
 	switch n := binary.BigEndian.Uint64(b[12:]); {
+	case n < uint64(len(body)) && bytes.HasPrefix(body[n:], []byte(dirTrailerMagic)):
+		return nil, 0, tiers.E(tiers.UnsupportedVersion, "", "", "the object is an uploaded file of a dir: bucket, "+
+			"which has a format of its own: name the original directory as dir:PATH")
 	case n != uint64(len(body)):
 		return nil, 0, fmt.Errorf("the body has %d bytes, but the header specifies %d", len(body), n)
 	case sum(body) != binary.BigEndian.Uint32(b[20:]):
@@ -172,3 +175,6 @@ func cutEnvelope(b []byte) (first, rest []byte) {
 
 // sum returns the CRC-32C of b.
 func sum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
+
+// dirTrailerMagic follows the content of each file of a dir: bucket.
+const dirTrailerMagic = "SLDO"

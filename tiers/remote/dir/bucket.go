@@ -70,6 +70,9 @@ func Open(f fsys.FS, root string, o Options) (*Bucket, error) {
 			return nil, fmt.Errorf("%w: directory %s is missing", remote.ErrNoBucket, b.root)
 		}
 	}
+	if err := b.checkNotDownloaded(); err != nil {
+		return nil, err
+	}
 	for _, dir := range []string{b.objects(), b.temps(), b.root + "/locks"} {
 		if err := fsys.MkdirAllSync(f, dir, 0o755); err != nil {
 			return nil, remote.Fail("open bucket", b.String(), err)
