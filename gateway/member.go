@@ -118,7 +118,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	n.session, n.claimAt = n.member.Session(), n.d.Now()
 	n.useFormatGate(n.member.Format())
 	n.d.Registry.MustRegister(n.member.Metrics())
-	return nil
+	return n.openSuspensions(ctx)
 }
 
 // shareBroker sets the broker options of a node in a cluster.

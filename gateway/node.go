@@ -35,6 +35,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
 	"github.com/strandline-io/strandline/gateway/kafka"
@@ -108,6 +109,7 @@ type Node struct {
 	erase         *erase.Service // nil if the control database has no documents
 	groups        *groups.Coordinator
 	transactions  *transactions.Coordinator // nil if the store does not support them
+	suspensions   *suspension.Service       // nil if the control database has no documents
 	switching     *switching.Service
 	users         *users.Directory
 	kafka         *kafka.Server
@@ -158,7 +160,7 @@ func (n *Node) steps() []step {
 	services := []step{
 		n.openPolicies, n.openBroker, n.startEvictor, n.startCachePruning, n.openErase, n.openGroups,
 		n.openTransactions, n.collectUsage, n.openSwitching, n.openUsers, n.openOAuth, n.openAccess,
-		n.openQuotas, n.openAdmin, n.awaitPartitions, n.openKafka,
+		n.openQuotas, n.followSuspensions, n.openAdmin, n.awaitPartitions, n.openKafka,
 	}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})

@@ -342,11 +342,13 @@ func (n *Node) openSession(ctx context.Context) error {
 	if n.session, err = n.store.OpenSession(ctx, tiers.NodeID(n.c.NodeID)); err != nil {
 		return err
 	}
-	if n.bucket == nil {
-		return n.openFormatGate(ctx)
+	if n.bucket != nil {
+		n.journal = control.NewJournal(n.bucket, n.store, n.claim, n.d.Log.Named("journal"))
 	}
-	n.journal = control.NewJournal(n.bucket, n.store, n.claim, n.d.Log.Named("journal"))
 	if err := n.openFormatGate(ctx); err != nil {
+		return err
+	}
+	if err := n.openSuspensions(ctx); err != nil || n.bucket == nil {
 		return err
 	}
 	if err = n.journal.Snapshot(ctx); errors.Is(err, control.ErrUnreadable) {
@@ -361,6 +363,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 		Session:           n.session,
 		Store:             n.store,
 		Format:            n.format,
+		Suspensions:       n.suspensions,
 		FS:                n.d.FS,
 		DataDir:           n.c.DataDir,
 		Disk:              n.disk,
@@ -469,7 +472,8 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		Kafka: n.advertised, Bucket: n.bucketName(), Gate: n.gate, Prices: n.c.Prices, Pool: n.pool, Config: keys, Unready: n.unready, Log: n.d.Log.Named("admin"), Bind: n.d.Bind,
 		Authorizer: n.access.authorizer, TLS: n.access.adminTLS(), ProbesListen: n.c.Admin.ProbesListen,
 		Transactions: n.transactions, Erase: n.erase, Switching: n.switching, Profiles: n.c.Admin.Profiles,
-		Schemas: n.schemas, Quotas: n.quotas, Tokens: n.access.verifier, Warnings: n.evictor.Warnings,
+		Suspensions: n.suspensions,
+		Schemas:     n.schemas, Quotas: n.quotas, Tokens: n.access.verifier, Warnings: n.evictor.Warnings,
 	})
 	if err := n.admin.Start(ctx); err != nil {
 		return err

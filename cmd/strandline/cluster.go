@@ -90,6 +90,9 @@ func printCluster(w io.Writer, c client.Cluster) error {
 	if c.Stale != "" {
 		human.Fprintf(w, "warning: this status may be outdated: %s\n", c.Stale)
 	}
+	if c.DeletionSuspended != "" {
+		human.Fprintf(w, "warning: %s\n", c.DeletionSuspended)
+	}
 	for _, problem := range c.Problems {
 		human.Fprintf(w, "warning: %s\n", problem)
 	}

@@ -45,7 +45,7 @@ func topicCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "topic", Short: "Manage topics and their records"}
 	group(cmd)
 	cmd.AddCommand(topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicConfigCommand(), topicRollCommand(), topicCopyCommand(), topicTrimCommand(), topicRetainCommand(), topicPurgeCommand(), topicDeleteCommand(), topicReopenCommand())
-	cmd.AddCommand(topicElectCommand())
+	cmd.AddCommand(topicElectCommand(), topicResumeDeletionCommand())
 	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand(), topicEraseCommand(), topicProduceCommand(), topicConsumeCommand(), topicAddPartitionsCommand())
 	return cmd
 }
@@ -172,6 +172,10 @@ func topicDescribeCommand() *cobra.Command {
 			human.Fprintf(w, "topic %s  id %s  created %s\n", t.Name, t.ID, t.CreatedAt.Format("2006-01-02 15:04:05Z07:00"))
 			if id, err := tiers.ParseTopicID(t.ID); err == nil {
 				human.Fprintf(w, "topic id in hex, as in directory names and object keys: %s\n", id.Hex())
+			}
+			if t.DeletionSuspended != "" {
+				human.Fprintf(w, "retention and compaction wait for `strandline topic resume-deletion %s`, because %s\n",
+					t.Name, t.DeletionSuspended)
 			}
 			if t.Import != nil {
 				human.Fprintf(w, "being imported from %s; rejects writes until `strandline import` opens it\n", t.Import.Source)

@@ -34,6 +34,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
@@ -83,6 +84,7 @@ type Options struct {
 	Switching    *switching.Service        // nil: a switch makes one attempt
 	Tokens       *oauth.Verifier           // nil without an issuer
 	Schemas      *registry.Client          // nil: only JSON is decoded
+	Suspensions  *suspension.Service       // nil: no topic is suspended
 	Quotas       *quota.Service            // nil limits nothing
 
 	// Bind opens a listener on host:port. Nil listens on TCP.

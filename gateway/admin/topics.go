@@ -106,6 +106,7 @@ func (s *Server) getTopic(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	out := client.TopicDetail{Topic: topicOf(t), Detail: detail, Assignments: s.assignmentsOf(t)}
+	out.DeletionSuspended = s.o.Suspensions.Reason(t.ID)
 	out.SwitchRequestedAt = s.o.Switching.RequestedAt(r.Context(), t)
 	for _, p := range s.o.Broker.WaitingProducers(r.Context(), t) {
 		out.WaitingProducers = append(out.WaitingProducers, client.WaitingProducer{
@@ -191,17 +192,7 @@ func (s *Server) checkConfigs(w http.ResponseWriter, r *http.Request, topic stri
 	if err != nil {
 		return err
 	}
-	out := client.ConfigCheck{Effects: []client.Effect{}}
-	for _, e := range effects {
-		c := client.Effect{
-			Partition: e.Partition, LogStart: int64(e.LogStart), NewLogStart: int64(e.NewStart), Segments: e.Segments,
-			LocalBytes: e.LocalBytes, RemoteBytes: e.RemoteBytes,
-		}
-		if e.Unknown != nil {
-			c.Unknown = e.Unknown.Error()
-		}
-		out.Effects = append(out.Effects, c)
-	}
+	out := client.ConfigCheck{Effects: effectsOf(effects)}
 	if r.URL.Query().Get("compaction") == "true" {
 		removals, err := s.o.Broker.CompactionEffects(r.Context(), topic, ops)
 		if err != nil {
@@ -214,4 +205,19 @@ func (s *Server) checkConfigs(w http.ResponseWriter, r *http.Request, topic stri
 		}
 	}
 	return writeJSON(w, http.StatusOK, out)
+}
+
+func effectsOf(effects []broker.Effect) []client.Effect {
+	out := []client.Effect{}
+	for _, e := range effects {
+		c := client.Effect{
+			Partition: e.Partition, LogStart: int64(e.LogStart), NewLogStart: int64(e.NewStart), Segments: e.Segments,
+			LocalBytes: e.LocalBytes, RemoteBytes: e.RemoteBytes,
+		}
+		if e.Unknown != nil {
+			c.Unknown = e.Unknown.Error()
+		}
+		out = append(out, c)
+	}
+	return out
 }

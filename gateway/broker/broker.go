@@ -32,6 +32,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/offsetbackup"
+	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/diskgate"
@@ -76,6 +77,9 @@ type Options struct {
 	Metrics   *partition.Metrics // may be nil
 	Format    *format.Gate       // nil: the format level cannot rise
 	Log       hclog.Logger
+
+	// Suspensions is set by package gateway, and names the topics that delete nothing by themselves.
+	Suspensions *suspension.Service
 
 	// Cleaner configures log compaction. Its Rewrites must be bound to Session (control.RewritesOf).
 	Cleaner partition.CleanerDeps

@@ -119,6 +119,7 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 		Clock: o.Clock,
 		Store: o.Store, Session: o.Session, Cache: o.Cache, FS: o.FS, DataDir: o.DataDir, Log: o.Log, Now: o.Now,
 		RowsSince: o.RowsSince, MustWait: b.host.mustWait, Deletions: v.deletions,
+		Suspended: func() bool { return len(o.Suspensions.Among(b.Catalog().Topics())) > 0 },
 	})
 	b.registerMethods()
 	b.registerErasure()

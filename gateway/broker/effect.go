@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
@@ -38,10 +39,15 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 	if err := b.o.Format.Check(b.settings.LevelOf(next)); err != nil {
 		return nil, err
 	}
-	before, after := b.settings.Config(t.Configs), b.settings.Config(next)
+	return b.effects(ctx, t, t.Configs, next), nil
+}
+
+// effects returns the partitions that lose more records under the settings next than under current.
+func (b *Broker) effects(ctx context.Context, t control.Topic, current, next map[string]string) []Effect {
+	before, after := b.settings.Config(current), b.settings.Config(next)
 	var requests []forecastRequest
 	for _, tp := range PartitionsOf(t) {
-		requests = append(requests, forecastRequest{tp, t.Configs}, forecastRequest{tp, next})
+		requests = append(requests, forecastRequest{tp, current}, forecastRequest{tp, next})
 	}
 	partitionOf := func(r forecastRequest) tiers.TopicPartition { return r.Partition }
 	forecasts, errs := OnLeaders(ctx, b, ThroughElection, b.leaders.forecast, requests, partitionOf)
@@ -52,11 +58,11 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 			e.Forecast = forecasts[2*i+1]
 		}
 		more := e.NewStart > old.NewStart || e.RemoteBytes > old.RemoteBytes
-		if more || e.Unknown != nil && deletesMore(before, after) {
+		if more || e.Unknown != nil && topicconfig.DeletesMore(before, after) {
 			out = append(out, e)
 		}
 	}
-	return out, nil
+	return out
 }
 
 type forecastRequest struct {
@@ -71,14 +77,6 @@ func (b *Broker) localForecast(ctx context.Context, r forecastRequest) (partitio
 		return partition.Forecast{}, err
 	}
 	return o.Forecast(ctx, b.settings.Config(r.Configs))
-}
-
-// deletesMore reports whether a partition could lose more under after than under
-// before, whatever it holds.
-func deletesMore(before, after partition.Config) bool {
-	a, b := after.Retention, before.Retention
-	lower := func(n, old int64) bool { return n >= 0 && (old < 0 || n < old) }
-	return a.ForgetRemote && !b.ForgetRemote || lower(a.Total.Bytes, b.Total.Bytes) || lower(int64(a.Total.Age), int64(b.Total.Age))
 }
 
 // holdings is a snapshot of a partition's offsets and segments.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -32,7 +33,7 @@ func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []Conf
 		return nil, err
 	}
 	next, err := b.settings.Alter("alter configs", t, ops, false)
-	if err != nil || !compactsMore(b.settings.Config(t.Configs), b.settings.Config(next)) {
+	if err != nil || !topicconfig.CompactsMore(b.settings.Config(t.Configs), b.settings.Config(next)) {
 		return nil, err
 	}
 	var requests []previewRequest
@@ -49,20 +50,6 @@ func (b *Broker) CompactionEffects(ctx context.Context, topic string, ops []Conf
 		}
 	}
 	return out, nil
-}
-
-// compactsMore reports whether compaction under after could remove a record that it keeps under before.
-func compactsMore(before, after partition.Config) bool {
-	a, b := after.Compaction, before.Compaction
-	switch {
-	case !a.On || after.Retention.LegalHold:
-		return false
-	case !b.On || a.Uncompacted != b.Uncompacted || before.Retention.LegalHold:
-		return true
-	}
-	return a.Policy != b.Policy || a.ByTimestamp != b.ByTimestamp || a.ByHeader != b.ByHeader ||
-		a.DeleteRetention < b.DeleteRetention || a.MinLag < b.MinLag ||
-		a.Policy != partition.Policy{} && a.MaxDropPercent > b.MaxDropPercent
 }
 
 // previewRequest carries its own deadline, so that a leader still returns the partitions that it

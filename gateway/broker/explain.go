@@ -41,7 +41,7 @@ func (b *Broker) Explain(ctx context.Context, topic string, index int32) (Explai
 	if err != nil {
 		return Explained{}, err
 	}
-	c := b.settings.Effective(t.Configs)
+	c := b.host.effective(t)
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
 	f, err := b.leaders.forecast.Call(ctx, b.LeaderOf(tp), forecastRequest{tp, t.Configs})
 	if err != nil {
@@ -75,6 +75,8 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 	var out []string
 	total := c.Retention.Total
 	switch {
+	case c.Retention.Suspended:
+		return []string{"nothing expires: deletion is suspended until you run `strandline topic resume-deletion`"}
 	case c.Retention.LegalHold:
 		return []string{"nothing expires: the topic is on legal hold (strandline.legal.hold)"}
 	case c.Retention.Policy != (partition.Policy{}):

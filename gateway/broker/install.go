@@ -24,7 +24,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 			continue
 		}
 		e := &entry{topic: t, usesSeal: t.UsesSeal(), purging: purging}
-		config := sync.OnceValue(func() partition.Config { return h.settings.Effective(t.Configs) })
+		config := sync.OnceValue(func() partition.Config { return h.effective(t) })
 		for _, p := range t.Partitions {
 			var was *slot
 			if before != nil && int(p.Index) < len(before.slots) {
@@ -80,11 +80,15 @@ func (h *host) reconfigure(old, next *Catalog) {
 		if before == nil || before.topic.Rev == e.topic.Rev {
 			continue
 		}
-		config := h.settings.Effective(e.topic.Configs)
-		for _, s := range e.slots {
-			if err := s.configure(h.life, config); err != nil {
-				h.o.Log.Error("failed to apply settings to a partition", "partition", s.identity.Name.String(), "err", err)
-			}
+		h.configure(e)
+	}
+}
+
+func (h *host) configure(e *entry) {
+	config := h.effective(e.topic)
+	for _, s := range e.slots {
+		if err := s.configure(h.life, config); err != nil {
+			h.o.Log.Error("failed to apply settings to a partition", "partition", s.identity.Name.String(), "err", err)
 		}
 	}
 }

@@ -27,6 +27,9 @@ var arrows = map[string]string{
 
 	"gateway/internal/ageclock": "",
 
+	"gateway/internal/suspension": "tiers gateway/control gateway/human gateway/internal/format " +
+		"gateway/internal/topicconfig",
+
 	// Disk space.
 	"tiers/diskgate":           "",
 	"tiers/eviction":           "tiers",
@@ -130,9 +133,10 @@ var arrows = map[string]string{
 	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
-	"gateway/rebuild": "gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local " +
+	"gateway/rebuild": "gateway/internal/suspension gateway/internal/topicconfig " +
+		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker": "gateway/internal/garbage gateway/internal/ageclock " +
+	"gateway/broker": "gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +
 		"gateway/internal/guard gateway/internal/offsetbackup " +
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
 		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +
@@ -163,7 +167,8 @@ var arrows = map[string]string{
 		"tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control " +
 		"gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human " +
 		"gateway/internal/quota gateway/internal/oauth",
-	"gateway/admin": "gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +
+	"gateway/admin": "gateway/internal/suspension " +
+		"gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +
 		"gateway/internal/registry gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
 		"gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker " +
 		"gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies " +

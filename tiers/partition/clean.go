@@ -147,7 +147,7 @@ func (cl *logCleaner) probationEnd(s *state) time.Time {
 
 // compactionDiffers reports whether a pass planned under old is invalid under c.
 func (c Config) compactionDiffers(old Config) bool {
-	return c.Compaction != old.Compaction || c.Remote != old.Remote ||
+	return c.Compaction != old.Compaction || c.Remote != old.Remote || c.Retention.Suspended != old.Retention.Suspended ||
 		c.Retention.CopyPaused != old.Retention.CopyPaused || c.Retention.LegalHold != old.Retention.LegalHold
 }
 
@@ -193,6 +193,9 @@ func (cl *logCleaner) blocked(s *state) error {
 	case s.checkOpen() != nil:
 	case !c.On:
 		return tiers.E(tiers.InvalidConfig, "compact", s.place, "cleanup.policy does not include compact")
+	case s.config.Retention.Suspended:
+		return tiers.E(tiers.PolicyViolation, "compact", s.place,
+			"deletion is suspended after a rebuild: check the settings, then run `strandline topic resume-deletion`")
 	case c.Uncompacted && s.untieredReplica():
 		return cleaner.ErrUntiered(s.place, "apply a policy to uncompacted records")
 	}

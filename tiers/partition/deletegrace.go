@@ -33,7 +33,7 @@ func (s *state) graceEnd(d *catalog.Obsolete) time.Time {
 	switch {
 	case d.Expired.IsZero() || d.Phase != catalog.Unmarked || s.disabler.active(s):
 		return time.Time{}
-	case r.LegalHold:
+	case r.LegalHold || r.Suspended:
 		return s.now().Add(holdCheck)
 	case r.Envelope.Grace <= 0:
 		return time.Time{}

@@ -72,6 +72,9 @@ type Retention struct {
 	Envelope  plugins.Envelope
 	LegalHold bool   // blocks all record deletion
 	Groups    string // comma-separated groups whose unread records do not expire
+	// Suspended stops compaction and keeps the segments in their grace period, because the settings are in
+	// doubt. The caller also removes the limits and policies.
+	Suspended bool
 	// CopyPaused stops uploads (remote.log.copy.disable, KIP-950). Total then applies to local
 	// segments too, and remote segments stay readable until they expire.
 	CopyPaused bool

@@ -38,6 +38,8 @@ type Cluster struct {
 	// Problems lists what else keeps clients from producing or consuming, or leaves records with too few
 	// copies, on any node.
 	Problems []string `json:"problems"`
+	// DeletionSuspended summarizes the topics whose retention and compaction wait for an operator.
+	DeletionSuspended string `json:"deletion_suspended,omitempty"`
 
 	// FormatLevel is the level of the stored formats and peer messages in use. NewestFormatLevel is the
 	// highest level that this node supports. Release 0.2.0 reports neither.
@@ -66,6 +68,9 @@ type TopicDetail struct {
 	WaitingProducers []WaitingProducer `json:"waiting_producers,omitempty"`
 	// SwitchRequestedAt is set while a switch to object-first is requested and has not begun.
 	SwitchRequestedAt *time.Time `json:"switch_requested_at,omitempty"`
+
+	// DeletionSuspended is why retention and compaction wait for an operator, if they do.
+	DeletionSuspended string `json:"deletion_suspended,omitempty"`
 }
 
 // WaitingProducer is a client whose throughput is limited by the latency of an object-first topic.

@@ -75,6 +75,9 @@ const (
 	// Release 0.4.0 supports everything above. New features belong to level 4, and an operation that
 	// 0.4.0 could do must not require it.
 
+	// RecordedDefaults allows recording the node's defaults, which an earlier release would leave outdated.
+	RecordedDefaults Level = 4
+
 	// Newest is the highest level that this release supports.
 	Newest Level = 4
 )

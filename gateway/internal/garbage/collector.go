@@ -28,6 +28,8 @@ type Options struct {
 	// RowsSince is when the control database was created, rebuilt or given the bucket, or zero if it has
 	// tracked every upload.
 	RowsSince time.Time
+	// Suspended, if set, reports whether the metadata is in doubt, so that a missing row proves nothing.
+	Suspended func() bool
 	// MustWait reports whether a segment's topic or history is still visible to clients or still closing.
 	MustWait func(tiers.RemoteSegment) bool
 	// Deletions signals that segments may be ready for deletion.

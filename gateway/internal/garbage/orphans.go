@@ -178,6 +178,9 @@ func (w *sweeper) run(ctx context.Context) error {
 	if s := w.gc.o.RowsSince; !s.IsZero() {
 		w.since = s.Add(clockTrust)
 	}
+	if suspended := w.gc.o.Suspended; suspended != nil && suspended() {
+		w.since = now
+	}
 	w.fail(w.expired(ctx, remote.SelfTestPrefix, selfTestKey))
 	w.fail(w.expired(ctx, remote.ProducersPrefix, producersKey))
 	w.fail(w.walObjects(ctx))

@@ -1,0 +1,17 @@
+// Package suspension keeps retention, compaction and the sweep from deleting on a guess after a rebuild.
+//
+// What a topic deletes depends on its own settings and on the node's defaults, and a rebuild can be
+// wrong about both. It can judge the first, so it suspends the topics whose metadata is in doubt. It
+// cannot judge the second, because the node may start with another configuration than the rebuild
+// had. It therefore leaves the old defaults in the [Record], and each node compares them with its own
+// before it opens a partition.
+//
+// # Rules
+//
+//   - U1: A suspension is stored before the node that needs it opens a partition, and survives restarts
+//     and rebuilds. Only an operator ends it.
+//   - U2: A node's first start after a rebuild suspends the restored topics from which its defaults
+//     would delete more than the recorded ones.
+//   - U3: A suspended topic neither expires nor is compacted, and the sweep deletes no records while
+//     there is one. Eviction, and deletions that a user requests, continue.
+package suspension

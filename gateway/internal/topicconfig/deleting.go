@@ -1,0 +1,133 @@
+package topicconfig
+
+// Comparisons of how much two configurations delete.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// decidesDeletion reports whether a setting has a part in which records are deleted.
+func decidesDeletion(name string) bool {
+	return guardsRecords(name) || slices.Contains([]string{
+		CleanupPolicy, "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms",
+		"remote.log.delete.on.disable",
+	}, name)
+}
+
+// DeletingDefaults returns the defaults that decide what is deleted, including the built-in ones.
+func (s *Table) DeletingDefaults() map[string]string {
+	out := map[string]string{}
+	for name, t := range s.byName {
+		if decidesDeletion(name) {
+			out[name], _ = s.value(t, nil)
+		}
+	}
+	return out
+}
+
+// DoubtDefaults returns why the defaults that a topic inherits may delete more than the recorded ones,
+// or "". If none are recorded, a default that the node does not configure is a guess.
+func (s *Table) DoubtDefaults(recorded, set map[string]string) string {
+	if len(recorded) == 0 {
+		names := s.deletingMoreThan(s.safestDefaults(), set)
+		if len(names) == 0 {
+			return ""
+		}
+		return "the bucket does not record the previous node's defaults, and this node does not configure " +
+			strings.Join(names, ", ")
+	}
+	names := s.deletingMoreThan(recorded, set)
+	if len(names) == 0 {
+		return ""
+	}
+	for i, name := range names {
+		if !strings.HasSuffix(name, ".config") { // a policy's settings can hold secrets
+			now, _ := s.value(s.byName[name], nil)
+			names[i] = fmt.Sprintf("%s (%q instead of %q)", name, now, recorded[name])
+		}
+	}
+	return "the node's defaults can delete more than those before the rebuild: " + strings.Join(names, ", ")
+}
+
+// safestDefaults returns, for the defaults that the node does not configure, a value that would have kept
+// more. A node that configures any default on deletion has its configuration, so only the built-in
+// limit that deletes by itself is still in question.
+func (s *Table) safestDefaults() map[string]string {
+	safest := map[string]string{"retention.ms": "-1"}
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(s.Static)), decidesDeletion) {
+		maps.Copy(safest, map[string]string{
+			CleanupPolicy: "", LegalHold: "true", "delete.retention.ms": forever, "min.compaction.lag.ms": forever,
+			"strandline.compaction.survivor": "timestamp",
+		})
+	}
+	maps.DeleteFunc(safest, func(name, _ string) bool { return s.Static[name] != "" })
+	return safest
+}
+
+// deletingMoreThan returns the inherited settings whose value in old would make a topic keep more.
+func (s *Table) deletingMoreThan(old, set map[string]string) (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(old)) {
+		t := s.byName[name]
+		if t == nil || ignoresNodeDefault(name, set) {
+			continue
+		}
+		if value, source := s.value(t, set); source == SourceTopic || value == old[name] {
+			continue
+		}
+		reverted := map[string]string{name: old[name]}
+		maps.Copy(reverted, set)
+		before, after := s.Config(reverted), s.Config(set)
+		if after.Retention.LegalHold { // it will be lifted long after anyone thinks of the rebuild
+			before.Retention.LegalHold, after.Retention.LegalHold = false, false
+		}
+		if DeletesMore(before, after) || CompactsMore(before, after) || protectsLess(before, after) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// protectsLess reports whether after changes a hold, a group or a policy that could keep records under before.
+func protectsLess(before, after partition.Config) bool {
+	a, b := after.Retention, before.Retention
+	byPolicy := a.Policy != partition.Policy{}
+	expires := byPolicy || a.Total.Age >= 0 || a.Total.Bytes >= 0
+	groupsDiffer := b.Groups != "" && a.Groups != b.Groups
+	return expires && (b.LegalHold || a.Policy != b.Policy || groupsDiffer) ||
+		byPolicy && a.Envelope != b.Envelope || groupsDiffer && after.Compaction.Policy != partition.Policy{}
+}
+
+// Suspend returns c without the deletions that a node starts by itself. Eviction continues.
+func Suspend(c partition.Config) partition.Config {
+	r := &c.Retention
+	r.Suspended, r.Policy, r.Shadow = true, partition.Policy{}, partition.Policy{}
+	r.Total.Bytes, r.Total.Age, r.ForgetRemote = -1, -1, false
+	return c
+}
+
+// DeletesMore reports whether a partition could lose more under after than under
+// before, whatever it holds.
+func DeletesMore(before, after partition.Config) bool {
+	a, b := after.Retention, before.Retention
+	lower := func(n, old int64) bool { return n >= 0 && (old < 0 || n < old) }
+	return a.ForgetRemote && !b.ForgetRemote || lower(a.Total.Bytes, b.Total.Bytes) || lower(int64(a.Total.Age), int64(b.Total.Age))
+}
+
+// CompactsMore reports whether compaction under after could remove a record that it keeps under before.
+func CompactsMore(before, after partition.Config) bool {
+	a, b := after.Compaction, before.Compaction
+	switch {
+	case !a.On || after.Retention.LegalHold:
+		return false
+	case !b.On || a.Uncompacted != b.Uncompacted || before.Retention.LegalHold:
+		return true
+	}
+	return a.Policy != b.Policy || a.ByTimestamp != b.ByTimestamp || a.ByHeader != b.ByHeader ||
+		a.DeleteRetention < b.DeleteRetention || a.MinLag < b.MinLag ||
+		a.Policy != partition.Policy{} && a.MaxDropPercent > b.MaxDropPercent
+}
