@@ -64,7 +64,7 @@ func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o 
 		return rep, err
 	}
 	why := "its topic was deleted"
-	if j := rep.Journal; j.Snapshot == "" || len(j.Damaged)+len(j.Missing) > 0 {
+	if !rep.Whole() || rep.CopyOf != "" {
 		why = "its topic was deleted or is missing from the bucket; keep the directory, which may be the only copy"
 	}
 	for _, name := range aside {

@@ -35,6 +35,8 @@ type RebuildDeps struct {
 	AcceptLoss bool
 	// Progress, if set, is updated during the rebuild.
 	Progress *rebuild.Progress
+	// Confirm, if set, reviews the read-only pass.
+	Confirm RebuildConfirmer
 
 	FS     fsys.FS          // nil: the operating system's file system
 	Store  control.Store    // a cluster's empty database; nil: opened from Config.Control
@@ -43,6 +45,11 @@ type RebuildDeps struct {
 	Now    func() time.Time // nil: time.Now
 
 	replaces string // see control.ClaimOptions.Replaces
+}
+
+// RebuildConfirmer can end a rebuild before its first write to the bucket, by returning an error.
+type RebuildConfirmer interface {
+	ConfirmRebuild(rebuild.Report) error
 }
 
 // Rebuild restores a cluster from the configured bucket. The data directory must be empty or
@@ -68,8 +75,16 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		}
 	}
 	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces, Progress: d.Progress}
-	if d.DryRun {
-		return rebuild.Run(ctx, remote.WithRetry(b, remote.RetryOptions{}), nil, o)
+	o.Defaults, o.SnapshotEvery = c.Topics.Defaults, c.SnapshotInterval
+	reader := remote.WithRetry(b, remote.RetryOptions{})
+	switch {
+	case d.DryRun:
+		return rebuild.Run(ctx, reader, nil, o)
+	case c.Control == "" && local.InUse(base.FS, c.DataDir):
+		return rep, inUse(c.DataDir)
+	}
+	if o.Inspected, rep, err = inspectBucket(ctx, reader, o, d.Confirm); err != nil {
+		return rep, err
 	}
 	// The claim fences the previous node only if conditional writes work.
 	if b, err = verifiedBucket(ctx, "rebuild", b, base.Log); err != nil {
@@ -90,6 +105,27 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	if d.InPlace {
 		return rebuildInPlace(ctx, b, base, c.DataDir, o)
 	}
+	return rebuildEmpty(ctx, b, base, c, disk, o)
+}
+
+// inspectBucket makes every refusal that needs no write to the bucket or the data directory.
+func inspectBucket(
+	ctx context.Context, b remote.Bucket, o rebuild.Options, confirm RebuildConfirmer,
+) (*rebuild.Inspection, rebuild.Report, error) {
+	if _, _, err := control.ReadClaim(ctx, b); err != nil && tiers.KindOf(err) == tiers.Other {
+		return nil, rebuild.Report{}, bucketError("rebuild", b, err)
+	}
+	inspected, rep, err := rebuild.Inspect(ctx, b, o)
+	if err == nil && confirm != nil {
+		err = confirm.ConfirmRebuild(rep)
+	}
+	return inspected, rep, err
+}
+
+// rebuildEmpty rebuilds a single node into a data directory without partitions.
+func rebuildEmpty(
+	ctx context.Context, b remote.Bucket, base Deps, c Config, disk *local.Disk, o rebuild.Options,
+) (rep rebuild.Report, err error) {
 	store, err := sqlite.Open(base.FS, c.DataDir+"/"+ControlFile, sqlite.Options{Now: base.Now})
 	if err != nil {
 		return rep, err

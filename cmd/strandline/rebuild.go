@@ -12,15 +12,10 @@ import (
 	"github.com/strandline-io/strandline/gateway/rebuild"
 )
 
-func rebuildCommand() *cobra.Command {
-	var data string
-	var dryRun, inPlace, takeOver, acceptLoss, asJSON bool
-	cmd := &cobra.Command{
-		Use:   "rebuild",
-		Short: "Restore a cluster from its bucket",
-		Long: `Restores topics, settings, segments and committed offsets from the latest metadata
+const rebuildHelp = `Restores topics, settings, segments and committed offsets from the latest metadata
 snapshot, the changes after it, and a listing of the bucket. Then run "strandline serve"
-on the same data directory. If the previous node is still running, it is fenced.
+on the same data directory. The bucket is checked before anything is written. If the
+previous node may still be running, the command asks on a terminal, and then fences it.
 
 --in-place replaces a corrupt or outdated control database (control.db) and keeps the
 local records. The old file is renamed to control.db.before-TIME.
@@ -29,8 +24,17 @@ With --control it restores into an empty PostgreSQL database and touches no data
 directory. Add --in-place if the nodes still have their disks.
 
 The report lists recovered, overlapping and missing data, and its last line says whether
-anything was lost. If uploaded data is missing, the rest is still restored and the exit
-status is 1.`,
+anything was lost. If data is missing or the metadata is in doubt, the rest is still
+restored and the exit status is 1. Topics whose settings may be wrong delete nothing until
+you run "strandline topic resume-deletion".`
+
+func rebuildCommand() *cobra.Command {
+	var data string
+	var dryRun, inPlace, takeOver, acceptLoss, asJSON, yes bool
+	cmd := &cobra.Command{
+		Use:     "rebuild",
+		Short:   "Restore a cluster from its bucket",
+		Long:    rebuildHelp,
 		Example: "  strandline rebuild --bucket 's3://logs/main?region=eu-central-1' --data-dir /var/lib/strandline --dry-run",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -63,11 +67,13 @@ status is 1.`,
 				l.LogLevel = "warn" // the report has what the informational lines say
 			}
 			progress := new(rebuild.Progress)
-			stop := showProgress(c.Context(), c.ErrOrStderr(), func(context.Context) string { return progress.String() })
+			ui := &rebuildTerminal{c: c, progress: progress, ask: !yes && interactive(c)}
+			ui.show()
 			rep, err := gateway.Rebuild(c.Context(), l.Config, gateway.RebuildDeps{
 				Progress: progress, DryRun: dryRun, InPlace: inPlace, TakeOver: takeOver, AcceptLoss: acceptLoss, Log: gateway.NewLogger(l.Config, c.ErrOrStderr()),
+				Confirm: ui,
 			})
-			stop()
+			ui.hide()
 			if err != nil {
 				return err
 			}
@@ -77,7 +83,7 @@ status is 1.`,
 				_, err = rep.WriteTo(c.OutOrStdout())
 			}
 			if err == nil && !rep.Whole() && !acceptLoss {
-				err = fmt.Errorf("some data is missing from the bucket; see the report")
+				err = errors.New("some data is missing from the bucket, or may be; see the report")
 			}
 			return err
 		},
@@ -92,6 +98,34 @@ status is 1.`,
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "with --in-place: proceed without proof that this data directory was the last to use the bucket")
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "accept the loss of offsets that are missing from the bucket: consumers skip them, and the exit status is 0")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "report what would be restored without changing anything")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before fencing a node that may be running")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the report as JSON")
 	return cmd
+}
+
+// rebuildTerminal shows a rebuild's progress, and interrupts it for a question.
+type rebuildTerminal struct {
+	c        *cobra.Command
+	progress *rebuild.Progress
+	ask      bool
+	hide     func()
+}
+
+func (t *rebuildTerminal) show() {
+	t.hide = showProgress(t.c.Context(), t.c.ErrOrStderr(), func(context.Context) string { return t.progress.String() })
+}
+
+// ConfirmRebuild asks before a node that may be running is fenced.
+func (t *rebuildTerminal) ConfirmRebuild(r rebuild.Report) error {
+	if !t.ask || r.Holder == nil || r.Holder.Released {
+		return nil
+	}
+	t.hide()
+	defer t.show()
+	holder := fmt.Sprintf("Node %d has not released", r.Holder.Node)
+	if r.Holder.Shared() {
+		holder = "A cluster holds"
+	}
+	return confirmQuestion(t.c, fmt.Sprintf("%s the bucket %s, and may be running.\n"+
+		"A rebuild stops every node that uses this bucket; --dry-run only checks it. Rebuild?", holder, r.Bucket))
 }

@@ -33,6 +33,14 @@ groups:
           summary: "Records are missing or corrupt. Run strandline verify."
           manual: docs/operate/failures.md#unreadable-ranges
 
+      - alert: StrandlineDeletionSuspended
+        expr: strandline_deletion_suspended_topics > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Retention and compaction are suspended after a rebuild. Run strandline topic resume-deletion --all."
+          manual: docs/operate/failures.md#suspended-deletion
+
       - alert: StrandlineObjectsMissing
         expr: increase(strandline_copies_gone_total[1h]) > 0
         labels: {severity: critical}

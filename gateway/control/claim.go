@@ -51,6 +51,8 @@ type ClaimOptions struct {
 	Location string
 	// Replaces, if set, is the PutID of the only claim that may be taken over.
 	Replaces string
+	// After is a generation that the new one must exceed. A copied claim can be older than the journal.
+	After int64
 }
 
 // ClaimRecord is the content of the claim object.
@@ -128,12 +130,14 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"this data directory is out of date: another data directory of cluster %s has claimed the bucket "+
 					"(node %d, since %s, generation %d). Use that directory, or run `strandline rebuild` into an empty data "+
-					"directory ("+RebuildWarning+"); `strandline serve --take-over` uses this one and discards the other's writes",
+					"directory ("+RebuildWarning+"). To return to this one with its local records, stop the other node and run "+
+					"`strandline rebuild --in-place --take-over`",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), old.Generation)
 		case !old.Released && o.Log != nil:
 			o.Log.Info("taking over the bucket's claim, which the previous process did not release",
 				"bucket", b.String(), "previous_generation", old.Generation, "previous_node", old.Node, "claim_written_at", old.At.Format(time.RFC3339))
 		}
+		old.Generation = max(old.Generation, o.After)
 		c := &Claim{bucket: b, now: o.Now, rec: ClaimRecord{
 			Cluster: o.Cluster, Generation: old.Generation + 1, Node: o.Node, Instance: o.Instance, Line: old.Line,
 			LeaseMs: o.Lease.Milliseconds(), Location: o.Location,

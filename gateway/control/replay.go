@@ -18,7 +18,7 @@ type JournalReport struct {
 	At                 time.Time `json:"at"`         // when the snapshot was written
 	Changes            int       `json:"changes"`    // topic changes applied after the snapshot
 	LogStarts          int       `json:"log_starts"` // log start updates applied after the snapshot
-	Ignored            []string  `json:"ignored"`    // changes that a replaced node wrote too late
+	Ignored            []string  `json:"ignored"`    // objects that a replaced node wrote too late
 	Damaged            []string  `json:"damaged"`    // keys of corrupt objects, each with the reason
 	Missing            []Rev     `json:"missing"`    // revisions whose change is not in the bucket
 	Generation         int64     `json:"generation"` // claim generation, or 0 without a claim
@@ -68,8 +68,11 @@ func readJournal(ctx context.Context, b remote.Bucket, d depth) (State, JournalR
 	if err := applyChanges(ctx, b, &st, used, starts(names), &rep); err != nil {
 		return State{}, rep, err
 	}
+	if d == wholeState {
+		err = reportLateSnapshots(ctx, b, names, &rep)
+	}
 	st.Sort()
-	return st, rep, nil
+	return st, rep, err
 }
 
 // readNewest returns the newest snapshot that can be decoded.
@@ -119,7 +122,7 @@ func applyChanges(ctx context.Context, b remote.Bucket, st *State, used snapshot
 	}
 	for _, c := range all {
 		rep.Newest = max(rep.Newest, c.generation)
-		if c.rev <= used.rev && c.generation <= used.generation {
+		if c.rev <= used.rev && c.generation <= used.generation && !c.late(gens) {
 			continue
 		}
 		if !counts(c, used, gens) {
@@ -182,13 +185,10 @@ func (st *State) replaced(c Change, rep *JournalReport) {
 // counts reports whether a change continues the snapshot used: its generation is the same or
 // later, and its revision lies within that generation.
 func counts(c changeName, used snapshotName, gens []start) bool {
-	if c.generation < used.generation {
+	if c.generation < used.generation || c.late(gens) {
 		return false
 	}
 	for _, g := range gens {
-		if g.generation > c.generation && c.rev > g.rev {
-			return false // written late by a node that had been replaced
-		}
 		if g.generation == c.generation && c.rev <= g.rev {
 			return false // a generation writes nothing below its start
 		}

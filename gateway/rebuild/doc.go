@@ -1,12 +1,13 @@
 // Package rebuild restores a cluster from its bucket alone, using the newest control database
 // snapshot, the later changes and a listing of the objects.
 //
-// It takes the claim first, which fences the previous node, and fills the store in one final
-// transaction, so an interrupted run can be repeated. DryRun changes nothing.
+// It refuses from a read-only pass, which is all that DryRun does. It then takes the claim, which
+// fences the previous node, reads again, and fills the store in one final transaction, so an
+// interrupted run can be repeated.
 //
 // # Steps
 //
-//  1. Take the bucket claim.
+//  1. Replay the commit log of object-first topics.
 //  2. Replay the newest snapshot and the later changes (docs/internals/format/control-objects.md). Raise each
 //     log start offset to the value in the partition's newest segment metadata.
 //  3. Read all segment metadata objects, and add the completely uploaded segments that the snapshot
@@ -19,9 +20,10 @@
 //  6. Lower committed offsets that are beyond the log end to the log end.
 //  7. Mark segments below the log start offset for deletion, without reporting them as lost.
 //     Without a valid snapshot, recently trimmed records can reappear.
-//  8. Treat a topic that has remote segments but is absent from the replayed metadata as deleted.
-//     If that metadata is corrupt or incomplete, restore such a topic with default settings, unless
-//     the remaining metadata shows its deletion.
+//  8. Restore a topic that has records but is absent from the replayed metadata with default
+//     settings, unless the metadata shows its deletion.
+//  9. Derive the verdict, and suspend deletion if any setting may be wrong
+//     (gateway/internal/suspension).
 //
 // Afterwards, each partition opens an empty local log at the end of its remote segments, with their
 // leader epochs and producer state.

@@ -22,6 +22,8 @@ type finding struct {
 	row      bool               // the segment has a row
 	rowState tiers.SegmentState // state of that row
 	valid    bool               // both objects exist and are valid
+	verified bool               // valid, and read from the bucket rather than regenerated
+	hasLog   bool               // the listing has the records object
 	corrupt  bool               // both objects exist, but one is corrupt
 	hasTxns  bool               // its producer snapshot has transactional producers
 	problem  string             // why the segment is not intact
@@ -43,7 +45,8 @@ type pair struct {
 
 // findTopic lists a topic's objects and reads every segment's metadata object. Rows alone are not
 // trusted.
-func findTopic(ctx context.Context, b remote.Bucket, id tiers.TopicID, rows []*finding, progress *Progress) (*topicFinds, error) {
+func (r *run) findTopic(ctx context.Context, id tiers.TopicID, rows []*finding) (*topicFinds, error) {
+	b, progress := r.bucket, r.opts.Progress
 	out := &topicFinds{id: id, segments: rows}
 	pairs, err := out.list(ctx, b)
 	if err != nil {
@@ -54,24 +57,54 @@ func findTopic(ctx context.Context, b remote.Bucket, id tiers.TopicID, rows []*f
 		known[f.segment.ID] = true
 	}
 	for id, p := range pairs {
-		if !known[id] {
-			out.segments = append(out.segments, &finding{segment: p.key().Segment()})
+		if known[id] {
+			continue
 		}
+		f := r.verified[id]
+		if f == nil || f.row {
+			f = &finding{segment: p.key().Segment()}
+		}
+		out.segments = append(out.segments, f)
 	}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(perTopic)
 	progress.found.Add(int64(len(out.segments)))
 	for _, f := range out.segments {
-		if f.rowState == tiers.DeleteStarted {
+		p := pairs[f.segment.ID]
+		f.hasLog = p.log != nil
+		f.verified = f.verified && p.log != nil && p.meta != nil
+		if f.verified || f.rowState == tiers.DeleteStarted { // the latter is never read again
 			progress.checked.Add(1)
-			continue // it is never read again
+			continue
 		}
 		g.Go(func() error {
 			defer progress.checked.Add(1)
-			return f.read(gctx, b, pairs[f.segment.ID])
+			return f.read(gctx, b, p)
 		})
 	}
 	return out, g.Wait()
+}
+
+// verifiedAmong returns the findings that a later pass need not read again.
+func verifiedAmong(finds []*topicFinds) map[tiers.SegmentID]*finding {
+	out := map[tiers.SegmentID]*finding{}
+	for _, t := range finds {
+		for _, f := range t.segments {
+			if f.verified {
+				out[f.segment.ID] = f
+			}
+		}
+	}
+	return out
+}
+
+// lastEpoch returns the highest leader epoch in which a segment was uploaded.
+func (t *topicFinds) lastEpoch() tiers.LeaderEpoch {
+	last := tiers.NoEpoch
+	for _, f := range t.segments {
+		last = max(last, f.segment.CopierEpoch)
+	}
+	return last
 }
 
 // list pairs up the objects of the topic.
@@ -109,7 +142,7 @@ func (p pair) key() remote.SegmentName {
 
 // compare checks a row against the objects that were listed or looked up.
 func (f *finding) compare(p pair) {
-	f.problem = ""
+	f.problem, f.valid = "", false
 	switch {
 	case p.log == nil && p.meta == nil:
 		f.problem = "the segment's records and metadata objects are both missing"
@@ -202,7 +235,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	default:
 		s.State, s.MetaSize = tiers.CopyFinished, metaObject.Size
 		f.segment, f.valid, f.corrupt, f.lineage, f.name = s, true, false, meta.Lineage, meta.TopicName
-		f.hasTxns = local.HasTransactions(meta.Producers)
+		f.hasTxns, f.verified = local.HasTransactions(meta.Producers), true
 	}
 	return nil
 }

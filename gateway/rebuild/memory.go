@@ -12,7 +12,7 @@ const (
 // limitGarbage makes a large rebuild collect garbage sooner. It holds the metadata of every segment
 // while it decodes as many objects, and it runs before the node serves anything that would suffer.
 func (r *run) limitGarbage() {
-	if len(r.state.Segments) < manySegments {
+	if len(r.state.Segments) < manySegments || r.gcPercent > 0 {
 		return
 	}
 	if r.gcPercent = debug.SetGCPercent(rebuildGCPercent); r.gcPercent < rebuildGCPercent {
@@ -24,5 +24,6 @@ func (r *run) limitGarbage() {
 func (r *run) restoreCollector() {
 	if r.gcPercent > 0 {
 		debug.SetGCPercent(r.gcPercent)
+		r.gcPercent = 0
 	}
 }

@@ -3,7 +3,7 @@ package rebuild
 import (
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -13,6 +13,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -44,23 +45,61 @@ type Options struct {
 	Now      func() time.Time
 	Log      hclog.Logger
 	Progress *Progress // optional
+
+	// Inspected, if set, replaces the read-only pass. It serves one Run on the same bucket.
+	Inspected *Inspection
+	// Defaults are the node's default topic settings, for Report.Suspended.
+	Defaults map[string]string
+	// SnapshotEvery is the previous node's snapshot interval, unless the bucket records it. 0: five minutes.
+	SnapshotEvery time.Duration
 }
 
 // Run rebuilds into s, which must be empty and is unused in a dry run. On error the report is
 // partial. Error kinds: Conflict if the store is not empty, UnknownTopicOrPartition if the bucket
 // holds no cluster, RemoteUnavailable.
 func Run(ctx context.Context, b remote.Bucket, s control.Store, o Options) (Report, error) {
-	o.Progress = cmp.Or(o.Progress, new(Progress))
-	r := &run{bucket: &counted{Bucket: b}, opts: o, began: o.Now()}
-	rep := &r.report
-	*rep = Report{
-		Bucket: b.String(), DryRun: o.DryRun, InPlace: o.InPlace, Partitions: []PartitionReport{}, Orphans: []Object{}, Offsets: []OffsetReport{}, Notes: []string{},
-		Groups: []GroupReport{},
+	if s != nil {
+		if err := CheckEmpty(ctx, s); err != nil {
+			return Report{}, err
+		}
 	}
-	err := r.all(ctx, s)
-	rep.Seconds = o.Now().Sub(r.began).Seconds()
+	if o.Inspected == nil || o.DryRun {
+		inspected, rep, err := Inspect(ctx, b, o)
+		if err != nil || o.DryRun {
+			return rep, err
+		}
+		o.Inspected = inspected
+	}
+	r := &o.Inspected.run
+	o.Progress = r.opts.Progress
+	r.bucket.Bucket, r.opts = b, o
+	return r.finish(r.claimAndRestore(ctx, s))
+}
+
+// Inspection holds the findings of a read-only pass.
+type Inspection struct{ run run }
+
+// Inspect reads the bucket without writing to it, and returns the error with which Run would refuse it.
+func Inspect(ctx context.Context, b remote.Bucket, o Options) (*Inspection, Report, error) {
+	o.Progress = cmp.Or(o.Progress, new(Progress))
+	in := &Inspection{run{bucket: &counted{Bucket: b}, opts: o, began: o.Now()}}
+	rep, err := in.run.finish(in.run.inspect(ctx))
+	if refusal := in.run.refusal(); err == nil && refusal != nil && !o.DryRun {
+		err = fmt.Errorf("%w; nothing was changed", refusal)
+	}
+	if err != nil {
+		return nil, rep, err
+	}
+	return in, rep, nil
+}
+
+// finish ends a pass and returns its report.
+func (r *run) finish(err error) (Report, error) {
+	r.restoreCollector()
+	rep := r.report
+	rep.Seconds = r.opts.Now().Sub(r.began).Seconds()
 	rep.Lists, rep.Gets, rep.Stats = r.bucket.lists.Load(), r.bucket.gets.Load(), r.bucket.stats.Load()
-	return *rep, err
+	return rep, err
 }
 
 // run is one rebuild in progress. Its fields belong to the goroutine of Run.
@@ -68,7 +107,17 @@ type run struct {
 	bucket *counted
 	opts   Options
 	began  time.Time
-	report Report
+
+	verified  map[tiers.SegmentID]*finding // by an earlier pass
+	assigned  string                       // the cluster ID, if the bucket had none
+	gcPercent int                          // to restore; 0 if limitGarbage has changed nothing
+	pass
+}
+
+// pass holds the findings of one reading of the bucket.
+type pass struct {
+	claimed bool // the pass may write
+	report  Report
 
 	state   control.State
 	journal control.JournalReport
@@ -77,60 +126,11 @@ type run struct {
 	lost    []remote.SegmentMeta // the ranges of classic partitions whose loss is accepted
 	// generation is the claim generation before this run took the claim.
 	generation int64
-	gcPercent  int // to restore; 0 if limitGarbage has changed nothing
-}
 
-func (r *run) all(ctx context.Context, s control.Store) error {
-	if s != nil {
-		if err := CheckEmpty(ctx, s); err != nil {
-			return err
-		}
-	}
-	claim, err := r.fence(ctx)
-	if err != nil {
-		return err
-	}
-	if err := r.fenceWAL(ctx, claim); err != nil {
-		return err
-	}
-	defer r.restoreCollector()
-	if err := r.read(ctx); err != nil {
-		return err
-	}
-	if claim == nil && !r.opts.DryRun { // both the claim and the journal are lost
-		if claim, err = r.acquire(ctx, r.state.Cluster); err != nil {
-			return err
-		}
-	}
-	r.noteWaitingSwitches()
-	if r.opts.DryRun {
-		return nil
-	}
-	r.opts.Progress.enter("writing the control database")
-	if err := r.saveWAL(ctx, claim); err != nil {
-		return err
-	}
-	if err := r.storeLost(ctx); err != nil {
-		return err
-	}
-	j := control.NewJournal(r.bucket, s, claim, r.opts.Log)
-	if err := j.Format.Resume(ctx); err != nil { // first, because a level may add tables
-		return err
-	}
-	r.markErases()
-	r.dropOutdatedRoster()
-	if err := s.Load(ctx, r.state); err != nil {
-		return err
-	}
-	level := j.Format.Level()
-	if err := errors.Join(j.Snapshot(ctx), claim.Release(ctx)); err != nil {
-		// The store is complete, and the next start repeats both steps.
-		r.report.Note("failed to record the rebuild in the bucket; the next startup retries: %v", err)
-	}
-	if raised := j.Format.Level(); raised > level {
-		r.report.Note("the size of the snapshot raised the format level to %d, so older releases can no longer use this cluster", raised)
-	}
-	return nil
+	deletion suspension.Record
+	revived  map[tiers.TopicID]bool // topics that only their records show
+	// The upload times of the segments that the snapshot lacks.
+	firstAdopted, lastAdopted time.Time
 }
 
 // CheckEmpty returns Conflict if s is not empty. Run checks this too; call it before writing
@@ -147,45 +147,6 @@ func CheckEmpty(ctx context.Context, s control.Store) error {
 	return nil
 }
 
-// fence records the previous claim holder and, unless this is a dry run, takes over the claim. The
-// result is nil in a dry run, and if the bucket names no cluster.
-func (r *run) fence(ctx context.Context) (*control.Claim, error) {
-	rec, ok, err := control.ReadClaim(ctx, r.bucket)
-	switch {
-	case err != nil && tiers.KindOf(err) != tiers.CorruptMessage:
-		return nil, unavailable(r.bucket, err)
-	case !ok: // ReadJournal reports a corrupt claim
-		return r.replaceClaim(ctx)
-	}
-	r.generation = rec.Generation
-	r.report.Holder = &rec
-	if r.opts.DryRun {
-		return nil, nil
-	}
-	return r.acquire(ctx, rec.Cluster)
-}
-
-// replaceClaim takes a missing claim for the cluster in the journal, and fails if the claim is corrupt.
-// It must precede the commit log's fence. Otherwise a failed rebuild would stop a running cluster, and a
-// node that started during the rebuild would not be fenced.
-func (r *run) replaceClaim(ctx context.Context) (*control.Claim, error) {
-	if r.opts.DryRun {
-		return nil, nil
-	}
-	st, _, err := control.ReadOutline(ctx, r.bucket)
-	if err != nil || st.Cluster == "" {
-		return nil, err
-	}
-	return r.acquire(ctx, st.Cluster)
-}
-
-func (r *run) acquire(ctx context.Context, cluster string) (*control.Claim, error) {
-	return control.AcquireClaim(ctx, r.bucket, control.ClaimOptions{
-		Cluster: cluster, Node: r.opts.Node, Instance: cmp.Or(r.opts.Instance, "rebuild-"+uuid.NewString()), Known: r.opts.Known, NewLine: true, Now: r.opts.Now, Log: r.opts.Log,
-		Replaces: r.opts.Replaces,
-	})
-}
-
 // read reconstructs r.state from the bucket.
 func (r *run) read(ctx context.Context) error {
 	r.opts.Progress.enter("reading the commit log and the snapshot")
@@ -197,6 +158,10 @@ func (r *run) read(ctx context.Context) error {
 		return err
 	}
 	r.report.Cluster, r.report.Journal = r.state.Cluster, r.journal
+	if r.deletion, err = suspension.Read(r.state); err != nil {
+		return err
+	}
+	r.doubtJournal()
 	r.limitGarbage()
 	r.generation = max(r.generation, r.journal.Newest)
 	r.opts.Progress.enter("reading segment metadata")
@@ -220,11 +185,19 @@ func (r *run) read(ctx context.Context) error {
 	r.reconcile(found)
 	r.finishOffsets()
 	if r.state.Cluster == "" {
-		r.state.Cluster = tiers.TopicID(uuid.New()).String()
+		r.assigned = tiers.TopicID(uuid.New()).String()
+		r.state.Cluster = r.assigned
+	}
+	if r.assigned != "" {
 		r.report.Note("no cluster id was found in the bucket; assigned the new id %s", r.state.Cluster)
 	}
 	r.report.Cluster = r.state.Cluster
 	_, r.state.NextProducer = r.state.Unused() // more IDs may have been assigned after the snapshot
+	r.noteWaitingSwitches()
+	r.doubtSnapshotAge()
+	if err := cmp.Or(r.recognizeCopy(ctx), r.findPolicies(ctx), r.suspendDeletion()); err != nil {
+		return err
+	}
 	r.state.Sort()
 	return r.state.Valid()
 }
@@ -251,7 +224,11 @@ func (r *run) listTopics(ctx context.Context) ([]tiers.TopicID, error) {
 func (r *run) gather(ctx context.Context, listed []tiers.TopicID) ([]*topicFinds, error) {
 	rows := make(map[tiers.TopicID][]*finding)
 	for _, s := range r.state.Segments {
-		rows[s.Partition.Topic] = append(rows[s.Partition.Topic], &finding{segment: s, row: true, rowState: s.State})
+		f := r.verified[s.ID]
+		if f == nil || f.rowState != s.State {
+			f = &finding{segment: s, row: true, rowState: s.State}
+		}
+		rows[s.Partition.Topic] = append(rows[s.Partition.Topic], f)
 	}
 	r.state.Segments = nil
 	for id, found := range rows {
@@ -269,12 +246,16 @@ func (r *run) gather(ctx context.Context, listed []tiers.TopicID) ([]*topicFinds
 	g.SetLimit(parallel)
 	for i, id := range listed {
 		g.Go(func() (err error) {
-			finds[i], err = findTopic(gctx, r.bucket, id, rows[id], r.opts.Progress)
+			finds[i], err = r.findTopic(gctx, id, rows[id])
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil {
 		return nil, unavailable(r.bucket, err)
+	}
+	r.verified = nil
+	if !r.claimed {
+		r.verified = verifiedAmong(finds)
 	}
 	return finds, nil
 }

@@ -27,8 +27,13 @@ func (r *run) reconcile(finds []*topicFinds) {
 		for _, o := range f.strays {
 			r.report.orphan(o.Key, o.Size, "not the key of a segment of this topic")
 		}
-		if r.topic(f.id) == nil && (r.deleted(f.id, segments) || !r.revive(f)) {
-			r.leave(f, segments)
+		switch {
+		case r.topic(f.id) != nil || len(f.segments) == 0:
+		case r.deleted(f.id, f.lastEpoch(), segments):
+			r.leave(f, segments, "belongs to a deleted topic")
+		case !r.revive(f):
+			r.report.doubt(OutdatedMetadata, "topic %s is missing from the metadata, and none of its segments is complete", f.id)
+			r.leave(f, nil, "belongs to an unknown topic")
 		}
 	}
 	byTopic := make(map[tiers.TopicID]*topicFinds, len(finds))
@@ -53,20 +58,8 @@ func (r *run) topic(id tiers.TopicID) *control.Topic {
 	return nil
 }
 
-// intact reports whether the journal is complete, in which case any topic missing from it was
-// deleted.
-func (r *run) intact() bool {
-	return r.journal.Snapshot != "" && len(r.journal.Damaged) == 0 && len(r.journal.Missing) == 0
-}
-
-// deleted reports whether the journal, even if incomplete, shows that the topic was deleted: by a
-// change, or by segment rows that outlived the topic.
-func (r *run) deleted(id tiers.TopicID, rows []tiers.RemoteSegment) bool {
-	return slices.Contains(r.journal.Deleted, id) || slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.Partition.Topic == id })
-}
-
-// leave reports the objects of a deleted topic. Rows that were pending deletion stay pending.
-func (r *run) leave(f *topicFinds, rows []tiers.RemoteSegment) {
+// leave reports the objects of a topic that is not restored. Rows that were pending deletion stay pending.
+func (r *run) leave(f *topicFinds, rows []tiers.RemoteSegment, why string) {
 	for _, s := range rows {
 		if s.Partition.Topic == f.id {
 			s.State = tiers.DeleteStarted
@@ -75,7 +68,7 @@ func (r *run) leave(f *topicFinds, rows []tiers.RemoteSegment) {
 	}
 	for _, s := range f.segments {
 		if !s.row {
-			r.report.orphan(remote.SegmentKey(s.segment), s.segment.Size, "belongs to a deleted topic")
+			r.report.orphan(remote.SegmentKey(s.segment), s.segment.Size, why)
 		}
 	}
 }
@@ -83,9 +76,6 @@ func (r *run) leave(f *topicFinds, rows []tiers.RemoteSegment) {
 // revive restores a topic missing from an incomplete journal, with default settings and the name in
 // its segment metadata. It reports whether that was possible.
 func (r *run) revive(f *topicFinds) bool {
-	if r.intact() {
-		return false
-	}
 	var newest *finding
 	for _, s := range f.segments {
 		if s.valid && s.name != "" && (newest == nil || s.segment.CreatedAt.After(newest.segment.CreatedAt)) {
@@ -106,6 +96,8 @@ func (r *run) reviveAs(id tiers.TopicID, name string) *control.Topic {
 	r.state.Topics = append(r.state.Topics, control.Topic{
 		ID: id, Name: name, Configs: map[string]string{}, Rev: r.state.Rev, CreatedAt: control.Instant(r.opts.Now()),
 	})
+	r.revived[id] = true
+	r.report.doubt(OutdatedMetadata, "topic %s has records, but is missing from the metadata", name)
 	r.report.Note("topic %s (%s) is missing from the metadata journal and was restored with default settings", name, id)
 	return r.topic(id)
 }
@@ -152,28 +144,29 @@ func (r *run) keepCopies(t *control.Topic, rows []tiers.RemoteSegment) {
 	r.report.Note("topic %s has %s=true again: remote storage was being disabled, but the bucket now holds the only copy", t.Name, enable)
 }
 
-// grow adds the partitions that appear only in the bucket, unless the journal is complete.
+// grow adds the partitions that appear only in the bucket.
 func (r *run) grow(t *control.Topic, found map[int32][]*finding) {
 	for _, index := range slices.Sorted(maps.Keys(found)) {
 		if int(index) < len(t.Partitions) {
 			continue
 		}
-		if r.intact() || int(index) >= control.MaxPartitions || !slices.ContainsFunc(found[index], func(f *finding) bool { return f.valid }) {
+		complete := slices.ContainsFunc(found[index], func(f *finding) bool { return f.valid })
+		if int(index) >= control.MaxPartitions || !complete {
+			r.report.doubt(OutdatedMetadata, "partition %s-%d has objects, but cannot be restored", t.Name, index)
 			for _, s := range found[index] {
 				r.report.orphan(remote.SegmentKey(s.segment), s.segment.Size, "belongs to an unknown partition")
 			}
 			continue
 		}
-		for len(t.Partitions) <= int(index) {
-			t.Partitions = append(t.Partitions, control.Partition{Index: int32(len(t.Partitions))})
-		}
+		r.addPartitions(t, index)
 	}
 }
 
 func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found []*finding) {
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	byID := make(map[tiers.SegmentID]*finding, len(found))
-	if gen := newest(found, p.Epoch); p.Gen > 0 && gen > p.Gen && !r.intact() { // a purge that the journal lacks
+	if gen := newest(found, p.Epoch); p.Gen > 0 && gen > p.Gen {
+		r.report.doubt(OutdatedMetadata, "the metadata lacks a purge of %s-%d", t.Name, p.Index)
 		r.report.Note("%s/%d was purged after the last metadata backup: its segments have history generation %d, but the metadata journal has %d", t.Name, p.Index, gen, p.Gen)
 		p.Gen, p.LogStart = gen, 0
 		p.Seal = seal.State{} // the commit log would name an object-first history
@@ -216,9 +209,13 @@ func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found [
 		rep.Gaps = append(rep.Gaps, Gap{g.From, g.End})
 	}
 	for _, j := range res.Judged {
-		if f := byID[j.Segment.ID]; f.segment.Gen < p.Gen {
+		switch f := byID[j.Segment.ID]; {
+		case f.segment.Gen < p.Gen:
 			r.purged(f)
-		} else {
+		case j.Verdict == plan.Deleting && f.hasLog && !emptied && rep.lacks(f.segment):
+			// It may be the source of a rewrite that the bucket lacks. Without a row, it stays.
+			r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "was being deleted, but has offsets of a gap")
+		default:
 			r.applyDecision(&rep, f, j)
 		}
 	}
@@ -274,11 +271,15 @@ func (r *run) applyDecision(rep *PartitionReport, f *finding, j plan.Judged) {
 		if !f.row || f.rowState == tiers.CopyStarted {
 			rep.Adopted++
 		}
+		if !f.row && f.verified {
+			r.adopted(row.CreatedAt)
+		}
 	case plan.Redundant, plan.Discarded:
 		if !f.row {
 			row.State = 0
 		}
-		problem = j.Verdict.String()
+		// Only an owner that knew the segment can have meant to discard it.
+		problem, loss = j.Verdict.String(), j.Verdict == plan.Discarded && !f.row && len(r.journal.Ignored) > 0
 	case plan.Deleting, plan.Stale:
 		// Segments below the log start are not served. The partition owner deletes them, or keeps
 		// complete ones for a policy's grace period.
@@ -289,9 +290,9 @@ func (r *run) applyDecision(rep *PartitionReport, f *finding, j plan.Judged) {
 		rep.Doomed++
 	case plan.Incomplete:
 		// An unfinished upload guaranteed nothing. A segment without a row may have finished after
-		// the snapshot if both of its objects exist.
+		// the snapshot if both of its objects exist, or the metadata object, which is written last.
 		if row.State = tiers.DeleteStarted; !f.row {
-			row.State, loss = 0, f.corrupt
+			row.State, loss = 0, f.corrupt || row.Base >= rep.LogEnd && (!f.hasLog || r.revived[rep.ID])
 		}
 		problem = cmp.Or(f.problem, j.Verdict.String())
 	case plan.Missing, plan.Elsewhere, plan.Invalid, plan.Stranded:

@@ -87,7 +87,7 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 	if err != nil {
 		return tiers.E(tiers.CorruptMessage, "regenerate metadata", remote.MetaKey(seg), "%w", err)
 	}
-	if !g.opts.DryRun {
+	if g.claimed {
 		if _, err := g.bucket.Put(ctx, remote.MetaKey(seg), remote.WithCRC(remote.BytesBody(encoded), remote.CRC32C(encoded)), remote.PutOptions{}); err != nil {
 			return err
 		}

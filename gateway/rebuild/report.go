@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"text/tabwriter"
@@ -25,6 +26,13 @@ type Report struct {
 	Journal control.JournalReport `json:"journal"`
 
 	CommitLogIncomplete bool `json:"commit_log_incomplete,omitempty"`
+
+	Doubts          []Doubt  `json:"doubts"`
+	MissingPolicies []string `json:"missing_policies"` // keys of modules and data sets that topics name
+	// CopyOf names the original, if this bucket was copied while a node was using that.
+	CopyOf string `json:"copy_of,omitempty"`
+	// Suspended assumes that the node starts with Options.Defaults.
+	Suspended []Suspension `json:"suspended"`
 
 	Partitions []PartitionReport `json:"partitions"`
 	Orphans    []Object          `json:"orphans"` // unreferenced objects; not deleted
@@ -106,14 +114,9 @@ func (r *Report) orphan(key string, size int64, why string) {
 	r.Orphans = append(r.Orphans, Object{key, size, why})
 }
 
-// Whole reports whether all uploaded data was recovered.
-func (r *Report) Whole() bool {
-	for _, p := range r.Partitions {
-		if !p.whole() {
-			return false
-		}
-	}
-	return !r.CommitLogIncomplete && len(r.Journal.Damaged) == 0 && len(r.Journal.Missing) == 0
+// lacks reports whether s overlaps a gap.
+func (p PartitionReport) lacks(s tiers.RemoteSegment) bool {
+	return slices.ContainsFunc(p.Gaps, func(g Gap) bool { return g.Start < s.End && s.Base < g.End })
 }
 
 // Records counts the recovered offsets, including those of compacted or aborted records.
@@ -156,7 +159,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	}
 	r.details(&b)
 	human.Fprintf(&b, "%d LIST, %d GET, %d HEAD requests in %.2f s\n", r.Lists, r.Gets, r.Stats, r.Seconds)
-	fmt.Fprintln(&b, "result:", r.verdict())
+	fmt.Fprintln(&b, "result:", r.result())
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
 }
@@ -183,6 +186,9 @@ func (r *Report) head(b *strings.Builder) {
 		what = "dry run, nothing was changed: would rebuild"
 	}
 	human.Fprintf(b, "%s cluster %s from %s\n", what, r.Cluster, r.Bucket)
+	if r.CopyOf != "" {
+		human.Fprintf(b, "the bucket is a copy of %s, or has changed its address\n", r.CopyOf)
+	}
 	if h := r.Holder; h != nil && h.Shared() {
 		human.Fprintf(b, "the bucket was held by a cluster on PostgreSQL since %s (generation %d); a rebuild fences any of its nodes that still run\n", stamp(h.At), h.Generation)
 	} else if h != nil {
@@ -243,6 +249,13 @@ func (r *Report) details(b *strings.Builder) {
 	for _, n := range r.Notes {
 		human.Fprintf(b, "note: %s\n", n)
 	}
+	for _, key := range r.MissingPolicies {
+		human.Fprintf(b, "missing: %s, so the policy that needs it fails and deletes nothing\n", key)
+	}
+	for _, d := range r.Doubts {
+		human.Fprintf(b, "doubt: %s\n", d.What)
+	}
+	r.writeSuspensions(b)
 }
 
 // counted is a bucket that counts requests.

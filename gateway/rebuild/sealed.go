@@ -46,17 +46,6 @@ func (s *SealReport) write(w io.Writer, p PartitionReport) {
 	fmt.Fprintln(w)
 }
 
-// fenceWAL stops the previous owner's acknowledgements, which do not depend on the claim.
-func (r *run) fenceWAL(ctx context.Context, claim *control.Claim) error {
-	switch {
-	case r.opts.DryRun:
-		return nil
-	case claim == nil:
-		return wal.Fence(ctx, r.bucket, func(context.Context) error { return nil })
-	}
-	return wal.Fence(ctx, r.bucket, claim.Check)
-}
-
 // readWAL replays the commit log. It runs before the journal and the segments are read, so that
 // they include everything that allowed the WAL to be pruned.
 func (r *run) readWAL(ctx context.Context) (err error) {
@@ -89,20 +78,16 @@ func (r *run) adoptSeals() {
 	for _, w := range r.wal.Partitions() {
 		t := r.topic(w.ID.Topic)
 		if t == nil {
-			// A deletion raises NextEpoch above the topic's epochs. Without that, the journal lacks its
-			// newest changes, which leaves no gap in the revisions.
-			if r.intact() && w.LeaderEpoch < r.state.NextEpoch || r.deleted(w.ID.Topic, r.state.Segments) {
+			if r.deleted(w.ID.Topic, w.LeaderEpoch, r.state.Segments) {
 				continue
 			}
 			t = r.reviveAs(w.ID.Topic, w.Topic)
 		}
 		if !t.UsesSeal() {
 			t.Configs = maps.Clone(t.Configs)
-			t.Configs[control.DisklessEnable], t.Configs["remote.storage.enable"], t.Configs["cleanup.policy"] = "true", "true", "delete"
+			t.Configs[control.DisklessEnable], t.Configs["remote.storage.enable"] = "true", "true"
 		}
-		for len(t.Partitions) <= int(w.ID.Index) {
-			t.Partitions = append(t.Partitions, control.Partition{Index: int32(len(t.Partitions))})
-		}
+		r.addPartitions(t, w.ID.Index)
 		p := &t.Partitions[w.ID.Index]
 		if p.Gen > w.Gen {
 			continue
@@ -112,6 +97,9 @@ func (r *run) adoptSeals() {
 		}
 		if !p.Seal.Sealed() || p.Seal.Offset != w.Seal.Offset {
 			p.Seal = w.Seal
+			if !r.revived[t.ID] {
+				r.report.doubt(OutdatedMetadata, "the metadata lacks the seal of %s-%d", t.Name, p.Index)
+			}
 			r.report.Note("the metadata journal lacks the seal of %s-%d (the offset at which it became object-first); the seal was restored from the commit log", t.Name, p.Index)
 		}
 		p.Epoch, p.LogStart = max(p.Epoch, w.LeaderEpoch), max(p.LogStart, w.LogStart)
@@ -159,8 +147,16 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 
 // saveWAL writes the recovered index to the bucket, from where the next start loads it.
 func (r *run) saveWAL(ctx context.Context, claim *control.Claim) error {
-	if len(r.walLoss) > 0 && !r.opts.AcceptLoss {
-		return tiers.E(tiers.StorageFailed, "rebuild", "", "%w: restore the objects, or repeat the rebuild with --accept-loss (--dry-run lists every gap)", r.walLoss[0])
+	hasGap := func(p PartitionReport) bool { return p.Seal != nil && len(p.Gaps) > 0 }
+	if r.report.CommitLogIncomplete || slices.ContainsFunc(r.report.Partitions, hasGap) {
+		kept, err := r.wal.Preserve(ctx, r.bucket)
+		if err != nil {
+			return err
+		}
+		if kept > 0 {
+			r.report.Note("duplicated %s that may hold missing records; `strandline sweep --all` deletes the duplicates",
+				human.Count(kept, "WAL object"))
+		}
 	}
 	return r.wal.Save(ctx, r.bucket, claim.Generation())
 }

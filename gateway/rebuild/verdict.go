@@ -7,11 +7,63 @@ import (
 	"github.com/strandline-io/strandline/gateway/human"
 )
 
-// verdict states whether anything was lost. The bucket cannot show what never reached it, so a whole
+// verdict is the conclusion of a rebuild. Whole, the report's last line and the suspension of deletions
+// all follow from it, so they cannot disagree.
+type verdict struct {
+	missing []string // what the bucket is known to lack
+	doubts  []string // what the rebuild guessed, ignored or could not explain
+	// guessed means that any topic's settings may be wrong, because the metadata that would change them
+	// may be among what is missing or ignored.
+	guessed bool
+}
+
+// judge derives the verdict from the findings of a report.
+func judge(r *Report) (v verdict) {
+	partitions := 0
+	for _, p := range r.Partitions {
+		if !p.whole() {
+			partitions++
+		}
+	}
+	if partitions > 0 {
+		v.missing = append(v.missing, "records of "+human.Count(partitions, "partition"))
+	}
+	if r.CommitLogIncomplete {
+		v.missing = append(v.missing, "part of the commit log of object-first topics")
+	}
+	if n := len(r.MissingPolicies); n > 0 {
+		v.missing = append(v.missing, human.Count(n, "object")+" of policies")
+	}
+	metadata := len(r.Journal.Damaged) + len(r.Journal.Missing)
+	if metadata > 0 {
+		v.missing = append(v.missing, human.Count(metadata, "metadata object"))
+	}
+	for _, d := range r.Doubts {
+		if summary := d.Kind.summary(); !slices.Contains(v.doubts, summary) {
+			v.doubts = append(v.doubts, summary)
+		}
+		v.guessed = v.guessed || d.Kind != EarlierGuess && d.Kind != UncommittedWAL
+	}
+	v.guessed = v.guessed || metadata > 0
+	return v
+}
+
+func (v verdict) whole() bool { return len(v.missing)+len(v.doubts) == 0 }
+
+// Whole reports whether all uploaded data was recovered, with nothing guessed, ignored or unexplained.
+func (r *Report) Whole() bool { return judge(r).whole() }
+
+// result states whether anything was lost. The bucket cannot show what never reached it, so a whole
 // rebuild names the kind of record that this may affect instead of claiming that there was none.
-func (r *Report) verdict() string {
-	if !r.Whole() {
-		return "data is missing from the bucket: " + strings.Join(r.missing(), ", ")
+func (r *Report) result() string {
+	switch v := judge(r); {
+	case len(v.missing) > 0:
+		lost := "data is missing from the bucket: " + strings.Join(v.missing, ", ")
+		return strings.Join(append([]string{lost}, v.doubts...), "; ")
+	case !v.whole():
+		return "data may be missing: " + strings.Join(v.doubts, "; ")
+	case r.CopyOf != "":
+		return "the copy has no gaps, but it lacks whatever had not been uploaded and copied"
 	}
 	const whole = "nothing is missing from the bucket"
 	classic := 0
@@ -28,26 +80,6 @@ func (r *Report) verdict() string {
 			" that had not been uploaded are lost"
 	}
 	return whole + ", so this rebuild loses no record that diskless.ack=commit-log acknowledged"
-}
-
-// missing summarizes the findings that make Whole false.
-func (r *Report) missing() (out []string) {
-	partitions := 0
-	for _, p := range r.Partitions {
-		if !p.whole() {
-			partitions++
-		}
-	}
-	if partitions > 0 {
-		out = append(out, "records of "+human.Count(partitions, "partition"))
-	}
-	if r.CommitLogIncomplete {
-		out = append(out, "part of the commit log of object-first topics")
-	}
-	if n := len(r.Journal.Damaged) + len(r.Journal.Missing); n > 0 {
-		out = append(out, human.Count(n, "metadata object"))
-	}
-	return out
 }
 
 func (p PartitionReport) whole() bool {

@@ -25,6 +25,13 @@ func TestReportEndsWithWhatWasLost(t *testing.T) {
 		},
 		whole + "and the local records are kept": {Partitions: partitions{classic}, InPlace: true},
 		missing + "records of 2 partitions":      {Partitions: partitions{gap, classic, unusable}, InPlace: true},
+		"data may be missing: there is no metadata snapshot": {
+			Doubts: []rebuild.Doubt{{Kind: rebuild.NoSnapshot}, {Kind: rebuild.NoSnapshot}},
+		},
+		missing + "1 object of policies; the metadata is older than the records": {
+			MissingPolicies: []string{"key"}, Doubts: []rebuild.Doubt{{Kind: rebuild.OutdatedMetadata}},
+		},
+		"the copy has no gaps, but it lacks whatever had not been uploaded and copied": {CopyOf: "s3://logs"},
 		missing + "part of the commit log of object-first topics, 1 metadata object": {
 			CommitLogIncomplete: true, Journal: control.JournalReport{Damaged: []string{"key"}},
 		},

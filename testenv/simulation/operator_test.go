@@ -127,7 +127,7 @@ func (w *world) recover(e episode) {
 		for _, p := range w.allPartitions() {
 			errs = append(errs, w.operate(e, p))
 		}
-		return errors.Join(append(errs, w.checkHealth())...)
+		return errors.Join(append(errs, w.checkHealth(), w.resumeDeletion())...)
 	})
 	for _, p := range w.allPartitions() {
 		p.resume()

@@ -26,6 +26,7 @@ type Recovery struct {
 	Entries     int      // applied after the checkpoint
 	Corrupt     []string // keys that could not be decoded, with the cause
 	Uncommitted int      // WAL objects that no entry names
+	Superseded  int      // ignored commit-log objects that an owner wrote after it was replaced
 
 	index      *index
 	missing    [][2]int64 // first and last numbers of the entries that the commit log lacks
@@ -43,6 +44,11 @@ func Recover(ctx context.Context, b remote.Bucket) (*Recovery, error) {
 	r, err := replay(ctx, b, names)
 	if err != nil {
 		return nil, err
+	}
+	for _, name := range slices.Concat(names.checkpoints, names.commits) {
+		if names.superseded(name.position) {
+			r.Superseded++
+		}
 	}
 	listed, err := listData(ctx, b, r.index.recentData(time.Now()))
 	if err != nil {
@@ -299,7 +305,7 @@ func (r *Recovery) Save(ctx context.Context, b remote.Bucket, generation int64) 
 	}
 	r.index.beginGeneration(generation)
 	for id, l := range r.index.logs {
-		if !l.Seal.Sealed() { // it was not adopted, so its topic is deleted
+		if !l.Seal.Sealed() { // it was not adopted, so its topic is deleted or its metadata is lost
 			l.prune(l.end, r.index.seq)
 			delete(r.index.logs, id)
 		}

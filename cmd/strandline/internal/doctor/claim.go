@@ -86,7 +86,8 @@ func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 		return c.fail(restoreAdvice, dataDir)
 	default:
 		return c.fail("another data directory used the bucket last: use that directory, or run `strandline rebuild` into an " +
-			"empty one (" + control.RebuildWarning + "); `strandline serve --take-over` uses this data directory and discards what the other one wrote")
+			"empty one (" + control.RebuildWarning + "); to return to this one with its local records, " +
+			"stop the other node and run `strandline rebuild --in-place --take-over`")
 	}
 	return c
 }

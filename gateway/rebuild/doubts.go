@@ -1,0 +1,134 @@
+package rebuild
+
+// A node writes its bucket in an order that keeps it consistent at every moment. A copy of the bucket has
+// no such order, so its metadata can be complete in itself and still be older than its records. This file
+// collects the evidence of that.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/suspension"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Doubt is something that a rebuild guessed, ignored or could not explain.
+type Doubt struct {
+	Kind DoubtKind `json:"kind"`
+	What string    `json:"what"`
+}
+
+// DoubtKind classifies a Doubt. Later releases may add kinds.
+type DoubtKind string
+
+// The kinds of doubt.
+const (
+	NoSnapshot       DoubtKind = "no-snapshot"
+	OutdatedMetadata DoubtKind = "outdated-metadata"
+	IgnoredWrites    DoubtKind = "ignored-writes"
+	UncommittedWAL   DoubtKind = "uncommitted-wal"
+	EarlierGuess     DoubtKind = "earlier-guess"
+)
+
+func (k DoubtKind) summary() string {
+	return cmp.Or(map[DoubtKind]string{
+		NoSnapshot:       "there is no metadata snapshot",
+		OutdatedMetadata: "the metadata is older than the records",
+		IgnoredWrites:    "the writes of another owner of the bucket were ignored",
+		UncommittedWAL:   "the copy has WAL objects without their commits",
+		EarlierGuess:     "an earlier rebuild guessed topic settings",
+	}[k], string(k))
+}
+
+func (r *Report) doubt(kind DoubtKind, format string, args ...any) {
+	r.Doubts = append(r.Doubts, Doubt{kind, fmt.Sprintf(format, args...)})
+}
+
+// intact reports whether the journal is one history without gaps. It can still lack its newest changes.
+func (r *run) intact() bool {
+	j := r.journal
+	return j.Snapshot != "" && len(j.Damaged)+len(j.Missing)+len(j.Ignored) == 0
+}
+
+// deleted reports whether the journal shows that a topic was deleted: by a change, by segment rows that
+// outlived the topic, or by the highest leader epoch in which it was written. A deletion raises NextEpoch
+// above the topic's epochs, and a topic that is created later starts there.
+func (r *run) deleted(id tiers.TopicID, epoch tiers.LeaderEpoch, rows []tiers.RemoteSegment) bool {
+	return r.intact() && epoch < r.state.NextEpoch || slices.Contains(r.journal.Deleted, id) ||
+		slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.Partition.Topic == id })
+}
+
+// doubtJournal examines the journal and the commit log.
+func (r *run) doubtJournal() {
+	if r.journal.Snapshot == "" {
+		r.report.doubt(NoSnapshot, "without a snapshot, topics and their settings, users, ACLs and erase requests can "+
+			"be missing; if the bucket is a copy, copy cluster/ again")
+	}
+	if n := len(r.journal.Ignored) + r.wal.Superseded; n > 0 {
+		r.report.doubt(IgnoredWrites, "ignored %s that a node wrote after a rebuild or take-over had replaced it, so its "+
+			"later settings and object-first records are not restored; if the bucket is a copy that was rebuilt "+
+			"before, restore from a copy without that rebuild's objects",
+			human.Count(n, "metadata or commit-log object"))
+	}
+}
+
+// doubtSnapshotAge compares the upload times of the segments that the snapshot lacks. If they span
+// several snapshot intervals, later snapshots were written and are missing.
+func (r *run) doubtSnapshotAge() {
+	const intervals, clockSkew, usualInterval = 3, time.Minute, 5 * time.Minute
+	interval := cmp.Or(time.Duration(r.deletion.Origin.SnapshotMs)*time.Millisecond, r.opts.SnapshotEvery, usualInterval)
+	if span := r.lastAdopted.Sub(r.firstAdopted); r.intact() && span > intervals*interval+clockSkew {
+		r.report.doubt(OutdatedMetadata, "segments were uploaded for %s after the newest snapshot, although one is "+
+			"written every %s, so later changes of settings can be missing", span.Round(time.Second), interval)
+	}
+}
+
+// adopted notes the upload of a segment that the snapshot lacks.
+func (r *run) adopted(at time.Time) {
+	if r.firstAdopted.IsZero() || at.Before(r.firstAdopted) {
+		r.firstAdopted = at
+	}
+	if at.After(r.lastAdopted) {
+		r.lastAdopted = at
+	}
+}
+
+// addPartitions extends a topic to include a partition that only its records show.
+func (r *run) addPartitions(t *control.Topic, index int32) {
+	if int(index) >= len(t.Partitions) && !r.revived[t.ID] {
+		r.report.doubt(OutdatedMetadata, "partition %s-%d has records, but is missing from the metadata", t.Name, index)
+	}
+	for len(t.Partitions) <= int(index) {
+		t.Partitions = append(t.Partitions, control.Partition{Index: int32(len(t.Partitions))})
+	}
+}
+
+// recognizeCopy reports a bucket that was copied while a node was using the original.
+func (r *run) recognizeCopy(ctx context.Context) error {
+	origin := r.deletion.Origin.Bucket
+	if origin == "" || origin == suspension.Location(r.bucket.String()) {
+		return nil
+	}
+	// Records leave the WAL well within an hour, so an older object is a leftover.
+	since := time.UnixMilli(0)
+	for _, s := range r.state.Segments {
+		if at := s.CreatedAt.Add(-time.Hour); at.After(since) {
+			since = at
+		}
+	}
+	n, err := r.wal.UncommittedSince(ctx, r.bucket, since)
+	if n > 0 {
+		r.report.doubt(UncommittedWAL, "no commit refers to %s: either the copy lacks the commits, so that acknowledged "+
+			"records are not served, or it has kept objects that the original deleted", human.Count(n, "WAL object"))
+	}
+	stopped := r.report.Holder != nil && r.report.Holder.Released && r.lastAdopted.IsZero() && r.wal.Entries+n == 0
+	if !stopped {
+		r.report.CopyOf = origin
+	}
+	return err
+}

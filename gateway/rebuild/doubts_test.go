@@ -1,0 +1,56 @@
+package rebuild_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+func TestSnapshotOfAReplacedNodeIsReported(t *testing.T) {
+	c := newCluster(t)
+	c.orders(1)
+	c.start()
+	if _, rep := c.mustRebuild(); !rep.Whole() {
+		t.Fatalf("a restart counts as a second history: %+v", rep)
+	}
+	c.must(c.journal.Snapshot(t.Context()))
+	if _, rep := c.mustRebuild(); rep.Whole() || len(rep.Journal.Ignored) != 1 {
+		t.Fatalf("%+v", rep)
+	}
+}
+
+func TestSegmentThatCouldFillAGapIsNotDeleted(t *testing.T) {
+	c := newCluster(t)
+	orders, lin := c.orders(1), tiers.Lineage{{Epoch: 0, Start: 0}}
+	source, rewrite := c.copied(orders, 0, 0, 40, lin), c.copied(orders, 0, 0, 40, lin)
+	c.copied(orders, 0, 40, 50, lin)
+	fence := partition.Fence{Partition: source.Partition, Gen: source.Gen, Epoch: source.CopierEpoch}
+	c.must(control.RegistryOf(c.store, c.session, nil).DeleteStarted(t.Context(), fence, source.ID))
+	c.must(c.journal.Snapshot(t.Context()))
+	c.must(c.bucket.Delete(t.Context(), remote.SegmentKey(rewrite), remote.MetaKey(rewrite)))
+	st, rep := c.mustRebuild()
+	queued := slices.ContainsFunc(st.Segments, func(s tiers.RemoteSegment) bool { return s.ID == source.ID })
+	if queued || len(rep.Orphans) != 1 {
+		t.Fatalf("%+v\n%+v", st.Segments, rep)
+	}
+}
+
+func TestMissingModuleAndDataSetAreReported(t *testing.T) {
+	c := newCluster(t)
+	_, err := c.store.CreateTopic(t.Context(), c.session, control.NewTopic{
+		Name: "t", Partitions: 1, Configs: map[string]string{
+			"strandline.retention.policy":         "sha256:" + strings.Repeat("a", 64),
+			"strandline.retention.policy.dataset": "tenants@2",
+		},
+	})
+	c.must(err)
+	c.must(c.journal.Snapshot(t.Context()))
+	if _, rep := c.mustRebuild(); rep.Whole() || len(rep.MissingPolicies) != 2 {
+		t.Fatalf("%+v", rep)
+	}
+}

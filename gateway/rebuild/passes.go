@@ -1,0 +1,118 @@
+package rebuild
+
+// A rebuild reads the bucket twice. The first pass writes nothing, so a refusal leaves a backup unchanged and
+// a running node undisturbed. The second follows the claim and the fence, after which the previous owner
+// acknowledges nothing that the pass could miss. Segments are immutable, so it reads only the metadata
+// objects that the first pass has not verified.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/google/uuid"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// inspections limits the read-only passes. A running node deletes WAL objects while a pass reads them,
+// which looks like a loss that the next pass does not find.
+const inspections = 3
+
+func (r *run) claimAndRestore(ctx context.Context, s control.Store) error {
+	claim, err := control.AcquireClaim(ctx, r.bucket, control.ClaimOptions{
+		Cluster: r.state.Cluster, Node: r.opts.Node, Instance: cmp.Or(r.opts.Instance, "rebuild-"+uuid.NewString()),
+		Known: r.opts.Known, NewLine: true, Now: r.opts.Now, Log: r.opts.Log, Replaces: r.opts.Replaces,
+		After: r.generation,
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.restore(ctx, s, claim); err != nil {
+		return fmt.Errorf("%w; the rebuild had already claimed the bucket and fenced any node that was using it, "+
+			"so it must be repeated", err)
+	}
+	return nil
+}
+
+// inspect is the read-only pass.
+func (r *run) inspect(ctx context.Context) error {
+	var holder *control.ClaimRecord
+	switch rec, ok, err := control.ReadClaim(ctx, r.bucket); {
+	case ok:
+		holder = &rec
+	case err != nil && (!r.opts.DryRun || tiers.KindOf(err) != tiers.CorruptMessage): // a dry run reports it
+		return unavailable(r.bucket, err)
+	}
+	for range inspections {
+		r.begin(holder)
+		if err := r.read(ctx); err != nil || len(r.walLoss) == 0 || holder == nil || holder.Released {
+			return err
+		}
+	}
+	return nil
+}
+
+// begin discards the findings of the previous pass.
+func (r *run) begin(holder *control.ClaimRecord) {
+	r.opts.Progress.found.Store(0)
+	r.opts.Progress.checked.Store(0)
+	r.pass = pass{revived: map[tiers.TopicID]bool{}, report: Report{
+		Bucket: r.bucket.String(), DryRun: r.opts.DryRun, InPlace: r.opts.InPlace, Holder: holder,
+		Partitions: []PartitionReport{}, Orphans: []Object{}, Offsets: []OffsetReport{}, Notes: []string{},
+		Groups: []GroupReport{}, Doubts: []Doubt{}, Suspended: []Suspension{}, MissingPolicies: []string{},
+	}}
+	if holder != nil {
+		r.generation = holder.Generation
+	}
+}
+
+// refusal returns why the findings must not be stored.
+func (r *run) refusal() error {
+	if len(r.walLoss) == 0 || r.opts.AcceptLoss {
+		return nil
+	}
+	return tiers.E(tiers.StorageFailed, "rebuild", "",
+		"%w: restore the objects, or repeat the rebuild with --accept-loss (--dry-run lists every gap)", r.walLoss[0])
+}
+
+// restore is the pass that follows the claim.
+func (r *run) restore(ctx context.Context, s control.Store, claim *control.Claim) error {
+	// The previous owner's acknowledgements do not depend on the claim.
+	if err := wal.Fence(ctx, r.bucket, claim.Check); err != nil {
+		return err
+	}
+	r.begin(r.report.Holder)
+	r.claimed, r.generation = true, claim.Generation()-1
+	if err := cmp.Or(r.read(ctx), r.refusal()); err != nil {
+		return err
+	}
+	r.opts.Progress.enter("writing the control database")
+	if err := r.saveWAL(ctx, claim); err != nil {
+		return err
+	}
+	if err := r.storeLost(ctx); err != nil {
+		return err
+	}
+	j := control.NewJournal(r.bucket, s, claim, r.opts.Log)
+	if err := j.Format.Resume(ctx); err != nil { // first, because a level may add tables
+		return err
+	}
+	r.markErases()
+	r.dropOutdatedRoster()
+	if err := s.Load(ctx, r.state); err != nil {
+		return err
+	}
+	level := j.Format.Level()
+	if err := errors.Join(j.Snapshot(ctx), claim.Release(ctx)); err != nil {
+		// The store is complete, and the next start repeats both steps.
+		r.report.Note("failed to record the rebuild in the bucket; the next startup retries: %v", err)
+	}
+	if raised := j.Format.Level(); raised > level {
+		r.report.Note("the size of the snapshot raised the format level to %d, so older releases can no longer use this cluster", raised)
+	}
+	return nil
+}
