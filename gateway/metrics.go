@@ -12,6 +12,7 @@ type health struct {
 	build, partitions, topics, fenced, claimed, behind, stamp  *prometheus.Desc
 	free, full, up, stalled, orphans, sweptOff, foreign, swept *prometheus.Desc
 	silent                                                     *prometheus.Desc
+	missing                                                    *prometheus.Desc
 	version                                                    string
 }
 
@@ -37,6 +38,7 @@ func healthMetrics(b *broker.Broker, version string) prometheus.Collector {
 		sweptOff:   desc("sweep_deleted_total", "Orphaned objects deleted by sweeps of the bucket."),
 		foreign:    desc("sweep_foreign_objects", "Objects under the bucket prefix that Strandline did not write, as of the last sweep for orphaned objects."),
 		swept:      desc("sweep_complete", "1 if the last sweep for orphaned objects was complete, 0 if it was not."),
+		missing:    desc("sweep_missing_segments", "Segments that the last sweep found missing, repaired or not."),
 		stamp:      desc("meta_snapshot_timestamp_seconds", "Unix time of the last metadata snapshot in the bucket."),
 	}
 }
@@ -46,6 +48,7 @@ func (h *health) Describe(c chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{h.build, h.partitions, h.topics, h.fenced, h.claimed, h.behind, h.stamp, h.free, h.full, h.silent, h.up, h.stalled, h.orphans, h.sweptOff, h.foreign, h.swept} {
 		c <- d
 	}
+	c <- h.missing
 }
 
 // Collect implements prometheus.Collector.
@@ -96,6 +99,9 @@ func (h *health) Collect(c chan<- prometheus.Metric) {
 func (h *health) bucket(c chan<- prometheus.Metric, now broker.Health, gauge func(*prometheus.Desc, float64, ...string), flag func(bool) float64) {
 	gauge(h.up, flag(now.Bucket == nil), now.BucketReason())
 	gauge(h.stalled, float64(now.Stalled))
+	if now.Swept != nil {
+		gauge(h.missing, float64(now.Swept.Missing.Count))
+	}
 	t := h.broker.SweepTotals()
 	c <- prometheus.MustNewConstMetric(h.orphans, prometheus.CounterValue, float64(t.Found))
 	c <- prometheus.MustNewConstMetric(h.sweptOff, prometheus.CounterValue, float64(t.Deleted))

@@ -16,10 +16,11 @@ func sweepCommand() *cobra.Command {
 	var dryRun, all, yes bool
 	cmd := &cobra.Command{
 		Use:   "sweep",
-		Short: "Delete orphaned objects from the bucket",
+		Short: "Delete orphaned objects from the bucket, and repair missing ones",
 		Long: `Scans the bucket for segment objects that the cluster metadata does not reference, such as
-those of interrupted uploads, and deletes the ones that are at least a day old. Nodes
-also do this daily.
+those of interrupted uploads, and deletes the ones that are at least a day old. It also
+finds segments whose objects are missing, and restores them from the disk of any replica.
+The exit status is 1 if some remain missing. Nodes also do this daily.
 
 Objects written before the control database was created, rebuilt or took over the bucket
 are only reported.
@@ -43,11 +44,14 @@ Inspect them with "strandline rebuild --dry-run", and delete them with
 			if err == nil && rep.Error != "" {
 				err = errors.New("the scan for orphaned objects did not finish: " + rep.Error)
 			}
+			if err == nil && rep.Repaired < rep.Missing {
+				err = errors.New("segments are missing from the bucket: run `strandline verify`")
+			}
 			return err
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list the orphaned objects without deleting them")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "report without deleting or repairing anything")
 	cmd.Flags().BoolVar(&all, "all", false, "also delete unreferenced objects that predate the cluster's control database")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion that --all requests")
 	return cmd
@@ -77,6 +81,12 @@ func printSweep(w io.Writer, r client.Sweep) {
 		if more := k.keys.Count - int64(len(k.keys.First)); more > 0 {
 			human.Fprintf(w, "  and %d more\n", more)
 		}
+	}
+	if r.Missing > 0 {
+		human.Fprintf(w, "%s missing from the bucket, %d repaired\n", human.Count(r.Missing, "segment"), r.Repaired)
+	}
+	for _, counts := range r.MissingIn {
+		human.Fprintf(w, "  %s\n", counts)
 	}
 	if r.Young > 0 {
 		human.Fprintf(w, "%s %s less than a day old: kept\n", human.Count(r.Young, "unreferenced object"), human.Plural(r.Young, "is", "are"))

@@ -27,6 +27,9 @@ type verifyResult struct {
 
 	FollowerProblems []string `json:"follower_problems,omitempty"`
 	Notes            []string `json:"notes,omitempty"`
+	UncheckedNodes   []int32  `json:"unchecked_nodes,omitempty"`
+
+	replicated bool
 }
 
 func verifyCommand() *cobra.Command {
@@ -37,9 +40,10 @@ func verifyCommand() *cobra.Command {
 		Short: "Check uploaded segments for loss or corruption, and repair them from intact copies",
 		Long: `Checks that every uploaded segment exists, has the recorded size, can be read and
 has valid metadata. A corrupt segment is repaired if an intact copy exists. No
-record is discarded. In a cluster, the followers' disks are checked too. Progress
-goes to standard error. The exit status is 1 if corruption remains or a partition
-could not be checked.`,
+record is discarded. In a cluster, the followers' disks are checked and
+repaired too, and their records repair the bucket. Progress goes to standard
+error. The exit status is 1 if corruption remains or a partition could
+not be checked.`,
 		Example: "  strandline verify\n  strandline verify orders --deep",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 {
@@ -135,9 +139,38 @@ func (r *verifyResult) addFollower(f client.VerifiedFollower) {
 		}
 	}
 	r.Segments, r.Bytes = r.Segments+f.Segments, r.Bytes+f.Bytes
+	r.replicated = true
 	add(&r.Repairs, f.Repairs)
 	add(&r.FollowerProblems, f.Problems)
 	add(&r.Notes, f.Notes)
+	if f.Unchecked && !slices.Contains(r.UncheckedNodes, f.Node) {
+		r.UncheckedNodes = append(r.UncheckedNodes, f.Node)
+	}
+}
+
+// mayBeRepairable returns advice if offsets are unreadable, but an intact copy may exist on a disk.
+func (r *verifyResult) mayBeRepairable() error {
+	in := func(tier string) bool {
+		return slices.ContainsFunc(r.Unreadable, func(u client.Unreadable) bool { return u.Tier == tier })
+	}
+	var advice string
+	switch {
+	case len(r.Unreadable) == 0:
+		return nil
+	case r.Error != "":
+		advice = "its verification did not finish: verify again"
+	case len(r.UncheckedNodes) > 0:
+		advice = fmt.Sprintf("the replica on node %d may have them: start or upgrade that node, and verify again",
+			r.UncheckedNodes[0])
+	case r.replicated && in("local"):
+		advice = "another replica may have them: verify again once all replicas are in sync"
+	case r.replicated && in("wal"):
+		advice = "another replica may have them: make each replica the leader, and verify again"
+	default:
+		return nil
+	}
+	return fmt.Errorf("some offsets of %s/%d are unreadable, but %s; if that fails, see docs/operate/failures.md",
+		r.Topic, r.Partition, advice)
 }
 
 // printVerified prints the findings, and returns an error unless every partition is intact.
@@ -161,6 +194,11 @@ func printVerified(w io.Writer, results []verifyResult) error {
 		}
 	}
 	human.Fprintf(w, "partitions: %d, local and remote segments: %d, repaired: %d, unreadable: %d\n", len(results), segments, repairs, unreadable)
+	for _, r := range results {
+		if err := r.mayBeRepairable(); err != nil {
+			return err
+		}
+	}
 	switch {
 	case unreadable > 0:
 		return errors.New("some offsets are unreadable: restore their segments and verify again, or accept their loss with `strandline topic reopen TOPIC/PARTITION --accept-loss`")

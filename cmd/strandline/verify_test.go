@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 func TestVerifyCommand(t *testing.T) {
@@ -62,4 +63,31 @@ func TestUnreadableRangeIsNamedUntilAccepted(t *testing.T) {
 	s.shows("offsets [0,2) are unreadable", "topic", "describe", "orders")
 	s.shows("offsets [0,2) remain unreadable", "topic", "reopen", "orders/0")
 	s.shows("accepted the loss of the unreadable records at offsets [0,2)", "topic", "reopen", "orders/0", "--accept-loss")
+}
+
+func TestVerifyAdvisesAcceptingALossOnlyAfterReadingEveryReplica(t *testing.T) {
+	for _, unchecked := range []bool{false, true} {
+		result := verifyResult{Topic: "events", Unreadable: []client.Unreadable{{End: 1, Tier: "remote"}}}
+		result.addFollower(client.VerifiedFollower{Node: 2, Unchecked: unchecked})
+		err := printVerified(io.Discard, []verifyResult{result})
+		if err == nil || strings.Contains(err.Error(), "--accept-loss") == unchecked {
+			t.Errorf("unchecked %t: %v", unchecked, err)
+		}
+	}
+}
+
+func TestSweepRepairsMissingSegments(t *testing.T) {
+	s := newShell(t)
+	s.shows("deleted 0 objects", "sweep")
+	reads := len(s.bucket.Calls(memory.OpAny&^memory.OpList, "topics/"))
+	s.must("sweep")
+	if more := s.bucket.Calls(memory.OpAny&^memory.OpList, "topics/")[reads:]; len(more) > 0 {
+		t.Errorf("an intact bucket cost more than listings: %+v", more)
+	}
+	if err := s.bucket.Delete(t.Context(), s.bucket.Keys("topics/")[0]); err != nil {
+		t.Fatal(err)
+	}
+	s.rejected(1, "segments are missing", "sweep", "--dry-run")
+	s.shows("1 segment missing from the bucket, 1 repaired", "sweep")
+	s.shows("repaired: 0, unreadable: 0", "verify", "--deep")
 }

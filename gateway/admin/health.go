@@ -83,7 +83,8 @@ func warnings(h broker.Health) []string {
 	}
 	if g := h.GoneBy; g != nil {
 		out = append(out, fmt.Sprintf("segments of %d of this node's partitions were missing from the bucket, most recently %s [%d,%d) at %s: %s; "+
-			"segments still on disk are uploaded again and the others are lost; check for a lifecycle rule or another process that deletes objects",
+			"`strandline verify` restores those that a replica still has on disk; "+
+			"check for a lifecycle rule or another process that deletes objects",
 			h.Gone, g.Partition, g.Base, g.End, g.At.UTC().Format(time.RFC3339), g.Err))
 	}
 	if h.Clock != "" {
@@ -108,6 +109,9 @@ func warnings(h broker.Health) []string {
 		if err != nil {
 			out = append(out, err.Error())
 		}
+	}
+	if h.Swept != nil && h.Swept.Missing.Count > 0 {
+		out = append(out, "the last sweep "+h.Swept.Missing.String())
 	}
 	if h.Sweeping != nil {
 		out = append(out, "the last sweep for orphaned objects in the bucket was incomplete: "+h.Sweeping.Error())

@@ -47,6 +47,7 @@ func (s *Server) verifyPartition(w http.ResponseWriter, r *http.Request) error {
 		out.Followers = append(out.Followers, client.VerifiedFollower{
 			Node: int32(f.Node), Segments: f.Segments, Bytes: f.Bytes, Repairs: append([]string{}, f.Repairs...),
 			Problems: append([]string{}, f.Problems...), Notes: append([]string{}, f.Notes...),
+			Unchecked: f.Unchecked,
 		})
 	}
 	return writeJSON(w, http.StatusOK, out)

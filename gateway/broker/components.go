@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/gateway/internal/offsetbackup"
+	"github.com/strandline-io/strandline/gateway/internal/repairs"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -47,6 +48,7 @@ type host struct {
 	*env
 	guard    *guard.Guard
 	registry partition.Registry
+	repairs  *repairs.Service
 	policies func() partition.Policies // returns the policy catalog for one partition
 
 	openings      chan struct{}              // one token for each partition that is recovering
@@ -115,8 +117,9 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	b.updates = &catalogUpdater{env: v, guard: b.guard, host: b.host, ops: token()}
 	b.switcher = &switcher{env: v, guard: b.guard, updates: b.updates, configs: b.configs}
 	b.switcher.prefixChecks = make(chan struct{}, prefixChecksAtOnce)
+	b.host.repairs = repairs.New(b)
 	b.gc = garbage.New(b.guard, garbage.Options{
-		Clock: o.Clock,
+		Clock: o.Clock, Check: b.host.repairs.Check,
 		Store: o.Store, Session: o.Session, Cache: o.Cache, FS: o.FS, DataDir: o.DataDir, Log: o.Log, Now: o.Now,
 		RowsSince: o.RowsSince, MustWait: b.host.mustWait, Deletions: v.deletions,
 		Suspended: func() bool { return len(o.Suspensions.Among(b.Catalog().Topics())) > 0 },

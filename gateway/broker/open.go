@@ -227,6 +227,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Now:         h.o.Now,
 		TimeBounds:  h.o.Clock.Bounds,
 		NewID:       h.o.NewID,
+		ReadReplica: h.repairs.ReadReplica,
 		Log:         h.o.Log.Named("partition").With("partition", id.Name.String()),
 		Metrics:     h.o.Metrics,
 	}

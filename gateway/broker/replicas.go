@@ -99,6 +99,8 @@ type FollowerReport struct {
 	Repairs  []string
 	Problems []string // need the operator
 	Notes    []string
+	// Unchecked means that repairs could not read this replica, so it may have records that are reported lost.
+	Unchecked bool
 }
 
 // VerifyFollowers checks the followers' segments that begin in [from, end). It runs on the leader,
@@ -112,13 +114,14 @@ func (b *Broker) VerifyFollowers(
 	out := make([]FollowerReport, len(requests))
 	for i, got := range results {
 		r, node := &out[i], requests[i].Node
-		*r = FollowerReport{Node: node, Segments: got.Segments, Bytes: got.Bytes}
+		*r = FollowerReport{Node: node, Segments: got.Segments, Bytes: got.Bytes, Repairs: got.Repairs}
 		remedy := fmt.Sprintf("; to copy the replica again, stop node %d, delete %s and start it", node, got.Dir)
 		if tiers.KindOf(errs[i]) == tiers.StorageFailed {
 			r.Problems = append(r.Problems, "the replica is offline: "+errs[i].Error())
 		} else if errs[i] != nil {
 			r.Notes = append(r.Notes, "not verified: "+errs[i].Error())
 		}
+		r.Unchecked = errs[i] != nil || b.o.Format.Check(format.ReplicaRepair) != nil
 		for _, d := range got.Damage {
 			text := fmt.Sprintf("[%d,%d): %s", d.From, d.End, d.Reason)
 			switch {
@@ -154,7 +157,7 @@ func (b *Broker) verifyLocalReplica(ctx context.Context, r replicaRequest) (out 
 	if err != nil {
 		return out, err
 	}
-	out.Verified, out.Damage, err = o.VerifyDisk(ctx, r.From, r.End, r.Deep)
+	out.Verified, out.Damage, err = o.RepairDisk(ctx, r.From, r.End, r.Deep)
 	out.Refetches, out.Start = o.Incomplete(), o.View().LocalLogStart
 	out.Dir = PartitionDir(b.o.DataDir, o.Identity().ID)
 	return out, err

@@ -23,9 +23,10 @@ var arrows = map[string]string{
 	"gateway/internal/guard":        "tiers tiers/local gateway/control gateway/internal/cluster",
 	"gateway/internal/offsetbackup": "tiers tiers/wal gateway/control gateway/internal/cluster gateway/internal/format",
 	"gateway/internal/garbage": "tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human " +
-		"gateway/internal/guard gateway/internal/ageclock",
+		"gateway/internal/guard gateway/internal/ageclock tiers/partition",
 
 	"gateway/internal/ageclock": "",
+	"gateway/internal/repairs":  "tiers tiers/local tiers/partition gateway/internal/format gateway/internal/mesh",
 
 	"gateway/internal/suspension": "tiers gateway/control gateway/human gateway/internal/format " +
 		"gateway/internal/topicconfig",
@@ -87,12 +88,13 @@ var arrows = map[string]string{
 	"tiers/internal/catalog": "tiers tiers/remote remoteindex tiers/internal/fault tiers/internal/jobs",
 	"tiers/internal/cleaner": "tiers tiers/batch tiers/local tiers/remote plugins remoteindex " +
 		"tiers/internal/read tiers/internal/view tiers/selection",
-	"tiers/internal/fault":       "tiers tiers/remote",
-	"tiers/internal/jobs":        "tiers",
-	"tiers/internal/metrics":     "",
-	"tiers/internal/produce":     "tiers tiers/batch tiers/local",
-	"tiers/internal/read":        "seal tiers tiers/batch tiers/local tiers/plan tiers/remote tiers/wal remoteindex tiers/internal/fault tiers/internal/metrics tiers/internal/repair tiers/internal/view",
-	"tiers/internal/repair":      "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault tiers/internal/upload tiers/internal/view",
+	"tiers/internal/fault":   "tiers tiers/remote",
+	"tiers/internal/jobs":    "tiers",
+	"tiers/internal/metrics": "",
+	"tiers/internal/produce": "tiers tiers/batch tiers/local",
+	"tiers/internal/read":    "seal tiers tiers/batch tiers/local tiers/plan tiers/remote tiers/wal remoteindex tiers/internal/fault tiers/internal/metrics tiers/internal/repair tiers/internal/view",
+	"tiers/internal/repair": "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
+		"tiers/internal/upload tiers/internal/view tiers/plan",
 	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex tiers/internal/read tiers/internal/upload tiers/internal/view",
 	"tiers/internal/upload": "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
 		"tiers/internal/crcjoin",
@@ -137,6 +139,7 @@ var arrows = map[string]string{
 		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
 	"gateway/broker": "gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +
+		"gateway/internal/repairs " +
 		"gateway/internal/guard gateway/internal/offsetbackup " +
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
 		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +

@@ -164,11 +164,15 @@ func TestVerifyChecksFollowers(t *testing.T) {
 			w.awaitHealthy(p)
 		}
 		restartWithout("*-0/h1/00000000000000000000.*")
-		w.retry("the report of the missing segment", func() error {
+		w.retry("the repair of the missing segment", func() error {
 			found, _ := verify(false) // an error leaves no findings
-			return containing(found.Problems, "the oldest segments are missing")
+			return containing(found.Repairs, "restored the missing local segment")
 		})
-		restartWithout("*-0") // the remedy that it names
+		w.must(intact())
+		w.crashNodes(a)
+		w.startNodes(a)
+		w.awaitHealthy(p)
+		w.require(a.stores("v 0"), "the restored segment did not survive a crash")
 		w.retry("an intact follower", intact)
 		w.stopNodes(b)
 		w.wantValues(p, "v 0", "v 1", large, large)

@@ -38,6 +38,24 @@ func (l *Log) Swap(c *Cleaned) error {
 	if l.segs[first].base != base || l.segs[next].base != c.end {
 		return tiers.E(tiers.Conflict, op, l.place, "cannot install the rewritten segment because offsets [%d,%d) no longer match a sequence of closed segments", base, c.end)
 	}
+	return l.install(op, c, first, next)
+}
+
+// Prepend is Swap for a segment that ends where the first one begins.
+func (l *Log) Prepend(c *Cleaned) error {
+	const op = "restore segment"
+	if err := l.usable(op); err != nil {
+		return err
+	}
+	if c.end != l.segs[0].base {
+		return tiers.E(tiers.Conflict, op, l.place, "the local log no longer starts at offset %d", c.end)
+	}
+	return l.install(op, c, 0, 0)
+}
+
+// install puts c in the place of l.segs[first:next].
+func (l *Log) install(op string, c *Cleaned, first, next int) error {
+	base := c.seg.base
 	if err := l.leaveJournal(); err != nil {
 		return l.fail(op, err)
 	}
@@ -63,7 +81,8 @@ func (l *Log) Swap(c *Cleaned) error {
 	}
 	s := newSegment(&l.o, l.dir, base)
 	s.closed, s.size, s.next, s.indexBytes = true, c.seg.size, c.end, c.seg.indexBytes
-	s.newest, s.newestAt, s.aborted, s.modified = c.seg.newest, c.seg.newestAt, c.seg.aborted, l.segs[next-1].modified
+	s.newest, s.newestAt, s.aborted = c.seg.newest, c.seg.newestAt, c.seg.aborted
+	s.modified = l.segs[max(next-1, 0)].modified
 	s.swappedCRC = c.seg.swappedCRC
 	l.setSegments(slices.Concat(l.segs[:first], []*segment{s}, l.segs[next:]))
 	if err := l.recordSwaps(); err != nil {

@@ -26,8 +26,9 @@ func (p *cleanPass) NewCleaned(ctx context.Context, from, end tiers.Offset) (out
 	return out, err
 }
 
-func (s *state) swap(c *local.Cleaned) error {
-	err := s.local.Swap(c)
+func (s *state) swap(c *local.Cleaned) error { return s.swapResult(s.local.Swap(c)) }
+
+func (s *state) swapResult(err error) error {
 	if err != nil && tiers.KindOf(err) != tiers.Conflict {
 		return s.diskFailed("swap segments", err)
 	}

@@ -229,7 +229,10 @@ func (up *uploader) reportGap(s *state, copied tiers.Offset, next plan.CopyNext)
 	if p, ok := v.log.Index.Next(v.RemoteEnd, v.log.Readable()); ok {
 		ends = min(ends, p.From)
 	}
-	s.log.Error("a range of offsets is missing from both the bucket and the local disk; restore the objects, skip the range with `strandline topic reopen TOPIC --accept-loss`, or delete all records below gap_end with `strandline topic trim`",
+	s.log.Error("a range of offsets is missing from both the bucket and the local disk; "+
+		"run `strandline verify` to copy it from another replica, or else restore the objects, "+
+		"skip the range with `strandline topic reopen TOPIC --accept-loss`, "+
+		"or delete all records below gap_end with `strandline topic trim`",
 		"remote_end", v.RemoteEnd, "gap_end", ends, "uploaded_end", copied, "missing_offsets", next.Hole, "local_log_start", v.LocalLogStart)
 }
 

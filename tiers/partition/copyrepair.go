@@ -24,6 +24,10 @@ func (up *uploader) startRepair(s *state) bool {
 	}
 	r := up.repairs[0]
 	up.repairs = up.repairs[1:]
+	if r.like.State == tiers.CopyFinished && !s.view.log.Serves(r.like.ID) { // it has expired, or was rewritten
+		r.done <- r.err
+		return up.startRepair(s)
+	}
 	a := attempt{Segment: s.newSegment(r.like, r.lineage), tokens: r.tokens, repair: r}
 	a.Row, a.Row.MaxTimestamp = replacing(a.Row, r.like), r.files.Segment.MaxTimestamp
 	up.start(s, a)

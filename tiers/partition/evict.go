@@ -177,6 +177,10 @@ func (r verifyCopiesDone) on(s *state) {
 		s.evictor.refresh(s)
 		return
 	}
+	if r.Err != nil && r.deleted(s) {
+		s.evictor.refresh(s)
+		return
+	}
 	r.recordDamage(s)
 	began := s.local.LocalLogStart()
 	s.evictor.deleteBelow(s, min(f.to, r.end(s)))
@@ -203,6 +207,12 @@ func (r verifyCopiesDone) replaced(s *state) bool {
 	})
 }
 
+// deleted reports whether the segment that failed the check has been deleted on purpose meanwhile.
+func (r verifyCopiesDone) deleted(s *state) bool {
+	row, _ := s.index().Get(r.pieces[r.Seen].Segment.ID)
+	return row.State != tiers.CopyFinished
+}
+
 // end returns the verified remote end offset, excluding segments whose deletion has since
 // started.
 func (r verifyCopiesDone) end(s *state) tiers.Offset {
@@ -224,7 +234,8 @@ func (r verifyCopiesDone) end(s *state) tiers.Offset {
 // row.
 func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why, localErr error) {
 	if localErr == nil && !s.id.Leads() {
-		localErr = tiers.E(tiers.NotLeader, "upload", s.place, "this node is a follower; only the leader, node %d, can upload the missing segment again, if it has a local copy", s.id.Leader)
+		localErr = tiers.E(tiers.NotLeader, "upload", s.place,
+			"this node is a follower; the daily sweep or `strandline verify` makes the leader upload its copy")
 	}
 	was := ev.gone
 	ev.gone = &Gone{s.now(), row.Base, row.End, why}

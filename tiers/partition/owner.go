@@ -178,6 +178,8 @@ type Deps struct {
 	// committed record, and may therefore become or stay eligible replicas. FencedLeaderEpoch means that
 	// the change takes effect in a new leader epoch.
 	SetElectable func(ctx context.Context, f Fence, in []Member, intact []tiers.NodeID) error
+	// ReadReplica calls ReadDisk on another replica, for a repair. It may be nil.
+	ReadReplica func(ctx context.Context, node tiers.NodeID, id Identity, want local.Range) (DiskPage, error)
 	// Outside wraps the steps of Open that wait for the bucket, so that the caller can open other
 	// partitions meanwhile. If nil, they run directly.
 	Outside func(call func())

@@ -83,7 +83,10 @@ func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 		return tiers.E(tiers.Conflict, opVerify, o.place, "the partition is already being verified or repaired")
 	}
 	defer o.verifying.Store(false)
-	return f(&repair.Pass{Host: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache, NewID: o.deps.NewID})
+	return f(&repair.Pass{
+		Host: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache, NewID: o.deps.NewID,
+		Replicas: o.otherDisks(),
+	})
 }
 
 // repairHost implements repair.Host.
@@ -111,6 +114,13 @@ func (o repairHost) Swap(ctx context.Context, v *view.View, base tiers.Offset, c
 	})
 }
 
+func (o repairHost) Prepend(ctx context.Context, v *view.View, c *local.Cleaned) error {
+	return o.step(ctx, v, func(s *state) error {
+		s.incarnation++
+		return s.swapResult(s.local.Prepend(c))
+	})
+}
+
 // Upload stores f as a new remote segment. Reads prefer it to an older segment with the same
 // range, which the deleter then removes as a duplicate.
 func (o repairHost) Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error {
@@ -119,6 +129,9 @@ func (o repairHost) Upload(ctx context.Context, v *view.View, like tiers.RemoteS
 		return err
 	}
 	err := o.step(ctx, v, func(s *state) error {
+		if err := s.checkLeader(opVerify); err != nil {
+			return err
+		}
 		s.uploader.queueRepair(s, r)
 		return nil
 	})
@@ -140,7 +153,7 @@ func errLogChanged(place string) error {
 // step runs f on the loop, unless the log was truncated or replaced since v.
 func (o repairHost) step(ctx context.Context, v *view.View, f func(*state) error) error {
 	return o.try(context.WithoutCancel(ctx), opVerify, func(s *state) error { // f may use the caller's files
-		if err := s.checkLeader(opVerify); err != nil {
+		if err := s.checkOpen(); err != nil {
 			return err
 		}
 		if s.tokens() != v.Tokens {

@@ -80,6 +80,7 @@ func TestRepairCrashAtEveryStep(t *testing.T) {
 					r.crash(disk)
 					r.o = r.open()
 					r.repair(how + " at " + m.after)
+					synctest.Wait() // a compaction pass conflicts with the deletion of the replaced row
 					r.wantRecovery(how+" at "+m.after, table)
 				}
 			}

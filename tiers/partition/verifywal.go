@@ -33,9 +33,17 @@ func (o *Owner) withWALDamage(damage []Damage) []Damage {
 func (o *Owner) verifyWAL(ctx context.Context, deep bool, out *Verified) error {
 	bytes, err := o.wal.Verify(ctx, deep)
 	out.Bytes += bytes
-	damage := o.wal.Damage()
-	if err != nil || len(damage) == 0 {
+	if err != nil {
 		return err
+	}
+	return o.repairWAL(ctx, &out.Repairs)
+}
+
+// repairWAL repairs the known damage of the WAL that the local log has, and describes the repairs.
+func (o *Owner) repairWAL(ctx context.Context, repairs *[]string) error {
+	damage := o.wal.Damage()
+	if len(damage) == 0 {
+		return nil
 	}
 	end, err := o.replaceWALDamage(ctx)
 	if err != nil {
@@ -46,7 +54,7 @@ func (o *Owner) verifyWAL(ctx context.Context, deep bool, out *Verified) error {
 	for _, d := range damage {
 		if d.End <= end {
 			const how = "uploaded the local records to replace a damaged write-ahead log object"
-			out.Repairs = append(out.Repairs, fmt.Sprintf("[%d,%d): %s", d.From, d.End, how))
+			*repairs = append(*repairs, fmt.Sprintf("[%d,%d): %s", d.From, d.End, how))
 		}
 	}
 	return nil

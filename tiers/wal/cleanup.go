@@ -47,16 +47,47 @@ func (w *WAL) deleteKeys(ctx context.Context, keys []string) error {
 // listed. A crash between upload and commit leaves such objects. They may be deleted once they are
 // a day old, because no node commits an object that late.
 func (w *WAL) Uncommitted(ctx context.Context) (objects []remote.Object, listed int, err error) {
+	c, err := w.Compare(ctx)
+	return c.Uncommitted, c.Listed, err
+}
+
+// Comparison is the difference between the WAL objects in the bucket and those that commits name.
+type Comparison struct {
+	Listed      int
+	Uncommitted []remote.Object // see WAL.Uncommitted
+	// Lacking has the partitions that need an object that was not listed. Log.Verify decides whether it is lost.
+	Lacking []tiers.PartitionID
+}
+
+// Compare lists the WAL objects once, and compares them with the commits in both directions.
+func (w *WAL) Compare(ctx context.Context) (c Comparison, err error) {
+	w.mu.RLock()
+	before := maps.Clone(w.index.objects)
+	w.mu.RUnlock()
 	found, err := listData(ctx, w.o.Bucket, remote.ListOptions{Prefix: dataPrefix})
-	if listed = len(found); listed == 0 {
-		return nil, 0, err
+	if err != nil {
+		return c, err
+	}
+	unlisted := func(e extent) bool {
+		return e.object != nil && before[e.object.id] != nil && found[e.object.id].Size != e.object.size
+	}
+	w.mu.RLock()
+	for id, st := range w.index.logs {
+		if slices.ContainsFunc(st.extents, unlisted) {
+			c.Lacking = append(c.Lacking, id)
+		}
+	}
+	w.mu.RUnlock()
+	if c.Listed = len(found); c.Listed == 0 {
+		return c, nil
 	}
 	_, err = w.submit(ctx, tiers.PartitionID{}, func(x *index, _ *entry) error {
 		maps.DeleteFunc(found, func(id objectID, _ remote.Object) bool { return x.objects[id] != nil })
 		return nil
 	})
 	if err != nil {
-		return nil, 0, err
+		return Comparison{}, err
 	}
-	return slices.Collect(maps.Values(found)), listed, nil
+	c.Uncommitted = slices.Collect(maps.Values(found))
+	return c, nil
 }

@@ -39,6 +39,11 @@ type Sweep struct {
 	Foreign     SweepKeys `json:"foreign"` // not written by Strandline, and never deleted
 	More        bool      `json:"more"`    // the sweep reached its orphan limit
 	Error       string    `json:"error"`   // reason that the sweep is incomplete, if any
+
+	// Missing counts the segments and ranges of the WAL whose objects were missing or had a wrong size.
+	Missing   int64    `json:"missing"`
+	Repaired  int64    `json:"repaired"`
+	MissingIn []string `json:"missing_in,omitempty"` // the counts of the first few partitions
 }
 
 // SweepKeys counts objects and lists the first few keys.

@@ -30,6 +30,8 @@ type VerifiedFollower struct {
 	Repairs  []string `json:"repairs"`
 	Problems []string `json:"problems"` // faults that need the operator
 	Notes    []string `json:"notes"`    // harmless faults, or why the follower was not checked
+	// Unchecked means that repairs could not read this replica, so it may have the unreadable records.
+	Unchecked bool `json:"unchecked,omitempty"`
 }
 
 // Unreadable is a range of offsets that cannot be read from a tier.

@@ -77,6 +77,9 @@ const (
 
 	// RecordedDefaults allows recording the node's defaults, which an earlier release would leave outdated.
 	RecordedDefaults Level = 4
+	// ReplicaRepair is the support that all nodes need to repair a partition from another node's disk. It
+	// stores nothing, so the level need not be in force.
+	ReplicaRepair Level = 4
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 4

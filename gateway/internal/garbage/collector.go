@@ -1,6 +1,7 @@
 package garbage
 
 import (
+	"context"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -10,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -32,6 +34,8 @@ type Options struct {
 	Suspended func() bool
 	// MustWait reports whether a segment's topic or history is still visible to clients or still closing.
 	MustWait func(tiers.RemoteSegment) bool
+	// Check, if set, makes a partition's leader check and repair the objects that a listing lacked.
+	Check func(context.Context, tiers.TopicPartition, tiers.PartitionID, partition.Suspects) (partition.Checked, error)
 	// Deletions signals that segments may be ready for deletion.
 	Deletions <-chan struct{}
 }

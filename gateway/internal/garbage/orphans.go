@@ -47,6 +47,8 @@ type SweepReport struct {
 	Partitions int   // partitions that were listed completely
 	Objects    int64 // objects that were listed
 
+	Missing Missing
+
 	Orphans Keys // without a row and old enough to delete
 	Deleted int64
 	Young   int64 // without a row and less than a day old, so possibly an upload in progress
@@ -128,6 +130,10 @@ func (gc *Collector) Sweep(ctx context.Context, r SweepRequest) (SweepReport, er
 	w.rep.Took = gc.o.Now().Sub(w.rep.Began)
 	w.rep.Err = errors.Join(w.errs...)
 	gc.noteSweep(w.rep)
+	if m := w.rep.Missing; m.Count > 0 {
+		gc.o.Log.Error("the sweep found segments missing from the bucket", "missing", m.Count, "repaired", m.Repaired,
+			"partitions", m.Partitions)
+	}
 	if !r.DryRun && ctx.Err() == nil && gc.guard.Fenced() == nil {
 		gc.stampSweep(gc.o.Now())
 	}
@@ -159,6 +165,8 @@ type sweeper struct {
 	oldest      time.Time // keys that were written later are too young
 	since       time.Time // keys that were written earlier are unknown
 	pendingRows pendingRows
+
+	live map[string]*livePartition // by key prefix
 }
 
 func (w *sweeper) fail(err error) {
@@ -171,7 +179,10 @@ func (w *sweeper) fail(err error) {
 // not.
 func (w *sweeper) run(ctx context.Context) error {
 	now, err := w.storeClock(ctx)
-	if err != nil {
+	if tiers.KindOf(err) == tiers.Conflict { // nothing counts as old, but missing objects are still found
+		w.fail(err)
+		now = time.Time{}
+	} else if err != nil {
 		return err
 	}
 	w.oldest = now.Add(-orphanAge)
@@ -183,6 +194,7 @@ func (w *sweeper) run(ctx context.Context) error {
 	}
 	w.fail(w.expired(ctx, remote.SelfTestPrefix, selfTestKey))
 	w.fail(w.expired(ctx, remote.ProducersPrefix, producersKey))
+	w.fail(w.readLive(ctx))
 	w.fail(w.walObjects(ctx))
 	topics, err := w.below(ctx, remote.TopicsPrefix, func(prefix string) bool {
 		_, err := remote.ParseTopicPrefix(prefix)
@@ -196,7 +208,7 @@ func (w *sweeper) run(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return w.checkSuspects(ctx)
 }
 
 // storeClock returns the earlier of the store's time and the node's, or an error if they differ too much.
@@ -242,6 +254,9 @@ var partitionPrefix = regexp.MustCompile(`^topics/[0-9a-f]{32}/[0-9]{10}/$`)
 // topic sweeps the partitions of a topic. Its error ends the sweep.
 func (w *sweeper) topic(ctx context.Context, prefix string) error {
 	partitions, err := w.below(ctx, prefix, partitionPrefix.MatchString)
+	if err != nil {
+		w.skipLive(prefix)
+	}
 	w.fail(err)
 	for _, p := range partitions {
 		if err := w.stopReason(ctx); err != nil {
@@ -267,16 +282,22 @@ func (w *sweeper) stopReason(ctx context.Context) error {
 
 // partition lists a partition and deletes its orphans.
 func (w *sweeper) partition(ctx context.Context, prefix string) error {
+	expected, err := w.expect(ctx, prefix)
+	if err != nil {
+		return err
+	}
 	f := finding{sweeper: w, rows: w.rowsOf()}
 	for o, err := range w.bucket.List(ctx, remote.ListOptions{Prefix: prefix}) {
 		if err != nil {
 			return w.unlisted(prefix, err)
 		}
+		expected.see(o)
 		if err := f.see(ctx, o); err != nil {
 			return err
 		}
 	}
 	w.rep.Partitions++
+	expected.conclude()
 	// A listed key that has no row after the listing is an orphan.
 	f.rows = w.rowsOf()
 	var orphans []string
@@ -356,6 +377,9 @@ func (r SweepReport) String() string {
 	parts := []string{fmt.Sprintf("%s (%d bytes) among %s of %s, %d deleted; kept %d that %s less than a day old, %d that %s the control database and %d not written by Strandline",
 		human.Count(r.Orphans.Count, "orphaned object"), r.Orphans.Bytes, human.Count(r.Objects, "object"), human.Count(r.Partitions, "partition"), r.Deleted,
 		r.Young, human.Plural(r.Young, "is", "are"), r.Unknown.Count, human.Plural(r.Unknown.Count, "predates", "predate"), r.Foreign.Count)}
+	if r.Missing.Count > 0 {
+		parts = append(parts, r.Missing.String())
+	}
 	if r.DryRun {
 		parts = append(parts, "dry run")
 	}
@@ -370,13 +394,18 @@ func (w *sweeper) walObjects(ctx context.Context) error {
 	if w.gc.wal == nil {
 		return nil
 	}
-	uncommitted, listed, err := w.gc.wal.Uncommitted(ctx)
+	found, err := w.gc.wal.Compare(ctx)
 	if err != nil {
 		return w.unlisted(remote.WALPrefix, err)
 	}
-	w.rep.Objects += int64(listed)
+	w.rep.Objects += int64(found.Listed)
+	for _, id := range found.Lacking {
+		if p := w.live[remote.PartitionPrefix(id)]; p != nil {
+			p.suspects.WAL = true
+		}
+	}
 	var orphans []string
-	for _, o := range uncommitted {
+	for _, o := range found.Uncommitted {
 		switch {
 		case o.Modified.IsZero() || !o.Modified.Before(w.oldest):
 			w.rep.Young++

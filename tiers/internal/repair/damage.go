@@ -5,6 +5,7 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Damage is a range of offsets that cannot be read from a tier that should have it.
@@ -176,7 +178,12 @@ func (l *Log) Current(v *view.View) []Damage {
 func (l *Log) NoteRemoteRead(latest view.Source, p remoteindex.Piece, err error) {
 	if err == nil {
 		l.Readable(p.Segment.ID, p.From)
-	} else if fault.InObject(err) && latest().Serves(p.Segment.ID) {
+		return
+	}
+	// Only the current leader knows whether a missing object was deleted on purpose.
+	v := latest()
+	deleted := errors.Is(err, remote.ErrNotFound) && (!v.Leads || v.Err != nil)
+	if fault.InObject(err) && !deleted && v.Serves(p.Segment.ID) {
 		l.AddRemote(p.Segment, p.From, err)
 	}
 }

@@ -27,6 +27,10 @@ type segmentRecords struct {
 
 	aborted []local.AbortedTxn // the segment's transaction index
 	indexed bool               // aborted is known
+
+	others []Source     // copies that may have the lost batches
+	start  tiers.Offset // the log start; offsets below it are no loss
+	sparse bool         // offsets between the batches of another copy were compacted away
 }
 
 func localRecords(f *view.Files, o tiers.Offset, lineage tiers.Lineage) segmentRecords {
@@ -43,7 +47,10 @@ func localRecords(f *view.Files, o tiers.Offset, lineage tiers.Lineage) segmentR
 // salvaged is the result of a scan.
 type salvaged struct {
 	lost    []local.Range
-	changed bool // the output differs from the input
+	changed bool               // the output differs from the input
+	aborted []local.AbortedTxn // whose markers came from other copies
+	size    int64              // of the output
+	crc     uint32
 }
 
 // count returns the number of lost offsets.
@@ -54,20 +61,18 @@ func (s salvaged) count() (n tiers.Offset) {
 	return n
 }
 
-// salvage passes every intact batch to write, which may be nil, and an empty batch for lost offsets.
+// salvage passes every intact batch to write, which may be nil. It takes the others from r.others, and
+// writes empty batches for the offsets that remain lost.
 func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (out salvaged, err error) {
-	if write == nil {
-		write = func([]byte) error { return nil }
-	}
-	next, writers := r.offsets.From, map[int64]batch.Header{}
-	lost := func(l local.Range) error {
-		if out.changed, next = true, l.To; l.From == l.To {
+	emit := func(b []byte) error {
+		out.size, out.crc = out.size+int64(len(b)), remote.UpdateCRC32C(out.crc, b)
+		if write == nil {
 			return nil
 		}
-		out.lost = append(out.lost, l)
-		return r.fill(l, writers, write)
+		return write(b)
 	}
-	err = local.Salvage(r, r.size, r.offsets, func(h batch.Header, b []byte) error {
+	next, writers := r.offsets.From, map[int64]batch.Header{}
+	keep := func(h batch.Header, b []byte) error {
 		if e := r.lineage.EpochFor(h.BaseOffset); e != tiers.NoEpoch && e != h.LeaderEpoch { // the CRC does not cover it
 			batch.Stamp(b, h.BaseOffset, e)
 			out.changed = true
@@ -75,8 +80,24 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 		if next = h.Next(); h.Transactional() {
 			writers[h.ProducerID] = h
 		}
-		return cmp.Or(ctx.Err(), write(b))
-	}, lost)
+		return cmp.Or(ctx.Err(), emit(b))
+	}
+	lost := func(l local.Range) (err error) {
+		for err == nil && l.From < l.To {
+			var found bool
+			gap := l
+			if gap.To, found, err = r.borrow(ctx, l, &out.aborted, keep); err == nil && !found {
+				if gap.To > r.start {
+					out.lost = append(out.lost, gap)
+				}
+				err = r.fill(gap, writers, emit)
+			}
+			l.From = gap.To
+		}
+		out.changed, next = true, l.To
+		return err
+	}
+	err = local.Salvage(r, r.size, r.offsets, keep, lost)
 	if err == nil && r.truncated {
 		err = lost(local.Range{From: next, To: r.offsets.To})
 	}
@@ -130,10 +151,12 @@ func (r segmentRecords) rewrite(ctx context.Context, v *view.View, id tiers.Segm
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(again.lost, scanned.lost) {
+	if !slices.Equal(again.lost, scanned.lost) || r.sparse && again.crc != scanned.crc {
 		return tiers.E(tiers.StorageFailed, op, "", "two reads of the segment returned different bytes; try again")
 	}
-	f, err := out.Finish(r.aborted)
+	aborted := slices.Concat(r.aborted, again.aborted)
+	slices.SortStableFunc(aborted, func(a, b local.AbortedTxn) int { return cmp.Compare(a.Last, b.Last) })
+	f, err := out.Finish(slices.CompactFunc(aborted, func(a, b local.AbortedTxn) bool { return a.Last == b.Last }))
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/internal/view"
@@ -59,6 +60,8 @@ type Host interface {
 	CloseActive(ctx context.Context, v *view.View) error
 	// Swap replaces the local segment that v has at base.
 	Swap(ctx context.Context, v *view.View, base tiers.Offset, c *local.Cleaned) error
+	// Prepend adds a segment before the first local one.
+	Prepend(ctx context.Context, v *view.View, c *local.Cleaned) error
 	// Reconsolidate truncates the local log, which the WAL then fills again.
 	Reconsolidate(ctx context.Context, v *view.View, from tiers.Offset) error
 }
@@ -72,7 +75,12 @@ type Pass struct {
 	Cache  *remote.Cache // nil if the node has no bucket
 	NewID  func() tiers.SegmentID
 
+	Replicas    []Source // the disks of the other replicas
+	RepairsDisk bool     // ScanDisk also repairs
+
 	deep       bool
+	dryRun     bool
+	damaged    int  // remote segments
 	accept     bool // only reported damage is checked, and lost offsets are given up
 	replicated bool // another in-sync replica may have the lost local records
 	reupload   bool // a local segment has become due for upload
@@ -163,6 +171,11 @@ func (p *Pass) run(ctx context.Context, from tiers.Offset) error {
 			return tiers.E(fault.WriteKind(err), opVerify, p.Latest().Place, "segment [%d,%d): %w", t.base, t.end, err)
 		}
 	}
+	if p.out.Next == tiers.NoOffset {
+		if err := p.restoreHoles(ctx); err != nil {
+			return err
+		}
+	}
 	if p.reupload && p.Latest().Tiered {
 		if err := p.CopyAll(ctx); err != nil && len(p.damage()) == 0 { // remaining damage makes it fail
 			return err
@@ -200,9 +213,25 @@ func (p *Pass) checkLocal(ctx context.Context, v *view.View, base tiers.Offset) 
 	if err != nil || !found.changed {
 		return ctx.Err() // Damage lists any other error
 	}
+	return p.repairLocal(ctx, v, r, found)
+}
+
+// repairLocal replaces a local segment in which a scan has found damage.
+func (p *Pass) repairLocal(ctx context.Context, v *view.View, r segmentRecords, found salvaged) (err error) {
 	from, how := max(r.offsets.From, v.LogStart), "rewrote the local segment from its intact batches"
-	switch piece, _ := v.Index.Find(from, v.Readable()); {
-	case piece.Segment.Base == r.offsets.From && piece.End == r.offsets.To:
+	seg, _ := v.Files.Holding(r.offsets.From)
+	piece, _ := v.Index.Find(from, v.Readable())
+	sameRange := !seg.Active && piece.Segment.Base == r.offsets.From && piece.End == r.offsets.To
+	var completed bool
+	if !sameRange && len(found.lost) > 0 {
+		if completed, err = p.completeFromBucket(ctx, v, r); err != nil {
+			return err
+		}
+	}
+	switch {
+	case completed:
+		how = "restored the local segment from the bucket"
+	case sameRange:
 		if slices.ContainsFunc(p.damage(), func(d Damage) bool { return d.segment == piece.Segment.ID }) {
 			return nil
 		}
@@ -243,7 +272,9 @@ func (p *Pass) swapLocal(ctx context.Context, v *view.View, r segmentRecords, fo
 		if err := p.CloseActive(ctx, v); err != nil {
 			return err
 		}
+		others := r.others
 		r = localRecords(v.Files, seg.Base, v.LocalLineage) // includes the appends since the scan
+		r.others = others
 	}
 	return r.rewrite(ctx, v, p.NewID(), found, func(c *local.Cleaned, _ *local.SegmentFiles) error {
 		err := p.Swap(ctx, v, r.offsets.From, c)
@@ -263,6 +294,8 @@ func (p *Pass) checkRemote(ctx context.Context, v *view.View, row tiers.RemoteSe
 		err = upload.CheckRecords(ctx, bucket, row)
 	}
 	switch {
+	case err != nil && p.Latest().Err != nil: // the next leader may have deleted the segment
+		return p.Latest().Err
 	case err == nil || !p.Latest().Serves(row.ID):
 		p.Damage.remove(func(d Damage) bool { return d.segment == row.ID })
 		return nil
@@ -270,14 +303,15 @@ func (p *Pass) checkRemote(ctx context.Context, v *view.View, row tiers.RemoteSe
 		return err
 	}
 	p.Damage.AddRemote(row, tiers.NoOffset, err)
-	if !errors.Is(err, upload.ErrGone) && !errors.Is(err, remote.ErrChecksum) {
+	p.damaged++
+	if p.dryRun || !errors.Is(err, upload.ErrGone) && !errors.Is(err, remote.ErrChecksum) {
 		return nil
 	}
 	return p.repairRemote(ctx, v, row)
 }
 
-// repairRemote replaces a damaged remote segment by the copy, local or remote, that lacks the fewest
-// offsets. The replacement keeps the generation, so it cannot outrank a later compaction.
+// repairRemote replaces a damaged remote segment by what is left of it and what the replicas' disks
+// have. The replacement keeps the generation, so it cannot outrank a later compaction.
 func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteSegment) error {
 	bucket, offsets := p.Cache.Bucket(), local.Range{From: row.Base, To: row.End}
 	if _, end := remoteindex.SafeRange(row, v.Readable()); end < row.End {
@@ -289,14 +323,10 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 	}
 	r := segmentRecords{
 		ReaderAt: upload.ObjectReader(ctx, bucket, row), size: object.Size, offsets: offsets, lineage: v.Lineage,
-		truncated: object.Size < row.Size, indexed: !row.HasAborted,
+		truncated: object.Size < row.Size,
 	}
-	if row.HasAborted {
-		if meta, err := p.Cache.Meta(ctx, row); err == nil {
-			r.aborted, err = local.DecodeTxnIndex(meta.TxnIndex)
-			r.indexed = err == nil
-		}
-	}
+	r.aborted, err = p.abortedIn(ctx, row)
+	r.indexed = err == nil
 	found, err := r.salvage(ctx, nil)
 	if err != nil {
 		return err
@@ -312,16 +342,31 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 			r, found, how = disk, onDisk, "uploaded the local segment again to replace its remote copy"
 		}
 	}
+	if len(found.lost) > 0 || !r.indexed {
+		if r, found, err = p.completeFromDisks(ctx, v, row, r, found); err != nil {
+			return err
+		}
+		if len(r.others) > 0 {
+			how, elsewhere = "restored the remote segment from the records on disk", false
+		}
+	}
 	if len(found.lost) > 0 && (!p.accept || elsewhere || v.WAL != nil && row.End > v.WALStart) {
 		return nil
 	}
-	err = r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) error {
+	return p.replace(ctx, v, row, r, found, how)
+}
+
+// replace uploads what can be salvaged of r in the place of row.
+func (p *Pass) replace(
+	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords, found salvaged, how string,
+) error {
+	err := r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) error {
 		f.Producers = p.producersAt(ctx, v, row)
 		p.logGivenUp(found.lost)
 		return p.Upload(ctx, v, row, f)
 	})
 	if err == nil {
-		p.repaired(offsets, how)
+		p.repaired(r.offsets, how)
 	}
 	return err
 }
@@ -339,6 +384,16 @@ func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSe
 	}
 	if err == nil {
 		return meta.Producers
+	}
+	for _, replica := range p.Replicas {
+		// The last batch shows that the replica has not diverged before the snapshot.
+		last, _ := replica(ctx, local.Range{From: row.End - 1, To: row.End})
+		if h, err := batch.Parse(last.Records); err != nil || h.LeaderEpoch != row.Epochs.Last() {
+			continue
+		}
+		if page, _ := replica(ctx, local.Range{From: row.End, To: row.End}); page.Producers != nil {
+			return page.Producers
+		}
 	}
 	return nil
 }

@@ -1,0 +1,198 @@
+package repair
+
+// Repairs that take batches from other copies. Compaction and erasure make copies differ, and a
+// repair must not bring back what they removed. In such a log, a remote segment is therefore restored
+// only with its recorded checksum, and offsets without a segment are not restored.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+// absent describes offsets of which no byte is left, so that all of them come from the other copies.
+func absent(v *view.View, offsets local.Range, others ...Source) segmentRecords {
+	return segmentRecords{
+		ReaderAt: strings.NewReader(""), offsets: offsets, lineage: v.Lineage, start: v.LogStart,
+		truncated: true, indexed: true, others: others,
+	}
+}
+
+// completeFromDisks adds what the replicas' disks have to r, the remains of a remote segment. It returns
+// r and found unchanged if they have nothing better.
+func (p *Pass) completeFromDisks(
+	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords, found salvaged,
+) (_ segmentRecords, _ salvaged, unknown error) {
+	disks := append([]Source{Disk(v)}, p.Replicas...)
+	if row.Generation == 0 {
+		merged := r
+		if !r.indexed { // only the disks know the aborted transactions
+			merged = absent(v, r.offsets)
+		}
+		merged.others, merged.lineage, merged.start = disks, row.Epochs, v.LogStart
+		got, err := merged.salvage(ctx, nil)
+		better := got.count() < found.count() || got.count() == 0
+		if err == nil && (got.equals(row) || better && !v.Compacted) {
+			r, found = merged, got
+			if got.count() == 0 {
+				return r, found, nil
+			}
+		}
+		unknown = err
+	}
+	for _, disk := range disks {
+		same := absent(v, r.offsets, disk)
+		same.sparse, same.lineage = true, row.Epochs
+		got, err := same.salvage(ctx, nil)
+		if err == nil && got.equals(row) {
+			return same, got, nil
+		}
+		unknown = cmp.Or(unknown, err)
+	}
+	return r, found, unknown
+}
+
+// equals reports whether the output is the content that was uploaded for row.
+func (s salvaged) equals(row tiers.RemoteSegment) bool {
+	return s.size == row.Size && s.crc == row.CRC32C
+}
+
+// completeFromBucket restores a corrupt local segment, if the bucket has every batch that it lacks.
+func (p *Pass) completeFromBucket(ctx context.Context, v *view.View, r segmentRecords) (restored bool, err error) {
+	if r.offsets.From < v.OutdatedEnd { // it is about to be evicted
+		return false, nil
+	}
+	r.others = []Source{p.bucket(v)}
+	found, err := r.salvage(ctx, nil)
+	if err != nil || len(found.lost) > 0 {
+		return false, err
+	}
+	return true, p.swapLocal(ctx, v, r, found)
+}
+
+// restoreHoles copies the offsets that neither the bucket nor this disk has from the other replicas.
+func (p *Pass) restoreHoles(ctx context.Context) error {
+	for more := len(p.Replicas) > 0; more; {
+		var err error
+		v, drop := p.Latest.Pin()
+		switch {
+		case v.Err != nil || v.Compacted || !v.IndexComplete:
+			more = false
+		case v.Leads && v.Tiered:
+			more, err = p.uploadHole(ctx, v)
+		default:
+			more, err = p.prependSegment(ctx, v)
+		}
+		drop()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// uploadHole uploads the first run of a hole that one segment of a replica has, if there is one.
+func (p *Pass) uploadHole(ctx context.Context, v *view.View) (restored bool, unknown error) {
+	for _, hole := range v.Holes() {
+		for _, replica := range p.Replicas {
+			r, found, err := firstRun(ctx, v, hole, replica)
+			if err != nil || r.offsets.From >= r.offsets.To {
+				unknown = cmp.Or(unknown, err)
+				continue
+			}
+			row := tiers.RemoteSegment{Base: r.offsets.From, End: r.offsets.To}
+			row.Epochs = plan.SegmentLineage(v.Lineage, row.Base, row.End)
+			return true, p.replace(ctx, v, row, r, found, "uploaded the records from another replica's disk")
+		}
+	}
+	return false, unknown
+}
+
+// firstRun returns the first intact offsets that a replica has of a hole, within one of its segments.
+func firstRun(ctx context.Context, v *view.View, hole local.Range, replica Source) (segmentRecords, salvaged, error) {
+	page, err := replica(ctx, hole)
+	run := local.Range{From: max(hole.From, page.Segment.From), To: min(hole.To, page.Segment.To)}
+	for err == nil && run.From < run.To {
+		var found salvaged
+		r := absent(v, run, replica)
+		switch found, err = r.salvage(ctx, nil); {
+		case len(found.lost) == 0:
+			return r, found, err
+		case found.lost[0].From == run.From:
+			run.From = found.lost[0].To
+		default:
+			run.To = found.lost[0].From
+		}
+	}
+	return segmentRecords{}, salvaged{}, err
+}
+
+// prependSegment restores the records that precede the local log, back to a replica's segment boundary.
+func (p *Pass) prependSegment(ctx context.Context, v *view.View) (restored bool, unknown error) {
+	end := v.Files.Start()
+	if v.WAL != nil || end <= v.LogStart || v.Uploaded(end-1, end) {
+		return false, nil
+	}
+	for _, replica := range p.Replicas {
+		page, err := replica(ctx, local.Range{From: end - 1, To: end})
+		if err != nil || page.Segment.To < end {
+			unknown = cmp.Or(unknown, err)
+			continue
+		}
+		r := absent(v, local.Range{From: page.Segment.From, To: end}, p.Replicas...)
+		found, err := r.salvage(ctx, nil)
+		if err != nil || len(found.lost) > 0 {
+			unknown = cmp.Or(unknown, err)
+			continue
+		}
+		err = r.rewrite(ctx, v, p.NewID(), found, func(c *local.Cleaned, _ *local.SegmentFiles) error {
+			return p.Prepend(ctx, v, c)
+		})
+		if err == nil {
+			p.repaired(r.offsets, "restored the missing local segment from another replica")
+		}
+		return true, err
+	}
+	return false, unknown
+}
+
+// Suspects are the objects of a partition that a listing of the bucket lacked.
+type Suspects struct {
+	Segments []tiers.SegmentID // in offset order
+	WAL      bool              // some of its WAL objects
+	DryRun   bool              // report damage without repairing it
+}
+
+// Checked is the result of checking objects that a listing of the bucket lacked.
+type Checked struct {
+	Damaged int      // segments and ranges of the WAL whose objects are really missing or damaged
+	Repairs []string // one for each of them that was repaired
+}
+
+// CheckSegments checks some remote segments, and repairs them unless dryRun is set. It ignores those
+// that the log no longer uses. One failed repair does not prevent the others.
+func (p *Pass) CheckSegments(ctx context.Context, ids []tiers.SegmentID, dryRun bool) (Checked, error) {
+	const maxFailures = 10
+	if err := p.Admit(p.Latest()); err != nil {
+		return Checked{}, err
+	}
+	p.dryRun = dryRun
+	var errs []error
+	for _, id := range slices.Backward(ids) { // the newest are the most likely to be on a disk
+		row, ok := p.Latest().Index.Get(id)
+		if !ok || len(errs) == maxFailures {
+			continue
+		}
+		if err := p.check(ctx, verifyTarget{row.Base, row.End, &row}, false); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	return Checked{p.damaged, p.out.Repairs}, errors.Join(errs...)
+}

@@ -1,0 +1,73 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+type (
+	// DiskPage is the beginning of what a replica's disk has of a range of offsets.
+	DiskPage = repair.Page
+	// Suspects are the objects of a partition that a listing of the bucket lacked.
+	Suspects = repair.Suspects
+	// Checked is the result of CheckSuspects.
+	Checked = repair.Checked
+)
+
+// CheckSuspects is Verify for the suspects alone.
+func (o *Owner) CheckSuspects(ctx context.Context, s Suspects) (out Checked, err error) {
+	err = o.withRepairPass(func(p *repair.Pass) error {
+		if out, err = p.CheckSegments(ctx, s.Segments, s.DryRun); err != nil || !s.WAL || o.wal == nil {
+			return err
+		}
+		_, err = o.wal.Verify(ctx, false)
+		out.Damaged += len(o.wal.Damage())
+		if err != nil || s.DryRun {
+			return err
+		}
+		return o.repairWAL(ctx, &out.Repairs)
+	})
+	return out, err
+}
+
+// RepairDisk is VerifyDisk that also restores local segments from the bucket, the WAL or another
+// replica. It returns the damage that remains.
+func (o *Owner) RepairDisk(
+	ctx context.Context, from, end tiers.Offset, deep bool,
+) (out Verified, damage []Damage, err error) {
+	reloadErr := o.ReloadSegments(ctx) // the leader may have just replaced a segment
+	err = o.withRepairPass(func(p *repair.Pass) error {
+		p.RepairsDisk = reloadErr == nil
+		out, damage, err = p.ScanDisk(ctx, from, end, deep)
+		return err
+	})
+	return out, damage, cmp.Or(err, reloadErr)
+}
+
+// ReadDisk reads the local log for a repair by another replica, which must check that the batches
+// belong to its log.
+func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error) {
+	v, drop := view.Source(o.latest).Pin()
+	defer drop()
+	if v.Err != nil {
+		return DiskPage{}, v.Err
+	}
+	return repair.Disk(v)(ctx, want)
+}
+
+// otherDisks returns the disks of the other replicas.
+func (o *Owner) otherDisks() (out []repair.Source) {
+	for _, node := range o.id.Replicas {
+		if node != o.id.Node && o.deps.ReadReplica != nil {
+			out = append(out, func(ctx context.Context, want local.Range) (DiskPage, error) {
+				return o.deps.ReadReplica(ctx, node, o.id, want)
+			})
+		}
+	}
+	return out
+}
