@@ -57,7 +57,7 @@ func (r *run) suspendDeletion() error {
 	r.deletion.Start(r.opts.Node, settings, r.state.Topics)
 	for _, t := range r.state.Topics {
 		if cause, ok := r.deletion.Suspended[t.ID]; ok {
-			r.report.Suspended = append(r.report.Suspended, Suspension{t.Name, cause.Reason})
+			r.report.Suspended = append(r.report.Suspended, Suspension{t.Name, cause.String()})
 		}
 	}
 	return nil

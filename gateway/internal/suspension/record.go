@@ -1,6 +1,7 @@
 package suspension
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/url"
 	"path"
@@ -45,10 +46,19 @@ type Restored struct {
 
 // Cause is why a topic is suspended.
 type Cause struct {
-	Reason string `json:"reason"`
+	Reason   string `json:"reason,omitempty"`   // found by a rebuild
+	Defaults string `json:"defaults,omitempty"` // found by a node; the only trace of the earlier values
 	// Guessed means that the topic's own settings may be wrong. A later rebuild finds complete
 	// metadata, and must not take it for the original.
 	Guessed bool `json:"guessed,omitempty"`
+}
+
+// String describes the cause. It is empty for the zero value.
+func (c Cause) String() string {
+	if c.Reason != "" && c.Defaults != "" {
+		return c.Reason + ", and " + c.Defaults
+	}
+	return c.Reason + c.Defaults
 }
 
 func decode(body []byte) (Record, error) {
@@ -84,14 +94,13 @@ func Read(st control.State) (Record, error) {
 	return decode(nil)
 }
 
-// Suspend suspends a topic. An earlier cause stays, unless only the new one is a guess.
+// Suspend suspends a topic. The first finding of each kind stays.
 func (r *Record) Suspend(id tiers.TopicID, c Cause) {
 	if r.Suspended == nil {
 		r.Suspended = map[tiers.TopicID]Cause{}
 	}
-	if old, ok := r.Suspended[id]; !ok || c.Guessed && !old.Guessed {
-		r.Suspended[id] = c
-	}
+	old := r.Suspended[id]
+	r.Suspended[id] = Cause{cmp.Or(old.Reason, c.Reason), cmp.Or(old.Defaults, c.Defaults), old.Guessed || c.Guessed}
 }
 
 // Restore stores the record in a rebuilt state, and has each node check its defaults for the topics.
@@ -125,7 +134,7 @@ func (r *Record) Start(node tiers.NodeID, settings *topicconfig.Table, topics []
 	}
 	first := !slices.Contains(r.Restored.Checked, node)
 	for _, t := range topics {
-		if _, suspended := r.Suspended[t.ID]; suspended || !restored[t.ID] {
+		if _, suspended := r.Suspended[t.ID]; suspended && !first || !restored[t.ID] {
 			continue
 		}
 		reason := settings.DoubtDefaults(r.Restored.Defaults, t.Configs)
@@ -136,7 +145,7 @@ func (r *Record) Start(node tiers.NodeID, settings *topicconfig.Table, topics []
 			r.Restored = nil
 			return
 		}
-		r.Suspend(t.ID, Cause{Reason: reason})
+		r.Suspend(t.ID, Cause{Defaults: reason})
 	}
 	if first {
 		r.Restored.Checked = append(r.Restored.Checked, node)

@@ -62,8 +62,9 @@ func TestOnlyInheritedDefaultsThatDeleteMoreSuspendATopic(t *testing.T) {
 		st := control.State{Topics: []control.Topic{{ID: tiers.TopicID{1}, Configs: parse(c.topic)}}}
 		r.Restore(&st)
 		r.Start(1, table(t, c.after), st.Topics)
-		if cause, ok := r.Suspended[tiers.TopicID{1}]; ok != (c.blames != "") || !strings.Contains(cause.Reason, c.blames) {
-			t.Errorf("%+v: %q", c, cause.Reason)
+		cause, ok := r.Suspended[tiers.TopicID{1}]
+		if ok != (c.blames != "") || !strings.Contains(cause.Defaults, c.blames) {
+			t.Errorf("%+v: %q", c, cause)
 		}
 	}
 }
@@ -82,6 +83,17 @@ func TestEveryNodeChecksItsOwnDefaultsUntilATopicIsResumed(t *testing.T) {
 	r.Start(3, lost, st.Topics)
 	if len(r.Suspended) != 0 {
 		t.Fatal("the third node undid the operator's decision")
+	}
+}
+
+func TestAnotherCauseDoesNotHideTheEarlierDefaults(t *testing.T) {
+	id := tiers.TopicID{1}
+	r, st := Record{Origin: Origin{Defaults: parse("retention.ms=-1")}}, control.State{Topics: []control.Topic{{ID: id}}}
+	r.Suspend(id, Cause{Reason: "it is a copy"})
+	r.Restore(&st)
+	r.Start(1, table(t, ""), st.Topics)
+	if got := r.Suspended[id].String(); !strings.Contains(got, "a copy") || !strings.Contains(got, `instead of "-1"`) {
+		t.Error(got)
 	}
 }
 

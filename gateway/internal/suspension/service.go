@@ -168,7 +168,7 @@ func (s *Service) Reason(id tiers.TopicID) string {
 	if s == nil {
 		return ""
 	}
-	return s.record.Load().Suspended[id].Reason
+	return s.record.Load().Suspended[id].String()
 }
 
 // Among returns those of the topics that are suspended.

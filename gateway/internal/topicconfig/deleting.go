@@ -51,7 +51,7 @@ func (s *Table) DoubtDefaults(recorded, set map[string]string) string {
 			names[i] = fmt.Sprintf("%s (%q instead of %q)", name, now, recorded[name])
 		}
 	}
-	return "the node's defaults can delete more than those before the rebuild: " + strings.Join(names, ", ")
+	return "the defaults after the rebuild delete more than those before it: " + strings.Join(names, ", ")
 }
 
 // safestDefaults returns, for the defaults that the node does not configure, a value that would have kept
