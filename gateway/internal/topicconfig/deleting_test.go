@@ -1,4 +1,4 @@
-package broker
+package topicconfig
 
 import (
 	"testing"
@@ -24,7 +24,7 @@ func TestDeletesMore(t *testing.T) {
 		"switching off": {with(5, 5, false), with(5, 5, true), true},
 		"off already":   {with(5, 5, true), with(5, 5, true), false},
 	} {
-		if got := deletesMore(c.before, c.after); got != c.want {
+		if got := DeletesMore(c.before, c.after); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
