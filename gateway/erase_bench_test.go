@@ -15,26 +15,30 @@ import (
 
 // BenchmarkFieldErase measures the CPU time of a whole erase request by a field, as a multiple of plain
 // compaction of the same records, which are those of BenchmarkRules. A tenth of them matches, each the
-// survivor of its key. "counted" includes the read that finds the unmatched keys. Run it with -benchtime 3x.
+// survivor of its key. "counted" includes the read that finds the unmatched keys, and "searched"
+// also the search of the records that stay. Run it with -benchtime 3x.
 func BenchmarkFieldErase(b *testing.B) {
 	node := startWithSchemas(b)
 	for _, format := range []string{"json", "avro", "protobuf"} {
 		b.Run(format, func(b *testing.B) {
-			var plain, erase, counted float64
+			var plain, erase, counted, searched float64
 			for range b.N {
 				plain += passSeconds(b, node, format, benchPolicy{})
-				erase += eraseSeconds(b, node, format, false)
-				counted += eraseSeconds(b, node, format, true)
+				erase += eraseSeconds(b, node, format, client.EraseOptions{Literal: true})
+				counted += eraseSeconds(b, node, format, client.EraseOptions{Literal: true, Matches: true})
+				searched += eraseSeconds(b, node, format, client.EraseOptions{Matches: true})
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(plain/float64(b.N), "plain-cpu-s")
 			b.ReportMetric(erase/plain, "erase/plain")
 			b.ReportMetric(counted/plain, "counted/plain")
+			b.ReportMetric(searched/counted, "searched/counted")
+			b.ReportMetric(searched/erase, "searched/erase")
 		})
 	}
 }
 
-func eraseSeconds(b *testing.B, node *gateway.Node, format string, count bool) float64 {
+func eraseSeconds(b *testing.B, node *gateway.Node, format string, o client.EraseOptions) float64 {
 	b.Helper()
 	fillValueTable(b, node, format, benchPolicy{})
 	api := client.New(node.AdminAddr(), nil)
@@ -45,7 +49,7 @@ func eraseSeconds(b *testing.B, node *gateway.Node, format string, count bool) f
 	runtime.GC()
 	before := processTime(b)
 	r, err := api.EraseTopics(b.Context(), &list, client.EraseTopicsOptions{
-		EraseOptions: client.EraseOptions{Matches: count}, Targets: []client.EraseTarget{{Topic: "table", Field: "id"}},
+		EraseOptions: o, Targets: []client.EraseTarget{{Topic: "table", Field: "id"}},
 	})
 	for ; err == nil && !r.Ended(); time.Sleep(100 * time.Millisecond) {
 		r, err = api.EraseReceipt(b.Context(), r.ID)

@@ -24,7 +24,7 @@ func (f *keyFileFlags) add(cmd *cobra.Command) {
 		"read the keys from this column of a CSV file: a name in its header row, or a number from 1 if it has none")
 	flags.StringVar(&f.separator, "column-separator", "",
 		`character between the columns; \t is a tab (default: a comma, semicolon, tab or |, as in the first row)`)
-	flags.BoolVar(&f.literal, "literal", false, "quotes and commas are part of the keys, so skip the check for them")
+	flags.BoolVar(&f.literal, "literal", false, "take the keys as written, and skip the checks for other readings")
 }
 
 // checksReadings reports whether quotes or columns may have been mistaken for a part of the keys.

@@ -31,7 +31,8 @@ type eraseFlags struct {
 func topicEraseCommand() *cobra.Command {
 	var f eraseFlags
 	cmd := &cobra.Command{
-		Use:   "erase [TOPIC[:key|:field=PATH|:header=NAME]]... ((--keys-file FILE | --key-prefix PREFIX)... | --status)",
+		Use: "erase [TOPIC[:key[=FORMAT]|:field=PATH|:header=NAME]]... " +
+			"((--keys-file FILE | --key-prefix PREFIX)... | --status)",
 		Short: "Remove the records of some keys or customers from every tier",
 		Long: `Removes the matching records that the topic has now, and nothing else. The topic need not
 be compacted. Offsets do not change, later records of the same keys stay, and erased
@@ -41,6 +42,11 @@ The list is compared with each record's key, or else with --field or --header. A
 such as orders:field=customer.id or users:key decides that for one topic or --topic-prefix.
 Such a request, like any for several topics, has one receipt. --status without a topic
 lists the receipts, also after the command was interrupted.
+
+TOPIC:key=FORMAT decodes the key: int, long, uuid, json[:PATH] or schema[:PATH], a Kafka
+Streams framing (window, window-store, session or outer-join), or both, as in window+long.
+The node also searches the records that would stay. If it finds listed identifiers there,
+the request is incomplete until you name or --dismiss each place. --literal skips the search.
 
 Each line of a file is a key exactly as written, unless --column reads it as CSV. The
 command first reads the topic to count the keys that have no record. If such a line would
@@ -68,7 +74,7 @@ as an offline node prevents that. Progress goes to standard error.`,
 	f.format.add(cmd)
 	flags.BoolVar(&f.listUnmatched, "list-unmatched", false, "list the line numbers of the keys that have no record")
 	flags.BoolVar(&f.skipCount, "skip-count", false,
-		"with --yes, start at once, without counting the keys that have no record or checking their quotes and columns")
+		"with --yes, start at once, without counting the keys that have no record or searching other places")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only count the matching records")
 	flags.BoolVar(&f.wait, "wait", false, "wait until every copy is gone")
 	flags.BoolVar(&f.yes, "yes", false, "erase without asking first")
@@ -78,7 +84,6 @@ as an offline node prevents that. Progress goes to standard error.`,
 }
 
 func (f *eraseFlags) validate(args []string) error {
-	compares := len(f.topicPrefixes)+len(f.fields)+len(f.headers) > 0 || f.acceptUndecodable
 	switch selects := len(f.files)+len(f.prefixes) > 0; {
 	case selects == f.status:
 		return errors.New("pass either --status, or at least one of --keys-file and --key-prefix")
@@ -88,7 +93,7 @@ func (f *eraseFlags) validate(args []string) error {
 		return errors.New("TOPIC is missing: name at least one topic, or pass --topic-prefix")
 	case f.request != "" && (selects || len(args) > 0):
 		return errors.New("--request requires --status, and takes no topic")
-	case f.status && (compares || len(args) > 1):
+	case f.status && (f.compares() || len(args) > 1):
 		return errors.New("--status takes one topic, or none to show the requests for several topics")
 	case f.status && f.receiptFile != "" && f.request == "":
 		return errors.New("--status --receipt requires --request")
@@ -157,6 +162,9 @@ func (s *eraseSelection) submitAndCheck(c *cobra.Command, dryRun bool) (_ []eras
 	if len(results) > 0 && s.keys != nil && !s.skipCount {
 		s.warnIfNothingMatched(c, results[0].Erase)
 		misread = errors.Join(s.checkKeys(c.Context(), results[0].Erase), s.checkTextKeys(c.Context(), results[0]))
+		if dryRun || !s.wait { // otherwise the request itself fails
+			misread = errors.Join(misread, checkKeyFindings(results[0].topics()))
+		}
 		results[0].Matches = nil
 	}
 	return results, misread, err
@@ -331,6 +339,7 @@ func printErase(w io.Writer, e client.Erase, prefix string) {
 		printComparison(w, e, "  ")
 	}
 	printFindings(w, e, what, statusCommand(e.Topic))
+	printSearch(w, e)
 }
 
 // printHeadline prints the state of a request, and returns how it has named the keys.

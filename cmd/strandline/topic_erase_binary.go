@@ -1,6 +1,7 @@
 package main
 
-// The check that a list of text can match a topic's keys at all.
+// The check that a list of text can match a topic's keys at all, for a cluster that cannot search
+// because a node runs an earlier release.
 
 import (
 	"context"
@@ -17,13 +18,10 @@ func (s *eraseSelection) checkTextKeys(ctx context.Context, result eraseResult) 
 	if !s.format.checksReadings() {
 		return nil
 	}
-	topics := []client.Erase{result.Erase}
-	if result.receipt != nil {
-		topics = result.receipt.Topics
-	}
 	var binary []string
-	for _, t := range topics {
-		if (t.By == nil || t.By.Key && len(t.By.Fields)+len(t.By.Headers) == 0) && s.hasBinaryKeys(ctx, t) {
+	for _, t := range result.topics() {
+		byKey := t.By == nil || t.By.Key && len(t.By.Fields)+len(t.By.Headers) == 0
+		if byKey && !t.Searched && s.hasBinaryKeys(ctx, t) {
 			binary = append(binary, t.Topic)
 		}
 	}
@@ -31,7 +29,7 @@ func (s *eraseSelection) checkTextKeys(ctx context.Context, result eraseResult) 
 		return nil
 	}
 	return fmt.Errorf("the keys of %s begin with a zero byte, like a schema ID or an integer, so the list of text "+
-		"does not match them; compare a field with TOPIC:field=PATH, give the keys' bytes with --encoding, "+
+		"does not match them; compare a field with TOPIC:field=PATH, give the keys' bytes with --key-encoding, "+
 		"or pass --literal if the keys are right", strings.Join(binary, ", "))
 }
 

@@ -73,6 +73,8 @@ func (s *eraseSelection) submit(ctx context.Context, dryRun bool) (results []era
 	}()
 	if s.keys != nil { // first, so that no prefix removes its records while they are counted
 		o := client.EraseOptions{Encoding: s.format.encoding, DryRun: dryRun, Matches: !s.skipCount}
+		o.Literal = s.skipCount || s.format.literal
+		o.Cells = s.keys.IsCells() || len(s.prefixes) > 0 // only checkKeys knows which cells the prefixes erase
 		result, err := s.send(ctx, s.keys, o)
 		if err != nil {
 			return nil, err
@@ -94,16 +96,23 @@ func (s *eraseSelection) submit(ctx context.Context, dryRun bool) (results []era
 	return results, nil
 }
 
-// send submits keys. It does without the matches if the node runs release 0.3.0.
+// send submits keys. It does without the options that the node's release lacks.
 func (s *eraseSelection) send(
 	ctx context.Context, keys interface{ Body() io.Reader }, o client.EraseOptions,
 ) (eraseResult, error) {
 	e, err := s.sendOnce(ctx, keys.Body(), o)
-	if p, ok := errors.AsType[*client.Problem](err); ok && strings.Contains(p.Detail, "unknown query parameter") {
-		o.Matches = false
-		return s.sendOnce(ctx, keys.Body(), o)
+	if p, ok := errors.AsType[*client.Problem](err); !ok || !strings.Contains(p.Detail, "unknown query parameter") {
+		return e, err
 	}
-	return e, err
+	switch {
+	case o.Literal || o.Cells:
+		o.Literal, o.Cells = false, false
+	case o.Matches:
+		o.Matches = false
+	default:
+		return e, err
+	}
+	return s.send(ctx, keys, o)
 }
 
 func (s *eraseSelection) sendOnce(ctx context.Context, keys io.Reader, o client.EraseOptions) (eraseResult, error) {
@@ -150,7 +159,7 @@ func (s *eraseSelection) checkKeys(ctx context.Context, literal client.Erase) er
 	var misread []int // positions in the list
 	var records int64
 	for readings := range s.keys.OtherReadings(func(i int) bool { return !literal.Matched(i) }, s.decoded) {
-		e, err := s.send(ctx, readings, client.EraseOptions{DryRun: true, Matches: true})
+		e, err := s.send(ctx, readings, client.EraseOptions{DryRun: true, Matches: true, Literal: true})
 		if err != nil {
 			return fmt.Errorf("check whether the keys are quoted or have further columns: %w", err)
 		}

@@ -24,7 +24,8 @@ import (
 // receiptFlags are the flags of `topic erase` that make a request with a receipt.
 type receiptFlags struct {
 	topicPrefixes, fields, headers []string
-	acceptUndecodable              bool
+	dismissed                      []string
+	acceptUndecodable, ignoreCase  bool
 	receiptFile, request           string
 }
 
@@ -38,13 +39,21 @@ func (f *receiptFlags) addTo(cmd *cobra.Command) {
 		"compare the header of this `name` with the list, instead of the key; can be given several times")
 	flags.BoolVar(&f.acceptUndecodable, "accept-undecodable", false,
 		"succeed even if some records cannot be decoded; they stay, and the receipt lists them")
+	flags.BoolVar(&f.ignoreCase, "ignore-case", false, "compare the list and the records in lower case")
+	flags.StringArrayVar(&f.dismissed, "dismiss", nil,
+		"complete although listed identifiers stay at this `TOPIC[:PLACE]`; can be given several times")
 	flags.StringVar(&f.receiptFile, "receipt", "", "wait, and write the receipt to this `file` as JSON")
 	flags.StringVar(&f.request, "request", "", "with --status, show the receipt of the request with this `ID`")
 }
 
+// compares reports whether a flag changes what a request compares or accepts.
+func (f *receiptFlags) compares() bool {
+	return len(f.topicPrefixes)+len(f.fields)+len(f.headers)+len(f.dismissed) > 0 || f.acceptUndecodable || f.ignoreCase
+}
+
 // parseTargets returns nil for a request that release 0.3.0 could make: by key, in one topic, without a receipt.
 func (f *receiptFlags) parseTargets(args []string) (targets []client.EraseTarget, _ error) {
-	plain := len(f.topicPrefixes)+len(f.fields)+len(f.headers) == 0 && !f.acceptUndecodable && f.receiptFile == ""
+	plain := !f.compares() && f.receiptFile == ""
 	if plain && len(args) == 1 && !strings.Contains(args[0], ":") {
 		return nil, nil
 	}
@@ -94,8 +103,10 @@ func resultOf(r client.EraseReceipt) eraseResult {
 
 // sendToTopics makes a request with a receipt, or its dry run.
 func (s *eraseSelection) sendToTopics(ctx context.Context, keys io.Reader, o client.EraseOptions) (eraseResult, error) {
-	r, err := s.client().EraseTopics(ctx, keys,
-		client.EraseTopicsOptions{EraseOptions: o, Targets: s.targets, AcceptUndecodable: s.acceptUndecodable})
+	r, err := s.client().EraseTopics(ctx, keys, client.EraseTopicsOptions{
+		EraseOptions: o, Targets: s.targets,
+		AcceptUndecodable: s.acceptUndecodable, IgnoreCase: s.ignoreCase, Dismiss: s.dismissed,
+	})
 	switch p, answered := errors.AsType[*client.Problem](err); {
 	case answered && p.Status == http.StatusNotFound && !strings.Contains(p.Detail, "topic"):
 		err = fmt.Errorf("%w; the node may run a release that erases only by key, in one topic", err)
@@ -210,6 +221,7 @@ func printReceipt(w io.Writer, r client.EraseReceipt) {
 	}
 	e.Remaining = r.Remaining
 	printFindings(w, e, what, resumeCommand(r.ID))
+	printSearch(w, r.Topics...)
 	if r.State == client.EraseDryRun && r.Undecodable > 0 && !r.AcceptUndecodable {
 		fmt.Fprintln(w, "  the request would keep the undecodable records, and fail without --accept-undecodable")
 	}
@@ -232,7 +244,7 @@ func printWarnings(w io.Writer, t client.Erase, indent string) {
 	for _, text := range t.Warnings {
 		human.Fprintf(w, "%swarning: %s\n", indent, text)
 	}
-	if t.Compared != nil && *t.Compared == 0 && len(t.Undecodable) == 0 {
+	if t.Compared != nil && *t.Compared == 0 && len(t.Undecodable) == 0 && !t.Searched {
 		human.Fprintf(w, "%swarning: no record of %s has a %s\n", indent, t.Topic, t.By.String())
 	}
 }

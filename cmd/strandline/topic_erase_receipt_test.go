@@ -71,6 +71,8 @@ func TestEraseACustomerFromSeveralTopics(t *testing.T) {
 		t.Error("there is a receipt without a request")
 	}
 
+	s.expect(0, request+" --dry-run", "would be incomplete: audit:key", "would be incomplete: shop.orders:key")
+	request += " --dismiss audit:key --dismiss shop.*"
 	s.expect(0, request+" --yes --list-unmatched --receipt "+file, "is complete: erased 6 records from 4 topics",
 		"shop.orders by field by or field to[*]: 3 records", "1 of 2 keys matched no record", "keys:2")
 	text, err := os.ReadFile(file)

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -12,7 +13,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
-	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -20,9 +20,10 @@ const opErase = "erase from"
 
 func (s *Server) eraseRoutes() []route {
 	const (
-		options = "?dry_run=boolean&confirm=boolean&prefix=boolean&matches=boolean&encoding"
-		start   = "POST " + topicPath + "/erase" + options
-		group   = "POST /v1/erase" + options + "&target=array&accept_undecodable=boolean"
+		options = "?dry_run=boolean&confirm=boolean&prefix=boolean&matches=boolean&encoding" +
+			"&literal=boolean&cells=boolean"
+		start = "POST " + topicPath + "/erase" + options
+		group = "POST /v1/erase" + options + "&target=array&accept_undecodable=boolean&ignore_case=boolean&dismiss=array"
 	)
 	receipt := responses{200: client.EraseReceipt{}, 202: client.EraseReceipt{}}
 	return []route{
@@ -33,74 +34,78 @@ func (s *Server) eraseRoutes() []route {
 	}
 }
 
-// startErase takes the keys from the request body, so that neither the audit log nor a proxy sees them.
+// startErase makes a request for the keys of one topic, which has no receipt.
 func (s *Server) startErase(w http.ResponseWriter, r *http.Request) error {
-	ctx, done := s.longRequestContext(r)
-	defer done()
-	body := &longBody{ctx, r.Body, http.NewResponseController(w)}
-	t, err := s.topic(r)
-	var keys erase.Keys
-	var dryRun bool
-	if err == nil {
-		keys, dryRun, err = s.readErase(r.PathValue("topic"), r.URL.Query(), body)
-	}
+	receipt, status, err := s.submitErase(w, r, r.PathValue("topic"))
 	if err != nil {
-		_, _ = io.Copy(io.Discard, body) // a client that is still sending would miss the response
 		return err
 	}
-	run, status := s.o.Erase.Start, http.StatusAccepted
-	if dryRun {
-		run, status = s.o.Erase.Count, http.StatusOK
-	}
-	out, err := run(ctx, t, keys)
-	if auditRequest(r, map[string]any{"id": out.ID, "keys": keys.Set.Len()}); err != nil {
-		return err
-	}
+	out := receipt.Topics[0]
+	out.UnmatchedKeys, out.Matches = receipt.UnmatchedKeys, receipt.Matches
 	return writeJSON(w, status, out)
 }
 
-// eraseTopics is startErase for a request that has a receipt.
+// eraseTopics makes a request that has a receipt.
 func (s *Server) eraseTopics(w http.ResponseWriter, r *http.Request) error {
+	receipt, status, err := s.submitErase(w, r, "")
+	if err != nil {
+		return err
+	}
+	return writeJSON(w, status, receipt)
+}
+
+// submitErase takes the keys from the request body, so that neither the audit log nor a proxy sees them.
+// Without a topic, the query has the targets.
+func (s *Server) submitErase(w http.ResponseWriter, r *http.Request, topic string) (client.EraseReceipt, int, error) {
 	ctx, done := s.longRequestContext(r)
 	defer done()
 	body := &longBody{ctx, r.Body, http.NewResponseController(w)}
-	order, dryRun, err := s.readOrder(r, body)
+	order, err := readOrder(topic, r.URL.Query(), body)
+	if s.o.Erase == nil {
+		err = errNoErase(cmp.Or(topic, anyTopics))
+	}
 	if err != nil {
 		_, _ = io.Copy(io.Discard, body) // a client that is still sending would miss the response
-		return err
+		return client.EraseReceipt{}, 0, err
 	}
-	run, status := s.o.Erase.StartGroup, http.StatusAccepted
-	if dryRun {
-		run, status = s.o.Erase.CountGroup, http.StatusOK
+	order.RequestedBy = stateOf(r).grant.Principal
+	out, err := s.o.Erase.Submit(ctx, order)
+	auditRequest(r, map[string]any{"id": out.ID, "keys": order.List.Set.Len()})
+	if order.DryRun {
+		return out, http.StatusOK, err
 	}
-	out, err := run(ctx, order)
-	auditRequest(r, map[string]any{"id": out.ID, "keys": order.Keys.Set.Len()})
-	if err != nil {
-		return err
-	}
-	return writeJSON(w, status, out)
+	return out, http.StatusAccepted, err
 }
 
 // anyTopics stands for the topic in the errors of a request that can have several.
 const anyTopics = "topics"
 
-func (s *Server) readOrder(r *http.Request, body io.Reader) (o erase.Order, dryRun bool, err error) {
-	query := r.URL.Query()
+func readOrder(topic string, query url.Values, body io.Reader) (o erase.Order, _ error) {
+	if topic != "" {
+		o.Single, o.Targets = true, []client.EraseTarget{{Topic: topic}}
+	}
+	topic = cmp.Or(topic, anyTopics)
+	flags, err := readEraseFlags(query, o.Single)
+	if err != nil {
+		return o, invalidErase(topic, err.Error())
+	}
 	for _, text := range query["target"] {
 		target, err := client.ParseEraseTarget(text)
 		if err != nil {
-			return o, false, invalidErase(anyTopics, err.Error())
+			return o, invalidErase(topic, err.Error())
 		}
 		o.Targets = append(o.Targets, target)
 	}
-	if o.AcceptUndecodable, err = strconv.ParseBool(cmp.Or(query.Get("accept_undecodable"), "false")); err != nil {
-		return o, false, invalidErase(anyTopics, "accept_undecodable must be true or false")
+	o.DryRun, o.AcceptUndecodable, o.Dismiss = flags["dry_run"], flags["accept_undecodable"], query["dismiss"]
+	if flags["prefix"] {
+		o.List, err = readPrefix(topic, body, query.Get("encoding"))
+		return o, err
 	}
-	query.Del("target")
-	query.Del("accept_undecodable")
-	o.RequestedBy = stateOf(r).grant.Principal
-	o.Keys, dryRun, err = s.readErase(anyTopics, query, body)
-	return o, dryRun, err
+	o.List, err = erase.ReadList(body, erase.ListOptions{
+		Encoding: dataset.Encoding(query.Get("encoding")),
+		Matches:  flags["matches"], Literal: flags["literal"], Cells: flags["cells"], IgnoreCase: flags["ignore_case"],
+	})
+	return o, err
 }
 
 func (s *Server) listReceipts(w http.ResponseWriter, r *http.Request) error {
@@ -120,49 +125,43 @@ func (s *Server) listReceipts(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusOK, client.EraseReceipts{Requests: all})
 }
 
-func (s *Server) readErase(topic string, query url.Values, body io.Reader) (keys erase.Keys, dryRun bool, err error) {
-	flags := map[string]bool{}
+func readEraseFlags(query url.Values, single bool) (flags map[string]bool, err error) {
+	booleans, others := []string{"dry_run", "confirm", "prefix", "matches", "literal", "cells"}, []string{"encoding"}
+	if !single {
+		booleans, others = append(booleans, "accept_undecodable", "ignore_case"), append(others, "target", "dismiss")
+	}
+	flags = map[string]bool{}
 	for name := range query {
-		switch name {
-		case "encoding":
-		case "dry_run", "confirm", "prefix", "matches":
-			if flags[name], err = strconv.ParseBool(query.Get(name)); err != nil {
-				return keys, false, invalidErase(topic, name+" must be true or false; the body has the keys or the prefix")
-			}
-		default:
-			return keys, false, invalidErase(topic,
-				"unknown query parameter; /v1/openapi.json lists those of this route")
+		if slices.Contains(others, name) || name == "accept_undecodable" && query.Get(name) == "" {
+			continue
+		}
+		if !slices.Contains(booleans, name) {
+			return nil, errors.New("unknown query parameter; /v1/openapi.json lists those of this route")
+		}
+		if flags[name], err = strconv.ParseBool(query.Get(name)); err != nil {
+			return nil, errors.New(name + " must be true or false; the body has the keys or the prefix")
 		}
 	}
 	switch {
-	case s.o.Erase == nil:
-		err = errNoErase(topic)
 	case flags["dry_run"] == flags["confirm"]:
-		err = invalidErase(topic, "set either dry_run=true to count the records, or confirm=true to erase them")
+		return nil, errors.New("set either dry_run=true to count the records, or confirm=true to erase them")
 	case flags["prefix"] && flags["matches"]:
-		err = invalidErase(topic, "matches=true requires a list of keys, not a prefix")
-	case flags["prefix"]:
-		keys, err = readPrefix(topic, body, query.Get("encoding"))
-	case flags["matches"]:
-		keys.Set, keys.Order, err = dataset.ParseInOrder(body, dataset.Encoding(query.Get("encoding")))
-	default:
-		keys.Set, err = dataset.Parse(body, dataset.Encoding(query.Get("encoding")))
+		return nil, errors.New("matches=true requires a list of keys, not a prefix")
+	case flags["prefix"] && flags["ignore_case"]:
+		return nil, errors.New("ignoring case requires a list of keys, not a prefix")
 	}
-	if err == nil && s.o.Broker.Format().Level() >= format.ListSpelling {
-		keys.Set = keys.Set.Spelled(dataset.Encoding(query.Get("encoding")))
-	}
-	return keys, flags["dry_run"], err
+	return flags, nil
 }
 
-func readPrefix(topic string, body io.Reader, encoding string) (erase.Keys, error) {
+func readPrefix(topic string, body io.Reader, encoding string) (erase.List, error) {
 	prefix, err := io.ReadAll(io.LimitReader(body, maxBody)) // more than any valid prefix
 	if err != nil {
-		return erase.Keys{}, tiers.E(tiers.InvalidRequest, opErase, topic, "read the key prefix: %w", err)
+		return erase.List{}, tiers.E(tiers.InvalidRequest, opErase, topic, "read the key prefix: %w", err)
 	}
 	if prefix, err = human.KeyPrefix(prefix, encoding); err != nil {
-		return erase.Keys{}, invalidErase(topic, err.Error())
+		return erase.List{}, invalidErase(topic, err.Error())
 	}
-	return erase.Prefix(prefix), nil
+	return erase.Prefix(prefix, dataset.Encoding(encoding)), nil
 }
 
 func invalidErase(topic, why string) error {

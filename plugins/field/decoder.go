@@ -62,6 +62,7 @@ type Lookup func(ID) (*Schema, error)
 // Decoder decodes one value after another, and reuses its memory. It belongs to one goroutine.
 type Decoder struct {
 	format   Format
+	detects  bool // format is that of the current value
 	lookup   Lookup
 	schemas  map[ID]lookupResult
 	unusable int
@@ -93,11 +94,31 @@ func NewDecoder(format Format, lookup Lookup) *Decoder {
 	return &Decoder{format: format, lookup: lookup, schemas: map[ID]lookupResult{}}
 }
 
+// NewDetector returns a decoder that takes the format from each value's schema, and otherwise expects JSON.
+func NewDetector(lookup Lookup) *Decoder {
+	d := NewDecoder(JSON, lookup)
+	d.detects = true
+	return d
+}
+
+// KeyHeaders returns the headers with which Decode reads a record's key, or nil if none has its schema ID.
+func KeyHeaders(headers []plugins.Header) []plugins.Header {
+	for _, h := range slices.Backward(headers) {
+		if h.Key == "__key_schema_id" {
+			return []plugins.Header{{Key: idHeader, Value: h.Value}}
+		}
+	}
+	return nil
+}
+
 // Decode checks and indexes a record's value. The result is valid until the next call.
 func (d *Decoder) Decode(value []byte, headers []plugins.Header) (Value, error) {
 	d.src, d.nodes, d.frames, d.splices, d.seen = value, d.nodes[:0], d.frames[:0], d.splices[:0], d.seen[:0]
 	d.maxNodes = min(MaxFields, freeFields+fieldsPerByte*len(value))
 	d.appended, d.json, d.missed = "", nil, nil
+	if d.detects {
+		d.format = JSON
+	}
 	var err error
 	switch {
 	case len(value) > MaxBytes:
@@ -137,6 +158,7 @@ func (d *Decoder) decodeFramed(headers []plugins.Header) error {
 	if err != nil {
 		return err
 	}
+	d.format = schema.format
 	var root *shape
 	if d.format == Protobuf {
 		if root, framing, err = schema.message(framing); err != nil {
@@ -174,7 +196,7 @@ func (d *Decoder) schema(id ID) (*Schema, error) {
 	if errors.Is(found.err, ErrUnavailable) {
 		return nil, found.err
 	}
-	if found.err == nil && found.schema.format != d.format {
+	if found.err == nil && found.schema.format != d.format && !d.detects {
 		found.err = fmt.Errorf("schema %s has the format %s, not %s; set strandline.value.format",
 			id, found.schema.format, d.format)
 	}

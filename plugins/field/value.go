@@ -104,6 +104,17 @@ func unescape(quoted []byte) []byte {
 	return []byte(text)
 }
 
+// IsEnvelope reports whether the value consists of an embedded schema and a payload.
+func (v Value) IsEnvelope() bool { return v.n.traits&envelope != 0 }
+
+// HasFixedNames reports whether a binary or an embedded schema declares the members of an Object.
+func (v Value) HasFixedNames() bool {
+	return v.n.traits&(envelope|fixedMembers) != 0 || v.n.shape != nil && v.n.shape.record != nil
+}
+
+// IsMap reports whether the field is a map of Avro or Protobuf.
+func (v Value) IsMap() bool { return v.n.kind == Object && v.n.shape != nil && v.n.shape.record == nil }
+
 // Width is the number of steps that Member and Children take.
 func (v Value) Width() int { return int(v.n.children) }
 

@@ -48,6 +48,8 @@ type Records struct {
 	Survivors SurvivorStore
 	// Report receives the counts when a rewrite or a count ends, also after a failure. It may be nil.
 	Report func(Tally)
+	// Observe, if not nil, sees each record of a count right after the judge has.
+	Observe func(r *batch.Record, selected bool) error
 }
 
 // KeyHash stands for a key, so that the memory for a set of keys does not depend on their length.

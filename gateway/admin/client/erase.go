@@ -18,7 +18,7 @@ const (
 	EraseComplete  = "complete"
 	EraseAbandoned = "abandoned" // Blocked has the reason
 	// EraseIncomplete means that the request has ended, and that some records may remain. Blocked has the
-	// reason. Only a request of EraseTopics can end so.
+	// reason.
 	EraseIncomplete = "incomplete"
 )
 
@@ -55,6 +55,12 @@ type Erase struct {
 	// Incomplete is set in a topic's list, where the server reports EraseIncomplete as EraseAbandoned.
 	Incomplete bool `json:"incomplete,omitempty"`
 
+	// Searched means that the records that stay were searched for the listed identifiers in every partition.
+	Searched bool           `json:"searched,omitempty"`
+	Findings []EraseFinding `json:"findings,omitempty"`
+	// Suggested has targets, as ParseEraseTarget reads them, that also cover the likely ones of the open findings.
+	Suggested []string `json:"suggested,omitempty"`
+
 	Waiting   []string `json:"waiting"`   // steps in progress
 	Blocked   []string `json:"blocked"`   // obstacles that need an operator
 	Remaining []string `json:"remaining"` // possible copies that Strandline does not remove
@@ -70,11 +76,38 @@ func (e Erase) Matched(key int) bool {
 	return key/8 < len(e.Matches) && e.Matches[key/8]>>(key%8)&1 == 1
 }
 
+// The kinds of an EraseFinding.
+const (
+	FindingNear      = "near" // a compared place almost matches
+	FindingKey       = "key"  // the key matches under a reading that the request does not name
+	FindingField     = "field"
+	FindingHeader    = "header"
+	FindingElsewhere = "elsewhere" // a place that no target can name, such as the key of a map
+	FindingBinary    = "binary"    // the keys are in an unknown format
+)
+
+// EraseFinding counts the records that a request leaves although they have a listed identifier at some place.
+type EraseFinding struct {
+	Kind  string `json:"kind"`
+	Place string `json:"place"` // as after the colon of a target, or "elsewhere"
+	Text  string `json:"text"`  // a description for people
+
+	Records int64 `json:"records"`
+	// Others counts further records, which seem to belong to someone else. Outside a dry run, it is a lower bound.
+	Others      int64 `json:"others"`
+	OnlyNumbers bool  `json:"only_numbers"` // numbers can match by chance
+	Dismissed   bool  `json:"dismissed"`
+}
+
+// Open reports whether the finding makes its request incomplete.
+func (f EraseFinding) Open() bool { return f.Records > 0 && !f.Dismissed }
+
 // ErasePartition is the progress of an erase request in one partition.
 type ErasePartition struct {
 	Partition int32 `json:"partition"`
 	Records   int64 `json:"records"`
 	Rewritten bool  `json:"rewritten"` // consumers no longer get the records
+	Searched  bool  `json:"searched,omitempty"`
 
 	// These are set only for a topic of an EraseReceipt.
 	EndOffset    *int64 `json:"end_offset,omitempty"` // the request covers the offsets below it
@@ -94,6 +127,10 @@ type EraseOptions struct {
 	// Matches finds out which keys have records, by reading the whole topic before the request starts.
 	// Release 0.3.0 rejects it.
 	Matches bool
+
+	// Releases up to 0.4.0 reject these.
+	Literal bool // do not search the records that stay
+	Cells   bool // the keys come from one column of a table, so the search does not unquote or cut them
 }
 
 // StartErase starts to erase the records of the given keys that a topic has now. A dry run reads the
@@ -113,6 +150,12 @@ func (o EraseOptions) values() url.Values {
 	}
 	if o.Matches {
 		v.Set("matches", "true")
+	}
+	if o.Literal {
+		v.Set("literal", "true")
+	}
+	if o.Cells {
+		v.Set("cells", "true")
 	}
 	if o.Encoding != "" {
 		v.Set("encoding", o.Encoding)

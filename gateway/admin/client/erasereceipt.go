@@ -20,9 +20,11 @@ type EraseTarget struct {
 	Prefix bool   // Topic is a prefix of topic names
 	Field  string // a path in the value, such as customer.id or items[*].buyer
 	Header string
+	Key    string // how to read the key, such as long or window+json:id; it needs format level 4
 }
 
-// ParseEraseTarget parses TOPIC or PREFIX*, optionally followed by :key, :field=PATH or :header=NAME.
+// ParseEraseTarget parses TOPIC or PREFIX*, optionally followed by :key, :key=FORMAT, :field=PATH or
+// :header=NAME.
 func ParseEraseTarget(text string) (t EraseTarget, _ error) {
 	topic, part, hasPart := strings.Cut(text, ":")
 	t.Topic, t.Prefix = strings.CutSuffix(topic, "*")
@@ -33,8 +35,10 @@ func ParseEraseTarget(text string) (t EraseTarget, _ error) {
 		t.Field = name
 	case kind == "header" && name != "":
 		t.Header = name
+	case kind == "key" && name != "":
+		t.Key = name
 	case hasPart && part != "key":
-		return t, fmt.Errorf("the colon after %.80q must be followed by key, field=PATH or header=NAME", topic)
+		return t, fmt.Errorf("the colon after %.80q must be followed by key=FORMAT, key, field=PATH or header=NAME", topic)
 	}
 	return t, nil
 }
@@ -50,6 +54,8 @@ func (t EraseTarget) String() string {
 		return topic + ":field=" + t.Field
 	case t.Header != "":
 		return topic + ":header=" + t.Header
+	case t.Key != "":
+		return topic + ":key=" + t.Key
 	}
 	return topic + ":key"
 }
@@ -59,6 +65,9 @@ type EraseBy struct {
 	Key     bool     `json:"key,omitempty"`
 	Headers []string `json:"headers,omitempty"`
 	Fields  []string `json:"fields,omitempty"`
+
+	KeyReadings []string `json:"key_readings,omitempty"` // as in EraseTarget.Key
+	IgnoreCase  bool     `json:"ignore_case,omitempty"`
 
 	// The topic's settings at the time of the request. Later changes do not affect it.
 	Format    string `json:"format,omitempty"`    // of the values, if there are Fields
@@ -70,6 +79,9 @@ func (by EraseBy) String() string {
 	var parts []string
 	if by.Key {
 		parts = append(parts, "key")
+	}
+	for _, reading := range by.KeyReadings {
+		parts = append(parts, "key as "+reading)
 	}
 	for _, name := range by.Headers {
 		parts = append(parts, "header "+name)
@@ -99,6 +111,7 @@ type EraseReceipt struct {
 	Prefix      bool      `json:"prefix"` // the request has a key prefix
 
 	AcceptUndecodable bool `json:"accept_undecodable"`
+	Searched          bool `json:"searched"` // in all Topics
 
 	// The sums over Topics.
 	Records      int64 `json:"records"`
@@ -133,6 +146,11 @@ type EraseTopicsOptions struct {
 	Targets []EraseTarget
 	// AcceptUndecodable lets the request complete although some records could not be compared.
 	AcceptUndecodable bool
+	// IgnoreCase compares a list of text and the records in lower case. It needs format level 4.
+	IgnoreCase bool
+	// Dismiss lets the request complete despite findings. Each is TOPIC or PREFIX*, optionally followed by a
+	// colon and an EraseFinding.Place.
+	Dismiss []string
 }
 
 // EraseTopics starts one request to erase the records that the targets have now, if their key, field or
@@ -140,15 +158,19 @@ type EraseTopicsOptions struct {
 func (c *Client) EraseTopics(ctx context.Context, keys io.Reader, o EraseTopicsOptions) (out EraseReceipt, _ error) {
 	v := o.values()
 	for _, t := range o.Targets {
-		if strings.ContainsAny(t.Topic, ":*") || t.Field != "" && t.Header != "" {
-			return out, fmt.Errorf("erase from %q: a target needs a valid topic name, and has a field or a header "+
-				"but not both", t.Topic)
+		if strings.ContainsAny(t.Topic, ":*") || t.Field != "" && t.Header != "" || t.Key != "" && t.Field+t.Header != "" {
+			return out, fmt.Errorf("erase from %q: a target needs a valid topic name, and has only one of "+
+				"a field, a header and a key format", t.Topic)
 		}
 		v.Add("target", t.String())
 	}
 	if o.AcceptUndecodable {
 		v.Set("accept_undecodable", "true")
 	}
+	if o.IgnoreCase {
+		v.Set("ignore_case", "true")
+	}
+	v["dismiss"] = o.Dismiss
 	err := c.send(ctx, http.MethodPost, "/v1/erase?"+v.Encode(), "application/octet-stream", keys, &out)
 	return out, err
 }

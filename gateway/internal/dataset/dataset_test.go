@@ -80,7 +80,7 @@ func TestParseRejectsATruncatedUpload(t *testing.T) {
 
 func TestParseLimitsTheKeys(t *testing.T) {
 	for file, fits := range map[string]bool{"a\nb\n\n": true, "a\nb\nc": false} {
-		if err := newBuilder().read(strings.NewReader(file), Text, 2); (err == nil) != fits {
+		if err := NewBuilder().read(strings.NewReader(file), Text, 2, nil); (err == nil) != fits {
 			t.Errorf("%q: %v", file, err)
 		}
 	}
@@ -111,7 +111,7 @@ func TestParseInOrder(t *testing.T) {
 	for i := range 3000 {
 		file = append(append(file, customer(i%2000)...), "\n\n"[:1+i%2]...)
 	}
-	s, indexes, err := ParseInOrder(bytes.NewReader(file), Text)
+	s, indexes, err := ParseInOrder(bytes.NewReader(file), Text, nil)
 	if err != nil || s.Len() != 2000 || len(indexes) != 3000 {
 		t.Fatalf("%d indexes: %v", len(indexes), err)
 	}
@@ -127,8 +127,8 @@ func TestGolden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &builder{salt: [saltSize]byte([]byte("0123456789abcdef"))}
-	if err := b.read(strings.NewReader("alice\nbob\ncarol\n"), Text, MaxKeys); err != nil {
+	b := &Builder{salt: [saltSize]byte([]byte("0123456789abcdef"))}
+	if err := b.read(strings.NewReader("alice\nbob\ncarol\n"), Text, MaxKeys, nil); err != nil {
 		t.Fatal(err)
 	}
 	if got := b.finish().stored; !bytes.Equal(got, golden) {

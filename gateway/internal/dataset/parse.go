@@ -25,7 +25,7 @@ const (
 //
 // All errors have the kind InvalidRequest, and wrap the error of r if there is one.
 func Parse(r io.Reader, encoding Encoding) (*Set, error) {
-	b, err := parse(r, encoding)
+	b, err := parse(r, encoding, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -33,8 +33,9 @@ func Parse(r io.Reader, encoding Encoding) (*Set, error) {
 }
 
 // ParseInOrder is like Parse. It also returns the Set.Index of the key on each line that is not blank.
-func ParseInOrder(r io.Reader, encoding Encoding) (*Set, []uint32, error) {
-	b, err := parse(r, encoding)
+// convert, if not nil, returns what to store for each key.
+func ParseInOrder(r io.Reader, encoding Encoding, convert func([]byte) []byte) (*Set, []uint32, error) {
+	b, err := parse(r, encoding, convert)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -42,15 +43,15 @@ func ParseInOrder(r io.Reader, encoding Encoding) (*Set, []uint32, error) {
 	return s, b.indexesIn(s), nil
 }
 
-func parse(r io.Reader, encoding Encoding) (*builder, error) {
-	b := newBuilder()
-	if err := b.read(r, encoding, MaxKeys); err != nil {
+func parse(r io.Reader, encoding Encoding, convert func([]byte) []byte) (*Builder, error) {
+	b := NewBuilder()
+	if err := b.read(r, encoding, MaxKeys, convert); err != nil {
 		return nil, tiers.E(tiers.InvalidRequest, "read keys", "", "%w", err)
 	}
 	return b, nil
 }
 
-func (b *builder) read(r io.Reader, encoding Encoding, limit int) error {
+func (b *Builder) read(r io.Reader, encoding Encoding, limit int, convert func([]byte) []byte) error {
 	keyOf, err := human.KeyDecoder(string(encoding))
 	if err != nil {
 		return err
@@ -71,7 +72,10 @@ func (b *builder) read(r io.Reader, encoding Encoding, limit int) error {
 		if len(b.order) == limit {
 			return fmt.Errorf("the file has more than %d keys, counting duplicates; remove those with sort -u", limit)
 		}
-		b.add(key)
+		if convert != nil {
+			key = convert(key)
+		}
+		b.Add(key)
 	}
 	if len(b.order) == 0 {
 		return errors.New("the file has no keys; put one key on each line")

@@ -117,31 +117,50 @@ func (s *Set) find(h hash) (index uint32, ok bool) {
 
 // Of returns a set of the given keys, of which there must be at most MaxKeys.
 func Of(keys ...[]byte) *Set {
-	b := newBuilder()
+	b := NewBuilder()
 	for _, key := range keys {
-		b.add(key)
+		b.Add(key)
 	}
 	return b.finish()
 }
 
-// builder collects hashes by their first byte, so that neither growing nor sorting handles more than
+// Builder collects hashes by their first byte, so that neither growing nor sorting handles more than
 // a small part of a large set at a time.
-type builder struct {
+type Builder struct {
 	salt  [saltSize]byte
 	parts [256][]hash // each in the order of addition
 	order []byte      // the part of each key that was added
 }
 
-func newBuilder() *builder {
-	b := &builder{}
+// NewBuilder returns an empty builder.
+func NewBuilder() *Builder {
+	b := &Builder{}
 	_, _ = rand.Read(b.salt[:]) // never fails
 	return b
 }
 
-func (b *builder) add(key []byte) {
+// Add adds a key, of which a set can have MaxKeys.
+func (b *Builder) Add(key []byte) {
 	h := hashOf(&b.salt, key)
 	b.parts[h.high>>56] = append(b.parts[h.high>>56], h)
 	b.order = append(b.order, byte(h.high>>56))
+}
+
+// Select returns a set of the keys whose position in the order of addition keep accepts. The builder
+// must not be used again.
+func (b *Builder) Select(keep func(position int) bool) *Set {
+	var read, kept [len(b.parts)]int
+	for position, p := range b.order {
+		if keep(position) {
+			b.parts[p][kept[p]] = b.parts[p][read[p]]
+			kept[p]++
+		}
+		read[p]++
+	}
+	for p := range b.parts {
+		b.parts[p] = b.parts[p][:kept[p]]
+	}
+	return b.finish()
 }
 
 func appendHeader(dst []byte, version uint16, count int, salt *[saltSize]byte) []byte {
@@ -150,7 +169,7 @@ func appendHeader(dst []byte, version uint16, count int, salt *[saltSize]byte) [
 	return append(be.AppendUint32(dst, uint32(count)), salt[:]...)
 }
 
-func (b *builder) finish() *Set {
+func (b *Builder) finish() *Set {
 	be := binary.BigEndian
 	out := appendHeader(make([]byte, 0, headerSize+len(b.order)*hashSize+crcSize), version, 0, &b.salt)
 	var sorted []hash
@@ -167,7 +186,7 @@ func (b *builder) finish() *Set {
 
 // indexesIn returns the index in s of each key that was added, and releases the hashes. It looks them up
 // part by part, which reads s almost in sequence.
-func (b *builder) indexesIn(s *Set) []uint32 {
+func (b *Builder) indexesIn(s *Set) []uint32 {
 	var byPart [len(b.parts)][]uint32
 	for p, part := range b.parts {
 		byPart[p], b.parts[p] = make([]uint32, len(part)), nil

@@ -16,9 +16,9 @@ import (
 const largestConditional = (remote.MaxConditional - headerSize - crcSize) / hashSize
 
 func numbers(n int) *Set {
-	b := newBuilder()
+	b := NewBuilder()
 	for i := range n {
-		b.add(strconv.AppendInt(nil, int64(i), 10))
+		b.Add(strconv.AppendInt(nil, int64(i), 10))
 	}
 	return b.finish()
 }

@@ -83,7 +83,7 @@ type row struct {
 // ParseValues is like Parse for lines that consist of a key, a tab and a value. A value is text in every
 // encoding. A key may be repeated only with the same value.
 func ParseValues(r io.Reader, encoding Encoding) (*Set, error) {
-	salt := newBuilder().salt
+	salt := NewBuilder().salt
 	rows, values, err := readRows(r, encoding, &salt)
 	var set *Set
 	if err == nil {

@@ -16,25 +16,10 @@ import (
 // bucketCopies is what a request can never remove from a bucket.
 const bucketCopies = "old versions, replicas and backups of objects, if the object store keeps them"
 
-// clean reports whether no copy is left. It removes what it can, even if something blocks the rest.
-func (j *job) clean(ctx context.Context, t control.Topic, keys Keys) bool {
-	online, offline := j.nodes()
-	j.request.Status.Remaining = nil
-	if j.o.Bucket {
-		j.request.Status.Remaining = []string{bucketCopies}
-	}
-	j.dropAllFiles(ctx, t, online)
-	j.dropAllObjects(ctx, t)
-	if t.UsesSeal() {
-		j.log.note(j.dropWALObjects(ctx, keys, online))
-	}
-	unfinished, blocked := j.log.noted()
-	if unfinished {
-		return false
-	}
+func (j *job) dropAllCaches(ctx context.Context, online []tiers.NodeID) result {
 	defer j.log.doing("clearing the commit journals and caches of the nodes")()
 	_, errs := j.calls.caches.Scatter(ctx, nodeCalls(online, nil), nodeCall.node)
-	return j.log.note(cmp.Or(errs...)) && !blocked && len(offline) == 0
+	return j.log.result(errs...)
 }
 
 func nodeCalls(nodes []tiers.NodeID, objects []string) (out []nodeCall) {
@@ -45,17 +30,25 @@ func nodeCalls(nodes []tiers.NodeID, objects []string) (out []nodeCall) {
 }
 
 // dropAllFiles cleans the disks. A leader comes before the other nodes, because they copy its files.
-func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.NodeID) {
+func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.NodeID) result {
 	defer j.log.doing("removing old segments from the disks")()
-	leaders := j.request.targets(t)
+	j.part.Status.Remaining = nil
+	if j.o.Bucket {
+		j.part.Status.Remaining = []string{bucketCopies}
+	}
+	worst := removed
+	leaders := j.part.targets(t)
 	uploads := make([]tiers.Offset, len(leaders))
 	checked := func(x target, d onDisk, err error) bool {
 		uploads[x.Partition.Index] = max(uploads[x.Partition.Index], d.Upload)
-		if st := &j.request.Status; len(d.Saved) > 0 && len(st.Remaining) < maxReasons {
+		if st := &j.part.Status; len(d.Saved) > 0 && len(st.Remaining) < maxReasons {
 			st.Remaining = append(st.Remaining, fmt.Sprintf("%s that recovery saved on node %d, such as %s",
 				human.Count(len(d.Saved), "file"), x.Node, d.Saved[0]))
 		}
-		return err == nil || j.log.note(fmt.Errorf("node %d: %w", x.Node, err))
+		if err != nil {
+			worst = max(worst, j.log.result(fmt.Errorf("node %d: %w", x.Node, err)))
+		}
+		return err == nil
 	}
 	var others []target
 	disks, errs := j.calls.leader.Scatter(ctx, leaders, target.leader)
@@ -63,9 +56,9 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 		if !checked(x, disks[i], errs[i]) {
 			continue
 		}
-		if disks[i].End != j.request.Bounds[i].RewrittenBelow { // an unclean election has changed the log
-			j.request.Status.Partitions[i].Rewritten, j.objectsGone = false, nil
-			j.log.note(waiting("%s/%d has changed and is rewritten again", t.Name, i))
+		if disks[i].End != j.part.Bounds[i].RewrittenBelow { // an unclean election has changed the log
+			j.part.Status.Partitions[i].Rewritten, j.objectsGone = false, nil
+			worst = j.log.result(waiting("%s/%d has changed and is rewritten again", t.Name, i))
 			continue
 		}
 		x.LogStart, x.End = disks[i].LogStart, disks[i].End
@@ -82,47 +75,49 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 	for i := range leaders {
 		leaders[i].End = uploads[i]
 	}
-	j.upload(ctx, slices.DeleteFunc(leaders, func(x target) bool { return x.End == 0 }))
+	return max(worst, j.upload(ctx, slices.DeleteFunc(leaders, func(x target) bool { return x.End == 0 })))
 }
 
 // upload makes the leaders upload the offsets below the targets' ends.
-func (j *job) upload(ctx context.Context, targets []target) {
+func (j *job) upload(ctx context.Context, targets []target) result {
 	defer j.log.doing("uploading the segments of " + human.Count(len(targets), "partition"))()
 	_, errs := j.calls.upload.Scatter(ctx, targets, target.leader)
-	for _, err := range errs {
-		j.log.note(err)
-	}
+	return j.log.result(errs...)
 }
 
-func (j *job) dropAllObjects(ctx context.Context, t control.Topic) {
+func (j *job) dropAllObjects(ctx context.Context, t control.Topic) result {
 	defer j.log.doing("searching the bucket for old segments")()
 	if j.objectsGone == nil {
 		j.objectsGone = map[int32]bool{}
 	}
-	targets := slices.DeleteFunc(j.request.targets(t), func(x target) bool { return j.objectsGone[x.Partition.Index] })
+	targets := slices.DeleteFunc(j.part.targets(t), func(x target) bool { return j.objectsGone[x.Partition.Index] })
 	_, errs := j.calls.objects.Scatter(ctx, targets, target.leader)
 	for i, x := range targets {
-		j.objectsGone[x.Partition.Index] = j.log.note(errs[i])
+		j.objectsGone[x.Partition.Index] = errs[i] == nil
 	}
+	return j.log.result(errs...)
 }
 
 // findWALObjects returns the objects of the write-ahead log that may hold a selected record. An object does
 // not show which of its batches were rejected, or to which topic they belong, so any matching key counts.
 // That would not do for a field, because the values of most other topics are undecodable.
 func (j *job) findWALObjects(ctx context.Context, keys Keys) ([]string, error) {
-	w, sel := j.o.Broker.WAL(), j.request.Selector
+	w, sel := j.o.Broker.WAL(), j.part.Selector
 	if sel.By == nil {
 		return w.FindObjects(ctx, keys.match)
 	}
-	newJudge, err := j.topicJudges(ctx, j.request.TopicID, sel, keys)
+	newJudge, err := j.topicJudges(ctx, j.part.TopicID, sel, keys)
 	if err != nil {
 		return nil, err
 	}
-	return w.FindRecords(ctx, j.request.TopicID, newJudge)
+	return w.FindRecords(ctx, j.part.TopicID, newJudge)
 }
 
 // dropWALObjects releases the objects that findWALObjects returns.
-func (j *job) dropWALObjects(ctx context.Context, keys Keys, online []tiers.NodeID) (err error) {
+func (j *job) dropWALObjects(ctx context.Context, t control.Topic, keys Keys, online []tiers.NodeID) (err error) {
+	if !t.UsesSeal() {
+		return nil
+	}
 	defer j.log.doing("searching the write-ahead log")()
 	w := j.o.Broker.WAL()
 	if !j.walSearched {

@@ -18,103 +18,192 @@ import (
 	"github.com/strandline-io/strandline/tiers/selection"
 )
 
-// judge implements selection.Judge for a client.EraseBy.
-type judge struct {
-	by      client.EraseBy
-	paths   []field.Path
-	listed  func([]byte) bool // is called for everything that is compared, so that a survey sees every match
-	list    field.Listing
-	decoder *field.Decoder
+// comparer is a parsed client.EraseBy with its list.
+type comparer struct {
+	by       client.EraseBy
+	paths    []field.Path
+	readings []keyReading
+	// The names of their places.
+	pathPlaces, readingPlaces []string
 
-	headers []plugins.Header
-	verdict selection.Verdict // of the current record, so far
+	list   field.Listing
+	listed func([]byte) bool // is called for everything that is compared, so that a survey sees every match
 }
 
-func (j *judge) compare(text []byte) {
-	if j.listed(text) {
-		j.verdict = selection.Matches
-	} else if j.verdict == selection.Lacks {
-		j.verdict = selection.Differs
+func newComparer(by client.EraseBy, list field.Listing, listed func([]byte) bool) (c comparer, err error) {
+	c = comparer{by: by, list: list, listed: listed}
+	c.pathPlaces, c.readingPlaces = appendNew(nil, fieldPlace, by.Fields), appendNew(nil, keyPlace, by.KeyReadings)
+	for _, text := range by.KeyReadings {
+		reading, err := parseKeyReading(text)
+		if err != nil {
+			return c, err
+		}
+		c.readings = append(c.readings, reading)
 	}
+	c.paths, err = parsePaths(by.Fields)
+	return c, err
+}
+
+// newJudge returns a judge. The lookups are nil without a registry.
+func (c comparer) newJudge(keys, values field.Lookup) *judge {
+	j := &judge{comparer: c, hasRegistry: keys != nil, keys: field.NewDetector(keys), values: field.NewDetector(values)}
+	if len(c.paths) > 0 {
+		j.values = field.NewDecoder(field.Format(c.by.Format), values)
+	}
+	return j
+}
+
+// judge implements selection.Judge.
+type judge struct {
+	comparer
+	keys, values *field.Decoder
+	hasRegistry  bool
+
+	// The current record.
+	headers  []plugins.Header
+	value    field.Value // zero unless all of its named fields could be compared
+	compared []comparison
+	matches  bool
+}
+
+// comparison is an identifier at a place that the request names.
+type comparison struct {
+	place string
+	text  []byte
+}
+
+func (j *judge) compare(place string, text []byte) {
+	if text == nil {
+		return
+	}
+	if j.by.IgnoreCase {
+		text = lower(text)
+	}
+	j.compared = append(j.compared, comparison{place, text})
+	j.matches = j.listed(text) || j.matches
 }
 
 func (j *judge) judge(r *batch.Record) (selection.Verdict, error) {
-	j.verdict, j.headers = selection.Lacks, j.headers[:0]
-	if j.by.Key && r.Key != nil {
-		j.compare(r.Key)
+	j.headers, j.value, j.compared, j.matches = j.headers[:0], field.Value{}, j.compared[:0], false
+	if j.by.Key {
+		j.compare(wholeKey, r.Key)
 	}
 	for _, h := range r.Headers {
 		j.headers = append(j.headers, plugins.Header(h))
-		if h.Value != nil && slices.Contains(j.by.Headers, h.Key) {
-			j.compare(h.Value)
+		if slices.Contains(j.by.Headers, h.Key) {
+			j.compare(headerPlace+h.Key, h.Value)
 		}
 	}
-	switch err := j.compareFields(r.Value); {
-	case errors.Is(err, field.ErrUnavailable):
-		return selection.Lacks, err
-	case err != nil && j.verdict != selection.Matches:
-		return selection.Undecodable, err
+	failed := j.compareFields(r.Value)
+	for i := range j.readings {
+		if err := j.compareKey(i, r.Key); failed == nil || errors.Is(err, field.ErrUnavailable) {
+			failed = err
+		}
 	}
-	return j.verdict, nil
+	switch {
+	case errors.Is(failed, field.ErrUnavailable):
+		return selection.Lacks, failed
+	case j.matches:
+		return selection.Matches, nil
+	case failed != nil:
+		return selection.Undecodable, failed
+	case len(j.compared) > 0:
+		return selection.Differs, nil
+	}
+	return selection.Lacks, nil
+}
+
+// compareKey applies one of the readings. A key with another layout has nothing to compare.
+func (j *judge) compareKey(reading int, key []byte) error {
+	r, place := j.readings[reading], j.readingPlaces[reading]
+	key = r.framing.inner(key)
+	if key == nil {
+		return nil
+	}
+	if !r.format.hasFields() {
+		text := r.format.scalar(key)
+		if text != nil && j.list.Spelling == field.AsBytes {
+			text = key
+		}
+		j.compare(place, text)
+		return nil
+	}
+	v, fits, err := r.format.decode(j.keys, key, j.headers)
+	if fits && err == nil {
+		err = j.compareAt(place, v, r.path)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", place, err)
+	}
+	return nil
 }
 
 func (j *judge) compareFields(raw []byte) (failed error) {
 	if len(j.paths) == 0 || raw == nil {
 		return nil
 	}
-	value, err := j.decoder.Decode(raw, j.headers)
+	value, err := j.values.Decode(raw, j.headers)
 	if err != nil {
 		if len(raw) == 0 { // it is not valid, but it holds nothing either
 			return nil
 		}
-		// In a value without framing, what looks like a GUID is data, and the cause outlasts the record.
-		if id, _ := field.SchemaID(raw, j.headers); id.GUID != [16]byte{} && !errors.Is(err, field.ErrUnavailable) {
-			return errors.New(strings.ReplaceAll(err.Error(), id.String(), "with that GUID"))
-		}
-		return err
+		return withoutGUID(err, raw, j.headers)
 	}
-	for _, path := range j.paths {
-		if err := value.Each(path, j.compareField); err != nil && failed == nil {
+	for i, path := range j.paths {
+		if err := j.compareAt(j.pathPlaces[i], value, path); err != nil && failed == nil {
 			failed = fmt.Errorf("%s: %w", path, err)
 		}
+	}
+	if failed == nil {
+		j.value = value
 	}
 	return failed
 }
 
-func (j *judge) compareField(v field.Value) error {
-	text, err := j.list.Identifier(v)
+func (j *judge) compareAt(place string, root field.Value, path field.Path) error {
+	return root.Each(path, func(v field.Value) error {
+		text, err := j.list.Identifier(v)
+		j.compare(place, text)
+		return err
+	})
+}
+
+// withoutGUID removes a schema's GUID from an error, which may be nil. In bytes without framing, what looks
+// like a GUID is data, and the error outlasts the record.
+func withoutGUID(err error, raw []byte, headers []plugins.Header) error {
 	if err == nil {
-		j.compare(text)
+		return nil
 	}
-	return err
+	switch id, _ := field.SchemaID(raw, headers); {
+	case id.GUID == [16]byte{}:
+		return err
+	case errors.Is(err, field.ErrUnavailable):
+		return field.ErrUnavailable
+	default:
+		return errors.New(strings.ReplaceAll(err.Error(), id.String(), "with that GUID"))
+	}
 }
 
 func needsSchemas(by client.EraseBy) bool {
 	return len(by.Fields) > 0 && field.Format(by.Format) != field.JSON
 }
 
-// judges returns the constructor of the judges for a request. A nil by compares the key.
+// judges returns the constructor of the judges for a topic.
 func (s *Service) judges(
-	topic tiers.TopicID, by *client.EraseBy, keys Keys, listed func([]byte) bool,
-) (func(context.Context) selection.Judge, error) {
-	if by == nil {
-		by = &client.EraseBy{Key: true}
+	topic tiers.TopicID, by client.EraseBy, keys Keys, listed func([]byte) bool,
+) (func(context.Context) *judge, error) {
+	c, err := newComparer(by, field.ListingOf(keys.Set), listed)
+	if schemas := s.o.Registry; schemas != nil {
+		t, _ := s.o.Broker.Catalog().TopicByID(topic) // a deleted topic has no records to judge
+		return func(ctx context.Context) *judge {
+			return c.newJudge(schemas.Lookup(ctx, t.Name+"-key"), schemas.Lookup(ctx, t.Name+"-value"))
+		}, err
 	}
-	if needsSchemas(*by) && s.o.Registry == nil {
+	if needsSchemas(by) || slices.ContainsFunc(c.readings, func(r keyReading) bool { return r.format == schemaKey }) {
 		return nil, tiers.Unlabeled(tiers.InvalidConfig, fmt.Errorf(
-			"node %d needs the setting schema_registry.url to read %s values", s.o.Broker.Node().ID, by.Format))
+			"node %d needs the setting schema_registry.url to read the records", s.o.Broker.Node().ID))
 	}
-	paths, err := parsePaths(by.Fields)
-	return func(ctx context.Context) selection.Judge {
-		var lookup field.Lookup
-		if s.o.Registry != nil {
-			t, _ := s.o.Broker.Catalog().TopicByID(topic)
-			lookup = s.o.Registry.Lookup(ctx, t.Name+"-value")
-		}
-		j := &judge{by: *by, paths: paths, listed: listed, decoder: field.NewDecoder(field.Format(by.Format), lookup)}
-		j.list = field.ListingOf(keys.Set)
-		return j.judge
-	}, err
+	return func(context.Context) *judge { return c.newJudge(nil, nil) }, err
 }
 
 func parsePaths(texts []string) (paths []field.Path, _ error) {
@@ -129,15 +218,12 @@ func parsePaths(texts []string) (paths []field.Path, _ error) {
 }
 
 // records returns the selection for one partition of a request.
-func (s *Service) records(
-	sel selector, id tiers.PartitionID, keys Keys, listed func([]byte) bool,
-) (*selection.Records, error) {
-	newJudge, err := s.judges(id.Topic, sel.By, keys, listed)
-	out := &selection.Records{NewJudge: newJudge}
+func (s *Service) records(sel selector, index int32, newJudge func(context.Context) *judge) *selection.Records {
+	out := &selection.Records{NewJudge: func(ctx context.Context) selection.Judge { return newJudge(ctx).judge }}
 	if sel.erasesOthers() {
-		out.Survivors = survivorStore{s.o.Sets, fmt.Sprintf("%s%s.%d", setPrefix, sel.ID, id.Index)}
+		out.Survivors = survivorStore{s.o.Sets, fmt.Sprintf("%s%s.%d", setPrefix, sel.ID, index)}
 	}
-	return out, err
+	return out
 }
 
 // topicJudges is judges for records whose partition is unknown. They also match the keys whose survivor
@@ -145,17 +231,17 @@ func (s *Service) records(
 func (s *Service) topicJudges(
 	ctx context.Context, topic tiers.TopicID, sel selector, keys Keys,
 ) (func(context.Context) selection.Judge, error) {
-	newJudge, err := s.judges(topic, sel.By, keys, keys.match)
-	if err != nil || !sel.erasesOthers() {
-		return newJudge, err
+	newJudge, err := s.judges(topic, sel.compared(), keys, keys.match)
+	var stored []dataset.Info
+	if err == nil && sel.erasesOthers() {
+		stored, err = s.o.Sets.List(ctx, setPrefix+sel.ID+".")
 	}
-	stored, err := s.o.Sets.List(ctx, setPrefix+sel.ID+".")
 	sets := make([]selection.KeySet, len(stored))
 	for i := 0; i < len(stored) && err == nil; i++ {
 		sets[i], err = survivorStore{s.o.Sets, stored[i].ID}.Load(ctx)
 	}
 	return func(ctx context.Context) selection.Judge {
-		judge := newJudge(ctx)
+		judge := newJudge(ctx).judge
 		return func(r *batch.Record) (selection.Verdict, error) {
 			if slices.ContainsFunc(sets, func(set selection.KeySet) bool { return set.Has(r.Key) }) {
 				return selection.Matches, nil

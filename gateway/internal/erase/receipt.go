@@ -1,20 +1,18 @@
 package erase
 
-// The counts of a request, and the receipt of a group.
+// The counts of a part, and the receipt of a request.
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/selection"
 )
 
 // addRemoved counts the records that one attempt has removed from a partition.
-func (r *request) addRemoved(index int32, t selection.Tally) {
+func (r *part) addRemoved(index int32, t selection.Tally) {
 	st := &r.Status
 	p := &st.Partitions[index]
 	p.Records, st.Records = p.Records+t.Matched, st.Records+t.Matched
@@ -22,7 +20,7 @@ func (r *request) addRemoved(index int32, t selection.Tally) {
 }
 
 // setUndecodable replaces the undecodable records of a partition, which every attempt counts anew.
-func (r *request) setUndecodable(index int32, t selection.Tally) {
+func (r *part) setUndecodable(index int32, t selection.Tally) {
 	st := &r.Status
 	at, found := slices.BinarySearchFunc(st.Undecodable, index, func(u client.EraseUndecodable, index int32) int {
 		return cmp.Compare(u.Partition, index)
@@ -40,41 +38,27 @@ func (r *request) setUndecodable(index int32, t selection.Tally) {
 	st.Undecodable = slices.Insert(st.Undecodable, at, u)
 }
 
-func (r *request) undecodable() (records int64) {
-	for _, u := range r.Status.Undecodable {
-		records += u.Records
-	}
-	return records
-}
-
-// conclude gives a request that has finished its last state.
-func (r *request) conclude(now time.Time, acceptUndecodable bool) {
-	st := &r.Status
-	st.State, st.EndedAt, st.Waiting, st.Blocked, r.Bounds = client.EraseComplete, now.UTC(), nil, nil, nil
-	n := r.undecodable()
-	if n == 0 {
-		return
-	}
-	records := human.Count(n, "record")
-	st.Remaining = append(st.Remaining, fmt.Sprintf("%s of %s that could not be decoded", records, st.Topic))
-	if !acceptUndecodable {
-		st.State, st.Blocked = client.EraseIncomplete, []string{records + " could not be decoded, and may match"}
-	}
+// conclude gives a part its last state.
+func (r *part) conclude(now time.Time, acceptUndecodable bool) {
+	st, end := &r.Status, outcomeOf(r.Status, acceptUndecodable)
+	st.State, st.Blocked, st.Remaining = end.state, end.reasons, append(st.Remaining, end.remaining...)
+	st.EndedAt, st.Waiting, r.Bounds = now.UTC(), nil, nil
 }
 
 // receipt sums up the parts.
-func (g *group) receipt() client.EraseReceipt {
+func (g *request) receipt() client.EraseReceipt {
 	first := g.parts[0].Status
 	out := client.EraseReceipt{
 		ID: g.ID, State: g.state(), RequestedBy: g.RequestedBy, RequestedAt: g.RequestedAt, EndedAt: g.EndedAt,
 		Keys: first.Keys, Prefix: first.Prefix, AcceptUndecodable: g.AcceptUndecodable, UnmatchedKeys: g.UnmatchedKeys,
-		Waiting: []string{}, Blocked: []string{}, Remaining: []string{},
+		Waiting: []string{}, Blocked: []string{}, Remaining: []string{}, Searched: true,
 	}
 	for _, r := range g.parts {
 		st := shown(r)
 		out.Topics, out.Interrupted = append(out.Topics, st), out.Interrupted || st.Interrupted
 		out.Records, out.OtherRecords = out.Records+st.Records, out.OtherRecords+st.OtherRecords
-		out.Undecodable += r.undecodable()
+		out.Undecodable += undecodable(st)
+		out.Searched = out.Searched && st.Searched
 		out.Remaining = appendNew(out.Remaining, "", st.Remaining)
 		if !r.cleaned() {
 			out.Waiting = appendNew(out.Waiting, "topic "+st.Topic+": ", st.Waiting)
@@ -104,9 +88,9 @@ func appendNew(to []string, label string, texts []string) []string {
 }
 
 // state returns the state of the part that is furthest behind, or else the common result of all parts.
-func (g *group) state() string {
+func (g *request) state() string {
 	some := func(state string) bool {
-		return slices.ContainsFunc(g.parts, func(r *request) bool { return r.Status.State == state })
+		return slices.ContainsFunc(g.parts, func(r *part) bool { return r.Status.State == state })
 	}
 	for _, state := range []string{client.EraseDryRun, client.EraseRewriting, client.EraseCleaning} {
 		if some(state) {

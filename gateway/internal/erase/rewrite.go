@@ -21,9 +21,9 @@ import (
 // rewritesAtOnce is how many partitions a request gives to one leader. Its cleaner may run fewer.
 const rewritesAtOnce = 4
 
-// rewrite runs the first stage on the partitions that need it, and reports whether all have had it.
-func (j *job) rewrite(ctx context.Context, t control.Topic) bool {
-	r, st := j.request, &j.request.Status
+// rewrite runs the first stage on the partitions that need it.
+func (j *job) rewrite(ctx context.Context, t control.Topic) result {
+	r, st := j.part, &j.part.Status
 	byLeader := map[tiers.NodeID][]target{}
 	for i, x := range r.targets(t) {
 		if !st.Partitions[i].Rewritten {
@@ -34,7 +34,7 @@ func (j *job) rewrite(ctx context.Context, t control.Topic) bool {
 		st.Interrupted, r.Writing = st.Interrupted || r.Writing, true
 		if !j.log.note(j.enter(ctx, client.EraseRewriting)) {
 			r.Writing = false
-			return false
+			return unfinished
 		}
 	}
 	var leaders sync.WaitGroup
@@ -44,7 +44,9 @@ func (j *job) rewrite(ctx context.Context, t control.Topic) bool {
 			calls.SetLimit(rewritesAtOnce)
 			for _, x := range targets {
 				calls.Go(func() error {
-					j.rewritePartition(ctx, partitionOf(t)(x), x)
+					if tp := partitionOf(t)(x); j.log.note(j.searchPartition(ctx, tp)) {
+						j.rewritePartition(ctx, tp, x)
+					}
 					return nil
 				})
 			}
@@ -54,35 +56,57 @@ func (j *job) rewrite(ctx context.Context, t control.Topic) bool {
 	leaders.Wait()
 	r.Writing = false
 	if slices.ContainsFunc(st.Partitions, func(p client.ErasePartition) bool { return !p.Rewritten }) {
-		return false
+		return unfinished
 	}
-	return j.log.note(j.enter(ctx, client.EraseCleaning))
+	return j.log.result(j.enter(ctx, client.EraseCleaning))
+}
+
+// searchPartition searches a partition unless that is done. The findings are stored before the rewrite,
+// which removes the records that show whose a tombstone is.
+func (j *job) searchPartition(ctx context.Context, tp tiers.TopicPartition) error {
+	if j.part.Search == nil || j.part.Status.Partitions[tp.Partition].Searched {
+		return nil
+	}
+	defer j.log.doing(fmt.Sprintf("%s/%d: searching the records that stay", tp.Topic, tp.Partition))()
+	var found surveyed
+	err := j.o.Broker.OnLeader(ctx, tp, func(leader tiers.NodeID) (err error) {
+		call := j.part.surveyCall(false)
+		call.Node, call.Partitions = leader, []int32{tp.Partition}
+		found, err = j.survey.Call(ctx, leader, call)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer j.lock()()
+	j.part.addSurveyed(tp.Partition, found)
+	return j.store(ctx)
 }
 
 // rewritePartition follows a partition from leader to leader, and stores the result.
 func (j *job) rewritePartition(ctx context.Context, tp tiers.TopicPartition, x target) {
-	var removed selection.Tally
+	var erased selection.Tally
 	var last rewritten
 	var uncounted bool
 	err := j.o.Broker.OnLeader(ctx, tp, func(leader tiers.NodeID) error {
 		x := x
 		x.Node = leader
 		defer j.log.watch(func(ctx context.Context) string { return j.describeRewrite(ctx, tp, x) })()
-		result, err := j.calls.rewrite.Call(ctx, leader, x)
-		last, removed.Matched, removed.Others = result, removed.Matched+result.Records, removed.Others+result.Tally.Others
-		uncounted = uncounted || !result.Counted && mayHaveRewritten(err)
+		got, err := j.calls.rewrite.Call(ctx, leader, x)
+		last, erased.Matched, erased.Others = got, erased.Matched+got.Records, erased.Others+got.Tally.Others
+		uncounted = uncounted || !got.Counted && mayHaveRewritten(err)
 		return err
 	})
 	defer j.lock()()
-	st := &j.request.Status
+	st := &j.part.Status
 	p := &st.Partitions[tp.Partition]
-	j.request.addRemoved(tp.Partition, removed)
+	j.part.addRemoved(tp.Partition, erased)
 	p.Rewritten, st.Interrupted = j.log.note(err), st.Interrupted || uncounted
 	if p.Rewritten {
-		j.request.Bounds[tp.Partition].RewrittenBelow = last.End
-		j.request.setUndecodable(tp.Partition, last.Tally)
+		j.part.Bounds[tp.Partition].RewrittenBelow = last.End
+		j.part.setUndecodable(tp.Partition, last.Tally)
 	}
-	if p.Rewritten || removed.Matched+removed.Others > 0 {
+	if p.Rewritten || erased.Matched+erased.Others > 0 {
 		j.log.note(j.store(ctx))
 	}
 }

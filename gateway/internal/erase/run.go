@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -54,12 +55,12 @@ func (s *Service) Run(ctx context.Context) {
 				jobs.Go(run)
 			}
 		}
-		for _, r := range all.requests {
+		for _, r := range all.parts {
 			id := r.Selector.ID
-			start(id, !r.done(), func() { (&job{Service: s, turn: make(chan struct{}, 1)}).run(ctx, id, rounds) })
+			start(id, !r.cleaned(), func() { (&job{Service: s, turn: make(chan struct{}, 1)}).run(ctx, id, rounds) })
 		}
-		for _, g := range all.groups {
-			start(g.ID, !g.ended() && g.cleaned(), func() { s.runGroup(ctx, g) })
+		for _, g := range all.requests {
+			start(g.ID, !g.ended() && g.cleaned(), func() { s.runFinish(ctx, g) })
 		}
 		if err == nil && time.Since(tidied) > tidyEvery && s.tidy(ctx, all) == nil {
 			tidied = time.Now()
@@ -70,10 +71,7 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// done reports whether a request needs no job. The group finishes a part.
-func (r *request) done() bool { return r.ended() || r.Selector.Group != "" && r.cleaned() }
-
-// run repeats rounds until the stored request is done.
+// run repeats rounds until the stored part is cleaned.
 func (j *job) run(ctx context.Context, id string, rounds *semaphore.Weighted) {
 	retry := pause.Doubling(firstDelay, lastDelay)
 	for j.round(ctx, id, rounds) {
@@ -81,7 +79,7 @@ func (j *job) run(ctx context.Context, id string, rounds *semaphore.Weighted) {
 			return
 		}
 	}
-	_, _ = j.wakeUp(ctx, struct{}{}) // it may have been the last part of a group
+	_, _ = j.wakeUp(ctx, struct{}{}) // it may have been the last part of its request
 }
 
 // tidy deletes the oldest ended requests, and what interrupted calls have left behind.
@@ -89,77 +87,80 @@ func (s *Service) tidy(ctx context.Context, all stored) error {
 	sets, err := s.o.Sets.List(ctx, setPrefix)
 	for _, set := range sets {
 		owner, _, _ := strings.Cut(strings.TrimPrefix(set.ID, setPrefix), ".")
-		needed := slices.ContainsFunc(all.requests, func(r *request) bool { return r.Status.ID == owner && !r.ended() })
+		needed := slices.ContainsFunc(all.parts, func(r *part) bool { return r.Status.ID == owner && !r.ended() })
 		if !needed && time.Since(set.StoredAt) > tidyEvery {
 			err = errors.Join(err, s.o.Sets.Delete(ctx, set.ID))
 		}
 	}
-	groups, requests := all.obsolete(time.Now())
+	requests, parts := all.obsolete(time.Now())
 	remove := func([]byte) ([]byte, error) { return nil, nil }
-	for _, id := range groups {
+	for _, id := range requests {
 		if failed := s.o.Documents.Update(ctx, groupKind, id, remove); failed != nil {
 			return errors.Join(err, failed) // a group must not outlast its parts
 		}
 	}
-	for _, r := range requests {
+	for _, r := range parts {
 		err = errors.Join(err, s.o.Documents.Update(ctx, documentKind, r.Selector.ID, remove))
 	}
 	return err
 }
 
 // obsolete returns the documents to delete.
-func (all stored) obsolete(now time.Time) (groups []string, requests []*request) {
+func (all stored) obsolete(now time.Time) (requests []string, parts []*part) {
 	newer := 0
-	for _, r := range slices.Backward(all.requests) {
+	for _, r := range slices.Backward(all.parts) {
 		if r.Selector.Group != "" {
 			continue
 		}
 		newer++
 		if newer > keptRequests && r.ended() {
-			requests = append(requests, r)
+			parts = append(parts, r)
 		}
 	}
 	newer = 0
-	for _, g := range slices.Backward(all.groups) {
+	for _, g := range slices.Backward(all.requests) {
+		if g.single {
+			continue
+		}
 		newer += g.Parts
 		if newer > keptParts && g.ended() {
-			groups, requests = append(groups, g.ID), append(requests, g.parts...)
+			requests, parts = append(requests, g.ID), append(parts, g.parts...)
 		}
 	}
 	for _, r := range all.unowned {
 		if r.ended() || now.Sub(r.Status.RequestedAt) > tidyEvery {
-			requests = append(requests, r)
+			parts = append(parts, r)
 		}
 	}
-	return groups, requests
+	return requests, parts
 }
 
-// job is an unfinished request, with what this process has learned about it.
+// job is an unfinished part, with what this process has learned about it.
 type job struct {
 	*Service
-	request *request
+	part *part
 
 	objectsGone map[int32]bool // by partition
 	walSearched bool
 	walObjects  []string // that held a matching record, and may still exist
 	log         roundLog
 
-	turn  chan struct{} // guards shown, the writes of the request, and request while partitions are rewritten
+	turn  chan struct{} // guards shown, the writes of the part, and part while partitions are rewritten
 	shown reasons       // of the stored status
 }
 
-// round takes a request as far as it can go now, and stores why it can go no further. It begins with
+// round takes a part as far as it can go now, and stores why it can go no further. It begins with
 // the stored state, so that a failed write has no effect. It reports whether another round is needed.
 func (j *job) round(ctx context.Context, id string, rounds *semaphore.Weighted) (again bool) {
 	d, err := j.o.Documents.Store.Document(ctx, documentKind, id)
 	if err != nil {
 		return true
 	}
-	j.request = new(request)
-	if json.Unmarshal(d.Body, j.request) != nil || j.request.done() {
+	j.part = new(part)
+	if json.Unmarshal(d.Body, j.part) != nil || j.part.cleaned() {
 		return false
 	}
-	st := &j.request.Status
+	st := &j.part.Status
 	before := reasons{st.Waiting, st.Blocked}
 	j.shown = before
 	j.log.begin()
@@ -172,7 +173,7 @@ func (j *job) round(ctx context.Context, id string, rounds *semaphore.Weighted) 
 		rounds.Release(1)
 	}
 	stopReporting()
-	if j.log.note(err) && j.request.done() || ctx.Err() != nil {
+	if j.log.note(err) && j.part.cleaned() || ctx.Err() != nil {
 		return false
 	}
 	_, offline := j.nodes()
@@ -181,7 +182,7 @@ func (j *job) round(ctx context.Context, id string, rounds *semaphore.Weighted) 
 		j.o.Log.Warn("erase request is blocked",
 			"topic", st.Topic, "request", id, "reasons", strings.Join(now.blocked, "; "))
 	}
-	if j.request.done() { // the last state was not stored, and the next round reads the previous one
+	if j.part.cleaned() { // the last state was not stored, and the next round reads the previous one
 		err = j.show(ctx, id, now)
 	} else {
 		j.shown = now
@@ -194,14 +195,11 @@ func (j *job) round(ctx context.Context, id string, rounds *semaphore.Weighted) 
 }
 
 func (j *job) advance(ctx context.Context) error {
-	r, b := j.request, j.o.Broker
-	switch r.Status.State {
-	case client.ErasePreparing:
+	r, b := j.part, j.o.Broker
+	if r.Status.State == client.ErasePreparing {
 		if err := j.awaitKeys(ctx); err != nil || r.ended() {
 			return err
 		}
-	case client.EraseFinishing:
-		return j.finish(ctx)
 	}
 	t, ok := b.Catalog().TopicByID(r.TopicID)
 	if !ok || len(t.Partitions) < len(r.Bounds) { // another node may have just created them
@@ -209,7 +207,7 @@ func (j *job) advance(ctx context.Context) error {
 			return err
 		}
 		if t, ok = b.Catalog().TopicByID(r.TopicID); !ok || len(t.Partitions) < len(r.Bounds) {
-			return j.end(ctx, r, "the topic was deleted, which deletes its records")
+			return j.abandon(ctx, r, "the topic was deleted, which deletes its records")
 		}
 	}
 	if err := j.check(t); err != nil {
@@ -217,32 +215,51 @@ func (j *job) advance(ctx context.Context) error {
 	}
 	loaded := j.log.doing("loading the keys")
 	keys, err := j.load(ctx, r.Selector)
+	if err == nil && !r.Status.Searched {
+		_, err = j.loadVariants(ctx, r.Selector, r.Search)
+	}
 	loaded()
 	if errors.Is(err, dataset.ErrNotFound) || tiers.KindOf(err) == tiers.CorruptMessage {
-		return j.end(ctx, r, "its stored keys are missing or corrupt; submit the request again")
+		return j.abandon(ctx, r, "its stored keys are missing or corrupt; submit the request again")
 	}
 	if err != nil {
 		return err
 	}
 	j.log.forgetFailure() // the bucket works, and other failures show at once
-	if !j.rewrite(ctx, t) {
-		return nil
+	return j.runSteps(ctx, t, keys)
+}
+
+// runSteps removes the copies in the order that results.next decides.
+func (j *job) runSteps(ctx context.Context, t control.Topic, keys Keys) error {
+	var done results
+	var online, offline []tiers.NodeID
+	for {
+		switch next := done.next(len(offline)); next {
+		case rewriteLog:
+			done[next] = j.rewrite(ctx, t)
+			if now, ok := j.o.Broker.Catalog().TopicByID(t.ID); ok { // the leaders may have changed meanwhile
+				t = now
+			}
+			online, offline = j.nodes()
+		case removeFiles:
+			done[next] = j.dropAllFiles(ctx, t, online)
+		case removeObjects:
+			done[next] = j.dropAllObjects(ctx, t)
+		case removeWAL:
+			done[next] = j.log.result(j.dropWALObjects(ctx, t, keys, online))
+		case clearCaches:
+			done[next] = j.dropAllCaches(ctx, online)
+		case retryLater:
+			return nil
+		case finishPart:
+			return j.enter(ctx, client.EraseFinishing)
+		}
 	}
-	if now, ok := b.Catalog().TopicByID(r.TopicID); ok { // the leaders may have changed meanwhile
-		t = now
-	}
-	if !j.clean(ctx, t, keys) {
-		return nil
-	}
-	if err := j.enter(ctx, client.EraseFinishing); err != nil {
-		return err
-	}
-	return j.finish(ctx)
 }
 
 // awaitKeys resolves a request of release 0.3.0, which records it before it stores the keys.
 func (j *job) awaitKeys(ctx context.Context) error {
-	r := j.request
+	r := j.part
 	_, err := j.o.Sets.Stat(ctx, setPrefix+r.Selector.ID)
 	switch deadline := r.Status.RequestedAt.Add(abandonAfter); {
 	case err == nil:
@@ -253,21 +270,10 @@ func (j *job) awaitKeys(ctx context.Context) error {
 		return waiting("the keys are not stored yet; if the command that made the request has failed, "+
 			"repeat it, and this request will be abandoned at %s", deadline.Format(time.RFC3339))
 	}
-	return j.end(ctx, r, "the node that received it failed before it had stored the keys")
+	return j.abandon(ctx, r, "the node that received it failed before it had stored the keys")
 }
 
 const finishing = "recording the result in a metadata snapshot, and deleting the keys"
-
-func (j *job) finish(ctx context.Context) error {
-	if j.request.done() {
-		return nil
-	}
-	defer j.log.doing(finishing)()
-	if err := j.o.Broker.Snapshot(ctx); err != nil {
-		return err
-	}
-	return j.end(ctx, j.request, "")
-}
 
 func (j *job) nodes() (online, offline []tiers.NodeID) {
 	b := j.o.Broker

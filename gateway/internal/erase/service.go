@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -76,12 +75,7 @@ type Keys struct {
 	Set *dataset.Set
 	// PrefixLength, if positive, means that Set has a key prefix of this length instead of keys.
 	PrefixLength int
-	// Order, if not nil, asks which keys have records. It has the index in Set of each key as submitted.
-	Order []uint32
 }
-
-// Prefix selects the keys that begin with a prefix, which must not be empty.
-func Prefix(prefix []byte) Keys { return Keys{Set: dataset.Of(prefix), PrefixLength: len(prefix)} }
 
 func (k Keys) match(key []byte) bool {
 	_, ok := k.index(key)
@@ -107,21 +101,28 @@ type selector struct {
 	By    *client.EraseBy `json:"by,omitempty"`
 }
 
+// compared returns what is compared with the list.
+func (sel selector) compared() client.EraseBy { return *cmp.Or(sel.By, &client.EraseBy{Key: true}) }
+
+// listID returns the ID of the data set that has the list.
+func (sel selector) listID() string { return setPrefix + cmp.Or(sel.Group, sel.ID) }
+
 // erasesOthers reports whether a matching survivor takes its key's other records with it.
 func (sel selector) erasesOthers() bool { return sel.By != nil && sel.By.Compacted }
 
 func (s *Service) load(ctx context.Context, sel selector) (Keys, error) {
-	set, err := s.o.Sets.Load(ctx, setPrefix+cmp.Or(sel.Group, sel.ID))
+	set, err := s.o.Sets.Load(ctx, sel.listID())
 	return Keys{Set: set, PrefixLength: sel.PrefixLength}, err
 }
 
-// request is the document of an erase request (docs/internals/format/erase-requests.md).
-type request struct {
+// part is the document of one topic of a request (docs/internals/format/erase-requests.md).
+type part struct {
 	Selector selector      `json:"selector"`
 	TopicID  tiers.TopicID `json:"topic_id"`
 	Bounds   []bound       `json:"bounds,omitempty"`  // by partition; removed when the request ends
 	Writing  bool          `json:"writing,omitempty"` // records may have been removed that Status does not count
 	Status   client.Erase  `json:"status"`
+	Search   *searchPlan   `json:"search,omitempty"` // nil: the records that stay are not searched
 }
 
 type bound struct {
@@ -130,25 +131,13 @@ type bound struct {
 	RewrittenBelow tiers.Offset `json:"rewritten_below"`
 }
 
-func (r *request) ended() bool { return r.Status.Ended() }
+func (r *part) ended() bool { return r.Status.Ended() }
 
-// cleaned reports whether the request has nothing left to remove.
-func (r *request) cleaned() bool { return r.ended() || r.Status.State == client.EraseFinishing }
+// cleaned reports whether the part has nothing left to remove, and needs no job.
+func (r *part) cleaned() bool { return r.ended() || r.Status.State == client.EraseFinishing }
 
 func newID(now time.Time) string {
 	return now.UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
-}
-
-func newRequest(t control.Topic, keys Keys, now time.Time) *request {
-	id := newID(now)
-	r := &request{Selector: selector{ID: id, PrefixLength: keys.PrefixLength}, TopicID: t.ID, Status: client.Erase{
-		ID: id, Topic: t.Name, State: client.EraseRewriting, RequestedAt: now.UTC(),
-		Keys: keys.Set.Len(), Prefix: keys.PrefixLength > 0,
-	}}
-	for _, p := range t.Partitions {
-		r.Status.Partitions = append(r.Status.Partitions, client.ErasePartition{Partition: p.Index})
-	}
-	return r
 }
 
 // setting returns the effective value of a topic setting.
@@ -177,74 +166,24 @@ func (s *Service) check(t control.Topic) error {
 	return s.o.Broker.Format().Check(format.RecordPolicies)
 }
 
-// Count returns what Start would erase now, and changes no record.
-func (s *Service) Count(ctx context.Context, t control.Topic, keys Keys) (_ client.Erase, err error) {
-	if err := s.check(t); err != nil {
-		return client.Erase{}, err
-	}
-	r := newRequest(t, keys, s.o.Broker.Now())
-	// The leaders load the set from the store. If this node fails, Run deletes it.
-	defer func() { err = cmp.Or(err, s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID)) }()
-	if err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set); err != nil {
-		return client.Erase{}, err
-	}
-	var found findings
-	if s.canSurvey(keys) {
-		found, err = s.surveyKeys(ctx, t, r.Selector, keys)
-	} else {
-		var errs []error
-		found.records, errs = onLeaders(ctx, s, t, r, s.calls.count)
-		err = cmp.Or(errs...)
-	}
-	for i, n := range found.records {
-		r.Status.Partitions[i].Records, r.Status.Records = n, r.Status.Records+n
-	}
-	r.Status.ID, r.Status.State = "", client.EraseDryRun
-	return found.addTo(shown(r)), err
-}
-
 // onLeaders calls m, which must change nothing, for every partition of t.
 func onLeaders[Out any](
-	ctx context.Context, s *Service, t control.Topic, r *request, m mesh.Method[target, Out],
+	ctx context.Context, s *Service, t control.Topic, r *part, m mesh.Method[target, Out],
 ) ([]Out, []error) {
 	return broker.OnLeaders(ctx, s.o.Broker, broker.ThroughFailover, m, r.targets(t), partitionOf(t))
 }
 
-// Start records a request for the records that t has now. The request is in the bucket when it returns.
-func (s *Service) Start(ctx context.Context, t control.Topic, keys Keys) (client.Erase, error) {
-	if err := s.check(t); err != nil {
-		return client.Erase{}, err
-	}
-	r := newRequest(t, keys, s.o.Broker.Now())
-	if err := s.bind(ctx, t, r); err != nil {
-		return client.Erase{}, err
-	}
-	if err := s.o.Broker.Format().Require(ctx, format.RecordPolicies); err != nil {
-		return client.Erase{}, err
-	}
-	found, err := s.prepare(ctx, t, r, keys)
-	if err != nil {
-		_ = s.o.Sets.Delete(context.WithoutCancel(ctx), setPrefix+r.Selector.ID) // Run deletes them otherwise
-		return client.Erase{}, tiers.E(tiers.KindOf(err), op, t.Name, "nothing was erased: %w", err)
-	}
-	if err := s.save(ctx, r); err != nil { // the write may still take effect, so the keys stay
-		return client.Erase{}, err
-	}
-	defer s.wakeController(ctx)
-	if err := s.publish(ctx, r.Status.ID); err != nil {
-		return client.Erase{}, err
-	}
-	return found.addTo(shown(r)), nil
-}
-
-// bind limits a request to the records that t has now.
-func (s *Service) bind(ctx context.Context, t control.Topic, r *request) error {
+// bind limits a part to the records that t has now.
+func (s *Service) bind(ctx context.Context, t control.Topic, r *part) error {
 	bounds, errs := onLeaders(ctx, s, t, r, s.calls.bound)
 	if err := cmp.Or(errs...); err != nil {
 		return tiers.E(tiers.Other, op, t.Name,
 			"nothing was erased, because a partition has no working leader; see `strandline cluster status`: %w", err)
 	}
-	for _, b := range bounds {
+	for i, b := range bounds {
+		if r.Selector.Group != "" {
+			r.Status.Partitions[i].EndOffset = new(int64(b.End))
+		}
 		r.Bounds = append(r.Bounds, bound{EraseBound: b})
 	}
 	return nil
@@ -259,24 +198,6 @@ func (s *Service) publish(ctx context.Context, id string) error {
 	return nil
 }
 
-// prepare stores the keys of a new request, and finds those without records if keys.Order asks for it.
-// The request is recorded afterwards, so it never waits for a node that has failed. If this one fails
-// meanwhile, Run deletes the keys.
-func (s *Service) prepare(ctx context.Context, t control.Topic, r *request, keys Keys) (findings, error) {
-	err := s.o.Sets.Put(ctx, setPrefix+r.Selector.ID, keys.Set)
-	if err != nil || keys.Order == nil || !s.canSurvey(keys) {
-		return findings{}, err
-	}
-	found, err := s.surveyKeys(ctx, t, r.Selector, keys)
-	if err != nil {
-		return found, fmt.Errorf("counting the records failed: %w", err)
-	}
-	if s.o.Broker.Format().Level() >= format.UnmatchedKeys {
-		r.Status.UnmatchedKeys = found.unmatched
-	}
-	return found, nil
-}
-
 func (s *Service) wakeController(ctx context.Context) {
 	node := s.o.Broker.Node().ID
 	if m := s.o.Broker.Cluster(); m != nil {
@@ -289,14 +210,14 @@ func (s *Service) wakeController(ctx context.Context) {
 func (s *Service) List(ctx context.Context, topic string) ([]client.Erase, error) {
 	all, err := s.read(ctx)
 	out := []client.Erase{}
-	for _, r := range all.requests {
+	for _, r := range all.parts {
 		if r.Status.Topic != topic {
 			continue
 		}
 		st := shown(r)
-		i := slices.IndexFunc(all.groups, func(g *group) bool { return g.ID == r.Selector.Group })
-		if i >= 0 && r.done() && !r.ended() { // the obstacle is in another topic, or concerns all
-			receipt := all.groups[i].receipt()
+		i := slices.IndexFunc(all.requests, func(g *request) bool { return g.ID == r.Selector.Group })
+		if i >= 0 && r.cleaned() && !r.ended() { // the obstacle is in another topic, or concerns all
+			receipt := all.requests[i].receipt()
 			st.Waiting, st.Blocked = append(st.Waiting, receipt.Waiting...), receipt.Blocked
 		}
 		if st.State == client.EraseIncomplete { // clients of release 0.3.0 would wait for it to end
@@ -307,10 +228,13 @@ func (s *Service) List(ctx context.Context, topic string) ([]client.Erase, error
 	return out, err
 }
 
-// shown returns the status of a request, with empty lists in place of null.
-func shown(r *request) client.Erase {
+// shown returns the status of a part, with empty lists in place of null.
+func shown(r *part) client.Erase {
 	out := r.Status
-	if r.done() && !r.ended() {
+	if out.State == client.EraseFinishing && len(out.Waiting) == 0 {
+		out.Waiting = []string{finishing}
+	}
+	if out.State == client.EraseFinishing && r.Selector.Group != "" {
 		out.Waiting, out.Blocked = []string{"waiting for the request to finish in all of its topics"}, nil
 	}
 	for _, list := range []*[]string{&out.Waiting, &out.Blocked, &out.Remaining} {
@@ -319,33 +243,33 @@ func shown(r *request) client.Erase {
 	return out
 }
 
-func (s *Service) requests(ctx context.Context) ([]*request, error) {
+func (s *Service) parts(ctx context.Context) ([]*part, error) {
 	documents, err := s.o.Documents.Store.Documents(ctx, documentKind)
-	all := make([]*request, len(documents))
+	all := make([]*part, len(documents))
 	for i, d := range documents {
 		if err := json.Unmarshal(d.Body, &all[i]); err != nil {
 			return nil, tiers.E(tiers.StorageFailed, "read erase request", d.Key, "%w", err)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b *request) int { return a.Status.RequestedAt.Compare(b.Status.RequestedAt) })
+	slices.SortStableFunc(all, func(a, b *part) int { return a.Status.RequestedAt.Compare(b.Status.RequestedAt) })
 	return all, err
 }
 
-// save stores a request. One that is done stays so, even if a former controller still works on it.
-func (s *Service) save(ctx context.Context, r *request) error {
+// save stores a part. One that is cleaned stays so, even if a former controller still works on it.
+func (s *Service) save(ctx context.Context, r *part) error {
 	return s.o.Documents.Update(ctx, documentKind, r.Selector.ID, func(body []byte) ([]byte, error) {
-		var stored request
-		if json.Unmarshal(body, &stored) == nil && stored.done() {
+		var stored part
+		if json.Unmarshal(body, &stored) == nil && stored.cleaned() {
 			return nil, tiers.E(tiers.InvalidRequest, op, r.Status.Topic, "request %s has ended", r.Status.ID)
 		}
 		return json.Marshal(r)
 	})
 }
 
-// edit changes a stored request, unless it has ended.
-func (s *Service) edit(ctx context.Context, id string, change func(*request)) error {
+// edit changes a stored part, unless it has ended.
+func (s *Service) edit(ctx context.Context, id string, change func(*part)) error {
 	return s.o.Documents.Update(ctx, documentKind, id, func(body []byte) ([]byte, error) {
-		var r request
+		var r part
 		if json.Unmarshal(body, &r) != nil || r.ended() {
 			return body, nil //nolint:nilerr // it was deleted after it had ended
 		}
@@ -354,21 +278,21 @@ func (s *Service) edit(ctx context.Context, id string, change func(*request)) er
 	})
 }
 
-// end deletes the keys of a request, unless they are those of a group, and stores its last state. A
-// reason abandons it.
-func (s *Service) end(ctx context.Context, r *request, reason string) error {
-	if err := s.o.Sets.Delete(ctx, setPrefix+r.Selector.ID); err != nil {
+// abandon ends a part that cannot continue. The list of a group stays for its other parts.
+func (s *Service) abandon(ctx context.Context, r *part, reason string) error {
+	if err := s.deleteList(ctx, r.Selector.ID); err != nil {
 		return err
 	}
-	st := &r.Status
 	r.conclude(s.o.Broker.Now(), false)
-	if reason != "" {
-		st.State, st.Blocked = client.EraseAbandoned, []string{reason}
-	}
+	r.Status.State, r.Status.Blocked = client.EraseAbandoned, []string{reason}
 	if err := s.save(ctx, r); err != nil {
 		return err
 	}
-	s.o.Log.Info("erase request ended", "topic", st.Topic, "request", st.ID,
-		"state", st.State, "records", st.Records, "reason", reason)
+	s.logEnd(r, client.EraseAbandoned, reason)
 	return nil
+}
+
+func (s *Service) logEnd(r *part, state, reason string) {
+	s.o.Log.Info("erase request ended", "topic", r.Status.Topic, "request", r.Status.ID,
+		"state", state, "records", r.Status.Records, "reason", reason)
 }

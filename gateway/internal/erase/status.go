@@ -87,11 +87,14 @@ func (l *roundLog) note(err error) (done bool) {
 	return false
 }
 
-// noted reports whether a step of the round is unfinished, and whether one needs an operator.
-func (l *roundLog) noted() (unfinished, blocked bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.waiting)+len(l.failed) > 0, len(l.blocked) > 0
+// result notes the errors of a step, and returns the worst of their results.
+func (l *roundLog) result(errs ...error) result {
+	worst := removed
+	for _, err := range errs {
+		l.note(err)
+		worst = max(worst, resultOf(err))
+	}
+	return worst
 }
 
 // doing shows a step in the status until done is called.
@@ -193,19 +196,19 @@ func (j *job) report(ctx context.Context, id string) (stop func()) {
 func (j *job) show(ctx context.Context, id string, now reasons) error {
 	defer j.lock()()
 	j.shown = now
-	return j.edit(ctx, id, func(r *request) { r.Status.Waiting, r.Status.Blocked = now.waiting, now.blocked })
+	return j.edit(ctx, id, func(r *part) { r.Status.Waiting, r.Status.Blocked = now.waiting, now.blocked })
 }
 
 // store saves the request with the reasons that are shown. The caller must hold the lock.
 func (j *job) store(ctx context.Context) error {
-	j.request.Status.Waiting, j.request.Status.Blocked = j.shown.waiting, j.shown.blocked
-	return j.save(ctx, j.request)
+	j.part.Status.Waiting, j.part.Status.Blocked = j.shown.waiting, j.shown.blocked
+	return j.save(ctx, j.part)
 }
 
 // enter stores the request in a state. The reasons of another state no longer apply.
 func (j *job) enter(ctx context.Context, state string) error {
 	defer j.lock()()
-	if st := &j.request.Status; st.State != state {
+	if st := &j.part.Status; st.State != state {
 		st.State, j.shown = state, reasons{}
 	}
 	return j.store(ctx)

@@ -39,7 +39,7 @@ func partitionOf(t control.Topic) func(target) tiers.TopicPartition {
 }
 
 // targets returns the partitions of a request, each with its leader.
-func (r *request) targets(t control.Topic) []target {
+func (r *part) targets(t control.Topic) []target {
 	out := make([]target, len(r.Status.Partitions))
 	for i := range out {
 		id := tiers.PartitionID{Topic: t.ID, Index: int32(i)}
@@ -133,10 +133,11 @@ func withKeys[Out any](
 		if err != nil {
 			return out, err
 		}
-		records, err := s.records(t.Selector, t.Partition, keys, keys.match)
+		newJudge, err := s.judges(t.Partition.Topic, t.Selector.compared(), keys, keys.match)
 		if err != nil {
 			return out, err
 		}
+		records := s.records(t.Selector, t.Partition.Index, newJudge)
 		return step(ctx, o, t, partition.Erased{EraseBound: t.Bound, Records: records})
 	})
 }

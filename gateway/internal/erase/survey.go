@@ -1,11 +1,12 @@
 package erase
 
-// A survey finds out which keys have records. It is a pass of its own before the request, because a
-// rewrite that a crash interrupts would leave no trace of the keys that it had found.
+// A survey finds out which keys have records, and searches the other records. It is a pass of its own
+// before the rewrite, which would leave no trace of what it had found if a crash interrupted it.
 
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"math/bits"
 	"slices"
@@ -13,7 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/selection"
@@ -26,6 +27,24 @@ func newBitmap(size int) bitmap    { return make(bitmap, (size+7)/8) }
 func (b bitmap) add(i uint32)      { b[i/8] |= 1 << (i % 8) }
 func (b bitmap) has(i uint32) bool { return b[i/8]>>(i%8)&1 == 1 }
 
+func (b bitmap) count() (n int) {
+	for _, eight := range b {
+		n += bits.OnesCount8(eight)
+	}
+	return n
+}
+
+// inOrder returns the positions in order whose numbers b has.
+func (b bitmap) inOrder(order []uint32) bitmap {
+	out := newBitmap(len(order))
+	for position, index := range order {
+		if b.has(index) {
+			out.add(uint32(position))
+		}
+	}
+	return out
+}
+
 // surveyCall addresses the partitions that one node leads, so that they share a bitmap.
 type surveyCall struct {
 	Selector   selector
@@ -33,50 +52,34 @@ type surveyCall struct {
 	Topic      tiers.TopicID
 	Partitions []int32
 	Others     bool // also count the other records of the keys whose survivor matches
+
+	Search     *searchPlan `json:",omitempty"`
+	Exhaustive bool        `json:",omitempty"` // the search samples nothing
 }
 
 // surveyed is the result of a surveyCall, also of one that failed.
 type surveyed struct {
 	Tallies map[int32]selection.Tally // of the partitions that were read to their end
 	Matched bitmap                    // by dataset.Set.Index
+
+	Findings map[int32][]client.EraseFinding `json:",omitempty"` // has every partition that was searched
 }
 
-// findings is the result for a topic. Without a survey, it has no more than records.
-type findings struct {
-	records   []int64 // by partition
-	unmatched *int
-	matches   bitmap // by position in Keys.Order
+func newSurveyed(matched bitmap) surveyed {
+	return surveyed{map[int32]selection.Tally{}, matched, map[int32][]client.EraseFinding{}}
 }
 
-func (f findings) addTo(e client.Erase) client.Erase {
-	e.UnmatchedKeys, e.Matches = f.unmatched, f.matches
-	return e
-}
-
-func (s *Service) canSurvey(keys Keys) bool {
-	return keys.PrefixLength == 0 && s.o.Broker.Format().Check(format.UnmatchedKeys) == nil
-}
-
-// surveyKeys surveys the topic of a request that is no part of a group.
-func (s *Service) surveyKeys(ctx context.Context, t control.Topic, sel selector, keys Keys) (findings, error) {
-	matched := newBitmap(keys.Set.Len())
-	tallies, err := s.surveyTopic(ctx, t, sel, matched, false)
-	if err != nil {
-		return findings{}, err
-	}
-	f := newFindings(keys, matched)
-	for i := range int32(len(tallies)) {
-		f.records = append(f.records, tallies[i].Matched)
-	}
-	return f, nil
+// surveyCall returns a call without a node and partitions.
+func (r *part) surveyCall(dryRun bool) surveyCall {
+	return surveyCall{Selector: r.Selector, Topic: r.TopicID, Others: dryRun, Search: r.Search, Exhaustive: dryRun}
 }
 
 // surveyTopic has the leaders read the partitions of t, and adds the keys that they find to matched. The
 // keys must be stored.
 func (s *Service) surveyTopic(
-	ctx context.Context, t control.Topic, sel selector, matched bitmap, others bool,
-) (map[int32]selection.Tally, error) {
-	tallies := map[int32]selection.Tally{}
+	ctx context.Context, t control.Topic, call surveyCall, matched bitmap,
+) (surveyed, error) {
+	all := newSurveyed(matched)
 	partitions := broker.PartitionsOf(t)
 	errs := s.o.Broker.FollowLeaders(ctx, broker.ThroughFailover, partitions, func(pending []int) []error {
 		byLeader := map[tiers.NodeID][]int32{}
@@ -85,18 +88,19 @@ func (s *Service) surveyTopic(
 			byLeader[leader] = append(byLeader[leader], int32(i))
 		}
 		var calls []surveyCall
-		for node, indexes := range byLeader {
-			calls = append(calls, surveyCall{sel, node, t.ID, indexes, others})
+		for call.Node, call.Partitions = range byLeader {
+			calls = append(calls, call)
 		}
 		results, failures := s.survey.Scatter(ctx, calls, func(c surveyCall) tiers.NodeID { return c.Node })
 		errs := make([]error, len(pending))
 		for k, r := range results {
-			maps.Copy(tallies, r.Tallies)
+			maps.Copy(all.Tallies, r.Tallies)
+			maps.Copy(all.Findings, r.Findings)
 			for i := range min(len(matched), len(r.Matched)) {
 				matched[i] |= r.Matched[i]
 			}
 			for _, index := range calls[k].Partitions {
-				if _, counted := tallies[index]; !counted {
+				if _, counted := all.Tallies[index]; !counted {
 					position, _ := slices.BinarySearch(pending, int(index))
 					errs[position] = failures[k]
 				}
@@ -104,21 +108,10 @@ func (s *Service) surveyTopic(
 		}
 		return errs
 	})
-	return tallies, cmp.Or(errs...)
-}
-
-func newFindings(keys Keys, matched bitmap) findings {
-	f := findings{unmatched: new(keys.Set.Len())}
-	for _, b := range matched {
-		*f.unmatched -= bits.OnesCount8(b)
+	if err := cmp.Or(errs...); err != nil {
+		return all, fmt.Errorf("counting the records of %s failed: %w", t.Name, err)
 	}
-	f.matches = newBitmap(len(keys.Order))
-	for position, index := range keys.Order {
-		if matched.has(index) {
-			f.matches.add(uint32(position))
-		}
-	}
-	return f
+	return all, nil
 }
 
 // surveyPartitions runs on a leader. It stops at the first partition that fails.
@@ -127,7 +120,11 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 	if err != nil {
 		return surveyed{}, err
 	}
-	out := surveyed{map[int32]selection.Tally{}, newBitmap(keys.Set.Len())}
+	variants, err := s.loadVariants(ctx, c.Selector, c.Search)
+	if err != nil {
+		return surveyed{}, err
+	}
+	out := newSurveyed(newBitmap(keys.Set.Len()))
 	match := func(key []byte) bool {
 		index, ok := keys.index(key)
 		if ok {
@@ -135,24 +132,54 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 		}
 		return ok
 	}
+	newJudge, err := s.judges(c.Topic, c.Selector.compared(), keys, match)
+	if err != nil {
+		return out, err
+	}
 	for _, index := range c.Partitions {
-		o, err := s.o.Broker.OwnerByID(c.Topic, index)
+		tally, findings, err := s.surveyPartition(ctx, c, index, newJudge(ctx), variants)
+		// The records of a finding may go with their key's survivor. That takes two more reads, and is rare.
+		if err == nil && !c.Others && c.Selector.erasesOthers() && slices.ContainsFunc(findings, client.EraseFinding.Open) {
+			exact := c
+			exact.Others = true
+			tally, findings, err = s.surveyPartition(ctx, exact, index, newJudge(ctx), variants)
+		}
 		if err != nil {
-			return out, err
-		}
-		records, err := s.records(c.Selector, o.Identity().ID, keys, match)
-		if err != nil {
-			return out, err
-		}
-		var tally selection.Tally
-		records.Report = func(t selection.Tally) { tally = t }
-		if !c.Others {
-			records.Survivors = nil
-		}
-		if _, err := o.CountErased(ctx, partition.Erased{Records: records}); err != nil {
 			return out, err
 		}
 		out.Tallies[index] = tally
+		if c.Search != nil {
+			out.Findings[index] = findings
+		}
 	}
 	return out, nil
+}
+
+func (s *Service) surveyPartition(
+	ctx context.Context, c surveyCall, index int32, j *judge, variants *dataset.Set,
+) (tally selection.Tally, findings []client.EraseFinding, _ error) {
+	o, err := s.o.Broker.OwnerByID(c.Topic, index)
+	if err != nil {
+		return tally, nil, err
+	}
+	records := s.records(c.Selector, index, func(context.Context) *judge { return j })
+	records.Report = func(t selection.Tally) { tally = t }
+	if !c.Others {
+		records.Survivors = nil
+	}
+	if c.Search != nil {
+		search := newSearcher(j, *c.Search, variants, c.Exhaustive)
+		records.Observe = search.observe
+		records.Report = func(t selection.Tally) { tally, findings = t, search.result() }
+	}
+	_, err = o.CountErased(ctx, partition.Erased{Records: records})
+	return tally, findings, err
+}
+
+// loadVariants returns the other readings of a list, or nil if the search, which may be nil, has none.
+func (s *Service) loadVariants(ctx context.Context, sel selector, search *searchPlan) (set *dataset.Set, err error) {
+	if search != nil && search.Variants {
+		set, err = s.o.Sets.Load(ctx, sel.listID()+variantsSuffix)
+	}
+	return set, err
 }

@@ -45,9 +45,7 @@ func choose(targets []client.EraseTarget, topics []string) (map[string]choice, e
 	}
 	chosen, chosenBy := map[string]choice{}, map[string]int{}
 	for _, t := range targets {
-		selected := slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
-			return name != t.Topic && (!t.Prefix || !strings.HasPrefix(name, t.Topic))
-		})
+		selected := selectTopics(t, topics)
 		if err := checkTarget(t, len(selected)); err != nil {
 			return nil, err
 		}
@@ -58,8 +56,8 @@ func choose(targets []client.EraseTarget, topics []string) (map[string]choice, e
 			if precedence(t) == chosenBy[name] {
 				chosen[name] = choice{with(chosen[name].by, t), !t.Prefix}
 			}
-			if by := chosen[name].by; len(by.Fields)+len(by.Headers) > maxCompared {
-				return nil, invalid("a request can compare at most %d fields and headers of a topic", maxCompared)
+			if by := chosen[name].by; len(by.Fields)+len(by.Headers)+len(by.KeyReadings) > maxCompared {
+				return nil, invalid("a request can compare at most %d fields, headers and key formats of a topic", maxCompared)
 			}
 		}
 	}
@@ -67,6 +65,12 @@ func choose(targets []client.EraseTarget, topics []string) (map[string]choice, e
 		return nil, invalid("the request covers %d topics, and at most %d are allowed", len(chosen), maxTopics)
 	}
 	return chosen, nil
+}
+
+func selectTopics(t client.EraseTarget, topics []string) []string {
+	return slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
+		return name != t.Topic && (!t.Prefix || !strings.HasPrefix(name, t.Topic))
+	})
 }
 
 func checkTarget(t client.EraseTarget, selected int) error {
@@ -78,7 +82,7 @@ func checkTarget(t client.EraseTarget, selected int) error {
 		return tiers.E(tiers.UnknownTopicOrPartition, "find topics", t.Topic+"*", "no topic begins with this prefix")
 	case selected == 0:
 		return tiers.E(tiers.UnknownTopicOrPartition, "find topic", t.Topic, "there is no such topic")
-	case len(t.Field)+len(t.Header) > maxName:
+	case len(t.Field)+len(t.Header)+len(t.Key) > maxName:
 		return invalid("a path or a header name can have at most %d bytes", maxName)
 	case t.Field != "":
 		_, err := parsePaths([]string{t.Field})
@@ -89,6 +93,8 @@ func checkTarget(t client.EraseTarget, selected int) error {
 
 func with(by client.EraseBy, t client.EraseTarget) client.EraseBy {
 	switch {
+	case t.Key != "":
+		by.KeyReadings = appendNew(by.KeyReadings, "", []string{t.Key})
 	case t.Field == "" && t.Header == "":
 		by.Key = true
 	case t.Field != "" && !slices.Contains(by.Fields, t.Field):
@@ -100,18 +106,19 @@ func with(by client.EraseBy, t client.EraseTarget) client.EraseBy {
 }
 
 // pin completes a choice with the settings of its topic, and checks that a request can start there.
-func (s *Service) pin(t control.Topic, c choice, keys Keys) (*client.EraseBy, error) {
+func (s *Service) pin(t control.Topic, c choice, list List) (*client.EraseBy, error) {
 	by := c.by
+	by.IgnoreCase = list.IgnoreCase
+	if list.PrefixLength > 0 && !slices.Equal(placesOf(by), []string{wholeKey}) {
+		return nil, invalid("a key prefix is compared only with keys; use a list for a field, a header or a key format")
+	}
 	if len(by.Fields)+len(by.Headers) > 0 {
-		if keys.PrefixLength > 0 {
-			return nil, invalid("a key prefix is compared only with keys; use a list for a field or a header")
-		}
 		by.Compacted = strings.Contains(s.setting(t, "cleanup.policy"), "compact")
 	}
 	if len(by.Fields) > 0 {
 		by.Format = s.setting(t, "strandline.value.format")
 	}
-	if _, err := s.judges(t.ID, &by, keys, nil); err != nil {
+	if _, err := s.judges(t.ID, by, list.Keys, nil); err != nil {
 		return nil, fmt.Errorf("%s %s: %w", op, t.Name, err)
 	}
 	return &by, s.check(t)

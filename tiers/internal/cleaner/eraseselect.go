@@ -240,9 +240,13 @@ func (p *Pass) CountErased(ctx context.Context, e Erased) (matched int64, _ erro
 	}
 	decoder := batch.NewDecoder(p.Rules.MaxBatchBytes)
 	err := p.Reader.EachBatch(ctx, v.LogStart, v.HighWatermark, read.ReadUncommitted, func(b batch.Batch) error {
-		return eachData(decoder, b, func(rec *batch.Record) (err error) {
-			if rec.Offset >= v.LogStart {
-				_, err = x.selects(rec, v.LogStart, &x.tally)
+		return eachData(decoder, b, func(rec *batch.Record) error {
+			if rec.Offset < v.LogStart {
+				return nil
+			}
+			selected, err := x.selects(rec, v.LogStart, &x.tally)
+			if err == nil && x.Observe != nil {
+				return x.Observe(rec, selected)
 			}
 			return err
 		})

@@ -15,8 +15,7 @@ import (
 )
 
 const (
-	// separators are those that spreadsheets and databases export.
-	separators = ",;\t|"
+	separators = human.ColumnSeparators
 	// maxTitleLines is how many lines may precede the header row.
 	maxTitleLines = 20
 )

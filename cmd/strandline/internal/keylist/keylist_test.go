@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/policies"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // describe reads a file, and returns its keys with their line numbers or the error.
@@ -80,7 +82,7 @@ func TestReadings(t *testing.T) {
 		`"=""007""",x`:   `["=\"007\"" "007"]`,
 		`"{""id"":7}",x`: `["{\"id\":7}"]`,
 	} {
-		if got := fmt.Sprintf("%q", cellReadings([]byte(line))); got != want {
+		if got := fmt.Sprintf("%q", human.FirstCells([]byte(line))); got != want {
 			t.Errorf("%s: got %s, want %s", line, got, want)
 		}
 	}

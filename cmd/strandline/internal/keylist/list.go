@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 	"sort"
 
 	"github.com/strandline-io/strandline/gateway/human"
@@ -51,6 +52,11 @@ type file struct {
 
 // Len returns the number of keys.
 func (l *List) Len() int { return len(l.lines) }
+
+// IsCells reports whether every key is a cell of a table with several columns, and so is not a row itself.
+func (l *List) IsCells() bool {
+	return !slices.ContainsFunc(l.files, func(f file) bool { return !f.table })
+}
 
 // Read appends the keys of a file, which must have at least one.
 func (l *List) Read(name string, r io.Reader, f Format) error {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"iter"
 	"slices"
-	"strings"
 
 	"golang.org/x/text/unicode/norm"
 
@@ -88,7 +87,7 @@ func (l *List) lookup() func(key []byte) bool {
 // FirstWithOtherReading returns the position of the first key of a text list that has quotes or columns.
 func (l *List) FirstWithOtherReading() (position int, ok bool) {
 	for position, line := range l.all() {
-		if !l.fileOf(position).table && len(cellReadings(line)) > 0 {
+		if !l.fileOf(position).table && len(human.FirstCells(line)) > 0 {
 			return position, true
 		}
 	}
@@ -108,7 +107,7 @@ func (l *List) Decomposed(position int) bool {
 
 func (l *List) readings(position int, line []byte) (keys [][]byte) {
 	if !l.fileOf(position).table {
-		keys = cellReadings(line)
+		keys = human.FirstCells(line)
 	}
 	if composed := norm.NFC.Bytes(line); !bytes.Equal(composed, line) && isKey(composed) {
 		keys = append(keys, composed)
@@ -120,53 +119,4 @@ func isKey(text []byte) bool {
 	keyOf, _ := human.KeyDecoder("text")
 	_, err := keyOf(text)
 	return err == nil && len(text) > 0
-}
-
-// cellReadings returns the valid keys, other than the line itself, that a line of a table could stand for.
-func cellReadings(line []byte) (keys [][]byte) {
-	if !bytes.ContainsAny(line, separators+`"'“`) {
-		return nil
-	}
-	add := func(key []byte) {
-		key = bytes.TrimSpace(key)
-		known := slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
-		if isKey(key) && !known && !bytes.Equal(key, line) {
-			keys = append(keys, key)
-		}
-	}
-	if cell, ok := unquoteFirst(line); ok {
-		add(cell)
-		if formula, ok := unquoteFirst(cell); ok && cell[0] == '=' {
-			add(formula)
-		}
-		return keys
-	}
-	for _, separator := range []byte(separators) {
-		if cell, _, ok := bytes.Cut(line, []byte{separator}); ok {
-			add(cell)
-		}
-	}
-	if line[0] == '\'' { // marks a number as text in a spreadsheet
-		add(line[1:])
-	}
-	return keys
-}
-
-// unquoteFirst returns the content of a line's first cell, if it is quoted. Spreadsheets write ="007" to keep zeros.
-func unquoteFirst(line []byte) (cell []byte, ok bool) {
-	for _, q := range [][2]string{{`"`, `"`}, {`="`, `"`}, {`'`, `'`}, {"“", "”"}} {
-		rest, quoted := bytes.CutPrefix(line, []byte(q[0]))
-		for closing := []byte(q[1]); quoted; {
-			var text []byte
-			if text, rest, quoted = bytes.Cut(rest, closing); !quoted {
-				return nil, false
-			}
-			cell = append(cell, text...)
-			if after := bytes.TrimSpace(rest); len(after) == 0 || strings.IndexByte(separators, after[0]) >= 0 {
-				return cell, true
-			}
-			cell, rest = append(cell, closing...), bytes.TrimPrefix(rest, closing) // a quote within the cell is doubled
-		}
-	}
-	return nil, false
 }

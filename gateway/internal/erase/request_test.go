@@ -41,10 +41,10 @@ func TestChoose(t *testing.T) {
 	}
 }
 
-func groupOf(endedAt time.Time, states ...string) *group {
-	g := &group{Parts: len(states), EndedAt: endedAt}
+func requestOf(endedAt time.Time, states ...string) *request {
+	g := &request{Parts: len(states), EndedAt: endedAt}
 	for _, state := range states {
-		g.parts = append(g.parts, &request{Selector: selector{Group: "g"}, Status: client.Erase{State: state}})
+		g.parts = append(g.parts, &part{Selector: selector{Group: "g"}, Status: client.Erase{State: state}})
 	}
 	return g
 }
@@ -63,7 +63,7 @@ func TestGroupIsCompleteOnlyIfEveryPartIs(t *testing.T) {
 		{"complete abandoned", true, "incomplete"},
 		{"abandoned abandoned", true, "abandoned"},
 	} {
-		g := groupOf(time.Time{}, strings.Fields(c.parts)...)
+		g := requestOf(time.Time{}, strings.Fields(c.parts)...)
 		if c.ended {
 			g.EndedAt = time.Now()
 		}
@@ -77,15 +77,15 @@ func TestOnlyOldEndedDocumentsAreObsolete(t *testing.T) {
 	now := time.Now()
 	var all stored
 	for i := range 2 + keptParts/maxTopics {
-		g := groupOf(now, slices.Repeat([]string{client.EraseComplete}, maxTopics)...)
-		g.ID, all.groups, all.requests = fmt.Sprint(i), append(all.groups, g), append(all.requests, g.parts...)
+		g := requestOf(now, slices.Repeat([]string{client.EraseComplete}, maxTopics)...)
+		g.ID, all.requests, all.parts = fmt.Sprint(i), append(all.requests, g), append(all.parts, g.parts...)
 	}
-	all.groups[0].EndedAt = time.Time{}
-	starting := &request{Status: client.Erase{RequestedAt: now.Add(-time.Hour)}}
-	interrupted := &request{Status: client.Erase{RequestedAt: now.Add(-2 * tidyEvery)}}
-	all.unowned = []*request{starting, interrupted}
-	groups, requests := all.obsolete(now)
-	if !slices.Equal(groups, []string{"1"}) || !slices.Equal(requests, append(all.groups[1].parts, interrupted)) {
-		t.Errorf("the groups %v and %d requests", groups, len(requests))
+	all.requests[0].EndedAt = time.Time{}
+	starting := &part{Status: client.Erase{RequestedAt: now.Add(-time.Hour)}}
+	interrupted := &part{Status: client.Erase{RequestedAt: now.Add(-2 * tidyEvery)}}
+	all.unowned = []*part{starting, interrupted}
+	requests, parts := all.obsolete(now)
+	if !slices.Equal(requests, []string{"1"}) || !slices.Equal(parts, append(all.requests[1].parts, interrupted)) {
+		t.Errorf("the groups %v and %d requests", requests, len(parts))
 	}
 }

@@ -1,0 +1,287 @@
+package erase
+
+// The search for listed identifiers in the records that a request leaves. It only counts (ERASE-S1).
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"unicode"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/plugins/field"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/selection"
+)
+
+const (
+	// Outside a dry run, the values that can only cause a warning are sampled after the first ones.
+	unsampledValues = 1000
+	sampleEvery     = 64
+
+	// maxErasedKeys limits searcher.erasedKeys. Beyond it, every tombstone with a listed key counts.
+	maxErasedKeys = 1 << 18
+)
+
+// searchPlan is the stored part of a search.
+type searchPlan struct {
+	Text      bool     `json:"text,omitempty"`      // the list is text
+	Variants  bool     `json:"variants,omitempty"`  // its other readings are stored
+	Dismissed []string `json:"dismissed,omitempty"` // places, or "" for all
+}
+
+// sighting is a listed identifier, or something like one, in the current record.
+type sighting struct {
+	kind, place string
+	text        []byte // normalized
+}
+
+// searcher examines the records of one partition, each right after its judge has compared it.
+type searcher struct {
+	*judge
+	plan       searchPlan
+	variants   *dataset.Set // may be nil
+	exhaustive bool
+
+	findings   []client.EraseFinding
+	erasedKeys map[selection.KeyHash]bool // that hold the identifier by which one of their records matched
+	sampled    int
+	outage     bool  // of the registry, which is not asked again for a warning
+	opaqueKeys int64 // binary keys in no known format
+	textKeys   bool  // some key does not begin with a zero byte
+
+	sightings []sighting
+	path      []pathStep
+}
+
+func newSearcher(j *judge, plan searchPlan, variants *dataset.Set, exhaustive bool) *searcher {
+	return &searcher{
+		judge: j, plan: plan, variants: variants, exhaustive: exhaustive, erasedKeys: map[selection.KeyHash]bool{},
+	}
+}
+
+// resembles reports whether text is listed, exactly or nearly.
+func (s *searcher) resembles(text []byte) bool { return s.list.Has(text) || s.isNear(text) }
+
+func (s *searcher) isNear(text []byte) bool {
+	if !s.plan.Text {
+		return false
+	}
+	plain := normalize(text)
+	return !bytes.Equal(plain, text) && s.list.Has(plain) || s.variants != nil && s.variants.Contains(plain)
+}
+
+// see notes a place once for each record.
+func (s *searcher) see(kind, place string, text []byte) {
+	if len(s.sightings) <= maxFindings && !slices.ContainsFunc(s.sightings, func(x sighting) bool {
+		return x.place == place
+	}) {
+		s.sightings = append(s.sightings, sighting{kind, place, normalize(text)})
+	}
+}
+
+// observe implements selection.Records.Observe.
+func (s *searcher) observe(r *batch.Record, erased bool) error {
+	s.sightings = s.sightings[:0]
+	s.textKeys = s.textKeys || len(r.Key) > 0 && (r.Key[0] != 0 || erased)
+	byField := len(s.by.Fields)+len(s.by.Headers) > 0
+	if erased && byField {
+		return s.rememberKey(r)
+	}
+	if erased {
+		return nil
+	}
+	identified := false // by more than the bytes of its key, which may have any format
+	for _, c := range s.compared {
+		identified = identified || c.place != wholeKey
+		if s.isNear(c.text) {
+			s.see(client.FindingNear, c.place, c.text)
+		}
+	}
+	if err := errors.Join(s.searchKey(r), s.searchContent(r)); err != nil {
+		return err
+	}
+	for _, x := range s.sightings {
+		counts := len(s.compared) == 0
+		switch {
+		case x.kind == client.FindingNear:
+			counts = true
+		case x.kind == client.FindingKey && byField && r.Value == nil && !s.by.Key:
+			counts = !identified && (len(s.erasedKeys) == maxErasedKeys || s.erasedKeys[selection.HashKey(r.Key)])
+		case x.kind == client.FindingKey:
+			counts = !identified
+		}
+		s.count(x, counts)
+	}
+	return nil
+}
+
+func (s *searcher) count(x sighting, counts bool) {
+	f := client.EraseFinding{Kind: x.kind, Place: x.place, Others: 1, OnlyNumbers: field.IsNumeral(x.text)}
+	if counts {
+		f.Records, f.Others = 1, 0
+	}
+	s.findings = addFinding(s.findings, f)
+}
+
+// rememberKey notes the key of a matching record if it names the same customer, as its tombstone then does.
+func (s *searcher) rememberKey(r *batch.Record) error {
+	err := s.searchKey(r)
+	for _, x := range s.sightings {
+		same := func(c comparison) bool { return bytes.Equal(normalize(c.text), x.text) }
+		if len(s.erasedKeys) < maxErasedKeys && slices.ContainsFunc(s.compared, same) {
+			s.erasedKeys[selection.HashKey(r.Key)] = true
+		}
+	}
+	return err
+}
+
+// result returns the findings of the partition.
+func (s *searcher) result() []client.EraseFinding {
+	if s.opaqueKeys == 0 || s.textKeys || !s.plan.Text || !slices.Equal(placesOf(s.by), []string{wholeKey}) {
+		return s.findings
+	}
+	opaque := client.EraseFinding{Kind: client.FindingBinary, Place: wholeKey, Records: s.opaqueKeys}
+	return addFinding(s.findings, opaque)
+}
+
+// searchKey tries every reading of the key.
+func (s *searcher) searchKey(r *batch.Record) error {
+	understood := len(r.Key) == 0
+	for _, f := range framings() {
+		inner := f.inner(r.Key)
+		if len(inner) == 0 {
+			continue
+		}
+		// The timestamp of a join looks like a schema ID, so a key that is understood is not decoded again.
+		known, err := s.searchInner(f, inner, !understood)
+		if err != nil {
+			return err
+		}
+		understood = understood || known
+	}
+	if !understood {
+		s.opaqueKeys++
+	}
+	return nil
+}
+
+// searchInner reports whether a key, without its framing, is in a known format.
+func (s *searcher) searchInner(f framing, key []byte, decode bool) (known bool, _ error) {
+	for _, format := range keyFormats() {
+		reading, text := keyReading{framing: f, format: format}, format.scalar(key)
+		whole := format == textKey && f == unframed
+		switch {
+		case text == nil, whole && s.by.Key, format == uuidKey && len(key) == len(text), !s.resembles(text):
+		case whole:
+			s.see(client.FindingKey, wholeKey, text)
+		default:
+			s.see(client.FindingKey, keyPlace+reading.String(), text)
+		}
+		if !format.hasFields() || !decode || field.IsNumeral(key) {
+			continue
+		}
+		v, fits, err := format.decode(s.keys, key, s.headers)
+		if errors.Is(err, field.ErrUnavailable) {
+			return false, err
+		}
+		if fits && err == nil {
+			s.walk(v, &keyReading{framing: f, format: format})
+			return true, nil
+		}
+	}
+	// Without a registry, a large Long cannot be told from a short key with a schema ID.
+	isLong := len(key) == 8 && (s.hasRegistry || bytes.HasPrefix(key, []byte{0, 0, 0, 0, 0}))
+	return key[0] != 0 || len(key) == 4 || isLong, nil
+}
+
+// searchContent examines the headers and the value.
+func (s *searcher) searchContent(r *batch.Record) error {
+	if len(s.compared) > 0 && !s.exhaustive {
+		s.sampled++
+		if s.sampled > unsampledValues && s.sampled%sampleEvery != 0 {
+			return nil
+		}
+	}
+	for _, h := range r.Headers {
+		switch {
+		case !s.resembles(h.Value):
+		case s.mayIdentify([]byte(h.Key)):
+			s.see(client.FindingElsewhere, otherPlaces, h.Value)
+		default:
+			s.see(client.FindingHeader, headerPlace+h.Key, h.Value)
+		}
+	}
+	value := s.value
+	if len(s.paths) == 0 && len(r.Value) > 0 && (!s.outage || len(s.compared) == 0) {
+		var err error
+		value, err = s.values.Decode(r.Value, s.headers)
+		s.outage = errors.Is(err, field.ErrUnavailable)
+		if s.outage && len(s.compared) == 0 {
+			return err
+		}
+	}
+	if value != (field.Value{}) {
+		s.walk(value, nil)
+	}
+	return nil
+}
+
+// pathStep leads to the field that is being examined.
+type pathStep struct {
+	name   []byte
+	parent field.Value
+}
+
+// walk examines a field of the value, or of the key under a reading.
+func (s *searcher) walk(v field.Value, key *keyReading) {
+	if v.Width() == 0 || v.IsLogical() {
+		list := field.Listing{Spelling: field.AsBytes, Has: s.list.Has}
+		if s.plan.Text {
+			list.Spelling = field.AsText
+		}
+		if text, err := list.Identifier(v); err == nil && s.resembles(text) {
+			s.seeField(text, key)
+		}
+		return
+	}
+	for name, child := range v.Children() {
+		if v.IsEnvelope() && string(name) == "schema" {
+			continue
+		}
+		if len(name) > 0 && !v.HasFixedNames() && s.resembles(name) {
+			s.see(client.FindingElsewhere, otherPlaces, name)
+		}
+		s.path = append(s.path, pathStep{name, v})
+		s.walk(child, key)
+		s.path = s.path[:len(s.path)-1]
+	}
+}
+
+// seeField notes the current path, with [*] for positions and for names that are data (ERASE-S2).
+func (s *searcher) seeField(text []byte, key *keyReading) {
+	path := make(field.Path, len(s.path))
+	for i, step := range s.path {
+		path[i] = field.Step{Name: string(step.name), Index: field.ByName}
+		if p := step.parent; p.Kind() == field.List || p.IsMap() || !p.HasFixedNames() && s.mayIdentify(step.name) {
+			path[i] = field.Step{Index: field.Every}
+		}
+	}
+	switch name := path.String(); {
+	case len(name) > maxName, name == "" && key == nil:
+		s.see(client.FindingElsewhere, otherPlaces, text)
+	case key != nil:
+		s.see(client.FindingKey, keyPlace+keyReading{key.framing, key.format, path}.String(), text)
+	default:
+		s.see(client.FindingField, fieldPlace+name, text)
+	}
+}
+
+// mayIdentify reports whether a name that no schema declares could be or contain somebody's identifier.
+func (s *searcher) mayIdentify(name []byte) bool {
+	words := bytes.FieldsFunc(name, func(c rune) bool { return c == '_' || c == '-' || c == '.' || c == ' ' })
+	return len(name) > maxName || s.resembles(name) || slices.ContainsFunc(words, func(word []byte) bool {
+		return s.resembles(word) || bytes.ContainsFunc(word, func(c rune) bool { return !unicode.IsLetter(c) })
+	})
+}
