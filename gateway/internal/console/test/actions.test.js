@@ -1,7 +1,7 @@
 // Changes a node through the console in Chromium, and checks the results through the API.
 
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { after, test } from "node:test";
 import { button, link, opener, region, see, seeAfterRefresh, violations } from "./page.js";
@@ -146,6 +146,36 @@ test("a record policy is uploaded, tried, activated and rolled back, and a key i
   await finish(page, "Erase", "people");
   await until(async () => (await values("people")).join() === "redacted,last");
   await see(region(page, "Erase requests"), "2 keys");
+});
+
+test("a customer is erased from several topics after a dry run, and the receipt is downloaded", async (t) => {
+  const rows = {
+    "db.orders": [{ after: { c: 42 } }, { before: { c: 42 } }, { after: { c: 7 } }],
+    "db.items": [{ n: 42 }],
+  };
+  for (const [name, all] of Object.entries(rows)) {
+    await server.call("topics", { name, configs: { "file.delete.delay.ms": "0" } });
+    await server.call(`topics/${name}/produce`, { records: all.map((row) => ({ value: JSON.stringify(row) })) });
+  }
+  const page = await open(t, "policies", "admin");
+  await button(page, "Erase customers").click();
+  await control(page, "Targets").fill("db.*:field=after.c");
+  await control(page, "Keys").fill("42");
+  await press(page, "Dry run");
+  await see(dialog(page), "db.orders:field=before.c has a listed number");
+  assert.deepEqual(await violations(page), []);
+  await press(page, "Add the suggested targets");
+  await control(page, "Dismissed").fill("db.items:field=n");
+  await press(page, "Dry run");
+  await see(dialog(page), "permanently removes 2 records");
+  await finish(page, "Erase", "erase");
+  await until(async () => (await server.call("erase")).requests[0].ended_at);
+  await page.reload();
+  const [file] = await Promise.all([page.waitForEvent("download"), button(page, "Download").click()]);
+  const receipt = JSON.parse(readFileSync(await file.path(), "utf8"));
+  assert.equal(receipt.state, "complete");
+  assert.deepEqual([receipt], (await server.call("erase")).requests);
+  assert.deepEqual(await values("db.orders"), ['{"after":{"c":7}}']);
 });
 
 test("a dry run and an activation whose pass would fail show that first", async (t) => {

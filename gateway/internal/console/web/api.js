@@ -134,6 +134,8 @@ export const dryRun = (topic, partition, policy) =>
   onDemand.load(`${topicURL(topic)}/partitions/${partition}/policy${query(policy)}`);
 /** @type {(topic: string) => Result<T.Erases>} */
 export const erases = (topic) => live.load(`${topicURL(topic)}/erase`);
+/** @type {() => Result<T.EraseReceipts>} */
+export const receipts = () => live.load("v1/erase");
 /** @type {() => Result<string>} */
 export const metrics = () => live.load("metrics");
 /** @type {() => Result<T.Users>} */

@@ -88,3 +88,10 @@ function patchAttributes(current, next) {
   }
   for (const name of HANDLERS) Object.assign(current, { [name]: next[name] });
 }
+
+/** Offers a file for download. @param {string} name @param {Blob} content */
+export function saveFile(name, content) {
+  const url = URL.createObjectURL(content);
+  h("a", { href: url, download: name }).click();
+  URL.revokeObjectURL(url);
+}

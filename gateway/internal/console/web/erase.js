@@ -8,7 +8,8 @@ import { query } from "./route.js";
 import { table } from "./table.js";
 import { actionCard, badge, failure, notice } from "./widgets.js";
 
-/** @import { Erase } from "./types.js" */
+/** @import { Values } from "./dialog.js" */
+/** @import { Erase, EraseReceipt } from "./types.js" */
 
 /** @param {Erase} e */
 function subject({ prefix, keys, by }) {
@@ -17,23 +18,44 @@ function subject({ prefix, keys, by }) {
   return compared.length > 0 ? `${listed} in ${compared.join(", ")}` : listed;
 }
 
-/** @param {Erase} e */
-const stateBadge = ({ state, incomplete, blocked }) =>
+/** @param {Pick<Erase, "state" | "incomplete" | "blocked">} e */
+export const stateBadge = ({ state, incomplete, blocked }) =>
   badge(incomplete ? "incomplete" : state, state === "complete" ? "good" : blocked.length > 0 ? "bad" : "info");
 
-/** @param {Erase} e */
+/** @param {Erase | EraseReceipt} e */
 const unmatched = (e) =>
   e.unmatched_keys
     ? [`${format.count(e.unmatched_keys, "key")} matched no record; quotes and commas are part of a key`]
     : [];
 
-/** @param {Erase} e */
-const notes = (e) => [
+/** @param {Erase | EraseReceipt} e */
+export const notes = (e) => [
   ...e.blocked,
   ...e.waiting.slice(0, 1),
   ...unmatched(e),
   ...e.remaining.map((place) => `not removed: ${place}`),
 ];
+
+/** Shows what a dry run has found in the records that would stay. @param {Erase[]} topics */
+export function findings(topics) {
+  const all = topics.flatMap((t) => t.findings ?? []).filter((f) => !f.dismissed);
+  const open = all.filter((f) => f.records > 0).map((f) => f.text);
+  const warnings = [...topics.flatMap((t) => t.warnings ?? []), ...all.filter((f) => !f.records).map((f) => f.text)];
+  return [
+    open.length > 0 && [notice("The request would be incomplete, because it leaves these records", "warn"), list(open)],
+    warnings.length > 0 && list(warnings.map((text) => `Warning: ${text}`)),
+  ];
+}
+
+/** Returns the body of a request. @param {Values} values */
+export async function keysOf(values) {
+  const [file, prefix] = [values.file("file"), values.has("prefix")];
+  const text = prefix ? values.raw("keys").replace(/\r?\n$/, "") : values.raw("keys");
+  if (file && (text || prefix)) throw new Error("Enter keys or a prefix, or choose a file, but not both");
+  if (prefix && text.includes("\n")) throw new Error("A key prefix must be one line");
+  // The copy makes sure that the keys that were counted are those that are erased.
+  return new Blob([file ? await file.arrayBuffer() : text], { type: "application/octet-stream" });
+}
 
 /** @param {string} topic */
 export async function eraseCard(topic) {
@@ -66,12 +88,7 @@ function erase(topic) {
       choice("Encoding", "encoding", ["text", "hex", "base64"]),
     ],
     async plan(values, signal) {
-      const [file, prefix] = [values.file("file"), values.has("prefix")];
-      const text = prefix ? values.raw("keys").replace(/\r?\n$/, "") : values.raw("keys");
-      if (file && (text || prefix)) throw new Error("Enter keys or a prefix, or choose a file, but not both");
-      if (prefix && text.includes("\n")) throw new Error("A key prefix must be one line");
-      // The copy makes sure that the keys that were counted are those that are erased.
-      const keys = new Blob([file ? await file.arrayBuffer() : text], { type: "application/octet-stream" });
+      const [keys, prefix] = [await keysOf(values), values.has("prefix")];
       /** @param {string} mode @param {AbortSignal} [cancel] @returns {Promise<Erase>} */
       const send = (mode, cancel) => {
         const params = { [mode]: "true", prefix: `${prefix}`, encoding: values.text("encoding") };
@@ -86,6 +103,7 @@ function erase(topic) {
             ...partitions.map((p) => `${topic}/${p.partition}: ${format.count(p.records, "record")}`),
             ...notes(count),
           ]),
+          findings([count]),
         ],
         confirm: topic,
         apply: () => send("confirm").then(() => "The erase has started, and continues in the background"),

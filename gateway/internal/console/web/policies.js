@@ -6,6 +6,7 @@ import { h } from "./dom.js";
 import { eraseCard } from "./erase.js";
 import * as format from "./format.js";
 import { activatePolicy, dryRunPolicy, rollBack, uploadPolicy } from "./policy-actions.js";
+import { receiptsCard } from "./receipts.js";
 import { href } from "./route.js";
 import { editRules } from "./rules.js";
 import { supersededNotice } from "./settings.js";
@@ -27,7 +28,11 @@ const topicLinks = (topics) =>
   );
 
 export async function policiesPage() {
-  const [{ policies }, journal] = await Promise.all([api.required(api.policies()), journalCard("")]);
+  const [{ policies }, journal, receipts] = await Promise.all([
+    api.required(api.policies()),
+    journalCard(""),
+    receiptsCard(),
+  ]);
   return [
     heading("Policies"),
     actionCard(
@@ -46,6 +51,7 @@ export async function policiesPage() {
         ["Topics", (m) => m.topics.join(), (m) => topicLinks(m.topics)],
       ]),
     ),
+    receipts,
     journal,
   ];
 }

@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import { toast } from "./dialog.js";
-import { h } from "./dom.js";
+import { h, saveFile } from "./dom.js";
 import * as format from "./format.js";
 import { decode, oneLine, payload, valueView } from "./payload.js";
 import { integerParam, param } from "./route.js";
@@ -261,7 +261,6 @@ async function download(topic, { partition, history, record: { offset } }, part,
     request,
   );
   if (records[0]?.offset !== offset || history_gen !== history) throw new Error("The record has been deleted");
-  const url = URL.createObjectURL(new Blob([decode(pick(records[0]) ?? "")], { type: "application/octet-stream" }));
-  h("a", { href: url, download: `${topic}-${partition}-${offset}-${part}.bin` }).click();
-  URL.revokeObjectURL(url);
+  const content = new Blob([decode(pick(records[0]) ?? "")], { type: "application/octet-stream" });
+  saveFile(`${topic}-${partition}-${offset}-${part}.bin`, content);
 }

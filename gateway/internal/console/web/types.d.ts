@@ -416,7 +416,35 @@ export interface Erase {
   interrupted: boolean;
   incomplete?: boolean;
   by?: EraseBy;
+  topic: string;
+  warnings?: string[];
+  findings?: EraseFinding[];
+  suggested?: string[];
   partitions: ErasePartition[];
+  waiting: string[];
+  blocked: string[];
+  remaining: string[];
+}
+export interface EraseFinding {
+  text: string;
+  records: number;
+  dismissed: boolean;
+}
+export interface EraseReceipts {
+  requests: EraseReceipt[];
+}
+export interface EraseReceipt {
+  id: string;
+  state: string;
+  requested_at: string;
+  requested_by: string;
+  keys: number;
+  unmatched_keys?: number;
+  records: number;
+  other_records: number;
+  undecodable: number;
+  interrupted: boolean;
+  topics: Erase[];
   waiting: string[];
   blocked: string[];
   remaining: string[];
