@@ -80,6 +80,7 @@ func (n *Node) openBucket(ctx context.Context) error {
 	if n.c.Bucket == "memory:" {
 		n.d.Log.Warn("the bucket is in memory; uploaded data is lost when the process exits")
 	}
+	n.bucketSetup, _ = b.(remote.SettingsReader)
 	n.gate = remote.NewGate(remote.GateOptions{Limits: n.c.Limits, Registerer: n.d.Registry})
 	b, err := negotiate(ctx, "start", remote.WithGate(b, n.gate), n.d.Log)
 	if err != nil {

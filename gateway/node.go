@@ -82,10 +82,12 @@ type Node struct {
 	c Config
 	d Deps
 
-	disk          *local.Disk
-	space         *diskgate.Gate
-	evictor       *diskcache.Evictor
-	store         control.Store
+	disk        *local.Disk
+	space       *diskgate.Gate
+	evictor     *diskcache.Evictor
+	store       control.Store
+	bucketSetup remote.SettingsReader // nil: the bucket has no settings
+
 	bucket        remote.Bucket   // nil: none
 	gate          *remote.Gate    // nil: no bucket
 	pool          *partition.Pool // nil: Deps.Scheduler runs the jobs

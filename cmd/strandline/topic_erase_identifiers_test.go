@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -9,6 +10,8 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 // firstSchema is the framing of the schema of avroShell.
@@ -72,4 +75,16 @@ func TestServerReportsNearMatchesWithoutTheCommand(t *testing.T) {
 	s.with("ANA").expect(0, "topic erase c --keys-file - --yes --wait --literal", "is complete: erased 0 records")
 	s.with("ANA").expect(0, "topic erase c --keys-file - --yes --wait --ignore-case", "is complete: erased 1 record")
 	s.holds("2:cust-8")
+}
+
+type lockedBucket struct{ remote.Bucket }
+
+func (lockedBucket) Settings(context.Context) (remote.Settings, error) {
+	return remote.Settings{Lock: &remote.ObjectLock{Mode: "COMPLIANCE", Years: 7}}, nil
+}
+
+func TestEraseNamesTheObjectLock(t *testing.T) {
+	s := newShellWith(t, func(_ *gateway.Config, d *gateway.Deps) { d.Bucket = lockedBucket{memory.New()} })
+	s.fill("c", "", keyed("ana", "v"))
+	s.with("ana").expect(0, "topic erase c:key --keys-file - --yes --wait", "7-year period in compliance mode")
 }

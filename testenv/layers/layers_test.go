@@ -161,7 +161,7 @@ var arrows = map[string]string{
 		"gateway/internal/format gateway/internal/mesh gateway/internal/transactions gateway/internal/txnstate",
 	"gateway/internal/erase": "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker " +
 		"gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh " +
-		"plugins tiers/batch plugins/field gateway/internal/registry tiers/selection",
+		"plugins tiers/batch plugins/field gateway/internal/registry tiers/selection tiers/remote",
 	"gateway/internal/search": "tiers tiers/batch tiers/local tiers/partition plugins gateway/admin/client " +
 		"plugins/field gateway/internal/registry plugins/rules",
 	"gateway/internal/console": "",

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 )
@@ -20,6 +21,26 @@ type Settings struct {
 	Versioning string // Enabled, Suspended or empty
 	Rules      []LifecycleRule
 	Unread     map[string]error // read errors, keyed by "versioning" or "lifecycle"
+
+	Lock *ObjectLock // nil if Object Lock is off, or its setting cannot be read
+}
+
+// ObjectLock is the default retention of a bucket with Object Lock. It is zero if there is none.
+type ObjectLock struct {
+	Mode        string // GOVERNANCE or COMPLIANCE
+	Days, Years int
+}
+
+// String describes the effect on deleted objects.
+func (l ObjectLock) String() string {
+	n, unit := l.Days, "day"
+	if l.Years > 0 {
+		n, unit = l.Years, "year"
+	}
+	if n == 0 {
+		return "Object Lock keeps the versions that were given a retention or a legal hold"
+	}
+	return fmt.Sprintf("Object Lock keeps every version for a %d-%s period in %s mode", n, unit, strings.ToLower(l.Mode))
 }
 
 // LifecycleRule holds the relevant fields of a bucket lifecycle rule.

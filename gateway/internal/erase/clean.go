@@ -16,6 +16,18 @@ import (
 // bucketCopies is what a request can never remove from a bucket.
 const bucketCopies = "old versions, replicas and backups of objects, if the object store keeps them"
 
+// lockedCopies names the bucket's Object Lock, if the node may read that setting. bucketCopies covers it otherwise.
+func (s *Service) lockedCopies(ctx context.Context) []string {
+	if s.o.Settings == nil {
+		return nil
+	}
+	settings, err := s.o.Settings.Settings(ctx)
+	if err != nil || settings.Lock == nil {
+		return nil
+	}
+	return []string{"the old versions of the deleted objects: " + settings.Lock.String()}
+}
+
 func (j *job) dropAllCaches(ctx context.Context, online []tiers.NodeID) result {
 	defer j.log.doing("clearing the commit journals and caches of the nodes")()
 	_, errs := j.calls.caches.Scatter(ctx, nodeCalls(online, nil), nodeCall.node)

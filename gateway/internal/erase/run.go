@@ -252,6 +252,7 @@ func (j *job) runSteps(ctx context.Context, t control.Topic, keys Keys) error {
 		case retryLater:
 			return nil
 		case finishPart:
+			j.part.Status.Remaining = append(j.part.Status.Remaining, j.lockedCopies(ctx)...)
 			return j.enter(ctx, client.EraseFinishing)
 		}
 	}

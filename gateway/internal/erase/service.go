@@ -23,6 +23,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 const (
@@ -46,6 +47,7 @@ type Options struct {
 	DataDir   string
 	Disk      *local.Disk
 	Bucket    bool                        // the node has a bucket
+	Settings  remote.SettingsReader       // of the bucket; may be nil
 	Prune     func(context.Context) error // removes deleted segments from the node's caches
 	Registry  *registry.Client            // nil: fields can be read only in JSON
 	Log       hclog.Logger

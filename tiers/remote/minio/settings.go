@@ -21,6 +21,18 @@ func (c *client) Versioning(ctx context.Context) (string, error) {
 	return v.Status, err
 }
 
+func (c *client) ObjectLock(ctx context.Context) (lock remote.ObjectLock, enabled bool, _ error) {
+	state, mode, period, unit, err := c.core.GetObjectLockConfig(ctx, c.cfg.Bucket)
+	switch {
+	case mode == nil || period == nil || unit == nil:
+	case *unit == "YEARS":
+		lock = remote.ObjectLock{Mode: string(*mode), Years: int(*period)}
+	default:
+		lock = remote.ObjectLock{Mode: string(*mode), Days: int(*period)}
+	}
+	return lock, state == "Enabled", err
+}
+
 func (c *client) Lifecycle(ctx context.Context) ([]remote.LifecycleRule, error) {
 	response := &recordingTransport{next: c.transport}
 	core, err := c.connect(response)

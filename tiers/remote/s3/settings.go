@@ -22,6 +22,18 @@ func (c *client) Versioning(ctx context.Context) (string, error) {
 	return string(out.Status), nil
 }
 
+func (c *client) ObjectLock(ctx context.Context) (lock remote.ObjectLock, enabled bool, _ error) {
+	out, err := c.sdk.GetObjectLockConfiguration(ctx, &awss3.GetObjectLockConfigurationInput{Bucket: &c.bucket})
+	if err != nil || out.ObjectLockConfiguration == nil {
+		return lock, false, err
+	}
+	if rule := out.ObjectLockConfiguration.Rule; rule != nil && rule.DefaultRetention != nil {
+		r := rule.DefaultRetention
+		lock = remote.ObjectLock{Mode: string(r.Mode), Days: int(aws.ToInt32(r.Days)), Years: int(aws.ToInt32(r.Years))}
+	}
+	return lock, out.ObjectLockConfiguration.ObjectLockEnabled == types.ObjectLockEnabledEnabled, nil
+}
+
 func (c *client) Lifecycle(ctx context.Context) ([]remote.LifecycleRule, error) {
 	out, err := c.sdk.GetBucketLifecycleConfiguration(ctx, &awss3.GetBucketLifecycleConfigurationInput{Bucket: &c.bucket})
 	if err != nil {

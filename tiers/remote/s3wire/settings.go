@@ -15,6 +15,11 @@ type SettingsClient interface {
 	Lifecycle(ctx context.Context) ([]remote.LifecycleRule, error)
 }
 
+// LockClient is a SettingsClient that can read a bucket's Object Lock configuration.
+type LockClient interface {
+	ObjectLock(ctx context.Context) (lock remote.ObjectLock, enabled bool, _ error)
+}
+
 // codeNoLifecycle is the response of a bucket without rules.
 const codeNoLifecycle = "NoSuchLifecycleConfiguration"
 
@@ -50,6 +55,14 @@ func (b *Bucket) Settings(ctx context.Context) (remote.Settings, error) {
 		done()
 		if ctx.Err() != nil {
 			return out, ctx.Err()
+		}
+	}
+	// Object Lock requires versioning.
+	if c, ok := c.(LockClient); ok && (out.Versioning != "" || out.Unread["versioning"] != nil) {
+		rctx, _, done := b.attempt(ctx, remote.OpSettings, "", 0, 0)
+		defer done()
+		if lock, enabled, err := c.ObjectLock(rctx); err == nil && enabled { // a bucket without one returns an error
+			out.Lock = &lock
 		}
 	}
 	return out, nil

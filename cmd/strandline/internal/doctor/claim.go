@@ -144,6 +144,10 @@ func evaluateSettings(s remote.Settings) Check {
 	if s.Versioning == "Enabled" && !cleaned && s.Unread["lifecycle"] == nil {
 		add(Warn, "versioning is enabled and no rule deletes old versions", "add a lifecycle rule that expires noncurrent versions")
 	}
+	if s.Lock != nil {
+		add(Warn, s.Lock.String(), "erased and expired records stay readable and billed until their lock ends, "+
+			"whatever the lifecycle rules say; use a bucket without Object Lock if you must erase records")
+	}
 	if s.Versioning == "Enabled" {
 		advice = append(advice, versioningAdvice)
 	}

@@ -135,6 +135,7 @@ func TestEvaluateSettings(t *testing.T) {
 		"drops uploads in time": {
 			remote.Settings{Rules: []remote.LifecycleRule{{ID: "r", Enabled: true, AbortAfter: 48 * time.Hour}}, Unread: none}, OK, "",
 		},
+		"locks versions": {remote.Settings{Lock: &remote.ObjectLock{Mode: "COMPLIANCE", Years: 7}}, Warn, "7-year"},
 		"keeps versions": {remote.Settings{Versioning: "Enabled", Unread: none}, Warn, "billed"},
 		"keeps versions for a while": {
 			remote.Settings{Versioning: "Enabled", Rules: []remote.LifecycleRule{{Enabled: true, OldVersions: true}}, Unread: none}, OK, "versioning enabled",
