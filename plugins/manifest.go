@@ -80,8 +80,12 @@ func (m Manifest) ReadsDataSet(k Kind) bool {
 // RecordsMinor is the ABI minor version that added MayReplace, Needs.Newer and Needs.DataSet.
 const RecordsMinor = 2
 
-// SurvivorsMinor is the ABI minor version that added Manifest.DropSuperseded. It is the newest one.
+// SurvivorsMinor is the ABI minor version that added Manifest.DropSuperseded.
 const SurvivorsMinor = 3
+
+// IdentifiersMinor is the ABI minor version from which decimals and binary UUIDs are passed as text. It is
+// the newest one.
+const IdentifiersMinor = 4
 
 // Size limits of a manifest.
 const (
@@ -126,9 +130,9 @@ func (m Manifest) Valid() error {
 		return fmt.Errorf("manifest: kinds is empty; list %q, %q or both", Retention, Compaction)
 	case repeats(m.Kinds):
 		return fmt.Errorf("manifest: kinds %q contain a duplicate", m.Kinds)
-	case m.ABIMinor < 0 || m.ABIMinor > SurvivorsMinor:
+	case m.ABIMinor < 0 || m.ABIMinor > IdentifiersMinor:
 		return fmt.Errorf("manifest: abi_minor %d is not supported; this release supports 0 to %d",
-			m.ABIMinor, SurvivorsMinor)
+			m.ABIMinor, IdentifiersMinor)
 	case len(m.Reasons) > MaxReasons:
 		return fmt.Errorf("manifest: %d reasons are listed; the limit is %d", len(m.Reasons), MaxReasons)
 	case len(m.Metrics) > MaxMetrics:

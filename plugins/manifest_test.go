@@ -43,7 +43,7 @@ func TestInvalidManifests(t *testing.T) {
 		{`["expired"]`, `["Expired"]`, "metric"},
 		{`["expired"]`, `["a","a"]`, "metrics"},
 		{`"needs":{`, `"abi_minor":3,"drop_superseded":true,"needs":{"newer":true,`, "remove drop_superseded"},
-		{`"kinds"`, `"abi_minor":4,"kinds"`, "abi_minor"},
+		{`"kinds"`, `"abi_minor":5,"kinds"`, "abi_minor"},
 		{`"kinds"`, `"abi_minor":2,"drop_superseded":true,"kinds"`, `drop_superseded requires "abi_minor": 3`},
 		{`1048576`, `33554433`, "arena_bytes"},
 		{`:5000`, `:-1`, "fuel_per_item"},

@@ -66,7 +66,7 @@ func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name ti
 			out.module.Close()
 			return nil, err
 		case len(paths) > 0:
-			in.Fields = paths.Codec(in.Decoder)
+			in.Fields = paths.Codec(in.Decoder).For(out.module.Manifest())
 			out.module.UseFields(in.Fields)
 		case p.Rules == "":
 			return out.module, nil

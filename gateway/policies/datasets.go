@@ -243,6 +243,8 @@ func (c *Catalog) Admit(ctx context.Context, p partition.Policy) error {
 // compacting the partitions that it leads.
 func levelOf(m plugins.Manifest) format.Level {
 	switch {
+	case m.ABIMinor >= plugins.IdentifiersMinor:
+		return format.IdentifierPolicies
 	case m.ABIMinor >= plugins.SurvivorsMinor:
 		return format.SurvivorPolicies
 	case m.ABIMinor >= plugins.RecordsMinor:

@@ -26,6 +26,15 @@ func (v Value) IsLogical() bool {
 	return v.isDecimal() || v.n.kind == Bytes && v.n.shape.logical == "uuid" && v.n.shape.size == 16
 }
 
+// HasLogical reports whether the decoded value has a logical field at a path.
+func (d *Decoder) HasLogical(path Path) (found bool) {
+	_ = Value{d, &d.nodes[0]}.Each(path, func(v Value) error { // a field that it cannot reach is not edited either
+		found = found || v.IsLogical()
+		return nil
+	})
+	return found
+}
+
 func (v Value) isDecimal() bool {
 	return v.n.kind != Null && (v.n.traits&decimal != 0 || v.n.shape != nil && v.n.shape.isDecimal())
 }
@@ -37,6 +46,12 @@ func (s *shape) isDecimal() bool {
 // AppendUUID appends the usual text of 16 bytes.
 func AppendUUID(dst, id []byte) []byte {
 	return fmt.Appendf(dst, "%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+}
+
+// Text returns a logical field as a person would write it, a decimal without trailing zeros.
+func (v Value) Text() ([]byte, error) {
+	_, short, err := v.written()
+	return short, err
 }
 
 // written returns the text of a logical field: with all the digits of its scale, and without trailing zeros.

@@ -51,6 +51,7 @@ type Fields struct {
 	paths     Paths
 	decoder   *field.Decoder
 	undecoded *undecoded
+	asText    bool // decimals and binary UUIDs are passed as strings
 
 	// The state of the last Read.
 	records []plugins.Record
@@ -63,12 +64,19 @@ type Fields struct {
 	// The edited values since the last Read, and those between the two Reads before.
 	values, earlier []byte
 
-	elementsLeft int // in the current record
+	elementsLeft int   // in the current record
+	unreadable   error // why one of its fields cannot be passed
 }
 
 // Codec returns the codec for one pass.
 func (paths Paths) Codec(decoder *field.Decoder) *Fields {
 	return &Fields{paths: paths, decoder: decoder, undecoded: &undecoded{}}
+}
+
+// For adapts the codec to the ABI version of a module, and returns it.
+func (f *Fields) For(m plugins.Manifest) *Fields {
+	f.asText = m.ABIMinor >= plugins.IdentifiersMinor
+	return f
 }
 
 // RuleReport returns the count of undecoded records so far.
@@ -112,6 +120,7 @@ func (f *Fields) read(r *plugins.Record) error {
 	if err != nil {
 		return err
 	}
+	f.unreadable = nil
 	f.elementsLeft = min(maxElements, freeElements+elementsPerByte*len(r.Value))
 	for i, path := range f.paths {
 		f.collect(&r.Fields[i], value, path, slices.Contains(path, field.Step{Index: field.Every}))
@@ -119,7 +128,7 @@ func (f *Fields) read(r *plugins.Record) error {
 	if f.elementsLeft < 0 {
 		return errElements
 	}
-	return nil
+	return f.unreadable
 }
 
 // collect stores the field at a path below v, or with many, adds the fields there to a list.
@@ -128,11 +137,11 @@ func (f *Fields) collect(to *plugins.Field, v field.Value, path field.Path, many
 	case len(path) > 0 && kind != field.Opaque:
 		f.collectBelow(to, v, path, many)
 	case !many:
-		*to = fieldOf(v)
+		*to = f.present(v)
 	default:
 		f.elementsLeft--
 		if f.elementsLeft >= 0 {
-			to.Kind, to.Elements = plugins.FieldList, append(to.Elements, fieldOf(v))
+			to.Kind, to.Elements = plugins.FieldList, append(to.Elements, f.present(v))
 		}
 	}
 }
@@ -154,6 +163,19 @@ func (f *Fields) collectElements(to *plugins.Field, v field.Value, path field.Pa
 		}
 		position++
 	}
+}
+
+// present returns a field as the module sees it.
+func (f *Fields) present(v field.Value) plugins.Field {
+	switch {
+	case f.asText && v.IsEncrypted():
+		f.unreadable = field.ErrEncrypted
+	case f.asText && v.IsLogical():
+		text, err := v.Text()
+		f.unreadable = cmp.Or(f.unreadable, err)
+		return plugins.Field{Kind: plugins.FieldString, Bytes: text}
+	}
+	return fieldOf(v)
 }
 
 func fieldOf(v field.Value) plugins.Field {
@@ -260,6 +282,9 @@ func (f *Fields) mark(d *field.Decoder, edits []plugins.FieldEdit) (rest []plugi
 	case plugins.EditSet:
 		if first.Value.Kind == plugins.FieldOther {
 			return nil, errors.New("the new content of a field is too large for the record")
+		}
+		if f.asText && first.Value.Kind == plugins.FieldString && d.HasLogical(f.paths[first.Field]) {
+			return nil, errors.New("a decimal or a UUID cannot be set to text") // "1234" is also valid base64
 		}
 		return edits[1:], d.Set(f.paths[first.Field], valueOf(first.Value))
 	case plugins.EditRemove:

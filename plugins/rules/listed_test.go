@@ -59,3 +59,19 @@ func TestRedactionCountsFieldsThatItsPathCannotReach(t *testing.T) {
 		t.Errorf("%q, %+v", got, st.RuleReport())
 	}
 }
+
+func TestOnlyNewModulesGetDecimalsAsText(t *testing.T) {
+	for minor, want := range map[int]string{plugins.FieldsMinor: "EGg=", plugins.IdentifiersMinor: "42"} {
+		paths := Paths{{{Name: "payload", Index: field.ByName}}}
+		f := paths.Codec(field.NewDecoder(field.JSON, nil)).For(plugins.Manifest{ABIMinor: minor})
+		records := []plugins.Record{record(`{"schema": {"type": "bytes", "parameters": {"scale": "2"},
+			"name": "org.apache.kafka.connect.data.Decimal"}, "payload": "EGg="}`)}
+		if err := f.Read(records, false); err != nil || string(records[0].Fields[0].Bytes) != want {
+			t.Errorf("minor version %d: %+v, %v", minor, records[0].Fields, err)
+		}
+		text := plugins.Field{Kind: plugins.FieldString, Bytes: []byte("1234")}
+		if _, ok := f.Edit(0, []plugins.FieldEdit{{Action: plugins.EditSet, Value: text}}); ok == f.asText {
+			t.Errorf("minor version %d: setting text succeeded: %t", minor, ok)
+		}
+	}
+}

@@ -49,7 +49,7 @@ func (h Host) warnUndecoded(t task) {
 
 func (h Host) codec(m plugins.Manifest) (*rules.Fields, error) {
 	paths, err := rules.PathsOf(m)
-	return paths.Codec(field.NewDecoder(cmp.Or(h.Format, field.JSON), h.Schemas)), err
+	return paths.Codec(field.NewDecoder(cmp.Or(h.Format, field.JSON), h.Schemas)).For(m), err
 }
 
 // begin starts a task. A lookup fails unless the policy has declared its data set, as on a node.
