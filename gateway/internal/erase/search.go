@@ -146,7 +146,7 @@ func (s *searcher) result() []client.EraseFinding {
 	return addFinding(s.findings, opaque)
 }
 
-// searchKey tries every reading of the key.
+// searchKey tries every reading of the key, because several can fit: a schema ID can look like a timestamp.
 func (s *searcher) searchKey(r *batch.Record) error {
 	understood := len(r.Key) == 0
 	for _, f := range framings() {
@@ -154,8 +154,7 @@ func (s *searcher) searchKey(r *batch.Record) error {
 		if len(inner) == 0 {
 			continue
 		}
-		// The timestamp of a join looks like a schema ID, so a key that is understood is not decoded again.
-		known, err := s.searchInner(f, inner, !understood)
+		known, err := s.searchInner(f, inner)
 		if err != nil {
 			return err
 		}
@@ -168,7 +167,7 @@ func (s *searcher) searchKey(r *batch.Record) error {
 }
 
 // searchInner reports whether a key, without its framing, is in a known format.
-func (s *searcher) searchInner(f framing, key []byte, decode bool) (known bool, _ error) {
+func (s *searcher) searchInner(f framing, key []byte) (known bool, _ error) {
 	for _, format := range keyFormats() {
 		reading, text := keyReading{framing: f, format: format}, format.scalar(key)
 		whole := format == textKey && f == unframed
@@ -179,7 +178,7 @@ func (s *searcher) searchInner(f framing, key []byte, decode bool) (known bool, 
 		default:
 			s.see(client.FindingKey, keyPlace+reading.String(), text)
 		}
-		if !format.hasFields() || !decode || field.IsNumeral(key) {
+		if !format.hasFields() || field.IsNumeral(key) {
 			continue
 		}
 		v, fits, err := format.decode(s.keys, key, s.headers)

@@ -169,3 +169,14 @@ func FuzzKeyReading(f *testing.F) {
 		}
 	})
 }
+
+func TestKeyWhoseSchemaIDLooksLikeATimestampIsSearched(t *testing.T) {
+	const key = "\x00\x00\x01\x86\xa1" + "\x80\x80\x80\x01" + "\x06ana" // schema 100001
+	schema, err := field.Compile(field.Avro, field.File{Text: `{"type": "record", "name": "Key",
+		"fields": [{"name": "order", "type": "long"}, {"name": "by", "type": "string"}]}`}, nil)
+	s := newTestSearcher(t, "ana", "key")
+	s.keys = field.NewDetector(func(field.ID) (*field.Schema, error) { return schema, err })
+	if got := s.run(t, key, "v"); got != ". key=schema:by 1/0" {
+		t.Error(got)
+	}
+}

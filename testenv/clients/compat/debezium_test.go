@@ -141,9 +141,13 @@ func TestEraseCustomersOfDebeziumAndStreams(t *testing.T) {
 		"--topic-prefix", "shop", "shop.public.customers:field=payload.after.id",
 		"shop.public.orders:field=payload.after.customer_id", "shop.public.payments:field=payload.after.customer_id",
 	}
+	// Streams may have trimmed these topics, and the search does not see the bytes below the log start.
+	args = append(args, "--topic-prefix", "shop-app-KSTREAM-REPARTITION:key=long")
+	// The request rolls the changelogs, whose compaction would then change the count.
+	settings := map[string]*string{"file.delete.delay.ms": new("0"), "min.compaction.lag.ms": new("86400000")}
 	for _, topic := range s.erase(append(args, "--dry-run")...).Topics {
 		args = append(args, topic.Suggested...)
-		s.must(s.admin.AlterConfigs(s.ctx, topic.Topic, map[string]*string{"file.delete.delay.ms": new("0")}))
+		s.must(s.admin.AlterConfigs(s.ctx, topic.Topic, settings))
 	}
 	t.Log(args)
 	r := s.erase(slices.Concat(args, []string{"--dismiss", "shop.public.products", "--yes", "--wait"})...)

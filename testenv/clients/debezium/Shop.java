@@ -25,10 +25,11 @@ public class Shop {
         Reducer<String> append = (a, b) -> a + " " + b;
         StreamsBuilder builder = new StreamsBuilder();
         KStream<Long, String> orders = notes(builder, "orders");
-        var windows = orders.groupByKey().windowedBy(TimeWindows.ofSizeWithNoGrace(span)).reduce(append);
+        var customers = orders.groupByKey(Grouped.with(Serdes.Long(), Serdes.String()));
+        var windows = customers.windowedBy(TimeWindows.ofSizeWithNoGrace(span)).reduce(append);
         windows.toStream().to("shop-windows");
         windows.suppress(Suppressed.untilWindowCloses(Suppressed.BufferConfig.unbounded()));
-        orders.groupByKey().windowedBy(SessionWindows.ofInactivityGapWithNoGrace(span)).reduce(append)
+        customers.windowedBy(SessionWindows.ofInactivityGapWithNoGrace(span)).reduce(append)
             .toStream().to("shop-sessions", Produced.keySerde(WindowedSerdes.sessionWindowedSerdeFrom(Long.class)));
         orders.leftJoin(notes(builder, "payments"), (a, b) -> a + " " + b, JoinWindows.ofTimeDifferenceWithNoGrace(span))
             .to("shop-paid");
