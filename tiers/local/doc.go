@@ -26,6 +26,7 @@
 //     synced.
 //   - C9: Bytes in the commit journal count as synced. The journal is replayed before any log
 //     opens, and flushed before a log is truncated, compacted or reopened.
+//   - C10: A restart of a log is atomic, so a crash does not lose the producer state that it was given.
 //
 // The commit journal stores raw segment bytes: many partitions share one fsync, and replaying bytes
 // instead of records leaves log recovery unchanged.

@@ -104,6 +104,9 @@ func (p *opening) run() error {
 	if err != nil {
 		return err
 	}
+	if resumed, err := p.resumeRestart(bases); resumed || err != nil {
+		return err
+	}
 	if len(bases) == 0 {
 		st := p.o.Empty
 		if st.At == 0 {
@@ -177,6 +180,9 @@ func (p *opening) list() ([]tiers.Offset, error) {
 
 func (p *opening) removeLeftovers() error {
 	for name := range p.names {
+		if name == restartFile {
+			continue
+		}
 		base, suffix, ok := parseName(name)
 		_, has := p.sizes[base]
 		side := suffix == indexSuffix || suffix == timeSuffix || suffix == txnSuffix

@@ -136,7 +136,8 @@ func (l *Log) shorten(old *segment, o tiers.Offset) (*segment, error) {
 	return s, nil
 }
 
-// Restart deletes all segments and starts an empty log with the state st.
+// Restart deletes all segments and starts an empty log with the state st. After a crash, the log
+// has either that state or its old one.
 func (l *Log) Restart(st Start) error {
 	if err := l.usable("restart"); err != nil {
 		return err
@@ -148,6 +149,9 @@ func (l *Log) Restart(st Start) error {
 		return nil // the log already has this state
 	}
 	err := l.lower(min(st.At, l.Flushed()), min(st.LogStart, l.LogStart()), func() error {
+		if err := l.recordRestart(st); err != nil {
+			return err
+		}
 		for _, s := range slices.Backward(l.segs) {
 			if err := l.dropTruncated(s); err != nil {
 				return err
@@ -159,6 +163,9 @@ func (l *Log) Restart(st Start) error {
 		return err
 	}
 	if err := l.o.Disk.raiseStart(l, st.LogStart, func() {}); err != nil {
+		return l.fail("restart", err)
+	}
+	if err := l.endRestart(); err != nil {
 		return l.fail("restart", err)
 	}
 	return nil
