@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,6 +23,7 @@ type identity struct {
 	Cluster string `json:"cluster"`
 	Node    int32  `json:"node"`
 	Disk    string `json:"disk"`
+	Stamp   int64  `json:"stamp,omitempty"`
 }
 
 // checkNotMember rejects the data directory of a cluster's node when no control database is set.
@@ -36,7 +36,7 @@ func (n *Node) checkNotMember(context.Context) error {
 
 // describeDisk checks that the data directory is this node's, or new.
 func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
-	path, id := n.c.DataDir+"/"+identityFile, identity{n.cluster, n.c.NodeID, uuid.NewString()}
+	path, id := n.c.DataDir+"/"+identityFile, identity{n.cluster, n.c.NodeID, uuid.NewString(), 0}
 	raw, err := fsys.ReadFile(n.d.FS, path)
 	known := err == nil
 	if known {
@@ -56,18 +56,32 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	if err == nil && hasData && !known {
 		err = n.checkImported(ctx)
 	}
-	return cluster.Disk{ID: id.Disk, Known: known || hasData, HasData: hasData, Adopt: func(topics []control.Topic) error {
+	store := func(stamp int64) error {
+		raw, err := json.Marshal(identity{id.Cluster, id.Node, id.Disk, stamp})
+		if err != nil {
+			return err
+		}
+		return fsys.WriteFileAtomic(n.d.FS, path, append(raw, '\n'), 0o600)
+	}
+	disk := cluster.Disk{ID: id.Disk, Known: known || hasData, HasData: hasData, Stamp: id.Stamp}
+	disk.SetStamp = func(stamp int64) error {
+		if _, err := n.d.FS.Stat(path); err != nil { // an empty mount point must not get the identity
+			return err
+		}
+		return store(stamp)
+	}
+	disk.Adopt = func(topics []control.Topic) error {
 		// From now on, the directories of unknown topics are deleted. These may predate a rebuild.
 		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, replacedSuffix+n.d.Now().UTC().Format("20060102T150405"))
 		if len(aside) > 0 {
 			n.d.Log.Warn("renamed partition directories whose topics are not in the control database; delete the directories if those topics were deleted", "dirs", aside)
 		}
-		raw, invalid := json.Marshal(id)
-		if err = cmp.Or(err, invalid); err != nil {
+		if err != nil {
 			return err
 		}
-		return fsys.WriteFileAtomic(n.d.FS, path, append(raw, '\n'), 0o600)
-	}}, err
+		return store(id.Stamp)
+	}
+	return disk, err
 }
 
 // checkImported accepts a data directory with records and no identity if it has a replica of this node.

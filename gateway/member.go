@@ -35,9 +35,6 @@ func openPostgres(ctx context.Context, c Config, now func() time.Time) (*postgre
 }
 
 func (n *Node) openSharedStore(ctx context.Context) (err error) {
-	if n.d.TakeOver {
-		return tiers.E(tiers.InvalidConfig, "start", "", "--take-over applies only to a single node: recover a cluster with `strandline rebuild`")
-	}
 	if n.store = cmp.Or(n.store, n.d.Store); n.store == nil { // the step is repeated while the database is down
 		store, err := openPostgres(ctx, n.c, n.d.Now)
 		if err != nil {
@@ -96,10 +93,15 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if n.d.TakeOver {
+		if err := broker.WriteStamp(n.d.FS, n.c.DataDir+"/"+refillFile, n.d.Now()); err != nil {
+			return err
+		}
+	}
 	n.member, err = cluster.Join(ctx, cluster.Options{
 		Node: tiers.NodeID(n.c.NodeID), Rack: n.c.NodeRack, Version: n.d.Version, Store: store, Bucket: n.bucket, Log: n.d.Log.Named("cluster"),
 		Lease: n.c.Cluster.Lease, BalanceDelay: n.c.Cluster.BalanceDelay, SnapshotEvery: n.c.SnapshotInterval, Defaults: n.c.Topics.Defaults,
-		FirstLevel: format.Newest, ReplicationFactor: int16(n.c.Topics.DefaultReplicationFactor),
+		FirstLevel: format.Newest, ReplicationFactor: int16(n.c.Topics.DefaultReplicationFactor), TakeOver: n.d.TakeOver,
 	}, disk)
 	if err != nil {
 		return err
@@ -175,6 +177,7 @@ func (n *Node) serveCluster(ctx context.Context) error {
 	if err := n.broker.WithdrawIncomplete(ctx); err != nil {
 		return err
 	}
+	n.startRefill(ctx)
 	if err := n.member.Serve(ctx, at); err != nil {
 		return err
 	}

@@ -150,3 +150,30 @@ func TestExternallyDeletedObject(t *testing.T) {
 	}
 	consume(t, startNode(t, c, Deps{FS: left, Bucket: then}), 20)
 }
+
+type movedBucket struct{ *memory.Bucket }
+
+func (movedBucket) String() string { return "memory:copy" }
+
+// A copy can have the newest snapshot and upload, and lack an earlier segment.
+func TestIncompleteCopyAtAnotherLocation(t *testing.T) {
+	c := testConfig(t)
+	c.DataDir = "/data"
+	disk, b := mem.New(), memory.New()
+	n := startNode(t, c, Deps{FS: disk, Bucket: b})
+	for i := range 2 {
+		produce(t, n, 10*i, 10*i+10)
+		copyOrders(t, n)
+	}
+	rows, err := n.store.Segments(t.Context(), mustOwner(t, n).Identity().ID, 1)
+	stopNode(t, n)
+	incomplete := b.Clone()
+	if err := errors.Join(err, incomplete.Delete(t.Context(), remote.MetaKey(rows[0]))); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		_, err = Start(t.Context(), c, Deps{FS: disk, Bucket: movedBucket{incomplete}})
+		wantKind(t, "start", err, tiers.Conflict, "lacks 1 of", "--take-over")
+	}
+	consume(t, startNode(t, c, Deps{FS: disk, Bucket: movedBucket{b.Clone()}}), 20)
+}

@@ -258,6 +258,7 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 			return err
 		}
 	}
+	n.recordLocation()
 	return writeStarts(n.d.FS, n.c.DataDir, nextStarts(known, held, o.Instance))
 }
 
@@ -318,7 +319,7 @@ func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
 	case lost != "":
 		return n.olderBucket(lost)
 	case old == "":
-		return nil
+		return n.checkCopy(ctx, unclean)
 	}
 	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
 		"%s is older than the metadata in the bucket %s (%s), possibly a backup or a copy without %s-wal: run "+

@@ -53,7 +53,8 @@ with --config, then the defaults. "strandline config print" shows the result.`,
 	addConfigFlags(cmd.Flags())
 	cmd.Flags().Lookup("create-bucket").Hidden = false
 	cmd.Flags().Lookup("auto-rebuild").Hidden = false
-	cmd.Flags().BoolVar(&takeOver, "take-over", false, "claim the bucket even if another or newer data directory used it last, discarding what that directory wrote")
+	cmd.Flags().BoolVar(&takeOver, "take-over", false, "accept an outdated bucket and upload what it lacks; "+
+		"on a single node, also claim one that another data directory used last, discarding what that one wrote")
 	return cmd
 }
 

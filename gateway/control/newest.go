@@ -56,6 +56,23 @@ func AgesOf(ctx context.Context, b remote.Bucket, s Store, last int64, unclean b
 	return ages(ctx, b, here, u, last)
 }
 
+// LostUpload describes the store's most recent upload if the bucket lacks it, and otherwise returns "".
+func LostUpload(ctx context.Context, b remote.Bucket, s Store) (string, error) {
+	var u *uploads
+	err := ScanState(ctx, s, func(_ State, segments segmentRows) (err error) {
+		u, err = summarize(State{}, segments, true)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	lost, err := u.lostCopy(ctx, b)
+	if err != nil {
+		return "", claimError("check recent segments", b, err)
+	}
+	return lost, nil
+}
+
 // ages implements Ages. u is nil after a clean shutdown.
 func ages(ctx context.Context, b remote.Bucket, here State, u *uploads, last int64) (old, lost string, err error) {
 	there, rep, err := ReadOutline(ctx, b)

@@ -96,6 +96,7 @@ type Options struct {
 	Env    []string
 	// Kafka and Admin are listen addresses; empty is a free loopback port.
 	Kafka, Admin string
+	Args         []string // further flags of serve
 }
 
 // Process is a running `strandline serve`.
@@ -147,6 +148,7 @@ func start(t testing.TB, o Options) (*Process, error) {
 		admin = "127.0.0.1:0"
 	}
 	cmd := exec.Command(o.Path, "serve", "--config", file) //nolint:noctx // ended by pid, so that a test can choose the signal
+	cmd.Args = append(cmd.Args, o.Args...)
 	cmd.Env = environ(o.Env)
 	cmd.Env = append(cmd.Env, "STRANDLINE_KAFKA_LISTEN="+kafka, "STRANDLINE_ADMIN_LISTEN="+admin)
 	DieWithParent(cmd)

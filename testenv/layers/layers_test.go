@@ -121,7 +121,8 @@ var arrows = map[string]string{
 	"gateway/internal/format": "tiers",
 	"gateway/internal/notify": "",
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify " +
-		"gateway/internal/format gateway/human seal",
+		"gateway/internal/format gateway/human seal gateway/internal/stale",
+	"gateway/internal/stale":   "tiers tiers/remote tiers/wal gateway/control gateway/human",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",
 
 	// Shared by both S3 drivers.

@@ -56,6 +56,7 @@ type node struct {
 	*binary.Process
 	dir, kafka, peer string
 	program          string           // empty: the one built from this source tree
+	args             []string         // of serve
 	db, peers        *faultproxy.Link // to the database, and from the other nodes
 }
 
@@ -127,7 +128,9 @@ func (r *rig) tryStart(id int32, env ...string) (err error) {
 		own = append(own, "STRANDLINE_CONTROL="+pgsrv.URLAt(n.db.Addr, r.schema), "STRANDLINE_CLUSTER_LISTEN="+n.peer, "STRANDLINE_CLUSTER_ADVERTISED="+n.peers.Addr)
 	}
 	program := cmp.Or(n.program, binary.Build(r.t))
-	n.Process, err = binary.Start(r.t, binary.Options{Path: program, Kafka: n.kafka, Env: slices.Concat(r.env, own, env)})
+	n.Process, err = binary.Start(r.t, binary.Options{
+		Path: program, Args: n.args, Kafka: n.kafka, Env: slices.Concat(r.env, own, env),
+	})
 	return err
 }
 

@@ -22,6 +22,9 @@
 //   - N7: A node hands over its leaderships only for a lasting fault that another node does not have.
 //   - N8: Without a lease, a node serves only while all online nodes lack the database too. It then
 //     acknowledges only records that every replica has confirmed.
+//   - N9: A node that starts from an outdated copy of its disk counts as having lost the disk.
+//   - N10: A node does not join with a bucket that lacks the cluster's writes, unless the operator takes
+//     it over, and never with another bucket than the running nodes.
 //
 // Every change of a partition's leader or replicas, and every change of its in-sync replicas that
 // the leader did not request, begins a leader epoch. After a restart of the database, no

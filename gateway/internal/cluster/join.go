@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -17,6 +18,9 @@ type Disk struct {
 	HasData bool   // it has partition directories
 	// Adopt is called before the directory is first recorded as this node's. It must store ID.
 	Adopt func(topics []control.Topic) error
+
+	Stamp    int64             // the last value given to SetStamp
+	SetStamp func(int64) error // stores it durably in the directory
 }
 
 // Join registers the process as a node that is still offline, and starts its background tasks. It
@@ -58,10 +62,18 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 	if err := m.register(ctx, disk); err != nil {
 		return err
 	}
+	if err := m.checkBucket(ctx); err != nil {
+		return err
+	}
 	if err := m.openFormatGate(ctx); err != nil {
 		return err
 	}
 	m.loop("publish journal", m.Changed, (&publisher{Member: m}).step)
+	if m.o.TakeOver { // with a current snapshot, the bucket no longer looks outdated to later starts
+		if err := m.Snapshot(ctx); err != nil {
+			return err
+		}
+	}
 	if err := m.openSession(ctx, disk); err != nil {
 		return err
 	}
@@ -89,7 +101,7 @@ func (m *Member) awaitHeartbeats(ctx context.Context, selected func(Node) bool) 
 func (s *State) admit(n *Node, disk Disk, process string) error {
 	const op = "join cluster"
 	switch {
-	case s.leased(n) && n.Disk != disk.ID && n.Process != process:
+	case s.leased(n) && !disk.isCurrent(n) && n.Process != process:
 		return tiers.E(tiers.InvalidConfig, op, "", "node %d is already running (%s): give each node its own node.id", n.ID, cmp.Or(n.Kafka, "starting"))
 	case s.EmptyDisks && n.Disk == "" && disk.HasData:
 		return tiers.E(tiers.InvalidConfig, op, "", "the control database was rebuilt without --in-place, and this data directory has records from before the rebuild: start with an empty data directory")
@@ -100,7 +112,8 @@ func (s *State) admit(n *Node, disk Disk, process string) error {
 // register takes over the node's entry. The lock on the data directory proves that a previous
 // process on the same disk has ended. A process on another disk must first lose its lease.
 func (m *Member) register(ctx context.Context, disk Disk) error {
-	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.ID == m.o.Node && n.Disk != disk.ID }); err != nil {
+	elsewhere := func(n Node) bool { return n.ID == m.o.Node && !disk.isCurrent(&n) }
+	if err := m.awaitHeartbeats(ctx, elsewhere); err != nil {
 		return err
 	}
 	_, err := m.insist(ctx, func(s *State) error {
@@ -114,6 +127,7 @@ func (m *Member) register(ctx context.Context, disk Disk) error {
 		}
 		n.Process, n.Rack, n.Version, n.Applied = m.process, m.o.Rack, m.o.Version, Progress{}
 		n.Renewed, n.Lease, n.Confirmed = s.record.Now, m.o.Lease, s.Verified
+		n.Bucket = stale.Location(m.o.Bucket)
 		s.setStatus(n, Offline)
 		return nil
 	})
@@ -129,14 +143,14 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	if m.session, err = m.o.Store.OpenSession(ctx, m.o.Node); err != nil {
 		return err
 	}
-	var previous string
-	if err := m.updateSelf(ctx, func(_ *State, n *Node) { n.Epoch, previous = m.session.Epoch, n.Disk }); err != nil {
+	var previous Node
+	if err := m.updateSelf(ctx, func(_ *State, n *Node) { n.Epoch, previous = m.session.Epoch, *n }); err != nil {
 		return err
 	}
 	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.Status == Online }); err != nil {
 		return err
 	}
-	diskLost := previous != disk.ID && (previous != "" || !disk.Known && !m.State().EmptyDisks)
+	diskLost := !disk.isCurrent(&previous) && (previous.Disk != "" || !disk.Known && !m.State().EmptyDisks)
 	var topics []control.Topic
 	_, err = m.edit(ctx, nil, func(s *State, all []control.Topic) error {
 		for i := range s.Nodes {
@@ -154,16 +168,21 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		topics = all
 		return nil
 	})
-	if err != nil || previous == disk.ID {
+	if err != nil {
 		return err
 	}
-	if previous != "" {
-		m.o.Log.Warn("node has a new data directory; its replicas are out of sync until they catch up")
+	switch {
+	case previous.Disk != disk.ID:
+		if previous.Disk != "" {
+			m.o.Log.Warn("node has a new data directory; its replicas are out of sync until they catch up")
+		}
+		if err := disk.Adopt(topics); err != nil {
+			return err
+		}
+	case diskLost:
+		m.o.Log.Warn("node has an outdated copy of its data directory; its replicas are out of sync until they catch up")
 	}
-	if err := disk.Adopt(topics); err != nil {
-		return err
-	}
-	return m.updateSelf(ctx, func(_ *State, n *Node) { n.Disk = disk.ID })
+	return m.recordDisk(ctx, disk, previous)
 }
 
 // Serve announces the node's addresses and brings it online, once its lease allows it to serve.
@@ -197,12 +216,16 @@ func (m *Member) LogsClosed() { m.flushed.Store(true) }
 func (m *Member) Leave(ctx context.Context) error {
 	m.stop(tiers.E(tiers.Closed, "", "", "the node is stopping"))
 	m.tasks.Wait()
+	stamping, stop := context.WithTimeout(ctx, m.o.Lease/stampsPerLease)
+	defer stop()
+	m.stamp.advance(stamping, 0)
 	ctx, cancel := context.WithTimeout(ctx, m.o.Lease/2)
 	defer cancel()
 	_, err := update(ctx, m.o.Store, func(s *State) error {
 		if n := m.self(s); n != nil {
 			s.setStatus(n, Offline)
 			n.Lease, n.Flushed = 0, n.Flushed || m.flushed.Load()
+			n.Stamp = max(n.Stamp, m.stamp.stored.Load())
 		}
 		return nil
 	})

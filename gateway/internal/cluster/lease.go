@@ -69,7 +69,7 @@ func (m *Member) renew(ctx context.Context) error {
 		status, _ := m.lease.status.Load().(Status)
 		fenced = n.Status == Offline && status != Offline
 		if renewed = next.at.Sub(old.at) >= m.o.Lease/renewalsPerLease || n.Status != status || !s.leased(n) || !n.Renewed.After(s.RollCall); renewed {
-			n.Renewed = s.record.Now
+			n.Renewed, n.Stamp = s.record.Now, max(n.Stamp, m.stamp.stored.Load())
 		}
 		s.setStatus(n, status)
 		health := m.Health()

@@ -44,6 +44,8 @@ type Options struct {
 
 	// FirstLevel is the format level of a new cluster, which has no earlier release to return to.
 	FirstLevel format.Level
+	// TakeOver accepts a bucket that lacks some of the cluster's writes, unless another node uses another bucket.
+	TakeOver bool
 }
 
 // Member is one process's membership in a cluster. All methods are safe for concurrent use.
@@ -62,6 +64,8 @@ type Member struct {
 	changed notify.Signal // signals a change of any field above
 	updates chan struct{} // its holder may update the record and replace state
 	isr     chan *isrChange
+
+	stamp stamper
 
 	policyLock chan struct{} // full while a request holds or awaits State.PolicyLock
 

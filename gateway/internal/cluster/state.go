@@ -36,6 +36,8 @@ type State struct {
 	EmptyDisks bool `json:"empty_disks"`
 
 	Throttle Throttle `json:"throttle,omitzero"`
+	// Bucket is the stale.Location that was last accepted, or empty if it is unknown.
+	Bucket string `json:"bucket,omitempty"`
 
 	record control.ClusterRecord
 }
@@ -64,6 +66,9 @@ type Node struct {
 	Process string `json:"process"` // random ID of the running process; see Supports
 	Disk    string `json:"disk"`    // random ID of its data directory
 	Version string `json:"version"` // version of the program
+
+	Stamp  int64  `json:"stamp,omitempty"`  // the data directory has at least this one; see stamper
+	Bucket string `json:"bucket,omitempty"` // the stale.Location with which the process started
 
 	Status  Status        `json:"status"`
 	Since   time.Time     `json:"since"` // when Status last changed, or the node became fit again
@@ -180,6 +185,7 @@ func (s *State) withoutRenewals() State {
 	out := *s
 	out.Nodes = slices.Clone(s.Nodes)
 	for i := range out.Nodes {
+		out.Nodes[i].Stamp = 0
 		if out.Nodes[i].Renewed.After(s.RollCall) {
 			out.Nodes[i].Renewed = time.Time{}
 		}

@@ -1,0 +1,125 @@
+package cluster
+
+// A copy of the bucket has the cluster's claim too. It must not be used if it lacks something, and even
+// a complete copy must not be used beside its original, because each would get only some uploads (N10).
+// Different URLs can name one bucket, though, and a missing object can be damage that the running nodes
+// repair. A node in doubt therefore has them write a snapshot, and looks for it in its own bucket. Only
+// if none is running does the evidence decide.
+
+import (
+	"context"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+const opCheckBucket = "check bucket"
+
+// checkBucket applies N10. The node has registered, so that nodes that start together see each other.
+func (m *Member) checkBucket(ctx context.Context) error {
+	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.Status == Online }); err != nil {
+		return err
+	}
+	s, here := m.State(), stale.Location(m.o.Bucket)
+	inUse := slices.ContainsFunc(s.writers(m.o.Node), func(n Node) bool { return n.Status == Online && n.Bucket == here })
+	moved := !inUse && s.Bucket != "" && s.Bucket != here
+	missing, err := stale.Journal(ctx, m.o.Bucket, m.o.Store, s.Published)
+	if err == nil && missing == "" && !inUse {
+		missing, err = m.missingRecords(ctx, moved)
+	}
+	if err != nil {
+		return err
+	}
+	shared, err := m.sharesBucket(ctx, func(n Node) bool {
+		return missing != "" || !inUse && n.Bucket != "" && n.Bucket != here
+	})
+	if err != nil {
+		return err
+	}
+	if missing != "" && !shared {
+		if !m.o.TakeOver {
+			return tiers.E(tiers.Conflict, opCheckBucket, m.o.Bucket.String(),
+				"the bucket is older than the control database (%s), possibly because it is a copy or was restored from a "+
+					"backup: use the original bucket, complete the copy, or start the first node with `strandline serve "+
+					"--take-over` to upload the missing segments that are still on the nodes' disks", missing)
+		}
+		m.o.Log.Warn("taking over a bucket that is older than the control database", "evidence", missing)
+	}
+	_, err = m.insist(ctx, func(s *State) error {
+		s.Bucket = here
+		if !shared && (moved || missing != "") {
+			s.leaveOtherBuckets()
+		}
+		return nil
+	})
+	return err
+}
+
+// missingRecords describes uploaded records that the bucket lacks, or returns "".
+func (m *Member) missingRecords(ctx context.Context, moved bool) (string, error) {
+	if missing, err := stale.WAL(ctx, m.o.Bucket, m.o.Store); err != nil || missing != "" {
+		return missing, err
+	}
+	if moved {
+		return stale.Segments(ctx, m.o.Bucket, m.o.Store)
+	}
+	return control.LostUpload(ctx, m.o.Bucket, m.o.Store)
+}
+
+// writers returns the nodes other than self that may be writing to a bucket.
+func (s *State) writers(self tiers.NodeID) []Node {
+	return slices.DeleteFunc(slices.Clone(s.Nodes), func(n Node) bool {
+		return n.ID == self || !s.leased(&n) || n.Status == Offline && n.ID != s.Controller
+	})
+}
+
+// sharesBucket verifies that the running nodes write to this node's bucket, and fails if they do not. It
+// returns false as soon as none of the doubted nodes is running.
+func (m *Member) sharesBucket(ctx context.Context, doubted func(Node) bool) (bool, error) {
+	const remedy = "all nodes must use the same bucket; to move to a copy, stop all nodes, complete the copy, " +
+		"and then start them"
+	alone := func(s *State) bool { return !slices.ContainsFunc(s.writers(m.o.Node), doubted) }
+	waiting, cancel := context.WithTimeout(ctx, maxJournalWait+m.o.Lease)
+	defer cancel()
+	for written := false; !written; {
+		asked, err := m.insist(ctx, func(s *State) error {
+			if !alone(s) {
+				s.SnapshotsWanted++
+				if s.Controller == m.o.Node { // it would write to its own bucket
+					s.Controller = s.writers(m.o.Node)[0].ID
+				}
+			}
+			return nil
+		})
+		if err != nil || alone(asked) {
+			return false, err
+		}
+		err = m.AwaitJournal(waiting, func(s *State) bool {
+			written = s.SnapshotsDone >= asked.SnapshotsWanted
+			return written || alone(s) || s.Controller == m.o.Node
+		})
+		if err != nil {
+			return false, tiers.E(tiers.Other, opCheckBucket, m.o.Bucket.String(),
+				"the running nodes have not confirmed that they use this bucket: %w; "+remedy, err)
+		}
+	}
+	missing, err := stale.Journal(ctx, m.o.Bucket, m.o.Store, 0)
+	if missing != "" {
+		return false, tiers.E(tiers.Conflict, opCheckBucket, m.o.Bucket.String(),
+			"the running nodes write to another bucket, of which this one is a copy (%s): "+remedy, missing)
+	}
+	return err == nil, err
+}
+
+// leaveOtherBuckets makes s.Bucket the only usable one. A new snapshot outdates the others, and a
+// process that is only paused or cut off loses its entry, so that it has to start again.
+func (s *State) leaveOtherBuckets() {
+	s.SnapshotsWanted++
+	for i := range s.Nodes {
+		if n := &s.Nodes[i]; n.Bucket != s.Bucket && n.Lease > 0 && !s.leased(n) {
+			n.Process, n.Lease = "ended-"+n.Process, 0 // keeps the suffix for Supports
+		}
+	}
+}

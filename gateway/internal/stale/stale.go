@@ -1,0 +1,91 @@
+// Package stale looks for evidence that a bucket is an outdated copy of the one that a control database
+// describes. Such a copy has a valid claim, and may even have the newest snapshot.
+//
+// Each check reads the database before the bucket, and looks only for what reaches the bucket first. It
+// returns a description of what is missing, or "". A running node can delete an object in between, so
+// evidence is conclusive only while none runs.
+package stale
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"iter"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// Location identifies a bucket's URL. One bucket can have several, and a copy can get the URL of its
+// original, so a location only decides how closely to look.
+func Location(b remote.Bucket) string { return fmt.Sprintf("%.8x", sha256.Sum256([]byte(b.String()))) }
+
+// Journal looks for the newest snapshot, and for the changes up to the revision published.
+func Journal(ctx context.Context, b remote.Bucket, s control.Store, published control.Rev) (string, error) {
+	last, err := s.LastSnapshot(ctx)
+	if err != nil {
+		return "", err
+	}
+	switch there, report, err := control.ReadOutline(ctx, b); {
+	case err != nil || len(report.Damaged) > 0: // a corrupt object says nothing about the bucket's age
+		return "", err
+	case there.Snapshots < last:
+		return fmt.Sprintf("its newest metadata snapshot is number %d, expected %d", there.Snapshots, last), nil
+	case there.Rev < published:
+		return fmt.Sprintf("its metadata ends at revision %d, expected %d", there.Rev, published), nil
+	}
+	return "", nil
+}
+
+// WAL looks for the newest writes of the write-ahead log.
+func WAL(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
+	store, ok := s.(control.SealStore)
+	if !ok {
+		return "", nil
+	}
+	checkpoint, entries, err := store.ReadWAL(ctx, 0)
+	if err != nil {
+		return "", err
+	}
+	return wal.Ahead(ctx, b, checkpoint, entries)
+}
+
+// Segments looks for both objects of every uploaded segment, because tools copy objects in any order.
+// It lists all of them, so it is for a bucket at a new location.
+func Segments(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
+	unseen := map[tiers.SegmentID]uint8{} // objects of each segment
+	err := control.ScanState(ctx, s, func(_ control.State, rows iter.Seq2[tiers.RemoteSegment, error]) error {
+		for row, err := range rows {
+			if err != nil {
+				return err
+			}
+			if row.State == tiers.CopyFinished {
+				unseen[row.ID] = 2
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	total := len(unseen)
+	for o, err := range b.List(ctx, remote.ListOptions{Prefix: remote.TopicsPrefix}) {
+		if err != nil {
+			return "", tiers.E(tiers.RemoteUnavailable, "list segments", b.String(), "%w", err)
+		}
+		switch name, foreign := remote.ParseKey(o.Key); {
+		case foreign != nil:
+		case unseen[name.ID] > 1:
+			unseen[name.ID]--
+		default:
+			delete(unseen, name.ID)
+		}
+	}
+	if len(unseen) == 0 {
+		return "", nil
+	}
+	return fmt.Sprintf("it lacks %d of %s", len(unseen), human.Count(total, "uploaded segment")), nil
+}
