@@ -5,9 +5,6 @@ import (
 	"context"
 	"crypto/hkdf"
 	"crypto/sha256"
-	"crypto/tls"
-	"crypto/x509"
-	"fmt"
 	"net"
 	"net/url"
 	"time"
@@ -22,7 +19,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
 // The startup steps of a node in a cluster.
@@ -68,17 +64,7 @@ func (n *Node) loadTrust(ctx context.Context) error {
 		}
 		return err
 	}
-	cert, err := tls.LoadX509KeyPair(k.CertFile, k.KeyFile)
-	authority, unreadable := fsys.ReadFile(fsys.OS{}, k.CAFile)
-	n.trust.Certificate, n.trust.Authority = &cert, x509.NewCertPool()
-	switch err = cmp.Or(err, unreadable); {
-	case err != nil:
-	case !n.trust.Authority.AppendCertsFromPEM(authority):
-		err = fmt.Errorf("%s has no PEM certificate", k.CAFile)
-	default:
-		err = cert.Leaf.VerifyHostname(kafka.NodeName(n.trust.Node))
-	}
-	if err != nil {
+	if err := n.trust.LoadFiles(k.CertFile, k.KeyFile, k.CAFile); err != nil {
 		return tiers.E(tiers.InvalidConfig, "load", "cluster.tls", "%w", err)
 	}
 	return nil

@@ -31,7 +31,7 @@ type listener struct {
 	host string // advertised
 	port int32
 	tls  *tls.Config    // nil for plaintext
-	keys *certs.Keyring // the certificates of a client listener with TLS
+	keys *certs.Keyring // nil unless the certificates come from files
 }
 
 // newListener validates and loads the listener's security settings.
@@ -52,7 +52,7 @@ func newListener(l Listener) (*listener, error) {
 		return nil, fmt.Errorf("check the peer authentication settings of kafka listener %s: %w", l.Name, err)
 	}
 	if l.Trust.Certificate != nil {
-		out.tls = l.Trust.calleeTLS()
+		out.keys, out.tls = l.Trust.keys, l.Trust.calleeTLS()
 	}
 	return out, nil
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/internal/certs"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -25,6 +26,23 @@ type Trust struct {
 	// nodes.
 	Certificate *tls.Certificate
 	Authority   *x509.CertPool
+
+	keys *certs.Keyring // set by LoadFiles; replaces the two fields above
+}
+
+// LoadFiles sets Certificate and Authority from PEM files. The server that listens with t reloads the files
+// when they change, for new connections in both directions.
+func (t *Trust) LoadFiles(certFile, keyFile, caFile string) error {
+	files := certs.Files{CertFile: certFile, KeyFile: keyFile, ClientCAFile: caFile}
+	keys, err := certs.LoadChecked(files, func(c *tls.Config) error {
+		return c.Certificates[0].Leaf.VerifyHostname(NodeName(t.Node))
+	})
+	if err != nil {
+		return err
+	}
+	own, authority := keys.Current()
+	t.keys, t.Certificate, t.Authority = keys, &own, authority
+	return nil
 }
 
 // minSecretBytes keeps the secret from being guessed from a proof.
@@ -73,14 +91,25 @@ func certified(c *x509.Certificate) (tiers.NodeID, error) {
 
 // callerTLS configures outgoing connections to a node, and calleeTLS incoming ones.
 func (t *Trust) callerTLS(to tiers.NodeID) *tls.Config {
+	own, authority := t.current()
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*t.Certificate}, RootCAs: t.Authority, ServerName: NodeName(to),
+		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{own}, RootCAs: authority, ServerName: NodeName(to),
 	}
 }
 
 func (t *Trust) calleeTLS() *tls.Config {
-	return &tls.Config{
-		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*t.Certificate}, ClientCAs: t.Authority,
-		ClientAuth: tls.RequireAndVerifyClientCert, SessionTicketsDisabled: true,
+	return &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		own, authority := t.current()
+		return &tls.Config{
+			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{own}, ClientCAs: authority,
+			ClientAuth: tls.RequireAndVerifyClientCert, SessionTicketsDisabled: true,
+		}, nil
+	}}
+}
+
+func (t *Trust) current() (tls.Certificate, *x509.CertPool) {
+	if t.keys != nil {
+		return t.keys.Current()
 	}
+	return *t.Certificate, t.Authority
 }

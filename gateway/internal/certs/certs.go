@@ -26,6 +26,7 @@ type Files struct {
 // Keyring holds the last valid contents of Files. It is safe for concurrent use.
 type Keyring struct {
 	files   Files
+	check   func(*tls.Config) error // may be nil
 	current atomic.Pointer[tls.Config]
 
 	mu   sync.Mutex // guards seen
@@ -33,8 +34,11 @@ type Keyring struct {
 }
 
 // Load reads the files, which must be valid.
-func Load(files Files) (*Keyring, error) {
-	k := &Keyring{files: files}
+func Load(files Files) (*Keyring, error) { return LoadChecked(files, nil) }
+
+// LoadChecked is Load with a further check of the files, which also applies to each reload.
+func LoadChecked(files Files, check func(*tls.Config) error) (*Keyring, error) {
+	k := &Keyring{files: files, check: check}
 	_, err := k.Reload()
 	return k, err
 }
@@ -46,6 +50,15 @@ func (k *Keyring) Config() *tls.Config {
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return k.current.Load(), nil },
 	}
 }
+
+// Current returns the last valid certificate and CAs.
+func (k *Keyring) Current() (tls.Certificate, *x509.CertPool) {
+	c := k.current.Load()
+	return c.Certificates[0], c.ClientCAs
+}
+
+// CertFile returns the path of the certificate.
+func (k *Keyring) CertFile() string { return k.files.CertFile }
 
 // Expires returns the expiry time of the current certificate.
 func (k *Keyring) Expires() time.Time { return k.current.Load().Certificates[0].Leaf.NotAfter }
@@ -74,6 +87,9 @@ func (k *Keyring) Reload() (changed bool, err error) {
 		return true, err
 	}
 	c, err := k.files.parse(texts[0], texts[1], texts[2])
+	if err == nil && k.check != nil {
+		err = k.check(c)
+	}
 	if err != nil {
 		return true, err
 	}

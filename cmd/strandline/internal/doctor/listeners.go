@@ -29,6 +29,10 @@ func (e *checker) listeners(ctx context.Context) []Check {
 			checks = append(checks, certificate(l.Key+".tls", *files, time.Now()))
 		}
 	}
+	if k := e.c.Cluster; k.CertFile != "" && e.c.Control != "" {
+		files := kafka.Certificate{CertFile: k.CertFile, KeyFile: k.KeyFile, ClientCAFile: k.CAFile}
+		checks = append(checks, certificate("cluster.tls", files, time.Now()))
+	}
 	if a := e.c.Admin; a.CertFile != "" {
 		checks = append(checks, certificate("admin.tls", kafka.Certificate{CertFile: a.CertFile, KeyFile: a.KeyFile}, time.Now()))
 	}
