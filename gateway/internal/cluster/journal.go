@@ -96,7 +96,9 @@ func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {
 	case !ok:
 		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has no claim from this cluster, so it may be the wrong bucket: all nodes must use the same bucket and prefix")
 	case held.Instance != want.Instance || held.Generation != want.Generation:
-		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has belonged to another control database since %s: check the control and bucket settings", held.At.Format(time.RFC3339))
+		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has belonged to another control database since %s: "+
+			"check the control and bucket settings; after an unintended rebuild, stop all nodes and run "+
+			"`strandline rebuild --in-place --control URL` with an empty database", held.At.Format(time.RFC3339))
 	}
 	return nil
 }
