@@ -55,11 +55,27 @@ func readSigned(name string) (module []byte, signature string, err error) {
 	if module, err = readModule(name); err != nil {
 		return nil, "", err
 	}
-	raw, err := os.ReadFile(name + ".sig")
+	raw, err := readAtMost(name+".sig", maxSignature)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
 	return module, string(raw), err
+}
+
+// maxConfigFile leaves room for the white space that the limit on a policy's settings does not count.
+const maxConfigFile = 4 << 20
+
+// readAtMost reads a file, which may be a pipe, unless it exceeds a limit.
+func readAtMost(name string, limit int64) ([]byte, error) {
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	content, err := io.ReadAll(io.LimitReader(file, limit+1))
+	if int64(len(content)) > limit {
+		err = fmt.Errorf("%s is larger than %s", name, humanBytes(limit))
+	}
+	return content, errors.Join(err, file.Close())
 }
 
 // fetch downloads a resource of limited size. It returns fs.ErrNotExist for a missing one.

@@ -201,7 +201,7 @@ func (f *trialFlags) readRecords(in io.Reader, now int64) (records []plugins.Rec
 func readPolicyConfig(flag string) (string, error) {
 	config := human.Trim(flag)
 	if name, isFile := strings.CutPrefix(config, "@"); isFile {
-		raw, err := os.ReadFile(name)
+		raw, err := readAtMost(name, maxConfigFile)
 		if err != nil {
 			return "", fmt.Errorf("read --config: %w", err)
 		}

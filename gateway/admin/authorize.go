@@ -114,11 +114,11 @@ func (s *Server) audit(r *http.Request, rt route, result string, err error) {
 	state := stateOf(r)
 	var body []byte
 	if state.audited != nil {
-		body, _ = json.Marshal(state.audited) // The value was decoded from JSON.
+		body, _ = json.Marshal(auditedBody(state.audited)) // The value was decoded from JSON.
 	}
 	var details []any
 	for _, field := range [][2]string{
-		{"query", r.URL.RawQuery},
+		{"query", auditedQuery(r.URL)},
 		{"request", string(body)},
 		{"reset", strings.Join(state.reset, ",")},
 		{"forwarded_for", r.Header.Get("X-Forwarded-For")},

@@ -45,7 +45,7 @@ func (s *Server) createTopics(c *call) response {
 		if !req.ValidateOnly {
 			configs := map[string]string{}
 			for _, cfg := range t.Configs {
-				configs[cfg.Name] = orEmpty(cfg.Value)
+				configs[cfg.Name] = access.AuditedValue(cfg.Name, orEmpty(cfg.Value))
 			}
 			c.audit(access.Topic, t.Topic, rt.ErrorCode, "partitions", t.NumPartitions, "configs", configs)
 		}

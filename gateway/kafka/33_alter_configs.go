@@ -70,7 +70,7 @@ func (s *Server) alterResource(c *call, seen map[resource]bool, r resource, ops 
 	for i, op := range ops {
 		changes[i] = kmsg.IncrementalAlterConfigOp(op.Op).String() + " " + op.Name
 		if kind == access.Topic && op.Value != nil { // values meant for a broker may be passwords
-			changes[i] += "=" + *op.Value
+			changes[i] += "=" + access.AuditedValue(op.Name, *op.Value)
 		}
 	}
 	details := []any{"changes", changes}
