@@ -93,7 +93,8 @@ func (b *Broker) RollbackCompactionPolicy(ctx context.Context, topic string) err
 	from, _, to := b.CompactionPolicyOf(t)
 	if to == (partition.Policy{}) {
 		return tiers.E(tiers.Conflict, op, topic,
-			"the topic has no previous compaction policy; unset %s to compact without one", topicconfig.CompactionModule)
+			"the topic has no previous compaction policy; to turn off its rules and module, run "+
+				"`strandline policy deactivate %s --kind compaction`", topic)
 	}
 	return b.restoreCompaction(ctx, op, topic, from, to)
 }
