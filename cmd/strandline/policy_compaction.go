@@ -219,6 +219,7 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	if policy.Reverted != "" {
 		human.Fprintf(w, "  rolled back to this policy automatically: %s\n", policy.Reverted)
 	}
+	printDeadline(w, policy.Deadline)
 	keepsSuperseded := false
 	for _, p := range policy.Partitions {
 		text := p.State

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +16,7 @@ import (
 
 func policyStatusCommand() *cobra.Command {
 	var a adminFlags
+	var check bool
 	cmd := &cobra.Command{
 		Use:   "status [TOPIC...]",
 		Short: "Show the state of each partition's retention and compaction policy",
@@ -26,7 +28,10 @@ hold        the policy is failing; nothing expires until it succeeds
 quarantine  the policy failed five times in a row and no longer runs; activate another version,
             roll back, or activate it again
 
-Expired segments stay in the bucket, as trash, for strandline.retention.policy.grace.ms.`,
+Expired segments stay in the bucket, as trash, for strandline.retention.policy.grace.ms.
+
+For rules and compaction policies, the command shows up to when they have been applied, when
+the next pass is due and what delays it.`,
 		Example: "  strandline policy status\n  strandline policy status orders --json",
 		RunE: func(c *cobra.Command, args []string) error {
 			all := len(args) == 0
@@ -51,13 +56,48 @@ Expired segments stay in the bucket, as trash, for strandline.retention.policy.g
 				}
 			}
 			if a.json {
-				return printJSON(c, out)
+				return cmp.Or(printJSON(c, out), checkDeadlines(out, check))
 			}
-			return printPolicies(c.OutOrStdout(), out)
+			return cmp.Or(printPolicies(c.OutOrStdout(), out), checkDeadlines(out, check))
 		},
 	}
 	a.add(cmd)
+	cmd.Flags().BoolVar(&check, "check", false, "exit with 1 if the rules or compaction policy of a topic are overdue")
 	return cmd
+}
+
+func checkDeadlines(all []client.TopicPolicy, check bool) error {
+	var overdue []string
+	for _, t := range all {
+		if check && t.Compaction != nil && t.Compaction.Deadline != nil && t.Compaction.Deadline.Overdue {
+			overdue = append(overdue, t.Topic)
+		}
+	}
+	if len(overdue) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the policy is overdue in %s", strings.Join(overdue, ", "))
+}
+
+func printDeadline(w io.Writer, d *client.PolicyDeadline) {
+	if d == nil {
+		return
+	}
+	applied, due := "no complete pass yet", "due by"
+	if !d.AppliedUntil.IsZero() {
+		applied = "applied up to " + timeText(d.AppliedUntil.UnixMilli())
+	}
+	if d.Overdue {
+		due = "OVERDUE since"
+	}
+	if !d.Due.IsZero() { // otherwise a partition is offline
+		fmt.Fprintf(w, "  takes effect within %v; %s; next pass at %s, %s %s\n",
+			time.Duration(d.WithinMillis)*time.Millisecond, applied, timeText(d.NextPass.UnixMilli()),
+			due, timeText(d.Due.UnixMilli()))
+	}
+	if d.Delay != "" {
+		human.Fprintf(w, "  delayed in %s\n", d.Delay)
+	}
 }
 
 func printPolicies(w io.Writer, all []client.TopicPolicy) error {

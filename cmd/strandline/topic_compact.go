@@ -129,6 +129,8 @@ func (c *compaction) checkRules(pass client.CompactionPass) error {
 	r := pass.RuleReport
 	var cause string
 	switch {
+	case pass.Unread > 0:
+		cause = "a protected group has not read " + human.Count(pass.Unread, "record") + " that the policy drops"
 	case r == nil:
 		return nil
 	case slices.ContainsFunc(r.Rules, func(rule client.RuleCount) bool { return rule.TooCostly > 0 }):
@@ -302,6 +304,7 @@ func countsText(n client.CompactionCounts) string {
 		add(r.Undecoded, "not decoded by the policy")
 		add(tooCostly, "over the cost limit of a rule")
 	}
+	add(n.Unread, "to be dropped once the protected groups have read them")
 	add(n.Keyless, "dropped for having no key")
 	add(n.Unreadable, "dropped as aborted or below the log start offset")
 	add(n.Pinned, "kept so as not to expose another record of the key")

@@ -20,7 +20,7 @@ import (
 // change is confirmed.
 func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[string]*string, yes bool) error {
 	preview, err := a.client().PreviewConfigs(c.Context(), topic, changes)
-	if err != nil || len(preview.Effects)+len(preview.Compaction) == 0 {
+	if err != nil || len(preview.Effects)+len(preview.Compaction)+len(preview.Warnings) == 0 {
 		return err
 	}
 	if err := printPreview(c, topic, preview); err != nil {
@@ -52,6 +52,9 @@ func printPreview(c *cobra.Command, topic string, preview client.ConfigCheck) er
 	printRetentionEffects(w, topic, preview.Effects)
 	printCompactionEffects(w, topic, deletionsOf(preview))
 	printPolicyWarnings(w, topic, preview.Compaction)
+	for _, warning := range preview.Warnings {
+		human.Fprintf(w, "warning: %s\n", warning)
+	}
 	var totals ruleTotals
 	for _, e := range preview.Compaction {
 		totals.add(fmt.Sprintf("%s/%d", topic, e.Partition), e.RuleReport)

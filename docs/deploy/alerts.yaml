@@ -128,6 +128,14 @@ groups:
           summary: "Compaction is failing in {{ $value }} partitions."
           manual: docs/guide/topics.md#failed-passes
 
+      - alert: StrandlinePolicyOverdue
+        expr: strandline_policy_overdue_partitions > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Rules or a compaction policy have missed their deadline in {{ $value }} partitions."
+          manual: docs/guide/policies.md#deadlines
+
       - alert: StrandlineCertificateExpiring
         expr: strandline_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

@@ -112,6 +112,7 @@ func (s *Server) localCompaction(ctx context.Context, tp tiers.TopicPartition) (
 	out := client.PartitionCompaction{
 		Partition: tp.Partition, State: status.Phase, Waiting: status.Waiting, BytesRead: status.BytesRead,
 		FirstDirty: int64(status.FirstDirty), ProbationEnd: status.ProbationEnd.UTC(),
+		Deadline: (*client.PolicyDeadline)(status.Deadline),
 	}
 	switch {
 	case broker.EpochEnded(err):

@@ -32,12 +32,9 @@ func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *clien
 		out.Partitions = []client.PartitionCompaction{}
 		return out
 	}
-	var errs []error
-	out.Partitions, errs = describePartitions(ctx, s, s.peers.compaction, t)
-	for i, err := range errs {
-		if err != nil {
-			out.Partitions[i] = client.PartitionCompaction{Partition: int32(i), State: "offline", Error: err.Error()}
-		}
+	out.Partitions = s.describeCleaners(ctx, t)[t.Name]
+	if p != (partition.Policy{}) {
+		out.Deadline = firstDeadline(out.Partitions)
 	}
 	return out
 }

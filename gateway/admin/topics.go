@@ -20,6 +20,7 @@ func (s *Server) listTopics(w http.ResponseWriter, r *http.Request) error {
 	}
 	if r.URL.Query().Get("sizes") == "true" {
 		s.setSizes(r.Context(), topics, out.Topics)
+		s.setDeadlines(r.Context(), topics, out.Topics)
 	}
 	return writeJSON(w, http.StatusOK, out)
 }
@@ -198,6 +199,7 @@ func (s *Server) checkConfigs(w http.ResponseWriter, r *http.Request, topic stri
 		if err != nil {
 			return err
 		}
+		out.Warnings = s.ruleWarnings(r.Context(), topic, ops)
 		for _, e := range removals {
 			out.Compaction = append(out.Compaction, client.CompactionEffect{
 				CompactionCounts: client.CompactionCounts(e.CompactionCounts), Partition: e.Partition, Unknown: message(e.Unknown),

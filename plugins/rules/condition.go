@@ -48,6 +48,8 @@ func newEnvironment(s *scope) (*cel.Env, error) {
 		cel.Function(listedFunction, listed...), cel.Function(lookupFunction, lookup...),
 		strict(operators.Equals, cel.BinaryBinding(s.equal)), strict(operators.NotEquals, cel.BinaryBinding(s.unequal)),
 		strict(operators.In, cel.BinaryBinding(s.among)),
+		cel.Function(limitFunction,
+			cel.Overload(limitFunction, []*cel.Type{cel.DynType}, cel.DynType, cel.UnaryBinding(s.limit))),
 		cel.CrossTypeNumericComparisons(true), cel.EnableErrorOnBadPresenceTest(true), cel.ParserRecursionLimit(50),
 		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals(), cel.ValidateRegexLiterals()),
 	)...)
@@ -57,6 +59,7 @@ func newEnvironment(s *scope) (*cel.Env, error) {
 type condition struct {
 	program cel.Program
 	usage
+	timing
 
 	evaluations, tooCostly int64
 }
@@ -67,6 +70,7 @@ type compiler struct {
 	file        file
 	patterns    map[string]int // the size of each pattern of matches
 	patternSize int            // of all their uses
+	usesDays    bool
 }
 
 func newCompiler(s *scope, f file) (*compiler, error) {
@@ -84,6 +88,7 @@ func (c *compiler) parse(n *yaml.Node) (*cel.Ast, *rewriter, error) {
 		return nil, nil, explainIssue(c.file, n, issues)
 	}
 	r := &rewriter{compiler: c, tree: parsed.NativeRep(), lastID: ast.MaxID(parsed.NativeRep())}
+	visit(r.tree.Expr(), r.expandDays)
 	visit(r.tree.Expr(), r.boundTypes)
 	return parsed, r, nil
 }
@@ -137,6 +142,7 @@ func (c *compiler) compile(n *yaml.Node) (*condition, error) {
 	if err != nil {
 		return nil, err
 	}
+	out.timing = r.watchAges()
 	visit(r.tree.Expr(), func(e ast.Expr) { r.meter(e, out.loops) })
 	visit(r.tree.Expr(), makeStrict)
 	checked, issues := c.env.Check(parsed)
@@ -175,7 +181,7 @@ func explainIssue(f file, n *yaml.Node, issues *cel.Issues) error {
 		text += "; a condition can use key, value.FIELD, headers, timestamp, age, listed() and lookup(), " +
 			"and strings need quotes"
 	case strings.HasPrefix(text, "invalid "+overloads.TypeConvertDuration):
-		text += `; the largest unit is hours, as in duration("720h")`
+		text += `; the largest unit is days, as in duration("30d")`
 	case strings.ContainsAny(text, "\u2018\u2019\u201c\u201d"):
 		text += "; use straight quotes"
 	case strings.Contains(text, "\u00a0"):

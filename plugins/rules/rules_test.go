@@ -267,7 +267,7 @@ var mistakes = map[string]string{
 	"- drop: 'value.a && key == 1'":        "line 1, column 25: found no matching overload for '_==_'",
 	"- drop: |\n    value.a &&\n     nope": "line 3, column 6: undeclared reference",
 	"- drop: value.a = 1":                  "line 1, column 17: Syntax error",
-	`- drop: age > duration("7d")`:         "the largest unit is hours",
+	`- drop: age > duration("1w")`:         "the largest unit is days",
 	`- drop: key.matches("(")`:             "invalid matches argument",
 	"- drop: key.matches(value.a)":         "must be a string literal",
 

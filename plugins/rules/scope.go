@@ -29,6 +29,7 @@ type scope struct {
 
 	origins   origins
 	undecided error // why a field of the record could not be compared
+	until     int64 // evaluations lower it to the time at which their result can change
 }
 
 // outcome is the result of a condition.
@@ -45,6 +46,9 @@ func (s *scope) evaluate(c *condition) outcome {
 	s.steps = 0
 	c.evaluations++
 	clear(s.origins)
+	if c.unpredictable {
+		s.until = s.now
+	}
 	result, _, err := c.program.Eval(s)
 	if _, cancelled := errors.AsType[interpreter.EvalCancelledError](err); cancelled || s.steps > maxSteps {
 		c.tooCostly++

@@ -11,9 +11,10 @@ import (
 
 // Set is a compiled rule file. It belongs to one goroutine.
 type Set struct {
-	file  file
-	rules []rule
-	scope *scope
+	file     file
+	rules    []rule
+	scope    *scope
+	usesDays bool
 }
 
 type rule struct {
@@ -68,6 +69,7 @@ func Parse(text string) (*Set, error) {
 		}
 		s.rules = append(s.rules, r)
 	}
+	s.usesDays = c.usesDays
 	if err := s.checkRedactedReads(); err != nil {
 		return nil, err
 	}
@@ -152,6 +154,9 @@ func anyHas(schemas []*field.Schema, p field.Path) bool {
 
 // Len returns the number of rules.
 func (s *Set) Len() int { return len(s.rules) }
+
+// Extended reports whether the rules use a feature that release 0.4.0 lacks.
+func (s *Set) Extended() bool { return s.usesDays }
 
 // NeedsDataSet reports whether a condition calls listed or lookup.
 func (s *Set) NeedsDataSet() bool {

@@ -38,6 +38,10 @@ type Stage struct {
 	manifest plugins.Manifest
 	dryRun   bool
 
+	protected tiers.Offset // see Restrict
+	since     int64
+	notes     []note // for each record of the last call
+
 	counts    []plugins.RuleCount
 	undecoded *undecoded
 
@@ -47,6 +51,12 @@ type Stage struct {
 	rest         []plugins.Record // the module's input
 }
 
+// note is the result of Stage.Note.
+type note struct {
+	until            int64
+	waits, cameOfAge bool
+}
+
 // Begin returns the stage for one pass, which ctx can interrupt. The set must not be used again.
 func (s *Set) Begin(ctx context.Context, in Inputs) *Stage {
 	s.scope.dataSet = in.DataSet
@@ -54,6 +64,7 @@ func (s *Set) Begin(ctx context.Context, in Inputs) *Stage {
 	if in.Module != nil {
 		st.manifest = in.Module.Manifest()
 	}
+	st.protected = plugins.Unprotected
 	st.undecoded = &undecoded{batch: map[tiers.Offset]bool{}}
 	if in.Fields != nil {
 		in.Fields.undecoded = st.undecoded
@@ -76,6 +87,22 @@ func (st *Stage) Manifest() plugins.Manifest { return st.manifest }
 // RuleReport returns the counts so far.
 func (st *Stage) RuleReport() *plugins.RuleReport { return st.undecoded.report(st.counts) }
 
+// Restrict makes the stage keep, but still redact, the records from an offset on that it would drop. since is
+// the time of the activation for Note, or 0.
+func (st *Stage) Restrict(protected tiers.Offset, since int64) {
+	st.protected, st.since = protected, since
+}
+
+// Note describes a verdict of the last call: the earliest time at which it can change, whether it stands in
+// for a drop, and whether the record changes because it came of age after the activation.
+func (st *Stage) Note(record int) (until int64, waits, cameOfAge bool) {
+	n := st.notes[record]
+	return n.until, n.waits, n.cameOfAge
+}
+
+// protects reports whether a drop must wait. Plain compaction never does.
+func (st *Stage) protects(r *plugins.Record) bool { return r.Offset >= st.protected && !r.Superseded }
+
 // Compact implements plugins.Compactor.
 func (st *Stage) Compact(b *plugins.Batch) ([]plugins.Verdict, error) { return st.run(b, false) }
 
@@ -86,6 +113,7 @@ func (st *Stage) run(b *plugins.Batch, repeat bool) (verdicts []plugins.Verdict,
 	verdicts = make([]plugins.Verdict, len(b.Records))
 	st.values, st.replacements, st.set.scope.now = st.values[:0], st.replacements[:0], b.Now
 	st.dryRun = b.Flags&plugins.BatchDryRun != 0
+	st.notes = append(st.notes[:0], make([]note, len(b.Records))...)
 	clear(st.undecoded.batch)
 	for i := range b.Records {
 		switch r := &b.Records[i]; {
@@ -94,7 +122,7 @@ func (st *Stage) run(b *plugins.Batch, repeat bool) (verdicts []plugins.Verdict,
 		case r.Value == nil && b.Flags&plugins.BatchUncompacted == 0:
 			verdicts[i].Reason = plugins.NoReason
 		default:
-			if verdicts[i], err = st.decide(r); err != nil {
+			if verdicts[i], err = st.decide(r, &st.notes[i]); err != nil {
 				return nil, err
 			}
 		}
@@ -131,8 +159,11 @@ func (st *Stage) addModule(b *plugins.Batch, verdicts []plugins.Verdict, repeat 
 		return err
 	}
 	for i, v := range decided {
-		ours := verdicts[positions[i]]
+		ours, n := verdicts[positions[i]], &st.notes[positions[i]]
+		n.cameOfAge = n.cameOfAge && !v.Drop && v.Replace == nil
 		switch {
+		case v.Drop && st.protects(&rest.Records[i]):
+			v, n.waits = ours, true
 		case v.Drop && repeat: // a drop may depend on the other records, and the first call kept this one
 			v = ours
 		case v.Drop || ours.Replace == nil:
@@ -153,15 +184,17 @@ func (st *Stage) reason(rule int) uint16 {
 }
 
 // decide applies the rules to one record. It decodes the value when the first rule needs it.
-func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
-	value := lazyValue{stage: st}
-	st.set.scope.undecided = nil
-	st.set.scope.record, st.redacting = r, st.redacting[:0]
+func (st *Stage) decide(r *plugins.Record, n *note) (plugins.Verdict, error) {
+	value, scope := lazyValue{stage: st}, st.set.scope
+	scope.record, scope.until, scope.undecided, st.redacting = r, never, nil, st.redacting[:0]
 	for i := range st.set.rules {
 		if err := st.stopped(); err != nil {
 			return plugins.Verdict{}, err
 		}
 		rule, count := &st.set.rules[i], &st.counts[i]
+		if n.waits && rule.drops() {
+			continue
+		}
 		switch result := value.apply(rule); {
 		case errors.Is(value.err, field.ErrUnavailable):
 			return plugins.Verdict{}, value.err
@@ -173,7 +206,10 @@ func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
 			count.TooCostly++
 		case result == match && rule.drops():
 			count.Matched++
-			return plugins.Verdict{Drop: true, Reason: st.reason(i)}, nil
+			n.waits, n.cameOfAge = st.protects(r), scope.cameOfAge(rule.when, st.since)
+			if !n.waits {
+				return plugins.Verdict{Drop: true, Reason: st.reason(i)}, nil
+			}
 		case result == match:
 			st.redacting = append(st.redacting, i)
 		}
@@ -183,8 +219,16 @@ func (st *Stage) decide(r *plugins.Record) (plugins.Verdict, error) {
 		verdict, value.err = st.redact(r)
 		value.err = cmp.Or(value.err, st.in.Decoder.Missed())
 	}
-	if cause := cmp.Or(value.err, st.set.scope.undecided); cause != nil {
-		st.undecoded.add(r, cause)
+	value.err = cmp.Or(value.err, scope.undecided)
+	if verdict.Replace != nil && !n.waits {
+		aged := func(i int) bool { return scope.cameOfAge(st.set.rules[i].when, st.since) }
+		n.cameOfAge = slices.ContainsFunc(st.redacting, aged)
+	}
+	if value.err == nil && !n.waits && st.in.Module == nil {
+		n.until = scope.until
+	}
+	if value.err != nil {
+		st.undecoded.add(r, value.err)
 		st.undecoded.batch[r.Offset] = true
 	}
 	return verdict, nil
@@ -209,6 +253,7 @@ func (st *Stage) redact(r *plugins.Record) (plugins.Verdict, error) {
 			st.counts[i].Skipped++
 		}
 	}
+	st.redacting = applied
 	values, changed := st.in.Decoder.Edited(st.values)
 	after := slices.Clip(values[len(st.values):])
 	if changed && after == nil { // a Protobuf message without fields is empty, but never null

@@ -14,8 +14,9 @@ import (
 
 // usage is what a condition can depend on. It may name more than any evaluation needs, but never less.
 type usage struct {
-	variables map[string]bool
-	reads     []read
+	variables   map[string]bool
+	reads       []read
+	conversions []*types.Type // of the results of lookup
 
 	usesDataSet, usesValues, loops, computedPattern bool
 }
@@ -140,6 +141,9 @@ func (w *usageWalker) walkName(name string, bound bindings) *field.Path {
 
 func (w *usageWalker) walkCall(call ast.CallExpr, bound bindings) *field.Path {
 	args, extent := operands(call), content
+	if to := conversionOf(call); to != nil && !slices.Contains(w.conversions, to) {
+		w.conversions = append(w.conversions, to)
+	}
 	switch call.FunctionName() {
 	case operators.Index:
 		w.useAll(bound, args[1])

@@ -14,12 +14,13 @@ import (
 
 // activityFiles lists, for each activity of tiers/partition, the files that may use its fields.
 var activityFiles = map[string]string{
-	"consolidator":      "consolidate.go",
-	"flusher":           "timers.go",
-	"indexReloader":     "reload.go",
-	"isrMaintainer":     "isr.go",
-	"localEvictor":      "evict.go",
-	"logCleaner":        "clean.go cleanjob.go cleanpass.go cleaninstall.go cleanpublish.go erasekeys.go erasure.go",
+	"consolidator":  "consolidate.go",
+	"flusher":       "timers.go",
+	"indexReloader": "reload.go",
+	"isrMaintainer": "isr.go",
+	"localEvictor":  "evict.go",
+	"logCleaner": "clean.go cleandeadline.go cleanjob.go " +
+		"cleanpass.go cleaninstall.go cleanpublish.go erasekeys.go erasure.go",
 	"logStartAdvancer":  "logstart.go",
 	"policyEvaluator":   "policy.go policyexplain.go policyshadow.go",
 	"poller":            "poll.go pollcommit.go",

@@ -152,3 +152,39 @@ func playRules(w *world, objectFirst string) {
 		w.fail("the rebuilt topic has the policy %+v: %v", p.Compaction, err)
 	}
 }
+
+func TestNextLeaderKeepsTheDeadlineWithoutAnotherProbation(t *testing.T) {
+	for _, objectFirst := range []string{"false", "true"} {
+		t.Run("diskless="+objectFirst, func(t *testing.T) {
+			scenarioFrom(t, upgradedSeed, nil, nil, func(w *world) { playDeadline(w, objectFirst) })
+		})
+	}
+}
+
+func playDeadline(w *world, objectFirst string) {
+	err := w.createRuled(settings{ // only the deadline rolls a segment or starts a pass
+		"diskless.enable": objectFirst, "strandline.compaction.rules": testRules,
+		"strandline.upload.max.age.ms": "900000", "min.cleanable.dirty.ratio": "1",
+	})
+	if err != nil {
+		w.fail("create the topic: %w", err)
+		return
+	}
+	w.sleep(40 * time.Second)
+	w.writeRuled(0, ruledRecords)
+	leader, crashed := w.leaderOf(&partition{topic: &topic{name: ruledTopic}}), time.Now()
+	restart := crash(emptyDisk)(w, leader)
+	w.eventually("a pass on the next leader", func() error {
+		status, err := w.machines[leader.id%nodes].admin().Compaction(w.ctx, ruledTopic, 0)
+		if !status.ProbationEnd.IsZero() {
+			w.fail("the next leader is on probation until %v", status.ProbationEnd)
+		}
+		if err == nil && (status.Deadline == nil || status.Deadline.AppliedUntil.Before(crashed)) {
+			err = fmt.Errorf("%+v, %+v", status, status.Deadline)
+		}
+		return err
+	})
+	restart()
+	w.eventually("the restart", w.checkHealth)
+	w.wantRuled("after the failover", ruledRecords, true)
+}

@@ -29,7 +29,9 @@ type logCleaner struct {
 	last       CompactionResult
 	queried    bool // the followers have no unfinished erasure of an earlier leader
 
-	policySince time.Time    // when the policy last changed; zero if it has not since the partition opened
+	schedule cleaner.Schedule // of the policy
+	overdue  bool             // as counted in the metric
+
 	publishedAt time.Time    // the start of the last pass that found or put its rewrites in a snapshot
 	proposedEnd tiers.Offset // of the segments that the retention policy wants compacted
 
@@ -96,6 +98,9 @@ func (cl *logCleaner) nextDeadline(s *state) time.Time {
 	if !cl.enabled(s) {
 		return time.Time{}
 	}
+	if cl.running != nil || !s.catalog.Settled() { // no check runs meanwhile
+		return s.retryDeadline(cl.due(s))
+	}
 	return s.retryDeadline(cl.checkAt)
 }
 
@@ -121,15 +126,20 @@ func (*logCleaner) enabled(s *state) bool {
 
 // tick closes an active segment that would otherwise keep erased records on an idle replica, because
 // it is outdated or holds up an erasure. A leader's manual roll does not reach its followers.
-func (*logCleaner) tick(s *state, _ time.Time) {
-	if end := max(s.view.log.OutdatedEnd, s.rankedErasureStart()); end > 0 && s.local.Active().Base < end && end <= s.local.LogEnd() {
+// It also closes the one that a policy must see to keep its deadline.
+func (cl *logCleaner) tick(s *state, now time.Time) {
+	end := max(s.view.log.OutdatedEnd, s.rankedErasureStart())
+	if t := cl.terms(s); t.Within > 0 && cl.running == nil && cl.blocked(s) == nil {
+		end = max(end, cl.schedule.Advance(t, s.ageTime(now).UnixMilli(), &s.view.log))
+	}
+	if end > 0 && s.local.Active().Base < end && end <= s.local.LogEnd() {
 		_ = s.onRoll() // errors are already logged; the next check retries
 	}
 }
 
 func (cl *logCleaner) configure(s *state, old Config) {
-	if s.config.Compaction.Policy != old.Compaction.Policy {
-		cl.policySince = s.now()
+	if c := s.config.Compaction; c.Policy != old.Compaction.Policy || c.Uncompacted != old.Compaction.Uncompacted {
+		cl.loadSchedule(s)
 	}
 	if s.config.compactionDiffers(old) {
 		cl.retry = jobs.Backoff{}
@@ -142,13 +152,14 @@ func (cl *logCleaner) probationEnd(s *state) time.Time {
 	if s.config.Compaction.Policy == (Policy{}) {
 		return time.Time{}
 	}
-	return cmp.Or(cl.policySince, s.opened).Add(s.config.Compaction.Probation)
+	return time.UnixMilli(cl.schedule.Since).Add(s.config.Compaction.Probation)
 }
 
 // compactionDiffers reports whether a pass planned under old is invalid under c.
 func (c Config) compactionDiffers(old Config) bool {
 	return c.Compaction != old.Compaction || c.Remote != old.Remote || c.Retention.Suspended != old.Retention.Suspended ||
-		c.Retention.CopyPaused != old.Retention.CopyPaused || c.Retention.LegalHold != old.Retention.LegalHold
+		c.Retention.CopyPaused != old.Retention.CopyPaused || c.Retention.LegalHold != old.Retention.LegalHold ||
+		c.Compaction.hasPolicy() && c.Retention.Groups != old.Retention.Groups
 }
 
 func (cl *logCleaner) interrupt() {
@@ -159,6 +170,7 @@ func (cl *logCleaner) interrupt() {
 
 func (cl *logCleaner) stop(s *state, err error) {
 	cl.interrupt()
+	cl.setOverdue(s, false)
 	cl.failWaiting(err)
 	notifyAll(&cl.reloads, err)
 	notifyAll(&cl.confirms, err)
@@ -230,7 +242,11 @@ func (cl *logCleaner) obstacle(s *state, op string) error {
 }
 
 func (cl *logCleaner) plan(s *state) {
-	now := s.plannedAt
+	if cl.schedule.Since == 0 && s.config.Compaction.Policy != (Policy{}) {
+		cl.loadSchedule(s)
+	}
+	now, due := s.plannedAt, cl.due(s)
+	cl.setOverdue(s, !due.IsZero() && !now.Before(due))
 	if cl.cancelErasure != nil && !s.canErase() {
 		cl.cancelErasure(errLeftISR)
 	}
@@ -297,7 +313,8 @@ func (cl *logCleaner) needsPass(s *state, now time.Time) bool {
 	if progress.FirstDirty < cl.proposedEnd {
 		c.MinDirtyRatio = 0
 	}
-	return progress.NeedsPass(segs, now.UnixMilli(), overdue, c.MinDirtyRatio)
+	return progress.NeedsPass(segs, now.UnixMilli(), overdue, c.MinDirtyRatio) ||
+		cl.schedule.NeedsPass(cl.terms(s), now.UnixMilli(), segs)
 }
 
 // progress returns the checkpoint, reset to the log start if it does not apply to the current log.
@@ -327,6 +344,10 @@ func (cl *logCleaner) status(s *state) CompactionStatus {
 	out := CompactionStatus{Blocked: cl.blocked(s), Phase: "idle", FirstDirty: cl.progress(s).FirstDirty, Last: cl.last}
 	if end := cl.probationEnd(s); s.now().Before(end) {
 		out.ProbationEnd = end
+	}
+	if t := cl.terms(s); t.Within > 0 && s.checkOpen() == nil {
+		closed := s.closedUnits(s.rewritableEnd(), false)
+		out.Deadline = cl.schedule.Describe(t, s.now(), &s.view.log, closed, cmp.Or(out.Blocked, cl.last.Err))
 	}
 	if cl.running != nil {
 		out.Phase, _ = cl.running.progress.Phase.Load().(string)

@@ -138,6 +138,10 @@ func (r cleanDone) on(s *state) {
 			"would_drop", r.Result.PolicyDropped, "would_replace", r.Result.PolicyReplaced, "until", cl.retry.At)
 	default:
 		cl.retry = jobs.Backoff{}
+		if r.Policy != nil && r.invalid(s) == nil {
+			cl.schedule.Record(&r.Pass)
+			cl.saveSchedule(s)
+		}
 		s.log.Debug("compaction finished", "end_offset", r.Result.End, "segments", r.Result.Replaced, "bytes_before", r.Result.BytesBefore, "bytes_after", r.Result.BytesAfter)
 	}
 	cl.setLast(s, r.Result)

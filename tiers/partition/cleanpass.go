@@ -74,6 +74,10 @@ func (p *cleanPass) begin(s *state) error {
 		p.Rules.Seal = s.id.Seal.Offset
 	}
 	p.Policy, p.Shadow = p.opener(c.Policy, RoleActive), p.opener(c.Shadow, RoleShadow)
+	p.Began = cleaner.Goal{At: p.Rules.Now, End: s.view.HighWatermark}
+	if c.SpareAged {
+		p.Rules.Since = s.cleaner.schedule.Since
+	}
 	p.PolicyInterval, p.SegmentBytes = c.PolicyInterval, s.config.Local.SegmentBytes
 	if r := s.config.Retention; r.Policy != (Policy{}) {
 		p.Window = s.config.Local.SegmentAge
@@ -128,8 +132,14 @@ func (p *cleanPass) compact(ctx context.Context) error {
 			checkpoint.FirstDirty = s.authority().Start
 		}
 		p.Probation, p.resumes = len(cl.served) == 0 && s.now().Before(cl.probationEnd(s)), cl.unconfirmed
+		if len(cl.served) == 0 { // a caller gets the counts of all records
+			p.Examined = cl.schedule.Examined
+		}
 		return p.begin(s)
 	})
+	if err == nil {
+		err = p.protect(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -137,7 +147,7 @@ func (p *cleanPass) compact(ctx context.Context) error {
 	var unfinished int64
 	unfinished, p.ErasureErr = p.resumeErasures(ctx)
 	err = p.Run(ctx, checkpoint)
-	replaced := p.Result.PolicyReplaced > 0 && !p.Result.Probation || p.resumes && p.config.Rewritten
+	replaced := p.Redacted() || p.resumes && p.config.Rewritten
 	if announce := p.owner.deps.Cleaner.Announce; err == nil && announce != nil && replaced {
 		err = announce(ctx, p.owner.id.ID)
 	}
@@ -157,6 +167,12 @@ func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
 	}
 	policy := cmp.Or(q.Policy, p.config.Compaction.Policy)
 	p.mayErase, p.Policy, p.Shadow, p.WholeLog = true, p.opener(policy, RoleDryRun), nil, policy.Rules != ""
+	if policy != p.config.Compaction.Policy {
+		p.Rules.Since = 0
+	}
+	if err := p.protect(ctx); err != nil {
+		return err
+	}
 	return p.Explain(ctx, q.Key, q.Offset, q.Sample)
 }
 

@@ -88,7 +88,7 @@ const confirmPeriods = 20
 // older one could take a stray copy of the sources for the log (CMP-K14). The pass holds no resource
 // by now, so unless a caller is waiting, it gives other partitions time to join the snapshot.
 func (p *cleanPass) confirm(ctx context.Context) error {
-	changed := p.Result.PolicyDropped+p.Result.PolicyReplaced > 0 && !p.Result.Probation
+	changed := p.Result.PolicyDropped > 0 && !p.Result.Probation || p.Redacted()
 	requested := p.job.Priority == jobs.Request && p.config.Compaction.hasPolicy() // it may continue an earlier leader's
 	if !changed && !p.resumes && !requested || !p.config.Remote || p.owner.deps.Cleaner.Publish == nil {
 		return nil

@@ -33,9 +33,13 @@ type Compaction struct {
 	Policy, Shadow Policy
 	MaxDropPercent int           // share of live values that Policy may drop in one pass (EC4)
 	PolicyInterval time.Duration // the longest time between passes with a policy; 0: no limit
-	// Probation is the time after a change of Policy, or after the partition is opened, during which a
-	// background pass is a dry run if the policy would drop a survivor (EC5).
+	// Probation is the time after a change of Policy during which a background pass is a dry run if the
+	// policy would drop a survivor (EC5).
 	Probation time.Duration
+	// Deadline is the time within which a verdict of Policy takes effect, also in the active segment. 0: none.
+	Deadline time.Duration
+	// SpareAged exempts from MaxDropPercent the records that reach a rule's age limit after its activation.
+	SpareAged bool
 }
 
 // CleanerLimits are the node's settings for the log cleaner. Zero fields take Kafka's defaults.
@@ -117,6 +121,8 @@ type (
 	CompactionResult = cleaner.CompactionResult
 	// RecordDecision explains what a pass would do with one record.
 	RecordDecision = cleaner.RecordDecision
+	// PolicyDeadline describes how far a compaction policy has been applied.
+	PolicyDeadline = cleaner.Deadline
 )
 
 // CompactionStatus is the state of a partition's log cleaner.
@@ -128,6 +134,7 @@ type CompactionStatus struct {
 	ProbationEnd time.Time        // zero unless the policy is on probation
 	Last         CompactionResult // At is zero if no pass has ended under the current settings
 	Waiting      string           // what the running pass is waiting for, if that is other work of the node
+	Deadline     *PolicyDeadline  // nil unless the policy has one and this replica leads
 }
 
 // Compaction returns the partition's compaction settings.

@@ -50,6 +50,24 @@ func (t tools) unread(ctx context.Context, id Identity, groups string) (tiers.Of
 	return first, nil
 }
 
+// protect finds the protected group that is furthest behind, for which a policy's drops wait.
+func (p *cleanPass) protect(ctx context.Context) error {
+	if p.Policy == nil {
+		return nil
+	}
+	p.Rules.Protected = plugins.Unprotected
+	for group := range strings.SplitSeq(p.config.Retention.Groups, ",") {
+		next, err := p.owner.tools().unread(ctx, p.owner.id, group)
+		if err != nil {
+			return err
+		}
+		if next < p.Rules.Protected {
+			p.Rules.Protected, p.Rules.ProtectedBy = next, group
+		}
+	}
+	return nil
+}
+
 type groupsDone struct {
 	groupsJob
 	unread tiers.Offset

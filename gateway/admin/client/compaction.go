@@ -24,6 +24,8 @@ type CompactionCounts struct {
 	PolicyReplaced int64 `json:"policy_replaced,omitempty"`
 	// SupersededKept counts the kept records that compaction without the policy would remove as superseded.
 	SupersededKept int64 `json:"superseded_kept,omitempty"`
+	// Unread counts the kept records that the policy will drop once the protected groups have read them.
+	Unread int64 `json:"unread,omitempty"`
 	// WouldFail is set by a preview of settings if a pass would fail instead of making the counted changes.
 	WouldFail string `json:"would_fail,omitempty"`
 
@@ -92,6 +94,8 @@ type PartitionCompaction struct {
 
 	ProbationEnd time.Time `json:"probation_end,omitzero"` // set while the policy is on probation
 	Waiting      string    `json:"waiting,omitempty"`      // set while the pass waits for other work of the node
+
+	Deadline *PolicyDeadline `json:"deadline,omitempty"` // nil unless the topic's policy has one
 }
 
 // Compact runs a compaction pass over a partition and waits for it.
@@ -137,6 +141,8 @@ type CompactionPolicy struct {
 	Format         string `json:"format,omitempty"` // in which the rules read values
 	PreviousRules  string `json:"previous_rules,omitempty"`
 	PreviousFormat string `json:"previous_format,omitempty"`
+
+	Deadline *PolicyDeadline `json:"deadline,omitempty"`
 }
 
 // RollbackCompactionPolicy restores a topic's previous compaction policy.

@@ -57,6 +57,8 @@ type Topic struct {
 	Size       *TopicSize        `json:"size,omitempty"` // only from TopicsWithSizes
 
 	Import *ImportState `json:"import,omitempty"` // set while the topic is being imported
+
+	Deadline *PolicyDeadline `json:"deadline,omitempty"` // only from TopicsWithSizes
 }
 
 // TopicDetail is a topic with its partitions.
@@ -263,6 +265,7 @@ type (
 		Effects []Effect `json:"effects"` // only partitions that would lose records
 
 		Compaction []CompactionEffect `json:"compaction,omitempty"` // only with compaction=true
+		Warnings   []string           `json:"warnings,omitempty"`   // about the rules; only with compaction=true
 	}
 	// Configs is the response of GET .../configs.
 	Configs struct {

@@ -80,6 +80,8 @@ const (
 	// ReplicaRepair is the support that all nodes need to repair a partition from another node's disk. It
 	// stores nothing, so the level need not be in force.
 	ReplicaRepair Level = 4
+	// ExtendedRules allows days in the durations of rules.
+	ExtendedRules Level = 4
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 4

@@ -44,7 +44,9 @@ func compactionPolicySettings() []TopicSetting {
 			"Longest time between two passes with a compaction policy, so that time-based rules also apply to idle partitions. 0: no limit.",
 			func(c *partition.Config, n int64) { c.Compaction.PolicyInterval = millis(n) }),
 		integer(CompactionModule+".probation.ms", "", TypeLong, "900000", 0, math.MaxInt64,
-			"Length of the trial period after a change of the compaction policy, a restart or a leader change. In this period, a background pass in which the policy would drop a live value or replace a record changes nothing and is only recorded in the policy journal. strandline topic compact is not delayed.",
+			"Length of the trial period after a change of the compaction policy. In this period, a background "+
+				"pass in which the policy would drop a live value or replace a record changes nothing and is only "+
+				"recorded in the policy journal. strandline topic compact is not delayed.",
 			func(c *partition.Config, n int64) { c.Compaction.Probation = millis(n) }),
 	}
 }

@@ -24,6 +24,9 @@ func (s *Table) LevelOf(set map[string]string) format.Level {
 	if set[ImportSource] != "" {
 		level = max(level, format.Imports)
 	}
+	if s.rules.facts(set[Rules]).extended {
+		level = max(level, format.ExtendedRules)
+	}
 	for name, value := range set {
 		t := s.byName[name]
 		if t != nil {

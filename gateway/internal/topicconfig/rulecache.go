@@ -2,6 +2,7 @@ package topicconfig
 
 import (
 	"sync"
+	"time"
 
 	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -13,26 +14,37 @@ const maxCachedRules = 1000
 // RuleCache remembers facts about rule files, which take far longer to compile than a topic's settings
 // take to convert. Its zero value is ready, and it is safe for concurrent use.
 type RuleCache struct {
-	mu          sync.Mutex
-	usesDataSet map[string]bool // by the text of the rules
+	mu    sync.Mutex
+	known map[string]ruleFacts // by the text of the rules
+}
+
+// ruleFacts is zero for invalid rules.
+type ruleFacts struct {
+	usesDataSet, extended bool
+	shortestAge           time.Duration
 }
 
 // UseDataSet reports whether the rules of p call listed() or lookup().
-func (c *RuleCache) UseDataSet(p partition.Policy) bool {
-	if p.Rules == "" {
-		return false
+func (c *RuleCache) UseDataSet(p partition.Policy) bool { return c.facts(p.Rules).usesDataSet }
+
+func (c *RuleCache) facts(text string) ruleFacts {
+	if text == "" {
+		return ruleFacts{}
+	}
+	c.mu.Lock()
+	facts, known := c.known[text]
+	c.mu.Unlock()
+	if known {
+		return facts
+	}
+	if set, err := rules.Parse(text); err == nil { // without the lock, which every topic with rules needs
+		facts = ruleFacts{usesDataSet: set.NeedsDataSet(), extended: set.Extended(), shortestAge: set.ShortestAge()}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	uses, known := c.usesDataSet[p.Rules]
-	if known {
-		return uses
+	if c.known == nil || len(c.known) == maxCachedRules {
+		c.known = map[string]ruleFacts{}
 	}
-	if c.usesDataSet == nil || len(c.usesDataSet) == maxCachedRules {
-		c.usesDataSet = map[string]bool{}
-	}
-	set, err := rules.Parse(p.Rules)
-	uses = err == nil && set.NeedsDataSet()
-	c.usesDataSet[p.Rules] = uses
-	return uses
+	c.known[text] = facts
+	return facts
 }

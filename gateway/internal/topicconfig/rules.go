@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -56,6 +57,23 @@ func (s *Table) resolveRules(c *partition.Compaction) {
 	} else if c.Shadow.DataSet == "" && s.rules.UseDataSet(*p) {
 		c.Shadow.DataSet = p.DataSet
 	}
+}
+
+// resolveDeadline gives a policy a tenth of its shortest age limit, but at least the upload interval and at
+// most the policy interval.
+func (s *Table) resolveDeadline(config *partition.Config, set map[string]string) {
+	const defaultUploadAge = 15 * time.Minute
+	c := &config.Compaction
+	if c.Policy == (partition.Policy{}) {
+		return
+	}
+	c.Deadline = c.PolicyInterval
+	if age := s.rules.facts(c.Policy.Rules).shortestAge; age > 0 {
+		wanted := max(age/10, cmp.Or(config.UploadAge, defaultUploadAge))
+		c.Deadline = min(wanted, cmp.Or(c.PolicyInterval, wanted))
+	}
+	_, source := s.value(s.byName[CompactionModule+".max.percent"], set)
+	c.SpareAged = c.Policy.Rules != "" && source == SourceDefault
 }
 
 // rollbackValue returns the stored form of a rollback target: "DIGEST[/DATASET] SETTINGS", followed by

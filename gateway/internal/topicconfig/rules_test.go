@@ -126,3 +126,12 @@ func TestAValueFormatAloneKeepsTheRollbackTarget(t *testing.T) {
 		t.Error(next, err)
 	}
 }
+
+func TestOnlyRulesWithDaysNeedLevel4(t *testing.T) {
+	for limit, want := range map[string]bool{"30d": true, "720h": false} {
+		level := new(Table).LevelOf(map[string]string{Rules: "- drop: age > duration('" + limit + "')"})
+		if (level == 4) != want {
+			t.Errorf("%s needs level %d", limit, level)
+		}
+	}
+}

@@ -290,5 +290,6 @@ func (s *Table) Config(set map[string]string) partition.Config {
 	s.applyFlush(&c, set)
 	s.resolveRetention(&c, set)
 	s.resolveCompaction(&c, s.deletes(set))
+	s.resolveDeadline(&c, set)
 	return c
 }

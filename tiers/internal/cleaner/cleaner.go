@@ -24,6 +24,8 @@ type Segment struct {
 	Local        bool // it is on local disk
 	// Read calls visit for each batch in order. The bytes are valid only during the call.
 	Read func(visit func(batch.Batch) error) error
+
+	unchanged *Examined // set if the pass skips the segment
 }
 
 // Log is the cleanable prefix of a partition and the rules for one pass over it.
@@ -62,6 +64,14 @@ type Log struct {
 	MaxDropPercent int               // limits Policy (EC4)
 	CountNewer     bool              // a policy needs plugins.Record.Newer
 	DryRun         bool
+	// Since is when Policy was activated. Unless it is 0, MaxDropPercent spares records that came of age later.
+	Since int64
+	// ProtectedBy names a group that has not read the records from Protected on, so Policy cannot drop them yet.
+	// It is empty if no group is protected.
+	ProtectedBy string
+	Protected   tiers.Offset
+	// DropAborted removes aborted records from an uncompacted topic, where they would keep what Policy redacts.
+	DropAborted bool
 
 	// Key and Offset restrict a dry run to one key or record, unless they are nil. Explain receives
 	// the decisions about the records that the dry run covers.

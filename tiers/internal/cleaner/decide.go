@@ -1,7 +1,6 @@
 package cleaner
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -21,6 +20,7 @@ const (
 	PolicyKept
 	Pinned
 	Unreplicated
+	Unread
 	Superseded
 	Expired
 	PolicyDropped
@@ -37,6 +37,7 @@ func (c Cause) String() string {
 		"survivor of its key", "the topic is not compacted", "newest record of the partition",
 		"tombstone within delete.retention.ms", "superseded, but kept by the policy",
 		"removing it would expose another record of its key", "kept until all replicas can remove it together",
+		"to be dropped once the protected groups have read it",
 		"superseded", "tombstone past its delete horizon",
 		"dropped by the policy", "record without a key", "aborted or below the log start",
 	}[c]
@@ -73,6 +74,7 @@ type marks struct {
 	digest           uint64       // of the batches; Rewrite must read the same ones
 	replaced         replacements
 	removed          [causes]int64 // the dropped records by cause
+	examined         Examined
 }
 
 func (m *marks) changed() bool { return len(m.drop) > 0 || len(m.stamp) > 0 || len(m.replaced.at) > 0 }
@@ -117,6 +119,7 @@ type candidate struct {
 	batchEnd  tiers.Offset
 	batchSize int64
 	newer     uint32
+	cameOfAge bool // see changeLimit
 }
 
 // decider holds the state of Decide.
@@ -125,9 +128,7 @@ type decider struct {
 	current *marks
 	txnData map[int64]bool // producers with a batch since their last marker
 	queue   policyQueue
-
-	// Values that plain compaction keeps, and those of them that the policy drops or replaces (EC4).
-	live, liveDropped, liveReplaced int64
+	limit   changeLimit
 }
 
 // Decide marks the records that the round removes. After an error, the round must not be applied.
@@ -148,9 +149,13 @@ func (d *decider) scan() error {
 		}
 		first := i == len(d.marks)
 		if first {
-			d.marks = append(d.marks, marks{})
+			d.marks = append(d.marks, marks{examined: Examined{Until: Never}})
 		}
 		d.current = &d.marks[i]
+		if seg.unchanged != nil {
+			d.skip(*seg.unchanged)
+			continue
+		}
 		digest := d.current.digest
 		d.current.records, d.current.digest = 0, 0
 		if err := seg.Read(d.visitBatch); err != nil {
@@ -175,13 +180,7 @@ func (d *decider) finish() error {
 	if r.Records[Pinned] > 0 && slices.ContainsFunc(r.marks, func(m marks) bool { return m.dropped > 0 }) {
 		r.Due = r.log.Now // the records that pinned a survivor may be gone after this round
 	}
-	changed, percent := d.liveDropped+d.liveReplaced, r.log.MaxDropPercent
-	err := plugins.CheckDropLimit(changed, d.live, percent)
-	if err != nil && (r.log.Uncompacted || d.liveReplaced > 0) {
-		return fmt.Errorf("%w: it drops or replaces %d of %d records, more than %d%%; if that is intended, "+
-			"raise strandline.compaction.policy.max.percent", plugins.ErrDropLimit, changed, d.live, percent)
-	}
-	return err
+	return d.limit.check(r.log)
 }
 
 func (d *decider) visitBatch(b batch.Batch) error {
@@ -193,11 +192,12 @@ func (d *decider) visitBatch(b batch.Batch) error {
 	}
 	m.records += int(b.Count)
 	m.digest = addToDigest(m.digest, b.Header)
-	if b.Next() > d.End || b.Control() || l.Uncompacted && (aborted || b.BaseOffset < l.Start) {
+	ignored := l.Uncompacted && (aborted && !l.DropAborted || b.Control())
+	if b.Next() > d.End || b.Control() || l.Uncompacted && (ignored || b.BaseOffset < l.Start) {
 		m.keepBatch(&c)
 	}
 	switch {
-	case b.BaseOffset >= d.End, l.Uncompacted && (aborted || b.Control()):
+	case b.BaseOffset >= d.End, ignored:
 		return nil
 	case b.Control():
 		d.visitMarker(b.Header, c)
@@ -211,7 +211,7 @@ func (d *decider) visitBatch(b batch.Batch) error {
 			return nil
 		}
 		d.classify(&c, rec, hash, aborted)
-		if (c.slot != nil || l.Uncompacted) && (l.Policy != nil || l.Shadow != nil) {
+		if (c.slot != nil || c.Cause == Ordinary) && (l.Policy != nil || l.Shadow != nil) {
 			return d.enqueue(&c, rec, b.Transactional())
 		}
 		d.mark(&c)
@@ -271,18 +271,6 @@ func (c *candidate) droppedByPlainCompaction() bool {
 	return c.Cause == Superseded || c.Cause == Keyless || c.Cause == Expired && (c.Verdict == nil || !c.Verdict.Drop)
 }
 
-func (d *decider) countLive(c *candidate) {
-	if c.Tombstone || c.Cause != Latest && c.Cause != Ordinary && c.Cause != Pinned && c.Cause != PolicyDropped {
-		return
-	}
-	switch d.live++; {
-	case c.Cause == PolicyDropped:
-		d.liveDropped++
-	case c.After != nil:
-		d.liveReplaced++
-	}
-}
-
 // mark records the final decision. Records of one key must be marked in offset order.
 func (d *decider) mark(c *candidate) {
 	switch {
@@ -295,7 +283,7 @@ func (d *decider) mark(c *candidate) {
 	case (c.Cause == Expired || c.Cause == PolicyDropped) && c.slot.pinned():
 		c.Cause = Pinned
 	}
-	d.countLive(c)
+	d.limit.add(c, d.log.Since)
 	d.Undeferred[c.Cause]++
 	shared := d.log.Replicated && (c.Cause == Expired || c.Cause == PolicyDropped)
 	// Ranked survivors wait for the last round, whose erasure covers all records that they outrank.

@@ -8,7 +8,8 @@
 //
 // A pass with a policy uses DecideAll for steps 1 and 2. It covers the whole log in
 // one round regardless of the number of keys. On an uncompacted topic, it changes only what the
-// policy drops or replaces.
+// policy drops or replaces, and aborted records if the policy can replace. It skips the segments there in
+// which no verdict can have changed (Examined). A Schedule decides when a policy needs a pass.
 //
 // The caller must install the groups in offset order. A key's survivor is then removed only after
 // all other records of the key, so an interrupted round never exposes an older value.

@@ -16,7 +16,7 @@ import (
 // therefore published before a tombstone expires, and before a policy drops survivors or replaces
 // records. The Host publishes the policy's own rewrites after the pass.
 func (p *Pass) apply(ctx context.Context, round *Round) error {
-	erases := round.Records[PolicyDropped] > 0 || round.Replaced > 0
+	erases := round.Records[PolicyDropped] > 0 || round.redacts()
 	if round.Replaced > 0 || erases && p.Rules.Uncompacted {
 		if err := p.Host.MarkRewritten(ctx); err != nil {
 			return err
@@ -28,7 +28,7 @@ func (p *Pass) apply(ctx context.Context, round *Round) error {
 			return err
 		}
 		defer policy.Close()
-		round.log.Policy = policy
+		round.log.Policy = round.log.restricted(policy)
 	}
 	if erases || round.Records[Expired] > 0 {
 		// The values that a tombstone supersedes were removed by the pass that stamped it.
@@ -48,6 +48,17 @@ func (p *Pass) apply(ctx context.Context, round *Round) error {
 	}
 	round.applied = true
 	return nil
+}
+
+// redacts reports whether the round replaces records, or removes aborted ones in place of that.
+func (r *Round) redacts() bool {
+	return r.Replaced > 0 || r.log.DropAborted && r.Records[Unreadable] > 0
+}
+
+// Redacted reports whether the pass has applied a round that redacts.
+func (p *Pass) Redacted() bool {
+	r := &p.Result
+	return !r.Probation && (r.PolicyReplaced > 0 || p.Rules.Uncompacted && r.Unreadable > 0)
 }
 
 // rewrite installs the groups of a round in offset order.

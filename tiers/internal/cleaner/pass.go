@@ -2,6 +2,7 @@ package cleaner
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -63,6 +64,9 @@ type Pass struct {
 	MapBytes       int64
 	Probation      bool // the policy must not drop a survivor
 	WholeLog       bool // Explain also covers the committed records that no pass could reach yet
+	Began          Goal // the log when the pass began
+	// Examined has the segments that the pass may skip, by fingerprint. Run replaces it, and never changes the map.
+	Examined map[uint64]Examined
 
 	Result     CompactionResult // the caller sets At
 	ErasureErr error            // why the replicas could not remove deleted keys together
@@ -72,6 +76,8 @@ type Pass struct {
 	units   []Unit   // of the current round
 	reasons []string // of the policy
 	scanner Scanner
+
+	separable bool // the policy has rules, and leaves superseded records to plain compaction
 }
 
 // Free drops the key map and the buffers of a pass that has run.
@@ -82,13 +88,16 @@ func (p *Pass) hasPolicy() bool { return p.Policy != nil || p.Shadow != nil }
 // Run compacts the log in rounds, starting at a checkpoint. If it fails, Result counts only the
 // changes that were installed, and the error describes them.
 func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
-	err := p.runRounds(ctx, checkpoint)
+	err := p.runRounds(ctx, checkpoint, Never)
+	if errors.Is(err, plugins.ErrDropLimit) && p.separable { // a mistake in the rules must not fill the disk
+		p.Policy, p.Shadow = nil, nil
+		err = errors.Join(err, p.runRounds(ctx, checkpoint, p.Rules.Now))
+	}
 	p.ErasureErr = p.Result.WithChanges(p.ErasureErr)
 	return p.Result.WithChanges(err)
 }
 
-func (p *Pass) runRounds(ctx context.Context, checkpoint Checkpoint) error {
-	due := int64(Never)
+func (p *Pass) runRounds(ctx context.Context, checkpoint Checkpoint, due int64) error {
 	if p.hasPolicy() && p.PolicyInterval > 0 {
 		due = p.Rules.Now + p.PolicyInterval.Milliseconds()
 	}
@@ -104,7 +113,8 @@ func (p *Pass) runRounds(ctx context.Context, checkpoint Checkpoint) error {
 		if err != nil {
 			return err
 		}
-		if p.Result.Probation = p.Probation && round.Undeferred[PolicyDropped]+round.Replaced > 0; p.Result.Probation {
+		p.Result.Probation = p.Probation && (round.Undeferred[PolicyDropped] > 0 || round.redacts())
+		if p.Result.Probation {
 			round.Records = round.Undeferred
 			p.Result.add(round)
 			return nil
@@ -115,6 +125,7 @@ func (p *Pass) runRounds(ctx context.Context, checkpoint Checkpoint) error {
 			return err
 		}
 		p.Result.add(round)
+		p.remember(round)
 		// Another round continues with the records that did not fit the key map or the erasure.
 		more = round.End < end || len(round.Erasable) > 0 && round.Records[Unreplicated] > 0
 		due, p.KeptNewest = min(due, round.Due), round.Records[Newest] > 0
@@ -154,7 +165,7 @@ func (p *Pass) open(ctx context.Context, limit tiers.Offset, aged bool) (log *Lo
 	if v.Files == nil {
 		return nil, v.Err
 	}
-	aborted, err := p.Reader.Aborted(ctx, v, v.LogStart, log.End())
+	aborted, err := p.Reader.Aborted(ctx, v, max(v.LogStart, p.skipUnchanged(log)), log.End())
 	for _, txn := range aborted {
 		log.Aborted[txn.ProducerID] = append(log.Aborted[txn.ProducerID], txn)
 	}
@@ -169,14 +180,18 @@ func (p *Pass) decide(ctx context.Context, log *Log, from tiers.Offset, maxKeys 
 			return nil, err
 		}
 		defer policy.Close()
-		log.Policy, p.reasons, log.CountNewer = policy, policy.Manifest().Reasons, policy.Manifest().Needs.Newer
+		m := policy.Manifest()
+		log.Policy, p.reasons, log.CountNewer = log.restricted(policy), m.Reasons, m.Needs.Newer
+		log.DropAborted = log.Uncompacted && m.Asks(plugins.MayReplace)
+		rules, ok := policy.(ruleReporter)
+		p.separable = ok && len(rules.RuleReport().Rules) > 0 && m.DropSuperseded && !log.Uncompacted
 	}
 	if p.Shadow != nil {
 		if shadow, err := p.Shadow(ctx); err != nil {
 			p.Result.ShadowErr = err
 		} else {
 			defer shadow.Close()
-			log.Shadow, log.CountNewer = shadow, log.CountNewer || shadow.Manifest().Needs.Newer
+			log.Shadow, log.CountNewer = log.restricted(shadow), log.CountNewer || shadow.Manifest().Needs.Newer
 		}
 	}
 	if p.keys == nil {

@@ -2,6 +2,7 @@ package cleaner
 
 import (
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
@@ -14,6 +15,42 @@ const (
 // ruleReporter is a policy whose first stage is a topic's rules.
 type ruleReporter interface {
 	RuleReport() *plugins.RuleReport
+}
+
+// annotator is a policy that can postpone its own drops, and explains its verdicts. See rules.Stage.
+type annotator interface {
+	Restrict(protected tiers.Offset, since int64)
+	Note(record int) (until int64, waits, cameOfAge bool)
+}
+
+// firstProtected returns the offset from which a policy's drops wait.
+func (l *Log) firstProtected() tiers.Offset {
+	if l.ProtectedBy == "" {
+		return plugins.Unprotected
+	}
+	return l.Protected
+}
+
+// restricted prepares a policy for a pass over l.
+func (l *Log) restricted(policy plugins.Compactor) plugins.Compactor {
+	if a, ok := policy.(annotator); ok {
+		a.Restrict(l.firstProtected(), l.Since)
+	}
+	return policy
+}
+
+// annotate adds what the policy knows about a record of its last call, and postpones a drop if it must wait.
+func (d *decider) annotate(c *candidate, record int) {
+	var until int64
+	var waits bool
+	if a, ok := d.log.Policy.(annotator); ok {
+		until, waits, c.cameOfAge = a.Note(record)
+	}
+	if waits && !c.Cause.Drops() || c.Cause == PolicyDropped && c.Offset >= d.log.firstProtected() {
+		c.Cause = Unread
+	}
+	e := &d.current.examined
+	e.Until, e.Records = min(e.Until, until), e.Records+1
 }
 
 // policyQueue collects records across record batches, so that small batches share a policy call.
@@ -87,6 +124,7 @@ func (d *decider) flush(last bool) error {
 		if shadow != nil && (plain.with(shadow[i]) != c.Cause || !sameContent(replacement(rec, shadow[i]), c.After)) {
 			d.ShadowDifferences++
 		}
+		d.annotate(c, i)
 		d.mark(c)
 	}
 	*q = policyQueue{candidates: q.candidates[:0], records: q.records[:0], headers: q.headers[:0], arena: q.arena[:0]}

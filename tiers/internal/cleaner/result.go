@@ -27,6 +27,8 @@ type CompactionCounts struct {
 	PolicyReplaced int64 `json:"policy_replaced,omitempty"`
 	// SupersededKept counts the kept records that compaction without the policy would remove as superseded.
 	SupersededKept int64 `json:"superseded_kept,omitempty"`
+	// Unread counts the kept records that the policy will drop once the protected groups have read them.
+	Unread int64 `json:"unread,omitempty"`
 	// WouldFail is set by a preview if a pass would fail instead of making the counted changes.
 	WouldFail string `json:"would_fail,omitempty"`
 
@@ -64,8 +66,8 @@ func (r *CompactionResult) add(round *Round) {
 	r.End, r.ShadowErr = round.End, cmp.Or(r.ShadowErr, round.ShadowErr)
 	// Every round starts at the log start, so the first one has shown the rules every record.
 	r.RuleReport = cmp.Or(r.RuleReport, round.ruleReport)
-	r.Kept = n[Latest] + n[Ordinary] + n[Newest] + n[Retained] + n[PolicyKept] + n[Pinned] + n[Unreplicated]
-	r.SupersededKept = n[PolicyKept]
+	r.Kept = n[Latest] + n[Ordinary] + n[Newest] + n[Retained] + n[PolicyKept] + n[Pinned] + n[Unreplicated] + n[Unread]
+	r.SupersededKept, r.Unread = n[PolicyKept], n[Unread]
 	r.PolicyReplaced += round.Replaced
 	r.Superseded += n[Superseded]
 	r.Tombstones += n[Expired]

@@ -14,6 +14,7 @@ type Set struct {
 	ReplacedRecords   prometheus.Counter
 	CompactedBytes    *prometheus.CounterVec
 	CompactionFailing prometheus.Gauge
+	PolicyOverdue     prometheus.Gauge
 	ExpiredOnArrival  prometheus.Counter
 	appendSeconds     prometheus.Histogram
 	SyncSeconds       prometheus.Histogram
@@ -63,6 +64,9 @@ func New(reg prometheus.Registerer) *Set {
 		ReplacedRecords:   counter("strandline_compaction_replaced_records_total", "Records whose value or headers a policy replaced."),
 		CompactedBytes:    counters("strandline_compaction_bytes_total", "Bytes of segments that compaction replaced (before) and wrote (after).", "stage"),
 		CompactionFailing: gauge("strandline_compaction_failing_partitions", "Partitions whose last compaction pass failed."),
+
+		PolicyOverdue: gauge("strandline_policy_overdue_partitions",
+			"Partitions in which the compaction policy has missed its deadline."),
 
 		appendSeconds:     histogram("strandline_append_seconds", "Time from receiving an append to acknowledging it.", seconds),
 		SyncSeconds:       histogram("strandline_fsync_seconds", "Duration of partition log fsyncs.", seconds),

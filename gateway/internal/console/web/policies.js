@@ -106,6 +106,7 @@ export async function policyTab(subject) {
 function compactionCard(topic, policies) {
   const policy = policies.compaction;
   const probation = policy?.partitions.find((p) => p.probation_end)?.probation_end;
+  const deadline = policy?.deadline;
   const failed = policy?.partitions.find((p) => p.error);
   const undecoded = policy?.partitions.reduce((n, p) => n + (p.last_pass?.rule_report?.undecoded ?? 0), 0) ?? 0;
   return actionCard(
@@ -118,6 +119,7 @@ function compactionCard(topic, policies) {
     ],
     policy?.reverted && notice(`The policy was rolled back: ${policy.reverted}`, "warn"),
     failed && notice(`Partition ${failed.partition}: ${failed.error}`, "bad"),
+    deadline?.overdue && notice("The policy is overdue", "bad"),
     undecoded > 0 && notice(`The last pass could not decode ${format.count(undecoded, "record")}`, "warn"),
     supersededNotice(policy?.partitions.flatMap((p) => p.last_pass ?? []) ?? []),
     facts([
@@ -125,6 +127,9 @@ function compactionCard(topic, policies) {
       ["Settings", policy?.digest && policy.settings && h("code", {}, policy.settings)],
       ["Rules", policy?.rules && h("pre", {}, policy.rules)],
       ["Data set", policy?.dataset],
+      ["Applied up to", deadline?.applied_until && format.time(deadline.applied_until)],
+      ["Next pass", deadline?.next_pass && format.time(deadline.next_pass)],
+      ["Delay", !failed && deadline?.delay],
       ["Probation", probation && `No record is dropped or replaced before ${format.time(probation)}`],
     ]),
   );

@@ -105,6 +105,7 @@ async function planActivation(topic, configs, changes, values, signal) {
       `${failures.length > 0 ? "Otherwise, it" : "A pass"} would delete ${compactionEffect(sum(effects))}`,
       "info",
     ),
+    check.warnings?.map((warning) => notice(`Warning: ${warning}`, "warn")),
     ruleCounts(topic, effects),
     pass && [h("h3", {}, `Examples from partition ${changed?.partition}`), await samples(partition, pass, signal)],
   ];

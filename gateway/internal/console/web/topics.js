@@ -33,6 +33,8 @@ const badges = (topic) => [
   badge(storage(topic), storage(topic) === "classic" ? "plain" : "info"),
   topic.configs["cleanup.policy"]?.includes("compact") && badge("compacted"),
   topic.configs["strandline.legal.hold"] === "true" && badge("legal hold", "warn"),
+  topic.deadline?.overdue && badge("policy overdue", "bad"),
+  topic.deadline?.applied_until && badge(`policy applied to ${format.time(topic.deadline.applied_until)}`),
 ];
 
 const UNKNOWN_SIZE = {

@@ -59,7 +59,14 @@ export interface CostLine {
 export interface Topics {
   topics: Topic[];
 }
+export interface PolicyDeadline {
+  applied_until?: string;
+  next_pass?: string;
+  overdue: boolean;
+  delay?: string;
+}
 export interface Topic {
+  deadline?: PolicyDeadline;
   id: string;
   name: string;
   partitions: number;
@@ -209,6 +216,7 @@ export interface TopicPolicy {
   compaction?: CompactionPolicy;
 }
 export interface CompactionPolicy {
+  deadline?: PolicyDeadline;
   name: string;
   digest: string;
   settings: string;
@@ -362,6 +370,7 @@ export interface Partition {
 export interface ConfigCheck {
   effects: Effect[];
   compaction?: CompactionEffect[];
+  warnings?: string[];
 }
 export interface Effect {
   partition: number;

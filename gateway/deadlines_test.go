@@ -1,0 +1,188 @@
+package gateway_test
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/testenv"
+	"github.com/strandline-io/strandline/testenv/await"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+const (
+	oneDay      = 24 * time.Hour
+	readmeRules = "- drop: value.deleted == true\n- redact: [email, address.street]\n  when: age > duration(\"720h\")\n"
+)
+
+// unattended is a node whose clock a test advances, and on which nobody requests a pass.
+type unattended struct {
+	compactionModel
+	keys int
+}
+
+func (u *unattended) now() time.Time { return time.Now().Add(time.Duration(u.clock.Load())) }
+
+func startUnattended(t *testing.T) *unattended {
+	t.Helper()
+	u, c := &unattended{}, testenv.Config()
+	u.t, c.Cleaner.CheckInterval = t, 2*time.Millisecond
+	var err error
+	u.node, err = testenv.OpenAt(t, c, mem.New(), memory.New(), u.now)
+	u.must(err)
+	return u
+}
+
+func (u *unattended) create(topic, rules string, extra map[string]string) {
+	settings := map[string]string{
+		"retention.ms": "-1", "strandline.compaction.rules": rules, "strandline.compaction.policy.uncompacted": "true",
+	}
+	maps.Copy(settings, extra)
+	u.node.CreateTopic(topic, 1, settings)
+}
+
+func (u *unattended) produce(topic string, n int, age time.Duration, value string) {
+	records := make([]client.Record, n)
+	for i := range records {
+		u.keys++
+		records[i] = client.Record{Key: fmt.Append(nil, u.keys), Value: []byte(value), Timestamp: u.now().Add(-age)}
+	}
+	_, err := u.node.Admin().ProduceTo(u.t.Context(), topic, 0, records...)
+	u.must(err)
+}
+
+func (u *unattended) read(topic string) []client.Record {
+	polled, err := u.node.Admin().Poll(u.t.Context(), topic, 0, client.Poll{Strategy: "first", Count: 1000})
+	u.must(err)
+	return polled.Records
+}
+
+// settle waits until no pass is due, or if delay is not empty, until the policy is overdue for that reason.
+func (u *unattended) settle(topic, delay string) (status client.PartitionCompaction) {
+	u.t.Helper()
+	await.Success(u.t, "the deadline of "+topic, func() (err error) {
+		if status, err = u.node.Admin().Compaction(u.t.Context(), topic, 0); err != nil {
+			return err
+		}
+		d := status.Deadline
+		if d == nil || d.Overdue != (delay != "") || !strings.Contains(d.Delay, delay) ||
+			delay == "" && (d.NextPass.Before(u.now()) || status.State != "idle") {
+			return fmt.Errorf("%+v, %+v", status, d)
+		}
+		return nil
+	})
+	return status
+}
+
+func TestRulesKeepTheirDeadlinesThroughQuietWeeksAndRestarts(t *testing.T) {
+	days, restartEvery := 36, 12
+	if os.Getenv("STRANDLINE_SOAK") != "" {
+		days, restartEvery = 90, 1
+	}
+	u, written := startUnattended(t), 0
+	topics := map[string]map[string]string{
+		"classic": nil, "compacted": {"cleanup.policy": "compact"}, "object-first": {"diskless.enable": "true"},
+	}
+	for topic, settings := range topics {
+		u.create(topic, readmeRules, settings)
+	}
+	for step := range 4 * days {
+		if day := step / 4; step%4 == 1 && (day == 0 || day > 32 && day%17 < 2) { // the first records grow old alone
+			written += 20
+			for topic := range topics {
+				u.produce(topic, 20, 0, `{"email":"a"}`)
+				u.produce(topic, 1, 0, `{"deleted":true}`)
+			}
+		}
+		if step%(4*restartEvery) == 2 {
+			u.node = u.node.Restart()
+		}
+		u.clock.Add(int64(oneDay / 4))
+		for topic := range topics {
+			applied, kept := u.settle(topic, "").Deadline.AppliedUntil, 0
+			if u.now().Sub(applied) > oneDay {
+				t.Fatalf("step %d: %s is applied up to %v, but not overdue", step, topic, applied)
+			}
+			for _, r := range u.read(topic) {
+				due, redacted := r.Timestamp, strings.Contains(string(r.Value), "REDACTED")
+				if strings.Contains(string(r.Value), "email") {
+					due, kept = due.Add(30*oneDay), kept+1
+				}
+				if redacted && due.After(u.now()) || !redacted && due.Before(applied) {
+					t.Fatalf("step %d: %s has %s from %v, and is applied up to %v", step, topic, r.Value, r.Timestamp, applied)
+				}
+			}
+			if kept != written {
+				t.Fatalf("step %d: %s has %d of %d records", step, topic, kept, written)
+			}
+		}
+	}
+}
+
+func TestPassesSkipSegmentsUntilARecordComesDue(t *testing.T) {
+	u := startUnattended(t)
+	u.create("t", "- drop: value.missing\n- redact: email\n  when: age > duration('20m')", nil)
+	u.produce("t", 5, -time.Hour, `{"email":"a"}`)
+	for i, want := range []struct{ read, replaced int64 }{{5, 0}, {0, 0}, {5, 5}, {5, 0}, {0, 0}} {
+		u.clock.Add(int64(30 * time.Minute))
+		status := u.settle("t", "")
+		if last := status.LastPass; last.RuleReport.Rules[0].Skipped != want.read || last.Kept != 5 ||
+			last.PolicyReplaced != want.replaced || status.Deadline.WithinMillis != 15*60_000 {
+			t.Fatalf("pass %d: %+v, %+v, %+v", i, last, last.RuleReport, status.Deadline)
+		}
+		u.node = u.node.Restart()
+		if status := u.settle("t", ""); !status.ProbationEnd.IsZero() {
+			t.Fatalf("the restart began a probation until %v", status.ProbationEnd)
+		}
+	}
+}
+
+func TestDropsWaitForProtectedGroupsAndRedactionsDoNot(t *testing.T) {
+	u := startUnattended(t)
+	for _, topic := range []string{"delete", "compact"} {
+		u.create(topic, "- drop: age > duration('30d')\n- redact: email",
+			map[string]string{"cleanup.policy": topic, "strandline.retention.protected.groups": "billing"})
+		u.produce(topic, 5, 40*oneDay, `{"email":"a"}`)
+		u.produce(topic, 3, 0, `{}`)
+		u.clock.Add(int64(2 * oneDay))
+		u.settle(topic, "the protected group billing has not read 5")
+		if got := u.read(topic); len(got) != 8 || string(got[0].Value) != `{"email":"REDACTED"}` {
+			t.Fatalf("%s has %v", topic, got)
+		}
+		_, err := u.node.Admin().Poll(t.Context(), topic, 0, client.Poll{Group: "billing", AutoCommit: true})
+		u.must(err)
+		u.clock.Add(int64(2 * time.Hour))
+		u.settle(topic, "")
+		if got := u.read(topic); len(got) != 3 {
+			t.Fatalf("%s has %v after the group has read it", topic, got)
+		}
+	}
+}
+
+func TestMistakenAgeLimitIsRefusedAndPlainCompactionContinues(t *testing.T) {
+	const rules = "- drop: age > duration('720s')"
+	u := startUnattended(t)
+	u.create("limited", rules, map[string]string{"strandline.compaction.policy.max.percent": "90"})
+	u.produce("limited", 5, 0, `{}`)
+	u.create("t", rules, map[string]string{"cleanup.policy": "compact"})
+	u.produce("t", 5, oneDay, `{}`)
+	u.produce("t", 50, -time.Minute, `{}`)
+	u.keys -= 10
+	u.produce("t", 10, -time.Minute, `{}`)
+	u.clock.Add(int64(time.Hour))
+	for topic, want := range map[string]int{"t": 55, "limited": 5} {
+		u.settle(topic, "more than 90%")
+		if got := len(u.read(topic)); got != want {
+			t.Errorf("%s has %d records, want %d", topic, got, want)
+		}
+	}
+	topics, err := u.node.Admin().TopicsWithSizes(t.Context())
+	if err != nil || !topics[0].Deadline.Overdue {
+		t.Errorf("the list has %+v: %v", topics, err)
+	}
+}
