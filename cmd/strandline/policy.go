@@ -18,6 +18,6 @@ propose actions; the node enforces legal holds and the topic's safety limits.
 	group(cmd)
 	cmd.AddCommand(policyNewCommand(), policyBuildCommand(), policyAttachCommand(), policyTestCommand(), policyBenchCommand())
 	cmd.AddCommand(policyInspectCommand(), policySignCommand(), policyVerifyCommand(), policyPushCommand(), policyActivateCommand(), policyListCommand(), policyStatusCommand(), policyExplainCommand(), policyJournalCommand(), policyRollbackCommand(), policyDeleteCommand())
-	cmd.AddCommand(policyDataSetCommand(), policyUpdateSDKCommand(), policyDeactivateCommand())
+	cmd.AddCommand(policyDataSetCommand(), policyUpdateSDKCommand(), policyDeactivateCommand(), policyApplyCommand())
 	return cmd
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-const activateHelp = `POLICY is a name, NAME@VERSION or digest. The node loads and tests it first. If a policy
+const activateHelp = `POLICY is a name, NAME@VERSION, digest or module file, which is then pushed.
+The node loads and tests it first. If a policy
 was quarantined (suspended after repeated failures), activating it again resumes it.
 
 The command sets strandline.retention.policy or strandline.compaction.policy and, with
@@ -71,6 +72,11 @@ func policyActivateCommand() *cobra.Command {
 			}
 			if len(changes) > 0 && plugins.Kind(kind) == plugins.Retention {
 				return usageError{errors.New("--uncompacted, --max-percent and --value-format apply to compaction only")}
+			}
+			if !withRules && isModuleFile(args[1]) {
+				if args[1], err = pushModuleFile(c, a.client(), args[1], config); err != nil {
+					return err
+				}
 			}
 			if withRules || len(changes) > 0 || kind.compactionWith(c.Context(), a.client(), args[0], args[1], withDataSet) {
 				if withDataSet {

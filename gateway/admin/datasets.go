@@ -39,6 +39,23 @@ func (s *Server) pushDataSet(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusCreated, s.dataSetOf(d))
 }
 
+type dataSetMatch struct {
+	Version string `json:"version"` // NAME@VERSION, or empty
+}
+
+// matchDataSet compares the request body with the newest version of a data set.
+func (s *Server) matchDataSet(w http.ResponseWriter, r *http.Request) error {
+	ctx, done := s.longRequestContext(r)
+	defer done()
+	keys, q, name := &longBody{ctx, r.Body, http.NewResponseController(w)}, r.URL.Query(), r.PathValue("dataset")
+	version, err := s.o.Policies.MatchDataSet(ctx, name, keys, q.Get("encoding"), q.Get("values") == "true")
+	_, _ = io.Copy(io.Discard, keys) // a client that is still sending would miss the response
+	if err != nil {
+		return err
+	}
+	return writeJSON(w, http.StatusOK, dataSetMatch{version})
+}
+
 // longBody reads a request body that may take any time, as long as it makes progress.
 type longBody struct {
 	ctx        context.Context

@@ -146,6 +146,7 @@ func (s *Server) userRoutes() []route {
 func (s *Server) policyRoutes() []route {
 	const explainCompaction = partitionPath +
 		"/compaction/explain?policy&settings&dataset&format&signature&key&offset=integer&sample=boolean"
+	const matchDataSet = "POST /v1/datasets/{dataset}/match?encoding&values=boolean"
 	const pushDataSet = "POST /v1/datasets/{dataset}?encoding&values=boolean"
 	const explainPolicy = "GET " + partitionPath + "/policy?policy&settings&dataset"
 	const explainModule = "POST " + partitionPath + "/policy?settings&signature&dataset"
@@ -156,6 +157,7 @@ func (s *Server) policyRoutes() []route {
 		{"DELETE /v1/policies/{policy}", scopeAdmin, s.deletePolicy, "Delete policy", nil, noContent()},
 		{"GET /v1/policies/journal?topic&limit=integer&replay=boolean", scopeRead, s.policyJournal, "Get policy journal", nil, returns(decisionList{})},
 		{"GET /v1/datasets", scopeRead, s.listDataSets, "List data sets", nil, returns(dataSetList{})},
+		{matchDataSet, scopeAdmin, s.matchDataSet, "Compare data set", keyFile, returns(dataSetMatch{})},
 		{pushDataSet, scopeAdmin, s.pushDataSet, "Push data set", keyFile, responses{201: client.DataSet{}}},
 		{"DELETE /v1/datasets/{dataset}", scopeAdmin, s.deleteDataSet, "Delete data set", nil, noContent()},
 		{"GET " + topicPath + "/policy", scopeRead, s.getPolicy, "Get policy status", nil, returns(client.TopicPolicy{})},

@@ -40,6 +40,22 @@ func (c *Client) pushDataSet(ctx context.Context, name string, lines io.Reader, 
 	return out, err
 }
 
+// MatchDataSet returns NAME@VERSION if pushing the lines would repeat the newest version of a data set, and
+// otherwise "". It stores nothing.
+func (c *Client) MatchDataSet(
+	ctx context.Context, name string, lines io.Reader, encoding string, values bool,
+) (string, error) {
+	var out struct {
+		Version string `json:"version"`
+	}
+	path := "/v1/datasets/" + url.PathEscape(name) + "/match?encoding=" + url.QueryEscape(encoding)
+	if values {
+		path += "&values=true"
+	}
+	err := c.send(ctx, http.MethodPost, path, "application/octet-stream", io.NopCloser(lines), &out)
+	return out.Version, err
+}
+
 // DataSets lists all versions of all data sets, sorted by name and version.
 func (c *Client) DataSets(ctx context.Context) ([]DataSet, error) {
 	var out struct {

@@ -1,0 +1,185 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/cmd/strandline/internal/policyfile"
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
+)
+
+const applyHelp = `Shows how the topics differ from the file, uploads the modules and data sets that the node
+lacks, and runs a dry run for each topic. It changes the topics once all dry runs have passed
+and you have confirmed. Rules and modules that an entry omits are removed from its topics.
+
+  datasets:
+    tenants: {file: tenants.csv, column: tenant, value_column: age}
+  topics:
+    - name: users
+      rules: users.yaml
+    - prefix: events.
+      compaction: {module: keep.wasm, config: '{"days": 30}', dataset: tenants}
+      settings: {strandline.compaction.policy.uncompacted: true}`
+
+func policyApplyCommand() *cobra.Command {
+	var a adminFlags
+	var check, yes bool
+	cmd := &cobra.Command{
+		Use:     "apply FILE",
+		Short:   "Give topics the rules, modules, settings and data sets in a file",
+		Long:    applyHelp,
+		Example: "  strandline policy apply policies.yaml\n  strandline policy apply policies.yaml --check",
+		Args:    exactly("the policy file"),
+		RunE: func(c *cobra.Command, args []string) error {
+			s := &policySources{cmd: c, node: a.client(), dir: filepath.Dir(args[0])}
+			text, err := readText(args[0], policyfile.MaxBytes)
+			if err == nil {
+				s.File, err = policyfile.Parse(text)
+			}
+			if err != nil {
+				return usageError{fmt.Errorf("%s: %w", args[0], err)}
+			}
+			drifts, err := s.compare()
+			if err != nil {
+				return err
+			}
+			for _, d := range drifts {
+				d.print(c.OutOrStdout())
+			}
+			switch {
+			case len(drifts) == 0:
+				_, err = fmt.Fprintln(c.OutOrStdout(), "all topics match the file")
+				return err
+			case check:
+				return fmt.Errorf("the file differs from %s", human.Count(len(drifts), "topic"))
+			}
+			return s.apply(yes)
+		},
+	}
+	a.addAddress(cmd)
+	cmd.Flags().BoolVar(&check, "check", false, "change and upload nothing, and exit with 1 if a topic differs")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm a change that can delete records")
+	return cmd
+}
+
+// drift is a topic whose settings differ from its entry.
+type drift struct {
+	client.Topic
+	want map[string]string
+}
+
+func (d drift) differing() []string {
+	same := func(name string) bool { return d.Configs[name] == d.want[name] }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.want)), same)
+}
+
+// changes includes the unchanged values, because a new module would otherwise clear its settings.
+func (d drift) changes() map[string]*string {
+	changes := map[string]*string{}
+	for name, value := range d.want {
+		if value != "" {
+			changes[name] = &value
+		} else if d.Configs[name] != "" {
+			changes[name] = nil
+		}
+	}
+	return changes
+}
+
+func (d drift) print(w io.Writer) {
+	for _, name := range d.differing() {
+		human.Fprintf(w, "%s: %s differs\n", d.Name, name)
+		if strings.HasSuffix(name, ".config") { // it may hold a secret, and this output ends up in the logs of CI
+			continue
+		}
+		for _, side := range [][2]string{{"-", d.Configs[name]}, {"+", d.want[name]}} {
+			for line := range strings.Lines(side[1]) {
+				human.Fprintf(w, "  %s %s\n", side[0], strings.TrimRight(line, "\r\n"))
+			}
+		}
+	}
+}
+
+func (s *policySources) compare() (drifts []drift, _ error) {
+	topics, err := s.node.Topics(s.cmd.Context())
+	if err != nil {
+		return nil, err
+	}
+	s.versions = map[string]string{}
+	byEntry := map[int][]client.Topic{}
+	for _, t := range topics {
+		i := s.EntryOf(t.Name)
+		byEntry[i] = append(byEntry[i], t)
+	}
+	for i, e := range s.Topics {
+		want, err := s.settingsOf(e)
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("%s: %w", e.Name+e.Prefix, err)
+		case len(byEntry[i]) > 0:
+		case e.Name != "":
+			return nil, fmt.Errorf("the topic %s does not exist; create it first", e.Name)
+		case !s.upload:
+			human.Fprintf(s.cmd.ErrOrStderr(), "warning: the prefix %s selects no topic\n", e.Prefix)
+		}
+		for _, t := range byEntry[i] {
+			if d := (drift{t, want}); len(d.differing()) > 0 {
+				drifts = append(drifts, d)
+			}
+		}
+	}
+	return drifts, nil
+}
+
+func (s *policySources) apply(yes bool) error {
+	s.upload = true
+	drifts, err := s.compare()
+	if err != nil {
+		return err
+	}
+	for _, d := range drifts {
+		if err := s.dryRun(d); err != nil {
+			return fmt.Errorf("no topic was changed: %s: %w", d.Name, err)
+		}
+	}
+	if !yes && !interactive(s.cmd) {
+		return usageError{errors.New("no topic was changed: pass --yes to confirm")}
+	}
+	if !yes {
+		if err := confirm(s.cmd); err != nil {
+			return err
+		}
+	}
+	for i, d := range drifts {
+		if err := s.node.AlterConfigs(s.cmd.Context(), d.Name, d.changes()); err != nil {
+			return fmt.Errorf("change %s, after %d of %d topics: %w", d.Name, i, len(drifts), err)
+		}
+		human.Fprintf(s.cmd.OutOrStdout(), "changed %s\n", d.Name)
+	}
+	return nil
+}
+
+func (s *policySources) dryRun(d drift) error {
+	preview, err := s.node.PreviewConfigs(s.cmd.Context(), d.Name, d.changes())
+	if err != nil {
+		return err
+	}
+	human.Fprintf(s.cmd.ErrOrStderr(), "dry run of %s\n", d.Name)
+	switch err := printPreview(s.cmd, d.Name, preview); {
+	case err != nil:
+		return err
+	case decodesNothing(preview.Compaction):
+		return errors.New("no record could be decoded; add " + formatSetting + " to the settings")
+	case slices.ContainsFunc(preview.Compaction, func(e client.CompactionEffect) bool { return e.WouldFail != "" }):
+		return errors.New("compaction would fail")
+	}
+	return nil
+}

@@ -1,0 +1,149 @@
+package main
+
+// This file converts the entries of a policy file to topic settings.
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/cmd/strandline/internal/policyfile"
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/wasm"
+)
+
+// policySources reads the files that a policy file names.
+type policySources struct {
+	policyfile.File
+	cmd      *cobra.Command
+	node     *client.Client
+	dir      string
+	upload   bool              // push the modules and data sets that the node lacks
+	versions map[string]string // NAME@VERSION of the data sets that have been compared
+}
+
+func (s *policySources) path(name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(s.dir, name)
+}
+
+// settingsOf returns the settings that an entry determines, as the node stores them. "" means unset.
+func (s *policySources) settingsOf(e policyfile.Entry) (_ map[string]string, err error) {
+	want := map[string]string{rulesSetting: ""}
+	maps.Copy(want, e.Settings)
+	if e.Rules != "" {
+		if want[rulesSetting], _, err = (&ruleFlags{file: s.path(e.Rules)}).read(); err != nil {
+			return nil, err
+		}
+	}
+	for kind, p := range map[string]policyfile.Policy{"compaction": e.Compaction, "retention": e.Retention} {
+		name := "strandline." + kind + ".policy"
+		if want[name+".config"], err = s.config(p.Config); err != nil {
+			return nil, err
+		}
+		if want[name], err = s.module(p.Module, want[name+".config"]); err != nil {
+			return nil, err
+		}
+		if want[name+".dataset"], err = s.dataSet(p.DataSet); err != nil {
+			return nil, fmt.Errorf("data set %s: %w", p.DataSet, err)
+		}
+	}
+	return want, nil
+}
+
+func (s *policySources) config(text string) (string, error) {
+	if name, isFile := strings.CutPrefix(text, "@"); isFile {
+		text = "@" + s.path(name)
+	}
+	text, err := readPolicyConfig(text)
+	if err != nil || text == "" {
+		return "", err
+	}
+	canonical, err := plugins.Canonical([]byte(text), plugins.DefaultLimits().ConfigBytes)
+	return string(canonical), err
+}
+
+func (s *policySources) module(name, config string) (digest string, _ error) {
+	switch {
+	case name == "":
+		return "", nil
+	case isModuleFile(name) && s.upload:
+		return pushModuleFile(s.cmd, s.node, s.path(name), config)
+	case isModuleFile(name):
+		module, err := readModule(s.path(name))
+		return wasm.DigestOf(module), err
+	}
+	found, err := modulesNamed(s.cmd.Context(), s.node, name)
+	if err != nil {
+		return "", err
+	}
+	if len(found) != 1 {
+		return "", fmt.Errorf("the node has %d modules named %s; give a file, NAME@VERSION or a digest", len(found), name)
+	}
+	return found[0].Digest, nil
+}
+
+// pushModuleFile uploads a module with its signature, and returns its digest.
+func pushModuleFile(c *cobra.Command, node *client.Client, file, config string) (string, error) {
+	module, signature, err := pushed(c.Context(), http.DefaultClient, file, "")
+	if err != nil {
+		return "", err
+	}
+	m, err := node.PushPolicyWith(c.Context(), module, signature, config, false)
+	return m.Digest, err
+}
+
+// dataSet returns the version of a data set that has the content of its file.
+func (s *policySources) dataSet(name string) (string, error) {
+	if name == "" || s.versions[name] != "" {
+		return s.versions[name], nil
+	}
+	ctx, d := s.cmd.Context(), s.DataSets[name]
+	lines, err := s.lines(d)
+	if err != nil {
+		return "", err
+	}
+	version, err := s.node.MatchDataSet(ctx, name, strings.NewReader(lines), d.KeyEncoding, d.ValueColumn != "")
+	switch {
+	case err != nil || version != "":
+	case s.upload:
+		var stored client.DataSet
+		push := s.node.PushDataSet
+		if d.ValueColumn != "" {
+			push = s.node.PushDataSetValues
+		}
+		stored, err = push(ctx, name, strings.NewReader(lines), d.KeyEncoding)
+		version = fmt.Sprintf("%s@%d", name, stored.Version)
+	default:
+		version = "a new version of " + name
+	}
+	s.versions[name] = version
+	return version, err
+}
+
+// lines returns a data set as the node takes it.
+func (s *policySources) lines(d policyfile.DataSet) (string, error) {
+	format := keyFileFlags{encoding: d.KeyEncoding, column: d.Column}
+	var text strings.Builder
+	if d.ValueColumn != "" {
+		rows, err := format.readValues(s.cmd, s.path(d.File), d.ValueColumn)
+		if err == nil {
+			_, err = io.Copy(&text, rows)
+		}
+		return text.String(), err
+	}
+	keys, err := format.read(s.cmd, s.path(d.File))
+	if err == nil {
+		format.warnOfOtherReadings(s.cmd, keys)
+		_, err = io.Copy(&text, keys.Body())
+	}
+	return text.String(), err
+}
