@@ -89,3 +89,16 @@ func TestOnlyOldEndedDocumentsAreObsolete(t *testing.T) {
 		t.Errorf("the groups %v and %d requests", requests, len(parts))
 	}
 }
+
+func TestSingleRequestIsCleanedAndFinishedOnce(t *testing.T) {
+	started := tasks{}
+	var got []int
+	for state := range strings.FieldsSeq("rewriting cleaning finishing finishing") {
+		p := &part{Selector: selector{ID: "id"}, Status: client.Erase{ID: "id", State: state}}
+		parts, requests := started.claim(stored{parts: []*part{p}, requests: []*request{singleRequest(p)}})
+		got = append(got, len(parts), len(requests))
+	}
+	if !slices.Equal(got, []int{1, 0, 0, 0, 0, 1, 0, 0}) {
+		t.Errorf("the tasks that were started: %v", got)
+	}
+}

@@ -94,7 +94,11 @@ func (j *job) rewritePartition(ctx context.Context, tp tiers.TopicPartition, x t
 		defer j.log.watch(func(ctx context.Context) string { return j.describeRewrite(ctx, tp, x) })()
 		got, err := j.calls.rewrite.Call(ctx, leader, x)
 		last, erased.Matched, erased.Others = got, erased.Matched+got.Records, erased.Others+got.Tally.Others
-		uncounted = uncounted || !got.Counted && mayHaveRewritten(err)
+		if !got.Counted && mayHaveRewritten(err) {
+			uncounted = true
+			j.o.Log.Info("a rewrite was interrupted, so the erase request may count too few records",
+				"request", x.Selector.ID, "partition", tp.String(), "err", err)
+		}
 		return err
 	})
 	defer j.lock()()

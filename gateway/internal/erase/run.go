@@ -39,7 +39,7 @@ func (s *Service) Run(ctx context.Context) {
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
 	rounds := semaphore.NewWeighted(maxRounds)
-	started, tidied := map[string]bool{}, time.Now().Add(time.Hour-tidyEvery)
+	started, tidied := tasks{}, time.Now().Add(time.Hour-tidyEvery)
 	for {
 		all, err := s.read(ctx)
 		wait := idleDelay
@@ -47,20 +47,12 @@ func (s *Service) Run(ctx context.Context) {
 			s.o.Log.Warn("reading the erase requests failed and will be retried", "err", err)
 			wait = lastDelay
 		}
-		start := func(id string, needed bool, run func()) {
-			if !needed {
-				delete(started, id)
-			} else if !started[id] {
-				started[id] = true
-				jobs.Go(run)
-			}
+		parts, requests := started.claim(all)
+		for _, id := range parts {
+			jobs.Go(func() { (&job{Service: s, turn: make(chan struct{}, 1)}).run(ctx, id, rounds) })
 		}
-		for _, r := range all.parts {
-			id := r.Selector.ID
-			start(id, !r.cleaned(), func() { (&job{Service: s, turn: make(chan struct{}, 1)}).run(ctx, id, rounds) })
-		}
-		for _, g := range all.requests {
-			start(g.ID, !g.ended() && g.cleaned(), func() { s.runFinish(ctx, g) })
+		for _, g := range requests {
+			jobs.Go(func() { s.runFinish(ctx, g) })
 		}
 		if err == nil && time.Since(tidied) > tidyEvery && s.tidy(ctx, all) == nil {
 			tidied = time.Now()
@@ -69,6 +61,35 @@ func (s *Service) Run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// tasks has the work that Run has started. A single request has the ID of its part, so the key needs the kind.
+type tasks map[task]bool
+
+type task struct{ kind, id string }
+
+// claim returns the parts to clean and the requests to finish, each only once.
+func (started tasks) claim(all stored) (parts []string, requests []*request) {
+	isNew := func(t task, needed bool) bool {
+		if !needed {
+			delete(started, t)
+			return false
+		}
+		known := started[t]
+		started[t] = true
+		return !known
+	}
+	for _, r := range all.parts {
+		if isNew(task{documentKind, r.Selector.ID}, !r.cleaned()) {
+			parts = append(parts, r.Selector.ID)
+		}
+	}
+	for _, g := range all.requests {
+		if isNew(task{groupKind, g.ID}, !g.ended() && g.cleaned()) {
+			requests = append(requests, g)
+		}
+	}
+	return parts, requests
 }
 
 // run repeats rounds until the stored part is cleaned.
