@@ -128,7 +128,8 @@ func (n *Node) checkRebuildComplete() error {
 	path := n.c.DataDir + "/" + incompleteFile
 	if _, err := n.d.FS.Stat(path); err == nil {
 		return tiers.E(tiers.Conflict, "start", n.c.DataDir,
-			"the automatic rebuild found data missing from the bucket; read %s, and delete that file to serve what was recovered", path)
+			"the automatic rebuild found data missing from the bucket or in doubt; "+
+				"read %s, and delete that file to serve what was recovered", path)
 	}
 	return nil
 }

@@ -16,6 +16,11 @@ func (n *Node) lastLocation() string {
 	return string(raw)
 }
 
+func (n *Node) bucketMoved() bool {
+	last := n.lastLocation()
+	return last != "" && last != stale.Location(n.bucket)
+}
+
 func (n *Node) recordLocation() {
 	here := stale.Location(n.bucket)
 	if n.lastLocation() == here {
@@ -28,13 +33,12 @@ func (n *Node) recordLocation() {
 
 // checkCopy rejects a copy of a single node's bucket that has the newest snapshot, but lacks records.
 func (n *Node) checkCopy(ctx context.Context, unclean bool) (err error) {
-	last, missing := n.lastLocation(), ""
-	moved := last != "" && last != stale.Location(n.bucket)
+	moved, missing := n.bucketMoved(), ""
 	if moved || unclean {
 		missing, err = stale.WAL(ctx, n.bucket, n.store)
 	}
 	if moved && err == nil && missing == "" {
-		missing, err = stale.Segments(ctx, n.bucket, n.store)
+		missing, err = stale.Objects(ctx, n.bucket, n.store)
 	}
 	if missing != "" {
 		return n.olderBucket(missing)

@@ -70,6 +70,7 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		}
 		return store(stamp)
 	}
+	disk.SetAside = n.setReplicaAside
 	disk.Adopt = func(topics []control.Topic) error {
 		// From now on, the directories of unknown topics are deleted. These may predate a rebuild.
 		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, replacedSuffix+n.d.Now().UTC().Format("20060102T150405"))
@@ -82,6 +83,19 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		return store(id.Stamp)
 	}
 	return disk, err
+}
+
+func (n *Node) setReplicaAside(id tiers.PartitionID) error {
+	dir := broker.PartitionDir(n.c.DataDir, id)
+	aside := dir + replacedSuffix + n.d.Now().UTC().Format("20060102T150405")
+	switch err := n.d.FS.Rename(dir, aside); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return tiers.E(tiers.StorageFailed, "rename outdated replica", dir, "%w", err)
+	}
+	n.d.Log.Warn("renamed an outdated replica of a compacted topic; delete it once the node is in sync", "dir", aside)
+	return n.d.FS.SyncDir(n.c.DataDir)
 }
 
 // checkImported accepts a data directory with records and no identity if it has a replica of this node.

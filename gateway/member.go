@@ -5,6 +5,8 @@ import (
 	"context"
 	"crypto/hkdf"
 	"crypto/sha256"
+	"errors"
+	"io/fs"
 	"net"
 	"net/url"
 	"time"
@@ -79,8 +81,10 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	marker := n.c.DataDir + "/" + refillFile
+	_, unmarked := n.d.FS.Stat(marker)
 	if n.d.TakeOver {
-		if err := broker.WriteStamp(n.d.FS, n.c.DataDir+"/"+refillFile, n.d.Now()); err != nil {
+		if err := broker.WriteStamp(n.d.FS, marker, n.d.Now()); err != nil {
 			return err
 		}
 	}
@@ -89,6 +93,9 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		Lease: n.c.Cluster.Lease, BalanceDelay: n.c.Cluster.BalanceDelay, SnapshotEvery: n.c.SnapshotInterval, Defaults: n.c.Topics.Defaults,
 		FirstLevel: format.Newest, ReplicationFactor: int16(n.c.Topics.DefaultReplicationFactor), TakeOver: n.d.TakeOver,
 	}, disk)
+	if errors.Is(err, cluster.ErrOtherBucket) && errors.Is(unmarked, fs.ErrNotExist) { // nothing was taken over
+		_ = removeFile(n.d.FS, marker) // it would only cause a verification
+	}
 	if err != nil {
 		return err
 	}
@@ -115,6 +122,9 @@ func (n *Node) shareBroker(o *broker.Options) {
 	o.Cluster, o.Peers, o.ReplicaLag = n.member, true, n.c.Cluster.ReplicaLag
 	o.Store, o.Journal, o.Claim = n.member.Store(), n.member, n.member
 	o.Generation, o.RowsSince, o.Mesh = claim.Generation, claim.Since, n.openMesh()
+	if moved := n.member.State().BucketSince; moved.After(o.RowsSince) {
+		o.RowsSince = moved
+	}
 }
 
 func (n *Node) openMesh() *mesh.Mesh {

@@ -177,3 +177,15 @@ func TestIncompleteCopyAtAnotherLocation(t *testing.T) {
 	}
 	consume(t, startNode(t, c, Deps{FS: disk, Bucket: movedBucket{b.Clone()}}), 20)
 }
+
+func TestMoveRenewsTheProtectionOfOrphans(t *testing.T) {
+	c := testConfig(t)
+	c.DataDir = "/data"
+	disk, b := mem.New(), memory.New()
+	stopNode(t, startNode(t, c, Deps{FS: disk, Bucket: b}))
+	moved := time.Now().Add(48 * time.Hour)
+	n := startNode(t, c, Deps{FS: disk, Bucket: movedBucket{b}, Now: func() time.Time { return moved }})
+	if n.rows.Before(moved) {
+		t.Errorf("the sweep keeps only the orphans from before %s", n.rows)
+	}
+}

@@ -258,6 +258,11 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 			return err
 		}
 	}
+	if n.bucketMoved() { // the orphans that the sweep protects have new modification times
+		if _, err := rowsSince(n.d.FS, n.c.DataDir, n.d.Now(), true, n.d.Log); err != nil {
+			return err
+		}
+	}
 	n.recordLocation()
 	return writeStarts(n.d.FS, n.c.DataDir, nextStarts(known, held, o.Instance))
 }

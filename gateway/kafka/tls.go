@@ -78,7 +78,8 @@ func (s *Server) noteExpiry(l *listener) {
 	at := l.keys.Expires()
 	s.metrics.expiry.WithLabelValues(l.Name).Set(float64(at.Unix()))
 	if left := time.Until(at); left < expiresSoon {
-		s.log.Warn("certificate expires soon or has expired; renew it", "listener", l.Name, "file", l.keys.CertFile(), "expires", at)
+		s.log.Warn("certificate expires soon or has expired; renew it",
+			"listener", l.Name, "file", l.keys.CertFile(), "expires", at)
 	}
 }
 

@@ -40,7 +40,7 @@ func (k DoubtKind) summary() string {
 		NoSnapshot:       "there is no metadata snapshot",
 		OutdatedMetadata: "the metadata is older than the records",
 		IgnoredWrites:    "the writes of another owner of the bucket were ignored",
-		UncommittedWAL:   "the copy has WAL objects without their commits",
+		UncommittedWAL:   "WAL objects lack their commits",
 		EarlierGuess:     "an earlier rebuild guessed topic settings",
 	}[k], string(k))
 }
@@ -111,9 +111,7 @@ func (r *run) addPartitions(t *control.Topic, index int32) {
 // recognizeCopy reports a bucket that was copied while a node was using the original.
 func (r *run) recognizeCopy(ctx context.Context) error {
 	origin := r.deletion.Origin.Bucket
-	if origin == "" || origin == suspension.Location(r.bucket.String()) {
-		return nil
-	}
+	moved := origin != "" && origin != suspension.Location(r.bucket.String())
 	// Records leave the WAL well within an hour, so an older object is a leftover.
 	since := time.UnixMilli(0)
 	for _, s := range r.state.Segments {
@@ -121,13 +119,14 @@ func (r *run) recognizeCopy(ctx context.Context) error {
 			since = at
 		}
 	}
-	n, err := r.wal.UncommittedSince(ctx, r.bucket, since)
-	if n > 0 {
-		r.report.doubt(UncommittedWAL, "no commit refers to %s: either the copy lacks the commits, so that acknowledged "+
-			"records are not served, or it has kept objects that the original deleted", human.Count(n, "WAL object"))
+	n, span, err := r.wal.UncommittedSince(ctx, r.bucket, since)
+	r.report.UncommittedObjects = max(n, r.wal.Uncommitted)
+	if n > 0 && moved || span > time.Minute { // a crash interrupts only the writes of a moment
+		r.report.doubt(UncommittedWAL, "no commit refers to %s: if the bucket is a copy, it either lacks the commits of "+
+			"acknowledged records, or has kept objects that the original deleted", human.Count(n, "WAL object"))
 	}
 	stopped := r.report.Holder != nil && r.report.Holder.Released && r.lastAdopted.IsZero() && r.wal.Entries+n == 0
-	if !stopped {
+	if moved && !stopped {
 		r.report.CopyOf = origin
 	}
 	return err

@@ -1,11 +1,14 @@
 package rebuild_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -52,5 +55,20 @@ func TestMissingModuleAndDataSetAreReported(t *testing.T) {
 	c.must(c.journal.Snapshot(t.Context()))
 	if _, rep := c.mustRebuild(); rep.Whole() || len(rep.MissingPolicies) != 2 {
 		t.Fatalf("%+v", rep)
+	}
+}
+
+func TestWALObjectsThatOutlastTheCommitLogAreInDoubt(t *testing.T) {
+	for apart, want := range map[time.Duration]int{time.Second: 0, 5 * time.Minute: 1} {
+		c := newCluster(t)
+		for _, at := range []time.Time{clock(), clock().Add(apart)} {
+			key := fmt.Sprintf("wal/data/%012x7%019d", at.UnixMilli(), 0)
+			_, err := c.bucket.Put(t.Context(), key, remote.BytesBody([]byte("x")), remote.PutOptions{})
+			c.must(err)
+		}
+		_, rep, err := c.rebuild(rebuild.Options{DryRun: true})
+		if err != nil || rep.UncommittedObjects != 2 || len(rep.Doubts) != want {
+			t.Errorf("%s apart: %+v, %v", apart, rep, err)
+		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -195,7 +196,10 @@ func (r *run) read(ctx context.Context) error {
 	_, r.state.NextProducer = r.state.Unused() // more IDs may have been assigned after the snapshot
 	r.noteWaitingSwitches()
 	r.doubtSnapshotAge()
-	if err := cmp.Or(r.recognizeCopy(ctx), r.findPolicies(ctx), r.suspendDeletion()); err != nil {
+	if r.report.MissingPolicies, err = stale.Policies(ctx, r.bucket, r.state.Topics); err != nil {
+		return err
+	}
+	if err := cmp.Or(r.recognizeCopy(ctx), r.suspendDeletion()); err != nil {
 		return err
 	}
 	r.state.Sort()

@@ -29,6 +29,8 @@ type Report struct {
 
 	Doubts          []Doubt  `json:"doubts"`
 	MissingPolicies []string `json:"missing_policies"` // keys of modules and data sets that topics name
+	// UncommittedObjects counts the recent WAL objects that no commit names.
+	UncommittedObjects int `json:"uncommitted_wal_objects,omitempty"`
 	// CopyOf names the original, if this bucket was copied while a node was using that.
 	CopyOf string `json:"copy_of,omitempty"`
 	// Suspended assumes that the node starts with Options.Defaults.

@@ -64,6 +64,10 @@ func (r *Report) result() string {
 		return "data may be missing: " + strings.Join(v.doubts, "; ")
 	case r.CopyOf != "":
 		return "the copy has no gaps, but it lacks whatever had not been uploaded and copied"
+	case r.UncommittedObjects > 0:
+		return "the bucket has no gaps, but it lacks whatever had not been uploaded; the records of " +
+			human.Count(r.UncommittedObjects, "WAL object") + " without a commit are not served, and " +
+			"diskless.ack=commit-log never acknowledged them unless the bucket is a copy"
 	}
 	const whole = "nothing is missing from the bucket"
 	classic := 0

@@ -122,7 +122,8 @@ var arrows = map[string]string{
 	"gateway/internal/notify": "",
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify " +
 		"gateway/internal/format gateway/human seal gateway/internal/stale",
-	"gateway/internal/stale":   "tiers tiers/remote tiers/wal gateway/control gateway/human",
+	"gateway/internal/stale": "gateway/internal/topicconfig " +
+		"tiers tiers/remote tiers/wal gateway/control gateway/human",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",
 
 	// Shared by both S3 drivers.
@@ -136,7 +137,7 @@ var arrows = map[string]string{
 	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
-	"gateway/rebuild": "gateway/internal/suspension gateway/internal/topicconfig " +
+	"gateway/rebuild": "gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
 		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
 	"gateway/broker": "gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +

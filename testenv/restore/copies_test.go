@@ -220,8 +220,8 @@ func explains(report rebuild.Report, r record) bool {
 		return slices.ContainsFunc(report.Doubts, func(d rebuild.Doubt) bool { return d.Kind == kind })
 	}
 	if (strings.HasSuffix(r.topic, "object-first") || r.topic == "switched") &&
-		(report.CommitLogIncomplete || doubts(rebuild.IgnoredWrites) || strings.Contains(text(report), "no commit refers")) {
-		return true
+		(report.CommitLogIncomplete || doubts(rebuild.IgnoredWrites) || report.UncommittedObjects > 0) {
+		return !strings.Contains(text(report), "nothing is missing")
 	}
 	i := slices.IndexFunc(report.Partitions, func(p rebuild.PartitionReport) bool { return p.Topic == r.topic })
 	if i < 0 {

@@ -70,7 +70,7 @@ func TestCopyWithoutSnapshotsIsNotWholeAndExpiresNothing(t *testing.T) {
 	s.fill("held", settings{"retention.ms": "-1", "strandline.legal.hold": "true"})
 	b := s.Bucket.Clone()
 	must(t, b.Delete(t.Context(), append(b.Keys("cluster/snapshot/"), b.Keys("cluster/change/")...)...))
-	explicit := settings{"retention.ms": "604800000"}
+	explicit := settings{"retention.ms": "604800000", "cleanup.policy": "delete", "strandline.legal.hold": "false"}
 	for range 2 { // the second rebuild finds the snapshots of the first
 		restored, report := s.restore(b, explicit, gateway.RebuildDeps{})
 		if report.Whole() || strings.Contains(text(report), "nothing is missing") {

@@ -67,6 +67,21 @@ func TestOnlyReplicaWithADiskSnapshotWaitsForTheOperator(t *testing.T) {
 	})
 }
 
+func TestDiskSnapshotOfAnUntieredCompactedReplicaIsCopiedAgain(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"remote.storage.enable": "false"}, a, b)
+		w.produce(p, "kept")
+		w.must(a.admin().AlterConfigs(w.ctx, "t", map[string]*string{"cleanup.policy": new("compact")}))
+		snapshot := a.currentDisk().SyncedCopy()
+		w.stopNodes(a)
+		a.restoreDisk(snapshot)
+		w.startNodes(a)
+		a.awaitLogged("renamed an outdated replica")
+		w.elect(p, a)
+		w.wantValues(p, "kept")
+	})
+}
+
 // bucketAt is the bucket setting of the nodes that start from now on.
 type bucketAt struct {
 	*memory.Bucket
@@ -148,6 +163,17 @@ func TestNodesNeverUseTwoBuckets(t *testing.T) {
 		w.stopNodes(a, b, c)
 		use(nil)
 		a.refusesToStart("the bucket is older than the control database")
+	})
+}
+
+func TestCopyWithoutAnOlderWALObjectIsRefused(t *testing.T) {
+	withBuckets(t, func(w *world, use func(*bucketAt), a, b, c *machine) {
+		w.produce(w.createOn("t", settings{"diskless.enable": "true"}, a), "first", "second")
+		w.crashNodes(a, b, c)
+		copied := w.bucket.Clone()
+		w.must(copied.Delete(w.ctx, copied.Keys("wal/data/")[0]))
+		use(&bucketAt{copied, "copy:", false})
+		a.refusesToStart("lacks part of the write-ahead log")
 	})
 }
 

@@ -72,8 +72,8 @@ type Retention struct {
 	Envelope  plugins.Envelope
 	LegalHold bool   // blocks all record deletion
 	Groups    string // comma-separated groups whose unread records do not expire
-	// Suspended stops compaction and keeps the segments in their grace period, because the settings are in
-	// doubt. The caller also removes the limits and policies.
+	// Suspended stops compaction and expiry by a policy, and keeps the segments in their grace period,
+	// because the settings are in doubt. The caller also removes the Total limits.
 	Suspended bool
 	// CopyPaused stops uploads (remote.log.copy.disable, KIP-950). Total then applies to local
 	// segments too, and remote segments stay readable until they expire.

@@ -113,7 +113,7 @@ type Judged struct {
 func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, flags plugins.PassFlags) *plugins.Pass {
 	f := s.retention.facts(s, nil)
 	m, r := s.marks(), s.config.Retention
-	if r.LegalHold {
+	if r.LegalHold || r.Suspended {
 		protected = m.LogStart
 	}
 	if s.full() != nil {

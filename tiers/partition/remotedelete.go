@@ -63,6 +63,7 @@ type obsoleteKey struct {
 func (rd *remoteDeleter) findObsolete(s *state) {
 	v := s.view
 	key := obsoleteKey{v.log.Index, v.LogStart, s.uploader.currentBase(), s.local.Truncations(), s.disabler.deletable(s), s.catalog.Complete(), s.config.Retention.LegalHold}
+	key.held = key.held || s.config.Retention.Suspended // the hold may have been lost
 	if key == rd.seen {
 		return
 	}

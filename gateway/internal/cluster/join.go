@@ -21,6 +21,8 @@ type Disk struct {
 
 	Stamp    int64             // the last value given to SetStamp
 	SetStamp func(int64) error // stores it durably in the directory
+	// SetAside renames a replica's directory, if there is one, so that the replica is copied again.
+	SetAside func(tiers.PartitionID) error
 }
 
 // Join registers the process as a node that is still offline, and starts its background tasks. It
@@ -181,6 +183,9 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		}
 	case diskLost:
 		m.o.Log.Warn("node has an outdated copy of its data directory; its replicas are out of sync until they catch up")
+		if err := m.recopyCompacted(disk, topics); err != nil {
+			return err
+		}
 	}
 	return m.recordDisk(ctx, disk, previous)
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
@@ -70,6 +72,10 @@ func (m *Member) renew(ctx context.Context) error {
 		fenced = n.Status == Offline && status != Offline
 		if renewed = next.at.Sub(old.at) >= m.o.Lease/renewalsPerLease || n.Status != status || !s.leased(n) || !n.Renewed.After(s.RollCall); renewed {
 			n.Renewed, n.Stamp = s.record.Now, max(n.Stamp, m.stamp.stored.Load())
+			n.Bucket = stale.Location(m.o.Bucket) // an earlier release drops these fields
+			if status == Online {
+				s.Bucket = cmp.Or(s.Bucket, n.Bucket)
+			}
 		}
 		s.setStatus(n, status)
 		health := m.Health()

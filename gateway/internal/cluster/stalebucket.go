@@ -8,6 +8,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -16,6 +17,9 @@ import (
 )
 
 const opCheckBucket = "check bucket"
+
+// ErrOtherBucket rejects a node whose bucket is not the one in use.
+var ErrOtherBucket = errors.New("the running nodes write to another bucket, of which this one is a copy")
 
 // checkBucket applies N10. The node has registered, so that nodes that start together see each other.
 func (m *Member) checkBucket(ctx context.Context) error {
@@ -33,7 +37,7 @@ func (m *Member) checkBucket(ctx context.Context) error {
 		return err
 	}
 	shared, err := m.sharesBucket(ctx, func(n Node) bool {
-		return missing != "" || !inUse && n.Bucket != "" && n.Bucket != here
+		return missing != "" || !inUse && n.Bucket != here // releases up to 0.4.0 record none
 	})
 	if err != nil {
 		return err
@@ -63,7 +67,7 @@ func (m *Member) missingRecords(ctx context.Context, moved bool) (string, error)
 		return missing, err
 	}
 	if moved {
-		return stale.Segments(ctx, m.o.Bucket, m.o.Store)
+		return stale.Objects(ctx, m.o.Bucket, m.o.Store)
 	}
 	return control.LostUpload(ctx, m.o.Bucket, m.o.Store)
 }
@@ -105,10 +109,13 @@ func (m *Member) sharesBucket(ctx context.Context, doubted func(Node) bool) (boo
 				"the running nodes have not confirmed that they use this bucket: %w; "+remedy, err)
 		}
 	}
-	missing, err := stale.Journal(ctx, m.o.Bucket, m.o.Store, 0)
-	if missing != "" {
-		return false, tiers.E(tiers.Conflict, opCheckBucket, m.o.Bucket.String(),
-			"the running nodes write to another bucket, of which this one is a copy (%s): "+remedy, missing)
+	last, err := m.o.Store.LastSnapshot(ctx)
+	if err != nil {
+		return false, err
+	}
+	there, _, err := control.ReadOutline(ctx, m.o.Bucket)
+	if err == nil && there.Snapshots < last { // only the new snapshot confirms it, whatever else is corrupt
+		return false, tiers.E(tiers.Conflict, opCheckBucket, m.o.Bucket.String(), "%w: "+remedy, ErrOtherBucket)
 	}
 	return err == nil, err
 }
@@ -117,6 +124,7 @@ func (m *Member) sharesBucket(ctx context.Context, doubted func(Node) bool) (boo
 // process that is only paused or cut off loses its entry, so that it has to start again.
 func (s *State) leaveOtherBuckets() {
 	s.SnapshotsWanted++
+	s.BucketSince = s.record.Now
 	for i := range s.Nodes {
 		if n := &s.Nodes[i]; n.Bucket != s.Bucket && n.Lease > 0 && !s.leased(n) {
 			n.Process, n.Lease = "ended-"+n.Process, 0 // keeps the suffix for Supports

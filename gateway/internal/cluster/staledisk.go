@@ -8,8 +8,12 @@ package cluster
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"sync/atomic"
 
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
@@ -57,4 +61,25 @@ func (m *Member) recordDisk(ctx context.Context, disk Disk, previous Node) error
 		}
 	})
 	return m.updateSelf(ctx, func(_ *State, n *Node) { n.Disk, n.Stamp = disk.ID, m.stamp.stored.Load() })
+}
+
+// recopyCompacted gives up the outdated replicas of untiered compacted topics that another node has in sync.
+// Catching up is not enough there: the others may have removed a tombstone since, because no replica had
+// its key anymore (CMP-K8).
+func (m *Member) recopyCompacted(disk Disk, topics []control.Topic) error {
+	for _, t := range topics {
+		if !strings.EqualFold(m.setting(t, "remote.storage.enable"), "false") || t.UsesSeal() ||
+			!strings.Contains(m.setting(t, "cleanup.policy"), "compact") {
+			continue
+		}
+		for _, p := range t.Partitions {
+			if len(p.InSync) == 0 || slices.Contains(p.InSync, m.o.Node) {
+				continue
+			}
+			if err := disk.SetAside(tiers.PartitionID{Topic: t.ID, Index: p.Index}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -38,6 +38,8 @@ type State struct {
 	Throttle Throttle `json:"throttle,omitzero"`
 	// Bucket is the stale.Location that was last accepted, or empty if it is unknown.
 	Bucket string `json:"bucket,omitempty"`
+	// BucketSince is when the cluster last moved to a copy, whose objects have new modification times.
+	BucketSince time.Time `json:"bucket_since,omitzero"`
 
 	record control.ClusterRecord
 }

@@ -53,9 +53,30 @@ func WAL(ctx context.Context, b remote.Bucket, s control.Store) (string, error) 
 	return wal.Ahead(ctx, b, checkpoint, entries)
 }
 
-// Segments looks for both objects of every uploaded segment, because tools copy objects in any order.
-// It lists all of them, so it is for a bucket at a new location.
-func Segments(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
+// Objects looks for every WAL object, module, data set and segment in use, because tools copy objects in any
+// order. It lists all segments, so it is for a bucket at a new location.
+func Objects(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
+	recovered, err := wal.Recover(ctx, b)
+	if err != nil {
+		return "", err
+	}
+	if !recovered.Complete() {
+		return "it lacks part of the write-ahead log", nil
+	}
+	topics, err := s.Topics(ctx)
+	if err != nil {
+		return "", err
+	}
+	switch keys, err := Policies(ctx, b, topics); {
+	case err != nil:
+		return "", err
+	case len(keys) > 0:
+		return "it lacks " + keys[0], nil
+	}
+	return segments(ctx, b, s)
+}
+
+func segments(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
 	unseen := map[tiers.SegmentID]uint8{} // objects of each segment
 	err := control.ScanState(ctx, s, func(_ control.State, rows iter.Seq2[tiers.RemoteSegment, error]) error {
 		for row, err := range rows {

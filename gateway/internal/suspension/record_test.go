@@ -53,7 +53,8 @@ func TestOnlyInheritedDefaultsThatDeleteMoreSuspendATopic(t *testing.T) {
 		{unknown, "", compact, "survivor"},
 		{unknown, "", "retention.ms=-1", ""},
 		{unknown, "retention.bytes=5", "", "retention.ms"},
-		{unknown, "retention.ms=5", "", ""},
+		{unknown, "retention.ms=5", "", "cleanup.policy, strandline.legal.hold"},
+		{unknown, "retention.ms=5 cleanup.policy=delete strandline.legal.hold=false", "", ""},
 	} {
 		var r Record
 		if c.before != unknown {

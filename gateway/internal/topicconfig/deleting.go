@@ -54,18 +54,16 @@ func (s *Table) DoubtDefaults(recorded, set map[string]string) string {
 	return "the defaults after the rebuild delete more than those before it: " + strings.Join(names, ", ")
 }
 
-// safestDefaults returns, for the defaults that the node does not configure, a value that would have kept
-// more. A node that configures any default on deletion has its configuration, so only the built-in
-// limit that deletes by itself is still in question.
+// safestDefaults returns, for the defaults that the node does not configure, a value that could have kept more.
+// The legal hold stands for all protections.
 func (s *Table) safestDefaults() map[string]string {
-	safest := map[string]string{"retention.ms": "-1"}
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(s.Static)), decidesDeletion) {
-		maps.Copy(safest, map[string]string{
-			CleanupPolicy: "", LegalHold: "true", "delete.retention.ms": forever, "min.compaction.lag.ms": forever,
-			"strandline.compaction.survivor": "timestamp",
-		})
+	safest := map[string]string{
+		"retention.ms": "-1", CleanupPolicy: "", LegalHold: "true", "delete.retention.ms": forever,
+		"min.compaction.lag.ms": forever, "strandline.compaction.survivor": "timestamp",
 	}
-	maps.DeleteFunc(safest, func(name, _ string) bool { return s.Static[name] != "" })
+	for name := range s.Static {
+		delete(safest, name)
+	}
 	return safest
 }
 
@@ -105,7 +103,7 @@ func protectsLess(before, after partition.Config) bool {
 // Suspend returns c without the deletions that a node starts by itself. Eviction continues.
 func Suspend(c partition.Config) partition.Config {
 	r := &c.Retention
-	r.Suspended, r.Policy, r.Shadow = true, partition.Policy{}, partition.Policy{}
+	r.Suspended = true
 	r.Total.Bytes, r.Total.Age, r.ForgetRemote = -1, -1, false
 	return c
 }
