@@ -24,7 +24,7 @@ import (
 
 // compactionModel compares a compacted topic on a whole node with a map.
 type compactionModel struct {
-	t     *testing.T
+	t     testing.TB
 	node  *testenv.Node
 	rng   *rand.Rand
 	table map[string]string

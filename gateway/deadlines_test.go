@@ -28,7 +28,7 @@ type unattended struct {
 
 func (u *unattended) now() time.Time { return time.Now().Add(time.Duration(u.clock.Load())) }
 
-func startUnattended(t *testing.T) *unattended {
+func startUnattended(t testing.TB) *unattended {
 	t.Helper()
 	u, c := &unattended{}, testenv.Config()
 	u.t, c.Cleaner.CheckInterval = t, 2*time.Millisecond
@@ -185,4 +185,51 @@ func TestMistakenAgeLimitIsRefusedAndPlainCompactionContinues(t *testing.T) {
 	if err != nil || !topics[0].Deadline.Overdue {
 		t.Errorf("the list has %+v: %v", topics, err)
 	}
+}
+
+// BenchmarkDailyPasses reports the share of a year's history in the objects that a day's passes read after a restart.
+func BenchmarkDailyPasses(b *testing.B) {
+	u := startUnattended(b)
+	u.create("t", readmeRules,
+		map[string]string{"local.retention.bytes": "0", "strandline.compaction.policy.max.percent": "100"})
+	write := func(age time.Duration) {
+		u.produce("t", 24, age, `{"email":"a","text":"`+strings.Repeat("x", 4000)+`"}`)
+		u.must(u.node.Admin().Roll(b.Context(), "t", 0))
+	}
+	day := func() {
+		write(0)
+		u.must(u.node.Admin().Copy(b.Context(), "t", 0, true))
+		for range 4 {
+			u.clock.Add(int64(oneDay / 4))
+			u.settle("t", "")
+		}
+	}
+	for age := 365 * oneDay; age > 0; age -= oneDay {
+		write(age)
+	}
+	day()
+	day()
+	var share float64
+	for b.Loop() {
+		u.node = u.node.Restart()
+		bucket, sizes, history, read := u.node.Bucket, map[string]int{}, 0, 0
+		measure := func() {
+			for _, key := range bucket.Keys("topics/") {
+				content, _ := bucket.Bytes(key)
+				sizes[key] = len(content)
+			}
+		}
+		measure()
+		for _, size := range sizes {
+			history += size
+		}
+		before := len(bucket.Calls(memory.OpGet|memory.OpReadAt, "topics/"))
+		day()
+		measure()
+		for _, call := range bucket.Calls(memory.OpGet|memory.OpReadAt, "topics/")[before:] {
+			read += sizes[call.Key]
+		}
+		share = max(share, 100*float64(read)/float64(history))
+	}
+	b.ReportMetric(share, "%-of-history")
 }
