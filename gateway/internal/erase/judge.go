@@ -64,6 +64,8 @@ type judge struct {
 	value    field.Value // zero unless all of its named fields could be compared
 	compared []comparison
 	matches  bool
+	// identified means that a field or a header was compared. A key's bytes can fit a wrong format by chance.
+	identified bool
 }
 
 // comparison is an identifier at a place that the request names.
@@ -85,6 +87,7 @@ func (j *judge) compare(place string, text []byte) {
 
 func (j *judge) judge(r *batch.Record) (selection.Verdict, error) {
 	j.headers, j.value, j.compared, j.matches = j.headers[:0], field.Value{}, j.compared[:0], false
+	j.identified = false
 	if j.by.Key {
 		j.compare(wholeKey, r.Key)
 	}
@@ -92,6 +95,7 @@ func (j *judge) judge(r *batch.Record) (selection.Verdict, error) {
 		j.headers = append(j.headers, plugins.Header(h))
 		if slices.Contains(j.by.Headers, h.Key) {
 			j.compare(headerPlace+h.Key, h.Value)
+			j.identified = j.identified || h.Value != nil
 		}
 	}
 	failed := j.compareFields(r.Value)
@@ -164,6 +168,7 @@ func (j *judge) compareAt(place string, root field.Value, path field.Path) error
 	return root.Each(path, func(v field.Value) error {
 		text, err := j.list.Identifier(v)
 		j.compare(place, text)
+		j.identified = j.identified || text != nil
 		return err
 	})
 }

@@ -5,6 +5,7 @@ package erase
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
 	"unicode"
 
@@ -23,6 +24,9 @@ const (
 	// maxErasedKeys limits searcher.erasedKeys. Beyond it, every tombstone with a listed key counts.
 	maxErasedKeys = 1 << 18
 )
+
+// errOutage replaces the registry's error, whose schema ID may be a record's data that the search has misread.
+var errOutage = fmt.Errorf("search the records that stay: %w; check the schema_registry settings", field.ErrUnavailable)
 
 // searchPlan is the stored part of a search.
 type searchPlan struct {
@@ -92,9 +96,7 @@ func (s *searcher) observe(r *batch.Record, erased bool) error {
 	if erased {
 		return nil
 	}
-	identified := false // by more than the bytes of its key, which may have any format
 	for _, c := range s.compared {
-		identified = identified || c.place != wholeKey
 		if s.isNear(c.text) {
 			s.see(client.FindingNear, c.place, c.text)
 		}
@@ -108,9 +110,9 @@ func (s *searcher) observe(r *batch.Record, erased bool) error {
 		case x.kind == client.FindingNear:
 			counts = true
 		case x.kind == client.FindingKey && byField && r.Value == nil && !s.by.Key:
-			counts = !identified && (len(s.erasedKeys) == maxErasedKeys || s.erasedKeys[selection.HashKey(r.Key)])
+			counts = !s.identified && (len(s.erasedKeys) == maxErasedKeys || s.erasedKeys[selection.HashKey(r.Key)])
 		case x.kind == client.FindingKey:
-			counts = !identified
+			counts = !s.identified
 		}
 		s.count(x, counts)
 	}
@@ -139,7 +141,8 @@ func (s *searcher) rememberKey(r *batch.Record) error {
 
 // result returns the findings of the partition.
 func (s *searcher) result() []client.EraseFinding {
-	if s.opaqueKeys == 0 || s.textKeys || !s.plan.Text || !slices.Equal(placesOf(s.by), []string{wholeKey}) {
+	decodes := slices.ContainsFunc(s.readings, func(r keyReading) bool { return r.format != textKey })
+	if s.opaqueKeys == 0 || s.textKeys || !s.plan.Text || decodes || len(s.by.Fields)+len(s.by.Headers) > 0 {
 		return s.findings
 	}
 	opaque := client.EraseFinding{Kind: client.FindingBinary, Place: wholeKey, Records: s.opaqueKeys}
@@ -151,7 +154,8 @@ func (s *searcher) searchKey(r *batch.Record) error {
 	understood := len(r.Key) == 0
 	for _, f := range framings() {
 		inner := f.inner(r.Key)
-		if len(inner) == 0 {
+		// The window of a Long from 16 to 1023 also has the layout of a window store's Integer 0.
+		if len(inner) == 0 || f == windowStore && string(inner) == "\x00\x00\x00\x00" && window.inner(r.Key) != nil {
 			continue
 		}
 		known, err := s.searchInner(f, inner)
@@ -183,7 +187,7 @@ func (s *searcher) searchInner(f framing, key []byte) (known bool, _ error) {
 		}
 		v, fits, err := format.decode(s.keys, key, s.headers)
 		if errors.Is(err, field.ErrUnavailable) {
-			return false, err
+			return false, errOutage
 		}
 		if fits && err == nil {
 			s.walk(v, &keyReading{framing: f, format: format})
@@ -218,7 +222,7 @@ func (s *searcher) searchContent(r *batch.Record) error {
 		value, err = s.values.Decode(r.Value, s.headers)
 		s.outage = errors.Is(err, field.ErrUnavailable)
 		if s.outage && len(s.compared) == 0 {
-			return err
+			return errOutage
 		}
 	}
 	if value != (field.Value{}) {
@@ -279,8 +283,23 @@ func (s *searcher) seeField(text []byte, key *keyReading) {
 
 // mayIdentify reports whether a name that no schema declares could be or contain somebody's identifier.
 func (s *searcher) mayIdentify(name []byte) bool {
-	words := bytes.FieldsFunc(name, func(c rune) bool { return c == '_' || c == '-' || c == '.' || c == ' ' })
-	return len(name) > maxName || s.resembles(name) || slices.ContainsFunc(words, func(word []byte) bool {
-		return s.resembles(word) || bytes.ContainsFunc(word, func(c rune) bool { return !unicode.IsLetter(c) })
-	})
+	const maxCuts = 32 // limits the pairs to look up
+	isSeparator := func(c rune) bool { return c == '_' || c == '-' || c == '.' || c == ' ' }
+	cuts, previous := make([]int, 0, maxCuts), '_' // where a word begins or ends
+	for i, c := range string(name) {
+		if !unicode.IsLetter(c) && !isSeparator(c) || i >= maxName || len(cuts) >= maxCuts {
+			return true
+		}
+		if isSeparator(c) || isSeparator(previous) || unicode.IsUpper(c) && !unicode.IsUpper(previous) {
+			cuts = append(cuts, i)
+		}
+		previous = c
+	}
+	cuts = append(cuts, len(name))
+	for i, start := range cuts {
+		if slices.ContainsFunc(cuts[i+1:], func(end int) bool { return s.resembles(name[start:end]) }) {
+			return true
+		}
+	}
+	return false
 }

@@ -2,6 +2,7 @@ package erase
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -178,5 +179,58 @@ func TestKeyWhoseSchemaIDLooksLikeATimestampIsSearched(t *testing.T) {
 	s.keys = field.NewDetector(func(field.ID) (*field.Schema, error) { return schema, err })
 	if got := s.run(t, key, "v"); got != ". key=schema:by 1/0" {
 		t.Error(got)
+	}
+}
+
+func TestWrongKeyFormatLeavesAnOpenFinding(t *testing.T) {
+	at := long(1_800_000_000_000)
+	for _, c := range []struct{ place, key, want string }{
+		{"key=window", long(42) + at, ". key=window+long 1/0"},
+		{"key=window", "ana" + at + at, ". key=session 1/0"},
+		{"key=window", "\x00\x00\x00\x00\x09\x54" + at, ". key 1/0"}, // an unknown schema
+		{"key=text", `"ana"`, ". key=json 1/0"},
+		{"key=int", "1001", ". key 1/0"},
+		{"key=long", "\x00\x00\x00\x00\x01\x80\x80\x01", ". key=schema:id 1/0"},
+		{"key=json:customer", `{"customer":7,"order":42}`, ". key=json:order 0/1"},
+	} {
+		if got := newTestSearcher(t, "ana 42 1001 8192", c.place).run(t, c.key, "v"); got != c.want {
+			t.Errorf("%q by %s: %q, want %q", c.key, c.place, got, c.want)
+		}
+	}
+}
+
+func TestWindowOfASmallLongIsNotTakenForCustomerZero(t *testing.T) {
+	at := long(0x1a3 << 32)
+	got := newTestSearcher(t, "0", "key").run(t, long(42)+at, "v", long(0)[4:]+at+long(0)[4:], "v")
+	if got != ".. key=window-store+int 1/0" {
+		t.Error(got)
+	}
+}
+
+func TestPlaceOmitsANameThatContainsAnIdentifier(t *testing.T) {
+	for name, want := range map[string]string{
+		"cartOfAna": "[*]", "anaOrders": "[*]", "user_bo.li": "[*]", "bo.li-cart": "[*]", "managerId": ".managerId",
+	} {
+		got := newTestSearcher(t, "ana bo.li", "field=c").run(t, "", `{"m":{"`+name+`":"ana"}}`)
+		if got != ". field=m"+want+" 1/0" {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
+func TestSearchReportsAnOutageWithoutTheRecordsBytes(t *testing.T) {
+	for _, r := range []*batch.Record{
+		{Value: []byte("\x01ana@example.org, Lisbon")},
+		{Key: []byte(long(123456)[4:] + long(1_800_000_000_000))},
+	} {
+		s, asked := newTestSearcher(t, "123456", "key"), ""
+		down := func(id field.ID) (*field.Schema, error) {
+			asked = id.String()
+			return nil, fmt.Errorf("%w: GET /%s", field.ErrUnavailable, id)
+		}
+		s.judge = s.newJudge(down, down)
+		if err := s.observe(r, false); !errors.Is(err, field.ErrUnavailable) || strings.Contains(err.Error(), asked) {
+			t.Errorf("schema %s: %v", asked, err)
+		}
 	}
 }
