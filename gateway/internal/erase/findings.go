@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/plugins/field"
 )
 
 // A place is what follows the colon in a target, or otherPlaces.
@@ -107,6 +108,9 @@ func suggest(topic string, by client.EraseBy, findings []client.EraseFinding) []
 		if !f.Open() || f.Place == otherPlaces || slices.Contains(named, f.Place) {
 			continue
 		}
+		if slices.ContainsFunc(findings, func(o client.EraseFinding) bool { return widens(f.Place, o.Place) }) {
+			continue
+		}
 		column := columnOf(f.Place)
 		sameColumn := column != "" && slices.ContainsFunc(named, func(p string) bool { return columnOf(p) == column })
 		sameKey := f.Kind == client.FindingKey && column == "" && (by.Key || len(by.KeyReadings) > 0)
@@ -118,6 +122,27 @@ func suggest(topic string, by client.EraseBy, findings []client.EraseFinding) []
 		return nil
 	}
 	return appendNew(nil, topic+":", append(named, added...))
+}
+
+// widens reports whether a place also selects another one, because it has [*] instead of a name.
+func widens(place, other string) bool {
+	root, wide := splitPlace(place)
+	otherRoot, narrow := splitPlace(other)
+	return place != other && root == otherRoot &&
+		slices.EqualFunc(wide, narrow, func(a, b field.Step) bool { return a == b || a.Index == field.Every })
+}
+
+// splitPlace separates a place from its path, if it has one.
+func splitPlace(place string) (root string, _ field.Path) {
+	text, isField := strings.CutPrefix(place, fieldPlace)
+	if !isField {
+		root, text, _ = strings.Cut(place, ":")
+	}
+	path, err := field.ParsePath(text)
+	if err != nil {
+		return place, nil
+	}
+	return root, path
 }
 
 // columnOf returns the path of a place, if it has one, without the envelopes of Kafka Connect and Debezium.

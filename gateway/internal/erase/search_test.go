@@ -234,3 +234,11 @@ func TestSearchReportsAnOutageWithoutTheRecordsBytes(t *testing.T) {
 		}
 	}
 }
+
+func TestWildcardThatReachesOtherCustomersIsNotSuggested(t *testing.T) {
+	s := newTestSearcher(t, "ana", "field=c")
+	found := s.run(t, "", `{"c2":"ana"}`, "", `{"c":"bob","referrer":"ana"}`)
+	if got := suggest("t", s.by, s.result()); found != ".. field=[*] 1/0 field=referrer 0/1" || got != nil {
+		t.Errorf("%q, suggesting %q", found, got)
+	}
+}
