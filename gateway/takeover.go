@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -94,6 +95,7 @@ func (r *refiller) verifyPage(ctx context.Context, page refillPage) (refillPage,
 	state := r.member.State()
 	verified, err := o.Verify(ctx, page.From, false)
 	page.From, page.Unreadable = verified.Next, len(o.Damage())
+	err = cmp.Or(err, o.View().Err) // an owner that an election has replaced lists no damage
 	if err != nil || page.From != tiers.NoOffset || page.Unreadable == 0 {
 		return page, err
 	}
