@@ -114,6 +114,9 @@ func (j consolidateJob) run(ctx context.Context, t tools) outcome {
 	space := t.owner.deps.Space
 	read := wal.ReadRequest{From: j.from, End: j.end, MaxBytes: space.Piece(drainBytes), MinOne: true}
 	records, err := j.log.Read(ctx, read)
+	if tiers.KindOf(err) == tiers.StorageFailed && t.owner.id.Leads() {
+		records, err = t.owner.readWALCopies(ctx, read, err)
+	}
 	if space.Admit(ctx, len(records), t.owner.closing) == nil {
 		space.Done(len(records)) // before the write, because the loop may discard the outcome
 	}

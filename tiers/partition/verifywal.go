@@ -2,16 +2,21 @@ package partition
 
 // A damaged WAL object is never rewritten, because other partitions share it. The partition instead
 // uploads the affected offsets as a segment, after which the pruner releases its part of the object.
+// If the leader's disk lacks those offsets, its consolidator first copies them from another replica.
 
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // pruneWait limits the wait for the pruner once the segments are uploaded.
@@ -29,7 +34,35 @@ func (o *Owner) withWALDamage(damage []Damage) []Damage {
 	return damage
 }
 
-// verifyWAL checks the WAL, and repairs the ranges that the local log has.
+func (o *Owner) walCopies() repair.WALCopies {
+	return repair.WALCopies{Replicas: o.otherDisks(), Epoch: o.id.Seal.Epoch}
+}
+
+// readWALCopies repeats a read of a damaged WAL object on the other replicas' disks. It returns damage
+// if none has the records.
+func (o *Owner) readWALCopies(ctx context.Context, r wal.ReadRequest, damage error) ([]byte, error) {
+	o.wal.EndTurn() // a slow replica must not hold up other partitions
+	records, _, err := o.walCopies().Read(ctx, local.Range{From: r.From, To: r.End}, r.MaxBytes)
+	if len(records) == 0 {
+		return nil, cmp.Or(err, damage)
+	}
+	return records, nil
+}
+
+// consolidateAvailable fills the local log up to the first offset that no copy has. It fails if a replica
+// that could not be read may have that offset, or if the partition was closed meanwhile.
+func (o *Owner) consolidateAvailable(ctx context.Context, op string) error {
+	err := o.awaitConsolidated(ctx, op)
+	if err != nil { // the read may have begun before this call
+		err = o.awaitConsolidated(ctx, op)
+	}
+	if errors.Is(err, repair.ErrReplicaUnread) {
+		return tiers.E(tiers.Other, op, o.place, "%w", err)
+	}
+	return o.View().Err
+}
+
+// verifyWAL checks the WAL, and repairs the ranges that a replica's disk has.
 func (o *Owner) verifyWAL(ctx context.Context, deep bool, out *Verified) error {
 	bytes, err := o.wal.Verify(ctx, deep)
 	out.Bytes += bytes
@@ -39,12 +72,13 @@ func (o *Owner) verifyWAL(ctx context.Context, deep bool, out *Verified) error {
 	return o.repairWAL(ctx, &out.Repairs)
 }
 
-// repairWAL repairs the known damage of the WAL that the local log has, and describes the repairs.
+// repairWAL repairs the known damage of the WAL that a replica's disk has, and describes the repairs.
 func (o *Owner) repairWAL(ctx context.Context, repairs *[]string) error {
 	damage := o.wal.Damage()
 	if len(damage) == 0 {
 		return nil
 	}
+	unknown := o.consolidateAvailable(ctx, opVerify)
 	end, err := o.replaceWALDamage(ctx)
 	if err != nil {
 		return tiers.E(tiers.Other, opVerify, o.place,
@@ -57,12 +91,11 @@ func (o *Owner) repairWAL(ctx context.Context, repairs *[]string) error {
 			*repairs = append(*repairs, fmt.Sprintf("[%d,%d): %s", d.From, d.End, how))
 		}
 	}
-	return nil
+	return unknown
 }
 
 // replaceWALDamage uploads the damaged ranges that are in the local log, and returns where they end.
 func (o *Owner) replaceWALDamage(ctx context.Context) (end tiers.Offset, err error) {
-	_ = o.awaitConsolidated(ctx, opVerify) // fails at the first range that is not cached either
 	for _, d := range o.wal.Damage() {
 		if d.End <= o.View().LocalLogEnd {
 			end = d.End
@@ -85,7 +118,7 @@ func (o *Owner) replaceWALDamage(ctx context.Context) (end tiers.Offset, err err
 	return end, nil
 }
 
-// acceptWALLoss skips the damaged ranges of the WAL that the local log lacks.
+// acceptWALLoss skips the damaged ranges of the WAL that no online replica has.
 func (o *Owner) acceptWALLoss(ctx context.Context, p *repair.Pass) error {
 	if o.wal == nil || len(o.wal.Damage()) == 0 {
 		return nil
@@ -96,13 +129,21 @@ func (o *Owner) acceptWALLoss(ctx context.Context, p *repair.Pass) error {
 	if _, err := o.wal.Verify(ctx, true); err != nil { // finds further damage, and restored objects
 		return err
 	}
-	_ = o.awaitConsolidated(ctx, "accept loss")
+	if err := o.consolidateAvailable(ctx, "accept loss"); err != nil {
+		return err
+	}
 	for _, d := range o.wal.Damage() {
-		if d.End > o.View().LocalLogEnd {
-			o.wal.GiveUp(d)
+		lost, err := o.walCopies().Lacking(ctx, local.Range{From: max(d.From, o.View().LocalLogEnd), To: d.End})
+		if err != nil {
+			return tiers.E(tiers.Other, "accept loss", o.place, "%w", err)
+		}
+		for _, r := range lost {
+			o.wal.GiveUpPart(d, seal.Range{From: r.From, End: r.To})
 		}
 	}
-	_ = o.awaitConsolidated(ctx, "accept loss") // ends a read that began before the loss was accepted
+	if err := o.consolidateAvailable(ctx, "accept loss"); err != nil {
+		return err
+	}
 	if _, err := o.replaceWALDamage(ctx); err != nil || len(o.wal.Damage()) == 0 {
 		return err
 	}

@@ -22,16 +22,15 @@ import (
 type Damage struct {
 	seal.Range
 	Reason string
-
-	givenUp bool
 }
 
 // damageLog holds what reads and Verify have found, by base offset. It is not stored. Damage ends
 // when the partition uploads the range as a segment and prunes the WAL, whether that segment has the
 // records from the local log or a gap in their place.
 type damageLog struct {
-	mu    sync.Mutex
-	found map[tiers.Offset]Damage
+	mu      sync.Mutex
+	found   map[tiers.Offset]Damage
+	givenUp map[tiers.Offset][]seal.Range // the parts of each found range whose loss was accepted
 }
 
 func isDamage(err error) bool {
@@ -44,9 +43,10 @@ func (d *damageLog) note(e extent, err error) {
 	defer d.mu.Unlock()
 	if _, known := d.found[e.base]; err == nil {
 		delete(d.found, e.base)
+		delete(d.givenUp, e.base)
 	} else if isDamage(err) && !known {
 		if d.found == nil {
-			d.found = map[tiers.Offset]Damage{}
+			d.found, d.givenUp = map[tiers.Offset]Damage{}, map[tiers.Offset][]seal.Range{}
 		}
 		reason := fmt.Sprintf("write-ahead log object %s: %v", e.object.id.key(), err)
 		d.found[e.base] = Damage{Range: seal.Range{From: e.base, End: e.next}, Reason: reason}
@@ -60,24 +60,39 @@ func (d *damageLog) at(base tiers.Offset) (Damage, bool) {
 	return found, ok
 }
 
+// gapEnd returns the end of the accepted loss that includes offset o of the extent at base.
+func (d *damageLog) gapEnd(base, o tiers.Offset) (tiers.Offset, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, r := range d.givenUp[base] {
+		if r.From <= o && o < r.End {
+			return r.End, true
+		}
+	}
+	return 0, false
+}
+
 // Damage returns the ranges that are known to be unreadable in the bucket, in order.
 func (l *Log) Damage() []Damage {
 	start := l.Status().Start
 	l.damage.mu.Lock()
 	defer l.damage.mu.Unlock()
 	maps.DeleteFunc(l.damage.found, func(_ tiers.Offset, d Damage) bool { return d.End <= start })
+	maps.DeleteFunc(l.damage.givenUp, func(base tiers.Offset, _ []seal.Range) bool { return base < start })
 	return slices.SortedFunc(maps.Values(l.damage.found), func(a, b Damage) int { return cmp.Compare(a.From, b.From) })
 }
 
 // GiveUp makes reads return an empty batch for a range that Damage listed.
-func (l *Log) GiveUp(d Damage) {
+func (l *Log) GiveUp(d Damage) { l.GiveUpPart(d, d.Range) }
+
+// GiveUpPart is GiveUp for some whole batches of d.
+func (l *Log) GiveUpPart(d Damage, part seal.Range) {
 	l.damage.mu.Lock()
 	defer l.damage.mu.Unlock()
 	if _, ok := l.damage.found[d.From]; ok {
 		l.w.o.Log.Error("skipping lost records because the operator accepted the loss",
-			"partition", l.p.place(), "from_offset", d.From, "end_offset", d.End)
-		d.givenUp = true
-		l.damage.found[d.From] = d
+			"partition", l.p.place(), "from_offset", part.From, "end_offset", part.End)
+		l.damage.givenUp[d.From] = append(l.damage.givenUp[d.From], part)
 	}
 }
 

@@ -77,8 +77,8 @@ func (l *Log) selectExtents(r ReadRequest) (extents []extent, size int64, err er
 		if e.base >= r.End || size >= int64(r.MaxBytes) && (size > 0 || !r.MinOne) {
 			break
 		}
-		if d, _ := l.damage.at(e.base); d.givenUp && e.object != nil && !l.w.cache.has(e) {
-			e.object = nil
+		if end, ok := l.damage.gapEnd(e.base, max(e.base, r.From)); ok && e.object != nil && !l.w.cache.has(e) {
+			e.object, e.next = nil, end
 		}
 		if e.marker != nil {
 			e.size = markerSize
@@ -153,7 +153,8 @@ func (l *Log) readError(ctx context.Context, e extent, err error) error {
 	case l.Status().Start > e.base:
 		kind, err = tiers.NotLeader, ErrPruned
 	case isDamage(err):
-		kind, err = tiers.StorageFailed, fmt.Errorf("%w: restore the object, or skip these offsets with `strandline topic reopen TOPIC --accept-loss`", err)
+		kind, err = tiers.StorageFailed, fmt.Errorf("%w: if `strandline verify` cannot repair it, "+
+			"restore the object, or skip these offsets with `strandline topic reopen TOPIC --accept-loss`", err)
 	}
 	return tiers.E(kind, "", "", "read offsets [%d,%d) from write-ahead log object %s: %w", e.base, e.next, e.object.id.key(), err)
 }
