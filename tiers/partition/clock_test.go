@@ -2,6 +2,7 @@ package partition
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -147,5 +148,24 @@ func TestTombstoneOutlastsAWrongClock(t *testing.T) {
 		r.want(1, 2, 3)
 		compact(0)
 		r.want(1, 3)
+	})
+}
+
+func TestCompactionPassUnderAWrongClockIsDiscarded(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		var lag atomic.Int64
+		r.usePolicy(func(plugins.Record) (drop bool, err error) {
+			return lag.Swap(int64(month)) == 0, nil // the error is found after the first verdict
+		})
+		r.write("a=1 b=1 c=1 | d=1")
+		r.must(r.o.do(r.t.Context(), "set the clock", func(s *state) {
+			s.timeBounds = func(now time.Time) (time.Time, time.Time) { return now.Add(-time.Duration(lag.Load())), now }
+			r.o.deps.TimeBounds = s.timeBounds
+		}))
+		r.compact() // repeats the discarded pass
+		if lag.Load() == 0 {
+			r.t.Error("the policy did not run")
+		}
+		r.want(0, 1, 2, 3)
 	})
 }
