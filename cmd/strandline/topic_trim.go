@@ -255,6 +255,9 @@ and uploaded first if the topic is tiered.`,
 			if len(done) == 0 || c.Context().Err() != nil {
 				return errors.Join(errs...)
 			}
+			if t, err := a.client().Topic(c.Context(), topic); err == nil && t.DeletionSuspended != "" {
+				fmt.Fprintln(c.ErrOrStderr(), "warning: nothing expires until you run `strandline topic resume-deletion`")
+			}
 			if a.json {
 				return errors.Join(printJSON(c, map[string]any{"topic": topic, "partitions": done}), errors.Join(errs...))
 			}

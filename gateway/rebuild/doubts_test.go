@@ -72,3 +72,15 @@ func TestWALObjectsThatOutlastTheCommitLogAreInDoubt(t *testing.T) {
 		}
 	}
 }
+
+func TestSegmentThatWasUploadedAgainIsNoLoss(t *testing.T) {
+	c := newCluster(t)
+	orders, lin := c.orders(1), tiers.Lineage{{Epoch: 0, Start: 0}}
+	lost := c.copied(orders, 0, 0, 40, lin)
+	c.must(c.journal.Snapshot(t.Context()))
+	c.must(c.bucket.Delete(t.Context(), remote.SegmentKey(lost), remote.MetaKey(lost)))
+	c.copied(orders, 0, 0, 40, lin)
+	if st, rep := c.mustRebuild(); !rep.Whole() || len(st.Segments) != 1 {
+		t.Fatalf("%+v", rep)
+	}
+}

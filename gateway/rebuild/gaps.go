@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -69,4 +70,13 @@ func (r *run) storeLost(ctx context.Context) error {
 	}
 	r.state.Sort()
 	return nil
+}
+
+// uploadedAgain reports whether the segments that have the offsets of a missing one also have its records, as
+// after a repair. The sources of a rewrite, and the segments of another leader epoch, have different records.
+func uploadedAgain(s tiers.RemoteSegment, res plan.Rebuilt) bool {
+	from := max(s.Base, res.LogStart)
+	overlaps := func(o tiers.RemoteSegment) bool { return o.Base < s.End && from < o.End }
+	return s.Generation == 0 && slices.ContainsFunc(res.Rows, overlaps) &&
+		remoteindex.Agree(s.Epochs, res.Lineage, from, s.End) == s.End
 }

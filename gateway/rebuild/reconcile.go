@@ -215,6 +215,9 @@ func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found [
 		case j.Verdict == plan.Deleting && f.hasLog && !emptied && rep.lacks(f.segment):
 			// It may be the source of a rewrite that the bucket lacks. Without a row, it stays.
 			r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "was being deleted, but has offsets of a gap")
+		case j.Verdict == plan.Missing && !rep.lacks(f.segment) && uploadedAgain(f.segment, res):
+			s := f.segment
+			rep.Problems = append(rep.Problems, Problem{s.ID, s.Base, s.End, f.problem + ", but others have its records", false})
 		default:
 			r.applyDecision(&rep, f, j)
 		}

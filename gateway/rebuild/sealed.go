@@ -132,7 +132,8 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 	case r.opts.AcceptLoss:
 		p.Seal.Lost = slices.Concat(p.Seal.Lost, missing)
 	case err != nil && !r.opts.InPlace:
-		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or accept the loss of only these offsets with `strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index, err)
+		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or accept the loss of its gaps with "+
+			"`strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index, err)
 	}
 	res.LogEnd, res.Lineage, res.Gaps = max(b.WAL.End, b.Start), p.Seal.FullLineage(), nil
 	for _, gap := range slices.Concat(missing, lost) {

@@ -62,6 +62,9 @@ func (r *Report) result() string {
 		return strings.Join(append([]string{lost}, v.doubts...), "; ")
 	case !v.whole():
 		return "data may be missing: " + strings.Join(v.doubts, "; ")
+	case r.CopyOf != "" && r.InPlace:
+		return "the copy has no gaps, but the disk may have evicted records that were uploaded after the copy was made: " +
+			"run `strandline verify` once the node has started"
 	case r.CopyOf != "":
 		return "the copy has no gaps, but it lacks whatever had not been uploaded and copied"
 	case r.UncommittedObjects > 0:

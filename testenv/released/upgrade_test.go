@@ -61,6 +61,7 @@ func TestReleasedDataOpens(t *testing.T) {
 					run(t, rebuildArgs(dir, "--in-place")...)
 				}
 				n, p := serve(t, dir, fixtureSettings...)
+				n.resumeDeletion(c.mode != "open")
 				n.checkFixture(release, c.end)
 				if c.mode != "rebuild" {
 					n.checkLocalRecords(release, c.state)
@@ -72,6 +73,7 @@ func TestReleasedDataOpens(t *testing.T) {
 				must(t, os.RemoveAll(dir+"/data"))
 				run(t, rebuildArgs(dir)...)
 				n, _ = serve(t, dir)
+				n.resumeDeletion(true)
 				n.checkExtended(release, c.end)
 			})
 		}
@@ -107,6 +109,7 @@ func openCluster(t *testing.T, release, mode string, end int64) {
 		run(t, rebuildArgs(dir, "--control", url, "--in-place")...)
 	}
 	n, _ := serveCluster(t, dir, url, fixtureSettings...)
+	n.resumeDeletion(mode != "open")
 	n.checkFixture(release, end)
 	if mode != "rebuild" {
 		n.run("topic roll keyed-local") // each replica compacts on its own, and the leader may be another
@@ -328,4 +331,15 @@ func (n node) checkOffsets(topic string, from, end int64, offsets []int64, opts 
 			offsets = offsets[1:]
 		}
 	}
+}
+
+// resumeDeletion checks that a rebuild suspends deletion, because the releases record no defaults, and that
+// an upgrade does not.
+func (n node) resumeDeletion(rebuilt bool) {
+	n.t.Helper()
+	want := "deletion is not suspended"
+	if rebuilt {
+		want = "resumed deletion for"
+	}
+	n.expect("topic resume-deletion --all --yes", want)
 }

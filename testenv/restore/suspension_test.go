@@ -107,3 +107,20 @@ func TestSuspensionStopsCompactionAndTheSweepButNotEviction(t *testing.T) {
 		t.Errorf("the log starts at %d, and on disk at %d", v.LogStart, v.LocalLogStart)
 	}
 }
+
+func TestSuspendedRetentionPolicyExpiresNothing(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", settings{
+		"strandline.retention.policy": "builtin:tiered-age", "strandline.retention.policy.grace.ms": "0",
+		"strandline.retention.policy.config": `{"drop_local_ms":0,"expire_ms":86400000}`,
+	})
+	b := s.Bucket.Clone()
+	s, _ = s.restore(b, nil, gateway.RebuildDeps{Bucket: elsewhere{b}})
+	s.age(nil)
+	s.wantKept("t", true)
+	_, err := s.Admin().ResumeDeletion(t.Context(), client.ResumeDeletion{Topics: []string{"t"}})
+	must(t, err)
+	s.clean()
+	s.wantKept("t", false)
+}
