@@ -79,7 +79,7 @@ func TestServerReportsNearMatchesWithoutTheCommand(t *testing.T) {
 
 type lockedBucket struct{ remote.Bucket }
 
-func (lockedBucket) Settings(context.Context) (remote.Settings, error) {
+func (lockedBucket) Settings(context.Context) (remote.Settings, error) { //nolint:unparam // as in the drivers
 	return remote.Settings{Lock: &remote.ObjectLock{Mode: "COMPLIANCE", Years: 7}}, nil
 }
 

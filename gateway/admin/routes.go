@@ -72,7 +72,8 @@ func (s *Server) nodeRoutes() []route {
 		{"GET /v1/profiles/{profile}?seconds=integer", scopeAdmin, s.getProfile, "Get profile", nil, returns(profileFile)},
 		{
 			"POST /v1/deletion/resume", scopeAdmin, s.resumeDeletion, "Resume deletion",
-			client.ResumeDeletion{}, returns(client.ResumedTopics{}),
+			client.ResumeDeletion{},
+			returns(client.ResumedTopics{}),
 		},
 		{"GET /v1/sweep", scopeRead, s.lastSweep, "Get last sweep", nil, returns(client.Sweep{})},
 		{"POST /v1/sweep?dry_run=boolean&all=boolean", scopeAdmin, s.sweepBucket, "Sweep bucket", nil, returns(client.Sweep{})},

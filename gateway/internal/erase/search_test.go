@@ -125,7 +125,8 @@ func TestSearchTellsCustomersFromChance(t *testing.T) {
 		"quotes":               {`"cust-8"`, "key", []string{"cust-8", "v"}, ". key 1/0", ""},
 		"unknown binary keys":  {"42", "key", []string{"\x00\x00\x00\x00\x09\x54", "v"}, ". key 1/0", ""},
 		"identifiers as names": {
-			"ana 42", "field=c", []string{"", `{"m":{"ana":{"n":42},"b@c.org":{"n":42},"user_ana":{"n":42}}}`},
+			"ana 42", "field=c",
+			[]string{"", `{"m":{"ana":{"n":42},"b@c.org":{"n":42},"user_ana":{"n":42}}}`},
 			". elsewhere 1/0 field=m[*].n 1/0", "",
 		},
 	} {

@@ -29,7 +29,7 @@ func (b *Bucket) checkNotDownloaded() error {
 		}
 	}
 	if _, err := b.fs.Stat(path.Join(b.root, claim)); err != nil && plain < 2 {
-		return nil //nolint:nilerr // the root has no objects of its own
+		return nil // the root has no objects of its own
 	}
 	return fmt.Errorf("open bucket %s: the files were not written by a dir: bucket at this path, which keeps them "+
 		"under objects/ with a trailer; if they were downloaded from S3, upload them to an S3 store such as MinIO "+

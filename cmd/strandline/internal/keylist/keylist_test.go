@@ -8,9 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strandline-io/strandline/gateway/policies"
-
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/policies"
 )
 
 // describe reads a file, and returns its keys with their line numbers or the error.
