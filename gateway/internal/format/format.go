@@ -82,6 +82,8 @@ const (
 	ReplicaRepair Level = 4
 	// ExtendedRules allows days in the durations of rules.
 	ExtendedRules Level = 4
+	// SparedAges marks newly activated rules, whose default percentage limit spares records that come of age.
+	SparedAges Level = 4
 
 	// Newest is the highest level that this release supports.
 	Newest Level = 4

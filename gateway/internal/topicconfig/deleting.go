@@ -127,5 +127,5 @@ func CompactsMore(before, after partition.Config) bool {
 	}
 	return a.Policy != b.Policy || a.ByTimestamp != b.ByTimestamp || a.ByHeader != b.ByHeader ||
 		a.DeleteRetention < b.DeleteRetention || a.MinLag < b.MinLag ||
-		a.Policy != partition.Policy{} && a.MaxDropPercent > b.MaxDropPercent
+		a.Policy != partition.Policy{} && a.MaxDropPercent > b.MaxDropPercent || a.SpareAged && !b.SpareAged
 }

@@ -115,6 +115,7 @@ func SetOf(t control.Topic) map[string]string {
 	delete(set, previousCompaction)
 	delete(set, control.Rewritten)
 	delete(set, inheritedDiskless)
+	delete(set, spareAged)
 	delete(set, ImportSource)
 	delete(set, ImportSynced)
 	return set

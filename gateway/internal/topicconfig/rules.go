@@ -16,6 +16,17 @@ const (
 	ValueFormat = "strandline.value.format"
 )
 
+// spareAged is a key of Topic.Configs that is not a setting. It marks rules that were activated with
+// format.SparedAges in force. The percentage limit may be all that holds back a mistake in older ones.
+const spareAged = Rules + ".spare.aged"
+
+// MarkActivation adds spareAged to next if the topic gets new rules. It never raises the format level.
+func (s *Table) MarkActivation(before, next map[string]string, level format.Level) {
+	if next[Rules] != "" && next[Rules] != before[Rules] && max(level, s.LevelOf(next)) >= format.SparedAges {
+		next[spareAged] = "true"
+	}
+}
+
 func ruleSettings() []TopicSetting {
 	text := TopicSetting{
 		Name: Rules, Type: TypeString, Valid: "rules in YAML",
@@ -73,7 +84,7 @@ func (s *Table) resolveDeadline(config *partition.Config, set map[string]string)
 		c.Deadline = min(wanted, cmp.Or(c.PolicyInterval, wanted))
 	}
 	_, source := s.value(s.byName[CompactionModule+".max.percent"], set)
-	c.SpareAged = c.Policy.Rules != "" && source == SourceDefault
+	c.SpareAged = set[spareAged] != "" && source == SourceDefault
 }
 
 // rollbackValue returns the stored form of a rollback target: "DIGEST[/DATASET] SETTINGS", followed by

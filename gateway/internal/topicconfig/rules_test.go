@@ -135,3 +135,36 @@ func TestOnlyRulesWithDaysNeedLevel4(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRulesActivatedAtLevel4SpareAgedRecords(t *testing.T) {
+	table, err := New(true, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const mistaken, corrected = "- drop: age > duration('720s')", "- drop: age > duration('720h')"
+	topic := control.Topic{Configs: map[string]string{CleanupPolicy: byKey}}
+	for i, step := range []struct {
+		level       format.Level
+		name, value string
+		want        bool
+	}{
+		{3, Rules, mistaken, false},
+		{4, "segment.ms", "60000", false},
+		{4, Rules, mistaken, false},
+		{4, Rules, corrected, true},
+		{4, "segment.ms", "70000", true},
+		{4, Rules, "", false},
+		{3, Rules, "- drop: age > duration('30d')", true}, // the days raise the level
+	} {
+		next, err := table.Alter("test", topic, []ConfigOp{{Name: step.name, Value: &step.value}}, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		table.MarkActivation(topic.Configs, next, step.level)
+		topic.Configs = next
+		if table.Config(next).Compaction.SpareAged != step.want || (next[spareAged] != "") != step.want ||
+			SetOf(topic)[spareAged] != "" {
+			t.Errorf("step %d: the settings are %v", i, next)
+		}
+	}
+}
