@@ -233,3 +233,41 @@ func BenchmarkDailyPasses(b *testing.B) {
 	}
 	b.ReportMetric(share, "%-of-history")
 }
+
+func TestChangedRulesSpareAgedRecordsButNotInTheirPreview(t *testing.T) {
+	u := startUnattended(t)
+	u.create("t", "- drop: age > duration('720h')", nil)
+	u.produce("t", 5, 0, `{}`)
+	u.clock.Add(int64(oneDay))
+	u.settle("t", "")
+	change := func(limit string) map[string]*string {
+		return map[string]*string{"strandline.compaction.rules": new("- drop: age > duration('" + limit + "')")}
+	}
+	preview, err := u.node.Admin().PreviewConfigs(t.Context(), "t", change("720s"))
+	if err != nil || len(preview.Compaction) != 1 || preview.Compaction[0].WouldFail == "" {
+		t.Errorf("the preview of a mistaken limit is %+v: %v", preview, err)
+	}
+	u.must(u.node.Admin().AlterConfigs(t.Context(), "t", change("48h")))
+	u.node = u.node.Restart()
+	u.settle("t", "")
+	u.clock.Add(int64(2 * oneDay))
+	u.settle("t", "")
+	if got := u.read("t"); len(got) != 0 {
+		t.Errorf("%d records are left", len(got))
+	}
+}
+
+func TestStartWithASlowClockDoesNotReleaseAMistakenRule(t *testing.T) {
+	u := startUnattended(t)
+	u.create("t", "- drop: age > duration('720s')", nil)
+	u.produce("t", 5, oneDay, `{}`)
+	u.clock.Add(int64(-2 * oneDay))
+	u.node = u.node.Restart()
+	u.settle("t", "")
+	u.clock.Add(int64(3 * oneDay))
+	u.node = u.node.Restart()
+	u.settle("t", "more than 90%")
+	if got := u.read("t"); len(got) != 5 {
+		t.Errorf("%d records are left", len(got))
+	}
+}

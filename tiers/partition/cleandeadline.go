@@ -33,7 +33,8 @@ func (cl *logCleaner) loadSchedule(s *state) {
 		[]string{p.Module, p.Settings, p.DataSet, p.Format, p.Rules}))
 	cl.schedule = cleaner.Schedule{}
 	if s.local.PolicyCheckpoint(&cl.schedule) != nil || cl.schedule.Policy != policy || cl.schedule.Since > now {
-		cl.schedule = cleaner.Schedule{Policy: policy, Since: now}
+		_, latest := s.timeBounds(s.now())
+		cl.schedule.Begin(policy, now, latest.UnixMilli())
 		cl.saveSchedule(s)
 	}
 }

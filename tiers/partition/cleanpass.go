@@ -76,7 +76,7 @@ func (p *cleanPass) begin(s *state) error {
 	p.Policy, p.Shadow = p.opener(c.Policy, RoleActive), p.opener(c.Shadow, RoleShadow)
 	p.Began = cleaner.Goal{At: p.Rules.Now, End: s.view.HighWatermark}
 	if c.SpareAged {
-		p.Rules.Since = s.cleaner.schedule.Since
+		p.Rules.Since = s.cleaner.schedule.Activated
 	}
 	p.PolicyInterval, p.SegmentBytes = c.PolicyInterval, s.config.Local.SegmentBytes
 	if r := s.config.Retention; r.Policy != (Policy{}) {

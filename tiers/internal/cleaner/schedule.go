@@ -24,6 +24,10 @@ type Schedule struct {
 	LastPass int64               `json:"last_pass"`
 	Examined map[uint64]Examined `json:"examined,omitempty"` // replaced as a whole, because a pass shares it
 
+	// Activated is Since for the percentage limit. It never decreases, because the limit would otherwise spare
+	// the records that prove a rule mistaken after one start with a slow clock.
+	Activated int64 `json:"activated"`
+
 	goal   Goal   // zero if there is none
 	undone string // why the last pass left changes undone
 }
@@ -60,11 +64,19 @@ type Deadline struct {
 	Delay        string // what holds up the pass or its changes
 }
 
+// Begin starts the schedule of a policy, or starts it again. latest is the later of the node's and the store's time.
+func (s *Schedule) Begin(policy uint64, now, latest int64) {
+	if s.Policy == policy {
+		latest = max(latest, s.Activated)
+	}
+	*s = Schedule{Policy: policy, Since: now, Activated: latest}
+}
+
 // correct discards what was recorded under a clock that was ahead.
 func (s *Schedule) correct(now int64) {
 	const tolerance = 60_000
 	if max(s.Applied, s.LastPass, s.goal.At) > now+tolerance {
-		*s = Schedule{Policy: s.Policy, Since: s.Since}
+		*s = Schedule{Policy: s.Policy, Since: s.Since, Activated: s.Activated}
 	}
 }
 
