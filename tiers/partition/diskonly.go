@@ -43,7 +43,24 @@ func (o *Owner) DiskOnly() DiskOnly {
 	if v.log.Files == nil {
 		return DiskOnly{Bytes: v.lag.Bytes, Oldest: v.lag.Oldest}
 	}
-	return v.log.DiskOnly(o.id.replicated(noLimit))
+	end := o.id.replicated(noLimit)
+	if len(v.log.Stranded(end)) > 0 {
+		end = v.log.WALStart
+	}
+	return v.log.DiskOnly(end)
+}
+
+// activeStranded reports whether the active segment has object-first records that the bucket lacks.
+func (s *state) activeStranded() bool {
+	return s.sealed() && s.view != nil && len(s.view.log.Stranded(s.local.Active().Base)) > 0
+}
+
+// rollDiskOnly closes the active segment, unless the WAL protects it.
+func (s *state) rollDiskOnly() error {
+	if s.sealed() && !s.activeStranded() {
+		return nil
+	}
+	return s.onRoll()
 }
 
 // UploadDiskOnly rolls the active segment and waits until the bucket has every record, or until an
@@ -53,10 +70,8 @@ func (o *Owner) UploadDiskOnly(ctx context.Context) error {
 	if !o.id.Leads() || !o.View().log.Tiered || o.DiskOnly().Bytes == 0 {
 		return nil
 	}
-	if o.wal == nil { // the classic prefix of a sealed partition is closed already
-		if err := o.Roll(ctx); err != nil {
-			return err
-		}
+	if err := o.try(ctx, "roll", (*state).rollDiskOnly); err != nil {
+		return err
 	}
 	return o.copyAll(ctx, o.wal == nil)
 }

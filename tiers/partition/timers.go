@@ -55,7 +55,8 @@ func (ex *producerExpirer) tick(s *state, now time.Time) {
 	}
 }
 
-// segmentRoller closes the active segment of an idle partition when it reaches segment.ms.
+// segmentRoller closes the active segment of an idle partition when it reaches segment.ms, and at
+// once if it has object-first records that the bucket lacks.
 type segmentRoller struct {
 	noActivity
 	retry jobs.Backoff
@@ -85,6 +86,9 @@ func (ro *segmentRoller) nextDeadline(s *state) time.Time {
 		first = a.Modified
 	}
 	due := first.Add(s.rollLimits().Age)
+	if s.activeStranded() {
+		due = overdueIfZero(time.Time{})
+	}
 	if due.Before(ro.retry.At) {
 		return ro.retry.At
 	}
@@ -97,7 +101,8 @@ func (ro *segmentRoller) tick(s *state, now time.Time) {
 		return
 	}
 	active := view.LocalFact(s.local.Active())
-	if plan.Roll(active, plan.Incoming{}, s.rollLimits(), now) != plan.Stay && s.onRoll() == nil {
+	due := s.activeStranded() || plan.Roll(active, plan.Incoming{}, s.rollLimits(), now) != plan.Stay
+	if due && s.onRoll() == nil {
 		ro.retry = jobs.Backoff{}
 		return
 	}

@@ -69,7 +69,27 @@ func (o *Owner) verifyWAL(ctx context.Context, deep bool, out *Verified) error {
 	if err != nil {
 		return err
 	}
-	return o.repairWAL(ctx, &out.Repairs)
+	if err := o.repairWAL(ctx, &out.Repairs); err != nil {
+		return err
+	}
+	return o.uploadStranded(ctx, &out.Repairs)
+}
+
+// uploadStranded uploads the object-first records that are only on disk, and describes the repairs.
+func (o *Owner) uploadStranded(ctx context.Context, repairs *[]string) error {
+	stranded := o.latest().Stranded(o.id.Seal.Offset)
+	if len(stranded) == 0 || len(o.Damage()) > 0 { // damage may block uploads, and an error would hide it
+		return nil
+	}
+	err := cmp.Or(o.try(ctx, opVerify, (*state).rollDiskOnly), o.CopyAll(ctx))
+	for _, r := range stranded {
+		if err != nil && !o.Uploaded(r.From, r.To) {
+			return tiers.E(tiers.Other, opVerify, o.place,
+				"offsets [%d,%d) are only on disk, and uploading them failed: %w", r.From, r.To, err)
+		}
+		*repairs = append(*repairs, fmt.Sprintf("[%d,%d): uploaded records that were only on disk", r.From, r.To))
+	}
+	return nil
 }
 
 // repairWAL repairs the known damage of the WAL that a replica's disk has, and describes the repairs.

@@ -49,6 +49,17 @@ func (v *View) DiskOnly(end tiers.Offset) (d DiskOnly) {
 	return d
 }
 
+// Stranded returns the local ranges, from an offset on, that are neither in the WAL nor in a remote
+// segment. They arise when the WAL skips lost commits. A follower reports none, because its index may
+// be older than the WAL's start.
+func (v *View) Stranded(from tiers.Offset) []local.Range {
+	from, end := max(from, v.LocalLogStart, v.RemoteEnd), min(v.WALStart, v.LocalLogEnd)
+	if v.WAL == nil || !v.Leads || from >= end {
+		return nil
+	}
+	return v.NotUploaded(from, end)
+}
+
 // DiskUsage describes the local segments for an eviction plan. The caller adds the limits that only
 // the loop knows. evictions is the backoff of failed evictions.
 func (v *View) DiskUsage(onDisk []local.Segment, evictions jobs.Backoff, now time.Time) eviction.Log {
