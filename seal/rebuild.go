@@ -72,6 +72,18 @@ func (e *MissingError) Error() string {
 	return fmt.Sprintf("offsets %v are not in the bucket", e.Ranges)
 }
 
+// LostSegmentError reports that a rebuild needs a remote segment whose objects are missing or corrupt.
+type LostSegmentError struct {
+	WALStart tiers.Offset // a replica whose local log reaches this offset needs no rebuild
+	Err      error
+}
+
+// Error returns the text of the cause.
+func (e *LostSegmentError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *LostSegmentError) Unwrap() error { return e.Err }
+
 // Plan decides where a local log that ends at logEnd continues. A wiped or recreated replica passes
 // NoOffset. hasRecords indicates that the replica has local records, which a rebuild would delete.
 //

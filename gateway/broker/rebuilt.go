@@ -58,7 +58,7 @@ func (b *Broker) localLogEnd(_ context.Context, r logEndRequest) (cluster.LogEnd
 	if e := b.Catalog().byID[r.Partition.Topic]; e != nil && int(r.Partition.Index) < len(e.slots) {
 		if o := e.slots[r.Partition.Index].state.Load().owner; o != nil && o.Identity().Epoch == r.Epoch {
 			v := o.View()
-			return cluster.LogEnd{Epoch: v.Lineage.Last(), Offset: v.LogEnd}, v.Err
+			return cluster.LogEnd{Epoch: v.Lineage.Last(), Offset: v.LogEnd, OnDisk: v.LocalLogEnd}, v.Err
 		}
 	}
 	return cluster.LogEnd{}, tiers.E(tiers.NotLeader, "read log end", r.Partition.String(), "this node has not opened its replica in leader epoch %d", r.Epoch)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -80,10 +81,13 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 		return err
 	}
 	o, err := b.Owner(topic, index)
-	if err != nil {
-		return err
+	if err == nil {
+		err = b.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.AcceptLoss(ctx) })
 	}
-	return b.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.AcceptLoss(ctx) })
+	if EpochEnded(err) { // a temporary leader gives the partition back as soon as it is open
+		return fmt.Errorf("%w; run `strandline verify`, and repeat this command if records are still missing", err)
+	}
+	return err
 }
 
 func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {

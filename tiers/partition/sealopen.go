@@ -130,7 +130,7 @@ func (s *state) leadSealed(o opening, keep bool) error {
 
 // rebuildNow brings the local log to an offset at which the WAL continues it.
 func (s *state) rebuildNow(o opening, keep bool) error {
-	r := rebuildDone{rebuildJob: s.newRebuildJob(tiers.NoOffset)}
+	r := rebuildDone{rebuildJob: s.newRebuildJob(tiers.NoOffset), acceptLoss: o.deps.AcceptLoss && s.id.Leads()}
 	if keep {
 		r.logEnd = s.local.LogEnd()
 	}

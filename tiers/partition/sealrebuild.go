@@ -6,6 +6,8 @@ package partition
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -54,6 +56,9 @@ type rebuildDone struct {
 	plan   seal.Plan
 	anchor *remote.SegmentMeta
 	err    error
+
+	acceptLoss bool  // the log may restart without the anchor's producer state
+	anchorLost error // why it does
 }
 
 // prepare makes the plan, reads the anchor's metadata, and verifies the remote copies of the local
@@ -63,9 +68,29 @@ func (r *rebuildDone) prepare(ctx context.Context, cache *remote.Cache) (err err
 		return err
 	}
 	if r.anchor, err = cache.Meta(ctx, r.plan.Anchor); err != nil {
-		return tiers.E(fault.ReadKind(err), "read", remote.MetaKey(r.plan.Anchor), "%w", err)
+		if !fault.InObject(err) || !errors.Is(upload.Check(ctx, cache.Bucket(), r.plan.Anchor), upload.ErrGone) {
+			return tiers.E(fault.ReadKind(err), "read", remote.MetaKey(r.plan.Anchor), "%w", err)
+		}
+		if !r.acceptLoss {
+			return r.lostSegment(err, "skip its records with")
+		}
+		r.anchorLost, r.plan.At = err, r.tiers.WALStart() // later segments may be lost too
+		r.plan.Lineage = r.plan.Lineage.TruncateEnd(r.plan.At)
 	}
-	return upload.CheckRange(ctx, cache, r.tiers.Remote, r.onDisk.From, r.onDisk.End, r.tiers.Truth(r.tiers.Start, r.plan.At))
+	truth := r.tiers.Truth(r.tiers.Start, r.plan.At)
+	err = upload.CheckRange(ctx, cache, r.tiers.Remote, r.onDisk.From, r.onDisk.End, truth)
+	if errors.Is(err, upload.ErrGone) {
+		return r.lostSegment(err, "give up this node's outdated replica too: "+
+			"stop the node, move the partition's directory out of the data directory, start the node and run")
+	}
+	return err
+}
+
+// lostSegment adds the remedies to the error of a segment that the bucket has lost.
+func (r *rebuildDone) lostSegment(cause error, lastResort string) error {
+	return &seal.LostSegmentError{WALStart: r.tiers.WALStart(), Err: fmt.Errorf(
+		"%w: restore the segment, start a node that has it on disk, or %s `strandline topic reopen %s/%d --accept-loss`",
+		cause, lastResort, r.id.Name.Topic, r.id.Name.Partition)}
 }
 
 func (r rebuildDone) on(s *state) {
@@ -84,7 +109,9 @@ func (r rebuildDone) apply(s *state) error {
 		return nil
 	}
 	start := local.Start{LogStart: r.tiers.Start, At: r.plan.At, Lineage: r.plan.Lineage}
-	if r.plan.RestoresProducers() {
+	if r.anchorLost != nil { // AcceptLoss then salvages or skips its records
+		s.damage.AddRemote(r.plan.Anchor, tiers.NoOffset, r.anchorLost)
+	} else if r.plan.RestoresProducers() {
 		start.Producers = r.anchor.Producers
 	}
 	s.incarnation++

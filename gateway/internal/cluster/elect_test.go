@@ -189,10 +189,10 @@ func TestElectionAfterAnInPlaceRebuild(t *testing.T) {
 		rule Rule
 		want string // empty: the partition keeps waiting
 	}{
-		"equal logs":           {ElectLongest(0, map[tiers.NodeID]LogEnd{1: {1, 9}, 2: {1, 9}, 3: {1, 9}}), "2 123 2"},
-		"longer log":           {ElectLongest(0, map[tiers.NodeID]LogEnd{1: {1, 9}, 2: {1, 8}, 3: {1, 9}}), "3 123 3"},
-		"newer epoch":          {ElectLongest(0, map[tiers.NodeID]LogEnd{1: {2, 5}, 2: {1, 9}, 3: {1, 9}}), "1 123 1"},
-		"a replica is missing": {ElectLongest(0, map[tiers.NodeID]LogEnd{2: {1, 9}, 3: {1, 9}}), ""},
+		"equal logs":           {ElectLongest(0, logEnds{1: {1, 9, 0}, 2: {1, 9, 0}, 3: {1, 9, 0}}), "2 123 2"},
+		"longer log":           {ElectLongest(0, logEnds{1: {1, 9, 0}, 2: {1, 8, 0}, 3: {1, 9, 0}}), "3 123 3"},
+		"newer epoch":          {ElectLongest(0, logEnds{1: {2, 5, 0}, 2: {1, 9, 0}, 3: {1, 9, 0}}), "1 123 1"},
+		"a replica is missing": {ElectLongest(0, logEnds{2: {1, 9, 0}, 3: {1, 9, 0}}), ""},
 		"unclean":              {ElectUnclean(), "2 123 2"},
 	} {
 		want := p
@@ -207,3 +207,5 @@ func TestElectionAfterAnInPlaceRebuild(t *testing.T) {
 		t.Errorf("after all in-sync replicas lost their disks: %+v", got)
 	}
 }
+
+type logEnds = map[tiers.NodeID]LogEnd

@@ -92,6 +92,7 @@ func Elect(id tiers.NodeID) Rule {
 type LogEnd struct {
 	Epoch  tiers.LeaderEpoch // the last one in the log
 	Offset tiers.Offset
+	OnDisk tiers.Offset // excludes records that are only in the WAL; zero from releases up to 0.4.0
 }
 
 // ElectLongest gives a rebuilt partition to the longest log of the newest leader epoch, which has
@@ -117,6 +118,17 @@ func Resign(epoch tiers.LeaderEpoch) Rule {
 			p.Leader, p.InSync = id, others
 		} else if id, ok := s.best(p.Placement.Eligible); ok && p.Epoch == epoch && !p.Seal.Sealed() {
 			p = promote(p, id)
+		}
+		return p, nil
+	}
+}
+
+// HandOver gives an object-first partition, whose leader cannot rebuild its log in the given epoch, to
+// one of the replicas that need no rebuild. They need not be in sync, because the WAL defines the log.
+func HandOver(epoch tiers.LeaderEpoch, holders []tiers.NodeID) Rule {
+	return func(s *State, p control.Partition) (control.Partition, error) {
+		if id, ok := s.best(holders); ok && p.Epoch == epoch && inBucket(p) && !s.unfit(id) {
+			p.Leader, p.InSync = id, nodeIDs{id}
 		}
 		return p, nil
 	}
