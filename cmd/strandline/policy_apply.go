@@ -17,7 +17,7 @@ import (
 )
 
 const applyHelp = `Shows how the topics differ from the file, uploads the modules and data sets that the node
-lacks, and runs a dry run for each topic. It changes the topics once all dry runs have passed
+lacks, and runs a dry run for each topic. It changes the topics if no dry run has found a fault
 and you have confirmed. Rules and modules that an entry omits are removed from its topics.
 
   datasets:
