@@ -152,6 +152,7 @@ func start(t testing.TB, o Options) (*Process, error) {
 	cmd.Env = environ(o.Env)
 	cmd.Env = append(cmd.Env, "STRANDLINE_KAFKA_LISTEN="+kafka, "STRANDLINE_ADMIN_LISTEN="+admin)
 	DieWithParent(cmd)
+	ownGroup(cmd)
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -194,7 +195,7 @@ func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
 // Kill ends the process with SIGKILL and waits.
 func (p *Process) Kill() {
-	_ = p.cmd.Process.Kill()
+	kill(p.cmd)
 	<-p.done
 }
 
