@@ -215,6 +215,9 @@ func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found [
 		case j.Verdict == plan.Deleting && f.hasLog && !emptied && rep.lacks(f.segment):
 			// It may be the source of a rewrite that the bucket lacks. Without a row, it stays.
 			r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "was being deleted, but has offsets of a gap")
+		case j.Verdict == plan.Keep && sealed != nil && f.segment.Base >= sealed.WALStart && rep.lacks(f.segment):
+			// The WAL gets empty batches for the gap, and their upload would have it deleted as a duplicate.
+			r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "has offsets of a gap in the write-ahead log")
 		case j.Verdict == plan.Missing && !rep.lacks(f.segment) && uploadedAgain(f.segment, res):
 			s := f.segment
 			rep.Problems = append(rep.Problems, Problem{s.ID, s.Base, s.End, f.problem + ", but others have its records", false})
