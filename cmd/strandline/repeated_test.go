@@ -41,8 +41,8 @@ func TestNoSelectingFlagReplacesAnEarlierOne(t *testing.T) {
 
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
-		// An import asks too, but none of its single-valued flags selects what to delete.
-		if lastFlagWins(c) && c.Flags().Lookup("yes") != nil && c.Name() != "import" {
+		// An import and a rebuild ask too, but none of their single-valued flags selects what to delete.
+		if lastFlagWins(c) && c.Flags().Lookup("yes") != nil && c.Name() != "import" && c.Name() != "rebuild" {
 			t.Errorf("%s asks for confirmation, but lets a flag replace an earlier one", c.CommandPath())
 		}
 		for _, sub := range c.Commands() {

@@ -124,6 +124,9 @@ func (r *run) recognizeCopy(ctx context.Context) error {
 	if n > 0 && moved || span > time.Minute { // a crash interrupts only the writes of a moment
 		r.report.doubt(UncommittedWAL, "no commit refers to %s: if the bucket is a copy, it either lacks the commits of "+
 			"acknowledged records, or has kept objects that the original deleted", human.Count(n, "WAL object"))
+	} else if ignored := r.report.UncommittedObjects; ignored > 0 {
+		r.report.Note("ignored %s that no commit refers to; a crash leaves such objects behind for writes that were "+
+			"not yet acknowledged", human.Count(ignored, "WAL object"))
 	}
 	stopped := r.report.Holder != nil && r.report.Holder.Released && r.lastAdopted.IsZero() && r.wal.Entries+n == 0
 	if moved && !stopped {

@@ -57,9 +57,6 @@ func (r *run) readWAL(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if n := r.wal.Uncommitted; n > 0 {
-		r.report.Note("ignored %s that no commit refers to; a crash leaves such objects behind for writes that were not yet acknowledged", human.Count(n, "WAL object"))
-	}
 	if r.wal.Checkpoint != "" {
 		r.report.Note("restored the write-ahead log index of object-first topics from checkpoint %s and %s", r.wal.Checkpoint, human.Count(r.wal.Entries, "later commit"))
 	}

@@ -114,7 +114,11 @@ func switchRound(t *testing.T, m *machine, random *rand.Rand) {
 	<-time.After(time.Duration(random.IntN(30)) * time.Millisecond) // the moment of the disk loss
 	m.loseDisk()
 	report, log, err := binary.Run(ctx, m.options.Path, m.options.Env, "rebuild")
-	if err != nil || !strings.Contains(report, "\nresult: nothing is missing") || strings.Contains(log, "taking over") {
+	want := "\nresult: nothing is missing"
+	if strings.Contains(report, "that no commit refers to") { // the kill interrupted a write
+		want = "\nresult: the bucket has no gaps"
+	}
+	if err != nil || !strings.Contains(report, want) || strings.Contains(log, "taking over") {
 		t.Fatalf("want a report with its result and no informational lines: %v\n%s%s", err, report, log)
 	}
 	m.Process = binary.Serve(t, m.options)

@@ -118,6 +118,9 @@ func TestSuspendedRetentionPolicyExpiresNothing(t *testing.T) {
 	b := s.Bucket.Clone()
 	s, _ = s.restore(b, nil, gateway.RebuildDeps{Bucket: elsewhere{b}})
 	s.age(nil)
+	for range 4 { // outlasts the policy's probation
+		s.clean()
+	}
 	s.wantKept("t", true)
 	_, err := s.Admin().ResumeDeletion(t.Context(), client.ResumeDeletion{Topics: []string{"t"}})
 	must(t, err)
