@@ -118,7 +118,8 @@ func TestSuspendedRetentionPolicyExpiresNothing(t *testing.T) {
 	b := s.Bucket.Clone()
 	s, _ = s.restore(b, nil, gateway.RebuildDeps{Bucket: elsewhere{b}})
 	s.age(nil)
-	for range 4 { // outlasts the policy's probation
+	for range 4 { // outlasts the policy's probation, and its limit for the first hour
+		s.ahead.Add(int64(time.Hour))
 		s.clean()
 	}
 	s.wantKept("t", true)
