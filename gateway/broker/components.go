@@ -125,7 +125,7 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 		Suspended: func() bool { return len(o.Suspensions.Among(b.Catalog().Topics())) > 0 },
 	})
 	b.registerMethods()
-	b.registerErasure()
+	b.registerExcision()
 	b.registerRewrites()
 	return b
 }

@@ -160,7 +160,7 @@ func (e *fetchEncoder) partitionTags(p *pull) {
 		e.out = appendBeyond(e.out, *p.beyond)
 	}
 	if erased {
-		e.out = append(binary.AppendUvarint(e.out, erasureTag), 8)
+		e.out = append(binary.AppendUvarint(e.out, excisionTag), 8)
 		e.int64(p.beyond.Erasure)
 	}
 }

@@ -94,7 +94,7 @@ func asKmsg(a *fetchResponse) *kmsg.FetchResponse {
 			}
 			if p.beyond != nil {
 				rp.UnknownTags.Set(beyondTag, appendBeyond(nil, *p.beyond))
-				setErasure(&rp.UnknownTags, p.beyond.Erasure)
+				setExcision(&rp.UnknownTags, p.beyond.Erasure)
 			}
 			if p.diverging != nil {
 				rp.DivergingEpoch.Epoch, rp.DivergingEpoch.EndOffset = int32(p.diverging.Epoch), int64(p.diverging.End)

@@ -65,7 +65,8 @@ func fetches(req *kmsg.FetchRequest) []replica.Fetch {
 				Partition: tiers.PartitionID{Topic: t.TopicID, Index: p.Partition},
 				At: partition.Position{
 					Epoch: tiers.LeaderEpoch(p.CurrentLeaderEpoch), Next: tiers.Offset(p.FetchOffset), FetchedEpoch: tiers.LeaderEpoch(p.LastFetchedEpoch),
-					HighWatermark: tiers.Offset(p.HighWatermark), LogStart: tiers.Offset(p.LogStartOffset), Erasure: erasureOf(&p.UnknownTags),
+					HighWatermark: tiers.Offset(p.HighWatermark), LogStart: tiers.Offset(p.LogStartOffset),
+					Erasure: excisionOf(&p.UnknownTags),
 				},
 				MaxBytes: max(int(p.PartitionMaxBytes), 0),
 			})
@@ -111,19 +112,19 @@ func decodeBeyond(b []byte) (out partition.Beyond, ok bool) {
 	return out, out.Valid()
 }
 
-// erasureTag is the tagged field of a partition that holds Position.Erasure in a request, and
+// excisionTag is the tagged field of a partition that holds Position.Erasure in a request, and
 // Beyond.Erasure in a response. It is omitted if the value is 0.
-const erasureTag = 1001
+const excisionTag = 1001
 
-func setErasure(tags *kmsg.Tags, number int64) {
+func setExcision(tags *kmsg.Tags, number int64) {
 	if number > 0 {
-		tags.Set(erasureTag, binary.BigEndian.AppendUint64(nil, uint64(number)))
+		tags.Set(excisionTag, binary.BigEndian.AppendUint64(nil, uint64(number)))
 	}
 }
 
-func erasureOf(tags *kmsg.Tags) (number int64) {
+func excisionOf(tags *kmsg.Tags) (number int64) {
 	tags.Each(func(tag uint32, b []byte) {
-		if tag == erasureTag && len(b) == 8 {
+		if tag == excisionTag && len(b) == 8 {
 			number = int64(binary.BigEndian.Uint64(b))
 		}
 	})

@@ -51,7 +51,7 @@ func (p *peer) request(fs []replica.Fetch, wait time.Duration) *kmsg.FetchReques
 		part.FetchOffset, part.LastFetchedEpoch = int64(f.At.Next), int32(f.At.FetchedEpoch)
 		part.LogStartOffset, part.HighWatermark = int64(f.At.LogStart), int64(f.At.HighWatermark)
 		part.PartitionMaxBytes = int32(f.MaxBytes)
-		setErasure(&part.UnknownTags, f.At.Erasure)
+		setExcision(&part.UnknownTags, f.At.Erasure)
 	}
 	return req
 }
@@ -94,7 +94,7 @@ func replicaResponse(p *kmsg.FetchResponseTopicPartition, id tiers.PartitionID) 
 		a.Err = tiers.E(kindOfCode(p.ErrorCode), "fetch from leader", id.String(), "%w", kerr.ErrorForCode(p.ErrorCode))
 		p.UnknownTags.Each(func(tag uint32, b []byte) {
 			if beyond, ok := decodeBeyond(b); tag == beyondTag && ok {
-				beyond.Erasure = erasureOf(&p.UnknownTags)
+				beyond.Erasure = excisionOf(&p.UnknownTags)
 				a.Beyond = &beyond
 			}
 		})

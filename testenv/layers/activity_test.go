@@ -20,7 +20,7 @@ var activityFiles = map[string]string{
 	"isrMaintainer": "isr.go",
 	"localEvictor":  "evict.go",
 	"logCleaner": "clean.go cleandeadline.go cleanjob.go " +
-		"cleanpass.go cleaninstall.go cleanpublish.go erasekeys.go erasure.go",
+		"cleanpass.go cleaninstall.go cleanpublish.go erasekeys.go excision.go",
 	"logStartAdvancer":  "logstart.go",
 	"policyEvaluator":   "policy.go policyexplain.go policyshadow.go",
 	"poller":            "poll.go pollcommit.go",

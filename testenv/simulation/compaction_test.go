@@ -82,7 +82,7 @@ func TestErasedKeyLeavesEveryUntieredReplica(t *testing.T) {
 		}
 		w.stopNodes(c)
 		assign(a.id, b.id)
-		// An acknowledged record proves that b has fetched in the new leader epoch, which an erasure needs.
+		// An acknowledged record proves that b has fetched in the new leader epoch, which an excision needs.
 		producer.write(keyed("8/email", "v"))
 		a.dropPrefix(p, "42/")
 		w.require(c.stores("42/email"), "the unassigned replica does not have the key, so the test proves nothing")

@@ -128,13 +128,13 @@ func (l *Log) resetCleanerCheckpoint() error {
 	return errors.Join(l.removeFile(name), l.fs.SyncDir(l.dir))
 }
 
-// SetErasureCheckpoint stores the state of the owner's erasures, which must be encodable as JSON.
+// SetErasureCheckpoint stores the state of the owner's excisions, which must be encodable as JSON.
 // Unlike the cleaner checkpoint, it survives a truncation.
-func (l *Log) SetErasureCheckpoint(state any) error { return l.writeState(erasureFile, state) }
+func (l *Log) SetErasureCheckpoint(state any) error { return l.writeState(excisionFile, state) }
 
 // ErasureCheckpoint decodes the value last given to SetErasureCheckpoint, if any, into state.
 func (l *Log) ErasureCheckpoint(state any) error {
-	if err := l.readState(erasureFile, state); !isNotExist(err) {
+	if err := l.readState(excisionFile, state); !isNotExist(err) {
 		return err
 	}
 	return nil

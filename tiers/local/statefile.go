@@ -15,7 +15,7 @@ import (
 const (
 	integrityFile = "integrity-checkpoint"
 	damageFile    = "damage-checkpoint"
-	erasureFile   = "erasure-checkpoint"
+	excisionFile  = "erasure-checkpoint"
 
 	statePrefix = "SLST\x01\x00" // the magic and version 1.0
 	stateHeader = len(statePrefix) + 4

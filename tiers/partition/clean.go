@@ -27,7 +27,7 @@ type logCleaner struct {
 	loadedFor  tokens
 	generation int64 // of this owner's last rewrite
 	last       CompactionResult
-	queried    bool // the followers have no unfinished erasure of an earlier leader
+	queried    bool // the followers have no unfinished excision of an earlier leader
 
 	schedule cleaner.Schedule // of the policy
 	overdue  bool             // as counted in the metric
@@ -49,7 +49,7 @@ type logCleaner struct {
 	waiting, served []passCall              // callers of Compact, for the next and the current pass
 	running         *cleanJob               // nil between passes
 	publishing      bool                    // the pass only waits for its snapshot
-	cancelErasure   context.CancelCauseFunc // ends the pass's wait for followers; may be nil
+	cancelExcision  context.CancelCauseFunc // ends the pass's wait for followers; may be nil
 	committing      chan struct{}           // non-nil during a remote replacement; closed after it
 }
 
@@ -125,10 +125,10 @@ func (*logCleaner) enabled(s *state) bool {
 }
 
 // tick closes an active segment that would otherwise keep erased records on an idle replica, because
-// it is outdated or holds up an erasure. A leader's manual roll does not reach its followers.
+// it is outdated or holds up an excision. A leader's manual roll does not reach its followers.
 // It also closes the one that a policy must see to keep its deadline.
 func (cl *logCleaner) tick(s *state, now time.Time) {
-	end := max(s.view.log.OutdatedEnd, s.rankedErasureStart())
+	end := max(s.view.log.OutdatedEnd, s.rankedExcisionStart())
 	if t := cl.terms(s); t.Within > 0 && cl.running == nil && cl.blocked(s) == nil {
 		end = max(end, cl.schedule.Advance(t, s.ageTime(now).UnixMilli(), &s.view.log))
 	}
@@ -247,8 +247,8 @@ func (cl *logCleaner) plan(s *state) {
 	}
 	now, due := s.plannedAt, cl.due(s)
 	cl.setOverdue(s, !due.IsZero() && !now.Before(due))
-	if cl.cancelErasure != nil && !s.canErase() {
-		cl.cancelErasure(errLeftISR)
+	if cl.cancelExcision != nil && !s.canExcise() {
+		cl.cancelExcision(errLeftISR)
 	}
 	if cl.running != nil && cl.outranked() {
 		cl.interrupt()
@@ -295,7 +295,7 @@ func (cl *logCleaner) scheduleCheck(s *state) {
 }
 
 func (cl *logCleaner) needsPass(s *state, now time.Time) bool {
-	if s.pendingErasure() != nil && s.canErase() || cl.keptNewestAt > 0 && cl.keptNewestAt < s.view.LastStable {
+	if s.pendingExcision() != nil && s.canExcise() || cl.keptNewestAt > 0 && cl.keptNewestAt < s.view.LastStable {
 		return true
 	}
 	if cl.unconfirmed {

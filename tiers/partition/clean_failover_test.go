@@ -27,8 +27,8 @@ type replicatedTable struct {
 	down  tiers.NodeID // does not fetch; 0 if all do
 
 	mapBytes int64 // applies from the next leader epoch
-	eraseMu  sync.Mutex
-	onErase  func(n tiers.NodeID, step ErasureStep, run func() error) error // replaces a follower's step, if set
+	exciseMu sync.Mutex
+	onExcise func(n tiers.NodeID, step ErasureStep, run func() error) error // replaces a follower's step, if set
 }
 
 // newReplicatedTable optionally sets a policy that erases the keys whose value is "erase".
@@ -45,23 +45,25 @@ func newReplicatedTable(t *testing.T, tiered, policy bool) *replicatedTable {
 		w.tweak = func(d *Deps) {
 			d.Cleaner.Rewrites = w.rows
 			d.Cleaner.Policies = verdictFunc(func(rec plugins.Record) (bool, error) { return rec.Superseded || string(rec.Value) == "erase", nil })
-			d.Cleaner.Erase, d.Cleaner.MapBytes = r.erase, r.mapBytes
+			d.Cleaner.Erase, d.Cleaner.MapBytes = r.excise, r.mapBytes
 		}
 	})
 	t.Cleanup(r.end)
 	return r
 }
 
-// erase delivers a leader's request to a follower.
-func (r *replicatedTable) erase(ctx context.Context, n tiers.NodeID, req ErasureRequest) (pending *Erasure, err error) {
-	r.eraseMu.Lock()
-	defer r.eraseMu.Unlock()
+// excise delivers a leader's request to a follower.
+func (r *replicatedTable) excise(
+	ctx context.Context, n tiers.NodeID, req ErasureRequest,
+) (pending *Erasure, err error) {
+	r.exciseMu.Lock()
+	defer r.exciseMu.Unlock()
 	run := func() (err error) {
 		r.nodes[n].serveCall(func() { pending, err = r.nodes[n].Erase(ctx, req) })
 		return err
 	}
-	if r.onErase != nil {
-		err = r.onErase(n, req.Step, run)
+	if r.onExcise != nil {
+		err = r.onExcise(n, req.Step, run)
 	} else {
 		err = run()
 	}
@@ -334,7 +336,7 @@ func (r *replicatedTable) randomStep(rng *rand.Rand, step int, tiered bool) {
 		r.compact(r.leads)
 	case op < 4:
 		if res := r.compact(n); n == r.leads && r.down == 0 && res.Deferred == 0 && r.nodes[n].s.config.Compaction.hasPolicy() {
-			r.wantErasedBelow(res.End)
+			r.wantExcisedBelow(res.End)
 		}
 	case op == 4 && n != r.down:
 		r.failOver(n, r.down)
@@ -351,7 +353,7 @@ func (r *replicatedTable) randomStep(rng *rand.Rand, step int, tiered bool) {
 			r.fetchBatch(r.down)
 		}
 	case op == 9 && !tiered:
-		r.interruptErasure(n, []ErasureStep{ErasurePrepare, ErasureCommit, ErasureFinish}[rng.IntN(3)], rng.IntN(2) == 0)
+		r.interruptExcision(n, []ErasureStep{ErasurePrepare, ErasureCommit, ErasureFinish}[rng.IntN(3)], rng.IntN(2) == 0)
 	case op == 10 && r.unassigned != 0: // the node returns with its old log
 		r.assignAgain()
 	case op == 10 && r.down == 0 && n != r.leads:

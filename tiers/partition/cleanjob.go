@@ -97,7 +97,7 @@ type cleanDone struct {
 
 func (r cleanDone) on(s *state) {
 	cl := &s.cleaner
-	cl.running, cl.publishing, cl.cancelErasure, cl.committing = nil, false, nil, nil
+	cl.running, cl.publishing, cl.cancelExcision, cl.committing = nil, false, nil, nil
 	notifyAll(&cl.confirms, nil)
 	unknown := cl.abandonRewrite(s)
 	if s.offline() != nil || r.erase != nil {

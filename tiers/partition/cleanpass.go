@@ -19,11 +19,11 @@ type cleanPass struct {
 	job   *jobs.CleanerJob // nil if the work does not wait for the node's cleaner
 
 	// The state when the pass began.
-	tokens   tokens
-	config   Config
-	start    tiers.Offset
-	stable   tiers.Offset // the last stable offset
-	mayErase bool         // no earlier erasure is unfinished
+	tokens    tokens
+	config    Config
+	start     tiers.Offset
+	stable    tiers.Offset // the last stable offset
+	mayExcise bool         // no earlier excision is unfinished
 
 	onRequest string // the operation, if it does not depend on cleanup.policy
 	dryRun    bool
@@ -145,14 +145,14 @@ func (p *cleanPass) compact(ctx context.Context) error {
 	}
 	// A follower's failure does not hold up the removal of superseded records.
 	var unfinished int64
-	unfinished, p.ErasureErr = p.resumeErasures(ctx)
+	unfinished, p.ExcisionErr = p.resumeExcisions(ctx)
 	err = p.Run(ctx, checkpoint)
 	replaced := p.Redacted() || p.resumes && p.config.Rewritten
 	if announce := p.owner.deps.Cleaner.Announce; err == nil && announce != nil && replaced {
 		err = announce(ctx, p.owner.id.ID)
 	}
 	p.Result.Deferred = max(p.Result.Deferred, unfinished) // the rounds count those that the leader still has
-	return cmp.Or(err, p.ErasureErr)
+	return cmp.Or(err, p.ExcisionErr)
 }
 
 func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
@@ -166,7 +166,7 @@ func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
 		return err
 	}
 	policy := cmp.Or(q.Policy, p.config.Compaction.Policy)
-	p.mayErase, p.Policy, p.Shadow, p.WholeLog = true, p.opener(policy, RoleDryRun), nil, policy.Rules != ""
+	p.mayExcise, p.Policy, p.Shadow, p.WholeLog = true, p.opener(policy, RoleDryRun), nil, policy.Rules != ""
 	if policy != p.config.Compaction.Policy {
 		p.Rules.Since = 0
 	}
@@ -185,7 +185,7 @@ func (p *cleanPass) Describe(ctx context.Context, log *cleaner.Log, limit tiers.
 		if units = s.closedUnits(limit, log.Erasing); aged {
 			units = s.aged(units, time.UnixMilli(p.Rules.Now))
 		}
-		log.Replicated, log.MaxErasable = !s.tiered() && !s.id.alone(), p.maxErasable(s, units)
+		log.Replicated, log.MaxExcisable = !s.tiered() && !s.id.alone(), p.maxExcisable(s, units)
 		log.Follower = !s.id.Leads()
 		log.Start, log.Lineage, log.Producers = s.view.LogStart, s.view.Lineage, s.local.Producers().LastOffsets()
 		return nil

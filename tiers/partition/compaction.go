@@ -2,7 +2,7 @@ package partition
 
 // This file is the API of log compaction. clean.go decides when a pass runs, and cleanjob.go takes it
 // through the node's cleaner. cleanpass.go, cleaninstall.go and cleanpublish.go have the steps that a
-// pass takes on the loop. erasure.go coordinates the replicas of an untiered partition. The pass
+// pass takes on the loop. excision.go coordinates the replicas of an untiered partition. The pass
 // itself is in tiers/internal/cleaner.
 
 import (

@@ -25,7 +25,7 @@ type Position struct {
 	// The leader's offsets as last received. An empty response with the same values need not be
 	// applied.
 	HighWatermark, LogStart tiers.Offset
-	Erasure                 int64 // the level that the follower has reached in erasures
+	Erasure                 int64 // the level that the follower has reached in excisions
 	tokens                  tokens
 }
 
@@ -42,7 +42,7 @@ func (o *Owner) Position() (Position, error) {
 	}
 	p := Position{
 		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.log.LocalLineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
-		HighWatermark: v.HighWatermark, LogStart: v.LogStart, Erasure: v.erasures.Reached, tokens: v.log.Tokens,
+		HighWatermark: v.HighWatermark, LogStart: v.LogStart, Erasure: v.excisions.Reached, tokens: v.log.Tokens,
 	}
 	if o.id.Seal.Sealed() {
 		p.Next = o.id.replicated(v.LocalLogEnd)
@@ -195,11 +195,11 @@ func (s *state) onLeaderStart(start tiers.Offset) error {
 }
 
 // Beyond describes the leader's log to a follower whose position is outside the leader's local
-// segments, or that missed an Erasure.
+// segments, or that missed an excision.
 type Beyond = replication.Beyond
 
 // Restart moves a follower into the leader's offset range. A follower that is ahead truncates to
-// the leader's end (T7). One that is behind or missed an erasure restarts after the remote segment
+// the leader's end (T7). One that is behind or missed an excision restarts after the remote segment
 // preceding the leader's local log (KIP-405), or at the log start if the leader has everything
 // locally. Nothing is truncated until the new position is known.
 func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position, error) {
@@ -236,7 +236,7 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	case s.sealed():
 		return s.restartSealed(b)
 	case s.blank:
-	case sent.Erasure != s.erasures.Reached:
+	case sent.Erasure != s.excisions.Reached:
 		return tiers.E(tiers.StaleFence, op, s.place, "the fetch response is outdated, because compaction changed the replica log after the request")
 	case sent.Erasure < b.Erasure:
 		reason = "discarded the replica log, because it may hold keys that compaction has deleted; copying the leader's log again"
@@ -256,5 +256,5 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	s.history = newHistory(s.newID())
 	s.committed, s.leaderHighWatermark = start.At, start.At // the bucket has only committed records
 	s.catalog.Invalidate()
-	return s.storeErasures(erasureState{erasureLevels: erasureLevels{b.Erasure, b.Erasure}})
+	return s.storeExcisions(excisionState{excisionLevels: excisionLevels{b.Erasure, b.Erasure}})
 }

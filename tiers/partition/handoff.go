@@ -142,7 +142,7 @@ func (s *state) onHandoff(h successor) {
 // on its leader.
 func (s *state) reconcile(o opening) error {
 	s.damage.Load(o.ctx, s.local, s.index(), !s.id.alone()) // Incomplete needs a scan of what recovery has found
-	s.loadErasures()
+	s.loadExcisions()
 	if err := s.checkComplete(s.local.LogEnd(), o.deps.Acknowledged); err != nil {
 		s.damage.Save(s.local)
 		return err

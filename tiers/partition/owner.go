@@ -222,7 +222,7 @@ type Owner struct {
 	progress         *replication.Tracker // of the other replicas
 	appendBudget     *semaphore.Weighted  // bytes of appends in progress
 	appendBudgetSize int64
-	cleaning         *semaphore.Weighted // held by a compaction pass or a step of an erasure
+	cleaning         *semaphore.Weighted // held by a compaction pass or a step of an excision
 	cleanerQueue     *jobs.Cleaner
 	transactions     *openTransactions
 

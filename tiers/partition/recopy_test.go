@@ -42,7 +42,7 @@ func TestFollowersCopyInTurnInANewLeaderEpoch(t *testing.T) {
 		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
 			r := newErasedTable(t)
 			r.setTiered(false)
-			r.runLeader(func() bool { return r.leader().View().erasures.Required > 0 })
+			r.runLeader(func() bool { return r.leader().View().excisions.Required > 0 })
 			for _, n := range r.replicas() {
 				if restart {
 					r.crash(n, (*mem.FS).KillCopy)
@@ -58,7 +58,7 @@ func TestFollowersCopyInTurnInANewLeaderEpoch(t *testing.T) {
 func TestFollowerStaysInSyncIfAnEarlierCopyIsElected(t *testing.T) {
 	r := newErasedTable(t)
 	r.setTiered(false)
-	r.runLeader(func() bool { return r.nodes[2].View().erasures.Reached > 0 })
+	r.runLeader(func() bool { return r.nodes[2].View().excisions.Reached > 0 })
 	r.failOver(2, 1)
 	r.leader().runAllWithPasses()
 	r.wantISR(2, 3)
@@ -92,7 +92,7 @@ func TestDisablingRemoteStorageWithoutRewritesKeepsFollowers(t *testing.T) {
 	if r.bucketIsEmpty() {
 		t.Fatal("the leader uploaded nothing")
 	}
-	if n := r.runLeader(r.bucketIsEmpty); n != 3 || !r.bucketIsEmpty() || r.leader().View().erasures.Required != 0 {
+	if n := r.runLeader(r.bucketIsEmpty); n != 3 || !r.bucketIsEmpty() || r.leader().View().excisions.Required != 0 {
 		t.Fatalf("the smallest ISR had %d replicas, and the bucket has %v", n, r.first.rows.list())
 	}
 }
@@ -109,17 +109,17 @@ func TestFetchInFlightDoesNotUndoARevocation(t *testing.T) {
 	r.wantISR(1, 3)
 }
 
-// newTableWithTwoMissedErasures returns a partition whose followers have the level that an earlier
+// newTableWithTwoMissedExcisions returns a partition whose followers have the level that an earlier
 // release stored if the finish step reached only node 2, which now leads.
-func newTableWithTwoMissedErasures(t *testing.T) *replicatedTable {
+func newTableWithTwoMissedExcisions(t *testing.T) *replicatedTable {
 	t.Helper()
 	r := newReplicatedTable(t, false, true)
 	r.deleteKey(true)
 	r.compact(1)
 	r.write("c=1 d=1")
-	level := r.leader().View().erasures.Required - 1
+	level := r.leader().View().excisions.Required - 1
 	for _, n := range []tiers.NodeID{1, 3} {
-		if err := r.nodes[n].s.local.SetErasureCheckpoint(erasureLevels{level, level}); err != nil {
+		if err := r.nodes[n].s.local.SetErasureCheckpoint(excisionLevels{level, level}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -128,7 +128,7 @@ func newTableWithTwoMissedErasures(t *testing.T) *replicatedTable {
 }
 
 func TestFollowersDiscardTheirLogsInTurn(t *testing.T) {
-	r := newTableWithTwoMissedErasures(t)
+	r := newTableWithTwoMissedExcisions(t)
 	r.replicateKeeping(1)
 	r.wantISR(1, 2, 3)
 	r.wantOnDisks(1, 3, 4)
@@ -136,7 +136,7 @@ func TestFollowersDiscardTheirLogsInTurn(t *testing.T) {
 }
 
 func TestOfflineFollowerLosesItsTurnToDiscard(t *testing.T) {
-	r := newTableWithTwoMissedErasures(t)
+	r := newTableWithTwoMissedExcisions(t)
 	r.sync(1, 3)
 	r.leader().runAllWithPasses()
 	r.round(1) // node 1 discards its log and goes offline

@@ -29,7 +29,7 @@ type remoteDisabler struct {
 	confirmed   bool      // this replica was the leader when remote storage was disabled
 	rewritten   bool      // followers depend on a rewritten segment
 	allVerified bool      // every segment of seen is verified
-	level       int64     // the erasure level of a follower that has copied the log; 0 until raised
+	level       int64     // the excision level of a follower that has copied the log; 0 until raised
 	retryAt     time.Time // when to store the level again after a failure
 	obstacle    string    // the last logged reason for keeping the remote segments
 }

@@ -179,7 +179,7 @@ func TestDisablingRemoteStorageSurvivesAFailoverDuringTheDeletion(t *testing.T) 
 func TestDisablingRemoteStorageAgainUpdatesFollowersAgain(t *testing.T) {
 	r := newErasedTable(t)
 	r.setTiered(false)
-	r.runLeader(func() bool { return r.nodes[2].View().erasures.Reached > 0 })
+	r.runLeader(func() bool { return r.nodes[2].View().excisions.Reached > 0 })
 	r.setTiered(true)
 	for range 3 {
 		r.wait(1)

@@ -5,9 +5,9 @@ package partition
 // deletes the remote segments, every follower therefore copies the leader's log again (CMP-K10):
 //
 //  1. The leader verifies its local log against all remote segments.
-//  2. Once all replicas are in sync, it raises its required erasure level.
-//  3. It revokes the progress of one follower at a time. Like a follower that missed an erasure
-//     (erasurestep.go), that follower leaves the ISR, discards its log, copies and rejoins.
+//  2. Once all replicas are in sync, it raises its required excision level.
+//  3. It revokes the progress of one follower at a time. Like a follower that missed an excision
+//     (excisionstep.go), that follower leaves the ISR, discards its log, copies and rejoins.
 //
 // A follower that is outside the ISR, or is assigned only later, is checked against the level in
 // the usual way. A new leader starts again with a higher level.
@@ -40,7 +40,7 @@ func (s *state) followersNeedBucket(logStart tiers.Offset) bool {
 // members below it then stay in sync, also in a new leader epoch, because the bucket still has the
 // rewritten segments.
 func (s *state) recopying(logStart tiers.Offset) bool {
-	return !s.config.Remote && s.erasures.Required > 0 && s.followersNeedBucket(logStart)
+	return !s.config.Remote && s.excisions.Required > 0 && s.followersNeedBucket(logStart)
 }
 
 // configure resets the level when remote storage is enabled, because followers then evict again.
@@ -88,10 +88,10 @@ func (di *remoteDisabler) tick(s *state, now time.Time) {
 	if di.level == 0 {
 		// The level must exceed all earlier ones. A follower can be one step ahead of this replica, or
 		// have a level from an earlier epoch that this replica never received.
-		next := s.erasures
+		next := s.excisions
 		level := max(next.Reached+2, int64(s.id.Epoch)<<32)
-		next.erasureLevels = erasureLevels{Reached: level, Required: level}
-		if s.storeErasures(next) != nil { // the error is already logged
+		next.excisionLevels = excisionLevels{Reached: level, Required: level}
+		if s.storeExcisions(next) != nil { // the error is already logged
 			di.retryAt = now.Add(jobs.MaxDelay)
 			return
 		}

@@ -168,7 +168,9 @@ func (d *driven) fetchedBy(n tiers.NodeID, at Position, size int) (ReadResult, e
 	req := ReplicaRequest{Member: Member{Node: n, Epoch: d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, Erasure: at.Erasure, MaxBytes: size, MinOne: true}
 	res, proven, err := d.serveReplica(req)
 	if proven {
-		d.progress.Update(replication.Progress{Member: req.Member, Next: req.From, End: d.id.replicated(res.View.LogEnd), At: d.s.now(), Erasure: req.Erasure})
+		d.progress.Update(replication.Progress{
+			Member: req.Member, Next: req.From, End: d.id.replicated(res.View.LogEnd), At: d.s.now(), Excision: req.Erasure,
+		})
 	}
 	d.step(func(s *state) { s.isr.collectProgress(s) })
 	return res, err

@@ -20,7 +20,9 @@ type ReplicaRequest replication.Request
 func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
 	res, proven, err := o.serveReplica(r)
 	if proven {
-		o.progress.Update(replication.Progress{Member: r.Member, Next: r.From, End: o.id.replicated(res.View.LogEnd), At: o.deps.Now(), Erasure: r.Erasure})
+		o.progress.Update(replication.Progress{
+			Member: r.Member, Next: r.From, End: o.id.replicated(res.View.LogEnd), At: o.deps.Now(), Excision: r.Erasure,
+		})
 	}
 	return res, err
 }
@@ -30,9 +32,9 @@ func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
 func (o *Owner) serveReplica(r ReplicaRequest) (res ReadResult, proven bool, err error) {
 	v, drop := o.pinned()
 	defer drop()
-	missed := o.missedErasure(v, r)
+	missed := o.missedExcision(v, r)
 	if missed && r.CurrentEpoch == v.Epoch && slices.Contains(o.id.Replicas, r.Node) {
-		o.progress.Revoke(r.Member, v.erasures.Required)
+		o.progress.Revoke(r.Member, v.excisions.Required)
 	}
 	res, err = o.readFor(v, r, missed && o.mayDiscard(r))
 	if stale := o.admit("read for a replica", o.latest(), r.CurrentEpoch); stale != nil {
@@ -62,7 +64,7 @@ func (o *Owner) readFor(v *View, r ReplicaRequest, discard bool) (ReadResult, er
 	if err := o.admit("read for a replica", &v.log, r.CurrentEpoch); err != nil {
 		return res, err
 	}
-	served, beyond, err := replication.Serve(o.reader, &v.log, replication.Request(r), v.erasures.Required, discard)
+	served, beyond, err := replication.Serve(o.reader, &v.log, replication.Request(r), v.excisions.Required, discard)
 	res = readResult(served)
 	res.Beyond = beyond
 	return res, err

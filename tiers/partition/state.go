@@ -59,8 +59,8 @@ type state struct {
 	catalog  *catalog.Catalog
 	lagGauge metrics.Share // this partition's share of the upload lag gauge, in bytes
 
-	wal      objectFirst
-	erasures erasureState // the content of the erasure-checkpoint file
+	wal       objectFirst
+	excisions excisionState // the content of the erasure-checkpoint file
 
 	// Followers only.
 	leaderHighWatermark tiers.Offset

@@ -32,7 +32,7 @@ type View struct {
 
 	log view.View // what the packages that work outside the loop see
 
-	erasures  erasureLevels
+	excisions excisionLevels
 	recopying bool           // see state.recopying
 	electable []tiers.NodeID // the followers that are in the ISR or joining it
 	lagged    bool           // remote storage is enabled, even if uploads are paused
@@ -96,7 +96,7 @@ func (s *state) onView() *View {
 		log.Authority, log.WAL, log.WALStart = s.authority(), s.wal.log, s.wal.status.Start // after marks, which updates them
 		log.OutdatedEnd, log.Settled = s.outdatedEndFor(log), s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
-		v.erasures, v.electable, v.recopying = s.erasures.erasureLevels, s.isr.electable(), s.recopying(v.LogStart)
+		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.electable(), s.recopying(v.LogStart)
 		v.WAL = WALView{log.WALStart, s.wal.status.Bytes, cmp.Or(s.consolidator.failure(), s.pruner.failure())}
 		v.CompactionErr = s.cleaner.failure()
 		v.lag, v.InSync, v.Held = s.onLag(v), s.isr.inSync(), s.retention.heldAbove(v.LogStart)
@@ -148,7 +148,8 @@ func (s *state) onPublished(v *View) {
 // same reports whether v and w are indistinguishable to a reader.
 func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.log.Tokens == w.log.Tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
-		v.LocalLogEnd == w.LocalLogEnd && v.WAL == w.WAL && v.erasures == w.erasures && v.recopying == w.recopying && slices.Equal(v.electable, w.electable) &&
+		v.LocalLogEnd == w.LocalLogEnd && v.WAL == w.WAL && v.excisions == w.excisions &&
+		v.recopying == w.recopying && slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) &&
 		v.log.Files == w.log.Files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.log.Tiered == w.log.Tiered && v.blank == w.blank && v.lag == w.lag && v.log.Index == w.log.Index &&
 		v.log.Compacted == w.log.Compacted && v.log.Equal(w.log.Authority) && slices.Equal(v.log.LocalLineage, w.log.LocalLineage)

@@ -37,11 +37,11 @@ type Log struct {
 	Aborted   map[int64][]local.AbortedTxn // by producer ID, in offset order
 	Producers map[int64]tiers.Offset       // the last offset of each active producer
 
-	// Replicated makes a round keep the last record of every key. Up to MaxErasable of those that it
-	// would remove are listed in Round.Erasable, and the others count as Unreplicated.
-	Replicated  bool
-	MaxErasable int
-	// Follower keeps the records that an earlier record outranks. The leader may erase that record
+	// Replicated makes a round keep the last record of every key. Up to MaxExcisable of those that it
+	// would remove are listed in Round.Excisable, and the others count as Unreplicated.
+	Replicated   bool
+	MaxExcisable int
+	// Follower keeps the records that an earlier record outranks. The leader may excise that record
 	// before it sees them, and they are then its survivors.
 	Follower bool
 
@@ -106,9 +106,9 @@ type Round struct {
 	Counts                 // set by Decide
 	Due       int64        // when another pass can remove more without new records, or Never
 
-	// Erasable has the offsets of the records that count as removed, but that the caller must remove
-	// with Log.Erase. It is empty unless the log is Replicated.
-	Erasable []tiers.Offset
+	// Excisable has the offsets of the records that count as removed, but that the caller must remove
+	// with Log.Excise. It is empty unless the log is Replicated.
+	Excisable []tiers.Offset
 
 	log      *Log
 	keys     *KeyMap
@@ -121,7 +121,7 @@ type Round struct {
 	ruleReport *plugins.RuleReport // set by DecideAll if the policy has rules
 
 	installed int  // the number of leading segments whose marks have taken effect
-	applied   bool // all of them have, and so has the erasure
+	applied   bool // all of them have, and so has the excision
 
 	// Buffers of eachRecord.
 	records [prefetchRecords]batch.Record

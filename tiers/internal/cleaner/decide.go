@@ -58,7 +58,7 @@ type Decision struct {
 // Counts summarizes the decisions of a round.
 type Counts struct {
 	Records           [causes]int64
-	Undeferred        [causes]int64 // Records, if the replicas could erase every record now
+	Undeferred        [causes]int64 // Records, if the replicas could excise every record now
 	Replaced          int64         // records that the policy keeps with another value or other headers
 	ShadowDifferences int64
 	ShadowErr         error
@@ -286,13 +286,13 @@ func (d *decider) mark(c *candidate) {
 	d.limit.add(c, d.log.Since)
 	d.Undeferred[c.Cause]++
 	shared := d.log.Replicated && (c.Cause == Expired || c.Cause == PolicyDropped)
-	// Ranked survivors wait for the last round, whose erasure covers all records that they outrank.
-	if shared && (len(d.Erasable) == d.log.MaxErasable || d.log.Survivor.ranked() && d.End < d.log.End()) {
+	// Ranked survivors wait for the last round, whose excision covers all records that they outrank.
+	if shared && (len(d.Excisable) == d.log.MaxExcisable || d.log.Survivor.ranked() && d.End < d.log.End()) {
 		c.Cause, d.Due = Unreplicated, min(d.Due, d.log.Now+replicaRetryMillis)
 	}
 	switch {
 	case shared && c.Cause.Drops():
-		d.Erasable = append(d.Erasable, c.Offset)
+		d.Excisable = append(d.Excisable, c.Offset)
 	case c.Cause.Drops():
 		d.current.drop.set(c.position)
 		d.current.dropped++

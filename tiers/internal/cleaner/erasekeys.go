@@ -1,7 +1,6 @@
 package cleaner
 
-// An erase request removes the records of given keys that were written before it (CMP-K15). It has
-// nothing to do with the erasures of erase.go, which untiered replicas agree on.
+// An erase request removes the records of given keys that were written before it (CMP-K15).
 
 import (
 	"context"

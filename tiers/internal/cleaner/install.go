@@ -43,8 +43,8 @@ func (p *Pass) apply(ctx context.Context, round *Round) error {
 	if err := p.rewrite(ctx, round); err != nil {
 		return err
 	}
-	if len(round.Erasable) > 0 {
-		p.eraseRound(ctx, round)
+	if len(round.Excisable) > 0 {
+		p.exciseRound(ctx, round)
 	}
 	round.applied = true
 	return nil
@@ -121,18 +121,18 @@ func (p *Pass) rewriteGroup(ctx context.Context, round *Round, g Group, units []
 	return nil
 }
 
-// eraseRound removes the records of round.Erasable from all replicas. After a failure they count as
+// exciseRound removes the records of round.Excisable from all replicas. After a failure they count as
 // deferred, and the pass continues to remove superseded records.
-func (p *Pass) eraseRound(ctx context.Context, round *Round) {
-	slices.Sort(round.Erasable)
-	if p.ErasureErr = p.Host.Erase(ctx, round.Erasable, round.End); p.ErasureErr != nil {
+func (p *Pass) exciseRound(ctx context.Context, round *Round) {
+	slices.Sort(round.Excisable)
+	if p.ExcisionErr = p.Host.Excise(ctx, round.Excisable, round.End); p.ExcisionErr != nil {
 		round.Defer()
 	}
 }
 
-// RemoveErased rewrites the segments below limit for an erasure of offsets, which lie below end. It
-// removes the other records of their keys to prepare the erasure, and otherwise those records.
-func (p *Pass) RemoveErased(ctx context.Context, offsets []tiers.Offset, end, limit tiers.Offset, prepare bool) error {
+// RemoveExcised rewrites the segments below limit for an excision of offsets, which lie below end. It
+// removes the other records of their keys to prepare the excision, and otherwise those records.
+func (p *Pass) RemoveExcised(ctx context.Context, offsets []tiers.Offset, end, limit tiers.Offset, prepare bool) error {
 	log, err := p.open(ctx, limit, false)
 	var round *Round
 	switch {
@@ -143,7 +143,7 @@ func (p *Pass) RemoveErased(ctx context.Context, offsets []tiers.Offset, end, li
 	case prepare:
 		round, err = log.Superseded(offsets, end)
 	default:
-		round, err = log.Erase(offsets)
+		round, err = log.Excise(offsets)
 	}
 	if err != nil {
 		return err

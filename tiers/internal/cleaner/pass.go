@@ -32,8 +32,8 @@ type Host interface {
 	Publish(ctx context.Context, since time.Time) error
 	// MarkRewritten records that the topic has rewrites which plain compaction cannot repeat (CMP-K14).
 	MarkRewritten(ctx context.Context) error
-	// Erase removes the records at offsets, which lie below end, from all replicas.
-	Erase(ctx context.Context, offsets []tiers.Offset, end tiers.Offset) error
+	// Excise removes the records at offsets, which lie below end, from all replicas.
+	Excise(ctx context.Context, offsets []tiers.Offset, end tiers.Offset) error
 	SaveCheckpoint(ctx context.Context, c Checkpoint) error
 }
 
@@ -50,7 +50,7 @@ type Compactor interface {
 	Close()
 }
 
-// Pass is a compaction pass, a dry run or a step of an erasure. It belongs to one goroutine.
+// Pass is a compaction pass, a dry run or a step of an excision. It belongs to one goroutine.
 type Pass struct {
 	Host     Host
 	Reader   *read.Reader
@@ -68,9 +68,9 @@ type Pass struct {
 	// Examined has the segments that the pass may skip, by fingerprint. Run replaces it, and never changes the map.
 	Examined map[uint64]Examined
 
-	Result     CompactionResult // the caller sets At
-	ErasureErr error            // why the replicas could not remove deleted keys together
-	KeptNewest bool             // a record stays only until a newer one arrives
+	Result      CompactionResult // the caller sets At
+	ExcisionErr error            // why the replicas could not remove deleted keys together
+	KeptNewest  bool             // a record stays only until a newer one arrives
 
 	keys    *KeyMap
 	units   []Unit   // of the current round
@@ -93,7 +93,7 @@ func (p *Pass) Run(ctx context.Context, checkpoint Checkpoint) error {
 		p.Policy, p.Shadow = nil, nil
 		err = errors.Join(err, p.runRounds(ctx, checkpoint, p.Rules.Now))
 	}
-	p.ErasureErr = p.Result.WithChanges(p.ErasureErr)
+	p.ExcisionErr = p.Result.WithChanges(p.ExcisionErr)
 	return p.Result.WithChanges(err)
 }
 
@@ -126,10 +126,11 @@ func (p *Pass) runRounds(ctx context.Context, checkpoint Checkpoint, due int64) 
 		}
 		p.Result.add(round)
 		p.remember(round)
-		// Another round continues with the records that did not fit the key map or the erasure.
-		more = round.End < end || len(round.Erasable) > 0 && round.Records[Unreplicated] > 0
+		// Another round continues with the records that did not fit the key map or the excision.
+		more = round.End < end || len(round.Excisable) > 0 && round.Records[Unreplicated] > 0
 		due, p.KeptNewest = min(due, round.Due), round.Records[Newest] > 0
-		if checkpoint.FirstDirty, checkpoint.Due = round.End, due; more || p.ErasureErr != nil {
+		checkpoint.FirstDirty, checkpoint.Due = round.End, due
+		if more || p.ExcisionErr != nil {
 			checkpoint.Due = log.Now // resume after an interruption
 		}
 		if err := p.Host.SaveCheckpoint(ctx, checkpoint); err != nil {
@@ -222,7 +223,7 @@ func (p *Pass) Explain(ctx context.Context, key []byte, offset *tiers.Offset, sa
 		return err
 	}
 	log.DryRun, log.Key, p.Result.End = true, key, log.End()
-	log.Replicated = log.Replicated && log.MaxErasable == 0 // a pass would run as many erasures as it needs
+	log.Replicated = log.Replicated && log.MaxExcisable == 0 // a pass would run as many excisions as it needs
 	if offset != nil {
 		rec, found, err := log.Find(*offset)
 		if err != nil || !found {

@@ -18,10 +18,10 @@ type Member struct {
 // Progress is a follower's position, as validated by its last fetch.
 type Progress struct {
 	Member
-	Next    tiers.Offset // the follower's log end offset; NoOffset if its progress is revoked
-	End     tiers.Offset // the leader's log end offset at that time
-	At      time.Time    // if revoked: when the follower was allowed to discard its log, or zero
-	Erasure int64        // Position.Erasure; if revoked, the level at which progress counts again
+	Next     tiers.Offset // the follower's log end offset; NoOffset if its progress is revoked
+	End      tiers.Offset // the leader's log end offset at that time
+	At       time.Time    // if revoked: when the follower was allowed to discard its log, or zero
+	Excision int64        // Position.Erasure; if revoked, the level at which progress counts again
 }
 
 // Revoked reports whether the follower must copy the log again before its fetches count.
@@ -59,7 +59,7 @@ func (w *Tracker) Update(s Progress) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	was, known := w.last[s.Node]
-	if was.Revoked() && s.Erasure < was.Erasure {
+	if was.Revoked() && s.Excision < was.Excision {
 		return // the fetch was in flight during the revocation
 	}
 	if was.Revoked() && s.Revoked() {
@@ -77,7 +77,7 @@ func (w *Tracker) Update(s Progress) {
 
 // Revoke withdraws a follower's progress until it has replaced its log with a copy at level.
 func (w *Tracker) Revoke(m Member, level int64) {
-	w.Update(Progress{Member: m, Next: tiers.NoOffset, Erasure: level})
+	w.Update(Progress{Member: m, Next: tiers.NoOffset, Excision: level})
 }
 
 // Latest returns the last progress of a node, and whether there is any.
@@ -88,10 +88,10 @@ func (w *Tracker) Latest(n tiers.NodeID) (Progress, bool) {
 	return last, ok
 }
 
-// Reached reports whether a follower has progress at an erasure level.
+// Reached reports whether a follower has progress at an excision level.
 func (w *Tracker) Reached(n tiers.NodeID, level int64) bool {
 	last, ok := w.Latest(n)
-	return ok && !last.Revoked() && last.Erasure >= level
+	return ok && !last.Revoked() && last.Excision >= level
 }
 
 // ClaimDiscard reports whether a revoked follower may discard its log now. Unless the ISR has

@@ -22,7 +22,7 @@ type Request struct {
 }
 
 // Beyond describes the leader's log to a follower whose position is outside the leader's local
-// segments, or that missed an Erasure.
+// segments, or that missed an excision.
 type Beyond struct {
 	LogStart      tiers.Offset
 	LocalLogStart tiers.Offset // offsets in [LogStart, LocalLogStart) are only in the bucket
@@ -59,7 +59,7 @@ func Replicated(s seal.State, o tiers.Offset) tiers.Offset {
 	return o
 }
 
-// Serve serves r from v, without checking that v is still current. level is the erasure level of a
+// Serve serves r from v, without checking that v is still current. level is the excision level of a
 // new copy. If discard is set, the response makes the follower discard its log.
 func Serve(rd *read.Reader, v *view.View, r Request, level int64, discard bool) (res read.Result, beyond *Beyond, err error) {
 	res.View = v

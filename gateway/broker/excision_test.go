@@ -12,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-func TestNodeAppliesOneErasureAtATime(t *testing.T) {
+func TestNodeAppliesOneExcisionAtATime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		if _, err := r.store.OpenSession(t.Context(), 2); err != nil {

@@ -27,7 +27,7 @@ func TestDiscardOfATieredLogChecksTheBucket(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if err := r.nodes[3].s.local.SetErasureCheckpoint(erasureState{}); err != nil {
+			if err := r.nodes[3].s.local.SetErasureCheckpoint(excisionState{}); err != nil {
 				t.Fatal(err)
 			}
 			r.first.rows.inSync = []tiers.NodeID{1, 2}

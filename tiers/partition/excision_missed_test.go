@@ -49,7 +49,7 @@ func TestRestoredFollowerLeavesTheISRAndCopiesTheLog(t *testing.T) {
 	r.check()
 }
 
-func TestLaterErasureDoesNotHideAMissedOne(t *testing.T) {
+func TestLaterExcisionDoesNotHideAMissedOne(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.write("a=1 b=1")
 	backup := r.nodes[3].w.fs.SyncedCopy()
@@ -87,7 +87,7 @@ func TestFollowerThatRejoinsTheISRKeepsItsLog(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.deleteKey(true)
 	r.compact(1)
-	r.nodes[3].step(func(s *state) { s.erasures = erasureState{} }) // as after a reopen with a corrupt checkpoint
+	r.nodes[3].step(func(s *state) { s.excisions = excisionState{} }) // as after a reopen with a corrupt checkpoint
 	r.down = 3
 	r.write("c=1")
 	r.now = r.now.Add(2 * replicaLag)
@@ -106,7 +106,7 @@ func TestMissedFinishStepDiscardsNothing(t *testing.T) {
 		t.Run(fmt.Sprint("down=", down), func(t *testing.T) {
 			r := newReplicatedTable(t, false, true)
 			r.deleteKey(true)
-			r.interruptErasure(3, ErasureFinish, false) // only node 2 finishes
+			r.interruptExcision(3, ErasureFinish, false) // only node 2 finishes
 			r.failOver(2, down)
 			first, third := r.nodes[1].View().History, r.nodes[3].View().History
 			r.replicate()
@@ -134,7 +134,7 @@ func TestLeaderWaitsBeforeItRetriesAnISRChange(t *testing.T) {
 func TestCopyMadeBeforeTheFinishStepStaysInTheISR(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.deleteKey(true)
-	r.interruptErasure(3, ErasureFinish, false) // only node 2 finishes
+	r.interruptExcision(3, ErasureFinish, false) // only node 2 finishes
 	r.failOver(1, 3)
 	r.crash(3, func(*mem.FS) *mem.FS { return mem.New() })
 	r.down = 0

@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// registerErasure lets the log cleaner of a leader reach its followers. A single node has none.
-func (b *Broker) registerErasure() {
+// registerExcision lets the log cleaner of a leader reach its followers. A single node has none.
+func (b *Broker) registerExcision() {
 	if b.o.Mesh == nil {
 		return
 	}

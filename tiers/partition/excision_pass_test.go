@@ -19,7 +19,7 @@ func TestRankedTombstoneWaitsForTheLastRound(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newReplicatedTable(t, false, false)
-			r.mapBytes = 2 * mapBytesPerErased
+			r.mapBytes = 2 * mapBytesPerExcised
 			r.configure(c.survivor)
 			r.failOver(1, 0)
 			r.write(c.tombstone + " |")

@@ -24,11 +24,11 @@ func (r *replicatedTable) fetchBatch(n tiers.NodeID) {
 	}
 }
 
-// interruptErasure runs a pass in which a step fails on node n, before or after it is applied.
-func (r *replicatedTable) interruptErasure(n tiers.NodeID, failing ErasureStep, applied bool) CompactionResult {
+// interruptExcision runs a pass in which a step fails on node n, before or after it is applied.
+func (r *replicatedTable) interruptExcision(n tiers.NodeID, failing ErasureStep, applied bool) CompactionResult {
 	r.now = r.now.Add(time.Hour)
 	r.catchUp(1 << 20)
-	r.onErase = func(to tiers.NodeID, step ErasureStep, run func() error) error {
+	r.onExcise = func(to tiers.NodeID, step ErasureStep, run func() error) error {
 		switch {
 		case to != n || step != failing:
 			return run()
@@ -37,7 +37,7 @@ func (r *replicatedTable) interruptErasure(n tiers.NodeID, failing ErasureStep, 
 		}
 		return errUnreachable
 	}
-	defer func() { r.onErase = nil }()
+	defer func() { r.onExcise = nil }()
 	r.leader().runAllWithPasses()
 	return r.leader().compact()
 }
@@ -49,8 +49,8 @@ func (r *replicatedTable) onDisk(n tiers.NodeID) (offsets []tiers.Offset) {
 	return offsets
 }
 
-// wantErasedBelow checks that no replica stores a key below end that the leader has erased.
-func (r *replicatedTable) wantErasedBelow(end tiers.Offset) {
+// wantExcisedBelow checks that no replica stores a key below end that the leader has excised.
+func (r *replicatedTable) wantExcisedBelow(end tiers.Offset) {
 	r.t.Helper()
 	live := r.onDisk(r.leads)
 	for _, n := range r.replicas() {
@@ -58,7 +58,7 @@ func (r *replicatedTable) wantErasedBelow(end tiers.Offset) {
 		r.eachStored(n, func(rec Record) { last[string(rec.Key)] = rec.Offset })
 		for key, o := range last {
 			if o < end && !slices.Contains(live, o) {
-				r.t.Fatalf("node %d stores key %s at offset %d, which the leader has erased", n, key, o)
+				r.t.Fatalf("node %d stores key %s at offset %d, which the leader has excised", n, key, o)
 			}
 		}
 	}
@@ -124,7 +124,7 @@ func forEveryInterruption(t *testing.T, test func(t *testing.T, policy bool, n t
 	}
 }
 
-func TestPassErasesFromAllReplicas(t *testing.T) {
+func TestPassExcisesFromAllReplicas(t *testing.T) {
 	for _, policy := range []bool{false, true} {
 		r := newReplicatedTable(t, false, policy)
 		r.deleteKey(policy)
@@ -136,7 +136,7 @@ func TestPassErasesFromAllReplicas(t *testing.T) {
 		r.wantOnDisks(1, 3)
 		r.failOver(2, 1)
 		if res := r.compact(2); res.Deferred != 0 {
-			t.Fatalf("the finished erasure is still pending: %+v", res)
+			t.Fatalf("the finished excision is still pending: %+v", res)
 		}
 	}
 }
@@ -158,7 +158,8 @@ func TestCopyFromTwoLeadersRestoresNoKey(t *testing.T) {
 			r, copier := newReplicatedTable(t, false, policy), 6-sources[0]-sources[1]
 			r.deleteKey(policy)
 			r.write("c=1")
-			if res := r.interruptErasure(n, step, applied); !errors.Is(res.Err, errUnreachable) || res.Deferred != 1 || res.Tombstones+res.PolicyDropped != 0 {
+			res := r.interruptExcision(n, step, applied)
+			if !errors.Is(res.Err, errUnreachable) || res.Deferred != 1 || res.Tombstones+res.PolicyDropped != 0 {
 				t.Fatalf("%+v", res)
 			}
 			r.failOver(sources[0], copier)
@@ -174,14 +175,14 @@ func TestCopyFromTwoLeadersRestoresNoKey(t *testing.T) {
 	})
 }
 
-func TestNewLeaderFinishesAnErasure(t *testing.T) {
+func TestNewLeaderFinishesAnExcision(t *testing.T) {
 	forEveryInterruption(t, func(t *testing.T, policy bool, n tiers.NodeID, step ErasureStep, applied bool) {
 		t.Helper()
 		r, next := newReplicatedTable(t, false, policy), 5-n
 		r.deleteKey(policy)
 		r.write("c=1")
-		r.interruptErasure(n, step, applied)
-		if step != ErasurePrepare { // the erasure is decided, and the next leader no longer has its record
+		r.interruptExcision(n, step, applied)
+		if step != ErasurePrepare { // the excision is decided, and the next leader no longer has its record
 			r.configure(func(c *Compaction) { c.Policy = Policy{} })
 		}
 		r.crash(next, (*mem.FS).SyncedCopy)
@@ -201,19 +202,19 @@ func TestNewLeaderFinishesAnErasure(t *testing.T) {
 	})
 }
 
-func TestErasureIsDiscardedWithItsHistory(t *testing.T) {
+func TestExcisionIsDiscardedWithItsHistory(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.failOver(1, 0)
 	r.write("a=1")
 	early := r.nodes[3].w.fs.SyncedCopy()
 	r.write("b=erase |")
-	r.interruptErasure(3, ErasureCommit, false)
+	r.interruptExcision(3, ErasureCommit, false)
 	r.crash(3, func(*mem.FS) *mem.FS { return early })
 	r.first.rows.inSync = []tiers.NodeID{3} // an unclean election reuses offset 1
 	r.elect(3)
 	r.write("c=1 |")
 	r.failOver(2, 0)
-	r.replicate() // node 3 missed the prepare step, so it copies the log before an erasure can run
+	r.replicate() // node 3 missed the prepare step, so it copies the log before an excision can run
 	r.compact(2)
 	r.wantOnDisks(0, 1)
 }
@@ -240,7 +241,7 @@ func TestReassignedReplicaCopiesTheLogAgain(t *testing.T) {
 	}
 }
 
-func TestReplicaReturnsDuringAnErasure(t *testing.T) {
+func TestReplicaReturnsDuringAnExcision(t *testing.T) {
 	for _, step := range []ErasureStep{ErasurePrepare, ErasureCommit, ErasureFinish} {
 		for i := range 4 {
 			r, leader, applied := newReplicatedTable(t, false, false), tiers.NodeID(1+i&1), i&2 > 0
@@ -249,7 +250,7 @@ func TestReplicaReturnsDuringAnErasure(t *testing.T) {
 			r.failOver(1, 0)
 			r.write("a | c=1")
 			r.compact(1)
-			r.interruptErasure(2, step, applied)
+			r.interruptExcision(2, step, applied)
 			r.failOver(leader, 0)
 			r.assignAgain()
 			r.failOver(1, 0)
@@ -260,20 +261,20 @@ func TestReplicaReturnsDuringAnErasure(t *testing.T) {
 	}
 }
 
-func TestLeaderAdoptsAFollowersErasure(t *testing.T) {
+func TestLeaderAdoptsAFollowersExcision(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.deleteKey(true)
-	r.interruptErasure(3, ErasureCommit, false)
+	r.interruptExcision(3, ErasureCommit, false)
 	r.failOver(2, 1)
 	r.crash(1, func(*mem.FS) *mem.FS { return mem.New() })
 	r.down = 0
-	r.catchUp(1 << 20) // node 1 gets neither the record nor the erasure
+	r.catchUp(1 << 20) // node 1 gets neither the record nor the excision
 	r.failOver(1, 0)
 	r.compact(1)
 	r.wantOnDisks(1)
 }
 
-func TestFollowerWithoutItsErasureCheckpoint(t *testing.T) {
+func TestFollowerWithoutItsExcisionCheckpoint(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.deleteKey(true)
 	r.compact(1)
@@ -327,7 +328,7 @@ func TestFollowerKeepsARecordThatAnEarlierOneOutranks(t *testing.T) {
 func TestProbationCountsDeferredDrops(t *testing.T) {
 	for _, down := range []tiers.NodeID{0, 3} {
 		r := newReplicatedTable(t, false, true)
-		r.mapBytes = 2 * mapBytesPerErased
+		r.mapBytes = 2 * mapBytesPerExcised
 		r.configure(func(c *Compaction) { c.Probation, c.MinDirtyRatio = 24*time.Hour, 0 })
 		r.failOver(1, down)
 		r.write("z=1 z=2 a=erase b=erase,c=erase |")
@@ -339,7 +340,7 @@ func TestProbationCountsDeferredDrops(t *testing.T) {
 	}
 }
 
-func TestFetchOlderThanAnErasureDiscardsNothing(t *testing.T) {
+func TestFetchOlderThanAnExcisionDiscardsNothing(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.failOver(1, 3)
 	r.down = 0
@@ -357,17 +358,18 @@ func TestFetchOlderThanAnErasureDiscardsNothing(t *testing.T) {
 		t.Fatalf("the leader did not count the fetch: %v", err)
 	}
 	// The follower does not rely on the leader for this.
-	wantKind(t, r.take(3, reply{asked: at, b: &Beyond{LogEnd: res.View.LogEnd, Epoch: tiers.NoEpoch, Erasure: res.View.erasures.Required}}), tiers.StaleFence)
+	beyond := &Beyond{LogEnd: res.View.LogEnd, Epoch: tiers.NoEpoch, Erasure: res.View.excisions.Required}
+	wantKind(t, r.take(3, reply{asked: at, b: beyond}), tiers.StaleFence)
 	r.wantOnDisks(0)
 }
 
-func TestErasureLargerThanItsLimit(t *testing.T) {
+func TestExcisionLargerThanItsLimit(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
-	r.mapBytes = 2 * mapBytesPerErased
+	r.mapBytes = 2 * mapBytesPerExcised
 	r.failOver(1, 0)
 	r.write("a=1 b=1,c=1 z=1 | a=erase b=erase,c=erase d=erase e=erase |")
 	commits := 0
-	r.onErase = func(n tiers.NodeID, step ErasureStep, run func() error) error {
+	r.onExcise = func(n tiers.NodeID, step ErasureStep, run func() error) error {
 		if n == 2 && step == ErasureCommit {
 			commits++
 		}
@@ -382,11 +384,11 @@ func TestErasureLargerThanItsLimit(t *testing.T) {
 	r.failOver(1, 0)
 	r.write("a=erase b=erase c=erase |")
 	if res := r.leader().compact(); res.Err == nil || len(r.onDisk(1)) != 4 {
-		t.Fatalf("the drop limit counts only the first erasure: %+v", res)
+		t.Fatalf("the drop limit counts only the first excision: %+v", res)
 	}
 }
 
-func TestErasureRemovesOutrankedRecords(t *testing.T) {
+func TestExcisionRemovesOutrankedRecords(t *testing.T) {
 	r := newReplicatedTable(t, false, false)
 	r.configure(func(c *Compaction) { c.ByTimestamp = true })
 	r.failOver(1, 0)
@@ -397,7 +399,7 @@ func TestErasureRemovesOutrankedRecords(t *testing.T) {
 	r.wantOnDisks(3)
 }
 
-func TestErasureEndsWhenAFollowerLeavesTheISR(t *testing.T) {
+func TestExcisionEndsWhenAFollowerLeavesTheISR(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.write("a=erase b=1 |")
 	leader := r.leader()
@@ -414,7 +416,7 @@ func TestErasureEndsWhenAFollowerLeavesTheISR(t *testing.T) {
 	r.wantOnDisks(0, 1)
 }
 
-func TestFollowerRejectsErasures(t *testing.T) {
+func TestFollowerRejectsExcisions(t *testing.T) {
 	r := newReplicatedTable(t, false, false)
 	r.write("a=1 b=1")
 	for want, change := range map[tiers.Kind]func(*ErasureRequest){
@@ -425,7 +427,7 @@ func TestFollowerRejectsErasures(t *testing.T) {
 	} {
 		req := ErasureRequest{r.first.id.ID, r.epoch, ErasureCommit, Erasure{1, 2, r.epoch, []tiers.Offset{0}}}
 		change(&req)
-		if _, err := r.erase(t.Context(), 2, req); tiers.KindOf(err) != want {
+		if _, err := r.excise(t.Context(), 2, req); tiers.KindOf(err) != want {
 			t.Errorf("got %v, want %v", err, want)
 		}
 		r.nodes[2].s.config.Retention.LegalHold = false

@@ -1,6 +1,6 @@
 package partition
 
-// This file has the part of an erasure that every replica runs. erasure.go describes the protocol.
+// This file has the part of an excision that every replica runs. excision.go describes the protocol.
 
 import (
 	"cmp"
@@ -11,59 +11,59 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
 )
 
-// erasureState is the content of a replica's erasure-checkpoint file.
-type erasureState struct {
-	erasureLevels
+// excisionState is the content of a replica's erasure-checkpoint file.
+type excisionState struct {
+	excisionLevels
 	Pending *Erasure `json:"pending,omitempty"` // committed, but not known to be finished
 }
 
-// erasureLevels detect a replica that missed a step, because it was unassigned at the time or was
+// excisionLevels detect a replica that missed a step, because it was unassigned at the time or was
 // restored from an older copy. Such a replica may hold deleted keys, and must copy the log again.
-// The level after the prepare step is the erasure's number, and the level after the commit step is
+// The level after the prepare step is the excision's number, and the level after the commit step is
 // one more. A level becomes required once all replicas are known to have reached it, except in
 // remotedisablereplicas.go.
-type erasureLevels struct {
+type excisionLevels struct {
 	Reached  int64 `json:"reached"`  // by this replica
 	Required int64 `json:"required"` // all replicas that were assigned at the time have reached it
 }
 
-func (s *state) loadErasures() {
+func (s *state) loadExcisions() {
 	if s.id.alone() {
 		return
 	}
-	if err := s.local.ErasureCheckpoint(&s.erasures); err != nil {
-		s.erasures = erasureState{}
+	if err := s.local.ErasureCheckpoint(&s.excisions); err != nil {
+		s.excisions = excisionState{}
 		s.log.Warn("ignoring the unreadable erasure-checkpoint file, which tracks compaction's removal of deleted keys; this replica may copy the leader's log again", "err", err)
 	}
 }
 
-func (s *state) storeErasures(e erasureState) error {
-	if e == s.erasures {
+func (s *state) storeExcisions(e excisionState) error {
+	if e == s.excisions {
 		return nil
 	}
 	if err := s.local.SetErasureCheckpoint(e); err != nil {
-		return s.diskFailed("store erasure checkpoint", err)
+		return s.diskFailed("store excision checkpoint", err)
 	}
-	s.erasures = e
+	s.excisions = e
 	return nil
 }
 
-// onErasureStep stores the replica's state at the start of the commit or the finish step.
-func (s *state) onErasureStep(step ErasureStep, e Erasure) error {
-	next := s.erasures
+// onExcisionStep stores the replica's state at the start of the commit or the finish step.
+func (s *state) onExcisionStep(step ErasureStep, e Erasure) error {
+	next := s.excisions
 	next.Reached = max(next.Reached, e.Number)
 	switch {
 	case step == ErasureFinish:
-		next = erasureState{erasureLevels: erasureLevels{max(next.Reached, e.Number+1), max(next.Required, e.Number+1)}}
+		next = excisionState{excisionLevels: excisionLevels{max(next.Reached, e.Number+1), max(next.Required, e.Number+1)}}
 	case step == ErasureCommit && (next.Pending == nil || next.Pending.Number != e.Number):
 		next.Required, next.Pending = max(next.Required, e.Number), &e
 	}
-	return s.storeErasures(next)
+	return s.storeExcisions(next)
 }
 
-// onErased stores the level that the replica has reached by removing the records of a step.
-func (s *state) onErased(step ErasureStep, e Erasure) error {
-	next, level := s.erasures, e.Number
+// onExcised stores the level that the replica has reached by removing the records of a step.
+func (s *state) onExcised(step ErasureStep, e Erasure) error {
+	next, level := s.excisions, e.Number
 	if step == ErasureCommit {
 		level++
 		if s.id.Leads() { // the leader commits last, and a new copy of its log gets the required level
@@ -71,7 +71,7 @@ func (s *state) onErased(step ErasureStep, e Erasure) error {
 		}
 	}
 	next.Reached = max(next.Reached, level)
-	return s.storeErasures(next)
+	return s.storeExcisions(next)
 }
 
 // holds reports whether the local log has the history for which e was decided. An unclean election
@@ -80,21 +80,21 @@ func (s *state) holds(e Erasure) bool {
 	return s.local.LogStart() < e.End && e.End <= s.local.LogEnd() && s.local.Lineage().EpochFor(e.End-1) == e.LastEpoch
 }
 
-// pendingErasure returns the stored erasure if it still applies, or nil.
-func (s *state) pendingErasure() *Erasure {
-	if e := s.erasures.Pending; e != nil && !s.tiered() && s.holds(*e) {
+// pendingExcision returns the stored excision if it still applies, or nil.
+func (s *state) pendingExcision() *Erasure {
+	if e := s.excisions.Pending; e != nil && !s.tiered() && s.holds(*e) {
 		return e
 	}
 	return nil
 }
 
-// missedErasure reports whether a follower may hold deleted keys. Its fetches then do not count as
+// missedExcision reports whether a follower may hold deleted keys. Its fetches then do not count as
 // progress, so it leaves the ISR and cannot rejoin until it has discarded its log.
 //
 // A follower whose progress has counted is not checked again until it restarts or the leader epoch
-// ends: it takes part in every later erasure, and the leader may be adding it to the ISR.
-func (o *Owner) missedErasure(v *View, r ReplicaRequest) bool {
-	if r.Erasure >= v.erasures.Required || o.id.Seal.Sealed() {
+// ends: it takes part in every later excision, and the leader may be adding it to the ISR.
+func (o *Owner) missedExcision(v *View, r ReplicaRequest) bool {
+	if r.Erasure >= v.excisions.Required || o.id.Seal.Sealed() {
 		return false
 	}
 	last, ok := o.progress.Latest(r.Node)
@@ -115,8 +115,8 @@ func (o *Owner) mayDiscard(r ReplicaRequest) bool {
 	return resets || o.progress.ClaimDiscard(r.Node, v.InSync > 1, o.deps.Now(), cmp.Or(o.deps.ReplicaLag, replicaLag))
 }
 
-// Erase runs a step of the leader's erasure on this follower. ErasureQuery returns the stored
-// erasure, if any. The other steps first wait for the follower's own compaction pass. They do not
+// Erase runs a step of the leader's excision on this follower. ErasureQuery returns the stored
+// excision, if any. The other steps first wait for the follower's own compaction pass. They do not
 // enter the node's cleaner, whose jobs may be waiting for the caller's node.
 func (o *Owner) Erase(ctx context.Context, r ErasureRequest) (pending *Erasure, _ error) {
 	if r.Epoch != o.id.Epoch || o.id.Leads() {
@@ -126,7 +126,7 @@ func (o *Owner) Erase(ctx context.Context, r ErasureRequest) (pending *Erasure, 
 	if r.Step == ErasureQuery {
 		err := p.callLoop(ctx, func(s *state) error {
 			if s.offline() == nil {
-				pending = s.pendingErasure()
+				pending = s.pendingExcision()
 			}
 			return s.offline()
 		})
@@ -139,12 +139,12 @@ func (o *Owner) Erase(ctx context.Context, r ErasureRequest) (pending *Erasure, 
 	if err := p.callLoop(ctx, p.begin); err != nil {
 		return nil, err
 	}
-	return nil, p.erasureStep(ctx, r.Step, r.Erasure)
+	return nil, p.excisionStep(ctx, r.Step, r.Erasure)
 }
 
-// erasureStep runs a step on this replica.
-func (p *cleanPass) erasureStep(ctx context.Context, step ErasureStep, e Erasure) error {
-	store := func() error { return p.ifValid(ctx, func(s *state) error { return s.onErasureStep(step, e) }) }
+// excisionStep runs a step on this replica.
+func (p *cleanPass) excisionStep(ctx context.Context, step ErasureStep, e Erasure) error {
+	store := func() error { return p.ifValid(ctx, func(s *state) error { return s.onExcisionStep(step, e) }) }
 	switch {
 	case step == ErasureFinish:
 		return store()
@@ -156,12 +156,12 @@ func (p *cleanPass) erasureStep(ctx context.Context, step ErasureStep, e Erasure
 		err = store()
 	}
 	if err == nil {
-		err = p.RemoveErased(ctx, e.Offsets, e.End, end, step == ErasurePrepare)
+		err = p.RemoveExcised(ctx, e.Offsets, e.End, end, step == ErasurePrepare)
 	}
 	if err != nil {
 		return err
 	}
-	return p.ifValid(ctx, func(s *state) error { return s.onErased(step, e) })
+	return p.ifValid(ctx, func(s *state) error { return s.onExcised(step, e) })
 }
 
 // closeSegments waits until the offsets below e.End are in closed segments that hold only committed

@@ -11,18 +11,18 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// erasureFault is a disk fault during a pass, and the restart that follows it.
-type erasureFault struct {
+// excisionFault is a disk fault during a pass, and the restart that follows it.
+type excisionFault struct {
 	name  string
 	fault fsys.Fault
 	left  func(disk *mem.FS, seed uint64) *mem.FS // nil: the node restarts only if its log is offline
 }
 
-func TestErasureSurvivesEveryDiskFault(t *testing.T) {
+func TestExcisionSurvivesEveryDiskFault(t *testing.T) {
 	killed := func(disk *mem.FS, _ uint64) *mem.FS { return disk.KillCopy() }
 	synced := func(disk *mem.FS, _ uint64) *mem.FS { return disk.SyncedCopy() }
 	// A sticky fault freezes the disk at the operation, as a crash does.
-	for _, f := range []erasureFault{
+	for _, f := range []excisionFault{
 		{"failed", fsys.Fault{}, nil},
 		{"applied but reported failed", fsys.Fault{Applied: true}, nil},
 		{"kill", fsys.Fault{Sticky: true}, killed},
@@ -35,20 +35,20 @@ func TestErasureSurvivesEveryDiskFault(t *testing.T) {
 				f := f
 				f.fault.Kinds = fsys.OpMutation
 				defer func() { t.Logf("the last fault was at disk operation %d", f.fault.Skip) }()
-				for eraseWithFault(t, victim, f) {
+				for exciseWithFault(t, victim, f) {
 					f.fault.Skip++
 				}
 				if f.fault.Skip < 50 {
-					t.Fatal("the pass had too few disk operations to include an erasure")
+					t.Fatal("the pass had too few disk operations to include an excision")
 				}
 			})
 		}
 	}
 }
 
-// eraseWithFault erases an expired tombstone and a record that the policy drops. It reports whether
+// exciseWithFault excises an expired tombstone and a record that the policy drops. It reports whether
 // the pass reached the fault.
-func eraseWithFault(t *testing.T, victim tiers.NodeID, f erasureFault) bool {
+func exciseWithFault(t *testing.T, victim tiers.NodeID, f excisionFault) bool {
 	t.Helper()
 	r, seed := newReplicatedTable(t, false, true), uint64(f.fault.Skip)
 	m := r.nodes[victim]
@@ -96,8 +96,8 @@ func eraseWithFault(t *testing.T, victim tiers.NodeID, f erasureFault) bool {
 	r.wantOnDisks(1, 5)
 	r.wantISR(1, 2, 3)
 	for n, m := range r.nodes {
-		if e := m.s.erasures; e.Pending != nil {
-			t.Fatalf("node %d still stores the erasure %+v", n, e.Pending)
+		if e := m.s.excisions; e.Pending != nil {
+			t.Fatalf("node %d still stores the excision %+v", n, e.Pending)
 		}
 	}
 	return hit

@@ -1,7 +1,7 @@
 package cleaner
 
 // The replicas of a log remove the last record of a key in two steps, so that no replica loses it
-// while another one still has an older record. Round.Erasable lists the offsets of those records.
+// while another one still has an older record. Round.Excisable lists the offsets of those records.
 
 import (
 	"math"
@@ -31,8 +31,8 @@ func (l *Log) Superseded(offsets []tiers.Offset, end tiers.Offset) (*Round, erro
 	})
 }
 
-// Erase returns a decided round that removes the records at offsets, which must be sorted.
-func (l *Log) Erase(offsets []tiers.Offset) (*Round, error) {
+// Excise returns a decided round that removes the records at offsets, which must be sorted.
+func (l *Log) Excise(offsets []tiers.Offset) (*Round, error) {
 	r := l.newRound(NewKeyMap(0, 0, Survivor{}), l.Start)
 	return r, r.markIf(holdsAny(offsets), func(rec *batch.Record, _ keyHash) bool {
 		_, found := slices.BinarySearch(offsets, rec.Offset)
@@ -40,10 +40,10 @@ func (l *Log) Erase(offsets []tiers.Offset) (*Round, error) {
 	})
 }
 
-// Defer counts the Erasable records as Unreplicated, because the caller did not remove them.
+// Defer counts the Excisable records as Unreplicated, because the caller did not remove them.
 func (r *Round) Defer() {
-	r.Records[Unreplicated] += int64(len(r.Erasable))
-	r.Records[Expired], r.Records[PolicyDropped], r.Erasable = 0, 0, nil
+	r.Records[Unreplicated] += int64(len(r.Excisable))
+	r.Records[Expired], r.Records[PolicyDropped], r.Excisable = 0, 0, nil
 }
 
 func holdsAny(offsets []tiers.Offset) func(from, end tiers.Offset) bool {
