@@ -271,3 +271,37 @@ func TestStartWithASlowClockDoesNotReleaseAMistakenRule(t *testing.T) {
 		t.Errorf("%d records are left", len(got))
 	}
 }
+
+func TestRecordsThatRulesCannotDecideAreOverdue(t *testing.T) {
+	u := startUnattended(t)
+	u.create("malformed", readmeRules, nil)
+	u.produce("malformed", 2, 0, `{"email":`)
+	u.create("costly", "- drop: value.a.exists(x, value.s + value.s == 'x')", nil)
+	u.produce("costly", 2, 0, `{"s":"`+strings.Repeat("x", 100_000)+`","a":[0`+strings.Repeat(",0", 500)+`]}`)
+	for range 2 { // the second pass must not skip them
+		u.clock.Add(int64(oneDay))
+		for _, topic := range []string{"malformed", "costly"} {
+			await.Success(t, "a pass", func() error {
+				if d := u.settle(topic, "2 of the records cannot be decoded or exceed").Deadline; d.NextPass.Before(u.now()) {
+					return fmt.Errorf("%+v", d)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+func TestAgeLimitsOfADataSetShortenTheDeadline(t *testing.T) {
+	u := startUnattended(t)
+	_, err := u.node.Admin().PushDataSetValues(t.Context(), "ages", strings.NewReader("a\t720h\nb\t10h\n"), "")
+	u.must(err)
+	u.create("t", "- drop: age > duration(lookup(value.tenant))",
+		map[string]string{"strandline.compaction.policy.dataset": "ages"})
+	for _, want := range []time.Duration{15 * time.Minute, time.Hour} { // before and after the first pass
+		u.clock.Add(int64(time.Hour))
+		if got := u.settle("t", "").Deadline.WithinMillis; got != want.Milliseconds() {
+			t.Fatalf("the deadline is %d ms, want %v", got, want)
+		}
+		u.produce("t", 1, 0, `{"tenant":"a"}`)
+	}
+}

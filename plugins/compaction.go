@@ -56,6 +56,9 @@ type Record struct {
 
 	// Fields has the content of each path in Manifest.Fields. A FieldCodec sets it.
 	Fields []Field `json:",omitempty"`
+
+	// NotLast is set if the record belongs to a group of Manifest.Thin whose last record is another one.
+	NotLast bool `json:",omitempty"`
 }
 
 // Header is a header of a record.

@@ -51,6 +51,8 @@ type Manifest struct {
 	// Fields lists paths in a record's value, such as customer.email. The host decodes the value, passes
 	// these fields to the policy, and applies the policy's edits of them.
 	Fields []string `json:"fields,omitempty"`
+	// Thin requests Record.NotLast, which costs a second read of the topic.
+	Thin *Thinning `json:"thin,omitempty"`
 }
 
 // Needs lists the input and resources that a policy requests. Zero fields take defaults.
@@ -146,7 +148,7 @@ func (m Manifest) Valid() error {
 	case repeats(m.Capabilities):
 		return fmt.Errorf("manifest: capabilities %q contain a duplicate", m.Capabilities)
 	}
-	return errors.Join(m.validWords(), m.validNeeds(), m.validFields())
+	return errors.Join(m.validWords(), m.validNeeds(), m.validFields(), m.validThinning())
 }
 
 func (m Manifest) validWords() error {

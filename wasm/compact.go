@@ -2,6 +2,7 @@ package wasm
 
 import (
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -41,6 +42,7 @@ func (p parts) next(records []plugins.Record, show abi.Show) (n, payload int) {
 // Each replacement differs from its record and depends on no other record, and the policy would keep
 // the result unchanged.
 func (r *Run) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
+	r.until = math.MaxInt64
 	b, verdicts, err := r.decide(b, false)
 	if err != nil || !r.policy.Manifest.Asks(plugins.MayReplace) {
 		return verdicts, err
@@ -114,11 +116,12 @@ func (r *Run) compactInParts(b *plugins.Batch, recheck bool) ([]plugins.Verdict,
 
 func (r *Run) compactPart(b *plugins.Batch, show abi.Show, payload int, recheck bool) (vs []plugins.Verdict, _ error) {
 	explain, replacements := b.Flags&plugins.BatchExplain != 0, &abi.Replacements{Records: b.Records}
+	var until int64
 	err := r.invoke(request{
 		kind: plugins.Compaction, about: tiers.TopicPartition{Topic: b.Topic, Partition: b.Partition},
 		now: b.Now, seed: b.Seed, items: len(b.Records), payload: payload,
 		in: abi.BatchSize(b, show), out: abi.VerdictsSize(len(b.Records), explain),
-		batch: batchCall{replacements: replacements, recheck: recheck},
+		batch: batchCall{replacements: replacements, recheck: recheck, until: &until},
 		write: func(dst []byte) error {
 			_, err := abi.AppendBatch(dst, b, show)
 			return err
@@ -131,5 +134,8 @@ func (r *Run) compactPart(b *plugins.Batch, show abi.Show, payload int, recheck 
 			return err
 		},
 	})
+	if err == nil && !recheck {
+		r.until = min(r.until, until)
+	}
 	return vs, err
 }

@@ -37,7 +37,10 @@ func checkMinor(m *meter.Module, man plugins.Manifest) error {
 	for _, added := range []struct {
 		minor     int
 		functions []hostFunction
-	}{{plugins.RecordsMinor, recordFunctions()}, {plugins.FieldsMinor, fieldFunctions()}} {
+	}{
+		{plugins.RecordsMinor, recordFunctions()}, {plugins.FieldsMinor, fieldFunctions()},
+		{plugins.ThinningMinor, timeFunctions()},
+	} {
 		for _, f := range added.functions {
 			imported := func(e meter.Extern) bool { return f.module == e.Module && f.name == e.Name }
 			if man.ABIMinor < added.minor && slices.ContainsFunc(m.Imports, imported) {

@@ -34,7 +34,7 @@ func abiFunctions() []hostFunction {
 	return slices.Concat([]hostFunction{
 		{abi.Host, abi.Log, types(i32, i32, i32), nil, 1000, logLine},
 		{abi.Host, abi.Metric, types(i32, i32, i32), nil, 100, addMetric},
-	}, recordFunctions(), fieldFunctions())
+	}, recordFunctions(), fieldFunctions(), timeFunctions())
 }
 
 func hostFunctions() []hostFunction { return append(abiFunctions(), wasi()...) }

@@ -28,6 +28,7 @@ func fieldFunctions() []hostFunction {
 type batchCall struct {
 	replacements *abi.Replacements // nil for raw input, whose replacements are ignored
 	recheck      bool              // the policy has already seen the records
+	until        *int64            // the earliest argument of valid_until, or 0; nil for raw input
 }
 
 // UseDataSet sets the data set of a policy whose manifest has needs.dataset. Without one, a lookup

@@ -39,6 +39,7 @@ type Run struct {
 
 	codec      plugins.FieldCodec
 	withFields []plugins.Record // the buffer of decide
+	until      int64            // see ValidUntil
 }
 
 // Usage is the resource usage of a run.

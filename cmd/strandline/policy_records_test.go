@@ -195,11 +195,11 @@ func TestMonthEndsExample(t *testing.T) {
 	for _, day := range []time.Time{time.Date(year-8, 1, 31, 12, 0, 0, 0, time.UTC), time.Date(year-2, 1, 1, 12, 0, 0, 0, time.UTC)} {
 		for i := range 40 {
 			at := day.AddDate(0, 0, i)
-			records = append(records, client.Record{Value: []byte(at.Format("Jan-2")), Timestamp: at})
+			records = append(records, client.Record{Key: []byte("a"), Value: []byte(at.Format("Jan-2")), Timestamp: at})
 		}
 	}
 	s.writeRecords(append(records, textRecord("", "recent", 29*24*time.Hour))...)
 	s.must("policy", "activate", "c", "month-ends", "--uncompacted", "--yes")
 	s.must("topic", "compact", "c")
-	s.holds("70:Jan-31", "80:recent")
+	s.holds("70:Jan-31", "79:Feb-9", "80:recent")
 }

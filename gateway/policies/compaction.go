@@ -35,7 +35,7 @@ func (c *Catalog) TryCompaction(ctx context.Context, p partition.Policy) error {
 	}
 	set, err := c.compileRules(p)
 	if err == nil {
-		err = set.CheckEditedFields(m)
+		err = cmp.Or(set.AddModule(m), set.CheckEditedFields(m))
 	}
 	if err != nil {
 		return tiers.E(tiers.InvalidConfig, "attach policy", p.Module, "invalid rules: %w", err)
@@ -61,14 +61,18 @@ func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name ti
 			return nil, err
 		}
 		in.Module = out.module
-		switch paths, err := c.pathsOf(out.module.Manifest(), p); {
+		paths, err := c.pathsOf(out.module.Manifest(), p)
+		if err == nil {
+			err = set.AddModule(out.module.Manifest())
+		}
+		switch {
 		case err != nil:
 			out.module.Close()
 			return nil, err
 		case len(paths) > 0:
 			in.Fields = paths.Codec(in.Decoder).For(out.module.Manifest())
 			out.module.UseFields(in.Fields)
-		case p.Rules == "":
+		case p.Rules == "" && out.module.Manifest().ABIMinor < plugins.ThinningMinor:
 			return out.module, nil
 		}
 	}

@@ -28,10 +28,12 @@ func (c *Catalog) checkFormat(p partition.Policy) error {
 	return nil
 }
 
+func groupsByValue(m plugins.Manifest) bool { return m.Thin != nil && m.Asks(plugins.MayReadValues) }
+
 // pathsOf returns the fields of a policy's module, if this node can read them.
 func (c *Catalog) pathsOf(m plugins.Manifest, p partition.Policy) (rules.Paths, error) {
 	paths, err := rules.PathsOf(m)
-	if err != nil || len(paths) == 0 {
+	if err != nil || len(paths) == 0 && !groupsByValue(m) {
 		return nil, err
 	}
 	return paths, c.checkFormat(p)
@@ -47,14 +49,16 @@ func (c *Catalog) CheckSchemas(ctx context.Context, topic string, p partition.Po
 	const op = "check policy"
 	set, err := c.compileRules(p)
 	var paths rules.Paths
+	var m plugins.Manifest
 	if err == nil && p.Module != "" {
-		m, _ := c.ManifestOf(ctx, moduleOf(p), true)
+		m, _ = c.ManifestOf(ctx, moduleOf(p), true)
 		paths, err = c.pathsOf(m, p)
+		err = cmp.Or(err, set.AddModule(m))
 	}
 	if err != nil {
 		return tiers.E(tiers.InvalidConfig, op, topic, "%w", err)
 	}
-	if c.o.Registry == nil || len(paths) == 0 && !readsValues(set) {
+	if c.o.Registry == nil || len(paths) == 0 && !readsValues(set) && !groupsByValue(m) {
 		return nil
 	}
 	all, err := c.o.Registry.Versions(ctx, topic+"-value")

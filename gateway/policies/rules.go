@@ -67,14 +67,20 @@ func (c *Catalog) tryRules(ctx context.Context, p partition.Policy) (module part
 	return module, nil
 }
 
+// Thins reports whether the rules or the module of a policy divide records into groups.
+func (c *Catalog) Thins(ctx context.Context, p partition.Policy) bool {
+	set, err := c.compileRules(p)
+	return err == nil && set.Thins() || p.Module != "" && c.Inspect(ctx, p.Module).Manifest.Thin != nil
+}
+
 // moduleOf returns a policy without its rules.
 func moduleOf(p partition.Policy) partition.Policy {
 	p.Rules, p.Format = "", ""
 	return p
 }
 
-// ruleCompactor runs rules, a module with fields, or rules and any module. Rules never fail by their own
-// fault, so only a module can be quarantined.
+// ruleCompactor runs rules, a module with fields or of ABI 1.4, or rules and any module. Rules never fail by
+// their own fault, so only a module can be quarantined.
 type ruleCompactor struct {
 	*rules.Stage
 	catalog *Catalog
@@ -86,10 +92,19 @@ type ruleCompactor struct {
 func (r *ruleCompactor) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
 	verdicts, err := r.Stage.Compact(b)
 	r.worked = err == nil
+	return verdicts, r.classify(err)
+}
+
+func (r *ruleCompactor) Group(level int, rec *plugins.Record, now int64) ([]byte, error) {
+	group, err := r.Stage.Group(level, rec, now)
+	return group, r.classify(err)
+}
+
+func (r *ruleCompactor) classify(err error) error {
 	if errors.Is(err, field.ErrUnavailable) {
 		err = tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("read the values of %s: %w", r.caller.TopicPartition, err))
 	}
-	return verdicts, err
+	return err
 }
 
 func (r *ruleCompactor) Close() {

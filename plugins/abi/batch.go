@@ -182,6 +182,9 @@ func attrs(r *plugins.Record, show Show) uint32 {
 	if r.InTxn {
 		a |= attrInTxn
 	}
+	if r.NotLast {
+		a |= attrNotLast
+	}
 	if r.Superseded {
 		a |= attrSuperseded
 	}

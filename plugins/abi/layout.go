@@ -31,6 +31,9 @@ const (
 	Lookup    = "lookup"
 )
 
+// ValidUntil is the import of minor version 4.
+const ValidUntil = "valid_until"
+
 // Magic numbers: four letters, the first one at the lowest address.
 const (
 	magicPass      = 'T' | 'L'<<8 | 'R'<<16 | '1'<<24
@@ -59,6 +62,7 @@ const (
 	attrInTxn      = 8
 	attrSuperseded = 16
 	attrValueCut   = 32
+	attrNotLast    = 64
 )
 
 // Status is the negative result of a failed call.

@@ -26,8 +26,9 @@ func conversionOf(call ast.CallExpr) *types.Type {
 // converted is the result of converting all values of a data set to one type.
 type converted struct {
 	failed  int
-	example string        // of a value that failed
-	longest time.Duration // of those that are durations
+	example string // of a value that failed
+
+	shortest, longest time.Duration // of those that are durations
 }
 
 func convertAll(values iter.Seq[[]byte], to *types.Type) (out converted) {
@@ -36,7 +37,7 @@ func convertAll(values iter.Seq[[]byte], to *types.Type) (out converted) {
 		case *types.Err:
 			out.failed, out.example = out.failed+1, string(value)
 		case types.Duration:
-			out.longest = max(out.longest, v.Duration)
+			out.shortest, out.longest = shorter(out.shortest, v.Duration), max(out.longest, v.Duration)
 		}
 	}
 	return out

@@ -26,6 +26,7 @@ const (
 // timing is how a condition depends on the time.
 type timing struct {
 	ageLimits     []time.Duration // those that are literals
+	computedLimit bool            // another one comes from the record or the data set
 	unpredictable bool            // age has another use than a comparison
 }
 
@@ -58,6 +59,7 @@ func (r *rewriter) watchAges() (t timing) {
 		if d, err := time.ParseDuration(durationText(limit)); err == nil && d > 0 {
 			t.ageLimits = append(t.ageLimits, d)
 		}
+		t.computedLimit = t.computedLimit || durationText(limit) == ""
 		r.wrap(limit, limitFunction)
 		unwatched--
 	})
@@ -67,6 +69,7 @@ func (r *rewriter) watchAges() (t timing) {
 
 func (s *scope) limit(v ref.Val) ref.Val {
 	if d, ok := v.(types.Duration); ok {
+		s.shortestAge = shorter(s.shortestAge, d.Duration)
 		// Depending on the operator, the result changes at this time or a millisecond later.
 		if reached := s.record.Timestamp + d.Milliseconds(); reached >= s.now {
 			s.until = min(s.until, max(reached, s.now+1))
@@ -130,4 +133,27 @@ func (s *Set) ShortestAge() time.Duration {
 		return 0
 	}
 	return slices.Min(all)
+}
+
+// shorter returns the lower of two age limits. One that is not positive counts as none.
+func shorter(known, next time.Duration) time.Duration {
+	if next > 0 && (known == 0 || next < known) {
+		return next
+	}
+	return known
+}
+
+// ComputesAges reports whether a rule compares age with something other than a literal.
+func (s *Set) ComputesAges() bool {
+	return slices.ContainsFunc(s.rules, func(r rule) bool { return r.when != nil && r.when.computedLimit })
+}
+
+// ShortestAge returns the lowest age limit of the records so far and of the data set, or 0 if there is none.
+func (st *Stage) ShortestAge() time.Duration {
+	shortest := st.set.scope.shortestAge
+	set, ok := st.in.DataSet.(interface{ Values(yield func([]byte) bool) })
+	if ok && st.set.ComputesAges() {
+		shortest = shorter(shortest, convertAll(set.Values, types.DurationType).shortest)
+	}
+	return shortest
 }

@@ -57,6 +57,7 @@ func newEnvironment(s *scope) (*cel.Env, error) {
 
 // condition is a compiled CEL expression.
 type condition struct {
+	source  *yaml.Node
 	program cel.Program
 	usage
 	timing
@@ -94,7 +95,7 @@ func (c *compiler) parse(n *yaml.Node) (*cel.Ast, *rewriter, error) {
 }
 
 // check reports the mistakes of a condition in terms of the operators that the author wrote.
-func (c *compiler) check(n *yaml.Node) (*condition, error) {
+func (c *compiler) check(n *yaml.Node, checkType func(*cel.Type) error) (*condition, error) {
 	parsed, r, err := c.parse(n)
 	if err != nil {
 		return nil, err
@@ -117,13 +118,13 @@ func (c *compiler) check(n *yaml.Node) (*condition, error) {
 	if issues.Err() != nil {
 		return nil, explainIssue(c.file, n, issues)
 	}
-	if t := checked.OutputType(); !t.IsExactType(cel.BoolType) && !t.IsExactType(cel.DynType) {
-		return nil, mistakeAt(n, "the condition has the type %s, but must be true or false", t)
+	if err := checkType(checked.OutputType()); err != nil {
+		return nil, mistakeAt(n, "%v", err)
 	}
 	if n.Style&yaml.LiteralStyle == 0 && hasComment(c.env, n.Value) {
 		return nil, mistakeAt(n, "YAML joins the lines of the condition, so // hides all that follows; use a # comment")
 	}
-	out := &condition{usage: usageOf(checked.NativeRep())}
+	out := &condition{source: n, usage: usageOf(checked.NativeRep())}
 	if len(out.variables) == 0 {
 		return nil, mistakeAt(n, "the condition does not depend on the record: use key, value, headers, timestamp or age")
 	}
@@ -133,8 +134,32 @@ func (c *compiler) check(n *yaml.Node) (*condition, error) {
 	return out, nil
 }
 
+func (c *compiler) compileRule(d draft) (r rule, err error) {
+	r.draft = d
+	if d.condition != nil {
+		r.when, err = c.compile(d.condition)
+	}
+	if err != nil || d.group == nil {
+		return r, err
+	}
+	r.by, err = c.compileAs(d.group, checkGroupType)
+	if err == nil && r.by.variables[ageVariable] {
+		err = mistakeAt(d.group, "a group cannot depend on age, because it would change between passes; test age in when")
+	}
+	return r, err
+}
+
 func (c *compiler) compile(n *yaml.Node) (*condition, error) {
-	out, err := c.check(n)
+	return c.compileAs(n, func(t *cel.Type) error {
+		if !t.IsExactType(cel.BoolType) && !t.IsExactType(cel.DynType) {
+			return fmt.Errorf("the condition has the type %s, but must be true or false", t)
+		}
+		return nil
+	})
+}
+
+func (c *compiler) compileAs(n *yaml.Node, checkType func(*cel.Type) error) (*condition, error) {
+	out, err := c.check(n, checkType)
 	if err != nil {
 		return nil, err
 	}

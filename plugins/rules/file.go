@@ -48,8 +48,10 @@ var lineBreak = regexp.MustCompile("\r\n|[\r\n\u0085\u2028\u2029]")
 
 // draft is a rule whose condition is not compiled yet.
 type draft struct {
-	start, condition *yaml.Node // condition is nil for a redaction without one
-	targets          []target   // empty for a drop rule
+	start, condition *yaml.Node // condition is nil if the rule has none
+	targets          []target   // empty unless the rule redacts
+	group            *yaml.Node // nil unless the rule thins
+	every            period
 }
 
 // target is a path that a rule redacts.
@@ -75,8 +77,8 @@ func readFile(text string) (file, []draft, error) {
 		return f, nil, err
 	}
 	if list.Kind != yaml.SequenceNode || len(list.Content) == 0 || len(list.Content) > MaxRules {
-		return f, nil, mistakeAt(list, `expected a list of 1 to %d rules, each starting with "- drop:" or "- redact:"`,
-			MaxRules)
+		return f, nil, mistakeAt(list, `expected a list of 1 to %d rules, each starting with "- drop:", "- redact:" or `+
+			`"- thin:"`, MaxRules)
 	}
 	drafts := make([]draft, len(list.Content))
 	for i, n := range list.Content {
@@ -189,8 +191,8 @@ func readRule(n *yaml.Node) (d draft, err error) {
 	parts := map[string]*yaml.Node{}
 	for i := 0; i < len(n.Content); i += 2 {
 		switch key := n.Content[i]; {
-		case key.Value != "drop" && key.Value != "redact" && key.Value != "when":
-			return d, mistakeAt(key, "unknown key %.40q; a rule has drop, or redact and optionally when", key.Value)
+		case key.Value != "drop" && key.Value != "redact" && key.Value != "thin" && key.Value != "when":
+			return d, mistakeAt(key, "unknown key %.40q; a rule has drop, or redact or thin and optionally when", key.Value)
 		case parts[key.Value] != nil:
 			return d, mistakeAt(key, `the rule has %s twice; start each rule with "- "`, key.Value)
 		default:
@@ -199,6 +201,10 @@ func readRule(n *yaml.Node) (d draft, err error) {
 	}
 	d.start, d.condition = n, parts["when"]
 	switch {
+	case parts["thin"] != nil && (parts["drop"] != nil || parts["redact"] != nil):
+		return d, mistakeAt(n, `the rule has both thin and another action; start each rule with "- "`)
+	case parts["thin"] != nil:
+		err = d.readThin(parts["thin"])
 	case parts["drop"] != nil && parts["redact"] != nil:
 		return d, mistakeAt(n, `the rule has both drop and redact; start each rule with "- "`)
 	case parts["drop"] != nil && d.condition != nil:
@@ -206,11 +212,11 @@ func readRule(n *yaml.Node) (d draft, err error) {
 	case parts["drop"] != nil:
 		d.condition = parts["drop"]
 	case parts["redact"] == nil:
-		return d, mistakeAt(n, `the rule has neither drop nor redact; when goes below redact, without a "-"`)
+		return d, mistakeAt(n, `the rule has neither drop nor redact nor thin; when goes below the action, without a "-"`)
 	default:
 		d.targets, err = readTargets(parts["redact"])
 	}
-	if c := d.condition; c != nil && (c.Kind != yaml.ScalarNode || strings.TrimSpace(c.Value) == "") {
+	if c := d.condition; c != nil && !isExpression(c) {
 		return d, mistakeAt(c, "expected a condition, such as value.deleted == true")
 	}
 	return d, err

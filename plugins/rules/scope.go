@@ -28,8 +28,11 @@ type scope struct {
 	steps   int
 
 	origins   origins
-	undecided error // why a field of the record could not be compared
-	until     int64 // evaluations lower it to the time at which their result can change
+	undecided error  // why a field of the record could not be compared
+	until     int64  // evaluations lower it to the time at which their result can change
+	group     []byte // see findGroup
+
+	shortestAge time.Duration // the lowest age limit that an evaluation has met, or 0
 }
 
 // outcome is the result of a condition.
@@ -42,7 +45,8 @@ const (
 	tooCostly
 )
 
-func (s *scope) evaluate(c *condition) outcome {
+// compute returns the value of an expression, if the outcome is match.
+func (s *scope) compute(c *condition) (ref.Val, outcome) {
 	s.steps = 0
 	c.evaluations++
 	clear(s.origins)
@@ -52,10 +56,21 @@ func (s *scope) evaluate(c *condition) outcome {
 	result, _, err := c.program.Eval(s)
 	if _, cancelled := errors.AsType[interpreter.EvalCancelledError](err); cancelled || s.steps > maxSteps {
 		c.tooCostly++
+		return nil, tooCostly
+	}
+	if err != nil {
+		return nil, skipped
+	}
+	return result, match
+}
+
+func (s *scope) evaluate(c *condition) outcome {
+	result, computed := s.compute(c)
+	if computed == tooCostly {
 		return tooCostly
 	}
 	switch matches, ok := result.(types.Bool); {
-	case err != nil || !ok:
+	case computed == skipped || !ok:
 		return skipped
 	case bool(matches):
 		return match

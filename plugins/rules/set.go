@@ -2,6 +2,7 @@ package rules
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -15,16 +16,49 @@ type Set struct {
 	rules    []rule
 	scope    *scope
 	usesDays bool
+
+	thinnings []*rule // by level
+	ofModule  *rule   // the last of them, if the module declares one
 }
 
 type rule struct {
 	draft
-	when *condition // nil: always
+	when  *condition // nil: always
+	by    *condition // nil unless the rule thins
+	level int        // its index in Set.thinnings
 }
 
 func (r *rule) drops() bool { return len(r.targets) == 0 }
 
-func (r *rule) needsValue() bool { return !r.drops() || r.when.variables[valueVariable] }
+func (r *rule) needsValue() bool { return !r.drops() || r.reads(valueVariable) }
+
+// has reports whether one of the rule's expressions has a property.
+func (r *rule) has(property func(*condition) bool) bool {
+	return r.when != nil && property(r.when) || r.by != nil && property(r.by)
+}
+
+func usesDataSet(c *condition) bool { return c.usesDataSet }
+
+func (r *rule) reads(variable string) bool {
+	return r.has(func(c *condition) bool { return c.variables[variable] })
+}
+
+// fields iterates over the fields that the rule reads, each with its expression.
+func (r *rule) fields() iter.Seq2[*condition, read] {
+	return func(yield func(*condition, read) bool) {
+		r.has(func(c *condition) bool {
+			return slices.ContainsFunc(c.reads, func(at read) bool { return !yield(c, at) })
+		})
+	}
+}
+
+// all returns the rules, followed by the thinning of the module.
+func (s *Set) all() []rule {
+	if s.ofModule == nil {
+		return s.rules
+	}
+	return append(slices.Clip(s.rules), *s.ofModule)
+}
 
 // String returns the rule on one line.
 func (r *rule) String() string {
@@ -36,6 +70,9 @@ func (r *rule) String() string {
 			paths = append(paths, t.String())
 		}
 		text = "redact " + strings.Join(paths, ", ")
+	}
+	if r.by != nil {
+		text = "thin by " + strings.Join(strings.Fields(r.group.Value), " ") + " every " + r.every.text
 	}
 	if r.when != nil {
 		text += " when " + strings.Join(strings.Fields(r.condition.Value), " ")
@@ -61,11 +98,13 @@ func Parse(text string) (*Set, error) {
 		return nil, err
 	}
 	for _, d := range drafts {
-		r := rule{draft: d}
-		if d.condition != nil {
-			if r.when, err = c.compile(d.condition); err != nil {
-				return nil, err
-			}
+		r, err := c.compileRule(d)
+		if err != nil {
+			return nil, err
+		}
+		if r.by != nil {
+			r.level = len(s.thinnings)
+			s.thinnings = append(s.thinnings, &r)
 		}
 		s.rules = append(s.rules, r)
 	}
@@ -79,14 +118,12 @@ func Parse(text string) (*Set, error) {
 // checkRedactedReads rejects a condition that a later pass would evaluate on a blank. A rule may read
 // its own targets, because it has nothing left to change once they are blank.
 func (s *Set) checkRedactedReads() error {
-	for i, reader := range s.rules {
+	for i, reader := range s.all() {
 		for j, writer := range s.rules {
-			if i == j || reader.when == nil {
-				continue
-			}
-			for _, t := range writer.targets {
-				if k := slices.IndexFunc(reader.when.reads, func(r read) bool { return r.changedBy(t.Path) }); k >= 0 {
-					return s.mistakeIn(reader, reader.when.reads[k], "the condition depends on %s, which line %d "+
+			for c, at := range reader.fields() {
+				if k := slices.IndexFunc(writer.targets, func(t target) bool { return at.changedBy(t.Path) }); k >= 0 && i != j {
+					t := writer.targets[k]
+					return s.mistakeIn(c, at, "the condition depends on %s, which line %d "+
 						"redacts, so a later pass would see the blank value; test another field", t, t.at.Line)
 				}
 			}
@@ -95,37 +132,37 @@ func (s *Set) checkRedactedReads() error {
 	return nil
 }
 
-// CheckEditedFields rejects a drop condition that reads a field which the topic's module may change, because a
-// later pass would decide by the changed value.
+// CheckEditedFields rejects a drop or thin rule that reads a field which the topic's module may change, because
+// a later pass would decide by the changed value.
 func (s *Set) CheckEditedFields(m plugins.Manifest) error {
 	for _, text := range m.Fields {
 		path, err := field.ParsePath(text)
 		if err != nil || !m.Asks(plugins.MayReplace) {
 			return err
 		}
-		for _, r := range s.rules {
-			if !r.drops() {
-				continue
-			}
-			if k := slices.IndexFunc(r.when.reads, func(at read) bool { return at.changedBy(path) }); k >= 0 {
-				return s.mistakeIn(r, r.when.reads[k], "the condition depends on %s, which the policy %s may change, so "+
+		for _, r := range s.all() {
+			for c, at := range r.fields() {
+				if !r.drops() || !at.changedBy(path) {
+					continue
+				}
+				return s.mistakeIn(c, at, "the condition depends on %s, which the policy %s may change, so "+
 					"a later pass could drop records by the changed value; test another field, or drop them in the policy",
 					path, m.Name)
 			}
 		}
 	}
-	return nil
+	return s.checkReplacedGroups(m)
 }
 
-func (s *Set) mistakeIn(r rule, at read, format string, args ...any) error {
-	return s.file.locate(r.condition, at.line, at.column, fmt.Sprintf(format, args...))
+func (s *Set) mistakeIn(c *condition, at read, format string, args ...any) error {
+	return s.file.locate(c.source, at.line, at.column, fmt.Sprintf(format, args...))
 }
 
 // CheckSchemas rejects a path that none of the schemas has, and a redaction that one of them forbids.
 // Without schemas it accepts everything.
 func (s *Set) CheckSchemas(schemas []*field.Schema) error {
 	const unknown = "no schema of the topic has the field %s"
-	for _, r := range s.rules {
+	for _, r := range s.all() {
 		for _, t := range r.targets {
 			if !anyHas(schemas, t.Path) {
 				return mistakeAt(t.at, unknown, t)
@@ -136,12 +173,9 @@ func (s *Set) CheckSchemas(schemas []*field.Schema) error {
 				}
 			}
 		}
-		if r.when == nil {
-			continue
-		}
-		for _, at := range r.when.reads {
+		for c, at := range r.fields() {
 			if !anyHas(schemas, at.path) {
-				return s.mistakeIn(r, at, unknown, at.path)
+				return s.mistakeIn(c, at, unknown, at.path)
 			}
 		}
 	}
@@ -156,16 +190,17 @@ func anyHas(schemas []*field.Schema, p field.Path) bool {
 func (s *Set) Len() int { return len(s.rules) }
 
 // Extended reports whether the rules use a feature that release 0.4.0 lacks.
-func (s *Set) Extended() bool { return s.usesDays }
+func (s *Set) Extended() bool { return s.usesDays || s.Thins() }
 
 // NeedsDataSet reports whether a condition calls listed or lookup.
 func (s *Set) NeedsDataSet() bool {
-	return slices.ContainsFunc(s.rules, func(r rule) bool { return r.when != nil && r.when.usesDataSet })
+	return slices.ContainsFunc(s.rules, func(r rule) bool { return r.has(usesDataSet) })
 }
 
 // NeedsValues reports whether a condition calls lookup.
 func (s *Set) NeedsValues() bool {
-	return slices.ContainsFunc(s.rules, func(r rule) bool { return r.when != nil && r.when.usesValues })
+	usesValues := func(c *condition) bool { return c.usesValues }
+	return slices.ContainsFunc(s.rules, func(r rule) bool { return r.has(usesValues) })
 }
 
 // Capabilities returns what a module would have to request to do the same.
@@ -179,7 +214,7 @@ func (s *Set) Capabilities() (all []plugins.Capability) {
 		add(plugins.MayDropLatest, r.drops())
 		add(plugins.MayReplace, !r.drops())
 		add(plugins.MayReadValues, r.needsValue())
-		add(plugins.MayReadHeaders, r.when != nil && r.when.variables[headersVariable])
+		add(plugins.MayReadHeaders, r.reads(headersVariable))
 	}
 	return all
 }

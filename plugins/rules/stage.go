@@ -41,9 +41,11 @@ type Stage struct {
 	protected tiers.Offset // see Restrict
 	since     int64
 	notes     []note // for each record of the last call
+	notLast   func(level int, o tiers.Offset) bool
 
 	counts    []plugins.RuleCount
 	undecoded *undecoded
+	tooCostly int64 // decoded records that were kept after a condition exceeded the cost limit
 
 	values       []byte // of the replacements of one call
 	replacements []plugins.Replacement
@@ -65,6 +67,7 @@ func (s *Set) Begin(ctx context.Context, in Inputs) *Stage {
 		st.manifest = in.Module.Manifest()
 	}
 	st.protected = plugins.Unprotected
+	st.notLast = func(int, tiers.Offset) bool { return false }
 	st.undecoded = &undecoded{batch: map[tiers.Offset]bool{}}
 	if in.Fields != nil {
 		in.Fields.undecoded = st.undecoded
@@ -86,6 +89,9 @@ func (st *Stage) Manifest() plugins.Manifest { return st.manifest }
 
 // RuleReport returns the counts so far.
 func (st *Stage) RuleReport() *plugins.RuleReport { return st.undecoded.report(st.counts) }
+
+// Undecided returns the number of records so far that stay only because the policy could not be applied to them.
+func (st *Stage) Undecided() int64 { return st.undecoded.records + st.tooCostly }
 
 // Restrict makes the stage keep, but still redact, the records from an offset on that it would drop. since is
 // the time of the activation for Note, or 0.
@@ -143,7 +149,9 @@ func (st *Stage) addModule(b *plugins.Batch, verdicts []plugins.Verdict, repeat 
 	positions := make([]int, 0, len(verdicts))
 	for i, v := range verdicts {
 		if !v.Drop {
-			rest.Records, positions = append(rest.Records, b.Records[i].With(v.Replace)), append(positions, i)
+			r := b.Records[i].With(v.Replace)
+			r.NotLast = st.set.ofModule != nil && st.notLast(st.set.ofModule.level, r.Offset)
+			rest.Records, positions = append(rest.Records, r), append(positions, i)
 		}
 	}
 	st.rest = rest.Records
@@ -154,16 +162,23 @@ func (st *Stage) addModule(b *plugins.Batch, verdicts []plugins.Verdict, repeat 
 	if repeat {
 		call = st.in.Module.Repeat
 	}
+	undecoded := st.undecoded.records
 	decided, err := call(&rest)
 	if err != nil {
 		return err
 	}
+	var until int64
+	timed, ok := st.in.Module.(interface{ ValidUntil() int64 })
+	if ok && !st.manifest.Needs.Newer && st.undecoded.records == undecoded {
+		until = timed.ValidUntil()
+	}
 	for i, v := range decided {
 		ours, n := verdicts[positions[i]], &st.notes[positions[i]]
+		n.until = min(n.until, until)
 		n.cameOfAge = n.cameOfAge && !v.Drop && v.Replace == nil
 		switch {
 		case v.Drop && st.protects(&rest.Records[i]):
-			v, n.waits = ours, true
+			v, n.waits, n.until = ours, true, 0
 		case v.Drop && repeat: // a drop may depend on the other records, and the first call kept this one
 			v = ours
 		case v.Drop || ours.Replace == nil:
@@ -200,10 +215,12 @@ func (st *Stage) decide(r *plugins.Record, n *note) (plugins.Verdict, error) {
 			return plugins.Verdict{}, value.err
 		case result == skipped:
 			count.Skipped++
-		case result == tooCostly && st.dryRun && rule.when.usuallyTooCostly():
+		case result == tooCostly && st.dryRun && rule.has((*condition).usuallyTooCostly):
 			return plugins.Verdict{}, plugins.Fail(plugins.Fuel, "line %d: %w", rule.start.Line, ErrTooCostly)
 		case result == tooCostly:
 			count.TooCostly++
+		case result == match && rule.by != nil && !st.notLast(rule.level, r.Offset):
+			count.Matched++
 		case result == match && rule.drops():
 			count.Matched++
 			n.waits, n.cameOfAge = st.protects(r), scope.cameOfAge(rule.when, st.since)
@@ -214,6 +231,18 @@ func (st *Stage) decide(r *plugins.Record, n *note) (plugins.Verdict, error) {
 			st.redacting = append(st.redacting, i)
 		}
 	}
+	return st.keep(r, n, &value)
+}
+
+// keep returns the verdict for a record that no rule drops now.
+func (st *Stage) keep(r *plugins.Record, n *note, value *lazyValue) (plugins.Verdict, error) {
+	scope := st.set.scope
+	if st.set.ofModule != nil {
+		value.apply(st.set.ofModule) // it lowers scope.until, and finds the records that cannot be grouped
+	}
+	if errors.Is(value.err, field.ErrUnavailable) {
+		return plugins.Verdict{}, value.err
+	}
 	verdict := plugins.Verdict{Reason: plugins.NoReason}
 	if value.err == nil && len(st.redacting) > 0 {
 		verdict, value.err = st.redact(r)
@@ -221,17 +250,40 @@ func (st *Stage) decide(r *plugins.Record, n *note) (plugins.Verdict, error) {
 	}
 	value.err = cmp.Or(value.err, scope.undecided)
 	if verdict.Replace != nil && !n.waits {
-		aged := func(i int) bool { return scope.cameOfAge(st.set.rules[i].when, st.since) }
-		n.cameOfAge = slices.ContainsFunc(st.redacting, aged)
+		n.cameOfAge = st.redactsForAge(r)
 	}
-	if value.err == nil && !n.waits && st.in.Module == nil {
-		n.until = scope.until
-	}
-	if value.err != nil {
+	switch {
+	case value.err != nil:
 		st.undecoded.add(r, value.err)
 		st.undecoded.batch[r.Offset] = true
+	case value.tooCostly:
+		st.tooCostly++
+	case !n.waits:
+		n.until = scope.until
 	}
 	return verdict, nil
+}
+
+// redactsForAge reports whether all changes of a record come from rules under which it came of age. One such rule
+// is not enough, because it would carry a mistaken rule past the percentage limit.
+func (st *Stage) redactsForAge(r *plugins.Record) bool {
+	aged := func(i int) bool { return st.set.scope.cameOfAge(st.set.rules[i].when, st.since) }
+	others := slices.DeleteFunc(st.redacting, aged)
+	if len(others) == 0 || len(others) == len(st.redacting) {
+		return len(others) == 0
+	}
+	if _, err := st.in.Decoder.Decode(r.Value, r.Headers); err != nil {
+		return false
+	}
+	for _, i := range others {
+		for _, t := range st.set.rules[i].targets {
+			if _, err := st.in.Decoder.Redact(t.Path); err != nil {
+				return false
+			}
+		}
+	}
+	_, changed := st.in.Decoder.Edited(nil)
+	return !changed
 }
 
 // redact applies all matching redactions, or none if one of them is impossible.
@@ -282,6 +334,8 @@ type lazyValue struct {
 	stage *Stage
 	tried bool
 	err   error
+
+	tooCostly bool // a rule has exceeded the cost limit
 }
 
 // load returns match if the value is available to rules.
@@ -308,8 +362,12 @@ func (v *lazyValue) apply(r *rule) outcome {
 	if result == match && r.when != nil {
 		result = v.stage.set.scope.evaluate(r.when)
 	}
-	if result == match && !r.drops() {
+	if result == match && (!r.drops() || r.by != nil && r.by.variables[valueVariable]) {
 		result = v.load()
 	}
+	if result == match && r.by != nil {
+		result = v.stage.set.scope.findGroup(r)
+	}
+	v.tooCostly = v.tooCostly || result == tooCostly
 	return result
 }

@@ -18,11 +18,15 @@ const deadlineChecks = 8
 // terms returns the terms of the deadline, which only a leader has.
 func (cl *logCleaner) terms(s *state) cleaner.Terms {
 	c := &s.config.Compaction
-	if c.Deadline == 0 || cl.schedule.Since == 0 || !s.id.Leads() {
+	within := c.Deadline
+	if c.ShortestDeadline > 0 {
+		within = cl.schedule.Shorten(c.ShortestDeadline, within)
+	}
+	if within == 0 || cl.schedule.Since == 0 || !s.id.Leads() {
 		return cleaner.Terms{}
 	}
 	shortest := deadlineChecks * cmp.Or(cl.deps.CheckInterval, DefaultCleanerInterval)
-	return cleaner.Terms{Within: max(c.Deadline, shortest), Probation: c.Probation, MinLag: c.MinLag}
+	return cleaner.Terms{Within: max(within, shortest), Probation: c.Probation, MinLag: c.MinLag}
 }
 
 // loadSchedule continues the stored schedule of the policy, or begins one. Followers do so too, so that an

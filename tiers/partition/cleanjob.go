@@ -49,6 +49,9 @@ func (p *cleanPass) reserve(ctx context.Context, q CompactionQuery) error {
 			from = s.cleaner.progress(s).FirstDirty
 		}
 		keys = int64(s.view.LastStable - from)
+		if (q.Key != nil || q.Offset != nil) && c.On && !c.Uncompacted { // thinning ranks the other records too
+			keys = 1
+		}
 		return nil
 	})
 	if err == nil && policies > 0 {
@@ -56,9 +59,6 @@ func (p *cleanPass) reserve(ctx context.Context, q CompactionQuery) error {
 	}
 	if err != nil {
 		return err
-	}
-	if q.Key != nil || q.Offset != nil {
-		keys = 1
 	}
 	limit := p.owner.mapBytes()
 	p.MapBytes = cleaner.MapBytesFor(keys, limit)

@@ -38,6 +38,8 @@ type Compaction struct {
 	Probation time.Duration
 	// Deadline is the time within which a verdict of Policy takes effect, also in the active segment. 0: none.
 	Deadline time.Duration
+	// ShortestDeadline is set if the rules compute age limits. Those can lower Deadline to this time.
+	ShortestDeadline time.Duration
 	// SpareAged exempts from MaxDropPercent the records that reach a rule's age limit after its activation.
 	SpareAged bool
 }

@@ -80,7 +80,7 @@ const (
 	// ReplicaRepair is the support that all nodes need to repair a partition from another node's disk. It
 	// stores nothing, so the level need not be in force.
 	ReplicaRepair Level = 4
-	// ExtendedRules allows days in the durations of rules.
+	// ExtendedRules allows thin rules, and days in the durations of rules.
 	ExtendedRules Level = 4
 	// SparedAges marks newly activated rules, whose default percentage limit spares records that come of age.
 	SparedAges Level = 4

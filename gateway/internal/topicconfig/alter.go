@@ -160,6 +160,9 @@ func (cf *Validator) CheckFit(ctx context.Context, t control.Topic, next map[str
 	if err := cf.checkReplacing(ctx, t, next); err != nil {
 		return err
 	}
+	if err := cf.checkThinning(ctx, t.Name, t.Configs, next); err != nil {
+		return err
+	}
 	return cf.checkSchemas(ctx, t.Name, t.Configs, next)
 }
 

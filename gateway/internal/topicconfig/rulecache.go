@@ -20,8 +20,8 @@ type RuleCache struct {
 
 // ruleFacts is zero for invalid rules.
 type ruleFacts struct {
-	usesDataSet, extended bool
-	shortestAge           time.Duration
+	usesDataSet, extended, computesAges bool
+	shortestAge                         time.Duration
 }
 
 // UseDataSet reports whether the rules of p call listed() or lookup().
@@ -38,7 +38,10 @@ func (c *RuleCache) facts(text string) ruleFacts {
 		return facts
 	}
 	if set, err := rules.Parse(text); err == nil { // without the lock, which every topic with rules needs
-		facts = ruleFacts{usesDataSet: set.NeedsDataSet(), extended: set.Extended(), shortestAge: set.ShortestAge()}
+		facts = ruleFacts{
+			usesDataSet: set.NeedsDataSet(), extended: set.Extended(),
+			computesAges: set.ComputesAges(), shortestAge: set.ShortestAge(),
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

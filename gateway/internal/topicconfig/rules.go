@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
@@ -79,8 +81,12 @@ func (s *Table) resolveDeadline(config *partition.Config, set map[string]string)
 		return
 	}
 	c.Deadline = c.PolicyInterval
-	if age := s.rules.facts(c.Policy.Rules).shortestAge; age > 0 {
-		wanted := max(age/10, cmp.Or(config.UploadAge, defaultUploadAge))
+	facts, shortest := s.rules.facts(c.Policy.Rules), cmp.Or(config.UploadAge, defaultUploadAge)
+	if facts.computesAges {
+		c.ShortestDeadline = shortest
+	}
+	if age := facts.shortestAge; age > 0 {
+		wanted := max(age/10, shortest)
 		c.Deadline = min(wanted, cmp.Or(c.PolicyInterval, wanted))
 	}
 	_, source := s.value(s.byName[CompactionModule+".max.percent"], set)
@@ -146,4 +152,17 @@ func (cf *Validator) checkSchemas(ctx context.Context, topic string, before, nex
 		return nil
 	}
 	return checker.CheckSchemas(ctx, topic, now)
+}
+
+// checkThinning rejects a change after which a compacted topic would have a policy that thins.
+func (cf *Validator) checkThinning(ctx context.Context, topic string, before, next map[string]string) error {
+	was, now := cf.settings.Config(before), cf.settings.Config(next)
+	policies, ok := cf.o.Policies.(interface {
+		Thins(ctx context.Context, p partition.Policy) bool
+	})
+	changed := !was.Keyed || was.Compaction.Policy != now.Compaction.Policy
+	if ok && now.Keyed && changed && policies.Thins(ctx, now.Compaction.Policy) {
+		return tiers.E(tiers.InvalidConfig, "check policy", topic, "%w", plugins.ErrThinsCompacted)
+	}
+	return nil
 }

@@ -187,7 +187,10 @@ export class Record {
   has(attributes: u32): bool { return (this.attributes & attributes) == attributes; }
 }
 
-export enum Attribute { Tombstone = 1, NoKey = 2, InTransaction = 8, Superseded = 16, ValueCut = 32 }
+export enum Attribute {
+  Tombstone = 1, NoKey = 2, InTransaction = 8, Superseded = 16, ValueCut = 32,
+  NotLast = 64, // another record is the last of its group; requires "thin" in the manifest
+}
 
 export enum FieldKind {
   Missing, // also every field of a tombstone
@@ -467,6 +470,13 @@ export function log(level: Level, text: string): void {
   hostLog(level, changetype<usize>(utf8), utf8.byteLength);
 }
 export function count(metric: u32, n: u64): void { hostMetric(metric, <u32>n, <u32>(n >> 32)); }
+
+@external("tlp", "valid_until") declare function hostValidUntil(low: u32, high: u32): void;
+/**
+ * Declares that no verdict of this batch changes before a time, in Unix milliseconds.
+ * The earliest of several calls counts. Requires abi_minor 4.
+ */
+export function validUntil(at: i64): void { hostValidUntil(<u32>at, <u32>(at >> 32)); }
 
 /** Handles a throw or a failed assertion. The build passes it to asc with --use abort. */
 export function abort(message: string | null, file: string | null, line: u32, _column: u32): void {

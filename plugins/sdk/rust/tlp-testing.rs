@@ -216,6 +216,7 @@ pub(super) mod host {
         eprintln!("{}", String::from_utf8_lossy(slice::from_raw_parts(text, len)));
     }
     pub unsafe fn metric(_id: u32, _low: u32, _high: u32) {}
+    pub unsafe fn valid_until(_low: u32, _high: u32) {}
     pub unsafe fn replace_value(record: usize, value: *const u8, len: usize) {
         replace(record, |v| v.value = slice::from_raw_parts(value, len).to_vec());
     }

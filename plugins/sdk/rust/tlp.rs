@@ -253,6 +253,8 @@ pub const NO_KEY: u32 = 2;
 pub const IN_TRANSACTION: u32 = 8;
 pub const SUPERSEDED: u32 = 16;
 pub const VALUE_CUT: u32 = 32;
+/// Another record is the last of its group. Requires `thin` in the manifest.
+pub const NOT_LAST: u32 = 64;
 
 impl Record {
     /// Whether all of these attributes are set.
@@ -632,6 +634,12 @@ pub fn log(level: u32, text: &str) {
     unsafe { host::log(level, text.as_ptr(), text.len()) }
 }
 
+/// Declares that no verdict of this batch changes before a time, in Unix milliseconds.
+/// The earliest of several calls counts. Requires abi_minor 4.
+pub fn valid_until(at: i64) {
+    unsafe { host::valid_until(at as u32, (at >> 32) as u32) }
+}
+
 /// Adds to a counter that the manifest names.
 pub fn count(metric: u32, n: u64) {
     unsafe { host::metric(metric, n as u32, (n >> 32) as u32) }
@@ -645,6 +653,7 @@ use testing::host;
 mod host {
     pub unsafe fn log(_level: u32, _text: *const u8, _len: usize) {}
     pub unsafe fn metric(_id: u32, _low: u32, _high: u32) {}
+    pub unsafe fn valid_until(_low: u32, _high: u32) {}
     pub unsafe fn replace_value(_record: usize, _value: *const u8, _len: usize) {}
     pub unsafe fn replace_headers(_record: usize, _headers: *const u8, _len: usize) {}
     pub unsafe fn in_dataset(_key: *const u8, _len: usize) -> u32 {
@@ -662,6 +671,7 @@ mod host {
     extern "C" {
         pub fn log(level: u32, text: *const u8, len: usize);
         pub fn metric(id: u32, low: u32, high: u32);
+        pub fn valid_until(low: u32, high: u32);
         pub fn replace_value(record: usize, value: *const u8, len: usize);
         pub fn replace_headers(record: usize, headers: *const u8, len: usize);
         pub fn in_dataset(key: *const u8, len: usize) -> u32;

@@ -119,6 +119,7 @@ type Round struct {
 	calls    uint32  // of the policy
 
 	ruleReport *plugins.RuleReport // set by DecideAll if the policy has rules
+	findings   findings
 
 	installed int  // the number of leading segments whose marks have taken effect
 	applied   bool // all of them have, and so has the excision

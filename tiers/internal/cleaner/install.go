@@ -29,6 +29,7 @@ func (p *Pass) apply(ctx context.Context, round *Round) error {
 		}
 		defer policy.Close()
 		round.log.Policy = round.log.restricted(policy)
+		p.ranking.giveTo(policy)
 	}
 	if erases || round.Records[Expired] > 0 {
 		// The values that a tombstone supersedes were removed by the pass that stamped it.

@@ -76,12 +76,15 @@ type Pass struct {
 	units   []Unit   // of the current round
 	reasons []string // of the policy
 	scanner Scanner
+	ranking ranking // of the policy
+
+	findings findings // of the last round
 
 	separable bool // the policy has rules, and leaves superseded records to plain compaction
 }
 
 // Free drops the key map and the buffers of a pass that has run.
-func (p *Pass) Free() { p.keys, p.units, p.scanner = nil, nil, Scanner{} }
+func (p *Pass) Free() { p.keys, p.units, p.ranking, p.scanner = nil, nil, nil, Scanner{} }
 
 func (p *Pass) hasPolicy() bool { return p.Policy != nil || p.Shadow != nil }
 
@@ -126,6 +129,7 @@ func (p *Pass) runRounds(ctx context.Context, checkpoint Checkpoint, due int64) 
 		}
 		p.Result.add(round)
 		p.remember(round)
+		p.findings = round.findings
 		// Another round continues with the records that did not fit the key map or the excision.
 		more = round.End < end || len(round.Excisable) > 0 && round.Records[Unreplicated] > 0
 		due, p.KeptNewest = min(due, round.Due), round.Records[Newest] > 0
@@ -186,12 +190,20 @@ func (p *Pass) decide(ctx context.Context, log *Log, from tiers.Offset, maxKeys 
 		log.DropAborted = log.Uncompacted && m.Asks(plugins.MayReplace)
 		rules, ok := policy.(ruleReporter)
 		p.separable = ok && len(rules.RuleReport().Rules) > 0 && m.DropSuperseded && !log.Uncompacted
+		p.Progress.Phase.Store("mapping")
+		if p.ranking, err = log.rank(policy, p.MapBytes); err != nil {
+			return nil, err
+		}
 	}
 	if p.Shadow != nil {
-		if shadow, err := p.Shadow(ctx); err != nil {
+		shadow, err := p.Shadow(ctx)
+		if err == nil {
+			defer shadow.Close()
+			_, err = log.rank(shadow, p.MapBytes)
+		}
+		if err != nil {
 			p.Result.ShadowErr = err
 		} else {
-			defer shadow.Close()
 			log.Shadow, log.CountNewer = log.restricted(shadow), log.CountNewer || shadow.Manifest().Needs.Newer
 		}
 	}

@@ -1,6 +1,8 @@
 package cleaner
 
 import (
+	"time"
+
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -21,6 +23,14 @@ type ruleReporter interface {
 type annotator interface {
 	Restrict(protected tiers.Offset, since int64)
 	Note(record int) (until int64, waits, cameOfAge bool)
+	Undecided() int64
+	ShortestAge() time.Duration
+}
+
+// findings are the results of an annotator that a Schedule needs.
+type findings struct {
+	undecided   int64
+	shortestAge time.Duration
 }
 
 // firstProtected returns the offset from which a policy's drops wait.

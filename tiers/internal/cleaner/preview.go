@@ -33,6 +33,9 @@ func (p *Pass) Preview(ctx context.Context) (CompactionCounts, error) {
 		}
 		defer policy.Close()
 		log.Policy, log.CountNewer = policy, policy.Manifest().Needs.Newer
+		if _, err := log.rank(policy, previewMapBytes); err != nil {
+			return CompactionCounts{WouldFail: policyFault(err)}, err
+		}
 	}
 	round, err := log.DecideAll(log.newKeyMap(previewMapBytes, int64(v.LastStable-v.LogStart)))
 	if err != nil && !errors.Is(err, plugins.ErrDropLimit) {

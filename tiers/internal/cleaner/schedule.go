@@ -28,6 +28,12 @@ type Schedule struct {
 	// the records that prove a rule mistaken after one start with a slow clock.
 	Activated int64 `json:"activated"`
 
+	// Undecided counts the records to which the last pass could not apply the policy. They are the exception to
+	// Applied, and make the policy overdue. Another attempt before the next goal would rarely help.
+	Undecided int64 `json:"undecided,omitempty"`
+	// ShortestAge is the lowest age limit that a pass has found, or 0.
+	ShortestAge int64 `json:"shortest_age,omitempty"`
+
 	goal   Goal   // zero if there is none
 	undone string // why the last pass left changes undone
 }
@@ -80,8 +86,20 @@ func (s *Schedule) correct(now int64) {
 	}
 }
 
+// Shorten returns the deadline of rules that compute their age limits, given its bounds. longest may be 0 for none.
+func (s *Schedule) Shorten(shortest, longest time.Duration) time.Duration {
+	wanted := max(time.Duration(s.ShortestAge)*time.Millisecond/10, shortest)
+	if s.ShortestAge == 0 && s.LastPass > 0 { // neither a record nor the data set has a limit
+		return cmp.Or(longest, wanted)
+	}
+	return min(wanted, cmp.Or(longest, wanted))
+}
+
 // Due returns when the policy becomes overdue.
 func (s *Schedule) Due(t Terms) time.Time {
+	if s.Undecided > 0 {
+		return time.UnixMilli(s.LastPass).UTC()
+	}
 	return time.UnixMilli(max(s.Applied, s.Since+t.Probation.Milliseconds()) + t.allowed()).UTC()
 }
 
@@ -104,7 +122,7 @@ func (s *Schedule) Advance(t Terms, now int64, v *view.View) tiers.Offset {
 	}
 	s.goal.End = min(s.goal.End, v.LogEnd) // after a purge
 	if s.goal.At > 0 && s.goal.End <= v.LogStart {
-		s.Applied, s.goal, s.undone = s.goal.At, Goal{}, ""
+		s.Applied, s.goal, s.undone, s.Undecided = s.goal.At, Goal{}, "", 0
 	}
 	return s.goal.End
 }
@@ -125,6 +143,10 @@ func (s *Schedule) Record(p *Pass) {
 		reached = s.goal
 	}
 	s.LastPass, s.Examined, s.undone = p.Began.At, p.Examined, ""
+	s.Undecided = p.findings.undecided
+	if age := p.findings.shortestAge.Milliseconds(); age > 0 {
+		s.ShortestAge = min(age, cmp.Or(s.ShortestAge, age))
+	}
 	switch r := &p.Result; {
 	case r.Unread > 0:
 		s.undone = fmt.Sprintf("the protected group %s has not read %d of the records to drop", p.Rules.ProtectedBy, r.Unread)
@@ -174,6 +196,9 @@ func (s *Schedule) Describe(t Terms, now time.Time, v *view.View, closed []Unit,
 		out.Delay = cmp.Or(s.undone, fmt.Sprintf("the segment at offset %d is not closed, uploaded or intact", end))
 	case s.goal.At > 0 && t.MinLag > 0:
 		out.Delay = cmp.Or(s.undone, "the pass waits until the records are older than min.compaction.lag.ms")
+	case s.Undecided > 0:
+		out.Delay = cmp.Or(s.undone, fmt.Sprintf("%d of the records cannot be decoded or exceed the cost limit of a rule; "+
+			"see strandline policy explain", s.Undecided))
 	case out.Overdue:
 		out.Delay = cmp.Or(s.undone, "this leader has not finished the pass yet")
 	}

@@ -14,25 +14,42 @@ func (s shard) has(h keyHash) bool { return h.lo%hashSpace-s.from < s.end-s.from
 func (l *Log) DecideAll(keys *KeyMap) (*Round, error) {
 	r := l.newRound(keys, l.Start)
 	d := &decider{Round: r}
-	for from, width := uint64(0), uint64(hashSpace); from < hashSpace; {
-		keys.reset()
-		r.shard, r.End = shard{from, min(from+width, hashSpace)}, l.End()
-		if err := r.mapRange(l.Start, r.End, true); err != nil {
-			return r, err
+	err := eachShard(keys, func(s shard) (fits bool, _ error) {
+		r.shard, r.End = s, l.End()
+		if err := r.mapRange(l.Start, r.End, true); err != nil || r.End < l.End() {
+			return false, err
 		}
-		if r.End < l.End() { // the map is full
-			width = max(width/2, 1)
-			continue
-		}
-		if err := d.scan(); err != nil {
-			return r, err
-		}
-		if from = r.shard.end; 3*keys.used < keys.limit {
-			width *= 2
-		}
+		return true, d.scan()
+	})
+	if err != nil {
+		return r, err
+	}
+	if a, ok := l.Policy.(annotator); ok {
+		r.findings = findings{a.Undecided(), a.ShortestAge()}
 	}
 	if rules, ok := l.Policy.(ruleReporter); ok {
 		r.ruleReport = rules.RuleReport()
 	}
 	return r, d.finish()
+}
+
+// eachShard visits shards that cover all hashes, each with an empty map. It divides a shard that does not fit.
+func eachShard(keys *KeyMap, visit func(shard) (fits bool, _ error)) error {
+	for from, width := uint64(0), uint64(hashSpace); from < hashSpace; {
+		keys.reset()
+		s := shard{from, min(from+width, hashSpace)}
+		fits, err := visit(s)
+		if err != nil {
+			return err
+		}
+		if !fits {
+			width = max(width/2, 1)
+			continue
+		}
+		from = s.end
+		if 3*keys.used < keys.limit {
+			width *= 2
+		}
+	}
+	return nil
 }

@@ -52,6 +52,16 @@ func (h Host) codec(m plugins.Manifest) (*rules.Fields, error) {
 	return paths.Codec(field.NewDecoder(cmp.Or(h.Format, field.JSON), h.Schemas)).For(m), err
 }
 
+// rank marks the records that are not the last of their group, if the policy thins.
+func (h Host) rank(ctx context.Context, m plugins.Manifest, batches ...*plugins.Batch) error {
+	set := rules.None()
+	if err := set.AddModule(m); err != nil {
+		return err
+	}
+	in := rules.Inputs{Decoder: field.NewDecoder(cmp.Or(h.Format, field.JSON), h.Schemas)}
+	return set.Begin(ctx, in).RankSample(batches...)
+}
+
 // begin starts a task. A lookup fails unless the policy has declared its data set, as on a node.
 func (h Host) begin(ctx context.Context, p *wasm.Policy) (t task, err error) {
 	if h.DataSet != nil && !p.Manifest.Needs.DataSet {
@@ -198,6 +208,9 @@ func (t trial) warnHidden(records []plugins.Record) {
 
 func (t trial) compaction(c *Case) error {
 	batch := c.batch()
+	if err := t.host.rank(t.ctx, t.Manifest, batch); err != nil {
+		return err
+	}
 	var vs []plugins.Verdict
 	err := t.with(func(r *wasm.Run) (err error) {
 		vs, err = r.Compact(batch)

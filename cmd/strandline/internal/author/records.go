@@ -122,6 +122,9 @@ func Evaluate(ctx context.Context, h Host, module []byte, s Sample) (Outcome, er
 		return Outcome{}, err
 	}
 	defer p.Close()
+	if err := h.rank(ctx, p.Manifest, batches...); err != nil {
+		return Outcome{}, err
+	}
 	r, err := h.begin(ctx, p)
 	if err != nil {
 		return Outcome{}, err

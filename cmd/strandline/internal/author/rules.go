@@ -18,6 +18,9 @@ type RulesOutcome struct {
 func EvaluateRules(stage *rules.Stage, s Sample) (RulesOutcome, error) {
 	out := RulesOutcome{Keyless: int64(len(s.Records))}
 	batches, err := s.batches()
+	if err == nil {
+		err = stage.RankSample(batches...)
+	}
 	if err != nil {
 		return out, err
 	}

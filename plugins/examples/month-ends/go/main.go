@@ -1,5 +1,6 @@
-// This policy keeps the records of each month's last day (in UTC) for seven years, and all others
-// for 30 days. It is meant for an uncompacted topic with retention.ms=-1.
+// This policy keeps each account's last record of every month (in UTC) for seven years, and all others
+// for 30 days. The account is the key, as "thin" in policy.json declares, and records without a key stay for
+// seven years. The policy is meant for an uncompacted topic with retention.ms=-1.
 package main
 
 import (
@@ -10,7 +11,7 @@ import (
 
 // Indexes into "reasons" in policy.json.
 const (
-	ordinaryDay = 1
+	notMonthEnd = 1
 	oldMonthEnd = 2
 )
 
@@ -30,8 +31,8 @@ func (*policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 		case r.Timestamp < 0: // the record has no timestamp
 		case at.Before(sevenYearsAgo):
 			out.Drop(i, oldMonthEnd)
-		case at.Before(monthAgo) && at.AddDate(0, 0, 1).Day() != 1:
-			out.Drop(i, ordinaryDay)
+		case at.Before(monthAgo) && r.Has(tlp.NotLast):
+			out.Drop(i, notMonthEnd)
 		}
 	}
 	return nil

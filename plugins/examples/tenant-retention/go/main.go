@@ -26,6 +26,7 @@ func main() {} // required by Go, never called
 func (*policy) Valid() error { return nil }
 
 func (*policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
+	until := int64(tlp.Forever)
 	for i, r := range b.Records() {
 		tenant, ok := b.Field(r, tenantField).Key()
 		if !ok || r.Timestamp < 0 {
@@ -42,7 +43,10 @@ func (*policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
 		}
 		if b.Now-r.Timestamp > int64(days)*day {
 			out.Drop(i, expired)
+		} else {
+			until = min(until, r.Timestamp+int64(days)*day)
 		}
 	}
+	tlp.ValidUntil(until) // passes need not read these records again before the first one expires
 	return nil
 }

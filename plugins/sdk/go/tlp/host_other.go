@@ -27,6 +27,8 @@ func hostLog(_ uint32, text unsafe.Pointer, size uint32) {
 
 func hostMetric(_, _, _ uint32) {}
 
+func hostValidUntil(_, _ uint32) {}
+
 func hostReplaceValue(record uint32, value unsafe.Pointer, size uint32) {
 	v := &testHost.verdicts[record]
 	v.Replaced, v.Value = true, string(unsafe.Slice((*byte)(value), size))

@@ -22,3 +22,6 @@ func hostEditField(record, field, operation uint32, content unsafe.Pointer, size
 
 //go:wasmimport tlp lookup
 func hostLookup(key unsafe.Pointer, size uint32, value unsafe.Pointer, capacity uint32) int32
+
+//go:wasmimport tlp valid_until
+func hostValidUntil(low, high uint32)

@@ -197,6 +197,7 @@ const (
 	InTransaction = 8
 	Superseded    = 16 // a newer record has its key
 	ValueCut      = 32
+	NotLast       = 64 // another record is the last of its group; requires "thin" in the manifest
 )
 
 // Has reports whether all of attributes are set.
@@ -293,6 +294,13 @@ func ReplaceValue(v *Verdicts, i int, value []byte, reason uint16) {
 	hostReplaceValue(uint32(i), unsafe.Pointer(unsafe.SliceData(value)), uint32(len(value)))
 	v.cite(i, reason)
 }
+
+// Forever is the time for ValidUntil if no verdict depends on the time.
+const Forever = 1<<63 - 1
+
+// ValidUntil declares that no verdict of this batch changes before a time, in Unix milliseconds. The earliest of
+// several calls counts. Passes over an uncompacted topic can skip the records until then. It requires abi_minor 4.
+func ValidUntil(at int64) { hostValidUntil(uint32(at), uint32(at>>32)) }
 
 // Header is a header of a record.
 type Header struct{ Key, Value []byte }
