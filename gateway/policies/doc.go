@@ -12,7 +12,7 @@
 // # Rules
 //
 // Deletions that a retention policy proposes follow the same rules as other deletions.
-// docs/guide/policies.md has the safety limits (ER2 to ER11).
+// docs/reference/policies.md has the safety limits (ER2 to ER11).
 //
 //   - W1: Topics reference uploaded policy modules by SHA-256 digest, which is verified whenever a
 //     module is read. A required signature is checked before the module is parsed. A module is

@@ -1,6 +1,6 @@
 # The node blocks decisions that violate the topic's safety limits, which "envelope" sets here.
 # "cut" lists the blocked segments by limit: ER3 protects offsets that a consumer group has not
-# read, and ER4 enforces the minimum age and size. docs/guide/policies.md lists all limits.
+# read, and ER4 enforces the minimum age and size. docs/reference/policies.md lists all limits.
 name: segments that a protected group has not read do not expire
 partition: {protected: 2500}
 segments:
