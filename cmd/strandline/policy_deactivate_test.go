@@ -36,7 +36,7 @@ func TestActivationWarnsAndStatusFailsWhenRulesCannotTakeEffect(t *testing.T) {
 	rules := tempFile(t, "r.yaml", "- drop: age > duration('30d')\n- drop: age > duration(lookup(key))")
 	s.expect(0, "policy activate c --yes --uncompacted --dataset ages --rules "+rules,
 		"line 1 has an age limit of 720h, but retention.ms deletes records after 168h", "line 2 cannot use 2 of")
-	s.expect(0, "policy status --check", "takes effect within 24h", "due by")
+	s.expect(0, "policy status --check", "takes effect within 15m", "due by")
 	ahead.Store(int64(25 * time.Hour))
 	s.expect(1, "policy status --check", "OVERDUE", "legal hold", "overdue in c")
 	s.expect(0, "policy deactivate c", "no longer has a compaction policy")
