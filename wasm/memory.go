@@ -72,8 +72,9 @@ func (ls *regions) take(n int) (*region, error) {
 	return l, nil
 }
 
-// cleared is the size up to which zeroing a region is cheaper than mapping a new one.
-const cleared = 4 << 20
+// cleared is the size up to which zeroing a region is cheaper than mapping a new one. It covers a Go
+// module with the buffer for a batch, of which a pass that replaces records starts many instances.
+const cleared = 8 << 20
 
 // give releases a region whose first used bytes may be dirty.
 func (ls *regions) give(l *region, used int) error {

@@ -20,11 +20,12 @@ const slice = 1 << 14
 // session is the host's state for an instance. It belongs to the instance's goroutine.
 type session struct {
 	// State of the current call.
-	left  int64 // fuel that is not in the module's gauge
-	timer cpuTimer
-	stack reflect.Value // the engine's stack for the running function
-	lines lines
-	batch *batchCall // nil unless the call is tlp_compaction
+	left   int64 // fuel that is not in the module's gauge
+	timer  cpuTimer
+	stack  reflect.Value // the engine's stack for the running function
+	called api.Function  // the owner of stack, which is slow to look up
+	lines  lines
+	batch  *batchCall // nil unless the call is tlp_compaction
 
 	mayLookUp bool            // the call is one that can have a data set
 	dataSet   plugins.DataSet // may be nil
@@ -73,8 +74,8 @@ const maxStack = 8 << 20
 // API for its size, so the session reads it by reflection. Counting calls instead would be slow.
 // TestStackKeepsToItsLimit detects an incompatible wazero upgrade.
 func (s *session) call(ctx context.Context, f api.Function, stack []uint64) error {
-	if engine := reflect.Indirect(reflect.ValueOf(f)); engine.Kind() == reflect.Struct {
-		s.stack = engine.FieldByName("stack")
+	if engine := reflect.Indirect(reflect.ValueOf(f)); f != s.called && engine.Kind() == reflect.Struct {
+		s.called, s.stack = f, engine.FieldByName("stack")
 	}
 	return f.CallWithStack(ctx, stack)
 }

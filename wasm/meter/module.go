@@ -174,6 +174,9 @@ func Build(module []byte, lim Limits, fuel int64) (*Module, error) {
 		if r.end(); r.err != nil {
 			return nil, fmt.Errorf("parse the %s section: %w", sectionName(id), r.err)
 		}
+		if id == secData && bodies[secDataCount] == nil { // only with that section can code refer to a segment
+			section = joinData(section)
+		}
 		code = appendBytes(append(code, id), section)
 	}
 	if len(bodies[secCode]) == 0 && len(m.funcs) > m.imported {
