@@ -106,3 +106,16 @@ test("rules are edited beside their dry run, activated and removed", async (t) =
   await button(dialog, "Remove").click();
   await until(async () => (await stored()) === undefined);
 });
+
+test("the topic list shows the next pass and what delays it", async (t) => {
+  const configs = {
+    "cleanup.policy": "compact",
+    "strandline.compaction.rules": "- redact: email",
+    "strandline.legal.hold": "true",
+  };
+  await server.call("topics", { name: "held", configs });
+  const page = await open(t, "topics", "data");
+  await see(page, /Next pass: .*\d/);
+  await see(page, /Delayed in partition 0: .*legal hold/);
+  assert.deepEqual(await violations(page), []);
+});

@@ -34,8 +34,15 @@ const badges = (topic) => [
   topic.configs["cleanup.policy"]?.includes("compact") && badge("compacted"),
   topic.configs["strandline.legal.hold"] === "true" && badge("legal hold", "warn"),
   topic.deadline?.overdue && badge("policy overdue", "bad"),
-  topic.deadline?.applied_until && badge(`policy applied to ${format.time(topic.deadline.applied_until)}`),
 ];
+
+/** @param {Topic} topic */
+const policyProgress = ({ deadline }) =>
+  [
+    deadline?.applied_until && `Policy applied up to ${format.time(deadline.applied_until)}`,
+    deadline?.next_pass && `Next pass: ${format.time(deadline.next_pass)}`,
+    deadline?.delay && `Delayed in ${deadline.delay}`,
+  ].map((line) => line && h("div", { class: "muted remark" }, line));
 
 const UNKNOWN_SIZE = {
   local_bytes: NaN,
@@ -76,7 +83,7 @@ export function topicTable(topics) {
   const size = (bytes, color) => meter(bytes / largest, format.bytes(bytes), color);
   return table("topics", topics, [
     ["Topic", (t) => t.name, (t) => topicLink(t.name)],
-    ["Type", storage, badges],
+    ["Type", storage, (t) => [...badges(t), ...policyProgress(t)]],
     ["Partitions", (t) => t.partitions],
     ["Records", (t) => t.rate ?? -1, (t) => format.rate(t.rate)],
     ["Local", (t) => t.local_bytes, (t) => size(t.local_bytes, "local")],
