@@ -31,7 +31,7 @@ and you have confirmed. Rules and modules that an entry omits are removed from i
 
 func policyApplyCommand() *cobra.Command {
 	var a adminFlags
-	var check, yes bool
+	var check, yes, uncounted bool
 	cmd := &cobra.Command{
 		Use:     "apply FILE",
 		Short:   "Give topics the rules, modules, settings and data sets in a file",
@@ -61,12 +61,14 @@ func policyApplyCommand() *cobra.Command {
 			case check:
 				return fmt.Errorf("the file differs from %s", human.Count(len(drifts), "topic"))
 			}
-			return s.apply(yes)
+			return s.apply(yes, uncounted)
 		},
 	}
 	a.addAddress(cmd)
 	cmd.Flags().BoolVar(&check, "check", false, "change and upload nothing, and exit with 1 if a topic differs")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm a change that can delete records")
+	cmd.Flags().BoolVar(&uncounted, "accept-uncounted", false,
+		"continue if a dry run cannot count a partition, because it is too large or unavailable")
 	return cmd
 }
 
@@ -85,7 +87,8 @@ func (d drift) differing() []string {
 func (d drift) changes() map[string]*string {
 	changes := map[string]*string{}
 	for name, value := range d.want {
-		if value != "" {
+		// Unsetting a policy would activate the node's default in its place.
+		if value != "" || d.Configs[name] != "" && policyfile.SelectsPolicy(name) {
 			changes[name] = &value
 		} else if d.Configs[name] != "" {
 			changes[name] = nil
@@ -131,6 +134,9 @@ func (s *policySources) compare() (drifts []drift, _ error) {
 			human.Fprintf(s.cmd.ErrOrStderr(), "warning: the prefix %s selects no topic\n", e.Prefix)
 		}
 		for _, t := range byEntry[i] {
+			if err := s.addDefaults(t); err != nil {
+				return nil, err
+			}
 			if d := (drift{t, want}); len(d.differing()) > 0 {
 				drifts = append(drifts, d)
 			}
@@ -139,14 +145,25 @@ func (s *policySources) compare() (drifts []drift, _ error) {
 	return drifts, nil
 }
 
-func (s *policySources) apply(yes bool) error {
+// addDefaults adds the policies that a topic inherits from the node to its own settings.
+func (s *policySources) addDefaults(t client.Topic) error {
+	settings, err := s.node.Configs(s.cmd.Context(), t.Name)
+	for _, c := range settings {
+		if policyfile.SelectsPolicy(c.Name) {
+			t.Configs[c.Name] = c.Value
+		}
+	}
+	return err
+}
+
+func (s *policySources) apply(yes, acceptUncounted bool) error {
 	s.upload = true
 	drifts, err := s.compare()
 	if err != nil {
 		return err
 	}
 	for _, d := range drifts {
-		if err := s.dryRun(d); err != nil {
+		if err := s.dryRun(d, acceptUncounted); err != nil {
 			return fmt.Errorf("no topic was changed: %s: %w", d.Name, err)
 		}
 	}
@@ -167,7 +184,7 @@ func (s *policySources) apply(yes bool) error {
 	return nil
 }
 
-func (s *policySources) dryRun(d drift) error {
+func (s *policySources) dryRun(d drift, acceptUncounted bool) error {
 	preview, err := s.node.PreviewConfigs(s.cmd.Context(), d.Name, d.changes())
 	if err != nil {
 		return err
@@ -180,6 +197,14 @@ func (s *policySources) dryRun(d drift) error {
 		return errors.New("no record could be decoded; add " + formatSetting + " to the settings")
 	case slices.ContainsFunc(preview.Compaction, func(e client.CompactionEffect) bool { return e.WouldFail != "" }):
 		return errors.New("compaction would fail")
+	case !acceptUncounted && hasUncounted(preview):
+		return errors.New("the dry run could not count all partitions; try again, or check the policy with " +
+			"`strandline policy explain` and pass --accept-uncounted")
 	}
 	return nil
+}
+
+func hasUncounted(preview client.ConfigCheck) bool {
+	return slices.ContainsFunc(preview.Effects, func(e client.Effect) bool { return e.Unknown != "" }) ||
+		slices.ContainsFunc(preview.Compaction, func(e client.CompactionEffect) bool { return e.Unknown != "" })
 }

@@ -1,9 +1,16 @@
 package main
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/strandline-io/strandline/gateway"
 )
 
 func TestApplyIsRepeatableAndFindsDrift(t *testing.T) {
@@ -46,4 +53,39 @@ topics:
 	write("p.yaml", "topics: [{name: c, compaction: {module: '"+module+"'}}]")
 	s.expect(0, apply+" --yes", "- - drop: lookup(key)", "changed c")
 	s.expect(0, apply, "all topics match")
+}
+
+func TestApplyRemovesADefaultModuleAndPreviewsALostProtection(t *testing.T) {
+	s := newShellWith(t, func(c *gateway.Config, _ *gateway.Deps) {
+		c.Topics.Defaults["strandline.compaction.policy"] = "builtin:keep-latest"
+		c.Topics.Defaults["strandline.compaction.policy.uncompacted"] = "true"
+	})
+	s.must("topic", "create", "c", "--set", "cleanup.policy=compact")
+	s.produceValues("a=1", "b=1")
+	rules := tempFile(t, "r.yaml", "- drop: key == 'a'")
+	apply := func(groups string) string {
+		return "policy apply " + tempFile(t, "p.yaml",
+			"topics: [{name: c, rules: '"+rules+"', settings: {strandline.retention.protected.groups: '"+groups+"'}}]")
+	}
+	s.expect(0, apply("billing,audit")+" --yes", "- builtin:keep-latest", "changed c")
+	s.expect(0, apply("billing,audit")+" --check", "all topics match")
+	s.expect(2, apply("audit"), "1 record that the policy drops", "pass --yes")
+}
+
+func TestApplyStopsAfterAnUnfinishedDryRun(t *testing.T) {
+	s := newShell(t)
+	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.admin})
+	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("check_only") {
+			node.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = io.WriteString(w, `{"compaction": [{"unknown": "the topic is too large"}]}`)
+	}))
+	defer slow.Close()
+	s.admin = slow.Listener.Addr().String()
+	apply := "policy apply --yes " + tempFile(t, "p.yaml", "topics: [{name: orders, settings: {segment.ms: 3600000}}]")
+	s.expect(1, apply, "the topic is too large", "no topic was changed")
+	s.expect(0, apply+" --accept-uncounted", "changed orders")
 }

@@ -116,6 +116,12 @@ func DeletesMore(before, after partition.Config) bool {
 	return a.ForgetRemote && !b.ForgetRemote || lower(a.Total.Bytes, b.Total.Bytes) || lower(int64(a.Total.Age), int64(b.Total.Age))
 }
 
+// losesGroup compares two lists of protected groups.
+func losesGroup(before, after string) bool {
+	lost := func(group string) bool { return group != "" && !slices.Contains(strings.Split(after, ","), group) }
+	return slices.ContainsFunc(strings.Split(before, ","), lost)
+}
+
 // CompactsMore reports whether compaction under after could remove a record that it keeps under before.
 func CompactsMore(before, after partition.Config) bool {
 	a, b := after.Compaction, before.Compaction
@@ -123,6 +129,8 @@ func CompactsMore(before, after partition.Config) bool {
 	case !a.On || after.Retention.LegalHold:
 		return false
 	case !b.On || a.Uncompacted != b.Uncompacted || before.Retention.LegalHold:
+		return true
+	case a.Policy != partition.Policy{} && losesGroup(before.Retention.Groups, after.Retention.Groups):
 		return true
 	}
 	return a.Policy != b.Policy || a.ByTimestamp != b.ByTimestamp || a.ByHeader != b.ByHeader ||

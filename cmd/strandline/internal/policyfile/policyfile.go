@@ -52,6 +52,9 @@ var (
 	ownSetting = regexp.MustCompile(`^strandline\.(compaction|retention)\.(rules|policy(\.config|\.dataset)?)$`)
 )
 
+// SelectsPolicy reports whether a topic setting holds rules, a module, its settings or a data set.
+func SelectsPolicy(setting string) bool { return ownSetting.MatchString(setting) }
+
 // Parse decodes and validates a file.
 func Parse(text string) (f File, _ error) {
 	documents := yaml.NewDecoder(strings.NewReader(text))
@@ -94,7 +97,7 @@ func (f File) check(e Entry, earlier []Entry) error {
 		}
 	}
 	for name := range e.Settings {
-		if ownSetting.MatchString(name) {
+		if SelectsPolicy(name) {
 			return fmt.Errorf("%s cannot be among the settings; use rules, compaction or retention", name)
 		}
 	}
