@@ -128,7 +128,8 @@ func TestDropDeletedExample(t *testing.T) {
 
 func TestTenantRetentionExample(t *testing.T) {
 	const day = 24 * time.Hour
-	s, _ := startExample(t, "tenant-retention", "go", "retention.ms=-1")
+	s, module := startExample(t, "tenant-retention", "go", "retention.ms=-1")
+	checkDeclaredTimes(t, module)
 	table := []byte("name,tenant,days\r\n")
 	for i := range 100_000 {
 		table = fmt.Appendf(table, "\"a, b\",t%d,%d\r\n", i, 1+i%30)
