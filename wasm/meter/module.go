@@ -174,7 +174,8 @@ func Build(module []byte, lim Limits, fuel int64) (*Module, error) {
 		if r.end(); r.err != nil {
 			return nil, fmt.Errorf("parse the %s section: %w", sectionName(id), r.err)
 		}
-		if id == secData && bodies[secDataCount] == nil { // only with that section can code refer to a segment
+		// Only with a data count can code refer to a segment, and only its own memory is known to be empty.
+		if id == secData && bodies[secDataCount] == nil && bodies[secMemory] != nil {
 			section = joinData(section)
 		}
 		code = appendBytes(append(code, id), section)
