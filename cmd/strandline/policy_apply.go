@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/cmd/strandline/internal/policyfile"
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/plugins/rules"
 )
 
 const applyHelp = `Shows how the topics differ from the file, uploads the modules and data sets that the node
@@ -45,7 +46,7 @@ func policyApplyCommand() *cobra.Command {
 				s.File, err = policyfile.Parse(text)
 			}
 			if err != nil {
-				return usageError{fmt.Errorf("%s: %w", args[0], err)}
+				return usageError{fmt.Errorf("%s: %w", args[0], rules.ExplainYAML(text, err))}
 			}
 			drifts, err := s.compare()
 			if err != nil {

@@ -5,7 +5,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -38,7 +37,13 @@ func (s *policySources) path(name string) string {
 // settingsOf returns the settings that an entry determines, as the node stores them. "" means unset.
 func (s *policySources) settingsOf(e policyfile.Entry) (_ map[string]string, err error) {
 	want := map[string]string{rulesSetting: ""}
-	maps.Copy(want, e.Settings)
+	for name, value := range e.Settings {
+		want[name] = value
+		isBoolean := strings.EqualFold(value, "true") || strings.EqualFold(value, "false")
+		if isBoolean && !strings.HasSuffix(name, ".groups") { // a group's name keeps its case
+			want[name] = strings.ToLower(value)
+		}
+	}
 	if e.Rules != "" {
 		if want[rulesSetting], _, err = (&ruleFlags{file: s.path(e.Rules)}).read(); err != nil {
 			return nil, err

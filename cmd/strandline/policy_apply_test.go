@@ -89,3 +89,11 @@ func TestApplyStopsAfterAnUnfinishedDryRun(t *testing.T) {
 	s.expect(1, apply, "the topic is too large", "no topic was changed")
 	s.expect(0, apply+" --accept-uncounted", "changed orders")
 }
+
+func TestApplyReadsYAMLAsPeopleWriteIt(t *testing.T) {
+	s := newShell(t)
+	apply := "policy apply " + tempFile(t, "p.yaml", "topics: [{name: orders, settings: {strandline.legal.hold: True}}]")
+	s.expect(0, apply+" --yes", "changed orders")
+	s.expect(0, apply+" --check", "all topics match")
+	s.expect(2, "policy apply "+tempFile(t, "p.yaml", "topics:\n\t- name: orders"), "line 2", "indented with a tab")
+}

@@ -129,6 +129,14 @@ func syntaxHints() []syntaxHint {
 
 var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
 
+// ExplainYAML replaces a syntax error of the YAML parser with its likely cause. Other errors stay as they are.
+func ExplainYAML(text string, err error) error {
+	if !yamlLine.MatchString(err.Error()) || strings.Contains(err.Error(), "unmarshal errors") {
+		return err
+	}
+	return file{lineBreak.Split(text, -1)}.syntaxError(err)
+}
+
 func (f file) syntaxError(err error) error {
 	m := &Mistake{Text: "invalid YAML: " + yamlLine.ReplaceAllString(err.Error(), "")}
 	if found := yamlLine.FindStringSubmatch(err.Error()); found != nil {
