@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -12,6 +13,7 @@ import (
 // cleanerDeps resolves the optional capabilities that log compaction uses.
 func (n *Node) cleanerDeps() partition.CleanerDeps {
 	d := partition.CleanerDeps{CleanerLimits: n.c.Cleaner, Policies: n.policies}
+	d.MayMerge = func() bool { return n.format.Level() >= format.Merging }
 	if store, ok := n.store.(control.RewriteStore); ok && n.bucket != nil {
 		// Release 0.1.0 ignores generations, so its rebuild could restore deleted keys.
 		// A cluster writes the guard when it claims the bucket.

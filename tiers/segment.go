@@ -75,7 +75,7 @@ type RemoteSegment struct {
 
 	CopierEpoch LeaderEpoch // leader epoch of the node that uploaded the segment
 	Copier      NodeID
-	CreatedAt   time.Time // when CopyStarted was written, UTC
+	CreatedAt   time.Time // when CopyStarted was written, UTC; a merge keeps that of its newest source
 }
 
 // Valid returns an error if the fields of s are inconsistent.

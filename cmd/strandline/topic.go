@@ -46,6 +46,7 @@ func topicCommand() *cobra.Command {
 	group(cmd)
 	cmd.AddCommand(topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicConfigCommand(), topicRollCommand(), topicCopyCommand(), topicTrimCommand(), topicRetainCommand(), topicPurgeCommand(), topicDeleteCommand(), topicReopenCommand())
 	cmd.AddCommand(topicElectCommand(), topicResumeDeletionCommand())
+	cmd.AddCommand(topicMergeCommand())
 	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand(), topicEraseCommand(), topicProduceCommand(), topicConsumeCommand(), topicAddPartitionsCommand())
 	return cmd
 }

@@ -90,12 +90,12 @@ func (c *compaction) run(ctx context.Context) ([]client.CompactionPass, error) {
 	if err != nil {
 		return []client.CompactionPass{}, err
 	}
-	c.each(ctx, errs, func(i int) (err error) {
+	eachPartition(ctx, errs, func(i int) (err error) {
 		passes[i], err = c.node.CompactUnconfirmed(ctx, c.topic, c.partitions[i])
 		c.done[i].Store(!isNotLeader(err))
 		return err
 	})
-	c.each(ctx, errs, func(i int) error {
+	eachPartition(ctx, errs, func(i int) error {
 		if !passes[i].Unconfirmed {
 			return nil
 		}
@@ -162,7 +162,7 @@ func (c *compaction) roll(ctx context.Context, errs []error) (map[int32]int64, e
 			errs[i] = fmt.Errorf("it is offline: %s", p.Reason)
 		}
 	}
-	c.each(ctx, errs, func(i int) error { return c.node.Roll(ctx, c.topic, c.partitions[i]) })
+	eachPartition(ctx, errs, func(i int) error { return c.node.Roll(ctx, c.topic, c.partitions[i]) })
 	return written, c.awaitStable(ctx)
 }
 
@@ -182,12 +182,12 @@ func (c *compaction) awaitStable(ctx context.Context) error {
 	return err
 }
 
-// each runs a step for the partitions that have not failed. It repeats the step during a failover.
-func (c *compaction) each(ctx context.Context, errs []error, step func(i int) error) {
+// eachPartition runs a step for the partitions that have not failed. It repeats the step during a failover.
+func eachPartition(ctx context.Context, errs []error, step func(i int) error) {
 	const lastDelay = 4 * time.Second
 	var steps errgroup.Group
 	steps.SetLimit(compactionsAtOnce)
-	for i := range c.partitions {
+	for i := range errs {
 		if errs[i] != nil || ctx.Err() != nil {
 			continue
 		}

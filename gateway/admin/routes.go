@@ -106,6 +106,7 @@ func (s *Server) topicRoutes() []route {
 		{"POST " + partitionPath + "/reopen", scopeAdmin, s.reopenPartition, "Reopen partition", optional{client.Reopen{}}, noContent()},
 		{"POST " + partitionPath + "/verify", scopeAdmin, s.verifyPartition, "Verify partition", optional{client.Verify{}}, returns(client.Verified{})},
 		{compact, scopeAdmin, s.compactPartition, "Compact partition", nil, returns(client.CompactionPass{})},
+		{"POST " + partitionPath + "/merge", scopeAdmin, s.mergePartition, "Merge segments", nil, returns(client.Merged{})},
 		{confirm, scopeAdmin, s.confirmCompaction, "Confirm compaction", nil, noContent()},
 		{"GET " + partitionPath + "/compaction", scopeRead, s.getCompaction, "Get compaction status", nil, returns(client.PartitionCompaction{})},
 	}

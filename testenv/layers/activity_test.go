@@ -19,7 +19,7 @@ var activityFiles = map[string]string{
 	"indexReloader": "reload.go",
 	"isrMaintainer": "isr.go",
 	"localEvictor":  "evict.go",
-	"logCleaner": "clean.go cleandeadline.go cleanjob.go " +
+	"logCleaner": "clean.go cleandeadline.go cleanjob.go merge.go " +
 		"cleanpass.go cleaninstall.go cleanpublish.go erasekeys.go excision.go",
 	"logStartAdvancer":  "logstart.go",
 	"policyEvaluator":   "policy.go policyexplain.go policyshadow.go",

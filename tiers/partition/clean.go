@@ -29,6 +29,7 @@ type logCleaner struct {
 	last       CompactionResult
 	queried    bool // the followers have no unfinished excision of an earlier leader
 
+	merger   cleaner.Merger
 	schedule cleaner.Schedule // of the policy
 	overdue  bool             // as counted in the metric
 
@@ -112,6 +113,7 @@ func (cl *logCleaner) reloaded(_ *state, err error) {
 
 // failWaiting fails the callers whose pass has not begun.
 func (cl *logCleaner) failWaiting(err error) {
+	cl.merger.Fail(err)
 	answer(&cl.waiting, CompactionResult{Err: err})
 	for _, call := range cl.erases {
 		call.result <- eraseResult{err: err}
@@ -140,6 +142,9 @@ func (cl *logCleaner) tick(s *state, now time.Time) {
 func (cl *logCleaner) configure(s *state, old Config) {
 	if c := s.config.Compaction; c.Policy != old.Compaction.Policy || c.Uncompacted != old.Compaction.Uncompacted {
 		cl.loadSchedule(s)
+	}
+	if s.config.Merging != old.Merging || s.config.compactionDiffers(old) {
+		cl.merger.Reset()
 	}
 	if s.config.compactionDiffers(old) {
 		cl.retry = jobs.Backoff{}
@@ -242,6 +247,7 @@ func (cl *logCleaner) obstacle(s *state, op string) error {
 }
 
 func (cl *logCleaner) plan(s *state) {
+	defer cl.planMerge(s)
 	if cl.schedule.Since == 0 && s.config.Compaction.Policy != (Policy{}) {
 		cl.loadSchedule(s)
 	}
@@ -253,7 +259,7 @@ func (cl *logCleaner) plan(s *state) {
 	if cl.running != nil && cl.outranked() {
 		cl.interrupt()
 	}
-	if cl.running == nil && s.catalog.Settled() && len(cl.erases) > 0 {
+	if cl.running == nil && s.catalog.Settled() && len(cl.erases) > 0 && !cl.merger.Interrupt() {
 		cl.start(s, cl.erases[0])
 		cl.erases = cl.erases[1:]
 	}
@@ -267,6 +273,10 @@ func (cl *logCleaner) plan(s *state) {
 		return
 	}
 	if len(cl.waiting) > 0 || cl.retry.Due(now) && cl.needsPass(s, s.ageTime(now)) {
+		if cl.merger.Interrupt() {
+			cl.checkAt = now // the pass starts when the merge has ended
+			return
+		}
 		cl.start(s, nil)
 	}
 }

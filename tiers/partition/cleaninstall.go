@@ -103,6 +103,9 @@ func (p *cleanPass) uploadRewrite(ctx context.Context, f *local.SegmentFiles) (a
 	if err := p.whenSettled(ctx, func(s *state) { a = s.cleaner.beginRewrite(s, f.Segment) }); err != nil {
 		return a, err
 	}
+	if m := p.Merged; m != nil {
+		a.Row.CreatedAt, a.Validated = m.Uploaded, m.Validated
+	}
 	if err = t.registry.CopyStarted(ctx, a.fence, a.Row); err == nil {
 		err = a.Put(ctx, t.cache.Bucket(), f)
 	}

@@ -53,7 +53,8 @@ func (p *cleanPass) ifValid(ctx context.Context, step func(*state) error) error 
 }
 
 func (p *cleanPass) invalid(s *state) error {
-	if p.tokens != s.tokens() || s.config.compactionDiffers(p.config) {
+	mergeOutdated := p.Merged != nil && (p.Merged.Base < s.authority().Start || s.config.Merging != p.config.Merging)
+	if p.tokens != s.tokens() || s.config.compactionDiffers(p.config) || mergeOutdated {
 		return tiers.E(tiers.Conflict, "compact", s.place, "the log or its settings changed during the pass")
 	}
 	if s.clockWasAhead(p.Rules.Now) {

@@ -62,6 +62,8 @@ type CleanerDeps struct {
 	CleanerLimits
 	Rewrites RewriteRegistry    // nil: tiered partitions are not compacted
 	Policies CompactionPolicies // nil: partitions with a compaction policy are not compacted
+	// MayMerge, if set, reports whether the format level allows Config.Merging. It must not block.
+	MayMerge func() bool
 	// BeforeUpload, if set, must succeed before a rewritten segment is written to the bucket.
 	BeforeUpload func(context.Context) error
 	// Publish, if set, records the committed replacements in the bucket. A rebuild then never falls

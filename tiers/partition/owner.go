@@ -53,6 +53,7 @@ type Config struct {
 	Retention       Retention
 	SwitchHoldBytes int64 // local bytes that a phase-1 leader keeps for lagging followers
 	Compaction      Compaction
+	Merging         Merging
 	Rewritten       bool          // CleanerDeps.MarkRewritten has marked the topic
 	Importing       bool          // only Owner.Import appends
 	UploadAge       time.Duration // age at which the active segment is rolled for upload; 0: no limit

@@ -31,7 +31,7 @@ type Scheduler interface {
 //	consolidate.read  records are to be read from the WAL
 //	rebuild.start   a sealed log is to be rebuilt; nothing has changed yet
 //	prune.computed  a prune bound was chosen and is not committed yet
-//	clean.pass      a compaction pass is to run; clean.explain is a dry run
+//	clean.pass      a compaction pass is to run; clean.explain is a dry run, and clean.merge a merge
 type Point = jobs.Point
 
 // Pool is the production Scheduler. It limits concurrency per kind of job, and topics take turns.

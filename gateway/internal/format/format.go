@@ -80,6 +80,8 @@ const (
 	// ReplicaRepair is the support that all nodes need to repair a partition from another node's disk. It
 	// stores nothing, so the level need not be in force.
 	ReplicaRepair Level = 4
+	// Merging allows merging the remote segments of uncompacted topics, and its topic setting.
+	Merging Level = 4
 	// ExtendedRules allows thin rules, and days in the durations of rules.
 	ExtendedRules Level = 4
 	// SparedAges marks newly activated rules, whose default percentage limit spares records that come of age.

@@ -58,7 +58,7 @@ const (
 func TopicSettings(bucket bool) []TopicSetting {
 	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket),
 		retentionSettings(), decidingSettings(), compactionSettings(), compactionPolicySettings(), ruleSettings(),
-		ownSettings(), disklessSettings(), storedSettings())
+		ownSettings(), disklessSettings(), mergeSettings(), storedSettings())
 	slices.SortFunc(all, func(a, b TopicSetting) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
@@ -291,5 +291,6 @@ func (s *Table) Config(set map[string]string) partition.Config {
 	s.resolveRetention(&c, set)
 	s.resolveCompaction(&c, s.deletes(set))
 	s.resolveDeadline(&c, set)
+	s.resolveMerging(&c, set)
 	return c
 }

@@ -79,6 +79,7 @@ func TestKafkaDefaults(t *testing.T) {
 		"strandline.max.decompressed.batch.bytes":    {TypeInt, "536870912"},
 		"diskless.enable":                            {TypeBoolean, "false"},
 		"strandline.switch.local.hold.bytes":         {TypeLong, "10737418240"},
+		"strandline.merge":                           {TypeString, "auto"},
 		"strandline.compaction.survivor":             {TypeString, "offset"},
 		"strandline.compaction.rules":                {TypeString, ""},
 		"strandline.value.format":                    {TypeString, "json"},
@@ -150,6 +151,7 @@ func TestSettingsReachThePartition(t *testing.T) {
 		On: true, Total: seven, Local: seven, Delay: time.Minute, LegalHold: true, Groups: "a,b", Policy: partition.Policy{Module: digest("1"), Settings: "{}"}, Shadow: partition.Policy{Module: digest("2"), Settings: "{}"},
 		Envelope: plugins.Envelope{MinAge: 6 * time.Millisecond, MinBytes: 7, Percent: 8, Grace: 9 * time.Millisecond},
 	}
+	want.Merging = partition.Merging{On: true, Span: 5 * time.Second, Bytes: 65536, Retention: 168 * time.Hour}
 	if got != want {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}

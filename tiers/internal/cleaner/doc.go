@@ -14,6 +14,9 @@
 // The caller must install the groups in offset order. A key's survivor is then removed only after
 // all other records of the key, so an interrupted round never exposes an older value.
 //
+// On other topics, Pass.Merge uses the same commit to replace runs of small remote segments, whose
+// batches it copies unchanged. A MergePlan selects the runs, and a Merger decides when.
+//
 // # Rules
 //
 // Package partition shares the work of enforcing these rules. docs/guide/policies.md has the limits on

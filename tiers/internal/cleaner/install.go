@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 )
 
 // apply installs a round.
@@ -79,6 +80,16 @@ func (p *Pass) rewriteGroup(ctx context.Context, round *Round, g Group, units []
 	for i := g.First; i < g.Next; i++ {
 		size += round.sizeAfter(i)
 	}
+	return p.replace(ctx, units, size, func(write func([]byte) error) ([]local.AbortedTxn, error) {
+		return round.Rewrite(g, write)
+	})
+}
+
+// batchSource passes the batches of a new segment to write, and returns the aborted transactions that end in it.
+type batchSource func(write func([]byte) error) ([]local.AbortedTxn, error)
+
+// replace installs one segment of about the given size in the place of units.
+func (p *Pass) replace(ctx context.Context, units []Unit, size int64, fill batchSource) error {
 	release, err := p.Host.ReserveDisk(ctx, size)
 	if err != nil {
 		return err
@@ -89,7 +100,7 @@ func (p *Pass) rewriteGroup(ctx context.Context, round *Round, g Group, units []
 		return err
 	}
 	defer out.Close()
-	aborted, err := round.Rewrite(g, func(b []byte) error { return cmp.Or(out.Append(b), p.Host.Pace(ctx, len(b))) })
+	aborted, err := fill(func(b []byte) error { return cmp.Or(out.Append(b), p.Host.Pace(ctx, len(b))) })
 	if err != nil {
 		return err
 	}

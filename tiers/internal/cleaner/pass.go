@@ -70,6 +70,7 @@ type Pass struct {
 
 	Result      CompactionResult // the caller sets At
 	ExcisionErr error            // why the replicas could not remove deleted keys together
+	Merged      *Merged          // set while Merge writes a segment
 	KeptNewest  bool             // a record stays only until a newer one arrives
 
 	keys    *KeyMap

@@ -16,7 +16,8 @@ type Priority uint8
 
 // The priorities, from lowest to highest.
 const (
-	Background Priority = iota // a pass that nobody waits for
+	Idle       Priority = iota // a merge that nobody waits for; one runs at a time
+	Background                 // a pass that nobody waits for
 	Request                    // an operator's pass or dry run
 	Erase                      // a rewrite for an erase request
 	priorities
@@ -27,10 +28,11 @@ type Resource uint8
 
 // The resources, in the order in which a job must reserve them.
 const (
-	worker   Resource = iota
-	Policies          // running instances of policies
-	Memory            // bytes of key maps
-	Disk              // bytes of temporary files
+	idleTurn Resource = iota
+	worker
+	Policies // running instances of policies
+	Memory   // bytes of key maps
+	Disk     // bytes of temporary files
 	resources
 )
 
@@ -106,7 +108,13 @@ func (j *CleanerJob) Run(ctx context.Context, work, after func(context.Context) 
 	}
 	j.c.mu.Unlock()
 
-	_, err := j.Reserve(ctx, worker, 1, j.c.workers)
+	var err error
+	if j.Priority == Idle {
+		_, err = j.Reserve(ctx, idleTurn, 1, 1)
+	}
+	if err == nil {
+		_, err = j.Reserve(ctx, worker, 1, j.c.workers)
+	}
 	if err == nil {
 		j.countErasing(1)
 		err = work(ctx)
@@ -173,6 +181,7 @@ func (j *CleanerJob) Reserve(ctx context.Context, r Resource, amount, limit int6
 
 func (r Resource) shortage() string {
 	return [resources]string{
+		idleTurn: "waiting for the merges of other partitions",
 		worker:   "waiting for the log cleaner, which is busy with other partitions",
 		Policies: "waiting for the compaction policies of other partitions",
 		Memory:   "waiting for memory that other passes use (cleaner.map_bytes)",
@@ -215,7 +224,7 @@ func (j *CleanerJob) GiveWay(ctx context.Context) error {
 	j.c.mu.Lock()
 	resume := j.c.resume
 	j.c.mu.Unlock()
-	if j.Priority != Background || resume == nil {
+	if j.Priority > Background || resume == nil {
 		return ctx.Err()
 	}
 	j.setWaiting("paused for an erase request")

@@ -63,7 +63,7 @@ func kindOf(p Point) jobKind {
 		return commitJobs
 	case "consolidate.read", "rebuild.start":
 		return walJobs
-	case "clean.pass", "clean.explain":
+	case "clean.pass", "clean.explain", "clean.merge":
 		return cleanJobs
 	case "policy.ask":
 		return policyJobs

@@ -14,6 +14,7 @@ type Set struct {
 	ReplacedRecords   prometheus.Counter
 	CompactedBytes    *prometheus.CounterVec
 	CompactionFailing prometheus.Gauge
+	MergedSegments    prometheus.Counter
 	PolicyOverdue     prometheus.Gauge
 	ExpiredOnArrival  prometheus.Counter
 	appendSeconds     prometheus.Histogram
@@ -65,6 +66,7 @@ func New(reg prometheus.Registerer) *Set {
 		CompactedBytes:    counters("strandline_compaction_bytes_total", "Bytes of segments that compaction replaced (before) and wrote (after).", "stage"),
 		CompactionFailing: gauge("strandline_compaction_failing_partitions", "Partitions whose last compaction pass failed."),
 
+		MergedSegments: counter("strandline_merged_segments_total", "Small remote segments that merges have replaced."),
 		PolicyOverdue: gauge("strandline_policy_overdue_partitions",
 			"Partitions in which the compaction policy has missed its deadline."),
 

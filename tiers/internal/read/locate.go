@@ -81,7 +81,7 @@ func (rd *Reader) Locate(ctx context.Context, r Request) (Location, error) {
 		}
 	}
 	l.End, l.Lineage = end, v.Lineage.Slice(r.From, end)
-	l.InReplica = !uploaded || !rewritten.possible(v)
+	l.InReplica = !uploaded || !rewritten.possible(v, r.From)
 	l.InWAL = v.WAL != nil && r.From >= max(v.WALStart, rewritten.end)
 	return l, nil
 }
@@ -93,9 +93,11 @@ type rewriteSummary struct {
 	stamp uint64       // a digest of their IDs
 }
 
-// possible reports whether the uploaded records of v can be rewritten: its topic is compacted or
-// has a record policy, or a segment was already rewritten, for example by an erase.
-func (s *rewriteSummary) possible(v *view.View) bool { return v.Compacted || s.end > 0 }
+// possible reports whether the uploaded records of v from an offset on can differ from a replica's:
+// the topic is compacted or has a record policy, or one of these segments was already rewritten.
+func (s *rewriteSummary) possible(v *view.View, from tiers.Offset) bool {
+	return v.Compacted || from < s.end
+}
 
 func (rd *Reader) rewrites(v *view.View) *rewriteSummary {
 	s := rd.rewritten.Load()

@@ -194,6 +194,15 @@ func (s Segment) ReadDirect(ctx context.Context, dst []byte, pos int64) error {
 // Producers returns the producer snapshot at the end of the segment.
 func (s Segment) Producers() []byte { return s.meta.Producers }
 
+// Validated reports whether every batch header is known to have the max timestamp of its records.
+func (s Segment) Validated() bool { return s.meta.Validated }
+
+// AbortedIn returns the aborted transactions whose markers the segment has in [from, end).
+func (s Segment) AbortedIn(from, end tiers.Offset) ([]local.AbortedTxn, error) {
+	txns, _, err := abortedIn(s.meta.TxnIndex, from, view.NoLimit)
+	return slices.DeleteFunc(txns, func(t local.AbortedTxn) bool { return t.Last >= end }), err
+}
+
 func (s Segment) filled(ctx context.Context, n, want int, pos int64, err error) error {
 	if n == want {
 		return nil

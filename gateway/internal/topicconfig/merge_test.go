@@ -1,0 +1,30 @@
+package topicconfig
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestMergingFollowsRetention(t *testing.T) {
+	custom := PolicyModule + "=sha256:" + strings.Repeat("0", 64)
+	for settings, want := range map[string]string{
+		"":                                     "{true 16h48m0s 134217728 168h0m0s false}",
+		"retention.ms=-1 retention.bytes=1000": "{true 168h0m0s 100 0s false}",
+		"segment.ms=60000 segment.bytes=5000":  "{true 1m0s 5000 168h0m0s false}",
+		"local.retention.ms=604800000":         "{true 16h48m0s 134217728 168h0m0s true}",
+		PolicyModule + "=builtin:tiered-age":   "{true 72h0m0s 134217728 720h0m0s true}",
+		"strandline.merge=never":               "{false",
+		custom:                                 "{false",
+		custom + " strandline.merge=always":    "{true",
+	} {
+		set := map[string]string{}
+		for pair := range strings.FieldsSeq(settings) {
+			name, value, _ := strings.Cut(pair, "=")
+			set[name] = value
+		}
+		if got := fmt.Sprint(settingsOf(t, true, nil).Config(set).Merging); !strings.HasPrefix(got, want) {
+			t.Errorf("%s: got %s, want %s", settings, got, want)
+		}
+	}
+}
