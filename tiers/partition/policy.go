@@ -127,7 +127,8 @@ func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, f
 		Topic: s.id.Name.Topic, Partition: s.id.Name.Partition, LeaderEpoch: s.id.Epoch, Flags: flags,
 		Now:      s.ageTime(now).UnixMilli(),
 		LogStart: m.LogStart, LocalLogStart: m.LocalLogStart, HighWatermark: m.HighWatermark, LastStable: m.LastStable, RemoteEnd: s.evictableEnd(m),
-		Protected: protected, RetentionMs: milliseconds(r.Total.Age), RetentionBytes: r.Total.Bytes, Segments: plan.AppendLayout(segments, f, s.timestamps.correctRows(s.index().All())),
+		Protected: protected, RetentionMs: milliseconds(r.Total.Age), RetentionBytes: r.Total.Bytes,
+		Segments: plan.AppendLayout(segments, f, s.timestamps.CorrectRows(s.index().All())),
 	}
 	for i := range p.Segments {
 		seg := &p.Segments[i]

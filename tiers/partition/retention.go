@@ -300,7 +300,7 @@ func (s *state) rowList() []tiers.RemoteSegment {
 func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.PassFacts {
 	m, a := s.marks(), s.authority()
 	total, onDisk := re.limits(s)
-	return s.timestamps.correct(plan.PassFacts{
+	return s.timestamps.Correct(plan.PassFacts{
 		Total: plan.TotalFacts{
 			Rows: rows, Local: view.LocalFacts(s.local.Segments()), Lineage: a.Lineage,
 			Floor: a.Start, LogEnd: a.End, Copying: s.uploader.currentBase(), Limits: total, Suspended: !s.catalog.Complete(),

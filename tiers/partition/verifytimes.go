@@ -2,19 +2,11 @@ package partition
 
 import (
 	"context"
-	"iter"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/read"
-	"github.com/strandline-io/strandline/tiers/plan"
-)
-
-const (
-	verifyJobBytes = 64 << 20  // a job takes segments until it has this much
-	verifyRetry    = time.Hour // after a segment could not be read
 )
 
 // timestampVerifier keeps a wrong batch header from expiring records. Earlier versions stored
@@ -23,13 +15,8 @@ const (
 // records are read before it expires. Results live in memory and replace the headers' value.
 type timestampVerifier struct {
 	oneJob
+	read.VerifiedTimes
 	validatedFrom tiers.Offset // batches from here on passed validation
-	results       map[read.Span]verifiedTime
-}
-
-type verifiedTime struct {
-	newest  int64
-	retryAt time.Time // set if the records were unreadable and newest is the write time
 }
 
 func (tv *timestampVerifier) trustFrom(o tiers.Offset) { tv.validatedFrom = o }
@@ -45,21 +32,8 @@ func (tv *timestampVerifier) expirable(s *state, now time.Time, end tiers.Offset
 	if min(end, tv.validatedFrom) <= s.authority().Start {
 		return end
 	}
-	// Every segment is written somewhat after its newest record was created.
-	tolerance := time.Hour
-	if age >= 0 {
-		tolerance = min(max(age/100, time.Minute), tolerance)
-	}
-	job, size := verifyTimesJob{tokens: s.tokens(), name: s.id.Name}, int64(0)
-	for _, seg := range s.datedSegments(min(end, tv.validatedFrom)) {
-		_, verified := tv.results[seg.Span]
-		expiredAnyway := age >= 0 && s.ageTime(now).Sub(seg.Written) >= age
-		// A segment without any timestamp ages by its write time already.
-		suspect := seg.Claimed >= 0 && seg.Written.Sub(time.UnixMilli(seg.Claimed)) > tolerance
-		if suspect && !verified && !expiredAnyway && size < verifyJobBytes {
-			job.segments, size = append(job.segments, seg), size+seg.Size
-		}
-	}
+	unvalidated := s.datedSegments(min(end, tv.validatedFrom))
+	job := verifyTimesJob{s.tokens(), s.id.Name, tv.Suspects(unvalidated, s.ageTime(now), age)}
 	if len(job.segments) == 0 {
 		return end
 	}
@@ -70,41 +44,7 @@ func (tv *timestampVerifier) expirable(s *state, now time.Time, end tiers.Offset
 	return job.segments[0].Base
 }
 
-func (tv *timestampVerifier) tick(s *state, now time.Time) {
-	maps.DeleteFunc(tv.results, func(r read.Span, v verifiedTime) bool {
-		return r.End <= s.authority().Start || !v.retryAt.IsZero() && now.After(v.retryAt)
-	})
-}
-
-// newest returns a segment's max timestamp, raised to the verified one if that is known.
-func (tv *timestampVerifier) newest(base, end tiers.Offset, claimed int64) int64 {
-	if v, ok := tv.results[read.Span{Base: base, End: end}]; ok {
-		return max(claimed, v.newest)
-	}
-	return claimed
-}
-
-// correct applies newest to the segments of f, in place.
-func (tv *timestampVerifier) correct(f plan.PassFacts) plan.PassFacts {
-	for i := range f.Total.Rows {
-		r := &f.Total.Rows[i]
-		r.MaxTimestamp = tv.newest(r.Base, r.End, r.MaxTimestamp)
-	}
-	for i, l := range f.Total.Local {
-		f.Total.Local[i].MaxTimestamp = tv.newest(l.Base, l.Next, l.MaxTimestamp)
-	}
-	return f
-}
-
-// correctRows applies newest to a sequence of remote segments.
-func (tv *timestampVerifier) correctRows(rows iter.Seq[tiers.RemoteSegment]) iter.Seq[tiers.RemoteSegment] {
-	return func(yield func(tiers.RemoteSegment) bool) {
-		rows(func(r tiers.RemoteSegment) bool {
-			r.MaxTimestamp = tv.newest(r.Base, r.End, r.MaxTimestamp)
-			return yield(r)
-		})
-	}
-}
+func (tv *timestampVerifier) tick(s *state, now time.Time) { tv.Prune(s.authority().Start, now) }
 
 type verifyTimesJob struct {
 	tokens   tokens
@@ -115,25 +55,12 @@ type verifyTimesJob struct {
 func (j verifyTimesJob) point() Point { return pointAt("times.verify", j.name, j.segments[0].Base) }
 
 func (j verifyTimesJob) run(ctx context.Context, t tools) outcome {
-	done := verifyTimesDone{verifyTimesJob: j}
-	for _, seg := range j.segments {
-		newest := int64(-1)
-		done.err = t.reader.EachTimestamp(ctx, seg.Span, func(_ tiers.Offset, timestamp int64) bool {
-			newest = max(newest, timestamp)
-			return true
-		})
-		if done.err != nil {
-			break
-		}
-		done.newest = append(done.newest, newest)
-	}
-	return done
+	return verifyTimesDone{j.tokens, t.reader.ScanTimes(ctx, j.segments)}
 }
 
 type verifyTimesDone struct {
-	verifyTimesJob
-	newest []int64 // of the first segments
-	err    error   // of the segment after those
+	tokens  tokens
+	scanned read.ScannedTimes
 }
 
 func (r verifyTimesDone) on(s *state) {
@@ -142,23 +69,8 @@ func (r verifyTimesDone) on(s *state) {
 		return
 	}
 	s.retention.scheduleBy(s.now())
-	if r.tokens != s.tokens() {
-		return
-	}
-	if tv.results == nil {
-		tv.results = map[read.Span]verifiedTime{}
-	}
-	for i, newest := range r.newest {
-		seg := r.segments[i]
-		if tv.results[seg.Span] = (verifiedTime{newest: newest}); newest > seg.Claimed {
-			s.log.Info("batch headers of a segment have older timestamps than its records; retention uses the records' timestamps",
-				"base_offset", seg.Base, "end_offset", seg.End, "max_timestamp", time.UnixMilli(newest).UTC())
-		}
-	}
-	if r.err != nil {
-		seg := r.segments[len(r.newest)]
-		tv.results[seg.Span] = verifiedTime{seg.Written.UnixMilli(), s.now().Add(verifyRetry)}
-		s.log.Warn("cannot verify the record timestamps of a segment; retention uses the time when the segment was written", "base_offset", seg.Base, "end_offset", seg.End, "err", r.err)
+	if r.tokens == s.tokens() {
+		tv.Add(r.scanned, s.now(), s.log)
 	}
 }
 
