@@ -54,7 +54,7 @@ func (c *Cache) Books() error {
 func (c *Cache) Weakly(id PieceID) weak.Pointer[byte] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return weak.Make(&c.lru.get(id).chunk[0])
+	return weak.Make(&c.lru.get(id).chunk.bytes[0])
 }
 
 // Forget evicts a piece, as memory pressure would.

@@ -93,6 +93,7 @@ type Cache struct {
 	bucket  Bucket
 	o       CacheOptions
 	metrics cacheMetrics
+	spare   sync.Pool // see chunkBuffer
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -112,7 +113,7 @@ type Cache struct {
 type flight struct {
 	job   *job
 	done  chan struct{}
-	chunk []byte
+	chunk *chunkBuffer // nil for metadata
 	meta  *SegmentMeta
 	err   error
 }
@@ -233,32 +234,34 @@ func (c *Cache) readChunks(ctx context.Context, meta *SegmentMeta, dst []byte, o
 		if err != nil {
 			return n, err
 		}
-		n += copy(dst[n:], chunk[at%ChunkSize:])
-		c.took(PieceID{meta.Segment.ID, i}, i*ChunkSize+int64(len(chunk)) <= passed)
+		n += copy(dst[n:], chunk.bytes[at%ChunkSize:])
+		c.took(PieceID{meta.Segment.ID, i}, i*ChunkSize+int64(len(chunk.bytes)) <= passed)
+		chunk.release()
 	}
 	return n, nil
 }
 
-// chunk returns chunk i for a reader that will continue to chunk last.
-func (c *Cache) chunk(ctx context.Context, meta *SegmentMeta, i, last int64) ([]byte, error) {
+// chunk returns chunk i for a reader that will continue to chunk last, and must release it.
+func (c *Cache) chunk(ctx context.Context, meta *SegmentMeta, i, last int64) (*chunkBuffer, error) {
 	b, f, err := c.findChunk(meta, i, last)
 	if err != nil || f == nil {
 		return b, err
 	}
 	if err = f.wait(ctx); err != nil {
+		b.release()
 		return nil, err
 	}
-	return f.chunk, nil
+	return b, nil
 }
 
-// findChunk returns the cached chunk or its download.
-func (c *Cache) findChunk(meta *SegmentMeta, i, last int64) ([]byte, *flight, error) {
+// findChunk retains a chunk, and also returns its download unless it is cached.
+func (c *Cache) findChunk(meta *SegmentMeta, i, last int64) (*chunkBuffer, *flight, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id := PieceID{meta.Segment.ID, i}
 	if e := c.lru.get(id); e != nil {
 		c.metrics.hits.WithLabelValues("chunk").Inc()
-		return e.chunk, nil, nil
+		return e.chunk.retain(), nil, nil
 	}
 	if c.closed {
 		return nil, nil, tiers.E(tiers.Closed, "", "", "%w", errCacheClosed)
@@ -272,7 +275,7 @@ func (c *Cache) findChunk(meta *SegmentMeta, i, last int64) ([]byte, *flight, er
 	}
 	f := c.flights[id]
 	c.pump()
-	return nil, f, nil
+	return f.chunk.retain(), f, nil
 }
 
 // took records that a reader has used a piece. passed means that the reader no longer needs it.

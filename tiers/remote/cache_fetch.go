@@ -83,7 +83,7 @@ func (c *Cache) fetch(meta *SegmentMeta, i, end int64, ahead bool) {
 		if j == nil {
 			j = &job{seg: meta.Segment, meta: meta, first: i, ahead: ahead, disk: disk}
 		}
-		f := &flight{job: j, done: make(chan struct{})}
+		f := &flight{job: j, done: make(chan struct{}), chunk: c.newChunkBuffer()}
 		c.flights[id] = f
 		j.run = append(j.run, f)
 		j.size += j.bytes(len(j.run) - 1)
@@ -209,7 +209,7 @@ func (c *Cache) runBody(ctx context.Context, j *job, k int) (int, error) {
 	closed := sync.OnceFunc(func() { _ = body.Close() }) // it was only read
 	defer closed()
 	for ; k < len(j.run); k++ {
-		b := make([]byte, j.bytes(k))
+		b := c.allocate(j.bytes(k))
 		n, err := io.ReadFull(body, b)
 		c.metrics.fetched.WithLabelValues("chunk").Add(float64(n))
 		if err != nil {
@@ -271,8 +271,12 @@ func (c *Cache) keepChunk(j *job, k int, b []byte) {
 }
 
 func (c *Cache) landChunk(j *job, k int, b []byte) {
-	j.run[k].chunk = b
-	c.land(j, k, &piece{chunk: b, size: int64(len(b))})
+	chunk := j.run[k].chunk
+	chunk.bytes = b
+	if c.o.Disk != nil {
+		chunk.retain() // a PieceStore may keep the bytes
+	}
+	c.land(j, k, &piece{chunk: chunk, size: int64(len(b))})
 }
 
 // land caches a downloaded piece and wakes its readers.

@@ -43,7 +43,7 @@ type part struct {
 
 type piece struct {
 	id    PieceID
-	chunk []byte
+	chunk *chunkBuffer
 	meta  *SegmentMeta
 	size  int64
 
@@ -238,6 +238,7 @@ func (s *lru) evict(id PieceID) {
 	s.wasRead(p)
 	p.unlink()
 	delete(s.pieces, id)
+	p.chunk.release()
 	a := s.of(id)
 	a.used -= p.size
 	if p.in == a.idle {
