@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// frameStep is the number of bytes read at a time, and the size up to which a frame needs no
-// reservation.
+// frameStep is the number of bytes that must arrive within FrameTimeout, and the size up to which a
+// frame needs no reservation.
 const frameStep = 64 << 10
 
 // growth is the maximum ratio of a frame's buffer to the bytes received. It also limits copying, to
@@ -173,10 +173,11 @@ func (f *frameReader) body(ctx context.Context, fr *frame, n int) error {
 		if err := f.within(min(f.srv.lim.FrameTimeout, fr.charge.left(f.srv.lim.FrameTimeout))); err != nil {
 			return err
 		}
-		if _, err := io.ReadFull(f.r, buf[have:to]); err != nil {
+		got, err := io.ReadAtLeast(f.r, buf[have:], to-have)
+		if err != nil {
 			return err
 		}
-		if have = to; have == frameStep {
+		if have += got; have == frameStep {
 			began = time.Now()
 		} else if have >= fastRate || have == n && n >= 2*frameStep { // a short prefix does not prove that the client is fast
 			f.fast = float64(have-frameStep) >= fastRate*time.Since(began).Seconds()
