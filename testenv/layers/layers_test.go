@@ -70,7 +70,7 @@ var arrows = map[string]string{
 	// I/O, each kind behind one interface.
 	"tiers/fsys":              "",
 	"tiers/fsys/mem":          "tiers/fsys",
-	"tiers/local":             "tiers tiers/batch tiers/fsys tiers/internal/pagecache",
+	"tiers/local":             "tiers tiers/batch tiers/fsys tiers/internal/pagecache tiers/internal/crcjoin",
 	"tiers/remote":            "tiers tiers/batch",
 	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract tiers/internal/crcjoin",
 	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",

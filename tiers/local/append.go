@@ -68,7 +68,7 @@ func (l *Log) store(data []byte, hs []batch.Header, lineage tiers.Lineage, marke
 		l.o.Disk.noteNoSpace(err)
 		return err
 	}
-	l.applyBatches(hs, markers)
+	l.applyBatches(data, hs, markers)
 	return nil
 }
 
@@ -163,12 +163,12 @@ func (l *Log) write(data []byte, hs []batch.Header) error {
 // writeBehindBytes is the unit in which unsynced records go to the disk.
 const writeBehindBytes = 1 << 20
 
-// writeBehind starts to write the units that an append of [from, to) has completed, unless a sync of the
-// segment is likely to follow. Otherwise a roll or a flush of the commit journal would write them all at
-// once, and producers would wait for that.
+// writeBehind starts to write the units that an append of [from, to) has completed. The disk then works
+// while the next batches are copied. Otherwise a sync, a roll or a flush of the commit journal would write
+// them all at once, and producers would wait for that.
 func (l *Log) writeBehind(from, to int64) {
 	first, end := from-from%writeBehindBytes, to-to%writeBehindBytes
-	if first < end && (from > l.dirtyFrom || to-from <= maxJournalEntry) {
+	if first < end {
 		pagecache.StartWrite(l.dirty.File, first, end-first)
 	}
 }
@@ -205,7 +205,7 @@ func (l *Log) unreserve() {
 }
 
 // applyBatches applies written batches to the indexes, the producer state and the log end.
-func (l *Log) applyBatches(hs []batch.Header, markers map[int]marker) {
+func (l *Log) applyBatches(data []byte, hs []batch.Header, markers map[int]marker) {
 	now := l.o.Now()
 	s := l.active()
 	s.mu.Lock()
@@ -214,6 +214,9 @@ func (l *Log) applyBatches(hs []batch.Header, markers map[int]marker) {
 		s.first = now
 	}
 	s.modified = now
+	if s.appended.Size == s.size {
+		s.appended.Add(data)
+	}
 	pos := s.size
 	for i, h := range hs {
 		s.add(h, pos, l.o.Config.IndexInterval)

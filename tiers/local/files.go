@@ -4,6 +4,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/crcjoin"
 )
 
 // Files opens the closed segment with this base offset for upload. If it has a corrupt batch, the
@@ -32,6 +33,24 @@ func (s *Snapshot) FilesToIndex(r Range) (*SegmentFiles, error) {
 		f.Log = s.forUpload(i, f.Segment.Size)
 	}
 	return f, err
+}
+
+// TakeAppendedSums returns the CRC-32C of every 256 KiB of a segment from FilesToIndex, as computed
+// when it was appended. It returns nil if they are unknown, if the segment has left the page cache,
+// and after the first call, so that a retry examines the file itself.
+func (f *SegmentFiles) TakeAppendedSums() []uint32 {
+	r, ok := f.Log.(*uploadReader)
+	if !ok {
+		return nil
+	}
+	r.seg.mu.Lock()
+	defer r.seg.mu.Unlock()
+	appended := r.seg.appended
+	r.seg.appended = crcjoin.Chunks{}
+	if r.cold || appended.Size != r.size {
+		return nil
+	}
+	return appended.Sums
 }
 
 func (s *Snapshot) unindexedFiles(base tiers.Offset) (*SegmentFiles, error) {

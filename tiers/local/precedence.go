@@ -107,7 +107,7 @@ const uploadBacklog = 2
 
 // uploadReader reads a closed segment for its upload.
 type uploadReader struct {
-	log  *file
+	seg  *segment
 	size int64
 	to   *precedence // nil if the upload must catch up
 	cold bool        // the segment had left the page cache, and must not displace newer ones
@@ -115,11 +115,11 @@ type uploadReader struct {
 
 // forUpload returns the reader of the closed segment with index i.
 func (s *Snapshot) forUpload(i int, size int64) io.ReaderAt {
-	r := &uploadReader{log: s.segs[i].log, size: size}
+	r := &uploadReader{seg: s.segs[i], size: size}
 	if closedAfter := len(s.segs) - i - 2; closedAfter < uploadBacklog {
 		r.to = s.precedence
 	}
-	if h, err := r.log.acquire(); err == nil { // the first read reports an error
+	if h, err := r.seg.log.acquire(); err == nil { // the first read reports an error
 		r.cold = pagecache.Evicted(h.File)
 		h.release()
 	}
@@ -130,7 +130,7 @@ func (r *uploadReader) ReadAt(p []byte, off int64) (int, error) {
 	if r.to != nil {
 		r.to.yield()
 	}
-	h, err := r.log.acquire()
+	h, err := r.seg.log.acquire()
 	if err != nil {
 		return 0, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/internal/crcjoin"
 )
 
 // segment is one .log file and its indexes. Only the owner of the log modifies it. Readers hold a
@@ -50,6 +51,7 @@ type segment struct {
 	swappedCRC uint32 // see Segment.SwappedCRC
 	first      time.Time
 	modified   time.Time
+	appended   crcjoin.Chunks // checksums of the bytes that this process appended, if those are all
 }
 
 func newSegment(o *Options, dir string, base tiers.Offset) *segment {
@@ -125,7 +127,7 @@ func (s *segment) cut(size int64, next tiers.Offset) {
 	defer s.mu.Unlock()
 	s.missing = Range{}
 	if size < s.size {
-		s.size, s.next = size, next
+		s.size, s.next, s.appended = size, next, crcjoin.Chunks{}
 	}
 }
 

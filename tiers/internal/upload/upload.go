@@ -4,11 +4,13 @@ package upload
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/crcjoin"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -25,14 +27,13 @@ type Segment struct {
 }
 
 // Put writes the records object and then the metadata object, and verifies both before it reports
-// success (R2). It sets the fields of Row that depend on the content. It reads the records twice: once
-// to validate, index and sum them, and once to send them. A store that needs MD5 sums adds a read,
-// and so does an upload of part of a segment, whose indexes are built first.
+// success (R2). It sets the fields of Row that depend on the content. It reads the records once if
+// sumHeaders applies. Otherwise it first reads them to validate, index and sum them. A store that needs
+// MD5 sums adds a read, and so does an upload of part of a segment, whose indexes are built first.
 func (a *Segment) Put(ctx context.Context, bucket remote.Bucket, f *local.SegmentFiles) error {
-	walk := batchWalk{next: a.Row.Base, end: a.Row.End, lineage: a.Lineage, each: f.Index}
-	sums, err := sumRecords(f.Log, f.Segment.Size, walk)
+	sums, err := a.sum(f)
 	if err != nil {
-		return tiers.E(tiers.CorruptMessage, "read segment", a.Name.String(), "segment at offset %d: %w", a.Row.Base, err)
+		return err
 	}
 	f.FinishIndexes()
 	if a.Dense && sums.offsets != a.Row.End-a.Row.Base { // the upload would allow pruning the missing records from the WAL
@@ -42,9 +43,28 @@ func (a *Segment) Put(ctx context.Context, bucket remote.Bucket, f *local.Segmen
 	a.Row.MaxTimestamp, a.Row.HasAborted = f.Segment.MaxTimestamp, len(f.TxnIndex) > 0
 	body := remote.WithChunkCRCs(remote.ReaderAtBody(f.Log, 0, f.Segment.Size), sums.whole, sums.chunks)
 	if err := putVerified(ctx, bucket, remote.SegmentKey(a.Row), body, sums.whole); err != nil {
+		if errors.Is(err, remote.ErrChecksum) { // name the damaged batch, if the disk is at fault
+			_, damage := a.sum(f)
+			return cmp.Or(damage, err)
+		}
 		return err
 	}
 	return a.uploadMeta(ctx, bucket, f, sums)
+}
+
+// sum validates and indexes the batches, and returns their checksums.
+func (a *Segment) sum(f *local.SegmentFiles) (recordSums, error) {
+	walk := batchWalk{next: a.Row.Base, end: a.Row.End, lineage: a.Lineage, each: f.Index}
+	if chunks := f.TakeAppendedSums(); len(chunks) > 1 { // a single chunk takes only one read
+		if sums, ok := sumHeaders(f.Log, crcjoin.Chunks{Size: f.Segment.Size, Sums: chunks}, walk); ok {
+			return sums, nil
+		}
+	}
+	sums, err := sumRecords(f.Log, f.Segment.Size, walk)
+	if err != nil {
+		err = tiers.E(tiers.CorruptMessage, "read segment", a.Name.String(), "segment at offset %d: %w", a.Row.Base, err)
+	}
+	return sums, err
 }
 
 // uploadMeta uploads the metadata object, then reads it back and verifies it.
