@@ -14,7 +14,8 @@ import (
 // open a window that doubles whenever a quarter of it is consumed. The quarters are requested
 // concurrently to hide latency.
 //
-// All windows share three quarters of the cache's memory.
+// All windows share three quarters of the cache's memory, and none exceeds what its reader consumes
+// within activeFor.
 
 const (
 	// firstWindow is the initial window of a sequential reader.
@@ -56,6 +57,15 @@ func (s *stream) end() border { return border{s.seg.Partition, s.seg.End} }
 
 func newStream(meta *SegmentMeta, now time.Time) *stream {
 	return &stream{seg: meta.Segment, count: int64(len(meta.ChunkCRC)), last: now}
+}
+
+// demand estimates the bytes that a reader of n bytes at a time consumes within activeFor. A consumer
+// of many partitions returns to each of them rarely, and would find prefetched chunks evicted.
+func (s *stream) demand(n int64, now time.Time) int64 {
+	if s.to == 0 { // last is when read-ahead entered the segment
+		return s.window
+	}
+	return n * activeFor.Microseconds() / max(now.Sub(s.last).Microseconds(), 1)
 }
 
 // over reports whether the reader has reached the end of the segment.
@@ -178,14 +188,19 @@ func (c *Cache) advance(meta *SegmentMeta, off, n int64) (*stream, *crossing) {
 	now := time.Now()
 	s := c.streams.find(meta.Segment.ID, off)
 	sequential := s != nil && (off > s.from || s.to == 0)
+	var demand int64
 	if s == nil {
 		s = newStream(meta, now)
 		if before := c.streams.ended[border{meta.Segment.Partition, meta.Segment.Base}]; before != nil && off == 0 {
 			sequential, s.window, s.overlap = true, before.window, before.overlap
+			demand = before.demand(n, now)
 		}
 		c.streams.add(s)
-	} else if s.to > 0 {
-		c.movesOn(s, off)
+	} else {
+		demand = s.demand(n, now)
+		if s.to > 0 {
+			c.movesOn(s, off)
+		}
 	}
 	s.from, s.to, s.last = off, max(s.to, off+n), now
 	c.streams.recent.MoveToBack(s.place)
@@ -193,7 +208,7 @@ func (c *Cache) advance(meta *SegmentMeta, off, n int64) (*stream, *crossing) {
 		c.streams.ended[s.end()] = s
 	}
 	s.frontier = max(s.frontier, (s.to-1)/ChunkSize+1)
-	if !sequential || c.o.ReadAhead == 0 {
+	if !sequential || c.o.ReadAhead == 0 || demand < max(firstWindow, min(n, c.o.ReadAhead)) {
 		return s, nil
 	}
 	c.fetch(meta, off/ChunkSize, min((off+n-1)/ChunkSize+1, off/ChunkSize+maxDemand), false)
@@ -202,7 +217,7 @@ func (c *Cache) advance(meta *SegmentMeta, off, n int64) (*stream, *crossing) {
 	}
 	s.window = max(s.window, firstWindow, min(n, c.o.ReadAhead))
 	defer func() { s.shrink = false }()
-	return s, c.extend(s, meta, c.windowOf(s, now))
+	return s, c.extend(s, meta, min(c.windowOf(s, now), demand))
 }
 
 // movesOn records that the next read starts at off. It unpins the earlier chunks and updates the

@@ -22,7 +22,7 @@
 //     read-ahead. Downloads of segment metadata use at most a quarter of the metadata cache.
 //   - D4: Read-ahead starts at a consumer's second sequential read and continues across segments.
 //     The read-ahead size doubles from 512 KiB to 16 MiB, and all readers together may use 75% of
-//     the cache for it.
+//     the cache for it. It never exceeds what the reader consumes in 5 s.
 //   - D5: Up to 16 downloads of up to 4 MiB run at once, and partitions take turns. Neither one
 //     partition nor read-ahead may use more than 75% of these downloads.
 //   - D6: The disk cache measures its size in file system blocks and verifies every read. The cache
