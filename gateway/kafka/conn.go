@@ -44,8 +44,9 @@ type conn struct {
 
 	needsNewEpoch atomic.Bool // see the function of that name
 
-	fetchThrottled bool                      // the last fetch exceeded a quota
-	unmuteBy       atomic.Pointer[time.Time] // nil if the session does not expire
+	turns                 fetchTurns
+	fetchTurn, bucketTurn quotaTurn
+	unmuteBy              atomic.Pointer[time.Time] // nil if the session does not expire
 
 	pace          pace          // rate at which the client receives responses
 	errorThrottle errorThrottle // throttles repeated errors

@@ -25,6 +25,8 @@ import (
 
 // fakeLog is a partition in memory.
 type fakeLog struct {
+	latency time.Duration // of every read from the bucket
+
 	mu       sync.Mutex
 	view     *partition.View
 	batches  [][]byte
@@ -150,6 +152,12 @@ func (l *fakeLog) Read(ctx context.Context, r partition.ReadRequest) (partition.
 	}
 	l.mu.Unlock()
 	res := partition.ReadResult{View: v, Remote: cold}
+	if cold && l.latency > 0 {
+		select {
+		case <-time.After(l.latency):
+		case <-ctx.Done():
+		}
+	}
 	switch end, ok := epochEndOf(v, r.FetchedEpoch); {
 	case err != nil:
 		return res, err

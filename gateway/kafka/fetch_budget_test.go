@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/fetchplan"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -42,7 +43,7 @@ func TestColdMaxBytesIsOverAllPartitions(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
 					r := newRig(t, Limits{})
 					defer r.stop()
-					parts, size := mixed(t, r, 3*maxColds, 10, 1000, cold)
+					parts, size := mixed(t, r, 3*fetchplan.MaxRemote, 10, 1000, cold)
 					c := r.pipe()
 					defer c.nc.Close()
 					req := fetchOf(12, parts...)
@@ -125,7 +126,7 @@ func TestColdReadsReserveTheirResponseSize(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
-		parts, size := mixed(t, r, maxColds, 10, 1000, func(int) bool { return true })
+		parts, size := mixed(t, r, fetchplan.MaxRemote, 10, 1000, func(int) bool { return true })
 		for i := range parts {
 			r.node.log(t, "known", int32(i)).bucket = make(chan struct{})
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/fetchplan"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -46,8 +47,8 @@ func TestSlowBucket(t *testing.T) {
 		if p = part(roundTrip[*kmsg.FetchResponse](c, req), 0); len(p.RecordBatches) == 0 {
 			t.Error("no records without waiting")
 		}
-		if log.gets != 5 {
-			t.Errorf("%d reads from the bucket, want one per fetch", log.gets)
+		if log.gets != 3 {
+			t.Errorf("%d reads from the bucket, want one that waited and one per response with records", log.gets)
 		}
 		c.nc.Close()
 		synctest.Wait()
@@ -73,13 +74,14 @@ func TestFetchSlowBucketDoesNotBlockOthers(t *testing.T) {
 		req.MaxWaitMillis = 20_000
 		before := time.Now()
 		ps := roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions
-		if waited := time.Since(before); waited != coldGrace {
-			t.Errorf("took %v, want %v", waited, coldGrace)
+		if waited := time.Since(before); waited != fetchplan.Grace {
+			t.Errorf("took %v, want %v", waited, fetchplan.Grace)
 		}
 		if len(ps[0].RecordBatches) != 0 || len(ps[1].RecordBatches) == 0 {
 			t.Errorf("%d and %d bytes", len(ps[0].RecordBatches), len(ps[1].RecordBatches))
 		}
 		close(log.bucket)
+		synctest.Wait()
 		ps = roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions
 		if len(ps[0].RecordBatches) == 0 || len(ps[1].RecordBatches) == 0 {
 			t.Errorf("then: %d and %d bytes", len(ps[0].RecordBatches), len(ps[1].RecordBatches))
@@ -104,7 +106,7 @@ func TestFetchAbandonedReadGivesItsMemoryBack(t *testing.T) {
 		c := r.pipe()
 		before := time.Now()
 		p := part(roundTrip[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"})), 0)
-		if p.ErrorCode != 0 || len(p.RecordBatches) != 0 || time.Since(before) != 500*time.Millisecond+coldGrace {
+		if p.ErrorCode != 0 || len(p.RecordBatches) != 0 || time.Since(before) != 500*time.Millisecond {
 			t.Errorf("after %v: %+v", time.Since(before), p)
 		}
 		c.nc.Close()

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/fetchplan"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -16,7 +17,7 @@ import (
 // reads at once. Each gets its turn as places become free.
 func TestFetchColdPartitionsTakeTurns(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		const n = 3 * maxColds
+		const n = 3 * fetchplan.MaxRemote
 		r := newRig(t, Limits{})
 		defer r.stop()
 		r.node.create(t, "known", n)

@@ -74,7 +74,8 @@ func (f *fetching) redirect(c *call, p *pull, t control.Topic, rack string) bool
 // inBucketOnly reports whether the next read of p needs a request to the object store.
 func (p *pull) inBucketOnly() bool {
 	if log, ok := p.log.(*relay.Log); ok {
-		return log.InBucketOnly(p.at)
+		byLeader := p.view.LogStart <= p.at && p.at < p.view.LocalLogStart // a leader in this rack reads it for us
+		return byLeader || log.InBucketOnly(p.at)
 	}
 	return p.view.InBucketOnly(p.at)
 }

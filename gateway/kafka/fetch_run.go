@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/fetchplan"
 	"github.com/strandline-io/strandline/gateway/internal/relay"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -31,9 +32,13 @@ type pull struct {
 	diverging *partition.EpochEnd
 	beyond    *partition.Beyond // set only for a follower
 	follower  *tiers.NodeID     // the replica that the consumer should fetch from instead
-	cold      coldState
-	promised  int  // response bytes reserved for its read from the bucket
-	first     bool // that read may exceed the reservation by one batch
+
+	rank      int64 // in the connection's line
+	due       bool  // a read may find more records
+	checked   bool  // a read has finished, so the request is known to be valid
+	running   bool  // a read from the bucket is in progress
+	oversized bool  // the next batch exceeded the last grant
+	hadTurn   bool  // see fetchplan.Grant.Turn
 
 	pointed             bool // leader and leaderEpoch are set
 	leader, leaderEpoch int32
@@ -41,16 +46,6 @@ type pull struct {
 
 // aborted is an aborted transaction that a read_committed consumer must skip.
 type aborted struct{ producer, first int64 }
-
-// coldState is the progress of a partition's read from the bucket.
-type coldState int8
-
-const (
-	coldNone   coldState = iota
-	coldQueued           // waiting for one of the maxColds read slots
-	coldRunning
-	coldOver // finished without records
-)
 
 // watermarks returns the log offsets that the response reports.
 func (p *pull) watermarks() (high, start tiers.Offset) {
@@ -65,12 +60,14 @@ func (p *pull) finished() bool { return p.code != codeNone || p.diverging != nil
 
 // fetching is a Fetch in progress. The handler goroutine owns it.
 //
-// Local partitions are read in order. Remote reads run concurrently, so a slow bucket does not
-// delay other partitions. If the response is sent without them, their data still reaches the cache
-// for the next fetch.
+// Local partitions are read in turn, and remote ones concurrently. Package fetchplan divides the response
+// among them.
 type fetching struct {
 	srv      *Server
-	pulls    []*pull
+	gone     context.Context // ends when the client disconnects
+	turns    *fetchTurns
+	pulls    []*pull // in the order of the request
+	order    []*pull // in the order of their turns
 	iso      partition.Isolation
 	version  int16
 	hideTail bool // see failsOnEmptyBatches
@@ -84,26 +81,27 @@ type fetching struct {
 	slow     bool // the consumer is slow, or its rate is unknown
 	size     int
 	ready    bool // respond now: a partition has an error, or more records than were read
+	expired  bool // the deadline has passed
 	buffers  []buffer
 	reserved int64
 
-	colds    int  // running reads from the bucket
-	promised int  // response bytes reserved for those reads
-	first    bool // one of those reads may return a batch above the limits
-	coldDone chan coldRead
-	left     chan struct{} // closed when the fetch stops waiting for those reads
-	coldCtx  context.Context
-	hotCtx   context.Context
+	colds        int  // running reads from the bucket
+	promised     int  // response bytes reserved for those reads
+	first        bool // one of those reads may return a batch above the limits
+	coldDone     chan coldRead
+	left         chan struct{} // closed when the fetch stops waiting for those reads
+	wasted       bool          // see fetchplan.Fetch
+	patientUntil time.Time     // zero before the first of those reads
+
+	memoryCtx context.Context // limits a wait for memory
+	hotCtx    context.Context
 }
 
 const (
-	// maxColds is how many partitions one fetch reads from the bucket at once.
-	maxColds = 4
-	// coldGrace is how long a fetch that has enough data still waits for remote reads, so that
-	// partitions already in the chunk cache are included.
-	coldGrace = 20 * time.Millisecond
-	// coldLeast is the minimum time allowed for a read from the bucket.
-	coldLeast = 10 * time.Millisecond
+	// minMemoryWait is the minimum time that a local read may wait for memory.
+	minMemoryWait = 10 * time.Millisecond
+	// maxAwaitedBytes limits a read that has to wait for memory.
+	maxAwaitedBytes = 1 << 20
 	// hotExtra is the additional time allowed for a read from local disk.
 	hotExtra = time.Second
 )
@@ -113,6 +111,7 @@ func (s *Server) newFetching(c *call, req *kmsg.FetchRequest, parts []wanted) *f
 		srv: s, iso: partition.Isolation(req.IsolationLevel), version: req.Version, hideTail: failsOnEmptyBatches(req),
 		maxBytes: min(max(int(req.MaxBytes), 0), s.lim.FetchMaxBytes, c.conn.pace.most()), slow: c.conn.pace.slow(),
 		deadline: c.arrived.Add(s.fetchWait(req.MaxWaitMillis)),
+		gone:     c.gone, turns: &c.conn.turns,
 		coldDone: make(chan coldRead), left: make(chan struct{}),
 		ready: len(parts) == 0, // for example, a request that only closes its session
 	}
@@ -141,18 +140,20 @@ func (f *fetching) run(c *call) {
 		f.relayed.Start(c.gone, f.deadline)
 		defer f.relayed.Close()
 	}
-	var cancel, cancelCold context.CancelFunc
-	until := f.coldDeadline()
-	f.hotCtx, cancel = context.WithDeadline(c.gone, until.Add(hotExtra))
+	var cancel, cancelMemory context.CancelFunc
+	wait := max(time.Until(f.deadline), minMemoryWait)
+	f.hotCtx, cancel = context.WithTimeout(c.gone, wait+hotExtra)
 	defer cancel()
-	f.coldCtx, cancelCold = context.WithDeadline(f.hotCtx, until)
-	defer cancelCold()
-	defer close(f.left)
+	f.memoryCtx, cancelMemory = context.WithTimeout(f.hotCtx, wait)
+	defer cancelMemory()
+	f.lineUp()
+	defer f.endTurns()
 	f.sweep()
 	f.prefetch()
 	c.usage.stopClock()
-	if !f.enough() && time.Now().Before(f.deadline) || f.colds > 0 {
-		f.wait(c.gone)
+	f.expired = !time.Now().Before(f.deadline)
+	if !f.responseDue() || f.colds > 0 {
+		f.wait()
 	}
 	f.addTails()
 	f.addStandIns()
@@ -171,80 +172,48 @@ func (f *fetching) addTails() {
 	}
 }
 
-func (f *fetching) coldDeadline() time.Time {
-	if least := time.Now().Add(coldLeast); f.deadline.Before(least) {
-		return least
-	}
-	return f.deadline
-}
-
 // wait repeatedly sleeps until a partition changes, and then reads it. It subscribes before
 // reading, so that no change is missed.
-func (f *fetching) wait(gone context.Context) {
+func (f *fetching) wait() {
 	news := make(chan struct{}, 1)
 	for _, p := range f.pulls {
 		if p.log != nil {
 			defer p.log.Subscribe(news)()
 		}
 	}
-	f.sweep()
 	timer := time.NewTimer(time.Until(f.deadline))
 	defer timer.Stop()
-	for !f.enough() {
+	for {
+		now := time.Now() // before the sweep, so that no partition still yields when the fetch ends
+		f.sweep()
+		switch {
+		case f.colds > 0 && now.Before(f.patientUntil):
+			timer.Reset(time.Until(f.patientUntil))
+		case f.responseDue():
+			return
+		default:
+			timer.Reset(time.Until(f.deadline))
+		}
 		select {
 		case <-news:
-			f.sweep()
-		case r := <-f.coldDone:
-			if f.warmed(r); !f.enough() {
-				f.sweep() // the partition may have changed during the read
-			}
 		case <-timer.C:
-			f.lastColds(gone)
-			return
+		case r := <-f.coldDone:
+			f.warmed(r)
+		case r := <-f.turns.done:
+			f.endLate(r)
 		case <-f.srv.clients.draining.Done():
 			return
-		case <-gone.Done():
+		case <-f.gone.Done():
 			return
 		}
-	}
-	f.lastColds(gone)
-}
-
-// enough reports whether the response should go out now.
-func (f *fetching) enough() bool {
-	return f.ready || f.size > 0 && f.size >= f.minBytes || f.minBytes <= 0 && f.colds == 0
-}
-
-// sweep reads every partition that may have something new.
-func (f *fetching) sweep() {
-	for _, p := range f.pulls {
-		if p.finished() || p.cold == coldRunning || p.cold == coldQueued {
-			continue
-		}
-		v := p.log.View()
-		if p.view == v {
-			continue
-		}
-		first := p.view == nil
-		f.otherHistory(p, v)
-		p.view = v
-		if p.inBucketOnly() {
-			f.goCold(p)
-			continue
-		}
-		f.readHot(p, first)
+		f.expired = !time.Now().Before(f.deadline)
 	}
 }
 
-// budget returns how many bytes may still be read from a partition, and whether one batch may
-// exceed that. The first batch of a response may, or a consumer could be stuck before it (KIP-74).
-// Reservations of reads from the bucket count as used, so that all reads together stay within the
-// limit.
-func (f *fetching) budget(p *pull) (n int, minOne bool) {
-	if f.quota.withheld {
-		return 0, false
-	}
-	return max(min(p.want.maxBytes-p.size, f.maxBytes-f.size-f.promised), 0), f.size == 0
+// responseDue reports whether the response should go out once the fetch is no longer patient.
+func (f *fetching) responseDue() bool {
+	reading := f.colds > 0 || f.quota.needsBucket && len(f.turns.late) > 0
+	return f.expired || f.ready || f.size > 0 && f.size >= f.minBytes || f.minBytes <= 0 && !reading
 }
 
 // fitting returns the whole batches of records that fit in the response. Another tier may have
@@ -275,22 +244,18 @@ func batchSize(records []byte) int {
 
 // readHot reads a partition from local disk. If the response is full, it still reads once to detect
 // errors.
-func (f *fetching) readHot(p *pull, first bool) {
-	n, minOne := f.budget(p)
-	if p.view.LogStart <= p.at && p.at < p.view.LocalLogStart { // a leader in this rack reads the bucket for it
-		n, minOne = f.coldBudget(p)
-	}
-	if n == 0 && !minOne && !first {
+func (f *fetching) readHot(p *pull, g fetchplan.Grant) {
+	p.due = false
+	if g.Bytes == 0 && !g.First && p.checked {
 		return
 	}
-	if n > 0 {
-		n = f.reserve(n)
-		if n == 0 {
+	if g.Bytes > 0 {
+		if g.Bytes = f.reserve(g.Bytes); g.Bytes == 0 {
+			p.due = f.colds > 0 // a remote read may release memory
 			return
 		}
 	}
-	r := f.read(f.hotCtx, p, n, minOne)
-	f.bring(p, r)
+	f.bring(p, g, f.read(f.hotCtx, p.log, f.request(p, g)))
 }
 
 // readOutcome is the result of reading one partition.
@@ -301,22 +266,27 @@ type readOutcome struct {
 	reserved int64
 }
 
-// read reads from the partition. It may be called on another goroutine.
-func (f *fetching) read(ctx context.Context, p *pull, n int, minOne bool) readOutcome {
-	out := readOutcome{reserved: int64(n)}
+// request returns the next read of a partition.
+func (f *fetching) request(p *pull, g fetchplan.Grant) partition.ReadRequest {
 	req := partition.ReadRequest{
-		From: p.at, CurrentEpoch: p.want.current, FetchedEpoch: p.want.fetched, MaxBytes: n, MinOne: minOne, Isolation: f.iso,
-		HideEmptyTail: f.hideTail,
-		Alloc: func(n int) []byte {
-			b := f.srv.buffers.get(n)
-			out.buffers = append(out.buffers, b)
-			return b.bytes()
-		},
+		From: p.at, CurrentEpoch: p.want.current, FetchedEpoch: p.want.fetched, MaxBytes: g.Bytes, MinOne: g.First,
+		Isolation: f.iso, HideEmptyTail: f.hideTail,
 	}
 	if p.size > 0 {
 		req.FetchedEpoch = tiers.NoEpoch // the epoch applied only to the initial fetch offset
 	}
-	out.res, out.err = p.log.Read(ctx, req)
+	return req
+}
+
+// read performs a request whose bytes are reserved. It may be called on another goroutine.
+func (f *fetching) read(ctx context.Context, log fetchedLog, req partition.ReadRequest) readOutcome {
+	out := readOutcome{reserved: int64(req.MaxBytes)}
+	req.Alloc = func(n int) []byte {
+		b := f.srv.buffers.get(n)
+		out.buffers = append(out.buffers, b)
+		return b.bytes()
+	}
+	out.res, out.err = log.Read(ctx, req)
 	out.reserved = f.reconcile(out.reserved, out.buffers)
 	return out
 }
@@ -339,10 +309,11 @@ func (f *fetching) reconcile(reserved int64, bs []buffer) int64 {
 }
 
 // bring adds what was read to the response.
-func (f *fetching) bring(p *pull, r readOutcome) {
+func (f *fetching) bring(p *pull, g fetchplan.Grant, r readOutcome) {
+	p.checked, p.due = true, false
 	f.buffers = append(f.buffers, r.buffers...)
 	f.reserved += r.reserved
-	if r.res.Remote || p.at < p.view.LocalLogStart { // the leader of a relayed partition may have read the bucket
+	if r.res.Remote {
 		f.quota.bucketRead += len(r.res.Records)
 	}
 	if r.res.View != nil {
@@ -360,15 +331,22 @@ func (f *fetching) bring(p *pull, r readOutcome) {
 	for _, t := range r.res.Aborted {
 		p.abort(aborted{t.ProducerID, int64(t.First)})
 	}
-	if p.tail = nil; p.size == 0 && !batch.HasRecordFrom(r.res.Records, p.at) {
+	p.oversized = len(r.res.Records) == 0 && !g.First && p.at < f.readable(p)
+	p.due = p.oversized // it may still become the first
+	p.tail = nil
+	if p.size == 0 && !batch.HasRecordFrom(r.res.Records, p.at) {
 		p.tail = r.res.Records
 		return
+	}
+	if g.First && f.size > 0 && f.size+batchSize(r.res.Records) > f.maxBytes {
+		f.displace()
 	}
 	records := f.fitting(r.res.Records)
 	if n := len(records); n > 0 {
 		p.records = append(p.records, records)
 		p.size += n
 		f.size += n
+		p.hadTurn = p.hadTurn || g.Turn
 		p.at = nextAfter(records, p.at)
 		f.ready = f.ready || p.at < f.readable(p)
 	}
@@ -391,9 +369,14 @@ func (f *fetching) otherHistory(p *pull, v *partition.View) bool {
 	if p.view == nil || p.view.History == v.History && p.view.Epoch == v.Epoch {
 		return false
 	}
+	f.discard(p)
+	return true
+}
+
+// discard removes a partition's records from the response.
+func (f *fetching) discard(p *pull) {
 	f.size -= p.size
 	p.records, p.tail, p.size, p.aborted, p.at = nil, nil, 0, nil, p.want.offset
-	return true
 }
 
 // fail completes a partition with an error, unless it already has records. Those are sent now, and
@@ -468,8 +451,8 @@ func (f *fetching) reserve(n int) int {
 	if f.reserved > 0 || f.colds > 0 {
 		return 0
 	}
-	n = min(n, 1<<20)
-	if f.srv.responses.take(f.coldCtx, int64(n), f.slow) != nil {
+	n = min(n, maxAwaitedBytes)
+	if f.srv.responses.take(f.memoryCtx, int64(n), f.slow) != nil {
 		return 0
 	}
 	return n

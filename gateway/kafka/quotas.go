@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"errors"
-	"math"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/quota"
@@ -51,11 +50,9 @@ func (u *usage) throttle(delay time.Duration) {
 	}
 }
 
-// charge records an amount, and reports whether it exceeded the quota.
-func (u *usage) charge(kind quota.Kind, amount float64) bool {
-	delay := u.quotas.Charge(u.client, kind, amount)
-	u.throttle(delay)
-	return delay > 0
+// charge records an amount.
+func (u *usage) charge(kind quota.Kind, amount float64) {
+	u.throttle(u.quotas.Charge(u.client, kind, amount))
 }
 
 // stopClock excludes the rest of the request from its request time.
@@ -146,58 +143,4 @@ func (c *call) admitMutation(partitions int, strictSince int16) (code int16, msg
 		return codeThrottled, detail(errMutationQuota)
 	}
 	return codeNone, nil
-}
-
-// fetchQuota is the part of a fetch that applies the quotas for reading.
-//
-// A fetch is charged after it has been read. A client in debt gets no records, so reconnecting gains
-// nothing. A connection that has just waited out a throttle time is served even in debt: otherwise the
-// fastest of the consumers that share a quota would starve the others.
-type fetchQuota struct {
-	withheld    bool // the fetch returns no records
-	bucketBytes int  // most bytes to read from the bucket
-	bucketRead  int
-	needsBucket bool
-}
-
-// applyQuotas limits the size of a fetch.
-func (f *fetching) applyQuotas(c *call) {
-	u := &c.usage
-	f.quota.bucketBytes = math.MaxInt
-	if u.quotas == nil {
-		return
-	}
-	f.maxBytes = min(f.maxBytes, u.quotas.ReadSize(u.client, quota.Fetch))
-	f.minBytes = min(f.minBytes, f.maxBytes)
-	f.quota.bucketBytes = u.quotas.ReadSize(u.client, quota.BucketRead)
-	if c.conn.fetchThrottled {
-		return
-	}
-	if u.quotas.Debt(u.client, quota.BucketRead) > 0 {
-		f.quota.bucketBytes = 0
-	}
-	if u.quotas.Debt(u.client, quota.Fetch) > 0 {
-		f.quota.withheld, f.ready = true, true
-	}
-}
-
-// coldBudget is budget for a read from the bucket.
-func (f *fetching) coldBudget(p *pull) (n int, minOne bool) {
-	f.quota.needsBucket = true
-	if f.quota.bucketBytes == 0 {
-		f.ready = true
-		return 0, false
-	}
-	n, minOne = f.budget(p)
-	return max(min(n, f.quota.bucketBytes-f.quota.bucketRead-f.promised), 0), minOne
-}
-
-// chargeQuotas charges for the records. A consumer at the log end is not delayed by the bucket reads of
-// others that share its quota.
-func (f *fetching) chargeQuotas(c *call) {
-	throttled := c.usage.charge(quota.Fetch, float64(f.size))
-	if f.quota.needsBucket || f.quota.bucketRead > 0 {
-		throttled = c.usage.charge(quota.BucketRead, float64(f.quota.bucketRead)) || throttled
-	}
-	c.conn.fetchThrottled = throttled
 }

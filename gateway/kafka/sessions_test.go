@@ -156,7 +156,7 @@ func TestFetchSessionBusyPartitionsGoLast(t *testing.T) {
 			}
 		}
 	}
-	if want := "[0 1 2 0 1 2]"; fmt.Sprint(got) != want {
+	if want := "[1 2 0 1 2 0]"; fmt.Sprint(got) != want { // the full fetch was the turn of partition 0
 		t.Errorf("partitions with records: %v, want %s", got, want)
 	}
 }

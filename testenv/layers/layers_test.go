@@ -171,7 +171,8 @@ var arrows = map[string]string{
 		"gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition " +
 		"tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control " +
 		"gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human " +
-		"gateway/internal/quota gateway/internal/oauth",
+		"gateway/internal/quota gateway/internal/oauth gateway/internal/fetchplan",
+	"gateway/internal/fetchplan": "",
 	"gateway/admin": "gateway/internal/suspension " +
 		"gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +
 		"gateway/internal/registry gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
