@@ -121,7 +121,7 @@ fuzz:
 bench: s3srv
 	$(GO) test -run '^$$' -bench . -benchmem $(PKGS)
 
-# Compares throughput with Apache Kafka, and rewrites the tables and chart. Needs Java 17, Maven, minio and an idle machine.
+# Compares throughput with Apache Kafka, and rewrites the tables and chart. Needs Java 17, Maven and an idle machine.
 bench-peers:
 	testenv/clients/install java tiered
 	STRANDLINE_TEST_COMPAT=docs/reference/benchmarks.md $(GO) test -v -run '^$$' -bench Peers -benchtime 1x -timeout 30m ./testenv/clients/compat

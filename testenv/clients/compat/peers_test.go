@@ -43,11 +43,10 @@ func workloads() []workload {
 	}
 }
 
-// peerRow holds records per second for Kafka, ack=os and ack=fsync.
+// peerRow holds thousand records per second for Kafka, ack=os and ack=fsync.
 type peerRow struct {
-	label    string
-	rates    [3][]float64
-	uploaded []float64 // MiB that the node uploaded during each run with ack=fsync
+	label string
+	rates [3]sample
 }
 
 func middle(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
@@ -63,34 +62,25 @@ func check(b *testing.B, err error) {
 // Markdown page, it replaces the table there and writes the chart beside it.
 func BenchmarkPeers(b *testing.B) {
 	kafka, ours := startBoth(b, "dir:"+b.TempDir())
+	all := []contender{kafka, ours, ours.with("strandline.ack=fsync")}
 	var rows []peerRow
 	for k, w := range workloads() {
-		own := make([]peerRow, len(w.steps))
-		for round := range 1 + rounds { // the first warms up
-			for i, c := range []contender{kafka, ours, ours.with("strandline.ack=fsync")} {
-				for step, r := range c.run(b, w, fmt.Sprintf("strandline-bench-%d-%d-%d", k, round, i)) {
-					if own[step].label = w.steps[step][0]; round > 0 {
-						own[step].rates[i] = append(own[step].rates[i], r.rate)
-					}
-					if round > 0 && i == 2 {
-						own[step].uploaded = append(own[step].uploaded, r.uploaded)
-					}
-				}
-			}
+		seen := inTurns(b, fmt.Sprint(k), all, rounds, func(c contender, topic string) []float64 {
+			return c.run(b, w, topic)
+		})
+		for i, step := range w.steps {
+			rows = append(rows, peerRow{step[0], [3]sample{seen[0][i], seen[1][i], seen[2][i]}})
 		}
-		rows = append(rows, own...)
 	}
-	if middle(rows[0].uploaded) == 0 && !testing.Short() {
-		b.Error("the node uploaded nothing during the first workload")
+	if ours.uploaded(b) == 0 && !testing.Short() {
+		b.Error("the node uploaded nothing")
 	}
-	table := peersMethod + "| Thousand records/s | " + kafka.name +
-		" | `ack=os` | Ratio | `ack=fsync` (default) | Ratio | MiB uploaded |\n|---|---|---|---|---|---|---|\n"
+	table := "| Thousand records/s | " + kafka.name + " | `ack=os` | `ack=fsync` (default) |\n|---|---|---|---|\n"
 	for _, r := range rows {
-		theirs, cached, durable := middle(r.rates[0])/1000, middle(r.rates[1])/1000, middle(r.rates[2])/1000
-		table += fmt.Sprintf("| %s | %.1f | %.1f | %.2f | %.1f | %.2f | %.0f |\n",
-			r.label, theirs, cached, cached/theirs, durable, durable/theirs, middle(r.uploaded))
+		table += fmt.Sprintf("| %s | %v | %v | %v |\n", r.label, r.rates[0], r.rates[1], r.rates[2])
 	}
-	table += fmt.Sprintf("\nA loop that appends 1 MiB and calls `fdatasync` reaches %.0f thousand KiB/s on this disk.\n", middle([]float64{diskRate(b), diskRate(b), diskRate(b)})/1000)
+	table += fmt.Sprintf("\nA loop that appends 1 MiB and calls `fdatasync` reaches %.0f thousand KiB/s on this disk.\n",
+		middle([]float64{diskRate(b), diskRate(b), diskRate(b)})/1000)
 	if dir := publish(b, "bench-peers", table); dir != "" {
 		check(b, os.WriteFile(filepath.Join(dir, "peers.svg"), chart(rows, kafka.name), 0o600))
 	}
@@ -112,20 +102,9 @@ func publish(b *testing.B, section, table string) (dir string) {
 	return filepath.Dir(page)
 }
 
-const peersMethod = `Strandline runs with tiering on, and uploads segments of 32 MiB to a directory bucket on the same disk during the runs.
-Kafka has no remote tier. The last column shows the uploads that finished during a run with ` + "`ack=fsync`" + `.
-
-`
-
-// stepResult is the records per second of a step, and the MiB that were uploaded meanwhile.
-type stepResult struct{ rate, uploaded float64 }
-
 // uploaded returns the MiB that a node has uploaded so far.
 func (c contender) uploaded(b *testing.B) float64 {
 	b.Helper()
-	if c.admin == "" {
-		return 0
-	}
 	page, err := client.New(c.admin, nil).Metrics(b.Context())
 	check(b, err)
 	bytes, err := strconv.ParseFloat(regexp.MustCompile(`(?m)^strandline_copy_bytes_total (\S+)$`).FindStringSubmatch(page)[1], 64)
@@ -133,7 +112,7 @@ func (c contender) uploaded(b *testing.B) float64 {
 	return bytes / (1 << 20)
 }
 
-func (c contender) run(b *testing.B, w workload, topic string) (results []stepResult) {
+func (c contender) run(b *testing.B, w workload, topic string) (results []float64) {
 	b.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1))
 	check(b, err)
@@ -152,9 +131,8 @@ func (c contender) run(b *testing.B, w workload, topic string) (results []stepRe
 	}
 	syscall.Sync() // the previous broker's unwritten data must not slow this one
 	for _, step := range w.steps {
-		before := c.uploaded(b)
 		rate := c.rate(b, append(strings.Fields(step[1]), "--topic", topic), fmt.Sprint(scaled(w.records)))
-		results = append(results, stepResult{rate, c.uploaded(b) - before})
+		results = append(results, rate/1000)
 	}
 	_, err = kadm.NewClient(cl).DeleteTopic(b.Context(), topic)
 	check(b, err)

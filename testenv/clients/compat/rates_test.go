@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -28,62 +27,26 @@ func (c contender) configs() map[string]*string {
 	return configs
 }
 
-// rate is what a contender did, each figure the median of the rounds.
-type rate struct {
-	contender
-	Produce, Consume       float64 // MiB/s
-	ProduceCPU, ConsumeCPU float64 // seconds of the broker's per GiB
-	P50, P99               float64 // ms, of records at a fixed rate
-}
-
 const (
 	rounds     = 3
 	bulk       = 200_000 // records of 1 KiB
 	steadyRate = 2000    // records per second
 )
 
-// measure has `strandline bench` put the same load on all of them, in turns.
-func measure(t testing.TB, path string, all []contender) []rate {
-	t.Helper()
-	seen := make([][]rate, len(all))
-	for round := range rounds + 1 {
-		for i, c := range all {
-			r := c.once(t, path)
-			if round > 0 { // the first one warms up
-				seen[i] = append(seen[i], r)
-			}
-		}
-	}
-	out := make([]rate, len(all))
-	for i, c := range all {
-		out[i] = rate{
-			c, median(seen[i], func(r rate) float64 { return r.Produce }), median(seen[i], func(r rate) float64 { return r.Consume }),
-			median(seen[i], func(r rate) float64 { return r.ProduceCPU }), median(seen[i], func(r rate) float64 { return r.ConsumeCPU }),
-			median(seen[i], func(r rate) float64 { return r.P50 }), median(seen[i], func(r rate) float64 { return r.P99 }),
-		}
-	}
-	return out
-}
-
-func median(rs []rate, of func(rate) float64) float64 {
-	var all []float64
-	for _, r := range rs {
-		all = append(all, of(r))
-	}
-	slices.Sort(all)
-	return all[len(all)/2]
-}
-
-func (c contender) once(t testing.TB, path string) (r rate) {
+// once returns the MiB/s and the CPU seconds per GiB of producing and of consuming, and then the p50 and
+// p99 of a steady producer in ms.
+func (c contender) once(t testing.TB, path string) []float64 {
 	t.Helper()
 	create := []string{"--create"}
 	if c.setting != "" {
 		create = append(create, "--set", c.setting)
 	}
-	r.Produce, r.ProduceCPU, _, _ = c.bench(t, path, append([]string{"produce", "--records", fmt.Sprint(scaled(bulk))}, create...)...)
-	r.Consume, r.ConsumeCPU, _, _ = c.bench(t, path, "consume", "--cleanup")
-	_, _, r.P50, r.P99 = c.bench(t, path, append([]string{"produce", "--rate", fmt.Sprint(steadyRate), "--duration", fmt.Sprint(scaled(3000), "ms"), "--cleanup"}, create...)...)
-	return r
+	produce := append([]string{"produce"}, create...)
+	in, inCPU, _, _ := c.bench(t, path, append(produce, "--records", fmt.Sprint(scaled(bulk)))...)
+	out, outCPU, _, _ := c.bench(t, path, "consume", "--cleanup")
+	steady := []string{"--rate", fmt.Sprint(steadyRate), "--duration", fmt.Sprint(scaled(3000), "ms"), "--cleanup"}
+	_, _, p50, p99 := c.bench(t, path, append(produce, steady...)...)
+	return []float64{in, inCPU, out, outCPU, p50, p99}
 }
 
 // bench runs the tool and counts the broker's processor time meanwhile.

@@ -23,6 +23,7 @@ import (
 const (
 	tieredRecords    = 1 << 20 // of 1 KiB
 	tieredPartitions = 4
+	tieredRounds     = 5
 	tieredSegment    = 32 << 20
 )
 
@@ -42,10 +43,6 @@ log.initial.task.delay.ms=1000
 log.retention.check.interval.ms=1000
 `
 
-const tieredMethod = "Each round writes 1 GiB of 1 KiB records to four partitions with segments of 32 MiB, " +
-	"and rolls the last segments.\nKafka uses its `LocalTieredStorage`. All remote tiers are in `%s`, " +
-	"off the data disk. CPU is that of the broker alone.\n\n"
-
 // tieredRows are the labels of what tieredSide.round returns.
 var tieredRows = [...]string{
 	"Produce, thousand records/s", "Seconds until everything is uploaded", "CPU seconds until then",
@@ -62,34 +59,42 @@ type tieredSide struct {
 // BenchmarkPeersTiered compares tiering with Apache Kafka's own, in turns.
 func BenchmarkPeersTiered(b *testing.B) {
 	requireJava(b)
-	parent := cmp.Or(os.Getenv("STRANDLINE_TEST_REMOTE_DIR"), "/dev/shm")
-	sides := startTiered(b, parent)
-	results, counted := make([][len(tieredRows)][]float64, len(sides)), rounds
-	if testing.Short() {
-		counted = 1
-	}
-	for round := range 1 + counted { // the first warms up
-		for i, side := range sides {
-			for row, value := range side.round(b, fmt.Sprintf("strandline-bench-%d-%d", round, i)) {
-				if round > 0 {
-					results[i][row] = append(results[i][row], value)
-				}
-			}
-		}
-	}
-	table := fmt.Sprintf(tieredMethod, parent) + "| | " + sides[0].name + ", tiered" +
-		" | `ack=fsync` (default) | Ratio | `ack=os` | Ratio | `ack=fsync` on MinIO |\n|---|---|---|---|---|---|---|\n"
+	remote := remoteDir(b)
+	check(b, os.Mkdir(remote+"/kafka", 0o700))
+	ours := serveTiered(b, "dir:"+remote+"/strandline")
+	properties := strings.Replace(tieredProperties, "REMOTE", remote+"/kafka", 1)
+	addr, pid, version := apacheNode(b, 1, free(b), properties, "tiered")
+	kafka := contender{name: "Apache Kafka " + version, addr: addr, pid: pid}
+	seen := inTurns(b, "tiered", []contender{kafka, ours}, tieredRounds, func(c contender, topic string) []float64 {
+		return tieredSide{c, remote}.round(b, topic)
+	})
+	table := "| | " + kafka.name + " | Strandline | Ratio |\n|---|---|---|---|\n"
 	for row, label := range tieredRows {
-		of := func(side int) float64 { return middle(results[side][row]) }
-		table += fmt.Sprintf("| %s | %.1f | %.1f | %.2f | %.1f | %.2f | %.1f |\n",
-			label, of(0), of(1), of(1)/of(0), of(2), of(2)/of(0), of(3))
+		table += fmt.Sprintf("| %s | %v | %v | %.2f |\n", label, seen[0][row], seen[1][row], seen[1][row].over(seen[0][row]))
 	}
 	publish(b, "bench-tiered", table)
 }
 
-// startTiered returns Kafka, a node with a directory bucket in two ack modes, and a node on MinIO.
-func startTiered(b *testing.B, parent string) []tieredSide {
+// BenchmarkTieredOnMinIO runs the same workload on MinIO. It is separate because MinIO's background work
+// would slow Kafka's turns.
+func BenchmarkTieredOnMinIO(b *testing.B) {
+	requireJava(b)
+	minio := s3srv.StartProductIn(b, s3srv.MinIO, remoteDir(b))
+	bucket := minio.Bucket(b)
+	ours := serveTiered(b, bucket.URL("s3", ""),
+		"STRANDLINE_S3_ACCESS_KEY="+bucket.AccessKey, "STRANDLINE_S3_SECRET_KEY="+bucket.SecretKey)
+	seen := inTurns(b, "minio", []contender{ours}, rounds, func(c contender, topic string) []float64 {
+		return tieredSide{c, minio.Dir() + "/data/" + bucket.Name}.round(b, topic)
+	})
+	for row, label := range tieredRows {
+		b.Logf("| %s | %v |", label, seen[0][row])
+	}
+}
+
+// remoteDir returns a new directory that is not on the data disk.
+func remoteDir(b *testing.B) string {
 	b.Helper()
+	parent := cmp.Or(os.Getenv("STRANDLINE_TEST_REMOTE_DIR"), "/dev/shm")
 	var data, other syscall.Stat_t
 	check(b, cmp.Or(syscall.Stat(b.TempDir(), &data), syscall.Stat(parent, &other)))
 	if data.Dev == other.Dev {
@@ -98,31 +103,18 @@ func startTiered(b *testing.B, parent string) []tieredSide {
 	remote, err := os.MkdirTemp(parent, "strandline-tiers-") //nolint:usetesting // on another disk
 	check(b, err)
 	b.Cleanup(func() { check(b, os.RemoveAll(remote)) })
-	check(b, os.Mkdir(remote+"/kafka", 0o700))
+	return remote
+}
 
-	serve := func(name, bucket string, env ...string) contender {
-		config := fmt.Sprintf("data_dir: %q\nbucket: %q\nretention_check_interval: 1s\n", b.TempDir()+"/data", bucket)
-		node := binary.Serve(b, binary.Options{Path: binary.Build(b), Config: config, Env: env})
-		return contender{name: name, addr: node.Kafka, admin: node.Admin, pid: node.Pid()}
-	}
-	ours := serve("Strandline", "dir:"+remote+"/strandline")
-	properties := strings.Replace(tieredProperties, "REMOTE", remote+"/kafka", 1)
-	addr, pid, version := apacheNode(b, 1, free(b), properties, "tiered")
-
-	minio := s3srv.StartProductIn(b, s3srv.MinIO, remote)
-	bucket := minio.Bucket(b)
-	onMinIO := serve("Strandline on MinIO", bucket.URL("s3", ""),
-		"STRANDLINE_S3_ACCESS_KEY="+bucket.AccessKey, "STRANDLINE_S3_SECRET_KEY="+bucket.SecretKey)
-	return []tieredSide{
-		{contender{name: "Apache Kafka " + version, addr: addr, pid: pid}, remote + "/kafka"},
-		{ours, remote + "/strandline"},
-		{ours.with("strandline.ack=os"), remote + "/strandline"},
-		{onMinIO, minio.Dir() + "/data/" + bucket.Name},
-	}
+func serveTiered(b *testing.B, bucket string, env ...string) contender {
+	b.Helper()
+	config := fmt.Sprintf("data_dir: %q\nbucket: %q\nretention_check_interval: 1s\n", b.TempDir()+"/data", bucket)
+	node := binary.Serve(b, binary.Options{Path: binary.Build(b), Config: config, Env: env})
+	return contender{name: "Strandline", addr: node.Kafka, admin: node.Admin, pid: node.Pid()}
 }
 
 // round runs the workload on a new topic, and deletes it.
-func (s tieredSide) round(b *testing.B, topic string) [len(tieredRows)]float64 {
+func (s tieredSide) round(b *testing.B, topic string) []float64 {
 	b.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(s.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.DefaultProduceTopic(topic), kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1))
@@ -158,7 +150,7 @@ func (s tieredSide) round(b *testing.B, topic string) [len(tieredRows)]float64 {
 	_, err = admin.DeleteTopic(b.Context(), topic)
 	check(b, err)
 	s.await(b, "the deletion of the objects", func() bool { return bytesIn(s.remote) < int64(segment) })
-	return [...]float64{produced / 1000, uploaded.Seconds(), uploadCPU, read / 1000, readCPU, p99}
+	return []float64{produced / 1000, uploaded.Seconds(), uploadCPU, read / 1000, readCPU, p99}
 }
 
 // appendToAll appends an empty record to each partition, and returns their offsets.
@@ -232,9 +224,6 @@ func (s tieredSide) latencyBesideReads(b *testing.B, topic string) float64 {
 	args := []string{
 		"produce", "--create", "--cleanup", "--topic", topic + "-steady", "--partitions", fmt.Sprint(tieredPartitions),
 		"--rate", "5000", "--duration", fmt.Sprint(max(scaled(5000), 500), "ms"),
-	}
-	if s.setting != "" {
-		args = append(args, "--set", s.setting)
 	}
 	_, _, _, p99 := s.bench(b, path, args...)
 	return p99
