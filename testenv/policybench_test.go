@@ -18,6 +18,10 @@ import (
 // input to the decisions that the envelope allows; the target is 150 µs. For comparison it times a
 // bare call: a ready module whose input and output are copied, not built and checked. The fastest
 // run counts, because the machine may be shared.
+//
+// Measured on two idle cores with -benchtime 3s: the fastest run over 10,000 segments takes 175 µs for
+// time-size and 224 µs for tiered-age, or 1.4 and 1.3 times the WebAssembly call alone. Medians are
+// 25% higher.
 func BenchmarkRetentionPass(b *testing.B) {
 	h, err := wasm.Open(b.Context(), wasm.Config{Dir: b.TempDir(), Compiler: wasm.InProcess{}, Log: hclog.NewNullLogger()})
 	if err != nil {

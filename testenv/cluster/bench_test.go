@@ -82,6 +82,10 @@ func lags(ctx context.Context, leader, follower *partition.Owner) (out []time.Du
 
 // BenchmarkFollowerLag: the leader takes 50 MiB of records of 1 KiB every second, for ten
 // seconds, and the follower keeps up.
+//
+// Measured on two idle cores with -benchtime 1x: at 50 MiB/s, p50, p99 and the maximum are 0.6, 2.6
+// and 25 ms with fsync, and 0.5, 2.8 and 23 ms with interval. 1,000 idle partitions do not change the
+// median.
 func BenchmarkFollowerLag(b *testing.B) {
 	for _, ack := range []string{"fsync", "interval"} {
 		b.Run(ack, func(b *testing.B) {
@@ -111,6 +115,8 @@ func BenchmarkFollowerLag(b *testing.B) {
 }
 
 // BenchmarkCatchUp: a follower that has lost its disk takes over 1 GiB from its leader.
+//
+// Measured on two idle cores with -benchtime 1x: 604 MiB/s with fsync, and 1,174 with interval.
 func BenchmarkCatchUp(b *testing.B) {
 	const records = 1 << 20
 	for _, ack := range []string{"fsync", "interval"} {

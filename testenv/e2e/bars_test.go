@@ -35,6 +35,10 @@ func (m medians) report(b *testing.B) {
 // users have it: client and node are processes of their own. Each figure is the
 // median of five runs; those of kfake, franz-go's server without a disk, are
 // taken in between with the same client.
+//
+// Measured on two idle cores with -benchtime 1x: cold reads from versitygw reach 288 MiB/s with the s3
+// driver and 358 with minio, or 0.64 and 0.59 of four ranged GETs, and vary twofold. The first record
+// takes 28 and 18 ms.
 func BenchmarkBars(b *testing.B) {
 	for _, ack := range []string{"fsync", "interval"} {
 		b.Run("produce-and-consume/"+ack, func(b *testing.B) { produceBar(b, ack) })

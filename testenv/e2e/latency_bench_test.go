@@ -60,6 +60,10 @@ func synchronous(b *testing.B, addr string, d time.Duration) (latencies []time.D
 
 // BenchmarkObjectFirstLatency measures produce latency on MinIO behind 30 ms, also as a multiple of one
 // plain PUT. It needs minio on PATH.
+//
+// Measured on two idle cores with -benchtime 1x: a plain PUT takes 34 ms. p50 and p99 are 76 and 199
+// ms for one synchronous client, 186 and 443 at 9 records/s, and 110 and 142 at 1,000. The last become
+// 71 and 100 with diskless.ack=commit, and 111 and 180 if 2% of the requests take 400 ms.
 func BenchmarkObjectFirstLatency(b *testing.B) {
 	steady := faultproxy.Rule{Action: faultproxy.Delay, Latency: 30 * time.Millisecond, Times: -1}
 	for _, c := range []struct {

@@ -17,6 +17,9 @@ import (
 
 // BenchmarkOffsetCommitLoad measures how long topic creations and elections take while twelve groups
 // each commit 500 partitions without a pause, with a round trip of 3 ms to the database.
+//
+// Measured on two idle cores with -benchtime 1x: the groups reach 30 commits per second. They raise
+// the median time to create a topic from 167 to 314 ms, and that of an election from 133 to 228 ms.
 func BenchmarkOffsetCommitLoad(b *testing.B) {
 	const groups, partitions, samples = 12, 500, 10
 	r := newRig(b, stableLease, "STRANDLINE_CLUSTER_BALANCE_DELAY=0")

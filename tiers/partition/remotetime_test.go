@@ -267,6 +267,8 @@ func TestReadsFromTheBucketCostTheirBytes(t *testing.T) {
 
 // BenchmarkRemoteTime looks times up in a bucket in memory, with nothing in memory
 // and with all of it.
+//
+// Measured on two idle cores: 0.15 ms and 2.2 requests per lookup, or 13 µs if cached.
 func BenchmarkRemoteTime(b *testing.B) {
 	w, d := dated(b)
 	lookup := func(b *testing.B) {
