@@ -151,7 +151,7 @@ func TestSettingsReachThePartition(t *testing.T) {
 		On: true, Total: seven, Local: seven, Delay: time.Minute, LegalHold: true, Groups: "a,b", Policy: partition.Policy{Module: digest("1"), Settings: "{}"}, Shadow: partition.Policy{Module: digest("2"), Settings: "{}"},
 		Envelope: plugins.Envelope{MinAge: 6 * time.Millisecond, MinBytes: 7, Percent: 8, Grace: 9 * time.Millisecond},
 	}
-	want.Merging = partition.Merging{On: true, Span: 5 * time.Second, Bytes: 65536, Retention: 168 * time.Hour}
+	want.Merging = partition.Merging{Span: 5 * time.Second, Bytes: 65536, Retention: seven.Age} // off: custom policy
 	if got != want {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
