@@ -305,3 +305,31 @@ func TestAgeLimitsOfADataSetShortenTheDeadline(t *testing.T) {
 		u.produce("t", 1, 0, `{"tenant":"a"}`)
 	}
 }
+
+func TestSlowClockDoesNotShortenProbation(t *testing.T) {
+	u := startUnattended(t)
+	u.create("t", readmeRules, nil)
+	want := u.settle("t", "").ProbationEnd
+	u.clock.Store(int64(-oneDay))
+	u.node = u.node.Restart()
+	u.settle("t", "")
+	u.clock.Store(0)
+	if got := u.settle("t", "").ProbationEnd; got.IsZero() || !got.Equal(want) {
+		t.Errorf("probation ends at %v, want %v", got, want)
+	}
+}
+
+func TestLostDiskRepeatsNeitherProbationNorThePercentageLimit(t *testing.T) {
+	u := startUnattended(t)
+	u.create("t", "- drop: age > duration('30d')", nil)
+	u.produce("t", 5, 0, `{}`)
+	u.clock.Add(int64(oneDay))
+	u.settle("t", "")
+	u.must(u.node.Admin().AlterConfigs(t.Context(), "t", map[string]*string{"strandline.legal.hold": new("true")}))
+	u.clock.Add(int64(30 * oneDay))
+	u.node = u.node.Rebuild()
+	u.must(u.node.Admin().AlterConfigs(t.Context(), "t", map[string]*string{"strandline.legal.hold": nil}))
+	if status := u.settle("t", ""); !status.ProbationEnd.IsZero() || len(u.read("t")) > 0 {
+		t.Errorf("%d records are left: %+v", len(u.read("t")), status)
+	}
+}

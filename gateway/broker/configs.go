@@ -78,7 +78,7 @@ func (b *Broker) alterConfigs(
 		if p := b.settings.PairOf(set); p != tried && p != b.settings.PairOf(t.Configs) {
 			return tiers.E(tiers.Conflict, op, topic, "another request changed the topic's settings concurrently: review them and try again")
 		}
-		b.settings.MarkActivation(t.Configs, set, b.o.Format.Level())
+		b.settings.MarkActivation(t.Configs, set, b.o.Format.Level(), b.o.Clock.Later(b.o.Now()))
 		before, next = t, set
 		return nil
 	}

@@ -151,7 +151,7 @@ func (b *Broker) checkCreate(r CreateTopic, placed []control.Topic, imported map
 	if err := topicconfig.KeepImport("create topic", control.Topic{Name: r.Name, Configs: imported}, configs); err != nil {
 		return control.NewTopic{}, err
 	}
-	b.settings.MarkActivation(nil, configs, b.o.Format.Level())
+	b.settings.MarkActivation(nil, configs, b.o.Format.Level(), b.o.Clock.Later(b.o.Now()))
 	b.settings.ApplyDisklessDefault(configs, b.o.Format.Level())
 	if err := b.switcher.checkObjectFirst("create topic", r.Name); err != nil && topicconfig.Diskless(configs) {
 		return control.NewTopic{}, err

@@ -140,7 +140,8 @@ func (cl *logCleaner) tick(s *state, now time.Time) {
 }
 
 func (cl *logCleaner) configure(s *state, old Config) {
-	if c := s.config.Compaction; c.Policy != old.Compaction.Policy || c.Uncompacted != old.Compaction.Uncompacted {
+	c, was := &s.config.Compaction, &old.Compaction
+	if c.Policy != was.Policy || c.Uncompacted != was.Uncompacted || c.Activated != was.Activated {
 		cl.loadSchedule(s)
 	}
 	if s.config.Merging != old.Merging || s.config.compactionDiffers(old) {
@@ -157,7 +158,7 @@ func (cl *logCleaner) probationEnd(s *state) time.Time {
 	if s.config.Compaction.Policy == (Policy{}) {
 		return time.Time{}
 	}
-	return time.UnixMilli(cl.schedule.Since).Add(s.config.Compaction.Probation)
+	return time.UnixMilli(cl.schedule.Start(s.now().UnixMilli())).Add(s.config.Compaction.Probation)
 }
 
 // compactionDiffers reports whether a pass planned under old is invalid under c.

@@ -30,15 +30,15 @@ func (cl *logCleaner) terms(s *state) cleaner.Terms {
 }
 
 // loadSchedule continues the stored schedule of the policy, or begins one. Followers do so too, so that an
-// election does not repeat the probation.
+// election does not repeat the probation even if the topic does not record its activation.
 func (cl *logCleaner) loadSchedule(s *state) {
 	c, p, now := s.config.Compaction, s.config.Compaction.Policy, s.now().UnixMilli()
-	policy := xxhash.Sum64(fmt.Appendf(nil, "%t %q", c.Uncompacted,
+	policy := xxhash.Sum64(fmt.Appendf(nil, "%t %d %q", c.Uncompacted, c.Activated,
 		[]string{p.Module, p.Settings, p.DataSet, p.Format, p.Rules}))
 	cl.schedule = cleaner.Schedule{}
 	if s.local.PolicyCheckpoint(&cl.schedule) != nil || cl.schedule.Policy != policy || cl.schedule.Since > now {
 		_, latest := s.timeBounds(s.now())
-		cl.schedule.Begin(policy, now, latest.UnixMilli())
+		cl.schedule.Begin(policy, now, cmp.Or(c.Activated, latest.UnixMilli()))
 		cl.saveSchedule(s)
 	}
 }

@@ -42,6 +42,8 @@ type Compaction struct {
 	ShortestDeadline time.Duration
 	// SpareAged exempts from MaxDropPercent the records that reach a rule's age limit after its activation.
 	SpareAged bool
+	// Activated is when the topic got Policy, in Unix milliseconds. If it is 0, each replica uses its own time.
+	Activated int64
 }
 
 // CleanerLimits are the node's settings for the log cleaner. Zero fields take Kafka's defaults.

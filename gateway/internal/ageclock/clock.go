@@ -134,6 +134,12 @@ func (c *Clock) Earlier(now time.Time) time.Time {
 	return earlier
 }
 
+// Later returns the second result of Bounds.
+func (c *Clock) Later(now time.Time) time.Time {
+	_, later := c.Bounds(now)
+	return later
+}
+
 // Skew returns how far the node's clock is ahead of the reference.
 func (c *Clock) Skew() time.Duration {
 	if c == nil {

@@ -78,9 +78,7 @@ func (s *Table) Alter(op string, t control.Topic, ops []ConfigOp, replace bool) 
 	if mark, ok := t.Configs[control.Rewritten]; ok {
 		next[control.Rewritten] = mark
 	}
-	if mark, ok := t.Configs[spareAged]; ok && next[Rules] == t.Configs[Rules] {
-		next[spareAged] = mark
-	}
+	s.keepActivation(t.Configs, next)
 	if s.inheritsDiskless(t, ops) {
 		next[inheritedDiskless] = "true"
 	}

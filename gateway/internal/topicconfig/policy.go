@@ -116,6 +116,7 @@ func SetOf(t control.Topic) map[string]string {
 	delete(set, control.Rewritten)
 	delete(set, inheritedDiskless)
 	delete(set, spareAged)
+	delete(set, activated)
 	delete(set, ImportSource)
 	delete(set, ImportSynced)
 	return set

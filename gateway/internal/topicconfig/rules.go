@@ -18,17 +18,6 @@ const (
 	ValueFormat = "strandline.value.format"
 )
 
-// spareAged is a key of Topic.Configs that is not a setting. It marks rules that were activated with
-// format.SparedAges in force. The percentage limit may be all that holds back a mistake in older ones.
-const spareAged = Rules + ".spare.aged"
-
-// MarkActivation adds spareAged to next if the topic gets new rules. It never raises the format level.
-func (s *Table) MarkActivation(before, next map[string]string, level format.Level) {
-	if next[Rules] != "" && next[Rules] != before[Rules] && max(level, s.LevelOf(next)) >= format.SparedAges {
-		next[spareAged] = "true"
-	}
-}
-
 func ruleSettings() []TopicSetting {
 	text := TopicSetting{
 		Name: Rules, Type: TypeString, Valid: "rules in YAML",
@@ -80,7 +69,7 @@ func (s *Table) resolveDeadline(config *partition.Config, set map[string]string)
 	if c.Policy == (partition.Policy{}) {
 		return
 	}
-	c.Deadline = c.PolicyInterval
+	c.Deadline, c.Activated = c.PolicyInterval, activationOf(*c, set)
 	facts, shortest := s.rules.facts(c.Policy.Rules), cmp.Or(config.UploadAge, defaultUploadAge)
 	if facts.computesAges {
 		c.ShortestDeadline = shortest

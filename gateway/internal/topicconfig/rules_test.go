@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
@@ -160,7 +161,7 @@ func TestOnlyRulesActivatedAtLevel4SpareAgedRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		table.MarkActivation(topic.Configs, next, step.level)
+		table.MarkActivation(topic.Configs, next, step.level, time.Now())
 		topic.Configs = next
 		if table.Config(next).Compaction.SpareAged != step.want || (next[spareAged] != "") != step.want ||
 			SetOf(topic)[spareAged] != "" {

@@ -19,7 +19,7 @@ import (
 // The exported fields are stored (docs/internals/format/checkpoints.md). Times are milliseconds since 1970.
 type Schedule struct {
 	Policy   uint64              `json:"policy"`  // a hash of the policy to which the other fields refer
-	Since    int64               `json:"since"`   // when this replica first had the policy
+	Since    int64               `json:"since"`   // when probation began; see Start
 	Applied  int64               `json:"applied"` // every change that was due by then has been made; 0: unknown
 	LastPass int64               `json:"last_pass"`
 	Examined map[uint64]Examined `json:"examined,omitempty"` // replaced as a whole, because a pass shares it
@@ -70,12 +70,21 @@ type Deadline struct {
 	Delay        string // what holds up the pass or its changes
 }
 
-// Begin starts the schedule of a policy, or starts it again. latest is the later of the node's and the store's time.
-func (s *Schedule) Begin(policy uint64, now, latest int64) {
+// Begin starts the schedule of a policy, or starts it again. activated can be after now if a clock is wrong.
+func (s *Schedule) Begin(policy uint64, now, activated int64) {
 	if s.Policy == policy {
-		latest = max(latest, s.Activated)
+		activated = max(activated, s.Activated)
 	}
-	*s = Schedule{Policy: policy, Since: now, Activated: latest}
+	*s = Schedule{Policy: policy, Since: min(now, activated), Activated: activated}
+}
+
+// Start returns the time from which probation counts. While the clock is before the activation, one of the two is
+// wrong, and probation counts by the clock. Correcting a slow clock must not end it, so Activated then takes over.
+func (s *Schedule) Start(now int64) int64 {
+	if now < s.Activated {
+		return s.Since
+	}
+	return max(s.Since, s.Activated)
 }
 
 // correct discards what was recorded under a clock that was ahead.
@@ -117,6 +126,7 @@ func (s *Schedule) nextGoal(t Terms) int64 {
 // Advance sets a goal if it is time for one. It returns the offset below which segments must be closed, or 0.
 func (s *Schedule) Advance(t Terms, now int64, v *view.View) tiers.Offset {
 	s.correct(now)
+	s.Since = s.Start(now)
 	if s.goal.At == 0 && now >= s.nextGoal(t) {
 		s.goal = Goal{now, v.HighWatermark}
 	}
