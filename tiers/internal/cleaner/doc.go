@@ -19,7 +19,7 @@
 //
 // # Rules
 //
-// Package partition shares the work of enforcing these rules. docs/guide/policies.md has the limits on
+// Package partition shares the work of enforcing these rules. docs/reference/policies.md has the limits on
 // policies (EC1 to EC5).
 //
 //   - CMP-K1: A record is removed if another record is the survivor of its key, or if it is a
