@@ -20,6 +20,20 @@ type trimFlags struct {
 	to, before      string
 	history         int32
 	yes, allowNewer bool
+	freeSpace       bool
+}
+
+const freeSpaceUsage = "for a full bucket: delete the objects at once and for good, " +
+	"even if the bucket cannot record the deletion first"
+
+// freedText describes the result of --free-space.
+func freedText(f client.Freed) string {
+	text := "freed " + humanBytes(f.Bytes) + " in the bucket"
+	if !f.Recorded {
+		text += "\nThe bucket has not recorded the deletion yet, and the node keeps trying. " +
+			"Until then, a rebuild would report these records as missing."
+	}
+	return text
 }
 
 func topicTrimCommand() *cobra.Command {
@@ -56,6 +70,7 @@ such as 30d, 12h or 90m.`,
 	cmd.Flags().Int32Var(&f.history, "history", 0, "number from the HISTORY column of a dry run, which each purge increments; fail if the partition was purged since (0: no check)")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "confirm the deletion")
 	cmd.Flags().BoolVar(&f.allowNewer, "allow-newer", false, "allow --to to delete records whose timestamp is at or after the --before time")
+	cmd.Flags().BoolVar(&f.freeSpace, "free-space", false, freeSpaceUsage)
 	return cmd
 }
 
@@ -119,6 +134,14 @@ func (f trimFlags) summary(plans []client.Trimmed) string {
 	switch {
 	case !f.yes:
 		return f.advice(plans)
+	case f.freeSpace:
+		var total client.Freed
+		for _, t := range plans {
+			if t.Freed != nil { // the bucket records changes in order, so the last result covers all
+				total = client.Freed{Bytes: total.Bytes + t.Freed.Bytes, Recorded: t.Freed.Recorded}
+			}
+		}
+		return freedText(total)
 	case slices.ContainsFunc(plans, func(t client.Trimmed) bool { return t.Offsets > 0 }):
 		return "deleted the records below the new log start offset"
 	}
@@ -126,7 +149,7 @@ func (f trimFlags) summary(plans []client.Trimmed) string {
 }
 
 func (f trimFlags) request() (client.Trim, error) {
-	out := client.Trim{AllowNewer: f.allowNewer, HistoryGen: f.history}
+	out := client.Trim{AllowNewer: f.allowNewer, HistoryGen: f.history, FreeSpace: f.freeSpace}
 	if f.to == "" && f.before == "" {
 		return out, usageError{errors.New("specify --to OFFSET, --to latest or --before TIME")}
 	}

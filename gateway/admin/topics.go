@@ -122,8 +122,15 @@ func (s *Server) deleteTopic(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if r.URL.Query().Get("free_space") == "true" {
+		freed, err := s.o.Broker.DeleteTopicToFreeSpace(r.Context(), t.ID)
+		if err != nil {
+			return err
+		}
+		return writeJSON(w, http.StatusOK, client.Freed(freed))
+	}
 	if err := s.o.Broker.DeleteTopic(r.Context(), t.ID); err != nil {
-		return err
+		return suggestFreeSpace(err, true)
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"net/http"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -36,17 +37,31 @@ func (s *Server) trimPartition(w http.ResponseWriter, r *http.Request) error {
 		return err
 	})
 	if err != nil {
-		return err
+		return suggestFreeSpace(err, in.Confirm && !in.FreeSpace)
+	}
+	var freed *client.Freed
+	if in.Confirm && in.FreeSpace {
+		freed = new(client.Freed(done.Freed))
 	}
 	return writeJSON(w, http.StatusOK, client.Trimmed{
 		Topic: topic, Partition: index, HistoryGen: int32(done.Gen), Done: in.Confirm, LogStart: int64(done.LogStart), Offset: int64(done.Offset),
 		Offsets: int64(done.Offset - done.LogStart), Segments: done.Segments, LocalBytes: done.LocalBytes, RemoteBytes: done.RemoteBytes,
-		Newest: done.Newest, Newer: done.Newer,
+		Newest: done.Newest, Newer: done.Newer, Freed: freed,
 	})
 }
 
+// suggestFreeSpace names the remedy if the bucket did not accept a deletion. Stores report a lack of space
+// in too many ways to tell it from an outage.
+func suggestFreeSpace(err error, applies bool) error {
+	if !applies || tiers.KindOf(err) != tiers.RemoteUnavailable {
+		return err
+	}
+	return tiers.Unlabeled(tiers.RemoteUnavailable,
+		fmt.Errorf("%w; if the bucket is full, repeat the request with --free-space (free_space in the API)", err))
+}
+
 func trimOf(in client.Trim) broker.Trim {
-	out := broker.Trim{AllowNewer: in.AllowNewer, Gen: tiers.HistoryGen(in.HistoryGen)}
+	out := broker.Trim{AllowNewer: in.AllowNewer, Gen: tiers.HistoryGen(in.HistoryGen), FreeSpace: in.FreeSpace}
 	if in.To != nil {
 		to := tiers.Offset(*in.To)
 		if *in.To == client.Latest {

@@ -82,7 +82,7 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 			}
 			return b.configs.CheckHold(op, t.Configs, t.Name)
 		},
-		func(ctx context.Context) error { return b.updates.removeRow(ctx, id) })
+		func(ctx context.Context) error { return b.updates.removeRow(ctx, b.updates.validated(), id) })
 	if err != nil && !errors.Is(err, errDone) {
 		return err
 	}
@@ -95,10 +95,10 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 	return nil
 }
 
-func (u *catalogUpdater) removeRow(ctx context.Context, id tiers.TopicID) error {
+func (u *catalogUpdater) removeRow(ctx context.Context, s control.Session, id tiers.TopicID) error {
 	err := u.host.noteRemoval(id)
 	if err == nil {
-		_, err = u.o.Store.DeleteTopic(ctx, u.validated(), id)
+		_, err = u.o.Store.DeleteTopic(ctx, s, id)
 	}
 	if err != nil {
 		if err := u.host.withdrawNote(ctx, id); err != nil {

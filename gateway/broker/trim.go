@@ -20,6 +20,8 @@ type Trim struct {
 	AllowNewer bool
 	// Gen, if not 0, must be the partition's history; otherwise the trim fails with Conflict.
 	Gen tiers.HistoryGen
+	// FreeSpace deletes the objects at once, even if the bucket cannot record the trim first.
+	FreeSpace bool
 }
 
 // Trimmed describes what a trim deletes.
@@ -32,6 +34,7 @@ type Trimmed struct {
 	RemoteBytes int64        // size of the deleted objects
 	Newest      int64        // newest deleted timestamp, or -1
 	Newer       bool         // Newest is not before Trim.Before
+	Freed       Freed        // set by a trim with FreeSpace
 }
 
 // PlanTrim returns what Trim would delete now.
@@ -63,6 +66,9 @@ func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (T
 		return out, tiers.E(tiers.InvalidRequest, "trim", o.Identity().Name.String(),
 			"nothing was deleted: the records below offset %d have timestamps up to %s, which is not before the requested cutoff %s: trim to a lower offset, or allow deleting newer records",
 			out.Offset, stamp(out.Newest), stamp(*t.Before))
+	}
+	if t.FreeSpace {
+		return b.trimToFreeSpace(ctx, o, out)
 	}
 	start, err := o.DeleteRecords(ctx, out.Offset)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 )
 
 // Remember blocks until the log start offset o is durable in the bucket, which requires every
-// change up to rev. The fence is the partition owner's.
+// change up to rev. The fence is the partition owner's. If ctx ends first, the write continues in the
+// background.
 type Remember func(ctx context.Context, f partition.Fence, o tiers.Offset, rev Rev) error
 
 // RegistryOf adapts a store for the partition owners of one session. It adds the session's node
@@ -79,4 +80,15 @@ func (r registry) RaiseLogStart(ctx context.Context, f partition.Fence, o tiers.
 		return err
 	}
 	return r.remember(ctx, f, o, rev)
+}
+
+// StoreLogStart is RaiseLogStart without the wait for the bucket.
+func (r registry) StoreLogStart(ctx context.Context, f partition.Fence, o tiers.Offset) error {
+	rev, err := r.store.RaiseLogStart(ctx, r.fence(f), o)
+	if err == nil && r.remember != nil {
+		ended, cancel := context.WithCancel(ctx)
+		cancel()
+		_ = r.remember(ended, f, o, rev) // only starts the write
+	}
+	return err
 }

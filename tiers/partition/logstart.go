@@ -14,7 +14,8 @@ import (
 //
 //	request -> advanceJob (control database and bucket) -> advanceDone (disk, View)
 //
-// The new offset is durable before it is visible, and visible before any data is deleted (R8).
+// The new offset is durable before it is visible, and visible before any data is deleted (R8). See
+// nextJob for the two cases in which the control database alone suffices.
 type logStartAdvancer struct {
 	oneJob
 	target      tiers.Offset  // has no effect at or below the log start
@@ -51,8 +52,9 @@ type unconfirmedAdvance struct {
 
 // logStartWaiter waits for the log start to reach a target.
 type logStartWaiter struct {
-	target   tiers.Offset
-	response chan<- logStartResult // has capacity 1
+	target     tiers.Offset
+	response   chan<- logStartResult // has capacity 1
+	unrecorded bool                  // see DeleteRecordsUnrecorded
 }
 
 type logStartResult struct {
@@ -66,9 +68,27 @@ type logStartResult struct {
 // visible to readers, before the call returns; data is deleted in the background. An offset above
 // the high watermark fails with OffsetOutOfRange (B2).
 func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error) {
+	return o.deleteRecords(ctx, upTo, false)
+}
+
+// DeleteRecordsUnrecorded is DeleteRecords for a full bucket: it does not wait until the bucket has the
+// new offset. A rebuild before then reports the deleted offsets as missing.
+func (o *Owner) DeleteRecordsUnrecorded(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error) {
+	start, err := o.deleteRecords(ctx, upTo, true)
+	if tiers.KindOf(err) == tiers.RemoteUnavailable { // the failure of an advance that was already running
+		return o.deleteRecords(ctx, upTo, true)
+	}
+	return start, err
+}
+
+func (o *Owner) deleteRecords(ctx context.Context, upTo tiers.Offset, unrecorded bool) (tiers.Offset, error) {
 	const op = "delete records"
 	response := make(chan logStartResult, 1)
-	if err := o.do(ctx, op, func(s *state) { s.logStart.deleteRecords(s, upTo, response) }); err != nil {
+	err := o.do(ctx, op, func(s *state) {
+		s.logStart.deleteRecords(s, upTo, response)
+		s.logStart.setUnrecorded(response, unrecorded)
+	})
+	if err != nil {
 		return tiers.NoOffset, err
 	}
 	select {
@@ -102,8 +122,15 @@ func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, response 
 	case upTo <= m.LogStart:
 		response <- logStartResult{m.LogStart, nil}
 	default:
-		la.waiters = append(la.waiters, logStartWaiter{upTo, response})
+		la.waiters = append(la.waiters, logStartWaiter{target: upTo, response: response})
 		la.request(upTo, catalog.ReasonTrim)
+	}
+}
+
+// setUnrecorded sets that field of a caller, unless the caller already has its response.
+func (la *logStartAdvancer) setUnrecorded(response chan<- logStartResult, unrecorded bool) {
+	if i := slices.IndexFunc(la.waiters, func(w logStartWaiter) bool { return w.response == response }); i >= 0 {
+		la.waiters[i].unrecorded = unrecorded
 	}
 }
 
@@ -169,7 +196,7 @@ func (la *logStartAdvancer) awaitUnconfirmed(s *state, response chan<- logStartR
 	case err != nil:
 		response <- logStartResult{tiers.NoOffset, err}
 	default:
-		la.waiters = append(la.waiters, logStartWaiter{to, response})
+		la.waiters = append(la.waiters, logStartWaiter{target: to, response: response})
 		la.retryUnconfirmed(s)
 	}
 	return to
@@ -204,7 +231,21 @@ func (la *logStartAdvancer) plan(s *state) {
 	}
 	la.from = s.view.LogStart
 	la.busy, la.ended = true, make(chan struct{})
-	s.todo = append(s.todo, advanceJob{s.tokens(), s.fence(), s.id.Name, la.target, la.reason, s.producersToKeep(la.target)})
+	s.todo = append(s.todo, la.nextJob(s))
+}
+
+// nextJob returns the next advance. It does not wait for the bucket if an operator asked for that, or for
+// the retention of a partition that has nothing there, because an outage would otherwise fill the disk.
+func (la *logStartAdvancer) nextJob(s *state) advanceJob {
+	j := advanceJob{tokens: s.tokens(), fence: s.fence(), name: s.id.Name, to: la.target, reason: la.reason}
+	if i := slices.IndexFunc(la.waiters, func(w logStartWaiter) bool { return w.unrecorded }); i >= 0 {
+		j.to, j.reason, j.unrecorded = la.waiters[i].target, catalog.ReasonTrim, true
+	} else if len(la.waiters) == 0 && s.bucket && !s.config.Remote && !s.sealed() && s.catalog.Complete() {
+		segments, _ := s.index().Readable()
+		j.unrecorded = segments == 0
+	}
+	j.producers = s.producersToKeep(j.to)
+	return j
 }
 
 // applyLegalHold cancels all requests except for an unconfirmed advance, which preceded the hold.
@@ -225,18 +266,33 @@ func (la *logStartAdvancer) applyLegalHold(s *state) {
 
 // advanceJob stores the new log start offset in the control database and the bucket.
 type advanceJob struct {
-	tokens    tokens
-	fence     Fence
-	name      tiers.TopicPartition
-	to        tiers.Offset
-	reason    string
-	producers upload.Producers
+	tokens     tokens
+	fence      Fence
+	name       tiers.TopicPartition
+	to         tiers.Offset
+	reason     string
+	producers  upload.Producers
+	unrecorded bool // the bucket gets the offset later
 }
 
-func (j advanceJob) point() Point { return pointAt("start.raise", j.name, j.to) }
+// logStartStore is a Registry that can raise a log start without waiting for the bucket.
+type logStartStore interface {
+	StoreLogStart(ctx context.Context, f Fence, o tiers.Offset) error
+}
+
+func (j advanceJob) point() Point {
+	if j.unrecorded { // it must not queue behind the advances that wait for the bucket
+		return pointAt("start.store", j.name, j.to)
+	}
+	return pointAt("start.raise", j.name, j.to)
+}
 
 func (j advanceJob) run(ctx context.Context, t tools) outcome {
-	r := advanceDone{j, t.registry.RaiseLogStart(ctx, j.fence, j.to)}
+	raise := t.registry.RaiseLogStart
+	if store, ok := t.registry.(logStartStore); ok && j.unrecorded {
+		raise = store.StoreLogStart
+	}
+	r := advanceDone{j, raise(ctx, j.fence, j.to)}
 	if r.err == nil {
 		if err := j.producers.Store(ctx, t.cache); err != nil { // it must not keep retention from freeing space
 			t.owner.deps.Log.Warn("failed to save the producer state to the bucket; if the node is rebuilt from the bucket, a producer's retry may be appended twice", "err", err)

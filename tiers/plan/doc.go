@@ -39,7 +39,8 @@
 //   - R8: Before anything is deleted, a new log start offset is written to the control database, the
 //     bucket and the disk, and is then shown to readers. A failed write to the bucket is reported
 //     and retried. After a crash, the highest stored log start offset applies once it is in the
-//     bucket.
+//     bucket. The bucket may get it later only for the retention of an untiered partition, and for
+//     an operator's trim that frees space.
 //   - R9, R13: Retention by size keeps at least retention.bytes, and counts records that are in
 //     both tiers once.
 //   - R10: A remote segment is deleted if all its leader epochs are older than the first epoch of

@@ -150,6 +150,8 @@ type Trim struct {
 	Confirm bool `json:"confirm,omitempty"`
 	// AllowNewer permits deleting records that are not older than Before.
 	AllowNewer bool `json:"allow_newer,omitempty"`
+	// FreeSpace deletes the objects at once, even if a full bucket cannot record the trim first.
+	FreeSpace bool `json:"free_space,omitempty"`
 	// HistoryGen is the history that the offsets refer to. Zero selects the current one.
 	HistoryGen int32 `json:"history_gen,omitempty"`
 }
@@ -168,6 +170,7 @@ type Trimmed struct {
 	RemoteBytes int64  `json:"remote_bytes"`
 	Newest      int64  `json:"newest_timestamp"` // newest deleted timestamp in Unix milliseconds, or -1
 	Newer       bool   `json:"newer"`            // Newest is at or after Trim.Before
+	Freed       *Freed `json:"freed,omitempty"`  // set by a trim with FreeSpace
 }
 
 // Effect describes what retention would delete from a partition after a settings change.

@@ -1,0 +1,55 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/gateway/internal/garbage"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// Freed is the result of a deletion that did not wait for the bucket to record it.
+type Freed = garbage.Freed
+
+// trimToFreeSpace performs a trim with Trim.FreeSpace.
+func (b *Broker) trimToFreeSpace(ctx context.Context, o *partition.Owner, out Trimmed) (Trimmed, error) {
+	id := o.Identity()
+	t, err := b.gc.PrepareFree(ctx, id.ID.Topic)
+	if err == nil && t != nil {
+		err = b.configs.CheckHold("trim", t.Configs, t.Name)
+	}
+	if err == nil {
+		out.Offset, err = o.DeleteRecordsUnrecorded(ctx, out.Offset)
+	}
+	if err == nil {
+		out.Freed, err = b.gc.FreeTrimmed(ctx, id.ID, id.Gen, out.Offset)
+	}
+	return out, err
+}
+
+// DeleteTopicToFreeSpace is DeleteTopic for a full bucket. It deletes the topic's segments from the bucket
+// at once. The topic stays visible until the bucket has recorded the deletion.
+func (b *Broker) DeleteTopicToFreeSpace(ctx context.Context, id tiers.TopicID) (Freed, error) {
+	const op = "delete topic"
+	if err := b.updates.enter(ctx, op, id.String()); err != nil {
+		return Freed{}, err
+	}
+	defer b.updates.leave()
+	defer wake(b.flushes)
+	t, err := b.gc.PrepareFree(ctx, id)
+	if err == nil && t != nil {
+		session := b.o.Session
+		session.AsOf = t.Rev
+		if err = b.configs.CheckHold(op, t.Configs, t.Name); err == nil {
+			err = b.updates.removeRow(ctx, session, id)
+		}
+	}
+	if err != nil {
+		return Freed{}, err
+	}
+	freed, err := b.gc.FreeDeleted(ctx, id)
+	if freed.Recorded {
+		err = b.updates.flush(ctx, notVisible)
+	}
+	return freed, err
+}

@@ -1,0 +1,130 @@
+package broker
+
+import (
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/testenv/bubble"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+func (r *rig) rejectWrites() {
+	r.bucket.Add(memory.Fault{Ops: memory.OpPut, Sticky: true, Err: remote.ErrUnavailable})
+}
+
+func (r *rig) wantSegments(want int) {
+	r.t.Helper()
+	if keys := r.bucket.Keys("topics/"); len(keys) != 2*want {
+		r.t.Fatalf("want %d segments in the bucket, which has %v", want, keys)
+	}
+}
+
+func TestOnlyUntieredRetentionContinuesWithoutTheBucket(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		n := r.start()
+		defer n.end()
+		topic := n.create("local", 1, "remote.storage.enable", "false", "retention.ms", "60000")
+		n.create("tiered", 1, "retention.ms", "60000")
+		n.fill("tiered", 0, 1)
+		if _, err := n.append("local", 0, "x"); err != nil {
+			t.Fatal(err)
+		}
+		back := make(chan struct{})
+		r.bucket.Add(memory.Fault{Sticky: true, Hold: back})
+		time.Sleep(20 * time.Minute)
+		local, tiered := n.owner("local", 0), n.owner("tiered", 0)
+		if local.View().LogStart != 1 || local.LocalBytes() != 0 || tiered.View().LogStart != 0 {
+			t.Errorf("log starts %d and %d, %d bytes on disk", local.View().LogStart, tiered.View().LogStart, local.LocalBytes())
+		}
+		close(back)
+		time.Sleep(time.Minute)
+		if got := r.bucketStart(topic, 0); got != 1 {
+			t.Errorf("the bucket has the log start %d", got)
+		}
+	})
+}
+
+func TestTrimFreesSpaceInAFullBucket(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		n := r.start()
+		defer n.end()
+		topic := n.create("orders", 1)
+		for range 3 {
+			n.fill("orders", 0, 2)
+		}
+		r.rejectWrites()
+		_, err := n.Trim(t.Context(), "orders", 0, Trim{To: new(tiers.Offset(4))})
+		wantKind(t, "a plain trim", err, tiers.RemoteUnavailable)
+		r.wantSegments(3)
+		out, err := n.Trim(t.Context(), "orders", 0, Trim{To: new(tiers.Offset(3)), FreeSpace: true})
+		if err != nil || out.Offset != 3 || out.Freed.Bytes == 0 || out.Freed.Recorded {
+			t.Fatalf("%+v, %v", out, err)
+		}
+		r.wantSegments(2)
+		r.bucket.Clear()
+		time.Sleep(time.Minute)
+		if got := r.bucketStart(topic, 0); got != 4 {
+			t.Errorf("the bucket has the log start %d", got)
+		}
+	})
+}
+
+func TestDeletionFreesSpaceInAFullBucket(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		n := r.start()
+		defer n.end()
+		var ids []tiers.TopicID
+		for _, name := range []string{"tried", "untried", "kept"} {
+			ids = append(ids, n.create(name, 1).ID)
+			n.fill(name, 0, 2)
+		}
+		r.rejectWrites()
+		wantKind(t, "a plain deletion", n.DeleteTopic(t.Context(), ids[0]), tiers.RemoteUnavailable)
+		for i, id := range []tiers.TopicID{ids[1], ids[0]} {
+			if freed, err := n.DeleteTopicToFreeSpace(t.Context(), id); err != nil || freed.Bytes == 0 || freed.Recorded {
+				t.Fatalf("%+v, %v", freed, err)
+			}
+			r.wantSegments(2 - i)
+		}
+		r.bucket.Clear()
+		time.Sleep(time.Minute)
+		if topics := n.Catalog().Topics(); len(topics) != 1 {
+			t.Errorf("%d topics remain", len(topics))
+		}
+		r.wantSegments(1)
+	})
+}
+
+func TestFreeingSpaceNeedsTheClaimAndNoHold(t *testing.T) {
+	for name, obstacle := range map[string]func(*rig, *node){
+		"unreadable claim": func(r *rig, _ *node) {
+			r.bucket.Add(memory.Fault{Key: "cluster/claim", Sticky: true, Err: remote.ErrUnavailable})
+		},
+		"hold that the bucket has not recorded": func(r *rig, n *node) {
+			err := n.AlterConfigs(r.t.Context(), "orders", setting("strandline.legal.hold", new("true")), false, false)
+			wantKind(r.t, "hold", err, tiers.RemoteUnavailable)
+		},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			n := r.start()
+			defer n.end()
+			topic := n.create("orders", 1)
+			n.fill("orders", 0, 2)
+			r.rejectWrites()
+			obstacle(r, n)
+			_, trimErr := n.Trim(t.Context(), "orders", 0, Trim{To: new(tiers.NoOffset), FreeSpace: true})
+			_, deleteErr := n.DeleteTopicToFreeSpace(t.Context(), topic.ID)
+			if trimErr == nil || deleteErr == nil || n.rowStart(topic, 0) != 0 {
+				t.Errorf("%s: trim: %v; deletion: %v", name, trimErr, deleteErr)
+			}
+			r.wantSegments(1)
+			r.bucket.Clear()
+		})
+	}
+}

@@ -1,0 +1,99 @@
+package garbage
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// A deletion is normally recorded in the bucket before any object is deleted, which a full bucket makes
+// impossible. An operator can reverse that order. Only objects that the control database has already
+// given up are deleted here. Their rows stay, and the ordinary deletion removes them later.
+
+// recordTimeout limits each attempt to record the deletion in the bucket.
+const recordTimeout = 2 * time.Second
+
+// Freed is the result of a deletion that did not wait for the bucket to record it.
+type Freed struct {
+	Bytes    int64 // of the objects that are now gone
+	Recorded bool  // the bucket has the deletion, so a rebuild does not miss those objects
+}
+
+// PrepareFree verifies the claim, and returns a topic with the changes that the bucket has not accepted yet.
+// The topic is nil if it was deleted.
+func (gc *Collector) PrepareFree(ctx context.Context, id tiers.TopicID) (*control.Topic, error) {
+	if err := gc.guard.CheckClaim(ctx); err != nil {
+		return nil, tiers.E(tiers.Other, "free space", "", "nothing was deleted, because the bucket must be readable: %w", err)
+	}
+	topics, err := gc.o.Store.Topics(ctx)
+	if i := slices.IndexFunc(topics, func(t control.Topic) bool { return t.ID == id }); i >= 0 {
+		return &topics[i], err
+	}
+	return nil, err
+}
+
+// FreeTrimmed deletes the objects below a log start offset, which must be in the control database.
+func (gc *Collector) FreeTrimmed(
+	ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen, start tiers.Offset,
+) (Freed, error) {
+	rows, err := gc.o.Store.Segments(ctx, id, gen)
+	if err != nil {
+		return Freed{}, err
+	}
+	return gc.free(ctx, slices.DeleteFunc(rows, func(s tiers.RemoteSegment) bool {
+		return s.End > start || s.State == tiers.CopyStarted
+	}))
+}
+
+// FreeDeleted deletes the objects of a topic that is no longer in the control database.
+func (gc *Collector) FreeDeleted(ctx context.Context, id tiers.TopicID) (Freed, error) {
+	for limit := deleteBatch; ; limit *= 8 {
+		rows, err := gc.o.Store.Doomed(ctx, limit)
+		if err != nil {
+			return Freed{}, err
+		}
+		if len(rows) < limit {
+			return gc.free(ctx, slices.DeleteFunc(rows, func(s tiers.RemoteSegment) bool { return s.Partition.Topic != id }))
+		}
+	}
+}
+
+func (gc *Collector) free(ctx context.Context, rows []tiers.RemoteSegment) (Freed, error) {
+	if gc.o.Cache == nil {
+		return Freed{Recorded: true}, nil
+	}
+	out := Freed{Recorded: gc.record(ctx)} // a bucket that has room keeps the safe order
+	for some := range slices.Chunk(rows, deleteBatch) {
+		var keys []string
+		for _, s := range some {
+			keys = append(keys, remote.SegmentKey(s), remote.MetaKey(s))
+			if s.MetaSize > 0 { // otherwise the upload never finished
+				out.Bytes += s.Size + s.MetaSize
+			}
+		}
+		err := gc.guard.CheckClaim(ctx)
+		if err == nil {
+			err = gc.o.Cache.Bucket().Delete(ctx, keys...)
+		}
+		if err != nil {
+			return Freed{}, tiers.E(tiers.Other, "free space", "",
+				"the deletion is stored, but some of its objects remain; try again: %w", err)
+		}
+	}
+	out.Recorded = out.Recorded || gc.record(ctx)
+	gc.o.Log.Info("deleted remote segments to free space",
+		"segments", len(rows), "bytes", out.Bytes, "recorded", out.Recorded)
+	return out, nil
+}
+
+// record reports whether the bucket has accepted all changes.
+func (gc *Collector) record(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	rev, err := gc.o.Store.LastRev(ctx)
+	return err == nil && gc.guard.PutChanges(ctx, rev) == nil
+}
