@@ -230,7 +230,7 @@ func diskOnlyText(p client.Partition) string {
 
 func topicDeleteCommand() *cobra.Command {
 	var a adminFlags
-	var yes bool
+	var yes, freeSpace bool
 	cmd := &cobra.Command{
 		Use:   "delete TOPIC",
 		Short: "Delete a topic and its records on disk and in the bucket",
@@ -238,6 +238,9 @@ func topicDeleteCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
 				return usageError{errors.New("this deletes every record of the topic on disk and in the bucket: pass --yes to confirm")}
+			}
+			if freeSpace {
+				return deleteToFreeSpace(c, &a, args[0])
 			}
 			if err := a.client().DeleteTopic(c.Context(), args[0]); err != nil {
 				return err
@@ -248,5 +251,22 @@ func topicDeleteCommand() *cobra.Command {
 	}
 	a.add(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
+	cmd.Flags().BoolVar(&freeSpace, "free-space", false, freeSpaceUsage)
 	return cmd
+}
+
+func deleteToFreeSpace(c *cobra.Command, a *adminFlags, topic string) error {
+	freed, err := a.client().DeleteTopicToFreeSpace(c.Context(), topic)
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return printJSON(c, freed)
+	}
+	outcome := "deleted topic " + topic
+	if !freed.Recorded {
+		outcome = "topic " + topic + " stays listed until the bucket accepts writes"
+	}
+	_, err = fmt.Fprintf(c.OutOrStdout(), "%s; %s\n", outcome, freedText(freed))
+	return err
 }

@@ -17,7 +17,7 @@ type Scheduler interface {
 //	copy.started    its row is in CopyStarted, no object was put
 //	copy.uploaded   both objects are there and were read back
 //	copy.finished   its row is in CopyFinished, the loop does not know it yet
-//	start.raise     a new log start offset will be stored
+//	start.raise     a new log start offset will be stored; start.store does not wait for the bucket
 //	remove.mark     rows will move to DeleteStarted
 //	remove.drop     the segments are hidden from readers; their objects will be deleted
 //	remove.row      the objects are deleted; their rows will be deleted

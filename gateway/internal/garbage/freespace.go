@@ -27,7 +27,7 @@ type Freed struct {
 // The topic is nil if it was deleted.
 func (gc *Collector) PrepareFree(ctx context.Context, id tiers.TopicID) (*control.Topic, error) {
 	if err := gc.guard.CheckClaim(ctx); err != nil {
-		return nil, tiers.E(tiers.Other, "free space", "", "nothing was deleted, because the bucket must be readable: %w", err)
+		return nil, tiers.E(tiers.Other, "free space", "", "nothing was deleted, because the claim is unverified: %w", err)
 	}
 	topics, err := gc.o.Store.Topics(ctx)
 	if i := slices.IndexFunc(topics, func(t control.Topic) bool { return t.ID == id }); i >= 0 {
