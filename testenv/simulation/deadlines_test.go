@@ -58,6 +58,15 @@ func TestRulesKeepTheirDeadlinesFor90DaysOfFailovers(t *testing.T) {
 			}
 			wiped()
 			w.eventually("the restart", w.checkHealth)
+
+			// The node with the new disk now leads.
+			next := w.machines[leader.id%nodes]
+			others := all(restart(w, next), restart(w, w.machines[next.id%nodes]))
+			for _, name := range topics {
+				w.wantDeadlineKept(leader.admin(), name, written, c)
+			}
+			others()
+			w.eventually("the restart of the others", w.checkHealth)
 		}
 	})
 }
