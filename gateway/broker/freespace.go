@@ -30,26 +30,33 @@ func (b *Broker) trimToFreeSpace(ctx context.Context, o *partition.Owner, out Tr
 // DeleteTopicToFreeSpace is DeleteTopic for a full bucket. It deletes the topic's segments from the bucket
 // at once. The topic stays visible until the bucket has recorded the deletion.
 func (b *Broker) DeleteTopicToFreeSpace(ctx context.Context, id tiers.TopicID) (Freed, error) {
-	const op = "delete topic"
-	if err := b.updates.enter(ctx, op, id.String()); err != nil {
-		return Freed{}, err
-	}
-	defer b.updates.leave()
-	defer wake(b.flushes)
-	t, err := b.gc.PrepareFree(ctx, id)
-	if err == nil && t != nil {
-		session := b.o.Session
-		session.AsOf = t.Rev
-		if err = b.configs.CheckHold(op, t.Configs, t.Name); err == nil {
-			err = b.updates.removeRow(ctx, session, id)
-		}
-	}
-	if err != nil {
+	if err := b.removeRowUnrecorded(ctx, id); err != nil {
 		return Freed{}, err
 	}
 	freed, err := b.gc.FreeDeleted(ctx, id)
 	if freed.Recorded {
-		err = b.updates.flush(ctx, notVisible)
+		freed.Recorded = b.updates.flushOnce(ctx)
 	}
+	wake(b.flushes)
 	return freed, err
+}
+
+// removeRowUnrecorded deletes a topic from the control database, even if the bucket lacks earlier changes.
+func (b *Broker) removeRowUnrecorded(ctx context.Context, id tiers.TopicID) error {
+	const op = "delete topic"
+	if err := b.updates.enter(ctx, op, id.String()); err != nil {
+		return err
+	}
+	defer b.updates.leave()
+	defer wake(b.flushes) // a deletion that fails may have been committed
+	t, err := b.gc.PrepareFree(ctx, id)
+	if err != nil || t == nil {
+		return err
+	}
+	if err := b.configs.CheckHold(op, t.Configs, t.Name); err != nil {
+		return err
+	}
+	session := b.o.Session
+	session.AsOf = t.Rev
+	return b.updates.removeRow(ctx, session, id)
 }

@@ -97,6 +97,10 @@ func TestDeletionFreesSpaceInAFullBucket(t *testing.T) {
 			t.Errorf("%d topics remain", len(topics))
 		}
 		r.wantSegments(1)
+		freed, err := n.DeleteTopicToFreeSpace(t.Context(), ids[2])
+		if err != nil || !freed.Recorded || len(n.Catalog().Topics()) > 0 {
+			t.Errorf("with room in the bucket: %+v, %v", freed, err)
+		}
 	})
 }
 
