@@ -39,7 +39,7 @@ func healthMetrics(b *broker.Broker, version string) prometheus.Collector {
 		foreign:    desc("sweep_foreign_objects", "Objects under the bucket prefix that Strandline did not write, as of the last sweep for orphaned objects."),
 		swept:      desc("sweep_complete", "1 if the last sweep for orphaned objects was complete, 0 if it was not."),
 		missing:    desc("sweep_missing_segments", "Segments that the last sweep found missing, repaired or not."),
-		stamp:      desc("meta_snapshot_timestamp_seconds", "Unix time of the last metadata snapshot in the bucket."),
+		stamp:      desc("meta_snapshot_timestamp_seconds", "Unix time at which the bucket's snapshot was last current."),
 	}
 }
 

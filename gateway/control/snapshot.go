@@ -14,7 +14,17 @@ import (
 // Snapshot writes a snapshot and deletes obsolete snapshots and changes. It keeps the newest three
 // snapshots, and deletes none after a failure. A very large snapshot raises the format level. If an
 // older node prevents that and could not read the snapshot, the error wraps ErrUnreadable.
-func (j *Journal) Snapshot(ctx context.Context) error {
+func (j *Journal) Snapshot(ctx context.Context) error { return j.snapshot(ctx, nil) }
+
+func (j *Journal) capture(ctx context.Context) (c *capture, err error) {
+	err = ScanState(ctx, j.store, func(st State, segments segmentRows) (err error) {
+		c, err = newCapture(st, segments, j.sizes.part)
+		return err
+	})
+	return c, err
+}
+
+func (j *Journal) snapshot(ctx context.Context, h *SnapshotHistory) error {
 	if err := j.snapshots.Take(ctx); err != nil {
 		return tiers.E(tiers.TimedOut, "write snapshot", j.bucket.String(), "the previous one has not ended: %w", err)
 	}
@@ -22,11 +32,7 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 	if err := j.store.BeginSnapshot(ctx); err != nil {
 		return err
 	}
-	var c *capture
-	err := ScanState(ctx, j.store, func(st State, segments segmentRows) (err error) {
-		c, err = newCapture(st, segments, j.sizes.part)
-		return err
-	})
+	c, err := j.capture(ctx)
 	if err != nil {
 		return err
 	}
@@ -52,6 +58,8 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 	}
 	if err := j.prune(ctx); err != nil {
 		j.log.Warn("failed to delete old metadata snapshots; retrying after the next snapshot", "bucket", j.bucket.String(), "err", err)
+	} else {
+		h.add(name.key(), c)
 	}
 	return j.store.TrimChanges(ctx, st.Rev)
 }

@@ -119,6 +119,7 @@ func (m *Member) Check(ctx context.Context) error {
 type publisher struct {
 	*Member
 	failingSince time.Time
+	history      control.SnapshotHistory
 
 	rejected   error // why the last snapshot would have been unreadable, or nil
 	rejectedAt time.Time
@@ -170,7 +171,10 @@ func (p *publisher) publish(ctx context.Context) error {
 		snapshot = tiers.KindOf(err) == tiers.Conflict // another controller's snapshot has trimmed the changes
 	}
 	if snapshot {
-		if err = journal.Snapshot(ctx); err == nil {
+		if s.SnapshotsDone < s.SnapshotsWanted { // a request is always written
+			p.history = control.SnapshotHistory{}
+		}
+		if err = journal.Refresh(ctx, &p.history); err == nil {
 			p.rejected = nil
 		} else if errors.Is(err, control.ErrUnreadable) {
 			p.rejected, p.rejectedAt = err, s.record.Now

@@ -30,13 +30,23 @@ func (g *Guard) PutChanges(ctx context.Context, rev control.Rev) error {
 	return err
 }
 
-// SnapshotLoop writes a snapshot periodically.
+// refresher is a journal that can skip a snapshot if nothing has changed.
+type refresher interface {
+	Refresh(context.Context, *control.SnapshotHistory) error
+}
+
+// SnapshotLoop periodically brings the bucket's snapshots up to date.
 func (g *Guard) SnapshotLoop(ctx context.Context) {
+	refresh := g.Snapshot
+	if j, ok := g.o.Journal.(refresher); ok {
+		var history control.SnapshotHistory
+		refresh = func(ctx context.Context) error { return g.noteSnapshot(j.Refresh(ctx, &history)) }
+	}
 	pause.Every(ctx, g.o.SnapshotEvery, func(ctx context.Context) {
 		if g.fenced.Load() != nil {
 			return
 		}
-		err := g.Snapshot(ctx)
+		err := refresh(ctx)
 		switch {
 		case err == nil || ctx.Err() != nil:
 		case tiers.KindOf(err) == tiers.StaleFence:
@@ -49,7 +59,12 @@ func (g *Guard) SnapshotLoop(ctx context.Context) {
 
 // Snapshot writes the whole control database to the bucket.
 func (g *Guard) Snapshot(ctx context.Context) error {
-	if err := g.o.Journal.Snapshot(ctx); err != nil {
+	return g.noteSnapshot(g.o.Journal.Snapshot(ctx))
+}
+
+// noteSnapshot records the result of a snapshot for Status, and returns it.
+func (g *Guard) noteSnapshot(err error) error {
+	if err != nil {
 		if errors.Is(err, control.ErrUnreadable) {
 			g.unreadable.Store(&err)
 		}
