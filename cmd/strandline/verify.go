@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
@@ -56,15 +58,8 @@ not be checked.`,
 			if err != nil {
 				return err
 			}
-			api := a.client()
-			for i := range results {
-				r := &results[i]
-				r.verify(c.Context(), api, deep, func(progress string) {
-					human.Fprintf(c.ErrOrStderr(), "[%d/%d] %s/%d: %s\n", i+1, len(results), r.Topic, r.Partition, progress)
-				})
-				if err := c.Context().Err(); err != nil {
-					return err
-				}
+			if err := verifyAll(c, a.client(), results, deep); err != nil {
+				return err
 			}
 			if a.json {
 				return cmp.Or(printJSON(c, results), printVerified(io.Discard, results))
@@ -75,6 +70,26 @@ not be checked.`,
 	a.add(cmd)
 	cmd.Flags().BoolVar(&deep, "deep", false, "also read every record on disk and in the bucket, and compare checksums")
 	return cmd
+}
+
+// verifyAll fills in the results, several partitions at a time. It fails only if it is interrupted.
+func verifyAll(c *cobra.Command, api *client.Client, results []verifyResult, deep bool) error {
+	const partitionsAtOnce = 4
+	var partitions errgroup.Group
+	partitions.SetLimit(partitionsAtOnce)
+	var printing sync.Mutex
+	for i := range results {
+		r := &results[i]
+		partitions.Go(func() error {
+			r.verify(c.Context(), api, deep, func(progress string) {
+				printing.Lock()
+				defer printing.Unlock()
+				human.Fprintf(c.ErrOrStderr(), "[%d/%d] %s/%d: %s\n", i+1, len(results), r.Topic, r.Partition, progress)
+			})
+			return c.Context().Err()
+		})
+	}
+	return partitions.Wait()
 }
 
 func partitionsToVerify(c *cobra.Command, a *adminFlags, names []string) ([]verifyResult, error) {

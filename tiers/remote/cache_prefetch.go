@@ -8,7 +8,7 @@ import (
 // blocks, yields to demand reads, and does nothing while half of the cache is waiting for readers.
 func (c *Cache) Prefetch(seg tiers.RemoteSegment, position func(*SegmentMeta) int64) {
 	c.mu.Lock()
-	full := c.lru.unread+int64(len(c.flights)+1)*ChunkSize > c.lru.chunks.limit/2
+	full := c.halfUnread()
 	loading := c.flights[PieceID{seg.ID, MetaPiece}] != nil
 	c.mu.Unlock()
 	if full || loading {
@@ -32,4 +32,22 @@ func (c *Cache) Prefetch(seg tiers.RemoteSegment, position func(*SegmentMeta) in
 			load(f.meta)
 		})
 	}
+}
+
+// PrefetchStart is Prefetch of the first chunk, for callers that already have the metadata. It returns
+// false if read-ahead is disabled or has no room.
+func (c *Cache) PrefetchStart(meta *SegmentMeta) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || c.o.ReadAhead == 0 || c.halfUnread() {
+		return false
+	}
+	c.fetch(meta, 0, 1, true)
+	c.pump()
+	return true
+}
+
+// halfUnread reports whether another download could leave half of the cache waiting for readers. c.mu is held.
+func (c *Cache) halfUnread() bool {
+	return c.lru.unread+int64(len(c.flights)+1)*ChunkSize > c.lru.chunks.limit/2
 }

@@ -50,6 +50,7 @@ type Partition struct {
 type Reader struct {
 	Partition
 	audit      headerAudit
+	replays    replays
 	gapLogged  atomic.Int64                   // when a missing offset was last logged, in Unix nanoseconds
 	remoteOnly atomic.Pointer[remoteOnlySize] // cache of TotalBytes
 	rewritten  atomic.Pointer[rewriteSummary] // cache of rewrites
@@ -64,7 +65,7 @@ func (rd *Reader) Prefetch(from tiers.Offset) {
 	if rd.Cache == nil || rd.Admit("read", v, tiers.NoEpoch) != nil || from >= v.LocalReadStart() {
 		return
 	}
-	if p, where := v.Index.Find(from, v.Readable()); where == remoteindex.Covered {
+	if p, where := v.Index.Find(from, v.Readable()); where == remoteindex.Covered && !rd.replays.continues(p) {
 		rd.Cache.Prefetch(p.Segment, func(meta *remote.SegmentMeta) int64 { return Segment{seg: p.Segment, meta: meta}.position(from) })
 	}
 }

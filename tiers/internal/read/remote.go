@@ -66,14 +66,29 @@ func (rd *Reader) readPiece(ctx context.Context, v *view.View, r Request, p remo
 	defer func() { rd.Damage.NoteRemoteRead(rd.Latest, p, err) }()
 	res = Result{View: v, Remote: true}
 	rd.Disk.YieldToSyncs()
-	s, err := rd.OpenSegment(ctx, p.Segment)
-	if err != nil {
-		return res, false, err
+	var s Segment
+	replay := rd.replays.continues(p)
+	if replay {
+		s = Segment{cache: rd.Cache, seg: p.Segment, meta: rowMeta(p.Segment), place: rd.Place, disk: rd.Disk}
+	} else {
+		if s, err = rd.OpenSegment(ctx, p.Segment); err != nil {
+			return res, false, err
+		}
+		s.follow = func(seg tiers.RemoteSegment) (tiers.RemoteSegment, bool) { return following(v, seg) }
 	}
-	s.follow = func(seg tiers.RemoteSegment) (tiers.RemoteSegment, bool) { return following(v, seg) }
 	res.Records, found, err = s.read(ctx, p, end, r)
-	if err != nil || len(res.Records) == 0 || r.Isolation != ReadCommitted {
+	if err != nil || len(res.Records) == 0 {
 		return res, found, err
+	}
+	if small(p.Segment) && NextAfter(res.Records, p.End) == p.Segment.End {
+		rd.replays.pass(p.Segment)
+	}
+	needsAborted := r.Isolation == ReadCommitted && (!replay || hasTransactions(res.Records))
+	if replay {
+		rd.readAhead(v, p.Segment, needsAborted)
+	}
+	if !needsAborted {
+		return res, found, nil
 	}
 	res.Aborted, err = rd.Aborted(ctx, v, r.From, NextAfter(res.Records, min(p.End, end)))
 	return res, found, err

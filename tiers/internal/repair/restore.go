@@ -190,7 +190,7 @@ func (p *Pass) CheckSegments(ctx context.Context, ids []tiers.SegmentID, dryRun 
 		if !ok || len(errs) == maxFailures {
 			continue
 		}
-		if err := p.check(ctx, verifyTarget{row.Base, row.End, &row}, false); err != nil {
+		if err := p.check(ctx, verifyTarget{row.Base, row.End, &row, row.Size}, false); err != nil {
 			errs = append(errs, err)
 		}
 	}

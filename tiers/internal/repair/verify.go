@@ -80,10 +80,11 @@ type Pass struct {
 
 	deep       bool
 	dryRun     bool
-	damaged    int  // remote segments
-	accept     bool // only reported damage is checked, and lost offsets are given up
-	replicated bool // another in-sync replica may have the lost local records
-	reupload   bool // a local segment has become due for upload
+	damaged    int                      // remote segments
+	accept     bool                     // only reported damage is checked, and lost offsets are given up
+	replicated bool                     // another in-sync replica may have the lost local records
+	reupload   bool                     // a local segment has become due for upload
+	intact     map[tiers.SegmentID]bool // see probePage
 	out        Verified
 }
 
@@ -128,6 +129,7 @@ func (p *Pass) damage() []Damage { return p.Damage.Current(p.Latest()) }
 type verifyTarget struct {
 	base, end tiers.Offset
 	row       *tiers.RemoteSegment
+	size      int64
 }
 
 // targets lists the segments that start at or after from. A remote copy precedes its local segment.
@@ -139,7 +141,7 @@ func (p *Pass) targets(from tiers.Offset) (out []verifyTarget, err error) {
 	}
 	for row := range v.Index.All() {
 		if row.Base >= from {
-			out = append(out, verifyTarget{row.Base, row.End, &row})
+			out = append(out, verifyTarget{row.Base, row.End, &row, row.Size})
 		}
 	}
 	if len(out) > 0 && p.Cache == nil {
@@ -147,7 +149,7 @@ func (p *Pass) targets(from tiers.Offset) (out []verifyTarget, err error) {
 	}
 	for _, seg := range v.Files.Segments() {
 		if seg.Base >= from && seg.Next > seg.Base {
-			out = append(out, verifyTarget{base: seg.Base, end: seg.Next})
+			out = append(out, verifyTarget{base: seg.Base, end: seg.Next, size: seg.Size})
 		}
 	}
 	slices.SortStableFunc(out, func(a, b verifyTarget) int { return cmp.Compare(a.base, b.base) })
@@ -160,15 +162,22 @@ func (p *Pass) run(ctx context.Context, from tiers.Offset) error {
 		return err
 	}
 	known := p.damage()
+	deep := func(t verifyTarget) bool {
+		return p.deep || slices.ContainsFunc(known, func(d Damage) bool { return d.overlaps(t.base, t.end) })
+	}
 	p.out.Next = tiers.NoOffset
+	if !p.accept {
+		if err := p.probePage(ctx, targets, deep); err != nil {
+			return cmp.Or(p.Latest().Err, err)
+		}
+	}
 	for i, t := range targets {
 		if !p.accept && (p.out.Segments >= verifyPageSegments || p.out.Bytes >= verifyPageBytes) && t.base > targets[i-1].base {
 			p.out.Next = t.base
 			break
 		}
-		deep := p.deep || slices.ContainsFunc(known, func(d Damage) bool { return d.overlaps(t.base, t.end) })
-		if err := p.check(ctx, t, deep); err != nil {
-			return tiers.E(fault.WriteKind(err), opVerify, p.Latest().Place, "segment [%d,%d): %w", t.base, t.end, err)
+		if err := p.check(ctx, t, deep(t)); err != nil {
+			return p.failed(t, err)
 		}
 	}
 	if p.out.Next == tiers.NoOffset {
@@ -286,12 +295,13 @@ func (p *Pass) swapLocal(ctx context.Context, v *view.View, r segmentRecords, fo
 }
 
 func (p *Pass) checkRemote(ctx context.Context, v *view.View, row tiers.RemoteSegment, deep bool) error {
-	bucket := p.Cache.Bucket()
 	p.out.Segments++
-	err := upload.Check(ctx, bucket, row)
-	if err == nil && deep {
+	var err error
+	if !p.intact[row.ID] {
+		err = p.probe(ctx, row, deep)
+	}
+	if deep && !errors.Is(err, upload.ErrGone) {
 		p.out.Bytes += row.Size
-		err = upload.CheckRecords(ctx, bucket, row)
 	}
 	switch {
 	case err != nil && p.Latest().Err != nil: // the next leader may have deleted the segment
