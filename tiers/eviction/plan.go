@@ -10,6 +10,8 @@
 //	1 x headroom        Uploaded segments are evicted, oldest first.
 //	headroom / 2        Writes wait. The rest is the reserve of package diskgate.
 //
+// Segments are also evicted for a rewrite that needs their space, and when inodes run low.
+//
 // A plan depends only on the current state, so repeating it before its steps have finished selects
 // the same segments. It is advice: each partition checks a step against its own state, and verifies
 // the remote copy before it deletes a segment.
@@ -36,6 +38,10 @@ type Disk struct {
 	Spare     int64 // free space above the level at which a full disk accepts writes again; may be negative
 	Releasing int64 // of deleted segments whose space is not free yet
 	Freeing   int64 // the part of Releasing that no reader or upload can hold up
+	Wanted    int64 // of the temporary files that wait for space
+
+	Inodes      int64 // 0 if there is no known limit
+	SpareInodes int64 // above the level at which writes are rejected; may be negative
 
 	// HoldsBucket means that an upload takes as much of the disk as the eviction after it frees, so only
 	// the segments that are uploaded already can make room.
@@ -43,7 +49,7 @@ type Disk struct {
 }
 
 // Ample reports whether a plan would have no steps, whatever the logs are.
-func (d Disk) Ample() bool { return d.Spare >= 2*Headroom(d.Total) }
+func (d Disk) Ample() bool { return d.Spare >= 2*Headroom(d.Total)+d.Wanted && d.ampleInodes() }
 
 // Credit returns how many bytes may be written before the next plan. It is not positive if writes
 // must wait.
@@ -67,6 +73,7 @@ type Decision struct {
 	Steps    map[int]Step // by the index of the log
 	Headroom int64
 	Relief   bool // space is low and will be freed, so writes should wait instead of failing
+	Inodes   bool // with Relief: writes should wait for inodes, whatever the space
 	Usage    [Uses]Usage
 }
 
@@ -103,6 +110,9 @@ func Plan(disk Disk, logs []Log) Decision {
 	if soon := disk.Spare + disk.Releasing; soon < h {
 		need = max(need, h+h/4-soon)
 	}
+	if disk.Wanted > 0 {
+		need = max(need, disk.Wanted+h/2-disk.Spare-disk.Releasing)
+	}
 	for _, c := range first(candidates[Uploaded], need, oldest) {
 		d.Steps[c.log] = Step{EvictEnd: c.End}
 	}
@@ -124,6 +134,7 @@ func Plan(disk Disk, logs []Log) Decision {
 		}
 		d.Steps[c.log] = step
 	}
+	d.freeInodes(disk, candidates[Uploaded], candidates[Uploading])
 	return d
 }
 

@@ -1,6 +1,7 @@
 package fsys
 
 import (
+	"cmp"
 	"errors"
 	"os"
 
@@ -21,4 +22,5 @@ func preallocate(f *os.File, size int64) error {
 	return err
 }
 
-func blockSize(s *unix.Statfs_t) int64 { return s.Bsize }
+// blockSize returns the unit of the block counts. Bsize is only the preferred size of a transfer.
+func blockSize(s *unix.Statfs_t) int64 { return cmp.Or(s.Frsize, s.Bsize) }

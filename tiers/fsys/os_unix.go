@@ -44,3 +44,13 @@ func diskFree(name string) (free, total int64, err error) {
 		}
 	}
 }
+
+// Inodes returns how many more files the file system of name can hold, and how many in all. Both are 0
+// if it reports no plausible limit.
+func (OS) Inodes(name string) (free, total int64) {
+	var s unix.Statfs_t
+	if unix.Statfs(name, &s) != nil || s.Ffree > s.Files || int64(s.Files) < 0 {
+		return 0, 0
+	}
+	return int64(s.Ffree), int64(s.Files)
+}

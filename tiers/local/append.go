@@ -193,12 +193,15 @@ func (l *Log) reserve(size, n int64) error {
 }
 
 // unreserve releases the active segment's preallocated space by truncating the file to its size.
+// It does so even if the log reserved nothing, because XFS preallocates for a growing file by itself.
 func (l *Log) unreserve() {
 	size, _ := l.active().extent()
-	if l.dirty == nil || l.reserved <= size {
-		return
+	h, err := l.active().log.acquire()
+	if err == nil {
+		err = h.Truncate(size)
+		h.release()
 	}
-	if err := l.dirty.Truncate(size); err != nil {
+	if err != nil {
 		l.o.Log.Debug("failed to release preallocated segment space", "err", err)
 	}
 	l.reserved = 0

@@ -40,6 +40,7 @@ type Room struct {
 	Free, Total int64 // zero until the first check
 	Floor       int64 // appends are rejected while Free is below this value
 	Full        error // why appends are currently rejected, or nil
+	Inodes      Inodes
 }
 
 // Resume returns the free space at which a full disk accepts appends again. The margin above Floor
@@ -49,9 +50,10 @@ func (r Room) Resume() int64 { return r.Floor + r.Floor/4 }
 // freeSpace tracks free space. mu is never held during I/O, so a stalled disk does not block status
 // queries.
 type freeSpace struct {
-	full  atomic.Pointer[error] // read by the logs with every append
-	spare atomic.Int64          // bytes that appends may use before the next check
-	keep  atomic.Int64          // the part of spare that preallocation must not use
+	full   atomic.Pointer[error] // read by the logs with every append
+	spare  atomic.Int64          // bytes that appends may use before the next check
+	keep   atomic.Int64          // the part of spare that preallocation must not use
+	wanted atomic.Int64          // see Wanted
 
 	spaceCheck sync.Mutex // held during a space check
 	failed     bool       // the last check failed and was logged
@@ -175,6 +177,11 @@ func (d *Disk) CheckRoom() {
 		defer r.mu.Unlock()
 		d.rejectAppends(fmt.Errorf("%w: %d bytes are free and %d are reserved (disk.min_free_bytes); %s",
 			ErrFull, now.Free, now.Floor, resumes))
+	case now.least > 0 && now.Inodes.below(now.Inodes.Floor()):
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		d.rejectAppends(fmt.Errorf("%w: only %d of %d inodes are free; %s",
+			ErrFull, now.Inodes.Free, now.Inodes.Total, resumes))
 	case now.Full == nil:
 		d.keepReserve(now)
 	case now.known && now.Free < now.Resume():
@@ -200,11 +207,15 @@ func (d *Disk) measure() spaceCheck {
 		d.out.Warn("failed to read free disk space", "dir", d.dir, "err", err)
 	}
 	r.failed = err != nil
+	inodes := d.countInodes()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seen.Free, r.seen.Total, r.seen.Floor = free, total, min(r.least, total/20)
+	r.seen.Inodes = inodes
 	if spare := int64(math.MaxInt64); err != nil || r.seen.Floor <= 0 {
 		r.spare.Store(spare)
+	} else if inodes.below(2 * maxInodeFloor) { // any append can roll a segment
+		r.spare.Store(0)
 	} else { // avoid checking on every append near the floor
 		r.spare.Store(max(free-r.seen.Floor, r.seen.Floor/16))
 	}
@@ -309,7 +320,7 @@ func (d *Disk) probe() error {
 
 // keepReserve recreates the reserve file once there is enough free space.
 func (d *Disk) keepReserve(now spaceCheck) {
-	if now.least <= 0 || now.Free < now.Floor+2*reserveSize {
+	if now.least <= 0 || now.Free < now.Floor+2*reserveSize || now.Inodes.Free < now.Inodes.Floor() {
 		return
 	}
 	name := path.Join(d.dir, reserveFile)
@@ -325,7 +336,7 @@ func (d *Disk) keepReserve(now spaceCheck) {
 // releaseReserveForStartup deletes the reserve file if startup would otherwise lack space.
 func (d *Disk) releaseReserveForStartup() error {
 	free, _, unknown := d.fs.Free(d.dir)
-	if unknown != nil || free >= reserveSize {
+	if inodes := d.countInodes(); unknown != nil || free >= reserveSize && inodes.Free >= inodes.Floor()/2 {
 		return nil //nolint:nilerr // keep the reserve if the free space is unknown
 	}
 	err := d.fs.Remove(path.Join(d.dir, reserveFile))

@@ -63,3 +63,18 @@ func TestFullDiskNamesItsContentsAndAcceptsMarkers(t *testing.T) {
 	batch.Stamp(marker, 1, 0)
 	wantFull(t, "a marker below half of the floor", put(l, marker))
 }
+
+func TestRollReleasesWhatTheFileSystemPreallocated(t *testing.T) {
+	faulty := fsys.NewFaulty(mem.New())
+	n := newNode(t, faulty)
+	l := n.open()
+	n.disk.SetHeadroom(1<<63 - 1) // the log reserves nothing itself
+	add(t, l, 0, 1)
+	size := l.Active().Size
+	if err := l.Roll(); err != nil {
+		t.Fatal(err)
+	}
+	if ops := faulty.Ops(fsys.OpTruncate); len(ops) == 0 || ops[len(ops)-1].Off != size {
+		t.Errorf("the segment was not truncated to its %d bytes: %v", size, ops)
+	}
+}

@@ -119,6 +119,7 @@ func (e *Evictor) rest(ctx context.Context, least, wait time.Duration) bool {
 func (e *Evictor) space(room local.Room) eviction.Disk {
 	d := eviction.Disk{Total: room.Total, Spare: room.Free - room.Resume(), Releasing: e.o.Disk.Releasing()}
 	d.HoldsBucket, d.Freeing = e.o.SameDisk, e.o.Disk.Freeing()
+	d.Wanted, d.Inodes, d.SpareInodes = e.o.Disk.Wanted(), room.Inodes.Total, room.Inodes.Free-room.Inodes.Floor()
 	if e.o.Expendable != nil {
 		d.Spare += e.o.Expendable()
 	}
@@ -140,7 +141,7 @@ func (e *Evictor) round(ctx context.Context) (busy bool) {
 	}
 	p := &e.last
 	credit := disk.Credit(p.Headroom)
-	if room.Full != nil {
+	if room.Full != nil || p.Inodes {
 		credit = min(credit, 0)
 	}
 	if e.o.Evict && e.o.Bucket {
@@ -162,6 +163,9 @@ func (e *Evictor) round(ctx context.Context) (busy bool) {
 // holdsFor reports whether p had nothing to do and the disk has hardly changed since. Planning wakes
 // every partition, which an idle node with a full cache should not do every second.
 func (p *plan) holdsFor(now eviction.Disk) bool {
+	if now.Wanted > p.disk.Wanted || now.SpareInodes < p.disk.SpareInodes-max(p.disk.SpareInodes, 0)/8 {
+		return false
+	}
 	change := max(now.Spare-p.disk.Spare, p.disk.Spare-now.Spare)
 	return len(p.Steps) == 0 && !p.Relief && change < p.Headroom/8 && time.Since(p.at) < planLifetime
 }

@@ -86,6 +86,9 @@ func (p *plan) describe(room local.Room) string {
 // fields returns the usage as log fields, with the largest partition of each use.
 func (p *plan) fields(room local.Room) []any {
 	fields := []any{"free_bytes", room.Free}
+	if room.Inodes.Total > 0 {
+		fields = append(fields, "free_inodes", room.Inodes.Free)
+	}
 	for _, u := range p.uses() {
 		field, _ := wording(u)
 		largest := p.owners[p.Usage[u].Largest].Identity().Name
