@@ -69,13 +69,17 @@ func (p *cleanPass) reserve(ctx context.Context, q CompactionQuery) error {
 func (o *Owner) mapBytes() int64 { return cmp.Or(o.deps.Cleaner.MapBytes, DefaultCleanerMapBytes) }
 
 // ReserveDisk implements cleaner.Host. A rewrite that is alone may use the disk's reserve, because
-// it frees space in the end.
+// it frees space in the end. A merge frees none.
 func (p *cleanPass) ReserveDisk(ctx context.Context, bytes int64) (release func(), _ error) {
 	room := p.owner.deps.Disk.Room()
 	if p.job == nil || room.Total == 0 {
 		return func() {}, nil
 	}
-	return p.job.Reserve(ctx, jobs.Disk, bytes, (room.Free-room.Floor)/2)
+	release, err := p.job.Reserve(ctx, jobs.Disk, bytes, (room.Free-room.Floor)/2)
+	if err == nil && !p.owner.deps.Disk.MakeRoom(ctx, bytes) && p.Merged != nil { // the end of the job releases it
+		err = tiers.E(tiers.StorageFailed, "merge", p.owner.place, "the disk lacks %d bytes for a temporary file", bytes)
+	}
+	return release, err
 }
 
 // Pace implements cleaner.Host.

@@ -79,7 +79,7 @@ func (p *cleanPass) begin(s *state) error {
 	if c.SpareAged {
 		p.Rules.Since = s.cleaner.schedule.Activated
 	}
-	p.PolicyInterval, p.SegmentBytes = c.PolicyInterval, s.config.Local.SegmentBytes
+	p.PolicyInterval, p.SegmentBytes = c.PolicyInterval, p.owner.deps.Disk.Room().RewriteLimit(s.config.Local.SegmentBytes)
 	if r := s.config.Retention; r.Policy != (Policy{}) {
 		p.Window = s.config.Local.SegmentAge
 	} else if r.On {
@@ -147,6 +147,7 @@ func (p *cleanPass) compact(ctx context.Context) error {
 	// A follower's failure does not hold up the removal of superseded records.
 	var unfinished int64
 	unfinished, p.ExcisionErr = p.resumeExcisions(ctx)
+	p.Rules.GivenUp = p.owner.losses.List()
 	err = p.Run(ctx, checkpoint)
 	replaced := p.Redacted() || p.resumes && p.config.Rewritten
 	if announce := p.owner.deps.Cleaner.Announce; err == nil && announce != nil && replaced {

@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/diskgate"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/internal/cleaner"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/internal/metrics"
 	"github.com/strandline-io/strandline/tiers/internal/read"
@@ -224,6 +225,7 @@ type Owner struct {
 	appendBudget     *semaphore.Weighted  // bytes of appends in progress
 	appendBudgetSize int64
 	cleaning         *semaphore.Weighted // held by a compaction pass or a step of an excision
+	losses           cleaner.Losses
 	cleanerQueue     *jobs.Cleaner
 	transactions     *openTransactions
 

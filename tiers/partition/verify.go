@@ -3,8 +3,10 @@ package partition
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/cleaner"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -58,10 +60,11 @@ func (o *Owner) Uploaded(from, end tiers.Offset) bool {
 
 // AcceptLoss repairs the ranges that Damage lists and gives up the offsets that no tier can
 // restore. Consumers skip them from then on. An object that exists but cannot be read, such as an
-// archived one, is never given up.
+// archived one, is never given up. Without such damage, it gives up the batch that the last
+// compaction pass could not decode, if there is one.
 func (o *Owner) AcceptLoss(ctx context.Context) error {
 	if len(o.Damage()) == 0 {
-		return nil
+		return o.dropUndecodable(ctx)
 	}
 	if o.config.Load().Retention.LegalHold {
 		return tiers.E(tiers.PolicyViolation, "accept loss", o.place, "the topic is on legal hold (strandline.legal.hold), so corrupt segments are kept unchanged")
@@ -76,6 +79,21 @@ func (o *Owner) AcceptLoss(ctx context.Context) error {
 		}
 		return o.acceptWALLoss(ctx, p)
 	})
+}
+
+// dropUndecodable runs a pass that removes the batch at which the last one failed.
+func (o *Owner) dropUndecodable(ctx context.Context) error {
+	status, err := o.CompactionStatus(ctx)
+	bad, ok := errors.AsType[*cleaner.UndecodableError](status.Last.Err)
+	if err != nil || !ok {
+		return err
+	}
+	if !status.ProbationEnd.IsZero() { // the pass would end it
+		return tiers.E(tiers.Conflict, "accept loss", o.place, "the compaction policy is on probation: try again afterwards")
+	}
+	o.losses.Accept(bad, o.reader.Log)
+	_, err = o.Compact(ctx)
+	return err
 }
 
 func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {

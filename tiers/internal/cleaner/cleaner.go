@@ -54,6 +54,8 @@ type Log struct {
 	NewestEnd tiers.Offset
 	Seal      tiers.Offset // no rewrite merges across it (SEAL-P6); 0 in a classic partition
 
+	GivenUp []batch.Header // undecodable batches whose records the pass removes
+
 	MaxBatchBytes   int64 // after decompression; 0: batch.DefaultMaxDecompressed
 	Now             int64
 	ClockSkew       int64 // how much later than Now it may be, while clocks disagree
@@ -133,6 +135,9 @@ const prefetchRecords = 64
 
 // eachRecord visits the records of a batch with their key hashes, after prefetching their slots.
 func (r *Round) eachRecord(b batch.Batch, visit func(*batch.Record, keyHash) error) (failed error) {
+	if r.log.givenUp(b.Header) {
+		return nil
+	}
 	n := 0
 	flush := func() {
 		r.keys.prefetch(r.hashes[:n])
@@ -149,7 +154,7 @@ func (r *Round) eachRecord(b batch.Batch, visit func(*batch.Record, keyHash) err
 		return failed == nil
 	})
 	if err != nil {
-		return err
+		return &UndecodableError{b.Header, r.log.Name, err}
 	}
 	flush()
 	return failed

@@ -71,13 +71,16 @@ type marks struct {
 	keptBytes        int64        // at least the original size of the batches that keep a record
 	lastKept         tiers.Offset // the end of the last batch counted in keptBytes
 	unread           bool         // the segment was skipped, so it cannot be rewritten
+	givenUp          bool         // it has a batch of Log.GivenUp
 	digest           uint64       // of the batches; Rewrite must read the same ones
 	replaced         replacements
 	removed          [causes]int64 // the dropped records by cause
 	examined         Examined
 }
 
-func (m *marks) changed() bool { return len(m.drop) > 0 || len(m.stamp) > 0 || len(m.replaced.at) > 0 }
+func (m *marks) changed() bool {
+	return len(m.drop) > 0 || len(m.stamp) > 0 || len(m.replaced.at) > 0 || m.givenUp
+}
 
 func (m *marks) keepBatch(c *candidate) {
 	if m.lastKept != c.batchEnd {
@@ -192,6 +195,7 @@ func (d *decider) visitBatch(b batch.Batch) error {
 	}
 	m.records += int(b.Count)
 	m.digest = addToDigest(m.digest, b.Header)
+	m.givenUp = m.givenUp || l.givenUp(b.Header)
 	ignored := l.Uncompacted && (aborted && !l.DropAborted || b.Control())
 	if b.Next() > d.End || b.Control() || l.Uncompacted && (ignored || b.BaseOffset < l.Start) {
 		m.keepBatch(&c)

@@ -80,6 +80,9 @@ type groupWriter struct {
 func (w *groupWriter) filter(b batch.Batch, m *marks, position int) error {
 	h, n := b.Header, int(b.Count)
 	w.last, w.omitted = h, false
+	if w.log.givenUp(h) {
+		return w.writeEmpty(h)
+	}
 	dropped := m.drop.count(position, n)
 	if dropped == n {
 		return w.writeEmpty(h)

@@ -2,6 +2,7 @@ package cleaner
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/strandline-io/strandline/remoteindex"
@@ -9,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Unit is the smallest range that a rewrite replaces: one local segment, one remote segment,
@@ -86,6 +88,9 @@ func (p *Pass) read(ctx context.Context, u Unit, visit func(batch.Batch) error) 
 		found, err := p.readLocal(ctx, row, inPiece)
 		if !found {
 			err = p.readRemote(ctx, row, inPiece)
+			if errors.Is(err, remote.ErrChecksum) { // the report lets an operator repair it or give it up
+				p.Reader.Damage.NoteRemoteRead(p.Reader.Latest, piece, err)
+			}
 		}
 		if err != nil {
 			return err
@@ -105,6 +110,11 @@ func (p *Pass) readLocal(ctx context.Context, like tiers.RemoteSegment, visit fu
 	if !ok || !view.SameRecords(seg, like) {
 		return false, nil
 	}
+	defer func() {
+		if tiers.KindOf(err) == tiers.CorruptMessage {
+			p.Reader.Damage.NoteLocalFailure(p.Reader.Latest, v, seg.Base)
+		}
+	}()
 	return true, p.scanner.Scan(func(dst []byte, pos int64) error {
 		if n, err := r.ReadAt(dst, pos); n < len(dst) {
 			return tiers.E(tiers.StorageFailed, "compact", p.Reader.Place, "read segment %d: %w", seg.Base, err)

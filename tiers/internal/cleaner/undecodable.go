@@ -1,0 +1,58 @@
+package cleaner
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+)
+
+// UndecodableError reports a batch that matches its checksum, but whose records cannot be read. No
+// other copy can repair it. A pass cannot go around it either, because it may hold an older value of a
+// key whose tombstone the pass would remove.
+type UndecodableError struct {
+	batch.Header
+	name tiers.TopicPartition
+	err  error
+}
+
+func (e *UndecodableError) Unwrap() error { return e.err }
+
+func (e *UndecodableError) Error() string {
+	remedy := ""
+	if tiers.KindOf(e.err) == tiers.MessageTooLarge {
+		remedy = "raise strandline.max.decompressed.batch.bytes, or "
+	}
+	return fmt.Sprintf("read offsets [%d,%d): %v; %sdelete only these records with "+
+		"`strandline topic reopen %s/%d --accept-loss`",
+		e.BaseOffset, e.Next(), e.err, remedy, e.name.Topic, e.name.Partition)
+}
+
+// Losses holds the undecodable batches of a partition that an operator has given up. Passes remove
+// their records. It is safe for concurrent use, and the zero value is ready.
+type Losses struct {
+	mu      sync.Mutex
+	batches []batch.Header // whole headers, so that no batch written after a truncation matches
+}
+
+// Accept gives up the batch at which a pass has failed.
+func (l *Losses) Accept(bad *UndecodableError, log hclog.Logger) {
+	log.Error("deleting undecodable records because the operator accepted the loss",
+		"from_offset", bad.BaseOffset, "end_offset", bad.Next())
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.batches = append(l.batches, bad.Header)
+}
+
+// List returns the batches for Log.GivenUp.
+func (l *Losses) List() []batch.Header {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.batches)
+}
+
+func (l *Log) givenUp(h batch.Header) bool { return slices.Contains(l.GivenUp, h) }
