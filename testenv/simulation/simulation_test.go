@@ -47,6 +47,8 @@ var required = []string{
 	"record dropped by the policy in compacted", "record dropped by the policy in compacted-untiered",
 	"superseded record removed in switched-compacted", "tombstone expired in switched-compacted",
 	"record dropped by the policy in switched-redacted", "record redacted",
+	"segments merged in classic", "segments merged in object-first", "segments merged in switched",
+	"segments merged in switched-redacted", "segments merged in the background",
 	"format level raised", "reassignment accepted", "replica elected uncleanly",
 	"group rebalanced", "offset committed", "outdated commit rejected", "offsets had to survive a rebuild",
 	"records fetched from a follower", "records fetched in the hinted zone",

@@ -37,6 +37,10 @@ type topic struct {
 var topics = []*topic{
 	{name: "classic", partitions: 2, trimmed: true, grouped: true},
 	{name: "unreplicated", replicas: 1},
+	{name: "merging", trimmed: true, newest: true, settings: settings{ // in the background, while on every disk
+		"segment.ms": "15000", "segment.bytes": "1000000", "strandline.upload.max.age.ms": "2000",
+		"local.retention.ms": "-2",
+	}},
 	{name: "unflushed", settings: settings{"strandline.ack": "os"}},
 	{name: "expiring", expiry: retention, grouped: true, settings: settings{
 		"retention.ms": milliseconds(retention), "strandline.retention.protected.groups": groupName,
@@ -125,6 +129,7 @@ func (w *world) startWorkload(kinds []*topic) {
 			w.create(t)
 		}
 	}
+	w.repeat(2*time.Second, w.mergeSome)
 	w.group = &group{w: w, leaders: map[int32]string{}, stored: map[*partition]*commit{}}
 	w.group.durable, w.group.beforeLoss = map[*partition]*commit{}, map[*partition]*commit{}
 	for _, p := range w.partitions {
@@ -166,10 +171,11 @@ var chores = []chore{
 		_, err := w.admin().Compact(w.ctx, p.topic.name, p.index)
 		return err
 	}},
-	{"change a setting", always, func(w *world, p *partition) error {
-		size := fmt.Sprint(2048 + w.dice.below(8192))
-		return w.admin().AlterConfigs(w.ctx, p.topic.name, map[string]*string{"segment.bytes": &size})
-	}},
+	{"change a setting", func(t *topic) bool { return t.settings["segment.bytes"] == "" },
+		func(w *world, p *partition) error {
+			size := fmt.Sprint(2048 + w.dice.below(8192))
+			return w.admin().AlterConfigs(w.ctx, p.topic.name, map[string]*string{"segment.bytes": &size})
+		}},
 	{"trim", func(t *topic) bool { return t.trimmed }, (*world).trim},
 }
 
@@ -178,6 +184,37 @@ func (w *world) doChore() {
 	p := pick(w.dice, w.partitionsOf(c.applies))
 	if c.do(w, p) == nil {
 		w.saw(c.name)
+	}
+}
+
+// mergeSome merges the segments of a partition. It may fail during a fault, or below the format level.
+func (w *world) mergeSome() {
+	p := pick(w.dice, w.partitions)
+	if !p.topic.tiered() || p.topic.compacted() {
+		return
+	}
+	if p.topic.name == "merging" {
+		w.noteBackgroundMerges(p.topic)
+		return
+	}
+	if done, err := w.admin().Merge(w.ctx, p.topic.name, p.index); err == nil && done.SegmentsWritten > 0 {
+		w.saw("segments merged in " + p.topic.name)
+	}
+}
+
+// noteBackgroundMerges looks for rewritten segments in a topic that nothing else rewrites.
+func (w *world) noteBackgroundMerges(t *topic) {
+	if w.single() {
+		return
+	}
+	state, _ := w.database.Load().Dump(w.ctx) // a later call looks again
+	for _, stored := range state.Topics {
+		for _, s := range state.Segments {
+			if stored.Name == t.name && s.Partition.Topic == stored.ID && s.Generation > 0 {
+				w.saw("segments merged in the background")
+				return
+			}
+		}
 	}
 }
 
