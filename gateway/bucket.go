@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -92,6 +93,9 @@ func (n *Node) openBucket(ctx context.Context) error {
 		b = remote.WithHedge(b, remote.HedgeOptions{Registerer: n.d.Registry})
 	}
 	if err := testBucket(ctx, "start", b); err != nil {
+		return err
+	}
+	if _, _, err := control.ReadClaim(ctx, b); errors.Is(err, control.ErrMarked) { // later steps report other errors
 		return err
 	}
 	n.bucket = b

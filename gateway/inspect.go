@@ -8,6 +8,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/postgres"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -72,4 +73,36 @@ func (noTopics) Topics(context.Context) ([]control.Topic, error) { return nil, n
 func IsMember(files fsys.FS, dataDir string) bool {
 	_, err := files.Stat(dataDir + "/" + identityFile)
 	return err == nil
+}
+
+// CheckStopped returns an error unless the database at a URL holds the cluster with an ID, and none of its
+// nodes is running.
+func CheckStopped(ctx context.Context, database, id string) (err error) {
+	const op = "check that the cluster has stopped"
+	store, initialized, err := postgres.Inspect(ctx, database)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	var holds string
+	if initialized {
+		if holds, err = store.Cluster(ctx); err != nil {
+			return err
+		}
+	}
+	if holds != id {
+		return tiers.E(tiers.Conflict, op, store.String(), "the database does not hold cluster %s", id)
+	}
+	record, err := store.ReadCluster(ctx)
+	if err != nil {
+		return err
+	}
+	state, err := cluster.Inspect(record)
+	if err != nil {
+		return err
+	}
+	if nodes := state.Leased(); len(nodes) > 0 {
+		return tiers.E(tiers.Conflict, op, store.String(), "nodes %v are running, or were moments ago: stop them", nodes)
+	}
+	return nil
 }

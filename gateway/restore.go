@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
@@ -33,6 +34,8 @@ type RebuildDeps struct {
 	TakeOver bool
 	// AcceptLoss records the offsets that are missing from the bucket as lost.
 	AcceptLoss bool
+	// Promote makes a backup the live bucket.
+	Promote bool
 	// Progress, if set, is updated during the rebuild.
 	Progress *rebuild.Progress
 	// Confirm, if set, reviews the read-only pass.
@@ -77,6 +80,13 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces, Progress: d.Progress}
 	o.Defaults, o.SnapshotEvery = c.Topics.Defaults, c.SnapshotInterval
 	reader := remote.WithRetry(b, remote.RetryOptions{})
+	var source *backup.Source
+	if d.Promote {
+		if source, err = openBackup(ctx, reader); err != nil {
+			return rep, err
+		}
+		reader, o.Backup = source, source.Backup
+	}
 	switch {
 	case d.DryRun:
 		return rebuild.Run(ctx, reader, nil, o)
@@ -90,9 +100,30 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	if b, err = verifiedBucket(ctx, "rebuild", b, base.Log); err != nil {
 		return rep, err
 	}
+	if d.Promote {
+		b = source.Promote(b, func(wait time.Duration) {
+			base.Log.Warn("waiting to see whether a copy still writes to the backup", "at_most", wait)
+		})
+	}
 	if c.Control != "" {
 		return rebuildCluster(ctx, c, d.Store, b, o)
 	}
+	return rebuildNode(ctx, c, base, b, o)
+}
+
+func openBackup(ctx context.Context, b remote.Bucket) (*backup.Source, error) {
+	source, err := backup.Open(ctx, b)
+	if err == nil && source.Backup == nil {
+		err = tiers.E(tiers.Conflict, "promote", b.String(), "the bucket is not a backup: check its URL; if it has "+
+			"already been promoted, rebuild without --promote")
+	}
+	return source, err
+}
+
+// rebuildNode rebuilds the data directory of a single node.
+func rebuildNode(
+	ctx context.Context, c Config, base Deps, b remote.Bucket, o rebuild.Options,
+) (rep rebuild.Report, err error) {
 	disk, err := local.OpenDisk(base.FS, c.DataDir, base.Log)
 	if errors.Is(err, fsys.ErrLocked) {
 		return rep, inUse(c.DataDir)
@@ -102,7 +133,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
 	o.Instance = "rebuild-" + uuid.NewString()
-	if d.InPlace {
+	if o.InPlace {
 		return rebuildInPlace(ctx, b, base, c.DataDir, o)
 	}
 	return rebuildEmpty(ctx, b, base, c, disk, o)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ type importFlags struct {
 	adminFlags
 	kafka                     sourceFlags
 	from                      string
+	bucket                    bucketSourceFlags
 	logDirs, settings         []string
 	all, dryRun, follow, sure bool
 	replicas                  int16
@@ -30,8 +32,8 @@ type importFlags struct {
 func importCommand() *cobra.Command {
 	var f importFlags
 	cmd := &cobra.Command{
-		Use:   "import (TOPIC... | --all) (--from BROKERS | --log-dir DIR)",
-		Short: "Copy topics from Apache Kafka with their offsets and consumer groups",
+		Use:   "import (TOPIC... | --all) (--from BROKERS | --log-dir DIR | --from-bucket URL)",
+		Short: "Copy topics from Apache Kafka or a backup with their offsets and consumer groups",
 		Long: `Copies topics from a running cluster or from the log directories of stopped brokers, and
 keeps their partitions, offsets and timestamps. The source is only read, and an existing
 topic is never overwritten. After an interruption, the same command resumes.
@@ -39,15 +41,20 @@ topic is never overwritten. After an interruption, the same command resumes.
 A topic rejects other writers until the final step, which checks that the source is no
 longer in use, compares both sides, adopts changed settings, copies the groups' offsets
 and opens the topic. --follow postpones that step, and --wait runs it as soon as the
-source's writers, transactions and group members are gone.`,
+source's writers, transactions and group members are gone.
+
+--from-bucket restores topics from a Strandline bucket or backup, with their settings,
+policies and data sets. Those apply to the copy as soon as it opens.`,
 		Example: `  strandline import orders --from kafka:9092 --dry-run
   strandline import orders payments --from kafka:9092 --follow
   strandline import orders payments --from kafka:9092 --wait
-  strandline import --all --log-dir /var/lib/kafka/data --adopt-settings`,
+  strandline import --all --log-dir /var/lib/kafka/data --adopt-settings
+  strandline import orders --from-bucket dir:/mnt/backup --as orders-may --until 2026-06-01`,
 		RunE: f.run,
 	}
 	f.add(cmd)
 	f.kafka.add(cmd)
+	f.bucket.add(cmd)
 	fs := cmd.Flags()
 	fs.StringVar(&f.from, "from", "", "comma-separated bootstrap servers of the source")
 	fs.StringArrayVar(&f.logDirs, "log-dir", nil, "log directory of a stopped broker; can be given several times")
@@ -76,8 +83,8 @@ source's writers, transactions and group members are gone.`,
 
 func (f *importFlags) check(topics []string) (err error) {
 	switch {
-	case (f.from == "") == (len(f.logDirs) == 0):
-		return errors.New("give exactly one of --from and --log-dir")
+	case min(len(f.from), 1)+min(len(f.logDirs), 1)+min(len(f.bucket.address), 1) != 1:
+		return errors.New("give exactly one of --from and --log-dir, or --from-bucket")
 	case f.all == (len(topics) > 0):
 		return errors.New("name the topics to import, or use --all")
 	case strings.Contains(f.from, "://"):
@@ -103,7 +110,7 @@ func (f *importFlags) check(topics []string) (err error) {
 		f.options.Replication = &f.replicas
 	}
 	f.options.Configs, err = parseSettings(f.settings)
-	return err
+	return cmp.Or(err, f.bucket.check(f.options.Topics))
 }
 
 func (f *importFlags) run(c *cobra.Command, topics []string) error {
@@ -132,6 +139,14 @@ func (f *importFlags) run(c *cobra.Command, topics []string) error {
 		}
 		defer cluster.Close()
 		f.options.Source = cluster
+	}
+	if f.bucket.address != "" {
+		b, err := f.bucket.open(c.Context(), f.bucket.address, sourceBucket)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = b.Close() }() // it was only read
+		f.bucket.source.Bucket, f.options.Source = withRetry(b), &f.bucket.source
 	}
 	im, err := importer.New(c.Context(), f.options)
 	if err != nil {

@@ -74,7 +74,7 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 	})
 	group(cmd)
 	cmd.AddCommand(serveCommand(), demoCommand(), topicCommand(), groupCommand(), transactionCommand(), userCommand(), aclCommand(), segmentsCommand(), verifyCommand(), costCommand(), sweepCommand(), rebuildCommand(), importCommand(), controlCommand(), clusterCommand(), configCommand(), doctorCommand(), benchCommand(), versionCommand(), policyCommand(), policyCompileCommand())
-	cmd.AddCommand(quotaCommand())
+	cmd.AddCommand(quotaCommand(), bucketCommand())
 	useHumanValues(cmd)
 	rejectRepeatedFlags(cmd)
 	return cmd

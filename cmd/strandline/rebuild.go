@@ -30,7 +30,7 @@ you run "strandline topic resume-deletion".`
 
 func rebuildCommand() *cobra.Command {
 	var data string
-	var dryRun, inPlace, takeOver, acceptLoss, asJSON, yes bool
+	var dryRun, inPlace, takeOver, acceptLoss, asJSON, yes, promote bool
 	cmd := &cobra.Command{
 		Use:     "rebuild",
 		Short:   "Restore a cluster from its bucket",
@@ -71,7 +71,7 @@ func rebuildCommand() *cobra.Command {
 			ui.show()
 			rep, err := gateway.Rebuild(c.Context(), l.Config, gateway.RebuildDeps{
 				Progress: progress, DryRun: dryRun, InPlace: inPlace, TakeOver: takeOver, AcceptLoss: acceptLoss, Log: gateway.NewLogger(l.Config, c.ErrOrStderr()),
-				Confirm: ui,
+				Confirm: ui, Promote: promote,
 			})
 			ui.hide()
 			if err != nil {
@@ -97,6 +97,7 @@ func rebuildCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the local records and replace only the control database (control.db)")
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "with --in-place: proceed without proof that this data directory was the last to use the bucket")
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "accept the loss of offsets that are missing from the bucket: consumers skip them, and the exit status is 0")
+	cmd.Flags().BoolVar(&promote, "promote", false, "make the backup at --bucket the live bucket; it takes no more rounds")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "report what would be restored without changing anything")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before fencing a node that may be running")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the report as JSON")
@@ -117,7 +118,7 @@ func (t *rebuildTerminal) show() {
 
 // ConfirmRebuild asks before a node that may be running is fenced.
 func (t *rebuildTerminal) ConfirmRebuild(r rebuild.Report) error {
-	if !t.ask || r.Holder == nil || r.Holder.Released {
+	if !t.ask || r.Holder == nil || r.Holder.Released || r.Backup != nil {
 		return nil
 	}
 	t.hide()

@@ -30,6 +30,11 @@ func (s *Server) pushDataSet(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Query().Get("values") == "true" {
 		push = s.o.Policies.PushDataSetValues
 	}
+	if r.URL.Query().Get("encoding") == client.StoredEncoding {
+		push = func(ctx context.Context, name string, object io.Reader, _ string) (policies.DataSet, error) {
+			return s.o.Policies.RestoreDataSet(ctx, name, object)
+		}
+	}
 	d, err := push(ctx, r.PathValue("dataset"), keys, r.URL.Query().Get("encoding"))
 	if err != nil {
 		_, _ = io.Copy(io.Discard, keys) // a client that is still sending would miss the response

@@ -294,13 +294,18 @@ func (c *Claim) rewriteLocked(ctx context.Context, op string, released bool, lev
 // readClaim also returns the ETag. It rereads an undecodable claim, so that corruption in transit
 // is not mistaken for a corrupt or absent claim.
 func readClaim(ctx context.Context, b remote.Bucket) (rec ClaimRecord, etag string, err error) {
+	var mark *Mark
 	o, corrupt, err := remote.ReadSound(ctx, b, claimKey, maxClaim, func(raw []byte) (err error) {
-		rec, err = decodeClaim(raw)
+		if mark, err = DecodeMark(raw); err == nil && mark == nil {
+			rec, err = decodeClaim(raw)
+		}
 		return err
 	})
 	switch {
 	case err != nil:
 		return ClaimRecord{}, "", err
+	case mark != nil:
+		return ClaimRecord{}, "", mark.refusal(b)
 	case errors.Is(corrupt, remote.ErrNotFound):
 		return ClaimRecord{}, "", corrupt
 	case corrupt != nil:

@@ -22,6 +22,7 @@ const (
 	flagZstd       = 1 // the body is one zstd frame; must be understood
 	flagLevel      = 2 // the body has a format level; must be understood
 	flagParts      = 4 // the body is the head of a snapshot that has parts; must be understood
+	flagMark       = 8 // the body is a Mark instead of a claim; must be understood
 
 	// maxObject limits the size of an object in memory, both compressed and decompressed.
 	maxObject = 1 << 30
@@ -112,7 +113,7 @@ func (k envelopeKind) unwrap(b []byte) ([]byte, uint32, error) {
 	if head < envelopeHeader || int(head) > len(b) {
 		return nil, 0, fmt.Errorf("the header length %d must be between %d and the object's size, %d bytes", head, envelopeHeader, len(b))
 	}
-	if flags&0xffff&^(flagZstd|flagLevel|flagParts) != 0 {
+	if flags&0xffff&^(flagZstd|flagLevel|flagParts|flagMark) != 0 {
 		return nil, 0, tiers.E(tiers.UnsupportedVersion, "", "", "header flags %#x were written by a newer release: upgrade Strandline", flags)
 	}
 	body := b[head:]

@@ -110,6 +110,13 @@ func (r *run) addPartitions(t *control.Topic, index int32) {
 
 // recognizeCopy reports a bucket that was copied while a node was using the original.
 func (r *run) recognizeCopy(ctx context.Context) error {
+	if b := r.opts.Backup; b != nil { // a round has the whole commit log, and may have WAL objects that followed it
+		r.report.CopyOf = b.Of
+		return nil
+	}
+	if r.overtaken {
+		return nil
+	}
 	origin := r.deletion.Origin.Bucket
 	moved := origin != "" && origin != suspension.Location(r.bucket.String())
 	// Records leave the WAL well within an hour, so an older object is a leftover.

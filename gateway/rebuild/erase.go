@@ -1,6 +1,14 @@
 package rebuild
 
-import "encoding/json"
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+)
 
 // markErases sets the field "writing" of the unfinished erase requests, which makes their counts lower
 // bounds (docs/internals/format/erase-requests.md). The bucket can have rewrites that the snapshot does not count.
@@ -15,4 +23,36 @@ func (r *run) markErases() {
 			r.state.Documents[i].Body = body
 		}
 	}
+}
+
+// erasure is the part of an erase request's document that readers of a bucket need.
+type erasure struct {
+	Selector struct{ ID, Group string }
+	Topic    tiers.TopicID `json:"topic_id"`
+	Status   struct {
+		EndedAt time.Time `json:"ended_at"`
+	}
+}
+
+func (e erasure) id() string  { return cmp.Or(e.Selector.Group, e.Selector.ID) }
+func (e erasure) ended() bool { return !e.Status.EndedAt.IsZero() }
+
+func (r *run) erasures() (out []erasure) {
+	for _, d := range r.state.Documents {
+		var e erasure
+		if d.Kind == "erase" && json.Unmarshal(d.Body, &e) == nil {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+// Erasures returns the sorted IDs of the erase requests that have ended in all their topics.
+func (v *Reading) Erasures() []string {
+	running := map[string]bool{}
+	for _, e := range v.run.erasures() {
+		running[e.id()] = running[e.id()] || !e.ended()
+	}
+	maps.DeleteFunc(running, func(_ string, runs bool) bool { return runs })
+	return slices.Sorted(maps.Keys(running))
 }

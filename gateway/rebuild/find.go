@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -79,10 +78,17 @@ func (r *run) findTopic(ctx context.Context, id tiers.TopicID, rows []*finding) 
 		}
 		g.Go(func() error {
 			defer progress.checked.Add(1)
-			return f.read(gctx, b, p)
+			return f.read(gctx, b, p, r.knownFacts)
 		})
 	}
 	return out, g.Wait()
+}
+
+func (r *run) knownFacts(key string) *SegmentFacts {
+	if r.reader == nil || r.reader.Facts == nil {
+		return nil
+	}
+	return r.reader.Facts(key)
 }
 
 // verifiedAmong returns the findings that a later pass need not read again.
@@ -183,7 +189,7 @@ func stat(ctx context.Context, b remote.Bucket, key string) (*remote.Object, err
 
 // read reads the metadata object and checks the records object against it. Corruption is a
 // finding, not an error.
-func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
+func (f *finding) read(ctx context.Context, b remote.Bucket, p pair, known func(key string) *SegmentFacts) error {
 	if f.compare(p); !f.valid {
 		found, err := f.statBoth(ctx, b)
 		if err != nil {
@@ -201,11 +207,14 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 		p = found
 	}
 	f.valid, f.corrupt = false, true
-	var meta *remote.SegmentMeta
-	metaObject, decodeErr, err := remote.ReadSound(ctx, b, p.meta.Key, remote.MaxMetaSize, func(raw []byte) (err error) {
-		meta, err = remote.DecodeMeta(raw)
-		return err
-	})
+	var decodeErr, err error
+	meta := known(p.meta.Key)
+	if meta == nil {
+		_, decodeErr, err = remote.ReadSound(ctx, b, p.meta.Key, remote.MaxMetaSize, func(raw []byte) (err error) {
+			meta, err = DecodeFacts(raw)
+			return err
+		})
+	}
 	if err != nil {
 		return err
 	}
@@ -233,9 +242,9 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	case s.Valid() != nil:
 		f.problem = s.Valid().Error()
 	default:
-		s.State, s.MetaSize = tiers.CopyFinished, metaObject.Size
-		f.segment, f.valid, f.corrupt, f.lineage, f.name = s, true, false, meta.Lineage, meta.TopicName
-		f.hasTxns, f.verified = local.HasTransactions(meta.Producers), true
+		s.State = tiers.CopyFinished
+		f.segment, f.valid, f.corrupt, f.lineage, f.name = s, true, false, meta.Lineage, meta.Topic
+		f.hasTxns, f.verified = meta.Transactional, true
 	}
 	return nil
 }

@@ -64,7 +64,9 @@ func (r *run) begin(holder *control.ClaimRecord) {
 		Bucket: r.bucket.String(), DryRun: r.opts.DryRun, InPlace: r.opts.InPlace, Holder: holder,
 		Partitions: []PartitionReport{}, Orphans: []Object{}, Offsets: []OffsetReport{}, Notes: []string{},
 		Groups: []GroupReport{}, Doubts: []Doubt{}, Suspended: []Suspension{}, MissingPolicies: []string{},
+		Backup: r.opts.Backup,
 	}}
+	r.lineages = map[tiers.PartitionID]tiers.Lineage{}
 	if holder != nil {
 		r.generation = holder.Generation
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -53,6 +54,8 @@ type Options struct {
 	Defaults map[string]string
 	// SnapshotEvery is the previous node's snapshot interval, unless the bucket records it. 0: five minutes.
 	SnapshotEvery time.Duration
+	// Backup is set if the bucket is a backup.
+	Backup *Backup
 }
 
 // Run rebuilds into s, which must be empty and is unused in a dry run. On error the report is
@@ -108,6 +111,7 @@ type run struct {
 	bucket *counted
 	opts   Options
 	began  time.Time
+	reader *ReadOptions // nil unless Read has started the run
 
 	verified  map[tiers.SegmentID]*finding // by an earlier pass
 	assigned  string                       // the cluster ID, if the bucket had none
@@ -132,6 +136,12 @@ type pass struct {
 	revived  map[tiers.TopicID]bool // topics that only their records show
 	// The upload times of the segments that the snapshot lacks.
 	firstAdopted, lastAdopted time.Time
+
+	// For a Reading.
+	overtaken bool // the commit log has grown since it was read
+	late      []tiers.RemoteSegment
+	lineages  map[tiers.PartitionID]tiers.Lineage
+	doubted   map[tiers.TopicID]suspension.Cause // the suspensions that the bucket records
 }
 
 // CheckEmpty returns Conflict if s is not empty. Run checks this too; call it before writing
@@ -162,6 +172,7 @@ func (r *run) read(ctx context.Context) error {
 	if r.deletion, err = suspension.Read(r.state); err != nil {
 		return err
 	}
+	r.doubted = maps.Clone(r.deletion.Suspended)
 	r.doubtJournal()
 	r.limitGarbage()
 	r.generation = max(r.generation, r.journal.Newest)
@@ -174,7 +185,10 @@ func (r *run) read(ctx context.Context) error {
 		return tiers.E(tiers.UnknownTopicOrPartition, "rebuild", r.bucket.String(),
 			"the bucket holds no cluster: check the bucket and the prefix of the URL")
 	}
-	found, err := r.gather(ctx, listed)
+	found, err := r.gather(ctx, r.selectTopics(listed))
+	if err == nil {
+		err = r.leaveOutLate(ctx, found)
+	}
 	if err != nil {
 		return err
 	}
@@ -185,6 +199,11 @@ func (r *run) read(ctx context.Context) error {
 	r.restoreOffsets()
 	r.reconcile(found)
 	r.finishOffsets()
+	return r.conclude(ctx)
+}
+
+// conclude completes the state and the report once the partitions are reconciled.
+func (r *run) conclude(ctx context.Context) (err error) {
 	if r.state.Cluster == "" {
 		r.assigned = tiers.TopicID(uuid.New()).String()
 		r.state.Cluster = r.assigned
@@ -258,7 +277,7 @@ func (r *run) gather(ctx context.Context, listed []tiers.TopicID) ([]*topicFinds
 		return nil, unavailable(r.bucket, err)
 	}
 	r.verified = nil
-	if !r.claimed {
+	if !r.claimed && (r.reader == nil || r.reader.Facts == nil) {
 		r.verified = verifiedAmong(finds)
 	}
 	return finds, nil

@@ -228,6 +228,7 @@ func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found [
 	if !r.opts.InPlace {
 		r.clamp(t, id, p.Gen, res)
 	}
+	r.lineages[id] = res.Lineage
 	r.report.Partitions = append(r.report.Partitions, rep)
 }
 

@@ -33,6 +33,8 @@ type Report struct {
 	UncommittedObjects int `json:"uncommitted_wal_objects,omitempty"`
 	// CopyOf names the original, if this bucket was copied while a node was using that.
 	CopyOf string `json:"copy_of,omitempty"`
+	// Backup is set if the bucket is a backup.
+	Backup *Backup `json:"backup,omitempty"`
 	// Suspended assumes that the node starts with Options.Defaults.
 	Suspended []Suspension `json:"suspended"`
 
@@ -188,10 +190,17 @@ func (r *Report) head(b *strings.Builder) {
 		what = "dry run, nothing was changed: would rebuild"
 	}
 	human.Fprintf(b, "%s cluster %s from %s\n", what, r.Cluster, r.Bucket)
-	if r.CopyOf != "" {
+	if r.Backup != nil {
+		human.Fprintf(b, "the bucket is a backup of %s as of %s\n", r.Backup.Of, stamp(r.Backup.At))
+		for _, key := range r.Backup.Lacking {
+			human.Fprintf(b, "missing or corrupt in the backup: %s\n", key)
+		}
+	} else if r.CopyOf != "" {
 		human.Fprintf(b, "the bucket is a copy of %s, or has changed its address\n", r.CopyOf)
 	}
-	if h := r.Holder; h != nil && h.Shared() {
+	if h := r.Holder; r.Backup != nil {
+		fmt.Fprintln(b, "nodes that still use the original bucket are not stopped")
+	} else if h != nil && h.Shared() {
 		human.Fprintf(b, "the bucket was held by a cluster on PostgreSQL since %s (generation %d); a rebuild fences any of its nodes that still run\n", stamp(h.At), h.Generation)
 	} else if h != nil {
 		state := "that node had not released the bucket and is fenced from now on"

@@ -75,7 +75,7 @@ func (r *run) adoptSeals() {
 	for _, w := range r.wal.Partitions() {
 		t := r.topic(w.ID.Topic)
 		if t == nil {
-			if r.deleted(w.ID.Topic, w.LeaderEpoch, r.state.Segments) {
+			if r.selective() || r.deleted(w.ID.Topic, w.LeaderEpoch, r.state.Segments) {
 				continue
 			}
 			t = r.reviveAs(w.ID.Topic, w.Topic)

@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -33,6 +34,9 @@ func judge(r *Report) (v verdict) {
 	}
 	if n := len(r.MissingPolicies); n > 0 {
 		v.missing = append(v.missing, human.Count(n, "object")+" of policies")
+	}
+	if r.Backup != nil && len(r.Backup.Lacking) > 0 {
+		v.missing = append(v.missing, human.Count(len(r.Backup.Lacking), "object")+" of the backup")
 	}
 	metadata := len(r.Journal.Damaged) + len(r.Journal.Missing)
 	if metadata > 0 {
@@ -91,4 +95,40 @@ func (r *Report) result() string {
 
 func (p PartitionReport) whole() bool {
 	return len(p.Gaps) == 0 && !slices.ContainsFunc(p.Problems, func(q Problem) bool { return q.Loss })
+}
+
+// MetadataComplete reports whether a snapshot, the later changes and the commit log could all be read.
+func (r *Report) MetadataComplete() bool {
+	return r.Journal.Snapshot != "" && len(r.Journal.Damaged)+len(r.Journal.Missing) == 0 && !r.CommitLogIncomplete
+}
+
+// Faults has a line for each reason why the report is not whole. A fault that lasts has the same line in
+// every reading, unlike one that a node's writes during the reading have caused.
+func (r *Report) Faults() []string {
+	out := append([]string{}, judge(r).doubts...)
+	for _, p := range r.Partitions {
+		for _, g := range p.Gaps {
+			out = append(out, fmt.Sprintf("%s/%d has no object for offsets [%d,%d)", p.Topic, p.Index, g.Start, g.End))
+		}
+		for _, q := range p.Problems {
+			if q.Loss {
+				out = append(out, fmt.Sprintf("%s/%d, segment at offset %d: %s", p.Topic, p.Index, q.Base, q.What))
+			}
+		}
+	}
+	if r.CommitLogIncomplete {
+		out = append(out, "part of the commit log of object-first topics is missing")
+	}
+	if len(r.Journal.Missing) > 0 {
+		out = append(out, fmt.Sprintf("metadata changes from revision %d are missing", r.Journal.Missing[0]))
+	}
+	for _, key := range r.MissingPolicies {
+		out = append(out, key+" is missing")
+	}
+	if r.Backup != nil {
+		for _, key := range r.Backup.Lacking {
+			out = append(out, key+" is missing or corrupt")
+		}
+	}
+	return append(out, r.Journal.Damaged...)
 }

@@ -26,7 +26,18 @@ func TestQuickStart(t *testing.T) {
 	if exec.CommandContext(t.Context(), "curl", "--json", "{}", "--version").Run() != nil {
 		testenv.Missing(t, "curl --json", "install curl 7.82 or later")
 	}
-	page, err := os.ReadFile("../../docs/guide/quickstart.md")
+	runPage(t, "guide/quickstart.md")
+}
+
+func TestBackupPage(t *testing.T) {
+	t.Parallel()
+	testenv.Tool(t, "bash", "apt-get install bash")
+	runPage(t, "operate/backup.md")
+}
+
+func runPage(t *testing.T, name string) {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,6 +96,10 @@ func (q *quickStart) run(command string) string {
 		q.t.Fatalf("%s: no node has been started", command)
 	case strings.HasPrefix(command, "rm "): // the page tells the reader to stop the node first
 		q.node.Kill()
+	case strings.Contains(command, "# after the node has stopped"):
+		if err := q.node.Stop(q.t.Context()); err != nil {
+			q.t.Fatal(err)
+		}
 	}
 	ctx, cancel := context.WithTimeout(q.t.Context(), 5*time.Minute)
 	defer cancel()

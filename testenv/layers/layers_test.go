@@ -31,6 +31,11 @@ var arrows = map[string]string{
 	"gateway/internal/suspension": "tiers gateway/control gateway/human gateway/internal/format " +
 		"gateway/internal/topicconfig",
 
+	// Backups.
+	"gateway/storedlog": "seal remoteindex tiers tiers/batch tiers/local tiers/remote tiers/wal gateway/control",
+	"gateway/backup": "tiers tiers/remote tiers/wal gateway/control gateway/human gateway/rebuild " +
+		"gateway/internal/dataset gateway/internal/suspension",
+
 	// Disk space.
 	"tiers/diskgate":           "",
 	"tiers/eviction":           "tiers",
@@ -138,7 +143,7 @@ var arrows = map[string]string{
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/rebuild": "gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
-		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local " +
+		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
 	"gateway/broker": "gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +
 		"gateway/internal/repairs " +

@@ -3,6 +3,7 @@ package partition
 import (
 	"cmp"
 	"context"
+	"io"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
@@ -70,4 +71,10 @@ func (o *Owner) otherDisks() (out []repair.Source) {
 		}
 	}
 	return out
+}
+
+// RepairFromBackup replaces a lost remote segment with the same records from a backup. For each of the segments
+// that make it up, the stream has the size of the metadata object in four bytes, that object, and the records.
+func (o *Owner) RepairFromBackup(ctx context.Context, stream io.Reader) error {
+	return o.withRepairPass(func(p *repair.Pass) error { return p.FromBackup(ctx, o.id.ID, o.id.Gen, stream) })
 }

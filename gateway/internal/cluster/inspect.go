@@ -47,3 +47,13 @@ func (s Inspection) CheckBucket(ctx context.Context, b remote.Bucket) error {
 	}
 	return err
 }
+
+// Leased returns the nodes that hold a lease, including those that are starting or stopping.
+func (s Inspection) Leased() (ids []tiers.NodeID) {
+	for _, n := range s.Nodes {
+		if s.leased(&n) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}

@@ -96,7 +96,7 @@ func (c *chunker) add(b batch.Batch, committed bool) (err error) {
 	}
 	b = correct(c.decoder, b)
 	if b.BaseOffset < c.next { // the log starts within the batch
-		if b, err = cutBefore(b, c.next); err != nil {
+		if b, err = cut(b, c.next, b.Next()); err != nil {
 			return err
 		}
 	}
@@ -144,17 +144,17 @@ func (c *chunker) flush() error {
 	return err
 }
 
-// cutBefore returns b without its offsets below from.
-func cutBefore(b batch.Batch, from tiers.Offset) (batch.Batch, error) {
+// cut returns b with only its offsets in [from, end).
+func cut(b batch.Batch, from, end tiers.Offset) (batch.Batch, error) {
 	var kept []batch.Record
 	err := batch.NewDecoder(math.MaxInt32).Records(b.Bytes, func(r batch.Record) bool {
-		if r.Headers = slices.Clone(r.Headers); r.Offset >= from {
+		if r.Headers = slices.Clone(r.Headers); r.Offset >= from && r.Offset < end {
 			kept = append(kept, r)
 		}
 		return true
 	})
 	h := b.Header
-	h.BaseOffset, h.LastOffsetDelta = from, int32(b.Last()-from)
+	h.BaseOffset, h.LastOffsetDelta = from, int32(end-1-from)
 	var out batch.Batch
 	if err == nil {
 		out, err = encode(h, kept)

@@ -24,7 +24,8 @@ func (im *Import) Finish(ctx context.Context) error {
 	err := im.retry(ctx, patience, func() error {
 		im.dropOpened(ctx) // the response to the last request may have been lost
 		for _, step := range []func(context.Context) error{
-			im.catchUp, im.awaitQuiet, im.lookAgain, im.compare, im.adoptSettings, im.copyOffsets, im.open,
+			im.catchUp, im.awaitQuiet, im.lookAgain, im.compare, im.adoptSettings, im.copyOffsets, im.restoreSettings,
+			im.open,
 		} {
 			if len(im.topics) == 0 {
 				break
@@ -174,6 +175,7 @@ func (im *Import) afterOpening(ctx context.Context, opened []*topic) {
 	var sources []sourceTopic
 	for _, t := range opened {
 		names, sources = append(names, t.name), append(sources, t.sourceTopic)
+		im.late = errors.Join(im.late, im.switchRestored(ctx, t.name))
 	}
 	now, errs, err := im.o.Source.bounds(ctx, sources)
 	for _, name := range names {

@@ -53,6 +53,8 @@ type Import struct {
 
 	o         Options
 	live      bool
+	bucket    *Bucket       // the source, if it is one
+	untiered  bool          // the node has no bucket; known only if the source is one
 	origin    string        // see description
 	patience  time.Duration // for one topic; 0 means forever
 	seen      observation
@@ -140,6 +142,9 @@ func (im *Import) catchUp(ctx context.Context) error {
 	all, err := im.readBounds(ctx)
 	if err != nil {
 		return err
+	}
+	if im.bucket != nil { // its bounds change only after an error, and it has no quiet period
+		im.seen.bounds = all
 	}
 	return im.copyUpTo(ctx, all, asOf)
 }

@@ -59,6 +59,7 @@ func New(ctx context.Context, o Options) (*Import, error) {
 	if err != nil {
 		return nil, err
 	}
+	im.bucket, _ = o.Source.(*Bucket)
 	im.live, im.origin = d.live, d.origin
 	im.Plan = Plan{
 		Groups: []string{}, Problems: append([]string{}, d.problems...),
@@ -87,7 +88,10 @@ func New(ctx context.Context, o Options) (*Import, error) {
 	im.Plan.Notes = append(im.Plan.Notes, late...)
 	switch {
 	case len(im.topics)+len(im.orphans) > 0:
-		return im, im.planOffsets(ctx)
+		if err := im.planOffsets(ctx); err != nil {
+			return im, err
+		}
+		return im, im.planRestore(ctx)
 	case len(im.failed) > 0:
 		return nil, im.Failure()
 	case len(im.Plan.Topics) == 0:
@@ -165,6 +169,9 @@ func (im *Import) planSettings(ctx context.Context, t *topic, here target, plan 
 	if old := here.topics[t.name]; im.copiesFromSource(old) && old.Import.Source != t.identity {
 		return permanent("the source has deleted topic %s and created it again: "+
 			"delete the topic in Strandline, and run the command again", t.name)
+	}
+	if err := im.checkErasures(ctx, t.name); err != nil {
+		return err
 	}
 	planned, err := im.begin(ctx, t, t.count, true)
 	if err != nil {

@@ -1,6 +1,7 @@
 // Package importer copies topics from Apache Kafka to a Strandline node and keeps their offsets.
 //
-// It reads a running cluster or the log directories of stopped brokers, and never writes to either.
+// It reads a running cluster, the log directories of stopped brokers or the bucket of a Strandline cluster,
+// and never writes to them.
 // Committed batches are sent to the admin API without their producer fields, and empty batches cover
 // every other offset. A partition's end on the node is therefore all the progress there is to store,
 // and the node rejects batches that do not start there. After any error, a partition resumes by
@@ -20,7 +21,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// Source is a [Cluster] or [LogDirs].
+// Source is a [Cluster], [LogDirs] or a [Bucket].
 type Source interface {
 	// describe returns the selected topics. It precedes the other calls, and is repeated if the
 	// source is live.

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/storedlog"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// runRepair verifies the node's partitions, and offers the backup's segments for what remains unreadable.
+func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
+	ctx, api := c.Context(), f.client()
+	results, err := partitionsToVerify(c, &f.adminFlags, f.topics)
+	if err != nil {
+		return err
+	}
+	state, err := backup.Read(ctx, b, nil, nil)
+	if err != nil {
+		return err
+	}
+	topics, err := state.Topics()
+	if err != nil {
+		return err
+	}
+	for i := range results {
+		r := &results[i]
+		progress := func(text string) {
+			human.Fprintf(c.ErrOrStderr(), "[%d/%d] %s/%d: %s\n", i+1, len(results), r.Topic, r.Partition, text)
+		}
+		r.verify(ctx, api, false, progress)
+		if r.repairFrom(ctx, api, topics[r.Topic], progress) {
+			r.Segments = 0
+			r.verify(ctx, api, false, progress)
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+	}
+	if f.json {
+		return cmp.Or(printJSON(c, results), printVerified(io.Discard, results))
+	}
+	return printVerified(c.OutOrStdout(), results)
+}
+
+// repairFrom reports whether it has restored any of the unreadable ranges from t, which may be nil.
+func (r *verifyResult) repairFrom(
+	ctx context.Context, api *client.Client, t *storedlog.Topic, progress func(string),
+) (repaired bool) {
+	for _, u := range r.Unreadable {
+		if u.Tier != "remote" && u.Tier != "none" {
+			continue
+		}
+		var rows []tiers.RemoteSegment
+		if t != nil && int(r.Partition) < len(t.Logs) {
+			for p := range t.Logs[r.Partition].Pieces(tiers.Offset(u.From), tiers.Offset(u.End)) {
+				rows = append(rows, p.Segment)
+			}
+		}
+		if len(rows) == 0 {
+			r.Notes = append(r.Notes, fmt.Sprintf("the backup has no segment for offsets [%d,%d)", u.From, u.End))
+			continue
+		}
+		together := len(rows) // the backup may have the segments from which the lost one was merged
+		if u.Tier == "none" {
+			together = 1
+		}
+		for some := range slices.Chunk(rows, together) {
+			from, end := some[0].Base, some[len(some)-1].End
+			progress(fmt.Sprintf("restoring offsets [%d,%d)", from, end))
+			body, w := io.Pipe()
+			go func() { _ = w.CloseWithError(t.Logs[r.Partition].WriteSegments(ctx, w, some)) }() // it returns nil
+			err := api.RepairSegment(ctx, r.Topic, r.Partition, body)
+			if err = errors.Join(err, body.Close()); err != nil {
+				r.Notes = append(r.Notes, fmt.Sprintf("offsets [%d,%d) were not restored: %v", from, end, err))
+				continue
+			}
+			repaired, r.Repairs = true, append(r.Repairs, fmt.Sprintf("[%d,%d): restored from the backup", from, end))
+		}
+	}
+	return repaired
+}

@@ -1,0 +1,204 @@
+package importer
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/storedlog"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// An import from a Bucket restores a Strandline topic. The topic is created with Kafka's settings, like any
+// other. It gets its remaining settings, modules and data sets just before it opens, because a legal hold
+// would keep its log start from being set, and it is switched to object-first just after.
+
+const disklessEnable = "diskless.enable"
+
+// appliedLast reports whether a setting waits for the final step.
+func appliedLast(name string) bool {
+	return name == disklessEnable || strings.HasPrefix(name, "strandline.") || tiered(name)
+}
+
+func tiered(name string) bool {
+	return strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.")
+}
+
+// effectiveSettings returns a topic's own settings, and the inherited ones that decide what is deleted.
+func effectiveSettings(t *storedlog.Topic) map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, t.Defaults)
+	maps.Copy(all, t.Overrides)
+	return all
+}
+
+func initialSettings(t *storedlog.Topic) map[string]string {
+	all := effectiveSettings(t)
+	maps.DeleteFunc(all, func(name, _ string) bool { return appliedLast(name) })
+	return all
+}
+
+// checkErasures fails if the node has erased records from a topic that the source may still have.
+func (im *Import) checkErasures(ctx context.Context, name string) error {
+	if im.bucket == nil || im.bucket.AcceptErased {
+		return nil
+	}
+	t := im.bucket.first[name]
+	all, err := im.o.Admin.Erasures(ctx)
+	for _, e := range all {
+		copyOfIt := (e.Topic == name || e.Topic == t.Name) && e.RequestedAt.After(t.CreatedAt)
+		if (copyOfIt || e.TopicID == t.ID.String()) && !t.Erasures[e.ID] {
+			return permanent("the source lacks erase request %s, which topic %s had here at %s, so the import could bring "+
+				"erased records back: use a newer backup, or add --accept-erased and repeat that request afterwards",
+				e.ID, e.Topic, e.RequestedAt.Format(time.RFC3339))
+		}
+	}
+	return err
+}
+
+// planRestore adds to the plan what the final step does, and what it cannot do on this node.
+func (im *Import) planRestore(ctx context.Context) error {
+	if im.bucket == nil {
+		return nil
+	}
+	node, err := im.o.Admin.Cluster(ctx)
+	im.untiered = node.Bucket == ""
+	for i := range im.Plan.Topics {
+		plan := &im.Plan.Topics[i]
+		own := im.bucket.first[plan.Name].Overrides
+		for _, name := range slices.Sorted(maps.Keys(own)) {
+			switch _, pinned := im.o.Configs[name]; {
+			case pinned || !appliedLast(name):
+			case im.untiered && (tiered(name) || name == disklessEnable):
+				im.note("%s: %s is not applied, because this node has no bucket", plan.Name, name)
+			default:
+				plan.Changes = append(plan.Changes, name+" is restored")
+			}
+		}
+	}
+	im.seen.groups = slices.DeleteFunc(im.seen.groups, func(g group) bool {
+		if g.activeHere {
+			im.Plan.Groups = slices.DeleteFunc(im.Plan.Groups, func(name string) bool { return name == g.name })
+			im.Plan.Notes = slices.DeleteFunc(im.Plan.Notes, func(note string) bool { return note == activeHereText(g.name) })
+			im.Plan.Problems = append(im.Plan.Problems,
+				"group "+g.name+" has active members, so its offsets are not restored unless you stop them first")
+		}
+		return g.activeHere
+	})
+	return err
+}
+
+// restoreSettings is the last step before the topics open.
+func (im *Import) restoreSettings(ctx context.Context) error {
+	if im.bucket == nil {
+		return nil
+	}
+	for _, t := range im.healthy() {
+		if t.err = im.checkErasures(ctx, t.name); t.err != nil {
+			continue
+		}
+		changes, err := im.lastSettings(ctx, t.name)
+		if err == nil && len(changes) > 0 {
+			err = im.o.Admin.AlterConfigs(ctx, t.name, changes)
+		}
+		if err != nil {
+			t.err = fmt.Errorf("restore the settings of topic %s: %w; correct that, or override the setting with --set, "+
+				"and run the command again", t.name, err)
+		}
+	}
+	return im.settle(ctx)
+}
+
+// lastSettings returns the changes that give a topic the source's settings, and installs what they name.
+func (im *Import) lastSettings(ctx context.Context, topic string) (map[string]*string, error) {
+	source, changes := im.bucket.first[topic], map[string]*string{}
+	wanted := effectiveSettings(source)
+	here, err := im.o.Admin.Configs(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	for _, now := range here {
+		name := now.Name
+		value, known := wanted[name]
+		_, own := source.Overrides[name]
+		_, pinned := im.o.Configs[name]
+		switch {
+		case !known || pinned || name == disklessEnable || !own && value == now.Value:
+			continue
+		case tiered(name) && (im.untiered || name == "remote.storage.enable"): // the records are uploaded by now
+			continue
+		case !appliedLast(name) && value != now.Value: // this node has rejected it, or an operator has changed it
+			continue
+		}
+		if value, err = im.install(ctx, name, value); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		changes[name] = &value
+	}
+	return changes, nil
+}
+
+// install copies the module or data set that a setting names, and returns the setting's value on the node.
+func (im *Import) install(ctx context.Context, setting, value string) (string, error) {
+	if name, version, ok := strings.Cut(value, "@"); ok && strings.HasSuffix(setting, ".dataset") {
+		stored, err := im.readObject(ctx, "datasets/named/"+name+"/"+version)
+		if err != nil {
+			return "", err
+		}
+		d, err := im.o.Admin.PushDataSet(ctx, name, bytes.NewReader(stored), client.StoredEncoding)
+		return fmt.Sprintf("%s@%d", d.Name, d.Version), err
+	}
+	digest, ok := strings.CutPrefix(value, "sha256:")
+	if !ok || !strings.HasSuffix(strings.TrimSuffix(setting, ".shadow"), ".policy") {
+		return value, nil
+	}
+	modules, err := im.o.Admin.Policies(ctx)
+	if err != nil || slices.ContainsFunc(modules, func(m client.PolicyModule) bool { return m.Digest == value }) {
+		return value, err
+	}
+	module, err := im.readObject(ctx, "policies/"+digest+".wasm")
+	if err != nil {
+		return "", err
+	}
+	signature, err := im.readObject(ctx, "policies/"+digest+".sig")
+	if err != nil && !errors.Is(err, remote.ErrNotFound) {
+		return "", err
+	}
+	if _, err = im.o.Admin.PushPolicy(ctx, module, string(signature), false); isKind(err, tiers.Conflict) {
+		err = permanentError{err}
+	}
+	return value, err
+}
+
+func (im *Import) readObject(ctx context.Context, key string) (content []byte, _ error) {
+	_, damage, err := remote.ReadSound(ctx, im.bucket.objects, key, 1<<30, func(raw []byte) error {
+		content = raw
+		return nil
+	})
+	if damage != nil {
+		return nil, permanentError{damage}
+	}
+	return content, err
+}
+
+// switchRestored makes an open topic object-first, if it was in the source and has no such setting here.
+func (im *Import) switchRestored(ctx context.Context, topic string) error {
+	if im.bucket == nil || im.untiered || im.bucket.first[topic].Overrides[disklessEnable] != "true" ||
+		im.o.Configs[disklessEnable] != "" {
+		return nil
+	}
+	err := im.retry(ctx, patience, func() error {
+		return im.o.Admin.AlterConfigs(ctx, topic, map[string]*string{disklessEnable: new("true")})
+	})
+	if err != nil {
+		return fmt.Errorf("topic %s is open, but not object-first yet: %w; run `strandline topic switch %[1]s`", topic, err)
+	}
+	return nil
+}

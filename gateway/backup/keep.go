@@ -1,0 +1,68 @@
+package backup
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// keep returns the objects of have that a reading needs, and that its listing lacked (BACKUP-4).
+//
+// The source may have lost them, or deleted them after its metadata was listed. Either way they are part of
+// the state that this metadata describes, with one exception. The commit log is listed before the journal, so
+// it can need a WAL object that a finished erasure has just deleted. Such an object is therefore kept only if
+// the previous attempt lacked it too.
+//
+// sameSnapshot means that have was copied under the reading's snapshot. Segments without a row are then known
+// only to the backup, and no erasure has finished since.
+func keep(r *rebuild.Reading, listed, have list, lackedWAL []string, sameSnapshot bool) (kept list) {
+	add := func(key string, spare bool) {
+		if e := have.find(key); e != nil && listed.find(key) == nil {
+			if e.Spare != spare {
+				e = new(*e)
+				e.Spare = spare
+			}
+			kept = append(kept, e)
+		}
+	}
+	for _, key := range r.Report.MissingPolicies {
+		add(key, false)
+		add(strings.TrimSuffix(key, ".wasm")+".sig", false)
+	}
+	for _, key := range r.LackingWAL() {
+		if slices.Contains(lackedWAL, key) {
+			add(key, false)
+		}
+	}
+	for _, p := range r.Report.Partitions {
+		for _, e := range have.under(remote.PartitionPrefix(tiers.PartitionID{Topic: p.ID, Index: p.Index})) {
+			if listed.find(e.Key) != nil {
+				continue
+			}
+			stem := strings.TrimSuffix(strings.TrimSuffix(e.Key, ".log"), ".meta")
+			f := have.find(stem + ".meta").facts()
+			if f == nil || f.Segment.Gen != r.History(p) || f.Segment.End <= p.LogStart {
+				continue
+			}
+			switch s := f.Segment; {
+			case named(p, s), listed.find(stem+".log") != nil:
+				add(e.Key, false)
+			case inGap(p, s), sameSnapshot && p.Seal == nil && s.Base >= p.LogEnd:
+				add(e.Key, r.Rewritten(p.ID) && (e.Spare || !sameSnapshot))
+			}
+		}
+	}
+	return kept
+}
+
+// named reports whether the metadata lists s as a part of the log.
+func named(p rebuild.PartitionReport, s tiers.RemoteSegment) bool {
+	return slices.ContainsFunc(p.Problems, func(q rebuild.Problem) bool { return q.Segment == s.ID && q.Loss })
+}
+
+func inGap(p rebuild.PartitionReport, s tiers.RemoteSegment) bool {
+	return slices.ContainsFunc(p.Gaps, func(g rebuild.Gap) bool { return g.Start < s.End && s.Base < g.End })
+}

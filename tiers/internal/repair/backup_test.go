@@ -1,0 +1,39 @@
+package repair
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+	"testing"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+func FuzzBackupStream(f *testing.F) {
+	records := batch.Gap(0, 5, 0)
+	row := tiers.RemoteSegment{
+		End: 5, Gen: 1, Epochs: tiers.Lineage{{}}, State: tiers.CopyFinished, Size: int64(len(records)),
+		CRC32C: remote.CRC32C(records),
+	}
+	meta, err := remote.EncodeMeta(&remote.SegmentMeta{Segment: row, ChunkCRC: []uint32{row.CRC32C}, Lineage: row.Epochs})
+	if err != nil {
+		f.Fatal(err)
+	}
+	valid := slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(len(meta))), meta, records)
+	f.Add(valid)
+	f.Add(valid[:len(valid)-1])
+	f.Add(slices.Concat(valid, valid))
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		stream := bytes.NewReader(raw)
+		var got salvaged
+		first, err := readMeta(stream)
+		if err == nil {
+			got, _, err = readSegments(stream, first, row, func([]byte) error { return nil })
+		}
+		if got.size > row.Size || bytes.Equal(raw, valid) && (err != nil || !got.equals(row)) {
+			t.Errorf("got %+v, %v", got, err)
+		}
+	})
+}
