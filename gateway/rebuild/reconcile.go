@@ -278,7 +278,7 @@ func (r *run) applyDecision(rep *PartitionReport, f *finding, j plan.Judged) {
 		if !f.row || f.rowState == tiers.CopyStarted {
 			rep.Adopted++
 		}
-		if !f.row && f.verified {
+		if !f.row && f.verified && row.Generation == 0 { // a merged segment has the time of its sources
 			r.adopted(row.CreatedAt)
 		}
 	case plan.Redundant, plan.Discarded:

@@ -155,7 +155,7 @@ func backedUp(t *testing.T) (*site, *memory.Bucket) {
 	t.Helper()
 	t.Parallel()
 	s, target := start(t, forever), memory.New()
-	s.CreateTopic("t", 1, settings{"local.retention.bytes": "1"})
+	s.CreateTopic("t", 1, settings{"local.retention.bytes": "0"})
 	for range 3 {
 		s.write("t")
 		s.upload("t")
