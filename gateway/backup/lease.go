@@ -37,7 +37,8 @@ func acquire(
 	ctx context.Context, b remote.Bucket, h head, writer string, period time.Duration, waiting func(time.Duration),
 ) (*lease, error) {
 	busy := refuse(b, "another `strandline bucket copy` is writing to this backup: stop it first")
-	if theirs := time.Duration(h.state.LeaseMs) * time.Millisecond; h.state.Writer != "" && h.state.Writer != writer {
+	if h.state.Writer != "" && h.state.Writer != writer {
+		theirs := time.Duration(h.state.LeaseMs) * time.Millisecond
 		waiting(theirs)
 		for began := time.Now(); time.Since(began) < theirs; {
 			pause.For(ctx, theirs/16)

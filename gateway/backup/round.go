@@ -70,7 +70,7 @@ func (c *Copier) catchUp(ctx context.Context, t *transfer, source *Source) (*att
 			return nil, err
 		}
 		if a.settled(previous) {
-			a.lost = common(a.lost, previous.lost)
+			a.lost = common(a.lost, slices.Concat(previous.lost, previous.lackedWAL))
 			return a, c.checkNewer(a)
 		}
 		if copied := t.progress.bytes.Load() - before; copied < least {

@@ -198,7 +198,8 @@ func (r *Report) head(b *strings.Builder) {
 	} else if r.CopyOf != "" {
 		human.Fprintf(b, "the bucket is a copy of %s, or has changed its address\n", r.CopyOf)
 	}
-	if h := r.Holder; r.Backup != nil {
+	h := r.Holder
+	if r.Backup != nil {
 		fmt.Fprintln(b, "nodes that still use the original bucket are not stopped")
 	} else if h != nil && h.Shared() {
 		human.Fprintf(b, "the bucket was held by a cluster on PostgreSQL since %s (generation %d); a rebuild fences any of its nodes that still run\n", stamp(h.At), h.Generation)

@@ -273,7 +273,8 @@ func TestErasedRecordsLeaveWithTheNextRound(t *testing.T) {
 			t.Errorf("the only copy of the other records must stay, and the erasure is not covered: %+v", r)
 		}
 	}
-	if s.restore(before, nil, gateway.RebuildDeps{Promote: true}); recordsIn(before)[erased] {
+	s.restore(before, nil, gateway.RebuildDeps{Promote: true})
+	if recordsIn(before)[erased] {
 		t.Error("the promoted backup has the erased record")
 	}
 }

@@ -148,7 +148,8 @@ func (c *chunker) flush() error {
 func cut(b batch.Batch, from, end tiers.Offset) (batch.Batch, error) {
 	var kept []batch.Record
 	err := batch.NewDecoder(math.MaxInt32).Records(b.Bytes, func(r batch.Record) bool {
-		if r.Headers = slices.Clone(r.Headers); r.Offset >= from && r.Offset < end {
+		if r.Offset >= from && r.Offset < end {
+			r.Headers = slices.Clone(r.Headers)
 			kept = append(kept, r)
 		}
 		return true
