@@ -66,7 +66,10 @@ func (rd *Reader) Prefetch(from tiers.Offset) {
 		return
 	}
 	if p, where := v.Index.Find(from, v.Readable()); where == remoteindex.Covered && !rd.replays.continues(p) {
-		rd.Cache.Prefetch(p.Segment, func(meta *remote.SegmentMeta) int64 { return Segment{seg: p.Segment, meta: meta}.position(from) })
+		rd.Cache.Prefetch(p.Segment, func(meta *remote.SegmentMeta) int64 {
+			_, likely := Segment{seg: p.Segment, meta: meta}.positions(from)
+			return likely
+		})
 	}
 }
 

@@ -144,18 +144,25 @@ func (s Segment) failed(ctx context.Context, op, key string, err error) error {
 // segment's base and position, 4 bytes each.
 const OffsetEntry = 8
 
-// position returns the byte position from which to search for an offset: that of the last index
-// entry at or below it.
-func (s Segment) position(from tiers.Offset) int64 {
+// largeBatch is a distance between cached index entries that only a large batch causes.
+const largeBatch = 64 << 10
+
+// positions returns the byte position of the last index entry at or below an offset, and where the batch
+// with that offset probably starts. An entry has the last offset of its batch, so a sequential reader's
+// floor is the batch that it has already consumed. Starting there could download a large one again.
+func (s Segment) positions(from tiers.Offset) (floor, likely int64) {
 	ix := s.meta.OffsetIndex
-	rel := from - s.seg.Base
-	n := sort.Search(len(ix)/OffsetEntry, func(i int) bool {
-		return tiers.Offset(binary.BigEndian.Uint32(ix[i*OffsetEntry:])) > rel
-	})
-	if n == 0 {
-		return 0
+	field := func(entry, at int) int64 { return int64(binary.BigEndian.Uint32(ix[entry*OffsetEntry+at:])) }
+	rel, entries := int64(from-s.seg.Base), len(ix)/OffsetEntry
+	n := sort.Search(entries, func(i int) bool { return field(i, 0) > rel })
+	var last int64
+	if n > 0 {
+		last, floor = field(n-1, 0), field(n-1, 4)
 	}
-	return int64(binary.BigEndian.Uint32(ix[(n-1)*OffsetEntry+4:]))
+	if n < entries && rel > last && field(n, 4)-floor > largeBatch {
+		return floor, field(n, 4)
+	}
+	return floor, floor
 }
 
 // headerAt reads the batch header at pos; ok is false at the end of the object.
@@ -230,7 +237,14 @@ func (s Segment) filled(ctx context.Context, n, want int, pos int64, err error) 
 
 // find returns the first batch that ends above from, and its position.
 func (s Segment) find(ctx context.Context, from tiers.Offset) (pos int64, h batch.Header, ok bool, err error) {
-	for pos = s.position(from); ; pos += h.Size() {
+	floor, likely := s.positions(from)
+	if likely > floor { // after a failure, the search from the floor decides
+		h, ok, err = s.headerAt(ctx, likely)
+		if err == nil && ok && h.BaseOffset <= from {
+			floor = likely
+		}
+	}
+	for pos = floor; ; pos += h.Size() {
 		h, ok, err = s.headerAt(ctx, pos)
 		if err != nil || !ok || h.Next() > from {
 			return pos, h, ok, err
@@ -243,7 +257,8 @@ func (s Segment) find(ctx context.Context, from tiers.Offset) (pos int64, h batc
 // or end, found is true and no records are returned.
 func (s Segment) read(ctx context.Context, p remoteindex.Piece, end tiers.Offset, r Request) (records []byte, found bool, err error) {
 	// Request all chunks now; otherwise the search and the read would download them in sequence.
-	s.cache.Want(s.meta, s.position(p.From), int64(r.MaxBytes))
+	_, likely := s.positions(p.From)
+	s.cache.Want(s.meta, likely, int64(r.MaxBytes))
 	pos, first, ok, err := s.find(ctx, p.From)
 	if err != nil || !ok || first.BaseOffset >= p.End {
 		return nil, false, err
