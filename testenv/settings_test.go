@@ -123,8 +123,8 @@ func TestDiskCacheOutlivesTheProcess(t *testing.T) {
 	n := configured(t, func(c *gateway.Config) { c.CacheDiskBytes = 64 << 20 })
 	inBucket(t, n, count)
 	consumeFrom(t, n, 0, count)
-	await.True(t, "each segment has a piece of records and a metadata object on disk", func() bool {
-		return cached(t, n) == 2*count
+	await.True(t, "each segment has its records on disk", func() bool {
+		return cached(t, n, firstChunk) == count
 	})
 	n = n.Restart()
 	n.Bucket.Add(memory.Fault{Ops: memory.OpRead, Key: "topics/", Sticky: true, Err: remote.ErrUnavailable})
@@ -142,7 +142,7 @@ func TestDiskCacheShrinksOnAFullDisk(t *testing.T) {
 	n := configured(t, func(c *gateway.Config) { c.CacheDiskBytes, c.DiskMinFree = 64<<20, floor })
 	inBucket(t, n, count)
 	consumeFrom(t, n, 0, count)
-	await.True(t, "the disk cache has all of it", func() bool { return cached(t, n) == 2*count })
+	await.True(t, "the disk cache has all of it", func() bool { return cached(t, n, firstChunk) == count })
 	free, total, err := n.FS.Free(testenv.DataDir)
 	if err != nil {
 		t.Fatal(err)
@@ -152,7 +152,7 @@ func TestDiskCacheShrinksOnAFullDisk(t *testing.T) {
 		if err := n.Broker().ReadOnly(); err != nil {
 			t.Fatal(err)
 		}
-		return cached(t, n) == 0
+		return cached(t, n, "") == 0
 	})
 	writeAt(t, n, 0, 1)
 	if err := n.Broker().ReadOnly(); err != nil {
@@ -160,8 +160,11 @@ func TestDiskCacheShrinksOnAFullDisk(t *testing.T) {
 	}
 }
 
-// cached counts the pieces in the disk cache.
-func cached(t *testing.T, n *testenv.Node) (pieces int) {
+// firstChunk ends the file name of a small segment's records. A replay does not load all their metadata.
+const firstChunk = "-0"
+
+// cached counts the pieces in the disk cache whose names have a suffix.
+func cached(t *testing.T, n *testenv.Node, suffix string) (pieces int) {
 	t.Helper()
 	const dir = testenv.DataDir + "/cache"
 	shards, err := n.FS.ReadDir(dir)
@@ -174,7 +177,7 @@ func cached(t *testing.T, n *testenv.Node) (pieces int) {
 			continue // a file
 		}
 		for _, f := range files {
-			if !strings.HasSuffix(f.Name(), fsys.TempSuffix) {
+			if !strings.HasSuffix(f.Name(), fsys.TempSuffix) && strings.HasSuffix(f.Name(), suffix) {
 				pieces++
 			}
 		}
