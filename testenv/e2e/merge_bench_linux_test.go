@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"iter"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -145,18 +147,24 @@ func BenchmarkSmallSegments(b *testing.B) {
 	timed("merged", func() { replay("small") })
 }
 
-// BenchmarkProduceBesideMerges sends 500 records a second to a partition on the real disk, before and
-// while it merges a backlog in the background, 100 segments at a time.
+// BenchmarkProduceBesideMerges sends 500 records a second to a partition on the real disk, without merges,
+// while it merges its backlog in the background, and while other topics do. A merge has 100 sources.
 func BenchmarkProduceBesideMerges(b *testing.B) {
-	backlog, idle := 1500, 8*time.Second
+	backlog, others, idle := 300, 8, 6*time.Second
 	if testing.Short() {
-		backlog, idle = 100, time.Second/10
+		backlog, others, idle = 100, 1, time.Second/10
 	}
 	ctx, bucket, c := b.Context(), &meteredBucket{Bucket: memory.New()}, testenv.Config()
-	c.DataDir = b.TempDir()
+	c.DataDir, c.RetentionCheck = b.TempDir(), time.Second
 	node, api := startSettled(b, c, gateway.Deps{Bucket: bucket})
 	configs := map[string]string{"retention.ms": "-1", "segment.ms": "4000", "strandline.merge": "never"}
 	writeHistory(b, node, adminclient.NewTopic{Name: "t", Configs: configs}, backlog, 1)
+	var neighbors []string
+	for i := range others {
+		neighbors = append(neighbors, fmt.Sprint("other-", i))
+		writeHistory(b, node, adminclient.NewTopic{Name: neighbors[i], Configs: configs}, 100, 1)
+	}
+	syscall.Sync()
 	producer, err := kgo.NewClient(kgo.SeedBrokers(node.KafkaAddr()), kgo.DefaultProduceTopic("t"), kgo.ProducerLinger(0))
 	check(b, err)
 	defer producer.Close()
@@ -180,9 +188,15 @@ func BenchmarkProduceBesideMerges(b *testing.B) {
 	defer bucket.distant.Store(false)
 	began := time.Now()
 	b.ReportMetric(p99(func() bool { return time.Since(began) < idle }), "idle-p99-ms")
-	check(b, api.AlterConfigs(ctx, "t", map[string]*string{"strandline.merge": nil}))
-	end := bucket.reads.Load() + int64(backlog) // a merge reads the metadata of each source
-	b.ReportMetric(p99(func() bool { return bucket.reads.Load() < end }), "merging-p99-ms")
+	merging := func(segments int, topics ...string) float64 {
+		end := bucket.reads.Load() + int64(segments) // a merge reads the metadata of each source
+		for _, topic := range topics {
+			check(b, api.AlterConfigs(ctx, topic, map[string]*string{"strandline.merge": nil}))
+		}
+		return p99(func() bool { return bucket.reads.Load() < end })
+	}
+	b.ReportMetric(merging(100*others, neighbors...), "others-merging-p99-ms")
+	b.ReportMetric(merging(backlog, "t"), "merging-p99-ms")
 }
 
 // BenchmarkTenYears rebuilds and starts a node with 1,000 slow partitions. Each has the most segments

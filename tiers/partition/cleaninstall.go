@@ -65,6 +65,8 @@ func (p *cleanPass) Install(
 		return err
 	}
 	return p.callLoop(ctx, func(s *state) error {
+		began := s.now()
+		defer func() { p.Stalled += s.now().Sub(began) }()
 		s.cleaner.rewrites = s.cleaner.queue.Snapshots.Ticket()
 		if err := s.outdated(p.tokens); err != nil {
 			return err

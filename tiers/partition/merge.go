@@ -92,5 +92,5 @@ func (j mergeJob) on(s *state) {
 	cl.committing = nil
 	cl.abandonRewrite(s)
 	s.metrics.MergedSegments.Add(float64(r.Replaced))
-	cl.merger.End(j.plan, r, errors.Is(r.Err, jobs.ErrYielded) || j.pass.invalid(s) != nil, s.log)
+	cl.merger.End(j.plan, &j.pass.Pass, errors.Is(r.Err, jobs.ErrYielded) || j.pass.invalid(s) != nil)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -189,5 +190,22 @@ func TestMergeGoesAroundALostSegment(t *testing.T) {
 		r.must(r.merge())
 		r.wantSegments("0-2 2-3 3-5")
 		r.want(0, 1, 3, 4)
+	})
+}
+
+func TestBackgroundMergesRestAfterHoldingUpAppends(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		r.write("a=1@1 | a=2@1 | a=3@900000000 | a=4@900000000 | a=5 |")
+		r.config.Compaction, r.config.Merging = Compaction{}, weeklyMerging()
+		var readings atomic.Int64
+		r.restartWith(func(d *Deps) { // every step takes a second
+			d.Now = func() time.Time { return time.Now().Add(time.Duration(readings.Add(1)) * time.Second) }
+		})
+		for len(r.finishedRows()) == 5 {
+			time.Sleep(time.Second)
+		}
+		r.wantSegments("0-2 2-3 3-4 4-5")
+		time.Sleep(time.Hour)
+		r.wantSegments("0-2 2-4 4-5")
 	})
 }

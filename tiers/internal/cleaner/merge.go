@@ -50,7 +50,8 @@ func (e *sourceError) Error() string {
 }
 
 // Merge replaces each run of the plan by one segment with the same batches. It adds the segments
-// that it cannot use to plan.Skip and merges around them, and then fails if one was damaged.
+// that it cannot use to plan.Skip and merges around them, and then fails if one was damaged. In the
+// background it ends early once it has held up appends, and the Merger continues later.
 func (p *Pass) Merge(ctx context.Context, plan MergePlan) error {
 	units, err := p.Host.Describe(ctx, new(p.Rules), view.NoLimit, true)
 	if err != nil {
@@ -60,7 +61,7 @@ func (p *Pass) Merge(ctx context.Context, plan MergePlan) error {
 	plan.Now, plan.Start = p.Rules.Now, p.Reader.Latest().LogStart
 	plan.Bytes = min(plan.Bytes, p.SegmentBytes)
 	var damage error
-	for runs := plan.Runs(units); len(runs) > 0; {
+	for runs := plan.Runs(units); len(runs) > 0 && (plan.Requested || p.Stalled < maxStall); {
 		run := runs[0]
 		runs = runs[1:]
 		err := p.mergeRun(ctx, run)

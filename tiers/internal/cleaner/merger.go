@@ -4,10 +4,15 @@ import (
 	"maps"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
+)
+
+// Replacing the files of many local segments holds up a partition's appends. After maxStall of that,
+// background merges rest for so much longer that the delays stay out of a producer's 99th percentile.
+const (
+	maxStall   = 3 * time.Millisecond
+	restFactor = 400
 )
 
 // Merger decides when a partition merges segments, and answers the callers that wait for it. It
@@ -98,7 +103,8 @@ func (m *Merger) Plan(plan MergePlan, v *view.View, now time.Time) MergePlan {
 func (m *Merger) Begin(cancel func()) { m.cancel, m.served, m.waiting = cancel, m.waiting, nil }
 
 // End takes the result of the job. If it was interrupted, the next job starts at once and takes over its callers.
-func (m *Merger) End(plan MergePlan, r CompactionResult, interrupted bool, log hclog.Logger) {
+func (m *Merger) End(plan MergePlan, p *Pass, interrupted bool) {
+	r, log := p.Result, p.Reader.Log
 	m.cancel, m.skip = nil, plan.Skip
 	if r.Written > 0 {
 		log.Debug("merged remote segments", "segments", r.Replaced, "merged_segments", r.Written, "bytes", r.BytesAfter)
@@ -112,6 +118,9 @@ func (m *Merger) End(plan MergePlan, r CompactionResult, interrupted bool, log h
 	}
 	if r.Err != nil && !m.failing {
 		log.Warn("merging of small remote segments failed and will be retried", "err", r.Err)
+	}
+	if p.Stalled >= maxStall {
+		m.checkAt = p.Reader.Now().Add(min(restFactor*p.Stalled, time.Hour))
 	}
 	m.failing = r.Err != nil
 	m.answer(&m.served, r.Err)

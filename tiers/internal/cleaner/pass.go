@@ -71,6 +71,7 @@ type Pass struct {
 	Result      CompactionResult // the caller sets At
 	ExcisionErr error            // why the replicas could not remove deleted keys together
 	Merged      *Merged          // set while Merge writes a segment
+	Stalled     time.Duration    // for how long Host.Install has held up the partition's appends
 	KeptNewest  bool             // a record stays only until a newer one arrives
 
 	keys    *KeyMap
