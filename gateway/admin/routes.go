@@ -91,7 +91,10 @@ func (s *Server) topicRoutes() []route {
 		{"GET /v1/topics?sizes=boolean", scopeRead, s.listTopics, "List topics", nil, returns(client.Topics{})},
 		{"POST /v1/topics", scopeAdmin, s.createTopic, "Create topic", client.NewTopic{}, responses{200: client.Topic{}, 201: client.Topic{}}},
 		{"GET " + topicPath, scopeRead, s.getTopic, "Describe topic", nil, returns(client.TopicDetail{})},
-		{"DELETE " + topicPath, scopeAdmin, s.deleteTopic, "Delete topic", nil, noContent()},
+		{
+			"DELETE " + topicPath + "?free_space=boolean", scopeAdmin, s.deleteTopic, "Delete topic", nil,
+			responses{200: client.Freed{}, 204: nil},
+		},
 		{"GET " + topicPath + "/configs", scopeRead, s.getConfigs, "Get topic settings", nil, returns(client.Configs{})},
 		{"PATCH " + topicPath + "/configs?check_only=boolean&compaction=boolean", scopeAdmin, s.patchConfigs, "Change topic settings", map[string]*string{}, responses{200: client.ConfigCheck{}, 204: nil}},
 		{"POST " + topicPath + "/partitions", scopeAdmin, s.addPartitions, "Add partitions", client.PartitionCount{}, returns(client.Topic{})},
