@@ -41,16 +41,27 @@ records cannot be restored.
 The list is compared with each record's key, or else with --field or --header. A suffix
 such as orders:field=customer.id or users:key decides that for one topic or --topic-prefix.
 Such a request, like any for several topics, has one receipt. --status without a topic
-lists the receipts, also after the command was interrupted.
+lists the receipts, also after the command was interrupted. A topic's name takes precedence
+over a prefix, and a longer prefix over a shorter one. A prefix cannot begin with "_".
 
 TOPIC:key=FORMAT decodes the key: int, long, uuid, json[:PATH] or schema[:PATH], a Kafka
 Streams framing (window, window-store, session or outer-join), or both, as in window+long.
+A framing needs its exact layout, with timestamps from 1972 to 2109.
+
 The node also searches the records that would stay. If it finds listed identifiers there,
 the request is incomplete until you name or --dismiss each place. --literal skips the search.
+--dismiss TOPIC or 'PREFIX*' accepts all findings there. Near matches, and compared keys in
+another format, also fail a dry run.
 
 Each line of a file is a key exactly as written, unless --column reads it as CSV. The
 command first reads the topic to count the keys that have no record. If such a line would
 match without its quotes or further columns, the command erases the other keys and fails.
+--column NAME ignores case, and up to 20 lines above the header row. A row with an empty key
+or another number of columns is an error.
+
+All files form one request, and each --key-prefix another, which reads the topic again.
+--json then prints the array "requests". A request with a receipt takes either files or one
+prefix, and a prefix is compared only with whole keys.
 
 Without --yes, the command shows a dry run first and asks on a terminal. The work
 continues in the background, also after a crash. With --wait, the command succeeds only
@@ -161,7 +172,7 @@ func (s *eraseSelection) submitAndCheck(c *cobra.Command, dryRun bool) (_ []eras
 	results, err := s.submit(c.Context(), dryRun)
 	if len(results) > 0 && s.keys != nil && !s.skipCount {
 		s.warnIfNothingMatched(c, results[0].Erase)
-		misread = errors.Join(s.checkKeys(c.Context(), results[0].Erase), s.checkTextKeys(c.Context(), results[0]))
+		misread = errors.Join(s.checkKeys(c.Context(), results[0]), s.checkTextKeys(c.Context(), results[0]))
 		if dryRun || !s.wait { // otherwise the request itself fails
 			misread = errors.Join(misread, checkKeyFindings(results[0].topics()))
 		}

@@ -19,12 +19,13 @@ func (r eraseResult) topics() []client.Erase {
 	return []client.Erase{r.Erase}
 }
 
-// checkKeyFindings fails if the keys that a request compares have another format. Unlike other findings, this
-// also fails a dry run and a command that does not wait.
+// checkKeyFindings fails if the keys that a request compares have another format, or if the list
+// nearly matches. Unlike other findings, these also fail a dry run and a command that does not wait.
 func checkKeyFindings(topics []client.Erase) (err error) {
 	for _, t := range topics {
 		for _, f := range t.Findings {
-			if f.Open() && (t.By == nil || t.By.Key) && (f.Kind == client.FindingKey || f.Kind == client.FindingBinary) {
+			otherFormat := (t.By == nil || t.By.Key) && (f.Kind == client.FindingKey || f.Kind == client.FindingBinary)
+			if f.Open() && otherFormat || isOpenNearMatch(f) {
 				err = errors.Join(err, errors.New(f.Text))
 			}
 		}
@@ -32,10 +33,16 @@ func checkKeyFindings(topics []client.Erase) (err error) {
 	return err
 }
 
+func isOpenNearMatch(f client.EraseFinding) bool { return f.Open() && f.Kind == client.FindingNear }
+
+// mayHaveMisreadLines reports whether the server has found near matches in a topic, or could not search it.
+func mayHaveMisreadLines(t client.Erase) bool {
+	return !t.Searched || slices.ContainsFunc(t.Findings, isOpenNearMatch)
+}
+
 // printSearch prints the findings, except those that are shown as obstacles, and what to do about them.
 func printSearch(w io.Writer, topics ...client.Erase) {
-	var suggested, undecided []string
-	near := false
+	var suggested, undecided, near []string
 	for _, t := range topics {
 		for _, target := range t.Suggested {
 			suggested = append(suggested, quoteTarget(target))
@@ -49,7 +56,9 @@ func printSearch(w io.Writer, topics ...client.Erase) {
 			case t.State != client.EraseIncomplete:
 				human.Fprintf(w, "  would be incomplete: %s\n", f.Text)
 			}
-			near = near || f.Open() && f.Kind == client.FindingNear
+			if isOpenNearMatch(f) {
+				near = append(near, quoteTarget(t.Topic+":ignore-case:"+f.Place))
+			}
 			if f.Open() && len(t.Suggested) == 0 { // the suggestion may explain the topic's other findings too
 				undecided = append(undecided, "--dismiss "+quoteTarget(t.Topic+":"+f.Place))
 			}
@@ -58,8 +67,9 @@ func printSearch(w io.Writer, topics ...client.Erase) {
 	if len(suggested) > 0 {
 		human.Fprintf(w, "  to cover these places, try a dry run that adds: %s\n", strings.Join(suggested, " "))
 	}
-	if near {
-		human.Fprintf(w, "  to erase the near matches, correct the list or pass --ignore-case\n")
+	if len(near) > 0 {
+		human.Fprintf(w, "  to erase the near matches, correct the list, or if only case differs, name: %s\n",
+			strings.Join(near, " "))
 	}
 	if len(undecided) > 0 {
 		human.Fprintf(w, "  name a place as an argument to erase its records; for those that may stay, add: %s\n",

@@ -88,3 +88,58 @@ func TestEraseNamesTheObjectLock(t *testing.T) {
 	s.fill("c", "", keyed("ana", "v"))
 	s.with("ana").expect(0, "topic erase c:key --keys-file - --yes --wait", "7-year period in compliance mode")
 }
+
+func TestEraseIgnoresCaseOnlyWhereItIsAskedTo(t *testing.T) {
+	s := newShell(t)
+	s.fill("c", "", keyed("Ana", "1"), keyed("ana", "2"), keyed("k", `{"mail":"BO@x"}`), keyed("", `{"mail":"ANA"}`))
+	s.fill("d", "", client.Record{Value: []byte(`{"old":"Ana"}`)})
+	const request, list = "topic erase c:key c:ignore-case:field=mail --keys-file - ", "Ana\nBo@x\nnobody"
+	s.with(list).expect(1, request+"d:ignore-case:field=mail --dry-run",
+		"name: c:ignore-case:key", "adds: d:ignore-case:field=mail d:field=old")
+	s.with(list).expect(0, request+"--dismiss c:key --yes --wait", "erased 3 records", "1 of 3 keys matched no record")
+	s.holds("1:2")
+	if sets := s.bucket.Keys("datasets/"); len(sets) > 0 {
+		t.Errorf("the data sets %v remain", sets)
+	}
+}
+
+func TestCommandAndReceiptAgreeOnQuotedLines(t *testing.T) {
+	s, _ := eraseShell(t, "cust-8")
+	const request = "topic erase c --keys-file - --yes --wait "
+	s.with(`"cust-8"`).expect(0, request+"--dismiss c:key", "is complete")
+	s.with(`"cust-8"`).expect(1, request+"--key-prefix other/", "1 key is incomplete", "matches no record as written")
+}
+
+func TestEraseChecksPathsAgainstTheSchemasOfTheRecords(t *testing.T) {
+	s := avroShell(t)
+	s.fill("c", "--set strandline.value.format=avro", keyed("a", firstSchema+"\x02*"))
+	const request = "topic erase c --field di --keys-file - --yes --wait"
+	s.with("42").expect(1, request, "no schema of the topic has the field di")
+	s.with("42").expect(0, request+" --skip-count", "the field di is missing from schema 1")
+}
+
+func TestEraseOfATrimmedTopicFindsItsKeyFormat(t *testing.T) {
+	for _, settings := range []string{"", "--set diskless.enable=true"} {
+		s := newShell(t)
+		s.fill("c", settings, keyed("\x00\x00\x00\x2a", "private"), keyed("\x00\x00\x00\x07", "v"))
+		s.expect(0, "topic trim c/0 --to 1 --yes")
+		const request = "topic erase c:key --keys-file - --yes --wait"
+		s.with("42").expect(1, request, "is incomplete", "c:key=int has a listed number in 1 record")
+		s.with("42").expect(0, request+" c:key=int", "is complete")
+		s.holds("1:v")
+	}
+}
+
+func TestEraseReadsTheWALOnceForAllTopics(t *testing.T) {
+	s := newShell(t)
+	const objectFirst = "--set diskless.enable=true"
+	s.fill("other", objectFirst, keyed("bob", "v"))
+	object := s.bucket.Keys("wal/data/")[0]
+	for _, topic := range []string{"c", "d", "e"} {
+		s.fill(topic, objectFirst, keyed("ana", "v"))
+	}
+	s.with("ana").expect(0, "topic erase c d e --keys-file - --yes --wait", "is complete: erased 3 records")
+	if reads := s.bucket.Calls(memory.OpRead, object); len(reads) != 1 {
+		t.Errorf("the reads of a WAL object: %+v", reads)
+	}
+}

@@ -74,7 +74,7 @@ func (s *eraseSelection) submit(ctx context.Context, dryRun bool) (results []era
 	if s.keys != nil { // first, so that no prefix removes its records while they are counted
 		o := client.EraseOptions{Encoding: s.format.encoding, DryRun: dryRun, Matches: !s.skipCount}
 		o.Literal = s.skipCount || s.format.literal
-		o.Cells = s.keys.IsCells() || len(s.prefixes) > 0 // only checkKeys knows which cells the prefixes erase
+		o.Cells = s.keys.IsCells() || len(s.prefixes) > 0 && s.erasesAllCells()
 		result, err := s.send(ctx, s.keys, o)
 		if err != nil {
 			return nil, err
@@ -94,6 +94,14 @@ func (s *eraseSelection) submit(ctx context.Context, dryRun bool) (results []era
 		results = append(results, result)
 	}
 	return results, nil
+}
+
+// erasesAllCells reports whether the command's requests together erase every other reading of the lines.
+func (s *eraseSelection) erasesAllCells() bool {
+	for range s.keys.OtherReadings(func(int) bool { return true }, s.decoded) {
+		return false
+	}
+	return true
 }
 
 // send submits keys. It does without the options that the node's release lacks.
@@ -146,14 +154,15 @@ func (s *eraseSelection) warnIfNothingMatched(c *cobra.Command, e client.Erase) 
 
 var errUnmatchedUnknown = errors.New("the keys that matched no record are unknown until every node is upgraded")
 
-// checkKeys fails if the records of a line may remain, because the line has quotes or further columns. It
-// only counts the records of those other readings. literal is the response for the keys as written.
-func (s *eraseSelection) checkKeys(ctx context.Context, literal client.Erase) error {
+// checkKeys names the lines behind the near matches that the server has found, by counting the records of
+// their other readings. It decides the result only for a cluster that cannot search. literal is the response
+// for the keys as written.
+func (s *eraseSelection) checkKeys(ctx context.Context, literal eraseResult) error {
 	var unlisted error
 	if literal.UnmatchedKeys == nil && s.listUnmatched {
 		unlisted = errUnmatchedUnknown
 	}
-	if !s.format.checksReadings() {
+	if !s.format.checksReadings() || !slices.ContainsFunc(literal.topics(), mayHaveMisreadLines) {
 		return unlisted
 	}
 	var misread []int // positions in the list

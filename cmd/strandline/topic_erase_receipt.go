@@ -39,7 +39,8 @@ func (f *receiptFlags) addTo(cmd *cobra.Command) {
 		"compare the header of this `name` with the list, instead of the key; can be given several times")
 	flags.BoolVar(&f.acceptUndecodable, "accept-undecodable", false,
 		"succeed even if some records cannot be decoded; they stay, and the receipt lists them")
-	flags.BoolVar(&f.ignoreCase, "ignore-case", false, "compare the list and the records in lower case")
+	flags.BoolVar(&f.ignoreCase, "ignore-case", false,
+		"ignore case at every place; TOPIC:ignore-case:field=PATH does so at one")
 	flags.StringArrayVar(&f.dismissed, "dismiss", nil,
 		"complete although listed identifiers stay at this `TOPIC[:PLACE]`; can be given several times")
 	flags.StringVar(&f.receiptFile, "receipt", "", "wait, and write the receipt to this `file` as JSON")

@@ -129,7 +129,9 @@ func TestEraseOutlastsChangesMidway(t *testing.T) {
 	for _, topic := range []string{"c", "deleted", "typed"} {
 		s.fill(topic, "--set strandline.value.format=avro", avro(7), avro(8))
 	}
-	s.with("7").expect(1, "topic erase typed --field id --keys-file - --yes", "no schema of typed-value has the field id")
+	const typed = "topic erase typed --keys-file - --yes --skip-count --wait --field "
+	s.with("7").expect(1, typed+"di", "no schema of the topic has the field di")
+	s.with("7").expect(0, typed+"id", "erased 1 record") // the records have another schema than typed-value
 
 	down.Store(true)
 	const request = "topic erase c deleted --field id --keys-file - --yes"
@@ -178,7 +180,7 @@ func TestEraseNamesKeysAndSchemasThatItCannotMatch(t *testing.T) {
 	s.with("3").expect(1, try+"plain framed", "the keys of framed begin with a zero byte")
 	s.with("3").expect(1, try+"framed", "the keys of framed begin with a zero byte")
 	s.with("3").expect(0, try+"plain framed --literal")
-	const warning = "the field email is missing from 1 of the 2 versions of renamed-value"
+	const warning = "the field email is missing from schema 2, so the records of renamed with that schema stay"
 	s.with("3").expect(0, try+"renamed --field email", "1 record", warning)
 	out := s.with("3").must(strings.Fields(try + "renamed --field email --field email_address")...)
 	if strings.Contains(out, "warning") || !strings.Contains(out, "2 records") {

@@ -94,16 +94,21 @@ func readOrder(topic string, query url.Values, body io.Reader) (o erase.Order, _
 		if err != nil {
 			return o, invalidErase(topic, err.Error())
 		}
+		target.IgnoreCase = target.IgnoreCase || flags["ignore_case"]
 		o.Targets = append(o.Targets, target)
 	}
 	o.DryRun, o.AcceptUndecodable, o.Dismiss = flags["dry_run"], flags["accept_undecodable"], query["dismiss"]
+	ignoreCase := slices.ContainsFunc(o.Targets, func(t client.EraseTarget) bool { return t.IgnoreCase })
+	if flags["prefix"] && ignoreCase {
+		return o, invalidErase(topic, "ignoring case requires a list of keys, not a prefix")
+	}
 	if flags["prefix"] {
 		o.List, err = readPrefix(topic, body, query.Get("encoding"))
 		return o, err
 	}
 	o.List, err = erase.ReadList(body, erase.ListOptions{
 		Encoding: dataset.Encoding(query.Get("encoding")),
-		Matches:  flags["matches"], Literal: flags["literal"], Cells: flags["cells"], IgnoreCase: flags["ignore_case"],
+		Matches:  flags["matches"], Literal: flags["literal"], Cells: flags["cells"], IgnoreCase: ignoreCase,
 	})
 	return o, err
 }
@@ -147,8 +152,6 @@ func readEraseFlags(query url.Values, single bool) (flags map[string]bool, err e
 		return nil, errors.New("set either dry_run=true to count the records, or confirm=true to erase them")
 	case flags["prefix"] && flags["matches"]:
 		return nil, errors.New("matches=true requires a list of keys, not a prefix")
-	case flags["prefix"] && flags["ignore_case"]:
-		return nil, errors.New("ignoring case requires a list of keys, not a prefix")
 	}
 	return flags, nil
 }

@@ -207,6 +207,17 @@ func (d *Decoder) schema(id ID) (*Schema, error) {
 	return found.schema, found.err
 }
 
+// Schemas returns the usable schemas of the values so far.
+func (d *Decoder) Schemas() map[ID]*Schema {
+	out := map[ID]*Schema{}
+	for id, found := range d.schemas {
+		if found.err == nil {
+			out[id] = found.schema
+		}
+	}
+	return out
+}
+
 // noParent is the parent of the root.
 const noParent = -1
 

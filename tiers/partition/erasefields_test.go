@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 	"github.com/strandline-io/strandline/tiers/selection"
@@ -160,5 +161,49 @@ func TestK18EraseSparesARewriteInProgress(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		r.restart()
 		r.wantValues("0:? 2:2")
+	})
+}
+
+func TestSearchSeesTheRecordsBelowTheLogStart(t *testing.T) {
+	for _, trim := range []tiers.Offset{1, 3, 4} { // within a batch, between two, everything
+		onEveryTier(t, func(r *cleanRig) {
+			r.config.Compaction, r.config.Retention.Delay = Compaction{}, time.Hour
+			r.restart()
+			r.write("a=secret,b=1 c=1 d=1 |")
+			_, err := r.o.DeleteRecords(r.t.Context(), trim)
+			r.must(err)
+			e, seen, want := r.eraseValues(false), "", "abcd"
+			if trim == 4 && !r.config.Remote { // the trim has deleted the only copy
+				want = ""
+			}
+			e.Records.Observe = func(rec *batch.Record, _ bool) error { seen += string(rec.Key); return nil }
+			if n, err := r.o.CountErased(r.t.Context(), e.Erased); n != 0 || seen != want || err != nil {
+				r.t.Errorf("after a trim to %d, %d records match, and the search saw %q: %v", trim, n, seen, err)
+			}
+		})
+	}
+}
+
+func TestSurvivorsShareTheMemoryOfTheKeyMaps(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		const keys, budget = 60, 1 << 10
+		r.o.deps.Cleaner.MapBytes = budget
+		for i := range keys {
+			r.write(fmt.Sprintf("a%d=old,a%[1]d=secret,b%[1]d=secret,b%[1]d=new", i))
+		}
+		e := r.eraseValues(true)
+		release, err := r.o.cleanerQueue.NewJob("other", jobs.Erase).Reserve(r.t.Context(), jobs.Memory, budget, budget)
+		r.must(err)
+		ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
+		defer cancel()
+		if _, err := r.o.CountErased(ctx, e.Erased); !errors.Is(err, context.DeadlineExceeded) {
+			r.t.Errorf("the count did not wait for memory: %v", err)
+		}
+		release()
+		r.erase(e.Erased)
+		e.wantTally(r, "120 60 0 []")
+		if len(e.stored) != keys {
+			r.t.Errorf("%d keys were stored", len(e.stored))
+		}
 	})
 }

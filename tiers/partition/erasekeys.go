@@ -10,6 +10,7 @@ import (
 	"fmt"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
@@ -65,7 +66,32 @@ func (o *Owner) CountErased(ctx context.Context, e Erased) (int64, error) {
 	}
 	p := newCleanPass(o, nil)
 	p.setRules(*o.config.Load(), o.deps.Now())
-	return p.CountErased(ctx, e)
+	e.Gen = o.id.Gen
+	return p.CountErased(ctx, o.id.ID, e, o.mapBudget(ctx, o.cleanerQueue.NewJob(o.id.Name.Topic, jobs.Erase)))
+}
+
+func (o *Owner) mapBudget(ctx context.Context, job *jobs.CleanerJob) cleaner.Budget {
+	reserve := func(bytes int64) (func(), error) { return job.Reserve(ctx, jobs.Memory, bytes, o.mapBytes()) }
+	return cleaner.Budget{Bytes: o.mapBytes(), Reserve: reserve}
+}
+
+// extendTo appends an empty batch if the log ends below end, and waits until it is replicated.
+func (o *Owner) extendTo(ctx context.Context, end tiers.Offset) (err error) {
+	from := o.latest().LogEnd
+	if from >= end || o.wal != nil {
+		return nil
+	}
+	p := &PendingAppend{owner: o, began: o.deps.Now()}
+	c := &p.call
+	c.data, c.all, c.done = batch.Gap(from, end, o.id.Epoch), true, make(chan struct{})
+	c.header, err = batch.Parse(c.data)
+	if err = cmp.Or(err, o.suspended()); err != nil {
+		return err
+	}
+	if err = o.enqueue(ctx, c); err == nil {
+		_, err = p.Wait(ctx)
+	}
+	return err
 }
 
 // UploadThrough closes the segments below end. In a tiered partition it also uploads them, and
@@ -114,8 +140,12 @@ func (o *Owner) EraseKeys(ctx context.Context, e Erased) (int64, error) {
 		case s.sealed(): // the WAL releases whole extents, which may not end where a segment does
 			return v.LogEnd, nil
 		}
-		return max(end, min(v.LogStart+1, v.LogEnd)), nil // the first segment has bytes below the log start
+		end = max(end, min(v.LogStart+1, v.LogEnd)) // the first segment has bytes below the log start
+		return cleaner.RewriteEnd(v, end), nil
 	})
+	if err == nil {
+		err = o.extendTo(ctx, end)
+	}
 	if err == nil {
 		err = o.UploadThrough(ctx, end)
 	}
@@ -186,7 +216,7 @@ func (p *cleanPass) eraseKeys(ctx context.Context, e Erased) error {
 	if err != nil {
 		return err
 	}
-	return p.EraseKeys(ctx, e, end)
+	return p.EraseKeys(ctx, e, end, p.owner.mapBudget(ctx, p.job))
 }
 
 // DropErasedObjects starts to delete the objects that hold a selected record and no longer serve

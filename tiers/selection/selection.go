@@ -27,6 +27,9 @@ const (
 // is the cause, which has no part of the record. Any other error means that the verdict is not known yet.
 type Judge func(*batch.Record) (Verdict, error)
 
+// Judges has a constructor of judges for each of several topics.
+type Judges map[tiers.TopicID]func(context.Context) Judge
+
 // ByKey returns a Judge that calls match for each key that is not null.
 func ByKey(match func(key []byte) bool) Judge {
 	return func(r *batch.Record) (Verdict, error) {
@@ -48,7 +51,8 @@ type Records struct {
 	Survivors SurvivorStore
 	// Report receives the counts when a rewrite or a count ends, also after a failure. It may be nil.
 	Report func(Tally)
-	// Observe, if not nil, sees each record of a count right after the judge has.
+	// Observe, if not nil, sees each record of a count right after the judge has. It also sees
+	// those below the log start that a segment still holds.
 	Observe func(r *batch.Record, selected bool) error
 }
 

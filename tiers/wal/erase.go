@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -41,7 +42,9 @@ func (w *WAL) AwaitBuffered(ctx context.Context) error {
 // FindObjects reads all WAL objects, committed or not, and returns the keys of those that hold a
 // record whose key matches. An object that cannot be decoded may hold any record.
 func (w *WAL) FindObjects(ctx context.Context, match func(key []byte) bool) (keys []string, _ error) {
-	return w.findObjects(ctx, func(context.Context) selection.Judge { return selection.ByKey(match) }, nil)
+	byKey := func(context.Context) selection.Judge { return selection.ByKey(match) }
+	found, err := w.findObjects(ctx, selection.Judges{{}: byKey}, nil)
+	return found[tiers.TopicID{}], err
 }
 
 // FindRecords is FindObjects for the records of one topic that a judge matches or cannot decode. Only
@@ -50,27 +53,36 @@ func (w *WAL) FindObjects(ctx context.Context, match func(key []byte) bool) (key
 func (w *WAL) FindRecords(
 	ctx context.Context, topic tiers.TopicID, newJudge func(context.Context) selection.Judge,
 ) (keys []string, _ error) {
-	var foreign map[string][]byteRange
+	found, err := w.FindRecordsByTopic(ctx, selection.Judges{topic: newJudge})
+	return found[topic], err
+}
+
+// FindRecordsByTopic is FindRecords for several topics. It reads each object once.
+func (w *WAL) FindRecordsByTopic(ctx context.Context, judges selection.Judges) (map[tiers.TopicID][]string, error) {
+	var owned map[string][]topicRange
 	_, err := w.submit(ctx, tiers.PartitionID{}, func(x *index, _ *entry) error {
-		foreign = x.rangesOutside(topic)
+		owned = x.topicRanges()
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return w.findObjects(ctx, newJudge, foreign)
+	return w.findObjects(ctx, judges, owned)
 }
 
-// byteRange is the bytes [from,end) of an object.
-type byteRange struct{ from, end int64 }
+// topicRange assigns the bytes [from,end) of an object to a topic.
+type topicRange struct {
+	from, end int64
+	topic     tiers.TopicID
+}
 
-// rangesOutside returns the extents of all other topics by the key of their object.
-func (x *index) rangesOutside(topic tiers.TopicID) map[string][]byteRange {
-	byObject, byKey := map[*object][]byteRange{}, map[string][]byteRange{}
+// topicRanges returns all extents by the key of their object.
+func (x *index) topicRanges() map[string][]topicRange {
+	byObject, byKey := map[*object][]topicRange{}, map[string][]topicRange{}
 	for id, l := range x.logs {
 		for _, e := range l.extents {
-			if id.Topic != topic && e.object != nil {
-				byObject[e.object] = append(byObject[e.object], byteRange{e.pos, e.pos + e.size})
+			if e.object != nil {
+				byObject[e.object] = append(byObject[e.object], topicRange{e.pos, e.pos + e.size, id.Topic})
 			}
 		}
 	}
@@ -81,13 +93,14 @@ func (x *index) rangesOutside(topic tiers.TopicID) map[string][]byteRange {
 }
 
 func (w *WAL) findObjects(
-	ctx context.Context, newJudge func(context.Context) selection.Judge, skipped map[string][]byteRange,
-) (keys []string, _ error) {
+	ctx context.Context, judges selection.Judges, owned map[string][]topicRange,
+) (map[tiers.TopicID][]string, error) {
 	listed, err := listData(ctx, w.o.Bucket, remote.ListOptions{Prefix: dataPrefix})
 	if err != nil {
 		return nil, err
 	}
 	var mu sync.Mutex
+	keys := map[tiers.TopicID][]string{}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelScans)
 	for _, o := range listed {
@@ -100,11 +113,11 @@ func (w *WAL) findObjects(
 			if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, remote.ErrChecksum) {
 				return unavailable(err)
 			}
-			holds, err := holdsMatch(data, skipped[o.Key], newJudge(ctx))
-			if holds {
-				mu.Lock()
-				defer mu.Unlock()
-				keys = append(keys, o.Key)
+			topics, err := topicsWithMatch(ctx, data, owned[o.Key], judges)
+			mu.Lock()
+			defer mu.Unlock()
+			for _, topic := range topics {
+				keys[topic] = append(keys[topic], o.Key)
 			}
 			return err
 		})
@@ -113,30 +126,54 @@ func (w *WAL) findObjects(
 	return keys, err
 }
 
-// holdsMatch searches the batches of an object that do not begin in a skipped range.
-func holdsMatch(data []byte, skipped []byteRange, judge selection.Judge) (found bool, failure error) {
-	slices.SortFunc(skipped, func(a, b byteRange) int { return cmp.Compare(a.from, b.from) })
-	decoder, pos := batch.NewDecoder(0), int64(headerSize)
+// topicsWithMatch returns the topics of which an object may hold a selected record.
+func topicsWithMatch(
+	ctx context.Context, data []byte, owned []topicRange, judges selection.Judges,
+) (topics []tiers.TopicID, _ error) {
+	slices.SortFunc(owned, func(a, b topicRange) int { return cmp.Compare(a.from, b.from) })
+	var unowned [][]byte
+	byTopic, pos := map[tiers.TopicID][][]byte{}, int64(headerSize)
 	for b, err := range batch.Split(data[min(headerSize, len(data)):]) {
 		if err != nil || !batch.VerifyCRC(b.Bytes) {
-			return true, nil
+			return slices.Collect(maps.Keys(judges)), nil //nolint:nilerr // it may hold any record
 		}
-		for len(skipped) > 0 && skipped[0].end <= pos {
-			skipped = skipped[1:]
+		for len(owned) > 0 && owned[0].end <= pos {
+			owned = owned[1:]
 		}
-		if !b.Control() && (len(skipped) == 0 || pos < skipped[0].from) {
-			err = decoder.Records(b.Bytes, func(r batch.Record) bool {
-				verdict, cause := judge(&r)
-				if found = verdict == selection.Matches || verdict == selection.Undecodable; !found {
-					failure = cause
-				}
-				return !found && failure == nil
-			})
+		switch {
+		case b.Control():
+		case len(owned) == 0 || pos < owned[0].from:
+			unowned = append(unowned, b.Bytes)
+		default:
+			byTopic[owned[0].topic] = append(byTopic[owned[0].topic], b.Bytes)
 		}
+		pos += b.Size()
+	}
+	decoder := batch.NewDecoder(0)
+	for topic, newJudge := range judges {
+		holds, err := holdsMatch(decoder, slices.Concat(byTopic[topic], unowned), newJudge(ctx))
+		if err != nil {
+			return nil, err
+		}
+		if holds {
+			topics = append(topics, topic)
+		}
+	}
+	return topics, nil
+}
+
+func holdsMatch(decoder *batch.Decoder, batches [][]byte, judge selection.Judge) (found bool, failure error) {
+	for _, b := range batches {
+		err := decoder.Records(b, func(r batch.Record) bool {
+			verdict, cause := judge(&r)
+			if found = verdict == selection.Matches || verdict == selection.Undecodable; !found {
+				failure = cause
+			}
+			return !found && failure == nil
+		})
 		if found || err != nil || failure != nil {
 			return failure == nil, failure
 		}
-		pos += b.Size()
 	}
 	return false, nil
 }

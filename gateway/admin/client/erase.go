@@ -84,6 +84,7 @@ const (
 	FindingHeader    = "header"
 	FindingElsewhere = "elsewhere" // a place that no target can name, such as the key of a map
 	FindingBinary    = "binary"    // the keys are in an unknown format
+	FindingUnread    = "unread"    // the schema registry was unavailable
 )
 
 // EraseFinding counts the records that a request leaves although they have a listed identifier at some place.

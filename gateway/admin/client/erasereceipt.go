@@ -21,13 +21,19 @@ type EraseTarget struct {
 	Field  string // a path in the value, such as customer.id or items[*].buyer
 	Header string
 	Key    string // how to read the key, such as long or window+json:id; it needs format level 4
+
+	// IgnoreCase compares this part and a list of text in lower case. It needs format level 4.
+	IgnoreCase bool
 }
 
+const ignoreCase = "ignore-case"
+
 // ParseEraseTarget parses TOPIC or PREFIX*, optionally followed by :key, :key=FORMAT, :field=PATH or
-// :header=NAME.
+// :header=NAME. Any of these can be preceded by :ignore-case.
 func ParseEraseTarget(text string) (t EraseTarget, _ error) {
 	topic, part, hasPart := strings.Cut(text, ":")
 	t.Topic, t.Prefix = strings.CutSuffix(topic, "*")
+	part, t.IgnoreCase = strings.CutPrefix(part, ignoreCase+":")
 	switch kind, name, _ := strings.Cut(part, "="); {
 	case t.Topic == "":
 		return t, fmt.Errorf("%.80q has no topic name or prefix", text)
@@ -49,6 +55,9 @@ func (t EraseTarget) String() string {
 	if t.Prefix {
 		topic += "*"
 	}
+	if t.IgnoreCase {
+		topic += ":" + ignoreCase
+	}
 	switch {
 	case t.Field != "":
 		return topic + ":field=" + t.Field
@@ -67,7 +76,7 @@ type EraseBy struct {
 	Fields  []string `json:"fields,omitempty"`
 
 	KeyReadings []string `json:"key_readings,omitempty"` // as in EraseTarget.Key
-	IgnoreCase  bool     `json:"ignore_case,omitempty"`
+	IgnoreCase  []string `json:"ignore_case,omitempty"`  // places, as in EraseFinding
 
 	// The topic's settings at the time of the request. Later changes do not affect it.
 	Format    string `json:"format,omitempty"`    // of the values, if there are Fields
@@ -146,7 +155,7 @@ type EraseTopicsOptions struct {
 	Targets []EraseTarget
 	// AcceptUndecodable lets the request complete although some records could not be compared.
 	AcceptUndecodable bool
-	// IgnoreCase compares a list of text and the records in lower case. It needs format level 4.
+	// IgnoreCase applies EraseTarget.IgnoreCase to all targets.
 	IgnoreCase bool
 	// Dismiss lets the request complete despite findings. Each is TOPIC or PREFIX*, optionally followed by a
 	// colon and an EraseFinding.Place.

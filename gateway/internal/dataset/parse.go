@@ -33,25 +33,25 @@ func Parse(r io.Reader, encoding Encoding) (*Set, error) {
 }
 
 // ParseInOrder is like Parse. It also returns the Set.Index of the key on each line that is not blank.
-// convert, if not nil, returns what to store for each key.
-func ParseInOrder(r io.Reader, encoding Encoding, convert func([]byte) []byte) (*Set, []uint32, error) {
-	b, err := parse(r, encoding, convert)
+// visit, if not nil, sees each key.
+func ParseInOrder(r io.Reader, encoding Encoding, visit func([]byte)) (*Set, []uint32, error) {
+	b, err := parse(r, encoding, visit)
 	if err != nil {
 		return nil, nil, err
 	}
-	s := b.finish()
-	return s, b.indexesIn(s), nil
+	s, order := b.Indexed()
+	return s, order, nil
 }
 
-func parse(r io.Reader, encoding Encoding, convert func([]byte) []byte) (*Builder, error) {
+func parse(r io.Reader, encoding Encoding, visit func([]byte)) (*Builder, error) {
 	b := NewBuilder()
-	if err := b.read(r, encoding, MaxKeys, convert); err != nil {
+	if err := b.read(r, encoding, MaxKeys, visit); err != nil {
 		return nil, tiers.E(tiers.InvalidRequest, "read keys", "", "%w", err)
 	}
 	return b, nil
 }
 
-func (b *Builder) read(r io.Reader, encoding Encoding, limit int, convert func([]byte) []byte) error {
+func (b *Builder) read(r io.Reader, encoding Encoding, limit int, visit func([]byte)) error {
 	keyOf, err := human.KeyDecoder(string(encoding))
 	if err != nil {
 		return err
@@ -72,8 +72,8 @@ func (b *Builder) read(r io.Reader, encoding Encoding, limit int, convert func([
 		if len(b.order) == limit {
 			return fmt.Errorf("the file has more than %d keys, counting duplicates; remove those with sort -u", limit)
 		}
-		if convert != nil {
-			key = convert(key)
+		if visit != nil {
+			visit(key)
 		}
 		b.Add(key)
 	}

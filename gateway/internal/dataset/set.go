@@ -146,6 +146,16 @@ func (b *Builder) Add(key []byte) {
 	b.order = append(b.order, byte(h.high>>56))
 }
 
+// Set returns a set of the keys so far.
+func (b *Builder) Set() *Set { return b.finish() }
+
+// Indexed returns the set, and the Set.Index of each key in the order of addition. The builder must not be
+// used again.
+func (b *Builder) Indexed() (*Set, []uint32) {
+	s := b.finish()
+	return s, b.indexesIn(s)
+}
+
 // Select returns a set of the keys whose position in the order of addition keep accepts. The builder
 // must not be used again.
 func (b *Builder) Select(keep func(position int) bool) *Set {

@@ -3,7 +3,6 @@ package erase
 // The second stage, which removes the copies that consumers do not read.
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -68,7 +67,7 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 		if !checked(x, disks[i], errs[i]) {
 			continue
 		}
-		if disks[i].End != j.part.Bounds[i].RewrittenBelow { // an unclean election has changed the log
+		if disks[i].tip.differs(j.part.Bounds[i].rewrittenTip()) { // an unclean election has changed the log
 			j.part.Status.Partitions[i].Rewritten, j.objectsGone = false, nil
 			worst = j.log.result(waiting("%s/%d has changed and is rewritten again", t.Name, i))
 			continue
@@ -108,66 +107,4 @@ func (j *job) dropAllObjects(ctx context.Context, t control.Topic) result {
 		j.objectsGone[x.Partition.Index] = errs[i] == nil
 	}
 	return j.log.result(errs...)
-}
-
-// findWALObjects returns the objects of the write-ahead log that may hold a selected record. An object does
-// not show which of its batches were rejected, or to which topic they belong, so any matching key counts.
-// That would not do for a field, because the values of most other topics are undecodable.
-func (j *job) findWALObjects(ctx context.Context, keys Keys) ([]string, error) {
-	w, sel := j.o.Broker.WAL(), j.part.Selector
-	if sel.By == nil {
-		return w.FindObjects(ctx, keys.match)
-	}
-	newJudge, err := j.topicJudges(ctx, j.part.TopicID, sel, keys)
-	if err != nil {
-		return nil, err
-	}
-	return w.FindRecords(ctx, j.part.TopicID, newJudge)
-}
-
-// dropWALObjects releases the objects that findWALObjects returns.
-func (j *job) dropWALObjects(ctx context.Context, t control.Topic, keys Keys, online []tiers.NodeID) (err error) {
-	if !t.UsesSeal() {
-		return nil
-	}
-	defer j.log.doing("searching the write-ahead log")()
-	w := j.o.Broker.WAL()
-	if !j.walSearched {
-		// A node with a slow bucket may still hold a producer's retry of an erased record.
-		if _, errs := j.calls.buffered.Scatter(ctx, nodeCalls(online, nil), nodeCall.node); cmp.Or(errs...) != nil {
-			return cmp.Or(errs...)
-		}
-		if j.walObjects, err = j.findWALObjects(ctx, keys); err != nil {
-			return err
-		}
-		j.walSearched = true
-	}
-	left, holders, err := w.Release(ctx, j.walObjects, func(objects []string) (bool, error) {
-		if len(online) < len(j.o.Broker.Nodes()) {
-			return true, nil
-		}
-		writing, errs := j.calls.writing.Scatter(ctx, nodeCalls(online, objects), nodeCall.node)
-		return slices.Contains(writing, true), cmp.Or(errs...)
-	})
-	if err != nil {
-		return err
-	}
-	if j.walObjects = left; len(left) == 0 {
-		return nil
-	}
-	var targets []target
-	for id, end := range holders {
-		t, ok := j.o.Broker.Catalog().TopicByID(id.Topic)
-		switch {
-		case !ok || int(id.Index) >= len(t.Partitions): // the records of a deleted topic are released anyway
-		case j.setting(t, "remote.log.copy.disable") == "true":
-			j.log.note(tiers.Unlabeled(tiers.InvalidConfig, fmt.Errorf("topic %s shares objects of the write-ahead log with "+
-				"erased records, and its uploads are paused: set remote.log.copy.disable=false", t.Name)))
-		default:
-			targets = append(targets, target{Partition: id, Node: t.Partitions[id.Index].Leader, End: end})
-		}
-	}
-	j.upload(ctx, targets)
-	return waiting("%s of the write-ahead log %s being deleted",
-		human.Count(len(left), "object"), human.Plural(len(left), "is", "are"))
 }

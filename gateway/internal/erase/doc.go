@@ -33,9 +33,10 @@
 //   - ERASE-C4: The objects of the write-ahead log.
 //   - ERASE-C5: The commit journals and the caches, which are cleared last.
 //
-// The search examines the records that stay:
+// The search examines the records that stay, including those below the log start:
 //
 //   - ERASE-S1: Only what the user named selects a record. Other readings are counted, and never delete.
 //   - ERASE-S2: A finding names a place, and no listed identifier.
 //   - ERASE-S3: A part with an open finding is not complete.
+//   - ERASE-S4: A leader rewrites only the log that was searched, so an unclean election repeats the search.
 package erase

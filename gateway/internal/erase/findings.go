@@ -50,17 +50,39 @@ func addFinding(to []client.EraseFinding, f client.EraseFinding) []client.EraseF
 	return append(to, f)
 }
 
-// addSurveyed adds the result for one partition, which must not have been added before.
-func (r *part) addSurveyed(index int32, found surveyed) {
-	st := &r.Status
-	if st.By != nil {
-		st.Compared = new(*cmp.Or(st.Compared, new(int64)) + found.Tallies[index].Compared)
+// excess returns f with the counts by which it exceeds those of its place.
+func excess(known []client.EraseFinding, f client.EraseFinding) client.EraseFinding {
+	for _, o := range known {
+		if o.Kind == f.Kind && o.Place == f.Place {
+			f.Records, f.Others = max(f.Records-o.Records, 0), max(f.Others-o.Others, 0)
+		}
 	}
+	return f
+}
+
+// addSurveyed adds the result for one partition. After a repeated search, the counts are lower bounds,
+// because the share of the earlier one is unknown.
+func (r *part) addSurveyed(index int32, found surveyed) {
+	st, repeated := &r.Status, r.Bounds != nil && r.Bounds[index].Searched != nil
+	before, compared := *cmp.Or(st.Compared, new(int64)), found.Tallies[index].Compared
+	if repeated {
+		compared = max(compared-before, 0)
+	}
+	if st.By != nil {
+		st.Compared = new(before + compared)
+	}
+	r.warnOfSchemas(found.Schemas)
 	findings, searched := found.Findings[index]
 	if !searched {
 		return
 	}
+	if r.Bounds != nil {
+		r.Bounds[index].Searched = new(found.Tips[index])
+	}
 	for _, f := range findings {
+		if repeated {
+			f = excess(st.Findings, f)
+		}
 		st.Findings = addFinding(st.Findings, f)
 	}
 	for i := range st.Findings {
@@ -72,7 +94,7 @@ func (r *part) addSurveyed(index int32, found surveyed) {
 	st.Partitions[index].Searched = true
 	st.Searched = !slices.ContainsFunc(st.Partitions, func(p client.ErasePartition) bool { return !p.Searched })
 	st.Suggested = suggest(st.Topic, r.Selector.compared(), st.Findings)
-	if st.Searched && st.By != nil && *st.Compared == 0 {
+	if st.Searched && st.By != nil && *st.Compared == 0 && !repeated {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("no record of %s has a %s", st.Topic, st.By))
 	}
 }
@@ -92,6 +114,9 @@ func describe(topic string, f client.EraseFinding) string {
 	case client.FindingBinary:
 		return fmt.Sprintf("the keys of %s begin with a zero byte and are in no known format, so a list of text "+
 			"cannot match them; check schema_registry.url, compare a field, or list their bytes in hex", topic)
+	case client.FindingUnread:
+		return fmt.Sprintf("%s of %s may have a schema ID, and could not be searched because the schema registry is "+
+			"unavailable", human.Count(f.Records+f.Others, "record"), topic)
 	case client.FindingNear:
 		return fmt.Sprintf("%s:%s differs from a line of the list only by case, spaces, accents, zeros, quotes or "+
 			"further columns in %s", topic, f.Place, records)
@@ -120,6 +145,11 @@ func suggest(topic string, by client.EraseBy, findings []client.EraseFinding) []
 	}
 	if len(added) == 0 {
 		return nil
+	}
+	for i, place := range named {
+		if slices.Contains(by.IgnoreCase, place) {
+			named[i] = "ignore-case:" + place
+		}
 	}
 	return appendNew(nil, topic+":", append(named, added...))
 }

@@ -27,10 +27,10 @@ type comparer struct {
 	pathPlaces, readingPlaces []string
 
 	list   field.Listing
-	listed func([]byte) bool // is called for everything that is compared, so that a survey sees every match
+	listed Keys // gets everything that is compared, so that a survey sees every match
 }
 
-func newComparer(by client.EraseBy, list field.Listing, listed func([]byte) bool) (c comparer, err error) {
+func newComparer(by client.EraseBy, list field.Listing, listed Keys) (c comparer, err error) {
 	c = comparer{by: by, list: list, listed: listed}
 	c.pathPlaces, c.readingPlaces = appendNew(nil, fieldPlace, by.Fields), appendNew(nil, keyPlace, by.KeyReadings)
 	for _, text := range by.KeyReadings {
@@ -46,7 +46,9 @@ func newComparer(by client.EraseBy, list field.Listing, listed func([]byte) bool
 
 // newJudge returns a judge. The lookups are nil without a registry.
 func (c comparer) newJudge(keys, values field.Lookup) *judge {
-	j := &judge{comparer: c, hasRegistry: keys != nil, keys: field.NewDetector(keys), values: field.NewDetector(values)}
+	j := &judge{comparer: c, hasRegistry: keys != nil}
+	keys, values = j.lookups.limit(keys), j.lookups.limit(values)
+	j.keys, j.values = field.NewDetector(keys), field.NewDetector(values)
 	if len(c.paths) > 0 {
 		j.values = field.NewDecoder(field.Format(c.by.Format), values)
 	}
@@ -58,6 +60,7 @@ type judge struct {
 	comparer
 	keys, values *field.Decoder
 	hasRegistry  bool
+	lookups      lookups
 
 	// The current record.
 	headers  []plugins.Header
@@ -78,11 +81,8 @@ func (j *judge) compare(place string, text []byte) {
 	if text == nil {
 		return
 	}
-	if j.by.IgnoreCase {
-		text = lower(text)
-	}
 	j.compared = append(j.compared, comparison{place, text})
-	j.matches = j.listed(text) || j.matches
+	j.matches = j.listed.match(text, slices.Contains(j.by.IgnoreCase, place)) || j.matches
 }
 
 func (j *judge) judge(r *batch.Record) (selection.Verdict, error) {
@@ -193,18 +193,20 @@ func needsSchemas(by client.EraseBy) bool {
 	return len(by.Fields) > 0 && field.Format(by.Format) != field.JSON
 }
 
+func (c comparer) needsRegistry() bool {
+	return needsSchemas(c.by) || slices.ContainsFunc(c.readings, func(r keyReading) bool { return r.format == schemaKey })
+}
+
 // judges returns the constructor of the judges for a topic.
-func (s *Service) judges(
-	topic tiers.TopicID, by client.EraseBy, keys Keys, listed func([]byte) bool,
-) (func(context.Context) *judge, error) {
-	c, err := newComparer(by, field.ListingOf(keys.Set), listed)
+func (s *Service) judges(topic tiers.TopicID, by client.EraseBy, keys Keys) (func(context.Context) *judge, error) {
+	c, err := newComparer(by, field.ListingOf(keys.Set), keys)
 	if schemas := s.o.Registry; schemas != nil {
 		t, _ := s.o.Broker.Catalog().TopicByID(topic) // a deleted topic has no records to judge
 		return func(ctx context.Context) *judge {
 			return c.newJudge(schemas.Lookup(ctx, t.Name+"-key"), schemas.Lookup(ctx, t.Name+"-value"))
 		}, err
 	}
-	if needsSchemas(by) || slices.ContainsFunc(c.readings, func(r keyReading) bool { return r.format == schemaKey }) {
+	if c.needsRegistry() {
 		return nil, tiers.Unlabeled(tiers.InvalidConfig, fmt.Errorf(
 			"node %d needs the setting schema_registry.url to read the records", s.o.Broker.Node().ID))
 	}
@@ -231,29 +233,17 @@ func (s *Service) records(sel selector, index int32, newJudge func(context.Conte
 	return out
 }
 
-// topicJudges is judges for records whose partition is unknown. They also match the keys whose survivor
-// matched in any partition.
-func (s *Service) topicJudges(
-	ctx context.Context, topic tiers.TopicID, sel selector, keys Keys,
-) (func(context.Context) selection.Judge, error) {
-	newJudge, err := s.judges(topic, sel.compared(), keys, keys.match)
-	var stored []dataset.Info
-	if err == nil && sel.erasesOthers() {
-		stored, err = s.o.Sets.List(ctx, setPrefix+sel.ID+".")
+// loadSurvivors returns the stored keys of all partitions whose survivor matches.
+func (s *Service) loadSurvivors(ctx context.Context, sel selector) ([]selection.KeySet, error) {
+	if !sel.erasesOthers() {
+		return nil, nil
 	}
+	stored, err := s.o.Sets.List(ctx, setPrefix+sel.ID+".")
 	sets := make([]selection.KeySet, len(stored))
 	for i := 0; i < len(stored) && err == nil; i++ {
 		sets[i], err = survivorStore{s.o.Sets, stored[i].ID}.Load(ctx)
 	}
-	return func(ctx context.Context) selection.Judge {
-		judge := newJudge(ctx).judge
-		return func(r *batch.Record) (selection.Verdict, error) {
-			if slices.ContainsFunc(sets, func(set selection.KeySet) bool { return set.Has(r.Key) }) {
-				return selection.Matches, nil
-			}
-			return judge(r)
-		}
-	}, err
+	return sets, err
 }
 
 // survivorStore implements selection.SurvivorStore with a data set.
@@ -278,11 +268,11 @@ func (s survivorStore) Load(ctx context.Context) (selection.KeySet, error) {
 }
 
 func (s survivorStore) Store(ctx context.Context, keys []selection.KeyHash) (selection.KeySet, error) {
-	members := make([][]byte, len(keys))
+	members := dataset.NewBuilder()
 	for i := range keys {
-		members[i] = keys[i][:]
+		members.Add(keys[i][:])
 	}
-	set := dataset.Of(members...)
+	set := members.Set()
 	err := s.sets.Put(ctx, s.id, set)
 	if errors.Is(err, dataset.ErrExists) {
 		if stored, err := s.Load(ctx); stored != nil || err != nil {

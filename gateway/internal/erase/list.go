@@ -15,13 +15,17 @@ import (
 	"github.com/strandline-io/strandline/plugins/field"
 )
 
-// variantsSuffix follows the ID of a list in that of its other readings.
-const variantsSuffix = ".variants"
+// These follow the ID of a list in the IDs of the data sets that are derived from it.
+const (
+	variantsSuffix = ".variants" // its other readings
+	foldedSuffix   = ".folded"   // its lines in lower case
+)
 
 // ListOptions are the fields of client.EraseOptions that concern the list.
 type ListOptions struct {
-	Encoding                            dataset.Encoding
-	Matches, Literal, Cells, IgnoreCase bool
+	Encoding                dataset.Encoding
+	Matches, Literal, Cells bool
+	IgnoreCase              bool // some target ignores case
 }
 
 func (o ListOptions) isText() bool { return o.Encoding == "" || o.Encoding == dataset.Text }
@@ -31,9 +35,10 @@ type List struct {
 	Keys
 	ListOptions
 
-	order    []uint32 // the index in Set of each line
-	variants *dataset.Builder
-	rows     []int32 // for each variant, the line whose first cell it is, or notACell
+	order       []uint32 // the index in Set of each line
+	foldedOrder []uint32 // the same for folded
+	variants    *dataset.Builder
+	rows        []int32 // for each variant, the line whose first cell it is, or notACell
 }
 
 const notACell = -1
@@ -52,18 +57,31 @@ func ReadList(r io.Reader, o ListOptions) (l List, err error) {
 		return l, invalid("case can be ignored only in a list of text")
 	}
 	l = List{ListOptions: o, variants: dataset.NewBuilder()}
-	line := int32(0)
-	l.Set, l.order, err = dataset.ParseInOrder(r, o.Encoding, func(key []byte) []byte {
+	line, folded := int32(0), dataset.NewBuilder()
+	l.Set, l.order, err = dataset.ParseInOrder(r, o.Encoding, func(key []byte) {
 		if o.IgnoreCase {
-			key = lower(key)
+			folded.Add(lower(key))
 		}
 		if !l.Literal && o.isText() {
 			l.addVariants(line, key)
 		}
 		line++
-		return key
 	})
+	if o.IgnoreCase {
+		l.folded, l.foldedOrder = folded.Indexed()
+	}
 	return l, err
+}
+
+// matched returns the indexes in Set of the lines that have matched in either case, given Keys.seen.
+func (l List) matched(seen bitmap) bitmap {
+	out := newBitmap(l.Set.Len())
+	for line, index := range l.order {
+		if seen.has(index) || l.folded != nil && seen.has(uint32(l.Set.Len())+l.foldedOrder[line]) {
+			out.add(index)
+		}
+	}
+	return out
 }
 
 func (l *List) addVariants(line int32, key []byte) {
@@ -84,6 +102,11 @@ func (l List) hasVariants() bool { return len(l.rows) > 0 }
 
 func (l List) hasRows() bool {
 	return slices.ContainsFunc(l.rows, func(line int32) bool { return line != notACell })
+}
+
+// matchesRow reports whether a line that has cells has matched as written.
+func (l List) matchesRow(matched bitmap) bool {
+	return slices.ContainsFunc(l.rows, func(line int32) bool { return line != notACell && matched.has(l.order[line]) })
 }
 
 // variantSet returns the other readings, without the cells of the lines that have matched.

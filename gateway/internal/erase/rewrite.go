@@ -90,7 +90,7 @@ func (j *job) rewritePartition(ctx context.Context, tp tiers.TopicPartition, x t
 	var uncounted bool
 	err := j.o.Broker.OnLeader(ctx, tp, func(leader tiers.NodeID) error {
 		x := x
-		x.Node = leader
+		x.Node, x.Searched = leader, j.part.Bounds[tp.Partition].Searched
 		defer j.log.watch(func(ctx context.Context) string { return j.describeRewrite(ctx, tp, x) })()
 		got, err := j.calls.rewrite.Call(ctx, leader, x)
 		last, erased.Matched, erased.Others = got, erased.Matched+got.Records, erased.Others+got.Tally.Others
@@ -106,8 +106,13 @@ func (j *job) rewritePartition(ctx context.Context, tp tiers.TopicPartition, x t
 	p := &st.Partitions[tp.Partition]
 	j.part.addRemoved(tp.Partition, erased)
 	p.Rewritten, st.Interrupted = j.log.note(err), st.Interrupted || uncounted
+	if last.Unsearched {
+		p.Searched, st.Searched = false, false
+	}
 	if p.Rewritten {
-		j.part.Bounds[tp.Partition].RewrittenBelow = last.End
+		b := &j.part.Bounds[tp.Partition]
+		b.RewrittenBelow, b.RewrittenEpoch = last.End, last.Epoch
+		j.part.warnOfSchemas(last.Schemas)
 		j.part.setUndecodable(tp.Partition, last.Tally)
 	}
 	if p.Rewritten || erased.Matched+erased.Others > 0 {

@@ -48,8 +48,8 @@ func (s *Service) Run(ctx context.Context) {
 			wait = lastDelay
 		}
 		parts, requests := started.claim(all)
-		for _, id := range parts {
-			jobs.Go(func() { (&job{Service: s, turn: make(chan struct{}, 1)}).run(ctx, id, rounds) })
+		for id, j := range s.newJobs(all, parts) {
+			jobs.Go(func() { j.run(ctx, id, rounds) })
 		}
 		for _, g := range requests {
 			jobs.Go(func() { s.runFinish(ctx, g) })
@@ -92,8 +92,27 @@ func (started tasks) claim(all stored) (parts []string, requests []*request) {
 	return parts, requests
 }
 
+// newJobs returns the jobs for the parts with the given IDs.
+func (s *Service) newJobs(all stored, ids []string) map[string]*job {
+	byRequest := map[string][]*part{}
+	for _, p := range all.parts {
+		if slices.Contains(ids, p.Selector.ID) {
+			byRequest[p.Status.ID] = append(byRequest[p.Status.ID], p)
+		}
+	}
+	jobs := map[string]*job{}
+	for _, parts := range byRequest {
+		scan := s.newWALScan(parts)
+		for _, p := range parts {
+			jobs[p.Selector.ID] = &job{Service: s, part: p, walScan: scan, turn: make(chan struct{}, 1)}
+		}
+	}
+	return jobs
+}
+
 // run repeats rounds until the stored part is cleaned.
 func (j *job) run(ctx context.Context, id string, rounds *semaphore.Weighted) {
+	defer j.walScan.leave(j.part.TopicID)
 	retry := pause.Doubling(firstDelay, lastDelay)
 	for j.round(ctx, id, rounds) {
 		if !retry.Wait(ctx) {
@@ -162,6 +181,7 @@ type job struct {
 	part *part
 
 	objectsGone map[int32]bool // by partition
+	walScan     *walScan
 	walSearched bool
 	walObjects  []string // that held a matching record, and may still exist
 	log         roundLog
@@ -199,6 +219,9 @@ func (j *job) round(ctx context.Context, id string, rounds *semaphore.Weighted) 
 	}
 	_, offline := j.nodes()
 	now := j.log.summary(offline, true)
+	if len(now.blocked) > 0 {
+		j.walScan.leave(j.part.TopicID)
+	}
 	if len(now.blocked) > 0 && !slices.Equal(now.blocked, before.blocked) {
 		j.o.Log.Warn("erase request is blocked",
 			"topic", st.Topic, "request", id, "reasons", strings.Join(now.blocked, "; "))
@@ -236,7 +259,7 @@ func (j *job) advance(ctx context.Context) error {
 	}
 	loaded := j.log.doing("loading the keys")
 	keys, err := j.load(ctx, r.Selector)
-	if err == nil && !r.Status.Searched {
+	if err == nil {
 		_, err = j.loadVariants(ctx, r.Selector, r.Search)
 	}
 	loaded()

@@ -51,17 +51,18 @@ type searcher struct {
 	findings   []client.EraseFinding
 	erasedKeys map[selection.KeyHash]bool // that hold the identifier by which one of their records matched
 	sampled    int
-	outage     bool  // of the registry, which is not asked again for a warning
 	opaqueKeys int64 // binary keys in no known format
 	textKeys   bool  // some key does not begin with a zero byte
 
 	sightings []sighting
 	path      []pathStep
+	unread    client.EraseFinding // has a count if an outage hid a part of the current record
 }
 
 func newSearcher(j *judge, plan searchPlan, variants *dataset.Set, exhaustive bool) *searcher {
 	return &searcher{
 		judge: j, plan: plan, variants: variants, exhaustive: exhaustive, erasedKeys: map[selection.KeyHash]bool{},
+		unread: client.EraseFinding{Kind: client.FindingUnread, Place: otherPlaces},
 	}
 }
 
@@ -87,7 +88,9 @@ func (s *searcher) see(kind, place string, text []byte) {
 
 // observe implements selection.Records.Observe.
 func (s *searcher) observe(r *batch.Record, erased bool) error {
-	s.sightings = s.sightings[:0]
+	s.sightings, s.unread.Records, s.unread.Others = s.sightings[:0], 0, 0
+	s.lookups.searching = true
+	defer func() { s.lookups.searching = false }()
 	s.textKeys = s.textKeys || len(r.Key) > 0 && (r.Key[0] != 0 || erased)
 	byField := len(s.by.Fields)+len(s.by.Headers) > 0
 	if erased && byField {
@@ -115,6 +118,24 @@ func (s *searcher) observe(r *batch.Record, erased bool) error {
 			counts = !s.identified
 		}
 		s.count(x, counts)
+	}
+	if s.unread.Records+s.unread.Others > 0 {
+		s.findings = addFinding(s.findings, s.unread)
+	}
+	return nil
+}
+
+// checkOutage handles the error of a decoder. Only a request that needs the registry anyway waits for it.
+// counts means that an identifier in the undecoded bytes would make the request incomplete.
+func (s *searcher) checkOutage(err error, counts bool) error {
+	switch {
+	case !s.lookups.down || !errors.Is(err, field.ErrUnavailable):
+	case s.needsRegistry():
+		return errOutage
+	case counts && s.plan.Text && !s.lookups.doubtful:
+		s.unread.Records, s.unread.Others = 1, 0
+	case s.unread.Records == 0:
+		s.unread.Others = 1
 	}
 	return nil
 }
@@ -172,6 +193,7 @@ func (s *searcher) searchKey(r *batch.Record) error {
 
 // searchInner reports whether a key, without its framing, is in a known format.
 func (s *searcher) searchInner(f framing, key []byte) (known bool, _ error) {
+	s.lookups.doubtful = doubtfulFraming(key)
 	for _, format := range keyFormats() {
 		reading, text := keyReading{framing: f, format: format}, format.scalar(key)
 		whole := format == textKey && f == unframed
@@ -186,8 +208,8 @@ func (s *searcher) searchInner(f framing, key []byte) (known bool, _ error) {
 			continue
 		}
 		v, fits, err := format.decode(s.keys, key, s.headers)
-		if errors.Is(err, field.ErrUnavailable) {
-			return false, errOutage
+		if err := s.checkOutage(err, !s.identified); err != nil {
+			return false, err
 		}
 		if fits && err == nil {
 			s.walk(v, &keyReading{framing: f, format: format})
@@ -217,12 +239,12 @@ func (s *searcher) searchContent(r *batch.Record) error {
 		}
 	}
 	value := s.value
-	if len(s.paths) == 0 && len(r.Value) > 0 && (!s.outage || len(s.compared) == 0) {
+	if len(s.paths) == 0 && len(r.Value) > 0 {
+		s.lookups.doubtful = doubtfulFraming(r.Value)
 		var err error
 		value, err = s.values.Decode(r.Value, s.headers)
-		s.outage = errors.Is(err, field.ErrUnavailable)
-		if s.outage && len(s.compared) == 0 {
-			return errOutage
+		if err := s.checkOutage(err, len(s.compared) == 0); err != nil {
+			return err
 		}
 	}
 	if value != (field.Value{}) {

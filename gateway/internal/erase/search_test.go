@@ -30,7 +30,7 @@ func newTestSearcher(t testing.TB, words string, places ...string) *searcher {
 		}
 		by = with(by, target)
 	}
-	c, err := newComparer(by, field.Listing{Spelling: field.AsText, Has: list.match}, list.match)
+	c, err := newComparer(by, field.Listing{Spelling: field.AsText, Has: list.Set.Contains}, list.Keys)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -224,7 +224,7 @@ func TestSearchReportsAnOutageWithoutTheRecordsBytes(t *testing.T) {
 		{Value: []byte("\x01ana@example.org, Lisbon")},
 		{Key: []byte(long(123456)[4:] + long(1_800_000_000_000))},
 	} {
-		s, asked := newTestSearcher(t, "123456", "key"), ""
+		s, asked := newTestSearcher(t, "123456", "key=schema"), ""
 		down := func(id field.ID) (*field.Schema, error) {
 			asked = id.String()
 			return nil, fmt.Errorf("%w: GET /%s", field.ErrUnavailable, id)
@@ -241,5 +241,33 @@ func TestWildcardThatReachesOtherCustomersIsNotSuggested(t *testing.T) {
 	found := s.run(t, "", `{"c2":"ana"}`, "", `{"c":"bob","referrer":"ana"}`)
 	if got := suggest("t", s.by, s.result()); found != ".. field=[*] 1/0 field=referrer 0/1" || got != nil {
 		t.Errorf("%q, suggesting %q", found, got)
+	}
+}
+
+func TestRequestByKeyDoesNotDependOnTheRegistry(t *testing.T) {
+	unknown := errors.New("unknown")
+	largeLong := func(i uint64) string { return long(i << 32) }
+	for name, c := range map[string]struct {
+		key     func(i uint64) string
+		answer  error
+		lookups int
+		want    string
+	}{
+		"large numbers":            {largeLong, unknown, maxMisses, ""},
+		"outer joins":              {func(i uint64) string { return long(1<<40+i<<24) + "\x01bo" }, unknown, maxMisses, ""},
+		"numbers during an outage": {largeLong, field.ErrUnavailable, 1, " elsewhere 0/100"},
+		"Avro during an outage": {
+			func(uint64) string { return "\x00\x00\x00\x00\x01\x54" }, field.ErrUnavailable, 1, " elsewhere 100/0",
+		},
+	} {
+		s, lookups := newTestSearcher(t, "42", "key"), 0
+		lookup := func(field.ID) (*field.Schema, error) { lookups++; return nil, c.answer }
+		s.judge = s.newJudge(lookup, lookup)
+		for i := range uint64(100) {
+			s.run(t, c.key(i+1), "v")
+		}
+		if got := s.run(t, "text", "v"); got != "."+c.want || lookups != c.lookups {
+			t.Errorf("%s: %q after %d lookups", name, got, lookups)
+		}
 	}
 }

@@ -77,19 +77,31 @@ type Keys struct {
 	Set *dataset.Set
 	// PrefixLength, if positive, means that Set has a key prefix of this length instead of keys.
 	PrefixLength int
+
+	folded *dataset.Set // the keys in lower case, if some place ignores case
+	seen   bitmap       // if not nil, receives the index of each match; those of folded follow those of Set
 }
 
-func (k Keys) match(key []byte) bool {
-	_, ok := k.index(key)
-	return ok
-}
-
-// index returns the Set.Index of what matches a key.
-func (k Keys) index(key []byte) (uint32, bool) {
-	if len(key) < k.PrefixLength {
-		return 0, false
+// newBitmap returns an empty value for seen.
+func (k Keys) newBitmap() bitmap {
+	if k.folded != nil {
+		return newBitmap(k.Set.Len() + k.folded.Len())
 	}
-	return k.Set.Index(key[:cmp.Or(k.PrefixLength, len(key))])
+	return newBitmap(k.Set.Len())
+}
+
+func (k Keys) match(key []byte, ignoreCase bool) (ok bool) {
+	var index uint32
+	if ignoreCase {
+		index, ok = k.folded.Index(lower(key))
+		index += uint32(k.Set.Len())
+	} else if len(key) >= k.PrefixLength {
+		index, ok = k.Set.Index(key[:cmp.Or(k.PrefixLength, len(key))])
+	}
+	if ok && k.seen != nil {
+		k.seen.add(index)
+	}
+	return ok
 }
 
 // selector names the stored Keys of a request.
@@ -114,7 +126,11 @@ func (sel selector) erasesOthers() bool { return sel.By != nil && sel.By.Compact
 
 func (s *Service) load(ctx context.Context, sel selector) (Keys, error) {
 	set, err := s.o.Sets.Load(ctx, sel.listID())
-	return Keys{Set: set, PrefixLength: sel.PrefixLength}, err
+	keys := Keys{Set: set, PrefixLength: sel.PrefixLength}
+	if err == nil && len(sel.compared().IgnoreCase) > 0 {
+		keys.folded, err = s.o.Sets.Load(ctx, sel.listID()+foldedSuffix)
+	}
+	return keys, err
 }
 
 // part is the document of one topic of a request (docs/internals/format/erase-requests.md).
@@ -130,7 +146,31 @@ type part struct {
 type bound struct {
 	partition.EraseBound
 	// RewrittenBelow is the end of the bound's records in the log that was rewritten.
-	RewrittenBelow tiers.Offset `json:"rewritten_below"`
+	RewrittenBelow tiers.Offset       `json:"rewritten_below"`
+	RewrittenEpoch *tiers.LeaderEpoch `json:"rewritten_epoch,omitempty"` // see tip
+	// Searched identifies the bound's records in the log that was searched.
+	Searched *tip `json:"searched,omitempty"`
+}
+
+func (b bound) rewrittenTip() tip { return tip{b.RewrittenBelow, b.RewrittenEpoch} }
+
+// tip identifies a prefix of a log. An unclean election can replace the prefix with other records from
+// before the request, even with as many.
+type tip struct {
+	End tiers.Offset `json:"end"`
+	// Epoch is that of the last record. It is nil if that was trimmed, and from releases up to 0.4.0.
+	Epoch *tiers.LeaderEpoch `json:"epoch,omitempty"`
+}
+
+func tipAt(o *partition.Owner, end tiers.Offset) tip {
+	if v := o.View(); end > v.LogStart {
+		return tip{end, new(v.Lineage.EpochFor(end - 1))}
+	}
+	return tip{End: end}
+}
+
+func (t tip) differs(other tip) bool {
+	return t.End != other.End || t.Epoch != nil && other.Epoch != nil && *t.Epoch != *other.Epoch
 }
 
 func (r *part) ended() bool { return r.Status.Ended() }

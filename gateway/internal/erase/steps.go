@@ -3,6 +3,7 @@ package erase
 // The steps that run on a partition's leader, or on every node.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ type target struct {
 	Node      tiers.NodeID // that runs the step
 	Bound     partition.EraseBound
 	Replica   bool // Node has a replica
+	Searched  *tip `json:",omitempty"` // if set, no other log may be rewritten
 
 	LogStart, End tiers.Offset // of the leader's log and of the bound's records in it
 }
@@ -53,10 +55,13 @@ func (r *part) targets(t control.Topic) []target {
 
 // rewritten is the result of rewriting a partition.
 type rewritten struct {
+	tip
 	Records int64
-	End     tiers.Offset
 	Counted bool            // Records is exact, even if the call failed
 	Tally   selection.Tally `json:",omitzero"` // not from release 0.3.0
+
+	Schemas    schemaPaths `json:",omitempty"`
+	Unsearched bool        `json:",omitempty"` // the log is not the one that was searched
 }
 
 // activity describes a rewrite in progress.
@@ -67,9 +72,10 @@ type activity struct {
 
 // onDisk describes a node's files of a partition.
 type onDisk struct {
-	LogStart, End tiers.Offset // if the node is the leader
-	Upload        tiers.Offset // the leader must upload the offsets below it before stale segments can go
-	Saved         []string     // files that recovery has saved for the operator
+	tip                   // if the node is the leader
+	LogStart tiers.Offset // likewise
+	Upload   tiers.Offset // the leader must upload the offsets below it before stale segments can go
+	Saved    []string     // files that recovery has saved for the operator
 }
 
 // nodeCall addresses a node.
@@ -129,17 +135,21 @@ func withKeys[Out any](
 	s *Service, step func(context.Context, *partition.Owner, target, partition.Erased) (Out, error),
 ) func(context.Context, target) (Out, error) {
 	return withOwner(s, func(ctx context.Context, o *partition.Owner, t target) (out Out, _ error) {
-		keys, err := s.load(ctx, t.Selector)
-		if err != nil {
-			return out, err
-		}
-		newJudge, err := s.judges(t.Partition.Topic, t.Selector.compared(), keys, keys.match)
+		newJudge, err := s.loadJudges(ctx, t)
 		if err != nil {
 			return out, err
 		}
 		records := s.records(t.Selector, t.Partition.Index, newJudge)
 		return step(ctx, o, t, partition.Erased{EraseBound: t.Bound, Records: records})
 	})
+}
+
+func (s *Service) loadJudges(ctx context.Context, t target) (func(context.Context) *judge, error) {
+	keys, err := s.load(ctx, t.Selector)
+	if err != nil {
+		return nil, err
+	}
+	return s.judges(t.Partition.Topic, t.Selector.compared(), keys)
 }
 
 func count(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (int64, error) {
@@ -155,17 +165,33 @@ func upload(ctx context.Context, o *partition.Owner, t target) (struct{}, error)
 }
 
 func (s *Service) rewriteLocal(ctx context.Context, t target) (rewritten, error) {
-	out, err := withKeys(s, eraseKeys)(ctx, t)
+	out, err := withOwner(s, s.eraseKeys)(ctx, t)
 	out.Counted = !errors.Is(err, partition.ErrUncounted)
 	return out, err
 }
 
-func eraseKeys(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (rewritten, error) {
-	var tally atomic.Pointer[selection.Tally] // the pass can outlast the call
-	tally.Store(new(selection.Tally))
-	e.Records.Report = func(t selection.Tally) { tally.Store(&t) }
-	n, err := o.EraseKeys(ctx, e)
-	return rewritten{Records: n, End: o.EraseEnd(e.EraseBound), Tally: *tally.Load()}, err
+func (s *Service) eraseKeys(ctx context.Context, o *partition.Owner, t target) (rewritten, error) {
+	now := tipAt(o, o.EraseEnd(t.Bound))
+	if id := o.Identity(); id.Leads() && t.Searched != nil && now.End > 0 && now.differs(*t.Searched) {
+		return rewritten{Unsearched: o.View().HighWatermark >= now.End}, waiting(
+			"%s/%d is searched again once the records below offset %d are replicated",
+			id.Name.Topic, id.Name.Partition, now.End)
+	}
+	newJudge, err := s.loadJudges(ctx, t)
+	if err != nil {
+		return rewritten{}, err
+	}
+	var j *judge // belongs to the pass, which can outlast the call
+	records := s.records(t.Selector, t.Partition.Index, func(ctx context.Context) *judge {
+		j = newJudge(ctx)
+		return j
+	})
+	var report atomic.Pointer[rewritten]
+	records.Report = func(t selection.Tally) { report.Store(&rewritten{Tally: t, Schemas: j.schemaPaths()}) }
+	n, err := o.EraseKeys(ctx, partition.Erased{EraseBound: t.Bound, Records: records})
+	out := *cmp.Or(report.Load(), &rewritten{})
+	out.Records, out.tip = n, tipAt(o, o.EraseEnd(t.Bound))
+	return out, err
 }
 
 func progress(ctx context.Context, o *partition.Owner, _ target) (out activity, err error) {
@@ -198,7 +224,7 @@ func (s *Service) dropLeaderFiles(ctx context.Context, o *partition.Owner, t tar
 	}
 	t.LogStart, t.End = o.View().LogStart, o.EraseEnd(t.Bound)
 	out, err := s.dropFiles(ctx, t)
-	out.LogStart, out.End = t.LogStart, t.End
+	out.LogStart, out.tip = t.LogStart, tipAt(o, t.End)
 	return out, err
 }
 

@@ -47,6 +47,7 @@ type submission struct {
 	order   Order
 	request *request
 	topics  []control.Topic // by part
+	checks  []pathCheck     // by part
 	matched bitmap          // by dataset.Set.Index; nil unless the topics were surveyed
 }
 
@@ -122,8 +123,8 @@ func (s *submission) addPart(ctx context.Context, t control.Topic, c choice, dis
 	if !list.Literal && s.o.Broker.Format().Check(format.EraseSearch) == nil {
 		p.Search = &searchPlan{Text: list.isText(), Variants: list.hasVariants(), Dismissed: dismissed}
 	}
-	r.parts, s.topics = append(r.parts, p), append(s.topics, t)
-	p.Status.Warnings, err = s.checkSchemas(ctx, t.Name, *by, c.named)
+	check, err := s.newPathCheck(ctx, t.Name, *by, c.named)
+	r.parts, s.topics, s.checks = append(r.parts, p), append(s.topics, t), append(s.checks, check)
 	return err
 }
 
@@ -186,55 +187,88 @@ func (s *submission) commit(ctx context.Context) error {
 
 func (s *submission) canSurvey() bool { return s.o.Broker.Format().Check(format.UnmatchedKeys) == nil }
 
-// prepare stores the list for the leaders, and reads the topics if the response needs their counts.
+// prepare stores the list for the leaders, and reads the topics if the response or a check needs that.
 func (s *submission) prepare(ctx context.Context) error {
 	o, r := s.order, s.request
-	set := o.List.Set
-	if max(s.o.Broker.Format().Level(), o.level()) >= format.ListSpelling {
-		set = set.Spelled(o.List.Encoding)
-	}
-	err := s.o.Sets.Put(ctx, setPrefix+r.ID, set)
-	if search := r.parts[0].Search; err == nil && search != nil && search.Variants {
-		err = s.storeVariants(ctx)
-	}
-	if err != nil || !o.DryRun && !o.List.Matches || !s.canSurvey() {
+	counts := o.DryRun || o.List.Matches
+	reads := counts || s.searchesRows() || slices.ContainsFunc(s.checks, pathCheck.needsRecords)
+	if err := s.storeList(ctx); err != nil || !reads || !s.canSurvey() {
 		return err
 	}
-	matched := newBitmap(set.Len())
+	found, matched, err := s.surveyAll(ctx)
+	if err != nil {
+		return err
+	}
 	for i, p := range r.parts {
-		found, err := s.surveyTopic(ctx, s.topics[i], p.surveyCall(o.DryRun), matched)
-		if err != nil {
-			return err
-		}
-		for _, index := range slices.Sorted(maps.Keys(found.Tallies)) {
-			p.addSurveyed(index, found)
+		for _, index := range slices.Sorted(maps.Keys(found[i].Tallies)) {
+			p.addSurveyed(index, found[i])
 			if o.DryRun {
-				p.addRemoved(index, found.Tallies[index])
-				p.setUndecodable(index, found.Tallies[index])
+				p.addRemoved(index, found[i].Tallies[index])
+				p.setUndecodable(index, found[i].Tallies[index])
 			}
 		}
 	}
-	if o.List.PrefixLength == 0 {
-		s.matched, r.UnmatchedKeys = matched, new(set.Len()-matched.count())
+	if counts && o.List.PrefixLength == 0 {
+		s.matched, r.UnmatchedKeys = matched, new(o.List.Set.Len()-matched.count())
 	}
 	return nil
 }
 
-// storeVariants stores the other readings of the list. A line that matches as written was not meant as a row
-// of a table, so the topics are read first if any line could be one.
-func (s *submission) storeVariants(ctx context.Context) error {
-	list := s.order.List
-	matched := newBitmap(list.Set.Len())
-	for i := 0; list.hasRows() && i < len(s.topics); i++ {
-		call := surveyCall{Selector: s.request.parts[i].Selector, Topic: s.topics[i].ID}
-		if _, err := s.surveyTopic(ctx, s.topics[i], call, matched); err != nil {
-			return err
-		}
-	}
-	return s.o.Sets.Put(ctx, setPrefix+s.request.ID+variantsSuffix, list.variantSet(matched))
+// searchesRows reports whether the search takes some line for a row of a table.
+func (s *submission) searchesRows() bool {
+	return s.request.parts[0].Search != nil && s.order.List.hasRows()
 }
 
-// deleteList deletes the list of a request and its other readings.
-func (s *Service) deleteList(ctx context.Context, id string) error {
-	return errors.Join(s.o.Sets.Delete(ctx, setPrefix+id+variantsSuffix), s.o.Sets.Delete(ctx, setPrefix+id))
+// surveyAll returns the result for each part, and the keys that have a record.
+func (s *submission) surveyAll(ctx context.Context) (found []surveyed, matched bitmap, err error) {
+	list, seen := s.order.List, s.order.List.newBitmap()
+	found = make([]surveyed, len(s.topics))
+	survey := func(i int) (surveyed, error) {
+		return s.surveyTopic(ctx, s.topics[i], s.request.parts[i].surveyCall(s.order.DryRun), seen)
+	}
+	for i := 0; err == nil && i < len(found); i++ {
+		if found[i], err = survey(i); err == nil {
+			err = s.checkPaths(ctx, s.topics[i].Name, s.checks[i], found[i])
+		}
+	}
+	matched = list.matched(seen)
+	if err != nil || !s.searchesRows() || !list.matchesRow(matched) {
+		return found, matched, err
+	}
+	// A line that matches as written was not meant as a row, so its cells must cause no finding.
+	id := setPrefix + s.request.ID + variantsSuffix
+	if err = s.o.Sets.Delete(ctx, id); err == nil {
+		err = s.o.Sets.Put(ctx, id, list.variantSet(matched))
+	}
+	for i := 0; err == nil && i < len(found); i++ {
+		if found[i].hasFindings() {
+			found[i], err = survey(i)
+		}
+	}
+	return found, matched, err
+}
+
+// storeList stores the list and the data sets that are derived from it.
+func (s *submission) storeList(ctx context.Context) error {
+	list, id := s.order.List, setPrefix+s.request.ID
+	set := list.Set
+	if max(s.o.Broker.Format().Level(), s.order.level()) >= format.ListSpelling {
+		set = set.Spelled(list.Encoding)
+	}
+	err := s.o.Sets.Put(ctx, id, set)
+	if err == nil && list.folded != nil {
+		err = s.o.Sets.Put(ctx, id+foldedSuffix, list.folded)
+	}
+	if search := s.request.parts[0].Search; err == nil && search != nil && search.Variants {
+		err = s.o.Sets.Put(ctx, id+variantsSuffix, list.variants.Set())
+	}
+	return err
+}
+
+// deleteList deletes what storeList has stored.
+func (s *Service) deleteList(ctx context.Context, id string) (err error) {
+	for _, suffix := range []string{variantsSuffix, foldedSuffix, ""} {
+		err = errors.Join(err, s.o.Sets.Delete(ctx, setPrefix+id+suffix))
+	}
+	return err
 }

@@ -53,25 +53,44 @@ type surveyCall struct {
 	Partitions []int32
 	Others     bool // also count the other records of the keys whose survivor matches
 
-	Search     *searchPlan `json:",omitempty"`
-	Exhaustive bool        `json:",omitempty"` // the search samples nothing
+	Search     *searchPlan            `json:",omitempty"`
+	Exhaustive bool                   `json:",omitempty"` // the search samples nothing
+	Bounds     []partition.EraseBound `json:",omitempty"` // by partition; nil in a dry run
 }
 
 // surveyed is the result of a surveyCall, also of one that failed.
 type surveyed struct {
 	Tallies map[int32]selection.Tally // of the partitions that were read to their end
-	Matched bitmap                    // by dataset.Set.Index
+	Matched bitmap                    // see Keys.seen
 
 	Findings map[int32][]client.EraseFinding `json:",omitempty"` // has every partition that was searched
+	Tips     map[int32]tip                   `json:",omitempty"` // of the records read; absent up to 0.4.0
+	Schemas  schemaPaths                     `json:",omitempty"`
 }
 
 func newSurveyed(matched bitmap) surveyed {
-	return surveyed{map[int32]selection.Tally{}, matched, map[int32][]client.EraseFinding{}}
+	return surveyed{
+		Tallies: map[int32]selection.Tally{}, Matched: matched,
+		Findings: map[int32][]client.EraseFinding{}, Tips: map[int32]tip{}, Schemas: schemaPaths{},
+	}
+}
+
+func (s surveyed) hasFindings() bool {
+	for _, findings := range s.Findings {
+		if len(findings) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // surveyCall returns a call without a node and partitions.
 func (r *part) surveyCall(dryRun bool) surveyCall {
-	return surveyCall{Selector: r.Selector, Topic: r.TopicID, Others: dryRun, Search: r.Search, Exhaustive: dryRun}
+	c := surveyCall{Selector: r.Selector, Topic: r.TopicID, Others: dryRun, Search: r.Search, Exhaustive: dryRun}
+	for i := range r.Bounds {
+		c.Bounds = append(c.Bounds, r.Bounds[i].EraseBound)
+	}
+	return c
 }
 
 // surveyTopic has the leaders read the partitions of t, and adds the keys that they find to matched. The
@@ -96,6 +115,8 @@ func (s *Service) surveyTopic(
 		for k, r := range results {
 			maps.Copy(all.Tallies, r.Tallies)
 			maps.Copy(all.Findings, r.Findings)
+			maps.Copy(all.Tips, r.Tips)
+			maps.Copy(all.Schemas, r.Schemas)
 			for i := range min(len(matched), len(r.Matched)) {
 				matched[i] |= r.Matched[i]
 			}
@@ -124,30 +145,33 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 	if err != nil {
 		return surveyed{}, err
 	}
-	out := newSurveyed(newBitmap(keys.Set.Len()))
-	match := func(key []byte) bool {
-		index, ok := keys.index(key)
-		if ok {
-			out.Matched.add(index)
-		}
-		return ok
-	}
-	newJudge, err := s.judges(c.Topic, c.Selector.compared(), keys, match)
+	keys.seen = keys.newBitmap()
+	out := newSurveyed(keys.seen)
+	newJudge, err := s.judges(c.Topic, c.Selector.compared(), keys)
 	if err != nil {
 		return out, err
 	}
+	j := newJudge(ctx)
 	for _, index := range c.Partitions {
-		tally, findings, err := s.surveyPartition(ctx, c, index, newJudge(ctx), variants)
+		o, err := s.o.Broker.OwnerByID(c.Topic, index)
+		if err != nil {
+			return out, err
+		}
+		end := o.View().HighWatermark
+		if c.Bounds != nil {
+			end = min(end, o.EraseEnd(c.Bounds[index]))
+		}
+		tally, findings, err := s.surveyPartition(ctx, c, o, j, variants)
 		// The records of a finding may go with their key's survivor. That takes two more reads, and is rare.
 		if err == nil && !c.Others && c.Selector.erasesOthers() && slices.ContainsFunc(findings, client.EraseFinding.Open) {
 			exact := c
 			exact.Others = true
-			tally, findings, err = s.surveyPartition(ctx, exact, index, newJudge(ctx), variants)
+			tally, findings, err = s.surveyPartition(ctx, exact, o, j, variants)
 		}
 		if err != nil {
 			return out, err
 		}
-		out.Tallies[index] = tally
+		out.Tallies[index], out.Tips[index], out.Schemas = tally, tipAt(o, end), j.schemaPaths()
 		if c.Search != nil {
 			out.Findings[index] = findings
 		}
@@ -156,13 +180,9 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 }
 
 func (s *Service) surveyPartition(
-	ctx context.Context, c surveyCall, index int32, j *judge, variants *dataset.Set,
-) (tally selection.Tally, findings []client.EraseFinding, _ error) {
-	o, err := s.o.Broker.OwnerByID(c.Topic, index)
-	if err != nil {
-		return tally, nil, err
-	}
-	records := s.records(c.Selector, index, func(context.Context) *judge { return j })
+	ctx context.Context, c surveyCall, o *partition.Owner, j *judge, variants *dataset.Set,
+) (tally selection.Tally, findings []client.EraseFinding, err error) {
+	records := s.records(c.Selector, o.Identity().ID.Index, func(context.Context) *judge { return j })
 	records.Report = func(t selection.Tally) { tally = t }
 	if !c.Others {
 		records.Survivors = nil

@@ -3,15 +3,12 @@ package erase
 // The topics of a request, and what it compares in each.
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/format"
-	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -92,6 +89,10 @@ func checkTarget(t client.EraseTarget, selected int) error {
 }
 
 func with(by client.EraseBy, t client.EraseTarget) client.EraseBy {
+	if t.IgnoreCase {
+		t.IgnoreCase = false
+		by.IgnoreCase = appendNew(by.IgnoreCase, "", placesOf(with(client.EraseBy{}, t)))
+	}
 	switch {
 	case t.Key != "":
 		by.KeyReadings = appendNew(by.KeyReadings, "", []string{t.Key})
@@ -108,7 +109,6 @@ func with(by client.EraseBy, t client.EraseTarget) client.EraseBy {
 // pin completes a choice with the settings of its topic, and checks that a request can start there.
 func (s *Service) pin(t control.Topic, c choice, list List) (*client.EraseBy, error) {
 	by := c.by
-	by.IgnoreCase = list.IgnoreCase
 	if list.PrefixLength > 0 && !slices.Equal(placesOf(by), []string{wholeKey}) {
 		return nil, invalid("a key prefix is compared only with keys; use a list for a field, a header or a key format")
 	}
@@ -118,42 +118,8 @@ func (s *Service) pin(t control.Topic, c choice, list List) (*client.EraseBy, er
 	if len(by.Fields) > 0 {
 		by.Format = s.setting(t, "strandline.value.format")
 	}
-	if _, err := s.judges(t.ID, by, list.Keys, nil); err != nil {
+	if _, err := s.judges(t.ID, by, list.Keys); err != nil {
 		return nil, fmt.Errorf("%s %s: %w", op, t.Name, err)
 	}
 	return &by, s.check(t)
-}
-
-// checkSchemas compares the paths with the subject TOPIC-value, if that exists. It rejects a path that no
-// version has, except in the topics of a prefix, which need not all have it. It warns if some versions have none
-// of the paths, because a renamed field looks like that.
-func (s *Service) checkSchemas(
-	ctx context.Context, topic string, by client.EraseBy, named bool,
-) (warnings []string, _ error) {
-	if !needsSchemas(by) {
-		return nil, nil
-	}
-	schemas, err := s.o.Registry.Versions(ctx, topic+"-value")
-	if err != nil {
-		return nil, tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("%s %s: nothing was erased: %w", op, topic, err))
-	}
-	paths, err := parsePaths(by.Fields)
-	heldBack := s.o.Broker.Format().Check(format.ListSpelling)
-	for _, path := range paths {
-		if heldBack != nil && slices.ContainsFunc(schemas, func(s *field.Schema) bool { return s.HasDecimal(path) }) {
-			return nil, fmt.Errorf("%s %s: %s is a decimal, which release 0.4.0 misreads: %w", op, topic, path, heldBack)
-		}
-		if named && len(schemas) > 0 && !slices.ContainsFunc(schemas, func(s *field.Schema) bool { return s.Has(path) }) {
-			return nil, tiers.E(tiers.InvalidRequest, op, topic, "no schema of %s-value has the field %s", topic, path)
-		}
-	}
-	lacking := slices.DeleteFunc(slices.Clone(schemas), func(s *field.Schema) bool {
-		return slices.ContainsFunc(paths, s.Has)
-	})
-	if 0 < len(lacking) && len(lacking) < len(schemas) {
-		warnings = []string{fmt.Sprintf("the field %s is missing from %d of the %d versions of %s-value, so their "+
-			"records stay; if it was renamed, name both fields", strings.Join(by.Fields, " or "), len(lacking),
-			len(schemas), topic)}
-	}
-	return warnings, err
 }

@@ -171,6 +171,21 @@ func (c *Client) Versions(ctx context.Context, subject string) ([]*field.Schema,
 	return schemas, nil
 }
 
+// All returns the usable schemas of all subjects.
+func (c *Client) All(ctx context.Context) (schemas []*field.Schema, _ error) {
+	var subjects []string
+	err := c.ask(ctx, func(server *sr.Client) (err error) {
+		subjects, err = server.Subjects(sr.WithParams(ctx, sr.ShowDeleted))
+		return classify(err)
+	})
+	for i := 0; err == nil && i < len(subjects); i++ {
+		var versions []*field.Schema
+		versions, err = c.Versions(ctx, subjects[i])
+		schemas = append(schemas, versions...)
+	}
+	return schemas, err
+}
+
 // Check reports whether the registry answers and accepts the credentials, by asking for schema 1. It
 // need not exist.
 func (c *Client) Check(ctx context.Context) error {

@@ -51,7 +51,7 @@ func Waiting(name tiers.TopicPartition, format string, args ...any) error {
 // EraseKeys removes the selected records, which lie below end, from the segments that serve the log.
 // It rewrites each segment that has one right after reading it, so its memory does not depend on the
 // size of the log. Result.PolicyDropped counts the matching records.
-func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset) error {
+func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset, budget Budget) error {
 	x := newEraser(ctx, e)
 	defer x.report()
 	p.Rules.Erasing = true
@@ -62,7 +62,7 @@ func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset) error 
 	if err := p.checkReach(ctx, log, end); err != nil {
 		return err
 	}
-	if err := p.settleKeys(ctx, x, log, end); err != nil {
+	if err := p.settleKeys(ctx, x, log, end, budget); err != nil {
 		return err
 	}
 	p.Progress.Phase.Store("rewriting")
@@ -74,6 +74,21 @@ func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset) error 
 		}
 	}
 	return nil
+}
+
+// RewriteEnd returns how far the log must be uploaded before the records below end can be rewritten. A
+// rewrite covers all offsets of the segments that it replaces, so the result lies beyond the log end if
+// an unclean election has discarded the tail of one.
+func RewriteEnd(v *view.View, end tiers.Offset) tiers.Offset {
+	if !v.Tiered {
+		return end
+	}
+	for _, u := range remoteUnits(v, true) {
+		if u.Base < end {
+			end = max(end, u.End)
+		}
+	}
+	return end
 }
 
 // checkReach fails unless the segments of log have every record below end, and the segment that holds

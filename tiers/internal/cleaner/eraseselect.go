@@ -1,22 +1,14 @@
 package cleaner
 
 // Which records an erase request removes.
-//
-// A request that compares a field or a header can match a key's survivor and not its other records.
-// Removing only the survivor would bring an older value back, so all records of such a key go (CMP-K17).
-// A first read of the log finds those keys. They are stored before the first rewrite, because a
-// request that resumes may no longer find the survivor.
 
 import (
 	"cmp"
 	"context"
-	"errors"
-	"maps"
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
-	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/selection"
 )
 
@@ -88,80 +80,13 @@ func (x *eraser) loadKeys(ctx context.Context) (err error) {
 	return err
 }
 
-// settleKeys finds and stores the keys whose survivor matches, unless an earlier attempt has.
-func (p *Pass) settleKeys(ctx context.Context, x *eraser, log *Log, end tiers.Offset) error {
-	if err := x.loadKeys(ctx); err != nil || x.Survivors == nil || x.keys != nil {
-		return err
-	}
-	p.Progress.Phase.Store("mapping")
-	found, err := p.matchingSurvivors(x, log, end)
-	if err == nil && len(found) > 0 {
-		x.keys, err = x.Survivors.Store(ctx, slices.Collect(maps.Keys(found)))
-	}
-	return err
-}
-
-// contender is the best matching record of a key.
-type contender struct {
-	rank   int64
-	offset tiers.Offset
-}
-
-func (c contender) outranks(other contender) bool {
-	return cmp.Or(cmp.Compare(c.rank, other.rank), cmp.Compare(c.offset, other.offset)) > 0
-}
-
-// matchingSurvivors returns the keys whose survivor among the committed records below end matches.
-func (p *Pass) matchingSurvivors(x *eraser, log *Log, end tiers.Offset) (map[selection.KeyHash]contender, error) {
-	found, ranked := map[selection.KeyHash]contender{}, log.Survivor.ranked()
-	contenderOf := func(rec *batch.Record) contender {
-		if !ranked {
-			return contender{offset: rec.Offset}
-		}
-		return contender{log.Survivor.rank(rec), rec.Offset}
-	}
-	challenge := func(rec *batch.Record, competes bool) {
-		if competes && len(found) > 0 {
-			key := selection.HashKey(rec.Key)
-			if best, ok := found[key]; ok && contenderOf(rec).outranks(best) {
-				delete(found, key)
-			}
-		}
-	}
-	err := p.eachBelow(log, end, func(rec *batch.Record, competes bool) error {
-		verdict, err := x.judgeOnce(rec)
-		switch {
-		case err != nil || !competes:
-			return err
-		case verdict != selection.Matches:
-			challenge(rec, competes)
-			return nil
-		case len(found) == selection.MaxSurvivors:
-			return tiers.E(tiers.InvalidConfig, "erase from", log.Name.String(),
-				"more than %d keys match; erase a part of the list first, and this request then continues", len(found))
-		}
-		key := selection.HashKey(rec.Key)
-		if best, ok := found[key]; !ok || contenderOf(rec).outranks(best) {
-			found[key] = contenderOf(rec)
-		}
-		return nil
-	})
-	if err == nil && ranked && len(found) > 0 { // an earlier record can outrank a matching one
-		err = p.eachBelow(log, end, func(rec *batch.Record, competes bool) error {
-			challenge(rec, competes)
-			return nil
-		})
-	}
-	return found, err
-}
-
-// judgeOnce judges a record and remembers the verdict for recall. Offsets must ascend.
+// judgeOnce judges a record and remembers the verdict for recall. Each read must be in offset order.
 func (x *eraser) judgeOnce(rec *batch.Record) (selection.Verdict, error) {
-	verdict, err := x.judge(rec)
+	verdict, err := x.recall(rec)
 	if err != nil && verdict != selection.Undecodable {
 		return verdict, err
 	}
-	if len(x.matches)+len(x.undecodable) == maxRemembered {
+	if rec.Offset < x.judgedEnd || len(x.matches)+len(x.undecodable) == maxRemembered {
 		return verdict, nil
 	}
 	x.judgedEnd = rec.Offset + 1
@@ -221,35 +146,4 @@ func eachData(decoder *batch.Decoder, b batch.Batch, visit func(*batch.Record) e
 		return failed == nil
 	})
 	return cmp.Or(failed, err)
-}
-
-// CountErased counts the matching records of the whole log, including aborted ones and those of open
-// transactions. It reads as a consumer does, stores nothing and needs no Host.
-func (p *Pass) CountErased(ctx context.Context, e Erased) (matched int64, _ error) {
-	v, x := p.Reader.Latest(), newEraser(ctx, e)
-	defer x.report()
-	if x.Survivors != nil && v.LogStart < v.LastStable {
-		log := new(p.Rules)
-		p.coverCommitted(ctx, log, v)
-		found, err := p.matchingSurvivors(x, log, log.End())
-		if err != nil {
-			return 0, err
-		}
-		x.keys = func(key selection.KeyHash) bool { _, ok := found[key]; return ok }
-		x.judgedEnd = 0 // Compared needs every verdict
-	}
-	decoder := batch.NewDecoder(p.Rules.MaxBatchBytes)
-	err := p.Reader.EachBatch(ctx, v.LogStart, v.HighWatermark, read.ReadUncommitted, func(b batch.Batch) error {
-		return eachData(decoder, b, func(rec *batch.Record) error {
-			if rec.Offset < v.LogStart {
-				return nil
-			}
-			selected, err := x.selects(rec, v.LogStart, &x.tally)
-			if err == nil && x.Observe != nil {
-				return x.Observe(rec, selected)
-			}
-			return err
-		})
-	})
-	return x.tally.Matched, errors.Join(v.Err, err)
 }

@@ -1,0 +1,65 @@
+package simulation
+
+// Erase requests after an unclean election.
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// divergeAfterOneRecord leaves a as the leader and b down, each with its own records from offset 1 on.
+func divergeAfterOneRecord(w *world, a, b *machine, ofA, ofB []string) *partition {
+	p := w.createOn("t", settings{"file.delete.delay.ms": "0", "min.insync.replicas": "1"}, b, a)
+	w.produce(p, `{"id":"ana"}`)
+	w.stopNodes(a)
+	w.produce(p, ofB...)
+	w.failOver(p, a, b)
+	w.produce(p, ofA...)
+	return p
+}
+
+func eraseAna(w *world, via *machine) (id string) {
+	return checked(via.admin().EraseTopics(w.ctx, strings.NewReader("ana"), admin.EraseTopicsOptions{
+		EraseOptions: admin.EraseOptions{Matches: true}, Targets: []admin.EraseTarget{{Topic: "t", Field: "id"}},
+	}))(w).ID
+}
+
+func TestEraseEndsOnAnIdleLogWithADiscardedRemoteTail(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		const bob, discarded = `{"id":"bob"}`, `{"id":"ana"}`
+		p := divergeAfterOneRecord(w, a, b, []string{bob}, []string{discarded, discarded, discarded})
+		w.failOver(p, b, a)
+		w.uploadAll(p, 4)
+		w.failOver(p, a, b)
+		w.startNodes(b)
+		w.awaitInSync(p, a, b)
+		r := w.awaitReceipt(eraseAna(w, c), "the end of the request", admin.EraseReceipt.Ended)
+		w.equal(r.State, admin.EraseComplete)
+		w.wantNowhere(`"ana"`)
+		w.wantRecords(p, atOffsets(1, bob))
+		w.elect(p, b)
+		w.produce(p, "later")
+		w.wantRecords(p, atOffsets(1, bob), atOffsets(4, "later"))
+	})
+}
+
+// Both logs have the same length, and a's is searched but not uploaded.
+func TestEraseSearchesAgainAfterAnUncleanElection(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := divergeAfterOneRecord(w, a, b, []string{`{"id":"bob"}`}, []string{`{"buyer":"ana"}`})
+		segments := remote.PartitionPrefix(p.id())
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: segments, Err: io.ErrClosedPipe, Sticky: true})
+		id := eraseAna(w, c)
+		w.failOver(p, b, a)
+		w.bucket.Clear()
+		w.startNodes(a)
+		r := w.awaitReceipt(id, "the end of the request", admin.EraseReceipt.Ended)
+		w.equal(r.Blocked, []string{"topic t: t:field=buyer has a listed identifier in 1 record"})
+		w.require(r.State == admin.EraseIncomplete && r.Searched && r.Records == 1, "the receipt: %+v", r)
+	})
+}
