@@ -110,7 +110,7 @@ func (r cleanDone) on(s *state) {
 	changed := r.config.Compaction.hasPolicy() && (r.Result.Written > 0 || unknown)
 	cl.unconfirmed = r.Result.Err != nil && (cl.unconfirmed || changed)
 	if !r.Result.Probation {
-		countPass(s.metrics, r.Result)
+		cleaner.CountPass(s.metrics, r.Result)
 	}
 	outdated := r.invalid(s) != nil || s.authority().Start != r.start
 	interrupted := r.Result.Err != nil && (outdated || errors.Is(r.Result.Err, jobs.ErrYielded))

@@ -169,7 +169,7 @@ func (up *uploader) plan(s *state) {
 	a := attempt{Segment: s.newSegment(seg, v.Lineage), tokens: s.tokens(), outcomes: outcomes}
 	a.Dense, a.Validated = s.sealed() && seg.Base >= s.id.Seal.Offset, seg.Base >= s.validatedFrom()
 	if old, ok := up.missing[seg.Base]; ok && old.End == seg.End {
-		a.Row = replacing(a.Row, old)
+		a.Row = upload.Replacing(a.Row, old)
 	}
 	up.start(s, a)
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -29,7 +30,7 @@ func (up *uploader) startRepair(s *state) bool {
 		return up.startRepair(s)
 	}
 	a := attempt{Segment: s.newSegment(r.like, r.lineage), tokens: r.tokens, repair: r}
-	a.Row, a.Row.MaxTimestamp = replacing(a.Row, r.like), r.files.Segment.MaxTimestamp
+	a.Row, a.Row.MaxTimestamp = upload.Replacing(a.Row, r.like), r.files.Segment.MaxTimestamp
 	up.start(s, a)
 	return true
 }
@@ -45,15 +46,6 @@ func (up *uploader) setRepairResult(err error) {
 	if up.current != nil && up.current.repair != nil {
 		up.current.repair.err = err
 	}
-}
-
-// replacing ranks seg directly above old, a damaged copy of the same records.
-func replacing(seg, old tiers.RemoteSegment) tiers.RemoteSegment {
-	seg.Generation = old.Generation
-	if after := old.CreatedAt.Add(time.Millisecond); seg.CreatedAt.Before(after) {
-		seg.CreatedAt = after
-	}
-	return seg
 }
 
 // noteMissing prepares the new upload of a segment whose object was lost.

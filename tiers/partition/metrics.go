@@ -20,15 +20,3 @@ func (m *Metrics) collectors() *metrics.Set {
 	}
 	return m.set
 }
-
-func countPass(m *metrics.Set, r CompactionResult) {
-	m.CompactedBytes.WithLabelValues("before").Add(float64(r.BytesBefore))
-	m.CompactedBytes.WithLabelValues("after").Add(float64(r.BytesAfter))
-	if r.Err != nil {
-		return
-	}
-	m.ReplacedRecords.Add(float64(r.PolicyReplaced))
-	for cause, n := range map[string]int64{"superseded": r.Superseded, "tombstone": r.Tombstones, "policy": r.PolicyDropped, "keyless": r.Keyless, "unreadable": r.Unreadable} {
-		m.CompactedRecords.WithLabelValues(cause).Add(float64(n))
-	}
-}
