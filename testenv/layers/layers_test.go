@@ -92,7 +92,7 @@ var arrows = map[string]string{
 	// The work of a partition that runs outside its loop. None of these may import tiers/partition.
 	"tiers/internal/catalog": "tiers tiers/remote remoteindex tiers/internal/fault tiers/internal/jobs",
 	"tiers/internal/cleaner": "tiers tiers/batch tiers/local tiers/remote plugins remoteindex " +
-		"tiers/internal/read tiers/internal/view tiers/selection",
+		"tiers/internal/metrics tiers/internal/read tiers/internal/view tiers/selection",
 	"tiers/internal/fault":   "tiers tiers/remote",
 	"tiers/internal/jobs":    "tiers",
 	"tiers/internal/metrics": "",
