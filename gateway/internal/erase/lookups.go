@@ -1,7 +1,7 @@
 package erase
 
 // Many bytes only look like Confluent's framing: a large Long, a timestamp, or one hash in 128. The search
-// must neither flood the registry with such IDs, nor make a request by key depend on the registry.
+// must neither flood the registry with such IDs, nor make a request by key wait for the registry.
 
 import (
 	"errors"
@@ -15,9 +15,9 @@ const maxMisses = 8
 
 // lookups limits the requests that a search sends to the registry. It does not limit those for named places.
 type lookups struct {
-	searching bool // the current lookup is for the search
-	doubtful  bool // its ID is probably none
-	down      bool // a lookup for the search has met an outage
+	searching bool       // the current lookup is for the search
+	id        likelihood // of its ID
+	down      bool       // a lookup for the search has met an outage
 	misses    int
 }
 
@@ -30,27 +30,42 @@ func (l *lookups) limit(lookup field.Lookup) field.Lookup {
 		if !l.searching {
 			return lookup(id)
 		}
-		if l.down || l.doubtful && l.misses >= maxMisses {
+		if l.down || l.id != likelyID && l.misses >= maxMisses {
 			return nil, field.ErrUnavailable
 		}
 		schema, err := lookup(id)
 		l.down = errors.Is(err, field.ErrUnavailable)
-		if err != nil && l.doubtful {
+		if err != nil && l.id != likelyID {
 			l.misses++
 		}
 		return schema, err
 	}
 }
 
-// doubtfulFraming reports whether a schema ID at the start of raw has a likelier explanation. Registries
-// count their IDs from 1 or 100001, and serializers put GUIDs into headers.
-func doubtfulFraming(raw []byte) bool {
+// likelihood rates bytes that look like a schema ID.
+type likelihood int
+
+const (
+	likelyID likelihood = iota
+	// ambiguousID also fits another format, as an Avro key of eight bytes fits a Long. Only the registry
+	// can tell them apart, so during an outage the record has not been searched.
+	ambiguousID
+	unlikelyID
+)
+
+// rateSchemaID rates the start of raw. Registries count their IDs from 1 or 100001, and serializers put
+// GUIDs into headers.
+func rateSchemaID(raw []byte) likelihood {
 	const longBytes, uuidBytes, maxID = 8, 16, 1 << 24
-	id, framed := field.SchemaID(raw, nil)
-	if !framed {
-		return false
-	}
 	all := framings()
-	return id.Number <= 0 || id.Number >= maxID || len(raw) == longBytes || len(raw) == uuidBytes ||
-		slices.ContainsFunc(all[:], func(f framing) bool { return f != unframed && f.inner(raw) != nil })
+	fits := func(f framing) bool { return f != unframed && f.inner(raw) != nil }
+	switch id, framed := field.SchemaID(raw, nil); {
+	case !framed: // any ID is in a header
+		return likelyID
+	case id.Number <= 0 || id.Number >= maxID:
+		return unlikelyID
+	case len(raw) == longBytes || len(raw) == uuidBytes || slices.ContainsFunc(all[:], fits):
+		return ambiguousID
+	}
+	return likelyID
 }

@@ -244,7 +244,7 @@ func TestWildcardThatReachesOtherCustomersIsNotSuggested(t *testing.T) {
 	}
 }
 
-func TestRequestByKeyDoesNotDependOnTheRegistry(t *testing.T) {
+func TestRequestByKeyDoesNotWaitForTheRegistry(t *testing.T) {
 	unknown := errors.New("unknown")
 	largeLong := func(i uint64) string { return long(i << 32) }
 	for name, c := range map[string]struct {
@@ -253,9 +253,17 @@ func TestRequestByKeyDoesNotDependOnTheRegistry(t *testing.T) {
 		lookups int
 		want    string
 	}{
-		"large numbers":            {largeLong, unknown, maxMisses, ""},
-		"outer joins":              {func(i uint64) string { return long(1<<40+i<<24) + "\x01bo" }, unknown, maxMisses, ""},
-		"numbers during an outage": {largeLong, field.ErrUnavailable, 1, " elsewhere 0/100"},
+		"large numbers": {largeLong, unknown, maxMisses, ""},
+		"outer joins":   {func(i uint64) string { return long(1<<40+i<<24) + "\x01bo" }, unknown, maxMisses, ""},
+		"numbers during an outage": {
+			func(i uint64) string { return long(i << 48) }, field.ErrUnavailable, 1, " elsewhere 0/100",
+		},
+		"Avro as long as a Long during an outage": {
+			func(uint64) string { return "\x00\x00\x00\x00\x01\x0442" }, field.ErrUnavailable, 1, " elsewhere 100/0",
+		},
+		"Avro as long as a UUID during an outage": {
+			func(uint64) string { return "\x00\x00\x00\x00\x01\x14customer-1" }, field.ErrUnavailable, 1, " elsewhere 100/0",
+		},
 		"Avro during an outage": {
 			func(uint64) string { return "\x00\x00\x00\x00\x01\x54" }, field.ErrUnavailable, 1, " elsewhere 100/0",
 		},
