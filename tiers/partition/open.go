@@ -9,17 +9,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
@@ -166,7 +161,7 @@ func newHistory(id tiers.SegmentID) tiers.HistoryID {
 
 // openLocal opens the local log. An empty log starts at the end of the remote segments.
 func (s *state) openLocal(o *opening) error {
-	empty, err := hasNoSegments(o.deps.FS, o.deps.Dir, s.id.Gen)
+	empty, err := local.HasNoSegments(o.deps.FS, o.deps.Dir, s.id.Gen)
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
 	}
@@ -216,20 +211,6 @@ func (s *state) logRecovery(r local.Recovery) {
 	case !r.Clean:
 		s.log.Info("recovered the local log after an unclean shutdown", "segments", r.Scanned, "bytes", r.Bytes, "rebuilt_indexes", r.RebuiltIndexes)
 	}
-}
-
-// hasNoSegments reports whether no segment of the history is on disk.
-func hasNoSegments(f fsys.FS, dir string, gen tiers.HistoryGen) (bool, error) {
-	entries, err := f.ReadDir(path.Join(dir, "h"+strconv.Itoa(int(gen))))
-	if errors.Is(err, fs.ErrNotExist) {
-		return true, nil
-	}
-	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), ".log") {
-			return false, nil
-		}
-	}
-	return true, err
 }
 
 // startFromRemote returns the initial state of an empty local log. It starts at the end of the

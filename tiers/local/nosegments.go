@@ -1,0 +1,24 @@
+package local
+
+import (
+	"path"
+	"strconv"
+	"strings"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+)
+
+// HasNoSegments reports whether no segment of the history is on disk.
+func HasNoSegments(f fsys.FS, dir string, gen tiers.HistoryGen) (bool, error) {
+	entries, err := f.ReadDir(path.Join(dir, "h"+strconv.Itoa(int(gen))))
+	if isNotExist(err) {
+		return true, nil
+	}
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), logSuffix) {
+			return false, nil
+		}
+	}
+	return true, err
+}
