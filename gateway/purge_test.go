@@ -22,10 +22,10 @@ func purgeOrders(t *testing.T, n *Node, gen int32) {
 	}
 }
 
-// TestTVH8ConsumerNoticesThePurge: a consumer at the end of the old history detects the truncation,
+// TestConsumerNoticesThePurge: a consumer at the end of the old history detects the truncation,
 // and then gets every record of the new history, whether that is shorter or longer. The same holds
 // for the next consumer. Its old offset is not committed.
-func TestTVH8ConsumerNoticesThePurge(t *testing.T) {
+func TestConsumerNoticesThePurge(t *testing.T) {
 	for name, more := range map[string]int{"fewer records": 3, "more records": 15} {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t, testConfig(t), Deps{})

@@ -59,7 +59,7 @@ func lin(pairs ...int64) tiers.Lineage {
 	return l
 }
 
-func TestTVR1_CopiedIsClampedByTheEndOfTheEpoch(t *testing.T) {
+func TestCopiedIsClampedByTheEndOfTheEpoch(t *testing.T) {
 	x := index(t, seg(1, 50, 119, lin(2, 50, 3, 100)))
 	for _, c := range []struct {
 		lineage tiers.Lineage
@@ -79,7 +79,7 @@ func TestTVR1_CopiedIsClampedByTheEndOfTheEpoch(t *testing.T) {
 	}
 }
 
-func TestTVR9_CopiedStopsAtAHoleThatLocalSegmentsFill(t *testing.T) {
+func TestCopiedStopsAtAHoleThatLocalSegmentsFill(t *testing.T) {
 	x := index(t, seg(1, 0, 39, lin(0, 0)), seg(2, 60, 99, lin(0, 60)))
 	for _, c := range []struct {
 		localFrom, copied tiers.Offset
@@ -112,7 +112,7 @@ func TestDiscardedTailIsCopiedAgain(t *testing.T) {
 	}
 }
 
-func TestTVR2_CoverageEndsAtTheFirstHoleOrForeignEpoch(t *testing.T) {
+func TestCoverageEndsAtTheFirstHoleOrForeignEpoch(t *testing.T) {
 	a, b := seg(1, 0, 49, lin(0, 0)), seg(2, 50, 99, lin(0, 50, 2, 80))
 	sealed := lin(0, 0, 2, 80, 3, 100) // Recorded lineage and {E_d: seal}.
 	for _, c := range []struct {
@@ -131,7 +131,7 @@ func TestTVR2_CoverageEndsAtTheFirstHoleOrForeignEpoch(t *testing.T) {
 	}
 }
 
-func TestTVR7_CoverageComparesOffsetsNotEntries(t *testing.T) {
+func TestCoverageComparesOffsetsNotEntries(t *testing.T) {
 	segs := []tiers.RemoteSegment{seg(1, 20, 59, lin(0, 20)), seg(2, 60, 79, lin(0, 60)), seg(3, 80, 99, lin(2, 80))}
 	for _, auth := range []tiers.Lineage{lin(0, 0, 2, 80), lin(0, 40, 2, 80)} {
 		truth := Truth{auth, 40, 100}
@@ -146,7 +146,7 @@ func TestTVR7_CoverageComparesOffsetsNotEntries(t *testing.T) {
 	}
 }
 
-func TestTVR5_SafeEnd(t *testing.T) {
+func TestSafeEnd(t *testing.T) {
 	rec := lin(0, 0, 2, 80, 5, 100) // Recorded {0:0,2:80}, seal 100, E_d 5; 3 is a discarded classic epoch.
 	for _, c := range []struct {
 		s    tiers.RemoteSegment
@@ -196,7 +196,7 @@ func TestClassify(t *testing.T) {
 }
 
 // L7: records above the seal are not served from a segment that crosses it.
-func TestTVL7_CrossingSegmentIsCappedAtTheSeal(t *testing.T) {
+func TestCrossingSegmentIsCappedAtTheSeal(t *testing.T) {
 	x := index(t, seg(1, 50, 119, lin(2, 50, 3, 100)))
 	truth := Truth{lin(2, 0, 5, 100), 0, 150}
 	p, w := x.Find(95, truth)
@@ -209,7 +209,7 @@ func TestTVL7_CrossingSegmentIsCappedAtTheSeal(t *testing.T) {
 }
 
 // L4: with the lineage that B7 keeps, progress is 99 and offset 120 is of E_d.
-func TestTVL4_ProgressWithTheKeptLineage(t *testing.T) {
+func TestProgressWithTheKeptLineage(t *testing.T) {
 	x := index(t, seg(1, 50, 119, lin(0, 50, 2, 80)))
 	kept, spoiled := lin(0, 0, 2, 80, 3, 100), lin(0, 0, 2, 80, 3, 150)
 	state := func(l tiers.Lineage) CopyState {

@@ -23,13 +23,13 @@ func keeps(t *testing.T, s State, r Replica, want bool) {
 }
 
 // The lineage alone decides, so evicted segments cannot hide a divergence.
-func TestTVG1x(t *testing.T) {
+func TestEvictedSegmentsCannotHideADivergence(t *testing.T) {
 	s, r := sealed(3, 0, 0, 2, 80), replica(100, 0, 0, 1, 80)
 	keeps(t, s, r, false)
 	equal(t, s.Divergence(r), 80)
 }
 
-func TestTVG1f(t *testing.T) {
+func TestLastClassicRecordMustHaveTheRecordedEpoch(t *testing.T) {
 	s := sealed(3, 0, 0, 2, 80)
 	keeps(t, s, replica(100, 2, 99), true)
 	keeps(t, s, replica(100, 1, 99), false)
@@ -37,7 +37,7 @@ func TestTVG1f(t *testing.T) {
 	equal(t, []bool{s.Validates(0, 100, 2), s.Validates(0, 100, 1), s.Validates(0, 100, -1), s.Validates(0, 99, 2), s.Validates(100, 100, -1)}, []bool{true, false, false, false, true})
 }
 
-func TestTVG2(t *testing.T) {
+func TestClassicTailBeyondTheSealIsNotKept(t *testing.T) {
 	s, tail, r := sealed(5, 2, 0), replica(120, 2, 0, 3, 100), replica(100, 2, 0)
 	keeps(t, s, tail, false)
 	for _, r.RemoteEnd = range []tiers.Offset{120, 101, 100} {
@@ -47,9 +47,11 @@ func TestTVG2(t *testing.T) {
 	keeps(t, s, r, false)
 }
 
-func TestTVG2x(t *testing.T) { keeps(t, sealed(4, 2, 50), replica(140, 2, 50, 3, 100, 4, 120), false) }
+func TestDiscardedTailBeforeObjectFirstRecordsIsNotKept(t *testing.T) {
+	keeps(t, sealed(4, 2, 50), replica(140, 2, 50, 3, 100, 4, 120), false)
+}
 
-func TestTVG7(t *testing.T) {
+func TestFutureLogMustMatchTheSealToo(t *testing.T) {
 	r := replica(100, 0, 0, 2, 80)
 	for i, future := range []Replica{{}, replica(90, 0, 0, 2, 80), replica(120, 0, 0, 2, 80), replica(90, 0, 0, 1, 80)} {
 		r.Future = &future
@@ -57,4 +59,6 @@ func TestTVG7(t *testing.T) {
 	}
 }
 
-func TestTVL3(t *testing.T) { keeps(t, sealed(3, 0, 0, 2, 80), replica(70, 0, 0), true) }
+func TestShortReplicaOfTheSameLineageIsKept(t *testing.T) {
+	keeps(t, sealed(3, 0, 0, 2, 80), replica(70, 0, 0), true)
+}

@@ -43,11 +43,11 @@ func plans(t *testing.T, b Tiers, logEnd tiers.Offset, want string) {
 	equal(t, got, want)
 }
 
-func TestTVG3(t *testing.T) {
+func TestRebuildIgnoresADiscardedEpochBeyondTheSeal(t *testing.T) {
 	plans(t, bucket(sealed(5, 2, 0), seg(50, 2, 0), seg(120, 2, 50, 3, 100)), 0, "rebuild at 100 {2:0} from [50,120) producers=false")
 }
 
-func TestTVG3b(t *testing.T) {
+func TestRebuildIgnoresClassicRecordsBeyondTheSeal(t *testing.T) {
 	plans(t, bucket(sealed(5, 2, 0), seg(50, 2, 0), seg(120, 2, 50)), 0, "rebuild at 100 {2:0} from [50,120) producers=false")
 	plans(t, bucket(sealed(5, 2, 0), seg(120, 2, 0), seg(120, 5, 100)), 0, "rebuild at 120 {2:0, 5:100} from [0,120) producers=false")
 }
@@ -56,16 +56,16 @@ func diverged(more ...tiers.RemoteSegment) Tiers {
 	return bucket(sealed(3, 0, 0, 2, 80), append(more, seg(120, 0, 0, 1, 80))...)
 }
 
-func TestTVG4(t *testing.T) {
+func TestRebuildUsesTheSegmentInTheRecordedEpoch(t *testing.T) {
 	plans(t, diverged(seg(100, 0, 50, 2, 80)), 0, "rebuild at 100 {0:0, 2:80} from [50,100) producers=true")
 }
 
-func TestTVG4b(t *testing.T) {
+func TestRebuildTakesNoProducersFromBeyondTheSeal(t *testing.T) {
 	plans(t, diverged(seg(120, 0, 50, 2, 80)), 0, "rebuild at 100 {0:0, 2:80} from [50,120) producers=false")
 }
 
 // A future log uses the same plan, and the result passes the check against its source.
-func TestTVG4c(t *testing.T) {
+func TestRebuiltFutureLogPassesTheCheck(t *testing.T) {
 	b, current := diverged(seg(100, 0, 50, 2, 80)), replica(100, 0, 0, 2, 80)
 	p, _ := b.Plan(tiers.NoOffset, false)
 	equal(t, p.At, 100)
@@ -73,7 +73,7 @@ func TestTVG4c(t *testing.T) {
 	keeps(t, b.State, current, true)
 }
 
-func TestTVG4d(t *testing.T) {
+func TestRebuildInPhase1NeedsTheWholePrefix(t *testing.T) {
 	for want, b := range map[string]Tiers{
 		"rebuild at 100 {0:0, 2:80} from [50,100) producers=true": diverged(seg(100, 0, 50, 2, 80)),
 		"offsets [[80,100)] are not in the bucket":                diverged(),
@@ -84,14 +84,14 @@ func TestTVG4d(t *testing.T) {
 	}
 }
 
-func TestTVG4e(t *testing.T) {
+func TestHoleInThePrefixProtectsLocalRecordsAndTheWAL(t *testing.T) {
 	b := bucket(sealed(3, 0, 0, 2, 80), seg(40, 0, 0), seg(100, 0, 50, 2, 80))
 	plans(t, b, 70, "offsets [[40,50)] are not in the bucket")
 	plans(t, b, 0, "rebuild at 100 {0:0, 2:80} from [50,100) producers=true")
 	equal(t, b.PruneBound(), 40)
 }
 
-func TestTVG5(t *testing.T) {
+func TestConsolidatedReplicaResumesAtItsEnd(t *testing.T) {
 	b, r := prefix(seg(120, 3, 100)), replica(140, 0, 0, 2, 80, 3, 100)
 	r.RemoteEnd = 120
 	keeps(t, b.State, r, true)
@@ -99,19 +99,19 @@ func TestTVG5(t *testing.T) {
 	equal(t, b.PruneBound(), 120)
 }
 
-func TestTVG6(t *testing.T) {
+func TestReplicaThatEndsAtTheSealIsKept(t *testing.T) {
 	keeps(t, prefix().State, replica(100, 0, 0, 2, 80), true)
 	equal(t, prefix().PruneBound(), 100)
 }
 
-func TestTVG12(t *testing.T) {
+func TestWipedAndRecreatedReplicasGetTheSamePlan(t *testing.T) {
 	wiped, _ := prefix().Plan(0, false)
 	recreated, _ := prefix().Plan(tiers.NoOffset, true)
 	equal(t, recreated, wiped)
 	equal(t, wiped.Action, Rebuild)
 }
 
-func TestTVG13(t *testing.T) {
+func TestRebuildAfterPruningUsesTheSegmentBeforeTheWAL(t *testing.T) {
 	for _, end := range []tiers.Offset{120, 130} {
 		b := prefix(seg(end, 3, 100))
 		b.WAL = Range{120, 140}
@@ -121,43 +121,45 @@ func TestTVG13(t *testing.T) {
 	}
 }
 
-func TestTVN1(t *testing.T) {
+func TestEmptyReplicaRebuildsAtTheSeal(t *testing.T) {
 	plans(t, prefix(), 0, "rebuild at 100 {0:0, 2:80} from [0,100) producers=true")
 }
 
-func TestTVN2(t *testing.T) { plans(t, diverged(), 0, "offsets [[80,100)] are not in the bucket") }
+func TestDiscardedSegmentCannotAnchorARebuild(t *testing.T) {
+	plans(t, diverged(), 0, "offsets [[80,100)] are not in the bucket")
+}
 
-func TestTVN3(t *testing.T) {
+func TestExpiredPrefixNeedsNoAnchor(t *testing.T) {
 	plans(t, Tiers{State: sealed(3, 2, 0), Start: 100, WAL: Range{0, 150}}, 0, "reset at 100")
 }
 
-func TestTVN4(t *testing.T) {
+func TestReplicaBelowTheCrossTierStartIsReset(t *testing.T) {
 	plans(t, Tiers{State: sealed(3, 2, 0), Start: 150, WAL: Range{150, 150}}, 0, "reset at 150")
 	plans(t, Tiers{State: sealed(3, 2, 0), Start: 150, WAL: Range{100, 150}}, 120, "reset at 150")
 }
 
-func TestTVN5(t *testing.T) { plans(t, prefix(), 100, "resume at 100") }
+func TestReplicaAtTheSealResumesThere(t *testing.T) { plans(t, prefix(), 100, "resume at 100") }
 
-func TestTVN6(t *testing.T) {
+func TestRebuiltLineageBeginsAtTheCrossTierStart(t *testing.T) {
 	b := prefix()
 	b.Start = 40
 	plans(t, b, 0, "rebuild at 100 {0:40, 2:80} from [0,100) producers=true")
 }
 
-func TestTVN7(t *testing.T) {
+func TestNativePartitionIsResetToItsStart(t *testing.T) {
 	plans(t, Tiers{State: State{Phase: Native}, Start: 500, WAL: Range{500, 600}}, 0, "reset at 500")
 }
 
-func TestTVN11(t *testing.T) { equal(t, prefix().WALStart(), 100) }
+func TestWALNeverStartsBelowTheSeal(t *testing.T) { equal(t, prefix().WALStart(), 100) }
 
-func TestTVN13(t *testing.T) {
+func TestReplicaBeyondTheWALIsOutOfRange(t *testing.T) {
 	b := Tiers{State: sealed(3, 2, 0)}
 	plans(t, b, 100, "resume at 100")
 	_, err := b.Plan(101, true)
 	equal(t, tiers.KindOf(err), tiers.OffsetOutOfRange)
 }
 
-func TestTVP2(t *testing.T) {
+func TestPruningStopsAtDiscardedRecordsAndHoles(t *testing.T) {
 	equal(t, bucket(sealed(5, 2, 0), seg(50, 2, 0), seg(120, 2, 50, 3, 100)).PruneBound(), 100)
 	equal(t, prefix(seg(120, 3, 110)).PruneBound(), 100)
 }

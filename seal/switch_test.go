@@ -72,7 +72,7 @@ func TestAbortAndRestart(t *testing.T) {
 	equal(t, p, Partition{LeaderEpoch: 5})
 }
 
-func TestTVG10(t *testing.T) {
+func TestPhase2NeedsAValidRecordedEpoch(t *testing.T) {
 	p := phase1()
 	p.LeaderEpoch, p.Start = 4, 99
 	last := func(epoch int) Proposal {
@@ -93,7 +93,7 @@ func TestTVG10(t *testing.T) {
 	equal(t, purged, State{Phase: Native, Epoch: 6})
 }
 
-func TestTVS1(t *testing.T) {
+func TestResealOnlyLowersASealInPhase1(t *testing.T) {
 	reseal := func(to tiers.Offset) func(*Partition) error { return func(p *Partition) error { return p.Reseal(to) } }
 	p, trimmed, done := phase1(), phase1(), phase1()
 	trimmed.Start, done.Phase = 95, Phase2

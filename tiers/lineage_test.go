@@ -15,7 +15,7 @@ func lin(pairs ...int64) Lineage {
 	return l
 }
 
-func TestTVB1_AssignDropsWhatItOvertakes(t *testing.T) {
+func TestAssignDropsWhatItOvertakes(t *testing.T) {
 	got := lin(1, 0).Assign(2, 8).Assign(3, 8)
 	if want := lin(1, 0, 3, 8); !slices.Equal(got, want) {
 		t.Fatalf("%s, want %s", got, want)
@@ -47,7 +47,7 @@ func TestAssign(t *testing.T) {
 	}
 }
 
-func TestTVB2_Truncate(t *testing.T) {
+func TestLineageTruncatesAtEitherEnd(t *testing.T) {
 	l := lin(1, 0, 3, 10, 5, 20)
 	for _, c := range []struct {
 		name      string
@@ -77,7 +77,7 @@ func TestTVB2_Truncate(t *testing.T) {
 	}
 }
 
-func TestTVB3_EndFor(t *testing.T) {
+func TestLineageFindsTheEndOfAnEpoch(t *testing.T) {
 	for _, c := range []struct {
 		l    Lineage
 		end  Offset
@@ -109,7 +109,7 @@ func TestTVB3_EndFor(t *testing.T) {
 
 // A recorded leader epoch without records is dropped, and the object-first epoch keeps its
 // start offset.
-func TestTVL4_B7_AppendKeepsTheStartOfAnEpoch(t *testing.T) {
+func TestAppendKeepsTheStartOfAnEpoch(t *testing.T) {
 	recorded := lin(0, 0, 2, 80, 3, 100, 5, 150) // Epoch 5 was recorded at election.
 	got, err := recorded.Append(3, 150, 150)
 	if err != nil {

@@ -143,7 +143,7 @@ func (u *heldPoll) wantNothingMoved(want []string, commit bool, kinds ...tiers.K
 
 // TestI1: a poll is held, the history ends, another one begins and gets records; then
 // the poll goes on.
-func TestI1_AHistoryEndsUnderAPoll(t *testing.T) {
+func TestAHistoryEndsUnderAPoll(t *testing.T) {
 	for _, c := range []struct{ old, new, purges int }{{3, 5, 1}, {10, 2, 1}, {3, 5, 2}} {
 		for _, commit := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%+v commit=%v", c, commit), func(t *testing.T) {
@@ -159,9 +159,9 @@ func TestI1_AHistoryEndsUnderAPoll(t *testing.T) {
 	}
 }
 
-// TestI1_ATopicIsMadeAgain: likewise for a topic that goes and comes back under its
+// TestATopicIsMadeAgain: likewise for a topic that goes and comes back under its
 // name.
-func TestI1_ATopicIsMadeAgain(t *testing.T) {
+func TestATopicIsMadeAgain(t *testing.T) {
 	u := holding(t, "poll.read", 3, true)
 	topic, _ := u.Catalog().Topic("t")
 	must(t, u.DeleteTopic(t.Context(), topic.ID))
@@ -171,10 +171,10 @@ func TestI1_ATopicIsMadeAgain(t *testing.T) {
 	u.wantNothingMoved(want, true, tiers.Closed)
 }
 
-// TestI2_AHistoryEndsUnderACommit: a poll's commit was accepted but is not stored yet. If it is
+// TestAHistoryEndsUnderACommit: a poll's commit was accepted but is not stored yet. If it is
 // stored just before the purge, it is deleted with the old history. Just after the purge, it is
 // rejected.
-func TestI2_AHistoryEndsUnderACommit(t *testing.T) {
+func TestAHistoryEndsUnderACommit(t *testing.T) {
 	for _, before := range []bool{true, false} {
 		t.Run(fmt.Sprintf("stored before=%v", before), func(t *testing.T) {
 			u := holding(t, "commit.assign", 3, true)

@@ -135,9 +135,9 @@ func TestPurgeFailsOperationsInFlight(t *testing.T) {
 	}
 }
 
-// TestTVH9PurgeThatFailsStaysClosed: the wipe or its note fails: no record is taken
+// TestPurgeThatFailsStaysClosed: the wipe or its note fails: no record is taken
 // until it is done, and then offsets start at 0. The next start would do it too.
-func TestTVH9PurgeThatFailsStaysClosed(t *testing.T) {
+func TestPurgeThatFailsStaysClosed(t *testing.T) {
 	for _, f := range []fsys.Fault{
 		{Kinds: fsys.OpRemoveAll, Name: "/h1", Err: syscall.EIO, Times: 3},
 		{Kinds: fsys.OpWrite, Name: "partition.metadata", Err: syscall.EIO, Times: 3},

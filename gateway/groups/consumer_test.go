@@ -148,10 +148,10 @@ func TestNewOwnerResumesAfterTheLastCommit(t *testing.T) {
 	})
 }
 
-// TestTVH11CommitsOfAnEndedHistory: after a purge, a commit without a leader epoch belongs to the
+// TestCommitsOfAnEndedHistory: after a purge, a commit without a leader epoch belongs to the
 // history in which the member got the partition. It is rejected, and the partition is reassigned. A
 // commit with a current leader epoch is accepted.
-func TestTVH11CommitsOfAnEndedHistory(t *testing.T) {
+func TestCommitsOfAnEndedHistory(t *testing.T) {
 	r := newRig(t)
 	r.create("t")
 	purge := func() {

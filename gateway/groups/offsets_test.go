@@ -131,10 +131,10 @@ func TestPurgeFailsNoOtherCommit(t *testing.T) {
 	}
 }
 
-// TestTVH12_TheCatalogIsBehind: the partition was purged, and the node that coordinates
+// TestTheCatalogIsBehind: the partition was purged, and the node that coordinates
 // the group has not heard of it. It neither hands out progress of the old history nor
 // stores any for the new one.
-func TestTVH12_TheCatalogIsBehind(t *testing.T) {
+func TestTheCatalogIsBehind(t *testing.T) {
 	s := newStand(t, model.New(model.Options{}), Limits{})
 	defer s.stop()
 	commit := func(o tiers.Offset) error {

@@ -31,29 +31,29 @@ type divergence struct {
 
 // The test checks the leader's response and the replica's truncation in each round. Then a real replica
 // must end with the leader's log, record by record.
-func TestTVT1toT9OverTheWire(t *testing.T) {
+func TestDivergedReplicasConvergeOverTheWire(t *testing.T) {
 	usual := replicaLog{tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 3, Start: 10}}, 12}
 	none := tiers.NoEpoch
 	for name, v := range map[string]divergence{
-		"TVT1": {
+		"one discarded epoch": {
 			usual,
 			replicaLog{tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 8}}, 10},
 			[]fetchRound{{10, 2, "diverging {1 10}", 8}, {8, 1, "records [8,12)", 0}},
 			"{1:0, 3:10} [0,12)",
 		},
-		"TVT2 claims an epoch that it does not have": {
+		"claims an epoch that it does not have": {
 			usual,
 			replicaLog{tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 8}}, 10},
 			[]fetchRound{{10, 3, "records [10,12)", 0}},
 			"{1:0, 3:10} [0,12)",
 		},
-		"TVT3": {
+		"shorter replica": {
 			usual,
 			replicaLog{tiers.Lineage{{Epoch: 1, Start: 0}}, 10},
 			[]fetchRound{{10, 1, "records [10,12)", 0}},
 			"{1:0, 3:10} [0,12)",
 		},
-		"TVT4": {
+		"two truncations": {
 			replicaLog{tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 3, Start: 4}, {Epoch: 6, Start: 10}}, 12},
 			replicaLog{tiers.Lineage{
 				{Epoch: 1, Start: 0}, {Epoch: 2, Start: 4}, {Epoch: 4, Start: 6}, {Epoch: 5, Start: 8},
@@ -61,31 +61,31 @@ func TestTVT1toT9OverTheWire(t *testing.T) {
 			[]fetchRound{{9, 5, "diverging {3 10}", 6}, {6, 2, "diverging {1 4}", 4}, {4, 1, "records [4,12)", 0}},
 			"{1:0, 3:4, 6:10} [0,12)",
 		},
-		"TVT5": {
+		"two discarded epochs": {
 			replicaLog{tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 4, Start: 5}}, 9},
 			replicaLog{tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 3}, {Epoch: 3, Start: 6}}, 8},
 			[]fetchRound{{8, 3, "diverging {1 5}", 3}, {3, 1, "records [3,9)", 0}},
 			"{1:0, 4:5} [0,9)",
 		},
-		"TVT6": {
+		"below the log start": {
 			replicaLog{tiers.Lineage{{Epoch: 5, Start: 20}}, 22},
 			replicaLog{tiers.Lineage{{Epoch: 1, Start: 0}}, 8},
 			[]fetchRound{{8, 1, "offset out of range, the log is [20,22)", 0}},
 			"{5:20} [20,22)",
 		},
-		"TVT7": {
+		"unknown later epoch": {
 			replicaLog{tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 5}}, 6},
 			replicaLog{},
 			[]fetchRound{{6, 7, "offset out of range, the log is [0,6)", 0}},
 			"{1:0, 2:5} [0,6)",
 		},
-		"TVT8": {
+		"no common epoch": {
 			replicaLog{tiers.Lineage{{Epoch: 2, Start: 0}, {Epoch: 4, Start: 6}}, 8},
 			replicaLog{tiers.Lineage{{Epoch: 3, Start: 0}}, 4},
 			[]fetchRound{{4, 3, "diverging {2 6}", 0}, {0, none, "records [0,8)", 0}},
 			"{2:0, 4:6} [0,8)",
 		},
-		"TVT9": {
+		"without an epoch": {
 			usual,
 			replicaLog{},
 			[]fetchRound{{0, none, "records [0,12)", 0}, {13, none, "offset out of range, the log is [0,12)", 0}},
@@ -141,7 +141,7 @@ func (w *world) formatAnswer(a replica.Answer) string {
 
 // A replica that sends no last fetched epoch is not in sync, whatever log end it reports. One that sends
 // an epoch is.
-func TestTVT9ReplicaWithoutRecordsProvesNothing(t *testing.T) {
+func TestReplicaWithoutRecordsProvesNothing(t *testing.T) {
 	directedAfter(t, intercepting(tapFetches), func(w *world, a, b, c *machine) {
 		p := w.createOn("t", nil, a, b, c)
 		w.produce(p, "a", "b")
@@ -158,7 +158,7 @@ func TestTVT9ReplicaWithoutRecordsProvesNothing(t *testing.T) {
 
 // I5: a leader instructs a replica to truncate. Before the response arrives, the replica is elected
 // with its whole log, and must keep it.
-func TestI5LateWordOfAnOldLeader(t *testing.T) {
+func TestLateWordOfAnOldLeader(t *testing.T) {
 	directedAfter(t, intercepting(tapFetches), func(w *world, a, b, c *machine) {
 		p := w.createOn("t", nil, a, b, c)
 		w.produce(p, "a", "b")
@@ -184,7 +184,7 @@ func TestI5LateWordOfAnOldLeader(t *testing.T) {
 
 // I6: a replica's fetch is waiting for records when the leader is replaced. The fetch fails at once
 // and does not count as progress.
-func TestI6WaitingFetchSeesTheLeaderChange(t *testing.T) {
+func TestWaitingFetchSeesTheLeaderChange(t *testing.T) {
 	directedAfter(t, intercepting(tapFetches), func(w *world, a, b, c *machine) {
 		p := w.createOn("t", nil, a, b, c)
 		w.produce(p, "a")

@@ -8,7 +8,7 @@ import (
 
 // A replica that was offline during a purge has only the new history after it returns, and
 // serves only that as leader.
-func TestTVH14ReplicaThatWasOffline(t *testing.T) {
+func TestReplicaThatWasOffline(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p := w.createOn("t", nil, a, b, c)
 		w.produce(p, numbered("old", 10)...)

@@ -136,14 +136,14 @@ func (c nodePair) returnAndLead() {
 	c.wantRecords(c.p, written("both", 0, 80), written("A", 80, 100), written("WAL", 100, 140))
 }
 
-func TestTVG1DivergedReplicaReturnsInPhase2(t *testing.T) {
+func TestDivergedReplicaReturnsInPhase2(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		c.fork(100)
 		c.returnAndLead()
 	})
 }
 
-func TestTVG3DivergedReplicaUploadedAcrossTheSeal(t *testing.T) {
+func TestDivergedReplicaUploadedAcrossTheSeal(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		c.fork(120)
 		c.failOver(c.p, c.b, c.a)
@@ -173,7 +173,7 @@ func TestSealFollowsRecordsUploadedBeforeAnUncleanElection(t *testing.T) {
 }
 
 // The replica check runs when an owner opens.
-func TestTVG8OnlyALeaderEpochTriggersTheCheck(t *testing.T) {
+func TestOnlyALeaderEpochTriggersTheCheck(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		c.fork(100)
 		c.switchTo(seal.Phase2)
@@ -187,7 +187,7 @@ func TestTVG8OnlyALeaderEpochTriggersTheCheck(t *testing.T) {
 	})
 }
 
-func TestTVG9FailedRecreateYieldsLeadership(t *testing.T) {
+func TestFailedRecreateYieldsLeadership(t *testing.T) {
 	var broken, held atomic.Bool
 	var disk *fsys.Faulty
 	breakDisk := func(_ *machine, d *gateway.Deps) {
@@ -227,7 +227,7 @@ func (c nodePair) resealOnB(to tiers.Offset, acceptLoss bool) func() error {
 	}
 }
 
-func TestTVS1Reseal(t *testing.T) {
+func TestResealLowersTheSealOfARunningCluster(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		c.write("both", 80, 100)
 		_, err := c.replica(c.a).DeleteRecords(c.ctx, 20)
@@ -278,7 +278,7 @@ func (c nodePair) forceWithLoss(m *machine, ranges string) {
 	c.awaitPhase(seal.Phase2)
 }
 
-func TestTVS3OnlyInSyncReplicaIsLost(t *testing.T) {
+func TestOnlyInSyncReplicaIsLost(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		release := c.sealAlone()
 		c.write("WAL", 100, 110)
@@ -299,7 +299,7 @@ func TestTVS3OnlyInSyncReplicaIsLost(t *testing.T) {
 }
 
 // The leader is lost after the seal commit and before it has created the WAL.
-func TestTVS4ForcePhase2WithoutAWAL(t *testing.T) {
+func TestForcePhase2WithoutAWAL(t *testing.T) {
 	for _, covered := range []bool{false, true} {
 		t.Run(fmt.Sprint("covered=", covered), func(t *testing.T) {
 			pairScenario(t, func(c nodePair) {
@@ -337,7 +337,7 @@ func TestTVS4ForcePhase2WithoutAWAL(t *testing.T) {
 	}
 }
 
-func TestTVS5ShortLeaderYields(t *testing.T) {
+func TestShortLeaderYields(t *testing.T) {
 	var held atomic.Bool
 	hold := func(m *machine, d *gateway.Deps) {
 		tapFetches(m, d)
@@ -370,7 +370,7 @@ func TestTVS5ShortLeaderYields(t *testing.T) {
 	})
 }
 
-func TestTVS5ShortLeaderWaitsAlone(t *testing.T) {
+func TestShortLeaderWaitsAlone(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		release := c.sealAlone()
 		c.crashNodes(c.a)

@@ -81,7 +81,7 @@ func eachDisk(t *testing.T, run func(t *testing.T, disk func() fsys.FS)) {
 
 // A truncation waits for a checkpoint that has sampled, and its
 // lower value is the one that stays.
-func TestTVC1C2TruncationWaitsForSampler(t *testing.T) {
+func TestTruncationWaitsForSampler(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
 		bubble.Test(t, func(t *testing.T) {
@@ -114,7 +114,7 @@ func TestTVC1C2TruncationWaitsForSampler(t *testing.T) {
 
 // The recovery point that a truncation lowered rises only with a sync of
 // what was appended since.
-func TestTVC4SyncAfterTruncation(t *testing.T) {
+func TestSyncAfterTruncation(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
 		n := newNode(t, disk())
@@ -140,7 +140,7 @@ func TestTVC4SyncAfterTruncation(t *testing.T) {
 }
 
 // Two partitions of a disk.
-func TestTVC5TwoPartitions(t *testing.T) {
+func TestTwoPartitions(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
 		bubble.Test(t, func(t *testing.T) {
@@ -168,7 +168,7 @@ func TestTVC5TwoPartitions(t *testing.T) {
 }
 
 // A partition removed from the checkpoints stays removed, even if its log is still in use.
-func TestTVC6Forget(t *testing.T) {
+func TestForgottenPartitionsLeaveTheCheckpoints(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
 		bubble.Test(t, func(t *testing.T) {
@@ -198,7 +198,7 @@ func TestTVC6Forget(t *testing.T) {
 
 // Killed between the lower write and the cut, the log recovers from the
 // low value.
-func TestTVC7KilledBeforeTheCut(t *testing.T) {
+func TestKilledBeforeTheCut(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
 		under := disk()
@@ -228,7 +228,7 @@ func TestTVC7KilledBeforeTheCut(t *testing.T) {
 
 // If the lower write fails nothing is cut, and the disk with all its logs
 // is offline.
-func TestTVC8LowerWriteFails(t *testing.T) {
+func TestLowerWriteFails(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
 		for name, cut := range map[string]func(*Log) error{

@@ -52,7 +52,7 @@ func (n *node) isNew(where string) {
 
 // If a partition was purged while it was not open, its directory is purged before any
 // record is served.
-func TestTVH14PurgesBeforeItServes(t *testing.T) {
+func TestPurgesBeforeItServes(t *testing.T) {
 	n := full(t, mem.New())
 	n.gen = 3 // twice
 	n.open()
@@ -264,7 +264,7 @@ func TestH10_PurgeOnADiskThatStaysFull(t *testing.T) {
 // A crash at any file operation of a purge leaves either the old
 // history whole, for which the next start does it again, or the new one. What was
 // appended to the new one is never purged.
-func TestTVH10CrashInAPurge(t *testing.T) {
+func TestCrashInAPurge(t *testing.T) {
 	disk := mem.New()
 	n := full(t, disk)
 	var copies []*mem.FS
@@ -300,7 +300,7 @@ func TestTVH10CrashInAPurge(t *testing.T) {
 
 // As long as the purge cannot be finished the log does not open; nothing
 // can be appended that the next try would destroy.
-func TestTVH9UnfinishedPurgeStaysClosed(t *testing.T) {
+func TestUnfinishedPurgeStaysClosed(t *testing.T) {
 	faulty := fsys.NewFaulty(mem.New())
 	n := full(t, faulty)
 	n.gen = 2
@@ -318,7 +318,7 @@ func TestTVH9UnfinishedPurgeStaysClosed(t *testing.T) {
 
 // If the checkpoints cannot be lowered nothing is removed, and
 // the disk is offline.
-func TestTVC8PurgeRemovesNothing(t *testing.T) {
+func TestPurgeRemovesNothing(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
 		faulty := fsys.NewFaulty(disk())

@@ -28,7 +28,7 @@ func flipByte(tb testing.TB, fs fsys.FS, name string, at int) {
 
 // Recovery begins with the segment that holds the checkpoint. A damaged
 // batch above it ends the log, one below it is found when it is read.
-func TestTVC3(t *testing.T) {
+func TestRecoveryScansFromTheCheckpoint(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
 		build := func(checkpoint bool) *node {

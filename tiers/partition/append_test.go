@@ -158,8 +158,8 @@ func TestFailedSyncEndsThePartition(t *testing.T) {
 	d.end()
 }
 
-// TestP2Unsynced: what was written and is not on disk yet is not shown.
-func TestP2Unsynced(t *testing.T) {
+// TestUnsynced: what was written and is not on disk yet is not shown.
+func TestUnsynced(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(1)

@@ -37,7 +37,7 @@ func (r *cleanRig) restartFaulty() *fsys.Faulty {
 	return faulty
 }
 
-func TestI9TruncationAbandonsTheSwap(t *testing.T) {
+func TestTruncationAbandonsTheSwap(t *testing.T) {
 	onTier(t, "local", func(r *cleanRig) {
 		r.write("a=1 b=1 |")
 		r.compact()
@@ -55,7 +55,7 @@ func TestI9TruncationAbandonsTheSwap(t *testing.T) {
 	})
 }
 
-func TestI9ReaderKeepsReplacedSegments(t *testing.T) {
+func TestReaderKeepsReplacedSegments(t *testing.T) {
 	onEveryTier(t, func(r *cleanRig) {
 		r.write(vectorK)
 		v, drop := r.o.pinned()

@@ -17,7 +17,7 @@ import (
 
 const vectorK = "k1=a k2=b k1=c k3=d | k2 k1=e k4=f |"
 
-func TestTVK1(t *testing.T) {
+func TestCompactionKeepsSurvivorsAndExpiresTombstones(t *testing.T) {
 	onEveryTier(t, func(r *cleanRig) {
 		r.write(vectorK)
 		if res := r.compact(); res.Replaced != 2 || res.Written != 1 || res.Superseded != 3 || res.Kept != 4 {
@@ -39,7 +39,7 @@ func TestTVK1(t *testing.T) {
 	})
 }
 
-func TestTVK2(t *testing.T) {
+func TestCompactionRespectsTheMinimumLag(t *testing.T) {
 	onEveryTier(t, func(r *cleanRig) {
 		r.config.Compaction.MinLag = time.Minute
 		r.restart()
@@ -51,7 +51,7 @@ func TestTVK2(t *testing.T) {
 	})
 }
 
-func TestTVK3(t *testing.T) {
+func TestCompactionTakesRoundsWithASmallKeyMap(t *testing.T) {
 	onEveryTier(t, func(r *cleanRig) {
 		r.limits.MapBytes = 72 // two keys
 		r.restart()
@@ -227,7 +227,7 @@ func TestEC4AndFailingPolicy(t *testing.T) {
 }
 
 // A late commit into a hole skips no survivor.
-func TestTVK10CompactedReaders(t *testing.T) {
+func TestCompactedReaders(t *testing.T) {
 	onEveryTier(t, func(r *cleanRig) {
 		// Only a policy removes the newest record.
 		r.usePolicy(func(rec plugins.Record) (bool, error) { return rec.Superseded || rec.Value == nil, nil })
@@ -272,7 +272,7 @@ func TestTVK10CompactedReaders(t *testing.T) {
 	})
 }
 
-func TestTVK14UnreadableIsNotEmpty(t *testing.T) {
+func TestUnreadableIsNotEmpty(t *testing.T) {
 	onTier(t, "remote", func(r *cleanRig) {
 		r.write(vectorK)
 		r.compact()

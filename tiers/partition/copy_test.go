@@ -105,9 +105,9 @@ func (d *driven) replaceTail(o tiers.Offset, records int) {
 	d.fill(records)
 }
 
-// TestI11 checks that a classic log drops a job's upload progress if the log was truncated while
+// A classic log drops a job's upload progress if the log was truncated while
 // the job ran (F3).
-func TestI11(t *testing.T) {
+func TestTruncationDiscardsTheProgressOfARunningUpload(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(120)
@@ -127,9 +127,9 @@ func TestI11(t *testing.T) {
 	d.end()
 }
 
-// TestI12 is interleaving I12: truncation while objects are up and FINISHED is not
+// The log is truncated while objects are up and FINISHED is not
 // written yet.
-func TestI12(t *testing.T) {
+func TestTruncationBeforeAnUploadIsCommitted(t *testing.T) {
 	held := func(t *testing.T) (*world, *driven) {
 		t.Helper()
 		w := newWorld(t)
@@ -435,9 +435,9 @@ func TestLeftoversAreRetried(t *testing.T) {
 	d.end()
 }
 
-// TestP6BucketDown: an unreachable bucket delays uploads, while appends and local reads continue.
+// TestBucketDown: an unreachable bucket delays uploads, while appends and local reads continue.
 // Retries back off, and the failure is logged once.
-func TestP6BucketDown(t *testing.T) {
+func TestBucketDown(t *testing.T) {
 	w := newWorld(t)
 	clock := time.Unix(1000, 0)
 	w.now = func() time.Time { return clock }
@@ -490,9 +490,9 @@ func mustRead(t *testing.T, o *Owner, r ReadRequest) ReadResult {
 	return res
 }
 
-// TestTVR9HoleIsAlarmed: coverage is derived from the rows and the lineage, so a gap in the rows is
+// TestHoleIsAlarmed: coverage is derived from the rows and the lineage, so a gap in the rows is
 // detected (R5). It is logged once if no local segment can fill it (R4).
-func TestTVR9HoleIsAlarmed(t *testing.T) {
+func TestHoleIsAlarmed(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	for range 3 {

@@ -33,7 +33,7 @@ func diverged(t *testing.T) *cluster {
 // A replica reads the remote coverage. Before the result is applied, its log is
 // truncated and then grows beyond its old end. The result is discarded, because the offsets above
 // the truncation now hold other records that are not in the bucket.
-func TestTVF1I11StaleCoverageIsNotInstalled(t *testing.T) {
+func TestStaleCoverageIsNotInstalled(t *testing.T) {
 	c := diverged(t)
 	defer c.end()
 	m := c.nodes[1]
@@ -55,7 +55,7 @@ func TestTVF1I11StaleCoverageIsNotInstalled(t *testing.T) {
 }
 
 // What cuts nothing is no truncation, and what was read before it counts.
-func TestTVF3NothingCutNothingLost(t *testing.T) {
+func TestNothingCutNothingLost(t *testing.T) {
 	c := diverged(t)
 	defer c.end()
 	m := c.nodes[2]
@@ -74,7 +74,7 @@ func TestTVF3NothingCutNothingLost(t *testing.T) {
 
 // An upload is in flight when its leader is replaced and its tail is discarded. Its row
 // can no longer be finished. The next leader deletes the leftovers and uploads the current records.
-func TestTVF2I12CopyOfACutTail(t *testing.T) {
+func TestCopyOfACutTail(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
 	l := c.nodes[1]
@@ -111,7 +111,7 @@ func TestTVF2I12CopyOfACutTail(t *testing.T) {
 
 // The truncation count and the log change in one step of the owner, so a View always
 // shows them consistently.
-func TestTVF4I13CountGoesWithItsLog(t *testing.T) {
+func TestCountGoesWithItsLog(t *testing.T) {
 	c := diverged(t)
 	defer c.end()
 	m := c.nodes[1]

@@ -148,7 +148,7 @@ func TestOnlyTheLastInSyncReplicaEvictsPastDamage(t *testing.T) {
 }
 
 // The bucket starts at 20 and the disk at 60. Only the operator may give up [0,20).
-func TestTVL12(t *testing.T) {
+func TestOnlyTheOperatorGivesUpAMissingPrefix(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.lead(1, nodeA)
 		r.writeSegments(20, 60)

@@ -87,7 +87,7 @@ func TestListOffset(t *testing.T) {
 
 // What the bucket has of a log that has not come beyond its start, as while it is
 // rebuilt, is no progress; beyond it is, as far as both reach.
-func TestTVR8_ProgressNeedsALogBeyondItsStart(t *testing.T) {
+func TestProgressNeedsALogBeyondItsStart(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	at := tiers.Lineage{{Epoch: w.id.Epoch, Start: 40}}

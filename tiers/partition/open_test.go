@@ -337,7 +337,7 @@ func TestLostTailAboveAHole(t *testing.T) {
 
 // TestDiscardedTail: the remote log extends beyond the local log in an older leader epoch, so its
 // tail was discarded. The local log stays, and R14 hides the tail.
-func TestTVR1DiscardedTail(t *testing.T) {
+func TestDiscardedTail(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(10)

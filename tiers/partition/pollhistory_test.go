@@ -106,10 +106,10 @@ func (w *world) renew(old *driven) *driven {
 // A poll reads, the partition is purged and filled again, the read comes home. The
 // cases differ in how many records there are then, in whether progress is to be
 // stored, and in how often the partition is purged.
-func TestTVH1_MoreNewRecords(t *testing.T)  { purgedUnderAPoll(t, 3, 5, 1, true) }
-func TestTVH2_FewerNewRecords(t *testing.T) { purgedUnderAPoll(t, 10, 2, 1, true) }
-func TestTVH3_NothingIsStored(t *testing.T) { purgedUnderAPoll(t, 3, 5, 1, false) }
-func TestTVH7_TwoPurges(t *testing.T)       { purgedUnderAPoll(t, 3, 5, 2, true) }
+func TestPollAfterAPurgeWithMoreNewRecords(t *testing.T)  { purgedUnderAPoll(t, 3, 5, 1, true) }
+func TestPollAfterAPurgeWithFewerNewRecords(t *testing.T) { purgedUnderAPoll(t, 10, 2, 1, true) }
+func TestNothingIsStored(t *testing.T)                    { purgedUnderAPoll(t, 3, 5, 1, false) }
+func TestTwoPurges(t *testing.T)                          { purgedUnderAPoll(t, 3, 5, 2, true) }
 
 // purgedUnderAPoll has the read end before the purge, and begin only after it, when
 // its files are others.
@@ -149,7 +149,7 @@ func purgedUnderAPoll(t *testing.T, records, renewed, purges int, commit bool) {
 
 // TestI3: a group polls without a commit, waits for the bucket, and the history ends.
 // A Kafka fetch in the same place is in TestR17.
-func TestI3_PurgedUnderAReadOfTheBucket(t *testing.T) {
+func TestPurgedUnderAReadOfTheBucket(t *testing.T) {
 	w, d := tiered(t)
 	response := d.poll(onward("g", false))
 	read, home := d.take("poll.read"), make(chan outcome)
@@ -173,7 +173,7 @@ func TestI3_PurgedUnderAReadOfTheBucket(t *testing.T) {
 // TestTVH5: a poll was accepted, its progress waits to be stored, and the partition is
 // purged: before the job is made, and when it is on its way. And in the other order:
 // what was stored before the purge went with it (I2).
-func TestTVH5_PurgedUnderACommit(t *testing.T) {
+func TestPurgedUnderACommit(t *testing.T) {
 	for _, when := range []string{"before it is assigned", "before it is applied", "after it is applied"} {
 		t.Run(when, func(t *testing.T) {
 			w := newWorld(t)
@@ -233,9 +233,9 @@ func TestH6_TheControlPlaneComparesToo(t *testing.T) {
 	d.end()
 }
 
-// TestTVH6_APlaceComesBack: there is capacity for one consumer. The history ends during a new
+// TestAPlaceComesBack: there is capacity for one consumer. The history ends during a new
 // consumer's poll, and the next consumer gets the reservation.
-func TestTVH6_APlaceComesBack(t *testing.T) {
+func TestAPlaceComesBack(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.s.poller.known.Limit = 1

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-func TestI17PruneOfAReplacedOwner(t *testing.T) {
+func TestPruneOfAReplacedOwner(t *testing.T) {
 	for _, newEpoch := range []bool{true, false} {
 		withSealRig(t, func(r *sealRig) {
 			r.switched()
@@ -52,7 +52,7 @@ func TestPrunerVerifiesTheSegment(t *testing.T) {
 	})
 }
 
-func TestTVG11I20DeletedPrefixAndFirstPrune(t *testing.T) {
+func TestDeletedPrefixAndFirstPrune(t *testing.T) {
 	for _, pruneFirst := range []bool{true, false} {
 		withSealRig(t, func(r *sealRig) {
 			r.switched()
@@ -74,7 +74,7 @@ func TestTVG11I20DeletedPrefixAndFirstPrune(t *testing.T) {
 	}
 }
 
-func TestTVN8TVN9WipedLeaderKeepsOldEpochs(t *testing.T) {
+func TestWipedLeaderKeepsOldEpochs(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		for i, epoch := range []tiers.LeaderEpoch{0, 2, 3} {
 			r.lead(epoch, nodeA)
@@ -115,7 +115,7 @@ func TestDiscardedSegmentIsDeletedOnceUnneeded(t *testing.T) {
 }
 
 // The previous leader can prune until the new one has registered, which leaves that one lagging.
-func TestTVN12LaggingLeaderReadsPrunedRecords(t *testing.T) {
+func TestLaggingLeaderReadsPrunedRecords(t *testing.T) {
 	for _, covered := range []bool{true, false} {
 		withSealRig(t, func(r *sealRig) {
 			r.switched()

@@ -422,7 +422,7 @@ func TestNewLeaderDoesNotKnowTheEndYet(t *testing.T) {
 
 // The incident of KAFKA-10487. C has records that were never committed. The new leader's
 // response names the epoch and its end, and one truncation is enough.
-func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
+func TestDivergingReplicaIsCutOnce(t *testing.T) {
 	c := newCluster(t, 3)
 	defer c.end()
 	c.nodes[1].fill(8)
@@ -450,7 +450,7 @@ func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
 
 // T5, I5: a response that arrives after the next election, or after the log has changed, is
 // discarded.
-func TestI5LateResponseIsDiscarded(t *testing.T) {
+func TestLateResponseIsDiscarded(t *testing.T) {
 	c := newCluster(t, 3)
 	defer c.end()
 	c.nodes[1].fill(4)
@@ -471,7 +471,7 @@ func TestI5LateResponseIsDiscarded(t *testing.T) {
 
 // Positions outside of the leader's log, and a follower without
 // records: it gets them and has proven nothing.
-func TestTVT6T9OutsideOfTheLog(t *testing.T) {
+func TestOutsideOfTheLog(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
 	l := c.nodes[1]

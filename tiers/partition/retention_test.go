@@ -101,10 +101,10 @@ func TestR7TotalByAge(t *testing.T) {
 	d.end()
 }
 
-// TestTVR3AtTheOwner: the size rule, with each byte counted once: four segments in
+// TestOwnerKeepsAtLeastRetentionBytes: the size rule, with each byte counted once: four segments in
 // the bucket, all of which are on disk too, and the active one, which is only there.
 // A limit of nothing has that closed, copied and deleted as well.
-func TestTVR3AtTheOwner(t *testing.T) {
+func TestOwnerKeepsAtLeastRetentionBytes(t *testing.T) {
 	for _, c := range []struct {
 		limit float64 // in segments
 		start tiers.Offset

@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
-func TestTVG1DivergedLeaderIsRecreated(t *testing.T) {
+func TestDivergedLeaderIsRecreated(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.switched()
 		r.write(110)
@@ -29,7 +29,7 @@ func TestTVG1DivergedLeaderIsRecreated(t *testing.T) {
 	})
 }
 
-func TestTVG2DiscardedTailBeyondTheSeal(t *testing.T) {
+func TestDiscardedTailBeyondTheSeal(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.crossing()
 		r.advance()
@@ -49,7 +49,7 @@ func TestTVG2DiscardedTailBeyondTheSeal(t *testing.T) {
 	})
 }
 
-func TestI11UploadProgressDoesNotSurviveTheSeal(t *testing.T) {
+func TestUploadProgressDoesNotSurviveTheSeal(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.crossing()
 		r.write(150)
@@ -68,7 +68,7 @@ func TestI11UploadProgressDoesNotSurviveTheSeal(t *testing.T) {
 	})
 }
 
-func TestTVG4FollowerIgnoresTheLongestSegment(t *testing.T) {
+func TestFollowerIgnoresTheLongestSegment(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.forkedInBucket()
 		r.switchTo(seal.Phase2)
@@ -84,7 +84,7 @@ func TestTVG4FollowerIgnoresTheLongestSegment(t *testing.T) {
 	})
 }
 
-func TestTVG4dFollowerWaitsForThePrefix(t *testing.T) {
+func TestFollowerWaitsForThePrefix(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.forkedInBucket()
 		r.switchTo(seal.Phase1)
@@ -111,7 +111,7 @@ func TestTVG4dFollowerWaitsForThePrefix(t *testing.T) {
 }
 
 // There are no disk moves. The work that can race with the replica check is a fetch in flight.
-func TestI14FetchCannotReinstallADiscardedTail(t *testing.T) {
+func TestFetchCannotReinstallADiscardedTail(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.lead(2, nodeB, nodeA, nodeC)
 		r.write(100)
@@ -128,7 +128,7 @@ func TestI14FetchCannotReinstallADiscardedTail(t *testing.T) {
 }
 
 // Jobs are fenced, so a recreate does not depend on cancelling them.
-func TestTVG9bI15UploadOutlivesAFailedRecreate(t *testing.T) {
+func TestUploadOutlivesAFailedRecreate(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.lead(1, nodeB)
 		r.writeSegments(120)
@@ -156,7 +156,7 @@ func TestTVG9bI15UploadOutlivesAFailedRecreate(t *testing.T) {
 }
 
 // The rebuild has no marker file, so every state that a crash can leave must open correctly.
-func TestI16CrashAtEveryStepOfARebuild(t *testing.T) {
+func TestCrashAtEveryStepOfARebuild(t *testing.T) {
 	for name, n := range map[string]tiers.NodeID{"diverged": nodeB, "lagging": nodeC} {
 		t.Run(name, func(t *testing.T) {
 			withSealRig(t, func(r *sealRig) {
@@ -191,7 +191,7 @@ func TestI16CrashAtEveryStepOfARebuild(t *testing.T) {
 }
 
 // A leader accepts no request while it rebuilds, so the deletion races with a follower's rebuild.
-func TestTVN14DeleteRecordsDuringARebuild(t *testing.T) {
+func TestDeleteRecordsDuringARebuild(t *testing.T) {
 	for start, want := range map[tiers.Offset]string{60: "{0:60, 2:80, 3:100} [100,150)", 130: "{3:130} [130,150)", 135: "{3:135} [135,150)"} {
 		withSealRig(t, func(r *sealRig) {
 			r.switched()

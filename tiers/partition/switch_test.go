@@ -119,7 +119,7 @@ func goldenRebuild(r *sealRig) {
 	r.wantLog(lineage, 40, 130)
 }
 
-func TestI19LeaderFailsWhileSealing(t *testing.T) {
+func TestLeaderFailsWhileSealing(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.lead(0, nodeA, nodeB)
 		r.write(10)
@@ -200,7 +200,7 @@ func TestRetryAcrossTheSealIsDeduplicated(t *testing.T) {
 	})
 }
 
-func TestI20FollowerOpensBeforeTheWALExists(t *testing.T) {
+func TestFollowerOpensBeforeTheWALExists(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.lead(2, nodeA, nodeB)
 		r.write(100)
@@ -248,7 +248,7 @@ func TestPhase1HoldsSegmentsForFollowers(t *testing.T) {
 }
 
 // In phase 1 a replica loses only its diverging tail, and fetches nothing beyond the seal.
-func TestTVG8Phase1TruncatesInsteadOfRecreating(t *testing.T) {
+func TestPhase1TruncatesInsteadOfRecreating(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.forked(120)
 		r.switchTo(seal.Phase1)
@@ -269,7 +269,7 @@ func TestTVG8Phase1TruncatesInsteadOfRecreating(t *testing.T) {
 	})
 }
 
-func TestTVL4LaterLeadersKeepTheLineage(t *testing.T) {
+func TestLaterLeadersKeepTheLineage(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.switched()
 		r.writeSegments(150)

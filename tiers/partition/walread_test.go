@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/read"
 )
 
-func TestTVN10FetchContinuesInTheWAL(t *testing.T) {
+func TestFetchContinuesInTheWAL(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.switched()
 		r.write(140)
@@ -20,7 +20,7 @@ func TestTVN10FetchContinuesInTheWAL(t *testing.T) {
 	})
 }
 
-func TestTVR6SealedPartition(t *testing.T) {
+func TestListOffsetsOfASealedPartition(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.switched()
 		r.a.evictUploaded()
@@ -34,7 +34,7 @@ func TestTVR6SealedPartition(t *testing.T) {
 	})
 }
 
-func TestTVL7CrossingSegmentIsCapped(t *testing.T) {
+func TestCrossingSegmentIsCapped(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.crossing()
 		r.a.evictUploaded()
@@ -46,7 +46,7 @@ func TestTVL7CrossingSegmentIsCapped(t *testing.T) {
 	})
 }
 
-func TestI18ReadOfACrossingSegmentIsRevalidated(t *testing.T) {
+func TestReadOfACrossingSegmentIsRevalidated(t *testing.T) {
 	for kind, change := range map[tiers.Kind]func(*sealRig){
 		tiers.NotLeader:        (*sealRig).advance,
 		tiers.OffsetOutOfRange: func(r *sealRig) { r.a.trim(100) },

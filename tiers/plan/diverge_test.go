@@ -63,11 +63,11 @@ func TestCutVectors(t *testing.T) {
 		leader, follower replica
 		cuts             []tiers.Offset
 	}{
-		"TV-T1": {b, made(10, 1, 0, 2, 8), []tiers.Offset{8}},
-		"TV-T3": {b, made(10, 1, 0), nil},
-		"TV-T4": {made(12, 1, 0, 3, 4, 6, 10), made(9, 1, 0, 2, 4, 4, 6, 5, 8), []tiers.Offset{6, 4}},
-		"TV-T5": {made(9, 1, 0, 4, 5), made(8, 1, 0, 2, 3, 3, 6), []tiers.Offset{3}},
-		"TV-T8": {made(8, 2, 0, 4, 6), made(4, 3, 0), []tiers.Offset{0}},
+		"one discarded epoch":  {b, made(10, 1, 0, 2, 8), []tiers.Offset{8}},
+		"shorter replica":      {b, made(10, 1, 0), nil},
+		"two truncations":      {made(12, 1, 0, 3, 4, 6, 10), made(9, 1, 0, 2, 4, 4, 6, 5, 8), []tiers.Offset{6, 4}},
+		"two discarded epochs": {made(9, 1, 0, 4, 5), made(8, 1, 0, 2, 3, 3, 6), []tiers.Offset{3}},
+		"no common epoch":      {made(8, 2, 0, 4, 6), made(4, 3, 0), []tiers.Offset{0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := replica{c.follower.start, append([]tiers.LeaderEpoch(nil), c.follower.records...)}
@@ -88,7 +88,7 @@ func TestCutVectors(t *testing.T) {
 
 // A follower that claims an epoch which is not that of its own last record
 // keeps records that the leader does not have.
-func TestTVT2WrongEpochIsNotSeen(t *testing.T) {
+func TestWrongEpochIsNotSeen(t *testing.T) {
 	b := made(12, 1, 0, 3, 10)
 	f := FetchFacts{Watermarks: tiers.Watermarks{HighWatermark: 12, LogEnd: 12}, Lineage: b.lineage()}
 	p, err := Fetch(f, FetchAsk{Offset: 10, LeaderEpoch: tiers.NoEpoch, LastEpoch: 3, Replica: true})
@@ -99,7 +99,7 @@ func TestTVT2WrongEpochIsNotSeen(t *testing.T) {
 
 // A response with only a truncation offset, equal to the follower's own end, is an error
 // instead of an endless loop (T4).
-func TestTVT3bNoProgressIsAnError(t *testing.T) {
+func TestNoProgressIsAnError(t *testing.T) {
 	l := lin(1, 0, 2, 8)
 	for _, d := range []Divergence{{2, 10}, {2, 11}, {3, 10}} {
 		if to, err := Cut(l, 10, d); tiers.KindOf(err) != tiers.Conflict || to != 10 {

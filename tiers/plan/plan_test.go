@@ -158,7 +158,7 @@ func TestR1_Copy(t *testing.T) {
 
 // The upload of a hole continues with the progress that remoteindex derives. [40,60) is uploaded next, and if no
 // local segment holds it, the reported gap does not stop later uploads.
-func TestTVR9_TheHoleIsCopiedNext(t *testing.T) {
+func TestTheHoleIsCopiedNext(t *testing.T) {
 	x := readable(t, remote(1, 0, 39, lin(0, 0)), remote(2, 60, 99, lin(0, 60)))
 	segs := local(0, 50, 130, 40, 60, 100, 120)
 	for _, c := range []struct {
@@ -304,20 +304,20 @@ func TestTVT_Diverging(t *testing.T) {
 		end    tiers.Offset
 		kind   tiers.Kind
 	}{
-		{"TV-T1, first", b, 10, 2, Diverging, 1, 10, 0},
-		{"TV-T1, then", b, 8, 1, Local, 0, 12, 0},
-		{"TV-T2", b, 10, 3, Local, 0, 12, 0},
-		{"TV-T3", b, 10, 1, Local, 0, 12, 0},
-		{"TV-T4, first", four, 9, 5, Diverging, 3, 10, 0},
-		{"TV-T4, second", four, 6, 2, Diverging, 1, 4, 0},
-		{"TV-T4, then", four, 4, 1, Local, 0, 12, 0},
-		{"TV-T5", leader(lin(1, 0, 4, 5), 0, 9), 8, 3, Diverging, 1, 5, 0},
+		{"one discarded epoch, first", b, 10, 2, Diverging, 1, 10, 0},
+		{"one discarded epoch, then", b, 8, 1, Local, 0, 12, 0},
+		{"wrong epoch", b, 10, 3, Local, 0, 12, 0},
+		{"shorter replica", b, 10, 1, Local, 0, 12, 0},
+		{"two truncations, first", four, 9, 5, Diverging, 3, 10, 0},
+		{"two truncations, second", four, 6, 2, Diverging, 1, 4, 0},
+		{"two truncations, then", four, 4, 1, Local, 0, 12, 0},
+		{"two discarded epochs", leader(lin(1, 0, 4, 5), 0, 9), 8, 3, Diverging, 1, 5, 0},
 		{"T2, an epoch that went on after it had ended here", b, 11, 1, Diverging, 1, 10, 0},
-		{"TV-T6", leader(lin(5, 20), 20, 30), 8, 1, 0, 0, 0, tiers.OffsetOutOfRange},
-		{"TV-T7", leader(lin(1, 0, 2, 5), 0, 9), 9, 7, 0, 0, 0, tiers.OffsetOutOfRange},
-		{"TV-T8", leader(lin(2, 0, 4, 6), 0, 9), 4, 3, Diverging, 2, 6, 0},
-		{"TV-T9, empty follower", b, 0, tiers.NoEpoch, Local, 0, 12, 0},
-		{"TV-T9, beyond", b, 13, tiers.NoEpoch, 0, 0, 0, tiers.OffsetOutOfRange},
+		{"below the log start", leader(lin(5, 20), 20, 30), 8, 1, 0, 0, 0, tiers.OffsetOutOfRange},
+		{"unknown later epoch", leader(lin(1, 0, 2, 5), 0, 9), 9, 7, 0, 0, 0, tiers.OffsetOutOfRange},
+		{"no common epoch", leader(lin(2, 0, 4, 6), 0, 9), 4, 3, Diverging, 2, 6, 0},
+		{"without an epoch, empty follower", b, 0, tiers.NoEpoch, Local, 0, 12, 0},
+		{"without an epoch, beyond", b, 13, tiers.NoEpoch, 0, 0, 0, tiers.OffsetOutOfRange},
 	} {
 		got, err := Fetch(c.f, FetchAsk{c.offset, tiers.NoEpoch, c.last, false, true})
 		if tiers.KindOf(err) != c.kind || got.Source != c.source || got.Epoch != c.epoch || got.End != c.end {

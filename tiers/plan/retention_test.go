@@ -34,7 +34,7 @@ func readable(tb testing.TB, segs ...tiers.RemoteSegment) *remoteindex.Index {
 
 func none() Limits { return Limits{Bytes: Forever, Age: Forever} }
 
-func TestTVR3_SizeRuleNeverGoesBelowTheLimit(t *testing.T) {
+func TestSizeRuleNeverGoesBelowTheLimit(t *testing.T) {
 	rows := []tiers.RemoteSegment{remote(1, 0, 9, lin(0, 0)), remote(2, 10, 19, lin(0, 10)), remote(3, 20, 29, lin(0, 20)), remote(4, 30, 39, lin(0, 30))}
 	for _, c := range []struct {
 		limit int64
@@ -48,7 +48,7 @@ func TestTVR3_SizeRuleNeverGoesBelowTheLimit(t *testing.T) {
 	}
 }
 
-func TestTVR4_OneSizeRule(t *testing.T) {
+func TestOneSizeRule(t *testing.T) {
 	wal := []int64{10, 20, 30, 40}
 	for _, c := range []struct {
 		limit int64
@@ -313,7 +313,7 @@ func bases(rows []tiers.RemoteSegment) (out []tiers.Offset) {
 	return out
 }
 
-func TestTVN8_RetentionGuard(t *testing.T) {
+func TestRetentionGuard(t *testing.T) {
 	f := TotalFacts{Rows: []tiers.RemoteSegment{remote(1, 0, 39, lin(0, 0)), remote(2, 40, 99, lin(1, 40))}, Lineage: lin(5, 100), Floor: 40, LogEnd: 100, Copying: tiers.NoOffset, Limits: none()}
 	if got := bases(TotalRetention(f, noon()).Delete); !slices.Equal(got, []tiers.Offset{0, 40}) {
 		t.Errorf("classic: %v", got)
@@ -324,7 +324,7 @@ func TestTVN8_RetentionGuard(t *testing.T) {
 	}
 }
 
-func TestTVN9_GuardWhileTheLogIsEmpty(t *testing.T) {
+func TestGuardWhileTheLogIsEmpty(t *testing.T) {
 	for _, l := range []tiers.Lineage{nil, lin(7, 0)} {
 		f := TotalFacts{
 			Rows: []tiers.RemoteSegment{

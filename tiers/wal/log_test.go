@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-func TestTVP1(t *testing.T) {
+func TestPruningAdvancesByWholeExtents(t *testing.T) {
 	withRig(t, func(r *rig) {
 		l := r.lead(r.start(), switched(0))
 		r.write(l, "a", "b", "c")
@@ -46,7 +46,7 @@ func TestOnlyTheRegisteredLeaderPrunes(t *testing.T) {
 	})
 }
 
-func TestTVH13(t *testing.T) {
+func TestPurgeFencesTheOldLogAndKeepsSequences(t *testing.T) {
 	withRig(t, func(r *rig) {
 		w, purged := r.start(), switched(0)
 		old := r.lead(w, purged)
@@ -63,7 +63,7 @@ func TestTVH13(t *testing.T) {
 	})
 }
 
-func TestTVS2(t *testing.T) {
+func TestLogClosedForAResealRejectsWritesAfterARebuild(t *testing.T) {
 	for _, next := range []tiers.Offset{90, 100} { // the request is repeated, or abandoned
 		withRig(t, func(r *rig) {
 			w, p := r.start(), switched(0)

@@ -10,7 +10,7 @@ import (
 
 // The special timestamps of a classic topic: the log start in the place of X, the high
 // watermark in that of the end of the WAL.
-func TestTVR6_SpecialOffsets(t *testing.T) {
+func TestSpecialOffsets(t *testing.T) {
 	known := &view.View{
 		Watermarks: tiers.Watermarks{LogStart: 40, LocalLogStart: 100, RemoteEnd: 120, LastStable: 130, HighWatermark: 140, LogEnd: 150},
 		Authority:  view.Authority{Lineage: tiers.Lineage{{Epoch: 1, Start: 40}, {Epoch: 3, Start: 110}}}, Tiered: true,
