@@ -53,6 +53,7 @@ var required = []string{
 	"group rebalanced", "offset committed", "outdated commit rejected", "offsets had to survive a rebuild",
 	"records fetched from a follower", "records fetched in the hinted zone",
 	"transaction committed", "transaction fenced",
+	"backup promoted", "backup round interrupted",
 }
 
 func TestMain(m *testing.M) {
@@ -245,6 +246,7 @@ func (w *world) simulate(kinds []*topic, episodes []episode) {
 		w.startTransactions()
 	}
 	w.startWorkload(kinds)
+	w.startBackups()
 	for i, e := range episodes {
 		if w.ctx.Err() == nil {
 			w.note("episode %d: %s", i+1, e)
