@@ -64,7 +64,7 @@ policies and data sets. Those apply to the copy as soon as it opens.`,
 		false, "keep copying new records until interrupted, without opening the topics")
 	fs.BoolVar(&f.options.Wait, "wait",
 		false, "keep copying until the source's clients are gone, then open the topics")
-	fs.BoolVarP(&f.sure, "yes", "y",
+	fs.BoolVar(&f.sure, "yes",
 		false, "continue although the source is incomplete; changed settings that would remove records are not adopted")
 	fs.BoolVar(&f.options.AdoptSettings, "adopt-settings",
 		false, "with --log-dir, apply the topics' settings from the metadata log")

@@ -73,8 +73,15 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 		return usageError{fmt.Errorf("%w (see %s --help)", err, c.CommandPath())}
 	})
 	group(cmd)
-	cmd.AddCommand(serveCommand(), demoCommand(), topicCommand(), groupCommand(), transactionCommand(), userCommand(), aclCommand(), segmentsCommand(), verifyCommand(), costCommand(), sweepCommand(), rebuildCommand(), importCommand(), controlCommand(), clusterCommand(), configCommand(), doctorCommand(), benchCommand(), versionCommand(), policyCommand(), policyCompileCommand())
-	cmd.AddCommand(quotaCommand(), bucketCommand())
+	addTask(cmd, "Run a node", demoCommand(), serveCommand(), configCommand(), doctorCommand())
+	addTask(cmd, "Work with records",
+		topicCommand(), groupCommand(), transactionCommand(), policyCommand(), importCommand())
+	addTask(cmd, "Back up and repair", bucketCommand(), rebuildCommand(), verifyCommand(), sweepCommand())
+	addTask(cmd, "Control access", userCommand(), aclCommand(), quotaCommand())
+	addTask(cmd, "Operate", clusterCommand(), controlCommand(), segmentsCommand(), costCommand(), benchCommand())
+	cmd.AddCommand(versionCommand(), policyCompileCommand())
+	cmd.SetGlobalNormalizationFunc(currentFlagName)
+	acceptShortYes(cmd)
 	useHumanValues(cmd)
 	rejectRepeatedFlags(cmd)
 	return cmd

@@ -82,7 +82,8 @@ func topicCreateCommand() *cobra.Command {
 				return printJSON(c, t)
 			}
 			if check {
-				_, err = human.Fprintf(c.OutOrStdout(), "the request is valid; topic %s was not created because of --check-only\n", args[0])
+				_, err = human.Fprintf(c.OutOrStdout(),
+					"the request is valid; topic %s was not created because of --dry-run\n", args[0])
 				return err
 			}
 			_, err = human.Fprintf(c.OutOrStdout(), "created topic %s, partitions: %d, id %s\n", t.Name, t.Partitions, t.ID)
@@ -93,7 +94,7 @@ func topicCreateCommand() *cobra.Command {
 	cmd.Flags().Int32VarP(&partitions, "partitions", "p", 0, "number of partitions (default: the node's default partition count)")
 	cmd.Flags().Int16VarP(&replicas, "replication-factor", "r", 0, "replicas of each partition (default: topics.default_replication_factor)")
 	cmd.Flags().StringArrayVarP(&settings, "set", "s", nil, "a setting as NAME=VALUE; can be given several times")
-	cmd.Flags().BoolVar(&check, "check-only", false, "validate the request without creating the topic")
+	cmd.Flags().BoolVar(&check, "dry-run", false, "validate the request without creating the topic")
 	return cmd
 }
 

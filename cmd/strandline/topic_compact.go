@@ -59,7 +59,7 @@ the rules could not be applied to one.`,
 	}
 	a.add(cmd)
 	cmd.Flags().BoolVar(&now, "now", false, "also roll and upload the active segment, to cover all records")
-	cmd.Flags().BoolVar(&acceptUndecoded, "accept-undecoded", false,
+	cmd.Flags().BoolVar(&acceptUndecoded, "accept-undecodable", false,
 		"with --now, succeed although records could not be decoded and therefore stay unchanged")
 	return cmd
 }
@@ -138,7 +138,7 @@ func (c *compaction) checkRules(pass client.CompactionPass) error {
 	case pass.Deferred > 0:
 		cause = human.Count(pass.Deferred, "record") + " could not be dropped yet"
 	case r.Undecoded > 0 && !c.acceptUndecoded:
-		cause = human.Count(r.Undecoded, "record") + " could not be decoded; if that is expected, pass --accept-undecoded"
+		cause = human.Count(r.Undecoded, "record") + " could not be decoded; if that is expected, pass --accept-undecodable"
 	default:
 		return nil
 	}

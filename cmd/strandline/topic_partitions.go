@@ -38,7 +38,8 @@ to a different partition than its old ones. Partitions cannot be removed.`,
 			case a.json:
 				err = printJSON(c, t)
 			case req.CheckOnly:
-				_, err = human.Fprintf(c.OutOrStdout(), "topic %s could grow to %d partitions; nothing was changed because of --check-only\n", t.Name, t.Partitions)
+				_, err = human.Fprintf(c.OutOrStdout(),
+					"topic %s could grow to %d partitions; nothing was changed because of --dry-run\n", t.Name, t.Partitions)
 			default:
 				_, err = human.Fprintf(c.OutOrStdout(), "topic %s now has %d partitions\n", t.Name, t.Partitions)
 			}
@@ -48,6 +49,6 @@ to a different partition than its old ones. Partitions cannot be removed.`,
 	a.add(cmd)
 	cmd.Flags().Int32VarP(&num, "num", "n", 0, "number of partitions to add")
 	cmd.Flags().Int32Var(&req.Partitions, "total", 0, "total number of partitions after the change")
-	cmd.Flags().BoolVar(&req.CheckOnly, "check-only", false, "validate the request without adding partitions")
+	cmd.Flags().BoolVar(&req.CheckOnly, "dry-run", false, "validate the request without adding partitions")
 	return cmd
 }

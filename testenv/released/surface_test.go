@@ -38,12 +38,19 @@ var surfaces = map[string]func(*testing.T) []string{
 	"json-fields.txt":    jsonFields,
 }
 
+var hiddenAliases = []string{
+	"strandline topic create --check-only", "strandline topic add-partitions --check-only",
+	"strandline topic compact --accept-undecoded", "strandline import -y",
+}
+
 func TestReleasedNamesStillExist(t *testing.T) {
 	for file, list := range surfaces {
 		t.Run(file, func(t *testing.T) {
 			current := list(t)
 			for _, name := range golden(t, file) {
-				if !slices.Contains(current, name) {
+				if slices.Contains(hiddenAliases, name) { // parsing fails if it is unknown
+					run(t, append(strings.Fields(name)[1:], "--help")...)
+				} else if !slices.Contains(current, name) {
 					t.Errorf("%q was released and no longer exists", name)
 				}
 			}
@@ -103,10 +110,16 @@ func commands(t *testing.T, path ...string) []string {
 			names = append(names, strings.TrimSpace(name+" "+m[1]), name+" "+m[2])
 		}
 	}
-	_, subcommands, _ := strings.Cut(help, "\nAvailable Commands:\n")
-	subcommands, _, _ = strings.Cut(subcommands, "\n\n")
-	for line := range strings.Lines(subcommands) {
-		names = append(names, commands(t, append(slices.Clone(path), strings.Fields(line)[0])...)...)
+	_, sections, _ := strings.Cut(help, " [command]\n\n")
+	sections, _, _ = strings.Cut(sections, "\n\nFlags:\n")
+	for section := range strings.SplitSeq(sections, "\n\n") {
+		heading, subcommands, _ := strings.Cut(section, ":\n")
+		if heading != "Available Commands" && len(path) > 0 { // only the top level has a heading for each task
+			continue
+		}
+		for line := range strings.Lines(subcommands) {
+			names = append(names, commands(t, append(slices.Clone(path), strings.Fields(line)[0])...)...)
+		}
 	}
 	return names
 }
