@@ -16,6 +16,7 @@
 
 GO        ?= go
 FUZZTIME  ?= 5s
+SOAKFUZZ  ?= 5m
 PKGS      ?= ./...
 MUTANTS   ?= all
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
@@ -101,7 +102,7 @@ tools:
 	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "skipped: the PostgreSQL store and clusters of real processes; to run them: apt-get install postgresql"
 	@command -v pgbouncer >/dev/null 2>&1 || [ -x /usr/sbin/pgbouncer ] || echo "skipped: PostgreSQL behind PgBouncer; to run it: apt-get install pgbouncer"
 	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "skipped: tests that run the released binaries; to run them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR"
-	@for tool in docker-compose helm kubernetes-validate promtool; do command -v $$tool >/dev/null || \
+	@for tool in actionlint pytest docker-compose helm kubernetes-validate promtool; do command -v $$tool >/dev/null || \
 	  echo "skipped: checking deployment files with $$tool; to run it: .ci/validators DIR, then add DIR/bin to PATH"; done
 	@command -v systemd-analyze >/dev/null || echo "skipped: checking the systemd unit; to run it: apt-get install systemd"
 	@echo "skipped: the web console's browser tests, which need Chromium and Node.js 20; to run them: make console"
@@ -145,7 +146,7 @@ compat:
 soak: s3srv
 	testenv/clients/install
 	STRANDLINE_SOAK=1 STRANDLINE_TEST_CLIENTS=1 $(GO) test -timeout 6h -count=1 $(PKGS)
-	@.ci/fuzz 5m
+	@.ci/fuzz $(SOAKFUZZ)
 
 # Each mutant needs a build and a test run, so running all of them is slow.
 mutants:

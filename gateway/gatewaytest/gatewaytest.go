@@ -8,6 +8,7 @@ package gatewaytest
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"net"
 	"os"
@@ -29,6 +30,15 @@ type Option func(*gateway.Config)
 // unused, and its objects are not deleted after the test.
 func WithBucket(url string) Option {
 	return func(c *gateway.Config) { c.Bucket, c.CreateBucket = url, strings.HasPrefix(url, "s3:") }
+}
+
+// WithFreshPrefix is WithBucket with a new random prefix below the URL's, so that tests can share a bucket
+// and run repeatedly.
+func WithFreshPrefix(url string) Option {
+	return func(c *gateway.Config) {
+		path, _, _ := strings.Cut(url, "?")
+		WithBucket(strings.TrimSuffix(path, "/") + "/test-" + rand.Text() + url[len(path):])(c)
+	}
 }
 
 // Node is a running node. It keeps its addresses until the test ends.

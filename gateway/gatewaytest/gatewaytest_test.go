@@ -2,11 +2,13 @@ package gatewaytest_test
 
 import (
 	"context"
+	"regexp"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/gatewaytest"
 )
 
@@ -44,5 +46,16 @@ func TestSwitchedTopicSurvivesTheDisk(t *testing.T) {
 	}
 	if classic, err := node.Admin().Topic(ctx, "classic"); err != nil || classic.Detail[0].HighWatermark != 0 {
 		t.Errorf("the record that was only on disk survived: %+v, %v", classic, err)
+	}
+}
+
+func TestFreshPrefixLetsTestsShareABucket(t *testing.T) {
+	shared := gatewaytest.WithFreshPrefix("dir:" + t.TempDir())
+	gatewaytest.Start(t, shared)
+	gatewaytest.Start(t, shared) // fails the test if the prefix is in use
+	var c gateway.Config
+	gatewaytest.WithFreshPrefix("s3://logs/?region=a")(&c)
+	if !regexp.MustCompile(`^s3://logs/test-\w+\?region=a$`).MatchString(c.Bucket) {
+		t.Errorf("the bucket is %s", c.Bucket)
 	}
 }

@@ -67,6 +67,7 @@ func TestArchiveRunsTheDemoOutsideTheCheckout(t *testing.T) {
 	if version := strings.Fields(run(t, dir, "./strandline", "version"))[1]; !strings.Contains(archive, strings.Trim(version, "()")) {
 		t.Errorf("%s contains version %s", archive, version)
 	}
+	checkLinks(t, dir)
 	for file, want := range map[string]string{"LICENSE": "Apache", "THIRD_PARTY_LICENSES": "wazero authors", "docs/deploy/strandline.service": "ExecStart"} {
 		if !strings.Contains(read(t, dir+"/"+file), want) {
 			t.Errorf("%s lacks %q", file, want)

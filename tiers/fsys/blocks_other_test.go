@@ -2,7 +2,12 @@
 
 package fsys_test
 
-import "io/fs"
+import (
+	"io/fs"
+	"testing"
+)
 
 // blocks is not known here.
 func blocks(fs.FileInfo) int64 { return -1 }
+
+func canPreallocate(*testing.T) bool { return false }

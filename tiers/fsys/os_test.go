@@ -74,8 +74,8 @@ func TestPreallocateReservesBlocks(t *testing.T) {
 	after, err := f.Stat()
 	must(t, err)
 	want(t, "size", after.Size(), 1)
-	if b, a := blocks(before), blocks(after); a >= 0 && a <= b {
-		t.Logf("this file system does not preallocate: %d blocks, then %d", b, a)
+	if b, a := blocks(before), blocks(after); a*512 < 8<<20 && canPreallocate(t) {
+		t.Errorf("8 MiB were not reserved: %d blocks, then %d", b, a)
 	}
 	_, err = f.WriteAt([]byte("y"), 4<<20)
 	must(t, err)

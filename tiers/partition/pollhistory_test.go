@@ -170,7 +170,7 @@ func TestPurgedUnderAReadOfTheBucket(t *testing.T) {
 	now.end()
 }
 
-// TestTVH5: a poll was accepted, its progress waits to be stored, and the partition is
+// A poll was accepted, its progress waits to be stored, and the partition is
 // purged: before the job is made, and when it is on its way. And in the other order:
 // what was stored before the purge went with it (I2).
 func TestPurgedUnderACommit(t *testing.T) {
