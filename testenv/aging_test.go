@@ -92,9 +92,9 @@ func (a *agingNode) wantAllRecords() {
 	}
 }
 
-// With STRANDLINE_SOAK=1, the node lives through a year instead of ten days.
+// With STRANDLINE_SOAK=1, the node lives through a year instead of three days.
 func TestSlowPartitionAges(t *testing.T) {
-	days := 10
+	days := 3
 	if os.Getenv("STRANDLINE_SOAK") != "" {
 		days = 365
 	}

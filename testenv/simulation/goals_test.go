@@ -21,7 +21,7 @@ var goals = []goal{
 	{"switch completed", func(t *topic) bool { return t.switched }, (*world).switched},
 	{"group committed", func(t *topic) bool { return t.grouped }, (*world).committed},
 	{"uploads caught up", func(t *topic) bool { return t.tiered() || t.switched }, (*world).uploaded},
-	{"uploaded segments evicted", func(t *topic) bool { return t.tiered() && !t.compacted() }, (*world).evicted},
+	{"uploaded segments evicted", (*topic).evicts, (*world).evicted},
 	{"WAL pruned", func(t *topic) bool { return t.objectFirst() || t.switched }, (*world).pruned},
 	{"old records expired", func(t *topic) bool { return t.expiry > 0 }, (*world).expired},
 	{"log compacted", (*topic).cleaned, (*world).compacted},
@@ -146,4 +146,9 @@ func (w *world) verified(p *partition, _ view) error {
 		}
 	}
 	return nil
+}
+
+// evicts reports whether local retention removes the topic's uploaded segments from disk.
+func (t *topic) evicts() bool {
+	return t.tiered() && !t.compacted() && t.settings["local.retention.ms"] != "-2"
 }
