@@ -165,6 +165,7 @@ func (cl *logCleaner) probationEnd(s *state) time.Time {
 func (c Config) compactionDiffers(old Config) bool {
 	return c.Compaction != old.Compaction || c.Remote != old.Remote || c.Retention.Suspended != old.Retention.Suspended ||
 		c.Retention.CopyPaused != old.Retention.CopyPaused || c.Retention.LegalHold != old.Retention.LegalHold ||
+		c.MaxDecompressedBytes != old.MaxDecompressedBytes ||
 		c.Compaction.hasPolicy() && c.Retention.Groups != old.Retention.Groups
 }
 

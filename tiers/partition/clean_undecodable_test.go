@@ -45,3 +45,26 @@ func TestCorruptBatchThatStopsCompactionIsGivenUpAlone(t *testing.T) {
 		r.want(1, 3)
 	})
 }
+
+func TestRaisedLimitSavesOversizedBatches(t *testing.T) {
+	onTier(t, "remote", func(r *cleanRig) {
+		large := strings.Repeat("x", 2000)
+		r.write("a=1")
+		r.writeAs(batch.Builder{ProducerID: -1, Codec: batch.Gzip}, "x="+large+" y="+large)
+		r.write("a=2 |")
+		r.config.MaxDecompressedBytes = 1000
+		r.restart()
+		if _, err := r.o.Compact(r.t.Context()); err == nil || r.o.AcceptLoss(r.t.Context()) == nil {
+			r.t.Fatal("a pass ignored an oversized batch")
+		}
+		// The first batch was given up but is still there, and the last pass failed at the second.
+		r.config.MaxDecompressedBytes = 10_000
+		r.must(r.o.Configure(r.t.Context(), r.config))
+		if status, err := r.o.CompactionStatus(r.t.Context()); err != nil || status.Last.Err != nil {
+			r.t.Errorf("the status still has the failure %v: %v", status.Last.Err, err)
+		}
+		r.must(r.o.AcceptLoss(r.t.Context()))
+		r.compact()
+		r.want(1, 2, 3)
+	})
+}

@@ -147,7 +147,7 @@ func (p *cleanPass) compact(ctx context.Context) error {
 	// A follower's failure does not hold up the removal of superseded records.
 	var unfinished int64
 	unfinished, p.ExcisionErr = p.resumeExcisions(ctx)
-	p.Rules.GivenUp = p.owner.losses.List()
+	p.Rules.GivenUp = p.owner.losses.List(p.Rules.MaxBatchBytes)
 	err = p.Run(ctx, checkpoint)
 	replaced := p.Redacted() || p.resumes && p.config.Rewritten
 	if announce := p.owner.deps.Cleaner.Announce; err == nil && announce != nil && replaced {

@@ -154,7 +154,7 @@ func (r *Round) eachRecord(b batch.Batch, visit func(*batch.Record, keyHash) err
 		return failed == nil
 	})
 	if err != nil {
-		return &UndecodableError{b.Header, r.log.Name, err}
+		return r.log.undecodable(b.Header, err)
 	}
 	flush()
 	return failed

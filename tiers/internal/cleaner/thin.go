@@ -100,7 +100,7 @@ func (r *ranker) scan(s shard) (fits bool, _ error) {
 }
 
 func (r *ranker) visitBatch(b batch.Batch) (failed error) {
-	if _, aborted := r.log.abortedTxn(b.Header); aborted || b.Control() {
+	if _, aborted := r.log.abortedTxn(b.Header); aborted || b.Control() || r.log.givenUp(b.Header) {
 		return nil
 	}
 	err := r.decoder.Records(b.Bytes, func(rec batch.Record) bool {
@@ -110,7 +110,7 @@ func (r *ranker) visitBatch(b batch.Batch) (failed error) {
 		return failed == nil
 	})
 	if err != nil {
-		return err
+		return r.log.undecodable(b.Header, err)
 	}
 	return failed
 }

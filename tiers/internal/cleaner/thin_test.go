@@ -1,6 +1,7 @@
 package cleaner
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -39,5 +40,24 @@ func TestAbortedAndTrimmedRecordsDisplaceNoOther(t *testing.T) {
 	found, err := log.rank(oneGroup{}, 1<<10)
 	if err != nil || found.notLast(0, 1) || !found.notLast(0, 2) {
 		t.Errorf("the ranking is %v: %v", found, err)
+	}
+}
+
+func TestThinningPassesABatchThatWasGivenUp(t *testing.T) {
+	b := batch.Builder{ProducerID: -1, Codec: batch.Gzip}
+	raw, err := b.Build([]batch.Record{{Value: make([]byte, 2000)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, _ := batch.Parse(raw)
+	read := func(visit func(batch.Batch) error) error { return visit(batch.Batch{Header: h, Bytes: raw}) }
+	log := Log{Uncompacted: true, MaxBatchBytes: 1000, Segments: []Segment{{End: 1, Read: read}}}
+	_, err = log.rank(oneGroup{}, 1<<10)
+	if bad, ok := errors.AsType[*UndecodableError](err); !ok || bad.Header != h {
+		t.Errorf("got %v, want an error that identifies the batch", err)
+	}
+	log.GivenUp = []batch.Header{h}
+	if _, err := log.rank(oneGroup{}, 1<<10); err != nil {
+		t.Errorf("after the batch was given up: %v", err)
 	}
 }

@@ -16,8 +16,13 @@ import (
 // key whose tombstone the pass would remove.
 type UndecodableError struct {
 	batch.Header
-	name tiers.TopicPartition
-	err  error
+	name  tiers.TopicPartition
+	limit int64 // Log.MaxBatchBytes
+	err   error
+}
+
+func (l *Log) undecodable(h batch.Header, err error) error {
+	return &UndecodableError{h, l.Name, l.MaxBatchBytes, err}
 }
 
 func (e *UndecodableError) Unwrap() error { return e.err }
@@ -36,7 +41,7 @@ func (e *UndecodableError) Error() string {
 // their records. It is safe for concurrent use, and the zero value is ready.
 type Losses struct {
 	mu      sync.Mutex
-	batches []batch.Header // whole headers, so that no batch written after a truncation matches
+	batches []*UndecodableError // with whole headers, so that no batch written after a truncation matches
 }
 
 // Accept gives up the batch at which a pass has failed.
@@ -45,14 +50,20 @@ func (l *Losses) Accept(bad *UndecodableError, log hclog.Logger) {
 		"from_offset", bad.BaseOffset, "end_offset", bad.Next())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.batches = append(l.batches, bad.Header)
+	l.batches = append(l.batches, bad)
 }
 
-// List returns the batches for Log.GivenUp.
-func (l *Losses) List() []batch.Header {
+// List returns the batches for Log.GivenUp. It omits those that failed under a lower limit than
+// maxBatchBytes, because they may be readable now.
+func (l *Losses) List(maxBatchBytes int64) (headers []batch.Header) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.batches)
+	for _, bad := range l.batches {
+		if bad.limit >= maxBatchBytes {
+			headers = append(headers, bad.Header)
+		}
+	}
+	return headers
 }
 
 func (l *Log) givenUp(h batch.Header) bool { return slices.Contains(l.GivenUp, h) }
