@@ -122,8 +122,7 @@ func narrower(local, total int64) int64 {
 	return min(local, total)
 }
 
-// checkTogether checks settings that must agree with each other, whatever their
-// source.
+// checkTogether checks settings that must agree with each other.
 func (s *Table) checkTogether(set map[string]string) error {
 	if err := s.checkDiskless(set); err != nil && Diskless(set) {
 		return err
@@ -136,6 +135,9 @@ func (s *Table) checkTogether(set map[string]string) error {
 	for _, unit := range []string{"ms", "bytes"} {
 		if !s.Remote(set) {
 			break // Kafka also ignores local.* when nothing is uploaded
+		}
+		if _, own := set["local.retention."+unit]; !own {
+			continue // resolveRetention caps the node's default
 		}
 		total, local := number("retention."+unit), number("local.retention."+unit)
 		if total >= 0 && s.deletes(set) && local != sameAsTotal && (local == -1 || local > total) {

@@ -293,6 +293,14 @@ func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 	}
 }
 
+func TestDefaultLocalRetentionIsCappedByTheTopic(t *testing.T) {
+	s := settingsOf(t, true, map[string]string{"local.retention.ms": "86400000", "local.retention.bytes": "1000"})
+	set, err := s.Check("create topic", "t", map[string]string{"retention.ms": "3600000", "retention.bytes": "10"})
+	if local := s.Config(set).Retention.Local; err != nil || local.Age != time.Hour || local.Bytes != 10 {
+		t.Errorf("the local limits are %+v: %v", local, err)
+	}
+}
+
 func TestValuesAreStoredInOneForm(t *testing.T) {
 	got, err := settingsOf(t, true, nil).Check("create topic", "t", map[string]string{
 		"preallocate": " TRUE", "segment.bytes": "+0100 ", "min.cleanable.dirty.ratio": "0.50", "leader.replication.throttled.replicas": " a, ,b ",
