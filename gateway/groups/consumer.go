@@ -24,9 +24,10 @@ func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, group string, h mod
 	defer c.leave(o)
 	var g *modern.Group
 	var heard modern.Heard
+	var replaced []classic.Answer // to the waiting request of a classic member
 	e := c.event(func(s *state, now time.Time, _ classic.Call) []classic.Answer {
 		was := s.group
-		if g, err = c.modernOf(group, s.group, h.Epoch); err == nil {
+		if g, err = c.modernOf(group, s.group, h); err == nil {
 			s.group = g
 			h.Full = c.full(g.Has(h.Identity))
 			heard, err = g.Hear(now, c.topics(), h)
@@ -34,13 +35,16 @@ func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, group string, h mod
 		if err != nil && s.group.Size() == 0 {
 			s.group = was
 		}
+		if old, ok := was.(*classic.Group); ok && s.group != was && old.Size() > 0 {
+			_, replaced = old.Leave(now, []classic.Identity{{Instance: h.Instance}})
+		}
 		return nil
 	})
 	e.then = func(_ *state, now time.Time) []classic.Answer {
 		if err == nil {
 			b, err = g.Answer(now, heard)
 		}
-		return []classic.Answer{{Call: e.call, Err: err}}
+		return append(replaced, classic.Answer{Call: e.call, Err: err})
 	}
 	err = o.send(ctx, e) // the event sets b
 	return b, err
@@ -49,15 +53,19 @@ func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, group string, h mod
 // Interval returns the heartbeat interval of KIP-848 members.
 func (c *Coordinator) Interval() time.Duration { return c.o.Limits.Interval }
 
+// SessionTimeout returns the session timeout of KIP-848 members.
+func (c *Coordinator) SessionTimeout() time.Duration { return c.o.Limits.Session }
+
 // modernOf returns the group's KIP-848 state machine, if it has or may have such members.
-func (c *Coordinator) modernOf(group string, m machine, epoch int32) (*modern.Group, error) {
+func (c *Coordinator) modernOf(group string, m machine, h modern.Heartbeat) (*modern.Group, error) {
 	g, ok := m.(*modern.Group)
 	switch {
 	case ok:
 		return g, nil
+	case h.Epoch == modern.Join && onlyInstance(m, h.Instance):
 	case m.Size() > 0:
 		return nil, tiers.E(tiers.GroupNotFound, "heartbeat", "group "+group, "the group's members use group.protocol=classic: use the same protocol, or stop those consumers first")
-	case epoch != modern.Join:
+	case h.Epoch != modern.Join:
 		return nil, tiers.E(tiers.UnknownMember, "heartbeat", "group "+group, "the group has no members: join again")
 	}
 	return modern.New(group, c.o.Limits.modern(), summaryOf(m).Generation), nil

@@ -47,7 +47,8 @@
 //   - G12: The KIP-848 assignor uniform spreads all subscribed partitions as evenly as possible,
 //     and takes partitions only from overloaded members. Topic changes apply at the next heartbeat.
 //   - G13: A non-empty group rejects clients of the other group protocol: classic clients get
-//     INCONSISTENT_GROUP_PROTOCOL, and KIP-848 clients get GROUP_ID_NOT_FOUND.
+//     INCONSISTENT_GROUP_PROTOCOL, and KIP-848 clients get GROUP_ID_NOT_FOUND. A static member may
+//     change its protocol if it is the only classic member, or if all KIP-848 members have left.
 //   - G14: Every write of group state carries the coordinator's epoch, so a replaced coordinator
 //     fails with NOT_COORDINATOR. A new coordinator loads its groups and their members from the
 //     control database.

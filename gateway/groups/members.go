@@ -22,13 +22,17 @@ func (c *Coordinator) Join(ctx context.Context, group string, j classic.Join) (c
 	case j.ProtocolType == newerProtocol: // the group would be mistaken for a KIP-848 group
 		return classic.Joined{}, tiers.E(tiers.InvalidRequest, "join", "group "+group, "protocol type %s is reserved: choose another name", newerProtocol)
 	}
-	a, err := c.await(ctx, group, func(m machine, now time.Time, call classic.Call) []classic.Answer {
-		g, ok := classicOf(m)
+	a, err := c.await(ctx, group, func(s *state, now time.Time, call classic.Call) []classic.Answer {
+		g, ok := c.classicFor(group, s.group, now, j)
 		if !ok {
 			return []classic.Answer{{Call: call, Err: tiers.E(tiers.InconsistentProtocol, "join", "group "+group, "the group's members use group.protocol=consumer: use the same protocol, or stop those consumers first")}}
 		}
 		j.Full = c.full(g.Has(j.Identity))
-		return g.Join(now, call, j)
+		responses := g.Join(now, call, j)
+		if g.Size() > 0 {
+			s.group = g
+		}
+		return responses
 	})
 	return a.Join, err
 }
@@ -36,8 +40,8 @@ func (c *Coordinator) Join(ctx context.Context, group string, j classic.Join) (c
 // Sync returns a member's assignment once the leader has sent it.
 func (c *Coordinator) Sync(ctx context.Context, group string, s classic.Sync) (classic.Synced, error) {
 	s.HistoryOf = c.historyOf
-	a, err := c.await(ctx, group, func(m machine, now time.Time, call classic.Call) []classic.Answer {
-		g, _ := classicOf(m)
+	a, err := c.await(ctx, group, func(st *state, now time.Time, call classic.Call) []classic.Answer {
+		g, _ := classicOf(st.group)
 		s.Full = c.full(true)
 		responses := g.Sync(now, call, s)
 		s.Assignments = nil // only the leader's assignments are used
@@ -91,13 +95,15 @@ func (c *Coordinator) event(do func(s *state, now time.Time, call classic.Call) 
 
 // await submits an event to a group and waits for the response. It notifies the group if ctx ends
 // first.
-func (c *Coordinator) await(ctx context.Context, group string, do func(machine, time.Time, classic.Call) []classic.Answer) (classic.Answer, error) {
+func (c *Coordinator) await(
+	ctx context.Context, group string, do func(*state, time.Time, classic.Call) []classic.Answer,
+) (classic.Answer, error) {
 	o, err := c.enter(group)
 	if err != nil {
 		return classic.Answer{}, err
 	}
 	defer c.leave(o)
-	e := c.event(func(s *state, now time.Time, call classic.Call) []classic.Answer { return do(s.group, now, call) })
+	e := c.event(do)
 	if err := o.post(ctx, e); err != nil {
 		return classic.Answer{}, err
 	}
