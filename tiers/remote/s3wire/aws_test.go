@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/testenv/certs"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/s3"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
@@ -63,6 +64,23 @@ func TestRegionAndCABundleFromTheEnvironment(t *testing.T) {
 	writeFile(t, os.Getenv("AWS_CA_BUNDLE"), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	each(t, func(t on) {
 		mustPut(t, open(t, t.driver, t.bucket, through(server.URL), func(c *s3wire.Config) { c.Region = "" }), "k", []byte("x"))
+	})
+}
+
+func TestRenewedCABundle(t *testing.T) {
+	nowhere(t)
+	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+	each(t, func(t on) {
+		bundle := certs.New(t).File
+		b := open(t, t.driver, t.bucket, through(server.URL), func(c *s3wire.Config) { c.CABundle = bundle })
+		if _, err := b.Stat(t.Context(), "k"); !strings.Contains(fmt.Sprint(err), "certificate") {
+			t.Fatalf("with another CA: %v", err)
+		}
+		renewed := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
+		writeFile(t, bundle, renewed)
+		_, _ = b.Stat(t.Context(), "k") // Its rejection reloads the bundle.
+		mustPut(t, b, "k", []byte("x"))
 	})
 }
 

@@ -2,6 +2,7 @@ package s3wire
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -81,6 +82,9 @@ type HTTP struct {
 	Attempt   time.Duration // one request, plus one second per MiB; restarts while an upload progresses; default 10 s
 	IdleConns int           // kept per host, default 256
 	TLSConfig *tls.Config   // extra roots or client certificates
+	// Roots, if set, returns the current trust roots, which replace those of TLSConfig. It is called
+	// periodically, and after a certificate was rejected. After an error the previous roots stay in use.
+	Roots func() (*x509.CertPool, error)
 	// Proxy, if nil, is http.ProxyFromEnvironment.
 	Proxy func(*http.Request) (*url.URL, error)
 }

@@ -23,7 +23,7 @@ var errDetached = errors.New("the HTTP client read an upload's body after the re
 // Transport is the drivers' http.RoundTripper. It enforces timeouts that the SDKs lack and records
 // the causes of errors, which they discard.
 type Transport struct {
-	base     *http.Transport
+	base     *trustingPool
 	settings HTTP
 
 	// Created once, because the watch is armed with them every few KiB.
@@ -41,7 +41,7 @@ func NewTransport(h HTTP) *Transport {
 		settings:       h,
 		errNotSent:     fmt.Errorf("upload stalled for %s", h.Stall),
 		errNotReceived: fmt.Errorf("download stalled for %s", h.Stall),
-		base: &http.Transport{
+		base: newTrustingPool(h.Roots, &http.Transport{
 			Proxy:               proxy,
 			DialContext:         (&net.Dialer{Timeout: h.Dial, KeepAlive: 30 * time.Second, Control: limitUnsent}).DialContext,
 			TLSHandshakeTimeout: h.TLS,
@@ -51,12 +51,12 @@ func NewTransport(h HTTP) *Transport {
 			DisableCompression:  true,
 			WriteBufferSize:     32 << 10,
 			ReadBufferSize:      32 << 10,
-		},
+		}),
 	}
 }
 
 // CloseIdleConnections closes the connections that no request uses.
-func (t *Transport) CloseIdleConnections() { t.base.CloseIdleConnections() }
+func (t *Transport) CloseIdleConnections() { t.base.current.Load().CloseIdleConnections() }
 
 // RoundTrip sends req once. The request body is not read after it returns.
 func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {

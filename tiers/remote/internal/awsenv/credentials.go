@@ -56,6 +56,11 @@ func NewCredentials(c s3wire.Config) *Credentials {
 			if tls := c.HTTP.TLSConfig; tls != nil && tls.RootCAs != nil {
 				t.TLSClientConfig.RootCAs = tls.RootCAs.Clone() // the SDK appends to the pool
 			}
+			if c.HTTP.Roots != nil {
+				if roots, err := c.HTTP.Roots(); err == nil {
+					t.TLSClientConfig.RootCAs = roots.Clone()
+				}
+			}
 		})
 		chain, err := config.LoadDefaultConfig(ctx,
 			config.WithRegion(c.Region), config.WithSharedConfigProfile(c.Profile), config.WithHTTPClient(client), config.WithLogger(logging.Nop{}),

@@ -40,16 +40,19 @@ func Resolve(ctx context.Context, c s3wire.Config) (s3wire.Config, error) {
 		c.Endpoint = cmp.Or(c.Endpoint, fromEnv, env.BaseEndpoint, fromProfile, profile.BaseEndpoint)
 	}
 	if bundle := cmp.Or(c.CABundle, env.CustomCABundle, profile.CustomCABundle); bundle != "" && c.HTTP.TLSConfig == nil {
-		if c.HTTP.TLSConfig, err = trust(bundle); err != nil {
+		roots, err := trust(bundle)
+		if err != nil {
 			return c, err
 		}
+		c.HTTP.TLSConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
+		c.HTTP.Roots = func() (*x509.CertPool, error) { return trust(bundle) }
 	}
 	c = c.WithDefaults()
 	return c, c.Valid()
 }
 
-// trust returns a TLS configuration that trusts the system roots and those in a PEM file.
-func trust(bundle string) (*tls.Config, error) {
+// trust returns the system roots and those in a PEM file.
+func trust(bundle string) (*x509.CertPool, error) {
 	pem, err := fsys.ReadFile(fsys.OS{}, bundle)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA bundle (ca_bundle or AWS_CA_BUNDLE): %w", err)
@@ -61,5 +64,5 @@ func trust(bundle string) (*tls.Config, error) {
 	if !roots.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("the CA bundle %s contains no PEM certificate", bundle)
 	}
-	return &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, nil
+	return roots, nil
 }
