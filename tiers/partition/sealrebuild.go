@@ -43,6 +43,11 @@ func (j rebuildJob) run(ctx context.Context, t tools) outcome {
 	// A follower reads the segments after the WAL's bounds, so they include those that replaced the
 	// WAL. A leader uses its own index, from which it must serve the records that it deletes.
 	if !j.id.Leads() {
+		// The bounds from before the job was queued may all be pruned by now. A log that restarted
+		// within them would need the next rebuild at once.
+		if now := t.owner.wal.Status(); now.Published >= j.tiers.WAL.End && now.LogStart <= j.tiers.Start {
+			r.tiers.WAL = seal.Range{From: now.Start, End: now.Published}
+		}
 		r.tiers.Remote, r.err = catalog.Read(ctx, t.registry, j.id.ID, j.id.Gen)
 	}
 	if r.err == nil {
@@ -95,6 +100,7 @@ func (r *rebuildDone) lostSegment(cause error, lastResort string) error {
 
 func (r rebuildDone) on(s *state) {
 	if r.err == nil && s.offline() == nil && r.tokens == s.tokens() && r.logEnd == s.local.LogEnd() {
+		s.refreshWAL() // the plan may rest on newer bounds
 		if err := r.apply(s); err != nil {
 			r.err = s.diskFailed("rebuild", err)
 		}
