@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -85,6 +84,7 @@ func keepAuditEvents(sub hclog.Logger) hclog.Logger {
 type accessState struct {
 	authorizer *access.Authorizer
 	adminKeys  *certs.Keyring  // nil without TLS
+	monitor    certs.Monitor   // of adminKeys
 	verifier   *oauth.Verifier // nil without an issuer
 }
 
@@ -125,7 +125,9 @@ func (n *Node) openAccess(ctx context.Context) (err error) {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { n.access.authorizer.Run(running) })
 	if n.access.adminKeys != nil {
-		tasks.Go(func() { n.adminCertificateLoop(running) })
+		n.access.monitor = certs.NewMonitor(n.d.Registry)
+		n.access.monitor.ReportExpiry(n.d.Log, adminListener, n.access.adminKeys)
+		tasks.Go(func() { certs.Watch(running, n.reloadAdminCertificate) })
 	}
 	n.onStop("stop the authorizer", func(context.Context) error {
 		stop()
@@ -143,6 +145,10 @@ func (c *Config) warnAboutAccess(log hclog.Logger, hasACLs bool) {
 	case c.Admin.CertFile == "":
 		log.Warn("admin API is exposed without TLS, so tokens cross the network unencrypted; set admin.tls.cert_file", "address", c.Admin.Listen)
 	}
+	if c.listensForTokens() && c.OAuth.RequiredClaim == "" && (!c.ACLs.Enable || c.ACLs.AllowIfNoACL) {
+		log.Warn("any account of the issuer that can get a token for the audience has access to Kafka; "+
+			"set oauth.required_claim, or enable ACLs that deny by default", "audience", c.OAuth.Audience)
+	}
 	switch a := c.ACLs; {
 	case !a.Enable && (hasACLs || a.SuperUsers != ""):
 		log.Warn("ACLs are configured but not enforced; set acls.enable")
@@ -151,31 +157,14 @@ func (c *Config) warnAboutAccess(log hclog.Logger, hasACLs bool) {
 	}
 }
 
-func (n *Node) adminCertificateLoop(ctx context.Context) {
-	tick := time.NewTicker(certs.ReloadInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			_ = n.reloadAdminCertificate() // The error has been logged.
-		case <-ctx.Done():
-			return
-		}
-	}
-}
+// adminListener names the admin API in the certificate metrics. A Kafka listener may be called admin.
+const adminListener = "admin.api"
 
 func (n *Node) reloadAdminCertificate() error {
-	keys := n.access.adminKeys
-	if keys == nil {
+	if n.access.adminKeys == nil {
 		return nil
 	}
-	changed, err := keys.Reload()
-	if err != nil {
-		n.d.Log.Error("admin certificate reload failed; the previous certificate stays in use", "expires", keys.Expires(), "err", err)
-	} else if changed {
-		n.d.Log.Info("admin certificate reloaded", "expires", keys.Expires())
-	}
-	return err
+	return n.access.monitor.Reload(n.d.Log, adminListener, n.access.adminKeys)
 }
 
 // ProbesAddr returns the address of the probes listener, or "" if there is none.

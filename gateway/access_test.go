@@ -2,8 +2,11 @@ package gateway
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
+
+	"github.com/strandline-io/strandline/testenv/certs"
 )
 
 func TestAccessSettingsAreValidated(t *testing.T) {
@@ -25,4 +28,17 @@ func TestAccessSettingsAreValidated(t *testing.T) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
+}
+
+func TestAdminCertificateIsMonitored(t *testing.T) {
+	s, ca := newSite(t), certs.New(t)
+	stopNode(t, s.Node)
+	s.config.Admin.CertFile, s.config.Admin.KeyFile = ca.Issue("old")
+	s.start()
+	cert, key := ca.Issue("new")
+	s.must(os.Rename(cert, s.config.Admin.CertFile))
+	s.must(os.Rename(key, s.config.Admin.KeyFile))
+	s.must(s.Reload())
+	s.wantLogged("certificate reloaded: listener=admin.api", 1)
+	s.wantLogged("certificate expires soon", 2)
 }

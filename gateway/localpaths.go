@@ -36,6 +36,7 @@ func (l *Loaded) resolvePaths() error {
 		{"bucket", "dir:", &l.Bucket},
 		{"admin.token_file", "", &l.Admin.TokenFile},
 		{"oauth.ca_file", "", &l.OAuth.CAFile},
+		{"oauth.jwks_token_file", "", &l.OAuth.KeysTokenFile},
 		{"admin.tls.cert_file", "", &l.Admin.CertFile},
 		{"admin.tls.key_file", "", &l.Admin.KeyFile},
 	} {

@@ -3,11 +3,8 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +15,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
 // OAuthConfig describes the OpenID Connect issuer whose tokens the node accepts.
@@ -29,6 +25,10 @@ type OAuthConfig struct {
 	Algorithms     string // comma-separated
 	PrincipalClaim string
 	Audience       string // of tokens for Kafka listeners
+	AudienceClaim  string // empty: aud
+	RequiredClaim  string // of tokens for Kafka listeners; empty: none
+	RequiredValues string // comma-separated
+	KeysTokenFile  string // empty: the keys are public
 }
 
 // AdminOAuthConfig lets the admin API accept the issuer's tokens. The zero value does not.
@@ -36,6 +36,7 @@ type AdminOAuthConfig struct {
 	Audience          string
 	Claim             string
 	Read, Data, Admin string // comma-separated values of Claim that grant each scope
+	SharedAudience    bool   // Audience may be that of the Kafka listeners
 }
 
 func defaultOAuth() OAuthConfig { return OAuthConfig{Algorithms: "RS256,ES256", PrincipalClaim: "sub"} }
@@ -47,12 +48,21 @@ func (c *Config) oauthSettings() []setting {
 		address("oauth.issuer", &o.Issuer, "URL of an OpenID Connect issuer, exactly as in the iss claim of its tokens."),
 		address("oauth.jwks_url", &o.KeysURL, "URL of the issuer's keys. Empty: from its discovery document."),
 		text("oauth.ca_file", &o.CAFile, "CA certificates (PEM) that verify the issuer. Empty: those of the system."),
+		text("oauth.jwks_token_file", &o.KeysTokenFile, "File with a bearer token for fetching the keys. "+
+			"Only the host of oauth.jwks_url, or without it that of oauth.issuer, receives the token."),
 		text("oauth.algorithms", &o.Algorithms, "Comma-separated signature algorithms that tokens may use: "+
 			"RS, PS or ES with 256, 384 or 512, and EdDSA."),
 		text("oauth.principal_claim", &o.PrincipalClaim, "Claim that holds the user's name. Dots select a nested claim."),
 		text("oauth.audience", &o.Audience, "Audience that tokens need on listeners with OAUTHBEARER."),
+		text("oauth.audience_claim", &o.AudienceClaim, "Claim that holds the audience, "+
+			"for tokens without aud: scope or client_id. Empty: aud."),
+		text("oauth.required_claim", &o.RequiredClaim, "Claim in which tokens need one of oauth.required_values "+
+			"on listeners with OAUTHBEARER. Dots select a nested claim."),
+		text("oauth.required_values", &o.RequiredValues, "Comma-separated values of oauth.required_claim."),
 		text("admin.oauth.audience", &a.Audience, "Audience that the issuer's tokens need for the admin API. "+
 			"If set, requests need such a token, or one from admin.token_file."),
+		boolean("admin.oauth.shared_audience", &a.SharedAudience, "Allow admin.oauth.audience to equal "+
+			"oauth.audience. Only admin.oauth.claim then keeps Kafka clients out of the admin API."),
 		text("admin.oauth.claim", &a.Claim, "Claim that selects a token's scope, "+
 			"such as scope, groups or realm_access.roles."),
 		text("admin.oauth.read", &a.Read, grant+"read scope."),
@@ -68,12 +78,9 @@ func (a AdminConfig) authenticates() bool { return a.TokenFile != "" || a.OAuth.
 
 func (c *Config) checkOAuth() error {
 	o, a := c.OAuth, c.Admin.OAuth
-	forKafka := slices.ContainsFunc(c.Kafka.Opened(), func(l OpenListener) bool {
-		mechanisms, _ := l.mechanisms() // the listener's own check reports the error
-		return slices.Contains(mechanisms, oauth.Mechanism)
-	})
+	forKafka := c.listensForTokens()
 	switch {
-	case !forKafka && !a.enabled() && o.Issuer+o.KeysURL+o.Audience == "":
+	case !forKafka && !a.enabled() && o.Issuer+o.KeysURL+o.Audience+o.RequiredClaim == "":
 		return nil
 	case !forKafka && !a.enabled():
 		return errors.New("the oauth settings are unused: add OAUTHBEARER to a listener's sasl, or set admin.oauth")
@@ -83,8 +90,11 @@ func (c *Config) checkOAuth() error {
 		return errors.New("OAUTHBEARER needs oauth.audience, or tokens meant for any other service would be accepted")
 	case a.enabled() && (a.Audience == "" || a.Claim == "" || strings.Trim(a.Read+a.Data+a.Admin, ", ") == ""):
 		return errors.New("admin.oauth needs audience, claim and at least one of read, data and admin")
-	case a.enabled() && a.Audience == o.Audience:
-		return errors.New("admin.oauth.audience must differ from oauth.audience, because ACLs do not apply to the admin API")
+	case !forKafka && o.RequiredClaim != "":
+		return errors.New("oauth.required_claim applies only to listeners with OAUTHBEARER: use admin.oauth.claim")
+	}
+	if err := o.checkClaims(a); err != nil {
+		return err
 	}
 	if _, err := oauth.ParseAlgorithms(o.Algorithms); err != nil {
 		return fmt.Errorf("oauth.algorithms: %w", err)
@@ -97,6 +107,45 @@ func (c *Config) checkOAuth() error {
 		return fmt.Errorf("%s: %w", key, err)
 	}
 	return nil
+}
+
+// checkClaims rejects settings under which a claim would not restrict access.
+func (o OAuthConfig) checkClaims(a AdminOAuthConfig) error {
+	required, shared := claimValues(o.RequiredValues), a.enabled() && a.Audience == o.Audience
+	grantsScope := func(value string) bool {
+		return slices.Contains(claimValues(a.Read+","+a.Data+","+a.Admin), value)
+	}
+	kafkaOnly := slices.DeleteFunc(slices.Clone(required), grantsScope)
+	switch {
+	case !slices.Contains([]string{"", "aud", "scope", "client_id"}, o.AudienceClaim):
+		return errors.New("oauth.audience_claim must be aud, scope or client_id")
+	case (o.RequiredClaim == "") != (len(required) == 0):
+		return errors.New("oauth.required_claim and oauth.required_values must be set together")
+	case shared && !a.SharedAudience:
+		return errors.New("admin.oauth.audience must differ from oauth.audience, because ACLs do not apply to the " +
+			"admin API; if the issuer has only one audience, set admin.oauth.shared_audience")
+	case shared && a.Claim == cmp.Or(o.AudienceClaim, "aud") && grantsScope(o.Audience),
+		shared && a.Claim == o.RequiredClaim && len(kafkaOnly) == 0:
+		return errors.New("every Kafka client would have access to the admin API: " +
+			"use other values in admin.oauth.read, data and admin")
+	}
+	return nil
+}
+
+func (c *Config) listensForTokens() bool {
+	return slices.ContainsFunc(c.Kafka.Opened(), func(l OpenListener) bool {
+		mechanisms, _ := l.mechanisms() // the listener's own check reports the error
+		return slices.Contains(mechanisms, oauth.Mechanism)
+	})
+}
+
+func claimValues(list string) (values []string) {
+	for value := range strings.SplitSeq(list, ",") {
+		if value = strings.TrimSpace(value); value != "" {
+			values = append(values, value)
+		}
+	}
+	return values
 }
 
 // CheckIssuer fetches the keys of the issuer once, as a node would.
@@ -124,20 +173,13 @@ func (o OAuthConfig) verifier(log hclog.Logger, registerer prometheus.Registerer
 	if err != nil {
 		return nil, tiers.E(tiers.InvalidConfig, "start", "oauth.algorithms", "%w", err)
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
-	if o.CAFile != "" {
-		pem, err := fsys.ReadFile(fsys.OS{}, o.CAFile)
-		roots := x509.NewCertPool()
-		if err == nil && !roots.AppendCertsFromPEM(pem) {
-			err = fmt.Errorf("%s has no PEM certificate", o.CAFile)
-		}
-		if err != nil {
-			return nil, tiers.E(tiers.InvalidConfig, "start", "oauth.ca_file", "%w", err)
-		}
-		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
+	transport := oauth.Transport{CAFile: o.CAFile, TokenFile: o.KeysTokenFile, TokenURL: cmp.Or(o.KeysURL, o.Issuer)}
+	if err := transport.Valid(); err != nil {
+		return nil, tiers.E(tiers.InvalidConfig, "start", "", "%w", err)
 	}
 	return oauth.New(oauth.Options{
 		Issuer: o.Issuer, KeysURL: o.KeysURL, Algorithms: algorithms, PrincipalClaim: o.PrincipalClaim,
+		AudienceClaim: o.AudienceClaim, RequiredClaim: o.RequiredClaim, RequiredValues: claimValues(o.RequiredValues),
 		Transport: transport, Log: log, Registerer: registerer,
 	}), nil
 }
@@ -162,10 +204,8 @@ func (n *Node) issuedGrant() func(token string) access.Grant {
 		for scope, values := range map[access.Scope]string{
 			access.ScopeRead: a.Read, access.ScopeData: a.Data, access.ScopeAdmin: a.Admin,
 		} {
-			for value := range strings.SplitSeq(values, ",") {
-				if value = strings.TrimSpace(value); value != "" && id.Has(a.Claim, value) {
-					grant.Scope = max(grant.Scope, scope)
-				}
+			if id.HasAny(a.Claim, claimValues(values)) {
+				grant.Scope = max(grant.Scope, scope)
 			}
 		}
 		if grant.Scope == access.ScopePublic {

@@ -31,6 +31,12 @@ func TestOAuthSettingsAreValidated(t *testing.T) {
 		"needs audience, claim": func(c *Config) { c.Admin.OAuth = AdminOAuthConfig{Admin: "ops"} },
 		"public-key signature":  func(c *Config) { c.OAuth.Algorithms = "none" },
 		"unused":                func(c *Config) { c.Kafka.SASL, c.Admin.OAuth = "", AdminOAuthConfig{} },
+		"must be aud, scope":    func(c *Config) { c.OAuth.AudienceClaim = "iss" },
+		"must be set together":  func(c *Config) { c.OAuth.RequiredClaim, c.OAuth.RequiredValues = "groups", " ," },
+		"every Kafka client": func(c *Config) {
+			c.Admin.OAuth.Audience, c.Admin.OAuth.SharedAudience = c.OAuth.Audience, true
+			c.OAuth.RequiredClaim, c.OAuth.RequiredValues = "groups", "staff"
+		},
 		"tokens would cross": func(c *Config) {
 			c.Kafka.Listen, c.Kafka.Advertised, c.Kafka.AllowPlaintext = "0.0.0.0:9092", "node:9092", true
 		},
@@ -99,4 +105,39 @@ func TestTokensOfAnIssuer(t *testing.T) {
 			s.wantLogged(part, 0)
 		}
 	}
+}
+
+func TestClaimsSeparateTheUsersOfOneAudience(t *testing.T) {
+	const warning = "any account of the issuer"
+	i, s := issuer.Start(t), newSite(t)
+	stopNode(t, s.Node)
+	withOAuth(&s.config, i.URL)
+	s.config.Admin.OAuth.Audience, s.config.Admin.OAuth.SharedAudience = issuer.Audience, true
+	s.config.OAuth.AudienceClaim = "scope"
+	s.config.OAuth.RequiredClaim, s.config.OAuth.RequiredValues = "kubernetes.io.namespace", "billing, shop"
+	s.start()
+	s.wantLogged(warning, 0)
+	for _, c := range []struct {
+		namespace, group string
+		kafka            error
+		admin            bool
+	}{{"shop", "apps", nil, false}, {"other", "ops", kerr.SaslAuthenticationFailed, true}} {
+		token := i.Token("ana", map[string]any{
+			"aud": nil, "scope": "email kafka", "groups": c.group,
+			"kubernetes.io": map[string]any{"namespace": c.namespace},
+		})
+		login := bearer.Auth{Token: token}.AsMechanism()
+		cl, err := kgo.NewClient(kgo.SeedBrokers(s.KafkaAddr()), kgo.SASL(login), kgo.RequestRetries(0))
+		s.must(err)
+		err = cl.Ping(t.Context())
+		cl.Close()
+		_, adminErr := s.api.WithToken(token).Topics(t.Context())
+		if !errors.Is(err, c.kafka) || (adminErr == nil) != c.admin {
+			t.Errorf("%+v: got %v from Kafka and %v from the admin API", c, err, adminErr)
+		}
+	}
+	stopNode(t, s.Node)
+	s.config.OAuth.RequiredClaim, s.config.OAuth.RequiredValues = "", ""
+	s.start()
+	s.wantLogged(warning, 1)
 }

@@ -3,6 +3,8 @@ package kafka
 import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/internal/certs"
 )
 
 // metrics holds the server's metrics.
@@ -13,8 +15,7 @@ type metrics struct {
 	rejected    *prometheus.CounterVec
 	protocol    *prometheus.CounterVec
 	logins      *prometheus.CounterVec
-	reloads     *prometheus.CounterVec
-	expiry      *prometheus.GaugeVec
+	certs       certs.Monitor
 	throttled   prometheus.Counter
 	sent        prometheus.Counter
 	received    prometheus.Counter
@@ -42,12 +43,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		logins: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "strandline_logins_total", Help: "SASL logins by mechanism and result: ok, refused (invalid credentials) or failed (control database unavailable).",
 		}, []string{"mechanism", "result"}),
-		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "strandline_certificate_reloads_total", Help: "Certificate reloads by result: ok, or failed (the previous certificate stays in use).",
-		}, []string{"listener", "result"}),
-		expiry: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "strandline_certificate_expiry_timestamp_seconds", Help: "Expiry of the listener's certificate, in Unix seconds.",
-		}, []string{"listener"}),
+		certs: certs.NewMonitor(r),
 		throttled: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "strandline_throttle_seconds_total", Help: "Total seconds for which Kafka connections were throttled after repeated errors.",
 		}),
@@ -62,7 +58,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}),
 	}
 	if r != nil {
-		r.MustRegister(m.requests, m.duration, m.connections, m.rejected, m.protocol, m.logins, m.reloads, m.expiry, m.throttled, m.sent, m.received, m.sessions)
+		r.MustRegister(m.requests, m.duration, m.connections, m.rejected, m.protocol, m.logins,
+			m.throttled, m.sent, m.received, m.sessions)
 	}
 	return m
 }

@@ -54,7 +54,7 @@ func TestNodesUseRenewedCertificatesInBothDirections(t *testing.T) {
 	if err := errors.Join(server.Reload(), fetch()); err != nil {
 		t.Fatal(err)
 	}
-	got := testutil.ToFloat64(server.metrics.expiry.WithLabelValues("peers"))
+	got := testutil.ToFloat64(server.metrics.certs.Expiry.WithLabelValues("peers"))
 	if want := caller.peers.keys.Expires().Unix(); int64(got) != want {
 		t.Errorf("the metric has the expiry %v, want %v", got, want)
 	}

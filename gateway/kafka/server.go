@@ -152,7 +152,7 @@ func (s *Server) Start(ctx context.Context) error {
 	}
 	for _, l := range s.listeners {
 		if l.keys != nil {
-			s.noteExpiry(l)
+			s.metrics.certs.ReportExpiry(s.log, l.Name, l.keys)
 		}
 		s.log.Info("listening", "for", l.audience(), "listener", l.Name, "address", l.ln.Addr().String(), "advertised", l.advertised())
 		s.halfOf(l).running.Go(func() { s.accept(l) })

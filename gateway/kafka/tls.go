@@ -28,26 +28,8 @@ func CheckCertificate(files Certificate) (expires time.Time, err error) {
 	return k.Expires(), nil
 }
 
-const (
-	// certificatesEvery is the interval between checks of the certificate files.
-	certificatesEvery = certs.ReloadInterval
-	// expiresSoon is the remaining validity below which a certificate causes a warning.
-	expiresSoon = 14 * 24 * time.Hour
-)
-
 // watchCertificates reloads changed certificates until the client listeners shut down.
-func (s *Server) watchCertificates() {
-	t := time.NewTicker(certificatesEvery)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			_ = s.Reload() // The error has been logged.
-		case <-s.clients.draining.Done():
-			return
-		}
-	}
-}
+func (s *Server) watchCertificates() { certs.Watch(s.clients.draining, s.Reload) }
 
 // Reload reloads changed certificates. If a new one is invalid, the previous one stays in use and
 // Reload returns the error.
@@ -57,30 +39,11 @@ func (s *Server) Reload() error {
 		if l.keys == nil {
 			continue
 		}
-		changed, err := l.keys.Reload()
-		switch {
-		case !changed:
-			continue
-		case err != nil:
-			s.metrics.reloads.WithLabelValues(l.Name, "failed").Inc()
-			s.log.Error("certificate reload failed; the previous certificate stays in use", "listener", l.Name, "expires", l.keys.Expires(), "err", err)
+		if err := s.metrics.certs.Reload(s.log, l.Name, l.keys); err != nil {
 			errs = append(errs, fmt.Errorf("reload the TLS certificate of kafka listener %s: %w", l.Name, err))
-		default:
-			s.metrics.reloads.WithLabelValues(l.Name, "ok").Inc()
-			s.log.Info("certificate reloaded", "listener", l.Name, "expires", l.keys.Expires())
 		}
-		s.noteExpiry(l)
 	}
 	return errors.Join(errs...)
-}
-
-func (s *Server) noteExpiry(l *listener) {
-	at := l.keys.Expires()
-	s.metrics.expiry.WithLabelValues(l.Name).Set(float64(at.Unix()))
-	if left := time.Until(at); left < expiresSoon {
-		s.log.Warn("certificate expires soon or has expired; renew it",
-			"listener", l.Name, "file", l.keys.CertFile(), "expires", at)
-	}
 }
 
 // secure performs the TLS handshake and takes the principal from the client certificate, if any.

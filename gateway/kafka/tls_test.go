@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/strandline-io/strandline/gateway/internal/certs"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/testenv/bubble"
 )
@@ -151,10 +152,14 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 		t.Errorf("the new certificate is not in use: %v", err)
 	}
 	roundTrip[*kmsg.ApiVersionsResponse](&client{t: t, nc: open}, kmsg.NewPtrApiVersionsRequest())
-	if a, b := counted(t, r.srv.metrics.reloads.WithLabelValues("secured", "ok")), counted(t, r.srv.metrics.reloads.WithLabelValues("secured", "failed")); a != 1 || b != 4 {
+	reloads := func(result string) float64 {
+		return counted(t, r.srv.metrics.certs.Reloads.WithLabelValues("secured", result))
+	}
+	if a, b := reloads("ok"), reloads("failed"); a != 1 || b != 4 {
 		t.Errorf("%v good and %v bad ones are counted", a, b)
 	}
-	if at := counted(t, r.srv.metrics.expiry.WithLabelValues("secured")); at != float64(next.Leaf.NotAfter.Unix()) {
+	at := counted(t, r.srv.metrics.certs.Expiry.WithLabelValues("secured"))
+	if at != float64(next.Leaf.NotAfter.Unix()) {
 		t.Errorf("expiry %v", at)
 	}
 }
@@ -168,7 +173,7 @@ func TestChangedFilesAreNoticed(t *testing.T) {
 		r.srv.clients.running.Go(r.srv.watchCertificates)
 		next := ours.server()
 		store(t, files, next)
-		time.Sleep(certificatesEvery + time.Millisecond)
+		time.Sleep(certs.ReloadInterval + time.Millisecond)
 		synctest.Wait()
 		if c, _ := r.at.tls.GetConfigForClient(nil); !c.Certificates[0].Leaf.Equal(next.Leaf) {
 			t.Error("the old certificate is in use")

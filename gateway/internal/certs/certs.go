@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"os"
 	"sync"
@@ -29,8 +30,10 @@ type Keyring struct {
 	check   func(*tls.Config) error // may be nil
 	current atomic.Pointer[tls.Config]
 
-	mu   sync.Mutex // guards seen
-	seen [sha256.Size]byte
+	mu        sync.Mutex // guards the fields below
+	seen      [sha256.Size]byte
+	caExpires time.Time
+	warned    time.Time // of the last warning about expiry
 }
 
 // Load reads the files, which must be valid.
@@ -56,9 +59,6 @@ func (k *Keyring) Current() (tls.Certificate, *x509.CertPool) {
 	c := k.current.Load()
 	return c.Certificates[0], c.ClientCAs
 }
-
-// CertFile returns the path of the certificate.
-func (k *Keyring) CertFile() string { return k.files.CertFile }
 
 // Expires returns the expiry time of the current certificate.
 func (k *Keyring) Expires() time.Time { return k.current.Load().Certificates[0].Leaf.NotAfter }
@@ -93,6 +93,7 @@ func (k *Keyring) Reload() (changed bool, err error) {
 	if err != nil {
 		return true, err
 	}
+	k.caExpires, k.warned = lastExpiry(texts[2]), time.Time{}
 	k.current.Store(c)
 	return true, nil
 }
@@ -117,4 +118,15 @@ func (f Files) parse(certificate, key, authorities []byte) (*tls.Config, error) 
 		c.ClientAuth = tls.RequireAndVerifyClientCert
 	}
 	return c, nil
+}
+
+// lastExpiry returns when no certificate of a bundle is valid any more. Earlier times would raise
+// false alarms, because a replaced CA often stays in the file.
+func lastExpiry(bundle []byte) (last time.Time) {
+	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil && c.NotAfter.After(last) {
+			last = c.NotAfter
+		}
+	}
+	return last
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -43,6 +44,9 @@ type Options struct {
 	KeysURL        string // empty: from the issuer's discovery document
 	Algorithms     []jose.SignatureAlgorithm
 	PrincipalClaim string
+	AudienceClaim  string // empty: aud
+	RequiredClaim  string // if set, Login needs one of RequiredValues in it
+	RequiredValues []string
 	Transport      http.RoundTripper
 	Log            hclog.Logger
 	Registerer     prometheus.Registerer // may be nil
@@ -187,7 +191,7 @@ func (v *Verifier) FetchKeys(ctx context.Context) error {
 func signingKeys(all []json.RawMessage) (keys []jose.JSONWebKey) {
 	for _, raw := range all {
 		var key jose.JSONWebKey
-		if key.UnmarshalJSON(raw) != nil || !key.IsPublic() || key.Use != "" && key.Use != "sig" {
+		if key.UnmarshalJSON(withoutCertificates(raw)) != nil || !key.IsPublic() || key.Use != "" && key.Use != "sig" {
 			continue
 		}
 		if k, ok := key.Key.(*rsa.PublicKey); !ok || k.N.BitLen() >= minRSABits {
@@ -195,6 +199,21 @@ func signingKeys(all []json.RawMessage) (keys []jose.JSONWebKey) {
 		}
 	}
 	return keys
+}
+
+// withoutCertificates removes the X.509 parameters of a key. Its own numbers verify the tokens, but
+// the parser would reject it for a flaw in its certificate, such as a negative serial number.
+func withoutCertificates(key json.RawMessage) json.RawMessage {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(key, &fields) != nil {
+		return key
+	}
+	maps.DeleteFunc(fields, func(name string, _ json.RawMessage) bool { return strings.HasPrefix(name, "x5") })
+	bare, err := json.Marshal(fields)
+	if err != nil {
+		return key
+	}
+	return bare
 }
 
 func (v *Verifier) get(ctx context.Context, address string, into any) error {
@@ -213,6 +232,10 @@ func (v *Verifier) get(ctx context.Context, address string, into any) error {
 		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
+		return fmt.Errorf("get %s: %s; if the issuer needs a token, set oauth.jwks_url and oauth.jwks_token_file",
+			address, resp.Status)
+	}
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("get %s: %s", address, resp.Status)
 	}

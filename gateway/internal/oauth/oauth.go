@@ -5,6 +5,7 @@
 package oauth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,16 +56,22 @@ type Identity struct {
 }
 
 // claim returns a top-level claim, or else a nested one whose path is separated by dots.
+// The name of an object on that path may have dots too, as kubernetes.io has.
 func (id Identity) claim(name string) any {
 	if v, ok := id.claims[name]; ok {
 		return v
 	}
-	var v any = id.claims
-	for key := range strings.SplitSeq(name, ".") {
-		object, _ := v.(map[string]any)
-		v = object[key]
+	for i, c := range name {
+		if object, ok := id.claims[name[:i]].(map[string]any); ok && c == '.' {
+			return Identity{claims: object}.claim(name[i+1:])
+		}
 	}
-	return v
+	return nil
+}
+
+// HasAny reports whether Has is true for one of the values.
+func (id Identity) HasAny(claim string, values []string) bool {
+	return slices.ContainsFunc(values, func(value string) bool { return id.Has(claim, value) })
 }
 
 // Has reports whether a claim is a value or a list that contains it. Only OAuth's scopes are split at
@@ -106,11 +113,14 @@ func (v *Verifier) Verify(ctx context.Context, token, audience string) (Identity
 	}
 	id.Name, _ = id.claim(v.o.PrincipalClaim).(string)
 	id.Expires = claims.Expiry.Time()
+	audienceClaim := cmp.Or(v.o.AudienceClaim, "aud")
 	switch now := time.Now(); {
 	case claims.Issuer != v.o.Issuer:
 		return Identity{}, invalid("its issuer is not " + v.o.Issuer)
-	case audience == "" || !claims.Audience.Contains(audience):
+	case audience == "" || len(claims.Audience) > 0 && !claims.Audience.Contains(audience):
 		return Identity{}, invalid("its audience is not " + audience)
+	case !id.Has(audienceClaim, audience):
+		return Identity{}, invalid("its claim " + audienceClaim + " (oauth.audience_claim) lacks " + audience)
 	case !now.Before(id.Expires):
 		return Identity{}, invalid("it has expired, or has no expiry")
 	case claims.ValidateWithLeeway(jwt.Expected{Time: now}, clockSkew) != nil:

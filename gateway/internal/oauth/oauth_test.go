@@ -197,3 +197,24 @@ func FuzzParseLogin(f *testing.F) {
 		}
 	})
 }
+
+func TestAudienceInAnotherClaim(t *testing.T) {
+	withVerifier(t, "sub", func(r rig) {
+		machine := r.issuer.Token("ana", claims{"aud": nil, "scope": "email kafka"})
+		r.want("by default", machine, ErrInvalid)
+		r.o.AudienceClaim = "scope"
+		r.want("in the scope", machine, nil)
+		r.want("another scope", r.issuer.Token("ana", claims{"aud": nil, "scope": "kafka2"}), ErrInvalid)
+		r.want("no scope", r.issuer.Token("ana", nil), ErrInvalid)
+		r.want("for another service", r.issuer.Token("ana", claims{"aud": "other", "scope": "kafka"}), ErrInvalid)
+	})
+}
+
+func TestCertificateOfAKeyIsIgnored(t *testing.T) {
+	key := issuer.New(t).Key()
+	public, _ := json.Marshal(key.Public())
+	flawed := `{"x5c":["MAMCAf8="],"x5t":"short",` + string(public[1:])
+	if keys := signingKeys([]json.RawMessage{[]byte(flawed), []byte("null"), []byte("7")}); len(keys) != 1 {
+		t.Errorf("got %d keys, want 1", len(keys))
+	}
+}

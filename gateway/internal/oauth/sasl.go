@@ -19,6 +19,9 @@ func (v *Verifier) Login(ctx context.Context, message []byte, audience string) (
 	if err == nil && as != "" && as != id.Name {
 		return Identity{}, invalid("the authorization identity is not its principal")
 	}
+	if claim := v.o.RequiredClaim; err == nil && claim != "" && !id.HasAny(claim, v.o.RequiredValues) {
+		return Identity{}, invalid("its claim " + claim + " has none of oauth.required_values")
+	}
 	return id, err
 }
 

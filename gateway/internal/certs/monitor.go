@@ -1,0 +1,98 @@
+package certs
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+const (
+	// expiresSoon is the remaining validity below which a certificate causes a warning.
+	expiresSoon  = 14 * 24 * time.Hour
+	warnInterval = 24 * time.Hour
+)
+
+// Monitor reloads the keyrings of listeners, and reports the results and expiry times.
+type Monitor struct {
+	Reloads *prometheus.CounterVec
+	Expiry  *prometheus.GaugeVec
+}
+
+// NewMonitor returns a Monitor. Those of one registerer share their metrics. r may be nil.
+func NewMonitor(r prometheus.Registerer) Monitor {
+	return Monitor{
+		Reloads: shared(r, prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "strandline_certificate_reloads_total",
+			Help: "Certificate reloads by result: ok, or failed (the previous certificate stays in use).",
+		}, []string{"listener", "result"})),
+		Expiry: shared(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "strandline_certificate_expiry_timestamp_seconds",
+			Help: "Expiry of the listener's certificate, or for LISTENER.ca of its last CA, in Unix seconds.",
+		}, []string{"listener"})),
+	}
+}
+
+// shared registers c, or returns the equal collector that r already has.
+func shared[C prometheus.Collector](r prometheus.Registerer, c C) C {
+	if r == nil {
+		return c
+	}
+	duplicate, _ := errors.AsType[prometheus.AlreadyRegisteredError](r.Register(c))
+	if existing, ok := duplicate.ExistingCollector.(C); ok {
+		return existing
+	}
+	return c
+}
+
+// Reload reloads a listener's files if they have changed. It logs the error that it returns.
+func (m Monitor) Reload(log hclog.Logger, listener string, k *Keyring) error {
+	changed, err := k.Reload()
+	switch {
+	case err != nil:
+		m.Reloads.WithLabelValues(listener, "failed").Inc()
+		log.Error("certificate reload failed; the previous certificate stays in use",
+			"listener", listener, "expires", k.Expires(), "err", err)
+	case changed:
+		m.Reloads.WithLabelValues(listener, "ok").Inc()
+		log.Info("certificate reloaded", "listener", listener, "expires", k.Expires())
+	}
+	m.ReportExpiry(log, listener, k)
+	return err
+}
+
+// ReportExpiry exports a listener's expiry times. If one is near, it warns after each change of the
+// files, and then daily.
+func (m Monitor) ReportExpiry(log hclog.Logger, listener string, k *Keyring) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	due := time.Since(k.warned) >= warnInterval
+	report := func(label, file string, at time.Time) {
+		m.Expiry.WithLabelValues(label).Set(float64(at.Unix()))
+		if due && time.Until(at) < expiresSoon {
+			k.warned = time.Now()
+			log.Warn("certificate expires soon or has expired; renew it",
+				"listener", listener, "file", file, "expires", at)
+		}
+	}
+	report(listener, k.files.CertFile, k.Expires())
+	if k.files.ClientCAFile != "" {
+		report(listener+".ca", k.files.ClientCAFile, k.caExpires)
+	}
+}
+
+// Watch calls reload every ReloadInterval until ctx ends. reload must log its errors.
+func Watch(ctx context.Context, reload func() error) {
+	tick := time.NewTicker(ReloadInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			_ = reload()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
