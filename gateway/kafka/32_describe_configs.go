@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -11,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// DescribeConfigs: v0-4, of topics and of this node.
+// DescribeConfigs: v0-4, of topics, of groups and of this node.
 //
 //   - v0: whether a value is the default
 //   - v1: where it comes from, synonyms
@@ -48,7 +49,7 @@ func (s *Server) describeConfigs(c *call) response {
 	return response{resp: resp, code: code}
 }
 
-// configsOf returns the settings of a topic or of the node.
+// configsOf returns the settings of a topic, a group or the node.
 func (s *Server) configsOf(kind kmsg.ConfigResourceType, name string) ([]broker.ConfigEntry, error) {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
@@ -60,17 +61,37 @@ func (s *Server) configsOf(kind kmsg.ConfigResourceType, name string) ([]broker.
 		if id, err := strconv.Atoi(name); err != nil || tiers.NodeID(id) != s.dir.Node().ID {
 			return nil, tiers.E(tiers.InvalidRequest, "describe configs", "broker "+name, "this is node %d, which can describe only its own configuration", s.dir.Node().ID)
 		}
-		return s.dir.NodeConfigs(), nil
+		return slices.Concat(s.dir.NodeConfigs(), s.throttleConfigs()), nil
+	case kmsg.ConfigResourceTypeGroupConfig:
+		if name == "" {
+			return nil, tiers.E(tiers.InvalidRequest, "describe configs", "", "the group name must not be empty")
+		}
+		return s.groupConfigs(), nil
 	default:
 		return nil, tiers.E(tiers.InvalidRequest, "describe configs", name, "resource type %d is not supported", kind)
 	}
 }
 
+// groupConfigs returns the settings of any group, which all come from the node.
+func (s *Server) groupConfigs() []broker.ConfigEntry {
+	entry := func(name string, d time.Duration, doc string) broker.ConfigEntry {
+		return broker.ConfigEntry{
+			Name: name, Value: strconv.FormatInt(d.Milliseconds(), 10), Doc: doc,
+			Source: sourceDefault, Type: broker.TypeInt, ReadOnly: true,
+		}
+	}
+	return []broker.ConfigEntry{
+		entry("consumer.heartbeat.interval.ms", s.groups.Interval(), "Heartbeat interval of KIP-848 members."),
+		entry("consumer.session.timeout.ms", s.groups.SessionTimeout(), "Session timeout of KIP-848 members."),
+	}
+}
+
 // Sources of a setting, as on the wire.
 const (
-	sourceTopic        = 1
-	sourceStaticBroker = 4
-	sourceDefault      = 5
+	sourceTopic         = 1
+	sourceDynamicBroker = 2
+	sourceStaticBroker  = 4
+	sourceDefault       = 5
 )
 
 func describeConfig(req *kmsg.DescribeConfigsRequest, kind kmsg.ConfigResourceType, e broker.ConfigEntry) kmsg.DescribeConfigsResponseResourceConfig {

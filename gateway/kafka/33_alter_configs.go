@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,7 +16,7 @@ import (
 //
 //   - v2: flexible
 //
-// A node's settings come from its configuration file and cannot be altered.
+// A node's settings come from its configuration file. Only the reassignment throttle can be altered.
 func (s *Server) alterConfigs(c *call) response {
 	req, _ := c.req.(*kmsg.AlterConfigsRequest)
 	resp := kmsg.NewPtrAlterConfigsResponse()
@@ -54,11 +53,13 @@ type resource struct {
 func (s *Server) alterResource(c *call, seen map[resource]bool, r resource, ops []broker.ConfigOp, replace, checkOnly bool) (code int16, msg *string) {
 	var reset []string
 	if code = c.authorizeConfigs(r); code == codeNone {
+		ctx, cancel := context.WithTimeout(c.ctx, maxAdminTimeout)
+		defer cancel()
 		err := checkAlter(seen, r, ops)
 		if err == nil && r.kind == kmsg.ConfigResourceTypeTopic {
-			ctx, cancel := context.WithTimeout(c.ctx, maxAdminTimeout)
-			defer cancel()
 			reset, err = s.dir.ChangeConfigs(ctx, r.name, ops, replace, checkOnly)
+		} else if err == nil {
+			err = s.alterNode(ctx, r.name, ops, checkOnly)
 		}
 		code, msg = codeOf(err), detail(err)
 	}
@@ -98,12 +99,7 @@ func checkAlter(seen map[resource]bool, r resource, ops []broker.ConfigOp) error
 	switch {
 	case twice:
 		return tiers.E(tiers.InvalidRequest, "alter configs", r.name, "the request names this resource twice")
-	case r.kind == kmsg.ConfigResourceTypeBroker && len(ops) > 0 && !slices.ContainsFunc(ops, func(op broker.ConfigOp) bool { return op.Op != broker.OpDelete }):
-		return nil // no dynamic value exists; kafka-reassign-partitions --verify always deletes its throttles
-	case r.kind == kmsg.ConfigResourceTypeBroker:
-		return tiers.E(tiers.InvalidRequest, "alter configs", "broker "+r.name,
-			"node settings are static: change the configuration file and restart the node")
-	case r.kind != kmsg.ConfigResourceTypeTopic:
+	case r.kind != kmsg.ConfigResourceTypeTopic && r.kind != kmsg.ConfigResourceTypeBroker:
 		return tiers.E(tiers.InvalidRequest, "alter configs", r.name, "resource type %d is not supported", r.kind)
 	}
 	return nil

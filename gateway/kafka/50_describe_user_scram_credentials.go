@@ -13,7 +13,7 @@ const (
 	scramSHA512 int8 = 2
 )
 
-// authorizeCredentials authorizes the SCRAM credential APIs. Without ACLs they require SASL, so that
+// authorizeCredentials authorizes changes of SCRAM credentials. Without ACLs they require SASL, so that
 // an anonymous client cannot create a user for another listener.
 func (c *call) authorizeCredentials() (code int16, msg *string) {
 	if !c.conn.srv.authorizer.ACLsEnabled() && c.conn.authState.who == nil {
@@ -28,7 +28,7 @@ func (s *Server) describeUserScramCredentials(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeUserSCRAMCredentialsRequest)
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	resp.Version, resp.Results = c.version, []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
-	if resp.ErrorCode, resp.ErrorMessage = c.authorizeCredentials(); resp.ErrorCode != codeNone {
+	if resp.ErrorCode = c.authorizeCluster(); resp.ErrorCode != codeNone {
 		return response{resp: resp, code: resp.ErrorCode}
 	}
 	all, err := s.users.List(c.ctx)

@@ -388,7 +388,10 @@ func TestDescribeConfigs(t *testing.T) {
 		kind kmsg.ConfigResourceType
 		name string
 		code int16
-	}{"unknown topic": {2, "unknown", 3}, "another node": {4, "2", 42}, "nonsense node": {4, "x", 42}, "group": {32, "g", 42}} {
+	}{
+		"unknown topic": {2, "unknown", 3}, "another node": {4, "2", 42}, "nonsense node": {4, "x", 42},
+		"no group": {32, "", 42}, "logger": {8, "1", 42},
+	} {
 		if got := describe(4, e.kind, e.name); got.ErrorCode != e.code || got.ErrorMessage == nil {
 			t.Errorf("%s: %+v", name, got)
 		}

@@ -127,6 +127,7 @@ func apis() []api {
 		{66, 0, 2, (*Server).listTransactions, onTransaction(access.Describe)},
 		{68, 0, 1, (*Server).consumerGroupHeartbeat, onGroup(access.Read)},
 		{69, 0, 1, (*Server).consumerGroupDescribe, onGroup(access.Describe)},
+		{74, 0, 1, (*Server).listConfigResources, onCluster(access.DescribeConfigs)},
 		{75, 0, 0, (*Server).describeTopicPartitions, onTopic(access.Describe)},
 	}
 }

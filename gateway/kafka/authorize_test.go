@@ -111,6 +111,7 @@ func requiredByKafka() map[int16][]permission {
 	set([]int16{0}, onTopic(access.Write))
 	set([]int16{1}, onTopic(access.Read))
 	set([]int16{2, 3, 23, 75}, onTopic(access.Describe))
+	set([]int16{74}, onCluster(access.DescribeConfigs))
 	set([]int16{8}, onGroup(access.Read), onTopic(access.Read))
 	set([]int16{9, 69}, onGroup(access.Describe), onTopic(access.Describe))
 	set([]int16{10, 15, 16}, onGroup(access.Describe))

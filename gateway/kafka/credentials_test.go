@@ -87,7 +87,8 @@ func TestAnonymousClientsCannotChangeUsers(t *testing.T) {
 			t.Errorf("%+v", res)
 		}
 	}
-	if d := roundTrip[*kmsg.DescribeUserSCRAMCredentialsResponse](c, kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()); d.ErrorCode != 31 || len(d.Results) != 0 {
+	d := roundTrip[*kmsg.DescribeUserSCRAMCredentialsResponse](c, kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())
+	if d.ErrorCode != codeNone || len(d.Results) != 1 || d.Results[0].User != "ana" { // kafka-configs lists them
 		t.Errorf("%+v", d)
 	}
 	us, err := r.srv.users.List(t.Context())

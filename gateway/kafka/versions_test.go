@@ -265,6 +265,8 @@ func samples(tb testing.TB, key, v int16, known tiers.TopicID) []kmsg.Request {
 			r.Resources = append(r.Resources, rr)
 		}
 		add(r)
+	case 74:
+		add(kmsg.NewPtrListConfigResourcesRequest())
 	case 75:
 		for _, names := range [][]string{nil, {"unknown", "known", "not legal"}} {
 			r := kmsg.NewPtrDescribeTopicPartitionsRequest()
@@ -531,7 +533,7 @@ func TestT5OnlyWhatIsServedIsAdvertised(t *testing.T) {
 	want := map[int16][2]int16{
 		0: {0, 13}, 1: {4, 18}, 2: {0, 11}, 3: {0, 13}, 8: {0, 10}, 9: {0, 10}, 10: {0, 6}, 11: {0, 9}, 12: {0, 4}, 13: {0, 5}, 14: {0, 5}, 15: {0, 6}, 16: {0, 5}, 17: {0, 1}, 18: {0, 5}, 19: {0, 7}, 20: {0, 6},
 		21: {0, 2}, 22: {0, 5}, 23: {2, 4}, 29: {1, 3}, 30: {1, 3}, 31: {1, 3}, 32: {0, 4}, 33: {0, 2}, 34: {1, 2}, 35: {1, 5}, 36: {0, 2}, 37: {0, 3}, 42: {0, 3}, 43: {0, 2}, 44: {0, 1}, 45: {0, 1}, 46: {0, 0}, 47: {0, 0}, 48: {0, 1}, 50: {0, 0}, 51: {0, 0},
-		49: {0, 1}, 60: {0, 2}, 68: {0, 1}, 69: {0, 1}, 75: {0, 0},
+		49: {0, 1}, 60: {0, 2}, 68: {0, 1}, 69: {0, 1}, 74: {0, 1}, 75: {0, 0},
 		24: {0, 3}, 25: {0, 4}, 26: {0, 5}, 27: {1, 2}, 28: {0, 6}, 61: {0, 0}, 65: {0, 0}, 66: {0, 2},
 	}
 	if !reflect.DeepEqual(got, want) {

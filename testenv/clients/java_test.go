@@ -91,6 +91,7 @@ func uses(records, offsets string) []use {
 		{tool: "VerifiableProducer", args: "--topic java --max-messages 5", want: `"sent":5,"acked":5`},
 		{tool: "VerifiableConsumer", args: "--topic java --group-id verifiable --max-messages 100 --reset-policy earliest", want: `(?s)"name":"records_consumed".*"success":true`},
 		{tool: "LeaderElectionCommand", args: "--election-type preferred --topic java --partition 0", want: `Valid replica already elected for partitions java-0`},
+		{tool: "ConfigCommand", args: "--describe --group any --all", want: `consumer.session.timeout.ms=45000`},
 		{tool: "reassign.ReassignPartitionsCommand", args: "--list", want: `No partition reassignments found`},
 		{tool: "ClusterTool", args: "list-endpoints --include-fenced-brokers", want: `(?m)^1\s+127.0.0.1\s+\d+\s+null\s+unfenced`},
 		{tool: "ConfigCommand", args: "--alter --entity-type topics --entity-name java --add-config message.timestamp.before.max.ms=60000", want: `Completed`},
