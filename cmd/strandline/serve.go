@@ -90,7 +90,8 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 		return fmt.Errorf("locate the executable for compiling policies: %w", err)
 	}
 	node, err := gateway.Start(c.Context(), l.Config, gateway.Deps{
-		Log: log, Version: version(), Config: l.Entries(), TakeOver: takeOver, Compiler: wasm.Child{Command: []string{self, "policy-compile"}},
+		Log: log, Version: version(), Config: l.Entries(), TakeOver: takeOver,
+		Compiler: fittedCompiler{wasm.Child{Command: []string{self, "policy-compile"}}, doctor.AvailableMemory()},
 	})
 	if tiers.KindOf(err) == tiers.InvalidConfig { // for example, a missing bucket or invalid credentials
 		return usageError{err}
@@ -135,7 +136,9 @@ func untilNextSignal(ctx context.Context) (context.Context, func()) {
 // node with nothing to reload keeps the default action of SIGHUP.
 func reloadOnHangUp(ctx context.Context, l *gateway.Loaded, node *gateway.Node) error {
 	hangUps := make(chan os.Signal, 1)
-	if l.Admin.CertFile != "" || l.Admin.TokenFile != "" || slices.ContainsFunc(l.Kafka.Opened(), func(k gateway.OpenListener) bool { return k.Certificate() != nil }) {
+	hasTLS := func(k gateway.OpenListener) bool { return k.Certificate() != nil }
+	files := l.Admin.CertFile + l.Admin.TokenFile + l.Cluster.CertFile + l.OAuth.CAFile + l.OAuth.KeysTokenFile
+	if files != "" || slices.ContainsFunc(l.Kafka.Opened(), hasTLS) {
 		signal.Notify(hangUps, syscall.SIGHUP)
 		defer signal.Stop(hangUps)
 	}
