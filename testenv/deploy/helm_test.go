@@ -44,6 +44,9 @@ func TestHelmSchema(t *testing.T) {
 	if strings.Count(out, " passed ") != strings.Count(manifests, "\nkind:") {
 		t.Errorf("not every resource was validated:\n%s", out)
 	}
+	if n := strings.Count(manifests, "podAntiAffinity"); n != 2 {
+		t.Errorf("%d StatefulSets keep their nodes on separate hosts, want the cluster's two", n)
+	}
 	for set, want := range map[string]string{
 		"image=":                           "set image",
 		"tls.clusterSecret=":               "tls.allowPlaintext",
@@ -52,6 +55,8 @@ func TestHelmSchema(t *testing.T) {
 		"volume.size=100GB":                "size",
 		"cluster.replica=5":                "replica",
 		"settings.drain_timeout=5m":        "the chart sets",
+
+		"cluster.zones[0].name=" + strings.Repeat("z", 40): "at most 52",
 	} {
 		args := []string{"template", chart, "--values", "testdata/helm-cluster.yaml", "--set", set}
 		cmd := exec.CommandContext(t.Context(), helm, args...)

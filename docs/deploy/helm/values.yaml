@@ -32,6 +32,8 @@ cluster:
   #   - {name: eu-west-1a, firstNodeID: 100, replicas: 1}
   zones: []
   zoneLabel: topology.kubernetes.io/zone
+  # Let nodes share a host, whose failure can then take all replicas of a partition.
+  allowSharedHosts: false
 
 # Settings by their full names, such as acls.enable or topics.defaults.retention.ms.
 # With --set, escape their dots: --set 'settings.acls\.enable=true'.
@@ -56,6 +58,8 @@ networkPolicy:
 
 # An existing service account, for example one that has access to the bucket.
 serviceAccountName: ""
+# Mount its token, for oauth.jwks_token_file when Kubernetes is the issuer.
+mountServiceAccountToken: false
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

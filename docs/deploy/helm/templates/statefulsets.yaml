@@ -2,8 +2,10 @@
 {{- $labels := include "strandline.labels" . }}
 {{- $values := .Values }}
 {{- $mounts := dict "files" $values.secrets.files "tokens" $values.secrets.tokens "tls" $values.tls.secret "cluster-tls" $values.tls.clusterSecret }}
+{{- include "strandline.checkMode" . }}
 {{- range $layout.sets }}
 {{- $name := list $.Release.Name (lower .name) | compact | join "-" }}
+{{- include "strandline.checkSet" (dict "root" $ "name" $name "firstNodeID" .firstNodeID) }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -31,7 +33,7 @@ spec:
     spec:
       terminationGracePeriodSeconds: {{ add $values.drainSeconds 30 }}
       enableServiceLinks: false
-      automountServiceAccountToken: false
+      automountServiceAccountToken: {{ $values.mountServiceAccountToken | default false }}
       {{- with $values.serviceAccountName }}
       serviceAccountName: {{ quote . }}
       {{- end }}
@@ -44,6 +46,14 @@ spec:
       {{- $zone := empty .name | ternary (dict) (dict $values.cluster.zoneLabel .name) }}
       nodeSelector: {{ merge $zone $values.nodeSelector | toJson }}
       tolerations: {{ toJson $values.tolerations }}
+      {{- if and $values.cluster.enabled (not $values.cluster.allowSharedHosts) }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- $labels | nindent 18 }}
+      {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
