@@ -11,11 +11,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
@@ -28,7 +26,8 @@ func topicCompactCommand() *cobra.Command {
 		Long: `Runs a compaction pass on local disk and in the bucket, regardless of
 min.cleanable.dirty.ratio. The active segment and segments within min.compaction.lag.ms
 are left alone; "strandline topic roll" closes the active segment. Progress goes to
-standard error. If a partition fails, the others are still compacted.
+standard error. If a partition fails, the others are still compacted. The command waits
+up to a minute for a failover.
 
 --now first rolls the active segment, so that the pass and the topic's rules cover every
 committed record so far. The command then fails if a record was out of reach, or if
@@ -86,13 +85,15 @@ func newCompaction(node *client.Client, topic string, partitions []int32) *compa
 // run returns a result for each partition, or only the error if ctx ends.
 func (c *compaction) run(ctx context.Context) ([]client.CompactionPass, error) {
 	passes, errs := make([]client.CompactionPass, len(c.partitions)), make([]error, len(c.partitions))
-	written, err := c.roll(ctx, errs)
+	before, err := c.roll(ctx, errs)
 	if err != nil {
 		return []client.CompactionPass{}, err
 	}
+	repeated := make([]bool, len(c.partitions))
 	eachPartition(ctx, errs, func(i int) (err error) {
-		passes[i], err = c.node.CompactUnconfirmed(ctx, c.topic, c.partitions[i])
-		c.done[i].Store(!isNotLeader(err))
+		passes[i], err = c.compact(ctx, c.partitions[i], before[c.partitions[i]], repeated[i])
+		repeated[i] = true
+		c.done[i].Store(!isFailover(err))
 		return err
 	})
 	eachPartition(ctx, errs, func(i int) error {
@@ -113,7 +114,7 @@ func (c *compaction) run(ctx context.Context) ([]client.CompactionPass, error) {
 		if errs[i] != nil {
 			passes[i] = client.CompactionPass{Partition: p, Error: errs[i].Error()}
 			errs[i] = fmt.Errorf("%s/%d was not fully compacted: %w", c.topic, p, errs[i])
-		} else if passes[i].End < written[p] {
+		} else if passes[i].End < before[p].LogEnd {
 			errs[i] = fmt.Errorf("%s/%d was not fully compacted: the records from offset %d on are newer than "+
 				"min.compaction.lag.ms, share a segment with uncommitted records, or have a new leader; try again later",
 				c.topic, p, passes[i].End)
@@ -122,6 +123,35 @@ func (c *compaction) run(ctx context.Context) ([]client.CompactionPass, error) {
 		}
 	}
 	return passes, errors.Join(errs...)
+}
+
+// compact runs a pass on a partition. Each replica has its own active segment, so with --now a new leader
+// must roll too. The node can follow an election without an error, and the pass then ends too early.
+func (c *compaction) compact(
+	ctx context.Context, p int32, before client.Partition, afterFailover bool,
+) (pass client.CompactionPass, err error) {
+	if !c.now || !afterFailover {
+		pass, err = c.node.CompactUnconfirmed(ctx, c.topic, p)
+		if err != nil || pass.End >= before.LogEnd || !c.hasNewLeader(ctx, before) {
+			return pass, err
+		}
+	}
+	if err := c.node.Roll(ctx, c.topic, p); err != nil {
+		return pass, err
+	}
+	if err := c.awaitStable(ctx); err != nil {
+		return pass, err
+	}
+	pass, err = c.node.CompactUnconfirmed(ctx, c.topic, p)
+	pass.Unconfirmed = true // the earlier pass may have rewritten segments
+	return pass, err
+}
+
+func (c *compaction) hasNewLeader(ctx context.Context, before client.Partition) bool {
+	t, err := c.node.Topic(ctx, c.topic)
+	return err == nil && slices.ContainsFunc(t.Detail, func(p client.Partition) bool {
+		return p.Index == before.Index && p.LeaderEpoch != before.LeaderEpoch
+	})
 }
 
 // checkRules fails if a record is still stored that the rules may have been meant to change.
@@ -145,9 +175,9 @@ func (c *compaction) checkRules(pass client.CompactionPass) error {
 	return fmt.Errorf("%s/%d was compacted, but its policy did not reach every record: %s", c.topic, pass.Partition, cause)
 }
 
-// roll closes the active segments if the passes must cover all records, and returns the offset that
-// each pass must then reach.
-func (c *compaction) roll(ctx context.Context, errs []error) (map[int32]int64, error) {
+// roll closes the active segments if the passes must cover all records, and returns the partitions as
+// they were before. Each pass must then reach that log end.
+func (c *compaction) roll(ctx context.Context, errs []error) (map[int32]client.Partition, error) {
 	if !c.now {
 		return nil, nil
 	}
@@ -155,15 +185,15 @@ func (c *compaction) roll(ctx context.Context, errs []error) (map[int32]int64, e
 	if err != nil {
 		return nil, err
 	}
-	written := map[int32]int64{}
+	byIndex := map[int32]client.Partition{}
 	for _, p := range before.Detail {
-		written[p.Index] = p.LogEnd
+		byIndex[p.Index] = p
 		if i := slices.Index(c.partitions, p.Index); i >= 0 && p.State == "offline" { // its end is unknown
 			errs[i] = fmt.Errorf("it is offline: %s", p.Reason)
 		}
 	}
 	eachPartition(ctx, errs, func(i int) error { return c.node.Roll(ctx, c.topic, c.partitions[i]) })
-	return written, c.awaitStable(ctx)
+	return byIndex, c.awaitStable(ctx)
 }
 
 // awaitStable gives replication and short transactions a few seconds to commit the records written so
@@ -180,32 +210,6 @@ func (c *compaction) awaitStable(ctx context.Context) error {
 		t, err = c.node.Topic(ctx, c.topic)
 	}
 	return err
-}
-
-// eachPartition runs a step for the partitions that have not failed. It repeats the step during a failover.
-func eachPartition(ctx context.Context, errs []error, step func(i int) error) {
-	const lastDelay = 4 * time.Second
-	var steps errgroup.Group
-	steps.SetLimit(compactionsAtOnce)
-	for i := range errs {
-		if errs[i] != nil || ctx.Err() != nil {
-			continue
-		}
-		steps.Go(func() error {
-			errs[i] = step(i)
-			retry := pause.Doubling(lastDelay/32, 2*lastDelay)
-			for isNotLeader(errs[i]) && retry.Delay() <= lastDelay && retry.Wait(ctx) {
-				errs[i] = step(i)
-			}
-			return nil
-		})
-	}
-	_ = steps.Wait() // errs has the errors
-}
-
-func isNotLeader(err error) bool {
-	problem, ok := errors.AsType[*client.Problem](err)
-	return ok && problem.Kind == tiers.NotLeader.String()
 }
 
 // progress describes the first partition whose pass has not ended.

@@ -56,7 +56,7 @@ func mergePartitions(c *cobra.Command, node *client.Client, topic string, partit
 	results, errs := make([]client.Merged, len(partitions)), make([]error, len(partitions))
 	eachPartition(ctx, errs, func(i int) (err error) {
 		results[i], err = node.Merge(ctx, topic, partitions[i])
-		if !isNotLeader(err) {
+		if !isFailover(err) {
 			done.Add(1)
 		}
 		return err
