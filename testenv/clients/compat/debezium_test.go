@@ -141,8 +141,6 @@ func TestEraseCustomersOfDebeziumAndStreams(t *testing.T) {
 		"--topic-prefix", "shop", "shop.public.customers:field=payload.after.id",
 		"shop.public.orders:field=payload.after.customer_id", "shop.public.payments:field=payload.after.customer_id",
 	}
-	// Streams may have trimmed these topics, and the search does not see the bytes below the log start.
-	args = append(args, "--topic-prefix", "shop-app-KSTREAM-REPARTITION:key=long")
 	// The request rolls the changelogs, whose compaction would then change the count.
 	settings := map[string]*string{"file.delete.delay.ms": new("0"), "min.compaction.lag.ms": new("86400000")}
 	for _, topic := range s.erase(append(args, "--dry-run")...).Topics {
@@ -162,8 +160,13 @@ func TestEraseCustomersOfDebeziumAndStreams(t *testing.T) {
 		s.awaitCount(output, "new-order", 1)
 	}
 	stop()
+	s.wantErased(dir)
+}
+
+// wantErased stops the node, and checks that no record or file below dir holds a private note.
+func (s shop) wantErased(dir string) {
 	if n := s.count("", "private-"); n > 0 {
-		t.Errorf("%d records hold erased customers", n)
+		s.Errorf("%d records hold erased customers", n)
 	}
 	s.must(s.node.Stop(s.ctx))
 	s.must(filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
@@ -172,7 +175,7 @@ func TestEraseCustomersOfDebeziumAndStreams(t *testing.T) {
 		}
 		content, err := os.ReadFile(name)
 		if bytes.Contains(content, []byte("private-")) {
-			t.Errorf("%s holds an erased customer", name)
+			s.Errorf("%s holds an erased customer", name)
 		}
 		return err
 	}))

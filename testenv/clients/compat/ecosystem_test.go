@@ -42,10 +42,11 @@ func skipOutsideCompat(t *testing.T) {
 	}
 }
 
-func ecosystemOn(t *testing.T, dataDir, bucket string) ecosystem {
+func ecosystemOn(t *testing.T, dataDir, bucket string, settings ...string) ecosystem {
 	t.Helper()
 	skipOutsideCompat(t)
 	config := fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {accept_any_replication: true}\n", dataDir, bucket)
+	config += strings.Join(settings, "\n")
 	node := binary.Serve(t, binary.Options{Path: binary.Build(t), Config: config})
 	addr := node.Kafka
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
