@@ -1,8 +1,6 @@
 package local
 
 import (
-	"path"
-	"strconv"
 	"strings"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -11,7 +9,7 @@ import (
 
 // HasNoSegments reports whether no segment of the history is on disk.
 func HasNoSegments(f fsys.FS, dir string, gen tiers.HistoryGen) (bool, error) {
-	entries, err := f.ReadDir(path.Join(dir, "h"+strconv.Itoa(int(gen))))
+	entries, err := f.ReadDir(genDir(dir, gen))
 	if isNotExist(err) {
 		return true, nil
 	}
