@@ -48,6 +48,45 @@ func TestEraseEndsOnAnIdleLogWithADiscardedRemoteTail(t *testing.T) {
 	})
 }
 
+// Only the segment with the discarded tail has offset 0 in the bucket, so the switch cannot delete it.
+func TestEraseEndsOnASwitchedLogWithADiscardedRemoteTail(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		const ana, bob = `{"id":"ana"}`, `{"id":"bob"}`
+		p := w.createOn("t", settings{"file.delete.delay.ms": "0", "min.insync.replicas": "1"}, b, a)
+		w.produce(p, ana)
+		w.stopNodes(a)
+		w.produce(p, ana, ana, ana)
+		w.failOver(p, a, b)
+		segments := remote.PartitionPrefix(p.id())
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: segments, Err: io.ErrClosedPipe, Sticky: true})
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.produce(p, bob)
+		w.failOver(p, b, a)
+		w.bucket.Clear()
+		w.uploadAll(p, 4)
+		w.failOver(p, a, b)
+		w.startNodes(b)
+		w.awaitInSync(p, a, b)
+		w.switchTopic(c.admin(), "t")
+		r := w.awaitReceipt(eraseAna(w, c), "the end of the request", admin.EraseReceipt.Ended)
+		w.equal(r.State, admin.EraseComplete)
+		w.wantNowhere(`"ana"`)
+		w.equal(w.awaitLeader(p).View().LocalLogStart, 4) // the rewrite spans the seal, so it stays remote
+		w.produce(p, "later")
+		for _, m := range []*machine{a, b} {
+			w.crashNodes(m)
+			w.startNodes(m)
+			w.awaitInSync(p, a, b)
+			w.elect(p, m)
+			w.wantRecords(p, atOffsets(1, bob), atOffsets(4, "later"))
+		}
+		w.stopNodes(a, b, c)
+		w.rebuild(true)
+		w.startNodes(a, b, c)
+		w.wantRecords(p, atOffsets(1, bob), atOffsets(4, "later"))
+	})
+}
+
 // Both logs have the same length, and a's is searched but not uploaded.
 func TestEraseSearchesAgainAfterAnUncleanElection(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {

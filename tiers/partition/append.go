@@ -116,15 +116,18 @@ func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 		return nil, err
 	}
 	p := &PendingAppend{owner: o, began: began, call: appendCall{data: r.Batch, header: h, all: r.All, txn: r.Transaction, done: make(chan struct{})}}
-	if o.wal != nil {
-		err = p.startWAL(ctx)
-	} else {
-		err = o.enqueue(ctx, &p.call)
-	}
-	if err != nil {
+	if err := p.start(ctx); err != nil {
 		return nil, err
 	}
 	return p, nil
+}
+
+// start passes the batch to the WAL in a sealed partition, and otherwise to the loop.
+func (p *PendingAppend) start(ctx context.Context) error {
+	if p.owner.wal != nil {
+		return p.startWAL(ctx)
+	}
+	return p.owner.enqueue(ctx, &p.call)
 }
 
 // rules returns the current settings that batches are validated against.

@@ -75,6 +75,11 @@ func (p *cleanPass) Install(
 			return err
 		}
 		s.catalog.End(catalog.Cleaner)
+		// The offsets of a discarded tail can cross the seal, which no local segment may (SEAL-P6).
+		if a.Row.Base < p.Rules.Seal && p.Rules.Seal < a.Row.End {
+			s.evictOutdated()
+			return nil
+		}
 		if s.outdatedEnd(a.Row.Base) == 0 {
 			if err := s.swap(out); tiers.KindOf(err) != tiers.Conflict {
 				return err

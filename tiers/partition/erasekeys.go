@@ -78,7 +78,7 @@ func (o *Owner) mapBudget(ctx context.Context, job *jobs.CleanerJob) cleaner.Bud
 // extendTo appends an empty batch if the log ends below end, and waits until it is replicated.
 func (o *Owner) extendTo(ctx context.Context, end tiers.Offset) (err error) {
 	from := o.latest().LogEnd
-	if from >= end || o.wal != nil {
+	if from >= end {
 		return nil
 	}
 	p := &PendingAppend{owner: o, began: o.deps.Now()}
@@ -88,7 +88,7 @@ func (o *Owner) extendTo(ctx context.Context, end tiers.Offset) (err error) {
 	if err = cmp.Or(err, o.suspended()); err != nil {
 		return err
 	}
-	if err = o.enqueue(ctx, c); err == nil {
+	if err = p.start(ctx); err == nil {
 		_, err = p.Wait(ctx)
 	}
 	return err
@@ -138,7 +138,7 @@ func (o *Owner) EraseKeys(ctx context.Context, e Erased) (int64, error) {
 				"the records from offset %d on belong to an open transaction (see `strandline transaction list`) "+
 					"or are not replicated yet", v.LastStable)
 		case s.sealed(): // the WAL releases whole extents, which may not end where a segment does
-			return v.LogEnd, nil
+			end = v.LogEnd
 		}
 		end = max(end, min(v.LogStart+1, v.LogEnd)) // the first segment has bytes below the log start
 		return cleaner.RewriteEnd(v, end), nil
