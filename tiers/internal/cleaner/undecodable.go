@@ -3,6 +3,7 @@ package cleaner
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,25 +17,32 @@ import (
 // key whose tombstone the pass would remove.
 type UndecodableError struct {
 	batch.Header
-	name  tiers.TopicPartition
-	limit int64 // Log.MaxBatchBytes
-	err   error
+	name    tiers.TopicPartition
+	limit   int64 // Log.MaxBatchBytes
+	erasing bool
+	err     error
 }
 
 func (l *Log) undecodable(h batch.Header, err error) error {
-	return &UndecodableError{h, l.Name, l.MaxBatchBytes, err}
+	return &UndecodableError{h, l.Name, l.MaxBatchBytes, l.Erasing, err}
 }
 
 func (e *UndecodableError) Unwrap() error { return e.err }
 
 func (e *UndecodableError) Error() string {
-	remedy := ""
+	var remedies []string
 	if tiers.KindOf(e.err) == tiers.MessageTooLarge {
-		remedy = "raise strandline.max.decompressed.batch.bytes, or "
+		remedies = append(remedies, "raise strandline.max.decompressed.batch.bytes")
 	}
-	return fmt.Sprintf("read offsets [%d,%d): %v; %sdelete only these records with "+
-		"`strandline topic reopen %s/%d --accept-loss`",
-		e.BaseOffset, e.Next(), e.err, remedy, e.name.Topic, e.name.Partition)
+	if !e.erasing { // only a batch at which a compaction pass has failed can be given up
+		remedies = append(remedies, fmt.Sprintf(
+			"delete only these records with `strandline topic reopen %s/%d --accept-loss`", e.name.Topic, e.name.Partition))
+	}
+	text := fmt.Sprintf("read offsets [%d,%d): %v", e.BaseOffset, e.Next(), e.err)
+	if len(remedies) == 0 {
+		return text
+	}
+	return text + "; " + strings.Join(remedies, ", or ")
 }
 
 // Losses holds the undecodable batches of a partition that an operator has given up. Passes remove
