@@ -44,6 +44,11 @@ func (s *Table) resolveMerging(c *partition.Config, set map[string]string) {
 		m.On = value(mergeMode) == "always"
 	}
 	m.Span, m.Bytes = c.Local.SegmentAge, min(maxMergedBytes, c.Local.SegmentBytes)
+	// Every pass rewrites the segment whose records are reaching a rule's age limit.
+	facts := s.rules.facts(c.Compaction.Policy.Rules)
+	if (facts.shortestAge > 0 || facts.computesAges) && value(mergeMode) != "always" {
+		m.Span = min(m.Span, 24*time.Hour)
+	}
 	if total.Age >= 0 {
 		m.Span, m.Retention = min(m.Span, total.Age/mergedShare), total.Age
 	}

@@ -28,3 +28,22 @@ func TestMergingFollowsRetention(t *testing.T) {
 		}
 	}
 }
+
+func TestRulesWithAnAgeLimitMergeOnlyDays(t *testing.T) {
+	for _, c := range []struct {
+		rules, mode string
+		hours       float64
+	}{
+		{"- drop: age > duration('720h')", "auto", 24},
+		{"- drop: age > duration(value.ttl)", "auto", 24},
+		{"- drop: age > duration('720h')", "always", 168},
+		{"- drop: key == 'a'", "auto", 168},
+	} {
+		set := map[string]string{
+			"retention.ms": "-1", CompactionModule + ".uncompacted": "true", Rules: c.rules, mergeMode: c.mode,
+		}
+		if got := settingsOf(t, true, nil).Config(set).Merging.Span; got.Hours() != c.hours {
+			t.Errorf("%+v: the span is %v", c, got)
+		}
+	}
+}
