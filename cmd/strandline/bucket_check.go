@@ -89,7 +89,8 @@ func printChecked(w io.Writer, c backup.Checked, age time.Duration, deep bool) {
 func checkVerdict(c backup.Checked, age, maxAge time.Duration) error {
 	switch {
 	case !c.Whole && c.Source != "":
-		return errors.New("the backup is not whole: delete its corrupt objects, and run `strandline bucket copy` again")
+		return errors.New("the backup is not whole: delete any object that is named as corrupt, and run " +
+			"`strandline bucket copy` again, which reports whether the source needs a repair too")
 	case !c.Whole:
 		return errors.New("the bucket is not whole: repair it with `strandline verify --deep`, and then from a backup " +
 			"with `strandline bucket copy --repair`")

@@ -38,6 +38,7 @@ type bucketCopyFlags struct {
 	adminFlags
 	buckets                      bucketFlags
 	follow, move, repair, create bool
+	deep                         bool
 	interval, lease              time.Duration
 	rate                         byteSize
 	control                      string
@@ -67,6 +68,7 @@ func bucketCopyCommand() *cobra.Command {
 	fs.BoolVar(&f.move, "move", false, "retire the source, and make the target the live bucket")
 	fs.StringVar(&f.control, "control", "", "with --move, the URL of a cluster's database (default: STRANDLINE_CONTROL)")
 	fs.BoolVar(&f.repair, "repair", false, "restore lost segments from the backup SOURCE, through the node at --admin")
+	fs.BoolVar(&f.deep, "deep", false, "with --repair, also read every record to find corrupt segments")
 	fs.StringArrayVar(&f.topics, "topic", nil, "with --repair, only this topic; can be given several times")
 	return cmd
 }
@@ -84,6 +86,8 @@ func (f *bucketCopyFlags) check(c *cobra.Command, args []string) error {
 		return errors.New("--control needs --move")
 	case len(f.topics) > 0 && !f.repair:
 		return errors.New("--topic needs --repair: a backup has all topics")
+	case f.deep && !f.repair:
+		return errors.New("--deep needs --repair: `strandline bucket check --deep` reads a whole backup")
 	case f.repair && len(args) != 1:
 		return errors.New("--repair takes only the backup: the node at --admin writes to its own bucket")
 	case f.repair:
@@ -219,6 +223,7 @@ func printRound(w io.Writer, r backup.Round, moved bool) {
 	printSome(w, "fault", r.Faults)
 	if moved {
 		fmt.Fprintln(w, "the cluster has moved: set bucket to the target on every node, and start them; "+
-			"the source still has its records, which later erase requests do not reach, so delete it once they run")
+			"the source still has its records, which later erase requests do not reach, so delete it once "+
+			"`strandline verify --deep` passes")
 	}
 }

@@ -38,7 +38,7 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 		progress := func(text string) {
 			human.Fprintf(c.ErrOrStderr(), "[%d/%d] %s/%d: %s\n", i+1, len(results), r.Topic, r.Partition, text)
 		}
-		r.verify(ctx, api, false, progress)
+		r.verify(ctx, api, f.deep, progress)
 		if r.repairFrom(ctx, api, topics[r.Topic], progress) {
 			r.Segments = 0
 			r.verify(ctx, api, false, progress)
@@ -49,6 +49,9 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 	}
 	if f.json {
 		return cmp.Or(printJSON(c, results), printVerified(io.Discard, results))
+	}
+	if !f.deep {
+		fmt.Fprintln(c.OutOrStdout(), "the records were not read; --deep also finds corrupt segments")
 	}
 	return printVerified(c.OutOrStdout(), results)
 }

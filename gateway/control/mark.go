@@ -60,5 +60,6 @@ func (m Mark) refusal(b remote.Bucket) error {
 	if m.MovedTo != "" {
 		why = "the cluster has moved to " + m.MovedTo + ": change the bucket setting"
 	}
-	return tiers.E(tiers.StaleFence, "use bucket", b.String(), "%w, because %s", ErrMarked, why)
+	err := tiers.E(tiers.Other, "use bucket", b.String(), "%w, because %s", ErrMarked, why)
+	return tiers.Unlabeled(tiers.StaleFence, err)
 }

@@ -30,12 +30,15 @@ type erasure struct {
 	Selector struct{ ID, Group string }
 	Topic    tiers.TopicID `json:"topic_id"`
 	Status   struct {
+		State   string
 		EndedAt time.Time `json:"ended_at"`
 	}
 }
 
-func (e erasure) id() string  { return cmp.Or(e.Selector.Group, e.Selector.ID) }
-func (e erasure) ended() bool { return !e.Status.EndedAt.IsZero() }
+func (e erasure) id() string { return cmp.Or(e.Selector.Group, e.Selector.ID) }
+
+// ended includes the state in which a request writes its last snapshot, after it has removed every copy.
+func (e erasure) ended() bool { return !e.Status.EndedAt.IsZero() || e.Status.State == "finishing" }
 
 func (r *run) erasures() (out []erasure) {
 	for _, d := range r.state.Documents {

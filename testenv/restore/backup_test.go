@@ -254,7 +254,6 @@ func TestErasedRecordsLeaveWithTheNextRound(t *testing.T) {
 	s, target := backedUp(t)
 	erased, before := record{"t", 2}, target.Clone()
 	id := s.erase(erased)
-	s.snapshot()
 	target.Add(memory.Fault{Ops: memory.OpDelete, Sticky: true, Err: remote.ErrDenied})
 	_, err := round(t, s.Bucket, target)
 	wantError(t, err, "erased records remain")

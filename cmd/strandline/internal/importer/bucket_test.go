@@ -192,7 +192,6 @@ func TestBucketImportRefusesToBringBackErasedRecords(t *testing.T) {
 		all, err := o.Admin().Erasures(t.Context())
 		return err == nil && all[0].State == client.EraseComplete
 	})
-	o.must(o.Broker().Snapshot(t.Context()))
 	o.restore(&Bucket{Bucket: o.Bucket, As: "after"})
 	o.want("after", "1:2")
 	o.must(o.Admin().DeleteTopic(t.Context(), "t"))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // planPatience is how long the plan waits for a partition that is changing its leader.
@@ -174,6 +175,9 @@ func (im *Import) planSettings(ctx context.Context, t *topic, here target, plan 
 		return err
 	}
 	planned, err := im.begin(ctx, t, t.count, true)
+	if im.bucket != nil && isKind(err, tiers.TopicExists) {
+		return fmt.Errorf("%w; --as gives the copy another name", err)
+	}
 	if err != nil {
 		return err
 	}
