@@ -50,12 +50,13 @@ func (r *run) erasures() (out []erasure) {
 	return out
 }
 
-// Erasures returns the sorted IDs of the erase requests that have ended in all their topics.
+// Erasures returns the sorted IDs of the erase requests that have ended in all their topics. It leaves out
+// the abandoned ones, whose records may all remain.
 func (v *Reading) Erasures() []string {
-	running := map[string]bool{}
+	undone := map[string]bool{}
 	for _, e := range v.run.erasures() {
-		running[e.id()] = running[e.id()] || !e.ended()
+		undone[e.id()] = undone[e.id()] || !e.ended() || e.Status.State == "abandoned"
 	}
-	maps.DeleteFunc(running, func(_ string, runs bool) bool { return runs })
-	return slices.Sorted(maps.Keys(running))
+	maps.DeleteFunc(undone, func(_ string, is bool) bool { return is })
+	return slices.Sorted(maps.Keys(undone))
 }
