@@ -22,13 +22,15 @@ const readings = 8
 type State struct {
 	*rebuild.Reading
 	Source *Source
-	// Faults are those that a second reading has confirmed.
+	// Faults are all those of the Reading, so its logs have no gap that is not named here.
 	Faults []string
+
+	confirmed []string // the Faults that the previous reading had too
 }
 
 // Read reads the named topics of a bucket, or all of them. A node or a copy may be writing to it.
 func Read(ctx context.Context, b remote.Bucket, topics []string, progress *rebuild.Progress) (*State, error) {
-	s, previous := new(State), []string(nil)
+	s := new(State)
 	for range readings {
 		var err error
 		if s.Source, err = Open(ctx, b); err != nil {
@@ -44,15 +46,11 @@ func Read(ctx context.Context, b remote.Bucket, topics []string, progress *rebui
 			return nil, err
 		}
 		faults := append(s.Report.Faults(), s.Source.inventory.present.faults()...)
-		s.Faults, previous = common(faults, previous), faults
-		if len(s.Faults) == len(faults) {
-			return s, nil
+		s.Faults, s.confirmed = faults, common(faults, s.Faults)
+		if len(s.confirmed) == len(faults) {
+			break
 		}
 	}
-	if len(s.Faults) == 0 && len(topics) == 0 { // every part was whole in one of two consecutive readings
-		return s, nil
-	}
-	s.Faults = previous
 	return s, nil
 }
 
@@ -98,6 +96,9 @@ func (c *Checker) Check(ctx context.Context, b remote.Bucket) (Checked, error) {
 	s, err := Read(ctx, b, nil, &c.reading)
 	if err != nil {
 		return Checked{}, err
+	}
+	if len(s.confirmed) == 0 { // every part was whole in one of two consecutive readings
+		s.Faults = []string{}
 	}
 	out := Checked{
 		Bucket: b.String(), Cluster: s.Report.Cluster, Kind: "live", MovedTo: s.Source.head.mark.MovedTo,

@@ -133,7 +133,8 @@ func takeInventory(ctx context.Context, b remote.Bucket, h head, committed list)
 				continue
 			}
 		}
-		if o.Key != h.state.List && (copied(o.Key) || strings.HasPrefix(o.Key, "backup/")) {
+		ours := copied(o.Key) || strings.HasPrefix(o.Key, listPrefix) || strings.HasPrefix(o.Key, stagedPrefix)
+		if ours && o.Key != h.state.List {
 			inv.unlisted[o.Key] = o.Size
 		}
 	}

@@ -183,6 +183,55 @@ func TestLaterRoundsMakeNoRequestForUnchangedSegments(t *testing.T) {
 	}
 }
 
+func TestRoundLeavesAnotherBackupBelowItsPrefix(t *testing.T) {
+	s, target := backedUp(t)
+	const other = "backup/weekly/" + control.ClaimKey
+	_, err := target.Put(t.Context(), other, remote.BytesBody([]byte("x")), remote.PutOptions{})
+	must(t, err)
+	cleanRound(t, s.Bucket, target)
+	if len(target.Keys(other)) == 0 {
+		t.Error("the round deleted an object that it had not written")
+	}
+}
+
+// alternating is a bucket that changes to its other state whenever its topics are listed.
+type alternating struct {
+	remote.Bucket
+	states   [2]*memory.Bucket
+	listings atomic.Int64
+}
+
+func (a *alternating) now() remote.Bucket { return a.states[a.listings.Load()%2] }
+
+func (a *alternating) Get(ctx context.Context, key string, r remote.Range) (io.ReadCloser, remote.Object, error) {
+	return a.now().Get(ctx, key, r)
+}
+
+func (a *alternating) Stat(ctx context.Context, key string) (remote.Object, error) {
+	return a.now().Stat(ctx, key)
+}
+
+func (a *alternating) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {
+	if o.Prefix == remote.TopicsPrefix {
+		a.listings.Add(1)
+	}
+	return a.now().List(ctx, o)
+}
+
+func TestReadingOfAChangingBucketNamesItsGaps(t *testing.T) {
+	s, _ := backedUp(t)
+	source := &alternating{Bucket: s.Bucket.Clone()}
+	for i := range source.states {
+		source.states[i] = s.Bucket.Clone()
+		must(t, source.states[i].Delete(t.Context(), s.Bucket.Keys("topics/")[2*i:2*i+2]...))
+	}
+	state, err := backup.Read(t.Context(), source, nil, nil)
+	must(t, err)
+	if gaps := state.Report.Partitions[0].Gaps; len(gaps) == 0 || len(state.Faults) == 0 || source.listings.Load() < 3 {
+		t.Errorf("after %d readings, the gaps are %v and the faults %q", source.listings.Load(), gaps, state.Faults)
+	}
+}
+
 func TestUnfinishedRoundIsIgnoredAndResumed(t *testing.T) {
 	s, target := backedUp(t)
 	const mutable = "policies/versions/a/1"
