@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
@@ -203,7 +204,10 @@ func (s *Service) judges(topic tiers.TopicID, by client.EraseBy, keys Keys) (fun
 	if schemas := s.o.Registry; schemas != nil {
 		t, _ := s.o.Broker.Catalog().TopicByID(topic) // a deleted topic has no records to judge
 		return func(ctx context.Context) *judge {
-			return c.newJudge(schemas.Lookup(ctx, t.Name+"-key"), schemas.Lookup(ctx, t.Name+"-value"))
+			key, value := t.Name+"-key", t.Name+"-value"
+			j := c.newJudge(schemas.Lookup(ctx, key), schemas.Lookup(ctx, value))
+			j.lookups.ownIDs = sync.OnceValues(func() ([]field.ID, error) { return schemas.IDs(ctx, key, value) })
+			return j
 		}, err
 	}
 	if c.needsRegistry() {

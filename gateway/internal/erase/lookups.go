@@ -10,7 +10,8 @@ import (
 	"github.com/strandline-io/strandline/plugins/field"
 )
 
-// maxMisses is how many doubtful IDs may turn out to be unknown before the search stops looking them up.
+// maxMisses is how many doubtful IDs of each likelihood may turn out to be unknown. After that, the search
+// looks up only those of the topic's own subjects.
 const maxMisses = 8
 
 // lookups limits the requests that a search sends to the registry. It does not limit those for named places.
@@ -18,7 +19,10 @@ type lookups struct {
 	searching bool       // the current lookup is for the search
 	id        likelihood // of its ID
 	down      bool       // a lookup for the search has met an outage
-	misses    int
+	misses    [unlikelyID + 1]int
+
+	// ownIDs returns the IDs of the topic's subjects, and asks the registry only once. It may be nil.
+	ownIDs func() ([]field.ID, error)
 }
 
 // limit wraps a lookup, which may be nil. A skipped ID counts as unavailable, so no decoder remembers it.
@@ -30,16 +34,26 @@ func (l *lookups) limit(lookup field.Lookup) field.Lookup {
 		if !l.searching {
 			return lookup(id)
 		}
-		if l.down || l.id != likelyID && l.misses >= maxMisses {
+		if l.down || l.misses[l.id] >= maxMisses && !l.isOwn(id) {
 			return nil, field.ErrUnavailable
 		}
 		schema, err := lookup(id)
 		l.down = errors.Is(err, field.ErrUnavailable)
 		if err != nil && l.id != likelyID {
-			l.misses++
+			l.misses[l.id]++
 		}
 		return schema, err
 	}
+}
+
+// isOwn reports whether one of the topic's subjects has an ID, and notes an outage.
+func (l *lookups) isOwn(id field.ID) bool {
+	if l.ownIDs == nil {
+		return false
+	}
+	ids, err := l.ownIDs()
+	l.down = err != nil
+	return slices.Contains(ids, id)
 }
 
 // likelihood rates bytes that look like a schema ID.

@@ -279,3 +279,27 @@ func TestRequestByKeyDoesNotWaitForTheRegistry(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownSchemaIDsDoNotHideALaterKey(t *testing.T) {
+	const found = ". key=schema:id 1/0"
+	avro := string(binary.AppendVarint([]byte{0, 0, 0, 0, 1}, 20000)) // as long as a Long
+	for name, c := range map[string]struct {
+		shift  int // of the numbers in the earlier keys
+		own    []field.ID
+		outage error
+		want   string
+	}{
+		"after unlikely IDs":   {shift: 48, want: found},
+		"after ambiguous IDs":  {shift: 32, own: []field.ID{{Number: 1}}, want: found},
+		"without the subjects": {shift: 32, outage: field.ErrUnavailable, want: ". elsewhere 1/0"},
+	} {
+		s := newTestSearcher(t, "20000", "key")
+		s.lookups.ownIDs = func() ([]field.ID, error) { return c.own, c.outage }
+		for i := range uint64(maxMisses) {
+			s.run(t, long((i+1)<<c.shift), "v")
+		}
+		if got := s.run(t, avro, "v"); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
