@@ -84,6 +84,13 @@ func TestEraseEndsOnASwitchedLogWithADiscardedRemoteTail(t *testing.T) {
 		w.rebuild(true)
 		w.startNodes(a, b, c)
 		w.wantRecords(p, atOffsets(1, bob), atOffsets(4, "later"))
+		w.killNodes(emptyDisk, a, b, c)
+		w.rebuild(false)
+		w.startNodes(a, b, c)
+		w.awaitInSync(p, a, b)
+		w.produce(p, "last")
+		w.wantRecords(p, atOffsets(1, bob), atOffsets(4, "later", "last"))
+		w.wantNowhere(`"ana"`)
 	})
 }
 
