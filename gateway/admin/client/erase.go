@@ -83,6 +83,7 @@ const (
 	FindingField     = "field"
 	FindingHeader    = "header"
 	FindingElsewhere = "elsewhere" // a place that no target can name, such as the key of a map
+	FindingEmbedded  = "embedded"  // inside a string that holds JSON; naming the place does not select the record
 	FindingBinary    = "binary"    // the keys are in an unknown format
 	FindingUnread    = "unread"    // the schema registry was unavailable
 )

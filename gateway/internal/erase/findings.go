@@ -117,6 +117,9 @@ func describe(topic string, f client.EraseFinding) string {
 	case client.FindingUnread:
 		return fmt.Sprintf("%s of %s may have a schema ID, and could not be searched because the schema registry is "+
 			"unavailable", human.Count(f.Records+f.Others, "record"), topic)
+	case client.FindingEmbedded:
+		return fmt.Sprintf("%s:%s is a string that holds JSON, with a listed %s in %s; no path leads into it, so "+
+			"select such records by their keys or another field", topic, f.Place, what, records)
 	case client.FindingNear:
 		return fmt.Sprintf("%s:%s differs from a line of the list only by case, spaces, accents, zeros, quotes or "+
 			"further columns in %s", topic, f.Place, records)
@@ -130,7 +133,7 @@ func suggest(topic string, by client.EraseBy, findings []client.EraseFinding) []
 	named := placesOf(by)
 	var added []string
 	for _, f := range findings {
-		if !f.Open() || f.Place == otherPlaces || slices.Contains(named, f.Place) {
+		if !f.Open() || f.Kind == client.FindingEmbedded || f.Place == otherPlaces || slices.Contains(named, f.Place) {
 			continue
 		}
 		if slices.ContainsFunc(findings, func(o client.EraseFinding) bool { return widens(f.Place, o.Place) }) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"unicode"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -56,7 +57,8 @@ type searcher struct {
 
 	sightings []sighting
 	path      []pathStep
-	unread    client.EraseFinding // has a count if an outage hid a part of the current record
+	embedded  [maxEmbedding]*field.Decoder // by depth; nil until needed
+	unread    client.EraseFinding          // has a count if an outage hid a part of the current record
 }
 
 func newSearcher(j *judge, plan searchPlan, variants *dataset.Set, exhaustive bool) *searcher {
@@ -102,6 +104,8 @@ func (s *searcher) observe(r *batch.Record, erased bool) error {
 	for _, c := range s.compared {
 		if s.isNear(c.text) {
 			s.see(client.FindingNear, c.place, c.text)
+		} else if inner := s.findEmbedded(c.text, 0); inner != nil && !strings.HasPrefix(c.place, wholeKey) {
+			s.see(client.FindingEmbedded, c.place, inner)
 		}
 	}
 	if err := errors.Join(s.searchKey(r), s.searchContent(r)); err != nil {
@@ -112,6 +116,8 @@ func (s *searcher) observe(r *batch.Record, erased bool) error {
 		switch {
 		case x.kind == client.FindingNear:
 			counts = true
+		case x.kind == client.FindingEmbedded: // naming the string must not turn the finding into a warning
+			counts = counts || slices.ContainsFunc(s.compared, func(c comparison) bool { return c.place == x.place })
 		case x.kind == client.FindingKey && byField && r.Value == nil && !s.by.Key:
 			counts = !s.identified && (len(s.erasedKeys) == maxErasedKeys || s.erasedKeys[selection.HashKey(r.Key)])
 		case x.kind == client.FindingKey:
@@ -230,12 +236,12 @@ func (s *searcher) searchContent(r *batch.Record) error {
 		}
 	}
 	for _, h := range r.Headers {
-		switch {
-		case !s.resembles(h.Value):
+		switch kind, text := s.find(client.FindingHeader, h.Value); {
+		case kind == "":
 		case s.mayIdentify([]byte(h.Key)):
-			s.see(client.FindingElsewhere, otherPlaces, h.Value)
+			s.see(client.FindingElsewhere, otherPlaces, text)
 		default:
-			s.see(client.FindingHeader, headerPlace+h.Key, h.Value)
+			s.see(kind, headerPlace+h.Key, text)
 		}
 	}
 	value := s.value
@@ -262,12 +268,12 @@ type pathStep struct {
 // walk examines a field of the value, or of the key under a reading.
 func (s *searcher) walk(v field.Value, key *keyReading) {
 	if v.Width() == 0 || v.IsLogical() {
-		list := field.Listing{Spelling: field.AsBytes, Has: s.list.Has}
-		if s.plan.Text {
-			list.Spelling = field.AsText
+		text, err := s.identifier(v)
+		if err != nil {
+			return
 		}
-		if text, err := list.Identifier(v); err == nil && s.resembles(text) {
-			s.seeField(text, key)
+		if kind, found := s.find(client.FindingField, text); kind != "" {
+			s.seeField(kind, found, key)
 		}
 		return
 	}
@@ -284,8 +290,16 @@ func (s *searcher) walk(v field.Value, key *keyReading) {
 	}
 }
 
+func (s *searcher) identifier(v field.Value) ([]byte, error) {
+	list := field.Listing{Spelling: field.AsBytes, Has: s.list.Has}
+	if s.plan.Text {
+		list.Spelling = field.AsText
+	}
+	return list.Identifier(v)
+}
+
 // seeField notes the current path, with [*] for positions and for names that are data (ERASE-S2).
-func (s *searcher) seeField(text []byte, key *keyReading) {
+func (s *searcher) seeField(kind string, text []byte, key *keyReading) {
 	path := make(field.Path, len(s.path))
 	for i, step := range s.path {
 		path[i] = field.Step{Name: string(step.name), Index: field.ByName}
@@ -296,10 +310,12 @@ func (s *searcher) seeField(text []byte, key *keyReading) {
 	switch name := path.String(); {
 	case len(name) > maxName, name == "" && key == nil:
 		s.see(client.FindingElsewhere, otherPlaces, text)
+	case key != nil && kind == client.FindingEmbedded:
+		s.see(client.FindingKey, otherPlaces, text)
 	case key != nil:
 		s.see(client.FindingKey, keyPlace+keyReading{key.framing, key.format, path}.String(), text)
 	default:
-		s.see(client.FindingField, fieldPlace+name, text)
+		s.see(kind, fieldPlace+name, text)
 	}
 }
 
