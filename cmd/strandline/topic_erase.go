@@ -50,8 +50,9 @@ A framing needs its exact layout, with timestamps from 1972 to 2109.
 
 The node also searches the records that would stay. If it finds listed identifiers there,
 the request is incomplete until you name or --dismiss each place. --literal skips the search.
---dismiss TOPIC or 'PREFIX*' accepts all findings there. Near matches, and compared keys in
-another format, also fail a dry run.
+--dismiss TOPIC or 'PREFIX*' accepts all findings there. A dry run exits with 1 for near
+matches and for compared keys in another format. For other findings it exits with 0, even
+if the request would be incomplete.
 
 Each line of a file is a key exactly as written, unless --column reads it as CSV. The
 command first reads the topic to count the keys that have no record. If such a line would

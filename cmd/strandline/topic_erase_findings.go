@@ -30,7 +30,11 @@ func checkKeyFindings(topics []client.Erase) (err error) {
 			}
 		}
 	}
-	return err
+	if err == nil {
+		return nil
+	}
+	return errors.Join(err, errors.New("name the places that hold the identifiers (TOPIC:key=FORMAT, "+
+		"TOPIC:field=PATH or --field), correct the list, or pass --dismiss TOPIC:PLACE for records that may stay"))
 }
 
 func isOpenNearMatch(f client.EraseFinding) bool { return f.Open() && f.Kind == client.FindingNear }
@@ -60,7 +64,7 @@ func printSearch(w io.Writer, topics ...client.Erase) {
 				near = append(near, quoteTarget(t.Topic+":ignore-case:"+f.Place))
 			}
 			if f.Open() && len(t.Suggested) == 0 { // the suggestion may explain the topic's other findings too
-				undecided = append(undecided, "--dismiss "+quoteTarget(t.Topic+":"+f.Place))
+				undecided = append(undecided, choicesFor(t, f))
 			}
 		}
 	}
@@ -72,9 +76,48 @@ func printSearch(w io.Writer, topics ...client.Erase) {
 			strings.Join(near, " "))
 	}
 	if len(undecided) > 0 {
-		human.Fprintf(w, "  name a place as an argument to erase its records; for those that may stay, add: %s\n",
-			strings.Join(slices.Compact(undecided), " "))
+		human.Fprintf(w, "  check whose records these are, and add one choice for each place:\n")
 	}
+	for _, choices := range slices.Compact(undecided) {
+		human.Fprintf(w, "    %s\n", choices)
+	}
+}
+
+// choicesFor returns the arguments that erase the records of a finding, if any can, and those that keep them.
+func choicesFor(t client.Erase, f client.EraseFinding) string {
+	keep := "to keep: --dismiss " + quoteTarget(t.Topic+":"+f.Place)
+	selectable := f.Kind == client.FindingKey || f.Kind == client.FindingField || f.Kind == client.FindingHeader
+	if !selectable || f.Place == client.FindingElsewhere {
+		return keep
+	}
+	targets := append(comparedTargets(t), quoteTarget(t.Topic+":"+f.Place))
+	return "to erase: " + strings.Join(targets, " ") + "   " + keep
+}
+
+// comparedTargets returns the targets that a new one must repeat, because a topic's name overrides a prefix.
+func comparedTargets(t client.Erase) (targets []string) {
+	if t.By == nil {
+		return []string{t.Topic + ":key"}
+	}
+	if t.Compared != nil && *t.Compared == 0 {
+		return nil
+	}
+	add := func(prefix string, names ...string) {
+		for _, name := range names {
+			place := prefix + name
+			if slices.Contains(t.By.IgnoreCase, place) {
+				place = "ignore-case:" + place
+			}
+			targets = append(targets, quoteTarget(t.Topic+":"+place))
+		}
+	}
+	if t.By.Key {
+		add("", "key")
+	}
+	add("key=", t.By.KeyReadings...)
+	add("header=", t.By.Headers...)
+	add("field=", t.By.Fields...)
+	return targets
 }
 
 // quoteTarget quotes a target for a shell. Its path comes from a record.

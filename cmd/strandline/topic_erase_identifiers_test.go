@@ -48,7 +48,7 @@ func TestDryRunLeadsToACompleteErase(t *testing.T) {
 	const targets = "c:key c:key=window db.customers:field=after.id db.customers:field=before.id " +
 		"db.customers:key=schema:id"
 	const dismissal = " --dismiss db.products:field=price"
-	s.with("42").expect(1, request+"--dry-run", "adds: "+targets+" name a place", "add:"+dismissal)
+	s.with("42").expect(1, request+"--dry-run", "adds: "+targets+" check whose", "to keep:"+dismissal)
 	s.with("42").expect(1, request+"--yes c:key=windows", "must be a format")
 	s.with("42").expect(1, request+"--yes --dismiss products", "no topic of the request")
 	s.with("42").expect(0, request+"--yes --wait "+targets+dismissal, "is complete: erased 4 records",
@@ -142,4 +142,19 @@ func TestEraseReadsTheWALOnceForAllTopics(t *testing.T) {
 	if reads := s.bucket.Calls(memory.OpRead, object); len(reads) != 1 {
 		t.Errorf("the reads of a WAL object: %+v", reads)
 	}
+}
+
+func TestDryRunShowsHowToEraseOrKeepEachPlace(t *testing.T) {
+	s := newShell(t)
+	s.fill("db.customers", "", keyed(`{"id":42}`, `{"id":42}`))
+	s.fill("db.orders", "", keyed("a", `{"customer":42}`), keyed("b", `{"buyer":42}`))
+	s.fill("db.outbox", "", keyed("a", `{"payload":"{\"customer\":42}"}`))
+	const request = "topic erase --topic-prefix db. --keys-file - "
+	const orders = "db.orders:field=customer db.orders:field=buyer"
+	s.with("42").expect(1, request+"--dry-run", "name the places that hold the identifiers")
+	s.with("42").expect(0, request+"--field customer --dry-run",
+		"to erase: db.customers:field=id to keep: --dismiss db.customers:field=id", "to erase: db.customers:key=json:id",
+		"to erase: "+orders+" to keep: --dismiss db.orders:field=buyer to keep: --dismiss db.outbox:field=payload")
+	s.with("42").expect(1, request+"--field customer --yes --wait db.customers:field=id "+orders,
+		"is incomplete: erased 3 records", "db.outbox:field=payload is a string that holds JSON")
 }
