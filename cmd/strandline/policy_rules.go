@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -112,6 +113,12 @@ func (t *ruleTotals) add(partition string, r *client.RuleReport) {
 		t.Rules[i].Skipped += count.Skipped
 		t.Rules[i].TooCostly += count.TooCostly
 	}
+	if t.RedactedPaths == nil {
+		t.RedactedPaths = map[string]bool{}
+	}
+	for path, found := range r.RedactedPaths {
+		t.RedactedPaths[path] = t.RedactedPaths[path] || found
+	}
 	if t.Undecoded == 0 {
 		t.UndecodedOffset, t.UndecodedCause, t.undecodedIn = r.UndecodedOffset, r.UndecodedCause, partition
 	}
@@ -135,6 +142,11 @@ func (t *ruleTotals) print(w io.Writer) error {
 		if r.TooCostly > 0 {
 			fmt.Fprintf(w, "warning: the rule at line %d skipped %s on which its condition exceeded the cost limit\n",
 				r.Line, human.Count(r.TooCostly, "record"))
+		}
+	}
+	for _, path := range slices.Sorted(maps.Keys(t.RedactedPaths)) {
+		if !t.RedactedPaths[path] {
+			human.Fprintf(w, "warning: no record has the redacted path %s; check its spelling\n", path)
 		}
 	}
 	if t.Undecoded > 0 {

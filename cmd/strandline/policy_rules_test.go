@@ -192,3 +192,19 @@ func TestPolicyTestRunsRulesOffline(t *testing.T) {
 		t.Error(errors.Join(noRecords, noSchema))
 	}
 }
+
+func TestDryRunWarnsOfAMisspelledPathInYoungRecords(t *testing.T) {
+	s := newShell(t)
+	s.must("topic", "create", "c", "--partitions", "3", "--set", "cleanup.policy=compact")
+	s.produceValues(`a={}`, `b={"email":"b","phone":null}`)
+	if _, err := client.New(s.admin, nil).ProduceTo(t.Context(), "c", 1, keyed("c", "{}")); err != nil {
+		t.Fatal(err)
+	}
+	file := tempFile(t, "r.yaml", `- {redact: [email, emial, phone], when: age > duration("45h")}`)
+	for _, command := range []string{"explain", "activate"} {
+		out, errs, _ := s.run("policy", command, "c", "--rules", file)
+		if text := out + errs; strings.Count(text, "redacted path") != 1 || !strings.Contains(text, "path emial;") {
+			t.Errorf("%s: %s", command, text)
+		}
+	}
+}

@@ -12,6 +12,9 @@ type Report struct {
 	Undecoded       int64  `json:"undecoded"`
 	UndecodedOffset int64  `json:"undecoded_offset,omitempty"` // of the first one
 	UndecodedCause  string `json:"undecoded_cause,omitempty"`  // of the first one
+	// RedactedPaths records whether any value has each path that a rule redacts, whatever the rule's
+	// condition. It is set only by a dry run that has decoded a value.
+	RedactedPaths map[string]bool `json:"redacted_paths,omitempty"`
 }
 
 // Count counts the records that reached one rule.

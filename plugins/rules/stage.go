@@ -44,6 +44,7 @@ type Stage struct {
 	notLast   func(level int, o tiers.Offset) bool
 
 	counts    []plugins.RuleCount
+	paths     pathCheck
 	undecoded *undecoded
 	tooCostly int64 // decoded records that were kept after a condition exceeded the cost limit
 
@@ -80,6 +81,7 @@ func (s *Set) Begin(ctx context.Context, in Inputs) *Stage {
 	for _, r := range s.rules {
 		m.Reasons = append(m.Reasons, fmt.Sprintf("line %d: %s", r.start.Line, r.String()))
 		st.counts = append(st.counts, plugins.RuleCount{Line: r.start.Line, Rule: r.String()})
+		st.paths.unseen = append(st.paths.unseen, r.targets...)
 	}
 	return st
 }
@@ -88,7 +90,11 @@ func (s *Set) Begin(ctx context.Context, in Inputs) *Stage {
 func (st *Stage) Manifest() plugins.Manifest { return st.manifest }
 
 // RuleReport returns the counts so far.
-func (st *Stage) RuleReport() *plugins.RuleReport { return st.undecoded.report(st.counts) }
+func (st *Stage) RuleReport() *plugins.RuleReport {
+	report := st.undecoded.report(st.counts)
+	report.RedactedPaths = st.paths.result(st.set)
+	return report
+}
 
 // Undecided returns the number of records so far that stay only because the policy could not be applied to them.
 func (st *Stage) Undecided() int64 { return st.undecoded.records + st.tooCostly }
@@ -128,6 +134,9 @@ func (st *Stage) run(b *plugins.Batch, repeat bool) (verdicts []plugins.Verdict,
 		case r.Value == nil && b.Flags&plugins.BatchUncompacted == 0:
 			verdicts[i].Reason = plugins.NoReason
 		default:
+			if st.dryRun {
+				st.paths.examine(st.in.Decoder, r)
+			}
 			if verdicts[i], err = st.decide(r, &st.notes[i]); err != nil {
 				return nil, err
 			}

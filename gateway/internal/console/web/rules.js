@@ -138,6 +138,8 @@ function ruleCounts(topic, effects) {
       reports.reduce((n, r) => n + (r.rules[i][name] ?? 0), 0);
     return { line, rule, matched: total("matched"), skipped: total("skipped"), costly: total("too_costly") };
   });
+  const paths = new Set(reports.flatMap((r) => Object.keys(r.redacted_paths ?? {})));
+  const absent = [...paths].filter((path) => !reports.some((r) => r.redacted_paths?.[path]));
   const first = reports.find((r) => r.undecoded > 0);
   const undecoded = format.count(
     reports.reduce((n, r) => n + r.undecoded, 0),
@@ -165,6 +167,7 @@ function ruleCounts(topic, effects) {
       costly > 0 &&
         notice(`The rule at line ${line} exceeded its cost limit on ${format.count(costly, "record")}`, "warn"),
     ]),
+    absent.map((path) => notice(`No record has the redacted path ${path}; check its spelling`, "warn")),
     first &&
       notice(
         `The rules leave ${undecoded} unchanged that they cannot decode. ` +

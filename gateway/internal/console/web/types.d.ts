@@ -291,6 +291,7 @@ export interface Report {
   undecoded: number;
   undecoded_offset?: number;
   undecoded_cause?: string;
+  redacted_paths?: { [name: string]: boolean };
 }
 export interface Count {
   line: number;
