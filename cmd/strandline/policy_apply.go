@@ -20,6 +20,7 @@ import (
 const applyHelp = `Shows how the topics differ from the file, uploads the modules and data sets that the node
 lacks, and runs a dry run for each topic. It changes the topics if no dry run has found a fault
 and you have confirmed. Rules and modules that an entry omits are removed from its topics.
+A new policy takes effect after its probation, which "strandline policy status" shows.
 
   datasets:
     tenants: {file: tenants.csv, column: tenant, value_column: age}
@@ -82,6 +83,13 @@ type drift struct {
 func (d drift) differing() []string {
 	same := func(name string) bool { return d.Configs[name] == d.want[name] }
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.want)), same)
+}
+
+// activates reports whether the topic gets a new or changed policy of a kind.
+func (d drift) activates(kind string) bool {
+	prefix := "strandline." + kind + "."
+	selects := func(name string) bool { return strings.HasPrefix(name, prefix) && policyfile.SelectsPolicy(name) }
+	return d.want[prefix+"rules"]+d.want[prefix+"policy"] != "" && slices.ContainsFunc(d.differing(), selects)
 }
 
 // changes includes the unchanged values, because a new module would otherwise clear its settings.
@@ -181,6 +189,13 @@ func (s *policySources) apply(yes, acceptUncounted bool) error {
 			return fmt.Errorf("change %s, after %d of %d topics: %w", d.Name, i, len(drifts), err)
 		}
 		human.Fprintf(s.cmd.OutOrStdout(), "changed %s\n", d.Name)
+	}
+	if slices.ContainsFunc(drifts, func(d drift) bool { return d.activates("compaction") }) {
+		fmt.Fprintln(s.cmd.OutOrStdout(), "new rules and compaction policies change no records during their probation "+
+			"(15 minutes by default); `strandline topic compact TOPIC --now` applies them at once")
+	}
+	if slices.ContainsFunc(drifts, func(d drift) bool { return d.activates("retention") }) {
+		fmt.Fprintln(s.cmd.OutOrStdout(), "new retention policies expire nothing during their probation (three runs)")
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ topics:
 	s.expect(1, apply+" --yes", "no topic was changed: c: compaction would fail")
 	write("t.csv", "k,v\na,gone\nb,here\n")
 	s.expect(2, apply, "orders: segment.ms differs", "2 records that the policy drops", "pass --yes")
-	s.expect(0, apply+" --yes", "+ t@2", "changed orders changed c")
+	s.expect(0, apply+" --yes", "+ t@2", "changed orders changed c", "no records during their probation")
 	write("t.csv", "k,v\nb,here\na,gone\n")
 	s.expect(0, apply+" --check", "all topics match")
 	s.expect(0, "topic compact c --now")
