@@ -30,6 +30,17 @@ func (d *Disk) countInodes() (n Inodes) {
 	return n
 }
 
+// credibleInodes treats the limit as unknown if the file system has never reported a free inode, unless
+// writes fail although there is space. The caller holds mu.
+func (r *freeSpace) credibleInodes(n Inodes) Inodes {
+	r.countsInodes = r.countsInodes || n.Free > 0
+	failsWithSpace := r.failedWrites > r.failedWritesAtResume && r.seen.Free > r.seen.Resume()+reserveSize
+	if r.countsInodes || failsWithSpace {
+		return n
+	}
+	return Inodes{}
+}
+
 // RewriteLimit returns the size up to which segments should be combined into one temporary file, given
 // the size that the topic allows.
 func (r Room) RewriteLimit(allowed int64) int64 {

@@ -64,6 +64,7 @@ type freeSpace struct {
 	mu                   sync.Mutex
 	least                int64 // set by KeepFree
 	seen                 Room
+	countsInodes         bool                // the file system has reported a free inode
 	cause                error               // of seen.Full
 	contents             string              // set by SetContents
 	reclaim              func() (freed bool) // set by Neighbour
@@ -211,7 +212,7 @@ func (d *Disk) measure() spaceCheck {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seen.Free, r.seen.Total, r.seen.Floor = free, total, min(r.least, total/20)
-	r.seen.Inodes = inodes
+	r.seen.Inodes = r.credibleInodes(inodes)
 	if spare := int64(math.MaxInt64); err != nil || r.seen.Floor <= 0 {
 		r.spare.Store(spare)
 	} else if inodes.below(2 * maxInodeFloor) { // any append can roll a segment
