@@ -7,10 +7,16 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// currentFlagName accepts the earlier names of flags, which the help does not list.
-func currentFlagName(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+// acceptEarlierNames lets a command tree accept the earlier names of flags, which the help does not list.
+func acceptEarlierNames(c *cobra.Command) {
 	renamed := map[string]string{"check-only": "dry-run", "accept-undecoded": "accept-undecodable"}
-	return pflag.NormalizedName(cmp.Or(renamed[name], name))
+	normalize := c.Flags().GetNormalizeFunc() // commands with node settings have their own
+	c.Flags().SetNormalizeFunc(func(fs *pflag.FlagSet, name string) pflag.NormalizedName {
+		return normalize(fs, cmp.Or(renamed[name], name))
+	})
+	for _, sub := range c.Commands() {
+		acceptEarlierNames(sub)
+	}
 }
 
 // acceptShortYes lets -y stand for --yes in a command tree.

@@ -80,7 +80,7 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 	addTask(cmd, "Control access", userCommand(), aclCommand(), quotaCommand())
 	addTask(cmd, "Operate", clusterCommand(), controlCommand(), segmentsCommand(), costCommand(), benchCommand())
 	cmd.AddCommand(versionCommand(), policyCompileCommand())
-	cmd.SetGlobalNormalizationFunc(currentFlagName)
+	acceptEarlierNames(cmd)
 	acceptShortYes(cmd)
 	useHumanValues(cmd)
 	rejectRepeatedFlags(cmd)
