@@ -3,6 +3,7 @@ package testenv_test
 // Record policies and erase requests on a whole node.
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -245,14 +246,36 @@ func TestRecordPolicyModel(t *testing.T) {
 	}
 }
 
+// produceSharedObject writes to "events" and "other" at once until a WAL object holds records of
+// both. It returns how many rounds that took.
+func (l *eventLog) produceSharedObject() int {
+	other := client.Record{Key: []byte("customer-1"), Value: []byte("not part of the request")}
+	for round := 1; round < 500; round++ {
+		done := make(chan error, 1)
+		go func() {
+			_, err := l.node.Admin().ProduceTo(l.t.Context(), "other", 0, other)
+			done <- err
+		}()
+		l.produce("events", "customer-1", "address of 1", "customer-2", "address of 2")
+		l.must(<-done)
+		for _, key := range l.node.Bucket.Keys("wal/data/") {
+			data, _ := l.node.Bucket.Bytes(key)
+			if bytes.Contains(data, []byte("address of 1")) && bytes.Contains(data, other.Value) {
+				return round
+			}
+		}
+	}
+	l.t.Fatal("the topics never shared an object")
+	return 0
+}
+
 func TestEraseReleasesSharedWALObjects(t *testing.T) {
 	l := newEventLog(t, map[string]string{"diskless.enable": "true"})
 	a, ctx := l.node.Admin(), t.Context()
 	l.node.CreateTopic("other", 1, map[string]string{"diskless.enable": "true"})
 	l.node.CreateTopic("unrelated", 1, map[string]string{"diskless.enable": "true"})
 	l.produce("unrelated", "k", "v")
-	l.produce("events", "customer-1", "address of 1", "customer-2", "address of 2")
-	l.produce("other", "customer-1", "not part of the request") // stands for an object that both topics share
+	rounds := l.produceSharedObject()
 	// A crash after an upload leaves an object that no commit names.
 	for _, key := range l.node.Bucket.Keys("wal/data/") {
 		if data, _ := l.node.Bucket.Bytes(key); strings.Contains(string(data), "address of 1") {
@@ -269,13 +292,14 @@ func TestEraseReleasesSharedWALObjects(t *testing.T) {
 		t.Fatalf("%+v", blocked)
 	}
 	l.must(a.AlterConfigs(ctx, "other", map[string]*string{"remote.log.copy.disable": nil}))
-	if done := l.wantErased(); done.Records != 1 {
+	if done := l.wantErased(); int(done.Records) != rounds {
 		t.Errorf("%+v", done)
 	}
 	l.node = l.node.Rebuild()
 	l.check(0)
-	for _, topic := range []string{"other", "unrelated"} {
-		if got, err := l.node.Admin().Poll(ctx, topic, 0, client.Poll{Strategy: "first"}); err != nil || len(got.Records) != 1 {
+	for topic, want := range map[string]int{"other": rounds, "unrelated": 1} {
+		got, err := l.node.Admin().Poll(ctx, topic, 0, client.Poll{Strategy: "first", Count: 1000})
+		if err != nil || len(got.Records) != want {
 			t.Errorf("%s: %+v, %v", topic, got, err)
 		}
 	}
