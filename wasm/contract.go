@@ -38,7 +38,8 @@ func checkMinor(m *meter.Module, man plugins.Manifest) error {
 		minor     int
 		functions []hostFunction
 	}{
-		{plugins.RecordsMinor, recordFunctions()}, {plugins.FieldsMinor, fieldFunctions()},
+		{plugins.RecordsMinor, recordFunctions()},
+		{plugins.FieldsMinor, fieldFunctions()},
 		{plugins.ThinningMinor, timeFunctions()},
 	} {
 		for _, f := range added.functions {

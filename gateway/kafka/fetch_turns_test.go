@@ -205,7 +205,7 @@ func TestThrottledConsumersCanHeartbeat(t *testing.T) {
 		for range 12 {
 			total += <-got
 		}
-		wantRate(t, total, began, 10_000)
+		wantRate(t, total, began)
 	})
 }
 
@@ -220,7 +220,7 @@ func TestBucketQuotaSparesLocalPartitionsOfTheSameConsumer(t *testing.T) {
 			remote += fetchSizes(c, parts, 1<<20, 1<<20)[1]
 			time.Sleep(100 * time.Millisecond)
 		}
-		wantRate(t, remote, began, 10_000)
+		wantRate(t, remote, began)
 		if took := time.Since(began); took != 30*time.Second {
 			t.Errorf("the fetches took %v", took)
 		}

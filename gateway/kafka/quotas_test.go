@@ -53,7 +53,8 @@ func withQuota(t *testing.T, kind quota.Kind, limit float64, test func(r *rig, l
 	})
 }
 
-func wantRate(t *testing.T, bytes int, since time.Time, rate float64) {
+func wantRate(t *testing.T, bytes int, since time.Time) {
+	const rate = 10_000.0 // the quota in all these tests
 	t.Helper()
 	if got := float64(bytes) / time.Since(since).Seconds(); got < 0.9*rate || got > 1.1*rate {
 		t.Errorf("%.0f bytes per second with a quota of %.0f", got, rate)
@@ -73,7 +74,7 @@ func TestProduceQuota(t *testing.T) {
 					throttle = c.receive(req, corr).(*kmsg.ProduceResponse).ThrottleMillis
 				}
 			}
-			wantRate(t, sent, began, 10_000)
+			wantRate(t, sent, began)
 			if acks != 0 && (throttle < 90 || throttle > 110) {
 				t.Errorf("throttle time %d ms", throttle)
 			}
@@ -127,7 +128,7 @@ func TestReadQuotas(t *testing.T) {
 				go func() { got <- consume(func() *client { return c }) }()
 			}
 			a, b := <-got, <-got
-			wantRate(t, a+b, began, 10_000)
+			wantRate(t, a+b, began)
 			if min(a, b) < (a+b)/3 {
 				t.Errorf("the consumers got %d and %d bytes", a, b)
 			}
@@ -135,7 +136,7 @@ func TestReadQuotas(t *testing.T) {
 		run("reconnecting gains nothing", func(r *rig) {
 			t := r.t.(*testing.T)
 			began, c := time.Now(), r.pipe()
-			wantRate(t, consume(func() *client { _ = c.nc.Close(); c = r.pipe(); return c }), began, 10_000)
+			wantRate(t, consume(func() *client { _ = c.nc.Close(); c = r.pipe(); return c }), began)
 		})
 	}
 }

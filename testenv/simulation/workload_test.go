@@ -171,11 +171,13 @@ var chores = []chore{
 		_, err := w.admin().Compact(w.ctx, p.topic.name, p.index)
 		return err
 	}},
-	{"change a setting", func(t *topic) bool { return t.settings["segment.bytes"] == "" },
+	{
+		"change a setting", func(t *topic) bool { return t.settings["segment.bytes"] == "" },
 		func(w *world, p *partition) error {
 			size := fmt.Sprint(2048 + w.dice.below(8192))
 			return w.admin().AlterConfigs(w.ctx, p.topic.name, map[string]*string{"segment.bytes": &size})
-		}},
+		},
+	},
 	{"trim", func(t *topic) bool { return t.trimmed }, (*world).trim},
 }
 

@@ -75,7 +75,7 @@ func TestMergeKeepsTransactionsProducersAndAge(t *testing.T) {
 		describe := func(row tiers.RemoteSegment) string {
 			meta, err := r.cache.Meta(r.t.Context(), row)
 			r.must(err)
-			return fmt.Sprint(row.CreatedAt, row.MaxTimestamp, meta.Validated, meta.Producers)
+			return fmt.Sprint(row.CreatedAt, row.MaxTimestamp, meta.Validated, string(meta.Producers))
 		}
 		last := describe(r.finishedRows()[5])
 		r.must(r.merge())

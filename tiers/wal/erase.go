@@ -135,7 +135,7 @@ func topicsWithMatch(
 	byTopic, pos := map[tiers.TopicID][][]byte{}, int64(headerSize)
 	for b, err := range batch.Split(data[min(headerSize, len(data)):]) {
 		if err != nil || !batch.VerifyCRC(b.Bytes) {
-			return slices.Collect(maps.Keys(judges)), nil //nolint:nilerr // it may hold any record
+			return slices.Collect(maps.Keys(judges)), nil // it may hold any record
 		}
 		for len(owned) > 0 && owned[0].end <= pos {
 			owned = owned[1:]

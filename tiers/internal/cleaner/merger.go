@@ -35,7 +35,8 @@ type MergeConditions struct {
 
 // Err returns why the partition does not merge segments, or nil.
 func (c MergeConditions) Err(place string) error {
-	kind, cause := tiers.InvalidConfig, ""
+	var cause string
+	kind := tiers.InvalidConfig
 	switch {
 	case !c.Tiered:
 		cause = "only segments in the bucket are merged, and uploads are off"
