@@ -54,8 +54,8 @@ func withQuota(t *testing.T, kind quota.Kind, limit float64, test func(r *rig, l
 }
 
 func wantRate(t *testing.T, bytes int, since time.Time) {
-	const rate = 10_000.0 // the quota in all these tests
 	t.Helper()
+	const rate = 10_000.0 // the quota in all these tests
 	if got := float64(bytes) / time.Since(since).Seconds(); got < 0.9*rate || got > 1.1*rate {
 		t.Errorf("%.0f bytes per second with a quota of %.0f", got, rate)
 	}

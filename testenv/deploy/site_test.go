@@ -80,7 +80,8 @@ type node struct {
 func containerNode(t *testing.T, host string) node {
 	t.Helper()
 	image := read(t, "../../Dockerfile")
-	_, installed, _ := strings.Cut(directive(t, read(t, files+"image-files"), "CGO_ENABLED=0 GOOS=linux go build "), `"$root`)
+	build := directive(t, read(t, files+"image-files"), "CGO_ENABLED=0 GOOS=linux go build ")
+	_, installed, _ := strings.Cut(build, `"$root`)
 	installed, _, _ = strings.Cut(installed, `"`)
 	if directive(t, image, "CMD ") != `["serve"]` || directive(t, image, "ENTRYPOINT ") != `["`+installed+`"]` {
 		t.Fatal("the image does not run strandline serve")

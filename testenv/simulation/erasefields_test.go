@@ -109,8 +109,8 @@ func (w *world) wantNowhere(texts ...string) {
 	}
 }
 
-func (w *world) awaitReceipt(id, what string, reached func(admin.EraseReceipt) bool) (r admin.EraseReceipt) {
-	w.eventually(what, func() (err error) {
+func (w *world) awaitReceipt(id string, reached func(admin.EraseReceipt) bool) (r admin.EraseReceipt) {
+	w.eventually("the end of the request", func() (err error) {
 		if r, err = w.admin().EraseReceipt(w.ctx, id); err == nil && !reached(r) {
 			err = fmt.Errorf("%+v", r)
 		}
@@ -161,7 +161,7 @@ func playEraseByField(w *world, disturb func(*world)) {
 	})
 	disturb(w)
 	w.eventually("the recovery", w.checkHealth)
-	r = w.awaitReceipt(r.ID, "the end of the request", admin.EraseReceipt.Ended)
+	r = w.awaitReceipt(r.ID, admin.EraseReceipt.Ended)
 	exact := r.Records == 24 && r.OtherRecords == 2
 	if r.State != admin.EraseComplete || !exact && !r.Interrupted || len(r.Topics) != 4 {
 		w.fail("the receipt: %+v", r)
