@@ -1,0 +1,178 @@
+package gateway
+
+// The startup steps that claim the bucket, and check that neither it nor the control database is outdated.
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+func (n *Node) takeClaim(ctx context.Context) error {
+	if n.bucket == nil {
+		n.d.Log.Warn("no bucket is configured: every record is on this disk only")
+		return nil
+	}
+	o := control.ClaimOptions{
+		Cluster: n.cluster, Node: tiers.NodeID(n.c.NodeID), Instance: uuid.NewString(), Now: n.d.Now, Log: n.d.Log.Named("claim"),
+	}
+	if n.d.Store == nil { // the control database is local, so this directory must be the bucket's last user
+		if err := n.recordStart(ctx, &o); err != nil {
+			return err
+		}
+	}
+	if n.d.Store == nil {
+		var err error
+		if n.rows, err = rowsSince(n.d.FS, n.c.DataDir, n.d.Now(), n.d.TakeOver, n.d.Log); err != nil {
+			return err
+		}
+	}
+	if n.d.Store == nil && n.d.TakeOver {
+		if err := broker.DoubtCopies(n.d.FS, n.c.DataDir, n.d.Now()); err != nil {
+			return err
+		}
+	}
+	n.claimAt = n.d.Now()
+	claim, err := control.AcquireClaim(ctx, n.bucket, n.withLease(o))
+	if err != nil {
+		return err
+	}
+	n.claim = claim
+	n.onStop("release the bucket claim", n.releaseClaim)
+	n.startHeartbeat(ctx)
+	if n.d.TakeOver {
+		return n.advanceEpochFloor(ctx)
+	}
+	return nil
+}
+
+// advanceEpochFloor skips the leader epochs and producer IDs of the control database that a
+// take-over discards. Readers and rebuilds distinguish the two histories by leader epoch.
+func (n *Node) advanceEpochFloor(ctx context.Context) error {
+	gone, rep, err := control.ReadOutline(ctx, n.bucket)
+	if err != nil {
+		return err
+	}
+	epoch, producer := gone.Unused()
+	// Starts that wrote no snapshot also raised the epoch.
+	epoch += tiers.LeaderEpoch(max(0, rep.Generation-rep.SnapshotGeneration))
+	return n.store.Surpass(ctx, epoch, producer)
+}
+
+// recordStart records this start in the data directory, and sets o to reject a claim held by
+// another directory.
+func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
+	known, err := readStarts(n.d.FS, n.c.DataDir)
+	if err != nil && !n.d.TakeOver {
+		return err
+	}
+	held, _, err := control.ReadClaim(ctx, n.bucket)
+	if err != nil {
+		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's claim: %w", err)
+	}
+	if n.d.TakeOver {
+		if err := n.checkWALTakeOver(ctx, held, known); err != nil {
+			return err
+		}
+		n.d.Log.Warn("taking over the bucket's claim", "previous_node", held.Node, "previous_generation", held.Generation, "claim_written_at", held.At)
+		o.NewLine = true
+	} else {
+		o.Known = func(instance string) bool { return slices.Contains(known, instance) }
+		switch {
+		case held.Cluster != n.cluster && (o.Known(held.Instance) || o.Known(held.Line)):
+			return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+				"%s does not belong to cluster %s, which this data directory ran on bucket %s; it may have been "+
+					"copied without %s-wal: run `strandline rebuild --in-place` to recreate it from the bucket and keep "+
+					"the local records", ControlFile, held.Cluster, n.bucket, ControlFile)
+		case held.Instance == "" || o.Known(held.Instance):
+		case held.Line != "" && o.Known(held.Line):
+			return n.outdatedError(ctx, held)
+		case len(known) == 0 && held.Cluster == n.cluster:
+			return missingStartsError("start", n.c.DataDir, n.bucket, held, "run `strandline serve --take-over`")
+		default:
+			return nil // AcquireClaim will fail, so write nothing
+		}
+		if err := n.checkNewest(ctx, !held.Released); err != nil {
+			return err
+		}
+	}
+	if n.bucketMoved() { // the orphans that the sweep protects have new modification times
+		if _, err := rowsSince(n.d.FS, n.c.DataDir, n.d.Now(), true, n.d.Log); err != nil {
+			return err
+		}
+	}
+	n.recordLocation()
+	return writeStarts(n.d.FS, n.c.DataDir, nextStarts(known, held, o.Instance))
+}
+
+// outdatedError reports whether the data directory or the bucket is the outdated one. Every start
+// increments the snapshot count.
+func (n *Node) outdatedError(ctx context.Context, held control.ClaimRecord) error {
+	var here control.State
+	err := control.ScanState(ctx, n.store, func(st control.State, _ iter.Seq2[tiers.RemoteSegment, error]) error {
+		here = st
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	there, _, err := control.ReadOutline(ctx, n.bucket)
+	if err != nil {
+		return err
+	}
+	if here.Snapshots > there.Snapshots {
+		return n.olderBucket(fmt.Sprintf("its newest metadata snapshot is number %d, expected %d", there.Snapshots, here.Snapshots))
+	}
+	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+		"this is an outdated copy of the data directory that last used the bucket %s (node %d, since %s), "+
+			"possibly a backup: use the current directory, or run `strandline rebuild --in-place` to update this "+
+			"copy from the bucket and keep the local records; "+control.RebuildWarning, n.bucket, held.Node, held.At.Format(time.RFC3339))
+}
+
+func (n *Node) olderBucket(why string) error {
+	return tiers.E(tiers.Conflict, "start", n.bucket.String(),
+		"the bucket is older than the data directory %s (%s), possibly because the bucket was restored from a backup: restore the bucket's latest state, or "+
+			"run `strandline serve --take-over` to continue from the data directory and upload the missing "+
+			"segments that are still on disk", n.c.DataDir, why)
+}
+
+// releaseClaim marks a clean shutdown. Without a final snapshot it leaves the claim held, so
+// that the next start runs the checks for a crash.
+func (n *Node) releaseClaim(ctx context.Context) error {
+	if !n.closedCleanly {
+		return nil
+	}
+	err := n.claim.Release(ctx)
+	if n.broker != nil && n.broker.Fenced() != nil && tiers.KindOf(err) == tiers.StaleFence {
+		return nil // another node holds the claim, which has been logged
+	}
+	return err
+}
+
+// checkNewest rejects a control database that is older than the bucket, and the reverse.
+func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
+	last, err := n.store.LastSnapshot(ctx)
+	if err != nil {
+		return err
+	}
+	old, lost, err := control.AgesOf(ctx, n.bucket, n.store, last, unclean)
+	switch {
+	case err != nil:
+		return err
+	case lost != "":
+		return n.olderBucket(lost)
+	case old == "":
+		return n.checkCopy(ctx, unclean)
+	}
+	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+		"%s is older than the metadata in the bucket %s (%s), possibly a backup or a copy without %s-wal: run "+
+			"`strandline rebuild --in-place` to update it from the bucket and keep the local records", ControlFile, n.bucket, old, ControlFile)
+}
