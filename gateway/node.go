@@ -6,6 +6,32 @@
 // A node locks the data directory before opening files in it. It holds the bucket's claim before
 // writing any object, except the temporary objects of the self-test. It serves clients only
 // after its epochs are durable in the bucket.
+//
+// # Stopping
+//
+// A stopping node reports not ready, finishes open requests, uploads its active segments, syncs its
+// logs, saves its metadata to the bucket and releases the claim. The uploads begin with the smallest
+// partitions. They get three quarters of the drain_timeout that remains after clients are
+// disconnected, which leaves time for the final snapshot. A failed upload is not retried, and none
+// starts after eight consecutive bucket errors. Open transactions are not aborted.
+//
+// # Resources
+//
+// The node sets Go's soft memory limit a tenth (at least 64 MiB) below memory_bytes, unless
+// GOMEMLIMIT is set. Below 2 GiB it also shrinks its default cache and buffer sizes, as strandline
+// config print shows. Sizes that you set yourself are kept, with a warning if they do not fit. A
+// policy module that cannot be compiled in the remaining memory fails with E_COMPILE.
+//
+// A node fits itself to the open file limit. Connections get up to half of it, and segments most of
+// the rest. With more active partitions than half of the segments' share, the additional ones sync
+// every append, whatever strandline.ack is. strandline doctor recommends a limit.
+//
+// # Conditional writes that race
+//
+// Some stores check a write's condition before they lock the key. Each start on an S3 bucket
+// therefore sends 135 pairs of simultaneous writes in the background, which find a race in 5% of the
+// pairs 999 times in 1,000. They cannot find one between servers that they do not reach.
+// Object-first commits read the claim until the store has passed.
 package gateway
 
 import (

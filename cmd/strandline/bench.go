@@ -25,7 +25,9 @@ func benchCommand() *cobra.Command {
 An interrupt ends a run early and prints what was measured so far.
 
 With --admin, the report also includes the server's CPU time and memory, read from its
-/metrics endpoint.`,
+/metrics endpoint.
+
+TLS and SASL are not supported.`,
 		Example: `  strandline bench produce --create --records 1000000
   strandline bench consume --verify
   strandline bench cold --admin 127.0.0.1:8092 --evict --bucket 's3://logs/main?region=eu-central-1'

@@ -24,7 +24,10 @@ clear the read caches: between runs, stop the node, empty its disk cache directo
 has one, and start it again.
 
 With --bucket, it then reads the same objects with direct ranged GETs, one stream per
-partition, and compares the two throughputs.`,
+partition, and compares the two throughputs.
+
+--evict temporarily sets the topic's local retention to 0. Other clients' reads from the
+bucket distort the result.`,
 		Example: "  strandline bench cold --admin 127.0.0.1:8092 --evict --bucket 's3://logs/main?region=eu-central-1' --verify",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) (err error) {

@@ -1,5 +1,28 @@
 // Package deploy tests the files in docs/deploy without a container engine. It extracts each node's
 // command, environment, mounts and addresses from them, and runs the real program accordingly.
+//
+// Each deployment's settings are validated as written, and a record is produced and consumed.
+// Loopback ports stand in for addresses, temporary directories for volumes, and the test S3 server
+// for MinIO.
+//
+// # What else is tested
+//
+//   - Archives: the one for the test machine's platform runs the demo outside the source checkout.
+//     The others are not run.
+//   - Dockerfile: with STRANDLINE_SOAK=1, Buildah builds the image from image-files, and the demo
+//     and a node run in a chroot of it, as its user. The stage that compiles in the Go image,
+//     container runtimes and platforms other than linux/amd64 are not tested.
+//   - Compose: docker-compose config, published ports and matching credentials, but not the images
+//     or volume ownership.
+//   - systemd: systemd-analyze verify and a clean stop, but not the sandbox options at run time.
+//   - Kubernetes: strict API schemas, probes and a SASL login, but not scheduling, DNS or the
+//     network policy.
+//   - Helm: helm lint, strict API schemas and rejected values. One node, and three with two zones
+//     and TLS, start from the rendered manifests and stop cleanly. Installs, upgrades and scheduling
+//     were tried once against the control plane of Kubernetes 1.34. Running pods, DNS, volume
+//     ownership, the disruption budget and the network policy are not tested.
+//   - Alerts and dashboard: promtool, and that every metric and label exists in a real /metrics, but
+//     not the rendering in Grafana.
 package deploy
 
 import (

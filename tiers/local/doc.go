@@ -37,4 +37,26 @@
 // It rebuilds indexes, leader epochs and producer state, truncates an interrupted write, and
 // removes leader epochs outside the log's offset range. It then syncs the log, and advances the
 // recovery point last.
+//
+// # Sharing the disk
+//
+// Uploads of whole segments and consumers' reads of remote segments pause while producers wait for
+// the disk, and no sync has finished for twice the usual time. A pause lasts at most 25 ms, and
+// pauses take at most half of the time. So that uploads keep up, one does not pause if its partition
+// has at least two later closed segments.
+//
+// On Linux, old data stays out of the page cache, where it would displace the newest segments. That
+// covers the upload of a whole segment that had already left the cache, the files of
+// cache.disk_bytes, and a dir: bucket's objects of 16 MiB or more.
+//
+// # Damaged files
+//
+// When a partition opens, the node compares its leader epoch checkpoint with the batches and the
+// uploaded segments, its log start offset with the control database, and its indexes with their
+// segments. It rebuilds whatever is inconsistent. A segment or compaction swap file whose name
+// contradicts its batches is renamed to NAME.stray and ignored.
+//
+// Crash recovery truncates only an interrupted write above the recovery point (the last offset known
+// to be flushed): an incomplete batch at the end of the last segment, or invalid bytes in it that
+// include a sector of zeros.
 package local

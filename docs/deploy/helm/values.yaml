@@ -17,8 +17,11 @@ secrets:
 tls:
   # A Secret with tls.crt and tls.key, for Kafka clients and the admin API. The certificate must name
   # RELEASE.NAMESPACE.svc and *.RELEASE-nodes.NAMESPACE.svc. Without it, the admin API is only on loopback.
+  # Clients connect to the first name on port 9092, and the admin API is on 8092. Add the name localhost
+  # to use kubectl port-forward.
   secret: ""
   # A Secret for the traffic between nodes, with ca.crt, and node-ID.crt and node-ID.key for each node.
+  # Each certificate needs the DNS name node-ID.strandline.internal. Every pod can read all of the keys.
   clusterSecret: ""
   # Accept that traffic without a Secret above is not encrypted.
   allowPlaintext: false
@@ -29,10 +32,12 @@ cluster:
   # The number of nodes if there are no zones. Their IDs start at 1.
   replicas: 3
   # Each zone gets its own StatefulSet, and is the rack of its nodes. Never change a firstNodeID.
+  # A pod's ordinal is its node ID. Renaming a zone replaces its volumes.
   #   - {name: eu-west-1a, firstNodeID: 100, replicas: 1}
   zones: []
   zoneLabel: topology.kubernetes.io/zone
   # Let nodes share a host, whose failure can then take all replicas of a partition.
+  # Otherwise each node needs its own host, or its pod stays Pending.
   allowSharedHosts: false
 
 # Settings by their full names, such as acls.enable or topics.defaults.retention.ms.

@@ -2,6 +2,26 @@
 //
 // The files in web are ES modules that browsers run without a build step.
 // See docs/operate/monitoring.md#web-console.
+//
+// Pages refresh about every five seconds, and throughput is the growth between two refreshes,
+// including transaction markers. Searches, dry runs, bucket cost and the Policies page are
+// expensive, so they refresh only with Reload.
+//
+// In the tier map, adjacent segments with the same tier and state are drawn as one block if a
+// partition has more than 64, until the user zooms in.
+//
+// A record must match every field of a search. Text matches part of the key, the value, its decoded
+// form or a header's value, in any case. Key and Header compare whole values. Times are looked up as
+// offsets, so a search ends at a partition's first record that is not older than Until. Live tail
+// adds new matches every second, and keeps the newest 200. On a busy topic it skips records, and
+// shows a notice.
+//
+// Values with a schema ID are decoded unless the user chooses a format. JSON of up to 16 KiB is
+// indented. Other text is cut at 2 KiB, and binary data appears as 256 bytes of hex, with a button
+// to download all of it. Control and bidirectional characters appear as escapes such as \u{1b}.
+//
+// The browser derives a user's SCRAM keys itself, which needs HTTPS or localhost. The content
+// security policy blocks other origins, inline scripts, framing and parsing strings as markup.
 package console
 
 import (

@@ -3,6 +3,17 @@
 // One goroutine repeats a round: it measures the disk, collects the segments of all replicas, plans
 // with package eviction, grants writes their credit, and passes the steps to the partitions. It
 // deletes nothing itself. Only a leader uploads, so a follower's step also goes to its leader.
+//
+// Spare space is the free space above 125% of disk.min_free_bytes, plus the disk cache for remote
+// reads if that is in the data directory, because it shrinks as needed. The headroom, which package
+// eviction keeps free, is at most 4 GiB. Each active segment preallocates up to its own size, at
+// most 16 MiB, while space is ample.
+//
+// A write that has waited for 5 s or a third of its timeout may use the reserve of package diskgate,
+// and the node warns once writes have waited for a second. Writes to object-first topics are not
+// delayed, because they go to the bucket; only their copy into local segments waits. Writes stop
+// waiting once uploads fail and none has finished for 15 s. After an outage, the first upload that
+// succeeds makes all partitions retry theirs.
 package diskcache
 
 import (

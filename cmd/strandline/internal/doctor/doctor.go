@@ -4,6 +4,27 @@
 // A run takes neither the data directory's lock nor the bucket's claim, so it is safe beside a
 // running node. It removes its test files and objects, even after an interrupt. Pure functions
 // evaluate the measurements.
+//
+// # Thresholds
+//
+// Besides anything that serve would reject, the checks report mainly these conditions:
+//
+//   - The open file limit fails below 8,000, and warns below 8,000 + kafka.max_connections.
+//   - Caches and buffers fail above the available memory, and warn above 75% of it.
+//   - Free disk space fails below both 256 MiB and 5%, and warns below 5 GiB, 10% or 100,000 inodes.
+//   - The file system fails on an I/O error, which is not tested with less than 128 MiB free.
+//     Network, in-memory, overlay and FUSE file systems warn, as does an fsync with a p99 above 20
+//     ms or one that is implausibly fast.
+//   - A certificate fails once it has expired, and warns 14 days earlier.
+//   - Conditional writes that race fail with remote.conditional_writes=atomic, and warn with probe.
+//   - The OpenID Connect issuer, the schema registry and the bucket fail if requests to them do. The
+//     bucket warns at a latency above 1 s, or below 4 MiB/s.
+//   - The clock fails in the wrong year or 5 minutes from the bucket's. It warns if it is
+//     unsynchronized, jumps, or is 5 seconds from the bucket's.
+//   - Lifecycle rules fail if they delete or archive objects. They warn if they keep old versions
+//     indefinitely, or abort multipart uploads within two days.
+//   - PostgreSQL fails if it is unreachable, too old or has lost commits. It warns with fsync=off or
+//     asynchronous replication.
 package doctor
 
 import (
