@@ -18,7 +18,17 @@ func costCommand() *cobra.Command {
 		Use:   "cost",
 		Short: "Show a node's object store usage and cost by topic",
 		Long: `Shows requests, bytes and cost by topic since the node started, using the cost.* prices.
-PER 30 DAYS is an estimate that assumes the same request rate and stored bytes.`,
+PER 30 DAYS is an estimate that assumes the same request rate and stored bytes.
+
+WRITES, READS and DELETES count requests, including retries. Deletions and REFUSED
+requests (429 and 5xx) count as free. UP and DOWN are body bytes, including failed
+attempts. STORED covers segments and their metadata, but not orphaned objects or
+unfinished uploads. REQUESTS+READS is the cost so far, and STORAGE/30D that of keeping the
+stored bytes for 30 days.
+
+The estimate begins after a minute. It ignores minimum billable sizes and storage
+durations, and old object versions. For a dir: bucket, each operation counts as a request.
+In a cluster, the requests of all online nodes are added up.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cost, err := a.client().Cost(c.Context())

@@ -1,5 +1,17 @@
 // Package stores runs both S3 drivers and the program against real MinIO and SeaweedFS servers.
 // Run it with `make stores`.
+//
+// It needs minio and weed on PATH (conda-forge: minio-server, seaweedfs). SeaweedFS deviates in two
+// ways:
+//
+//   - It lists b/1 before b.log. The node sorts each page of a listing itself, but fails if keys are
+//     out of order across pages.
+//   - 32 concurrent conditional writes to one key take over 10 s, so only eight are tested.
+//
+// make soak stores these sizes on MinIO and reads them back from the bucket alone: ten million keys
+// in a data set and in an erase request, a policy module of 16 MiB, a segment of 2 GiB, a batch of
+// 100 MiB, an import call of 128 MiB, a transaction with 10,000 partitions and offsets, and a
+// metadata snapshot in several parts.
 package stores
 
 import (

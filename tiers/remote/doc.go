@@ -73,4 +73,15 @@
 //     downloaded everything five times.
 //   - Cached offset indexes keep one entry per 32 KiB. Full indexes take 5 MiB per GiB of log, and
 //     a remote read downloads 256 KiB anyway.
+//
+// # Concurrency and slow links
+//
+// A node has up to 16 writes, 64 reads and 16 deletions in flight. A 503 or 429 response from the
+// store halves that, and pauses new requests for 100 ms to 3 s, or for Retry-After up to a minute.
+//
+// Segments over 32 MiB are uploaded in 16 MiB parts. A failed part is sent again on its own, up to
+// six attempts. An upload times out after 10 s without progress, however long it takes overall. The
+// limit on concurrent uploads halves, down to 2, when an upload averages less than 256 KiB/s, and
+// grows again with faster ones. Object-first writes and cluster metadata bypass it. Uploads that are
+// still running 2 s after their topic was deleted are canceled.
 package remote

@@ -1,6 +1,20 @@
 // Package buckettest is the conformance suite for remote.Bucket.
 //
 // Subtests do not delete their objects, so give each bucket a disposable prefix or directory.
+//
+// # Limits
+//
+// All drivers, including dir and memory, enforce the same limits:
+//
+//   - A key has up to 1,024 bytes, in parts of up to 200 letters, digits and "._=-". On S3, the
+//     URL's prefix counts toward the 1,024. No key is also the directory of another, which stores
+//     that keep objects in files cannot represent.
+//   - A write has up to 5 TiB.
+//   - A conditional write has up to 256 KiB, and one condition: the key is absent, or it has a given
+//     ETag.
+//   - The only delimiter of a listing is "/".
+//   - A deletion has any number of keys, of which the S3 drivers send 1,000 at a time. One illegal
+//     key rejects them all.
 package buckettest
 
 import (
