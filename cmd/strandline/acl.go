@@ -25,9 +25,10 @@ func aclCommand() *cobra.Command {
 func aclListCommand() *cobra.Command {
 	var f aclFlags
 	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List the ACLs, or those that the flags select",
-		Long:    "Lists the ACLs that match every flag that is given. Names are compared with the ACL's own name.",
+		Use:   "list",
+		Short: "List the ACLs, or those that the flags select",
+		Long: `Lists the ACLs that match every flag that is given. Names are compared with the ACL's own name,
+so --topic leaves out the prefixes and wildcards that also cover the topic.`,
 		Example: "  strandline acl list\n  strandline acl list --principal billing --topic invoices",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -88,7 +88,15 @@ func quotaSetCommand() *cobra.Command {
 		Use:   "set",
 		Short: "Set quotas for a user, a client ID or both",
 		Long: `Sets the given quotas and keeps the others. Each node applies a quota separately.
-A default gives every user or client ID without a quota of its own that much.`,
+A default gives every user or client ID without a quota of its own that much.
+
+For each kind of quota, a client gets the first that matches: those of its user, then
+those of the default user, then those without a user. Within each, its client ID comes
+first, then the default client ID, then no client ID. A quota without a client ID is
+shared by all of the user's clients, and one without a user by all clients with that ID.
+
+An idle client can save up 1 s of a byte rate, where Kafka allows about 10 s, so one that
+sends in bursts is throttled sooner. It can save up 11 s of the other quotas.`,
 		Example: `  strandline quota set --default-user --produce 10MiB --consume 20MiB
   strandline quota set --user analytics --client-id backfill --bucket-read 5MiB`,
 		Args: exactly(),

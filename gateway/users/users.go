@@ -10,6 +10,12 @@
 //     same. Keys supplied through [Directory.Alter] keep the client's salt and iteration count.
 //   - A change is in the bucket before it is acknowledged, so a rebuild neither loses nor restores
 //     a user.
+//
+// # Without the database
+//
+// While a cluster's control database is unreachable, logins use a copy of the users, which each node
+// renews right after every change. A change made at the moment of the failure can be missing until
+// the database returns.
 package users
 
 import (

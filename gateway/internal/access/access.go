@@ -4,6 +4,9 @@
 // default.
 //
 // Decisions read immutable in-memory copies of the ACLs and tokens, so they never wait for I/O.
+//
+// A node that cannot reach the control database keeps its last known ACLs and its authenticated
+// connections.
 package access
 
 import (

@@ -2,6 +2,18 @@
 //
 // Validation is local: the issuer is contacted only for its keys, by one goroutine and at a bounded
 // rate. The last keys stay in use while it is unreachable. No error contains any part of a token.
+//
+// A token needs the issuer, the audience, an expiry in the future, and a signature with one of
+// oauth.algorithms, by default RS256 or ES256. Unsigned tokens and HMAC are never accepted, nor RSA
+// keys below 2,048 bits. Tokens are never logged. The user ANONYMOUS is rejected.
+//
+// When its token expires, a Kafka client reauthenticates on its connection (KIP-368), or the
+// connection closes at its next request. A shorter kafka.session_lifetime applies too.
+//
+// The first token with an unknown key makes the node fetch the keys. It fetches at most every 5 s,
+// so such a login can take that long. If the issuer is unreachable then, Kafka clients are
+// disconnected and retry, and HTTP requests get status 503. New logins with a withdrawn key fail
+// within 5 minutes.
 package oauth
 
 import (
