@@ -45,7 +45,15 @@ leaders, and spreads each partition over as many racks as possible. Partitions w
 replicas than the default replication factor or min.insync.replicas get more.
 
 The moves continue in the background, and an old replica is deleted only once the new one is
-in sync. Run the command again to change the throttle.`,
+in sync. Run the command again to change the throttle.
+
+Nodes that are offline or drained keep their replicas and get no more. Partitions that are
+moving, switching or without a leader are left out. A partition that had fewer replicas
+than min.insync.replicas goes on accepting acks=all writes meanwhile.
+
+The throttle ends with --throttle 0, or by itself when it is a minute old and nothing is
+moving. It does not apply to records that are read from the bucket, or to a partition that
+rejects acks=all writes because too few replicas are in sync.`,
 		Example: "  strandline cluster rebalance --dry-run\n  strandline cluster rebalance --throttle 50MiB",
 		RunE: func(c *cobra.Command, topics []string) error {
 			in.Topics, in.Throttle = topics, throttle.rate
@@ -122,7 +130,12 @@ func removeNodeCommand() *cobra.Command {
 
 --reassign first drains the node, moves its replicas to the other nodes and waits for them.
 The moves continue if the command is interrupted. A node that is still running is then left
-empty: stop it, and run the command again.`
+empty: stop it, and run the command again.
+
+The command refuses to lower the number of replicas unless you allow that with
+--replication-factor N, as when going from three nodes to two. A node that is lost for
+good is removed in the same way; if it had a partition's only in-sync replica, the command
+adds a replica and asks for an unclean election.`
 	throttle.add(cmd)
 	cmd.Flags().BoolVar(&reassign, "reassign", false, "move the node's replicas to the other nodes first")
 	cmd.Flags().IntVarP(&in.ReplicationFactor, "replication-factor", "r", 0,

@@ -26,7 +26,11 @@ directory. Add --in-place if the nodes still have their disks.
 The report lists recovered, overlapping and missing data, and its last line says whether
 anything was lost. If data is missing or the metadata is in doubt, the rest is still
 restored and the exit status is 1. Topics whose settings may be wrong delete nothing until
-you run "strandline topic resume-deletion".`
+you run "strandline topic resume-deletion".
+
+The metadata is in doubt if there is no snapshot, it is older than the records, WAL
+objects lack their commits, or the writes of a replaced node were ignored. Segments that
+the report counts as "deleting" were already due for deletion.`
 
 func rebuildCommand() *cobra.Command {
 	var data string

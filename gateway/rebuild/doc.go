@@ -27,4 +27,20 @@
 //
 // Afterwards, each partition opens an empty local log at the end of its remote segments, with their
 // leader epochs and producer state.
+//
+// # Lost objects
+//
+// A missing or corrupt metadata object is regenerated from the segment's records. Such a segment
+// never replaces a more compacted one with the same offsets, so deleted keys do not reappear.
+//
+// A rebuild also restores the sequence numbers of idempotent producers. If retention or a trim
+// deletes a partition's last uploaded segment, they are kept under producers/ in the bucket for a
+// day.
+//
+// If lost commit-log objects leave a partition's end offset unknown, its offsets skip ahead by 2^30
+// so that none is reused.
+//
+// A rebuild lowers committed offsets that are beyond the recovered log end, and raises those below
+// the log start. If commit-log objects are lost, it takes the lower of the offsets in the last
+// metadata snapshot and in the remaining objects.
 package rebuild

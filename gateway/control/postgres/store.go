@@ -4,6 +4,13 @@
 // A transaction that fails because of the connection, a lock or a restart is retried. Each write
 // also stores a writer ID and a sequence number. They resolve a commit whose response was lost, and
 // they prove after a failover that the database still has every acknowledged write of this process.
+//
+// When a connection has been silent for a third of cluster.lease, the node asks the server on a new
+// connection whether the statement is still running. If not, it reconnects and repeats the
+// transaction.
+//
+// An offset commit takes the same few round trips for one partition as for thousands, and elections
+// wait only for the commits that have begun.
 package postgres
 
 import (

@@ -30,4 +30,28 @@
 // the leader did not request, begins a leader epoch. After a restart of the database, no
 // transaction runs until the database is verified to have lost nothing. Group coordinators are
 // spread over the nodes that are online and not drained.
+//
+// # Faults
+//
+// A node stops serving if four fifths of its lease pass without a renewal. Once per lease, it reads
+// from the bucket and contacts the other nodes. It becomes unfit when it has had a fault for a whole
+// lease that another node did not have. Any node may then take over its object-first partitions,
+// producers that are waiting for it follow within 3 s, and it is no longer offered to its zone.
+// After a lease without faults and then cluster.balance_delay, it leads its preferred partitions
+// again. A controller whose writes to the bucket have failed for a lease is replaced.
+//
+// # Without the database
+//
+// Serving under N8 also ends when a node that was offline returns with the database and contacts the
+// others. Writes need every replica, not only the in-sync ones, because a node that still reaches
+// the database could hold an unclean election. Nothing is uploaded to or deleted from the bucket
+// meanwhile. A node that starts during the outage waits and logs the reason; /livez succeeds and
+// /readyz fails, on admin.probes_listen or else on an admin listener without TLS. A rejected login
+// still ends the start at once. A node that is stopped flushes its logs and exits.
+//
+// # Lost commits
+//
+// After every restart or failover of the database, each node checks that its own commits are still
+// present before any transaction runs. If a node is offline at that time, the database is also
+// compared with the metadata in the bucket.
 package cluster

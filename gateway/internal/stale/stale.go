@@ -4,6 +4,9 @@
 // Each check reads the database before the bucket, and looks only for what reaches the bucket first. It
 // returns a description of what is missing, or "". A running node can delete an object in between, so
 // evidence is conclusive only while none runs.
+//
+// If the bucket's URL has changed, a starting node looks for every object in use. A rolling restart
+// onto another URL is refused, unless both name the same bucket.
 package stale
 
 import (

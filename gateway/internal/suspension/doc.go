@@ -14,4 +14,14 @@
 //     would delete more than the recorded ones.
 //   - U3: A suspended topic neither expires nor is compacted, and the sweep deletes no records while
 //     there is one. Eviction, and deletions that a user requests, continue.
+//
+// # Causes
+//
+//   - If metadata is missing, corrupt or in doubt, all topics are suspended.
+//   - The same holds if the bucket has another name or endpoint, and was not copied after a single
+//     node's clean stop, because a later legal hold could be missing.
+//   - If a node's defaults delete more than the recorded ones, the topics that inherit them are
+//     suspended.
+//   - If the bucket records no defaults, as below format level 4, a topic is suspended if it deletes
+//     anything and inherits a default that the node does not configure.
 package suspension

@@ -1,5 +1,36 @@
 // Package repair finds and records the unreadable ranges of a partition, and restores them from
 // another copy or from the intact batches of a corrupt segment.
+//
+// Gaps between segments are always reported. Corruption is reported once crash recovery, a read, an
+// upload, verify, the daily sweep or the check before an eviction finds it, and stays reported
+// across restarts.
+//
+//   - Consumers get an error there, unless the other tier has an intact copy. Other offsets remain
+//     readable, and appends and later uploads continue.
+//   - The intact batches of a corrupt local segment are still uploaded. Local retention then keeps
+//     the file as BASE.log.damaged.
+//   - Compaction stops at a gap in the remote segments, and at a corrupt local segment that is not
+//     uploaded.
+//   - A switch does not complete, and keeps its WAL objects, until the range is restored or its loss
+//     is accepted.
+//   - If the upload of a corrupt local segment fails and the WAL still has its records, the segment
+//     is rewritten from there.
+//
+// # Repairs
+//
+//   - The records of a missing or corrupt object are uploaded again from the disks of any replicas,
+//     whatever their segment boundaries. Those of a WAL object are uploaded as a segment, after
+//     which a rebuild no longer needs that object.
+//   - A range without a segment, or a replica's removed oldest segment files, are copied from
+//     another replica.
+//   - If only the metadata object is missing or corrupt, the segment is rewritten from its records
+//     object.
+//   - A corrupt local segment is restored from the bucket or the WAL, on followers too.
+//   - An object that is archived or inaccessible is not repaired, and the local copy is kept.
+//
+// After an accepted loss, empty batches replace the lost records, so consumers skip those offsets,
+// they are not reused, and a later rebuild reports no gap. A loss at the start of the log raises the
+// log start offset instead.
 package repair
 
 import (
