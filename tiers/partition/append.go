@@ -368,7 +368,7 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		s.rejectWhileImporting(c)
 		return
 	}
-	if in := s.isr.inSync(); c.all && in < s.id.minInSync(s.config) {
+	if in := s.isr.InSync(); c.all && in < s.id.minInSync(s.config) {
 		c.err = tiers.E(tiers.NotEnoughReplicas, "append", s.place, "the number of in-sync replicas is %d, but min.insync.replicas is %d", in, s.config.MinInSync)
 		return
 	}
@@ -378,7 +378,7 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 	}
 	base, duplicate, err := s.local.Producers().Check(c.header, g.headers)
 	switch {
-	case c.all && tiers.KindOf(err) == tiers.DuplicateSequence && !s.isr.known():
+	case c.all && tiers.KindOf(err) == tiers.DuplicateSequence && !s.isr.Known():
 		c.err = tiers.E(tiers.ReplicasTimedOut, "append", s.place, "the batch is a duplicate, but the in-sync replicas have not confirmed the original yet: %w", err)
 		return
 	case err != nil:

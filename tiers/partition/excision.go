@@ -62,7 +62,7 @@ var errLeftISR = errors.New("compaction cannot remove expired tombstones or poli
 // Each follower must have fetched, or an excision would raise its level above one that it missed.
 func (s *state) canExcise() bool {
 	n := len(s.id.Replicas)
-	return !s.tiered() && s.id.Leads() && s.isr.inSync() == n && s.isr.known() && (n == 1 || s.cleaner.deps.Erase != nil)
+	return !s.tiered() && s.id.Leads() && s.isr.InSync() == n && s.isr.Known() && (n == 1 || s.cleaner.deps.Erase != nil)
 }
 
 // rankedExcisionStart returns the offset that a pass must reach before it may excise. With a timestamp

@@ -283,7 +283,7 @@ func TestFollowerWithoutItsExcisionCheckpoint(t *testing.T) {
 	}
 	r.crash(3, (*mem.FS).SyncedCopy)
 	for _, inSync := range []bool{true, false} {
-		r.leader().step(func(s *state) { s.isr.others[1].InSync = inSync })
+		r.leader().step(func(s *state) { s.isr.Others[1].InSync = inSync })
 		if r.fetchBatch(3); len(r.onDisk(3)) == 0 == inSync {
 			t.Fatalf("in sync: %t, but the follower stores %v", inSync, r.onDisk(3))
 		}
@@ -352,9 +352,9 @@ func TestFetchOlderThanAnExcisionDiscardsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.compact(1)
-	r.leader().step(func(s *state) { s.isr.others[1].InSync = false })
+	r.leader().step(func(s *state) { s.isr.Others[1].InSync = false })
 	res, err := r.leader().fetchedBy(3, at, 1)
-	if err != nil || !r.leader().s.isr.others[1].Known {
+	if err != nil || !r.leader().s.isr.Others[1].Known {
 		t.Fatalf("the leader did not count the fetch: %v", err)
 	}
 	// The follower does not rely on the leader for this.
@@ -404,7 +404,7 @@ func TestExcisionEndsWhenAFollowerLeavesTheISR(t *testing.T) {
 	r.write("a=erase b=1 |")
 	leader := r.leader()
 	leader.deps.Cleaner.Erase = func(ctx context.Context, _ tiers.NodeID, _ ErasureRequest) (*Erasure, error) {
-		if err := leader.do(ctx, "test", func(s *state) { s.isr.others[1].InSync = false }); err != nil {
+		if err := leader.do(ctx, "test", func(s *state) { s.isr.Others[1].InSync = false }); err != nil {
 			return nil, err
 		}
 		<-ctx.Done()

@@ -82,7 +82,7 @@ func TestCopyOfACutTail(t *testing.T) {
 	c.sync(2)
 	l.fill(2)
 	c.first.rows.inSync = []tiers.NodeID{1}
-	l.step(func(s *state) { s.isr.others[0].InSync = false })
+	l.step(func(s *state) { s.isr.Others[0].InSync = false })
 	l.roll()
 	l.run("copy.planned")
 	l.run("copy.started")

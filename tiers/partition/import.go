@@ -83,7 +83,7 @@ func (s *state) onImport(batches []byte, base tiers.Offset) (tiers.Offset, error
 	if err := cmp.Or(s.checkOpen(), s.checkLeader(opImport)); err != nil {
 		return 0, err
 	}
-	switch end, in := s.local.LogEnd(), s.isr.inSync(); {
+	switch end, in := s.local.LogEnd(), s.isr.InSync(); {
 	case !s.config.Importing:
 		return 0, tiers.E(tiers.PolicyViolation, opImport, s.place, "the topic is not being imported")
 	case len(batches) == 0:

@@ -42,7 +42,7 @@ func (o *Owner) Incomplete() bool {
 
 // replicaMayRestore reports whether another in-sync replica can provide lost classic records.
 func (s *state) replicaMayRestore() bool {
-	return s.id.Seal.Phase != seal.Phase2 && (!s.id.Leads() || s.isr.inSync()+len(s.id.Eligible) > 1)
+	return s.id.Seal.Phase != seal.Phase2 && (!s.id.Leads() || s.isr.InSync()+len(s.id.Eligible) > 1)
 }
 
 // firstLost returns the start of the first lost local range that starts in [from, end) and that no

@@ -19,21 +19,13 @@ const replicaLag = 30 * time.Second
 // in-sync replicas in the control database.
 type isrMaintainer struct {
 	oneJob
-	others    []plan.Replica  // the followers, in replica order
-	lastFetch []followerFetch // indexed like others
-	began     tiers.Offset    // the log end when the epoch began
-	lag       time.Duration   // Deps.ReplicaLag
-	retry     jobs.Backoff
-	published []tiers.NodeID // the last result of electable
+	replication.Followers
+	began tiers.Offset  // the log end when the epoch began
+	lag   time.Duration // Deps.ReplicaLag
+	retry jobs.Backoff
 }
 
 func (im *isrMaintainer) prepare(_ *state, d Deps) { im.lag = cmp.Or(max(d.ReplicaLag, 0), replicaLag) }
-
-// followerFetch is the last fetch of a replica.
-type followerFetch struct {
-	at  time.Time
-	end tiers.Offset // the leader's log end offset at that time
-}
 
 // begin starts a leader epoch, in which the followers' progress is not known yet.
 func (im *isrMaintainer) begin(id Identity, end tiers.Offset, now time.Time) {
@@ -41,97 +33,52 @@ func (im *isrMaintainer) begin(id Identity, end tiers.Offset, now time.Time) {
 	for _, n := range id.Replicas {
 		if n != id.Node {
 			inSync, eligible := slices.Contains(id.InSync, n), slices.Contains(id.Eligible, n)
-			im.others = append(im.others, plan.Replica{Node: n, InSync: inSync, Eligible: eligible, CaughtUp: now})
+			im.Add(plan.Replica{Node: n, InSync: inSync, Eligible: eligible, CaughtUp: now})
 		}
 	}
-	im.lastFetch = make([]followerFetch, len(im.others))
 }
 
-// applyProgress records a follower's progress. It cannot be stale, since a leader never
-// truncates.
 func (im *isrMaintainer) applyProgress(s *state, r replication.Progress) {
-	i := slices.IndexFunc(im.others, func(o plan.Replica) bool { return o.Node == r.Node })
-	if i < 0 || s.offline() != nil {
+	if s.offline() != nil {
 		return
 	}
-	p, last := &im.others[i], &im.lastFetch[i]
-	if r.Revoked() { // the follower leaves the ISR without waiting for the lag limit
-		if p.Known || !p.CaughtUp.IsZero() {
-			s.log.Warn("follower must discard its log and copy the leader's before it can be in sync, because it may hold records that compaction removed", "follower", r.Node)
-		}
-		p.Known, p.CaughtUp, *last = false, time.Time{}, followerFetch{}
-		return
+	if revoked := im.Apply(r); revoked {
+		s.log.Warn("follower must discard its log and copy the leader's before it can be in sync, "+
+			"because it may hold records that compaction removed", "follower", r.Node)
 	}
-	switch { // as in Kafka, reaching the log end as of the previous fetch counts as caught up
-	case r.Next >= r.End:
-		p.CaughtUp = r.At
-	case r.Next >= last.end && !last.at.IsZero():
-		p.CaughtUp = last.at
-	}
-	p.Known, p.Next, p.Life = true, r.Next, r.Epoch
-	*last = followerFetch{r.At, r.End}
-}
-
-// known reports whether every in-sync replica has fetched in this epoch, and so has the log's
-// initial state.
-func (im *isrMaintainer) known() bool {
-	return !slices.ContainsFunc(im.others, func(o plan.Replica) bool { return o.InSync && !o.Known })
 }
 
 // stable reports whether the progress of the ISR is known and no change to it is pending.
-func (im *isrMaintainer) stable() bool { return im.known() && !im.busy && im.retry.Failures == 0 }
+func (im *isrMaintainer) stable() bool { return im.Known() && !im.busy && im.retry.Failures == 0 }
 
 // followers returns the state of the followers. The caller must not modify it.
-func (im *isrMaintainer) followers() []plan.Replica { return im.others }
+func (im *isrMaintainer) followers() []plan.Replica { return im.Others }
 
 // epochStart returns the log end offset at which the leader epoch began.
 func (im *isrMaintainer) epochStart() tiers.Offset { return im.began }
-
-// inSync returns the size of the ISR, including this node.
-func (im *isrMaintainer) inSync() int {
-	n := 1
-	for i := range im.others {
-		if im.others[i].InSync {
-			n++
-		}
-	}
-	return n
-}
-
-// electable returns the followers that the control database may elect. The result is shared
-// between Views and never modified.
-func (im *isrMaintainer) electable() []tiers.NodeID {
-	nodes := make([]tiers.NodeID, 0, 8)
-	for _, o := range im.others {
-		if o.InSync || o.Joining || o.Eligible {
-			nodes = append(nodes, o.Node)
-		}
-	}
-	if !slices.Equal(nodes, im.published) {
-		im.published = slices.Clone(nodes)
-	}
-	return im.published
-}
 
 // agreed returns the offset up to which records may be committed, given the local end safe.
 func (s *state) agreed(safe tiers.Offset) tiers.Offset {
 	if !s.id.Leads() {
 		return min(safe, s.leaderHighWatermark)
 	}
-	return plan.Agreed(safe, s.committed, s.isr.others)
+	return plan.Agreed(safe, s.committed, s.isr.Others)
 }
 
 // plan starts an ISR update if replicas have caught up or fallen behind.
 func (im *isrMaintainer) plan(s *state) {
-	if len(im.others) == 0 || im.busy || !im.retry.Due(s.plannedAt) {
+	if len(im.Others) == 0 || im.busy || !im.retry.Due(s.plannedAt) {
 		return
 	}
 	im.collectProgress(s) // caught-up followers report without waking the loop
-	f := plan.InSyncFacts{Others: im.others, Committed: s.id.replicated(s.view.HighWatermark), Began: im.began, LogEnd: s.id.replicated(s.view.LogEnd), Lag: im.lag}
+	f := plan.InSyncFacts{
+		Others: im.Others, Committed: s.id.replicated(s.view.HighWatermark), Began: im.began,
+		LogEnd: s.id.replicated(s.view.LogEnd), Lag: im.lag,
+	}
 	want, change := []Member{{Node: s.id.Node}}, false
 	intact := make([]tiers.NodeID, 0, 8)
-	for i := range im.others {
-		o := &im.others[i]
+	for i := range im.Others {
+		o := &im.Others[i]
 		synced := f.Synced(*o, s.plannedAt)
 		change = change || synced != o.InSync || o.Joining
 		o.Joining = o.Joining || synced && !o.InSync
@@ -152,14 +99,14 @@ func (im *isrMaintainer) plan(s *state) {
 
 // nextDeadline returns when to check for lagging followers, or zero if no timer is needed.
 func (im *isrMaintainer) nextDeadline(s *state) time.Time {
-	if len(im.others) == 0 || im.busy {
+	if len(im.Others) == 0 || im.busy {
 		return time.Time{}
 	}
 	if !im.retry.Due(s.plannedAt) {
 		return im.retry.At
 	}
 	next := im.retry.At
-	for _, o := range im.others {
+	for _, o := range im.Others {
 		if at := o.CaughtUp.Add(im.lag + time.Millisecond); o.InSync && (!o.Known || o.Next < s.id.replicated(s.view.LogEnd)) && (next.IsZero() || at.Before(next)) {
 			next = at
 		}
@@ -210,8 +157,8 @@ func (r inSyncDone) on(s *state) {
 		return
 	}
 	p.retry = jobs.Backoff{}
-	for i := range p.others {
-		o := &p.others[i]
+	for i := range p.Others {
+		o := &p.Others[i]
 		o.InSync, o.Joining = slices.ContainsFunc(r.want, func(m Member) bool { return m.Node == o.Node }), false
 	}
 	s.log.Info("ISR changed", "in_sync", r.nodes())

@@ -129,7 +129,7 @@ func (di *remoteDisabler) copyObstacle(s *state) string {
 	case !di.replaceable(s) || n == 1:
 	case n <= s.id.minInSync(s.config) && !di.copied(s):
 		return "each follower must first leave the ISR to copy the leader's log; lower min.insync.replicas or add a replica"
-	case s.isr.inSync() < n:
+	case s.isr.InSync() < n:
 		return "waiting until all replicas are in sync"
 	}
 	return ""

@@ -437,7 +437,7 @@ func TestDivergingReplicaIsCutOnce(t *testing.T) {
 	if r.f.Diverging == nil || *r.f.Diverging != (EpochEnd{Epoch: 1, End: 8}) || len(r.f.Records) > 0 {
 		t.Fatalf("response %+v", r)
 	}
-	if c.nodes[2].s.isr.others[1].Known {
+	if c.nodes[2].s.isr.Others[1].Known {
 		t.Error("T9: a fetch that diverges was credited")
 	}
 	if err := c.take(3, r); err != nil {
@@ -477,8 +477,8 @@ func TestOutsideOfTheLog(t *testing.T) {
 	l := c.nodes[1]
 	l.fill(12)
 	r := c.sendFetch(2, 1<<20)
-	if r.err != nil || len(values(t, r.f.Records)) != 12 || l.s.isr.others[0].Known {
-		t.Errorf("an empty follower: %+v, credited %v", r.err, l.s.isr.others[0].Known)
+	if r.err != nil || len(values(t, r.f.Records)) != 12 || l.s.isr.Others[0].Known {
+		t.Errorf("an empty follower: %+v, credited %v", r.err, l.s.isr.Others[0].Known)
 	}
 	res, err := l.fetchedBy(2, Position{Epoch: 1, Next: 13, FetchedEpoch: tiers.NoEpoch}, 1)
 	wantKind(t, err, tiers.OffsetOutOfRange)

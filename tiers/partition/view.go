@@ -96,10 +96,10 @@ func (s *state) onView() *View {
 		log.Authority, log.WAL, log.WALStart = s.authority(), s.wal.log, s.wal.status.Start // after marks, which updates them
 		log.OutdatedEnd, log.Settled = s.outdatedEndFor(log), s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
-		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.electable(), s.recopying(v.LogStart)
+		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.WAL = WALView{log.WALStart, s.wal.status.Bytes, cmp.Or(s.consolidator.failure(), s.pruner.failure())}
 		v.CompactionErr = s.cleaner.failure()
-		v.lag, v.InSync, v.Held = s.onLag(v), s.isr.inSync(), s.retention.heldAbove(v.LogStart)
+		v.lag, v.InSync, v.Held = s.onLag(v), s.isr.InSync(), s.retention.heldAbove(v.LogStart)
 		if v.lag.Segments == 0 || !log.Tiered {
 			s.uploader.clearStall(s)
 			v.Copying = nil
