@@ -31,7 +31,7 @@ func freedText(f client.Freed) string {
 	text := "freed " + humanBytes(f.Bytes) + " in the bucket"
 	if !f.Recorded {
 		text += "\nThe bucket has not recorded the deletion yet, and the node keeps trying. " +
-			"Until then, a rebuild would not know of it, and could reuse these offsets."
+			"Until then, a rebuild would report these records as missing."
 	}
 	return text
 }

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/garbage"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -28,9 +29,12 @@ func (b *Broker) trimToFreeSpace(ctx context.Context, o *partition.Owner, out Tr
 }
 
 // DeleteTopicToFreeSpace is DeleteTopic for a full bucket. It deletes the topic's segments from the bucket
-// at once. The topic stays visible until the bucket has recorded the deletion.
+// at once. The topic stays listed until the bucket has recorded the deletion, but serves no requests.
 func (b *Broker) DeleteTopicToFreeSpace(ctx context.Context, id tiers.TopicID) (Freed, error) {
 	if err := b.removeRowUnrecorded(ctx, id); err != nil {
+		return Freed{}, err
+	}
+	if err := b.stopServing(ctx, id); err != nil {
 		return Freed{}, err
 	}
 	freed, err := b.gc.FreeDeleted(ctx, id)
@@ -59,4 +63,30 @@ func (b *Broker) removeRowUnrecorded(ctx context.Context, id tiers.TopicID) erro
 	session := b.o.Session
 	session.AsOf = t.Rev
 	return b.updates.removeRow(ctx, session, id)
+}
+
+// stopServing returns once no node serves a topic that the control database no longer has.
+func (b *Broker) stopServing(ctx context.Context, id tiers.TopicID) error {
+	if b.o.Cluster == nil {
+		b.Catalog().fenceDeleted(func(other tiers.TopicID) bool { return other == id })
+		return nil
+	}
+	rev, err := b.o.Store.LastRev(ctx)
+	if err != nil {
+		return err
+	}
+	return b.o.Cluster.AwaitApplied(ctx, cluster.Progress{Leaders: rev}) // see installView
+}
+
+// fenceDeleted fences the owners of the deleted topics, including those that are still opening.
+func (c *Catalog) fenceDeleted(deleted func(tiers.TopicID) bool) {
+	for _, e := range c.entries {
+		if deleted(e.topic.ID) {
+			reason := tiers.E(tiers.UnknownTopicOrPartition, "", "", "the topic was deleted")
+			for _, s := range e.slots {
+				s.deleted.Store(reason)
+				s.state.Load().fence(reason)
+			}
+		}
+	}
 }

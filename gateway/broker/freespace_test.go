@@ -1,9 +1,14 @@
 package broker
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -16,8 +21,18 @@ func (r *rig) rejectWrites() {
 
 func (r *rig) wantSegments(want int) {
 	r.t.Helper()
-	if keys := r.bucket.Keys("topics/"); len(keys) != 2*want {
+	keys := slices.DeleteFunc(r.bucket.Keys("topics/"), func(key string) bool { return !strings.HasSuffix(key, ".log") })
+	if len(keys) != want {
 		r.t.Fatalf("want %d segments in the bucket, which has %v", want, keys)
+	}
+}
+
+// wantStartRecorded waits for the retries of a bucket that is back.
+func (r *rig) wantStartRecorded(topic control.Topic, want tiers.Offset) {
+	r.t.Helper()
+	time.Sleep(time.Minute)
+	if got := r.bucketStart(topic, 0); got != want {
+		r.t.Errorf("the bucket has the log start %d, want %d", got, want)
 	}
 }
 
@@ -40,10 +55,7 @@ func TestOnlyUntieredRetentionContinuesWithoutTheBucket(t *testing.T) {
 			t.Errorf("log starts %d and %d, %d bytes on disk", local.View().LogStart, tiered.View().LogStart, local.LocalBytes())
 		}
 		close(back)
-		time.Sleep(time.Minute)
-		if got := r.bucketStart(topic, 0); got != 1 {
-			t.Errorf("the bucket has the log start %d", got)
-		}
+		r.wantStartRecorded(topic, 1)
 	})
 }
 
@@ -66,10 +78,7 @@ func TestTrimFreesSpaceInAFullBucket(t *testing.T) {
 		}
 		r.wantSegments(2)
 		r.bucket.Clear()
-		time.Sleep(time.Minute)
-		if got := r.bucketStart(topic, 0); got != 4 {
-			t.Errorf("the bucket has the log start %d", got)
-		}
+		r.wantStartRecorded(topic, 4)
 	})
 }
 
@@ -90,6 +99,10 @@ func TestDeletionFreesSpaceInAFullBucket(t *testing.T) {
 				t.Fatalf("%+v, %v", freed, err)
 			}
 			r.wantSegments(2 - i)
+		}
+		for _, name := range []string{"tried", "untried"} {
+			_, err := n.append(name, 0, "late")
+			wantKind(t, "a write after the deletion", err, tiers.UnknownTopicOrPartition, "deleted")
 		}
 		r.bucket.Clear()
 		time.Sleep(time.Minute)
@@ -131,4 +144,48 @@ func TestFreeingSpaceNeedsTheClaimAndNoHold(t *testing.T) {
 			r.bucket.Clear()
 		})
 	}
+}
+
+// The segments are newer than the snapshot, so only their objects show that the offsets were assigned.
+func TestRebuildReportsTheOffsetsOfAnUnrecordedDeletion(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		n := r.start()
+		defer n.end()
+		freed := map[string]tiers.Offset{"deleted": 4, "emptied": 4, "trimmed": 2}
+		for name := range freed {
+			n.create(name, 1)
+			n.fill(name, 0, 2)
+			n.fill(name, 0, 2)
+		}
+		r.rejectWrites()
+		for name, end := range freed {
+			var err error
+			if name == "deleted" {
+				topic, _ := n.Catalog().Topic(name)
+				_, err = n.DeleteTopicToFreeSpace(t.Context(), topic.ID)
+			} else {
+				_, err = n.Trim(t.Context(), name, 0, Trim{To: &end, FreeSpace: true})
+			}
+			if err != nil {
+				t.Fatal(name, err)
+			}
+		}
+		time.Sleep(10 * time.Minute) // the ordinary deletion must wait for the bucket
+		report, err := rebuild.Run(t.Context(), r.bucket, model.New(model.Options{}),
+			rebuild.Options{Node: 1, Now: time.Now, Log: r.log, DryRun: true})
+		if err != nil || report.Whole() || len(report.Partitions) != len(freed) {
+			t.Fatalf("%+v, %v", report, err)
+		}
+		for _, p := range report.Partitions {
+			if p.LogEnd != 4 || !slices.Equal(p.Gaps, []rebuild.Gap{{End: freed[p.Topic]}}) {
+				t.Errorf("%s ends at %d, with the gaps %v", p.Topic, p.LogEnd, p.Gaps)
+			}
+		}
+		r.bucket.Clear()
+		time.Sleep(10 * time.Minute)
+		if keys := r.bucket.Keys("topics/"); len(keys) != 2 {
+			t.Errorf("want the objects of one segment, got %v", keys)
+		}
+	})
 }

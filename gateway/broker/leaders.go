@@ -139,7 +139,7 @@ func (b *Broker) awaitLocal(ctx context.Context, tp tiers.TopicPartition) (struc
 // StartDirectAppend writes to an object-first partition that another node leads.
 func (b *Broker) StartDirectAppend(ctx context.Context, id tiers.PartitionID, r partition.AppendRequest) (*partition.DirectAppend, error) {
 	e := b.Catalog().byID[id.Topic]
-	if e == nil || id.Index < 0 || int(id.Index) >= len(e.slots) {
+	if e == nil || id.Index < 0 || int(id.Index) >= len(e.slots) || e.slots[id.Index].deleted.Load() != nil {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "append", id.String(), "the partition does not exist")
 	}
 	name := e.topic.Name

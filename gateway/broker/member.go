@@ -49,6 +49,7 @@ func (u *catalogUpdater) installView(force bool) {
 	if v := u.o.Cluster.View(); v != u.view || force {
 		u.view, u.seen = v, v.Progress.Topics
 		u.host.install(v.Topics, u.stale)
+		u.catalog.Load().fenceDeleted(v.Deleted)
 		u.o.Cluster.Applied(v)
 	}
 }

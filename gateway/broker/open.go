@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -196,7 +197,7 @@ func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opene
 	if reason := h.guard.Fenced(); reason != nil {
 		owner.Fence(reason)
 	}
-	if reason := s.purged.Load(); reason != nil { // likewise slot.endHistory
+	if reason := cmp.Or(s.purged.Load(), s.deleted.Load()); reason != nil { // likewise endHistory and fenceDeleted
 		owner.Fence(reason)
 	}
 	if s.config != opened {

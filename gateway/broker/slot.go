@@ -60,8 +60,9 @@ type slot struct {
 	acceptLoss bool // the next attempt may open without acknowledged records
 
 	// before is the previous slot, which owns the partition's directory until it has closed.
-	before *slot
-	purged atomic.Pointer[tiers.Error] // set while a purge replaces this slot
+	before  *slot
+	purged  atomic.Pointer[tiers.Error] // set while a purge replaces this slot
+	deleted atomic.Pointer[tiers.Error] // set once the control database no longer has the topic
 }
 
 // slotState is either an owner or the reason why there is none.

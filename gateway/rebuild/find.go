@@ -28,6 +28,9 @@ type finding struct {
 	problem  string             // why the segment is not intact
 	lineage  tiers.Lineage      // of the log below its end, from the metadata object
 	bare     int64              // size of the records object if the metadata object is missing or corrupt, else 0
+
+	// described is the segment according to a metadata object that has neither records nor a finished row.
+	described *tiers.RemoteSegment
 }
 
 // topicFinds holds the objects found for one topic.
@@ -148,7 +151,7 @@ func (p pair) key() remote.SegmentName {
 
 // compare checks a row against the objects that were listed or looked up.
 func (f *finding) compare(p pair) {
-	f.problem, f.valid = "", false
+	f.problem, f.valid, f.described = "", false, nil
 	switch {
 	case p.log == nil && p.meta == nil:
 		f.problem = "the segment's records and metadata objects are both missing"
@@ -202,6 +205,9 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair, known func(
 			if found.log != nil && (found.meta == nil || found.log.Size == f.segment.Size) {
 				f.bare = found.log.Size
 			}
+			if found.log == nil && found.meta != nil && f.rowState != tiers.CopyFinished {
+				return f.describe(ctx, b, found.meta.Key)
+			}
 			return nil
 		}
 		p = found
@@ -245,6 +251,22 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair, known func(
 		s.State = tiers.CopyFinished
 		f.segment, f.valid, f.corrupt, f.lineage, f.name = s, true, false, meta.Lineage, meta.Topic
 		f.hasTxns, f.verified = meta.Transactional, true
+	}
+	return nil
+}
+
+// describe reads a metadata object whose records object is missing.
+func (f *finding) describe(ctx context.Context, b remote.Bucket, key string) error {
+	var meta *SegmentFacts
+	_, corrupt, err := remote.ReadSound(ctx, b, key, remote.MaxMetaSize, func(raw []byte) (err error) {
+		meta, err = DecodeFacts(raw)
+		return err
+	})
+	if err != nil {
+		return f.unreadable(err, "read metadata object")
+	}
+	if corrupt == nil && remote.MetaKey(meta.Segment) == key && meta.Segment.Valid() == nil {
+		f.described = &meta.Segment
 	}
 	return nil
 }

@@ -14,6 +14,25 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
+// withDescribedTail returns found with a finished row for each segment at the end of a classic log of which
+// only the metadata object remains. That object is written last, so it proves that the offsets were assigned.
+func withDescribedTail(found []*finding, p *control.Partition) []*finding {
+	end, epoch := p.LogStart, tiers.NoEpoch
+	for _, f := range found {
+		if f.segment.Gen == p.Gen && (f.valid || f.rowState == tiers.CopyFinished) {
+			end, epoch = max(end, f.segment.End), max(epoch, f.segment.Epochs.Last())
+		}
+	}
+	found = slices.Clone(found)
+	for i, f := range found {
+		if s := f.described; s != nil && s.Gen == p.Gen && s.End > end && s.Epochs.Last() >= epoch {
+			found[i] = &finding{segment: *s, row: true, rowState: tiers.CopyFinished, problem: f.problem}
+			found[i].segment.State = tiers.CopyFinished
+		}
+	}
+	return found
+}
+
 // extendOverLostTail extends a classic log over the lost segments at its end, so that their offsets
 // are not assigned again, and returns their rows.
 func extendOverLostTail(res *plan.Rebuilt, logStart tiers.Offset) (tail []tiers.RemoteSegment) {

@@ -171,6 +171,9 @@ func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found [
 		p.Gen, p.LogStart = gen, 0
 		p.Seal = seal.State{} // the commit log would name an object-first history
 	}
+	if !p.Seal.Sealed() {
+		found = withDescribedTail(found, p)
+	}
 	facts := plan.RebuildFacts{Partition: id, Gen: p.Gen, LogStart: p.LogStart, Prefer: plan.AllRuns}
 	for _, s := range found {
 		byID[s.segment.ID] = s

@@ -24,6 +24,7 @@ type logStartAdvancer struct {
 	from        tiers.Offset  // the log start when that job began
 	waiters     []logStartWaiter
 	unconfirmed unconfirmedAdvance
+	freed       tiers.Offset // of a trim that did not wait for the bucket, or 0 after an advance that did
 	lines       catalog.StartLog
 }
 
@@ -157,6 +158,9 @@ func (la *logStartAdvancer) moving() <-chan struct{} { return la.ended }
 func (la *logStartAdvancer) unconfirmedStart(s *state) tiers.Offset {
 	return min(la.unconfirmed.to, s.marks().HighWatermark)
 }
+
+// freedStart returns the offset of a trim that the bucket may not have recorded yet, or 0.
+func (la *logStartAdvancer) freedStart() tiers.Offset { return la.freed }
 
 // retryUnconfirmed requests the unconfirmed log start offset again.
 func (la *logStartAdvancer) retryUnconfirmed(s *state) {
@@ -327,6 +331,11 @@ func (r advanceDone) on(s *state) {
 	case !s.sealed() && r.tokens != s.tokens(): // a rebuild of a sealed log keeps all offsets
 		s.logStart.fail(s, tiers.E(tiers.NotLeader, "advance log start offset", s.place, "the log was truncated or replaced while its start offset was moving to %d: try again", r.to))
 	default:
+		if !r.unrecorded {
+			s.logStart.freed = 0
+		} else if r.reason == catalog.ReasonTrim {
+			s.logStart.freed = r.to
+		}
 		s.raiseCrossTierStart(r.to)
 		if err := s.local.RaiseLogStart(min(r.to, s.local.LogEnd())); err != nil {
 			s.logStart.fail(s, s.diskFailed("advance log start offset", err))

@@ -122,7 +122,8 @@ func (l *looping) wait(s *state) {
 		l.fence = nil
 		l.cancel() // an optimization; the registry's fence provides the protection
 		s.onFence(o.fencedErr("serve"))
-		if !o.over() { // purges and elections are logged by their initiator
+		// Purges, elections and deletions are logged by their initiator.
+		if !o.over() && tiers.KindOf(s.fenced) != tiers.UnknownTopicOrPartition {
 			s.log.Warn("partition fenced; this node no longer serves or uploads it", "reason", s.fenced)
 		}
 	case <-l.closing:

@@ -381,7 +381,7 @@ func (o *Owner) fencedErr(op string) error {
 	switch {
 	case reason == nil:
 		return nil
-	case tiers.KindOf(*reason) == tiers.HistoryChanged:
+	case tiers.KindOf(*reason) == tiers.HistoryChanged, tiers.KindOf(*reason) == tiers.UnknownTopicOrPartition:
 		return tiers.E(tiers.Other, op, o.place, "%w", *reason)
 	case o.over():
 		return tiers.E(tiers.NotLeader, op, o.place, "%w", *reason)
@@ -398,9 +398,9 @@ func (o *Owner) over() bool {
 
 // Fence stops the owner from acknowledging, serving or uploading, because the node, its claim or
 // the partition's history was replaced. All calls, including those in flight, fail with
-// NotLeader, or with HistoryChanged if reason has that kind (H5). If reason is HistoryChanged or
-// FencedLeaderEpoch, requests carrying the ended epoch get FencedLeaderEpoch. Only Close and
-// Succeed still work.
+// NotLeader, or with HistoryChanged (H5) or UnknownTopicOrPartition if reason has that kind. If reason
+// is HistoryChanged or FencedLeaderEpoch, requests carrying the ended epoch get FencedLeaderEpoch. Only
+// Close and Succeed still work.
 func (o *Owner) Fence(reason error) {
 	o.fenceOnce.Do(func() {
 		o.fenced.Store(&reason)

@@ -125,14 +125,16 @@ func (rd *remoteDeleter) plan(s *state) {
 	rd.graceGauge.Set(s.metrics.TrashBytes, trash.Bytes)
 	step, wakeAt := s.catalog.NextStep(s.plannedAt, s.graceEnd)
 	if rd.wakeAt, rd.busy = wakeAt, len(step.Rows) > 0; rd.busy {
-		s.todo = append(s.todo, deleteJob{step, s.id.Name})
+		s.todo = append(s.todo, deleteJob{step, s.id.Name, s.fence(), s.logStart.freedStart()})
 	}
 }
 
 // deleteJob performs one deletion step for a set of segments.
 type deleteJob struct {
 	catalog.Step
-	name tiers.TopicPartition
+	name  tiers.TopicPartition
+	fence Fence
+	freed tiers.Offset // a log start that must reach the bucket before any object is deleted (R8), or 0
 }
 
 func (j deleteJob) point() Point {
@@ -140,7 +142,15 @@ func (j deleteJob) point() Point {
 }
 
 func (j deleteJob) run(ctx context.Context, t tools) outcome {
-	return deleteDone{j, j.Run(ctx, t.cache, t.mayDelete)}
+	mayDelete := func(ctx context.Context) error {
+		if j.freed > 0 {
+			if err := t.registry.RaiseLogStart(ctx, j.fence, j.freed); err != nil {
+				return err
+			}
+		}
+		return t.mayDelete(ctx)
+	}
+	return deleteDone{j, j.Run(ctx, t.cache, mayDelete)}
 }
 
 type deleteDone struct {

@@ -18,6 +18,12 @@ type View struct {
 	latest   topicSet
 }
 
+// Deleted reports whether one of the topics has a deletion that is not in the bucket yet.
+func (v *View) Deleted(id tiers.TopicID) bool {
+	_, exists := v.latest.topics[id]
+	return !exists
+}
+
 // View returns the current view.
 func (m *Member) View() *View { return m.view.Load() }
 

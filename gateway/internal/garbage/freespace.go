@@ -13,6 +13,9 @@ import (
 // A deletion is normally recorded in the bucket before any object is deleted, which a full bucket makes
 // impossible. An operator can reverse that order. Only objects that the control database has already
 // given up are deleted here. Their rows stay, and the ordinary deletion removes them later.
+//
+// The small metadata objects stay until the bucket has recorded the deletion. For segments that are newer
+// than the last snapshot, nothing else shows a rebuild which offsets were assigned.
 
 // recordTimeout limits each attempt to record the deletion in the bucket.
 const recordTimeout = 2 * time.Second
@@ -67,27 +70,47 @@ func (gc *Collector) free(ctx context.Context, rows []tiers.RemoteSegment) (Free
 		return Freed{Recorded: true}, nil
 	}
 	out := Freed{Recorded: gc.record(ctx)} // a bucket that has room keeps the safe order
+	if err := gc.deleteNow(ctx, rows, remote.SegmentKey); err != nil {
+		return Freed{}, err
+	}
+	out.Recorded = out.Recorded || gc.record(ctx)
+	if out.Recorded {
+		if err := gc.deleteNow(ctx, rows, remote.MetaKey); err != nil {
+			return Freed{}, err
+		}
+	}
+	for _, s := range rows {
+		if s.MetaSize > 0 { // otherwise the upload never finished
+			out.Bytes += s.Size
+		}
+		if out.Recorded {
+			out.Bytes += s.MetaSize
+		}
+	}
+	gc.o.Log.Info("deleted remote segments to free space",
+		"segments", len(rows), "bytes", out.Bytes, "recorded", out.Recorded)
+	return out, nil
+}
+
+// deleteNow deletes one object of each segment.
+func (gc *Collector) deleteNow(
+	ctx context.Context, rows []tiers.RemoteSegment, key func(tiers.RemoteSegment) string,
+) error {
 	for some := range slices.Chunk(rows, deleteBatch) {
 		var keys []string
 		for _, s := range some {
-			keys = append(keys, remote.SegmentKey(s), remote.MetaKey(s))
-			if s.MetaSize > 0 { // otherwise the upload never finished
-				out.Bytes += s.Size + s.MetaSize
-			}
+			keys = append(keys, key(s))
 		}
 		err := gc.guard.CheckClaim(ctx)
 		if err == nil {
 			err = gc.o.Cache.Bucket().Delete(ctx, keys...)
 		}
 		if err != nil {
-			return Freed{}, tiers.E(tiers.Other, "free space", "",
+			return tiers.E(tiers.Other, "free space", "",
 				"the deletion is stored, but some of its objects remain; try again: %w", err)
 		}
 	}
-	out.Recorded = out.Recorded || gc.record(ctx)
-	gc.o.Log.Info("deleted remote segments to free space",
-		"segments", len(rows), "bytes", out.Bytes, "recorded", out.Recorded)
-	return out, nil
+	return nil
 }
 
 // record reports whether the bucket has accepted all changes.

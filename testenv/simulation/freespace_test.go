@@ -1,0 +1,26 @@
+package simulation
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+func TestNoNodeAcceptsWritesAfterAnUnrecordedDeletion(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		classic := w.createOn("classic", nil, b, c)
+		direct := w.createOn("direct", settings{"diskless.enable": "true"}, b)
+		w.produce(classic, "kept")
+		w.produce(direct, "kept")
+		w.changesRefused.Store(true)
+		for p, m := range map[*partition]*machine{classic: b, direct: c} {
+			freed, err := a.broker().DeleteTopicToFreeSpace(w.ctx, p.id().Topic)
+			w.require(err == nil && !freed.Recorded, "%+v, %v", freed, err)
+			_, err = w.produceOn(m, p, 1, "late")
+			w.require(errors.Is(err, kerr.UnknownTopicOrPartition), "a write to %s after its deletion: %v", p, err)
+		}
+		w.changesRefused.Store(false)
+		w.await("the recorded deletion", func() bool { return len(b.broker().Catalog().Topics()) == 0 })
+	})
+}
