@@ -208,3 +208,12 @@ func TestDryRunWarnsOfAMisspelledPathInYoungRecords(t *testing.T) {
 		}
 	}
 }
+
+func TestOfflineTrialWarnsOfAMisspelledPath(t *testing.T) {
+	rules := tempFile(t, "r.yaml", "- redact: [email, emial]")
+	records := tempFile(t, "records.json", `{"key": "a", "value": "{\"email\": \"a\"}"}`)
+	out, err := run(t, "policy", "test", "--rules", rules, "--records", records)
+	if err != nil || strings.Count(out, "redacted path") != 1 || !strings.Contains(out, "path emial;") {
+		t.Errorf("%s: %v", out, err)
+	}
+}

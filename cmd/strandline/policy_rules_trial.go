@@ -53,6 +53,7 @@ func testRules(c *cobra.Command, f *trialFlags, file ruleFlags) error {
 		return fmt.Errorf("read --records %s: %w", f.records, err)
 	}
 	stage := set.Begin(c.Context(), in)
+	stage.CheckPaths()
 	out, err := author.EvaluateRules(stage, sample)
 	if err != nil {
 		return err
@@ -67,9 +68,8 @@ func printRulesOutcome(c *cobra.Command, out author.RulesOutcome, r *plugins.Rul
 		PolicyDropped: out.Dropped, PolicyReplaced: out.Replaced,
 	}))
 	printChanges(w, out.Changes, decoder)
-	totals := ruleTotals{undecodedIn: "the sample"}
-	totals.Undecoded, totals.UndecodedOffset, totals.UndecodedCause = r.Undecoded, r.UndecodedOffset, r.UndecodedCause
-	totals.Rules = r.Rules
+	var totals ruleTotals
+	totals.add("the sample", r)
 	return totals.print(w)
 }
 

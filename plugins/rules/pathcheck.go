@@ -13,7 +13,11 @@ import (
 type pathCheck struct {
 	unseen  []target
 	decoded bool // at least one value
+	always  bool // also outside a dry run
 }
+
+// CheckPaths makes RuleReport name the redacted paths that no record has, as it does in a dry run.
+func (st *Stage) CheckPaths() { st.paths.always = true }
 
 // examine leaves edits in the decoder, which its next Decode discards.
 func (c *pathCheck) examine(d *field.Decoder, r *plugins.Record) {

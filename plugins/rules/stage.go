@@ -134,7 +134,7 @@ func (st *Stage) run(b *plugins.Batch, repeat bool) (verdicts []plugins.Verdict,
 		case r.Value == nil && b.Flags&plugins.BatchUncompacted == 0:
 			verdicts[i].Reason = plugins.NoReason
 		default:
-			if st.dryRun {
+			if st.dryRun || st.paths.always {
 				st.paths.examine(st.in.Decoder, r)
 			}
 			if verdicts[i], err = st.decide(r, &st.notes[i]); err != nil {
