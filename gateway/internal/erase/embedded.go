@@ -24,10 +24,10 @@ func (s *searcher) find(whole string, text []byte) (kind string, identifier []by
 	return "", nil
 }
 
-// findEmbedded returns the first listed identifier in a JSON object or array. For other text it returns nil.
+// findEmbedded returns the first listed identifier in a JSON object, array or string, or else nil.
 func (s *searcher) findEmbedded(text []byte, depth int) []byte {
 	text = bytes.TrimSpace(text)
-	if depth == maxEmbedding || len(text) == 0 || text[0] != '{' && text[0] != '[' {
+	if depth == maxEmbedding || len(text) == 0 || text[0] != '{' && text[0] != '[' && text[0] != '"' {
 		return nil
 	}
 	if s.embedded[depth] == nil {
