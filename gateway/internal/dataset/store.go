@@ -57,24 +57,61 @@ func NewStore(open func() (remote.Bucket, error)) *Store {
 // 0.3.0, and their readers reject it as corrupt. It stays after a failure, because the upload may
 // still arrive and must not replace another set.
 func (s *Store) Put(ctx context.Context, id string, set *Set) error {
+	return s.put(ctx, id, set.stored[:headerSize], remote.BytesBody(set.stored))
+}
+
+// PutTable stores a table in the same way as Put.
+func (s *Store) PutTable(ctx context.Context, id string, t *Table) error {
+	size, err := t.seal()
+	if err != nil {
+		return err
+	}
+	return s.put(ctx, id, t.header(), remote.ReaderAtBody(t.content(), 0, size))
+}
+
+// LoadTable downloads a set without values or a recorded encoding, and does not cache it. The caller
+// must close the table. See NewTable for create.
+func (s *Store) LoadTable(ctx context.Context, id string, create func() (Scratch, error)) (*Table, error) {
+	const op = "load data set"
+	b, err := s.open()
+	if err != nil {
+		return nil, err
+	}
+	body, o, err := b.Get(ctx, Prefix+id, remote.Range{})
+	if err != nil {
+		return nil, failure(op, id, err)
+	}
+	defer func() { _ = body.Close() }() // it was only read
+	if isReservation(o) {
+		return nil, failure(op, id, remote.ErrNotFound)
+	}
+	t := NewTable(create)
+	if err := t.read(body); err != nil {
+		t.Close()
+		return nil, tiers.E(tiers.RemoteUnavailable, op, id, "%w", err)
+	}
+	return t, nil
+}
+
+func (s *Store) put(ctx context.Context, id string, ownHeader []byte, whole remote.Body) error {
 	const op = "store data set"
 	b, err := s.open()
 	if err != nil {
 		return err
 	}
-	first := set.stored
-	if len(first) > remote.MaxConditional {
-		first = first[:headerSize]
+	first := whole
+	if whole.Size() > remote.MaxConditional {
+		first = remote.BytesBody(ownHeader)
 	}
-	o, err := b.Put(ctx, Prefix+id, remote.BytesBody(first), remote.PutOptions{If: remote.Cond{Absent: true}})
+	o, err := b.Put(ctx, Prefix+id, first, remote.PutOptions{If: remote.Cond{Absent: true}})
 	if errors.Is(err, remote.ErrPrecondition) {
 		var header []byte // its random salt identifies a set
-		if o, header, err = readHeader(ctx, b, id); err == nil && !bytes.Equal(header, set.stored[:headerSize]) {
+		if o, header, err = readHeader(ctx, b, id); err == nil && !bytes.Equal(header, ownHeader) {
 			return tiers.E(tiers.Conflict, op, id, "%w", ErrExists)
 		}
 	}
 	if err == nil && isReservation(o) {
-		_, err = b.Put(ctx, Prefix+id, remote.BytesBody(set.stored), remote.PutOptions{})
+		_, err = b.Put(ctx, Prefix+id, whole, remote.PutOptions{})
 	}
 	return failure(op, id, err)
 }

@@ -14,10 +14,10 @@ func ReadStored(r io.Reader) (*Set, error) {
 	return decode(stored)
 }
 
-// ValidObject reports whether raw is a data set or the reservation of its name.
+// ValidObject reports whether raw is a Set, a Table or the reservation of a name.
 func ValidObject(raw []byte) bool {
 	_, err := decode(raw)
-	return err == nil || len(raw) == headerSize
+	return err == nil || len(raw) == headerSize || NewTable(nil).read(bytes.NewReader(raw)) == nil
 }
 
 // Identical reports whether two sets are copies of one object.
