@@ -14,10 +14,16 @@ func (n *Node) openErase(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
+	scratch := n.c.DataDir + "/" + policiesSubdir + "/scratch"
+	if _, err := n.d.FS.Stat(scratch); err == nil { // a crash may have left hashes of erased keys
+		if err := n.d.FS.RemoveAll(scratch); err != nil {
+			return err
+		}
+	}
 	n.erase = erase.New(erase.Options{
 		Broker: n.broker, Documents: control.DocumentWriter{Store: documents, Session: n.session}, Sets: n.dataSets,
 		FS: n.d.FS, DataDir: n.c.DataDir, Disk: n.disk, Bucket: n.bucket != nil, Settings: n.bucketSetup,
-		Prune: n.pruneCaches, Registry: n.schemas, Log: n.d.Log.Named("erase"),
+		Prune: n.pruneCaches, Registry: n.schemas, Log: n.d.Log.Named("erase"), ScratchDir: scratch,
 	})
 	n.startDuty(ctx, "stop the erase requests", n.erase.Run)
 	return nil

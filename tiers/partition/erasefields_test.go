@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,9 @@ type valueErase struct {
 	tally    selection.Tally
 	stored   []selection.KeyHash
 	storeErr error
+	readErr  error  // of the sets
+	largest  int    // of the calls of Append
+	open     int    // sets
 	failAt   string // a value whose second verdict is not available
 	seen     bool
 }
@@ -60,15 +64,40 @@ func (e *valueErase) Load(context.Context) (selection.KeySet, error) {
 	if e.stored == nil {
 		return nil, nil
 	}
-	return func(key selection.KeyHash) bool { return slices.Contains(e.stored, key) }, nil
+	e.open++
+	return &keyList{e, e.stored}, nil
 }
 
-func (e *valueErase) Store(ctx context.Context, keys []selection.KeyHash) (selection.KeySet, error) {
-	if e.storeErr != nil {
-		return nil, e.storeErr
+func (e *valueErase) New() selection.KeyBuilder {
+	e.open++
+	return &keyList{e: e}
+}
+
+type keyList struct {
+	e      *valueErase
+	hashes []selection.KeyHash
+}
+
+func (l *keyList) Close()                          { l.e.open-- }
+func (*keyList) Hash(key []byte) selection.KeyHash { return selection.HashKey(key) }
+
+func (l *keyList) Has(key []byte) (bool, error) {
+	return slices.Contains(l.hashes, l.Hash(key)), l.e.readErr
+}
+
+func (l *keyList) Append(hashes []selection.KeyHash) error {
+	l.hashes, l.e.largest = append(l.hashes, hashes...), max(l.e.largest, len(hashes))
+	if !slices.IsSortedFunc(l.hashes, func(a, b selection.KeyHash) int { return bytes.Compare(a[:], b[:]) }) {
+		return errors.New("out of order")
 	}
-	e.stored = keys
-	return e.Load(ctx)
+	return nil
+}
+
+func (l *keyList) Store(context.Context) error {
+	if l.e.storeErr == nil {
+		l.e.stored = l.hashes
+	}
+	return l.e.storeErr
 }
 
 func (e *valueErase) wantTally(r *cleanRig, want string) {
@@ -91,7 +120,11 @@ func TestK17EraseOfASurvivorExposesNoOlderValue(t *testing.T) {
 		if _, err := r.o.EraseKeys(r.t.Context(), e.Erased); !errors.Is(err, e.storeErr) || e.tally.Matched > 0 {
 			r.t.Errorf("%d records were removed before the keys were stored: %v", e.tally.Matched, err)
 		}
-		e.storeErr = nil
+		e.storeErr, e.readErr = nil, errors.New("no disk")
+		if _, err := r.o.EraseKeys(r.t.Context(), e.Erased); !errors.Is(err, e.readErr) || e.tally.Matched > 0 {
+			r.t.Errorf("%d records were removed although the keys were unreadable: %v", e.tally.Matched, err)
+		}
+		e.readErr = nil
 		r.erase(e.Erased)
 		e.wantTally(r, "6 2 0 []")
 		r.wantValues("1:old 4:old 7:new 10:new 13:later")
@@ -202,8 +235,8 @@ func TestSurvivorsShareTheMemoryOfTheKeyMaps(t *testing.T) {
 		release()
 		r.erase(e.Erased)
 		e.wantTally(r, "120 60 0 []")
-		if len(e.stored) != keys {
-			r.t.Errorf("%d keys were stored", len(e.stored))
+		if len(e.stored) != keys || e.largest > budget/96 || e.open != 0 {
+			r.t.Errorf("%d keys were stored, up to %d at once, and %d sets are open", len(e.stored), e.largest, e.open)
 		}
 	})
 }

@@ -65,21 +65,27 @@ func HashKey(key []byte) KeyHash {
 	return KeyHash(sum[:])
 }
 
-// KeySet reports whether it has a key. A nil KeySet is empty.
-type KeySet func(KeyHash) bool
+// KeySet is a set of keys whose memory does not depend on their number. It belongs to one goroutine.
+type KeySet interface {
+	Has(key []byte) (bool, error)
+	Close()
+}
 
-// Has reports whether the set has a key that is not null.
-func (s KeySet) Has(key []byte) bool { return s != nil && key != nil && s(HashKey(key)) }
-
-// MaxSurvivors is how many keys of a partition can have a matching record.
-const MaxSurvivors = 10_000_000
+// KeyBuilder is a KeySet that is filled in the order of its own hashes.
+type KeyBuilder interface {
+	KeySet
+	Hash(key []byte) KeyHash
+	// Append adds results of Hash. They must ascend, also from one call to the next.
+	Append([]KeyHash) error
+	// Store stores the keys durably, unless some are stored already.
+	Store(ctx context.Context) error
+}
 
 // SurvivorStore keeps the keys whose survivor matches, which the log no longer shows after a rewrite.
 type SurvivorStore interface {
 	// Load returns nil if no keys are stored.
 	Load(ctx context.Context) (KeySet, error)
-	// Store stores keys durably, unless some are stored already. It returns the stored ones.
-	Store(ctx context.Context, keys []KeyHash) (KeySet, error)
+	New() KeyBuilder
 }
 
 // MaxRanges limits Tally.Offsets.

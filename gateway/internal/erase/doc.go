@@ -39,4 +39,6 @@
 //   - ERASE-S2: A finding names a place, and no listed identifier.
 //   - ERASE-S3: A part with an open finding is not complete.
 //   - ERASE-S4: A leader rewrites only the log that was searched, so an unclean election repeats the search.
+//   - ERASE-S5: A possible schema ID is looked up unless the registry is known to lack it. Without an
+//     answer, its record counts as if the undecoded bytes held a listed identifier.
 package erase

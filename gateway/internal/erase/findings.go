@@ -116,7 +116,7 @@ func describe(topic string, f client.EraseFinding) string {
 			"cannot match them; check schema_registry.url, compare a field, or list their bytes in hex", topic)
 	case client.FindingUnread:
 		return fmt.Sprintf("%s of %s may have a schema ID, and could not be searched because the schema registry is "+
-			"unavailable", human.Count(f.Records+f.Others, "record"), topic)
+			"unavailable or does not list its schemas", human.Count(f.Records+f.Others, "record"), topic)
 	case client.FindingEmbedded:
 		return fmt.Sprintf("%s:%s is a string that holds JSON, with a listed %s in %s; no path leads into it, so "+
 			"select such records by their keys or another field", topic, f.Place, what, records)

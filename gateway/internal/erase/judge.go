@@ -8,10 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/tiers"
@@ -47,8 +45,8 @@ func newComparer(by client.EraseBy, list field.Listing, listed Keys) (c comparer
 
 // newJudge returns a judge. The lookups are nil without a registry.
 func (c comparer) newJudge(keys, values field.Lookup) *judge {
-	j := &judge{comparer: c, hasRegistry: keys != nil}
-	keys, values = j.lookups.limit(keys), j.lookups.limit(values)
+	j := &judge{comparer: c, hasRegistry: keys != nil, lookups: lookups{known: newKnownIDs()}}
+	keys, values = j.lookups.limit(keys, true), j.lookups.limit(values, false)
 	j.keys, j.values = field.NewDetector(keys), field.NewDetector(values)
 	if len(c.paths) > 0 {
 		j.values = field.NewDecoder(field.Format(c.by.Format), values)
@@ -204,9 +202,8 @@ func (s *Service) judges(topic tiers.TopicID, by client.EraseBy, keys Keys) (fun
 	if schemas := s.o.Registry; schemas != nil {
 		t, _ := s.o.Broker.Catalog().TopicByID(topic) // a deleted topic has no records to judge
 		return func(ctx context.Context) *judge {
-			key, value := t.Name+"-key", t.Name+"-value"
-			j := c.newJudge(schemas.Lookup(ctx, key), schemas.Lookup(ctx, value))
-			j.lookups.ownIDs = sync.OnceValues(func() ([]field.ID, error) { return schemas.IDs(ctx, key, value) })
+			j := c.newJudge(schemas.Lookup(ctx, t.Name+"-key"), schemas.Lookup(ctx, t.Name+"-value"))
+			j.lookups.listIDs = func() (map[field.ID]bool, error) { return schemas.AllIDs(ctx) }
 			return j
 		}, err
 	}
@@ -232,60 +229,7 @@ func parsePaths(texts []string) (paths []field.Path, _ error) {
 func (s *Service) records(sel selector, index int32, newJudge func(context.Context) *judge) *selection.Records {
 	out := &selection.Records{NewJudge: func(ctx context.Context) selection.Judge { return newJudge(ctx).judge }}
 	if sel.erasesOthers() {
-		out.Survivors = survivorStore{s.o.Sets, fmt.Sprintf("%s%s.%d", setPrefix, sel.ID, index)}
+		out.Survivors = survivorStore{s, fmt.Sprintf("%s%s.%d", setPrefix, sel.ID, index)}
 	}
 	return out
-}
-
-// loadSurvivors returns the stored keys of all partitions whose survivor matches.
-func (s *Service) loadSurvivors(ctx context.Context, sel selector) ([]selection.KeySet, error) {
-	if !sel.erasesOthers() {
-		return nil, nil
-	}
-	stored, err := s.o.Sets.List(ctx, setPrefix+sel.ID+".")
-	sets := make([]selection.KeySet, len(stored))
-	for i := 0; i < len(stored) && err == nil; i++ {
-		sets[i], err = survivorStore{s.o.Sets, stored[i].ID}.Load(ctx)
-	}
-	return sets, err
-}
-
-// survivorStore implements selection.SurvivorStore with a data set.
-type survivorStore struct {
-	sets *dataset.Store
-	id   string
-}
-
-func keySetOf(set *dataset.Set) selection.KeySet {
-	return func(key selection.KeyHash) bool { return set.Contains(key[:]) }
-}
-
-func (s survivorStore) Load(ctx context.Context) (selection.KeySet, error) {
-	set, err := s.sets.Load(ctx, s.id)
-	switch {
-	case errors.Is(err, dataset.ErrNotFound):
-		return nil, nil
-	case err != nil:
-		return nil, err
-	}
-	return keySetOf(set), nil
-}
-
-func (s survivorStore) Store(ctx context.Context, keys []selection.KeyHash) (selection.KeySet, error) {
-	members := dataset.NewBuilder()
-	for i := range keys {
-		members.Add(keys[i][:])
-	}
-	set := members.Set()
-	err := s.sets.Put(ctx, s.id, set)
-	if errors.Is(err, dataset.ErrExists) {
-		if stored, err := s.Load(ctx); stored != nil || err != nil {
-			return stored, err
-		}
-		// An earlier attempt only reserved the ID, so it has rewritten nothing.
-		if err = s.sets.Delete(ctx, s.id); err == nil {
-			err = s.sets.Put(ctx, s.id, set)
-		}
-	}
-	return keySetOf(set), err
 }

@@ -135,10 +135,10 @@ func (s *searcher) observe(r *batch.Record, erased bool) error {
 // counts means that an identifier in the undecoded bytes would make the request incomplete.
 func (s *searcher) checkOutage(err error, counts bool) error {
 	switch {
-	case !s.lookups.down || !errors.Is(err, field.ErrUnavailable):
-	case s.needsRegistry():
+	case !s.lookups.unread || !errors.Is(err, field.ErrUnavailable):
+	case s.lookups.down && s.needsRegistry():
 		return errOutage
-	case counts && s.plan.Text && s.lookups.id != unlikelyID:
+	case counts:
 		s.unread.Records, s.unread.Others = 1, 0
 	case s.unread.Records == 0:
 		s.unread.Others = 1
@@ -199,7 +199,6 @@ func (s *searcher) searchKey(r *batch.Record) error {
 
 // searchInner reports whether a key, without its framing, is in a known format.
 func (s *searcher) searchInner(f framing, key []byte) (known bool, _ error) {
-	s.lookups.id = rateSchemaID(key)
 	for _, format := range keyFormats() {
 		reading, text := keyReading{framing: f, format: format}, format.scalar(key)
 		whole := format == textKey && f == unframed
@@ -246,7 +245,6 @@ func (s *searcher) searchContent(r *batch.Record) error {
 	}
 	value := s.value
 	if len(s.paths) == 0 && len(r.Value) > 0 {
-		s.lookups.id = rateSchemaID(r.Value)
 		var err error
 		value, err = s.values.Decode(r.Value, s.headers)
 		if err := s.checkOutage(err, len(s.compared) == 0); err != nil {

@@ -255,8 +255,11 @@ func TestRequestByKeyDoesNotWaitForTheRegistry(t *testing.T) {
 	}{
 		"large numbers": {largeLong, unknown, maxMisses, ""},
 		"outer joins":   {func(i uint64) string { return long(1<<40+i<<24) + "\x01bo" }, unknown, maxMisses, ""},
-		"numbers during an outage": {
-			func(i uint64) string { return long(i << 48) }, field.ErrUnavailable, 1, " elsewhere 0/100",
+		"small numbers during an outage": {
+			long, field.ErrUnavailable, 0, " key=long 1/0",
+		},
+		"large IDs during an outage": {
+			func(i uint64) string { return long(i << 48) }, field.ErrUnavailable, 1, " elsewhere 100/0",
 		},
 		"Avro as long as a Long during an outage": {
 			func(uint64) string { return "\x00\x00\x00\x00\x01\x0442" }, field.ErrUnavailable, 1, " elsewhere 100/0",
@@ -271,6 +274,7 @@ func TestRequestByKeyDoesNotWaitForTheRegistry(t *testing.T) {
 		s, lookups := newTestSearcher(t, "42", "key"), 0
 		lookup := func(field.ID) (*field.Schema, error) { lookups++; return nil, c.answer }
 		s.judge = s.newJudge(lookup, lookup)
+		s.lookups.listIDs = func() (map[field.ID]bool, error) { return map[field.ID]bool{}, nil }
 		for i := range uint64(100) {
 			s.run(t, c.key(i+1), "v")
 		}
@@ -284,19 +288,21 @@ func TestUnknownSchemaIDsDoNotHideALaterKey(t *testing.T) {
 	const found = ". key=schema:id 1/0"
 	avro := string(binary.AppendVarint([]byte{0, 0, 0, 0, 1}, 20000)) // as long as a Long
 	for name, c := range map[string]struct {
-		shift  int // of the numbers in the earlier keys
-		own    []field.ID
-		outage error
-		want   string
+		keys    uint64 // before the Avro key
+		suffix  string // of those keys
+		refusal error  // of the list
+		want    string
 	}{
-		"after unlikely IDs":   {shift: 48, want: found},
-		"after ambiguous IDs":  {shift: 32, own: []field.ID{{Number: 1}}, want: found},
-		"without the subjects": {shift: 32, outage: field.ErrUnavailable, want: ". elsewhere 1/0"},
+		"after numbers":        {keys: 2000, want: found},
+		"after composite keys": {keys: 2000, suffix: "ab", want: found},
+		"without a list":       {keys: 100, refusal: field.ErrUnavailable, want: found},
+		"too many without one": {keys: maxUnlistedMisses, refusal: field.ErrUnavailable, want: ". elsewhere 1/0"},
 	} {
 		s := newTestSearcher(t, "20000", "key")
-		s.lookups.ownIDs = func() ([]field.ID, error) { return c.own, c.outage }
-		for i := range uint64(maxMisses) {
-			s.run(t, long((i+1)<<c.shift), "v")
+		s.lookups.listIDs = func() (map[field.ID]bool, error) { return map[field.ID]bool{{Number: 1}: true}, c.refusal }
+		s.run(t, "text", "v")
+		for i := range c.keys {
+			s.run(t, long((i+1)<<32)+c.suffix, "v")
 		}
 		if got := s.run(t, avro, "v"); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

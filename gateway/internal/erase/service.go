@@ -51,6 +51,8 @@ type Options struct {
 	Prune     func(context.Context) error // removes deleted segments from the node's caches
 	Registry  *registry.Client            // nil: fields can be read only in JSON
 	Log       hclog.Logger
+
+	ScratchDir string // for temporary files; created when needed
 }
 
 // Service accepts erase requests, and serves their steps on this node. It is safe for concurrent use.
@@ -60,8 +62,9 @@ type Service struct {
 	survey mesh.Method[surveyCall, surveyed]
 	wake   chan struct{}
 
-	mu      sync.Mutex
-	scanned map[scanKey]map[tiers.SegmentID]tiers.Offset // see partition.Owner.DropErasedObjects
+	mu        sync.Mutex
+	scanned   map[scanKey]map[tiers.SegmentID]tiers.Offset // see partition.Owner.DropErasedObjects
+	schemaIDs map[string]*knownIDs                         // by the ID of a part
 }
 
 // New returns a Service. Requests advance only while some node calls Run.

@@ -152,6 +152,7 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 		return out, err
 	}
 	j := newJudge(ctx)
+	j.lookups.known = s.knownIDsOf(c.Selector)
 	for _, index := range c.Partitions {
 		o, err := s.o.Broker.OwnerByID(c.Topic, index)
 		if err != nil {

@@ -28,11 +28,34 @@ type walScan struct {
 	joined   selection.Judges
 	reading  bool
 	found    map[tiers.TopicID][]string
+	admitted map[tiers.TopicID]int64 // bytes of the keys whose survivor matches
+}
+
+// walSurvivorBytes limits the keys that a scan holds for all partitions of a request. In a topic whose keys
+// do not fit, all keys match, which only releases its objects early.
+const walSurvivorBytes = 4 << 20
+
+// admit reports whether the scan has room for the keys of a topic.
+func (w *walScan) admit(topic tiers.TopicID, bytes int64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	total := bytes - w.admitted[topic]
+	for _, n := range w.admitted {
+		total += n
+	}
+	if total > walSurvivorBytes {
+		return false
+	}
+	w.admitted[topic] = bytes
+	return true
 }
 
 // newWALScan expects the object-first topics among parts.
 func (s *Service) newWALScan(parts []*part) *walScan {
-	w := &walScan{expected: map[tiers.TopicID]bool{}, joined: selection.Judges{}, found: map[tiers.TopicID][]string{}}
+	w := &walScan{
+		expected: map[tiers.TopicID]bool{}, joined: selection.Judges{},
+		found: map[tiers.TopicID][]string{}, admitted: map[tiers.TopicID]int64{},
+	}
 	for _, p := range parts {
 		if t, ok := s.o.Broker.Catalog().TopicByID(p.TopicID); ok && t.UsesSeal() {
 			w.expected[p.TopicID] = true
@@ -97,15 +120,17 @@ func (j *job) walJudges(
 	if err != nil {
 		return nil, err
 	}
-	survivors, err := j.loadSurvivors(ctx, sel)
+	survived, err := j.anySurvivor(ctx, sel, func(bytes int64) bool { return j.walScan.admit(t.ID, bytes) })
 	if err != nil {
 		return nil, err
 	}
 	newJudge, err := j.judges(t.ID, sel.compared(), keys)
 	return func(ctx context.Context) selection.Judge {
-		judge := withFindings(newJudge(ctx), plan, variants)
+		named := newJudge(ctx)
+		named.lookups.known = j.knownIDsOf(sel)
+		judge := withFindings(named, plan, variants)
 		return func(r *batch.Record) (selection.Verdict, error) {
-			if slices.ContainsFunc(survivors, func(set selection.KeySet) bool { return set.Has(r.Key) }) {
+			if r.Key != nil && survived(r.Key) {
 				return selection.Matches, nil
 			}
 			return judge(r)

@@ -12,4 +12,6 @@ const (
 	// EraseSearch is the support that all nodes need to search the records that an erase request leaves. The
 	// level need not be in force, because earlier releases ignore the findings and claim no search.
 	EraseSearch Level = 4
+	// ManySurvivors allows an erase request to store more keys of a partition than other data sets can have.
+	ManySurvivors Level = 4
 )

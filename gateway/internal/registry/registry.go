@@ -148,34 +148,20 @@ func (c *Client) Schema(ctx context.Context, subject string, id field.ID) (*fiel
 	return schema, err
 }
 
-// IDs returns the IDs of the subjects' schemas, including the soft-deleted ones, which old records
+// Versions returns the usable schemas of a subject, including the soft-deleted ones, which old records
 // may still have. A subject that does not exist has none.
-func (c *Client) IDs(ctx context.Context, subjects ...string) (ids []field.ID, _ error) {
-	for _, subject := range subjects {
-		var versions []sr.SubjectSchema
-		err := c.ask(ctx, func(server *sr.Client) (err error) {
-			versions, err = server.Schemas(sr.WithParams(ctx, sr.ShowDeleted), subject)
-			return classify(err)
-		})
-		if errors.Is(err, field.ErrUnavailable) {
-			return nil, err
-		}
-		for _, v := range versions {
-			ids = append(ids, field.ID{Number: int32(v.ID)})
-		}
-	}
-	return ids, nil
-}
-
-// Versions returns the usable schemas among the IDs of a subject.
 func (c *Client) Versions(ctx context.Context, subject string) ([]*field.Schema, error) {
-	ids, err := c.IDs(ctx, subject)
-	if err != nil {
+	var versions []sr.SubjectSchema
+	err := c.ask(ctx, func(server *sr.Client) (err error) {
+		versions, err = server.Schemas(sr.WithParams(ctx, sr.ShowDeleted), subject)
+		return classify(err)
+	})
+	if errors.Is(err, field.ErrUnavailable) {
 		return nil, err
 	}
 	var schemas []*field.Schema
-	for _, id := range ids {
-		switch schema, err := c.Schema(ctx, subject, id); {
+	for _, v := range versions {
+		switch schema, err := c.Schema(ctx, subject, field.ID{Number: int32(v.ID)}); {
 		case errors.Is(err, field.ErrUnavailable):
 			return nil, err
 		case err == nil:

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,18 +32,24 @@ func (c *Client) ask(ctx context.Context, request func(*sr.Client) error) (err e
 // confirmUnknown checks an answer that something is missing, because Karapace gives that answer until it has
 // loaded its schemas. Other registries have no such health report.
 func confirmUnknown(ctx context.Context, server *sr.Client, unknown error, request func(*sr.Client) error) error {
+	if reported, err := checkReady(ctx, server); err != nil || !reported {
+		return cmp.Or(err, unknown)
+	}
+	return request(server) // it may have become ready since the first answer
+}
+
+// checkReady fails if a server is still loading its schemas. reported is false if it has no health report.
+func checkReady(ctx context.Context, server *sr.Client) (reported bool, _ error) {
 	var report []byte
 	err := server.Do(ctx, http.MethodGet, "/_health", nil, &report)
 	if response, answered := errors.AsType[*sr.ResponseError](err); answered {
 		report = response.Raw
 	} else if err != nil {
-		return classify(err)
+		return false, classify(err)
 	}
-	switch ready := readiness.FindSubmatch(report); {
-	case ready == nil:
-		return unknown
-	case string(ready[1]) == "false":
-		return fmt.Errorf("%w: it is still loading its schemas", field.ErrUnavailable)
+	ready := readiness.FindSubmatch(report)
+	if ready != nil && string(ready[1]) == "false" {
+		return true, fmt.Errorf("%w: it is still loading its schemas", field.ErrUnavailable)
 	}
-	return request(server) // it may have become ready since the first answer
+	return ready != nil, nil
 }

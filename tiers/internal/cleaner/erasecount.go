@@ -4,11 +4,9 @@ package cleaner
 // request's search. The search also gets those below the log start that a segment still holds.
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -23,6 +21,7 @@ import (
 func (p *Pass) CountErased(ctx context.Context, id tiers.PartitionID, e Erased, budget Budget) (int64, error) {
 	v, x := p.Reader.Latest(), newEraser(ctx, e)
 	defer x.report()
+	defer x.close()
 	if err := p.previewKeys(ctx, x, v, budget); err != nil {
 		return 0, err
 	}
@@ -69,15 +68,9 @@ func (p *Pass) previewKeys(ctx context.Context, x *eraser, v *view.View, budget 
 	}
 	log := new(p.Rules)
 	p.coverCommitted(ctx, log, v)
-	m := newContenders(log, log.End(), budget)
-	defer m.close()
-	found, err := p.matchingSurvivors(x, m)
-	compare := func(a, b selection.KeyHash) int { return bytes.Compare(a[:], b[:]) }
-	slices.SortFunc(found, compare)
-	x.keys = func(key selection.KeyHash) bool {
-		_, ok := slices.BinarySearchFunc(found, key, compare)
-		return ok
-	}
+	keys := x.Survivors.New()
+	x.keys = keys
+	_, err := p.matchingSurvivors(x, newContenders(log, log.End(), budget, keys))
 	x.judgedEnd = 0 // Compared needs every verdict
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -54,6 +55,7 @@ func Waiting(name tiers.TopicPartition, format string, args ...any) error {
 func (p *Pass) EraseKeys(ctx context.Context, e Erased, end tiers.Offset, budget Budget) error {
 	x := newEraser(ctx, e)
 	defer x.report()
+	defer x.close()
 	p.Rules.Erasing = true
 	log, err := p.open(ctx, view.NoLimit, false)
 	if err != nil {
@@ -168,7 +170,10 @@ func (p *Pass) scanObject(
 			if err != nil && verdict != selection.Undecodable {
 				failure = err
 			}
-			found = verdict == selection.Matches || verdict == selection.Undecodable && !vetted || x.keys.Has(rec.Key)
+			found = verdict == selection.Matches || verdict == selection.Undecodable && !vetted
+			if !found && failure == nil {
+				found, failure = x.survivorMatches(rec.Key)
+			}
 			return failure
 		})
 	})
@@ -191,9 +196,8 @@ func (p *Pass) FindLeftovers(
 ) (found []Leftover, _ error) {
 	const wasServed = -1
 	v, x := p.Reader.Latest(), newEraser(ctx, e)
-	if err := x.loadKeys(ctx); err != nil {
-		return nil, err
-	}
+	defer x.close()
+	loadKeys := sync.OnceValue(func() error { return x.loadKeys(ctx) }) // most calls read no object
 	served := Served(v)
 	for id := range served {
 		scanned[id] = wasServed
@@ -211,6 +215,9 @@ func (p *Pass) FindLeftovers(
 		end, known := scanned[name.ID]
 		seg.Size = o.Size
 		if !known || end == wasServed {
+			if err := loadKeys(); err != nil {
+				return nil, err
+			}
 			holds, last, err := p.scanObject(ctx, seg, x, known)
 			if err != nil && !errors.Is(err, remote.ErrNotFound) {
 				return nil, tiers.E(tiers.RemoteUnavailable, "read", o.Key, "%w", err)

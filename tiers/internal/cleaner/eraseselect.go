@@ -25,7 +25,7 @@ type eraser struct {
 	selection.Records
 	bound EraseBound
 	judge selection.Judge
-	keys  selection.KeySet // whose survivor matches
+	keys  selection.KeySet // whose survivor matches; may be nil
 	tally selection.Tally
 
 	// The verdicts below judgedEnd are known, which saves decoding those records a second time.
@@ -49,6 +49,20 @@ func (x *eraser) report() {
 	}
 }
 
+func (x *eraser) close() {
+	if x.keys != nil {
+		x.keys.Close()
+	}
+}
+
+// survivorMatches reports whether x.keys has a key, which may be null.
+func (x *eraser) survivorMatches(key []byte) (bool, error) {
+	if x.keys == nil || key == nil {
+		return false, nil
+	}
+	return x.keys.Has(key)
+}
+
 // selects reports whether a record is to be removed, and counts it in t. An undecodable record stays,
 // unless it lies below start, where no reader needs it.
 func (x *eraser) selects(rec *batch.Record, start tiers.Offset, t *selection.Tally) (bool, error) {
@@ -56,12 +70,16 @@ func (x *eraser) selects(rec *batch.Record, start tiers.Offset, t *selection.Tal
 	if verdict == selection.Differs || verdict == selection.Matches {
 		t.Compared++
 	}
+	ofSurvivor, failure := x.survivorMatches(rec.Key)
+	if failure != nil {
+		return false, failure
+	}
 	switch undecodable := verdict == selection.Undecodable; {
 	case err != nil && !undecodable:
 		return false, err
 	case verdict == selection.Matches:
 		t.Matched++
-	case x.keys.Has(rec.Key):
+	case ofSurvivor:
 		t.Others++
 	case !undecodable:
 		return false, nil

@@ -6,6 +6,7 @@ package cleaner
 // request that resumes may no longer find the survivor.
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -19,8 +20,8 @@ import (
 )
 
 const (
-	// contenderBytes is the size of an entry in a map that has just grown.
-	contenderBytes = 80
+	// contenderBytes is the size of an entry in a map that has just grown, and of its sorted hash.
+	contenderBytes = 80 + 16
 	// unreservedBytes suffices for most requests, which then interrupt no compaction pass.
 	unreservedBytes = 1 << 20
 )
@@ -37,13 +38,19 @@ func (p *Pass) settleKeys(ctx context.Context, x *eraser, log *Log, end tiers.Of
 		return err
 	}
 	p.Progress.Phase.Store("mapping")
-	m := newContenders(log, end, budget)
-	defer m.close()
-	found, err := p.matchingSurvivors(x, m)
-	if err == nil && len(found) > 0 {
-		x.keys, err = x.Survivors.Store(ctx, found)
+	keys := x.Survivors.New()
+	found, err := p.matchingSurvivors(x, newContenders(log, end, budget, keys))
+	if err == nil && found {
+		err = keys.Store(ctx)
 	}
-	return err
+	keys.Close()
+	if err != nil || !found {
+		return err
+	}
+	if err := x.loadKeys(ctx); err != nil || x.keys != nil { // an earlier attempt's upload may have arrived first
+		return err
+	}
+	return Waiting(log.Name, "the matching keys were deleted from the bucket, and are stored again")
 }
 
 // contender is the best matching record of a key.
@@ -61,6 +68,7 @@ func (c contender) outranks(other contender) bool {
 type contenders struct {
 	log *Log
 	end tiers.Offset
+	out selection.KeyBuilder // receives the keys of each range
 
 	best        map[selection.KeyHash]contender
 	first, last uint64 // the range, by the first eight bytes of a hash
@@ -70,8 +78,10 @@ type contenders struct {
 	release func() // nil until memory is reserved
 }
 
-func newContenders(log *Log, end tiers.Offset, budget Budget) *contenders {
-	return &contenders{log: log, end: end, last: math.MaxUint64, budget: budget, bytes: min(budget.Bytes, unreservedBytes)}
+func newContenders(log *Log, end tiers.Offset, budget Budget, out selection.KeyBuilder) *contenders {
+	return &contenders{
+		log: log, end: end, out: out, last: math.MaxUint64, budget: budget, bytes: min(budget.Bytes, unreservedBytes),
+	}
 }
 
 func (m *contenders) close() {
@@ -94,7 +104,7 @@ func (m *contenders) contenderOf(rec *batch.Record) contender {
 
 // offer adds a matching record.
 func (m *contenders) offer(rec *batch.Record) (err error) {
-	key, c := selection.HashKey(rec.Key), m.contenderOf(rec)
+	key, c := m.out.Hash(rec.Key), m.contenderOf(rec)
 	if best, ok := m.best[key]; m.covers(key) && (!ok || c.outranks(best)) {
 		m.best[key] = c
 	}
@@ -115,23 +125,25 @@ func (m *contenders) challenge(rec *batch.Record) {
 	if len(m.best) == 0 {
 		return
 	}
-	key := selection.HashKey(rec.Key)
+	key := m.out.Hash(rec.Key)
 	if best, ok := m.best[key]; ok && m.contenderOf(rec).outranks(best) {
 		delete(m.best, key)
 	}
 }
 
-// matchingSurvivors returns the keys whose survivor among the committed records below m.end matches.
-func (p *Pass) matchingSurvivors(x *eraser, m *contenders) (found []selection.KeyHash, _ error) {
+// matchingSurvivors appends the keys whose survivor among the committed records below m.end matches
+// to m.out, and releases m's memory.
+func (p *Pass) matchingSurvivors(x *eraser, m *contenders) (found bool, _ error) {
+	defer m.close()
 	for {
 		if err := p.mapRange(x, m); err != nil {
-			return nil, err
+			return false, err
 		}
-		found, m.best = slices.AppendSeq(slices.Grow(found, len(m.best)), maps.Keys(m.best)), nil
-		if len(found) > selection.MaxSurvivors {
-			return nil, tiers.E(tiers.InvalidConfig, "erase from", m.log.Name.String(),
-				"more than %d keys match; erase a part of the list first, and this request then continues",
-				selection.MaxSurvivors)
+		hashes := slices.AppendSeq(make([]selection.KeyHash, 0, len(m.best)), maps.Keys(m.best))
+		found, m.best = found || len(hashes) > 0, nil
+		slices.SortFunc(hashes, func(a, b selection.KeyHash) int { return bytes.Compare(a[:], b[:]) })
+		if err := m.out.Append(hashes); err != nil {
+			return false, err
 		}
 		if m.last == math.MaxUint64 {
 			return found, nil
