@@ -19,4 +19,15 @@
 // An instance is discarded after any failure. Errors wrap a [plugins.Failure].
 //
 // Host and Policy are safe for concurrent use. A Run belongs to one goroutine.
+//
+// # Time and fuel
+//
+// Time that a policy spends waiting for a processor does not count, so a busy machine does not fail
+// it. This holds on Linux and macOS; other systems measure real time.
+//
+// A compaction call has up to 4,096 records and 256 KiB of their data, or one larger record. If a
+// call runs out of time or memory, the node repeats it in a new instance with half the input, so
+// these limits fail a policy only if a single record exceeds them. Running out of fuel fails the
+// pass at once. Unused fuel carries over to the next call, up to the budget of the largest call so
+// far, which pays for garbage collection.
 package wasm

@@ -44,7 +44,18 @@ and opens the topic. --follow postpones that step, and --wait runs it as soon as
 source's writers, transactions and group members are gone.
 
 --from-bucket restores topics from a Strandline bucket or backup, with their settings,
-policies and data sets. Those apply to the copy as soon as it opens.`,
+policies and data sets. Those apply to the copy as soon as it opens.
+
+A problem with one topic is reported and does not stop the others. They are opened, and
+the command then fails with a list of the topics that were not. --json prints only the
+plan, so a script takes the result from the exit status.
+
+With AWS_MSK_IAM, the AWS SDK finds the credentials, and the region comes from the
+broker's name or AWS_REGION.
+
+With several --log-dir, the longest replica in the newest leader epoch is used. All
+replicas must have the same topic ID. With --skip-group '*', __consumer_offsets is not
+read.`,
 		Example: `  strandline import orders --from kafka:9092 --dry-run
   strandline import orders payments --from kafka:9092 --follow
   strandline import orders payments --from kafka:9092 --wait

@@ -49,7 +49,12 @@ If transactions are writing to the topic, the switch keeps new ones out for a li
 time (the drain) and waits for the others. It keeps trying until they have ended.
 
 --status shows the cause and the remedy if a partition is stuck. --reseal and
---force-phase2 are for a partition whose records below the seal were lost in phase 1.`,
+--force-phase2 are for a partition whose records below the seal were lost in phase 1.
+
+After --force-phase2, consumers skip the classic offsets that neither the bucket nor this
+node has. --reseal discards the classic records from its offset on, assigns those offsets
+again and lowers higher committed offsets, so stop the consumers first. Both abort, in
+that partition, a transaction whose marker they give up.`,
 		Example: "  strandline topic switch orders --dry-run\n  strandline topic switch orders payments --wait\n" +
 			"  strandline topic switch orders --force-phase2 --partition 3",
 		Args: func(c *cobra.Command, args []string) error { return exactly("TOPIC")(c, args[:min(len(args), 1)]) },

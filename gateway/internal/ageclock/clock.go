@@ -6,6 +6,9 @@
 //
 // The store may share the node's clock, so it is read only once the wall clock has been steady for two
 // minutes. Without a store that reports its time, the wall clock itself is read under that condition.
+//
+// This time applies to retention, policies, rules, tombstones, group offsets, transactional IDs and
+// orphaned objects. The node reads the store's clock at startup, daily and while they disagree.
 package ageclock
 
 import (

@@ -9,4 +9,9 @@
 //
 // A switch cannot be undone, so a cancellation that succeeds must be final. The controller marks the
 // intent before it begins the switch, and a marked intent cannot be canceled.
+//
+// A drain ends within 5 s if its node fails. The cluster also aims its attempts at commits that
+// recur, such as Flink's checkpoints, and then normally needs two checkpoint intervals. During a
+// drain, the node holds each AddPartitionsToTxn request for up to 4 s before it returns
+// CONCURRENT_TRANSACTIONS, so that clients with few retries outlast it.
 package switching

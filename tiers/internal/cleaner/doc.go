@@ -58,4 +58,44 @@
 //     before the request, even if it is interrupted. This is the only exception to CMP-K15.
 //   - CMP-K18: An erase request keeps and counts the records of the log that it cannot decode. In a copy
 //     that no reader needs, such a record counts as a match.
+//
+// # Resources
+//
+// The key map takes 30 bytes per key, or 40 if a timestamp or header selects the survivor. A pass
+// reserves 48 bytes for each offset that it must map, up to all of cleaner.map_bytes. With a policy,
+// keys that do not fit are split by hash into shards, all of which are evaluated before anything is
+// rewritten. A node runs two policies at once, including shadow policies. Temporary files may take
+// half of the free disk space, or one segment, for which the node evicts others.
+//
+// A segment is rewritten only to remove records, to write a tombstone's expiry time or to merge it.
+// With time-based retention, segments are merged only if their newest timestamps differ by less than
+// a quarter of retention.ms. A pass merges adjacent segments up to segment.bytes if it rewrites them
+// anyway, or if they are smaller than a quarter of that, but never across the seal.
+//
+// A failed pass is retried after cleaner.check_interval, and the delay doubles up to 256 times that.
+// An interrupted pass keeps the segments that it has rewritten. An expired tombstone is removed even
+// on an idle partition.
+//
+// # Publishing
+//
+// After a policy has dropped or replaced records in the bucket, the pass is in the state
+// "publishing" until a metadata snapshot records the result. A snapshot holds the whole cluster, so
+// the partitions of a node share one. Background passes wait for it until no other pass has finished
+// for one cleaner.check_interval, and for at most 20 such intervals. On each leader, an operator's
+// request normally needs at most one snapshot before its rewrites and one after them. It needs more
+// if tombstones expire, or if the leader finishes no pass for 20 intervals.
+//
+// # Failed excisions
+//
+// An excision (tiers/partition/excision.go) enforces CMP-K8, and needs every replica:
+//
+//   - If one is out of sync, or has not fetched since the election, the records are kept and
+//     reported as deferred. The leader tries again every 15 minutes.
+//   - If a follower fails to remove them, the pass fails with its error and is retried. Superseded
+//     records are still removed.
+//   - If the leader changes, the new leader's next pass with all replicas in sync finishes an
+//     excision that any replica has stored. Until then, a failover can expose the records.
+//   - A follower that missed an excision, because it was unassigned or restored from a backup,
+//     leaves the in-sync replicas and copies the leader's log again. If several do, acks=all writes
+//     can fail until enough have rejoined.
 package cleaner

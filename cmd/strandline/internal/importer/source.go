@@ -6,6 +6,45 @@
 // every other offset. A partition's end on the node is therefore all the progress there is to store,
 // and the node rejects batches that do not start there. After any error, a partition resumes by
 // reading that end and comparing its newest records with the source.
+//
+// # Malformed batches and gaps
+//
+// A wrong max timestamp is replaced. Records with repeated or unordered offsets keep those that a
+// Java consumer sees, and the records that it skips get the batch's unused offsets. If an offset is
+// outside its batch, the records are numbered in order.
+//
+// Compaction in Redpanda and older Kafka can leave the last offsets of a partition without a batch.
+// They become a gap once repeated fetches of the first, and a fetch of the last, return nothing,
+// unless the source is throttling or has them in remote storage. A source that returns nothing for
+// another reason looks the same, so the import warns with the offsets. It fetches them again before
+// it copies later records and before it opens the topic, and fails if they now have records. Finding
+// such a gap takes about 2 s for each partition of a compacted topic, and 13 s otherwise.
+//
+// # Changes in the source
+//
+// Until the topic opens, the groups strandline-import-settings and strandline-import-groups record
+// where its settings came from and which groups have used it. If they are lost, it is not known
+// which side changed a setting. The value that lets fewer records expire then wins, other settings
+// stay, and the differences are shown.
+//
+// The import looks for groups every 5 s, or less often if that is slow. A group that is no longer
+// listed is still asked for its offsets. If it has none, a note says so, and nothing is deleted on
+// the node. If a source refuses DescribeConfigs, or closes the connection three times while it
+// answers other requests, the settings count as unknown until it answers.
+//
+// The copy keeps records of an uncompacted topic that the source removes later, unless they are
+// below its log start. The import warns if they are among the newest 100.
+//
+// Most of the final step's time goes to uploads, of which the node runs copy.workers at once. They
+// begin during the wait.
+//
+// # The final step
+//
+// The final step catches up and checks that the source is no longer in use: no open transactions, no
+// group members on either side, and no writes or commits for --quiet-period. It then compares the
+// start and end offsets and the newest 100 records of every partition, adopts changed settings,
+// copies the groups' offsets, uploads the remaining records and opens the topics. Older records are
+// protected by Kafka's checksums, which are verified as they are read.
 package importer
 
 import (
