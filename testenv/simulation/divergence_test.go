@@ -156,7 +156,7 @@ func TestReplicaWithoutRecordsProvesNothing(t *testing.T) {
 	})
 }
 
-// I5: a leader instructs a replica to truncate. Before the response arrives, the replica is elected
+// A leader instructs a replica to truncate. Before the response arrives, the replica is elected
 // with its whole log, and must keep it.
 func TestLateWordOfAnOldLeader(t *testing.T) {
 	directedAfter(t, intercepting(tapFetches), func(w *world, a, b, c *machine) {
@@ -182,7 +182,7 @@ func TestLateWordOfAnOldLeader(t *testing.T) {
 	})
 }
 
-// I6: a replica's fetch is waiting for records when the leader is replaced. The fetch fails at once
+// A replica's fetch is waiting for records when the leader is replaced. The fetch fails at once
 // and does not count as progress.
 func TestWaitingFetchSeesTheLeaderChange(t *testing.T) {
 	directedAfter(t, intercepting(tapFetches), func(w *world, a, b, c *machine) {

@@ -1,7 +1,7 @@
 package partition
 
-// Polls and the end of histories: work in flight during a purge must not affect the new history
-// (I1-I3). The test drives the owner and so chooses each order of events. gateway/broker tests the
+// Polls and the end of histories: work in flight during a purge must not affect the new history.
+// The test drives the owner and so chooses each order of events. gateway/broker tests the
 // same with real purges.
 
 import (
@@ -172,7 +172,7 @@ func TestPurgedUnderAReadOfTheBucket(t *testing.T) {
 
 // A poll was accepted, its progress waits to be stored, and the partition is
 // purged: before the job is made, and when it is on its way. And in the other order:
-// what was stored before the purge went with it (I2).
+// what was stored before the purge went with it.
 func TestPurgedUnderACommit(t *testing.T) {
 	for _, when := range []string{"before it is assigned", "before it is applied", "after it is applied"} {
 		t.Run(when, func(t *testing.T) {

@@ -288,7 +288,7 @@ func TestT2_Fetch(t *testing.T) {
 }
 
 // The leader's side of replication: its response to each fetch.
-func TestTVT_Diverging(t *testing.T) {
+func TestFetchReportsWhereAReplicaDiverges(t *testing.T) {
 	leader := func(l tiers.Lineage, start, end tiers.Offset) FetchFacts {
 		return FetchFacts{Watermarks: tiers.Watermarks{LogStart: start, LocalLogStart: start, RemoteEnd: start, LastStable: end, HighWatermark: end, LogEnd: end}, Lineage: l, LeaderEpoch: l.Last()}
 	}
