@@ -448,7 +448,7 @@ func TestDivergingReplicaIsCutOnce(t *testing.T) {
 	c.want(3, "{1:0, 3:8} [0,12) HW 8")
 }
 
-// T5, I5: a response that arrives after the next election, or after the log has changed, is
+// T5: a response that arrives after the next election, or after the log has changed, is
 // discarded.
 func TestLateResponseIsDiscarded(t *testing.T) {
 	c := newCluster(t, 3)
