@@ -12,10 +12,7 @@ import (
 func (n *Node) startEvictor(ctx context.Context) error {
 	o := diskcache.Options{
 		Broker: n.broker, Disk: n.disk, Gate: n.space, Evict: n.c.DiskEvict, Bucket: n.bucket != nil,
-		Log: n.d.Log.Named("disk"), Registerer: n.d.Registry,
-	}
-	if path, isDir := strings.CutPrefix(n.c.Bucket, "dir:"); isDir {
-		o.SameDisk = diskcache.SameDevice(path, n.c.DataDir)
+		Log: n.d.Log.Named("disk"), Registerer: n.d.Registry, SameDisk: n.bucketOnDisk(),
 	}
 	if n.spool != nil && n.c.CacheDir == "" { // another directory may be on another disk
 		o.Expendable = n.spool.Bytes
@@ -23,6 +20,12 @@ func (n *Node) startEvictor(ctx context.Context) error {
 	n.evictor = diskcache.New(o)
 	n.startTask(ctx, "stop freeing disk space", n.evictor.Run)
 	return nil
+}
+
+// bucketOnDisk reports whether the bucket is a directory on the disk that has the logs.
+func (n *Node) bucketOnDisk() bool {
+	path, isDir := strings.CutPrefix(n.c.Bucket, "dir:")
+	return isDir && diskcache.SameDevice(path, n.c.DataDir)
 }
 
 // segmentFilesFor returns how many files the logs may open under an open file limit. What the

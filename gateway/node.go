@@ -64,6 +64,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
+	"github.com/strandline-io/strandline/gateway/internal/undo"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/replica"
@@ -138,6 +140,8 @@ type Node struct {
 	groups        *groups.Coordinator
 	transactions  *transactions.Coordinator // nil if the store does not support them
 	suspensions   *suspension.Service       // nil if the control database has no documents
+	trash         *trash.Bin                // nil without a bucket, like restores
+	restores      *undo.Service
 	switching     *switching.Service
 	users         *users.Directory
 	kafka         *kafka.Server
@@ -152,13 +156,13 @@ type Node struct {
 
 	serving  atomic.Bool
 	draining atomic.Bool
-	undo     []undo // run by Stop in reverse order
+	undo     []stopStep // run by Stop in reverse order
 	stop     sync.Once
 	stopped  error
 }
 
 // undo closes one resource that Start opened.
-type undo struct {
+type stopStep struct {
 	what string
 	f    func(context.Context) error
 }
@@ -188,7 +192,7 @@ func (n *Node) steps() []step {
 	services := []step{
 		n.openPolicies, n.openBroker, n.startEvictor, n.startCachePruning, n.openErase, n.openGroups,
 		n.openTransactions, n.collectUsage, n.openSwitching, n.openUsers, n.openOAuth, n.openAccess,
-		n.openQuotas, n.followSuspensions, n.openAdmin, n.awaitPartitions, n.openKafka,
+		n.openQuotas, n.openUndo, n.followSuspensions, n.openAdmin, n.awaitPartitions, n.openKafka,
 	}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
@@ -215,7 +219,7 @@ func (d Deps) withDefaults() Deps {
 
 // onStop registers a cleanup step.
 func (n *Node) onStop(what string, f func(context.Context) error) {
-	n.undo = append(n.undo, undo{what, f})
+	n.undo = append(n.undo, stopStep{what, f})
 }
 
 // unwind runs all cleanup steps in reverse order and joins their errors.

@@ -59,6 +59,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 		Store:             n.store,
 		Format:            n.format,
 		Suspensions:       n.suspensions,
+		Trash:             n.trash,
 		FS:                n.d.FS,
 		DataDir:           n.c.DataDir,
 		Disk:              n.disk,
@@ -167,8 +168,8 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		Kafka: n.advertised, Bucket: n.bucketName(), Gate: n.gate, Prices: n.c.Prices, Pool: n.pool, Config: keys, Unready: n.unready, Log: n.d.Log.Named("admin"), Bind: n.d.Bind,
 		Authorizer: n.access.authorizer, TLS: n.access.adminTLS(), ProbesListen: n.c.Admin.ProbesListen,
 		Transactions: n.transactions, Erase: n.erase, Switching: n.switching, Profiles: n.c.Admin.Profiles,
-		Suspensions: n.suspensions,
-		Schemas:     n.schemas, Quotas: n.quotas, Tokens: n.access.verifier, Warnings: n.evictor.Warnings,
+		Suspensions: n.suspensions, Undo: n.restores,
+		Schemas: n.schemas, Quotas: n.quotas, Tokens: n.access.verifier, Warnings: n.evictor.Warnings,
 	})
 	if err := n.admin.Start(ctx); err != nil {
 		return err

@@ -32,6 +32,8 @@ func (n *Node) openSuspensions(ctx context.Context) error {
 		Apply:     func(ctx context.Context) error { return n.broker.ApplySuspensions(ctx) },
 	}
 	if n.bucket != nil {
+		n.openTrash(documents, settings)
+		o.OnNewDefaults = n.trash.BeforeDefaults
 		o.Origin = suspension.Origin{
 			Defaults: settings.DeletingDefaults(), Bucket: suspension.Location(n.bucket.String()),
 			SnapshotMs: n.c.SnapshotInterval.Milliseconds(),

@@ -60,6 +60,9 @@ func printCost(out io.Writer, cost client.Cost) error {
 		printCostLine(tw, "(of which WAL)", cost.WAL)
 	}
 	printCostLine(tw, "(deleted topics)", cost.Deleted)
+	if cost.Trash.StoredBytes > 0 {
+		printCostLine(tw, "(trash)", cost.Trash)
+	}
 	printCostLine(tw, "TOTAL", cost.Total)
 	if err := tw.Flush(); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,7 +48,8 @@ func demoCommand() *cobra.Command {
 topic under load to object-first storage (records are written to the bucket before they
 are acknowledged), and applies WebAssembly retention and compaction policies. It then
 stops the node without a flush, deletes its data directory, rebuilds it from the bucket,
-and compares every acknowledged record. The node listens on free loopback ports.`,
+and compares every acknowledged record. Finally it deletes the topic, restores it from
+the trash and compares again. The node listens on free loopback ports.`,
 		Args: exactly(),
 		RunE: func(c *cobra.Command, _ []string) error { return demo(c.Context(), c.OutOrStdout(), o) },
 	}
@@ -108,7 +110,7 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 		s.start, s.create, s.produce(20, "in the first leader epoch"), s.restart, s.produce(40, "in the second leader epoch"), s.tier, s.eraseCustomer,
 		s.switchUnderLoad, s.eraseOnRequest, s.applyPolicy, s.applyRules, s.eraseEverywhere, s.transfer,
 		s.produce(100, "to the write-ahead log in the bucket"), s.loseMachine, s.rebuild, s.start,
-		s.checkErased, s.checkRules, s.checkTransfer, s.compare, s.serve,
+		s.checkErased, s.checkRules, s.checkTransfer, s.compare, s.deleteByMistake, s.undo, s.compare, s.serve,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -282,6 +284,7 @@ func (s *demoRun) compare(ctx context.Context) error {
 	defer cancel()
 	began := time.Now()
 	var count, bytes int64
+	unseen := maps.Clone(s.sent)
 	for count < s.count {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err0(); err != nil {
@@ -291,10 +294,10 @@ func (s *demoRun) compare(ctx context.Context) error {
 		fetches.EachError(func(topic string, p int32, err error) { bad = errors.Join(bad, fmt.Errorf("%s-%d: %w", topic, p, err)) })
 		fetches.EachRecord(func(r *kgo.Record) {
 			d := digestOf(r)
-			if s.sent[d] == 0 {
+			if unseen[d] == 0 {
 				bad = errors.Join(bad, fmt.Errorf("partition %d, offset %d: the record differs from the acknowledged one", r.Partition, r.Offset))
 			}
-			delete(s.sent, d)
+			delete(unseen, d)
 			count++
 			bytes += int64(len(r.Key) + len(r.Value))
 		})
@@ -302,8 +305,8 @@ func (s *demoRun) compare(ctx context.Context) error {
 			return bad
 		}
 	}
-	if len(s.sent) > 0 {
-		return fmt.Errorf("%s %s missing", human.Count(len(s.sent), "acknowledged record"), human.Plural(len(s.sent), "is", "are"))
+	if n := len(unseen); n > 0 {
+		return fmt.Errorf("%s %s missing", human.Count(n, "acknowledged record"), human.Plural(n, "is", "are"))
 	}
 	s.report("consumed %s: %s", human.Count(count, "record"), rate(count, bytes, time.Since(began)))
 	s.report("all %d records are the same: partition, offset, timestamp, key, value and headers", count)

@@ -76,7 +76,7 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 	addTask(cmd, "Run a node", demoCommand(), serveCommand(), configCommand(), doctorCommand())
 	addTask(cmd, "Work with records",
 		topicCommand(), groupCommand(), transactionCommand(), policyCommand(), importCommand())
-	addTask(cmd, "Back up and repair", bucketCommand(), rebuildCommand(), verifyCommand(), sweepCommand())
+	addTask(cmd, "Back up and repair", bucketCommand(), trashCommand(), rebuildCommand(), verifyCommand(), sweepCommand())
 	addTask(cmd, "Control access", userCommand(), aclCommand(), quotaCommand())
 	addTask(cmd, "Operate", clusterCommand(), controlCommand(), segmentsCommand(), costCommand(), benchCommand())
 	cmd.AddCommand(versionCommand(), policyCompileCommand())

@@ -45,6 +45,7 @@ func topicCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "topic", Short: "Manage topics and their records"}
 	group(cmd)
 	cmd.AddCommand(topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicConfigCommand(), topicRollCommand(), topicCopyCommand(), topicTrimCommand(), topicRetainCommand(), topicPurgeCommand(), topicDeleteCommand(), topicReopenCommand())
+	cmd.AddCommand(topicRestoreCommand())
 	cmd.AddCommand(topicElectCommand(), topicResumeDeletionCommand())
 	cmd.AddCommand(topicMergeCommand())
 	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand(), topicEraseCommand(), topicProduceCommand(), topicConsumeCommand(), topicAddPartitionsCommand())
@@ -243,10 +244,12 @@ func topicDeleteCommand() *cobra.Command {
 			if freeSpace {
 				return deleteToFreeSpace(c, &a, args[0])
 			}
+			explainUndo := watchTrash(c, &a, args[0], "delete")
 			if err := a.client().DeleteTopic(c.Context(), args[0]); err != nil {
 				return err
 			}
-			_, err := human.Fprintf(c.OutOrStdout(), "deleted topic %s; its objects are removed in the background\n", args[0])
+			defer explainUndo()
+			_, err := human.Fprintf(c.OutOrStdout(), "deleted topic %s\n", args[0])
 			return err
 		},
 	}

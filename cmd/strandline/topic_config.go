@@ -40,6 +40,7 @@ Without a terminal, a deletion through retention or by disabling remote storage 
 				if err := checkDeletion(c, &a, args[0], changes, yes); err != nil {
 					return err
 				}
+				defer watchTrash(c, &a, args[0], "retention")()
 				if err := a.client().AlterConfigs(c.Context(), args[0], changes); err != nil {
 					return err
 				}

@@ -54,9 +54,11 @@ func purge(c *cobra.Command, a *adminFlags, yes bool, what string) error {
 		for _, p := range plan.Partitions {
 			req.Partitions = append(req.Partitions, p.History)
 		}
+		explainUndo := watchTrash(c, a, topic, "purge")
 		if plan, err = a.client().Purge(c.Context(), topic, req); err != nil {
 			return err
 		}
+		defer explainUndo()
 	}
 	if a.json {
 		return printJSON(c, plan)

@@ -43,8 +43,8 @@ func topicTrimCommand() *cobra.Command {
 		Use:   "trim TOPIC/PARTITION | TOPIC",
 		Short: "Delete the oldest records on disk and in the bucket",
 		Long: `Deletes the records below an offset, on disk and in the bucket. The new log start offset is
-written to the bucket first, so a rebuild cannot restore them. Without --yes, this is a
-dry run.
+written to the bucket first, so a rebuild does not bring them back, but
+"strandline topic restore" does for strandline.undo.ms. Without --yes, this is a dry run.
 
 --before TIME trims to the first record at or after TIME. Later records with older
 timestamps are kept. Combined with --to, --before is a safety check: deleting a record at
@@ -104,11 +104,15 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 			return err
 		}
 		req.DryRun, req.Confirm = false, true
+		explainUndo := watchTrash(c, a, topic, "trim")
 		for i, t := range plans {
 			req.To, req.HistoryGen = new(client.Position(t.Offset)), t.HistoryGen // exclude records written since the dry run
 			if plans[i], err = a.client().Trim(c.Context(), topic, t.Partition, req); err != nil {
 				return errors.Join(printTrimmed(c.OutOrStdout(), plans[:i]), fmt.Errorf("%s/%d: %w", topic, t.Partition, err))
 			}
+		}
+		if anyTrimmed(plans) {
+			defer explainUndo()
 		}
 	}
 	if a.json {
@@ -119,6 +123,10 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 	}
 	_, err = fmt.Fprintf(c.OutOrStdout(), "The columns from OFFSETS to NEWEST RECORD describe the records that the trim deletes.\n%s\n", f.summary(plans))
 	return err
+}
+
+func anyTrimmed(plans []client.Trimmed) bool {
+	return slices.ContainsFunc(plans, func(t client.Trimmed) bool { return t.Offsets > 0 })
 }
 
 // nothingDeleted adds the outcome to the error of a dry run, unless the node has already stated it.
@@ -142,7 +150,7 @@ func (f trimFlags) summary(plans []client.Trimmed) string {
 			}
 		}
 		return freedText(total)
-	case slices.ContainsFunc(plans, func(t client.Trimmed) bool { return t.Offsets > 0 }):
+	case anyTrimmed(plans):
 		return "deleted the records below the new log start offset"
 	}
 	return "nothing was deleted: the log already starts at or after the requested offset or time"

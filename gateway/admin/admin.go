@@ -38,6 +38,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
+	"github.com/strandline-io/strandline/gateway/internal/undo"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
@@ -84,6 +85,7 @@ type Options struct {
 	Switching    *switching.Service        // nil: a switch makes one attempt
 	Tokens       *oauth.Verifier           // nil without an issuer
 	Schemas      *registry.Client          // nil: only JSON is decoded
+	Undo         *undo.Service             // nil: there is no trash
 	Suspensions  *suspension.Service       // nil: no topic is suspended
 	Quotas       *quota.Service            // nil limits nothing
 

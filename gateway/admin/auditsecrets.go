@@ -32,11 +32,20 @@ func auditedBody(body any) any {
 		return shown
 	case *client.NewTopic:
 		shown := *body
-		shown.Configs = map[string]string{}
-		for name, value := range body.Configs {
-			shown.Configs[name] = access.AuditedValue(name, value)
-		}
+		shown.Configs = auditedConfigs(body.Configs)
+		return shown
+	case *client.NewRestore:
+		shown := *body
+		shown.Configs = auditedConfigs(body.Configs)
 		return shown
 	}
 	return body
+}
+
+func auditedConfigs(configs map[string]string) map[string]string {
+	shown := map[string]string{}
+	for name, value := range configs {
+		shown[name] = access.AuditedValue(name, value)
+	}
+	return shown
 }

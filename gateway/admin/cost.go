@@ -29,6 +29,7 @@ func (s *Server) getCost(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	stored.Trash = s.o.Undo.Bytes(r.Context())
 	traffic, errs := onEveryNode(r.Context(), s, s.peers.traffic)
 	if err := cmp.Or(errs...); err != nil {
 		return err
@@ -80,7 +81,7 @@ func costOf(t remote.Tally, stored broker.Stored, topics []control.Topic, p remo
 			EgressGiB: p.EgressGiB, Currency: p.Currency,
 		},
 	}
-	bytes := stored.Deleted + stored.WAL
+	bytes := stored.Deleted + stored.WAL + stored.Trash
 	for _, topic := range topics {
 		line := costLine(t.Topics[topic.ID], stored.Topics[topic.ID], p, up)
 		line.Topic, line.ID = topic.Name, topic.ID.String()
@@ -91,6 +92,7 @@ func costOf(t remote.Tally, stored broker.Stored, topics []control.Topic, p remo
 	out.Cluster = costLine(t.Cluster, stored.WAL, p, up)
 	out.WAL = costLine(t.WAL, stored.WAL, p, up)
 	out.Deleted = costLine(t.Deleted, stored.Deleted, p, up)
+	out.Trash = costLine(remote.Counts{}, stored.Trash, p, up)
 	out.Total = costLine(t.Total(), bytes, p, up)
 	return out
 }

@@ -45,7 +45,7 @@ func noContent() responses       { return responses{http.StatusNoContent: nil} }
 
 func (s *Server) routes() []route {
 	return slices.Concat(s.probeRoutes(), s.nodeRoutes(), s.clusterRoutes(), s.topicRoutes(), s.eraseRoutes(),
-		s.importRoutes(), s.restoreRoutes(),
+		s.importRoutes(), s.restoreRoutes(), s.trashRoutes(),
 		s.recordRoutes(), s.groupRoutes(), s.transactionRoutes(), s.userRoutes(), s.aclRoutes(),
 		s.quotaRoutes(), s.policyRoutes(), s.consoleRoutes())
 }

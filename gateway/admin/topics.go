@@ -127,6 +127,7 @@ func (s *Server) deleteTopic(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
+		s.o.Undo.Forget(r.Context(), t.ID)
 		return writeJSON(w, http.StatusOK, client.Freed(freed))
 	}
 	if err := s.o.Broker.DeleteTopic(r.Context(), t.ID); err != nil {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -43,7 +44,7 @@ const (
 // stage live for minutes, so they are copied during the long listing of the second.
 func stages() [2][]string {
 	return [2][]string{
-		{commitLogPrefix, journalPrefix, walDataPrefix, dataset.Prefix, "policies/", remote.ProducersPrefix},
+		{commitLogPrefix, journalPrefix, walDataPrefix, dataset.Prefix, "policies/", remote.ProducersPrefix, trash.Prefix},
 		{remote.TopicsPrefix},
 	}
 }

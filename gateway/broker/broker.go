@@ -34,6 +34,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/offsetbackup"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/diskgate"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -80,6 +81,8 @@ type Options struct {
 
 	// Suspensions is set by package gateway, and names the topics that delete nothing by themselves.
 	Suspensions *suspension.Service
+	// Trash is set by package gateway on a node with a bucket.
+	Trash *trash.Bin
 
 	// Cleaner configures log compaction. Its Rewrites must be bound to Session (control.RewritesOf).
 	Cleaner partition.CleanerDeps
@@ -174,6 +177,7 @@ type Broker struct {
 	announcer *announcer
 	producers producerIDs
 	drain     atomic.Pointer[Drain]
+	remover   atomic.Pointer[Remover]
 	trashes   chan string // topics whose records a default policy has expired
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/offsetbackup"
 	"github.com/strandline-io/strandline/gateway/internal/repairs"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -48,6 +49,7 @@ type host struct {
 	*env
 	guard    *guard.Guard
 	registry partition.Registry
+	keeper   partition.Keeper
 	repairs  *repairs.Service
 	policies func() partition.Policies // returns the policy catalog for one partition
 
@@ -118,11 +120,19 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	b.switcher = &switcher{env: v, guard: b.guard, updates: b.updates, configs: b.configs}
 	b.switcher.prefixChecks = make(chan struct{}, prefixChecksAtOnce)
 	b.host.repairs = repairs.New(b)
+	suspended := func() bool { return len(o.Suspensions.Among(b.Catalog().Topics())) > 0 }
+	if o.Trash != nil {
+		b.host.keeper = o.Trash
+		o.Trash.Attach(trash.Host{
+			Catalog: func() trash.Catalog { return b.Catalog() }, Snapshot: b.Snapshot, MayDelete: b.guard.MayDelete,
+			Suspended: suspended,
+		})
+	}
 	b.gc = garbage.New(b.guard, garbage.Options{
 		Clock: o.Clock, Check: b.host.repairs.Check,
 		Store: o.Store, Session: o.Session, Cache: o.Cache, FS: o.FS, DataDir: o.DataDir, Log: o.Log, Now: o.Now,
 		RowsSince: o.RowsSince, MustWait: b.host.mustWait, Deletions: v.deletions,
-		Suspended: func() bool { return len(o.Suspensions.Among(b.Catalog().Topics())) > 0 },
+		Suspended: suspended, Trash: o.Trash,
 	})
 	b.registerMethods()
 	b.registerExcision()

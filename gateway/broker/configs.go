@@ -89,6 +89,9 @@ func (b *Broker) alterConfigs(
 		if err := b.admitSettings(ctx, before.Configs, next); err != nil {
 			return err
 		}
+		if err := b.o.Trash.BeforeChange(ctx, before, next); err != nil {
+			return err
+		}
 		if topicconfig.Diskless(next) && !topicconfig.Diskless(before.Configs) {
 			return b.switcher.beginSwitch(ctx, before, next)
 		}

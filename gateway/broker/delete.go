@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -68,12 +69,21 @@ func (r *retirements) of(id tiers.TopicID) <-chan struct{} {
 }
 
 // DeleteTopic closes the partitions, removes the topic and its local files, and
-// has its objects deleted in the background.
+// has its objects deleted in the background, after their time in the trash.
 func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
-	const op = "delete topic"
-	if _, ok := b.Catalog().TopicByID(id); !ok {
-		return tiers.E(tiers.UnknownTopicID, op, id.String(), "there is no such topic")
+	t, ok := b.Catalog().TopicByID(id)
+	if !ok {
+		return tiers.E(tiers.UnknownTopicID, "delete topic", id.String(), "there is no such topic")
 	}
+	r := Removal{Topic: t, Cause: trash.Deleted}
+	for _, p := range t.Partitions {
+		r.Histories = append(r.Histories, History{p.Index, p.Gen})
+	}
+	return b.undoably(ctx, r, func(ctx context.Context) error { return b.deleteTopic(ctx, id) })
+}
+
+func (b *Broker) deleteTopic(ctx context.Context, id tiers.TopicID) error {
+	const op = "delete topic"
 	err := b.updates.change(ctx, op, id.String(),
 		func(c *Catalog) error {
 			t, ok := c.TopicByID(id)

@@ -64,14 +64,20 @@ func (b *Broker) BeginImport(ctx context.Context, r Import) (_ control.Topic, sk
 		delete(skipped, name)
 	}
 	r.Configs = set
-	t, errs := b.createTopics(ctx, []CreateTopic{r.CreateTopic}, map[string]string{
-		topicconfig.ImportSource: r.Source, topicconfig.ImportSynced: strconv.FormatInt(r.Synced.UnixMilli(), 10),
-	})
-	if now, ok := b.Catalog().Topic(r.Name); ok && tiers.KindOf(errs[0]) == tiers.TopicExists {
+	t, err := b.CreateImported(ctx, r)
+	if now, ok := b.Catalog().Topic(r.Name); ok && tiers.KindOf(err) == tiers.TopicExists {
 		now, err = b.resumeImport(ctx, now, r) // another run was faster
 		return now, nil, err
 	}
-	return t[0], skipped, errs[0]
+	return t, skipped, err
+}
+
+// CreateImported is BeginImport for a new topic, which gets no settings but r.Configs.
+func (b *Broker) CreateImported(ctx context.Context, r Import) (control.Topic, error) {
+	t, errs := b.createTopics(ctx, []CreateTopic{r.CreateTopic}, map[string]string{
+		topicconfig.ImportSource: r.Source, topicconfig.ImportSynced: strconv.FormatInt(r.Synced.UnixMilli(), 10),
+	})
+	return t[0], errs[0]
 }
 
 func (b *Broker) resumeImport(ctx context.Context, t control.Topic, r Import) (control.Topic, error) {

@@ -216,6 +216,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Cache:       h.o.Cache,
 		WAL:         h.wal,
 		Registry:    h.registry,
+		Keeper:      h.keeper,
 		Scheduler:   h.o.Scheduler,
 		Policies:    h.policies(),
 		Cleaner:     h.o.Cleaner,

@@ -6,7 +6,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -75,11 +77,17 @@ func (b *Broker) Purge(ctx context.Context, topic string, hs ...History) error {
 	if !ok {
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 	}
-	if b.o.Mesh == nil {
-		_, err := b.purgeLocal(ctx, purgeRequest{ID: t.ID, Topic: topic, Histories: hs})
+	usable := func(leader tiers.NodeID) bool { return b.o.Mesh == nil || !b.offline(leader) }
+	if err := b.checkPurge(b.Catalog(), t.ID, topic, hs, usable); err != nil {
 		return err
 	}
-	if err := b.checkPurge(b.Catalog(), t.ID, topic, hs, func(leader tiers.NodeID) bool { return !b.offline(leader) }); err != nil {
+	purge := func(ctx context.Context) error { return b.purge(ctx, t, topic, hs) }
+	return b.undoably(ctx, Removal{Topic: t, Cause: trash.Purged, Histories: hs}, purge)
+}
+
+func (b *Broker) purge(ctx context.Context, t control.Topic, topic string, hs []History) error {
+	if b.o.Mesh == nil {
+		_, err := b.purgeLocal(ctx, purgeRequest{ID: t.ID, Topic: topic, Histories: hs})
 		return err
 	}
 	byLeader := map[tiers.NodeID][]History{}

@@ -47,6 +47,7 @@ type Stored struct {
 	Topics  map[tiers.TopicID]int64 // bytes per existing topic
 	Deleted int64                   // bytes of deleted topics, pending deletion
 	WAL     int64                   // objects that the object-first topics share
+	Trash   int64                   // objects without a row, which Broker.Stored does not count
 }
 
 // Stored sums the record and metadata objects of all remote segments, including those pending

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -70,12 +71,17 @@ func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (T
 	if t.FreeSpace {
 		return b.trimToFreeSpace(ctx, o, out)
 	}
-	start, err := o.DeleteRecords(ctx, out.Offset)
-	if err != nil {
-		return out, err
+	trim := func(ctx context.Context) error {
+		start, err := o.DeleteRecords(ctx, out.Offset)
+		out.Offset = max(out.Offset, start)
+		return err
 	}
-	out.Offset = start
-	return out, nil
+	if in, ok := b.Catalog().TopicByID(o.Identity().ID.Topic); ok && out.Offset > out.LogStart {
+		err = b.undoably(ctx, Removal{in, trash.Trimmed, []History{{index, out.Gen}}, out.Offset}, trim)
+	} else {
+		err = trim(ctx)
+	}
+	return out, err
 }
 
 // trimmable is the part of an owner that planTrim uses.

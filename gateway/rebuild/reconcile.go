@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -66,8 +67,9 @@ func (r *run) leave(f *topicFinds, rows []tiers.RemoteSegment, why string) {
 			r.state.Segments = append(r.state.Segments, s)
 		}
 	}
+	trashed := trash.InState(r.state, f.id)
 	for _, s := range f.segments {
-		if !s.row {
+		if !s.row && !trashed {
 			r.report.orphan(remote.SegmentKey(s.segment), s.segment.Size, why)
 		}
 	}
@@ -250,7 +252,9 @@ func newest(found []*finding, known tiers.LeaderEpoch) (gen tiers.HistoryGen) {
 // rest are left to the orphan sweep.
 func (r *run) purged(f *finding) {
 	if !f.row {
-		r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "predates a purge of its partition")
+		if !trash.InState(r.state, f.segment.Partition.Topic) {
+			r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "predates a purge of its partition")
+		}
 		return
 	}
 	row := f.segment

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"iter"
 	"math"
+	"sort"
 	"sync"
 	"time"
 
@@ -42,6 +43,7 @@ type Log struct {
 	ID     tiers.PartitionID
 	Gen    tiers.HistoryGen
 	Index  *remoteindex.Index
+	Chosen []remoteindex.Piece // in order; they replace a nil Index
 	// Truth selects the parts of the segments that belong to the log. Its Bound is the log end.
 	Truth remoteindex.Truth
 	Gaps  []seal.Range // offsets whose records are missing, which Read skips
@@ -63,18 +65,29 @@ type Visitor func(b batch.Batch, committed bool) error
 func (l *Log) Pieces(from, to tiers.Offset) iter.Seq[remoteindex.Piece] {
 	return func(yield func(remoteindex.Piece) bool) {
 		for at := max(from, l.Truth.Start); at < to; {
-			p, where := l.Index.Find(at, l.Truth)
-			found := where == remoteindex.Covered
-			if !found {
-				p, found = l.Index.Next(at, l.Truth)
-			}
-			p.End = min(p.End, to)
+			p, found := l.pieceFrom(at)
+			p.From, p.End = max(p.From, at), min(p.End, to)
 			if !found || p.From >= to || !yield(p) {
 				return
 			}
 			at = p.End
 		}
 	}
+}
+
+// pieceFrom returns the piece that has an offset, or else the next one.
+func (l *Log) pieceFrom(at tiers.Offset) (p remoteindex.Piece, found bool) {
+	if l.Index != nil {
+		if p, where := l.Index.Find(at, l.Truth); where == remoteindex.Covered {
+			return p, true
+		}
+		return l.Index.Next(at, l.Truth)
+	}
+	i := sort.Search(len(l.Chosen), func(i int) bool { return l.Chosen[i].End > at })
+	if i == len(l.Chosen) {
+		return p, false
+	}
+	return l.Chosen[i], true
 }
 
 // segmentsEnd returns the offset from which records are read from the WAL.

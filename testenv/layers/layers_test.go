@@ -22,7 +22,8 @@ var arrows = map[string]string{
 		"plugins/rules",
 	"gateway/internal/guard":        "tiers tiers/local gateway/control gateway/internal/cluster",
 	"gateway/internal/offsetbackup": "tiers tiers/wal gateway/control gateway/internal/cluster gateway/internal/format",
-	"gateway/internal/garbage": "tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human " +
+	"gateway/internal/garbage": "gateway/internal/trash " +
+		"tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human " +
 		"gateway/internal/guard gateway/internal/ageclock tiers/partition",
 
 	"gateway/internal/ageclock": "",
@@ -31,9 +32,18 @@ var arrows = map[string]string{
 	"gateway/internal/suspension": "tiers gateway/control gateway/human gateway/internal/format " +
 		"gateway/internal/topicconfig",
 
+	// Undo.
+	"gateway/importbatch": "tiers tiers/batch",
+	"gateway/internal/trash": "remoteindex tiers tiers/partition tiers/remote gateway/control gateway/storedlog " +
+		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig",
+	"gateway/internal/undo": "remoteindex tiers tiers/batch tiers/partition tiers/remote gateway/admin/client " +
+		"gateway/broker gateway/control gateway/groups gateway/human gateway/importbatch gateway/storedlog " +
+		"gateway/internal/mesh gateway/internal/topicconfig gateway/internal/trash",
+
 	// Backups.
 	"gateway/storedlog": "seal remoteindex tiers tiers/batch tiers/local tiers/remote tiers/wal gateway/control",
-	"gateway/backup": "tiers tiers/remote tiers/wal gateway/control gateway/human gateway/rebuild " +
+	"gateway/backup": "gateway/internal/trash " +
+		"tiers tiers/remote tiers/wal gateway/control gateway/human gateway/rebuild " +
 		"gateway/internal/dataset gateway/internal/suspension",
 
 	// Disk space.
@@ -142,10 +152,12 @@ var arrows = map[string]string{
 	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
-	"gateway/rebuild": "gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
+	"gateway/rebuild": "gateway/internal/trash " +
+		"gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
 		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker": "gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +
+	"gateway/broker": "gateway/internal/trash " +
+		"gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +
 		"gateway/internal/repairs " +
 		"gateway/internal/guard gateway/internal/offsetbackup " +
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
@@ -178,7 +190,7 @@ var arrows = map[string]string{
 		"gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human " +
 		"gateway/internal/quota gateway/internal/oauth gateway/internal/fetchplan",
 	"gateway/internal/fetchplan": "",
-	"gateway/admin": "gateway/internal/suspension " +
+	"gateway/admin": "gateway/internal/undo gateway/internal/suspension " +
 		"gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +
 		"gateway/internal/registry gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
 		"gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker " +

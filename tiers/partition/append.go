@@ -124,6 +124,9 @@ func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 
 // start passes the batch to the WAL in a sealed partition, and otherwise to the loop.
 func (p *PendingAppend) start(ctx context.Context) error {
+	if err := p.beingRemoved(); err != nil {
+		return err
+	}
 	if p.owner.wal != nil {
 		return p.startWAL(ctx)
 	}
@@ -160,7 +163,7 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	if err := o.fencedErr("append"); err != nil && !p.survivesFence() {
 		return AppendResult{}, err // the batch is written, but a fenced node must not acknowledge it
 	}
-	if err := o.appendsSuspended(c.all, c.txn); err != nil {
+	if err := cmp.Or(o.appendsSuspended(c.all, c.txn), p.beingRemoved()); err != nil {
 		return AppendResult{}, err
 	}
 	o.metrics.Appended(o.deps.Now().Sub(p.began), len(c.data))

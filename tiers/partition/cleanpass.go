@@ -141,6 +141,9 @@ func (p *cleanPass) compact(ctx context.Context) error {
 	if err == nil {
 		err = p.protect(ctx)
 	}
+	if keeper := p.owner.deps.Keeper; err == nil && keeper != nil && !p.Rules.Uncompacted {
+		p.Rules.KeepTombstones, err = keeper.Keeps(ctx, p.owner.id.ID, p.owner.id.Gen)
+	}
 	if err != nil {
 		return err
 	}

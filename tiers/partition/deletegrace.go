@@ -1,9 +1,8 @@
 package partition
 
 // Grace period (ER9): a segment that a policy expires leaves the log and the disk immediately.
-// Its row and objects are kept for Envelope.Grace and then deleted (remotedelete.go). The log
-// start never decreases, so records can be recovered only from the objects, which are Kafka .log
-// files.
+// Its row and objects are kept for Envelope.Grace and then deleted (remotedelete.go). The Keeper
+// offers them for a restore meanwhile.
 //
 // The start of the period is not stored. A new owner restarts it for unmarked rows below the log
 // start, so it can be longer than configured but never shorter.
@@ -20,17 +19,16 @@ import (
 const holdCheck = time.Hour
 
 // Trash summarizes the segments that a policy expired and that are still in the bucket.
-type Trash struct {
-	Segments int
-	Bytes    int64     // size of the records
-	Next     time.Time // next deletion; zero under a legal hold
-}
+type Trash = catalog.Trash
 
 // graceEnd returns the end of a segment's grace period, or zero if it has none. A legal hold
-// extends it; deleting the topic's remote data ends it.
+// extends it, and stops whatever else retention or a trim has queued;
+// deleting the topic's remote data ends it.
 func (s *state) graceEnd(d *catalog.Obsolete) time.Time {
 	r := s.config.Retention
 	switch {
+	case r.LegalHold && d.BelowStart():
+		return s.now().Add(holdCheck)
 	case d.Expired.IsZero() || d.Phase != catalog.Unmarked || s.disabler.active(s):
 		return time.Time{}
 	case r.LegalHold || r.Suspended:
@@ -41,20 +39,8 @@ func (s *state) graceEnd(d *catalog.Obsolete) time.Time {
 	return d.Expired.Add(r.Envelope.Grace)
 }
 
-// graceTotals summarizes the segments in their grace period.
-func (s *state) graceTotals(now time.Time) (t Trash) {
-	for _, d := range s.catalog.Deletions() {
-		until := s.graceEnd(d)
-		if !until.After(now) {
-			continue
-		}
-		t.Segments++
-		t.Bytes += d.Row.Size
-		if !s.config.Retention.LegalHold && (t.Next.IsZero() || until.Before(t.Next)) {
-			t.Next = until
-		}
-	}
-	return t
+func (s *state) graceTotals(now time.Time) Trash {
+	return s.catalog.GraceTotals(now, s.graceEnd, s.config.Retention.LegalHold)
 }
 
 // inGrace reports whether a segment is in its grace period.

@@ -22,14 +22,14 @@ func StartDirectAppend(ctx context.Context, id Identity, c Config, deps Deps, r 
 		return nil, err
 	}
 	d := &DirectAppend{PendingAppend{owner: o, began: began, call: appendCall{data: r.Batch, header: h, txn: r.Transaction}}}
-	return d, d.pending.startWAL(ctx)
+	return d, d.pending.start(ctx)
 }
 
 // Wait returns once the batch is committed. The leader sees it when it next reads the WAL's commits.
 func (d *DirectAppend) Wait(ctx context.Context) (AppendResult, error) {
 	o, c := d.pending.owner, &d.pending.call
 	base, duplicate, err := d.pending.commit.Wait(ctx)
-	if err = cmp.Or(err, o.leaseError(), o.suspended()); err != nil {
+	if err = cmp.Or(err, o.leaseError(), o.suspended(), d.pending.beingRemoved()); err != nil {
 		return AppendResult{}, err
 	}
 	if c.result.Base, c.result.LogStart = base, o.wal.Status().LogStart; duplicate {

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -292,6 +293,9 @@ func (j advanceJob) point() Point {
 }
 
 func (j advanceJob) run(ctx context.Context, t tools) outcome {
+	if err := j.keep(ctx, t.owner); err != nil {
+		return advanceDone{j, err}
+	}
 	raise := t.registry.RaiseLogStart
 	if store, ok := t.registry.(logStartStore); ok && j.unrecorded {
 		raise = store.StoreLogStart
@@ -313,7 +317,7 @@ type advanceDone struct {
 // inControlPlane reports whether the control database has the new log start offset. That is also the
 // case if Registry.RaiseLogStart failed with RemoteUnavailable.
 func (r advanceDone) inControlPlane() bool {
-	return r.err == nil || tiers.KindOf(r.err) == tiers.RemoteUnavailable
+	return r.err == nil || tiers.KindOf(r.err) == tiers.RemoteUnavailable && !errors.Is(r.err, errNotKept)
 }
 
 // on applies the new, now durable, log start offset to the local log.

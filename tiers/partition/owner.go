@@ -161,6 +161,7 @@ type Deps struct {
 	WAL       *wal.WAL       // nil if the node cannot host object-first partitions
 	Registry  Registry
 	Policies  Policies // nil if the node runs no retention policies
+	Keeper    Keeper   // nil if removals cannot be undone
 	Scheduler Scheduler
 	Cleaner   CleanerDeps
 	Cluster   string

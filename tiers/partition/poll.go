@@ -22,6 +22,10 @@ type (
 	PollFrom = read.PollFrom
 	// PollRequest selects the records to poll.
 	PollRequest = read.PollRequest
+	// PollResult is the result of a poll.
+	PollResult = read.PollResult
+	// Progress is the offset commit of a poll.
+	Progress = read.Progress
 )
 
 // The start positions of a poll.
@@ -32,17 +36,6 @@ const (
 	PollFirst  = read.PollFirst  // at the log start
 	PollLast   = read.PollLast   // at the last PollRequest.Count records
 )
-
-// PollResult is the result of a poll.
-type PollResult struct {
-	Records  []Record
-	Gen      tiers.HistoryGen // the history that the offsets belong to
-	From     tiers.Offset     // start offset of this poll
-	Next     tiers.Offset     // start offset of the next poll
-	Skipped  int64            // offsets between the committed offset and From that were deleted unread
-	LogStart tiers.Offset
-	End      tiers.Offset // readable end offset
-}
 
 // Limits on the polls of one partition.
 const (

@@ -10,15 +10,8 @@ import (
 	"sync/atomic"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/read"
 )
-
-// Progress is the offset commit of a poll.
-type Progress struct {
-	Group string
-	Since tiers.Offset      // the committed offset at the time of the read, or NoOffset
-	Next  tiers.Offset      // the next offset to read
-	Epoch tiers.LeaderEpoch // of the last record read
-}
 
 // Offsets stores the committed offsets of polls, per history (H11).
 type Offsets interface {
@@ -73,7 +66,7 @@ func (o *Owner) completeCommit(ctx context.Context, c *acceptedCommit) (PollResu
 	if err := o.deps.Registry.Advance(ctx, c.fence, []Progress{c.Progress}); err != nil {
 		return PollResult{}, tiers.E(tiers.Other, "poll", o.place, "commit the offset of group %q: %w", c.Group, err)
 	}
-	return c.result.from(o.View().LogStart), nil
+	return read.Since(c.result, o.View().LogStart), nil
 }
 
 // queueCommit queues the offset commit of an accepted poll.
@@ -121,26 +114,12 @@ func (pl *poller) startCommit(s *state) {
 // finishCommit responds to the polls of a commit that has succeeded or failed.
 func (pl *poller) finishCommit(s *state, c pollCommit, err error) {
 	for _, a := range c.responses {
-		if a.result = a.result.from(s.authority().Start); err != nil {
+		a.result = read.Since(a.result, s.authority().Start)
+		if err != nil {
 			a.result = PollResult{}
 		}
 		pl.finish(a.ticket, a.result, err)
 	}
-}
-
-// from returns r without the records that the log start has passed since they were read, which must
-// not be returned (R17).
-func (r PollResult) from(start tiers.Offset) PollResult {
-	if r.From >= start {
-		return r
-	}
-	start = min(start, r.Next)
-	for len(r.Records) > 0 && r.Records[0].Offset < start { // not in place: the caller shares the array
-		r.Records = r.Records[1:]
-	}
-	r.Skipped += int64(start - r.From)
-	r.From, r.LogStart = start, max(r.LogStart, start)
-	return r
 }
 
 // commitJob commits offsets in the control database.

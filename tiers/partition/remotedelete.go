@@ -150,6 +150,7 @@ func (j deleteJob) run(ctx context.Context, t tools) outcome {
 		}
 		return t.mayDelete(ctx)
 	}
+	j.Keeper = t.owner.deps.Keeper
 	return deleteDone{j, j.Run(ctx, t.cache, mayDelete)}
 }
 

@@ -16,6 +16,7 @@ type Cost struct {
 	Cluster CostLine   `json:"cluster"`        // shared usage: claim, control database, self-test, WAL
 	WAL     CostLine   `json:"wal"`            // the part of Cluster that the object-first topics share
 	Deleted CostLine   `json:"deleted_topics"` // total of all deleted topics
+	Trash   CostLine   `json:"trash"`          // storage only; a topic's line has the segments in a policy's grace period
 	Total   CostLine   `json:"total"`
 }
 

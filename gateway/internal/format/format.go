@@ -82,6 +82,8 @@ const (
 	ReplicaRepair Level = 4
 	// Merging allows merging the remote segments of uncompacted topics, and its topic setting.
 	Merging Level = 4
+	// Trash keeps objects without a row, which an earlier release would sweep.
+	Trash Level = 4
 	// ExtendedRules allows thin rules, and days in the durations of rules.
 	ExtendedRules Level = 4
 	// SparedAges marks newly activated rules, whose default percentage limit spares records that come of age.

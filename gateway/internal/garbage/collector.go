@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/guard"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -21,6 +22,7 @@ type Options struct {
 	Store   control.Store
 	Session control.Session
 	Cache   *remote.Cache // nil without a bucket
+	Trash   *trash.Bin    // may be nil
 	FS      fsys.FS
 	DataDir string
 	Log     hclog.Logger

@@ -143,10 +143,16 @@ func (g *deletion) recordFailure(s tiers.RemoteSegment) {
 // deleteSegments deletes the objects of segments and then their rows. rejected is the bucket's
 // error.
 func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSegment) (rejected, err error) {
-	keys := make([]string, 0, 2*len(pending))
+	unkept, err := g.o.Trash.Unkept(ctx, pending)
+	if err != nil {
+		return nil, err
+	}
+	keys := make([]string, 0, 2*len(unkept))
+	for _, s := range unkept {
+		keys = append(keys, remote.SegmentKey(s), remote.MetaKey(s))
+	}
 	ids := make([]tiers.SegmentID, len(pending))
 	for i, s := range pending {
-		keys = append(keys, remote.SegmentKey(s), remote.MetaKey(s))
 		ids[i] = s.ID
 	}
 	// A node that has taken over the bucket may still need these segments.
@@ -154,8 +160,11 @@ func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSe
 		return nil, err
 	}
 	g.o.Cache.EvictFromDisk(ctx, pending...)
-	if err := g.o.Cache.Bucket().Delete(ctx, keys...); err != nil {
-		return tiers.E(tiers.RemoteUnavailable, "delete objects", keys[0], "%w", err), nil
+	if len(keys) > 0 {
+		if err := g.o.Cache.Bucket().Delete(ctx, keys...); err != nil {
+			return tiers.E(tiers.RemoteUnavailable, "delete objects", keys[0], "%w", err), nil
+		}
+		g.o.Log.Info("deleted the remote segments of deleted topics and purged partitions", "segments", len(unkept))
 	}
 	if err := g.o.Store.Buried(ctx, g.o.Session, ids...); err != nil {
 		return nil, err
@@ -163,6 +172,5 @@ func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSe
 	for _, id := range ids {
 		delete(g.failures, id)
 	}
-	g.o.Log.Info("deleted the remote segments of deleted topics and purged partitions", "segments", len(pending))
 	return nil, nil
 }

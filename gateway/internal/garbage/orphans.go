@@ -18,7 +18,7 @@ import (
 // leave. A row is created before its objects and deleted after them. A key is deleted only if:
 //
 //   - it has exactly the form of a key that this cluster writes;
-//   - no row has its segment ID, as read after the partition was listed completely;
+//   - no row and no manifest of the trash has its segment ID, as read after the partition was listed completely;
 //   - it is a day old by the store's clock, which agrees with the local one;
 //   - it was uploaded after this control database was created, rebuilt or given the bucket; and
 //   - the claim was verified immediately before.

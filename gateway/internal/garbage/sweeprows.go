@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -24,12 +25,15 @@ func idsOf(rows []tiers.RemoteSegment) idSet {
 // rowsOf caches the segment IDs of each history of a partition.
 type rowsOf struct {
 	*sweeper
-	gens map[tiers.HistoryGen]idSet
+	gens    map[tiers.HistoryGen]idSet
+	trashed map[tiers.HistoryGen]trash.Kept
 }
 
-func (w *sweeper) rowsOf() rowsOf { return rowsOf{w, map[tiers.HistoryGen]idSet{}} }
+func (w *sweeper) rowsOf() rowsOf {
+	return rowsOf{w, map[tiers.HistoryGen]idSet{}, map[tiers.HistoryGen]trash.Kept{}}
+}
 
-// name reports whether the segment has a row in any state. Segment IDs are never reused.
+// name reports whether the segment has a row in any state, or is trash. Segment IDs are never reused.
 func (r rowsOf) name(ctx context.Context, n remote.SegmentName) (bool, error) {
 	ids, ok := r.gens[n.Gen]
 	if !ok {
@@ -39,7 +43,16 @@ func (r rowsOf) name(ctx context.Context, n remote.SegmentName) (bool, error) {
 		}
 		r.gens[n.Gen] = ids
 	}
-	return ids[n.ID], nil
+	if ids[n.ID] {
+		return true, nil
+	}
+	if r.trashed[n.Gen] == nil { // after the rows, because a manifest precedes the deletion of a row
+		var err error
+		if r.trashed[n.Gen], err = r.gc.o.Trash.Kept(ctx, n.Partition); err != nil {
+			return false, err
+		}
+	}
+	return r.trashed[n.Gen](n.Segment()), nil
 }
 
 // read returns the segment IDs of a history. For a deleted topic, these are pending deletion.

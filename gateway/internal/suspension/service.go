@@ -31,7 +31,9 @@ type Options struct {
 	Origin    Origin // zero without a bucket
 	// Apply reconfigures the partitions after a change. It is not called before Run.
 	Apply func(context.Context) error
-	Log   hclog.Logger
+	// OnNewDefaults, if set, gets the recorded defaults before Open replaces them.
+	OnNewDefaults func(ctx context.Context, earlier map[string]string, topics []control.Topic) error
+	Log           hclog.Logger
 }
 
 // Service holds a node's view of the suspensions. A nil Service has none.
@@ -51,6 +53,13 @@ type Service struct {
 // precede the opening of partitions, and on a single node the first snapshot.
 func Open(ctx context.Context, o Options, topics []control.Topic) (*Service, error) {
 	s := &Service{o: o}
+	old, err := s.read(ctx)
+	if err == nil && o.OnNewDefaults != nil && !maps.Equal(old.Origin.Defaults, o.Origin.Defaults) {
+		err = o.OnNewDefaults(ctx, old.Origin.Defaults, topics)
+	}
+	if err != nil {
+		return nil, err
+	}
 	if err := s.store(ctx, func(r *Record) { r.Start(o.Node, o.Settings, topics) }); err != nil {
 		return nil, err
 	}

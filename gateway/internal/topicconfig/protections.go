@@ -24,6 +24,8 @@ func (s *Table) protects(name, value string) bool {
 	switch {
 	case name == ackMode:
 		safety = func(v string) int64 { return int64(slices.Index([]string{"os", "interval", "fsync"}, v)) }
+	case name == UndoTime:
+		safety = IntegerOrZero
 	case !guardsRecords(name):
 		return false
 	case strings.HasSuffix(name, ".max.percent"):

@@ -58,7 +58,7 @@ const (
 func TopicSettings(bucket bool) []TopicSetting {
 	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket),
 		retentionSettings(), decidingSettings(), compactionSettings(), compactionPolicySettings(), ruleSettings(),
-		ownSettings(), disklessSettings(), mergeSettings(), storedSettings())
+		ownSettings(), disklessSettings(), mergeSettings(), undoSettings(), storedSettings())
 	slices.SortFunc(all, func(a, b TopicSetting) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }

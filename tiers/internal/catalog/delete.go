@@ -52,7 +52,14 @@ type Obsolete struct {
 	rejected bool      // the registry refused to mark it, and a reload shows why
 	noRow    bool      // only objects are left
 	readable bool      // was readable when its deletion began, so reads may be in flight
+	erased   bool      // its objects go even if the trash has them
 	derived  bool      // derived from the rows; the deletion is canceled if they change
+}
+
+// BelowStart reports whether the log start has passed a segment whose objects still exist.
+func (d *Obsolete) BelowStart() bool {
+	return d.Phase != Emptied &&
+		slices.Contains([]string{ReasonAge, ReasonSize, ReasonTrim, ReasonPolicy, ReasonBelow}, d.Reason)
 }
 
 // deletions is the list of segments pending deletion. It can be derived from the rows and the log
@@ -111,12 +118,13 @@ func (c *Catalog) Condemn(row tiers.RemoteSegment, reason string) {
 	c.hide(d)
 }
 
-// CondemnNow is Condemn that also ends the segment's grace period.
+// CondemnNow is Condemn that also ends the segment's grace period, and its time in the trash.
 func (c *Catalog) CondemnNow(row tiers.RemoteSegment, reason string) {
 	if d := c.byID[row.ID]; d == nil || d.Phase == Unmarked {
 		c.Condemn(row, reason)
 		c.byID[row.ID].Expired, c.dirty = time.Time{}, true
 	}
+	c.byID[row.ID].erased = true
 }
 
 // Doomed is a segment that the current rows and settings make obsolete.

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -19,11 +20,13 @@ const (
 
 // Step takes a set of segments to their next phase. A worker runs it, and it is idempotent.
 type Step struct {
-	Phase Phase
-	Rows  []tiers.RemoteSegment
+	Phase  Phase
+	Rows   []tiers.RemoteSegment
+	Keeper Keeper // may be nil
 
-	o     *Options
-	alone bool
+	erased []tiers.RemoteSegment // those of Rows that the Keeper cannot keep
+	o      *Options
+	alone  bool
 }
 
 // StepResult has an error or nil for each segment that was attempted, in order.
@@ -67,6 +70,9 @@ func (c *Catalog) NextStep(now time.Time, graceEnd func(*Obsolete) time.Time) (s
 	s = Step{Phase: chosen[0].Phase, o: &c.o, alone: chosen[0].alone}
 	for _, d := range chosen {
 		s.Rows = append(s.Rows, d.Row)
+		if d.erased {
+			s.erased = append(s.erased, d.Row)
+		}
 	}
 	if s.Phase != Marked {
 		c.Begin(deleter)
@@ -106,8 +112,18 @@ func (r *StepResult) writeRows(ctx context.Context, write func(context.Context, 
 }
 
 func (r *StepResult) removeObjects(ctx context.Context, bucket remote.Bucket) {
+	unkept := r.Rows
+	if r.Keeper != nil {
+		if unkept, r.stop = r.Keeper.Unkept(ctx, r.Rows); r.stop != nil {
+			return
+		}
+	}
+	doomed := map[tiers.SegmentID]bool{}
+	for _, seg := range slices.Concat(unkept, r.erased) {
+		doomed[seg.ID] = true
+	}
 	if !r.alone {
-		err := deleteObjects(ctx, bucket, r.Rows...)
+		err := deleteObjects(ctx, bucket, doomed, r.Rows...)
 		for range r.Rows {
 			r.results = append(r.results, err)
 		}
@@ -115,7 +131,7 @@ func (r *StepResult) removeObjects(ctx context.Context, bucket remote.Bucket) {
 	}
 	failures := 0
 	for _, seg := range r.Rows {
-		err := deleteObjects(ctx, bucket, seg)
+		err := deleteObjects(ctx, bucket, doomed, seg)
 		r.results = append(r.results, err)
 		if err != nil {
 			failures++
@@ -126,10 +142,17 @@ func (r *StepResult) removeObjects(ctx context.Context, bucket remote.Bucket) {
 	}
 }
 
-func deleteObjects(ctx context.Context, bucket remote.Bucket, segs ...tiers.RemoteSegment) error {
+func deleteObjects(
+	ctx context.Context, bucket remote.Bucket, doomed map[tiers.SegmentID]bool, segs ...tiers.RemoteSegment,
+) error {
 	keys := make([]string, 0, 2*len(segs))
 	for _, seg := range segs {
-		keys = append(keys, remote.SegmentKey(seg), remote.MetaKey(seg))
+		if doomed[seg.ID] {
+			keys = append(keys, remote.SegmentKey(seg), remote.MetaKey(seg))
+		}
+	}
+	if len(keys) == 0 {
+		return nil
 	}
 	if err := bucket.Delete(ctx, keys...); err != nil {
 		return tiers.E(fault.ReadKind(err), "delete objects", keys[0], "delete %d segment objects: %w", len(keys), err)

@@ -60,6 +60,7 @@ type Log struct {
 	Now             int64
 	ClockSkew       int64 // how much later than Now it may be, while clocks disagree
 	DeleteRetention int64
+	KeepTombstones  bool // and transaction markers, because the trash may have the records that they end
 	Survivor        Survivor
 
 	Policy, Shadow plugins.Compactor // either may be nil; both need DecideAll

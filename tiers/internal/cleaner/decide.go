@@ -192,6 +192,9 @@ func (d *decider) visitBatch(b batch.Batch) error {
 	_, aborted := l.abortedTxn(b.Header)
 	if b.DeleteHorizon() {
 		c.horizon = b.FirstTimestamp
+		if l.KeepTombstones {
+			c.horizon = max(c.horizon, l.Now+trashRetryMillis)
+		}
 	}
 	m.records += int(b.Count)
 	m.digest = addToDigest(m.digest, b.Header)
@@ -267,6 +270,9 @@ func (d *decider) classify(c *candidate, rec *batch.Record, hash keyHash, aborte
 		c.Cause = Expired
 	}
 }
+
+// trashRetryMillis is the delay before another pass tries to remove the tombstones that the trash keeps.
+const trashRetryMillis = 6 * 60 * 60 * 1000
 
 // replicaRetryMillis is the delay before another pass tries to remove Unreplicated records.
 const replicaRetryMillis = 15 * 60 * 1000

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/gateway/storedlog"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -150,7 +151,7 @@ func (s *Bucket) read(ctx context.Context, tp tiers.TopicPartition, b bounds, fr
 	}
 	err := t.Logs[tp.Partition].Read(ctx, from, to, func(next batch.Batch, committed bool) (err error) {
 		if committed && next.Next() > b.end {
-			if next, err = cut(next, next.BaseOffset, b.end); err != nil {
+			if next, err = importbatch.Cut(next, next.BaseOffset, b.end); err != nil {
 				return err
 			}
 		}

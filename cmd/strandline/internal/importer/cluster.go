@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -39,7 +40,7 @@ type Cluster struct {
 func NewCluster(brokers []string, options ...kgo.Opt) (*Cluster, error) {
 	kafka, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(brokers...), kgo.ClientID("strandline-import"), kgo.RetryTimeout(retryTimeout),
-		kgo.BrokerMaxReadBytes(client.MaxImportBytes + chunkBytes),
+		kgo.BrokerMaxReadBytes(client.MaxImportBytes + importbatch.ChunkBytes),
 		kgo.MetadataMinAge(10 * time.Millisecond), // also the lifetime of kadm's cached metadata
 	}, options...)...)
 	if err != nil {

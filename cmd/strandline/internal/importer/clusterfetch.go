@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -184,7 +185,7 @@ func fetchRequest(size int32, wait time.Duration, positions ...hole) *kmsg.Fetch
 func (c *Cluster) fetch(
 	ctx context.Context, tp tiers.TopicPartition, b bounds, from tiers.Offset, wait time.Duration,
 ) (out kmsg.FetchResponseTopicPartition, throttled bool, _ error) {
-	size := int32(chunkBytes)
+	size := int32(importbatch.ChunkBytes)
 	if b.sample {
 		size = sampleBytes
 	}

@@ -11,10 +11,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
+
+// Positions in a batch's header.
+const crcAt, attributesAt, maxTimestampAt = 17, 21, 35
 
 func withChecksum(b []byte) []byte {
 	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[attributesAt:], crc32.MakeTable(crc32.Castagnoli)))
@@ -105,7 +109,7 @@ func FuzzCorrect(f *testing.F) {
 			return
 		}
 		d := batch.NewDecoder(0)
-		out := correct(d, batch.Batch{Header: h, Bytes: in})
+		out := importbatch.Correct(d, batch.Batch{Header: h, Bytes: in})
 		if got, err := batch.CheckStored(out.Bytes); err != nil || got != out.Header ||
 			got.BaseOffset != h.BaseOffset || got.Next() != h.Next() || got.Count != h.Count {
 			t.Fatalf("%+v became %+v, %v", h, got, err)

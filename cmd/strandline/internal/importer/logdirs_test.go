@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -233,24 +234,24 @@ func FuzzSource(f *testing.F) {
 		newKraft().apply(in)
 		_ = applyCommit(map[string]map[tiers.TopicPartition]commit{}, map[string]bool{"t": true},
 			batch.Record{Key: in, Value: in})
-		checked := func() *chunker {
-			return newChunker(1, func(c chunk) ([]byte, error) {
-				for b, err := range batch.Split(c.batches) {
-					if err != nil || b.BaseOffset != c.base || b.ProducerID != -1 || !batch.VerifyCRC(b.Bytes) {
-						t.Fatalf("at offset %d: %+v, %v", c.base, b.Header, err)
+		checked := func() *importbatch.Chunker {
+			return importbatch.NewChunker(1, func(c importbatch.Chunk) ([]byte, error) {
+				for b, err := range batch.Split(c.Batches) {
+					if err != nil || b.BaseOffset != c.Base || b.ProducerID != -1 || !batch.VerifyCRC(b.Bytes) {
+						t.Fatalf("at offset %d: %+v, %v", c.Base, b.Header, err)
 					}
-					c.base = b.Next()
+					c.Base = b.Next()
 				}
 				return nil, nil
 			})
 		}
 		c := checked()
-		if next, err := visitFetched(kmsg.FetchResponseTopicPartition{RecordBatches: in}, 1, 100, c.add); err == nil {
-			_ = c.finish(next)
+		if next, err := visitFetched(kmsg.FetchResponseTopicPartition{RecordBatches: in}, 1, 100, c.Add); err == nil {
+			_ = c.Finish(next)
 		}
 		if l, err := scanLog(t.Context(), dir, 0); err == nil {
-			if c = checked(); l.read(t.Context(), 1, l.end, c.add) == nil {
-				_ = c.finish(l.end)
+			if c = checked(); l.read(t.Context(), 1, l.end, c.Add) == nil {
+				_ = c.Finish(l.end)
 			}
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
@@ -62,7 +63,7 @@ func (im *Import) lateWrite(
 		if !committed {
 			return nil
 		}
-		return decoder.Records(correct(decoder, b).Bytes, func(r batch.Record) bool {
+		return decoder.Records(importbatch.Correct(decoder, b).Bytes, func(r batch.Record) bool {
 			newest = batch.Record{Offset: r.Offset, Timestamp: r.Timestamp, Key: slices.Clone(r.Key)}
 			return true
 		})

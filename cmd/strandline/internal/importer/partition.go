@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
@@ -128,7 +129,7 @@ func (p *partition) checkCopied(ctx context.Context, b bounds) error {
 		p.o.Warn("%s: reading the copied records again, because an earlier release may have copied them", p.tp.Topic)
 	}
 	err := p.o.Source.read(ctx, p.tp, b, from, min(p.end(), b.stable), func(b batch.Batch, committed bool) error {
-		if committed && correct(decoder, b).Header != b.Header {
+		if committed && importbatch.Correct(decoder, b).Header != b.Header {
 			return errEnough
 		}
 		return nil
@@ -156,8 +157,8 @@ func (p *partition) copy(ctx context.Context, b bounds) error {
 			p.o.Warn("%s: the source deleted offsets %d to %d before they were copied; the copy now starts at %d too",
 				p, p.end(), b.start-1, b.start)
 		}
-		skip := newChunker(p.end(), func(c chunk) ([]byte, error) { return nil, p.send(ctx, c) })
-		if err := skip.finish(b.start); err != nil {
+		skip := importbatch.NewChunker(p.end(), func(c importbatch.Chunk) ([]byte, error) { return nil, p.send(ctx, c) })
+		if err := skip.Finish(b.start); err != nil {
 			return err
 		}
 		if err := p.trim(ctx, b.start); err != nil {
@@ -173,29 +174,29 @@ func (p *partition) copy(ctx context.Context, b bounds) error {
 	// One chunk is sent while the next one is read.
 	from, sent, spare := p.end(), make(chan error, 1), []byte(nil)
 	sent <- nil
-	c := newChunker(from, func(c chunk) ([]byte, error) {
+	c := importbatch.NewChunker(from, func(c importbatch.Chunk) ([]byte, error) {
 		if err := <-sent; err != nil {
 			sent <- err
 			return nil, err
 		}
 		go func() { sent <- p.send(ctx, c) }()
 		free := spare
-		spare = c.batches
+		spare = c.Batches
 		return free, nil
 	})
-	c.removed = func() { p.suspect = p.suspect || p.late() }
-	err := p.o.Source.read(ctx, p.tp, b, from, b.stable, c.add)
-	p.unseen = max(b.stable-c.seen, 0)
-	if err == nil && c.seen < b.stable && p.live {
+	c.Removed = func() { p.suspect = p.suspect || p.late() }
+	err := p.o.Source.read(ctx, p.tp, b, from, b.stable, c.Add)
+	p.unseen = max(b.stable-c.Seen, 0)
+	if err == nil && c.Seen < b.stable && p.live {
 		cause := "although it is not known to compact them"
 		if b.compacted {
 			cause = "probably because of compaction"
 		}
 		p.o.Warn("warning: %s: the source returns no records at offsets %d to %d, %s; the copy has a gap there",
-			p, c.seen, b.stable-1, cause)
+			p, c.Seen, b.stable-1, cause)
 	}
 	if err == nil {
-		err = c.finish(b.stable)
+		err = c.Finish(b.stable)
 	}
 	return cmp.Or(<-sent, err)
 }
@@ -203,10 +204,10 @@ func (p *partition) copy(ctx context.Context, b bounds) error {
 // rejectedOffset finds the batch in the node's description of an invalid one.
 var rejectedOffset = regexp.MustCompile(`batch at offset (\d+)`)
 
-func (p *partition) send(ctx context.Context, c chunk) error {
-	at, err := p.post(ctx, p.at.HistoryGen, c.batches)
+func (p *partition) send(ctx context.Context, c importbatch.Chunk) error {
+	at, err := p.post(ctx, p.at.HistoryGen, c.Batches)
 	if problem, ok := errors.AsType[*client.Problem](err); ok && problem.Kind == tiers.InvalidRecord.String() {
-		offset := int64(c.base)
+		offset := int64(c.Base)
 		if m := rejectedOffset.FindStringSubmatch(problem.Detail); m != nil {
 			offset, _ = strconv.ParseInt(m[1], 10, 64) // it matched the pattern
 		}
@@ -216,10 +217,10 @@ func (p *partition) send(ctx context.Context, c chunk) error {
 		return err
 	}
 	if p.at = at; p.records >= 0 {
-		p.records += c.records
+		p.records += c.Records
 	}
-	p.copiedBytes.Add(int64(len(c.batches)))
-	p.copiedRecords.Add(c.records)
+	p.copiedBytes.Add(int64(len(c.Batches)))
+	p.copiedRecords.Add(c.Records)
 	p.topic.ends[p.tp.Partition].Store(at.End)
 	return nil
 }
@@ -243,11 +244,14 @@ func (p *partition) missedNoTombstone(ctx context.Context, b bounds) (bool, erro
 		return !p.suspect, nil
 	}
 	var records int64
-	c := newChunker(from, func(c chunk) ([]byte, error) { records += c.records; return c.batches, nil })
-	if err := p.o.Source.read(ctx, p.tp, b, from, p.end(), c.add); err != nil {
+	c := importbatch.NewChunker(from, func(c importbatch.Chunk) ([]byte, error) {
+		records += c.Records
+		return c.Batches, nil
+	})
+	if err := p.o.Source.read(ctx, p.tp, b, from, p.end(), c.Add); err != nil {
 		return false, err
 	}
-	return records+c.records == p.records, nil
+	return records+c.Records == p.records, nil
 }
 
 // restart empties the partition.
@@ -312,7 +316,7 @@ func (p *partition) compareTail(ctx context.Context, b bounds, hasty bool) error
 			}
 			return nil
 		}
-		err := decoder.Records(correct(decoder, b).Bytes, func(r batch.Record) bool {
+		err := decoder.Records(importbatch.Correct(decoder, b).Bytes, func(r batch.Record) bool {
 			if sum, ok := ours[r.Offset]; r.Offset >= from && r.Offset < to && (!ok || sum != digest(seed, r)) {
 				differs = r.Offset
 			}

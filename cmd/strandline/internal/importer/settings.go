@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
@@ -207,7 +208,7 @@ func (im *Import) hasExpired(ctx context.Context, topic string, all []bounds, ms
 			if !committed || b.Count == 0 {
 				return nil
 			}
-			newest := correct(decoder, b).MaxTimestamp
+			newest := importbatch.Correct(decoder, b).MaxTimestamp
 			expired = newest >= 0 && time.Now().UnixMilli()-newest > ms
 			return errEnough
 		})

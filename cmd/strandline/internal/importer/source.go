@@ -56,6 +56,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
@@ -177,7 +178,8 @@ func permanent(format string, args ...any) error { return permanentError{fmt.Err
 
 // transient reports whether resuming may get past err. Unclassified errors come from the network.
 func transient(err error) bool {
-	if _, ok := errors.AsType[permanentError](err); ok || errors.Is(err, errDeleted) {
+	_, invalid := errors.AsType[importbatch.InvalidError](err)
+	if _, ok := errors.AsType[permanentError](err); ok || invalid || errors.Is(err, errDeleted) {
 		return false
 	}
 	if p, ok := errors.AsType[*client.Problem](err); ok {

@@ -1,4 +1,4 @@
-package importer
+package importbatch
 
 // Brokers have stored batches that Produce now corrects. They get the same correction here, because
 // retention, lookups by time and compaction rely on it.
@@ -24,9 +24,9 @@ const (
 	maxTimestampAt = 35
 )
 
-// correct returns b with the max timestamp of its records, and with increasing offsets within its
+// Correct returns b with the max timestamp of its records, and with increasing offsets within its
 // range. A batch that cannot be decoded is returned as it is, and the node explains what is wrong.
-func correct(d *batch.Decoder, b batch.Batch) batch.Batch {
+func Correct(d *batch.Decoder, b batch.Batch) batch.Batch {
 	newest := int64(-1)
 	err := d.Records(b.Bytes, func(r batch.Record) bool {
 		newest = max(newest, r.Timestamp)

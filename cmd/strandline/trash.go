@@ -1,0 +1,163 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
+)
+
+func trashCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "trash", Short: "List and empty the removed records that can still be restored"}
+	group(cmd)
+	cmd.AddCommand(trashListCommand(), trashEmptyCommand())
+	return cmd
+}
+
+func trashListCommand() *cobra.Command {
+	var a adminFlags
+	cmd := &cobra.Command{
+		Use:   "list [TOPIC]",
+		Short: "List what can be restored, and the recent restores",
+		Long: `Lists the records that a deletion, a trim, a purge, shortened retention or a retention
+policy has removed, and that "strandline topic restore" can bring back. Each purge is one
+entry, and so is everything that another cause has removed from a topic. UNTIL is when
+the first of its records are deleted for good. Sizes are estimates.`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			topic := append(args, "")[0]
+			trash, err := a.client().Trash(c.Context(), topic)
+			if err != nil {
+				return err
+			}
+			recent, err := a.client().TopicRestores(c.Context())
+			if err != nil {
+				return err
+			}
+			recent.Restores = slices.DeleteFunc(recent.Restores, func(r client.TopicRestore) bool {
+				return topic != "" && r.Topic != topic && r.As != topic
+			})
+			if a.json {
+				return printJSON(c, struct {
+					client.Trash
+					client.TopicRestores
+				}{trash, recent})
+			}
+			err = printTrash(c.OutOrStdout(), trash)
+			for _, r := range recent.Restores {
+				human.Fprintf(c.OutOrStdout(), "restore of %s as %s: %s\n", r.Topic, r.As, restoreState(r))
+			}
+			return err
+		},
+	}
+	a.add(cmd)
+	return cmd
+}
+
+func trashEmptyCommand() *cobra.Command {
+	var a adminFlags
+	var all, yes bool
+	cmd := &cobra.Command{
+		Use:   "empty TOPIC | --all",
+		Short: "Delete removed records for good",
+		Long: `Deletes the trash of every topic that has had this name. Without --yes, this is a dry run.
+A legal hold prevents it, and a running restore keeps what it needs until it ends.`,
+		Example: "  strandline trash empty orders --yes",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			request := client.EmptyTrash{Topic: append(args, "")[0], All: all}
+			if all == (request.Topic != "") {
+				return usageError{errors.New("give either the name of a topic or --all")}
+			}
+			trash, summary := client.Trash{}, "deleted these records for good"
+			if yes {
+				trash, err = a.client().EmptyTrash(c.Context(), request)
+			} else {
+				summary = "dry run: nothing was deleted; pass --yes to apply"
+				trash, err = a.client().Trash(c.Context(), request.Topic)
+			}
+			switch {
+			case err != nil:
+				return err
+			case a.json:
+				return printJSON(c, trash)
+			}
+			if err = printTrash(c.OutOrStdout(), trash); err == nil && len(trash.Entries) > 0 {
+				_, err = fmt.Fprintln(c.OutOrStdout(), summary)
+			}
+			return err
+		},
+	}
+	a.add(cmd)
+	cmd.Flags().BoolVar(&all, "all", false, "the trash of every topic")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
+	return cmd
+}
+
+func printTrash(w io.Writer, trash client.Trash) error {
+	if len(trash.Entries) == 0 {
+		_, err := fmt.Fprintln(w, "there is nothing to restore")
+		return err
+	}
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "TOPIC\tCAUSE\tREMOVED\tUNTIL\tPARTITIONS\tOFFSETS\tSIZE\tENTRY")
+	for _, e := range trash.Entries {
+		until, offsets := e.Until.Format(time.RFC3339), fmt.Sprint(e.Offsets)
+		if e.Held {
+			until += " (held)"
+		}
+		if e.Partial {
+			offsets += " (with gaps)"
+		}
+		human.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n",
+			e.Topic, e.Cause, e.RemovedAt.Format(time.RFC3339), until, e.Partitions, offsets, humanBytes(e.Bytes), e.ID)
+	}
+	return tw.Flush()
+}
+
+// watchTrash precedes a command's removal of records. The function that it returns follows the removal, and says
+// how to undo it. That comes from the node's trash, so it is silent if the node does not answer.
+func watchTrash(c *cobra.Command, a *adminFlags, topic, cause string) (explain func()) {
+	before, unknown := a.client().Trash(c.Context(), topic)
+	return func() {
+		after, err := a.client().Trash(c.Context(), topic)
+		if unknown == nil && err == nil {
+			for _, line := range undoLines(topic, cause, before, after) {
+				human.Fprintf(c.ErrOrStderr(), "%s\n", line)
+			}
+		}
+	}
+}
+
+func undoLines(topic, cause string, before, after client.Trash) []string {
+	command := "strandline topic restore " + topic
+	if cause != "delete" {
+		command += " --as NAME"
+	}
+	if cause == "retention" {
+		if len(after.Shortened) == 0 || slices.Equal(before.Shortened, after.Shortened) {
+			return nil
+		}
+		return []string{fmt.Sprintf("to get back the records that now expire, run `%s` before %s",
+			command, after.Shortened[0].Until.Format(time.RFC3339))}
+	}
+	for _, e := range slices.Backward(after.Entries) {
+		known := func(old client.TrashEntry) bool { return old.ID == e.ID && old.RemovedAt.Equal(e.RemovedAt) }
+		if e.Cause != cause || slices.ContainsFunc(before.Entries, known) {
+			continue
+		}
+		lines := []string{fmt.Sprintf("to undo this, run `%s` before %s", command, e.LastUntil.Format(time.RFC3339))}
+		if e.Partial {
+			lines = append(lines, "warning: some of the records could not be uploaded, and cannot be restored")
+		}
+		return lines
+	}
+	return []string{"nothing went to the trash, so this cannot be undone"}
+}

@@ -1,0 +1,22 @@
+// Package trash keeps the records that a person has removed in the bucket, so that package undo can restore them.
+//
+// A removal takes its usual course: clients see it at once, and the segments' rows are deleted. Only their objects
+// stay, under their own keys, because a [Manifest] names them. A manifest is an immutable object with the parts of
+// segments that served a range of one partition. The leader has already applied the lineage and the seal to them,
+// so they hold no discarded record. Each topic with manifests has a [Topic] document in the control database,
+// which spares all other topics a listing. docs/internals/format/trash.md has both formats.
+//
+// The manifests are not documents, because those reach the bucket only with a snapshot, and a retention policy
+// removes records all day.
+//
+// # Rules
+//
+//   - TRASH-1: The document and the manifest are in the bucket before the removal is stored. A removal that fails
+//     therefore leaves a manifest of live records, which is not offered, and whose expiry deletes no live segment.
+//   - TRASH-2: Partitions, the collector of deleted topics and the sweep ask [Bin.Unkept] before they delete a
+//     segment's objects. Only an erase request and --free-space do not, and a restore reports the gap.
+//   - TRASH-3: A manifest expires by the earlier of the node's and the store's clock. None does under a legal hold or
+//     while deletion is suspended, and those of a restore last as long as it runs.
+//   - TRASH-4: A manifest outlasts the objects that only it names, and a document outlasts its manifests.
+//   - TRASH-5: Compaction removes no tombstone from a history that has trash, where the deleted value may be.
+package trash

@@ -1,0 +1,101 @@
+package trash
+
+import (
+	"context"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// View is a topic's document together with the present, which decides what has expired.
+type View struct {
+	Topic // with the live topic's settings
+
+	Live *control.Topic // nil if it was deleted
+	// Held means that the topic of this name is on legal hold. That may be a later one, since a deleted topic
+	// has no other way to be held.
+	Held      bool
+	Suspended bool
+	Grace     time.Duration
+	Now       time.Time
+
+	stored []control.Partition // has the log starts, which the catalog does not follow
+}
+
+// View returns the view of a document.
+func (b *Bin) View(t Topic) *View {
+	v, catalog := &View{Topic: t, Suspended: b.host.Suspended(), Now: b.Now()}, b.host.Catalog()
+	if live, ok := catalog.TopicByID(t.ID); ok {
+		v.Live = &live
+		v.describe(live)
+	}
+	if named, ok := catalog.Topic(t.Name); ok {
+		v.Held = b.o.Settings.Config(named.Configs).Retention.LegalHold
+	}
+	v.Grace = b.grace(v.Configs)
+	return v
+}
+
+// Views returns the views of all documents. Unlike View, it reads the log starts, which Restorable needs.
+func (b *Bin) Views(ctx context.Context) (views []*View, _ error) {
+	documents, err := b.Topics(ctx)
+	if err != nil || len(documents) == 0 {
+		return nil, err
+	}
+	topics, err := b.o.Store.Topics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	stored := map[tiers.TopicID][]control.Partition{}
+	for _, t := range topics {
+		stored[t.ID] = t.Partitions
+	}
+	for _, t := range documents {
+		v := b.View(t)
+		v.stored, views = stored[t.ID], append(views, v)
+	}
+	return views, nil
+}
+
+// logStart returns the log start of a range's history, or 0 if it is unknown.
+func (v *View) logStart(r Range) tiers.Offset {
+	if i := int(r.Partition.Index); i < len(v.stored) && v.stored[i].Gen == r.Gen {
+		return v.stored[i].LogStart
+	}
+	return 0
+}
+
+// Deadline returns when a removal can no longer be undone, unless the trash is held.
+func (v *View) Deadline(r Range) time.Time {
+	if r.Cause == Policy {
+		return time.UnixMilli(r.At + v.Grace.Milliseconds())
+	}
+	return time.UnixMilli(r.At + r.KeepMs)
+}
+
+// Expired applies TRASH-3.
+func (v *View) Expired(r Range) bool {
+	if r.Cause == Restoring {
+		restore := v.Restore(r.At)
+		return restore == nil && r.At <= v.Last || restore != nil && restore.Ended != 0
+	}
+	return r.At <= v.Emptied || !v.Held && !v.Suspended && !v.Now.Before(v.Deadline(r))
+}
+
+// Current reports whether a range belongs to a history that clients see.
+func (v *View) Current(r Range) bool {
+	i := int(r.Partition.Index)
+	return v.Live != nil && (i >= len(v.Live.Partitions) || v.Live.Partitions[i].Gen <= r.Gen)
+}
+
+// Restorable reports whether a range has not expired, and its removal has taken effect.
+func (v *View) Restorable(r Range) bool {
+	switch {
+	case r.Cause == Restoring || v.Expired(r) || r.Partition.Index >= v.Partitions:
+		return false
+	case r.Cause == Deleted:
+		return v.Live == nil
+	}
+	return !v.Current(r) || r.Cause != Purged && r.From < v.logStart(r)
+}

@@ -1,0 +1,224 @@
+package undo
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// content is the trash of one topic.
+type content struct {
+	*trash.View
+	ranges []trash.Range // that are restorable, in the order of their keys
+}
+
+// entry is a purge, or everything that another cause has removed from a topic.
+type entry struct {
+	client.TrashEntry
+	of *content
+}
+
+// read returns the trash of the topics that have had a name, or of all if it is empty.
+func (s *Service) read(ctx context.Context, name string) ([]*content, error) {
+	views, err := s.views(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]*content, len(views))
+	return all, each(ctx, len(all), uploadsAtOnce, func(ctx context.Context, i int) error {
+		v := views[i]
+		ranges, err := s.o.Bin.Ranges(ctx, v.ID)
+		all[i] = &content{v, slices.DeleteFunc(ranges, func(r trash.Range) bool { return !v.Restorable(r) })}
+		return err
+	})
+}
+
+func (s *Service) views(ctx context.Context, name string) ([]*trash.View, error) {
+	if err := s.o.Broker.Refresh(ctx); err != nil {
+		return nil, err
+	}
+	views, err := s.o.Bin.Views(ctx)
+	return slices.DeleteFunc(views, func(v *trash.View) bool { return name != "" && v.Name != name }), err
+}
+
+// entriesOf returns the entries, oldest first.
+func entriesOf(all []*content) (entries []*entry) {
+	for _, c := range all {
+		byID, last := map[string]*entry{}, map[string]trash.Range{}
+		for _, r := range c.ranges {
+			id, at, until := entryID(r), time.UnixMilli(r.At).UTC(), c.Deadline(r).UTC()
+			if byID[id] == nil {
+				byID[id] = &entry{client.TrashEntry{
+					ID: id, Topic: c.Name, TopicID: c.ID.String(), Cause: string(r.Cause),
+					RemovedAt: at, Until: until, Held: c.Held || c.Suspended,
+				}, c}
+				entries = append(entries, byID[id])
+			}
+			e, previous := byID[id], last[id]
+			if previous.Partition != r.Partition {
+				e.Partitions++
+			} else if previous.Gen == r.Gen && r.From < previous.To { // a removal was repeated
+				r.From, r.To, r.Bytes = previous.To, max(r.To, previous.To), max(r.Bytes-previous.Bytes, 0)
+			}
+			e.Offsets, e.Bytes, e.Partial = e.Offsets+int64(r.To-r.From), e.Bytes+r.Bytes, e.Partial || r.Partial
+			if at.After(e.RemovedAt) {
+				e.RemovedAt = at
+			}
+			if until.Before(e.Until) {
+				e.Until = until
+			}
+			if until.After(e.LastUntil) {
+				e.LastUntil = until
+			}
+			last[id] = r
+		}
+	}
+	slices.SortStableFunc(entries, func(a, b *entry) int { return a.RemovedAt.Compare(b.RemovedAt) })
+	return entries
+}
+
+func entryID(r trash.Range) string {
+	id := fmt.Sprintf("%s-%.8s", r.Cause, r.Partition.Topic.Hex())
+	if r.Cause == trash.Purged {
+		id += "-" + strconv.FormatInt(r.At, 36)
+	}
+	return id
+}
+
+func describe(all []*content) client.Trash {
+	out := client.Trash{Entries: []client.TrashEntry{}, Shortened: []client.ShortenedTopic{}}
+	for _, e := range entriesOf(all) {
+		out.Entries = append(out.Entries, e.TrashEntry)
+	}
+	for _, c := range all {
+		if until := time.UnixMilli(c.ShortenedUntil).UTC(); c.Live != nil && c.Now.Before(until) {
+			out.Shortened = append(out.Shortened, client.ShortenedTopic{Topic: c.Name, Until: until})
+		}
+	}
+	return out
+}
+
+// List describes the trash of the topics that have had a name, or of all if it is empty. A nil Service has none.
+func (s *Service) List(ctx context.Context, name string) (client.Trash, error) {
+	if s == nil {
+		return describe(nil), nil
+	}
+	all, err := s.read(ctx, name)
+	if err != nil {
+		return client.Trash{}, err
+	}
+	return describe(all), nil
+}
+
+// Bytes estimates the size of the trash that has no segment rows. The console polls it, and a listing is billed,
+// so it lists again only after a change or collectEvery. During an outage it returns the last result.
+func (s *Service) Bytes(ctx context.Context) int64 {
+	if s == nil {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*callTimeout)
+	defer cancel()
+	last, now := cmp.Or(s.size.Load(), &measuredSize{}), measuredSize{at: time.Now()}
+	var err error
+	now.version, err = s.deps.Documents.Store.DocumentVersion(ctx)
+	if err != nil || now.version == last.version && now.at.Sub(last.at) < collectEvery {
+		return last.bytes
+	}
+	all, err := s.read(ctx, "")
+	if err != nil {
+		return last.bytes
+	}
+	for _, e := range entriesOf(all) {
+		if e.Cause != string(trash.Policy) || e.of.Live == nil {
+			now.bytes += e.Bytes
+		}
+	}
+	s.size.Store(&now)
+	return now.bytes
+}
+
+type measuredSize struct {
+	at             time.Time
+	version, bytes int64
+}
+
+// Empty deletes what List describes, and returns that. It deletes nothing if some of it is held.
+func (s *Service) Empty(ctx context.Context, name string) (client.Trash, error) {
+	const op = "empty the trash of"
+	all, err := s.read(ctx, name)
+	if err != nil {
+		return client.Trash{}, err
+	}
+	for _, c := range all {
+		if c.Held && len(c.ranges) > 0 {
+			return client.Trash{}, tiers.E(tiers.PolicyViolation, op, c.Name,
+				"nothing was deleted, because the topic is on legal hold (strandline.legal.hold)")
+		}
+	}
+	for _, c := range all {
+		err = errors.Join(err, s.discard(ctx, c.View))
+	}
+	return describe(all), err
+}
+
+// discard needs no write to the bucket, which may be full. A rebuild finds the manifests gone.
+func (s *Service) discard(ctx context.Context, v *trash.View) error {
+	if v.Held {
+		return nil
+	}
+	if err := s.o.Bin.Discard(ctx, v.ID); err != nil {
+		return err
+	}
+	return s.o.Bin.Collect(ctx, v)
+}
+
+// Forget empties the trash of a topic that was deleted for good. After a failure, the trash expires as usual.
+func (s *Service) Forget(ctx context.Context, id tiers.TopicID) {
+	if s == nil {
+		return
+	}
+	t, err := s.o.Bin.Topic(ctx, id)
+	if err == nil && !t.ID.IsZero() {
+		err = s.discard(ctx, s.o.Bin.View(t))
+	}
+	if err != nil {
+		s.o.Log.Warn("failed to empty the trash of a deleted topic", "topic_id", id, "err", err)
+	}
+}
+
+// Restores describes the restores that are running or have ended within the last hour, oldest first.
+func (s *Service) Restores(ctx context.Context) ([]client.TopicRestore, error) {
+	out := []client.TopicRestore{}
+	if s == nil {
+		return out, nil
+	}
+	topics, err := s.o.Bin.Topics(ctx)
+	for _, t := range topics {
+		for _, r := range t.Restores {
+			out = append(out, statusOf(&t, r))
+		}
+	}
+	slices.SortFunc(out, func(a, b client.TopicRestore) int { return cmp.Compare(a.ID, b.ID) })
+	return out, err
+}
+
+func statusOf(t *trash.Topic, r trash.Restore) client.TopicRestore {
+	out := client.TopicRestore{
+		ID: fmt.Sprintf("%d-%.8s", r.At, t.ID.Hex()), Topic: t.Name, As: r.Name, State: client.RestoreRunning,
+		Error: r.Error, Notes: append([]string{}, r.Notes...),
+	}
+	if r.Ended != 0 && r.Error != "" {
+		out.State = client.RestoreFailed
+	} else if r.Ended != 0 {
+		out.State = client.RestoreComplete
+	}
+	return out
+}

@@ -1,0 +1,154 @@
+package undo
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/internal/trash"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// plan is what a restore copies.
+type plan struct {
+	*entry
+	logs   []trash.Manifest // by partition
+	causes map[trash.Cause]bool
+}
+
+// historyAt returns the history that a partition had at a removal, given the partition's ranges: the next one
+// that was ended, and otherwise the live one. It is 0 if that history has left nothing.
+func historyAt(at int64, ranges []trash.Range, live tiers.HistoryGen) tiers.HistoryGen {
+	if i := slices.IndexFunc(ranges, func(r trash.Range) bool { return r.At >= at }); i >= 0 {
+		return ranges[i].Gen // keys sort by history
+	}
+	if n := len(ranges); live == 0 && n > 0 && ranges[n-1].Cause != trash.Purged {
+		return ranges[n-1].Gen
+	}
+	return live
+}
+
+func (s *Service) plan(ctx context.Context, e *entry) (*plan, error) {
+	c := e.of
+	p := &plan{e, make([]trash.Manifest, c.Partitions), map[trash.Cause]bool{}}
+	ranges := make([][]trash.Range, c.Partitions)
+	for _, r := range c.ranges {
+		ranges[r.Partition.Index] = append(ranges[r.Partition.Index], r)
+	}
+	settle := time.Now().Add(settleFor)
+	err := each(ctx, len(p.logs), uploadsAtOnce, func(ctx context.Context, i int) (err error) {
+		var live tiers.HistoryGen
+		if c.Live != nil {
+			live = c.Live.Partitions[i].Gen
+		}
+		call := captureCall{
+			Partition: tiers.PartitionID{Topic: c.ID, Index: int32(i)}, Below: logEnd, Settle: settle, Stable: true,
+			Gen: historyAt(e.RemovedAt.UnixMilli(), ranges[i], live),
+		}
+		var parts []trash.Manifest
+		if c.Live != nil && call.Gen == live {
+			if parts, ranges[i], err = s.readLive(ctx, c, call); err != nil {
+				return err
+			}
+		}
+		ranges[i] = slices.DeleteFunc(ranges[i], func(r trash.Range) bool { return r.Gen != call.Gen })
+		removed, err := s.readAll(ctx, ranges[i], true)
+		if err != nil {
+			return err
+		}
+		p.logs[i] = join(append(removed, parts...))
+		p.logs[i].Partition, p.logs[i].Gen = call.Partition, call.Gen
+		return s.dropMissing(ctx, &p.logs[i])
+	})
+	for _, r := range slices.Concat(ranges...) {
+		p.causes[r.Cause] = true
+	}
+	return p, err
+}
+
+// readLive describes the live records of a partition. It then lists the trash again, where retention may have
+// just put some.
+func (s *Service) readLive(ctx context.Context, c *content, call captureCall) ([]trash.Manifest, []trash.Range, error) {
+	m, err := s.capture(ctx, *c.Live, call)
+	if err == nil {
+		m.Commits, err = s.o.Bin.Commits(ctx, call.Partition, call.Gen)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	ranges, err := s.o.Bin.RangesOf(ctx, call.Partition)
+	return []trash.Manifest{m}, slices.DeleteFunc(ranges, func(r trash.Range) bool {
+		return !r.Cause.MovesStart() || c.Expired(r) || r.From >= m.From
+	}), err
+}
+
+// readAll returns the manifests of ranges, oldest first. If lenient, a corrupt one is a gap.
+func (s *Service) readAll(ctx context.Context, ranges []trash.Range, lenient bool) (all []trash.Manifest, _ error) {
+	for _, r := range ranges {
+		m, err := s.o.Bin.Read(ctx, r)
+		if err != nil && (!lenient || tiers.KindOf(err) != tiers.CorruptMessage) {
+			return nil, err
+		}
+		all = append(all, m)
+	}
+	slices.SortStableFunc(all, func(a, b trash.Manifest) int { return cmp.Compare(a.At, b.At) })
+	return all, nil
+}
+
+// join combines the manifests of one history, oldest first. Where they overlap, the later one stands, because
+// a rewrite or an election may have changed those records. A group that a removal has moved forward returns to
+// where it was, so that it skips nothing.
+func join(parts []trash.Manifest) (out trash.Manifest) {
+	commits, passed := map[string]trash.Commit{}, map[string]bool{}
+	for i, m := range parts {
+		if i == 0 || m.From < out.From {
+			out.From = m.From
+		}
+		out.To, out.Leaderless = m.To, m.Leaderless
+		for n := len(out.Pieces) - 1; n >= 0 && out.Pieces[n].End > m.From; n-- {
+			out.Pieces[n].End = m.From
+			if out.Pieces[n].From >= m.From {
+				out.Pieces = out.Pieces[:n]
+			}
+		}
+		for _, p := range m.Pieces {
+			if n := len(out.Pieces) - 1; n >= 0 && out.Pieces[n].ID == p.ID && out.Pieces[n].End == p.From {
+				out.Pieces[n].End = p.End
+			} else {
+				out.Pieces = append(out.Pieces, p)
+			}
+		}
+		for _, c := range m.Commits {
+			if group := string(c.Group); !passed[group] {
+				commits[group], passed[group] = c, m.Cause.MovesStart()
+			}
+		}
+	}
+	for _, group := range slices.Sorted(maps.Keys(commits)) {
+		c := commits[group]
+		c.Offset = min(max(c.Offset, out.From), out.To)
+		out.Commits = append(out.Commits, c)
+	}
+	return out
+}
+
+// dropMissing turns the pieces whose objects are gone into gaps.
+func (s *Service) dropMissing(ctx context.Context, m *trash.Manifest) error {
+	if len(m.Pieces) == 0 {
+		return nil
+	}
+	objects := map[tiers.SegmentID]int{}
+	for o, err := range s.deps.Bucket.List(ctx, remote.ListOptions{Prefix: remote.PartitionPrefix(m.Partition)}) {
+		if err != nil {
+			return tiers.E(tiers.RemoteUnavailable, "list the objects of", m.Partition.String(), "%w", err)
+		}
+		if name, err := remote.ParseKey(o.Key); err == nil {
+			objects[name.ID]++
+		}
+	}
+	m.Pieces = slices.DeleteFunc(m.Pieces, func(p trash.Piece) bool { return objects[p.ID] < 2 })
+	return nil
+}

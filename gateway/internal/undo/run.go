@@ -1,0 +1,191 @@
+package undo
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
+)
+
+const (
+	// idleDelay is how soon a restore is found if the call that announces it was lost.
+	idleDelay = time.Minute
+	// collectEvery is the interval at which each topic with trash costs a listing.
+	collectEvery = 15 * time.Minute
+)
+
+// Run advances the restores and deletes expired trash until ctx ends. In a cluster, the controller calls it.
+func (s *Service) Run(ctx context.Context) {
+	var jobs sync.WaitGroup
+	defer jobs.Wait()
+	jobs.Go(func() {
+		s.collect(ctx)
+		pause.Every(ctx, collectEvery, s.collect)
+	})
+	var running sync.Map
+	for {
+		topics, _ := s.o.Bin.Topics(ctx) // the node reports outages of the database
+		for _, t := range topics {
+			for _, r := range slices.DeleteFunc(t.Restores, func(r trash.Restore) bool { return r.Ended != 0 }) {
+				if _, known := running.LoadOrStore(r.Source, true); !known {
+					jobs.Go(func() {
+						defer running.Delete(r.Source)
+						s.runRestore(ctx, t.ID, r.At)
+					})
+				}
+			}
+		}
+		if !pause.Unless(ctx, idleDelay, s.wake) {
+			return
+		}
+	}
+}
+
+func (s *Service) collect(ctx context.Context) {
+	if topics, _ := s.o.Bin.Topics(ctx); len(topics) == 0 {
+		return
+	}
+	views, err := s.views(ctx, "")
+	for _, v := range views {
+		err = cmp.Or(s.o.Bin.Collect(ctx, v), err)
+	}
+	if err != nil && ctx.Err() == nil {
+		s.o.Log.Warn("deleting expired trash failed and will be retried", "retry_in", collectEvery, "err", err)
+	}
+}
+
+// Relieve empties the trash, the oldest topic's first, whenever the disk that holds the bucket is nearly full.
+func (s *Service) Relieve(ctx context.Context, nearlyFull func() bool) {
+	pause.Every(ctx, 2*time.Second, func(ctx context.Context) {
+		if !nearlyFull() {
+			return
+		}
+		all, err := s.read(ctx, "")
+		if err != nil {
+			return
+		}
+		if entries := slices.DeleteFunc(entriesOf(all), func(e *entry) bool { return e.Held }); len(entries) > 0 {
+			s.o.Log.Warn("emptying a topic's trash early, because the disk that holds the bucket is nearly full",
+				"topic", entries[0].Topic, "err", s.discard(ctx, entries[0].of.View))
+		}
+	})
+}
+
+func (s *Service) wakeController(ctx context.Context) {
+	node := s.o.Broker.Node().ID
+	if m := s.o.Broker.Cluster(); m != nil {
+		node = m.State().Controller
+	}
+	_, _ = s.calls.wake.Call(ctx, node, struct{}{}) // Run also polls
+}
+
+func (s *Service) wakeUp(context.Context, struct{}) (struct{}, error) {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+	return struct{}{}, nil
+}
+
+// runRestore repeats attempts until a restore has ended.
+func (s *Service) runRestore(ctx context.Context, id tiers.TopicID, at int64) {
+	for retry := pause.Doubling(100*time.Millisecond, 10*time.Second); ; {
+		err := s.attempt(ctx, id, at)
+		kind := tiers.KindOf(err)
+		if err == nil || errors.Is(err, errCanceled) || kind == tiers.CorruptMessage || kind == tiers.InvalidRecord {
+			if s.end(ctx, id, at, err) == nil {
+				return
+			}
+		} else if ctx.Err() == nil {
+			_ = s.edit(ctx, id, at, func(r *trash.Restore) { r.Error = err.Error() }) // the next attempt tries again
+		}
+		if !retry.Wait(ctx) {
+			return
+		}
+	}
+}
+
+var errCanceled = errors.New("the new topic was deleted")
+
+// edit changes a restore, unless it has ended.
+func (s *Service) edit(ctx context.Context, id tiers.TopicID, at int64, change func(*trash.Restore)) error {
+	return s.o.Bin.Edit(ctx, id, func(t *trash.Topic) {
+		if r := t.Restore(at); r != nil && r.Ended == 0 {
+			change(r)
+		}
+	})
+}
+
+// end stores the outcome of a restore, which releases its manifests.
+func (s *Service) end(ctx context.Context, id tiers.TopicID, at int64, failure error) error {
+	name := ""
+	err := s.edit(ctx, id, at, func(r *trash.Restore) {
+		name, r.Ended, r.Error = r.Name, s.o.Broker.Now().UnixMilli(), ""
+		if failure != nil {
+			r.Error = failure.Error()
+		}
+	})
+	switch {
+	case err != nil || name == "":
+	case failure != nil:
+		s.o.Log.Warn("restoring a topic from the trash failed", "topic", name, "err", failure)
+	default:
+		s.o.Log.Info("restored a topic from the trash", "topic", name)
+	}
+	return err
+}
+
+// attempt takes a restore from its stored state to its end.
+func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error {
+	b := s.o.Broker
+	source, err := s.o.Bin.Topic(ctx, id)
+	r := source.Restore(at)
+	if err != nil || r == nil || r.Ended != 0 {
+		return err
+	}
+	if err := b.Refresh(ctx); err != nil {
+		return err
+	}
+	t, _ := b.Catalog().Topic(r.Name)
+	if broker.ImportOf(t).Source != r.Source {
+		if r.Created || s.o.Bin.Now().Sub(time.UnixMilli(at)) > trash.Linger {
+			return errCanceled
+		}
+		return errors.New("the new topic has not been created yet")
+	}
+	if err := s.edit(ctx, id, at, func(r *trash.Restore) { r.Created = true }); err != nil {
+		return err
+	}
+	enable := func(setting string) error {
+		ops := []broker.ConfigOp{{Name: setting, Op: broker.OpSet, Value: new("true")}}
+		return b.AlterConfigs(ctx, t.Name, ops, false, false)
+	}
+	if broker.ImportOf(t).Running {
+		ends, err := s.copyAll(ctx, id, r, t)
+		if err == nil {
+			err = s.checkErasures(ctx, source)
+		}
+		if err == nil && r.Hold {
+			err = enable(topicconfig.LegalHold)
+		}
+		if err == nil {
+			err = b.OpenImported(ctx, t.ID, ends)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if r.Diskless {
+		return enable(control.DisklessEnable)
+	}
+	return nil
+}

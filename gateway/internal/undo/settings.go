@@ -1,0 +1,73 @@
+package undo
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
+)
+
+// settings returns the overrides of the restored topic, with a note for each that differs from the original's.
+// Those that the user has given stand over all others.
+func (p *plan) settings(table *topicconfig.Table, given map[string]string) (set map[string]string, notes []string) {
+	set = topicconfig.SetOf(control.Topic{Configs: p.of.Configs})
+	change := func(name, value, why string) {
+		set[name] = value
+		notes = slices.DeleteFunc(notes, func(note string) bool { return strings.HasPrefix(note, name+" ") })
+		if _, overridden := given[name]; !overridden && !strings.HasSuffix(name, ".config") { // it can hold secrets
+			notes = append(notes, fmt.Sprintf("%s is set to %q, %s", name, value, why))
+		}
+	}
+	if p.causes[trash.Shortened] {
+		for _, name := range slices.Sorted(maps.Keys(p.of.Earlier)) {
+			change(name, p.of.Earlier[name], "as before retention was shortened")
+		}
+	}
+	if p.causes[trash.Policy] && table.Config(set).Retention.Policy.Module != "" {
+		change(topicconfig.PolicyModule, "", "because the policy would remove the records again")
+		const unused = "because it had no effect under the policy"
+		change("retention.ms", "-1", unused)
+		change("retention.bytes", "-1", unused)
+	}
+	r := table.Config(set).Retention
+	const again = "because its limit of %d would remove restored records again"
+	for _, m := range p.logs {
+		if r.Policy.Module != "" || len(m.Pieces) == 0 {
+			continue
+		}
+		if ts := m.Pieces[0].MaxTimestamp; r.Total.Age >= 0 && ts >= 0 && p.of.Now.Sub(time.UnixMilli(ts)) > r.Total.Age {
+			change("retention.ms", "-1", fmt.Sprintf(again, r.Total.Age.Milliseconds()))
+		}
+		if r.Total.Bytes >= 0 && m.Size() > r.Total.Bytes {
+			change("retention.bytes", "-1", fmt.Sprintf(again, r.Total.Bytes))
+		}
+	}
+	maps.Copy(set, given)
+	return set, notes
+}
+
+// postpone moves the settings that an import cannot have from set to r, and returns the others.
+func postpone(table *topicconfig.Table, set map[string]string, r *trash.Restore) map[string]*string {
+	out := map[string]*string{}
+	for name, value := range set {
+		out[name] = &value
+	}
+	r.Hold, r.Diskless = table.Config(set).Retention.LegalHold, topicconfig.Diskless(set)
+	if r.Hold { // it would keep the log start from being set
+		out[topicconfig.LegalHold] = new("false")
+	}
+	if r.Diskless {
+		delete(out, control.DisklessEnable)
+		// An object-first topic does not inherit these.
+		out[topicconfig.EnableRemote] = new("true")
+		if out[topicconfig.CleanupPolicy] == nil && table.Static[topicconfig.CleanupPolicy] != "" {
+			out[topicconfig.CleanupPolicy] = new("delete")
+		}
+	}
+	return out
+}

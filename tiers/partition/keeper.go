@@ -1,0 +1,59 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
+)
+
+type (
+	// Keeper keeps removed records in the bucket, so that their removal can be undone.
+	Keeper = catalog.Keeper
+	// Span is a range of a log, with the remote segments that hold its uploaded records.
+	Span = catalog.Span
+)
+
+// SpanBelow returns the range from the log start to end.
+func (o *Owner) SpanBelow(end tiers.Offset) Span {
+	v := o.latest()
+	return Span{ID: o.id.ID, Gen: o.id.Gen, Index: v.Index, Truth: v.Between(min(v.Start, end), end)}
+}
+
+// UploadStable uploads the records below end and the last stable offset. It fails with OffsetNotAvailable if the
+// last stable offset has ended the upload within a segment.
+func (o *Owner) UploadStable(ctx context.Context, end tiers.Offset) error {
+	if err := o.syncLogEnd(ctx, "upload"); err != nil {
+		return err
+	}
+	if v := o.View(); min(end, v.LastStable) <= max(v.RemoteEnd, v.LogStart) {
+		return nil
+	}
+	unrolled := o.Roll(ctx) // a full disk must not keep the closed segments from the bucket
+	return cmp.Or(o.copyAll(ctx, true), unrolled)
+}
+
+// beingRemoved returns an error if the Keeper would miss an acknowledged batch.
+func (p *PendingAppend) beingRemoved() error {
+	if o := p.owner; o.deps.Keeper != nil && !p.call.header.Control() {
+		return o.deps.Keeper.Admit(o.id.ID, o.id.Gen)
+	}
+	return nil
+}
+
+var errNotKept = errors.New("the expired records are not in the trash yet")
+
+// keep offers the records that retention removes to the Keeper.
+func (j advanceJob) keep(ctx context.Context, o *Owner) error {
+	byPolicy := j.reason == catalog.ReasonPolicy
+	if o.deps.Keeper == nil || !byPolicy && j.reason != catalog.ReasonAge && j.reason != catalog.ReasonSize {
+		return nil
+	}
+	if err := o.deps.Keeper.KeepExpired(ctx, o.SpanBelow(j.to), byPolicy); err != nil {
+		return fmt.Errorf("%w: %w", errNotKept, err)
+	}
+	return nil
+}
