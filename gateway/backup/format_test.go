@@ -84,7 +84,7 @@ func TestStoredFormatsStayReadable(t *testing.T) {
 			t.Errorf("the first %d bytes were accepted", n)
 		}
 	}
-	if h, err := decodeHead(goldenMark(t)); err != nil || !h.isBackup() || h.state != sampleState() {
+	if h, err := decodeHead(goldenMark(t)); err != nil || !h.isBackup() || !reflect.DeepEqual(h.state, sampleState()) {
 		t.Errorf("got %+v, %v", h, err)
 	}
 }

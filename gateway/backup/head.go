@@ -31,6 +31,9 @@ type state struct {
 	Source   string           `json:"source,omitempty"`
 	At       time.Time        `json:"at,omitzero"`
 	Position rebuild.Position `json:"position,omitzero"`
+
+	// RolledBack has the locations of the sources that were refused as rolled back since that round.
+	RolledBack []string `json:"rolled_back,omitempty"`
 }
 
 // head is the claim object of any bucket.

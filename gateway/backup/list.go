@@ -44,6 +44,11 @@ type entry struct {
 
 func (e *entry) stored() string { return cmp.Or(e.Staged, e.Key) }
 
+// sameContent is false if other is nil.
+func (e *entry) sameContent(other *entry) bool {
+	return other != nil && e.Size == other.Size && e.CRC == other.CRC
+}
+
 // list is sorted by key, without duplicates.
 type list []*entry
 

@@ -37,6 +37,7 @@ type attempt struct {
 	lackedWAL []string
 	faults    []string
 	complete  bool // the metadata
+	suspect   list // the objects that may be why it is not
 	gaps      bool
 	position  rebuild.Position
 	erasures  []string
@@ -62,16 +63,24 @@ func subset(a, b []string) bool { return len(common(a, b)) == len(a) }
 
 // catchUp makes attempts until one is settled.
 func (c *Copier) catchUp(ctx context.Context, t *transfer, source *Source) (*attempt, error) {
-	previous, least := &attempt{}, int64(math.MaxInt64)
+	if err := t.recopyCorrupt(ctx, source); err != nil {
+		return nil, err
+	}
+	previous, least, reread := &attempt{}, int64(math.MaxInt64), false
 	for stalls := 0; ; stalls++ {
 		before := t.progress.bytes.Load()
 		a, err := c.attempt(ctx, t, source, previous)
 		if err != nil {
 			return nil, err
 		}
-		if a.settled(previous) {
+		if len(a.suspect) > 0 && !reread && a.settled(previous) {
+			reread, stalls = true, 0
+			if err := t.recopy(ctx, source, a.suspect); err != nil {
+				return nil, err
+			}
+		} else if a.settled(previous) {
 			a.lost = common(a.lost, slices.Concat(previous.lost, previous.lackedWAL))
-			return a, c.checkNewer(a)
+			return a, c.checkNewer(ctx, a)
 		}
 		if copied := t.progress.bytes.Load() - before; copied < least {
 			least, stalls = copied, 0
@@ -173,6 +182,7 @@ func (a *attempt) leaveOut(late []tiers.RemoteSegment) {
 func (a *attempt) conclude(r *rebuild.Reading, kept list) {
 	a.read, a.complete, a.position, a.erasures = true, r.Report.MetadataComplete(), r.Position(), r.Erasures()
 	a.faults = append(r.Report.Faults(), a.objects.faults()...)
+	a.suspect = a.objects.unreadableMetadata(&r.Report)
 	a.gaps = len(r.Report.MissingPolicies) > 0 || slices.ContainsFunc(r.Report.Partitions,
 		func(p rebuild.PartitionReport) bool {
 			return len(p.Gaps) > 0 || slices.ContainsFunc(p.Problems, func(q rebuild.Problem) bool { return q.Loss })
@@ -195,7 +205,7 @@ func (a *attempt) conclude(r *rebuild.Reading, kept list) {
 // faults describes what the read-only pass cannot see.
 func (l list) faults() (out []string) {
 	for _, e := range l {
-		if e.Corrupt {
+		if e.invalid() {
 			out = append(out, e.Key+" is corrupt")
 		} else if e.Spare && e.Facts == nil {
 			out = append(out, e.Key+" has offsets that the source has lost, but may have erased records: the backup "+
@@ -203,19 +213,4 @@ func (l list) faults() (out []string) {
 		}
 	}
 	return out
-}
-
-// checkNewer applies BACKUP-3 to a settled attempt.
-func (c *Copier) checkNewer(a *attempt) error {
-	was, is := c.head.state.Position, a.position
-	switch {
-	case !a.complete && c.head.state.List != "":
-		return fmt.Errorf("the metadata of %s is incomplete (%s), so the backup keeps its last complete round",
-			c.source, strings.Join(a.faults[:min(len(a.faults), 3)], "; "))
-	case is.Revision < was.Revision || is.Snapshots < was.Snapshots || is.Commits < was.Commits:
-		return refuse(c.source, "it is older than the backup (revision %d, snapshot %d and commit %d, against %d, %d and "+
-			"%d), so the backup keeps its last complete round: restore from the backup, or copy to a new prefix",
-			is.Revision, is.Snapshots, is.Commits, was.Revision, was.Snapshots, was.Commits)
-	}
-	return nil
 }

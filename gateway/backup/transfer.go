@@ -165,6 +165,9 @@ func (t *transfer) copy(
 		return false, nil
 	case err != nil:
 		return false, fmt.Errorf("read from %s: %w", source, err)
+	case e.sameContent(committed) && e.Version == committed.Version && !committed.Spare: // it was only read again
+		e.Staged = committed.Staged
+		return true, nil
 	case committed != nil && committed.Staged == "":
 		e.Staged = stagedPrefix + rand.Text()
 	}
@@ -244,7 +247,7 @@ var moduleKey = regexp.MustCompile(`^policies/[0-9a-f]{64}\.wasm$`)
 // decoded reports whether download needs an object in memory.
 func decoded(key string) bool {
 	return strings.HasPrefix(key, walDataPrefix) || strings.HasPrefix(key, dataset.Prefix) ||
-		moduleKey.MatchString(key) || strings.HasPrefix(key, remote.TopicsPrefix) && strings.HasSuffix(key, ".meta")
+		moduleKey.MatchString(key) || isSegmentMeta(key)
 }
 
 // fetch writes an object to w, and returns its size and the checksum of what was read.

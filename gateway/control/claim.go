@@ -69,6 +69,8 @@ type ClaimRecord struct {
 	Location   string       `json:"location,omitempty"`
 	// FormatLevel is the format level of the bucket, or 0 if it was never raised.
 	FormatLevel int `json:"format_level,omitempty"`
+	// Earlier describes the previous holders for DivergesFrom. Releases up to 0.4.0 ignore and drop it.
+	Earlier string `json:"earlier,omitempty"`
 }
 
 // Claim is this node's ownership of a bucket prefix. It is stored in cluster/claim and changed
@@ -137,10 +139,14 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			o.Log.Info("taking over the bucket's claim, which the previous process did not release",
 				"bucket", b.String(), "previous_generation", old.Generation, "previous_node", old.Node, "claim_written_at", old.At.Format(time.RFC3339))
 		}
+		earlier, err := old.history(ctx, b)
+		if err != nil {
+			return nil, claimError("acquire bucket claim", b, err)
+		}
 		old.Generation = max(old.Generation, o.After)
 		c := &Claim{bucket: b, now: o.Now, rec: ClaimRecord{
 			Cluster: o.Cluster, Generation: old.Generation + 1, Node: o.Node, Instance: o.Instance, Line: old.Line,
-			LeaseMs: o.Lease.Milliseconds(), Location: o.Location,
+			LeaseMs: o.Lease.Milliseconds(), Location: o.Location, Earlier: earlier,
 		}}
 		if o.NewLine || old.Line == "" {
 			c.rec.Line = o.Instance

@@ -1,0 +1,60 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// checkNewer applies BACKUP-3 to a settled attempt.
+//
+// The counters of a source that was rolled back catch up with the backup's. Its claim shows the rollback from
+// then on, but only if a node has taken it anew, and not for ever. The mark therefore remembers the refusal.
+func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
+	if c.head.state.List == "" {
+		return nil
+	}
+	if !a.complete {
+		return fmt.Errorf("the metadata of %s is incomplete (%s), so the backup keeps its last complete round",
+			c.source, strings.Join(a.faults[:min(len(a.faults), 3)], "; "))
+	}
+	why, err := c.rollback(ctx, a)
+	if why == "" || err != nil {
+		return err
+	}
+	// A backup that lags behind this one is no evidence against the bucket that both have copied.
+	if place := location(c.source); a.source.Backup == nil && !slices.Contains(c.head.state.RolledBack, place) {
+		err = c.lease.update(ctx, func(h *head) { h.state.RolledBack = append(h.state.RolledBack, place) })
+	}
+	return errors.Join(refuse(c.source, "%s, so the backup keeps its last complete round: restore from the backup, or "+
+		"copy to a new prefix", why), err)
+}
+
+// rollback returns the evidence that the source does not continue the backup's last round, or "".
+func (c *Copier) rollback(ctx context.Context, a *attempt) (string, error) {
+	st := c.head.state
+	switch was, is := st.Position, a.position; {
+	case is.Revision < was.Revision || is.Snapshots < was.Snapshots || is.Commits < was.Commits:
+		return fmt.Sprintf("it is older than the backup (revision %d, snapshot %d and commit %d, against %d, %d and %d)",
+			is.Revision, is.Snapshots, is.Commits, was.Revision, was.Snapshots, was.Commits), nil
+	case a.objects.hasMetadataOf(c.committed): // as it has once a rollback is undone
+		return "", nil
+	case slices.Contains(st.RolledBack, a.source.origin()),
+		slices.Contains(st.RolledBack, st.Source): // which may have another URL by now
+		return "an earlier round found that it was rolled back, and it may lack records that the backup has", nil
+	}
+	diverges, err := a.source.head.claim().DivergesFrom(ctx, view{objects: c.committed}, c.head.claim())
+	if !diverges {
+		return "", err
+	}
+	return "it was rolled back to a state from before the backup's, and nodes have continued from there", nil
+}
+
+// metadata returns the objects of the journal and the commit log.
+func (l list) metadata() list { return slices.Concat(l.under(journalPrefix), l.under(commitLogPrefix)) }
+
+func (l list) hasMetadataOf(other list) bool {
+	return !slices.ContainsFunc(other.metadata(), func(want *entry) bool { return !want.sameContent(l.find(want.Key)) })
+}
