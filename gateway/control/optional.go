@@ -22,6 +22,10 @@ type (
 	SegmentsVersionStore interface {
 		SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error)
 	}
+	// AllSegmentsVersionStore is a Store that can show that no segment has changed.
+	AllSegmentsVersionStore interface {
+		AllSegmentsVersion(ctx context.Context) (string, error)
+	}
 	// UserEditStore is a Store that changes a user in one transaction.
 	UserEditStore interface {
 		EditUser(ctx context.Context, ses Session, name string, edit UserEdit) error
@@ -45,6 +49,11 @@ func (f Forwarder) ScanState(ctx context.Context, visit func(State, segmentRows)
 // SegmentsVersion implements SegmentsVersionStore.
 func (f Forwarder) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
 	return SegmentsVersion(ctx, f.Store, id, gen)
+}
+
+// AllSegmentsVersion implements AllSegmentsVersionStore.
+func (f Forwarder) AllSegmentsVersion(ctx context.Context) (string, error) {
+	return AllSegmentsVersion(ctx, f.Store)
 }
 
 // EditUser implements UserEditStore.

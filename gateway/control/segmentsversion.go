@@ -19,3 +19,13 @@ func SegmentsVersion(ctx context.Context, s Store, id tiers.PartitionID, gen tie
 	}
 	return v.SegmentsVersion(ctx, id, gen)
 }
+
+// AllSegmentsVersion is like SegmentsVersion, but for all of State.Segments, whichever node writes them.
+// The token is empty if s lacks the optional method AllSegmentsVersion.
+func AllSegmentsVersion(ctx context.Context, s Store) (string, error) {
+	v, ok := s.(AllSegmentsVersionStore)
+	if !ok {
+		return "", nil
+	}
+	return v.AllSegmentsVersion(ctx)
+}

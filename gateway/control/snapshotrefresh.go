@@ -8,11 +8,14 @@ import (
 // SnapshotHistory describes the last snapshots that one caller of Journal.Refresh has written. The
 // zero value is ready.
 type SnapshotHistory struct {
-	key     string // of the last one
-	number  int64  // its State.Snapshots
-	digest  [sha256.Size]byte
-	repeats int // how many in a row had that digest
+	key             string // of the last one
+	number          int64  // its State.Snapshots
+	state, segments digest
+	repeats         int    // how many in a row had those digests
+	version         string // an AllSegmentsVersion at which the store had those segments, or ""
 }
+
+type digest [sha256.Size]byte
 
 // Refresh is Snapshot, except that it writes nothing if the bucket's snapshots are current. All that
 // are kept must be, so that a rebuild loses nothing if it has to fall back to an older one.
@@ -26,17 +29,29 @@ func (j *Journal) Refresh(ctx context.Context, h *SnapshotHistory) error {
 // isCurrent reports whether the last snapshot of h is known to be the newest, to exist, and to have the
 // state of the store.
 func (j *Journal) isCurrent(ctx context.Context, h *SnapshotHistory) bool {
-	c, err := j.capture(ctx)
-	if err != nil || c.state.Snapshots != h.number {
+	version, err := AllSegmentsVersion(ctx, j.store) // before the rows, so that it cannot cover a later change
+	if err != nil {
 		return false
 	}
-	if digest, err := c.digest(); err != nil || digest != h.digest {
+	same, rev := false, Rev(0)
+	err = ScanState(ctx, j.store, func(st State, segments segmentRows) error {
+		state, err := stateDigest(st)
+		same, rev = st.Snapshots == h.number && state == h.state, st.Rev
+		if err != nil || !same || version != "" && version == h.version {
+			return err
+		}
+		c, err := newCapture(st, segments, j.sizes.part)
+		same = err == nil && digestOf(c.segments...) == h.segments
+		return err
+	})
+	if err != nil || !same {
 		return false
 	}
+	h.version = version
 	if _, err := j.bucket.Stat(ctx, h.key); err != nil {
 		return false
 	}
-	j.raisePublished(c.state.Rev)
+	j.raisePublished(rev)
 	return true
 }
 
@@ -45,21 +60,25 @@ func (h *SnapshotHistory) add(key string, c *capture) {
 	if h == nil {
 		return
 	}
-	digest, err := c.digest()
-	if err != nil || digest != h.digest {
+	state, err := stateDigest(c.state)
+	segments := digestOf(c.segments...)
+	if err != nil || state != h.state || segments != h.segments {
 		h.repeats = 0
 	}
-	*h = SnapshotHistory{key, c.state.Snapshots, digest, h.repeats + 1}
+	*h = SnapshotHistory{key: key, number: c.state.Snapshots, state: state, segments: segments, repeats: h.repeats + 1}
 }
 
-// digest identifies the content of a snapshot, apart from its number.
-func (c *capture) digest() ([sha256.Size]byte, error) {
-	st := c.state
+// stateDigest identifies the content of a snapshot, apart from its segments and its number.
+func stateDigest(st State) (digest, error) {
 	st.Snapshots = 0
 	front, back, err := encodeState(st)
+	return digestOf(front, back), err
+}
+
+func digestOf(parts ...[]byte) digest {
 	sum := sha256.New()
-	for _, b := range append([][]byte{front, back}, c.segments...) {
+	for _, b := range parts {
 		sum.Write(b)
 	}
-	return [sha256.Size]byte(sum.Sum(nil)), err
+	return digest(sum.Sum(nil))
 }

@@ -63,7 +63,7 @@ func Run(t *testing.T, e Engine) {
 		"K7Rewrites": testRewrites, "SegmentsVersion": testSegmentsVersion, "ScanState": testScanState,
 		"Slots": testSlots, "SlotFence": testSlotFence,
 		"Users": testUsers, "UserRefusals": testUserRejections, "Secret": testSecret,
-		"FormatLevel": testFormatLevel, "Transactions": testTransactions,
+		"FormatLevel": testFormatLevel, "Transactions": testTransactions, "AllSegmentsVersion": testAllSegmentsVersion,
 	} {
 		t.Run(name, func(t *testing.T) { test(open(t, e)) })
 	}

@@ -1,5 +1,11 @@
 package postgres
 
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+)
+
 // transactionStamp identifies the current transaction. A restored database reuses transaction IDs,
 // so the stamp includes the transaction's start time in microseconds.
 const transactionStamp = `(pg_current_xact_id()::text || '/' || extract(epoch FROM now())::text)`
@@ -24,3 +30,20 @@ CREATE TRIGGER stamp_partition AFTER INSERT OR UPDATE OR DELETE ON segments
 	FOR EACH ROW EXECUTE FUNCTION stamp_partition();
 UPDATE schema_version SET version = 2;
 `
+
+// allSegmentsSQL digests the stamps of all partitions. The segments of a deleted topic have no partition to
+// stamp, so it adds those rows themselves, which have their own index.
+const allSegmentsSQL = `SELECT count(*) || '/' || coalesce(sum(hashtextextended(item, 0)), 0) FROM (
+	SELECT (topic, idx, segments_version)::text AS item FROM partitions
+	UNION ALL SELECT s::text FROM segments s WHERE doomed = 1) items`
+
+// AllSegmentsVersion implements [control.AllSegmentsVersion].
+func (s *Store) AllSegmentsVersion(ctx context.Context) (version string, err error) {
+	err = engine{s}.Read(ctx, "read the version of the segments", func(tx sqlstore.Tx) error {
+		return tx.Query(allSegmentsSQL, nil, func(r sqlstore.Row) error {
+			version = r.Text(0)
+			return nil
+		})
+	})
+	return version, err
+}

@@ -180,11 +180,14 @@ func migrationUnderOldNodes(t *testing.T, pg *pgsrv.Server) {
 		}
 		return nil
 	}))
-	before := must(upgraded.SegmentsVersion(ctx, p, 1))
+	before, all := must(upgraded.SegmentsVersion(ctx, p, 1)), must(upgraded.AllSegmentsVersion(ctx))
 	must(0, old.CopyStarted(ctx, partition.Fence{Partition: p, Gen: 1, NodeEpoch: ses.Epoch},
 		tiers.RemoteSegment{ID: tiers.SegmentID{1}, Partition: p, Gen: 1, End: 1, Epochs: tiers.Lineage{{}}}))
 	if after := must(upgraded.SegmentsVersion(ctx, p, 1)); before == "" || after == before {
 		t.Errorf("the version is %q before an upload and %q after it", before, after)
+	}
+	if must(upgraded.AllSegmentsVersion(ctx)) == all {
+		t.Error("the version of all segments misses another node's upload")
 	}
 	var minReader int
 	must(0, old.pool.QueryRow(ctx, "SELECT min_reader FROM schema_version").Scan(&minReader))

@@ -12,6 +12,9 @@ type db struct {
 	conn    *sqlite3.Conn
 	stmts   map[string]*sqlite3.Stmt
 	commits int32 // the file's transaction counter
+	// segmentWrites counts the statements that may have changed a segment, whether or not they were committed.
+	// The schema has no triggers or cascades, so such a statement names the table.
+	segmentWrites int64
 }
 
 func openDB(uri string, flags sqlite3.OpenFlag) (*db, error) {
@@ -39,6 +42,9 @@ func (d *db) bound(sql string, args []any) (*sqlite3.Stmt, error) {
 			return nil, err
 		}
 		d.stmts[sql] = st
+	}
+	if strings.Contains(sql, "segments") && !st.ReadOnly() {
+		d.segmentWrites++
 	}
 	for i, a := range args {
 		if err := bind(st, i+1, a); err != nil {

@@ -55,6 +55,16 @@ func (s *Store) ScanState(ctx context.Context, visit sqlstore.Visitor) error {
 	return s.readImage(ctx, func(tx sqlstore.Tx) error { return sqlstore.ScanState(tx, visit) })
 }
 
+// AllSegmentsVersion implements [control.AllSegmentsVersion]. No other process can write the file while it is
+// open, and the name of the VFS is unique to this Store.
+func (s *Store) AllSegmentsVersion(ctx context.Context) (version string, err error) {
+	err = s.do(ctx, "read the version of the segments", false, func(d *db) error {
+		version = s.vfs + "/" + strconv.FormatInt(d.segmentWrites, 10)
+		return nil
+	})
+	return version, err
+}
+
 // readImage runs f on an image of the database. The writer goroutine only creates the image, and f
 // runs on the caller's, so it neither delays commits nor pins the write-ahead log.
 func (s *Store) readImage(ctx context.Context, f func(sqlstore.Tx) error) (err error) {
