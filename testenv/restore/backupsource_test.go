@@ -75,7 +75,8 @@ func TestCorruptObjectIsCopiedAgainOnceTheSourceHasHealed(t *testing.T) {
 		if r, err := round(t, corrupt, target); err != nil || len(r.Faults) == 0 {
 			t.Fatalf("%q: the first round: %+v, %v", keys, r, err)
 		}
-		if r, err := round(t, corrupt, target); err == nil && len(r.Faults) == 0 || len(target.Keys("backup/staged")) > 0 {
+		r, err := round(t, corrupt, target)
+		if err == nil && len(r.Faults) == 0 || len(target.Keys("backup/staged")) > 0 {
 			t.Errorf("%q: the second round must report the damage and copy nothing: %+v", keys, r)
 		}
 		cleanRound(t, whole, target)
