@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
 // read reads one partition from its start to its end.
@@ -207,6 +209,9 @@ func (l *Life) loseDisk() error {
 	l.use(l.node.Rebuild())
 	rctx, rcancel := l.node.Context()
 	defer rcancel()
+	if err := l.resumeDeletion(rctx); err != nil {
+		return err
+	}
 	for i, p := range l.parts {
 		end, err := l.offset(rctx, int32(i), -1)
 		if err != nil {
@@ -234,6 +239,21 @@ func (l *Life) loseDisk() error {
 		return l.alter(rctx, map[string]string{"remote.storage.enable": "true"})
 	}
 	return nil
+}
+
+// resumeDeletion ends a suspension that a step of the clock has caused. The snapshots follow real time, so
+// hours of uploads can lack one, which a rebuild takes for an outdated copy.
+func (l *Life) resumeDeletion(ctx context.Context) error {
+	if l.clockOffset.Load() == 0 {
+		return nil
+	}
+	status, err := l.node.Admin().Cluster(ctx)
+	if err != nil || status.DeletionSuspended == "" {
+		return err
+	}
+	l.annotate("(suspended)")
+	_, err = l.node.Admin().ResumeDeletion(ctx, client.ResumeDeletion{All: true})
+	return err
 }
 
 // trimDeletedCopies does what an operator does after a rebuild when disabling remote storage has
