@@ -98,6 +98,8 @@ func TestClusterSurvivesInItsBackupAndMoves(t *testing.T) {
 			if step == steps-1 {
 				r.cli("topic", "erase", "users", "--key-prefix", erased, "--yes", "--wait", r.at(1))
 				r.cli("group", "reset-offsets", "billing", "--topic", "events", "--to", "7", "--yes", r.at(1))
+				r.cli("topic", "delete", "events", "--yes", r.at(2))
+				r.cli("topic", "restore", "events", r.at(3))
 			}
 			if step%2 == 1 {
 				covered = committed.Load()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
@@ -43,6 +44,9 @@ func (w *world) finish() {
 	}
 	w.awaitEndOfRequests()
 	w.expectQuiet()
+	var undoing sync.WaitGroup
+	undoing.Go(w.undoTrims) // a failed step ends this goroutine
+	undoing.Wait()
 	w.readAll()
 	for _, m := range w.machines[1:] {
 		w.eventually("a drain", func() error { _, err := w.admin().Drain(w.ctx, m.id); return err })

@@ -53,7 +53,7 @@ var required = []string{
 	"group rebalanced", "offset committed", "outdated commit rejected", "offsets had to survive a rebuild",
 	"records fetched from a follower", "records fetched in the hinted zone",
 	"transaction committed", "transaction fenced",
-	"backup promoted", "backup round interrupted",
+	"backup promoted", "backup round interrupted", "trim undone",
 }
 
 func TestMain(m *testing.M) {

@@ -103,6 +103,9 @@ func (w *world) create(t *topic) {
 	if t.replicated() {
 		configs["min.insync.replicas"] = pick(w.dice, []string{"1", "2"})
 	}
+	if t.trimmed && !w.upgraded {
+		configs["strandline.undo.ms"] = milliseconds(24 * time.Hour)
+	}
 	maps.Copy(configs, t.settings)
 	request := admin.NewTopic{
 		Name: t.name, Configs: configs,
