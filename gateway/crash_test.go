@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -23,7 +24,7 @@ type world struct {
 }
 
 // TestCrashAtEveryOperationOfADeletion: after a power failure at any point, the topic is either
-// intact or gone from the disk, the control database and the bucket. The other topic keeps every
+// intact, or gone from the disk and the control database and whole in the trash. The other topic keeps every
 // record.
 func TestCrashAtEveryOperationOfADeletion(t *testing.T) {
 	c := testConfig(t)
@@ -49,7 +50,10 @@ func TestCrashAtEveryOperationOfADeletion(t *testing.T) {
 	if err := n.Broker().DeleteTopic(t.Context(), ids["deleted"]); err != nil {
 		t.Fatal(err)
 	}
-	await.True(t, "the objects go", func() bool { return len(b.Keys(remote.TopicPrefix(ids["deleted"]))) == 0 })
+	await.True(t, "the rows go", func() bool {
+		stored, err := n.Broker().Stored(t.Context())
+		return err == nil && stored.Deleted == 0
+	})
 	disk.OnOp(nil)
 	stopNode(t, n)
 	mu.Lock()
@@ -114,6 +118,13 @@ func (w world) check(t *testing.T, c Config, ids map[string]tiers.TopicID) bool 
 			t.Errorf("crash after %v: the topic is there and ends at %d", w.after, e)
 		}
 		return true
+	}
+	r, err := n.restores.Restore(t.Context(), client.NewRestore{Topic: "deleted", DryRun: true})
+	if err != nil || r.HasGaps || r.Partitions[0].End != 20 {
+		t.Errorf("crash after %v: the deletion cannot be undone: %+v, %v", w.after, r, err)
+	}
+	if _, err := n.restores.Empty(t.Context(), "deleted"); err != nil {
+		t.Fatal(err)
 	}
 	await.True(t, "the objects go", func() bool { return len(w.bucket.Keys(remote.TopicPrefix(id))) == 0 })
 	files, err := w.disk.ReadDir(c.DataDir)

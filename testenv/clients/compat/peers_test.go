@@ -123,6 +123,7 @@ func (c contender) run(b *testing.B, w workload, topic string) (results []float6
 	}
 	if c.admin != "" {
 		configs["segment.bytes"] = new(fmt.Sprint(scaled(32 << 20)))
+		configs["strandline.undo.ms"] = new("0")
 	}
 	_, err = kadm.NewClient(cl).CreateTopic(b.Context(), w.partitions, 1, configs, topic)
 	check(b, err)

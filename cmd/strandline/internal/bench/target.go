@@ -90,6 +90,8 @@ func (t *Target) topic(ctx context.Context, cl *kgo.Client, o TopicOptions, writ
 	}
 	detail := listed[t.Topic]
 	remove := func(ctx context.Context) error {
+		// This keeps the records out of the trash. Other servers may reject the setting.
+		_, _ = admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "file.delete.delay.ms", Value: new("0")}}, t.Topic)
 		_, err := admin.DeleteTopic(ctx, t.Topic)
 		return t.explain(err)
 	}
