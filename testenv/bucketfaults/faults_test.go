@@ -150,6 +150,9 @@ func TestTopicDeletionUnderFaults(t *testing.T) {
 		s.fill(n)
 		s.insist("copy", s.owner(n).CopyAll)
 		topic, _ := n.Broker().Catalog().Topic(topicName)
+		s.insist("turn the trash off", func(ctx context.Context) error {
+			return admin(n).AlterConfigs(ctx, topicName, map[string]*string{"strandline.undo.ms": new("0")})
+		})
 		s.hurt(f)
 		s.insist("delete topic", func(ctx context.Context) error { return n.Broker().DeleteTopic(ctx, topic.ID) })
 		s.eventually("the fault strikes", func() bool { return s.proxy.Hits() > 0 })
