@@ -23,7 +23,7 @@ func (n *Node) openErase(ctx context.Context) error {
 	n.erase = erase.New(erase.Options{
 		Broker: n.broker, Documents: control.DocumentWriter{Store: documents, Session: n.session}, Sets: n.dataSets,
 		FS: n.d.FS, DataDir: n.c.DataDir, Disk: n.disk, Bucket: n.bucket != nil, Settings: n.bucketSetup,
-		Prune: n.pruneCaches, Registry: n.schemas, Log: n.d.Log.Named("erase"), ScratchDir: scratch,
+		Prune: n.pruneCaches, Registry: n.schemas, Log: n.d.Log.Named("erase"), ScratchDir: scratch, Trash: n.trash,
 	})
 	n.startDuty(ctx, "stop the erase requests", n.erase.Run)
 	return nil

@@ -21,7 +21,9 @@ func (n *Node) openUndo(ctx context.Context) error {
 	if n.trash == nil {
 		return nil
 	}
-	n.restores = undo.New(undo.Options{Broker: n.broker, Groups: n.groups, Bin: n.trash, Log: n.d.Log.Named("trash")})
+	n.restores = undo.New(undo.Options{
+		Broker: n.broker, Groups: n.groups, Bin: n.trash, Erasing: n.erase.CheckRestore, Log: n.d.Log.Named("trash"),
+	})
 	n.startDuty(ctx, "stop the restores", n.restores.Run)
 	if n.bucketOnDisk() {
 		nearlyFull := func() bool {

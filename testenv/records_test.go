@@ -305,6 +305,22 @@ func TestEraseReleasesSharedWALObjects(t *testing.T) {
 	}
 }
 
+func TestEraseReleasesTheSharedWALObjectsOfADeletedTopic(t *testing.T) {
+	l := newEventLog(t, map[string]string{"diskless.enable": "true", "strandline.undo.ms": "3600000"})
+	l.node.CreateTopic("other", 1, map[string]string{"diskless.enable": "true"})
+	l.produceSharedObject()
+	l.must(l.node.Admin().DeleteTopic(t.Context(), "events"))
+	l.startErase("customer-1")
+	if done := l.awaitErase(client.Erase.Ended); done.State != client.EraseComplete || done.Trash.Records == 0 {
+		t.Fatalf("%+v", done)
+	}
+	for _, key := range l.node.Bucket.Keys("") {
+		if data, _ := l.node.Bucket.Bytes(key); strings.Contains(string(data), "address of 1") {
+			t.Errorf("%s holds the customer", key)
+		}
+	}
+}
+
 func TestErasedKeysAppearNowhere(t *testing.T) {
 	l := newEventLog(t, map[string]string{})
 	l.produce("events", "customer-1", "a", "customer-2", "b")

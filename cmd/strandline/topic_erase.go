@@ -348,8 +348,8 @@ func printErase(w io.Writer, e client.Erase, prefix string) {
 	}
 	if e.By != nil {
 		human.Fprintf(w, "  by %s; `strandline topic erase --status --request %s` shows all topics\n", e.By.String(), e.ID)
-		printComparison(w, e, "  ")
 	}
+	printComparison(w, e, "  ")
 	printFindings(w, e, what, statusCommand(e.Topic))
 	printSearch(w, e)
 }

@@ -35,7 +35,7 @@ var arrows = map[string]string{
 	// Undo.
 	"gateway/importbatch": "tiers tiers/batch",
 	"gateway/internal/trash": "remoteindex tiers tiers/partition tiers/remote gateway/control gateway/storedlog " +
-		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig",
+		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig tiers/batch",
 	"gateway/internal/undo": "remoteindex tiers tiers/batch tiers/partition tiers/remote gateway/admin/client " +
 		"gateway/broker gateway/control gateway/groups gateway/human gateway/importbatch gateway/storedlog " +
 		"gateway/internal/mesh gateway/internal/topicconfig gateway/internal/trash",
@@ -180,7 +180,8 @@ var arrows = map[string]string{
 		"gateway/internal/format gateway/internal/mesh gateway/internal/transactions gateway/internal/txnstate",
 	"gateway/internal/erase": "tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker " +
 		"gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh " +
-		"plugins tiers/batch plugins/field gateway/internal/registry tiers/selection tiers/remote",
+		"plugins tiers/batch plugins/field gateway/internal/registry tiers/selection tiers/remote " +
+		"gateway/internal/topicconfig gateway/internal/trash",
 	"gateway/internal/search": "tiers tiers/batch tiers/local tiers/partition plugins gateway/admin/client " +
 		"plugins/field gateway/internal/registry plugins/rules",
 	"gateway/internal/console": "",

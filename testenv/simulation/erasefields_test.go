@@ -169,3 +169,29 @@ func playEraseByField(w *world, disturb func(*world)) {
 	w.wantNowhere("private", erasedCustomer)
 	s.wantKept()
 }
+
+func TestEraseOfDeletedTopicsOutlastsARebuild(t *testing.T) {
+	scenarioFrom(t, upgradedSeed, func(*gateway.Config) {}, nil, func(w *world) {
+		s := &shop{w, map[string][]string{}}
+		for _, diskless := range []string{"false", "true"} {
+			s.create("orders", settings{"strandline.undo.ms": "3600000", "diskless.enable": diskless})
+			s.write("orders", order("1", erasedCustomer, "private"))
+			if err := w.admin().DeleteTopic(w.ctx, "orders"); err != nil {
+				w.fail("delete the topic: %w", err)
+			}
+			w.sleep(time.Second)
+		}
+		o := admin.EraseTopicsOptions{Targets: []admin.EraseTarget{{Topic: "orders", Field: "customer.id"}}}
+		r, err := w.admin().EraseTopics(w.ctx, strings.NewReader(erasedCustomer), o)
+		if err != nil {
+			w.fail("erase: %w", err)
+		}
+		loseDatabase(true)(w, nil)()
+		w.eventually("the recovery", w.checkHealth)
+		r = w.awaitReceipt(r.ID, admin.EraseReceipt.Ended)
+		if r.State != admin.EraseComplete || r.Topics[0].Trash.Records != 2 {
+			w.fail("the receipt: %+v", r)
+		}
+		w.wantNowhere("private", erasedCustomer)
+	})
+}

@@ -61,9 +61,18 @@ type Erase struct {
 	// Suggested has targets, as ParseEraseTarget reads them, that also cover the likely ones of the open findings.
 	Suggested []string `json:"suggested,omitempty"`
 
+	Trash EraseTrash `json:"trash,omitzero"`
+
 	Waiting   []string `json:"waiting"`   // steps in progress
 	Blocked   []string `json:"blocked"`   // obstacles that need an operator
 	Remaining []string `json:"remaining"` // possible copies that Strandline does not remove
+}
+
+// EraseTrash counts the records that can no longer be restored, because a request deletes whole segments
+// of the trash. They are not part of Erase.Records.
+type EraseTrash struct {
+	Records      int64 `json:"records"` // that match
+	OtherRecords int64 `json:"other_records"`
 }
 
 // Ended reports whether the request is complete, incomplete or abandoned.

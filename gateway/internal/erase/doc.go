@@ -16,8 +16,8 @@
 //     commit journal and caches, which the earlier ones could fill again.
 //  4. Finishing: a snapshot records the rewrites in the bucket, and the data set is deleted. A rebuild
 //     before that snapshot returns to an earlier state, so the set must outlast it.
-//  5. Complete, or abandoned if the topic or the data set no longer exists. A part is incomplete if it
-//     has kept undecodable records that the user did not accept, or findings that the user did not dismiss.
+//  5. Complete, or abandoned if the data set is lost or the topic was deleted without trash. A part is incomplete
+//     if it has kept undecodable records that the user did not accept, or findings that the user did not dismiss.
 //
 // Cleaning does not track where copies are. It looks for them: by structure on disk, where a stale
 // segment is evicted, and by content in the bucket, where an object is deleted only if it holds a
@@ -32,6 +32,8 @@
 //   - ERASE-C3: The other objects of its partitions.
 //   - ERASE-C4: The objects of the write-ahead log.
 //   - ERASE-C5: The commit journals and the caches, which are cleared last.
+//   - ERASE-C6: The trash of every topic that has had its name, or from which such a topic was restored.
+//     No restore from that trash begins or opens its topic while the part runs.
 //
 // The search examines the records that stay, including those below the log start:
 //

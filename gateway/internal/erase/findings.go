@@ -85,18 +85,23 @@ func (r *part) addSurveyed(index int32, found surveyed) {
 		}
 		st.Findings = addFinding(st.Findings, f)
 	}
+	r.describeFindings()
+	st.Partitions[index].Searched = true
+	st.Searched = !slices.ContainsFunc(st.Partitions, func(p client.ErasePartition) bool { return !p.Searched })
+	if st.Searched && st.By != nil && *st.Compared == 0 && !repeated {
+		st.Warnings = append(st.Warnings, fmt.Sprintf("no record of %s has a %s", st.Topic, st.By))
+	}
+}
+
+func (r *part) describeFindings() {
+	st := &r.Status
 	for i := range st.Findings {
 		f := &st.Findings[i]
 		f.Dismissed = slices.Contains(r.Search.Dismissed, "") || slices.Contains(r.Search.Dismissed, f.Place)
 		f.Text = describe(st.Topic, *f)
 	}
 	slices.SortStableFunc(st.Findings, func(a, b client.EraseFinding) int { return cmp.Compare(a.Place, b.Place) })
-	st.Partitions[index].Searched = true
-	st.Searched = !slices.ContainsFunc(st.Partitions, func(p client.ErasePartition) bool { return !p.Searched })
 	st.Suggested = suggest(st.Topic, r.Selector.compared(), st.Findings)
-	if st.Searched && st.By != nil && *st.Compared == 0 && !repeated {
-		st.Warnings = append(st.Warnings, fmt.Sprintf("no record of %s has a %s", st.Topic, st.By))
-	}
 }
 
 func describe(topic string, f client.EraseFinding) string {

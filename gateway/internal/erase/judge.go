@@ -198,11 +198,15 @@ func (c comparer) needsRegistry() bool {
 
 // judges returns the constructor of the judges for a topic.
 func (s *Service) judges(topic tiers.TopicID, by client.EraseBy, keys Keys) (func(context.Context) *judge, error) {
+	t, _ := s.o.Broker.Catalog().TopicByID(topic) // a deleted topic has no log to judge
+	return s.judgesOf(t.Name, by, keys)
+}
+
+func (s *Service) judgesOf(topic string, by client.EraseBy, keys Keys) (func(context.Context) *judge, error) {
 	c, err := newComparer(by, field.ListingOf(keys.Set), keys)
 	if schemas := s.o.Registry; schemas != nil {
-		t, _ := s.o.Broker.Catalog().TopicByID(topic) // a deleted topic has no records to judge
 		return func(ctx context.Context) *judge {
-			j := c.newJudge(schemas.Lookup(ctx, t.Name+"-key"), schemas.Lookup(ctx, t.Name+"-value"))
+			j := c.newJudge(schemas.Lookup(ctx, topic+"-key"), schemas.Lookup(ctx, topic+"-value"))
 			j.lookups.listIDs = func() (map[field.ID]bool, error) { return schemas.AllIDs(ctx) }
 			return j
 		}, err

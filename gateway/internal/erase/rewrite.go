@@ -55,7 +55,8 @@ func (j *job) rewrite(ctx context.Context, t control.Topic) result {
 	}
 	leaders.Wait()
 	r.Writing = false
-	if slices.ContainsFunc(st.Partitions, func(p client.ErasePartition) bool { return !p.Rewritten }) {
+	pending := func(p client.ErasePartition) bool { return !p.Rewritten }
+	if len(t.Partitions) > 0 && slices.ContainsFunc(st.Partitions, pending) {
 		return unfinished
 	}
 	return j.log.result(j.enter(ctx, client.EraseCleaning))

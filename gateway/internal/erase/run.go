@@ -181,6 +181,7 @@ type job struct {
 	part *part
 
 	objectsGone map[int32]bool // by partition
+	trashStage  trashStage
 	walScan     *walScan
 	walSearched bool
 	walObjects  []string // that held a matching record, and may still exist
@@ -250,9 +251,17 @@ func (j *job) advance(ctx context.Context) error {
 		if err := b.Refresh(ctx); err != nil {
 			return err
 		}
-		if t, ok = b.Catalog().TopicByID(r.TopicID); !ok || len(t.Partitions) < len(r.Bounds) {
+		t, ok = b.Catalog().TopicByID(r.TopicID)
+	}
+	if !ok || len(t.Partitions) < len(r.Bounds) {
+		if err := j.coverOwnTrash(ctx); err != nil {
+			return err
+		}
+		if ok || len(r.Trash) == 0 {
 			return j.abandon(ctx, r, "the topic was deleted, which deletes its records")
 		}
+		r.coverOwn()
+		t = control.Topic{ID: r.TopicID, Name: r.Status.Topic}
 	}
 	if err := j.check(t); err != nil {
 		return err
@@ -288,7 +297,10 @@ func (j *job) runSteps(ctx context.Context, t control.Topic, keys Keys) error {
 		case removeFiles:
 			done[next] = j.dropAllFiles(ctx, t, online)
 		case removeObjects:
-			done[next] = j.dropAllObjects(ctx, t)
+			done[next] = j.log.result(j.eraseTrash(ctx, t, keys, online))
+			if done[next] != unfinished { // the leaders delete trash too, which a restore may still be reading
+				done[next] = max(done[next], j.dropAllObjects(ctx, t))
+			}
 		case removeWAL:
 			done[next] = j.log.result(j.dropWALObjects(ctx, t, keys, online))
 		case clearCaches:
@@ -296,8 +308,7 @@ func (j *job) runSteps(ctx context.Context, t control.Topic, keys Keys) error {
 		case retryLater:
 			return nil
 		case finishPart:
-			j.part.Status.Remaining = append(j.part.Status.Remaining, j.lockedCopies(ctx)...)
-			return j.enter(ctx, client.EraseFinishing)
+			return j.finishPart(ctx)
 		}
 	}
 }

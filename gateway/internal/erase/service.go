@@ -19,6 +19,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -52,7 +53,8 @@ type Options struct {
 	Registry  *registry.Client            // nil: fields can be read only in JSON
 	Log       hclog.Logger
 
-	ScratchDir string // for temporary files; created when needed
+	Trash      *trash.Bin // nil without a bucket
+	ScratchDir string     // for temporary files; created when needed
 }
 
 // Service accepts erase requests, and serves their steps on this node. It is safe for concurrent use.
@@ -144,6 +146,7 @@ type part struct {
 	Writing  bool          `json:"writing,omitempty"` // records may have been removed that Status does not count
 	Status   client.Erase  `json:"status"`
 	Search   *searchPlan   `json:"search,omitempty"` // nil: the records that stay are not searched
+	Trash    []covered     `json:"trash,omitempty"`
 }
 
 type bound struct {
@@ -185,9 +188,12 @@ func newID(now time.Time) string {
 	return now.UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
 }
 
-// setting returns the effective value of a topic setting.
+// setting returns the effective value of a topic setting. A topic without partitions is in the trash.
 func (s *Service) setting(t control.Topic, name string) string {
 	entries, _ := s.o.Broker.TopicConfigs(t.Name) // a deleted topic has none
+	if len(t.Partitions) == 0 && s.o.Trash != nil {
+		entries = s.o.Trash.Options().Settings.Describe(t.Configs)
+	}
 	if i := slices.IndexFunc(entries, func(e broker.ConfigEntry) bool { return e.Name == name }); i >= 0 {
 		return entries[i].Value
 	}
@@ -198,6 +204,7 @@ func (s *Service) setting(t control.Topic, name string) string {
 func (s *Service) check(t control.Topic) error {
 	replicated := slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return len(p.Replicas) > 1 })
 	switch remote := s.setting(t, "remote.storage.enable") == "true"; {
+	case len(t.Partitions) == 0: // only its trash is left
 	case s.setting(t, "strandline.legal.hold") == "true":
 		return tiers.E(tiers.PolicyViolation, op, t.Name, "the topic is on legal hold (strandline.legal.hold)")
 	case broker.ImportOf(t).Running:

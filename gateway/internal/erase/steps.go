@@ -42,7 +42,7 @@ func partitionOf(t control.Topic) func(target) tiers.TopicPartition {
 
 // targets returns the partitions of a request, each with its leader.
 func (r *part) targets(t control.Topic) []target {
-	out := make([]target, len(r.Status.Partitions))
+	out := make([]target, min(len(r.Status.Partitions), len(t.Partitions))) // a deleted topic has none
 	for i := range out {
 		id := tiers.PartitionID{Topic: t.ID, Index: int32(i)}
 		out[i] = target{Selector: r.Selector, Partition: id, Node: t.Partitions[i].Leader, Replica: true}

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/format"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 )
 
 // Order is what a user asks for.
@@ -49,12 +50,15 @@ type submission struct {
 	topics  []control.Topic // by part
 	checks  []pathCheck     // by part
 	matched bitmap          // by dataset.Set.Index; nil unless the topics were surveyed
+
+	trashed []trash.Topic // newest first
+	scans   map[*part][]*trashScan
 }
 
 // Submit records a request for the records that the topics have now, which is in the bucket when Submit
 // returns. A dry run returns what the request would do instead, and changes no record.
 func (s *Service) Submit(ctx context.Context, o Order) (client.EraseReceipt, error) {
-	sub := &submission{Service: s, order: o}
+	sub := &submission{Service: s, order: o, scans: map[*part][]*trashScan{}}
 	if err := sub.plan(ctx); err != nil {
 		return client.EraseReceipt{}, err
 	}
@@ -81,6 +85,9 @@ func (s *submission) plan(ctx context.Context) error {
 	all := map[string]control.Topic{}
 	for _, t := range b.Catalog().Topics() {
 		all[t.Name] = t
+	}
+	if err := s.addTrashedNames(ctx, all); err != nil {
+		return err
 	}
 	chosen, err := choose(o.Targets, slices.Collect(maps.Keys(all)))
 	if err = cmp.Or(err, b.Format().Check(o.level())); err != nil {
@@ -111,7 +118,7 @@ func (s *submission) addPart(ctx context.Context, t control.Topic, c choice, dis
 	}
 	p := &part{Selector: selector{ID: r.ID, PrefixLength: list.PrefixLength}, TopicID: t.ID, Status: client.Erase{
 		ID: r.ID, Topic: t.Name, State: client.EraseRewriting, RequestedAt: r.RequestedAt,
-		Keys: list.Set.Len(), Prefix: list.PrefixLength > 0,
+		Keys: list.Set.Len(), Prefix: list.PrefixLength > 0, Partitions: []client.ErasePartition{},
 	}}
 	for _, partition := range t.Partitions {
 		p.Status.Partitions = append(p.Status.Partitions, client.ErasePartition{Partition: partition.Index})
@@ -122,6 +129,9 @@ func (s *submission) addPart(ctx context.Context, t control.Topic, c choice, dis
 	}
 	if !list.Literal && s.o.Broker.Format().Check(format.EraseSearch) == nil {
 		p.Search = &searchPlan{Text: list.isText(), Variants: list.hasVariants(), Dismissed: dismissed}
+	}
+	if err := s.coverTrash(p, t, c.by); err != nil {
+		return err
 	}
 	check, err := s.newPathCheck(ctx, t.Name, *by, c.named)
 	r.parts, s.topics, s.checks = append(r.parts, p), append(s.topics, t), append(s.checks, check)
@@ -140,6 +150,10 @@ func (s *submission) count(ctx context.Context) error {
 		err = cmp.Or(errs...)
 	}
 	err = cmp.Or(err, s.deleteList(context.WithoutCancel(ctx), r.ID)) // Run deletes it if this node fails
+	for _, p := range r.parts {
+		p.addTrash(s.scans[p], len(p.Status.Partitions) == 0)
+		p.nameRelatives(s.relatives(p, r.parts))
+	}
 	r.ID = ""
 	for _, p := range r.parts {
 		p.Status.ID, p.Status.State = "", client.EraseDryRun
@@ -224,6 +238,9 @@ func (s *submission) surveyAll(ctx context.Context) (found []surveyed, matched b
 	list, seen := s.order.List, s.order.List.newBitmap()
 	found = make([]surveyed, len(s.topics))
 	survey := func(i int) (surveyed, error) {
+		if err := s.surveyTrash(ctx, s.request.parts[i], seen); err != nil {
+			return surveyed{}, err
+		}
 		return s.surveyTopic(ctx, s.topics[i], s.request.parts[i].surveyCall(s.order.DryRun), seen)
 	}
 	for i := 0; err == nil && i < len(found); i++ {

@@ -108,18 +108,22 @@ func with(by client.EraseBy, t client.EraseTarget) client.EraseBy {
 
 // pin completes a choice with the settings of its topic, and checks that a request can start there.
 func (s *Service) pin(t control.Topic, c choice, list List) (*client.EraseBy, error) {
-	by := c.by
+	by := s.withSettings(c.by, t)
 	if list.PrefixLength > 0 && !slices.Equal(placesOf(by), []string{wholeKey}) {
 		return nil, invalid("a key prefix is compared only with keys; use a list for a field, a header or a key format")
 	}
+	if _, err := s.judges(t.ID, by, list.Keys); err != nil {
+		return nil, fmt.Errorf("%s %s: %w", op, t.Name, err)
+	}
+	return &by, s.check(t)
+}
+
+func (s *Service) withSettings(by client.EraseBy, t control.Topic) client.EraseBy {
 	if len(by.Fields)+len(by.Headers) > 0 {
 		by.Compacted = strings.Contains(s.setting(t, "cleanup.policy"), "compact")
 	}
 	if len(by.Fields) > 0 {
 		by.Format = s.setting(t, "strandline.value.format")
 	}
-	if _, err := s.judges(t.ID, by, list.Keys); err != nil {
-		return nil, fmt.Errorf("%s %s: %w", op, t.Name, err)
-	}
-	return &by, s.check(t)
+	return by
 }

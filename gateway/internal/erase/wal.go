@@ -163,25 +163,41 @@ func (j *job) findWALObjects(ctx context.Context, t control.Topic, keys Keys, on
 		return nil, err
 	}
 	return j.walScan.objects(t.ID, newJudge, func(judges selection.Judges) (map[tiers.TopicID][]string, error) {
-		// A node with a slow bucket may still hold a producer's retry of an erased record.
-		if _, errs := j.calls.buffered.Scatter(ctx, nodeCalls(online, nil), nodeCall.node); cmp.Or(errs...) != nil {
-			return nil, cmp.Or(errs...)
-		}
-		return j.o.Broker.WAL().FindRecordsByTopic(ctx, judges)
+		return j.readWAL(ctx, judges, online)
 	})
 }
 
-// dropWALObjects releases the objects that findWALObjects returns.
-func (j *job) dropWALObjects(ctx context.Context, t control.Topic, keys Keys, online []tiers.NodeID) (err error) {
+func (j *job) readWAL(
+	ctx context.Context, judges selection.Judges, online []tiers.NodeID,
+) (map[tiers.TopicID][]string, error) {
+	// A node with a slow bucket may still hold a producer's retry of an erased record.
+	if _, errs := j.calls.buffered.Scatter(ctx, nodeCalls(online, nil), nodeCall.node); cmp.Or(errs...) != nil {
+		return nil, cmp.Or(errs...)
+	}
+	return j.o.Broker.WAL().FindRecordsByTopic(ctx, judges)
+}
+
+func (j *job) addWALObjects(objects []string) {
+	j.walObjects = slices.Concat(j.walObjects, objects)
+	slices.Sort(j.walObjects)
+	j.walObjects = slices.Compact(j.walObjects)
+}
+
+// dropWALObjects releases the objects that findWALObjects returns, and those of deleted topics.
+func (j *job) dropWALObjects(ctx context.Context, t control.Topic, keys Keys, online []tiers.NodeID) error {
 	if !t.UsesSeal() {
 		j.walScan.leave(t.ID)
-		return nil
+		if len(j.walObjects) == 0 {
+			return nil
+		}
 	}
 	defer j.log.doing("searching the write-ahead log")()
-	if !j.walSearched {
-		if j.walObjects, err = j.findWALObjects(ctx, t, keys, online); err != nil {
+	if t.UsesSeal() && !j.walSearched {
+		objects, err := j.findWALObjects(ctx, t, keys, online)
+		if err != nil {
 			return err
 		}
+		j.addWALObjects(objects)
 		j.walSearched = true
 	}
 	left, holders, err := j.o.Broker.WAL().Release(ctx, j.walObjects, func(objects []string) (bool, error) {

@@ -56,6 +56,7 @@ type Restore struct {
 	AcceptLoss bool   `json:"accept_loss,omitempty"`
 	Hold       bool   `json:"hold,omitempty"`
 	Diskless   bool   `json:"diskless,omitempty"`
+	CanceledBy string `json:"canceled_by,omitempty"` // the ID of an erase request
 
 	Ended int64    `json:"ended,omitempty"`
 	Error string   `json:"error,omitempty"` // why it failed if it has ended, and otherwise the current obstacle

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -168,6 +169,10 @@ func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error
 	enable := func(setting string) error {
 		ops := []broker.ConfigOp{{Name: setting, Op: broker.OpSet, Value: new("true")}}
 		return b.AlterConfigs(ctx, t.Name, ops, false, false)
+	}
+	if broker.ImportOf(t).Running && r.CanceledBy != "" {
+		canceled := fmt.Errorf("%w, because erase request %s covers its records; restore it again", errCanceled, r.CanceledBy)
+		return cmp.Or(b.DeleteTopic(ctx, t.ID), canceled)
 	}
 	if broker.ImportOf(t).Running {
 		ends, err := s.copyAll(ctx, id, r, t)

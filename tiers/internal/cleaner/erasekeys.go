@@ -38,8 +38,8 @@ func (b EraseBound) EndIn(v *view.View, gen tiers.HistoryGen) tiers.Offset {
 	return end
 }
 
-// follows reports whether a record, which may have been discarded since, precedes b.
-func (b EraseBound) follows(gen tiers.HistoryGen, epoch tiers.LeaderEpoch, o tiers.Offset) bool {
+// Follows reports whether a record, which may have been discarded since, precedes b.
+func (b EraseBound) Follows(gen tiers.HistoryGen, epoch tiers.LeaderEpoch, o tiers.Offset) bool {
 	return gen < b.Gen || gen == b.Gen && (epoch < b.Epoch || epoch == b.Epoch && o < b.End)
 }
 
@@ -163,7 +163,7 @@ func (p *Pass) scanObject(
 			return nil
 		}
 		return eachData(decoder, b, func(rec *batch.Record) error {
-			if found || !x.bound.follows(seg.Gen, b.LeaderEpoch, rec.Offset) {
+			if found || !x.bound.Follows(seg.Gen, b.LeaderEpoch, rec.Offset) {
 				return nil
 			}
 			verdict, err := x.judge(rec)
