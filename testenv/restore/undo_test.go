@@ -133,9 +133,28 @@ func (s *site) awaitObjects(prefix string, want int) {
 	await.True(s.t, fmt.Sprint(want, " objects in ", prefix), func() bool { return len(s.Bucket.Keys(prefix)) == want })
 }
 
+const policy = "strandline.retention.policy"
+
+func (s *site) expireByPolicy() {
+	s.upload("t")
+	s.set("t", policy+"=builtin:tiered-age", policy+`.config={"drop_local_ms":0,"expire_ms":1}`,
+		policy+".max.percent=100", "strandline.undo.ms=0")
+	await.True(s.t, "an expiry", func() bool { s.clean(); return !s.serves(record{"t", 0}) })
+}
+
+func TestEmptyingTheTrashEndsAGracePeriod(t *testing.T) {
+	t.Parallel()
+	s := start(t, forever)
+	s.fill("t", nil)
+	s.write("t")
+	s.expireByPolicy()
+	_, err := s.Admin().EmptyTrash(t.Context(), client.EmptyTrash{Topic: "t"})
+	must(t, err)
+	await.True(t, "the deletion", func() bool { return !recordsIn(s.Bucket)[record{"t", 0}] })
+}
+
 func TestEveryRemovalCanBeUndoneFromABackup(t *testing.T) {
 	t.Parallel()
-	const policy = "strandline.retention.policy"
 	removals := map[string]func(*site){
 		"delete":            func(s *site) { s.remove("t") },
 		"purge":             func(s *site) { s.purge("t"); s.write("t") },
@@ -143,12 +162,7 @@ func TestEveryRemovalCanBeUndoneFromABackup(t *testing.T) {
 		"trim, then delete": func(s *site) { s.trimTo("t", 1); s.trimTo("t", 3); s.remove("t") },
 		"retention":         func(s *site) { s.set("t", "retention.ms=60000"); s.after(time.Hour, forever) },
 		"default":           func(s *site) { s.after(time.Hour, settings{"retention.ms": "60000"}) },
-		"policy": func(s *site) {
-			s.upload("t")
-			s.set("t", policy+"=builtin:tiered-age", policy+`.config={"drop_local_ms":0,"expire_ms":1}`,
-				policy+".max.percent=100", "strandline.undo.ms=0")
-			await.True(s.t, "an expiry", func() bool { s.clean(); return !s.serves(record{"t", 0}) })
-		},
+		"policy":            (*site).expireByPolicy,
 	}
 	for name, remove := range removals {
 		for _, diskless := range []string{"false", "true"} {

@@ -8,6 +8,7 @@ package partition
 // start, so it can be longer than configured but never shorter.
 
 import (
+	"context"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -47,4 +48,9 @@ func (s *state) graceTotals(now time.Time) Trash {
 func (s *state) inGrace(id tiers.SegmentID) bool {
 	d := s.catalog.Deletion(id)
 	return d != nil && s.graceEnd(d).After(s.now())
+}
+
+// EndGrace starts to delete the segments that are in their grace period.
+func (o *Owner) EndGrace(ctx context.Context) error {
+	return o.do(ctx, "empty the trash of", func(s *state) { s.catalog.EndGrace() })
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -177,7 +178,31 @@ func (s *Service) discard(ctx context.Context, v *trash.View) error {
 	if err := s.o.Bin.Discard(ctx, v.ID); err != nil {
 		return err
 	}
-	return s.o.Bin.Collect(ctx, v)
+	return errors.Join(s.endGrace(ctx, v), s.o.Bin.Collect(ctx, v))
+}
+
+// endGrace releases what a policy has expired. Those segments keep their rows, as below format level 4.
+func (s *Service) endGrace(ctx context.Context, v *trash.View) error {
+	if v.Live == nil || v.Grace == 0 {
+		return nil
+	}
+	var ids []tiers.PartitionID
+	for i := range v.Partitions {
+		ids = append(ids, tiers.PartitionID{Topic: v.ID, Index: i})
+	}
+	_, errs := broker.OnLeaders(ctx, s.o.Broker, broker.ThroughElection, s.calls.expire, ids,
+		func(id tiers.PartitionID) tiers.TopicPartition {
+			return tiers.TopicPartition{Topic: v.Name, Partition: id.Index}
+		})
+	return cmp.Or(errs...)
+}
+
+func (s *Service) endGraceLocal(ctx context.Context, id tiers.PartitionID) (struct{}, error) {
+	o, err := s.o.Broker.OwnerByID(id.Topic, id.Index)
+	if err != nil {
+		return struct{}{}, err
+	}
+	return struct{}{}, o.EndGrace(ctx)
 }
 
 // Forget empties the trash of a topic that was deleted for good. After a failure, the trash expires as usual.

@@ -52,6 +52,7 @@ type Service struct {
 type calls struct {
 	capture mesh.Method[captureCall, captured]
 	pause   mesh.Method[pauseCall, struct{}]
+	expire  mesh.Method[tiers.PartitionID, struct{}]
 	copy    mesh.Method[copyCall, copied]
 	commit  mesh.Method[commitCall, bool]
 	wake    mesh.Method[struct{}, struct{}]
@@ -64,6 +65,7 @@ func New(o Options) *Service {
 	s.calls = calls{
 		capture: mesh.Register(m, "undo.capture", s.captureLocal),
 		pause:   mesh.Register(m, "undo.pause", s.pauseLocal),
+		expire:  mesh.Register(m, "undo.end-grace", s.endGraceLocal),
 		copy:    mesh.Register(m, "undo.copy", s.copyLocal),
 		commit:  mesh.Register(m, "undo.commit", s.commitLocal),
 		wake:    mesh.Register(m, "undo.wake", s.wakeUp),

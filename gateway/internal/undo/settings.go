@@ -43,7 +43,8 @@ func (p *plan) settings(table *topicconfig.Table, given map[string]string) (set 
 		if ts := m.Pieces[0].MaxTimestamp; r.Total.Age >= 0 && ts >= 0 && p.of.Now.Sub(time.UnixMilli(ts)) > r.Total.Age {
 			change("retention.ms", "-1", fmt.Sprintf(again, r.Total.Age.Milliseconds()))
 		}
-		if r.Total.Bytes >= 0 && m.Size() > r.Total.Bytes {
+		afterFirst := trash.Manifest{Pieces: m.Pieces[1:]}
+		if r.Total.Bytes >= 0 && afterFirst.Size() >= r.Total.Bytes { // retention deletes whole segments
 			change("retention.bytes", "-1", fmt.Sprintf(again, r.Total.Bytes))
 		}
 	}

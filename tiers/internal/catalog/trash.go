@@ -51,3 +51,10 @@ func (c *Catalog) GraceTotals(now time.Time, graceEnd func(*Obsolete) time.Time,
 	}
 	return t
 }
+
+// EndGrace ends the grace period of all segments.
+func (c *Catalog) EndGrace() {
+	for _, d := range c.list {
+		d.Expired, c.dirty = time.Time{}, true
+	}
+}
