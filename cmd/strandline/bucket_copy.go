@@ -138,7 +138,7 @@ func limitCopyGarbage() (restore func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}
-	before := debug.SetGCPercent(40)
+	before := debug.SetGCPercent(25)
 	return func() { debug.SetGCPercent(before) }
 }
 

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -52,12 +53,55 @@ func (l *listing) walk(dir string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range names {
-		if err := l.visit(dir + name); err != nil {
-			return err
+	names = slices.DeleteFunc(names, func(name string) bool { return !l.matches(dir + name) })
+	for done := 0; done < len(names); {
+		page := names[done:min(done+pageSize(done), len(names))]
+		for _, e := range l.readPage(dir, page) {
+			if err := l.visit(e); err != nil {
+				return err
+			}
 		}
+		done += len(page)
 	}
 	return nil
+}
+
+// listReaders is the number of trailers that a listing reads at once. Each may have to wait for the disk.
+const listReaders = 16
+
+// pageSize grows with the entries that the caller has taken, so one that stops early wastes little.
+func pageSize(done int) int {
+	if done < 4*listReaders {
+		return 1
+	}
+	return min(done, 1000)
+}
+
+// listed is a subdirectory, or a file with the result of reading its trailer.
+type listed struct {
+	key string
+	obj remote.Object
+	err error
+}
+
+func (l *listing) readPage(dir string, names []string) []listed {
+	page := make([]listed, len(names))
+	read := func(first int) {
+		for i := first; i < len(page); i += listReaders {
+			e := &page[i]
+			e.key, e.err = dir+names[i], l.ctx.Err()
+			if e.err == nil && !strings.HasSuffix(e.key, "/") {
+				e.obj, e.err = l.object(e.key)
+			}
+		}
+	}
+	var others sync.WaitGroup
+	for first := 1; first < min(listReaders, len(page)); first++ {
+		others.Go(func() { read(first) })
+	}
+	read(0)
+	others.Wait()
+	return page
 }
 
 func (l *listing) names(dir string) ([]string, error) {
@@ -82,27 +126,25 @@ func (l *listing) names(dir string) ([]string, error) {
 	return names, nil
 }
 
-func (l *listing) visit(key string) error {
-	prefix := strings.HasSuffix(key, "/")
-	switch {
-	case prefix && !strings.HasPrefix(key, l.o.Prefix) && !strings.HasPrefix(l.o.Prefix, key),
-		!prefix && !strings.HasPrefix(key, l.o.Prefix):
-		return nil
-	case key <= l.o.StartAfter && (!prefix || !strings.HasPrefix(l.o.StartAfter, key)):
-		return nil
-	case l.o.Delimiter == "/" && prefix && strings.HasPrefix(key, l.o.Prefix):
-		return l.common(key)
+// matches reports whether the options select a file, or may select one in a directory.
+func (l *listing) matches(key string) bool {
+	contains := func(other string) bool { return strings.HasSuffix(key, "/") && strings.HasPrefix(other, key) }
+	return (strings.HasPrefix(key, l.o.Prefix) || contains(l.o.Prefix)) &&
+		(key > l.o.StartAfter || contains(l.o.StartAfter))
+}
+
+func (l *listing) visit(e listed) error {
+	switch prefix := strings.HasSuffix(e.key, "/"); {
+	case l.o.Delimiter == "/" && prefix && strings.HasPrefix(e.key, l.o.Prefix):
+		return l.common(e.key)
 	case prefix:
-		return l.walk(key)
-	}
-	obj, err := l.object(key)
-	if errors.Is(err, remote.ErrNotFound) {
+		return l.walk(e.key)
+	case errors.Is(e.err, remote.ErrNotFound):
 		return nil // removed meanwhile
+	case e.err != nil:
+		return e.err
 	}
-	if err != nil {
-		return err
-	}
-	return l.emit(obj)
+	return l.emit(e.obj)
 }
 
 func (l *listing) emit(obj remote.Object) error {

@@ -56,6 +56,7 @@ func measure(b *testing.B, name string, env []string, program string, args ...st
 		b.Fatalf("%s: %v\n%s", name, err, &out)
 	}
 	b.ReportMetric(time.Since(began).Seconds(), name+"-s")
+	b.ReportMetric((cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds(), name+"-cpu-s")
 	b.ReportMetric(peakKiB/1024, name+"-MiB")
 }
 
