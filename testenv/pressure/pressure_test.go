@@ -274,6 +274,9 @@ func TestCostMatchesStoreRequests(t *testing.T) {
 			if err := s.admin().DeleteTopic(t.Context(), "orders"); err != nil {
 				t.Fatal(err)
 			}
+			if _, err := s.admin().EmptyTrash(t.Context(), client.EmptyTrash{Topic: "orders"}); err != nil {
+				t.Fatal(err)
+			}
 			s.eventually("the objects are gone", func() error {
 				if n := s.stored(id); n != 0 {
 					return fmt.Errorf("%d bytes are left", n)
