@@ -4,7 +4,19 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { after, test } from "node:test";
-import { button, link, opener, region, see, seeAfterRefresh, violations } from "./page.js";
+import {
+  button,
+  control,
+  dialog,
+  finish,
+  link,
+  opener,
+  press,
+  region,
+  see,
+  seeAfterRefresh,
+  violations,
+} from "./page.js";
 import { launchBrowser, run, Server, show, until } from "./server.js";
 
 const MODULE = path.join(import.meta.dirname, "../../../../testenv/internal/secrets/testdata/policy.wasm");
@@ -13,22 +25,9 @@ const [server, browser] = await Promise.all([new Server().start(), launchBrowser
 after(() => Promise.all([browser.close(), server.stop()]));
 const open = opener(browser, server);
 
-const dialog = (page) => page.getByRole("dialog");
-const control = (page, label) => dialog(page).getByLabel(label).first();
-const press = (page, name) => dialog(page).getByRole("button", { name, exact: true }).click();
 const values = async (topic) =>
   (await server.call(`topics/${topic}/partitions/0/poll`, { strategy: "first" })).records.map((r) => r.value);
 const configs = async (topic) => (await server.call(`topics/${topic}`)).configs;
-
-/** Presses the last button of a dialog, and waits until the action has succeeded. */
-async function finish(page, verb, name) {
-  if (name) await control(page, "to confirm").fill(name);
-  await press(page, verb);
-  await until(async () => {
-    assert.deepEqual(await dialog(page).getByRole("alert").allInnerTexts(), []);
-    return (await dialog(page).count()) === 0;
-  });
-}
 
 test("a topic is created, written to, changed, switched and deleted", async (t) => {
   const page = await open(t, "topics", "admin");

@@ -41,3 +41,17 @@ export async function violations(page) {
   const result = await page.evaluate("axe.run({preload: false, resultTypes: ['violations']})");
   return result.violations.map((v) => `${v.help}: ${v.nodes[0].html}`);
 }
+
+export const dialog = (page) => page.getByRole("dialog");
+export const control = (page, label) => dialog(page).getByLabel(label).first();
+export const press = (page, name) => dialog(page).getByRole("button", { name, exact: true }).click();
+
+/** Presses the last button of a dialog, and waits until the action has succeeded. */
+export async function finish(page, verb, name) {
+  if (name) await control(page, "to confirm").fill(name);
+  await press(page, verb);
+  await until(async () => {
+    assert.deepEqual(await dialog(page).getByRole("alert").allInnerTexts(), []);
+    return (await dialog(page).count()) === 0;
+  });
+}

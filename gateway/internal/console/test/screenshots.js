@@ -19,6 +19,7 @@ const VIEWS = {
   policies: "policies",
   access: "access",
   quotas: "quotas",
+  trash: "trash",
 };
 /** The views that are also captured with a dialog, and the button that opens it. */
 const DIALOGS = {
@@ -28,10 +29,14 @@ const DIALOGS = {
   access: "Create ACL",
   quotas: "Set quotas",
   switch: "Delete topic",
+  trash: "Restore",
 };
 
 const server = await new Server().start();
 await seed(server, 3, (p, i) => 1500 + (((i + 3) * (p + 5) * 7919) % 1700));
+await server.call("topics", { name: "drafts" });
+await server.call("topics/drafts/produce", { records: [{ value: "draft" }] });
+await server.call("topics/drafts", undefined, "DELETE");
 const browser = await launchBrowser();
 const page = await browser.newPage({ viewport: DESKTOP });
 const capture = (name) => page.screenshot({ path: path.join(process.argv[2] ?? "../../../tmp", `${name}.png`) });

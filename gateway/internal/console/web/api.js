@@ -152,3 +152,10 @@ export const group = (id) => live.load(namedURL("group", id));
 export const policies = () => onDemand.load("v1/policies");
 /** @type {(topic: string) => Result<T.DecisionList>} */
 export const journal = (topic) => onDemand.load(`v1/policies/journal${query({ topic, limit: 100 })}`);
+/** @type {() => Result<T.Trash>} */
+export const trash = () => onDemand.load("v1/trash");
+/** @type {() => Result<T.TopicRestores>} */
+export const restores = () => live.load("v1/trash/restores");
+/** Lists the trash without a cache. @param {string} topic empty for all topics */
+export const currentTrash = (topic, signal = AbortSignal.timeout(TIMEOUT_MS)) =>
+  /** @type {Result<T.Trash>} */ (request(`v1/trash${query({ topic })}`, { signal }));

@@ -12,6 +12,7 @@ import { quotasPage } from "./quotas.js";
 import { stopSearch } from "./records.js";
 import { current, href, param } from "./route.js";
 import { topicPage, topicsPage } from "./topics.js";
+import { trashPage } from "./trash.js";
 import { failure, heading, notice } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
@@ -30,6 +31,7 @@ const PAGES = [
   { name: "policies", section: "Policies", view: policiesPage },
   { name: "access", section: "Access", view: accessPage },
   { name: "quotas", section: "Quotas", view: quotasPage },
+  { name: "trash", section: "Topics", view: trashPage, nested: true },
 ];
 
 const app = /** @type {HTMLElement} */ (document.getElementById("app"));

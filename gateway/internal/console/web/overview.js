@@ -115,6 +115,7 @@ function costTable(cost) {
     { ...cost.cluster, topic: "WAL and metadata" },
     ...cost.topics,
     { ...cost.deleted_topics, topic: "Deleted topics" },
+    { ...cost.trash, topic: "Trash" },
   ];
   return [
     h("p.muted", {}, `Requests since ${format.time(cost.since)}, at the prices of the cost.* settings.`),

@@ -197,7 +197,7 @@ export function rollBack({ topic }, kind) {
       const target = [rules, policy].filter(Boolean).join(" and ") || "no policy";
       return {
         preview: [
-          h("p", {}, `The topic returns to ${target}. Records that were deleted or replaced do not come back.`),
+          h("p", {}, `The topic returns to ${target}. A rollback does not bring back deleted or replaced records.`),
           preview,
         ],
         confirm: confirm || ((digest || rules) && topic),

@@ -5,6 +5,7 @@ import { action, checkbox, choice, field, list, openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { table } from "./table.js";
+import { withUndoOfExpiry } from "./trash.js";
 import { amountField, amountOf, unitsOf, withUnit } from "./units.js";
 import { actionCard, badge, notice } from "./widgets.js";
 
@@ -121,7 +122,11 @@ export async function planChanges(topic, changes, signal) {
   return {
     preview: preview.length > 0 && preview,
     confirm: preview.length > 0 && topic,
-    apply: () => api.call("PATCH", url, changes).then(() => `The settings of ${topic} were changed`),
+    async apply() {
+      const change = () => api.call("PATCH", url, changes).then(() => "");
+      const undo = await (effects.length > 0 ? withUndoOfExpiry(topic, change) : change());
+      return `The settings of ${topic} were changed${undo && `. ${undo}`}`;
+    },
   };
 }
 

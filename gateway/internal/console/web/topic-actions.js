@@ -5,6 +5,7 @@ import { checkbox, choice, field, list, openDialog, textArea } from "./dialog.js
 import * as format from "./format.js";
 import { href } from "./route.js";
 import { isCompacted } from "./settings.js";
+import { undoOfDeletion } from "./trash.js";
 import { amountField, amountOf } from "./units.js";
 import { notice } from "./widgets.js";
 
@@ -69,13 +70,21 @@ export function deleteTopic({ name }) {
         return `${name}/${p.index}: ${p.state === "offline" ? "unknown, the partition is offline" : held}`;
       });
       return {
-        preview: [notice("This deletes every record of the topic on disk and in the bucket", "warn"), list(lines)],
+        preview: [
+          notice(
+            "This deletes the topic and all its records. They can be restored only if they go to the trash, " +
+              "which needs remote storage and lasts for strandline.undo.ms",
+            "warn",
+          ),
+          list(lines),
+        ],
         confirm: name,
         async apply() {
           if ((await api.call("GET", url)).id !== id) throw new Error("The topic has changed since the preview");
           await api.call("DELETE", url);
+          const undo = await undoOfDeletion(name, id);
           location.hash = href("topics");
-          return `Deleted the topic ${name}`;
+          return `Deleted the topic ${name}. ${undo}`;
         },
       };
     },

@@ -71,7 +71,11 @@ export async function topicsPage() {
   return [
     heading("Topics"),
     warning,
-    actionCard(format.count(topics.length, "topic"), action("Create topic", createTopic), topicTable(topics)),
+    actionCard(
+      format.count(topics.length, "topic"),
+      [h("a", { href: href("trash") }, "Trash"), action("Create topic", createTopic)],
+      topicTable(topics),
+    ),
   ];
 }
 

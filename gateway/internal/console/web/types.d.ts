@@ -41,6 +41,7 @@ export interface Cost {
   topics: CostLine[];
   cluster: CostLine;
   deleted_topics: CostLine;
+  trash: CostLine;
   total: CostLine;
 }
 export interface Prices {
@@ -501,4 +502,43 @@ export interface ACL {
   host: string;
   operation: string;
   permission: string;
+}
+export interface Trash {
+  entries: TrashEntry[];
+  shortened: ShortenedTopic[];
+}
+export interface TrashEntry {
+  id: string;
+  topic: string;
+  topic_id: string;
+  cause: string;
+  removed_at: string;
+  until: string;
+  held: boolean;
+  offsets: number;
+  bytes: number;
+  partial: boolean;
+}
+export interface ShortenedTopic {
+  topic: string;
+  until: string;
+}
+export interface TopicRestores {
+  restores: TopicRestore[];
+}
+export interface TopicRestore {
+  topic: string;
+  as: string;
+  state: string;
+  error?: string;
+  notes: string[];
+  partitions?: RestoredPartition[];
+  has_gaps?: boolean;
+}
+export interface RestoredPartition {
+  partition: number;
+  log_start: number;
+  end: number;
+  bytes: number;
+  groups: number;
 }
