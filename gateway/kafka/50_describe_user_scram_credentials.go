@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -22,6 +24,14 @@ func (c *call) authorizeCredentials() (code int16, msg *string) {
 	return c.authorizeCluster(), nil
 }
 
+// hidesUsers reports whether the caller must not learn the names with which others log in. Kafka shows them to
+// anyone without an authorizer, which is harmless only if no listener asks for a login. They are left out
+// like unauthorized topics, because an error for the whole request would fail kafka-configs --describe.
+func (s *Server) hidesUsers(c *call) bool {
+	return !s.authorizer.ACLsEnabled() && c.conn.authState.who == nil &&
+		slices.ContainsFunc(s.listeners, func(l *listener) bool { return len(l.Mechanisms) > 0 })
+}
+
 // DescribeUserScramCredentials: v0 (KIP-554). An empty list selects all users. Keys are never
 // returned.
 func (s *Server) describeUserScramCredentials(c *call) response {
@@ -36,10 +46,11 @@ func (s *Server) describeUserScramCredentials(c *call) response {
 		resp.ErrorCode, resp.ErrorMessage = codeOf(err), detail(err)
 		return response{resp: resp, code: resp.ErrorCode}
 	}
+	hidden := s.hidesUsers(c)
 	known, requested := make(map[string]control.User, len(all)), map[string]int{}
 	for _, u := range all {
 		known[u.Name] = u
-		if len(req.Users) == 0 {
+		if len(req.Users) == 0 && !hidden {
 			resp.Results = append(resp.Results, s.credentials(u))
 		}
 	}
@@ -56,6 +67,8 @@ func (s *Server) describeUserScramCredentials(c *call) response {
 			continue
 		case requested[u.Name] > 1:
 			r.ErrorCode, r.ErrorMessage = codeDuplicateResource, new("the request names this user twice")
+		case hidden:
+			r.ErrorCode, r.ErrorMessage = codeClusterAuthorization, new("describing users requires a SASL listener")
 		case !ok:
 			r.ErrorCode, r.ErrorMessage = codeResourceNotFound, new("there is no such user")
 		default:

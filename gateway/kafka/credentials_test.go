@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/strandline-io/strandline/gateway/users"
 )
 
 // TestCredentialsFromAClient: franz-go creates a user, who can log in with the credential's
@@ -94,6 +96,27 @@ func TestAnonymousClientsCannotChangeUsers(t *testing.T) {
 	us, err := r.srv.users.List(t.Context())
 	if err != nil || len(us) != 1 || len(r.srv.users.Scrams(us[0])) != 2 {
 		t.Errorf("%+v, %v", us, err)
+	}
+}
+
+func TestAnonymousClientsDoNotSeeTheUsersOfAnotherListener(t *testing.T) {
+	r := newRig(t, Limits{})
+	defer r.stop()
+	r.user("ana")
+	locked := &listener{Listener: Listener{Mechanisms: []users.Mechanism{users.ScramSHA512}}}
+	r.srv.listeners = append(r.srv.listeners, locked)
+	c := r.pipe()
+	defer c.nc.Close()
+	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
+	if d := roundTrip[*kmsg.DescribeUserSCRAMCredentialsResponse](c, req); d.ErrorCode != codeNone || len(d.Results) > 0 {
+		t.Errorf("all users: %+v", d)
+	}
+	for _, name := range []string{"ana", "nobody"} {
+		req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: name}}
+		d := roundTrip[*kmsg.DescribeUserSCRAMCredentialsResponse](c, req)
+		if d.ErrorCode != codeNone || d.Results[0].ErrorCode != codeClusterAuthorization {
+			t.Errorf("%s: %+v", name, d)
+		}
 	}
 }
 
