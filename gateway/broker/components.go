@@ -53,6 +53,8 @@ type host struct {
 	repairs  *repairs.Service
 	policies func() partition.Policies // returns the policy catalog for one partition
 
+	followerLags func(context.Context, partition.Identity, tiers.Offset) bool
+
 	openings      chan struct{}              // one token for each partition that is recovering
 	reopens       chan struct{}              // requests a check for failed partitions
 	found         map[tiers.PartitionID]bool // the partition directories at startup

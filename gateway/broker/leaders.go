@@ -42,6 +42,7 @@ type offsetRequest struct {
 
 func (b *Broker) registerMethods() {
 	m := b.o.Mesh
+	b.host.followerLags = b.followerLags
 	b.announcer = b.newAnnouncer()
 	b.leaders = leaderMethods{
 		status:          mesh.Register(m, "broker.status", b.localStatus),

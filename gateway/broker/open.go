@@ -235,6 +235,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 	}
 	if m := h.o.Cluster; m != nil {
 		d.SetElectable, d.Outage = m.SetElectable, m.Outage
+		d.FollowerLags = h.followerLags
 	}
 	return d
 }

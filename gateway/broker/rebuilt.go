@@ -2,6 +2,8 @@ package broker
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
@@ -62,4 +64,18 @@ func (b *Broker) localLogEnd(_ context.Context, r logEndRequest) (cluster.LogEnd
 		}
 	}
 	return cluster.LogEnd{}, tiers.E(tiers.NotLeader, "read log end", r.Partition.String(), "this node has not opened its replica in leader epoch %d", r.Epoch)
+}
+
+// followerLags implements partition.Deps.FollowerLags. It ignores followers that do not respond promptly, and
+// those that report no local log end, as early releases do.
+func (b *Broker) followerLags(ctx context.Context, id partition.Identity, end tiers.Offset) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return slices.ContainsFunc(id.Replicas, func(n tiers.NodeID) bool {
+		if n == id.Node || b.offline(n) {
+			return false
+		}
+		got, err := b.leaders.logEnd.Call(ctx, n, logEndRequest{id.ID, id.Epoch, n})
+		return err == nil && got.OnDisk > 0 && got.OnDisk < end
+	})
 }

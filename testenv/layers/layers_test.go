@@ -87,7 +87,7 @@ var arrows = map[string]string{
 	"tiers/fsys/mem":          "tiers/fsys",
 	"tiers/local":             "tiers tiers/batch tiers/fsys tiers/internal/pagecache tiers/internal/crcjoin",
 	"tiers/remote":            "tiers tiers/batch",
-	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract tiers/internal/crcjoin",
+	"tiers/remote/s3wire":     "tiers tiers/remote tiers/remote/internal/contract tiers/internal/crcjoin tiers/reload",
 	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
 	"tiers/remote/minio":      "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
 	"tiers/remote/dir":        "tiers tiers/remote tiers/fsys tiers/remote/internal/contract tiers/internal/pagecache",
@@ -110,7 +110,8 @@ var arrows = map[string]string{
 	"tiers/internal/read":    "seal tiers tiers/batch tiers/local tiers/plan tiers/remote tiers/wal remoteindex tiers/internal/fault tiers/internal/metrics tiers/internal/repair tiers/internal/view",
 	"tiers/internal/repair": "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
 		"tiers/internal/upload tiers/internal/view tiers/plan",
-	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex tiers/internal/read tiers/internal/upload tiers/internal/view",
+	"tiers/internal/replication": "seal tiers tiers/batch tiers/local tiers/plan tiers/remote remoteindex " +
+		"tiers/internal/fault tiers/internal/read tiers/internal/upload tiers/internal/view",
 	"tiers/internal/upload": "tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
 		"tiers/internal/crcjoin",
 	"tiers/internal/view": "tiers tiers/local tiers/plan tiers/wal remoteindex tiers/eviction " +
@@ -123,6 +124,7 @@ var arrows = map[string]string{
 	"gateway/human": "",
 
 	"testenv/await":             "",
+	"tiers/reload":              "tiers/fsys",
 	"tiers/pause":               "",
 	"tiers/internal/invariants": "",
 	"gateway/internal/txnstate": "seal tiers tiers/partition gateway/control",
@@ -142,7 +144,7 @@ var arrows = map[string]string{
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",
 
 	// Shared by both S3 drivers.
-	"tiers/remote/internal/awsenv": "tiers/fsys tiers/remote/s3wire",
+	"tiers/remote/internal/awsenv": "tiers/reload tiers/remote/s3wire",
 
 	// Shared by all drivers.
 	"tiers/remote/internal/contract": "tiers tiers/remote",
@@ -171,9 +173,9 @@ var arrows = map[string]string{
 	"gateway/groups": "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic " +
 		"gateway/groups/modern gateway/internal/notify gateway/internal/ageclock",
 	"gateway/users":            "tiers gateway/control",
-	"gateway/internal/access":  "tiers gateway/control",
-	"gateway/internal/certs":   "",
-	"gateway/internal/oauth":   "",
+	"gateway/internal/access":  "tiers/reload tiers gateway/control",
+	"gateway/internal/certs":   "tiers/reload",
+	"gateway/internal/oauth":   "tiers/reload",
 	"gateway/internal/quota":   "tiers gateway/control gateway/internal/format",
 	"gateway/internal/dataset": "tiers tiers/remote plugins gateway/human",
 	"gateway/internal/switching": "seal tiers gateway/admin/client gateway/broker gateway/control " +
@@ -189,7 +191,7 @@ var arrows = map[string]string{
 		"gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition " +
 		"tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control " +
 		"gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human " +
-		"gateway/internal/quota gateway/internal/oauth gateway/internal/fetchplan",
+		"gateway/internal/quota gateway/internal/oauth gateway/internal/fetchplan tiers/reload",
 	"gateway/internal/fetchplan": "",
 	"gateway/admin": "gateway/internal/undo gateway/internal/suspension " +
 		"gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +
@@ -201,7 +203,7 @@ var arrows = map[string]string{
 	"gateway/gatewaytest":  "gateway gateway/admin/client",
 	"gateway/admin/client": "gateway/human plugins/rulereport",
 	"gateway": "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm " +
-		"gateway/... tiers/diskgate gateway/internal/registry",
+		"gateway/... tiers/reload tiers/diskgate gateway/internal/registry",
 
 	// Top layer.
 	"cmd/...":     "*",

@@ -183,6 +183,8 @@ type Deps struct {
 	SetElectable func(ctx context.Context, f Fence, in []Member, intact []tiers.NodeID) error
 	// ReadReplica calls ReadDisk on another replica, for a repair. It may be nil.
 	ReadReplica func(ctx context.Context, node tiers.NodeID, id Identity, want local.Range) (DiskPage, error)
+	// FollowerLags reports whether a running follower has yet to copy the WAL up to end. It may be nil.
+	FollowerLags func(ctx context.Context, id Identity, end tiers.Offset) bool
 	// Outside wraps the steps of Open that wait for the bucket, so that the caller can open other
 	// partitions meanwhile. If nil, they run directly.
 	Outside func(call func())

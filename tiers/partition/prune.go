@@ -14,10 +14,22 @@ import (
 
 // pruner releases the part of the WAL that remote segments serve or that was deleted. It runs on
 // the leader only, and verifies the segments first, because they become the only durable copy.
+//
+// It also waits until the followers have copied that part, for at most followerWait. A follower that
+// misses records restarts its log at the start of the WAL, which is pruned next, so a slow one would
+// otherwise never catch up. Callers and a crowded WAL index do not wait.
 type pruner struct {
 	retrying
 	waiters []chan<- error // until nothing more can be pruned
+
+	held  tiers.Offset // the bound that waits for a follower, unless it is pruned; later uploads do not raise it
+	until time.Time    // when that wait ends
 }
+
+const (
+	followerWait  = 30 * time.Second
+	followerCheck = time.Second // how often the leader asks meanwhile
+)
 
 func (p *pruner) stop(_ *state, err error) { notifyAll(&p.waiters, err) }
 
@@ -61,21 +73,33 @@ func (p *pruner) start(s *state) {
 	if j.bound < s.wal.status.Prunable {
 		return
 	}
+	if len(p.waiters) == 0 && !s.wal.status.Crowded {
+		if p.held < s.wal.status.Prunable {
+			p.held, p.until = j.bound, s.plannedAt.Add(followerWait)
+		}
+		if s.plannedAt.Before(p.until) {
+			j.bound, j.patient = min(j.bound, p.held), true
+		}
+	}
 	j.copies = verifyCopiesJob{tokens: s.tokens(), name: s.id.Name, view: s.view, onDisk: s.local.Segments()}
 	j.copies.pieces = slices.Collect(s.index().Pieces(max(t.WALStart(), t.Start), j.bound, s.authority().Whole()))
 	p.busy, s.todo = true, append(s.todo, j)
 }
 
 type pruneJob struct {
-	log    *wal.Log
-	tiers  seal.Tiers
-	bound  tiers.Offset
-	copies verifyCopiesJob
+	log     *wal.Log
+	tiers   seal.Tiers
+	bound   tiers.Offset
+	copies  verifyCopiesJob
+	patient bool // wait for the followers
 }
 
 func (j pruneJob) point() Point { return pointAt("prune.computed", j.copies.name, j.bound) }
 
 func (j pruneJob) run(ctx context.Context, t tools) outcome {
+	if lags := t.owner.deps.FollowerLags; j.patient && lags != nil && lags(ctx, t.owner.id, j.bound) {
+		return pruneHeld{}
+	}
 	for i, p := range j.copies.pieces {
 		switch err := upload.Check(ctx, t.cache.Bucket(), p.Segment); {
 		case errors.Is(err, upload.ErrGone): // find out whether the local segment can replace it
@@ -86,6 +110,16 @@ func (j pruneJob) run(ctx context.Context, t tools) outcome {
 		}
 	}
 	return pruneDone{err: j.log.Prune(ctx, j.bound, j.tiers.Start)}
+}
+
+// pruneHeld means that a follower still needs the records.
+type pruneHeld struct{}
+
+func (pruneHeld) on(s *state) {
+	s.pruner.busy = false
+	if len(s.pruner.waiters) == 0 {
+		s.pruner.retry.At = s.now().Add(followerCheck)
+	}
 }
 
 type pruneDone struct {

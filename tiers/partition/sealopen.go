@@ -130,11 +130,13 @@ func (s *state) leadSealed(o opening, keep bool) error {
 
 // rebuildNow brings the local log to an offset at which the WAL continues it.
 func (s *state) rebuildNow(o opening, keep bool) error {
-	r := rebuildDone{rebuildJob: s.newRebuildJob(tiers.NoOffset), acceptLoss: o.deps.AcceptLoss && s.id.Leads()}
+	r := rebuildDone{rebuildJob: s.newRebuildJob(tiers.NoOffset)}
+	r.AcceptLoss = o.deps.AcceptLoss && s.id.Leads()
 	if keep {
-		r.logEnd = s.local.LogEnd()
+		r.LogEnd = s.local.LogEnd()
 	}
-	if o.outside(func() { r.err = r.prepare(o.ctx, o.deps.Cache) }); r.err != nil {
+	o.outside(func() { r.err = r.Prepare(o.ctx, o.deps.Cache) })
+	if r.err != nil {
 		if missing, ok := errors.AsType[*seal.MissingError](r.err); ok {
 			if ranges := s.missingRanges(keep); len(ranges) > 0 {
 				missing.Ranges = ranges

@@ -6,14 +6,11 @@ package partition
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
-	"github.com/strandline-io/strandline/tiers/internal/fault"
-	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -22,13 +19,12 @@ import (
 type rebuildJob struct {
 	tokens tokens
 	id     Identity
-	tiers  seal.Tiers
-	logEnd tiers.Offset // NoOffset if the local log is to be recreated
-	onDisk seal.Range
+	replication.Rebuild
 }
 
 func (s *state) newRebuildJob(logEnd tiers.Offset) rebuildJob {
-	return rebuildJob{s.tokens(), s.id, s.bucketTiers(), logEnd, s.onDisk()}
+	r := replication.Rebuild{Name: s.id.Name, Tiers: s.bucketTiers(), LogEnd: logEnd, OnDisk: s.onDisk()}
+	return rebuildJob{s.tokens(), s.id, r}
 }
 
 // onDisk returns the offsets of a sealed partition that the local log holds.
@@ -36,7 +32,7 @@ func (s *state) onDisk() seal.Range {
 	return seal.Range{From: max(s.local.LocalLogStart(), s.wal.start), End: s.local.LogEnd()}
 }
 
-func (j rebuildJob) point() Point { return pointAt("rebuild.start", j.id.Name, j.logEnd) }
+func (j rebuildJob) point() Point { return pointAt("rebuild.start", j.id.Name, j.LogEnd) }
 
 func (j rebuildJob) run(ctx context.Context, t tools) outcome {
 	r := rebuildDone{rebuildJob: j}
@@ -45,61 +41,24 @@ func (j rebuildJob) run(ctx context.Context, t tools) outcome {
 	if !j.id.Leads() {
 		// The bounds from before the job was queued may all be pruned by now. A log that restarted
 		// within them would need the next rebuild at once.
-		if now := t.owner.wal.Status(); now.Published >= j.tiers.WAL.End && now.LogStart <= j.tiers.Start {
-			r.tiers.WAL = seal.Range{From: now.Start, End: now.Published}
+		if now := t.owner.wal.Status(); now.Published >= j.Tiers.WAL.End && now.LogStart <= j.Tiers.Start {
+			r.Tiers.WAL = seal.Range{From: now.Start, End: now.Published}
 		}
-		r.tiers.Remote, r.err = catalog.Read(ctx, t.registry, j.id.ID, j.id.Gen)
+		r.Tiers.Remote, r.err = catalog.Read(ctx, t.registry, j.id.ID, j.id.Gen)
 	}
 	if r.err == nil {
-		r.err = r.prepare(ctx, t.cache)
+		r.err = r.Prepare(ctx, t.cache)
 	}
 	return r
 }
 
 type rebuildDone struct {
 	rebuildJob
-	plan   seal.Plan
-	anchor *remote.SegmentMeta
-	err    error
-
-	acceptLoss bool  // the log may restart without the anchor's producer state
-	anchorLost error // why it does
-}
-
-// prepare makes the plan, reads the anchor's metadata, and verifies the remote copies of the local
-// records that the rebuild will delete.
-func (r *rebuildDone) prepare(ctx context.Context, cache *remote.Cache) (err error) {
-	if r.plan, err = r.tiers.Plan(r.logEnd, r.onDisk.From < r.onDisk.End); err != nil || r.plan.Action != seal.Rebuild {
-		return err
-	}
-	if r.anchor, err = cache.Meta(ctx, r.plan.Anchor); err != nil {
-		if !fault.InObject(err) || !errors.Is(upload.Check(ctx, cache.Bucket(), r.plan.Anchor), upload.ErrGone) {
-			return tiers.E(fault.ReadKind(err), "read", remote.MetaKey(r.plan.Anchor), "%w", err)
-		}
-		if !r.acceptLoss {
-			return r.lostSegment(err, "skip its records with")
-		}
-		r.anchorLost, r.plan.At = err, r.tiers.WALStart() // later segments may be lost too
-		r.plan.Lineage = r.plan.Lineage.TruncateEnd(r.plan.At)
-	}
-	truth := r.tiers.Truth(r.tiers.Start, r.plan.At)
-	err = upload.CheckRange(ctx, cache, r.tiers.Remote, r.onDisk.From, r.onDisk.End, truth)
-	if errors.Is(err, upload.ErrGone) {
-		return r.lostSegment(err, "give up this node's outdated replica too: "+
-			"stop the node, move the partition's directory out of the data directory, start the node and run")
-	}
-	return err
-}
-
-// lostSegment adds the remedies to the error of a segment that the bucket has lost.
-func (r *rebuildDone) lostSegment(cause error, lastResort string) error {
-	return &seal.LostSegmentError{WALStart: r.tiers.WALStart(), Err: fmt.Errorf(
-		"%w: restore the segment, start a node that has it on disk, or %s `strandline topic reopen %s/%d --accept-loss`",
-		cause, lastResort, r.id.Name.Topic, r.id.Name.Partition)}
+	err error
 }
 
 func (r rebuildDone) on(s *state) {
-	if r.err == nil && s.offline() == nil && r.tokens == s.tokens() && r.logEnd == s.local.LogEnd() {
+	if r.err == nil && s.offline() == nil && r.tokens == s.tokens() && r.LogEnd == s.local.LogEnd() {
 		s.refreshWAL() // the plan may rest on newer bounds
 		if err := r.apply(s); err != nil {
 			r.err = s.diskFailed("rebuild", err)
@@ -111,24 +70,27 @@ func (r rebuildDone) on(s *state) {
 
 // apply replaces the local log. The new incarnation invalidates every job of the old one (SEAL-G6).
 func (r rebuildDone) apply(s *state) error {
-	if r.plan.Action == seal.Resume {
+	if r.Plan.Action == seal.Resume {
 		return nil
 	}
-	start := local.Start{LogStart: r.tiers.Start, At: r.plan.At, Lineage: r.plan.Lineage}
-	if r.anchorLost != nil { // AcceptLoss then salvages or skips its records
-		s.damage.AddRemote(r.plan.Anchor, tiers.NoOffset, r.anchorLost)
-	} else if r.plan.RestoresProducers() {
-		start.Producers = r.anchor.Producers
+	start := local.Start{LogStart: r.Tiers.Start, At: r.Plan.At, Lineage: r.Plan.Lineage}
+	if r.AnchorLost != nil { // AcceptLoss then salvages or skips its records
+		s.damage.AddRemote(r.Plan.Anchor, tiers.NoOffset, r.AnchorLost)
+	} else if r.Plan.RestoresProducers() {
+		start.Producers = r.Anchor.Producers
 	}
 	s.incarnation++
-	if err := s.local.Restart(start); err != nil || r.anchor == nil {
+	if err := s.local.Restart(start); err != nil || r.Anchor == nil {
 		return err
 	}
 	s.metrics.SealedLogRepairs.WithLabelValues("rebuilt").Inc()
-	s.log.Info("rebuilt the local log from the bucket", "seal_offset", r.tiers.Offset, "recorded_epoch", r.tiers.RecordedEpoch(),
-		"key", remote.SegmentKey(r.plan.Anchor), "log_start", start.LogStart, "log_end", start.At)
-	if err := r.tiers.Check(seal.Replica{Lineage: r.anchor.Lineage, LogStart: start.LogStart, LogEnd: r.tiers.WALStart()}); err != nil {
-		s.log.Error("remote segment metadata does not match the leader epochs recorded at the switch to object-first storage; using the recorded epochs", "key", remote.MetaKey(r.plan.Anchor), "err", err)
+	s.log.Info("rebuilt the local log from the bucket",
+		"seal_offset", r.Tiers.Offset, "recorded_epoch", r.Tiers.RecordedEpoch(),
+		"key", remote.SegmentKey(r.Plan.Anchor), "log_start", start.LogStart, "log_end", start.At)
+	described := seal.Replica{Lineage: r.Anchor.Lineage, LogStart: start.LogStart, LogEnd: r.Tiers.WALStart()}
+	if err := r.Tiers.Check(described); err != nil {
+		s.log.Error("remote segment metadata does not match the leader epochs recorded at the switch to "+
+			"object-first storage; using the recorded epochs", "key", remote.MetaKey(r.Plan.Anchor), "err", err)
 	}
 	return nil
 }
