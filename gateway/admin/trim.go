@@ -56,8 +56,7 @@ func suggestFreeSpace(err error, applies bool) error {
 	if !applies || tiers.KindOf(err) != tiers.RemoteUnavailable {
 		return err
 	}
-	return tiers.Unlabeled(tiers.RemoteUnavailable,
-		fmt.Errorf("%w; if the bucket is full, repeat the request with --free-space (free_space in the API)", err))
+	return tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("%w; on a full bucket, add --free-space", err))
 }
 
 func trimOf(in client.Trim) broker.Trim {

@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/pause"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Backoff for publishing a change.
@@ -161,7 +162,7 @@ func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, consequen
 		return err
 	}
 	unpublished := func(consequence string) *tiers.Error {
-		return tiers.E(tiers.RemoteUnavailable, "publish", "topic change", "%s: %w", consequence, err)
+		return tiers.E(tiers.RemoteUnavailable, "publish", "topic change", "%s: %w", consequence, remote.Brief(err))
 	}
 	u.publishing.Store(unpublished(notVisible))
 	wake(u.flushes)

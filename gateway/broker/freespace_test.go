@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -36,7 +37,7 @@ func (r *rig) wantStartRecorded(topic control.Topic, want tiers.Offset) {
 	}
 }
 
-func TestOnlyUntieredRetentionContinuesWithoutTheBucket(t *testing.T) {
+func TestOnlyRetentionOfRemoteSegmentsWaitsForTheBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		n := r.start()
@@ -59,6 +60,58 @@ func TestOnlyUntieredRetentionContinuesWithoutTheBucket(t *testing.T) {
 	})
 }
 
+func TestRetentionDoesNotWaitForUploadsThatFail(t *testing.T) {
+	for _, hangs := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			n := r.start()
+			defer n.end()
+			topic := n.create("aged", 1, "retention.ms", "60000")
+			n.create("sized", 1, "retention.bytes", "1")
+			n.create("kept", 1, "local.retention.ms", "60000")
+			n.create("held", 1, "retention.ms", "60000", "strandline.legal.hold", "true")
+			back := make(chan struct{})
+			if hangs {
+				r.bucket.Add(memory.Fault{Sticky: true, Hold: back})
+			} else {
+				r.rejectWrites()
+			}
+			starts := map[string]tiers.Offset{"aged": 3, "sized": 2, "kept": 0, "held": 0}
+			for name := range starts {
+				for range 3 {
+					_, err := n.append(name, 0, "x")
+					if err = cmp.Or(err, n.owner(name, 0).Roll(t.Context())); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			time.Sleep(20 * time.Minute)
+			for name, want := range starts {
+				if v := n.owner(name, 0).View(); v.LogStart != want || v.LocalLogStart != want {
+					t.Errorf("hangs=%t: %s starts at %d, on disk at %d, want %d", hangs, name, v.LogStart, v.LocalLogStart, want)
+				}
+			}
+			r.bucket.Clear()
+			close(back)
+			r.wantStartRecorded(topic, 3)
+			n.fill("aged", 0, 1)
+			if report := r.dryRebuild(); !report.Whole() {
+				t.Errorf("hangs=%t: %+v", hangs, report.Partitions)
+			}
+		})
+	}
+}
+
+func (r *rig) dryRebuild() rebuild.Report {
+	r.t.Helper()
+	report, err := rebuild.Run(r.t.Context(), r.bucket, model.New(model.Options{}),
+		rebuild.Options{Node: 1, Now: time.Now, Log: r.log, DryRun: true})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return report
+}
+
 func TestTrimFreesSpaceInAFullBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -71,6 +124,9 @@ func TestTrimFreesSpaceInAFullBucket(t *testing.T) {
 		r.rejectWrites()
 		_, err := n.Trim(t.Context(), "orders", 0, Trim{To: new(tiers.Offset(4))})
 		wantKind(t, "a plain trim", err, tiers.RemoteUnavailable)
+		if text := err.Error(); strings.Count(text, "log start") != 1 || strings.Contains(text, "cluster/") {
+			t.Errorf("the error repeats its operation or names an object: %s", text)
+		}
 		r.wantSegments(3)
 		out, err := n.Trim(t.Context(), "orders", 0, Trim{To: new(tiers.Offset(3)), FreeSpace: true})
 		if err != nil || out.Offset != 3 || out.Freed.Bytes == 0 || out.Freed.Recorded {
@@ -172,10 +228,9 @@ func TestRebuildReportsTheOffsetsOfAnUnrecordedDeletion(t *testing.T) {
 			}
 		}
 		time.Sleep(10 * time.Minute) // the ordinary deletion must wait for the bucket
-		report, err := rebuild.Run(t.Context(), r.bucket, model.New(model.Options{}),
-			rebuild.Options{Node: 1, Now: time.Now, Log: r.log, DryRun: true})
-		if err != nil || report.Whole() || len(report.Partitions) != len(freed) {
-			t.Fatalf("%+v, %v", report, err)
+		report := r.dryRebuild()
+		if report.Whole() || len(report.Partitions) != len(freed) {
+			t.Fatalf("%+v", report)
 		}
 		for _, p := range report.Partitions {
 			if p.LogEnd != 4 || !slices.Equal(p.Gaps, []rebuild.Gap{{End: freed[p.Topic]}}) {

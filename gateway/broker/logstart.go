@@ -8,19 +8,20 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // remember returns nil once a raised log start is in the bucket under a valid claim. No record
 // below it may be deleted earlier. It does not take the operations token. It fails with
 // RemoteUnavailable, which is retried, or StaleFence.
-func (b *Broker) remember(ctx context.Context, f partition.Fence, o tiers.Offset, rev control.Rev) error {
+func (b *Broker) remember(ctx context.Context, _ partition.Fence, o tiers.Offset, rev control.Rev) error {
 	err := b.guard.PutChanges(ctx, rev)
 	if err == nil || b.guard.Fenced() != nil {
 		return err
 	}
 	wake(b.flushes) // the row is already stored, so a restart uses this log start in any case
-	return tiers.E(tiers.RemoteUnavailable, "publish log start offset", f.Partition.String(),
-		"failed to record the new log start offset %d in the bucket; no records were deleted yet, and the deletion will be retried: %w", o, err)
+	return tiers.E(tiers.RemoteUnavailable, "", "",
+		"the deletion below offset %d will be retried until the bucket records it: %w", o, remote.Brief(err))
 }
 
 // publishWait limits how long a new leader epoch waits for its log start to reach the bucket.

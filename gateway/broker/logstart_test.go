@@ -68,7 +68,8 @@ func TestLogStartIsInTheBucketBeforeItIsAcknowledged(t *testing.T) {
 		t.Errorf("the bucket has %d", got)
 	}
 	outage := r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
-	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable, "failed to record the new log start offset", "the deletion will be retried")
+	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable,
+		"the deletion below offset 6 will be retried", "until the bucket records it")
 	if got := r.bucketStart(topic, 1); got != 5 {
 		t.Errorf("the bucket has %d", got)
 	}

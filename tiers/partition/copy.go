@@ -74,6 +74,15 @@ func (up *uploader) retryNow() { up.retry.At = time.Time{} }
 // stall returns why uploads are failing, or nil.
 func (up *uploader) stall() *CopyTrouble { return up.trouble }
 
+// stuckAfter is how long uploads may fail or hang before retention stops waiting for them.
+const stuckAfter = time.Minute
+
+// stuck reports whether uploads fail or hang.
+func (up *uploader) stuck(now time.Time) bool {
+	return up.trouble != nil && now.Sub(up.trouble.Since) > stuckAfter ||
+		up.current != nil && now.Sub(up.current.began) > stuckAfter
+}
+
 // failures returns how many uploads have failed in a row.
 func (up *uploader) failures() int {
 	if up.trouble == nil {

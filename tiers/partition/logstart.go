@@ -245,11 +245,11 @@ func (la *logStartAdvancer) nextJob(s *state) advanceJob {
 	j := advanceJob{tokens: s.tokens(), fence: s.fence(), name: s.id.Name, to: la.target, reason: la.reason}
 	if i := slices.IndexFunc(la.waiters, func(w logStartWaiter) bool { return w.unrecorded }); i >= 0 {
 		j.to, j.reason, j.unrecorded = la.waiters[i].target, catalog.ReasonTrim, true
-	} else if len(la.waiters) == 0 && s.bucket && !s.config.Remote && !s.sealed() && s.catalog.Complete() {
-		segments, _ := s.index().Readable()
-		j.unrecorded = segments == 0
+	} else if len(la.waiters) == 0 {
+		j.unrecorded = s.expiresOnDisk()
 	}
 	j.producers = s.producersToKeep(j.to)
+	j.producers.Briefly = j.unrecorded
 	return j
 }
 
@@ -331,14 +331,17 @@ func (r advanceDone) on(s *state) {
 	case s.offline() != nil:
 		s.logStart.fail(s, s.offline())
 	case r.err != nil:
-		s.logStart.fail(s, tiers.E(fault.WriteKind(r.err), "advance log start offset", s.place, "store the new log start offset %d: %w", r.to, r.err))
+		s.logStart.fail(s, tiers.E(fault.WriteKind(r.err), "advance log start offset", s.place, "%w", r.err))
 	case !s.sealed() && r.tokens != s.tokens(): // a rebuild of a sealed log keeps all offsets
 		s.logStart.fail(s, tiers.E(tiers.NotLeader, "advance log start offset", s.place, "the log was truncated or replaced while its start offset was moving to %d: try again", r.to))
 	default:
-		if !r.unrecorded {
+		switch {
+		case !r.unrecorded:
 			s.logStart.freed = 0
-		} else if r.reason == catalog.ReasonTrim {
+		case r.reason == catalog.ReasonTrim:
 			s.logStart.freed = r.to
+		case s.tiered():
+			s.log.Warn("deleting expired records that could not be uploaded; they cannot be restored", "end_offset", r.to)
 		}
 		s.raiseCrossTierStart(r.to)
 		if err := s.local.RaiseLogStart(min(r.to, s.local.LogEnd())); err != nil {

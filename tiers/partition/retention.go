@@ -220,6 +220,7 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 		p = re.localPass(s, now)
 	} else {
 		f := re.facts(s, s.rowList())
+		f.Copied = f.Copied && !s.expiresOnDisk()
 		p = plan.Retention(f, aged)
 		if f.Copied { // eviction deletes no records, so a store whose clock is behind must not delay it
 			onDisk := re.localPass(s, now)
@@ -250,6 +251,13 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 	if !s.logStart.pending(s) && !s.evictor.pending(s) && re.failures == failed {
 		re.clearFailures(s)
 	}
+}
+
+// expiresOnDisk reports whether retention must not wait for the bucket, because the partition has nothing
+// there and cannot upload. An outage would otherwise fill the disk with expired records.
+func (s *state) expiresOnDisk() bool {
+	segments, _ := s.index().Readable()
+	return s.bucket && !s.sealed() && s.catalog.Complete() && segments == 0 && (!s.tiered() || s.uploader.stuck(s.now()))
 }
 
 // clearFailures resets the count of consecutive failures.

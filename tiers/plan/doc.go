@@ -31,7 +31,8 @@
 //     their two remote objects are verified. An invalid remote copy is uploaded again. A segment's
 //     age counts from its newest record, or from its last append if timestamps are absent or in the
 //     future. An active segment that exceeds local retention is rolled. While uploads are disabled,
-//     retention.* deletes local segments once no older remote segment remains.
+//     retention.* deletes local segments once no older remote segment remains. So it does while
+//     uploads are stuck, if there is no remote segment.
 //   - R7: Remote segments below LogStart are deleted regardless of their leader epochs. Other
 //     segments expire oldest first by age or size, and expiry stops at a segment that is being
 //     uploaded or is only on disk. Nothing expires while the list of remote segments is invalid or
@@ -39,8 +40,8 @@
 //   - R8: Before anything is deleted, a new log start offset is written to the control database, the
 //     bucket and the disk, and is then shown to readers. A failed write to the bucket is reported
 //     and retried. After a crash, the highest stored log start offset applies once it is in the
-//     bucket. The bucket may get it later only for the retention of an untiered partition, and for
-//     an operator's trim that frees space.
+//     bucket. The bucket may get it later only for the retention of a partition without remote segments
+//     whose uploads are off or stuck, and for an operator's trim that frees space.
 //   - R9, R13: Retention by size keeps at least retention.bytes, and counts records that are in
 //     both tiers once.
 //   - R10: A remote segment is deleted if all its leader epochs are older than the first epoch of

@@ -20,6 +20,7 @@ var (
 	ErrChecksum       = errors.New("checksum mismatch")                               // BadDigest, or downloaded data that fails verification
 	ErrNoBucket       = errors.New("no such bucket")                                  // NoSuchBucket
 	ErrUnavailable    = errors.New("object store unavailable")                        // connection refused, timeouts, 5xx
+	ErrFull           = errors.New("the bucket is full")                              // a quota, or the store's disks
 	ErrBadKey         = errors.New("illegal object key")                              // see CheckKey
 )
 

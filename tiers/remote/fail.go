@@ -35,6 +35,7 @@ func kindOf(err error) tiers.Kind {
 		{ErrConflict, tiers.RemoteUnavailable},
 		{ErrUnknownOutcome, tiers.RemoteUnavailable},
 		{ErrDenied, tiers.RemoteUnavailable},
+		{ErrFull, tiers.RemoteUnavailable},
 		{ErrNoBucket, tiers.RemoteUnavailable},
 	} {
 		if errors.Is(err, k.err) {
@@ -42,4 +43,22 @@ func kindOf(err error) tiers.Kind {
 		}
 	}
 	return tiers.Other
+}
+
+// Brief returns err with a message that has only its cause, without the enclosing operations and their keys.
+func Brief(err error) error { return brief{err} }
+
+type brief struct{ err error }
+
+func (b brief) Unwrap() error { return b.err }
+
+func (b brief) Error() string {
+	cause := b.err
+	for {
+		inner, ok := errors.AsType[*tiers.Error](cause)
+		if !ok || inner.Err == nil {
+			return cause.Error()
+		}
+		cause = inner.Err
+	}
 }

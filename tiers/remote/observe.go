@@ -47,6 +47,7 @@ func resultOf(err error) string {
 		{ErrConflict, "conflict"},
 		{ErrThrottled, "throttled"},
 		{ErrDenied, "denied"},
+		{ErrFull, "full"},
 		{ErrRange, "range"},
 		{ErrChecksum, "checksum"},
 		{ErrNoBucket, "no-bucket"},

@@ -184,7 +184,7 @@ func (s *selfTest) orderedListing(ctx context.Context) error {
 	const guarantee = "crash recovery needs ordered listings that start after a key, which S3 directory buckets and this store lack"
 	var got []string
 	for o, err := range s.b.List(ctx, ListOptions{Prefix: s.prefix + "order-", StartAfter: first}) {
-		if err != nil && (transient(err) || errors.Is(err, ErrDenied) || ctx.Err() != nil) {
+		if err != nil && (transient(err) || errors.Is(err, ErrDenied) || errors.Is(err, ErrFull) || ctx.Err() != nil) {
 			return fmt.Errorf("list in order, starting after a key: %w", err)
 		}
 		if err != nil {

@@ -36,7 +36,9 @@ func WriteKind(err error) tiers.Kind {
 
 // InObject reports whether err concerns an object, as opposed to an outage or a timeout.
 func InObject(err error) bool {
-	for _, transient := range []error{remote.ErrUnavailable, remote.ErrThrottled, context.Canceled, context.DeadlineExceeded} {
+	for _, transient := range []error{
+		remote.ErrUnavailable, remote.ErrThrottled, remote.ErrFull, context.Canceled, context.DeadlineExceeded,
+	} {
 		if errors.Is(err, transient) {
 			return false
 		}

@@ -2,10 +2,13 @@ package upload
 
 import (
 	"context"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
+
+const briefWait = 2 * time.Second
 
 // The bucket holds producer state in the metadata of the newest segment. When the log start passes
 // that segment, the state moves to an object of its own, so that retries are still recognized after
@@ -14,6 +17,8 @@ import (
 
 // Producers is the producer state to store with a new log start. Its zero value stores nothing.
 type Producers struct {
+	Briefly bool // the bucket may be down, so Store waits only for briefWait
+
 	meta   *remote.SegmentMeta
 	source *tiers.RemoteSegment // has the snapshot if meta does not
 }
@@ -21,13 +26,21 @@ type Producers struct {
 // NewProducers returns the state at the end of last: snapshot, or else that of the segment source.
 func NewProducers(cluster, topic string, last tiers.RemoteSegment, snapshot []byte, source *tiers.RemoteSegment) Producers {
 	last.Size = 1
-	return Producers{&remote.SegmentMeta{Cluster: cluster, TopicName: topic, Segment: last, ChunkCRC: []uint32{0}, Producers: snapshot}, source}
+	meta := &remote.SegmentMeta{
+		Cluster: cluster, TopicName: topic, Segment: last, ChunkCRC: []uint32{0}, Producers: snapshot,
+	}
+	return Producers{meta: meta, source: source}
 }
 
 // Store writes the object.
 func (k Producers) Store(ctx context.Context, cache *remote.Cache) error {
 	if k.meta == nil {
 		return nil
+	}
+	if k.Briefly {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, briefWait)
+		defer cancel()
 	}
 	if k.source != nil {
 		source, err := cache.Meta(ctx, *k.source)
