@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -84,7 +83,6 @@ func keepAuditEvents(sub hclog.Logger) hclog.Logger {
 type accessState struct {
 	authorizer *access.Authorizer
 	adminKeys  *certs.Keyring  // nil without TLS
-	monitor    certs.Monitor   // of adminKeys
 	verifier   *oauth.Verifier // nil without an issuer
 }
 
@@ -121,19 +119,13 @@ func (n *Node) openAccess(ctx context.Context) (err error) {
 	}
 	n.c.warnAboutAccess(n.d.Log, stored.Version > 0)
 
-	running, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var tasks sync.WaitGroup
-	tasks.Go(func() { n.access.authorizer.Run(running) })
-	if n.access.adminKeys != nil {
-		n.access.monitor = certs.NewMonitor(n.d.Registry)
-		n.access.monitor.ReportExpiry(n.d.Log, adminListener, n.access.adminKeys)
-		tasks.Go(func() { certs.Watch(running, n.reloadAdminCertificate) })
+	n.addFiles(n.access.authorizer.Files())
+	n.startTask(ctx, "stop the authorizer", n.access.authorizer.Run)
+	if keys := n.access.adminKeys; keys != nil {
+		monitor := certs.NewMonitor(n.d.Registry)
+		monitor.ReportExpiry(n.d.Log, adminListener, keys)
+		n.watchFiles(ctx, monitor.Watch(n.d.Log, adminListener, keys))
 	}
-	n.onStop("stop the authorizer", func(context.Context) error {
-		stop()
-		tasks.Wait()
-		return nil
-	})
 	return nil
 }
 
@@ -159,13 +151,6 @@ func (c *Config) warnAboutAccess(log hclog.Logger, hasACLs bool) {
 
 // adminListener names the admin API in the certificate metrics. A Kafka listener may be called admin.
 const adminListener = "admin.api"
-
-func (n *Node) reloadAdminCertificate() error {
-	if n.access.adminKeys == nil {
-		return nil
-	}
-	return n.access.monitor.Reload(n.d.Log, adminListener, n.access.adminKeys)
-}
 
 // ProbesAddr returns the address of the probes listener, or "" if there is none.
 func (n *Node) ProbesAddr() string { return n.admin.ProbesAddr() }

@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/reload"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/dir"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -80,6 +81,9 @@ func (n *Node) openBucket(ctx context.Context) error {
 	}
 	if n.c.Bucket == "memory:" {
 		n.d.Log.Warn("the bucket is in memory; uploaded data is lost when the process exits")
+	}
+	if wire, ok := b.(*s3wire.Bucket); ok && wire.Roots() != nil {
+		n.watchFiles(ctx, reload.Logged(n.d.Log, "ca_bundle", wire.Roots()))
 	}
 	n.bucketSetup, _ = b.(remote.SettingsReader)
 	n.gate = remote.NewGate(remote.GateOptions{Limits: n.c.Limits, Registerer: n.d.Registry})
@@ -177,6 +181,8 @@ func bucketError(op string, b remote.Bucket, err error) error {
 		if !strings.HasPrefix(b.String(), "s3:") { // the S3 drivers give a more specific remedy
 			remedy = "; check the credentials and their permissions"
 		}
+	case errors.Is(err, remote.ErrFull):
+		kind, remedy = tiers.RemoteUnavailable, "; raise its quota or add space, because a start must write to it"
 	case errors.Is(err, remote.ErrThrottled):
 		kind, remedy = tiers.RemoteUnavailable, "; try again later"
 	case errors.Is(err, remote.ErrUnavailable):

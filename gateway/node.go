@@ -110,6 +110,8 @@ type Node struct {
 	c Config
 	d Deps
 
+	files watchedFiles
+
 	disk        *local.Disk
 	space       *diskgate.Gate
 	evictor     *diskcache.Evictor
@@ -284,10 +286,6 @@ func (n *Node) KafkaAddrs() map[string]string {
 	}
 	return out
 }
-
-// Reload reloads changed certificates. If a new certificate is invalid, the previous one stays
-// in use.
-func (n *Node) Reload() error { return errors.Join(n.kafka.Reload(), n.reloadAdminCertificate()) }
 
 // AdminAddr returns the address of the admin API.
 func (n *Node) AdminAddr() string { return n.admin.Addr() }

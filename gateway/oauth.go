@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/reload"
 )
 
 // OAuthConfig describes the OpenID Connect issuer whose tokens the node accepts.
@@ -150,7 +151,7 @@ func claimValues(list string) (values []string) {
 
 // CheckIssuer fetches the keys of the issuer once, as a node would.
 func (o OAuthConfig) CheckIssuer(ctx context.Context) error {
-	v, err := o.verifier(hclog.NewNullLogger(), nil)
+	v, _, err := o.verifier(hclog.NewNullLogger(), nil)
 	if err != nil {
 		return err
 	}
@@ -158,30 +159,34 @@ func (o OAuthConfig) CheckIssuer(ctx context.Context) error {
 }
 
 // openOAuth starts to fetch the issuer's keys. An unreachable issuer does not delay the start.
-func (n *Node) openOAuth(ctx context.Context) (err error) {
+func (n *Node) openOAuth(ctx context.Context) error {
 	if n.c.OAuth.Issuer == "" {
 		return nil
 	}
-	if n.access.verifier, err = n.c.OAuth.verifier(n.d.Log.Named("oauth"), n.d.Registry); err == nil {
-		n.startTask(ctx, "stop fetching the issuer's keys", n.access.verifier.Run)
+	verifier, files, err := n.c.OAuth.verifier(n.d.Log.Named("oauth"), n.d.Registry)
+	if err != nil {
+		return err
 	}
-	return err
+	n.access.verifier = verifier
+	n.watchFiles(ctx, files...)
+	n.startTask(ctx, "stop fetching the issuer's keys", verifier.Run)
+	return nil
 }
 
-func (o OAuthConfig) verifier(log hclog.Logger, registerer prometheus.Registerer) (*oauth.Verifier, error) {
+func (o OAuthConfig) verifier(log hclog.Logger, r prometheus.Registerer) (*oauth.Verifier, reload.Group, error) {
 	algorithms, err := oauth.ParseAlgorithms(o.Algorithms)
 	if err != nil {
-		return nil, tiers.E(tiers.InvalidConfig, "start", "oauth.algorithms", "%w", err)
+		return nil, nil, tiers.E(tiers.InvalidConfig, "start", "oauth.algorithms", "%w", err)
 	}
-	transport := oauth.Transport{CAFile: o.CAFile, TokenFile: o.KeysTokenFile, TokenURL: cmp.Or(o.KeysURL, o.Issuer)}
-	if err := transport.Valid(); err != nil {
-		return nil, tiers.E(tiers.InvalidConfig, "start", "", "%w", err)
+	transport, err := oauth.NewTransport(o.CAFile, o.KeysTokenFile, cmp.Or(o.KeysURL, o.Issuer))
+	if err != nil {
+		return nil, nil, tiers.E(tiers.InvalidConfig, "start", "", "%w", err)
 	}
 	return oauth.New(oauth.Options{
 		Issuer: o.Issuer, KeysURL: o.KeysURL, Algorithms: algorithms, PrincipalClaim: o.PrincipalClaim,
 		AudienceClaim: o.AudienceClaim, RequiredClaim: o.RequiredClaim, RequiredValues: claimValues(o.RequiredValues),
-		Transport: transport, Log: log, Registerer: registerer,
-	}), nil
+		Transport: transport, Log: log, Registerer: r,
+	}), transport.Files(log), nil
 }
 
 // adminTokenWait outlasts two fetches of the issuer's keys and the pause between them.

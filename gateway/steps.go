@@ -169,7 +169,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		Authorizer: n.access.authorizer, TLS: n.access.adminTLS(), ProbesListen: n.c.Admin.ProbesListen,
 		Transactions: n.transactions, Erase: n.erase, Switching: n.switching, Profiles: n.c.Admin.Profiles,
 		Suspensions: n.suspensions, Undo: n.restores,
-		Schemas: n.schemas, Quotas: n.quotas, Tokens: n.access.verifier, Warnings: n.evictor.Warnings,
+		Schemas: n.schemas, Quotas: n.quotas, Tokens: n.access.verifier, Warnings: n.warnings,
 	})
 	if err := n.admin.Start(ctx); err != nil {
 		return err
@@ -269,6 +269,7 @@ func (n *Node) openKafka(ctx context.Context) error {
 		return tiers.E(tiers.Other, "start", "", "%w; change the listen address, or stop the process that uses the port", err)
 	}
 	n.kafka = server
+	n.addFiles(server.Files())
 	n.onStop("stop serving Kafka clients", n.stopKafka)
 	return nil
 }

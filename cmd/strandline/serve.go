@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
-	"slices"
 	"syscall"
 	"time"
 
@@ -28,7 +27,7 @@ func serveCommand() *cobra.Command {
 		Long: `Runs a node until SIGTERM or an interrupt. The node then completes requests in flight,
 flushes its logs, writes a metadata snapshot to the bucket and exits with 0. A second
 signal stops it immediately, which loses no record acknowledged with strandline.ack=fsync.
-SIGHUP reloads TLS certificates.
+SIGHUP reloads certificate, key and token files.
 
 If neither data_dir nor bucket is set, both default to directories under ./strandline-data.
 
@@ -100,7 +99,7 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 		return err
 	}
 	human.Fprintf(c.OutOrStdout(), "ready kafka=%s admin=%s\n", node.KafkaAddr(), node.AdminAddr())
-	lost := reloadOnHangUp(c.Context(), l, node)
+	lost := reloadOnHangUp(c.Context(), node)
 	ctx, cancel := context.WithTimeout(context.Background(), l.DrainTimeout)
 	defer cancel()
 	ctx, stop := untilNextSignal(ctx)
@@ -134,11 +133,9 @@ func untilNextSignal(ctx context.Context) (context.Context, func()) {
 
 // reloadOnHangUp reloads certificates on SIGHUP until ctx ends or the node loses its lease. A
 // node with nothing to reload keeps the default action of SIGHUP.
-func reloadOnHangUp(ctx context.Context, l *gateway.Loaded, node *gateway.Node) error {
+func reloadOnHangUp(ctx context.Context, node *gateway.Node) error {
 	hangUps := make(chan os.Signal, 1)
-	hasTLS := func(k gateway.OpenListener) bool { return k.Certificate() != nil }
-	files := l.Admin.CertFile + l.Admin.TokenFile + l.Cluster.CertFile + l.OAuth.CAFile + l.OAuth.KeysTokenFile
-	if files != "" || slices.ContainsFunc(l.Kafka.Opened(), hasTLS) {
+	if node.WatchesFiles() {
 		signal.Notify(hangUps, syscall.SIGHUP)
 		defer signal.Stop(hangUps)
 	}

@@ -4,12 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/certs"
+	"github.com/strandline-io/strandline/tiers/reload"
 )
 
 // Certificate names the TLS files of a listener. They are reloaded when they change.
@@ -29,21 +29,20 @@ func CheckCertificate(files Certificate) (expires time.Time, err error) {
 }
 
 // watchCertificates reloads changed certificates until the client listeners shut down.
-func (s *Server) watchCertificates() { certs.Watch(s.clients.draining, s.Reload) }
+func (s *Server) watchCertificates() { s.Files().Run(s.clients.draining) }
 
 // Reload reloads changed certificates. If a new one is invalid, the previous one stays in use and
 // Reload returns the error.
-func (s *Server) Reload() error {
-	var errs []error
+func (s *Server) Reload() error { return s.Files().Reload() }
+
+// Files returns the certificates that the server reloads.
+func (s *Server) Files() (g reload.Group) {
 	for _, l := range s.listeners {
-		if l.keys == nil {
-			continue
-		}
-		if err := s.metrics.certs.Reload(s.log, l.Name, l.keys); err != nil {
-			errs = append(errs, fmt.Errorf("reload the TLS certificate of kafka listener %s: %w", l.Name, err))
+		if l.keys != nil {
+			g = append(g, s.metrics.certs.Watch(s.log, l.Name, l.keys))
 		}
 	}
-	return errors.Join(errs...)
+	return g
 }
 
 // secure performs the TLS handshake and takes the principal from the client certificate, if any.

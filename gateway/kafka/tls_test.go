@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/strandline-io/strandline/gateway/internal/certs"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/testenv/bubble"
+	"github.com/strandline-io/strandline/tiers/reload"
 )
 
 // store puts certificate and key into files.
@@ -173,7 +173,7 @@ func TestChangedFilesAreNoticed(t *testing.T) {
 		r.srv.clients.running.Go(r.srv.watchCertificates)
 		next := ours.server()
 		store(t, files, next)
-		time.Sleep(certs.ReloadInterval + time.Millisecond)
+		time.Sleep(reload.Interval + time.Millisecond)
 		synctest.Wait()
 		if c, _ := r.at.tls.GetConfigForClient(nil); !c.Certificates[0].Leaf.Equal(next.Leaf) {
 			t.Error("the old certificate is in use")

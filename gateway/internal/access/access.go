@@ -18,6 +18,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/reload"
 )
 
 // Anonymous is the principal of a caller that has not authenticated.
@@ -55,7 +57,7 @@ type Authorizer struct {
 	o      Options
 	audit  hclog.Logger
 	acls   atomic.Pointer[index]
-	tokens atomic.Pointer[tokens]
+	tokens *reload.Files[tokens] // nil without a token file
 }
 
 // AllowAll returns an Authorizer that enforces nothing but writes the audit log.
@@ -64,37 +66,32 @@ func AllowAll(log hclog.Logger) *Authorizer {
 }
 
 // Open returns an Authorizer with the current ACLs and tokens.
-func Open(ctx context.Context, o Options) (*Authorizer, error) {
+func Open(ctx context.Context, o Options) (_ *Authorizer, err error) {
 	a := &Authorizer{o: o, audit: o.Log.Named(AuditLogger)}
-	for _, load := range a.sources() {
-		if err := load(ctx); err != nil {
+	if o.TokenFile != "" {
+		if a.tokens, err = a.loadTokens(); err != nil {
+			return nil, tiers.E(tiers.InvalidConfig, "read admin.token_file", o.TokenFile, "%w", err)
+		}
+	}
+	if a.ACLsEnabled() {
+		if err := a.loadACLs(ctx); err != nil {
 			return nil, err
 		}
 	}
 	return a, nil
 }
 
-func (a *Authorizer) sources() map[string]func(context.Context) error {
-	out := map[string]func(context.Context) error{}
-	if a.ACLsEnabled() {
-		out["acls"] = a.loadACLs
-	}
-	if a.o.TokenFile != "" {
-		out["tokens"] = a.loadTokens
-	}
-	return out
-}
-
 // Run applies other nodes' ACL changes and edits of the token file until ctx ends.
 func (a *Authorizer) Run(ctx context.Context) {
 	var loops sync.WaitGroup
-	for name, load := range a.sources() {
-		loops.Go(func() { a.refreshLoop(ctx, name, load) })
+	if a.ACLsEnabled() {
+		loops.Go(func() { a.refreshACLs(ctx) })
 	}
+	a.Files().Run(ctx)
 	loops.Wait()
 }
 
-func (a *Authorizer) refreshLoop(ctx context.Context, source string, load func(context.Context) error) {
+func (a *Authorizer) refreshACLs(ctx context.Context) {
 	tick := time.NewTicker(RefreshInterval)
 	defer tick.Stop()
 	for failing := false; ; {
@@ -104,13 +101,13 @@ func (a *Authorizer) refreshLoop(ctx context.Context, source string, load func(c
 		case <-tick.C:
 		}
 		bounded, cancel := context.WithTimeout(ctx, refreshTimeout)
-		err := load(bounded)
+		err := a.loadACLs(bounded)
 		cancel()
 		switch {
 		case err != nil && !failing && ctx.Err() == nil:
-			a.o.Log.Error("access rules could not be refreshed; the previous rules stay in effect", "source", source, "err", err)
+			a.o.Log.Error("ACLs could not be refreshed; the previous ones stay in effect", "err", err)
 		case err == nil && failing:
-			a.o.Log.Info("access rules refreshed after a failure", "source", source)
+			a.o.Log.Info("ACLs refreshed after a failure")
 		}
 		failing = err != nil
 	}

@@ -1,7 +1,6 @@
 package access
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -11,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/reload"
 )
 
 // Scope is a level of access to the admin API. Each scope includes the lower ones.
@@ -62,8 +61,8 @@ func (a *Authorizer) Authenticate(header string) Grant {
 	if !strings.EqualFold(scheme, "Bearer") {
 		return none
 	}
-	if static := a.tokens.Load(); static != nil {
-		if g, ok := (*static)[sha256.Sum256([]byte(token))]; ok {
+	if a.tokens != nil {
+		if g, ok := (*a.tokens.Value())[sha256.Sum256([]byte(token))]; ok {
 			return g
 		}
 	}
@@ -74,31 +73,32 @@ func (a *Authorizer) Authenticate(header string) Grant {
 }
 
 // loadTokens reads the token file. An empty file is an error at startup. Later it revokes all tokens.
-func (a *Authorizer) loadTokens(context.Context) error {
-	old := a.tokens.Load()
-	next, err := readTokens(a.o.TokenFile)
-	if err == nil && old == nil && len(next) == 0 {
-		err = errors.New("the file contains no token; generate one with `openssl rand -hex 32`")
+func (a *Authorizer) loadTokens() (*reload.Files[tokens], error) {
+	if info, err := os.Stat(a.o.TokenFile); err == nil && !info.Mode().IsRegular() {
+		return nil, errors.New("not a regular file") // its tokens could never be revoked
 	}
-	if err != nil {
-		return tiers.E(tiers.InvalidConfig, "read admin.token_file", a.o.TokenFile, "%w", err)
-	}
-	a.tokens.Store(&next)
-	if old != nil && !maps.Equal(*old, next) {
-		a.audit.Info("admin tokens reloaded", "file", a.o.TokenFile, "tokens", len(next))
-	}
-	return nil
+	return reload.Load(func(contents [][]byte, old *tokens) (*tokens, error) {
+		next, err := parseTokens(string(contents[0]))
+		switch {
+		case err != nil:
+			return nil, err
+		case old == nil && len(next) == 0:
+			return nil, errors.New("the file contains no token; generate one with `openssl rand -hex 32`")
+		case old != nil && !maps.Equal(*old, next):
+			a.audit.Info("admin tokens reloaded", "file", a.o.TokenFile, "tokens", len(next))
+		}
+		return &next, nil
+	}, a.o.TokenFile)
 }
 
-func readTokens(path string) (tokens, error) {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, errors.New("not a regular file") // a pipe cannot be read again
+// Files returns the token file, if there is one. Run reloads it.
+func (a *Authorizer) Files() reload.Group {
+	if a.tokens == nil {
+		return nil
 	}
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	return parseTokens(string(text))
+	w := reload.Logged(a.o.Log, "admin.token_file", a.tokens)
+	w.Every = RefreshInterval // a revocation is urgent
+	return reload.Group{w}
 }
 
 // parseTokens parses lines of the form TOKEN [SCOPE [NAME]]. Errors never quote the file.

@@ -2,20 +2,14 @@
 package certs
 
 import (
-	"bytes"
-	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
-	"os"
 	"sync"
-	"sync/atomic"
 	"time"
-)
 
-// ReloadInterval is how often listeners check their files for changes.
-const ReloadInterval = 10 * time.Second
+	"github.com/strandline-io/strandline/tiers/reload"
+)
 
 // Files names the PEM files of a listener.
 type Files struct {
@@ -26,107 +20,89 @@ type Files struct {
 
 // Keyring holds the last valid contents of Files. It is safe for concurrent use.
 type Keyring struct {
-	files   Files
-	check   func(*tls.Config) error // may be nil
-	current atomic.Pointer[tls.Config]
+	*reload.Files[keys]
+	files Files
 
-	mu        sync.Mutex // guards the fields below
-	seen      [sha256.Size]byte
-	caExpires time.Time
-	warned    time.Time // of the last warning about expiry
+	mu     sync.Mutex // guards warned
+	warned time.Time  // of the last warning about expiry
 }
+
+// keys is one version of the files.
+type keys struct {
+	config      *tls.Config
+	authorities *reload.Authorities // nil without ClientCAFile
+}
+
+func (k *keys) leaf() *x509.Certificate { return k.config.Certificates[0].Leaf }
 
 // Load reads the files, which must be valid.
 func Load(files Files) (*Keyring, error) { return LoadChecked(files, nil) }
 
 // LoadChecked is Load with a further check of the files, which also applies to each reload.
 func LoadChecked(files Files, check func(*tls.Config) error) (*Keyring, error) {
-	k := &Keyring{files: files, check: check}
-	_, err := k.Reload()
-	return k, err
+	loaded, err := reload.Load(func(texts [][]byte, old *keys) (*keys, error) {
+		next, err := files.parse(texts[0], texts[1], texts[2], old)
+		if err == nil && check != nil {
+			err = check(next.config)
+		}
+		return next, err
+	}, files.CertFile, files.KeyFile, files.ClientCAFile)
+	return &Keyring{Files: loaded, files: files}, err
 }
 
 // Config returns a server configuration that uses the current certificate for each handshake.
 func (k *Keyring) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return k.current.Load(), nil },
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return k.Value().config, nil },
 	}
 }
 
 // Current returns the last valid certificate and CAs.
 func (k *Keyring) Current() (tls.Certificate, *x509.CertPool) {
-	c := k.current.Load()
+	c := k.Value().config
 	return c.Certificates[0], c.ClientCAs
 }
 
 // Expires returns the expiry time of the current certificate.
-func (k *Keyring) Expires() time.Time { return k.current.Load().Certificates[0].Leaf.NotAfter }
+func (k *Keyring) Expires() time.Time { return k.Value().leaf().NotAfter }
 
-// Reload reads the files and reports whether they changed. After an error the previous certificate
-// stays in use, because files that are replaced one by one are briefly inconsistent.
-func (k *Keyring) Reload() (changed bool, err error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	var texts [3][]byte
-	for i, path := range []string{k.files.CertFile, k.files.KeyFile, k.files.ClientCAFile} {
-		if path != "" {
-			if texts[i], err = os.ReadFile(path); err != nil {
-				err = fmt.Errorf("read certificate: %w", err)
-				texts[i] = []byte(err.Error())
-				break
-			}
-		}
-	}
-	sum := sha256.Sum256(bytes.Join(texts[:], []byte{0}))
-	if sum == k.seen {
-		return false, nil
-	}
-	k.seen = sum
-	if err != nil {
-		return true, err
-	}
-	c, err := k.files.parse(texts[0], texts[1], texts[2])
-	if err == nil && k.check != nil {
-		err = k.check(c)
-	}
-	if err != nil {
-		return true, err
-	}
-	k.caExpires, k.warned = lastExpiry(texts[2]), time.Time{}
-	k.current.Store(c)
-	return true, nil
-}
-
-func (f Files) parse(certificate, key, authorities []byte) (*tls.Config, error) {
+// parse rejects a certificate outside its validity period only if old is within its own, so that an expired
+// certificate does not keep a node from starting.
+func (f Files) parse(certificate, key, authorities []byte, old *keys) (*keys, error) {
 	pair, err := tls.X509KeyPair(certificate, key)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s are not a valid certificate and key pair: %w", f.CertFile, f.KeyFile, err)
 	}
+	var trusted *reload.Authorities
+	if old != nil {
+		if err := f.checkDates(pair.Leaf); err != nil && f.checkDates(old.leaf()) == nil {
+			return nil, err
+		}
+		trusted = old.authorities
+	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}
 	if f.ClientCAFile == "" {
-		return c, nil
+		return &keys{config: c}, nil
 	}
-	c.ClientCAs = x509.NewCertPool()
-	if !c.ClientCAs.AppendCertsFromPEM(authorities) {
-		return nil, fmt.Errorf("%s contains no CA certificate", f.ClientCAFile)
+	if trusted, err = reload.ParseAuthorities(f.ClientCAFile, authorities, x509.NewCertPool(), trusted); err != nil {
+		return nil, err
 	}
 	// A session ticket would admit a client whose CA is no longer trusted.
 	c.SessionTicketsDisabled = true
-	c.ClientAuth = tls.VerifyClientCertIfGiven
+	c.ClientCAs, c.ClientAuth = trusted.Pool, tls.VerifyClientCertIfGiven
 	if f.ClientsMust {
 		c.ClientAuth = tls.RequireAndVerifyClientCert
 	}
-	return c, nil
+	return &keys{c, trusted}, nil
 }
 
-// lastExpiry returns when no certificate of a bundle is valid any more. Earlier times would raise
-// false alarms, because a replaced CA often stays in the file.
-func lastExpiry(bundle []byte) (last time.Time) {
-	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil && c.NotAfter.After(last) {
-			last = c.NotAfter
-		}
+func (f Files) checkDates(c *x509.Certificate) error {
+	switch now := time.Now(); {
+	case now.After(c.NotAfter):
+		return fmt.Errorf("%s expired at %s", f.CertFile, c.NotAfter.Format(time.RFC3339))
+	case now.Before(c.NotBefore):
+		return fmt.Errorf("%s is not valid before %s", f.CertFile, c.NotBefore.Format(time.RFC3339))
 	}
-	return last
+	return nil
 }

@@ -1,12 +1,13 @@
 package certs
 
 import (
-	"context"
 	"errors"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/strandline-io/strandline/tiers/reload"
 )
 
 const (
@@ -15,7 +16,7 @@ const (
 	warnInterval = 24 * time.Hour
 )
 
-// Monitor reloads the keyrings of listeners, and reports the results and expiry times.
+// Monitor reports the reloads and expiry times of the keyrings of listeners.
 type Monitor struct {
 	Reloads *prometheus.CounterVec
 	Expiry  *prometheus.GaugeVec
@@ -47,9 +48,15 @@ func shared[C prometheus.Collector](r prometheus.Registerer, c C) C {
 	return c
 }
 
-// Reload reloads a listener's files if they have changed. It logs the error that it returns.
-func (m Monitor) Reload(log hclog.Logger, listener string, k *Keyring) error {
-	changed, err := k.Reload()
+// Watch describes how to follow a listener's files.
+func (m Monitor) Watch(log hclog.Logger, listener string, k *Keyring) reload.Watch {
+	return reload.Watch{
+		Name: "the TLS certificate of listener " + listener, Source: k,
+		Report: func(changed bool, err error) { m.report(log, listener, k, changed, err) },
+	}
+}
+
+func (m Monitor) report(log hclog.Logger, listener string, k *Keyring, changed bool, err error) {
 	switch {
 	case err != nil:
 		m.Reloads.WithLabelValues(listener, "failed").Inc()
@@ -58,9 +65,11 @@ func (m Monitor) Reload(log hclog.Logger, listener string, k *Keyring) error {
 	case changed:
 		m.Reloads.WithLabelValues(listener, "ok").Inc()
 		log.Info("certificate reloaded", "listener", listener, "expires", k.Expires())
+		k.mu.Lock()
+		k.warned = time.Time{}
+		k.mu.Unlock()
 	}
 	m.ReportExpiry(log, listener, k)
-	return err
 }
 
 // ReportExpiry exports a listener's expiry times. If one is near, it warns after each change of the
@@ -79,20 +88,6 @@ func (m Monitor) ReportExpiry(log hclog.Logger, listener string, k *Keyring) {
 	}
 	report(listener, k.files.CertFile, k.Expires())
 	if k.files.ClientCAFile != "" {
-		report(listener+".ca", k.files.ClientCAFile, k.caExpires)
-	}
-}
-
-// Watch calls reload every ReloadInterval until ctx ends. reload must log its errors.
-func Watch(ctx context.Context, reload func() error) {
-	tick := time.NewTicker(ReloadInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			_ = reload()
-		case <-ctx.Done():
-			return
-		}
+		report(listener+".ca", k.files.ClientCAFile, k.Value().authorities.Expires)
 	}
 }

@@ -26,7 +26,7 @@ func TestExpiryIsExportedAndLoggedDaily(t *testing.T) {
 		log, registry := hclog.New(&hclog.LoggerOptions{Output: &out}), prometheus.NewRegistry()
 		first, second := NewMonitor(registry), NewMonitor(registry)
 		for range 30 {
-			if err := second.Reload(log, "peers", k); err != nil {
+			if err := second.Watch(log, "peers", k).Reload(); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Hour)

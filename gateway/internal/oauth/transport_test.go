@@ -31,14 +31,24 @@ func TestFilesAreReadForEachFetch(t *testing.T) {
 		http.Redirect(w, r, keys.URL+"/keys", http.StatusFound)
 	}))
 	defer front.Close()
-	files := Transport{CAFile: certs.New(t).File, TokenFile: filepath.Join(t.TempDir(), "token"), TokenURL: front.URL}
+	caFile, tokenFile := certs.New(t).File, filepath.Join(t.TempDir(), "token")
+	var files Transport
+	for _, step := range []struct{ text, want string }{{"", "must hold one token"}, {"first", "<nil>"}} {
+		err := os.WriteFile(tokenFile, []byte(step.text), 0o600)
+		if err == nil {
+			files, err = NewTransport(caFile, tokenFile, front.URL)
+		}
+		if !strings.Contains(fmt.Sprint(err), step.want) {
+			t.Fatalf("got %v, want %s", err, step.want)
+		}
+	}
 	v := New(Options{KeysURL: front.URL, Transport: files})
 	renewed := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw}))
 	for _, step := range []struct{ file, text, want string }{
-		{files.TokenFile, "", "must hold one token"},
-		{files.TokenFile, "old", "unknown authority"},
-		{files.CAFile, renewed, "401"},
-		{files.TokenFile, "\ufeffnew\r\n", "<nil>"},
+		{tokenFile, "old", "unknown authority"},
+		{caFile, renewed, "401"},
+		{tokenFile, "\ufeffnew\r\n", "<nil>"},
+		{tokenFile, "", "<nil>"}, // the previous one stays in use
 	} {
 		if err := os.WriteFile(step.file, []byte(step.text), 0o600); err != nil {
 			t.Fatal(err)

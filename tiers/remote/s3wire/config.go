@@ -2,7 +2,6 @@ package s3wire
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strandline-io/strandline/tiers/reload"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -82,9 +82,8 @@ type HTTP struct {
 	Attempt   time.Duration // one request, plus one second per MiB; restarts while an upload progresses; default 10 s
 	IdleConns int           // kept per host, default 256
 	TLSConfig *tls.Config   // extra roots or client certificates
-	// Roots, if set, returns the current trust roots, which replace those of TLSConfig. It is called
-	// periodically, and after a certificate was rejected. After an error the previous roots stay in use.
-	Roots func() (*x509.CertPool, error)
+	// Roots, if set, replaces the trust roots of TLSConfig. A rejected certificate reloads it.
+	Roots *reload.Files[reload.Authorities]
 	// Proxy, if nil, is http.ProxyFromEnvironment.
 	Proxy func(*http.Request) (*url.URL, error)
 }

@@ -57,9 +57,7 @@ func NewCredentials(c s3wire.Config) *Credentials {
 				t.TLSClientConfig.RootCAs = tls.RootCAs.Clone() // the SDK appends to the pool
 			}
 			if c.HTTP.Roots != nil {
-				if roots, err := c.HTTP.Roots(); err == nil {
-					t.TLSClientConfig.RootCAs = roots.Clone()
-				}
+				t.TLSClientConfig.RootCAs = c.HTTP.Roots.Fresh().Pool.Clone()
 			}
 		})
 		chain, err := config.LoadDefaultConfig(ctx,

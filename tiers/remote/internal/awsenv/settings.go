@@ -13,7 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
 
-	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/reload"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
@@ -44,25 +44,22 @@ func Resolve(ctx context.Context, c s3wire.Config) (s3wire.Config, error) {
 		if err != nil {
 			return c, err
 		}
-		c.HTTP.TLSConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
-		c.HTTP.Roots = func() (*x509.CertPool, error) { return trust(bundle) }
+		c.HTTP.TLSConfig = &tls.Config{RootCAs: roots.Value().Pool, MinVersion: tls.VersionTLS12}
+		c.HTTP.Roots = roots
 	}
 	c = c.WithDefaults()
 	return c, c.Valid()
 }
 
 // trust returns the system roots and those in a PEM file.
-func trust(bundle string) (*x509.CertPool, error) {
-	pem, err := fsys.ReadFile(fsys.OS{}, bundle)
+func trust(bundle string) (*reload.Files[reload.Authorities], error) {
+	system, err := x509.SystemCertPool()
+	if err != nil {
+		system = x509.NewCertPool()
+	}
+	roots, err := reload.LoadAuthorities(bundle, system)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA bundle (ca_bundle or AWS_CA_BUNDLE): %w", err)
-	}
-	roots, err := x509.SystemCertPool()
-	if err != nil {
-		roots = x509.NewCertPool()
-	}
-	if !roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("the CA bundle %s contains no PEM certificate", bundle)
 	}
 	return roots, nil
 }
