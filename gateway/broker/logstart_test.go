@@ -203,7 +203,7 @@ func TestReopenUsesNoUnrememberedStart(t *testing.T) {
 		objects := len(r.bucket.Keys("topics/"))
 		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
 		_, err := n.owner("orders", 0).DeleteRecords(t.Context(), 3)
-		wantKind(t, "trim", err, tiers.RemoteUnavailable, "the deletion will be retried")
+		wantKind(t, "trim", err, tiers.RemoteUnavailable, "the deletion below offset 3 will be retried")
 		breakDisk := func() tiers.Offset {
 			r.faulty.Add(fsys.Fault{Kinds: fsys.OpSyncData, Name: topic.ID.Hex(), Err: syscall.EIO})
 			if _, err := n.append("orders", 0, "x"); err == nil {

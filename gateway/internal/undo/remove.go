@@ -20,6 +20,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 const (
@@ -68,7 +69,7 @@ func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(c
 
 func errNotKept(err error) error {
 	return tiers.Unlabeled(tiers.KindOf(err), fmt.Errorf(
-		"nothing was deleted, because the records are not in the trash yet; try again: %w", err))
+		"nothing was deleted, because the records are not in the trash yet; try again: %w", remote.Brief(err)))
 }
 
 // captureAll returns the manifests of the histories, and whether any of them has had records.
