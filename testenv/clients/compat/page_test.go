@@ -148,7 +148,8 @@ func (r *report) clients(t *testing.T, printf func(string, ...any)) {
 		t.Fatal(err)
 	}
 	printf("| kafka-python | %s | lifecycle |", find(t, python, `kafka-python\S*==(\S+)`))
-	printf("| confluent-kafka (librdkafka) | %s | lifecycle, transactions |", find(t, python, `confluent-kafka==(\S+)`))
+	printf("| confluent-kafka (librdkafka) | %s | lifecycle, transactions |",
+		find(t, python, `confluent-kafka\S*==(\S+)`))
 	printf("| sarama, kafka-python | 1.45.0, 2.0.2 | older versions: produce and consume with every codec |")
 	printf("| kcat (librdkafka) | Debian's | codecs, offset lookups, a consumer group |")
 	printf("| Kafka's command-line tools | %s | 19 tools, among them TransactionalMessageCopier and DumpLogSegments, which reads the files of a partition |\n", r.version)
