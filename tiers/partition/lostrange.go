@@ -7,33 +7,15 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// missingRanges returns the offsets of a sealed partition that are in no tier. The local log counts
-// only if it is kept.
-func (s *state) missingRanges(keep bool) (missing []seal.Range) {
-	t, disk := s.bucketTiers(), s.onDisk()
-	holes := t.Missing(t.WALStart())
-	if !keep || disk.From >= disk.End {
-		return holes
-	}
-	for _, h := range holes {
-		for _, r := range []seal.Range{{From: h.From, End: min(h.End, disk.From)}, {From: max(h.From, disk.End), End: h.End}} {
-			if r.From < r.End {
-				missing = append(missing, r)
-			}
-		}
-	}
-	return missing
-}
-
 // fillAcceptedLoss stores the missing ranges whose loss the operator accepted.
 func (s *state) fillAcceptedLoss(o opening, keep bool) error {
-	for _, r := range s.missingRanges(keep) {
+	for _, r := range replication.Missing(s.bucketTiers(), s.onDisk(), keep) {
 		if !o.deps.AcceptLoss && !s.id.Seal.Accepts(r) {
 			continue
 		}

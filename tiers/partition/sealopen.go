@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -138,7 +139,7 @@ func (s *state) rebuildNow(o opening, keep bool) error {
 	o.outside(func() { r.err = r.Prepare(o.ctx, o.deps.Cache) })
 	if r.err != nil {
 		if missing, ok := errors.AsType[*seal.MissingError](r.err); ok {
-			if ranges := s.missingRanges(keep); len(ranges) > 0 {
+			if ranges := replication.Missing(s.bucketTiers(), s.onDisk(), keep); len(ranges) > 0 {
 				missing.Ranges = ranges
 			}
 		}

@@ -57,3 +57,22 @@ func (r *Rebuild) lostSegment(cause error, lastResort string) error {
 		"%w: restore the segment, start a node that has it on disk, or %s `strandline topic reopen %s/%d --accept-loss`",
 		cause, lastResort, r.Name.Topic, r.Name.Partition)}
 }
+
+// Missing returns the offsets of a sealed partition that are in no tier. Those on disk count only if the
+// local log is kept.
+func Missing(t seal.Tiers, disk seal.Range, keep bool) (missing []seal.Range) {
+	holes := t.Missing(t.WALStart())
+	if !keep || disk.From >= disk.End {
+		return holes
+	}
+	for _, h := range holes {
+		before := seal.Range{From: h.From, End: min(h.End, disk.From)}
+		after := seal.Range{From: max(h.From, disk.End), End: h.End}
+		for _, r := range []seal.Range{before, after} {
+			if r.From < r.End {
+				missing = append(missing, r)
+			}
+		}
+	}
+	return missing
+}
