@@ -138,3 +138,14 @@ func TestEraseCancelsARunningRestore(t *testing.T) {
 	s.expect(0, "topic restore t --as c --accept-loss")
 	s.holds("1:{}")
 }
+
+func TestEraseCoversTheTrashOfADeletedCopy(t *testing.T) {
+	t.Parallel()
+	s := newShell(t)
+	s.fillUndoably("t", "", erasedCustomer+"=1")
+	s.expect(0, "topic delete t --yes")
+	s.expect(0, "topic restore t --as copy")
+	s.expect(0, "topic delete copy --yes")
+	s.eraseCustomer(0, "t --yes --wait", "is complete")
+	s.wantCustomerInNoObject()
+}

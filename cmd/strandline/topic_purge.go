@@ -59,6 +59,8 @@ func purge(c *cobra.Command, a *adminFlags, yes bool, what string) error {
 			return err
 		}
 		defer explainUndo()
+	} else {
+		defer warnIfPermanent(c, a, topic)
 	}
 	if a.json {
 		return printJSON(c, plan)

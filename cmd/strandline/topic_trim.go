@@ -43,8 +43,8 @@ func topicTrimCommand() *cobra.Command {
 		Use:   "trim TOPIC/PARTITION | TOPIC",
 		Short: "Delete the oldest records on disk and in the bucket",
 		Long: `Deletes the records below an offset, on disk and in the bucket. The new log start offset is
-written to the bucket first, so a rebuild does not bring them back, but
-"strandline topic restore" does for strandline.undo.ms. Without --yes, this is a dry run.
+written to the bucket first, so a rebuild does not bring them back. Without --yes, this is
+a dry run, which warns if "strandline topic restore" could not undo the trim.
 
 --before TIME trims to the first record at or after TIME. Later records with older
 timestamps are kept. Combined with --to, --before is a safety check: deleting a record at
@@ -114,6 +114,8 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		if anyTrimmed(plans) {
 			defer explainUndo()
 		}
+	} else {
+		defer warnIfPermanent(c, a, topic)
 	}
 	if a.json {
 		return printJSON(c, plans)

@@ -122,6 +122,14 @@ func printTrash(w io.Writer, trash client.Trash) error {
 	return tw.Flush()
 }
 
+// warnIfPermanent belongs to the preview of a removal.
+func warnIfPermanent(c *cobra.Command, a *adminFlags, topic string) {
+	if trash, err := a.client().Trash(c.Context(), topic); err == nil && trash.UndoMs == 0 {
+		fmt.Fprintln(c.ErrOrStderr(), "warning: this could not be undone, because the topic has no trash; "+
+			"that takes remote storage, format level 4 and strandline.undo.ms")
+	}
+}
+
 // watchTrash precedes a command's removal of records. The function that it returns follows the removal, and says
 // how to undo it. That comes from the node's trash, so it is silent if the node does not answer.
 func watchTrash(c *cobra.Command, a *adminFlags, topic, cause string) (explain func()) {

@@ -110,6 +110,9 @@ func (u *catalogUpdater) removeRow(ctx context.Context, s control.Session, id ti
 	if err == nil {
 		_, err = u.o.Store.DeleteTopic(ctx, s, id)
 	}
+	if err == nil && u.o.Trash != nil { // the trash would lack what the topic accepts until the deletion is published
+		u.catalog.Load().fenceDeleted(func(other tiers.TopicID) bool { return other == id })
+	}
 	if err != nil {
 		if err := u.host.withdrawNote(ctx, id); err != nil {
 			u.o.Log.Warn("failed to remove the marker file of a topic deletion; retrying at the next startup", "topic_id", id, "err", err)

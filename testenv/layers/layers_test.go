@@ -36,7 +36,7 @@ var arrows = map[string]string{
 	"gateway/importbatch": "tiers tiers/batch",
 	"gateway/internal/trash": "remoteindex tiers tiers/partition tiers/remote gateway/control gateway/storedlog " +
 		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig tiers/batch",
-	"gateway/internal/undo": "remoteindex tiers tiers/batch tiers/partition tiers/remote gateway/admin/client " +
+	"gateway/internal/undo": "seal remoteindex tiers tiers/batch tiers/partition tiers/remote gateway/admin/client " +
 		"gateway/broker gateway/control gateway/groups gateway/human gateway/importbatch gateway/storedlog " +
 		"gateway/internal/mesh gateway/internal/topicconfig gateway/internal/trash",
 

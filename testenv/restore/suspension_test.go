@@ -61,6 +61,8 @@ func TestChangingADefaultAfterARestoreDeletesAsBefore(t *testing.T) {
 	s.fill("inherited", nil)
 	s, _ = s.restore(s.Bucket.Clone(), keepAll, gateway.RebuildDeps{})
 	s.age(nil)
+	s.age(nil) // the shortened default has left trash
+	s.awaitObjects("trash/", 0)
 	s.wantKept("inherited", false)
 }
 

@@ -419,3 +419,33 @@ func TestEachHistoryOfANameCanBeRestored(t *testing.T) {
 	}
 	s.wantContents("t", want[3])
 }
+
+func TestTrimDuringADeletionDoesNotShortenItsRestore(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	s.write("t")
+	want, reached, hold, done := s.contents("t"), make(chan memory.Call), make(chan struct{}), make(chan error, 1)
+	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "-delete-", Reached: reached, Hold: hold})
+	go func() { done <- s.Admin().DeleteTopic(t.Context(), "t") }()
+	<-reached
+	s.trimTo("t", 1)
+	close(hold)
+	must(t, <-done)
+	s.undo(client.NewRestore{Topic: "t"})
+	s.wantContents("t", want)
+}
+
+func TestTopicAcceptsNoWriteOnceItsDeletionIsStored(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrDenied})
+	defer s.Bucket.Clear()
+	if s.Admin().DeleteTopic(t.Context(), "t") == nil {
+		t.Fatal("the deletion was published")
+	}
+	if _, err := s.Admin().ProduceTo(t.Context(), "t", 0, client.Record{Value: []byte("late")}); err == nil {
+		t.Fatal("a record that the trash lacks was acknowledged")
+	}
+}

@@ -89,6 +89,19 @@ func TestTopicWithoutALeaderCanBeDeletedAndRestored(t *testing.T) {
 	})
 }
 
+func TestDeletionWaitsForAFailover(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", nil, b, c)
+		w.produce(p, "only on disks")
+		w.crashNodes(b)
+		w.must(a.broker().DeleteTopic(w.ctx, p.id().Topic))
+		w.startNodes(b)
+		_, err := w.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back"})
+		w.must(err)
+		w.equal(w.restored(), map[int64]string{0: "only on disks"})
+	})
+}
+
 func TestRestoreServesNoDiscardedRecord(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		c.fork(120)

@@ -11,6 +11,8 @@ import (
 type Trash struct {
 	Entries   []TrashEntry     `json:"entries"` // oldest first
 	Shortened []ShortenedTopic `json:"shortened"`
+	// UndoMs is how long a removal from the requested topic could be undone, if it were made now.
+	UndoMs int64 `json:"undo_ms,omitempty"`
 }
 
 // TrashEntry is a purge, or everything that another cause has removed from a topic.

@@ -57,16 +57,20 @@ func (s *submission) addTrashedNames(ctx context.Context, all map[string]control
 	return err
 }
 
-// coverTrash adds the topics that have had the name of t, and those from which one of them was restored.
+// coverTrash adds the topics that have had the name of t, those from which one of them was restored, and
+// the deleted topics that were restored from one of them.
 func (s *submission) coverTrash(p *part, t control.Topic, by client.EraseBy) error {
-	sources := trash.Sources(t.Configs)
+	sources, named := trash.Sources(t.Configs), map[tiers.TopicID]bool{t.ID: true}
 	for _, earlier := range s.trashed {
 		if earlier.Name == t.Name {
-			sources = append(sources, trash.Sources(earlier.Configs)...)
+			sources, named[earlier.ID] = append(sources, trash.Sources(earlier.Configs)...), true
 		}
 	}
 	for _, document := range s.trashed {
-		if document.Name != t.Name && !slices.Contains(sources, document.ID) {
+		_, live := s.o.Broker.Catalog().TopicByID(document.ID)
+		isNamed := func(id tiers.TopicID) bool { return named[id] }
+		copied := !live && slices.ContainsFunc(trash.Sources(document.Configs), isNamed)
+		if !named[document.ID] && !copied && !slices.Contains(sources, document.ID) {
 			continue
 		}
 		v := s.o.Trash.View(document)

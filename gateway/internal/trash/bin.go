@@ -86,7 +86,7 @@ func (b *Bin) KeepExpired(ctx context.Context, s partition.Span, byPolicy bool) 
 	m := ManifestOf(s)
 	m.Cause, m.KeepMs = Shortened, b.Keep(live).Milliseconds()
 	switch {
-	case len(m.Pieces) == 0:
+	case len(m.Pieces) == 0 && (byPolicy || m.From == m.To):
 		return nil
 	case byPolicy && b.o.Format.Level() >= format.Trash && b.grace(live.Configs) > 0:
 		m.Cause, m.KeepMs = Policy, 0
@@ -96,6 +96,10 @@ func (b *Bin) KeepExpired(ctx context.Context, s partition.Span, byPolicy bool) 
 		if t, err := b.Topic(ctx, live.ID); err != nil || t.ShortenedUntil <= b.Now().UnixMilli() {
 			return err
 		}
+	}
+	if len(m.Pieces) == 0 { // the bucket may be down
+		b.warnOfGaps(&m)
+		return nil
 	}
 	if m.At, err = b.Begin(ctx, live); err != nil {
 		return err
@@ -118,11 +122,15 @@ func (b *Bin) Add(ctx context.Context, m Manifest) (err error) {
 	if m.Cause != Deleted && m.Cause != Purged {
 		m.Commits = slices.DeleteFunc(m.Commits, func(c Commit) bool { return c.Offset >= m.To })
 	}
+	b.warnOfGaps(&m)
+	return b.Put(ctx, m)
+}
+
+func (b *Bin) warnOfGaps(m *Manifest) {
 	if gaps := m.Gaps(); len(gaps) > 0 || m.Leaderless {
 		b.o.Log.Warn("some removed records cannot be restored, because they could not be uploaded",
 			"partition", m.Partition.String(), "cause", m.Cause, "offsets", gaps, "offline", m.Leaderless)
 	}
-	return b.Put(ctx, m)
 }
 
 // Commits returns the offsets that groups have committed in a live history.

@@ -52,7 +52,7 @@ type Restore struct {
 	At         int64  `json:"at"` // of its manifests
 	Name       string `json:"name"`
 	Source     string `json:"source"`            // identifies the new topic; see SourceOf
-	Created    bool   `json:"created,omitempty"` // the new topic has existed
+	Created    bool   `json:"created,omitempty"` // the attempt to create the new topic has ended
 	AcceptLoss bool   `json:"accept_loss,omitempty"`
 	Hold       bool   `json:"hold,omitempty"`
 	Diskless   bool   `json:"diskless,omitempty"`

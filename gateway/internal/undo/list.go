@@ -116,7 +116,11 @@ func (s *Service) List(ctx context.Context, name string) (client.Trash, error) {
 	if err != nil {
 		return client.Trash{}, err
 	}
-	return describe(all), nil
+	out := describe(all)
+	if t, ok := s.o.Broker.Catalog().Topic(name); ok {
+		out.UndoMs = s.o.Bin.Keep(t).Milliseconds()
+	}
+	return out, nil
 }
 
 // Bytes estimates the size of the trash that has no segment rows. The console polls it, and a listing is billed,

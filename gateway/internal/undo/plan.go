@@ -85,7 +85,7 @@ func (s *Service) readLive(ctx context.Context, c *content, call captureCall) ([
 	}), err
 }
 
-// readAll returns the manifests of ranges, oldest first. If lenient, a corrupt one is a gap.
+// readAll returns the manifests of ranges in the order of their effect. If lenient, a corrupt one is a gap.
 func (s *Service) readAll(ctx context.Context, ranges []trash.Range, lenient bool) (all []trash.Manifest, _ error) {
 	for _, r := range ranges {
 		m, err := s.o.Bin.Read(ctx, r)
@@ -94,13 +94,26 @@ func (s *Service) readAll(ctx context.Context, ranges []trash.Range, lenient boo
 		}
 		all = append(all, m)
 	}
-	slices.SortStableFunc(all, func(a, b trash.Manifest) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(all, func(a, b trash.Manifest) int {
+		// Retention continues during a deletion, so its manifest can be the newer one. The end of a history comes last.
+		if a.Cause.MovesStart() && b.Cause.MovesStart() {
+			return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.At, b.At))
+		}
+		return cmp.Compare(endedAt(a), endedAt(b))
+	})
 	return all, nil
 }
 
-// join combines the manifests of one history, oldest first. Where they overlap, the later one stands, because
-// a rewrite or an election may have changed those records. A group that a removal has moved forward returns to
-// where it was, so that it skips nothing.
+func endedAt(m trash.Manifest) int64 {
+	if m.Cause.MovesStart() {
+		return 0
+	}
+	return m.At
+}
+
+// join combines the manifests of one history, in the order of readAll. Where they overlap, the later one stands,
+// because a rewrite or an election may have changed those records. A group that a removal has moved forward
+// returns to where it was, so that it skips nothing.
 func join(parts []trash.Manifest) (out trash.Manifest) {
 	commits, passed := map[string]trash.Commit{}, map[string]bool{}
 	for i, m := range parts {

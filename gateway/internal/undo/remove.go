@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/gateway/storedlog"
 	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -37,13 +39,14 @@ type removal struct {
 	*Service
 	broker.Removal
 
-	keep       time.Duration
-	leaderless []bool // by history; its leader is not waited for again
+	keep time.Duration
+	// topics reads the log starts, which the catalog does not follow.
+	topics func() ([]control.Topic, error)
 }
 
 // remove implements broker.Remover.
 func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(context.Context) error) error {
-	r := &removal{s, what, s.o.Bin.Keep(what.Topic), make([]bool, len(what.Histories))}
+	r := &removal{Service: s, Removal: what, keep: s.o.Bin.Keep(what.Topic)}
 	if r.keep == 0 {
 		err := remove(ctx)
 		if err == nil && r.Cause == trash.Deleted {
@@ -69,37 +72,26 @@ func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(c
 
 func errNotKept(err error) error {
 	return tiers.Unlabeled(tiers.KindOf(err), fmt.Errorf(
-		"nothing was deleted, because the records are not in the trash yet; try again: %w", remote.Brief(err)))
+		"nothing was deleted, because the records are not in the trash (try again, or set strandline.undo.ms=0): %w",
+		remote.Brief(err)))
 }
 
 // captureAll returns the manifests of the histories, and whether any of them has had records.
 func (r *removal) captureAll(ctx context.Context, call captureCall) (_ []trash.Manifest, used bool, _ error) {
 	all, some := make([]trash.Manifest, len(r.Histories)), atomic.Bool{}
+	r.topics = sync.OnceValues(func() ([]control.Topic, error) { return r.deps.Store.Topics(ctx) })
 	err := each(ctx, len(all), uploadsAtOnce, func(ctx context.Context, i int) (err error) {
 		c, h := call, r.Histories[i]
 		c.Partition, c.Gen, c.Below = tiers.PartitionID{Topic: r.Topic.ID, Index: h.Partition}, h.Gen, r.Below
-		if !r.leaderless[i] {
-			all[i], err = r.capture(ctx, r.Topic, c)
-			r.leaderless[i] = r.Cause != trash.Trimmed && ctx.Err() == nil && r.lacksLeader(r.Topic, h.Partition, err)
-		}
-		if r.leaderless[i] {
-			all[i], err = r.captureRows(ctx, c.Partition, r.Topic.Partitions[h.Partition])
+		all[i], err = r.capture(ctx, r.Topic, c)
+		// An outage that lasts until an operator or a failed node acts must not prevent a deletion.
+		if r.Cause != trash.Trimmed && tiers.KindOf(err) == tiers.StorageFailed {
+			all[i], err = r.captureRows(ctx, c.Partition)
 		}
 		some.CompareAndSwap(false, all[i].To > 0)
 		return err
 	})
 	return all, some.Load(), err
-}
-
-// lacksLeader reports whether err will last until an operator or a failed node acts. That must not prevent a
-// deletion.
-func (s *Service) lacksLeader(t control.Topic, index int32, err error) bool {
-	if err == nil || s.o.Broker.Fenced() != nil {
-		return false
-	}
-	kind := tiers.KindOf(err)
-	return kind != tiers.RemoteUnavailable && kind != tiers.TimedOut && kind != tiers.Conflict &&
-		kind != tiers.UnknownTopicID || !s.online(t.Partitions[index].Leader)
 }
 
 func (s *Service) online(node tiers.NodeID) bool {
@@ -176,14 +168,29 @@ type captured struct {
 func (s *Service) capture(ctx context.Context, t control.Topic, c captureCall) (trash.Manifest, error) {
 	var out captured
 	tp := tiers.TopicPartition{Topic: t.Name, Partition: c.Partition.Index}
-	if leader := s.o.Broker.LeaderOf(tp); !s.online(leader) {
-		return trash.Manifest{}, tiers.E(tiers.NotLeader, "upload", tp.String(), "the partition has no leader")
+	attempt := func([]int) []error {
+		var err error = tiers.E(tiers.StorageFailed, "upload", tp.String(), "no in-sync replica is online")
+		if s.canHaveLeader(c.Partition) {
+			out, err = s.calls.capture.Call(ctx, s.o.Broker.LeaderOf(tp), c)
+		}
+		return []error{err}
 	}
-	err := s.o.Broker.OnLeader(ctx, tp, func(leader tiers.NodeID) (err error) {
-		out, err = s.calls.capture.Call(ctx, leader, c)
-		return err
-	})
+	patience := broker.ThroughFailover
+	if c.Below != logEnd { // a trim belongs to one leader epoch
+		patience = 0
+	}
+	err := s.o.Broker.FollowLeaders(ctx, patience, []tiers.TopicPartition{tp}, attempt)[0]
 	return trash.Manifest{Range: out.Range, Pieces: out.Pieces}, err
+}
+
+// canHaveLeader reports whether a partition has a leader, or gets one without a node's return.
+func (s *Service) canHaveLeader(id tiers.PartitionID) bool {
+	t, ok := s.o.Broker.Catalog().TopicByID(id.Topic)
+	if !ok {
+		return true // the call reports the deletion
+	}
+	p := t.Partitions[id.Index]
+	return s.online(p.Leader) || slices.ContainsFunc(p.InSync, s.online) || p.Seal.Phase == seal.Phase2
 }
 
 func (s *Service) captureLocal(ctx context.Context, c captureCall) (out captured, _ error) {
@@ -215,6 +222,9 @@ func (s *Service) captureLocal(ctx context.Context, c captureCall) (out captured
 		return out, err
 	}
 	if !c.Brief {
+		if err != nil && o.View().RemoteEnd < end {
+			s.o.Log.Warn("the trash lacks records that cannot be uploaded", "partition", o.Identity().Name.String(), "err", err)
+		}
 		m := trash.ManifestOf(o.SpanBelow(end))
 		out = captured{m.Range, m.Pieces}
 	}
@@ -223,8 +233,16 @@ func (s *Service) captureLocal(ctx context.Context, c captureCall) (out captured
 
 // captureRows describes the uploaded records of a partition without its leader. Like a rebuild, it takes the
 // lineage from the seal, or from the segment that was uploaded last.
-func (s *Service) captureRows(ctx context.Context, id tiers.PartitionID, p control.Partition) (trash.Manifest, error) {
-	rows, err := s.deps.Store.Segments(ctx, id, p.Gen)
+func (r *removal) captureRows(ctx context.Context, id tiers.PartitionID) (trash.Manifest, error) {
+	topics, err := r.topics()
+	if err != nil {
+		return trash.Manifest{}, err
+	}
+	p := r.Topic.Partitions[id.Index]
+	if i := slices.IndexFunc(topics, func(t control.Topic) bool { return t.ID == id.Topic }); i >= 0 {
+		p = topics[i].Partitions[id.Index]
+	}
+	rows, err := r.deps.Store.Segments(ctx, id, p.Gen)
 	if err != nil {
 		return trash.Manifest{}, err
 	}
@@ -235,7 +253,7 @@ func (s *Service) captureRows(ctx context.Context, id tiers.PartitionID, p contr
 			return cmp.Or(cmp.Compare(a.Epochs.Last(), b.Epochs.Last()), cmp.Compare(a.End, b.End))
 		})
 		span.Truth.Bound = max(last.End, p.LogStart)
-		if span.Truth.Lineage, err = s.lineageOf(ctx, p, last); err != nil {
+		if span.Truth.Lineage, err = r.lineageOf(ctx, p, last); err != nil {
 			return trash.Manifest{}, err
 		}
 	}
@@ -259,6 +277,5 @@ func (s *Service) lineageOf(ctx context.Context, p control.Partition, last tiers
 }
 
 func errNoLineage(id tiers.PartitionID, cause error) error {
-	return tiers.E(tiers.StorageFailed, "read the segments of", fmt.Sprint("offline partition ", id.Index),
-		"%w; to delete it for good, set strandline.undo.ms=0", cause)
+	return tiers.E(tiers.StorageFailed, "read the segments of", fmt.Sprint("offline partition ", id.Index), "%w", cause)
 }

@@ -16,7 +16,9 @@ import (
 
 const (
 	opRestore = "restore topic"
-	maxGaps   = 20 // that the notes of a restore name
+	// maxBegin limits the time from the record of a restore to the creation of its topic.
+	maxBegin = 5 * time.Minute
+	maxGaps  = 20 // that the notes of a restore name
 )
 
 // Restore starts a restore, and returns once the new topic exists.
@@ -146,7 +148,7 @@ func (s *Service) begin(ctx context.Context, p *plan, r *trash.Restore, topic br
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, trash.Linger/2)
+	ctx, cancel := context.WithTimeout(ctx, maxBegin)
 	defer cancel()
 	err = s.checkErasures(ctx, p.of.Topic)
 	if err == nil {
@@ -171,9 +173,7 @@ func (s *Service) begin(ctx context.Context, p *plan, r *trash.Restore, topic br
 		_ = s.end(after, id, r.At, err) // Run ends it otherwise
 		return err
 	}
-	if err == nil {
-		_ = s.edit(after, id, r.At, func(r *trash.Restore) { r.Created = true }) // Run does that too
-	}
+	_ = s.edit(after, id, r.At, func(r *trash.Restore) { r.Created = true }) // Run waits for the topic otherwise
 	s.wakeController(after)
 	return err
 }

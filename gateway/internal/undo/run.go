@@ -158,10 +158,7 @@ func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error
 	}
 	t, _ := b.Catalog().Topic(r.Name)
 	if broker.ImportOf(t).Source != r.Source {
-		if r.Created || s.o.Bin.Now().Sub(time.UnixMilli(at)) > trash.Linger {
-			return errCanceled
-		}
-		return errors.New("the new topic has not been created yet")
+		return s.explainMissing(ctx, r)
 	}
 	if err := s.edit(ctx, id, at, func(r *trash.Restore) { r.Created = true }); err != nil {
 		return err
@@ -193,4 +190,14 @@ func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error
 		return enable(control.DisklessEnable)
 	}
 	return nil
+}
+
+// explainMissing returns why the catalog lacks the topic of a restore.
+func (s *Service) explainMissing(ctx context.Context, r *trash.Restore) error {
+	topics, err := s.deps.Store.Topics(ctx)
+	stored := slices.ContainsFunc(topics, func(t control.Topic) bool { return broker.ImportOf(t).Source == r.Source })
+	if err == nil && !stored && (r.Created || s.o.Bin.Now().Sub(time.UnixMilli(r.At)) > 2*maxBegin) {
+		return errCanceled
+	}
+	return cmp.Or(err, errors.New("the new topic has not been created yet"))
 }
