@@ -70,7 +70,11 @@ func (w *World) start() string {
 		return ""
 	}
 	log := hclog.New(&hclog.LoggerOptions{Output: w.log, Level: hclog.Info, TimeFormat: time.TimeOnly})
-	n, err := gateway.Start(w.t.Context(), testenv.Config(), gateway.Deps{FS: m.files, Bucket: m.bucket, Scheduler: m.jobs, Log: log, Bind: m.host.Listen})
+	c := testenv.Config()
+	// Scenes remove records while an upload is held, and the trash would wait for that upload.
+	c.Topics.Defaults = map[string]string{"strandline.undo.ms": "0"}
+	n, err := gateway.Start(w.t.Context(), c,
+		gateway.Deps{FS: m.files, Bucket: m.bucket, Scheduler: m.jobs, Log: log, Bind: m.host.Listen})
 	if err != nil {
 		return errorText(err)
 	}
