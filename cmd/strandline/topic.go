@@ -236,9 +236,12 @@ func topicDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete TOPIC",
 		Short: "Delete a topic and its records on disk and in the bucket",
-		Args:  exactly("the name of the topic"),
+		Long: `Deletes a topic. The records of a tiered topic go to the trash, from which "strandline topic
+restore" brings them back. Without --yes, the command warns if that would not work.`,
+		Args: exactly("the name of the topic"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
+				warnIfPermanent(c, &a, args[0])
 				return usageError{errors.New("this deletes every record of the topic on disk and in the bucket: pass --yes to confirm")}
 			}
 			if freeSpace {

@@ -68,6 +68,7 @@ func TestEraseCoversTheTrash(t *testing.T) {
 			s.eraseCustomer(0, c.target+" --dry-run", loss)
 			s.eraseCustomer(0, c.target+" --yes --wait", "is complete", loss)
 			s.wantCustomerInNoObject()
+			s.expect(0, "trash list t", "before an erasure")
 			s.expect(1, "topic restore t --as c", "lacks offsets 1 to 2")
 			s.expect(0, "topic restore t --as c --accept-loss")
 			s.holds("0:1", "3:4")

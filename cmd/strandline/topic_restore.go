@@ -72,6 +72,10 @@ func awaitRestore(ctx context.Context, admin *client.Client, r *client.TopicRest
 		if err != nil && (ctx.Err() != nil || time.Since(answered) > patience) {
 			return fmt.Errorf("stopped waiting, but the restore continues; see `strandline trash list`: %w", err)
 		} else if err != nil {
+			if shown.Before(answered) || time.Since(shown) > patience/4 {
+				human.Fprintf(progress, "waiting for the node: %v\n", err)
+				shown = time.Now()
+			}
 			continue
 		}
 		i := slices.IndexFunc(all.Restores, func(now client.TopicRestore) bool { return now.ID == r.ID })

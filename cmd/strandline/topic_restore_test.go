@@ -34,5 +34,5 @@ func TestRemovalsSayHowToUndoThem(t *testing.T) {
 	s.rejected(2, "--all", "trash", "empty", "--yes")
 	s.shows("dry run", "trash", "empty", "c")
 	s.shows("deleted these records for good", "trash", "empty", "c", "--yes")
-	s.shows("there is nothing to restore", "trash", "list")
+	s.shows("nothing is in the trash", "trash", "list")
 }

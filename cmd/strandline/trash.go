@@ -103,7 +103,7 @@ A legal hold prevents it, and a running restore keeps what it needs until it end
 
 func printTrash(w io.Writer, trash client.Trash) error {
 	if len(trash.Entries) == 0 {
-		_, err := fmt.Fprintln(w, "there is nothing to restore")
+		_, err := fmt.Fprintln(w, "nothing is in the trash")
 		return err
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -113,7 +113,9 @@ func printTrash(w io.Writer, trash client.Trash) error {
 		if e.Held {
 			until += " (held)"
 		}
-		if e.Partial {
+		if e.Erased {
+			offsets += " (before an erasure)"
+		} else if e.Partial {
 			offsets += " (with gaps)"
 		}
 		human.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n",
@@ -124,7 +126,7 @@ func printTrash(w io.Writer, trash client.Trash) error {
 
 // warnIfPermanent belongs to the preview of a removal.
 func warnIfPermanent(c *cobra.Command, a *adminFlags, topic string) {
-	if trash, err := a.client().Trash(c.Context(), topic); err == nil && trash.UndoMs == 0 {
+	if trash, err := a.client().Trash(c.Context(), topic); err == nil && trash.UndoMs != nil && *trash.UndoMs == 0 {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: this could not be undone, because the topic has no trash; "+
 			"that takes remote storage, format level 4 and strandline.undo.ms")
 	}
@@ -166,6 +168,9 @@ func undoLines(topic, cause string, before, after client.Trash) []string {
 			lines = append(lines, "warning: some of the records could not be uploaded, and cannot be restored")
 		}
 		return lines
+	}
+	if before.UndoMs != nil && *before.UndoMs > 0 && cause != "trim" {
+		return []string{"there were no records to put into the trash"}
 	}
 	return []string{"nothing went to the trash, so this cannot be undone"}
 }

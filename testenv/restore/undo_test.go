@@ -449,3 +449,20 @@ func TestTopicAcceptsNoWriteOnceItsDeletionIsStored(t *testing.T) {
 		t.Fatal("a record that the trash lacks was acknowledged")
 	}
 }
+
+func TestDeletionWithoutTrashSparesTheEarlierTrash(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	want := s.contents("t")
+	s.write("t")
+	s.trimTo("t", 2)
+	s.set("t", "strandline.undo.ms=0", "cleanup.policy=compact")
+	if r := s.undo(client.NewRestore{Topic: "t", As: "back"}); !strings.Contains(fmt.Sprint(r.Notes), "cleanup.policy") {
+		t.Errorf("the restored records would be compacted: %+v", r)
+	}
+	s.remove("t")
+	s.refuses(client.NewRestore{Topic: "t"}, "from offset 2 on were deleted for good")
+	s.undo(client.NewRestore{Topic: "t", AcceptLoss: true})
+	s.wantContents("t", want)
+}

@@ -11,8 +11,8 @@ import (
 type Trash struct {
 	Entries   []TrashEntry     `json:"entries"` // oldest first
 	Shortened []ShortenedTopic `json:"shortened"`
-	// UndoMs is how long a removal from the requested topic could be undone, if it were made now.
-	UndoMs int64 `json:"undo_ms,omitempty"`
+	// UndoMs is how long a removal from the requested topic could be undone. It is absent without such a topic.
+	UndoMs *int64 `json:"undo_ms,omitempty"`
 }
 
 // TrashEntry is a purge, or everything that another cause has removed from a topic.
@@ -30,6 +30,7 @@ type TrashEntry struct {
 	Offsets    int64 `json:"offsets"`
 	Bytes      int64 `json:"bytes"`
 	Partial    bool  `json:"partial"` // some of the records could not be uploaded
+	Erased     bool  `json:"erased"`  // an erase request may have deleted some or all of them
 }
 
 // ShortenedTopic is a topic whose retention was shortened. What expires before Until goes to the trash.

@@ -144,6 +144,11 @@ func readFailure(err error) error {
 // Erase deletes objects in order, except the shared ones. It first writes a snapshot, so that no rebuild
 // returns to a log that needs them.
 func (b *Bin) Erase(ctx context.Context, of *View, objects []Object) error {
+	if slices.ContainsFunc(objects, func(o Object) bool { return len(o.restorable) > 0 }) {
+		if err := b.Edit(ctx, of.ID, func(t *Topic) { t.Erased = t.Last }); err != nil {
+			return err
+		}
+	}
 	objects = slices.DeleteFunc(slices.Clone(objects), func(o Object) bool { return o.Shared })
 	if len(objects) == 0 {
 		return nil

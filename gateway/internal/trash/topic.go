@@ -35,6 +35,7 @@ type Topic struct {
 
 	Last    int64 `json:"last"`              // the newest Range.At
 	Emptied int64 `json:"emptied,omitempty"` // the removals up to this Range.At have expired early
+	Erased  int64 `json:"erased,omitempty"`  // an erase request has deleted segments of those up to this one
 
 	// Whatever expires before ShortenedUntil is kept. Earlier has the values of the settings that were changed.
 	ShortenedUntil int64             `json:"shortened_until,omitempty"`

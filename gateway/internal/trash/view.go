@@ -12,7 +12,8 @@ import (
 type View struct {
 	Topic // with the live topic's settings
 
-	Live *control.Topic // nil if it was deleted
+	Before map[string]string // the settings at the latest removal
+	Live   *control.Topic    // nil if it was deleted
 	// Held means that the topic of this name is on legal hold. That may be a later one, since a deleted topic
 	// has no other way to be held.
 	Held      bool
@@ -25,7 +26,7 @@ type View struct {
 
 // View returns the view of a document.
 func (b *Bin) View(t Topic) *View {
-	v, catalog := &View{Topic: t, Suspended: b.host.Suspended(), Now: b.Now()}, b.host.Catalog()
+	v, catalog := &View{Topic: t, Before: t.Configs, Suspended: b.host.Suspended(), Now: b.Now()}, b.host.Catalog()
 	if live, ok := catalog.TopicByID(t.ID); ok {
 		v.Live = &live
 		v.describe(live)

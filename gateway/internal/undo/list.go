@@ -70,6 +70,7 @@ func entriesOf(all []*content) (entries []*entry) {
 				r.From, r.To, r.Bytes = previous.To, max(r.To, previous.To), max(r.Bytes-previous.Bytes, 0)
 			}
 			e.Offsets, e.Bytes, e.Partial = e.Offsets+int64(r.To-r.From), e.Bytes+r.Bytes, e.Partial || r.Partial
+			e.Erased = e.Erased || r.At <= c.Erased
 			if at.After(e.RemovedAt) {
 				e.RemovedAt = at
 			}
@@ -110,7 +111,9 @@ func describe(all []*content) client.Trash {
 // List describes the trash of the topics that have had a name, or of all if it is empty. A nil Service has none.
 func (s *Service) List(ctx context.Context, name string) (client.Trash, error) {
 	if s == nil {
-		return describe(nil), nil
+		out := describe(nil)
+		out.UndoMs = new(int64(0))
+		return out, nil
 	}
 	all, err := s.read(ctx, name)
 	if err != nil {
@@ -118,7 +121,7 @@ func (s *Service) List(ctx context.Context, name string) (client.Trash, error) {
 	}
 	out := describe(all)
 	if t, ok := s.o.Broker.Catalog().Topic(name); ok {
-		out.UndoMs = s.o.Bin.Keep(t).Milliseconds()
+		out.UndoMs = new(s.o.Bin.Keep(t).Milliseconds())
 	}
 	return out, nil
 }
@@ -209,7 +212,7 @@ func (s *Service) endGraceLocal(ctx context.Context, id tiers.PartitionID) (stru
 	return struct{}{}, o.EndGrace(ctx)
 }
 
-// Forget empties the trash of a topic that was deleted for good. After a failure, the trash expires as usual.
+// Forget empties the trash of a topic that was deleted to free space. After a failure, the trash expires as usual.
 func (s *Service) Forget(ctx context.Context, id tiers.TopicID) {
 	if s == nil {
 		return

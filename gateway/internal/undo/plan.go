@@ -120,7 +120,7 @@ func join(parts []trash.Manifest) (out trash.Manifest) {
 		if i == 0 || m.From < out.From {
 			out.From = m.From
 		}
-		out.To, out.Leaderless = m.To, m.Leaderless
+		out.To, out.Leaderless, out.Cause = m.To, m.Leaderless, m.Cause
 		for n := len(out.Pieces) - 1; n >= 0 && out.Pieces[n].End > m.From; n-- {
 			out.Pieces[n].End = m.From
 			if out.Pieces[n].From >= m.From {

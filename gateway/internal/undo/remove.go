@@ -48,11 +48,7 @@ type removal struct {
 func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(context.Context) error) error {
 	r := &removal{Service: s, Removal: what, keep: s.o.Bin.Keep(what.Topic)}
 	if r.keep == 0 {
-		err := remove(ctx)
-		if err == nil && r.Cause == trash.Deleted {
-			s.Forget(ctx, r.Topic.ID)
-		}
-		return err
+		return remove(ctx)
 	}
 	if r.Cause != trash.Trimmed {
 		r.Below = logEnd

@@ -52,7 +52,7 @@ func (s *Service) Restore(ctx context.Context, in client.NewRestore) (out client
 	case in.DryRun:
 	case len(gaps) > 0 && !in.AcceptLoss:
 		return out, tiers.E(tiers.InvalidRequest, opRestore, in.Topic, "nothing was restored, because %s; "+
-			"see all gaps with --dry-run, and restore the other records with --accept-loss", gaps[0])
+			"see all gaps with --dry-run, and restore despite them with --accept-loss", gaps[0])
 	default:
 		if err := s.begin(ctx, p, &r, topic); err != nil {
 			return out, err
@@ -104,7 +104,7 @@ func (s *Service) checkName(name string) error {
 			"an earlier restore has not finished: see `strandline trash list`, or delete the topic to cancel it")
 	}
 	return tiers.E(tiers.TopicExists, opRestore, name,
-		"a restore creates a new topic, and this name is taken: choose another with --as")
+		"a restore creates a new topic, and this name is taken: choose another with --as, or delete the topic first")
 }
 
 func (s *Service) checkErasures(ctx context.Context, t trash.Topic) error {
@@ -125,7 +125,12 @@ func (p *plan) describe() (out []client.RestoredPartition, gaps []string) {
 		}
 		if m.Leaderless {
 			gaps = append(gaps, fmt.Sprintf("partition %d was offline, so any records from offset %d on are lost", i, m.To))
+		} else if m.Cause.MovesStart() || m.Gen == 0 && !p.causes[trash.Deleted] && !p.causes[trash.Purged] {
+			gaps = append(gaps, fmt.Sprintf("any records of partition %d from offset %d on were deleted for good", i, m.To))
 		}
+	}
+	if len(gaps) > 0 && !slices.ContainsFunc(p.logs, func(m trash.Manifest) bool { return len(m.Pieces) > 0 }) {
+		gaps[0] += ", and no other record is left"
 	}
 	if more := len(gaps) - maxGaps; more > 0 {
 		gaps = append(gaps[:maxGaps], "and "+human.Count(more, "more gap"))

@@ -28,6 +28,9 @@ func (p *plan) settings(table *topicconfig.Table, given map[string]string) (set 
 			change(name, p.of.Earlier[name], "as before retention was shortened")
 		}
 	}
+	if !table.Config(p.of.Before).Keyed && table.Config(set).Keyed && !p.causes[trash.Shortened] {
+		change(topicconfig.CleanupPolicy, "delete", "because the records were removed before the topic was compacted")
+	}
 	if p.causes[trash.Policy] && table.Config(set).Retention.Policy.Module != "" {
 		change(topicconfig.PolicyModule, "", "because the policy would remove the records again")
 		const unused = "because it had no effect under the policy"

@@ -39,7 +39,7 @@ function entryTable(trash) {
       [
         "Cause",
         (e) => e.cause,
-        (e) => [badge(e.cause), e.partial && badge("with gaps", "warn"), e.held && badge("held", "info")],
+        (e) => [badge(e.cause), (e.partial || e.erased) && badge("with gaps", "warn"), e.held && badge("held", "info")],
       ],
       ["Removed", (e) => time(e.removed_at)],
       ["Restore before", (e) => time(e.until)],

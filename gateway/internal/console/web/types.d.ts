@@ -518,6 +518,7 @@ export interface TrashEntry {
   offsets: number;
   bytes: number;
   partial: boolean;
+  erased: boolean;
 }
 export interface ShortenedTopic {
   topic: string;
