@@ -115,6 +115,7 @@ func TestKill(t *testing.T) {
 // what was acknowledged. Every record that was sent is acknowledged in the end.
 func write(ctx context.Context, addr string, part int32, acked *atomic.Int64, finish <-chan struct{}) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic("killed"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.AlwaysRetryEOF(), // a node may be killed before its first response
 		kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(500), kgo.RecordRetries(1<<30), kgo.RequestRetries(1<<30), kgo.MetadataMinAge(10*time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.RetryTimeout(5*time.Minute))
 	if err != nil {

@@ -123,7 +123,7 @@ func (n node) await(command string) {
 
 func (n node) client(opts ...kgo.Opt) *kgo.Client {
 	n.t.Helper()
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.kafka))...)
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.kafka), kgo.AlwaysRetryEOF())...)
 	must(n.t, err)
 	return cl
 }
