@@ -76,7 +76,8 @@ A legal hold prevents it, and a running restore keeps what it needs until it end
 			if all == (request.Topic != "") {
 				return usageError{errors.New("give either the name of a topic or --all")}
 			}
-			trash, summary := client.Trash{}, "deleted these records for good"
+			var trash client.Trash
+			summary := "deleted these records for good"
 			if yes {
 				trash, err = a.client().EmptyTrash(c.Context(), request)
 			} else {

@@ -38,6 +38,8 @@ type Chunker struct {
 	emit func(Chunk) ([]byte, error)
 	// Removed is called for offsets whose records the source has removed.
 	Removed func()
+	// Salvage, if set, replaces a batch that cannot be decoded.
+	Salvage func(batch.Batch) batch.Batch
 
 	Chunk
 	Seen    tiers.Offset // the end of the source's last batch
@@ -61,7 +63,7 @@ func (c *Chunker) Add(b batch.Batch, committed bool) (err error) {
 	if !committed || b.Count == 0 {
 		return nil
 	}
-	b = Correct(c.decoder, b)
+	b = Correct(c.decoder, b, c.Salvage)
 	if b.BaseOffset < c.Next { // the log starts within the batch
 		if b, err = Cut(b, c.Next, b.Next()); err != nil {
 			return err
@@ -125,7 +127,7 @@ func Cut(b batch.Batch, from, end tiers.Offset) (batch.Batch, error) {
 	h.BaseOffset, h.LastOffsetDelta = from, int32(end-1-from)
 	var out batch.Batch
 	if err == nil {
-		out, err = encode(h, kept)
+		out, err = Encode(h, kept)
 	}
 	if err != nil {
 		return out, invalid("the batch at offset %d is invalid: %w", b.BaseOffset, err)

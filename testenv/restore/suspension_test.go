@@ -62,7 +62,7 @@ func TestChangingADefaultAfterARestoreDeletesAsBefore(t *testing.T) {
 	s, _ = s.restore(s.Bucket.Clone(), keepAll, gateway.RebuildDeps{})
 	s.age(nil)
 	s.age(nil) // the shortened default has left trash
-	s.awaitObjects("trash/", 0)
+	s.awaitNoObjects("trash/")
 	s.wantKept("inherited", false)
 }
 

@@ -127,10 +127,9 @@ func (s *site) refuses(request client.NewRestore, want string) {
 	}
 }
 
-// awaitObjects waits for the number of objects under a prefix.
-func (s *site) awaitObjects(prefix string, want int) {
+func (s *site) awaitNoObjects(prefix string) {
 	s.t.Helper()
-	await.True(s.t, fmt.Sprint(want, " objects in ", prefix), func() bool { return len(s.Bucket.Keys(prefix)) == want })
+	await.True(s.t, "no objects in "+prefix, func() bool { return len(s.Bucket.Keys(prefix)) == 0 })
 }
 
 const policy = "strandline.retention.policy"
@@ -213,7 +212,7 @@ func TestTrashOutlastsTheSweepAndThenExpires(t *testing.T) {
 		t.Fatalf("%q, %+v, %v", keys, cost.Trash, err)
 	}
 	s.after(2*time.Hour, forever)
-	s.awaitObjects("trash/", 0)
+	s.awaitNoObjects("trash/")
 	s.refuses(client.NewRestore{Topic: "deleted"}, "the trash has nothing")
 	if keys := s.Bucket.Keys("topics/"); len(keys) != 2 {
 		t.Fatalf("%q", keys)
@@ -234,7 +233,7 @@ func TestOrdinaryRemovalsLeaveNoTrash(t *testing.T) {
 	must(t, err)
 	_, err = o.DeleteRecords(t.Context(), tiers.NoOffset)
 	must(t, err)
-	s.awaitObjects("topics/", 0)
+	s.awaitNoObjects("topics/")
 	s.fill("aging", forever)
 	s.set("aging", "retention.ms=864000000")
 	s.age(nil)
@@ -274,7 +273,7 @@ func TestLegalHoldStopsAQueuedDeletion(t *testing.T) {
 		t.Fatal("the segment was deleted")
 	}
 	s.set("t", "strandline.legal.hold=false")
-	s.awaitObjects("topics/", 0)
+	s.awaitNoObjects("topics/")
 }
 
 func TestRestoredRecordsDoNotExpireAgain(t *testing.T) {
@@ -392,7 +391,7 @@ func TestRemovalThatCannotBeUndoneIsNotMade(t *testing.T) {
 			t.Fatalf("%+v", got)
 		}
 		s.age(forever)
-		s.awaitObjects("trash/", 0)
+		s.awaitNoObjects("trash/")
 		s.wantKept("t", true)
 	}
 }

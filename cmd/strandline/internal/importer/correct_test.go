@@ -109,7 +109,7 @@ func FuzzCorrect(f *testing.F) {
 			return
 		}
 		d := batch.NewDecoder(0)
-		out := importbatch.Correct(d, batch.Batch{Header: h, Bytes: in})
+		out := correct(d, batch.Batch{Header: h, Bytes: in})
 		if got, err := batch.CheckStored(out.Bytes); err != nil || got != out.Header ||
 			got.BaseOffset != h.BaseOffset || got.Next() != h.Next() || got.Count != h.Count {
 			t.Fatalf("%+v became %+v, %v", h, got, err)

@@ -235,7 +235,7 @@ func FuzzSource(f *testing.F) {
 		_ = applyCommit(map[string]map[tiers.TopicPartition]commit{}, map[string]bool{"t": true},
 			batch.Record{Key: in, Value: in})
 		checked := func() *importbatch.Chunker {
-			return importbatch.NewChunker(1, func(c importbatch.Chunk) ([]byte, error) {
+			return newChunker(1, func(c importbatch.Chunk) ([]byte, error) {
 				for b, err := range batch.Split(c.Batches) {
 					if err != nil || b.BaseOffset != c.Base || b.ProducerID != -1 || !batch.VerifyCRC(b.Bytes) {
 						t.Fatalf("at offset %d: %+v, %v", c.Base, b.Header, err)

@@ -63,7 +63,7 @@ func (im *Import) lateWrite(
 		if !committed {
 			return nil
 		}
-		return decoder.Records(importbatch.Correct(decoder, b).Bytes, func(r batch.Record) bool {
+		return decoder.Records(correct(decoder, b).Bytes, func(r batch.Record) bool {
 			newest = batch.Record{Offset: r.Offset, Timestamp: r.Timestamp, Key: slices.Clone(r.Key)}
 			return true
 		})

@@ -129,7 +129,7 @@ func (p *partition) checkCopied(ctx context.Context, b bounds) error {
 		p.o.Warn("%s: reading the copied records again, because an earlier release may have copied them", p.tp.Topic)
 	}
 	err := p.o.Source.read(ctx, p.tp, b, from, min(p.end(), b.stable), func(b batch.Batch, committed bool) error {
-		if committed && importbatch.Correct(decoder, b).Header != b.Header {
+		if committed && correct(decoder, b).Header != b.Header {
 			return errEnough
 		}
 		return nil
@@ -157,7 +157,7 @@ func (p *partition) copy(ctx context.Context, b bounds) error {
 			p.o.Warn("%s: the source deleted offsets %d to %d before they were copied; the copy now starts at %d too",
 				p, p.end(), b.start-1, b.start)
 		}
-		skip := importbatch.NewChunker(p.end(), func(c importbatch.Chunk) ([]byte, error) { return nil, p.send(ctx, c) })
+		skip := newChunker(p.end(), func(c importbatch.Chunk) ([]byte, error) { return nil, p.send(ctx, c) })
 		if err := skip.Finish(b.start); err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func (p *partition) copy(ctx context.Context, b bounds) error {
 	// One chunk is sent while the next one is read.
 	from, sent, spare := p.end(), make(chan error, 1), []byte(nil)
 	sent <- nil
-	c := importbatch.NewChunker(from, func(c importbatch.Chunk) ([]byte, error) {
+	c := newChunker(from, func(c importbatch.Chunk) ([]byte, error) {
 		if err := <-sent; err != nil {
 			sent <- err
 			return nil, err
@@ -244,7 +244,7 @@ func (p *partition) missedNoTombstone(ctx context.Context, b bounds) (bool, erro
 		return !p.suspect, nil
 	}
 	var records int64
-	c := importbatch.NewChunker(from, func(c importbatch.Chunk) ([]byte, error) {
+	c := newChunker(from, func(c importbatch.Chunk) ([]byte, error) {
 		records += c.Records
 		return c.Batches, nil
 	})
@@ -316,7 +316,7 @@ func (p *partition) compareTail(ctx context.Context, b bounds, hasty bool) error
 			}
 			return nil
 		}
-		err := decoder.Records(importbatch.Correct(decoder, b).Bytes, func(r batch.Record) bool {
+		err := decoder.Records(correct(decoder, b).Bytes, func(r batch.Record) bool {
 			if sum, ok := ours[r.Offset]; r.Offset >= from && r.Offset < to && (!ok || sum != digest(seed, r)) {
 				differs = r.Offset
 			}

@@ -208,7 +208,7 @@ func (im *Import) hasExpired(ctx context.Context, topic string, all []bounds, ms
 			if !committed || b.Count == 0 {
 				return nil
 			}
-			newest := importbatch.Correct(decoder, b).MaxTimestamp
+			newest := correct(decoder, b).MaxTimestamp
 			expired = newest >= 0 && time.Now().UnixMilli()-newest > ms
 			return errEnough
 		})
