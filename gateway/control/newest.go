@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -118,7 +119,13 @@ type part struct {
 	epoch tiers.LeaderEpoch
 	rows  int
 	last  tiers.RemoteSegment // the known segment with the highest history and base offset
+	// floor is set if the topic has trash, whose segments have lost their rows. They all begin below it: they
+	// were expired, or replaced by segments that have a row.
+	floor *tiers.Offset
 }
+
+// TrashKind is the kind of a topic's document while it has trash. The key is the topic's ID in hexadecimal.
+const TrashKind = "trash"
 
 // summarize returns the uploads of here, or nil unless unclean.
 func summarize(here State, segments segmentRows, unclean bool) (*uploads, error) {
@@ -126,9 +133,19 @@ func summarize(here State, segments segmentRows, unclean bool) (*uploads, error)
 		return nil, nil
 	}
 	u := &uploads{parts: map[tiers.PartitionID]*part{}, known: map[tiers.SegmentID]bool{}}
+	trashed := map[string]bool{}
+	for _, d := range here.Documents {
+		trashed[d.Key] = trashed[d.Key] || d.Kind == TrashKind
+	}
 	for _, t := range here.Topics {
 		for _, p := range t.Partitions {
 			at := &part{id: tiers.PartitionID{Topic: t.ID, Index: p.Index}, gen: p.Gen, epoch: p.Epoch}
+			if trashed[t.ID.Hex()] {
+				at.floor = new(p.LogStart)
+				if t.Configs["remote.storage.enable"] == "false" { // that deletes rows above the log start too
+					*at.floor = math.MaxInt64
+				}
+			}
 			u.parts[at.id], u.order = at, append(u.order, at)
 		}
 	}
@@ -146,6 +163,9 @@ func (u *uploads) add(s tiers.RemoteSegment) {
 	if p := u.parts[s.Partition]; p != nil {
 		if p.rows++; p.rows == 1 || CompareSegments(s, p.last) > 0 {
 			p.last = s
+		}
+		if p.floor != nil && s.Gen == p.gen {
+			*p.floor = max(*p.floor, s.End)
 		}
 		if s.CopierEpoch >= p.epoch {
 			u.known[s.ID] = true
@@ -194,7 +214,7 @@ func (u *uploads) lostCopy(ctx context.Context, b remote.Bucket) (string, error)
 
 // newerSegment finds a complete segment without a row that was uploaded in the control database's last
 // session or later. A row exists before its objects are written and until they are deleted, so a
-// current control database has none.
+// current control database has none, except in the trash.
 func (u *uploads) newerSegment(ctx context.Context, b remote.Bucket) (*remote.SegmentName, error) {
 	order, parts, known := u.order, u.parts, u.known
 	g, gctx := errgroup.WithContext(ctx)
@@ -239,6 +259,9 @@ func newerAmong(ctx context.Context, b remote.Bucket, some []*part, parts map[ti
 			if p.rows >= newestJump && o.Key < remote.MetaKey(p.last) {
 				p.rows, after = 0, remote.MetaKey(p.last)
 				break
+			}
+			if p.floor != nil && n.Base < *p.floor {
+				continue
 			}
 			if n.Meta && n.ID == records.ID && n.Gen == p.gen && n.Epoch >= p.epoch && !known[n.ID] {
 				return &n, nil

@@ -465,3 +465,15 @@ func TestDeletionWithoutTrashSparesTheEarlierTrash(t *testing.T) {
 	s.undo(client.NewRestore{Topic: "t", AcceptLoss: true})
 	s.wantContents("t", want)
 }
+
+func TestTrashIsNoSignOfAnOutdatedDatabase(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	s.write("t")
+	want := s.contents("t")
+	s.trimTo("t", client.Latest)
+	s.Node = s.Kill()
+	s.undo(client.NewRestore{Topic: "t", As: "back"})
+	s.wantContents("back", want)
+}

@@ -80,6 +80,7 @@ func TestKafkaDefaults(t *testing.T) {
 		"diskless.enable":                            {TypeBoolean, "false"},
 		"strandline.switch.local.hold.bytes":         {TypeLong, "10737418240"},
 		"strandline.merge":                           {TypeString, "auto"},
+		"strandline.undo.ms":                         {TypeLong, "86400000"},
 		"strandline.compaction.survivor":             {TypeString, "offset"},
 		"strandline.compaction.rules":                {TypeString, ""},
 		"strandline.value.format":                    {TypeString, "json"},

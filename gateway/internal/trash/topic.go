@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	documentKind   = "trash"
+	documentKind   = control.TrashKind
 	documentFormat = 1
 
 	sourcePrefix = "trash "
