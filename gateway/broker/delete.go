@@ -110,7 +110,8 @@ func (u *catalogUpdater) removeRow(ctx context.Context, s control.Session, id ti
 	if err == nil {
 		_, err = u.o.Store.DeleteTopic(ctx, s, id)
 	}
-	if err == nil && u.o.Trash != nil { // the trash would lack what the topic accepts until the deletion is published
+	// The trash would lack what the topic accepts until the deletion is published.
+	if t, _ := u.catalog.Load().TopicByID(id); err == nil && u.o.Trash.Keep(t) > 0 {
 		u.catalog.Load().fenceDeleted(func(other tiers.TopicID) bool { return other == id })
 	}
 	if err != nil {
