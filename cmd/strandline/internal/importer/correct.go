@@ -6,7 +6,6 @@ package importer
 import (
 	"cmp"
 	"encoding/binary"
-	"hash/crc32"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
