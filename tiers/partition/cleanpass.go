@@ -192,6 +192,11 @@ func (p *cleanPass) Describe(ctx context.Context, log *cleaner.Log, limit tiers.
 		}
 		log.Replicated, log.MaxExcisable = !s.tiered() && !s.id.alone(), p.maxExcisable(s, units)
 		log.Follower = !s.id.Leads()
+		// The pass may have waited since it read the clock, and these units can have tombstones from after that.
+		if log.DeleteRetention > 0 {
+			_, later := p.owner.deps.timeBounds(s.now())
+			log.ClockSkew = max(log.ClockSkew, later.UnixMilli()-log.Now)
+		}
 		log.Start, log.Lineage, log.Producers = s.view.LogStart, s.view.Lineage, s.local.Producers().LastOffsets()
 		return nil
 	})

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"context"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -167,5 +168,27 @@ func TestCompactionPassUnderAWrongClockIsDiscarded(t *testing.T) {
 			r.t.Error("the policy did not run")
 		}
 		r.want(0, 1, 2, 3)
+	})
+}
+
+// slowKeeper delays a pass after it has read the clock, as a database outage does.
+type slowKeeper struct{ Keeper }
+
+func (slowKeeper) Keeps(context.Context, tiers.PartitionID, tiers.HistoryGen) (bool, error) {
+	time.Sleep(40 * time.Minute)
+	return false, nil
+}
+
+func TestDelayedPassDoesNotShortenTheLifeOfATombstone(t *testing.T) {
+	onTier(t, "local", func(r *cleanRig) {
+		r.write("a=1 b=1 | a | c=1")
+		for _, keeper := range []Keeper{slowKeeper{}, nil} {
+			r.must(r.o.do(r.t.Context(), "set the keeper", func(*state) { r.o.deps.Keeper = keeper }))
+			r.compact()
+			r.want(1, 2, 3)
+			time.Sleep(30 * time.Minute)
+		}
+		r.compact()
+		r.want(1, 3)
 	})
 }

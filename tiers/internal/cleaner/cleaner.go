@@ -58,7 +58,7 @@ type Log struct {
 
 	MaxBatchBytes   int64 // after decompression; 0: batch.DefaultMaxDecompressed
 	Now             int64
-	ClockSkew       int64 // how much later than Now it may be, while clocks disagree
+	ClockSkew       int64 // how much later than Now it may be, after a wait or while clocks disagree
 	DeleteRetention int64
 	KeepTombstones  bool // and transaction markers, because the trash may have the records that they end
 	Survivor        Survivor
