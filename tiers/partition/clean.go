@@ -144,6 +144,9 @@ func (cl *logCleaner) configure(s *state, old Config) {
 	if c.Policy != was.Policy || c.Uncompacted != was.Uncompacted || c.Activated != was.Activated {
 		cl.loadSchedule(s)
 	}
+	if s.config.Rewritten && !old.Rewritten && s.config.Remote {
+		cl.queue.Snapshots.MarkTicket(s.id.ID.Topic) // see MarkRewritten
+	}
 	if s.config.Merging != old.Merging || s.config.compactionDiffers(old) {
 		cl.merger.Reset()
 	}

@@ -191,6 +191,21 @@ func TestReplacementIsPublishedAndAnnounced(t *testing.T) {
 	})
 }
 
+func TestRewriteWaitsForTheMarkOfAnotherPartition(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		r.publish = func(context.Context) error { return errors.New("the bucket is unreachable") }
+		r.config.Compaction.MaxDropPercent, r.limits.CheckInterval = 100, 1000*time.Hour
+		r.useRecordPolicy(func(*plugins.Batch, plugins.Record) plugins.Verdict { return replaceValue("x") })
+		r.write("a=1 b=1 |")
+		r.config.Rewritten = true
+		r.must(r.o.Configure(r.t.Context(), r.config))
+		if _, err := r.o.Compact(r.t.Context()); err == nil {
+			r.t.Fatal("the pass succeeded")
+		}
+		r.wantValues("0:1 1:1")
+	})
+}
+
 func TestLimitsCoverReplacements(t *testing.T) {
 	onTier(t, "both", func(r *cleanRig) {
 		r.limits.CheckInterval, r.config.Compaction.Probation = 7*time.Second, 15*time.Minute

@@ -71,8 +71,8 @@ func (p *cleanPass) publish(ctx context.Context, t jobs.Ticket) error {
 func (p *cleanPass) MarkRewritten(ctx context.Context) error {
 	o := p.owner
 	mark := o.deps.Cleaner.MarkRewritten
-	if mark == nil || p.config.Rewritten {
-		return nil
+	if mark == nil || p.config.Rewritten { // the snapshot of the pass that set the mark may be pending, or have failed
+		return o.cover(ctx, o.cleanerQueue.Snapshots.IssuedMark(o.id.ID.Topic))
 	}
 	if err := mark(ctx, o.id.ID.Topic); err != nil || !p.config.Remote {
 		return err

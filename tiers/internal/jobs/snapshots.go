@@ -54,6 +54,13 @@ func (s *Snapshots) MarkTicket(topic tiers.TopicID) Ticket {
 	return s.marks[topic]
 }
 
+// IssuedMark returns the ticket that MarkTicket has issued for a topic, or 0, which is always covered.
+func (s *Snapshots) IssuedMark(topic tiers.TopicID) Ticket {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.marks[topic]
+}
+
 // Cover returns once a snapshot covers t. It calls write, unless another caller's snapshot does. The
 // callers that wait for one snapshot also share its failure.
 func (s *Snapshots) Cover(ctx context.Context, t Ticket, write func(context.Context) error) error {
