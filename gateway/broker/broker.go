@@ -23,6 +23,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/ageclock"
@@ -178,7 +179,8 @@ type Broker struct {
 	producers producerIDs
 	drain     atomic.Pointer[Drain]
 	remover   atomic.Pointer[Remover]
-	trashes   chan string // topics whose records a default policy has expired
+	deleting  singleflight.Group // by topic ID
+	trashes   chan string        // topics whose records a default policy has expired
 }
 
 // Open reads the topics and opens their partitions in the background. A recovering partition

@@ -69,7 +69,8 @@ func (r *retirements) of(id tiers.TopicID) <-chan struct{} {
 }
 
 // DeleteTopic closes the partitions, removes the topic and its local files, and
-// has its objects deleted in the background, after their time in the trash.
+// has its objects deleted in the background, after their time in the trash. A deletion that must
+// first upload records to the trash continues after ctx has ended.
 func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 	t, ok := b.Catalog().TopicByID(id)
 	if !ok {
@@ -79,7 +80,11 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 	for _, p := range t.Partitions {
 		r.Histories = append(r.Histories, History{p.Index, p.Gen})
 	}
-	return b.undoably(ctx, r, func(ctx context.Context) error { return b.deleteTopic(ctx, id) })
+	remove := func(ctx context.Context) error { return b.deleteTopic(ctx, id) }
+	if b.o.Trash.Keep(t) == 0 {
+		return b.undoably(ctx, r, remove)
+	}
+	return b.deleteDetached(ctx, r, remove)
 }
 
 func (b *Broker) deleteTopic(ctx context.Context, id tiers.TopicID) error {

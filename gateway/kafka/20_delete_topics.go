@@ -5,10 +5,14 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
+
+// deletionsAtOnce is how many topics of a request upload their trash together, and share its snapshot.
+const deletionsAtOnce = 16
 
 // DeleteTopics: v0-6.
 //
@@ -30,22 +34,38 @@ func (s *Server) deleteTopics(c *call) response {
 	}
 	resp := kmsg.NewPtrDeleteTopicsResponse()
 	resp.Version = req.Version
-	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, 0, len(requested))
-	code := codeNone
-	for _, t := range requested {
-		rt := kmsg.NewDeleteTopicsResponseTopic()
+	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, len(requested))
+	var deletions errgroup.Group
+	deletions.SetLimit(deletionsAtOnce)
+	admitted := map[tiers.TopicID]bool{}
+	for i, t := range requested {
+		rt := &resp.Topics[i]
+		rt.Default()
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
-		rt.ErrorCode, rt.ErrorMessage = s.deleteTopic(ctx, c, &rt)
+		rt.ErrorCode, rt.ErrorMessage = s.admitDeletion(c, rt, admitted)
+		if rt.ErrorCode == codeNone {
+			admitted[rt.TopicID] = true
+			deletions.Go(func() error {
+				err := s.dir.DeleteTopic(ctx, rt.TopicID)
+				rt.ErrorCode, rt.ErrorMessage = codeOf(err), detail(err)
+				return nil
+			})
+		}
+	}
+	_ = deletions.Wait() // each topic has its own result
+	code := codeNone
+	for _, rt := range resp.Topics {
 		c.audit(access.Topic, cmp.Or(orEmpty(rt.Topic), tiers.TopicID(rt.TopicID).String()), rt.ErrorCode)
 		code = firstError(code, rt.ErrorCode)
-		resp.Topics = append(resp.Topics, rt)
 	}
 	return response{resp: resp, code: code}
 }
 
-// deleteTopic deletes the topic that rt names and fills in its name and ID. A client without
+// admitDeletion checks the deletion of the topic that rt names and fills in its name and ID. A client without
 // Describe learns neither whether a name exists nor the name that belongs to an ID.
-func (s *Server) deleteTopic(ctx context.Context, c *call, rt *kmsg.DeleteTopicsResponseTopic) (code int16, msg *string) {
+func (s *Server) admitDeletion(
+	c *call, rt *kmsg.DeleteTopicsResponseTopic, admitted map[tiers.TopicID]bool,
+) (code int16, msg *string) {
 	id, byName := tiers.TopicID(rt.TopicID), rt.Topic != nil
 	if byName && !id.IsZero() {
 		return codeInvalidRequest, new("Specify a topic name or a topic ID, not both.")
@@ -54,7 +74,7 @@ func (s *Server) deleteTopic(ctx context.Context, c *call, rt *kmsg.DeleteTopics
 	if byName {
 		t, exists = s.dir.Topic(*rt.Topic)
 		t.Name = *rt.Topic
-	} else if !exists || id.IsZero() {
+	} else if !exists || id.IsZero() || admitted[id] {
 		return codeUnknownTopicID, new("No topic has the ID " + id.String() + ".")
 	}
 	all := c.allowedByCluster(access.Delete)
@@ -63,15 +83,11 @@ func (s *Server) deleteTopic(ctx context.Context, c *call, rt *kmsg.DeleteTopics
 	}
 	rt.Topic = new(t.Name)
 	switch {
-	case !exists:
+	case !exists || admitted[t.ID]:
 		return codeUnknownPartition, new("Topic " + t.Name + " does not exist.")
 	case !all && c.authorize(t.Name) != codeNone:
 		return codeTopicAuthorization, nil
 	}
 	rt.TopicID = t.ID
-	if code, msg = c.admitMutation(len(t.Partitions), 5); code != codeNone {
-		return code, msg
-	}
-	err := s.dir.DeleteTopic(ctx, t.ID)
-	return codeOf(err), detail(err)
+	return c.admitMutation(len(t.Partitions), 5)
 }
