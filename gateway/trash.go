@@ -13,7 +13,13 @@ func (n *Node) openTrash(documents control.DocumentStore, settings *topicconfig.
 	n.trash = trash.New(trash.Options{
 		Bucket: n.cache.Bucket(), Store: n.store, Documents: control.DocumentWriter{Store: documents, Session: n.session},
 		Format: n.format, Settings: settings, Now: n.d.Now, Clock: n.clock, Log: n.d.Log.Named("trash"),
+		DiskLow: n.diskLow,
 	})
+}
+
+func (n *Node) diskLow() bool {
+	room := n.disk.Room()
+	return room.Total > 0 && room.Free < room.Floor+room.Floor/4
 }
 
 // openUndo starts the restores and the expiry of the trash, if the node has one.
@@ -26,11 +32,7 @@ func (n *Node) openUndo(ctx context.Context) error {
 	})
 	n.startDuty(ctx, "stop the restores", n.restores.Run)
 	if n.bucketOnDisk() {
-		nearlyFull := func() bool {
-			room := n.disk.Room()
-			return room.Total > 0 && room.Free < room.Floor+room.Floor/4
-		}
-		n.startTask(ctx, "stop watching the trash", func(ctx context.Context) { n.restores.Relieve(ctx, nearlyFull) })
+		n.startTask(ctx, "stop watching the trash", n.restores.Relieve)
 	}
 	return nil
 }

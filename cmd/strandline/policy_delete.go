@@ -17,7 +17,8 @@ target of topic T:
 
   strandline topic config T --unset strandline.retention.policy.previous
 
-A deleted module can be pushed again.`,
+A deleted module can be pushed again. Restoring a deleted topic that used it needs that, or
+another policy.`,
 		Example: "  strandline policy delete keep@0.1.0",
 		Args:    exactly("the policy, as NAME@VERSION or digest"),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -241,7 +241,7 @@ restore" brings them back. Without --yes, the command warns if that would not wo
 		Args: exactly("the name of the topic"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
-				warnIfPermanent(c, &a, args[0])
+				warnIfPermanent(c, &a, args[0], freeSpace)
 				return usageError{errors.New("this deletes every record of the topic on disk and in the bucket: pass --yes to confirm")}
 			}
 			if freeSpace {

@@ -60,7 +60,7 @@ func purge(c *cobra.Command, a *adminFlags, yes bool, what string) error {
 		}
 		defer explainUndo()
 	} else {
-		defer warnIfPermanent(c, a, topic)
+		defer warnIfPermanent(c, a, topic, false)
 	}
 	if a.json {
 		return printJSON(c, plan)

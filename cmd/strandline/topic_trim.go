@@ -23,7 +23,7 @@ type trimFlags struct {
 	freeSpace       bool
 }
 
-const freeSpaceUsage = "for a full bucket: delete the objects at once and for good, " +
+const freeSpaceUsage = "for a full bucket: delete the objects at once and for good, with the earlier trash, " +
 	"even if the bucket cannot record the deletion first"
 
 // freedText describes the result of --free-space.
@@ -115,7 +115,7 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 			defer explainUndo()
 		}
 	} else {
-		defer warnIfPermanent(c, a, topic)
+		defer warnIfPermanent(c, a, topic, f.freeSpace)
 	}
 	if a.json {
 		return printJSON(c, plans)

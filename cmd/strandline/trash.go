@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -77,11 +78,9 @@ A legal hold prevents it, and a running restore keeps what it needs until it end
 				return usageError{errors.New("give either the name of a topic or --all")}
 			}
 			var trash client.Trash
-			summary := "deleted these records for good"
 			if yes {
 				trash, err = a.client().EmptyTrash(c.Context(), request)
 			} else {
-				summary = "dry run: nothing was deleted; pass --yes to apply"
 				trash, err = a.client().Trash(c.Context(), request.Topic)
 			}
 			switch {
@@ -91,7 +90,7 @@ A legal hold prevents it, and a running restore keeps what it needs until it end
 				return printJSON(c, trash)
 			}
 			if err = printTrash(c.OutOrStdout(), trash); err == nil && len(trash.Entries) > 0 {
-				_, err = fmt.Fprintln(c.OutOrStdout(), summary)
+				_, err = fmt.Fprintln(c.OutOrStdout(), emptiedText(trash, yes))
 			}
 			return err
 		},
@@ -100,6 +99,17 @@ A legal hold prevents it, and a running restore keeps what it needs until it end
 	cmd.Flags().BoolVar(&all, "all", false, "the trash of every topic")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
 	return cmd
+}
+
+func emptiedText(trash client.Trash, applied bool) string {
+	switch {
+	case !applied:
+		return "dry run: nothing was deleted; pass --yes to apply"
+	case len(trash.Restoring) > 0:
+		return "emptied the trash, but records are still being restored to " + strings.Join(trash.Restoring, ", ") +
+			"; their objects are deleted after that, and deleting a new topic cancels its restore"
+	}
+	return "deleted these records for good"
 }
 
 func printTrash(w io.Writer, trash client.Trash) error {
@@ -126,7 +136,11 @@ func printTrash(w io.Writer, trash client.Trash) error {
 }
 
 // warnIfPermanent belongs to the preview of a removal.
-func warnIfPermanent(c *cobra.Command, a *adminFlags, topic string) {
+func warnIfPermanent(c *cobra.Command, a *adminFlags, topic string, freeSpace bool) {
+	if freeSpace {
+		fmt.Fprintln(c.ErrOrStderr(), "warning: --free-space cannot be undone, and also deletes the trash of these logs")
+		return
+	}
 	if trash, err := a.client().Trash(c.Context(), topic); err == nil && trash.UndoMs != nil && *trash.UndoMs == 0 {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: this could not be undone, because the topic has no trash; "+
 			"that takes remote storage, format level 4 and strandline.undo.ms")

@@ -11,7 +11,7 @@ import (
 // checkNewer applies BACKUP-3 to a settled attempt.
 //
 // The counters of a source that was rolled back catch up with the backup's. Its claim shows the rollback from
-// then on, but only if a node has taken it anew, and not for ever. The mark therefore remembers the refusal.
+// then on, but only if a node has taken it anew, and not forever. The mark therefore remembers the refusal.
 func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 	if c.head.state.List == "" {
 		return nil

@@ -127,7 +127,7 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 		b.host.keeper = o.Trash
 		o.Trash.Attach(trash.Host{
 			Catalog: func() trash.Catalog { return b.Catalog() }, Snapshot: b.Snapshot, MayDelete: b.guard.MayDelete,
-			Suspended: suspended,
+			CheckClaim: b.guard.CheckClaim, Suspended: suspended,
 		})
 	}
 	b.gc = garbage.New(b.guard, garbage.Options{

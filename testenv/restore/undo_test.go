@@ -362,8 +362,10 @@ func TestRunningRestoreKeepsItsSourceAndSurvivesTheLossOfTheDisk(t *testing.T) {
 	s.Bucket.Add(memory.Fault{Ops: memory.OpAny &^ memory.OpDelete, Key: records, Sticky: true, Err: remote.ErrDenied})
 	_, err := s.Admin().RestoreTopic(t.Context(), client.NewRestore{Topic: "t"})
 	must(t, err)
-	_, err = s.Admin().EmptyTrash(t.Context(), client.EmptyTrash{Topic: "t"})
-	must(t, err)
+	emptied, err := s.Admin().EmptyTrash(t.Context(), client.EmptyTrash{Topic: "t"})
+	if err != nil || !slices.Equal(emptied.Restoring, []string{"t"}) {
+		t.Fatalf("%+v, %v", emptied, err)
+	}
 	s, _ = s.restore(s.Bucket.Clone(), forever, gateway.RebuildDeps{})
 	s.awaitRestore(client.RestoreComplete)
 	s.wantContents("t", want)

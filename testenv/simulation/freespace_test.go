@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 )
 
 func TestNoNodeAcceptsWritesAfterAnUnrecordedDeletion(t *testing.T) {
@@ -22,5 +24,24 @@ func TestNoNodeAcceptsWritesAfterAnUnrecordedDeletion(t *testing.T) {
 		}
 		w.changesRefused.Store(false)
 		w.await("the recorded deletion", func() bool { return len(b.broker().Catalog().Topics()) == 0 })
+	})
+}
+
+func TestTrashIsEmptiedWhileTheBucketRefusesChanges(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", nil, a, b)
+		w.produce(p, "removed")
+		w.must(a.admin().DeleteTopic(w.ctx, "t"))
+		w.await("the deletion of the rows", func() bool {
+			stored, err := a.broker().Stored(w.ctx)
+			return err == nil && stored.Deleted == 0
+		})
+		w.createOn("other", nil, a, b)
+		w.changesRefused.Store(true)
+		w.require(a.admin().DeleteTopic(w.ctx, "other") != nil, "the deletion was published")
+		_, err := b.admin().EmptyTrash(w.ctx, admin.EmptyTrash{All: true})
+		w.must(err)
+		w.equal(len(w.bucket.Keys("topics/")), 0)
+		w.changesRefused.Store(false)
 	})
 }

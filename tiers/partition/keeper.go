@@ -52,7 +52,9 @@ func (j advanceJob) keep(ctx context.Context, o *Owner) error {
 	if o.deps.Keeper == nil || !byPolicy && j.reason != catalog.ReasonAge && j.reason != catalog.ReasonSize {
 		return nil
 	}
-	if err := o.deps.Keeper.KeepExpired(ctx, o.SpanBelow(j.to), byPolicy); err != nil {
+	span := o.SpanBelow(j.to)
+	span.Uploading = j.tiered && o.View().RemoteEnd < j.to
+	if err := o.deps.Keeper.KeepExpired(ctx, span, byPolicy); err != nil {
 		return fmt.Errorf("%w: %w", errNotKept, err)
 	}
 	return nil

@@ -11,6 +11,8 @@ import (
 type Trash struct {
 	Entries   []TrashEntry     `json:"entries"` // oldest first
 	Shortened []ShortenedTopic `json:"shortened"`
+	// Restoring has the new topics of the running restores. Their records stay until they end, even if emptied.
+	Restoring []string `json:"restoring,omitempty"`
 	// UndoMs is how long a removal from the requested topic could be undone. It is absent without such a topic.
 	UndoMs *int64 `json:"undo_ms,omitempty"`
 }

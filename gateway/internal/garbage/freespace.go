@@ -40,6 +40,7 @@ func (gc *Collector) PrepareFree(ctx context.Context, id tiers.TopicID) (*contro
 }
 
 // FreeTrimmed deletes the objects below a log start offset, which must be in the control database.
+// That includes the trash of the history.
 func (gc *Collector) FreeTrimmed(
 	ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen, start tiers.Offset,
 ) (Freed, error) {
@@ -47,13 +48,22 @@ func (gc *Collector) FreeTrimmed(
 	if err != nil {
 		return Freed{}, err
 	}
-	return gc.free(ctx, slices.DeleteFunc(rows, func(s tiers.RemoteSegment) bool {
+	trashed, err := gc.o.Trash.FreeHistory(ctx, id, gen)
+	if err != nil {
+		return Freed{}, errNotFreed(err)
+	}
+	out, err := gc.free(ctx, slices.DeleteFunc(rows, func(s tiers.RemoteSegment) bool {
 		return s.End > start || s.State == tiers.CopyStarted
 	}))
+	out.Bytes += trashed
+	return out, err
 }
 
 // FreeDeleted deletes the objects of a topic that is no longer in the control database.
 func (gc *Collector) FreeDeleted(ctx context.Context, id tiers.TopicID) (Freed, error) {
+	if err := gc.o.Trash.Discard(ctx, id); err != nil {
+		return Freed{}, errNotFreed(err)
+	}
 	for limit := deleteBatch; ; limit *= 8 {
 		rows, err := gc.o.Store.Doomed(ctx, limit)
 		if err != nil {
@@ -68,6 +78,10 @@ func (gc *Collector) FreeDeleted(ctx context.Context, id tiers.TopicID) (Freed, 
 func (gc *Collector) free(ctx context.Context, rows []tiers.RemoteSegment) (Freed, error) {
 	if gc.o.Cache == nil {
 		return Freed{Recorded: true}, nil
+	}
+	rows, err := gc.o.Trash.Unkept(ctx, rows) // a restore may be running
+	if err != nil {
+		return Freed{}, errNotFreed(err)
 	}
 	out := Freed{Recorded: gc.record(ctx)} // a bucket that has room keeps the safe order
 	if err := gc.deleteNow(ctx, rows, remote.SegmentKey); err != nil {
@@ -106,11 +120,15 @@ func (gc *Collector) deleteNow(
 			err = gc.o.Cache.Bucket().Delete(ctx, keys...)
 		}
 		if err != nil {
-			return tiers.E(tiers.Other, "free space", "",
-				"the deletion is stored, but some of its objects remain; try again: %w", err)
+			return errNotFreed(err)
 		}
 	}
 	return nil
+}
+
+func errNotFreed(err error) error {
+	return tiers.E(tiers.Other, "free space", "",
+		"the deletion is stored, but some of its objects remain; try again: %w", err)
 }
 
 // record reports whether the bucket has accepted all changes.

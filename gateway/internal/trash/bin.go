@@ -28,6 +28,7 @@ type Options struct {
 	Settings  *topicconfig.Table
 	Now       func() time.Time
 	Clock     *ageclock.Clock
+	DiskLow   func() bool // the node is about to reject writes
 	Log       hclog.Logger
 }
 
@@ -39,14 +40,15 @@ type Catalog interface {
 
 // Host is what a Bin needs from the broker.
 type Host struct {
-	Catalog   func() Catalog
-	Snapshot  func(context.Context) error
-	MayDelete func(context.Context) error
-	Suspended func() bool // the metadata is in doubt after a rebuild
+	Catalog    func() Catalog
+	Snapshot   func(context.Context) error
+	MayDelete  func(context.Context) error
+	CheckClaim func(context.Context) error // MayDelete without a write to the bucket
+	Suspended  func() bool                 // the metadata is in doubt after a rebuild
 }
 
 // Bin is a node's access to the trash, and the partition.Keeper of its partitions. It is safe for concurrent use.
-// Keep, Kept, Unkept and BeforeChange can be called on the nil Bin of a node without a bucket.
+// Keep, Kept, Unkept, Discard, FreeHistory and BeforeChange can be called on the nil Bin of a node without a bucket.
 type Bin struct {
 	o          Options
 	host       Host
@@ -95,6 +97,9 @@ func (b *Bin) KeepExpired(ctx context.Context, s partition.Span, byPolicy bool) 
 	default:
 		if t, err := b.Topic(ctx, live.ID); err != nil || t.ShortenedUntil <= b.Now().UnixMilli() {
 			return err
+		}
+		if s.Uploading && !b.o.DiskLow() {
+			return tiers.E(tiers.RemoteUnavailable, "keep the records of", live.Name, "their upload has not finished")
 		}
 	}
 	if len(m.Pieces) == 0 { // the bucket may be down
@@ -198,15 +203,24 @@ func (r Range) overlaps(s tiers.RemoteSegment) bool {
 	return s.Gen == r.Gen && s.Base < r.To && (s.End == 0 || r.From < s.End)
 }
 
-func (b *Bin) unexpired(ctx context.Context, id tiers.PartitionID) ([]Range, error) {
+// rangesIfAny is RangesOf that spares a topic without a document the listing.
+func (b *Bin) rangesIfAny(ctx context.Context, id tiers.PartitionID) ([]Range, Topic, error) {
 	if b == nil {
-		return nil, nil
+		return nil, Topic{}, nil
 	}
 	t, err := b.Topic(ctx, id.Topic)
 	if err != nil || t.ID.IsZero() {
-		return nil, err
+		return nil, t, err
 	}
 	ranges, err := b.RangesOf(ctx, id)
+	return ranges, t, err
+}
+
+func (b *Bin) unexpired(ctx context.Context, id tiers.PartitionID) ([]Range, error) {
+	ranges, t, err := b.rangesIfAny(ctx, id)
+	if len(ranges) == 0 {
+		return nil, err
+	}
 	return slices.DeleteFunc(ranges, b.View(t).Expired), err
 }
 

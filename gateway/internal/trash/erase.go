@@ -41,12 +41,7 @@ func (b *Bin) ViewOf(ctx context.Context, like Topic) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := b.View(t)
-	for _, stored := range topics {
-		if stored.ID == t.ID {
-			v.stored = stored.Partitions
-		}
-	}
+	v := b.viewAmong(topics, t)
 	if (v.Live == nil) != (v.stored == nil) {
 		return nil, tiers.E(tiers.OffsetNotAvailable, "read the trash of", t.Name, "the topic is being created or deleted")
 	}
@@ -160,7 +155,8 @@ func (b *Bin) Erase(ctx context.Context, of *View, objects []Object) error {
 		if err := b.View(of.Topic).CheckErasable(); err != nil {
 			return err
 		}
-		if err := b.delete(ctx, remote.MetaKey(o.RemoteSegment), remote.SegmentKey(o.RemoteSegment)); err != nil {
+		keys := []string{remote.MetaKey(o.RemoteSegment), remote.SegmentKey(o.RemoteSegment)}
+		if err := b.delete(ctx, b.host.MayDelete, keys...); err != nil {
 			return err
 		}
 	}

@@ -36,6 +36,8 @@ type Topic struct {
 	Last    int64 `json:"last"`              // the newest Range.At
 	Emptied int64 `json:"emptied,omitempty"` // the removals up to this Range.At have expired early
 	Erased  int64 `json:"erased,omitempty"`  // an erase request has deleted segments of those up to this one
+	// Freed is Emptied for single histories, by historyKey.
+	Freed map[string]int64 `json:"freed,omitempty"`
 
 	// Whatever expires before ShortenedUntil is kept. Earlier has the values of the settings that were changed.
 	ShortenedUntil int64             `json:"shortened_until,omitempty"`
@@ -46,6 +48,15 @@ type Topic struct {
 	// Revision counts the changes that a rebuild must not lose. A snapshot has those up to Published.
 	Revision  int64 `json:"revision"`
 	Published int64 `json:"published"`
+}
+
+func historyKey(id tiers.PartitionID, gen tiers.HistoryGen) string {
+	return fmt.Sprint(id.Index, "/", gen)
+}
+
+// emptied reports whether a removal has expired early.
+func (t *Topic) emptied(r Range) bool {
+	return r.At <= t.Emptied || r.Cause.MovesStart() && r.At <= t.Freed[historyKey(r.Partition, r.Gen)]
 }
 
 // Restore is the state of a restore from a topic's trash.

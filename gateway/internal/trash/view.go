@@ -2,6 +2,7 @@ package trash
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -48,15 +49,22 @@ func (b *Bin) Views(ctx context.Context) (views []*View, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	stored := map[tiers.TopicID][]control.Partition{}
-	for _, t := range topics {
-		stored[t.ID] = t.Partitions
-	}
 	for _, t := range documents {
-		v := b.View(t)
-		v.stored, views = stored[t.ID], append(views, v)
+		views = append(views, b.viewAmong(topics, t))
 	}
 	return views, nil
+}
+
+// viewAmong is View with the topics of the control database, which can be ahead of the catalog.
+func (b *Bin) viewAmong(stored []control.Topic, t Topic) *View {
+	v := b.View(t)
+	if i := slices.IndexFunc(stored, func(s control.Topic) bool { return s.Name == t.Name }); i >= 0 {
+		v.Held = v.Held || b.o.Settings.Config(stored[i].Configs).Retention.LegalHold
+		if stored[i].ID == t.ID {
+			v.stored = stored[i].Partitions
+		}
+	}
+	return v
 }
 
 // logStart returns the log start of a range's history, or 0 if it is unknown.
@@ -81,7 +89,7 @@ func (v *View) Expired(r Range) bool {
 		restore := v.Restore(r.At)
 		return restore == nil && r.At <= v.Last || restore != nil && restore.Ended != 0
 	}
-	return r.At <= v.Emptied || !v.Held && !v.Suspended && !v.Now.Before(v.Deadline(r))
+	return v.emptied(r) || !v.Held && !v.Suspended && !v.Now.Before(v.Deadline(r))
 }
 
 // Current reports whether a range belongs to a history that clients see.

@@ -15,6 +15,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
+// refreshTimeout limits the wait for a current catalog.
+const refreshTimeout = 5 * time.Second
+
 // content is the trash of one topic.
 type content struct {
 	*trash.View
@@ -43,7 +46,11 @@ func (s *Service) read(ctx context.Context, name string) ([]*content, error) {
 }
 
 func (s *Service) views(ctx context.Context, name string) ([]*trash.View, error) {
-	if err := s.o.Broker.Refresh(ctx); err != nil {
+	// A refresh publishes the pending changes. A full bucket rejects those, and its trash must still be emptied.
+	refreshing, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	err := s.o.Broker.Refresh(refreshing)
+	if err != nil && tiers.KindOf(err) != tiers.RemoteUnavailable && refreshing.Err() == nil {
 		return nil, err
 	}
 	views, err := s.o.Bin.Views(ctx)
@@ -103,6 +110,11 @@ func describe(all []*content) client.Trash {
 	for _, c := range all {
 		if until := time.UnixMilli(c.ShortenedUntil).UTC(); c.Live != nil && c.Now.Before(until) {
 			out.Shortened = append(out.Shortened, client.ShortenedTopic{Topic: c.Name, Until: until})
+		}
+		for _, r := range c.Restores {
+			if r.Ended == 0 {
+				out.Restoring = append(out.Restoring, r.Name)
+			}
 		}
 	}
 	return out

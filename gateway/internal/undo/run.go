@@ -65,9 +65,9 @@ func (s *Service) collect(ctx context.Context) {
 }
 
 // Relieve empties the trash, the oldest topic's first, whenever the disk that holds the bucket is nearly full.
-func (s *Service) Relieve(ctx context.Context, nearlyFull func() bool) {
+func (s *Service) Relieve(ctx context.Context) {
 	pause.Every(ctx, 2*time.Second, func(ctx context.Context) {
-		if !nearlyFull() {
+		if !s.deps.DiskLow() {
 			return
 		}
 		all, err := s.read(ctx, "")
@@ -101,8 +101,7 @@ func (s *Service) wakeUp(context.Context, struct{}) (struct{}, error) {
 func (s *Service) runRestore(ctx context.Context, id tiers.TopicID, at int64) {
 	for retry := pause.Doubling(100*time.Millisecond, 10*time.Second); ; {
 		err := s.attempt(ctx, id, at)
-		kind := tiers.KindOf(err)
-		if err == nil || errors.Is(err, errCanceled) || kind == tiers.CorruptMessage || kind == tiers.InvalidRecord {
+		if err == nil || lasting(err) {
 			if s.end(ctx, id, at, err) == nil {
 				return
 			}
@@ -115,7 +114,18 @@ func (s *Service) runRestore(ctx context.Context, id tiers.TopicID, at int64) {
 	}
 }
 
-var errCanceled = errors.New("the new topic was deleted")
+var (
+	errCanceled = errors.New("the new topic was deleted")
+	errPaused   = errors.New("all records were copied, but the topic is classic, because its uploads are paused: " +
+		"set " + copyDisable + "=false, and run `strandline topic switch`")
+)
+
+// lasting reports whether another attempt would fail in the same way.
+func lasting(err error) bool {
+	kind := tiers.KindOf(err)
+	return errors.Is(err, errCanceled) || errors.Is(err, errPaused) ||
+		kind == tiers.CorruptMessage || kind == tiers.InvalidRecord
+}
 
 // edit changes a restore, unless it has ended.
 func (s *Service) edit(ctx context.Context, id tiers.TopicID, at int64, change func(*trash.Restore)) error {
@@ -163,10 +173,6 @@ func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error
 	if err := s.edit(ctx, id, at, func(r *trash.Restore) { r.Created = true }); err != nil {
 		return err
 	}
-	enable := func(setting string) error {
-		ops := []broker.ConfigOp{{Name: setting, Op: broker.OpSet, Value: new("true")}}
-		return b.AlterConfigs(ctx, t.Name, ops, false, false)
-	}
 	if broker.ImportOf(t).Running && r.CanceledBy != "" {
 		canceled := fmt.Errorf("%w, because erase request %s covers its records; restore it again", errCanceled, r.CanceledBy)
 		return cmp.Or(b.DeleteTopic(ctx, t.ID), canceled)
@@ -177,7 +183,7 @@ func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error
 			err = s.checkErasures(ctx, source)
 		}
 		if err == nil && r.Hold {
-			err = enable(topicconfig.LegalHold)
+			err = s.enable(ctx, t, topicconfig.LegalHold)
 		}
 		if err == nil {
 			err = b.OpenImported(ctx, t.ID, ends)
@@ -186,8 +192,20 @@ func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error
 			return err
 		}
 	}
-	if r.Diskless {
-		return enable(control.DisklessEnable)
+	switch {
+	case !r.Diskless || topicconfig.Diskless(t.Configs):
+		return nil
+	case s.deps.Settings.Config(t.Configs).Retention.CopyPaused: // the other obstacles to a switch are outages
+		return errPaused
+	}
+	return s.enable(ctx, t, control.DisklessEnable)
+}
+
+// enable applies a setting that postpone has left out.
+func (s *Service) enable(ctx context.Context, t control.Topic, setting string) error {
+	ops := []broker.ConfigOp{{Name: setting, Op: broker.OpSet, Value: new("true")}}
+	if err := s.o.Broker.AlterConfigs(ctx, t.Name, ops, false, false); err != nil {
+		return fmt.Errorf("all records were copied, but %s is not set yet: %w", setting, err)
 	}
 	return nil
 }

@@ -10,16 +10,24 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
+
+const copyDisable = "remote.log.copy.disable"
 
 // settings returns the overrides of the restored topic, with a note for each that differs from the original's.
 // Those that the user has given stand over all others.
 func (p *plan) settings(table *topicconfig.Table, given map[string]string) (set map[string]string, notes []string) {
 	set = topicconfig.SetOf(control.Topic{Configs: p.of.Configs})
+	hadPolicy := table.Config(set).Retention.Policy.Module != ""
+	maps.Copy(set, given)
 	change := func(name, value, why string) {
+		if _, overridden := given[name]; overridden {
+			return
+		}
 		set[name] = value
 		notes = slices.DeleteFunc(notes, func(note string) bool { return strings.HasPrefix(note, name+" ") })
-		if _, overridden := given[name]; !overridden && !strings.HasSuffix(name, ".config") { // it can hold secrets
+		if !strings.HasSuffix(name, ".config") { // it can hold secrets
 			notes = append(notes, fmt.Sprintf("%s is set to %q, %s", name, value, why))
 		}
 	}
@@ -33,11 +41,23 @@ func (p *plan) settings(table *topicconfig.Table, given map[string]string) (set 
 	}
 	if p.causes[trash.Policy] && table.Config(set).Retention.Policy.Module != "" {
 		change(topicconfig.PolicyModule, "", "because the policy would remove the records again")
+	}
+	_, replaced := given[topicconfig.PolicyModule]
+	if hadPolicy && (replaced || p.causes[trash.Policy]) && table.Config(set).Retention.Policy.Module == "" {
 		const unused = "because it had no effect under the policy"
 		change("retention.ms", "-1", unused)
 		change("retention.bytes", "-1", unused)
 	}
-	r := table.Config(set).Retention
+	if topicconfig.Diskless(set) && table.Config(set).Retention.CopyPaused {
+		change(copyDisable, "false", "because the restored records of an object-first topic must be uploaded")
+	}
+	p.liftLimits(table.Config(set), change)
+	return set, notes
+}
+
+// liftLimits turns off the retention limits that the restored records exceed.
+func (p *plan) liftLimits(c partition.Config, change func(name, value, why string)) {
+	r := c.Retention
 	const again = "because its limit of %d would remove restored records again"
 	for _, m := range p.logs {
 		if r.Policy.Module != "" || len(m.Pieces) == 0 {
@@ -51,8 +71,6 @@ func (p *plan) settings(table *topicconfig.Table, given map[string]string) (set 
 			change("retention.bytes", "-1", fmt.Sprintf(again, r.Total.Bytes))
 		}
 	}
-	maps.Copy(set, given)
-	return set, notes
 }
 
 // postpone moves the settings that an import cannot have from set to r, and returns the others.

@@ -27,6 +27,8 @@ type Span struct {
 	Gen   tiers.HistoryGen
 	Index *remoteindex.Index
 	Truth remoteindex.Truth
+
+	Uploading bool // the partition is still trying to upload the last records
 }
 
 // Trash summarizes the segments that a policy expired and that are still in the bucket.

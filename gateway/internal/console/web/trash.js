@@ -141,8 +141,10 @@ function emptyTrash(topic) {
         async apply() {
           const now = await api.required(api.currentTrash(topic));
           if (!now.entries.every(wasShown)) throw new Error("The trash has changed since the preview");
-          await api.call("POST", "v1/trash/empty", topic ? { topic } : { all: true });
-          return topic ? `Emptied the trash of ${topic}` : "Emptied the trash";
+          /** @type {Trash} */
+          const { restoring } = await api.call("POST", "v1/trash/empty", topic ? { topic } : { all: true });
+          const kept = restoring ? `, but records are still being restored to ${restoring.join(", ")}` : "";
+          return (topic ? `Emptied the trash of ${topic}` : "Emptied the trash") + kept;
         },
       };
     },

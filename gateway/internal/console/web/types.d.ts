@@ -506,6 +506,7 @@ export interface ACL {
 export interface Trash {
   entries: TrashEntry[];
   shortened: ShortenedTopic[];
+  restoring?: string[];
 }
 export interface TrashEntry {
   id: string;
