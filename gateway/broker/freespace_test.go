@@ -96,7 +96,7 @@ func TestRetentionDoesNotWaitForUploadsThatFail(t *testing.T) {
 			r.wantStartRecorded(topic, 3)
 			n.fill("aged", 0, 1)
 			if report := r.dryRebuild(); !report.Whole() {
-				t.Errorf("hangs=%t: %+v", hangs, report.Partitions)
+				t.Errorf("hangs=%t: %+v", hangs, report)
 			}
 		})
 	}
