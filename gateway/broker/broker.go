@@ -23,11 +23,11 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/singleflight"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/detached"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/garbage"
 	"github.com/strandline-io/strandline/gateway/internal/guard"
@@ -179,8 +179,8 @@ type Broker struct {
 	producers producerIDs
 	drain     atomic.Pointer[Drain]
 	remover   atomic.Pointer[Remover]
-	deleting  singleflight.Group // by topic ID
-	trashes   chan string        // topics whose records a default policy has expired
+	trashes   chan string     // topics whose records a default policy has expired
+	deleting  *detached.Group // by topic ID
 }
 
 // Open reads the topics and opens their partitions in the background. A recovering partition

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/detached"
 	"github.com/strandline-io/strandline/gateway/internal/garbage"
 	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
@@ -95,6 +96,7 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	v.life, v.endLife = context.WithCancel(context.WithoutCancel(ctx))
 	v.catalog.Store(newCatalog(nil))
 	b := &Broker{env: v, producers: producerIDs{turn: token()}, trashes: make(chan string, 100)}
+	b.deleting = detached.NewGroup(v.life, deletionsAtOnce, maxDeletion)
 	b.configs = topicconfig.NewValidator(settings, topicconfig.ValidatorOptions{
 		Policies: o.Policies, Cleaner: o.Cleaner,
 		Topic: func(name string) (control.Topic, bool) { return b.Catalog().Topic(name) },

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -14,7 +15,6 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -76,24 +76,24 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 	if !ok {
 		return tiers.E(tiers.UnknownTopicID, "delete topic", id.String(), "there is no such topic")
 	}
-	r := Removal{Topic: t, Cause: trash.Deleted}
-	for _, p := range t.Partitions {
-		r.Histories = append(r.Histories, History{p.Index, p.Gen})
-	}
-	remove := func(ctx context.Context) error { return b.deleteTopic(ctx, id) }
 	if b.o.Trash.Keep(t) == 0 {
-		return b.undoably(ctx, r, remove)
+		return b.deleteUndoably(ctx, t)
 	}
-	return b.deleteDetached(ctx, r, remove)
+	return b.deleteDetached(ctx, t)
 }
 
-func (b *Broker) deleteTopic(ctx context.Context, id tiers.TopicID) error {
+// deleteTopic fails with errOutdated if the trash was filled from a topic that has changed since.
+func (b *Broker) deleteTopic(ctx context.Context, kept control.Topic) error {
+	id := kept.ID
 	const op = "delete topic"
 	err := b.updates.change(ctx, op, id.String(),
 		func(c *Catalog) error {
 			t, ok := c.TopicByID(id)
 			if !ok {
 				return errDone // an earlier request already deleted the topic
+			}
+			if !maps.Equal(t.Configs, kept.Configs) || !slices.Equal(historiesOf(t), historiesOf(kept)) {
+				return errOutdated
 			}
 			return b.configs.CheckHold(op, t.Configs, t.Name)
 		},

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -34,26 +35,44 @@ func (b *Broker) undoably(ctx context.Context, r Removal, remove func(context.Co
 	return (*remover)(ctx, r, remove)
 }
 
-// maxDeletion limits a deletion together with its upload.
-const maxDeletion = time.Hour
+const (
+	// maxDeletion limits a deletion together with its upload.
+	maxDeletion = time.Hour
+	// deletionsAtOnce is how many topics upload their trash together.
+	deletionsAtOnce = 16
+)
 
-// deleteDetached is undoably for a deletion, whose upload can outlast any client's timeout. As in Kafka, a timeout
-// does not cancel it, and a repeated request waits for the same result.
-func (b *Broker) deleteDetached(caller context.Context, r Removal, remove func(context.Context) error) error {
-	result := b.deleting.DoChan(r.Topic.ID.Hex(), func() (any, error) {
-		ctx, cancel := context.WithTimeout(b.life, maxDeletion)
-		defer cancel()
-		err := b.undoably(ctx, r, remove)
-		if err != nil && caller.Err() != nil {
-			b.o.Log.Warn("deleting a topic failed after the request had ended", "topic", r.Topic.Name, "err", err)
-		}
-		return nil, err
-	})
-	select {
-	case done := <-result:
-		return done.Err
-	case <-caller.Done():
-		return tiers.E(tiers.TimedOut, "delete topic", r.Topic.Name,
-			"the deletion continues, and takes effect once the records are in the trash: %w", context.Cause(caller))
+var errOutdated = errors.New("the topic has changed")
+
+func historiesOf(t control.Topic) (all []History) {
+	for _, p := range t.Partitions {
+		all = append(all, History{p.Index, p.Gen})
 	}
+	return all
+}
+
+// deleteUndoably starts again whenever the topic gets other partitions or settings during its upload.
+func (b *Broker) deleteUndoably(ctx context.Context, t control.Topic) error {
+	for exists := true; exists; t, exists = b.Catalog().TopicByID(t.ID) {
+		r := Removal{Topic: t, Cause: trash.Deleted, Histories: historiesOf(t)}
+		err := b.undoably(ctx, r, func(ctx context.Context) error { return b.deleteTopic(ctx, t) })
+		if !errors.Is(err, errOutdated) {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteDetached runs a deletion apart from its caller, because the upload can outlast any client's timeout.
+// A repeated request waits for the same result.
+func (b *Broker) deleteDetached(caller context.Context, t control.Topic) error {
+	unfinished := tiers.E(tiers.TimedOut, "delete topic", t.Name,
+		"the deletion continues, unless the upload to the trash fails or the node stops; repeat the request for its result")
+	return b.deleting.Do(caller, t.ID.Hex(), unfinished, func(ctx context.Context) error {
+		err := b.deleteUndoably(ctx, t)
+		if err != nil && caller.Err() != nil {
+			b.o.Log.Warn("deleting a topic failed after the request had ended", "topic", t.Name, "err", err)
+		}
+		return err
+	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// deletionsAtOnce is how many topics of a request upload their trash together, and share its snapshot.
+// deletionsAtOnce is how many topics of a request are deleted together.
 const deletionsAtOnce = 16
 
 // DeleteTopics: v0-6.
