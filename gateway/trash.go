@@ -19,7 +19,7 @@ func (n *Node) openTrash(documents control.DocumentStore, settings *topicconfig.
 
 func (n *Node) diskLow() bool {
 	room := n.disk.Room()
-	return room.Total > 0 && room.Free < room.Floor+room.Floor/4
+	return room.Full != nil || room.Total > 0 && room.Free < room.Floor+room.Floor/4
 }
 
 // openUndo starts the restores and the expiry of the trash, if the node has one.

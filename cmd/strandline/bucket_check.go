@@ -79,12 +79,19 @@ func printChecked(w io.Writer, c backup.Checked, age time.Duration, deep bool) {
 		human.Count(c.Segments, "segment"), humanBytes(c.Bytes))
 	printSome(w, "covers erase request", c.Erasures)
 	printSome(w, "fault", c.Faults)
-	if c.Whole && deep {
+	printSome(w, "lost from the trash", c.LostTrash)
+	fmt.Fprintln(w, "note: no bucket has the records that classic topics have not uploaded yet")
+	switch {
+	case !c.Whole || len(c.LostTrash) > 0:
+	case deep:
 		human.Fprintf(w, "result: whole; read %s\n", humanBytes(c.BytesRead))
-	} else if c.Whole {
-		fmt.Fprintln(w, "result: whole; --deep also reads the records")
+	default:
+		fmt.Fprintln(w, "result: whole; --deep also reads the records and the trash")
 	}
 }
+
+var errTrashLost = errors.New("the topics are whole, but the trash has lost objects: restore their records from a " +
+	"promoted copy of a backup, or give them up with `strandline trash empty`")
 
 func checkVerdict(c backup.Checked, age, maxAge time.Duration) error {
 	switch {
@@ -94,6 +101,8 @@ func checkVerdict(c backup.Checked, age, maxAge time.Duration) error {
 	case !c.Whole:
 		return errors.New("the bucket is not whole: repair it with `strandline verify --deep`, and then from a backup " +
 			"with `strandline bucket copy --repair`")
+	case len(c.LostTrash) > 0:
+		return errTrashLost
 	case maxAge > 0 && age > maxAge:
 		return fmt.Errorf("the bucket is %s old, and --max-age is %s", age.Round(time.Millisecond), maxAge)
 	}

@@ -169,7 +169,7 @@ func (f *bucketCopyFlags) repeat(c *cobra.Command, copier *backup.Copier) error 
 		case c.Context().Err() != nil:
 		case backup.Refused(err), first && (errors.Is(err, remote.ErrDenied) || errors.Is(err, remote.ErrNoBucket)):
 			return err
-		case errors.Is(err, errSourceDamaged):
+		case errors.Is(err, errSourceDamaged), errors.Is(err, errTrashLost):
 			human.Fprintf(c.ErrOrStderr(), "warning: %v\n", err)
 		case err != nil:
 			delay = retry.Next()
@@ -209,6 +209,9 @@ func (f *bucketCopyFlags) round(c *cobra.Command, copier *backup.Copier) error {
 	if len(r.Lost)+len(r.Faults) > 0 && !f.move {
 		return errSourceDamaged
 	}
+	if len(r.LostTrash) > 0 && !f.move {
+		return errTrashLost
+	}
 	return err
 }
 
@@ -220,6 +223,7 @@ func printRound(w io.Writer, r backup.Round, moved bool) {
 	}
 	printSome(w, "now covers erase request", r.Erasures)
 	printSome(w, "lost in the source, and kept in the target", r.Lost)
+	printSome(w, "lost from the source's trash, and kept in the target", r.LostTrash)
 	printSome(w, "fault", r.Faults)
 	if moved {
 		fmt.Fprintln(w, "the cluster has moved: set bucket to the target on every node, and start them; "+

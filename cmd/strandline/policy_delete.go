@@ -17,8 +17,8 @@ target of topic T:
 
   strandline topic config T --unset strandline.retention.policy.previous
 
-A deleted module can be pushed again. Restoring a deleted topic that used it needs that, or
-another policy.`,
+A deleted module can be pushed again. To restore a deleted topic that used it, do that or
+set another policy.`,
 		Example: "  strandline policy delete keep@0.1.0",
 		Args:    exactly("the policy, as NAME@VERSION or digest"),
 		RunE: func(c *cobra.Command, args []string) error {

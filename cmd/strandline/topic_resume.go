@@ -40,6 +40,9 @@ Without a terminal it requires --yes. To see what compaction or a policy would r
 				preview = c.ErrOrStderr()
 			}
 			printResumed(preview, out)
+			if len(out.Topics) > 0 {
+				printOverdueTrash(c, &a, preview)
+			}
 			if len(out.Topics) == 0 {
 				result = "deletion is not suspended"
 			} else if !dryRun {
@@ -86,5 +89,19 @@ func printResumed(w io.Writer, resumed client.ResumedTopics) {
 			human.Fprintf(w, "  %s=%s\n", name, human.Abridge(t.Settings[name]))
 		}
 		printRetentionEffects(w, t.Name, t.Effects)
+	}
+}
+
+// printOverdueTrash names the trash that has outlasted its deadline, which any topic's suspension allows.
+func printOverdueTrash(c *cobra.Command, a *adminFlags, w io.Writer) {
+	trash, err := a.client().Trash(c.Context(), "")
+	if err != nil {
+		human.Fprintf(w, "warning: overdue trash is deleted too, and could not be listed: %s\n", err)
+	}
+	for _, e := range trash.Entries {
+		if e.Overdue {
+			human.Fprintf(w, "warning: trash entry %s of %s (%s) is past its deadline, and is deleted once no topic is "+
+				"suspended: run `strandline topic restore` first\n", e.ID, e.Topic, human.Count(e.Offsets, "offset"))
+		}
 	}
 }

@@ -29,6 +29,9 @@ const freeSpaceUsage = "for a full bucket: delete the objects at once and for go
 // freedText describes the result of --free-space.
 func freedText(f client.Freed) string {
 	text := "freed " + humanBytes(f.Bytes) + " in the bucket"
+	if f.Spared > 0 {
+		text += "\nA running restore still needs " + humanBytes(f.Spared) + ". Deleting its new topic cancels it."
+	}
 	if !f.Recorded {
 		text += "\nThe bucket has not recorded the deletion yet, and the node keeps trying. " +
 			"Until then, a rebuild would report these records as missing."
@@ -148,7 +151,9 @@ func (f trimFlags) summary(plans []client.Trimmed) string {
 		var total client.Freed
 		for _, t := range plans {
 			if t.Freed != nil { // the bucket records changes in order, so the last result covers all
-				total = client.Freed{Bytes: total.Bytes + t.Freed.Bytes, Recorded: t.Freed.Recorded}
+				total.Bytes += t.Freed.Bytes
+				total.Spared += t.Freed.Spared
+				total.Recorded = t.Freed.Recorded
 			}
 		}
 		return freedText(total)

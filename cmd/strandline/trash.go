@@ -89,7 +89,7 @@ A legal hold prevents it, and a running restore keeps what it needs until it end
 			case a.json:
 				return printJSON(c, trash)
 			}
-			if err = printTrash(c.OutOrStdout(), trash); err == nil && len(trash.Entries) > 0 {
+			if err = printTrash(c.OutOrStdout(), trash); err == nil && len(trash.Entries)+len(trash.Restoring) > 0 {
 				_, err = fmt.Fprintln(c.OutOrStdout(), emptiedText(trash, yes))
 			}
 			return err
@@ -107,7 +107,7 @@ func emptiedText(trash client.Trash, applied bool) string {
 		return "dry run: nothing was deleted; pass --yes to apply"
 	case len(trash.Restoring) > 0:
 		return "emptied the trash, but records are still being restored to " + strings.Join(trash.Restoring, ", ") +
-			"; their objects are deleted after that, and deleting a new topic cancels its restore"
+			"; a restore keeps its source until it ends, or until its new topic is deleted"
 	}
 	return "deleted these records for good"
 }
@@ -138,7 +138,7 @@ func printTrash(w io.Writer, trash client.Trash) error {
 // warnIfPermanent belongs to the preview of a removal.
 func warnIfPermanent(c *cobra.Command, a *adminFlags, topic string, freeSpace bool) {
 	if freeSpace {
-		fmt.Fprintln(c.ErrOrStderr(), "warning: --free-space cannot be undone, and also deletes the trash of these logs")
+		fmt.Fprintln(c.ErrOrStderr(), "warning: --free-space cannot be undone, and also deletes the partitions' trash")
 		return
 	}
 	if trash, err := a.client().Trash(c.Context(), topic); err == nil && trash.UndoMs != nil && *trash.UndoMs == 0 {

@@ -56,7 +56,8 @@ func suggestFreeSpace(err error, applies bool) error {
 	if !applies || tiers.KindOf(err) != tiers.RemoteUnavailable {
 		return err
 	}
-	return tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("%w; on a full bucket, add --free-space", err))
+	return tiers.Unlabeled(tiers.RemoteUnavailable,
+		fmt.Errorf("%w; on a full bucket, raise its quota, empty the trash, or delete for good with --free-space", err))
 }
 
 func trimOf(in client.Trim) broker.Trim {

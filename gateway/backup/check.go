@@ -73,6 +73,8 @@ type Checked struct {
 	Erasures []string `json:"erasures"`
 	Faults   []string `json:"faults"`
 	Whole    bool     `json:"whole"`
+	// LostTrash has the keys that the trash needs and lacks. Only a deep check finds them, and Whole ignores them.
+	LostTrash []string `json:"lost_trash"`
 }
 
 // Checker checks one bucket. Only String may be called concurrently.
@@ -103,6 +105,7 @@ func (c *Checker) Check(ctx context.Context, b remote.Bucket) (Checked, error) {
 	out := Checked{
 		Bucket: b.String(), Cluster: s.Report.Cluster, Kind: "live", MovedTo: s.Source.head.mark.MovedTo,
 		Partitions: len(s.Report.Partitions), Faults: s.Faults, Erasures: append([]string{}, s.Source.erasures...),
+		LostTrash: []string{},
 	}
 	for _, p := range s.Report.Partitions {
 		out.Segments, out.Bytes = out.Segments+p.Segments, out.Bytes+p.Bytes
@@ -119,6 +122,9 @@ func (c *Checker) Check(ctx context.Context, b remote.Bucket) (Checked, error) {
 		return out, err
 	}
 	if c.Deep {
+		if out.LostTrash, err = lostTrash(ctx, b, s); err != nil {
+			return out, err
+		}
 		corrupt, err := c.readObjects(ctx, s)
 		if err != nil {
 			return out, err

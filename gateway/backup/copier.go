@@ -53,9 +53,10 @@ type Round struct {
 	Copied      int64     `json:"copied_objects"`
 	CopiedBytes int64     `json:"copied_bytes"`
 	Deleted     int       `json:"deleted_objects"`
-	Erasures    []string  `json:"erasures"` // the requests whose records left the backup in this round
-	Lost        []string  `json:"lost"`     // keys that the source has lost, and that the backup keeps
-	Faults      []string  `json:"faults"`   // what neither bucket has
+	Erasures    []string  `json:"erasures"`   // the requests whose records left the backup in this round
+	Lost        []string  `json:"lost"`       // keys that the source has lost, and that the backup keeps
+	LostTrash   []string  `json:"lost_trash"` // the same for the trash
+	Faults      []string  `json:"faults"`     // what neither bucket has
 }
 
 // Copier keeps one backup up to date. It holds the backup's lease from its first round until Close or a
@@ -224,7 +225,7 @@ func (c *Copier) commit(ctx context.Context, t *transfer, a *attempt) (Round, er
 	}
 	out := Round{
 		At: a.at, Objects: len(a.objects), Copied: c.Progress.objects.Load(), CopiedBytes: c.Progress.bytes.Load(),
-		Lost: a.lost, Faults: a.faults, Erasures: []string{},
+		Lost: a.lost, LostTrash: a.lostTrash, Faults: a.faults, Erasures: []string{},
 	}
 	obsolete := slices.AppendSeq(t.written, maps.Keys(t.inventory.unlisted))
 	for _, e := range c.committed {

@@ -21,7 +21,7 @@
 //     incomplete metadata commits no round over an earlier one. A rollback stays refused when the source's
 //     counters have caught up. See rollback.go.
 //   - BACKUP-4: An object that the source needs and has lost stays in the backup. An earlier version of an
-//     erased segment never takes its place. See keep.go.
+//     erased segment never takes its place. See keep.go and trash.go.
 //   - BACKUP-5: One process at a time writes a backup, and none does once it is live. See lease.go.
 //   - BACKUP-6: A move retires the source before it activates the target. See move.go.
 //   - BACKUP-7: An object that was corrupt when it was copied is read again in every round. See recopy.go.

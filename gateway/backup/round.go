@@ -34,6 +34,7 @@ type attempt struct {
 	// The findings of the read-only pass.
 	read      bool
 	lost      []string // needed and not listed, but in the target
+	lostTrash []string // the same for the trash
 	lackedWAL []string
 	faults    []string
 	complete  bool // the metadata
@@ -47,7 +48,7 @@ type attempt struct {
 // it is a property of the source and not of the moment.
 func (a *attempt) settled(previous *attempt) bool {
 	return a.read && subset(a.faults, previous.faults) && subset(a.lackedWAL, previous.lackedWAL) &&
-		(len(a.lost) == 0 || previous.read)
+		(len(a.lost)+len(a.lostTrash) == 0 || previous.read)
 }
 
 // common returns the elements of a that b has too.
@@ -80,6 +81,7 @@ func (c *Copier) catchUp(ctx context.Context, t *transfer, source *Source) (*att
 			}
 		} else if a.settled(previous) {
 			a.lost = common(a.lost, slices.Concat(previous.lost, previous.lackedWAL))
+			a.lostTrash = common(a.lostTrash, previous.lostTrash)
 			return a, c.checkNewer(ctx, a)
 		}
 		if copied := t.progress.bytes.Load() - before; copied < least {
@@ -118,8 +120,11 @@ func (c *Copier) attempt(ctx context.Context, t *transfer, source *Source, previ
 	sameSnapshot := r.Position().Snapshots == c.head.state.Position.Snapshots
 	kept := keep(r, a.objects, t.have, previous.lackedWAL, sameSnapshot)
 	a.objects = merge(a.objects, kept)
+	if err := a.keepTrash(ctx, r, t.have); err != nil {
+		return nil, err
+	}
 	a.leaveOut(r.Late)
-	if len(kept) > 0 {
+	if len(kept)+len(a.lostTrash) > 0 {
 		if r, err = a.inspect(ctx, c.target, false); err != nil {
 			return nil, err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/gateway/storedlog"
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
@@ -143,6 +144,29 @@ func (v *Reading) LackingWAL() []string { return v.run.wal.Lacking() }
 func (v *Reading) Rewritten(id tiers.TopicID) bool {
 	t := v.run.topic(id)
 	return t != nil && t.Configs[control.Rewritten] != ""
+}
+
+// Trash returns the segments that a restore would read from the selected ranges at a time. It leaves out the
+// removals from which an erase request may have deleted some.
+func (v *Reading) Trash(
+	ctx context.Context, at time.Time, selected func(trash.Range) bool,
+) ([]tiers.RemoteSegment, error) {
+	r := v.run
+	settings, err := topicconfig.NewReplicated(true, true, r.deletion.Origin.Defaults)
+	if err != nil { // the bucket has only some of the defaults, which may be invalid by themselves
+		settings, err = topicconfig.NewReplicated(true, true, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	erasures := r.erasures()
+	stored := trash.Stored{Bucket: r.bucket.Bucket, State: &r.state, Settings: settings, Now: at}
+	return stored.Needed(ctx, func(m trash.Range) bool {
+		return selected(m) && !slices.ContainsFunc(erasures, func(e erasure) bool { // leaders delete some themselves
+			ended := e.Status.EndedAt
+			return e.Topic == m.Partition.Topic && (ended.IsZero() || m.At <= ended.Add(trash.Linger).UnixMilli())
+		})
+	})
 }
 
 // History returns the history generation of a partition of the report.

@@ -41,7 +41,7 @@ func cleanRound(t *testing.T, source, target remote.Bucket) backup.Round {
 	t.Helper()
 	r, err := round(t, source, target)
 	must(t, err)
-	if len(r.Lost)+len(r.Faults) > 0 {
+	if len(r.Lost)+len(r.LostTrash)+len(r.Faults) > 0 {
 		t.Fatalf("the round reports damage: %+v", r)
 	}
 	return r
@@ -290,10 +290,15 @@ func TestBackupKeepsWhatTheSourceHasLost(t *testing.T) {
 
 func (s *site) erase(r record) string {
 	s.t.Helper()
-	e, err := s.Admin().StartErase(s.t.Context(), r.topic, strings.NewReader(r.String()), client.EraseOptions{})
+	return s.eraseIn(r.topic, r)
+}
+
+func (s *site) eraseIn(topic string, r record) string {
+	s.t.Helper()
+	e, err := s.Admin().StartErase(s.t.Context(), topic, strings.NewReader(r.String()), client.EraseOptions{})
 	must(s.t, err)
 	await.True(s.t, "the erasure", func() bool {
-		all, err := s.Admin().Erases(s.t.Context(), r.topic)
+		all, err := s.Admin().Erases(s.t.Context(), topic)
 		return err == nil && all[len(all)-1].State == client.EraseComplete
 	})
 	return e.ID

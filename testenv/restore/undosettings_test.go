@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
@@ -56,4 +57,17 @@ func TestRestoreOfAnObjectFirstTopicWithPausedUploadsEnds(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 	s.wantContents("u", want)
+}
+
+func TestRestoreKeepsACorrectionThatRetainsMore(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	want := s.contents("t")
+	s.set("t", "retention.ms=365")
+	s.after(time.Hour, nil)
+	s.set("t", "retention.ms=31536000000")
+	s.undo(client.NewRestore{Topic: "t", As: "back"})
+	s.age(nil)
+	s.wantContents("back", want)
 }

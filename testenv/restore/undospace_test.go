@@ -179,3 +179,83 @@ func TestDeletionContinuesAfterItsTimeout(t *testing.T) {
 	s.undo(client.NewRestore{Topic: "slow"})
 	s.wantContents("slow", want)
 }
+
+func TestDeletionKeepsAPartitionThatIsAddedDuringItsUpload(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	reached, resume, done := make(chan memory.Call), make(chan struct{}), make(chan error, 1)
+	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "trash/", Reached: reached, Hold: resume})
+	go func() { done <- s.Admin().DeleteTopic(t.Context(), "t") }()
+	<-reached
+	c, err := kgo.NewClient(kgo.SeedBrokers(s.KafkaAddr()))
+	must(t, err)
+	defer c.Close()
+	_, err = kadm.NewClient(c).CreatePartitions(t.Context(), 1, "t")
+	must(t, err)
+	s.settle()
+	_, err = s.Admin().ProduceTo(t.Context(), "t", 1, client.Record{Value: []byte("late")})
+	close(resume)
+	must(t, errors.Join(err, <-done))
+	r, err := s.Admin().RestoreTopic(t.Context(), client.NewRestore{Topic: "t", DryRun: true})
+	if err != nil || r.HasGaps || len(r.Partitions) != 2 || r.Partitions[0].End != 2 || r.Partitions[1].End != 1 {
+		t.Fatalf("%+v, %v", r, err)
+	}
+}
+
+func TestFailedDeletionDoesNotKeepATrimFromFreeingSpace(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "trash/", Sticky: true, Applied: true, Err: remote.ErrDenied})
+	if s.Admin().DeleteTopic(t.Context(), "t") == nil || s.freeSpace(2).Freed.Bytes == 0 || len(recordsIn(s.Bucket)) > 0 {
+		t.Fatal(s.Bucket.Keys(""))
+	}
+}
+
+func TestDeletionFreesTheEarlierTrashOfAFullBucket(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	s.trimTo("t", 2)
+	s.rejectPuts("")
+	freed, err := s.Admin().DeleteTopicToFreeSpace(t.Context(), "t")
+	if err != nil || freed.Bytes == 0 || len(recordsIn(s.Bucket)) > 0 {
+		t.Fatalf("%+v, %v, %q", freed, err, s.Bucket.Keys("topics/"))
+	}
+}
+
+func TestRestoreCanBeCanceledOnAFullBucket(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	s.trimTo("t", 2)
+	records := s.Bucket.Keys("topics/")[0]
+	s.Bucket.Add(memory.Fault{Ops: memory.OpAny &^ memory.OpDelete, Key: records, Sticky: true, Err: remote.ErrDenied})
+	_, err := s.Admin().RestoreTopic(t.Context(), client.NewRestore{Topic: "t", As: "back"})
+	must(t, err)
+	s.rejectPuts("")
+	if freed := s.freeSpace(2).Freed; freed.Bytes > 0 || freed.Spared == 0 {
+		t.Fatalf("%+v", freed)
+	}
+	_, err = s.Admin().DeleteTopicToFreeSpace(t.Context(), "back")
+	must(t, err)
+	await.True(t, "free space", func() bool { return s.freeSpace(2).Freed.Bytes > 0 })
+}
+
+func TestEmptyingSparesARemovalThatItDidNotList(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	want := s.contents("t")
+	s.rejectPuts("cluster/change/")
+	if s.Admin().DeleteTopic(t.Context(), "t") == nil {
+		t.Fatal("the deletion was published")
+	}
+	_, err := s.Admin().EmptyTrash(t.Context(), client.EmptyTrash{All: true})
+	must(t, err)
+	s.Bucket.Clear()
+	await.True(t, "the entry", func() bool { return len(s.trash()) == 1 })
+	s.undo(client.NewRestore{Topic: "t"})
+	s.wantContents("t", want)
+}

@@ -20,7 +20,8 @@ type (
 // SpanBelow returns the range from the log start to end.
 func (o *Owner) SpanBelow(end tiers.Offset) Span {
 	v := o.latest()
-	return Span{ID: o.id.ID, Gen: o.id.Gen, Index: v.Index, Truth: v.Between(min(v.Start, end), end)}
+	truth := v.Between(min(v.Start, end), end)
+	return Span{ID: o.id.ID, Gen: o.id.Gen, Index: v.Index, Truth: truth, Uploading: v.Tiered && v.RemoteEnd < end}
 }
 
 // UploadStable uploads the records below end and the last stable offset. It fails with OffsetNotAvailable if the
@@ -52,9 +53,7 @@ func (j advanceJob) keep(ctx context.Context, o *Owner) error {
 	if o.deps.Keeper == nil || !byPolicy && j.reason != catalog.ReasonAge && j.reason != catalog.ReasonSize {
 		return nil
 	}
-	span := o.SpanBelow(j.to)
-	span.Uploading = j.tiered && o.View().RemoteEnd < j.to
-	if err := o.deps.Keeper.KeepExpired(ctx, span, byPolicy); err != nil {
+	if err := o.deps.Keeper.KeepExpired(ctx, o.SpanBelow(j.to), byPolicy); err != nil {
 		return fmt.Errorf("%w: %w", errNotKept, err)
 	}
 	return nil

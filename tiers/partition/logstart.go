@@ -248,7 +248,6 @@ func (la *logStartAdvancer) nextJob(s *state) advanceJob {
 	} else if len(la.waiters) == 0 {
 		j.unrecorded = s.expiresOnDisk()
 	}
-	j.tiered = s.tiered()
 	j.producers = s.producersToKeep(j.to)
 	j.producers.Briefly = j.unrecorded
 	return j
@@ -279,7 +278,6 @@ type advanceJob struct {
 	reason     string
 	producers  upload.Producers
 	unrecorded bool // the bucket gets the offset later
-	tiered     bool
 }
 
 // logStartStore is a Registry that can raise a log start without waiting for the bucket.

@@ -11,6 +11,8 @@ type Freed struct {
 	// Recorded is false while the bucket still rejects writes. Until the node's retry succeeds, a rebuild
 	// reports the deleted offsets as missing, and a deleted topic is still listed.
 	Recorded bool `json:"recorded"`
+	// Spared is the size of the objects that stay, because a running restore needs them.
+	Spared int64 `json:"spared_bytes,omitempty"`
 }
 
 // DeleteTopicToFreeSpace is DeleteTopic for a full bucket. It deletes the topic's objects at once, even if

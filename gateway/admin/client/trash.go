@@ -11,7 +11,7 @@ import (
 type Trash struct {
 	Entries   []TrashEntry     `json:"entries"` // oldest first
 	Shortened []ShortenedTopic `json:"shortened"`
-	// Restoring has the new topics of the running restores. Their records stay until they end, even if emptied.
+	// Restoring has the new topics of the running restores. Each keeps its source, even if the trash is emptied.
 	Restoring []string `json:"restoring,omitempty"`
 	// UndoMs is how long a removal from the requested topic could be undone. It is absent without such a topic.
 	UndoMs *int64 `json:"undo_ms,omitempty"`
@@ -27,6 +27,7 @@ type TrashEntry struct {
 	Until     time.Time `json:"until"`      // when its first records are deleted for good
 	LastUntil time.Time `json:"last_until"` // when its last ones are
 	Held      bool      `json:"held"`       // a legal hold, or a suspension after a rebuild, keeps it longer
+	Overdue   bool      `json:"overdue"`    // only such a suspension keeps its first records
 
 	Partitions int   `json:"partitions"`
 	Offsets    int64 `json:"offsets"`

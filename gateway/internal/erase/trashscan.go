@@ -240,7 +240,7 @@ func (r *part) addTrash(scans []*trashScan, deleted bool) {
 	if sum.Records+sum.OtherRecords <= st.Trash.Records+st.Trash.OtherRecords {
 		return
 	}
-	lead := "the trash that is covered with " + st.Topic + " loses "
+	lead := "the trash of " + st.Topic + ", or that from which it was restored, loses "
 	st.Trash = sum
 	st.Warnings = slices.DeleteFunc(st.Warnings, func(text string) bool { return strings.HasPrefix(text, lead) })
 	st.Warnings = append(st.Warnings, fmt.Sprintf("%swhole segments with %s and %s, so a restore needs --accept-loss",

@@ -24,6 +24,7 @@ const recordTimeout = 2 * time.Second
 type Freed struct {
 	Bytes    int64 // of the objects that are now gone
 	Recorded bool  // the bucket has the deletion, so a rebuild does not miss those objects
+	Spared   int64 // bytes that stay, because a running restore needs them
 }
 
 // PrepareFree verifies the claim, and returns a topic with the changes that the bucket has not accepted yet.
@@ -52,16 +53,19 @@ func (gc *Collector) FreeTrimmed(
 	if err != nil {
 		return Freed{}, errNotFreed(err)
 	}
-	out, err := gc.free(ctx, slices.DeleteFunc(rows, func(s tiers.RemoteSegment) bool {
+	out, err := gc.free(ctx, id.Topic, slices.DeleteFunc(append(rows, trashed...), func(s tiers.RemoteSegment) bool {
 		return s.End > start || s.State == tiers.CopyStarted
 	}))
-	out.Bytes += trashed
+	if out.Recorded && len(trashed) > 0 {
+		gc.o.Trash.TryPublish(ctx, id.Topic)
+	}
 	return out, err
 }
 
 // FreeDeleted deletes the objects of a topic that is no longer in the control database.
 func (gc *Collector) FreeDeleted(ctx context.Context, id tiers.TopicID) (Freed, error) {
-	if err := gc.o.Trash.Discard(ctx, id); err != nil {
+	trashed, err := gc.o.Trash.FreeTopic(ctx, id)
+	if err != nil {
 		return Freed{}, errNotFreed(err)
 	}
 	for limit := deleteBatch; ; limit *= 8 {
@@ -70,20 +74,41 @@ func (gc *Collector) FreeDeleted(ctx context.Context, id tiers.TopicID) (Freed, 
 			return Freed{}, err
 		}
 		if len(rows) < limit {
-			return gc.free(ctx, slices.DeleteFunc(rows, func(s tiers.RemoteSegment) bool { return s.Partition.Topic != id }))
+			rows = slices.DeleteFunc(rows, func(s tiers.RemoteSegment) bool { return s.Partition.Topic != id })
+			return gc.free(ctx, id, append(rows, trashed...))
 		}
 	}
 }
 
-func (gc *Collector) free(ctx context.Context, rows []tiers.RemoteSegment) (Freed, error) {
+// unpinned returns each segment once, unless a running restore needs it. spared is the size of those.
+func unpinned(segments, pinned []tiers.RemoteSegment) (out []tiers.RemoteSegment, spared int64) {
+	seen, needed := map[tiers.SegmentID]bool{}, map[tiers.SegmentID]bool{}
+	for _, s := range pinned {
+		needed[s.ID] = true
+	}
+	for _, s := range segments {
+		switch {
+		case seen[s.ID]:
+		case needed[s.ID]:
+			spared += s.Size
+		default:
+			out = append(out, s)
+		}
+		seen[s.ID] = true
+	}
+	return out, spared
+}
+
+func (gc *Collector) free(ctx context.Context, id tiers.TopicID, rows []tiers.RemoteSegment) (Freed, error) {
 	if gc.o.Cache == nil {
 		return Freed{Recorded: true}, nil
 	}
-	rows, err := gc.o.Trash.Unkept(ctx, rows) // a restore may be running
+	pinned, err := gc.o.Trash.Pinned(ctx, id)
 	if err != nil {
 		return Freed{}, errNotFreed(err)
 	}
 	out := Freed{Recorded: gc.record(ctx)} // a bucket that has room keeps the safe order
+	rows, out.Spared = unpinned(rows, pinned)
 	if err := gc.deleteNow(ctx, rows, remote.SegmentKey); err != nil {
 		return Freed{}, err
 	}
@@ -94,7 +119,7 @@ func (gc *Collector) free(ctx context.Context, rows []tiers.RemoteSegment) (Free
 		}
 	}
 	for _, s := range rows {
-		if s.MetaSize > 0 { // otherwise the upload never finished
+		if s.MetaSize > 0 || s.State == 0 { // otherwise the upload never finished; trash has no state
 			out.Bytes += s.Size
 		}
 		if out.Recorded {

@@ -48,7 +48,7 @@ type Host struct {
 }
 
 // Bin is a node's access to the trash, and the partition.Keeper of its partitions. It is safe for concurrent use.
-// Keep, Kept, Unkept, Discard, FreeHistory and BeforeChange can be called on the nil Bin of a node without a bucket.
+// The methods that the broker and the collector call also work on the nil Bin of a node without a bucket.
 type Bin struct {
 	o          Options
 	host       Host
@@ -181,7 +181,7 @@ func (b *Bin) Kept(ctx context.Context, id tiers.PartitionID, among ...tiers.Rem
 	var corrupt []Range // each keeps all that it overlaps
 	named := map[tiers.SegmentID]bool{}
 	for _, r := range ranges {
-		if len(among) > 0 && !slices.ContainsFunc(among, r.overlaps) {
+		if len(among) > 0 && !slices.ContainsFunc(among, r.Overlaps) {
 			continue
 		}
 		m, err := b.Read(ctx, r)
@@ -195,29 +195,30 @@ func (b *Bin) Kept(ctx context.Context, id tiers.PartitionID, among ...tiers.Rem
 		}
 	}
 	return func(s tiers.RemoteSegment) bool {
-		return named[s.ID] || slices.ContainsFunc(corrupt, func(r Range) bool { return r.overlaps(s) })
+		return named[s.ID] || slices.ContainsFunc(corrupt, func(r Range) bool { return r.Overlaps(s) })
 	}, nil
 }
 
-func (r Range) overlaps(s tiers.RemoteSegment) bool {
+// Overlaps reports whether the manifest of r can name a segment of its partition.
+func (r Range) Overlaps(s tiers.RemoteSegment) bool {
 	return s.Gen == r.Gen && s.Base < r.To && (s.End == 0 || r.From < s.End)
 }
 
-// rangesIfAny is RangesOf that spares a topic without a document the listing.
-func (b *Bin) rangesIfAny(ctx context.Context, id tiers.PartitionID) ([]Range, Topic, error) {
+// listIfAny is list that spares a topic without a document the listing.
+func (b *Bin) listIfAny(ctx context.Context, id tiers.TopicID, prefix string) ([]Range, Topic, error) {
 	if b == nil {
 		return nil, Topic{}, nil
 	}
-	t, err := b.Topic(ctx, id.Topic)
+	t, err := b.Topic(ctx, id)
 	if err != nil || t.ID.IsZero() {
 		return nil, t, err
 	}
-	ranges, err := b.RangesOf(ctx, id)
+	ranges, err := b.list(ctx, prefix)
 	return ranges, t, err
 }
 
 func (b *Bin) unexpired(ctx context.Context, id tiers.PartitionID) ([]Range, error) {
-	ranges, t, err := b.rangesIfAny(ctx, id)
+	ranges, t, err := b.listIfAny(ctx, id.Topic, partitionPrefix(id))
 	if len(ranges) == 0 {
 		return nil, err
 	}

@@ -15,58 +15,6 @@ const Linger = time.Hour
 // deleteBatch is the number of segments whose keys fit into one request.
 const deleteBatch = 400
 
-// Discard makes all of a topic's trash expire, except what a running restore needs. Collect deletes it.
-func (b *Bin) Discard(ctx context.Context, id tiers.TopicID) error {
-	if b == nil {
-		return nil
-	}
-	if t, err := b.Topic(ctx, id); err != nil || t.ID.IsZero() {
-		return err
-	}
-	ranges, err := b.Ranges(ctx, id)
-	if err != nil {
-		return err
-	}
-	return b.Edit(ctx, id, func(t *Topic) {
-		for _, r := range ranges { // a rebuilt document can be older than the manifests
-			t.Last = max(t.Last, r.At)
-		}
-		t.Emptied, t.Freed, t.Revision = t.Last, nil, t.Revision+1
-	})
-}
-
-// FreeHistory is Discard and Collect for the records that have left the start of a live history. It returns the
-// size of the segments that it has deleted, which are those without a row.
-func (b *Bin) FreeHistory(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (bytes int64, _ error) {
-	ranges, _, err := b.rangesIfAny(ctx, id)
-	ranges = slices.DeleteFunc(ranges, func(r Range) bool { return r.Gen != gen || !r.Cause.MovesStart() })
-	if err != nil || len(ranges) == 0 {
-		return 0, err
-	}
-	err = b.Edit(ctx, id.Topic, func(t *Topic) {
-		for _, r := range ranges {
-			t.Last = max(t.Last, r.At)
-		}
-		if t.Freed == nil {
-			t.Freed = map[string]int64{}
-		}
-		t.Freed[historyKey(id, gen)], t.Revision = t.Last, t.Revision+1
-	})
-	if err != nil {
-		return 0, err
-	}
-	v, err := b.ViewOf(ctx, Topic{ID: id.Topic})
-	if err != nil {
-		return 0, err
-	}
-	deleted := map[tiers.SegmentID]int64{} // several manifests can name a segment
-	_, err = b.collectExpired(ctx, v, ranges, func(s tiers.RemoteSegment) { deleted[s.ID] = s.Size })
-	for _, size := range deleted {
-		bytes += size
-	}
-	return bytes, err
-}
-
 // Collect deletes what has expired of a topic's trash (TRASH-4).
 func (b *Bin) Collect(ctx context.Context, of *View) error {
 	id := of.ID
@@ -80,43 +28,36 @@ func (b *Bin) Collect(ctx context.Context, of *View) error {
 	}
 	v := b.View(t)
 	v.stored, v.Held = of.stored, v.Held || of.Held
-	left, err := b.collectExpired(ctx, v, ranges, func(tiers.RemoteSegment) {})
-	if err != nil {
-		return err
+	var left []Range
+	for _, r := range ranges {
+		gone := false
+		if v.Expired(r) && !v.Held {
+			gone, err = b.collect(ctx, v, r)
+		}
+		if err != nil {
+			return err
+		}
+		if !gone {
+			left = append(left, r)
+		}
+	}
+	if slices.ContainsFunc(left, func(r Range) bool { return r.Cause != Restoring && v.emptied(r) }) {
+		b.TryPublish(ctx, id)
 	}
 	old := v.Now.Add(-Linger).UnixMilli()
 	return b.Edit(ctx, id, func(now *Topic) {
 		now.Restores = slices.DeleteFunc(now.Restores, func(r Restore) bool { return r.Ended != 0 && r.Ended < old })
-		if left+len(now.Restores) == 0 && max(now.Last, now.ShortenedUntil) < old {
+		if len(left)+len(now.Restores) == 0 && max(now.Last, now.ShortenedUntil) < old {
 			*now = Topic{}
 		}
 	})
 }
 
-// collectExpired returns how many of the manifests remain. It calls deleted for each segment that it deletes.
-func (b *Bin) collectExpired(
-	ctx context.Context, v *View, ranges []Range, deleted func(tiers.RemoteSegment),
-) (left int, err error) {
-	for _, r := range ranges {
-		gone := false
-		if v.Expired(r) && !v.Held {
-			gone, err = b.collect(ctx, v, r, deleted)
-		}
-		if err != nil {
-			return 0, err
-		}
-		if !gone {
-			left++
-		}
-	}
-	return left, nil
-}
-
 // collect deletes an expired manifest with the objects that only it needed. It leaves those of a corrupt one to
 // the sweep.
-func (b *Bin) collect(ctx context.Context, v *View, r Range, visit func(tiers.RemoteSegment)) (gone bool, _ error) {
-	// Emptying is the remedy for a full bucket, so it cannot wait for unrelated changes to be published. The
-	// removal itself is, because rows and catalog entries outlast that.
+func (b *Bin) collect(ctx context.Context, v *View, r Range) (gone bool, _ error) {
+	// Emptying cannot wait for a full bucket to accept unrelated changes. The removal is already published, because
+	// its rows or its catalog entry remain until then.
 	allowed := b.host.MayDelete
 	if v.emptied(r) {
 		allowed = b.host.CheckClaim
@@ -148,9 +89,6 @@ func (b *Bin) collect(ctx context.Context, v *View, r Range, visit func(tiers.Re
 		}
 		if err := b.delete(ctx, allowed, keys...); err != nil {
 			return false, err
-		}
-		for _, s := range some {
-			visit(s)
 		}
 		b.o.Log.Debug("deleted segments from the trash", "topic", v.Name, "cause", r.Cause, "segments", len(some))
 	}

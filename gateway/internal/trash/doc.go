@@ -14,7 +14,8 @@
 //   - TRASH-1: The document and the manifest are in the bucket before the removal is stored. A removal that fails
 //     therefore leaves a manifest of live records, which is not offered, and whose expiry deletes no live segment.
 //   - TRASH-2: Partitions, the collector of deleted topics and the sweep ask [Bin.Unkept] before they delete a
-//     segment's objects. Only an erase request does not, and a restore reports the gap.
+//     segment's objects. Only an erase request does not, and a restore reports the gap. --free-space empties the
+//     trash instead, and spares only [Bin.Pinned].
 //   - TRASH-3: A manifest expires by the earlier of the node's and the store's clock. None does under a legal hold or
 //     while deletion is suspended, and those of a restore last as long as it runs.
 //   - TRASH-4: A manifest outlasts the objects that only it names, and a document outlasts its manifests.

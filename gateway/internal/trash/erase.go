@@ -41,7 +41,8 @@ func (b *Bin) ViewOf(ctx context.Context, like Topic) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := b.viewAmong(topics, t)
+	v := b.View(t)
+	b.applyStored(v, topics)
 	if (v.Live == nil) != (v.stored == nil) {
 		return nil, tiers.E(tiers.OffsetNotAvailable, "read the trash of", t.Name, "the topic is being created or deleted")
 	}
@@ -139,8 +140,8 @@ func readFailure(err error) error {
 // Erase deletes objects in order, except the shared ones. It first writes a snapshot, so that no rebuild
 // returns to a log that needs them.
 func (b *Bin) Erase(ctx context.Context, of *View, objects []Object) error {
-	if slices.ContainsFunc(objects, func(o Object) bool { return len(o.restorable) > 0 }) {
-		if err := b.Edit(ctx, of.ID, func(t *Topic) { t.Erased = t.Last }); err != nil {
+	if slices.ContainsFunc(objects, func(o Object) bool { return len(o.restorable) > 0 || !o.Shared }) {
+		if err := b.Edit(ctx, of.ID, func(t *Topic) { t.Erased = b.NextAt(t) }); err != nil {
 			return err
 		}
 	}

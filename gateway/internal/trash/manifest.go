@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/strandline-io/strandline/gateway/storedlog"
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -27,6 +29,8 @@ const (
 	maxManifestBytes = 256 << 20
 	// maxPieces keeps manifests small, because each deletion of segments reads those that it overlaps.
 	maxPieces = 2000
+
+	readsAtOnce = 16
 )
 
 // Cause is what has removed records.
@@ -225,6 +229,27 @@ func (b *Bin) Read(ctx context.Context, r Range) (Manifest, error) {
 		damage = tiers.E(tiers.CorruptMessage, "read", r.key(), "%w", damage)
 	}
 	return m, cmp.Or(damage, unavailable(err))
+}
+
+// segments returns the segments that the manifests name, with repetitions. A corrupt manifest names none.
+func (b *Bin) segments(ctx context.Context, ranges []Range) ([]tiers.RemoteSegment, error) {
+	named := make([][]tiers.RemoteSegment, len(ranges))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(readsAtOnce)
+	for i, r := range ranges {
+		g.Go(func() error {
+			m, err := b.Read(ctx, r)
+			if tiers.KindOf(err) == tiers.CorruptMessage {
+				return nil
+			}
+			for _, p := range m.Pieces {
+				named[i] = append(named[i], r.Segment(p))
+			}
+			return err
+		})
+	}
+	err := g.Wait()
+	return slices.Concat(named...), err
 }
 
 // Ranges lists a topic's manifests by partition, history and offset, including those that have expired.

@@ -170,10 +170,16 @@ func (b *Bin) Publish(ctx context.Context, id tiers.TopicID) error {
 	if err != nil || t.Published == t.Revision {
 		return err
 	}
-	if err := b.host.Snapshot(ctx); err != nil {
-		return err
+	covered, err := b.Topics(ctx)
+	if err == nil {
+		err = b.host.Snapshot(ctx)
 	}
-	return b.Edit(ctx, id, func(now *Topic) { now.Published = max(now.Published, t.Revision) })
+	for _, t := range covered {
+		if err == nil && t.Published != t.Revision {
+			err = b.Edit(ctx, t.ID, func(now *Topic) { now.Published = max(now.Published, min(t.Revision, now.Revision)) })
+		}
+	}
+	return err
 }
 
 // describe copies a live topic to its document.

@@ -50,21 +50,26 @@ func (b *Bin) Views(ctx context.Context) (views []*View, _ error) {
 		return nil, err
 	}
 	for _, t := range documents {
-		views = append(views, b.viewAmong(topics, t))
+		v := b.View(t)
+		b.applyStored(v, topics)
+		views = append(views, v)
 	}
 	return views, nil
 }
 
-// viewAmong is View with the topics of the control database, which can be ahead of the catalog.
-func (b *Bin) viewAmong(stored []control.Topic, t Topic) *View {
-	v := b.View(t)
-	if i := slices.IndexFunc(stored, func(s control.Topic) bool { return s.Name == t.Name }); i >= 0 {
-		v.Held = v.Held || b.o.Settings.Config(stored[i].Configs).Retention.LegalHold
-		if stored[i].ID == t.ID {
-			v.stored = stored[i].Partitions
-		}
+// applyStored adds the topics of the control database, which can be ahead of the catalog. It returns the view's own
+// topic among them, or nil.
+func (b *Bin) applyStored(v *View, topics []control.Topic) *control.Topic {
+	i := slices.IndexFunc(topics, func(t control.Topic) bool { return t.Name == v.Name })
+	if i < 0 {
+		return nil
 	}
-	return v
+	v.Held = v.Held || b.o.Settings.Config(topics[i].Configs).Retention.LegalHold
+	if topics[i].ID != v.ID {
+		return nil
+	}
+	v.stored = topics[i].Partitions
+	return &topics[i]
 }
 
 // logStart returns the log start of a range's history, or 0 if it is unknown.

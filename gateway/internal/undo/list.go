@@ -77,6 +77,7 @@ func entriesOf(all []*content) (entries []*entry) {
 				r.From, r.To, r.Bytes = previous.To, max(r.To, previous.To), max(r.Bytes-previous.Bytes, 0)
 			}
 			e.Offsets, e.Bytes, e.Partial = e.Offsets+int64(r.To-r.From), e.Bytes+r.Bytes, e.Partial || r.Partial
+			e.Overdue = e.Overdue || !c.Held && !c.Now.Before(until)
 			e.Erased = e.Erased || r.At <= c.Erased
 			if at.After(e.RemovedAt) {
 				e.RemovedAt = at
@@ -184,20 +185,20 @@ func (s *Service) Empty(ctx context.Context, name string) (client.Trash, error) 
 		}
 	}
 	for _, c := range all {
-		err = errors.Join(err, s.discard(ctx, c.View))
+		err = errors.Join(err, s.discard(ctx, c))
 	}
 	return describe(all), err
 }
 
-// discard needs no write to the bucket, which may be full. A rebuild finds the manifests gone.
-func (s *Service) discard(ctx context.Context, v *trash.View) error {
-	if v.Held {
+// discard spares the removals that are newer than those of c, such as one that the bucket has not recorded yet.
+func (s *Service) discard(ctx context.Context, c *content) error {
+	if c.Held {
 		return nil
 	}
-	if err := s.o.Bin.Discard(ctx, v.ID); err != nil {
+	if err := s.o.Bin.Discard(ctx, c.ranges); err != nil {
 		return err
 	}
-	return errors.Join(s.endGrace(ctx, v), s.o.Bin.Collect(ctx, v))
+	return errors.Join(s.endGrace(ctx, c.View), s.o.Bin.Collect(ctx, c.View))
 }
 
 // endGrace releases what a policy has expired. Those segments keep their rows, as below format level 4.
@@ -224,14 +225,14 @@ func (s *Service) endGraceLocal(ctx context.Context, id tiers.PartitionID) (stru
 	return struct{}{}, o.EndGrace(ctx)
 }
 
-// Forget empties the trash of a topic that was deleted to free space. After a failure, the trash expires as usual.
+// Forget deletes the manifests of a topic that was deleted to free space. After a failure, Run does.
 func (s *Service) Forget(ctx context.Context, id tiers.TopicID) {
 	if s == nil {
 		return
 	}
 	t, err := s.o.Bin.Topic(ctx, id)
 	if err == nil && !t.ID.IsZero() {
-		err = s.discard(ctx, s.o.Bin.View(t))
+		err = s.o.Bin.Collect(ctx, s.o.Bin.View(t))
 	}
 	if err != nil {
 		s.o.Log.Warn("failed to empty the trash of a deleted topic", "topic_id", id, "err", err)

@@ -68,7 +68,8 @@ func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(c
 
 func errNotKept(err error) error {
 	return tiers.Unlabeled(tiers.KindOf(err), fmt.Errorf(
-		"nothing was deleted, because the records are not in the trash (try again, or set strandline.undo.ms=0): %w",
+		"nothing was deleted, because the records are not in the trash "+
+			"(try again, or give up undo with strandline.undo.ms=0): %w",
 		remote.Brief(err)))
 }
 

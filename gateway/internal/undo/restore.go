@@ -71,6 +71,9 @@ func (s *Service) choose(ctx context.Context, in client.NewRestore) (_ *entry, o
 	if in.Topic == "" {
 		return nil, nil, tiers.E(tiers.InvalidRequest, opRestore, "", "name the topic")
 	}
+	if err := s.o.Broker.Refresh(ctx); err != nil { // the latest removal may be pending
+		return nil, nil, err
+	}
 	all, err := s.read(ctx, in.Topic)
 	if err != nil {
 		return nil, nil, err
@@ -87,7 +90,8 @@ func (s *Service) choose(ctx context.Context, in client.NewRestore) (_ *entry, o
 	chosen := entries[len(entries)-1]
 	for _, e := range slices.Backward(entries[:len(entries)-1]) {
 		if len(others) < 3 && (e.of != chosen.of || e.Cause == string(trash.Purged)) {
-			others = append(others, fmt.Sprintf("the trash also has %s that were removed at %s: restore those with --entry %s",
+			others = append(others, fmt.Sprintf(
+				"the trash also has the %s that were removed at %s: select those with --entry %s",
 				human.Count(e.Offsets, "offset"), e.RemovedAt.Format(time.RFC3339), e.ID))
 		}
 	}
@@ -104,7 +108,8 @@ func (s *Service) checkName(name string) error {
 			"an earlier restore has not finished: see `strandline trash list`, or delete the topic to cancel it")
 	}
 	return tiers.E(tiers.TopicExists, opRestore, name,
-		"a restore creates a new topic, and this name is taken: choose another with --as, or delete the topic first")
+		"a restore creates a new topic, and this name is taken: choose another with --as, or delete the topic first "+
+			"(and then select a purged history with --entry)")
 }
 
 func (s *Service) checkErasures(ctx context.Context, t trash.Topic) error {
@@ -121,7 +126,7 @@ func (p *plan) describe() (out []client.RestoredPartition, gaps []string) {
 			Partition: int32(i), LogStart: int64(m.From), End: int64(m.To), Bytes: m.Size(), Groups: len(m.Commits),
 		})
 		for _, g := range m.Gaps() {
-			gaps = append(gaps, gapText(m.Partition, g[0], g[1], "were not uploaded, or were erased or deleted for good"))
+			gaps = append(gaps, gapText(m.Partition, g[0], g[1], "were not uploaded, or were erased, deleted for good or lost"))
 		}
 		if m.Leaderless {
 			gaps = append(gaps, fmt.Sprintf("partition %d was offline, so any records from offset %d on are lost", i, m.To))

@@ -76,7 +76,7 @@ func (s *Service) Relieve(ctx context.Context) {
 		}
 		if entries := slices.DeleteFunc(entriesOf(all), func(e *entry) bool { return e.Held }); len(entries) > 0 {
 			s.o.Log.Warn("emptying a topic's trash early, because the disk that holds the bucket is nearly full",
-				"topic", entries[0].Topic, "err", s.discard(ctx, entries[0].of.View))
+				"topic", entries[0].Topic, "err", s.discard(ctx, entries[0].of))
 		}
 	})
 }
@@ -164,6 +164,9 @@ func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error
 		return err
 	}
 	if err := b.Refresh(ctx); err != nil {
+		if missing := s.explainMissing(ctx, r); errors.Is(missing, errCanceled) { // a full bucket fails every refresh
+			return missing
+		}
 		return err
 	}
 	t, _ := b.Catalog().Topic(r.Name)

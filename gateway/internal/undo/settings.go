@@ -19,7 +19,7 @@ const copyDisable = "remote.log.copy.disable"
 // Those that the user has given stand over all others.
 func (p *plan) settings(table *topicconfig.Table, given map[string]string) (set map[string]string, notes []string) {
 	set = topicconfig.SetOf(control.Topic{Configs: p.of.Configs})
-	hadPolicy := table.Config(set).Retention.Policy.Module != ""
+	hadPolicy := table.Config(set).Retention.Policy.Module != "" || p.of.Earlier[topicconfig.PolicyModule] != ""
 	maps.Copy(set, given)
 	change := func(name, value, why string) {
 		if _, overridden := given[name]; overridden {
@@ -33,7 +33,11 @@ func (p *plan) settings(table *topicconfig.Table, given map[string]string) (set 
 	}
 	if p.causes[trash.Shortened] {
 		for _, name := range slices.Sorted(maps.Keys(p.of.Earlier)) {
-			change(name, p.of.Earlier[name], "as before retention was shortened")
+			earlier := maps.Clone(set)
+			earlier[name] = p.of.Earlier[name]
+			if !topicconfig.DeletesMore(table.Config(set), table.Config(earlier)) { // a correction may keep even more
+				change(name, earlier[name], "as before retention was shortened")
+			}
 		}
 	}
 	if !table.Config(p.of.Before).Keyed && table.Config(set).Keyed && !p.causes[trash.Shortened] {

@@ -50,7 +50,8 @@ func (s *Bucket) load(ctx context.Context) (*backup.State, map[string]*storedlog
 	}
 	for _, name := range s.names {
 		if topics[name] == nil {
-			return nil, nil, permanent("%s has no topic %s; only `strandline topic restore` reads the trash", s.Bucket, name)
+			return nil, nil, permanent("%s has no topic %s; only `strandline topic restore` reads the trash, "+
+				"for which a backup must be promoted", s.Bucket, name)
 		}
 	}
 	if s.As != "" {

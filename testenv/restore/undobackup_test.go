@@ -1,0 +1,77 @@
+package restore
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+func TestBackupKeepsTheTrashThatItsSourceHasLost(t *testing.T) {
+	t.Parallel()
+	trim := func(s *site, topic string) { s.trimTo(topic, 2) }
+	for _, remove := range []func(*site, string){(*site).remove, (*site).purge, trim} {
+		s, target := start(t, forever), memory.New()
+		s.fill("t", nil)
+		want, lost := s.contents("t"), s.Bucket.Keys("topics/")
+		cleanRound(t, s.Bucket.Clone(), target)
+		remove(s, "t")
+		must(t, s.Bucket.Delete(t.Context(), lost...))
+		checked, err := (&backup.Checker{Deep: true}).Check(t.Context(), s.Bucket.Clone())
+		must(t, err)
+		r, err := round(t, s.Bucket.Clone(), target)
+		if err != nil || !slices.Equal(r.LostTrash, lost) || !slices.Equal(checked.LostTrash, lost) {
+			t.Fatalf("%+v, %+v, %v", r, checked, err)
+		}
+		promoted := s.promote(target.Clone())
+		promoted.undo(client.NewRestore{Topic: "t", As: "back"})
+		promoted.wantContents("back", want)
+
+		_, err = s.Admin().EmptyTrash(t.Context(), client.EmptyTrash{All: true})
+		must(t, err)
+		cleanRound(t, s.Bucket.Clone(), target)
+		if len(recordsIn(target)) > 0 {
+			t.Fatal("the backup keeps the emptied trash")
+		}
+	}
+}
+
+func TestBackupDropsTheTrashThatWasErasedOrFreed(t *testing.T) {
+	t.Parallel()
+	for name, remove := range map[string]func(*site){
+		"erased":             func(s *site) { s.erase(record{"t", 0}) },
+		"deleted and erased": func(s *site) { s.remove("t"); s.erase(record{"t", 0}) },
+		"erased in a restore": func(s *site) {
+			s.undo(client.NewRestore{Topic: "t", As: "back"})
+			s.eraseIn("back", record{"t", 0})
+		},
+		"freed": func(s *site) { s.freeSpace(2) },
+	} {
+		s, target := start(t, forever), memory.New()
+		s.fill("t", nil)
+		records := s.Bucket.Keys("topics/")[0]
+		s.trimTo("t", 2)
+		cleanRound(t, s.Bucket.Clone(), target)
+		remove(s)
+		cleanRound(t, s.Bucket.Clone(), target)
+		if len(target.Keys(records)) > 0 {
+			t.Errorf("%s: the backup keeps the segment", name)
+		}
+	}
+}
+
+func TestTrashThatOnlyASuspensionKeepsIsOverdue(t *testing.T) {
+	t.Parallel()
+	s, target := start(t, forever), memory.New()
+	s.fill("t", nil)
+	s.trimTo("t", 2)
+	cleanRound(t, s.Bucket.Clone(), target)
+	s = s.promote(target)
+	before := s.trash()
+	s.age(forever)
+	if after := s.trash(); before[0].Overdue || !after[0].Overdue {
+		t.Fatalf("%+v, %+v", before, after)
+	}
+}
