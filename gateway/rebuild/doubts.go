@@ -90,9 +90,6 @@ func (r *run) doubtSnapshotAge() {
 
 // adopted notes the upload of a segment that the snapshot lacks.
 func (r *run) adopted(at time.Time) {
-	if at.Before(r.journal.At) { // it was planned before an outage, and got its row after that
-		at = r.journal.At
-	}
 	if r.firstAdopted.IsZero() || at.Before(r.firstAdopted) {
 		r.firstAdopted = at
 	}

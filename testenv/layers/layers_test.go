@@ -27,6 +27,7 @@ var arrows = map[string]string{
 		"gateway/internal/guard gateway/internal/ageclock tiers/partition",
 
 	"gateway/internal/ageclock": "",
+	"gateway/internal/detached": "",
 	"gateway/internal/repairs":  "tiers tiers/local tiers/partition gateway/internal/format gateway/internal/mesh",
 
 	"gateway/internal/suspension": "tiers gateway/control gateway/human gateway/internal/format " +
@@ -158,7 +159,7 @@ var arrows = map[string]string{
 		"gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
 		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker": "gateway/internal/trash " +
+	"gateway/broker": "gateway/internal/trash gateway/internal/detached " +
 		"gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +
 		"gateway/internal/repairs " +
 		"gateway/internal/guard gateway/internal/offsetbackup " +
