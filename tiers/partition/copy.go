@@ -251,6 +251,10 @@ type startJob struct{ attempt }
 func (j startJob) point() Point { return j.at("copy.planned") }
 
 func (j startJob) run(ctx context.Context, t tools) outcome {
+	// The job may have waited long for its turn, and a rebuild takes the time for that of the row.
+	if now := t.owner.deps.Now().UTC(); now.After(j.Row.CreatedAt) {
+		j.Row.CreatedAt = now
+	}
 	return startDone{j.attempt, t.registry.CopyStarted(ctx, j.fence, j.Row)}
 }
 
