@@ -339,6 +339,7 @@ func (o *Owner) await(ctx context.Context, op, after string, step func(s *state,
 	}
 	select {
 	case err := <-response:
+		_ = o.do(ctx, op, func(*state) {}) // waits for the View that reflects the result
 		return err
 	case <-ctx.Done():
 		return tiers.E(tiers.TimedOut, op, o.place, "stopped waiting%s: %w", after, context.Cause(ctx))

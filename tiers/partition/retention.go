@@ -111,13 +111,10 @@ func (o *Owner) Retain(ctx context.Context) error {
 
 // retainOnce runs a pass and waits for the follow-up passes.
 func (o *Owner) retainOnce(ctx context.Context) error {
-	err := o.await(ctx, "apply retention", "; retention continues in the background", func(s *state, response chan<- error) {
+	const after = "; retention continues in the background"
+	return o.await(ctx, "apply retention", after, func(s *state, response chan<- error) {
 		s.retention.addWaiter(s, response)
 	})
-	if err != nil { // wait for the View that reflects the failure
-		_ = o.do(ctx, "apply retention", func(*state) {})
-	}
-	return err
 }
 
 // dueOnceCopied reports whether a pass has work to do now or after the closed segments are
