@@ -84,7 +84,8 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 	if err == nil {
 		err = b.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.AcceptLoss(ctx) })
 	}
-	if EpochEnded(err) { // a temporary leader gives the partition back as soon as it is open
+	// A temporary leader gives the partition back as soon as it is open, and then every replica opens it again.
+	if EpochEnded(err) || err != nil && b.row(tp).Epoch != epoch {
 		return fmt.Errorf("%w; run `strandline verify`, and repeat this command if records are still missing", err)
 	}
 	return err

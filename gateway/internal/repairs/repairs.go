@@ -66,7 +66,11 @@ func (s *Service) ReadReplica(
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	page, err := s.read.Call(ctx, node, readRequest{id.ID, id.Gen, want})
+	request := readRequest{id.ID, id.Gen, want}
+	page, err := s.read.Call(ctx, node, request)
+	for n := 1; tiers.KindOf(err) == tiers.Conflict && n < attempts && pause.For(ctx, retryAfter); n++ {
+		page, err = s.read.Call(ctx, node, request)
+	}
 	switch kind := tiers.KindOf(err); {
 	case err == nil:
 		return page, nil
