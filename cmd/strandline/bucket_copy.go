@@ -27,8 +27,8 @@ its last complete round, and the same command resumes. What the source has delet
 the backup too. The exit status is 1 if the source is damaged.
 
 --move runs a last round with all nodes stopped, retires SOURCE and makes TARGET live.
---repair gives a running node the segments that its bucket has lost. SOURCE is then the
-backup, and there is no TARGET.
+--repair gives a running node the segments, modules and data sets that its bucket has lost.
+SOURCE is then the backup, and there is no TARGET.
 
 ` + bucketURLHelp + `
 The prefix SOURCE_ or TARGET_ before AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
@@ -184,7 +184,7 @@ func (f *bucketCopyFlags) repeat(c *cobra.Command, copier *backup.Copier) error 
 }
 
 var errSourceDamaged = errors.New("the round is complete, but the source is damaged: run `strandline verify`, and " +
-	"restore lost segments with `strandline bucket copy BACKUP --repair`")
+	"restore lost objects with `strandline bucket copy BACKUP --repair`")
 
 func (f *bucketCopyFlags) round(c *cobra.Command, copier *backup.Copier) error {
 	step := copier.Round

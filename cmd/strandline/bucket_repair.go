@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strandline-io/strandline/cmd/strandline/internal/importer"
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/human"
@@ -47,13 +48,48 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 			return err
 		}
 	}
+	unrepaired := repairPolicies(ctx, api, state, results)
 	if f.json {
-		return cmp.Or(printJSON(c, results), printVerified(io.Discard, results))
+		return cmp.Or(printJSON(c, results), errors.Join(printVerified(io.Discard, results), unrepaired))
 	}
 	if !f.deep {
 		fmt.Fprintln(c.OutOrStdout(), "the records were not read; --deep also finds corrupt segments")
 	}
-	return printVerified(c.OutOrStdout(), results)
+	return errors.Join(printVerified(c.OutOrStdout(), results), unrepaired)
+}
+
+// repairPolicies restores the lost modules and data sets of the verified topics, and adds each to one result.
+func repairPolicies(
+	ctx context.Context, api *client.Client, from *backup.State, results []verifyResult,
+) (failed error) {
+	node, err := api.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	if node.ClusterID != from.Report.Cluster { // its data sets can have the same names
+		return fmt.Errorf("the backup is of cluster %s, but the node belongs to %s", from.Report.Cluster, node.ClusterID)
+	}
+	policies, checked := importer.Policies{To: api, From: from.Source}, map[[2]string]bool{}
+	for i, r := range results {
+		if i > 0 && results[i-1].Topic == r.Topic {
+			continue
+		}
+		settings, err := api.Configs(ctx, r.Topic)
+		failed = errors.Join(failed, err)
+		for _, s := range settings {
+			key := [2]string{s.Name, s.Value}
+			if checked[key] {
+				continue
+			}
+			checked[key] = true
+			if lost, err := policies.Repair(ctx, s.Name, s.Value); err != nil {
+				failed = errors.Join(failed, fmt.Errorf("restore %s, which topic %s uses: %w", s.Value, r.Topic, err))
+			} else if lost {
+				results[i].Repairs = append(results[i].Repairs, s.Name+"="+s.Value+": restored from the backup")
+			}
+		}
+	}
+	return failed
 }
 
 // repairFrom reports whether it has restored any of the unreadable ranges from t, which may be nil.

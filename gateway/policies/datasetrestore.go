@@ -13,6 +13,7 @@ import (
 
 // RestoreDataSet stores the object of a data set from another bucket, unless an identical version exists. It never
 // adds a version to a name that is in use, because activations that give only the name would get the old keys.
+// Given NAME@VERSION instead, it stores the object as that version, which must be lost and not deleted.
 func (c *Catalog) RestoreDataSet(ctx context.Context, name string, r io.Reader) (DataSet, error) {
 	const op = "restore data set"
 	next, err := parseDataSet(op, name)
@@ -22,6 +23,16 @@ func (c *Catalog) RestoreDataSet(ctx context.Context, name string, r io.Reader) 
 	set, err := dataset.ReadStored(r)
 	if err != nil {
 		return next, tiers.E(tiers.InvalidRequest, op, name, "%w", err)
+	}
+	if next.Version != 0 {
+		versions, err := c.dataSetVersions(ctx, next.Name+"/")
+		if err != nil {
+			return next, err
+		}
+		if slices.ContainsFunc(versions, func(d DataSet) bool { return d.Version == next.Version }) {
+			return next, tiers.E(tiers.Conflict, op, name, "this version exists or was deleted")
+		}
+		return c.putRestored(ctx, op, next, set)
 	}
 	for _, name := range []string{next.Name, fmt.Sprintf("%.54s-restored", next.Name)} {
 		versions, err := c.dataSetVersions(ctx, name+"/")
@@ -39,6 +50,10 @@ func (c *Catalog) RestoreDataSet(ctx context.Context, name string, r io.Reader) 
 			break
 		}
 	}
+	return c.putRestored(ctx, op, next, set)
+}
+
+func (c *Catalog) putRestored(ctx context.Context, op string, next DataSet, set *dataset.Set) (DataSet, error) {
 	level := format.RecordPolicies
 	if _, spelled := set.IsText(); spelled {
 		level = format.ListSpelling

@@ -8,7 +8,7 @@ import (
 
 // StoredEncoding is the encoding with which PushDataSet takes the object of a data set from another bucket. It
 // returns an identical version if there is one. Otherwise, if the name is in use, it appends "-restored", so
-// that the newest version of that name stays the same.
+// that the newest version of that name stays the same. With NAME@VERSION, it restores that lost version.
 const StoredEncoding = "stored"
 
 // RepairSegment replaces a remote segment that Verify has reported as lost. For each of the consecutive segments

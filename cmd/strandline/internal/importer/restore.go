@@ -1,19 +1,14 @@
 package importer
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/storedlog"
-	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // An import from a Bucket restores a Strandline topic. The topic is created with Kafka's settings, like any
@@ -119,7 +114,7 @@ func (im *Import) restoreSettings(ctx context.Context) error {
 // lastSettings returns the changes that give a topic the source's settings, and installs what they name.
 func (im *Import) lastSettings(ctx context.Context, topic string) (map[string]*string, error) {
 	source, changes := im.bucket.first[topic], map[string]*string{}
-	wanted := effectiveSettings(source)
+	wanted, policies := effectiveSettings(source), Policies{im.o.Admin, im.bucket.objects}
 	here, err := im.o.Admin.Configs(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -137,55 +132,12 @@ func (im *Import) lastSettings(ctx context.Context, topic string) (map[string]*s
 		case !appliedLast(name) && value != now.Value: // this node has rejected it, or an operator has changed it
 			continue
 		}
-		if value, err = im.install(ctx, name, value); err != nil {
+		if value, err = policies.install(ctx, name, value); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		changes[name] = &value
 	}
 	return changes, nil
-}
-
-// install copies the module or data set that a setting names, and returns the setting's value on the node.
-func (im *Import) install(ctx context.Context, setting, value string) (string, error) {
-	if name, version, ok := strings.Cut(value, "@"); ok && strings.HasSuffix(setting, ".dataset") {
-		stored, err := im.readObject(ctx, "datasets/named/"+name+"/"+version)
-		if err != nil {
-			return "", err
-		}
-		d, err := im.o.Admin.PushDataSet(ctx, name, bytes.NewReader(stored), client.StoredEncoding)
-		return fmt.Sprintf("%s@%d", d.Name, d.Version), err
-	}
-	digest, ok := strings.CutPrefix(value, "sha256:")
-	if !ok || !strings.HasSuffix(strings.TrimSuffix(setting, ".shadow"), ".policy") {
-		return value, nil
-	}
-	modules, err := im.o.Admin.Policies(ctx)
-	if err != nil || slices.ContainsFunc(modules, func(m client.PolicyModule) bool { return m.Digest == value }) {
-		return value, err
-	}
-	module, err := im.readObject(ctx, "policies/"+digest+".wasm")
-	if err != nil {
-		return "", err
-	}
-	signature, err := im.readObject(ctx, "policies/"+digest+".sig")
-	if err != nil && !errors.Is(err, remote.ErrNotFound) {
-		return "", err
-	}
-	if _, err = im.o.Admin.PushPolicy(ctx, module, string(signature), false); isKind(err, tiers.Conflict) {
-		err = permanentError{err}
-	}
-	return value, err
-}
-
-func (im *Import) readObject(ctx context.Context, key string) (content []byte, _ error) {
-	_, damage, err := remote.ReadSound(ctx, im.bucket.objects, key, 1<<30, func(raw []byte) error {
-		content = raw
-		return nil
-	})
-	if damage != nil {
-		return nil, permanentError{damage}
-	}
-	return content, err
 }
 
 // switchRestored makes an open topic object-first, if it was in the source and has no such setting here.

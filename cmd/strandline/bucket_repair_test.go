@@ -1,0 +1,53 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/backup"
+)
+
+// backUp returns the URL of a new backup of the node's bucket.
+func (s *shell) backUp(t *testing.T) string {
+	t.Helper()
+	url := "dir:" + t.TempDir()
+	target, err := new(bucketFlags).open(t.Context(), url, "target")
+	if err != nil {
+		t.Fatal(err)
+	}
+	copier := backup.NewCopier(s.bucket.Clone(), target, backup.Options{Lease: time.Hour})
+	defer copier.Close()
+	if _, err := copier.Round(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return url
+}
+
+func TestRepairRestoresSegmentsModulesAndDataSets(t *testing.T) {
+	s, keys := newShell(t), filepath.Join(t.TempDir(), "keys")
+	if err := os.WriteFile(keys, []byte("k\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.must("topic", "config", "orders", "--set", "local.retention.bytes=1")
+	s.must("topic", "retain", "orders")
+	want := s.must("topic", "consume", "orders/0")
+	s.must("policy", "push", moodyFile(t, "1", "by rule"))
+	s.must("policy", "dataset", "push", "gone", keys)
+	s.must("topic", "create", "judged", "--set", "strandline.retention.policy=moody")
+	s.must("topic", "create", "filtered", "--set", "cleanup.policy=compact",
+		"--set", "strandline.compaction.rules=- drop: listed(key)", "--set", "strandline.compaction.policy.dataset=gone")
+	policies := func() []string { return append(s.bucket.Keys("policies/"), s.bucket.Keys("datasets/")...) }
+	url, lost := s.backUp(t), policies()
+	if err := s.bucket.Delete(t.Context(), append(s.bucket.Keys("topics/"), lost...)...); err != nil {
+		t.Fatal(err)
+	}
+	s.rejected(1, "the backup is of cluster", "bucket", "copy", newShell(t).backUp(t), "--repair")
+	s.shows("dataset=gone@1: restored from the backup", "bucket", "copy", url, "--repair")
+	if got := s.must("topic", "consume", "orders/0"); got != want || !slices.Equal(policies(), lost) {
+		t.Fatalf("records %q, objects %q", got, policies())
+	}
+	s.shows("repaired: 0, unreadable: 0", "bucket", "copy", url, "--repair")
+}

@@ -1,0 +1,100 @@
+package importer
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// Policies copies the modules and data sets that settings name from a bucket to a node.
+type Policies struct {
+	To   *client.Client
+	From remote.Bucket
+}
+
+func namesDataSet(setting, value string) bool {
+	return strings.Contains(value, "@") && strings.HasSuffix(setting, ".dataset")
+}
+
+func namesModule(setting, value string) bool {
+	return strings.HasPrefix(value, "sha256:") && strings.HasSuffix(strings.TrimSuffix(setting, ".shadow"), ".policy")
+}
+
+// install returns the value that the setting must have on the node.
+func (p Policies) install(ctx context.Context, setting, value string) (_ string, err error) {
+	if namesDataSet(setting, value) {
+		name, _, _ := strings.Cut(value, "@")
+		return p.pushDataSet(ctx, value, name)
+	}
+	if namesModule(setting, value) {
+		_, err = p.pushModule(ctx, value)
+	}
+	return value, err
+}
+
+// Repair restores what one of the node's settings names from the node's own backup, if it was lost.
+func (p Policies) Repair(ctx context.Context, setting, value string) (lost bool, _ error) {
+	if namesModule(setting, value) {
+		return p.pushModule(ctx, value)
+	}
+	if !namesDataSet(setting, value) {
+		return false, nil
+	}
+	sets, err := p.To.DataSets(ctx)
+	if err != nil || slices.ContainsFunc(sets, func(d client.DataSet) bool { return versionOf(d) == value }) {
+		return false, err
+	}
+	_, err = p.pushDataSet(ctx, value, value)
+	return true, err
+}
+
+func versionOf(d client.DataSet) string { return fmt.Sprintf("%s@%d", d.Name, d.Version) }
+
+func (p Policies) pushDataSet(ctx context.Context, version, as string) (string, error) {
+	stored, err := p.read(ctx, "datasets/named/"+strings.Replace(version, "@", "/", 1))
+	if err != nil {
+		return "", err
+	}
+	d, err := p.To.PushDataSet(ctx, as, bytes.NewReader(stored), client.StoredEncoding)
+	return versionOf(d), err
+}
+
+// pushModule does nothing if the node can read the module.
+func (p Policies) pushModule(ctx context.Context, digest string) (lacked bool, _ error) {
+	modules, err := p.To.Policies(ctx)
+	readable := func(m client.PolicyModule) bool { return m.Digest == digest && m.Error == "" }
+	if err != nil || slices.ContainsFunc(modules, readable) {
+		return false, err
+	}
+	key := "policies/" + strings.TrimPrefix(digest, "sha256:")
+	module, err := p.read(ctx, key+".wasm")
+	if err != nil {
+		return true, err
+	}
+	signature, err := p.read(ctx, key+".sig")
+	if err != nil && !errors.Is(err, remote.ErrNotFound) {
+		return true, err
+	}
+	if _, err = p.To.PushPolicy(ctx, module, string(signature), false); isKind(err, tiers.Conflict) {
+		err = permanentError{err}
+	}
+	return true, err
+}
+
+func (p Policies) read(ctx context.Context, key string) (content []byte, _ error) {
+	_, damage, err := remote.ReadSound(ctx, p.From, key, 1<<30, func(raw []byte) error {
+		content = raw
+		return nil
+	})
+	if damage != nil {
+		return nil, permanentError{damage}
+	}
+	return content, err
+}
