@@ -161,6 +161,10 @@ func (v *Reading) Trash(
 	}
 	erasures := r.erasures()
 	stored := trash.Stored{Bucket: r.bucket.Bucket, State: &r.state, Settings: settings, Now: at}
+	stored.Suspended = slices.ContainsFunc(r.state.Topics, func(t control.Topic) bool {
+		_, suspended := r.doubted[t.ID]
+		return suspended
+	})
 	return stored.Needed(ctx, func(m trash.Range) bool {
 		return selected(m) && !slices.ContainsFunc(erasures, func(e erasure) bool { // leaders delete some themselves
 			ended := e.Status.EndedAt

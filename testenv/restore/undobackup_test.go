@@ -1,8 +1,10 @@
 package restore
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/backup"
@@ -58,6 +60,29 @@ func TestBackupDropsTheTrashThatWasErasedOrFreed(t *testing.T) {
 		cleanRound(t, s.Bucket.Clone(), target)
 		if len(target.Keys(records)) > 0 {
 			t.Errorf("%s: the backup keeps the segment", name)
+		}
+	}
+}
+
+// allTrash selects every range, whose type is internal.
+func allTrash[R, Out any](
+	ctx context.Context, read func(context.Context, time.Time, func(R) bool) (Out, error), at time.Time,
+) (Out, error) {
+	return read(ctx, at, func(R) bool { return true })
+}
+
+func TestBackupNeedsTheTrashThatOnlyASuspensionKeeps(t *testing.T) {
+	t.Parallel()
+	s, first := start(t, forever), memory.New()
+	s.fill("t", nil)
+	s.trimTo("t", 2)
+	cleanRound(t, s.Bucket.Clone(), first)
+	for bucket, want := range map[*memory.Bucket]int{s.Bucket.Clone(): 0, s.promote(first).Bucket.Clone(): 1} {
+		state, err := backup.Read(t.Context(), bucket, nil, nil)
+		must(t, err)
+		needed, err := allTrash(t.Context(), state.Trash, time.Now().Add(month))
+		if err != nil || len(needed) != want {
+			t.Fatalf("%+v, %v", needed, err)
 		}
 	}
 }

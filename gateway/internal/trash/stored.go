@@ -13,10 +13,11 @@ import (
 
 // Stored is the trash of a bucket that is read without a node.
 type Stored struct {
-	Bucket   remote.Bucket
-	State    *control.State // as a rebuild would restore it
-	Settings *topicconfig.Table
-	Now      time.Time
+	Bucket    remote.Bucket
+	State     *control.State // as a rebuild would restore it
+	Settings  *topicconfig.Table
+	Now       time.Time
+	Suspended bool // as in Host
 }
 
 // Needed returns the segments that a restore would read from the selected ranges. It leaves out the removals from
@@ -31,7 +32,7 @@ func (s Stored) Needed(ctx context.Context, selected func(Range) bool) (out []ti
 		if err != nil {
 			return nil, err
 		}
-		v := &View{Topic: t, Now: s.Now}
+		v := &View{Topic: t, Now: s.Now, Suspended: s.Suspended}
 		if live := b.applyStored(v, s.State.Topics); live != nil {
 			v.Live = live
 			v.describe(*live)
