@@ -117,7 +117,7 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 // no higher watermark was exposed. If it followed, the previous leader has the records that it sent.
 func (s *state) inheritCommitted(got inherited) {
 	committed := got.committed
-	if s.id.Leads() && len(s.id.Eligible) > 0 && s.id.Epoch == got.id.Epoch+1 {
+	if s.id.Leads() && len(s.id.Eligible)+len(got.id.Eligible) > 0 && s.id.Epoch == got.id.Epoch+1 {
 		s.settled = got.settled
 		if len(s.id.InSync) == 1 && slices.Equal(s.id.Eligible, []tiers.NodeID{got.id.Leader}) {
 			committed = max(committed, got.matched)
