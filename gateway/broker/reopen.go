@@ -81,6 +81,9 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 		return err
 	}
 	o, err := b.Owner(topic, index)
+	if err == nil && !o.Identity().Leads() { // a forwarded request can arrive before the news of an election
+		err = tiers.E(tiers.NotLeader, "accept loss", tp.String(), "this node does not lead the partition yet")
+	}
 	if err == nil {
 		err = b.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.AcceptLoss(ctx) })
 	}
