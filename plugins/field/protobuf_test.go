@@ -181,6 +181,16 @@ func TestProtobufRedactsEveryOccurrence(t *testing.T) {
 	}
 }
 
+func TestProtobufRedactsAListAndItsElementsInAnyOrder(t *testing.T) {
+	d := decoderFor(mustCompile(t, Protobuf, protoUser))
+	value, list, elements := framed([]byte("\x00\x2a\x03\x0a\x01a")...), mustPath(t, "others"), mustPath(t, "others[*]")
+	for _, paths := range [][]Path{{list, elements}, {elements, list}} {
+		if got := mustRedact(t, d, value, paths...); !bytes.Equal(got, framed(0)) {
+			t.Errorf("%v: got %q", paths, got)
+		}
+	}
+}
+
 func TestProtobufRequiredFieldsStay(t *testing.T) {
 	s := mustCompile(t, Protobuf, `syntax = "proto2"; enum E { ONE = 1; }
 		message M { required int32 n = 1; required E e = 2; optional int32 o = 3 [default = 5]; repeated M more = 4; }`)

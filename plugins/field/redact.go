@@ -93,7 +93,10 @@ func (d *Decoder) Edited(dst []byte) (_ []byte, changed bool) {
 	if len(d.splices) == 0 && d.appended == "" {
 		return dst, false
 	}
-	slices.SortFunc(d.splices, func(a, b splice) int { return cmp.Or(int(a.from-b.from), int(b.end-a.end)) })
+	// The outer change comes first, and wins. A Protobuf list has the same bytes as its elements, and leaves fewer.
+	slices.SortFunc(d.splices, func(a, b splice) int {
+		return cmp.Or(int(a.from-b.from), int(b.end-a.end), len(a.with)-len(b.with))
+	})
 	e := editor{src: d.src, splices: d.splices, frames: d.frames, zigzag: d.format == Avro}
 	out := append(e.appendRange(dst, 0, int32(len(d.src))), d.appended...)
 	return out, !bytes.Equal(out[len(dst):], d.src)
