@@ -27,7 +27,8 @@ BUSY       = multinode e2e simulation
 OTHERS     = $(filter-out $(addprefix %/testenv/,$(BUSY)),$(shell $(GO) list ./...))
 AT_ONCE    = $(shell expr `getconf _NPROCESSORS_ONLN` + 1)
 # Most tests have small heaps, and spend a fifth of their time collecting them with the default GOGC.
-TEST       = $(GO) test -exec 'env GOGC=400'
+# Property tests get the same inputs in every run. RAPID_SEED=0 and make soak choose random ones.
+TEST       = $(GO) test -exec 'env GOGC=400 RAPID_SEED=$(or $(RAPID_SEED),1)'
 # The longest tests run nodes under load, the released binaries or compilers. CI runs them too.
 LONG       = Chaos RollingUpgrade ElectAndReopenReportTheRealState ReleasesRefuseALaterLevel Downgrade \
              PolicyOfAnAuthor NewProjects NewCompactionProjects CargoProjectWithDependency ParseJSONExample \
