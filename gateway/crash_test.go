@@ -50,6 +50,7 @@ func TestCrashAtEveryOperationOfADeletion(t *testing.T) {
 	if err := n.Broker().DeleteTopic(t.Context(), ids["deleted"]); err != nil {
 		t.Fatal(err)
 	}
+	awaitNoFiles(t, disk, c.DataDir, ids["deleted"])
 	await.True(t, "the rows go", func() bool {
 		stored, err := n.Broker().Stored(t.Context())
 		return err == nil && stored.Deleted == 0
@@ -127,14 +128,19 @@ func (w world) check(t *testing.T, c Config, ids map[string]tiers.TopicID) bool 
 		t.Fatal(err)
 	}
 	await.True(t, "the objects go", func() bool { return len(w.bucket.Keys(remote.TopicPrefix(id))) == 0 })
-	files, err := w.disk.ReadDir(c.DataDir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range files {
-		if strings.Contains(f.Name(), id.Hex()) {
-			t.Errorf("crash after %v: %s is left", w.after, f.Name())
-		}
-	}
+	awaitNoFiles(t, w.disk, c.DataDir, id)
 	return false
+}
+
+func awaitNoFiles(t *testing.T, disk *mem.FS, dir string, id tiers.TopicID) {
+	t.Helper()
+	await.Success(t, "the removal of the topic's files", func() error {
+		files, err := disk.ReadDir(dir)
+		for _, f := range files {
+			if strings.Contains(f.Name(), id.Hex()) {
+				return fmt.Errorf("%s is left", f.Name())
+			}
+		}
+		return err
+	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 func trashCommand() *cobra.Command {
@@ -30,7 +32,8 @@ func trashListCommand() *cobra.Command {
 		Long: `Lists the records that a deletion, a trim, a purge, shortened retention or a retention
 policy has removed, and that "strandline topic restore" can bring back. Each purge is one
 entry, and so is everything that another cause has removed from a topic. UNTIL is when
-the first of its records are deleted for good. Sizes are estimates.`,
+the first of its records are deleted for good, unless they are held by a legal hold or a
+suspension of deletion. Sizes are estimates.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			topic := append(args, "")[0]
@@ -120,19 +123,28 @@ func printTrash(w io.Writer, trash client.Trash) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "TOPIC\tCAUSE\tREMOVED\tUNTIL\tPARTITIONS\tOFFSETS\tSIZE\tENTRY")
 	for _, e := range trash.Entries {
-		until, offsets := e.Until.Format(time.RFC3339), fmt.Sprint(e.Offsets)
+		until, offsets, size := e.Until.Format(time.RFC3339), fmt.Sprint(e.Offsets), humanBytes(e.Bytes)
 		if e.Held {
 			until += " (held)"
 		}
-		if e.Erased {
+		switch {
+		case e.Uploading:
+			offsets, size = "(uploading)", "-"
+		case e.Erased:
 			offsets += " (before an erasure)"
-		} else if e.Partial {
+		case e.Partial:
 			offsets += " (with gaps)"
 		}
 		human.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n",
-			e.Topic, e.Cause, e.RemovedAt.Format(time.RFC3339), until, e.Partitions, offsets, humanBytes(e.Bytes), e.ID)
+			e.Topic, e.Cause, e.RemovedAt.Format(time.RFC3339), until, e.Partitions, offsets, size, e.ID)
 	}
-	return tw.Flush()
+	err := tw.Flush()
+	for _, e := range trash.Entries {
+		if e.Obstacle != "" {
+			human.Fprintf(w, "the upload of %s is delayed: %s\n", e.Topic, e.Obstacle)
+		}
+	}
+	return err
 }
 
 // warnIfPermanent belongs to the preview of a removal.
@@ -144,6 +156,21 @@ func warnIfPermanent(c *cobra.Command, a *adminFlags, topic string, freeSpace bo
 	if trash, err := a.client().Trash(c.Context(), topic); err == nil && trash.UndoMs != nil && *trash.UndoMs == 0 {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: this could not be undone, because the topic has no trash; "+
 			"that takes remote storage, format level 4 and strandline.undo.ms")
+	} else if trash.DiskLow {
+		fmt.Fprintln(c.ErrOrStderr(), diskLowWarning)
+	}
+}
+
+const diskLowWarning = "warning: the node's disk is nearly full, so it may give up the trash to make room"
+
+// settledTrash gives the upload of a deleted topic two seconds, so that a small one is reported with its result.
+func settledTrash(ctx context.Context, api *client.Client, topic string) (client.Trash, error) {
+	until, uploading := time.Now().Add(2*time.Second), func(e client.TrashEntry) bool { return e.Uploading }
+	for retry := pause.Doubling(20*time.Millisecond, time.Second/4); ; {
+		trash, err := api.Trash(ctx, topic)
+		if err != nil || !slices.ContainsFunc(trash.Entries, uploading) || time.Now().After(until) || !retry.Wait(ctx) {
+			return trash, err
+		}
 	}
 }
 
@@ -152,7 +179,7 @@ func warnIfPermanent(c *cobra.Command, a *adminFlags, topic string, freeSpace bo
 func watchTrash(c *cobra.Command, a *adminFlags, topic, cause string) (explain func()) {
 	before, unknown := a.client().Trash(c.Context(), topic)
 	return func() {
-		after, err := a.client().Trash(c.Context(), topic)
+		after, err := settledTrash(c.Context(), a.client(), topic)
 		if unknown == nil && err == nil {
 			for _, line := range undoLines(topic, cause, before, after) {
 				human.Fprintf(c.ErrOrStderr(), "%s\n", line)
@@ -174,13 +201,21 @@ func undoLines(topic, cause string, before, after client.Trash) []string {
 			command, after.Shortened[0].Until.Format(time.RFC3339))}
 	}
 	for _, e := range slices.Backward(after.Entries) {
-		known := func(old client.TrashEntry) bool { return old.ID == e.ID && old.RemovedAt.Equal(e.RemovedAt) }
+		known := func(old client.TrashEntry) bool {
+			return old.ID == e.ID && (old.Uploading || old.RemovedAt.Equal(e.RemovedAt))
+		}
 		if e.Cause != cause || slices.ContainsFunc(before.Entries, known) {
 			continue
 		}
 		lines := []string{fmt.Sprintf("to undo this, run `%s` before %s", command, e.LastUntil.Format(time.RFC3339))}
 		if e.Partial {
 			lines = append(lines, "warning: some of the records could not be uploaded, and cannot be restored")
+		}
+		if e.Uploading {
+			lines = append(lines, "its records are still being uploaded: see `strandline trash list`")
+		}
+		if after.DiskLow {
+			lines = append(lines, diskLowWarning)
 		}
 		return lines
 	}

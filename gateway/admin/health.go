@@ -62,7 +62,8 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 		reasons = append(reasons, opening(h))
 	}
 	return writeHealth(w, r, reasons, slices.Concat(s.clusterWarnings(), warnings(h), s.o.Transactions.Stalled(),
-		damageWarnings(s.o.Broker.Damage()), s.suspensionWarnings(), s.o.Tokens.Warnings(), s.o.Warnings()))
+		damageWarnings(s.o.Broker.Damage()), s.suspensionWarnings(), s.o.Undo.Warnings(), s.o.Tokens.Warnings(),
+		s.o.Warnings()))
 }
 
 // warnings lists problems that do not affect readiness.

@@ -80,7 +80,7 @@ func (b *Broker) FollowLeaders(
 	ctx context.Context, patience Patience, tps []tiers.TopicPartition, attempt func(pending []int) []error,
 ) []error {
 	const firstPause, longestPause = 20 * time.Millisecond, 500 * time.Millisecond
-	errs, pending, seen := make([]error, len(tps)), make([]int, len(tps)), b.Catalog()
+	errs, pending, seen := make([]error, len(tps)), make([]int, len(tps)), b.Catalog().WithDeleted()
 	for i := range pending {
 		pending[i] = i
 	}
@@ -97,7 +97,7 @@ func (b *Broker) FollowLeaders(
 		refreshing, cancel := context.WithTimeout(ctx, min(time.Duration(patience), maxRemoteOpen))
 		err := b.Refresh(refreshing)
 		cancel()
-		now := b.Catalog()
+		now := b.Catalog().WithDeleted()
 		pending = slices.DeleteFunc(pending, func(i int) bool {
 			was, _ := seen.Topic(tps[i].Topic)
 			t, _ := now.Topic(tps[i].Topic)

@@ -27,7 +27,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
-	"github.com/strandline-io/strandline/gateway/internal/detached"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/garbage"
 	"github.com/strandline-io/strandline/gateway/internal/guard"
@@ -179,8 +178,7 @@ type Broker struct {
 	producers producerIDs
 	drain     atomic.Pointer[Drain]
 	remover   atomic.Pointer[Remover]
-	trashes   chan string     // topics whose records a default policy has expired
-	deleting  *detached.Group // by topic ID
+	trashes   chan string // topics whose records a default policy has expired
 }
 
 // Open reads the topics and opens their partitions in the background. A recovering partition
@@ -336,7 +334,7 @@ func (b *Broker) Catalog() *Catalog { return b.catalog.Load() }
 func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
 	b.guard.CheckLease()
 	e, ok := b.Catalog().byName[topic]
-	if !ok {
+	if !ok || e.topic.Deleted() {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", topic, "there is no such topic")
 	}
 	return e.owner(index)
@@ -345,9 +343,18 @@ func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
 // OwnerByID is like Owner, but takes a topic ID. It fails with UnknownTopicID if the topic does not
 // exist.
 func (b *Broker) OwnerByID(id tiers.TopicID, index int32) (*partition.Owner, error) {
+	return b.ownerIn(b.Catalog(), id, index)
+}
+
+// ReplicaByID is OwnerByID for the topics of Catalog.WithDeleted.
+func (b *Broker) ReplicaByID(id tiers.TopicID, index int32) (*partition.Owner, error) {
+	return b.ownerIn(b.Catalog().WithDeleted(), id, index)
+}
+
+func (b *Broker) ownerIn(c *Catalog, id tiers.TopicID, index int32) (*partition.Owner, error) {
 	b.guard.CheckLease()
-	e, ok := b.Catalog().byID[id]
-	if !ok {
+	e := c.byID[id]
+	if c.hides(e) {
 		return nil, tiers.E(tiers.UnknownTopicID, "find partition", id.String(), "there is no topic with this id")
 	}
 	return e.owner(index)

@@ -13,10 +13,13 @@ import (
 // Catalog is an immutable snapshot of the topics. Callers must not modify the values that it
 // returns.
 type Catalog struct {
-	entries []*entry        // sorted by name
-	topics  []control.Topic // sorted by name
+	// These include the deleted topics whose records are on their way to the trash.
+	entries []*entry // sorted by name
 	byName  map[string]*entry
 	byID    map[tiers.TopicID]*entry
+
+	topics []control.Topic // sorted by name
+	whole  *Catalog        // see WithDeleted
 }
 
 // entry is a topic with the slots of its partitions, by index.
@@ -40,26 +43,30 @@ func newCatalog(entries []*entry) *Catalog {
 		c.byName[e.topic.Name] = e
 		c.byID[e.topic.ID] = e
 	}
-	return c
+	c.whole = c
+	visible := *c
+	visible.topics = slices.DeleteFunc(slices.Clone(c.topics), control.Topic.Deleted)
+	return &visible
+}
+
+// WithDeleted returns a catalog that also has the deleted topics whose partitions are still open. It is for
+// replication, elections and transaction markers, and never for clients.
+func (c *Catalog) WithDeleted() *Catalog { return c.whole }
+
+func (c *Catalog) hides(e *entry) bool { return e == nil || c != c.whole && e.topic.Deleted() }
+
+func (c *Catalog) topicOf(e *entry) (control.Topic, bool) {
+	if c.hides(e) {
+		return control.Topic{}, false
+	}
+	return e.topic, true
 }
 
 // Topic finds a topic by name.
-func (c *Catalog) Topic(name string) (control.Topic, bool) {
-	e, ok := c.byName[name]
-	if !ok {
-		return control.Topic{}, false
-	}
-	return e.topic, true
-}
+func (c *Catalog) Topic(name string) (control.Topic, bool) { return c.topicOf(c.byName[name]) }
 
 // TopicByID finds a topic by id.
-func (c *Catalog) TopicByID(id tiers.TopicID) (control.Topic, bool) {
-	e, ok := c.byID[id]
-	if !ok {
-		return control.Topic{}, false
-	}
-	return e.topic, true
-}
+func (c *Catalog) TopicByID(id tiers.TopicID) (control.Topic, bool) { return c.topicOf(c.byID[id]) }
 
 // Topics returns all topics, sorted by name. Every call returns the same slice.
 func (c *Catalog) Topics() []control.Topic { return c.topics }

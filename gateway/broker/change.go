@@ -144,7 +144,7 @@ func (u *catalogUpdater) topicsAt(ctx context.Context, rev control.Rev) ([]contr
 		return u.o.Store.Topics(ctx)
 	}
 	topics := map[tiers.TopicID]control.Topic{}
-	for _, t := range u.catalog.Load().Topics() {
+	for _, t := range u.catalog.Load().WithDeleted().Topics() {
 		topics[t.ID] = t
 	}
 	// After a full read, the catalog may already have some of these changes.
@@ -191,7 +191,12 @@ func (u *catalogUpdater) flushOnce(ctx context.Context) bool {
 		return true // the node is stopping or fenced
 	}
 	defer u.leave()
-	defer drain(u.flushes) // discard the wake-up that flush itself sent
+	defer drain(u.flushes)  // discard the wake-up that flush itself sent
+	if u.o.Cluster != nil { // the controller publishes, and freeing space on a full bucket needs the token
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 2*firstFlush)
+		defer cancel()
+	}
 	err := u.flush(ctx, notVisible)
 	if err != nil {
 		u.o.Log.Warn("writing topic changes to the bucket failed and will be retried", "err", err)

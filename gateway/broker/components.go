@@ -7,7 +7,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
-	"github.com/strandline-io/strandline/gateway/internal/detached"
 	"github.com/strandline-io/strandline/gateway/internal/garbage"
 	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
@@ -96,7 +95,6 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	v.life, v.endLife = context.WithCancel(context.WithoutCancel(ctx))
 	v.catalog.Store(newCatalog(nil))
 	b := &Broker{env: v, producers: producerIDs{turn: token()}, trashes: make(chan string, 100)}
-	b.deleting = detached.NewGroup(v.life, deletionsAtOnce, maxDeletion)
 	b.configs = topicconfig.NewValidator(settings, topicconfig.ValidatorOptions{
 		Policies: o.Policies, Cleaner: o.Cleaner,
 		Topic: func(name string) (control.Topic, bool) { return b.Catalog().Topic(name) },
@@ -112,7 +110,7 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	})
 	b.offsets = offsetbackup.New(offsetbackup.Options{
 		Store: o.Store, Cluster: o.Cluster, Format: o.Format, Log: o.Log, Ack: o.WAL.Ack,
-		Topic:    func(id tiers.TopicID) (control.Topic, bool) { return b.Catalog().TopicByID(id) },
+		Topic:    func(id tiers.TopicID) (control.Topic, bool) { return b.Catalog().WithDeleted().TopicByID(id) },
 		Snapshot: b.Snapshot, SnapshotEvery: o.SnapshotEvery,
 	})
 	b.host = &host{
@@ -128,8 +126,8 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	if o.Trash != nil {
 		b.host.keeper = o.Trash
 		o.Trash.Attach(trash.Host{
-			Catalog: func() trash.Catalog { return b.Catalog() }, Snapshot: b.Snapshot, MayDelete: b.guard.MayDelete,
-			CheckClaim: b.guard.CheckClaim, Suspended: suspended,
+			Catalog: func() trash.Catalog { return b.Catalog().WithDeleted() }, Snapshot: b.Snapshot,
+			MayDelete: b.guard.MayDelete, CheckClaim: b.guard.CheckClaim, Suspended: suspended,
 		})
 	}
 	b.gc = garbage.New(b.guard, garbage.Options{

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -68,36 +67,54 @@ func (r *retirements) of(id tiers.TopicID) <-chan struct{} {
 	return r.topics[id]
 }
 
-// DeleteTopic closes the partitions, removes the topic and its local files, and
-// has its objects deleted in the background, after their time in the trash. A deletion that must
-// first upload records to the trash continues after ctx has ended.
+const opDelete = "delete topic"
+
+// DeleteTopic removes a topic and its local files, and has its objects deleted in the background. A topic with a
+// trash only gets control.DeletedMark: it is gone for clients, but its partitions stay open until FinishDeletion.
 func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 	t, ok := b.Catalog().TopicByID(id)
 	if !ok {
-		return tiers.E(tiers.UnknownTopicID, "delete topic", id.String(), "there is no such topic")
+		return tiers.E(tiers.UnknownTopicID, opDelete, id.String(), "there is no such topic")
 	}
-	if b.o.Trash.Keep(t) == 0 {
-		return b.deleteUndoably(ctx, t)
+	if _, err := b.o.Trash.BeginDeletion(ctx, t); err != nil { // writes its snapshot without holding the token
+		return err
 	}
-	return b.deleteDetached(ctx, t)
+	decide := func(c *Catalog) error {
+		if t, ok = c.TopicByID(id); !ok {
+			return errDone // an earlier request already deleted the topic
+		}
+		return b.configs.CheckHold(opDelete, t.Configs, t.Name)
+	}
+	return b.changeAndRetire(ctx, id, decide, func(ctx context.Context) error {
+		marked, err := b.o.Trash.BeginDeletion(ctx, t)
+		if err != nil {
+			return err
+		}
+		if marked == nil {
+			return b.updates.removeRow(ctx, b.updates.validated(), id)
+		}
+		_, err = b.o.Store.SetConfigs(ctx, b.updates.validated(), id, 0, marked)
+		return err
+	})
 }
 
-// deleteTopic fails with errOutdated if the trash was filled from a topic that has changed since.
-func (b *Broker) deleteTopic(ctx context.Context, kept control.Topic) error {
-	id := kept.ID
-	const op = "delete topic"
-	err := b.updates.change(ctx, op, id.String(),
-		func(c *Catalog) error {
-			t, ok := c.TopicByID(id)
-			if !ok {
-				return errDone // an earlier request already deleted the topic
-			}
-			if !maps.Equal(t.Configs, kept.Configs) || !slices.Equal(historiesOf(t), historiesOf(kept)) {
-				return errOutdated
-			}
-			return b.configs.CheckHold(op, t.Configs, t.Name)
-		},
-		func(ctx context.Context) error { return b.updates.removeRow(ctx, b.updates.validated(), id) })
+// FinishDeletion removes a topic that has control.DeletedMark.
+func (b *Broker) FinishDeletion(ctx context.Context, id tiers.TopicID) error {
+	decide := func(c *Catalog) error {
+		if t, _ := c.WithDeleted().TopicByID(id); !t.Deleted() {
+			return errDone
+		}
+		return nil
+	}
+	remove := func(ctx context.Context) error { return b.updates.removeRow(ctx, b.updates.validated(), id) }
+	return b.changeAndRetire(ctx, id, decide, remove)
+}
+
+// changeAndRetire makes a change. If that deletes the topic's row, it waits until the files are gone too.
+func (b *Broker) changeAndRetire(
+	ctx context.Context, id tiers.TopicID, decide func(*Catalog) error, act func(context.Context) error,
+) error {
+	err := b.updates.change(ctx, opDelete, id.String(), decide, act)
 	if err != nil && !errors.Is(err, errDone) {
 		return err
 	}
@@ -114,10 +131,6 @@ func (u *catalogUpdater) removeRow(ctx context.Context, s control.Session, id ti
 	err := u.host.noteRemoval(id)
 	if err == nil {
 		_, err = u.o.Store.DeleteTopic(ctx, s, id)
-	}
-	// The trash would lack what the topic accepts until the deletion is published.
-	if t, _ := u.catalog.Load().TopicByID(id); err == nil && u.o.Trash.Keep(t) > 0 {
-		u.catalog.Load().fenceDeleted(func(other tiers.TopicID) bool { return other == id })
 	}
 	if err != nil {
 		if err := u.host.withdrawNote(ctx, id); err != nil {

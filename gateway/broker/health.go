@@ -107,7 +107,7 @@ func (b *Broker) Health() Health {
 	h.Clock = b.o.Clock.Warning()
 	h.Silent = b.host.silentSince(now)
 	for _, s := range b.Catalog().slots() {
-		if b.has(s.identity) {
+		if _, live := b.Catalog().TopicByID(s.identity.ID.Topic); live && b.has(s.identity) {
 			h.see(s, now)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -19,7 +20,7 @@ func (h *host) newSlot(t control.Topic, p control.Partition, c partition.Config)
 	s := &slot{
 		identity: partition.Identity{
 			ID:       tiers.PartitionID{Topic: t.ID, Index: p.Index},
-			Name:     tiers.TopicPartition{Topic: t.Name, Partition: p.Index},
+			Name:     tiers.TopicPartition{Topic: t.Deletion().Name, Partition: p.Index},
 			Gen:      p.Gen,
 			Epoch:    p.Epoch,
 			Node:     h.o.Node.ID,
@@ -137,7 +138,7 @@ func (h *host) goOffline(s *slot, err error, wait time.Duration) {
 	s.logged = err.Error()
 	s.mu.Unlock()
 	switch {
-	case again: // already logged
+	case again, errors.Is(err, trash.ErrAbandoned): // already logged
 	case transient(err):
 		h.o.Log.Warn("partition is offline; opening it will be retried", "partition", name, "retry_in", wait, "err", err)
 	default:
@@ -160,6 +161,9 @@ func (h *host) tryOpen(s *slot) (requests []chan error, err error) {
 	deps.Acknowledged, deps.AcceptLoss, s.acceptLoss = s.acked, s.acceptLoss, false
 	deps.Outside = func(call func()) { turn.outside(ctx, call) }
 	s.mu.Unlock()
+	if err := h.o.Trash.BeforeOpen(id.ID, deps); err != nil {
+		return requests, err
+	}
 	if s.diskLost {
 		return requests, errDiskLost(id.Name.String())
 	}

@@ -28,7 +28,7 @@ type logEndRequest struct {
 // electRebuilt holds the elections of the rebuilt partitions that this node last led.
 func (b *Broker) electRebuilt(ctx context.Context) {
 	var requests []logEndRequest
-	for _, t := range b.Catalog().Topics() {
+	for _, t := range b.Catalog().WithDeleted().Topics() {
 		for _, p := range t.Partitions {
 			if p.Placement.Rebuilt && p.Leader == b.o.Node.ID {
 				for _, node := range p.Replicas {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -58,6 +59,8 @@ func (h *host) checkDisk() {
 			h.begin(s, o, o.View().Err)
 		case gone != nil: // an idle partition does not notice that its files are missing
 			h.begin(s, o, gone)
+		case h.o.Trash.Abandons(s.identity.ID.Topic):
+			h.begin(s, o, trash.ErrAbandoned)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func (b *Broker) Throttle() int64 {
 
 // Throttles reports whether Throttle applies to this node's replica of a partition.
 func (b *Broker) Throttles(id tiers.PartitionID) bool {
-	t, _ := b.Catalog().TopicByID(id.Topic)
+	t, _ := b.Catalog().WithDeleted().TopicByID(id.Topic)
 	return b.o.Cluster != nil && int(id.Index) < len(t.Partitions) && b.o.Cluster.Throttles(t, t.Partitions[id.Index])
 }
 

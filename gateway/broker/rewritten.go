@@ -56,7 +56,7 @@ type replica struct {
 
 func (b *Broker) registerRewrites() {
 	reload := mesh.Register(b.o.Mesh, "broker.reload-segments", func(ctx context.Context, r replica) (struct{}, error) {
-		o, err := b.OwnerByID(r.Partition.Topic, r.Partition.Index)
+		o, err := b.ReplicaByID(r.Partition.Topic, r.Partition.Index)
 		if err != nil {
 			return struct{}{}, nil //nolint:nilerr // a replica reads the rows when it opens
 		}
@@ -65,7 +65,7 @@ func (b *Broker) registerRewrites() {
 	b.o.Cleaner.MarkRewritten = b.markRewritten
 	b.o.Cleaner.Announce = func(ctx context.Context, id tiers.PartitionID) error {
 		var followers []replica
-		if t, ok := b.Catalog().TopicByID(id.Topic); ok {
+		if t, ok := b.Catalog().WithDeleted().TopicByID(id.Topic); ok {
 			for _, node := range t.Partitions[id.Index].Replicas {
 				if node != b.o.Node.ID && !b.offline(node) {
 					followers = append(followers, replica{id, node})

@@ -11,7 +11,7 @@ import (
 // effective returns the configuration that a topic's partitions run with.
 func (h *host) effective(t control.Topic) partition.Config {
 	c := h.settings.Effective(t.Configs)
-	if h.o.Suspensions.Reason(t.ID) != "" {
+	if t.Deleted() || h.o.Suspensions.Reason(t.ID) != "" {
 		return topicconfig.Suspend(c)
 	}
 	return c

@@ -48,11 +48,11 @@ func (b *Broker) EndInWAL(ctx context.Context, t wal.Ending, offsets map[string]
 		return err
 	}
 	for _, id := range t.Partitions {
-		topic, _ := b.Catalog().TopicByID(id.Topic)
+		topic, _ := b.Catalog().WithDeleted().TopicByID(id.Topic)
 		leader := b.LeaderOf(tiers.TopicPartition{Topic: topic.Name, Partition: id.Index})
 		if leader != noLeader && !b.o.Mesh.IsLocal(leader) {
 			b.AnnounceCommits(leader)
-		} else if o, err := b.OwnerByID(id.Topic, id.Index); err == nil {
+		} else if o, err := b.ReplicaByID(id.Topic, id.Index); err == nil {
 			o.AwaitMarkers(ctx) // a reader that starts after the commit must see it
 		}
 	}
@@ -67,15 +67,25 @@ type ProducerLog interface {
 
 // ProducersOf returns the producer state of a partition that is object-first or that this node leads.
 func (b *Broker) ProducersOf(tp tiers.TopicPartition) (tiers.PartitionID, ProducerLog, error) {
-	t, _ := b.Catalog().Topic(tp.Topic)
+	t, ok := b.Catalog().Topic(tp.Topic)
 	id := tiers.PartitionID{Topic: t.ID, Index: tp.Partition}
+	if !ok {
+		return id, nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", tp.Topic, "there is no such topic")
+	}
+	log, err := b.ProducersByID(id)
+	return id, log, err
+}
+
+// ProducersByID is ProducersOf for the topics of Catalog.WithDeleted.
+func (b *Broker) ProducersByID(id tiers.PartitionID) (ProducerLog, error) {
+	t, _ := b.Catalog().WithDeleted().TopicByID(id.Topic)
 	if b.wal != nil && id.Index >= 0 && int(id.Index) < len(t.Partitions) && t.Partitions[id.Index].Seal.Sealed() {
 		p := t.Partitions[id.Index]
-		return id, b.wal.Writer(wal.Partition{ID: id, Gen: p.Gen, Topic: t.Name, Seal: p.Seal}), nil
+		return b.wal.Writer(wal.Partition{ID: id, Gen: p.Gen, Topic: t.Deletion().Name, Seal: p.Seal}), nil
 	}
-	o, err := b.Owner(tp.Topic, tp.Partition)
+	o, err := b.ReplicaByID(id.Topic, id.Index)
 	if err != nil {
-		return id, nil, err
+		return nil, err
 	}
-	return o.Identity().ID, o, nil
+	return o, nil
 }

@@ -204,9 +204,11 @@ func (st *State) apply(c Change) {
 		return
 	}
 	i := st.find(c.Topic.ID)
+	if c.Deleted || c.Topic.Deleted() && (i < 0 || !st.Topics[i].Deleted()) {
+		st.NextEpoch = c.Topic.EpochAfter(st.NextEpoch)
+	}
 	switch {
 	case c.Deleted:
-		st.NextEpoch = c.Topic.EpochAfter(st.NextEpoch)
 		if i >= 0 {
 			st.Topics = slices.Delete(st.Topics, i, i+1)
 		}

@@ -200,7 +200,8 @@ type Store interface {
 	// above the current count. The replicas are those of the new partitions, as in NewTopic.
 	AddPartitions(ctx context.Context, s Session, id tiers.TopicID, n int32, replicas ...[]tiers.NodeID) (Topic, error)
 	// SetConfigs replaces the topic's settings. A nonzero ifRev must match the topic's Rev, or
-	// the call fails with Conflict. Identical settings leave Rev unchanged.
+	// the call fails with Conflict. Identical settings leave Rev unchanged. Adding DeletedMark renames the
+	// topic as Topic.SetConfigs does, and counts as a deletion for the leader epochs of new topics.
 	SetConfigs(ctx context.Context, s Session, id tiers.TopicID, ifRev Rev, configs map[string]string) (Topic, error)
 	// DeleteTopic removes the topic and its committed offsets. Its segments move to
 	// DeleteStarted, and Doomed lists them until they are deleted.

@@ -135,8 +135,12 @@ func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Id
 		if errs[i] != nil {
 			continue
 		}
-		if h, ok := read[i]; ok {
-			row.Partition.Topic, row.Gen = h.Topic, h.Gen
+		if h, ok := read[i]; ok && h.Topic != row.Partition.Topic { // the database may still have that topic's row
+			errs[i] = tiers.E(again, "commit offset", "group "+group,
+				"the commit was rejected, and the consumer must join again: topic %s was recreated", commit.Topic)
+			continue
+		} else if ok {
+			row.Gen = h.Gen
 		}
 		at, ok := last[row.Partition]
 		if !ok {

@@ -183,7 +183,7 @@ func (v *Reading) Topics() (map[string]*storedlog.Topic, error) {
 	r, byName, byID := v.run, map[string]*storedlog.Topic{}, map[tiers.TopicID]*storedlog.Topic{}
 	for _, t := range r.state.Topics {
 		out := &storedlog.Topic{
-			ID: t.ID, Name: t.Name, CreatedAt: t.CreatedAt, Overrides: topicconfig.SetOf(t),
+			ID: t.ID, Name: t.Name, CreatedAt: t.CreatedAt, Overrides: topicconfig.SetOf(t), Deleted: t.Deleted(),
 			Defaults: r.deletion.Origin.Defaults, Erasures: map[string]bool{}, Doubt: r.doubted[t.ID].String(),
 		}
 		if topicconfig.Importing(t.Configs) {

@@ -122,6 +122,10 @@ func (r *run) reconcileTopic(t *control.Topic, f *topicFinds) {
 			found[s.segment.Partition.Index] = append(found[s.segment.Partition.Index], s)
 		}
 	}
+	if t.Deleted() {
+		r.report.Note("%s is deleted topic %s, whose upload had not finished: its trash lacks any records that were "+
+			"only on a lost disk", t.Name, t.Deletion().Name)
+	}
 	r.grow(t, found)
 	before := len(r.state.Segments)
 	for i := range t.Partitions {

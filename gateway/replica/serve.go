@@ -67,7 +67,7 @@ type Request struct {
 func Serve(ctx context.Context, b *broker.Broker, r Request) []Answer {
 	s := serving{Request: r, owners: make([]*partition.Owner, len(r.Fetches)), out: make([]Answer, len(r.Fetches)), seen: make([]*partition.View, len(r.Fetches))}
 	for i, f := range r.Fetches {
-		s.owners[i], s.out[i].Err = b.OwnerByID(f.Partition.Topic, f.Partition.Index)
+		s.owners[i], s.out[i].Err = b.ReplicaByID(f.Partition.Topic, f.Partition.Index)
 	}
 	if s.sweep() {
 		return s.out

@@ -35,6 +35,8 @@ type Topic struct {
 	Erasures map[string]bool
 	// Doubt is why the settings may be wrong, or "".
 	Doubt string
+	// Deleted means that the topic remains only until its records are in the trash.
+	Deleted bool
 }
 
 // Log is the history of one partition. It is safe for concurrent use.

@@ -27,7 +27,6 @@ var arrows = map[string]string{
 		"gateway/internal/guard gateway/internal/ageclock tiers/partition",
 
 	"gateway/internal/ageclock": "",
-	"gateway/internal/detached": "",
 	"gateway/internal/repairs":  "tiers tiers/local tiers/partition gateway/internal/format gateway/internal/mesh",
 
 	"gateway/internal/suspension": "tiers gateway/control gateway/human gateway/internal/format " +
@@ -39,7 +38,7 @@ var arrows = map[string]string{
 		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig tiers/batch",
 	"gateway/internal/undo": "seal remoteindex tiers tiers/batch tiers/partition tiers/remote gateway/admin/client " +
 		"gateway/broker gateway/control gateway/groups gateway/human gateway/importbatch gateway/storedlog " +
-		"gateway/internal/mesh gateway/internal/topicconfig gateway/internal/trash",
+		"gateway/internal/cluster gateway/internal/mesh gateway/internal/topicconfig gateway/internal/trash",
 
 	// Backups.
 	"gateway/storedlog": "seal remoteindex tiers tiers/batch tiers/local tiers/remote tiers/wal gateway/control",
@@ -159,7 +158,7 @@ var arrows = map[string]string{
 		"gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
 		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker": "gateway/internal/trash gateway/internal/detached " +
+	"gateway/broker": "gateway/internal/trash " +
 		"gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +
 		"gateway/internal/repairs " +
 		"gateway/internal/guard gateway/internal/offsetbackup " +

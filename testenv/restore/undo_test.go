@@ -32,6 +32,17 @@ func (s *site) set(topic string, pairs ...string) {
 func (s *site) remove(topic string) {
 	s.t.Helper()
 	must(s.t, s.Admin().DeleteTopic(s.t.Context(), topic))
+	s.awaitDeletions()
+}
+
+func (s *site) uploading() bool {
+	c := s.Broker().Catalog()
+	return len(c.WithDeleted().Topics()) > len(c.Topics())
+}
+
+func (s *site) awaitDeletions() {
+	s.t.Helper()
+	await.True(s.t, "the uploads of deleted topics", func() bool { return !s.uploading() })
 	await.True(s.t, "the deletion of the rows", func() bool {
 		stored, err := s.Broker().Stored(s.t.Context())
 		return err == nil && stored.Deleted == 0
@@ -45,12 +56,16 @@ func (s *site) trimTo(topic string, to client.Position) {
 	s.clean()
 }
 
-func (s *site) purge(topic string) {
-	s.t.Helper()
+func (s *site) tryPurge(topic string) error {
 	t, _ := s.Broker().Catalog().Topic(topic)
 	_, err := s.Admin().Purge(s.t.Context(), topic,
 		client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: int32(t.Partitions[0].Gen)}}})
-	must(s.t, err)
+	return err
+}
+
+func (s *site) purge(topic string) {
+	s.t.Helper()
+	must(s.t, s.tryPurge(topic))
 	s.settle()
 }
 
@@ -324,8 +339,8 @@ func TestRestoreLeavesOutAbortedAndOpenTransactions(t *testing.T) {
 			}
 		}
 		want := s.contents("t")
-		s.remove("t")
-		s.refuses(client.NewRestore{Topic: "t"}, "partition 0 lacks offsets 4 to 4")
+		s.purge("t")
+		s.refuses(client.NewRestore{Topic: "t", As: "back"}, "partition 0 lacks offsets 4 to 4")
 		s.undo(client.NewRestore{Topic: "t", As: "back", AcceptLoss: true})
 		s.wantContents("back", want)
 	}
@@ -376,9 +391,14 @@ func TestRemovalThatCannotBeUndoneIsNotMade(t *testing.T) {
 	for _, applied := range []bool{false, true} {
 		s := start(t, forever)
 		s.fill("t", nil)
-		s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "trash/", Sticky: true, Applied: applied, Err: remote.ErrDenied})
+		s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Sticky: true, Applied: applied, Err: remote.ErrDenied})
 		if err := s.Admin().DeleteTopic(t.Context(), "t"); err == nil || !strings.Contains(err.Error(), "--free-space") {
 			t.Fatal(err)
+		}
+		s.Bucket.Clear()
+		s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "trash/", Sticky: true, Applied: applied, Err: remote.ErrDenied})
+		if s.tryPurge("t") == nil {
+			t.Fatal("the purge succeeded")
 		}
 		s.set("t", "retention.bytes=0")
 		if s.Admin().Retain(t.Context(), "t", 0, true) == nil {
@@ -421,34 +441,20 @@ func TestEachHistoryOfANameCanBeRestored(t *testing.T) {
 	s.wantContents("t", want[3])
 }
 
-func TestTrimDuringADeletionDoesNotShortenItsRestore(t *testing.T) {
+func TestTrimDuringAPurgeDoesNotShortenItsRestore(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
 	s.fill("t", nil)
 	s.write("t")
 	want, reached, hold, done := s.contents("t"), make(chan memory.Call), make(chan struct{}), make(chan error, 1)
-	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "-delete-", Reached: reached, Hold: hold})
-	go func() { done <- s.Admin().DeleteTopic(t.Context(), "t") }()
+	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "-purge-", Reached: reached, Hold: hold})
+	go func() { done <- s.tryPurge("t") }()
 	<-reached
 	s.trimTo("t", 1)
 	close(hold)
 	must(t, <-done)
-	s.undo(client.NewRestore{Topic: "t"})
-	s.wantContents("t", want)
-}
-
-func TestTopicAcceptsNoWriteOnceItsDeletionIsStored(t *testing.T) {
-	t.Parallel()
-	s := start(t, nil)
-	s.fill("t", nil)
-	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrDenied})
-	defer s.Bucket.Clear()
-	if s.Admin().DeleteTopic(t.Context(), "t") == nil {
-		t.Fatal("the deletion was published")
-	}
-	if _, err := s.Admin().ProduceTo(t.Context(), "t", 0, client.Record{Value: []byte("late")}); err == nil {
-		t.Fatal("a record that the trash lacks was acknowledged")
-	}
+	s.undo(client.NewRestore{Topic: "t", As: "back"})
+	s.wantContents("back", want)
 }
 
 func TestDeletionWithoutTrashSparesTheEarlierTrash(t *testing.T) {

@@ -10,9 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/testenv/await"
@@ -154,61 +151,12 @@ func TestShortenedRetentionWaitsForUploadsUntilTheDiskIsFull(t *testing.T) {
 	}
 }
 
-func TestDeletionContinuesAfterItsTimeout(t *testing.T) {
-	t.Parallel()
-	s := start(t, nil)
-	for _, name := range []string{"slow", "quick"} {
-		s.CreateTopic(name, 1, nil)
-		s.write(name)
-	}
-	slow, _ := s.Broker().Catalog().Topic("slow")
-	want, resume := s.contents("slow"), make(chan struct{})
-	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "topics/" + slow.ID.Hex(), Sticky: true, Hold: resume})
-	c, err := kgo.NewClient(kgo.SeedBrokers(s.KafkaAddr()), kgo.RequestRetries(0), kgo.RequestTimeoutOverhead(time.Minute))
-	must(t, err)
-	defer c.Close()
-	admin := kadm.NewClient(c)
-	admin.SetTimeoutMillis(1)
-	got, err := admin.DeleteTopics(t.Context(), "slow", "quick")
-	if err != nil || !strings.Contains(got["slow"].ErrMessage, "the deletion continues") {
-		t.Fatalf("%+v, %v", got, err)
-	}
-	await.True(t, "the quick deletion", func() bool { return len(s.Broker().Catalog().Topics()) == 1 })
-	close(resume)
-	await.True(t, "the slow deletion", func() bool { return len(s.Broker().Catalog().Topics()) == 0 })
-	s.undo(client.NewRestore{Topic: "slow"})
-	s.wantContents("slow", want)
-}
-
-func TestDeletionKeepsAPartitionThatIsAddedDuringItsUpload(t *testing.T) {
-	t.Parallel()
-	s := start(t, nil)
-	s.fill("t", nil)
-	reached, resume, done := make(chan memory.Call), make(chan struct{}), make(chan error, 1)
-	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "trash/", Reached: reached, Hold: resume})
-	go func() { done <- s.Admin().DeleteTopic(t.Context(), "t") }()
-	<-reached
-	c, err := kgo.NewClient(kgo.SeedBrokers(s.KafkaAddr()))
-	must(t, err)
-	defer c.Close()
-	_, err = kadm.NewClient(c).CreatePartitions(t.Context(), 1, "t")
-	must(t, err)
-	s.settle()
-	_, err = s.Admin().ProduceTo(t.Context(), "t", 1, client.Record{Value: []byte("late")})
-	close(resume)
-	must(t, errors.Join(err, <-done))
-	r, err := s.Admin().RestoreTopic(t.Context(), client.NewRestore{Topic: "t", DryRun: true})
-	if err != nil || r.HasGaps || len(r.Partitions) != 2 || r.Partitions[0].End != 2 || r.Partitions[1].End != 1 {
-		t.Fatalf("%+v, %v", r, err)
-	}
-}
-
-func TestFailedDeletionDoesNotKeepATrimFromFreeingSpace(t *testing.T) {
+func TestFailedPurgeDoesNotKeepATrimFromFreeingSpace(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
 	s.fill("t", nil)
 	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "trash/", Sticky: true, Applied: true, Err: remote.ErrDenied})
-	if s.Admin().DeleteTopic(t.Context(), "t") == nil || s.freeSpace(2).Freed.Bytes == 0 || len(recordsIn(s.Bucket)) > 0 {
+	if s.tryPurge("t") == nil || s.freeSpace(2).Freed.Bytes == 0 || len(recordsIn(s.Bucket)) > 0 {
 		t.Fatal(s.Bucket.Keys(""))
 	}
 }

@@ -2,7 +2,10 @@ package simulation
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -32,6 +35,7 @@ func TestTrashIsEmptiedWhileTheBucketRefusesChanges(t *testing.T) {
 		p := w.createOn("t", nil, a, b)
 		w.produce(p, "removed")
 		w.must(a.admin().DeleteTopic(w.ctx, "t"))
+		w.awaitDeletions()
 		w.await("the deletion of the rows", func() bool {
 			stored, err := a.broker().Stored(w.ctx)
 			return err == nil && stored.Deleted == 0
@@ -42,6 +46,24 @@ func TestTrashIsEmptiedWhileTheBucketRefusesChanges(t *testing.T) {
 		_, err := b.admin().EmptyTrash(w.ctx, admin.EmptyTrash{All: true})
 		w.must(err)
 		w.equal(len(w.bucket.Keys("topics/")), 0)
+		w.changesRefused.Store(false)
+	})
+}
+
+func TestUnfinishedUploadIsEmptiedWhileTheBucketRefusesChanges(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1"}, c)
+		w.produce(p, "removed")
+		w.uploadAll(p, 1)
+		w.stopNodes(c)
+		w.retry("the deletion", func() error { return a.admin().DeleteTopic(w.ctx, "t") })
+		w.createOn("other", settings{"strandline.undo.ms": "0"}, a, b)
+		w.changesRefused.Store(true)
+		w.require(b.admin().DeleteTopic(w.ctx, "other") != nil, "the deletion was published")
+		_, err := b.adminWithin(30*time.Second).EmptyTrash(w.ctx, admin.EmptyTrash{All: true})
+		w.must(err)
+		isRecords := func(key string) bool { return strings.HasSuffix(key, ".log") }
+		w.require(!slices.ContainsFunc(w.bucket.Keys("topics/"), isRecords), "%q", w.bucket.Keys("topics/"))
 		w.changesRefused.Store(false)
 	})
 }

@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -81,12 +82,64 @@ func TestTopicWithoutALeaderCanBeDeletedAndRestored(t *testing.T) {
 		w.stopNodes(b)
 		id := p.id().Topic
 		w.retry("the deletion", func() error { return a.broker().DeleteTopic(w.ctx, id) })
+		w.sleep(15 * time.Minute)
+		w.awaitDeletions()
 		w.startNodes(b)
 		r, err := w.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back", AcceptLoss: true})
 		w.must(err)
 		w.require(slices.Contains(r.Notes, "partition 0 was offline, so any records from offset 1 on are lost"), "%+v", r)
 		w.equal(w.restored(), map[int64]string{0: "uploaded"})
 	})
+}
+
+func (w *world) awaitDeletions() {
+	w.retry("the uploads of deleted topics", func() error {
+		trash, err := w.admin().Trash(w.ctx, "")
+		if slices.ContainsFunc(trash.Entries, func(e admin.TrashEntry) bool { return e.Uploading }) {
+			return fmt.Errorf("%+v", trash)
+		}
+		return err
+	})
+}
+
+func TestDeletionWaitsForTheReturnOfALeader(t *testing.T) {
+	for hold, away := range map[string]time.Duration{"false": time.Minute, "true": 17 * time.Minute} {
+		directed(t, func(w *world, a, b, _ *machine) {
+			p := w.createOn("t", settings{"min.insync.replicas": "1"}, b)
+			w.produce(p, "only on disk")
+			id := p.id().Topic
+			w.stopNodes(b)
+			w.retry("the deletion", func() error { return a.broker().DeleteTopic(w.ctx, id) })
+			w.createOn("t", settings{"strandline.legal.hold": hold}, a)
+			w.sleep(away)
+			_, err := w.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back"})
+			w.require(strings.Contains(fmt.Sprint(err), "no in-sync replica is online"), "%v", err)
+			w.startNodes(b)
+			w.awaitDeletions()
+			_, err = w.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back"})
+			w.must(err)
+			w.equal(w.restored(), map[int64]string{0: "only on disk"})
+		})
+	}
+}
+
+func TestDeletionOutlastsCrashesDuringItsUpload(t *testing.T) {
+	for i := range 24 {
+		directed(t, func(w *world, a, b, c *machine) {
+			p := w.createOn("t", settings{"diskless.enable": fmt.Sprint(i%2 == 0)}, b, c, a)
+			w.produce(p, "old")
+			w.must(a.broker().DeleteTopic(w.ctx, p.id().Topic))
+			w.sleep(time.Duration(i*i/4) * ms)
+			victims := [][]*machine{{a}, {b}, {a, b, c}}[i%3]
+			w.crashNodes(victims...)
+			w.startNodes(victims...)
+			w.produce(w.createOn("t", nil, b, c, a), "new")
+			w.awaitDeletions()
+			_, err := w.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back"})
+			w.must(err)
+			w.equal(w.restored(), map[int64]string{0: "old"})
+		})
+	}
 }
 
 func TestDeletionWaitsForAFailover(t *testing.T) {

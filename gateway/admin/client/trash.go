@@ -15,6 +15,8 @@ type Trash struct {
 	Restoring []string `json:"restoring,omitempty"`
 	// UndoMs is how long a removal from the requested topic could be undone. It is absent without such a topic.
 	UndoMs *int64 `json:"undo_ms,omitempty"`
+	// DiskLow means that the node that answered is so short of space that it gives up trash.
+	DiskLow bool `json:"disk_low,omitempty"`
 }
 
 // TrashEntry is a purge, or everything that another cause has removed from a topic.
@@ -34,6 +36,11 @@ type TrashEntry struct {
 	Bytes      int64 `json:"bytes"`
 	Partial    bool  `json:"partial"` // some of the records could not be uploaded
 	Erased     bool  `json:"erased"`  // an erase request may have deleted some or all of them
+
+	// Uploading means that a deleted topic's records are still on their way, so Offsets, Bytes and Partial are not
+	// known yet. A restore waits for them. If the topic had no records, the entry disappears.
+	Uploading bool   `json:"uploading,omitempty"`
+	Obstacle  string `json:"obstacle,omitempty"` // why the last attempt to upload them did not finish
 }
 
 // ShortenedTopic is a topic whose retention was shortened. What expires before Until goes to the trash.

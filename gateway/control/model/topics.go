@@ -137,7 +137,10 @@ func (s *Store) SetConfigs(ctx context.Context, ses control.Session, id tiers.To
 		if maps.Equal(t.Configs, configs) {
 			return false, nil
 		}
-		t.Configs = maps.Clone(configs)
+		deleted := t.SetConfigs(configs)
+		if deleted {
+			s.epoch = t.EpochAfter(s.epoch)
+		}
 		return true, nil
 	})
 }

@@ -200,6 +200,9 @@ func (j *job) awaitDeletedFiles(ctx context.Context, online []tiers.NodeID) erro
 		if _, live := j.o.Broker.Catalog().TopicByID(c.ID); live {
 			continue
 		}
+		if err := j.o.Trash.CheckUploaded(ctx, c.ID); err != nil {
+			return waiting("%v", err)
+		}
 		for index := range c.Partitions {
 			for _, node := range online {
 				targets = append(targets, target{Partition: tiers.PartitionID{Topic: c.ID, Index: index}, Node: node})

@@ -23,7 +23,7 @@ const (
 
 // Node is the part of the broker that repairs need.
 type Node interface {
-	OwnerByID(topic tiers.TopicID, index int32) (*partition.Owner, error)
+	ReplicaByID(topic tiers.TopicID, index int32) (*partition.Owner, error)
 	LeaderOf(tiers.TopicPartition) tiers.NodeID
 	Format() *format.Gate
 	Mesh() *mesh.Mesh
@@ -81,7 +81,7 @@ func (s *Service) ReadReplica(
 }
 
 func (s *Service) serveRead(ctx context.Context, r readRequest) (page partition.DiskPage, err error) {
-	o, err := s.node.OwnerByID(r.Partition.Topic, r.Partition.Index)
+	o, err := s.node.ReplicaByID(r.Partition.Topic, r.Partition.Index)
 	if err == nil && o.Identity().Gen == r.Gen {
 		page, err = o.ReadDisk(ctx, r.Offsets)
 	}
@@ -114,7 +114,7 @@ func (s *Service) Check(
 }
 
 func (s *Service) serveCheck(ctx context.Context, r checkRequest) (partition.Checked, error) {
-	o, err := s.node.OwnerByID(r.Partition.Topic, r.Partition.Index)
+	o, err := s.node.ReplicaByID(r.Partition.Topic, r.Partition.Index)
 	if err != nil {
 		return partition.Checked{}, err
 	}

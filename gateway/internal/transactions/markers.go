@@ -134,7 +134,7 @@ func insist(ctx context.Context, try func() error) error {
 
 // logMarkers stores one WAL entry with the markers of the object-first participants and the offsets.
 func (c *Coordinator) logMarkers(ctx context.Context, row *txnstate.Row) error {
-	t, catalog := wal.Ending{Marker: row.Marker(txnstate.Participant{}).Written()}, c.o.Broker.Catalog()
+	t, catalog := wal.Ending{Marker: row.Marker(txnstate.Participant{}).Written()}, c.o.Broker.Catalog().WithDeleted()
 	var unknown []txnstate.Participant
 	for _, p := range row.Partitions {
 		if _, known := catalog.TopicByID(p.Topic); p.ObjectFirst && known {
@@ -195,7 +195,7 @@ type markerResult struct {
 func (c *Coordinator) sendMarkers(ctx context.Context, d *delivery) (failure error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	byLeader, catalog := map[tiers.NodeID]markerRequest{}, c.o.Broker.Catalog()
+	byLeader, catalog := map[tiers.NodeID]markerRequest{}, c.o.Broker.Catalog().WithDeleted()
 	var unknown []txnstate.Participant
 	for _, p := range d.left {
 		t, _ := catalog.TopicByID(p.Topic)
@@ -253,7 +253,7 @@ func (c *Coordinator) appendMarkers(ctx context.Context, r markerRequest) ([]mar
 	results := make([]markerResult, len(r.Partitions))
 	for i, p := range r.Partitions {
 		var o *partition.Owner
-		if o, errs[i] = c.o.Broker.OwnerByID(p.Topic, p.Index); errs[i] == nil {
+		if o, errs[i] = c.o.Broker.ReplicaByID(p.Topic, p.Index); errs[i] == nil {
 			r.Marker.Transaction, results[i].Epoch = p.Bound(r.Marker.Transaction), o.Identity().Epoch
 			pending[i], errs[i] = o.StartMarker(ctx, r.Marker)
 		}

@@ -105,7 +105,11 @@ func (c *Coordinator) Producers(ctx context.Context, tp tiers.TopicPartition) ([
 
 // AbortIn aborts the whole transaction that a producer has open in such a partition.
 func (c *Coordinator) AbortIn(ctx context.Context, tp tiers.TopicPartition, p txnstate.Producer) error {
-	open, err := c.openIn(ctx, tp)
+	id, _, err := c.o.Broker.ProducersOf(tp)
+	if err != nil {
+		return err
+	}
+	open, err := c.openIn(ctx, id)
 	open = slices.DeleteFunc(open, func(s suspect) bool { return s.producer.ID != p.ID })
 	switch {
 	case err != nil || len(open) == 0:

@@ -37,7 +37,7 @@ func (c *Coordinator) saveDecision(row *txnstate.Row) {
 		return
 	}
 	d := decision{[]byte(row.ID), row.Writer, row.Serial, row.UpdatedMs, slices.Clone(row.Partitions)}
-	catalog := c.o.Broker.Catalog()
+	catalog := c.o.Broker.Catalog().WithDeleted()
 	for i, p := range d.Partitions {
 		last := p.JoinedIn
 		if t, _ := catalog.TopicByID(p.Topic); int(p.Index) < len(t.Partitions) {
@@ -95,11 +95,11 @@ func (c *Coordinator) resumeOne(ctx context.Context, d decision) error {
 // Those come first, so without them the transaction has committed nowhere and is aborted everywhere.
 func (c *Coordinator) logged(ctx context.Context, d decision) (bool, error) {
 	for _, p := range d.Partitions {
-		t, exists := c.o.Broker.Catalog().TopicByID(p.Topic)
+		_, exists := c.o.Broker.Catalog().WithDeleted().TopicByID(p.Topic)
 		if !p.ObjectFirst || !exists {
 			continue
 		}
-		_, log, err := c.o.Broker.ProducersOf(tiers.TopicPartition{Topic: t.Name, Partition: p.Index})
+		log, err := c.o.Broker.ProducersByID(p.ID())
 		if err != nil {
 			return false, err
 		}

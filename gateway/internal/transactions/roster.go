@@ -99,7 +99,7 @@ func (c *Coordinator) holders(ctx context.Context) (nodes []tiers.NodeID, all bo
 	for _, n := range c.o.Broker.Nodes() {
 		nodes = append(nodes, n.ID)
 	}
-	for _, t := range c.o.Broker.Catalog().Topics() {
+	for _, t := range c.o.Broker.Catalog().WithDeleted().Topics() {
 		for _, p := range t.Partitions {
 			nodes = append(nodes, p.Replicas...)
 		}
@@ -147,7 +147,7 @@ func (w *watcher) reportWait(orphans []suspect, awaited string) []string {
 	if len(orphans) == 0 || awaited == "" {
 		return nil
 	}
-	t, _ := w.o.Broker.Catalog().TopicByID(orphans[0].id.Topic)
+	t, _ := w.o.Broker.Catalog().WithDeleted().TopicByID(orphans[0].id.Topic)
 	first := tiers.TopicPartition{Topic: t.Name, Partition: orphans[0].id.Index}
 	left := (resumeWait - w.o.Broker.Now().Sub(w.started)).Round(time.Second)
 	if awaited != w.reported {

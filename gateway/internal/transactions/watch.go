@@ -181,12 +181,12 @@ type suspect struct {
 // moved since the previous pass.
 func (w *watcher) suspects(ctx context.Context) (out []suspect) {
 	held := map[*partition.Owner]tiers.Offset{}
-	for _, t := range w.o.Broker.Catalog().Topics() {
+	for _, t := range w.o.Broker.Catalog().WithDeleted().Topics() {
 		for _, p := range t.Partitions {
 			if p.Leader != w.o.Session.Node {
 				continue
 			}
-			o, err := w.o.Broker.OwnerByID(t.ID, p.Index)
+			o, err := w.o.Broker.ReplicaByID(t.ID, p.Index)
 			if err != nil {
 				continue
 			}
@@ -197,7 +197,7 @@ func (w *watcher) suspects(ctx context.Context) (out []suspect) {
 	}
 	for o, stable := range held {
 		if before, ok := w.held[o]; ok && before == stable {
-			open, _ := w.openIn(ctx, o.Identity().Name) // a partition that fails reports that itself
+			open, _ := w.openIn(ctx, o.Identity().ID) // a partition that fails reports that itself
 			out = append(out, open...)
 		}
 	}
@@ -206,8 +206,8 @@ func (w *watcher) suspects(ctx context.Context) (out []suspect) {
 }
 
 // openIn returns the open transactions of a partition.
-func (c *Coordinator) openIn(ctx context.Context, tp tiers.TopicPartition) (out []suspect, _ error) {
-	id, log, err := c.o.Broker.ProducersOf(tp)
+func (c *Coordinator) openIn(ctx context.Context, id tiers.PartitionID) (out []suspect, _ error) {
+	log, err := c.o.Broker.ProducersByID(id)
 	if err != nil {
 		return nil, err
 	}

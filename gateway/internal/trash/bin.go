@@ -32,8 +32,9 @@ type Options struct {
 	Log       hclog.Logger
 }
 
-// Catalog has the topics that clients see.
+// Catalog has the topics that clients see, and those with control.DeletedMark.
 type Catalog interface {
+	Topics() []control.Topic
 	Topic(name string) (control.Topic, bool)
 	TopicByID(id tiers.TopicID) (control.Topic, bool)
 }
@@ -52,6 +53,7 @@ type Host struct {
 type Bin struct {
 	o          Options
 	host       Host
+	started    time.Time
 	publishing pause.Turn
 
 	mu     sync.Mutex // serializes the changes of pauses
@@ -66,7 +68,7 @@ func New(o Options) *Bin {
 }
 
 // Attach must precede any concurrent use.
-func (b *Bin) Attach(h Host) { b.host = h }
+func (b *Bin) Attach(h Host) { b.host, b.started = h, b.o.Now() }
 
 // Options returns the dependencies, which a restore shares.
 func (b *Bin) Options() Options { return b.o }
@@ -82,7 +84,7 @@ func (b *Bin) Keep(t control.Topic) time.Duration {
 // KeepExpired implements partition.Keeper.
 func (b *Bin) KeepExpired(ctx context.Context, s partition.Span, byPolicy bool) (err error) {
 	live, ok := b.host.Catalog().TopicByID(s.ID.Topic)
-	if !ok {
+	if !ok || live.Deleted() {
 		return tiers.E(tiers.UnknownTopicID, "keep the records of", s.ID.String(), "the topic is not available")
 	}
 	m := ManifestOf(s)

@@ -27,6 +27,9 @@ func (b *Bin) Collect(ctx context.Context, of *View) error {
 		return err
 	}
 	v := b.View(t)
+	if v.Pending != nil { // its partitions are still open
+		return nil
+	}
 	v.stored, v.Held = of.stored, v.Held || of.Held
 	var left []Range
 	for _, r := range ranges {

@@ -20,6 +20,11 @@ func (b *Bin) Discard(ctx context.Context, ranges []Range) error {
 	return b.discard(ctx, ranges, func(t *Topic, at int64) { t.Emptied = max(t.Emptied, at) })
 }
 
+// DiscardAll is Discard for a deleted topic. It includes the manifests that are still being stored.
+func (b *Bin) DiscardAll(ctx context.Context, pending Range) error {
+	return b.discard(ctx, []Range{pending}, func(t *Topic, _ int64) { t.Emptied = t.Last })
+}
+
 func (b *Bin) discard(ctx context.Context, ranges []Range, mark func(t *Topic, at int64)) error {
 	if len(ranges) == 0 {
 		return nil

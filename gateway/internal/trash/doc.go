@@ -20,4 +20,7 @@
 //     while deletion is suspended, and those of a restore last as long as it runs.
 //   - TRASH-4: A manifest outlasts the objects that only it names, and a document outlasts its manifests.
 //   - TRASH-5: Compaction removes no tombstone from a history that has trash, where the deleted value may be.
+//   - TRASH-6: A deletion takes effect for clients before its upload, through control.DeletedMark. From then on the
+//     topic acknowledges no record and removes none, and TRASH-1 applies to the deletion of its row. Restores and
+//     erase requests wait for that.
 package trash

@@ -28,8 +28,12 @@ func (o Object) Restorable(at tiers.Offset) bool {
 	return slices.ContainsFunc(o.restorable, func(p Piece) bool { return p.From <= at && at < p.End })
 }
 
-// ViewOf is Views for one topic. If it has no document, like stands in for that.
+// ViewOf is Views for one topic. If it has no document, like stands in for that. It waits for the upload of a
+// deleted topic.
 func (b *Bin) ViewOf(ctx context.Context, like Topic) (*View, error) {
+	if err := b.AwaitUpload(ctx, like.ID); err != nil {
+		return nil, err
+	}
 	t, err := b.Topic(ctx, like.ID)
 	if err != nil {
 		return nil, err
@@ -43,7 +47,7 @@ func (b *Bin) ViewOf(ctx context.Context, like Topic) (*View, error) {
 	}
 	v := b.View(t)
 	b.applyStored(v, topics)
-	if (v.Live == nil) != (v.stored == nil) {
+	if v.Pending != nil || (v.Live == nil) != (v.stored == nil) {
 		return nil, tiers.E(tiers.OffsetNotAvailable, "read the trash of", t.Name, "the topic is being created or deleted")
 	}
 	return v, nil

@@ -35,9 +35,12 @@ func (b *Bin) Pause(p Pause) {
 
 // Admit implements partition.Keeper. Clients retry its error.
 func (b *Bin) Admit(id tiers.PartitionID, gen tiers.HistoryGen) error {
+	if t, exists := b.host.Catalog().TopicByID(id.Topic); !exists || t.Deleted() {
+		return tiers.E(tiers.UnknownTopicOrPartition, "append", id.String(), "the topic was deleted")
+	}
 	for _, p := range *b.pauses.Load() {
 		if p.Topic == id.Topic && p.Histories[id.Index] == gen && time.Now().Before(p.until) {
-			return tiers.E(tiers.HistoryChanged, "append", id.String(), "the partition is being deleted or purged: try again")
+			return tiers.E(tiers.HistoryChanged, "append", id.String(), "the partition is being purged: try again")
 		}
 	}
 	return nil

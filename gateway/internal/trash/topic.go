@@ -43,6 +43,7 @@ type Topic struct {
 	ShortenedUntil int64             `json:"shortened_until,omitempty"`
 	Earlier        map[string]string `json:"earlier,omitempty"`
 
+	Obstacle string    `json:"obstacle,omitempty"` // to the upload of the deleted topic
 	Restores []Restore `json:"restores,omitempty"`
 
 	// Revision counts the changes that a rebuild must not lose. A snapshot has those up to Published.
@@ -184,6 +185,7 @@ func (b *Bin) Publish(ctx context.Context, id tiers.TopicID) error {
 
 // describe copies a live topic to its document.
 func (t *Topic) describe(live control.Topic) {
+	live = unmarked(live)
 	if t.ID.IsZero() || !maps.Equal(t.Configs, live.Configs) || int(t.Partitions) != len(live.Partitions) {
 		t.Revision++
 	}

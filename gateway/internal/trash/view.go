@@ -13,11 +13,11 @@ import (
 type View struct {
 	Topic // with the live topic's settings
 
-	Before map[string]string // the settings at the latest removal
-	Live   *control.Topic    // nil if it was deleted
-	// Held means that the topic of this name is on legal hold. That may be a later one, since a deleted topic
-	// has no other way to be held.
-	Held      bool
+	Before  map[string]string // the settings at the latest removal
+	Live    *control.Topic    // nil if it was deleted
+	Pending *Range            // the deletion, while its records are being uploaded
+
+	Held      bool // see Bin.held
 	Suspended bool
 	Grace     time.Duration
 	Now       time.Time
@@ -28,15 +28,31 @@ type View struct {
 // View returns the view of a document.
 func (b *Bin) View(t Topic) *View {
 	v, catalog := &View{Topic: t, Before: t.Configs, Suspended: b.host.Suspended(), Now: b.Now()}, b.host.Catalog()
-	if live, ok := catalog.TopicByID(t.ID); ok {
-		v.Live = &live
-		v.describe(live)
+	if row, ok := catalog.TopicByID(t.ID); ok {
+		v.describe(row)
+		if row.Deleted() {
+			v.Pending = pendingRange(row)
+		} else {
+			v.Live = &row
+		}
 	}
-	if named, ok := catalog.Topic(t.Name); ok {
-		v.Held = b.o.Settings.Config(named.Configs).Retention.LegalHold
-	}
-	v.Grace = b.grace(v.Configs)
+	v.Held, v.Grace = b.held(v.Name, v.Configs), b.grace(v.Configs)
 	return v
+}
+
+// held reports whether the trash of a topic is on legal hold. A deleted topic is held through a later one of its
+// name, or through the node's default.
+func (b *Bin) held(name string, configs map[string]string) bool {
+	if named, ok := b.host.Catalog().Topic(name); ok {
+		return b.holds(named.Configs)
+	}
+	return b.holdsByDefault(configs)
+}
+
+func (b *Bin) holdsByDefault(configs map[string]string) bool { return b.holds(nil) && b.holds(configs) }
+
+func (b *Bin) holds(configs map[string]string) bool {
+	return b.o.Settings.Config(configs).Retention.LegalHold
 }
 
 // Views returns the views of all documents. Unlike View, it reads the log starts, which Restorable needs.
@@ -62,9 +78,10 @@ func (b *Bin) Views(ctx context.Context) (views []*View, _ error) {
 func (b *Bin) applyStored(v *View, topics []control.Topic) *control.Topic {
 	i := slices.IndexFunc(topics, func(t control.Topic) bool { return t.Name == v.Name })
 	if i < 0 {
+		v.Held = v.Held || b.holdsByDefault(v.Configs)
 		return nil
 	}
-	v.Held = v.Held || b.o.Settings.Config(topics[i].Configs).Retention.LegalHold
+	v.Held = v.Held || b.holds(topics[i].Configs)
 	if topics[i].ID != v.ID {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -21,7 +22,7 @@ const refreshTimeout = 5 * time.Second
 // content is the trash of one topic.
 type content struct {
 	*trash.View
-	ranges []trash.Range // that are restorable, in the order of their keys
+	ranges []trash.Range // that are restorable, in the order of their keys, and then View.Pending
 }
 
 // entry is a purge, or everything that another cause has removed from a topic.
@@ -40,6 +41,9 @@ func (s *Service) read(ctx context.Context, name string) ([]*content, error) {
 	return all, each(ctx, len(all), uploadsAtOnce, func(ctx context.Context, i int) error {
 		v := views[i]
 		ranges, err := s.o.Bin.Ranges(ctx, v.ID)
+		if v.Pending != nil {
+			ranges = append(ranges, *v.Pending)
+		}
 		all[i] = &content{v, slices.DeleteFunc(ranges, func(r trash.Range) bool { return !v.Restorable(r) })}
 		return err
 	})
@@ -88,6 +92,9 @@ func entriesOf(all []*content) (entries []*entry) {
 			if until.After(e.LastUntil) {
 				e.LastUntil = until
 			}
+			if r.Cause == trash.Deleted && c.Pending != nil {
+				e.Uploading, e.Obstacle, e.Partitions = true, c.Obstacle, int(c.Partitions)
+			}
 			last[id] = r
 		}
 	}
@@ -101,6 +108,10 @@ func entryID(r trash.Range) string {
 		id += "-" + strconv.FormatInt(r.At, 36)
 	}
 	return id
+}
+
+func hasEntry(id tiers.TopicID, entry string) bool {
+	return strings.Contains(entry, fmt.Sprintf("-%.8s", id.Hex()))
 }
 
 func describe(all []*content) client.Trash {
@@ -133,6 +144,7 @@ func (s *Service) List(ctx context.Context, name string) (client.Trash, error) {
 		return client.Trash{}, err
 	}
 	out := describe(all)
+	out.DiskLow = s.deps.DiskLow()
 	if t, ok := s.o.Broker.Catalog().Topic(name); ok {
 		out.UndoMs = new(s.o.Bin.Keep(t).Milliseconds())
 	}
@@ -198,7 +210,7 @@ func (s *Service) discard(ctx context.Context, c *content) error {
 	if err := s.o.Bin.Discard(ctx, c.ranges); err != nil {
 		return err
 	}
-	return errors.Join(s.endGrace(ctx, c.View), s.o.Bin.Collect(ctx, c.View))
+	return errors.Join(s.dropPending(ctx, c.View), s.endGrace(ctx, c.View), s.o.Bin.Collect(ctx, c.View))
 }
 
 // endGrace releases what a policy has expired. Those segments keep their rows, as below format level 4.

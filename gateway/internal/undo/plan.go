@@ -80,7 +80,7 @@ func (s *Service) readLive(ctx context.Context, c *content, call captureCall) ([
 		return nil, nil, err
 	}
 	ranges, err := s.o.Bin.RangesOf(ctx, call.Partition)
-	return []trash.Manifest{m}, slices.DeleteFunc(ranges, func(r trash.Range) bool {
+	return []trash.Manifest{m.Manifest}, slices.DeleteFunc(ranges, func(r trash.Range) bool {
 		return !r.Cause.MovesStart() || c.Expired(r) || r.From >= m.From
 	}), err
 }

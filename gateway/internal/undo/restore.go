@@ -74,6 +74,9 @@ func (s *Service) choose(ctx context.Context, in client.NewRestore) (_ *entry, o
 	if err := s.o.Broker.Refresh(ctx); err != nil { // the latest removal may be pending
 		return nil, nil, err
 	}
+	if err := s.awaitUploads(ctx, in.Topic, in.Entry); err != nil {
+		return nil, nil, err
+	}
 	all, err := s.read(ctx, in.Topic)
 	if err != nil {
 		return nil, nil, err
@@ -88,6 +91,9 @@ func (s *Service) choose(ctx context.Context, in client.NewRestore) (_ *entry, o
 			"the trash has %s of this topic; see `strandline trash list`", what)
 	}
 	chosen := entries[len(entries)-1]
+	if chosen.of.Pending != nil {
+		return nil, nil, tiers.E(tiers.Conflict, opRestore, in.Topic, "the topic was deleted during the request: try again")
+	}
 	for _, e := range slices.Backward(entries[:len(entries)-1]) {
 		if len(others) < 3 && (e.of != chosen.of || e.Cause == string(trash.Purged)) {
 			others = append(others, fmt.Sprintf(

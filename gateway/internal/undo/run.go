@@ -24,7 +24,8 @@ const (
 	collectEvery = 15 * time.Minute
 )
 
-// Run advances the restores and deletes expired trash until ctx ends. In a cluster, the controller calls it.
+// Run advances the deletions and restores, and deletes expired trash, until ctx ends. In a cluster, the controller
+// calls it.
 func (s *Service) Run(ctx context.Context) {
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
@@ -32,6 +33,7 @@ func (s *Service) Run(ctx context.Context) {
 		s.collect(ctx)
 		pause.Every(ctx, collectEvery, s.collect)
 	})
+	jobs.Go(func() { s.finishDeletions(ctx) })
 	var running sync.Map
 	for {
 		topics, _ := s.o.Bin.Topics(ctx) // the node reports outages of the database

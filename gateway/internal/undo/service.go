@@ -1,4 +1,4 @@
-// Package undo puts records into the trash before a deletion, a purge or a trim, and restores them.
+// Package undo puts the records of a deletion, a purge or a trim into the trash, and restores them.
 //
 // A restore is an import that the cluster runs by itself. It first stores its plan as manifests, which keep the
 // trash and the live segments that it will read. It then creates the topic, whose log ends are all the progress
@@ -18,6 +18,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 const (
@@ -47,6 +48,8 @@ type Service struct {
 	calls calls
 	wake  chan struct{}
 	size  atomic.Pointer[measuredSize]
+
+	finishing pause.Turn // see deleteRow
 }
 
 type calls struct {

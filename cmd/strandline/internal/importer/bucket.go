@@ -48,6 +48,7 @@ func (s *Bucket) load(ctx context.Context) (*backup.State, map[string]*storedlog
 	if err != nil {
 		return nil, nil, err
 	}
+	maps.DeleteFunc(topics, func(_ string, t *storedlog.Topic) bool { return t.Deleted })
 	for _, name := range s.names {
 		if topics[name] == nil {
 			return nil, nil, permanent("%s has no topic %s; only `strandline topic restore` reads the trash, "+

@@ -248,13 +248,26 @@ func (s *Store) SetConfigs(ctx context.Context, ses control.Session, id tiers.To
 		if maps.Equal(t.Configs, configs) {
 			return false, nil
 		}
-		t.Configs = configs
-		*t = t.Clone()
+		deleted := t.SetConfigs(configs)
+		if deleted {
+			if err := freeName(tx, *t); err != nil {
+				return false, err
+			}
+		}
 		if err := tx.Exec("DELETE FROM configs WHERE topic = $1", id[:]); err != nil {
 			return false, err
 		}
 		return true, insertConfigs(tx, *t)
 	})
+}
+
+// freeName stores the new name of a deleted topic, and fences its clients from the next topic of the old one.
+func freeName(tx txn, t control.Topic) error {
+	err := tx.Exec("UPDATE topics SET name = $1, clash = $2 WHERE id = $3", t.Name, control.ClashKey(t.Name), t.ID[:])
+	if err != nil {
+		return err
+	}
+	return raiseEpoch(tx, t.EpochAfter(0))
 }
 
 // DeleteTopic removes a topic. The same transaction marks its segments as pending deletion (see

@@ -34,17 +34,23 @@ function entryTable(trash) {
         "info",
       ),
     ),
+    trash.entries.map((e) => e.obstacle && notice(`The upload of ${e.topic} is delayed: ${e.obstacle}`, "warn")),
     table("entries", trash.entries.toReversed(), [
       ["Topic", (e) => e.topic],
       [
         "Cause",
         (e) => e.cause,
-        (e) => [badge(e.cause), (e.partial || e.erased) && badge("with gaps", "warn"), e.held && badge("held", "info")],
+        (e) => [
+          badge(e.cause),
+          e.uploading && badge("uploading", "info"),
+          (e.partial || e.erased) && badge("with gaps", "warn"),
+          e.held && badge("held", "info"),
+        ],
       ],
       ["Removed", (e) => time(e.removed_at)],
       ["Restore before", (e) => time(e.until)],
-      ["Offsets", (e) => e.offsets],
-      ["Size", (e) => e.bytes, (e) => format.bytes(e.bytes)],
+      ["Offsets", (e) => (e.uploading ? "" : e.offsets)],
+      ["Size", (e) => e.bytes, (e) => (e.uploading ? "" : format.bytes(e.bytes))],
       [
         "",
         () => "",
@@ -131,11 +137,7 @@ function emptyTrash(topic) {
       return {
         preview: [
           notice("This deletes the following records for good, and cannot be undone", "warn"),
-          list(
-            entries.map(
-              (e) => `${e.topic} (${e.cause}): ${format.count(e.offsets, "offset")}, ${format.bytes(e.bytes)}`,
-            ),
-          ),
+          list(entries.map((e) => `${e.topic} (${e.cause}): ${amountOf(e)}`)),
         ],
         confirm: topic || "all",
         async apply() {
@@ -151,6 +153,11 @@ function emptyTrash(topic) {
   });
 }
 
+/** @param {TrashEntry} e */
+function amountOf(e) {
+  return e.uploading ? "all of its records" : `${format.count(e.offsets, "offset")}, ${format.bytes(e.bytes)}`;
+}
+
 /**
  * Returns how to undo a topic's deletion. Earlier topics can have had its name.
  * @param {string} name @param {string} id
@@ -161,7 +168,8 @@ export async function undoOfDeletion(name, id) {
   const entry = trash.entries.find((e) => e.topic_id === id && e.cause === "delete");
   if (!entry) return "Nothing went to the trash, so this cannot be undone";
   const gaps = entry.partial ? ". Some records could not be uploaded, and cannot be restored" : "";
-  return `To undo this, restore it on the Trash page before ${time(entry.until)}${gaps}`;
+  const upload = entry.uploading ? ". Its records, if it had any, are still being uploaded" : "";
+  return `To undo this, restore it on the Trash page before ${time(entry.until)}${gaps}${upload}`;
 }
 
 /**

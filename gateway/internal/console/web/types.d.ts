@@ -520,6 +520,8 @@ export interface TrashEntry {
   bytes: number;
   partial: boolean;
   erased: boolean;
+  uploading?: boolean;
+  obstacle?: string;
 }
 export interface ShortenedTopic {
   topic: string;
