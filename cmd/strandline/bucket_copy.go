@@ -223,7 +223,7 @@ func printRound(w io.Writer, r backup.Round, moved bool) {
 	}
 	printSome(w, "now covers erase request", r.Erasures)
 	printSome(w, "lost in the source, and kept in the target", r.Lost)
-	printSome(w, "lost from the source's trash, and kept in the target", r.LostTrash)
+	printSome(w, "lost from the source's trash (the target keeps any copy that it has)", r.LostTrash)
 	printSome(w, "fault", r.Faults)
 	if moved {
 		fmt.Fprintln(w, "the cluster has moved: set bucket to the target on every node, and start them; "+

@@ -55,7 +55,7 @@ type Round struct {
 	Deleted     int       `json:"deleted_objects"`
 	Erasures    []string  `json:"erasures"`   // the requests whose records left the backup in this round
 	Lost        []string  `json:"lost"`       // keys that the source has lost, and that the backup keeps
-	LostTrash   []string  `json:"lost_trash"` // the same for the trash
+	LostTrash   []string  `json:"lost_trash"` // the same for the trash, even if the backup never had them
 	Faults      []string  `json:"faults"`     // what neither bucket has
 }
 

@@ -34,7 +34,7 @@ type attempt struct {
 	// The findings of the read-only pass.
 	read      bool
 	lost      []string // needed and not listed, but in the target
-	lostTrash []string // the same for the trash
+	lostTrash []string // the same for the trash, even if the target lacks them
 	lackedWAL []string
 	faults    []string
 	complete  bool // the metadata
@@ -120,10 +120,18 @@ func (c *Copier) attempt(ctx context.Context, t *transfer, source *Source, previ
 	sameSnapshot := r.Position().Snapshots == c.head.state.Position.Snapshots
 	kept := keep(r, a.objects, t.have, previous.lackedWAL, sameSnapshot)
 	a.objects = merge(a.objects, kept)
-	if err := a.keepTrash(ctx, r, t.have); err != nil {
+	late := r.Late
+	err = a.keepManifests(r, t.have)
+	if err == nil && len(a.lostTrash) > 0 {
+		r, err = a.inspect(ctx, c.target, false)
+	}
+	if err == nil {
+		err = a.keepTrash(ctx, r, t.have, c.committed)
+	}
+	if err != nil {
 		return nil, err
 	}
-	a.leaveOut(r.Late)
+	a.leaveOut(late)
 	if len(kept)+len(a.lostTrash) > 0 {
 		if r, err = a.inspect(ctx, c.target, false); err != nil {
 			return nil, err

@@ -28,8 +28,22 @@ func lackingTrash(
 	return slices.Compact(keys), err
 }
 
-// keepTrash is keep for the trash (BACKUP-4). It reads only the manifests that can name a vanished object.
-func (a *attempt) keepTrash(ctx context.Context, r *rebuild.Reading, have list) error {
+// keepManifests is keep for the manifests of the trash (BACKUP-4).
+func (a *attempt) keepManifests(r *rebuild.Reading, have list) error {
+	var vanished []string
+	for _, e := range have.under(trash.Prefix) {
+		if a.objects.find(e.Key) == nil {
+			vanished = append(vanished, e.Key)
+		}
+	}
+	keys, err := r.Manifests(a.source.time(), vanished)
+	a.addLostTrash(keys, have)
+	return err
+}
+
+// keepTrash is keep for their segments. It reads only the manifests that can name a vanished object, and those
+// that no round has committed yet.
+func (a *attempt) keepTrash(ctx context.Context, r *rebuild.Reading, have, committed list) error {
 	if len(a.objects.under(trash.Prefix)) == 0 {
 		return nil
 	}
@@ -43,16 +57,21 @@ func (a *attempt) keepTrash(ctx context.Context, r *rebuild.Reading, have list) 
 		}
 	}
 	keys, err := lackingTrash(ctx, r, a.objects, a.source.time(), func(m trash.Range) bool {
-		return slices.ContainsFunc(vanished[m.Partition], m.Overlaps)
+		return committed.find(m.Key()) == nil || slices.ContainsFunc(vanished[m.Partition], m.Overlaps)
 	})
+	a.addLostTrash(keys, have)
+	return err
+}
+
+// addLostTrash reports sorted keys as lost, and keeps those that the target has.
+func (a *attempt) addLostTrash(keys []string, have list) {
 	var kept list
 	for _, key := range keys {
 		if e := have.find(key); e != nil && !e.Spare {
-			kept, a.lostTrash = append(kept, e), append(a.lostTrash, key)
+			kept = append(kept, e)
 		}
 	}
-	a.objects = merge(a.objects, kept)
-	return err
+	a.objects, a.lostTrash = merge(a.objects, kept), append(a.lostTrash, keys...)
 }
 
 // time returns the time of the source's state.

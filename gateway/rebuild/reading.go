@@ -151,26 +151,42 @@ func (v *Reading) Rewritten(id tiers.TopicID) bool {
 func (v *Reading) Trash(
 	ctx context.Context, at time.Time, selected func(trash.Range) bool,
 ) ([]tiers.RemoteSegment, error) {
-	r := v.run
-	settings, err := topicconfig.NewReplicated(true, true, r.deletion.Origin.Defaults)
-	if err != nil { // the bucket has only some of the defaults, which may be invalid by themselves
-		settings, err = topicconfig.NewReplicated(true, true, nil)
-	}
+	stored, err := v.run.storedTrash(at)
 	if err != nil {
 		return nil, err
 	}
-	erasures := r.erasures()
-	stored := trash.Stored{Bucket: r.bucket.Bucket, State: &r.state, Settings: settings, Now: at}
-	stored.Suspended = slices.ContainsFunc(r.state.Topics, func(t control.Topic) bool {
-		_, suspended := r.doubted[t.ID]
-		return suspended
-	})
+	erasures := v.run.erasures()
 	return stored.Needed(ctx, func(m trash.Range) bool {
 		return selected(m) && !slices.ContainsFunc(erasures, func(e erasure) bool { // leaders delete some themselves
 			ended := e.Status.EndedAt
 			return e.Topic == m.Partition.Topic && (ended.IsZero() || m.At <= ended.Add(trash.Linger).UnixMilli())
 		})
 	})
+}
+
+// Manifests returns those of the keys that the trash needs as manifests at a time, whether or not they exist.
+func (v *Reading) Manifests(at time.Time, keys []string) ([]string, error) {
+	stored, err := v.run.storedTrash(at)
+	if err != nil {
+		return nil, err
+	}
+	return stored.Unexpired(keys)
+}
+
+func (r *run) storedTrash(at time.Time) (trash.Stored, error) {
+	settings, err := topicconfig.NewReplicated(true, true, r.deletion.Origin.Defaults)
+	if err != nil { // the bucket has only some of the defaults, which may be invalid by themselves
+		settings, err = topicconfig.NewReplicated(true, true, nil)
+	}
+	if err != nil {
+		return trash.Stored{}, err
+	}
+	stored := trash.Stored{Bucket: r.bucket.Bucket, State: &r.state, Settings: settings, Now: at}
+	stored.Suspended = slices.ContainsFunc(r.state.Topics, func(t control.Topic) bool {
+		_, suspended := r.doubted[t.ID]
+		return suspended
+	})
+	return stored, nil
 }
 
 // History returns the history generation of a partition of the report.

@@ -100,3 +100,36 @@ func TestTrashThatOnlyASuspensionKeepsIsOverdue(t *testing.T) {
 		t.Fatalf("%+v, %+v", before, after)
 	}
 }
+
+func TestLostManifestIsReportedAndStaysInTheBackup(t *testing.T) {
+	t.Parallel()
+	s, target := start(t, forever), memory.New()
+	s.CreateTopic("t", 2, nil)
+	s.write("t")
+	want := s.contents("t")
+	s.remove("t")
+	cleanRound(t, s.Bucket.Clone(), target)
+	lost := append(s.Bucket.Keys("trash/")[:1], s.Bucket.Keys("topics/")...)
+	must(t, s.Bucket.Delete(t.Context(), lost...))
+	s.refuses(client.NewRestore{Topic: "t"}, "lost a manifest of partition 0")
+	for range 2 {
+		if r, err := round(t, s.Bucket.Clone(), target); err != nil || !slices.Equal(r.LostTrash, lost) {
+			t.Fatalf("%+v, %v", r, err)
+		}
+	}
+	s = s.promote(target)
+	s.undo(client.NewRestore{Topic: "t"})
+	s.wantContents("t", want)
+}
+
+func TestFirstRoundReportsLostTrash(t *testing.T) {
+	t.Parallel()
+	s := start(t, forever)
+	s.fill("t", nil)
+	s.remove("t")
+	lost := s.Bucket.Keys("topics/")
+	must(t, s.Bucket.Delete(t.Context(), lost...))
+	if r, err := round(t, s.Bucket.Clone(), memory.New()); err != nil || !slices.Equal(r.LostTrash, lost) {
+		t.Fatalf("%+v, %v", r, err)
+	}
+}

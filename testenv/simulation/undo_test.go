@@ -87,7 +87,8 @@ func TestTopicWithoutALeaderCanBeDeletedAndRestored(t *testing.T) {
 		w.startNodes(b)
 		r, err := w.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back", AcceptLoss: true})
 		w.must(err)
-		w.require(slices.Contains(r.Notes, "partition 0 was offline, so any records from offset 1 on are lost"), "%+v", r)
+		const gap = "partition 0 was offline or short of disk space, so any records from offset 1 on are lost"
+		w.require(slices.Contains(r.Notes, gap), "%+v", r)
 		w.equal(w.restored(), map[int64]string{0: "uploaded"})
 	})
 }

@@ -44,7 +44,7 @@ func (b *Bin) Collect(ctx context.Context, of *View) error {
 			left = append(left, r)
 		}
 	}
-	if slices.ContainsFunc(left, func(r Range) bool { return r.Cause != Restoring && v.emptied(r) }) {
+	if slices.ContainsFunc(ranges, func(r Range) bool { return r.Cause != Restoring && v.emptied(r) }) {
 		b.TryPublish(ctx, id)
 	}
 	old := v.Now.Add(-Linger).UnixMilli()
@@ -98,7 +98,7 @@ func (b *Bin) collect(ctx context.Context, v *View, r Range) (gone bool, _ error
 	if pending {
 		return false, nil
 	}
-	return true, b.delete(ctx, allowed, r.key())
+	return true, b.delete(ctx, allowed, r.Key())
 }
 
 // abandoned returns the segments that a log with the given rows and start has given up. start is NoOffset if the

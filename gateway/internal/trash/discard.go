@@ -36,7 +36,7 @@ func (b *Bin) discard(ctx context.Context, ranges []Range, mark func(t *Topic, a
 	})
 }
 
-// TryPublish is Publish after a Discard whose manifests outlast their objects, which a backup would report as lost.
+// TryPublish is Publish after a Discard, whose deletions a backup would otherwise report as losses.
 func (b *Bin) TryPublish(ctx context.Context, id tiers.TopicID) {
 	if b != nil {
 		ctx, cancel := context.WithTimeout(ctx, publishTimeout)

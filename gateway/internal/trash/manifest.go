@@ -67,7 +67,8 @@ func partitionPrefix(id tiers.PartitionID) string {
 	return fmt.Sprintf("%s%010d/", topicPrefix(id.Topic), id.Index)
 }
 
-func (r Range) key() string {
+// Key returns the key of the manifest.
+func (r Range) Key() string {
 	return fmt.Sprintf("%s%010d-%020d-%020d-%s-%d-%d-%d-%t",
 		partitionPrefix(r.Partition), r.Gen, r.From, r.To, r.Cause, r.At, r.KeepMs, r.Bytes, r.Partial)
 }
@@ -80,7 +81,7 @@ func parseKey(key string) (r Range, ok bool) {
 	if err == nil {
 		r.Partition.Topic, err = tiers.ParseTopicID(topic)
 	}
-	return r, err == nil && r.From <= r.To && r.key() == key
+	return r, err == nil && r.From <= r.To && r.Key() == key
 }
 
 // Manifest describes the removed records of a range.
@@ -211,7 +212,7 @@ func decodeManifest(r Range, raw []byte) (Manifest, error) {
 // Put stores a manifest whose At comes from Begin.
 func (b *Bin) Put(ctx context.Context, m Manifest) error {
 	for _, part := range m.split() {
-		if _, err := b.o.Bucket.Put(ctx, part.key(), remote.BytesBody(part.encode()), remote.PutOptions{}); err != nil {
+		if _, err := b.o.Bucket.Put(ctx, part.Key(), remote.BytesBody(part.encode()), remote.PutOptions{}); err != nil {
 			return unavailable(err)
 		}
 	}
@@ -221,12 +222,12 @@ func (b *Bin) Put(ctx context.Context, m Manifest) error {
 // Read returns the manifest of a range. One that is corrupt or has vanished fails with CorruptMessage.
 func (b *Bin) Read(ctx context.Context, r Range) (Manifest, error) {
 	m := Manifest{Range: r}
-	_, damage, err := remote.ReadSound(ctx, b.o.Bucket, r.key(), maxManifestBytes, func(raw []byte) (err error) {
+	_, damage, err := remote.ReadSound(ctx, b.o.Bucket, r.Key(), maxManifestBytes, func(raw []byte) (err error) {
 		m, err = decodeManifest(r, raw)
 		return err
 	})
 	if damage != nil {
-		damage = tiers.E(tiers.CorruptMessage, "read", r.key(), "%w", damage)
+		damage = tiers.E(tiers.CorruptMessage, "read", r.Key(), "%w", damage)
 	}
 	return m, cmp.Or(damage, unavailable(err))
 }

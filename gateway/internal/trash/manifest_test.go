@@ -23,8 +23,8 @@ func example() Manifest {
 func TestManifestFormat(t *testing.T) {
 	want := example()
 	golden, err := os.ReadFile("testdata/manifest-1")
-	if err != nil || !bytes.Equal(golden, want.encode()) || want.split()[0].key() != goldenKey {
-		t.Fatalf("%s: %x, %v", want.key(), want.encode(), err)
+	if err != nil || !bytes.Equal(golden, want.encode()) || want.split()[0].Key() != goldenKey {
+		t.Fatalf("%s: %x, %v", want.Key(), want.encode(), err)
 	}
 	r, ok := parseKey(goldenKey)
 	if got, err := decodeManifest(r, golden); !ok || err != nil || !reflect.DeepEqual(got, want) {

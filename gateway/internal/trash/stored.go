@@ -20,10 +20,10 @@ type Stored struct {
 	Suspended bool // as in Host
 }
 
-// Needed returns the segments that a restore would read from the selected ranges. It leaves out the removals from
-// which an erase request may have deleted some.
-func (s Stored) Needed(ctx context.Context, selected func(Range) bool) (out []tiers.RemoteSegment, _ error) {
-	b := New(Options{Bucket: s.Bucket, Settings: s.Settings})
+func (s Stored) bin() *Bin { return New(Options{Bucket: s.Bucket, Settings: s.Settings}) }
+
+func (s Stored) views() (map[tiers.TopicID]*View, error) {
+	b, views := s.bin(), map[tiers.TopicID]*View{}
 	for _, d := range s.State.Documents {
 		if d.Kind != documentKind {
 			continue
@@ -37,13 +37,26 @@ func (s Stored) Needed(ctx context.Context, selected func(Range) bool) (out []ti
 			v.Live = live
 			v.describe(*live)
 		}
-		v.Grace = b.grace(v.Configs)
-		ranges, err := b.Ranges(ctx, t.ID)
+		v.Grace, views[t.ID] = b.grace(v.Configs), v
+	}
+	return views, nil
+}
+
+// Needed returns the segments that a restore would read from the selected ranges. It leaves out the removals from
+// which an erase request may have deleted some.
+func (s Stored) Needed(ctx context.Context, selected func(Range) bool) (out []tiers.RemoteSegment, _ error) {
+	views, err := s.views()
+	if err != nil {
+		return nil, err
+	}
+	b := s.bin()
+	for id, v := range views {
+		ranges, err := b.Ranges(ctx, id)
 		if err != nil {
 			return nil, err
 		}
 		segments, err := b.segments(ctx, slices.DeleteFunc(ranges, func(r Range) bool {
-			return r.At <= t.Erased || !v.Restorable(r) || !selected(r)
+			return r.At <= v.Erased || !v.Restorable(r) || !selected(r)
 		}))
 		if err != nil {
 			return nil, err
@@ -51,4 +64,15 @@ func (s Stored) Needed(ctx context.Context, selected func(Range) bool) (out []ti
 		out = append(out, segments...)
 	}
 	return out, nil
+}
+
+// Unexpired returns those of the keys whose manifests a restore would read, whether or not they exist. It leaves
+// out those of policies, whose grace period may have been shorter meanwhile.
+func (s Stored) Unexpired(keys []string) ([]string, error) {
+	views, err := s.views()
+	return slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
+		r, ok := parseKey(key)
+		v := views[r.Partition.Topic]
+		return !ok || v == nil || r.Cause == Policy || !v.Restorable(r)
+	}), err
 }

@@ -134,9 +134,14 @@ func (p *plan) describe() (out []client.RestoredPartition, gaps []string) {
 		for _, g := range m.Gaps() {
 			gaps = append(gaps, gapText(m.Partition, g[0], g[1], "were not uploaded, or were erased, deleted for good or lost"))
 		}
-		if m.Leaderless {
-			gaps = append(gaps, fmt.Sprintf("partition %d was offline, so any records from offset %d on are lost", i, m.To))
-		} else if m.Cause.MovesStart() || m.Gen == 0 && !p.causes[trash.Deleted] && !p.causes[trash.Purged] {
+		switch unfinished := m.Cause.MovesStart() || m.Gen == 0; {
+		case m.Leaderless:
+			gaps = append(gaps, fmt.Sprintf(
+				"partition %d was offline or short of disk space, so any records from offset %d on are lost", i, m.To))
+		case unfinished && p.causes[trash.Deleted]: // a deletion leaves a manifest for every partition
+			gaps = append(gaps, fmt.Sprintf(
+				"the bucket has lost a manifest of partition %d, so only a backup has its records from offset %d on", i, m.To))
+		case unfinished && (m.Gen != 0 || !p.causes[trash.Purged]):
 			gaps = append(gaps, fmt.Sprintf("any records of partition %d from offset %d on were deleted for good", i, m.To))
 		}
 	}
