@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
@@ -25,6 +26,7 @@ func TestOperatorRequestContinuesInTheNextLeaderEpoch(t *testing.T) {
 
 	last := mustOwner(t, s.Node)
 	s.must(s.api.DeleteTopic(t.Context(), "orders"))
+	await.True(t, "the end of its upload", func() bool { return last.View().Err != nil })
 	if s.Broker().AcrossEpochs(t.Context(), last, func(o *partition.Owner) error { return o.Roll(t.Context()) }) == nil {
 		t.Error("a deleted partition was rolled")
 	}

@@ -78,7 +78,7 @@ func IsMember(files fsys.FS, dataDir string) bool {
 // CheckStopped returns an error unless the database at a URL holds the cluster with an ID, and none of its
 // nodes is running.
 func CheckStopped(ctx context.Context, database, id string) (err error) {
-	const op = "check that the cluster has stopped"
+	const op = "check for running nodes in"
 	store, initialized, err := postgres.Inspect(ctx, database)
 	if err != nil {
 		return err

@@ -242,7 +242,7 @@ restore" brings them back. Without --yes, the command warns if that would not wo
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
 				warnIfPermanent(c, &a, args[0], freeSpace)
-				return usageError{errors.New("this deletes every record of the topic on disk and in the bucket: pass --yes to confirm")}
+				return usageError{errors.New("this deletes the topic, and its records after any undo time: pass --yes to confirm")}
 			}
 			if freeSpace {
 				return deleteToFreeSpace(c, &a, args[0])

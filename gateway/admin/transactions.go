@@ -75,7 +75,7 @@ func (s *Server) transactionOf(row txnstate.Row) client.Transaction {
 	if row.State.Active() {
 		out.StartedAt = new(time.UnixMilli(row.StartedMs).UTC())
 	}
-	catalog := s.o.Broker.Catalog()
+	catalog := s.o.Broker.Catalog().WithDeleted() // the upload of a deleted topic waits for its transactions
 	for _, p := range row.Partitions {
 		if t, ok := catalog.TopicByID(p.Topic); ok {
 			out.Partitions = append(out.Partitions, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())

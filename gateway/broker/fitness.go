@@ -27,7 +27,7 @@ func (b *Broker) localHealth() (h cluster.Health, uploadsFail bool) {
 	for _, e := range b.Catalog().entries {
 		objectFirst = objectFirst || e.usesSeal
 		for _, s := range e.slots {
-			if st := s.state.Load(); st.offline {
+			if st := s.state.Load(); st.offline && !e.topic.Deleted() {
 				h.Offline++
 			} else if st.owner != nil && st.owner.View().Copying != nil {
 				uploadsFail = true

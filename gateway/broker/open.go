@@ -161,7 +161,7 @@ func (h *host) tryOpen(s *slot) (requests []chan error, err error) {
 	deps.Acknowledged, deps.AcceptLoss, s.acceptLoss = s.acked, s.acceptLoss, false
 	deps.Outside = func(call func()) { turn.outside(ctx, call) }
 	s.mu.Unlock()
-	if err := h.o.Trash.BeforeOpen(id.ID, deps); err != nil {
+	if err := h.o.Trash.BeforeOpen(id, deps); err != nil {
 		return requests, err
 	}
 	if s.diskLost {

@@ -14,9 +14,13 @@ type Deletion struct {
 	At     int64  // Unix milliseconds
 	KeepMs int64  // how long it can be undone
 	Name   string // that clients knew
+	// Rebuilt means that the disks were lost since, with any classic records that were not uploaded.
+	Rebuilt bool
 }
 
-func (d Deletion) String() string { return fmt.Sprintf("%d %d %s", d.At, d.KeepMs, d.Name) }
+func (d Deletion) String() string {
+	return fmt.Sprintf("%d %d %s %t", d.At, d.KeepMs, d.Name, d.Rebuilt)
+}
 
 // Deleted reports whether t has DeletedMark.
 func (t Topic) Deleted() bool { return t.Configs[DeletedMark] != "" }
@@ -25,7 +29,7 @@ func (t Topic) Deleted() bool { return t.Configs[DeletedMark] != "" }
 func (t Topic) Deletion() Deletion {
 	d := Deletion{Name: t.Name}
 	if t.Deleted() {
-		_, _ = fmt.Sscan(t.Configs[DeletedMark], &d.At, &d.KeepMs, &d.Name) // only String writes it
+		_, _ = fmt.Sscan(t.Configs[DeletedMark], &d.At, &d.KeepMs, &d.Name, &d.Rebuilt) // only String writes it
 	}
 	return d
 }

@@ -155,13 +155,7 @@ func (v *Reading) Trash(
 	if err != nil {
 		return nil, err
 	}
-	erasures := v.run.erasures()
-	return stored.Needed(ctx, func(m trash.Range) bool {
-		return selected(m) && !slices.ContainsFunc(erasures, func(e erasure) bool { // leaders delete some themselves
-			ended := e.Status.EndedAt
-			return e.Topic == m.Partition.Topic && (ended.IsZero() || m.At <= ended.Add(trash.Linger).UnixMilli())
-		})
-	})
+	return stored.Needed(ctx, selected)
 }
 
 // Manifests returns those of the keys that the trash needs as manifests at a time, whether or not they exist.
@@ -184,8 +178,12 @@ func (r *run) storedTrash(at time.Time) (trash.Stored, error) {
 	stored := trash.Stored{Bucket: r.bucket.Bucket, State: &r.state, Settings: settings, Now: at}
 	stored.Suspended = slices.ContainsFunc(r.state.Topics, func(t control.Topic) bool {
 		_, suspended := r.doubted[t.ID]
-		return suspended
+		return suspended && !t.Deleted()
 	})
+	erasures := r.erasures()
+	stored.Erased = func(m trash.Range) bool {
+		return slices.ContainsFunc(erasures, func(e erasure) bool { return e.reaches(m) })
+	}
 	return stored, nil
 }
 

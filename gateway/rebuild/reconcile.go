@@ -122,10 +122,7 @@ func (r *run) reconcileTopic(t *control.Topic, f *topicFinds) {
 			found[s.segment.Partition.Index] = append(found[s.segment.Partition.Index], s)
 		}
 	}
-	if t.Deleted() {
-		r.report.Note("%s is deleted topic %s, whose upload had not finished: its trash lacks any records that were "+
-			"only on a lost disk", t.Name, t.Deletion().Name)
-	}
+	r.markDeletion(t)
 	r.grow(t, found)
 	before := len(r.state.Segments)
 	for i := range t.Partitions {
@@ -148,6 +145,18 @@ func (r *run) keepCopies(t *control.Topic, rows []tiers.RemoteSegment) {
 	t.Configs = maps.Clone(t.Configs)
 	t.Configs[enable] = "true"
 	r.report.Note("topic %s has %s=true again: remote storage was being disabled, but the bucket now holds the only copy", t.Name, enable)
+}
+
+// markDeletion makes the restore of a deleted topic report that its upload was cut short.
+func (r *run) markDeletion(t *control.Topic) {
+	if !t.Deleted() {
+		return
+	}
+	d := t.Deletion()
+	d.Rebuilt = d.Rebuilt || !r.opts.InPlace
+	t.Configs = maps.Clone(t.Configs)
+	t.Configs[control.DeletedMark] = d.String()
+	r.report.Note("%s is deleted topic %s, whose upload to the trash had not finished", t.Name, d.Name)
 }
 
 // grow adds the partitions that appear only in the bucket.

@@ -34,7 +34,7 @@ var arrows = map[string]string{
 
 	// Undo.
 	"gateway/importbatch": "tiers tiers/batch",
-	"gateway/internal/trash": "remoteindex tiers tiers/partition tiers/remote gateway/control gateway/storedlog " +
+	"gateway/internal/trash": "seal remoteindex tiers tiers/partition tiers/remote gateway/control gateway/storedlog " +
 		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig tiers/batch",
 	"gateway/internal/undo": "seal remoteindex tiers tiers/batch tiers/partition tiers/remote gateway/admin/client " +
 		"gateway/broker gateway/control gateway/groups gateway/human gateway/importbatch gateway/storedlog " +

@@ -59,7 +59,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 		func() { alter("extended", "retention.ms", "-1") },
 		func() { alter("switched", "diskless.enable", "true"); h.settle() },
 		func() { h.Shutdown(); h.open(defaults, h.FS, h.Bucket) },
-		func() { must(t, h.Admin().DeleteTopic(t.Context(), "deleted")); topics = topics[1:] },
+		func() { h.remove("deleted"); topics = topics[1:] },
 	}
 	for _, event := range h.random.Perm(steps) {
 		h.snapshot()

@@ -95,7 +95,8 @@ func TestNothingExpiresFromADeletedTopicUntilItsTrashDoes(t *testing.T) {
 	s.ahead.Add(int64(2 * time.Hour))
 	o, err := s.Broker().ReplicaByID(row.ID, 0)
 	must(t, err)
-	if err := o.Retain(t.Context()); o.View().LogStart > 0 {
+	err = o.Retain(t.Context())
+	if o.View().LogStart > 0 {
 		t.Fatal(o.View().LogStart, err)
 	}
 	if h, err := s.Admin().Ready(t.Context()); err != nil || !strings.Contains(fmt.Sprint(h.Warnings), "deleted topic t") {
@@ -200,6 +201,47 @@ func TestUnfinishedUploadCanBeEmptiedFromAFullBucket(t *testing.T) {
 	s.refuses(client.NewRestore{Topic: "t"}, "the trash has nothing")
 }
 
+// abandon fills the disk until the files of a deleted topic are gone.
+func (s *site) abandon(t control.Topic) {
+	s.t.Helper()
+	s.fillDisk()
+	s.ahead.Add(int64(time.Minute))
+	await.True(s.t, "the removal of the files", func() bool { return !s.hasLog(t) })
+	must(s.t, s.FS.Remove("/ballast"))
+	await.True(s.t, "room on the disk", func() bool { return s.Broker().ReadOnly() == nil })
+}
+
+func TestAbandonedObjectFirstTopicIsUploadedFromTheWAL(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", settings{"diskless.enable": "true"})
+	row, want := s.deleteStuck("t")
+	s.abandon(row)
+	s.Bucket.Clear()
+	await.True(t, "the upload", func() bool {
+		s.Broker().Reopen(t.Context(), row.Name, 0, false) // instead of its backoff
+		return !s.uploading()
+	})
+	s.undo(client.NewRestore{Topic: "t", As: "back"})
+	s.wantContents("back", want)
+}
+
+func TestReplicaThatIsAbandonedAfterItsUploadLeavesNoGap(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	row, _ := s.Broker().Catalog().Topic("t")
+	want := s.contents("t")
+	s.rejectPuts("trash/")
+	must(t, s.Admin().DeleteTopic(t.Context(), "t"))
+	s.awaitObstacle("denied")
+	s.abandon(row)
+	s.Bucket.Clear()
+	s.awaitDeletions()
+	s.undo(client.NewRestore{Topic: "t"})
+	s.wantContents("t", want)
+}
+
 func TestFullDiskAbandonsTheUploadsThatAreNotHeld(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
@@ -207,12 +249,12 @@ func TestFullDiskAbandonsTheUploadsThatAreNotHeld(t *testing.T) {
 	s.fill("t", nil)
 	_, all := s.deleteStuck("held")
 	row, want := s.deleteStuck("t")
-	s.CreateTopic("held", 1, settings{"strandline.legal.hold": "true"})
+	s.CreateTopic("held", 1, nil)
 	s.rejectPuts("")
-	s.fillDisk()
-	s.ahead.Add(int64(time.Minute))
-	await.True(t, "the removal of the files", func() bool { return !s.hasLog(row) })
-	must(t, s.FS.Remove("/ballast"))
+	if s.Admin().AlterConfigs(t.Context(), "held", map[string]*string{"strandline.legal.hold": new("true")}) == nil {
+		t.Fatal("the hold was published")
+	}
+	s.abandon(row)
 	s.Bucket.Clear()
 	s.rejectPuts("trash/")
 	s.Shutdown()
@@ -247,7 +289,11 @@ func TestBackupFromDuringAnUploadRestoresWhatTheBucketHad(t *testing.T) {
 		next := s.contents("t")
 		cleanRound(t, s.Bucket.Clone(), target)
 		s = s.promote(target)
-		s.undo(client.NewRestore{Topic: "t", As: "back"})
+		r, err := s.Admin().RestoreTopic(t.Context(), client.NewRestore{Topic: "t", As: "back", AcceptLoss: true})
+		if err != nil || r.HasGaps != (records < len(want)) {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		s.awaitRestore(client.RestoreComplete)
 		s.wantContents("back", want[:records])
 		s.wantContents("t", next)
 	}
@@ -298,4 +344,26 @@ func TestNoRecordIsAcknowledgedThatTheTrashWouldLack(t *testing.T) {
 		close(resume)
 		must(t, <-done)
 	}
+}
+
+func TestTopicsOfOneNameKeepTheOrderOfTheirDeletions(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("t", nil)
+	_, first := s.deleteStuck("t")
+	entry := s.trash()[0].ID
+	s.fill("t", nil)
+	second := s.contents("t")
+	s.ahead.Add(int64(time.Second))
+	must(t, s.Admin().DeleteTopic(t.Context(), "t"))
+	await.True(t, "the second upload", func() bool { return len(s.Broker().Catalog().WithDeleted().Topics()) == 1 })
+	s.Bucket.Clear()
+	s.awaitDeletions()
+	s.undo(client.NewRestore{Topic: "t"})
+	s.wantContents("t", second)
+	s.refuses(client.NewRestore{Topic: "t", Entry: entry}, "restore with --entry "+entry)
+	if r := s.undo(client.NewRestore{Topic: "t", Entry: entry, As: "first"}); len(r.Notes) != 1 {
+		t.Errorf("the later deletion is not named: %+v", r)
+	}
+	s.wantContents("first", first)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -131,5 +132,42 @@ func TestFirstRoundReportsLostTrash(t *testing.T) {
 	must(t, s.Bucket.Delete(t.Context(), lost...))
 	if r, err := round(t, s.Bucket.Clone(), memory.New()); err != nil || !slices.Equal(r.LostTrash, lost) {
 		t.Fatalf("%+v, %v", r, err)
+	}
+}
+
+func TestLegalHoldDoesNotReviveDeletedTrashInTheBackup(t *testing.T) {
+	t.Parallel()
+	gone := record{"t", 0}
+	for name, remove := range map[string]func(*site){
+		"expired": func(s *site) {
+			s.after(20*time.Hour, forever)
+			s.trimTo("t", 4)
+			s.after(5*time.Hour, forever)
+			await.True(t, "the expiry", func() bool { return len(s.Bucket.Keys("trash/")) == 1 })
+		},
+		"emptied": func(s *site) {
+			s.after(2*time.Hour, forever)
+			_, err := s.Admin().EmptyTrash(t.Context(), client.EmptyTrash{All: true})
+			must(t, err)
+			s.trimTo("t", 4)
+		},
+		"lost, and then erased": func(s *site) {
+			must(t, s.Bucket.Delete(t.Context(), slices.Concat(s.Bucket.Keys("trash/"), s.Bucket.Keys("topics/")[:2])...))
+			s.remove("t")
+			s.CreateTopic("t", 1, nil)
+			s.erase(gone)
+		},
+	} {
+		s, target := start(t, forever), memory.New()
+		s.fill("t", nil)
+		s.trimTo("t", 2)
+		s.write("t")
+		cleanRound(t, s.Bucket.Clone(), target)
+		remove(s)
+		s.set("t", "strandline.legal.hold=true")
+		s.snapshot()
+		if r, err := round(t, s.Bucket.Clone(), target); err != nil || len(r.LostTrash) > 0 || recordsIn(target)[gone] {
+			t.Errorf("%s: %+v, %v", name, r, err)
+		}
 	}
 }

@@ -21,7 +21,8 @@ type (
 func (o *Owner) SpanBelow(end tiers.Offset) Span {
 	v := o.latest()
 	truth := v.Between(min(v.Start, end), end)
-	return Span{ID: o.id.ID, Gen: o.id.Gen, Index: v.Index, Truth: truth, Uploading: v.Tiered && v.RemoteEnd < end}
+	tiered := v.Tiered || v.Err != nil // the view of a closed owner has no settings, and its successor may upload
+	return Span{ID: o.id.ID, Gen: o.id.Gen, Index: v.Index, Truth: truth, Uploading: tiered && v.RemoteEnd < end}
 }
 
 // UploadStable uploads the records below end and the last stable offset. It fails with OffsetNotAvailable if the

@@ -215,8 +215,11 @@ func (j *job) dropWALObjects(ctx context.Context, t control.Topic, keys Keys, on
 	}
 	var targets []target
 	for id, end := range holders {
-		t, ok := j.o.Broker.Catalog().TopicByID(id.Topic)
+		t, ok := j.o.Broker.Catalog().WithDeleted().TopicByID(id.Topic)
 		switch {
+		case t.Deleted():
+			j.log.note(waiting("deleted topic %s shares objects of the write-ahead log with erased records, and is still "+
+				"being uploaded: see `strandline trash list`", t.Deletion().Name))
 		case !ok || int(id.Index) >= len(t.Partitions): // the records of a deleted topic are released anyway
 		case j.setting(t, "remote.log.copy.disable") == "true":
 			j.log.note(tiers.Unlabeled(tiers.InvalidConfig, fmt.Errorf("topic %s shares objects of the write-ahead log with "+

@@ -55,6 +55,7 @@ type Bin struct {
 	host       Host
 	started    time.Time
 	publishing pause.Turn
+	heldNames  atomic.Pointer[heldNames]
 
 	mu     sync.Mutex // serializes the changes of pauses
 	pauses atomic.Pointer[[]Pause]
@@ -135,8 +136,10 @@ func (b *Bin) Add(ctx context.Context, m Manifest) (err error) {
 
 func (b *Bin) warnOfGaps(m *Manifest) {
 	if gaps := m.Gaps(); len(gaps) > 0 || m.Leaderless {
+		t, _ := b.host.Catalog().TopicByID(m.Partition.Topic)
 		b.o.Log.Warn("some removed records cannot be restored, because they could not be uploaded",
-			"partition", m.Partition.String(), "cause", m.Cause, "offsets", gaps, "offline", m.Leaderless)
+			"topic", t.Deletion().Name, "partition", m.Partition.Index,
+			"cause", m.Cause, "offsets", gaps, "offline", m.Leaderless)
 	}
 }
 

@@ -64,6 +64,11 @@ func (b *Bin) collect(ctx context.Context, v *View, r Range) (gone bool, _ error
 	allowed := b.host.MayDelete
 	if v.emptied(r) {
 		allowed = b.host.CheckClaim
+	} else if deadline := v.Deadline(r).UnixMilli(); r.Cause != Restoring && deadline > v.Collected {
+		if err := b.Edit(ctx, v.ID, func(t *Topic) { t.Collected = max(t.Collected, deadline) }); err != nil {
+			return false, err
+		}
+		v.Collected = deadline
 	}
 	m, err := b.Read(ctx, r)
 	if err != nil && tiers.KindOf(err) != tiers.CorruptMessage {

@@ -39,8 +39,8 @@ func (b *Bin) BeginDeletion(ctx context.Context, live control.Topic) (marked map
 // NotKept returns the error of a removal that was not made, because it could not have been undone.
 func NotKept(cause error) error {
 	return tiers.Unlabeled(tiers.KindOf(cause), fmt.Errorf(
-		"nothing was deleted, because the records are not in the trash "+
-			"(try again, or give up undo with strandline.undo.ms=0): %w",
+		"nothing was deleted, because the trash cannot be written: %w; "+
+			"try again, or give up undo with strandline.undo.ms=0",
 		remote.Brief(cause)))
 }
 

@@ -90,7 +90,7 @@ type Manifest struct {
 
 	Pieces  []Piece  `json:"pieces"`            // in order, and disjoint
 	Commits []Commit `json:"commits,omitempty"` // of the groups whose position the removal has affected
-	// Leaderless means that the partition was offline, and may have had records from To on.
+	// Leaderless means that the partition was offline or had lost its files, and may have had records from To on.
 	Leaderless bool `json:"leaderless,omitempty"`
 }
 

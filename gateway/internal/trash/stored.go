@@ -17,7 +17,8 @@ type Stored struct {
 	State     *control.State // as a rebuild would restore it
 	Settings  *topicconfig.Table
 	Now       time.Time
-	Suspended bool // as in Host
+	Suspended bool             // as in Host
+	Erased    func(Range) bool // an erase request may have reached it
 }
 
 func (s Stored) bin() *Bin { return New(Options{Bucket: s.Bucket, Settings: s.Settings}) }
@@ -42,8 +43,14 @@ func (s Stored) views() (map[tiers.TopicID]*View, error) {
 	return views, nil
 }
 
-// Needed returns the segments that a restore would read from the selected ranges. It leaves out the removals from
-// which an erase request may have deleted some.
+// whole reports whether a range is restorable, and no node can have deleted part of it. A legal hold or a suspension
+// does not bring back what was collected before it began.
+func (s Stored) whole(v *View, r Range) bool {
+	erased := r.At <= v.Erased || s.Erased(r)
+	return v.Restorable(r) && !erased && r.At >= v.First && v.Deadline(r).UnixMilli() > v.Collected
+}
+
+// Needed returns the segments of the selected ranges that must be whole.
 func (s Stored) Needed(ctx context.Context, selected func(Range) bool) (out []tiers.RemoteSegment, _ error) {
 	views, err := s.views()
 	if err != nil {
@@ -56,7 +63,7 @@ func (s Stored) Needed(ctx context.Context, selected func(Range) bool) (out []ti
 			return nil, err
 		}
 		segments, err := b.segments(ctx, slices.DeleteFunc(ranges, func(r Range) bool {
-			return r.At <= v.Erased || !v.Restorable(r) || !selected(r)
+			return !s.whole(v, r) || !selected(r)
 		}))
 		if err != nil {
 			return nil, err
@@ -66,13 +73,13 @@ func (s Stored) Needed(ctx context.Context, selected func(Range) bool) (out []ti
 	return out, nil
 }
 
-// Unexpired returns those of the keys whose manifests a restore would read, whether or not they exist. It leaves
-// out those of policies, whose grace period may have been shorter meanwhile.
+// Unexpired returns those of the keys whose manifests must exist. It leaves out those of policies,
+// whose grace period may have been shorter meanwhile.
 func (s Stored) Unexpired(keys []string) ([]string, error) {
 	views, err := s.views()
 	return slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
 		r, ok := parseKey(key)
 		v := views[r.Partition.Topic]
-		return !ok || v == nil || r.Cause == Policy || !v.Restorable(r)
+		return !ok || v == nil || r.Cause == Policy || !s.whole(v, r)
 	}), err
 }

@@ -33,9 +33,12 @@ type Topic struct {
 	Partitions  int32             `json:"partitions"`
 	Replication int16             `json:"replication"`
 
+	First   int64 `json:"first,omitempty"`   // the oldest Range.At since the document was created
 	Last    int64 `json:"last"`              // the newest Range.At
 	Emptied int64 `json:"emptied,omitempty"` // the removals up to this Range.At have expired early
 	Erased  int64 `json:"erased,omitempty"`  // an erase request has deleted segments of those up to this one
+	// Collected is the latest deadline of the manifests whose deletion has begun, unless they were emptied.
+	Collected int64 `json:"collected,omitempty"`
 	// Freed is Emptied for single histories, by historyKey.
 	Freed map[string]int64 `json:"freed,omitempty"`
 
@@ -43,7 +46,11 @@ type Topic struct {
 	ShortenedUntil int64             `json:"shortened_until,omitempty"`
 	Earlier        map[string]string `json:"earlier,omitempty"`
 
-	Obstacle string    `json:"obstacle,omitempty"` // to the upload of the deleted topic
+	DeletedAt int64  `json:"deleted_at,omitempty"` // which precedes the At of its manifests
+	Obstacle  string `json:"obstacle,omitempty"`   // to the upload of the deleted topic
+	// HurryUntil is how long that upload waits only for failovers, because a restore has accepted the loss.
+	HurryUntil int64 `json:"hurry_until,omitempty"`
+
 	Restores []Restore `json:"restores,omitempty"`
 
 	// Revision counts the changes that a rebuild must not lose. A snapshot has those up to Published.
@@ -185,6 +192,7 @@ func (b *Bin) Publish(ctx context.Context, id tiers.TopicID) error {
 
 // describe copies a live topic to its document.
 func (t *Topic) describe(live control.Topic) {
+	t.DeletedAt = max(t.DeletedAt, live.Deletion().At)
 	live = unmarked(live)
 	if t.ID.IsZero() || !maps.Equal(t.Configs, live.Configs) || int(t.Partitions) != len(live.Partitions) {
 		t.Revision++
@@ -195,7 +203,11 @@ func (t *Topic) describe(live control.Topic) {
 
 // NextAt returns the At of new manifests. It must be called within Edit.
 func (b *Bin) NextAt(t *Topic) int64 {
-	t.Last = max(t.Last+1, b.o.Clock.Later(b.o.Now()).UnixMilli())
+	at := max(t.Last+1, b.o.Clock.Later(b.o.Now()).UnixMilli())
+	if t.Last == 0 {
+		t.First = at
+	}
+	t.Last = at
 	return t.Last
 }
 

@@ -73,6 +73,13 @@ func (b *Bin) Views(ctx context.Context) (views []*View, _ error) {
 	return views, nil
 }
 
+// ReadHold adds a legal hold that is stored, but not in the bucket and the catalog yet.
+func (b *Bin) ReadHold(ctx context.Context, v *View) error {
+	topics, err := b.o.Store.Topics(ctx)
+	b.applyStored(v, topics)
+	return err
+}
+
 // applyStored adds the topics of the control database, which can be ahead of the catalog. It returns the view's own
 // topic among them, or nil.
 func (b *Bin) applyStored(v *View, topics []control.Topic) *control.Topic {

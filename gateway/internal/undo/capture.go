@@ -40,14 +40,14 @@ func (s *Service) capture(ctx context.Context, t control.Topic, c captureCall) (
 	var out captured
 	tp := tiers.TopicPartition{Topic: t.Name, Partition: c.Partition.Index}
 	attempt := func([]int) []error {
-		var err error = tiers.Unlabeled(tiers.StorageFailed, errors.New("no in-sync replica is online"))
+		err := tiers.Unlabeled(tiers.StorageFailed, errors.New("no in-sync replica is online"))
 		if s.canHaveLeader(c.Partition) {
 			out, err = s.calls.capture.Call(ctx, s.o.Broker.LeaderOf(tp), c)
 		}
 		return []error{err}
 	}
 	patience := broker.ThroughFailover
-	if c.Below != logEnd { // a trim belongs to one leader epoch
+	if c.Below != logEnd || t.Deleted() { // a trim belongs to one leader epoch, and a deletion retries by itself
 		patience = 0
 	}
 	err := s.o.Broker.FollowLeaders(ctx, patience, []tiers.TopicPartition{tp}, attempt)[0]
@@ -64,14 +64,14 @@ func (s *Service) canHaveLeader(id tiers.PartitionID) bool {
 	return s.online(p.Leader) || slices.ContainsFunc(p.InSync, s.online) || p.Seal.Phase == seal.Phase2
 }
 
-// lastReplica reports whether no other node can become a partition's leader.
+// lastReplica reports whether neither another node nor the WAL has a partition's newest records.
 func (s *Service) lastReplica(id tiers.PartitionID) bool {
 	t, ok := s.o.Broker.Catalog().WithDeleted().TopicByID(id.Topic)
 	if !ok {
 		return false
 	}
 	p, other := t.Partitions[id.Index], func(n tiers.NodeID) bool { return n != s.o.Broker.Node().ID }
-	return !slices.ContainsFunc(slices.Concat(p.InSync, p.Placement.Eligible), other)
+	return !trash.OnlyCached(p.Seal.Phase) && !slices.ContainsFunc(slices.Concat(p.InSync, p.Placement.Eligible), other)
 }
 
 func (s *Service) captureLocal(ctx context.Context, c captureCall) (out captured, _ error) {
@@ -113,14 +113,14 @@ func (s *Service) captureLocal(ctx context.Context, c captureCall) (out captured
 			out.Obstacle = obstacleOf(o.View(), end, err)
 		}
 	}
-	return out, nil
+	return out, o.View().Err // an owner that has closed meanwhile uploads nothing
 }
 
 // obstacleOf explains why an upload, which may have failed, has not reached end.
 func obstacleOf(v *partition.View, end tiers.Offset, failure error) string {
 	switch {
 	case v.LastStable < v.HighWatermark:
-		return "a transaction is open"
+		return "a transaction is open (see `strandline transaction list` and `strandline transaction abort`)"
 	case v.HighWatermark < end:
 		return "its last records are not replicated"
 	case failure != nil:

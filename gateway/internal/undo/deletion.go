@@ -6,12 +6,12 @@ package undo
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
@@ -26,6 +26,8 @@ const (
 	// patience is how long a deletion waits for a partition whose records cannot be uploaded although the bucket works.
 	// It outlasts a restart, and Kafka's default limit on the timeout of a transaction.
 	patience = 15 * time.Minute
+	// minPatience applies once a restore has accepted the loss.
+	minPatience = time.Duration(broker.ThroughFailover)
 )
 
 // finishDeletions uploads and removes the deleted topics until ctx ends.
@@ -59,10 +61,10 @@ func (s *Service) finishDeletions(ctx context.Context) {
 type deletion struct {
 	removal
 
-	at       int64               // of its manifests, once it has begun to store them
-	ready    bool                // all of them are stored
-	waiting  map[int32]time.Time // since when each incomplete partition has been so, with a working bucket
-	obstacle string              // as last stored
+	at      int64                  // of its manifests, once it has begun to store them
+	ready   bool                   // all of them are stored
+	ends    map[int32]tiers.Offset // of the partitions that were completely uploaded
+	waiting map[int32]time.Time    // since when each incomplete partition has been so, with a working bucket
 }
 
 func (s *Service) newDeletion(t control.Topic) *deletion {
@@ -71,7 +73,7 @@ func (s *Service) newDeletion(t control.Topic) *deletion {
 		what.Histories = append(what.Histories, broker.History{Partition: p.Index, Gen: p.Gen})
 	}
 	keep := time.Duration(t.Deletion().KeepMs) * time.Millisecond
-	return &deletion{removal: removal{Service: s, Removal: what, keep: keep}}
+	return &deletion{removal: removal{Service: s, Removal: what, keep: keep}, ends: map[int32]tiers.Offset{}}
 }
 
 func (d *deletion) run(ctx context.Context, turns chan struct{}) {
@@ -93,19 +95,21 @@ func (d *deletion) run(ctx context.Context, turns chan struct{}) {
 }
 
 func (d *deletion) report(ctx context.Context, obstacle string) {
-	if obstacle == d.obstacle {
+	stored, err := d.o.Bin.Topic(ctx, d.Topic.ID)
+	if err != nil || stored.Obstacle == obstacle {
 		return
 	}
-	if d.obstacle == "" {
+	if stored.Obstacle == "" {
 		d.o.Log.Warn("the upload of a deleted topic is delayed", "topic", d.Topic.Deletion().Name, "err", obstacle)
 	}
-	if err := d.o.Bin.Edit(ctx, d.Topic.ID, func(t *trash.Topic) { t.Obstacle = obstacle }); err == nil {
-		d.obstacle = obstacle
-	}
+	_ = d.o.Bin.Edit(ctx, d.Topic.ID, func(t *trash.Topic) { t.Obstacle = obstacle }) // the next attempt tries again
 }
 
 func (d *deletion) attempt(ctx context.Context) error {
 	v, err := d.view(ctx)
+	if err == nil && v.Pending != nil && v.Expired(*v.Pending) {
+		err = d.o.Bin.ReadHold(ctx, v)
+	}
 	switch {
 	case err != nil || v.Pending == nil:
 		return err
@@ -150,7 +154,11 @@ func (d *deletion) upload(ctx context.Context) error {
 	}
 	all, err := d.captureAll(ctx, captureCall{Settle: time.Now().Add(settleFor)})
 	if err == nil {
+		d.rememberEnds(all)
 		err = d.checkComplete(ctx, all)
+	}
+	for i, p := range d.Topic.Partitions {
+		all[i].Leaderless = all[i].Leaderless || d.Topic.Deletion().Rebuilt && !p.Seal.Sealed()
 	}
 	if err != nil || !used(all) {
 		return err
@@ -169,7 +177,18 @@ func (d *deletion) upload(ctx context.Context) error {
 	return d.store(ctx, all, d.at)
 }
 
-// checkComplete returns an error while a partition is worth waiting for. Under a legal hold, it always is.
+// rememberEnds keeps a partition complete if it goes offline after its upload.
+func (d *deletion) rememberEnds(all []uploaded) {
+	for i, u := range all {
+		if end, known := d.ends[u.Partition.Index]; u.Leaderless && known && u.To == end {
+			all[i].Leaderless, all[i].obstacle = false, ""
+		} else if !u.Leaderless && u.obstacle == "" {
+			d.ends[u.Partition.Index] = u.To
+		}
+	}
+}
+
+// checkComplete returns an error while a partition is worth waiting for.
 func (d *deletion) checkComplete(ctx context.Context, all []uploaded) error {
 	now, before := d.o.Bin.Now(), d.waiting
 	d.waiting = map[int32]time.Time{}
@@ -187,14 +206,24 @@ func (d *deletion) checkComplete(ctx context.Context, all []uploaded) error {
 		return err
 	}
 	v, err := d.view(ctx)
-	text := fmt.Sprintf("partition %d: %s", last.Partition.Index, last.obstacle)
-	switch until := d.waiting[last.Partition.Index].Add(patience); {
-	case err != nil:
+	if err != nil || v.Pending == nil {
 		return err
+	}
+	if err := d.o.Bin.ReadHold(ctx, v); err != nil {
+		return err
+	}
+	since, wait := d.waiting[last.Partition.Index], patience
+	if !v.Suspended { // the other records must become restorable before they expire
+		wait = min(wait, v.Deadline(*v.Pending).Sub(since)/2)
+	}
+	const format = "partition %d: %s; the upload waits until %s, or until a restore with --accept-loss gives up its " +
+		"newest records"
+	switch until := since.Add(wait); {
+	case now.UnixMilli() < v.HurryUntil && now.Sub(since) >= minPatience:
 	case v.Held:
-		return errors.New(text + "; the upload waits for as long as the legal hold lasts")
+		return fmt.Errorf(format, last.Partition.Index, last.obstacle, "the legal hold ends")
 	case now.Before(until):
-		return fmt.Errorf("%s; the upload waits until %s, and then leaves a gap", text, until.UTC().Format(time.RFC3339))
+		return fmt.Errorf(format, last.Partition.Index, last.obstacle, until.UTC().Format(time.RFC3339))
 	}
 	return nil
 }
@@ -211,16 +240,41 @@ func (s *Service) dropPending(ctx context.Context, v *trash.View) error {
 	return err
 }
 
-// awaitUploads waits for the deleted topics of a name, or for the one that has an entry.
-func (s *Service) awaitUploads(ctx context.Context, name, entry string) error {
+// awaitUploads waits for the deleted topics that a restore can choose from.
+func (s *Service) awaitUploads(ctx context.Context, in client.NewRestore) error {
+	bin := s.o.Bin
 	for _, t := range s.o.Broker.Catalog().WithDeleted().Topics() {
-		if t.Deleted() && t.Deletion().Name == name && (entry == "" || hasEntry(t.ID, entry)) {
-			if err := s.o.Bin.AwaitUpload(ctx, t.ID); err != nil {
-				return err
-			}
+		if !t.Deleted() || t.Deletion().Name != in.Topic || in.Entry != "" && !hasEntry(t.ID, in.Entry) {
+			continue
+		}
+		err := bin.AwaitUpload(ctx, t.ID)
+		if tiers.KindOf(err) == tiers.OffsetNotAvailable && in.AcceptLoss && !in.DryRun {
+			err = s.hurry(ctx, t.ID, cmp.Or(in.As, in.Topic))
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// hurry ends the wait for partitions, for a restore under the given name.
+func (s *Service) hurry(ctx context.Context, id tiers.TopicID, name string) error {
+	entry := entryID(trash.Range{Partition: tiers.PartitionID{Topic: id}, Cause: trash.Deleted})
+	if err := s.checkName(name, entry); err != nil {
+		return err
+	}
+	bin := s.o.Bin
+	until := bin.Now().Add(2 * minPatience)
+	if err := bin.Edit(ctx, id, func(t *trash.Topic) { t.HurryUntil = until.UnixMilli() }); err != nil {
+		return err
+	}
+	for {
+		err := bin.AwaitUpload(ctx, id)
+		if tiers.KindOf(err) != tiers.OffsetNotAvailable || ctx.Err() != nil || bin.Now().After(until) {
+			return err
+		}
+	}
 }
 
 // Warnings lists problems that do not affect readiness. A nil Service has none.

@@ -67,6 +67,9 @@ func entriesOf(all []*content) (entries []*entry) {
 		byID, last := map[string]*entry{}, map[string]trash.Range{}
 		for _, r := range c.ranges {
 			id, at, until := entryID(r), time.UnixMilli(r.At).UTC(), c.Deadline(r).UTC()
+			if r.Cause == trash.Deleted && c.DeletedAt != 0 {
+				at = time.UnixMilli(c.DeletedAt).UTC()
+			}
 			if byID[id] == nil {
 				byID[id] = &entry{client.TrashEntry{
 					ID: id, Topic: c.Name, TopicID: c.ID.String(), Cause: string(r.Cause),

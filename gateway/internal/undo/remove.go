@@ -76,8 +76,7 @@ func (r *removal) captureAll(ctx context.Context, call captureCall) ([]uploaded,
 		c, h := call, r.Histories[i]
 		c.Partition, c.Gen, c.Below = tiers.PartitionID{Topic: r.Topic.ID, Index: h.Partition}, h.Gen, r.Below
 		all[i], err = r.capture(ctx, r.Topic, c)
-		// An outage that lasts until an operator or a failed node acts must not prevent a deletion.
-		if r.Cause != trash.Trimmed && tiers.KindOf(err) == tiers.StorageFailed {
+		if err != nil && r.offline(h.Partition, err) {
 			all[i].Leaderless, all[i].obstacle = true, err.Error()
 		}
 		if all[i].Leaderless {
@@ -85,6 +84,16 @@ func (r *removal) captureAll(ctx context.Context, call captureCall) ([]uploaded,
 		}
 		return err
 	})
+}
+
+// offline reports whether a partition's failure can last until an operator or a failed node acts. That must not
+// prevent a purge, or keep the other partitions of a deleted topic from the trash.
+func (r *removal) offline(index int32, err error) bool {
+	if r.Cause == trash.Deleted && tiers.KindOf(err) != tiers.RemoteUnavailable {
+		leader := r.o.Broker.LeaderOf(tiers.TopicPartition{Topic: r.Topic.Name, Partition: index})
+		return tiers.KindOf(err) != tiers.TimedOut || !r.online(leader)
+	}
+	return r.Cause == trash.Purged && tiers.KindOf(err) == tiers.StorageFailed
 }
 
 func (s *Service) online(node tiers.NodeID) bool {

@@ -26,7 +26,7 @@ func (s *Service) Restore(ctx context.Context, in client.NewRestore) (out client
 	r := trash.Restore{Name: cmp.Or(in.As, in.Topic), AcceptLoss: in.AcceptLoss}
 	e, others, err := s.choose(ctx, in)
 	if err == nil {
-		err = cmp.Or(s.checkName(r.Name), s.checkErasures(ctx, e.of.Topic))
+		err = cmp.Or(s.checkName(r.Name, e.ID), s.checkErasures(ctx, e.of.Topic))
 	}
 	if err != nil {
 		return out, err
@@ -74,7 +74,7 @@ func (s *Service) choose(ctx context.Context, in client.NewRestore) (_ *entry, o
 	if err := s.o.Broker.Refresh(ctx); err != nil { // the latest removal may be pending
 		return nil, nil, err
 	}
-	if err := s.awaitUploads(ctx, in.Topic, in.Entry); err != nil {
+	if err := s.awaitUploads(ctx, in); err != nil {
 		return nil, nil, err
 	}
 	all, err := s.read(ctx, in.Topic)
@@ -94,17 +94,21 @@ func (s *Service) choose(ctx context.Context, in client.NewRestore) (_ *entry, o
 	if chosen.of.Pending != nil {
 		return nil, nil, tiers.E(tiers.Conflict, opRestore, in.Topic, "the topic was deleted during the request: try again")
 	}
-	for _, e := range slices.Backward(entries[:len(entries)-1]) {
-		if len(others) < 3 && (e.of != chosen.of || e.Cause == string(trash.Purged)) {
+	for _, e := range slices.Backward(entriesOf(all)) {
+		if len(others) < 3 && e.ID != chosen.ID && (e.of != chosen.of || e.Cause == string(trash.Purged)) {
+			amount := human.Count(e.Offsets, "offset")
+			if e.Uploading {
+				amount = "records"
+			}
 			others = append(others, fmt.Sprintf(
 				"the trash also has the %s that were removed at %s: select those with --entry %s",
-				human.Count(e.Offsets, "offset"), e.RemovedAt.Format(time.RFC3339), e.ID))
+				amount, e.RemovedAt.Format(time.RFC3339), e.ID))
 		}
 	}
 	return chosen, others, nil
 }
 
-func (s *Service) checkName(name string) error {
+func (s *Service) checkName(name, entry string) error {
 	t, exists := s.o.Broker.Catalog().Topic(name)
 	switch {
 	case !exists:
@@ -114,8 +118,8 @@ func (s *Service) checkName(name string) error {
 			"an earlier restore has not finished: see `strandline trash list`, or delete the topic to cancel it")
 	}
 	return tiers.E(tiers.TopicExists, opRestore, name,
-		"a restore creates a new topic, and this name is taken: choose another with --as, or delete the topic first "+
-			"(and then select a purged history with --entry)")
+		"a restore creates a new topic, and this name is taken: choose another with --as, or stop the topic's clients, "+
+			"delete it, and restore with --entry %s", entry)
 }
 
 func (s *Service) checkErasures(ctx context.Context, t trash.Topic) error {
@@ -137,7 +141,7 @@ func (p *plan) describe() (out []client.RestoredPartition, gaps []string) {
 		switch unfinished := m.Cause.MovesStart() || m.Gen == 0; {
 		case m.Leaderless:
 			gaps = append(gaps, fmt.Sprintf(
-				"partition %d was offline or short of disk space, so any records from offset %d on are lost", i, m.To))
+				"partition %d was offline, or its disk was full or lost, so any records from offset %d on are lost", i, m.To))
 		case unfinished && p.causes[trash.Deleted]: // a deletion leaves a manifest for every partition
 			gaps = append(gaps, fmt.Sprintf(
 				"the bucket has lost a manifest of partition %d, so only a backup has its records from offset %d on", i, m.To))

@@ -218,7 +218,9 @@ func (s *Service) enable(ctx context.Context, t control.Topic, setting string) e
 // explainMissing returns why the catalog lacks the topic of a restore.
 func (s *Service) explainMissing(ctx context.Context, r *trash.Restore) error {
 	topics, err := s.deps.Store.Topics(ctx)
-	stored := slices.ContainsFunc(topics, func(t control.Topic) bool { return broker.ImportOf(t).Source == r.Source })
+	stored := slices.ContainsFunc(topics, func(t control.Topic) bool {
+		return !t.Deleted() && broker.ImportOf(t).Source == r.Source
+	})
 	if err == nil && !stored && (r.Created || s.o.Bin.Now().Sub(time.UnixMilli(r.At)) > 2*maxBegin) {
 		return errCanceled
 	}
