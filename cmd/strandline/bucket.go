@@ -47,7 +47,7 @@ func (f *bucketFlags) open(ctx context.Context, address, role string) (remote.Bu
 		if err != nil {
 			return nil, err
 		}
-		return dir.Open(fsys.OS{}, path, dir.Options{Existing: role != targetBucket})
+		return dir.Open(fsys.OS{}, path, dir.Options{Unchanged: role != targetBucket, Dedicated: true})
 	}
 	if !strings.HasPrefix(address, "s3:") {
 		return nil, usageError{errors.New("name a bucket as s3://BUCKET/PREFIX?endpoint=URL&region=NAME or dir:PATH")}

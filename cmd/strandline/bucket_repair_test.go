@@ -14,7 +14,7 @@ import (
 func (s *shell) backUp(t *testing.T) string {
 	t.Helper()
 	url := "dir:" + t.TempDir()
-	target, err := new(bucketFlags).open(t.Context(), url, "target")
+	target, err := new(bucketFlags).open(t.Context(), url, targetBucket)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@
 package dir
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -25,6 +26,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"strings"
 	"sync"
 	"time"
 
@@ -41,6 +43,10 @@ type Options struct {
 	Now func() time.Time // default time.Now
 	// Existing makes Open fail with ErrNoBucket instead of creating a missing root.
 	Existing bool
+	// Unchanged makes Open create and remove nothing. It fails with ErrNoBucket unless root is a bucket.
+	Unchanged bool
+	// Dedicated makes Open refuse to create a bucket among other files.
+	Dedicated bool
 }
 
 // Bucket implements remote.Bucket in a directory.
@@ -65,13 +71,11 @@ func Open(f fsys.FS, root string, o Options) (*Bucket, error) {
 	for i := range b.locks {
 		b.locks[i] = make(chan struct{}, 1)
 	}
-	if o.Existing {
-		if _, err := f.Stat(b.root); errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%w: directory %s is missing", remote.ErrNoBucket, b.root)
-		}
-	}
-	if err := b.checkNotDownloaded(); err != nil {
+	if err := cmp.Or(b.checkNotDownloaded(), b.checkRoot(o)); err != nil {
 		return nil, err
+	}
+	if o.Unchanged {
+		return b, nil
 	}
 	for _, dir := range []string{b.objects(), b.temps(), b.root + "/locks"} {
 		if err := fsys.MkdirAllSync(f, dir, 0o755); err != nil {
@@ -266,6 +270,9 @@ func (b *Bucket) AbortStale(ctx context.Context, olderThan time.Duration) (int, 
 		if err := ctx.Err(); err != nil {
 			return n, remote.Fail(op, b.String(), err)
 		}
+		if !isUnique(e.Name()) { // the root may be shared, like a home directory
+			continue
+		}
 		st, err := e.Info()
 		if err == nil && !st.ModTime().Before(limit) {
 			continue
@@ -287,4 +294,9 @@ func (b *Bucket) AbortStale(ctx context.Context, olderThan time.Duration) (int, 
 func unique() (id [16]byte, name string) {
 	_, _ = rand.Read(id[:]) // never fails
 	return id, hex.EncodeToString(id[:])
+}
+
+// isUnique reports whether unique can have returned a name.
+func isUnique(name string) bool {
+	return len(name) == 32 && strings.Trim(name, "0123456789abcdef") == ""
 }

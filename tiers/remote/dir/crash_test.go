@@ -165,13 +165,14 @@ func TestStaleFiles(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := mem.New()
 		open(t, m, "/bucket")
-		must(t, fsys.WriteFileAtomic(m, "/bucket/tmp/old", []byte("x"), 0o644))
+		const old, young = "00112233445566778899aabbccddeeff", "ffeeddccbbaa99887766554433221100"
+		must(t, fsys.WriteFileAtomic(m, "/bucket/tmp/"+old, []byte("x"), 0o644))
 		time.Sleep(50 * time.Minute) // in a bubble: no waiting
-		must(t, fsys.WriteFileAtomic(m, "/bucket/tmp/young", []byte("x"), 0o644))
+		must(t, fsys.WriteFileAtomic(m, "/bucket/tmp/"+young, []byte("x"), 0o644))
 		time.Sleep(15 * time.Minute)
 		b := open(t, m, "/bucket")
 		list, err := m.ReadDir("/bucket/tmp")
-		if must(t, err); len(list) != 1 || list[0].Name() != "young" {
+		if must(t, err); len(list) != 1 || list[0].Name() != young {
 			t.Fatalf("%v", list)
 		}
 		time.Sleep(time.Second)
@@ -179,6 +180,21 @@ func TestStaleFiles(t *testing.T) {
 			t.Fatalf("%d, %v", n, err)
 		}
 	})
+}
+
+func TestOtherProgramsFilesAreNeverStale(t *testing.T) {
+	t.Parallel()
+	m := mem.New()
+	must(t, fsys.MkdirAllSync(m, "/home/tmp", 0o755))
+	names := []string{"notes.txt", "2026", "a-name-of-exactly-32-letters.txt"}
+	for _, name := range names {
+		must(t, fsys.WriteFileAtomic(m, "/home/tmp/"+name, []byte("x"), 0o644))
+	}
+	_, err := dir.Open(m, "/home", dir.Options{Now: func() time.Time { return time.Now().Add(2 * dir.StaleAfter) }})
+	must(t, err)
+	if list, err := m.ReadDir("/home/tmp"); err != nil || len(list) != len(names) {
+		t.Fatal(list, err)
+	}
 }
 
 // A Put whose temporary file was taken for an abandoned one fails and can be

@@ -4,10 +4,38 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
+	"strings"
 
 	"github.com/strandline-io/strandline/tiers/remote"
 )
+
+// checkRoot rejects a root that has no bucket, unless the options allow creating one there.
+func (b *Bucket) checkRoot(o Options) error {
+	if !o.Existing && !o.Unchanged && !o.Dedicated {
+		return nil
+	}
+	if _, err := b.fs.Stat(b.objects()); err == nil {
+		return nil
+	}
+	entries, err := b.fs.ReadDir(b.root)
+	switch missing := errors.Is(err, fs.ErrNotExist); {
+	case missing && (o.Existing || o.Unchanged):
+		return fmt.Errorf("%w: directory %s is missing", remote.ErrNoBucket, b.root)
+	case !missing && err != nil:
+		return remote.Fail("open bucket", b.String(), err)
+	case o.Unchanged:
+		return fmt.Errorf("%w: directory %s is not a bucket: check the path, and that its disk is mounted",
+			remote.ErrNoBucket, b.root)
+	}
+	for _, e := range entries {
+		if name := e.Name(); o.Dedicated && name != "lost+found" && !strings.HasPrefix(name, ".") {
+			return fmt.Errorf("%s is neither empty nor a bucket (it has %s): choose an empty or new directory", b, name)
+		}
+	}
+	return nil
+}
 
 // checkNotDownloaded rejects a directory that holds the plain objects of an S3 bucket, whether in the root
 // or under objects/. It would otherwise look empty or corrupt. One file without a trailer can be damage,
