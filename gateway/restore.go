@@ -64,7 +64,11 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	}
 	b := d.Bucket
 	if b == nil {
-		if b, err = openConfigured(ctx, c, dir.Options{Existing: true}); err != nil {
+		b, err = openConfigured(ctx, c, dir.Options{Unchanged: true})
+		if errors.Is(err, dir.ErrNotBucket) { // it has the kind of any other bucket without a cluster
+			return rep, tiers.Unlabeled(tiers.UnknownTopicOrPartition, err)
+		}
+		if err != nil {
 			return rep, err
 		}
 		if b == nil {

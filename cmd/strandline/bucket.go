@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,7 +48,7 @@ func (f *bucketFlags) open(ctx context.Context, address, role string) (remote.Bu
 		if err != nil {
 			return nil, err
 		}
-		return dir.Open(fsys.OS{}, path, dir.Options{Unchanged: role != targetBucket, Dedicated: true})
+		return dir.Open(fsys.OS{}, path, dir.Options{Unchanged: role != targetBucket, Dedicated: role == targetBucket})
 	}
 	if !strings.HasPrefix(address, "s3:") {
 		return nil, usageError{errors.New("name a bucket as s3://BUCKET/PREFIX?endpoint=URL&region=NAME or dir:PATH")}
@@ -59,6 +60,34 @@ func (f *bucketFlags) open(ctx context.Context, address, role string) (remote.Bu
 		return nil, usageError{errors.New(strings.Replace(err.Error(), "set s3.allow_http", "add --s3-allow-http", 1))}
 	}
 	return gateway.OpenBucket(ctx, c)
+}
+
+// isInside reports whether deleting the directory or prefix of the outer bucket would delete the inner one too.
+func isInside(inner, outer string) bool {
+	in, out := placeOf(inner), placeOf(outer)
+	return in != out && strings.HasPrefix(in, out)
+}
+
+// placeOf returns a bucket's store and path, with a final slash. Opening the bucket reports an invalid address.
+func placeOf(address string) string {
+	if path, ok := strings.CutPrefix(address, "dir:"); ok {
+		path, _ = filepath.Abs(path)
+		address = "dir:" + filepath.ToSlash(resolveLinks(path))
+	} else if u, err := url.Parse(address); err == nil {
+		address = strings.TrimRight(u.Query().Get("endpoint"), "/") + " " + u.Host + u.Path
+	}
+	return strings.TrimRight(address, "/") + "/"
+}
+
+// resolveLinks follows the symbolic links in the part of a path that exists.
+func resolveLinks(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(resolveLinks(parent), filepath.Base(path))
+	}
+	return path
 }
 
 func withRetry(b remote.Bucket) remote.Bucket { return remote.WithRetry(b, remote.RetryOptions{}) }

@@ -92,6 +92,8 @@ func (f *bucketCopyFlags) check(c *cobra.Command, args []string) error {
 		return errors.New("--repair takes only the backup: the node at --admin writes to its own bucket")
 	case f.repair:
 		return nil
+	case len(args) == 2 && isInside(args[1], args[0]):
+		return errors.New("TARGET is inside SOURCE, and would be deleted with it: choose a separate directory or prefix")
 	}
 	return exactly("SOURCE", "TARGET")(c, args)
 }

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // addStaleFile leaves a file under root like that of a writer that was killed a day ago.
@@ -37,6 +40,7 @@ func pathsUnder(t *testing.T, root string) (paths []string) {
 }
 
 func runBucketCheck(t *testing.T, url string) error {
+	t.Helper()
 	cmd := root()
 	cmd.SetArgs([]string{"bucket", "check", url})
 	cmd.SetOut(t.Output())
@@ -54,6 +58,12 @@ func TestBucketCommandsLeaveAnUnrelatedDirectoryUnchanged(t *testing.T) {
 	s.rejected(1, "is not a bucket", "bucket", "copy", wrong, "dir:"+t.TempDir(), "--move")
 	s.rejected(1, "is not a bucket", "import", "orders", "--from-bucket", wrong)
 	s.rejected(1, "neither empty nor a bucket", "bucket", "copy", s.backUp(t), wrong)
+	c := gateway.DefaultConfig()
+	c.Bucket, c.DataDir = wrong, t.TempDir()
+	_, err := gateway.Rebuild(t.Context(), c, gateway.RebuildDeps{DryRun: true})
+	if tiers.KindOf(err) != tiers.UnknownTopicOrPartition {
+		t.Error(err)
+	}
 	if after := pathsUnder(t, home); !slices.Equal(before, after) {
 		t.Fatalf("%q became %q", before, after)
 	}
@@ -73,6 +83,37 @@ func TestReadingADirectoryBucketWritesNothing(t *testing.T) {
 	}
 	s.must("bucket", "copy", url, "dir:"+mount)
 	if after := pathsUnder(t, root); !slices.Equal(before, after) {
+		t.Fatalf("%q became %q", before, after)
+	}
+}
+
+func TestCopyRefusesATargetInsideItsSource(t *testing.T) {
+	s, link := newShell(t), filepath.Join(t.TempDir(), "link")
+	url := s.backUp(t)
+	path := strings.TrimPrefix(url, "dir:")
+	if err := os.Symlink(path, link); err != nil {
+		t.Fatal(err)
+	}
+	before := pathsUnder(t, path)
+	const store = "?endpoint=http://127.0.0.1:1"
+	for _, c := range []struct {
+		source, target string
+		inside         bool
+	}{
+		{url, url + "/new", true},
+		{url, "dir:" + link + "/new/er", true},
+		{url, url + "-new", false},
+		{"s3://logs" + store, "s3://logs/new" + store + "/&profile=new", true},
+		{"s3://logs/a/" + store, "s3://logs/a/b" + store, true},
+		{"s3://logs/a" + store, "s3://logs/ab" + store, false},
+		{"s3://logs" + store, "s3://logs/new" + store + "0", false},
+	} {
+		if isInside(c.target, c.source) != c.inside {
+			t.Errorf("%+v", c)
+		}
+	}
+	s.rejected(2, "is inside", "bucket", "copy", url, url+"/new")
+	if after := pathsUnder(t, path); !slices.Equal(before, after) {
 		t.Fatalf("%q became %q", before, after)
 	}
 }

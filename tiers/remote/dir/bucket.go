@@ -26,8 +26,8 @@ import (
 	"io"
 	"io/fs"
 	"path"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -43,7 +43,7 @@ type Options struct {
 	Now func() time.Time // default time.Now
 	// Existing makes Open fail with ErrNoBucket instead of creating a missing root.
 	Existing bool
-	// Unchanged makes Open create and remove nothing. It fails with ErrNoBucket unless root is a bucket.
+	// Unchanged is like Existing, but Open creates and removes nothing, and can fail with ErrNotBucket.
 	Unchanged bool
 	// Dedicated makes Open refuse to create a bucket among other files.
 	Dedicated bool
@@ -55,6 +55,8 @@ type Bucket struct {
 	root  string
 	now   func() time.Time
 	locks [lockCount]chan struct{} // in-process semaphores for the lock files
+
+	created atomic.Bool // see createDirs
 
 	mu      sync.Mutex
 	durable map[string]bool // directories whose names are synced
@@ -77,10 +79,8 @@ func Open(f fsys.FS, root string, o Options) (*Bucket, error) {
 	if o.Unchanged {
 		return b, nil
 	}
-	for _, dir := range []string{b.objects(), b.temps(), b.root + "/locks"} {
-		if err := fsys.MkdirAllSync(f, dir, 0o755); err != nil {
-			return nil, remote.Fail("open bucket", b.String(), err)
-		}
+	if err := b.createDirs(); err != nil {
+		return nil, remote.Fail("open bucket", b.String(), err)
 	}
 	if _, err := b.AbortStale(context.Background(), StaleAfter); err != nil {
 		return nil, err
@@ -270,7 +270,7 @@ func (b *Bucket) AbortStale(ctx context.Context, olderThan time.Duration) (int, 
 		if err := ctx.Err(); err != nil {
 			return n, remote.Fail(op, b.String(), err)
 		}
-		if !isUnique(e.Name()) { // the root may be shared, like a home directory
+		if !b.isTemp(e) {
 			continue
 		}
 		st, err := e.Info()
@@ -294,9 +294,4 @@ func (b *Bucket) AbortStale(ctx context.Context, olderThan time.Duration) (int, 
 func unique() (id [16]byte, name string) {
 	_, _ = rand.Read(id[:]) // never fails
 	return id, hex.EncodeToString(id[:])
-}
-
-// isUnique reports whether unique can have returned a name.
-func isUnique(name string) bool {
-	return len(name) == 32 && strings.Trim(name, "0123456789abcdef") == ""
 }

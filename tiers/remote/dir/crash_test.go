@@ -165,14 +165,15 @@ func TestStaleFiles(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := mem.New()
 		open(t, m, "/bucket")
-		const old, young = "00112233445566778899aabbccddeeff", "ffeeddccbbaa99887766554433221100"
+		const old = "00112233445566778899aabbccddeeff" // as 0.4.0 named it
+		const young = "strandline-" + old
 		must(t, fsys.WriteFileAtomic(m, "/bucket/tmp/"+old, []byte("x"), 0o644))
 		time.Sleep(50 * time.Minute) // in a bubble: no waiting
 		must(t, fsys.WriteFileAtomic(m, "/bucket/tmp/"+young, []byte("x"), 0o644))
 		time.Sleep(15 * time.Minute)
 		b := open(t, m, "/bucket")
 		list, err := m.ReadDir("/bucket/tmp")
-		if must(t, err); len(list) != 1 || list[0].Name() != young {
+		if err != nil || len(list) != 1 || list[0].Name() != young {
 			t.Fatalf("%v", list)
 		}
 		time.Sleep(time.Second)
@@ -186,7 +187,8 @@ func TestOtherProgramsFilesAreNeverStale(t *testing.T) {
 	t.Parallel()
 	m := mem.New()
 	must(t, fsys.MkdirAllSync(m, "/home/tmp", 0o755))
-	names := []string{"notes.txt", "2026", "a-name-of-exactly-32-letters.txt"}
+	must(t, fsys.MkdirAllSync(m, "/home/photos", 0o755))
+	names := []string{"notes.txt", "00112233445566778899aabbccddeeff"}
 	for _, name := range names {
 		must(t, fsys.WriteFileAtomic(m, "/home/tmp/"+name, []byte("x"), 0o644))
 	}

@@ -89,10 +89,13 @@ const streamedBytes = 16 << 20
 
 // writeTemp writes a whole object under a temporary name.
 func (b *Bucket) writeTemp(ctx context.Context, body remote.Body) (name string, t trailer, err error) {
+	if err := b.createDirs(); err != nil {
+		return "", t, diskError(err)
+	}
 	t = trailer{size: body.Size(), written: b.now().UTC()}
 	var random string
 	t.etag, random = unique()
-	name = b.temps() + "/" + random
+	name = b.temps() + "/" + tempPrefix + random
 	f, err := b.fs.OpenFile(name, fsys.WriteOnly|fsys.Create|fsys.Exclusive, 0o644)
 	if err != nil {
 		return "", t, b.missing(diskError(err))
@@ -237,6 +240,9 @@ func (b *Bucket) check(ctx context.Context, key string, cond remote.Cond) error 
 // lock takes a key's lock, first within this process and then across processes. It stops waiting
 // when ctx ends.
 func (b *Bucket) lock(ctx context.Context, key string) (unlock func(), err error) {
+	if err := b.createDirs(); err != nil {
+		return nil, diskError(err)
+	}
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(key)) // never fails
 	i := h.Sum32() % lockCount

@@ -1,5 +1,7 @@
 package dir
 
+// The root is a path that someone typed, so it can have the files of other programs.
+
 import (
 	"context"
 	"errors"
@@ -8,40 +10,84 @@ import (
 	"path"
 	"strings"
 
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
+const (
+	claim      = "cluster/claim"
+	tempPrefix = "strandline-"
+)
+
+// ErrNotBucket means that the root exists, but has never been opened as a bucket.
+var ErrNotBucket = errors.New("the directory is not a bucket: check the path, and that its disk is mounted")
+
 // checkRoot rejects a root that has no bucket, unless the options allow creating one there.
 func (b *Bucket) checkRoot(o Options) error {
-	if !o.Existing && !o.Unchanged && !o.Dedicated {
-		return nil
-	}
-	if _, err := b.fs.Stat(b.objects()); err == nil {
-		return nil
-	}
-	entries, err := b.fs.ReadDir(b.root)
-	switch missing := errors.Is(err, fs.ErrNotExist); {
-	case missing && (o.Existing || o.Unchanged):
+	switch {
+	case (o.Existing || o.Unchanged) && b.lacks(b.root):
 		return fmt.Errorf("%w: directory %s is missing", remote.ErrNoBucket, b.root)
-	case !missing && err != nil:
-		return remote.Fail("open bucket", b.String(), err)
-	case o.Unchanged:
-		return fmt.Errorf("%w: directory %s is not a bucket: check the path, and that its disk is mounted",
-			remote.ErrNoBucket, b.root)
-	}
-	for _, e := range entries {
-		if name := e.Name(); o.Dedicated && name != "lost+found" && !strings.HasPrefix(name, ".") {
+	case o.Unchanged && b.lacks(b.objects()):
+		return fmt.Errorf("open %s: %w", b, ErrNotBucket)
+	case o.Dedicated && b.lacks(b.file(claim)):
+		if name, _ := b.foreign(); name != "" { // createDirs reports a root that cannot be used
 			return fmt.Errorf("%s is neither empty nor a bucket (it has %s): choose an empty or new directory", b, name)
 		}
 	}
 	return nil
 }
 
+func (b *Bucket) lacks(name string) bool {
+	_, err := b.fs.Stat(name)
+	return errors.Is(err, fs.ErrNotExist) || isNotDir(err)
+}
+
+// foreign returns an entry of the root that is not the bucket's, or "". It ignores those that file systems add.
+func (b *Bucket) foreign() (string, error) {
+	entries, err := b.fs.ReadDir(b.root)
+	for _, e := range entries {
+		switch name := e.Name(); {
+		case name == "objects", name == "lost+found", strings.HasPrefix(name, "."):
+		case name != "tmp" && name != "locks", b.lacks(b.objects()):
+			return name, nil
+		}
+	}
+	return "", err
+}
+
+// createDirs does nothing after it has succeeded, so that a bucket whose disk is unmounted later stays missing.
+func (b *Bucket) createDirs() error {
+	if b.created.Load() {
+		return nil
+	}
+	for _, dir := range []string{b.objects(), b.temps(), b.root + "/locks"} {
+		if err := fsys.MkdirAllSync(b.fs, dir, 0o755); err != nil {
+			return err
+		}
+	}
+	b.created.Store(true)
+	return nil
+}
+
+// isTemp reports whether a bucket wrote an entry of tmp/. Releases up to 0.4.0 used no prefix, and their names
+// look like any MD5 sum, so those count only if the root has nothing else.
+func (b *Bucket) isTemp(e fs.DirEntry) bool {
+	name, prefixed := strings.CutPrefix(e.Name(), tempPrefix)
+	if e.IsDir() || len(name) != 32 || strings.Trim(name, "0123456789abcdef") != "" {
+		return false
+	}
+	if prefixed {
+		return true
+	}
+	other, err := b.foreign()
+	return other == "" && err == nil
+}
+
 // checkNotDownloaded rejects a directory that holds the plain objects of an S3 bucket, whether in the root
 // or under objects/. It would otherwise look empty or corrupt. One file without a trailer can be damage,
 // so that takes the claim and every snapshot.
 func (b *Bucket) checkNotDownloaded() error {
-	const claim, snapshots = "cluster/claim", "cluster/snapshot"
+	const snapshots = "cluster/snapshot"
 	keys, plain := []string{claim}, 0
 	entries, _ := b.fs.ReadDir(b.file(snapshots)) // the first real read reports an error
 	for _, e := range entries {
