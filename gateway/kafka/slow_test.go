@@ -151,18 +151,21 @@ func TestIntake(t *testing.T) {
 			t.Errorf("took %d of the open budget of %d, and then %d: a request that waits for memory must reserve all that it needs", took.sum, in.open.all, rest.sum)
 		}
 		rest.free()
-		lazy := r.pipe() // it gets on, and never ends
+		// This client completes each step well within FrameTimeout, so only the deadline for contended
+		// memory can end its request.
+		const perSecond = frameStep / 4
+		lazy := r.pipe()
 		defer lazy.nc.Close()
 		began, ended := time.Now(), make(chan time.Duration)
 		go func() {
 			_, err := lazy.nc.Write(b[:2*frameStep])
-			for i := 2 * frameStep; err == nil; i++ {
+			for i := 2 * frameStep; err == nil && i+perSecond < len(b); i += perSecond {
 				time.Sleep(time.Second)
-				_, err = lazy.nc.Write(b[i : i+7000])
+				_, err = lazy.nc.Write(b[i : i+perSecond])
 			}
 			ended <- time.Since(began)
 		}()
-		if after := <-ended; after > 20*time.Second {
+		if after := <-ended; after <= r.srv.lim.FrameTimeout || after > 20*time.Second {
 			t.Errorf("it was given up after %v", after)
 		}
 		took.free()
