@@ -19,6 +19,7 @@ FUZZTIME  ?= 5s
 SOAKFUZZ  ?= 5m
 PKGS      ?= ./...
 MUTANTS   ?= all
+RUNS      ?= 1
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 # The packages that run clusters of real processes or simulate one keep the cores busy. The others
@@ -151,7 +152,7 @@ soak: s3srv
 
 # Each mutant needs a build and a test run, so running all of them is slow.
 mutants:
-	STRANDLINE_MUTANTS='$(MUTANTS)' $(GO) test -count=1 -timeout 60m -run '^TestMutants' ./testenv/mutants
+	STRANDLINE_MUTANTS='$(MUTANTS)' STRANDLINE_MUTANT_RUNS='$(RUNS)' $(GO) test -count=1 -timeout 6h -run '^TestMutants' ./testenv/mutants
 
 simulation-mutants:
 	STRANDLINE_SIMULATION_MUTANTS=1 $(GO) test -count=1 -timeout 60m -v -run '^TestSimulationKills' ./testenv/mutants

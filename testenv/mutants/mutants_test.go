@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -142,6 +143,9 @@ func TestMutantsDie(t *testing.T) {
 		t.Fatal("STRANDLINE_MUTANTS: ", err)
 	}
 	r, turn := runner(t), make(chan struct{}, max(1, runtime.NumCPU()/2))
+	if r.Runs, err = strconv.Atoi(cmp.Or(os.Getenv("STRANDLINE_MUTANT_RUNS"), "1")); err != nil {
+		t.Fatal("STRANDLINE_MUTANT_RUNS: ", err)
+	}
 	for _, m := range chosen {
 		t.Run(m.Name, func(t *testing.T) {
 			t.Parallel()

@@ -22,6 +22,7 @@ const grace = 10 * time.Second
 type Runner struct {
 	Root string // root directory of the module
 	Temp string // directory for binaries and patched files
+	Runs int    // number of consecutive runs that must detect a mutant; at least one is made
 
 	mu    sync.Mutex
 	plain map[string]*plain // by package
@@ -63,6 +64,19 @@ func (r *Runner) Run(ctx context.Context, m Mutant) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, fmt.Errorf("%s: the mutant does not compile: %w", m.Name, err)
 	}
+	for run := 1; ; run++ {
+		o, err := r.outcome(ctx, binary, m, flags)
+		if err == nil && !o.Killed && run > 1 {
+			o.How += fmt.Sprintf(" in run %d, so they detect it only by chance", run)
+		}
+		if !o.Killed || run >= r.Runs {
+			return o, err
+		}
+	}
+}
+
+// outcome runs the tests of m once, in a binary that contains the mutant.
+func (r *Runner) outcome(ctx context.Context, binary string, m Mutant, flags []string) (Outcome, error) {
 	out, hung, err := r.test(ctx, binary, m, flags)
 	if hung {
 		return Outcome{Killed: m.HangKills, How: fmt.Sprintf("its tests did not end within %s", m.Limit), Output: out}, nil

@@ -59,6 +59,12 @@ func TestDown(t *testing.T) {
 	}
 }
 
+func TestOnce(t *testing.T) {
+	if Add(1, 2) != 3 && os.Mkdir("detected", 0o700) == nil {
+		t.Fatal("only in the first run")
+	}
+}
+
 func TestBroken(t *testing.T) { t.Fatal("always") }
 
 func TestLeftOut(t *testing.T) { t.Skip("not here") }
@@ -120,6 +126,19 @@ func TestRunner(t *testing.T) {
 	left, err := filepath.Glob(filepath.Join(r.Temp, "mutant*"))
 	if err != nil || len(left) != 0 {
 		t.Errorf("left behind: %v, %v", left, err)
+	}
+}
+
+func TestEveryRunMustDetectTheMutant(t *testing.T) {
+	r := module(t)
+	r.Runs = 3
+	m := Mutant{Name: "m", Package: "./p", Run: "^TestAdd$", Limit: defaultLimit, Hunks: []Hunk{{"p/p.go", []string{"return a + b"}, []string{"return a - b"}}}}
+	if o, err := r.Run(t.Context(), m); err != nil || !o.Killed {
+		t.Errorf("%+v, %v, want it killed", o, err)
+	}
+	m.Run = "^TestOnce$"
+	if o, err := r.Run(t.Context(), m); err != nil || o.Killed || !strings.Contains(o.How, "in run 2") {
+		t.Errorf("%+v, %v, want it to survive run 2", o, err)
 	}
 }
 
