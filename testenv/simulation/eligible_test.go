@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 )
@@ -68,4 +69,26 @@ func TestHighWatermarkWaitsForAnEligibleReplica(t *testing.T) {
 		w.sleep(lease)
 		w.awaitLatest(leader, 2)
 	})
+}
+
+// The cluster record still lists the dead nodes as online, because no node was left to mark them.
+func TestFirstNodeBackKeepsItsPartitions(t *testing.T) {
+	for name, downtime := range map[string]time.Duration{"live leases": 0, "expired leases": 2 * lease} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				led, followed := w.createOn("led", nil, a, b, c), w.createOn("followed", nil, b, a)
+				w.produce(led, "before")
+				w.produce(followed, "before")
+				w.crashNodes(a, b, c)
+				w.sleep(downtime)
+				w.startNodes(a)
+				for _, p := range []*partition{led, followed} {
+					w.awaitInSync(p, a)
+					w.awaitLeader(p)
+					w.wantValues(p, "before")
+				}
+				w.startNodes(b, c)
+			})
+		})
+	}
 }

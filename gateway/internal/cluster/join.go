@@ -99,6 +99,13 @@ func (m *Member) awaitHeartbeats(ctx context.Context, selected func(Node) bool) 
 	})
 }
 
+// statusesAreKnown reports whether every node has a lease or is marked as offline. In between, a node
+// may be dead or about to reconnect (see renew), so a starting node can neither give its partitions to
+// it nor assume that it has no better replica.
+func (s *State) statusesAreKnown() bool {
+	return !slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Status != Offline && !s.leased(&n) })
+}
+
 // admit checks that a process with disk may take over the entry n.
 func (s *State) admit(n *Node, disk Disk, process string) error {
 	const op = "join cluster"
@@ -150,6 +157,9 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		return err
 	}
 	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.Status == Online }); err != nil {
+		return err
+	}
+	if err := m.await(ctx, (*State).statusesAreKnown); err != nil {
 		return err
 	}
 	diskLost := !disk.isCurrent(&previous) && (previous.Disk != "" || !disk.Known && !m.State().EmptyDisks)
