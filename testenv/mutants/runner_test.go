@@ -132,7 +132,8 @@ func TestRunner(t *testing.T) {
 func TestEveryRunMustDetectTheMutant(t *testing.T) {
 	r := module(t)
 	r.Runs = 3
-	m := Mutant{Name: "m", Package: "./p", Run: "^TestAdd$", Limit: defaultLimit, Hunks: []Hunk{{"p/p.go", []string{"return a + b"}, []string{"return a - b"}}}}
+	m := Mutant{Name: "m", Package: "./p", Run: "^TestAdd$", Limit: defaultLimit}
+	m.Hunks = []Hunk{{"p/p.go", []string{"return a + b"}, []string{"return a - b"}}}
 	if o, err := r.Run(t.Context(), m); err != nil || !o.Killed {
 		t.Errorf("%+v, %v, want it killed", o, err)
 	}
