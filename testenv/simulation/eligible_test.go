@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
 func quorumTopic(name, ack string) *topic {
@@ -71,7 +72,7 @@ func TestHighWatermarkWaitsForAnEligibleReplica(t *testing.T) {
 	})
 }
 
-// The cluster record still lists the dead nodes as online, because no node was left to mark them.
+// The first node back serves, although the cluster record still lists the dead nodes as online.
 func TestFirstNodeBackKeepsItsPartitions(t *testing.T) {
 	for name, downtime := range map[string]time.Duration{"live leases": 0, "expired leases": 2 * lease} {
 		t.Run(name, func(t *testing.T) {
@@ -91,4 +92,19 @@ func TestFirstNodeBackKeepsItsPartitions(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFirstNodeBackGivesWayIfItMayHaveLostRecords(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", settings{"strandline.ack": "os"}, a, b, c)
+		w.produce(p, "unflushed")
+		w.killNodes((*mem.FS).SyncedCopy, a)
+		w.crashNodes(b, c)
+		w.sleep(2 * lease)
+		w.startNodes(a)
+		w.awaitInSync(p, b, c)
+		w.startNodes(b, c)
+		w.awaitLeader(p)
+		w.wantValues(p, "unflushed")
+	})
 }

@@ -79,6 +79,9 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 	if err := m.openSession(ctx, disk); err != nil {
 		return err
 	}
+	if err := m.awaitSilentNodes(ctx); err != nil {
+		return err
+	}
 	m.loop("read topics", m.Changed, (&mirror{Member: m}).step)
 	m.loop("report progress", m.Changed, m.reportProgress)
 	m.loop("elect leaders", m.Changed, (&controller{Member: m}).step)
@@ -99,11 +102,23 @@ func (m *Member) awaitHeartbeats(ctx context.Context, selected func(Node) bool) 
 	})
 }
 
-// statusesAreKnown reports whether every node has a lease or is marked as offline. In between, a node
-// may be dead or about to reconnect (see renew), so a starting node can neither give its partitions to
-// it nor assume that it has no better replica.
-func (s *State) statusesAreKnown() bool {
-	return !slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Status != Offline && !s.leased(&n) })
+// awaitSilentNodes waits until every node has a lease or is marked as offline. A node whose lease has
+// expired gets time to reconnect (see renew), and the controller would elect it even if it is dead.
+func (m *Member) awaitSilentNodes(ctx context.Context) error {
+	if silent := m.State().silent(); len(silent) > 0 {
+		m.o.Log.Info("waiting one lease for other nodes to reconnect", "nodes", silent)
+	}
+	return m.await(ctx, func(s *State) bool { return len(s.silent()) == 0 })
+}
+
+// silent returns the nodes that have no lease and are not yet marked as offline.
+func (s *State) silent() (ids nodeIDs) {
+	for _, n := range s.Nodes {
+		if n.Status != Offline && !s.leased(&n) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
 }
 
 // admit checks that a process with disk may take over the entry n.
@@ -159,22 +174,23 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.Status == Online }); err != nil {
 		return err
 	}
-	if err := m.await(ctx, (*State).statusesAreKnown); err != nil {
-		return err
-	}
 	diskLost := !disk.isCurrent(&previous) && (previous.Disk != "" || !disk.Known && !m.State().EmptyDisks)
 	var topics []control.Topic
 	_, err = m.edit(ctx, nil, func(s *State, all []control.Topic) error {
-		for i := range s.Nodes {
-			if n := &s.Nodes[i]; !s.leased(n) {
-				n.Status = Offline
-			}
+		recorded := *s
+		s.Nodes = slices.Clone(s.Nodes)
+		for _, id := range s.silent() {
+			s.Node(id).Status = Offline
 		}
 		flushed := cmp.Or(m.self(s), &Node{}).Flushed
 		for _, t := range all {
 			rules := m.policyOf(s, t)
 			for i, p := range t.Partitions {
-				t.Partitions[i] = s.rejoin(p, m.o.Node, diskLost, flushed, rules)
+				nodes := s
+				if _, live := s.best(p.InSync); !live && !flushed && !rules.flushes {
+					nodes = &recorded // a silent node may have the records that this one did not flush
+				}
+				t.Partitions[i] = nodes.rejoin(p, m.o.Node, diskLost, flushed, rules)
 			}
 		}
 		topics = all
