@@ -65,7 +65,7 @@ type RemoteSegment struct {
 
 	MaxTimestamp int64 // Unix milliseconds; -1 if no record has a timestamp
 	Size         int64 // bytes of the records object
-	MetaSize     int64 // bytes of the metadata object
+	MetaSize     int64 // bytes of the metadata object; 0 in a row until its upload has finished
 	CRC32C       uint32
 	HasAborted   bool // its transaction index is not empty
 

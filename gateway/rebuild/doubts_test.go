@@ -43,6 +43,28 @@ func TestSegmentThatCouldFillAGapIsNotDeleted(t *testing.T) {
 	}
 }
 
+func TestOnlyAFinishedUploadLeavesAGapAtTheEnd(t *testing.T) {
+	for _, finished := range []bool{false, true} {
+		c := newCluster(t)
+		orders, lin := c.orders(1), tiers.Lineage{{Epoch: 0, Start: 0}}
+		c.copied(orders, 0, 0, 40, lin)
+		last, registry := c.segment(orders, 0, 40, 50, lin), control.RegistryOf(c.store, c.session, nil)
+		fence := partition.Fence{Partition: last.Partition, Gen: last.Gen, Epoch: last.CopierEpoch}
+		started := last
+		started.MetaSize = 0
+		c.must(registry.CopyStarted(t.Context(), fence, started))
+		if finished {
+			c.must(registry.CopyFinished(t.Context(), fence, last))
+		}
+		c.must(registry.DeleteStarted(t.Context(), fence, last.ID))
+		c.must(c.journal.Snapshot(t.Context()))
+		c.must(c.bucket.Delete(t.Context(), remote.MetaKey(last)))
+		if _, rep := c.mustRebuild(); rep.Whole() == finished || rep.Partitions[0].LogEnd != 40 {
+			t.Errorf("finished %t: %+v", finished, rep)
+		}
+	}
+}
+
 func TestMissingModuleAndDataSetAreReported(t *testing.T) {
 	c := newCluster(t)
 	_, err := c.store.CreateTopic(t.Context(), c.session, control.NewTopic{

@@ -283,6 +283,7 @@ func (f *finding) facts() plan.Found {
 	out := plan.Found{Segment: f.segment, Lineage: f.lineage, Complete: f.valid}
 	if f.row {
 		out.Row = f.rowState
+		out.Abandoned = f.rowState == tiers.DeleteStarted && f.segment.MetaSize == 0
 	}
 	return out
 }

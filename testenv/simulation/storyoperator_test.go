@@ -155,18 +155,8 @@ func (s *story) abortAsOperator() {
 func (s *story) backUp() {
 	c := backup.NewCopier(distant{s.bucket, s.dice}, s.target, backup.Options{})
 	defer c.Close()
-	s.retry("a whole backup", func() error {
-		round, err := c.Round(s.ctx)
-		s.require(err == nil && len(round.Lost) == 0, "the backup reports %+v: %v", round, err)
-		// The offsets of an abandoned upload are missing until it is repeated (docs/reference/backup.md).
-		for _, fault := range round.Faults {
-			s.require(strings.Contains(fault, "has no object for offsets"), "the backup reports %+v", round)
-		}
-		if len(round.Faults) > 0 {
-			return fmt.Errorf("%q", round.Faults)
-		}
-		return nil
-	})
+	round, err := c.Round(s.ctx)
+	s.require(err == nil && len(round.Lost)+len(round.Faults) == 0, "the backup reports %+v: %v", round, err)
 }
 
 // leader returns the leader of the story's topic, or the first node if there is none.

@@ -18,6 +18,8 @@ type Found struct {
 	Complete bool
 	// Row is the state of the row; 0 if there is none.
 	Row tiers.SegmentState
+	// Abandoned means that the row was marked for deletion before its upload had finished.
+	Abandoned bool
 }
 
 // Prefer selects which part of a log with gaps to keep.
@@ -150,7 +152,7 @@ func (r *Rebuilt) setVerdict(s tiers.RemoteSegment, v Verdict) {
 }
 
 // sift assigns verdicts to the unusable segments and returns the others. known is the highest end
-// offset of the segments that are missing or being deleted.
+// offset of the finished uploads that are missing or being deleted.
 func (r *Rebuilt) sift(f RebuildFacts) (good []Found, known tiers.Offset) {
 	seen := map[tiers.SegmentID]bool{}
 	for _, s := range f.Found {
@@ -164,7 +166,7 @@ func (r *Rebuilt) sift(f RebuildFacts) (good []Found, known tiers.Offset) {
 			continue
 		}
 		r.MinEpoch = max(r.MinEpoch, s.Segment.CopierEpoch+1, s.Segment.Epochs.Last()+1, s.Lineage.Last()+1)
-		if v == Missing || v == Deleting {
+		if v == Missing || v == Deleting && !s.Abandoned {
 			known = max(known, s.Segment.End)
 		}
 		if v != Keep {
