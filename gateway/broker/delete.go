@@ -272,7 +272,7 @@ func (h *host) finishRemoval(id tiers.TopicID, exists bool, dirs []tiers.Partiti
 }
 
 // SetAside appends end to the names of the partition directories whose partition none of the topics has.
-// It returns their former names.
+// It returns their former names. A topic that is given without its partitions keeps all of its directories.
 func SetAside(files fsys.FS, dataDir string, topics []control.Topic, end string) ([]string, error) {
 	entries, err := files.ReadDir(dataDir)
 	if err != nil {
@@ -281,7 +281,9 @@ func SetAside(files fsys.FS, dataDir string, topics []control.Topic, end string)
 	var out []string
 	for _, f := range entries {
 		id, ok := ParsePartitionDir(f.Name())
-		has := func(t control.Topic) bool { return t.ID == id.Topic && int(id.Index) < len(t.Partitions) }
+		has := func(t control.Topic) bool {
+			return t.ID == id.Topic && (len(t.Partitions) == 0 || int(id.Index) < len(t.Partitions))
+		}
 		if !ok || slices.ContainsFunc(topics, has) {
 			continue
 		}
