@@ -63,11 +63,13 @@ func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o 
 	if err != nil {
 		return rep, err
 	}
-	why := "its topic was deleted"
-	if !rep.Whole() || rep.CopyOf != "" {
-		why = "its partition was deleted or is missing from the bucket; keep the directory, which may be the only copy"
-	}
 	for _, name := range aside {
+		id, _ := broker.ParsePartitionDir(name)
+		exists := slices.ContainsFunc(topics, func(t control.Topic) bool { return t.ID == id.Topic })
+		why := "its topic was deleted"
+		if exists || !rep.Whole() || rep.CopyOf != "" {
+			why = "its partition was deleted or is missing from the bucket; keep the directory, which may be the only copy"
+		}
 		rep.Note("renamed directory %s to %s%s: %s", name, name, old, why)
 	}
 	return rep, replaceControl(d, dir, old)

@@ -202,3 +202,20 @@ func TestPromotionInPlaceNamesLaterPartitionsAndKeepsTheirDirectories(t *testing
 		}
 	}
 }
+
+func TestRebuildInPlaceAdvisesKeepingAPartitionThatTheBucketLacks(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("input", nil)
+	older := s.Bucket.Clone()
+	must(t, second(s.Admin().AddPartitions(t.Context(), "input", client.PartitionCount{Partitions: 2})))
+	s.settle()
+	s.Shutdown()
+	deps := gateway.RebuildDeps{InPlace: true}
+	deps.FS, deps.Bucket = s.FS, older
+	report, err := gateway.Rebuild(t.Context(), config(nil), deps)
+	must(t, err)
+	if !strings.Contains(text(report), "keep the directory") {
+		t.Error(text(report))
+	}
+}
