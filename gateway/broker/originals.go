@@ -2,14 +2,10 @@ package broker
 
 import (
 	"context"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 )
-
-// originalsTimeout limits the wait for the bucket, which delays the other requests of a client's connection.
-const originalsTimeout = 5 * time.Second
 
 // Originals returns the deleted partitions in which a consumer's position is also valid for this one, because it
 // was restored from them. The first call for such a partition reads the bucket.
@@ -26,7 +22,7 @@ func (b *Broker) Originals(ctx context.Context, topic string, index int32) ([]tr
 		all, _ := known.([]trash.Original)
 		return all, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, originalsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, trash.OriginalsWait)
 	defer cancel()
 	all, err := b.o.Trash.Originals(ctx, t, index)
 	if err != nil {

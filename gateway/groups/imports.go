@@ -50,9 +50,6 @@ func (c *Coordinator) checkOpen(topic string) error {
 	return nil
 }
 
-// originalsTimeout limits how long all commits of a request together wait for the bucket.
-const originalsTimeout = 5 * time.Second
-
 // restoredNode is a Node whose topics can have been restored from the trash.
 type restoredNode interface {
 	Originals(ctx context.Context, topic string, index int32) ([]trash.Original, error)

@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups/classic"
 	"github.com/strandline-io/strandline/gateway/groups/modern"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -143,7 +144,7 @@ func (c *Coordinator) commitAs(
 	defer done()
 	last := map[tiers.PartitionID]int{} // index into rows
 	var rows []pending
-	deadline := time.Now().Add(originalsTimeout)
+	deadline := time.Now().Add(trash.OriginalsWait)
 	for i, commit := range cs {
 		placeholder := by.mayClear && commit.Offset < 0
 		rewinds := placeholder && commit.Offset == earliestOffset

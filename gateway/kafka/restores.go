@@ -37,9 +37,6 @@ type restoredDirectory interface {
 	Originals(ctx context.Context, topic string, index int32) ([]trash.Original, error)
 }
 
-// originalsWait limits how long one request waits for the bucket in originalWith, however many partitions it names.
-const originalsWait = 5 * time.Second
-
 // originalWith returns the deleted partition that had a leader epoch, if the given one was restored from it. A consumer
 // that ran through the deletion and its undo has such an epoch. The log would end it at offset 0, and the consumer
 // would start over.
@@ -52,7 +49,7 @@ func (s *Server) originalWith(
 		return trash.Original{}, false, nil
 	}
 	if c.originalsDeadline.IsZero() {
-		c.originalsDeadline = time.Now().Add(originalsWait)
+		c.originalsDeadline = time.Now().Add(trash.OriginalsWait)
 	}
 	ctx, cancel := context.WithDeadline(c.gone, c.originalsDeadline)
 	defer cancel()

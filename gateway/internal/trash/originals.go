@@ -5,11 +5,16 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
+
+// OriginalsWait limits how long a client's request waits for Originals, however many partitions it names, because
+// the wait delays the other requests of its connection.
+const OriginalsWait = 5 * time.Second
 
 // Original is a deleted partition whose records a restored one has, under the same name and at the same offsets. A
 // position in it is therefore still valid, although its leader epoch is older than the restored partition.
