@@ -17,7 +17,7 @@ const (
 	sharesTopic       = "__share_group_state"
 
 	transactionsNote = "the source has had transactional producers, whose state is not copied: " +
-		"a Flink job needs a savepoint without a pending commit, as docs/guide/migration.md explains"
+		"a Flink job needs a savepoint without a pending commit, as docs/reference/import.md explains"
 	sharesCause = "cannot run here, because share groups are not supported, and its progress is not copied"
 )
 
