@@ -28,6 +28,7 @@ func TestSimulationKills(t *testing.T) { requireViolations(t, simulated, "TestSi
 
 // told lists mutants that random stories detect within their first 300 seeds.
 var told = []string{
+	"TRASH-2-the-sweep-deletes-trash",
 	"TRASH-7-a-trim-passes-an-open-transaction",
 	"TRASH-8-a-deletion-ignores-staged-offsets",
 	"TRASH-9-an-erasure-takes-whole-segments",

@@ -145,6 +145,10 @@ func (b bucketClient) List(ctx context.Context, o remote.ListOptions) iter.Seq2[
 				if err != nil {
 					return nil, err
 				}
+				segment := strings.HasPrefix(object.Key, remote.TopicsPrefix) && !object.IsPrefix
+				if segment && object.Modified.Unix() < b.p.w.agedBefore.Load() {
+					object.Modified = object.Modified.Add(-48 * time.Hour)
+				}
 				page = append(page, object)
 			}
 			return page, nil

@@ -46,10 +46,11 @@ func (s *story) appendTo(name string, h *history, builder batch.Builder) {
 	for i := range facts {
 		s.serial++
 		f := &fact{key: fmt.Sprint("key-", s.serial%storyKeys), id: fmt.Sprintf("record-%04d", s.serial), txn: txn}
+		f.timestamp = time.Now().UnixMilli()
 		f.redactable = s.redacting && name == storyTopic
 		f.droppable = h.dropping && f.key == droppedKey
 		facts[i], records[i] = f, keyed(f.key, f.value())
-		records[i].Offset, records[i].Timestamp = tiers.Offset(i), time.Now().UnixMilli()
+		records[i].Offset, records[i].Timestamp = tiers.Offset(i), f.timestamp
 	}
 	part := kmsg.ProduceRequestTopicPartition{Records: checked(builder.Build(records))(s.world)}
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: name, Partitions: []kmsg.ProduceRequestTopicPartition{part}}}
@@ -157,6 +158,7 @@ func (s *story) noteEnd(commit bool) {
 func (s *story) commitLate() {
 	if s.open != nil {
 		s.sleep(5 * time.Second)
+		s.awaitObstacles()
 		s.endTransaction(true)
 	}
 }
@@ -192,7 +194,7 @@ func (c *client) readCommitted(name string) (got sighting, next int64, _ error) 
 			options := kgo.ProcessFetchPartitionOpts{Offset: next, IsolationLevel: kgo.ReadCommitted()}
 			read, after := kgo.ProcessFetchPartition(options, result, kgo.DefaultDecompressor(), nil)
 			for _, r := range read.Records {
-				got.records[r.Offset] = fmt.Sprintf("%s=%s", r.Key, r.Value)
+				got.records[r.Offset] = fmt.Sprintf("%s=%s@%d", r.Key, r.Value, r.Timestamp.UnixMilli())
 			}
 			if after == next && next < result.LastStableOffset {
 				return fmt.Errorf("no batch at offset %d, below the last stable offset %d", next, result.LastStableOffset)

@@ -21,9 +21,9 @@ func breachf(rule, format string, args ...any) error {
 
 // fact is an acknowledged record. A restored history shares it with its source.
 type fact struct {
-	offset  int64
-	key, id string // only this record's value contains the ID
-	txn     *storyTxn
+	offset, timestamp int64
+	key, id           string // only this record's value contains the ID
+	txn               *storyTxn
 
 	erasing, erased bool // a request names its key; that request is complete
 	redactable      bool // rules have applied to its topic (docs/guide/rules.md)
@@ -42,6 +42,8 @@ func (f *fact) value() string {
 }
 
 func (f *fact) committed() bool { return f.txn == nil || f.txn.committed }
+
+func (f *fact) pending() bool { return f.txn != nil && !f.txn.ended }
 
 // storyTxn is a transaction. If it has an input, it commits the offset of appGroup there.
 type storyTxn struct {
@@ -72,6 +74,7 @@ type history struct {
 	floor     int64            // the trash has the records from here to start
 	offsets   map[string]int64 // by group
 	passed    map[string]int64 // where each group was when the log start first passed it
+	gap       string           // the offsets that a forced purge has given up, as a restore must name them
 }
 
 func newHistory(compacted bool) *history {
@@ -81,7 +84,7 @@ func newHistory(compacted bool) *history {
 // stable returns the offset up to which a read_committed consumer can read.
 func (h *history) stable() (end int64) {
 	for _, f := range h.facts {
-		if f.txn != nil && !f.txn.ended {
+		if f.pending() {
 			break
 		}
 		end = f.offset + 1
@@ -153,13 +156,15 @@ func (h *history) restored(rewind bool) (_ *history, skipped []string) {
 // sighting is what a read_committed consumer gets from a partition.
 type sighting struct {
 	start   int64
-	records map[int64]string // KEY=VALUE by offset
+	records map[int64]string // KEY=VALUE@TIMESTAMP by offset
 	offsets map[string]int64 // by group
 }
 
+func (f *fact) text() string { return fmt.Sprintf("%s=%s@%d", f.key, f.value(), f.timestamp) }
+
 // admits reports whether a consumer may get this text at the record's offset.
 func (f *fact) admits(text string) bool {
-	whole := f.key + "=" + f.value()
+	whole := f.text()
 	return text == whole || f.redactable && text == strings.Replace(whole, personal, "REDACTED", 1)
 }
 
@@ -177,7 +182,7 @@ func (h *history) judge(got sighting) error {
 		due := f.committed() && h.start <= f.offset && f.offset < h.stable()
 		switch {
 		case present && !f.admits(text):
-			return breachf("changed record", "offset %d has %s, want %s", f.offset, text, f.value())
+			return breachf("changed record", "offset %d has %s, want %s", f.offset, text, f.text())
 		case present && !f.committed():
 			return breachf("uncommitted record", "offset %d", f.offset)
 		case present && f.erased:

@@ -135,9 +135,14 @@ func (s *story) verify() {
 	s.require(len(bucket.Lost) == 0, "verify reports %+v", bucket)
 }
 
+// sweep makes the existing segments appear old, because a sweep spares every object of the last day.
 func (s *story) sweep() {
+	before := time.Now().Unix() + 1
+	s.sleep(3 * time.Second) // an upload in progress relies on its age
+	s.agedBefore.Store(before)
+	defer s.agedBefore.Store(0)
 	got := granted(s, func(a *admin.Client) (admin.Sweep, error) { return a.Sweep(s.ctx, false, true) })
-	s.require(got.Missing == 0, "the sweep reports %+v", got)
+	s.require(got.Missing == 0 && len(got.Lost) == 0 && got.Error == "", "the sweep reports %+v", got)
 }
 
 func (s *story) resetGroup() {

@@ -100,6 +100,9 @@ func (s *story) purge(acceptLoss bool) {
 		return
 	}
 	if acceptLoss && p.UndoObstacle != "" {
+		if i := slices.IndexFunc(s.live.facts, (*fact).pending); i >= 0 && !s.live.hasForfeits() {
+			s.live.gap = fmt.Sprintf("partition 0 lacks offsets %d to %d,", s.live.facts[i].offset, p.HighWatermark-1)
+		}
 		s.live.forfeit(math.MaxInt64)
 		if s.open != nil && s.open.input == s.live {
 			s.open.input = nil
@@ -134,6 +137,25 @@ func (s *story) deleteTopic() {
 	s.must(s.order(remove))
 	s.promiseUndo("delete")
 	s.live = nil
+}
+
+// awaitObstacles requires that the trash names the open transaction for which a deletion waits.
+func (s *story) awaitObstacles() {
+	for _, p := range s.promises {
+		if p.cause != "delete" || p.of.hasForfeits() || !slices.ContainsFunc(p.of.facts, (*fact).pending) {
+			continue
+		}
+		waits := func(e admin.TrashEntry) bool {
+			return e.ID == p.entry && e.Uploading && strings.Contains(e.Obstacle, "a transaction is open")
+		}
+		s.retry("the obstacle of "+p.entry, func() error {
+			trash, err := s.api().Trash(s.ctx, storyTopic)
+			if err == nil && !slices.ContainsFunc(trash.Entries, waits) {
+				err = fmt.Errorf("%+v", trash)
+			}
+			return err
+		})
+	}
 }
 
 // emptyTrash first lets the erase requests end, which would be abandoned along with a deleted topic.
@@ -229,11 +251,17 @@ func (s *story) undo(p promise) {
 	s.awaitRestore()
 	s.awaitErasures()
 	s.commitLate()
-	in := admin.NewRestore{Topic: storyTopic, Entry: p.entry, AcceptLoss: p.of.hasForfeits()}
+	in := admin.NewRestore{Topic: storyTopic, Entry: p.entry}
 	if s.live != nil {
 		in.As = fmt.Sprint("copy-", len(s.copies))
 	}
-	r, refusal := request(s, func(a *admin.Client) (admin.TopicRestore, error) { return a.RestoreTopic(s.ctx, in) })
+	restore := func(a *admin.Client) (admin.TopicRestore, error) { return a.RestoreTopic(s.ctx, in) }
+	if p.cause == "purge" && p.of.gap != "" {
+		_, refusal := request(s, restore)
+		s.rejected(refusal, p.of.gap)
+	}
+	in.AcceptLoss = p.of.hasForfeits()
+	r, refusal := request(s, restore)
 	if refusal != nil {
 		s.obey(breachf("undo refused", "%v", refusal))
 	}

@@ -79,6 +79,8 @@ type world struct {
 	bucketRefuses, bucketFlaky, bucketSlow, databaseSlow atomic.Int32
 	changesRefused                                       atomic.Bool // the bucket refuses only metadata changes and snapshots
 
+	agedBefore atomic.Int64 // listings add two days to the age of the segments from before this Unix time
+
 	partitions []*partition
 	group      *group
 
