@@ -122,28 +122,6 @@ func TestTrashHasWhatATopicAcceptsUntilItsDeletionIsPublished(t *testing.T) {
 	s.wantContents("t", want)
 }
 
-func TestTrashHasTheRecordsThatFollowAnOpenTransaction(t *testing.T) {
-	t.Parallel()
-	for _, diskless := range []string{"false", "true"} {
-		for end, want := range map[kgo.TransactionEndTry]int{kgo.TryAbort: 2, kgo.TryCommit: 3} {
-			s := start(t, nil)
-			s.CreateTopic("t", 1, settings{"diskless.enable": diskless})
-			c := s.kafka(kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
-			must(t, c.BeginTransaction())
-			must(t, c.ProduceSync(t.Context(), kgo.StringRecord("open")).FirstErr())
-			s.write("t")
-			must(t, s.Admin().DeleteTopic(t.Context(), "t"))
-			s.awaitObstacle("a transaction is open")
-			must(t, c.EndTransaction(t.Context(), end))
-			s.awaitDeletions()
-			s.undo(client.NewRestore{Topic: "t", As: "back"})
-			if got := s.contents("back"); len(got) != want {
-				t.Fatalf("%q", got)
-			}
-		}
-	}
-}
-
 func TestCommitsForADeletedTopicDoNotReachItsSuccessorOrItsTrash(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)

@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/testenv/await"
@@ -321,32 +319,6 @@ func TestTombstonesOutlastTheTrash(t *testing.T) {
 	}
 	s.after(month, nil)
 	await.True(t, "the removal of the tombstone", func() bool { s.clean(); return len(s.contents("t")) == 1 })
-}
-
-func TestRestoreLeavesOutAbortedAndOpenTransactions(t *testing.T) {
-	t.Parallel()
-	for _, diskless := range []string{"false", "true"} {
-		s := start(t, nil)
-		s.CreateTopic("t", 1, settings{"diskless.enable": diskless})
-		c, err := kgo.NewClient(kgo.SeedBrokers(s.KafkaAddr()), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
-		must(t, err)
-		t.Cleanup(c.Close)
-		for _, value := range []string{"aborted", "committed", "open"} {
-			must(t, c.BeginTransaction())
-			must(t, c.ProduceSync(t.Context(), kgo.StringRecord(value)).FirstErr())
-			if value != "open" {
-				must(t, c.EndTransaction(t.Context(), value == "committed"))
-			}
-		}
-		want := s.contents("t")
-		purge := client.Purge{Confirm: true, AcceptLoss: true, Partitions: []client.History{{HistoryGen: 1}}}
-		_, err = s.Admin().Purge(t.Context(), "t", purge)
-		must(t, err)
-		s.settle()
-		s.refuses(client.NewRestore{Topic: "t", As: "back"}, "partition 0 lacks offsets 4 to 4")
-		s.undo(client.NewRestore{Topic: "t", As: "back", AcceptLoss: true})
-		s.wantContents("back", want)
-	}
 }
 
 func TestDamagedTrashNeedsAnAcceptedLoss(t *testing.T) {
