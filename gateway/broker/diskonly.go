@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,10 @@ const (
 	finalUploadFailures = 8  // consecutive bucket errors after which it starts no more uploads
 	finalUploadsLogged  = 20 // maximum number of partitions named in the log
 )
+
+// closeAllowance is the time that UploadDiskOnly leaves for each partition that it does not reach. Close must sync
+// and index their active segments, which cannot be interrupted, before it writes the final snapshot.
+const closeAllowance = 2 * time.Millisecond
 
 // owners returns the owners of the open partitions.
 func (h *host) owners() (out []*partition.Owner) {
@@ -45,7 +50,7 @@ func (b *Broker) DiskOnly() (tiered, untiered partition.DiskOnly) {
 }
 
 // UploadDiskOnly uploads the active segments before Close. It uses at most three quarters of the
-// time that ctx has left. Failed uploads are logged and resume at the next startup.
+// time that ctx has left, and less if many partitions remain. Failed uploads are logged and resume at the next startup.
 func (b *Broker) UploadDiskOnly(ctx context.Context) {
 	if b.Fenced() != nil {
 		return
@@ -61,7 +66,14 @@ func (b *Broker) UploadDiskOnly(ctx context.Context) {
 	var g errgroup.Group
 	var failures atomic.Int32
 	g.SetLimit(finalUploads)
-	for _, o := range owners {
+	deadline, limited := ctx.Deadline()
+	mostAllowed := time.Until(deadline) / 2
+	cutoff := time.AfterFunc(math.MaxInt64, cancel)
+	defer cutoff.Stop()
+	for i, o := range owners {
+		if limited {
+			cutoff.Reset(time.Until(deadline) - min(mostAllowed, time.Duration(len(owners)-i)*closeAllowance))
+		}
 		g.Go(func() error {
 			if ctx.Err() != nil || failures.Load() >= finalUploadFailures {
 				return ctx.Err()
@@ -76,7 +88,7 @@ func (b *Broker) UploadDiskOnly(ctx context.Context) {
 		})
 	}
 	if err := g.Wait(); err != nil {
-		b.o.Log.Warn("failed to upload all segments before shutdown", "err", err)
+		b.o.Log.Warn("failed to upload all segments before shutdown", "out_of_time", ctx.Err() != nil, "err", err)
 	}
 }
 
