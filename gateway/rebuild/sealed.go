@@ -112,7 +112,7 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 	var lost []seal.Range
 	r.wal.Adopt(wal.Partition{ID: id, Gen: p.Gen, Topic: t.Name, Seal: p.Seal, LeaderEpoch: p.Epoch, LogStart: p.LogStart})
 	if bounds, ok := r.wal.Bounds(id, p.Gen); ok {
-		lost = r.wal.Repair(id, index.Coverage(b.Truth(max(bounds.From, b.Start), uploaded)))
+		lost = r.wal.RepairUpTo(id, index.Coverage(b.Truth(max(bounds.From, b.Start), uploaded)), uploaded)
 		b.WAL, _ = r.wal.Bounds(id, p.Gen)
 	} else if uploaded > p.Seal.Offset {
 		b.WAL, r.report.CommitLogIncomplete = seal.Range{From: uploaded, End: uploaded}, true

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway"
@@ -9,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -93,5 +95,31 @@ func TestStrandedRecordsAreReportedUntilUploaded(t *testing.T) {
 			upload(s)
 			s.wantRebuildable("of")
 		})
+	}
+}
+
+func TestSegmentAfterAGapShowsThatCommitsAreLost(t *testing.T) {
+	t.Parallel()
+	s := start(t, forever)
+	s.fill("t", settings{"diskless.enable": "true"})
+	s.write("t")
+	b := s.Bucket.Clone()
+	s.write("t")
+	s.upload("t")
+	earlier := s.Bucket.Keys("topics/")
+	s.write("t")
+	s.upload("t")
+	last := slices.DeleteFunc(s.Bucket.Keys("topics/"), func(key string) bool { return slices.Contains(earlier, key) })
+	transfer(t, b, s.Bucket, last...)
+
+	_, err := gateway.Rebuild(t.Context(), config(forever), gateway.RebuildDeps{FS: mem.New(), Bucket: b})
+	wantError(t, err, "--accept-loss")
+	restored, report := s.restore(b, forever, gateway.RebuildDeps{AcceptLoss: true})
+	restored.age(forever)
+	if p := report.Partitions[0]; len(p.Gaps) != 1 || p.Gaps[0].Start != 4 || p.LogEnd < 8 {
+		t.Errorf("want a gap from offset 4, and no offset assigned again:\n%s", text(report))
+	}
+	if !restored.serves(record{"t", 0}) || !restored.serves(record{"t", 2}) || !recordsIn(b)[record{"t", 6}] {
+		t.Errorf("want the records before the gap served, and the later ones kept:\n%s", text(report))
 	}
 }

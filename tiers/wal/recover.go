@@ -270,11 +270,18 @@ func (r *Recovery) Bounds(id tiers.PartitionID, gen tiers.HistoryGen) (bounds se
 // ranges. Offsets below covered are in remote segments or deleted, so they are not lost. The
 // partition must have an open WAL.
 func (r *Recovery) Repair(id tiers.PartitionID, covered tiers.Offset) (lost []seal.Range) {
+	return r.RepairUpTo(id, covered, covered)
+}
+
+// RepairUpTo is Repair for a partition whose remote segments continue after a gap, up to uploaded. Any segment
+// beyond the end of the WAL proves that commits are lost.
+func (r *Recovery) RepairUpTo(id tiers.PartitionID, covered, uploaded tiers.Offset) (lost []seal.Range) {
 	l, seq := r.index.logs[id], r.index.seq
-	incomplete := len(r.missing) > 0 || covered > l.end // otherwise empty ranges were accepted earlier
-	if n := len(r.missing); n > 0 && l.lastCommit() <= r.missing[n-1][1] || covered > l.end {
+	behind := max(covered, uploaded) > l.end
+	incomplete := len(r.missing) > 0 || behind // otherwise empty ranges were accepted earlier
+	if n := len(r.missing); n > 0 && l.lastCommit() <= r.missing[n-1][1] || behind {
 		l.lose(covered, seq)
-		l.lose(l.end+lostOffsets, seq)
+		l.lose(max(l.end, uploaded)+lostOffsets, seq)
 	}
 	isLost := func(e extent) bool { return !r.readable(e) || e.object == nil && e.marker == nil && incomplete }
 	if !slices.ContainsFunc(l.extents, isLost) {
