@@ -82,7 +82,11 @@ func openThrough(
 		return nil, err
 	}
 	n.Node = node
-	t.Cleanup(n.end)
+	running := n
+	t.Cleanup(func() {
+		running.end()
+		running = nil // package testing keeps the cleanups of finished tests, which would keep every disk in memory
+	})
 	return n, nil
 }
 

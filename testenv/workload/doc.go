@@ -9,6 +9,7 @@
 //   - an offset never holds two records, and a record never has two offsets;
 //   - the log start is never below the offset that DeleteRecords returned, and never
 //     above what retention settings have allowed;
+//   - it moves back only if a rebuild leaves the log empty;
 //   - ListOffsets results agree with the readable records;
 //   - at the end the bucket holds the objects of the live segments, and
 //     no others.

@@ -62,6 +62,7 @@ func Begin(t testing.TB, seed uint64) *Life {
 		if t.Failed() {
 			t.Logf("seed %d, the steps were:\n%s", seed, strings.Join(l.steps, "\n"))
 		}
+		l.node = nil // package testing keeps this function after the test
 	})
 	return l
 }
@@ -266,7 +267,11 @@ func (l *Life) trim() error {
 	if start < to || to < 0 && start < p.end() {
 		return fmt.Errorf("trimmed to %d, the log starts at %d", to, start)
 	}
-	p.trimmed, p.maxStart = max(p.trimmed, start), max(p.maxStart, to)
+	// If retention of an untiered partition can have gone first, the request may have stored nothing.
+	if l.set["remote.storage.enable"] != "false" || start > p.maxStart {
+		p.trimmed = max(p.trimmed, start)
+	}
+	p.start, p.maxStart = max(p.start, start), max(p.maxStart, to)
 	if to < 0 {
 		p.maxStart = max(p.maxStart, start)
 	}

@@ -229,6 +229,11 @@ func (l *Life) loseDisk() error {
 				return err
 			}
 		}
+		// Retention does not wait for the bucket if a partition has nothing there, so a rebuild can have an
+		// earlier log start. That must not bring back any record.
+		if copied[i] == 0 && end < p.start {
+			p.start = end
+		}
 		p.cut(end)
 		p.maxStart = min(p.maxStart, end)
 		if l.set["remote.storage.enable"] == "false" {
