@@ -60,13 +60,14 @@ func TestClientsKafkaGoSuite(t *testing.T) {
 
 func (n *node) runKafkaGoSuite(suite, source, program string) {
 	data, bucket := past.Node(n.TB, program)
+	// One test expects every duplicate to go. After a pass during its writes, the rest would stay below the dirty ratio.
 	n.Process = binary.Serve(n.TB, binary.Options{Path: program, Kafka: "127.0.0.1:9092", Config: fmt.Sprintf(`
 data_dir: %q
 bucket: %q
 log: {level: warn}
 kafka: {advertised: "localhost:9092"}
 acls: {enable: true, allow_everyone_if_no_acl_found: true}
-topics: {defaults: {max_message_bytes: 100000000}}
+topics: {defaults: {max_message_bytes: 100000000, min_cleanable_dirty_ratio: 0}}
 `, data, bucket)})
 	run, want := "^TestClient(Fetch|(Raw)?Produce|OffsetCommit|DeleteOffset|(Join|Leave)Group|ListOffsets)", 16
 	if soak() {
