@@ -59,8 +59,12 @@ func TestOnlyAFinishedUploadLeavesAGapAtTheEnd(t *testing.T) {
 		c.must(registry.DeleteStarted(t.Context(), fence, last.ID))
 		c.must(c.journal.Snapshot(t.Context()))
 		c.must(c.bucket.Delete(t.Context(), remote.MetaKey(last)))
-		if _, rep := c.mustRebuild(); rep.Whole() == finished || rep.Partitions[0].LogEnd != 40 {
+		st, rep := c.mustRebuild()
+		if rep.Whole() == finished || rep.Partitions[0].LogEnd != 40 {
 			t.Errorf("finished %t: %+v", finished, rep)
+		}
+		if len(st.Segments) != 1 || len(rep.Orphans) != 1 {
+			t.Errorf("finished %t: the only copy of the records must stay, and be named: %+v", finished, st.Segments)
 		}
 	}
 }

@@ -233,6 +233,9 @@ func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found [
 		case j.Verdict == plan.Deleting && f.hasLog && !emptied && rep.lacks(f.segment):
 			// It may be the source of a rewrite that the bucket lacks. Without a row, it stays.
 			r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "was being deleted, but has offsets of a gap")
+		case f.facts().Abandoned && f.hasLog && !emptied && !r.opts.InPlace && f.segment.End > rep.LogEnd:
+			// The upload was to be repeated from a disk that is now lost.
+			r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "an abandoned upload beyond the log end")
 		case j.Verdict == plan.Keep && sealed != nil && f.segment.Base >= sealed.WALStart && rep.lacks(f.segment):
 			// The WAL gets empty batches for the gap, and their upload would have it deleted as a duplicate.
 			r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "has offsets of a gap in the write-ahead log")
