@@ -39,6 +39,7 @@ type Life struct {
 	parts       [partitions]*partition
 	set         map[string]string // settings of the topic
 	faulty      bool
+	wasFaulty   bool // since the node started, so its uploads may still be backing off
 	values      int
 	steps       []string
 }
@@ -74,6 +75,7 @@ func (l *Life) use(n *testenv.Node) {
 	if l.cl != nil {
 		l.cl.Close()
 	}
+	l.wasFaulty = false
 	l.node, l.cl = n, l.client(n, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 }
 
@@ -171,7 +173,14 @@ func (l *Life) allow() {
 	}
 	for _, p := range l.parts {
 		p.allow(lim, l.now())
+		if l.wasFaulty || l.uploadsDisabled() {
+			p.unrecorded = p.maxStart
+		}
 	}
+}
+
+func (l *Life) uploadsDisabled() bool {
+	return l.set["remote.log.copy.disable"] == "true" || l.set["remote.storage.enable"] == "false"
 }
 
 func (l *Life) pick() (int32, *partition) {
@@ -233,7 +242,7 @@ func (l *Life) copy() error {
 
 // unlessFaulty ignores err while bucket faults are injected or uploads are disabled.
 func (l *Life) unlessFaulty(err error) error {
-	if err != nil && (l.faulty || l.set["remote.log.copy.disable"] == "true" || l.set["remote.storage.enable"] == "false") {
+	if err != nil && (l.faulty || l.uploadsDisabled()) {
 		l.annotate("(%v)", err)
 		return nil
 	}
@@ -267,8 +276,7 @@ func (l *Life) trim() error {
 	if start < to || to < 0 && start < p.end() {
 		return fmt.Errorf("trimmed to %d, the log starts at %d", to, start)
 	}
-	// If retention of an untiered partition can have gone first, the request may have stored nothing.
-	if l.set["remote.storage.enable"] != "false" || start > p.maxStart {
+	if start > p.unrecorded { // otherwise retention may have gone first, and the request stored nothing
 		p.trimmed = max(p.trimmed, start)
 	}
 	p.start, p.maxStart = max(p.start, start), max(p.maxStart, to)
@@ -381,7 +389,7 @@ func (l *Life) faults() error {
 		l.annotate("end")
 		return nil
 	}
-	l.faulty = true
+	l.faulty, l.wasFaulty = true, true
 	kinds := []memory.Fault{
 		{Err: remote.ErrUnavailable},
 		{Err: remote.ErrThrottled},

@@ -22,6 +22,10 @@ type partition struct {
 	start          int64               // the highest log start that was seen
 	maxStart       int64               // the log start may be as high as this
 	lost           map[string]struct{} // lost with a disk before they were uploaded
+
+	// Retention does not wait for the bucket if a partition has nothing there and cannot upload.
+	unrecorded int64 // it may have moved the log start this far in that way
+	recorded   int64 // the highest log start that was seen beyond that, which a rebuild must keep
 }
 
 func newPartition() *partition {

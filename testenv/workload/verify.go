@@ -47,6 +47,9 @@ func (l *Life) start(ctx context.Context, i int32, p *partition) (int64, error) 
 		return start, fmt.Errorf("partition %d starts at %d, expected at most %d", i, start, p.maxStart)
 	}
 	p.start = start
+	if start > p.unrecorded {
+		p.recorded = start
+	}
 	return start, nil
 }
 
@@ -217,7 +220,7 @@ func (l *Life) loseDisk() error {
 		if err != nil {
 			return err
 		}
-		if want := max(copied[i], p.trimmed); end < want {
+		if want := max(copied[i], p.trimmed, p.recorded); end < want {
 			return fmt.Errorf("partition %d ends at %d after the rebuild, the bucket had it up to %d", i, end, want)
 		}
 		l.annotate("%d:%d of %d", i, end, p.end())
@@ -229,13 +232,12 @@ func (l *Life) loseDisk() error {
 				return err
 			}
 		}
-		// Retention does not wait for the bucket if a partition has nothing there, so a rebuild can have an
-		// earlier log start. That must not bring back any record.
+		// A rebuild can lack an unrecorded log start, but that must not bring back any record.
 		if copied[i] == 0 && end < p.start {
 			p.start = end
 		}
 		p.cut(end)
-		p.maxStart = min(p.maxStart, end)
+		p.maxStart, p.unrecorded = min(p.maxStart, end), 0
 		if l.set["remote.storage.enable"] == "false" {
 			p.maxStart = end // segments marked for deletion are removed
 		}
