@@ -102,6 +102,18 @@ func TestCleanStopUploadsUpToTheLastStableOffset(t *testing.T) {
 	}
 }
 
+func TestX7RebuildInPlaceAbortsOpenTransactions(t *testing.T) {
+	n := startLog(t, 1, nil)
+	a, b := newTxnProducer(t, n, "a", false), newTxnProducer(t, n, "b", true)
+	a.write(0, "open")
+	b.write(0, "committed")
+	b.commit()
+	n.Shutdown()
+	n = withoutDatabase(t, n, n.FS, n.Bucket)
+	awaitStable(t, n, 0)
+	wantVisible(t, n, 0, "committed")
+}
+
 // A rebuild finds the output and the offsets of a commit together, and aborts the open transaction.
 func TestSEALW6CommitSurvivesTheLossOfEverything(t *testing.T) {
 	n := startLog(t, 2, objectFirstSettings())
