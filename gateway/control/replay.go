@@ -25,6 +25,9 @@ type JournalReport struct {
 
 	Newest  int64           `json:"-"` // newest generation of any snapshot or change, 0 if there is none
 	Deleted []tiers.TopicID `json:"-"` // topics whose deletion is among the changes
+
+	// SnapshotEpochs has the leader epochs of the snapshot. Changes can raise them, but add no segments.
+	SnapshotEpochs map[tiers.PartitionID]tiers.LeaderEpoch `json:"-"`
 }
 
 // ReadJournal returns the newest valid snapshot with the later changes applied, and a report of the
@@ -65,6 +68,7 @@ func readJournal(ctx context.Context, b remote.Bucket, d depth) (State, JournalR
 	if st.Cluster == "" {
 		st.Cluster = claim.Cluster
 	}
+	rep.SnapshotEpochs = st.leaderEpochs()
 	if err := applyChanges(ctx, b, &st, used, starts(names), &rep); err != nil {
 		return State{}, rep, err
 	}
@@ -73,6 +77,16 @@ func readJournal(ctx context.Context, b remote.Bucket, d depth) (State, JournalR
 	}
 	st.Sort()
 	return st, rep, err
+}
+
+func (st *State) leaderEpochs() map[tiers.PartitionID]tiers.LeaderEpoch {
+	epochs := map[tiers.PartitionID]tiers.LeaderEpoch{}
+	for _, t := range st.Topics {
+		for _, p := range t.Partitions {
+			epochs[tiers.PartitionID{Topic: t.ID, Index: p.Index}] = p.Epoch
+		}
+	}
+	return epochs
 }
 
 // readNewest returns the newest snapshot that can be decoded.

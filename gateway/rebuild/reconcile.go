@@ -196,6 +196,8 @@ func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found [
 	}
 	if p.Seal.Sealed() {
 		facts.Recorded = p.Seal.FullLineage()
+	} else {
+		facts.Found = r.withoutTakenOver(facts)
 	}
 	res := plan.Rebuild(facts)
 	var tail []tiers.RemoteSegment
