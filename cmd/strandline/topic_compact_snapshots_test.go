@@ -26,7 +26,8 @@ func (s *shell) snapshotsWritten() int {
 // compactPartitions runs one topic compact in which a policy drops a record of every partition, after
 // an earlier pass has left replaced segments in the bucket. It returns the number of its snapshots.
 func compactPartitions(s *shell, partitions int, settings ...string) int {
-	s.must("topic", "create", "c", "--partitions", fmt.Sprint(partitions), "--set", "cleanup.policy=compact")
+	s.must("topic", "create", "c", "--partitions", fmt.Sprint(partitions), "--set", "cleanup.policy=compact",
+		"--set", "file.delete.delay.ms=86400000") // the replaced segments must outlast a slow first pass
 	for p := range int32(partitions) {
 		var records []client.Record
 		for _, key := range []string{"7/a", "7/a", "42/a", "7/b"} {

@@ -436,6 +436,7 @@ func (l *Life) powerCutUnderLoad() error {
 	cl := l.client(l.node, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	var (
 		mu    sync.Mutex
+		sent  [partitions][]record
 		acked [partitions][]ack
 		wg    sync.WaitGroup
 	)
@@ -444,7 +445,7 @@ func (l *Life) powerCutUnderLoad() error {
 		var batch []*kgo.Record
 		for range 40 {
 			r := l.fresh(i)
-			batch = append(batch, r)
+			batch, sent[i] = append(batch, r), append(sent[i], l.entry(r))
 			l.parts[i].unacknowledged[string(r.Value)] = l.entry(r)
 		}
 		wg.Go(func() {
@@ -471,11 +472,13 @@ func (l *Life) powerCutUnderLoad() error {
 	wg.Wait()
 	cl.Close()
 	l.faulty = false
+	wasFaulty := l.wasFaulty
 	l.use(next)
+	l.wasFaulty = wasFaulty // for what the old node's retention did with these records
 	rctx, rcancel := l.node.Context()
 	defer rcancel()
 	for i := range int32(partitions) {
-		if err := l.readRange(rctx, i, l.parts[i], l.parts[i].end(), -1); err != nil {
+		if err := l.readSurvivors(rctx, i, sent[i]); err != nil {
 			return err
 		}
 		l.parts[i].dropUnacknowledged()
@@ -486,6 +489,24 @@ func (l *Life) powerCutUnderLoad() error {
 		}
 	}
 	return nil
+}
+
+// readSurvivors checks that a partition continues with a prefix of the records that were sent. They enter the model
+// before they are read, because those with old timestamps may have expired already.
+func (l *Life) readSurvivors(ctx context.Context, i int32, sent []record) error {
+	p := l.parts[i]
+	from := p.end()
+	end, err := l.offset(ctx, i, -1)
+	if err != nil {
+		return err
+	}
+	for ; len(sent) > 0 && p.end() < end; sent = sent[1:] {
+		if err := p.place(p.end(), sent[0]); err != nil {
+			return err
+		}
+	}
+	l.allow()
+	return l.readRange(ctx, i, p, from, -1)
 }
 
 type ack struct {
