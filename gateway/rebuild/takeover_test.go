@@ -3,6 +3,7 @@ package rebuild_test
 import (
 	"testing"
 
+	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -10,13 +11,17 @@ func TestOnlyAnUploadAfterTheSnapshotOverrulesItsSegments(t *testing.T) {
 	first := tiers.Lineage{{Epoch: 0, Start: 0}}
 	for name, want := range map[string]struct {
 		secondEpochAt tiers.Offset
+		secondStart   tiers.Offset
 		laterSnapshot bool
+		inPlace       bool
 		end           tiers.Offset
 		orphans       int
 	}{
-		"take-over":        {40, true, 50, 2},
-		"unclean election": {40, false, 70, 0},
-		"restored objects": {50, true, 70, 0},
+		"take-over":                     {40, 0, true, false, 50, 2},
+		"take-over of a trimmed log":    {40, 60, true, false, 50, 2},
+		"return to the other directory": {40, 0, true, true, 70, 0},
+		"unclean election":              {40, 0, false, false, 70, 0},
+		"restored objects":              {50, 0, true, false, 70, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
@@ -26,7 +31,7 @@ func TestOnlyAnUploadAfterTheSnapshotOverrulesItsSegments(t *testing.T) {
 			c.start()
 			second := tiers.Lineage{first[0], {Epoch: 1, Start: want.secondEpochAt}}
 			c.segment(c.row(), 0, want.secondEpochAt, 60, second)
-			c.segment(c.row(), 0, 60, 70, second)
+			c.segment(c.row(), 0, 60, 70, second.TruncateStart(want.secondStart))
 			if want.laterSnapshot {
 				c.start()
 			} else { // only a change has the next leader epoch
@@ -36,7 +41,9 @@ func TestOnlyAnUploadAfterTheSnapshotOverrulesItsSegments(t *testing.T) {
 				c.must(err)
 				c.must(c.journal.Publish(t.Context(), changed.Rev))
 			}
-			if _, rep := c.mustRebuild(); rep.Partitions[0].LogEnd != want.end || len(rep.Orphans) != want.orphans {
+			_, rep, err := c.rebuild(rebuild.Options{InPlace: want.inPlace})
+			c.must(err)
+			if rep.Partitions[0].LogEnd != want.end || len(rep.Orphans) != want.orphans {
 				t.Errorf("got %+v with the orphans %+v, want %+v", rep.Partitions[0], rep.Orphans, want)
 			}
 		})
