@@ -71,6 +71,10 @@ func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o 
 			why = "its partition was deleted or is missing from the bucket; keep the directory, which may be the only copy"
 		}
 		rep.Note("renamed directory %s to %s%s: %s", name, name, old, why)
+		if exists && rep.CopyOf == "" { // a topic never loses a partition, and only a copy is expected to lag
+			what := "directory " + name + " has a partition that its topic lacks in the bucket; check the topics' settings too"
+			rep.Doubts = append(rep.Doubts, rebuild.Doubt{Kind: rebuild.OutdatedMetadata, What: what})
+		}
 	}
 	return rep, replaceControl(d, dir, old)
 }

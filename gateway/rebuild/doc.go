@@ -14,8 +14,8 @@
 //     does not list as finished. An object counts as corrupt only if two reads fail identically;
 //     inconsistent reads abort the rebuild.
 //  4. Where remote segments conflict, prefer the later leader epoch, unless a take-over has
-//     discarded it. Keep the segments on both sides of missing offsets, and regenerate lost
-//     metadata objects.
+//     discarded it and the rebuild is not in place. Keep the segments on both sides of missing
+//     offsets, and regenerate lost metadata objects.
 //  5. Choose a leader epoch higher than any that the old node could have used, allowing for
 //     restarts and purges that the bucket did not record.
 //  6. Lower committed offsets that are beyond the log end to the log end.

@@ -215,7 +215,7 @@ func TestRebuildInPlaceAdvisesKeepingAPartitionThatTheBucketLacks(t *testing.T) 
 	deps.FS, deps.Bucket = s.FS, older
 	report, err := gateway.Rebuild(t.Context(), config(nil), deps)
 	must(t, err)
-	if !strings.Contains(text(report), "keep the directory") {
+	if !strings.Contains(text(report), "keep the directory") || report.Whole() {
 		t.Error(text(report))
 	}
 }
