@@ -72,7 +72,7 @@ func (e *MissingError) Error() string {
 	return fmt.Sprintf("offsets %v are not in the bucket", e.Ranges)
 }
 
-// LostSegmentError reports that a rebuild needs a remote segment whose objects are missing or corrupt.
+// LostSegmentError reports that a rebuild needs a remote segment that is missing, corrupt or not uploaded.
 type LostSegmentError struct {
 	WALStart tiers.Offset // a replica whose local log reaches this offset needs no rebuild
 	Err      error

@@ -10,7 +10,7 @@ import (
 )
 
 // electHolders hands over the object-first partitions that this node cannot open because the bucket
-// has lost a segment. No follower can get in sync without a leader, so resignLoop does not move them.
+// lacks a segment. No follower can get in sync without a leader, so resignLoop does not move them.
 // Only a replica that needs no rebuild is elected, so a partition that none can open stays here.
 func (b *Broker) electHolders(ctx context.Context) {
 	var requests []logEndRequest

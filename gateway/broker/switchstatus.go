@@ -48,6 +48,9 @@ func (sw *switcher) diagnose(p SwitchProgress, st *slotState, uploadsPaused bool
 		seal.Pending: ", or run `strandline topic switch --abort`",
 		seal.Phase1:  fmt.Sprintf(", or run `strandline topic switch --force-phase2 --partition %d`", p.Index),
 	}[p.Seal.Phase]
+	if p.Seal.Phase == seal.Phase1 && len(p.Replicas) > 1 {
+		override += " against another replica's node, which keeps the records that it has"
+	}
 	switch v, unpublished := p.View, sw.updates.publishing.Load(); {
 	case sw.offline(p.Leader):
 		return fmt.Sprintf("the leader, node %d, is offline", p.Leader), "restart that node" + override

@@ -3,7 +3,8 @@ package partition
 // A local segment is outdated if the bucket has a rewrite of its offsets: the node was a follower
 // during the pass, or it crashed before the swap. The segment can hold erased records, and values
 // whose tombstones this replica never received. Its outdated offsets are therefore never served to
-// consumers or uploaded, and it is evicted (CMP-K10).
+// consumers or uploaded, and it is evicted (CMP-K10). The same holds if the bucket has a gap in its
+// place, because a loss was accepted while this replica was out of sync.
 
 import (
 	"slices"
@@ -13,8 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// outdatedEnd returns the end of the last rewritten remote segment that starts below limit and
-// differs from the local log, or 0 if there is none. It can exceed the log end of a follower.
+// outdatedEnd returns view.OutdatedEnd for the local log. It can exceed the log end of a follower.
 func (s *state) outdatedEnd(limit tiers.Offset) tiers.Offset {
 	return view.OutdatedEnd(s.index(), s.authority(), s.local.Segments(), s.local.LocalLogStart(), limit)
 }

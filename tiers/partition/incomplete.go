@@ -101,7 +101,7 @@ func (s *state) skipLost(to tiers.Offset) error {
 		return s.local.SkipTo(to)
 	}
 	for _, l := range upload.SplitGap(lineage, end, to) {
-		if err := s.appendStamped(l.Batch()); err != nil {
+		if err := s.appendGap(l); err != nil {
 			return err
 		}
 	}

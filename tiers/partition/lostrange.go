@@ -4,7 +4,6 @@ package partition
 // in a remote segment, the range survives a rebuild and counts as covered, and consumers skip it.
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -35,7 +34,7 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 		for _, l := range upload.SplitGap(s.wal.lineage, r.From, r.End) {
 			var err error
 			if extend {
-				err = cmp.Or(s.appendStamped(l.Batch()), s.local.Roll())
+				err = s.appendGap(l)
 			} else {
 				err = s.uploadGap(o, l)
 			}
@@ -45,6 +44,18 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 		}
 	}
 	return nil
+}
+
+// appendGap gives a gap a segment of its own. A gap has the leader epoch of the lost records, so only
+// the upload of that segment tells a replica which still has them that they were given up.
+func (s *state) appendGap(gap upload.Gap) error {
+	if err := s.local.Roll(); err != nil {
+		return err
+	}
+	if err := s.appendStamped(gap.Batch()); err != nil {
+		return err
+	}
+	return s.local.Roll()
 }
 
 // uploadGap adds a remote segment for a gap while the partition opens. If it fails, so does Open.

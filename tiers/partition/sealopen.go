@@ -142,6 +142,9 @@ func (s *state) rebuildNow(o opening, keep bool) error {
 			if ranges := replication.Missing(s.bucketTiers(), s.onDisk(), keep); len(ranges) > 0 {
 				missing.Ranges = ranges
 			}
+			if start := r.Tiers.WALStart(); s.local.LogEnd() < start { // a replica with a longer log can take over
+				return &seal.LostSegmentError{WALStart: start, Err: r.err}
+			}
 		}
 		return r.err
 	}

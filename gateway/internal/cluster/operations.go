@@ -126,10 +126,11 @@ func Resign(epoch tiers.LeaderEpoch) Rule {
 }
 
 // HandOver gives an object-first partition, whose leader cannot rebuild its log in the given epoch, to
-// one of the replicas that need no rebuild. They need not be in sync, because the WAL defines the log.
+// one of the replicas that need no rebuild. They need not be in sync, because the seal and the WAL define
+// the log: even in phase 1, an open replica that reaches the WAL has every classic record.
 func HandOver(epoch tiers.LeaderEpoch, holders []tiers.NodeID) Rule {
 	return func(s *State, p control.Partition) (control.Partition, error) {
-		if id, ok := s.successor(holders); ok && p.Epoch == epoch && inBucket(p) && !s.unfit(id) {
+		if id, ok := s.successor(holders); ok && p.Epoch == epoch && p.Seal.Sealed() && !s.unfit(id) {
 			p.Leader, p.InSync = id, nodeIDs{id}
 		}
 		return p, nil

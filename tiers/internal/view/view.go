@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -33,7 +34,7 @@ type View struct {
 	Files        *Files // nil once Err is set
 	LocalLineage tiers.Lineage
 	LocalLogEnd  tiers.Offset // in a sealed partition it can be below LogEnd
-	OutdatedEnd  tiers.Offset // local records below it missed a compaction
+	OutdatedEnd  tiers.Offset // local records below it missed a compaction or an accepted loss
 
 	Index         *remoteindex.Index
 	IndexComplete bool // no row was invalid
@@ -145,13 +146,16 @@ func SameRecords(seg local.Segment, row tiers.RemoteSegment) bool {
 	return seg.Base == row.Base && seg.Next == row.End && seg.Size == row.Size && (row.Generation == 0 || seg.SwappedCRC == row.CRC32C)
 }
 
-// OutdatedEnd returns the end of the last rewritten remote segment that starts below limit and
+// isGap reports whether a segment consists of one batch without records, which is how an accepted loss is stored.
+func isGap(row tiers.RemoteSegment) bool { return row.Size == batch.HeaderSize && row.MaxTimestamp < 0 }
+
+// OutdatedEnd returns the end of the last rewritten remote segment or gap that starts below limit and
 // differs from the local segments, or 0 if there is none.
 func OutdatedEnd(
 	x *remoteindex.Index, a Authority, segs []local.Segment, localStart, limit tiers.Offset,
 ) (end tiers.Offset) {
 	for row := range x.All() {
-		if row.Generation == 0 || row.State != tiers.CopyFinished || row.Base >= limit {
+		if row.Generation == 0 && !isGap(row) || row.State != tiers.CopyFinished || row.Base >= limit {
 			continue
 		}
 		from, to := remoteindex.SafeRange(row, a.Between(a.Start, NoLimit))
@@ -161,7 +165,11 @@ func OutdatedEnd(
 		for len(segs) > 1 && segs[0].Next < to {
 			segs = segs[1:]
 		}
-		if !SameRecords(segs[0], row) {
+		if SameRecords(segs[0], row) {
+			continue
+		}
+		// A gap must not hide earlier records that only this disk has.
+		if row.Generation > 0 || x.Coverage(a.Between(max(a.Start, localStart), to)) >= to {
 			end = max(end, to)
 		}
 	}
