@@ -6,6 +6,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // Progress is the position of a consumer or group in a partition. It is stored as a Kafka committed
@@ -66,6 +67,11 @@ func (b *Broker) SetProgress(ctx context.Context, s control.Session, topic strin
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
 	status, err := callLeader(ctx, b, b.leaders.status, tp, tp)
 	v := status.Marks
+	if err == nil && history == status.Gen && next > v.HighWatermark { // the status can lack acknowledged records
+		var latest partition.OffsetAt
+		latest, err = b.ListOffset(ctx, tp, partition.Latest)
+		v.HighWatermark = latest.Offset
+	}
 	switch {
 	case err != nil:
 		return err

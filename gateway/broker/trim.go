@@ -98,6 +98,7 @@ func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (T
 type trimmable interface {
 	Identity() partition.Identity
 	View() *partition.View
+	SyncHighWatermark(ctx context.Context, op string, upTo tiers.Offset) error
 	ListOffset(ctx context.Context, ts int64, iso partition.Isolation, current tiers.LeaderEpoch) (partition.OffsetAt, error)
 	FindUnindexed(ctx context.Context, ts int64, end tiers.Offset) (partition.OffsetAt, error)
 	Segments(ctx context.Context) ([]partition.SegmentInfo, error)
@@ -111,15 +112,15 @@ func planTrim(ctx context.Context, o trimmable, t Trim) (Trimmed, error) {
 		}
 		return Trimmed{}, tiers.E(tiers.Conflict, "trim", id.Name.String(), "nothing was deleted: the partition was purged (its history generation is %d, the request has %d); check its current offsets", id.Gen, t.Gen)
 	}
+	to, err := trimOffset(ctx, o, t)
+	if err != nil {
+		return Trimmed{}, err
+	}
 	segments, err := o.Segments(ctx)
 	if err != nil {
 		return Trimmed{}, err
 	}
 	v := o.View()
-	to, err := trimOffset(ctx, o, v, t)
-	if err != nil {
-		return Trimmed{}, err
-	}
 	unindexed := int64(-1) // timestamp of a record that would be deleted and is not older than Before
 	if t.Before != nil {
 		switch at, err := o.FindUnindexed(ctx, *t.Before, to); {
@@ -148,30 +149,43 @@ func planTrim(ctx context.Context, o trimmable, t Trim) (Trimmed, error) {
 }
 
 // trimOffset resolves t to an offset.
-func trimOffset(ctx context.Context, o trimmable, v *partition.View, t Trim) (tiers.Offset, error) {
+func trimOffset(ctx context.Context, o trimmable, t Trim) (tiers.Offset, error) {
 	place := o.Identity().Name.String()
 	switch {
 	case t.To == nil && t.Before == nil:
 		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "specify which records to delete: give an end offset, \"latest\" or a cutoff time")
 	case t.Before != nil && *t.Before < 0:
 		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "the cutoff time %d (Unix milliseconds) is before 1970", *t.Before)
-	case t.To != nil && *t.To == tiers.NoOffset:
-		return v.HighWatermark, nil
-	case t.To != nil && *t.To < 0:
+	case t.To == nil:
+		return offsetAtCutoff(ctx, o, *t.Before)
+	case *t.To == tiers.NoOffset && t.FreeSpace: // a full bucket can keep the WAL from being synced
+		return o.View().HighWatermark, nil
+	case *t.To == tiers.NoOffset:
+		return highWatermark(ctx, o, tiers.NoOffset)
+	case *t.To < 0:
 		return 0, tiers.E(tiers.OffsetOutOfRange, "trim", place, "offset %d is negative", *t.To)
-	case t.To != nil && *t.To > v.HighWatermark:
-		return 0, tiers.E(tiers.OffsetOutOfRange, "trim", place, "offset %d is above the high watermark %d", *t.To, v.HighWatermark)
-	case t.To != nil:
-		return *t.To, nil
 	}
-	at, err := o.ListOffset(ctx, *t.Before, partition.ReadUncommitted, tiers.NoEpoch)
-	if err != nil {
-		return 0, err
+	end, err := highWatermark(ctx, o, *t.To)
+	if err == nil && *t.To > end {
+		err = tiers.E(tiers.OffsetOutOfRange, "trim", place, "offset %d is above the high watermark %d", *t.To, end)
 	}
-	if at.Offset == tiers.NoOffset {
-		return v.HighWatermark, nil
+	return *t.To, err
+}
+
+func highWatermark(ctx context.Context, o trimmable, upTo tiers.Offset) (tiers.Offset, error) {
+	err := o.SyncHighWatermark(ctx, "trim", upTo)
+	return o.View().HighWatermark, err
+}
+
+// offsetAtCutoff returns the first offset at or after a time, or else the high watermark. That is read
+// before the search, so that it covers only records that were searched.
+func offsetAtCutoff(ctx context.Context, o trimmable, cutoff int64) (tiers.Offset, error) {
+	end, endErr := highWatermark(ctx, o, tiers.NoOffset)
+	at, err := o.ListOffset(ctx, cutoff, partition.ReadUncommitted, tiers.NoEpoch)
+	if err == nil && at.Offset == tiers.NoOffset {
+		return end, endErr
 	}
-	return at.Offset, nil
+	return at.Offset, err
 }
 
 // newest returns the newest timestamp in [start, to), or -1. In partly covered segments it does a

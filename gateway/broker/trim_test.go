@@ -28,6 +28,8 @@ func (s *stamped) View() *partition.View {
 	return &partition.View{Watermarks: tiers.Watermarks{LogStart: s.start, HighWatermark: end, LastStable: end, LogEnd: end}}
 }
 
+func (*stamped) SyncHighWatermark(context.Context, string, tiers.Offset) error { return nil }
+
 func (s *stamped) ListOffset(_ context.Context, ts int64, _ partition.Isolation, _ tiers.LeaderEpoch) (partition.OffsetAt, error) {
 	s.lookups++
 	if s.err != nil {

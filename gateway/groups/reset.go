@@ -2,11 +2,13 @@ package groups
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // Reset describes an offset reset. At most one pointer is set; otherwise Time applies, which may
@@ -83,21 +85,32 @@ func (c *Coordinator) target(ctx context.Context, r Reset, m Moved) (tiers.Offse
 		return 0, errs[0]
 	}
 	v := statuses[0].Marks
-	within := func(o tiers.Offset) tiers.Offset { return min(max(o, v.LogStart), v.HighWatermark) }
+	// The high watermark of a status can lack acknowledged records, so only a lookup may lower an offset.
+	within := func(o tiers.Offset) (tiers.Offset, error) {
+		if o <= v.HighWatermark {
+			return max(o, v.LogStart), nil
+		}
+		latest, err := leaders.ListOffset(ctx, m.TopicPartition, partition.Latest)
+		return min(o, latest.Offset), err
+	}
 	switch {
 	case r.Offset != nil:
-		return within(*r.Offset), nil
+		return within(*r.Offset)
 	case r.Shift != nil && m.Was == tiers.NoOffset:
 		return 0, tiers.E(tiers.InvalidRequest, "reset offsets", m.String(), "the group has no committed offset to shift: specify an offset or a time")
 	case r.Shift != nil:
-		by := min(max(tiers.Offset(*r.Shift), -m.Was), v.HighWatermark) // clamped, so that the sum is a valid offset
-		return within(m.Was + by), nil
+		by := min(max(tiers.Offset(*r.Shift), -m.Was), math.MaxInt64-m.Was) // clamped, so that the sum is a valid offset
+		return within(m.Was + by)
+	case r.Time == partition.Earliest || r.Time == partition.Latest:
+		at, err := leaders.ListOffset(ctx, m.TopicPartition, r.Time)
+		return at.Offset, err
 	}
+	end, endErr := within(math.MaxInt64) // before the search, so that the group skips no record that arrives after it
 	at, err := leaders.ListOffset(ctx, m.TopicPartition, r.Time)
 	if err == nil && at.Offset == tiers.NoOffset { // all records are older
-		return v.HighWatermark, nil
+		return end, endErr
 	}
-	return within(at.Offset), err
+	return at.Offset, err
 }
 
 // Reset changes the offsets of an empty group atomically. If it fails, for example after a

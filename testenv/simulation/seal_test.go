@@ -414,15 +414,7 @@ func TestSealedLeaderSeesLateCommits(t *testing.T) {
 	for _, request := range []string{"Fetch", "ListOffsets", "OffsetForLeaderEpoch"} {
 		t.Run(request, func(t *testing.T) {
 			pairScenario(t, func(c nodePair) {
-				c.switchTo(seal.Phase2)
-				release := c.holdPuts("wal/data/")
-				pending, err := c.replica(c.a).StartAppend(c.ctx, owner.AppendRequest{Batch: tenBy("WAL")})
-				c.must(err)
-				c.elect(c.p, c.b)
-				o := c.awaitLeader(c.p)
-				release()
-				_, err = pending.Wait(c.ctx)
-				c.must(err)
+				o := c.commitLate()
 				switch epoch := o.Identity().Seal.Epoch; request {
 				case "Fetch":
 					res, err := o.Read(c.ctx, owner.ReadRequest{From: 90, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: epoch})

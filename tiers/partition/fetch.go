@@ -113,6 +113,13 @@ func (o *Owner) admit(op string, v *view.View, current tiers.LeaderEpoch) error 
 	return tiers.E(tiers.UnknownLeaderEpoch, op, o.place, "the current leader epoch is %d, but the client sent the newer epoch %d", v.Epoch, current)
 }
 
+// SyncHighWatermark must precede a decision that takes the high watermark for the end of the log. After it, the
+// View covers the acknowledged records below upTo, or all of them for tiers.NoOffset. It fails with a retriable
+// error where a lookup of the Latest offset would. op names the request in that error.
+func (o *Owner) SyncHighWatermark(ctx context.Context, op string, upTo tiers.Offset) error {
+	return o.reader.SyncHighWatermark(ctx, op, upTo)
+}
+
 // maxWALSync limits how long a request waits for the commits of other nodes.
 const maxWALSync = 5 * time.Second
 

@@ -44,9 +44,13 @@ func (o *Owner) ForecastAll(ctx context.Context, c Config) (Forecast, error) {
 // awaitSegments waits briefly until no acknowledged record is only in the WAL. Retention decides on whole
 // segments, so the fate of such a record is unknown.
 func (o *Owner) awaitSegments(ctx context.Context) error {
+	const op = "forecast retention"
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	return o.awaitConsolidated(ctx, "forecast retention")
+	briefly, stop := context.WithTimeout(ctx, time.Second)
+	defer stop()
+	_ = o.syncLogEnd(briefly, op) // an outage must not prevent a change of retention
+	return o.awaitConsolidated(ctx, op)
 }
 
 // deletesRemote reports whether all remote data is to be deleted (remote.log.delete.on.disable).

@@ -86,6 +86,9 @@ func (o *Owner) DeleteRecordsUnrecorded(ctx context.Context, upTo tiers.Offset) 
 
 func (o *Owner) deleteRecords(ctx context.Context, upTo tiers.Offset, unrecorded bool) (tiers.Offset, error) {
 	const op = "delete records"
+	if err := o.SyncHighWatermark(ctx, op, upTo); err != nil {
+		return tiers.NoOffset, err
+	}
 	response := make(chan logStartResult, 1)
 	err := o.do(ctx, op, func(s *state) {
 		s.logStart.deleteRecords(s, upTo, response)

@@ -26,7 +26,8 @@
 //   - SEAL-W7: Records are removed from the WAL only if they are below the cross-tier start or in a
 //     remote segment whose objects were verified. See tiers/partition/prune.go.
 //   - SEAL-W8: A leader reads the WAL commits of other nodes before it responds to an offset lookup
-//     or rejects a fetch beyond its log end. See syncLogEnd in tiers/partition/fetch.go.
+//     or acts on its log end, as in a trim or the rejection of a fetch. See syncLogEnd in
+//     tiers/partition/fetch.go.
 //
 // [Log.Register] both creates a partition's WAL and registers its leader. The WAL starts at the
 // seal offset, with the producer state of the leader's log.

@@ -70,7 +70,7 @@ func (rd *Reader) listUnder(ctx context.Context, v *view.View, ts int64, iso Iso
 		return NoMatch(), err
 	}
 	if highWatermarkLags(v) && (ts == Latest || at.Offset == tiers.NoOffset && (ts >= 0 || ts == MaxTimestamp)) {
-		return NoMatch(), tiers.E(tiers.OffsetNotAvailable, "list offsets", rd.Place, "the new leader's high watermark has not caught up yet: retry")
+		return NoMatch(), rd.laggingErr("list offsets")
 	}
 	if newest.Tokens.History != v.Tokens.History || at.Timestamp >= 0 && at.Offset < newest.LogStart {
 		return NoMatch(), tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, "list offsets", rd.Place, "the log was truncated or replaced during the search: retry"))
@@ -97,6 +97,24 @@ func (rd *Reader) lookUp(ctx context.Context, v *view.View, ts int64, iso Isolat
 func highWatermarkLags(v *view.View) bool {
 	last := len(v.Lineage) - 1
 	return !v.Settled && last >= 0 && v.Lineage[last].Epoch == v.Epoch && v.HighWatermark < v.Lineage[last].Start
+}
+
+func (rd *Reader) laggingErr(op string) error {
+	return tiers.E(tiers.OffsetNotAvailable, op, rd.Place, "the new leader's high watermark has not caught up yet: retry")
+}
+
+// SyncHighWatermark implements partition.Owner.SyncHighWatermark.
+func (rd *Reader) SyncHighWatermark(ctx context.Context, op string, upTo tiers.Offset) error {
+	if upTo != tiers.NoOffset && upTo <= rd.Latest().HighWatermark {
+		return nil
+	}
+	if err := rd.SyncEnd(ctx, op); err != nil {
+		return err
+	}
+	if v := rd.Latest(); v.Leads && v.Err == nil && highWatermarkLags(v) && upTo <= v.LogEnd {
+		return rd.laggingErr(op)
+	}
+	return nil
 }
 
 // special resolves the special timestamps that depend only on the watermarks.

@@ -74,6 +74,11 @@ type Found struct {
 // have read before the call, so that the View is at least as new as the committer's.
 func (rd *Reader) Poll(ctx context.Context, r PollRequest, stored tiers.Offset) (f Found, err error) {
 	f.Stored = stored
+	if r.From == PollTime || r.From == PollNext && stored > rd.Latest().LogEnd {
+		if err := rd.SyncEnd(ctx, "poll"); err != nil {
+			return f, err
+		}
+	}
 	v := rd.Latest()
 	switch r.From {
 	case PollNext:

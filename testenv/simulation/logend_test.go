@@ -1,0 +1,103 @@
+package simulation
+
+// A new leader's high watermark can lack acknowledged records. No request may take it for the end of the log.
+
+import (
+	"testing"
+
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	owner "github.com/strandline-io/strandline/tiers/partition"
+)
+
+// endRequest is a request to the leader b that must take effect at the offset 90.
+type endRequest func(c nodePair, o *owner.Owner) (tiers.Offset, error)
+
+func endRequests() map[string]endRequest {
+	trim := func(t broker.Trim) endRequest {
+		return func(c nodePair, _ *owner.Owner) (tiers.Offset, error) {
+			out, err := c.b.broker().PlanTrim(c.ctx, "t", 0, t)
+			return out.Offset, err
+		}
+	}
+	deleteRecords := func(to tiers.Offset) endRequest {
+		return func(c nodePair, o *owner.Owner) (tiers.Offset, error) { return o.DeleteRecords(c.ctx, to) }
+	}
+	reset := func(to admin.Position) endRequest {
+		return func(c nodePair, _ *owner.Owner) (tiers.Offset, error) {
+			out, err := c.b.admin().Reset(c.ctx, "g", admin.Reset{Topics: []string{"t"}, To: &to, DryRun: true})
+			if err != nil {
+				return 0, err
+			}
+			return tiers.Offset(out.Offsets[0].Is), nil
+		}
+	}
+	return map[string]endRequest{
+		"trim to an offset":          trim(broker.Trim{To: new(tiers.Offset(90))}),
+		"trim to the end":            trim(broker.Trim{To: new(tiers.NoOffset)}),
+		"trim by time":               trim(broker.Trim{Before: new(int64(1) << 50)}),
+		"DeleteRecords to an offset": deleteRecords(90),
+		"DeleteRecords to the end":   deleteRecords(tiers.NoOffset),
+		"reset to an offset":         reset(90),
+		"reset to the end":           reset(admin.Latest),
+		"commit over HTTP": func(c nodePair, o *owner.Owner) (tiers.Offset, error) {
+			return 90, c.b.admin().SetProgress(c.ctx, "t", 0, admin.Reader{Group: "g"}, int32(o.Identity().Gen), 90)
+		},
+		"poll after the last record": func(c nodePair, o *owner.Owner) (tiers.Offset, error) {
+			out, err := o.Poll(c.ctx, owner.PollRequest{From: owner.PollTime, Time: 1 << 50, Count: 1, MaxBytes: 1 << 20})
+			return out.Next, err
+		},
+	}
+}
+
+// commitLate makes b the leader of an object-first partition, before a acknowledges the offsets [80,90).
+func (c nodePair) commitLate() *owner.Owner {
+	c.switchTo(seal.Phase2)
+	release := c.holdPuts("wal/data/")
+	pending, err := c.replica(c.a).StartAppend(c.ctx, owner.AppendRequest{Batch: tenBy("WAL")})
+	c.must(err)
+	c.elect(c.p, c.b)
+	o := c.awaitLeader(c.p)
+	release()
+	_, err = pending.Wait(c.ctx)
+	c.must(err)
+	return o
+}
+
+func TestRequestsCoverLateCommits(t *testing.T) {
+	for name, request := range endRequests() {
+		t.Run(name, func(t *testing.T) {
+			pairScenario(t, func(c nodePair) { c.equal(checked(request(c, c.commitLate()))(c.world), 90) })
+		})
+	}
+}
+
+// In a new leader epoch, b leads a classic partition with the offsets [0,90), and has not heard from a yet.
+func TestRequestsAwaitTheHighWatermarkOfANewLeader(t *testing.T) {
+	for name, request := range endRequests() {
+		t.Run(name, func(t *testing.T) {
+			pairScenario(t, func(c nodePair) {
+				c.elect(c.p, c.b)
+				c.awaitLatest(c.b, 80)
+				c.a.muted.Store(true)
+				checked(c.awaitLeader(c.p).Append(c.ctx, owner.AppendRequest{Batch: tenBy("B")}))(c.world)
+				c.elect(c.p, c.b)
+				_, err := request(c, c.awaitLeader(c.p))
+				c.rejected(err, "has not caught up yet: retry")
+				c.a.muted.Store(false)
+				c.awaitLatest(c.b, 90)
+				c.equal(checked(request(c, c.awaitLeader(c.p)))(c.world), 90)
+			})
+		})
+	}
+}
+
+func TestRetentionPreviewCoversLateCommits(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		o := c.commitLate()
+		checked(o.ForecastAll(c.ctx, owner.Config{}))(c.world)
+		c.equal(o.View().LocalLogEnd, 90)
+	})
+}
