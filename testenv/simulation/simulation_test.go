@@ -22,7 +22,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 0, "run this seed instead of the default ones")
-	seedCount = flag.Uint64("seeds", 1, "with -seed, the number of consecutive seeds to run")
+	seedCount = flag.Uint64("seeds", 1, "the number of consecutive seeds to run, from -seed or from 1")
 )
 
 const (
@@ -69,8 +69,8 @@ func (d *deployment) test(t *testing.T, first, count uint64) {
 	t.Helper()
 	total := &tally{}
 	switch {
-	case *firstSeed != 0:
-		d.runSeeds(t, *firstSeed, *seedCount, total)
+	case *firstSeed != 0 || *seedCount > 1:
+		d.runSeeds(t, max(*firstSeed, 1), *seedCount, total)
 	case os.Getenv("STRANDLINE_SIMULATION_MUTANTS") != "":
 		d.runSeeds(t, 1, coveringSeeds, total)
 	case os.Getenv("STRANDLINE_SOAK") != "":

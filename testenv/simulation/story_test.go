@@ -129,13 +129,14 @@ func shrinkPlot(p plot, fails func(plot) bool) plot {
 // checkPlot runs a story, and reports its failure as a command.
 func checkPlot(t *testing.T, p plot, shrink bool) *story {
 	t.Helper()
+	t.Log(p)
 	s, err := tell(t, p)
 	if err == nil {
 		return s
 	}
-	log := s.log
+	log, advice := s.log, "To shrink it, run"
 	if shrink {
-		t.Logf("shrinking %s", p)
+		advice = "To repeat the shrunk story, run"
 		p = shrinkPlot(p, func(simpler plot) bool {
 			again, failure := tell(t, simpler)
 			if ruleOf(failure) != ruleOf(err) {
@@ -145,13 +146,14 @@ func checkPlot(t *testing.T, p plot, shrink bool) *story {
 			return true
 		})
 	}
-	reportViolation(t, err, log, fmt.Sprintf("go test ./testenv/simulation -run '^TestStories$' -story '%s'", p))
+	command := fmt.Sprintf("go test ./testenv/simulation -run '^TestStories$' -story '%s'", p)
+	reportViolation(t, err, log, advice+":\n"+command)
 	return s
 }
 
 func TestStories(t *testing.T) {
 	if *storyLine != "" {
-		if s := checkPlot(t, parsePlot(t, *storyLine), *shrinking); len(s.skipped) > 0 {
+		if s := checkPlot(t, parsePlot(t, *storyLine), *shrinking); len(s.skipped) > 0 && !t.Failed() {
 			t.Logf("these steps did not apply: %q", s.skipped)
 		}
 		return
@@ -160,8 +162,8 @@ func TestStories(t *testing.T) {
 	switch text := os.Getenv("STRANDLINE_STORIES"); {
 	case *newSeeds:
 		first, count = 1+rand.Uint64N(1e15), *seedCount
-	case *firstSeed != 0:
-		first, count = *firstSeed, *seedCount
+	case *firstSeed != 0 || *seedCount > 1:
+		first, count = max(*firstSeed, 1), *seedCount
 	case text != "":
 		var err error
 		if count, err = strconv.ParseUint(text, 10, 64); err != nil {
@@ -172,7 +174,7 @@ func TestStories(t *testing.T) {
 	}
 	seen := pairs{}
 	for seed := first; seed < first+count; seed++ {
-		shrink := *shrinking && !t.Failed() // one fault often fails many seeds
+		shrink := *shrinking && !t.Failed() // one bug often fails many seeds
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) { seen.add(checkPlot(t, drawPlot(seed), shrink).done) })
 	}
 	if count > defaultStories {
@@ -215,7 +217,7 @@ func TestStoryShrinksToTheStepsThatItsFailureNeeds(t *testing.T) {
 	}
 }
 
-// Each of these stories has a fault that the product once had, or an order of steps that few seeds draw.
+// Each of these stories shows a bug that the product once had, or has an order of steps that few seeds draw.
 func TestStoryRegressions(t *testing.T) {
 	for _, c := range []struct{ name, line string }{
 		{"trim past an open transaction", "single classic: begin trim"},

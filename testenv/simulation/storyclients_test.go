@@ -294,7 +294,7 @@ func (s *story) watchOffset(name string, want *history) (stop func()) {
 		cancel()
 		for _, got := range <-result {
 			if at, ok := want.offsets[readerGroup]; ok && got != at {
-				s.obey(breachf("early offset", "got %d during the restore, want %d", got, at))
+				s.obey(breachf("wrong offset during a restore", "group %s has %d, want %d", readerGroup, got, at))
 			}
 		}
 	}

@@ -78,26 +78,44 @@ func (s *story) uploadStable(name string) {
 	}
 }
 
-// merge and compact do not apply to every topic. The ledger expects the same records after a refusal.
-func (s *story) merge() {
-	s.uploadStable(storyTopic)
-	request(s, func(a *admin.Client) (admin.Merged, error) { return a.Merge(s.ctx, storyTopic, 0) })
+// accepted reports whether a request was accepted. A refusal fails the story unless it gives a reason that holds.
+func (s *story) accepted(refusal error, reasons map[string]bool) bool {
+	if refusal == nil {
+		return true
+	}
+	for reason, holds := range reasons {
+		if holds && strings.Contains(refusal.Error(), reason) {
+			return false
+		}
+	}
+	s.obey(breachf("refusal without a cause", "%v", refusal))
+	return false
 }
 
-func (s *story) compact() {
+func (s *story) merge() bool {
+	s.uploadStable(storyTopic)
+	_, refusal := request(s, func(a *admin.Client) (admin.Merged, error) { return a.Merge(s.ctx, storyTopic, 0) })
+	return s.accepted(refusal, map[string]bool{"legal hold": s.held})
+}
+
+func (s *story) compact() bool {
 	s.uploadStable(storyTopic)
 	if s.open != nil { // the pass begins with an upload, which can fail until the transaction ends
-		s.api().Compact(s.ctx, storyTopic, 0)
-		return
+		_, err := s.api().Compact(s.ctx, storyTopic, 0)
+		return err == nil
 	}
-	request(s, func(a *admin.Client) (admin.CompactionPass, error) { return a.Compact(s.ctx, storyTopic, 0) })
+	_, refusal := request(s, func(a *admin.Client) (admin.CompactionPass, error) {
+		return a.Compact(s.ctx, storyTopic, 0)
+	})
+	return s.accepted(refusal, map[string]bool{"legal hold": s.held, "does not include compact": !s.live.compacted})
 }
 
-// switchToObjectFirst is refused if the topic has switched or its replicas are moving.
-func (s *story) switchToObjectFirst() {
-	request(s, func(a *admin.Client) (admin.SwitchStatus, error) {
+// switchToObjectFirst is refused while a replica is still moving or catching up.
+func (s *story) switchToObjectFirst() bool {
+	_, refusal := request(s, func(a *admin.Client) (admin.SwitchStatus, error) {
 		return a.Switch(s.ctx, storyTopic, admin.Switch{Action: admin.SwitchStart, DrainMS: 1000})
 	})
+	return s.accepted(refusal, map[string]bool{"are in sync: wait for them": !s.single()})
 }
 
 // awaitSwitch lets a requested switch finish, because it would refuse a purge.

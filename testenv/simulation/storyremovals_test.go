@@ -202,7 +202,7 @@ func (s *story) eraseKey(byField bool) {
 	s.erasures[id] = s.erase(key)
 }
 
-// noteErasures tells the ledger of the requests that are complete, and describes one that is not.
+// noteErasures records the requests that are complete, and describes one that is not.
 func (s *story) noteErasures() (unfinished error) {
 	if len(s.erasures) == 0 {
 		return nil

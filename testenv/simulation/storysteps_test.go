@@ -54,7 +54,7 @@ var families = []struct {
 }{
 	{3, []operation{ // clients
 		{"produce", theTopic, (*story).writeBatch},
-		{"consume", theTopic, func(s *story) { s.commitOffset(s.live.stable()) }},
+		{"consume", theTopic, func(s *story) { s.commitOffset(s.live.stable()) }}, // commits the end offset
 		{"begin", theTopic, (*story).beginWriting},
 		{"process", theTopic, (*story).beginProcessing},
 		{"commit", aTransaction, func(s *story) { s.endTransaction(true) }},
@@ -81,12 +81,12 @@ var families = []struct {
 		{"empty-trash", someTrash, (*story).emptyTrash},
 		{"hold", theTopic, func(s *story) { s.setHold(true) }},
 		{"upload", theTopic, func(s *story) { s.uploadStable(storyTopic) }},
-		{"merge", theTopic, (*story).merge},
-		{"compact", theTopic, (*story).compact},
+		{"merge", theTopic, refusable((*story).merge)},
+		{"compact", theTopic, refusable((*story).compact)},
 		{"redact", theTopic, (*story).redact},
 		{"module", theTopic, (*story).activateModule},
 		{"roll-back", theTopic, (*story).rollBack},
-		{"switch", theTopic, (*story).switchToObjectFirst},
+		{"switch", theTopic, refusable((*story).switchToObjectFirst)},
 		{"verify", theTopic, (*story).verify},
 		{"sweep", nothingElse, (*story).sweep},
 		{"reset-group", theTopic, (*story).resetGroup},
@@ -94,7 +94,7 @@ var families = []struct {
 		{"backup", nothingElse, (*story).backUp},
 		{"import", someRecords, func(s *story) { s.importBackup(false) }},
 		{"import-old", someRecords, func(s *story) { s.importBackup(true) }},
-		{"move", nothingElse, (*story).move},
+		{"move", nothingElse, (*story).move}, // to another bucket
 		{"drain", aCluster, (*story).drainLeader},
 		{"elect", aCluster, (*story).electPreferred},
 		{"reassign", aCluster, func(s *story) { s.evacuate(s.leader()) }},
@@ -120,6 +120,11 @@ var families = []struct {
 		{"promote", nothingElse, func(s *story) { s.rebuildWith(gateway.RebuildDeps{Promote: true}) }},
 		{"promote-in-place", aSingleNode, (*story).promoteInPlace}, // a cluster's survivor must be real PostgreSQL
 	}},
+}
+
+// refusable makes a step count as skipped unless its request is accepted.
+func refusable(run func(*story) (accepted bool)) func(*story) {
+	return func(s *story) { s.refused = !run(s) }
 }
 
 func allOperations() (out []operation) {
@@ -161,6 +166,7 @@ type story struct {
 
 	done     []string        // the steps that applied
 	skipped  []string        // the others
+	refused  bool            // the current step
 	requests []*http.Request // that the admin API has accepted
 }
 
@@ -209,8 +215,13 @@ func (s *story) take(steps ...string) {
 			s.skipped = append(s.skipped, name)
 			continue
 		}
+		s.refused = false
 		o.run(s)
-		s.done = append(s.done, name)
+		if s.refused {
+			s.skipped = append(s.skipped, name)
+		} else {
+			s.done = append(s.done, name)
+		}
 		s.checkTopics()
 	}
 }
