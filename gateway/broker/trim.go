@@ -158,8 +158,8 @@ func trimOffset(ctx context.Context, o trimmable, t Trim) (tiers.Offset, error) 
 		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "the cutoff time %d (Unix milliseconds) is before 1970", *t.Before)
 	case t.To == nil:
 		return offsetAtCutoff(ctx, o, *t.Before)
-	case *t.To == tiers.NoOffset && t.FreeSpace: // a full bucket can keep the WAL from being synced
-		return o.View().HighWatermark, nil
+	case *t.To == tiers.NoOffset && t.FreeSpace && o.Identity().Seal.Sealed():
+		return o.View().HighWatermark, nil // a full bucket can keep the WAL from being synced
 	case *t.To == tiers.NoOffset:
 		return highWatermark(ctx, o, tiers.NoOffset)
 	case *t.To < 0:

@@ -3,8 +3,7 @@ package partition
 // A local segment is outdated if the bucket has a rewrite of its offsets: the node was a follower
 // during the pass, or it crashed before the swap. The segment can hold erased records, and values
 // whose tombstones this replica never received. Its outdated offsets are therefore never served to
-// consumers or uploaded, and it is evicted (CMP-K10). The same holds if the bucket has a gap in its
-// place, because a loss was accepted while this replica was out of sync.
+// consumers or uploaded, and it is evicted (CMP-K10).
 
 import (
 	"slices"
@@ -14,17 +13,21 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// outdatedEnd returns view.OutdatedEnd for the local log. It can exceed the log end of a follower.
+// outdatedEnd returns the end of the last rewritten remote segment that starts below limit and
+// differs from the local log, or 0 if there is none. It can exceed the log end of a follower.
 func (s *state) outdatedEnd(limit tiers.Offset) tiers.Offset {
 	return view.OutdatedEnd(s.index(), s.authority(), s.local.Segments(), s.local.LocalLogStart(), limit)
 }
 
-// outdatedEndFor returns outdatedEnd for the next View, without a scan after a mere append.
-func (s *state) outdatedEndFor(v *view.View) tiers.Offset {
+// outdatedEndsFor returns OutdatedEnd and GapEnd for the next View, without a scan after a mere append.
+func (s *state) outdatedEndsFor(v *view.View) (outdated, gap tiers.Offset) {
 	if old := s.view; old != nil && old.log.Files == v.Files && old.log.Index == v.Index && slices.Equal(old.Lineage, v.Lineage) {
-		return old.log.OutdatedEnd
+		return old.log.OutdatedEnd, old.log.GapEnd
 	}
-	return s.outdatedEnd(noLimit)
+	if !s.id.alone() {
+		gap = view.GapEnd(s.index(), s.authority(), s.local.Segments(), s.local.LocalLogStart())
+	}
+	return s.outdatedEnd(noLimit), gap
 }
 
 // evictOutdated evicts the outdated segments that the bucket covers completely.
@@ -48,7 +51,8 @@ func (s *state) evictUploaded(end tiers.Offset) {
 // skips the part of a segment that was uploaded early for a follower.
 func (s *state) trimUpload(f plan.CopyFacts, next plan.CopyNext) plan.CopyNext {
 	v, seg := s.view, &next.Segment
-	if !s.config.Compaction.On && !s.config.Rewritten && v.log.OutdatedEnd <= seg.Base && !s.uploader.hurried(seg.Base) {
+	differs := seg.Base < max(v.log.OutdatedEnd, v.log.GapEnd)
+	if !s.config.Compaction.On && !s.config.Rewritten && !differs && !s.uploader.hurried(seg.Base) {
 		return next
 	}
 	if max(seg.Base, f.LogStart) < f.Copied && f.Copied < seg.Next {

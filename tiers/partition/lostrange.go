@@ -46,8 +46,7 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 	return nil
 }
 
-// appendGap gives a gap a segment of its own. A gap has the leader epoch of the lost records, so only
-// the upload of that segment tells a replica which still has them that they were given up.
+// appendGap gives a gap a segment of its own, by which view.GapEnd recognizes it.
 func (s *state) appendGap(gap upload.Gap) error {
 	if err := s.local.Roll(); err != nil {
 		return err

@@ -130,6 +130,9 @@ func Resign(epoch tiers.LeaderEpoch) Rule {
 // the log: even in phase 1, an open replica that reaches the WAL has every classic record.
 func HandOver(epoch tiers.LeaderEpoch, holders []tiers.NodeID) Rule {
 	return func(s *State, p control.Partition) (control.Partition, error) {
+		if p.Seal.Switching() && len(p.InSync) > 1 { // Resign keeps the others in sync, which a failover needs
+			return p, nil
+		}
 		if id, ok := s.successor(holders); ok && p.Epoch == epoch && p.Seal.Sealed() && !s.unfit(id) {
 			p.Leader, p.InSync = id, nodeIDs{id}
 		}

@@ -115,7 +115,7 @@ func (rd *Reader) planRead(v *view.View, r Request) (plan.FetchPlan, error) {
 	if err != nil {
 		return p, tiers.E(tiers.Other, "read", rd.Place, "%w", err)
 	}
-	if p.Source == plan.Local && p.From < v.OutdatedEnd {
+	if p.Source == plan.Local && p.From < max(v.OutdatedEnd, v.GapEnd) {
 		p.Source = plan.Remote
 	}
 	return p, nil

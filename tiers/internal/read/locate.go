@@ -86,7 +86,7 @@ func (rd *Reader) Locate(ctx context.Context, r Request) (Location, error) {
 	return l, nil
 }
 
-// rewriteSummary describes the rewritten segments of one index.
+// rewriteSummary describes the rewritten segments of one index. A gap counts as one.
 type rewriteSummary struct {
 	index *remoteindex.Index
 	end   tiers.Offset // of the last one; 0 if there is none
@@ -106,7 +106,7 @@ func (rd *Reader) rewrites(v *view.View) *rewriteSummary {
 	}
 	s = &rewriteSummary{index: v.Index}
 	for row := range v.Index.All() {
-		if row.Generation > 0 && row.State == tiers.CopyFinished {
+		if (row.Generation > 0 || view.IsGap(row.Size)) && row.State == tiers.CopyFinished {
 			s.end = max(s.end, row.End)
 			s.stamp ^= binary.BigEndian.Uint64(row.ID[:8]) + binary.BigEndian.Uint64(row.ID[8:])
 		}

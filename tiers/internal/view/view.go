@@ -8,7 +8,6 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -34,7 +33,8 @@ type View struct {
 	Files        *Files // nil once Err is set
 	LocalLineage tiers.Lineage
 	LocalLogEnd  tiers.Offset // in a sealed partition it can be below LogEnd
-	OutdatedEnd  tiers.Offset // local records below it missed a compaction or an accepted loss
+	OutdatedEnd  tiers.Offset // local records below it missed a compaction
+	GapEnd       tiers.Offset // below it, the local log and the bucket may disagree about an accepted loss
 
 	Index         *remoteindex.Index
 	IndexComplete bool // no row was invalid
@@ -80,7 +80,7 @@ func (a Authority) Equal(b Authority) bool {
 }
 
 // LocalReadStart returns the first offset that consumers read from local disk.
-func (v *View) LocalReadStart() tiers.Offset { return max(v.LocalLogStart, v.OutdatedEnd) }
+func (v *View) LocalReadStart() tiers.Offset { return max(v.LocalLogStart, v.OutdatedEnd, v.GapEnd) }
 
 // Uploaded reports whether remote segments cover [from, end).
 func (v *View) Uploaded(from, end tiers.Offset) bool {
@@ -146,16 +146,13 @@ func SameRecords(seg local.Segment, row tiers.RemoteSegment) bool {
 	return seg.Base == row.Base && seg.Next == row.End && seg.Size == row.Size && (row.Generation == 0 || seg.SwappedCRC == row.CRC32C)
 }
 
-// isGap reports whether a segment consists of one batch without records, which is how an accepted loss is stored.
-func isGap(row tiers.RemoteSegment) bool { return row.Size == batch.HeaderSize && row.MaxTimestamp < 0 }
-
-// OutdatedEnd returns the end of the last rewritten remote segment or gap that starts below limit and
+// OutdatedEnd returns the end of the last rewritten remote segment that starts below limit and
 // differs from the local segments, or 0 if there is none.
 func OutdatedEnd(
 	x *remoteindex.Index, a Authority, segs []local.Segment, localStart, limit tiers.Offset,
 ) (end tiers.Offset) {
 	for row := range x.All() {
-		if row.Generation == 0 && !isGap(row) || row.State != tiers.CopyFinished || row.Base >= limit {
+		if row.Generation == 0 || row.State != tiers.CopyFinished || row.Base >= limit {
 			continue
 		}
 		from, to := remoteindex.SafeRange(row, a.Between(a.Start, NoLimit))
@@ -165,11 +162,7 @@ func OutdatedEnd(
 		for len(segs) > 1 && segs[0].Next < to {
 			segs = segs[1:]
 		}
-		if SameRecords(segs[0], row) {
-			continue
-		}
-		// A gap must not hide earlier records that only this disk has.
-		if row.Generation > 0 || x.Coverage(a.Between(max(a.Start, localStart), to)) >= to {
+		if !SameRecords(segs[0], row) {
 			end = max(end, to)
 		}
 	}
