@@ -139,7 +139,7 @@ var arrows = map[string]string{
 	"tiers/internal/upload": "tiers/scanner " +
 		"tiers tiers/batch tiers/local tiers/remote remoteindex tiers/internal/fault " +
 		"tiers/internal/crcjoin",
-	"tiers/internal/view": "tiers tiers/local tiers/plan tiers/wal remoteindex tiers/eviction " +
+	"tiers/internal/view": "tiers tiers/batch tiers/local tiers/plan tiers/wal remoteindex tiers/eviction " +
 		"tiers/internal/jobs tiers/internal/invariants",
 
 	// Control database operations, shared by the SQL engines.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	owner "github.com/strandline-io/strandline/tiers/partition"
@@ -26,7 +27,8 @@ func (c nodePair) loseSealedLog(kept tiers.Offset) {
 		c.layLog(c.a, c.p, replicaLog{c.p.row().Seal.Lineage, kept})
 	}
 	c.startNodes(c.a)
-	c.retry("the report of the loss", func() error { return containing(c.status(c.a).Cause, fmt.Sprintf("[%d,80)", kept)) })
+	lost := fmt.Sprintf("[%d,80)", kept)
+	c.retry("the report of the loss", func() error { return containing(c.status(c.a).Cause, lost) })
 }
 
 func TestReplicaWithAllClassicRecordsCompletesTheSwitch(t *testing.T) {
@@ -48,19 +50,18 @@ func TestReturningReplicaSkipsAnAcceptedLoss(t *testing.T) {
 				c.loseSealedLog(kept)
 				c.must(c.a.admin().Reopen(c.ctx, "t", 0, true))
 				c.awaitPhase(seal.Phase2)
-				c.wantSameRecordsFromB(int(kept) + 10)
+				c.wantFromB(written("both", 0, int64(kept)), written("WAL", 80, 90))
 			})
 		})
 	}
 }
 
-// wantSameRecordsFromB starts b, and checks that it serves the n records that a serves.
-func (c nodePair) wantSameRecordsFromB(n int) {
-	served := c.consume(c.p, n)
+// wantFromB starts b, and checks what it serves as the leader.
+func (c nodePair) wantFromB(runs ...[]string) {
 	c.startNodes(c.b)
 	c.awaitInSync(c.p, c.a, c.b)
 	c.elect(c.p, c.b)
-	c.wantRecords(c.p, served)
+	c.wantRecords(c.p, runs...)
 }
 
 // acceptClassicLoss leaves b down with the offsets [0,80), and a as the leader with [0,60) and [100,110).
@@ -81,30 +82,72 @@ func TestReturningClassicReplicaSkipsAnAcceptedLoss(t *testing.T) {
 		at := owner.ReadRequest{From: 60, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch}
 		located := checked(c.replica(c.a).Locate(c.ctx, at))(c.world)
 		c.require(!located.InReplica, "a follower may serve the gap from its disk")
-		c.wantSameRecordsFromB(70)
+		c.wantFromB(written("both", 0, 60), written("A", 100, 110))
 
 		// b's active segment begins at 0, and its upload must not replace the gap.
 		c.write("B", 110, 120)
 		c.uploadAll(c.p, 120)
 		c.wantRecords(c.p, written("both", 0, 60), written("A", 100, 110), written("B", 110, 120))
 
-		// If b evicted the segment, disabling remote storage would cost it the other records too.
+		// b keeps its segment, because an older leader would not copy it back when remote storage is disabled.
 		c.sleep(10 * time.Minute)
 		c.equal(c.replica(c.b).View().LocalLogStart, 0)
 	})
 }
 
-func TestRecordsThatAReplicaUploadsBeforeTheGapStay(t *testing.T) {
+func TestRecordsBelowAGapAreServedFromDisk(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
-		release := c.holdPuts("topics/")
 		c.acceptClassicLoss()
-		c.startNodes(c.b)
-		c.elect(c.p, c.b)
-		release()
 		c.uploadAll(c.p, 110)
-		for _, leader := range []*machine{c.b, c.a} {
-			c.elect(c.p, leader)
-			c.wantRecords(c.p, written("both", 0, 80), written("A", 100, 110))
-		}
+		c.wantFromB(written("both", 0, 60), written("A", 100, 110))
+		first := owner.ReadRequest{CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 20}
+		got := checked(c.replica(c.b).Read(c.ctx, first))(c.world)
+		c.equal(got.Remote, false)
+		c.equal(len(got.Records), 6*len(tenBy("both")))
+	})
+}
+
+// A compacted topic uploads only what the bucket lacks, which here is a part of one empty batch.
+func TestUploadsContinueInsideAGap(t *testing.T) {
+	for _, cleanup := range []string{"delete", "compact"} {
+		t.Run(cleanup, func(t *testing.T) {
+			pairScenario(t, func(c nodePair) {
+				release := c.holdPuts("topics/")
+				c.must(c.replica(c.b).Roll(c.ctx))
+				c.acceptClassicLoss()
+				c.startNodes(c.b)
+				c.elect(c.p, c.b)
+				release()
+				c.awaitEqual("b's upload", func() any { return c.replica(c.b).View().RemoteEnd }, 80)
+				c.must(c.b.configure(c.p, settings{"cleanup.policy": cleanup, "min.compaction.lag.ms": "86400000"}))
+				c.elect(c.p, c.a)
+				c.uploadAll(c.p, 110)
+			})
+		})
+	}
+}
+
+func TestEraseCoversLostRecordsThatAReplicaStillHas(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		const ana, bob = `{"id":"ana"}`, `{"id":"bob"}`
+		p := w.createOn("t", settings{"file.delete.delay.ms": "0", "min.insync.replicas": "1"}, a, b)
+		w.produce(p, bob, ana)
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.stopNodes(a)
+		a.resizeSegment(shortenings["short"])
+		w.startNodes(a)
+		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+		w.produce(p, bob)
+		w.startNodes(b)
+		w.awaitInSync(p, a, b)
+		w.equal(w.awaitReceipt(eraseAna(w, c), admin.EraseReceipt.Ended).State, admin.EraseComplete)
+		w.wantNowhere(`"ana"`)
+
+		// b has evicted the other records too, and must get them back before the bucket's copies go.
+		w.must(a.configure(p, settings{"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"}))
+		w.await("the deletion", func() bool { return len(w.bucket.Keys("topics/")) == 0 })
+		w.elect(p, b)
+		w.wantRecords(p, atOffsets(0, bob), atOffsets(2, bob))
 	})
 }

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"path"
@@ -117,7 +118,11 @@ func (s *Snapshot) FilesOf(r Range) (*SegmentFiles, error) {
 	if err != nil {
 		return nil, s.readFailed(seg, err)
 	}
-	f, err := IndexRecords(io.NewSectionReader(seg.log, from, end-from), end-from, r.From, func(batch.Header) {})
+	records := io.NewSectionReader(seg.log, from, end-from)
+	if from == end { // r lies within that empty batch, and a segment needs one
+		records = io.NewSectionReader(bytes.NewReader(batch.Gap(r.From, r.To, h.LeaderEpoch)), 0, batch.HeaderSize)
+	}
+	f, err := IndexRecords(records, records.Size(), r.From, func(batch.Header) {})
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -19,15 +20,15 @@ func (s *state) outdatedEnd(limit tiers.Offset) tiers.Offset {
 	return view.OutdatedEnd(s.index(), s.authority(), s.local.Segments(), s.local.LocalLogStart(), limit)
 }
 
-// outdatedEndsFor returns OutdatedEnd and GapEnd for the next View, without a scan after a mere append.
-func (s *state) outdatedEndsFor(v *view.View) (outdated, gap tiers.Offset) {
+// outdatedFor returns OutdatedEnd and Gaps for the next View, without a scan after a mere append.
+func (s *state) outdatedFor(v *view.View) (end tiers.Offset, gaps local.Range) {
 	if old := s.view; old != nil && old.log.Files == v.Files && old.log.Index == v.Index && slices.Equal(old.Lineage, v.Lineage) {
-		return old.log.OutdatedEnd, old.log.GapEnd
+		return old.log.OutdatedEnd, old.log.Gaps
 	}
 	if !s.id.alone() {
-		gap = view.GapEnd(s.index(), s.authority(), s.local.Segments(), s.local.LocalLogStart())
+		gaps = view.Gaps(s.index(), s.authority(), s.local.Segments(), s.local.LocalLogStart())
 	}
-	return s.outdatedEnd(noLimit), gap
+	return s.outdatedEnd(noLimit), gaps
 }
 
 // evictOutdated evicts the outdated segments that the bucket covers completely.
@@ -51,7 +52,7 @@ func (s *state) evictUploaded(end tiers.Offset) {
 // skips the part of a segment that was uploaded early for a follower.
 func (s *state) trimUpload(f plan.CopyFacts, next plan.CopyNext) plan.CopyNext {
 	v, seg := s.view, &next.Segment
-	differs := seg.Base < max(v.log.OutdatedEnd, v.log.GapEnd)
+	differs := seg.Base < max(v.log.OutdatedEnd, v.log.Gaps.To)
 	if !s.config.Compaction.On && !s.config.Rewritten && !differs && !s.uploader.hurried(seg.Base) {
 		return next
 	}

@@ -86,7 +86,14 @@ func TestFollowersPassALossThatTheLastReplicaAccepted(t *testing.T) {
 		r.a.runOnly("insync")
 		r.equal(r.first.rows.inSync, "[1 2 3]")
 		r.write(40)
-		r.wantLog("{1:0, 4:30}", 0, 40)
+		r.equal(r.a.log(), "{1:0, 4:30} [0,40) HW 40")
+		r.equal(r.readFrom(r.a, 0), 10)
+		r.equal(r.readFrom(r.a, 30), 40)
+		inGap, err := r.a.Read(t.Context(), readAt(10))
+		r.must(err)
+		after, err := r.a.Read(t.Context(), readAt(30))
+		r.must(err)
+		r.equal(inGap.Records, after.Records)
 	})
 }
 

@@ -46,7 +46,7 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 	return nil
 }
 
-// appendGap gives a gap a segment of its own, by which view.GapEnd recognizes it.
+// appendGap gives a gap a segment of its own, by which view.IsGap recognizes it.
 func (s *state) appendGap(gap upload.Gap) error {
 	if err := s.local.Roll(); err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -75,9 +76,10 @@ func (di *remoteDisabler) dropsRemoteOnly(s *state) bool {
 	return di.active(s) && !found
 }
 
-// currentRewrite reports whether compaction wrote row and the log still reads from it.
+// currentRewrite reports whether the log still reads from row, and it replaced records that a follower may
+// have had: compaction wrote it, or it is the gap of an accepted loss.
 func currentRewrite(row tiers.RemoteSegment, logStart tiers.Offset) bool {
-	return row.Generation > 0 && row.State == tiers.CopyFinished && row.End > logStart
+	return (row.Generation > 0 || view.IsGap(row)) && row.State == tiers.CopyFinished && row.End > logStart
 }
 
 // tick makes the next follower copy the log.

@@ -95,7 +95,7 @@ func (s *state) onView() *View {
 			Index: s.index(), IndexComplete: s.catalog.Invalid() == nil, Tiered: s.tiered(),
 		}
 		log.Authority, log.WAL, log.WALStart = s.authority(), s.wal.log, s.wal.status.Start // after marks, which updates them
-		log.OutdatedEnd, log.GapEnd = s.outdatedEndsFor(log)
+		log.OutdatedEnd, log.Gaps = s.outdatedFor(log)
 		log.Settled = s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)

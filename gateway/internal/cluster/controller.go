@@ -78,7 +78,8 @@ func (m *Member) reconcile(ctx context.Context, ids []tiers.TopicID) (control.Re
 }
 
 func isUnclean(before, after control.Partition) bool {
-	return !before.Seal.Sealed() && !in(electable(replicated(before)))(after.Leader) || before.Placement.DiskLost && !after.Placement.DiskLost
+	return !before.Seal.Sealed() && !in(electable(replicated(before)))(after.Leader) ||
+		before.Placement.DiskLost && !after.Placement.DiskLost
 }
 
 func (m *Member) logUnclean(partitions []string) {

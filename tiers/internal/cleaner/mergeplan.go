@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 )
 
 // Merging holds a topic's settings for merging small remote segments. The zero value merges nothing.
@@ -93,7 +93,7 @@ func (m MergePlan) eligible(u *Unit) bool {
 		return false
 	}
 	for _, row := range u.rows {
-		if lost := row.Size == batch.HeaderSize && row.MaxTimestamp < 0; lost || m.Skip[row.ID] {
+		if view.IsGap(row) || m.Skip[row.ID] {
 			return false
 		}
 		if (row.MaxTimestamp < 0) != (u.MaxTimestamp < 0) {

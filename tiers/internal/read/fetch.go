@@ -115,7 +115,7 @@ func (rd *Reader) planRead(v *view.View, r Request) (plan.FetchPlan, error) {
 	if err != nil {
 		return p, tiers.E(tiers.Other, "read", rd.Place, "%w", err)
 	}
-	if p.Source == plan.Local && p.From < max(v.OutdatedEnd, v.GapEnd) {
+	if p.Source == plan.Local && p.From < max(v.OutdatedEnd, v.Gaps.To) {
 		p.Source = plan.Remote
 	}
 	return p, nil
@@ -140,12 +140,25 @@ func (rd *Reader) ReadUnder(ctx context.Context, v *view.View, r Request) (Resul
 		}
 		return res, err
 	case plan.Remote:
+		if onDisk, ok := rd.readBelowGaps(ctx, v, r, p.End); ok {
+			return onDisk, nil
+		}
 		if !r.LocalOnly {
 			return rd.readTiers(ctx, v, r, p.End)
 		}
 	case plan.Wait, plan.Moved: // Moved applies only to replicas, which use ReadReplica
 	}
 	return res, nil
+}
+
+// readBelowGaps reads the local records that precede v.Gaps, so that they do not depend on the bucket.
+// ok is false if the disk has no whole batch there.
+func (rd *Reader) readBelowGaps(ctx context.Context, v *view.View, r Request, end tiers.Offset) (res Result, ok bool) {
+	if r.From < max(v.LocalLogStart, v.OutdatedEnd) || r.From >= v.Gaps.From {
+		return res, false
+	}
+	res, err := rd.readTail(ctx, v, r, r.From, min(end, v.Gaps.From))
+	return res, err == nil && NextAfter(res.Records, view.NoLimit) <= v.Gaps.From
 }
 
 // Facts returns the input of plan.Fetch.

@@ -82,11 +82,14 @@ func (rd *Reader) Locate(ctx context.Context, r Request) (Location, error) {
 	}
 	l.End, l.Lineage = end, v.Lineage.Slice(r.From, end)
 	l.InReplica = !uploaded || !rewritten.possible(v, r.From)
+	if l.Segment != nil && view.IsGap(*l.Segment) { // a follower may have the lost records, and an older index
+		l.InReplica = false
+	}
 	l.InWAL = v.WAL != nil && r.From >= max(v.WALStart, rewritten.end)
 	return l, nil
 }
 
-// rewriteSummary describes the rewritten segments of one index. A gap counts as one.
+// rewriteSummary describes the rewritten segments of one index.
 type rewriteSummary struct {
 	index *remoteindex.Index
 	end   tiers.Offset // of the last one; 0 if there is none
@@ -106,7 +109,7 @@ func (rd *Reader) rewrites(v *view.View) *rewriteSummary {
 	}
 	s = &rewriteSummary{index: v.Index}
 	for row := range v.Index.All() {
-		if (row.Generation > 0 || view.IsGap(row.Size)) && row.State == tiers.CopyFinished {
+		if row.Generation > 0 && row.State == tiers.CopyFinished {
 			s.end = max(s.end, row.End)
 			s.stamp ^= binary.BigEndian.Uint64(row.ID[:8]) + binary.BigEndian.Uint64(row.ID[8:])
 		}

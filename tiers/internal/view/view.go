@@ -34,7 +34,7 @@ type View struct {
 	LocalLineage tiers.Lineage
 	LocalLogEnd  tiers.Offset // in a sealed partition it can be below LogEnd
 	OutdatedEnd  tiers.Offset // local records below it missed a compaction
-	GapEnd       tiers.Offset // below it, the local log and the bucket may disagree about an accepted loss
+	Gaps         local.Range  // local records in it may have been given up
 
 	Index         *remoteindex.Index
 	IndexComplete bool // no row was invalid
@@ -79,8 +79,8 @@ func (a Authority) Equal(b Authority) bool {
 	return a.Start == b.Start && a.Committed == b.Committed && a.End == b.End && slices.Equal(a.Lineage, b.Lineage)
 }
 
-// LocalReadStart returns the first offset that consumers read from local disk.
-func (v *View) LocalReadStart() tiers.Offset { return max(v.LocalLogStart, v.OutdatedEnd, v.GapEnd) }
+// LocalReadStart returns the offset from which the local log has exactly what consumers see.
+func (v *View) LocalReadStart() tiers.Offset { return max(v.LocalLogStart, v.OutdatedEnd, v.Gaps.To) }
 
 // Uploaded reports whether remote segments cover [from, end).
 func (v *View) Uploaded(from, end tiers.Offset) bool {
@@ -170,8 +170,8 @@ func OutdatedEnd(
 }
 
 // StaleEnd returns the end of the last local segment that may still hold a record which the leader
-// has erased below end, or 0 if there is none. Such a segment is outdated, or has bytes below the
-// leader's log start that no pass has read.
+// has erased below end, or 0 if there is none. Such a segment is outdated, or has bytes in a gap or
+// below the leader's log start that no pass has read.
 func StaleEnd(v *View, onDisk []local.Segment, logStart, end tiers.Offset) (stale tiers.Offset) {
 	for _, seg := range onDisk {
 		if seg.Base >= end || seg.Size == 0 {
@@ -182,7 +182,7 @@ func StaleEnd(v *View, onDisk []local.Segment, logStart, end tiers.Offset) (stal
 			p, where := v.Index.Find(max(logStart, v.LogStart), v.Readable())
 			unread = where != remoteindex.Covered || !SameRecords(seg, p.Segment)
 		}
-		if unread || seg.Base < v.OutdatedEnd {
+		if unread || seg.Base < max(v.OutdatedEnd, v.Gaps.To) {
 			stale = seg.Next
 		}
 	}
