@@ -3,6 +3,7 @@ package simulation
 // Erasures from the trash, with timing that a story's line cannot express.
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -98,3 +99,40 @@ func TestErasureOutlastsARemovalThatHasFailed(t *testing.T) {
 
 // trashLapse is how long a failed removal may delay a request (docs/guide/erasing.md).
 const trashLapse = 150 * time.Second
+
+// Only b's active segment has the trimmed record together with live ones, and b uploads it after the rewrite.
+func TestErasureCoversTheUploadOfALaterLeader(t *testing.T) {
+	const ana, bob = `{"id":"ana"}`, `{"id":"bob"}`
+	for _, trimmed := range []bool{false, true} {
+		t.Run(fmt.Sprint("trimmed again=", trimmed), func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := w.createOn("t", settings{
+					"file.delete.delay.ms": "0", "min.insync.replicas": "1", "strandline.undo.ms": "86400000",
+				}, a, b)
+				trim := func(to admin.Position) {
+					checked(c.admin().Trim(w.ctx, "t", 0, admin.Trim{To: &to, Confirm: true}))(w)
+				}
+				w.produce(p, ana)
+				w.uploadAll(p, 1)
+				w.produce(p, bob)
+				trim(1)
+				w.stopNodes(b)
+				id := eraseAna(w, c)
+				w.sleep(time.Minute)
+				w.produce(p, bob)
+				held, release := context.WithCancel(w.ctx)
+				defer release()
+				w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true, Hold: held.Done()})
+				w.startNodes(b)
+				w.elect(p, b)
+				release()
+				w.uploadAll(p, 3)
+				if trimmed {
+					trim(3)
+				}
+				w.equal(w.awaitReceipt(id, admin.EraseReceipt.Ended).State, admin.EraseComplete)
+				w.wantNowhere(`"ana"`)
+			})
+		})
+	}
+}

@@ -238,6 +238,8 @@ func TestStoryRegressions(t *testing.T) {
 		{"two erasures at once", "single classic: delete erase erase"},
 		{"trim during an erasure", "single classic: erase-by-field power-failure switch force-trim force-purge"},
 		{"purge while an erasure reads the trash", "single classic: trim-all trim-all erase-by-field force-purge"},
+		{"failover during an erasure", "cluster compacted: produce force-trim trim restart-bucket-down compact trim " +
+			"force-trim produce trim erase-by-field begin force-trim produce crash"},
 		{"loss of a discarded segment", "cluster classic: unclean-twice import repair-all"},
 		{"restore beside a discarded segment", "cluster classic: unclean-twice delete"},
 		{"uploads before an unclean election", "cluster classic: unclean upload replace-node"},

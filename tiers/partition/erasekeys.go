@@ -219,6 +219,17 @@ func (p *cleanPass) eraseKeys(ctx context.Context, e Erased) error {
 	return p.EraseKeys(ctx, e, end, p.owner.mapBudget(ctx, p.job))
 }
 
+// ServesErased reports whether EraseKeys must run again, because a later leader has uploaded a selected record
+// from below the log start. Once DropErasedSegments has succeeded, this replica has no other such segment.
+func (o *Owner) ServesErased(ctx context.Context, e Erased) (bool, error) {
+	if err := o.reader.Admit(opErase, o.latest(), tiers.NoEpoch); err != nil || o.deps.Cache == nil {
+		return false, err
+	}
+	p := newCleanPass(o, &cleaner.Progress{})
+	p.setRules(*o.config.Load(), o.deps.Now())
+	return p.ServesErased(ctx, e)
+}
+
 // DropErasedObjects starts to delete the objects that hold a selected record and no longer serve
 // the log. It returns nil once there is none. scanned remembers which objects were read, and starts
 // empty.

@@ -61,16 +61,26 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 		}
 		return err == nil
 	}
+	for i, x := range leaders {
+		epoch, known := j.checkedIn[x.Partition.Index]
+		if !known {
+			epoch = tiers.NoEpoch
+		}
+		leaders[i].CheckedIn = &epoch
+	}
 	var others []target
 	disks, errs := j.calls.leader.Scatter(ctx, leaders, target.leader)
 	for i, x := range leaders {
 		if !checked(x, disks[i], errs[i]) {
 			continue
 		}
-		if disks[i].tip.differs(j.part.Bounds[i].rewrittenTip()) { // an unclean election has changed the log
-			j.part.Status.Partitions[i].Rewritten, j.objectsGone = false, nil
+		if disks[i].ServesErased || disks[i].tip.differs(j.part.Bounds[i].rewrittenTip()) { // after an election
+			j.part.Status.Partitions[i].Rewritten = false
 			worst = j.log.result(waiting("%s/%d has changed and is rewritten again", t.Name, i))
 			continue
+		}
+		if now := disks[i].LeaderEpoch; now != nil && *now != *x.CheckedIn {
+			j.searchBucketAgain(x.Partition.Index, *now)
 		}
 		x.LogStart, x.End = disks[i].LogStart, disks[i].End
 		for _, x.Node = range online {
@@ -79,14 +89,23 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 			}
 		}
 	}
-	disks, errs = j.calls.follower.Scatter(ctx, others, target.leader)
+	replicas, errs := j.calls.follower.Scatter(ctx, others, target.leader)
 	for i, x := range others {
-		checked(x, disks[i], errs[i])
+		if checked(x, replicas[i], errs[i]) && replicas[i].follows(disks[x.Partition.Index]) {
+			worst = max(worst, j.log.result(waiting("%s/%d has a new leader", t.Name, x.Partition.Index)))
+		}
 	}
 	for i := range leaders {
 		leaders[i].End = uploads[i]
 	}
 	return max(worst, j.upload(ctx, slices.DeleteFunc(leaders, func(x target) bool { return x.End == 0 })))
+}
+
+// searchBucketAgain notes that a partition's log is rewritten or checked in a leader epoch. The segments that were
+// uploaded or replaced since the last search may have become trash or leftovers (ERASE-C7).
+func (j *job) searchBucketAgain(index int32, epoch tiers.LeaderEpoch) {
+	j.checkedIn[index] = epoch
+	delete(j.objectsGone, index)
 }
 
 // upload makes the leaders upload the offsets below the targets' ends.
@@ -98,9 +117,6 @@ func (j *job) upload(ctx context.Context, targets []target) result {
 
 func (j *job) dropAllObjects(ctx context.Context, t control.Topic) result {
 	defer j.log.doing("searching the bucket for old segments")()
-	if j.objectsGone == nil {
-		j.objectsGone = map[int32]bool{}
-	}
 	targets := slices.DeleteFunc(j.part.targets(t), func(x target) bool { return j.objectsGone[x.Partition.Index] })
 	_, errs := j.calls.objects.Scatter(ctx, targets, target.leader)
 	for i, x := range targets {

@@ -34,6 +34,7 @@
 //   - ERASE-C5: The commit journals and the caches, which are cleared last.
 //   - ERASE-C6: The trash of every topic that has had its name, or from which such a topic was restored.
 //     No restore from that trash begins or opens its topic while the part runs.
+//   - ERASE-C7: What later leaders have uploaded since the rewrite. Their segments can begin below the log start.
 //
 // The search examines the records that stay, including those below the log start:
 //

@@ -29,6 +29,7 @@ func (j *job) rewrite(ctx context.Context, t control.Topic) result {
 	for i, x := range r.targets(t) {
 		if !st.Partitions[i].Rewritten {
 			byLeader[x.Node] = append(byLeader[x.Node], x)
+			j.searchBucketAgain(x.Partition.Index, t.Partitions[i].Epoch)
 		}
 	}
 	if len(byLeader) > 0 {

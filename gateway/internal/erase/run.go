@@ -97,7 +97,10 @@ func (s *Service) newJobs(all stored, ids []string) map[string]*job {
 	for _, parts := range byRequest {
 		scan := s.newWALScan(parts)
 		for _, p := range parts {
-			jobs[p.Selector.ID] = &job{Service: s, part: p, walScan: scan, turn: make(chan struct{}, 1)}
+			jobs[p.Selector.ID] = &job{
+				Service: s, part: p, walScan: scan, turn: make(chan struct{}, 1),
+				checkedIn: map[int32]tiers.LeaderEpoch{}, objectsGone: map[int32]bool{},
+			}
 		}
 	}
 	return jobs
@@ -171,7 +174,8 @@ type job struct {
 	*Service
 	part *part
 
-	objectsGone map[int32]bool // by partition
+	checkedIn   map[int32]tiers.LeaderEpoch // by partition: no upload up to this epoch serves a selected record
+	objectsGone map[int32]bool              // by partition
 	trashStage  trashStage
 	removals    map[trash.Range]bool // from the part's topic, when it reached trashStage
 	inFlight    []trash.Range        // the removals that awaitRemovals still waits for

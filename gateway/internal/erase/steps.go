@@ -29,6 +29,9 @@ type target struct {
 	Replica   bool // Node has a replica
 	Searched  *tip `json:",omitempty"` // if set, no other log may be rewritten
 
+	// CheckedIn makes a leader of any other epoch check the uploads since the rewrite. Releases up to 0.5.0 ignore it.
+	CheckedIn *tiers.LeaderEpoch `json:",omitempty"`
+
 	LogStart, End tiers.Offset // of the leader's log and of the bound's records in it
 }
 
@@ -76,6 +79,14 @@ type onDisk struct {
 	LogStart tiers.Offset // likewise
 	Upload   tiers.Offset // the leader must upload the offsets below it before stale segments can go
 	Saved    []string     // files that recovery has saved for the operator
+
+	LeaderEpoch  *tiers.LeaderEpoch `json:",omitempty"` // nil without a replica, and from releases up to 0.5.0
+	ServesErased bool               `json:",omitempty"` // the leader must rewrite its log again
+}
+
+// follows reports whether d is known to be from a later leader epoch than other.
+func (d onDisk) follows(other onDisk) bool {
+	return d.LeaderEpoch != nil && other.LeaderEpoch != nil && *d.LeaderEpoch > *other.LeaderEpoch
 }
 
 // nodeCall addresses a node.
@@ -223,7 +234,15 @@ func (s *Service) dropLeaderFiles(ctx context.Context, o *partition.Owner, t tar
 	t.LogStart, t.End = o.View().LogStart, o.EraseEnd(t.Bound)
 	out, err := s.dropFiles(ctx, t)
 	out.LogStart, out.tip = t.LogStart, tipAt(o, t.End)
+	out.LeaderEpoch = new(o.Identity().Epoch)
+	if err == nil && t.CheckedIn != nil && *t.CheckedIn != *out.LeaderEpoch {
+		out.ServesErased, err = withKeys(s, servesErased)(ctx, t)
+	}
 	return out, err
+}
+
+func servesErased(ctx context.Context, o *partition.Owner, _ target, e partition.Erased) (bool, error) {
+	return o.ServesErased(ctx, e)
 }
 
 // dropFiles fails while the partition's directory on this node may hold an erased record.
@@ -238,6 +257,7 @@ func (s *Service) dropFiles(ctx context.Context, t target) (out onDisk, err erro
 			return out, err
 		}
 		current = fmt.Sprintf("h%d", o.Identity().Gen)
+		out.LeaderEpoch = new(o.Identity().Epoch)
 	}
 	dir := broker.PartitionDir(s.o.DataDir, t.Partition)
 	histories, err := s.o.FS.ReadDir(dir)

@@ -182,6 +182,31 @@ func (p *Pass) scanObject(
 	return found || err != nil, end, failure
 }
 
+// ServesErased reports whether a segment that serves the log has a selected record below the log start. Replicas
+// roll at different offsets, so a later leader can upload one after the rewrite.
+func (p *Pass) ServesErased(ctx context.Context, e Erased) (bool, error) {
+	v, x := p.Reader.Latest(), newEraser(ctx, e)
+	defer x.close()
+	loadKeys := sync.OnceValue(func() error { return x.loadKeys(ctx) })
+	for id := range Served(v) {
+		row, _ := v.Index.Get(id)
+		if row.Gen != e.Gen || row.Base >= min(v.LogStart, e.End) || row.CopierEpoch <= e.Epoch {
+			continue
+		}
+		if err := loadKeys(); err != nil {
+			return false, err
+		}
+		found, _, err := p.scanObject(ctx, row, x, true)
+		if err != nil {
+			return false, tiers.E(tiers.RemoteUnavailable, "read", remote.SegmentKey(row), "%w", err)
+		}
+		if found {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // Leftover is a segment in the bucket that does not serve the log, and holds an erased record.
 type Leftover struct {
 	Row    tiers.RemoteSegment // only the key and the extent, unless HasRow is set
