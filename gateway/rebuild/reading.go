@@ -266,7 +266,8 @@ func (v *Reading) Topics() (map[string]*storedlog.Topic, error) {
 
 func (v *Reading) log(p PartitionReport, rows []tiers.RemoteSegment) (l *storedlog.Log, err error) {
 	r, id := v.run, tiers.PartitionID{Topic: p.ID, Index: p.Index}
-	l = &storedlog.Log{Bucket: r.bucket.Bucket, ID: id, Gen: v.History(p), Truth: remoteindex.Truth{
+	bucket := withRegenerated{r.bucket.Bucket, r.metadata}
+	l = &storedlog.Log{Bucket: bucket, ID: id, Gen: v.History(p), Truth: remoteindex.Truth{
 		Lineage: r.lineages[id].TruncateStart(p.LogStart), Start: p.LogStart, Bound: p.LogEnd,
 	}}
 	for _, g := range p.Gaps {

@@ -143,6 +143,7 @@ type pass struct {
 	late      []tiers.RemoteSegment
 	lineages  map[tiers.PartitionID]tiers.Lineage
 	doubted   map[tiers.TopicID]suspension.Cause // the suspensions that the bucket records
+	metadata  map[string][]byte                  // the regenerated objects, by key
 }
 
 // CheckEmpty returns Conflict if s is not empty. Run checks this too; call it before writing

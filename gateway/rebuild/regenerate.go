@@ -6,9 +6,11 @@ package rebuild
 // of their records. Neither can bring back a record that compaction removed from them.
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -21,6 +23,7 @@ import (
 )
 
 func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error {
+	r.metadata = map[string][]byte{}
 	for _, found := range finds {
 		t := r.topic(found.id)
 		if t == nil {
@@ -92,10 +95,27 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 			return err
 		}
 	}
+	if g.reader != nil {
+		g.metadata[remote.MetaKey(seg)] = encoded
+	}
 	g.report.Note("the metadata of segment [%d,%d) of %s-%d is regenerated from its records: %s", seg.Base, m.Segment.End, g.topic.Name, seg.Partition.Index, f.problem)
 	m.Segment.State, m.Segment.MetaSize = tiers.CopyFinished, int64(len(encoded))
 	f.segment, f.valid, f.corrupt, f.problem, f.lineage, f.name = m.Segment, true, false, "", m.Lineage, m.TopicName
 	return nil
+}
+
+// withRegenerated adds the regenerated metadata to the bucket of a Reading, which may not store it.
+type withRegenerated struct {
+	remote.Bucket
+	metadata map[string][]byte
+}
+
+func (b withRegenerated) Get(ctx context.Context, key string, r remote.Range) (io.ReadCloser, remote.Object, error) {
+	content, ok := b.metadata[key]
+	if !ok || r != (remote.Range{}) {
+		return b.Bucket.Get(ctx, key, r)
+	}
+	return io.NopCloser(bytes.NewReader(content)), remote.Object{Key: key, Size: int64(len(content))}, nil
 }
 
 // producersBefore returns the producer state at the end of the preceding segment, if there is one.

@@ -6,6 +6,7 @@ package simulation
 import (
 	"fmt"
 	"slices"
+	"testing"
 	"time"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
@@ -13,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/importbatch"
 	"github.com/strandline-io/strandline/gateway/storedlog"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // importBackup takes a round, and restores the story's topic from it under another name. An old round has a retention
@@ -80,4 +82,26 @@ func (s *story) importLog(topic admin.Topic, log *storedlog.Log) error {
 		return err
 	}
 	return out.Finish(log.Truth.Bound)
+}
+
+// The round passes because a rebuild would regenerate the object, so an import and a repair must do without it too.
+func TestBackupWithoutAMetadataObjectIsUsable(t *testing.T) {
+	for _, use := range []string{"import", "repair"} {
+		t.Run(use, func(t *testing.T) {
+			directedStory(t, func(s *story) {
+				s.take("begin", "abort", "upload", "wait")
+				s.retain(storyTopic)
+				objects := s.bucket.Keys(remote.TopicsPrefix + s.topicID(storyTopic))
+				records, metadata := objects[0], objects[1]
+				s.must(s.bucket.Delete(s.ctx, metadata))
+				if use == "import" {
+					s.importBackup(false)
+				} else {
+					s.backUp()
+					s.must(s.bucket.Delete(s.ctx, records))
+				}
+				s.repairSegments()
+			})
+		})
+	}
 }
