@@ -27,6 +27,10 @@ func (c *Copier) Move(ctx context.Context) (out Round, _ error) {
 		return out, err
 	}
 	if from.mark.MovedTo == "" {
+		if a.switching != "" {
+			return out, refuse(c.source, "nothing was moved, because a switch to object-first storage has not uploaded all "+
+				"records yet: start the nodes, and wait until `strandline topic switch %s --status` shows its end", a.switching)
+		}
 		if !a.complete || a.gaps {
 			return out, refuse(c.source, "nothing was moved, because the bucket is damaged (%s): start the nodes, and "+
 				"repair that or accept the loss as `strandline verify` advises", a.faults[0])

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -44,6 +45,7 @@ type attempt struct {
 	complete  bool // the metadata
 	suspect   list // the objects that may be why it is not
 	gaps      bool
+	switching string // a topic whose switch to object-first has records to upload, which count as gaps
 	position  rebuild.Position
 	erasures  []string
 }
@@ -211,6 +213,11 @@ func (a *attempt) conclude(r *rebuild.Reading, kept list) {
 		func(p rebuild.PartitionReport) bool {
 			return len(p.Gaps) > 0 || slices.ContainsFunc(p.Problems, func(q rebuild.Problem) bool { return q.Loss })
 		})
+	for _, p := range r.Report.Partitions {
+		if len(p.Gaps) > 0 && p.Seal != nil && p.Seal.Phase == seal.Phase1.String() {
+			a.switching = p.Topic
+		}
+	}
 	for _, key := range a.gone {
 		if a.objects.find(key) == nil {
 			a.faults = append(a.faults, key+" is unreadable")

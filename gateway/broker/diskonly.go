@@ -78,7 +78,8 @@ func (b *Broker) UploadDiskOnly(ctx context.Context) {
 			if ctx.Err() != nil || failures.Load() >= finalUploadFailures {
 				return ctx.Err()
 			}
-			err := o.UploadDiskOnly(ctx)
+			// A partition whose switch is pending uploads only under its next owner.
+			err := b.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.UploadDiskOnly(ctx) })
 			if err == nil {
 				failures.Store(0)
 			} else if tiers.KindOf(err) == tiers.RemoteUnavailable {

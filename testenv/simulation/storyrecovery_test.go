@@ -159,13 +159,18 @@ func (s *story) backUpOffsets() {
 // move continues on another bucket, with the same disks and database.
 func (s *story) move() {
 	s.stopNodes(s.machines...)
-	stopped := func(context.Context, string) error { return nil }
-	c := backup.NewCopier(distant{s.bucket, s.dice}, s.target, backup.Options{Stopped: stopped})
-	defer c.Close()
-	checked(c.Move(s.ctx))(s.world)
+	s.must(s.moveBucket())
 	s.bucket, s.target = s.target, memory.New()
 	s.startNodes(s.machines...)
 	s.eventually("the start on the new bucket", s.checkHealth)
+}
+
+func (s *story) moveBucket() error {
+	stopped := func(context.Context, string) error { return nil }
+	c := backup.NewCopier(distant{s.bucket, s.dice}, s.target, backup.Options{Stopped: stopped})
+	defer c.Close()
+	_, err := c.Move(s.ctx)
+	return err
 }
 
 // loseAndRepair deletes one object that the backup has, or all of the topic's once they have left the disk. It repairs
