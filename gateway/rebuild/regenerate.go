@@ -122,7 +122,8 @@ func (b withRegenerated) Get(ctx context.Context, key string, r remote.Range) (i
 func (g *regeneration) producersBefore(ctx context.Context) (*local.Producers, error) {
 	var snapshot []byte
 	if i := slices.IndexFunc(g.others, func(o *finding) bool { return o.valid && o.segment.End == g.target.segment.Base }); i >= 0 {
-		_, _, err := remote.ReadSound(ctx, g.bucket, remote.MetaKey(g.others[i].segment), remote.MaxMetaSize, func(raw []byte) error {
+		bucket, key := withRegenerated{g.bucket, g.metadata}, remote.MetaKey(g.others[i].segment)
+		_, _, err := remote.ReadSound(ctx, bucket, key, remote.MaxMetaSize, func(raw []byte) error {
 			m, err := remote.DecodeMeta(raw)
 			if err == nil {
 				snapshot = m.Producers

@@ -105,3 +105,17 @@ func TestBackupWithoutAMetadataObjectIsUsable(t *testing.T) {
 		})
 	}
 }
+
+// Only the regenerated metadata of the first segment shows where the transaction that the second aborts began.
+func TestImportWithoutAnyMetadataObjectOmitsAbortedRecords(t *testing.T) {
+	directedStory(t, func(s *story) {
+		s.take("begin", "upload", "abort", "upload")
+		objects := s.bucket.Keys(remote.TopicsPrefix + s.topicID(storyTopic))
+		s.equal(len(objects), 4)
+		s.sleep(10 * time.Second)
+		s.retain(storyTopic) // otherwise the node would upload the segments again
+		s.must(s.bucket.Delete(s.ctx, objects[1], objects[3]))
+		s.importBackup(false)
+		s.repairSegments()
+	})
+}
