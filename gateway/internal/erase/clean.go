@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
@@ -106,6 +107,7 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 func (j *job) searchBucketAgain(index int32, epoch tiers.LeaderEpoch) {
 	j.checkedIn[index] = epoch
 	delete(j.objectsGone, index)
+	j.inFlightAt, j.trashStage = time.Time{}, trashUnread
 }
 
 // upload makes the leaders upload the offsets below the targets' ends.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -33,7 +32,6 @@ func (j *job) rewrite(ctx context.Context, t control.Topic) result {
 		}
 	}
 	if len(byLeader) > 0 {
-		j.inFlightAt = time.Time{}
 		st.Interrupted, r.Writing = st.Interrupted || r.Writing, true
 		if !j.log.note(j.enter(ctx, client.EraseRewriting)) {
 			r.Writing = false

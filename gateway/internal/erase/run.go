@@ -179,7 +179,7 @@ type job struct {
 	trashStage  trashStage
 	removals    map[trash.Range]bool // from the part's topic, when it reached trashStage
 	inFlight    []trash.Range        // the removals that awaitRemovals still waits for
-	inFlightAt  time.Time            // when it first listed them; zero since the last rewrite
+	inFlightAt  time.Time            // when it first listed them; zero since searchBucketAgain
 	walScan     *walScan
 	walSearched bool
 	walObjects  []string // that held a matching record, and may still exist
