@@ -29,7 +29,8 @@ func (c *Copier) Move(ctx context.Context) (out Round, _ error) {
 	if from.mark.MovedTo == "" {
 		if a.switching != "" {
 			return out, refuse(c.source, "nothing was moved, because a switch to object-first storage has not uploaded all "+
-				"records yet: start the nodes, and wait until `strandline topic switch %s --status` shows its end", a.switching)
+				"records: start the nodes and let it finish; `strandline topic switch %s --status` names any obstacle",
+				a.switching)
 		}
 		if !a.complete || a.gaps {
 			return out, refuse(c.source, "nothing was moved, because the bucket is damaged (%s): start the nodes, and "+

@@ -78,8 +78,7 @@ func (b *Broker) UploadDiskOnly(ctx context.Context) {
 			if ctx.Err() != nil || failures.Load() >= finalUploadFailures {
 				return ctx.Err()
 			}
-			// A partition whose switch is pending uploads only under its next owner.
-			err := b.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.UploadDiskOnly(ctx) })
+			err := b.uploadBeforeStop(ctx, o)
 			if err == nil {
 				failures.Store(0)
 			} else if tiers.KindOf(err) == tiers.RemoteUnavailable {
@@ -91,6 +90,15 @@ func (b *Broker) UploadDiskOnly(ctx context.Context) {
 	if err := g.Wait(); err != nil {
 		b.o.Log.Warn("failed to upload all segments before shutdown", "out_of_time", ctx.Err() != nil, "err", err)
 	}
+}
+
+// uploadBeforeStop waits for the next owner only during a switch, whose pending phase allows no upload. Other
+// owners that have ended may have no successor, and would use up the time of the remaining partitions.
+func (b *Broker) uploadBeforeStop(ctx context.Context, o *partition.Owner) error {
+	if !b.row(o.Identity().Name).Seal.Switching() {
+		return o.UploadDiskOnly(ctx)
+	}
+	return b.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.UploadDiskOnly(ctx) })
 }
 
 // logDiskOnly reports the records of topics with remote storage that the bucket lacks at shutdown.

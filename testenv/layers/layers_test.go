@@ -60,7 +60,7 @@ var arrows = map[string]string{
 	// Backups.
 	"gateway/storedlog": "tiers/scanner " +
 		"seal remoteindex tiers tiers/batch tiers/local tiers/remote tiers/wal gateway/control",
-	"gateway/backup": "tiers/deleter " +
+	"gateway/backup": "seal tiers/deleter " +
 		"gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/restoreplan gateway/internal/topicconfig gateway/storedlog tiers/batch " +
 		"tiers tiers/remote tiers/wal gateway/control gateway/human gateway/rebuild " +
