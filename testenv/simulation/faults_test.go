@@ -195,6 +195,7 @@ func renameDataDirectory(_ *world, m *machine) func() {
 		if _, err := disk.Stat(dir); err == nil || disk.Rename(away, dir) != nil {
 			_ = disk.RemoveAll(away) // the node has a new directory
 		}
+		_ = disk.SyncDir("/") // or a later power failure could keep only the first rename
 	}
 }
 

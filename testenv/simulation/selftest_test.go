@@ -72,3 +72,14 @@ func TestChecker(t *testing.T) {
 		})
 	}
 }
+
+func TestPowerFailureDoesNotUndoTheReturnOfADataDirectory(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		w.stopNodes(a)
+		for range 40 {
+			renameDataDirectory(w, a)()
+			powerFailure(w, a)()
+			checked(a.currentDisk().Stat(a.config().DataDir))(w)
+		}
+	})
+}
