@@ -128,7 +128,9 @@ type pruneDone struct {
 }
 
 func (r pruneDone) on(s *state) {
-	if m := r.missing; errors.Is(m.Err, upload.ErrGone) && s.offline() == nil && m.tokens == s.tokens() && m.view.log.Index == s.index() {
+	// An eviction since the job began may have removed the local copy that was to replace the segment.
+	if m := r.missing; errors.Is(m.Err, upload.ErrGone) && s.offline() == nil && m.tokens == s.tokens() &&
+		m.view.log.Index == s.index() && m.view.LocalLogStart == s.view.LocalLogStart {
 		s.evictor.handleMissingCopy(s, m.pieces[0].Segment, m.Err, m.LocalErr)
 	}
 	if r.err != nil {
