@@ -52,6 +52,27 @@ func TestPrunerVerifiesTheSegment(t *testing.T) {
 	})
 }
 
+// Without its row and without a local copy, the segment would leave a hole that no upload fills.
+func TestPrunerKeepsTheRowOfAnEvictedSegment(t *testing.T) {
+	withSealRig(t, func(r *sealRig) {
+		r.switched()
+		r.writeSegments(120)
+		r.a.runOnly("copy")
+		before := r.uploaded()
+		r.a.step(func(s *state) { s.evictor.evictTo(s, 120) })
+		verified := r.a.take("free.look").run(t.Context(), r.a.tools())
+		r.must(r.first.bucket.Delete(t.Context(), remote.SegmentKey(r.first.rowAt(t, 100))))
+		missing := r.a.take("prune.computed").run(t.Context(), r.a.tools())
+
+		r.a.step(verified.on)
+		r.equal(r.a.View().LocalLogStart, 120)
+		r.a.step(missing.on)
+		r.a.runAll()
+		r.equal(r.uploaded(), before)
+		r.equal(r.walRange(), "[100,120)")
+	})
+}
+
 func TestDeletedPrefixAndFirstPrune(t *testing.T) {
 	for _, pruneFirst := range []bool{true, false} {
 		withSealRig(t, func(r *sealRig) {
