@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"math"
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/broker"
@@ -63,20 +64,31 @@ func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o 
 	if err != nil {
 		return rep, err
 	}
+	why := "its topic was deleted"
+	if !rep.Whole() || rep.CopyOf != "" {
+		why = "its partition was deleted or is missing from the bucket; keep the directory, which may be the only copy"
+	}
 	for _, name := range aside {
-		id, _ := broker.ParsePartitionDir(name)
-		exists := slices.ContainsFunc(topics, func(t control.Topic) bool { return t.ID == id.Topic })
-		why := "its topic was deleted"
-		if exists || !rep.Whole() || rep.CopyOf != "" {
-			why = "its partition was deleted or is missing from the bucket; keep the directory, which may be the only copy"
-		}
 		rep.Note("renamed directory %s to %s%s: %s", name, name, old, why)
-		if exists && rep.CopyOf == "" { // a topic never loses a partition, and only a copy is expected to lag
-			what := "directory " + name + " has a partition that its topic lacks in the bucket; check the topics' settings too"
-			rep.Doubts = append(rep.Doubts, rebuild.Doubt{Kind: rebuild.OutdatedMetadata, What: what})
-		}
 	}
 	return rep, replaceControl(d, dir, old)
+}
+
+// localEpochs returns rebuild.Options.OnDisk for a data directory, which may be missing.
+func localEpochs(files fsys.FS, dir string) (map[tiers.PartitionID]tiers.LeaderEpoch, error) {
+	entries, err := files.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, tiers.E(tiers.StorageFailed, "scan local logs", dir, "%w", err)
+	}
+	epochs := map[tiers.PartitionID]tiers.LeaderEpoch{}
+	for _, e := range entries {
+		if id, ok := broker.ParsePartitionDir(e.Name()); ok {
+			if _, epochs[id], err = local.Newest(files, broker.PartitionDir(dir, id)); err != nil {
+				epochs[id] = math.MaxInt32 // an unreadable log must not pass for an old one
+			}
+		}
+	}
+	return epochs, nil
 }
 
 // checkCheckpointed rejects a closed database that still has a write-ahead log. SQLite does not report

@@ -82,6 +82,11 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	}
 	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces, Progress: d.Progress}
 	o.Defaults, o.SnapshotEvery = c.Topics.Defaults, c.SnapshotInterval
+	if d.InPlace && c.Control == "" {
+		if o.OnDisk, err = localEpochs(base.FS, c.DataDir); err != nil {
+			return rep, err
+		}
+	}
 	reader := remote.WithRetry(b, remote.RetryOptions{})
 	var source *backup.Source
 	if d.Promote {

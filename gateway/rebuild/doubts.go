@@ -88,6 +88,31 @@ func (r *run) doubtSnapshotAge() {
 	}
 }
 
+// doubtLocalLogs looks for topics and partitions that were created after the newest metadata in the bucket.
+func (r *run) doubtLocalLogs() {
+	if r.report.CopyOf != "" { // a copy is expected to lag
+		return
+	}
+	var found []string
+	unknown := map[tiers.TopicID]tiers.LeaderEpoch{} // a log without an epoch counts as 0
+	for id, epoch := range r.opts.OnDisk {
+		if t := r.topic(id.Topic); t == nil {
+			unknown[id.Topic] = max(unknown[id.Topic], epoch)
+		} else if int(id.Index) >= len(t.Partitions) { // a topic never loses a partition
+			found = append(found, fmt.Sprintf("partition %s-%d", t.Name, id.Index))
+		}
+	}
+	for id, epoch := range unknown {
+		if !r.deleted(id, epoch, r.state.Segments) {
+			found = append(found, fmt.Sprintf("the topic of the directories %s-*", id.Hex()))
+		}
+	}
+	slices.Sort(found)
+	for _, what := range found {
+		r.report.doubt(OutdatedMetadata, "%s is on the disk, but is missing from the metadata", what)
+	}
+}
+
 // adopted notes the upload of a segment that the snapshot lacks.
 func (r *run) adopted(at time.Time) {
 	if r.firstAdopted.IsZero() || at.Before(r.firstAdopted) {

@@ -57,6 +57,8 @@ type Options struct {
 	Backup *Backup
 	// Survivor is set for the promotion of a backup in place.
 	Survivor *Survivor
+	// OnDisk has the newest leader epoch of each local log that InPlace keeps.
+	OnDisk map[tiers.PartitionID]tiers.LeaderEpoch
 }
 
 // Run rebuilds into s, which must be empty and is unused in a dry run. On error the report is
@@ -230,7 +232,11 @@ func (r *run) conclude(ctx context.Context) error {
 			r.report.MissingPolicies = append(r.report.MissingPolicies, l.Keys...)
 		}
 	}
-	if err := cmp.Or(r.recognizeCopy(ctx), r.suspendDeletion()); err != nil {
+	if err := r.recognizeCopy(ctx); err != nil {
+		return err
+	}
+	r.doubtLocalLogs()
+	if err := r.suspendDeletion(); err != nil {
 		return err
 	}
 	r.state.Sort()

@@ -203,19 +203,29 @@ func TestPromotionInPlaceNamesLaterPartitionsAndKeepsTheirDirectories(t *testing
 	}
 }
 
-func TestRebuildInPlaceAdvisesKeepingAPartitionThatTheBucketLacks(t *testing.T) {
-	t.Parallel()
-	s := start(t, nil)
-	s.fill("input", nil)
-	older := s.Bucket.Clone()
-	must(t, second(s.Admin().AddPartitions(t.Context(), "input", client.PartitionCount{Partitions: 2})))
-	s.settle()
-	s.Shutdown()
-	deps := gateway.RebuildDeps{InPlace: true}
-	deps.FS, deps.Bucket = s.FS, older
-	report, err := gateway.Rebuild(t.Context(), config(nil), deps)
-	must(t, err)
-	if !strings.Contains(text(report), "keep the directory") || report.Whole() {
-		t.Error(text(report))
+func TestRebuildInPlaceDoubtsMetadataThatIsOlderThanTheDisk(t *testing.T) {
+	for _, added := range []string{"partition", "topic"} {
+		t.Run(added, func(t *testing.T) {
+			t.Parallel()
+			s := start(t, nil)
+			s.fill("input", nil)
+			older := s.Bucket.Clone()
+			if added == "topic" {
+				s.fill("later", nil)
+			} else {
+				must(t, second(s.Admin().AddPartitions(t.Context(), "input", client.PartitionCount{Partitions: 2})))
+			}
+			s.settle()
+			s.Shutdown()
+			for _, dryRun := range []bool{true, false} {
+				deps := gateway.RebuildDeps{InPlace: true, DryRun: dryRun, FS: s.FS, Bucket: older}
+				report, err := gateway.Rebuild(t.Context(), config(nil), deps)
+				must(t, err)
+				advised := dryRun || strings.Contains(text(report), "keep the directory")
+				if !advised || report.Whole() || len(report.Suspended) != 1 {
+					t.Errorf("dry run %t: %s", dryRun, text(report))
+				}
+			}
+		})
 	}
 }
