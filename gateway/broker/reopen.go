@@ -78,6 +78,11 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
 	epoch := b.row(tp).Epoch
 	b.reopenFollowers(ctx, tp)
+	if acceptLoss {
+		if held, err := b.yieldToHolder(ctx, tp); held || err != nil {
+			return err
+		}
+	}
 	if err := b.host.reopen(ctx, topic, index, acceptLoss); errors.Is(err, errDone) {
 		return b.AwaitLeader(ctx, tp, epoch)
 	} else if err != nil || !acceptLoss {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	owner "github.com/strandline-io/strandline/tiers/partition"
@@ -41,6 +42,20 @@ func TestReplicaWithAllClassicRecordsCompletesTheSwitch(t *testing.T) {
 		c.wantRecords(c.p, written("both", 0, 80), written("WAL", 80, 90))
 		c.equal(c.log.tail(1, "unclean leader election"), "")
 	})
+}
+
+// The leader looks for such a replica every second, and the request can arrive at any point of that second.
+func TestAcceptingALossPrefersAReplicaWithTheRecords(t *testing.T) {
+	for delay := time.Duration(0); delay < time.Second; delay += 400 * time.Millisecond {
+		pairScenario(t, func(c nodePair) {
+			c.loseSealedLog(0)
+			c.sleep(delay)
+			c.startNodes(c.b)
+			c.retry("the request", func() error { return c.a.admin().Reopen(c.ctx, "t", 0, true) })
+			c.awaitPhase(seal.Phase2)
+			c.wantRecords(c.p, written("both", 0, 80), written("WAL", 80, 90))
+		})
+	}
 }
 
 func TestReturningReplicaSkipsAnAcceptedLoss(t *testing.T) {
@@ -92,6 +107,16 @@ func TestReturningClassicReplicaSkipsAnAcceptedLoss(t *testing.T) {
 		// b keeps its segment, because an older leader would not copy it back when remote storage is disabled.
 		c.sleep(10 * time.Minute)
 		c.equal(c.replica(c.b).View().LocalLogStart, 0)
+	})
+}
+
+// The manual advises this where the bucket has no segment for the gap.
+func TestDeletingAReplicaDropsItsCopyOfAnAcceptedLoss(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		defer c.holdPuts("topics/")()
+		c.acceptClassicLoss()
+		c.must(c.b.currentDisk().RemoveAll(broker.PartitionDir(c.b.config().DataDir, c.p.id())))
+		c.wantFromB(written("both", 0, 60), written("A", 100, 110))
 	})
 }
 
