@@ -65,10 +65,8 @@ func (b *Broker) effects(ctx context.Context, t control.Topic, current, next map
 			out = append(out, e)
 		}
 		f := forecasts[2*i+1]
-		if e.Unknown == nil && f.UnreadStart < f.UnreadEnd && topicconfig.DeletesMore(before, after) {
-			unread = append(unread, Effect{Partition: p.Index, Unknown: fmt.Errorf(
-				"the preview omits offsets [%d,%d) of %s/%d, which are still only in the write-ahead log; "+
-					"retention may delete them too", f.UnreadStart, f.UnreadEnd, t.Name, p.Index)})
+		if e.Unknown == nil && f.Partial && topicconfig.DeletesMore(before, after) {
+			unread = append(unread, Effect{Partition: p.Index, Unknown: f.omission(t.Name, p.Index)})
 		}
 	}
 	return out, unread
@@ -77,7 +75,18 @@ func (b *Broker) effects(ctx context.Context, t control.Topic, current, next map
 // forecast is a leader's answer to a forecastRequest. One of release 0.5.0 sends only the embedded fields.
 type forecast struct {
 	partition.Forecast
-	UnreadStart, UnreadEnd tiers.Offset // the records that the forecast omits although All was set
+	Partial                bool         // it may omit records although All was set
+	UnreadStart, UnreadEnd tiers.Offset // those that the leader knows of
+}
+
+// omission describes what a partial forecast lacks.
+func (f forecast) omission(topic string, index int32) error {
+	what := fmt.Sprintf("offsets [%d,%d) of %s/%d", f.UnreadStart, f.UnreadEnd, topic, index)
+	if f.UnreadStart >= f.UnreadEnd {
+		what = fmt.Sprintf("any records of %s/%d from offset %d on", topic, index, f.UnreadStart)
+	}
+	return fmt.Errorf("the preview omits %s, which are still only in the write-ahead log; "+
+		"retention may delete them too", what)
 }
 
 type forecastRequest struct {
@@ -98,13 +107,13 @@ func (b *Broker) localForecast(ctx context.Context, r forecastRequest) (out fore
 		if tiers.KindOf(err) != tiers.TimedOut || ctx.Err() != nil {
 			return out, err
 		}
-		// The copy from the WAL is slow. An unknown effect would need a confirmation, which scripts have never
+		// The WAL is slow or unavailable. An unknown effect would need a confirmation, which scripts have never
 		// had to give here, so the segments decide.
 		held, err := b.localHoldings(ctx, r.Partition)
 		if err != nil {
 			return out, err
 		}
-		out.UnreadStart, out.UnreadEnd = held.Marks.LogStart, held.Marks.LogEnd
+		out.Partial, out.UnreadStart, out.UnreadEnd = true, held.Marks.LogStart, held.Marks.LogEnd
 		for _, s := range held.Segments {
 			if s.Tier != "wal" {
 				out.UnreadStart = max(out.UnreadStart, s.Next)

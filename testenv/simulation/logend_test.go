@@ -3,7 +3,10 @@ package simulation
 // A new leader's high watermark can lack acknowledged records. No request may take it for the end of the log.
 
 import (
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
@@ -99,5 +102,40 @@ func TestRetentionPreviewCoversLateCommits(t *testing.T) {
 		o := c.commitLate()
 		checked(o.ForecastAll(c.ctx, owner.Config{}))(c.world)
 		c.equal(o.View().LocalLogEnd, 90)
+	})
+}
+
+// stallCommit leaves the leader a unable to learn the end of the WAL, because a commit cannot reach the bucket.
+func (c nodePair) stallCommit() (release func()) {
+	c.switchTo(seal.Phase2)
+	release = c.holdPuts("wal/index/")
+	checked(c.replica(c.a).StartAppend(c.ctx, owner.AppendRequest{Batch: tenBy("WAL")}))(c.world)
+	c.sleep(time.Second)
+	return release
+}
+
+func TestRetentionPreviewsNameAnUnknownLogEnd(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		defer c.stallCommit()()
+		preview := func(changes settings) admin.ConfigCheck {
+			return checked(c.b.admin().PreviewConfigs(c.ctx, "t", changesTo(changes)))(c.world)
+		}
+		check := preview(settings{"retention.ms": "1"})
+		c.equal([]any{check.Effects[0].Unknown, check.Effects[0].NewLogStart}, []any{"", 80})
+		c.require(strings.Contains(fmt.Sprint(check.Warnings), "t/0 from offset 80"), "%q", check.Warnings)
+
+		check = preview(settings{retentionPolicy: "tiered-age", retentionConfig: `{"drop_local_ms":0,"expire_ms":1}`})
+		c.require(strings.Contains(check.PolicyEffects[0].Unknown, "write-ahead log"), "%+v", check.PolicyEffects)
+	})
+}
+
+func TestFreeingSpaceDoesNotAwaitTheLogEnd(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		defer c.stallCommit()()
+		all := broker.Trim{To: new(tiers.NoOffset)}
+		_, err := c.a.broker().PlanTrim(c.ctx, "t", 0, all)
+		c.rejected(err, "cannot determine the end offset")
+		all.FreeSpace = true
+		c.equal(checked(c.a.broker().PlanTrim(c.ctx, "t", 0, all))(c.world).Offset, 80)
 	})
 }

@@ -42,15 +42,19 @@ func (o *Owner) ForecastAll(ctx context.Context, c Config) (Forecast, error) {
 }
 
 // awaitSegments waits briefly until no acknowledged record is only in the WAL. Retention decides on whole
-// segments, so the fate of such a record is unknown.
+// segments, so the fate of such a record is unknown. If some may be left, it fails with TimedOut.
 func (o *Owner) awaitSegments(ctx context.Context) error {
 	const op = "forecast retention"
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	briefly, stop := context.WithTimeout(ctx, time.Second)
+	briefly, stop := context.WithTimeout(ctx, 2*time.Second)
 	defer stop()
-	_ = o.syncLogEnd(briefly, op) // an outage must not prevent a change of retention
-	return o.awaitConsolidated(ctx, op)
+	unknown := o.syncLogEnd(briefly, op)
+	// The known records are awaited in any case, for callers that then settle for Forecast.
+	if err := o.awaitConsolidated(ctx, op); err != nil || unknown == nil {
+		return err
+	}
+	return tiers.Unlabeled(tiers.TimedOut, unknown)
 }
 
 // deletesRemote reports whether all remote data is to be deleted (remote.log.delete.on.disable).
