@@ -144,7 +144,7 @@ func (di *remoteDisabler) logObstacle(s *state) {
 		di.obstacle = fmt.Sprintf("the records below offset %d are not on this node's disk; make node %d the leader to keep them, or delete them with `strandline topic trim`", s.local.LocalLogStart(), node)
 	}
 	if di.obstacle != "" && di.obstacle != was {
-		s.log.Warn("keeping the remote segments of a compacted partition although remote storage is disabled", "reason", di.obstacle)
+		s.log.Warn("keeping the remote segments although remote storage is disabled", "reason", di.obstacle)
 	}
 }
 
