@@ -199,9 +199,13 @@ func renameDataDirectory(_ *world, m *machine) func() {
 	}
 }
 
-func fillDisk(_ *world, m *machine) func() {
+func fillDisk(w *world, m *machine) func() {
+	w.disksFilled.Add(1)
 	m.currentDisk().SetCapacity(1)
-	return func() { m.currentDisk().SetCapacity(0) }
+	return func() {
+		m.currentDisk().SetCapacity(0)
+		time.AfterFunc(2*time.Second, func() { w.disksFreed.Add(1) }) // a node checks its space every second
+	}
 }
 
 // alone cuts all links between the nodes until the followers are out of sync, and then injects a fault

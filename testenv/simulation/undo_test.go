@@ -61,6 +61,25 @@ func TestFetchFromBeforeAnUndoWaitsForTheBucketOnlyOnce(t *testing.T) {
 	})
 }
 
+// A trim must work on a full disk, although the node then cannot close a segment to upload it.
+func TestTrimOnAFullDiskNamesWhatTheTrashLacks(t *testing.T) {
+	directed(t, func(w *world, a, _, _ *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a)
+		w.produce(p, "trimmed", "kept")
+		free := fillDisk(w, a)
+		w.await("the warning", func() bool { return checked(a.admin().Trash(w.ctx, "t"))(w).DiskLow })
+		// The trim takes effect even if its checkpoint fails.
+		_, _ = a.admin().Trim(w.ctx, "t", 0, admin.Trim{To: new(admin.Position(1)), Confirm: true})
+		free()
+		w.awaitEqual("the log start", func() any { return w.awaitLeader(p).View().LogStart }, 1)
+		w.sleep(time.Minute)
+
+		w.equal(checked(a.admin().Trash(w.ctx, "t"))(w).Entries[0].Partial, true)
+		_, err := a.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back"})
+		w.rejected(err, "lacks offset")
+	})
+}
+
 // undoTrims restores a topic that was trimmed during the faults, and compares it with the ledger.
 func (w *world) undoTrims() {
 	var trash admin.Trash
@@ -79,13 +98,21 @@ func (w *world) undoTrims() {
 	before := p.view()
 	r, err := w.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: p.topic.name, As: "back", AcceptLoss: true})
 	w.must(err)
-	w.require(before.era > 0 || !r.HasGaps && r.Partitions[0].LogStart == 0, "no loss explains %+v", r)
+	var unkept [][2]int64 // a gap is excused only if the restore names it
+	if r.HasGaps {
+		p.locked(func() { unkept = p.unkept })
+	}
+	whole := !r.HasGaps && r.Partitions[0].LogStart == 0
+	w.require(whole || before.era > 0 || len(unkept) > 0, "no loss explains %+v", r)
 	got := w.restored()
 	p.check(before, func() {
 		for offset, known := range p.at {
 			value, found := got[offset]
-			due := !r.HasGaps && r.Partitions[0].LogStart <= offset && offset < before.end
-			if (found || due) && value != string(known.value) {
+			due := !slices.ContainsFunc(unkept, func(u [2]int64) bool { return u[0] <= offset && offset < u[1] })
+			if before.era > 0 {
+				due = !r.HasGaps && r.Partitions[0].LogStart <= offset
+			}
+			if (found || due && offset < before.end) && value != string(known.value) {
 				p.fail("the restore has %q at offset %d instead of %s", value, offset, known)
 			}
 		}

@@ -241,7 +241,11 @@ func (w *world) trim(p *partition) error {
 	}
 	to := before.start + w.dice.below(span+1)
 	p.locked(func() { p.trimTo = max(p.trimTo, to) })
+	freed := w.disksFreed.Load()
 	_, err := w.admin().Trim(w.ctx, p.topic.name, p.index, admin.Trim{To: new(admin.Position(to)), Confirm: true})
+	if w.disksFilled.Load() > freed { // see TestTrimOnAFullDiskNamesWhatTheTrashLacks
+		p.locked(func() { p.unkept = append(p.unkept, [2]int64{before.start, to}) })
+	}
 	if err == nil {
 		p.startsAt(before, to)
 	}
