@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
@@ -103,7 +104,7 @@ func (b *Broker) localForecast(ctx context.Context, r forecastRequest) (out fore
 	}
 	c := b.settings.Config(r.Configs)
 	if r.All {
-		out.Forecast, err = o.ForecastAll(ctx, c)
+		out.Forecast, err = b.forecastAll(ctx, o, c)
 		if tiers.KindOf(err) != tiers.TimedOut || ctx.Err() != nil {
 			return out, err
 		}
@@ -121,6 +122,23 @@ func (b *Broker) localForecast(ctx context.Context, r forecastRequest) (out fore
 		}
 	}
 	out.Forecast, err = o.Forecast(ctx, c)
+	return out, err
+}
+
+// forecastAll waits only briefly if another forecast has just timed out. A leader answers for its partitions in
+// turn, so an outage would otherwise cost a full wait for each of them.
+func (b *Broker) forecastAll(ctx context.Context, o *partition.Owner, c partition.Config) (partition.Forecast, error) {
+	const recently, briefly = time.Second, 50 * time.Millisecond
+	if time.Since(time.UnixMilli(b.forecastStalled.Load())).Abs() < recently && o.Identity().Seal.Sealed() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, briefly)
+		defer cancel()
+	}
+	out, err := o.ForecastAll(ctx, c)
+	if err != nil && (tiers.KindOf(err) == tiers.TimedOut || ctx.Err() != nil) {
+		b.forecastStalled.Store(time.Now().UnixMilli())
+		err = tiers.Unlabeled(tiers.TimedOut, err)
+	}
 	return out, err
 }
 

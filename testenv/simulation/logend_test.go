@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -108,6 +109,7 @@ func TestRetentionPreviewCoversLateCommits(t *testing.T) {
 // stallCommit leaves the leader a unable to learn the end of the WAL, because a commit cannot reach the bucket.
 func (c nodePair) stallCommit() (release func()) {
 	c.switchTo(seal.Phase2)
+	c.sleep(time.Second) // an earlier commit that is held would keep this one from being made
 	release = c.holdPuts("wal/index/")
 	checked(c.replica(c.a).StartAppend(c.ctx, owner.AppendRequest{Batch: tenBy("WAL")}))(c.world)
 	c.sleep(time.Second)
@@ -137,5 +139,23 @@ func TestFreeingSpaceDoesNotAwaitTheLogEnd(t *testing.T) {
 		c.rejected(err, "cannot determine the end offset")
 		all.FreeSpace = true
 		c.equal(checked(c.a.broker().PlanTrim(c.ctx, "t", 0, all))(c.world).Offset, 80)
+	})
+}
+
+func TestRetentionPreviewAwaitsAStalledWALOnlyOnce(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		const partitions = 20
+		c.createAssigned("wide", settings{"diskless.enable": "true"}, slices.Repeat([][]*machine{{c.a}}, partitions)...)
+		c.sleep(time.Second)
+		defer c.holdPuts("wal/index/")()
+		for i := range int32(partitions) {
+			o := checked(c.a.broker().Owner("wide", i))(c.world)
+			checked(o.StartAppend(c.ctx, owner.AppendRequest{Batch: tenBy("WAL")}))(c.world)
+		}
+		c.sleep(time.Second)
+		began := time.Now()
+		check := checked(c.b.admin().PreviewConfigs(c.ctx, "wide", changesTo(settings{"retention.ms": "1"})))(c.world)
+		c.require(time.Since(began) < 10*time.Second, "the preview took %s", time.Since(began))
+		c.require(len(check.Warnings) == partitions, "%+v", check)
 	})
 }
