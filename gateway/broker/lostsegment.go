@@ -1,9 +1,9 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/seal"
@@ -20,7 +20,7 @@ func (b *Broker) offerToHolders(ctx context.Context, slots []*slot) map[tiers.Pa
 	var requests []logEndRequest
 	needed := map[tiers.PartitionID]tiers.Offset{}
 	for _, s := range slots {
-		if lost, ok := errors.AsType[*seal.LostSegmentError](s.state.Load().err); ok && s.identity.Leads() {
+		if lost, ok := s.lostSegment(); ok && s.identity.Leads() {
 			needed[s.identity.ID] = lost.WALStart
 			for _, node := range s.identity.Replicas {
 				requests = append(requests, logEndRequest{s.identity.ID, s.identity.Epoch, node})
@@ -44,31 +44,43 @@ func (b *Broker) offerToHolders(ctx context.Context, slots []*slot) map[tiers.Pa
 }
 
 // yieldToHolder must precede an accepted loss, which could otherwise come before the next pass of electHolders.
-// It reports whether another replica has the records, and then waits until the partition is served.
-func (b *Broker) yieldToHolder(ctx context.Context, tp tiers.TopicPartition) (held bool, err error) {
+// It reports whether another replica has taken over, and fails while one still may. opening has the followers
+// whose logs are not known yet.
+func (b *Broker) yieldToHolder(ctx context.Context, tp tiers.TopicPartition, opening []tiers.NodeID) (bool, error) {
 	e := b.Catalog().byName[tp.Topic]
 	if b.o.Cluster == nil || e == nil || tp.Partition < 0 || int(tp.Partition) >= len(e.slots) {
 		return false, nil
 	}
 	s := e.slots[tp.Partition]
-	if !s.identity.Leads() || !s.identity.Seal.Sealed() {
+	if id := s.identity; !id.Leads() || !id.Seal.Sealed() || len(id.Replicas) < 2 {
 		return false, nil
 	}
-	select {
-	case <-s.tried: // only an attempt to open the partition shows what it lacks
-	case <-s.life.Done():
-		return false, s.closing()
-	case <-ctx.Done():
-		return false, tiers.E(tiers.TimedOut, "accept loss", tp.String(),
-			"the partition is still opening, and no loss was accepted: %w", context.Cause(ctx))
+	if _, known := s.lostSegment(); !known { // only an attempt to open the partition shows what it lacks
+		err := b.host.reopen(ctx, tp.Topic, tp.Partition, false)
+		if ctx.Err() != nil || s.life.Err() != nil {
+			return false, cmp.Or(err, s.closing())
+		}
+		if _, lost := s.lostSegment(); !lost {
+			return false, nil
+		}
 	}
-	holders := b.offerToHolders(ctx, []*slot{s})[s.identity.ID]
-	if len(holders) == 0 {
-		return false, nil
+	refuse := func(format string, node tiers.NodeID) error {
+		return tiers.E(tiers.TimedOut, "accept loss", tp.String(), "nothing was given up, because "+format+
+			"; check `strandline status` and retry, or stop that node if you must give up its records", node)
 	}
-	if err := b.AwaitLeader(ctx, tp, s.identity.Epoch); err != nil {
-		return true, fmt.Errorf("no loss was accepted, because node %d can open the partition; it has not taken over "+
-			"yet, so check `strandline status`, or stop that node to accept the loss anyway: %w", holders[0], err)
+	switch holders := b.offerToHolders(ctx, []*slot{s})[s.identity.ID]; {
+	case len(holders) > 0:
+		if err := b.AwaitLeader(ctx, tp, s.identity.Epoch); err == nil || b.row(tp).Epoch != s.identity.Epoch {
+			return true, err
+		}
+		return false, refuse("node %d can open the partition, and takes over once it is fit to lead", holders[0])
+	case len(opening) > 0:
+		return false, refuse("node %d is still opening its replica, which may have the records", opening[0])
 	}
-	return true, nil
+	return false, nil
+}
+
+// lostSegment returns the error of the last attempt to open the partition, if the bucket lacked a segment.
+func (s *slot) lostSegment() (*seal.LostSegmentError, bool) {
+	return errors.AsType[*seal.LostSegmentError](s.state.Load().err)
 }

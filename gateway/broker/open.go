@@ -84,13 +84,14 @@ func (h *host) keepOpening(s *slot, broken *partition.Owner, why error) {
 			deliver(requests, s.closing())
 			return
 		}
-		deliver(requests, err)
 		if err == nil {
+			deliver(requests, nil)
 			s.notify(nil)
 			return
 		}
 		wait := reopenPause(err, failures)
 		h.goOffline(s, err, wait)
+		deliver(requests, err) // a request may read the slot's state next
 		wake(h.switches)
 		s.once.Do(func() { close(s.tried) })
 		if !s.rest(wait) {

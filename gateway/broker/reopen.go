@@ -77,9 +77,9 @@ func failed(o *partition.Owner) bool {
 func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
 	epoch := b.row(tp).Epoch
-	b.reopenFollowers(ctx, tp)
+	opening := b.reopenFollowers(ctx, tp)
 	if acceptLoss {
-		if held, err := b.yieldToHolder(ctx, tp); held || err != nil {
+		if moved, err := b.yieldToHolder(ctx, tp, opening); moved || err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -60,10 +61,19 @@ func (b *Broker) toFollowers(r replicaRequest) (out []replicaRequest) {
 }
 
 // reopenFollowers makes the followers retry now. One that stays offline remains out of sync.
-func (b *Broker) reopenFollowers(ctx context.Context, tp tiers.TopicPartition) {
+// It returns the online ones whose attempt has not ended in time.
+func (b *Broker) reopenFollowers(ctx context.Context, tp tiers.TopicPartition) (opening []tiers.NodeID) {
 	ctx, cancel := context.WithTimeout(ctx, maxRemoteOpen)
 	defer cancel()
-	b.leaders.reopenReplica.Scatter(ctx, b.toFollowers(replicaRequest{Partition: tp}), replicaRequest.node)
+	requests := b.toFollowers(replicaRequest{Partition: tp})
+	_, errs := b.leaders.reopenReplica.Scatter(ctx, requests, replicaRequest.node)
+	for i, r := range requests {
+		late := tiers.KindOf(errs[i]) == tiers.TimedOut || errors.Is(errs[i], context.DeadlineExceeded)
+		if late && !b.offline(r.Node) {
+			opening = append(opening, r.Node)
+		}
+	}
+	return opening
 }
 
 func (b *Broker) reopenLocalReplica(ctx context.Context, r replicaRequest) (struct{}, error) {

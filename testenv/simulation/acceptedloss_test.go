@@ -3,14 +3,20 @@ package simulation
 // The last in-sync replica loses records that an out-of-sync replica still has.
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	owner "github.com/strandline-io/strandline/tiers/partition"
 )
 
@@ -56,6 +62,55 @@ func TestAcceptingALossPrefersAReplicaWithTheRecords(t *testing.T) {
 			c.wantRecords(c.p, written("both", 0, 80), written("WAL", 80, 90))
 		})
 	}
+}
+
+func TestAcceptingALossWaitsForAReplicaThatIsOpening(t *testing.T) {
+	var hook atomic.Pointer[func() error]
+	pairScenarioWith(t, hookOpens(2, &hook), func(c nodePair) {
+		c.loseSealedLog(0)
+		hook.Store(new(func() error { c.sleep(time.Minute); return nil }))
+		c.startNodes(c.b)
+		c.rejected(c.a.admin().Reopen(c.ctx, "t", 0, true), "node 2 is still opening")
+		hook.Store(nil)
+		c.wantRecords(c.p, written("both", 0, 80), written("WAL", 80, 90))
+	})
+}
+
+// The leader's last attempt has failed before it could notice that it lacks records.
+func TestAcceptingALossFirstOpensThePartitionAgain(t *testing.T) {
+	var hook atomic.Pointer[func() error]
+	pairScenarioWith(t, hookOpens(1, &hook), func(c nodePair) {
+		c.loseSealedLog(0)
+		hook.Store(new(func() error { return errors.New("another fault") }))
+		c.rejected(c.a.admin().Reopen(c.ctx, "t", 0, false), "another fault")
+		c.startNodes(c.b)
+		hook.Store(nil)
+		c.retry("the request", func() error { return c.a.admin().Reopen(c.ctx, "t", 0, true) })
+		c.wantRecords(c.p, written("both", 0, 80), written("WAL", 80, 90))
+	})
+}
+
+// openHook is a disk that calls a function before it opens a file of a log.
+type openHook struct {
+	fsys.FS
+	hook *atomic.Pointer[func() error]
+}
+
+func hookOpens(node int32, hook *atomic.Pointer[func() error]) func(*machine, *gateway.Deps) {
+	return func(m *machine, d *gateway.Deps) {
+		if m.id == node {
+			d.FS = openHook{d.FS, hook}
+		}
+	}
+}
+
+func (h openHook) OpenFile(name string, flag int, perm fs.FileMode) (fsys.File, error) {
+	if hook := h.hook.Load(); hook != nil && strings.Contains(name, "/h1/") {
+		if err := (*hook)(); err != nil {
+			return nil, err
+		}
+	}
+	return h.FS.OpenFile(name, flag, perm)
 }
 
 func TestReturningReplicaSkipsAnAcceptedLoss(t *testing.T) {
