@@ -241,15 +241,25 @@ func (w *world) trim(p *partition) error {
 	}
 	to := before.start + w.dice.below(span+1)
 	p.locked(func() { p.trimTo = max(p.trimTo, to) })
-	freed := w.disksFreed.Load()
+	freed, uploaded := w.disksFreed.Load(), w.leaderOf(p).remoteEnd(p)
 	_, err := w.admin().Trim(w.ctx, p.topic.name, p.index, admin.Trim{To: new(admin.Position(to)), Confirm: true})
 	if w.disksFilled.Load() > freed { // see TestTrimOnAFullDiskNamesWhatTheTrashLacks
-		p.locked(func() { p.unkept = append(p.unkept, [2]int64{before.start, to}) })
+		p.locked(func() { p.unkept = append(p.unkept, [2]int64{max(before.start, uploaded), to}) })
 	}
 	if err == nil {
 		p.startsAt(before, to)
 	}
 	return err
+}
+
+// remoteEnd returns the end of a partition's uploads, or 0 if m has no open replica.
+func (m *machine) remoteEnd(p *partition) int64 {
+	if node := m.running(); node != nil {
+		if o, err := node.Broker().Owner(p.topic.name, p.index); err == nil {
+			return int64(o.View().RemoteEnd)
+		}
+	}
+	return 0
 }
 
 // startSwitch begins to switch a topic to object-first.
