@@ -82,12 +82,15 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	}
 	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces, Progress: d.Progress}
 	o.Defaults, o.SnapshotEvery = c.Topics.Defaults, c.SnapshotInterval
+	reader := remote.WithRetry(b, remote.RetryOptions{})
 	if d.InPlace && c.Control == "" {
-		if o.OnDisk, err = localEpochs(base.FS, c.DataDir); err != nil {
+		if o.OnDisk, err = localEpochs(base.FS, c.DataDir); err == nil && !d.Promote {
+			o.RolledBack, err = findRollback(ctx, reader, base.FS, c.DataDir)
+		}
+		if err != nil {
 			return rep, err
 		}
 	}
-	reader := remote.WithRetry(b, remote.RetryOptions{})
 	var source *backup.Source
 	if d.Promote {
 		if source, err = openBackup(ctx, reader); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // survivorTimeout keeps a database that does not answer from blocking a promotion.
@@ -52,8 +53,37 @@ func dumpPostgres(ctx context.Context, url string) (control.State, error) {
 	return store.Dump(ctx)
 }
 
-// dumpControlFile opens a copy in memory, because SQLite writes to a database that it recovers or migrates.
 func dumpControlFile(ctx context.Context, files fsys.FS, dir string) (control.State, error) {
+	store, err := openControlCopy(files, dir)
+	if err != nil {
+		return control.State{}, err
+	}
+	defer func() { _ = store.Close() }() // it is a copy
+	return store.Dump(ctx)
+}
+
+// findRollback returns why a start would find the bucket older than the control database in dir, or "". A database
+// that is unusable, or too large to copy, must not block its own rebuild, so only the bucket's errors are returned.
+func findRollback(ctx context.Context, b remote.Bucket, files fsys.FS, dir string) (string, error) {
+	const maxSize = 256 << 20
+	if info, _ := files.Stat(dir + "/" + ControlFile); info == nil || info.Size() > maxSize {
+		return "", nil
+	}
+	var why string
+	store, err := openControlCopy(files, dir)
+	if err == nil {
+		defer func() { _ = store.Close() }() // it is a copy
+		last, _ := store.LastSnapshot(ctx)   // no bucket is behind 0
+		_, why, err = control.AgesOf(ctx, b, store, last, false)
+	}
+	if tiers.KindOf(err) == tiers.RemoteUnavailable {
+		return "", err
+	}
+	return why, nil
+}
+
+// openControlCopy opens a copy in memory, because SQLite writes to a database that it recovers or migrates.
+func openControlCopy(files fsys.FS, dir string) (*sqlite.Store, error) {
 	const copyPath = "/" + ControlFile
 	memory := mem.New()
 	for _, suffix := range []string{"", "-wal", "-logged"} {
@@ -65,13 +95,8 @@ func dumpControlFile(ctx context.Context, files fsys.FS, dir string) (control.St
 			err = fsys.WriteFileAtomic(memory, copyPath+suffix, content, 0o600)
 		}
 		if err != nil {
-			return control.State{}, err
+			return nil, err
 		}
 	}
-	store, err := sqlite.Open(memory, copyPath, sqlite.Options{})
-	if err != nil {
-		return control.State{}, err
-	}
-	defer func() { _ = store.Close() }() // it is a copy
-	return store.Dump(ctx)
+	return sqlite.Open(memory, copyPath, sqlite.Options{})
 }

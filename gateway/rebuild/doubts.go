@@ -88,10 +88,15 @@ func (r *run) doubtSnapshotAge() {
 	}
 }
 
-// doubtLocalLogs looks for topics and partitions that were created after the newest metadata in the bucket.
-func (r *run) doubtLocalLogs() {
-	if r.report.CopyOf != "" { // a copy is expected to lag
-		return
+// compareWithDisk reports the evidence that the data directory is newer than the bucket's metadata.
+func (r *run) compareWithDisk() {
+	report := func(format string, args ...any) { r.report.doubt(OutdatedMetadata, format, args...) }
+	if r.report.CopyOf != "" { // a copy is expected to lag, and suspends deletions anyway
+		report = r.report.Note
+	}
+	if why := r.opts.RolledBack; why != "" {
+		report("the bucket is older than the old control database (%s), so a rebuild reverts later changes; "+
+			"`strandline serve --take-over` keeps them if it is run instead", why)
 	}
 	var found []string
 	unknown := map[tiers.TopicID]tiers.LeaderEpoch{} // a log without an epoch counts as 0
@@ -109,7 +114,7 @@ func (r *run) doubtLocalLogs() {
 	}
 	slices.Sort(found)
 	for _, what := range found {
-		r.report.doubt(OutdatedMetadata, "%s is on the disk, but is missing from the metadata", what)
+		report("%s is on the disk, but is missing from the metadata, and will not be served", what)
 	}
 }
 

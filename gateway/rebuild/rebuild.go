@@ -59,6 +59,8 @@ type Options struct {
 	Survivor *Survivor
 	// OnDisk has the newest leader epoch of each local log that InPlace keeps.
 	OnDisk map[tiers.PartitionID]tiers.LeaderEpoch
+	// RolledBack, if set, is why the bucket is older than the control database that InPlace replaces.
+	RolledBack string
 }
 
 // Run rebuilds into s, which must be empty and is unused in a dry run. On error the report is
@@ -235,7 +237,7 @@ func (r *run) conclude(ctx context.Context) error {
 	if err := r.recognizeCopy(ctx); err != nil {
 		return err
 	}
-	r.doubtLocalLogs()
+	r.compareWithDisk()
 	if err := r.suspendDeletion(); err != nil {
 		return err
 	}

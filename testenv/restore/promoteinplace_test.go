@@ -204,24 +204,32 @@ func TestPromotionInPlaceNamesLaterPartitionsAndKeepsTheirDirectories(t *testing
 }
 
 func TestRebuildInPlaceDoubtsMetadataThatIsOlderThanTheDisk(t *testing.T) {
-	for _, added := range []string{"partition", "topic"} {
+	for _, added := range []string{"partition", "topic", "setting"} {
 		t.Run(added, func(t *testing.T) {
 			t.Parallel()
 			s := start(t, nil)
 			s.fill("input", nil)
 			older := s.Bucket.Clone()
-			if added == "topic" {
+			switch added {
+			case "setting":
+				s.set("input", "retention.ms=-1")
+			case "topic":
 				s.fill("later", nil)
-			} else {
+			default:
 				must(t, second(s.Admin().AddPartitions(t.Context(), "input", client.PartitionCount{Partitions: 2})))
 			}
 			s.settle()
 			s.Shutdown()
+			advice := "serve --take-over"
+			if added != "setting" { // the directories are evidence enough
+				must(t, s.FS.Remove(s.Config.DataDir+"/"+gateway.ControlFile))
+				advice = "keep the directory"
+			}
 			for _, dryRun := range []bool{true, false} {
 				deps := gateway.RebuildDeps{InPlace: true, DryRun: dryRun, FS: s.FS, Bucket: older}
 				report, err := gateway.Rebuild(t.Context(), config(nil), deps)
 				must(t, err)
-				advised := dryRun || strings.Contains(text(report), "keep the directory")
+				advised := dryRun || strings.Contains(text(report), advice)
 				if !advised || report.Whole() || len(report.Suspended) != 1 {
 					t.Errorf("dry run %t: %s", dryRun, text(report))
 				}
