@@ -128,16 +128,18 @@ func (b *Broker) localForecast(ctx context.Context, r forecastRequest) (out fore
 // forecastAll waits only briefly if another forecast has just timed out. A leader answers for its partitions in
 // turn, so an outage would otherwise cost a full wait for each of them.
 func (b *Broker) forecastAll(ctx context.Context, o *partition.Owner, c partition.Config) (partition.Forecast, error) {
-	const recently, briefly = time.Second, 50 * time.Millisecond
+	const recently, briefly = 5 * time.Second, 50 * time.Millisecond
 	if time.Since(time.UnixMilli(b.forecastStalled.Load())).Abs() < recently && o.Identity().Seal.Sealed() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, briefly)
 		defer cancel()
 	}
 	out, err := o.ForecastAll(ctx, c)
-	if err != nil && (tiers.KindOf(err) == tiers.TimedOut || ctx.Err() != nil) {
-		b.forecastStalled.Store(time.Now().UnixMilli())
+	switch {
+	case err != nil && ctx.Err() != nil: // a wait that was cut short is no evidence of an outage
 		err = tiers.Unlabeled(tiers.TimedOut, err)
+	case tiers.KindOf(err) == tiers.TimedOut:
+		b.forecastStalled.Store(time.Now().UnixMilli())
 	}
 	return out, err
 }
