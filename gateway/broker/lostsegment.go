@@ -75,7 +75,8 @@ func (b *Broker) yieldToHolder(ctx context.Context, tp tiers.TopicPartition, ope
 		}
 		return false, refuse("node %d can open the partition, and takes over once it is fit to lead", holders[0])
 	case len(opening) > 0:
-		return false, refuse("node %d is still opening its replica, which may have the records", opening[0])
+		return false, refuse("node %d is still opening its replica or does not answer, and may have the records",
+			opening[0])
 	}
 	return false, nil
 }

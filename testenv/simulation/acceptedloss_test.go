@@ -68,7 +68,7 @@ func TestAcceptingALossWaitsForAReplicaThatIsOpening(t *testing.T) {
 	var hook atomic.Pointer[func() error]
 	pairScenarioWith(t, hookOpens(2, &hook), func(c nodePair) {
 		c.loseSealedLog(0)
-		hook.Store(new(func() error { c.sleep(time.Minute); return nil }))
+		hook.Store(new(func() error { c.sleep(time.Minute); return c.ctx.Err() }))
 		c.startNodes(c.b)
 		c.rejected(c.a.admin().Reopen(c.ctx, "t", 0, true), "node 2 is still opening")
 		hook.Store(nil)
