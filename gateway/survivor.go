@@ -72,9 +72,10 @@ func findRollback(ctx context.Context, b remote.Bucket, files fsys.FS, dir strin
 	var why string
 	store, err := openControlCopy(files, dir)
 	if err == nil {
-		defer func() { _ = store.Close() }() // it is a copy
-		last, _ := store.LastSnapshot(ctx)   // no bucket is behind 0
-		_, why, err = control.AgesOf(ctx, b, store, last, false)
+		defer func() { _ = store.Close() }()    // it is a copy
+		last, _ := store.LastSnapshot(ctx)      // no bucket is behind 0
+		held, _, _ := control.ReadClaim(ctx, b) // an unreadable claim gets the closer check
+		_, why, err = control.AgesOf(ctx, b, store, last, !held.Released)
 	}
 	if tiers.KindOf(err) == tiers.RemoteUnavailable {
 		return "", err

@@ -95,8 +95,11 @@ func (r *run) compareWithDisk() {
 		report = r.report.Note
 	}
 	if why := r.opts.RolledBack; why != "" {
-		report("the bucket is older than the old control database (%s), so a rebuild reverts later changes; "+
-			"`strandline serve --take-over` keeps them if it is run instead", why)
+		advice := "later changes of topics and settings are reverted, and must be repeated"
+		if r.opts.DryRun {
+			advice = "to keep later changes of topics and settings, run `strandline serve --take-over` instead"
+		}
+		report("the bucket is older than the data directory's control database (%s); %s", why, advice)
 	}
 	var found []string
 	unknown := map[tiers.TopicID]tiers.LeaderEpoch{} // a log without an epoch counts as 0

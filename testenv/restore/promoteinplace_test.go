@@ -220,20 +220,36 @@ func TestRebuildInPlaceDoubtsMetadataThatIsOlderThanTheDisk(t *testing.T) {
 			}
 			s.settle()
 			s.Shutdown()
-			advice := "serve --take-over"
+			advice := map[bool]string{true: "serve --take-over", false: "must be repeated"}
 			if added != "setting" { // the directories are evidence enough
 				must(t, s.FS.Remove(s.Config.DataDir+"/"+gateway.ControlFile))
-				advice = "keep the directory"
+				advice = map[bool]string{true: "will not be served", false: "keep the directory"}
 			}
 			for _, dryRun := range []bool{true, false} {
 				deps := gateway.RebuildDeps{InPlace: true, DryRun: dryRun, FS: s.FS, Bucket: older}
 				report, err := gateway.Rebuild(t.Context(), config(nil), deps)
 				must(t, err)
-				advised := dryRun || strings.Contains(text(report), advice)
+				advised := strings.Contains(text(report), advice[dryRun])
 				if !advised || report.Whole() || len(report.Suspended) != 1 {
 					t.Errorf("dry run %t: %s", dryRun, text(report))
 				}
 			}
 		})
+	}
+}
+
+// The node has crashed before its next snapshot, so only the upload shows that the bucket was rolled back.
+func TestRebuildInPlaceDoubtsABucketWithoutTheLastUpload(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.fill("input", nil)
+	older := s.Bucket.Clone()
+	s.write("input")
+	s.upload("input")
+	deps := gateway.RebuildDeps{InPlace: true, FS: s.FS.KillCopy(), Bucket: older}
+	report, err := gateway.Rebuild(t.Context(), config(nil), deps)
+	must(t, err)
+	if report.Whole() || len(report.Suspended) != 1 {
+		t.Error(text(report))
 	}
 }
