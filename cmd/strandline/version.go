@@ -13,7 +13,7 @@ import (
 // release is the newest release in CHANGELOG.md, with a suffix if the source has changed since. It is
 // in the source because Go knows no version for a build from an archive or an untagged commit.
 const (
-	release    = "0.5.0" + unreleased
+	release    = "0.6.0" + unreleased
 	unreleased = "+dev"
 )
 
