@@ -50,16 +50,7 @@ func (r *report) page(t *testing.T) string {
 	r.differences(printf)
 	r.settings(printf)
 	r.requests(printf)
-	printf("## Checks with the same result\n")
-	for _, s := range r.sections {
-		var names []string
-		for _, a := range s.outcomes {
-			if a.apache == a.ours {
-				names = append(names, a.question)
-			}
-		}
-		printf("**%s**: %s.\n", s.title, strings.Join(names, "; "))
-	}
+	r.matches(printf)
 	return strings.TrimRight(b.String(), "\n") + "\n"
 }
 
@@ -75,6 +66,23 @@ func (r *report) differences(printf func(string, ...any)) {
 		}
 	}
 	printf("")
+}
+
+// matches lists the checks with the same result. They are too many to read, so each subject is collapsed.
+func (r *report) matches(printf func(string, ...any)) {
+	printf("## Checks with the same result\n")
+	printf("Expand a subject to see its matching checks. They are listed in the order in which they ran, " +
+		"and many build on an earlier one.\n")
+	for _, s := range r.sections {
+		var items []string
+		for _, a := range s.outcomes {
+			if a.apache == a.ours {
+				items = append(items, "- "+a.question)
+			}
+		}
+		printf("<details>\n<summary>%s: %d of %d checks match</summary>\n", s.title, len(items), len(s.outcomes))
+		printf("%s\n\n</details>\n", strings.Join(items, "\n"))
+	}
 }
 
 func (r *report) settings(printf func(string, ...any)) {
