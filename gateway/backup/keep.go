@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -39,8 +40,12 @@ func keep(r *rebuild.Reading, listed, have list, lackedWAL []string, sameSnapsho
 		}
 	}
 	for _, p := range r.Report.Partitions {
-		prefix := remote.PartitionPrefix(tiers.PartitionID{Topic: p.ID, Index: p.Index})
-		whole := sync.OnceValue(func() []tiers.RemoteSegment { return wholeSegments(listed.under(prefix)) })
+		id := tiers.PartitionID{Topic: p.ID, Index: p.Index}
+		prefix := remote.PartitionPrefix(id)
+		replaced := sync.OnceValue(func() map[tiers.SegmentID]bool {
+			whole, damaged := withRecords(listed.under(prefix), have)
+			return replacedAmong(r.Evidence(p), whole, damaged)
+		})
 		for _, e := range have.under(prefix) {
 			if listed.find(e.Key) != nil {
 				continue
@@ -51,7 +56,7 @@ func keep(r *rebuild.Reading, listed, have list, lackedWAL []string, sameSnapsho
 				continue
 			}
 			switch s := f.Segment; {
-			case named(p, s), listed.find(stem+".log") != nil && !replaced(s, whole()):
+			case named(p, s), listed.find(stem+".log") != nil && !replaced()[s.ID]:
 				add(e.Key, false)
 			case inGap(p, s), sameSnapshot && p.Seal == nil && s.Base >= p.LogEnd:
 				add(e.Key, r.Rewritten(p.ID) && (e.Spare || !sameSnapshot))
@@ -66,29 +71,38 @@ func named(p rebuild.PartitionReport, s tiers.RemoteSegment) bool {
 	return slices.ContainsFunc(p.Problems, func(q rebuild.Problem) bool { return q.Segment == s.ID && q.Loss })
 }
 
-// wholeSegments returns the segments of which both objects are listed.
-func wholeSegments(listed list) (whole []tiers.RemoteSegment) {
-	for _, e := range listed {
-		if f := e.facts(); f != nil && listed.find(remote.SegmentKey(f.Segment)) != nil {
-			whole = append(whole, f.Segment)
+// replacedAmong returns the segments whose place a repair, a rewrite or an unclean election has given to complete
+// ones. What remains of them is deleted only later. The judge takes each segment of damaged as missing.
+func replacedAmong(e plan.Evidence, whole, damaged []*rebuild.SegmentFacts) map[tiers.SegmentID]bool {
+	for i, f := range slices.Concat(whole, damaged) {
+		e.Found = append(e.Found, plan.Found{
+			Segment: f.Segment, Lineage: f.Lineage, Row: tiers.CopyFinished, Complete: i < len(whole), HasRecords: true,
+		})
+	}
+	replaced := map[tiers.SegmentID]bool{}
+	for r := range plan.Judge(e).Rulings() {
+		if v := r.Verdict; v == plan.Deleting || v == plan.MissingDuplicate || v == plan.MissingDiscarded {
+			replaced[r.Segment.ID] = true
 		}
 	}
-	return whole
+	return replaced
 }
 
-// replaced reports whether a repair, a rewrite or an unclean election has put one of the whole segments in the place
-// of s. What remains of s is deleted only later.
-func replaced(s tiers.RemoteSegment, whole []tiers.RemoteSegment) bool {
-	return slices.ContainsFunc(whole, func(o tiers.RemoteSegment) bool {
-		if o.Gen != s.Gen || s.Base < o.Base || o.End <= s.Base {
-			return false
+// withRecords returns the segments whose records object is listed: those that also have their metadata object,
+// and those whose metadata only the backup has.
+func withRecords(listed, have list) (whole, damaged []*rebuild.SegmentFacts) {
+	for _, e := range listed {
+		stem, ok := strings.CutSuffix(e.Key, ".log")
+		if !ok {
+			continue
 		}
-		if o.Epochs.EpochFor(s.Base) != s.Epochs.EpochFor(s.Base) {
-			return o.CopierEpoch > s.CopierEpoch // the later leader decides
+		if f := listed.find(stem + ".meta").facts(); f != nil {
+			whole = append(whole, f)
+		} else if f := have.find(stem + ".meta").facts(); f != nil {
+			damaged = append(damaged, f)
 		}
-		// Two logs that have the same epoch at an offset are equal up to it.
-		return s.End <= o.End && o.Generation >= s.Generation && o.Epochs.EpochFor(s.End-1) == s.Epochs.EpochFor(s.End-1)
-	})
+	}
+	return whole, damaged
 }
 
 func inGap(p rebuild.PartitionReport, s tiers.RemoteSegment) bool {

@@ -13,9 +13,8 @@
 //  3. Read all segment metadata objects, and add the completely uploaded segments that the snapshot
 //     does not list as finished. An object counts as corrupt only if two reads fail identically;
 //     inconsistent reads abort the rebuild.
-//  4. Where remote segments conflict, prefer the later leader epoch, unless a take-over has
-//     discarded it and the rebuild is not in place. Keep the segments on both sides of missing
-//     offsets, and regenerate lost metadata objects.
+//  4. Regenerate lost metadata objects, and let plan.Judge decide which segments belong to each log.
+//     It keeps those on both sides of missing offsets.
 //  5. Choose a leader epoch higher than any that the old node could have used, allowing for
 //     restarts and purges that the bucket did not record.
 //  6. Lower committed offsets that are beyond the log end to the log end.

@@ -151,7 +151,7 @@ func (p pair) key() remote.SegmentName {
 
 // compare checks a row against the objects that were listed or looked up.
 func (f *finding) compare(p pair) {
-	f.problem, f.valid, f.described = "", false, nil
+	f.problem, f.valid, f.described, f.lineage = "", false, nil, nil
 	switch {
 	case p.log == nil && p.meta == nil:
 		f.problem = "the segment's records and metadata objects are both missing"
@@ -205,7 +205,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair, known func(
 			if found.log != nil && (found.meta == nil || found.log.Size == f.segment.Size) {
 				f.bare = found.log.Size
 			}
-			if found.log == nil && found.meta != nil && f.rowState != tiers.CopyFinished {
+			if found.meta != nil && (found.log == nil || f.rowState == tiers.CopyFinished && f.bare == 0) {
 				return f.describe(ctx, b, found.meta.Key)
 			}
 			return nil
@@ -242,7 +242,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair, known func(
 	case s.Size != obj.Size:
 		f.problem = fmt.Sprintf("the records object has %d bytes, its metadata specifies %d", obj.Size, s.Size)
 	case obj.HasCRC && obj.CRC32C != s.CRC32C:
-		f.problem = "the checksum of the records object does not match its metadata"
+		f.problem, f.lineage = "the checksum of the records object does not match its metadata", meta.Lineage
 	case f.rowState == tiers.CopyFinished && (s.CRC32C != f.segment.CRC32C || s.End != f.segment.End):
 		f.problem = "the metadata object does not match the control database"
 	case s.Valid() != nil:
@@ -255,7 +255,8 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair, known func(
 	return nil
 }
 
-// describe reads a metadata object whose records object is missing.
+// describe reads a metadata object whose records object is missing or truncated. Its lineage still shows
+// what the uploader had discarded.
 func (f *finding) describe(ctx context.Context, b remote.Bucket, key string) error {
 	var meta *SegmentFacts
 	_, corrupt, err := remote.ReadSound(ctx, b, key, remote.MaxMetaSize, func(raw []byte) (err error) {
@@ -265,7 +266,11 @@ func (f *finding) describe(ctx context.Context, b remote.Bucket, key string) err
 	if err != nil {
 		return f.unreadable(err, "read metadata object")
 	}
-	if corrupt == nil && remote.MetaKey(meta.Segment) == key && meta.Segment.Valid() == nil {
+	if corrupt != nil || remote.MetaKey(meta.Segment) != key || meta.Segment.Valid() != nil {
+		return nil
+	}
+	f.lineage = meta.Lineage
+	if f.rowState != tiers.CopyFinished {
 		f.described = &meta.Segment
 	}
 	return nil

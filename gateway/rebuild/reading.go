@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -223,6 +224,12 @@ func (r *run) storedTrash(at time.Time) (trash.Stored, error) {
 // History returns the history generation of a partition of the report.
 func (v *Reading) History(p PartitionReport) tiers.HistoryGen {
 	return v.run.topic(p.ID).Partitions[p.Index].Gen
+}
+
+// Evidence returns what the reading knows about a partition of the report, apart from its segments.
+func (v *Reading) Evidence(p PartitionReport) plan.Evidence {
+	t := v.run.topic(p.ID)
+	return v.run.evidence(t, &t.Partitions[p.Index], nil)
 }
 
 // Topics returns the topics by name, with readers of their records.

@@ -163,7 +163,7 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 	needed := len(sources) == 0
 	for _, o := range sources {
 		s := o.segment
-		if s.Base < seg.Base || s.End > seg.End || s.CopierEpoch > seg.CopierEpoch {
+		if !plan.MayRewrite(*seg, s) {
 			return false, nil
 		}
 		subset, smaller, err := g.compare(ctx, o)
@@ -213,13 +213,12 @@ func (g *regeneration) compare(ctx context.Context, source *finding) (subset, sm
 // lineage returns the epochs of the log below the end of seg. It always begins at the log start,
 // because a rebuild treats the offsets below a lineage as deleted.
 func (g *regeneration) lineage(seg tiers.RemoteSegment) tiers.Lineage {
-	rows := []tiers.RemoteSegment{{State: tiers.CopyFinished, Epochs: seg.Epochs}}
-	for _, o := range g.others {
-		earlier := slices.DeleteFunc(slices.Concat(o.lineage, o.segment.Epochs), func(e tiers.EpochStart) bool {
-			return e.Start >= seg.Base || e.Epoch > seg.Epochs[0].Epoch
-		})
-		rows = append(rows, tiers.RemoteSegment{State: tiers.CopyFinished, Epochs: earlier})
+	rows, lineages := make([]tiers.RemoteSegment, len(g.others)), map[tiers.SegmentID]tiers.Lineage{}
+	for i, o := range g.others {
+		rows[i], lineages[o.segment.ID] = o.segment, o.lineage
 	}
-	start := g.topic.Partitions[seg.Partition.Index].LogStart
-	return plan.LineageOf(rows, start).TruncateStart(start)
+	return plan.Uploads{
+		Rows: slices.Values(rows), LogStart: g.topic.Partitions[seg.Partition.Index].LogStart,
+		Lineage: func(s tiers.RemoteSegment) tiers.Lineage { return lineages[s.ID] },
+	}.LineageBelow(seg)
 }

@@ -104,9 +104,9 @@ func (r *run) adoptSeals() {
 }
 
 // reconcileSealed extends res, which describes the remote segments, with the WAL.
-func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.Rebuilt) *SealReport {
+func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.Judgment) *SealReport {
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
-	index, _ := remoteindex.New(id, p.Gen, res.Rows) // the rows were validated
+	index, _ := remoteindex.New(id, p.Gen, res.Kept) // the rows were validated
 	b := seal.Tiers{State: p.Seal, Start: p.LogStart, WAL: seal.Range{From: p.Seal.Offset, End: p.Seal.Offset}, Remote: index}
 	uploaded, _ := index.Highest(p.Seal.Epoch)
 	var lost []seal.Range
@@ -132,10 +132,11 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or accept the loss of its gaps with "+
 			"`strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index, err)
 	}
-	res.LogEnd, res.Lineage, res.Gaps = max(b.WAL.End, b.Start), p.Seal.FullLineage(), nil
+	var gaps []plan.Range
 	for _, gap := range slices.Concat(missing, lost) {
-		res.Gaps = append(res.Gaps, plan.Range(gap))
+		gaps = append(gaps, plan.Range(gap))
 	}
+	res.SetWAL(plan.Range{From: b.WALStart(), End: max(b.WAL.End, b.Start)}, gaps)
 	rep := &SealReport{p.Seal.Phase.String(), p.Seal.Offset, p.Seal.RecordedEpoch(), p.Seal.Epoch, b.WALStart(), b.WAL.End, "", tiers.NoEpoch}
 	if resume.Action == seal.Rebuild {
 		rep.Anchor, rep.AnchorEpoch = remote.SegmentKey(resume.Anchor), res.Lineage.EpochFor(b.WALStart()-1)

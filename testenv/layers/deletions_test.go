@@ -29,23 +29,31 @@ var mayDelete = []string{
 var notABucket = regexp.MustCompile(`^slices$|\.(Groups|groups|Users|Policies|Sets|DataSets)$`)
 
 func TestOnlyTheDeleterDeletesFromTheBucket(t *testing.T) {
+	eachSource(t, []string{"cmd", "gateway", "tiers"}, mayDelete, func(name, src string) {
+		for _, call := range deletions(t, src) {
+			t.Errorf("%s: %s: use package deleter, or add the receiver to notABucket", name, call)
+		}
+	})
+}
+
+// eachSource reads the Go files of some top-level folders, except tests and those with an exempt prefix.
+func eachSource(t *testing.T, folders, exemptPrefixes []string, check func(name, src string)) {
+	t.Helper()
 	root, files := os.DirFS("../.."), 0
 	visit := func(name string, d fs.DirEntry, err error) error {
 		if err == nil && slices.Contains([]string{"testdata", "node_modules"}, d.Name()) {
 			return fs.SkipDir
 		}
-		exempt := slices.ContainsFunc(mayDelete, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+		exempt := slices.ContainsFunc(exemptPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 		if err != nil || exempt || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 			return err
 		}
 		src, err := fs.ReadFile(root, name)
-		for _, call := range deletions(t, string(src)) {
-			t.Errorf("%s: %s: use package deleter, or add the receiver to notABucket", name, call)
-		}
+		check(name, string(src))
 		files++
 		return err
 	}
-	for _, folder := range []string{"cmd", "gateway", "tiers"} {
+	for _, folder := range folders {
 		if err := fs.WalkDir(root, folder, visit); err != nil {
 			t.Fatal(err)
 		}

@@ -42,7 +42,7 @@ var arrows = map[string]string{
 		"seal remoteindex tiers tiers/partition tiers/remote gateway/control gateway/storedlog " +
 		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig tiers/batch",
 	"gateway/internal/restoreplan": "tiers gateway/human gateway/storedlog gateway/internal/topicconfig",
-	"gateway/internal/undo": "gateway/internal/runner " +
+	"gateway/internal/undo": "gateway/internal/runner tiers/plan " +
 		"seal remoteindex tiers tiers/batch tiers/partition tiers/remote gateway/admin/client " +
 		"gateway/broker gateway/control gateway/groups gateway/human gateway/importbatch gateway/storedlog " +
 		"gateway/internal/cluster gateway/internal/mesh gateway/internal/topicconfig gateway/internal/trash " +
@@ -60,7 +60,7 @@ var arrows = map[string]string{
 	// Backups.
 	"gateway/storedlog": "tiers/scanner " +
 		"seal remoteindex tiers tiers/batch tiers/local tiers/remote tiers/wal gateway/control",
-	"gateway/backup": "seal tiers/deleter " +
+	"gateway/backup": "seal tiers/deleter tiers/plan " +
 		"gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/restoreplan gateway/internal/topicconfig gateway/storedlog tiers/batch " +
 		"tiers tiers/remote tiers/wal gateway/control gateway/human gateway/rebuild " +

@@ -2,15 +2,12 @@ package partition
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
-	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
-	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -31,17 +28,18 @@ func ReplayRecords(
 
 // resumeMeta is tailMeta for an empty local log. If the metadata object is lost, the log still
 // resumes after tail, without producer state, so that the loss costs only that segment.
-func (s *state) resumeMeta(o opening, tail tiers.RemoteSegment) (*remote.SegmentMeta, error) {
+func (s *state) resumeMeta(o opening, bucket *uploads, tail tiers.RemoteSegment) (*remote.SegmentMeta, error) {
 	meta, err := s.tailMeta(o, tail, "cannot determine the next offset of an empty local log")
-	if o.deps.Cache == nil || !s.id.Leads() || len(s.id.InSync) > 1 || err != nil && !fault.InObject(err) {
+	if !s.id.Leads() || len(s.id.InSync) > 1 {
 		return meta, err
 	}
-	var cause error
-	if o.outside(func() { cause = upload.Check(o.ctx, o.deps.Cache.Bucket(), tail) }); !errors.Is(cause, upload.ErrGone) {
+	cause := o.gone(tail, err)
+	if cause == nil {
 		return meta, err
 	}
 	if s.damage.AddRemote(tail, tiers.NoOffset, cause); err == nil {
 		return meta, nil
 	}
-	return &remote.SegmentMeta{Lineage: plan.LineageOf(s.rowList(), s.id.LogStart).TruncateEnd(tail.End)}, nil
+	lineage := bucket.LineageBelow(tail)
+	return &remote.SegmentMeta{Lineage: lineage}, bucket.err
 }

@@ -106,10 +106,12 @@ func (s *state) lost(end, acked tiers.Offset) error {
 // or an earlier one. They are lost unless the bucket has them.
 func (s *state) short(o *opening, end, durable tiers.Offset) error {
 	o.deps.Acknowledged = max(o.deps.Acknowledged, durable)
-	if tail, ok := plan.NewestSegment(s.index(), noLimit); ok {
-		end = max(end, tail.End)
+	bucket := s.uploads(*o)
+	tail, _ := bucket.Tail()
+	if bucket.err != nil {
+		return bucket.err
 	}
-	if end = max(end, s.id.LogStart); end >= o.deps.Acknowledged || o.deps.AcceptLoss {
+	if end = max(end, tail.End, s.id.LogStart); end >= o.deps.Acknowledged || o.deps.AcceptLoss {
 		return nil
 	}
 	return s.lost(end, o.deps.Acknowledged)
@@ -216,11 +218,15 @@ func (s *state) logRecovery(r local.Recovery) {
 // startFromRemote returns the initial state of an empty local log. It starts at the end of the
 // remote segments, so that their offsets are not reused.
 func (s *state) startFromRemote(o opening, start local.Start) (local.Start, error) {
-	tail, ok := plan.NewestSegment(s.index(), noLimit)
+	bucket := s.uploads(o)
+	tail, ok := bucket.Tail()
+	if bucket.err != nil {
+		return start, bucket.err
+	}
 	if !ok || tail.End <= start.LogStart {
 		return s.startWithKeptProducers(o, start)
 	}
-	meta, err := s.resumeMeta(o, tail)
+	meta, err := s.resumeMeta(o, bucket, tail)
 	if err != nil {
 		return start, err
 	}
@@ -241,9 +247,10 @@ func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
 	if s.sealed() {
 		return s.id.Seal.FullLineage().Slice(s.id.LogStart, first), nil
 	}
-	tail, ok := plan.NewestSegment(s.index(), first)
-	if !ok || s.catalog.Invalid() != nil {
-		return nil, s.catalog.Invalid()
+	bucket := s.uploads(o)
+	tail, ok := bucket.Below(first).Tail()
+	if err := cmp.Or(s.catalog.Invalid(), bucket.err); !ok || err != nil {
+		return nil, err
 	}
 	meta, err := s.tailMeta(o, tail, "the leader epochs needed to read remote segments are missing locally")
 	if err != nil {
@@ -340,10 +347,12 @@ func (s *state) lead(o opening) error {
 // catchUp resets a local log that lost its tail to the remote end offset, so that acknowledged
 // offsets are not reused.
 func (s *state) catchUp(o opening) error {
-	tail, ok := plan.NewestSegment(s.index(), noLimit)
-	end := s.local.LogEnd()
-	if !ok || tail.End <= s.id.LogStart || !s.superseded(o, tail) && (tail.End <= end || s.discarded(o, tail, end)) { // offsets below the log start do not matter
-		return nil
+	bucket, end := s.uploads(o), s.local.LogEnd()
+	standing, tail := bucket.Compare(plan.LocalLog{
+		Start: s.local.LogStart(), End: end, Lineage: s.local.Lineage(), Epoch: o.epoch, Alone: s.id.alone(),
+	})
+	if bucket.err != nil || standing == plan.Current {
+		return bucket.err
 	}
 	if err := s.checkRemoteKept("the local log is behind the bucket", tail.End); err != nil {
 		return err
@@ -367,7 +376,7 @@ func (s *state) catchUp(o opening) error {
 			"the local log (end offset %d) is behind the remote log (end offset %d), but cannot be replaced by it, because verifying the remote copies of the local segments failed: %w", end, tail.End, err)
 	}
 	message := "local log lost its tail; resetting it to the remote end offset"
-	if s.superseded(o, tail) {
+	if standing == plan.Superseded {
 		message = "remote log has a newer leader epoch, written from another copy of this disk; resetting the local log to the remote end offset"
 	}
 	s.log.Warn(message, "log_end", end, "remote_end", tail.End, "log_start", logStart)
@@ -377,18 +386,6 @@ func (s *state) catchUp(o opening) error {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
 	}
 	return nil
-}
-
-// superseded reports whether tail was uploaded in a leader epoch unknown to this disk. Another
-// copy of the disk then continued the log, and the local tail is obsolete.
-func (s *state) superseded(o opening, tail tiers.RemoteSegment) bool {
-	return s.id.alone() && tail.Epochs.Last() > max(o.epoch, s.local.Lineage().Last())
-}
-
-// discarded reports whether the local log continued in a newer leader epoch than tail, whose end
-// is then discarded history (R14).
-func (s *state) discarded(o opening, tail tiers.RemoteSegment, end tiers.Offset) bool {
-	return end > s.local.LogStart() && max(o.epoch, s.local.Lineage().EpochFor(end-1)) > tail.Epochs.Last()
 }
 
 // raiseStart advances the log start offset to the control database's value. It never infers expiry

@@ -80,8 +80,10 @@ func (s *state) hidesRemote(l tiers.Lineage, first tiers.Offset) bool {
 	if s.sealed() {
 		return false
 	}
-	if tail, ok := plan.NewestSegment(s.index(), first); ok && !s.id.inSync() && tail.Epochs.EpochFor(first-1) > l.EpochFor(first) {
-		return false // the follower missed an epoch, and its first fetch truncates the log
+	if !s.id.inSync() {
+		if tail, ok := plan.NewestSegment(s.index(), first); ok && tail.Epochs.EpochFor(first-1) > l.EpochFor(first) {
+			return false // the follower missed an epoch, and its first fetch truncates the log
+		}
 	}
 	truth := remoteindex.Truth{Lineage: l, Start: s.id.LogStart, Bound: first}
 	for row := range s.index().All() {

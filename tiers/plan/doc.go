@@ -1,5 +1,6 @@
 // Package plan holds a partition's decisions as pure functions: when to roll, upload, truncate or
-// delete, and where to read. Callers own the state, pass in the time and apply the results.
+// delete, where to read, and which history survived a loss. Callers own the state, pass in the
+// time and apply the results.
 //
 // No decision deletes the only copy of a record unless retention or DeleteRecords requires it.
 // End offsets are exclusive.
@@ -62,6 +63,11 @@
 //     abort markers are in a later segment or on disk.
 //   - R17: Before responding to a remote read, the leader checks that the partition was not purged
 //     and that LogStart has not passed the records.
+//   - R18: Where finished uploads belong to different histories, that of the latest uploader is the
+//     log, whatever the epochs of the records. An earlier uploader extends it only if its own log
+//     contains it. No other package ranks segments (history.go).
+//   - R19: A replica that opens with an empty disk after a rebuild serves the log that the rebuild
+//     reported (judge.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

@@ -20,6 +20,12 @@ type Found struct {
 	Row tiers.SegmentState
 	// Abandoned means that the row was marked for deletion before its upload had finished.
 	Abandoned bool
+	// HasRecords means that the records object exists, in whatever state. Only Judge uses it.
+	HasRecords bool
+	// Corrupt means that both objects exist, but one is damaged. Only Judge uses it.
+	Corrupt bool
+	// Described is the segment according to its metadata object, if it has neither records nor a finished row.
+	Described *tiers.RemoteSegment
 }
 
 // Prefer selects which part of a log with gaps to keep.
@@ -63,6 +69,16 @@ const (
 	Deleting                  // its deletion had begun
 	Elsewhere                 // belongs to another partition or history
 	Invalid                   // its metadata is inconsistent
+
+	// Only Judge gives the following verdicts.
+
+	Purged           // belongs to a history before a purge
+	TakenOver        // belongs to a history that a take-over discarded
+	FillsGap         // its deletion had begun, but it has offsets of a gap, so it stays
+	BeyondEnd        // an abandoned upload with offsets beyond the log end, which stays
+	InWALGap         // has offsets that the write-ahead log has lost, and stays
+	MissingDuplicate // missing, but other segments have its records
+	MissingDiscarded // missing, but a later leader had discarded the records that no other segment has
 )
 
 // String returns the name of the verdict in reports.
@@ -70,6 +86,10 @@ func (v Verdict) String() string {
 	return [...]string{
 		"keep", "redundant", "below the log start", "discarded by a later leader", "behind a hole", "incomplete", "missing", "being deleted",
 		"of another history", "invalid",
+		"predates a purge of its partition", "contradicts the log in the metadata, as after a take-over",
+		"was being deleted, but has offsets of a gap", "an abandoned upload beyond the log end",
+		"has offsets of a gap in the write-ahead log", "others have its records",
+		"an unclean election had discarded its records",
 	}[v]
 }
 
@@ -98,36 +118,52 @@ type Rebuilt struct {
 	Overlaps []Range  // offsets that more than one valid segment holds
 }
 
-// Rebuild plans a partition's recovery. The newest leader's segment metadata determines the epoch
-// of each offset, and contradicting segments are discarded. Without AllRuns or a recorded
-// lineage, the log is one contiguous run.
-func Rebuild(f RebuildFacts) Rebuilt {
+// Rebuild is the part of Judge that finds the log which the complete segments hold. Without AllRuns or
+// a recorded lineage, that log is one contiguous run.
+func Rebuild(f RebuildFacts) Rebuilt { return assess(f, nil).Rebuilt }
+
+// assessment is the result of Rebuild, and the history on which it rests.
+type assessment struct {
+	Rebuilt
+	found []Found
+	byID  map[tiers.SegmentID]*Found // the valid segments of found
+	// muted has missing segments that take no part in the choice of the history.
+	muted map[tiers.SegmentID]bool
+	// history is the chosen log, including any missing segments at its end.
+	history remoteindex.Truth
+}
+
+func assess(f RebuildFacts, muted map[tiers.SegmentID]bool) *assessment {
 	f.Gen = f.gen()
 	f.Found = retireReplaced(f)
-	r := Rebuilt{Gen: f.Gen, LogStart: f.LogStart}
-	good, known := r.sift(f)
-	lineage, start, end := authority(good)
+	r := &assessment{Rebuilt: Rebuilt{Gen: f.Gen, LogStart: f.LogStart}, found: f.Found, muted: muted}
+	verdicts := r.sift(f)
+	r.history = r.chooseHistory(f, verdicts)
 	if f.Recorded != nil {
-		lineage, end = f.Recorded, math.MaxInt64
+		r.history.Lineage, r.history.Bound = f.Recorded, math.MaxInt64
+	} else {
+		r.promoteDescribed(verdicts)
 	}
-	truth := remoteindex.Truth{Lineage: lineage, Start: max(f.LogStart, start), Bound: end}
+	truth := r.history
+	good, known := r.setAside(verdicts)
 	pieces := r.pieces(good, truth)
 	runs := r.runs(pieces)
 	r.Gaps = gaps(runs, truth.Start, known)
 	r.expire(truth.Start)
-	if f.Recorded != nil {
+	switch {
+	case f.Recorded != nil:
 		r.LogStart = truth.Start
-		r.keep(f, pieces, ResumeAt(lineage, truth.Start, end))
-	} else if len(runs) == 0 {
+		r.keep(f, pieces, ResumeAt(truth.Lineage, truth.Start, truth.Bound))
+	case len(runs) == 0:
 		// No records remain. Offsets that were assigned must not be reused.
 		r.LogStart = max(truth.Start, known)
 		r.LogEnd = r.LogStart
-	} else {
+	default:
 		run := choose(runs, f.Prefer)
 		if f.Prefer == AllRuns {
 			run.From = truth.Start
 		}
-		resume := ResumeAt(lineage, run.From, run.End)
+		resume := ResumeAt(truth.Lineage, run.From, run.End)
 		r.LogStart, r.LogEnd, r.Lineage = resume.LogStart, resume.At, resume.Lineage()
 		r.keep(f, pieces, resume)
 	}
@@ -151,22 +187,29 @@ func (r *Rebuilt) setVerdict(s tiers.RemoteSegment, v Verdict) {
 	r.Judged = append(r.Judged, Judged{s, v})
 }
 
-// sift assigns verdicts to the unusable segments and returns the others. known is the highest end
-// offset of the finished uploads that are missing or being deleted.
-func (r *Rebuilt) sift(f RebuildFacts) (good []Found, known tiers.Offset) {
-	seen := map[tiers.SegmentID]bool{}
-	for _, s := range f.Found {
-		v := verdict(f, s)
-		if seen[s.Segment.ID] {
-			v = Invalid
-		}
-		seen[s.Segment.ID] = true
-		if v == Elsewhere || v == Invalid {
-			r.setVerdict(s.Segment, v)
+// sift returns the verdict that each segment has on its own. Keep is provisional.
+func (r *assessment) sift(f RebuildFacts) []Verdict {
+	verdicts := make([]Verdict, len(r.found))
+	r.byID = make(map[tiers.SegmentID]*Found, len(r.found))
+	for i, s := range r.found {
+		if r.byID[s.Segment.ID] != nil {
+			verdicts[i] = Invalid
 			continue
 		}
-		r.MinEpoch = max(r.MinEpoch, s.Segment.CopierEpoch+1, s.Segment.Epochs.Last()+1, s.Lineage.Last()+1)
-		if v == Missing || v == Deleting && !s.Abandoned {
+		verdicts[i], r.byID[s.Segment.ID] = verdict(f, s), &r.found[i]
+	}
+	return verdicts
+}
+
+// setAside records the verdicts of the unusable segments and returns the others. known is the highest
+// end offset of the log's finished uploads that are missing or being deleted.
+func (r *assessment) setAside(verdicts []Verdict) (good []Found, known tiers.Offset) {
+	for i, s := range r.found {
+		v := verdicts[i]
+		if v != Elsewhere && v != Invalid {
+			r.MinEpoch = max(r.MinEpoch, s.Segment.CopierEpoch+1, s.Segment.Epochs.Last()+1, s.Lineage.Last()+1)
+		}
+		if v == Missing && !r.discarded(s.Segment) || v == Deleting && !s.Abandoned {
 			known = max(known, s.Segment.End)
 		}
 		if v != Keep {
@@ -212,46 +255,6 @@ func verdict(f RebuildFacts, s Found) Verdict {
 func fits(s Found) bool {
 	from, end := max(s.Segment.Base, s.Lineage[0].Start), s.Segment.End
 	return s.Lineage[len(s.Lineage)-1].Start < end && remoteindex.Agree(s.Segment.Epochs, s.Lineage, from, end) == max(from, end)
-}
-
-// authority returns the log's lineage, and the start and end offsets according to its newest
-// segments. Later leaders take precedence. An earlier leader extends the log if it agrees with
-// them on the overlap: nothing then shows that its tail was discarded, and only committed records
-// are uploaded (R1).
-func authority(good []Found) (l tiers.Lineage, start, end tiers.Offset) {
-	byLeader := slices.Clone(good)
-	slices.SortStableFunc(byLeader, func(a, b Found) int {
-		return cmp.Or(
-			cmp.Compare(b.Segment.CopierEpoch, a.Segment.CopierEpoch), cmp.Compare(b.Lineage.Last(), a.Lineage.Last()),
-			cmp.Compare(b.Segment.End, a.Segment.End), b.Segment.CreatedAt.Compare(a.Segment.CreatedAt),
-		)
-	})
-	for _, s := range byLeader {
-		if len(l) == 0 {
-			l, start, end = s.Lineage, s.Lineage[0].Start, s.Segment.End
-			continue
-		}
-		from, to := max(l[0].Start, s.Lineage[0].Start), min(end, s.Segment.End)
-		if remoteindex.Agree(l, s.Lineage, from, to) < to || from >= end && s.Lineage[0].Epoch < l.Last() {
-			continue
-		}
-		start = max(start, s.Lineage[0].Start)
-		if s.Segment.End > end {
-			l, end = extend(l, s.Lineage, end), s.Segment.End
-		}
-	}
-	return l, start, end
-}
-
-// extend appends the entries of more that start at or above end.
-func extend(l, more tiers.Lineage, end tiers.Offset) tiers.Lineage {
-	l = slices.Clone(l)
-	for _, e := range more {
-		if e.Start >= end && e.Epoch > l.Last() {
-			l = append(l, e)
-		}
-	}
-	return l
 }
 
 // pieces returns the safe ranges of the segments that have one, by offset.

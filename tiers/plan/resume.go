@@ -42,23 +42,10 @@ func (r Resume) Truth() remoteindex.Truth {
 // A snapshot describes the end of its segment only.
 func (r Resume) UsesProducersOf(seg tiers.RemoteSegment) bool { return seg.End == r.At }
 
-// NewestSegment returns the segment to resume after when no lineage is known. Among the
-// finished segments that begin below limit, it ends last in the newest leader epoch (R4).
-func NewestSegment(x *remoteindex.Index, limit tiers.Offset) (tail tiers.RemoteSegment, ok bool) {
-	for row := range x.All() {
-		if row.State != tiers.CopyFinished || row.Base >= limit {
-			continue
-		}
-		newer := row.Epochs.Last() > tail.Epochs.Last() || row.Epochs.Last() == tail.Epochs.Last() && row.End > tail.End
-		if !ok || newer {
-			tail, ok = row, true
-		}
-	}
-	return tail, ok
-}
-
 // LineageOf derives the lineage from start on from the rows of finished segments, for a log whose
 // newest metadata object is lost. Where segments overlap, the later epoch wins.
+//
+// Deprecated: the later epoch can be the one that was discarded. Use Uploads.LineageBelow.
 func LineageOf(rows []tiers.RemoteSegment, start tiers.Offset) (l tiers.Lineage) {
 	var entries tiers.Lineage
 	for _, row := range rows {

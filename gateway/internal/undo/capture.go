@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
+	judge "github.com/strandline-io/strandline/tiers/plan"
 )
 
 // captureCall asks a leader to upload the records below an offset, and to describe them.
@@ -129,7 +130,7 @@ func obstacleOf(failure error) string {
 }
 
 // captureRows describes the uploaded records of a partition without its leader. Like a rebuild, it takes the
-// lineage from the seal, or from the segment that was uploaded last.
+// lineage from the seal, or from the segment with which the uploaded log ends.
 func (r *removal) captureRows(ctx context.Context, id tiers.PartitionID) (trash.Manifest, error) {
 	topics, err := r.topics()
 	if err != nil {
@@ -144,15 +145,9 @@ func (r *removal) captureRows(ctx context.Context, id tiers.PartitionID) (trash.
 		return trash.Manifest{}, err
 	}
 	rows = slices.DeleteFunc(rows, func(row tiers.RemoteSegment) bool { return row.State != tiers.CopyFinished })
-	span := partition.Span{ID: id, Gen: p.Gen, Truth: remoteindex.Truth{Start: p.LogStart, Bound: p.LogStart}}
-	if len(rows) > 0 {
-		last := slices.MaxFunc(rows, func(a, b tiers.RemoteSegment) int {
-			return cmp.Or(cmp.Compare(a.Epochs.Last(), b.Epochs.Last()), cmp.Compare(a.End, b.End))
-		})
-		span.Truth.Bound = max(last.End, p.LogStart)
-		if span.Truth.Lineage, err = r.lineageOf(ctx, p, last); err != nil {
-			return trash.Manifest{}, err
-		}
+	span := partition.Span{ID: id, Gen: p.Gen}
+	if span.Truth, err = r.uploadedLog(ctx, p, rows); err != nil {
+		return trash.Manifest{}, errNoLineage(id, err)
 	}
 	if span.Index, err = remoteindex.New(id, p.Gen, rows); err != nil {
 		return trash.Manifest{}, errNoLineage(id, err)
@@ -162,15 +157,26 @@ func (r *removal) captureRows(ctx context.Context, id tiers.PartitionID) (trash.
 	return m, nil
 }
 
-func (s *Service) lineageOf(ctx context.Context, p control.Partition, last tiers.RemoteSegment) (tiers.Lineage, error) {
-	if p.Seal.Sealed() {
-		return p.Seal.FullLineage(), nil
+func (s *Service) uploadedLog(
+	ctx context.Context, p control.Partition, rows []tiers.RemoteSegment,
+) (log remoteindex.Truth, err error) {
+	uploads := judge.Uploads{Rows: slices.Values(rows), LogStart: p.LogStart}
+	uploads.Lineage = func(row tiers.RemoteSegment) tiers.Lineage {
+		if p.Seal.Sealed() {
+			return p.Seal.FullLineage()
+		}
+		meta, failure := (&storedlog.Log{Bucket: s.deps.Bucket}).Meta(ctx, row)
+		if failure != nil {
+			err = failure
+			return nil
+		}
+		return meta.Lineage
 	}
-	meta, err := (&storedlog.Log{Bucket: s.deps.Bucket}).Meta(ctx, last)
-	if err != nil {
-		return nil, errNoLineage(last.Partition, err)
+	log = remoteindex.Truth{Start: p.LogStart, Bound: p.LogStart}
+	if tail, ok := uploads.Tail(); ok {
+		log.Lineage, log.Bound = uploads.Lineage(tail), max(tail.End, p.LogStart)
 	}
-	return meta.Lineage, nil
+	return log, err
 }
 
 func errNoLineage(id tiers.PartitionID, cause error) error {

@@ -1,0 +1,135 @@
+package rebuild
+
+// Each partition is recovered in three steps: gather the evidence, let plan.Judge decide, and apply its
+// rulings to the state and the report. Nothing here chooses between segments.
+
+import (
+	"cmp"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/trash"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*finding) {
+	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+	r.followPurge(t, p, found)
+	judgment := plan.Judge(r.evidence(t, p, found))
+
+	p.Gen, p.LogStart = judgment.Gen, judgment.LogStart
+	r.assignReplicas(p)
+	// Each start raised the epoch by one and the generation by at least one. Each purge, whose
+	// change may be lost, also raised the epoch by one. The result is therefore above every epoch
+	// that any node has used for this partition.
+	lost := len(r.journal.Damaged) + len(r.journal.Missing)
+	unrecorded := tiers.LeaderEpoch(max(0, r.generation-r.journal.SnapshotGeneration) + int64(lost))
+	p.Epoch = max(p.Epoch+unrecorded+1, judgment.MinEpoch)
+
+	var sealed *SealReport
+	if p.Seal.Sealed() {
+		sealed = r.reconcileSealed(t, p, judgment)
+	} else if !r.opts.InPlace { // the disk may have what the bucket lacks
+		r.reconcileGaps(t, p, judgment)
+	}
+	rep := PartitionReport{
+		Topic: t.Name, ID: t.ID, Index: p.Index, LogStart: judgment.LogStart, LogEnd: judgment.LogEnd, Epoch: p.Epoch,
+		Gaps: []Gap{}, Problems: []Problem{}, Seal: sealed, OpenTransactions: r.wal.OpenTransactions(id, p.Gen),
+	}
+	for _, g := range judgment.Gaps {
+		rep.Gaps = append(rep.Gaps, Gap{g.From, g.End})
+	}
+	byID := make(map[tiers.SegmentID]*finding, len(found))
+	for _, f := range found {
+		byID[f.segment.ID] = f
+	}
+	for ruling := range judgment.Rulings() {
+		if ruling.Row.State != 0 {
+			r.state.Segments = append(r.state.Segments, ruling.Row)
+		}
+		r.reportRuling(&rep, byID[ruling.Segment.ID], ruling)
+	}
+	if !r.opts.InPlace {
+		r.clamp(t, id, p.Gen, judgment)
+	}
+	r.lineages[id] = judgment.Lineage
+	r.report.Partitions = append(r.report.Partitions, rep)
+}
+
+// followPurge moves a partition to the newest history with a complete segment, if the metadata lacks its
+// purge. A purge starts a leader epoch, so only segments from after the known epoch can show one.
+func (r *run) followPurge(t *control.Topic, p *control.Partition, found []*finding) {
+	gen := p.Gen
+	for _, f := range found {
+		if f.valid && f.segment.CopierEpoch > p.Epoch {
+			gen = max(gen, f.segment.Gen)
+		}
+	}
+	if p.Gen == 0 || gen == p.Gen {
+		return
+	}
+	r.report.doubt(OutdatedMetadata, "the metadata lacks a purge of %s-%d", t.Name, p.Index)
+	r.report.Note("%s/%d was purged after the last metadata backup: its segments have history generation %d, "+
+		"but the metadata journal has %d", t.Name, p.Index, gen, p.Gen)
+	p.Gen, p.LogStart = gen, 0
+	p.Seal = seal.State{} // the commit log would name an object-first history
+}
+
+func (r *run) evidence(t *control.Topic, p *control.Partition, found []*finding) plan.Evidence {
+	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+	e := plan.Evidence{
+		Partition: id, Gen: p.Gen, LogStart: p.LogStart, Found: make([]plan.Found, len(found)),
+		SnapshotEpoch: r.journal.SnapshotEpochs[id], Unlisted: r.revived[t.ID], IgnoredWrites: len(r.journal.Ignored) > 0,
+		InPlace: r.opts.InPlace, AcceptLoss: r.opts.AcceptLoss, RemoteDisabled: t.Configs["remote.storage.enable"] == "false",
+	}
+	if p.Seal.Sealed() {
+		e.Recorded = p.Seal.FullLineage()
+	}
+	for i, f := range found {
+		e.Found[i] = plan.Found{
+			Segment: f.segment, Lineage: f.lineage, Described: f.described,
+			Complete: f.valid, HasRecords: f.hasLog, Corrupt: f.corrupt,
+		}
+		if f.row {
+			e.Found[i].Row = f.rowState
+			e.Found[i].Abandoned = f.rowState == tiers.DeleteStarted && f.segment.MetaSize == 0
+		}
+	}
+	return e
+}
+
+// reportRuling counts a segment, or names it as a problem or an orphan.
+func (r *run) reportRuling(rep *PartitionReport, f *finding, ruling plan.Ruling) {
+	s, verdict := ruling.Segment, ruling.Verdict.String()
+	problem := func(what string) {
+		rep.Problems = append(rep.Problems, Problem{s.ID, s.Base, s.End, what, ruling.Loss})
+	}
+	switch ruling.Verdict {
+	case plan.Keep:
+		rep.Segments++
+		rep.Transactional = rep.Transactional || f.hasTxns && rep.Seal == nil
+		rep.Bytes += s.Size
+		if !f.row || f.rowState == tiers.CopyStarted {
+			rep.Adopted++
+		}
+		if !f.row && f.verified && s.Generation == 0 { // a merged segment has the time of its sources
+			r.adopted(s.CreatedAt)
+		}
+	case plan.Deleting, plan.Stale:
+		rep.Doomed++
+	case plan.Redundant, plan.Discarded:
+		problem(verdict)
+	case plan.Incomplete, plan.Missing, plan.Elsewhere, plan.Invalid, plan.Stranded:
+		problem(cmp.Or(f.problem, verdict))
+	case plan.MissingDuplicate, plan.MissingDiscarded:
+		problem(f.problem + ", but " + verdict)
+	case plan.Purged:
+		if !f.row && !trash.InState(r.state, s.Partition.Topic) {
+			r.report.orphan(remote.SegmentKey(s), s.Size, verdict)
+		}
+	case plan.TakenOver, plan.FillsGap, plan.BeyondEnd, plan.InWALGap:
+		r.report.orphan(remote.SegmentKey(s), s.Size, verdict)
+	}
+}

@@ -1,0 +1,104 @@
+package simulation
+
+// Which history survives when the bucket holds several.
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// electTwiceUncleanly returns a partition whose log has 20 records of a's first epoch. The bucket also has
+// five records of a later epoch from offset 10, which a's second election has discarded. b is down.
+func (w *world) electTwiceUncleanly(a, b *machine) (p *partition, values []string) {
+	p, values = w.createOn("t", settings{"min.insync.replicas": "1"}, a, b), numbered("a", 20)
+	w.produce(p, values[:10]...)
+	w.uploadAll(p, 10)
+	w.stopNodes(b)
+	w.awaitInSync(p, a)
+	w.produce(p, values[10:]...)
+	w.failOver(p, b, a)
+	w.produce(p, numbered("b", 5)...)
+	w.uploadAll(p, 15)
+	w.failOver(p, a, b)
+	w.uploadAll(p, 20)
+	w.wantValues(p, values...)
+	return p, values
+}
+
+// rebuildEverything replaces the disks and the database of a stopped cluster, and starts its nodes.
+func (w *world) rebuildEverything(deps gateway.RebuildDeps) rebuild.Report {
+	w.wipeNodes(w.machines...)
+	m, empty := newMachine(w, 0), model.New(model.Options{})
+	command, disk := m.newCommand()
+	defer command.kill()
+	deps.FS, deps.Log, deps.Bucket = disk, m.logger(command), bucketClient{w.bucket, command}
+	deps.Store = empty.Through(command.transact)
+	report := checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
+	w.database.Store(empty)
+	w.startNodes(w.machines...)
+	return report
+}
+
+func TestRecordsThatAnUncleanElectionRestoredSurviveEveryDisk(t *testing.T) {
+	wantWhole := func(w *world, report rebuild.Report) {
+		w.require(report.Whole() && report.Partitions[0].LogEnd == 20, "%q in %+v", report.Faults(), report.Partitions)
+	}
+	for name, lose := range map[string]func(w *world, a *machine){
+		"with the database": func(w *world, a *machine) {
+			w.wipeNodes(w.machines...)
+			w.startNodes(w.machines...)
+			w.retry("accepting the loss of the disk", func() error { return a.admin().Reopen(w.ctx, "t", 0, true) })
+		},
+		"without the database": func(w *world, _ *machine) {
+			wantWhole(w, w.rebuildEverything(gateway.RebuildDeps{}))
+		},
+		"with only a backup": func(w *world, _ *machine) {
+			target := memory.New()
+			copier := backup.NewCopier(w.bucket, target, backup.Options{})
+			checked(copier.Round(w.ctx))(w)
+			copier.Close()
+			w.bucket = target
+			wantWhole(w, w.rebuildEverything(gateway.RebuildDeps{Promote: true}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p, values := w.electTwiceUncleanly(a, b)
+				w.stopNodes(a, c)
+				lose(w, a)
+				w.awaitInSync(p, a, b)
+				w.produce(p, "next")
+				w.wantValues(p, append(values, "next")...)
+			})
+		})
+	}
+}
+
+// The row of a lost segment still shows that its uploader discarded the records of an earlier one.
+func TestDiscardedRecordsDoNotReplaceALostSegment(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, values := w.electTwiceUncleanly(a, b)
+		lastUpload := fmt.Sprintf("/%020d-%010d-", 10, p.row().Epoch)
+		w.stopNodes(a, c)
+		lost := slices.DeleteFunc(w.bucket.Keys(remote.TopicsPrefix), func(key string) bool {
+			return !strings.Contains(key, lastUpload)
+		})
+		w.require(len(lost) == 2, "%q among %q", lost, w.bucket.Keys(remote.TopicsPrefix))
+		w.must(w.bucket.Delete(w.ctx, lost...))
+
+		report := w.rebuildEverything(gateway.RebuildDeps{AcceptLoss: true})
+		w.equal(report.Partitions[0].Gaps, []rebuild.Gap{{Start: 10, End: 20}})
+		w.awaitInSync(p, a, b)
+		w.produce(p, "next")
+		w.wantRecords(p, atOffsets(0, values[:10]...), atOffsets(20, "next"))
+	})
+}

@@ -1,0 +1,342 @@
+package plan
+
+// Every history of two replicas in three leader epochs with up to four uploads, and every way of losing
+// them. The model below works on whole logs, record by record, and shares no code with the judge.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// A log is written as the epoch of each record, so "002" has two records of epoch 0 and one of epoch 2.
+const maxRecords, maxUploads = 3, 4
+
+// upload is a segment with the records log[base:], which the leader of an epoch uploaded.
+type upload struct {
+	leader, base int
+	log          string // up to the end of the segment
+	left         remains
+}
+
+// remains is what is left of an upload.
+type remains byte
+
+const (
+	everything  remains = '='
+	onlyObjects remains = 'o' // the database is lost, and its snapshot predates the upload
+	onlyRow     remains = 'r'
+	onlyMeta    remains = 'm' // the metadata object
+)
+
+func (u upload) lostRecords() bool { return u.left == onlyRow || u.left == onlyMeta }
+
+// String writes leader 2's intact upload of the last two records of "002" as 2:0[02]=.
+func (u upload) String() string {
+	return fmt.Sprintf("%d:%s[%s]%c", u.leader, u.log[:u.base], u.log[u.base:], u.left)
+}
+
+func parseUploads(text string) (uploads []upload) {
+	for field := range strings.FieldsSeq(text) {
+		before, rest, _ := strings.Cut(field[2:], "[")
+		own, left, _ := strings.Cut(rest, "]")
+		uploads = append(uploads, upload{int(field[0] - '0'), len(before), before + own, remains(left[0])})
+	}
+	return uploads
+}
+
+func TestJudge(t *testing.T) {
+	for _, c := range []struct {
+		name, uploads string
+		served        string // - is a gap
+		loss          bool
+	}{
+		{"one leader", "0:[0]= 0:0[00]=", "000", false},
+		{"an unclean election", "0:[000]= 1:0[1]=", "01", false},
+		{"an election that restores older records", "0:[0]= 1:0[1]= 2:0[00]=", "000", false},
+		{"the same without the database", "0:[0]o 1:0[1]o 2:0[00]o", "000", false},
+		{"the discarded log is longer", "0:[0]= 1:0[11]= 2:0[0]=", "00", false},
+		{"and has lost its end", "0:[0]= 1:0[11]r 2:0[0]=", "00", false},
+		{"a later leader's repair discards nothing", "0:[0]r 1:0[11]= 2:[0]=", "011", false},
+		{"only metadata shows where an epoch began", "0:[0]= 1:01[1]= 2:0[0]=", "00", false},
+		{"or that it began later", "0:[0]= 1:00[1]= 2:0[0]=", "001", false},
+		{"a lost segment still discards", "0:[0]= 1:0[1]= 2:0[00]r", "0--", true},
+		{"and hides no surviving one", "0:[00]= 2:[002]r", "00-", true},
+		{"a lost duplicate still discards", "0:[000]= 1:0[1]= 2:0[0]r", "000", false},
+		{"so does a redundant one", "0:[000]= 1:[01]= 2:0[0]o", "000", false},
+		{"no row can hold what a lost duplicate shows", "0:0[00]= 1:[01]= 2:0[0]r", "01", true},
+	} {
+		uploads := parseUploads(c.uploads)
+		if got := rebuilt(uploads); got.served != c.served || got.loss != c.loss || got.reopened != got.served {
+			t.Errorf("%s: %+v, want %q and loss %t", c.name, got, c.served, c.loss)
+		}
+	}
+}
+
+func TestEveryHistoryWithEveryLoss(t *testing.T) {
+	sets := everySetOfUploads()
+	for n, want := range []int{1, 284, 16_160, 235_072, 220_077} {
+		t.Run(fmt.Sprint(n, "-uploads"), func(t *testing.T) {
+			if n > 2 && testing.Short() {
+				t.Skip("too many cases for -short")
+			}
+			cases := 0
+			for _, uploads := range sets {
+				if len(uploads) != n {
+					continue
+				}
+				eachLoss(uploads, 0, func() {
+					if problem := check(uploads); problem != "" {
+						t.Fatalf("%v: %s", uploads, problem)
+					}
+					cases++
+				})
+			}
+			if cases != want {
+				t.Errorf("%d cases, want %d", cases, want)
+			}
+		})
+	}
+}
+
+func check(uploads []upload) (problem string) {
+	got, want := rebuilt(uploads), expected(uploads)
+	lostObjects := slices.ContainsFunc(uploads, upload.lostRecords)
+	lostRows := slices.ContainsFunc(uploads, func(u upload) bool { return u.left == onlyObjects })
+	switch {
+	case got.reopened != got.served:
+		return fmt.Sprintf("the rebuild reports %q, and a replica then serves %q", got.served, got.reopened)
+	case !lostObjects && got.served != want:
+		return fmt.Sprintf("the rebuild has %q, want %q", got.served, want)
+	case !lostObjects && !lostRows && opened(uploads) != want:
+		return fmt.Sprintf("without a rebuild, a replica serves %q, want %q", opened(uploads), want)
+	case got.served != want && decidable(uploads) && (!got.loss || !lostDuplicate(uploads)):
+		return fmt.Sprintf("the rebuild has %+v, want %q", got, want)
+	}
+	return ""
+}
+
+// expected is the model. The latest leader's log counts, and any earlier log that has all of it extends it.
+func expected(uploads []upload) string {
+	log := ""
+	for leader := 2; leader >= 0; leader-- {
+		for _, u := range uploads {
+			if u.leader == leader && strings.HasPrefix(u.log, log) {
+				log = u.log
+			}
+		}
+	}
+	return held(log, uploads)
+}
+
+// held returns log with a gap at each record that no surviving object has.
+func held(log string, uploads []upload) string {
+	served := []byte(strings.Repeat("-", len(log)))
+	for _, u := range uploads {
+		for o := u.base; !u.lostRecords() && o < min(len(u.log), len(log)) && u.log[:o+1] == log[:o+1]; o++ {
+			served[o] = log[o]
+		}
+	}
+	return string(served)
+}
+
+// decidable reports whether the model's answer is the same whatever preceded each segment that lost its metadata.
+func decidable(uploads []upload) bool {
+	want := expected(uploads)
+	for i, u := range uploads {
+		for _, before := range []string{"0", "1", "2", "00", "01", "02", "11", "12", "22"} {
+			if u.left != onlyRow || len(before) != u.base || before[u.base-1] > u.log[u.base] {
+				continue
+			}
+			other := slices.Clone(uploads)
+			other[i].log = before + u.log[u.base:]
+			if expected(other) != want {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// lostDuplicate reports whether a lost segment has a record that another one holds, or ends below the end of
+// the log. It cannot keep its row then, so what it shows may be reported as a loss without taking effect.
+func lostDuplicate(uploads []upload) bool {
+	return slices.ContainsFunc(uploads, func(u upload) bool {
+		shared := strings.Trim(held(u.log, uploads)[u.base:], "-") != ""
+		return u.lostRecords() && (shared || len(u.log) < len(expected(uploads)))
+	})
+}
+
+// everySetOfUploads plays all histories, and returns each distinct subset of their uploads.
+func everySetOfUploads() [][]upload {
+	sets, played := map[string][]upload{}, map[string]bool{}
+	var lead func(epoch int, replicas [2]string, uploads []upload)
+	var copyLog func(epoch int, log string, uploads []upload, then func([]upload))
+	lead = func(epoch int, replicas [2]string, uploads []upload) {
+		if epoch == 3 {
+			replicas = [2]string{}
+		}
+		state := fmt.Sprint(epoch, replicas, uploads)
+		if played[state] {
+			return
+		}
+		played[state] = true
+		if epoch == 3 {
+			for subset := range 1 << len(uploads) {
+				var left []upload
+				for i, u := range uploads {
+					if subset>>i&1 == 1 {
+						left = append(left, u)
+					}
+				}
+				sets[fmt.Sprint(left)] = left
+			}
+			return
+		}
+		for leader := range min(epoch+1, 2) {
+			for log := replicas[leader]; len(log) <= maxRecords; log += fmt.Sprint(epoch) {
+				// The follower is offline, or truncates to the leader's log and fetches some of it.
+				followers := map[string]bool{replicas[1-leader]: true}
+				for n := 0; n < len(log) && epoch < 2; n++ {
+					followers[log[:n+1]] = true
+				}
+				copyLog(epoch, log, uploads, func(uploads []upload) {
+					for follower := range followers {
+						lead(epoch+1, [2]string{log, follower}, uploads)
+					}
+				})
+			}
+		}
+	}
+	// A leader uploads from its first offset that the bucket lacks, with any boundaries. Its first
+	// upload may also be the repair of any range.
+	copyLog = func(epoch int, log string, uploads []upload, then func([]upload)) {
+		then(uploads)
+		covered := strings.IndexByte(held(log, uploads)+"-", '-')
+		first := len(uploads) == 0 || uploads[len(uploads)-1].leader < epoch
+		for base := 0; base <= covered && len(uploads) < maxUploads; base++ {
+			for end := base + 1; end <= len(log); end++ {
+				if first || base == covered {
+					copyLog(epoch, log, append(slices.Clip(uploads), upload{epoch, base, log[:end], everything}), then)
+				}
+			}
+		}
+	}
+	lead(0, [2]string{}, nil)
+	var all [][]upload
+	for _, key := range slices.Sorted(maps.Keys(sets)) {
+		all = append(all, sets[key])
+	}
+	return all
+}
+
+func eachLoss(uploads []upload, from int, try func()) {
+	if from == len(uploads) {
+		try()
+		return
+	}
+	losses := []remains{everything, onlyObjects, onlyRow, onlyMeta}
+	if len(uploads) > 3 {
+		losses = losses[:3] // the cases would take minutes
+	}
+	for _, uploads[from].left = range losses {
+		eachLoss(uploads, from+1, try)
+	}
+}
+
+// What follows feeds the uploads to the product.
+
+func (u upload) found(i int) Found {
+	var lineage tiers.Lineage
+	for o, e := range u.log {
+		lineage = lineage.Assign(tiers.LeaderEpoch(e-'0'), tiers.Offset(o))
+	}
+	base, end := tiers.Offset(u.base), tiers.Offset(len(u.log))
+	f := found(remote(i+1, base, end-1, lineage.Slice(base, end)), tiers.LeaderEpoch(u.leader), lineage)
+	f.HasRecords = true
+	switch u.left {
+	case everything:
+		f.Row = tiers.CopyFinished
+	case onlyRow:
+		f = Found{Segment: f.Segment, Row: tiers.CopyFinished}
+	case onlyMeta:
+		named := f.Segment // its key has neither the end nor the epochs
+		named.End, named.Epochs = 0, nil
+		f = Found{Segment: named, Lineage: f.Lineage, Described: new(f.Segment)}
+	case onlyObjects:
+	}
+	return f
+}
+
+func evidenceOf(uploads []upload) Evidence {
+	e := Evidence{Partition: tiers.PartitionID{Index: 3}, Gen: 1}
+	for i, u := range uploads {
+		e.Found = append(e.Found, u.found(i))
+	}
+	return e
+}
+
+type outcome struct {
+	served   string // according to the judgment
+	reopened string // by a replica that opens with the rows of the rulings
+	loss     bool
+}
+
+func rebuilt(uploads []upload) outcome {
+	e := evidenceOf(uploads)
+	j := Judge(e)
+	out := outcome{loss: len(j.Gaps) > 0}
+	for o := range j.LogEnd {
+		if o < j.LogStart || j.lacks(o, o+1) {
+			out.served += "-"
+		} else {
+			out.served += fmt.Sprint(j.Lineage.EpochFor(o))
+		}
+	}
+	var rows []tiers.RemoteSegment
+	for r := range j.Rulings() {
+		out.loss = out.loss || r.Loss
+		if r.Row.State != 0 {
+			rows = append(rows, r.Row)
+		}
+	}
+	out.reopened = serve(e, rows)
+	return out
+}
+
+func opened(uploads []upload) string {
+	e := evidenceOf(uploads)
+	var rows []tiers.RemoteSegment
+	for _, f := range e.Found {
+		rows = append(rows, f.Segment)
+	}
+	return serve(e, rows)
+}
+
+// serve opens an empty replica on rows, and reads each offset.
+func serve(e Evidence, rows []tiers.RemoteSegment) (served string) {
+	objects := func(row tiers.RemoteSegment) Found { return e.Found[row.ID[7]-1] }
+	index, err := remoteindex.New(e.Partition, e.Gen, rows)
+	if err != nil {
+		return err.Error()
+	}
+	log := Uploads{Rows: index.All(), Lineage: func(row tiers.RemoteSegment) tiers.Lineage {
+		if row.Base != objects(row).Segment.Base { // its key differs
+			return nil
+		}
+		return objects(row).Lineage
+	}}.history()
+	for o := range log.Bound {
+		if p, where := index.Find(o, log); where == remoteindex.Covered && objects(p.Segment).Complete {
+			served += fmt.Sprint(p.Segment.Epochs.EpochFor(o))
+		} else {
+			served += "-"
+		}
+	}
+	return served
+}
