@@ -158,15 +158,21 @@ func (r *rig) runRelease(version string, args ...string) error {
 	return err
 }
 
-// The newest release has the same format level, so every feature must work while the nodes differ.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	old := binary.Release(t, "0.5.0")
+	upgradeAtTheSameLevel(t, "0.6.0")
+}
+
+// upgradeAtTheSameLevel upgrades a cluster of a release that has today's format level, so every feature
+// must work while the nodes differ.
+func upgradeAtTheSameLevel(t *testing.T, release string) {
+	t.Helper()
+	old := binary.Release(t, release)
 	r, l := loadRelease(t, old)
 	r.contains(r.cli("cluster", "status", r.at(1)), "format level: 4")
 	r.env = append(r.env, awsKeys(t)...)
 	backup := "dir:" + t.TempDir()
-	r.must(r.runRelease("0.5.0", "bucket", "copy", r.bucket, backup))
+	r.must(r.runRelease(release, "bucket", "copy", r.bucket, backup))
 	restore := r.mergeAndDelete("deleted-by-the-release", 2)
 
 	l.replace(1, thisRelease)
@@ -183,7 +189,7 @@ func TestRollingUpgrade(t *testing.T) {
 	r.useLevel2(3)
 	r.useLevel3(3)
 	restore(3)
-	r.must(r.runRelease("0.5.0", "bucket", "check", "--deep", backup))
+	r.must(r.runRelease(release, "bucket", "check", "--deep", backup))
 	l.finish()
 }
 
@@ -200,6 +206,7 @@ func TestRollingUpgradeFromEarlierReleases(t *testing.T) {
 	for release, level := range map[string]int{"0.2.0": 1, "0.3.0": 2} {
 		t.Run(release, func(t *testing.T) { rollingUpgrade(t, release, level) })
 	}
+	t.Run("0.5.0", func(t *testing.T) { upgradeAtTheSameLevel(t, "0.5.0") })
 }
 
 // loadRelease starts a cluster of a released program, with a load on every kind of topic.

@@ -40,42 +40,47 @@ func TestNoReleaseUsesABackupOrARetiredBucket(t *testing.T) {
 
 func TestReleasedBackupIsPromoted(t *testing.T) {
 	t.Parallel()
-	const release = "0.5.0"
-	for name, end := range map[string]int64{"as written": 30, "after another round": 35} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			root := extract(t, release+"/node")
-			dir, backup := root+"/backup", "dir:"+root+"/backup/bucket"
-			if name == "after another round" {
-				run(t, "bucket", "copy", "dir:"+root+"/killed/bucket", backup)
-			}
-			run(t, "bucket", "check", "--deep", backup)
+	for _, release := range releases[4:] { // the first with backups
+		for name, end := range map[string]int64{"as written": 30, "after another round": 35} {
+			t.Run(release+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				root := extract(t, release+"/node")
+				dir, backup := root+"/backup", "dir:"+root+"/backup/bucket"
+				if name == "after another round" {
+					run(t, "bucket", "copy", "dir:"+root+"/killed/bucket", backup)
+				}
+				run(t, "bucket", "check", "--deep", backup)
 
-			other, _ := serve(t, t.TempDir())
-			other.run("import merged --from-bucket " + backup)
-			other.checkRecords("merged", 0, 15)
+				other, _ := serve(t, t.TempDir())
+				other.run("import merged --from-bucket " + backup)
+				other.checkRecords("merged", 0, 15)
 
-			run(t, rebuildArgs(dir, "--promote")...)
-			n, _ := serve(t, dir, fixtureSettings...)
-			n.resumeDeletion(true)
-			n.checkFixture(release, end)
-			n.extend(release, end)
-			n.restorePending(release, false)
-			n.checkExtended(release, end)
-		})
+				run(t, rebuildArgs(dir, "--promote")...)
+				n, _ := serve(t, dir, fixtureSettings...)
+				n.resumeDeletion(true)
+				n.checkFixture(release, end)
+				n.extend(release, end)
+				n.restorePending(release, false)
+				n.checkExtended(release, end)
+			})
+		}
 	}
 }
 
 func TestReleasePromotesANewBackup(t *testing.T) {
 	t.Parallel()
-	const release = "0.5.0"
-	old, root := binary.Release(t, release), extract(t, release+"/node")
-	dir := root + "/backup"
-	run(t, "bucket", "copy", "dir:"+root+"/killed/bucket", "dir:"+dir+"/bucket")
-	if _, errs, err := binary.Run(t.Context(), old, nil, rebuildArgs(dir, "--promote")...); err != nil {
-		t.Fatalf("promote: %v\n%s", err, errs)
+	for _, release := range releases[4:] {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			old, root := binary.Release(t, release), extract(t, release+"/node")
+			dir := root + "/backup"
+			run(t, "bucket", "copy", "dir:"+root+"/killed/bucket", "dir:"+dir+"/bucket")
+			if _, errs, err := binary.Run(t.Context(), old, nil, rebuildArgs(dir, "--promote")...); err != nil {
+				t.Fatalf("promote: %v\n%s", err, errs)
+			}
+			n, _ := serveRelease(t, release, options(t, dir, fixtureSettings...))
+			n.resumeDeletion(true)
+			n.checkFixture(release, 35)
+		})
 	}
-	n, _ := serveRelease(t, release, options(t, dir, fixtureSettings...))
-	n.resumeDeletion(true)
-	n.checkFixture(release, 35)
 }

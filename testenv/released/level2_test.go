@@ -20,7 +20,7 @@ import (
 )
 
 // levelOf is the format level of the fixtures that have raised it.
-var levelOf = map[string]int{"0.3.0": 2, "0.4.0": 3, "0.5.0": 4}
+var levelOf = map[string]int{"0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 4}
 
 // hasLevel2 reports whether the fixtures of a release use the features of format level 2.
 func hasLevel2(release string) bool { return levelOf[release] >= 2 }

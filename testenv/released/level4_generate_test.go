@@ -14,6 +14,7 @@ func (n node) writeLevels(root string) {
 	open := n.writeLevel2(root)
 	n.writeLevel3(open)
 	n.writeLevel4(open)
+	n.writeRewritten()
 }
 
 // writeLevel4 stores what the comment of trashedTopics describes. open is in a transaction.

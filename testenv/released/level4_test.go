@@ -51,18 +51,23 @@ func (n node) checkFinishedLevel4() {
 	}
 }
 
-// checkMerged checks that one segment in the bucket has the records [0,end) of "merged".
 func (n node) checkMerged(end int64) {
 	n.t.Helper()
 	n.checkRecords("merged", 0, end)
-	segments, err := n.api().Segments(n.t.Context(), "merged", 0)
+	n.checkOneSegment("merged", end)
+}
+
+// checkOneSegment checks that one segment in the bucket has the offsets [0,end) of a topic.
+func (n node) checkOneSegment(topic string, end int64) {
+	n.t.Helper()
+	segments, err := n.api().Segments(n.t.Context(), topic, 0)
 	must(n.t, err)
 	for _, s := range segments {
 		if s.Key != "" && s.Base == 0 && s.Next == end {
 			return
 		}
 	}
-	n.t.Errorf("no segment has the offsets [0,%d): %+v", end, segments)
+	n.t.Errorf("no segment of %s has the offsets [0,%d): %+v", topic, end, segments)
 }
 
 // restorePending undoes the deletion that the release left unfinished. It follows extend, which ends the

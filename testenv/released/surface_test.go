@@ -27,7 +27,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(binary.Main(m.Run)) }
 
-var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"}
+var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"}
 
 // surfaces maps each golden file to the function that lists the current names.
 var surfaces = map[string]func(*testing.T) []string{
@@ -114,7 +114,7 @@ func commands(t *testing.T, path ...string) []string {
 	sections, _, _ = strings.Cut(sections, "\n\nFlags:\n")
 	for section := range strings.SplitSeq(sections, "\n\n") {
 		heading, subcommands, _ := strings.Cut(section, ":\n")
-		if !strings.HasSuffix(heading, " Commands") && len(path) > 0 { // the top level of 0.5.0 has other headings
+		if !strings.HasSuffix(heading, " Commands") && len(path) > 0 { // since 0.5.0, the top level has other headings
 			continue
 		}
 		for line := range strings.Lines(subcommands) {

@@ -176,11 +176,11 @@ func TestReleasedUserAuthenticates(t *testing.T) {
 }
 
 func TestReleasedPolicyModuleRuns(t *testing.T) {
-	for release, reason := range map[string]string{
-		"0.1.0": "older than the topic keeps", "0.2.0": "older than the retention time",
-		"0.3.0": "older than the retention time", "0.4.0": "older than the retention time",
-		"0.5.0": "older than the retention time",
-	} {
+	for _, release := range releases {
+		reason := "older than the retention time"
+		if release == "0.1.0" {
+			reason = "older than the topic keeps"
+		}
 		dir := extract(t, release+"/node")
 		startIn(t, dir+"/stopped", 0).expect("policy explain trimmed "+dir+"/keep.wasm", reason)
 	}
@@ -232,6 +232,9 @@ func (n node) checkFixture(release string, tieredEnd int64) {
 	}
 	if hasLevel4(release) {
 		n.checkLevel4()
+	}
+	if hasRewritten(release) {
+		n.checkRewritten()
 	}
 }
 
@@ -286,6 +289,9 @@ func (n node) extend(release string, tieredEnd int64) {
 	if hasLevel4(release) {
 		n.finishLevel4()
 	}
+	if hasRewritten(release) {
+		n.finishRewritten()
+	}
 }
 
 func (n node) checkExtended(release string, tieredEnd int64) {
@@ -305,6 +311,9 @@ func (n node) checkExtended(release string, tieredEnd int64) {
 	}
 	if hasLevel4(release) {
 		n.checkFinishedLevel4()
+	}
+	if hasRewritten(release) {
+		n.checkFinishedRewritten()
 	}
 }
 

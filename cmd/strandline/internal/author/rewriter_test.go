@@ -167,7 +167,7 @@ func TestUpdateReleasedProjects(t *testing.T) {
 		t.Skip("builds a module for each release and language; set STRANDLINE_SOAK=1")
 	}
 	h := openHost(t)
-	for _, version := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"} {
+	for _, version := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"} {
 		for _, l := range sdk.Languages() {
 			t.Run(version+"/"+l.Name, func(t *testing.T) {
 				dir := filepath.Join(t.TempDir(), "keep")
