@@ -10,11 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/strandline-io/strandline/cmd/strandline/internal/importer"
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/human"
-	"github.com/strandline-io/strandline/gateway/storedlog"
+	"github.com/strandline-io/strandline/gateway/importer"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -26,11 +24,7 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 	if err != nil {
 		return err
 	}
-	state, err := backup.Read(ctx, b, nil, nil)
-	if err != nil {
-		return err
-	}
-	topics, err := state.Topics()
+	repair, err := importer.NewRepair(ctx, api, b)
 	if err != nil {
 		return err
 	}
@@ -40,7 +34,7 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 			human.Fprintf(c.ErrOrStderr(), "[%d/%d] %s/%d: %s\n", i+1, len(results), r.Topic, r.Partition, text)
 		}
 		r.verify(ctx, api, f.deep, progress)
-		if r.repairFrom(ctx, api, topics[r.Topic], progress) {
+		if r.repairSegments(ctx, repair, progress) {
 			r.Segments = 0
 			r.verify(ctx, api, false, progress)
 		}
@@ -49,9 +43,9 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 		}
 	}
 	live := len(results) // the trash adds results for topics that no longer exist
-	trashFailed := repairTrash(ctx, api, state.Source, f.topics, &results)
+	trashFailed := repairTrash(ctx, repair, f.topics, &results)
 	lost, unchecked := findLost(c, api, f.topics)
-	unrepaired := errors.Join(repairPolicies(ctx, api, state, results[:live], lost), trashFailed, unchecked)
+	unrepaired := errors.Join(repairPolicies(ctx, repair, results[:live], lost), trashFailed, unchecked)
 	if len(lost) > 0 {
 		// The node reports a loss until it has looked again, which it also does by itself.
 		_, _ = api.VerifyBucket(ctx, client.VerifyBucket{})
@@ -71,83 +65,52 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 	return errors.Join(printVerified(c.OutOrStdout(), results), unrepaired)
 }
 
-// repairPolicies restores the lost modules and data sets of the verified topics, and adds each to one result.
-func repairPolicies(
-	ctx context.Context, api *client.Client, from *backup.State, results []verifyResult, missing []client.LostObjects,
-) (failed error) {
-	node, err := api.Cluster(ctx)
-	if err != nil {
-		return err
+const fromTheBackup = ": restored from the backup"
+
+// repairSegments reports whether it has restored any of the unreadable ranges.
+func (r *verifyResult) repairSegments(ctx context.Context, repair *importer.Repair, progress func(string)) bool {
+	partition := tiers.TopicPartition{Topic: r.Topic, Partition: r.Partition}
+	restored, failures := repair.Segments(ctx, partition, r.Unreadable, progress)
+	for _, offsets := range restored {
+		r.Repairs = append(r.Repairs, fmt.Sprintf("[%d,%d)%s", offsets.Start, offsets.End, fromTheBackup))
 	}
-	if node.ClusterID != from.Report.Cluster { // its data sets can have the same names
-		return fmt.Errorf("the backup is of cluster %s, but the node belongs to %s", from.Report.Cluster, node.ClusterID)
+	for _, err := range failures {
+		r.Notes = append(r.Notes, err.Error())
 	}
-	type setting struct{ Name, Value string }
-	policies, checked := importer.Policies{To: api, From: from.Source}, map[setting]bool{}
-	for i, r := range results {
-		if i > 0 && results[i-1].Topic == r.Topic {
-			continue
-		}
-		settings, err := api.Configs(ctx, r.Topic)
-		failed = errors.Join(failed, err)
-		var named []setting // a module that exists can still be corrupt
-		for _, s := range settings {
-			named = append(named, setting{s.Name, s.Value})
-		}
-		for _, l := range missing { // includes the targets of rollbacks, which no setting shows
-			if l.Topic == r.Topic {
-				named = append(named, setting{l.Setting, l.Value})
-			}
-		}
-		for _, s := range named {
-			if checked[s] {
-				continue
-			}
-			checked[s] = true
-			if lost, err := policies.Repair(ctx, s.Name, s.Value); err != nil {
-				failed = errors.Join(failed, fmt.Errorf("restore %s, which topic %s uses: %w", s.Value, r.Topic, err))
-			} else if lost {
-				results[i].Repairs = append(results[i].Repairs, s.Name+"="+s.Value+": restored from the backup")
-			}
-		}
-	}
-	return failed
+	return len(restored) > 0
 }
 
-// repairFrom reports whether it has restored any of the unreadable ranges from t, which may be nil.
-func (r *verifyResult) repairFrom(
-	ctx context.Context, api *client.Client, t *storedlog.Topic, progress func(string),
-) (repaired bool) {
-	for _, u := range r.Unreadable {
-		if u.Tier != "remote" && u.Tier != "none" {
-			continue
-		}
-		var rows []tiers.RemoteSegment
-		if t != nil && int(r.Partition) < len(t.Logs) {
-			for p := range t.Logs[r.Partition].Pieces(tiers.Offset(u.From), tiers.Offset(u.End)) {
-				rows = append(rows, p.Segment)
-			}
-		}
-		if len(rows) == 0 {
-			r.Notes = append(r.Notes, fmt.Sprintf("the backup has no segment for offsets [%d,%d)", u.From, u.End))
-			continue
-		}
-		together := len(rows) // the backup may have the segments from which the lost one was merged
-		if u.Tier == "none" {
-			together = 1
-		}
-		for some := range slices.Chunk(rows, together) {
-			from, end := some[0].Base, some[len(some)-1].End
-			progress(fmt.Sprintf("restoring offsets [%d,%d)", from, end))
-			body, w := io.Pipe()
-			go func() { _ = w.CloseWithError(t.Logs[r.Partition].WriteSegments(ctx, w, some)) }() // it returns nil
-			err := api.RepairSegment(ctx, r.Topic, r.Partition, body)
-			if err = errors.Join(err, body.Close()); err != nil {
-				r.Notes = append(r.Notes, fmt.Sprintf("offsets [%d,%d) were not restored: %v", from, end, err))
-				continue
-			}
-			repaired, r.Repairs = true, append(r.Repairs, fmt.Sprintf("[%d,%d): restored from the backup", from, end))
+// repairTrash restores what the trash has lost, and adds that to the results.
+func repairTrash(ctx context.Context, repair *importer.Repair, topics []string, results *[]verifyResult) error {
+	restored, err := repair.Trash(ctx, topics)
+	counts := map[client.RepairedTrash]int{}
+	for _, of := range restored {
+		counts[of]++
+	}
+	for _, of := range restored {
+		if n := counts[of]; n > 0 {
+			r := resultFor(results, client.LostObjects{Topic: of.Topic, Partition: of.Partition})
+			r.Repairs = append(r.Repairs, human.Count(n, "object")+" of the trash"+fromTheBackup)
+			delete(counts, of)
 		}
 	}
-	return repaired
+	return err
+}
+
+// repairPolicies restores the lost modules and data sets of the verified topics, and adds each to one result.
+func repairPolicies(
+	ctx context.Context, repair *importer.Repair, results []verifyResult, missing []client.LostObjects,
+) error {
+	topics := make([]string, len(results))
+	for i, r := range results {
+		topics[i] = r.Topic
+	}
+	restored, err := repair.Policies(ctx, slices.Compact(slices.Clone(topics)), missing)
+	for topic, settings := range restored {
+		r := &results[slices.Index(topics, topic)]
+		for _, setting := range settings {
+			r.Repairs = append(r.Repairs, setting+fromTheBackup)
+		}
+	}
+	return err
 }

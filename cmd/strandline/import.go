@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/strandline-io/strandline/cmd/strandline/internal/importer"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/importer"
 )
 
 type importFlags struct {

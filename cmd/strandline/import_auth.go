@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 
-	"github.com/strandline-io/strandline/cmd/strandline/internal/importer"
+	"github.com/strandline-io/strandline/cmd/strandline/internal/sourceauth"
 )
 
 // sourceFlags add the SASL mechanisms that Strandline itself does not offer to kafkaFlags.
@@ -48,7 +48,7 @@ func (f *sourceFlags) options(ctx context.Context) ([]kgo.Opt, error) {
 	case name == "AWS_MSK_IAM" && cmp.Or(f.user, f.passwordFile) != "":
 		err = errors.New("AWS_MSK_IAM uses the credentials of the AWS SDK, not --sasl-user or --sasl-password-file")
 	case name == "AWS_MSK_IAM":
-		mechanism, err = importer.IAM(ctx)
+		mechanism, err = sourceauth.IAM(ctx)
 	case name == "" || name == "PLAIN" || name == "SCRAM-SHA-256" || name == "SCRAM-SHA-512":
 		return f.kafkaFlags.options()
 	default:
@@ -70,7 +70,7 @@ func (f *sourceFlags) oauth() (sasl.Mechanism, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := importer.OAuth{TokenURL: f.tokenURL, ClientID: f.user, Secret: secret, Scope: f.scope}
+	o := sourceauth.OAuth{TokenURL: f.tokenURL, ClientID: f.user, Secret: secret, Scope: f.scope}
 	o.Extensions = map[string]string{}
 	for _, pair := range f.extensions {
 		name, value, ok := strings.Cut(pair, "=")

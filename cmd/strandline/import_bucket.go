@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/strandline-io/strandline/cmd/strandline/internal/importer"
+	"github.com/strandline-io/strandline/gateway/importer"
 )
 
 // bucketSourceFlags are the flags of an import from a bucket.

@@ -38,6 +38,8 @@ var arrows = map[string]string{
 
 	// Undo.
 	"gateway/importbatch": "tiers tiers/batch",
+	"gateway/importer": "seal tiers tiers/batch tiers/remote gateway/admin/client gateway/backup gateway/control " +
+		"gateway/groups gateway/human gateway/importbatch gateway/storedlog",
 	"gateway/internal/trash": "tiers/deleter tiers/scanner " +
 		"seal remoteindex tiers tiers/partition tiers/remote gateway/control gateway/storedlog " +
 		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig tiers/batch",

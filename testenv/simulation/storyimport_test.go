@@ -1,7 +1,6 @@
 package simulation
 
-// The importer is internal to the command, so a story sends the same requests itself. It covers the backup's reading
-// and plan, and the node's side of an import.
+// The operation of stories that restores a topic from a backup, with the code of `import --from-bucket`.
 
 import (
 	"fmt"
@@ -9,11 +8,7 @@ import (
 	"testing"
 	"time"
 
-	admin "github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/backup"
-	"github.com/strandline-io/strandline/gateway/importbatch"
-	"github.com/strandline-io/strandline/gateway/storedlog"
-	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/gateway/importer"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -33,55 +28,23 @@ func (s *story) importBackup(old bool) {
 	} else {
 		s.backUpOffsets()
 	}
-	state := checked(backup.Read(s.ctx, s.target, []string{storyTopic}, nil))(s.world)
-	source := checked(state.Topics())(s.world)[storyTopic]
-	log := source.Logs[0]
-	checked(state.PlanRestore(s.ctx, source, []tiers.Offset{log.Truth.Bound}, nil))(s.world)
-
 	name := fmt.Sprint("copy-", len(s.copies))
-	topic := granted(s, func(a *admin.Client) (admin.Import, error) {
-		return a.BeginImport(s.ctx, admin.NewImport{
-			Topic:  admin.NewTopic{Name: name, Replication: new(int16(min(2, len(s.machines))))},
-			Source: "bucket topic " + source.ID.String(), Synced: time.Now(),
-			SourceConfigs: settings{"retention.ms": source.Overrides["retention.ms"]},
-		})
-	}).Topic
-	s.copies = append(s.copies, checked(tiers.ParseTopicID(topic.ID))(s.world).Hex())
-	s.retry("the import of "+name, func() error { return s.importLog(topic, log) })
-	for _, o := range source.Offsets {
-		offsets := admin.ImportedOffsets{Offsets: []admin.ImportedOffset{{Topic: name, Offset: int64(o.Offset)}}}
-		s.retry("the offset of "+o.Group, func() error { return s.api().ImportOffsets(s.ctx, o.Group, offsets) })
+	options := importer.Options{
+		Admin: s.api(), Source: &importer.Bucket{Bucket: s.target, As: name, AcceptErased: true},
+		Topics: []string{storyTopic}, Replication: new(int16(min(2, len(s.machines)))), Warn: s.note,
 	}
-	open := admin.ImportChange{TopicID: topic.ID, OpenAt: []int64{int64(log.Truth.Bound)}}
-	s.retry("opening "+name, func() error { return s.api().ChangeImport(s.ctx, name, open) })
+	s.must(checked(importer.New(s.ctx, options))(s.world).Finish(s.ctx))
+	s.copies = append(s.copies, s.topicID(name))
 	s.retain(name)
 
-	// A backup's copy has no trash, and importLog covers the offsets below the log start with empty batches.
+	// A backup's copy has no trash, and no records below the log start.
 	want := newHistory(s.live.compacted)
+	want.start = s.live.start
 	want.facts = slices.DeleteFunc(slices.Clone(s.live.facts), func(f *fact) bool { return f.offset < s.live.start })
 	for group, at := range s.live.offsets {
 		want.offsets[group] = max(at, s.live.start)
 	}
 	s.checkTopic(name, want)
-}
-
-// importLog appends the records that the topic lacks.
-func (s *story) importLog(topic admin.Topic, log *storedlog.Log) error {
-	at, err := s.api().ImportBatches(s.ctx, topic, 0, 0, nil)
-	if err != nil {
-		return err
-	}
-	out := importbatch.NewChunker(tiers.Offset(at.End), func(c importbatch.Chunk) ([]byte, error) {
-		_, err := s.api().ImportBatches(s.ctx, topic, 0, 0, c.Batches)
-		return c.Batches, err
-	})
-	if err := out.Finish(log.Truth.Start); err != nil {
-		return err
-	}
-	if err := log.Read(s.ctx, out.Next, log.Truth.Bound, out.Add); err != nil {
-		return err
-	}
-	return out.Finish(log.Truth.Bound)
 }
 
 // The round passes because a rebuild would regenerate the object, so an import and a repair must do without it too.

@@ -3,7 +3,6 @@ package simulation
 // The operations of stories that inject a fault or a loss, and recover from it.
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"maps"
@@ -16,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/gateway/importer"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -174,7 +174,7 @@ func (s *story) moveBucket() error {
 }
 
 // loseAndRepair deletes one object that the backup has, or all of the topic's once they have left the disk. It repairs
-// that with the requests of `bucket copy --repair`.
+// that with the code of `bucket copy --repair`.
 func (s *story) loseAndRepair(all bool) {
 	s.awaitErasures()
 	s.uploadEverything()
@@ -207,39 +207,18 @@ func (s *story) loseAndRepair(all bool) {
 }
 
 func (s *story) repairSegments() {
-	state := checked(backup.Read(s.ctx, s.target, []string{storyTopic}, nil))(s.world)
-	log := checked(state.Topics())(s.world)[storyTopic].Logs[0]
+	partition := tiers.TopicPartition{Topic: storyTopic}
 	// A compaction can overtake a repair, which the operator then repeats.
-	s.retry("the repair", func() (refusals error) {
-		for _, u := range s.verifySegments().Unreadable {
-			var rows []tiers.RemoteSegment
-			for p := range log.Pieces(tiers.Offset(u.From), tiers.Offset(u.End)) {
-				rows = append(rows, p.Segment)
-			}
-			var body bytes.Buffer
-			s.must(log.WriteSegments(s.ctx, &body, rows))
-			refusals = errors.Join(refusals, s.api().RepairSegment(s.ctx, storyTopic, 0, &body))
-		}
-		return refusals
+	s.retry("the repair", func() error {
+		_, failures := s.newRepair().Segments(s.ctx, partition, s.verifySegments().Unreadable, func(string) {})
+		return errors.Join(failures...)
 	})
 }
 
 func (s *story) repairTrash() {
-	offer := func(key string) {
-		content, _ := s.target.Bytes(key)
-		granted(s, func(a *admin.Client) (admin.RepairedTrash, error) {
-			return a.RepairTrash(s.ctx, key, bytes.NewReader(content))
-		})
-	}
-	for _, key := range s.target.Keys("trash/") {
-		offer(key)
-	}
-	found := granted(s, func(a *admin.Client) (admin.VerifiedBucket, error) {
-		return a.VerifyBucket(s.ctx, admin.VerifyBucket{AllKeys: true})
-	})
-	for _, l := range found.Lost {
-		for _, key := range slices.Backward(l.First) { // the metadata object first
-			offer(key)
-		}
-	}
+	granted(s, func(*admin.Client) ([]admin.RepairedTrash, error) { return s.newRepair().Trash(s.ctx, nil) })
+}
+
+func (s *story) newRepair() *importer.Repair {
+	return checked(importer.NewRepair(s.ctx, s.api(), s.target))(s.world)
 }

@@ -23,10 +23,10 @@ var routesOutsideStories = map[string][]string{
 		"Delete policy", "Push data set", "Delete data set", "Confirm compaction", "Roll back retention policy",
 	},
 	"not an operation yet: the clients of stories use the Kafka protocol": {
-		"Produce to topic", "Produce to partition", "Poll records", "Set consumer progress", "Delete consumer progress",
+		"Produce to topic", "Produce to partition", "Set consumer progress", "Delete consumer progress",
 	},
 	"not an operation yet: the ledger has no rule for deleted offsets in the trash": {
-		"Delete group", "Delete group offsets",
+		"Delete group",
 	},
 }
 

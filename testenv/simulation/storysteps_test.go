@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -164,10 +165,12 @@ type story struct {
 	erasures                   map[string][]*fact // by request, until it is complete
 	copies                     []string           // the hexadecimal IDs of the topics that were restored under other names
 
-	done     []string        // the steps that applied
-	skipped  []string        // the others
-	refused  bool            // the current step
-	requests []*http.Request // that the admin API has accepted
+	done    []string // the steps that applied
+	skipped []string // the others
+	refused bool     // the current step
+
+	requestsMu sync.Mutex
+	requests   []*http.Request // that the admin API has accepted
 }
 
 func newStory(w *world, kind string) *story {
@@ -302,6 +305,8 @@ func mentions(key string, topicIDs []string) bool {
 func (s *story) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := s.transport().RoundTrip(r)
 	if err == nil && resp.StatusCode < http.StatusMultipleChoices {
+		s.requestsMu.Lock() // an import sends several at once
+		defer s.requestsMu.Unlock()
 		s.requests = append(s.requests, r)
 	}
 	return resp, err

@@ -1,6 +1,6 @@
-package importer
-
-// The SASL mechanisms whose credentials come from another service.
+// Package sourceauth has the SASL mechanisms for the source of an import whose credentials come from
+// another service.
+package sourceauth
 
 import (
 	"context"

@@ -1,7 +1,9 @@
 // Package importer copies topics from Apache Kafka to a Strandline node and keeps their offsets.
 //
 // It reads a running cluster, the log directories of stopped brokers or the bucket of a Strandline cluster,
-// and never writes to them.
+// and never writes to them. Repair restores the objects that a running node has lost from its backup. The
+// package serves the commands and their tests, and is not offered to other modules.
+//
 // Committed batches are sent to the admin API without their producer fields, and empty batches cover
 // every other offset. A partition's end on the node is therefore all the progress there is to store,
 // and the node rejects batches that do not start there. After any error, a partition resumes by

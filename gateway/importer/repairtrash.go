@@ -1,4 +1,4 @@
-package main
+package importer
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -21,28 +20,15 @@ type trashRepair struct {
 	restored []client.RepairedTrash // one for each object
 }
 
-// repairTrash restores what the trash has lost, and adds that to the results.
-func repairTrash(
-	ctx context.Context, api *client.Client, from remote.Bucket, topics []string, results *[]verifyResult,
-) error {
-	t := &trashRepair{api: api, from: from, topics: topics}
+// Trash restores what the trash of some topics has lost, or that of all. It returns an entry for each restored object.
+func (r *Repair) Trash(ctx context.Context, topics []string) ([]client.RepairedTrash, error) {
+	t := &trashRepair{api: r.api, from: r.from.Source, topics: topics}
 	err := t.run(ctx)
 	if len(t.restored) > 0 {
 		// The node reports a loss until it has looked again, which it also does by itself.
-		_, _ = api.VerifyBucket(ctx, client.VerifyBucket{})
+		_, _ = r.api.VerifyBucket(ctx, client.VerifyBucket{})
 	}
-	counts := map[client.RepairedTrash]int{}
-	for _, of := range t.restored {
-		counts[of]++
-	}
-	for _, of := range t.restored {
-		if n := counts[of]; n > 0 {
-			r := resultFor(results, client.LostObjects{Topic: of.Topic, Partition: of.Partition})
-			r.Repairs = append(r.Repairs, human.Count(n, "object")+" of the trash: restored from the backup")
-			delete(counts, of)
-		}
-	}
-	return err
+	return t.restored, err
 }
 
 func (t *trashRepair) run(ctx context.Context) (failed error) {
@@ -77,7 +63,7 @@ func (t *trashRepair) run(ctx context.Context) (failed error) {
 	return errors.Join(failed, ctx.Err())
 }
 
-// predatesTrashRepair reports whether the node's release lacks the route. findLost prints a note about that.
+// predatesTrashRepair reports whether the node's release lacks the route. The command prints a note about that.
 func predatesTrashRepair(err error) bool {
 	p, ok := errors.AsType[*client.Problem](err)
 	return ok && p.Status == http.StatusNotFound

@@ -14,14 +14,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Policies copies the modules and data sets that settings name from a bucket to a node.
-type Policies struct {
+// policyCopier copies the modules and data sets that settings name from a bucket to a node.
+type policyCopier struct {
 	To   *client.Client
 	From remote.Bucket
 }
 
 // install returns the value that the setting must have on the node.
-func (p Policies) install(ctx context.Context, setting, value string) (_ string, err error) {
+func (p policyCopier) install(ctx context.Context, setting, value string) (_ string, err error) {
 	switch key, signatureKey := backup.PolicyKeys(setting, value); {
 	case signatureKey != "":
 		_, err = p.pushModule(ctx, value, key, signatureKey)
@@ -32,8 +32,8 @@ func (p Policies) install(ctx context.Context, setting, value string) (_ string,
 	return value, err
 }
 
-// Repair restores what one of the node's settings names from the node's own backup, if it was lost.
-func (p Policies) Repair(ctx context.Context, setting, value string) (lost bool, _ error) {
+// repair restores what one of the node's settings names from the node's own backup, if it was lost.
+func (p policyCopier) repair(ctx context.Context, setting, value string) (lost bool, _ error) {
 	key, signatureKey := backup.PolicyKeys(setting, value)
 	if signatureKey != "" {
 		return p.pushModule(ctx, value, key, signatureKey)
@@ -51,7 +51,7 @@ func (p Policies) Repair(ctx context.Context, setting, value string) (lost bool,
 
 func versionOf(d client.DataSet) string { return fmt.Sprintf("%s@%d", d.Name, d.Version) }
 
-func (p Policies) pushDataSet(ctx context.Context, key, as string) (string, error) {
+func (p policyCopier) pushDataSet(ctx context.Context, key, as string) (string, error) {
 	stored, err := p.read(ctx, key)
 	if err != nil {
 		return "", err
@@ -61,7 +61,7 @@ func (p Policies) pushDataSet(ctx context.Context, key, as string) (string, erro
 }
 
 // pushModule does nothing if the node can read the module.
-func (p Policies) pushModule(ctx context.Context, digest, key, signatureKey string) (lacked bool, _ error) {
+func (p policyCopier) pushModule(ctx context.Context, digest, key, signatureKey string) (lacked bool, _ error) {
 	modules, err := p.To.Policies(ctx)
 	readable := func(m client.PolicyModule) bool { return m.Digest == digest && m.Error == "" }
 	if err != nil || slices.ContainsFunc(modules, readable) {
@@ -81,7 +81,7 @@ func (p Policies) pushModule(ctx context.Context, digest, key, signatureKey stri
 	return true, err
 }
 
-func (p Policies) read(ctx context.Context, key string) (content []byte, _ error) {
+func (p policyCopier) read(ctx context.Context, key string) (content []byte, _ error) {
 	_, damage, err := remote.ReadSound(ctx, p.From, key, 1<<30, func(raw []byte) error {
 		content = raw
 		return nil

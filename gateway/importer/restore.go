@@ -105,7 +105,7 @@ func (im *Import) restoreSettings(ctx context.Context) error {
 // lastSettings returns the changes that give a topic the source's settings, and installs what they name.
 func (im *Import) lastSettings(ctx context.Context, topic string) (map[string]*string, error) {
 	source, changes := im.bucket.first[topic], map[string]*string{}
-	wanted, policies := effectiveSettings(source), Policies{im.o.Admin, im.bucket.objects}
+	wanted, policies := effectiveSettings(source), policyCopier{im.o.Admin, im.bucket.objects}
 	here, err := im.o.Admin.Configs(ctx, topic)
 	if err != nil {
 		return nil, err
