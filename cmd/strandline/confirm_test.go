@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -226,13 +227,21 @@ func TestDryRunsOfRecoveriesNameWhatIsAtStake(t *testing.T) {
 		if r.Method != http.MethodGet {
 			t.Errorf("a dry run sent %s %s", r.Method, r.URL)
 		}
+		if r.URL.Path == "/v1/topics/new/unclean-elections" {
+			_ = json.NewEncoder(w).Encode(client.UncleanElections{Partitions: []client.UncleanElection{{
+				Partition: 1, Leader: 1, LogEnd: 11, Discarded: []client.DiscardedOffsets{{Node: 2, Count: 40}},
+				Unknown: []int32{3}, Older: []int32{2},
+			}}})
+			return
+		}
 		topic := client.TopicDetail{
 			Topic: client.Topic{Name: "t", Partitions: 2},
 			Detail: []client.Partition{
 				{State: "online", Unreadable: "[3,5)"}, {Index: 1, State: "offline", Reason: "no leader"},
 			},
 		}
-		if strings.HasSuffix(r.URL.Path, "/t") {
+		if name := path.Base(r.URL.Path); name == "t" || name == "new" {
+			topic.Name = name
 			topic.Assignments = []client.Assignment{
 				{Leader: 2, Replicas: []int32{1, 2}},
 				{Partition: 1, Leader: -1, Replicas: []int32{3, 1}, InSync: []int32{3}},
@@ -245,6 +254,10 @@ func TestDryRunsOfRecoveriesNameWhatIsAtStake(t *testing.T) {
 	s.expect(0, "topic reopen t --accept-loss --dry-run", "[3,5) of t/0 would be discarded", "t/1 is offline: no leader")
 	s.expect(0, "topic elect t --dry-run", "t/0: its first replica would lead")
 	s.expect(0, "topic elect t --unclean --dry-run", "changed t/1: it has no leader", "only these nodes have: 3")
+	for _, command := range []string{"topic elect new --unclean", "topic reopen new --accept-loss"} {
+		s.expect(0, command+" --dry-run", "new/1: node 1 would lead, with a log that ends at offset 11",
+			"node 2 would discard its last 40 offsets", "if only these nodes have them: 3", "no leader epochs: 2")
+	}
 	s.expect(1, "topic elect t/2 --dry-run", "does not exist")
 	s.expect(1, "topic elect standalone --dry-run", "needs a cluster")
 }

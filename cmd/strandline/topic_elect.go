@@ -21,9 +21,9 @@ func topicElectCommand() *cobra.Command {
 		Short: "Restore the preferred leaders, or elect a replica for a partition without a leader",
 		Long: `Makes the first replica of each partition its leader, if that replica is in sync.
 
---unclean instead gives each partition without a leader to a replica that is online. Records
-that neither that replica nor the bucket has are lost, and this cannot be undone. Partitions
-that have a leader are left alone.`,
+--unclean instead gives each partition without a leader to the online replica with the newest
+records, and fails if an online replica does not answer. Records that neither that replica nor
+the bucket has are lost, and this cannot be undone. Partitions that have a leader are left alone.`,
 		Example: "  strandline topic elect orders\n  strandline topic elect orders/0 --unclean",
 		Args:    exactly("TOPIC or TOPIC/PARTITION"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -55,8 +55,7 @@ that have a leader are left alone.`,
 	return cmd
 }
 
-// previewElections names the partitions that need an election. What an unclean one loses is unknown, because the
-// replicas that have those records are offline.
+// previewElections names the partitions that need an election, and what an unclean one would lose.
 func previewElections(c *cobra.Command, api *client.Client, topic string, in client.Elect) error {
 	t, err := api.Topic(c.Context(), topic)
 	if err != nil {
@@ -72,14 +71,67 @@ func previewElections(c *cobra.Command, api *client.Client, topic string, in cli
 		selected := len(in.Partitions) == 0 || slices.Contains(in.Partitions, a.Partition)
 		return !selected || in.Unclean && a.Leader >= 0 || slices.Index(a.Replicas, a.Leader) == 0
 	})
+	if in.Unclean {
+		return dryRunEnd{previewUnclean(c, api, topic, due)}
+	}
 	for _, a := range due {
-		effect := "its first replica would lead, if that is in sync"
-		if in.Unclean {
-			effect = "it has no leader, and would lose the records that only these nodes have: " + nodeList(a.InSync)
+		human.Fprintf(c.ErrOrStderr(), "%s/%d: its first replica would lead, if that is in sync\n", topic, a.Partition)
+	}
+	return dryRunEnd{due}
+}
+
+// leaderless is a partition in the dry run of an unclean election.
+type leaderless struct {
+	client.Assignment
+	Election *client.UncleanElection `json:"election,omitempty"` // nil if the node cannot tell
+}
+
+// previewUnclean prints what the unclean elections of partitions without a leader would lose.
+func previewUnclean(c *cobra.Command, api *client.Client, topic string, due []client.Assignment) []leaderless {
+	out := make([]leaderless, len(due))
+	if len(due) == 0 {
+		return out
+	}
+	preview, err := api.PreviewUncleanElections(c.Context(), topic)
+	for i, a := range due {
+		out[i].Assignment = a
+		effect := "it has no leader, and would lose the records that only these nodes have: " + nodeList(a.InSync)
+		same := func(e client.UncleanElection) bool { return e.Partition == a.Partition }
+		if k := slices.IndexFunc(preview.Partitions, same); k >= 0 {
+			out[i].Election = &preview.Partitions[k]
+			effect = describeUnclean(preview.Partitions[k])
 		}
 		human.Fprintf(c.ErrOrStderr(), "%s/%d: %s\n", topic, a.Partition, effect)
 	}
-	return dryRunEnd{due}
+	if err != nil { // releases up to 0.6.0 lack the route
+		human.Fprintf(c.ErrOrStderr(), "the node did not compare the replicas' logs: %s\n", err)
+	}
+	return out
+}
+
+func describeUnclean(e client.UncleanElection) string {
+	if e.Error != "" {
+		return "the election would fail: " + e.Error
+	}
+	lines := []string{fmt.Sprintf("node %d would lead, with a log that ends at offset %d", e.Leader, e.LogEnd)}
+	if e.LogEnd < 0 {
+		lines[0] = fmt.Sprintf("node %d would lead, but cannot open its log", e.Leader)
+	}
+	for _, d := range e.Discarded {
+		lines = append(lines, fmt.Sprintf("node %d would discard its last %s", d.Node, human.Count(d.Count, "offset")))
+	}
+	if len(e.Discarded) == 0 {
+		lines = append(lines, "no online replica would discard a record")
+	}
+	if len(e.Unknown) > 0 {
+		lines = append(lines, "records that are not in the bucket would be lost, and cannot be counted, "+
+			"if only these nodes have them: "+nodeList(e.Unknown))
+	}
+	if len(e.Older) > 0 {
+		lines = append(lines, "more may be discarded, because these nodes run release 0.6.0 or earlier "+
+			"and report no leader epochs: "+nodeList(e.Older))
+	}
+	return strings.Join(lines, "\n  ")
 }
 
 // printElections returns an error if any election failed.

@@ -23,7 +23,8 @@ reports the result. An online partition stays online. With only a topic, it hand
 partition. The exit status is 1 if a partition stays offline.
 
 If acknowledged records are missing from the end of the log, the partition stays offline.
---accept-loss resumes after them, and their offsets are never reused.
+--accept-loss resumes after them, and their offsets are never reused. For a partition without
+a leader, it holds the election of "strandline topic elect --unclean" instead.
 
 --accept-loss also discards the unreadable ranges that "strandline segments" lists,
 even if the partition is online. Intact batches are kept, and consumers skip the rest.
@@ -67,6 +68,11 @@ func previewReopen(c *cobra.Command, api *client.Client, topic string, partition
 		if p.Unreadable != "" {
 			human.Fprintf(c.ErrOrStderr(), "offsets %s of %s/%d %s\n", p.Unreadable, topic, p.Index, fate)
 		}
+	}
+	if acceptLoss {
+		previewUnclean(c, api, topic, slices.DeleteFunc(t.Assignments, func(a client.Assignment) bool {
+			return a.Leader >= 0 || !slices.Contains(partitions, a.Partition)
+		}))
 	}
 	return dryRunEnd{damaged}
 }

@@ -105,6 +105,8 @@ func (s *Server) nodeFor(r *http.Request) tiers.NodeID {
 		return s.coordinatorOf(r.PathValue("group"))
 	case err != nil || int(index) >= len(t.Partitions) || t.Partitions[index].Placement.Leaderless():
 		return b.Node().ID
+	case strings.HasSuffix(r.URL.Path, "/reopen") && !b.Cluster().State().HasLeader(t.Partitions[index]):
+		return b.Node().ID // any node can hold the election
 	case strings.HasSuffix(r.URL.Path, "/progress") && (r.Method == http.MethodPost || r.Method == http.MethodDelete):
 		group, _ := reader(r)
 		return s.coordinatorOf(group)

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -16,6 +15,10 @@ func (s *Server) rebalanceRoutes() []route {
 	return []route{
 		{"POST /v1/cluster/rebalance", scopeAdmin, s.rebalance, "Rebalance replicas", rebalance, returns(client.Rebalanced{})},
 		{"POST " + topicPath + "/elect", scopeAdmin, s.electLeaders, "Elect leaders", elect, returns(client.Elections{})},
+		{
+			"GET " + topicPath + "/unclean-elections", scopeRead, s.previewUnclean, "Preview unclean elections",
+			nil, returns(client.UncleanElections{}),
+		},
 	}
 }
 
@@ -88,64 +91,4 @@ func planMoves(ctx context.Context, m *cluster.Member, in client.Rebalance) ([]c
 	return m.Plan(ctx, cluster.Goal{
 		Topics: in.Topics, Factor: in.ReplicationFactor, Evacuate: (*tiers.NodeID)(in.Evacuate),
 	})
-}
-
-func (s *Server) electLeaders(w http.ResponseWriter, r *http.Request) error {
-	const op = "elect leader"
-	var in client.Elect
-	m, err := s.member(r, &in)
-	if err != nil {
-		return err
-	}
-	t, err := s.topic(r)
-	if err != nil {
-		return err
-	}
-	for _, index := range in.Partitions {
-		if index < 0 || int(index) >= len(t.Partitions) {
-			return tiers.E(tiers.UnknownTopicOrPartition, op, t.Name,
-				"partition %d does not exist; the topic's partition count is %d", index, len(t.Partitions))
-		}
-	}
-	out, rules := client.Elections{Partitions: []client.Election{}}, map[tiers.PartitionID]cluster.Rule{}
-	for _, p := range t.Partitions {
-		if len(in.Partitions) == 0 || slices.Contains(in.Partitions, p.Index) {
-			out.Partitions = append(out.Partitions, client.Election{Partition: p.Index})
-			if rule := electionRule(m.State(), p, in.Unclean); rule != nil {
-				rules[tiers.PartitionID{Topic: t.ID, Index: p.Index}] = rule
-			}
-		}
-	}
-	ctx, done := s.longRequestContext(r)
-	defer done()
-	errs := m.Apply(ctx, op, rules)
-	for i, e := range out.Partitions {
-		id := tiers.PartitionID{Topic: t.ID, Index: e.Partition}
-		tp := tiers.TopicPartition{Topic: t.Name, Partition: e.Partition}
-		if e.Elected = rules[id] != nil && errs[id] == nil; e.Elected {
-			errs[id] = s.o.Broker.AwaitLeader(ctx, tp, t.Partitions[e.Partition].Epoch)
-		}
-		e.Leader, e.Error = -1, message(errs[id])
-		if now, ok := s.o.Broker.Catalog().TopicByID(t.ID); ok && m.State().HasLeader(now.Partitions[id.Index]) {
-			e.Leader = int32(now.Partitions[id.Index].Leader)
-		}
-		out.Partitions[i] = e
-	}
-	return writeJSON(w, http.StatusOK, out)
-}
-
-// electionRule returns nil if p needs no election.
-func electionRule(state *cluster.State, p control.Partition, unclean bool) cluster.Rule {
-	switch led := state.HasLeader(p); {
-	case !led && unclean:
-		return cluster.ElectUnclean()
-	case !led:
-		return func(_ *cluster.State, p control.Partition) (control.Partition, error) {
-			return p, tiers.E(tiers.Conflict, "", "", "no replica with every acknowledged record is online: "+
-				"start one, or hold an unclean election, which can lose records")
-		}
-	case !unclean && len(p.Replicas) > 0 && p.Leader != p.Replicas[0]:
-		return cluster.Elect(p.Replicas[0])
-	}
-	return nil
 }

@@ -288,6 +288,7 @@ func (b *Broker) startTasks() {
 		b.task(b.host.strayLoop)
 		b.task(func(ctx context.Context) { pause.Every(ctx, guardEvery, b.electRebuilt) })
 		b.task(func(ctx context.Context) { pause.Every(ctx, guardEvery, b.electHolders) })
+		b.task(func(ctx context.Context) { m.WhileController(ctx, m.ElectAutomatically) })
 		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.DeleteLoop) })
 		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.SweepLoop) })
 		return

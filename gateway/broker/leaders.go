@@ -28,7 +28,8 @@ type leaderMethods struct {
 	confirmHold     mesh.Method[tiers.TopicPartition, struct{}]
 	checkSwitch     mesh.Method[tiers.TopicPartition, struct{}]
 	flushImport     mesh.Method[tiers.TopicPartition, tiers.Offset]
-	logEnd          mesh.Method[logEndRequest, cluster.LogEnd] // runs on every replica
+	acceptLoss      mesh.Method[tiers.TopicPartition, struct{}]
+	logEnd          mesh.Method[cluster.Replica, cluster.LogEnd] // runs on every replica
 
 	reopenReplica mesh.Method[replicaRequest, struct{}]     // runs on followers
 	verifyReplica mesh.Method[replicaRequest, replicaState] // runs on followers
@@ -58,10 +59,14 @@ func (b *Broker) registerMethods() {
 		confirmHold:     mesh.Register(m, "broker.confirm-hold", b.confirmLocalHold),
 		checkSwitch:     mesh.Register(m, "broker.check-switch", b.checkLocalSwitch),
 		flushImport:     mesh.Register(m, "broker.flush-import", b.flushImport),
+		acceptLoss:      mesh.Register(m, "broker.accept-loss", b.acceptLoss),
 		logEnd:          mesh.Register(m, "broker.log-end", b.localLogEnd),
 		reopenReplica:   mesh.Register(m, "broker.reopen-replica", b.reopenLocalReplica),
 		verifyReplica:   mesh.Register(m, "broker.verify-replica", b.verifyLocalReplica),
 		waiting:         mesh.Register(m, "broker.waiting-producers", b.localWaiting),
+	}
+	if b.o.Cluster != nil {
+		b.o.Cluster.AskWith(b.askReplicas)
 	}
 }
 

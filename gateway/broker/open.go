@@ -131,7 +131,7 @@ func (h *host) goOffline(s *slot, err error, wait time.Duration) {
 	name := s.identity.Name.String()
 	s.state.Store(&slotState{
 		offline: true,
-		remote:  tiers.KindOf(err) == tiers.RemoteUnavailable || tiers.KindOf(err) == tiers.TimedOut,
+		remote:  remoteCause(err),
 		err:     tiers.E(tiers.StorageFailed, "find partition", name, "the partition is offline: %w", err),
 	})
 	s.mu.Lock()
@@ -159,13 +159,18 @@ func (h *host) tryOpen(s *slot) (requests []chan error, err error) {
 	s.mu.Lock()
 	requests, s.waiting = s.waiting, nil
 	id, config, deps, closedAt, started := s.identity, s.config, h.deps(s.identity), s.closedAt, s.started
-	deps.Acknowledged, deps.AcceptLoss, s.acceptLoss = s.acked, s.acceptLoss, false
+	deps.Acknowledged = s.acked
+	if s.accepted != nil {
+		deps.AcceptLoss, deps.ReplicaEnd = true, s.accepted.replicaEnd
+		s.accepted = nil
+	}
 	deps.Outside = func(call func()) { turn.outside(ctx, call) }
 	s.mu.Unlock()
 	if err := h.o.Trash.BeforeOpen(id, deps); err != nil {
 		return requests, err
 	}
 	if s.diskLost {
+		s.readRemains(ctx, id, config, deps)
 		return requests, errDiskLost(id.Name.String())
 	}
 	if !closedAt.IsZero() { // its owner may have raised the log start or changed the in-sync replicas
@@ -194,7 +199,7 @@ func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opene
 	if was := s.state.Load(); was.offline {
 		h.o.Log.Info("partition is back online", "partition", s.identity.Name.String(), "log_end", owner.View().LogEnd)
 	}
-	s.openedAt, s.logged, s.acked, s.acceptLoss = h.o.Now(), "", 0, false
+	s.openedAt, s.logged, s.acked, s.accepted = h.o.Now(), "", 0, nil
 	s.state.Store(&slotState{owner: owner})
 	h.ownersChanged.Broadcast()
 	// fence stores the reason before it reads the slots, and the owner is stored here before the reason

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -74,56 +72,65 @@ func failed(o *partition.Owner) bool {
 
 // Reopen retries an offline partition now and returns the result. With acceptLoss, the partition
 // opens although acknowledged records are missing, and its unreadable ranges are skipped.
+// A partition without a leader then gets one in an unclean election.
 func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
 	tp := tiers.TopicPartition{Topic: topic, Partition: index}
-	epoch := b.row(tp).Epoch
-	opening := b.reopenFollowers(ctx, tp)
 	if acceptLoss {
-		if moved, err := b.yieldToHolder(ctx, tp, opening); moved || err != nil {
-			return err
-		}
-	}
-	if err := b.host.reopen(ctx, topic, index, acceptLoss); errors.Is(err, errDone) {
-		return b.AwaitLeader(ctx, tp, epoch)
-	} else if err != nil || !acceptLoss {
+		_, err := b.acceptLoss(ctx, tp)
 		return err
 	}
-	o, err := b.Owner(topic, index)
-	if err == nil && !o.Identity().Leads() { // a forwarded request can arrive before the news of an election
-		err = tiers.E(tiers.NotLeader, "accept loss", tp.String(), "this node does not lead the partition yet")
+	s, err := b.host.slotOf(tp)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = b.AcrossEpochs(ctx, o, func(o *partition.Owner) error { return o.AcceptLoss(ctx) })
+	b.reopenFollowers(ctx, tp)
+	switch p := b.row(tp); { // this node's replica may be open, but have no leader
+	case p.Placement.Rebuilt:
+		return errRebuilt(s.identity)
+	case p.Placement.DiskLost:
+		return errDiskLost(tp.String())
+	case b.leaderless(tp):
+		return tiers.E(tiers.NotLeader, opReopen, tp.String(), "its leader, node %d, is offline: start that node, or "+
+			"elect a replica that may lack acknowledged records with `strandline topic reopen %s/%d --accept-loss`",
+			p.Leader, topic, index)
 	}
-	// A temporary leader gives the partition back as soon as it is open, and then every replica opens it again.
-	if EpochEnded(err) || err != nil && b.row(tp).Epoch != epoch {
-		return fmt.Errorf("%w; run `strandline verify`, and repeat this command if records are still missing", err)
+	if s, err = b.host.slotOf(tp); err != nil { // a follower that has opened may have begun a new epoch
+		return err
 	}
-	return err
+	return b.host.retry(ctx, s, nil)
 }
 
-func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
-	const op = "reopen partition"
-	if err := h.guard.Lost(op, topic); err != nil {
-		return err
+const opReopen = "reopen partition"
+
+// leaderless reports whether no node of the cluster serves a partition.
+func (b *Broker) leaderless(tp tiers.TopicPartition) bool {
+	return b.o.Cluster != nil && !b.o.Cluster.State().HasLeader(b.row(tp))
+}
+
+// slotOf returns the slot of a partition that is to be reopened.
+func (h *host) slotOf(tp tiers.TopicPartition) (*slot, error) {
+	if err := h.guard.Lost(opReopen, tp.Topic); err != nil {
+		return nil, err
 	}
-	e, ok := h.catalog.Load().byName[topic]
+	e, ok := h.catalog.Load().byName[tp.Topic]
 	if !ok {
-		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
+		return nil, tiers.E(tiers.UnknownTopicOrPartition, opReopen, tp.Topic, "there is no such topic")
 	}
-	if index < 0 || int(index) >= len(e.slots) {
-		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d does not exist; the topic's partition count is %d", index, len(e.slots))
+	if tp.Partition < 0 || int(tp.Partition) >= len(e.slots) {
+		return nil, tiers.E(tiers.UnknownTopicOrPartition, opReopen, tp.Topic,
+			"partition %d does not exist; the topic's partition count is %d", tp.Partition, len(e.slots))
 	}
-	if id := e.slots[index].identity.ID; acceptLoss && e.topic.Partitions[index].Placement.Leaderless() {
-		return cmp.Or(h.o.Cluster.Apply(ctx, op, map[tiers.PartitionID]cluster.Rule{id: cluster.ElectUnclean()})[id], errDone)
-	}
-	if e.topic.Partitions[index].Placement.Rebuilt {
-		return errRebuilt(e.slots[index].identity)
-	}
-	if e.topic.Partitions[index].Placement.DiskLost { // this node's replica may be open, but has no leader
-		return errDiskLost(e.slots[index].identity.Name.String())
-	}
-	outcome := e.slots[index].await(acceptLoss)
+	return e.slots[tp.Partition], nil
+}
+
+// acceptance lets one attempt open a partition without acknowledged records.
+type acceptance struct {
+	replicaEnd tiers.Offset // see partition.Deps.ReplicaEnd
+}
+
+// retry makes an attempt to open this node's replica now, unless it is open. accepted may be nil.
+func (h *host) retry(ctx context.Context, s *slot, accepted *acceptance) error {
+	outcome := s.await(accepted)
 	if outcome == nil {
 		return nil
 	}
@@ -132,13 +139,14 @@ func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss
 	case err := <-outcome:
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, topic, "partition %d is still opening in the background: %w", index, context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, opReopen, s.identity.Name.Topic,
+			"partition %d is still opening in the background: %w", s.identity.ID.Index, context.Cause(ctx))
 	}
 }
 
 // await requests an attempt now and returns a channel for its result, or nil if the partition is
 // open.
-func (s *slot) await(acceptLoss bool) <-chan error {
+func (s *slot) await(accepted *acceptance) <-chan error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if o := s.state.Load().owner; o != nil && !failed(o) {
@@ -153,7 +161,7 @@ func (s *slot) await(acceptLoss bool) <-chan error {
 		outcome <- st.err
 		return outcome
 	}
-	s.acceptLoss = s.acceptLoss || acceptLoss
+	s.accepted = cmp.Or(accepted, s.accepted)
 	s.waiting = append(s.waiting, outcome)
 	select {
 	case s.nudge <- struct{}{}:

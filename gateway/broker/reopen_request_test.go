@@ -124,7 +124,7 @@ func TestReopenElsewhere(t *testing.T) {
 	s := n.host.newSlot(control.Topic{Name: "far"}, control.Partition{Leader: 9}, partition.Config{})
 	defer s.stop()
 	select {
-	case err := <-s.await(false):
+	case err := <-s.await(nil):
 		wantKind(t, "reopen", err, tiers.NotLeader, "leader is node 9")
 	default:
 		t.Error("it is waited for")

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -61,23 +60,18 @@ func (b *Broker) toFollowers(r replicaRequest) (out []replicaRequest) {
 }
 
 // reopenFollowers makes the followers retry now. One that stays offline remains out of sync.
-// It returns the online ones whose attempt has not ended in time.
-func (b *Broker) reopenFollowers(ctx context.Context, tp tiers.TopicPartition) (opening []tiers.NodeID) {
+func (b *Broker) reopenFollowers(ctx context.Context, tp tiers.TopicPartition) {
 	ctx, cancel := context.WithTimeout(ctx, maxRemoteOpen)
 	defer cancel()
-	requests := b.toFollowers(replicaRequest{Partition: tp})
-	_, errs := b.leaders.reopenReplica.Scatter(ctx, requests, replicaRequest.node)
-	for i, r := range requests {
-		late := tiers.KindOf(errs[i]) == tiers.TimedOut || errors.Is(errs[i], context.DeadlineExceeded)
-		if late && !b.offline(r.Node) {
-			opening = append(opening, r.Node)
-		}
-	}
-	return opening
+	b.leaders.reopenReplica.Scatter(ctx, b.toFollowers(replicaRequest{Partition: tp}), replicaRequest.node)
 }
 
 func (b *Broker) reopenLocalReplica(ctx context.Context, r replicaRequest) (struct{}, error) {
-	return struct{}{}, b.host.reopen(ctx, r.Partition.Topic, r.Partition.Partition, false)
+	s, err := b.host.slotOf(r.Partition)
+	if err == nil {
+		err = b.host.retry(ctx, s, nil)
+	}
+	return struct{}{}, err
 }
 
 // maxElected limits the wait for a new leader to open its partition.

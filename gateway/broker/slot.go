@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -31,7 +32,8 @@ const closeBroken = 30 * time.Second
 
 // slot manages one partition on this node for one leader epoch.
 type slot struct {
-	prefix atomic.Pointer[prefixCheck] // only in phase 1 of a switch
+	prefix  atomic.Pointer[prefixCheck]    // only in phase 1 of a switch
+	remains atomic.Pointer[cluster.LogEnd] // only with diskLost; see readRemains
 
 	identity partition.Identity
 	diskLost bool                      // see control.Placement
@@ -57,7 +59,7 @@ type slot struct {
 	relapse  time.Duration // backoff before reopening a partition that failed again
 	logged   string        // the last reason that was logged
 
-	acceptLoss bool // the next attempt may open without acknowledged records
+	accepted *acceptance // applies to the next attempt only
 
 	// before is the previous slot, which owns the partition's directory until it has closed.
 	before  *slot
@@ -95,11 +97,17 @@ func reopenPause(err error, failures int) time.Duration {
 
 // transient reports whether err is transient, such as an unavailable bucket or a full disk.
 func transient(err error) bool {
-	if kind := tiers.KindOf(err); kind == tiers.RemoteUnavailable || kind == tiers.TimedOut {
+	if remoteCause(err) {
 		return true
 	}
 	_, isErrno := errors.AsType[syscall.Errno](err)
 	return isErrno || errors.Is(err, local.ErrGone) || errors.Is(err, remote.ErrChecksum) // the transfer may have been corrupted
+}
+
+// remoteCause reports whether err comes from the bucket or the control database, and not from the replica.
+func remoteCause(err error) bool {
+	kind := tiers.KindOf(err)
+	return kind == tiers.RemoteUnavailable || kind == tiers.TimedOut
 }
 
 // rest waits for d or a request to retry. It returns false if the slot was closed.

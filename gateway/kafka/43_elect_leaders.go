@@ -18,7 +18,8 @@ import (
 // Null topics select all partitions, and only those that needed an election are reported.
 //
 //   - v1: the election type (KIP-460). An unclean election is for partitions without a leader, and
-//     fails with ELIGIBLE_LEADERS_NOT_AVAILABLE (83) if no replica is online.
+//     fails with ELIGIBLE_LEADERS_NOT_AVAILABLE (83) if no replica is online, and with REQUEST_TIMED_OUT (7)
+//     if an online replica does not report its log end.
 //   - v2: flexible
 func (s *Server) electLeaders(c *call) response {
 	req, _ := c.req.(*kmsg.ElectLeadersRequest)
@@ -97,7 +98,7 @@ func (s *Server) elect(ctx context.Context, nodes places, topics []kmsg.ElectLea
 		case kind == preferredElection && p.Leader == first, kind == uncleanElection && hasLeader:
 			return failedWith(codeElectionNotNeeded, "The partition does not need an election.")
 		case kind == uncleanElection && s.member != nil:
-			return partitionResult{rule: cluster.ElectUnclean()}
+			return partitionResult{unclean: true}
 		case kind == uncleanElection:
 			return failedWith(codeNoEligibleLeader, "Unclean elections are supported only in a cluster: start an in-sync replica instead.")
 		case nodes.find(first) == nil || p.Placement.Leaderless():

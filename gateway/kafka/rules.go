@@ -13,6 +13,7 @@ type partitionResult struct {
 	code    int16
 	message *string
 	rule    cluster.Rule // if set, the outcome is that of applying it
+	unclean bool         // the outcome is that of an unclean election
 }
 
 func failedWith(code int16, message string) partitionResult {
@@ -25,19 +26,28 @@ func (s *Server) changePartitions(ctx context.Context, op string, names []tiers.
 	decide func(i int, p control.Partition) partitionResult,
 ) []partitionResult {
 	results, ids, rules := make([]partitionResult, len(names)), make([]tiers.PartitionID, len(names)), map[tiers.PartitionID]cluster.Rule{}
+	var unclean []tiers.PartitionID
 	for i, name := range names {
 		t, _ := s.dir.Topic(name.Topic)
 		if name.Partition < 0 || int(name.Partition) >= len(t.Partitions) {
 			results[i] = failedWith(codeUnknownPartition, "There is no such partition.")
-		} else if results[i] = decide(i, t.Partitions[name.Partition]); results[i].rule != nil {
-			ids[i] = tiers.PartitionID{Topic: t.ID, Index: name.Partition}
-			rules[ids[i]] = results[i].rule
+			continue
+		}
+		id := tiers.PartitionID{Topic: t.ID, Index: name.Partition}
+		switch results[i] = decide(i, t.Partitions[name.Partition]); {
+		case results[i].unclean:
+			ids[i], unclean = id, append(unclean, id)
+		case results[i].rule != nil:
+			ids[i], rules[id] = id, results[i].rule
 		}
 	}
-	if len(rules) == 0 {
-		return results
+	var errs map[tiers.PartitionID]error
+	switch {
+	case len(unclean) > 0: // a request has one kind of election
+		errs = s.member.ElectUnclean(ctx, unclean...)
+	case len(rules) > 0:
+		errs = s.member.Apply(ctx, op, rules)
 	}
-	errs := s.member.Apply(ctx, op, rules)
 	for i, id := range ids {
 		if err := errs[id]; err != nil {
 			results[i] = partitionResult{code: firstError(codes[tiers.KindOf(err)], codeOf(err)), message: detail(err)}

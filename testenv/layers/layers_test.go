@@ -165,7 +165,7 @@ var arrows = map[string]string{
 	"gateway/internal/format": "tiers",
 	"gateway/internal/notify": "",
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify " +
-		"gateway/internal/format gateway/human seal gateway/internal/stale",
+		"gateway/internal/format gateway/human seal gateway/internal/stale tiers/plan",
 	"gateway/internal/stale": "gateway/internal/needed gateway/internal/suspension gateway/internal/topicconfig " +
 		"tiers tiers/remote tiers/wal gateway/control gateway/human",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",

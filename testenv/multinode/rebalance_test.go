@@ -101,6 +101,7 @@ func TestElectAndReopenReportTheRealState(t *testing.T) {
 	r.rejected(err, "lost its data directory")
 	_, err = r.run("topic", "elect", "b", at)
 	r.rejected(err, "unclean election")
+	r.contains(r.cli("topic", "elect", "b", "--unclean", "--dry-run", "--json", at), `"leader": 2`, `"discarded": []`)
 	r.contains(r.cli("topic", "elect", "b", "--unclean", at), "b/0: elected node 2")
 	r.contains(r.cli("topic", "reopen", "a", "--accept-loss", at), "a/0 is online", "the next offset is 5", "a/1 is online")
 	r.expect("a", values("v", 0, 5))

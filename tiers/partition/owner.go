@@ -204,10 +204,13 @@ type Deps struct {
 	// continues at this offset.
 	Acknowledged tiers.Offset
 	AcceptLoss   bool
-	Now          func() time.Time
-	NewID        func() tiers.SegmentID
-	Log          hclog.Logger
-	Metrics      *Metrics // may be nil
+	// ReplicaEnd is the highest local log end among the other running replicas, or 0. AcceptLoss gives up
+	// no records that such a replica can provide.
+	ReplicaEnd tiers.Offset
+	Now        func() time.Time
+	NewID      func() tiers.SegmentID
+	Log        hclog.Logger
+	Metrics    *Metrics // may be nil
 	// Jitter randomizes a retry delay. If nil, 50% to 100% of the delay is used.
 	Jitter func(time.Duration) time.Duration
 	// QueueBytes limits the size of queued appends; further callers block. Zero means 32 MiB.

@@ -113,6 +113,9 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	if skip {
 		s.wal.status = wal.Status{Start: known, End: known, Published: known}
 	}
+	if err := s.yieldToReplica(o, keep); err != nil {
+		return err
+	}
 	if err := s.fillAcceptedLoss(o, keep); err != nil {
 		return err
 	}
@@ -129,24 +132,46 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	return err
 }
 
-// rebuildNow brings the local log to an offset at which the WAL continues it.
-func (s *state) rebuildNow(o opening, keep bool) error {
+// yieldToReplica fails despite an accepted loss if another replica can take over without the lost segment.
+// The attempt that would give up the records decides this, because an earlier one may have failed before
+// it found out what it lacks.
+func (s *state) yieldToReplica(o opening, keep bool) error {
+	if !o.deps.AcceptLoss || o.deps.ReplicaEnd == 0 || o.deps.ReplicaEnd < s.walStart() {
+		return nil
+	}
+	o.deps.AcceptLoss = false
+	_, err := s.planRebuild(o, keep)
+	_, lost := errors.AsType[*seal.LostSegmentError](err)
+	if _, missing := errors.AsType[*seal.MissingError](err); missing && !lost { // no replica would take over
+		return nil
+	}
+	return err
+}
+
+// planRebuild finds the offset at which the WAL continues the local log. It changes nothing.
+func (s *state) planRebuild(o opening, keep bool) (rebuildDone, error) {
 	r := rebuildDone{rebuildJob: s.newRebuildJob(tiers.NoOffset)}
 	r.AcceptLoss = o.deps.AcceptLoss && s.id.Leads()
 	if keep {
 		r.LogEnd = s.local.LogEnd()
 	}
 	o.outside(func() { r.err = r.Prepare(o.ctx, o.deps.Cache) })
-	if r.err != nil {
-		if missing, ok := errors.AsType[*seal.MissingError](r.err); ok {
-			if ranges := replication.Missing(s.bucketTiers(), s.onDisk(), keep); len(ranges) > 0 {
-				missing.Ranges = ranges
-			}
-			if start := r.Tiers.WALStart(); s.local.LogEnd() < start { // a replica with a longer log can take over
-				return &seal.LostSegmentError{WALStart: start, Err: r.err}
-			}
+	if missing, ok := errors.AsType[*seal.MissingError](r.err); ok {
+		if ranges := replication.Missing(s.bucketTiers(), s.onDisk(), keep); len(ranges) > 0 {
+			missing.Ranges = ranges
 		}
-		return r.err
+		if start := r.Tiers.WALStart(); s.local.LogEnd() < start { // a replica with a longer log can take over
+			return r, &seal.LostSegmentError{WALStart: start, Err: r.err}
+		}
+	}
+	return r, r.err
+}
+
+// rebuildNow brings the local log to an offset at which the WAL continues it.
+func (s *state) rebuildNow(o opening, keep bool) error {
+	r, err := s.planRebuild(o, keep)
+	if err != nil {
+		return err
 	}
 	if err := r.apply(s); err != nil {
 		return err

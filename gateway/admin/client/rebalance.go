@@ -64,3 +64,34 @@ type Election struct {
 func (c *Client) Elect(ctx context.Context, topic string, in Elect) (out Elections, err error) {
 	return out, c.do(ctx, http.MethodPost, topicPath(topic)+"/elect", in, &out)
 }
+
+// UncleanElections previews the unclean elections of a topic's partitions that have no leader.
+type UncleanElections struct {
+	Partitions []UncleanElection `json:"partitions"`
+}
+
+// UncleanElection is the result that an unclean election of one partition would have.
+type UncleanElection struct {
+	Partition int32 `json:"partition"`
+	Leader    int32 `json:"leader"` // -1 with an error
+	// LogEnd is the end of the leader's log, or -1 if it is unknown. The bucket can add later records.
+	LogEnd    int64              `json:"log_end"`
+	Discarded []DiscardedOffsets `json:"discarded"`
+	// Unknown lists the replicas that are offline or cannot be opened. The records that only they have are
+	// lost, and cannot be counted.
+	Unknown []int32 `json:"unknown"`
+	// Older lists the replicas on release 0.6.0 or earlier, with which Discarded can be too low.
+	Older []int32 `json:"older"`
+	Error string  `json:"error"` // why the election would fail
+}
+
+// DiscardedOffsets counts the offsets at the end of a replica's log that the new leader lacks or replaces.
+type DiscardedOffsets struct {
+	Node  int32 `json:"node"`
+	Count int64 `json:"count"`
+}
+
+// PreviewUncleanElections changes nothing. Releases up to 0.6.0 reject it.
+func (c *Client) PreviewUncleanElections(ctx context.Context, topic string) (out UncleanElections, err error) {
+	return out, c.do(ctx, http.MethodGet, topicPath(topic)+"/unclean-elections", nil, &out)
+}

@@ -51,9 +51,8 @@ func (m *Member) policyOf(s *State, t control.Topic) policy {
 // reconcile applies the election rules to the listed topics, or to all if ids is nil.
 func (m *Member) reconcile(ctx context.Context, ids []tiers.TopicID) (control.Rev, error) {
 	var elected int
-	var unclean []string
 	rev, err := m.edit(ctx, ids, func(s *State, topics []control.Topic) error {
-		elected, unclean = 0, nil
+		elected = 0
 		for _, t := range topics {
 			rules := m.policyOf(s, t)
 			for i, p := range t.Partitions {
@@ -61,18 +60,12 @@ func (m *Member) reconcile(ctx context.Context, ids []tiers.TopicID) (control.Re
 				if t.Partitions[i] = q; q.Leader != p.Leader {
 					elected++
 				}
-				if isUnclean(p, q) {
-					unclean = append(unclean, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
-				}
 			}
 		}
 		return nil
 	})
 	if err == nil && elected > 0 {
 		m.o.Log.Info("elected partition leaders", "partitions", elected)
-	}
-	if err == nil {
-		m.logUnclean(unclean)
 	}
 	return rev, err
 }

@@ -29,6 +29,10 @@
 //   - N11: A silent node, whose lease has expired but which is not yet marked as offline, receives no
 //     leadership, except from a replica that may have lost records. It stays in sync, and blocks
 //     unclean elections.
+//   - N12: An unclean election asks the running replicas, and takes the one whose last record has the
+//     newest leader epoch, and then the longest log. An operator's election fails without an answer from
+//     each of them. An automatic one waits for a lease at most. Accepting a loss asks them too, and
+//     holds such an election if the partition has no leader.
 //
 // Every change of a partition's leader or replicas, and every change of its in-sync replicas that
 // the leader did not request, begins a leader epoch. After a restart of the database, no

@@ -74,7 +74,7 @@ type policy struct {
 	flushes   bool // replicas flush records before they confirm them
 }
 
-// reconcile returns p as it should be with the nodes in s.
+// reconcile returns p as it should be with the nodes in s. It holds no unclean election.
 func (s *State) reconcile(p control.Partition, rules policy) control.Partition {
 	if p.Placement.Rebuilt { // see ElectLongest
 		return p
@@ -83,7 +83,7 @@ func (s *State) reconcile(p control.Partition, rules policy) control.Partition {
 	next := s.finishReassignment(rules.withEligible(replicated(p), only(p.Placement.Eligible, kept)))
 	switch first := next.Replicas[0]; {
 	case !s.eligible(next.Leader) || next.Placement.DiskLost:
-		next = s.replaceLeader(next, rules)
+		next = s.replaceLeader(next)
 	case s.takesOver(first) && s.Node(first).Since.Before(rules.stableSince) && in(next.InSync)(first) &&
 		!next.Seal.Switching():
 		next.Leader = first
@@ -92,9 +92,7 @@ func (s *State) reconcile(p control.Partition, rules policy) control.Partition {
 	if s.online(next.Leader) && slices.ContainsFunc(next.InSync, func(id tiers.NodeID) bool { return !s.online(id) }) {
 		next.InSync = only(next.InSync, s.online)
 	}
-	if !isUnclean(p, next) {
-		next = rules.withEligible(next, only(electable(p), kept))
-	}
+	next = rules.withEligible(next, only(electable(p), kept))
 	if !next.SameLeadership(p) {
 		next.Epoch++
 	}
@@ -102,7 +100,7 @@ func (s *State) reconcile(p control.Partition, rules policy) control.Partition {
 }
 
 // replaceLeader finds a successor for a leader that is drained, unfit, stopping, offline or without data.
-func (s *State) replaceLeader(p control.Partition, rules policy) control.Partition {
+func (s *State) replaceLeader(p control.Partition) control.Partition {
 	if s.unfit(p.Leader) && !slices.ContainsFunc(p.InSync, s.eligible) { // it may be why they are out of sync
 		if fit := only(p.Placement.Eligible, s.takesOver); len(fit) > 0 {
 			return promote(p, fit[0])
@@ -123,8 +121,6 @@ func (s *State) replaceLeader(p control.Partition, rules policy) control.Partiti
 	}
 	if inBucket(p) {
 		p = s.electAnyNode(p)
-	} else if next, err := s.electUnclean(p); err == nil && rules.unclean {
-		return next
 	}
 	return p
 }
@@ -140,30 +136,6 @@ func (s *State) electAnyNode(p control.Partition) control.Partition {
 	}
 	p.Leader, p.Replicas, p.InSync = id, union(p.Replicas, nodeIDs{id}), nodeIDs{id}
 	return p
-}
-
-// electUnclean gives a partition without a leader to a replica that may lack records.
-func (s *State) electUnclean(p control.Partition) (control.Partition, error) {
-	id, ok := s.successor(append(without(p.Replicas, p.Leader), p.Leader))
-	if p.Placement.Rebuilt {
-		id, ok = s.successor(byLastKnownRole(p))
-	} else if complete, found := s.successor(p.Placement.Eligible); found {
-		id, ok = complete, true
-	}
-	switch silent := only(electable(p), s.silent); {
-	case len(silent) > 0:
-		return p, tiers.E(tiers.Conflict, "", "", "node %d may have all records, and is not marked as offline yet: "+
-			"repeat the election after cluster.lease", silent[0])
-	case !p.Placement.Leaderless() && slices.ContainsFunc(p.InSync, func(id tiers.NodeID) bool { return s.status(id) != Offline }):
-		return p, tiers.E(tiers.Conflict, "", "", "an in-sync replica is online, so no unclean election is needed")
-	case p.Seal.Switching():
-		return p, tiers.E(tiers.InvalidRequest, "", "", "unclean elections are not allowed during a switch to object-first storage: see `strandline topic switch --status`")
-	case !ok:
-		return p, tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, "", "", "none of the replicas %v is online: start one, or add one with a reassignment", p.Replicas))
-	}
-	p.Leader, p.InSync, p.Placement.DiskLost, p.Placement.Rebuilt = id, nodeIDs{id}, false, false
-	p.Placement.Eligible = nil
-	return p, nil
 }
 
 // byLastKnownRole returns the leader, then the other in-sync replicas, then the rest.

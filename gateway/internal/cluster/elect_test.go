@@ -21,7 +21,7 @@ func nodes(letters string) *State {
 	for i, c := range letters {
 		status := map[rune]Status{'o': Online, 'd': Online, 'x': Offline, 's': Stopping, 'q': Online}[c]
 		n := Node{NodeInfo: control.NodeInfo{ID: tiers.NodeID(i + 1)}, Status: status, Drained: c == 'd'}
-		if c != 'q' {
+		if c != 'q' && c != 'x' {
 			n.Lease = time.Second
 		}
 		s.Nodes = append(s.Nodes, n)
@@ -42,7 +42,7 @@ func row(s string) control.Partition {
 }
 
 func TestReconcile(t *testing.T) {
-	balance, unclean := policy{stableSince: time.Unix(1, 0)}, policy{unclean: true}
+	balance := policy{stableSince: time.Unix(1, 0)}
 	for name, c := range map[string]struct {
 		nodes, from, to string
 		rules           policy
@@ -52,10 +52,6 @@ func TestReconcile(t *testing.T) {
 		"leader fails":                 {nodes: "xoo", from: "1 123 13", to: "3 123 3"},
 		"follower fails":               {nodes: "oxo", from: "1 123 123", to: "1 123 13"},
 		"all in-sync replicas fail":    {nodes: "xxo", from: "1 123 12", to: "1 123 12"},
-		"unclean on request":           {nodes: "xxo", from: "1 123 12", to: "3 123 3", rules: unclean},
-		"not unclean for a drain":      {nodes: "doo", from: "1 123 1", to: "1 123 1", rules: unclean},
-		"not unclean while stopping":   {nodes: "soo", from: "1 123 1", to: "1 123 1", rules: unclean},
-		"not unclean during a switch":  {nodes: "xoo", from: "1 123 1", to: "1 123 1", rules: unclean, phase: seal.Phase1},
 		"any replica after the switch": {nodes: "xoo", from: "1 123 1", to: "2 123 2", phase: seal.Phase2},
 		"drain":                        {nodes: "ddo", from: "1 123 123", to: "3 123 123", rules: balance},
 		"drained node as last resort":  {nodes: "xdx", from: "1 123 123", to: "2 123 2"},
@@ -66,7 +62,6 @@ func TestReconcile(t *testing.T) {
 		"handover skips a silent node": {nodes: "sqo", from: "1 123 123", to: "3 123 23"},
 		"no handover to a silent node": {nodes: "sqo", from: "1 12 12", to: "1 12 12"},
 		"no balance to a silent node":  {nodes: "qoo", from: "2 123 123", to: "2 123 123", rules: balance},
-		"not unclean beside silence":   {nodes: "xqo", from: "1 123 12", to: "1 123 12", rules: unclean},
 		"imported":                     {nodes: "ooo", from: "2", to: "2 2 2"},
 	} {
 		from, want := row(c.from), row(c.to)
@@ -200,11 +195,12 @@ func TestElectionAfterAnInPlaceRebuild(t *testing.T) {
 		rule Rule
 		want string // empty: the partition keeps waiting
 	}{
-		"equal logs":           {ElectLongest(0, logEnds{1: {1, 9, 0}, 2: {1, 9, 0}, 3: {1, 9, 0}}), "2 123 2"},
-		"longer log":           {ElectLongest(0, logEnds{1: {1, 9, 0}, 2: {1, 8, 0}, 3: {1, 9, 0}}), "3 123 3"},
-		"newer epoch":          {ElectLongest(0, logEnds{1: {2, 5, 0}, 2: {1, 9, 0}, 3: {1, 9, 0}}), "1 123 1"},
-		"a replica is missing": {ElectLongest(0, logEnds{2: {1, 9, 0}, 3: {1, 9, 0}}), ""},
-		"unclean":              {ElectUnclean(), "2 123 2"},
+		"equal logs":            {ElectLongest(0, answers("1:0-9", "1:0-9", "1:0-9")), "2 123 2"},
+		"longer log":            {ElectLongest(0, answers("1:0-9", "1:0-8", "1:0-9")), "3 123 3"},
+		"newer epoch":           {ElectLongest(0, answers("2:0-5", "1:0-9", "1:0-9")), "1 123 1"},
+		"epoch without records": {ElectLongest(0, answers("1:0 3:5-5", "1:0 2:4-9", "1:0-5")), "1 123 1"},
+		"a replica is missing":  {ElectLongest(0, answers("", "1:0-9", "1:0-9")), ""},
+		"unclean":               {ballot{ends: answers("1:0-9", "1:0-9", "1:0-9")}.elect, "2 123 2"},
 	} {
 		want := p
 		if c.want != "" {
@@ -218,5 +214,3 @@ func TestElectionAfterAnInPlaceRebuild(t *testing.T) {
 		t.Errorf("after all in-sync replicas lost their disks: %+v", got)
 	}
 }
-
-type logEnds = map[tiers.NodeID]LogEnd

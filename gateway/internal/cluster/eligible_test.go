@@ -13,7 +13,7 @@ import (
 
 func TestEligibleReplicas(t *testing.T) {
 	type change = func(*State, control.Partition) control.Partition
-	two, unclean := policy{minInSync: 2, flushes: true}, policy{minInSync: 2, flushes: true, unclean: true}
+	two := policy{minInSync: 2, flushes: true}
 	reconcile := func(rules policy) change {
 		return func(s *State, p control.Partition) control.Partition { return s.reconcile(p, rules) }
 	}
@@ -46,7 +46,6 @@ func TestEligibleReplicas(t *testing.T) {
 		"setting lowered":          {"xxo", "3 123 3 2", "3 123 3", reconcile(policy{minInSync: 1})},
 		"switch begins":            {"xxo", "3 123 3 2", "3 123 3", switching},
 		"unflushed and crashed":    {"xxo", "3 123 3 2", "3 123 3", reconcile(policy{minInSync: 2})},
-		"unclean election":         {"oxx", "3 123 3 2", "1 123 1", reconcile(unclean)},
 
 		"restart after a crash":     {"xxx", "3 123 3 2", "3 123 3 2", rejoin(2, false, false, two)},
 		"unflushed after a crash":   {"xxx", "3 123 3 2", "3 123 3", rejoin(2, false, false, policy{minInSync: 2})},
@@ -54,13 +53,13 @@ func TestEligibleReplicas(t *testing.T) {
 		"eligible without its disk": {"xxx", "3 123 3 2", "3 123 3", rejoin(2, true, true, two)},
 		"leader without its disk":   {"xxx", "3 123 3 2", "2 123 2", rejoin(3, true, true, two)},
 
-		"silent one is not promoted":    {"oqx", "3 123 3 2", "3 123 3 2", reconcile(unclean)},
+		"silent one is not promoted":    {"oqx", "3 123 3 2", "3 123 3 2", reconcile(two)},
 		"unflushed beside a silent one": {"xqx", "1 123 12", "2 123 2", rejoin(1, false, false, policy{})},
 
 		"eligible is incomplete": {"ooo", "3 123 3 2", "3 123 3", apply(Withdraw(2))},
 		"leader is incomplete":   {"oxo", "3 123 3 2", "2 123 2", apply(Withdraw(3))},
 		"leader resigns":         {"ooo", "3 123 3 2", "2 123 2", apply(Resign(0))},
-		"operator elects":        {"oxx", "3 123 3 2", "1 123 1", apply(ElectUnclean())},
+		"operator elects":        {"oxx", "3 123 3 2", "1 123 1", apply(ballot{ends: answers("1:0-9")}.elect)},
 	} {
 		want := row(c.to)
 		if c.from != c.to {

@@ -59,6 +59,7 @@ type Member struct {
 	process string
 	session control.Session
 	format  *format.Gate
+	ask     AskFunc // see AskWith
 
 	state   atomic.Pointer[State]
 	view    atomic.Pointer[View]

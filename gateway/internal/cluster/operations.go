@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -66,9 +65,6 @@ func Reassign(target []tiers.NodeID) Rule {
 	return func(s *State, p control.Partition) (control.Partition, error) { return s.reassign(p, target) }
 }
 
-// ElectUnclean gives a partition without a leader to an online replica, which may lack records.
-func ElectUnclean() Rule { return (*State).electUnclean }
-
 // Elect makes an in-sync replica the leader.
 func Elect(id tiers.NodeID) Rule {
 	return func(s *State, p control.Partition) (control.Partition, error) {
@@ -90,21 +86,12 @@ func Elect(id tiers.NodeID) Rule {
 	}
 }
 
-// LogEnd is the end of a replica's log.
-type LogEnd struct {
-	Epoch  tiers.LeaderEpoch // the last one in the log
-	Offset tiers.Offset
-	OnDisk tiers.Offset // excludes records that are only in the WAL; zero from releases up to 0.4.0
-}
-
 // ElectLongest gives a rebuilt partition to the longest log of the newest leader epoch, which has
-// every committed record. It does nothing unless ends has all replicas of the given epoch.
-func ElectLongest(epoch tiers.LeaderEpoch, ends map[tiers.NodeID]LogEnd) Rule {
+// every committed record. It does nothing unless all replicas have opened their logs in the given epoch.
+func ElectLongest(epoch tiers.LeaderEpoch, ends LogEnds) Rule {
 	return func(_ *State, p control.Partition) (control.Partition, error) {
-		if p.Epoch == epoch && len(ends) == len(p.Replicas) {
-			p.Leader = slices.MaxFunc(byLastKnownRole(p), func(a, b tiers.NodeID) int {
-				return cmp.Or(cmp.Compare(ends[a].Epoch, ends[b].Epoch), cmp.Compare(ends[a].Offset, ends[b].Offset))
-			})
+		if p.Epoch == epoch && len(only(p.Replicas, ends.opened)) == len(p.Replicas) {
+			p.Leader = ends.best(p, byLastKnownRole(p))[0]
 			p.InSync, p.Placement.Rebuilt = nodeIDs{p.Leader}, false
 		}
 		return p, nil
