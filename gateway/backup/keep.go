@@ -44,6 +44,7 @@ func keep(r *rebuild.Reading, listed, have list, lackedWAL []string, sameSnapsho
 		prefix := remote.PartitionPrefix(id)
 		replaced := sync.OnceValue(func() map[tiers.SegmentID]bool {
 			whole, damaged := withRecords(listed.under(prefix), have)
+			whole = slices.DeleteFunc(whole, func(f *rebuild.SegmentFacts) bool { return r.TakenOver(f.Segment.ID) })
 			return replacedAmong(r.Evidence(p), whole, damaged)
 		})
 		for _, e := range have.under(prefix) {

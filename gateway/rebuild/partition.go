@@ -129,7 +129,10 @@ func (r *run) reportRuling(rep *PartitionReport, f *finding, ruling plan.Ruling)
 		if !f.row && !trash.InState(r.state, s.Partition.Topic) {
 			r.report.orphan(remote.SegmentKey(s), s.Size, verdict)
 		}
-	case plan.TakenOver, plan.FillsGap, plan.BeyondEnd, plan.InWALGap:
+	case plan.TakenOver:
+		r.takenOver = append(r.takenOver, s.ID)
+		r.report.orphan(remote.SegmentKey(s), s.Size, verdict)
+	case plan.FillsGap, plan.BeyondEnd, plan.InWALGap:
 		r.report.orphan(remote.SegmentKey(s), s.Size, verdict)
 	}
 }

@@ -232,6 +232,9 @@ func (v *Reading) Evidence(p PartitionReport) plan.Evidence {
 	return v.run.evidence(t, &t.Partitions[p.Index], nil)
 }
 
+// TakenOver reports whether a segment belongs to a history that a take-over has discarded.
+func (v *Reading) TakenOver(id tiers.SegmentID) bool { return slices.Contains(v.run.takenOver, id) }
+
 // Topics returns the topics by name, with readers of their records.
 func (v *Reading) Topics() (map[string]*storedlog.Topic, error) {
 	r, byName, byID := v.run, map[string]*storedlog.Topic{}, map[tiers.TopicID]*storedlog.Topic{}

@@ -146,6 +146,7 @@ type pass struct {
 	overtaken bool // the commit log has grown since it was read
 	late      []tiers.RemoteSegment
 	lineages  map[tiers.PartitionID]tiers.Lineage
+	takenOver []tiers.SegmentID                  // see Reading.TakenOver
 	doubted   map[tiers.TopicID]suspension.Cause // the suspensions that the bucket records
 	metadata  map[string][]byte                  // the regenerated objects, by key
 }

@@ -6,6 +6,7 @@ package plan
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -72,9 +73,27 @@ func TestJudge(t *testing.T) {
 		{"no row can hold what a lost duplicate shows", "0:0[00]= 1:[01]= 2:0[0]r", "01", true},
 	} {
 		uploads := parseUploads(c.uploads)
-		if got := rebuilt(uploads); got.served != c.served || got.loss != c.loss || got.reopened != got.served {
+		if got := rebuilt(evidenceOf(uploads)); got.served != c.served || got.loss != c.loss || got.reopened != got.served {
 			t.Errorf("%s: %+v, want %q and loss %t", c.name, got, c.served, c.loss)
 		}
+	}
+}
+
+// A leader that was elected again may have uploaded nothing, and then have trimmed the discarded segment away.
+func TestSegmentThatWasDeletedDiscardsNothing(t *testing.T) {
+	e := evidenceOf(parseUploads("0:0[00]= 1:0[1]r"))
+	e.LogStart = 2
+	if got := rebuilt(e); got != (outcome{served: "--0", reopened: "--0"}) {
+		t.Errorf("%+v", got)
+	}
+}
+
+// Its key contains the base offset, so a repair could not restore the objects under another row.
+func TestLostTailKeepsItsRowBesideAnOverlappingSegment(t *testing.T) {
+	e := evidenceOf(parseUploads("0:[00]= 1:0[01]r"))
+	rulings := slices.Collect(Judge(e).Rulings())
+	if got, want := rulings[1].Row, e.Found[1].Segment; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
@@ -105,7 +124,7 @@ func TestEveryHistoryWithEveryLoss(t *testing.T) {
 }
 
 func check(uploads []upload) (problem string) {
-	got, want := rebuilt(uploads), expected(uploads)
+	got, want := rebuilt(evidenceOf(uploads)), expected(uploads)
 	lostObjects := slices.ContainsFunc(uploads, upload.lostRecords)
 	lostRows := slices.ContainsFunc(uploads, func(u upload) bool { return u.left == onlyObjects })
 	switch {
@@ -117,6 +136,16 @@ func check(uploads []upload) (problem string) {
 		return fmt.Sprintf("without a rebuild, a replica serves %q, want %q", opened(uploads), want)
 	case got.served != want && decidable(uploads) && (!got.loss || !lostDuplicate(uploads)):
 		return fmt.Sprintf("the rebuild has %+v, want %q", got, want)
+	}
+	if len(uploads) == maxUploads {
+		return ""
+	}
+	for _, e := range []Evidence{{LogStart: 2}, {AcceptLoss: true}} {
+		all := evidenceOf(uploads)
+		e.Partition, e.Gen, e.Found = all.Partition, all.Gen, all.Found
+		if got := rebuilt(e); got.reopened != got.served {
+			return fmt.Sprintf("with log start %d and accepted loss %t: %+v", e.LogStart, e.AcceptLoss, got)
+		}
 	}
 	return ""
 }
@@ -287,8 +316,7 @@ type outcome struct {
 	loss     bool
 }
 
-func rebuilt(uploads []upload) outcome {
-	e := evidenceOf(uploads)
+func rebuilt(e Evidence) outcome {
 	j := Judge(e)
 	out := outcome{loss: len(j.Gaps) > 0}
 	for o := range j.LogEnd {
@@ -305,6 +333,14 @@ func rebuilt(uploads []upload) outcome {
 			rows = append(rows, r.Row)
 		}
 	}
+	for _, g := range j.Gaps {
+		if end := min(g.End, j.LogEnd); e.AcceptLoss && max(g.From, j.LogStart) < end {
+			empty := found(remote(len(e.Found)+1, g.From, end-1, SegmentLineage(j.Lineage, g.From, end)), 3, j.Lineage)
+			empty.Complete = false // it has no records
+			e.Found, rows = append(slices.Clip(e.Found), empty), append(rows, empty.Segment)
+		}
+	}
+	e.LogStart = j.LogStart
 	out.reopened = serve(e, rows)
 	return out
 }
@@ -318,24 +354,27 @@ func opened(uploads []upload) string {
 	return serve(e, rows)
 }
 
-// serve opens an empty replica on rows, and reads each offset.
+// serve opens an empty replica on rows, and reads the log like a consumer that skips what it cannot read.
 func serve(e Evidence, rows []tiers.RemoteSegment) (served string) {
 	objects := func(row tiers.RemoteSegment) Found { return e.Found[row.ID[7]-1] }
 	index, err := remoteindex.New(e.Partition, e.Gen, rows)
 	if err != nil {
 		return err.Error()
 	}
-	log := Uploads{Rows: index.All(), Lineage: func(row tiers.RemoteSegment) tiers.Lineage {
+	log := Uploads{Rows: index.All(), LogStart: e.LogStart, Lineage: func(row tiers.RemoteSegment) tiers.Lineage {
 		if row.Base != objects(row).Segment.Base { // its key differs
 			return nil
 		}
 		return objects(row).Lineage
 	}}.history()
-	for o := range log.Bound {
-		if p, where := index.Find(o, log); where == remoteindex.Covered && objects(p.Segment).Complete {
+	for o := tiers.Offset(0); o < max(log.Bound, e.LogStart); {
+		p, where := index.Find(o, log)
+		if where != remoteindex.Covered || !objects(p.Segment).Complete {
+			served, o = served+"-", o+1
+			continue
+		}
+		for ; o < p.End; o++ {
 			served += fmt.Sprint(p.Segment.Epochs.EpochFor(o))
-		} else {
-			served += "-"
 		}
 	}
 	return served

@@ -53,7 +53,7 @@ func (u Uploads) Tail() (tail tiers.RemoteSegment, ok bool) {
 		}
 		longest = max(longest, row.End)
 	}
-	if longest == tail.End { // the usual case, which needs neither memory nor a metadata object
+	if longest == tail.End || longest <= u.LogStart { // the usual cases need neither memory nor a metadata object
 		return tail, ok
 	}
 	for _, log := range u.logsBeyond(tail.End) {
@@ -174,20 +174,13 @@ func (u Uploads) standing(local LocalLog, tail tiers.RemoteSegment) Standing {
 // NewestSegment returns the tail of the finished segments that begin below limit, judged by their rows
 // alone. Uploads.Tail also uses metadata objects where the rows cannot decide.
 func NewestSegment(x *remoteindex.Index, limit tiers.Offset) (tail tiers.RemoteSegment, ok bool) {
-	return Uploads{Rows: x.All()}.Below(limit).Tail()
-}
-
-// Below returns the evidence of the segments that begin below limit.
-func (u Uploads) Below(limit tiers.Offset) Uploads {
-	all := u.Rows
-	u.Rows = func(yield func(tiers.RemoteSegment) bool) {
-		for row := range all {
-			if row.Base < limit && !yield(row) {
+	return Uploads{Rows: func(yield func(tiers.RemoteSegment) bool) {
+		for row := range x.All() {
+			if row.Base >= limit || !yield(row) {
 				return
 			}
 		}
-	}
-	return u
+	}}.Tail()
 }
 
 // MayRewrite reports whether seg can be a rewrite or a repeated upload of source: it has all offsets of

@@ -133,8 +133,13 @@ func (j *Judgment) extendOverLostTail() {
 		if s.Verdict != Missing || row.End <= end || row.Valid() != nil || !inHistory(row.Epochs, row.End, a.history) {
 			continue
 		}
-		if len(j.Kept) > 0 && row.Base < end {
-			// Otherwise it would hide the segments that survive there, and have them deleted as duplicates.
+		// A lookup prefers the segment that begins last, and one that another contains is deleted as a duplicate.
+		hides := func(k tiers.RemoteSegment) bool {
+			_, next := remoteindex.SafeRange(k, a.history)
+			return k.Base >= row.Base || row.Base <= next && next < end
+		}
+		if row.Base < end && slices.ContainsFunc(j.Kept, hides) {
+			// The shortened row names no objects, so only another rebuild can take them back.
 			row.Base, row.Epochs = end, row.Epochs.Slice(end, row.End)
 		}
 		j.lostTail[row.ID] = row
@@ -145,7 +150,7 @@ func (j *Judgment) extendOverLostTail() {
 
 // opensAlike reports whether the rows of the rulings lead to the same log as all the evidence.
 func (j *Judgment) opensAlike() bool {
-	if j.LogStart == j.LogEnd || j.evidence.AcceptLoss && len(j.lostTail) > 0 {
+	if j.evidence.AcceptLoss && len(j.lostTail) > 0 {
 		return true // the empty segment that ends the log will have the latest uploader and the whole lineage
 	}
 	opened := Uploads{
@@ -164,8 +169,8 @@ func (j *Judgment) opensAlike() bool {
 			return j.segments.lineageOf(row)
 		},
 	}.history()
-	if opened.Bound != j.LogEnd {
-		return false
+	if end := max(opened.Bound, j.LogStart); end != j.LogEnd || end == j.LogStart {
+		return end == j.LogEnd
 	}
 	// The epochs within a gap may be unknown, which is harmless unless another segment fits them.
 	return slices.Equal(opened.Lineage.Slice(j.LogStart, j.LogEnd), j.Lineage) ||

@@ -2,8 +2,8 @@ package plan
 
 // A rebuild chooses the history from every upload that is known to have finished, as opening a replica
 // does. A segment whose objects are lost cannot be served, but it still shows what its leader discarded.
-// Unfinished uploads and segments that are being deleted show nothing: the former guaranteed no record,
-// and the latter may be deleted because they were themselves discarded.
+// Unfinished uploads and deleted segments show nothing: the former guaranteed no record, and a later
+// leader may have deleted the latter from a history that it had itself discarded.
 
 import (
 	"github.com/strandline-io/strandline/remoteindex"
@@ -51,7 +51,8 @@ func (r *assessment) witness(s Found, v Verdict) (row tiers.RemoteSegment, ok bo
 		row = *s.Described
 	}
 	row.State = tiers.CopyFinished
-	return row, v == Keep || (v == Missing || described) && !r.muted[row.ID] && row.Valid() == nil
+	lost := (v == Missing || described) && row.End > r.LogStart // otherwise it was deleted
+	return row, v == Keep || lost && !r.muted[row.ID] && row.Valid() == nil
 }
 
 // lineageOf implements Uploads.Lineage.

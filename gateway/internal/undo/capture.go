@@ -18,6 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
 	judge "github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // captureCall asks a leader to upload the records below an offset, and to describe them.
@@ -160,21 +161,28 @@ func (r *removal) captureRows(ctx context.Context, id tiers.PartitionID) (trash.
 func (s *Service) uploadedLog(
 	ctx context.Context, p control.Partition, rows []tiers.RemoteSegment,
 ) (log remoteindex.Truth, err error) {
+	read := func(row tiers.RemoteSegment) (tiers.Lineage, error) {
+		if p.Seal.Sealed() {
+			return p.Seal.FullLineage(), nil
+		}
+		meta, err := (&storedlog.Log{Bucket: s.deps.Bucket}).Meta(ctx, row)
+		if err != nil {
+			return nil, err
+		}
+		return meta.Lineage, nil
+	}
 	uploads := judge.Uploads{Rows: slices.Values(rows), LogStart: p.LogStart}
 	uploads.Lineage = func(row tiers.RemoteSegment) tiers.Lineage {
-		if p.Seal.Sealed() {
-			return p.Seal.FullLineage()
+		lineage, failure := read(row)
+		if !errors.Is(failure, remote.ErrNotFound) { // the judge does without a lost object
+			err = cmp.Or(err, failure)
 		}
-		meta, failure := (&storedlog.Log{Bucket: s.deps.Bucket}).Meta(ctx, row)
-		if failure != nil {
-			err = failure
-			return nil
-		}
-		return meta.Lineage
+		return lineage
 	}
 	log = remoteindex.Truth{Start: p.LogStart, Bound: p.LogStart}
-	if tail, ok := uploads.Tail(); ok {
-		log.Lineage, log.Bound = uploads.Lineage(tail), max(tail.End, p.LogStart)
+	if tail, ok := uploads.Tail(); ok && err == nil {
+		log.Bound = max(tail.End, p.LogStart)
+		log.Lineage, err = read(tail)
 	}
 	return log, err
 }
