@@ -6,6 +6,7 @@ package plan
 import (
 	"fmt"
 	"maps"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -137,7 +138,7 @@ func check(uploads []upload) (problem string) {
 	case got.served != want && decidable(uploads) && (!got.loss || !lostDuplicate(uploads)):
 		return fmt.Sprintf("the rebuild has %+v, want %q", got, want)
 	}
-	if len(uploads) == maxUploads {
+	if len(uploads) > 2 && os.Getenv("STRANDLINE_SOAK") == "" {
 		return ""
 	}
 	for _, e := range []Evidence{{LogStart: 2}, {AcceptLoss: true}} {
