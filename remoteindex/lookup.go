@@ -30,6 +30,8 @@ func (x *Index) All() iter.Seq[tiers.RemoteSegment] {
 }
 
 // OfEpoch yields the rows in any state that hold records of epoch e, ordered by base offset.
+//
+// Deprecated: Use ByEpochOffset, or filter All.
 func (x *Index) OfEpoch(e tiers.LeaderEpoch) iter.Seq[tiers.RemoteSegment] {
 	return func(yield func(tiers.RemoteSegment) bool) {
 		for _, r := range x.rows {

@@ -24,6 +24,8 @@ type Effect struct {
 
 // AlterEffects validates a change of settings without applying it, and returns the partitions that
 // would lose more records under it. It fails like AlterConfigs.
+//
+// Deprecated: Use Preview.
 func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp, replace bool) ([]Effect, error) {
 	p, err := b.Preview(ctx, topic, Proposal{Ops: ops, Replace: replace})
 	if err != nil {

@@ -67,6 +67,8 @@ func (b *Broker) restorePolicy(ctx context.Context, op, topic string, from, to p
 
 // RevertPolicy restores the previous policy if the topic still has from and the previous one
 // worked. Otherwise it returns the zero Policy.
+//
+// Deprecated: A node no longer rolls back a retention policy by itself.
 func (b *Broker) RevertPolicy(ctx context.Context, topic string, from partition.Policy, worked func(partition.Policy) bool) (to partition.Policy, err error) {
 	t, _ := b.Catalog().Topic(topic)
 	now, before := b.PolicyOf(t)

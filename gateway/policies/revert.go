@@ -61,6 +61,8 @@ type rollback struct {
 }
 
 // RevertBy enables the automatic rollback of retention policies. A node does not call it (W4).
+//
+// Deprecated: A node no longer rolls back a retention policy by itself.
 func (c *Catalog) RevertBy(f Revert) { c.setRevert(plugins.Retention, f) }
 
 // RevertCompactionBy enables the automatic rollback of compaction policies.

@@ -29,6 +29,8 @@ func (p *Producers) Purge() { p.purged() }
 func (p *Producers) Snapshot() []byte { return p.snapshot() }
 
 // AbortMarkers returns one unstamped control batch for each open transaction, which aborts it.
+//
+// Deprecated: Build each marker with Marker.Batch.
 func (p *Producers) AbortMarkers(now time.Time) ([][]byte, error) {
 	var markers [][]byte
 	for _, id := range slices.Sorted(maps.Keys(p.open)) {

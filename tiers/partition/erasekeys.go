@@ -55,6 +55,8 @@ func (o *Owner) EraseBound(ctx context.Context) (EraseBound, error) {
 func (o *Owner) EraseEnd(b EraseBound) tiers.Offset { return b.EndIn(o.latest(), o.id.Gen) }
 
 // CountKeys counts the records whose key matches, in every tier.
+//
+// Deprecated: Use CountErased.
 func (o *Owner) CountKeys(ctx context.Context, match func(key []byte) bool) (int64, error) {
 	return o.CountErased(ctx, Erased{Match: match})
 }

@@ -42,6 +42,8 @@ func (o *Owner) Verify(ctx context.Context, from tiers.Offset, deep bool) (out V
 
 // VerifyDisk checks the local segments that begin in [from, end), and returns their damage. Unlike
 // Verify, it runs on a follower too, and repairs nothing.
+//
+// Deprecated: Use Verify on the leader, which also checks the followers.
 func (o *Owner) VerifyDisk(
 	ctx context.Context, from, end tiers.Offset, deep bool,
 ) (out Verified, damage []Damage, err error) {

@@ -45,7 +45,7 @@ func (r Resume) UsesProducersOf(seg tiers.RemoteSegment) bool { return seg.End =
 // LineageOf derives the lineage from start on from the rows of finished segments, for a log whose
 // newest metadata object is lost. Where segments overlap, the later epoch wins.
 //
-// Deprecated: the later epoch can be the one that was discarded. Use Uploads.LineageBelow.
+// Deprecated: The later epoch can be the one that was discarded. Use Uploads.LineageBelow.
 func LineageOf(rows []tiers.RemoteSegment, start tiers.Offset) (l tiers.Lineage) {
 	var entries tiers.Lineage
 	for _, row := range rows {

@@ -188,6 +188,8 @@ type Following func(seg tiers.RemoteSegment) (next tiers.RemoteSegment, ok bool)
 
 // ReadOn is ReadAt with read-ahead. If the read continues a recent one, it prefetches later chunks,
 // using follow to find the next segments. follow may be nil.
+//
+// Deprecated: Use ReadOnWith.
 func (c *Cache) ReadOn(ctx context.Context, seg tiers.RemoteSegment, dst []byte, off int64, follow Following) (int, error) {
 	meta, err := c.Meta(ctx, seg)
 	if err != nil {

@@ -83,6 +83,8 @@ func (l *Log) Damage() []Damage {
 }
 
 // GiveUp makes reads return an empty batch for a range that Damage listed.
+//
+// Deprecated: Use GiveUpPart.
 func (l *Log) GiveUp(d Damage) { l.GiveUpPart(d, d.Range) }
 
 // GiveUpPart is GiveUp for some whole batches of d.

@@ -41,6 +41,8 @@ func (w *WAL) AwaitBuffered(ctx context.Context) error {
 
 // FindObjects reads all WAL objects, committed or not, and returns the keys of those that hold a
 // record whose key matches. An object that cannot be decoded may hold any record.
+//
+// Deprecated: Use FindRecordsByTopic.
 func (w *WAL) FindObjects(ctx context.Context, match func(key []byte) bool) (keys []string, _ error) {
 	byKey := func(context.Context) selection.Judge { return selection.ByKey(match) }
 	found, err := w.findObjects(ctx, selection.Judges{{}: byKey}, nil)
@@ -50,6 +52,8 @@ func (w *WAL) FindObjects(ctx context.Context, match func(key []byte) bool) (key
 // FindRecords is FindObjects for the records of one topic that a judge matches or cannot decode. Only
 // the index knows the topic of a batch, and not that of a rejected, uncommitted or pruned one. Every
 // batch therefore counts unless the index assigns it to another topic.
+//
+// Deprecated: Use FindRecordsByTopic.
 func (w *WAL) FindRecords(
 	ctx context.Context, topic tiers.TopicID, newJudge func(context.Context) selection.Judge,
 ) (keys []string, _ error) {

@@ -110,6 +110,8 @@ func (l *logState) stableBelow(end tiers.Offset) tiers.Offset {
 
 // StableBelow returns the first offset of the oldest transaction that has no marker below end, or
 // else end.
+//
+// Deprecated: The node no longer calls it.
 func (l *Log) StableBelow(end tiers.Offset) tiers.Offset {
 	l.w.mu.RLock()
 	defer l.w.mu.RUnlock()
