@@ -29,8 +29,6 @@
 //   - T9: The leader counts a fetch as replication progress only if the fetch names the leader
 //     epoch of the follower's last record and does not diverge.
 //   - T10: A waiting fetch is reevaluated whenever its partition changes.
-//   - T11: A replica that missed an accepted loss drops its copy of those records before it is in sync
-//     again, or once the bucket shows the loss. The leader first takes what running replicas have.
 //
 // # In-sync replicas
 //

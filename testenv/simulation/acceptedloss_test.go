@@ -13,6 +13,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -144,17 +145,9 @@ func (c nodePair) acceptClassicLoss() {
 	c.write("A", 100, 110)
 }
 
-// forgetLevel leaves m as releases up to 0.6.0 did after an accepted loss, so that its followers keep their logs.
-func (m *machine) forgetLevel() {
-	m.w.stopNodes(m)
-	m.w.must(m.currentDisk().Remove(m.glob("*-0/h1/erasure-checkpoint")[0]))
-	m.w.startNodes(m)
-}
-
 func TestReturningClassicReplicaSkipsAnAcceptedLoss(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		c.acceptClassicLoss()
-		c.a.forgetLevel()
 		c.uploadAll(c.p, 110)
 		at := owner.ReadRequest{From: 60, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch}
 		located := checked(c.replica(c.a).Locate(c.ctx, at))(c.world)
@@ -165,14 +158,19 @@ func TestReturningClassicReplicaSkipsAnAcceptedLoss(t *testing.T) {
 		c.write("B", 110, 120)
 		c.uploadAll(c.p, 120)
 		c.wantRecords(c.p, written("both", 0, 60), written("A", 100, 110), written("B", 110, 120))
-		c.await("the eviction of b's copy", func() bool { return c.replica(c.b).View().LocalLogStart >= 100 })
+
+		// b keeps its segment, because an older leader would not copy it back when remote storage is disabled.
+		c.sleep(10 * time.Minute)
+		c.equal(c.replica(c.b).View().LocalLogStart, 0)
 	})
 }
 
-func TestReturningReplicaSkipsAnAcceptedLossThatIsNotUploaded(t *testing.T) {
+// The manual advises this where the bucket has no segment for the gap.
+func TestDeletingAReplicaDropsItsCopyOfAnAcceptedLoss(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		defer c.holdPuts("topics/")()
 		c.acceptClassicLoss()
+		c.must(c.b.currentDisk().RemoveAll(broker.PartitionDir(c.b.config().DataDir, c.p.id())))
 		c.wantFromB(written("both", 0, 60), written("A", 100, 110))
 	})
 }
@@ -180,7 +178,6 @@ func TestReturningReplicaSkipsAnAcceptedLossThatIsNotUploaded(t *testing.T) {
 func TestRecordsBelowAGapAreServedFromDisk(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		c.acceptClassicLoss()
-		c.a.forgetLevel()
 		c.uploadAll(c.p, 110)
 		c.wantFromB(written("both", 0, 60), written("A", 100, 110))
 		first := owner.ReadRequest{CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 20}
@@ -198,7 +195,6 @@ func TestUploadsContinueInsideAGap(t *testing.T) {
 				release := c.holdPuts("topics/")
 				c.must(c.replica(c.b).Roll(c.ctx))
 				c.acceptClassicLoss()
-				c.a.forgetLevel()
 				c.startNodes(c.b)
 				c.elect(c.p, c.b)
 				release()
@@ -223,7 +219,6 @@ func TestEraseCoversLostRecordsThatAReplicaStillHas(t *testing.T) {
 		w.startNodes(a)
 		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
 		w.produce(p, bob)
-		a.forgetLevel()
 		w.startNodes(b)
 		w.awaitInSync(p, a, b)
 		w.equal(w.awaitReceipt(eraseAna(w, c), admin.EraseReceipt.Ended).State, admin.EraseComplete)

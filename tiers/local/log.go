@@ -80,8 +80,6 @@ type Recovery struct {
 	// Epoch is the last leader epoch that started at or below the log end. Unlike Lineage, it
 	// includes epochs without records. It is NoEpoch if there is none or the log is empty.
 	Epoch tiers.LeaderEpoch
-	// Recorded is the lineage before it was truncated to the log end, so it covers records that were lost.
-	Recorded tiers.Lineage
 	// Damage lists the corrupt and missing records. They are never truncated, because they were
 	// acknowledged. Reading them fails with CorruptMessage.
 	Damage []Damage

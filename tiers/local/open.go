@@ -349,7 +349,7 @@ func (p *opening) repairLineage(from int) error {
 // finish initializes the log from the recovered state and updates its files to match.
 func (p *opening) finish(start tiers.Offset) error {
 	was, _ := decodeEpochs(p.onDisk) // use the valid prefix of a corrupt file
-	p.rec.Epoch, p.rec.Recorded = was.EpochFor(p.end), was
+	p.rec.Epoch = was.EpochFor(p.end)
 	p.lineage = p.ends.TruncateEnd(p.end).TruncateStart(start)
 	if b := encodeEpochs(p.lineage); string(b) != string(p.onDisk) {
 		if err := p.setLineage(p.lineage); err != nil {

@@ -34,19 +34,6 @@ func (s *state) outdatedFor(v *view.View) (end tiers.Offset, gaps local.Range) {
 // evictOutdated evicts the outdated segments that the bucket covers completely.
 func (s *state) evictOutdated() { s.evictUploaded(s.outdatedEnd(noLimit)) }
 
-// evictReplaced evicts the segments that may have records whose loss was accepted. In a compacted log, the
-// cleaner evicts the outdated ones.
-func (s *state) evictReplaced() {
-	if s.view == nil {
-		return
-	}
-	end := s.view.log.Gaps.To
-	if !s.config.Compaction.On {
-		end = max(end, s.view.log.OutdatedEnd)
-	}
-	s.evictUploaded(end)
-}
-
 // evictUploaded evicts the segments that start below end and that the bucket covers completely.
 func (s *state) evictUploaded(end tiers.Offset) {
 	if end == 0 || !s.tiered() || s.config.Retention.LegalHold {

@@ -300,11 +300,7 @@ func (o *Owner) DropErasedSegments(ctx context.Context, logStart, end tiers.Offs
 		}
 		v := &s.view.log
 		stale := view.StaleEnd(v, s.local.Segments(), logStart, end)
-		follower, outdated := s.outdatedFollower()
 		switch {
-		case outdated:
-			pending = cleaner.Waiting(s.id.Name, "node %d may have records whose loss was accepted, "+
-				"and has not copied the leader's log again yet", follower)
 		case stale > 0:
 			pending = cleaner.Waiting(s.id.Name, "the local segments below offset %d are being evicted", stale)
 		case v.LocalLogEnd < end: // a fetch in flight could still bring an old segment's records

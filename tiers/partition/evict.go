@@ -95,7 +95,6 @@ func (o *Owner) FreeSpace(ctx context.Context, step eviction.Step) error {
 func (ev *localEvictor) refresh(s *state) {
 	now := s.now()
 	s.retention.checkClock(s, now)
-	s.evictReplaced()
 	ev.evictTo(s, max(ev.to, s.retention.localPass(s, now).DropBefore))
 }
 

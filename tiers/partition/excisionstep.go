@@ -20,7 +20,7 @@ type excisionState struct {
 // restored from an older copy. Such a replica may hold deleted keys, and must copy the log again.
 // The level after the prepare step is the excision's number, and the level after the commit step is
 // one more. A level becomes required once all replicas are known to have reached it, except in
-// remotedisablereplicas.go and lostcopies.go.
+// remotedisablereplicas.go.
 type excisionLevels struct {
 	Reached  int64 `json:"reached"`  // by this replica
 	Required int64 `json:"required"` // all replicas that were assigned at the time have reached it
@@ -45,16 +45,6 @@ func (s *state) storeExcisions(e excisionState) error {
 	}
 	s.excisions = e
 	return nil
-}
-
-// raiseExcisionLevel requires a level that only a new copy of this leader's log has.
-func (s *state) raiseExcisionLevel() (int64, error) {
-	// The level must exceed all earlier ones. A follower can be one step ahead of this replica, or
-	// have a level from an earlier epoch that this replica never received.
-	next := s.excisions
-	level := max(next.Reached+2, int64(s.id.Epoch)<<32)
-	next.excisionLevels = excisionLevels{Reached: level, Required: level}
-	return level, s.storeExcisions(next)
 }
 
 // onExcisionStep stores the replica's state at the start of the commit or the finish step.

@@ -96,9 +96,6 @@ func (s *state) truncateDamaged(at tiers.Offset, source string) error {
 // skipLost advances the log past an accepted loss. Followers need batches for the lost offsets, or
 // they would not reach the log end and rejoin the ISR.
 func (s *state) skipLost(to tiers.Offset) error {
-	if err := s.outdateFollowers(); err != nil {
-		return err
-	}
 	lineage, end := s.local.Lineage(), s.local.LogEnd()
 	if len(s.id.Replicas) < 2 || lineage.EpochFor(end) == tiers.NoEpoch {
 		return s.local.SkipTo(to)

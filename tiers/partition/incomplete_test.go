@@ -82,9 +82,7 @@ func TestFollowersPassALossThatTheLastReplicaAccepted(t *testing.T) {
 		r.equal(strings.Contains(fmt.Sprint(r.openError(nodeA)), "without offsets [10,30)"), true)
 		r.a.w.tweak = func(d *Deps) { d.AcceptLoss = true }
 		r.elect(nodeA)
-		for range 3 { // the followers take turns to copy the log again
-			r.sync(nodeB, nodeC)
-		}
+		r.sync(nodeB, nodeC)
 		r.a.runOnly("insync")
 		r.equal(r.first.rows.inSync, "[1 2 3]")
 		r.write(40)

@@ -78,18 +78,12 @@ func (s *state) readRows(ctx context.Context) error {
 // checkAcknowledged rejects a log that lost records which this process acknowledged. If the loss
 // is accepted, the log skips their offsets: consumers could not detect reuse within the same
 // leader epoch.
-func (s *state) checkAcknowledged(o opening) error {
-	acked := o.deps.Acknowledged
-	if o.deps.AcceptLoss && s.local.LogEnd() < acked {
-		if err := s.copyLostTail(o, acked); err != nil {
-			return err
-		}
-	}
+func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 	end := s.local.LogEnd()
 	if end >= acked {
 		return nil
 	}
-	if !o.deps.AcceptLoss {
+	if !acceptLoss {
 		return s.lost(end, acked)
 	}
 	s.log.Error("acknowledged records are lost; continuing after the gap because the operator accepted the loss", "from_offset", end, "end_offset", acked)
@@ -128,8 +122,6 @@ type opening struct {
 	ctx   context.Context
 	deps  Deps
 	epoch tiers.LeaderEpoch // local.Recovery.Epoch
-
-	lineage tiers.Lineage // local.Recovery.Recorded
 }
 
 // outside runs a call that waits for the bucket.
@@ -206,7 +198,7 @@ func (s *state) openLocal(o *opening) error {
 	if err != nil {
 		return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
 	}
-	s.local, o.epoch, o.lineage = log, found.Epoch, found.Recorded
+	s.local, o.epoch = log, found.Epoch
 	s.logRecovery(found)
 	return nil
 }
@@ -330,7 +322,7 @@ func (s *state) lead(o opening) error {
 	if err := s.raiseStart(); err != nil {
 		return err
 	}
-	if err := s.checkAcknowledged(o); err != nil {
+	if err := s.checkAcknowledged(o.deps.Acknowledged, o.deps.AcceptLoss); err != nil {
 		return err
 	}
 	last := s.local.Lineage().Last()

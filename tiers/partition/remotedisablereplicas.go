@@ -88,8 +88,12 @@ func (di *remoteDisabler) tick(s *state, now time.Time) {
 		return
 	}
 	if di.level == 0 {
-		level, err := s.raiseExcisionLevel()
-		if err != nil { // it is already logged
+		// The level must exceed all earlier ones. A follower can be one step ahead of this replica, or
+		// have a level from an earlier epoch that this replica never received.
+		next := s.excisions
+		level := max(next.Reached+2, int64(s.id.Epoch)<<32)
+		next.excisionLevels = excisionLevels{Reached: level, Required: level}
+		if s.storeExcisions(next) != nil { // the error is already logged
 			di.retryAt = now.Add(jobs.MaxDelay)
 			return
 		}

@@ -76,12 +76,10 @@ func (o *Owner) AcceptLoss(ctx context.Context) error {
 		return err
 	}
 	return o.withRepairPass(func(p *repair.Pass) error {
-		err := p.AcceptLoss(ctx, replicated)
-		if err == nil {
-			err = o.acceptWALLoss(ctx, p)
+		if err := p.AcceptLoss(ctx, replicated); err != nil {
+			return err
 		}
-		published := o.publishLosses(ctx, p) // a pass that fails may have given up other ranges
-		return cmp.Or(err, published)
+		return o.acceptWALLoss(ctx, p)
 	})
 }
 
@@ -124,17 +122,12 @@ func (o repairHost) Reconsolidate(ctx context.Context, v *view.View, from tiers.
 	return o.step(ctx, v, func(s *state) error { return s.truncateDamaged(from, "wal") })
 }
 
-func (o repairHost) Swap(ctx context.Context, v *view.View, base tiers.Offset, c *local.Cleaned, lossy bool) error {
+func (o repairHost) Swap(ctx context.Context, v *view.View, base tiers.Offset, c *local.Cleaned) error {
 	_, old := v.Files.Holding(base)
 	return o.step(ctx, v, func(s *state) error {
 		// A swap must not undo compaction, or get ahead of an earlier segment that missed it.
 		if _, current := s.view.log.Files.Holding(base); current != old || s.outdatedEnd(base) > 0 {
 			return errLogChanged(s.place)
-		}
-		if lossy {
-			if err := s.outdateFollowers(); err != nil {
-				return err
-			}
 		}
 		s.incarnation++ // invalidates the jobs that read the old file
 		return s.swap(c)

@@ -160,7 +160,6 @@ func (o *Owner) acceptWALLoss(ctx context.Context, p *repair.Pass) error {
 		for _, r := range lost {
 			o.wal.GiveUpPart(d, seal.Range{From: r.From, End: r.To})
 		}
-		p.GaveUp(lost...)
 	}
 	if err := o.consolidateAvailable(ctx, "accept loss"); err != nil {
 		return err

@@ -59,8 +59,8 @@ type Host interface {
 	Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error
 	// CloseActive rolls the active segment.
 	CloseActive(ctx context.Context, v *view.View) error
-	// Swap replaces the local segment that v has at base. lossy means that c gives up records.
-	Swap(ctx context.Context, v *view.View, base tiers.Offset, c *local.Cleaned, lossy bool) error
+	// Swap replaces the local segment that v has at base.
+	Swap(ctx context.Context, v *view.View, base tiers.Offset, c *local.Cleaned) error
 	// Prepend adds a segment before the first local one.
 	Prepend(ctx context.Context, v *view.View, c *local.Cleaned) error
 	// Reconsolidate truncates the local log, which the WAL then fills again.
@@ -86,7 +86,6 @@ type Pass struct {
 	replicated bool                     // another in-sync replica may have the lost local records
 	reupload   bool                     // a local segment has become due for upload
 	intact     map[tiers.SegmentID]bool // see probePage
-	givenUp    []local.Range            // see GaveUp
 	out        Verified
 }
 
@@ -239,15 +238,6 @@ func (p *Pass) repairLocal(ctx context.Context, v *view.View, r segmentRecords, 
 			return err
 		}
 	}
-	// Replicas that are out of sync cannot take over, so the leader takes their batches. Those of a compacted
-	// log may have been removed since.
-	inBucket := completed || sameRange || piece.Segment.Generation > 0
-	if p.accept && !p.replicated && !inBucket && !v.Compacted && len(found.lost) > 0 {
-		r.others = p.Replicas
-		if found, err = r.salvage(ctx, nil); err != nil {
-			return err
-		}
-	}
 	switch {
 	case completed:
 		how = "restored the local segment from the bucket"
@@ -297,10 +287,9 @@ func (p *Pass) swapLocal(ctx context.Context, v *view.View, r segmentRecords, fo
 		r.others = others
 	}
 	return r.rewrite(ctx, v, p.NewID(), found, func(c *local.Cleaned, _ *local.SegmentFiles) error {
-		err := p.Swap(ctx, v, r.offsets.From, c, len(found.lost) > 0)
+		err := p.Swap(ctx, v, r.offsets.From, c)
 		if err == nil {
 			p.logGivenUp(found.lost)
-			p.GaveUp(found.lost...)
 		}
 		return err
 	})
@@ -379,9 +368,6 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 	}
 	if !r.indexed && !p.accept { // its aborted transactions are unknown, so it stays reported for a backup to restore
 		return nil
-	}
-	if len(found.lost) > 0 {
-		row, _ = p.asRewrite(v, row) // no compaction can outrank it, because none can read the segment
 	}
 	return p.replace(ctx, v, row, r, found, how)
 }

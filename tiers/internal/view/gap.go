@@ -1,8 +1,8 @@
 package view
 
 // An accepted loss is stored as a segment with one empty batch, in the leader epoch of the lost records. A replica
-// that still has them therefore does not diverge, and the bucket decides what consumers see. The local
-// segment is evicted once the bucket has all of its offsets.
+// that still has them therefore does not diverge, and the bucket decides what consumers see. Unlike an outdated
+// segment, the local one is evicted early only for an erase request.
 
 import (
 	"github.com/strandline-io/strandline/remoteindex"
