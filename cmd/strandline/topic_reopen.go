@@ -24,7 +24,8 @@ partition. The exit status is 1 if a partition stays offline.
 
 If acknowledged records are missing from the end of the log, the partition stays offline.
 --accept-loss resumes after them, and their offsets are never reused. For a partition without
-a leader, it holds the election of "strandline topic elect --unclean" instead.
+a leader, it holds the election of "strandline topic elect --unclean" instead. If the
+leader's node is only offline, it does so only for a partition that you name.
 
 --accept-loss also discards the unreadable ranges that "strandline segments" lists,
 even if the partition is online. Intact batches are kept, and consumers skip the rest.
@@ -70,19 +71,28 @@ func previewReopen(c *cobra.Command, api *client.Client, topic string, partition
 		}
 	}
 	if acceptLoss {
-		previewUnclean(c, api, topic, slices.DeleteFunc(t.Assignments, func(a client.Assignment) bool {
-			return a.Leader >= 0 || !slices.Contains(partitions, a.Partition)
+		previewUnclean(c, api, topic, slices.DeleteFunc(slices.Clone(t.Assignments), func(a client.Assignment) bool {
+			return a.Leader >= 0 || !slices.Contains(partitions, a.Partition) || spared(t, partitions, a.Partition)
 		}))
 	}
 	return dryRunEnd{damaged}
 }
 
+// spared reports whether a request for several partitions leaves out the unclean election of one. The operator may
+// mean the damage of another, while this one's leader is only restarting.
+func spared(t client.TopicDetail, partitions []int32, index int32) bool {
+	return len(partitions) > 1 && int(index) < len(t.Assignments) && t.Assignments[index].LeaderOffline
+}
+
 // reopen reopens partitions, and reports the state in which each of them is afterwards.
 func reopen(c *cobra.Command, api *client.Client, topic string, partitions []int32, acceptLoss bool) error {
-	before, _ := api.Topic(c.Context(), topic) // Reopen reports a missing topic
+	before, err := api.Topic(c.Context(), topic) // for one partition, Reopen reports a missing topic
+	if err != nil && len(partitions) > 1 {
+		return err
+	}
 	errs := make([]error, len(partitions))
 	for i, index := range partitions {
-		errs[i] = api.Reopen(c.Context(), topic, index, acceptLoss)
+		errs[i] = api.Reopen(c.Context(), topic, index, acceptLoss && !spared(before, partitions, index))
 	}
 	after, unknown := api.Topic(c.Context(), topic)
 	failed, w := 0, c.OutOrStdout()

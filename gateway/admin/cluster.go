@@ -125,6 +125,8 @@ func (s *Server) assignmentsOf(t control.Topic) []client.Assignment {
 		a := client.Assignment{Partition: p.Index, Leader: -1, Replicas: nodeNumbers(p.Replicas), InSync: nodeNumbers(p.InSync), Target: nodeNumbers(p.Placement.Target)}
 		if m.State().HasLeader(p) {
 			a.Leader = int32(p.Leader)
+		} else {
+			a.LeaderOffline = !p.Placement.Leaderless()
 		}
 		out = append(out, a)
 	}

@@ -31,6 +31,8 @@ type Assignment struct {
 	Replicas  []int32 `json:"replicas"`
 	InSync    []int32 `json:"in_sync"`
 	Target    []int32 `json:"target"` // the replicas after a reassignment in progress
+	// LeaderOffline means that the partition only waits for its leader's node, which may still have every record.
+	LeaderOffline bool `json:"leader_offline,omitempty"`
 }
 
 func nodePath(node int32) string { return fmt.Sprint("/v1/cluster/nodes/", node) }
