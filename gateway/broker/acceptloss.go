@@ -1,8 +1,7 @@
 package broker
 
-// An operator who accepts a loss gives up only the records that no running replica has. The request
-// therefore asks those replicas before it elects a leader or opens a log without records, and then
-// continues on whichever replica leads.
+// A request to accept a loss asks the running replicas before it elects a leader or opens a log without a
+// lost segment, so that one with more records leads instead. It then continues on whichever replica leads.
 
 import (
 	"context"

@@ -204,8 +204,8 @@ type Deps struct {
 	// continues at this offset.
 	Acknowledged tiers.Offset
 	AcceptLoss   bool
-	// ReplicaEnd is the highest local log end among the other running replicas, or 0. AcceptLoss gives up
-	// no records that such a replica can provide.
+	// ReplicaEnd is the highest local log end among the other running replicas, or 0. A sealed partition
+	// stays offline despite AcceptLoss if such a replica can take over without a lost segment.
 	ReplicaEnd tiers.Offset
 	Now        func() time.Time
 	NewID      func() tiers.SegmentID
