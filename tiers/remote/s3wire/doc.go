@@ -11,7 +11,8 @@
 //   - A write that was sent but got no response returns ErrUnknownOutcome.
 //   - Once Put, ReadAt or a failed Get returns, it no longer uses the caller's buffers and leaves
 //     only idle connections.
-//   - A listing that is truncated, repeated, unordered or outside its prefix is an error.
+//   - A listing that is truncated, repeated, unordered or outside its prefix is an error. So is a page
+//     that is not a well-formed listing, whatever its status.
 //   - No error, URL or printed configuration contains a secret.
 //
 // # Differences between stores

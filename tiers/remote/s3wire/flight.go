@@ -18,6 +18,10 @@ type flight struct {
 	pass    *remote.Passage // nil for requests that are not limited
 	ifMatch string          // sent unquoted as If-Match, if set
 
+	// For a request that lists. The transport sets truncated before the driver returns.
+	listing   string // the root element that the response must have
+	truncated bool   // another page follows
+
 	mu    sync.Mutex
 	conn  bool          // a connection was established, so bytes may have reached the store
 	err   error         // of the transport

@@ -60,11 +60,13 @@ func (l *lister) next(ctx context.Context) ([]remote.Object, error) {
 		req.StartAfter = b.full(l.o.StartAfter)
 	}
 	rctx, f, done := b.attempt(ctx, remote.OpList, l.o.Prefix, 0, 0)
+	f.listing = objectListing
 	page, err := b.client.ListPage(rctx, req)
 	done()
 	if err != nil {
 		return nil, b.fail(ctx, "list", l.o.Prefix, reads, f, err)
 	}
+	page.Truncated = page.Truncated || f.truncated
 	entries, err := l.accept(page)
 	if err != nil {
 		return nil, err

@@ -31,6 +31,7 @@ func (b *Bucket) staleUploads(ctx context.Context, before time.Time) ([]Unfinish
 	req := UploadsRequest{Prefix: b.root()}
 	for {
 		rctx, f, done := b.attempt(ctx, remote.OpListUploads, "", 0, 0)
+		f.listing = uploadListing
 		page, err := b.client.ListUploads(rctx, req)
 		done()
 		if err != nil {
@@ -41,7 +42,7 @@ func (b *Bucket) staleUploads(ctx context.Context, before time.Time) ([]Unfinish
 				stale = append(stale, u)
 			}
 		}
-		if !page.Truncated {
+		if !page.Truncated && !f.truncated {
 			return stale, nil
 		}
 		next := UploadsRequest{Prefix: req.Prefix, KeyMarker: page.NextKeyMarker, IDMarker: page.NextIDMarker}

@@ -108,6 +108,9 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 			err = errors.Join(lerr, err)
 		}
 	}
+	if err == nil {
+		err = f.checkPage(resp)
+	}
 	if err != nil {
 		if resp != nil {
 			_ = resp.Body.Close()
