@@ -1,8 +1,6 @@
 package gateway
 
 import (
-	"context"
-
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -29,19 +27,4 @@ func (n *Node) recordLocation() {
 	if err := fsys.WriteFileAtomic(n.d.FS, n.c.DataDir+"/"+locationFile, []byte(here), 0o600); err != nil {
 		n.d.Log.Warn("failed to record the bucket's location; the next start retries", "err", err)
 	}
-}
-
-// checkCopy rejects a copy of a single node's bucket that has the newest snapshot, but lacks records.
-func (n *Node) checkCopy(ctx context.Context, unclean bool) (err error) {
-	moved, missing := n.bucketMoved(), ""
-	if moved || unclean {
-		missing, err = stale.WAL(ctx, n.bucket, n.store)
-	}
-	if moved && err == nil && missing == "" {
-		missing, err = stale.Objects(ctx, n.bucket, n.store)
-	}
-	if missing != "" {
-		return n.olderBucket(missing)
-	}
-	return err
 }

@@ -4,8 +4,6 @@ package gateway
 
 import (
 	"context"
-	"fmt"
-	"iter"
 	"slices"
 	"time"
 
@@ -13,6 +11,8 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -116,20 +116,12 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 // outdatedError reports whether the data directory or the bucket is the outdated one. Every start
 // increments the snapshot count.
 func (n *Node) outdatedError(ctx context.Context, held control.ClaimRecord) error {
-	var here control.State
-	err := control.ScanState(ctx, n.store, func(st control.State, _ iter.Seq2[tiers.RemoteSegment, error]) error {
-		here = st
-		return nil
-	})
+	age, err := stale.Compare(ctx, n.bucket, n.store, compare.Scope{NeedsSnapshot: true})
 	if err != nil {
 		return err
 	}
-	there, _, err := control.ReadOutline(ctx, n.bucket)
-	if err != nil {
-		return err
-	}
-	if here.Snapshots > there.Snapshots {
-		return n.olderBucket(fmt.Sprintf("its newest metadata snapshot is number %d, expected %d", there.Snapshots, here.Snapshots))
+	if age.Order == compare.Older {
+		return n.olderBucket(age.Why())
 	}
 	return needsRebuildInPlace(tiers.E(tiers.Conflict, "start", n.c.DataDir,
 		"this is an outdated copy of the data directory that last used the bucket %s (node %d, since %s), "+
@@ -160,21 +152,29 @@ func (n *Node) releaseClaim(ctx context.Context) error {
 
 // checkNewest rejects a control database that is older than the bucket, and the reverse.
 func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
-	last, err := n.store.LastSnapshot(ctx)
+	moved := n.bucketMoved() // a copy can have the newest snapshot, and lack records
+	age, err := stale.Compare(ctx, n.bucket, n.store, compare.Scope{
+		Unregistered: unclean, LastUpload: unclean, WAL: unclean || moved, Objects: moved,
+	})
 	if err != nil {
 		return err
 	}
-	old, lost, err := control.AgesOf(ctx, n.bucket, n.store, last, unclean)
-	switch {
-	case err != nil:
-		return err
-	case lost != "":
-		return n.olderBucket(lost)
-	case old == "":
-		return n.checkCopy(ctx, unclean)
+	switch age.Order {
+	case compare.Older:
+		return n.olderBucket(age.Why())
+	case compare.Newer:
+		return needsRebuildInPlace(tiers.E(tiers.Conflict, "start", n.c.DataDir,
+			"%s is older than the metadata in the bucket %s (%s), possibly a backup or a copy without %s-wal: run "+
+				"`strandline rebuild --in-place` to update it from the bucket and keep the local records",
+			ControlFile, n.bucket, age.Why(), ControlFile))
+	case compare.Diverged:
+		return needsRebuildInPlace(tiers.E(tiers.Conflict, "start", n.c.DataDir,
+			"the bucket %s (%s) and %s (%s) each lack changes of the other: run `strandline rebuild --in-place` to "+
+				"keep the bucket's, or `strandline serve --take-over` to keep this directory's",
+			n.bucket, age.First[0], ControlFile, age.Second[0]))
+	case compare.Unknown: // the start writes a new snapshot, which is how such damage is repaired
+		n.d.Log.Warn("starting without proof that the bucket and the control database match", "cause", age.Why())
+	case compare.Same:
 	}
-	return needsRebuildInPlace(tiers.E(tiers.Conflict, "start", n.c.DataDir,
-		"%s is older than the metadata in the bucket %s (%s), possibly a backup or a copy without %s-wal: run "+
-			"`strandline rebuild --in-place` to update it from the bucket and keep the local records",
-		ControlFile, n.bucket, old, ControlFile))
+	return nil
 }

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/rebuild"
 )
 
 // checkNewer applies BACKUP-3 to a settled attempt.
@@ -35,21 +38,35 @@ func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 // rollback returns the evidence that the source does not continue the backup's last round, or "".
 func (c *Copier) rollback(ctx context.Context, a *attempt) (string, error) {
 	st := c.head.state
-	switch was, is := st.Position, a.position; {
-	case is.Revision < was.Revision || is.Snapshots < was.Snapshots || is.Commits < was.Commits:
-		return fmt.Sprintf("it is older than the backup (revision %d, snapshot %d and commit %d, against %d, %d and %d)",
-			is.Revision, is.Snapshots, is.Commits, was.Revision, was.Snapshots, was.Commits), nil
-	case a.objects.hasMetadataOf(c.committed): // as it has once a rollback is undone
+	source, backup := evidenceOf(a.position), evidenceOf(st.Position)
+	if r := compare.Stores(source, backup); r.Behind() {
+		return "it is older than the backup (" + r.Why() + ")", nil
+	}
+	if a.objects.hasMetadataOf(c.committed) { // as it has once a rollback is undone
 		return "", nil
-	case slices.Contains(st.RolledBack, a.source.origin()),
-		slices.Contains(st.RolledBack, st.Source): // which may have another URL by now
+	}
+	// The backup's last source may have another URL by now.
+	if slices.Contains(st.RolledBack, a.source.origin()) || slices.Contains(st.RolledBack, st.Source) {
 		return "an earlier round found that it was rolled back, and it may lack records that the backup has", nil
 	}
-	diverges, err := a.source.head.claim().DivergesFrom(ctx, view{objects: c.committed}, c.head.claim())
-	if !diverges {
+	var err error
+	if source.Claim, err = a.source.head.claim().Evidence(ctx, view{objects: a.objects}); err != nil {
 		return "", err
 	}
-	return "it was rolled back to a state from before the backup's, and nodes have continued from there", nil
+	if backup.Claim, err = c.head.claim().Evidence(ctx, view{objects: c.committed}); err != nil {
+		return "", err
+	}
+	if compare.Stores(source, backup).Behind() {
+		return "it was rolled back to a state from before the backup's, and nodes have continued from there", nil
+	}
+	return "", nil
+}
+
+func evidenceOf(p rebuild.Position) compare.Store {
+	return compare.Store{
+		Revisions: compare.Reached(int64(p.Revision)), Snapshots: compare.Reached(p.Snapshots),
+		Commits: compare.Reached(p.Commits),
+	}
 }
 
 // metadata returns the objects of the journal and the commit log.

@@ -69,7 +69,7 @@ type ClaimRecord struct {
 	Location   string       `json:"location,omitempty"`
 	// FormatLevel is the format level of the bucket, or 0 if it was never raised.
 	FormatLevel int `json:"format_level,omitempty"`
-	// Earlier describes the previous holders for DivergesFrom. Releases up to 0.4.0 ignore and drop it.
+	// Earlier describes the previous holders for Evidence. Releases up to 0.4.0 ignore and drop it.
 	Earlier string `json:"earlier,omitempty"`
 }
 

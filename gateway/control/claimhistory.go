@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -38,10 +39,18 @@ func parseHolder(text string) (h holder, ok bool) {
 	return h, err == nil && h.String() == text
 }
 
+func (h holder) evidence() compare.Holder {
+	return compare.Holder{Generation: h.generation, Instance: h.instance, Revisions: int64(h.rev), Snapshots: h.snapshots}
+}
+
+func (r ClaimRecord) holder() holder {
+	sum := sha256.Sum256([]byte(r.Instance))
+	return holder{generation: r.Generation, instance: [4]byte(sum[:])}
+}
+
 // holderIn describes the holder of r by the keys of its journal in b.
 func (r ClaimRecord) holderIn(ctx context.Context, b remote.Bucket) (holder, error) {
-	sum := sha256.Sum256([]byte(r.Instance))
-	h := holder{generation: r.Generation, instance: [4]byte(sum[:])}
+	h := r.holder()
 	changes, err := listChanges(ctx, b) // first, because a snapshot replaces them
 	if err != nil {
 		return h, err
@@ -70,24 +79,30 @@ func (r ClaimRecord) history(ctx context.Context, b remote.Bucket) (string, erro
 	return strings.Join(all[max(0, len(all)-keptHolders):], " "), err
 }
 
+// Evidence returns the history of the claim r, whose journal is in b.
+func (r ClaimRecord) Evidence(ctx context.Context, b remote.Bucket) (*compare.Claim, error) {
+	h, err := r.holderIn(ctx, b)
+	return r.evidence(h), err
+}
+
+func (r ClaimRecord) evidence(current holder) *compare.Claim {
+	c := &compare.Claim{Holder: current.evidence()}
+	for text := range strings.FieldsSeq(r.Earlier) {
+		if h, ok := parseHolder(text); ok {
+			c.Earlier = append(c.Earlier, h.evidence())
+		}
+	}
+	return c
+}
+
 // DivergesFrom reports whether the claim r proves that its bucket does not continue an earlier copy, whose
 // claim is was. It proves nothing while the holder is the same, or if Earlier does not reach back that far.
+//
+// Deprecated: A backup's round compares its source itself.
 func (r ClaimRecord) DivergesFrom(ctx context.Context, earlier remote.Bucket, was ClaimRecord) (bool, error) {
-	if r.Generation <= was.Generation {
-		return r.Generation < was.Generation || r.Instance != was.Instance, nil
-	}
-	copied, err := was.holderIn(ctx, earlier)
+	copied, err := was.Evidence(ctx, earlier)
 	if err != nil {
 		return false, err
 	}
-	skipped := false
-	for text := range strings.FieldsSeq(r.Earlier) {
-		switch h, ok := parseHolder(text); {
-		case ok && h.generation == was.Generation:
-			return h.instance != copied.instance || h.rev < copied.rev || h.snapshots < copied.snapshots, nil
-		case ok && h.generation < was.Generation:
-			skipped = true
-		}
-	}
-	return skipped, nil
+	return compare.Stores(compare.Store{Claim: r.evidence(r.holder())}, compare.Store{Claim: copied}).Behind(), nil
 }

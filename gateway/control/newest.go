@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -23,16 +24,87 @@ const (
 	recentUploads = 16
 )
 
+// Evidence gathers what a bucket and a control database show about their ages, except for the WAL and the Objects
+// of scope. It reads the database first, so the bucket of running nodes can look newer, but not older. It reads the
+// store's segments only if scope needs them, and never holds all of them in memory.
+func Evidence(
+	ctx context.Context, b remote.Bucket, s Store, scope compare.Scope,
+) (bucket, database compare.Store, err error) {
+	last, err := s.LastSnapshot(ctx)
+	if err != nil {
+		return bucket, database, err
+	}
+	here, u, err := scanUploads(ctx, s, scope.Unregistered || scope.LastUpload)
+	if err != nil {
+		return bucket, database, err
+	}
+	return evidence(ctx, b, here, u, last, scope)
+}
+
+func scanUploads(ctx context.Context, s Store, needed bool) (here State, u *uploads, err error) {
+	err = ScanState(ctx, s, func(st State, segments segmentRows) (err error) {
+		here = st
+		u, err = summarize(st, segments, needed)
+		return err
+	})
+	return here, u, err
+}
+
+// evidence implements Evidence. last is the result of Store.LastSnapshot.
+func evidence(
+	ctx context.Context, b remote.Bucket, here State, u *uploads, last int64, scope compare.Scope,
+) (bucket, database compare.Store, err error) {
+	there, rep, err := ReadOutline(ctx, b)
+	if err != nil {
+		return bucket, database, err
+	}
+	database = compare.Store{
+		Cluster:   here.Cluster,
+		Revisions: compare.Count{Has: int64(here.Rev), Expects: min(int64(here.Rev), scope.Published)},
+		Snapshots: compare.Count{Has: here.Snapshots, Expects: last},
+		Producers: compare.Count{Has: here.NextProducer},
+	}
+	bucket = compare.Store{
+		Cluster:   there.Cluster,
+		Revisions: compare.Reached(int64(there.Rev)),
+		Snapshots: compare.Reached(there.Snapshots),
+		Producers: compare.Reached(there.NextProducer),
+	}
+	for _, damage := range rep.Damaged {
+		bucket.Unread = append(bucket.Unread, "the bucket's metadata is damaged: "+damage)
+	}
+	if rep.Snapshot == "" && last > 0 && !scope.NeedsSnapshot {
+		bucket.Unread = append(bucket.Unread, "the bucket has no metadata snapshot")
+	}
+
+	// Segments are the weakest evidence, and the most expensive.
+	if scope.Unregistered && !compare.Stores(bucket, database).Differ() {
+		n, err := u.newerSegment(ctx, b)
+		if err != nil {
+			return bucket, database, claimError("list recent segments", b, err)
+		}
+		if n != nil {
+			bucket.Unregistered = []string{fmt.Sprintf("it lacks a segment of %s at offset %d", n.Partition, n.Base)}
+		}
+	}
+	if scope.LastUpload && !compare.Stores(bucket, database).Differ() {
+		lost, err := u.lostCopy(ctx, b)
+		if err != nil {
+			return bucket, database, claimError("check recent segments", b, err)
+		}
+		if lost != "" {
+			bucket.Missing = []string{lost}
+		}
+	}
+	return bucket, database, nil
+}
+
 // Ages detects whether the control database or the bucket was rolled back, for example by restoring
-// a backup. old describes data in the bucket that the control database state here lacks; lost
-// describes data missing from the bucket. Both are empty if they agree.
+// a backup. old describes data in the bucket that the control database state here lacks; otherwise, lost
+// describes data missing from the bucket. Both are empty if they agree, or if that is unknown.
 //
-// A stale control database would reuse offsets and producer ids and treat newer segments as orphans.
-// A stale bucket lacks segments that the control database references.
-//
-// The evidence for old is always written to the control database first, and that for lost to the
-// bucket first. last is the result of Store.LastSnapshot. After a clean shutdown the last
-// snapshot is sufficient; with unclean, later uploads are checked too.
+// last is the result of Store.LastSnapshot. After a clean shutdown the last snapshot is sufficient; with
+// unclean, later uploads are checked too.
 func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean bool) (old, lost string, err error) {
 	here, segments := here.detachSegments()
 	u, err := summarize(here, segments, unclean)
@@ -43,14 +115,10 @@ func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean 
 }
 
 // AgesOf is like Ages for the state of a store. It reads the store's segments only with unclean.
+//
+// Deprecated: A node compares its stores itself.
 func AgesOf(ctx context.Context, b remote.Bucket, s Store, last int64, unclean bool) (old, lost string, err error) {
-	var here State
-	var u *uploads
-	err = ScanState(ctx, s, func(st State, segments segmentRows) (err error) {
-		here = st
-		u, err = summarize(st, segments, unclean)
-		return err
-	})
+	here, u, err := scanUploads(ctx, s, unclean)
 	if err != nil {
 		return "", "", err
 	}
@@ -58,12 +126,10 @@ func AgesOf(ctx context.Context, b remote.Bucket, s Store, last int64, unclean b
 }
 
 // LostUpload describes the store's most recent upload if the bucket lacks it, and otherwise returns "".
+//
+// Deprecated: A node compares its stores itself.
 func LostUpload(ctx context.Context, b remote.Bucket, s Store) (string, error) {
-	var u *uploads
-	err := ScanState(ctx, s, func(_ State, segments segmentRows) (err error) {
-		u, err = summarize(State{}, segments, true)
-		return err
-	})
+	_, u, err := scanUploads(ctx, s, true)
 	if err != nil {
 		return "", err
 	}
@@ -76,32 +142,16 @@ func LostUpload(ctx context.Context, b remote.Bucket, s Store) (string, error) {
 
 // ages implements Ages. u is nil after a clean shutdown.
 func ages(ctx context.Context, b remote.Bucket, here State, u *uploads, last int64) (old, lost string, err error) {
-	there, rep, err := ReadOutline(ctx, b)
-	switch {
-	case err != nil || there.Cluster != here.Cluster:
-		return "", "", err
-	case there.Rev > here.Rev:
-		return fmt.Sprintf("metadata revision %d, while the control database is at revision %d", there.Rev, here.Rev), "", nil
-	case there.NextProducer > here.NextProducer:
-		return fmt.Sprintf("producer ids up to %d, while the control database has reserved up to %d", there.NextProducer, here.NextProducer), "", nil
-	case there.Snapshots > here.Snapshots:
-		return fmt.Sprintf("%d metadata snapshots, while the control database has recorded %d", there.Snapshots, here.Snapshots), "", nil
-	case there.Snapshots < last && rep.Snapshot != "" && len(rep.Damaged) == 0: // a corrupt snapshot does not prove that the bucket was rolled back
-		return "", fmt.Sprintf("its newest metadata snapshot is number %d, expected %d", there.Snapshots, last), nil
-	case u == nil:
-		return "", "", nil
-	}
-	n, err := u.newerSegment(ctx, b)
-	if err == nil && n == nil {
-		lost, err = u.lostCopy(ctx, b)
-	}
-	switch {
+	bucket, database, err := evidence(ctx, b, here, u, last, compare.Scope{Unregistered: u != nil, LastUpload: u != nil})
+	switch r := compare.Stores(database, bucket); {
 	case err != nil:
-		return "", "", claimError("list recent segments", b, err)
-	case n != nil:
-		return fmt.Sprintf("a segment of %s at offset %d that is missing from the control database", n.Partition, n.Base), "", nil
+		return "", "", err
+	case r.Behind():
+		return r.Why(), "", nil
+	case r.Order == compare.Newer:
+		return "", r.Why(), nil
 	}
-	return "", lost, nil
+	return "", "", nil
 }
 
 // uploads holds what the checks after a crash need to know about the control database's segments.

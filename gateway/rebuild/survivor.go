@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -33,12 +34,8 @@ func (r *run) consultSurvivor() {
 	}
 	r.noteLostCommits()
 	err := s.Err
-	switch {
-	case err != nil:
-	case s.State.Cluster != r.state.Cluster:
-		err = fmt.Errorf("it belongs to cluster %s", s.State.Cluster)
-	case s.State.Snapshots < r.state.Snapshots || s.State.Rev < r.state.Rev-control.Rev(len(r.revived)):
-		err = errors.New("it is older than the backup")
+	if err == nil {
+		err = r.checkSurvivor(s.State)
 	}
 	if err != nil {
 		r.report.Note("the surviving control database was not used, so groups return to the backup's offsets, "+
@@ -59,6 +56,23 @@ func (r *run) consultSurvivor() {
 		r.report.Note("%s may lack records from after the round, so these groups move back to the backup's offsets or "+
 			"the log start, and can process records again: %s", lacking, strings.Join(lowered, ", "))
 	}
+}
+
+// checkSurvivor rejects a database that does not continue the backup.
+func (r *run) checkSurvivor(st control.State) error {
+	evidence := func(st control.State, revision control.Rev) compare.Store {
+		return compare.Store{
+			Cluster: st.Cluster, Revisions: compare.Reached(int64(revision)), Snapshots: compare.Reached(st.Snapshots),
+		}
+	}
+	revived := control.Rev(len(r.revived)) // each took a revision that the backup does not have
+	switch age := compare.Stores(evidence(st, st.Rev), evidence(r.state, r.state.Rev-revived)); {
+	case age.Behind():
+		return errors.New("it is older than the backup")
+	case age.Order == compare.Unknown:
+		return fmt.Errorf("it cannot be compared with the backup: %s", age.Why())
+	}
+	return nil
 }
 
 // noteLostCommits names the object-first topics. A disk can have records beyond the end of the backup's WAL, and only

@@ -62,7 +62,7 @@ var arrows = map[string]string{
 	// Backups.
 	"gateway/storedlog": "tiers/scanner " +
 		"seal remoteindex tiers tiers/batch tiers/local tiers/remote tiers/wal gateway/control",
-	"gateway/backup": "seal tiers/deleter tiers/plan " +
+	"gateway/backup": "gateway/internal/compare seal tiers/deleter tiers/plan " +
 		"gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/restoreplan gateway/internal/topicconfig gateway/storedlog tiers/batch " +
 		"tiers tiers/remote tiers/wal gateway/control gateway/human gateway/rebuild " +
@@ -165,9 +165,10 @@ var arrows = map[string]string{
 	"gateway/internal/format": "tiers",
 	"gateway/internal/notify": "",
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify " +
-		"gateway/internal/format gateway/human seal gateway/internal/stale tiers/plan",
+		"gateway/internal/format gateway/human seal gateway/internal/stale gateway/internal/compare tiers/plan",
+	"gateway/internal/compare": "tiers",
 	"gateway/internal/stale": "gateway/internal/needed gateway/internal/suspension gateway/internal/topicconfig " +
-		"tiers tiers/remote tiers/wal gateway/control gateway/human",
+		"tiers tiers/remote tiers/wal gateway/control gateway/human gateway/internal/compare",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",
 
 	// Shared by both S3 drivers.
@@ -178,11 +179,11 @@ var arrows = map[string]string{
 
 	// Gateway: partition is the only entry point to a log.
 	"gateway/control": "tiers/deleter " +
-		"seal tiers tiers/remote tiers/partition gateway/internal/format",
+		"seal tiers tiers/remote tiers/partition gateway/internal/format gateway/internal/compare",
 	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
-	"gateway/rebuild": "gateway/internal/needed gateway/internal/trash " +
+	"gateway/rebuild": "gateway/internal/compare gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
 		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
@@ -253,7 +254,7 @@ var arrows = map[string]string{
 // (golangci-lint's forbidigo sees to that).
 var (
 	pure = strings.Fields("tiers tiers/batch tiers/plan seal remoteindex plugins plugins/abi plugins/builtin " +
-		"wasm/meter gateway/groups/classic gateway/groups/modern tiers/eviction")
+		"wasm/meter gateway/groups/classic gateway/groups/modern tiers/eviction gateway/internal/compare")
 	impure = strings.Fields("os net net/http io/fs path path/filepath math/rand math/rand/v2 log log/slog sync sync/atomic context")
 )
 

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -53,12 +54,15 @@ func (m *Member) checkBucket(ctx context.Context, b remote.Bucket) error {
 	s, here := m.State(), stale.Location(b)
 	inUse := slices.ContainsFunc(s.writers(m.o.Node), func(n Node) bool { return n.Status == Online && n.Bucket == here })
 	moved := !inUse && s.Bucket != "" && s.Bucket != here
-	missing, err := stale.Journal(ctx, b, m.o.Store, s.Published)
-	if err == nil && missing == "" && !inUse {
-		missing, err = m.missingRecords(ctx, b, moved)
-	}
+	age, err := stale.Compare(ctx, b, m.o.Store, compare.Scope{
+		Published: int64(s.Published), NeedsSnapshot: true, LastUpload: !inUse && !moved, WAL: !inUse, Objects: moved,
+	})
 	if err != nil {
 		return err
+	}
+	var missing string
+	if age.Behind() { // a database that is behind is the verifier's to find
+		missing = age.Why()
 	}
 	shared, err := m.sharesBucket(ctx, b, func(n Node) bool {
 		return missing != "" || !inUse && n.Bucket != here // releases up to 0.4.0 record none
@@ -83,17 +87,6 @@ func (m *Member) checkBucket(ctx context.Context, b remote.Bucket) error {
 		return nil
 	})
 	return err
-}
-
-// missingRecords describes uploaded records that the bucket lacks, or returns "".
-func (m *Member) missingRecords(ctx context.Context, b remote.Bucket, moved bool) (string, error) {
-	if missing, err := stale.WAL(ctx, b, m.o.Store); err != nil || missing != "" {
-		return missing, err
-	}
-	if moved {
-		return stale.Objects(ctx, b, m.o.Store)
-	}
-	return control.LostUpload(ctx, b, m.o.Store)
 }
 
 // writers returns the nodes other than self that may be writing to a bucket.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // A database that has lost commits would assign offsets and epochs again, and would mistake
@@ -101,15 +101,9 @@ func (v *verifier) confirm(ctx context.Context, id string) error {
 
 // compareWithBucket returns what the bucket has and the database lacks, or "".
 func (v *verifier) compareWithBucket(ctx context.Context) (string, error) {
-	if newer, _, err := control.AgesOf(ctx, v.o.Bucket, v.o.Store, 0, true); err != nil || newer != "" {
-		return "the bucket has " + newer, err
-	}
-	checkpoint, entries, err := v.o.Store.ReadWAL(ctx, 0)
-	if err != nil || len(checkpoint)+len(entries) == 0 { // the first node loads an empty index from the bucket
+	age, err := stale.Compare(ctx, v.o.Bucket, v.o.Store, compare.Scope{Unregistered: true, Commits: true})
+	if err != nil || len(age.Second) == 0 {
 		return "", err
 	}
-	if behind, err := wal.Behind(ctx, v.o.Bucket, checkpoint, entries); err != nil || behind {
-		return "the bucket has commits of object-first topics that the database lacks", err
-	}
-	return "", nil
+	return "compared with the bucket, " + age.Second[0], nil
 }

@@ -1,9 +1,8 @@
-// Package stale looks for evidence that a bucket is an outdated copy of the one that a control database
-// describes. Such a copy has a valid claim, and may even have the newest snapshot.
+// Package stale gathers the evidence of whether a bucket or its control database is an outdated copy, for package
+// compare. A copy of a bucket has a valid claim, and may even have the newest snapshot.
 //
-// Each check reads the database before the bucket, and looks only for what reaches the bucket first. It
-// returns a description of what is missing, or "". A running node can delete an object in between, so
-// evidence is conclusive only while none runs.
+// Each check reads the database before the bucket, and expects of the bucket only what has reached it. A running
+// node can write or delete an object in between, so evidence is conclusive only while none runs.
 //
 // If the bucket's URL has changed, a starting node looks for every object in use. A rolling restart
 // onto another URL is refused, unless both name the same bucket.
@@ -17,6 +16,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/needed"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/tiers"
@@ -28,39 +28,67 @@ import (
 // original, so a location only decides how closely to look.
 func Location(b remote.Bucket) string { return fmt.Sprintf("%.8x", sha256.Sum256([]byte(b.String()))) }
 
-// Journal looks for the newest snapshot, and for the changes up to the revision published.
-func Journal(ctx context.Context, b remote.Bucket, s control.Store, published control.Rev) (string, error) {
-	last, err := s.LastSnapshot(ctx)
+// Compare returns the age of a bucket relative to a control database.
+func Compare(ctx context.Context, b remote.Bucket, s control.Store, scope compare.Scope) (compare.Result, error) {
+	bucket, database, err := control.Evidence(ctx, b, s, scope)
 	if err != nil {
-		return "", err
+		return compare.Result{}, err
 	}
-	switch there, report, err := control.ReadOutline(ctx, b); {
-	case err != nil || len(report.Damaged) > 0: // a corrupt object says nothing about the bucket's age
-		return "", err
-	case there.Snapshots < last:
-		return fmt.Sprintf("its newest metadata snapshot is number %d, expected %d", there.Snapshots, last), nil
-	case there.Rev < published:
-		return fmt.Sprintf("its metadata ends at revision %d, expected %d", there.Rev, published), nil
+	for _, check := range []struct {
+		wanted bool
+		look   func(context.Context, remote.Bucket, control.Store) (string, error)
+		found  *[]string
+	}{
+		{scope.Commits, unknownCommits, &database.Lacks},
+		{scope.WAL, missingWAL, &bucket.Missing},
+		{scope.Objects, missingObjects, &bucket.Missing},
+	} {
+		// Missing objects would not change a result that has a difference.
+		if !check.wanted || check.found == &bucket.Missing && compare.Stores(bucket, database).Differ() {
+			continue
+		}
+		evidence, err := check.look(ctx, b, s)
+		if err != nil {
+			return compare.Result{}, err
+		}
+		if evidence != "" {
+			*check.found = append(*check.found, evidence)
+		}
 	}
-	return "", nil
+	return compare.Stores(bucket, database), nil
 }
 
-// WAL looks for the newest writes of the write-ahead log.
-func WAL(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
-	store, ok := s.(control.SealStore)
-	if !ok {
-		return "", nil
+func readWAL(ctx context.Context, s control.Store) (checkpoint []byte, entries [][]byte, _ error) {
+	if store, ok := s.(control.SealStore); ok {
+		return store.ReadWAL(ctx, 0)
 	}
-	checkpoint, entries, err := store.ReadWAL(ctx, 0)
+	return nil, nil, nil
+}
+
+// unknownCommits looks for entries of the bucket's commit log that the database lacks.
+func unknownCommits(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
+	checkpoint, entries, err := readWAL(ctx, s)
+	if err != nil || len(checkpoint)+len(entries) == 0 { // the first node loads an empty index from the bucket
+		return "", err
+	}
+	if behind, err := wal.Behind(ctx, b, checkpoint, entries); err != nil || !behind {
+		return "", err
+	}
+	return "it lacks commits of object-first topics", nil
+}
+
+// missingWAL looks for the newest writes of the write-ahead log.
+func missingWAL(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
+	checkpoint, entries, err := readWAL(ctx, s)
 	if err != nil {
 		return "", err
 	}
 	return wal.Ahead(ctx, b, checkpoint, entries)
 }
 
-// Objects looks for every WAL object, module, data set and segment in use, because tools copy objects in any
+// missingObjects looks for every WAL object, module, data set and segment in use, because tools copy objects in any
 // order. It lists all segments, so it is for a bucket at a new location.
-func Objects(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
+func missingObjects(ctx context.Context, b remote.Bucket, s control.Store) (string, error) {
 	recovered, err := wal.Recover(ctx, b)
 	if err != nil {
 		return "", err
