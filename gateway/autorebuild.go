@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -137,7 +138,7 @@ func (n *Node) checkRebuildComplete() error {
 // rebuildInterrupted reports whether a rebuild created the control database but never filled it.
 // After an error it returns false, and the normal startup reports the cause.
 func (n *Node) rebuildInterrupted(ctx context.Context) bool {
-	starts, err := readStarts(n.d.FS, n.c.DataDir)
+	starts, err := recovery.ReadStarts(n.d.FS, n.c.DataDir)
 	if err != nil || len(starts) != 1 || !strings.HasPrefix(starts[0], "rebuild-") {
 		return false
 	}

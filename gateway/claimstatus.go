@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -36,7 +37,7 @@ func Stand(ctx context.Context, files fsys.FS, c Config, b remote.Bucket) (s Sta
 	case err != nil:
 		return s, tiers.E(tiers.StorageFailed, "stat", path, "%w", err)
 	}
-	starts, err := readStarts(files, c.DataDir)
+	starts, err := recovery.ReadStarts(files, c.DataDir)
 	if err != nil {
 		return s, err
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -55,8 +56,8 @@ func hasSize(e fs.DirEntry, size int64) bool {
 // isControlFile reports whether a node or a rebuild has given a file its name.
 func isControlFile(name string) bool {
 	rest, ok := strings.CutPrefix(name, ControlFile)
-	return ok && (rest == "" || rest[0] == '-' || strings.HasPrefix(rest, rebuiltSuffix) ||
-		strings.HasPrefix(rest, replacedSuffix))
+	return ok && (rest == "" || rest[0] == '-' || strings.HasPrefix(rest, recovery.RebuiltSuffix) ||
+		strings.HasPrefix(rest, recovery.ReplacedSuffix))
 }
 
 // Foreign returns the name of an entry that shows that the directory belongs to another program: a

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -73,7 +74,8 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	disk.SetAside = n.setReplicaAside
 	disk.Adopt = func(topics []control.Topic) error {
 		// From now on, the directories of unknown topics are deleted. These may predate a rebuild.
-		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, replacedSuffix+n.d.Now().UTC().Format("20060102T150405"))
+		suffix := recovery.ReplacedSuffix + n.d.Now().UTC().Format("20060102T150405")
+		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, suffix)
 		if len(aside) > 0 {
 			n.d.Log.Warn("renamed the directories of partitions that are not in the control database; "+
 				"delete them if their topics were deleted", "dirs", aside)
@@ -88,7 +90,7 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 
 func (n *Node) setReplicaAside(id tiers.PartitionID) error {
 	dir := broker.PartitionDir(n.c.DataDir, id)
-	aside := dir + replacedSuffix + n.d.Now().UTC().Format("20060102T150405")
+	aside := dir + recovery.ReplacedSuffix + n.d.Now().UTC().Format("20060102T150405")
 	switch err := n.d.FS.Rename(dir, aside); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil

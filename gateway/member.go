@@ -95,7 +95,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		Unchecked: n.pending.Err() != nil, AskPublished: n.askPublished,
 	}, disk)
 	if errors.Is(err, cluster.ErrOtherBucket) && errors.Is(unmarked, fs.ErrNotExist) { // nothing was taken over
-		_ = removeFile(n.d.FS, marker) // it would only cause a verification
+		_ = n.d.FS.Remove(marker) // it would only cause a verification
 	}
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ func putBack(t *testing.T, disk, old *mem.FS, names ...string) {
 	for _, name := range names {
 		raw, err := fsys.ReadFile(old, "/data/"+name)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = removeFile(disk, "/data/"+name)
+			err = disk.RemoveAll("/data/" + name)
 		} else if err == nil {
 			err = fsys.WriteFileAtomic(disk, "/data/"+name, raw, 0o600)
 		}

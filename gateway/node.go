@@ -61,6 +61,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/quota"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/internal/registry"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
@@ -81,7 +82,11 @@ import (
 )
 
 // ControlFile is the control database's file in a data directory.
-const ControlFile = "control.db"
+const ControlFile = recovery.ControlFile
+
+// StartsFile lists the starts of a data directory that may hold the bucket's claim.
+// docs/internals/format/checkpoints.md has the format.
+const StartsFile = recovery.StartsFile
 
 // Deps holds the dependencies of a node. All fields are optional.
 type Deps struct {

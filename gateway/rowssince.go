@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -13,7 +14,7 @@ import (
 // RowsSinceFile records when the control database was created, was rebuilt or took the bucket over.
 // The orphan sweep can prove that an object without a row is an orphan only if it was uploaded
 // after that time. docs/internals/format/checkpoints.md has the format.
-const RowsSinceFile = "rows-since"
+const RowsSinceFile = recovery.RowsSinceFile
 
 // rowsSince returns the time in RowsSinceFile. It stores now if the file is missing or corrupt,
 // or if reset is true. A later time only makes the sweep more conservative.

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
@@ -29,7 +30,7 @@ func (n *Node) openSession(ctx context.Context) error {
 		return err
 	}
 	if n.d.TakeOver && n.d.Store == nil {
-		if err := followDisk(ctx, n.store, tiers.NodeID(n.c.NodeID), n.d.FS, n.c.DataDir); err != nil {
+		if err := recovery.FollowDisk(ctx, n.store, tiers.NodeID(n.c.NodeID), n.d.FS, n.c.DataDir); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -70,7 +71,7 @@ func (n *Node) advanceEpochFloor(ctx context.Context) error {
 // recordStart records this start in the data directory, and sets o to reject a claim held by
 // another directory.
 func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
-	known, err := readStarts(n.d.FS, n.c.DataDir)
+	known, err := recovery.ReadStarts(n.d.FS, n.c.DataDir)
 	if err != nil && !n.d.TakeOver {
 		return err
 	}
@@ -96,7 +97,8 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 		case held.Line != "" && o.Known(held.Line):
 			return n.outdatedError(ctx, held)
 		case len(known) == 0 && held.Cluster == n.cluster:
-			return missingStartsError("start", n.c.DataDir, n.bucket, held, "run `strandline serve --take-over`")
+			const remedy = "run `strandline serve --take-over`"
+			return recovery.MissingStartsError("start", n.c.DataDir, n.bucket, held, remedy)
 		default:
 			return nil // AcquireClaim will fail, so write nothing
 		}
@@ -110,7 +112,7 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 		}
 	}
 	n.recordLocation()
-	return writeStarts(n.d.FS, n.c.DataDir, nextStarts(known, held, o.Instance))
+	return recovery.WriteStarts(n.d.FS, n.c.DataDir, recovery.NextStarts(known, held, o.Instance))
 }
 
 // outdatedError reports whether the data directory or the bucket is the outdated one. Every start

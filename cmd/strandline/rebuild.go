@@ -23,8 +23,9 @@ local records. The old file is renamed to control.db.before-TIME.
 With --control it restores into an empty PostgreSQL database and touches no data
 directory. Add --in-place if the nodes still have their disks.
 
---promote --in-place also reads the surviving control database, which a cluster names
-with --previous-control. It lists the erase requests that followed the backup's last
+--in-place also reads the previous control database, which a cluster names with
+--previous-control, to notice a bucket that was rolled back. If it cannot, deletion is
+suspended. With --promote, it lists the erase requests that followed the backup's last
 round, and keeps the groups' offsets unless records from after the round may be lost.
 
 The report lists recovered, overlapping and missing data, and its last line says whether
@@ -64,8 +65,8 @@ func rebuildCommand() *cobra.Command {
 			if takeOver && !inPlace {
 				return usageError{errors.New("--take-over requires --in-place: a rebuild into an empty directory always claims the bucket")}
 			}
-			if previous != "" && (!promote || !inPlace || l.Control == "") {
-				return usageError{errors.New("--previous-control requires --promote, --in-place and --control")}
+			if previous != "" && (!inPlace || l.Control == "") {
+				return usageError{errors.New("--previous-control requires --in-place and --control")}
 			}
 			validate := l.Validate
 			if l.Control != "" {
@@ -111,7 +112,7 @@ func rebuildCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "accept the loss of offsets that are missing from the bucket: consumers skip them, and the exit status is 0")
 	cmd.Flags().BoolVar(&promote, "promote", false, "make the backup at --bucket the live bucket; it takes no more rounds")
 	cmd.Flags().StringVar(&previous, "previous-control", "",
-		"with --promote --in-place: URL of the cluster's surviving database, which is only read")
+		"with --in-place: URL of the cluster's surviving database, which is only read")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "report what would be restored without changing anything")
 	cmd.Flags().Bool("yes", false, "do not ask before fencing a node that may be running")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the report as JSON")

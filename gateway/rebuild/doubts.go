@@ -8,11 +8,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -99,26 +101,53 @@ func (r *run) compareWithDisk() {
 		if r.opts.DryRun {
 			advice = "to keep later changes of topics and settings, run `strandline serve --take-over` instead"
 		}
-		report("the bucket is older than the data directory's control database (%s); %s", why, advice)
+		report("the bucket is older than the previous control database (%s); %s", why, advice)
 	}
-	var found []string
-	unknown := map[tiers.TopicID]tiers.LeaderEpoch{} // a log without an epoch counts as 0
-	for id, epoch := range r.opts.OnDisk {
-		if t := r.topic(id.Topic); t == nil {
-			unknown[id.Topic] = max(unknown[id.Topic], epoch)
-		} else if int(id.Index) >= len(t.Partitions) { // a topic never loses a partition
-			found = append(found, fmt.Sprintf("partition %s-%d", t.Name, id.Index))
+	disk := r.opts.Disk
+	if disk.Logs == nil {
+		disk.Logs = map[tiers.PartitionID]compare.Log{}
+		for id, epoch := range r.opts.OnDisk {
+			disk.Logs[id] = compare.Log{Epoch: epoch}
 		}
 	}
-	for id, epoch := range unknown {
-		if !r.deleted(id, epoch, r.state.Segments) {
-			found = append(found, fmt.Sprintf("the topic of the directories %s-*", id.Hex()))
+	age := compare.Stores(r.metadataFor(disk), disk)
+	for _, why := range age.First {
+		report("%s", why)
+	}
+	for _, why := range age.Unread {
+		report("%s, so it may be newer than the metadata", why)
+	}
+	if why := r.opts.Uncompared; why != "" {
+		r.report.Uncompared = why
+		r.report.Note("the bucket could not be compared with the previous control database (%s); if the bucket was "+
+			"rolled back, later changes of topics and settings are reverted", why)
+	}
+}
+
+// metadataFor returns the evidence of the rebuilt metadata about the topics on a disk.
+func (r *run) metadataFor(disk compare.Store) compare.Store {
+	epochs := map[tiers.TopicID]tiers.LeaderEpoch{}
+	for id, log := range disk.Logs {
+		if newest, seen := epochs[id.Topic]; !seen || log.Epoch > newest {
+			epochs[id.Topic] = log.Epoch
 		}
 	}
-	slices.Sort(found)
-	for _, what := range found {
-		report("%s is on the disk, but is missing from the metadata, and will not be served", what)
+	topics := map[tiers.TopicID]compare.Topic{}
+	for id, epoch := range epochs {
+		if epoch == tiers.NoEpoch { // nothing shows that the topic is older than the metadata
+			epoch = math.MaxInt32
+		}
+		if t := r.topic(id); t != nil {
+			known := compare.Topic{Name: t.Name}
+			for _, p := range t.Partitions {
+				known.Histories = append(known.Histories, p.Gen)
+			}
+			topics[id] = known
+		} else if r.deleted(id, epoch, r.state.Segments) {
+			topics[id] = compare.Topic{Deleted: true}
+		}
 	}
+	return compare.Store{Topics: topics}
 }
 
 // adopted notes the upload of a segment that the snapshot lacks.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -57,10 +58,14 @@ type Options struct {
 	Backup *Backup
 	// Survivor is set for the promotion of a backup in place.
 	Survivor *Survivor
-	// OnDisk has the newest leader epoch of each local log that InPlace keeps.
+	// OnDisk has the newest leader epoch of each local log that InPlace keeps. Disk takes precedence.
 	OnDisk map[tiers.PartitionID]tiers.LeaderEpoch
+	// Disk is the evidence of those logs.
+	Disk compare.Store
 	// RolledBack, if set, is why the bucket is older than the control database that InPlace replaces.
 	RolledBack string
+	// Uncompared, if set, is why it is unknown whether the bucket is older than that database.
+	Uncompared string
 }
 
 // Run rebuilds into s, which must be empty and is unused in a dry run. On error the report is

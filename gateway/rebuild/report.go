@@ -33,6 +33,9 @@ type Report struct {
 	UncommittedObjects int `json:"uncommitted_wal_objects,omitempty"`
 	// CopyOf names the original, if this bucket was copied while a node was using that.
 	CopyOf string `json:"copy_of,omitempty"`
+	// Uncompared is why a rebuild in place could not tell whether the bucket is older than the previous control
+	// database. The report can still be whole, but deletion is suspended.
+	Uncompared string `json:"uncompared,omitempty"`
 	// Backup is set if the bucket is a backup.
 	Backup *Backup `json:"backup,omitempty"`
 	// Suspended assumes that the node starts with Options.Defaults.

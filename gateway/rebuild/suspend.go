@@ -33,6 +33,8 @@ func (r *run) suspendDeletion() error {
 			cause.Reason = "the bucket's metadata was incomplete, so the settings may be outdated"
 		case r.report.CopyOf != "":
 			cause.Reason = "the bucket is a copy of " + r.report.CopyOf + ", so the settings may be outdated"
+		case r.report.Uncompared != "":
+			cause.Reason = "the previous control database was not compared with the bucket, so the settings may be outdated"
 		default:
 			continue
 		}

@@ -71,6 +71,9 @@ func (r *Report) result() string {
 			"run `strandline verify` once the node has started"
 	case r.CopyOf != "":
 		return "the copy has no gaps, but it lacks whatever had not been uploaded and copied"
+	case r.Uncompared != "":
+		return "the bucket has no gaps, and the local records are kept, but it is unknown whether the bucket has " +
+			"everything that the previous control database had"
 	case r.UncommittedObjects > 0:
 		return "the bucket has no gaps, but it lacks whatever had not been uploaded; the records of " +
 			human.Count(r.UncommittedObjects, "WAL object") + " without a commit are not served, and " +

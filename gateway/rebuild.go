@@ -13,6 +13,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -33,7 +35,8 @@ type RebuildDeps struct {
 	AcceptLoss bool
 	// Promote makes a backup the live bucket.
 	Promote bool
-	// PreviousControl is the URL of a cluster's surviving database, which Promote reads together with InPlace.
+	// PreviousControl is the URL of a cluster's surviving database, which InPlace reads. Without it, a cluster's
+	// rebuild in place cannot notice that the bucket was rolled back, and suspends deletion.
 	PreviousControl string
 	// Progress, if set, is updated during the rebuild.
 	Progress *rebuild.Progress
@@ -83,11 +86,14 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces, Progress: d.Progress}
 	o.Defaults, o.SnapshotEvery = c.Topics.Defaults, c.SnapshotInterval
 	reader := remote.WithRetry(b, remote.RetryOptions{})
+	previous := recovery.Previous{Shared: c.Control != "", URL: d.PreviousControl, FS: base.FS, Dir: c.DataDir}
 	if d.InPlace && c.Control == "" {
-		if o.OnDisk, err = localEpochs(base.FS, c.DataDir); err == nil && !d.Promote {
-			o.RolledBack, err = findRollback(ctx, reader, base.FS, c.DataDir)
+		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
+			return rep, err
 		}
-		if err != nil {
+	}
+	if d.InPlace && !d.Promote { // a backup is expected to be older
+		if err := previous.Compare(ctx, reader, &o); err != nil {
 			return rep, err
 		}
 	}
@@ -98,7 +104,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		}
 		reader, o.Backup = source, source.Backup
 		if d.InPlace {
-			o.Survivor = readSurvivor(ctx, c, base.FS, d.PreviousControl)
+			o.Survivor = previous.Survivor(ctx)
 		}
 	}
 	switch {
@@ -148,9 +154,36 @@ func rebuildNode(
 	defer func() { err = errors.Join(err, disk.Close()) }()
 	o.Instance = "rebuild-" + uuid.NewString()
 	if o.InPlace {
-		return rebuildInPlace(ctx, b, base, c.DataDir, o)
+		return recovery.InPlace{FS: base.FS, Dir: c.DataDir, Now: base.Now, TakeOver: base.TakeOver}.Rebuild(ctx, b, o)
 	}
 	return rebuildEmpty(ctx, b, base, c, disk, o)
+}
+
+// rebuildCluster restores the control database into an empty database: into, or c.Control if it is nil.
+func rebuildCluster(
+	ctx context.Context, c Config, into control.Store, b remote.Bucket, o rebuild.Options,
+) (rep rebuild.Report, err error) {
+	if into == nil {
+		if into, err = openPostgres(ctx, c, o.Now); err != nil {
+			return rep, err
+		}
+		defer func() { err = errors.Join(err, into.Close()) }()
+	}
+	store, ok := into.(cluster.Store)
+	if !ok {
+		return rep, tiers.E(tiers.InvalidConfig, "rebuild", "", "the control database store does not support clusters")
+	}
+	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
+	err = cluster.Bind(ctx, store, b, o.Instance, !o.InPlace, func() (err error) {
+		if loader, ok := into.(transactionLoader); ok {
+			if err := replaceTransactions(ctx, loader, nil); err != nil {
+				return err
+			}
+		}
+		rep, err = rebuild.Run(ctx, b, store, o)
+		return err
+	})
+	return rep, err
 }
 
 // inspectBucket makes every refusal that needs no write to the bucket or the data directory.
@@ -180,7 +213,7 @@ func rebuildEmpty(
 	if err := rebuild.CheckEmpty(ctx, store); err != nil {
 		return rep, err
 	}
-	if err := writeStarts(base.FS, c.DataDir, []string{o.Instance}); err != nil {
+	if err := recovery.WriteStarts(base.FS, c.DataDir, []string{o.Instance}); err != nil {
 		return rep, err
 	}
 	if rep, err = rebuild.Run(ctx, b, store, o); err != nil {

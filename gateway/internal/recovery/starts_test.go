@@ -1,4 +1,4 @@
-package gateway
+package recovery
 
 import (
 	"slices"
@@ -16,17 +16,17 @@ func TestGoldenStarts(t *testing.T) {
 	if err := files.MkdirAll("/data", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if starts, err := readStarts(files, "/data"); err != nil || starts != nil {
+	if starts, err := ReadStarts(files, "/data"); err != nil || starts != nil {
 		t.Fatal(starts, err)
 	}
-	if err := writeStarts(files, "/data", []string{"a-1", "b-2"}); err != nil {
+	if err := WriteStarts(files, "/data", []string{"a-1", "b-2"}); err != nil {
 		t.Fatal(err)
 	}
 	raw, err := fsys.ReadFile(files, "/data/"+StartsFile)
 	if err != nil || string(raw) != "0\na-1\nb-2\nend\n" {
 		t.Fatalf("%q, %v", raw, err)
 	}
-	starts, err := readStarts(files, "/data")
+	starts, err := ReadStarts(files, "/data")
 	if err != nil || !slices.Equal(starts, []string{"a-1", "b-2"}) {
 		t.Fatal(starts, err)
 	}
@@ -55,7 +55,7 @@ func TestNextStarts(t *testing.T) {
 		{[]string{"a", "b", "c"}, "c", "c", "c new"}, // it was rebuilt in place
 		{[]string{"a"}, "other", "other", "new"},     // taken over
 	} {
-		if got := strings.Join(nextStarts(c.known, control.ClaimRecord{Line: c.line, Instance: c.holder}, "new"), " "); got != c.want {
+		if got := strings.Join(NextStarts(c.known, control.ClaimRecord{Line: c.line, Instance: c.holder}, "new"), " "); got != c.want {
 			t.Errorf("%v, held by %q of %q: %s, want %s", c.known, c.holder, c.line, got, c.want)
 		}
 	}

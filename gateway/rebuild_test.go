@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -106,13 +107,13 @@ func TestSecondRebuildLeavesTheFirstOne(t *testing.T) {
 	if _, err := Rebuild(t.Context(), c, RebuildDeps{FS: disk, Bucket: b}); err != nil {
 		t.Fatal(err)
 	}
-	before, err := readStarts(disk, c.DataDir)
+	before, err := recovery.ReadStarts(disk, c.DataDir)
 	if err != nil || len(before) != 1 {
 		t.Fatal(before, err)
 	}
 	_, err = Rebuild(t.Context(), c, RebuildDeps{FS: disk, Bucket: b})
 	wantKind(t, "the second rebuild", err, tiers.Conflict, "holds a cluster")
-	if after, err := readStarts(disk, c.DataDir); err != nil || !slices.Equal(after, before) {
+	if after, err := recovery.ReadStarts(disk, c.DataDir); err != nil || !slices.Equal(after, before) {
 		t.Errorf("starts %q, %v, want %q", after, err, before)
 	}
 	stopNode(t, startNode(t, c, Deps{FS: disk, Bucket: b}))

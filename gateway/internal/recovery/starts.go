@@ -1,4 +1,4 @@
-package gateway
+package recovery
 
 import (
 	"errors"
@@ -21,8 +21,8 @@ const StartsFile = "claim-starts"
 
 const startsVersion = "0"
 
-// readStarts returns the starts of a data directory, or none if the file is missing.
-func readStarts(files fsys.FS, dir string) ([]string, error) {
+// ReadStarts returns the starts of a data directory, or none if the file is missing.
+func ReadStarts(files fsys.FS, dir string) ([]string, error) {
 	path := dir + "/" + StartsFile
 	raw, err := fsys.ReadFile(files, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -51,9 +51,9 @@ func decodeStarts(s string) ([]string, error) {
 	return strings.Split(body, "\n"), nil
 }
 
-// writeStarts persists the starts. It must precede the claim request, so that the directory
+// WriteStarts persists the starts. It must precede the claim request, so that the directory
 // recognizes its claim even if the response is lost.
-func writeStarts(files fsys.FS, dir string, starts []string) error {
+func WriteStarts(files fsys.FS, dir string, starts []string) error {
 	path := dir + "/" + StartsFile
 	body := startsVersion + "\n" + strings.Join(starts, "\n") + "\nend\n"
 	if err := fsys.WriteFileAtomic(files, path, []byte(body), 0o600); err != nil {
@@ -62,8 +62,8 @@ func writeStarts(files fsys.FS, dir string, starts []string) error {
 	return nil
 }
 
-// missingStartsError returns the error for a data directory without a usable StartsFile.
-func missingStartsError(op, dir string, b remote.Bucket, held control.ClaimRecord, remedy string) error {
+// MissingStartsError returns the error for a data directory without a usable StartsFile.
+func MissingStartsError(op, dir string, b remote.Bucket, held control.ClaimRecord, remedy string) error {
 	return tiers.E(tiers.Conflict, op, dir, "%s is missing or corrupt, so this data directory cannot prove that it was the last to use the bucket "+
 		"%s (claimed by node %d since %s): restore the file or, if no other directory has used the bucket "+
 		"since, %s", StartsFile, b, held.Node, held.At.Format(time.RFC3339), remedy)
@@ -72,10 +72,10 @@ func missingStartsError(op, dir string, b remote.Bucket, held control.ClaimRecor
 // maxStarts limits the recorded starts that never acquired the claim.
 const maxStarts = 100
 
-// nextStarts returns the starts to record before start requests the claim from holder. It keeps
+// NextStarts returns the starts to record before start requests the claim from holder. It keeps
 // the first start of the line, which older copies of the directory also have, and every start
 // since holder's, because the store may still apply an abandoned write.
-func nextStarts(known []string, holder control.ClaimRecord, start string) []string {
+func NextStarts(known []string, holder control.ClaimRecord, start string) []string {
 	var out []string
 	for _, s := range []string{holder.Line, holder.Instance} {
 		if s != "" && slices.Contains(known, s) && !slices.Contains(out, s) {

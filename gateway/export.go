@@ -7,7 +7,6 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -15,14 +14,13 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
-	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/dir"
 )
 
-// Moving a control database into PostgreSQL, from an export or from the bucket.
+// Moving a single node's control database into PostgreSQL, through an export.
 
 // ExportControl returns the control database of a stopped single node in the format of a snapshot, and
 // decoded. The result contains password hashes and the cluster secret.
@@ -152,31 +150,4 @@ func checkExport(ctx context.Context, b remote.Bucket, st control.State) (string
 		}
 		return held.Instance, err
 	}
-}
-
-// rebuildCluster restores the control database into an empty database: into, or c.Control if it is nil.
-func rebuildCluster(
-	ctx context.Context, c Config, into control.Store, b remote.Bucket, o rebuild.Options,
-) (rep rebuild.Report, err error) {
-	if into == nil {
-		if into, err = openPostgres(ctx, c, o.Now); err != nil {
-			return rep, err
-		}
-		defer func() { err = errors.Join(err, into.Close()) }()
-	}
-	store, ok := into.(cluster.Store)
-	if !ok {
-		return rep, tiers.E(tiers.InvalidConfig, "rebuild", "", "the control database store does not support clusters")
-	}
-	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
-	err = cluster.Bind(ctx, store, b, o.Instance, !o.InPlace, func() (err error) {
-		if loader, ok := into.(transactionLoader); ok {
-			if err := replaceTransactions(ctx, loader, nil); err != nil {
-				return err
-			}
-		}
-		rep, err = rebuild.Run(ctx, b, store, o)
-		return err
-	})
-	return rep, err
 }

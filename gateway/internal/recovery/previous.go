@@ -1,0 +1,120 @@
+package recovery
+
+// The control database that a rebuild in place replaces can be newer than the bucket. It is only read.
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"math"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/postgres"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
+	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// previousTimeout keeps a database that does not answer from blocking a rebuild.
+const previousTimeout = 2 * time.Minute
+
+// Previous locates the control database that a rebuild in place replaces.
+type Previous struct {
+	// Shared is true for a cluster, whose database is at URL. A single node has it in Dir.
+	Shared bool
+	URL    string
+	FS     fsys.FS
+	Dir    string
+}
+
+func (p Previous) open(ctx context.Context) (control.Store, error) {
+	if !p.Shared {
+		return openUnchanged(p.FS, p.Dir+"/"+ControlFile)
+	}
+	if p.URL == "" {
+		return nil, errors.New("--previous-control does not name it")
+	}
+	ctx, cancel := context.WithTimeout(ctx, previousTimeout)
+	defer cancel()
+	store, initialized, err := postgres.Inspect(ctx, p.URL)
+	if err != nil {
+		return nil, err
+	}
+	if !initialized {
+		return nil, errors.Join(errors.New("it is empty"), store.Close())
+	}
+	return store, nil
+}
+
+// Survivor reads the database for a promotion.
+func (p Previous) Survivor(ctx context.Context) *rebuild.Survivor {
+	ctx, cancel := context.WithTimeout(ctx, previousTimeout)
+	defer cancel()
+	s := new(rebuild.Survivor)
+	if !p.Shared {
+		s.LocalEnd = func(id tiers.PartitionID, gen tiers.HistoryGen, from tiers.Offset) tiers.Offset {
+			return local.IntactEnd(p.FS, broker.PartitionDir(p.Dir, id), gen, from)
+		}
+	}
+	store, err := p.open(ctx)
+	if err == nil {
+		s.State, err = store.Dump(ctx)
+		_ = store.Close() // it was only read
+	}
+	s.Err = err
+	return s
+}
+
+// Compare compares the bucket with the database, and records the result in o. An unusable database must not block
+// its own rebuild, so only the bucket's errors are returned.
+func (p Previous) Compare(ctx context.Context, b remote.Bucket, o *rebuild.Options) error {
+	if !p.Shared {
+		if _, err := p.FS.Stat(p.Dir + "/" + ControlFile); errors.Is(err, fs.ErrNotExist) {
+			return nil // it is lost, so the bucket is the newest source
+		}
+	}
+	held, _, _ := control.ReadClaim(ctx, b) // an unreadable claim gets the closer check
+	var r compare.Result
+	store, err := p.open(ctx)
+	if err == nil {
+		// The rebuild reverts every change that the bucket lacks, even one that was never published.
+		r, err = stale.Compare(ctx, b, store, compare.Scope{
+			Published: math.MaxInt64, Unregistered: !held.Released, LastUpload: !held.Released, WAL: true,
+		})
+		_ = store.Close() // it was only read
+		if tiers.KindOf(err) == tiers.RemoteUnavailable || ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
+		}
+	}
+	if err != nil {
+		r = p.compareUnread(held, err)
+	}
+	switch r.Order {
+	case compare.Older, compare.Diverged:
+		o.RolledBack = r.Why()
+	case compare.Unknown:
+		o.Uncompared = r.Why()
+	case compare.Same, compare.Newer: // the bucket is the newest source
+	}
+	return nil
+}
+
+// compareUnread compares the bucket with what is left of a database that could not be read.
+func (p Previous) compareUnread(held control.ClaimRecord, cause error) compare.Result {
+	bucket, database := compare.Store{}, compare.Store{Unread: []string{cause.Error()}}
+	if held.Released {
+		bucket.ReleasedBy = held.Instance
+	}
+	if !p.Shared {
+		if starts, _ := ReadStarts(p.FS, p.Dir); len(starts) > 0 { // without them, the result is unknown
+			database.LastStart = starts[len(starts)-1]
+		}
+	}
+	return compare.Stores(bucket, database)
+}
