@@ -12,6 +12,7 @@ import (
 func (n *Node) observe(facts *conditions.Node) {
 	facts.DelayedWrites = n.evictor.Warnings()
 	facts.Unchecked, facts.ReadOnly = n.pending.Err(), n.refusal != nil
+	facts.TakeOver = n.takeOver.Progress()
 	facts.Reloads = n.watched().Warnings()
 	for _, w := range n.watched() {
 		if keys, ok := w.Source.(*certs.Keyring); ok {

@@ -18,6 +18,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/tiers"
@@ -81,10 +82,10 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	marker := n.c.DataDir + "/" + refillFile
+	marker := n.c.DataDir + "/" + recovery.TakeOverFile
 	_, unmarked := n.d.FS.Stat(marker)
 	if n.d.TakeOver {
-		if err := broker.WriteStamp(n.d.FS, marker, n.d.Now()); err != nil {
+		if err := recovery.MarkTakeOver(n.d.FS, n.c.DataDir, n.d.Now()); err != nil {
 			return err
 		}
 	}
@@ -178,7 +179,6 @@ func (n *Node) serveCluster(ctx context.Context) error {
 	if err := n.broker.WithdrawIncomplete(ctx); err != nil {
 		return err
 	}
-	n.startRefill(ctx)
 	if err := n.member.Serve(ctx, at); err != nil {
 		return err
 	}

@@ -154,6 +154,7 @@ type Node struct {
 	suspensions   *suspension.Service       // nil if the control database has no documents
 	trash         *trash.Bin                // nil without a bucket, like restores
 	restores      *undo.Service
+	takeOver      *recovery.TakeOver
 	switching     *switching.Service
 	users         *users.Directory
 	kafka         *kafka.Server
@@ -212,7 +213,7 @@ func (n *Node) steps() []step {
 	services := []step{
 		n.openPolicies, n.openBroker, n.startEvictor, n.startCachePruning, n.openErase, n.openGroups,
 		n.openTransactions, n.collectUsage, n.openSwitching, n.openUsers, n.openOAuth, n.openAccess,
-		n.openQuotas, n.openUndo, n.followSuspensions, n.openAdmin, n.awaitPartitions, n.openKafka,
+		n.openQuotas, n.openUndo, n.followSuspensions, n.openTakeOver, n.openAdmin, n.awaitPartitions, n.openKafka,
 	}
 	if n.c.Control != "" {
 		join := []step{n.awaitDatabase(n.openSharedStore), n.loadTrust, n.requireBucket, n.openClock, n.joinCluster}

@@ -40,6 +40,9 @@ func (n *Node) takeClaim(ctx context.Context) error {
 		if err := broker.DoubtCopies(n.d.FS, n.c.DataDir, n.d.Now()); err != nil {
 			return err
 		}
+		if err := recovery.MarkTakeOver(n.d.FS, n.c.DataDir, n.d.Now()); err != nil {
+			return err
+		}
 	}
 	n.claimAt = n.d.Now()
 	claim, err := control.AcquireClaim(ctx, n.bucket, n.withLease(o))
@@ -51,6 +54,15 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	n.startHeartbeat(ctx)
 	if n.d.TakeOver {
 		return n.advanceEpochFloor(ctx)
+	}
+	return nil
+}
+
+// openTakeOver precedes the admin API, so that the status never passes before the check of a take-over has begun.
+func (n *Node) openTakeOver(ctx context.Context) error {
+	n.takeOver = recovery.OpenTakeOver(n.broker, n.d.FS, n.c.DataDir, n.d.Log)
+	if n.takeOver.Marked() {
+		n.startTask(ctx, "stop checking the bucket after the take-over", n.takeOver.Run)
 	}
 	return nil
 }

@@ -42,7 +42,8 @@ type conditionCase struct {
 }
 
 func conditionCases() []conditionCase {
-	return slices.Concat(lossCases(), diskCases(), bucketCases(), cleanupCases(), requestCases(), fileCases())
+	return slices.Concat(
+		lossCases(), takeOverCases(), diskCases(), bucketCases(), cleanupCases(), requestCases(), fileCases())
 }
 
 func lossCases() []conditionCase {

@@ -64,7 +64,13 @@ func (p *patient) useDisk(disk *mem.FS) { p.disk, p.faulty = disk, fsys.NewFault
 
 func (p *patient) start() {
 	p.t.Helper()
-	n, err := gateway.Start(p.t.Context(), p.config, gateway.Deps{FS: p.faulty, Bucket: p.bucket, Now: p.now})
+	p.startWith(gateway.Deps{})
+}
+
+func (p *patient) startWith(d gateway.Deps) {
+	p.t.Helper()
+	d.FS, d.Bucket, d.Now = p.faulty, p.bucket, p.now
+	n, err := gateway.Start(p.t.Context(), p.config, d)
 	p.check(err)
 	p.node, p.admin = n, n.AdminAddr()
 }

@@ -52,8 +52,7 @@ func (b *Broker) verifyUploads(ctx context.Context) {
 		b.o.Log.Warn("failed to remove the marker file that requests a check of uploaded segments; the check runs again at the next startup", "file", name, "err", err)
 		return
 	}
-	b.o.Log.Info("finished the take-over; missing segments are uploaded again only if they are still on disk, " +
-		"and `strandline verify` lists the others")
+	b.o.Log.Info("checked the uploads of all local segments; those that the bucket lacks are uploaded again")
 }
 
 func lookForCopies(ctx context.Context, o *partition.Owner) error { return o.LookForCopies(ctx) }

@@ -169,7 +169,7 @@ var arrows = map[string]string{
 	"gateway/internal/compare": "tiers",
 	"gateway/internal/recovery": "tiers tiers/fsys tiers/fsys/mem tiers/local tiers/remote gateway/broker " +
 		"gateway/control gateway/control/postgres gateway/control/sqlite gateway/rebuild gateway/internal/cluster " +
-		"gateway/internal/compare gateway/internal/mesh gateway/internal/stale",
+		"gateway/internal/compare gateway/internal/health gateway/internal/mesh gateway/internal/stale",
 	"gateway/internal/stale": "gateway/internal/needed gateway/internal/suspension gateway/internal/topicconfig " +
 		"tiers tiers/remote tiers/wal gateway/control gateway/human gateway/internal/compare",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",

@@ -25,7 +25,9 @@ const (
 	Diverged              // each lacks something
 )
 
-func (o Order) String() string { return [...]string{"unknown", "same", "older", "newer", "diverged"}[o] }
+func (o Order) String() string {
+	return [...]string{"unknown", "same", "older", "newer", "diverged"}[o]
+}
 
 // Result is the outcome of a comparison. The subject of each reason is the store that it is about.
 type Result struct {

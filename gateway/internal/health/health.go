@@ -3,7 +3,8 @@
 // all show its conditions. It holds no state and does no I/O.
 //
 // Scripts depend on two things. A code never changes its meaning. A condition is an error, and fails
-// `strandline status --check`, only if a rolling restart must wait for it or data is known to be lost.
+// `strandline status --check`, only if a rolling restart must wait for it, or data is known to be lost or still to be
+// checked after a take-over.
 //
 // Every condition has at least one step with a command, and the steps that accept a loss come last.
 package health
@@ -45,6 +46,7 @@ const (
 	TooFewInSync         = "too-few-in-sync"
 	TooFewReplicas       = "too-few-replicas"
 	UnderReplicated      = "under-replicated"
+	PartitionsUnchecked  = "partitions-unchecked"
 	ObjectsMissing       = "objects-missing"
 	UploadsFailing       = "uploads-failing"
 	UploadsLate          = "uploads-late"
@@ -107,6 +109,7 @@ func Kinds() []Kind {
 		{TooFewInSync, fails},
 		{TooFewReplicas, fails},
 		{UnderReplicated, fails},
+		{PartitionsUnchecked, fails},
 		{ObjectsMissing, shown},
 		{UploadsFailing, shown},
 		{UploadsLate, shown},

@@ -25,8 +25,16 @@ type Node struct {
 	Unchecked error
 	ReadOnly  bool
 
+	TakeOver *Progress // nil unless the node has taken the bucket over, and is still checking it
+
 	// Each of these texts is the cause of one condition.
 	DelayedWrites, Certificates, Reloads, Issuer, Other []string
+}
+
+// Progress is how far the check of all partitions has come.
+type Progress struct {
+	Checked, Total int
+	Err            error // the latest failure, which is retried
 }
 
 // Database is the result of a test of the control database of a cluster.
@@ -45,6 +53,7 @@ func (n Node) Conditions() []client.Condition {
 	n.judgeDisk(l)
 	n.judgePartitions(l)
 	n.judgeBucket(l)
+	n.judgeTakeOver(l)
 	n.judgeCleanup(l)
 	l.addErr(DatabaseFailed, n.Broker.Control,
 		doctor("free space or repair the disk that holds control.db, and restart the node"))
@@ -174,6 +183,21 @@ func (n Node) judgeBucket(l *list) {
 		l.add(SweepIncomplete, "the last sweep for orphaned objects in the bucket was incomplete: "+h.Sweeping.Error(),
 			run("remove the cause, then repeat it", "sweep"))
 	}
+}
+
+func (n Node) judgeTakeOver(l *list) {
+	p := n.TakeOver
+	if p == nil {
+		return
+	}
+	cause := fmt.Sprintf("the bucket was taken over and may lack records; checked so far: %d of %s",
+		p.Checked, human.Count(p.Total, "partition"))
+	if p.Err != nil {
+		l.add(PartitionsUnchecked, cause+"; the node retries after this failure: "+p.Err.Error(),
+			recheck("keep all disks, and remove the cause of that failure"))
+		return
+	}
+	l.add(PartitionsUnchecked, cause, recheck("keep all disks, and wait for the node"))
 }
 
 func (n Node) judgeLosses(l *list) {

@@ -1,0 +1,264 @@
+package recovery
+
+// A take-over continues with a bucket that may lack anything. The node that took it over therefore has every
+// partition verified by its leader, which uploads what is still on a disk and reports the rest as unreadable.
+//
+// A leader forgets those ranges when it closes. The take-over thus lasts until no loss is left: its marker stays, and
+// a partition with a loss counts as unchecked again in each new leader epoch.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/health"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/pause"
+)
+
+// TakeOverFile marks a data directory whose node has taken the bucket over, until the take-over has ended.
+const TakeOverFile = "bucket-in-doubt"
+
+const (
+	// pageTimeout keeps a partition that hangs from holding up the others.
+	pageTimeout = 10 * time.Minute
+	// parallelChecks bounds the partitions that are verified at once.
+	parallelChecks = 8
+	// lossCheckEvery is how often a leader is asked whether it still has a loss.
+	lossCheckEvery = time.Minute
+)
+
+// MarkTakeOver records a take-over. It must precede the first write to the bucket.
+func MarkTakeOver(files fsys.FS, dir string, now time.Time) error {
+	return broker.WriteStamp(files, dir+"/"+TakeOverFile, now)
+}
+
+// page is a position in the verification of a partition.
+type page struct {
+	Partition  tiers.TopicPartition
+	From       tiers.Offset // NoOffset at the end
+	Unreadable int          // ranges that could not be repaired
+}
+
+// TakeOver verifies partitions for any node of the cluster, and runs this node's own take-over if it has one.
+type TakeOver struct {
+	broker *broker.Broker
+	files  fsys.FS
+	marker string
+	log    hclog.Logger
+	verify mesh.Method[page, page]
+	marked bool
+	total  int
+
+	mu sync.Mutex
+	// open has the partitions that are not verified yet or have a loss.
+	open       map[tiers.TopicPartition]finding
+	othersOpen bool  // the policies and the trash are not checked yet
+	failure    error // the latest, until a round has none
+}
+
+// finding is the result of a partition's verification. It is zero before that.
+type finding struct {
+	unreadable int
+	epoch      tiers.LeaderEpoch // whose leader knows the unreadable ranges
+	at         time.Time
+}
+
+// OpenTakeOver starts to answer other nodes. If Marked reports true, call Run.
+func OpenTakeOver(b *broker.Broker, files fsys.FS, dir string, log hclog.Logger) *TakeOver {
+	t := &TakeOver{broker: b, files: files, marker: dir + "/" + TakeOverFile, log: log}
+	t.verify = mesh.Register(b.Mesh(), "bucket.refill", t.verifyPage)
+	if _, err := files.Stat(t.marker); errors.Is(err, fs.ErrNotExist) {
+		return t
+	}
+	t.open = map[tiers.TopicPartition]finding{}
+	for _, tp := range broker.PartitionsOf(b.Catalog().Topics()...) {
+		t.open[tp] = finding{}
+	}
+	t.marked, t.othersOpen, t.total = true, true, len(t.open)
+	return t
+}
+
+// Marked reports whether this node has started with a take-over that had not ended.
+func (t *TakeOver) Marked() bool { return t.marked }
+
+// Progress returns nil unless something is still to be checked.
+func (t *TakeOver) Progress() *health.Progress {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := health.Progress{Checked: t.total, Total: t.total, Err: t.failure}
+	for tp, f := range t.open {
+		if !t.current(tp, f) {
+			p.Checked--
+		}
+	}
+	if p.Checked == p.Total && !t.othersOpen {
+		return nil
+	}
+	return &p
+}
+
+// epoch returns a partition's leader epoch, or false if it was deleted.
+func (t *TakeOver) epoch(tp tiers.TopicPartition) (tiers.LeaderEpoch, bool) {
+	topic, ok := t.broker.Catalog().Topic(tp.Topic)
+	if !ok || int(tp.Partition) >= len(topic.Partitions) {
+		return tiers.NoEpoch, false
+	}
+	return topic.Partitions[tp.Partition].Epoch, true
+}
+
+// current reports whether the partition's leader is the one that has found f.
+func (t *TakeOver) current(tp tiers.TopicPartition, f finding) bool {
+	epoch, _ := t.epoch(tp)
+	return f.unreadable > 0 && f.epoch == epoch
+}
+
+// Run checks until nothing is left to check and no records are missing, or ctx ends.
+func (t *TakeOver) Run(ctx context.Context) {
+	t.log.Info("checking all uploaded segments, because this node took the bucket over")
+	var reported bool
+	var failing int // rounds in a row
+	for {
+		began := time.Now()
+		unreadable, err := t.round(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil:
+			failing++
+			if failing%60 == 2 { // the first round usually precedes the leaders
+				t.log.Warn("checking the bucket after the take-over failed and will be retried", "err", err)
+			}
+		case unreadable == 0:
+			if err := t.files.Remove(t.marker); err != nil {
+				t.log.Warn("failed to record the end of the take-over; the next start repeats the check", "err", err)
+			}
+			if !reported {
+				t.log.Info("finished the take-over; the bucket has every uploaded segment")
+			}
+			return
+		case !reported:
+			t.log.Error("finished the take-over with missing records; `strandline status` lists them", "ranges", unreadable)
+			reported = true
+		}
+		if err == nil {
+			failing = 0
+		}
+		// A verification that fails at its end starts again, so the pause grows with its cost.
+		if !pause.For(ctx, min(max(time.Since(began), time.Second), time.Minute)) {
+			return
+		}
+	}
+}
+
+// round checks what is open, and returns the number of unreadable ranges that are left.
+func (t *TakeOver) round(ctx context.Context) (unreadable int, err error) {
+	t.mu.Lock()
+	open, othersOpen := maps.Clone(t.open), t.othersOpen
+	t.mu.Unlock()
+	var g errgroup.Group
+	g.SetLimit(parallelChecks)
+	if othersOpen {
+		g.Go(func() error {
+			_, err := t.broker.Lost(ctx, "") // the broker remembers and reports those losses
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.othersOpen, t.failure = err != nil, cmp.Or(err, t.failure)
+			return err
+		})
+	}
+	for tp, f := range open {
+		g.Go(func() error {
+			f, err := t.check(ctx, tp, f)
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			switch {
+			case err != nil:
+				t.failure = err
+			case f.unreadable == 0:
+				delete(t.open, tp)
+			default:
+				t.open[tp] = f
+			}
+			return err
+		})
+	}
+	err = g.Wait()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.failure = err
+	for _, f := range t.open {
+		unreadable += f.unreadable
+	}
+	return unreadable, err
+}
+
+// check brings the last finding of a partition up to date.
+func (t *TakeOver) check(ctx context.Context, tp tiers.TopicPartition, last finding) (finding, error) {
+	epoch, exists := t.epoch(tp)
+	if !exists {
+		return finding{}, nil
+	}
+	if t.current(tp, last) {
+		if time.Since(last.at) < lossCheckEvery {
+			return last, nil
+		}
+		// A page beyond the log only counts the ranges. If none is left, the leader may also have forgotten them.
+		if known, err := t.verifyFrom(ctx, tp, math.MaxInt64); err != nil || known > 0 {
+			last.at = time.Now()
+			return last, nil //nolint:nilerr // the loss stays known
+		}
+	}
+	unreadable, err := t.verifyFrom(ctx, tp, 0)
+	return finding{unreadable, epoch, time.Now()}, err
+}
+
+func (t *TakeOver) verifyFrom(ctx context.Context, tp tiers.TopicPartition, from tiers.Offset) (_ int, err error) {
+	p := page{Partition: tp, From: from}
+	for p.From != tiers.NoOffset {
+		if p, err = t.verify.Call(ctx, t.broker.LeaderOf(tp), p); err != nil {
+			return 0, err
+		}
+	}
+	return p.Unreadable, nil
+}
+
+// verifyPage runs on the partition's leader, and returns the next page.
+func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	o, err := t.broker.Owner(p.Partition.Topic, p.Partition.Partition)
+	if err != nil {
+		return p, err
+	}
+	var nodes []cluster.Node // a node that starts during the verification has not been asked
+	if m := t.broker.Cluster(); m != nil {
+		nodes = m.State().Nodes
+	}
+	verified, err := o.Verify(ctx, p.From, false)
+	p.From, p.Unreadable = verified.Next, len(o.Damage())
+	err = cmp.Or(err, o.View().Err) // an owner that an election has replaced lists no damage
+	if err != nil || p.From != tiers.NoOffset || p.Unreadable == 0 {
+		return p, err
+	}
+	for _, n := range nodes {
+		if n.Status != cluster.Online && slices.Contains(o.Identity().Replicas, n.ID) {
+			return p, tiers.E(tiers.Conflict, "verify", p.Partition.String(),
+				"records are missing that the offline node %d may have: start it", n.ID)
+		}
+	}
+	return p, nil
+}
