@@ -41,8 +41,10 @@ func TestClusterFailsTheCheckAfterATakeOverUntilTheLossIsAccepted(t *testing.T) 
 		w.await("the eviction", func() bool { return !b.stores("evicted") && !c.stores("evicted") })
 		w.stopNodes(a, b, c)
 
-		older.Add(memory.Fault{Ops: memory.OpStat | memory.OpList | memory.OpGet, Key: remote.TopicsPrefix,
-			Sticky: true, Err: remote.ErrUnavailable})
+		older.Add(memory.Fault{
+			Ops: memory.OpStat | memory.OpList | memory.OpGet, Key: remote.TopicsPrefix,
+			Sticky: true, Err: remote.ErrUnavailable,
+		})
 		use(&bucketAt{older, "memory:", true})
 		w.startNodes(a)
 		use(&bucketAt{older, "memory:", false})

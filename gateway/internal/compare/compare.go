@@ -97,7 +97,7 @@ func (s Store) lacks(other Store) (reasons []string) {
 		format    string
 		own, peer Count
 	}{
-		{"its newest metadata snapshot is number %d, expected %d", s.Snapshots, other.Snapshots},
+		{"its metadata snapshots end at number %d, expected %d", s.Snapshots, other.Snapshots},
 		{"its metadata ends at revision %d, expected %d", s.Revisions, other.Revisions},
 		{"its producer IDs end at %d, expected %d", s.Producers, other.Producers},
 		{"its write-ahead log ends at entry %d, expected %d", s.Commits, other.Commits},

@@ -55,7 +55,8 @@ func TestNextStarts(t *testing.T) {
 		{[]string{"a", "b", "c"}, "c", "c", "c new"}, // it was rebuilt in place
 		{[]string{"a"}, "other", "other", "new"},     // taken over
 	} {
-		if got := strings.Join(NextStarts(c.known, control.ClaimRecord{Line: c.line, Instance: c.holder}, "new"), " "); got != c.want {
+		held := control.ClaimRecord{Line: c.line, Instance: c.holder}
+		if got := strings.Join(NextStarts(c.known, held, "new"), " "); got != c.want {
 			t.Errorf("%v, held by %q of %q: %s, want %s", c.known, c.holder, c.line, got, c.want)
 		}
 	}
