@@ -217,9 +217,10 @@ func (t *TakeOver) check(ctx context.Context, tp tiers.TopicPartition, last find
 			return last, nil
 		}
 		// A page beyond the log only counts the ranges. If none is left, the leader may also have forgotten them.
-		if known, err := t.verifyFrom(ctx, tp, math.MaxInt64); err != nil || known > 0 {
+		known, err := t.verifyFrom(ctx, tp, math.MaxInt64)
+		if ended := err == nil && known == 0; !ended {
 			last.at = time.Now()
-			return last, nil //nolint:nilerr // the loss stays known
+			return last, nil
 		}
 	}
 	unreadable, err := t.verifyFrom(ctx, tp, 0)
