@@ -54,7 +54,8 @@ func TestClusterFailsTheCheckAfterATakeOverUntilTheLossIsAccepted(t *testing.T) 
 		const loss = "of t-0 are unreadable"
 		b.awaitFailure(loss)
 
-		// Only the leader knows the loss, so it has to be found again.
+		// Only the leader knows the loss, and the next one reads only the newest segment's metadata when it opens.
+		w.uploadAll(p, 3)
 		for _, leader := range []*machine{b, c} {
 			w.elect(p, leader)
 			w.await("the news of the election", func() bool {
