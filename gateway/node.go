@@ -57,12 +57,12 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
-	"github.com/strandline-io/strandline/gateway/internal/diskcache"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
+	"github.com/strandline-io/strandline/gateway/internal/evictor"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/quota"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
-	"github.com/strandline-io/strandline/gateway/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/schemaregistry"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/transactions"
@@ -120,7 +120,7 @@ type Node struct {
 
 	disk        *local.Disk
 	space       *diskgate.Gate
-	evictor     *diskcache.Evictor
+	evictor     *evictor.Evictor
 	store       control.Store
 	bucketSetup remote.SettingsReader // nil: the bucket has no settings
 
@@ -146,7 +146,7 @@ type Node struct {
 	trust         *kafka.Trust    // nil on a single node
 	policies      *policies.Catalog
 	dataSets      *dataset.Store
-	schemas       *registry.Client // nil without a schema registry
+	schemas       *schemaregistry.Client // nil without a schema registry
 	broker        *broker.Broker
 	erase         *erase.Service // nil if the control database has no documents
 	groups        *groups.Coordinator

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
-	"github.com/strandline-io/strandline/gateway/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/schemaregistry"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
@@ -105,7 +105,7 @@ func (n *Node) openPolicies(context.Context) error {
 	if err != nil {
 		return tiers.E(tiers.InvalidConfig, "start", "policies", "%w", err)
 	}
-	schemas, err := registry.New(n.c.SchemaRegistry.client())
+	schemas, err := schemaregistry.New(n.c.SchemaRegistry.client())
 	if err != nil {
 		return tiers.E(tiers.InvalidConfig, "start", "schema_registry", "%w", err)
 	}

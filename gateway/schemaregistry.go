@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/strandline-io/strandline/gateway/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/schemaregistry"
 )
 
 // SchemaRegistryConfig locates the Confluent-compatible registry from which rules read schemas.
@@ -25,13 +25,13 @@ func (c *Config) schemaRegistrySettings() []setting {
 	}
 }
 
-func (r SchemaRegistryConfig) client() registry.Config {
-	return registry.Config{URLs: r.URL, Username: r.Username, Password: r.Password, Token: r.Token}
+func (r SchemaRegistryConfig) client() schemaregistry.Config {
+	return schemaregistry.Config{URLs: r.URL, Username: r.Username, Password: r.Password, Token: r.Token}
 }
 
 // Check sends one request to the registry, as a node would. It succeeds if none is configured.
 func (r SchemaRegistryConfig) Check(ctx context.Context) error {
-	c, err := registry.New(r.client())
+	c, err := schemaregistry.New(r.client())
 	if c == nil || err != nil {
 		return err
 	}

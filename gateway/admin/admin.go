@@ -34,7 +34,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/oauth"
 	"github.com/strandline-io/strandline/gateway/internal/quota"
-	"github.com/strandline-io/strandline/gateway/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/schemaregistry"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/internal/switching"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
@@ -85,7 +85,7 @@ type Options struct {
 	Transactions *transactions.Coordinator // nil if the node has no transactions
 	Switching    *switching.Service        // nil: a switch makes one attempt
 	Tokens       *oauth.Verifier           // nil without an issuer
-	Schemas      *registry.Client          // nil: only JSON is decoded
+	Schemas      *schemaregistry.Client    // nil: only JSON is decoded
 	Undo         *undo.Service             // nil: there is no trash
 	Suspensions  *suspension.Service       // nil: no topic is suspended
 	Quotas       *quota.Service            // nil limits nothing

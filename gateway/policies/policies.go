@@ -13,7 +13,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
-	"github.com/strandline-io/strandline/gateway/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/schemaregistry"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers/deleter"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -47,8 +47,8 @@ type Options struct {
 	DataSets *dataset.Store      // nil: a store of the catalog's own, beside the modules
 	Format   func() *format.Gate // nil: the format level cannot rise
 
-	Registry           *registry.Client // nil: only JSON without a schema ID can be decoded
-	AllowUnsignedRules bool             // rules run despite RequireSignature
+	Registry           *schemaregistry.Client // nil: only JSON without a schema ID can be decoded
+	AllowUnsignedRules bool                   // rules run despite RequireSignature
 }
 
 // Catalog manages the policies of a node. It is safe for concurrent use. Loads and journal writes

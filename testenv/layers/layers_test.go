@@ -74,7 +74,7 @@ var arrows = map[string]string{
 	"tiers/internal/pagecache": "",
 
 	"tiers/internal/crcjoin": "",
-	"gateway/internal/diskcache": "tiers tiers/local tiers/partition tiers/diskgate tiers/eviction " +
+	"gateway/internal/evictor": "tiers tiers/local tiers/partition tiers/diskgate tiers/eviction " +
 		"gateway/broker gateway/human gateway/internal/format gateway/internal/mesh",
 
 	// Pure packages.
@@ -90,11 +90,11 @@ var arrows = map[string]string{
 	"wasm/meter":               "",
 
 	// Fields and rules. Only the registry client does I/O.
-	"plugins/field":             "plugins",
-	"plugins/rules":             "tiers plugins plugins/field",
-	"gateway/internal/registry": "plugins/field",
-	"plugins/rulereport":        "",
-	"tiers/selection":           "tiers tiers/batch",
+	"plugins/field":                   "plugins",
+	"plugins/rules":                   "tiers plugins plugins/field",
+	"gateway/internal/schemaregistry": "plugins/field",
+	"plugins/rulereport":              "",
+	"tiers/selection":                 "tiers tiers/batch",
 
 	// What is copied to authors of policies.
 	"plugins/sdk":            "",
@@ -200,7 +200,7 @@ var arrows = map[string]string{
 		"gateway/human gateway/internal/format tiers/diskgate",
 	"gateway/policies": "tiers/deleter " +
 		"tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control " +
-		"gateway/internal/dataset gateway/internal/format plugins/field gateway/internal/registry plugins/rules",
+		"gateway/internal/dataset gateway/internal/format plugins/field gateway/internal/schemaregistry plugins/rules",
 	"gateway/replica":        "tiers tiers/partition gateway/broker gateway/control tiers/diskgate",
 	"gateway/groups/classic": "tiers",
 	"gateway/groups/modern":  "tiers",
@@ -220,10 +220,10 @@ var arrows = map[string]string{
 	"gateway/internal/erase": "tiers/deleter tiers/scanner gateway/internal/needed gateway/internal/runner " +
 		"tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker " +
 		"gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh " +
-		"plugins tiers/batch plugins/field gateway/internal/registry tiers/selection tiers/remote " +
+		"plugins tiers/batch plugins/field gateway/internal/schemaregistry tiers/selection tiers/remote " +
 		"gateway/internal/topicconfig gateway/internal/trash",
 	"gateway/internal/search": "tiers tiers/batch tiers/local tiers/partition plugins gateway/admin/client " +
-		"plugins/field gateway/internal/registry plugins/rules",
+		"plugins/field gateway/internal/schemaregistry plugins/rules",
 	"gateway/internal/console": "",
 	"gateway/kafka": "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay " +
 		"gateway/internal/topicconfig gateway/internal/trash " +
@@ -237,7 +237,7 @@ var arrows = map[string]string{
 	"gateway/admin": "gateway/internal/health " +
 		"gateway/internal/needed gateway/internal/undo gateway/internal/suspension " +
 		"gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +
-		"gateway/internal/registry gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
+		"gateway/internal/schemaregistry gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
 		"gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker " +
 		"gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies " +
 		"gateway/admin/client gateway/internal/access gateway/internal/search gateway/internal/console " +
@@ -245,7 +245,7 @@ var arrows = map[string]string{
 	"gateway/gatewaytest":  "gateway gateway/admin/client",
 	"gateway/admin/client": "gateway/human plugins/rulereport",
 	"gateway": "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm " +
-		"gateway/... tiers/reload tiers/diskgate gateway/internal/registry tiers/fsys/mem",
+		"gateway/... tiers/reload tiers/diskgate gateway/internal/schemaregistry tiers/fsys/mem",
 
 	// Top layer.
 	"cmd/...":     "*",

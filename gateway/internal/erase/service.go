@@ -18,8 +18,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
-	"github.com/strandline-io/strandline/gateway/internal/registry"
 	"github.com/strandline-io/strandline/gateway/internal/runner"
+	"github.com/strandline-io/strandline/gateway/internal/schemaregistry"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -52,7 +52,7 @@ type Options struct {
 	Bucket    bool                        // the node has a bucket
 	Settings  remote.SettingsReader       // of the bucket; may be nil
 	Prune     func(context.Context) error // removes deleted segments from the node's caches
-	Registry  *registry.Client            // nil: fields can be read only in JSON
+	Registry  *schemaregistry.Client      // nil: fields can be read only in JSON
 	Log       hclog.Logger
 
 	Trash      *trash.Bin // nil without a bucket

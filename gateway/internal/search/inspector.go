@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/internal/registry"
+	"github.com/strandline-io/strandline/gateway/internal/schemaregistry"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/field"
 	"github.com/strandline-io/strandline/plugins/rules"
@@ -41,7 +41,7 @@ type Inspector struct {
 // NewInspector returns an inspector that works until ctx ends. The registry may be nil, and the
 // condition empty.
 func NewInspector(
-	ctx context.Context, schemas *registry.Client, topic, where string, now time.Time,
+	ctx context.Context, schemas *schemaregistry.Client, topic, where string, now time.Time,
 ) (*Inspector, error) {
 	in := &Inspector{
 		stopped: ctx.Err, now: now.UnixMilli(), decoders: map[field.Format]*field.Decoder{},

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package diskcache
+package evictor
 
 // SameDevice reports whether two directories are known to be on one file system.
 func SameDevice(_, _ string) bool { return false }

@@ -1,10 +1,10 @@
-// Package registry reads schemas from a Confluent-compatible schema registry, and caches them compiled.
+// Package schemaregistry reads schemas from a Confluent-compatible schema registry, and caches them compiled.
 // It never writes to the registry, and its errors contain no credentials.
 //
 // Only an answer that names a missing schema, subject or version counts as such. Any other failure
 // wraps field.ErrUnavailable, so that a wrong URL or password delays a pass instead of making it
 // skip records.
-package registry
+package schemaregistry
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package diskcache
+package evictor
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-// Package diskcache keeps space free on a node's disk by treating uploaded segments as a cache.
+// Package evictor keeps space free on a node's disk by treating uploaded segments as a cache.
 //
 // One goroutine repeats a round: it measures the disk, collects the segments of all replicas, plans
 // with package eviction, grants writes their credit, and passes the steps to the partitions. It
@@ -14,7 +14,7 @@
 // delayed, because they go to the bucket; only their copy into local segments waits. Writes stop
 // waiting once uploads fail and none has finished for 15 s. After an outage, the first upload that
 // succeeds makes all partitions retry theirs.
-package diskcache
+package evictor
 
 import (
 	"context"

@@ -5,19 +5,19 @@ import (
 	"math"
 	"strings"
 
-	"github.com/strandline-io/strandline/gateway/internal/diskcache"
+	"github.com/strandline-io/strandline/gateway/internal/evictor"
 )
 
 // startEvictor starts to keep space free on the disk.
 func (n *Node) startEvictor(ctx context.Context) error {
-	o := diskcache.Options{
+	o := evictor.Options{
 		Broker: n.broker, Disk: n.disk, Gate: n.space, Evict: n.c.DiskEvict, Bucket: n.bucket != nil,
 		Log: n.d.Log.Named("disk"), Registerer: n.d.Registry, SameDisk: n.bucketOnDisk(),
 	}
 	if n.spool != nil && n.c.CacheDir == "" { // another directory may be on another disk
 		o.Expendable = n.spool.Bytes
 	}
-	n.evictor = diskcache.New(o)
+	n.evictor = evictor.New(o)
 	n.startTask(ctx, "stop freeing disk space", n.evictor.Run)
 	return nil
 }
@@ -25,7 +25,7 @@ func (n *Node) startEvictor(ctx context.Context) error {
 // bucketOnDisk reports whether the bucket is a directory on the disk that has the logs.
 func (n *Node) bucketOnDisk() bool {
 	path, isDir := strings.CutPrefix(n.c.Bucket, "dir:")
-	return isDir && diskcache.SameDevice(path, n.c.DataDir)
+	return isDir && evictor.SameDevice(path, n.c.DataDir)
 }
 
 // segmentFilesFor returns how many files the logs may open under an open file limit. What the
