@@ -50,6 +50,20 @@ func TestSimulationKillsWithStories(t *testing.T) {
 	requireViolations(t, told, "TestStories")
 }
 
+// toldOfLoss lists mutants that the default seeds of the loss stories detect.
+var toldOfLoss = []string{
+	"R18-the-later-epoch-of-the-records-wins",
+	"rollback-of-a-cluster-is-not-checked",
+	"take-over-of-a-single-node-is-not-checked",
+	"N12-first-replica-is-elected",
+	"N12-reopen-goes-to-an-offline-leader",
+}
+
+// TestSimulationKillsWithLossStories is TestSimulationKills for the random loss stories.
+func TestSimulationKillsWithLossStories(t *testing.T) {
+	requireViolations(t, toldOfLoss, "TestLossStories")
+}
+
 func requireViolations(t *testing.T, names []string, test string) {
 	t.Helper()
 	all, r := load(t), runner(t)

@@ -14,7 +14,9 @@
 //
 // Stories vary the operations instead of the faults. A seed chooses a short sequence of everything that
 // users do to one topic, and the ledger in storyledger_test.go checks each step. A failing story shrinks
-// to one line. CONTRIBUTING.md has the commands.
+// to one line. Loss stories destroy disks, databases and buckets instead, and the ledger in
+// storylossledger_test.go derives from the surviving bytes what must be served. CONTRIBUTING.md has the
+// commands.
 //
 // # Extending the simulation
 //
@@ -29,6 +31,7 @@
 //	a state to reach            goals in goals_test.go
 //	a step of the runbooks      operate in operator_test.go
 //	an operation of stories     families in storysteps_test.go
+//	a loss in stories           lossOperations in storylosssteps_test.go
 //	an event that must occur    count it with saw, and list it in required in simulation_test.go
 //
 // A scenario calls startProducers, injects faults and calls recover, as in TestTwoOfThreeNodesAreEnough.

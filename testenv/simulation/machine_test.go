@@ -41,6 +41,8 @@ type machine struct {
 
 	release func() // ends the hold of stopNodes or crashNodes; only the scenario's goroutine uses it
 
+	refusal atomic.Pointer[error] // why a start last failed
+
 	pauses atomic.Int32
 	onDisk atomic.Pointer[func()] // called after each change of the disk, before the node learns of it
 
@@ -150,6 +152,9 @@ func (p *process) run(ctx context.Context, disk *mem.FS) {
 	}
 	if err != nil {
 		p.w.note("%s did not start: %v", p.name, err) // a violation only if the cluster does not recover
+		if p.life.Err() == nil {
+			p.refusal.Store(&err)
+		}
 		return
 	}
 	p.node.Store(node)

@@ -25,11 +25,14 @@ var (
 const (
 	defaultStories = 50
 	storyLength    = 14
+
+	defaultLossStories = 40
 )
 
 var (
 	storySizes = []string{"single", "cluster"}
 	storyKinds = []string{"classic", "object-first", "compacted", "object-first-compacted"}
+	lossKinds  = []string{"loss", "loss-object-first"}
 )
 
 // plot is a story as data. Every sequence of operations is valid, so any step can be left out.
@@ -40,17 +43,31 @@ type plot struct {
 
 func (p plot) String() string { return p.size + " " + p.kind + ": " + strings.Join(p.steps, " ") }
 
+// isLoss reports whether p is a loss story, which has operations and a ledger of its own.
+func (p plot) isLoss() bool { return slices.Contains(lossKinds, p.kind) }
+
+// vocabulary returns the names of the operations that p can have.
+func (p plot) vocabulary() (names []string) {
+	if !p.isLoss() {
+		return operationNames()
+	}
+	for _, o := range lossOperations {
+		names = append(names, o.name)
+	}
+	return names
+}
+
 func parsePlot(t *testing.T, line string) plot {
 	t.Helper()
 	head, steps, _ := strings.Cut(line, ":")
 	size, kind, _ := strings.Cut(head, " ")
-	if !slices.Contains(storySizes, size) || !slices.Contains(storyKinds, kind) {
-		t.Fatalf("%q must begin with one of %q, one of %q and a colon", line, storySizes, storyKinds)
+	if kinds := slices.Concat(storyKinds, lossKinds); !slices.Contains(storySizes, size) || !slices.Contains(kinds, kind) {
+		t.Fatalf("%q must begin with one of %q, one of %q and a colon", line, storySizes, kinds)
 	}
 	p := plot{size, kind, strings.Fields(steps)}
 	for _, step := range p.steps {
-		if !slices.Contains(operationNames(), step) {
-			t.Fatalf("%q is not one of %q", step, operationNames())
+		if !slices.Contains(p.vocabulary(), step) {
+			t.Fatalf("%q is not one of %q", step, p.vocabulary())
 		}
 	}
 	return p
@@ -74,21 +91,61 @@ func drawPlot(seed uint64) plot {
 	return p
 }
 
+// drawLossPlot returns two episodes, each of ordinary steps, faults and a loss. Most stories have replicas and a
+// classic topic, which can lose the most.
+func drawLossPlot(seed uint64) plot {
+	d := newDice(seed, 0)
+	p := plot{size: "cluster", kind: lossKinds[0]}
+	if d.oneIn(3) {
+		p.size = "single"
+	}
+	if d.oneIn(5) {
+		p.kind = lossKinds[1]
+	}
+	draw := func(family lossFamily, count int64) {
+		var lots []string
+		for _, o := range lossOperations {
+			if o.family == family && (o.only == "" || o.only == p.size) {
+				lots = append(lots, slices.Repeat([]string{o.name}, o.weight)...)
+			}
+		}
+		for range count {
+			p.steps = append(p.steps, pick(d, lots))
+		}
+	}
+	for range 2 {
+		draw(ordinary, 1+d.below(3))
+		draw(lasting, d.below(4))
+		draw(ordinary, d.below(2))
+		draw(disaster, 1)
+	}
+	p.steps = recordElections(p.steps)
+	return p
+}
+
 // tell runs a story, and returns its violation, if any. The world's seed is fixed, so the line is all the input.
 func tell(t *testing.T, p plot) (*story, error) {
 	t.Helper()
+	if p.isLoss() {
+		return runStory(t, p, func(s *story) { (&lossStory{story: s}).tell(p.steps) })
+	}
 	return tellWith(t, p, func(s *story) { s.take(p.steps...) })
 }
 
 // tellWith is like tell, but runs middle instead of the steps.
-func tellWith(t *testing.T, p plot, middle func(*story)) (s *story, _ error) {
+func tellWith(t *testing.T, p plot, middle func(*story)) (*story, error) {
+	t.Helper()
+	return runStory(t, p, func(s *story) { s.tell(middle) })
+}
+
+func runStory(t *testing.T, p plot, course func(*story)) (s *story, _ error) {
 	t.Helper()
 	d := map[string]*deployment{"single": singleNode, "cluster": cluster}[p.size]
 	build := func(ctx context.Context) *world { return d.newWorld(ctx, 0) }
 	_, err := tryWorld(t, p.String(), build, func(w *world) {
 		s = newStory(w, p.kind)
 		var telling sync.WaitGroup
-		telling.Go(func() { s.tell(middle) }) // a failed step ends this goroutine
+		telling.Go(func() { course(s) }) // a failed step ends this goroutine
 		telling.Wait()
 	})
 	return s, err
@@ -114,7 +171,11 @@ func shrinkPlot(p plot, fails func(plot) bool) plot {
 		}
 	}
 	adopt(plot{storySizes[0], p.kind, p.steps})
-	adopt(plot{p.size, storyKinds[0], p.steps})
+	if p.isLoss() {
+		adopt(plot{p.size, lossKinds[0], p.steps})
+	} else {
+		adopt(plot{p.size, storyKinds[0], p.steps})
+	}
 	for n := max(1, len(p.steps)/3); ; n = max(1, n/2) {
 		before := len(p.steps)
 		for i := before - n; i >= 0; i -= n {
@@ -158,7 +219,15 @@ func TestStories(t *testing.T) {
 		}
 		return
 	}
-	first, count := uint64(1), uint64(defaultStories)
+	tellSeeds(t, drawPlot, defaultStories)
+}
+
+func TestLossStories(t *testing.T) { tellSeeds(t, drawLossPlot, defaultLossStories) }
+
+// tellSeeds runs the first seeds, unless the flags or the environment select others.
+func tellSeeds(t *testing.T, draw func(seed uint64) plot, usually uint64) {
+	t.Helper()
+	first, count := uint64(1), usually
 	switch text := os.Getenv("STRANDLINE_STORIES"); {
 	case *newSeeds:
 		first, count = 1+rand.Uint64N(1e15), *seedCount
@@ -175,10 +244,10 @@ func TestStories(t *testing.T) {
 	seen := pairs{}
 	for seed := first; seed < first+count; seed++ {
 		shrink := *shrinking && !t.Failed() // one bug often fails many seeds
-		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) { seen.add(checkPlot(t, drawPlot(seed), shrink).done) })
+		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) { seen.add(checkPlot(t, draw(seed), shrink).done) })
 	}
-	if count > defaultStories {
-		t.Log(seen.report(operationNames()))
+	if count > usually {
+		t.Log(seen.report(draw(first).vocabulary()))
 	}
 }
 
@@ -248,6 +317,13 @@ func TestStoryRegressions(t *testing.T) {
 		{"new version of a module", "single classic: module module"},
 		{"preview of a purge on a new leader", "cluster object-first-compacted: reassign promote promote " +
 			"shorten promote purge undo undo shorten promote reassign purge"},
+		{"rebuild after two unclean elections", "cluster loss: fail-over fail-over-uploaded lose-all-but-bucket"},
+		{"empty disks after two unclean elections", "cluster loss: fail-over fail-over-uploaded lose-disks"},
+		{"retention of an older bucket", "single loss: rebuild-on-old-bucket"},
+		{"retention of a cluster's older bucket", "cluster loss: rebuild-on-old-bucket"},
+		{"take-over of an emptied bucket", "single loss: evict empty-bucket"},
+		{"unclean election among logs of different lengths", "cluster loss: stop-followers lose-disk"},
+		{"last in-sync node gone for good", "cluster loss: stop-followers abandon-leader"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if s := checkPlot(t, parsePlot(t, c.line), false); len(s.skipped) > 0 {

@@ -163,11 +163,18 @@ func (s *story) commitLate() {
 	}
 }
 
-// readCommitted reads a topic from its log start to its last stable offset, which it returns.
+// readCommitted is readPartition for partition 0 of the topic that has a name now.
 func (c *client) readCommitted(name string) (got sighting, next int64, _ error) {
+	return c.readPartition(&partition{topic: &topic{name: name}})
+}
+
+// readPartition reads from the log start to the last stable offset, which it returns.
+func (c *client) readPartition(p *partition) (got sighting, next int64, _ error) {
+	defer clear(c.leaders)
+	name := p.topic.name
 	got.records = map[int64]string{}
-	err := c.atLeaderOf(name, func(node int32) error {
-		list := listOffsetsRequest(&partition{topic: &topic{name: name}}, earliest)
+	err := c.atLeader(p, func(node int32) error {
+		list := listOffsetsRequest(p, earliest)
 		listed, err := send[*kmsg.ListOffsetsResponse](c, node, requestTimeout, list)
 		if err != nil {
 			return err
@@ -178,7 +185,7 @@ func (c *client) readCommitted(name string) (got sighting, next int64, _ error) 
 		got.start = listed.Topics[0].Partitions[0].Offset
 		for next = got.start; ; {
 			part := kmsg.NewFetchRequestTopicPartition()
-			part.FetchOffset, part.PartitionMaxBytes = next, 1<<20
+			part.Partition, part.FetchOffset, part.PartitionMaxBytes = p.index, next, 1<<20
 			req := kmsg.NewPtrFetchRequest()
 			req.Version, req.IsolationLevel, req.SessionEpoch = 12, 1, -1
 			req.MinBytes, req.MaxWaitMillis = 1, 100
@@ -199,7 +206,7 @@ func (c *client) readCommitted(name string) (got sighting, next int64, _ error) 
 			if after == next && next < result.LastStableOffset {
 				return fmt.Errorf("no batch at offset %d, below the last stable offset %d", next, result.LastStableOffset)
 			}
-			next = after
+			next, got.unstable = after, result.LastStableOffset < result.HighWatermark
 			if read.Err != nil || next >= result.LastStableOffset {
 				return read.Err
 			}

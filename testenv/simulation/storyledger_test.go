@@ -158,6 +158,8 @@ type sighting struct {
 	start   int64
 	records map[int64]string // KEY=VALUE@TIMESTAMP by offset
 	offsets map[string]int64 // by group
+
+	unstable bool // a transaction holds back further records
 }
 
 func (f *fact) text() string { return fmt.Sprintf("%s=%s@%d", f.key, f.value(), f.timestamp) }

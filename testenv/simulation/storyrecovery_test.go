@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/gateway/importer"
+	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -85,6 +86,28 @@ func (s *story) rebuildAndStart(deps gateway.RebuildDeps) string {
 	if deps.Promote {
 		s.bucket, s.target = s.target, memory.New()
 	}
+	report, text := s.runRebuild(deps)
+	if s.live != nil {
+		s.live.rebuilt(text)
+	}
+	s.require(report.Whole(), "the rebuild reports %q", report.Faults())
+	s.noteEnd(false) // docs/guide/transactions.md
+	s.startNodes(s.machines...)
+	s.eventually("the recovery", func() error {
+		if strings.Contains(text, "`strandline topic reopen TOPIC --accept-loss`") {
+			s.api().Reopen(s.ctx, resultsTopic, 0, true) // the health shows the result
+		}
+		_, err := s.api().ResumeDeletion(s.ctx, admin.ResumeDeletion{All: true})
+		return errors.Join(err, s.checkHealth())
+	})
+	if !s.single() {
+		s.sleep(5 * time.Second) // the other nodes resume within that time (docs/operate/failures.md)
+	}
+	return text
+}
+
+// runRebuild is `strandline rebuild`, which gives a cluster a new database. It also returns the report as text.
+func (s *story) runRebuild(deps gateway.RebuildDeps) (rebuild.Report, string) {
 	m, empty := s.machines[0], model.New(model.Options{})
 	if !s.single() {
 		m = newMachine(s.world, 0)
@@ -99,24 +122,8 @@ func (s *story) rebuildAndStart(deps gateway.RebuildDeps) string {
 	var text strings.Builder
 	report.WriteTo(&text)
 	s.note("%s", text.String())
-	if s.live != nil {
-		s.live.rebuilt(text.String())
-	}
-	s.require(report.Whole(), "the rebuild reports %q", report.Faults())
 	s.database.Store(empty)
-	s.noteEnd(false) // docs/guide/transactions.md
-	s.startNodes(s.machines...)
-	s.eventually("the recovery", func() error {
-		if strings.Contains(text.String(), "`strandline topic reopen TOPIC --accept-loss`") {
-			s.api().Reopen(s.ctx, resultsTopic, 0, true) // the health shows the result
-		}
-		_, err := s.api().ResumeDeletion(s.ctx, admin.ResumeDeletion{All: true})
-		return errors.Join(err, s.checkHealth())
-	})
-	if !s.single() {
-		s.sleep(5 * time.Second) // the other nodes resume within that time (docs/operate/failures.md)
-	}
-	return text.String()
+	return report, text.String()
 }
 
 // promoteInPlace loses only the bucket, after a transaction has followed the last round. The disk has all records,

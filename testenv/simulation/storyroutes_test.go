@@ -18,7 +18,6 @@ var routesOutsideStories = map[string][]string{
 		"Create ACLs", "Delete ACLs", "Create user", "Set password", "Delete user", "Change quota", "Change bucket limits",
 	},
 	"not an operation yet: stories begin at the newest format level": {"Raise format level"},
-	"not an operation yet: the ledger has one partition":             {"Add partitions"},
 	"not an operation yet: the policies of stories are rules and compaction modules without data sets": {
 		"Delete policy", "Push data set", "Delete data set", "Confirm compaction", "Roll back retention policy",
 	},
@@ -38,6 +37,7 @@ func TestStoriesAccountForEveryRoute(t *testing.T) {
 			"purge erase erase-by-field delete undo consume import empty-trash rebuild",
 		"single classic: trim repair-all",
 		"single object-first: roll-back promote-in-place",
+		"single loss: add-partition",
 	} {
 		requests = append(requests, checkPlot(t, parsePlot(t, line), false).requests...)
 	}
