@@ -95,13 +95,16 @@ func previewUnclean(c *cobra.Command, api *client.Client, topic string, due []cl
 	preview, err := api.PreviewUncleanElections(c.Context(), topic)
 	for i, a := range due {
 		out[i].Assignment = a
-		effect := "it has no leader, and would lose the records that only these nodes have: " + nodeList(a.InSync)
+		effects := []string{"it has no leader, and would lose the records that only these nodes have: " + nodeList(a.InSync)}
 		same := func(e client.UncleanElection) bool { return e.Partition == a.Partition }
 		if k := slices.IndexFunc(preview.Partitions, same); k >= 0 {
 			out[i].Election = &preview.Partitions[k]
-			effect = describeUnclean(preview.Partitions[k])
+			effects = describeUnclean(preview.Partitions[k])
 		}
-		human.Fprintf(c.ErrOrStderr(), "%s/%d: %s\n", topic, a.Partition, effect)
+		human.Fprintf(c.ErrOrStderr(), "%s/%d: %s\n", topic, a.Partition, effects[0])
+		for _, line := range effects[1:] { // human.Fprintf would escape a line break in a value
+			human.Fprintf(c.ErrOrStderr(), "  %s\n", line)
+		}
 	}
 	if err != nil { // releases up to 0.6.0 lack the route
 		human.Fprintf(c.ErrOrStderr(), "the node did not compare the replicas' logs: %s\n", err)
@@ -109,9 +112,9 @@ func previewUnclean(c *cobra.Command, api *client.Client, topic string, due []cl
 	return out
 }
 
-func describeUnclean(e client.UncleanElection) string {
+func describeUnclean(e client.UncleanElection) []string {
 	if e.Error != "" {
-		return "the election would fail: " + e.Error
+		return []string{"the election would fail: " + e.Error}
 	}
 	lines := []string{fmt.Sprintf("node %d would lead, with a log that ends at offset %d", e.Leader, e.LogEnd)}
 	if e.LogEnd < 0 {
@@ -124,14 +127,14 @@ func describeUnclean(e client.UncleanElection) string {
 		lines = append(lines, "no online replica would discard a record")
 	}
 	if len(e.Unknown) > 0 {
-		lines = append(lines, "records that are not in the bucket would be lost, and cannot be counted, "+
-			"if only these nodes have them: "+nodeList(e.Unknown))
+		lines = append(lines, fmt.Sprintf("any records that exist only on %s %s would be lost, and cannot be counted",
+			human.Plural(len(e.Unknown), "node", "nodes"), nodeList(e.Unknown)))
 	}
 	if len(e.Older) > 0 {
 		lines = append(lines, "more may be discarded, because these nodes run release 0.6.0 or earlier "+
 			"and report no leader epochs: "+nodeList(e.Older))
 	}
-	return strings.Join(lines, "\n  ")
+	return lines
 }
 
 // printElections returns an error if any election failed.
