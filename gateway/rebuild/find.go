@@ -266,12 +266,11 @@ func (f *finding) describe(ctx context.Context, b remote.Bucket, key string) err
 	if err != nil {
 		return f.unreadable(err, "read metadata object")
 	}
-	if corrupt != nil || remote.MetaKey(meta.Segment) != key || meta.Segment.Valid() != nil {
-		return nil
-	}
-	f.lineage = meta.Lineage
-	if f.rowState != tiers.CopyFinished {
-		f.described = &meta.Segment
+	if corrupt == nil && remote.MetaKey(meta.Segment) == key && meta.Segment.Valid() == nil {
+		f.lineage = meta.Lineage
+		if f.rowState != tiers.CopyFinished {
+			f.described = &meta.Segment
+		}
 	}
 	return nil
 }

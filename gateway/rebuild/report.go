@@ -122,11 +122,6 @@ func (r *Report) orphan(key string, size int64, why string) {
 	r.Orphans = append(r.Orphans, Object{key, size, why})
 }
 
-// lacks reports whether s overlaps a gap.
-func (p PartitionReport) lacks(s tiers.RemoteSegment) bool {
-	return slices.ContainsFunc(p.Gaps, func(g Gap) bool { return g.Start < s.End && s.Base < g.End })
-}
-
 // Records counts the recovered offsets, including those of compacted or aborted records.
 func (p PartitionReport) Records() int64 {
 	n := int64(p.LogEnd - p.LogStart)

@@ -163,7 +163,8 @@ func TestAutomaticElectionWaitsForOneLeaseAtMost(t *testing.T) {
 		directedAfter(t, intercepting(hookOpens(2, &hook)), func(w *world, a, b, c *machine) {
 			p := w.staggered(a, b, c)
 			opened := make(chan struct{})
-			hook.Store(new(func() error { <-opened; return nil }))
+			block := func() error { <-opened; return w.ctx.Err() }
+			hook.Store(&block)
 			open := time.AfterFunc(time.Hour, func() { close(opened) })
 			defer open.Reset(0)
 			w.startNodes(a, b)

@@ -1,6 +1,7 @@
 package s3wire_test
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"slices"
@@ -15,15 +16,15 @@ import (
 // listings describes each kind of listing by two pages of one entry. read returns how many entries it has seen.
 var listings = map[string]struct {
 	root, first, next, second string
-	read                      func(*testing.T, remote.Bucket) (int, error)
+	read                      func(context.Context, remote.Bucket) (int, error)
 }{
 	"objects": {
 		root:   "ListBucketResult",
 		first:  "<Contents><Key>p/a</Key></Contents>",
 		next:   "<NextContinuationToken>p/a</NextContinuationToken>",
 		second: "<Contents><Key>p/b</Key></Contents>",
-		read: func(t *testing.T, b remote.Bucket) (n int, _ error) {
-			for _, err := range b.List(t.Context(), remote.ListOptions{}) {
+		read: func(ctx context.Context, b remote.Bucket) (n int, _ error) {
+			for _, err := range b.List(ctx, remote.ListOptions{}) {
 				if err != nil {
 					return n, err
 				}
@@ -37,7 +38,7 @@ var listings = map[string]struct {
 		first:  "<Upload><Key>p/a</Key><UploadId>1</UploadId></Upload>",
 		next:   "<NextKeyMarker>p/a</NextKeyMarker>",
 		second: "<Upload><Key>p/b</Key><UploadId>2</UploadId></Upload>",
-		read:   func(t *testing.T, b remote.Bucket) (int, error) { return b.AbortStale(t.Context(), 0) },
+		read:   func(ctx context.Context, b remote.Bucket) (int, error) { return b.AbortStale(ctx, 0) },
 	},
 }
 
@@ -94,7 +95,7 @@ func TestPageThatIsNoListingIsRetried(t *testing.T) {
 				bad.Store(&body)
 				for page := range int32(2) {
 					good.Store(page)
-					if n, err := l.read(t, retrying); n != 2 || err != nil {
+					if n, err := l.read(t.Context(), retrying); n != 2 || err != nil {
 						t.Errorf("%s, page %d is %s: listed %d of 2 %s: %v", driver, page, name, n, kind, err)
 					}
 				}
@@ -112,7 +113,7 @@ func TestListingWithoutIsTruncatedEndsWhereItsMarkersEnd(t *testing.T) {
 				}
 				return declaration + `<ROOT xmlns="http://s3.amazonaws.com/doc/2006-03-01/">` + l.next + l.first + "</ROOT>"
 			}))
-			if n, err := l.read(t, b); n != 2 || err != nil {
+			if n, err := l.read(t.Context(), b); n != 2 || err != nil {
 				t.Errorf("%s lists %d of 2 %s: %v", driver, n, kind, err)
 			}
 		}
