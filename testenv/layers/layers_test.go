@@ -237,7 +237,8 @@ var arrows = map[string]string{
 	"gateway/admin": "gateway/internal/health " +
 		"gateway/internal/needed gateway/internal/undo gateway/internal/suspension " +
 		"gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +
-		"gateway/internal/schemaregistry gateway/internal/switching gateway/internal/transactions gateway/internal/txnstate " +
+		"gateway/internal/schemaregistry gateway/internal/switching gateway/internal/transactions " +
+		"gateway/internal/txnstate " +
 		"gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker " +
 		"gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies " +
 		"gateway/admin/client gateway/internal/access gateway/internal/search gateway/internal/console " +
