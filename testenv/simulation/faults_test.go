@@ -44,7 +44,7 @@ var faults = []*fault{
 	{"raise of the format level", raiseFormatLevel, every, 0},
 	{"reassignment", reassign, every, movesReplicas},
 	{"disk loss of a lone leader", alone(crash(emptyDisk)), inBucket, clusterWide | dropsDisk},
-	{"unclean election", alone(electUnclean), inBucket, clusterWide},
+	{"unclean election", electUnclean, inBucket, clusterWide},
 
 	{"link to the next node cut", cut(nextNode), every, 0},
 	{"link to the database cut", cut(database), redundant, 0},
@@ -221,9 +221,13 @@ func alone(inject injector) injector {
 	}
 }
 
-// electUnclean crashes m, and the operator does not wait for it. It returns with a diverging log.
+// electUnclean crashes a leader that is alone, and the operator does not wait for it. It returns with a
+// diverging log. The links are back before the election, which fails unless the replicas can be asked.
 func electUnclean(w *world, m *machine) func() {
-	release := crash((*mem.FS).KillCopy)(w, m)
+	release := alone(func(w *world, leader *machine) func() {
+		m = leader
+		return crash((*mem.FS).KillCopy)(w, m)
+	})(w, m)
 	w.sleep(2 * lease)
 	for _, p := range w.partitionsOf((*topic).replicated) {
 		if _, row := w.row(p); classic(row) && len(row.InSync) == 1 && int32(row.Leader) == m.id {
