@@ -257,14 +257,21 @@ func TestAcceptingALossFailsWhileTheReplicaWithTheRecordsIsUnfit(t *testing.T) {
 
 func TestAcceptingALossContinuesOnTheElectedReplica(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
-		p := w.createOn("t", settings{"min.insync.replicas": "1", "local.retention.bytes": "0"}, b, a)
+		evicting := settings{"min.insync.replicas": "1", "local.retention.bytes": "0", "strandline.merge": "never"}
+		p := w.createOn("t", evicting, b, a)
 		w.produce(p, "gone")
 		w.uploadAll(p, 1)
 		w.produce(p, "kept")
-		w.await("the eviction", func() bool { return w.awaitLeader(p).View().LocalLogStart == 1 })
+		w.await("the eviction", func() bool { return w.awaitLeader(p).View().LocalLogStart >= 1 })
+		// The follower starts again after the uploaded record, or it could upload its own copy as the leader.
 		w.stopNodes(a)
 		w.awaitInSync(p, b)
-		for _, key := range w.bucket.Keys("topics/") {
+		w.wipeNodes(a)
+		w.startNodes(a)
+		w.awaitInSync(p, a, b)
+		w.stopNodes(a)
+		w.awaitInSync(p, b)
+		for _, key := range w.bucket.Keys("topics/")[:2] { // those of the first segment
 			w.must(w.bucket.Delete(w.ctx, key))
 		}
 		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
@@ -275,6 +282,10 @@ func TestAcceptingALossContinuesOnTheElectedReplica(t *testing.T) {
 		w.awaitInSync(p, a)
 		w.stopNodes(a)
 		w.startNodes(b)
+		w.await("the new leader's log", func() bool {
+			preview, err := w.machines[2].admin().PreviewUncleanElections(w.ctx, "t")
+			return err == nil && len(preview.Partitions) == 1 && preview.Partitions[0].Error == ""
+		})
 		w.must(w.machines[2].admin().Reopen(w.ctx, "t", 0, true))
 		w.equal(len(w.awaitLeader(p).Damage()), 0)
 		w.wantRecords(p, atOffsets(1, "kept"))
