@@ -241,26 +241,21 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 	return replication.StartAfter(resume, tail, meta), nil
 }
 
-// earlier returns the lineage below first, the local log start, from the metadata of the segment that
-// ends the uploaded log. It is empty if no remote segment starts below first.
+// earlier returns the lineage below first, the local log start, from the metadata of the last
+// remote segment that starts below it. It is empty if there is no such segment.
 func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
 	if s.sealed() {
 		return s.id.Seal.FullLineage().Slice(s.id.LogStart, first), nil
 	}
-	preceding, ok := plan.NewestSegment(s.index(), first)
+	tail, ok := plan.NewestSegment(s.index(), first)
 	if !ok || s.catalog.Invalid() != nil {
 		return nil, s.catalog.Invalid()
 	}
-	bucket := s.uploads(o)
-	tail, _ := bucket.Tail()
-	if lineage := bucket.Lineage(tail); len(lineage) > 0 {
-		return lineage, bucket.err
-	}
-	meta, err := s.tailMeta(o, preceding, "the leader epochs needed to read remote segments are missing locally")
+	meta, err := s.tailMeta(o, tail, "the leader epochs needed to read remote segments are missing locally")
 	if err != nil {
 		return nil, err
 	}
-	return meta.Lineage, bucket.err
+	return meta.Lineage, nil
 }
 
 // known implements local.Options.Known. It returns the control database's log start offset, and the
