@@ -81,13 +81,13 @@ func preferredElection(state *cluster.State, p control.Partition) cluster.Rule {
 
 // previewUnclean asks the replicas of the partitions without a leader what an unclean election would lose.
 func (s *Server) previewUnclean(w http.ResponseWriter, r *http.Request) error {
-	m, err := s.member(r, &struct{}{})
-	if err != nil {
-		return err
-	}
 	t, err := s.topic(r)
 	if err != nil {
 		return err
+	}
+	out, m := client.UncleanElections{Partitions: []client.UncleanElection{}}, s.o.Broker.Cluster()
+	if m == nil { // a single node has no partition to elect a leader for
+		return writeJSON(w, http.StatusOK, out)
 	}
 	var due []tiers.PartitionID
 	for _, p := range t.Partitions {
@@ -95,7 +95,6 @@ func (s *Server) previewUnclean(w http.ResponseWriter, r *http.Request) error {
 			due = append(due, tiers.PartitionID{Topic: t.ID, Index: p.Index})
 		}
 	}
-	out := client.UncleanElections{Partitions: []client.UncleanElection{}}
 	forecasts := m.ForecastUnclean(r.Context(), due...)
 	for _, id := range due {
 		f, exists := forecasts[id]
