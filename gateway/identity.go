@@ -72,13 +72,19 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		return store(stamp)
 	}
 	disk.SetAside = n.setReplicaAside
-	disk.Adopt = func(topics []control.Topic) error {
-		// From now on, the directories of unknown topics are deleted. These may predate a rebuild.
+	disk.Adopt = func(topics []control.Topic, rebuilt bool) error {
+		// From now on, the directories of unknown topics and unassigned partitions are deleted. These may predate a
+		// rebuild.
 		suffix := recovery.ReplacedSuffix + n.d.Now().UTC().Format("20060102T150405")
 		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, suffix)
+		if err == nil && rebuilt {
+			var moved []string
+			moved, err = broker.SetAsideUnassigned(n.d.FS, n.c.DataDir, topics, suffix, tiers.NodeID(n.c.NodeID))
+			aside = append(aside, moved...)
+		}
 		if len(aside) > 0 {
-			n.d.Log.Warn("renamed the directories of partitions that are not in the control database; "+
-				"delete them if their topics were deleted", "dirs", aside)
+			n.d.Log.Warn("renamed the directories of partitions that the control database does not assign to this "+
+				"node; delete them once you know that their records are not needed", "dirs", aside)
 		}
 		if err != nil {
 			return err

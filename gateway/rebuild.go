@@ -38,6 +38,11 @@ type RebuildDeps struct {
 	// PreviousControl is the URL of a cluster's surviving database, which InPlace reads. Without it, a cluster's
 	// rebuild in place cannot notice that the bucket was rolled back, and suspends deletion.
 	PreviousControl string
+	// KeepDatabase makes a promotion in place keep the topics, settings, users and other facts of the surviving
+	// database, so that only records come from the backup. It needs InPlace and Promote, and fails unless that
+	// database is readable and at least as new as the backup. The bucket may also be live, as it is after an
+	// interruption or a rollback.
+	KeepDatabase bool
 	// Progress, if set, is updated during the rebuild.
 	Progress *rebuild.Progress
 	// Confirm, if set, reviews the read-only pass.
@@ -48,6 +53,9 @@ type RebuildDeps struct {
 	Bucket remote.Bucket    // nil: opened from Config.Bucket
 	Log    hclog.Logger     // nil: nothing is logged
 	Now    func() time.Time // nil: time.Now
+
+	// PreviousStore, if set, takes the place of PreviousControl. It is only read, and not closed.
+	PreviousStore control.Store
 
 	replaces string // see control.ClaimOptions.Replaces
 }
@@ -63,6 +71,9 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	base := Deps{FS: d.FS, Log: d.Log, Now: d.Now, TakeOver: d.TakeOver, Registry: prometheus.NewRegistry()}.withDefaults()
 	if err := checkForeign("rebuild", base.FS, c.DataDir); err != nil && c.Control == "" {
 		return rep, err
+	}
+	if d.KeepDatabase && (!d.InPlace || !d.Promote || d.AcceptLoss) {
+		return rep, tiers.E(tiers.InvalidRequest, "rebuild", "", "KeepDatabase needs InPlace and Promote, and no AcceptLoss")
 	}
 	b := d.Bucket
 	if b == nil {
@@ -86,7 +97,11 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces, Progress: d.Progress}
 	o.Defaults, o.SnapshotEvery = c.Topics.Defaults, c.SnapshotInterval
 	reader := remote.WithRetry(b, remote.RetryOptions{})
-	previous := recovery.Previous{Shared: c.Control != "", URL: d.PreviousControl, FS: base.FS, Dir: c.DataDir}
+	previous := recovery.Previous{
+		Shared: c.Control != "", URL: d.PreviousControl, Store: d.PreviousStore, FS: base.FS, Dir: c.DataDir,
+	}
+	o.KeepDatabase, o.Held = d.KeepDatabase, previous.Held()
+	o.KeepReplicas = c.Control != "" && d.InPlace && d.Promote // so that a dry run has the same notes
 	if d.InPlace && c.Control == "" {
 		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
 			return rep, err
@@ -99,12 +114,12 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	}
 	var source *backup.Source
 	if d.Promote {
-		if source, err = openBackup(ctx, reader); err != nil {
+		if source, err = openBackup(ctx, reader, d.KeepDatabase); err != nil {
 			return rep, err
 		}
 		reader, o.Backup = source, source.Backup
 		if d.InPlace {
-			o.Survivor = previous.Survivor(ctx)
+			o.Survivor = previous.Survivor(ctx, d.KeepDatabase)
 		}
 	}
 	switch {
@@ -120,7 +135,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	if b, err = verifiedBucket(ctx, "rebuild", b, base.Log); err != nil {
 		return rep, err
 	}
-	if d.Promote {
+	if o.Backup != nil {
 		b = source.Promote(b, func(wait time.Duration) {
 			base.Log.Warn("waiting to see whether a copy still writes to the backup", "at_most", wait)
 		})
@@ -131,9 +146,9 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	return rebuildNode(ctx, c, base, b, o)
 }
 
-func openBackup(ctx context.Context, b remote.Bucket) (*backup.Source, error) {
+func openBackup(ctx context.Context, b remote.Bucket, mayBeLive bool) (*backup.Source, error) {
 	source, err := backup.Open(ctx, b)
-	if err == nil && source.Backup == nil {
+	if err == nil && source.Backup == nil && !mayBeLive {
 		err = tiers.E(tiers.Conflict, "promote", b.String(), "the bucket is not a backup: check its URL; if it has "+
 			"already been promoted, rebuild without --promote")
 	}
@@ -153,6 +168,11 @@ func rebuildNode(
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
 	o.Instance = "rebuild-" + uuid.NewString()
+	if o.KeepDatabase { // a start at a new location would refuse the bucket for the objects that the disk is to replace
+		if err := base.FS.Remove(c.DataDir + "/" + locationFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return rep, tiers.E(tiers.StorageFailed, "rebuild", c.DataDir, "%w", err)
+		}
+	}
 	if o.InPlace {
 		return recovery.InPlace{FS: base.FS, Dir: c.DataDir, Now: base.Now, TakeOver: base.TakeOver}.Rebuild(ctx, b, o)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/backup"
 	wait "github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/testenv/issuer"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -334,6 +335,21 @@ func requestCases() []conditionCase {
 				"topic config people --set strandline.legal.hold=true")
 			p.heal()
 		}, outside: func(p *patient) { p.do("topic config people --yes --set strandline.legal.hold=false") }},
+		{code: "erase-reverted", says: "can be back in topic orders", statusOnly: true, cause: func(p *patient) {
+			target := memory.New()
+			copier := backup.NewCopier(p.bucket, target, backup.Options{})
+			_, err := copier.Round(p.t.Context())
+			copier.Close()
+			p.check(err)
+			p.do("topic erase orders --yes --wait --key-prefix ana")
+			p.stop()
+			_, err = gateway.Rebuild(p.t.Context(), p.config, gateway.RebuildDeps{
+				FS: p.faulty, Bucket: target, InPlace: true, Promote: true, KeepDatabase: true,
+			})
+			p.check(err)
+			p.bucket = target
+			p.start()
+		}},
 		{code: "restore-blocked", says: "old", statusOnly: true, outside: (*patient).heal, cause: func(p *patient) {
 			p.do("topic create old")
 			p.write("old", "x\n")

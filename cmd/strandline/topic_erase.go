@@ -22,6 +22,7 @@ type eraseFlags struct {
 	adminFlags
 	receiptFlags
 	files, prefixes           []string
+	settle                    string
 	format                    keyFileFlags
 	dryRun, wait, yes, status bool
 	listUnmatched, skipCount  bool
@@ -31,7 +32,7 @@ func topicEraseCommand() *cobra.Command {
 	var f eraseFlags
 	cmd := &cobra.Command{
 		Use: "erase [TOPIC[:key[=FORMAT]|:field=PATH|:header=NAME]]... " +
-			"((--keys-file FILE | --key-prefix PREFIX)... | --status)",
+			"((--keys-file FILE | --key-prefix PREFIX)... | --status | --settle ID)",
 		Short: "Remove the records of some keys or customers from every tier",
 		Long: `Removes the matching records that the topic has now, and nothing else. The topic need not
 be compacted. Offsets do not change, later records of the same keys stay, and erased
@@ -91,6 +92,8 @@ as an offline node prevents that. Progress goes to standard error.`,
 	flags.BoolVar(&f.yes, "yes", false, "erase without asking first")
 	flags.BoolVar(&f.status, "status", false,
 		"show the topic's erase requests, or without a topic the receipts, instead of making a request")
+	flags.StringVar(&f.settle, "settle", "",
+		"ID of a request that a recovery has reverted: confirm that you have repeated it, or that its records may stay")
 	return cmd
 }
 
@@ -117,6 +120,9 @@ func (f *eraseFlags) validate(args []string) error {
 }
 
 func (f *eraseFlags) run(c *cobra.Command, args []string) error {
+	if f.settle != "" {
+		return f.runSettle(c, args)
+	}
 	f.wait = f.wait || f.receiptFile != ""
 	if err := f.validate(args); err != nil {
 		return usageError{err}
@@ -149,6 +155,17 @@ func (f *eraseFlags) run(c *cobra.Command, args []string) error {
 		err = s.await(c, &results[i])
 	}
 	return errors.Join(s.print(c, results), err, misread)
+}
+
+func (f *eraseFlags) runSettle(c *cobra.Command, args []string) error {
+	if len(args)+len(f.files)+len(f.prefixes) > 0 || f.status || f.dryRun || f.wait || f.compares() {
+		return usageError{errors.New("--settle takes only the ID of a request: repeat the request with a separate command")}
+	}
+	if err := f.client().SettleErase(c.Context(), f.settle); err != nil {
+		return err
+	}
+	human.Fprintf(c.ErrOrStderr(), "settled erase request %s\n", f.settle)
+	return nil
 }
 
 // await waits for a request that the command has made, and updates r.

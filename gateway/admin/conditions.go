@@ -126,6 +126,9 @@ func (s *Server) requestConditions(ctx context.Context) []client.Condition {
 	if s.o.Erase != nil {
 		r.Erasures, err = s.o.Erase.History(ctx)
 	}
+	if s.o.Erase != nil && err == nil {
+		r.Reverted, err = s.o.Erase.Reverted(ctx)
+	}
 	if err == nil {
 		r.Restores, err = s.o.Undo.Restores(ctx)
 	}

@@ -31,6 +31,7 @@ func (s *Server) eraseRoutes() []route {
 		{"GET " + topicPath + "/erase", scopeRead, s.listErases, "List erase requests", nil, returns(client.Erases{})},
 		{group, scopeAdmin, s.eraseTopics, "Erase from topics", keyFile, receipt},
 		{"GET /v1/erase?id", scopeRead, s.listReceipts, "List erase receipts", nil, returns(client.EraseReceipts{})},
+		{"POST /v1/erase/settle?id", scopeAdmin, s.settleErase, "Settle erase request", nil, noContent()},
 	}
 }
 
@@ -111,6 +112,19 @@ func readOrder(topic string, query url.Values, body io.Reader) (o erase.Order, _
 		Matches:  flags["matches"], Literal: flags["literal"], Cells: flags["cells"], IgnoreCase: ignoreCase,
 	})
 	return o, err
+}
+
+func (s *Server) settleErase(w http.ResponseWriter, r *http.Request) error {
+	if s.o.Erase == nil {
+		return errNoErase(anyTopics)
+	}
+	id := r.URL.Query().Get("id")
+	auditRequest(r, map[string]any{"id": id})
+	if err := s.o.Erase.Settle(r.Context(), id); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 func (s *Server) listReceipts(w http.ResponseWriter, r *http.Request) error {

@@ -224,6 +224,9 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.host.finishRemovals(st.Topics); err != nil {
 		return err
 	}
+	if err := b.host.readLostUploads(ctx); err != nil {
+		return err
+	}
 	if err := b.updates.readNodes(ctx); err != nil {
 		return err
 	}

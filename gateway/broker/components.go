@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/guard"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/gateway/internal/offsetbackup"
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/repairs"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
@@ -59,6 +60,8 @@ type host struct {
 	openings      chan struct{}              // one token for each partition that is recovering
 	reopens       chan struct{}              // requests a check for failed partitions
 	found         map[tiers.PartitionID]bool // the partition directories at startup
+	aside         atomic.Pointer[[]AsideLog]
+	lostUploads   map[tiers.PartitionID]promotion.Tail // read at startup
 	retiring      retirements
 	rows          rowsAsOf
 	ownersChanged notify.Signal

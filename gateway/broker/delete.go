@@ -15,7 +15,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
 // A topic is deleted in this order: a marker file is written, the row is deleted, the change is
@@ -222,6 +221,7 @@ func (h *host) finishRemovals(topics []control.Topic) error {
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "list data directory", h.o.DataDir, "%w", err)
 	}
+	h.findAside(files)
 	h.found = map[tiers.PartitionID]bool{}
 	known := map[tiers.TopicID]bool{}
 	for _, t := range topics {
@@ -269,30 +269,6 @@ func (h *host) finishRemoval(id tiers.TopicID, exists bool, dirs []tiers.Partiti
 	}
 	h.o.Log.Info("resuming an interrupted topic deletion", "topic_id", id, "dirs", len(dirs))
 	return h.removeDirs(id, dirs)
-}
-
-// SetAside appends end to the names of the partition directories whose partition none of the topics has.
-// It returns their former names. A topic that is given without its partitions keeps all of its directories.
-func SetAside(files fsys.FS, dataDir string, topics []control.Topic, end string) ([]string, error) {
-	entries, err := files.ReadDir(dataDir)
-	if err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "rename directories of unknown topics", dataDir, "%w", err)
-	}
-	var out []string
-	for _, f := range entries {
-		id, ok := ParsePartitionDir(f.Name())
-		has := func(t control.Topic) bool {
-			return t.ID == id.Topic && (len(t.Partitions) == 0 || int(id.Index) < len(t.Partitions))
-		}
-		if !ok || slices.ContainsFunc(topics, has) {
-			continue
-		}
-		if err := files.Rename(dataDir+"/"+f.Name(), dataDir+"/"+f.Name()+end); err != nil {
-			return out, tiers.E(tiers.StorageFailed, "rename directories of unknown topics", f.Name(), "%w", err)
-		}
-		out = append(out, f.Name())
-	}
-	return out, nil
 }
 
 // ParsePartitionDir parses a directory name that PartitionDir returned.

@@ -34,6 +34,8 @@ type Health struct {
 	Full     error     // why the disk is full and the partitions are read-only
 	Silent   time.Time // when the disk stopped responding; zero if it responds
 
+	Aside []AsideLog
+
 	Control   error // why the control database is unusable until a restart
 	HasBucket bool
 	Bucket    error        // result of the last periodic bucket check
@@ -102,6 +104,7 @@ func (b *Broker) Health() Health {
 	h.ClaimAt, h.Unclaimed, h.Bucket, h.Publishing = bucket.ClaimAt, bucket.Unclaimed, bucket.Bucket, bucket.Unreadable
 	h.Disk, h.DiskDown = b.o.Disk.Room(), b.o.Disk.Failed()
 	h.DiskGone, h.Full, h.Control = errors.Is(h.DiskDown, local.ErrGone), h.Disk.Full, b.o.Store.Err()
+	h.Aside = b.AsideLogs()
 	h.Swept, h.Sweeping = b.gc.Swept(), b.gc.Failing()
 	if e := b.updates.publishing.Load(); e != nil {
 		h.Publishing = e

@@ -240,6 +240,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		TimeBounds:  h.o.Clock.Bounds,
 		NewID:       h.o.NewID,
 		ReadReplica: h.repairs.ReadReplica,
+		LostUpload:  h.lostUpload(id),
 		Log:         h.o.Log.Named("partition").With("partition", id.Name.String()),
 		Metrics:     h.o.Metrics,
 	}

@@ -38,6 +38,7 @@ func (h *host) diskLoop(ctx context.Context) {
 func (h *host) checkDisk() {
 	h.guarding.while(h.o.Now, func() {
 		h.o.Disk.CheckRoom()
+		h.forgetRemovedAside()
 		if err := h.o.Disk.Mend(); err != nil {
 			h.o.Log.Debug("disk is still offline", "err", err)
 		}

@@ -61,12 +61,18 @@ func (r *run) intact() bool {
 // outlived the topic, or by the highest leader epoch in which it was written. A deletion raises NextEpoch
 // above the topic's epochs, and a topic that is created later starts there.
 func (r *run) deleted(id tiers.TopicID, epoch tiers.LeaderEpoch, rows []tiers.RemoteSegment) bool {
+	if r.kept != nil { // the database has every topic that is not deleted
+		return true
+	}
 	return r.intact() && epoch < r.state.NextEpoch || slices.Contains(r.journal.Deleted, id) ||
 		slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.Partition.Topic == id })
 }
 
 // doubtJournal examines the journal and the commit log.
 func (r *run) doubtJournal() {
+	if r.kept != nil {
+		return
+	}
 	if r.journal.Snapshot == "" {
 		r.report.doubt(NoSnapshot, "without a snapshot, topics and their settings, users, ACLs and erase requests can "+
 			"be missing; if the bucket is a copy, copy cluster/ again")
@@ -174,6 +180,10 @@ func (r *run) addPartitions(t *control.Topic, index int32) {
 func (r *run) recognizeCopy(ctx context.Context) error {
 	if b := r.opts.Backup; b != nil { // a round has the whole commit log, and may have WAL objects that followed it
 		r.report.CopyOf = b.Of
+		return nil
+	}
+	if r.kept != nil {
+		r.report.CopyOf = r.kept.findings.BackupOf
 		return nil
 	}
 	if r.overtaken {

@@ -1,13 +1,16 @@
 package rebuild
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -61,4 +64,69 @@ func (v *Reading) Erasures() []string {
 	}
 	maps.DeleteFunc(undone, func(_ string, is bool) bool { return is })
 	return slices.Sorted(maps.Keys(undone))
+}
+
+// keepErasures restarts the running parts of the kept erase requests, and records all parts that the backup does not
+// have as ended (KEEP-4). round is the backup's state.
+func (r *run) keepErasures(round control.State) error {
+	done, k := map[string]bool{}, r.kept
+	for _, e := range erasuresOf(round) {
+		done[e.Selector.ID] = e.ended()
+	}
+	for i, d := range r.state.Documents {
+		var e erasure
+		if d.Kind != "erase" || json.Unmarshal(d.Body, &e) != nil || done[e.Selector.ID] {
+			continue
+		}
+		running := e.Status.EndedAt.IsZero()
+		k.record.Erasures = append(k.record.Erasures, promotion.Erasure{Key: d.Key, Restarted: running})
+		if !slices.Contains(k.findings.Erasures, e.id()) {
+			k.findings.Erasures = append(k.findings.Erasures, e.id())
+		}
+		if running && e.Status.State != "preparing" {
+			body, err := restartErasure(d.Body)
+			if err != nil {
+				return tiers.E(tiers.CorruptMessage, "restart erase request", d.Key, "%w", err)
+			}
+			r.state.Documents[i].Body = body
+		}
+	}
+	return nil
+}
+
+// restartErasure returns the document of a running part without the progress of its rewrites.
+func restartErasure(body []byte) ([]byte, error) {
+	var part map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.UseNumber()
+	if err := decoder.Decode(&part); err != nil {
+		return nil, err
+	}
+	status, ok := part["status"].(map[string]any)
+	if !ok {
+		return nil, errors.New("it has no status")
+	}
+	status["state"] = "rewriting"
+	partitions, _ := status["partitions"].([]any)
+	for _, p := range partitions {
+		if progress, ok := p.(map[string]any); ok {
+			progress["rewritten"] = false
+		}
+	}
+	return json.Marshal(part)
+}
+
+// noteKeptErasures describes the requests of Kept.Erasures.
+func (r *run) noteKeptErasures() {
+	for _, e := range erasuresOf(r.state) {
+		switch {
+		case !slices.Contains(r.kept.findings.Erasures, e.id()):
+		case e.Status.EndedAt.IsZero():
+			r.report.Note("erase request %s of topic %s was still running and restarts; if its keys are lost, it fails "+
+				"and must be repeated", e.id(), e.Status.Topic)
+		default:
+			r.report.Note("repeat erase request %s of topic %s, from %s: it had not ended at the round, so its records "+
+				"can be back", e.id(), e.Status.Topic, stamp(e.Status.RequestedAt))
+		}
+	}
 }

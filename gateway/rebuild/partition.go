@@ -29,14 +29,19 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 	p.Epoch = max(p.Epoch+unrecorded+1, judgment.MinEpoch)
 
 	var sealed *SealReport
-	if p.Seal.Sealed() {
+	var unconfirmed []Gap
+	switch {
+	case r.kept != nil:
+		sealed, unconfirmed = r.reconcileKept(t, p, judgment)
+	case p.Seal.Sealed():
 		sealed = r.reconcileSealed(t, p, judgment)
-	} else if !r.opts.InPlace { // the disk may have what the bucket lacks
+	case !r.opts.InPlace: // the disk may have what the bucket lacks
 		r.reconcileGaps(t, p, judgment)
 	}
 	rep := PartitionReport{
 		Topic: t.Name, ID: t.ID, Index: p.Index, LogStart: judgment.LogStart, LogEnd: judgment.LogEnd, Epoch: p.Epoch,
 		Gaps: []Gap{}, Problems: []Problem{}, Seal: sealed, OpenTransactions: r.wal.OpenTransactions(id, p.Gen),
+		Unconfirmed: unconfirmed,
 	}
 	for _, g := range judgment.Gaps {
 		rep.Gaps = append(rep.Gaps, Gap{g.From, g.End})
@@ -49,6 +54,7 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 		if ruling.Row.State != 0 {
 			r.state.Segments = append(r.state.Segments, ruling.Row)
 		}
+		ruling.Loss = ruling.Loss && r.kept == nil // the gaps are then exact
 		r.reportRuling(&rep, byID[ruling.Segment.ID], ruling)
 	}
 	if !r.opts.InPlace {

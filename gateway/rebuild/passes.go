@@ -93,14 +93,17 @@ func (r *run) restore(ctx context.Context, s control.Store, claim *control.Claim
 		return err
 	}
 	r.opts.Progress.enter("writing the control database")
+	j := control.NewJournal(r.bucket, s, claim, r.opts.Log)
+	if err := j.Format.Resume(ctx); err != nil { // first, because a level may add tables
+		return err
+	}
+	if err := r.storeKept(ctx, j, claim); err != nil {
+		return err
+	}
 	if err := r.saveWAL(ctx, claim); err != nil {
 		return err
 	}
 	if err := r.storeLost(ctx); err != nil {
-		return err
-	}
-	j := control.NewJournal(r.bucket, s, claim, r.opts.Log)
-	if err := j.Format.Resume(ctx); err != nil { // first, because a level may add tables
 		return err
 	}
 	r.markErases()
@@ -109,7 +112,10 @@ func (r *run) restore(ctx context.Context, s control.Store, claim *control.Claim
 		return err
 	}
 	level := j.Format.Level()
-	if err := errors.Join(j.Snapshot(ctx), claim.Release(ctx)); err != nil {
+	switch err := errors.Join(j.Snapshot(ctx), claim.Release(ctx)); {
+	case err != nil && r.kept != nil && !r.opts.KeepReplicas:
+		return err // the surviving database is replaced next, and an interruption would leave only the bucket
+	case err != nil:
 		// The store is complete, and the next start repeats both steps.
 		r.report.Note("failed to record the rebuild in the bucket; the next startup retries: %v", err)
 	}

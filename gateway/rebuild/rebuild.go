@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -58,6 +59,11 @@ type Options struct {
 	Backup *Backup
 	// Survivor is set for the promotion of a backup in place.
 	Survivor *Survivor
+	// KeepDatabase takes all facts but the records from Survivor, which must then be usable.
+	KeepDatabase bool
+	// Held returns the offsets of a history that are on disk, as local.Held does. It is nil if the disks are those of
+	// other machines.
+	Held func(id tiers.PartitionID, gen tiers.HistoryGen, from tiers.Offset) []local.Range
 	// OnDisk has the newest leader epoch of each local log that InPlace keeps. Disk takes precedence.
 	OnDisk map[tiers.PartitionID]tiers.LeaderEpoch
 	// Disk is the evidence of those logs.
@@ -143,6 +149,7 @@ type pass struct {
 	generation int64
 
 	deletion suspension.Record
+	kept     *keeping               // nil unless the surviving database's facts are kept
 	revived  map[tiers.TopicID]bool // topics that only their records show
 	// The upload times of the segments that the snapshot lacks.
 	firstAdopted, lastAdopted time.Time
@@ -181,6 +188,9 @@ func (r *run) read(ctx context.Context) error {
 		return err
 	}
 	r.report.Cluster, r.report.Journal = r.state.Cluster, r.journal
+	if err := r.keepDatabase(ctx); err != nil {
+		return err
+	}
 	if r.deletion, err = suspension.Read(r.state); err != nil {
 		return err
 	}
@@ -208,9 +218,15 @@ func (r *run) read(ctx context.Context) error {
 	if err := r.regenerateMetadata(ctx, found); err != nil {
 		return unavailable(r.bucket, err)
 	}
-	r.restoreOffsets()
+	if r.kept == nil || r.kept.resumed {
+		r.restoreOffsets()
+	}
 	r.reconcile(found)
-	r.consultSurvivor()
+	if r.kept == nil {
+		r.consultSurvivor()
+	} else if err := r.concludeKeeping(); err != nil {
+		return err
+	}
 	r.finishOffsets()
 	return r.conclude(ctx)
 }
@@ -227,7 +243,9 @@ func (r *run) conclude(ctx context.Context) error {
 	r.report.Cluster = r.state.Cluster
 	_, r.state.NextProducer = r.state.Unused() // more IDs may have been assigned after the snapshot
 	r.noteWaitingSwitches()
-	r.doubtSnapshotAge()
+	if r.kept == nil {
+		r.doubtSnapshotAge()
+	}
 	lost, err := r.policies().LostPolicies(ctx, r.bucket)
 	if err != nil {
 		return err

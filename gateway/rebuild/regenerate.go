@@ -66,7 +66,11 @@ type batchSize struct{ records, bytes int64 }
 // regenerate leaves the finding unchanged if its records cannot be placed in the log.
 func (g *regeneration) regenerate(ctx context.Context) error {
 	f, seg := g.target, g.target.segment
-	producers, err := g.producersBefore(ctx)
+	var before *tiers.RemoteSegment
+	if i := slices.IndexFunc(g.others, func(o *finding) bool { return o.valid && o.segment.End == seg.Base }); i >= 0 {
+		before = &g.others[i].segment
+	}
+	producers, err := g.producersAfter(ctx, g.topic.Name, before)
 	if err != nil {
 		return err
 	}
@@ -91,7 +95,7 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 		return tiers.E(tiers.CorruptMessage, "regenerate metadata", remote.MetaKey(seg), "%w", err)
 	}
 	if g.claimed {
-		if _, err := g.bucket.Put(ctx, remote.MetaKey(seg), remote.WithCRC(remote.BytesBody(encoded), remote.CRC32C(encoded)), remote.PutOptions{}); err != nil {
+		if err := g.put(ctx, remote.MetaKey(seg), encoded); err != nil {
 			return err
 		}
 	}
@@ -118,11 +122,11 @@ func (b withRegenerated) Get(ctx context.Context, key string, r remote.Range) (i
 	return io.NopCloser(bytes.NewReader(content)), remote.Object{Key: key, Size: int64(len(content))}, nil
 }
 
-// producersBefore returns the producer state at the end of the preceding segment, if there is one.
-func (g *regeneration) producersBefore(ctx context.Context) (*local.Producers, error) {
+// producersAfter returns the producer state at the end of a segment, or an empty one if seg is nil.
+func (r *run) producersAfter(ctx context.Context, topic string, seg *tiers.RemoteSegment) (*local.Producers, error) {
 	var snapshot []byte
-	if i := slices.IndexFunc(g.others, func(o *finding) bool { return o.valid && o.segment.End == g.target.segment.Base }); i >= 0 {
-		bucket, key := withRegenerated{g.bucket, g.metadata}, remote.MetaKey(g.others[i].segment)
+	if seg != nil {
+		bucket, key := withRegenerated{r.bucket, r.metadata}, remote.MetaKey(*seg)
 		_, _, err := remote.ReadSound(ctx, bucket, key, remote.MaxMetaSize, func(raw []byte) error {
 			m, err := remote.DecodeMeta(raw)
 			if err == nil {
@@ -134,10 +138,10 @@ func (g *regeneration) producersBefore(ctx context.Context) (*local.Producers, e
 			return nil, err
 		}
 	}
-	if p, err := local.LoadProducers(g.topic.Name, snapshot, g.opts.Now()); err == nil {
+	if p, err := local.LoadProducers(topic, snapshot, r.opts.Now()); err == nil {
 		return p, nil
 	}
-	return local.LoadProducers(g.topic.Name, nil, g.opts.Now())
+	return local.LoadProducers(topic, nil, r.opts.Now())
 }
 
 // place completes a segment that has no finished row, and reports whether it belongs to the log.

@@ -38,6 +38,8 @@ type Report struct {
 	Uncompared string `json:"uncompared,omitempty"`
 	// Backup is set if the bucket is a backup.
 	Backup *Backup `json:"backup,omitempty"`
+	// Kept is set if a promotion has kept the facts of the surviving control database.
+	Kept *Kept `json:"kept,omitempty"`
 	// Suspended assumes that the node starts with Options.Defaults.
 	Suspended []Suspension `json:"suspended"`
 
@@ -72,6 +74,9 @@ type PartitionReport struct {
 	Doomed   int               `json:"deleting"` // segments to delete after startup
 	Gaps     []Gap             `json:"gaps"`
 	Problems []Problem         `json:"problems"` // segments that are missing, corrupt or overlapping
+
+	// Unconfirmed has the offsets that only the disks of a cluster's nodes can have. It needs Report.Kept.
+	Unconfirmed []Gap `json:"unconfirmed,omitempty"`
 
 	Seal *SealReport `json:"seal,omitempty"` // nil for a classic partition
 
@@ -137,7 +142,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	r.head(&b)
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	end := "log end"
-	if r.InPlace {
+	if r.InPlace && r.Kept == nil {
 		end = "end in bucket"
 	}
 	fmt.Fprintln(tw, "topic\tpartition\tlog start\t"+end+"\tepoch\tsegments\tadopted\tbytes\tdeleting\tgaps\tproblems")
@@ -154,7 +159,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	fmt.Fprintln(&b, "adopted: segments uploaded after the last metadata snapshot; deleting: obsolete segments that the node will delete")
 	human.Fprintf(&b, "%s, %s (%d adopted), %s, %s, %s\n", human.Count(len(r.Partitions), "partition"), human.Count(segments, "segment"), adopted,
 		human.Count(records, "offset"), human.Count(bytes, "byte"), human.Count(r.Restored, "committed offset"))
-	if r.InPlace {
+	if r.InPlace && r.Kept == nil {
 		fmt.Fprintln(&b, "these totals cover the bucket only; local records are kept, including those not yet uploaded")
 	}
 	if empty := r.empty(); len(empty) > 0 {

@@ -147,7 +147,7 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 // saveWAL writes the recovered index to the bucket, from where the next start loads it.
 func (r *run) saveWAL(ctx context.Context, claim *control.Claim) error {
 	hasGap := func(p PartitionReport) bool { return p.Seal != nil && len(p.Gaps) > 0 }
-	if r.report.CommitLogIncomplete || slices.ContainsFunc(r.report.Partitions, hasGap) {
+	if r.kept == nil && (r.report.CommitLogIncomplete || slices.ContainsFunc(r.report.Partitions, hasGap)) {
 		kept, err := r.wal.Preserve(ctx, r.bucket)
 		if err != nil {
 			return err

@@ -24,6 +24,13 @@ type Survivor struct {
 	// LocalEnd returns the end of a history that is on disk without a gap from the given offset on, or NoOffset. It
 	// is nil if the disks are those of other machines.
 	LocalEnd func(id tiers.PartitionID, gen tiers.HistoryGen, from tiers.Offset) tiers.Offset
+
+	// Only Options.KeepDatabase uses the other fields.
+
+	FormatLevel   int
+	WALCheckpoint []byte
+	WALEntries    [][]byte
+	Transactions  []string // the transactional IDs
 }
 
 // consultSurvivor applies what the surviving database knows about the time since the round.
@@ -39,12 +46,17 @@ func (r *run) consultSurvivor() {
 	}
 	if err != nil {
 		r.report.Note("the surviving control database was not used, so groups return to the backup's offsets, "+
-			"topics and partitions that were created after the round are not listed, and "+
+			"topics and partitions that were created or moved after the round are not listed, and "+
 			"erase requests that followed the round are not listed and must be repeated: %v", err)
 		return
 	}
 	r.noteRevertedErasures(s.State)
 	r.noteLaterTopics(s.State)
+	r.noteMoves(s.State)
+	if s.State.Rev > r.state.Rev-control.Rev(len(r.revived)) || r.hasSealed() {
+		r.report.Note("this mode returns to the backup's topics, settings and assignments; `strandline recover` keeps " +
+			"those of the surviving database instead, and the object-first records on disk")
+	}
 	lacking := r.firstIncomplete(s)
 	var lowered []string
 	r.state.Offsets, lowered = mergeOffsets(r.state, s.State, lacking == "")
@@ -107,6 +119,26 @@ func (r *run) noteLaterTopics(survivor control.State) {
 				"keep the renamed directories %s-*, which have their only records", t.Name, n, len(t.Partitions), t.ID.Hex())
 		}
 	}
+}
+
+// noteMoves names the partitions that return to other nodes than those that have their newest records.
+func (r *run) noteMoves(survivor control.State) {
+	promoted := partitionsOf(r.state)
+	for _, t := range survivor.Topics {
+		for _, p := range t.Partitions {
+			was, known := promoted[tiers.PartitionID{Topic: t.ID, Index: p.Index}]
+			stays := func(node tiers.NodeID) bool { return slices.Contains(nodesOf(was), node) }
+			if known && r.opts.Survivor.LocalEnd == nil && !slices.ContainsFunc(nodesOf(p), stays) {
+				r.report.Note("partition %s-%d moved to nodes %v after the round, and returns to nodes %v without its "+
+					"later records; keep the renamed directories %s-%d.*, which have their only copy",
+					t.Name, p.Index, nodesOf(p), nodesOf(was), t.ID.Hex(), p.Index)
+			}
+		}
+	}
+}
+
+func (r *run) hasSealed() bool {
+	return slices.ContainsFunc(r.report.Partitions, func(p PartitionReport) bool { return p.Seal != nil })
 }
 
 // noteRevertedErasures names the requests that the backup lacks. Those that it has unfinished resume by themselves.
@@ -172,14 +204,16 @@ func (r *run) firstIncomplete(s *Survivor) string {
 
 // onSameDisks reports whether a promoted partition returns to the replicas that have its newest records.
 func onSameDisks(promoted, surviving control.Partition) bool {
-	nodes := func(p control.Partition) []tiers.NodeID {
-		if len(p.Replicas) == 0 {
-			return []tiers.NodeID{p.Leader}
-		}
-		return slices.Sorted(slices.Values(p.Replicas))
-	}
 	lost := promoted.Placement.DiskLost || surviving.Placement.DiskLost
-	return !lost && slices.Equal(nodes(promoted), nodes(surviving))
+	return !lost && slices.Equal(nodesOf(promoted), nodesOf(surviving))
+}
+
+// nodesOf returns the sorted replicas of a partition.
+func nodesOf(p control.Partition) []tiers.NodeID {
+	if len(p.Replicas) == 0 {
+		return []tiers.NodeID{p.Leader}
+	}
+	return slices.Sorted(slices.Values(p.Replicas))
 }
 
 // mergeOffsets returns the offsets of the promoted state, and the sorted groups that are then behind the survivor's.

@@ -29,6 +29,8 @@ func (r *run) suspendDeletion() error {
 		switch {
 		case r.revived[t.ID]:
 			cause.Reason = "the topic's own settings were lost"
+		case r.kept != nil:
+			cause = suspension.Cause{Reason: "an older copy has taken the place of the bucket"}
 		case guessed:
 			cause.Reason = "the bucket's metadata was incomplete, so the settings may be outdated"
 		case r.report.CopyOf != "":

@@ -66,6 +66,10 @@ func (r *Report) result() string {
 		return strings.Join(append([]string{lost}, v.doubts...), "; ")
 	case !v.whole():
 		return "data may be missing: " + strings.Join(v.doubts, "; ")
+	case r.Kept != nil && len(r.Kept.AwaitedNodes) > 0:
+		return "the database's topics and settings are kept; the nodes' disks must supply the records that the backup lacks"
+	case r.Kept != nil:
+		return "the database's topics and settings are kept, and the backup and the disk have every record that it knows"
 	case r.CopyOf != "" && r.InPlace:
 		return "the copy has no gaps, but the disk may have evicted records that were uploaded after the copy was made: " +
 			"run `strandline verify` once the node has started"

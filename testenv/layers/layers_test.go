@@ -36,6 +36,8 @@ var arrows = map[string]string{
 	"gateway/internal/suspension": "tiers gateway/control gateway/human gateway/internal/format " +
 		"gateway/internal/topicconfig",
 
+	"gateway/internal/promotion": "tiers gateway/control",
+
 	// Undo.
 	"gateway/importbatch": "tiers tiers/batch",
 	"gateway/importer": "seal tiers tiers/batch tiers/remote gateway/admin/client gateway/backup gateway/control " +
@@ -167,7 +169,8 @@ var arrows = map[string]string{
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify " +
 		"gateway/internal/format gateway/human seal gateway/internal/stale gateway/internal/compare tiers/plan",
 	"gateway/internal/compare": "tiers",
-	"gateway/internal/recovery": "tiers tiers/fsys tiers/fsys/mem tiers/local tiers/remote gateway/broker " +
+	"gateway/internal/recovery": "gateway/internal/format gateway/internal/txnstate " +
+		"tiers tiers/fsys tiers/fsys/mem tiers/local tiers/remote gateway/broker " +
 		"gateway/control gateway/control/postgres gateway/control/sqlite gateway/rebuild gateway/internal/cluster " +
 		"gateway/internal/compare gateway/internal/health gateway/internal/mesh gateway/internal/stale",
 	"gateway/internal/stale": "gateway/internal/needed gateway/internal/suspension gateway/internal/topicconfig " +
@@ -186,14 +189,15 @@ var arrows = map[string]string{
 	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
-	"gateway/rebuild": "gateway/internal/compare gateway/internal/needed gateway/internal/trash " +
+	"gateway/rebuild": "gateway/internal/promotion gateway/internal/format " +
+		"gateway/internal/compare gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
 		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
 	"gateway/broker": "tiers/deleter " +
 		"gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +
-		"gateway/internal/repairs " +
+		"gateway/internal/repairs gateway/internal/promotion " +
 		"gateway/internal/guard gateway/internal/offsetbackup " +
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
 		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +
@@ -217,7 +221,8 @@ var arrows = map[string]string{
 	"gateway/internal/switching": "gateway/internal/runner " +
 		"seal tiers gateway/admin/client gateway/broker gateway/control " +
 		"gateway/internal/format gateway/internal/mesh gateway/internal/transactions gateway/internal/txnstate",
-	"gateway/internal/erase": "tiers/deleter tiers/scanner gateway/internal/needed gateway/internal/runner " +
+	"gateway/internal/erase": "gateway/internal/promotion " +
+		"tiers/deleter tiers/scanner gateway/internal/needed gateway/internal/runner " +
 		"tiers tiers/fsys tiers/local tiers/partition gateway/admin/client gateway/broker " +
 		"gateway/control gateway/human gateway/internal/dataset gateway/internal/format gateway/internal/mesh " +
 		"plugins tiers/batch plugins/field gateway/internal/schemaregistry tiers/selection tiers/remote " +

@@ -16,6 +16,7 @@ var routesOutsideStories = map[string][]string{
 	},
 	"it affects no record, offset or object of a topic": {
 		"Create ACLs", "Delete ACLs", "Create user", "Set password", "Delete user", "Change quota", "Change bucket limits",
+		"Settle erase request",
 	},
 	"not an operation yet: stories begin at the newest format level": {"Raise format level"},
 	"not an operation yet: the policies of stories are rules and compaction modules without data sets": {

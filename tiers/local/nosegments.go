@@ -28,16 +28,7 @@ func HasNoSegments(f fsys.FS, dir string, gen tiers.HistoryGen) (bool, error) {
 // Until the log is opened, a crash can make it appear shorter than it is.
 func IntactEnd(f fsys.FS, dir string, gen tiers.HistoryGen, from tiers.Offset) tiers.Offset {
 	dir = genDir(dir, gen)
-	entries, err := f.ReadDir(dir)
-	var bases []tiers.Offset
-	for _, e := range entries { // names sort by offset
-		if base, suffix, ok := parseName(e.Name()); ok && suffix == logSuffix {
-			if base <= from {
-				bases = bases[:0]
-			}
-			bases = append(bases, base)
-		}
-	}
+	bases, err := basesFrom(f, dir, from)
 	if err != nil || len(bases) == 0 || bases[0] > from {
 		return tiers.NoOffset
 	}
@@ -51,6 +42,38 @@ func IntactEnd(f fsys.FS, dir string, gen tiers.HistoryGen, from tiers.Offset) t
 		}
 	}
 	return end
+}
+
+// Held returns the offsets that the segment files of a history have, from the file that holds the given offset on.
+// Like IntactEnd it changes nothing, and it leaves out what it cannot read. An empty file gives an empty range.
+func Held(f fsys.FS, dir string, gen tiers.HistoryGen, from tiers.Offset) (held []Range) {
+	dir = genDir(dir, gen)
+	bases, _ := basesFrom(f, dir, from)
+	for _, base := range bases {
+		end, err := endOfFile(f, path.Join(dir, fileName(base, logSuffix)), base)
+		switch n := len(held); {
+		case err != nil:
+		case n > 0 && held[n-1].To >= base:
+			held[n-1].To = max(held[n-1].To, end)
+		default:
+			held = append(held, Range{From: base, To: end})
+		}
+	}
+	return held
+}
+
+// basesFrom returns the base offsets of the segment files in dir, beginning with the last one at or below from.
+func basesFrom(f fsys.FS, dir string, from tiers.Offset) (bases []tiers.Offset, _ error) {
+	entries, err := f.ReadDir(dir)
+	for _, e := range entries { // names sort by offset
+		if base, suffix, ok := parseName(e.Name()); ok && suffix == logSuffix {
+			if base <= from {
+				bases = bases[:0]
+			}
+			bases = append(bases, base)
+		}
+	}
+	return bases, err
 }
 
 // endOfFile returns the offset after the complete batches at the start of a segment file.

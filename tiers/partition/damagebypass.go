@@ -118,12 +118,12 @@ func (s *state) intactEnd() tiers.Offset {
 }
 
 // wholeCopies returns the remote segments without those that hold only the start of a local segment
-// whose rest is not uploaded.
+// whose rest is not uploaded. Such a copy can be the larger one, if it is from a backup that predates a compaction.
 func (s *state) wholeCopies() []tiers.RemoteSegment {
 	f := s.local.Snapshot()
 	defer f.Release()
 	return slices.DeleteFunc(s.rowList(), func(row tiers.RemoteSegment) bool {
 		seg, _ := f.Holding(row.Base)
-		return row.Base == seg.Base && row.End < seg.Next && row.Size <= seg.Size && s.coveredFrom(max(row.End, s.authority().Start)) < seg.Next
+		return row.Base == seg.Base && row.End < seg.Next && s.coveredFrom(max(row.End, s.authority().Start)) < seg.Next
 	})
 }

@@ -308,6 +308,7 @@ func (s *state) lead(o opening) error {
 	if err := s.catchUp(o); err != nil {
 		return err
 	}
+	o.deps.Acknowledged = max(o.deps.Acknowledged, s.lostUploadEnd(o))
 	if err := s.verifyLocalSegments(o); err != nil {
 		return err
 	}

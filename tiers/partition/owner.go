@@ -204,6 +204,8 @@ type Deps struct {
 	// continues at this offset.
 	Acknowledged tiers.Offset
 	AcceptLoss   bool
+	// LostUpload counts as Acknowledged, unless the log has continued in a later leader epoch.
+	LostUpload LostUpload
 	// ReplicaEnd is the highest local log end among the other running replicas, or 0. A sealed partition
 	// stays offline despite AcceptLoss if such a replica can take over without a lost segment.
 	ReplicaEnd tiers.Offset

@@ -82,7 +82,10 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		}
 		return true, s.local.TruncateTo(at)
 	}
-	if from, to := max(s.wal.status.Start, s.wal.start), s.local.LocalLogStart(); problem == nil && s.id.Leads() && s.index().Coverage(s.authority().Between(from, noLimit)) < min(to, s.wal.status.End) {
+	from, to := max(s.wal.status.Start, s.wal.start), s.local.LocalLogStart()
+	onlyCopy := r.LogEnd > max(s.wal.status.End, to) // commits were lost, so the WAL cannot replace the log
+	if problem == nil && s.id.Leads() && !onlyCopy &&
+		s.index().Coverage(s.authority().Between(from, noLimit)) < min(to, s.wal.status.End) {
 		problem = fmt.Errorf("the local log starts at offset %d, but some earlier records are only in the write-ahead log and in no remote segment", to)
 	}
 	if problem == nil {

@@ -100,6 +100,9 @@ func (o *Owner) repairWAL(ctx context.Context, repairs *[]string) error {
 	}
 	unknown := o.consolidateAvailable(ctx, opVerify)
 	end, err := o.replaceWALDamage(ctx)
+	if err != nil && len(o.damage.Current(o.latest())) > 0 {
+		return unknown // an earlier gap keeps the WAL from being pruned, and an error would hide that gap
+	}
 	if err != nil {
 		return tiers.E(tiers.Other, opVerify, o.place,
 			"offsets from %d are not safe in the bucket (%s), and uploading them from disk failed: %w",

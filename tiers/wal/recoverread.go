@@ -65,10 +65,18 @@ func (r *Recovery) Read(
 	l := r.index.logs[id]
 	extents := l.extents[l.find(from):]
 	extents, next = extents[:min(len(extents), parallelReads)], l.end
+	if n := len(extents); n > 0 {
+		next = extents[n-1].next
+	}
+	parts, err := readExtents(ctx, b, extents, l.Seal.Epoch)
+	return slices.Concat(parts...), next, err
+}
+
+// readExtents returns the stamped batches of each extent that has an object.
+func readExtents(ctx context.Context, b remote.Bucket, extents []extent, epoch tiers.LeaderEpoch) ([][]byte, error) {
 	parts := make([][]byte, len(extents))
 	g, ctx := errgroup.WithContext(ctx)
 	for i, e := range extents {
-		next = e.next
 		if e.object == nil {
 			continue
 		}
@@ -77,9 +85,8 @@ func (r *Recovery) Read(
 			if n, err := b.ReadAt(ctx, e.object.id.key(), parts[i], e.pos); n < len(parts[i]) {
 				return err
 			}
-			return e.stamp(parts[i], l.Seal.Epoch)
+			return e.stamp(parts[i], epoch)
 		})
 	}
-	err := g.Wait()
-	return slices.Concat(parts...), next, err
+	return parts, g.Wait()
 }

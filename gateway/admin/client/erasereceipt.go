@@ -191,6 +191,11 @@ func (c *Client) EraseReceipts(ctx context.Context) ([]EraseReceipt, error) {
 	return out.Requests, err
 }
 
+// SettleErase ends the condition of a request whose records a recovery may have brought back. Repeat the request first.
+func (c *Client) SettleErase(ctx context.Context, id string) error {
+	return c.do(ctx, http.MethodPost, "/v1/erase/settle?"+url.Values{"id": {id}}.Encode(), nil, nil)
+}
+
 // EraseReceipt returns the receipt of one request, which need not have ended.
 func (c *Client) EraseReceipt(ctx context.Context, id string) (EraseReceipt, error) {
 	var out EraseReceipts

@@ -16,8 +16,9 @@ type Disk struct {
 	ID      string // random, and stored in the directory
 	Known   bool   // the directory has been used by this node of this cluster
 	HasData bool   // it has partition directories
-	// Adopt is called before the directory is first recorded as this node's. It must store ID.
-	Adopt func(topics []control.Topic) error
+	// Adopt is called before the directory is first recorded as this node's. It must store ID. rebuilt means that
+	// the topics come from a rebuild, so that they may lack a reassignment.
+	Adopt func(topics []control.Topic, rebuilt bool) error
 
 	Stamp    int64             // the last value given to SetStamp
 	SetStamp func(int64) error // stores it durably in the directory
@@ -203,7 +204,7 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		if previous.Disk != "" {
 			m.o.Log.Warn("node has a new data directory; its replicas are out of sync until they catch up")
 		}
-		if err := disk.Adopt(topics); err != nil {
+		if err := disk.Adopt(topics, previous.Disk == "" && m.State().rebuilt()); err != nil {
 			return err
 		}
 	case diskLost:

@@ -23,7 +23,7 @@ func TestNodeIsAbleToServeOnceItIsOnline(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m, err := Join(t.Context(), Options{
 			Node: 1, Store: silentStore{model.New(model.Options{})}, Bucket: memory.New(), Log: hclog.NewNullLogger(), Lease: time.Minute, SnapshotEvery: time.Hour,
-		}, Disk{ID: "disk", Adopt: func([]control.Topic) error { return nil }})
+		}, Disk{ID: "disk", Adopt: func([]control.Topic, bool) error { return nil }})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -41,7 +41,7 @@ func serveAlone(t *testing.T, store Store, bucket *memory.Bucket) *Member {
 	m, err := Join(ctx, Options{
 		Node: 1, Store: store, Bucket: bucket, Log: hclog.NewNullLogger(),
 		Lease: 10 * time.Second, SnapshotEvery: time.Minute,
-	}, Disk{ID: "disk", Adopt: func([]control.Topic) error { return nil }})
+	}, Disk{ID: "disk", Adopt: func([]control.Topic, bool) error { return nil }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ func joinNode(t *testing.T, id tiers.NodeID, store Store, b remote.Bucket) *Memb
 	o := Options{
 		Node: id, Store: store, Bucket: b, Log: hclog.NewNullLogger(), Lease: time.Minute, SnapshotEvery: time.Hour,
 	}
-	m, err := Join(t.Context(), o, Disk{ID: fmt.Sprint(id), Adopt: func([]control.Topic) error { return nil }})
+	m, err := Join(t.Context(), o, Disk{ID: fmt.Sprint(id), Adopt: func([]control.Topic, bool) error { return nil }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,5 +8,9 @@ import (
 // RebuiltWithin reports whether the database comes from a rebuild that kept the nodes' disks, and that
 // is at most age old. Such a database lists a node only once it has registered again.
 func (s *State) RebuiltWithin(age time.Duration) bool {
-	return strings.HasPrefix(s.Claim.Replaces, "rebuild-") && !s.EmptyDisks && s.record.Now.Sub(s.Claim.Since) <= age
+	return s.rebuilt() && s.record.Now.Sub(s.Claim.Since) <= age
+}
+
+func (s *State) rebuilt() bool {
+	return strings.HasPrefix(s.Claim.Replaces, "rebuild-") && !s.EmptyDisks
 }

@@ -126,6 +126,9 @@ func (s *Service) tidy(ctx context.Context, all stored) error {
 			err = errors.Join(err, s.deleteSet(ctx, set.ID))
 		}
 	}
+	if reverted, unread := s.reverted(ctx); unread != nil || len(reverted) > 0 { // those need their documents
+		return errors.Join(err, unread)
+	}
 	requests, parts := all.obsolete(time.Now())
 	remove := func([]byte) ([]byte, error) { return nil, nil }
 	for _, id := range requests {

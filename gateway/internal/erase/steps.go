@@ -279,6 +279,12 @@ func (s *Service) dropFiles(ctx context.Context, t target) (out onDisk, err erro
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
+	for _, l := range s.o.Broker.AsideLogs() { // an unknown topic may have had this one's name
+		_, known := s.o.Broker.Catalog().TopicByID(l.Partition.Topic)
+		if t.Partition.Index == 0 && (!known || l.Partition.Topic == t.Partition.Topic) {
+			out.Saved = append(out.Saved, l.Dir)
+		}
+	}
 	return out, err
 }
 

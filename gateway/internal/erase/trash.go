@@ -33,13 +33,24 @@ func (r *part) listsTrash(id tiers.TopicID) bool {
 
 func (r *part) covers(id tiers.TopicID) bool { return id == r.TopicID || r.listsTrash(id) }
 
-// CheckRestore returns an error while a request that covers a topic's trash has not ended.
+// CheckRestore returns an error while a request that covers a topic's trash has not ended, or was reverted.
 func (s *Service) CheckRestore(ctx context.Context, t trash.Topic) error {
 	all, err := s.read(ctx)
 	for _, p := range all.parts {
 		if !p.ended() && p.covers(t.ID) {
 			return tiers.E(tiers.Conflict, "restore topic", t.Name, "erase request %s covers its trash: "+
 				"wait for it with `strandline topic erase %s --status --wait`", p.Status.ID, p.Status.Topic)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	reverted, err := s.reverted(ctx)
+	for _, p := range reverted {
+		if p.covers(t.ID) {
+			return tiers.E(tiers.Conflict, "restore topic", t.Name, "the backup that replaced the bucket can have the "+
+				"records of erase request %s in this trash: repeat the request, and then run "+
+				"`strandline topic erase --settle %[1]s`", p.requestID())
 		}
 	}
 	return err

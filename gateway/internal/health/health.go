@@ -59,6 +59,8 @@ const (
 	CompactionFailing    = "compaction-failing"
 	PolicyOverdue        = "policy-overdue"
 	EraseBlocked         = "erase-blocked"
+	EraseReverted        = "erase-reverted"
+	LogsSetAside         = "logs-set-aside"
 	RestoreBlocked       = "restore-blocked"
 	SwitchBlocked        = "switch-blocked"
 	TransactionStalled   = "transaction-stalled"
@@ -122,6 +124,8 @@ func Kinds() []Kind {
 		{CompactionFailing, shown},
 		{PolicyOverdue, shown},
 		{EraseBlocked, shown},
+		{EraseReverted, shown},
+		{LogsSetAside, shown},
 		{RestoreBlocked, shown},
 		{SwitchBlocked, shown},
 		{TransactionStalled, shown},

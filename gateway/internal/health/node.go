@@ -97,6 +97,11 @@ func (n Node) judgeDisk(l *list) {
 		l.add(DiskUnresponsive, "the data directory's disk has been unresponsive since "+stamp(h.Silent)+
 			", so no writes are acknowledged", recheck("repair the disk with the help of dmesg and SMART"))
 	}
+	if len(h.Aside) > 0 {
+		l.add(LogsSetAside, fmt.Sprintf("a recovery has set aside %s, which may have records that nothing else has, "+
+			"including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir),
+			recheck("import the records that you need with `strandline import --log-dir`, and remove each directory"))
+	}
 	l.addEach(WritesDelayed, n.DelayedWrites, recheck("raise copy.workers or the bucket's rate limits, or grow the disk"))
 }
 

@@ -12,6 +12,7 @@ import (
 // Requests holds the stored requests of the cluster, which only the control database has.
 type Requests struct {
 	Erasures []client.Erase
+	Reverted []client.Erase // the parts whose records a backup can have brought back
 	Restores []client.TopicRestore
 	Switches map[string]string // by topic, why a switch has not begun despite an attempt
 }
@@ -25,6 +26,12 @@ func (r Requests) Conditions() []client.Condition {
 				fmt.Sprintf("erase request %s is blocked in topic %s: %s", e.ID, e.Topic, strings.Join(e.Blocked, "; ")),
 				runOn("remove the obstacle, and follow the request as it continues", "topic erase", e.Topic, "--status"))
 		}
+	}
+	for _, e := range r.Reverted {
+		l.add(EraseReverted, fmt.Sprintf("a backup from before the end of erase request %s has replaced the bucket, "+
+			"so its records can be back in topic %s", e.ID, e.Topic),
+			runOn("submit the request's keys again, and wait for the new request", "topic erase", e.Topic, "--status"),
+			run("then, or if the records may stay, close this finding", "topic erase --settle "+e.ID))
 	}
 	for _, restore := range r.Restores {
 		if restore.State == client.RestoreRunning && restore.Error != "" {

@@ -21,8 +21,8 @@ import (
 
 // The suffixes of the files and directories of a rebuild in place.
 const (
-	RebuiltSuffix  = ".rebuilt" // of the new control database until it is installed
-	ReplacedSuffix = ".before-" // of a replaced file, followed by a timestamp
+	RebuiltSuffix  = ".rebuilt"         // of the new control database until it is installed
+	ReplacedSuffix = broker.AsideSuffix // of a replaced file, followed by a timestamp
 )
 
 // RowsSinceFile records when the control database was created, was rebuilt or took the bucket over.
@@ -80,7 +80,7 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 		return rep, err
 	}
 	why := "its topic was deleted"
-	if !rep.Whole() || rep.CopyOf != "" {
+	if rep.Kept == nil && (!rep.Whole() || rep.CopyOf != "") {
 		why = "its partition was deleted or is missing from the bucket; keep the directory, which may be the only copy"
 	}
 	for _, name := range aside {

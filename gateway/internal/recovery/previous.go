@@ -13,7 +13,9 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/postgres"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
+	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -31,11 +33,16 @@ type Previous struct {
 	URL    string
 	FS     fsys.FS
 	Dir    string
+	// Store, if set, is a cluster's database in place of URL. It is not closed.
+	Store control.Store
 }
 
 func (p Previous) open(ctx context.Context) (control.Store, error) {
 	if !p.Shared {
 		return openUnchanged(p.FS, p.Dir+"/"+ControlFile)
+	}
+	if p.Store != nil {
+		return p.Store, nil
 	}
 	if p.URL == "" {
 		return nil, errors.New("--previous-control does not name it")
@@ -52,8 +59,15 @@ func (p Previous) open(ctx context.Context) (control.Store, error) {
 	return store, nil
 }
 
-// Survivor reads the database for a promotion.
-func (p Previous) Survivor(ctx context.Context) *rebuild.Survivor {
+// close releases the result of open.
+func (p Previous) close(store control.Store) {
+	if p.Store == nil {
+		_ = store.Close() // it was only read
+	}
+}
+
+// Survivor reads the database for a promotion. With whole, it also reads what a snapshot does not have.
+func (p Previous) Survivor(ctx context.Context, whole bool) *rebuild.Survivor {
 	ctx, cancel := context.WithTimeout(ctx, previousTimeout)
 	defer cancel()
 	s := new(rebuild.Survivor)
@@ -65,10 +79,50 @@ func (p Previous) Survivor(ctx context.Context) *rebuild.Survivor {
 	store, err := p.open(ctx)
 	if err == nil {
 		s.State, err = store.Dump(ctx)
-		_ = store.Close() // it was only read
+		if err == nil && whole {
+			err = readBeyondState(ctx, store, s)
+		}
+		p.close(store)
 	}
 	s.Err = err
 	return s
+}
+
+// Held returns the reader of a single node's local logs, or nil for a cluster.
+func (p Previous) Held() func(tiers.PartitionID, tiers.HistoryGen, tiers.Offset) []local.Range {
+	if p.Shared {
+		return nil
+	}
+	return func(id tiers.PartitionID, gen tiers.HistoryGen, from tiers.Offset) []local.Range {
+		return local.Held(p.FS, broker.PartitionDir(p.Dir, id), gen, from)
+	}
+}
+
+// readBeyondState reads the format level, the WAL's index and the transactional IDs.
+func readBeyondState(ctx context.Context, store control.Store, s *rebuild.Survivor) (err error) {
+	level := format.Base
+	if mark, ok := store.(format.Mark); ok {
+		if level, err = mark.FormatLevel(ctx); err != nil {
+			return err
+		}
+	}
+	if err := level.Supported(); err != nil {
+		return err
+	}
+	s.FormatLevel = int(level)
+	if seals, ok := store.(control.SealStore); ok {
+		if s.WALCheckpoint, s.WALEntries, err = seals.ReadWAL(ctx, 0); err != nil {
+			return err
+		}
+	}
+	transactions, ok := store.(txnstate.Store)
+	if !ok || level < format.Transactions {
+		return nil
+	}
+	return transactions.ScanTransactions(ctx, func(string) bool { return true }, func(row txnstate.Row) error {
+		s.Transactions = append(s.Transactions, row.ID)
+		return nil
+	})
 }
 
 // Compare compares the bucket with the database, and records the result in o. An unusable database must not block
@@ -87,7 +141,7 @@ func (p Previous) Compare(ctx context.Context, b remote.Bucket, o *rebuild.Optio
 		r, err = stale.Compare(ctx, b, store, compare.Scope{
 			Published: math.MaxInt64, Unregistered: !held.Released, LastUpload: !held.Released, WAL: true,
 		})
-		_ = store.Close() // it was only read
+		p.close(store)
 		if tiers.KindOf(err) == tiers.RemoteUnavailable || ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}

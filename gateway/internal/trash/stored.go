@@ -1,6 +1,7 @@
 package trash
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -58,4 +59,37 @@ func (s Stored) Unexpired(keys []string) ([]string, error) {
 		v := views[r.Partition.Topic]
 		return !ok || v == nil || r.Cause == Policy || !s.whole(v, r)
 	}), err
+}
+
+// LackingSince returns the sorted names of the topics whose latest removal followed an earlier state, and has no
+// manifest in the bucket.
+func (s Stored) LackingSince(ctx context.Context, earlier control.State) (names []string, _ error) {
+	known := map[string]int64{}
+	for _, d := range earlier.Documents {
+		if d.Kind == documentKind {
+			t, _ := decodeTopic(d.Body) // an unreadable document shows no removal
+			known[d.Key] = t.Last
+		}
+	}
+	for _, d := range s.State.Documents {
+		if d.Kind != documentKind {
+			continue
+		}
+		t, err := decodeTopic(d.Body)
+		if err != nil {
+			return nil, err
+		}
+		if t.Last <= max(known[d.Key], t.Emptied) {
+			continue
+		}
+		ranges, err := s.bin().Ranges(ctx, t.ID)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(ranges, func(r Range) bool { return r.At >= t.Last }) {
+			names = append(names, t.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }

@@ -1,0 +1,88 @@
+package broker
+
+// A log that does not fit a rebuilt control database may be the only copy of its records. Its directory is renamed
+// instead of deleted, and the node's health lists it until an operator has removed it.
+
+import (
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+)
+
+// AsideSuffix follows the name of a file or directory that was set aside, and precedes a timestamp.
+const AsideSuffix = ".before-"
+
+// SetAside appends end to the names of the partition directories whose partition none of the topics has.
+// It returns their former names. A topic that is given without its partitions keeps all of its directories.
+func SetAside(files fsys.FS, dataDir string, topics []control.Topic, end string) ([]string, error) {
+	return setAside(files, dataDir, topics, end, func(control.Partition) bool { return true })
+}
+
+// SetAsideUnassigned is SetAside that also renames the directories of partitions without a replica on a node.
+func SetAsideUnassigned(
+	files fsys.FS, dataDir string, topics []control.Topic, end string, node tiers.NodeID,
+) ([]string, error) {
+	return setAside(files, dataDir, topics, end, func(p control.Partition) bool {
+		return p.Leader == node || slices.Contains(p.Replicas, node)
+	})
+}
+
+func setAside(
+	files fsys.FS, dataDir string, topics []control.Topic, end string, fits func(control.Partition) bool,
+) (out []string, _ error) {
+	const op = "rename directories of unknown topics"
+	entries, err := files.ReadDir(dataDir)
+	if err != nil {
+		return nil, tiers.E(tiers.StorageFailed, op, dataDir, "%w", err)
+	}
+	for _, f := range entries {
+		id, ok := ParsePartitionDir(f.Name())
+		has := func(t control.Topic) bool {
+			n := len(t.Partitions)
+			return t.ID == id.Topic && (n == 0 || int(id.Index) < n && fits(t.Partitions[id.Index]))
+		}
+		if !ok || slices.ContainsFunc(topics, has) {
+			continue
+		}
+		if err := files.Rename(dataDir+"/"+f.Name(), dataDir+"/"+f.Name()+end); err != nil {
+			return out, tiers.E(tiers.StorageFailed, op, f.Name(), "%w", err)
+		}
+		out = append(out, f.Name())
+	}
+	return out, nil
+}
+
+// AsideLog is the directory of a log that was set aside.
+type AsideLog struct {
+	Partition tiers.PartitionID
+	Dir       string
+}
+
+// findAside records the logs among the entries of the data directory that were set aside.
+func (h *host) findAside(entries []fs.DirEntry) {
+	var logs []AsideLog
+	for _, e := range entries {
+		name, _, renamed := strings.Cut(e.Name(), AsideSuffix)
+		if id, ok := ParsePartitionDir(name); ok && renamed {
+			logs = append(logs, AsideLog{id, h.o.DataDir + "/" + e.Name()})
+		}
+	}
+	h.aside.Store(&logs)
+}
+
+// forgetRemovedAside drops the logs that an operator has removed.
+func (h *host) forgetRemovedAside() {
+	logs := slices.DeleteFunc(slices.Clone(*h.aside.Load()), func(l AsideLog) bool {
+		_, err := h.o.FS.Stat(l.Dir)
+		return errors.Is(err, fs.ErrNotExist)
+	})
+	h.aside.Store(&logs)
+}
+
+// AsideLogs returns the logs that were set aside and are still in the data directory.
+func (b *Broker) AsideLogs() []AsideLog { return *b.host.aside.Load() }

@@ -1,0 +1,218 @@
+package rebuild
+
+// The records of a partition whose database is kept. They come from the backup's segments, the WAL objects that the
+// backup has, and the disk. The database shows which offsets should exist, so the rest is the loss.
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// salvageBytes is the size at which a segment of salvaged records ends. It is held in memory.
+const salvageBytes = 64 << 20
+
+// salvage is a range that only the backup's WAL has, and that the database's WAL had released.
+type salvage struct {
+	seal.Range
+	id     tiers.PartitionID
+	before *tiers.RemoteSegment // ends at From; may be nil
+}
+
+// reconcileKept completes res, which describes the backup's segments, to the log that the nodes will serve.
+func (r *run) reconcileKept(
+	t *control.Topic, p *control.Partition, res *plan.Judgment,
+) (sealed *SealReport, unconfirmed []Gap) {
+	k, id := r.kept, tiers.PartitionID{Topic: t.ID, Index: p.Index}
+	name, end := fmt.Sprintf("%s-%d", t.Name, p.Index), max(res.LogEnd, p.LogStart)
+	var missing []seal.Range
+	tail := k.tails[id]
+	if p.Seal.Sealed() {
+		sealed, missing = r.keepSealed(t, p, res)
+		end = max(sealed.WALEnd, p.LogStart)
+		delete(k.tails, id) // the WAL's index has the end
+	} else {
+		for _, g := range res.Gaps {
+			missing = append(missing, seal.Range(g))
+		}
+		missing = without(missing, []seal.Range{{From: 0, End: p.LogStart}, {From: end, End: math.MaxInt64}})
+		if tail.Gen == p.Gen && tail.End > end {
+			missing, end = append(missing, seal.Range{From: end, End: tail.End}), tail.End
+		} else {
+			delete(k.tails, id)
+		}
+	}
+	doubtful := p.Placement.DiskLost
+	if r.opts.Held == nil {
+		r.await(p)
+		doubtful = doubtful || len(missing) > 0
+		for _, m := range missing {
+			unconfirmed = append(unconfirmed, Gap{m.From, m.End})
+		}
+		missing = nil
+	} else {
+		from := end
+		if len(missing) > 0 {
+			from = missing[0].From
+		}
+		var held []seal.Range
+		for _, h := range r.opts.Held(id, p.Gen, from) {
+			held = append(held, seal.Range{From: h.From, End: h.To})
+			if sealed == nil {
+				end = max(end, h.To)
+			}
+		}
+		missing = without(missing, held)
+		// Only the disk knew the newest records of a classic partition.
+		doubtful = len(missing) > 0 || sealed == nil && (len(held) == 0 || held[len(held)-1].End < end)
+	}
+	if doubtful && k.lacking == "" && !t.Deleted() {
+		k.lacking = name
+	}
+	res.LogEnd, res.Gaps = end, nil
+	for _, m := range missing {
+		res.Gaps = append(res.Gaps, plan.Range(m))
+		r.report.Note("offsets %v of %s are neither in the backup nor on disk: to continue without them, run "+
+			"`strandline topic reopen %s/%d --accept-loss`", m, name, t.Name, p.Index)
+	}
+	return sealed, unconfirmed
+}
+
+// await adds the replicas of a cluster's partition to the nodes whose disks are needed.
+func (r *run) await(p *control.Partition) {
+	nodes := &r.kept.findings.AwaitedNodes
+	*nodes = append(*nodes, nodesOf(*p)...)
+	slices.Sort(*nodes)
+	*nodes = slices.Compact(*nodes)
+}
+
+// keepSealed returns the offsets of an object-first partition that the backup lacks, and plans the salvage of those
+// that only its WAL has (KEEP-3).
+func (r *run) keepSealed(t *control.Topic, p *control.Partition, res *plan.Judgment) (*SealReport, []seal.Range) {
+	k, id := r.kept, tiers.PartitionID{Topic: t.ID, Index: p.Index}
+	if len(p.Placement.Target) > 0 { // the move would finish before the old replicas have uploaded their records
+		p.Placement.Original, p.Placement.Target = nil, nil
+		k.findings.Reassigning = append(k.findings.Reassigning, fmt.Sprintf("%s-%d", t.Name, p.Index))
+	}
+	b := seal.Tiers{State: p.Seal, Start: p.LogStart, WAL: seal.Range{From: p.Seal.Offset, End: p.Seal.Offset}}
+	if bounds, ok := r.wal.Bounds(id, p.Gen); ok {
+		// A replica may have evicted what was uploaded, and discards a log that begins above the WAL's start.
+		b.WAL = bounds
+		b.Remote, _ = remoteindex.New(id, p.Gen, k.uploads[id]) // the rows were validated
+		r.wal.Release(id, b.Remote.Coverage(b.Truth(max(bounds.From, b.Start), bounds.End)))
+		b.WAL, _ = r.wal.Bounds(id, p.Gen)
+	}
+	b.Remote, _ = remoteindex.New(id, p.Gen, res.Kept)
+	missing := without(b.Missing(b.WAL.End), r.wal.Readable(id, p.Gen))
+	if k.backupWAL != nil {
+		released := without(missing, []seal.Range{{From: b.WALStart(), End: math.MaxInt64}})
+		salvaged := without(released, without(released, k.backupWAL.Readable(id, p.Gen)))
+		for _, s := range salvaged {
+			next := salvage{Range: s, id: id}
+			if i := slices.IndexFunc(res.Kept, func(row tiers.RemoteSegment) bool { return row.End == s.From }); i >= 0 {
+				next.before = &res.Kept[i]
+			}
+			k.salvages = append(k.salvages, next)
+		}
+		missing = without(missing, salvaged)
+	}
+	res.SetWAL(plan.Range{From: b.WALStart(), End: max(b.WAL.End, b.Start)}, nil)
+	return &SealReport{
+		Phase: p.Seal.Phase.String(), Offset: p.Seal.Offset, RecordedEpoch: p.Seal.RecordedEpoch(), Epoch: p.Seal.Epoch,
+		WALStart: b.WALStart(), WALEnd: b.WAL.End, AnchorEpoch: tiers.NoEpoch,
+	}, without(missing, p.Seal.Lost)
+}
+
+// without returns the parts of the ordered ranges that none of the others has.
+func without(ranges, others []seal.Range) []seal.Range {
+	for _, o := range others {
+		var left []seal.Range
+		for _, r := range ranges {
+			if o.From >= o.End || o.End <= r.From || r.End <= o.From {
+				left = append(left, r)
+				continue
+			}
+			if r.From < o.From {
+				left = append(left, seal.Range{From: r.From, End: o.From})
+			}
+			if o.End < r.End {
+				left = append(left, seal.Range{From: o.End, End: r.End})
+			}
+		}
+		ranges = left
+	}
+	return ranges
+}
+
+// storeSalvages uploads the salvaged records as segments.
+func (r *run) storeSalvages(ctx context.Context) error {
+	for _, s := range r.kept.salvages {
+		for s.From < s.End {
+			var records []byte
+			for s.From < s.End && len(records) < salvageBytes {
+				more, next, err := r.kept.backupWAL.ReadLog(ctx, r.bucket, s.id, s.Range)
+				if err != nil {
+					return err
+				}
+				records, s.From = append(records, more...), next
+			}
+			row, err := r.storeSegment(ctx, s, records)
+			if err != nil {
+				return err
+			}
+			r.state.Segments, s.before = append(r.state.Segments, row), &row
+		}
+	}
+	return nil
+}
+
+// storeSegment uploads the next records of a salvage, and returns their row.
+func (r *run) storeSegment(ctx context.Context, s salvage, records []byte) (row tiers.RemoteSegment, _ error) {
+	t := r.topic(s.id.Topic)
+	p := t.Partitions[s.id.Index]
+	first, err := batch.Parse(records)
+	if err != nil {
+		return row, err
+	}
+	producers, err := r.producersAfter(ctx, t.Name, s.before)
+	if err != nil {
+		return row, err
+	}
+	row = tiers.RemoteSegment{
+		ID: tiers.SegmentID(uuid.New()), Partition: s.id, Gen: p.Gen, Base: first.BaseOffset, Size: int64(len(records)),
+		State: tiers.CopyFinished, CopierEpoch: p.Epoch, Copier: p.Leader, CreatedAt: control.Instant(r.opts.Now()),
+	}
+	if err := r.put(ctx, remote.SegmentKey(row), records); err != nil {
+		return row, err
+	}
+	m, err := partition.ReplayRecords(ctx, r.bucket, row, producers, func(batch.Header) {})
+	if err != nil {
+		return row, err
+	}
+	m.Cluster, m.TopicName, m.Producers = r.state.Cluster, t.Name, producers.Snapshot()
+	m.Lineage = p.Seal.Truth(p.LogStart, m.Segment.End).Lineage
+	encoded, err := remote.EncodeMeta(m)
+	if err != nil {
+		return row, err
+	}
+	m.Segment.MetaSize = int64(len(encoded))
+	return m.Segment, r.put(ctx, remote.MetaKey(row), encoded)
+}
+
+func (r *run) put(ctx context.Context, key string, content []byte) error {
+	body := remote.WithCRC(remote.BytesBody(content), remote.CRC32C(content))
+	_, err := r.bucket.Put(ctx, key, body, remote.PutOptions{})
+	return err
+}
