@@ -136,6 +136,7 @@ func TestFailedWritesKeepOrder(t *testing.T) {
 				}
 				r.acked(r.send(l, plain, "b"), 110)
 				r.acked(a, 100)
+				synctest.Wait() // the acknowledgement precedes the end of the retry
 				r.must(w.Err())
 				r.wantLog(r.loseMachine(w).Attach(switched(0)), "100=a", "110=b")
 			})
