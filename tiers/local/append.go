@@ -233,14 +233,27 @@ func (l *Log) applyBatches(data []byte, hs []batch.Header, markers map[int]marke
 
 // setLineage writes the leader epoch checkpoint and then updates the lineage in memory.
 func (l *Log) setLineage(lineage tiers.Lineage) error {
+	if l.checkpointExtends(lineage) {
+		l.lineage = lineage
+		return nil
+	}
 	l.o.Disk.epochWrites.Lock()
 	defer l.o.Disk.epochWrites.Unlock()
 	name := path.Join(l.dir, epochFile)
 	if err := fsys.WriteFileAtomic(l.o.FS, name, encodeEpochs(lineage), filePerm); err != nil {
 		return tiers.E(tiers.StorageFailed, "write", name, "%w", err)
 	}
-	l.lineage = lineage
+	l.lineage, l.recorded = lineage, nil
 	return nil
+}
+
+// checkpointExtends reports whether the checkpoint has lineage, followed by the epochs of a lost tail.
+func (l *Log) checkpointExtends(lineage tiers.Lineage) bool {
+	recorded := l.recorded
+	if len(lineage) > 0 {
+		recorded = recorded.TruncateStart(lineage[0].Start)
+	}
+	return len(recorded) > len(lineage) && slices.Equal(recorded[:len(lineage)], lineage)
 }
 
 // Assign records that epoch e starts at s, durably (T6).
@@ -249,9 +262,10 @@ func (l *Log) Assign(e tiers.LeaderEpoch, s tiers.Offset) error {
 		return err
 	}
 	lineage := l.lineage.Assign(e, s)
-	if slices.Equal(lineage, l.lineage) {
+	if slices.Equal(lineage, l.lineage) && l.recorded == nil {
 		return nil
 	}
+	l.recorded = nil
 	return l.setLineage(lineage)
 }
 

@@ -58,6 +58,10 @@ type Options struct {
 	// OnlyCopyBelow is the end of the offsets that may have no other copy. Below it, recovery
 	// truncates only an interrupted write, and reports other corruption as Damage.
 	OnlyCopyBelow tiers.Offset
+	// KeepEpochs keeps the leader epochs without records, which tell the histories of replicas apart. One that
+	// starts at the log end stays in the lineage, because it shows that an election discarded whatever other
+	// replicas have from there on in earlier epochs. Those of a lost tail stay in the checkpoint until Assign.
+	KeepEpochs bool
 }
 
 // Start is the state that an empty log begins with.
@@ -80,6 +84,9 @@ type Recovery struct {
 	// Epoch is the last leader epoch that started at or below the log end. Unlike Lineage, it
 	// includes epochs without records. It is NoEpoch if there is none or the log is empty.
 	Epoch tiers.LeaderEpoch
+	// Recorded is the lineage including a lost tail. It is set only with Options.KeepEpochs, if the caller
+	// will advance the log (Options.Short).
+	Recorded tiers.Lineage
 	// Damage lists the corrupt and missing records. They are never truncated, because they were
 	// acknowledged. Reading them fails with CorruptMessage.
 	Damage []Damage
@@ -136,6 +143,8 @@ type Log struct {
 	broken    error
 	sampled   bool // Disk samples the log for its checkpoints
 	closed    bool
+
+	recorded tiers.Lineage // Recovery.Recorded, while the checkpoint has it in place of lineage
 
 	pendingEnd tiers.Offset // floor of the recovery point until the log reaches it; guarded by the disk's lock
 

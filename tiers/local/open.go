@@ -244,7 +244,17 @@ func (p *opening) checkDurable(end tiers.Offset) error {
 	if willCatchUp {
 		p.pendingEnd = p.saved.point
 	}
-	return err
+	if err != nil || !willCatchUp || !p.o.KeepEpochs {
+		return err
+	}
+	b, err := fsys.ReadFile(p.o.FS, path.Join(p.dir, epochFile))
+	if err != nil && !isNotExist(err) {
+		return err
+	}
+	if lineage, corrupt := decodeEpochs(b); corrupt == nil {
+		p.recorded, p.rec.Recorded = lineage, lineage
+	}
+	return nil
 }
 
 // startOver empties a log whose start offset is above its end offset.
@@ -351,6 +361,10 @@ func (p *opening) finish(start tiers.Offset) error {
 	was, _ := decodeEpochs(p.onDisk) // use the valid prefix of a corrupt file
 	p.rec.Epoch = was.EpochFor(p.end)
 	p.lineage = p.ends.TruncateEnd(p.end).TruncateStart(start)
+	last := tiers.EpochStart{Epoch: p.rec.Epoch, Start: p.end}
+	if p.o.KeepEpochs && last.Epoch > p.lineage.Last() && slices.Contains(was, last) {
+		p.lineage = p.lineage.Assign(last.Epoch, last.Start)
+	}
 	if b := encodeEpochs(p.lineage); string(b) != string(p.onDisk) {
 		if err := p.setLineage(p.lineage); err != nil {
 			return err

@@ -199,6 +199,7 @@ func TestElectionAfterAnInPlaceRebuild(t *testing.T) {
 		"longer log":            {ElectLongest(0, answers("1:0-9", "1:0-8", "1:0-9")), "3 123 3"},
 		"newer epoch":           {ElectLongest(0, answers("2:0-5", "1:0-9", "1:0-9")), "1 123 1"},
 		"epoch without records": {ElectLongest(0, answers("1:0 3:5-5", "1:0 2:4-9", "1:0-5")), "1 123 1"},
+		"an earlier release":    {ElectLongest(0, answers("1:0 2:5-5", "old 1:0-9", "1:0-5")), "2 123 2"},
 		"a replica is missing":  {ElectLongest(0, answers("", "1:0-9", "1:0-9")), ""},
 		"unclean":               {ballot{ends: answers("1:0-9", "1:0-9", "1:0-9")}.elect, "2 123 2"},
 	} {

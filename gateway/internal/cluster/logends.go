@@ -88,6 +88,10 @@ func (ends LogEnds) best(p control.Partition, nodes nodeIDs) nodeIDs {
 	if len(nodes) == 0 {
 		return nil
 	}
+	// Releases up to 0.6.0 forget an epoch without records when they open a log, so it cannot count for the others.
+	if slices.ContainsFunc(nodes, func(id tiers.NodeID) bool { return ends[id].State == "" }) {
+		p.Placement.Rebuilt = false
+	}
 	compare := func(a, b tiers.NodeID) int { return ends[a].candidate(p).Compare(ends[b].candidate(p)) }
 	top := slices.MaxFunc(nodes, compare)
 	return only(nodes, func(id tiers.NodeID) bool { return compare(id, top) == 0 })
