@@ -123,6 +123,7 @@ func (n *Node) shareBroker(o *broker.Options) {
 	claim := n.member.State().Claim
 	o.Cluster, o.Peers, o.ReplicaLag = n.member, true, n.c.Cluster.ReplicaLag
 	o.Store, o.Journal, o.Claim = n.member.Store(), n.member, n.member
+	o.Documents, _ = n.store.(control.DocumentStore)
 	o.Generation, o.RowsSince, o.Mesh = claim.Generation, claim.Since, n.openMesh()
 	if moved := n.member.State().BucketSince; moved.After(o.RowsSince) {
 		o.RowsSince = moved

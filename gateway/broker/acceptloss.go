@@ -4,6 +4,7 @@ package broker
 // lost segment, so that one with more records leads instead. It then continues on whichever replica leads.
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -36,6 +37,8 @@ func (b *Broker) acceptLoss(ctx context.Context, tp tiers.TopicPartition) (struc
 		err = b.acceptOnNextLeader(ctx, tp, s.identity.Epoch)
 	default:
 		err = b.skipUnreadable(ctx, tp, s.identity.Epoch)
+		announced := b.announceLosses(ctx, tp) // a pass that fails may have given up other ranges
+		err = cmp.Or(err, announced)
 	}
 	return struct{}{}, err
 }

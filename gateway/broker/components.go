@@ -53,6 +53,7 @@ type host struct {
 	registry partition.Registry
 	keeper   partition.Keeper
 	repairs  *repairs.Service
+	losses   *lossRecord               // nil on a single node
 	policies func() partition.Policies // returns the policy catalog for one partition
 
 	followerLags func(context.Context, partition.Identity, tiers.Offset) bool
@@ -122,6 +123,12 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 		env: v, guard: b.guard, policies: b.partitionPolicies,
 		registry: control.RegistryOf(b.offsets.Watching(o.Store), o.Session, b.remember),
 		openings: make(chan struct{}, o.OpenAtOnce), reopens: token(), rows: rowsAsOf{turn: token()},
+	}
+	if o.Cluster != nil && o.Documents != nil {
+		b.host.losses = &lossRecord{
+			documents: control.DocumentWriter{Store: o.Documents, Session: o.Session},
+			topics:    func() *Catalog { return b.Catalog().WithDeleted() }, turn: token(),
+		}
 	}
 	b.updates = &catalogUpdater{env: v, guard: b.guard, host: b.host, ops: token()}
 	b.switcher = &switcher{env: v, guard: b.guard, updates: b.updates, configs: b.configs}

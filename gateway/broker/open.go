@@ -37,6 +37,9 @@ func (h *host) newSlot(t control.Topic, p control.Partition, c partition.Config)
 		config:   c,
 		diskLost: p.Placement.DiskLost && p.Leader == h.o.Node.ID,
 	}
+	if h.losses != nil {
+		h.losses.outdate()
+	}
 	if p.Placement.Rebuilt {
 		s.identity.Leader = noLeader
 	}
@@ -245,6 +248,9 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Metrics:     h.o.Metrics,
 	}
 	d.MayEvict = h.o.bucketPending
+	if h.losses != nil {
+		d.Losses = h.losses
+	}
 	if h.o.ReadOnly != nil {
 		d.Outage = func() (reads, writes bool) { return true, false }
 	}

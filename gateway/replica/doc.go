@@ -29,6 +29,8 @@
 //   - T9: The leader counts a fetch as replication progress only if the fetch names the leader
 //     epoch of the follower's last record and does not diverge.
 //   - T10: A waiting fetch is reevaluated whenever its partition changes.
+//   - T11: A replica that missed an accepted loss drops those records, and no others, before it leads or
+//     follows in a later leader epoch. A running replica keeps whatever the leader could not take from it.
 //
 // # In-sync replicas
 //

@@ -13,7 +13,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -148,6 +147,7 @@ func (c nodePair) acceptClassicLoss() {
 func TestReturningClassicReplicaSkipsAnAcceptedLoss(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		c.acceptClassicLoss()
+		c.forgetLosses()
 		c.uploadAll(c.p, 110)
 		at := owner.ReadRequest{From: 60, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch}
 		located := checked(c.replica(c.a).Locate(c.ctx, at))(c.world)
@@ -165,12 +165,10 @@ func TestReturningClassicReplicaSkipsAnAcceptedLoss(t *testing.T) {
 	})
 }
 
-// The manual advises this where the bucket has no segment for the gap.
-func TestDeletingAReplicaDropsItsCopyOfAnAcceptedLoss(t *testing.T) {
+func TestReturningReplicaSkipsAnAcceptedLossThatIsNotUploaded(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		defer c.holdPuts("topics/")()
 		c.acceptClassicLoss()
-		c.must(c.b.currentDisk().RemoveAll(broker.PartitionDir(c.b.config().DataDir, c.p.id())))
 		c.wantFromB(written("both", 0, 60), written("A", 100, 110))
 	})
 }
@@ -178,6 +176,7 @@ func TestDeletingAReplicaDropsItsCopyOfAnAcceptedLoss(t *testing.T) {
 func TestRecordsBelowAGapAreServedFromDisk(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
 		c.acceptClassicLoss()
+		c.forgetLosses()
 		c.uploadAll(c.p, 110)
 		c.wantFromB(written("both", 0, 60), written("A", 100, 110))
 		first := owner.ReadRequest{CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 20}
@@ -195,6 +194,7 @@ func TestUploadsContinueInsideAGap(t *testing.T) {
 				release := c.holdPuts("topics/")
 				c.must(c.replica(c.b).Roll(c.ctx))
 				c.acceptClassicLoss()
+				c.forgetLosses()
 				c.startNodes(c.b)
 				c.elect(c.p, c.b)
 				release()
@@ -219,6 +219,7 @@ func TestEraseCoversLostRecordsThatAReplicaStillHas(t *testing.T) {
 		w.startNodes(a)
 		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
 		w.produce(p, bob)
+		w.forgetLosses()
 		w.startNodes(b)
 		w.awaitInSync(p, a, b)
 		w.equal(w.awaitReceipt(eraseAna(w, c), admin.EraseReceipt.Ended).State, admin.EraseComplete)

@@ -111,7 +111,11 @@ func TestLastInSyncReplicaLosesItsLogEnd(t *testing.T) {
 				w.writeValues(p, "next")
 				a.upload(p)
 				got := w.connect(p).read(1, 1)
-				w.require(len(got) == 1 && got[0].Offset == 2, "after the gap: %+v", got)
+				if replicas == 1 {
+					w.require(len(got) == 1 && got[0].Offset == 2, "after the gap: %+v", got)
+				} else {
+					w.require(len(got) == 2 && string(got[0].Value) == "v 1", "with the follower's record: %+v", got)
+				}
 			})
 		})
 	}

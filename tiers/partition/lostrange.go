@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -19,6 +20,7 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 			continue
 		}
 		s.log.Error("skipping lost records because the operator accepted the loss", "from_offset", r.From, "end_offset", r.End)
+		lost := local.Range{From: r.From, To: r.End}
 		// A range that follows the local records extends the local log, which keeps those records.
 		disk := s.onDisk()
 		extend := keep && disk.From < disk.End && r.From == disk.End
@@ -41,6 +43,12 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 			if err != nil {
 				return err
 			}
+		}
+		if err := s.local.Sync(); err != nil {
+			return err
+		}
+		if err := s.recordLoss(o, s.wal.lineage, lost); err != nil {
+			return err
 		}
 	}
 	return nil

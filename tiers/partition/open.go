@@ -78,12 +78,18 @@ func (s *state) readRows(ctx context.Context) error {
 // checkAcknowledged rejects a log that lost records which this process acknowledged. If the loss
 // is accepted, the log skips their offsets: consumers could not detect reuse within the same
 // leader epoch.
-func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
+func (s *state) checkAcknowledged(o opening) error {
+	acked := o.deps.Acknowledged
+	if o.deps.AcceptLoss && s.local.LogEnd() < acked {
+		if err := s.copyLostTail(o, acked); err != nil {
+			return err
+		}
+	}
 	end := s.local.LogEnd()
 	if end >= acked {
 		return nil
 	}
-	if !acceptLoss {
+	if !o.deps.AcceptLoss {
 		return s.lost(end, acked)
 	}
 	s.log.Error("acknowledged records are lost; continuing after the gap because the operator accepted the loss", "from_offset", end, "end_offset", acked)
@@ -93,7 +99,10 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 	if _, missing := s.hole(s.authority().Start); missing { // the log was empty, so no records precede the gap
 		return s.raiseTo(s.local.LocalLogStart())
 	}
-	return nil
+	if o.lineage == nil {
+		o.lineage = s.local.Lineage()
+	}
+	return s.recordLoss(o, o.lineage, local.Range{From: end, To: acked})
 }
 
 func (s *state) lost(end, acked tiers.Offset) error {
@@ -122,6 +131,8 @@ type opening struct {
 	ctx   context.Context
 	deps  Deps
 	epoch tiers.LeaderEpoch // local.Recovery.Epoch
+
+	lineage tiers.Lineage // local.Recovery.Recorded
 }
 
 // outside runs a call that waits for the bucket.
@@ -181,6 +192,8 @@ func (s *state) openLocal(o *opening) error {
 	log, found, err := local.Open(local.Options{
 		FS: o.deps.FS, Dir: o.deps.Dir, ID: s.id.ID, Name: s.id.Name, Gen: s.id.Gen, Config: s.config.Local,
 		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log, OnlyCopyBelow: onlyCopy,
+		KeepEpochs: !s.id.alone() && !s.sealed(),
+
 		Earlier: func(first tiers.Offset) (tiers.Lineage, error) { return s.earlier(*o, first) },
 		Known:   s.known,
 		Hides:   s.hidesRemote,
@@ -198,7 +211,7 @@ func (s *state) openLocal(o *opening) error {
 	if err != nil {
 		return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
 	}
-	s.local, o.epoch = log, found.Epoch
+	s.local, o.epoch, o.lineage = log, found.Epoch, found.Recorded
 	s.logRecovery(found)
 	return nil
 }
@@ -318,7 +331,7 @@ func (s *state) lead(o opening) error {
 	if err := s.raiseStart(); err != nil {
 		return err
 	}
-	if err := s.checkAcknowledged(o.deps.Acknowledged, o.deps.AcceptLoss); err != nil {
+	if err := s.checkAcknowledged(o); err != nil {
 		return err
 	}
 	last := s.local.Lineage().Last()

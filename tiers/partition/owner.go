@@ -160,8 +160,9 @@ type Deps struct {
 	Cache     *remote.Cache  // nil if the node has no bucket
 	WAL       *wal.WAL       // nil if the node cannot host object-first partitions
 	Registry  Registry
-	Policies  Policies // nil if the node runs no retention policies
-	Keeper    Keeper   // nil if removals cannot be undone
+	Policies  Policies   // nil if the node runs no retention policies
+	Keeper    Keeper     // nil if removals cannot be undone
+	Losses    LossRecord // nil on a single node
 	Scheduler Scheduler
 	Cleaner   CleanerDeps
 	Cluster   string

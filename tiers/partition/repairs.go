@@ -62,11 +62,11 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 }
 
 // otherDisks returns the disks of the other replicas.
-func (o *Owner) otherDisks() (out []repair.Source) {
-	for _, node := range o.id.Replicas {
-		if node != o.id.Node && o.deps.ReadReplica != nil {
+func (d Deps) otherDisks(id Identity) (out []repair.Source) {
+	for _, node := range id.Replicas {
+		if node != id.Node && d.ReadReplica != nil {
 			out = append(out, func(ctx context.Context, want local.Range) (DiskPage, error) {
-				return o.deps.ReadReplica(ctx, node, o.id, want)
+				return d.ReadReplica(ctx, node, id, want)
 			})
 		}
 	}

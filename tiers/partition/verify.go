@@ -105,7 +105,7 @@ func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 	defer o.verifying.Store(false)
 	return f(&repair.Pass{
 		Host: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache, NewID: o.deps.NewID,
-		Replicas: o.otherDisks(),
+		Replicas: o.deps.otherDisks(o.id),
 	})
 }
 
@@ -113,6 +113,10 @@ func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 type repairHost struct{ *Owner }
 
 func (o repairHost) Admit(v *view.View) error { return o.admit(opVerify, v, tiers.NoEpoch) }
+
+func (o repairHost) RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error {
+	return o.deps.recordLoss(ctx, o.id, v.Lineage, v.Compacted, lost...)
+}
 
 func (o repairHost) CloseActive(ctx context.Context, v *view.View) error {
 	return o.step(ctx, v, (*state).onRoll)

@@ -35,7 +35,7 @@ func (o *Owner) withWALDamage(damage []Damage) []Damage {
 }
 
 func (o *Owner) walCopies() repair.WALCopies {
-	return repair.WALCopies{Replicas: o.otherDisks(), Epoch: o.id.Seal.Epoch}
+	return repair.WALCopies{Replicas: o.deps.otherDisks(o.id), Epoch: o.id.Seal.Epoch}
 }
 
 // readWALCopies repeats a read of a damaged WAL object on the other replicas' disks. It returns damage
@@ -130,7 +130,8 @@ func (o *Owner) replaceWALDamage(ctx context.Context) (end tiers.Offset, err err
 	if err := o.try(ctx, opVerify, (*state).onRoll); err != nil {
 		return 0, err
 	}
-	if err := o.CopyAll(ctx); err != nil {
+	// The pruner must not wait for the followers, which cannot copy the damaged ranges either.
+	if err := o.copyAndPrune(ctx); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, pruneWait)
@@ -155,16 +156,21 @@ func (o *Owner) acceptWALLoss(ctx context.Context, p *repair.Pass) error {
 	if err := o.consolidateAvailable(ctx, "accept loss"); err != nil {
 		return err
 	}
+	var givenUp []local.Range
 	for _, d := range o.wal.Damage() {
 		lost, err := o.walCopies().Lacking(ctx, local.Range{From: max(d.From, o.View().LocalLogEnd), To: d.End})
 		if err != nil {
 			return tiers.E(tiers.Other, "accept loss", o.place, "%w", err)
 		}
+		givenUp = append(givenUp, lost...)
 		for _, r := range lost {
 			o.wal.GiveUpPart(d, seal.Range{From: r.From, End: r.To})
 		}
 	}
 	if err := o.consolidateAvailable(ctx, "accept loss"); err != nil {
+		return err
+	}
+	if err := p.RecordLoss(ctx, o.latest(), givenUp...); err != nil {
 		return err
 	}
 	if _, err := o.replaceWALDamage(ctx); err != nil || len(o.wal.Damage()) == 0 {

@@ -90,7 +90,7 @@ func (s *state) onView() *View {
 	log := &v.log
 	if v.Err == nil {
 		*log = view.View{
-			Watermarks: s.marks(), Tokens: s.tokens(), Compacted: s.config.Compaction.On || s.config.Rewritten,
+			Watermarks: s.marks(), Tokens: s.tokens(), Compacted: s.compacted(),
 			Files: s.onFiles(), LocalLineage: s.local.Lineage(), LocalLogEnd: s.local.LogEnd(),
 			Index: s.index(), IndexComplete: s.catalog.Invalid() == nil, Tiered: s.tiered(),
 		}
@@ -121,6 +121,9 @@ func (s *state) onView() *View {
 	}
 	return v
 }
+
+// compacted reports whether the copies of the log can differ, because records may have been removed from some.
+func (s *state) compacted() bool { return s.config.Compaction.On || s.config.Rewritten }
 
 // onFiles returns the files of the last View, or those of a new snapshot if the
 // log has changed its segments.

@@ -98,6 +98,15 @@ func ElectLongest(epoch tiers.LeaderEpoch, ends LogEnds) Rule {
 	}
 }
 
+// RenewEpoch ends a leader epoch without changing any replica's role, unless it has ended already.
+func (m *Member) RenewEpoch(ctx context.Context, id tiers.PartitionID, epoch tiers.LeaderEpoch) error {
+	renew := func(_ *State, p control.Partition) (control.Partition, error) {
+		p.Epoch = max(p.Epoch, epoch+1)
+		return p, nil
+	}
+	return m.Apply(ctx, "begin a leader epoch", map[tiers.PartitionID]Rule{id: renew})[id]
+}
+
 // Resign takes a leader that cannot open its log in the given epoch out of the in-sync replicas, if
 // another one can lead.
 func Resign(epoch tiers.LeaderEpoch) Rule {
@@ -170,7 +179,7 @@ func (m *Member) Apply(ctx context.Context, op string, rules map[tiers.Partition
 				if q, err := rules[id](s, replicated(p)); err != nil {
 					errs[id] = tiers.E(tiers.Other, op, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String(), "%w", err)
 				} else if q = settings.afterRule(p, q); !q.SameLeadership(p) {
-					q.Epoch++
+					q.Epoch = max(q.Epoch, p.Epoch+1)
 					if t.Partitions[i] = q; isUnclean(p, q) {
 						unclean = append(unclean, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
 					}

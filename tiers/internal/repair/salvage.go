@@ -31,6 +31,8 @@ type segmentRecords struct {
 	others []Source     // copies that may have the lost batches
 	start  tiers.Offset // the log start; offsets below it are no loss
 	sparse bool         // offsets between the batches of another copy were compacted away
+
+	givenUp givenUp // the intact records of these ranges count as lost
 }
 
 func localRecords(f *view.Files, o tiers.Offset, lineage tiers.Lineage) segmentRecords {
@@ -97,7 +99,12 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 		out.changed, next = true, l.To
 		return err
 	}
-	err = local.Salvage(r, r.size, r.offsets, keep, lost)
+	err = local.Salvage(r, r.size, r.offsets, func(h batch.Header, b []byte) error {
+		if r.givenUp.drops(h) {
+			return lost(local.Range{From: h.BaseOffset, To: h.Next()})
+		}
+		return keep(h, b)
+	}, lost)
 	if err == nil && r.truncated {
 		err = lost(local.Range{From: next, To: r.offsets.To})
 	}

@@ -27,7 +27,7 @@ const (
 
 func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error {
 	p.logGivenUp([]local.Range{h})
-	if h.From == v.LogStart {
+	if h.From == v.LogStart { // every replica follows the log start
 		_, err := p.DeleteRecords(ctx, h.To)
 		return err
 	}
@@ -39,7 +39,7 @@ func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error 
 			return err
 		}
 	}
-	return nil
+	return p.RecordLoss(ctx, v, h)
 }
 
 func (p *Pass) logGivenUp(lost []local.Range) {
@@ -55,6 +55,8 @@ type Host interface {
 	Admit(v *view.View) error
 	CopyAll(ctx context.Context) error
 	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
+	// RecordLoss makes the other replicas drop ranges that were just given up.
+	RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error
 	// Upload stores f as a new remote segment that reads prefer to like.
 	Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error
 	// CloseActive rolls the active segment.
@@ -238,6 +240,15 @@ func (p *Pass) repairLocal(ctx context.Context, v *view.View, r segmentRecords, 
 			return err
 		}
 	}
+	// Replicas that are out of sync cannot take over, so the leader takes their batches. Those of a compacted
+	// log may have been removed since.
+	inBucket := completed || sameRange || piece.Segment.Generation > 0
+	if p.accept && !p.replicated && !inBucket && !v.Compacted && len(found.lost) > 0 {
+		r.others = append([]Source{p.bucket(v)}, p.Replicas...)
+		if found, err = r.salvage(ctx, nil); err != nil {
+			return err
+		}
+	}
 	switch {
 	case completed:
 		how = "restored the local segment from the bucket"
@@ -287,11 +298,11 @@ func (p *Pass) swapLocal(ctx context.Context, v *view.View, r segmentRecords, fo
 		r.others = others
 	}
 	return r.rewrite(ctx, v, p.NewID(), found, func(c *local.Cleaned, _ *local.SegmentFiles) error {
-		err := p.Swap(ctx, v, r.offsets.From, c)
-		if err == nil {
-			p.logGivenUp(found.lost)
+		if err := p.Swap(ctx, v, r.offsets.From, c); err != nil {
+			return err
 		}
-		return err
+		p.logGivenUp(found.lost)
+		return p.RecordLoss(ctx, v, found.lost...)
 	})
 }
 
@@ -379,7 +390,10 @@ func (p *Pass) replace(
 	err := r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) error {
 		f.Producers = p.producersAt(ctx, v, row)
 		p.logGivenUp(found.lost)
-		return p.Upload(ctx, v, row, f)
+		if err := p.Upload(ctx, v, row, f); err != nil {
+			return err
+		}
+		return p.RecordLoss(ctx, v, found.lost...)
 	})
 	if err == nil {
 		p.repaired(r.offsets, how)

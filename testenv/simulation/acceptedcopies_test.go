@@ -1,0 +1,283 @@
+package simulation
+
+// What becomes of the other replicas' copies when the leader gives up records.
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/control"
+)
+
+const (
+	anaRecord = `{"id":"ana"}`
+	bobRecord = `{"id":"bob"}`
+)
+
+// corruptObject damages a value in the objects under a prefix.
+func (w *world) corruptObject(prefix, value string) {
+	for _, key := range w.bucket.Keys(prefix) {
+		data, _ := w.bucket.Bytes(key)
+		if at := bytes.Index(data, []byte(value)); at >= 0 {
+			w.must(w.bucket.FlipBit(key, int64(at)))
+		}
+	}
+}
+
+// acceptDamage finds the damage of p, and accepts its loss.
+func (w *world) acceptDamage(p *partition) {
+	checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+	w.require(len(w.awaitLeader(p).Damage()) > 0, "no damage was found")
+	w.must(w.leaderOf(p).admin().Reopen(w.ctx, "t", 0, true))
+}
+
+// forgetLosses leaves the database as releases up to 0.6.0 did, which did not record accepted losses.
+func (w *world) forgetLosses() {
+	store := w.database.Load()
+	node := checked(store.Nodes(w.ctx))(w)[0]
+	d := checked(store.Document(w.ctx, "accepted-losses", ""))(w)
+	w.require(d.Version > 0, "no loss was recorded")
+	w.must(store.DeleteDocument(w.ctx, control.Session{Node: node.ID, Epoch: node.Epoch}, d.Kind, d.Key, d.Version))
+}
+
+// lossesBesideAStoppedFollower each give up Ana's record at offset 1, between two of Bob's, while only b has it.
+var lossesBesideAStoppedFollower = map[string]func(w *world, a, b *machine) *partition{
+	"untiered": func(w *world, a, b *machine) *partition {
+		p := w.anaOnBoth(settings{"remote.storage.enable": "false"}, a, b)
+		a.corruptValue(anaRecord)
+		w.acceptDamage(p)
+		return p
+	},
+	"on disk": func(w *world, a, b *machine) *partition {
+		p := w.anaOnBoth(settings{}, a, b)
+		a.corruptValue(anaRecord)
+		w.acceptDamage(p)
+		return p
+	},
+	"uploads paused": func(w *world, a, b *machine) *partition {
+		p := w.anaOnBoth(settings{"remote.log.copy.disable": "true"}, a, b)
+		a.corruptValue(anaRecord)
+		w.acceptDamage(p)
+		w.must(a.configure(p, settings{"remote.log.copy.disable": "false"}))
+		w.uploadAll(p, 3)
+		return p
+	},
+	"in the bucket": func(w *world, a, b *machine) *partition {
+		return w.loseAnaInTheBucket(w.anaOnBoth(settings{}, a, b))
+	},
+	"object-first": func(w *world, a, b *machine) *partition {
+		return w.loseAnaInTheBucket(w.anaOnBoth(settings{"diskless.enable": "true"}, a, b))
+	},
+	"in the WAL": func(w *world, a, b *machine) *partition {
+		p := w.anaOnBoth(settings{"diskless.enable": "true"}, a, b)
+		w.stopNodes(a)
+		w.wipeNodes(a)
+		w.corruptObject("wal/data/", anaRecord)
+		w.startNodes(a)
+		w.await("a's leadership", func() bool { return w.leaderOf(p) == a })
+		w.acceptDamage(p)
+		return p
+	},
+}
+
+// anaOnBoth writes three records to both replicas, and stops b and the third node.
+func (w *world) anaOnBoth(configs settings, a, b *machine) *partition {
+	configs["file.delete.delay.ms"], configs["min.insync.replicas"] = "0", "1"
+	w.stopNodes(w.machines[2])
+	p := w.createOn("t", configs, a, b)
+	w.produce(p, bobRecord, anaRecord, bobRecord)
+	w.await("b's copy", func() bool { return checked(b.broker().Owner("t", 0))(w).View().LocalLogEnd == 3 })
+	w.stopNodes(b)
+	w.awaitInSync(p, a)
+	w.awaitEqual("the online nodes", func() any { return a.onlineNodes() }, 1)
+	return p
+}
+
+func (w *world) loseAnaInTheBucket(p *partition) *partition {
+	a := w.leaderOf(p)
+	w.must(a.configure(p, settings{"local.retention.bytes": "0"}))
+	w.uploadAll(p, 3)
+	w.await("the eviction", func() bool { return w.awaitLeader(p).View().LocalLogStart == 3 })
+	w.await("the release of the WAL", func() bool { return len(w.bucket.Keys("wal/data/")) == 0 })
+	w.must(a.configure(p, settings{"local.retention.bytes": "-2"}))
+	w.corruptObject("topics/", anaRecord)
+	w.acceptDamage(p)
+	return p
+}
+
+func TestStoppedFollowerDropsRecordsWhoseLossWasAccepted(t *testing.T) {
+	for name, lose := range lossesBesideAStoppedFollower {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := lose(w, a, b)
+				w.require(b.stores(anaRecord), "b has no copy")
+				w.startNodes(b)
+				w.elect(p, b)
+				w.wantRecords(p, atOffsets(0, bobRecord), atOffsets(2, bobRecord))
+				w.await("the deletion of b's copy", func() bool { return !b.stores(anaRecord) })
+			})
+		})
+	}
+}
+
+// b does not fetch at first, so the leader's log cannot tell it about the loss.
+func TestErasureLeavesNoCopyOfAnAcceptedLoss(t *testing.T) {
+	for _, name := range []string{"on disk", "uploads paused", "object-first"} {
+		t.Run(name, func(t *testing.T) {
+			directedAfter(t, intercepting(tapFetches), func(w *world, a, b, c *machine) {
+				lossesBesideAStoppedFollower[name](w, a, b)
+				b.muted.Store(true)
+				defer time.AfterFunc(3*lease, func() { b.muted.Store(false) }).Stop()
+				w.startNodes(b, c)
+				w.equal(w.awaitReceipt(eraseAna(w, a), admin.EraseReceipt.Ended).State, admin.EraseComplete)
+				w.require(!b.stores(anaRecord), "b still has the record")
+			})
+		})
+	}
+}
+
+// The leader has not noticed that it lost the other record too, so b has the last copy.
+func TestFollowerKeepsTheRecordsAroundAnAcceptedLoss(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := lossesBesideAStoppedFollower["untiered"](w, a, b)
+		a.corruptValue(bobRecord)
+		w.startNodes(b)
+		w.elect(p, b)
+		w.wantRecords(p, atOffsets(0, bobRecord), atOffsets(2, bobRecord))
+	})
+}
+
+// b must not turn its own corrupt batch into a gap while it removes Ana's.
+func TestFollowerGivesUpNoDamageOfItsOwnWithAnAcceptedLoss(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := lossesBesideAStoppedFollower["untiered"](w, a, b)
+		b.corruptValue(bobRecord)
+		w.startNodes(b)
+		w.elect(p, b)
+		w.wantRecords(p, atOffsets(0, bobRecord), atOffsets(2, bobRecord))
+	})
+}
+
+// A compacted log takes no batches from other replicas, so b runs and still has the record.
+func TestRunningFollowerDropsRecordsWhoseLossWasAccepted(t *testing.T) {
+	directedAfter(t, intercepting(tapFetches), func(w *world, a, b, _ *machine) {
+		p := w.anaOnBoth(settings{"remote.storage.enable": "false"}, a, b)
+		w.must(a.configure(p, settings{"cleanup.policy": "compact"}))
+		a.corruptValue(anaRecord)
+		b.muted.Store(true)
+		w.startNodes(b)
+		w.acceptDamage(p)
+		w.await("the deletion of b's copy", func() bool { return !b.stores(anaRecord) })
+	})
+}
+
+// b leads with fewer records than the loss began at, and gives its offsets to new ones.
+func TestAcceptedLossSparesTheRecordsOfALaterLeader(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		c.leaveAlone(c.a)
+		c.write("A", 80, 100)
+		c.stopNodes(c.a)
+		c.a.resizeSegment(func(int64) int64 { return 8 * int64(len(tenBy("both"))) })
+		c.startNodes(c.a)
+		c.must(c.a.admin().Reopen(c.ctx, "t", 0, true))
+		c.failOver(c.p, c.b, c.a)
+		c.write("B", 80, 100)
+		c.stopNodes(c.b)
+		c.startNodes(c.b)
+		c.wantRecords(c.p, written("both", 0, 80), written("B", 80, 100))
+	})
+}
+
+// The former leader never returns.
+func TestUncleanLeaderSkipsRecordsWhoseLossWasAccepted(t *testing.T) {
+	for _, name := range []string{"untiered", "on disk", "in the bucket"} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := lossesBesideAStoppedFollower[name](w, a, b)
+				w.failOver(p, b, a)
+				w.wantRecords(p, atOffsets(0, bobRecord), atOffsets(2, bobRecord))
+			})
+		})
+	}
+}
+
+func TestAcceptedLossSurvivesARebuild(t *testing.T) {
+	for _, name := range []string{"on disk", "in the WAL"} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := lossesBesideAStoppedFollower[name](w, a, b)
+				w.startNodes(b, c)
+				loseDatabase(false)(w, a)()
+				w.wantRecords(p, atOffsets(0, bobRecord), atOffsets(2, bobRecord))
+			})
+		})
+	}
+}
+
+// The second corrupt batch keeps b out of sync.
+func TestAcceptingALossTakesBatchesFromAReplicaThatIsOutOfSync(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.anaOnBoth(settings{}, a, b)
+		w.produce(p, "only on a", "last")
+		a.corruptValue(anaRecord)
+		a.corruptValue("only on a")
+		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.startNodes(b)
+		w.acceptDamage(p)
+		w.elect(p, b)
+		w.wantRecords(p, atOffsets(0, bobRecord, anaRecord, bobRecord), atOffsets(4, "last"))
+	})
+}
+
+func TestAcceptingALossTakesTheLogEndFromAReplicaThatIsOutOfSync(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		c.leaveAlone(c.a)
+		c.write("A", 80, 100)
+		c.stopNodes(c.a)
+		c.a.resizeSegment(func(int64) int64 { return 6 * int64(len(tenBy("both"))) })
+		c.startNodes(c.a, c.b)
+		c.must(c.b.admin().Reopen(c.ctx, "t", 0, true))
+		c.write("A", 100, 110)
+		c.wantRecords(c.p, written("both", 0, 80), written("A", 100, 110))
+		c.elect(c.p, c.b)
+		c.wantRecords(c.p, written("both", 0, 80), written("A", 100, 110))
+	})
+}
+
+// The leader stops copying at b's corrupt batch. What follows it exists nowhere else.
+func TestRunningFollowerKeepsWhatTheLeaderCouldNotTake(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.anaOnBoth(settings{"remote.storage.enable": "false"}, a, b)
+		w.startNodes(b)
+		w.awaitInSync(p, a, b)
+		w.produce(p, "only on b")
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.produce(p, "only on a")
+		w.stopNodes(a)
+		a.resizeSegment(func(size int64) int64 { return size / 5 })
+		b.corruptValue(anaRecord)
+		w.startNodes(a, b)
+		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
+		w.sleep(lease)
+		w.require(b.stores("only on b"), "b has deleted the last copy")
+	})
+}
+
+// b's last records were replaced in an unclean election, in the offsets that a then loses.
+func TestAcceptingALossTakesNoDiscardedRecords(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		c.leaveAlone(c.b)
+		c.write("B", 80, 90)
+		c.failOver(c.p, c.a, c.b)
+		c.write("A", 80, 100)
+		c.stopNodes(c.a)
+		c.a.resizeSegment(func(int64) int64 { return 6 * int64(len(tenBy("both"))) })
+		c.startNodes(c.a, c.b)
+		c.must(c.a.admin().Reopen(c.ctx, "t", 0, true))
+		c.write("A", 100, 110)
+		c.wantRecords(c.p, written("both", 0, 80), written("A", 100, 110))
+	})
+}
