@@ -119,7 +119,6 @@ func drawLossPlot(seed uint64) plot {
 		draw(ordinary, d.below(2))
 		draw(disaster, 1)
 	}
-	p.steps = recordElections(p.steps)
 	return p
 }
 
@@ -318,6 +317,10 @@ func TestStoryRegressions(t *testing.T) {
 		{"preview of a purge on a new leader", "cluster object-first-compacted: reassign promote promote " +
 			"shorten promote purge undo undo shorten promote reassign purge"},
 		{"rebuild after two unclean elections", "cluster loss: fail-over fail-over-uploaded lose-all-but-bucket"},
+		{"rebuild in place after an election without records", "cluster loss: fail-over lose-database"},
+		{"gap in the bucket", "single loss: lose-upload"},
+		{"gap in a cluster's bucket", "cluster loss: backup lose-upload lose-disks"},
+		{"lost WAL objects beside running followers", "cluster loss-object-first: add-partition roll-back-bucket"},
 		{"empty disks after two unclean elections", "cluster loss: fail-over fail-over-uploaded lose-disks"},
 		{"retention of an older bucket", "single loss: rebuild-on-old-bucket"},
 		{"retention of a cluster's older bucket", "cluster loss: rebuild-on-old-bucket"},

@@ -25,6 +25,8 @@ type recovery struct {
 	report     *rebuild.Report // of the last rebuild; may be nil
 	reportText string
 	rebuilt    bool // the nodes have yet to be compared with that report
+	// beforeRebuild has the histories that were last served before it.
+	beforeRebuild map[*lossPartition][]*entry
 	// staleBackup means that the backup can be newer than the bucket. It serves for repairs, and is then replaced.
 	staleBackup bool
 }
@@ -134,6 +136,10 @@ func (s *lossStory) takeOver() {
 func (s *lossStory) rebuild(deps gateway.RebuildDeps) {
 	report, text := s.runRebuild(deps)
 	s.report, s.reportText, s.rebuilt = &report, text, true
+	s.beforeRebuild = map[*lossPartition][]*entry{}
+	for _, p := range s.logs {
+		s.beforeRebuild[p] = p.served
+	}
 	s.saved = nil // the copies belong to the database that it has replaced
 }
 
@@ -145,6 +151,7 @@ func (s *lossStory) confirmRebuild() {
 	for _, p := range s.logs {
 		start, end := s.read(p)
 		got = append(got, describeLog(s.report, p.topic.name, p.index, start, end))
+		s.obey(s.judgeGaps(p, start))
 	}
 	for _, p := range s.report.Partitions {
 		want = append(want, describeLog(s.report, p.Topic, p.Index, int64(p.LogStart), int64(p.LogEnd)))
@@ -157,6 +164,30 @@ func (s *lossStory) confirmRebuild() {
 	s.rebuilt = false
 	s.configureAll(settings{"retention.ms": "-1"})
 	s.retry("the end of the suspension", s.resumeDeletion)
+}
+
+// judgeGaps checks that the report's gaps are exactly where records are missing now, unless a backup has filled them.
+// The report of a rebuild in place covers only the bucket.
+func (s *lossStory) judgeGaps(p *lossPartition, start int64) error {
+	for _, reported := range s.report.Partitions {
+		if s.report.InPlace || reported.Topic != p.topic.name || reported.Index != p.index {
+			continue
+		}
+		backup := p.inBucket(s.target)
+		for _, e := range s.beforeRebuild[p] {
+			if e.offset < start || !p.current(e) || backup.records[e] {
+				continue
+			}
+			inGap := slices.ContainsFunc(reported.Gaps, func(g rebuild.Gap) bool {
+				return int64(g.Start) <= e.offset && e.offset < int64(g.End)
+			})
+			if inGap == slices.Contains(p.served, e) {
+				return breachf("wrong report", "%s serves %s, but the rebuild reported the gaps %v", p,
+					describeEntries(p.served), reported.Gaps)
+			}
+		}
+	}
+	return nil
 }
 
 // describeLog omits the offsets after a rebuild in place, whose report covers only the bucket.

@@ -3,6 +3,7 @@ package simulation
 // The operations of loss stories.
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"time"
@@ -46,9 +47,6 @@ const (
 //   - After a promotion in place, an object-first partition keeps its newer records only with --accept-loss. That step
 //     therefore applies only to classic topics.
 //   - Running nodes mistake the loss of their bucket for a take-over by another node, so they stop first.
-//   - After a cluster's rebuild in place, an unclean election is undone if its winner had not written a record, because
-//     opening a log drops a last epoch without records. recordElections adds that write. Without it, this story fails:
-//     `cluster loss: fail-over lose-database`.
 var lossOperations = []lossOperation{
 	{"produce", ordinary, 1, "", serving((*lossStory).produce)},
 	{"commit", ordinary, 2, "", tiering(func(s *lossStory) { s.transact(true) })},
@@ -79,6 +77,7 @@ var lossOperations = []lossOperation{
 	{"lose-disks", disaster, 2, "cluster", losing((*lossStory).wipeDisks)},
 	{"lose-database", disaster, 1, "", losing((*lossStory).dropDatabase)},
 	{"lose-all-but-bucket", disaster, 2, "cluster", losing((*lossStory).wipeDisks, (*lossStory).dropDatabase)},
+	{"lose-upload", disaster, 1, "", (*lossStory).loseUpload},
 	// Only PostgreSQL's store can notice its own rollback, which testenv/multinode tests.
 	{"roll-back-database", disaster, 1, "single", anyTime((*lossStory).rollBackDatabase)},
 	// The manual sends a cluster without a bucket to its backup.
@@ -87,22 +86,6 @@ var lossOperations = []lossOperation{
 	{"rebuild-on-old-bucket", disaster, 1, "", (*lossStory).rebuildOnOldBucket},
 	{"promote", disaster, 1, "", anyTime((*lossStory).promote)},
 	{"promote-in-place", disaster, 1, "", (*lossStory).promoteInPlace},
-}
-
-// recordElections adds a write to the last fail-over before each rebuild in place.
-func recordElections(steps []string) []string {
-	rebuilds := false
-	for i, name := range slices.Backward(slices.Clone(steps)) {
-		switch name {
-		case "lose-database", "rebuild-on-old-bucket", "promote-in-place":
-			rebuilds = true
-		case "fail-over", "fail-over-uploaded":
-			if rebuilds {
-				steps, rebuilds = slices.Insert(steps, i+1, "produce"), false
-			}
-		}
-	}
-	return steps
 }
 
 func anyTime(run func(*lossStory)) func(*lossStory) bool {
@@ -397,6 +380,29 @@ func (s *lossStory) noteLoss() {
 func (s *lossStory) wipeDisks() {
 	s.wipeNodes(s.machines...)
 	s.harmed = true
+}
+
+// loseUpload loses the disks, the database and every segment with one record from the middle of the first partition.
+func (s *lossStory) loseUpload() bool {
+	if s.hasObjectFirst() { // the WAL would keep the record's bytes, although it has released them
+		return false
+	}
+	s.recover()
+	for range 3 {
+		s.produce()
+		s.upload()
+	}
+	first := s.logs[0]
+	lost := []byte(lastOf(first.served).previous.value())
+	s.destroy((*lossStory).wipeDisks, (*lossStory).dropDatabase, func(s *lossStory) {
+		for _, key := range s.bucket.Keys(remote.TopicsPrefix) {
+			if content, _ := s.bucket.Bytes(key); bytes.Contains(content, lost) {
+				s.must(s.bucket.Delete(s.ctx, key))
+			}
+		}
+	})
+	s.recover()
+	return true
 }
 
 // replaceDisk kills the leader of the first partition, and leaves the other nodes as they are.
