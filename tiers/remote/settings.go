@@ -20,7 +20,7 @@ type Settings struct {
 	Prefix     string // the Bucket's key prefix with a trailing slash, or empty
 	Versioning string // Enabled, Suspended or empty
 	Rules      []LifecycleRule
-	Unread     map[string]error // read errors, keyed by "versioning" or "lifecycle"
+	Unread     map[string]error // read errors, keyed by "versioning", "lifecycle" or "Object Lock"
 
 	Lock *ObjectLock // nil if Object Lock is off, or its setting cannot be read
 }
@@ -43,18 +43,21 @@ func (l ObjectLock) String() string {
 	return fmt.Sprintf("Object Lock keeps every version for a %d-%s period in %s mode", n, unit, strings.ToLower(l.Mode))
 }
 
-// LifecycleRule holds the relevant fields of a bucket lifecycle rule.
+// LifecycleRule holds the relevant fields of a bucket lifecycle rule. A rule with several prefixes yields one
+// LifecycleRule for each, and the ID of an unnamed rule is its position, such as "#1".
 type LifecycleRule struct {
 	ID          string
 	Enabled     bool
 	Prefix      string // prefix of the full keys to which the rule applies
-	Filtered    bool   // the rule also filters by tag or size
+	Filtered    bool   // the rule also filters by something else, such as tag or size
 	Tagged      bool   // the rule applies only to tagged objects; Strandline sets no tags
 	Expires     bool   // the rule deletes objects by age or date
 	ExpireDays  int    // 0 if Expires is set for a date
 	OldVersions bool   // the rule deletes noncurrent versions
 	Moves       []string
 	AbortAfter  time.Duration // age at which incomplete uploads are aborted; 0 is never
+
+	Unknown []string // the names of the elements whose effect is not known
 }
 
 // Concerns reports whether the rule applies to some key that begins with prefix.

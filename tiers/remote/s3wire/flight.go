@@ -22,6 +22,10 @@ type flight struct {
 	listing   string // the root element that the response must have
 	truncated bool   // another page follows
 
+	// For a request that reads a setting. The transport sets body before the driver returns.
+	setting bool
+	body    []byte // nil without a successful response
+
 	mu    sync.Mutex
 	conn  bool          // a connection was established, so bytes may have reached the store
 	err   error         // of the transport

@@ -24,9 +24,10 @@ const (
 // maxPageBytes is several times a page of a thousand keys of the greatest length.
 const maxPageBytes = 64 << 20
 
-// checkPage receives and checks the response to a request for a listing. Its error is transient.
+// checkPage receives and checks the response to a request for a listing, and keeps that to a request for a
+// setting. Its error is transient.
 func (f *flight) checkPage(resp *http.Response) error {
-	if f.listing == "" || resp.StatusCode/100 != 2 {
+	if f.listing == "" && !f.setting || resp.StatusCode/100 != 2 {
 		return nil
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxPageBytes))
@@ -34,6 +35,10 @@ func (f *flight) checkPage(resp *http.Response) error {
 	resp.Body = io.NopCloser(bytes.NewReader(body))
 	if err != nil {
 		return err
+	}
+	if f.setting {
+		f.body = body
+		return nil
 	}
 	if f.truncated, err = pageContinues(body, f.listing); err != nil {
 		return fmt.Errorf("the response has status %d, but is not a listing: %w", resp.StatusCode, err)

@@ -9,7 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// SettingsClient is a Client that can read a bucket's configuration.
+// SettingsClient is a Client that can read a bucket's configuration. If it sends its requests through a
+// Transport, the Bucket reads the lifecycle rules from the response, and ignores those that Lifecycle returns.
 type SettingsClient interface {
 	Versioning(ctx context.Context) (string, error)
 	Lifecycle(ctx context.Context) ([]remote.LifecycleRule, error)
@@ -32,42 +33,48 @@ func (b *Bucket) Settings(ctx context.Context) (remote.Settings, error) {
 	if !ok {
 		return out, errors.ErrUnsupported
 	}
-	for _, part := range []struct {
-		name string
-		read func(context.Context) error
-	}{
-		{"versioning", func(ctx context.Context) (err error) {
-			out.Versioning, err = c.Versioning(ctx)
-			return err
-		}},
-		{"lifecycle", func(ctx context.Context) (err error) {
-			out.Rules, err = c.Lifecycle(ctx)
-			// Garage sends a bare 404, which minio-go calls NoSuchBucket although the bucket has just responded.
-			fault := b.client.Fault(err)
-			if fault.Code == codeNoLifecycle || fault.Status == http.StatusNotFound && out.Unread["versioning"] == nil {
-				err = nil
-			}
-			return err
-		}},
-	} {
+	read := func(part string, get func(context.Context, *flight) error) {
 		rctx, f, done := b.attempt(ctx, remote.OpSettings, "", 0, 0)
-		if err := part.read(rctx); err != nil {
-			out.Unread[part.name] = b.unread(ctx, part.name, f, err)
-		}
-		done()
-		if ctx.Err() != nil {
-			return out, ctx.Err()
+		defer done()
+		f.setting = true
+		if err := get(rctx, f); err != nil {
+			out.Unread[part] = b.unread(ctx, part, f, err)
 		}
 	}
+	read("versioning", func(ctx context.Context, f *flight) (err error) {
+		out.Versioning, err = c.Versioning(ctx)
+		if err == nil && f.body != nil { // an SDK can take any document for a bucket without versioning
+			_, err = parseSetting(f.body, "Versioning")
+		}
+		return err
+	})
+	read("lifecycle", func(ctx context.Context, f *flight) (err error) {
+		out.Rules, err = c.Lifecycle(ctx)
+		if f.body != nil {
+			out.Rules, err = parseLifecycle(f.body)
+			return err
+		}
+		// Garage sends a bare 404, which minio-go calls NoSuchBucket although the bucket has just responded.
+		fault := b.client.Fault(err)
+		if fault.Code == codeNoLifecycle || fault.Status == http.StatusNotFound && out.Unread["versioning"] == nil {
+			return nil
+		}
+		return err
+	})
 	// Object Lock requires versioning.
 	if c, ok := c.(LockClient); ok && (out.Versioning != "" || out.Unread["versioning"] != nil) {
-		rctx, _, done := b.attempt(ctx, remote.OpSettings, "", 0, 0)
-		defer done()
-		if lock, enabled, err := c.ObjectLock(rctx); err == nil && enabled { // a bucket without one returns an error
-			out.Lock = &lock
-		}
+		read("Object Lock", func(ctx context.Context, _ *flight) error {
+			lock, enabled, err := c.ObjectLock(ctx)
+			if err == nil && enabled {
+				out.Lock = &lock
+			}
+			if status := b.client.Fault(err).Status; status == http.StatusNotFound || status == http.StatusNotImplemented {
+				return nil // the bucket or the store has no Object Lock
+			}
+			return err
+		})
 	}
-	return out, nil
+	return out, ctx.Err()
 }
 
 // unread returns why a setting could not be read. The error matches errors.ErrUnsupported if the

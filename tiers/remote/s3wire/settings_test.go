@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -42,6 +43,10 @@ func TestSettings(t *testing.T) {
 				fmt.Fprint(w, `<VersioningConfiguration xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Status>Suspended</Status></VersioningConfiguration>`)
 				return
 			}
+			if r.URL.Query().Has("object-lock") {
+				w.WriteHeader(http.StatusNotFound)
+				return
+			}
 			fmt.Fprint(w, lifecycleXML)
 		})
 		if err != nil || s.Prefix != "p/" || s.Versioning != "Suspended" || len(s.Unread) > 0 {
@@ -49,6 +54,64 @@ func TestSettings(t *testing.T) {
 		}
 		if !slices.EqualFunc(s.Rules, want, func(a, b remote.LifecycleRule) bool { return fmt.Sprint(a) == fmt.Sprint(b) }) {
 			t.Errorf("%s: %+v", driver, s.Rules)
+		}
+	}
+}
+
+func TestLifecycleRulesOfOtherStores(t *testing.T) {
+	t.Parallel()
+	type rule = remote.LifecycleRule
+	google := func(action, conditions string) string {
+		return "<Action>" + action + "</Action><Condition>" + conditions + "</Condition>"
+	}
+	for text, want := range map[string][]rule{
+		google("<Delete/>", "<Age>30</Age>"):                                        {{Expires: true, ExpireDays: 30, OldVersions: true}},
+		google("<Delete/>", "<Age>3</Age><IsLive>false</IsLive>"):                   {{OldVersions: true}},
+		google("<Delete/>", "<DaysSinceNoncurrentTime>3</DaysSinceNoncurrentTime>"): {{OldVersions: true}},
+		google("<Delete/>", "<IsLive>true</IsLive><Moon>full</Moon>"):               {{Expires: true, Filtered: true}},
+		google("<AbortIncompleteMultipartUpload/>", "<Age>1</Age>"):                 {{AbortAfter: 24 * time.Hour}},
+		google("<SetStorageClass>COLDLINE</SetStorageClass>", "<Age>1</Age>"):       {{Moves: []string{"COLDLINE"}}},
+		google("<Shred/>", "<MatchesPrefix><Prefix>a/</Prefix><Prefix>p/</Prefix></MatchesPrefix>"): {
+			{Prefix: "a/", Unknown: []string{"Shred"}}, {Prefix: "p/", Unknown: []string{"Shred"}},
+		},
+		"<Expiration><Days>7</Days></Expiration>":                       {{Expires: true, ExpireDays: 7}},
+		"<AllVersionsExpiration><Days>7</Days></AllVersionsExpiration>": {{Expires: true, ExpireDays: 7}},
+		"<Expiration><Days>soon</Days><Hours>1</Hours></Expiration>":    {{Unknown: []string{"Days", "Hours"}}},
+		"<Status>Enabled</Status><Freeze/>":                             {{Unknown: []string{"Freeze"}}},
+		"<Filter><Tag/><And/></Filter><Expiration/><Transition/>":       {{}},
+	} {
+		for i := range want {
+			want[i].ID, want[i].Enabled = "#1", true
+		}
+		for driver := range drivers {
+			s, err := settingsOf(t, driver, func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Query().Has("versioning") {
+					fmt.Fprint(w, "<VersioningConfiguration/>")
+					return
+				}
+				fmt.Fprint(w, "<LifecycleConfiguration><Rule>"+text+"</Rule></LifecycleConfiguration>")
+			})
+			if err != nil || len(s.Unread) > 0 || !reflect.DeepEqual(s.Rules, want) {
+				t.Errorf("%s: %s: %+v, %v", driver, text, s, err)
+			}
+		}
+	}
+}
+
+func TestAnotherDocumentIsNoSetting(t *testing.T) {
+	t.Parallel()
+	for driver := range drivers {
+		for _, body := range []string{"", "<ListBucketResult/>", "<Error><Code>InternalError</Code></Error>"} {
+			s, err := settingsOf(t, driver, func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Query().Has("object-lock") {
+					w.WriteHeader(http.StatusForbidden)
+					return
+				}
+				fmt.Fprint(w, body)
+			})
+			if err != nil || len(s.Unread) != 3 {
+				t.Errorf("%s: %q: %+v, %v", driver, body, s, err)
+			}
 		}
 	}
 }

@@ -128,6 +128,11 @@ func evaluateSettings(s remote.Settings) Check {
 			add(Failed, fmt.Sprintf("lifecycle rule %q deletes objects of this prefix", r.ID),
 				"limit the rule to other prefixes: it deletes live segments; use retention.ms and retention.bytes instead")
 		}
+		if len(r.Unknown) > 0 {
+			add(Warn, fmt.Sprintf("lifecycle rule %q has elements with an unknown effect (%s)",
+				r.ID, strings.Join(r.Unknown, ", ")),
+				"make sure that the rule neither deletes nor archives current objects of this prefix")
+		}
 		if i := slices.IndexFunc(r.Moves, remote.Archived); i >= 0 {
 			add(Failed, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to %s", r.ID, r.Moves[i]),
 				"limit the rule to other prefixes: objects in that storage class cannot be read until they are restored")
@@ -151,17 +156,19 @@ func evaluateSettings(s remote.Settings) Check {
 	if s.Versioning == "Enabled" {
 		advice = append(advice, versioningAdvice)
 	}
-	for _, part := range []string{"versioning", "lifecycle"} {
+	unknown := s.Unread["versioning"] != nil && s.Unread["lifecycle"] != nil
+	for _, part := range []string{"versioning", "lifecycle", "Object Lock"} {
 		switch err := s.Unread[part]; {
 		case err == nil:
 		case errors.Is(err, errors.ErrUnsupported):
 			found = append(found, "the store does not support "+part+" settings")
 		default:
+			unknown = true
 			found = append(found, "the bucket's "+part+" settings cannot be read: "+short(err))
 		}
 	}
-	if len(s.Unread) == 2 && status == OK {
-		return skip(c.Name, "%s", strings.Join(found, "; "))
+	if unknown && status == OK {
+		status = Skipped
 	}
 	if c.Status = status; len(found) == 0 {
 		found = []string{fmt.Sprintf("versioning %s, %s, no conflicts", orNone(s.Versioning), human.Count(len(s.Rules), "lifecycle rule"))}

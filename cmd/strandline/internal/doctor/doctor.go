@@ -22,7 +22,7 @@
 //   - The clock fails in the wrong year or 5 minutes from the bucket's. It warns if it is
 //     unsynchronized, jumps, or is 5 seconds from the bucket's.
 //   - Lifecycle rules fail if they delete or archive objects. They warn if they keep old versions
-//     indefinitely, or abort multipart uploads within two days.
+//     indefinitely, abort multipart uploads within two days, or have an unknown effect.
 //   - PostgreSQL fails if it is unreachable, too old or has lost commits. It warns with fsync=off or
 //     asynchronous replication.
 package doctor

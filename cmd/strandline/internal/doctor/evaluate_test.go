@@ -141,7 +141,16 @@ func TestEvaluateSettings(t *testing.T) {
 			remote.Settings{Versioning: "Enabled", Rules: []remote.LifecycleRule{{Enabled: true, OldVersions: true}}, Unread: none}, OK, "versioning enabled",
 		},
 		"keeps versions, rules unknown": {
-			remote.Settings{Versioning: "Enabled", Unread: map[string]error{"lifecycle": remote.ErrDenied}}, OK, "lifecycle settings cannot be read: access denied",
+			remote.Settings{Versioning: "Enabled", Unread: map[string]error{"lifecycle": remote.ErrDenied}},
+			Skipped, "lifecycle settings cannot be read: access denied",
+		},
+		"Object Lock unknown": {
+			remote.Settings{Versioning: "Suspended", Unread: map[string]error{"Object Lock": remote.ErrDenied}},
+			Skipped, "Object Lock settings cannot be read",
+		},
+		"an unknown action": {
+			remote.Settings{Rules: []remote.LifecycleRule{{ID: "#1", Enabled: true, Unknown: []string{"Shred"}}}},
+			Warn, `"#1" has elements with an unknown effect (Shred)`,
 		},
 		"a failure stays one": {
 			remote.Settings{Versioning: "Enabled", Rules: []remote.LifecycleRule{{ID: "r", Enabled: true, Expires: true}}, Unread: none}, Failed, "versioning is enabled",

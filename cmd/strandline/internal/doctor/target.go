@@ -33,6 +33,10 @@ func Judge(ctx context.Context, b remote.Bucket) (v Verdict) {
 	ctx, cancel := context.WithTimeout(ctx, settingsTime)
 	defer cancel()
 	s, err := reader.Settings(ctx)
+	if unread := s.Unread["Object Lock"]; unread != nil {
+		v.Note = "its Object Lock setting cannot be read (" + short(unread) + "): make sure that it locks no " +
+			"versions of erased records"
+	}
 	for _, unread := range []error{err, s.Unread["lifecycle"], s.Unread["versioning"]} {
 		if unread != nil && !errors.Is(unread, errors.ErrUnsupported) {
 			v.Note = "its lifecycle rules or versioning cannot be read (" + short(unread) + "): make sure that it " +
