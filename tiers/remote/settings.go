@@ -57,7 +57,8 @@ type LifecycleRule struct {
 	Moves       []string
 	AbortAfter  time.Duration // age at which incomplete uploads are aborted; 0 is never
 
-	Unknown []string // the names of the elements whose effect is not known
+	KeepsVersions bool     // OldVersions spares the newest noncurrent versions of each key
+	Unknown       []string // the names of the elements whose effect is not known
 }
 
 // Concerns reports whether the rule applies to some key that begins with prefix.

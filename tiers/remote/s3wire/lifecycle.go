@@ -112,7 +112,8 @@ func (r *ruleReader) read(rule element) {
 		case "Expiration", "AllVersionsExpiration": // the latter is MinIO's
 			r.expiration(e)
 		case "NoncurrentVersionExpiration":
-			r.rule.OldVersions = r.number(e.child("NoncurrentDays"))+r.number(e.child("NewerNoncurrentVersions")) > 0
+			r.rule.KeepsVersions = r.number(e.child("NewerNoncurrentVersions")) > 0
+			r.rule.OldVersions = r.number(e.child("NoncurrentDays")) > 0 || r.rule.KeepsVersions
 		case "Transition":
 			r.move(e)
 		case "AbortIncompleteMultipartUpload":
@@ -202,8 +203,9 @@ func (r *ruleReader) googleConditions(conditions element) (current, noncurrent b
 		case "NoncurrentTimeBefore":
 			current = false
 			r.rule.Filtered = true
-		case "NumberOfNewerVersions":
-			current = current && r.number(e) == 0
+		case "NumberOfNewerVersions": // the last version of a deleted object has none
+			r.rule.KeepsVersions = r.number(e) > 0
+			current = current && !r.rule.KeepsVersions
 		case "DaysSinceCustomTime", "CustomTimeBefore": // like a tag, Strandline sets no custom time
 			r.rule.Filtered, r.rule.Tagged = true, true
 		case "MatchesPrefix":

@@ -74,6 +74,11 @@ func TestLifecycleRulesOfOtherStores(t *testing.T) {
 		google("<Shred/>", "<MatchesPrefix><Prefix>a/</Prefix><Prefix>p/</Prefix></MatchesPrefix>"): {
 			{Prefix: "a/", Unknown: []string{"Shred"}}, {Prefix: "p/", Unknown: []string{"Shred"}},
 		},
+		google("<Delete/>", "<NumberOfNewerVersions>1</NumberOfNewerVersions>"): {{OldVersions: true, KeepsVersions: true}},
+		"<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>" +
+			"<NewerNoncurrentVersions>2</NewerNoncurrentVersions></NoncurrentVersionExpiration>": {
+			{OldVersions: true, KeepsVersions: true},
+		},
 		"<Expiration><Days>7</Days></Expiration>":                       {{Expires: true, ExpireDays: 7}},
 		"<AllVersionsExpiration><Days>7</Days></AllVersionsExpiration>": {{Expires: true, ExpireDays: 7}},
 		"<Expiration><Days>soon</Days><Hours>1</Hours></Expiration>":    {{Unknown: []string{"Days", "Hours"}}},

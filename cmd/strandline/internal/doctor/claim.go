@@ -118,12 +118,10 @@ func evaluateSettings(s remote.Settings) Check {
 			status = st
 		}
 	}
-	cleaned := false
 	for _, r := range s.Rules {
 		if r.Tagged || !r.Concerns(s.Prefix) {
 			continue
 		}
-		cleaned = cleaned || r.OldVersions && !r.Filtered
 		if r.Expires {
 			add(Failed, fmt.Sprintf("lifecycle rule %q deletes objects of this prefix", r.ID),
 				"limit the rule to other prefixes: it deletes live segments; use retention.ms and retention.bytes instead")
@@ -146,8 +144,9 @@ func evaluateSettings(s remote.Settings) Check {
 				"change the rule to abort incomplete uploads after two days or more")
 		}
 	}
-	if s.Versioning == "Enabled" && !cleaned && s.Unread["lifecycle"] == nil {
-		add(Warn, "versioning is enabled and no rule deletes old versions", "add a lifecycle rule that expires noncurrent versions")
+	if kept := keptVersions(s); s.Versioning == "Enabled" && len(kept) > 0 && s.Unread["lifecycle"] == nil {
+		add(Warn, "versioning is enabled and no rule deletes all old versions under "+strings.Join(kept, " and "),
+			"add a lifecycle rule that expires the noncurrent versions of the whole prefix, and retains none of them")
 	}
 	if s.Lock != nil {
 		add(Warn, s.Lock.String(), "erased and expired records stay readable and billed until their lock ends, "+
@@ -175,6 +174,21 @@ func evaluateSettings(s remote.Settings) Check {
 	}
 	c.Found, c.Advice = strings.Join(found, "; "), strings.Join(advice, "\n")
 	return c
+}
+
+// keptVersions returns the prefixes of records under which some noncurrent versions never expire. Most objects are
+// written once, so a rule that retains the newest versions of each key deletes no erased record.
+func keptVersions(s remote.Settings) (kept []string) {
+	for _, records := range []string{remote.TopicsPrefix, remote.WALPrefix} {
+		expiresAll := func(r remote.LifecycleRule) bool {
+			return r.Enabled && r.OldVersions && !r.KeepsVersions && !r.Filtered &&
+				strings.HasPrefix(s.Prefix+records, r.Prefix)
+		}
+		if !slices.ContainsFunc(s.Rules, expiresAll) {
+			kept = append(kept, s.Prefix+records)
+		}
+	}
+	return kept
 }
 
 func orNone(s string) string {

@@ -218,3 +218,25 @@ func TestTaggedAndIntelligentTieringRules(t *testing.T) {
 		}
 	}
 }
+
+func TestRulesMustExpireEveryOldVersionOfRecords(t *testing.T) {
+	under := func(prefix string) remote.LifecycleRule {
+		return remote.LifecycleRule{Enabled: true, OldVersions: true, Prefix: prefix}
+	}
+	for _, c := range []struct {
+		rules []remote.LifecycleRule
+		kept  string
+	}{
+		{[]remote.LifecycleRule{under("p/")}, ""},
+		{[]remote.LifecycleRule{under("p/wal/"), under("p/topics")}, ""},
+		{[]remote.LifecycleRule{under("p/wal/")}, "p/topics/"},
+		{[]remote.LifecycleRule{under("p/topics/"), under("p/wal/commit/")}, "p/wal/"},
+		{[]remote.LifecycleRule{{Enabled: true, OldVersions: true, KeepsVersions: true}}, "p/topics/ and p/wal/"},
+	} {
+		got := evaluateSettings(remote.Settings{Prefix: "p/", Versioning: "Enabled", Rules: c.rules})
+		_, kept, _ := strings.Cut(got.Found, "old versions under ")
+		if kept != c.kept || (got.Status == Warn) != (c.kept != "") {
+			t.Errorf("%+v: %+v", c.rules, got)
+		}
+	}
+}
