@@ -44,7 +44,7 @@ metadata, and an idle node writes none.
 			defer func() { _ = b.Close() }() // it was only read
 			began := time.Now()
 			stop := showProgress(c.Context(), c.ErrOrStderr(), func(context.Context) string { return checker.String() })
-			checked, err := checker.Check(c.Context(), withRetry(b))
+			checked, err := checker.Check(c.Context(), withArchiveTiers(withRetry(b)))
 			stop()
 			age := max(began.Sub(checked.At), 0)
 			if err != nil && checked.Bucket == "" {

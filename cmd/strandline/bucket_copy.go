@@ -166,6 +166,9 @@ func (f *bucketCopyFlags) options(source, target remote.Bucket) backup.Options {
 			return nil, err
 		}
 		b = withRetry(s3wire.AbortingOnly(b, backup.OwnKey))
+		if f.move && direct == target {
+			b = withArchiveTiers(b)
+		}
 		return b, remote.SelfTest(ctx, b)
 	}}
 	if !f.ignoreLifecycle {

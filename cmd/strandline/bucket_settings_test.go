@@ -23,6 +23,7 @@ type configured struct {
 	remote.Bucket
 	settings remote.Settings
 	class    string
+	tier     string // which only Stat reports
 }
 
 func (*configured) String() string { return "s3://target" }
@@ -41,6 +42,12 @@ func (b *configured) List(ctx context.Context, options remote.ListOptions) iter.
 			}
 		}
 	}
+}
+
+func (b *configured) Stat(ctx context.Context, key string) (remote.Object, error) {
+	o, err := b.Bucket.Stat(ctx, key)
+	o.StorageClass = b.tier
+	return o, err
 }
 
 // copyOnce returns both outputs of one round.
@@ -97,6 +104,26 @@ func TestOnlyAMoveRefusesATargetThatLosesObjects(t *testing.T) {
 			t.Errorf("%s: the override: %v\n%s", name, err, out)
 		}
 		check()
+	}
+}
+
+func TestMoveRefusesIntelligentTieringsArchive(t *testing.T) {
+	var stopped *memory.Bucket
+	t.Run("node", func(t *testing.T) { stopped = newShell(t).bucket })
+	for tier, archived := range map[string]bool{"": false, "DEEP_ARCHIVE_ACCESS": true} {
+		source, target := stopped.Clone(), &configured{Bucket: memory.New(), class: "INTELLIGENT_TIERING", tier: tier}
+		if _, err := copyOnce(t, bucketCopyFlags{}, source, target); err != nil {
+			t.Fatal(err)
+		}
+		got, err := new(backup.Checker).Check(t.Context(), withArchiveTiers(target))
+		if err != nil || !got.Whole || (len(got.Archived) > 0) != archived {
+			t.Errorf("tier %q: the check: %+v, %v", tier, got, err)
+		}
+		_, err = copyOnce(t, bucketCopyFlags{move: true}, source, target)
+		_, live, _ := control.ReadClaim(t.Context(), source)
+		if strings.Contains(fmt.Sprint(err), "archived and unreadable") != archived || live != archived {
+			t.Errorf("tier %q: the move: %v; the source is live: %t", tier, err, live)
+		}
 	}
 }
 

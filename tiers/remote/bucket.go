@@ -78,7 +78,9 @@ type Object struct {
 	Modified time.Time
 	IsPrefix bool // a common prefix of a listing with a delimiter
 
-	StorageClass string // only in listings, and empty if the driver does not report one
+	// StorageClass is empty if the driver does not report one. Stat reports only the archive tier of an object in
+	// Intelligent-Tiering, which a listing does not show.
+	StorageClass string
 }
 
 // PutOptions configures Put.

@@ -66,5 +66,8 @@ func (r LifecycleRule) Concerns(prefix string) bool {
 	return r.Enabled && (strings.HasPrefix(prefix, r.Prefix) || strings.HasPrefix(r.Prefix, prefix))
 }
 
-// Archived reports whether objects of a storage class must be restored before they can be read.
-func Archived(class string) bool { return class == "GLACIER" || class == "DEEP_ARCHIVE" }
+// Archived reports whether objects of a storage class, or in a tier of Intelligent-Tiering, must be restored before
+// they can be read.
+func Archived(class string) bool {
+	return class == "GLACIER" || class == "DEEP_ARCHIVE" || class == "ARCHIVE_ACCESS" || class == "DEEP_ARCHIVE_ACCESS"
+}

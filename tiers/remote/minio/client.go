@@ -71,7 +71,10 @@ func (c *client) Head(ctx context.Context, key, checksum string) (s3wire.Header,
 	if err != nil {
 		return s3wire.Header{}, err
 	}
-	return s3wire.Header{Length: out.Size, ETag: out.ETag, CRC32C: out.ChecksumCRC32C, CRCType: out.ChecksumMode, Modified: out.LastModified}, nil
+	return s3wire.Header{
+		Length: out.Size, ETag: out.ETag, CRC32C: out.ChecksumCRC32C, CRCType: out.ChecksumMode, Modified: out.LastModified,
+		ArchiveStatus: out.Headers.Get("X-Amz-Archive-Status"),
+	}, nil
 }
 
 // ListPage creates a temporary client whose transport carries ctx, because the only minio-go call

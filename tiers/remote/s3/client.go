@@ -92,6 +92,8 @@ func (c *client) Head(ctx context.Context, key, checksum string) (s3wire.Header,
 		CRC32C:   aws.ToString(out.ChecksumCRC32C),
 		CRCType:  string(out.ChecksumType),
 		Modified: aws.ToTime(out.LastModified),
+
+		ArchiveStatus: string(out.ArchiveStatus),
 	}, nil
 }
 

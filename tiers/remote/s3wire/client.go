@@ -68,6 +68,8 @@ type Header struct {
 	CRC32C       string // empty if unknown
 	CRCType      string // FULL_OBJECT, COMPOSITE or empty
 	Modified     time.Time
+
+	ArchiveStatus string // the archive tier of Intelligent-Tiering, if any; only from Head
 }
 
 // PageRequest selects one page of a listing. A non-empty Token overrides StartAfter.

@@ -54,7 +54,9 @@ func formatRange(r remote.Range) (string, error) {
 
 // object builds an Object from the response headers of a request that starts at off.
 func (b *Bucket) object(key string, h Header, off int64) (remote.Object, error) {
-	o := remote.Object{Key: key, Size: h.Length, ETag: TrimETag(h.ETag), Modified: h.Modified}
+	o := remote.Object{
+		Key: key, Size: h.Length, ETag: TrimETag(h.ETag), Modified: h.Modified, StorageClass: h.ArchiveStatus,
+	}
 	o.CRC32C, o.HasCRC = decodeCRC(h.CRC32C, h.CRCType)
 	if h.ContentRange == "" {
 		if off != 0 {
