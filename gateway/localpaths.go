@@ -1,8 +1,12 @@
 package gateway
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
@@ -41,7 +45,17 @@ func (l *Loaded) resolvePaths() error {
 		{"admin.tls.key_file", "", &l.Admin.KeyFile},
 	} {
 		path, ok := strings.CutPrefix(*p.value, p.scheme)
-		if !ok || path == "" || filepath.IsAbs(path) {
+		if !ok || path == "" {
+			continue
+		}
+		base := ""
+		if strings.HasPrefix(l.origins[p.key], "file ") && !filepath.IsAbs(path) {
+			base = filepath.Dir(l.file)
+		}
+		if name := unexpandedVariable(base, path); name != "" {
+			return fmt.Errorf("%s %q: %s is not expanded; give the full path", p.key, *p.value, name)
+		}
+		if filepath.IsAbs(path) {
 			continue
 		}
 		if strings.HasPrefix(path, "~") {
@@ -50,14 +64,26 @@ func (l *Loaded) resolvePaths() error {
 		if strings.ContainsAny(path[:1], `"'`) { // Docker's --env-file keeps quotes
 			return fmt.Errorf("%s %s: remove the quotes, which would be part of the path", p.key, *p.value)
 		}
-		if strings.HasPrefix(l.origins[p.key], "file ") {
-			path = filepath.Join(filepath.Dir(l.file), path)
-		}
-		path, err := filepath.Abs(path)
+		path, err := filepath.Abs(filepath.Join(base, path))
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.key, err)
 		}
 		*p.value = p.scheme + path
 	}
 	return nil
+}
+
+// variable matches a reference to an environment variable, as shells and Kubernetes write it, and the rest of
+// its path element.
+var variable = regexp.MustCompile(`(\$(?:[A-Za-z_]\w*|\{[^/}]+\}|\(\w+\)))[^/]*`)
+
+// unexpandedVariable returns the first variable in a path below base whose element does not exist. Earlier releases
+// created directories with such names, and those still open.
+func unexpandedVariable(base, path string) string {
+	for _, at := range variable.FindAllStringSubmatchIndex(path, -1) {
+		if _, err := os.Lstat(filepath.Join(base, path[:at[1]])); errors.Is(err, fs.ErrNotExist) {
+			return path[at[2]:at[3]]
+		}
+	}
+	return ""
 }

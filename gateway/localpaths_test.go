@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -27,6 +29,31 @@ func TestLocalPaths(t *testing.T) {
 		}
 		if err != nil || l.DataDir != c.data || l.Bucket != c.bucket {
 			t.Errorf("%+v: data_dir %q, bucket %q, error %v", c.src, l.DataDir, l.Bucket, err)
+		}
+	}
+}
+
+func TestVariableInAPathIsRefusedUnlessThatNameExists(t *testing.T) {
+	etc := t.TempDir()
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir(etc+"/$OLD", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for setting, refused := range map[string]string{
+		"data_dir: $HOME/data":                "$HOME",
+		"data_dir: " + etc + "/node-${ID:-1}": "${ID:-1}",
+		"data_dir: $OLD/$(POD_NAME)":          "$(POD_NAME)",
+		"bucket: dir:$HOME":                   "$HOME",
+		"data_dir: $OLD/data":                 "",
+		"data_dir: " + etc + "/$OLD":          "",
+		"data_dir: share$/5$":                 "",
+	} {
+		if err := os.WriteFile(etc+"/c.yaml", []byte(setting), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, err := Load(Sources{File: etc + "/c.yaml"})
+		if refused == "" && err != nil || refused != "" && !strings.Contains(fmt.Sprint(err), refused+" is not expanded") {
+			t.Errorf("%s: %v", setting, err)
 		}
 	}
 }
