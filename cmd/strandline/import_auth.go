@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/sourceauth"
+	"github.com/strandline-io/strandline/tiers/reload"
 )
 
 // sourceFlags add the SASL mechanisms that Strandline itself does not offer to kafkaFlags.
@@ -84,9 +84,10 @@ func (f *sourceFlags) oauth() (sasl.Mechanism, error) {
 		if err != nil {
 			return nil, err
 		}
-		pem, err := os.ReadFile(f.ca)
-		if system, _ := x509.SystemCertPool(); err == nil && system != nil && system.AppendCertsFromPEM(pem) {
-			config.RootCAs = system
+		if system, _ := x509.SystemCertPool(); system != nil {
+			if both, err := reload.LoadAuthorities(f.ca, system); err == nil {
+				config.RootCAs = both.Value().Pool
+			}
 		}
 		o.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config}
 	}

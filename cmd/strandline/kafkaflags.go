@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/strandline-io/strandline/tiers/reload"
 )
 
 // kafkaFlags configure TLS and SASL for a command that is a Kafka client.
@@ -55,23 +57,25 @@ func (f *kafkaFlags) options() (out []kgo.Opt, _ error) {
 func (f *kafkaFlags) tlsConfig() (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if f.ca != "" {
-		pem, err := os.ReadFile(f.ca)
+		authorities, err := reload.LoadAuthorities(f.ca, x509.NewCertPool())
 		if err != nil {
 			return nil, fmt.Errorf("read --tls-ca: %w", err)
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--tls-ca %s has no PEM certificate", f.ca)
-		}
+		config.RootCAs = authorities.Value().Pool
 	}
 	if f.cert == "" && f.key != "" {
 		return nil, errors.New("--tls-key needs --tls-cert")
 	}
 	if f.cert != "" {
-		pair, err := tls.LoadX509KeyPair(f.cert, cmp.Or(f.key, f.cert))
+		keyFile := cmp.Or(f.key, f.cert)
+		pair, err := reload.Load(func(texts [][]byte, _ *tls.Certificate) (*tls.Certificate, error) {
+			pair, err := reload.ParseKeyPair(f.cert, keyFile, texts[0], texts[1])
+			return &pair, err
+		}, f.cert, keyFile)
 		if err != nil {
 			return nil, fmt.Errorf("read --tls-cert and --tls-key: %w", err)
 		}
-		config.Certificates = []tls.Certificate{pair}
+		config.Certificates = []tls.Certificate{*pair.Value()}
 	}
 	return config, nil
 }

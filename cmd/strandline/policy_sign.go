@@ -62,6 +62,12 @@ func readKey(name string) (ed25519.PrivateKey, error) {
 	if block == nil {
 		return nil, fmt.Errorf("%s is not a PEM file; create a key with `openssl genpkey -algorithm ed25519`", name)
 	}
+	if block.Type == "ENCRYPTED PRIVATE KEY" {
+		return nil, fmt.Errorf("%s is encrypted with a passphrase; decrypt it with `openssl pkey -in FILE`", name)
+	}
+	if block.Type == "OPENSSH PRIVATE KEY" {
+		return nil, fmt.Errorf("%s is in OpenSSH's format; create a key with `openssl genpkey -algorithm ed25519`", name)
+	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	key, ok := parsed.(ed25519.PrivateKey)
 	if err != nil || !ok {

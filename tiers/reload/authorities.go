@@ -1,6 +1,7 @@
 package reload
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -25,8 +26,10 @@ func LoadAuthorities(path string, base *x509.CertPool) (*Files[Authorities], err
 // ParseAuthorities adds the certificates of a file to pool. It rejects a file that has expired, unless old is
 // nil or has expired too.
 func ParseAuthorities(path string, text []byte, pool *x509.CertPool, old *Authorities) (*Authorities, error) {
+	text = tidy(text)
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%s contains no CA certificate in PEM format", path)
+		fault := cmp.Or(certificateFault(text), "has only certificates that cannot be parsed")
+		return nil, fmt.Errorf("%s contains no CA certificate in PEM format: it %s", path, fault)
 	}
 	a := &Authorities{Pool: pool}
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {

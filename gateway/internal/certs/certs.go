@@ -71,9 +71,9 @@ func (k *Keyring) Expires() time.Time { return k.Value().expires }
 // parse rejects a certificate outside its validity period only if old is within its own, so that an expired
 // certificate does not keep a node from starting.
 func (f Files) parse(certificate, key, authorities []byte, old *keys) (*keys, error) {
-	pair, err := tls.X509KeyPair(certificate, key)
+	pair, err := reload.ParseKeyPair(f.CertFile, f.KeyFile, certificate, key)
 	if err != nil {
-		return nil, fmt.Errorf("%s and %s are not a valid certificate and key pair: %w", f.CertFile, f.KeyFile, err)
+		return nil, err
 	}
 	expires := chainExpiry(pair)
 	var trusted *reload.Authorities
