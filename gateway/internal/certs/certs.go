@@ -30,7 +30,7 @@ type Keyring struct {
 // keys is one version of the files.
 type keys struct {
 	config      *tls.Config
-	expires     time.Time           // the earliest expiry in the certificate's chain
+	expiry      expiry
 	authorities *reload.Authorities // nil without ClientCAFile
 }
 
@@ -66,7 +66,7 @@ func (k *Keyring) Current() (tls.Certificate, *x509.CertPool) {
 }
 
 // Expires returns the earliest expiry time of the current certificate and its intermediates.
-func (k *Keyring) Expires() time.Time { return k.Value().expires }
+func (k *Keyring) Expires() time.Time { return k.Value().expiry.chain }
 
 // parse rejects a certificate outside its validity period only if old is within its own, so that an expired
 // certificate does not keep a node from starting.
@@ -81,14 +81,14 @@ func (f Files) parse(certificate, key, authorities []byte, old *keys) (*keys, er
 		if err := f.checkDates(pair.Leaf); err != nil && f.checkDates(old.leaf()) == nil {
 			return nil, err
 		}
-		if now := time.Now(); now.After(expires) && !now.After(old.expires) {
-			return nil, fmt.Errorf("the chain in %s expired at %s", f.CertFile, expires.Format(time.RFC3339))
+		if now := time.Now(); now.After(expires.required) && !now.After(old.expiry.required) {
+			return nil, fmt.Errorf("the chain in %s expired at %s", f.CertFile, expires.required.Format(time.RFC3339))
 		}
 		trusted = old.authorities
 	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}
 	if f.ClientCAFile == "" {
-		return &keys{config: c, expires: expires}, nil
+		return &keys{config: c, expiry: expires}, nil
 	}
 	if trusted, err = reload.ParseAuthorities(f.ClientCAFile, authorities, x509.NewCertPool(), trusted); err != nil {
 		return nil, err
@@ -112,14 +112,36 @@ func (f Files) checkDates(c *x509.Certificate) error {
 	return nil
 }
 
-// chainExpiry returns the earliest expiry in a chain, after which clients can no longer verify it.
-func chainExpiry(pair tls.Certificate) time.Time {
-	earliest := pair.Leaf.NotAfter
+// expiry is when clients stop accepting a certificate file.
+//
+// Every client needs the certificate and its issuer. Whether it needs the rest depends on the roots that it trusts:
+// authorities often append a cross-signature for old clients, which newer ones ignore. The rest therefore causes
+// warnings, but does not keep a renewed certificate from being served.
+type expiry struct {
+	required time.Time // of the certificate and its issuer
+	chain    time.Time // also of the rest
+}
+
+func chainExpiry(pair tls.Certificate) expiry {
+	// Of several certificates for one authority, a client can use the one that lasts longest.
+	authorities := map[string]time.Time{}
 	for _, der := range pair.Certificate[1:] {
 		// Clients may accept an intermediate that Go cannot parse, so that is no reason to reject the file.
-		if c, err := x509.ParseCertificate(der); err == nil && c.NotAfter.Before(earliest) {
-			earliest = c.NotAfter
+		if c, err := x509.ParseCertificate(der); err == nil && c.NotAfter.After(authorities[string(c.RawSubject)]) {
+			authorities[string(c.RawSubject)] = c.NotAfter
 		}
 	}
-	return earliest
+	leaf := pair.Leaf
+	e := expiry{required: leaf.NotAfter}
+	if issuer, ok := authorities[string(leaf.RawIssuer)]; ok && issuer.Before(e.required) {
+		e.required = issuer
+	}
+	e.chain = e.required
+	for _, at := range authorities {
+		// The certificate was not issued to depend on one that had already expired.
+		if at.Before(e.chain) && at.After(leaf.NotBefore) {
+			e.chain = at
+		}
+	}
+	return e
 }

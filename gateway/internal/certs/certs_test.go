@@ -1,6 +1,11 @@
 package certs
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
@@ -66,4 +71,41 @@ func TestChainExpiresWithItsEarliestCertificate(t *testing.T) {
 			t.Errorf("an expired chain replaced a valid one: %v", err)
 		}
 	})
+}
+
+func TestOnlyTheIssuersExpiryRejectsARenewal(t *testing.T) {
+	now := time.Now().Truncate(time.Second)
+	day := func(n int) time.Time { return now.Add(time.Duration(n) * 24 * time.Hour) }
+	public, private, _ := ed25519.GenerateKey(rand.Reader)
+	raw, _ := x509.MarshalPKCS8PrivateKey(private)
+	key := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})
+	issue := func(subject, issuer string, from, until int) string {
+		c := &x509.Certificate{Subject: pkix.Name{CommonName: subject}, NotBefore: day(from), NotAfter: day(until)}
+		parent := &x509.Certificate{Subject: pkix.Name{CommonName: issuer}}
+		der, err := x509.CreateCertificate(rand.Reader, c, parent, public, private)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	}
+	leaf, issuer := issue("node", "issuer", -5, 90), issue("issuer", "root", -99, 80)
+	old, err := Files{}.parse([]byte(leaf+issuer), key, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		chain   string
+		expires int // 0: rejected
+	}{
+		"an old cross-signature":      {issuer + issue("root", "old root", -99, -9), 80},
+		"a recent cross-signature":    {issuer + issue("root", "old root", -99, -1), -1},
+		"a cross-signature, for now":  {issuer + issue("root", "old root", -99, 3), 3},
+		"an issuer that was replaced": {issue("issuer", "old root", -99, -1) + issuer, 80},
+		"an expired issuer":           {issue("issuer", "root", -99, -9), 0},
+	} {
+		next, err := Files{}.parse([]byte(leaf+c.chain), key, nil, old)
+		if (err != nil) != (c.expires == 0) || err == nil && !next.expiry.chain.Equal(day(c.expires)) {
+			t.Errorf("%s: %+v, %v", name, next, err)
+		}
+	}
 }

@@ -117,7 +117,7 @@ func certificate(name string, files kafka.Certificate, now time.Time) Check {
 	switch {
 	case now.After(expires):
 		return c.fail("renew the certificate: it has expired, or an intermediate in its file has, so clients " +
-			"can reject it; the node loads the new files automatically")
+			"can reject it; remove an intermediate that they do not need; the node loads the new files automatically")
 	case now.Add(renewBefore).After(expires):
 		return c.warn("renew the certificate soon; the node loads the new files automatically")
 	}
