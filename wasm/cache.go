@@ -3,6 +3,7 @@ package wasm
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -17,12 +18,14 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
 // cache stores machine code on disk. Each module has a directory with the engine's files and their
 // checksums. The engine's own checksum omits the function table, so the cache verifies whole files.
 //
-// The contents are executed, so only the process's user may access the directory.
+// The contents are executed, so only the process's user may access the directory. The exception is root in
+// another user's directory, whose files go to that user as in package fsys. Earlier releases left them to root.
 type cache struct {
 	dir      string
 	compiler Compiler
@@ -53,10 +56,11 @@ const (
 // openCache creates the directory and removes abandoned and unused entries. Several `strandline
 // policy test` processes may share it.
 func openCache(ctx context.Context, dir string, compiler Compiler) (*cache, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
+	err := makePrivate(dir)
+	if errors.Is(err, fs.ErrPermission) && setAside(dir) == nil {
+		err = makePrivate(dir)
 	}
-	if err := os.Chmod(dir, 0o700); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	entries, err := os.ReadDir(dir)
@@ -70,7 +74,8 @@ func openCache(ctx context.Context, dir string, compiler Compiler) (*cache, erro
 		}
 		age := time.Since(at.ModTime())
 		if age > unused || age > halfDone && strings.HasPrefix(e.Name(), partial) {
-			if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
+			err := os.RemoveAll(filepath.Join(dir, e.Name()))
+			if err != nil && !errors.Is(err, fs.ErrPermission) { // another user's entry is merely unused
 				return nil, err
 			}
 		}
@@ -78,6 +83,34 @@ func openCache(ctx context.Context, dir string, compiler Compiler) (*cache, erro
 	c := &cache{dir: dir, compiler: compiler, turn: make(chan struct{}, 1)}
 	c.machine, err = c.fingerprint(ctx)
 	return c, err
+}
+
+func makePrivate(dir string) error {
+	if err := (fsys.OS{}).MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o700)
+}
+
+// setAside frees the name of another user's directory, which this user can rename but not empty.
+func setAside(dir string) error { return os.Rename(dir, filepath.Clean(dir)+".foreign-"+rand.Text()) }
+
+// discard removes a module's directory from its place.
+func discard(dir string) error {
+	err := os.RemoveAll(dir)
+	if errors.Is(err, fs.ErrPermission) {
+		return setAside(dir)
+	}
+	return err
+}
+
+// copyForOwner copies a directory that root has compiled into a new one, which belongs to the owner of the cache.
+func copyForOwner(from, to string) error {
+	code := &machineCode{files: map[string][]byte{}}
+	if err := code.read(from); err != nil {
+		return err
+	}
+	return code.write(to)
 }
 
 // fingerprint compiles an empty function and returns the engine's file name for it. The name
@@ -129,17 +162,30 @@ func (c *cache) codeDir(ctx context.Context, module []byte, keep bool) (dir stri
 	if !keep {
 		return fresh, nil
 	}
+	return dir, install(fresh, dir)
+}
+
+// install moves compiled code to its place, with its checksums.
+func install(fresh, dir string) (err error) {
+	if os.Geteuid() == 0 {
+		owned := fresh + "-owned"
+		defer func() { err = errors.Join(err, os.RemoveAll(owned)) }() // already renamed on success
+		if err := copyForOwner(fresh, owned); err != nil {
+			return err
+		}
+		fresh = owned
+	}
 	list, err := list(fresh)
 	if err != nil {
-		return "", err
+		return err
 	}
-	if err := os.WriteFile(filepath.Join(fresh, sums), list, 0o600); err != nil {
-		return "", err
+	if err := writeFile(filepath.Join(fresh, sums), list); err != nil {
+		return err
 	}
 	if os.Rename(fresh, dir) == nil || verify(dir) == nil { // or another process was faster
-		return dir, nil
+		return nil
 	}
-	return dir, errors.Join(os.RemoveAll(dir), os.Rename(fresh, dir)) // replace the corrupt entry
+	return errors.Join(discard(dir), os.Rename(fresh, dir)) // replace the corrupt entry
 }
 
 // fill writes the machine code of a module into an empty directory.
@@ -177,15 +223,25 @@ func (m *machineCode) read(dir string) error {
 
 func (m *machineCode) write(dir string) error {
 	for name, content := range m.files {
-		path := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			return err
-		}
-		if err := os.WriteFile(path, content, 0o600); err != nil {
+		if err := writeFile(filepath.Join(dir, name), content); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// writeFile creates a file and its directory. It does not sync them, because the cache verifies what it reads.
+func writeFile(path string, content []byte) error {
+	var disk fsys.OS
+	if err := disk.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	f, err := disk.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(content, 0)
+	return errors.Join(err, f.Close())
 }
 
 // leave removes a temporary directory after the engine has read it.
@@ -257,7 +313,7 @@ func (c *cache) evict(module []byte) error {
 		return nil
 	}
 	c.tried.Store(nil)
-	return os.RemoveAll(c.where(module))
+	return discard(c.where(module))
 }
 
 func (c *cache) where(module []byte) string {

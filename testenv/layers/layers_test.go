@@ -122,7 +122,7 @@ var arrows = map[string]string{
 		"tiers tiers/batch tiers/local tiers/remote seal tiers/selection tiers/internal/invariants",
 	"tiers/partition": "tiers/internal/wallclock seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys " +
 		"tiers/local tiers/remote remoteindex plugins tiers/internal/... tiers/diskgate tiers/eviction",
-	"wasm": "tiers plugins plugins/abi wasm/meter",
+	"wasm": "tiers tiers/fsys plugins plugins/abi wasm/meter",
 
 	// The work of a partition that runs outside its loop. None of these may import tiers/partition.
 	"tiers/internal/catalog": "tiers/deleter " +
