@@ -219,6 +219,8 @@ func bucketError(op string, b remote.Bucket, err error) error {
 		kind, remedy = tiers.RemoteUnavailable, "; try again later"
 	case errors.Is(err, s3wire.ErrInvalidListing):
 		remedy = "; upgrade the store or use another one"
+	case errors.Is(err, s3wire.ErrNotReady):
+		kind, remedy = tiers.RemoteUnavailable, "; the store is not ready: see its log, and try again"
 	case errors.Is(err, remote.ErrUnavailable):
 		kind, remedy = tiers.RemoteUnavailable, "; check the network and the endpoint's scheme, host and port"
 	}

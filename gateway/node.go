@@ -103,6 +103,8 @@ type Deps struct {
 	TakeOver  bool                 // claim the bucket even if another data directory used it last
 	Config    []Entry              // what /v1/config shows; nil: Config without sources
 
+	// StoreWait is how long a first start waits for an unavailable object store. Zero does not wait.
+	StoreWait time.Duration
 	// PeerTrust, if set, replaces the cluster secret and the cluster.tls settings.
 	PeerTrust *kafka.Trust
 	// Dial opens a connection to another node of the cluster. Nil selects TCP.
@@ -209,7 +211,7 @@ type step = func(context.Context) error
 
 // steps returns the steps of a start, in order.
 func (n *Node) steps() []step {
-	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
+	storage := []step{n.awaitStore, n.prepareBucket, n.openDisk, n.openBucket}
 	services := []step{
 		n.openPolicies, n.openBroker, n.startEvictor, n.startCachePruning, n.openErase, n.openGroups,
 		n.openTransactions, n.collectUsage, n.openSwitching, n.openUsers, n.openOAuth, n.openAccess,

@@ -70,6 +70,9 @@ func loadNodeConfig(c *cobra.Command) (*gateway.Loaded, error) {
 	return l, err
 }
 
+// storeWait outlasts the start of an object store that was started together with the node.
+const storeWait = 30 * time.Second
+
 // serve runs the node. When it is ready, it prints "ready kafka=HOST:PORT admin=HOST:PORT" to
 // standard output. The log goes to standard error.
 func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
@@ -89,7 +92,7 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 		return fmt.Errorf("locate the executable for compiling policies: %w", err)
 	}
 	deps := gateway.Deps{
-		Log: log, Version: version(), Config: l.Entries(), TakeOver: takeOver,
+		Log: log, Version: version(), Config: l.Entries(), TakeOver: takeOver, StoreWait: storeWait,
 		Compiler: fittedCompiler{wasm.Child{Command: []string{self, "policy-compile"}}, doctor.AvailableMemory()},
 	}
 	for {

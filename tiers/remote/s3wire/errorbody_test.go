@@ -1,6 +1,7 @@
 package s3wire_test
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/testenv/s3srv"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
 // mocked opens a bucket on a store that h implements.
@@ -76,6 +78,18 @@ func TestBareNotFoundMeansNoLifecycleRulesIfTheBucketExists(t *testing.T) {
 			if err != nil || (s.Unread["lifecycle"] == nil) != exists {
 				t.Errorf("%s, the bucket exists: %t: %+v, %v", driver, exists, s, err)
 			}
+		}
+	}
+}
+
+func TestStoreThatIsStartingIsNotReady(t *testing.T) {
+	for driver := range drivers {
+		s, _ := settingsOf(t, driver, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			io.WriteString(w, "<Error><Code>XMinioServerNotInitialized</Code></Error>")
+		})
+		if err := s.Unread["versioning"]; !errors.Is(err, s3wire.ErrNotReady) || !errors.Is(err, remote.ErrUnavailable) {
+			t.Errorf("%s: %v", driver, err)
 		}
 	}
 }

@@ -14,6 +14,15 @@ import (
 // errWrongRegion marks faults that require another region setting. It matches remote.ErrDenied.
 var errWrongRegion = fmt.Errorf("%w: wrong region", remote.ErrDenied)
 
+// ErrNotReady accompanies remote.ErrUnavailable if the store responded with status 503, as MinIO does while it
+// starts. The address is then not at fault.
+var ErrNotReady = errors.New("the store is not ready")
+
+// notReadyError adds ErrNotReady to an error without changing its text.
+type notReadyError struct{ error }
+
+func (e notReadyError) Unwrap() []error { return []error{e.error, ErrNotReady} }
+
 // NoCredentials is the Fault code for a request that was not sent because no credentials were
 // found.
 const NoCredentials = "NoCredentials"
@@ -119,6 +128,9 @@ func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, 
 	detail := describe(fault, cfg)
 	if e == swaps && fault.Status == http.StatusNotImplemented {
 		detail = "501 " + fault.Code + ": conditional writes are not implemented"
+	}
+	if fault.Status == http.StatusServiceUnavailable && errors.Is(class, remote.ErrUnavailable) {
+		class = notReadyError{class}
 	}
 	open := errors.Is(class, remote.ErrUnavailable) || errors.Is(class, remote.ErrThrottled)
 	if e == swaps && open && fault.Status >= http.StatusInternalServerError {

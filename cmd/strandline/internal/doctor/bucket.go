@@ -211,6 +211,8 @@ func unreachable(name, where string, err error) Check {
 		return c.fail("the request timed out: check the endpoint, the network and the store")
 	case errors.Is(err, remote.ErrFull):
 		return c.fail("raise the bucket's quota, or trim or delete a topic with --free-space")
+	case errors.Is(err, s3wire.ErrNotReady):
+		return c.fail("the store responds, but is not ready: see its log, and try again")
 	case errors.Is(err, remote.ErrThrottled):
 		return c.warn("the store is throttling requests: check its other clients, then try again")
 	case errors.Is(err, s3wire.ErrInvalidListing):
