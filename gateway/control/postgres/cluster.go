@@ -42,9 +42,11 @@ func (s *Store) SwapCluster(ctx context.Context, old control.ClusterRecord, body
 		sql += " RETURNING pg_notify(current_schema(), '')"
 	}
 	var tag pgconn.CommandTag
-	err := s.use(ctx, s.leases, func(conn *pgx.Conn) (err error) {
-		tag, err = conn.Exec(ctx, sql, body, old.Version, old.Incarnation)
-		return err
+	err := s.use(ctx, s.leases, func(conn *pgx.Conn) error {
+		return committing(conn, func() (err error) {
+			tag, err = conn.Exec(ctx, sql, body, old.Version, old.Incarnation)
+			return err
+		})
 	})
 	if code(err) == codeLockTimeout { // another node's swap is waiting for the disk
 		return false, nil

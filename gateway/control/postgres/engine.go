@@ -76,8 +76,7 @@ func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error)
 		}
 		// A repeated commit writes again, so that it waits for synchronous standbys.
 		t.add("INSERT INTO writers (id, seq) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET seq = excluded.seq", w.id, w.seq)
-		t.add("COMMIT")
-		err = t.flush()
+		err = t.commit()
 		unknown = unknown || t.conn.IsClosed()
 		return err
 	})

@@ -39,6 +39,7 @@ func TestHosting(t *testing.T) {
 	tests.Wait()
 	t.Run("Standbys", func(t *testing.T) { standbys(t, pg) })
 	t.Run("PasswordRotation", func(t *testing.T) { passwordRotation(t, pg) })
+	t.Run("AbandonedCommit", func(t *testing.T) { abandonedCommit(t, pg) })
 }
 
 func admin(t *testing.T, url string) *pgx.Conn {
@@ -340,4 +341,59 @@ func passwordRotation(t *testing.T, pg *pgsrv.Server) {
 	write("second")
 	must(s.ReadCluster(ctx))
 	must(s.OpenSession(ctx, 1))
+}
+
+// A commit whose caller gives up while it waits for a standby stays invisible, because a failover would lose it.
+func abandonedCommit(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	s, conn := open(t, pg.URL("abandoned"), Options{Stall: time.Hour}), admin(t, pg.URL("abandoned"))
+	record := must(s.ReadCluster(t.Context()))
+	requireStandby := func(name string) {
+		must(conn.Exec(t.Context(), "ALTER SYSTEM SET synchronous_standby_names = '"+name+"'"))
+		must(conn.Exec(t.Context(), "SELECT pg_reload_conf()"))
+	}
+	waiting := func() int {
+		return value[int](t, conn, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+	}
+	requireStandby("absent")
+	// The setting takes effect in the background. This commit then waits until the end of the test.
+	other := admin(t, pg.URL("abandoned"))
+	var writes sync.WaitGroup
+	ctx, stop := context.WithCancel(t.Context())
+	defer writes.Wait()
+	defer stop()
+	writes.Go(func() {
+		for ctx.Err() == nil {
+			_, _ = other.Exec(ctx, "UPDATE meta SET value = value WHERE key = 'rev'")
+		}
+	})
+	await.True(t, "commits wait for the standby", func() bool { return waiting() == 1 })
+
+	var used *pgx.Conn
+	for i, write := range []func(context.Context) error{
+		func(ctx context.Context) error {
+			return engine{s}.Write(ctx, "write", func(in sqlstore.Tx) error { used = in.(*tx).conn; return nil })
+		},
+		func(ctx context.Context) error {
+			must(0, s.use(ctx, s.leases, func(only *pgx.Conn) error { used = only; return nil }))
+			_, err := s.SwapCluster(ctx, record, []byte("{}"), false)
+			return err
+		},
+	} {
+		writing, giveUp := context.WithCancel(ctx)
+		failed := make(chan error, 1)
+		go func() { failed <- write(writing) }()
+		await.True(t, "the commit waits", func() bool { return waiting() == i+2 })
+		giveUp()
+		if err := <-failed; err == nil {
+			t.Error("a commit without the standby was confirmed")
+		}
+		<-used.PgConn().CleanupDone() // any cancel request has been answered
+	}
+	const visible = "SELECT (SELECT count(*) FROM writers) + (SELECT version FROM cluster) - $1"
+	if n := value[int](t, conn, visible, record.Version); n != 0 {
+		t.Fatalf("%d commits are visible that no standby has", n)
+	}
+	requireStandby("")
+	await.True(t, "the commits end", func() bool { return value[int](t, conn, visible, record.Version) == 2 })
 }

@@ -140,8 +140,7 @@ func (s *Store) migrate(ctx context.Context) error {
 				return err
 			}
 		}
-		t.add("COMMIT")
-		return t.flush()
+		return t.commit()
 	})
 }
 

@@ -53,6 +53,12 @@ func (t *tx) flush() error {
 	return t.conn.SendBatch(t.ctx, &batch).Close()
 }
 
+// commit sends the queued statements and COMMIT.
+func (t *tx) commit() error {
+	t.add("COMMIT")
+	return committing(t.conn, t.flush)
+}
+
 func (t *tx) Exec(sql string, args ...any) error {
 	if t.add(sql, args...); t.queue.Len() < maxQueued {
 		return nil

@@ -42,15 +42,28 @@ type socket struct {
 	calls   atomic.Int32 // reads and writes in progress
 	active  atomic.Int64 // when one last began or ended, as a duration since opened
 	silent  atomic.Bool  // closed for its silence
+
+	committing atomic.Bool // a commit may have been sent, and its response has not arrived
 }
 
+// dialSocket returns the dial function of one connection.
+//
+// pgx dials again to cancel the statement of a connection that it abandons. A commit must not be cancelled: if it
+// is waiting for a synchronous standby, PostgreSQL ends the wait and makes it visible. Other nodes would act on it,
+// and a failover would then lose it. Left alone, it stays invisible until a standby has it.
 func dialSocket(dialer *net.Dialer) pgconn.DialFunc {
+	var latest atomic.Pointer[socket]
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if s := latest.Load(); s != nil && s.committing.Load() {
+			return nil, errors.New("a commit is never cancelled")
+		}
 		conn, err := dialer.DialContext(ctx, network, addr)
 		if err != nil {
 			return nil, err
 		}
-		return &socket{Conn: conn, opened: time.Now()}, nil
+		s := &socket{Conn: conn, opened: time.Now()}
+		latest.Store(s)
+		return s, nil
 	}
 }
 
@@ -61,6 +74,15 @@ func socketOf(conn *pgx.Conn) *socket {
 	}
 	s, _ := raw.(*socket) // every connection comes from dialSocket
 	return s
+}
+
+// committing runs send, whose round trip commits, and protects it from cancellation. See dialSocket.
+func committing(conn *pgx.Conn, send func() error) error {
+	s := socketOf(conn)
+	s.committing.Store(true)
+	err := send()
+	s.committing.Store(conn.IsClosed()) // pgx cancels in the background
+	return err
 }
 
 func (s *socket) count(calls int32) {
