@@ -50,7 +50,7 @@ func (s *Store) newPool(t target, size int32, settings string) (*pgxpool.Pool, e
 		ctx, cancel := context.WithTimeout(ctx, t.ConnConfig.ConnectTimeout)
 		defer cancel()
 		script := "SET search_path = " + pgx.Identifier{s.schema}.Sanitize() + ";" + settings + commonSettings +
-			"SELECT " + backendSQL + " FROM pg_stat_activity WHERE pid = pg_backend_pid()"
+			asLoginSQL + "; SELECT " + backendSQL + " FROM pg_stat_activity WHERE pid = pg_backend_pid()"
 		results, err := conn.PgConn().Exec(ctx, script).ReadAll()
 		if err == nil && len(results[len(results)-1].Rows) == 1 {
 			socketOf(conn).backend = string(results[len(results)-1].Rows[0][0])

@@ -20,6 +20,6 @@ func (s *Store) Probe(ctx context.Context) (noStandby bool, err error) {
 	if err != nil {
 		return false, s.explain(op, connectionError{err})
 	}
-	err = conn.QueryRow(ctx, noStandbySQL).Scan(&noStandby)
+	err = queryAsLogin(ctx, conn, &noStandby, noStandbySQL)
 	return noStandby, s.explain(op, errors.Join(err, conn.Close(ctx)))
 }

@@ -32,6 +32,7 @@ func TestHosting(t *testing.T) {
 		"SilentConnections": silentConnections, "SlowStatement": slowStatement, "CommitRoundTrips": commitRoundTrips,
 		"ExclusiveWaiter": exclusiveWaiter, "Publication": publication, "PgBouncer": pgBouncer, "LongSnapshot": longSnapshot,
 		"SharedSessions": sharedSessions,
+		"DefaultRole":    defaultRole,
 		"URLOptions":     urlOptions,
 	} {
 		tests.Go(func() { t.Run(name, func(t *testing.T) { test(t, pg) }) })
@@ -396,4 +397,37 @@ func abandonedCommit(t *testing.T, pg *pgsrv.Server) {
 	}
 	requireStandby("")
 	await.True(t, "the commits end", func() bool { return value[int](t, conn, visible, record.Version) == 2 })
+}
+
+// Nodes log in as a user whose sessions switch to the role that owns the tables.
+func defaultRole(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, conn := t.Context(), admin(t, pg.URL("public"))
+	must(conn.Exec(ctx, `CREATE ROLE owner; CREATE SCHEMA owned AUTHORIZATION owner;
+		CREATE ROLE blue LOGIN IN ROLE owner; ALTER ROLE blue SET role = owner;
+		CREATE ROLE green LOGIN IN ROLE owner; ALTER ROLE green SET role = owner`))
+	url := func(user string) string {
+		return strings.Replace(pg.URL("owned"), "postgres@", user+"@", 1) + "&application_name=owned"
+	}
+	s, paused := open(t, url("blue"), Options{}), admin(t, url("blue"))
+	must(paused.Exec(ctx, "SELECT pg_advisory_lock($1, $2)", lockKey("owned"), lockKey("meta/rev")))
+	must(s.OpenSession(ctx, 1))
+	if paused.Ping(ctx) == nil {
+		t.Error("the paused node's session is still open")
+	}
+	must(0, s.use(ctx, s.pool, func(conn *pgx.Conn) error {
+		if role := value[string](t, conn, "SELECT current_user::text"); role != "owner" || socketOf(conn).backend == "" {
+			t.Errorf("a session has the role %s and the backend %q", role, socketOf(conn).backend)
+		}
+		return nil
+	}))
+
+	warned := func() bool { return strings.Contains(fmt.Sprint(must(s.Warnings(ctx))), "cannot end the sessions") }
+	alone := warned()
+	admin(t, url("green"))
+	beside := warned()
+	must(conn.Exec(ctx, "GRANT pg_signal_backend, pg_read_all_stats TO owner"))
+	if granted := warned(); alone || !beside || granted {
+		t.Errorf("a warning with one user: %t, with two: %t, with the privileges: %t", alone, beside, granted)
+	}
 }

@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -212,14 +213,23 @@ const standbysSQL = `SELECT 1 FROM pg_stat_replication r
 	WHERE state IS DISTINCT FROM 'backup' AND application_name NOT IN ('pg_basebackup', 'pg_receivewal')
 	AND NOT EXISTS (SELECT 1 FROM pg_replication_slots WHERE active_pid = r.pid AND (slot_type = 'logical' OR temporary))`
 
-// Warnings returns the server settings under which the database can lose commits, and the parts of
-// the URL that have no effect.
+// otherLoginsSQL finds the users of other nodes whose sessions terminateStalled cannot see and end.
+const otherLoginsSQL = `SELECT DISTINCT usename::text FROM pg_stat_activity, pg_namespace
+	WHERE nspname = current_schema() AND datname = current_database() AND pg_has_role(usesysid, nspowner, 'MEMBER')
+	AND application_name = current_setting('application_name')
+	AND NOT EXISTS (SELECT 1 FROM unnest(ARRAY[session_user, current_user]) me WHERE pg_has_role(me, usesysid, 'USAGE')
+		OR pg_has_role(me, 'pg_signal_backend', 'USAGE') AND pg_has_role(me, 'pg_read_all_stats', 'USAGE'))`
+
+// Warnings returns the server settings under which the database can lose commits or a paused node
+// blocks the others, and the parts of the URL that have no effect.
 func (s *Store) Warnings(ctx context.Context) (out []string, err error) {
 	const query = `SELECT current_setting('fsync') = 'off', EXISTS (` + standbysSQL + `)
-		AND (current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local')`
+		AND (current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local'),
+		ARRAY(` + otherLoginsSQL + `)`
 	var noFsync, asynchronous bool
+	var otherLogins []string
 	err = s.use(ctx, s.pool, func(conn *pgx.Conn) error {
-		return conn.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&noFsync, &asynchronous)
+		return conn.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&noFsync, &asynchronous, &otherLogins)
 	})
 	if s.sharedSessions {
 		out = append(out, errSharedSessions.Error())
@@ -228,6 +238,11 @@ func (s *Store) Warnings(ctx context.Context) (out []string, err error) {
 		out = append(out, fmt.Sprintf("search_path=%s in the PostgreSQL options is ignored, "+
 			"because the tables are in the schema %s; "+
 			"select a schema with ?search_path=NAME in the URL", s.ignoredSchema, s.schema))
+	}
+	if len(otherLogins) > 0 {
+		out = append(out, "this PostgreSQL user cannot end the sessions of "+strings.Join(otherLogins, ", ")+
+			", so a paused node can block elections; give all nodes one user, or grant their users "+
+			"pg_signal_backend and pg_read_all_stats")
 	}
 	if noFsync {
 		out = append(out, "PostgreSQL runs with fsync=off and can lose commits in a power failure")

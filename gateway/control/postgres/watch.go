@@ -30,6 +30,10 @@ const (
 
 	// backendSQL identifies a row of pg_stat_activity. Another server can reuse the process ID.
 	backendSQL = "pid::text || '/' || extract(epoch FROM backend_start)::text"
+
+	// asLoginSQL switches to the login role until the end of the transaction. A session belongs to that role, so
+	// one that was set with ALTER ROLE ... SET role can neither see nor end it.
+	asLoginSQL = "SELECT set_config('role', 'none', true)"
 )
 
 var errSilent = errors.New("the server stopped responding on an open connection")
@@ -152,9 +156,18 @@ func (s *Store) workingBackends() (backends []string, err error) {
 	ctx, cancel := context.WithTimeout(s.life, connectTimeout)
 	defer cancel()
 	defer func() { _ = conn.Close(ctx) }()
-	err = conn.QueryRow(ctx, "SELECT ARRAY(SELECT "+backendSQL+` FROM pg_stat_activity WHERE backend_start IS NOT NULL
-		AND (wait_event_type IS DISTINCT FROM 'Client' OR state_change > now() - $1::interval))`, s.o.Stall/2).Scan(&backends)
+	const query = "SELECT ARRAY(SELECT " + backendSQL + ` FROM pg_stat_activity WHERE backend_start IS NOT NULL
+		AND (wait_event_type IS DISTINCT FROM 'Client' OR state_change > now() - $1::interval))`
+	err = queryAsLogin(ctx, conn, &backends, query, s.o.Stall/2)
 	return backends, err
+}
+
+// queryAsLogin reads one value as the login role. A batch is one transaction.
+func queryAsLogin(ctx context.Context, conn *pgx.Conn, result any, query string, args ...any) error {
+	var batch pgx.Batch
+	batch.Queue(asLoginSQL)
+	batch.Queue(query, args...).QueryRow(func(row pgx.Row) error { return row.Scan(result) })
+	return conn.SendBatch(ctx, &batch).Close()
 }
 
 // terminateStalled ends the sessions that hold one of this schema's locks while their client is
@@ -162,11 +175,13 @@ func (s *Store) workingBackends() (backends []string, err error) {
 func (s *Store) terminateStalled([]*socket) {
 	const query = `WITH locks AS (
 			SELECT pid, granted FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 2 AND classid = $1)
-		SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+		SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
 		WHERE datname = current_database() AND wait_event_type = 'Client' AND state_change < now() - $2::interval
 		AND pid IN (SELECT pid FROM locks WHERE granted) AND EXISTS (SELECT 1 FROM locks WHERE NOT granted)`
 	_ = s.use(s.life, s.pool, func(conn *pgx.Conn) error { // repeated while a transaction waits
-		_, err := conn.Exec(s.life, query, uint32(lockKey(s.schema)), s.o.Stall)
-		return err
+		// Either role can be the one with the privilege.
+		args := []any{uint32(lockKey(s.schema)), s.o.Stall}
+		_, err := conn.Exec(s.life, query, args...)
+		return errors.Join(err, queryAsLogin(s.life, conn, new(int64), query, args...))
 	})
 }
