@@ -30,9 +30,9 @@ func (s *Server) PgBouncerWith(t testing.TB, settings string) string {
 	host, port, _ := strings.Cut(addr, ":")
 	_, serverPort, _ := strings.Cut(s.Addr, ":")
 	config := fmt.Sprintf("[databases]\npostgres = host=%s port=%s\n[pgbouncer]\nlisten_addr = %[1]s\nlisten_port = %[3]s\n"+
-		"unix_socket_dir =\nauth_type = md5\nauth_file = users.txt\n%[4]s\n", host, serverPort, port, settings)
-	cmd := s.command(t.Context(), path, "pgbouncer.ini")
-	for name, text := range map[string]string{"pgbouncer.ini": config, "users.txt": `"postgres" "secret"` + "\n"} {
+		"unix_socket_dir =\nauth_type = md5\nauth_file = %[3]s.txt\n%[4]s\n", host, serverPort, port, settings)
+	cmd := s.command(t.Context(), path, port+".ini") // several poolers can start at once
+	for name, text := range map[string]string{port + ".ini": config, port + ".txt": `"postgres" "secret"` + "\n"} {
 		err = cmp.Or(err, os.WriteFile(s.dir+"/"+name, []byte(text), 0o644)) //nolint:gosec // another user reads it
 	}
 	if err = cmp.Or(err, cmd.Start()); err != nil {

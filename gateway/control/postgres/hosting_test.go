@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,6 +35,7 @@ func TestHosting(t *testing.T) {
 		"ExclusiveWaiter": exclusiveWaiter, "Publication": publication, "PgBouncer": pgBouncer, "LongSnapshot": longSnapshot,
 		"SharedSessions": sharedSessions,
 		"DefaultRole":    defaultRole,
+		"SeveralPoolers": severalPoolers,
 		"URLOptions":     urlOptions,
 	} {
 		tests.Go(func() { t.Run(name, func(t *testing.T) { test(t, pg) }) })
@@ -429,5 +432,45 @@ func defaultRole(t *testing.T, pg *pgsrv.Server) {
 	must(conn.Exec(ctx, "GRANT pg_signal_backend, pg_read_all_stats TO owner"))
 	if granted := warned(); alone || !beside || granted {
 		t.Errorf("a warning with one user: %t, with two: %t, with the privileges: %t", alone, beside, granted)
+	}
+}
+
+// inTurn returns an address that passes each connection to the next of the servers.
+func inTurn(t *testing.T, servers ...string) string {
+	t.Helper()
+	listener := must(new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0"))
+	t.Cleanup(func() { listener.Close() })
+	relay := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from)
+		to.Close()
+	}
+	go func() {
+		for i := 0; ; i++ {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := new(net.Dialer).DialContext(t.Context(), "tcp", servers[i%len(servers)])
+			if err != nil {
+				client.Close()
+				continue
+			}
+			go relay(client, server)
+			go relay(server, client)
+		}
+	}()
+	return listener.Addr().String()
+}
+
+func severalPoolers(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	const mode = "pool_mode = transaction"
+	addr := inTurn(t, pg.PgBouncerWith(t, mode), pg.PgBouncerWith(t, mode), pg.PgBouncerWith(t, mode))
+	s, _, err := Inspect(t.Context(), pgsrv.URLAt(addr, "balanced")+"&password=secret")
+	if err == nil {
+		s.Close()
+	}
+	if !errors.Is(err, errSharedSessions) {
+		t.Errorf("three poolers in transaction mode: %v", err)
 	}
 }
