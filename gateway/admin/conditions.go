@@ -89,6 +89,11 @@ func (s *Server) getStatus(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			found = append(found, health.Incomplete(fmt.Sprint("the details of node ", nodes[i]), err)...)
 		}
+		// A node that has just crashed keeps its lease, and writes with acks=all wait for it. A node of an earlier
+		// release has answered that it lacks the request.
+		if err != nil && i > 0 && tiers.KindOf(err) != tiers.UnsupportedVersion {
+			found = append(found, health.Unreachable(nodes[0], nodes[i])...)
+		}
 	}
 	deadline, _ := ctx.Deadline()
 	select {

@@ -80,6 +80,17 @@ func TestAnotherNodeReportsEachFaultUntilItEnds(t *testing.T) {
 	}
 }
 
+func TestCheckFailsAsSoonAsANodeHasCrashed(t *testing.T) {
+	scenario(t, []*topic{{name: "t", partitions: 1, replicas: nodes}}, func(w *world) {
+		witness := w.machines[1]
+		witness.awaitNoCondition()
+		end := crash((*mem.FS).KillCopy)(w, w.machines[0])
+		witness.awaitFailure("node-offline") // the check never passes while the lease lasts
+		end()
+		witness.awaitNoCondition()
+	})
+}
+
 func TestReplicaThatCannotReadTheWALIsReportedUntilItCan(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p := w.createOn("t", settings{"diskless.enable": "true"}, a, b)

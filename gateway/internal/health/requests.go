@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // Requests holds the stored requests of the cluster, which only the control database has.
@@ -51,5 +52,13 @@ func (r Requests) Conditions() []client.Condition {
 func Incomplete(part string, err error) []client.Condition {
 	l := new(list)
 	l.add(StatusIncomplete, fmt.Sprintf("this status lacks %s: %v", part, err), recheck("remove the cause"))
+	return l.items
+}
+
+// Unreachable returns the condition for a node that holds a lease, but did not answer the node that asked it.
+func Unreachable(asker, peer tiers.NodeID) []client.Condition {
+	l := &list{node: new(int32(asker))}
+	l.add(NodeUnreachable, fmt.Sprintf("node %d cannot reach node %d", asker, peer),
+		recheck(fmt.Sprintf("start node %d if it has stopped, or restore the network between the nodes", peer)))
 	return l.items
 }
