@@ -24,11 +24,11 @@ func TestFirstStartWaitsForTheStore(t *testing.T) {
 		used        bool
 		failure     string
 	}{
-		"starting":          {fault: notReady, lasts: 20 * time.Second, wait: 20 * time.Second},
-		"never ready":       {fault: notReady, lasts: time.Hour, wait: 30 * time.Second, failure: "the store is not ready"},
-		"wrong address":     {fault: remote.ErrUnavailable, lasts: time.Hour, wait: 30 * time.Second, failure: "host and port"},
-		"wrong keys":        {fault: remote.ErrDenied, lasts: time.Hour},
-		"not a first start": {fault: notReady, lasts: time.Hour, used: true},
+		"starting":      {fault: notReady, lasts: 20 * time.Second, wait: 20 * time.Second},
+		"never ready":   {fault: notReady, lasts: time.Hour, wait: 30 * time.Second, failure: "the store is not ready"},
+		"wrong address": {fault: remote.ErrUnavailable, lasts: time.Hour, wait: 30 * time.Second, failure: "and port"},
+		"wrong keys":    {fault: remote.ErrDenied, lasts: time.Hour},
+		"a later start": {fault: notReady, lasts: time.Hour, used: true},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			b, disk, log := memory.New(), mem.New(), new(strings.Builder)

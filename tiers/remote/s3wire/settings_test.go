@@ -65,7 +65,9 @@ func TestLifecycleRulesOfOtherStores(t *testing.T) {
 		return "<Action>" + action + "</Action><Condition>" + conditions + "</Condition>"
 	}
 	for text, want := range map[string][]rule{
-		google("<Delete/>", "<Age>30</Age>"):                                        {{Expires: true, ExpireDays: 30, OldVersions: true}},
+		google("<Delete/>", "<Age>30</Age>"): {
+			{Expires: true, ExpireDays: 30, OldVersions: true},
+		},
 		google("<Delete/>", "<Age>3</Age><IsLive>false</IsLive>"):                   {{OldVersions: true}},
 		google("<Delete/>", "<DaysSinceNoncurrentTime>3</DaysSinceNoncurrentTime>"): {{OldVersions: true}},
 		google("<Delete/>", "<IsLive>true</IsLive><Moon>full</Moon>"):               {{Expires: true, Filtered: true}},
