@@ -57,7 +57,8 @@ func openDir(path string, o dir.Options) (remote.Bucket, error) {
 		return b, nil
 	case errors.Is(err, remote.ErrNoBucket):
 		return nil, tiers.E(tiers.InvalidConfig, "open bucket", "dir:"+path,
-			"%w; mount the directory or correct the bucket setting (only the first start of a new node creates the directory)", err)
+			"%w; mount the directory or correct the bucket setting (only the first start of a new node creates the "+
+				"directory); if the bucket is gone, run `strandline recover --backup BACKUP`", err)
 	}
 	return nil, err // not b: a nil *dir.Bucket in an interface is not nil
 }
@@ -240,7 +241,7 @@ func (n *Node) explainLostBucket(err error) error {
 	}
 	return tiers.E(tiers.InvalidConfig, "start", redactURL(n.c.Bucket),
 		"%w; the data directory %s has already used a bucket, so --create-bucket does not replace it: "+
-			"restore the bucket, or start a new cluster with an empty data directory", cause, n.c.DataDir)
+			control.LostBucketAdvice, cause, n.c.DataDir)
 }
 
 // probeError prints only the request or check that failed. It omits the probe's random key and the

@@ -48,7 +48,8 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		return cluster.Disk{}, tiers.E(tiers.StorageFailed, "start", path, "%w; if you delete this file, the node rejoins as an out-of-sync replica", err)
 	case id.Cluster != n.cluster:
 		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
-			"the data directory belongs to cluster %s, and the control database to cluster %s: correct the control URL, or restore a lost database with `strandline rebuild --in-place`", id.Cluster, n.cluster)
+			"the data directory belongs to cluster %s, and the control database to cluster %s: correct the control URL, "+
+				"or restore a lost database with `strandline recover`", id.Cluster, n.cluster)
 	case id.Node != n.c.NodeID:
 		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "the data directory belongs to node %d: set node.id to that ID, or use another directory", id.Node)
 	}

@@ -94,7 +94,8 @@ func TestOlderControlPlaneIsRejected(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := Start(t.Context(), cfg, Deps{FS: left, Bucket: then}); err == nil || !strings.Contains(err.Error(), c.wantText) || !strings.Contains(err.Error(), "--in-place") {
+			if _, err := Start(t.Context(), cfg, Deps{FS: left, Bucket: then}); err == nil ||
+				!strings.Contains(err.Error(), c.wantText) || !strings.Contains(err.Error(), "strandline recover") {
 				t.Fatalf("start: %v", err)
 			}
 			if _, err := Rebuild(t.Context(), cfg, RebuildDeps{FS: left, Bucket: then, InPlace: true}); err != nil {
@@ -152,7 +153,7 @@ func TestBackupOfAnEarlierStart(t *testing.T) {
 		stopNode(t, n)
 	}
 	_, err := Start(t.Context(), c, Deps{FS: backup, Bucket: b})
-	wantKind(t, "start", err, tiers.Conflict, "outdated copy", "--in-place")
+	wantKind(t, "start", err, tiers.Conflict, "outdated copy", "strandline recover")
 	if _, err := Rebuild(t.Context(), c, RebuildDeps{FS: backup, Bucket: b, InPlace: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -313,7 +314,7 @@ func TestCrashOfARebuildInPlace(t *testing.T) {
 		}
 		m, err := Start(t.Context(), c, Deps{FS: w.disk, Bucket: w.bucket})
 		if err != nil {
-			if !strings.Contains(err.Error(), "--in-place") {
+			if !strings.Contains(err.Error(), "strandline recover") {
 				t.Fatalf("crash after %v: %v", w.after, err)
 			}
 			again++

@@ -19,6 +19,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/tiers"
@@ -82,6 +83,13 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	pending, err := recovery.ReadPending(ctx, store)
+	if err != nil {
+		return err
+	}
+	n.recovering = pending != nil
+	takeOver := n.recovering && pending.TakeOver == stale.Location(n.bucket) && n.pending.Err() == nil
+	disk.Known = disk.Known || n.recovering && pending.Rebuilt // an empty disk is then an answer like any other
 	marker := n.c.DataDir + "/" + recovery.TakeOverFile
 	_, unmarked := n.d.FS.Stat(marker)
 	if n.d.TakeOver {
@@ -92,8 +100,8 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	n.member, err = cluster.Join(ctx, cluster.Options{
 		Node: tiers.NodeID(n.c.NodeID), Rack: n.c.NodeRack, Version: n.d.Version, Store: store, Bucket: n.bucket, Log: n.d.Log.Named("cluster"),
 		Lease: n.c.Cluster.Lease, BalanceDelay: n.c.Cluster.BalanceDelay, SnapshotEvery: n.c.SnapshotInterval, Defaults: n.c.Topics.Defaults,
-		FirstLevel: format.Newest, ReplicationFactor: int16(n.c.Topics.DefaultReplicationFactor), TakeOver: n.d.TakeOver,
-		Unchecked: n.pending.Err() != nil, AskPublished: n.askPublished,
+		FirstLevel: format.Newest, ReplicationFactor: int16(n.c.Topics.DefaultReplicationFactor),
+		TakeOver: n.d.TakeOver || takeOver, Unchecked: n.pending.Err() != nil, AskPublished: n.askPublished,
 	}, disk)
 	if errors.Is(err, cluster.ErrOtherBucket) && errors.Is(unmarked, fs.ErrNotExist) { // nothing was taken over
 		_ = n.d.FS.Remove(marker) // it would only cause a verification
@@ -113,6 +121,11 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		return err
 	})
 	n.session, n.claimAt = n.member.Session(), n.d.Now()
+	if takeOver {
+		if err := pending.TookOver(ctx, store, n.session); err != nil {
+			return err
+		}
+	}
 	n.useFormatGate(n.member.Format())
 	n.d.Registry.MustRegister(n.member.Metrics())
 	return n.openSuspensions(ctx)

@@ -76,7 +76,7 @@ func TestCorruptClaimCanBeDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Start(t.Context(), c, Deps{FS: mem.New(), Bucket: b})
-	wantKind(t, "start of a newcomer", err, tiers.Conflict, "strandline rebuild")
+	wantKind(t, "start of a newcomer", err, tiers.Conflict, "strandline recover")
 	consume(t, startNode(t, c, Deps{FS: disk, Bucket: b}), 20)
 }
 
@@ -192,7 +192,7 @@ func TestStartsAreGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Start(t.Context(), c, Deps{FS: disk, Bucket: b})
-	wantKind(t, "start", err, tiers.Conflict, StartsFile, "--take-over")
+	wantKind(t, "start", err, tiers.Conflict, StartsFile, "strandline recover")
 	consume(t, startNode(t, c, Deps{FS: disk, Bucket: b, TakeOver: true}), 20)
 }
 
@@ -226,7 +226,7 @@ func TestRebuildInPlaceOnAFullDisk(t *testing.T) {
 			whole++
 		}
 		n, err := Start(t.Context(), c, Deps{FS: left, Bucket: then})
-		if err != nil && cut && strings.Contains(err.Error(), "--in-place") {
+		if err != nil && cut && strings.Contains(err.Error(), "strandline recover") {
 			if _, err := Rebuild(t.Context(), c, RebuildDeps{FS: left, Bucket: then, InPlace: true}); err != nil {
 				t.Fatalf("with %d bytes, again: %v", capacity, err)
 			}
@@ -331,7 +331,7 @@ func TestLastSnapshotFails(t *testing.T) {
 		b.Clear()
 		putBack(t, disk, old, controlPlane...)
 		_, err = tryStart(t, c, Deps{FS: disk, Bucket: b})
-		wantKind(t, "start", err, tiers.Conflict, "a segment of", "--in-place")
+		wantKind(t, "start", err, tiers.Conflict, "a segment of", "strandline recover")
 	})
 }
 
@@ -351,7 +351,7 @@ func TestClonesInTurn(t *testing.T) {
 	copyOrders(t, n)
 	stopNode(t, n)
 	_, err := Start(t.Context(), c, Deps{FS: left, Bucket: then})
-	wantKind(t, "start", err, tiers.Conflict, "--in-place")
+	wantKind(t, "start", err, tiers.Conflict, "strandline recover")
 	if _, err := Rebuild(t.Context(), c, RebuildDeps{FS: left, Bucket: then, InPlace: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -434,7 +434,7 @@ func TestOnlyRecordsAreLeft(t *testing.T) {
 		}
 	}
 	_, err = Start(t.Context(), c, Deps{FS: disk, Bucket: b})
-	wantKind(t, "start", err, tiers.StorageFailed, "--in-place")
+	wantKind(t, "start", err, tiers.StorageFailed, "strandline recover")
 	_, err = Rebuild(t.Context(), c, RebuildDeps{FS: disk, Bucket: b, InPlace: true})
 	wantKind(t, "rebuild", err, tiers.Conflict, StartsFile, "--in-place --take-over")
 	if _, err := Rebuild(t.Context(), c, RebuildDeps{FS: disk, Bucket: b, InPlace: true, TakeOver: true}); err != nil {
@@ -484,7 +484,7 @@ func TestClusterPrefixIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Start(t.Context(), c, Deps{FS: disk, Bucket: b})
-	wantKind(t, "start", err, tiers.InvalidConfig, "cluster/", "--take-over")
+	wantKind(t, "start", err, tiers.InvalidConfig, "cluster/", "recover --backup", "--take-over")
 	n = startNode(t, c, Deps{FS: disk, Bucket: b, TakeOver: true})
 	consume(t, n, 20)
 	stopNode(t, n)
@@ -550,7 +550,7 @@ func TestControlPlaneWithoutItsLog(t *testing.T) {
 	stopNode(t, n)
 	putBack(t, disk, old, "control.db")
 	_, err := Start(t.Context(), c, Deps{FS: disk, Bucket: b})
-	wantKind(t, "start", err, tiers.Conflict, "control.db-wal", "--in-place")
+	wantKind(t, "start", err, tiers.Conflict, "control.db-wal", "strandline recover")
 	if _, err := Rebuild(t.Context(), c, RebuildDeps{FS: disk, Bucket: b, InPlace: true}); err != nil {
 		t.Fatal(err)
 	}

@@ -157,6 +157,7 @@ type Node struct {
 	trash         *trash.Bin                // nil without a bucket, like restores
 	restores      *undo.Service
 	takeOver      *recovery.TakeOver
+	recovering    bool // the cluster's database had a recovery.Pending
 	switching     *switching.Service
 	users         *users.Directory
 	kafka         *kafka.Server

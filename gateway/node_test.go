@@ -151,7 +151,8 @@ func TestNodeFromEndToEnd(t *testing.T) {
 
 	c.DataDir = t.TempDir()
 	_, err = Start(t.Context(), c, Deps{Bucket: b})
-	wantKind(t, "an empty data directory on a bucket with a cluster", err, tiers.Conflict, "strandline rebuild", "another bucket prefix")
+	wantKind(t, "an empty data directory on a bucket with a cluster", err, tiers.Conflict,
+		"strandline recover", "another bucket prefix")
 	if rep, err := Rebuild(t.Context(), c, RebuildDeps{Bucket: b}); err != nil {
 		t.Fatalf("%+v, %v", rep, err)
 	}
@@ -179,7 +180,7 @@ func TestNodeOnADirectoryBucket(t *testing.T) {
 	stopNode(t, n)
 	c.DataDir = t.TempDir()
 	_, err := Start(t.Context(), c, Deps{})
-	wantKind(t, "an empty data directory", err, tiers.Conflict, "strandline rebuild")
+	wantKind(t, "an empty data directory", err, tiers.Conflict, "strandline recover")
 	if _, err := Rebuild(t.Context(), c, RebuildDeps{}); err != nil {
 		t.Fatal(err)
 	}
@@ -342,7 +343,7 @@ func TestSegmentsInABucketThatIsNotConfiguredAnyMore(t *testing.T) {
 	wantKind(t, "no bucket", err, tiers.InvalidConfig, "set bucket to its previous value")
 	fresh := memory.New()
 	_, err = Start(t.Context(), c, Deps{Bucket: fresh})
-	wantKind(t, "another bucket", err, tiers.InvalidConfig, "set bucket to its previous value")
+	wantKind(t, "another bucket", err, tiers.InvalidConfig, "check the bucket setting")
 	if keys := fresh.Keys(""); len(keys) != 0 {
 		t.Errorf("the other bucket was written to: %v", keys)
 	}

@@ -29,8 +29,8 @@ func TestOlderBucket(t *testing.T) {
 		stopNode(t, n)
 	}
 	_, err := Start(t.Context(), c, Deps{FS: disk, Bucket: older})
-	wantKind(t, "start", err, tiers.Conflict, "the bucket", "older", "--take-over")
-	if err != nil && strings.Contains(err.Error(), "--in-place") {
+	wantKind(t, "start", err, tiers.Conflict, "the bucket", "older", "strandline recover")
+	if err != nil && strings.Contains(err.Error(), "recreate") {
 		t.Errorf("the newest control database is to be replaced: %v", err)
 	}
 	n := startNode(t, c, Deps{FS: disk, Bucket: older, TakeOver: true})
@@ -65,7 +65,7 @@ func TestOlderBucketOfTheSameStart(t *testing.T) {
 			since(t, n)
 			left, then := killed(disk, b)
 			_, err := Start(t.Context(), c, Deps{FS: left, Bucket: older})
-			wantKind(t, "start", err, tiers.Conflict, "the bucket", "older", "--take-over")
+			wantKind(t, "start", err, tiers.Conflict, "the bucket", "older", "strandline recover")
 			consume(t, startNode(t, c, Deps{FS: left, Bucket: then}), 40)
 		})
 	}
@@ -175,7 +175,7 @@ func TestIncompleteCopyAtAnotherLocation(t *testing.T) {
 	}
 	for range 2 {
 		_, err = Start(t.Context(), c, Deps{FS: disk, Bucket: movedBucket{incomplete}})
-		wantKind(t, "start", err, tiers.Conflict, "lacks 1 of", "--take-over")
+		wantKind(t, "start", err, tiers.Conflict, "lacks 1 of", "strandline recover")
 	}
 	consume(t, startNode(t, c, Deps{FS: disk, Bucket: movedBucket{b.Clone()}}), 20)
 }

@@ -1,8 +1,11 @@
 package gateway
 
-import "errors"
+import (
+	"errors"
+	"regexp"
+)
 
-// refusal is an error of Start that names the command to run next.
+// refusal is an error whose next command has flags that its text does not show.
 type refusal struct {
 	error
 	next string
@@ -10,17 +13,20 @@ type refusal struct {
 
 func (r refusal) Unwrap() error { return r.error }
 
-// A rebuild fences any other node on the bucket, so the next command is its dry run.
-
-func needsRebuild(err error) error { return refusal{err, "rebuild --dry-run"} }
-
-func needsRebuildInPlace(err error) error { return refusal{err, "rebuild --in-place --dry-run"} }
+// advisedRecovery finds the advice in the errors of all layers, so the next command never differs from it.
+var advisedRecovery = regexp.MustCompile("`strandline (recover(?: --backup BACKUP)?)`")
 
 // NextCommand returns the subcommand of strandline, with its own flags, that an operator should run after Start
-// has failed with err. It takes the same configuration as the node, and never discards anything.
+// has failed with err. It takes the same configuration as the node, and never discards anything. The operator replaces
+// the word BACKUP with the URL of a backup.
 func NextCommand(err error) string {
 	if r, ok := errors.AsType[refusal](err); ok {
 		return r.next
+	}
+	if err != nil {
+		if advice := advisedRecovery.FindStringSubmatch(err.Error()); advice != nil {
+			return advice[1]
+		}
 	}
 	return "doctor"
 }

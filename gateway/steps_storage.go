@@ -62,10 +62,10 @@ func (n *Node) checkNewDataDir(ctx context.Context) error {
 	if rep.Generation == 0 && rep.Newest == 0 && len(rep.Damaged) == 0 {
 		return nil
 	}
-	return needsRebuild(tiers.E(tiers.Conflict, "start", n.c.DataDir,
-		"the data directory is empty and the bucket %s holds cluster %s: run `strandline rebuild --bucket URL "+
-			"--data-dir %s` to restore it, or choose another bucket prefix for a new cluster; "+control.RebuildWarning,
-		n.bucket, cmp.Or(st.Cluster, "(unreadable ID)"), n.c.DataDir))
+	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+		"the data directory is empty and the bucket %s holds cluster %s: run `strandline recover` to restore it, or "+
+			"choose another bucket prefix for a new cluster; "+control.RebuildWarning,
+		n.bucket, cmp.Or(st.Cluster, "(unreadable ID)"))
 }
 
 // checkNoPartitions rejects a data directory that has partitions but no control database.
@@ -76,10 +76,9 @@ func (n *Node) checkNoPartitions() error {
 	}
 	for _, e := range entries {
 		if OfPartition(e) {
-			return needsRebuildInPlace(tiers.E(tiers.StorageFailed, "start", n.c.DataDir,
-				"%s is missing, but partition directories exist (%s): run `strandline rebuild --in-place` to recreate "+
-					"it from the bucket and keep the local records; without a bucket, recover the file from this disk, "+
-					"not from a backup", ControlFile, e.Name()))
+			return tiers.E(tiers.StorageFailed, "start", n.c.DataDir,
+				"%s is missing, but partition directories exist (%s): "+recreateAdvice+"; without a bucket, "+
+					"get the file back from this disk, not from a backup", ControlFile, e.Name())
 		}
 	}
 	return nil
@@ -91,9 +90,6 @@ func (n *Node) openStore(ctx context.Context) error {
 	n.store = n.d.Store
 	if n.store == nil {
 		store, err := sqlite.Open(n.d.FS, n.controlPath(), sqlite.Options{Now: n.d.Now, AcceptLoss: n.d.TakeOver, ForDeletion: n.disk.ForDeletion})
-		if sqlite.IsCorrupt(err) && n.bucket != nil {
-			return needsRebuildInPlace(err)
-		}
 		if err != nil {
 			return err
 		}
@@ -126,11 +122,15 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if there.Cluster != n.cluster {
+		switch there.Cluster {
+		case n.cluster:
+		case "":
 			return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
-				"this node has remote data, but %s does not hold its cluster: set bucket to its previous value; if "+
-					"the bucket is correct and has lost cluster/, run `strandline serve --take-over` to recreate that "+
-					"metadata", n.bucket)
+				"this node has remote data, but the bucket %s is empty or has lost cluster/: "+control.LostBucketAdvice+
+					"; without a backup, `strandline serve --take-over` continues with what is left", n.bucket)
+		default:
+			return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
+				"this node has remote data, but %s does not hold its cluster: set bucket to its previous value", n.bucket)
 		}
 	}
 	return nil
@@ -154,8 +154,10 @@ func hasUploaded(ctx context.Context, store control.Store) (found bool, err erro
 	return found, err
 }
 
+// recreateAdvice is the remedy for a single node's control database that is lost or outdated.
+const recreateAdvice = "run `strandline recover` to recreate it from the bucket and keep the local records"
+
 func (n *Node) corruptStore(cause error) error {
-	return needsRebuildInPlace(tiers.E(tiers.StorageFailed, "start", n.controlPath(),
-		"the file is corrupt or does not match %s-wal: %w; run `strandline rebuild --in-place` to recreate it "+
-			"from the bucket and keep the local records", ControlFile, cause))
+	return tiers.E(tiers.StorageFailed, "start", n.controlPath(),
+		"the file is corrupt or does not match %s-wal: %w; "+recreateAdvice, ControlFile, cause)
 }

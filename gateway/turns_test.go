@@ -124,10 +124,11 @@ func (w *turns) start(d *directory, takeOver bool) {
 	case err == nil:
 		w.serve(n, d, takeOver)
 	case d != w.last && !takeOver: // it is out of date
-	case strings.Contains(err.Error(), "--in-place"):
-		w.rebuild(d, true)
-	case strings.Contains(err.Error(), "strandline rebuild --bucket"):
+	case strings.Contains(err.Error(), "the data directory is empty"):
 		w.rebuild(d, false)
+	case strings.Contains(err.Error(), "--in-place"), strings.Contains(err.Error(), "keep the local records"),
+		strings.Contains(err.Error(), "keeps the local records"), strings.Contains(err.Error(), "each lack"):
+		w.rebuild(d, true)
 	default:
 		w.fail("there is no way out")
 	}

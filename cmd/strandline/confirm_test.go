@@ -88,7 +88,9 @@ var removals = []removal{
 }
 
 // testedElsewhere has the commands that can remove something, but need more than one healthy node.
-var testedElsewhere = []string{"import", "rebuild", "topic elect", "topic resume-deletion", "topic switch"}
+var testedElsewhere = []string{
+	"import", "rebuild", "recover", "topic elect", "topic resume-deletion", "topic switch",
+}
 
 // removable returns a node that is ready for r, and the arguments of r.
 func removable(t *testing.T, r removal) (*shell, []string) {

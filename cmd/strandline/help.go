@@ -12,7 +12,7 @@ func arrangeHelp(c *cobra.Command) {
 	var everyday string
 	switch c.CommandPath() {
 	case "strandline":
-		everyday = "demo serve status doctor topic group policy bucket rebuild"
+		everyday = "demo serve status doctor topic group policy bucket recover"
 	case "strandline topic":
 		everyday = "create list describe config produce consume switch erase delete restore"
 	case "strandline policy":

@@ -76,7 +76,7 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 	cmd.AddCommand(demoCommand(), endErrorsWithNextCommand(serveCommand()), clusterStatusCommand())
 	cmd.AddCommand(configCommand(), doctorCommand())
 	cmd.AddCommand(topicCommand(), groupCommand(), transactionCommand(), policyCommand(), importCommand())
-	cmd.AddCommand(bucketCommand(), trashCommand(), rebuildCommand(), verifyCommand(), sweepCommand())
+	cmd.AddCommand(bucketCommand(), trashCommand(), recoverCommand(), rebuildCommand(), verifyCommand(), sweepCommand())
 	cmd.AddCommand(userCommand(), aclCommand(), quotaCommand())
 	cmd.AddCommand(clusterCommand(), controlCommand(), segmentsCommand(), costCommand(), benchCommand())
 	cmd.AddCommand(versionCommand(), policyCompileCommand())

@@ -34,15 +34,24 @@ func nextCommand(c *cobra.Command, refusal error) string {
 		return "config reference"
 	}
 	words := []string{gateway.NextCommand(refusal)}
-	if f := c.Flags().Lookup("config"); f.Changed {
-		words = append(words, "--config="+shellWord(f.Value.String()))
+	for _, name := range []string{"config", "backup"} {
+		if f := c.Flags().Lookup(name); f != nil && f.Changed {
+			words = append(words, "--"+name+"="+shellWord(f.Value.String()))
+		}
 	}
-	local, _ := l.UseLocalDefaults() // rebuild has no such defaults
+	var local bool
+	if c.Name() == "serve" { // a cluster's recover uses no directory
+		local, _ = l.UseLocalDefaults()
+	}
 	dashes := strings.NewReplacer("_", "-", ".", "-")
 	var hidden []string
 	for _, e := range l.Entries() { // these hide the secrets, and the error may reach a log
 		name := dashes.Replace(e.Key)
 		switch given := c.Flags().Changed(name); {
+		case strings.Contains(words[0], " --"+name+"="):
+			if placeholder.MatchString(words[0]) {
+				hidden = append(hidden, "password")
+			}
 		case given && e.Value != c.Flags().Lookup(name).Value.String() && placeholder.MatchString(e.Value):
 			hidden = append(hidden, "--"+name)
 		case given, local && slices.Contains([]string{"data-dir", "bucket"}, name):

@@ -14,16 +14,16 @@ func TestRefusalToStartEndsWithACommandThatWorks(t *testing.T) {
 		harm        func(dir string) error
 		next, shows string
 	}{
-		"lost disk": {os.RemoveAll, "rebuild --dry-run", "kept"},
+		"lost disk": {os.RemoveAll, "recover", "restore the node from the bucket"},
 		"lost database": {
 			func(dir string) error { return os.Remove(filepath.Join(dir, gateway.ControlFile)) },
-			"rebuild --in-place --dry-run", "kept",
+			"recover", "keep the records on the disk",
 		},
 		"corrupt database": {
 			func(dir string) error {
 				return os.WriteFile(filepath.Join(dir, gateway.ControlFile), []byte(strings.Repeat("x", 8192)), 0o600)
 			},
-			"rebuild --in-place --dry-run", "kept",
+			"recover", "keep the records on the disk",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -51,8 +51,21 @@ func TestRefusalToStartEndsWithACommandThatWorks(t *testing.T) {
 			if !strings.HasPrefix(next, c.next+" --") {
 				t.Fatal(err)
 			}
-			if out, err := run(t, strings.Fields(next)...); err != nil || !strings.Contains(out, c.shows) {
+			if out, err := run(t, strings.Fields(next)...); !isUsage(err) || !strings.Contains(out, c.shows) {
+				t.Errorf("%s without consent: %v\n%s", next, err, out)
+			}
+			if out, err := run(t, strings.Fields(next+" --yes")...); err != nil || !strings.Contains(out, "done; now") {
 				t.Errorf("%s: %v\n%s", next, err, out)
+			}
+			if n, err = gateway.Start(t.Context(), config, gateway.Deps{}); err != nil {
+				t.Fatal(err)
+			}
+			s.admin = n.AdminAddr()
+			if out := s.must("topic", "consume", "kept"); out != "a\n" {
+				t.Errorf("the topic has %q", out)
+			}
+			if err := n.Stop(t.Context()); err != nil {
+				t.Fatal(err)
 			}
 		})
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/backup"
 	wait "github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/testenv/issuer"
@@ -228,6 +229,29 @@ func bucketCases() []conditionCase {
 			p.node = other
 			p.t.Cleanup(func() { _ = fenced.Stop(context.WithoutCancel(p.t.Context())) })
 		}, outside: func(p *patient) { p.admin = p.node.AdminAddr() }},
+		{
+			code: "node-fenced", variant: " by the loss of the bucket", says: "the bucket is gone", fails: true,
+			cause: func(p *patient) {
+				whole := p.bucket.Clone()
+				p.lose("")
+				p.changeTopic("1")
+				var found *client.Condition
+				wait.True(p.t, "the fence", func() bool {
+					found, _ = p.condition("node-fenced")
+					return found != nil
+				})
+				if last := found.Next[len(found.Next)-1]; last.Command != "strandline recover --backup BACKUP" {
+					p.t.Errorf("the last step is %+v", last)
+				}
+				p.bucket = whole
+			},
+			outside: func(p *patient) {
+				p.stop()
+				_, err := gateway.Recover(p.t.Context(), p.config, gateway.RecoverDeps{FS: p.faulty, Bucket: p.bucket})
+				p.check(err)
+				p.start()
+			},
+		},
 		{code: "wal-blocked", says: "WAL", fails: true, outside: (*patient).heal, cause: func(p *patient) {
 			p.do("topic create first --set diskless.enable=true")
 			p.deny(memory.OpPut, "wal/")

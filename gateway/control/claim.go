@@ -21,6 +21,13 @@ import (
 // RebuildWarning accompanies advice to rebuild from a bucket that a running node may own.
 const RebuildWarning = "a rebuild stops any node that is still using the bucket"
 
+// LostBucketAdvice is the remedy for a bucket that a node has used, and that is now empty or missing.
+const LostBucketAdvice = "check the bucket setting; if the bucket is gone, stop all nodes and run " +
+	"`strandline recover --backup BACKUP`"
+
+// ErrClaimGone means that the bucket no longer has any claim.
+var ErrClaimGone = errors.New("the bucket is gone or was emptied")
+
 const (
 	claimKey = "cluster/claim"
 	// claimTries limits how many races with other starting processes AcquireClaim may lose.
@@ -259,7 +266,8 @@ func (c *Claim) Check(ctx context.Context) error {
 	rec, _, err := readClaim(ctx, c.bucket)
 	switch {
 	case errors.Is(err, remote.ErrNotFound):
-		return tiers.E(tiers.StaleFence, "check claim", c.bucket.String(), "the object %s, which records the bucket's owner, no longer exists", claimKey)
+		return tiers.E(tiers.StaleFence, "check claim", c.bucket.String(),
+			"%w: the object %s, which records its owner, no longer exists", ErrClaimGone, claimKey)
 	case err != nil:
 		return claimError("check claim", c.bucket, err)
 	case rec.Instance != c.rec.Instance || rec.Generation != c.rec.Generation:

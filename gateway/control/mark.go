@@ -56,7 +56,8 @@ func DecodeClaim(raw []byte) (ClaimRecord, error) { return decodeClaim(raw) }
 
 // refusal is a fencing error, so that a node that is still running stops.
 func (m Mark) refusal(b remote.Bucket) error {
-	why := "it is a backup: check it with `strandline bucket check`, or make it live with `strandline rebuild --promote`"
+	why := "it is a backup: check it with `strandline bucket check`, or make it live with `strandline recover`, " +
+		"or with `strandline rebuild --promote`"
 	if m.MovedTo != "" {
 		why = "the cluster has moved to " + m.MovedTo + ": change the bucket setting"
 	}

@@ -124,7 +124,7 @@ func TestTools(t *testing.T) {
 			}
 			out, errs, err := binary.Run(t.Context(), b.path, b.env, "doctor", "--data-dir", filepath.Join(t.TempDir(), "new"), "--bucket", b.bucket,
 				"--kafka-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--kafka-max-connections", "100")
-			if err == nil || !strings.Contains(out, "strandline rebuild") || !strings.Contains(errs, "1 of") {
+			if err == nil || !strings.Contains(out, "strandline recover") || !strings.Contains(errs, "1 of") {
 				t.Errorf("a new data directory on a bucket in use: %v\n%s%s", err, out, errs)
 			}
 		})

@@ -172,7 +172,8 @@ var arrows = map[string]string{
 	"gateway/internal/recovery": "gateway/internal/format gateway/internal/txnstate " +
 		"tiers tiers/fsys tiers/fsys/mem tiers/local tiers/remote gateway/broker " +
 		"gateway/control gateway/control/postgres gateway/control/sqlite gateway/rebuild gateway/internal/cluster " +
-		"gateway/internal/compare gateway/internal/health gateway/internal/mesh gateway/internal/stale",
+		"gateway/internal/compare gateway/internal/health gateway/internal/mesh gateway/internal/stale " +
+		"seal tiers/wal gateway/backup gateway/human gateway/internal/promotion gateway/internal/suspension",
 	"gateway/internal/stale": "gateway/internal/needed gateway/internal/suspension gateway/internal/topicconfig " +
 		"tiers tiers/remote tiers/wal gateway/control gateway/human gateway/internal/compare",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",
@@ -238,7 +239,7 @@ var arrows = map[string]string{
 		"gateway/internal/quota gateway/internal/oauth gateway/internal/fetchplan tiers/reload",
 	"gateway/internal/fetchplan": "",
 	"gateway/internal/health": "tiers gateway/admin/client gateway/broker gateway/control gateway/human " +
-		"gateway/internal/cluster gateway/internal/needed gateway/internal/transactions",
+		"gateway/internal/cluster gateway/internal/needed gateway/internal/transactions tiers/remote",
 	"gateway/admin": "gateway/internal/health " +
 		"gateway/internal/needed gateway/internal/undo gateway/internal/suspension " +
 		"gateway/internal/topicconfig gateway/internal/quota gateway/internal/oauth " +

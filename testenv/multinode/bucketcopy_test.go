@@ -30,7 +30,7 @@ func TestOutdatedBucketNeedsATakeOver(t *testing.T) {
 	r.stop(1)
 	r.rejected(r.tryStart(1), "the running nodes write to another bucket")
 	r.stop(2)
-	r.rejected(r.tryStart(1), "--take-over")
+	r.rejected(r.tryStart(1), "strandline recover")
 	r.nodes[1].args = []string{"--take-over"}
 	r.start(1)
 	r.start(2)

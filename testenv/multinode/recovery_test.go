@@ -3,6 +3,7 @@ package multinode
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,6 +24,17 @@ func (r *rig) extendBothKinds(from, end int) {
 		r.produce(topic, values("v", from, end))
 		r.expect(topic, values("v", 0, end))
 	}
+}
+
+// awaitRefusal repeats a command until the leases of killed nodes have ended, and it refuses for the given reason.
+func (r *rig) awaitRefusal(reason string, args ...string) {
+	r.t.Helper()
+	r.eventually(func() error {
+		if _, err := r.run(args...); !strings.Contains(fmt.Sprint(err), reason) {
+			return fmt.Errorf("want a refusal with %q, got %w", reason, err)
+		}
+		return nil
+	})
 }
 
 func TestDatabaseGoesBackInTime(t *testing.T) {
@@ -49,16 +61,51 @@ func TestDatabaseGoesBackInTime(t *testing.T) {
 				}
 			}
 			r.rejected(r.tryStart(1), "has lost committed transactions")
-			_, err := r.run("rebuild", "--in-place", "--control", r.pg.URL(r.schema))
+			halted := r.pg.URL(r.schema)
+			_, err := r.run("rebuild", "--in-place", "--control", halted)
 			r.rejected(err, "already holds a cluster")
 			r.useSchema("second")
-			r.rejected(r.tryStart(1), "rebuild --in-place")
-			r.cli("rebuild", "--in-place", "--control", r.pg.URL(r.schema))
+			r.rejected(r.tryStart(1), "strandline recover")
+			if running {
+				r.cli("rebuild", "--in-place", "--control", r.pg.URL(r.schema))
+			} else {
+				r.awaitRefusal("--previous-control=", "recover", "--control", halted, "--yes")
+				r.cli("recover", "--control", r.pg.URL(r.schema), "--previous-control", halted, "--yes")
+			}
 			r.start(1, 2)
 			r.extendBothKinds(20, 30)
 			r.await("", healthy)
 		})
 	}
+}
+
+func TestRecoverAfterLosingOnlyTheBucket(t *testing.T) {
+	t.Parallel()
+	bucket, target := t.TempDir(), "dir:"+t.TempDir()
+	r := newRig(t, stableLease, "STRANDLINE_BUCKET=dir:"+bucket)
+	r.env = slices.DeleteFunc(r.env, func(v string) bool { return strings.HasPrefix(v, "STRANDLINE_S3_") })
+	r.start(1, 2)
+	r.createBothKinds(1, 2)
+	r.extendBothKinds(0, 10)
+	r.cli("bucket", "copy", "dir:"+bucket, target)
+	r.extendBothKinds(10, 20)
+	r.create("late", [][]int32{{2}})
+	r.produce("late", values("v", 0, 5))
+	r.stop(1, 2)
+	r.must(os.RemoveAll(bucket))
+	r.rejected(r.tryStart(1), "next: strandline recover --backup BACKUP")
+
+	_, err := r.run("recover", "--control", r.pg.URL(r.schema), "--backup", target, "--yes")
+	r.rejected(err, "--previous-control=")
+	previous := r.pg.URL(r.schema)
+	r.useSchema("second")
+	plan := r.cli("recover", "--control", r.pg.URL(r.schema), "--previous-control", previous, "--backup", target, "--yes")
+	r.contains(plan, "keep the database's topics", "start nodes 1, 2")
+	r.env = append(r.env, "STRANDLINE_BUCKET="+target)
+	r.start(1, 2)
+	r.extendBothKinds(20, 30)
+	r.expect("late", values("v", 0, 5))
+	r.await("", healthy)
 }
 
 func TestRebuildAfterLosingEverythingButTheBucket(t *testing.T) {

@@ -63,7 +63,8 @@ func (s *lossStory) recover() {
 	}
 }
 
-var quotedCommand = regexp.MustCompile("`(strandline (?:rebuild|serve)[^`]*)`")
+// quotedCommand skips the advice to promote a backup, which is a step of its own.
+var quotedCommand = regexp.MustCompile("`(strandline (?:recover|(?:rebuild|serve)[^`]*))`")
 
 // startAsAdvised starts nodes. If they refuse, it runs the command that they name, and starts all of them.
 func (s *lossStory) startAsAdvised(machines ...*machine) {
@@ -81,11 +82,14 @@ func (s *lossStory) startAsAdvised(machines ...*machine) {
 		s.note("the operator runs %s", command)
 		s.stopNodes(s.up()...)
 		has := func(flag string) bool { return slices.Contains(strings.Fields(command), flag) }
-		if has("rebuild") {
+		switch {
+		case has("recover"):
+			s.runRecover()
+		case has("rebuild"):
 			s.rebuild(gateway.RebuildDeps{
 				InPlace: has("--in-place"), TakeOver: has("--take-over"), AcceptLoss: has("--accept-loss"),
 			})
-		} else {
+		default:
 			s.equal(command, "strandline serve --take-over")
 			s.takeOver()
 		}
@@ -130,6 +134,15 @@ func (s *lossStory) takeOver() {
 		s.obey(breachf("useless advice", "the take-over fails, and advises %q", advised))
 	}
 	s.saved = nil
+}
+
+// runRecover is `strandline recover --yes`, while all nodes are down.
+func (s *lossStory) runRecover() {
+	plan, text := s.recoverFrom(nil, s.single())
+	if plan.Rebuild != nil {
+		s.report, s.reportText, s.rebuilt = plan.Rebuild, text, true
+	}
+	s.saved = nil // the copies belong to the state that it has replaced
 }
 
 // rebuild is `strandline rebuild`, while all nodes are down.

@@ -87,7 +87,7 @@ func TestOpenRejects(t *testing.T) {
 			"INSERT INTO meta VALUES ('format_level', 99)", nil, tiers.UnsupportedVersion, "format level 99",
 		},
 		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a Strandline control database"},
-		"a file that is no database": {"", garbage, tiers.StorageFailed, "strandline rebuild"},
+		"a file that is no database": {"", garbage, tiers.StorageFailed, "strandline recover"},
 		"damaged tables":             {"DROP TABLE meta", nil, tiers.StorageFailed, "meta"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -148,7 +148,8 @@ func TestQuickCheckFindsCorruption(t *testing.T) {
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(fs, testPath, Options{QuickCheck: true}); tiers.KindOf(err) != tiers.StorageFailed || !strings.Contains(err.Error(), "strandline rebuild") {
+	if _, err := Open(fs, testPath, Options{QuickCheck: true}); tiers.KindOf(err) != tiers.StorageFailed ||
+		!strings.Contains(err.Error(), "strandline recover") {
 		t.Fatalf("Open: %v", err)
 	}
 }
@@ -366,7 +367,7 @@ func TestAcceptedLossIsOfOneTime(t *testing.T) {
 		}
 		s, err := Open(left[i], testPath, Options{AcceptLoss: true})
 		if err != nil {
-			if tiers.KindOf(err) != tiers.StorageFailed || !strings.Contains(err.Error(), "strandline rebuild") {
+			if tiers.KindOf(err) != tiers.StorageFailed || !strings.Contains(err.Error(), "strandline recover") {
 				t.Fatal(err)
 			}
 			continue

@@ -80,7 +80,8 @@ func TestLostWriteAheadLog(t *testing.T) {
 				}
 				return
 			}
-			if tiers.KindOf(err) != tiers.StorageFailed || !strings.Contains(err.Error(), c.wantText) || !strings.Contains(err.Error(), "--in-place") {
+			if tiers.KindOf(err) != tiers.StorageFailed || !strings.Contains(err.Error(), c.wantText) ||
+				!strings.Contains(err.Error(), "strandline recover") {
 				t.Fatalf("Open: %v", err)
 			}
 			o := options(0)

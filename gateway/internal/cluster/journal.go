@@ -85,7 +85,8 @@ func takeClaim(ctx context.Context, store Store, b remote.Bucket, node tiers.Nod
 
 func foreignBucketError(b remote.Bucket) error {
 	return tiers.E(tiers.Conflict, "claim bucket", b.String(), "the bucket holds a cluster that is not in this control database: "+
-		"correct the control URL, move a single node with `strandline control import`, restore with `strandline rebuild`, or choose another bucket prefix")
+		"correct the control URL, move a single node with `strandline control import`, restore a lost database with "+
+		"`strandline recover`, or choose another bucket prefix")
 }
 
 func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {
@@ -94,7 +95,9 @@ func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {
 	case err != nil:
 		return tiers.E(tiers.RemoteUnavailable, op, b.String(), "%w", err)
 	case !ok:
-		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has no claim from this cluster, so it may be the wrong bucket: all nodes must use the same bucket and prefix")
+		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has no claim from this cluster, and all nodes "+
+			"must use the same bucket and prefix; unless it is the wrong one, %w: "+control.LostBucketAdvice,
+			control.ErrClaimGone)
 	case held.Instance != want.Instance || held.Generation != want.Generation:
 		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has belonged to another control database since %s: "+
 			"check the control and bucket settings; after an unintended rebuild, stop all nodes and run "+

@@ -74,8 +74,8 @@ func (m *Member) checkBucket(ctx context.Context, b remote.Bucket) error {
 		if !m.o.TakeOver {
 			return tiers.E(tiers.Conflict, opCheckBucket, b.String(),
 				"the bucket is older than the control database (%s), possibly because it is a copy or was restored from a "+
-					"backup: use the original bucket, complete the copy, or start the first node with `strandline serve "+
-					"--take-over` to upload the missing segments that are still on the nodes' disks", missing)
+					"backup: use the original bucket, complete the copy, or run `strandline recover` to upload the "+
+					"missing segments that are still on the nodes' disks; add --backup if you have one", missing)
 		}
 		m.o.Log.Warn("taking over a bucket that is older than the control database", "evidence", missing)
 	}

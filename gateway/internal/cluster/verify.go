@@ -24,7 +24,7 @@ type restartable interface {
 
 func haltedError(evidence string) error {
 	return tiers.E(tiers.StaleFence, "verify control database", "", "the database has lost committed transactions, as happens after an asynchronous failover or a restore (%s); "+
-		"stop all nodes, run `strandline rebuild --in-place` with --control set to an empty database, and start them with that database", evidence)
+		"stop all nodes and run `strandline recover`", evidence)
 }
 
 // verifier holds the state of the verification task.

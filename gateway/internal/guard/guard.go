@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -91,11 +92,19 @@ func (g *Guard) Lost(op, place string) error {
 
 // Fence stops the node from serving, for good.
 func (g *Guard) Fence(reason error) {
-	e := tiers.E(tiers.NotLeader, "serve requests on", "this node", "the node was replaced by another node or process and no longer serves requests: %w", reason)
+	cause, gone := "the node was replaced by another node or process and", errors.Is(reason, control.ErrClaimGone)
+	if gone {
+		cause = "the node has lost its bucket and"
+	}
+	e := tiers.E(tiers.NotLeader, "serve requests on", "this node", "%s no longer serves requests: %w", cause, reason)
 	if !g.fenced.CompareAndSwap(nil, e) {
 		return
 	}
-	if g.o.Cluster == nil { // a member logs why it left
+	switch {
+	case g.o.Cluster != nil: // a member logs why it left
+	case gone:
+		g.o.Log.Error("node fenced: its bucket is gone, so it stops serving; "+control.LostBucketAdvice, "err", reason)
+	default:
 		g.o.Log.Error("node fenced: it lost its claim on the bucket and stops serving. "+
 			"If another node took the claim unexpectedly, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
 	}

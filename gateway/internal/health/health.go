@@ -195,12 +195,17 @@ func run(text, command string) client.Step {
 
 var plainWord = regexp.MustCompile(`^[\w./:@=+-]+$`)
 
+// ShellWord quotes a text that a shell must not interpret.
+func ShellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
 // runOn returns a step with a command for a name, which clients choose and a shell must not interpret.
 func runOn(text, command, name string, flags ...string) client.Step {
-	word := name
-	if !plainWord.MatchString(name) {
-		word = "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-	}
+	word := ShellWord(name)
 	if strings.HasPrefix(name, "-") {
 		return run(text, strings.Join(slices.Concat([]string{command}, flags, []string{"--", word}), " "))
 	}

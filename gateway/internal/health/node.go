@@ -1,14 +1,18 @@
 package health
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/needed"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Node holds what only one node knows.
@@ -26,6 +30,9 @@ type Node struct {
 	ReadOnly  bool
 
 	TakeOver *Progress // nil unless the node has taken the bucket over, and is still checking it
+
+	// ConfigFlags give a command the configuration of this node. Each begins with a space.
+	ConfigFlags string
 
 	// Each of these texts is the cause of one condition.
 	DelayedWrites, Certificates, Reloads, Issuer, Other []string
@@ -149,9 +156,17 @@ func restoreBucket() client.Step { return doctor("restore the node's access to t
 
 func (n Node) judgeBucket(l *list) {
 	h := n.Broker
-	l.addErr(NodeFenced, h.Fenced,
-		doctor("stop this node, and start it again only if no other process should have its place"))
-	switch {
+	promote := run("if the bucket is gone, stop all nodes, and make a backup the live bucket",
+		"recover --backup BACKUP"+n.ConfigFlags)
+	if errors.Is(h.Fenced, control.ErrClaimGone) {
+		l.addErr(NodeFenced, h.Fenced, doctor("if the bucket or its disk can be brought back, restart the node"), promote)
+	} else {
+		l.addErr(NodeFenced, h.Fenced,
+			doctor("stop this node, and start it again only if no other process should have its place"))
+	}
+	switch missing := cmp.Or(h.Unclaimed, h.Bucket); {
+	case !n.ReadOnly && errors.Is(missing, remote.ErrNoBucket):
+		l.add(BucketUnavailable, "the bucket is gone: "+missing.Error(), restoreBucket(), promote)
 	case n.ReadOnly:
 		l.fail(BucketUnavailable, "the node serves only reads, because it could not write at its start: "+n.Unchecked.Error(),
 			recheck("raise the bucket's quota or add space, and the node starts again by itself"),
@@ -195,7 +210,7 @@ func (n Node) judgeTakeOver(l *list) {
 	if p == nil {
 		return
 	}
-	cause := fmt.Sprintf("the bucket was taken over and may lack records; checked so far: %d of %s",
+	cause := fmt.Sprintf("the bucket may lack records after a recovery or take-over; checked so far: %d of %s",
 		p.Checked, human.Count(p.Total, "partition"))
 	if p.Err != nil {
 		l.add(PartitionsUnchecked, cause+"; the node retries after this failure: "+p.Err.Error(),

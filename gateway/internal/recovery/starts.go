@@ -34,7 +34,7 @@ func ReadStarts(files fsys.FS, dir string) ([]string, error) {
 	starts, err := decodeStarts(string(raw))
 	if err != nil {
 		return nil, tiers.E(tiers.StorageFailed, "read startup history", path,
-			"%w: if this data directory was the last to use the bucket, run `strandline serve --take-over` to recreate the file", err)
+			"%w: if this data directory was the last to use the bucket, run `strandline recover` to recreate the file", err)
 	}
 	return starts, nil
 }

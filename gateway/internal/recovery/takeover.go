@@ -60,6 +60,7 @@ type TakeOver struct {
 	marker string
 	log    hclog.Logger
 	verify mesh.Method[page, page]
+	end    func(context.Context) error // nil unless a cluster's recovery has requested the check
 	marked bool
 	total  int
 
@@ -77,11 +78,14 @@ type finding struct {
 	at         time.Time
 }
 
-// OpenTakeOver starts to answer other nodes. If Marked reports true, call Run.
-func OpenTakeOver(b *broker.Broker, files fsys.FS, dir string, log hclog.Logger) *TakeOver {
-	t := &TakeOver{broker: b, files: files, marker: dir + "/" + TakeOverFile, log: log}
+// OpenTakeOver starts to answer other nodes. If Marked reports true, call Run. A node that has found a Pending passes
+// the function that ends it.
+func OpenTakeOver(
+	b *broker.Broker, files fsys.FS, dir string, end func(context.Context) error, log hclog.Logger,
+) *TakeOver {
+	t := &TakeOver{broker: b, files: files, marker: dir + "/" + TakeOverFile, end: end, log: log}
 	t.verify = mesh.Register(b.Mesh(), "bucket.refill", t.verifyPage)
-	if _, err := files.Stat(t.marker); errors.Is(err, fs.ErrNotExist) {
+	if _, err := files.Stat(t.marker); errors.Is(err, fs.ErrNotExist) && end == nil {
 		return t
 	}
 	t.open = map[tiers.TopicPartition]finding{}
@@ -128,7 +132,7 @@ func (t *TakeOver) current(tp tiers.TopicPartition, f finding) bool {
 
 // Run checks until nothing is left to check and no records are missing, or ctx ends.
 func (t *TakeOver) Run(ctx context.Context) {
-	t.log.Info("checking all uploaded segments, because this node took the bucket over")
+	t.log.Info("checking all uploaded segments, after a recovery or a take-over")
 	var reported bool
 	var failing int // rounds in a row
 	for {
@@ -143,7 +147,7 @@ func (t *TakeOver) Run(ctx context.Context) {
 				t.log.Warn("checking the bucket after the take-over failed and will be retried", "err", err)
 			}
 		case unreadable == 0:
-			if err := t.files.Remove(t.marker); err != nil {
+			if err := t.finish(ctx); err != nil {
 				t.log.Warn("failed to record the end of the take-over; the next start repeats the check", "err", err)
 			}
 			if !reported {
@@ -162,6 +166,14 @@ func (t *TakeOver) Run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+func (t *TakeOver) finish(ctx context.Context) error {
+	err := removeFile(t.files, t.marker)
+	if err == nil && t.end != nil {
+		err = t.end(ctx)
+	}
+	return err
 }
 
 // round checks what is open, and returns the number of unreadable ranges that are left.

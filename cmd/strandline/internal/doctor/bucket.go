@@ -52,8 +52,8 @@ func (e *checker) bucketChecks(ctx context.Context) []Check {
 		}
 		c := unreachable("bucket", e.bucket.String(), err)
 		if errors.Is(err, remote.ErrNoBucket) && e.usedBucket() {
-			c = c.fail("restore the bucket, or correct its name or endpoint: this data directory has already " +
-				"used a bucket, so --create-bucket does not replace it")
+			c = c.fail("this data directory has already used a bucket, so --create-bucket does not replace it: " +
+				control.LostBucketAdvice)
 		}
 		return skipRemaining([]Check{c})
 	}

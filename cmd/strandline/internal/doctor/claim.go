@@ -56,8 +56,8 @@ func withAutoRebuild(c Check, s gateway.Standing) Check {
 
 func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 	c := ok("bucket.claim", "no cluster has used this bucket")
-	const restoreAdvice = "the data directory is empty and the bucket holds a cluster: run `strandline rebuild --bucket URL " +
-		"--data-dir %s` to restore it, or choose another prefix for a new cluster; " + control.RebuildWarning
+	const restoreAdvice = "the data directory is empty and the bucket holds a cluster: run `strandline recover " +
+		"--bucket URL --data-dir %s` to restore it, or choose another prefix for a new cluster; " + control.RebuildWarning
 	switch {
 	case s.Claim != nil:
 	case s.Left != "":
@@ -67,7 +67,8 @@ func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 		return c
 	default:
 		if s.Used {
-			return c.warn("check the bucket setting: this data directory has used a bucket, but this bucket holds no cluster")
+			c.Found = "this data directory has used a bucket, but this one is empty or has lost cluster/"
+			return c.fail(control.LostBucketAdvice)
 		}
 		return c
 	}

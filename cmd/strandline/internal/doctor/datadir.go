@@ -89,8 +89,8 @@ func (e *checker) contents(dir string, st fs.FileInfo) Check {
 		return c.fail("set the control setting to the cluster's PostgreSQL URL: this data directory belongs to a node of a cluster")
 	case !control && partitions > 0:
 		c.Found = fmt.Sprintf("%s has %d partition %s and no %s", dir, partitions, human.Plural(partitions, "directory", "directories"), gateway.ControlFile)
-		return c.fail("run `strandline rebuild --in-place` to recreate the control database from the bucket and keep the local records; " +
-			"without a bucket, recover the file from this disk, not from a backup")
+		return c.fail("run `strandline recover` to recreate the control database from the bucket and keep the " +
+			"local records; without a bucket, recover the file from this disk, not from a backup")
 	case !control:
 		c.Found = fmt.Sprintf("%s is empty, %s", dir, e.running)
 	}

@@ -207,14 +207,14 @@ func TestInvalidDataDirs(t *testing.T) {
 	stop(t, start(t, l))
 	other := *l
 	other.DataDir += "-2"
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &other}), "bucket.claim", Failed, "strandline rebuild")
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &other}), "bucket.claim", Failed, "strandline recover")
 
 	// The same holds without a claim, which an operator may delete if it is corrupt.
 	claim, aside := filepath.Join(strings.TrimPrefix(l.Config.Bucket, "dir:"), "objects/cluster/claim"), filepath.Join(t.TempDir(), "claim")
 	if err := os.Rename(claim, aside); err != nil {
 		t.Fatal(err)
 	}
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &other}), "bucket.claim", Failed, "strandline rebuild")
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &other}), "bucket.claim", Failed, "strandline recover")
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "bucket.claim", OK, "has no claim")
 	if err := os.Rename(aside, claim); err != nil {
 		t.Fatal(err)
@@ -222,7 +222,7 @@ func TestInvalidDataDirs(t *testing.T) {
 
 	for _, c := range []struct{ directory, words string }{
 		{"orders-0", "belong to another program"},
-		{strings.Repeat("01", 16) + "-0", "strandline rebuild --in-place"}, // into an empty one it would leave behind what was not copied
+		{strings.Repeat("01", 16) + "-0", "strandline recover"},
 	} {
 		if err := os.MkdirAll(filepath.Join(other.DataDir, c.directory), 0o750); err != nil {
 			t.Fatal(err)

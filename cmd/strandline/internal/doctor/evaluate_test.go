@@ -79,10 +79,16 @@ func TestEvaluations(t *testing.T) {
 		{"throughput: slow", evaluateThroughput(100<<20, 1<<20), Warn, "keep up"},
 
 		{"claim: a new bucket", evaluateStanding(gateway.Standing{New: true}, "/d", false), OK, "no cluster"},
-		{"claim: the bucket is another one", evaluateStanding(gateway.Standing{Used: true}, "/d", false), Warn, "check the bucket setting"},
+		{
+			"claim: the bucket is another one", evaluateStanding(gateway.Standing{Used: true}, "/d", false),
+			Failed, "recover --backup",
+		},
 		{"claim: ours", evaluateStanding(gateway.Standing{Claim: claim, Known: true}, "/d", false), OK, "is held"},
 		{"claim: ours, running", evaluateStanding(gateway.Standing{Claim: claim, Known: true}, "/d", true), OK, "the node that runs"},
-		{"claim: the disk is new", evaluateStanding(gateway.Standing{Claim: claim, New: true}, "/d", false), Failed, "rebuild --bucket URL --data-dir /d"},
+		{
+			"claim: the disk is new", evaluateStanding(gateway.Standing{Claim: claim, New: true}, "/d", false),
+			Failed, "recover --bucket URL --data-dir /d",
+		},
 		{"claim: another's", evaluateStanding(gateway.Standing{Claim: claim}, "/d", false), Failed, "--take-over"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -80,7 +80,8 @@ func topicID(row Row, col int) (id tiers.TopicID) {
 func instant(row Row, col int) time.Time { return time.UnixMilli(row.Int(col)).UTC() }
 
 // RebuildAdvice is the remedy that errors give for a corrupt control database.
-const RebuildAdvice = "run `strandline rebuild --in-place`, which recreates the control database from the bucket and keeps the local records"
+const RebuildAdvice = "run `strandline recover`, which recreates the control database from the bucket and keeps " +
+	"the local records"
 
 // corruptRow returns the error for a row that cannot be decoded.
 func corruptRow(table string, err error) error {

@@ -1,0 +1,261 @@
+package recovery
+
+// An offset is lost if some store shows that it was assigned, and neither the bucket nor the disk has it. The rows and
+// the rebuild's report say what the bucket serves, so nothing here chooses between segments.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
+	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// extent is what is known about the history of a partition that the nodes will serve.
+type extent struct {
+	topic   string
+	id      tiers.PartitionID
+	gen     tiers.HistoryGen
+	classic bool
+
+	known    seal.Range   // from the log start to the highest offset that is known to have been assigned
+	served   []seal.Range // by the bucket
+	inBackup []seal.Range // lost by the bucket, but a repair restores them
+	walEnd   tiers.Offset // of an object-first partition
+}
+
+// without returns the parts of the ranges that none of the others covers, in order.
+func without(ranges, others []seal.Range) (left []seal.Range) {
+	others = slices.SortedFunc(slices.Values(others), func(a, b seal.Range) int { return cmp.Compare(a.From, b.From) })
+	for _, r := range ranges {
+		for _, o := range others {
+			if o.From >= o.End || o.From >= r.End {
+				continue
+			}
+			if o.From > r.From {
+				left = append(left, seal.Range{From: r.From, End: o.From})
+			}
+			r.From = max(r.From, o.End)
+		}
+		if r.From < r.End {
+			left = append(left, r)
+		}
+	}
+	return left
+}
+
+// extend appends a range, and joins it to the last one if they touch.
+func extend(ranges []seal.Range, r seal.Range) []seal.Range {
+	if n := len(ranges); n > 0 && ranges[n-1].From <= r.From && r.From <= ranges[n-1].End {
+		ranges[n-1].End = max(ranges[n-1].End, r.End)
+		return ranges
+	}
+	return append(ranges, r)
+}
+
+// rebuiltExtents describes the partitions of a rebuild.
+func (s *Survey) rebuiltExtents(c Choice, rep *rebuild.Report) (extents []extent) {
+	stored, surviving := partitionsOf(s.sourceOf(c).outline), partitionsOf(s.state)
+	for _, p := range rep.Partitions {
+		id := tiers.PartitionID{Topic: p.ID, Index: p.Index}
+		e := extent{topic: p.Topic, id: id, gen: stored[id].Gen, classic: p.Seal == nil}
+		e.known = seal.Range{From: p.LogStart, End: p.LogEnd}
+		if p.Seal != nil {
+			e.walEnd = p.Seal.WALEnd
+		}
+		if old, ok := surviving[id]; ok && c.KeepDatabase {
+			e.gen = old.Gen
+		}
+		var gaps []seal.Range
+		for _, g := range slices.Concat(p.Gaps, p.Unconfirmed) {
+			gaps = append(gaps, seal.Range{From: g.Start, End: g.End})
+		}
+		e.served = without([]seal.Range{e.known}, gaps)
+		if old, ok := surviving[id]; ok && old.Gen == e.gen {
+			e.known.End = max(e.known.End, s.uploaded[id], s.inWAL[id].End)
+		}
+		if gen := s.logs.Logs[id].History; gen > e.gen { // the rebuild follows the disk's purge
+			e = extent{topic: e.topic, id: id, gen: gen, classic: e.classic}
+		}
+		extents = append(extents, e)
+	}
+	return extents
+}
+
+// storedExtents describes the partitions of a database that stays, by those of its objects that exist.
+func (s *Survey) storedExtents(ctx context.Context, c Choice) ([]extent, error) {
+	src := s.sourceOf(c)
+	inSource, err := src.segments(ctx)
+	if err != nil {
+		return nil, err
+	}
+	commits, err := wal.Recover(ctx, src)
+	if err != nil {
+		return nil, unreachable(src.url, err)
+	}
+	extents := map[tiers.PartitionID]*extent{}
+	for _, t := range s.state.Topics {
+		for _, p := range t.Partitions {
+			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+			if t.Deleted() {
+				continue
+			}
+			e := &extent{topic: t.Name, id: id, gen: p.Gen, classic: !p.Seal.Sealed(), served: slices.Clone(p.Seal.Lost)}
+			e.known = seal.Range{From: p.LogStart, End: s.uploaded[id]}
+			extents[id] = e
+			if e.classic {
+				continue
+			}
+			published, _ := commits.Bounds(id, p.Gen)
+			indexed, ok := s.inWAL[id]
+			if !ok { // the first start after a rebuild loads the index from the bucket
+				indexed = published
+			}
+			e.walEnd = max(p.Seal.Offset, indexed.End)
+			e.known.End = max(e.known.End, e.walEnd)
+			if c.Action == TakeBucket || s.marked { // otherwise the newest commits are only unpublished
+				indexed = seal.Range{From: max(indexed.From, published.From), End: min(indexed.End, published.End)}
+			}
+			e.served = append(e.served, indexed)
+		}
+	}
+	promoted, err := promotion.Of(s.state)
+	if err != nil {
+		return nil, err
+	}
+	for _, tail := range promoted.Tails { // they were uploaded to a bucket that is lost
+		if e := extents[tail.Partition()]; e != nil && e.gen == tail.Gen {
+			e.known.End = max(e.known.End, tail.End)
+		}
+	}
+	var absent []tiers.RemoteSegment
+	err = control.ScanState(ctx, s.store, func(_ control.State, rows iter.Seq2[tiers.RemoteSegment, error]) error {
+		for row, err := range rows {
+			switch e := extents[row.Partition]; {
+			case err != nil:
+				return err
+			case e == nil || row.Gen != e.gen || row.State != tiers.CopyFinished:
+			case inSource[row.ID]:
+				e.served = extend(e.served, seal.Range{From: row.Base, End: row.End})
+			default:
+				absent = append(absent, row)
+			}
+		}
+		return nil
+	})
+	if err == nil && len(absent) > 0 && !c.FromBackup && s.Backup.State == Round {
+		var inBackup map[tiers.SegmentID]bool
+		inBackup, err = s.backup.segments(ctx)
+		for _, row := range absent {
+			e := extents[row.Partition]
+			if inBackup[row.ID] {
+				e.inBackup = extend(e.inBackup, seal.Range{From: row.Base, End: row.End})
+			}
+		}
+	}
+	s.absent = len(absent)
+	var all []extent
+	for e := range maps.Values(extents) {
+		all = append(all, *e)
+	}
+	return all, err
+}
+
+// segments returns those whose records are in the bucket.
+func (b surveyed) segments(ctx context.Context) (map[tiers.SegmentID]bool, error) {
+	found := map[tiers.SegmentID]bool{}
+	return found, b.eachSegment(ctx, func(name remote.SegmentName) { found[name.ID] = found[name.ID] || !name.Meta })
+}
+
+// countLosses adds the losses to a plan, and completes its finding about the disk.
+func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
+	slices.SortFunc(extents, func(a, b extent) int {
+		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.id.Index, b.id.Index))
+	})
+	var checkpoints local.Checkpoints
+	if !s.Shared {
+		if checkpoints, err = local.ReadCheckpoints(s.site.FS, s.site.Dir); err != nil {
+			return tiers.E(tiers.StorageFailed, opRecover, s.site.Dir, "%w", err)
+		}
+	}
+	var classic bool
+	for _, e := range extents {
+		classic = classic || e.classic
+		missing := without([]seal.Range{e.known}, e.served)
+		if !s.Shared {
+			missing = s.consultDisk(e, checkpoints)
+		}
+		lost := without(missing, e.inBackup)
+		s.repairable = s.repairable || !slices.Equal(lost, missing)
+		for _, r := range lost {
+			loss := Loss{Topic: e.topic, Partition: e.id.Index, Start: r.From, End: r.End}
+			if s.Shared {
+				p.Unknown = append(p.Unknown, fmt.Sprintf("%s, unless a node's disk has them", loss))
+			} else {
+				p.Lost = append(p.Lost, loss)
+			}
+		}
+	}
+	if s.Shared || s.behind == 0 && s.Logs {
+		return nil
+	}
+	if s.Logs {
+		p.Found[0].State = "older"
+		p.Found[0].Detail = "it lacks records of " + human.Count(s.behind, "partition")
+	}
+	s.tailLost = classic
+	if classic {
+		p.Unknown = append(p.Unknown, "the newest records of classic topics, if they had not been uploaded")
+	}
+	return nil
+}
+
+// consultDisk returns the offsets of a partition that neither the bucket nor a single node's log has.
+func (s *Survey) consultDisk(e extent, checkpoints local.Checkpoints) []seal.Range {
+	end, found := s.localEnd(e.id, e.gen)
+	if log, exists := s.logs.Logs[e.id]; !exists || log.History == e.gen {
+		e.known.From = max(e.known.From, checkpoints.LogStart[e.id])
+		e.known.End = max(e.known.End, end)
+		if !found || !checkpoints.Journaled {
+			e.known.End = max(e.known.End, checkpoints.Durable[e.id])
+		}
+	}
+	// The log of an object-first partition always follows the bucket.
+	if end < e.known.End && e.known.From < e.known.End && (e.classic || !found) {
+		s.behind++
+	}
+	if !e.classic && end > max(e.walEnd, e.known.From) {
+		s.beyondWAL = append(s.beyondWAL, e.topic)
+	}
+	missing := without([]seal.Range{e.known}, e.served)
+	if len(missing) == 0 {
+		return nil
+	}
+	var held []seal.Range
+	for _, h := range local.Held(s.site.FS, broker.PartitionDir(s.site.Dir, e.id), e.gen, missing[0].From) {
+		held = append(held, seal.Range{From: h.From, End: h.To})
+	}
+	return without(missing, held)
+}
+
+// localEnd returns the end of a history's last segment file, if it has one.
+func (s *Survey) localEnd(id tiers.PartitionID, gen tiers.HistoryGen) (_ tiers.Offset, found bool) {
+	for _, h := range local.Held(s.site.FS, broker.PartitionDir(s.site.Dir, id), gen, math.MaxInt64) {
+		return h.To, true
+	}
+	return 0, false
+}

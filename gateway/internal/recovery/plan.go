@@ -1,0 +1,415 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/internal/suspension"
+	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Plan describes a recovery. Arrays in its JSON form are never null.
+type Plan struct {
+	Found []Finding `json:"found"`
+	// Action is "start" if nothing changes before the next start, "take-over", "rebuild" or "refuse".
+	Action Action `json:"action"`
+	// Summary describes the action. It is empty after a refusal, and if there is nothing to recover.
+	Summary string `json:"summary"`
+	// Bucket is the one that the nodes must use afterwards.
+	Bucket string `json:"bucket"`
+
+	Lost []Loss `json:"lost"`
+	// Missing describes what else is known to be lost, and Unknown what may be.
+	Missing []string `json:"missing"`
+	Unknown []string `json:"unknown"`
+	Notes   []string `json:"notes"`
+	// Next has the operator's remaining steps, in order.
+	Next []string `json:"next"`
+
+	Applied bool            `json:"applied"`
+	Rebuild *rebuild.Report `json:"rebuild,omitempty"`
+}
+
+// Finding is the state of one store.
+type Finding struct {
+	Store  string `json:"store"` // disk, database, bucket or backup
+	State  string `json:"state"`
+	Detail string `json:"detail,omitempty"`
+}
+
+// Loss is a range of a partition's offsets that no store has.
+type Loss struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	Start     tiers.Offset `json:"start"`
+	End       tiers.Offset `json:"end"`
+}
+
+func (l Loss) String() string {
+	return fmt.Sprintf("%s/%d, offsets [%d,%d)", l.Topic, l.Partition, l.Start, l.End)
+}
+
+// Whole reports whether nothing is known to be lost.
+func (p *Plan) Whole() bool { return len(p.Lost)+len(p.Missing) == 0 }
+
+// WriteTo writes the plan as human-readable text.
+func (p *Plan) WriteTo(w io.Writer) (int64, error) {
+	var b strings.Builder
+	for _, f := range p.Found {
+		human.Fprintf(&b, "%-9s %s\n", f.Store, strings.TrimSuffix(f.State+", "+f.Detail, ", "))
+	}
+	switch {
+	case p.Action == Refuse:
+	case p.Summary == "":
+		b.WriteString("\nnothing to recover\n")
+	default:
+		human.Fprintf(&b, "\nplan: %s\n", p.Summary)
+		var lost []string
+		for _, l := range p.Lost {
+			lost = append(lost, l.String())
+		}
+		if lost = append(lost, p.Missing...); len(lost)+len(p.Unknown) == 0 {
+			lost = []string{"nothing that is known"}
+		}
+		writeSome(&b, "lost", lost)
+		writeSome(&b, "may be lost", p.Unknown)
+		writeSome(&b, "note", p.Notes)
+		writeSome(&b, "then", p.Next)
+	}
+	n, err := io.WriteString(w, b.String())
+	return int64(n), err
+}
+
+func writeSome(w io.Writer, label string, lines []string) {
+	const most = 50
+	for _, line := range lines[:min(len(lines), most)] {
+		human.Fprintf(w, "%s: %s\n", label, line)
+	}
+	if len(lines) > most {
+		human.Fprintf(w, "%s: %d more, which --json lists\n", label, len(lines)-most)
+	}
+}
+
+func (s *Survey) sourceOf(c Choice) surveyed {
+	if c.FromBackup {
+		return s.backup
+	}
+	return s.bucket
+}
+
+// UsesPrevious reports whether the surviving database of a cluster is its previous one.
+func (s *Survey) UsesPrevious() bool { return s.previous }
+
+// Unmarked reports whether a recovery has filled a cluster's database, and has yet to store its Pending.
+func (s *Survey) Unmarked() bool {
+	return s.Occupied && !s.marked && len(s.members.Nodes) == 0 && strings.HasPrefix(s.members.Claim.Replaces, "rebuild-")
+}
+
+// Findings returns a plan that has only the states of the stores.
+func (s *Survey) Findings(c Choice) *Plan {
+	p := &Plan{
+		Action: c.Action, Bucket: s.sourceOf(c).url, Found: []Finding{},
+		Lost: []Loss{}, Missing: []string{}, Unknown: []string{}, Notes: []string{}, Next: []string{},
+	}
+	if s.Running {
+		return p
+	}
+	p.Found = []Finding{s.diskFinding(), s.databaseFinding(c), s.bucketFinding()}
+	if s.Backup.State != NotGiven {
+		p.Found = append(p.Found, copyFinding("backup", s.Backup, s.backup))
+	}
+	return p
+}
+
+func (s *Survey) diskFinding() Finding {
+	switch {
+	case s.Shared:
+		return Finding{"disk", "unknown", "each node checks its own when it starts"}
+	case !s.Logs:
+		return Finding{"disk", "empty", "no partition is in " + s.site.Dir}
+	}
+	return Finding{"disk", "intact", human.Count(len(s.logs.Logs), "partition")}
+}
+
+func (s *Survey) databaseFinding(c Choice) Finding {
+	f := Finding{Store: "database"}
+	switch age := s.sourceOf(c).age; {
+	case s.Database == DatabaseLost:
+		f.State = "missing"
+	case s.Database == DatabaseCorrupt:
+		f.State, f.Detail = "corrupt", s.fault
+	case s.Database == DatabaseOutdated:
+		f.State, f.Detail = "older", s.fault
+	case len(age.Second) > 0:
+		f.State, f.Detail = "older", age.Second[0]
+	default:
+		f.State, f.Detail = "intact", human.Count(len(s.state.Topics), "topic")
+	}
+	return f
+}
+
+func (s *Survey) bucketFinding() Finding {
+	f := copyFinding("bucket", s.Bucket, s.bucket)
+	if reasons := slices.Concat(s.bucket.age.First, s.copies.First); f.State == "intact" && len(reasons) > 0 {
+		f.State, f.Detail = "older", reasons[0]
+	}
+	return f
+}
+
+func copyFinding(store string, c Copy, b surveyed) Finding {
+	switch {
+	case c.State == Empty && b.Source == nil:
+		return Finding{store, "missing", b.url}
+	case c.State == Empty:
+		return Finding{store, "empty", b.url}
+	case c.Foreign:
+		return Finding{store, "foreign", "it holds cluster " + cmp.Or(b.cluster(), "(unknown)")}
+	case c.State == Bare:
+		return Finding{store, "damaged", "it has records, but no metadata"}
+	case c.State == Round && len(b.Backup.Lacking) > 0:
+		return Finding{store, "damaged", fmt.Sprintf("its round of %s lacks %s",
+			stamp(b.Backup.At), human.Count(len(b.Backup.Lacking), "object"))}
+	case c.State == Round:
+		return Finding{store, "complete", "a backup as of " + stamp(b.Backup.At)}
+	case len(b.journal.Damaged) > 0:
+		return Finding{store, "damaged", b.journal.Damaged[0]}
+	case store == "backup":
+		return Finding{store, "live", "it has been promoted"}
+	case b.journal.Snapshot == "":
+		return Finding{store, "damaged", "it has no metadata snapshot"}
+	}
+	return Finding{store, "intact", "last snapshot at " + stamp(b.journal.At)}
+}
+
+func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// Refusal returns the error for a choice that refuses.
+func (s *Survey) Refusal(c Choice) error {
+	src := s.sourceOf(c)
+	inPlace, stay := "`strandline rebuild --in-place --take-over`", "`strandline serve --take-over`"
+	if s.Shared {
+		inPlace = "`strandline rebuild --in-place --control EMPTY_DATABASE`"
+	}
+	if s.Source(c).State == Round {
+		inPlace = strings.TrimSuffix(inPlace, "`") + " --promote --bucket '" + src.url + "'`"
+	}
+	var text string
+	switch c.Refusal {
+	case StillRunning:
+		text = "a node is running on " + s.site.Dir + ": stop it first"
+		if s.Shared {
+			text = "stop all nodes first; running now, or moments ago: " + nodeList(s.members.Leased())
+		}
+	case BucketEmpty:
+		text = fmt.Sprintf("the bucket %s is empty or missing: check its URL, and that its disk is mounted; if it is "+
+			"lost, name a backup with `strandline recover --backup URL`", s.bucket.url)
+		if s.Database >= DatabaseOutdated && !s.Shared {
+			text += "; without a backup, " + stay + " on an empty bucket continues with only the records on the disk"
+		}
+	case BackupEmpty:
+		text = fmt.Sprintf("%s holds no backup: check the URL of --backup", s.backup.url)
+	case ForeignBucket:
+		text = fmt.Sprintf("the bucket %s does not belong to cluster %s of the control database: check the "+
+			"configuration", s.bucket.url, s.state.Cluster)
+	case ForeignBackup:
+		text = fmt.Sprintf("%s is a backup of another cluster, %s: check the URL of --backup",
+			s.backup.url, s.backup.cluster())
+	case CopiesDiverged:
+		text = fmt.Sprintf("the bucket (%s) and the backup (%s) may each have changes that the other lacks: run "+
+			"`strandline recover` without --backup to keep the bucket's, or with `--bucket '%s'` in its place to keep "+
+			"the backup's", reason(s.copies.First, s.copies), reason(s.copies.Second, s.copies), s.backup.url)
+	case DatabaseDiverged:
+		text = fmt.Sprintf("%s (%s) and the control database (%s) each lack changes of the other: run %s to keep the "+
+			"bucket's, or %s to keep the database's", src.url, src.age.First[0], src.age.Second[0], inPlace, stay)
+	case ClaimedElsewhere:
+		text = s.claimedElsewhere(src, inPlace)
+	case NeedsEmptyDatabase:
+		text = "the control database must be replaced: name an empty database or a new schema with --control, " +
+			"and this one with --previous-control"
+	}
+	return tiers.E(tiers.Conflict, opRecover, "", "%s", text)
+}
+
+func reason(lacks []string, r compare.Result) string {
+	return slices.Concat(lacks, r.Unread, []string{"they cannot be compared"})[0]
+}
+
+func (s *Survey) claimedElsewhere(src surveyed, inPlace string) string {
+	if s.Shared {
+		return fmt.Sprintf("%s has belonged to another control database since %s: start the nodes with that one, or "+
+			"stop its nodes and run %s to continue with these disks", src.url, stamp(src.claim.At), inPlace)
+	}
+	return fmt.Sprintf("%s was claimed by node %d at %s, and nothing shows that it ran on this data directory: use "+
+		"that node's directory, or recover into an empty one; to continue with the records in this one, stop that "+
+		"node and run %s", src.url, src.claim.Node, stamp(src.claim.At), inPlace)
+}
+
+// PlanStart returns the plan for a choice that keeps the database as it is.
+func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
+	p := s.Findings(c)
+	extents, err := s.storedExtents(ctx, c)
+	if err == nil {
+		err = s.countLosses(p, extents)
+	}
+	if err != nil {
+		return p, err
+	}
+	switch {
+	case c.Action == TakeBucket:
+		p.Summary = "continue from the database, and upload again what the bucket lacks and a disk still has"
+	case s.marked || s.Unmarked() || c.FromBackup || s.previous:
+		p.Summary = "finish an earlier recovery with the next start"
+	case s.behind > 0:
+		p.Summary = "change nothing; at the next start, the logs continue from the bucket"
+	case s.absent > 0 || len(p.Lost)+len(p.Unknown) > 0:
+		p.Summary = "change nothing; the database and the bucket match, but records are missing from the bucket"
+	default:
+		return p, nil
+	}
+	if s.absent > 0 && c.Action == Start && !c.FromBackup {
+		p.Found[2].State, p.Found[2].Detail = "damaged", "it lacks "+human.Count(s.absent, "segment")
+	}
+	var nodes []tiers.NodeID
+	for _, n := range s.members.Nodes {
+		nodes = append(nodes, n.ID)
+	}
+	s.addSteps(p, c, nodes)
+	return p, nil
+}
+
+// PlanRebuild returns the plan for a rebuild from its report, before or after the rebuild itself.
+func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
+	p := s.Findings(c)
+	p.Rebuild = rep
+	if err := s.countLosses(p, s.rebuiltExtents(c, rep)); err != nil {
+		return p, err
+	}
+	src := s.sourceOf(c)
+	p.Summary = s.describeRebuild(c)
+	if src.Backup != nil && !c.KeepDatabase {
+		p.Unknown = append(p.Unknown, "changes of topics, settings and offsets since "+stamp(src.Backup.At)+
+			", and the records since then that no disk has")
+	}
+	if s.Shared && !c.KeepDatabase {
+		p.Unknown = append(p.Unknown, "the newest records of classic partitions whose disks are all lost")
+	}
+	if h := s.Source(c).Holder; src.Backup == nil && src.claim.Instance != "" && !src.claim.Released &&
+		!s.Source(c).Interrupted && (h != Ours || s.Shared && !s.previous) {
+		p.Notes = append(p.Notes, fmt.Sprintf("the bucket has been claimed since %s; any node that still uses it is "+
+			"stopped", stamp(src.claim.At)))
+	}
+	p.addReport(rep)
+	var nodes []tiers.NodeID
+	for _, partition := range partitionsOf(src.outline) {
+		nodes = append(append(nodes, partition.Replicas...), partition.Leader)
+	}
+	if rep.Kept != nil {
+		nodes = rep.Kept.AwaitedNodes
+	}
+	s.addSteps(p, c, slices.Clone(nodes))
+	return p, nil
+}
+
+func (s *Survey) describeRebuild(c Choice) string {
+	disks := map[bool]string{false: "the disk", true: "the nodes' disks"}[s.Shared]
+	switch {
+	case c.KeepDatabase && !c.FromBackup && s.Bucket.State != Round:
+		return "continue with the records in the bucket and on " + disks + ", and keep the database's topics and settings"
+	case c.KeepDatabase:
+		return "make the backup the live bucket, keep the database's topics and settings, and upload the newer " +
+			"records from " + disks
+	case c.Promote && s.Logs:
+		return "make the backup the live bucket, restore the database from it, and keep the records on " + disks
+	case c.Promote:
+		return "make the backup the live bucket, and restore the node from it"
+	case s.Logs:
+		return "restore the database from the bucket, and keep the records on " + disks
+	}
+	return "restore the node from the bucket"
+}
+
+// addReport adds the findings of a rebuild other than its gaps.
+func (p *Plan) addReport(rep *rebuild.Report) {
+	if n := len(rep.Journal.Damaged) + len(rep.Journal.Missing); n > 0 {
+		p.Missing = append(p.Missing, human.Count(n, "metadata object"))
+	}
+	if rep.CommitLogIncomplete {
+		p.Missing = append(p.Missing, "part of the commit log of object-first topics")
+	}
+	for _, key := range rep.MissingPolicies {
+		p.Missing = append(p.Missing, key+", so the policy that needs it fails and deletes nothing")
+	}
+	for _, d := range rep.Doubts {
+		p.Unknown = append(p.Unknown, d.What)
+	}
+	for _, o := range rep.Offsets {
+		p.Notes = append(p.Notes, fmt.Sprintf("group %s moves back from offset %d of %s/%d to the log end, %d",
+			o.Group, o.Was, o.Topic, o.Index, o.Is))
+	}
+	p.AddNotes(rep)
+}
+
+// redundantNote matches the routine notes of a rebuild, and those that repeat a plan's losses or steps.
+var redundantNote = regexp.MustCompile(`^(restored the write-ahead log index|offsets \[|this command cannot see)`)
+
+// AddNotes adds those of a rebuild's notes that the plan does not have yet.
+func (p *Plan) AddNotes(rep *rebuild.Report) {
+	for _, note := range rep.Notes {
+		if !slices.Contains(p.Notes, note) && !redundantNote.MatchString(note) {
+			p.Notes = append(p.Notes, note)
+		}
+	}
+}
+
+func nodeList(ids []tiers.NodeID) string {
+	if len(ids) == 0 {
+		return "the nodes"
+	}
+	return human.Plural(len(ids), "node ", "nodes ") + strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ", ")
+}
+
+// addSteps adds what the operator does afterwards. A cluster awaits the given nodes.
+func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
+	var first []string
+	if c.FromBackup {
+		first = append(first, "set bucket to "+p.Bucket)
+	}
+	if s.previous && c.Action != Rebuild {
+		first = append(first, "keep control set to the previous database")
+	}
+	start := "start the node"
+	if s.Shared {
+		slices.Sort(nodes)
+		nodes = slices.DeleteFunc(slices.Compact(nodes), func(id tiers.NodeID) bool { return id < 0 })
+		start = "start " + nodeList(nodes) + " with this database; a node whose data directory is lost needs an empty one"
+	}
+	add := func(wanted bool, step string) {
+		if wanted {
+			p.Next = append(p.Next, step)
+		}
+	}
+	add(true, strings.Join(append(first, start), ", and "))
+	add(s.absent > 0 && c.Action == Start && !s.marked, "run `strandline verify`, which uploads what a disk still has")
+	add(s.repairable, fmt.Sprintf("run `strandline bucket copy '%s' --repair`, which restores the segments that only "+
+		"the backup has", s.backup.url))
+	for _, topic := range slices.Compact(s.beyondWAL) {
+		add(true, "run `strandline topic reopen "+topic+" --accept-loss`, which keeps the records on the disk; their "+
+			"commits are lost, so it is unknown whether later ones were acknowledged")
+	}
+	add(true, "follow `strandline status` until `strandline status --check` passes"+
+		map[bool]string{true: "; if no other copy has the lost offsets, it shows how to accept their loss"}[len(p.Lost) > 0])
+	add(s.tailLost, "restart the idempotent producers of classic topics")
+	add(p.Rebuild != nil && len(p.Rebuild.Suspended) > 0,
+		"check the topics' settings, and run `"+suspension.Command+" --all`; until then nothing expires or is compacted")
+	add(c.FromBackup && c.Action == Rebuild || s.Source(c).State == Round,
+		"start a new backup, because this one takes no more rounds")
+}

@@ -1,0 +1,505 @@
+package recovery
+
+// A survey gathers the Facts. It only reads, and a store that it cannot reach is an error, never a loss.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+const opRecover = "recover"
+
+// Site locates the stores of an installation. The caller keeps ownership of those that are open.
+type Site struct {
+	// A single node has a data directory.
+	FS  fsys.FS
+	Dir string
+	// HasDirs means that it has partition directories, including those that were set aside.
+	HasDirs bool
+	// LastLocation is the stale.Location of the bucket that it last used, or "".
+	LastLocation string
+
+	// A cluster has these databases. Each is nil if it is not given or has no tables.
+	Shared             bool
+	Database, Previous cluster.Store
+
+	// A bucket that is missing is nil, and a backup that is not given has no URL.
+	Bucket, Backup       remote.Bucket
+	BucketURL, BackupURL string // without secrets
+}
+
+// Survey holds the Facts of a Site, and the evidence for a Plan.
+type Survey struct {
+	Facts
+	site Site
+
+	logs   compare.Store
+	starts []string
+
+	store    control.Store // the surviving database, if it can be read
+	state    control.State // without segments
+	uploaded map[tiers.PartitionID]tiers.Offset
+	inWAL    map[tiers.PartitionID]seal.Range
+	members  cluster.Inspection
+	previous bool   // store is Site.Previous
+	fault    string // why the database is corrupt or outdated
+	marked   bool   // an earlier recovery or take-over has not ended
+
+	bucket, backup surveyed
+	copies         compare.Result // of the bucket with the backup
+
+	// What counting the losses has found.
+	absent     int  // segments that have a row, and are not in the bucket
+	behind     int  // partitions whose local log ends too early
+	repairable bool // the backup has records that the bucket has lost
+	tailLost   bool // classic partitions may have lost their newest records
+
+	beyondWAL []string // the object-first topics with local records whose commits are lost
+}
+
+// surveyed is the evidence about the bucket or the backup.
+type surveyed struct {
+	*backup.Source
+	url     string
+	claim   control.ClaimRecord
+	outline control.State
+	journal control.JournalReport
+	age     compare.Result // relative to the database
+}
+
+func (b surveyed) cluster() string { return cmp.Or(b.claim.Cluster, b.outline.Cluster) }
+
+// Inspect surveys a site. The caller must close the Survey before it changes anything.
+func Inspect(ctx context.Context, site Site) (*Survey, error) {
+	s := &Survey{Facts: Facts{Shared: site.Shared, Logs: site.Shared || site.HasDirs}, site: site}
+	s.members.State = new(cluster.State)
+	if err := s.inspect(ctx); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Close releases a single node's database.
+func (s *Survey) Close() {
+	if s.store != nil && !s.Shared {
+		_ = s.store.Close() // it was only read
+	}
+	s.store = nil
+}
+
+func (s *Survey) inspect(ctx context.Context) (err error) {
+	if s.Shared {
+		err = s.inspectCluster(ctx)
+	} else {
+		err = s.inspectNode(ctx)
+	}
+	if err != nil || s.Running {
+		return err
+	}
+	s.bucket.url, s.backup.url = s.site.BucketURL, s.site.BackupURL
+	if s.Bucket, err = s.inspectCopy(ctx, s.site.Bucket, &s.bucket); err != nil || s.backup.url == "" {
+		return err
+	}
+	if s.Backup, err = s.inspectCopy(ctx, s.site.Backup, &s.backup); err != nil {
+		return err
+	}
+	if s.Bucket.State < Live || s.Backup.State < Live {
+		return nil
+	}
+	s.Backup.Foreign = s.Backup.Foreign || s.backup.cluster() != s.bucket.cluster()
+	s.copies, err = compareCopies(ctx, s.bucket, s.backup)
+	s.BucketAge = s.copies.Order
+	return err
+}
+
+func (s *Survey) inspectNode(ctx context.Context) (err error) {
+	files, dir := s.site.FS, s.site.Dir
+	if s.Running = local.InUse(files, dir); s.Running {
+		return nil
+	}
+	if s.logs, err = Logs(files, dir); err != nil {
+		return err
+	}
+	s.starts, _ = ReadStarts(files, dir) // a corrupt file proves as little as a missing one
+	s.marked = s.hasFile(TakeOverFile)
+	if _, err := files.Stat(dir + "/" + ControlFile); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if s.store, err = openUnchanged(files, dir+"/"+ControlFile); err == nil {
+		err = s.readDatabase(ctx)
+	}
+	if err != nil {
+		return s.rejectDatabase(ctx, err)
+	}
+	if why := s.newerOnDisk(); why != "" && s.Database == DatabaseUsable {
+		s.Database, s.fault = DatabaseOutdated, why
+	}
+	for id, p := range partitionsOf(s.state) {
+		end, _ := s.localEnd(id, p.Gen)
+		s.ShortLogs = s.ShortLogs || max(end, p.LogStart) < s.uploaded[id]
+	}
+	return nil
+}
+
+func (s *Survey) hasFile(name string) bool {
+	_, err := s.site.FS.Stat(s.site.Dir + "/" + name)
+	return err == nil
+}
+
+// rejectDatabase records that a single node's database is corrupt, unless cause shows only that it is inaccessible.
+func (s *Survey) rejectDatabase(ctx context.Context, cause error) error {
+	kind := tiers.KindOf(cause)
+	if s.Shared || ctx.Err() != nil || errors.Is(cause, fs.ErrPermission) ||
+		kind == tiers.UnsupportedVersion || kind == tiers.RemoteUnavailable {
+		return cause
+	}
+	s.Close()
+	s.Database, s.state, s.uploaded, s.inWAL = DatabaseCorrupt, control.State{}, nil, nil
+	s.fault, _, _ = strings.Cut(cause.Error(), "`") // without the advice
+	if i := strings.LastIndexAny(s.fault, ".:;"); i > 0 && s.fault != cause.Error() {
+		s.fault = strings.TrimSuffix(s.fault[:i], ". Restore the file")
+	}
+	return nil
+}
+
+// readDatabase reads s.store, which counts as lost if it has never held a cluster.
+func (s *Survey) readDatabase(ctx context.Context) error {
+	s.uploaded = map[tiers.PartitionID]tiers.Offset{}
+	err := control.ScanState(ctx, s.store, func(st control.State, rows iter.Seq2[tiers.RemoteSegment, error]) error {
+		s.state = st
+		partitions := partitionsOf(st)
+		for row, err := range rows {
+			if err != nil {
+				return err
+			}
+			if row.State == tiers.CopyFinished && row.Gen == partitions[row.Partition].Gen {
+				s.uploaded[row.Partition] = max(s.uploaded[row.Partition], row.End)
+			}
+		}
+		return st.Valid()
+	})
+	if err != nil {
+		return err
+	}
+	if s.state.Rev == 0 && s.state.Snapshots == 0 && len(s.state.Topics) == 0 {
+		s.Close()
+		s.state = control.State{}
+		return nil
+	}
+	s.Database = DatabaseUsable
+	store, ok := s.store.(control.SealStore)
+	if !ok {
+		return nil
+	}
+	checkpoint, entries, err := store.ReadWAL(ctx, 0)
+	if err == nil {
+		s.inWAL, err = wal.StoredBounds(checkpoint, entries)
+	}
+	return err
+}
+
+func partitionsOf(st control.State) map[tiers.PartitionID]control.Partition {
+	all := map[tiers.PartitionID]control.Partition{}
+	for _, t := range st.Topics {
+		for _, p := range t.Partitions {
+			all[tiers.PartitionID{Topic: t.ID, Index: p.Index}] = p
+		}
+	}
+	return all
+}
+
+// newerOnDisk returns what the logs have and the database lacks, or "".
+func (s *Survey) newerOnDisk() string {
+	database := compare.Store{Topics: map[tiers.TopicID]compare.Topic{}}
+	for _, t := range s.state.Topics {
+		known := compare.Topic{Name: t.Name, Deleted: t.Deleted()}
+		for _, p := range t.Partitions {
+			known.Histories = append(known.Histories, p.Gen)
+			if log := s.logs.Logs[tiers.PartitionID{Topic: t.ID, Index: p.Index}]; log.Epoch > p.Epoch && !t.Deleted() {
+				database.Lacks = []string{fmt.Sprintf("%s-%d has a later leader epoch on the disk", t.Name, p.Index)}
+			}
+		}
+		database.Topics[t.ID] = known
+	}
+	for id, log := range s.logs.Logs {
+		// A deletion raises NextEpoch above the topic's epochs, and a later topic starts there.
+		if _, known := database.Topics[id.Topic]; !known && log.Epoch < s.state.NextEpoch {
+			database.Topics[id.Topic] = compare.Topic{Deleted: true}
+		}
+	}
+	if age := compare.Stores(database, s.logs); age.Behind() {
+		return age.Why()
+	}
+	return ""
+}
+
+func (s *Survey) inspectCluster(ctx context.Context) error {
+	for i, store := range []cluster.Store{s.site.Database, s.site.Previous} {
+		if store == nil {
+			continue
+		}
+		record, err := store.ReadCluster(ctx)
+		if err != nil {
+			return err
+		}
+		members, err := cluster.Inspect(record)
+		if err != nil {
+			return err
+		}
+		if len(members.Leased()) > 0 {
+			s.Running, s.members = true, members
+			return nil
+		}
+		if s.store != nil || len(members.Nodes) == 0 && members.Claim.Generation == 0 && record.Rev == 0 {
+			continue
+		}
+		s.store, s.members, s.previous, s.Occupied = store, members, i == 1, i == 0
+		if err := s.readDatabase(ctx); err != nil {
+			return err
+		}
+	}
+	if s.store == nil {
+		return nil
+	}
+	if s.members.Halted != "" {
+		s.Database, s.fault = DatabaseOutdated, "it has lost commits: "+s.members.Halted
+	}
+	pending, err := ReadPending(ctx, s.store)
+	s.marked = pending != nil
+	return err
+}
+
+func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *surveyed) (c Copy, err error) {
+	if b == nil {
+		return Copy{State: Empty}, nil
+	}
+	if c.State, err = found.read(ctx, b); err != nil || c.State == Empty {
+		return c, err
+	}
+	c.Holder = s.holder(found.claim)
+	if id := found.cluster(); s.store != nil && id != "" && id != s.state.Cluster {
+		if c.Foreign = s.Shared || c.Holder > SameLine || found.claim.Instance == ""; c.Foreign {
+			return c, nil
+		}
+		// This directory has run that cluster, so its database is the stranger.
+		cause := fmt.Errorf("it does not belong to cluster %s, and may have been copied without %s-wal", id, ControlFile)
+		if err := s.rejectDatabase(ctx, cause); err != nil {
+			return c, err
+		}
+	}
+	if c.State == Bare && s.store != nil {
+		if c.Foreign, err = s.sharesNoTopic(ctx, found); err != nil {
+			return c, err
+		}
+	}
+	claimed := c.State == Live && strings.HasPrefix(found.claim.Instance, "rebuild-")
+	if s.store != nil {
+		if found.age, err = stale.Compare(ctx, found, s.store, s.scope(c, found, claimed)); err != nil {
+			if err := s.rejectDatabase(ctx, err); err != nil {
+				return c, err
+			}
+		}
+		c.Age = found.age.Order
+	}
+	if s.Shared {
+		c.Interrupted = claimed && !s.Occupied
+	} else {
+		installed := found.claim.Released && c.Age == compare.Same && !s.hasFile(ControlFile+RebuiltSuffix)
+		c.Interrupted = claimed && c.Holder == Ours && !installed
+	}
+	return c, nil
+}
+
+// read examines a bucket, or the last round of a backup.
+func (b *surveyed) read(ctx context.Context, bucket remote.Bucket) (CopyState, error) {
+	_, _, err := control.ReadClaim(ctx, bucket)
+	marked := errors.Is(err, control.ErrMarked)
+	switch {
+	case errors.Is(err, remote.ErrNoBucket):
+		return Empty, nil
+	case err != nil && !marked:
+		return 0, unreachable(b.url, err)
+	}
+	refusal := err
+	if b.Source, err = backup.Open(ctx, bucket); err != nil {
+		return 0, err
+	}
+	if marked && b.Backup == nil { // the cluster has moved
+		return 0, refusal
+	}
+	if b.claim, _, err = control.ReadClaim(ctx, b); err == nil {
+		b.outline, b.journal, err = control.ReadOutline(ctx, b)
+	}
+	switch {
+	case err != nil:
+		return 0, unreachable(b.url, err)
+	case marked:
+		return Round, nil
+	case b.claim.Instance != "" || b.journal.Newest > 0:
+		return Live, nil
+	}
+	for _, prefix := range []string{remote.TopicsPrefix, remote.WALPrefix} {
+		for _, err := range b.List(ctx, remote.ListOptions{Prefix: prefix}) {
+			return Bare, unreachable(b.url, err)
+		}
+	}
+	return Empty, nil
+}
+
+func unreachable(url string, err error) error {
+	if err == nil || tiers.KindOf(err) == tiers.CorruptMessage || tiers.KindOf(err) == tiers.UnsupportedVersion {
+		return err
+	}
+	return tiers.E(tiers.RemoteUnavailable, "read", url,
+		"%w; a bucket that cannot be read is not known to be lost, so restore the access to it first", err)
+}
+
+// sharesNoTopic reports whether a bucket without metadata has segments, but none of the database's topics.
+func (s *Survey) sharesNoTopic(ctx context.Context, b *surveyed) (foreign bool, _ error) {
+	for o, err := range b.List(ctx, remote.ListOptions{Prefix: remote.TopicsPrefix, Delimiter: "/"}) {
+		if err != nil {
+			return false, unreachable(b.url, err)
+		}
+		id, _ := remote.ParseTopicPrefix(o.Key)
+		if slices.ContainsFunc(s.state.Topics, func(t control.Topic) bool { return t.ID == id }) {
+			return false, nil
+		}
+		foreign = true
+	}
+	return foreign, nil
+}
+
+func (s *Survey) holder(held control.ClaimRecord) Holder {
+	switch {
+	case s.Shared:
+		if s.store == nil {
+			return Ours // as for any rebuild into an empty database
+		}
+		own := s.members.Claim
+		if held.Instance == own.Instance || own.Generation == 0 && held.Instance == own.Replaces {
+			return Ours
+		}
+	case held.Instance == "" || slices.Contains(s.starts, held.Instance):
+		return Ours
+	case slices.Contains(s.starts, held.Line):
+		return SameLine
+	case len(s.starts) == 0:
+		return Unproven
+	}
+	return Stranger
+}
+
+// scope selects at least the evidence by which a start would refuse the bucket.
+func (s *Survey) scope(c Copy, b *surveyed, claimed bool) compare.Scope {
+	here := stale.Location(b)
+	switch {
+	case c.State == Round: // it is expected to lack objects, and to have some that were deleted since
+		return compare.Scope{Published: math.MaxInt64, NeedsSnapshot: true, Commits: true}
+	case claimed && !b.claim.Released:
+		return compare.Scope{Published: math.MaxInt64, NeedsSnapshot: true, LastUpload: true, WAL: true}
+	case s.Shared:
+		moved := s.members.Bucket != "" && s.members.Bucket != here
+		return compare.Scope{
+			Published: int64(s.members.Published), NeedsSnapshot: true, Unregistered: len(s.members.Nodes) > 0,
+			Commits: true, LastUpload: !moved, WAL: true, Objects: moved,
+		}
+	}
+	unclean, moved := !b.claim.Released, s.site.LastLocation != "" && s.site.LastLocation != here && !claimed
+	return compare.Scope{
+		NeedsSnapshot: c.Holder != Ours, Unregistered: unclean, Commits: true, LastUpload: unclean,
+		WAL: unclean && !claimed || moved, Objects: moved,
+	}
+}
+
+// compareCopies returns the age of the bucket relative to the backup.
+func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result, error) {
+	var evidence [2]compare.Store
+	for i, b := range []surveyed{bucket, other} {
+		commits, err := wal.Recover(ctx, b)
+		if err != nil {
+			return compare.Result{}, unreachable(b.url, err)
+		}
+		e := &evidence[i]
+		e.Revisions, e.Snapshots = compare.Reached(int64(b.outline.Rev)), compare.Reached(b.outline.Snapshots)
+		e.Commits, e.Unread = compare.Reached(commits.Sequence()), b.journal.Damaged
+		if b.claim.Instance != "" {
+			if e.Claim, err = b.claim.Evidence(ctx, b); err != nil {
+				return compare.Result{}, unreachable(b.url, err)
+			}
+		}
+	}
+	if age := compare.Stores(evidence[0], evidence[1]); age.Order != compare.Same {
+		return age, nil
+	}
+	// Between two snapshots only the uploads differ.
+	ends, err := segmentEnds(ctx, bucket)
+	if err != nil {
+		return compare.Result{}, err
+	}
+	otherEnds, err := segmentEnds(ctx, other)
+	evidence[0].Lacks, evidence[1].Lacks = ends.lacks(otherEnds), otherEnds.lacks(ends)
+	if len(evidence[1].Lacks) > 0 { // a bucket with later uploads has only lost objects, which a repair restores
+		evidence[0].Lacks = nil
+	}
+	return compare.Stores(evidence[0], evidence[1]), err
+}
+
+// lastSegments has the base offset of the last segment of each history.
+type lastSegments map[history]tiers.Offset
+
+type history struct {
+	id  tiers.PartitionID
+	gen tiers.HistoryGen
+}
+
+func segmentEnds(ctx context.Context, b surveyed) (lastSegments, error) {
+	last := lastSegments{}
+	err := b.eachSegment(ctx, func(name remote.SegmentName) {
+		h := history{name.Partition, name.Gen}
+		if name.Meta { // it is written last
+			last[h] = max(last[h], name.Base)
+		}
+	})
+	return last, err
+}
+
+func (l lastSegments) lacks(other lastSegments) []string {
+	for h, base := range other {
+		if own, ok := l[h]; !ok || own < base {
+			return []string{"it lacks the latest uploads"}
+		}
+	}
+	return nil
+}
+
+func (b surveyed) eachSegment(ctx context.Context, visit func(remote.SegmentName)) error {
+	for o, err := range b.List(ctx, remote.ListOptions{Prefix: remote.TopicsPrefix}) {
+		if err != nil {
+			return unreachable(b.url, err)
+		}
+		if name, foreign := remote.ParseKey(o.Key); foreign == nil {
+			visit(name)
+		}
+	}
+	return nil
+}
