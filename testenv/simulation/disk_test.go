@@ -310,16 +310,19 @@ func TestEvictionWaitsForTheVerificationOfATakeOver(t *testing.T) {
 		must(err)
 		must(node.Stop(w.ctx)) // uploads the segments
 
+		// Only the requests of the start are held, so that an eviction would succeed.
 		verify := make(chan struct{})
-		w.bucket.Add(memory.Fault{Ops: memory.OpStat, Key: "topics/", Times: 1, Hold: verify})
+		w.bucket.Add(memory.Fault{Ops: memory.OpStat, Key: "topics/", Sticky: true, Hold: verify})
+		node = start(true)
+		defer node.Stop(w.ctx)
+		w.sleep(time.Second)
+		w.bucket.Clear()
 		for o, err := range w.bucket.List(w.ctx, remote.ListOptions{Prefix: "topics/"}) {
 			must(err)
 			if strings.HasSuffix(o.Key, ".log") && o.Size < smallDisk {
 				w.bucket.Add(memory.Fault{Key: o.Key, Sticky: true})
 			}
 		}
-		node = start(true)
-		defer node.Stop(w.ctx)
 		free, total, err := m.disk.Free("/")
 		must(err)
 		m.disk.SetCapacity(total - free + smallDisk*3/4)
