@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -182,7 +183,7 @@ func (p *peer) call(ctx context.Context, req kmsg.Request, most int) ([]byte, er
 	if _, err := p.nc.Write(p.out); err != nil {
 		return nil, err
 	}
-	body, err := p.read(most)
+	body, err := p.read(stall.Reader(ctx, p.nc), most)
 	if err != nil {
 		return nil, err
 	}
@@ -215,9 +216,9 @@ func appendRequest(dst []byte, req kmsg.Request, corr int32) []byte {
 }
 
 // read reads one message. Its buffer grows as bytes arrive.
-func (p *peer) read(most int) ([]byte, error) {
+func (p *peer) read(r io.Reader, most int) ([]byte, error) {
 	var size [4]byte
-	if _, err := io.ReadFull(p.nc, size[:]); err != nil {
+	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return nil, err
 	}
 	n := int(binary.BigEndian.Uint32(size[:]))
@@ -229,7 +230,7 @@ func (p *peer) read(most int) ([]byte, error) {
 	}
 	p.in = p.in[:min(n, cap(p.in))]
 	for have := 0; ; {
-		if _, err := io.ReadFull(p.nc, p.in[have:]); err != nil {
+		if _, err := io.ReadFull(r, p.in[have:]); err != nil {
 			return nil, err
 		}
 		if have = len(p.in); have == n {

@@ -41,6 +41,10 @@ const (
 	maxBackoff       = time.Second
 	applyConcurrency = 64 // partitions that apply responses concurrently, so that their syncs overlap
 
+	// maxSilence is how long a leader may send nothing, beyond its wait for new data. A response that keeps
+	// arriving can take any time.
+	maxSilence = 10 * time.Second
+
 	// spaceWait is how long the records of a response wait for disk space before they are discarded.
 	spaceWait = 250 * time.Millisecond
 
@@ -266,7 +270,7 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answe
 			continue
 		case kind == tiers.StaleFence || kind == tiers.HistoryChanged: // the replica's position changed meanwhile
 			continue
-		case kind == tiers.FencedLeaderEpoch || kind == tiers.NotLeader || kind == tiers.UnknownLeaderEpoch || kind == tiers.Closed:
+		case catalogsDiffer(kind):
 			if stale = true; f.backoffs[id].failures < electionRetries {
 				f.backoffs[id] = backoff{f.backoffs[id].failures + 1, time.Now().Add(electionBackoff)}
 				continue
@@ -281,6 +285,15 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answe
 			f.o.Log.Debug("failed to refresh partition leaders", "err", err)
 		}
 	}
+}
+
+// catalogsDiffer reports whether a fetch may have failed only because one of the two nodes has not seen an
+// election, or the creation or deletion of a topic.
+func catalogsDiffer(kind tiers.Kind) bool {
+	return slices.Contains([]tiers.Kind{
+		tiers.FencedLeaderEpoch, tiers.NotLeader, tiers.UnknownLeaderEpoch, tiers.Closed,
+		tiers.UnknownTopicOrPartition, tiers.UnknownTopicID,
+	}, kind)
 }
 
 // noteDelays remembers the partitions whose records were discarded. A response may have no room for a

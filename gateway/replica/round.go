@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -47,7 +48,7 @@ func (f *fetcher) round(owners []*partition.Owner) error {
 	if err := f.connect(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(f.assignment.life, f.o.Wait+10*time.Second)
+	ctx, cancel := stall.After(f.assignment.life, f.o.Wait+maxSilence)
 	defer cancel()
 	if leader, ok := f.wire.(SessionLeader); ok {
 		return f.fetchInSession(ctx, leader, p)

@@ -166,6 +166,7 @@ var arrows = map[string]string{
 	"gateway/internal/relay":  "tiers tiers/local tiers/partition gateway/internal/mesh",
 	"gateway/internal/format": "tiers",
 	"gateway/internal/notify": "",
+	"gateway/internal/stall":  "",
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify " +
 		"gateway/internal/format gateway/human seal gateway/internal/stale gateway/internal/compare tiers/plan",
 	"gateway/internal/compare": "tiers",
@@ -206,7 +207,7 @@ var arrows = map[string]string{
 	"gateway/policies": "tiers/deleter " +
 		"tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control " +
 		"gateway/internal/dataset gateway/internal/format plugins/field gateway/internal/schemaregistry plugins/rules",
-	"gateway/replica":        "tiers tiers/partition gateway/broker gateway/control tiers/diskgate",
+	"gateway/replica":        "tiers tiers/partition gateway/broker gateway/control tiers/diskgate gateway/internal/stall",
 	"gateway/groups/classic": "tiers",
 	"gateway/groups/modern":  "tiers",
 	"gateway/groups": "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic " +
@@ -232,7 +233,7 @@ var arrows = map[string]string{
 		"plugins/field gateway/internal/schemaregistry plugins/rules",
 	"gateway/internal/console": "",
 	"gateway/kafka": "gateway/internal/transactions gateway/internal/txnstate gateway/internal/relay " +
-		"gateway/internal/topicconfig gateway/internal/trash " +
+		"gateway/internal/stall gateway/internal/topicconfig gateway/internal/trash " +
 		"gateway/internal/format gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition " +
 		"tiers/wal gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control " +
 		"gateway/replica gateway/users gateway/internal/access gateway/internal/certs gateway/human " +

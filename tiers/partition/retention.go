@@ -197,6 +197,10 @@ func (re *retentionEnforcer) startPass(s *state) {
 		if s.bucket {
 			s.catalog.Invalidate()
 		}
+		// No write may come to close a follower's segment, so its expired records would stay indefinitely.
+		if active := s.local.Active(); !s.id.Leads() && active.Base < min(s.authority().Start, active.Next) {
+			_ = s.onRoll() // the error is already logged, and the next pass retries
+		}
 		s.evictor.refresh(s)
 		s.policy.follow(s, now)
 		return
