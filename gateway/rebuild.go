@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
@@ -141,7 +142,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		})
 	}
 	if c.Control != "" {
-		return rebuildCluster(ctx, c, d.Store, b, o)
+		return rebuildCluster(ctx, c, d.Store, b, o, rep)
 	}
 	return rebuildNode(ctx, c, base, b, o)
 }
@@ -180,8 +181,9 @@ func rebuildNode(
 }
 
 // rebuildCluster restores the control database into an empty database: into, or c.Control if it is nil.
+// inspected is the report of the read-only pass.
 func rebuildCluster(
-	ctx context.Context, c Config, into control.Store, b remote.Bucket, o rebuild.Options,
+	ctx context.Context, c Config, into control.Store, b remote.Bucket, o rebuild.Options, inspected rebuild.Report,
 ) (rep rebuild.Report, err error) {
 	if into == nil {
 		if into, err = openPostgres(ctx, c, o.Now); err != nil {
@@ -192,6 +194,12 @@ func rebuildCluster(
 	store, ok := into.(cluster.Store)
 	if !ok {
 		return rep, tiers.E(tiers.InvalidConfig, "rebuild", "", "the control database store does not support clusters")
+	}
+	if o.KeepDatabase && o.Backup == nil {
+		// Loading the database is the last step that a start cannot do itself.
+		if loaded, err := promotion.AwaitsNodes(ctx, into, inspected.Cluster); err != nil || loaded {
+			return inspected, err
+		}
 	}
 	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
 	err = cluster.Bind(ctx, store, b, o.Instance, !o.InPlace, func() (err error) {

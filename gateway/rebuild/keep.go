@@ -55,6 +55,8 @@ type keeping struct {
 	uploads   map[tiers.PartitionID][]tiers.RemoteSegment
 	backupWAL *wal.Recovery // nil unless the database's index has replaced it
 	salvages  []salvage
+	// withoutLog has the end of each classic partition that is not on the disk, and so lacks its newest records.
+	withoutLog map[tiers.PartitionID]*plan.Judgment
 	// lacking names a partition that may end up without records from after the round.
 	lacking string
 }
@@ -66,7 +68,7 @@ func (r *run) keepDatabase(ctx context.Context) error {
 	case err != nil || r.reader != nil:
 		return err
 	case r.resumes(record):
-		r.kept = &keeping{record: record, resumed: true}
+		r.kept = &keeping{record: record, resumed: true, withoutLog: map[tiers.PartitionID]*plan.Judgment{}}
 		r.kept.indexTails()
 		r.opts.RolledBack, r.opts.Uncompared = "", ""
 		return json.Unmarshal(record.Findings, &r.kept.findings)
@@ -84,7 +86,9 @@ func (r *run) keepDatabase(ctx context.Context) error {
 	if err != nil {
 		return unusable(err)
 	}
-	r.kept = &keeping{uploads: map[tiers.PartitionID][]tiers.RemoteSegment{}}
+	r.kept = &keeping{
+		uploads: map[tiers.PartitionID][]tiers.RemoteSegment{}, withoutLog: map[tiers.PartitionID]*plan.Judgment{},
+	}
 	if err := r.keepFacts(s.State); err != nil {
 		return err
 	}
@@ -209,24 +213,33 @@ func (r *run) keepOffsets() {
 	for _, o := range database.Offsets {
 		groups[o.Group] = true
 	}
-	r.state.Offsets = slices.DeleteFunc(r.state.Offsets, func(o control.OffsetCommit) bool { return !groups[o.Group] })
 	partitions := partitionsOf(r.state)
+	// A topic whose deletion is under way gets the database's offsets, for its trash.
+	deleting := func(o control.OffsetCommit) bool { return partitions[o.Partition].Gen == 0 }
+	r.state.Offsets = slices.DeleteFunc(r.state.Offsets, func(o control.OffsetCommit) bool {
+		return !groups[o.Group] || deleting(o)
+	})
 	for i, o := range r.state.Offsets { // out of range, a consumer would skip to the end
 		if start := partitions[o.Partition].LogStart; o.Offset < start {
 			r.state.Offsets[i].Offset, r.state.Offsets[i].Epoch = start, tiers.NoEpoch
 		}
 	}
-	// A topic whose deletion is under way keeps the database's offsets, for its trash.
-	r.state.Offsets = slices.DeleteFunc(r.state.Offsets, func(o control.OffsetCommit) bool {
-		return partitions[o.Partition].Gen == 0
-	})
 	r.state.Offsets, r.kept.findings.Groups = mergeOffsets(r.state, database, r.kept.lacking == "")
 	for _, o := range database.Offsets {
-		if partitions[o.Partition].Gen == 0 {
+		if deleting(o) {
 			r.state.Offsets = append(r.state.Offsets, o)
 		}
 	}
 	r.state.Sort()
+	for i := range r.state.Topics { // a group beyond the end would skip the next records
+		t := &r.state.Topics[i]
+		for _, p := range t.Partitions {
+			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+			if log := r.kept.withoutLog[id]; log != nil {
+				r.clamp(t, id, p.Gen, log)
+			}
+		}
+	}
 }
 
 // findCompacted names the compacted topics for which the backup has a segment that the database had replaced, or

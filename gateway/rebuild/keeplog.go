@@ -75,6 +75,9 @@ func (r *run) reconcileKept(
 			}
 		}
 		missing = without(missing, held)
+		if len(held) == 0 && sealed == nil {
+			k.withoutLog[id] = &plan.Judgment{LogEnd: end, Lineage: res.Lineage}
+		}
 		// Only the disk knew the newest records of a classic partition.
 		doubtful = len(missing) > 0 || sealed == nil && (len(held) == 0 || held[len(held)-1].End < end)
 	}

@@ -73,6 +73,19 @@ func (s *site) stopConsolidated(topics ...string) {
 	s.Shutdown()
 }
 
+// keepOnlyDatabase cuts the power, and removes everything else from the disk.
+func (s *site) keepOnlyDatabase() {
+	s.t.Helper()
+	s.FS, _ = s.PowerCut(1)
+	entries, err := s.FS.ReadDir(testenv.DataDir)
+	must(s.t, err)
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), gateway.ControlFile) && e.Name() != gateway.StartsFile {
+			must(s.t, s.FS.RemoveAll(testenv.DataDir+"/"+e.Name()))
+		}
+	}
+}
+
 func (s *site) evict(topic string) {
 	s.t.Helper()
 	s.upload(topic)
@@ -279,15 +292,7 @@ func TestKeptDatabaseAssignsNoOffsetAgain(t *testing.T) {
 			if c.uploaded {
 				s.upload("t")
 			}
-			disk, _ := s.PowerCut(1)
-			entries, err := disk.ReadDir(testenv.DataDir)
-			must(t, err)
-			for _, e := range entries { // only the database is left
-				if !strings.HasPrefix(e.Name(), gateway.ControlFile) && e.Name() != gateway.StartsFile {
-					must(t, disk.RemoveAll(testenv.DataDir+"/"+e.Name()))
-				}
-			}
-			s.FS = disk
+			s.keepOnlyDatabase()
 			report := s.keep(target)
 			if p := report.Partitions[0]; !slices.Equal(p.Gaps, []rebuild.Gap{{Start: 2, End: 4}}) || p.LogEnd != 4 {
 				t.Error(text(report))
@@ -301,6 +306,19 @@ func TestKeptDatabaseAssignsNoOffsetAgain(t *testing.T) {
 				t.Errorf("the topic has %q", got)
 			}
 		})
+	}
+}
+
+func TestKeptDatabaseLeavesNoGroupBeyondALostLog(t *testing.T) {
+	t.Parallel()
+	s := start(t, forever)
+	s.fill("input", nil)
+	s.write("input")
+	must(t, s.Admin().SetProgress(t.Context(), "input", 0, billing, 1, 4))
+	target := s.backUp()
+	s.keepOnlyDatabase()
+	if report := s.keep(target); s.offsetOf("billing") != 2 || len(report.Offsets) != 1 {
+		t.Errorf("the group is at %d:\n%s", s.offsetOf("billing"), text(report))
 	}
 }
 

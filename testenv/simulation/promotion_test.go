@@ -32,11 +32,15 @@ func (w *world) firstRound(via *machine) *memory.Bucket {
 func (w *world) promoteSurvivor(target *memory.Bucket, keep bool) rebuild.Report {
 	w.stopNodes(w.machines...)
 	empty := model.New(model.Options{})
-	report, err := gateway.Rebuild(w.ctx, w.machines[0].config(), gateway.RebuildDeps{
+	deps := gateway.RebuildDeps{
 		InPlace: true, Promote: true, KeepDatabase: keep,
 		FS: mem.New(), Store: empty, PreviousStore: w.database.Load(), Bucket: target,
-	})
-	w.must(err)
+	}
+	report := checked(gateway.Rebuild(w.ctx, w.machines[0].config(), deps))(w)
+	if keep {
+		repeated := checked(gateway.Rebuild(w.ctx, w.machines[0].config(), deps))(w)
+		w.equal(*repeated.Kept, *report.Kept)
+	}
 	checked(report.WriteTo(w.log))(w)
 	w.bucket = target
 	w.database.Store(empty)
@@ -115,5 +119,42 @@ func TestKeptDatabaseServesWhatTheDisksOfAClusterHave(t *testing.T) {
 			w.wantValues(p, append(values[:30:30], "next")...)
 		}
 		w.awaitEqual("the check", func() any { return a.failures() }, "[]")
+	})
+}
+
+func TestKeptDatabaseKeepsItsFormatLevel(t *testing.T) {
+	scenarioFrom(t, upgradedSeed, manual, nil, func(w *world) {
+		a := w.machines[0]
+		p, values := w.createOn("wal", settings{"diskless.enable": "true"}, a), numbered("v", 4)
+		w.produce(p, values[:2]...)
+		target := w.firstRound(a)
+		level := checked(a.admin().RaiseFormatLevel(w.ctx, 4))(w).FormatLevel
+		w.produce(p, values[2:]...)
+		w.await("consolidation", func() bool { return w.awaitLeader(p).View().LocalLogEnd == 4 })
+
+		w.promoteSurvivor(target, true)
+		held, _, err := control.ReadClaim(w.ctx, target)
+		w.must(err)
+		w.equal(held.FormatLevel, level)
+		w.startNodes(w.machines...)
+		w.equal(checked(a.admin().Cluster(w.ctx))(w).FormatLevel, level)
+		w.wantValues(p, values...)
+	})
+}
+
+func TestKeptDatabaseOfAClusterAssignsNoOffsetAgain(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, values := w.createOn("t", nil, a, b), numbered("v", 4)
+		w.produce(p, values[:2]...)
+		w.uploadAll(p, 2)
+		target := w.firstRound(a)
+		w.produce(p, values[2:]...)
+		w.uploadAll(p, 4)
+		w.promoteSurvivor(target, true)
+		w.wipeNodes(a, b)
+		w.startNodes(a, b, c)
+		w.retry("the advice", func() error { return w.leaderOf(p).broker().Reopen(w.ctx, "t", 0, true) })
+		w.produce(p, "next")
+		w.wantRecords(p, atOffsets(0, values[:2]...), atOffsets(4, "next"))
 	})
 }

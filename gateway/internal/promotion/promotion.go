@@ -79,6 +79,24 @@ func Read(ctx context.Context, s control.DocumentStore) (Record, error) {
 	return decode(d.Body)
 }
 
+// AwaitsNodes reports whether s is the result of a promotion of the given cluster, and no node has used it yet.
+func AwaitsNodes(ctx context.Context, s control.Store, cluster string) (bool, error) {
+	documents, ok := s.(control.DocumentStore)
+	if !ok {
+		return false, nil
+	}
+	r, err := Read(ctx, documents)
+	if err != nil || r.Generation == 0 {
+		return false, err
+	}
+	id, err := s.Cluster(ctx)
+	if err != nil || id != cluster {
+		return false, err
+	}
+	nodes, err := s.Nodes(ctx)
+	return err == nil && len(nodes) == 0, err
+}
+
 // AddTo replaces the record of a rebuilt state.
 func (r Record) AddTo(st *control.State) error {
 	body, err := json.Marshal(r)
