@@ -12,8 +12,11 @@ import (
 // readLostUploads reads how far the classic logs had been uploaded to a bucket that was lost. Only a promotion changes
 // that, and no node runs meanwhile.
 func (h *host) readLostUploads(ctx context.Context) error {
-	documents, ok := h.o.Store.(control.DocumentStore)
-	if !ok {
+	documents := h.o.Documents // a cluster's Store hides that capability
+	if documents == nil {
+		documents, _ = h.o.Store.(control.DocumentStore)
+	}
+	if documents == nil {
 		return nil
 	}
 	record, err := promotion.Read(ctx, documents)

@@ -28,6 +28,9 @@
 // Afterwards, each partition opens an empty local log at the end of its remote segments, with their
 // leader epochs and producer state.
 //
+// A promotion with Options.KeepDatabase takes the result of step 2, apart from the segments, from the surviving
+// control database: see keep.go and the rules of gateway/internal/promotion.
+//
 // # Lost objects
 //
 // A missing or corrupt metadata object is regenerated from the segment's records. Such a segment
