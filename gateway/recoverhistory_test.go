@@ -76,7 +76,7 @@ func writeHistory(t *testing.T) *history {
 			}
 			h.write(s, at, 0)
 			h.upload(s)
-			h.administer(s, at)
+			administer(s, at)
 			h.write(s, at, 1)
 			offsets := kadm.Offsets{}
 			offsets.Add(kadm.Offset{Topic: "classic", At: int64(at + 1), LeaderEpoch: -1})
@@ -125,7 +125,7 @@ func (h *history) upload(s *site) {
 	}
 }
 
-func (h *history) administer(s *site, at int) {
+func administer(s *site, at int) {
 	ctx := s.t.Context()
 	switch at {
 	case beforeBackup:
