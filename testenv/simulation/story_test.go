@@ -321,6 +321,8 @@ func TestStoryRegressions(t *testing.T) {
 		{"gap in the bucket", "single loss: lose-upload"},
 		{"gap in a cluster's bucket", "cluster loss: backup lose-upload lose-disks"},
 		{"lost WAL objects beside running followers", "cluster loss-object-first: add-partition roll-back-bucket"},
+		{"lost bucket after a move", "cluster loss: backup add-topic reassign produce lose-bucket"},
+		{"lost bucket with a WAL", "single loss-object-first: backup add-topic add-partition lose-bucket"},
 		{"empty disks after two unclean elections", "cluster loss: fail-over fail-over-uploaded lose-disks"},
 		{"retention of an older bucket", "single loss: rebuild-on-old-bucket"},
 		{"retention of a cluster's older bucket", "cluster loss: rebuild-on-old-bucket"},

@@ -84,7 +84,7 @@ func (s *lossStory) startAsAdvised(machines ...*machine) {
 		has := func(flag string) bool { return slices.Contains(strings.Fields(command), flag) }
 		switch {
 		case has("recover"):
-			s.runRecover()
+			s.runRecover(nil)
 		case has("rebuild"):
 			s.rebuild(gateway.RebuildDeps{
 				InPlace: has("--in-place"), TakeOver: has("--take-over"), AcceptLoss: has("--accept-loss"),
@@ -136,11 +136,11 @@ func (s *lossStory) takeOver() {
 	s.saved = nil
 }
 
-// runRecover is `strandline recover --yes`, while all nodes are down.
-func (s *lossStory) runRecover() {
-	plan, text := s.recoverFrom(nil, s.single())
+// runRecover is `strandline recover --yes` with an optional backup, while all nodes are down.
+func (s *lossStory) runRecover(backup *memory.Bucket) {
+	plan, text := s.recoverFrom(backup, s.single())
 	if plan.Rebuild != nil {
-		s.report, s.reportText, s.rebuilt = plan.Rebuild, text, true
+		s.noteRebuild(plan.Rebuild, text)
 	}
 	s.saved = nil // the copies belong to the state that it has replaced
 }
@@ -148,12 +148,16 @@ func (s *lossStory) runRecover() {
 // rebuild is `strandline rebuild`, while all nodes are down.
 func (s *lossStory) rebuild(deps gateway.RebuildDeps) {
 	report, text := s.runRebuild(deps)
-	s.report, s.reportText, s.rebuilt = &report, text, true
+	s.noteRebuild(&report, text)
+	s.saved = nil // the copies belong to the database that it has replaced
+}
+
+func (s *lossStory) noteRebuild(report *rebuild.Report, text string) {
+	s.report, s.reportText, s.rebuilt = report, text, true
 	s.beforeRebuild = map[*lossPartition][]*entry{}
 	for _, p := range s.logs {
 		s.beforeRebuild[p] = p.served
 	}
-	s.saved = nil // the copies belong to the database that it has replaced
 }
 
 // confirmRebuild compares the nodes with the report. It then corrects the settings and resumes deletion, as the report

@@ -39,14 +39,13 @@ const (
 
 // lossOperations has all operations.
 //
-// The product cannot yet recover in these situations, so no random story leads to them. The ledger has no exception
-// for them.
+// The fixed modes of `rebuild` lose more than `recover` in these situations, so no random story leads to them. The
+// ledger has no exception for them.
 //
 //   - A rebuild or a promotion in place returns to the topics and replicas of an older bucket, and does not serve the
 //     records of a partition that was added or moved since. These steps take a new copy after such a change.
 //   - After a promotion in place, an object-first partition keeps its newer records only with --accept-loss. That step
 //     therefore applies only to classic topics.
-//   - Running nodes mistake the loss of their bucket for a take-over by another node, so they stop first.
 var lossOperations = []lossOperation{
 	{"produce", ordinary, 1, "", serving((*lossStory).produce)},
 	{"commit", ordinary, 2, "", tiering(func(s *lossStory) { s.transact(true) })},
@@ -84,6 +83,7 @@ var lossOperations = []lossOperation{
 	{"empty-bucket", disaster, 2, "single", losing(func(s *lossStory) { s.replaceBucket(memory.New()) })},
 	{"roll-back-bucket", disaster, 2, "", anyTime((*lossStory).rollBackBucket)},
 	{"rebuild-on-old-bucket", disaster, 1, "", (*lossStory).rebuildOnOldBucket},
+	{"lose-bucket", disaster, 3, "", anyTime((*lossStory).loseBucket)},
 	{"promote", disaster, 1, "", anyTime((*lossStory).promote)},
 	{"promote-in-place", disaster, 1, "", (*lossStory).promoteInPlace},
 }
@@ -479,6 +479,17 @@ func (s *lossStory) rebuildOnOldBucket() bool {
 func (s *lossStory) useBackup() {
 	s.bucket, s.target, s.backup = s.target, memory.New(), nil
 	s.harmed = true
+}
+
+// loseBucket loses only the bucket, whatever has changed since the backup, and runs `recover --backup`.
+func (s *lossStory) loseBucket() {
+	s.provideRound()
+	s.destroy((*lossStory).useBackup)
+	backup := s.bucket
+	s.bucket = memory.New()
+	s.runRecover(backup)
+	s.require(s.bucket == backup, "the recovery does not use the backup")
+	s.recover()
 }
 
 // promote loses everything but the backup, and so the partitions that were added after its round.
