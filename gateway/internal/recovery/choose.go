@@ -43,6 +43,8 @@ type Copy struct {
 	Holder Holder
 	// Interrupted means that a rebuild has claimed it, and its database was not installed.
 	Interrupted bool
+	// Released means that it has records only in its WAL, which the database's index has released since.
+	Released bool
 }
 
 // CopyState is what a bucket holds.
@@ -187,6 +189,8 @@ func (f Facts) chooseAction(c Choice) Choice {
 		return rebuild // a cluster's take-over needs its claim, and a database that has not halted
 	case ahead && (f.ShortLogs || f.Database == DatabaseOutdated):
 		return keep // a take-over keeps the rows of lost objects, which only the logs that they came from can replace
+	case ahead && src.Released:
+		return keep // the database's index would hide those records, whose segments are newer than the bucket
 	case ahead, src.State == Bare && f.Database == DatabaseUsable, agrees && src.Holder == Unproven:
 		c.Action = TakeBucket
 	case agrees && src.Holder == Ours:

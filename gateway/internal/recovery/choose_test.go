@@ -44,6 +44,7 @@ func TestChoose(t *testing.T) {
 		"the disk is the newest":   {node(outdated, live(same), none, 0), inPlace},
 		"older bucket":             {node(usable, held(older, SameLine), none, 0), takeOver},
 		"older bucket and disk":    {Facts{Logs: true, ShortLogs: true, Database: usable, Bucket: live(older)}, keep},
+		"released records":         {Facts{Database: usable, Bucket: Copy{State: Live, Age: older, Released: true}}, keep},
 		"an even older backup":     {node(usable, live(older), round(older), newer), takeOver},
 		"lost starts":              {node(usable, held(same, Unproven), none, 0), takeOver},
 		"lost metadata":            {node(usable, bare, round(older), 0), takeOver},

@@ -321,6 +321,11 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 		}
 		c.Age = found.age.Order
 	}
+	if c.State == Live && c.Age == compare.Older {
+		if c.Released, err = s.hasReleased(ctx, found); err != nil {
+			return c, err
+		}
+	}
 	if s.Shared {
 		c.Interrupted = claimed && !s.Occupied
 	} else {
