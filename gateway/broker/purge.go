@@ -218,6 +218,9 @@ func (u *catalogUpdater) endHistories(ctx context.Context, id tiers.TopicID, to 
 	for i := range to {
 		e.slots[i].endHistory()
 	}
+	// A commit that was abandoned can still become visible, after the reopened partitions have acknowledged records.
+	ctx, cancel := u.whileAlive(context.WithoutCancel(ctx))
+	defer cancel()
 	_, err := u.o.Store.Purge(ctx, u.validated(), id, to)
 	return err
 }

@@ -204,6 +204,40 @@ func (rejectingStore) Purge(context.Context, control.Session, tiers.TopicID, map
 	return control.Topic{}, tiers.E(tiers.StorageFailed, "purge", "", "no space")
 }
 
+// abandoningStore ends the request while its purge commits.
+type abandoningStore struct {
+	control.Store
+	endRequest func()
+	abandoned  bool
+}
+
+func (s *abandoningStore) Purge(
+	ctx context.Context, ses control.Session, id tiers.TopicID, to map[int32]tiers.HistoryGen,
+) (control.Topic, error) {
+	s.endRequest()
+	s.abandoned = ctx.Err() != nil
+	return s.Store.Purge(ctx, ses, id, to)
+}
+
+// PostgreSQL can complete an abandoned commit much later, when the partition has acknowledged more records.
+func TestPurgeAwaitsItsCommitAfterTheRequestHasEnded(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		r := newRig(t)
+		store := &abandoningStore{Store: r.store, endRequest: cancel}
+		r.change, r.store = quiet, store
+		n := r.start()
+		n.create("t", 1)
+		n.next(0)
+		_ = n.Purge(ctx, "t", History{0, 1}) // its caller has gone
+		if ctx.Err() == nil || store.abandoned {
+			t.Errorf("the request ended with %v, and its commit was abandoned: %t", ctx.Err(), store.abandoned)
+		}
+		n.end()
+	})
+}
+
 // TestPurgeThatDidNotHappen: the partition goes on as it was.
 func TestPurgeThatDidNotHappen(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
