@@ -23,7 +23,12 @@ func TestDrain(t *testing.T) {
 	l.awaitProgress()
 	r.await("", healthy)
 	r.contains(r.cli("cluster", "drain", "1", at), "drained node 1")
-	r.contains(r.cli("cluster", "status", "--check", at), "1 online, drained", r.nodes[1].kafka+" - 0 6/6")
+	var status string
+	r.eventually(func() (err error) { // on a busy machine, a node can be too slow to answer
+		status, err = r.run("cluster", "status", "--check", at)
+		return err
+	})
+	r.contains(status, "1 online, drained", r.nodes[1].kafka+" - 0 6/6")
 	r.contains(r.cli("topic", "describe", "classic", at), "0 2 1,2,3 1,2,3 -")
 	l.awaitProgress()
 

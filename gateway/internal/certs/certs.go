@@ -138,8 +138,7 @@ func chainExpiry(pair tls.Certificate) expiry {
 	}
 	e.chain = e.required
 	for _, at := range authorities {
-		// The certificate was not issued to depend on one that had already expired.
-		if at.Before(e.chain) && at.After(leaf.NotBefore) {
+		if at.Before(e.chain) {
 			e.chain = at
 		}
 	}

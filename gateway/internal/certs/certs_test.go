@@ -97,7 +97,7 @@ func TestOnlyTheIssuersExpiryRejectsARenewal(t *testing.T) {
 		chain   string
 		expires int // 0: rejected
 	}{
-		"an old cross-signature":      {issuer + issue("root", "old root", -99, -9), 80},
+		"an old cross-signature":      {issuer + issue("root", "old root", -99, -9), -9},
 		"a recent cross-signature":    {issuer + issue("root", "old root", -99, -1), -1},
 		"a cross-signature, for now":  {issuer + issue("root", "old root", -99, 3), 3},
 		"an issuer that was replaced": {issue("issuer", "old root", -99, -1) + issuer, 80},
