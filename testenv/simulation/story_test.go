@@ -318,6 +318,7 @@ func TestStoryRegressions(t *testing.T) {
 			"shorten promote purge undo undo shorten promote reassign purge"},
 		{"rebuild after two unclean elections", "cluster loss: fail-over fail-over-uploaded lose-all-but-bucket"},
 		{"rebuild in place after an election without records", "cluster loss: fail-over lose-database"},
+		{"that election without one replica", "cluster loss: abandon-leader fail-over lose-database"},
 		{"gap in the bucket", "single loss: lose-upload"},
 		{"gap in a cluster's bucket", "cluster loss: backup lose-upload lose-disks"},
 		{"lost WAL objects beside running followers", "cluster loss-object-first: add-partition roll-back-bucket"},

@@ -42,7 +42,7 @@ type lossStory struct {
 	unreadable bool     // it fails for reads too
 	abandoned  *machine // never starts again; may be nil
 
-	layout int     // counts the changes of topics, partitions and replicas
+	layout int     // counts the rebuilds, and the changes of topics, partitions and replicas
 	saved  *copies // may be nil
 	backup *round  // the last one into story.target; may be nil
 }

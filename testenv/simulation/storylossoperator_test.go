@@ -154,6 +154,7 @@ func (s *lossStory) rebuild(deps gateway.RebuildDeps) {
 
 func (s *lossStory) noteRebuild(report *rebuild.Report, text string) {
 	s.report, s.reportText, s.rebuilt = report, text, true
+	s.layout++
 	s.beforeRebuild = map[*lossPartition][]*entry{}
 	for _, p := range s.logs {
 		s.beforeRebuild[p] = p.served
@@ -235,7 +236,11 @@ func (s *lossStory) followStatus(selected func(admin.Condition) bool) {
 	// lasts reports whether a condition is still the first one after the nodes have had time to end it.
 	lasts := func(c *admin.Condition, wait time.Duration) bool {
 		for deadline := time.Now().Add(wait); s.sleep(wait / 8); {
-			if now, _ := pending(); now == nil || now.Code != c.Code || !slices.Equal(now.Next, c.Next) {
+			status, _ := s.api().Status(s.ctx)
+			first := slices.IndexFunc(status.Conditions, selected)
+			same := func(now admin.Condition) bool { return now.Code == c.Code && slices.Equal(now.Next, c.Next) }
+			// Several nodes can report the same code, in any order.
+			if first < 0 || status.Conditions[first].Code != c.Code || !slices.ContainsFunc(status.Conditions, same) {
 				return false
 			}
 			if time.Now().After(deadline) {
@@ -309,7 +314,11 @@ func (s *lossStory) consent(p *lossPartition, request func() error) error {
 	}
 	left := s.survey(p, s.replicas(p, s.up()))
 	err := request()
-	if len(s.inSync(p)) > 0 { // the request can fail after the election
+	switch {
+	case len(s.inSync(p)) == 0: // the request can also fail after the election
+	case s.rebuilt: // the election only finds the last leader again, so what that one discarded stays discarded
+		p.lose(left)
+	default:
 		p.electUncleanly(left)
 	}
 	return err

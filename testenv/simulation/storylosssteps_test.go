@@ -44,6 +44,7 @@ const (
 //
 //   - A rebuild or a promotion in place returns to the topics and replicas of an older bucket, and does not serve the
 //     records of a partition that was added or moved since. These steps take a new copy after such a change.
+//   - A promotion in place cannot continue the disks of a later rebuild, so it takes a new round after one too.
 //   - After a promotion in place, an object-first partition keeps its newer records only with --accept-loss. That step
 //     therefore applies only to classic topics.
 var lossOperations = []lossOperation{
