@@ -254,6 +254,7 @@ func TestDryRunsOfRecoveriesNameWhatIsAtStake(t *testing.T) {
 	defer server.Close()
 	s := &shell{t: t, admin: server.Listener.Addr().String()}
 	s.expect(0, "topic reopen t --accept-loss --dry-run", "[3,5) of t/0 would be discarded", "t/1 is offline: no leader")
+	s.expect(0, "topic reopen t/0 --accept-loss --dry-run", "t/0 that are not in sync: 1,2", "would delete them")
 	s.expect(0, "topic elect t --dry-run", "t/0: its first replica would lead")
 	s.expect(0, "topic elect t --unclean --dry-run", "changed t/1: it has no leader", "only these nodes have: 3")
 	for _, command := range []string{"topic elect new --unclean", "topic reopen new --accept-loss"} {

@@ -29,7 +29,8 @@ leader's node is only offline, it does so only for a partition that you name.
 
 --accept-loss also discards the unreadable ranges that "strandline segments" lists,
 even if the partition is online. Intact batches are kept, and consumers skip the rest.
-This cannot be undone.`,
+This cannot be undone. Start stopped replicas first: one that returns later deletes
+its copy of those offsets, even if that is the last one.`,
 		Example: "  strandline topic reopen orders/0",
 		Args:    exactly("TOPIC or TOPIC/PARTITION"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -68,6 +69,10 @@ func previewReopen(c *cobra.Command, api *client.Client, topic string, partition
 		}
 		if p.Unreadable != "" {
 			human.Fprintf(c.ErrOrStderr(), "offsets %s of %s/%d %s\n", p.Unreadable, topic, p.Index, fate)
+		}
+		if behind := outOfSync(t, p.Index); acceptLoss && len(behind) > 0 {
+			human.Fprintf(c.ErrOrStderr(), "replicas of %s/%d that are not in sync: %s; start any that is stopped first, "+
+				"because it may have the records, and would delete them when it returns\n", topic, p.Index, nodeList(behind))
 		}
 	}
 	if acceptLoss {
@@ -136,12 +141,16 @@ func printReopened(w io.Writer, old, t client.TopicDetail, index int32, acceptLo
 	case acceptLoss && before.State == "offline":
 		human.Fprintf(w, "the next offset is %d; the partition had been offline because of this error: %s\n", after.LogEnd, before.Reason)
 	}
-	if int(index) < len(t.Assignments) {
-		a := t.Assignments[index]
-		inSync := func(id int32) bool { return slices.Contains(a.InSync, id) }
-		if behind := slices.DeleteFunc(slices.Clone(a.Replicas), inSync); len(behind) > 0 {
-			human.Fprintf(w, "replicas that are not in sync yet: %s\n", nodeList(behind))
-		}
+	if behind := outOfSync(t, index); len(behind) > 0 {
+		human.Fprintf(w, "replicas that are not in sync yet: %s\n", nodeList(behind))
 	}
 	return err
+}
+
+func outOfSync(t client.TopicDetail, index int32) []int32 {
+	if int(index) >= len(t.Assignments) {
+		return nil
+	}
+	a := t.Assignments[index]
+	return slices.DeleteFunc(slices.Clone(a.Replicas), func(id int32) bool { return slices.Contains(a.InSync, id) })
 }
