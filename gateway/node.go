@@ -188,6 +188,9 @@ type stopStep struct {
 func Start(ctx context.Context, c Config, d Deps) (*Node, error) {
 	n := &Node{c: c, d: d.withDefaults()}
 	if err := n.start(ctx); err != nil {
+		if c.Bucket == "" && d.Bucket == nil { // recover needs one
+			err = refusal{err, "doctor"}
+		}
 		return nil, err
 	}
 	return n, nil

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -153,7 +154,10 @@ func (r *recoverer) openDatabase(ctx context.Context, address string, given cont
 
 // openBucket opens *b unless it is given. It returns the bucket with retries, or nil if its directory is missing.
 func (r *recoverer) openBucket(ctx context.Context, address string, b *remote.Bucket) (remote.Bucket, string, error) {
-	name := redactURL(address)
+	name := address
+	if !strings.HasPrefix(address, "dir:") { // a path is literal, and must not be escaped
+		name = redactURL(address)
+	}
 	if *b == nil {
 		c := r.c
 		c.Bucket = address
@@ -268,8 +272,9 @@ func (r *recoverer) rebuild(ctx context.Context) error {
 		err = r.storePending(ctx, recovery.Pending{Rebuilt: true})
 	}
 	r.plan.Rebuild, r.plan.Applied = &rep, err == nil
-	r.plan.AddNotes(&rep)
-	return err
+	final, unplanned := r.survey.PlanRebuild(r.choice, &rep) // the pass with the claim can find more
+	r.plan.Extend(final)
+	return errors.Join(err, unplanned)
 }
 
 // ConfirmRebuild plans from the rebuild's read-only pass, and prepares a single node's data directory.

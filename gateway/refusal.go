@@ -3,9 +3,11 @@ package gateway
 import (
 	"errors"
 	"regexp"
+
+	"github.com/strandline-io/strandline/gateway/control"
 )
 
-// refusal is an error whose next command has flags that its text does not show.
+// refusal is an error whose next command is not the one that its text names.
 type refusal struct {
 	error
 	next string
@@ -23,7 +25,7 @@ func NextCommand(err error) string {
 	if r, ok := errors.AsType[refusal](err); ok {
 		return r.next
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, control.ErrMarked) { // a backup as the bucket is more likely a mistake than a loss
 		if advice := advisedRecovery.FindStringSubmatch(err.Error()); advice != nil {
 			return advice[1]
 		}

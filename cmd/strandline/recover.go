@@ -93,7 +93,8 @@ func checkRecover(l *gateway.Loaded, backup, previous string) (string, error) {
 func recoverNode(c *cobra.Command, config gateway.Config, d gateway.RecoverDeps) error {
 	d.DryRun, d.Progress, d.Log = isDryRun(c), new(rebuild.Progress), gateway.NewLogger(config, c.ErrOrStderr())
 	ui := &rebuildTerminal{c: c, progress: d.Progress}
-	asJSON, shownNotes := isSet(c, "json"), -1
+	asJSON := isSet(c, "json")
+	var printed gateway.RecoveryPlan
 	show := func(p *gateway.RecoveryPlan) error {
 		judgeNewBucket(c.Context(), config, p)
 		out := c.OutOrStdout()
@@ -103,7 +104,7 @@ func recoverNode(c *cobra.Command, config gateway.Config, d gateway.RecoverDeps)
 			}
 			out = c.ErrOrStderr()
 		}
-		shownNotes = len(p.Notes)
+		printed = *p
 		_, err := p.WriteTo(out)
 		return err
 	}
@@ -130,7 +131,7 @@ func recoverNode(c *cobra.Command, config gateway.Config, d gateway.RecoverDeps)
 	case asJSON:
 		err = errors.Join(err, printJSON(c, plan))
 	case plan.Applied:
-		printSome(c.OutOrStdout(), "note", plan.Notes[shownNotes:])
+		plan.WriteAdditions(c.OutOrStdout(), printed)
 		human.Fprintf(c.OutOrStdout(), "\ndone; now %s\n", plan.Next[0])
 	case d.DryRun && err == nil && plan.Summary != "":
 		fmt.Fprintln(c.OutOrStdout(), dryRunEnd{}.Error())

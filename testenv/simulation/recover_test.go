@@ -58,6 +58,8 @@ func TestRecoverOfACluster(t *testing.T) {
 		{0, "intact", "older", false, "take-over", 30, 30},
 		{0, "intact", "older", true, "rebuild", 30, 30},
 		{0, "intact", "lost", true, "rebuild", 30, 30},
+		{0, "intact", "without cluster/", false, "rebuild", 30, 30},
+		{0, "intact", "without cluster/claim", false, "rebuild", 30, 30},
 		{1, "intact", "lost", true, "rebuild", 30, 30},
 		{0, "lost", "intact", true, "rebuild", 30, 30},
 		{2, "lost", "intact", false, "rebuild", 30, 30},
@@ -91,13 +93,20 @@ func TestRecoverOfACluster(t *testing.T) {
 
 				w.crashNodes(w.machines...)
 				w.wipeNodes(w.machines[:c.lostDisks]...)
-				w.bucket = buckets[c.bucket]
+				if prefix, damaged := strings.CutPrefix(c.bucket, "without "); damaged {
+					w.must(w.bucket.Delete(w.ctx, w.bucket.Keys(prefix)...))
+				} else {
+					w.bucket = buckets[c.bucket]
+				}
 				if c.database == "lost" {
 					w.database.Store(model.New(model.Options{}))
 				}
 				plan, _ := w.recoverFrom(backup, false)
 				w.equal(plan.Action, c.action)
 				w.require(plan.Whole(), "the plan has a loss")
+				if c.database == "intact" && plan.Rebuild != nil {
+					w.require(plan.Rebuild.Kept != nil, "the database was discarded")
+				}
 				again, _ := w.recoverFrom(nil, false)
 				if c.action != "take-over" {
 					w.require(!again.Applied, "a second run has changed something")

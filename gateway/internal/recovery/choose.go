@@ -41,6 +41,8 @@ type Copy struct {
 	// Age is relative to the database, if that can be read.
 	Age    compare.Order
 	Holder Holder
+	// Unclaimed means that it has lost its claim.
+	Unclaimed bool
 	// Interrupted means that a rebuild has claimed it, and its database was not installed.
 	Interrupted bool
 	// Released means that it has records only in its WAL, which the database's index has released since.
@@ -150,7 +152,7 @@ func (f Facts) chooseSource() (fromBackup bool, _ Refusal) {
 		return false, 0
 	case f.Bucket.State == Bare || f.BucketAge == compare.Unknown:
 		// The bucket can have the newest records, but only the database still describes them.
-		if f.Database == DatabaseUsable && (f.Bucket.State != Bare || !f.Shared) {
+		if f.Database == DatabaseUsable {
 			return false, 0
 		}
 		return false, CopiesDiverged
@@ -185,6 +187,8 @@ func (f Facts) chooseAction(c Choice) Choice {
 	case src.State == Round:
 		rebuild.Promote = true
 		return rebuild
+	case f.Shared && src.Unclaimed && (ahead || agrees):
+		return keep // only a rebuild gives a cluster a new claim
 	case f.Shared && (src.State == Bare || f.Database != DatabaseUsable):
 		return rebuild // a cluster's take-over needs its claim, and a database that has not halted
 	case ahead && (f.ShortLogs || f.Database == DatabaseOutdated):

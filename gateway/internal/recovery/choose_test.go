@@ -23,6 +23,7 @@ func TestChoose(t *testing.T) {
 	fromBackup := func(c Choice) Choice { c.FromBackup = true; return c }
 	var (
 		none, empty, bare = Copy{}, Copy{State: Empty}, Copy{State: Bare}
+		unclaimed         = Copy{State: Bare, Age: older, Unclaimed: true}
 		start, takeOver   = Choice{Action: Start}, Choice{Action: TakeBucket}
 		rebuild, inPlace  = Choice{Action: Rebuild}, Choice{Action: Rebuild, InPlace: true}
 		promote           = Choice{Action: Rebuild, FromBackup: true, Promote: true}
@@ -60,6 +61,7 @@ func TestChoose(t *testing.T) {
 		"cluster, lost database":   {shared(node(DatabaseLost, live(0), none, 0)), inPlace},
 		"cluster, lost bucket":     {shared(node(usable, empty, round(older), 0)), fromBackup(keep)},
 		"cluster, halted":          {occupied(node(outdated, live(same), none, 0)), refuse(NeedsEmptyDatabase)},
+		"cluster, lost metadata":   {shared(node(usable, unclaimed, round(older), 0)), keep},
 		"running":                  {Facts{Running: true}, refuse(StillRunning)},
 		"mistyped bucket":          {node(usable, empty, none, 0), refuse(BucketEmpty)},
 		"mistyped backup":          {node(usable, live(same), empty, 0), refuse(BackupEmpty)},

@@ -36,6 +36,7 @@ type extent struct {
 	served   []seal.Range // by the bucket
 	inBackup []seal.Range // lost by the bucket, but a repair restores them
 	walEnd   tiers.Offset // of an object-first partition
+	walGaps  []seal.Range // whose WAL objects are missing
 }
 
 // without returns the parts of the ranges that none of the others covers, in order.
@@ -97,15 +98,10 @@ func (s *Survey) rebuiltExtents(c Choice, rep *rebuild.Report) (extents []extent
 }
 
 // storedExtents describes the partitions of a database that stays, by those of its objects that exist.
-func (s *Survey) storedExtents(ctx context.Context, c Choice) ([]extent, error) {
-	src := s.sourceOf(c)
-	inSource, err := src.segments(ctx)
+func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recovery) ([]extent, error) {
+	inSource, err := s.sourceOf(c).segments(ctx)
 	if err != nil {
 		return nil, err
-	}
-	commits, err := wal.Recover(ctx, src)
-	if err != nil {
-		return nil, unreachable(src.url, err)
 	}
 	extents := map[tiers.PartitionID]*extent{}
 	for _, t := range s.state.Topics {
@@ -130,7 +126,10 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice) ([]extent, error) 
 			if c.Action == TakeBucket || s.marked { // otherwise the newest commits are only unpublished
 				indexed = seal.Range{From: max(indexed.From, published.From), End: min(indexed.End, published.End)}
 			}
-			e.served = append(e.served, indexed)
+			if commits.Err() == nil { // otherwise the offsets of the objects are unknown
+				e.walGaps = without([]seal.Range{published}, commits.Readable(id, p.Gen))
+			}
+			e.served = append(e.served, without([]seal.Range{indexed}, e.walGaps)...)
 		}
 	}
 	promoted, err := promotion.Of(s.state)
@@ -171,6 +170,8 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice) ([]extent, error) 
 	var all []extent
 	for e := range maps.Values(extents) {
 		all = append(all, *e)
+		unneeded := append([]seal.Range{{End: e.known.From}}, e.served...)
+		s.absentWAL = s.absentWAL || len(without(e.walGaps, unneeded)) > 0
 	}
 	return all, err
 }
@@ -193,6 +194,7 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 		}
 	}
 	var classic bool
+	s.behind, s.beyondWAL = 0, nil // a rebuild is counted twice
 	for _, e := range extents {
 		classic = classic || e.classic
 		missing := without([]seal.Range{e.known}, e.served)
@@ -210,8 +212,8 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 			}
 		}
 	}
-	if s.Shared || s.behind == 0 && s.Logs {
-		return nil
+	if err := s.disk.err(); err != nil || s.Shared || s.behind == 0 && s.Logs {
+		return err
 	}
 	if s.Logs {
 		p.Found[0].State = "older"
@@ -246,7 +248,7 @@ func (s *Survey) consultDisk(e extent, checkpoints local.Checkpoints) []seal.Ran
 		return nil
 	}
 	var held []seal.Range
-	for _, h := range local.Held(s.site.FS, broker.PartitionDir(s.site.Dir, e.id), e.gen, missing[0].From) {
+	for _, h := range local.Held(s.disk, broker.PartitionDir(s.site.Dir, e.id), e.gen, missing[0].From) {
 		held = append(held, seal.Range{From: h.From, End: h.To})
 	}
 	return without(missing, held)
@@ -254,7 +256,7 @@ func (s *Survey) consultDisk(e extent, checkpoints local.Checkpoints) []seal.Ran
 
 // localEnd returns the end of a history's last segment file, if it has one.
 func (s *Survey) localEnd(id tiers.PartitionID, gen tiers.HistoryGen) (_ tiers.Offset, found bool) {
-	for _, h := range local.Held(s.site.FS, broker.PartitionDir(s.site.Dir, id), gen, math.MaxInt64) {
+	for _, h := range local.Held(s.disk, broker.PartitionDir(s.site.Dir, id), gen, math.MaxInt64) {
 		return h.To, true
 	}
 	return 0, false

@@ -14,7 +14,9 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // Plan describes a recovery. Arrays in its JSON form are never null.
@@ -73,20 +75,55 @@ func (p *Plan) WriteTo(w io.Writer) (int64, error) {
 		b.WriteString("\nnothing to recover\n")
 	default:
 		human.Fprintf(&b, "\nplan: %s\n", p.Summary)
-		var lost []string
-		for _, l := range p.Lost {
-			lost = append(lost, l.String())
+		if p.Whole() && len(p.Unknown) == 0 {
+			b.WriteString("lost: nothing that is known\n")
 		}
-		if lost = append(lost, p.Missing...); len(lost)+len(p.Unknown) == 0 {
-			lost = []string{"nothing that is known"}
-		}
-		writeSome(&b, "lost", lost)
-		writeSome(&b, "may be lost", p.Unknown)
-		writeSome(&b, "note", p.Notes)
+		p.WriteAdditions(&b, Plan{})
 		writeSome(&b, "then", p.Next)
 	}
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
+}
+
+// WriteAdditions writes the losses and notes that were added since shown was copied from p.
+func (p *Plan) WriteAdditions(w io.Writer, shown Plan) {
+	var lost []string
+	for _, l := range p.Lost[len(shown.Lost):] {
+		lost = append(lost, l.String())
+	}
+	writeSome(w, "lost", append(lost, p.Missing[len(shown.Missing):]...))
+	writeSome(w, "may be lost", p.Unknown[len(shown.Unknown):])
+	writeSome(w, "note", p.Notes[len(shown.Notes):])
+}
+
+// Extend appends what only the plan from a rebuild's final report has. It removes nothing, because the rebuild has
+// replaced some of the evidence on the disk.
+func (p *Plan) Extend(final *Plan) {
+	type partition struct {
+		topic string
+		index int32
+	}
+	named := map[partition][]seal.Range{}
+	for _, l := range p.Lost {
+		id := partition{l.Topic, l.Partition}
+		named[id] = append(named[id], seal.Range{From: l.Start, End: l.End})
+	}
+	for _, l := range final.Lost {
+		for _, r := range without([]seal.Range{{From: l.Start, End: l.End}}, named[partition{l.Topic, l.Partition}]) {
+			p.Lost, p.Next = append(p.Lost, Loss{l.Topic, l.Partition, r.From, r.End}), final.Next
+		}
+	}
+	p.Missing, p.Unknown = union(p.Missing, final.Missing), union(p.Unknown, final.Unknown)
+	p.Notes = union(p.Notes, final.Notes)
+}
+
+func union(lines, more []string) []string {
+	for _, line := range more {
+		if !slices.Contains(lines, line) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
 }
 
 func writeSome(w io.Writer, label string, lines []string) {
@@ -255,13 +292,25 @@ func (s *Survey) claimedElsewhere(src surveyed, inPlace string) string {
 
 // PlanStart returns the plan for a choice that keeps the database as it is.
 func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
-	p := s.Findings(c)
-	extents, err := s.storedExtents(ctx, c)
+	p, src := s.Findings(c), s.sourceOf(c)
+	commits, err := wal.Recover(ctx, src)
+	if err != nil {
+		return p, unreachable(src.url, err)
+	}
+	extents, err := s.storedExtents(ctx, c, commits)
 	if err == nil {
 		err = s.countLosses(p, extents)
 	}
 	if err != nil {
 		return p, err
+	}
+	incomplete := s.absent > 0 || s.absentWAL
+	lacking := incomplete || len(p.Lost)+len(p.Unknown) > 0
+	if err := commits.Err(); err != nil {
+		p.Unknown = append(p.Unknown, "records of object-first topics, because "+err.Error())
+	}
+	for _, why := range src.age.Unread {
+		p.Unknown = append(p.Unknown, "any changes that the database lacks, because "+why)
 	}
 	switch {
 	case c.Action == TakeBucket:
@@ -270,13 +319,18 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 		p.Summary = "finish an earlier recovery with the next start"
 	case s.behind > 0:
 		p.Summary = "change nothing; at the next start, the logs continue from the bucket"
-	case s.absent > 0 || len(p.Lost)+len(p.Unknown) > 0:
-		p.Summary = "change nothing; the database and the bucket match, but records are missing from the bucket"
+	case lacking:
+		p.Summary = "change nothing, and continue from the database; records are missing from the bucket"
+	case len(p.Unknown) > 0:
+		p.Summary = "change nothing, and continue from the database, which cannot be compared with all of the bucket"
 	default:
 		return p, nil
 	}
-	if s.absent > 0 && c.Action == Start && !c.FromBackup {
-		p.Found[2].State, p.Found[2].Detail = "damaged", "it lacks "+human.Count(s.absent, "segment")
+	if incomplete && c.Action == Start && !c.FromBackup {
+		p.Found[2].State, p.Found[2].Detail = "damaged", "it lacks objects of the write-ahead log"
+		if s.absent > 0 {
+			p.Found[2].Detail = "it lacks " + human.Count(s.absent, "segment")
+		}
 	}
 	var nodes []tiers.NodeID
 	for _, n := range s.members.Nodes {
@@ -307,6 +361,8 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 		p.Notes = append(p.Notes, fmt.Sprintf("the bucket has been claimed since %s; any node that still uses it is "+
 			"stopped", stamp(src.claim.At)))
 	}
+	s.addCaveats(p, c, rep)
+	s.addUnusable(p, rep)
 	p.addReport(rep)
 	var nodes []tiers.NodeID
 	for _, partition := range partitionsOf(src.outline) {
@@ -337,6 +393,60 @@ func (s *Survey) describeRebuild(c Choice) string {
 	return "restore the node from the bucket"
 }
 
+// addCaveats adds what follows from the mode of a rebuild.
+func (s *Survey) addCaveats(p *Plan, c Choice, rep *rebuild.Report) {
+	if c.KeepDatabase && s.Database == DatabaseOutdated {
+		p.Unknown = append(p.Unknown, "the topics, settings, legal holds and erase requests that followed the "+
+			"database's state, because it is outdated; repeat them, and keep any directories that are renamed")
+		p.Unknown = append(p.Unknown, s.onlyOnDisk...)
+	}
+	if rep.Backup != nil {
+		p.Notes = append(p.Notes, "nodes that still use the original bucket are not stopped")
+	} else if rep.CopyOf != "" && rep.Kept == nil {
+		p.Unknown = append(p.Unknown, "whatever followed the copy, if the bucket is one of "+rep.CopyOf)
+	}
+	if c.KeepDatabase { // its report has exact notes on transactions and groups
+		return
+	}
+	var transactional []string
+	for _, r := range rep.Partitions {
+		if r.Transactional {
+			transactional = append(transactional, r.Topic)
+		}
+	}
+	if len(transactional) > 0 && (s.tailLost || s.Shared) {
+		p.Unknown = append(p.Unknown, "parts of committed transactions, if they had not been uploaded, in "+
+			strings.Join(slices.Compact(transactional), ", "))
+	}
+	if c.InPlace && (s.tailLost || s.Shared) {
+		p.Notes = append(p.Notes, "group offsets are not lowered, so a group can skip new records of a classic "+
+			"partition that has lost its newest ones; check the offsets before the consumers start")
+	}
+}
+
+// addUnusable adds the segments whose records are not served, although they leave no gap.
+func (s *Survey) addUnusable(p *Plan, rep *rebuild.Report) {
+	for _, r := range rep.Partitions {
+		gaps := []seal.Range{{End: r.LogStart}}
+		for _, g := range r.Gaps {
+			gaps = append(gaps, seal.Range{From: g.Start, End: g.End})
+		}
+		for _, q := range r.Problems {
+			offsets := seal.Range{From: q.Base, End: max(q.End, q.Base+1)} // the end can be unknown
+			if !q.Loss || len(without([]seal.Range{offsets}, gaps)) == 0 {
+				continue
+			}
+			what := fmt.Sprintf("the records of segment %s of %s/%d, from offset %d (%s)",
+				q.Segment, r.Topic, r.Index, q.Base, q.What)
+			if _, onDisk := s.logs.Logs[tiers.PartitionID{Topic: r.ID, Index: r.Index}]; onDisk || s.Shared {
+				p.Unknown = append(p.Unknown, what+", unless a disk has them")
+			} else {
+				p.Missing = append(p.Missing, what)
+			}
+		}
+	}
+}
+
 // addReport adds the findings of a rebuild other than its gaps.
 func (p *Plan) addReport(rep *rebuild.Report) {
 	if n := len(rep.Journal.Damaged) + len(rep.Journal.Missing); n > 0 {
@@ -344,6 +454,9 @@ func (p *Plan) addReport(rep *rebuild.Report) {
 	}
 	if rep.CommitLogIncomplete {
 		p.Missing = append(p.Missing, "part of the commit log of object-first topics")
+	}
+	if b := rep.Backup; b != nil && len(b.Lacking) > 0 {
+		p.Missing = append(p.Missing, human.Count(len(b.Lacking), "object")+" of the backup, such as "+b.Lacking[0])
 	}
 	for _, key := range rep.MissingPolicies {
 		p.Missing = append(p.Missing, key+", so the policy that needs it fails and deletes nothing")
@@ -398,7 +511,8 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 		}
 	}
 	add(true, strings.Join(append(first, start), ", and "))
-	add(s.absent > 0 && c.Action == Start && !s.marked, "run `strandline verify`, which uploads what a disk still has")
+	add((s.absent > 0 || s.absentWAL) && c.Action == Start && !s.marked,
+		"run `strandline verify`, which uploads what a disk still has")
 	add(s.repairable, fmt.Sprintf("run `strandline bucket copy '%s' --repair`, which restores the segments that only "+
 		"the backup has", s.backup.url))
 	for _, topic := range slices.Compact(s.beyondWAL) {

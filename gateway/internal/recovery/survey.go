@@ -52,6 +52,7 @@ type Survey struct {
 	Facts
 	site Site
 
+	disk   *watchedFS
 	logs   compare.Store
 	starts []string
 
@@ -64,11 +65,14 @@ type Survey struct {
 	fault    string // why the database is corrupt or outdated
 	marked   bool   // an earlier recovery or take-over has not ended
 
+	onlyOnDisk []string // what the logs have and the database lacks
+
 	bucket, backup surveyed
 	copies         compare.Result // of the bucket with the backup
 
 	// What counting the losses has found.
 	absent     int  // segments that have a row, and are not in the bucket
+	absentWAL  bool // the bucket lacks WAL objects whose records are in no segment
 	behind     int  // partitions whose local log ends too early
 	repairable bool // the backup has records that the bucket has lost
 	tailLost   bool // classic partitions may have lost their newest records
@@ -137,8 +141,9 @@ func (s *Survey) inspectNode(ctx context.Context) (err error) {
 	if s.Running = local.InUse(files, dir); s.Running {
 		return nil
 	}
-	if s.logs, err = Logs(files, dir); err != nil {
-		return err
+	s.disk = &watchedFS{FS: files}
+	if s.logs, err = Logs(s.disk, dir); err != nil || s.disk.failure != nil {
+		return cmp.Or(err, s.disk.err())
 	}
 	s.starts, _ = ReadStarts(files, dir) // a corrupt file proves as little as a missing one
 	s.marked = s.hasFile(TakeOverFile)
@@ -151,14 +156,14 @@ func (s *Survey) inspectNode(ctx context.Context) (err error) {
 	if err != nil {
 		return s.rejectDatabase(ctx, err)
 	}
-	if why := s.newerOnDisk(); why != "" && s.Database == DatabaseUsable {
-		s.Database, s.fault = DatabaseOutdated, why
+	if s.onlyOnDisk = s.newerOnDisk(); len(s.onlyOnDisk) > 0 && s.Database == DatabaseUsable {
+		s.Database, s.fault = DatabaseOutdated, s.onlyOnDisk[0]
 	}
 	for id, p := range partitionsOf(s.state) {
 		end, _ := s.localEnd(id, p.Gen)
 		s.ShortLogs = s.ShortLogs || max(end, p.LogStart) < s.uploaded[id]
 	}
-	return nil
+	return s.disk.err()
 }
 
 func (s *Survey) hasFile(name string) bool {
@@ -228,8 +233,8 @@ func partitionsOf(st control.State) map[tiers.PartitionID]control.Partition {
 	return all
 }
 
-// newerOnDisk returns what the logs have and the database lacks, or "".
-func (s *Survey) newerOnDisk() string {
+// newerOnDisk returns what the logs have and the database lacks.
+func (s *Survey) newerOnDisk() []string {
 	database := compare.Store{Topics: map[tiers.TopicID]compare.Topic{}}
 	for _, t := range s.state.Topics {
 		known := compare.Topic{Name: t.Name, Deleted: t.Deleted()}
@@ -247,10 +252,7 @@ func (s *Survey) newerOnDisk() string {
 			database.Topics[id.Topic] = compare.Topic{Deleted: true}
 		}
 	}
-	if age := compare.Stores(database, s.logs); age.Behind() {
-		return age.Why()
-	}
-	return ""
+	return compare.Stores(database, s.logs).First
 }
 
 func (s *Survey) inspectCluster(ctx context.Context) error {
@@ -296,7 +298,7 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 	if c.State, err = found.read(ctx, b); err != nil || c.State == Empty {
 		return c, err
 	}
-	c.Holder = s.holder(found.claim)
+	c.Holder, c.Unclaimed = s.holder(found.claim), c.State != Round && found.claim.Instance == ""
 	if id := found.cluster(); s.store != nil && id != "" && id != s.state.Cluster {
 		if c.Foreign = s.Shared || c.Holder > SameLine || found.claim.Instance == ""; c.Foreign {
 			return c, nil
@@ -396,6 +398,8 @@ func (s *Survey) sharesNoTopic(ctx context.Context, b *surveyed) (foreign bool, 
 
 func (s *Survey) holder(held control.ClaimRecord) Holder {
 	switch {
+	case held.Instance == "":
+		return Ours
 	case s.Shared:
 		if s.store == nil {
 			return Ours // as for any rebuild into an empty database
@@ -404,7 +408,7 @@ func (s *Survey) holder(held control.ClaimRecord) Holder {
 		if held.Instance == own.Instance || own.Generation == 0 && held.Instance == own.Replaces {
 			return Ours
 		}
-	case held.Instance == "" || slices.Contains(s.starts, held.Instance):
+	case slices.Contains(s.starts, held.Instance):
 		return Ours
 	case slices.Contains(s.starts, held.Line):
 		return SameLine
@@ -453,15 +457,25 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 			}
 		}
 	}
-	if age := compare.Stores(evidence[0], evidence[1]); age.Order != compare.Same {
+	// Between two snapshots only the uploads differ, and a bucket that has lost snapshots only seems older.
+	age := compare.Stores(evidence[0], evidence[1])
+	seemsOlder := age.Order == compare.Older && other.Backup != nil
+	if age.Order != compare.Same && !seemsOlder {
 		return age, nil
 	}
-	// Between two snapshots only the uploads differ.
 	ends, err := segmentEnds(ctx, bucket)
 	if err != nil {
 		return compare.Result{}, err
 	}
 	otherEnds, err := segmentEnds(ctx, other)
+	if seemsOlder {
+		// A merge lowers the base of the last segment, so the backup can also seem to lack uploads of an older bucket.
+		explained := bucket.journal.Snapshot != "" && len(ends.lacks(otherEnds)) > 0
+		if later := otherEnds.lacks(ends.notRemoved(bucket.outline, other.outline)); len(later) > 0 && !explained {
+			age.Order, age.Second = compare.Unknown, later
+		}
+		return age, err
+	}
 	evidence[0].Lacks, evidence[1].Lacks = ends.lacks(otherEnds), otherEnds.lacks(ends)
 	if len(evidence[1].Lacks) > 0 { // a bucket with later uploads has only lost objects, which a repair restores
 		evidence[0].Lacks = nil
@@ -486,6 +500,25 @@ func segmentEnds(ctx context.Context, b surveyed) (lastSegments, error) {
 		}
 	})
 	return last, err
+}
+
+// notRemoved returns the histories whose last segment has not been deleted, purged or trimmed between two states.
+func (l lastSegments) notRemoved(earlier, later control.State) lastSegments {
+	before, after := partitionsOf(earlier), partitionsOf(later)
+	deleted := map[tiers.TopicID]bool{}
+	for _, t := range later.Topics {
+		deleted[t.ID] = t.Deleted()
+	}
+	left := lastSegments{}
+	for h, base := range l {
+		_, existed := before[h.id]
+		p, exists := after[h.id]
+		trimmed := exists && (h.gen < p.Gen || h.gen == p.Gen && base < p.LogStart)
+		if !trimmed && !deleted[h.id.Topic] && (exists || !existed) {
+			left[h] = base
+		}
+	}
+	return left
 }
 
 func (l lastSegments) lacks(other lastSegments) []string {
