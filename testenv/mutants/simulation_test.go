@@ -50,7 +50,7 @@ func TestSimulationKillsWithStories(t *testing.T) {
 	requireViolations(t, told, "TestStories")
 }
 
-// toldOfLoss lists mutants that the default seeds of the loss stories detect.
+// toldOfLoss lists mutants that the loss stories detect within their first 300 seeds.
 var toldOfLoss = []string{
 	"R18-the-later-epoch-of-the-records-wins",
 	"rollback-of-a-cluster-is-not-checked",
@@ -61,6 +61,7 @@ var toldOfLoss = []string{
 
 // TestSimulationKillsWithLossStories is TestSimulationKills for the random loss stories.
 func TestSimulationKillsWithLossStories(t *testing.T) {
+	t.Setenv("STRANDLINE_STORIES", "300")
 	requireViolations(t, toldOfLoss, "TestLossStories")
 }
 
