@@ -112,6 +112,9 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if err := previous.Compare(ctx, reader, &o); err != nil {
 			return rep, err
 		}
+		if o.RolledBack != "" {
+			o.PreviousSnapshots = previous.Survivor(ctx, false).State.Snapshots
+		}
 	}
 	var source *backup.Source
 	if d.Promote {

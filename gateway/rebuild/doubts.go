@@ -61,10 +61,13 @@ func (r *run) intact() bool {
 // outlived the topic, or by the highest leader epoch in which it was written. A deletion raises NextEpoch
 // above the topic's epochs, and a topic that is created later starts there.
 func (r *run) deleted(id tiers.TopicID, epoch tiers.LeaderEpoch, rows []tiers.RemoteSegment) bool {
-	if r.kept != nil { // the database has every topic that is not deleted
-		return true
-	}
-	return r.intact() && epoch < r.state.NextEpoch || slices.Contains(r.journal.Deleted, id) ||
+	// A kept database is newer than the bucket, so it has every topic of the bucket that is not deleted.
+	return r.kept != nil || r.deletionRecorded(id, epoch, rows)
+}
+
+// deletionRecorded is deleted for a topic on disk, which may be newer than even a kept database.
+func (r *run) deletionRecorded(id tiers.TopicID, epoch tiers.LeaderEpoch, rows []tiers.RemoteSegment) bool {
+	return (r.kept != nil || r.intact()) && epoch < r.state.NextEpoch || slices.Contains(r.journal.Deleted, id) ||
 		slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.Partition.Topic == id })
 }
 
@@ -149,7 +152,7 @@ func (r *run) metadataFor(disk compare.Store) compare.Store {
 				known.Histories = append(known.Histories, p.Gen)
 			}
 			topics[id] = known
-		} else if r.deleted(id, epoch, r.state.Segments) {
+		} else if r.deletionRecorded(id, epoch, r.state.Segments) {
 			topics[id] = compare.Topic{Deleted: true}
 		}
 	}

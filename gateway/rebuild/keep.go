@@ -5,7 +5,7 @@ package rebuild
 //
 // The database cannot simply continue on the backup. Its segment rows name objects that the backup lacks, its pending
 // deletions name segments that the backup needs, and its WAL index hides records that only the backup's WAL has. The
-// rows therefore come from the backup. Those of the database only show which offsets were assigned: keeplog.go.
+// rows therefore come from the backup. Those of the database show which offsets were assigned or discarded.
 //
 // The promotion's snapshot has the whole result. A rebuild in place that finds this snapshot to be the newest needs no
 // surviving database, which an interruption may have renamed (KEEP-5).
@@ -54,7 +54,6 @@ type keeping struct {
 	// uploads has the database's finished rows of the current histories.
 	uploads   map[tiers.PartitionID][]tiers.RemoteSegment
 	backupWAL *wal.Recovery // nil unless the database's index has replaced it
-	salvages  []salvage
 	// withoutLog has the end of each classic partition that is not on the disk, and so lacks its newest records.
 	withoutLog map[tiers.PartitionID]*plan.Judgment
 	// lacking names a partition that may end up without records from after the round.
@@ -71,7 +70,7 @@ func (r *run) keepDatabase(ctx context.Context) error {
 		r.kept = &keeping{record: record, resumed: true, withoutLog: map[tiers.PartitionID]*plan.Judgment{}}
 		r.kept.indexTails()
 		r.opts.RolledBack, r.opts.Uncompared = "", ""
-		return json.Unmarshal(record.Findings, &r.kept.findings)
+		return cmp.Or(json.Unmarshal(record.Findings, &r.kept.findings), r.wal.Verify(ctx, r.bucket))
 	case !r.opts.InPlace && len(record.Tails) > 0: // the report will end each log where the bucket does
 		record.Tails = nil
 		return record.AddTo(&r.state)
@@ -86,9 +85,7 @@ func (r *run) keepDatabase(ctx context.Context) error {
 	if err != nil {
 		return unusable(err)
 	}
-	r.kept = &keeping{
-		uploads: map[tiers.PartitionID][]tiers.RemoteSegment{}, withoutLog: map[tiers.PartitionID]*plan.Judgment{},
-	}
+	r.kept = &keeping{uploads: finishedUploads(s.State), withoutLog: map[tiers.PartitionID]*plan.Judgment{}}
 	if err := r.keepFacts(s.State); err != nil {
 		return err
 	}
@@ -107,7 +104,11 @@ func (r *run) keepDatabase(ctx context.Context) error {
 
 // resumes reports whether the bucket's snapshot is that of a promotion which kept the database, and is still current.
 func (r *run) resumes(record promotion.Record) bool {
-	if s := r.opts.Survivor; r.opts.Backup != nil || s != nil && s.State.Snapshots > r.state.Snapshots {
+	previous := r.opts.PreviousSnapshots
+	if s := r.opts.Survivor; s != nil {
+		previous = s.State.Snapshots
+	}
+	if r.opts.Backup != nil || previous > r.state.Snapshots {
 		return false
 	}
 	wroteSnapshot := record.Generation > 0 && record.Generation == r.journal.SnapshotGeneration
@@ -136,10 +137,9 @@ func (r *run) keepWAL(ctx context.Context, s *Survivor) error {
 	case next.Sequence() < r.wal.Sequence():
 		return unusable(errors.New("its write-ahead log is older than the backup"))
 	}
-	if r.claimed && next.Sequence() > r.wal.Sequence() { // a corrupt object must not stop the salvage
-		if err := r.wal.Verify(ctx, r.bucket); err != nil {
-			return err
-		}
+	// A corrupt object is a loss like a missing one, so every pass must find it.
+	if err := cmp.Or(r.wal.Verify(ctx, r.bucket), next.Verify(ctx, r.bucket)); err != nil {
+		return err
 	}
 	r.kept.backupWAL, r.wal = r.wal, next
 	r.walLoss, r.report.CommitLogIncomplete = nil, false
@@ -149,11 +149,6 @@ func (r *run) keepWAL(ctx context.Context, s *Survivor) error {
 // keepFacts takes everything but the segment rows and the groups' offsets from the database.
 func (r *run) keepFacts(database control.State) (err error) {
 	k, round, histories := r.kept, r.state, database.Histories()
-	for _, row := range database.Segments {
-		if row.State == tiers.CopyFinished && !histories.Doomed(row) {
-			k.uploads[row.Partition] = append(k.uploads[row.Partition], row)
-		}
-	}
 	database.Segments, database.Offsets = nil, nil
 	r.state = database.Clone()
 	r.state.NextProducer = max(database.NextProducer, round.NextProducer)
@@ -261,7 +256,7 @@ func (r *run) findCompacted() error {
 			outdated[row.Partition.Topic] = true
 		}
 	}
-	for _, s := range r.kept.salvages {
+	for _, s := range r.salvages {
 		outdated[s.id.Topic] = true
 	}
 	for _, p := range r.report.Partitions {
@@ -305,7 +300,7 @@ func (r *run) noteKept() {
 		"their reassignment once `strandline status --check` passes")
 }
 
-// storeKept writes what must precede the WAL's new index, and adds the promotion's record to the state.
+// storeKept restores the database's format level, and adds the promotion's record to the state.
 func (r *run) storeKept(ctx context.Context, j *control.Journal, claim *control.Claim) (err error) {
 	k := r.kept
 	if k == nil {
@@ -315,9 +310,6 @@ func (r *run) storeKept(ctx context.Context, j *control.Journal, claim *control.
 		if err := j.Format.Require(ctx, format.Level(r.opts.Survivor.FormatLevel)); err != nil {
 			return err
 		}
-	}
-	if err := r.storeSalvages(ctx); err != nil {
-		return unavailable(r.bucket, err)
 	}
 	k.record.Generation = claim.Generation()
 	histories := r.state.Histories()

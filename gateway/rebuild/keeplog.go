@@ -4,32 +4,16 @@ package rebuild
 // backup has, and the disk. The database shows which offsets should exist, so the rest is the loss.
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"slices"
-
-	"github.com/google/uuid"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/batch"
-	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/plan"
-	"github.com/strandline-io/strandline/tiers/remote"
 )
-
-// salvageBytes is the size at which a segment of salvaged records ends. It is held in memory.
-const salvageBytes = 64 << 20
-
-// salvage is a range that only the backup's WAL has, and that the database's WAL had released.
-type salvage struct {
-	seal.Range
-	id     tiers.PartitionID
-	before *tiers.RemoteSegment // ends at From; may be nil
-}
 
 // reconcileKept completes res, which describes the backup's segments, to the log that the nodes will serve.
 func (r *run) reconcileKept(
@@ -110,27 +94,25 @@ func (r *run) keepSealed(t *control.Topic, p *control.Partition, res *plan.Judgm
 		k.findings.Reassigning = append(k.findings.Reassigning, fmt.Sprintf("%s-%d", t.Name, p.Index))
 	}
 	b := seal.Tiers{State: p.Seal, Start: p.LogStart, WAL: seal.Range{From: p.Seal.Offset, End: p.Seal.Offset}}
+	var uploaded tiers.Offset
 	if bounds, ok := r.wal.Bounds(id, p.Gen); ok {
 		// A replica may have evicted what was uploaded, and discards a log that begins above the WAL's start.
 		b.WAL = bounds
 		b.Remote, _ = remoteindex.New(id, p.Gen, k.uploads[id]) // the rows were validated
-		r.wal.Release(id, b.Remote.Coverage(b.Truth(max(bounds.From, b.Start), bounds.End)))
+		uploaded = b.Remote.Coverage(b.Truth(max(bounds.From, b.Start), bounds.End))
+		r.wal.Release(id, uploaded)
 		b.WAL, _ = r.wal.Bounds(id, p.Gen)
 	}
 	b.Remote, _ = remoteindex.New(id, p.Gen, res.Kept)
-	missing := without(b.Missing(b.WAL.End), r.wal.Readable(id, p.Gen))
+	lacking := b.Missing(b.WAL.End)
+	missing := without(lacking, r.wal.Readable(id, p.Gen))
+	// The WAL keeps an extent that crosses the end of the uploads, but a local log can begin there.
+	released := within(lacking, []seal.Range{{From: 0, End: max(b.WALStart(), uploaded)}})
 	if k.backupWAL != nil {
-		released := without(missing, []seal.Range{{From: b.WALStart(), End: math.MaxInt64}})
-		salvaged := without(released, without(released, k.backupWAL.Readable(id, p.Gen)))
-		for _, s := range salvaged {
-			next := salvage{Range: s, id: id}
-			if i := slices.IndexFunc(res.Kept, func(row tiers.RemoteSegment) bool { return row.End == s.From }); i >= 0 {
-				next.before = &res.Kept[i]
-			}
-			k.salvages = append(k.salvages, next)
-		}
-		missing = without(missing, salvaged)
+		salvaged := r.planSalvage(k.backupWAL, id, p.Gen, released)
+		missing, released = without(missing, salvaged), without(released, salvaged)
 	}
+	r.planSalvage(r.wal, id, p.Gen, released)
 	res.SetWAL(plan.Range{From: b.WALStart(), End: max(b.WAL.End, b.Start)}, nil)
 	return &SealReport{
 		Phase: p.Seal.Phase.String(), Offset: p.Seal.Offset, RecordedEpoch: p.Seal.RecordedEpoch(), Epoch: p.Seal.Epoch,
@@ -159,63 +141,7 @@ func without(ranges, others []seal.Range) []seal.Range {
 	return ranges
 }
 
-// storeSalvages uploads the salvaged records as segments.
-func (r *run) storeSalvages(ctx context.Context) error {
-	for _, s := range r.kept.salvages {
-		for s.From < s.End {
-			var records []byte
-			for s.From < s.End && len(records) < salvageBytes {
-				more, next, err := r.kept.backupWAL.ReadLog(ctx, r.bucket, s.id, s.Range)
-				if err != nil {
-					return err
-				}
-				records, s.From = append(records, more...), next
-			}
-			row, err := r.storeSegment(ctx, s, records)
-			if err != nil {
-				return err
-			}
-			r.state.Segments, s.before = append(r.state.Segments, row), &row
-		}
-	}
-	return nil
-}
-
-// storeSegment uploads the next records of a salvage, and returns their row.
-func (r *run) storeSegment(ctx context.Context, s salvage, records []byte) (row tiers.RemoteSegment, _ error) {
-	t := r.topic(s.id.Topic)
-	p := t.Partitions[s.id.Index]
-	first, err := batch.Parse(records)
-	if err != nil {
-		return row, err
-	}
-	producers, err := r.producersAfter(ctx, t.Name, s.before)
-	if err != nil {
-		return row, err
-	}
-	row = tiers.RemoteSegment{
-		ID: tiers.SegmentID(uuid.New()), Partition: s.id, Gen: p.Gen, Base: first.BaseOffset, Size: int64(len(records)),
-		State: tiers.CopyFinished, CopierEpoch: p.Epoch, Copier: p.Leader, CreatedAt: control.Instant(r.opts.Now()),
-	}
-	if err := r.put(ctx, remote.SegmentKey(row), records); err != nil {
-		return row, err
-	}
-	m, err := partition.ReplayRecords(ctx, r.bucket, row, producers, func(batch.Header) {})
-	if err != nil {
-		return row, err
-	}
-	m.Cluster, m.TopicName, m.Producers = r.state.Cluster, t.Name, producers.Snapshot()
-	m.Lineage = p.Seal.Truth(p.LogStart, m.Segment.End).Lineage
-	encoded, err := remote.EncodeMeta(m)
-	if err != nil {
-		return row, err
-	}
-	m.Segment.MetaSize = int64(len(encoded))
-	return m.Segment, r.put(ctx, remote.MetaKey(row), encoded)
-}
-
-func (r *run) put(ctx context.Context, key string, content []byte) error {
-	body := remote.WithCRC(remote.BytesBody(content), remote.CRC32C(content))
-	_, err := r.bucket.Put(ctx, key, body, remote.PutOptions{})
-	return err
+// within returns the parts of the ordered ranges that one of the others has.
+func within(ranges, others []seal.Range) []seal.Range {
+	return without(ranges, without(ranges, others))
 }

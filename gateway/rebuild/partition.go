@@ -55,7 +55,9 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 			r.state.Segments = append(r.state.Segments, ruling.Row)
 		}
 		ruling.Loss = ruling.Loss && r.kept == nil // the gaps are then exact
-		r.reportRuling(&rep, byID[ruling.Segment.ID], ruling)
+		if f := byID[ruling.Segment.ID]; f != nil {
+			r.reportRuling(&rep, f, ruling)
+		}
 	}
 	if !r.opts.InPlace {
 		r.clamp(t, id, p.Gen, judgment)
@@ -92,6 +94,9 @@ func (r *run) evidence(t *control.Topic, p *control.Partition, found []*finding)
 	}
 	if p.Seal.Sealed() {
 		e.Recorded = p.Seal.FullLineage()
+	}
+	if r.kept != nil {
+		e.KeptDatabase, e.LostUploads = true, r.kept.uploads[id]
 	}
 	for i, f := range found {
 		e.Found[i] = plan.Found{

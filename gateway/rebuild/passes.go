@@ -100,6 +100,9 @@ func (r *run) restore(ctx context.Context, s control.Store, claim *control.Claim
 	if err := r.storeKept(ctx, j, claim); err != nil {
 		return err
 	}
+	if err := r.storeSalvages(ctx); err != nil {
+		return unavailable(r.bucket, err)
+	}
 	if err := r.saveWAL(ctx, claim); err != nil {
 		return err
 	}

@@ -70,6 +70,8 @@ type Options struct {
 	Disk compare.Store
 	// RolledBack, if set, is why the bucket is older than the control database that InPlace replaces.
 	RolledBack string
+	// PreviousSnapshots is the number of snapshots that this database has written, if RolledBack is set.
+	PreviousSnapshots int64
 	// Uncompared, if set, is why it is unknown whether the bucket is older than that database.
 	Uncompared string
 }
@@ -147,6 +149,9 @@ type pass struct {
 	lost    []remote.SegmentMeta // the ranges of classic partitions whose loss is accepted
 	// generation is the claim generation before this run took the claim.
 	generation int64
+
+	salvages         []salvage
+	survivingUploads map[tiers.PartitionID][]tiers.RemoteSegment // of Options.Survivor, once they are needed
 
 	deletion suspension.Record
 	kept     *keeping               // nil unless the surviving database's facts are kept

@@ -121,6 +121,10 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 	if len(lost) > 0 {
 		r.walLoss = append(r.walLoss, fmt.Errorf("offsets %v of %s-%d cannot be read from the WAL objects in the bucket", lost, t.Name, p.Index))
 	}
+	if r.opts.InPlace {
+		evicted := seal.Range{From: b.WALStart(), End: r.evictedBelow(id, p.Gen, b.WALStart())}
+		r.planSalvage(r.wal, id, p.Gen, without(within(b.Missing(b.WAL.End), []seal.Range{evicted}), lost))
+	}
 	missing := b.Missing(b.WALStart())
 	resume, err := b.Plan(tiers.NoOffset, false)
 	switch {

@@ -392,12 +392,13 @@ func TestKeptDatabaseRestartsARunningErasure(t *testing.T) {
 	t.Parallel()
 	s, erased := start(t, forever), record{"t", 0}
 	s.fill("t", nil)
-	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true, Err: remote.ErrDenied})
+	rewrite := make(chan struct{})
+	s.Bucket.Add(memory.Fault{Ops: memory.OpDelete, Key: "erase/", Sticky: true, Err: remote.ErrDenied})
+	s.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true, Hold: rewrite})
 	e, err := s.Admin().StartErase(t.Context(), "t", strings.NewReader(erased.String()), client.EraseOptions{})
 	must(t, err)
 	target := s.backUp()
-	s.Bucket.Clear()
-	s.Bucket.Add(memory.Fault{Ops: memory.OpDelete, Key: "erase/", Sticky: true, Err: remote.ErrDenied})
+	close(rewrite)
 	state := func() string {
 		all, err := s.Admin().Erases(t.Context(), "t")
 		must(t, err)
@@ -449,20 +450,84 @@ func TestUnusableDatabaseIsNotKept(t *testing.T) {
 	}
 }
 
-func TestPromotionInPlaceKeepsObjectFirstRecordsAfterEvictedOnes(t *testing.T) {
+func TestKeptDatabaseServesNoHistoryThatItsUploadsDiscarded(t *testing.T) {
 	t.Parallel()
 	s := start(t, forever)
-	s.fill("t", objectFirst)
+	s.fill("t", nil)
+	disk, bucket := s.FS.KillCopy(), s.Bucket.Clone()
 	s.write("t")
+	s.upload("t")
 	target := s.backUp()
-	s.evict("t")
-	s.write("t")
-	s.stopConsolidated("t")
-	if report := s.promoteInPlace(target); !strings.Contains(report, "`strandline recover` keeps") {
-		t.Error(report)
+	s.Shutdown()
+
+	// A later leader continues at offset 2, as after an unclean election.
+	s.open(forever, disk, bucket)
+	s.written["t"] = 2
+	for range 2 {
+		s.write("t")
+		s.evict("t")
+		s.snapshot()
 	}
-	must(t, s.Admin().Reopen(t.Context(), "t", 0, true))
-	if !s.serves(record{"t", 4}) {
-		t.Error("the only copy of a record is lost")
+	s.write("t")
+	want := slices.Delete(s.contents("t"), 2, 6)
+	s.Shutdown()
+
+	for _, repeated := range []bool{false, true} {
+		next, bucket := &site{t: t}, target.Clone()
+		files := s.FS.KillCopy()
+		report, err := gateway.Rebuild(t.Context(), config(forever), keeping(files, bucket))
+		must(t, err)
+		if repeated {
+			report, err = gateway.Rebuild(t.Context(), config(forever), keeping(files, bucket))
+			must(t, err)
+		}
+		if !slices.Equal(report.Partitions[0].Gaps, []rebuild.Gap{{Start: 2, End: 6}}) {
+			t.Error(text(report))
+		}
+		next.open(forever, files, bucket)
+		next.wantReport(report)
+		if next.serves(record{"t", 2}) || !next.serves(record{"t", 0}) || !next.serves(record{"t", 6}) {
+			t.Error("the discarded record is served, or one beside the gap is not")
+		}
+		next.verify("t")
+		must(t, next.Admin().Reopen(t.Context(), "t", 0, true))
+		next.wantContents("t", want)
+	}
+}
+
+func TestRebuildInPlaceNoticesARollbackToAPromotion(t *testing.T) {
+	t.Parallel()
+	s, target := afterARound(t, nil)
+	s.Shutdown()
+	must(t, second(gateway.Rebuild(t.Context(), config(forever), keeping(s.FS, target))))
+	older := target.Clone()
+	s.open(forever, s.FS, target)
+	s.set("input", "strandline.legal.hold=true")
+	s.snapshot()
+	s.Shutdown()
+	deps := gateway.RebuildDeps{FS: s.FS, Bucket: older, InPlace: true}
+	report, err := gateway.Rebuild(t.Context(), config(forever), deps)
+	must(t, err)
+	if report.Kept != nil || !strings.Contains(text(report), "older than the previous control database") {
+		t.Error(text(report))
+	}
+}
+
+func TestKeptDatabaseTakesNoLaterTopicForDeleted(t *testing.T) {
+	t.Parallel()
+	s, target := afterARound(t, nil)
+	s.Shutdown()
+	outdated, err := fsys.ReadFile(s.FS, controlFile)
+	must(t, err)
+	s.open(forever, s.FS, s.Bucket)
+	s.fill("late", nil)
+	s.Shutdown()
+	must(t, fsys.WriteFileAtomic(s.FS, controlFile, outdated, 0o600))
+	report, err := gateway.Rebuild(t.Context(), config(forever), keeping(s.FS, target))
+	must(t, err)
+	for _, want := range []string{"will not be served", "may be the only copy"} {
+		if !strings.Contains(text(report), want) {
+			t.Errorf("want %q in:\n%s", want, text(report))
+		}
 	}
 }

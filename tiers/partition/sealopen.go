@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -83,20 +84,40 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		return true, s.local.TruncateTo(at)
 	}
 	from, to := max(s.wal.status.Start, s.wal.start), s.local.LocalLogStart()
-	onlyCopy := r.LogEnd > max(s.wal.status.End, to) // commits were lost, so the WAL cannot replace the log
-	if problem == nil && s.id.Leads() && !onlyCopy &&
+	if problem == nil && s.id.Leads() &&
 		s.index().Coverage(s.authority().Between(from, noLimit)) < min(to, s.wal.status.End) {
-		problem = fmt.Errorf("the local log starts at offset %d, but some earlier records are only in the write-ahead log and in no remote segment", to)
+		if only, err := s.isOnlyCopy(o); err != nil {
+			return false, err
+		} else if !only {
+			problem = fmt.Errorf("the local log starts at offset %d, but some earlier records are only in the write-ahead log and in no remote segment", to)
+		}
 	}
 	if problem == nil {
 		if problem = s.verifyLocalSegments(o); problem == nil || s.id.Seal.Phase == seal.Phase1 {
 			return true, cmp.Or(problem, s.local.TruncateTo(r.LogEnd)) // drops epochs without records
+		}
+		if only, err := s.isOnlyCopy(o); only || err != nil {
+			return true, problem
 		}
 	}
 	s.metrics.SealedLogRepairs.WithLabelValues("recreated").Inc()
 	s.log.Warn("local log of an object-first partition is inconsistent with the bucket and will be recreated", "reason", problem)
 	s.history = newHistory(s.newID())
 	return false, nil
+}
+
+// isOnlyCopy reports whether the WAL cannot replace the local log, because it has lost commits or objects. Even an
+// empty log can be the only evidence of which offsets were assigned.
+func (s *state) isOnlyCopy(o opening) (_ bool, err error) {
+	from, end := s.local.LocalLogStart(), s.local.LogEnd()
+	if end > max(s.wal.status.End, s.wal.start) {
+		return true, nil
+	}
+	if max(from, s.wal.status.Start) >= end {
+		return false, nil
+	}
+	o.outside(func() { _, err = s.wal.log.Verify(o.ctx, true) })
+	return slices.ContainsFunc(s.wal.log.Damage(), func(d wal.Damage) bool { return d.From < end && from < d.End }), err
 }
 
 func (s *state) leadSealed(o opening, keep bool) error {

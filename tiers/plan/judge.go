@@ -30,6 +30,10 @@ type Evidence struct {
 	RemoteDisabled bool
 	// AcceptLoss means that the caller fills the gaps with empty segments.
 	AcceptLoss bool
+	// KeptDatabase means that the database has outlasted the bucket, so that no disk can have a later history than its
+	// rows. LostUploads has its finished rows, unless Found has them.
+	KeptDatabase bool
+	LostUploads  []tiers.RemoteSegment
 }
 
 // Judgment is the log that survived. Its gaps are lost, and Rulings names the source of all other offsets.
@@ -76,6 +80,11 @@ type Ruling struct {
 func Judge(e Evidence) *Judgment {
 	facts := RebuildFacts{
 		Partition: e.Partition, Gen: e.Gen, LogStart: e.LogStart, Found: e.Found, Prefer: AllRuns, Recorded: e.Recorded,
+	}
+	if e.KeptDatabase && e.Recorded == nil {
+		if j := judgeLostUploads(e, facts); j != nil {
+			return j
+		}
 	}
 	var discarded []Found
 	if e.Recorded == nil && !e.InPlace { // the disk may be the discarded one, to which the operator is returning

@@ -80,7 +80,7 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 		return rep, err
 	}
 	why := "its topic was deleted"
-	if rep.Kept == nil && (!rep.Whole() || rep.CopyOf != "") {
+	if rep.Kept != nil || !rep.Whole() || rep.CopyOf != "" { // even a kept database may be older than the disk
 		why = "its partition was deleted or is missing from the bucket; keep the directory, which may be the only copy"
 	}
 	for _, name := range aside {
