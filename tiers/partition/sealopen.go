@@ -89,7 +89,8 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		if only, err := s.isOnlyCopy(o); err != nil {
 			return false, err
 		} else if !only {
-			problem = fmt.Errorf("the local log starts at offset %d, but some earlier records are only in the write-ahead log and in no remote segment", to)
+			problem = fmt.Errorf("the local log starts at offset %d, but some earlier records are only in the "+
+				"write-ahead log and in no remote segment", to)
 		}
 	}
 	if problem == nil {
