@@ -5,12 +5,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strandline-io/strandline/testenv/bubble"
 )
 
 func TestOnlySilenceEndsATransfer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := After(t.Context(), 10*time.Second)
 		defer cancel()
 		r := Reader(ctx, strings.NewReader("slow"))
