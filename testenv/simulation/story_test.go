@@ -325,6 +325,7 @@ func TestStoryRegressions(t *testing.T) {
 		{"lost bucket after a move", "cluster loss: backup add-topic reassign produce lose-bucket"},
 		{"lost bucket with a WAL", "single loss-object-first: backup add-topic add-partition lose-bucket"},
 		{"older bucket with released records", "cluster loss-object-first: save evict roll-back-bucket"},
+		{"election of a log that the bucket has passed", "cluster loss: fail-over fail-over-uploaded fail-over-uploaded"},
 		{"empty disks after two unclean elections", "cluster loss: fail-over fail-over-uploaded lose-disks"},
 		{"retention of an older bucket", "single loss: rebuild-on-old-bucket"},
 		{"retention of a cluster's older bucket", "cluster loss: rebuild-on-old-bucket"},

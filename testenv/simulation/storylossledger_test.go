@@ -144,6 +144,11 @@ func (l *partitionLedger) electUncleanly(r remains) {
 	winner := furthest(nil, r.disks, func(*entry) bool { return true })
 	bucket := []holding{r.bucket}
 	l.permitted = nil
+	// A later leader has uploaded more than the winner has, so the newest history survives the election.
+	if last := r.bucket.last; !l.current(winner) && l.current(last) && last.age() > winner.age() && last.end > winner.end {
+		l.permitted = [][]*entry{r.history(last)}
+		return
+	}
 	if !l.current(winner) {
 		l.permitContinued(r, winner, bucket)
 		return
