@@ -5,6 +5,7 @@ package rebuild
 
 import (
 	"context"
+	"math"
 	"slices"
 
 	"github.com/google/uuid"
@@ -56,6 +57,8 @@ func (r *run) evictedBelow(id tiers.PartitionID, gen tiers.HistoryGen, from tier
 				end = max(end, row.End)
 			}
 		}
+	case r.opts.Backup != nil || r.opts.RolledBack != "": // nothing shows how far the later uploads went
+		end = math.MaxInt64
 	}
 	return end
 }

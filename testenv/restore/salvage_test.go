@@ -91,15 +91,19 @@ func TestRebuildWithoutAViewOfTheDisksSalvagesWhatWasUploaded(t *testing.T) {
 	defer previous.Close()
 	surviving, err := previous.Dump(t.Context())
 	must(t, err)
-	store := model.New(model.Options{})
-	must(t, second(rebuild.Run(t.Context(), older, store, rebuild.Options{
-		InPlace: true, Survivor: &rebuild.Survivor{State: surviving}, Node: 1, Now: s.now, Log: hclog.NewNullLogger(),
-	})))
-	rebuilt, err := store.Dump(t.Context())
-	must(t, err)
-	salvaged := func(row tiers.RemoteSegment) bool { return row.Base == 2 && row.End == 4 }
-	if !slices.ContainsFunc(rebuilt.Segments, salvaged) {
-		t.Errorf("the rows are %v", rebuilt.Segments)
+	for name, o := range map[string]rebuild.Options{
+		"the database's rows": {Survivor: &rebuild.Survivor{State: surviving}},
+		"only its age":        {RolledBack: "it lacks the last upload"},
+	} {
+		store := model.New(model.Options{})
+		o.InPlace, o.Node, o.Now, o.Log = true, 1, s.now, hclog.NewNullLogger()
+		must(t, second(rebuild.Run(t.Context(), older.Clone(), store, o)))
+		rebuilt, err := store.Dump(t.Context())
+		must(t, err)
+		salvaged := func(row tiers.RemoteSegment) bool { return row.Base == 2 && row.End == 4 }
+		if !slices.ContainsFunc(rebuilt.Segments, salvaged) {
+			t.Errorf("knowing %s, the rows are %v", name, rebuilt.Segments)
+		}
 	}
 }
 

@@ -98,7 +98,8 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 			return true, cmp.Or(problem, s.local.TruncateTo(r.LogEnd)) // drops epochs without records
 		}
 		if only, err := s.isOnlyCopy(o); only || err != nil {
-			return true, problem
+			return true, fmt.Errorf("%w; the local log may have records that exist nowhere else, so it is kept: to continue "+
+				"without them, stop the node and move the partition's directory out of the data directory", problem)
 		}
 	}
 	s.metrics.SealedLogRepairs.WithLabelValues("recreated").Inc()
