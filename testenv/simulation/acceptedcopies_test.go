@@ -176,6 +176,7 @@ func TestRunningFollowerDropsRecordsWhoseLossWasAccepted(t *testing.T) {
 // b leads with fewer records than the loss began at, and gives its offsets to new ones.
 func TestAcceptedLossSparesTheRecordsOfALaterLeader(t *testing.T) {
 	pairScenario(t, func(c nodePair) {
+		defer c.holdPuts("topics/")() // b would continue after an uploaded gap
 		c.leaveAlone(c.a)
 		c.write("A", 80, 100)
 		c.stopNodes(c.a)
