@@ -127,9 +127,10 @@ func removeNodeCommand() *cobra.Command {
 	})
 	cmd.Long = `Removes a node that is stopped and has no replicas.
 
---reassign first drains the node, moves its replicas to the other nodes and waits for them.
+--reassign first moves the node's replicas to the other nodes, drains it and waits for the
+moves. It also waits until the records of deleted topics have moved or are in the trash.
 The moves continue if the command is interrupted. A node that is still running is then left
-empty: stop it, and run the command again.
+empty: stop it, and run the command again. Keep its disk until the command has succeeded.
 
 The command refuses to lower the number of replicas unless you allow that with
 --replication-factor N, as when going from three nodes to two. A node that is lost for
@@ -145,15 +146,11 @@ adds a replica and asks for an unclean election.`
 // evacuate drains a node and waits until it has no replicas. It plans again while it waits, because
 // a partition can lose its leader, and a new topic can get a replica on the node.
 func evacuate(c *cobra.Command, api *client.Client, in client.Rebalance) error {
-	ctx, node, check := c.Context(), *in.Evacuate, in
-	check.DryRun = true
-	plan, err := api.Rebalance(ctx, check)
-	if err = cmp.Or(err, blockedMove(plan.Moves, false)); err != nil {
+	ctx, node := c.Context(), *in.Evacuate
+	if err := checkEvacuation(ctx, api, in); err != nil {
 		return err
 	}
-	if _, err := api.Drain(ctx, node); err != nil {
-		return err
-	}
+	var plan client.Rebalanced
 	var status client.Cluster
 	refresh := func(ctx context.Context) error {
 		moves, err := api.Rebalance(ctx, in)
@@ -161,11 +158,20 @@ func evacuate(c *cobra.Command, api *client.Client, in client.Rebalance) error {
 			return err
 		}
 		in.Throttle = nil // an operator may change it while the command waits
-		plan = moves
 		now, err := api.Cluster(ctx)
 		if err == nil {
-			status = now
+			plan, status = moves, now
 		}
+		return err
+	}
+	// The drain comes last, so that a refusal of the moves or their throttle does not leave the node drained.
+	if err := refresh(ctx); err != nil {
+		return err
+	}
+	if err := blockedMove(plan.Moves, true); err != nil {
+		return err
+	}
+	if _, err := api.Drain(ctx, node); err != nil {
 		return err
 	}
 	if err := refresh(ctx); err != nil {
@@ -174,18 +180,62 @@ func evacuate(c *cobra.Command, api *client.Client, in client.Rebalance) error {
 	return await(ctx, c.ErrOrStderr(), operation{
 		name: "the reassignment", resume: fmt.Sprintf("strandline cluster remove %d --reassign", node), refresh: refresh,
 		check: func() (bool, string, error) {
-			i := slices.IndexFunc(status.Nodes, func(n client.Node) bool { return n.ID == node })
-			if err := blockedMove(plan.Moves, true); err != nil || i < 0 {
+			n, listed := findNode(status, node)
+			if err := blockedMove(plan.Moves, true); err != nil || !listed {
 				return true, "", err
 			}
-			left := status.Nodes[i].Replicas
-			if left == 0 && status.Nodes[i].Status == "online" {
-				return true, "", fmt.Errorf("node %d has no replicas now, but is still running: "+
-					"stop it, and run `strandline cluster remove %[1]d`", node)
+			left := fmt.Sprintf("node %d has %s left", node, human.Count(n.Replicas, "replica"))
+			switch {
+			case n.Replicas > 0 && plan.Reassigning == 0:
+				return false, left + "; see `strandline trash list` for deleted topics that are still being uploaded", nil
+			case n.Replicas > 0:
+				return false, left, nil
+			// The plan comes from the database. The status can lag, and in release 0.6.0 it omits deleted topics.
+			case len(plan.Moves) > 0 || plan.Reassigning > status.Reassigning:
+				return false, "waiting for the moves of new or deleted topics", nil
+			case n.Status == "online":
+				return true, "", errStillRunning(ctx, api, node)
 			}
-			return left == 0, fmt.Sprintf("node %d has %s left", node, human.Count(left, "replica")), nil
+			return true, "", nil
 		},
 	})
+}
+
+func findNode(status client.Cluster, id int32) (_ client.Node, listed bool) {
+	if i := slices.IndexFunc(status.Nodes, func(n client.Node) bool { return n.ID == id }); i >= 0 {
+		return status.Nodes[i], true
+	}
+	return client.Node{}, false
+}
+
+// checkEvacuation returns the refusal of an evacuation, and changes nothing. The moves of a lost node begin even
+// if their partitions have no leader, because an unclean election needs the new replicas.
+func checkEvacuation(ctx context.Context, api *client.Client, in client.Rebalance) error {
+	in.DryRun = true
+	plan, err := api.Rebalance(ctx, in)
+	if err != nil {
+		return err
+	}
+	status, err := api.Cluster(ctx)
+	n, _ := findNode(status, *in.Evacuate)
+	return cmp.Or(err, blockedMove(plan.Moves, n.Status == "online"))
+}
+
+// errStillRunning says how to remove an empty node. It names the logs that only this disk may have, and that no move
+// takes along.
+func errStillRunning(ctx context.Context, api *client.Client, node int32) error {
+	err := fmt.Errorf("node %d has no replicas now, but is still running: "+
+		"stop it, and run `strandline cluster remove %[1]d`; it is drained until then", node)
+	status, unknown := api.Status(ctx)
+	if unknown != nil {
+		return fmt.Errorf("%w; check `strandline status` before you discard its disk", err)
+	}
+	for _, c := range status.Conditions {
+		if c.Code == "logs-set-aside" && c.Node != nil && *c.Node == node {
+			return fmt.Errorf("%w; keep its disk, because %s", err, c.Cause)
+		}
+	}
+	return err
 }
 
 // blockedMove returns an error for the moves that cannot begin and, if begun is set, cannot finish.

@@ -78,7 +78,7 @@ func TestEraseACustomerFromSeveralTopics(t *testing.T) {
 	text, err := os.ReadFile(file)
 	r := decode[client.EraseReceipt](t, string(text))
 	if err != nil || strings.Contains(string(text), "nobody") || r.State != client.EraseComplete || r.OtherRecords != 1 ||
-		r.RequestedBy == "" || r.EndedAt.IsZero() || *r.Topics[3].Partitions[0].EndOffset != 6 || len(r.Remaining) != 1 {
+		r.RequestedBy == "" || r.EndedAt.IsZero() || *r.Topics[3].Partitions[0].EndOffset != 6 || len(r.Remaining) != 2 {
 		t.Errorf("the receipt: %s, %v", text, err)
 	}
 	if again := s.must("topic", "erase", "--status", "--request", r.ID, "--json"); again != string(text) {

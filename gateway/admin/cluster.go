@@ -105,10 +105,12 @@ func (s *Server) withNodes(c client.Cluster) client.Cluster {
 	c.FormatLevel = int(state.Format) // older releases are locked out even if the raise is incomplete
 	sum := state.Summarize(s.o.Broker.Catalog().Topics())
 	c.Partitions, c.UnderReplicated, c.Leaderless, c.Reassigning, c.Stale = sum.Partitions, sum.UnderReplicated, sum.Leaderless, sum.Reassigning, message(m.Err())
+	// A node without replicas may be discarded, so a deleted topic counts until its records are in the trash.
+	stored := state.Summarize(s.o.Broker.Catalog().WithDeleted().Topics())
 	for _, n := range state.Nodes {
 		c.Nodes = append(c.Nodes, client.Node{
 			ID: int32(n.ID), Status: string(n.Status), Drained: n.Drained, Controller: n.ID == state.Controller, Rack: n.Rack, Version: n.Version, Kafka: n.Kafka,
-			Leaders: sum.Leaders[n.ID], Replicas: sum.Replicas[n.ID], InSync: sum.InSync[n.ID],
+			Leaders: sum.Leaders[n.ID], Replicas: stored.Replicas[n.ID], InSync: stored.InSync[n.ID],
 			NewestFormatLevel: int(n.Supports()), Unfit: n.Status == cluster.Online && n.Health.Unfit,
 		})
 	}

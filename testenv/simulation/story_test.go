@@ -313,6 +313,7 @@ func TestStoryRegressions(t *testing.T) {
 		{"uploads before an unclean election", "cluster classic: unclean upload replace-node"},
 		{"deletion during a switch", "cluster classic: switch delete"},
 		{"start with all segments in the trash", "single classic: trim-all crash"},
+		{"expiry on a quiet follower", "cluster classic: trim-all wait"},
 		{"new version of a module", "single classic: module module"},
 		{"preview of a purge on a new leader", "cluster object-first-compacted: reassign promote promote " +
 			"shorten promote purge undo undo shorten promote reassign purge"},

@@ -170,6 +170,14 @@ func (f *fact) admits(text string) bool {
 	return text == whole || f.redactable && text == strings.Replace(whole, personal, "REDACTED", 1)
 }
 
+// excuses reports whether a named cause may have removed the record with index i.
+func (h *history) excuses(i int) bool {
+	f := h.facts[i]
+	supersedes := func(later *fact) bool { return later.key == f.key && later.committed() }
+	superseded := h.compacted && slices.ContainsFunc(h.facts[i+1:], supersedes) // docs/guide/topics.md
+	return superseded || f.erasing || f.droppable || f.forfeited
+}
+
 // judge returns the first rule that a sighting breaks.
 func (h *history) judge(got sighting) error {
 	if got.start != h.start {
@@ -179,8 +187,6 @@ func (h *history) judge(got sighting) error {
 	for i, f := range h.facts {
 		text, present := got.records[f.offset]
 		delete(unknown, f.offset)
-		supersedes := func(later *fact) bool { return later.key == f.key && later.committed() }
-		superseded := h.compacted && slices.ContainsFunc(h.facts[i+1:], supersedes) // docs/guide/topics.md
 		due := f.committed() && h.start <= f.offset && f.offset < h.stable()
 		switch {
 		case present && !f.admits(text):
@@ -189,7 +195,7 @@ func (h *history) judge(got sighting) error {
 			return breachf("uncommitted record", "offset %d", f.offset)
 		case present && f.erased:
 			return breachf("erased record", "offset %d", f.offset)
-		case !present && due && !superseded && !f.erasing && !f.droppable && !f.forfeited:
+		case !present && due && !h.excuses(i):
 			return breachf("lost record", "offset %d, key %s", f.offset, f.key)
 		}
 	}
@@ -243,6 +249,38 @@ func (l *ledger) judgeObject(key, content string) error {
 	for _, f := range l.facts {
 		if f.erased && strings.Contains(content, f.id) {
 			return breachf("erased bytes", "%s has offset %d, key %s", key, f.offset, f.key)
+		}
+	}
+	return nil
+}
+
+// judgeRetirement checks what outlasts a disk that the operator may discard. kept reports whether another disk or the
+// bucket has some text. Every record that a consumer or an undo may still need must be there.
+func (l *ledger) judgeRetirement(kept func(text string) bool) error {
+	histories := []*history{l.results}
+	if l.live != nil {
+		histories = append(histories, l.live)
+	}
+	for _, p := range l.promises {
+		histories = append(histories, p.of)
+	}
+	for _, h := range histories {
+		for i, f := range h.facts {
+			needed := f.offset >= h.floor && (f.committed() || f.pending()) && !h.excuses(i)
+			if needed && !kept(f.id) {
+				return breachf("last copy retired", "offset %d, key %s", f.offset, f.key)
+			}
+		}
+	}
+	return nil
+}
+
+// judgeExpiry checks the end offsets of a replica's segments, two retention checks after the leader has deleted its
+// own below an offset. Only a legal hold keeps a segment that is wholly below both that and the log start.
+func (h *history) judgeExpiry(deleted int64, ends map[string]int64, held bool) error {
+	for name, end := range ends {
+		if end <= min(deleted, h.start) && !held {
+			return breachf("expired segment", "%s ends at %d, and the log starts at %d", name, end, h.start)
 		}
 	}
 	return nil

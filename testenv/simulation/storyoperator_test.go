@@ -212,16 +212,22 @@ func (s *story) evacuate(m *machine) {
 	})
 }
 
-// replaceLeader removes a node from the cluster, and adds one with an empty disk.
+// replaceLeader removes a node from the cluster, and adds one with an empty disk. The leader of a deleted topic is
+// emptied while it runs, because its stop would upload what the trash lacks.
 func (s *story) replaceLeader() {
 	m := s.leader()
 	s.retry("a healthy cluster", s.checkHealth)
+	if deleted := s.deletedLeader(); deleted != nil {
+		m = deleted
+		s.emptyNode(m)
+	}
 	s.stopNodes(m)
 	s.retry("the removal of "+m.name, func() error {
 		s.evacuate(m)
 		s.sleep(time.Second)
 		return s.api().RemoveNode(s.ctx, m.id)
 	})
+	s.checkRetirement(m)
 	s.wipeNodes(m)
 	s.startNodes(m)
 	s.retry("a healthy cluster", s.checkHealth)

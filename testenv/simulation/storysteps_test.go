@@ -78,7 +78,7 @@ var families = []struct {
 		{"undo", someTrash, (*story).undoLatest},
 	}},
 	{2, []operation{ // administration
-		{"wait", nothingElse, func(s *story) { s.sleep(10 * time.Second) }},
+		{"wait", nothingElse, func(s *story) { s.checkExpiry(10 * time.Second) }},
 		{"empty-trash", someTrash, (*story).emptyTrash},
 		{"hold", theTopic, func(s *story) { s.setHold(true) }},
 		{"upload", theTopic, func(s *story) { s.uploadStable(storyTopic) }},
@@ -202,6 +202,7 @@ func (s *story) tell(middle func(*story)) {
 		s.awaitRestore()
 	}
 	s.provide(theTopic)
+	s.checkExpiry(0)
 	s.writeBatch()
 	s.checkTopics()
 	s.checkBucket()

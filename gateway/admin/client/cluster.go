@@ -18,7 +18,7 @@ type Node struct {
 	Kafka      string `json:"kafka"` // advertised address of its first client listener
 
 	Leaders  int `json:"leaders"`  // partitions that it leads
-	Replicas int `json:"replicas"` // partitions that it stores
+	Replicas int `json:"replicas"` // partitions that it stores, including deleted ones that are not in the trash yet
 	InSync   int `json:"in_sync"`  // number of its replicas that are in sync
 
 	NewestFormatLevel int `json:"newest_format_level"` // the highest level that its last process supports

@@ -40,8 +40,12 @@ func (m *Member) Remove(ctx context.Context, id tiers.NodeID) error {
 	}
 	for _, t := range topics {
 		if slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return in(p.Replicas)(id) }) {
+			what := "topic " + t.Name
+			if t.Deleted() {
+				what = "deleted topic " + t.Deletion().Name + ", whose records are not in the trash yet"
+			}
 			return tiers.E(tiers.Conflict, op, "",
-				"node %d has replicas of topic %s: move them with `strandline cluster remove %[1]d --reassign`", id, t.Name)
+				"node %d has replicas of %s: move them with `strandline cluster remove %[1]d --reassign`", id, what)
 		}
 	}
 	_, err = m.update(ctx, func(s *State) error {

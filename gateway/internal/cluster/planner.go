@@ -39,8 +39,9 @@ type Move struct {
 // plannedPartition is a partition with the replicas that it will have.
 type plannedPartition struct {
 	Move
-	row   control.Partition
-	topic *tally
+	row     control.Partition
+	topic   *tally
+	deleted string // the former name of a deleted topic, whose replicas remain until its records are in the trash
 }
 
 // tally counts replicas and preferred leaders by node.
@@ -84,7 +85,11 @@ func (s *State) newPlanner(topics []control.Topic, movable func(control.Topic, c
 			counts.add(replicas, 1)
 			if pl.total.add(replicas, 1); movable(t, p) {
 				id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
-				partitions = append(partitions, &plannedPartition{Move{id, t.Name, replicas, replicas, ""}, p, counts})
+				next := &plannedPartition{Move: Move{id, t.Name, replicas, replicas, ""}, row: p, topic: counts}
+				if t.Deleted() {
+					next.deleted = t.Deletion().Name
+				}
+				partitions = append(partitions, next)
 			}
 		}
 		if len(partitions) > 0 {
@@ -254,7 +259,13 @@ func (s *State) planEvacuation(topics []control.Topic, node tiers.NodeID, minFac
 			p.To, p.Blocked = nil, "no other node can take the replica; add or undrain one, "+
 				"or allow fewer replicas with --replication-factor"
 		}
-		if p.To != nil && !s.HasLeader(p.row) && !inBucket(p.row) {
+		switch leaderless := p.To != nil && !s.HasLeader(p.row) && !inBucket(p.row); {
+		case p.To == nil && p.deleted != "": // the end of its upload removes the replica
+			continue
+		case leaderless && p.deleted != "":
+			p.Blocked = "it has no leader, and its deleted topic is not in the trash yet; start an in-sync replica, " +
+				"or give up the records that only those have with `strandline topic restore " + p.deleted + " --accept-loss`"
+		case leaderless:
 			p.Blocked = "it has no leader; start an in-sync replica, " +
 				"or give up the records that only those have with `strandline topic elect --unclean`"
 		}

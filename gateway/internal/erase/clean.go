@@ -16,6 +16,11 @@ import (
 // bucketCopies is what a request can never remove from a bucket.
 const bucketCopies = "old versions, replicas and backups of objects, if the object store keeps them"
 
+// lateUploads is what no listing can show: the store may complete a request whose sender has failed. The object has no
+// row, so nothing reads it and the sweep deletes it.
+const lateUploads = "an upload that the object store completes after its node has failed or stopped leading, " +
+	"until the sweep deletes it within two days"
+
 // lockedCopies names the bucket's Object Lock, if the node may read that setting. bucketCopies covers it otherwise.
 func (s *Service) lockedCopies(ctx context.Context) []string {
 	if s.o.Settings == nil {
@@ -46,7 +51,7 @@ func (j *job) dropAllFiles(ctx context.Context, t control.Topic, online []tiers.
 	defer j.log.doing("removing old segments from the disks")()
 	j.part.Status.Remaining = nil
 	if j.o.Bucket {
-		j.part.Status.Remaining = []string{bucketCopies}
+		j.part.Status.Remaining = []string{bucketCopies, lateUploads}
 	}
 	worst := removed
 	leaders := j.part.targets(t)
