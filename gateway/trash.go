@@ -27,10 +27,14 @@ func (n *Node) openUndo(ctx context.Context) error {
 	if n.trash == nil {
 		return nil
 	}
-	n.restores = undo.New(undo.Options{
+	o := undo.Options{
 		Broker: n.broker, Groups: n.groups, Bin: n.trash, Erasing: n.erase.CheckRestore, Log: n.d.Log.Named("trash"),
 		Staged: n.transactions.Staged,
-	})
+	}
+	if n.transactions != nil {
+		o.Drain = n.transactions.Drain
+	}
+	n.restores = undo.New(o)
 	n.startDuty(ctx, "stop the restores", n.restores.Run)
 	if n.bucketOnDisk() {
 		n.startTask(ctx, "stop watching the trash", n.restores.Relieve)

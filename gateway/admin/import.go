@@ -75,6 +75,8 @@ func (s *Server) changeImport(w http.ResponseWriter, r *http.Request) error {
 	case !exactlyOne(in.Synced != nil, in.Restart != nil, in.OpenAt != nil):
 		return tiers.E(tiers.InvalidRequest, opImport, t.Name,
 			"specify exactly one of the fields `synced`, `restart` and `open_at`")
+	case in.ObjectFirst && in.OpenAt == nil:
+		return tiers.E(tiers.InvalidRequest, opImport, t.Name, "the field `object_first` needs `open_at`")
 	case in.Synced != nil:
 		err = s.o.Broker.NoteImportSynced(ctx, t.ID, *in.Synced)
 	case in.Restart != nil:
@@ -85,7 +87,11 @@ func (s *Server) changeImport(w http.ResponseWriter, r *http.Request) error {
 		for i, end := range in.OpenAt {
 			ends[i] = tiers.Offset(end)
 		}
-		err = s.o.Broker.OpenImported(ctx, t.ID, ends)
+		open := s.o.Broker.OpenImported
+		if in.ObjectFirst {
+			open = s.o.Broker.OpenImportedObjectFirst
+		}
+		err = open(ctx, t.ID, ends)
 	}
 	if err == nil {
 		w.WriteHeader(http.StatusNoContent)

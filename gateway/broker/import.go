@@ -117,14 +117,66 @@ func (b *Broker) RestartImport(ctx context.Context, t control.Topic, h History) 
 // OpenImported ends the import of a topic whose partitions have the given end offsets. It first
 // uploads all records, because a rebuild must not restore an open topic without its last ones.
 func (b *Broker) OpenImported(ctx context.Context, id tiers.TopicID, ends []tiers.Offset) error {
+	t, err := b.flushImported(ctx, id, ends)
+	if err != nil || !topicconfig.Importing(t.Configs) {
+		return err
+	}
+	return b.changeImport(ctx, id, func(now *control.Topic) error { return endImport(t, now) })
+}
+
+// OpenImportedObjectFirst is OpenImported that begins the switch to object-first storage in the same transaction, so
+// the topic takes no classic write. The bucket has all records by then, so the switch needs no offline replica.
+func (b *Broker) OpenImportedObjectFirst(ctx context.Context, id tiers.TopicID, ends []tiers.Offset) error {
+	t, err := b.flushImported(ctx, id, ends)
+	if err != nil || !topicconfig.Importing(t.Configs) {
+		return err
+	}
+	open := func(ctx context.Context, e *entry) error {
+		if e.topic.ID != id {
+			return errImportDeleted(id)
+		}
+		if !topicconfig.Importing(e.topic.Configs) {
+			return nil
+		}
+		opened := e.topic.Clone()
+		if err := endImport(t, &opened); err != nil {
+			return err
+		}
+		enable := []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}
+		configs, err := b.settings.Alter(opSwitch, opened, enable, false)
+		if err == nil {
+			err = b.switcher.checkSwitch(e, configs, SwitchOptions{AllowOfflineReplicas: true})
+		}
+		if err == nil {
+			err = b.o.Format.Require(ctx, b.settings.LevelOf(configs))
+		}
+		if err != nil {
+			return err
+		}
+		return b.switcher.beginSwitch(ctx, e.topic, configs)
+	}
+	return b.draining(ctx, t.Name, false, func() error { return b.switcher.changeSeal(ctx, t.Name, open) })
+}
+
+// endImport opens a topic, unless its partitions have changed since they were flushed.
+func endImport(flushed control.Topic, now *control.Topic) error {
+	if !slices.EqualFunc(flushed.Partitions, now.Partitions, func(a, b control.Partition) bool { return a.Gen == b.Gen }) {
+		return tiers.E(tiers.Conflict, opImport, now.Name, "a partition was added or purged meanwhile")
+	}
+	delete(now.Configs, topicconfig.ImportSynced)
+	return nil
+}
+
+// flushImported uploads the records of a topic that is being imported, and checks the ends of its partitions.
+func (b *Broker) flushImported(ctx context.Context, id tiers.TopicID, ends []tiers.Offset) (control.Topic, error) {
 	t, ok := b.Catalog().TopicByID(id)
 	switch {
 	case !ok:
-		return errImportDeleted(id)
+		return t, errImportDeleted(id)
 	case !topicconfig.Importing(t.Configs):
-		return nil
+		return t, nil
 	case len(ends) != len(t.Partitions):
-		return tiers.E(tiers.InvalidRequest, opImport, t.Name,
+		return t, tiers.E(tiers.InvalidRequest, opImport, t.Name,
 			"the topic has %d partitions, but its source has %d", len(t.Partitions), len(ends))
 	}
 	var flushes errgroup.Group
@@ -139,17 +191,7 @@ func (b *Broker) OpenImported(ctx context.Context, id tiers.TopicID, ends []tier
 			return err
 		})
 	}
-	if err := flushes.Wait(); err != nil {
-		return err
-	}
-	return b.changeImport(ctx, id, func(now *control.Topic) error {
-		if !slices.EqualFunc(t.Partitions, now.Partitions,
-			func(a, b control.Partition) bool { return a.Gen == b.Gen }) {
-			return tiers.E(tiers.Conflict, opImport, t.Name, "a partition was added or purged meanwhile")
-		}
-		delete(now.Configs, topicconfig.ImportSynced)
-		return nil
-	})
+	return t, flushes.Wait()
 }
 
 // flushImport uploads a partition's records and returns its end offset.

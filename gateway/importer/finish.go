@@ -151,12 +151,16 @@ func (im *Import) CopiedGroups() []string {
 
 func (im *Import) open(ctx context.Context) error {
 	inParallel(im.topics, lightWorkers, func(t *topic) {
-		change := client.ImportChange{TopicID: t.target.ID}
+		change := client.ImportChange{TopicID: t.target.ID, ObjectFirst: im.wasObjectFirst(t.name)}
 		for _, p := range t.partitions {
 			change.OpenAt = append(change.OpenAt, p.at.End)
 			p.resumed = false // after an error, the node may have lost records
 		}
 		t.err = im.o.Admin.ChangeImport(ctx, t.name, change)
+		if t.err != nil && change.ObjectFirst && !transient(t.err) { // see switchRestored
+			change.ObjectFirst = false
+			t.err = im.o.Admin.ChangeImport(ctx, t.name, change)
+		}
 		t.unanswered = t.unanswered || t.err != nil && transient(t.err) && !isRace(t.err)
 	})
 	opened := im.healthy()

@@ -13,7 +13,7 @@ import (
 
 // An import from a Bucket restores a Strandline topic. The topic is created with Kafka's settings, like any
 // other. It gets its remaining settings, modules and data sets just before it opens, because a legal hold
-// would keep its log start from being set, and it is switched to object-first just after.
+// would keep its log start from being set, and its switch to object-first begins as it opens.
 
 const disklessEnable = "diskless.enable"
 
@@ -131,10 +131,16 @@ func (im *Import) lastSettings(ctx context.Context, topic string) (map[string]*s
 	return changes, nil
 }
 
-// switchRestored makes an open topic object-first, if it was in the source and has no such setting here.
+// wasObjectFirst reports whether a topic was object-first in the source, and has no such setting here.
+func (im *Import) wasObjectFirst(topic string) bool {
+	return im.bucket != nil && !im.untiered && im.bucket.first[topic].Overrides[disklessEnable] == "true" &&
+		im.o.Configs[disklessEnable] == ""
+}
+
+// switchRestored makes such a topic object-first if it has opened as a classic one, because the node runs release
+// 0.6.0 or has refused the switch.
 func (im *Import) switchRestored(ctx context.Context, topic string) error {
-	if im.bucket == nil || im.untiered || im.bucket.first[topic].Overrides[disklessEnable] != "true" ||
-		im.o.Configs[disklessEnable] != "" {
+	if !im.wasObjectFirst(topic) {
 		return nil
 	}
 	err := im.retry(ctx, patience, func() error {

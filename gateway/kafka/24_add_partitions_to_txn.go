@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -35,7 +36,8 @@ func (s *Server) addPartitionsToTxn(c *call) response {
 		rt.Topic, rt.Partitions = t.Topic, make([]kmsg.AddPartitionsToTxnResponseTopicPartition, len(t.Partitions))
 		for k, index := range t.Partitions {
 			code := topicCode
-			if index < 0 || int(index) >= len(known.Partitions) {
+			// A restored object-first topic opens only without transactions, which could not end before that.
+			if index < 0 || int(index) >= len(known.Partitions) || topicconfig.Restoring(known.Configs) {
 				code = firstError(code, codeUnknownPartition)
 			}
 			rt.Partitions[k].Partition, rt.Partitions[k].ErrorCode = index, code

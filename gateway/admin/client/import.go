@@ -39,6 +39,8 @@ type ImportChange struct {
 	Synced  *time.Time `json:"synced,omitempty"`
 	Restart *History   `json:"restart,omitempty"` // purges a partition
 	OpenAt  []int64    `json:"open_at,omitempty"` // opens the topic if its partitions end at these offsets
+	// ObjectFirst makes OpenAt also begin the switch to object-first storage. Releases up to 0.6.0 reject it.
+	ObjectFirst bool `json:"object_first,omitempty"`
 }
 
 // ImportPosition is the state of a partition that is being imported.

@@ -50,7 +50,8 @@ func (s *Service) capture(ctx context.Context, t control.Topic, c captureCall) (
 		return []error{err}
 	}
 	patience := broker.ThroughFailover
-	if c.Below != logEnd || t.Deleted() { // a trim belongs to one leader epoch, and a deletion retries by itself
+	// A trim belongs to one leader epoch, and a deletion retries by itself.
+	if c.Below != logEnd && !c.Stable || t.Deleted() {
 		patience = 0
 	}
 	err := s.o.Broker.FollowLeaders(ctx, patience, []tiers.TopicPartition{tp}, attempt)[0]

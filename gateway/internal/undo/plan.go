@@ -18,6 +18,7 @@ type plan struct {
 	logs      []trash.Manifest // by partition
 	causes    map[trash.Cause]bool
 	positions [][]restoreplan.Commit // by partition
+	partial   bool                   // the logs may end within a transaction
 }
 
 // historyAt returns the history that a partition had at a removal, given the partition's ranges: the next one
@@ -32,7 +33,7 @@ func historyAt(at int64, ranges []trash.Range, live tiers.HistoryGen) tiers.Hist
 	return live
 }
 
-func (s *Service) plan(ctx context.Context, e *entry) (*plan, error) {
+func (s *Service) plan(ctx context.Context, e *entry, dryRun bool) (*plan, error) {
 	c := e.of
 	p := &plan{
 		entry: e, logs: make([]trash.Manifest, c.Partitions), causes: map[trash.Cause]bool{},
@@ -42,18 +43,25 @@ func (s *Service) plan(ctx context.Context, e *entry) (*plan, error) {
 	for _, r := range c.ranges {
 		ranges[r.Partition.Index] = append(ranges[r.Partition.Index], r)
 	}
+	calls, live := make([]captureCall, c.Partitions), make([]tiers.HistoryGen, c.Partitions)
+	for i := range calls {
+		if c.Live != nil {
+			live[i] = c.Live.Partitions[i].Gen
+		}
+		calls[i] = captureCall{
+			Partition: tiers.PartitionID{Topic: c.ID, Index: int32(i)}, Below: logEnd, Stable: true,
+			Gen: historyAt(e.RemovedAt.UnixMilli(), ranges[i], live[i]),
+		}
+	}
+	if c.Live != nil && !dryRun { // a dry run must not delay transactions
+		p.partial = !s.cut(ctx, *c.Live, calls)
+	}
 	settle := time.Now().Add(settleFor)
 	err := each(ctx, len(p.logs), uploadsAtOnce, func(ctx context.Context, i int) (err error) {
-		var live tiers.HistoryGen
-		if c.Live != nil {
-			live = c.Live.Partitions[i].Gen
-		}
-		call := captureCall{
-			Partition: tiers.PartitionID{Topic: c.ID, Index: int32(i)}, Below: logEnd, Settle: settle, Stable: true,
-			Gen: historyAt(e.RemovedAt.UnixMilli(), ranges[i], live),
-		}
+		call := calls[i]
+		call.Settle = settle
 		var parts []trash.Manifest
-		if c.Live != nil && call.Gen == live {
+		if c.Live != nil && call.Gen == live[i] {
 			if parts, ranges[i], err = s.readLive(ctx, c, call); err != nil {
 				return err
 			}

@@ -33,7 +33,7 @@ func (s *Service) Restore(ctx context.Context, in client.NewRestore) (out client
 	if err != nil {
 		return out, err
 	}
-	p, err := s.plan(ctx, e)
+	p, err := s.plan(ctx, e, in.DryRun)
 	if err != nil {
 		return out, err
 	}
@@ -45,6 +45,9 @@ func (s *Service) Restore(ctx context.Context, in client.NewRestore) (out client
 	}
 	if p.causes[trash.Purged] {
 		r.Notes = append(r.Notes, "records that were written after the purge are left out, because they reuse its offsets")
+	}
+	if p.partial {
+		r.Notes = append(r.Notes, partialTransactions)
 	}
 	running, err := s.noteMembers(ctx, p, r.Name)
 	if err != nil {

@@ -162,6 +162,7 @@ func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error
 		canceled := fmt.Errorf("%w, because erase request %s covers its records; restore it again", errCanceled, r.CanceledBy)
 		return cmp.Or(b.DeleteTopic(ctx, t.ID), canceled)
 	}
+	paused := s.deps.Settings.Config(t.Configs).Retention.CopyPaused // the other obstacles to a switch are outages
 	if broker.ImportOf(t).Running {
 		ends, err := s.copyAll(ctx, id, r, t)
 		if err == nil {
@@ -170,20 +171,23 @@ func (s *Service) attempt(ctx context.Context, id tiers.TopicID, at int64) error
 		if err == nil && r.Hold {
 			err = s.enable(ctx, t, topicconfig.LegalHold)
 		}
-		if err == nil {
-			err = b.OpenImported(ctx, t.ID, ends)
-		}
 		if err != nil {
+			return err
+		}
+		if r.Diskless && !paused {
+			return b.OpenImportedObjectFirst(ctx, t.ID, ends)
+		}
+		if err := b.OpenImported(ctx, t.ID, ends); err != nil {
 			return err
 		}
 	}
 	switch {
 	case !r.Diskless || topicconfig.Diskless(t.Configs):
 		return nil
-	case s.deps.Settings.Config(t.Configs).Retention.CopyPaused: // the other obstacles to a switch are outages
+	case paused:
 		return errPaused
 	}
-	return s.enable(ctx, t, control.DisklessEnable)
+	return s.enable(ctx, t, control.DisklessEnable) // a controller of release 0.6.0 has opened the topic
 }
 
 // enable applies a setting that postpone has left out.

@@ -27,6 +27,7 @@ const (
 	// The number of partitions that are worked on at once.
 	uploadsAtOnce = 16
 	copiesAtOnce  = 4
+	cutsAtOnce    = 64
 
 	// callTimeout limits the calls to other nodes that do no I/O.
 	callTimeout = 2 * time.Second
@@ -42,7 +43,9 @@ type Options struct {
 	Erasing func(context.Context, trash.Topic) error
 	// Staged returns, by partition, the transactions that may still commit a group offset in a topic.
 	Staged func(context.Context, control.Topic) (map[int32][]string, error)
-	Log    hclog.Logger
+	// Drain, if set, is that of the transaction coordinator.
+	Drain func(_ context.Context, _ tiers.TopicID, limit time.Duration, abort bool) (release func(), _ error)
+	Log   hclog.Logger
 }
 
 // Service is safe for concurrent use.
