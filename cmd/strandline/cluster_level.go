@@ -28,7 +28,7 @@ func raiseLevelCommand() *cobra.Command {
 			}
 			effect := fmt.Sprintf("this permanently locks out releases that do not support format level %d", level)
 			api := a.client()
-			refusal := func() error { return checkRaise(c.Context(), api, level) }
+			refusal := func() error { return api.PreviewRaiseFormatLevel(c.Context(), level) }
 			if err := confirmPossible(c, effect, refusal); err != nil {
 				return err
 			}

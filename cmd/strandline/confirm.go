@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
 // addConsentFlags adds --yes and --dry-run to a command that has its RunE.
@@ -92,15 +94,42 @@ func confirm(c *cobra.Command, q question) error {
 	return nil
 }
 
-// confirmPossible is confirmEffect for a change that the node has no route to validate. A dry run fails with the
-// error of refusal, which predicts the node's answer from what can be read.
-func confirmPossible(c *cobra.Command, effect string, refusal func() error) error {
+// confirmPossible is confirmEffect for a change whose dry run only shows whether the node would refuse it.
+func confirmPossible(c *cobra.Command, effect string, dryRun func() error) error {
 	if isDryRun(c) {
-		if err := refusal(); err != nil {
-			return err
-		}
+		return endDryRun(c, effect, dryRun())
 	}
 	return confirmEffect(c, effect)
+}
+
+// endDryRun prints an effect, unless the node has answered its dry run with a refusal.
+func endDryRun(c *cobra.Command, effect string, answer error) error {
+	if answer != nil && !lacksPreview(answer) {
+		return answer
+	}
+	preview := map[string]string{"effect": effect}
+	fmt.Fprintln(c.ErrOrStderr(), escapeLines(effect))
+	if answer != nil {
+		preview["incomplete"] = uncheckedText(answer)
+		fmt.Fprintln(c.ErrOrStderr(), "warning:", escapeLines(preview["incomplete"]))
+	}
+	return dryRunEnd{preview}
+}
+
+// lacksPreview reports whether a node runs a release without a preview's route, or the token may not use it.
+func lacksPreview(err error) bool {
+	p, ok := errors.AsType[*client.Problem](err)
+	return ok && p.Kind == "forbidden" || client.LacksRoute(err)
+}
+
+// uncheckedText explains an error of which lacksPreview is true. The dry run still succeeds, so that scripts keep
+// working during an upgrade, and the node checks the action itself.
+func uncheckedText(err error) string {
+	cause := err.Error()
+	if client.LacksRoute(err) {
+		cause = "a node runs an earlier release, which has no dry run for this"
+	}
+	return "the preview is incomplete, and the change may be refused: " + cause
 }
 
 // confirmEffect is confirm for a change whose whole preview is one clause, such as "this deletes group g".

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -10,6 +11,9 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/plugins/builtin"
+	wait "github.com/strandline-io/strandline/testenv/await"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 	"github.com/strandline-io/strandline/wasm"
 )
 
@@ -61,6 +65,19 @@ func TestDryRunsFailAsTheirActions(t *testing.T) {
 			s.t = t
 			s.expect(code, line+" --dry-run", cause)
 			s.expect(code, line+confirmation)
+			if code != 1 || confirmation == "" {
+				return
+			}
+			refusal := func(flags string) string {
+				_, errs, _ := s.run(strings.Fields(line + flags)...)
+				lines := strings.Split(strings.TrimSpace(errs), "\n")
+				return lines[len(lines)-1]
+			}
+			// "policy apply" begins the error with the step that has failed.
+			_, want, _ := strings.Cut(refusal(" --dry-run"), ": ")
+			if got := refusal(confirmation); want == "" || !strings.HasSuffix(got, want) {
+				t.Errorf("the dry run was refused with %q, and the action with %q", want, got)
+			}
 		})
 	}
 	for line, cause := range map[string]string{
@@ -74,6 +91,7 @@ func TestDryRunsFailAsTheirActions(t *testing.T) {
 		"group delete-offsets billing --topic orders/0": "stop them first",
 		"user delete nosuch":                            "nosuch",
 		"cluster raise-level 99":                        "99",
+		"cluster raise-level 1":                         "cannot be lowered",
 		"policy activate orders " + namesake:            "my-tiered-age@1",
 		"policy apply " + policies:                      "my-tiered-age@1",
 	} {
@@ -85,17 +103,6 @@ func TestDryRunsFailAsTheirActions(t *testing.T) {
 	s.must("topic", "config", "c", "--yes", "--set", rulesSetting+"=- drop: key != ''")
 	same(1, "topic compact c --now", "", "would fail")
 	same(1, "topic compact c", "", "would fail")
-}
-
-func TestDryRunOfARaiseNamesTheNodeThatHoldsItBack(t *testing.T) {
-	t.Parallel()
-	s := readOnlyNode(t, client.Cluster{
-		FormatLevel: 2, NewestFormatLevel: 4,
-		Nodes: []client.Node{{ID: 1, NewestFormatLevel: 4}, {ID: 7, NewestFormatLevel: 3}},
-	})
-	s.expect(1, "cluster raise-level 4 --dry-run", "node 7")
-	s.expect(1, "cluster raise-level 1 --dry-run", "cannot be lowered")
-	s.expect(0, "cluster raise-level 3 --dry-run", "nothing was changed")
 }
 
 func TestDryRunOfAnAbortFailsForACommittingTransaction(t *testing.T) {
@@ -162,18 +169,37 @@ func TestDryRunOfCompactShowsThePassThatWouldRun(t *testing.T) {
 
 func TestDryRunsOfSwitchOverridesNameTheOffsetsAtStake(t *testing.T) {
 	t.Parallel()
-	s := readOnlyNode(t, client.SwitchStatus{Topic: "t", Partitions: []client.SwitchPartition{
-		{Phase: "phase-1", LogStart: 2, RemoteEnd: 5, Seal: 9}, {Partition: 1, Phase: "phase-2"},
-	}})
-	const dryRun = "topic switch t --dry-run "
-	s.expect(0, dryRun+"--reseal 5 --partition 0 --accept-loss", "offsets [5,9) of t/0", "nothing was changed")
-	s.expect(0, dryRun+"--force-phase2 --partition 0 --accept-loss", "offsets [5,9)", "nothing was changed")
+	s, hold := newShell(t), make(chan struct{})
+	s.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: remote.TopicsPrefix, Sticky: true, Hold: hold})
+	defer close(hold)
+	s.must("topic", "switch", "orders")
+	phases := func() (out [2]string) {
+		for i, p := range decode[client.SwitchStatus](t, s.must("topic", "switch", "orders", "--status", "--json")).Partitions {
+			out[i] = fmt.Sprint(p.Phase, " at ", p.Seal)
+		}
+		return out
+	}
+	stuck := [2]string{"phase-1 at 4", "phase-2 at 0"}
+	wait.Success(t, "the switch", func() error {
+		if got := phases(); got != stuck {
+			return fmt.Errorf("the partitions are in %q", got)
+		}
+		return nil
+	})
+	const dryRun = "topic switch orders --dry-run "
+	s.expect(0, dryRun+"--reseal 3 --partition 0 --accept-loss", "offsets [3,4) of orders/0", "nothing was changed")
+	s.expect(0, dryRun+"--force-phase2 --partition 0 --accept-loss", "offsets [2,4)", "nothing was changed")
 	s.expect(0, dryRun+"--force-phase2 --partition 0 --accept-loss --json", `"effect"`)
-	s.expect(1, dryRun+"--reseal 5 --partition 0", "offsets [5,9)", "--accept-loss")
-	s.expect(1, dryRun+"--force-phase2 --partition 0", "offsets [5,9)", "--accept-loss")
-	s.expect(1, dryRun+"--reseal 9 --partition 0 --accept-loss", "below the seal")
-	s.expect(1, dryRun+"--force-phase2 --partition 1", "only in phase 1")
+	s.expect(1, dryRun+"--reseal 3 --partition 0", "offsets [3,4)", "--accept-loss")
+	s.expect(1, dryRun+"--force-phase2 --partition 0", "[2,4)", "--accept-loss")
+	s.expect(1, dryRun+"--reseal 4 --partition 0 --accept-loss", "below the current seal")
+	s.expect(1, dryRun+"--force-phase2 --partition 1", "only from phase 1")
 	s.expect(1, dryRun+"--force-phase2 --partition 2", "does not exist")
+	s.must("topic", "config", "orders", "--set", "strandline.legal.hold=true")
+	s.expect(1, dryRun+"--force-phase2 --partition 0 --accept-loss", "legal hold")
+	if got := phases(); got != stuck {
+		t.Errorf("after the dry runs, the partitions are in %q", got)
+	}
 
 	s, _ = removable(t, removal{line: "transaction"})
 	before := s.state()

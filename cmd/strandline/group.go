@@ -213,7 +213,7 @@ func groupDeleteOffsetsCommand() *cobra.Command {
 				return usageError{errors.New("specify --topic TOPIC or --topic TOPIC/PARTITION")}
 			}
 			effect := fmt.Sprintf("this deletes the committed offsets of group %q for %s", args[0], strings.Join(topics, ", "))
-			refusal := func() error { return checkDeleteOffsets(c.Context(), a.client(), args[0], topics) }
+			refusal := func() error { return a.client().PreviewDeleteOffsets(c.Context(), args[0], topics...) }
 			if err := confirmPossible(c, effect, refusal); err != nil {
 				return err
 			}
@@ -238,7 +238,7 @@ func groupDeleteCommand() *cobra.Command {
 		Args:  exactly("the group ID"),
 		RunE: func(c *cobra.Command, args []string) error {
 			effect := fmt.Sprintf("this deletes group %q and all its committed offsets", args[0])
-			refusal := func() error { return checkDeleteGroup(c.Context(), a.client(), args[0]) }
+			refusal := func() error { return a.client().PreviewDeleteGroup(c.Context(), args[0]) }
 			if err := confirmPossible(c, effect, refusal); err != nil {
 				return err
 			}

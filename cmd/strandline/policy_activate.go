@@ -137,8 +137,11 @@ func (f *activation) dryRun(c *cobra.Command, q client.PreviewQuery) error {
 	if preview.Refusal != "" {
 		return errors.New(preview.Refusal)
 	}
-	if q.Module != nil && !f.replace {
-		if err := checkVersionFree(c.Context(), f.admin.client(), q.Module); err != nil {
+	if q.Module != nil {
+		err := f.admin.client().PreviewPushPolicy(c.Context(), q.Module, q.Signature, f.config, f.replace)
+		if lacksPreview(err) {
+			preview.Warnings = append(preview.Warnings, uncheckedText(err))
+		} else if err != nil {
 			return err
 		}
 	}

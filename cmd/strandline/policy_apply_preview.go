@@ -43,7 +43,10 @@ func (s *policySources) preview(d drift) (client.ConfigCheck, error) {
 		setting := moduleSetting(string(kind))
 		file, isFile := s.files[d.want[setting]]
 		if isFile {
-			if err := checkVersionFree(s.cmd.Context(), s.node, file.module); err != nil {
+			err := s.node.PreviewPushPolicy(s.cmd.Context(), file.module, file.signature, d.want[setting+".config"], false)
+			if lacksPreview(err) {
+				out.Warnings = append(out.Warnings, uncheckedText(err))
+			} else if err != nil {
 				return out, err
 			}
 		}
@@ -82,8 +85,6 @@ func withoutPolicy(kind plugins.Kind) map[string]*string {
 func (s *policySources) addLent(out *client.ConfigCheck, topic string, q client.PreviewQuery) error {
 	lent, err := previewPolicy(s.cmd, s.admin, topic, q)
 	switch {
-	case lacksPreview(err):
-		return fmt.Errorf("%s: %w", previewNeeds, err)
 	case err != nil:
 		return err
 	case lent.Refusal != "":

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"sync/atomic"
 
@@ -34,12 +33,6 @@ type topicPreview struct {
 
 const previewNeeds = "the whole preview needs an admin token and a later release than 0.5.0 on all nodes"
 
-// lacksPreview reports whether a node runs a release without the preview's route, or the token may not use it.
-func lacksPreview(err error) bool {
-	p, ok := errors.AsType[*client.Problem](err)
-	return ok && (p.Kind == "forbidden" || p.Status == http.StatusNotFound && (p.Kind == "" || p.Kind == "not found"))
-}
-
 // previewPolicy reads the partitions of subject, which is TOPIC or TOPIC/PARTITION, one after another.
 func previewPolicy(c *cobra.Command, a *adminFlags, subject string, q client.PreviewQuery) (topicPreview, error) {
 	topic, partitions, err := partitionsOf(c, a, subject)
@@ -58,6 +51,9 @@ func previewPolicy(c *cobra.Command, a *adminFlags, subject string, q client.Pre
 		if problem, ok := errors.AsType[*client.Problem](err); ok && problem.Retryable {
 			out.Unread = append(out.Unread, fmt.Sprintf("%s/%d was not examined: %v", topic, index, err))
 			continue
+		}
+		if lacksPreview(err) {
+			return out, fmt.Errorf("the preview is incomplete; %s: %w", previewNeeds, err)
 		}
 		if err != nil {
 			return out, err

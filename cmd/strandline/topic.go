@@ -251,12 +251,12 @@ work, and asks on a terminal.`,
 			if !confirmed(c) {
 				warnIfPermanent(c, &a, args[0], freeSpace)
 			}
-			held := func() error { return checkHold(c.Context(), a.client(), args[0]) }
+			refusal := func() error { return a.client().PreviewDeleteTopic(c.Context(), args[0]) }
 			effect := "this deletes the topic, and its records after any undo time"
 			if freeSpace {
 				effect = "this deletes the topic and its records at once"
 			}
-			if err := confirmPossible(c, effect, held); err != nil {
+			if err := confirmPossible(c, effect, refusal); err != nil {
 				return err
 			}
 			if freeSpace {

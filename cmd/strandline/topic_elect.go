@@ -107,7 +107,8 @@ func previewUnclean(c *cobra.Command, api *client.Client, topic string, due []cl
 		}
 	}
 	if err != nil { // releases up to 0.6.0 lack the route
-		human.Fprintf(c.ErrOrStderr(), "the node did not compare the replicas' logs: %s\n", err)
+		human.Fprintf(c.ErrOrStderr(),
+			"warning: the preview is incomplete, because the node did not compare the replicas' logs: %s\n", err)
 	}
 	return out
 }

@@ -104,7 +104,8 @@ func (s *eraseSelection) erasesAllCells() bool {
 	return true
 }
 
-// send submits keys. It does without the options that the node's release lacks.
+// send submits keys. It does without the options that the node's release lacks. Those releases have no code for
+// that refusal, so only its text identifies it.
 func (s *eraseSelection) send(
 	ctx context.Context, keys interface{ Body() io.Reader }, o client.EraseOptions,
 ) (eraseResult, error) {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -108,8 +107,8 @@ func (s *eraseSelection) sendToTopics(ctx context.Context, keys io.Reader, o cli
 		EraseOptions: o, Targets: s.targets,
 		AcceptUndecodable: s.acceptUndecodable, IgnoreCase: s.ignoreCase, Dismiss: s.dismissed,
 	})
-	switch p, answered := errors.AsType[*client.Problem](err); {
-	case answered && p.Status == http.StatusNotFound && !strings.Contains(p.Detail, "topic"):
+	switch _, answered := errors.AsType[*client.Problem](err); {
+	case client.LacksRoute(err):
 		err = fmt.Errorf("%w; the node may run a release that erases only by key, in one topic", err)
 	case err != nil && !answered && !o.DryRun:
 		err = fmt.Errorf("%w; if the request has started, `strandline topic erase --status` lists it", err)

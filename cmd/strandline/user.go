@@ -114,7 +114,7 @@ func userDeleteCommand() *cobra.Command {
 		Args:  exactly("the name of the user"),
 		RunE: func(c *cobra.Command, args []string) error {
 			effect := "deleting user " + args[0] + " means that its clients are locked out"
-			refusal := func() error { return checkUserExists(c.Context(), a.client(), args[0]) }
+			refusal := func() error { return a.client().PreviewDeleteUser(c.Context(), args[0]) }
 			if err := confirmPossible(c, effect, refusal); err != nil {
 				return err
 			}

@@ -66,19 +66,13 @@ func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *Server) raiseFormatLevel(w http.ResponseWriter, r *http.Request) error {
-	const op = "raise format level"
 	var body client.FormatLevel
 	if err := readJSON(r, &body, false); err != nil {
 		return err
 	}
 	level, gate := format.Level(body.Level), s.o.Broker.Format()
-	switch {
-	case level < format.Base:
-		return tiers.E(tiers.InvalidRequest, op, "", "level must be between %d and %d", format.Base, format.Newest)
-	case level == format.Base && level < gate.Level():
-		// No raise leads to Base. Any other level is included in a higher one, so a script that asks
-		// for it keeps working on a newer installation.
-		return tiers.E(tiers.Conflict, op, "", "the level is %d and cannot be lowered", gate.Level())
+	if err := checkRequestedLevel(gate, level); err != nil {
+		return err
 	}
 	ctx, done := s.longRequestContext(r)
 	defer done()
@@ -86,6 +80,21 @@ func (s *Server) raiseFormatLevel(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	return s.getCluster(w, r)
+}
+
+const opRaise = "raise format level"
+
+// checkRequestedLevel rejects the levels that the gate would accept without any effect.
+func checkRequestedLevel(gate *format.Gate, level format.Level) error {
+	switch {
+	case level < format.Base:
+		return tiers.E(tiers.InvalidRequest, opRaise, "", "level must be between %d and %d", format.Base, format.Newest)
+	case level == format.Base && level < gate.Level():
+		// No raise leads to Base. Any other level is included in a higher one, so a script that asks
+		// for it keeps working on a newer installation.
+		return tiers.E(tiers.Conflict, opRaise, "", "the level is %d and cannot be lowered", gate.Level())
+	}
+	return nil
 }
 
 // withNodes adds the nodes and the state of replication, as this node last saw them.

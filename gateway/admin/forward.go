@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"strconv"
@@ -153,6 +154,10 @@ func (s *Server) forward(
 		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if lacksRoute(resp) {
+		return problem{http.StatusNotFound, "not found", fmt.Sprintf(
+			"node %d must answer this request, but its release has no route for %s %s", node, r.Method, r.URL.Path)}
+	}
 	if repeatable {
 		if err := epochProblem(resp); err != nil {
 			return err
@@ -166,4 +171,10 @@ func (s *Server) forward(
 		panic(http.ErrAbortHandler) // the client must not take a truncated response for a whole one
 	}
 	return nil
+}
+
+// lacksRoute reports whether a response comes from a peer's router. Its handlers would send a problem.
+func lacksRoute(resp *http.Response) bool {
+	unrouted := resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusMethodNotAllowed
+	return unrouted && resp.Header.Get("Content-Type") != problemType
 }

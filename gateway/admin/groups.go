@@ -132,28 +132,31 @@ func (s *Server) deleteGroup(w http.ResponseWriter, r *http.Request) error {
 
 // deleteOffsets deletes a group's offsets for the partitions in the query.
 func (s *Server) deleteOffsets(w http.ResponseWriter, r *http.Request) error {
+	if err := s.withOffsets(r, s.o.Groups.DeleteOffsets); err != nil {
+		return err
+	}
+	if err := s.o.Broker.BackUpOffsets(r.Context(), r.PathValue("group")); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// withOffsets calls remove with the group and the partitions that a request names, and returns its first error.
+func (s *Server) withOffsets(
+	r *http.Request, remove func(context.Context, string, []tiers.TopicPartition) ([]error, error),
+) error {
 	id := r.PathValue("group")
 	ps, err := s.partitionsNamed(r.URL.Query()["topic"])
 	if err != nil {
 		return err
 	}
 	if len(ps) == 0 {
-		return tiers.E(tiers.InvalidRequest, "delete offsets", "group "+id, "specify ?topic=TOPIC or ?topic=TOPIC/PARTITION; DELETE /v1/groups/GROUP deletes all offsets")
+		return tiers.E(tiers.InvalidRequest, "delete offsets", "group "+id,
+			"specify ?topic=TOPIC or ?topic=TOPIC/PARTITION; DELETE /v1/groups/GROUP deletes all offsets")
 	}
-	errs, err := s.o.Groups.DeleteOffsets(r.Context(), id, ps)
-	for _, e := range errs {
-		if err == nil {
-			err = e
-		}
-	}
-	if err == nil {
-		err = s.o.Broker.BackUpOffsets(r.Context(), id)
-	}
-	if err != nil {
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	errs, err := remove(r.Context(), id, ps)
+	return cmp.Or(err, cmp.Or(errs...))
 }
 
 // resetGroup moves a group's committed offsets, unless it is a dry run.

@@ -43,7 +43,7 @@ func describeRoute(rt route, schemas object) object {
 	in, out := schemaWriter{schemas, true}, schemaWriter{schemas, false}
 	results := map[string]object{"default": {
 		"description": "Problem details (RFC 9457)",
-		"content":     object{"application/problem+json": object{"schema": out.schema(reflect.TypeFor[client.Problem]())}},
+		"content":     object{problemType: object{"schema": out.schema(reflect.TypeFor[client.Problem]())}},
 	}}
 	for status, body := range rt.responses {
 		result := object{"description": http.StatusText(status)}

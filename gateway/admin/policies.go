@@ -33,20 +33,27 @@ type (
 
 // pushPolicy stores the module in the request body. Its signature is in the query.
 func (s *Server) pushPolicy(w http.ResponseWriter, r *http.Request) error {
-	module, err := readModule(r)
+	module, err := s.testedModule(r)
 	if err != nil {
 		return err
 	}
 	q := r.URL.Query()
-	if err := s.o.Policies.SelfTest(r.Context(), module, q.Get("signature"), q.Get("settings")); err != nil {
-		return err
-	}
 	m, err := s.o.Policies.Push(r.Context(), module, q.Get("signature"), q.Get("replace") == "true")
 	if err != nil {
 		return err
 	}
 	auditRequest(r, map[string]string{"name": m.Manifest.Name, "digest": m.Digest})
 	return writeJSON(w, http.StatusCreated, s.moduleOf(m))
+}
+
+// testedModule returns the module in a request's body, unless it fails its self-test.
+func (s *Server) testedModule(r *http.Request) ([]byte, error) {
+	module, err := readModule(r)
+	if err != nil {
+		return nil, err
+	}
+	q := r.URL.Query()
+	return module, s.o.Policies.SelfTest(r.Context(), module, q.Get("signature"), q.Get("settings"))
 }
 
 func readModule(r *http.Request) ([]byte, error) {

@@ -10,6 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
+const problemType = "application/problem+json"
+
 // statuses maps error kinds to HTTP statuses. 503 marks errors that a retry may resolve.
 func statuses() map[tiers.Kind]int {
 	return map[tiers.Kind]int{
@@ -134,6 +136,6 @@ func sendProblem(w http.ResponseWriter, p client.Problem) {
 	if err != nil { // unreachable: the value has only strings and numbers
 		raw = []byte("{}")
 	}
-	w.Header().Set("Content-Type", "application/problem+json")
+	w.Header().Set("Content-Type", problemType)
 	write(w, p.Status, raw)
 }

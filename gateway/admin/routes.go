@@ -47,7 +47,7 @@ func (s *Server) routes() []route {
 	return slices.Concat(s.probeRoutes(), s.nodeRoutes(), s.clusterRoutes(), s.topicRoutes(), s.eraseRoutes(),
 		s.importRoutes(), s.restoreRoutes(), s.trashRoutes(),
 		s.recordRoutes(), s.groupRoutes(), s.transactionRoutes(), s.userRoutes(), s.aclRoutes(),
-		s.quotaRoutes(), s.policyRoutes(), s.consoleRoutes())
+		s.quotaRoutes(), s.policyRoutes(), s.dryRunRoutes(), s.consoleRoutes())
 }
 
 // probeRoutes are also served on the probes listener.

@@ -27,19 +27,16 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &in, false); err != nil {
 		return err
 	}
-	// A field that the action ignores is rejected: dry_run must never be taken for a real request.
-	forStart := in.DryRun || in.AllowOfflineReplicas || in.AbortTransactions || in.DrainMS != 0
-	forOverride := in.Partition != nil || in.Offset != nil || in.AcceptLoss
 	var discarded []seal.Range
-	switch b, ctx := s.o.Broker, r.Context(); {
-	case in.Action == client.SwitchStart && !forOverride:
+	switch b, ctx := s.o.Broker, r.Context(); validAction(in) {
+	case client.SwitchStart:
 		err = s.o.Switching.Start(ctx, t, in)
-	case in.Action == client.SwitchAbort && !forStart && !forOverride:
+	case client.SwitchAbort:
 		err = s.o.Switching.Abort(ctx, t)
-	case in.Action == client.SwitchReseal && !forStart && in.Partition != nil && in.Offset != nil:
+	case client.SwitchReseal:
 		discarded = make([]seal.Range, 1)
 		discarded[0], err = b.Reseal(ctx, t.Name, *in.Partition, tiers.Offset(*in.Offset), in.AcceptLoss)
-	case in.Action == client.SwitchForcePhase2 && !forStart && in.Partition != nil && in.Offset == nil:
+	case client.SwitchForcePhase2:
 		discarded, err = b.ForcePhase2(ctx, t.Name, *in.Partition, in.AcceptLoss)
 	default:
 		err = tiers.E(tiers.InvalidRequest, "switch topic", t.Name,
@@ -51,6 +48,21 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return s.writeSwitchStatus(r.Context(), w, t.Name, discarded)
+}
+
+// validAction returns a request's action, or "" if its fields do not fit. A field that the action ignores is
+// rejected, because dry_run must never be taken for a real request.
+func validAction(in client.Switch) string {
+	forStart := in.DryRun || in.AllowOfflineReplicas || in.AbortTransactions || in.DrainMS != 0
+	forOverride := in.Partition != nil || in.Offset != nil || in.AcceptLoss
+	switch {
+	case in.Action == client.SwitchStart && !forOverride,
+		in.Action == client.SwitchAbort && !forStart && !forOverride,
+		in.Action == client.SwitchReseal && !forStart && in.Partition != nil && in.Offset != nil,
+		in.Action == client.SwitchForcePhase2 && !forStart && in.Partition != nil && in.Offset == nil:
+		return in.Action
+	}
+	return ""
 }
 
 // writeSwitchStatus responds with each partition's status on its leader.

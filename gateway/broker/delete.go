@@ -82,7 +82,7 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 		if t, ok = c.TopicByID(id); !ok {
 			return errDone // an earlier request already deleted the topic
 		}
-		return b.configs.CheckHold(opDelete, t.Configs, t.Name)
+		return b.CheckDeleteTopic(t)
 	}
 	return b.changeAndRetire(ctx, id, decide, func(ctx context.Context) error {
 		marked, err := b.o.Trash.BeginDeletion(ctx, t)
@@ -95,6 +95,11 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 		_, err = b.o.Store.SetConfigs(ctx, b.updates.validated(), id, 0, marked)
 		return err
 	})
+}
+
+// CheckDeleteTopic returns the error with which the deletion of a topic would be refused.
+func (b *Broker) CheckDeleteTopic(t control.Topic) error {
+	return b.configs.CheckHold(opDelete, t.Configs, t.Name)
 }
 
 // FinishDeletion removes a topic that has control.DeletedMark.

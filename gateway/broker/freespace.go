@@ -57,7 +57,7 @@ func (b *Broker) removeRowUnrecorded(ctx context.Context, id tiers.TopicID) erro
 	if err != nil || t == nil {
 		return err
 	}
-	if err := b.configs.CheckHold(op, t.Configs, t.Name); err != nil {
+	if err := b.CheckDeleteTopic(*t); err != nil {
 		return err
 	}
 	session := b.o.Session

@@ -211,7 +211,24 @@ func (b *Broker) AbortSwitch(ctx context.Context, topic string) error {
 // and makes this node its leader and only in-sync replica. It returns the discarded offsets, and
 // changes nothing without acceptLoss. It is possible only until the first object-first write.
 func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers.Offset, acceptLoss bool) (lost seal.Range, err error) {
-	err = b.switcher.override(ctx, topic, index, func(ctx context.Context, s *slot, p *control.Partition, t seal.Tiers) error {
+	lost, err = b.reseal(ctx, overridden{topic, index, false}, to, acceptLoss)
+	b.offsets.NoteAll() // those above the new seal were lowered
+	return lost, err
+}
+
+// PlanReseal is Reseal without a change. It does not find out whether the WAL already has records of the partition,
+// because that takes closing it.
+func (b *Broker) PlanReseal(
+	ctx context.Context, topic string, index int32, to tiers.Offset, acceptLoss bool,
+) (seal.Range, error) {
+	return b.reseal(ctx, overridden{topic, index, true}, to, acceptLoss)
+}
+
+func (b *Broker) reseal(
+	ctx context.Context, of overridden, to tiers.Offset, acceptLoss bool,
+) (lost seal.Range, err error) {
+	topic := of.topic
+	err = b.switcher.override(ctx, of, func(ctx context.Context, s *slot, p *control.Partition, t seal.Tiers) error {
 		lost = seal.Range{From: to, End: p.Seal.Offset}
 		if err := p.Switch(func(p *seal.Partition) error { return p.Reseal(to) }); err != nil {
 			return err
@@ -222,10 +239,11 @@ func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers
 			return tiers.E(tiers.InvalidRequest, "", "", "the new seal offset (where object-first storage begins) must be a batch boundary in this node's log or the end of the uploaded records; offset %d is neither, and the uploaded records end at %d", to, covered)
 		case !acceptLoss:
 			return tiers.E(tiers.InvalidRequest, "", "", "lowering the seal offset (where object-first storage begins) discards the records at offsets %s: add --accept-loss to confirm", lost)
+		case of.dryRun:
+			return nil
 		}
 		return b.wal.CloseForReseal(ctx, wal.Partition{ID: s.identity.ID, Gen: p.Gen, Topic: topic, Seal: p.Seal, LeaderEpoch: p.Epoch, LogStart: p.LogStart})
 	})
-	b.offsets.NoteAll() // those above the new seal were lowered
 	return lost, err
 }
 
@@ -233,15 +251,36 @@ func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers
 // node its leader. It returns the offsets that the bucket lacks, which needs acceptLoss. Those that
 // this node's replica still has are kept.
 func (b *Broker) ForcePhase2(ctx context.Context, topic string, index int32, acceptLoss bool) (lost []seal.Range, err error) {
-	err = b.switcher.override(ctx, topic, index, func(_ context.Context, _ *slot, p *control.Partition, t seal.Tiers) error {
+	return b.forcePhase2(ctx, overridden{topic, index, false}, acceptLoss)
+}
+
+// PlanForcePhase2 is ForcePhase2 without a change.
+func (b *Broker) PlanForcePhase2(
+	ctx context.Context, topic string, index int32, acceptLoss bool,
+) ([]seal.Range, error) {
+	return b.forcePhase2(ctx, overridden{topic, index, true}, acceptLoss)
+}
+
+func (b *Broker) forcePhase2(ctx context.Context, of overridden, acceptLoss bool) (lost []seal.Range, err error) {
+	err = b.switcher.override(ctx, of, func(_ context.Context, _ *slot, p *control.Partition, t seal.Tiers) error {
 		lost = t.Missing(t.Offset)
 		return p.Switch(func(p *seal.Partition) error { return p.ForcePhase2(lost, acceptLoss) })
 	})
 	return lost, err
 }
 
+// overridden is the partition of an override.
+type overridden struct {
+	topic  string
+	index  int32
+	dryRun bool // the decision is not stored
+}
+
 // override lets decide change a copy of a partition's row, and stores it with this node as leader.
-func (sw *switcher) override(ctx context.Context, topic string, index int32, decide func(context.Context, *slot, *control.Partition, seal.Tiers) error) error {
+func (sw *switcher) override(
+	ctx context.Context, of overridden, decide func(context.Context, *slot, *control.Partition, seal.Tiers) error,
+) error {
+	topic, index := of.topic, of.index
 	place := tiers.TopicPartition{Topic: topic, Partition: index}.String()
 	return sw.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
 		if index < 0 || int(index) >= len(e.slots) {
@@ -264,6 +303,9 @@ func (sw *switcher) override(ctx context.Context, topic string, index int32, dec
 		}
 		if err != nil {
 			return tiers.E(tiers.Other, opSwitch, place, "%w", err)
+		}
+		if of.dryRun {
+			return nil
 		}
 		if next.Leader = sw.o.Node.ID; len(next.Replicas) > 0 {
 			next.InSync = []tiers.NodeID{next.Leader}

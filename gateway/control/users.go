@@ -103,6 +103,14 @@ func CheckPutUser(op string, u User, replace, exists bool) error {
 	return CheckUser(op, u)
 }
 
+// CheckDeleteUser checks that a user exists when deleted.
+func CheckDeleteUser(op, name string, exists bool) error {
+	if !exists {
+		return tiers.E(tiers.UserNotFound, op, name, "check the user name")
+	}
+	return nil
+}
+
 // UserEdit changes a user, which is the zero value unless it exists. It returns false to delete the
 // user. It may run more than once, and must not use the store.
 type UserEdit func(u *User, exists bool) (keep bool, err error)

@@ -111,11 +111,29 @@ func (c *Coordinator) Delete(ctx context.Context, group string) error {
 	}))
 }
 
+// CheckDelete returns the error with which Delete would refuse, and changes nothing.
+func (c *Coordinator) CheckDelete(ctx context.Context, group string) error {
+	_, done, err := c.permit(ctx, group, func(g machine, _ time.Time) error { return checkDeletable(group, g) })
+	if err != nil {
+		return err
+	}
+	defer done()
+	return c.exists(ctx, opDeleteGroup, group)
+}
+
+const opDeleteGroup = "delete group"
+
+func checkDeletable(id string, g machine) error {
+	if n := g.Size(); n > 0 {
+		return tiers.E(tiers.GroupNotEmpty, opDeleteGroup, "group "+id, "the group has members (%d): stop them first", n)
+	}
+	return nil
+}
+
 // deleteGroup deletes the group after accepted commits are stored, so that they are deleted too.
 func (o *owner) deleteGroup(s *state) error {
-	const op = "delete group"
-	if n := s.group.Size(); n > 0 {
-		return tiers.E(tiers.GroupNotEmpty, op, "group "+o.id, "the group has members (%d): stop them first", n)
+	if err := checkDeletable(o.id, s.group); err != nil {
+		return err
 	}
 	o.changes.Wait()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(o.c.life), saveTimeout)
@@ -126,7 +144,7 @@ func (o *owner) deleteGroup(s *state) error {
 	case err != nil:
 		return err
 	case !found:
-		return tiers.E(tiers.GroupNotFound, op, "group "+o.id, "the group has neither members nor offsets")
+		return tiers.E(tiers.GroupNotFound, opDeleteGroup, "group "+o.id, "the group has neither members nor offsets")
 	}
 	s.group = classic.New(o.id, o.c.o.Limits.classic())
 	return nil

@@ -334,6 +334,19 @@ func (c *Coordinator) Fetch(ctx context.Context, group string) (map[tiers.TopicP
 // DeleteOffsets deletes offsets of a group. It returns one result per partition, or an error for
 // the whole request. Subscribed topics fail with GroupSubscribed.
 func (c *Coordinator) DeleteOffsets(ctx context.Context, group string, ps []tiers.TopicPartition) ([]error, error) {
+	return c.deleteOffsets(ctx, group, ps, false)
+}
+
+// CheckDeleteOffsets returns the errors with which DeleteOffsets would refuse, and changes nothing.
+func (c *Coordinator) CheckDeleteOffsets(
+	ctx context.Context, group string, ps []tiers.TopicPartition,
+) ([]error, error) {
+	return c.deleteOffsets(ctx, group, ps, true)
+}
+
+func (c *Coordinator) deleteOffsets(
+	ctx context.Context, group string, ps []tiers.TopicPartition, dryRun bool,
+) ([]error, error) {
 	const op = "delete offsets"
 	errs := make([]error, len(ps))
 	if err := named(group); err != nil {
@@ -369,7 +382,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, group string, ps []tier
 			ids = append(ids, tiers.PartitionID{Topic: t.ID, Index: p.Partition})
 		}
 	}
-	if len(ids) == 0 { // an empty list would delete all offsets
+	if dryRun || len(ids) == 0 { // an empty list would delete all offsets
 		return errs, nil
 	}
 	defer c.offsetsChanged(group)

@@ -15,27 +15,11 @@ import (
 // class, for an invalid module. Without replace, it fails with Conflict if NAME@VERSION identifies
 // another module. Pushing a module again repairs a corrupt object and lifts its quarantines.
 func (c *Catalog) Push(ctx context.Context, module []byte, signature string, replace bool) (Module, error) {
-	const op = "push policy"
+	found, b, err := c.vet(ctx, module, signature, replace)
+	if err != nil {
+		return Module{}, err
+	}
 	digest := wasm.DigestOf(module)
-	if err := c.admit(op, digest, signature); err != nil {
-		return Module{}, err
-	}
-	found, err := wasm.Inspect(module)
-	if err == nil {
-		_, err = rules.PathsOf(found.Manifest)
-	}
-	if err != nil {
-		return Module{}, tiers.E(tiers.InvalidRequest, op, digest, "%w", err)
-	}
-	b, err := c.modules.get(c.o.Modules)
-	if err != nil {
-		return Module{}, err
-	}
-	if !replace {
-		if err := c.checkVersion(ctx, found); err != nil {
-			return Module{}, err
-		}
-	}
 	if err := c.require(ctx, levelOf(found.Manifest)); err != nil {
 		return Module{}, err
 	}
@@ -47,7 +31,7 @@ func (c *Catalog) Push(ctx context.Context, module []byte, signature string, rep
 		o, err = b.Put(ctx, keyOf(digest), remote.BytesBody(module), remote.PutOptions{})
 	}
 	if err != nil {
-		return Module{}, tiers.E(tiers.RemoteUnavailable, op, digest, "%w", err)
+		return Module{}, tiers.E(tiers.RemoteUnavailable, opPush, digest, "%w", err)
 	}
 	if err := c.setVersion(ctx, b, found, replace); err != nil {
 		return Module{}, err
@@ -57,6 +41,39 @@ func (c *Catalog) Push(ctx context.Context, module []byte, signature string, rep
 	defer c.mu.Unlock()
 	c.known[digest] = found
 	return Module{Inspection: found, PushedAt: o.Modified, Signed: c.ifKeys(signature != "")}, nil
+}
+
+const opPush = "push policy"
+
+// CheckPush returns the error with which Push would refuse, and stores nothing.
+func (c *Catalog) CheckPush(ctx context.Context, module []byte, signature string, replace bool) error {
+	found, _, err := c.vet(ctx, module, signature, replace)
+	if err != nil {
+		return err
+	}
+	return c.gate().Check(levelOf(found.Manifest))
+}
+
+// vet decides whether a module may be pushed, and returns its description and the bucket for it.
+func (c *Catalog) vet(
+	ctx context.Context, module []byte, signature string, replace bool,
+) (found wasm.Inspection, _ remote.Bucket, err error) {
+	digest := wasm.DigestOf(module)
+	if err := c.admit(opPush, digest, signature); err != nil {
+		return found, nil, err
+	}
+	found, err = wasm.Inspect(module)
+	if err == nil {
+		_, err = rules.PathsOf(found.Manifest)
+	}
+	if err != nil {
+		return found, nil, tiers.E(tiers.InvalidRequest, opPush, digest, "%w", err)
+	}
+	b, err := c.modules.get(c.o.Modules)
+	if err == nil && !replace {
+		err = c.checkVersion(ctx, found)
+	}
+	return found, b, err
 }
 
 // checkVersion fails if the module's NAME@VERSION identifies another module.

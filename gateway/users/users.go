@@ -108,6 +108,15 @@ func (d *Directory) Delete(ctx context.Context, name string) error {
 	return d.publishResult(ctx, "delete user", name, err)
 }
 
+// CheckDelete returns the error with which Delete would refuse, and changes nothing.
+func (d *Directory) CheckDelete(ctx context.Context, name string) error {
+	_, exists, err := d.o.Store.User(ctx, name)
+	if err != nil {
+		return err
+	}
+	return control.CheckDeleteUser("delete user", name, exists)
+}
+
 // remove deletes a user. The caller holds changes.
 func (d *Directory) remove(ctx context.Context, name string) error {
 	if err := d.o.Store.DeleteUser(ctx, d.o.Session, name); err != nil {

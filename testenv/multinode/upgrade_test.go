@@ -58,8 +58,10 @@ func (r *rig) expectHeldBack(level int, status, rejection string) {
 	r.t.Helper()
 	want := fmt.Sprintf("format level: %d (level 4 is held back by %s)", level, status)
 	r.contains(r.cli("cluster", "status", r.at(1)), want)
-	_, err := r.run("cluster", "raise-level", fmt.Sprint(level+1), "--yes", r.at(1))
-	r.rejected(err, "held back by "+rejection)
+	for _, flag := range []string{"--dry-run", "--yes"} {
+		_, err := r.run("cluster", "raise-level", fmt.Sprint(level+1), flag, r.at(1))
+		r.rejected(err, "held back by "+rejection)
+	}
 }
 
 // useLevel2 commits a transaction and erases a key of it through a node, in partitions that each

@@ -136,11 +136,15 @@ func (c *Client) PushPolicy(ctx context.Context, module []byte, signature string
 func (c *Client) PushPolicyWith(
 	ctx context.Context, module []byte, signature, settings string, replace bool,
 ) (out PolicyModule, err error) {
+	return out, c.sendModule(ctx, "/v1/policies?"+pushQuery(signature, settings, replace), module, &out)
+}
+
+func pushQuery(signature, settings string, replace bool) string {
 	q := url.Values{"signature": {signature}, "replace": {strconv.FormatBool(replace)}}
 	if settings != "" {
 		q.Set("settings", settings)
 	}
-	return out, c.sendModule(ctx, "/v1/policies?"+q.Encode(), module, &out)
+	return q.Encode()
 }
 
 func (c *Client) sendModule(ctx context.Context, path string, module []byte, out any) error {

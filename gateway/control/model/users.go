@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/tiers"
 )
 
 // PutUser stores a user.
@@ -64,8 +63,9 @@ func (s *Store) DeleteUser(ctx context.Context, ses control.Session, name string
 		if err := s.session(op, ses); err != nil {
 			return err
 		}
-		if _, ok := s.users[name]; !ok {
-			return tiers.E(tiers.UserNotFound, op, name, "check the user name")
+		_, exists := s.users[name]
+		if err := control.CheckDeleteUser(op, name, exists); err != nil {
+			return err
 		}
 		delete(s.users, name)
 		return nil

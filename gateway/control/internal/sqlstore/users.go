@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/tiers"
 )
 
 const userColumns = "name, created_at, changed_at, salt256, iterations256, stored256, server256, salt512, iterations512, stored512, server512"
@@ -100,8 +99,8 @@ func (s *Store) DeleteUser(ctx context.Context, ses control.Session, name string
 		if err != nil {
 			return err
 		}
-		if !exists {
-			return tiers.E(tiers.UserNotFound, op, name, "check the user name")
+		if err := control.CheckDeleteUser(op, name, exists); err != nil {
+			return err
 		}
 		return tx.Exec("DELETE FROM users WHERE name = $1", name)
 	})
