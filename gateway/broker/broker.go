@@ -189,8 +189,6 @@ type Broker struct {
 	remover   atomic.Pointer[Remover]
 	originals sync.Map    // the results of Originals, which never change, by tiers.PartitionID
 	trashes   chan string // topics whose records a default policy has expired
-
-	forecastStalled atomic.Int64 // when a forecast last gave up waiting for the WAL, in Unix milliseconds
 }
 
 // Open reads the topics and opens their partitions in the background. A recovering partition

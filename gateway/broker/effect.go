@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -106,7 +107,7 @@ func (b *Broker) localForecast(ctx context.Context, r forecastRequest) (out fore
 	}
 	c := b.settings.Config(r.Configs)
 	if r.All {
-		out.Forecast, err = b.forecastAll(ctx, o, c)
+		out.Forecast, err = forecastAll(ctx, o, c)
 		if tiers.KindOf(err) != tiers.TimedOut || ctx.Err() != nil {
 			return out, err
 		}
@@ -127,11 +128,12 @@ func (b *Broker) localForecast(ctx context.Context, r forecastRequest) (out fore
 	return out, err
 }
 
-// forecastAll waits only briefly if another forecast has just timed out. A leader answers for its partitions in
-// turn, so an outage would otherwise cost a full wait for each of them.
-func (b *Broker) forecastAll(ctx context.Context, o *partition.Owner, c partition.Config) (partition.Forecast, error) {
-	const recently, briefly = 5 * time.Second, 50 * time.Millisecond
-	if time.Since(time.UnixMilli(b.forecastStalled.Load())).Abs() < recently && o.Identity().Seal.Sealed() {
+// forecastAll waits only briefly if another forecast of the same request has timed out. A leader answers for its
+// partitions in turn, so an outage would otherwise cost a full wait for each of them.
+func forecastAll(ctx context.Context, o *partition.Owner, c partition.Config) (partition.Forecast, error) {
+	const briefly = 50 * time.Millisecond
+	stalled := mesh.Shared[bool](ctx)
+	if *stalled && o.Identity().Seal.Sealed() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, briefly)
 		defer cancel()
@@ -141,7 +143,7 @@ func (b *Broker) forecastAll(ctx context.Context, o *partition.Owner, c partitio
 	case err != nil && ctx.Err() != nil: // a wait that was cut short is no evidence of an outage
 		err = tiers.Unlabeled(tiers.TimedOut, err)
 	case tiers.KindOf(err) == tiers.TimedOut:
-		b.forecastStalled.Store(time.Now().UnixMilli())
+		*stalled = true
 	}
 	return out, err
 }

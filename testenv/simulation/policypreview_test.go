@@ -80,6 +80,31 @@ func TestRetentionPreviewsCoverTheWriteAheadLog(t *testing.T) {
 		})
 }
 
+func TestPreviewWaitsForTheWriteAheadLogAlthoughAnotherHasGivenUp(t *testing.T) {
+	var slow slowCopier
+	directedAfter(t, intercepting(func(_ *machine, d *gateway.Deps) { d.Scheduler = &slow }),
+		func(w *world, a, b, _ *machine) {
+			slow.w = w
+			for _, name := range []string{"stalled", "healthy"} {
+				w.createOn(name, settings{"diskless.enable": "true", "retention.ms": "-1"}, a)
+			}
+			preview := func(through *machine, name string) admin.ConfigCheck {
+				old := admin.Record{Value: []byte("v"), Timestamp: time.Now().Add(-2 * time.Hour)}
+				checked(a.admin().ProduceTo(w.ctx, name, 0, old))(w)
+				return checked(through.admin().PreviewConfigs(w.ctx, name, changesTo(settings{"retention.ms": "1000"})))(w)
+			}
+			for i, through := range []*machine{a, b} {
+				slow.stuck.Store(true)
+				stalled := preview(through, "stalled")
+				slow.stuck.Store(false)
+				w.require(strings.Contains(fmt.Sprint(stalled.Warnings), "write-ahead log"), "%+v", stalled)
+				healthy := preview(through, "healthy")
+				w.require(len(healthy.Warnings) == 0 && len(healthy.Effects) == 1, "%+v", healthy)
+				w.equal(healthy.Effects[0].NewLogStart, i+1)
+			}
+		})
+}
+
 // previewedTopic is a topic with two partitions.
 type previewedTopic struct {
 	*world

@@ -43,10 +43,10 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
 		return
 	}
-	results := make([]result, ins.Len())
+	ctx, results := withShared(r.Context()), make([]result, ins.Len())
 	for i := range results {
 		results[i].Value = reflect.New(e.out).Interface()
-		if err := e.local(r.Context(), ins.Index(i).Addr().Interface(), results[i].Value); err != nil {
+		if err := e.local(ctx, ins.Index(i).Addr().Interface(), results[i].Value); err != nil {
 			results[i].Error, results[i].Kind = err.Error(), tiers.KindOf(err)
 		}
 	}
@@ -78,6 +78,7 @@ func (e *endpoint) scatter(ctx context.Context, calls []call) {
 // run completes the calls of one node.
 func (e *endpoint) run(ctx context.Context, node tiers.NodeID, calls []call) {
 	if e.mesh.IsLocal(node) {
+		ctx := withShared(ctx)
 		for _, c := range calls {
 			*c.err = e.local(ctx, c.in, c.out)
 		}

@@ -44,3 +44,22 @@ func (m Method[In, Out]) Scatter(ctx context.Context, ins []In, nodeOf func(In) 
 	m.endpoint.scatter(ctx, calls)
 	return outs, errs
 }
+
+// Shared returns a value that the calls of one request share on the node that runs them. It starts as the zero
+// value, and needs no lock, because those calls run in turn. ctx is that of a call, and a method uses only one T.
+func Shared[T any](ctx context.Context) *T {
+	slot, ok := ctx.Value(sharedKey{}).(*any)
+	if !ok {
+		return new(T)
+	}
+	if *slot == nil {
+		*slot = new(T)
+	}
+	return (*slot).(*T)
+}
+
+type sharedKey struct{}
+
+func withShared(ctx context.Context) context.Context {
+	return context.WithValue(ctx, sharedKey{}, new(any))
+}
