@@ -50,6 +50,12 @@ func purge(c *cobra.Command, a *adminFlags, acceptLoss bool, what string) error 
 	if err != nil {
 		return err
 	}
+	for _, p := range plan.Partitions {
+		warnOfTrashGap(c, topic, p.Partition, p.TrashGap)
+	}
+	if plan.TrashUnknown {
+		fmt.Fprintln(c.ErrOrStderr(), trashUnknownWarning)
+	}
 	if confirmed(c) {
 		req = client.Purge{Confirm: true, AcceptLoss: acceptLoss}
 		for _, p := range plan.Partitions {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -12,8 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // trimFlags holds the flags of topic trim.
@@ -37,6 +40,18 @@ func warnOfUndoObstacle(c *cobra.Command, topic string, partition int32, obstacl
 			"while that lasts, --yes also needs --accept-loss\n", topic, partition, obstacle)
 	}
 }
+
+// warnOfTrashGap prints what a dry run expects the trash to lack. It also precedes a confirmed removal, which the gap
+// does not stop.
+func warnOfTrashGap(c *cobra.Command, topic string, partition int32, gap client.TrashGap) {
+	if gap.Start < gap.End {
+		human.Fprintf(c.ErrOrStderr(), "warning: the trash may lack offsets [%d,%d) of %s/%d, because they are not "+
+			"uploaded and %s\n", gap.Start, gap.End, topic, partition, gap.Cause)
+	}
+}
+
+const trashUnknownWarning = "warning: the preview is incomplete, because a node runs an earlier release, " +
+	"which does not report what the trash would lack"
 
 // freedText describes the result of --free-space.
 func freedText(f client.Freed) string {
@@ -113,7 +128,11 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		if err != nil {
 			return nothingDeleted(err)
 		}
+		warnOfTrashGap(c, topic, p, t.TrashGap)
 		plans = append(plans, t)
+	}
+	if !f.freeSpace && slices.ContainsFunc(plans, func(t client.Trimmed) bool { return t.TrashUnknown }) {
+		fmt.Fprintln(c.ErrOrStderr(), trashUnknownWarning)
 	}
 	if confirmed(c) {
 		if err := f.rejectNewer(plans); err != nil {
@@ -124,7 +143,8 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		for i, t := range plans {
 			req.To, req.HistoryGen = new(client.Position(t.Offset)), t.HistoryGen // exclude records written since the dry run
 			if plans[i], err = a.client().Trim(c.Context(), topic, t.Partition, req); err != nil {
-				return errors.Join(printTrimmed(c.OutOrStdout(), plans[:i]), fmt.Errorf("%s/%d: %w", topic, t.Partition, err))
+				err = fmt.Errorf("%s/%d: %w", topic, t.Partition, trimFailure(err))
+				return errors.Join(printTrimmed(c.OutOrStdout(), plans[:i]), err)
 			}
 		}
 		if anyTrimmed(plans) {
@@ -151,12 +171,24 @@ func anyTrimmed(plans []client.Trimmed) bool {
 	return slices.ContainsFunc(plans, func(t client.Trimmed) bool { return t.Offsets > 0 })
 }
 
-// nothingDeleted adds the outcome to the error of a dry run, unless the node has already stated it.
+// nothingDeleted adds the outcome to the error of a dry run. The refusals of a legal hold and of another history
+// already state it.
 func nothingDeleted(err error) error {
-	if strings.Contains(err.Error(), "nothing was deleted") {
+	p, answered := errors.AsType[*client.Problem](err)
+	if answered && (p.Kind == tiers.PolicyViolation.String() || p.Kind == tiers.Conflict.String()) {
 		return err
 	}
 	return fmt.Errorf("nothing was deleted: %w", err)
+}
+
+// trimFailure adds the outcome to the error of a confirmed trim if no node has reported one. Then only a refusal is
+// known to have changed nothing.
+func trimFailure(err error) error {
+	p, answered := errors.AsType[*client.Problem](err)
+	if answered && (p.Outcome != "" || p.Status < http.StatusInternalServerError) {
+		return err
+	}
+	return fmt.Errorf("%w; %w", err, broker.ErrTrimUnknown)
 }
 
 // summary returns the last line of the output.

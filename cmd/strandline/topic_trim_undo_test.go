@@ -1,13 +1,20 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	wait "github.com/strandline-io/strandline/testenv/await"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
 func TestRemovalPastAnOpenTransactionWarnsAndTakesConsent(t *testing.T) {
@@ -32,5 +39,61 @@ func TestRemovalPastAnOpenTransactionWarnsAndTakesConsent(t *testing.T) {
 			s.expect(0, removal+" --yes --accept-loss")
 			s.expect(1, "topic restore t --as c", "lacks offsets 1 to 1")
 		})
+	}
+}
+
+func TestRemovalNamesWhatTheTrashMayLack(t *testing.T) {
+	t.Parallel()
+	for _, removal := range []string{"topic trim orders/0 --to latest", "topic purge orders/0"} {
+		t.Run(removal, func(t *testing.T) {
+			t.Parallel()
+			disk := mem.New()
+			s := newShellWith(t, func(_ *gateway.Config, d *gateway.Deps) { d.FS = disk })
+			if _, errs, code := s.run(strings.Fields(removal)...); code != 0 || errs != "" {
+				t.Errorf("the dry run on a healthy node has the code %d and printed %s", code, errs)
+			}
+			const gap = "the trash may lack offsets [2,4) of orders/0"
+			disk.SetCapacity(1)
+			s.expect(0, removal, gap, "disk is full")
+			disk.SetCapacity(0)
+			wait.Success(t, "the pause of uploads", func() error {
+				pause := map[string]*string{"remote.log.copy.disable": new("true"), "local.retention.ms": new("-2")}
+				return client.New(s.admin, nil).AlterConfigs(t.Context(), "orders", pause)
+			})
+			s.expect(0, removal+" --yes", gap, "uploads are paused", "cannot be restored")
+		})
+	}
+}
+
+func TestTrimWithoutAnAnswerHasAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		problem client.Problem // zero: the connection breaks
+		unknown bool
+	}{
+		"no answer":             {client.Problem{}, true},
+		"failure of a release":  {client.Problem{Status: http.StatusServiceUnavailable}, true},
+		"refusal of a release":  {client.Problem{Status: http.StatusForbidden}, false},
+		"known to be unchanged": {client.Problem{Status: http.StatusBadGateway, Outcome: client.OutcomeUnchanged}, false},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var in client.Trim
+			_ = json.NewDecoder(r.Body).Decode(&in)
+			switch {
+			case !in.Confirm:
+				_ = json.NewEncoder(w).Encode(client.Trimmed{Offset: 1, Offsets: 1})
+			case c.problem.Status == 0:
+				panic(http.ErrAbortHandler)
+			default:
+				w.WriteHeader(c.problem.Status)
+				_ = json.NewEncoder(w).Encode(c.problem)
+			}
+		}))
+		s := &shell{t: t, admin: server.Listener.Addr().String()}
+		_, errs, code := s.run("topic", "trim", "t/0", "--to", "1", "--yes")
+		server.Close()
+		if code != 1 || strings.Contains(errs, "the outcome is unknown") != c.unknown {
+			t.Errorf("%s: code %d: %s", name, code, errs)
+		}
 	}
 }

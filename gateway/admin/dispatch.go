@@ -25,11 +25,13 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request, rt route, gran
 	if !grant.Scope.Includes(rt.scope) {
 		return s.serveRoute(w, r, rt, grant)
 	}
-	repeatable := rt.followsLeader()
+	repeatable, trims := rt.followsLeader(), false
+	// The leader's problem is not passed on if another attempt follows, or if its outcome is not the whole truth.
+	intercept := func(err error) bool { return trims || repeatable && broker.EpochEnded(err) }
 	run := func(r *http.Request) error {
 		if s.mesh != nil {
 			if node := s.nodeFor(r); !s.mesh.IsLocal(node) {
-				return s.forward(w, r, node, grant, repeatable)
+				return s.forward(w, r, node, grant, intercept)
 			}
 		}
 		return s.serveRoute(w, r, rt, grant)
@@ -42,6 +44,8 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request, rt route, gran
 		return run(r)
 	}
 	body, unread := io.ReadAll(http.MaxBytesReader(w, r.Body, rt.bodyLimit()))
+	trims = confirmsTrim(rt, body)
+	uncertain := false // some attempt may have trimmed
 	attempt := func(tiers.NodeID) error {
 		again := r.WithContext(r.Context())
 		again.Body = io.NopCloser(bytes.NewReader(body))
@@ -49,9 +53,15 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request, rt route, gran
 			again.Body = io.NopCloser(io.MultiReader(again.Body, failingReader{unread}))
 			return s.serveRoute(w, again, rt, grant)
 		}
-		return run(again)
+		err := run(again)
+		uncertain = uncertain || trims && mayHaveTrimmed(err)
+		return err
 	}
-	return s.o.Broker.OnLeader(r.Context(), tp, attempt)
+	err = s.o.Broker.OnLeader(r.Context(), tp, attempt)
+	if uncertain {
+		return withUnknownOutcome(err)
+	}
+	return err
 }
 
 // followsLeader reports whether a route runs on a partition's leader and is safe to repeat.
@@ -89,9 +99,9 @@ type failingReader struct{ err error }
 
 func (f failingReader) Read([]byte) (int, error) { return 0, f.err }
 
-// epochProblem returns the error of a response that reports the end of a leader epoch, or nil. The
-// body of the response stays readable.
-func epochProblem(resp *http.Response) error {
+// errorOf returns the error of a response whose problem has a tiers.Kind, or nil. The body of the response stays
+// readable.
+func errorOf(resp *http.Response) error {
 	if resp.StatusCode < http.StatusBadRequest {
 		return nil
 	}
@@ -103,8 +113,8 @@ func epochProblem(resp *http.Response) error {
 		io.Closer
 	}{io.MultiReader(&read, resp.Body), resp.Body}
 	for kind := range statuses() {
-		if err := tiers.Unlabeled(kind, errors.New(p.Detail)); kind.String() == p.Kind && broker.EpochEnded(err) {
-			return err
+		if kind.String() == p.Kind {
+			return outcomeError{tiers.Unlabeled(kind, errors.New(p.Detail)), p.Outcome}
 		}
 	}
 	return nil

@@ -126,10 +126,10 @@ func (s *Server) coordinatorOf(group string) tiers.NodeID {
 // of the stop, so a long poll there would not end by itself.
 const forwardGrace = 2 * time.Second
 
-// forward passes an authorized request to another node and copies the response. If the request may be
-// repeated, it returns a problem that calls for that as an error instead.
+// forward passes an authorized request to another node and copies the response. It returns a problem that
+// intercept selects as an error instead.
 func (s *Server) forward(
-	w http.ResponseWriter, r *http.Request, node tiers.NodeID, grant access.Grant, repeatable bool,
+	w http.ResponseWriter, r *http.Request, node tiers.NodeID, grant access.Grant, intercept func(error) bool,
 ) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -158,10 +158,8 @@ func (s *Server) forward(
 		return problem{http.StatusNotFound, "not found", fmt.Sprintf(
 			"node %d must answer this request, but its release has no route for %s %s", node, r.Method, r.URL.Path)}
 	}
-	if repeatable {
-		if err := epochProblem(resp); err != nil {
-			return err
-		}
+	if err := errorOf(resp); err != nil && intercept(err) {
+		return err
 	}
 	w.Header()["Content-Type"] = resp.Header["Content-Type"]
 	w.Header()["Retry-After"] = resp.Header["Retry-After"]

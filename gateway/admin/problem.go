@@ -108,6 +108,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 		s.o.Log.Warn("admin request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 	}
 	p := client.Problem{Type: "about:blank", Status: status, Detail: err.Error(), Kind: kind.String(), Retryable: retryable(kind, status)}
+	p.Outcome = outcomeOf(err)
 	if kind == tiers.HistoryChanged {
 		p.Type = client.HistoryChanged
 	}

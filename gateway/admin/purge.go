@@ -58,6 +58,8 @@ func purgedOf(topic string, done bool, plan []broker.Purged) client.Purged {
 		}
 		if !done {
 			c.UndoObstacle = p.UndoObstacle
+			c.TrashGap = trashGapOf(p.TrashGap)
+			out.TrashUnknown = out.TrashUnknown || p.GapUnknown
 		}
 		if p.Unknown != nil {
 			c.Unknown = p.Unknown.Error()

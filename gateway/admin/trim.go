@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -10,9 +12,58 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// trimPartition deletes records from the start of a partition. A dry run or a rejected request
-// deletes nothing.
+// trimPartition deletes records from the start of a partition. Its error says whether it may have done so.
 func (s *Server) trimPartition(w http.ResponseWriter, r *http.Request) error {
+	switch err := s.trim(w, r); {
+	case err == nil:
+		return nil
+	case errors.Is(err, broker.ErrTrimUnknown):
+		return outcomeError{err, client.OutcomeUnknown}
+	default:
+		return outcomeError{err, client.OutcomeUnchanged}
+	}
+}
+
+// outcomeError is an error with a value for client.Problem.Outcome.
+type outcomeError struct {
+	error
+	outcome string
+}
+
+func (e outcomeError) Unwrap() error { return e.error }
+
+func outcomeOf(err error) string {
+	e, _ := errors.AsType[outcomeError](err)
+	return e.outcome
+}
+
+// confirmsTrim reports whether a request to a route would delete records by a trim.
+func confirmsTrim(rt route, body []byte) bool {
+	in, isTrim := rt.request.(client.Trim)
+	return isTrim && json.Unmarshal(body, &in) == nil && in.Confirm
+}
+
+// mayHaveTrimmed judges an attempt at a trim. If the leader has not answered, or its release reports no outcome,
+// only a refusal is known to have changed nothing.
+func mayHaveTrimmed(err error) bool {
+	if outcome := outcomeOf(err); outcome != "" || err == nil {
+		return outcome == client.OutcomeUnknown
+	}
+	return statuses()[tiers.KindOf(err)] >= http.StatusInternalServerError || broker.EpochEnded(err)
+}
+
+// withUnknownOutcome marks the last error of a trim, of which some attempt may have taken effect.
+func withUnknownOutcome(err error) error {
+	if err == nil || outcomeOf(err) == client.OutcomeUnknown {
+		return err
+	}
+	if outcomeOf(err) == client.OutcomeUnchanged {
+		err = fmt.Errorf("%w; that was the last of several attempts", err)
+	}
+	return outcomeError{fmt.Errorf("%w; %w", err, broker.ErrTrimUnknown), client.OutcomeUnknown}
+}
+
+func (s *Server) trim(w http.ResponseWriter, r *http.Request) error {
 	o, index, err := s.owner(r)
 	if err != nil {
 		return err
@@ -47,7 +98,12 @@ func (s *Server) trimPartition(w http.ResponseWriter, r *http.Request) error {
 		Topic: topic, Partition: index, HistoryGen: int32(done.Gen), Done: in.Confirm, LogStart: int64(done.LogStart), Offset: int64(done.Offset),
 		Offsets: int64(done.Offset - done.LogStart), Segments: done.Segments, LocalBytes: done.LocalBytes, RemoteBytes: done.RemoteBytes,
 		Newest: done.Newest, Newer: done.Newer, Freed: freed, UndoObstacle: done.UndoObstacle,
+		TrashGap: trashGapOf(done.TrashGap),
 	})
+}
+
+func trashGapOf(g broker.TrashGap) client.TrashGap {
+	return client.TrashGap{Start: int64(g.Start), End: int64(g.End), Cause: g.Cause}
 }
 
 // suggestFreeSpace names the remedy if the bucket did not accept a deletion. Stores report a lack of space

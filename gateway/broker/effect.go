@@ -152,6 +152,8 @@ func forecastAll(ctx context.Context, o *partition.Owner, c partition.Config) (p
 type holdings struct {
 	Marks    tiers.Watermarks
 	Segments []partition.SegmentInfo
+
+	DiskShort *bool `json:",omitempty"` // see Broker.diskShort; nil from releases up to 0.6.0
 }
 
 func (b *Broker) holdings(ctx context.Context, topic string, index int32) (holdings, error) {
@@ -165,7 +167,7 @@ func (b *Broker) localHoldings(ctx context.Context, tp tiers.TopicPartition) (ho
 		return holdings{}, err
 	}
 	segments, err := o.Segments(ctx)
-	return holdings{o.View().Watermarks, segments}, err
+	return holdings{o.View().Watermarks, segments, new(b.diskShort())}, err
 }
 
 func localBytes(s partition.SegmentInfo) int64 {

@@ -21,9 +21,11 @@ func (b *Broker) trimToFreeSpace(ctx context.Context, o *partition.Owner, out Tr
 	}
 	if err == nil {
 		out.Offset, err = o.DeleteRecordsUnrecorded(ctx, out.Offset)
+		err = withOutcome(err)
 	}
 	if err == nil {
 		out.Freed, err = b.gc.FreeTrimmed(ctx, id.ID, id.Gen, out.Offset)
+		err = mayHaveTrimmed(err)
 	}
 	return out, err
 }

@@ -33,6 +33,8 @@ type Purged struct {
 	Unknown                 error // why the partition is unavailable; its offsets and sizes are then zero
 
 	UndoObstacle string // why the purge could not be fully undone now
+	TrashGap     TrashGap
+	GapUnknown   bool // the leader's release does not report what TrashGap needs
 }
 
 // PlanPurge returns what purging the given partitions, or all of them, would delete.
@@ -64,6 +66,8 @@ func (b *Broker) PlanPurge(ctx context.Context, topic string, partitions ...int3
 				p.LocalBytes += localBytes(s)
 				p.RemoteBytes += remoteBytes(s)
 			}
+			p.GapUnknown = held.DiskShort == nil
+			p.TrashGap = b.trashGap(t, held.Marks, !p.GapUnknown && *held.DiskShort, held.Marks.LogEnd)
 		}
 		if p.Unknown == nil && b.o.Trash.Promises(t) {
 			p.UndoObstacle = trash.Unstable(held.Marks, held.Marks.LogEnd)

@@ -2,6 +2,8 @@ package broker
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/trash"
@@ -41,6 +43,28 @@ type Trimmed struct {
 
 	// UndoObstacle is why the trim could not be fully undone now. Only PlanTrim sets it.
 	UndoObstacle string
+	TrashGap     TrashGap // likewise
+}
+
+// ErrTrimUnknown is wrapped by an error of Trim if the records may have been deleted, or may still be.
+var ErrTrimUnknown = errors.New("the outcome is unknown: the trim may have taken effect, or may still do so")
+
+// withOutcome marks a failure to raise the log start, unless it is a refusal. The control database may have the new
+// offset even if the bucket or the disk has failed, and the partition then applies it later.
+func withOutcome(err error) error {
+	switch tiers.KindOf(err) {
+	case tiers.PolicyViolation, tiers.InvalidRequest, tiers.OffsetOutOfRange:
+		return err
+	default:
+		return mayHaveTrimmed(err)
+	}
+}
+
+func mayHaveTrimmed(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w; %w", err, ErrTrimUnknown)
 }
 
 // PlanTrim returns what Trim would delete now.
@@ -56,14 +80,19 @@ func (b *Broker) PlanTrim(ctx context.Context, topic string, index int32, t Trim
 		}
 	}
 	out, err := planTrim(ctx, o, t)
-	if err == nil && ok && !t.FreeSpace && b.o.Trash.Promises(in) {
-		out.UndoObstacle = trash.Unstable(o.View().Watermarks, out.Offset)
+	if err != nil || !ok || t.FreeSpace {
+		return out, err
 	}
-	return out, err
+	marks := o.View().Watermarks
+	if b.o.Trash.Promises(in) {
+		out.UndoObstacle = trash.Unstable(marks, out.Offset)
+	}
+	out.TrashGap = b.trashGap(in, marks, b.diskShort(), out.Offset)
+	return out, nil
 }
 
 // Trim deletes the records below an offset from every tier. It fails if that includes records that
-// Trim.Before protects.
+// Trim.Before protects. After an error, nothing was deleted unless the error wraps ErrTrimUnknown.
 func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (Trimmed, error) {
 	o, err := b.Owner(topic, index)
 	if err != nil {
@@ -84,7 +113,7 @@ func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (T
 	trim := func(ctx context.Context) error {
 		start, err := o.DeleteRecords(ctx, out.Offset)
 		out.Offset = max(out.Offset, start)
-		return err
+		return withOutcome(err)
 	}
 	if in, ok := b.Catalog().TopicByID(o.Identity().ID.Topic); ok && out.Offset > out.LogStart {
 		err = b.undoably(ctx, Removal{in, trash.Trimmed, []History{{index, out.Gen}}, out.Offset, t.AcceptLoss}, trim)

@@ -62,7 +62,7 @@ type partition struct {
 	start     int64              // the highest log start offset that was reported
 	end       int64              // after the highest offset that was acknowledged or read
 	trimTo    int64              // the highest offset of a trim request
-	unkept    [][2]int64         // ranges that were not uploaded when they were trimmed beside a full disk
+	unkept    [][2]int64         // ranges that the trash may lack, according to the previews of their trims
 	consumed  int64              // the highest offset that the group has tried to commit
 	ackedFrom time.Time          // when the newest acknowledged batch was first sent
 	era       int

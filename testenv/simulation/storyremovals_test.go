@@ -59,7 +59,7 @@ func (s *story) trimAllBut(n int64, acceptLoss bool) {
 	preview := granted(s, func(a *admin.Client) (admin.Trimmed, error) {
 		return a.Trim(s.ctx, storyTopic, 0, admin.Trim{To: new(admin.Position(to)), DryRun: true})
 	})
-	if preview.Offset != to || preview.Offsets != to-s.live.start {
+	if preview.Offset != to || preview.Offsets != to-s.live.start || preview.TrashGap != (admin.TrashGap{}) {
 		s.obey(breachf("wrong preview", "%+v for a trim from %d to %d", preview, s.live.start, to))
 	}
 	if !s.confirm(preview.UndoObstacle, acceptLoss, trim) {

@@ -1,8 +1,10 @@
 package simulation
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -63,20 +66,83 @@ func TestFetchFromBeforeAnUndoWaitsForTheBucketOnlyOnce(t *testing.T) {
 
 // A trim must work on a full disk, although the node then cannot close a segment to upload it.
 func TestTrimOnAFullDiskNamesWhatTheTrashLacks(t *testing.T) {
-	directed(t, func(w *world, a, _, _ *machine) {
+	directed(t, func(w *world, a, b, _ *machine) {
 		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a)
+		w.produce(p, "uploaded")
+		w.must(a.admin().Roll(w.ctx, "t", 0))
+		w.must(a.admin().Copy(w.ctx, "t", 0, true))
 		w.produce(p, "trimmed", "kept")
-		free := fillDisk(w, a)
-		w.await("the warning", func() bool { return checked(a.admin().Trash(w.ctx, "t"))(w).DiskLow })
-		// The trim takes effect even if its checkpoint fails.
-		_, _ = a.admin().Trim(w.ctx, "t", 0, admin.Trim{To: new(admin.Position(1)), Confirm: true})
+		to := new(admin.Position(2))
+		gap := func() admin.TrashGap {
+			return checked(b.admin().Trim(w.ctx, "t", 0, admin.Trim{To: to, DryRun: true}))(w).TrashGap
+		}
+		free := fillDisk(w, b)
+		w.equal(gap(), admin.TrashGap{})
 		free()
-		w.awaitEqual("the log start", func() any { return w.awaitLeader(p).View().LogStart }, 1)
+
+		free = fillDisk(w, a)
+		const cause = "the leader's disk is full or nearly full"
+		w.equal(gap(), admin.TrashGap{Start: 1, End: 2, Cause: cause})
+		purge := checked(b.admin().Purge(w.ctx, "t", admin.Purge{DryRun: true}))(w)
+		w.equal(purge.Partitions[0].TrashGap, admin.TrashGap{Start: 1, End: 3, Cause: cause})
+		// Without room for its checkpoint, the trim takes effect only later.
+		if _, err := b.admin().Trim(w.ctx, "t", 0, admin.Trim{To: to, Confirm: true}); err != nil {
+			w.wantOutcome(err, admin.OutcomeUnknown)
+		}
+		free()
+		w.awaitEqual("the log start", func() any { return w.awaitLeader(p).View().LogStart }, 2)
 		w.sleep(time.Minute)
 
 		w.equal(checked(a.admin().Trash(w.ctx, "t"))(w).Entries[0].Partial, true)
 		_, err := a.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back"})
-		w.rejected(err, "lacks offset")
+		w.rejected(err, "lacks offsets 1 to 1")
+	})
+}
+
+// wantOutcome requires that a trim has failed, and that its code and its text agree on the outcome.
+func (w *world) wantOutcome(err error, want string) {
+	p, ok := errors.AsType[*admin.Problem](err)
+	w.require(ok && p.Outcome == want, "got %v (%+v), want the outcome %s", err, p, want)
+	w.equal(strings.Contains(p.Detail, "the outcome is unknown"), want == admin.OutcomeUnknown)
+}
+
+func TestFailedTrimChangesNothingOrSaysThatItsOutcomeIsUnknown(t *testing.T) {
+	for name, c := range map[string]struct {
+		failing string // the prefix of the keys that cannot be written
+		outcome string
+		start   int
+	}{
+		"before the log start is stored": {"trash/", admin.OutcomeUnchanged, 1},
+		"after the log start is stored":  {"cluster/", admin.OutcomeUnknown, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, _ *machine) {
+				p := w.createOn("t", settings{"min.insync.replicas": "1"}, a)
+				w.produce(p, "first", "second", "third")
+				trim := func(to admin.Position) error {
+					_, err := b.adminWithin(5*time.Minute).Trim(w.ctx, "t", 0, admin.Trim{To: &to, Confirm: true})
+					return err
+				}
+				w.wantOutcome(trim(9), admin.OutcomeUnchanged)
+				w.must(trim(1)) // the first removal also needs a snapshot
+				w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: c.failing, Sticky: true})
+				w.wantOutcome(trim(2), c.outcome)
+				w.bucket.Clear()
+				w.sleep(time.Minute)
+				w.equal(w.awaitLeader(p).View().LogStart, c.start)
+			})
+		})
+	}
+}
+
+func TestTrimWhoseLeaderStopsAnsweringHasAnUnknownOutcome(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a)
+		w.produce(p, "first", "second")
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "trash/", Sticky: true, Hold: make(chan struct{})})
+		time.AfterFunc(time.Second, func() { a.crash((*mem.FS).KillCopy) })
+		_, err := b.adminWithin(time.Minute).Trim(w.ctx, "t", 0, admin.Trim{To: new(admin.Position(1)), Confirm: true})
+		w.wantOutcome(err, admin.OutcomeUnknown)
 	})
 }
 

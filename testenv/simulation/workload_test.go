@@ -240,11 +240,23 @@ func (w *world) trim(p *partition) error {
 		span /= 8
 	}
 	to := before.start + w.dice.below(span+1)
+	api, request := w.admin(), admin.Trim{To: new(admin.Position(to)), DryRun: true}
+	freed, filled, leader := w.disksFreed.Load(), w.disksFilled.Load(), w.leaderOf(p)
+	uploaded := leader.remoteEnd(p)
+	preview, err := api.Trim(w.ctx, p.topic.name, p.index, request)
+	if err != nil {
+		return err
+	}
 	p.locked(func() { p.trimTo = max(p.trimTo, to) })
-	freed, uploaded := w.disksFreed.Load(), w.leaderOf(p).remoteEnd(p)
-	_, err := w.admin().Trim(w.ctx, p.topic.name, p.index, admin.Trim{To: new(admin.Position(to)), Confirm: true})
-	if w.disksFilled.Load() > freed { // see TestTrimOnAFullDiskNamesWhatTheTrashLacks
-		p.locked(func() { p.unkept = append(p.unkept, [2]int64{max(before.start, uploaded), to}) })
+	request.DryRun, request.Confirm = false, true
+	_, err = api.Trim(w.ctx, p.topic.name, p.index, request)
+	gap := preview.TrashGap
+	// A preview cannot know of a disk that fills afterwards, or of the full disk of the next leader.
+	if now := w.disksFilled.Load(); now > filled || now > freed && w.leaderOf(p) != leader {
+		gap.Start, gap.End = max(before.start, uploaded), to
+	}
+	if gap.Start < gap.End {
+		p.locked(func() { p.unkept = append(p.unkept, [2]int64{gap.Start, gap.End}) })
 	}
 	if err == nil {
 		p.startsAt(before, to)

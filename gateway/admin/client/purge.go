@@ -28,6 +28,9 @@ type Purged struct {
 	Topic      string            `json:"topic"`
 	Done       bool              `json:"done"`
 	Partitions []PurgedPartition `json:"partitions"`
+
+	// TrashUnknown means that a dry run may lack a TrashGap, because a node runs release 0.6.0 or earlier.
+	TrashUnknown bool `json:"trash_unknown"`
 }
 
 // PurgedPartition describes the data deleted from one partition.
@@ -42,9 +45,12 @@ type PurgedPartition struct {
 
 	// UndoObstacle is why the purge could not be fully undone now. Only a dry run has it.
 	UndoObstacle string `json:"undo_obstacle,omitempty"`
+	// TrashGap is likewise set only by a dry run.
+	TrashGap TrashGap `json:"trash_gap,omitzero"`
 }
 
 // Purge empties partitions of a topic, or previews the deletion.
 func (c *Client) Purge(ctx context.Context, topic string, p Purge) (out Purged, err error) {
+	out.TrashUnknown = p.DryRun // an earlier release does not send the field
 	return out, c.do(ctx, http.MethodPost, topicPath(topic)+"/purge", p, &out)
 }

@@ -59,6 +59,7 @@ func (i *Instant) UnmarshalJSON(b []byte) error {
 
 // Trim deletes records from the start of a partition, or previews the deletion.
 func (c *Client) Trim(ctx context.Context, topic string, partition int32, t Trim) (out Trimmed, err error) {
+	out.TrashUnknown = t.DryRun // an earlier release does not send the field
 	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/trim", t, &out)
 }
 

@@ -176,6 +176,18 @@ type Trimmed struct {
 
 	// UndoObstacle is why the trim could not be fully undone now. Only a dry run has it.
 	UndoObstacle string `json:"undo_obstacle,omitempty"`
+	// TrashGap is likewise set only by a dry run.
+	TrashGap TrashGap `json:"trash_gap,omitzero"`
+	// TrashUnknown means that a dry run lacks TrashGap, because the leader runs release 0.6.0 or earlier.
+	TrashUnknown bool `json:"trash_unknown"`
+}
+
+// TrashGap is the offsets [Start,End) that a trim or a purge may delete without putting them into the trash. Unlike
+// an undo obstacle, it does not stop the removal. The zero value means that there are none.
+type TrashGap struct {
+	Start int64  `json:"start"`
+	End   int64  `json:"end"`
+	Cause string `json:"cause"`
 }
 
 // Effect describes what retention would delete from a partition after a settings change.
@@ -241,7 +253,16 @@ type Problem struct {
 
 	Retryable bool      `json:"retryable"`         // the same request may succeed later
 	Records   []Written `json:"records,omitempty"` // per-record results of a partially written produce request
+
+	// Outcome is OutcomeUnchanged or OutcomeUnknown for a trim that has failed. Releases up to 0.6.0 omit it.
+	Outcome string `json:"outcome,omitempty"`
 }
+
+// The values of Problem.Outcome.
+const (
+	OutcomeUnchanged = "unchanged" // the request has had no effect
+	OutcomeUnknown   = "unknown"   // it may have taken effect, or may still do so
+)
 
 // HistoryChanged is the problem type for a partition that was purged during a read. No progress was
 // stored, and the next poll starts in the new history.
