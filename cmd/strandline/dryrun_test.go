@@ -174,7 +174,8 @@ func TestDryRunsOfSwitchOverridesNameTheOffsetsAtStake(t *testing.T) {
 	defer close(hold)
 	s.must("topic", "switch", "orders")
 	phases := func() (out [2]string) {
-		for i, p := range decode[client.SwitchStatus](t, s.must("topic", "switch", "orders", "--status", "--json")).Partitions {
+		status := decode[client.SwitchStatus](t, s.must("topic", "switch", "orders", "--status", "--json"))
+		for i, p := range status.Partitions {
 			out[i] = fmt.Sprint(p.Phase, " at ", p.Seal)
 		}
 		return out

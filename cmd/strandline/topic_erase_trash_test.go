@@ -178,3 +178,52 @@ func TestEraseRemovesOnlyTheTrimmedValuesOfAMatchingSurvivor(t *testing.T) {
 	s.expect(0, "topic restore t --as c")
 	s.holds(`1:{"by":"bo"}`)
 }
+
+func TestEraseRemovesWhatItsDryRunCounted(t *testing.T) {
+	t.Parallel()
+	const guest, other = `a={"by":"guest"}`, `b={"by":"bo"}`
+	const compacted = "--set cleanup.policy=compact,delete --set min.compaction.lag.ms=3600000"
+	type counts struct {
+		records, others int64
+		trash           client.EraseTrash
+	}
+	for name, c := range map[string]struct {
+		settings string
+		segments []string
+		want     counts
+	}{
+		"a segment across the log start": {
+			"",
+			[]string{"a=" + byCustomer + " " + other + " c=" + byCustomer},
+			counts{1, 0, client.EraseTrash{Records: 1}},
+		},
+		"trimmed values of a matching survivor": {
+			compacted,
+			[]string{guest + " " + other, guest + " a=" + byCustomer},
+			counts{1, 1, client.EraseTrash{OtherRecords: 1}},
+		},
+		"such values in a segment across the log start": {
+			compacted,
+			[]string{guest + " " + other + " " + guest + " a=" + byCustomer},
+			counts{1, 1, client.EraseTrash{OtherRecords: 1}},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newShell(t)
+			s.fillUndoably("t", c.settings, c.segments...)
+			s.expect(0, "topic trim t/0 --to 2 --yes")
+			for _, flags := range []string{"--dry-run", "--yes --wait"} {
+				line := "topic erase t --keys-file - --field by --json " + flags
+				e := decode[client.EraseReceipt](t, s.with(erasedCustomer).must(strings.Fields(line)...)).Topics[0]
+				if got := (counts{e.Records, e.OtherRecords, e.Trash}); got != c.want {
+					t.Errorf("%s: the counts are %+v, want %+v", flags, got, c.want)
+				}
+				if left := s.bucket.Keys("datasets/"); len(left) > 0 {
+					t.Errorf("%s has left %q", flags, left)
+				}
+			}
+			s.wantCustomerInNoObject()
+		})
+	}
+}

@@ -302,6 +302,7 @@ func TestStoryRegressions(t *testing.T) {
 		{"deletion with a staged offset", "single classic: process delete"},
 		{"purge with a staged offset", "single classic: process purge"},
 		{"erasure from a deleted topic", "single classic: delete erase"},
+		{"counts of an erasure across the log start", "single classic: trim erase"},
 		{"erasure from a partly trimmed segment", "single classic: trim erase rebuild"},
 		{"two erasures at once", "single classic: delete erase erase"},
 		{"trim during an erasure", "single classic: erase-by-field power-failure switch force-trim force-purge"},

@@ -236,6 +236,30 @@ func (l *ledger) erase(key string) (covered []*fact) {
 	return covered
 }
 
+// eraseCounts is what an erase request removes from the log and from the trash.
+type eraseCounts struct{ records, others, trashed, otherTrashed int64 }
+
+// erasePreview is the dry run of a request whose topic nobody has changed since.
+type erasePreview struct {
+	eraseCounts
+	shrinks bool // the log cleaner may remove records first (docs/guide/topics.md)
+}
+
+// shrinks reports whether the log can lose records without a request.
+func (h *history) shrinks() bool { return h.compacted || h.dropping }
+
+// judge checks the result of the request.
+func (p erasePreview) judge(result eraseCounts) error {
+	want := p.eraseCounts
+	if p.shrinks {
+		want.records = min(want.records, result.records)
+	}
+	if result != want {
+		return breachf("wrong preview", "the dry run of an erasure counted %+v, and the request %+v", p.eraseCounts, result)
+	}
+	return nil
+}
+
 // judgeGlimpse checks a record that a consumer has received at any time, once all transactions have ended.
 func (l *ledger) judgeGlimpse(offset int64, text string) error {
 	if !slices.ContainsFunc(l.facts, func(f *fact) bool { return f.offset == offset && f.admits(text) && f.committed() }) {

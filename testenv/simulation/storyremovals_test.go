@@ -185,21 +185,49 @@ func (s *story) eraseKey(byField bool) {
 	if i := slices.IndexFunc(s.facts, func(f *fact) bool { return !f.erasing }); i >= 0 {
 		key = s.facts[i].key
 	}
-	var id string
-	erase := func(a *admin.Client) error {
-		if byField {
-			options := admin.EraseTopicsOptions{Targets: []admin.EraseTarget{{Topic: storyTopic, Field: "owner"}}}
-			receipt, err := a.EraseTopics(s.ctx, strings.NewReader(key), options)
-			id = receipt.ID
-			return err
+	submit := func(a *admin.Client, o admin.EraseOptions) (admin.Erase, error) {
+		if !byField {
+			return a.StartErase(s.ctx, storyTopic, strings.NewReader(key), o)
 		}
-		accepted, err := a.StartErase(s.ctx, storyTopic, strings.NewReader(key), admin.EraseOptions{})
-		id = accepted.ID
+		targets := []admin.EraseTarget{{Topic: storyTopic, Field: "owner"}}
+		options := admin.EraseTopicsOptions{EraseOptions: o, Targets: targets}
+		receipt, err := a.EraseTopics(s.ctx, strings.NewReader(key), options)
+		if err != nil {
+			return admin.Erase{}, err
+		}
+		return receipt.Topics[0], nil
+	}
+	var accepted admin.Erase
+	attempts := 0
+	erase := func(a *admin.Client) (err error) {
+		accepted, err = submit(a, admin.EraseOptions{})
+		attempts++
 		return err
 	}
 	s.overcomeHold(erase)
+	// Another request is still changing the topic, and a deleted one reaches the trash only after its transaction.
+	settled := s.open == nil && len(s.erasures) == 0
+	var preview admin.Erase
+	if settled {
+		dryRun := admin.EraseOptions{DryRun: true}
+		preview = granted(s, func(a *admin.Client) (admin.Erase, error) { return submit(a, dryRun) })
+	}
+	attempts = 0
 	s.must(s.order(erase))
-	s.erasures[id] = s.erase(key)
+	if settled && attempts == 1 { // a failed attempt may have erased the records
+		s.previews[accepted.ID] = erasePreview{countsOf(preview), s.live != nil && s.live.shrinks()}
+	}
+	s.erasures[accepted.ID] = s.erase(key)
+}
+
+func countsOf(e admin.Erase) eraseCounts {
+	return eraseCounts{e.Records, e.OtherRecords, e.Trash.Records, e.Trash.OtherRecords}
+}
+
+// keepsPreviews has the steps that leave the records of an erase request where its preview has found them.
+var keepsPreviews = []string{
+	"produce", "consume", "begin", "process", "commit", "abort", "wait", "upload", "verify", "sweep", "reset-group",
+	"force-abort", "backup", "hold",
 }
 
 // noteErasures records the requests that are complete, and describes one that is not.
@@ -215,6 +243,9 @@ func (s *story) noteErasures() (unfinished error) {
 		case listed[i].Ended():
 			for _, f := range covered {
 				f.erased = true
+			}
+			if preview, ok := s.previews[id]; ok && !listed[i].Interrupted { // docs/reference/erasing.md
+				s.obey(preview.judge(countsOf(listed[i])))
 			}
 			delete(s.erasures, id)
 			s.checkBucket()

@@ -165,6 +165,8 @@ type story struct {
 	erasures                   map[string][]*fact // by request, until it is complete
 	copies                     []string           // the hexadecimal IDs of the topics that were restored under other names
 
+	previews map[string]erasePreview // by request, until a step changes the topic
+
 	done    []string // the steps that applied
 	skipped []string // the others
 	refused bool     // the current step
@@ -179,7 +181,10 @@ func newStory(w *world, kind string) *story {
 		c.Cluster.BalanceDelay = 0 // leaders move only in a step
 		c.Topics.AutoCreate, c.Topics.DefaultReplicationFactor = true, int64(min(2, len(w.machines)))
 	}
-	return &story{world: w, kind: kind, kafka: w.newClient(), target: memory.New(), erasures: map[string][]*fact{}}
+	return &story{
+		world: w, kind: kind, kafka: w.newClient(), target: memory.New(),
+		erasures: map[string][]*fact{}, previews: map[string]erasePreview{},
+	}
 }
 
 // tell begins with two batches, of which a group has read the first. At the end, it undoes every removal.
@@ -215,6 +220,9 @@ func (s *story) take(steps ...string) {
 	for _, name := range steps {
 		o := allOperations()[slices.Index(operationNames(), name)]
 		s.note("step: %s", name)
+		if !slices.Contains(keepsPreviews, name) {
+			clear(s.previews)
+		}
 		if !s.provide(o.needs) {
 			s.skipped = append(s.skipped, name)
 			continue

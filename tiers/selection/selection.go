@@ -47,6 +47,8 @@ type Records struct {
 	NewJudge func(ctx context.Context) Judge
 	// Survivors, if not nil, also selects all records of each key whose survivor matches.
 	Survivors SurvivorStore
+	// StoreSurvivors makes a count store those keys, as a rewrite does.
+	StoreSurvivors bool
 	// Report receives the counts when a rewrite or a count ends, also after a failure. It may be nil.
 	Report func(Tally)
 	// Observe, if not nil, sees each record of a count right after the judge has. It also sees

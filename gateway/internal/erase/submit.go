@@ -55,6 +55,8 @@ type submission struct {
 
 	trashed []trash.Topic // newest first
 	scans   map[*part][]*trashScan
+
+	controller trashHandling // set only for a dry run
 }
 
 // Submit records a request for the records that the topics have now, which is in the bucket when Submit
@@ -142,6 +144,9 @@ func (s *submission) addPart(ctx context.Context, t control.Topic, c choice, dis
 
 func (s *submission) count(ctx context.Context) error {
 	r := s.request
+	if slices.ContainsFunc(r.parts, func(p *part) bool { return len(p.Trash) > 0 }) {
+		s.controller = s.askController(ctx)
+	}
 	err := s.prepare(ctx)
 	if err == nil && !s.canSurvey() { // a node runs 0.3.0, so this is a single request
 		counts, errs := onLeaders(ctx, s.Service, s.topics[0], r.parts[0], s.calls.count)
@@ -151,14 +156,30 @@ func (s *submission) count(ctx context.Context) error {
 		}
 		err = cmp.Or(errs...)
 	}
-	err = cmp.Or(err, s.deleteList(context.WithoutCancel(ctx), r.ID)) // Run deletes it if this node fails
+	err = cmp.Or(err, s.deleteSets(context.WithoutCancel(ctx))) // Run deletes them if this node fails
 	for _, p := range r.parts {
 		p.addTrash(s.scans[p], len(p.Status.Partitions) == 0)
+		if s.controller.warning != "" && p.Status.Trash != (client.EraseTrash{}) {
+			p.Status.Warnings = append(p.Status.Warnings, s.controller.warning)
+		}
 		p.nameRelatives(s.relatives(p, r.parts))
 	}
 	r.ID = ""
 	for _, p := range r.parts {
 		p.Status.ID, p.Status.State = "", client.EraseDryRun
+	}
+	return err
+}
+
+// deleteSets deletes the data sets of a dry run.
+func (s *submission) deleteSets(ctx context.Context) error {
+	err := s.deleteList(ctx, s.request.ID)
+	if err != nil || !slices.ContainsFunc(s.request.parts, (*part).previewsSurvivors) {
+		return err
+	}
+	sets, err := s.listSets(ctx, setPrefix+s.request.ID)
+	for _, set := range sets {
+		err = errors.Join(err, s.deleteSet(ctx, set.ID))
 	}
 	return err
 }
@@ -240,10 +261,12 @@ func (s *submission) surveyAll(ctx context.Context) (found []surveyed, matched b
 	list, seen := s.order.List, s.order.List.newBitmap()
 	found = make([]surveyed, len(s.topics))
 	survey := func(i int) (surveyed, error) {
-		if err := s.surveyTrash(ctx, s.request.parts[i], seen); err != nil {
-			return surveyed{}, err
+		p := s.request.parts[i]
+		live, err := s.surveyTopic(ctx, s.topics[i], p.surveyCall(s.order.DryRun), seen)
+		if err != nil {
+			return live, err
 		}
-		return s.surveyTopic(ctx, s.topics[i], s.request.parts[i].surveyCall(s.order.DryRun), seen)
+		return live, s.surveyTrash(ctx, p, seen) // last, because it needs the survivors that the leaders have found
 	}
 	for i := 0; err == nil && i < len(found); i++ {
 		if found[i], err = survey(i); err == nil {

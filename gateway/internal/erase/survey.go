@@ -56,6 +56,9 @@ type surveyCall struct {
 	Search     *searchPlan            `json:",omitempty"`
 	Exhaustive bool                   `json:",omitempty"` // the search samples nothing
 	Bounds     []partition.EraseBound `json:",omitempty"` // by partition; nil in a dry run
+
+	// StoreSurvivors lets a dry run count the trash of the keys whose survivor matches. Releases up to 0.6.0 ignore it.
+	StoreSurvivors bool `json:",omitempty"`
 }
 
 // surveyed is the result of a surveyCall, also of one that failed.
@@ -87,11 +90,15 @@ func (s surveyed) hasFindings() bool {
 // surveyCall returns a call without a node and partitions.
 func (r *part) surveyCall(dryRun bool) surveyCall {
 	c := surveyCall{Selector: r.Selector, Topic: r.TopicID, Others: dryRun, Search: r.Search, Exhaustive: dryRun}
+	c.StoreSurvivors = dryRun && r.previewsSurvivors()
 	for i := range r.Bounds {
 		c.Bounds = append(c.Bounds, r.Bounds[i].EraseBound)
 	}
 	return c
 }
+
+// previewsSurvivors reports whether the live log decides about some records in the topic's own trash.
+func (r *part) previewsSurvivors() bool { return r.Selector.erasesOthers() && r.listsTrash(r.TopicID) }
 
 // surveyTopic has the leaders read the partitions of t, and adds the keys that they find to matched. The
 // keys must be stored.
@@ -185,6 +192,7 @@ func (s *Service) surveyPartition(
 ) (tally selection.Tally, findings []client.EraseFinding, err error) {
 	records := s.records(c.Selector, o.Identity().ID.Index, func(context.Context) *judge { return j })
 	records.Report = func(t selection.Tally) { tally = t }
+	records.StoreSurvivors = c.StoreSurvivors
 	if !c.Others {
 		records.Survivors = nil
 	}

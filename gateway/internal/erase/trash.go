@@ -159,7 +159,7 @@ func (j *job) eraseTrash(ctx context.Context, t control.Topic, keys Keys, online
 	}
 	release := sync.OnceFunc(j.trashTurn.Release)
 	defer release()
-	found, err := j.scanTrash(ctx, j.part, keys, false)
+	found, err := j.scanTrash(ctx, j.part, keys, scanOptions{})
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,8 @@ type trashScan struct {
 	judge    *judge
 	decoder  *batch.Decoder
 
+	wholeSegments bool // see trashHandling
+
 	// The current partition.
 	survivors selection.KeySet           // that its leader has stored; may be nil
 	search    *searcher                  // may be nil
@@ -48,8 +50,14 @@ type scanned struct {
 	matched, others, kept int64
 }
 
+// scanOptions are those of a dry run. A request has none.
+type scanOptions struct {
+	exhaustive    bool // the search samples nothing
+	wholeSegments bool // see trashHandling
+}
+
 // scanTrash reads the trash that a part covers, and changes nothing.
-func (s *Service) scanTrash(ctx context.Context, p *part, keys Keys, dryRun bool) (all []*trashScan, _ error) {
+func (s *Service) scanTrash(ctx context.Context, p *part, keys Keys, o scanOptions) (all []*trashScan, _ error) {
 	variants, err := s.loadVariants(ctx, p.Selector, p.Search)
 	if err != nil {
 		return nil, err
@@ -57,8 +65,9 @@ func (s *Service) scanTrash(ctx context.Context, p *part, keys Keys, dryRun bool
 	for _, c := range p.Trash {
 		scan, err := s.newTrashScan(ctx, p, c, keys)
 		for index := int32(0); err == nil && index < scan.view.Partitions; index++ {
+			scan.wholeSegments = o.wholeSegments
 			if p.Search != nil {
-				scan.search = newSearcher(scan.judge, *p.Search, variants, dryRun)
+				scan.search = newSearcher(scan.judge, *p.Search, variants, o.exhaustive)
 			}
 			err = scan.readPartition(ctx, index, s.records(p.Selector, index, scan.newJudge).Survivors)
 		}
@@ -115,6 +124,7 @@ func (t *trashScan) readPartition(ctx context.Context, index int32, survivors se
 	var matching []trash.Erasure
 	for _, r := range results {
 		r.Whole = r.Whole || len(t.keys) == maxErasedKeys // the gap shows that other keys were lost
+		r.Whole = r.Whole || t.wholeSegments && !r.Drop.Empty()
 		t.count(r)
 		if r.hasMatch {
 			matching = append(matching, r.Erasure)
@@ -225,7 +235,7 @@ func (s *submission) surveyTrash(ctx context.Context, p *part, seen bitmap) erro
 		return err
 	}
 	keys.seen = seen
-	s.scans[p], err = s.scanTrash(ctx, p, keys, s.order.DryRun)
+	s.scans[p], err = s.scanTrash(ctx, p, keys, scanOptions{s.order.DryRun, s.controller.wholeSegments})
 	return err
 }
 
@@ -252,8 +262,11 @@ func (r *part) addTrash(scans []*trashScan, deleted bool) {
 	st.Warnings = slices.DeleteFunc(st.Warnings, func(text string) bool { return strings.HasPrefix(text, lead) })
 	text := lead + human.Count(sum.Records, "matching record")
 	if sum.OtherRecords > 0 {
-		text += fmt.Sprintf(" and %s (undecodable, in a damaged segment, or possibly of a matching key)",
-			human.Count(sum.OtherRecords, "other record"))
+		why := "undecodable, in a damaged segment, or possibly of a matching key"
+		if slices.ContainsFunc(scans, func(t *trashScan) bool { return t.wholeSegments }) {
+			why = "in the same segments"
+		}
+		text += fmt.Sprintf(" and %s (%s)", human.Count(sum.OtherRecords, "other record"), why)
 	}
 	st.Warnings = append(st.Warnings, text)
 }

@@ -14,10 +14,12 @@ import (
 // types, and again in every package that can reach that pair.
 type Method[In, Out any] struct{ endpoint *endpoint }
 
+const callPrefix = "/call/"
+
 // Register offers f to the other nodes under a unique name.
 func Register[In, Out any](m *Mesh, name string, f func(context.Context, In) (Out, error)) Method[In, Out] {
 	e := &endpoint{
-		mesh: m, path: "/call/" + name, in: reflect.TypeFor[In](), out: reflect.TypeFor[Out](),
+		mesh: m, path: callPrefix + name, in: reflect.TypeFor[In](), out: reflect.TypeFor[Out](),
 		local: func(ctx context.Context, in, out any) (err error) {
 			*out.(*Out), err = f(ctx, *in.(*In))
 			return err
@@ -43,6 +45,18 @@ func (m Method[In, Out]) Scatter(ctx context.Context, ins []In, nodeOf func(In) 
 	}
 	m.endpoint.scatter(ctx, calls)
 	return outs, errs
+}
+
+// Offers reports whether a node's release has a method. It does not run the method.
+func (m *Mesh) Offers(ctx context.Context, node tiers.NodeID, name string) (bool, error) {
+	if m.IsLocal(node) {
+		return true, nil
+	}
+	err := (&endpoint{mesh: m, path: callPrefix + name}).send(ctx, node, nil)
+	if tiers.KindOf(err) == tiers.UnsupportedVersion {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // Shared returns a value that the calls of one request share on the node that runs them. It starts as the zero

@@ -18,7 +18,7 @@ import (
 )
 
 // CountErased counts the matching records of the whole log, including aborted ones and those of open
-// transactions. e.Gen must be the log's generation. It stores nothing and needs no Host.
+// transactions. e.Gen must be the log's generation. It changes no record and needs no Host.
 func (p *Pass) CountErased(ctx context.Context, id tiers.PartitionID, e Erased, budget Budget) (int64, error) {
 	v, x := p.Reader.Latest(), newEraser(ctx, e)
 	defer x.report()
@@ -62,7 +62,7 @@ func (x *eraser) count(rec *batch.Record, start tiers.Offset, t *selection.Tally
 	return err
 }
 
-// previewKeys finds the keys whose survivor matches, without storing them.
+// previewKeys finds the keys whose survivor matches. It stores them only on request.
 func (p *Pass) previewKeys(ctx context.Context, x *eraser, v *view.View, budget Budget) error {
 	if x.Survivors == nil || v.LogStart >= v.LastStable {
 		return nil
@@ -71,8 +71,11 @@ func (p *Pass) previewKeys(ctx context.Context, x *eraser, v *view.View, budget 
 	p.coverCommitted(ctx, log, v)
 	keys := x.Survivors.New()
 	x.keys = keys
-	_, err := p.matchingSurvivors(x, newContenders(log, log.End(), budget, keys))
+	found, err := p.matchingSurvivors(x, newContenders(log, log.End(), budget, keys))
 	x.judgedEnd = 0 // Compared needs every verdict
+	if err == nil && found && x.StoreSurvivors {
+		return keys.Store(ctx)
+	}
 	return err
 }
 

@@ -64,7 +64,8 @@ func (x *eraser) survivorMatches(key []byte) (bool, error) {
 }
 
 // selects reports whether a record is to be removed, and counts it in t. An undecodable record stays,
-// unless it lies below start, where no reader needs it.
+// unless it lies below start, where no reader needs it. Removals below start are not counted, because those
+// records are no longer in the log. If they are in the trash, the request counts them there.
 func (x *eraser) selects(rec *batch.Record, start tiers.Offset, t *selection.Tally) (bool, error) {
 	verdict, err := x.recall(rec)
 	if verdict == selection.Differs || verdict == selection.Matches {
@@ -77,13 +78,15 @@ func (x *eraser) selects(rec *batch.Record, start tiers.Offset, t *selection.Tal
 	switch undecodable := verdict == selection.Undecodable; {
 	case err != nil && !undecodable:
 		return false, err
+	case rec.Offset < start:
+		return verdict == selection.Matches || ofSurvivor || undecodable, nil
 	case verdict == selection.Matches:
 		t.Matched++
 	case ofSurvivor:
 		t.Others++
 	case !undecodable:
 		return false, nil
-	case rec.Offset >= start:
+	default:
 		t.AddUndecodable(rec.Offset, err)
 		return false, nil
 	}
