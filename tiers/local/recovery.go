@@ -2,6 +2,7 @@ package local
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"sort"
 	"time"
@@ -33,6 +34,7 @@ func (p *opening) openSegments() error {
 	if err := p.repairLineage(from); err != nil {
 		return err
 	}
+	checkpoint := slices.Clone(p.ends)
 	p.ends = p.ends.TruncateEnd(p.found[from].base)
 	prods, err := p.producersAt(p.found[:from], p.found[from].base)
 	if err != nil {
@@ -40,6 +42,7 @@ func (p *opening) openSegments() error {
 	}
 	p.prods = prods
 	r := &rescan{opening: p, from: from, next: p.found[from].base, decoder: batch.NewDecoder(0), unsure: p.unverifiedTail()}
+	r.checkpoint = checkpoint
 	return r.run()
 }
 
@@ -52,6 +55,8 @@ type rescan struct {
 	lost    bool // the end of the last segment is corrupt below the recovery point
 	unsure  unverifiedTail
 	again   int64 // position in the last segment from which bytes must be rewritten
+
+	checkpoint tiers.Lineage // as it was before the scan
 }
 
 func (r *rescan) run() error {
@@ -88,6 +93,7 @@ func (r *rescan) border(i int) error {
 	if i > r.from && s.base > r.next && !r.lost {
 		r.rec.Holes = append(r.rec.Holes, Range{r.next, s.base})
 		r.batchEnds[r.found[i-1].base] = r.next
+		r.seeUnreadable(Range{r.next, s.base}, math.MaxInt32)
 	}
 	r.lost = false
 	r.next = max(r.next, s.base)
@@ -153,12 +159,12 @@ func (r *rescan) keepDamage(s *segment, w *walker, d damage) (pos int64, err err
 	if err != nil {
 		return 0, err
 	}
-	until := max(r.point, r.next)
+	until, following := max(r.point, r.next), tiers.LeaderEpoch(math.MaxInt32)
 	if s != r.found[len(r.found)-1] {
 		until = w.upto
 	}
 	if ok {
-		until = h.BaseOffset
+		until, following = h.BaseOffset, h.LeaderEpoch
 		r.next = h.BaseOffset
 		s.addIndexed(h, at) // lets readers find the batches after the corruption
 	} else {
@@ -166,6 +172,7 @@ func (r *rescan) keepDamage(s *segment, w *walker, d damage) (pos int64, err err
 	}
 	dam := Damage{Segment: s.base, At: d.pos, Offsets: Range{s.next, until}, Why: d.why}
 	r.rec.Damage = append(r.rec.Damage, dam)
+	r.seeUnreadable(dam.Offsets, following)
 	r.o.Log.Error("acknowledged records are corrupt and cannot be read", "file", s.path(logSuffix), "position", d.pos, "from_offset", dam.Offsets.From, "end_offset", until, "reason", d.why)
 	return at, nil
 }
@@ -194,6 +201,16 @@ func (p *opening) see(h batch.Header) {
 	}
 	if l, err := p.ends.Append(h.LeaderEpoch, h.BaseOffset, h.BaseOffset); err == nil {
 		p.ends = l
+	}
+}
+
+// seeUnreadable takes the leader epochs of unreadable offsets from the checkpoint, up to that of the following batch.
+// Without them, the intact copies of those records would look like another history, and could not repair the log.
+func (r *rescan) seeUnreadable(offsets Range, following tiers.LeaderEpoch) {
+	for _, e := range r.checkpoint.Slice(offsets.From, offsets.To) {
+		if e.Epoch <= following {
+			r.see(batch.Header{LeaderEpoch: e.Epoch, BaseOffset: e.Start})
+		}
 	}
 }
 
