@@ -127,7 +127,7 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	if o.Cluster != nil && o.Documents != nil {
 		b.host.losses = &lossRecord{
 			documents: control.DocumentWriter{Store: o.Documents, Session: o.Session},
-			topics:    func() *Catalog { return b.Catalog().WithDeleted() }, turn: token(),
+			topics:    func() *Catalog { return b.Catalog().WithDeleted() },
 		}
 	}
 	b.updates = &catalogUpdater{env: v, guard: b.guard, host: b.host, ops: token()}

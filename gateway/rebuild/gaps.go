@@ -2,10 +2,13 @@ package rebuild
 
 import (
 	"context"
+	"slices"
 
 	"github.com/google/uuid"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -39,6 +42,35 @@ func (r *run) storeLost(ctx context.Context) error {
 		}
 		r.state.Segments = append(r.state.Segments, rows...)
 	}
+	err := r.recordWALLosses()
 	r.state.Sort()
-	return nil
+	return err
+}
+
+// acceptWALLoss notes the ranges that the WAL gives up, for the replicas whose old disks return after all. A rebuild
+// in place notes none, because it keeps what the disks have.
+func (r *run) acceptWALLoss(t *control.Topic, p *control.Partition, gaps []seal.Range) {
+	if !r.opts.AcceptLoss || r.opts.InPlace {
+		return
+	}
+	for _, g := range gaps {
+		r.lostInWAL = append(r.lostInWAL, acceptedloss.Loss{
+			Topic: t.ID, Partition: p.Index, Gen: p.Gen, From: g.From, End: g.End, Epoch: p.Seal.Epoch, Accepted: p.Epoch,
+		})
+	}
+}
+
+func (r *run) recordWALLosses() (err error) {
+	if len(r.lostInWAL) == 0 {
+		return nil
+	}
+	st := &r.state
+	i := slices.IndexFunc(st.Documents, func(d control.Document) bool { return d.Kind == acceptedloss.Kind })
+	if i < 0 {
+		i, st.Documents = len(st.Documents), append(st.Documents, control.Document{Kind: acceptedloss.Kind})
+	}
+	st.DocumentVersion++
+	st.Documents[i].Version = st.DocumentVersion
+	st.Documents[i].Body, err = acceptedloss.Add(st.Documents[i].Body, r.lostInWAL, nil)
+	return err
 }

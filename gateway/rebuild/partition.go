@@ -28,6 +28,10 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 	unrecorded := tiers.LeaderEpoch(max(0, r.generation-r.journal.SnapshotGeneration) + int64(lost))
 	p.Epoch = max(p.Epoch+unrecorded+1, judgment.MinEpoch)
 
+	if judgment.Repeat != nil {
+		r.repeats = append(r.repeats, repeat{*judgment.Repeat, p.Epoch})
+	}
+
 	var sealed *SealReport
 	var unconfirmed []Gap
 	switch {

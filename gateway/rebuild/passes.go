@@ -106,6 +106,9 @@ func (r *run) restore(ctx context.Context, s control.Store, claim *control.Claim
 	if err := r.saveWAL(ctx, claim); err != nil {
 		return err
 	}
+	if err := r.repeatUploads(ctx); err != nil {
+		return unavailable(r.bucket, err)
+	}
 	if err := r.storeLost(ctx); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/tiers"
@@ -142,11 +143,13 @@ type pass struct {
 	claimed bool // the pass may write
 	report  Report
 
-	state   control.State
-	journal control.JournalReport
-	wal     *wal.Recovery
-	walLoss []error
-	lost    []remote.SegmentMeta // the ranges of classic partitions whose loss is accepted
+	state     control.State
+	journal   control.JournalReport
+	wal       *wal.Recovery
+	walLoss   []error
+	lost      []remote.SegmentMeta // the ranges of classic partitions whose loss is accepted
+	lostInWAL []acceptedloss.Loss  // and those of object-first ones
+	repeats   []repeat
 	// generation is the claim generation before this run took the claim.
 	generation int64
 

@@ -119,6 +119,7 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 		r.report.Note("the commit log has no entries for object-first partition %s-%d, which stays offline until you run `strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index)
 	}
 	if len(lost) > 0 {
+		r.acceptWALLoss(t, p, lost)
 		r.walLoss = append(r.walLoss, fmt.Errorf("offsets %v of %s-%d cannot be read from the WAL objects in the bucket", lost, t.Name, p.Index))
 	}
 	if r.opts.InPlace {

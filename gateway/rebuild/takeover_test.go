@@ -1,10 +1,14 @@
 package rebuild_test
 
 import (
+	"bytes"
+	"slices"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 func TestOnlyAnUploadAfterTheSnapshotOverrulesItsSegments(t *testing.T) {
@@ -47,5 +51,31 @@ func TestOnlyAnUploadAfterTheSnapshotOverrulesItsSegments(t *testing.T) {
 				t.Errorf("got %+v with the orphans %+v, want %+v", rep.Partitions[0], rep.Orphans, want)
 			}
 		})
+	}
+}
+
+// The first and the last leader have the same log. The one between them has the only copy of its start, so its
+// segment keeps a row, and the upload that overrules it is lost.
+func TestHistoryThatALostDuplicateDecidedOutlastsTheRebuild(t *testing.T) {
+	c, restored := newCluster(t), tiers.Lineage{{Epoch: 0, Start: 0}}
+	source := c.copied(c.orders(1), 0, 10, 20, restored)
+	c.start()
+	c.copied(c.row(), 0, 0, 15, tiers.Lineage{restored[0], {Epoch: 1, Start: 10}})
+	c.start()
+	lost := c.copied(c.row(), 0, 10, 20, restored)
+	c.must(c.journal.Snapshot(t.Context()))
+	c.must(c.bucket.Delete(t.Context(), remote.SegmentKey(lost), remote.MetaKey(lost)))
+	records, _ := c.bucket.Bytes(remote.SegmentKey(source))
+
+	for _, rebuilds := range []string{"one rebuild", "another one, without the duplicate"} {
+		st, rep := c.mustRebuild()
+		if !rep.Whole() || rep.Partitions[0].LogEnd != 20 {
+			t.Fatalf("%s: %q in %+v", rebuilds, rep.Faults(), rep.Partitions[0])
+		}
+		tail, _ := plan.Uploads{Rows: slices.Values(st.Segments)}.Tail()
+		if got, _ := c.bucket.Bytes(remote.SegmentKey(tail)); !bytes.Equal(got, records) {
+			t.Errorf("after %s, a replica continues %+v", rebuilds, tail)
+		}
+		c.must(c.bucket.Delete(t.Context(), remote.SegmentKey(source), remote.MetaKey(source)))
 	}
 }

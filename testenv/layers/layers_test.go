@@ -36,7 +36,8 @@ var arrows = map[string]string{
 	"gateway/internal/suspension": "tiers gateway/control gateway/human gateway/internal/format " +
 		"gateway/internal/topicconfig",
 
-	"gateway/internal/promotion": "tiers gateway/control",
+	"gateway/internal/promotion":    "tiers gateway/control",
+	"gateway/internal/acceptedloss": "tiers",
 
 	// Undo.
 	"gateway/importbatch": "tiers tiers/batch",
@@ -191,7 +192,7 @@ var arrows = map[string]string{
 	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
-	"gateway/rebuild": "gateway/internal/promotion gateway/internal/format " +
+	"gateway/rebuild": "gateway/internal/promotion gateway/internal/format gateway/internal/acceptedloss tiers/scanner " +
 		"gateway/internal/compare gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
 		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog " +
@@ -199,7 +200,7 @@ var arrows = map[string]string{
 	"gateway/broker": "tiers/deleter " +
 		"gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/garbage gateway/internal/ageclock gateway/internal/suspension " +
-		"gateway/internal/repairs gateway/internal/promotion " +
+		"gateway/internal/repairs gateway/internal/promotion gateway/internal/acceptedloss " +
 		"gateway/internal/guard gateway/internal/offsetbackup " +
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
 		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +

@@ -4,11 +4,16 @@ package simulation
 
 import (
 	"bytes"
+	"context"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/testenv/internal/memnet"
+	"github.com/strandline-io/strandline/tiers/local"
 )
 
 const (
@@ -247,8 +252,8 @@ func TestAcceptingALossTakesTheLogEndFromAReplicaThatIsOutOfSync(t *testing.T) {
 	})
 }
 
-// The leader stops copying at b's corrupt batch. What follows it exists nowhere else.
-func TestRunningFollowerKeepsWhatTheLeaderCouldNotTake(t *testing.T) {
+// The leader has no intact batch left to show its epochs. What follows b's corrupt batch exists nowhere else.
+func TestAcceptingALossTakesTheBatchesAfterACorruptOne(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
 		p := w.anaOnBoth(settings{"remote.storage.enable": "false"}, a, b)
 		w.startNodes(b)
@@ -262,8 +267,108 @@ func TestRunningFollowerKeepsWhatTheLeaderCouldNotTake(t *testing.T) {
 		b.corruptValue(anaRecord)
 		w.startNodes(a, b)
 		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
-		w.sleep(lease)
-		w.require(b.stores("only on b"), "b has deleted the last copy")
+		for _, m := range []*machine{a, b} {
+			w.elect(p, m)
+			w.wantRecords(p, atOffsets(0, bobRecord), atOffsets(2, bobRecord, "only on b"))
+		}
+	})
+}
+
+// Here the leader's file ends with a whole batch, so it has no damage to repair, and its log is merely short.
+func TestAcceptingALostTailTakesTheBatchesAfterACorruptOne(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		c.write("corrupt", 80, 90)
+		c.write("both", 90, 100)
+		c.leaveAlone(c.a)
+		c.write("A", 100, 110)
+		c.stopNodes(c.a)
+		c.a.resizeSegment(func(int64) int64 { return 6 * int64(len(tenBy("both"))) })
+		c.b.corruptValue("corrupt")
+		c.startNodes(c.a, c.b)
+		c.must(c.a.admin().Reopen(c.ctx, "t", 0, true))
+		c.write("A", 110, 120)
+		for _, m := range []*machine{c.a, c.b} {
+			c.elect(c.p, m)
+			c.wantRecords(c.p, written("both", 0, 80), written("both", 90, 100), written("A", 110, 120))
+		}
+	})
+}
+
+// Neither replica reaches the seal, so a must give up what b lacks too.
+func TestAcceptingALossBeforeTheSealTakesWhatAFollowerHas(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		release := c.holdPuts("topics/")
+		c.leaveAlone(c.a)
+		c.write("A", 80, 100)
+		c.switchTo(seal.Phase1)
+		c.write("WAL", 100, 110)
+		c.stopNodes(c.a)
+		c.must(c.a.currentDisk().Remove(c.a.glob("*-0/h1/*100.log")[0]))
+		c.a.resizeSegment(func(int64) int64 { return 6 * int64(len(tenBy("both"))) })
+		c.startNodes(c.a, c.b)
+		release()
+		c.retry("accepting the loss", func() error { return c.a.admin().Reopen(c.ctx, "t", 0, true) })
+		for _, m := range []*machine{c.a, c.b} {
+			c.elect(c.p, m)
+			c.wantRecords(c.p, written("both", 0, 80), written("WAL", 100, 110))
+		}
+	})
+}
+
+// A crash at that point must not leave a gap of which b never learns.
+func TestNothingIsGivenUpBeforeTheLossIsRecorded(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.anaOnBoth(settings{"remote.storage.enable": "false"}, a, b)
+		a.corruptValue(anaRecord)
+		leader := w.awaitLeader(p)
+		checked(leader.Verify(w.ctx, 0, true))(w)
+		reconnect := w.net.Cut(databaseHost, memnet.Everyone)
+		ctx, cancel := context.WithTimeout(w.ctx, lease/10)
+		defer cancel()
+		w.require(leader.AcceptLoss(ctx) != nil, "the loss was accepted without the database")
+		reconnect()
+		w.require(len(leader.Damage()) > 0, "the leader has replaced the record")
+	})
+}
+
+func TestLegalHoldKeepsTheBytesOfAnAcceptedLossOutsideTheLog(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := lossesBesideAStoppedFollower["untiered"](w, a, b)
+		w.must(a.configure(p, settings{"strandline.legal.hold": "true"}))
+		w.startNodes(b)
+		w.elect(p, b)
+		w.wantRecords(p, atOffsets(0, bobRecord), atOffsets(2, bobRecord))
+		w.require(b.stores(anaRecord), "b has deleted a record of a topic on hold")
+	})
+}
+
+// The bucket has the batch that is corrupt on b, so b does not fetch its segment again.
+func TestDamagedReplicaServesNoAcceptedLoss(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := lossesBesideAStoppedFollower["in the bucket"](w, a, b)
+		b.corruptValue(bobRecord)
+		w.startNodes(b)
+		w.elect(p, b)
+		page := checked(w.awaitLeader(p).ReadDisk(w.ctx, local.Range{From: 1, To: 3}))(w)
+		w.require(bytes.Contains(page.Records, []byte(bobRecord)), "b has lost its intact record")
+		w.require(!bytes.Contains(page.Records, []byte(anaRecord)), "b still has the record in its log")
+		w.wantRecords(p, atOffsets(0, bobRecord), atOffsets(2, bobRecord))
+	})
+}
+
+// b's disk was thought lost, and returns after all.
+func TestLossThatARebuildAcceptedReachesAReturningDisk(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.anaOnBoth(settings{"diskless.enable": "true"}, a, b)
+		w.crashNodes(a)
+		old := b.currentDisk().KillCopy()
+		w.corruptObject("wal/data/", anaRecord)
+		w.rebuildEverything(gateway.RebuildDeps{AcceptLoss: true})
+		w.stopNodes(b)
+		b.restoreDisk(old)
+		w.startNodes(b)
+		w.elect(p, b)
+		w.await("the deletion of b's copy", func() bool { return !b.stores(anaRecord) })
 	})
 }
 

@@ -35,7 +35,7 @@ func (p *opening) checkLineage(segs []*segment) error {
 	p.o.Log.Warn("leader epoch checkpoint does not match the epochs in the record batches; rebuilding it", "leader_epochs", p.ends.String())
 	var err error
 	p.decided = false
-	p.earlier, err = p.o.earlier(p.found[0].base)
+	p.earlier, err = p.evictedLineage(p.found[0].base)
 	return err
 }
 

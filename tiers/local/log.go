@@ -40,6 +40,9 @@ type Options struct {
 	// changing anything, if the leader epoch checkpoint is corrupt, missing or incomplete, and
 	// fails if it fails. A nil function or empty result means unknown.
 	Earlier func(first tiers.Offset) (tiers.Lineage, error)
+	// EarlierThan takes the place of Earlier if it is set. It also gets the leader epoch of the first local
+	// batch, or NoEpoch if that is unknown, which tells this log's history from others.
+	EarlierThan func(first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, error)
 	// Hides reports whether a lineage contradicts the remote records below first, the first local
 	// offset. Open then replaces the lineage using Earlier. Hides may be nil.
 	Hides func(l tiers.Lineage, first tiers.Offset) bool

@@ -3,6 +3,7 @@ package local
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
@@ -293,7 +295,7 @@ func (p *opening) readLineage(first tiers.Offset) error {
 	lineage, derr := decodeEpochs(b)
 	p.ends, p.onDisk, p.decided, p.began = lineage, b, derr == nil, tiers.NoOffset
 	if derr != nil || !p.reaches(lineage, first) || p.o.Hides != nil && p.o.Hides(lineage, first) {
-		if p.earlier, err = p.o.earlier(first); err != nil {
+		if p.earlier, err = p.evictedLineage(first); err != nil {
 			return err
 		}
 		p.decided = p.decided && len(p.earlier) == 0
@@ -321,19 +323,39 @@ func (p *opening) reaches(l tiers.Lineage, first tiers.Offset) bool {
 	return len(l) > 0 && l[0].Start <= p.saved.start
 }
 
-// earlier returns the lineage below first from Options.Earlier, or else from Options.Empty.
-func (o Options) earlier(first tiers.Offset) (tiers.Lineage, error) {
-	known := o.Empty.Lineage
-	if o.Earlier != nil {
-		l, err := o.Earlier(first)
-		if err != nil {
-			return nil, err
+// evictedLineage returns the lineage below first from Options.EarlierThan or Earlier, or else from Options.Empty.
+func (p *opening) evictedLineage(first tiers.Offset) (known tiers.Lineage, err error) {
+	switch {
+	case p.o.EarlierThan != nil:
+		var epoch tiers.LeaderEpoch
+		if epoch, err = p.firstEpoch(first); err == nil {
+			known, err = p.o.EarlierThan(first, epoch)
 		}
-		if len(l) > 0 {
-			known = l
-		}
+	case p.o.Earlier != nil:
+		known, err = p.o.Earlier(first)
 	}
-	return known.TruncateEnd(first), nil
+	if len(known) == 0 {
+		known = p.o.Empty.Lineage
+	}
+	return known.TruncateEnd(first), err
+}
+
+// firstEpoch returns the leader epoch of the first batch of a segment, or NoEpoch if it has no valid one.
+func (f logDir) firstEpoch(base tiers.Offset) (_ tiers.LeaderEpoch, err error) {
+	file, err := f.fs.OpenFile(path.Join(f.dir, fileName(base, logSuffix)), openRead, 0)
+	if err != nil {
+		return tiers.NoEpoch, err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	var header [batch.HeaderSize]byte
+	n, err := file.ReadAt(header[:], 0)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return tiers.NoEpoch, err
+	}
+	if h, invalid := batch.Parse(header[:n]); invalid == nil && h.Magic == 2 && h.BaseOffset >= base {
+		return max(h.LeaderEpoch, tiers.NoEpoch), nil
+	}
+	return tiers.NoEpoch, nil
 }
 
 // repairLineage rebuilds the lineage below from if the checkpoint lacks it, using the batches and,

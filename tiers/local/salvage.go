@@ -184,6 +184,17 @@ func (l *Log) SaveFrom(o tiers.Offset) (err error) {
 	return l.fs.SyncDir(l.dir)
 }
 
+// SaveSegment preserves the closed segment that holds o like SaveFrom, before Swap replaces it.
+func (l *Log) SaveSegment(o tiers.Offset) error {
+	s := l.segs[l.current.floor(o)]
+	name := l.savedName(s.base)
+	if err := l.fs.Link(s.path(logSuffix), name); err != nil {
+		return err
+	}
+	l.o.Log.Warn("saved a copy of a segment before replacing it", "file", name)
+	return l.fs.SyncDir(l.dir)
+}
+
 // TruncateDamaged is like TruncateTo, but does not read the batch at o, and starts a new segment
 // there. o must be the base of a segment or the end of a valid batch.
 func (l *Log) TruncateDamaged(o tiers.Offset) error {

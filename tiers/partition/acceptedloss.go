@@ -4,22 +4,23 @@ package partition
 // stopped at the time and still has them never diverges from its leader. The leader therefore records each
 // range in the control database, and every replica drops those records before it takes a role in a later
 // leader epoch (T11). It keeps the rest of its log, which may be the last intact copy of damage that the leader
-// has not noticed yet. A range is recorded only after it was given up, and only if no running replica has it,
-// so every doubt leaves a copy.
+// has not noticed yet.
+//
+// The record comes before the empty batches, so that no crash can leave a gap of which the other replicas do not
+// know. It is the step with which the loss is accepted, and never covers offsets that a running replica has.
 
 import (
+	"cmp"
 	"context"
-	"math"
-	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
-	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 )
+
+const opAcceptLoss = "accept loss"
 
 // AcceptedLoss is a range of offsets that a leader has given up.
 type AcceptedLoss struct {
@@ -31,55 +32,79 @@ type AcceptedLoss struct {
 type LossRecord interface {
 	// AcceptedLosses returns at least the losses that were accepted before the leader epoch of id.
 	AcceptedLosses(ctx context.Context, id Identity) ([]AcceptedLoss, error)
-	// RecordLosses stores what the leader of id has given up.
+	// RecordLosses stores what the leader of id is about to give up.
 	RecordLosses(ctx context.Context, id Identity, losses []AcceptedLoss) error
 }
 
-// recordLoss must follow each step in which a leader replaces records by empty batches. The copies of a
-// compacted log do not count, because they may have records that were removed since.
+// intactCopies returns the disks from which a leader can take lost batches. Those of a compacted log do not count,
+// because they may have records that were removed since.
+func (d Deps) intactCopies(id Identity, compacted bool) []repair.Source {
+	if compacted {
+		return nil
+	}
+	return d.otherDisks(id)
+}
+
+// lacking returns the parts of the ranges that none of the copies has.
+func lacking(
+	ctx context.Context, copies []repair.Source, lineage tiers.Lineage, ranges ...local.Range,
+) (losses []AcceptedLoss, _ error) {
+	for _, r := range ranges {
+		for _, span := range upload.SplitGap(lineage, r.From, r.To) {
+			same := repair.ReplicaCopies{Replicas: copies, Epoch: span.Epoch}
+			parts, err := same.Lacking(ctx, local.Range{From: span.From, To: span.End})
+			if err != nil {
+				return nil, err
+			}
+			for _, offsets := range parts {
+				losses = append(losses, AcceptedLoss{offsets, span.Epoch})
+			}
+		}
+	}
+	return losses, nil
+}
+
+// recordLoss must precede each step in which a leader replaces all records of some ranges by empty batches. It
+// refuses if a running replica has one of them.
 func (d Deps) recordLoss(
 	ctx context.Context, id Identity, lineage tiers.Lineage, compacted bool, lost ...local.Range,
 ) error {
 	if d.Losses == nil || len(lost) == 0 {
 		return nil
 	}
-	failed := func(err error) error {
-		return tiers.E(tiers.Other, "accept loss", id.Name.String(), "offsets in [%d,%d) were given up, but the other "+
-			"replicas may keep their copies; delete the partition's directory on those that are out of sync: %w",
-			lost[0].From, lost[len(lost)-1].To, err)
+	losses, err := lacking(ctx, d.intactCopies(id, compacted), lineage, lost...)
+	if err != nil {
+		return tiers.E(tiers.Other, opAcceptLoss, id.Name.String(), "%w", err)
 	}
-	var running []repair.Source
-	if !compacted {
-		running = d.otherDisks(id)
-	}
-	var losses []AcceptedLoss
+	var held tiers.Offset
 	for _, r := range lost {
-		for _, gap := range upload.SplitGap(lineage, r.From, r.To) {
-			copies := repair.WALCopies{Replicas: running, Epoch: gap.Epoch}
-			lacking, err := copies.Lacking(ctx, local.Range{From: gap.From, To: gap.End})
-			if err != nil {
-				return failed(err)
-			}
-			for _, offsets := range lacking {
-				losses = append(losses, AcceptedLoss{offsets, gap.Epoch})
-			}
-		}
+		held += r.To - r.From
+	}
+	for _, l := range losses {
+		held -= l.Offsets.To - l.Offsets.From
+	}
+	if held > 0 {
+		return tiers.E(tiers.Conflict, opAcceptLoss, id.Name.String(), "offsets in [%d,%d) were not given up, because "+
+			"a running replica has %d of them; repeat this command, or stop the other replicas if you must give up "+
+			"their records", lost[0].From, lost[len(lost)-1].To, held)
+	}
+	return d.storeLosses(ctx, id, losses)
+}
+
+func (d Deps) storeLosses(ctx context.Context, id Identity, losses []AcceptedLoss) error {
+	if d.Losses == nil {
+		return nil
 	}
 	if err := d.Losses.RecordLosses(ctx, id, losses); err != nil {
-		return failed(err)
+		return tiers.E(tiers.Other, opAcceptLoss, id.Name.String(), "record the loss for the other replicas: %w", err)
 	}
 	return nil
 }
 
-// recordLoss is Deps.recordLoss for a partition that is opening.
-func (s *state) recordLoss(o opening, lineage tiers.Lineage, lost local.Range) (err error) {
-	o.outside(func() { err = o.deps.recordLoss(o.ctx, s.id, lineage, s.compacted(), lost) })
-	return err
-}
-
-// dropAcceptedLosses removes the records that a leader has given up from the local log.
+// dropAcceptedLosses removes the records that a leader has given up from the local log. If that fails, the replica
+// must not open, because it could serve them, and an erase request would miss them.
 func (s *state) dropAcceptedLosses(o opening) error {
-	if o.deps.Losses == nil || s.config.Retention.LegalHold {
+	if o.deps.Losses == nil {
 		return nil
 	}
 	losses, err := o.deps.Losses.AcceptedLosses(o.ctx, s.id)
@@ -96,15 +121,13 @@ func (s *state) dropAcceptedLosses(o opening) error {
 	}
 	for _, r := range ranges {
 		for r.From < min(r.To, s.local.LogEnd()) {
-			// A closed partition would run no retention, so it could never free the space for a rewrite.
 			if r.From, err = s.dropFirstGivenUp(o, r, ranges); err != nil {
-				s.log.Error("failed to remove this replica's copy of records whose loss was accepted; "+
-					"the next leader epoch retries", "end_offset", r.To, "err", err)
-				break
+				return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place,
+					"remove this replica's copy of records below offset %d, whose loss was accepted: %w", r.To, err)
 			}
 		}
 	}
-	return o.ctx.Err()
+	return nil
 }
 
 // dropFirstGivenUp removes the ranges from the first segment that has records of r, and returns the offset at
@@ -120,8 +143,9 @@ func (s *state) dropFirstGivenUp(o opening, r local.Range, ranges []local.Range)
 		s.log.Warn("removing this replica's copy of records whose loss was accepted", "from_offset", at, "end_offset", r.To)
 		s.history = newHistory(s.newID())
 	}
+	held := s.config.Retention.LegalHold
 	// A truncation also forgets the transactions that began in the range, whose markers may never arrive.
-	if intact && r.To == s.local.LogEnd() && !s.id.inSync() && !s.sealed() {
+	if intact && r.To == s.local.LogEnd() && !s.id.inSync() && !s.sealed() && !held {
 		announce()
 		return r.To, s.local.TruncateTo(at)
 	}
@@ -133,7 +157,12 @@ func (s *state) dropFirstGivenUp(o opening, r local.Range, ranges []local.Range)
 	v := &view.View{Files: view.NewFiles(s.local.Snapshot()), LocalLineage: s.local.Lineage()}
 	defer v.Files.Drop()
 	seg, _ := v.Files.Holding(at)
-	damage, err := repair.DropGivenUp(o.ctx, v, at, ranges, s.newID(), func(c *local.Cleaned) error {
+	damage, err := repair.DropGivenUp(o.ctx, v, at, ranges, s.newID(), func(c *local.Cleaned, damaged bool) error {
+		if held || damaged { // the old file has bytes that nobody has given up
+			if err := s.local.SaveSegment(seg.Base); err != nil {
+				return err
+			}
+		}
 		announce()
 		return s.local.Swap(c)
 	})
@@ -141,51 +170,4 @@ func (s *state) dropFirstGivenUp(o opening, r local.Range, ranges []local.Range)
 		s.damage.SetLocal(seg.Base, seg.Next, damage) // a follower then fetches the segment again
 	}
 	return max(seg.Next, at+1), err
-}
-
-// copyLostTail appends the batches below end that the log has lost and a running replica has. A compacted
-// log takes none, because they may have been removed since.
-func (s *state) copyLostTail(o opening, end tiers.Offset) error {
-	if s.compacted() {
-		return nil
-	}
-	for _, node := range s.id.Replicas {
-		for node != s.id.Node && o.deps.ReadReplica != nil && s.local.LogEnd() < min(end, o.deps.ReplicaEnd) {
-			want := local.Range{From: s.local.LogEnd(), To: end}
-			var page DiskPage
-			var err error
-			o.outside(func() { page, err = o.deps.ReadReplica(o.ctx, node, s.id, want) })
-			if err != nil {
-				return tiers.E(tiers.Other, "open", s.place, "%w", err)
-			}
-			headers := continuing(page.Records, want, o.lineage)
-			if len(headers) == 0 {
-				break
-			}
-			if err := s.appendFollowed(page.Records, headers); err != nil {
-				return tiers.E(tiers.StorageFailed, "open", s.place, "append the records of node %d: %w", node, err)
-			}
-			s.log.Warn("restored lost records from another replica", "node", node,
-				"from_offset", want.From, "end_offset", s.local.LogEnd())
-		}
-	}
-	if err := s.local.Sync(); err != nil {
-		return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
-	}
-	return nil
-}
-
-// continuing returns the leading batches of records that fill want without a gap and belong to a lineage. A
-// replica that missed an election can have other records at those offsets, but not in the same leader epoch.
-func continuing(records []byte, want local.Range, lineage tiers.Lineage) []batch.Header {
-	headers, _ := replication.Check(records, want.From, 0, math.MaxInt32, "") // a corrupt page has none
-	end := slices.IndexFunc(headers, func(h batch.Header) bool {
-		fits := h.BaseOffset == want.From && h.Next() <= want.To && h.LeaderEpoch == lineage.EpochFor(h.Last())
-		want.From = h.Next()
-		return !fits
-	})
-	if end >= 0 {
-		return headers[:end]
-	}
-	return headers
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -91,19 +90,4 @@ func (s *state) truncateDamaged(at tiers.Offset, source string) error {
 	}
 	s.damage.SetLocal(at, noLimit, nil)
 	return nil
-}
-
-// skipLost advances the log past an accepted loss. Followers need batches for the lost offsets, or
-// they would not reach the log end and rejoin the ISR.
-func (s *state) skipLost(to tiers.Offset) error {
-	lineage, end := s.local.Lineage(), s.local.LogEnd()
-	if len(s.id.Replicas) < 2 || lineage.EpochFor(end) == tiers.NoEpoch {
-		return s.local.SkipTo(to)
-	}
-	for _, l := range upload.SplitGap(lineage, end, to) {
-		if err := s.appendGap(l); err != nil {
-			return err
-		}
-	}
-	return s.local.Sync()
 }

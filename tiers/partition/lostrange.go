@@ -4,54 +4,152 @@ package partition
 // in a remote segment, the range survives a rebuild and counts as covered, and consumers skip it.
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// fillAcceptedLoss stores the missing ranges whose loss the operator accepted.
+// copyBytes limits what an opening leader takes from another replica at once.
+const copyBytes = 4 << 20
+
+// giveUpTail continues a classic log up to end, although it has lost the records below.
+func (s *state) giveUpTail(o opening, end tiers.Offset) (err error) {
+	lost := local.Range{From: s.local.LogEnd(), To: end}
+	if o.lineage.EpochFor(lost.From) != tiers.NoEpoch {
+		return s.extendOverLoss(o, o.lineage, end, s.appendGap)
+	}
+	// Without the epochs of the lost records, the batches of another replica may be ones that an election discarded.
+	lineage := s.local.Lineage()
+	if o.outside(func() { err = o.deps.recordLoss(o.ctx, s.id, lineage, s.compacted(), lost) }); err != nil {
+		return err
+	}
+	s.logGivenUp(lost)
+	if len(s.id.Replicas) < 2 || lineage.EpochFor(lost.From) == tiers.NoEpoch {
+		return s.local.SkipTo(end)
+	}
+	// Followers need batches for the lost offsets, or they would not reach the log end and rejoin the ISR.
+	for _, gap := range upload.SplitGap(lineage, lost.From, end) {
+		if err := s.appendGap(gap); err != nil {
+			return err
+		}
+	}
+	return s.local.Sync()
+}
+
+// fillAcceptedLoss stores the missing ranges of a sealed partition whose loss the operator accepted.
 func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 	for _, r := range replication.Missing(s.bucketTiers(), s.onDisk(), keep) {
 		if !o.deps.AcceptLoss && !s.id.Seal.Accepts(r) {
 			continue
 		}
-		s.log.Error("skipping lost records because the operator accepted the loss", "from_offset", r.From, "end_offset", r.End)
-		lost := local.Range{From: r.From, To: r.End}
-		// A range that follows the local records extends the local log, which keeps those records.
-		disk := s.onDisk()
-		extend := keep && disk.From < disk.End && r.From == disk.End
 		if s.wal.lineage.EpochFor(r.From) == tiers.NoEpoch {
 			return tiers.E(tiers.StorageFailed, "", "", "cannot skip lost offset %d because no leader epoch is recorded for it", r.From)
 		}
-		if extend {
-			if err := s.endLostTransactions(r.End); err != nil {
-				return err
-			}
-			r.From = s.local.LogEnd()
+		var err error
+		// A range that follows the local records extends the local log, which keeps those records.
+		if disk := s.onDisk(); keep && disk.From < disk.End && r.From == disk.End {
+			err = s.extendOverLoss(o, s.wal.lineage, r.End, s.appendGapWithMarkers)
+		} else {
+			err = s.uploadLoss(o, local.Range{From: r.From, To: r.End})
 		}
-		for _, l := range upload.SplitGap(s.wal.lineage, r.From, r.End) {
-			var err error
-			if extend {
-				err = s.appendGap(l)
-			} else {
-				err = s.uploadGap(o, l)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		if err := s.local.Sync(); err != nil {
-			return err
-		}
-		if err := s.recordLoss(o, s.wal.lineage, lost); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// acceptLacking records the loss of those parts of r that no running replica has, and returns them.
+func (s *state) acceptLacking(o opening, lineage tiers.Lineage, r local.Range) (gaps []upload.Gap, err error) {
+	var losses []AcceptedLoss
+	o.outside(func() {
+		if losses, err = lacking(o.ctx, o.deps.intactCopies(s.id, s.compacted()), lineage, r); err == nil {
+			err = o.deps.storeLosses(o.ctx, s.id, losses)
+		}
+	})
+	if err != nil {
+		return nil, tiers.E(tiers.Other, "", "", "%w", err)
+	}
+	for _, l := range losses {
+		s.logGivenUp(l.Offsets)
+		gaps = append(gaps, upload.Gap{From: l.Offsets.From, End: l.Offsets.To, Epoch: l.Epoch})
+	}
+	return gaps, nil
+}
+
+func (s *state) logGivenUp(r local.Range) {
+	s.log.Error("skipping lost records because the operator accepted the loss", "from_offset", r.From, "end_offset", r.To)
+}
+
+// extendOverLoss continues the local log up to end with the batches of the running replicas, and calls skip for
+// the offsets that they lack.
+func (s *state) extendOverLoss(o opening, lineage tiers.Lineage, end tiers.Offset, skip func(upload.Gap) error) error {
+	gaps, err := s.acceptLacking(o, lineage, local.Range{From: s.local.LogEnd(), To: end})
+	if err != nil {
+		return err
+	}
+	for _, gap := range gaps {
+		if err := s.copyFromReplicas(o, lineage, gap.From); err != nil {
+			return err
+		}
+		if err := skip(gap); err != nil {
+			return err
+		}
+	}
+	if err := s.copyFromReplicas(o, lineage, end); err != nil {
+		return err
+	}
+	return s.local.Sync()
+}
+
+// copyFromReplicas appends the batches below end, all of which the running replicas had a moment ago.
+func (s *state) copyFromReplicas(o opening, lineage tiers.Lineage, end tiers.Offset) error {
+	for _, span := range upload.SplitGap(lineage, s.local.LogEnd(), end) {
+		copies := repair.ReplicaCopies{Replicas: o.deps.otherDisks(s.id), Epoch: span.Epoch}
+		for s.local.LogEnd() < span.End {
+			want := local.Range{From: s.local.LogEnd(), To: span.End}
+			var records []byte
+			var err error
+			if o.outside(func() { records, _, err = copies.Read(o.ctx, want, copyBytes) }); len(records) == 0 {
+				return tiers.E(tiers.Other, "", "", "copy offset %d from another replica: %w; repeat this command",
+					want.From, cmp.Or(err, errors.New("it is no longer available")))
+			}
+			if err := s.appendStamped(records); err != nil {
+				return err
+			}
+		}
+		s.log.Warn("restored lost records from another replica", "from_offset", span.From, "end_offset", span.End)
+	}
+	return nil
+}
+
+// appendGapWithMarkers begins a gap of a sealed partition with the markers that may have been in it.
+func (s *state) appendGapWithMarkers(gap upload.Gap) error {
+	if err := s.endLostTransactions(gap.End); err != nil {
+		return err
+	}
+	if gap.From = s.local.LogEnd(); gap.From == gap.End {
+		return nil
+	}
+	return s.appendGap(gap)
+}
+
+// uploadLoss gives up the parts of r that no running replica has. A repair then uploads the others.
+func (s *state) uploadLoss(o opening, r local.Range) error {
+	gaps, err := s.acceptLacking(o, s.wal.lineage, r)
+	for _, gap := range gaps {
+		if err := s.uploadGap(o, gap); err != nil {
+			return err
+		}
+	}
+	return err
 }
 
 // appendGap gives a gap a segment of its own, by which view.IsGap recognizes it.

@@ -80,11 +80,6 @@ func (s *state) readRows(ctx context.Context) error {
 // leader epoch.
 func (s *state) checkAcknowledged(o opening) error {
 	acked := o.deps.Acknowledged
-	if o.deps.AcceptLoss && s.local.LogEnd() < acked {
-		if err := s.copyLostTail(o, acked); err != nil {
-			return err
-		}
-	}
 	end := s.local.LogEnd()
 	if end >= acked {
 		return nil
@@ -92,17 +87,13 @@ func (s *state) checkAcknowledged(o opening) error {
 	if !o.deps.AcceptLoss {
 		return s.lost(end, acked)
 	}
-	s.log.Error("acknowledged records are lost; continuing after the gap because the operator accepted the loss", "from_offset", end, "end_offset", acked)
-	if err := s.skipLost(acked); err != nil {
-		return tiers.E(tiers.StorageFailed, "open", s.place, "skip to offset %d: %w", acked, err)
+	if err := s.giveUpTail(o, acked); err != nil {
+		return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "skip to offset %d: %w", acked, err)
 	}
 	if _, missing := s.hole(s.authority().Start); missing { // the log was empty, so no records precede the gap
 		return s.raiseTo(s.local.LocalLogStart())
 	}
-	if o.lineage == nil {
-		o.lineage = s.local.Lineage()
-	}
-	return s.recordLoss(o, o.lineage, local.Range{From: end, To: acked})
+	return nil
 }
 
 func (s *state) lost(end, acked tiers.Offset) error {
@@ -194,9 +185,11 @@ func (s *state) openLocal(o *opening) error {
 		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log, OnlyCopyBelow: onlyCopy,
 		KeepEpochs: !s.id.alone() && !s.sealed(),
 
-		Earlier: func(first tiers.Offset) (tiers.Lineage, error) { return s.earlier(*o, first) },
-		Known:   s.known,
-		Hides:   s.hidesRemote,
+		EarlierThan: func(first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, error) {
+			return s.earlier(*o, first, epoch)
+		},
+		Known: s.known,
+		Hides: s.hidesRemote,
 		Short: func(end, durable tiers.Offset) (willCatchUp bool, err error) {
 			if rejected = s.checkComplete(end, durable); rejected != nil || s.sealed() || !s.id.Leads() {
 				return false, rejected // the bucket or the leader restores the tail
@@ -254,19 +247,25 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 	return replication.StartAfter(resume, tail, meta), nil
 }
 
-// earlier returns the lineage below first, the local log start, from the metadata of the last
-// remote segment that starts below it. It is empty if there is no such segment.
-func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
+// earlier implements local.Options.EarlierThan. The lineage is empty if no remote segment precedes first.
+func (s *state) earlier(o opening, first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, error) {
 	if s.sealed() {
 		return s.id.Seal.FullLineage().Slice(s.id.LogStart, first), nil
 	}
-	tail, ok := plan.NewestSegment(s.index(), first)
-	if !ok || s.catalog.Invalid() != nil {
+	if _, evicted := plan.NewestSegment(s.index(), first); !evicted || s.catalog.Invalid() != nil {
 		return nil, s.catalog.Invalid()
 	}
-	meta, err := s.tailMeta(o, tail, "the leader epochs needed to read remote segments are missing locally")
+	bucket := s.uploads(o)
+	source, ok := bucket.Preceding(first, epoch)
+	if !ok || bucket.err != nil {
+		return nil, bucket.err
+	}
+	meta, err := s.tailMeta(o, source, "the leader epochs needed to read remote segments are missing locally")
 	if err != nil {
 		return nil, err
+	}
+	if _, end, ok := meta.Lineage.EndFor(epoch, first); ok { // the segment's log has continued differently
+		return meta.Lineage.TruncateEnd(end), nil
 	}
 	return meta.Lineage, nil
 }

@@ -69,10 +69,10 @@ func (o *Owner) AcceptLoss(ctx context.Context) error {
 		return o.dropUndecodable(ctx)
 	}
 	if o.config.Load().Retention.LegalHold {
-		return tiers.E(tiers.PolicyViolation, "accept loss", o.place, "the topic is on legal hold (strandline.legal.hold), so corrupt segments are kept unchanged")
+		return tiers.E(tiers.PolicyViolation, opAcceptLoss, o.place, "the topic is on legal hold (strandline.legal.hold), so corrupt segments are kept unchanged")
 	}
 	var replicated bool
-	if err := o.do(ctx, "accept loss", func(s *state) { replicated = s.replicaMayRestore() }); err != nil {
+	if err := o.do(ctx, opAcceptLoss, func(s *state) { replicated = s.replicaMayRestore() }); err != nil {
 		return err
 	}
 	return o.withRepairPass(func(p *repair.Pass) error {
@@ -91,7 +91,7 @@ func (o *Owner) dropUndecodable(ctx context.Context) error {
 		return err
 	}
 	if !status.ProbationEnd.IsZero() { // the pass would end it
-		return tiers.E(tiers.Conflict, "accept loss", o.place, "the compaction policy is on probation: try again afterwards")
+		return tiers.E(tiers.Conflict, opAcceptLoss, o.place, "the compaction policy is on probation: try again afterwards")
 	}
 	o.losses.Accept(bad, o.reader.Log)
 	_, err = o.Compact(ctx)

@@ -34,8 +34,18 @@ func (o *Owner) withWALDamage(damage []Damage) []Damage {
 	return damage
 }
 
-func (o *Owner) walCopies() repair.WALCopies {
-	return repair.WALCopies{Replicas: o.deps.otherDisks(o.id), Epoch: o.id.Seal.Epoch}
+func (o *Owner) walCopies() repair.ReplicaCopies {
+	return repair.ReplicaCopies{Replicas: o.deps.otherDisks(o.id), Epoch: o.id.Seal.Epoch}
+}
+
+// errCopyUnread reports that a replica that may have the records of a WAL object failed to answer.
+var errCopyUnread = errors.New("a write-ahead log object is missing or corrupt")
+
+func unreadCopy(cause error) error {
+	if cause == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", errCopyUnread, cause)
 }
 
 // readWALCopies repeats a read of a damaged WAL object on the other replicas' disks. It returns damage
@@ -44,7 +54,7 @@ func (o *Owner) readWALCopies(ctx context.Context, r wal.ReadRequest, damage err
 	o.wal.EndTurn() // a slow replica must not hold up other partitions
 	records, _, err := o.walCopies().Read(ctx, local.Range{From: r.From, To: r.End}, r.MaxBytes)
 	if len(records) == 0 {
-		return nil, cmp.Or(err, damage)
+		return nil, cmp.Or(unreadCopy(err), damage)
 	}
 	return records, nil
 }
@@ -56,7 +66,7 @@ func (o *Owner) consolidateAvailable(ctx context.Context, op string) error {
 	if err != nil { // the read may have begun before this call
 		err = o.awaitConsolidated(ctx, op)
 	}
-	if errors.Is(err, repair.ErrReplicaUnread) {
+	if errors.Is(err, errCopyUnread) {
 		return tiers.E(tiers.Other, op, o.place, "%w", err)
 	}
 	return o.View().Err
@@ -153,28 +163,26 @@ func (o *Owner) acceptWALLoss(ctx context.Context, p *repair.Pass) error {
 	if _, err := o.wal.Verify(ctx, true); err != nil { // finds further damage, and restored objects
 		return err
 	}
-	if err := o.consolidateAvailable(ctx, "accept loss"); err != nil {
+	if err := o.consolidateAvailable(ctx, opAcceptLoss); err != nil {
 		return err
 	}
-	var givenUp []local.Range
 	for _, d := range o.wal.Damage() {
 		lost, err := o.walCopies().Lacking(ctx, local.Range{From: max(d.From, o.View().LocalLogEnd), To: d.End})
 		if err != nil {
-			return tiers.E(tiers.Other, "accept loss", o.place, "%w", err)
+			return tiers.E(tiers.Other, opAcceptLoss, o.place, "%w", unreadCopy(err))
 		}
-		givenUp = append(givenUp, lost...)
+		if err := p.RecordLoss(ctx, o.latest(), lost...); err != nil {
+			return err
+		}
 		for _, r := range lost {
 			o.wal.GiveUpPart(d, seal.Range{From: r.From, End: r.To})
 		}
 	}
-	if err := o.consolidateAvailable(ctx, "accept loss"); err != nil {
-		return err
-	}
-	if err := p.RecordLoss(ctx, o.latest(), givenUp...); err != nil {
+	if err := o.consolidateAvailable(ctx, opAcceptLoss); err != nil {
 		return err
 	}
 	if _, err := o.replaceWALDamage(ctx); err != nil || len(o.wal.Damage()) == 0 {
 		return err
 	}
-	return tiers.E(tiers.Conflict, "accept loss", o.place, "the damaged offsets were not skipped yet; try again")
+	return tiers.E(tiers.Conflict, opAcceptLoss, o.place, "the damaged offsets were not skipped yet; try again")
 }

@@ -67,7 +67,7 @@
 //     log, whatever the epochs of the records. An earlier uploader extends it only if its own log
 //     contains it. No other package ranks segments (history.go).
 //   - R19: A replica that opens with an empty disk after a rebuild serves the log that the rebuild
-//     reported (judge.go).
+//     reported (lasting.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

@@ -71,7 +71,9 @@ func TestJudge(t *testing.T) {
 		{"and hides no surviving one", "0:[00]= 2:[002]r", "00-", true},
 		{"a lost duplicate still discards", "0:[000]= 1:0[1]= 2:0[0]r", "000", false},
 		{"so does a redundant one", "0:[000]= 1:[01]= 2:0[0]o", "000", false},
-		{"no row can hold what a lost duplicate shows", "0:0[00]= 1:[01]= 2:0[0]r", "01", true},
+		{"also if the discarded segment is still needed", "0:0[00]= 1:[01]= 2:0[0]r", "000", false},
+		{"or if the end of the log is lost too", "0:0[00]r 1:[001]= 2:00[0]r", "00-", true},
+		{"an earlier segment shows where a lost one diverged", "0:[000]r 1:0[1]= 1:01[1]r 2:0[0]=", "-0-", true},
 	} {
 		uploads := parseUploads(c.uploads)
 		if got := rebuilt(evidenceOf(uploads)); got.served != c.served || got.loss != c.loss || got.reopened != got.served {
@@ -95,6 +97,60 @@ func TestLostTailKeepsItsRowBesideAnOverlappingSegment(t *testing.T) {
 	rulings := slices.Collect(Judge(e).Rulings())
 	if got, want := rulings[1].Row, e.Found[1].Segment; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// A replica has evicted the start of an uploader's log, and then lost its leader epoch checkpoint.
+func TestEvictedEpochsAreThoseOfTheLocalLog(t *testing.T) {
+	cases := 0
+	for _, uploads := range everySetOfUploads() {
+		e := evidenceOf(uploads)
+		var rows []tiers.RemoteSegment
+		for _, f := range e.Found {
+			rows = append(rows, f.Segment)
+		}
+		bucket := Uploads{Rows: slices.Values(rows), Lineage: func(row tiers.RemoteSegment) tiers.Lineage {
+			return e.Found[row.ID[7]-1].Lineage
+		}}
+		for _, u := range uploads {
+			for first := max(1, u.base); first < len(u.log); first++ {
+				source, _ := bucket.Preceding(tiers.Offset(first), tiers.LeaderEpoch(u.log[first]-'0'))
+				for o := range first {
+					epoch := e.Found[source.ID[7]-1].Lineage.EpochFor(tiers.Offset(o))
+					if min(byte('0'+epoch), u.log[first]) != u.log[o] { // the caller cuts the later epochs
+						t.Fatalf("%v: the first %d records of %s are taken from %+v", uploads, first, u.log, source)
+					}
+				}
+				cases++
+			}
+		}
+	}
+	if cases == 0 {
+		t.Error("no case was checked")
+	}
+}
+
+// Here the bucket has no record of the epoch with which the local log begins.
+func TestEvictedEpochsWithoutAnUploadOfTheFirstLocalOne(t *testing.T) {
+	for _, c := range []struct {
+		name, uploads string
+		epoch         tiers.LeaderEpoch // at offset 2
+		want          int               // the index of the upload
+	}{
+		{"the latest uploader decides", "0:[00]= 1:0[1]=", 3, 1},
+		{"even with an earlier segment", "0:[00]= 1:[11]= 2:[0]=", 3, 0},
+		{"but not with a later epoch", "0:[00]= 2:0[2]=", 1, 0},
+		{"or with a shorter log", "0:[00]= 1:[1]=", 3, 0},
+		{"an empty log follows the bucket", "0:[00]= 1:0[1]= 2:00[0]=", tiers.NoEpoch, 2},
+	} {
+		e := evidenceOf(parseUploads(c.uploads))
+		var rows []tiers.RemoteSegment
+		for _, f := range e.Found {
+			rows = append(rows, f.Segment)
+		}
+		if got, _ := (Uploads{Rows: slices.Values(rows)}).Preceding(2, c.epoch); got.ID != rows[c.want].ID {
+			t.Errorf("%s: got %+v, want %+v", c.name, got, rows[c.want])
+		}
 	}
 }
 
@@ -135,7 +191,7 @@ func check(uploads []upload) (problem string) {
 		return fmt.Sprintf("the rebuild has %q, want %q", got.served, want)
 	case !lostObjects && !lostRows && opened(uploads) != want:
 		return fmt.Sprintf("without a rebuild, a replica serves %q, want %q", opened(uploads), want)
-	case got.served != want && decidable(uploads) && (!got.loss || !lostDuplicate(uploads)):
+	case got.served != want && decidable(uploads):
 		return fmt.Sprintf("the rebuild has %+v, want %q", got, want)
 	}
 	if len(uploads) > 2 && os.Getenv("STRANDLINE_SOAK") == "" {
@@ -191,15 +247,6 @@ func decidable(uploads []upload) bool {
 		}
 	}
 	return true
-}
-
-// lostDuplicate reports whether a lost segment has a record that another one holds, or ends below the end of
-// the log. It cannot keep its row then, so what it shows may be reported as a loss without taking effect.
-func lostDuplicate(uploads []upload) bool {
-	return slices.ContainsFunc(uploads, func(u upload) bool {
-		shared := strings.Trim(held(u.log, uploads)[u.base:], "-") != ""
-		return u.lostRecords() && (shared || len(u.log) < len(expected(uploads)))
-	})
 }
 
 // everySetOfUploads plays all histories, and returns each distinct subset of their uploads.
@@ -341,8 +388,20 @@ func rebuilt(e Evidence) outcome {
 			e.Found, rows = append(slices.Clip(e.Found), empty), append(rows, empty.Segment)
 		}
 	}
+	if j.Repeat != nil {
+		again := e.Found[j.Repeat.ID[7]-1]
+		again.Segment.ID[7], again.Segment.CopierEpoch = byte(len(e.Found)+1), j.MinEpoch
+		e.Found, rows = append(slices.Clip(e.Found), again), append(rows, again.Segment)
+	}
 	e.LogStart = j.LogStart
 	out.reopened = serve(e, rows)
+	// The next leader deletes the duplicates, and then loses its disk too.
+	index, _ := remoteindex.New(e.Partition, e.Gen, rows)
+	if duplicates := index.Unreferenced(); len(duplicates) > 0 && out.reopened == out.served {
+		out.reopened = serve(e, slices.DeleteFunc(rows, func(row tiers.RemoteSegment) bool {
+			return slices.ContainsFunc(duplicates, func(d tiers.RemoteSegment) bool { return d.ID == row.ID })
+		}))
+	}
 	return out
 }
 
@@ -363,7 +422,7 @@ func serve(e Evidence, rows []tiers.RemoteSegment) (served string) {
 		return err.Error()
 	}
 	log := Uploads{Rows: index.All(), LogStart: e.LogStart, Lineage: func(row tiers.RemoteSegment) tiers.Lineage {
-		if row.Base != objects(row).Segment.Base { // its key differs
+		if named := objects(row).Segment; row.Base != named.Base || row.CopierEpoch != named.CopierEpoch { // its key differs
 			return nil
 		}
 		return objects(row).Lineage

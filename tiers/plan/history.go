@@ -56,7 +56,7 @@ func (u Uploads) Tail() (tail tiers.RemoteSegment, ok bool) {
 	if longest == tail.End || longest <= u.LogStart { // the usual cases need neither memory nor a metadata object
 		return tail, ok
 	}
-	for _, log := range u.logsBeyond(tail.End) {
+	for _, log := range u.logsBeyond(min(u.LogStart, tail.End)) {
 		if log[0].End > tail.End && u.continues(log, tail) {
 			tail = log[0]
 		}
@@ -89,23 +89,24 @@ func (u Uploads) logsBeyond(o tiers.Offset) (logs []leaderLog) {
 // continues reports whether an earlier leader's log, which is longer, contains the last record of tail.
 func (u Uploads) continues(log leaderLog, tail tiers.RemoteSegment) bool {
 	last, epoch := tail.End-1, tail.Epochs.Last()
-	overlaps := false
+	diverges := false // a row has a later epoch at or before that record
 	for _, s := range log {
 		if s.End <= last {
+			diverges = diverges || s.Epochs.Last() > epoch
 			continue
 		}
 		// Epochs only rise within a log, and each begins at the same offset in every log that has it.
 		if e := s.Epochs.EpochFor(max(last, s.Base)); e <= epoch {
 			return e == epoch
 		}
-		overlaps = overlaps || s.Base <= last
+		diverges = diverges || s.Base <= last
 	}
 	// The log has a later epoch there, which may have begun before or after that record. A row can also
 	// misstate its epoch below the log start (SegmentLineage), so the metadata is better evidence.
 	lineage, _ := u.lastLineage(log, last)
 	switch {
 	case len(lineage) == 0:
-		return !overlaps || last < u.LogStart // nothing else shows that its records were discarded
+		return !diverges || last < u.LogStart // nothing else shows that its records were discarded
 	case last < lineage[0].Start: // the record had expired
 		return lineage[0].Epoch >= epoch
 	}

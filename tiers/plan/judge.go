@@ -45,6 +45,9 @@ type Judgment struct {
 	Gaps             []Range
 	MinEpoch         tiers.LeaderEpoch     // the lowest allowed next leader epoch
 	Kept             []tiers.RemoteSegment // the segments that serve the log
+	// Repeat is nil unless the history was decided by a segment that is lost or redundant, and so keeps no row.
+	// The caller must then upload this one of Kept again, in MinEpoch or later, so that the copy decides instead.
+	Repeat *tiers.RemoteSegment
 
 	evidence  Evidence
 	segments  *assessment
@@ -53,18 +56,10 @@ type Judgment struct {
 	walStart  tiers.Offset // or NoOffset
 	// lostTail has the rows that preserve the end of the log, although their objects are missing.
 	lostTail map[tiers.SegmentID]tiers.RemoteSegment
-	idleRows idleRows
+	lostFrom tiers.Offset // where that tail begins
+	// dropDiscarded means that the discarded segments lose their rows, with which a replica would choose them.
+	dropDiscarded bool
 }
-
-// idleRows selects the rows that are stored for complete segments which serve nothing. They matter because
-// a replica that opens chooses the history from the rows.
-type idleRows uint8
-
-const (
-	listedRows    idleRows = iota // those that had a row keep it
-	allRows                       // all get one, since a segment without a row has decided
-	redundantRows                 // only the redundant ones, since a missing segment has overruled the others
-)
 
 // Ruling is the judge's decision about a segment.
 type Ruling struct {
@@ -90,24 +85,12 @@ func Judge(e Evidence) *Judgment {
 	if e.Recorded == nil && !e.InPlace { // the disk may be the discarded one, to which the operator is returning
 		facts.Found, discarded = takenOver(facts, e.SnapshotEpoch)
 	}
-	muted := map[tiers.SegmentID]bool{}
-	for {
-		j := newJudgment(e, assess(facts, muted))
-		j.takenOver = discarded
-		if e.Recorded != nil || e.InPlace {
-			return j // the seal or the disk decides when a replica opens
-		}
-		for _, j.idleRows = range []idleRows{listedRows, allRows, redundantRows} {
-			if j.opensAlike() {
-				return j
-			}
-		}
-		// No rows express the choice, because a partly discarded segment must keep its own. The missing
-		// segments that overruled it then count only as a loss, so that the report stays true.
-		if !j.muteMissing(muted) {
-			return j
-		}
+	j := newJudgment(e, assess(facts))
+	j.takenOver = discarded
+	if e.Recorded == nil && !e.InPlace { // otherwise the seal or the disk decides when a replica opens
+		j.makeLasting()
 	}
+	return j
 }
 
 func newJudgment(e Evidence, a *assessment) *Judgment {
@@ -135,7 +118,7 @@ func (j *Judgment) extendOverLostTail() {
 	if a.history.Bound <= end || a.history.Bound < j.LogEnd {
 		return
 	}
-	j.lostTail = map[tiers.SegmentID]tiers.RemoteSegment{}
+	j.lostTail, j.lostFrom = map[tiers.SegmentID]tiers.RemoteSegment{}, end
 	for _, s := range a.Judged {
 		row := s.Segment
 		row.State = tiers.CopyFinished
@@ -155,52 +138,6 @@ func (j *Judgment) extendOverLostTail() {
 	}
 	j.LogStart, j.LogEnd = start, a.history.Bound
 	j.Lineage = a.history.Lineage.Slice(j.LogStart, j.LogEnd)
-}
-
-// opensAlike reports whether the rows of the rulings lead to the same log as all the evidence.
-func (j *Judgment) opensAlike() bool {
-	if j.evidence.AcceptLoss && len(j.lostTail) > 0 {
-		return true // the empty segment that ends the log will have the latest uploader and the whole lineage
-	}
-	opened := Uploads{
-		LogStart: j.LogStart,
-		Rows: func(yield func(tiers.RemoteSegment) bool) {
-			for r := range j.Rulings() {
-				if !yield(r.Row) {
-					return
-				}
-			}
-		},
-		Lineage: func(row tiers.RemoteSegment) tiers.Lineage {
-			if row.Base != j.segments.byID[row.ID].Segment.Base { // it no longer names its objects
-				return nil
-			}
-			return j.segments.lineageOf(row)
-		},
-	}.history()
-	if end := max(opened.Bound, j.LogStart); end != j.LogEnd || end == j.LogStart {
-		return end == j.LogEnd
-	}
-	// The epochs within a gap may be unknown, which is harmless unless another segment fits them.
-	return slices.Equal(opened.Lineage.Slice(j.LogStart, j.LogEnd), j.Lineage) ||
-		!slices.ContainsFunc(j.segments.Judged, func(s Judged) bool {
-			_, here := remoteindex.SafeRange(s.Segment, j.segments.history)
-			_, there := remoteindex.SafeRange(s.Segment, opened)
-			return here != there && j.segments.byID[s.Segment.ID].Complete && j.rule(s).Row.State == tiers.CopyFinished
-		})
-}
-
-// muteMissing mutes the incomplete segments that do not keep their rows unchanged. It
-// reports whether there were any.
-func (j *Judgment) muteMissing(muted map[tiers.SegmentID]bool) bool {
-	before := len(muted)
-	for _, s := range j.segments.found {
-		seg := s.claimed()
-		if row, ok := j.lostTail[seg.ID]; !s.Complete && (!ok || row.Base != seg.Base) {
-			muted[seg.ID] = true
-		}
-	}
-	return len(muted) > before
 }
 
 // SetWAL completes the judgment of a sealed partition with the offsets that its write-ahead log holds, and
@@ -235,11 +172,11 @@ func (j *Judgment) rule(s Judged) Ruling {
 	case Keep:
 		r.Row.State = tiers.CopyFinished
 	case Redundant:
-		if listed || j.idleRows != listedRows {
+		if listed {
 			r.Row.State = tiers.CopyFinished
 		}
 	case Discarded:
-		if listed && j.idleRows == listedRows || j.idleRows == allRows {
+		if listed && !j.dropDiscarded {
 			r.Row.State = tiers.CopyFinished
 		}
 		r.Loss = !listed && e.IgnoredWrites // only a leader that knew the segment can have meant to discard it
@@ -256,9 +193,7 @@ func (j *Judgment) rule(s Judged) Ruling {
 		// An unfinished upload guaranteed nothing. One without a row may have finished after the snapshot
 		// if both of its objects exist, or the metadata object, which is written last.
 		finished := !listed && (f.Corrupt || s.Segment.Base >= j.LogEnd && (!f.HasRecords || e.Unlisted))
-		overruled := f.Described != nil && j.segments.muted[s.Segment.ID] &&
-			!inHistory(f.Described.Epochs, f.Described.End, j.segments.history)
-		r.Loss = r.Verdict == Incomplete && (finished || overruled)
+		r.Loss = r.Verdict == Incomplete && finished
 	case Missing, Elsewhere, Invalid, Stranded:
 		if row, ok := j.lostTail[s.Segment.ID]; ok && !e.AcceptLoss {
 			r.Row = row
@@ -285,7 +220,7 @@ func (j *Judgment) refine(judged Judged, f *Found) Verdict {
 		return BeyondEnd // the upload was to be repeated from a disk that is now lost
 	case v == Keep && j.inWAL(s) && j.lacks(s.Base, s.End):
 		return InWALGap // the WAL gets empty batches for the gap, whose upload would make it a duplicate
-	case v != Missing || j.segments.muted[s.ID]:
+	case v != Missing:
 		return v
 	}
 	from, end := remoteindex.SafeRange(s, j.segments.history)

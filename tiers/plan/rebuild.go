@@ -120,23 +120,21 @@ type Rebuilt struct {
 
 // Rebuild is the part of Judge that finds the log which the complete segments hold. Without AllRuns or
 // a recorded lineage, that log is one contiguous run.
-func Rebuild(f RebuildFacts) Rebuilt { return assess(f, nil).Rebuilt }
+func Rebuild(f RebuildFacts) Rebuilt { return assess(f).Rebuilt }
 
 // assessment is the result of Rebuild, and the history on which it rests.
 type assessment struct {
 	Rebuilt
 	found []Found
 	byID  map[tiers.SegmentID]*Found // the valid segments of found
-	// muted has missing segments that take no part in the choice of the history.
-	muted map[tiers.SegmentID]bool
 	// history is the chosen log, including any missing segments at its end.
 	history remoteindex.Truth
 }
 
-func assess(f RebuildFacts, muted map[tiers.SegmentID]bool) *assessment {
+func assess(f RebuildFacts) *assessment {
 	f.Gen = f.gen()
 	f.Found = retireReplaced(f)
-	r := &assessment{Rebuilt: Rebuilt{Gen: f.Gen, LogStart: f.LogStart}, found: f.Found, muted: muted}
+	r := &assessment{Rebuilt: Rebuilt{Gen: f.Gen, LogStart: f.LogStart}, found: f.Found}
 	verdicts := r.sift(f)
 	r.history = r.chooseHistory(f, verdicts)
 	if f.Recorded != nil {

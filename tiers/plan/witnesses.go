@@ -52,7 +52,7 @@ func (r *assessment) witness(s Found, v Verdict) (row tiers.RemoteSegment, ok bo
 	}
 	row.State = tiers.CopyFinished
 	lost := (v == Missing || described) && row.End > r.LogStart // otherwise it was deleted
-	return row, v == Keep || lost && !r.muted[row.ID] && row.Valid() == nil
+	return row, v == Keep || lost && row.Valid() == nil
 }
 
 // lineageOf implements Uploads.Lineage.
@@ -74,7 +74,7 @@ func inHistory(l tiers.Lineage, end tiers.Offset, history remoteindex.Truth) boo
 
 // discarded reports whether a missing segment ends with records that are not in the history.
 func (r *assessment) discarded(s tiers.RemoteSegment) bool {
-	return !r.muted[s.ID] && s.Valid() == nil && !inHistory(s.Epochs, s.End, r.history)
+	return s.Valid() == nil && !inHistory(s.Epochs, s.End, r.history)
 }
 
 // promoteDescribed treats the metadata objects beyond the complete segments as missing segments, since

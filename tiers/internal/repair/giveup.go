@@ -6,6 +6,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 )
@@ -46,21 +47,36 @@ func FirstGivenUp(files *view.Files, r local.Range) (at tiers.Offset, intact boo
 	return tiers.NoOffset, true
 }
 
+// unreadable writes batches with a wrong checksum for lost offsets. Unlike valid empty ones, they keep the range
+// reported as damage, so that another copy can still restore it.
+func unreadable(lineage tiers.Lineage, lost local.Range, write func([]byte) error) error {
+	for _, gap := range upload.SplitGap(lineage, lost.From, lost.To) {
+		b := gap.Batch()
+		b[len(b)-5] ^= 1 // in the base sequence, which only the checksum covers
+		if err := write(b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // DropGivenUp replaces the records of the given ranges by empty batches, in the closed local segment that has
-// offset at. It changes nothing if the segment has lost other offsets too, because another copy may still
-// restore those, and returns its damage instead.
+// offset at. Other offsets that the segment has lost remain unreadable, and swap is told whether there are any.
+// It returns that damage.
 func DropGivenUp(
 	ctx context.Context, v *view.View, at tiers.Offset, ranges []local.Range, id tiers.SegmentID,
-	swap func(*local.Cleaned) error,
+	swap func(_ *local.Cleaned, damaged bool) error,
 ) (damage []Damage, err error) {
 	r := localRecords(v.Files, at, v.LocalLineage)
 	r.givenUp = ranges
 	damage, found, err := r.inspect(ctx)
-	if err != nil {
-		return nil, err
+	if err != nil || !slices.ContainsFunc(found.lost, r.givenUp.covers) {
+		return damage, err
 	}
-	if slices.ContainsFunc(found.lost, func(l local.Range) bool { return !r.givenUp.covers(l) }) {
-		return damage, nil
-	}
-	return nil, r.rewrite(ctx, v, id, found, func(c *local.Cleaned, _ *local.SegmentFiles) error { return swap(c) })
+	damage = slices.DeleteFunc(damage, func(d Damage) bool {
+		return r.givenUp.covers(local.Range{From: d.From, To: d.End})
+	})
+	return damage, r.rewrite(ctx, v, id, found, func(c *local.Cleaned, _ *local.SegmentFiles) error {
+		return swap(c, len(damage) > 0)
+	})
 }

@@ -32,7 +32,8 @@ type segmentRecords struct {
 	start  tiers.Offset // the log start; offsets below it are no loss
 	sparse bool         // offsets between the batches of another copy were compacted away
 
-	givenUp givenUp // the intact records of these ranges count as lost
+	// givenUp has ranges whose intact records count as lost. If it is set, no other offsets are given up.
+	givenUp givenUp
 }
 
 func localRecords(f *view.Files, o tiers.Offset, lineage tiers.Lineage) segmentRecords {
@@ -114,6 +115,9 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 // fill writes empty batches for lost offsets. It restores the abort markers among them, because a
 // consumer skips a producer's records up to that marker. last has each producer's preceding batch.
 func (r segmentRecords) fill(lost local.Range, last map[int64]batch.Header, write func([]byte) error) error {
+	if r.givenUp != nil && !r.givenUp.covers(lost) {
+		return unreadable(r.lineage, lost, write)
+	}
 	skipTo := func(end tiers.Offset) (err error) {
 		for _, e := range upload.SplitGap(r.lineage, lost.From, end) {
 			err = cmp.Or(err, write(e.Batch()))

@@ -26,23 +26,44 @@ const (
 )
 
 func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error {
-	p.logGivenUp([]local.Range{h})
 	if h.From == v.LogStart { // every replica follows the log start
+		p.logGivenUp(h)
 		_, err := p.DeleteRecords(ctx, h.To)
 		return err
 	}
 	if p.Cache == nil {
 		return tiers.E(tiers.RemoteUnavailable, "accept loss", p.Latest().Place, "this node was started without its bucket: configure the bucket setting and restart it")
 	}
-	for _, l := range upload.SplitGap(v.Lineage, h.From, h.To) {
-		if err := p.Upload(ctx, v, l.Row(tiers.RemoteSegment{}), l.Files()); err != nil {
-			return err
+	return p.giveUp(ctx, v, []local.Range{h}, func() error {
+		for _, l := range upload.SplitGap(v.Lineage, h.From, h.To) {
+			if err := p.Upload(ctx, v, l.Row(tiers.RemoteSegment{}), l.Files()); err != nil {
+				return err
+			}
 		}
-	}
-	return p.RecordLoss(ctx, v, h)
+		return nil
+	})
 }
 
-func (p *Pass) logGivenUp(lost []local.Range) {
+// giveUp records the loss of some ranges, which may be none, and then stores their empty batches.
+func (p *Pass) giveUp(ctx context.Context, v *view.View, lost []local.Range, store func() error) error {
+	if len(lost) == 0 {
+		return store()
+	}
+	if err := p.Admit(p.Latest()); err != nil {
+		return err
+	}
+	if err := p.RecordLoss(ctx, v, lost...); err != nil {
+		return err
+	}
+	p.logGivenUp(lost...)
+	err := store()
+	if err != nil && len(p.Replicas) > 0 {
+		return fmt.Errorf("%w; the loss is accepted and the other replicas drop their copies, so repeat this command", err)
+	}
+	return err
+}
+
+func (p *Pass) logGivenUp(lost ...local.Range) {
 	for _, r := range lost {
 		p.Damage.log.Error("skipping lost records because the operator accepted the loss", "from_offset", r.From, "end_offset", r.To)
 	}
@@ -55,7 +76,7 @@ type Host interface {
 	Admit(v *view.View) error
 	CopyAll(ctx context.Context) error
 	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
-	// RecordLoss makes the other replicas drop ranges that were just given up.
+	// RecordLoss makes the other replicas drop ranges that are about to be given up.
 	RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error
 	// Upload stores f as a new remote segment that reads prefer to like.
 	Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error
@@ -298,11 +319,7 @@ func (p *Pass) swapLocal(ctx context.Context, v *view.View, r segmentRecords, fo
 		r.others = others
 	}
 	return r.rewrite(ctx, v, p.NewID(), found, func(c *local.Cleaned, _ *local.SegmentFiles) error {
-		if err := p.Swap(ctx, v, r.offsets.From, c); err != nil {
-			return err
-		}
-		p.logGivenUp(found.lost)
-		return p.RecordLoss(ctx, v, found.lost...)
+		return p.giveUp(ctx, v, found.lost, func() error { return p.Swap(ctx, v, r.offsets.From, c) })
 	})
 }
 
@@ -389,11 +406,7 @@ func (p *Pass) replace(
 ) error {
 	err := r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) error {
 		f.Producers = p.producersAt(ctx, v, row)
-		p.logGivenUp(found.lost)
-		if err := p.Upload(ctx, v, row, f); err != nil {
-			return err
-		}
-		return p.RecordLoss(ctx, v, found.lost...)
+		return p.giveUp(ctx, v, found.lost, func() error { return p.Upload(ctx, v, row, f) })
 	})
 	if err == nil {
 		p.repaired(r.offsets, how)
