@@ -86,7 +86,7 @@ func TestFollowersPassALossThatTheLastReplicaAccepted(t *testing.T) {
 		r.a.runOnly("insync")
 		r.equal(r.first.rows.inSync, "[1 2 3]")
 		r.write(40)
-		r.equal(r.a.log(), "{1:0, 4:30} [0,40) HW 40")
+		r.equal(r.a.log(), "{1:0, 2:20, 4:30} [0,40) HW 40")
 		r.equal(r.readFrom(r.a, 0), 10)
 		r.equal(r.readFrom(r.a, 30), 40)
 		inGap, err := r.a.Read(t.Context(), readAt(10))

@@ -27,7 +27,8 @@ func (s *state) giveUpTail(o opening, end tiers.Offset) (err error) {
 	}
 	// Without the epochs of the lost records, the batches of another replica may be ones that an election discarded.
 	lineage := s.local.Lineage()
-	if o.outside(func() { err = o.deps.recordLoss(o.ctx, s.id, lineage, s.compacted(), lost) }); err != nil {
+	o.outside(func() { err = o.deps.recordLoss(o.ctx, s.id, lineage, s.compacted(), lost) })
+	if err != nil {
 		return err
 	}
 	s.logGivenUp(lost)
@@ -117,7 +118,8 @@ func (s *state) copyFromReplicas(o opening, lineage tiers.Lineage, end tiers.Off
 			want := local.Range{From: s.local.LogEnd(), To: span.End}
 			var records []byte
 			var err error
-			if o.outside(func() { records, _, err = copies.Read(o.ctx, want, copyBytes) }); len(records) == 0 {
+			o.outside(func() { records, _, err = copies.Read(o.ctx, want, copyBytes) })
+			if len(records) == 0 {
 				return tiers.E(tiers.Other, "", "", "copy offset %d from another replica: %w; repeat this command",
 					want.From, cmp.Or(err, errors.New("it is no longer available")))
 			}

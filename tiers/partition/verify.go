@@ -69,7 +69,8 @@ func (o *Owner) AcceptLoss(ctx context.Context) error {
 		return o.dropUndecodable(ctx)
 	}
 	if o.config.Load().Retention.LegalHold {
-		return tiers.E(tiers.PolicyViolation, opAcceptLoss, o.place, "the topic is on legal hold (strandline.legal.hold), so corrupt segments are kept unchanged")
+		return tiers.E(tiers.PolicyViolation, opAcceptLoss, o.place,
+			"the topic is on legal hold (strandline.legal.hold), so corrupt segments are kept unchanged")
 	}
 	var replicated bool
 	if err := o.do(ctx, opAcceptLoss, func(s *state) { replicated = s.replicaMayRestore() }); err != nil {

@@ -1,5 +1,5 @@
-// Package acceptedloss encodes the document in which a cluster keeps the ranges whose loss was accepted, so that replicas
-// which were stopped at the time drop those records too (docs/internals/format/control-plane.md).
+// Package acceptedloss encodes the document in which a cluster keeps the ranges whose loss was accepted, so that
+// replicas which were stopped at the time drop those records too (docs/internals/format/control-plane.md).
 package acceptedloss
 
 import (
