@@ -165,6 +165,7 @@ func (h *host) tryOpen(s *slot) (requests []chan error, err error) {
 	deps.Acknowledged = s.acked
 	if s.accepted != nil {
 		deps.AcceptLoss, deps.ReplicaEnd = true, s.accepted.replicaEnd
+		deps.ReplicaLineage = s.accepted.replicaLineage
 		s.accepted = nil
 	}
 	deps.Outside = func(call func()) { turn.outside(ctx, call) }

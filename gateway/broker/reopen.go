@@ -126,7 +126,8 @@ func (h *host) slotOf(tp tiers.TopicPartition) (*slot, error) {
 
 // acceptance lets one attempt open a partition without acknowledged records.
 type acceptance struct {
-	replicaEnd tiers.Offset // see partition.Deps.ReplicaEnd
+	replicaEnd     tiers.Offset // see partition.Deps.ReplicaEnd
+	replicaLineage tiers.Lineage
 }
 
 // retry makes an attempt to open this node's replica now, unless it is open. accepted may be nil.

@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 func TestOnlyAnUploadAfterTheSnapshotOverrulesItsSegments(t *testing.T) {
@@ -66,6 +67,14 @@ func TestHistoryThatALostDuplicateDecidedOutlastsTheRebuild(t *testing.T) {
 	c.must(c.journal.Snapshot(t.Context()))
 	c.must(c.bucket.Delete(t.Context(), remote.SegmentKey(lost), remote.MetaKey(lost)))
 	records, _ := c.bucket.Bytes(remote.SegmentKey(source))
+
+	archived := &cluster{t: t, bucket: c.bucket.Clone()}
+	archived.bucket.Add(memory.Fault{
+		Ops: memory.OpRead, Key: remote.SegmentKey(source), Sticky: true, Err: remote.ErrDenied,
+	})
+	if _, rep := archived.mustRebuild(); rep.Whole() {
+		t.Errorf("the source cannot be read, but the report is whole: %+v", rep.Partitions[0])
+	}
 
 	for _, rebuilds := range []string{"one rebuild", "another one, without the duplicate"} {
 		st, rep := c.mustRebuild()

@@ -30,7 +30,8 @@
 //     epoch of the follower's last record and does not diverge.
 //   - T10: A waiting fetch is reevaluated whenever its partition changes.
 //   - T11: A replica that missed an accepted loss drops those records, and no others, before it leads or
-//     follows in a later leader epoch. The leader gives up nothing that a running replica has.
+//     follows in a later leader epoch. The leader first takes what running replicas have, unless the log
+//     is compacted or the loss only raises its start.
 //
 // # In-sync replicas
 //

@@ -315,6 +315,45 @@ func TestAcceptingALossBeforeTheSealTakesWhatAFollowerHas(t *testing.T) {
 	})
 }
 
+// The gap does not follow a's log, which is empty, so b's records go straight to the bucket.
+func TestAcceptingALossBeforeTheSealUploadsWhatAFollowerHas(t *testing.T) {
+	pairScenario(t, func(c nodePair) {
+		release := c.holdPuts("topics/")
+		c.leaveAlone(c.a)
+		c.write("A", 80, 100)
+		c.switchTo(seal.Phase1)
+		c.write("WAL", 100, 110)
+		c.stopNodes(c.a)
+		c.must(c.a.currentDisk().RemoveAll(c.a.glob("*-0")[0]))
+		c.startNodes(c.a, c.b)
+		release()
+		c.retry("accepting the loss", func() error { return c.a.admin().Reopen(c.ctx, "t", 0, true) })
+		c.wantRecords(c.p, written("both", 0, 80), written("WAL", 100, 110))
+	})
+}
+
+// The log start lies inside a batch. Without the checkpoint, only b knows the epochs of the lost records.
+func TestAcceptingTheLossOfAWholeLogTakesWhatAFollowerHas(t *testing.T) {
+	for name, lost := range map[string]string{"segments": "*-0/h1/*.log", "directory": "*-0"} {
+		t.Run(name, func(t *testing.T) {
+			pairScenario(t, func(c nodePair) {
+				defer c.holdPuts("topics/")()
+				c.must(c.a.configure(c.p, settings{"strandline.undo.ms": "0"}))
+				checked(c.awaitLeader(c.p).DeleteRecords(c.ctx, 15))(c.world)
+				c.leaveAlone(c.a)
+				c.write("A", 80, 100)
+				c.stopNodes(c.a)
+				c.must(c.a.currentDisk().RemoveAll(c.a.glob(lost)[0]))
+				c.startNodes(c.a, c.b)
+				c.must(c.a.admin().Reopen(c.ctx, "t", 0, true))
+				c.write("A", 100, 110)
+				c.equal(c.awaitLeader(c.p).View().LogStart, 15)
+				c.wantRecords(c.p, written("both", 15, 80), written("A", 100, 110))
+			})
+		})
+	}
+}
+
 // A crash at that point must not leave a gap of which b never learns.
 func TestNothingIsGivenUpBeforeTheLossIsRecorded(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {

@@ -328,9 +328,13 @@ func (p *opening) evictedLineage(first tiers.Offset) (known tiers.Lineage, err e
 	switch {
 	case p.o.EarlierThan != nil:
 		var epoch tiers.LeaderEpoch
-		if epoch, err = p.firstEpoch(first); err == nil {
-			known, err = p.o.EarlierThan(first, epoch)
+		if epoch, err = p.firstEpoch(first); err != nil {
+			return nil, err
 		}
+		if epoch != tiers.NoEpoch { // no checksum covers it, whereas an outdated checkpoint only has too low an epoch
+			epoch = max(epoch, p.ends.EpochFor(first))
+		}
+		known, err = p.o.EarlierThan(first, epoch)
 	case p.o.Earlier != nil:
 		known, err = p.o.Earlier(first)
 	}

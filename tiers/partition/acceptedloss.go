@@ -7,7 +7,7 @@ package partition
 // has not noticed yet.
 //
 // The record comes before the empty batches, so that no crash can leave a gap of which the other replicas do not
-// know. It is the step with which the loss is accepted, and never covers offsets that a running replica has.
+// know. It is the step with which the loss is accepted, and spares what the leader can take from running replicas.
 
 import (
 	"cmp"

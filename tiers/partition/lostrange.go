@@ -9,9 +9,11 @@ import (
 	"errors"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/replication"
 	"github.com/strandline-io/strandline/tiers/internal/upload"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -22,10 +24,14 @@ const copyBytes = 4 << 20
 // giveUpTail continues a classic log up to end, although it has lost the records below.
 func (s *state) giveUpTail(o opening, end tiers.Offset) (err error) {
 	lost := local.Range{From: s.local.LogEnd(), To: end}
-	if o.lineage.EpochFor(lost.From) != tiers.NoEpoch {
-		return s.extendOverLoss(o, o.lineage, end, s.appendGap)
+	if known := s.lostLineage(o); known != nil {
+		return s.extendOverLoss(o, known, end, func(gap upload.Gap) error {
+			if gap.End == end { // the transactions that are open may still continue
+				return s.appendGap(gap)
+			}
+			return s.appendGapWithMarkers(gap)
+		})
 	}
-	// Without the epochs of the lost records, the batches of another replica may be ones that an election discarded.
 	lineage := s.local.Lineage()
 	o.outside(func() { err = o.deps.recordLoss(o.ctx, s.id, lineage, s.compacted(), lost) })
 	if err != nil {
@@ -42,6 +48,22 @@ func (s *state) giveUpTail(o opening, end tiers.Offset) (err error) {
 		}
 	}
 	return s.local.Sync()
+}
+
+// lostLineage returns the leader epochs of the lost tail, or nil. If the checkpoint was lost with it, the best of the
+// other replicas supplies them, provided that its log continues this one.
+func (s *state) lostLineage(o opening) tiers.Lineage {
+	end, own, other := s.local.LogEnd(), s.local.Lineage(), o.deps.ReplicaLineage
+	if o.lineage.EpochFor(end) != tiers.NoEpoch {
+		return o.lineage
+	}
+	if o.deps.ReplicaEnd <= end || other.EpochFor(end) < max(own.Last(), 0) {
+		return nil
+	}
+	if end > s.local.LogStart() && end > other[0].Start && other.EpochFor(end-1) != own.EpochFor(end-1) {
+		return nil
+	}
+	return other
 }
 
 // fillAcceptedLoss stores the missing ranges of a sealed partition whose loss the operator accepted.
@@ -123,6 +145,11 @@ func (s *state) copyFromReplicas(o opening, lineage tiers.Lineage, end tiers.Off
 				return tiers.E(tiers.Other, "", "", "copy offset %d from another replica: %w; repeat this command",
 					want.From, cmp.Or(err, errors.New("it is no longer available")))
 			}
+			if first, _ := batch.Parse(records); first.BaseOffset < want.From && want.From == s.local.LogStart() {
+				if err := s.local.BeginAt(first.BaseOffset); err != nil { // the log starts inside this batch
+					return err
+				}
+			}
 			if err := s.appendStamped(records); err != nil {
 				return err
 			}
@@ -132,9 +159,10 @@ func (s *state) copyFromReplicas(o opening, lineage tiers.Lineage, end tiers.Off
 	return nil
 }
 
-// appendGapWithMarkers begins a gap of a sealed partition with the markers that may have been in it.
+// appendGapWithMarkers begins a gap with the markers that may have been in it. A producer's next marker would
+// otherwise decide about its earlier transaction too.
 func (s *state) appendGapWithMarkers(gap upload.Gap) error {
-	if err := s.endLostTransactions(gap.End); err != nil {
+	if err := s.endLostTransactions(gap.End, gap.Epoch); err != nil {
 		return err
 	}
 	if gap.From = s.local.LogEnd(); gap.From == gap.End {
@@ -143,15 +171,30 @@ func (s *state) appendGapWithMarkers(gap upload.Gap) error {
 	return s.appendGap(gap)
 }
 
-// uploadLoss gives up the parts of r that no running replica has. A repair then uploads the others.
+// uploadLoss fills r in the bucket with the batches of the running replicas, and gives up the offsets that they lack.
 func (s *state) uploadLoss(o opening, r local.Range) error {
 	gaps, err := s.acceptLacking(o, s.wal.lineage, r)
+	if err != nil {
+		return err
+	}
 	for _, gap := range gaps {
-		if err := s.uploadGap(o, gap); err != nil {
+		if err := s.uploadFromReplicas(o, local.Range{From: r.From, To: gap.From}); err != nil {
 			return err
 		}
+		if err := s.uploadWhileOpening(o, gap.Row(tiers.RemoteSegment{}), gap.Files()); err != nil {
+			return err
+		}
+		r.From = gap.End
 	}
-	return err
+	return s.uploadFromReplicas(o, r)
+}
+
+// uploadFromReplicas uploads the offsets of r, all of which the running replicas had a moment ago.
+func (s *state) uploadFromReplicas(o opening, r local.Range) error {
+	v := &view.View{Files: view.NewFiles(s.local.Snapshot()), Authority: s.authority()}
+	defer v.Files.Drop()
+	store := func(row tiers.RemoteSegment, f *local.SegmentFiles) error { return s.uploadWhileOpening(o, row, f) }
+	return repair.CopyFromReplicas(o.ctx, v, r, o.deps.otherDisks(s.id), s.newID, store)
 }
 
 // appendGap gives a gap a segment of its own, by which view.IsGap recognizes it.
@@ -165,12 +208,12 @@ func (s *state) appendGap(gap upload.Gap) error {
 	return s.local.Roll()
 }
 
-// uploadGap adds a remote segment for a gap while the partition opens. If it fails, so does Open.
-func (s *state) uploadGap(o opening, gap upload.Gap) (err error) {
-	seg, fence := s.newSegment(gap.Row(tiers.RemoteSegment{}), s.authority().Lineage), s.fence()
+// uploadWhileOpening adds a remote segment with the offsets and epochs of like. If it fails, so does Open.
+func (s *state) uploadWhileOpening(o opening, like tiers.RemoteSegment, f *local.SegmentFiles) (err error) {
+	seg, fence := s.newSegment(like, s.authority().Lineage), s.fence()
 	o.outside(func() {
 		if err = o.deps.Registry.CopyStarted(o.ctx, fence, seg.Row); err == nil {
-			err = seg.Put(o.ctx, o.deps.Cache.Bucket(), gap.Files())
+			err = seg.Put(o.ctx, o.deps.Cache.Bucket(), f)
 		}
 		if err == nil {
 			err = o.deps.Registry.CopyFinished(o.ctx, fence, seg.Row)

@@ -90,8 +90,8 @@ func (s *state) checkAcknowledged(o opening) error {
 	if err := s.giveUpTail(o, acked); err != nil {
 		return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "skip to offset %d: %w", acked, err)
 	}
-	if _, missing := s.hole(s.authority().Start); missing { // the log was empty, so no records precede the gap
-		return s.raiseTo(s.local.LocalLogStart())
+	if resumes, missing := s.hole(s.authority().Start); missing { // no records precede the gap
+		return s.raiseTo(resumes)
 	}
 	return nil
 }

@@ -210,10 +210,13 @@ type Deps struct {
 	// ReplicaEnd is the highest local log end among the other running replicas, or 0. A sealed partition
 	// stays offline despite AcceptLoss if such a replica can take over without a lost segment.
 	ReplicaEnd tiers.Offset
-	Now        func() time.Time
-	NewID      func() tiers.SegmentID
-	Log        hclog.Logger
-	Metrics    *Metrics // may be nil
+	// ReplicaLineage is that of the running replica which an unclean election would choose, or nil. With
+	// AcceptLoss, it shows which of their records continue a log that has lost its own leader epochs.
+	ReplicaLineage tiers.Lineage
+	Now            func() time.Time
+	NewID          func() tiers.SegmentID
+	Log            hclog.Logger
+	Metrics        *Metrics // may be nil
 	// Jitter randomizes a retry delay. If nil, 50% to 100% of the delay is used.
 	Jitter func(time.Duration) time.Duration
 	// QueueBytes limits the size of queued appends; further callers block. Zero means 32 MiB.

@@ -244,12 +244,12 @@ func (s *state) restoreMarkers() error {
 	return nil
 }
 
-// endLostTransactions ends the open transactions of a sealed partition's local log, which the lost
-// offsets below end follow. Their markers may have been among those offsets.
-func (s *state) endLostTransactions(end tiers.Offset) error {
+// endLostTransactions ends the open transactions of the local log, which the lost offsets of an epoch
+// below end follow. Their markers may have been among those offsets.
+func (s *state) endLostTransactions(end tiers.Offset, epoch tiers.LeaderEpoch) error {
 	for _, p := range s.local.Producers().Open() {
-		if at := s.local.LogEnd(); at < end {
-			if err := s.endOrphanIn(p, s.wal.lineage.EpochFor(at)); err != nil {
+		if s.local.LogEnd() < end {
+			if err := s.endOrphanIn(p, epoch); err != nil {
 				return err
 			}
 		}

@@ -82,6 +82,14 @@ func (e LogEnd) candidate(p control.Partition) plan.Candidate {
 	return plan.Candidate{Epoch: e.Lineage.EpochFor(e.Offset - 1), End: e.Offset}
 }
 
+// BestLineage returns the lineage of the log that would win an election, or nil if that is unknown.
+func (ends LogEnds) BestLineage(p control.Partition) tiers.Lineage {
+	if best := ends.best(p, p.Replicas); len(best) > 0 {
+		return ends[best[0]].Lineage
+	}
+	return nil
+}
+
 // best returns the nodes that share the best log, in their order. It is empty if none has opened its log.
 func (ends LogEnds) best(p control.Partition, nodes nodeIDs) nodeIDs {
 	nodes = only(nodes, ends.opened)

@@ -31,7 +31,9 @@ func (p *Pass) completeFromDisks(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords, found salvaged,
 ) (_ segmentRecords, _ salvaged, unknown error) {
 	disks := append([]Source{Disk(v)}, p.Replicas...)
-	if row.Generation == 0 {
+	// A merged segment has every batch of its sources. Its topic may have been compacted before, so those are
+	// taken only in place of a loss.
+	if row.Generation == 0 || p.accept && !v.Compacted {
 		merged := r
 		if !r.indexed { // only the disks know the aborted transactions
 			merged = absent(v, r.offsets)
@@ -113,6 +115,39 @@ func (p *Pass) uploadHole(ctx context.Context, v *view.View) (restored bool, unk
 		}
 	}
 	return false, unknown
+}
+
+// CopyFromReplicas passes all of the offsets to store, as segments that it reads from the replicas. It serves a
+// partition that is not open yet, so v needs only the files and the lineage.
+func CopyFromReplicas(
+	ctx context.Context, v *view.View, offsets local.Range, replicas []Source, newID func() tiers.SegmentID,
+	store func(like tiers.RemoteSegment, f *local.SegmentFiles) error,
+) error {
+	for offsets.From < offsets.To {
+		var run segmentRecords
+		unknown := errors.New("it is no longer available")
+		for _, replica := range replicas {
+			r, _, err := firstRun(ctx, v, offsets, replica)
+			if err == nil && r.offsets.From == offsets.From && r.offsets.To > run.offsets.To {
+				run = r
+			}
+			unknown = cmp.Or(err, unknown)
+		}
+		if run.offsets.To <= offsets.From {
+			return tiers.E(tiers.Other, "", "", "copy offset %d from another replica: %w; repeat this command",
+				offsets.From, unknown)
+		}
+		like := tiers.RemoteSegment{Base: run.offsets.From, End: run.offsets.To}
+		like.Epochs = plan.SegmentLineage(v.Lineage, like.Base, like.End)
+		err := run.rewrite(ctx, v, newID(), salvaged{}, func(_ *local.Cleaned, f *local.SegmentFiles) error {
+			return store(like, f)
+		})
+		if err != nil {
+			return err
+		}
+		offsets.From = like.End
+	}
+	return nil
 }
 
 // firstRun returns the first intact offsets that a replica has of a hole, within one of its segments.
