@@ -256,3 +256,37 @@ func TestGroupOf(t *testing.T) {
 		wantKind(t, c.words, err, tiers.InvalidRequest, c.words)
 	}
 }
+
+// leavingStore ends the request once its deletion of offsets is committed.
+type leavingStore struct {
+	control.Store
+	endRequest func()
+}
+
+func (s *leavingStore) DeleteOffsets(
+	ctx context.Context, ses control.Session, group string, ids []tiers.PartitionID,
+) error {
+	defer s.endRequest()
+	return s.Store.DeleteOffsets(ctx, ses, group, ids)
+}
+
+func TestForgettingProgressOutlivesItsRequest(t *testing.T) {
+	r := newRig(t)
+	store := &leavingStore{Store: r.store}
+	r.store = store
+	n := r.start()
+	n.create("t", 1)
+	n.write("", 5)
+	group, err := GroupOf("c", "")
+	must(t, err)
+	for range 20 { // the partition can also accept a call whose context has ended
+		n.given(onward(group, true))
+		ctx, cancel := context.WithCancel(t.Context())
+		store.endRequest = cancel
+		_ = n.ForgetProgress(ctx, n.o.Session, "t", 0, group) // its caller has gone
+		got, err := n.Progress(t.Context(), "t", 0, group)
+		if err != nil || got.Stored != tiers.NoOffset || got.LastPolled != tiers.NoOffset {
+			t.Fatalf("%+v, %v", got, err)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -101,6 +102,9 @@ func (b *Broker) ForgetProgress(ctx context.Context, s control.Session, topic st
 	if err := b.o.Store.DeleteOffsets(ctx, s, group, []tiers.PartitionID{{Topic: t.ID, Index: index}}); err != nil {
 		return err
 	}
+	// The leader must follow even if the caller has gone, or it would keep reporting the deleted position.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Duration(ThroughElection))
+	defer cancel()
 	_, err := callLeader(ctx, b, b.leaders.resetLastPolled, tp, groupRequest{tp, group})
 	return err
 }
