@@ -25,6 +25,8 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request, rt route, gran
 	if !grant.Scope.Includes(rt.scope) {
 		return s.serveRoute(w, r, rt, grant)
 	}
+	r, end := paceBody(w, r)
+	defer end()
 	repeatable, trims := rt.followsLeader(), false
 	// The leader's problem is not passed on if another attempt follows, or if its outcome is not the whole truth.
 	intercept := func(err error) bool { return trims || repeatable && broker.EpochEnded(err) }

@@ -163,9 +163,7 @@ func (s *Server) forward(
 	}
 	w.Header()["Content-Type"] = resp.Header["Content-Type"]
 	w.Header()["Retry-After"] = resp.Header["Retry-After"]
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only for a test's recorder
-	w.WriteHeader(resp.StatusCode)
-	if _, err := io.Copy(w, resp.Body); err != nil {
+	if _, err := io.Copy(beginResponse(w, resp.StatusCode), resp.Body); err != nil {
 		panic(http.ErrAbortHandler) // the client must not take a truncated response for a whole one
 	}
 	return nil

@@ -9,7 +9,6 @@ import (
 	"io"
 	"mime"
 	"net/http"
-	"time"
 	"unicode/utf8"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -26,11 +25,9 @@ func writeJSON(w http.ResponseWriter, status int, v any) error {
 	return nil
 }
 
-// write sends a response within writeTimeout.
+// write sends a response.
 func write(w http.ResponseWriter, status int, raw []byte) {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // Fails only for a test's recorder.
-	w.WriteHeader(status)
-	_, _ = w.Write(append(raw, '\n')) // The client has disconnected.
+	_, _ = beginResponse(w, status).Write(append(raw, '\n')) // The client has disconnected.
 }
 
 // readJSON decodes the body of a request, which must be one JSON value without

@@ -42,8 +42,7 @@ func (s *Server) getProfile(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	w.Header().Set("Content-Type", string(profileFile))
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only for a test's recorder
-	_, _ = out.WriteTo(w)                                                            // the client has disconnected
+	_, _ = out.WriteTo(beginResponse(w, http.StatusOK)) // the client has disconnected
 	return nil
 }
 

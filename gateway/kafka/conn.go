@@ -313,11 +313,18 @@ func (c *conn) write(f frame, a response) error {
 // sendStep is the number of bytes that a slow client must accept within WriteTimeout.
 const sendStep = 1 << 20
 
+// followerStep replaces sendStep for a follower, which would only request the same response again.
+const followerStep = 128 << 10
+
 // send writes vec in steps, so that the timeout applies to stalls and not to the response size.
 func (c *conn) send(vec net.Buffers) error {
+	size := sendStep
+	if c.follower != nil {
+		size = followerStep
+	}
 	for len(vec) > 0 {
 		var step net.Buffers
-		step, vec = cut(vec, sendStep)
+		step, vec = cut(vec, size)
 		if err := c.nc.SetWriteDeadline(time.Now().Add(c.srv.lim.WriteTimeout)); err != nil {
 			return err
 		}

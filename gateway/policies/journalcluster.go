@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/deleter"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -45,7 +46,7 @@ func (c *Catalog) publishLoop() {
 
 // publishJournal uploads the files that have grown, and deletes this node's oldest objects.
 func (c *Catalog) publishJournal(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
+	ctx, cancel := stall.After(ctx, clusterTimeout)
 	defer cancel()
 	names, err := c.journal.names()
 	if err != nil || len(names) == 0 {
@@ -70,6 +71,7 @@ func (c *Catalog) publishJournal(ctx context.Context) error {
 			return err
 		}
 		c.published[name] = int64(len(raw))
+		remote.ReportProgress(ctx)
 	}
 	if len(c.published) == known {
 		return nil
@@ -100,7 +102,7 @@ func journalKeys(ctx context.Context, b remote.Bucket, prefix string) (keys []st
 
 // addPublished merges the newest entries in the bucket with those read from the local files.
 func (c *Catalog) addPublished(entries []Entry, localFiles []string, topic string, limit int) ([]Entry, error) {
-	ctx, cancel := context.WithTimeout(c.life, clusterTimeout)
+	ctx, cancel := stall.After(c.life, clusterTimeout)
 	defer cancel()
 	b, err := c.modules.get(c.o.Modules)
 	if err != nil {
@@ -116,6 +118,7 @@ func (c *Catalog) addPublished(entries []Entry, localFiles []string, topic strin
 		if perNode[node] >= limit || node == c.ownJournalPrefix() && slices.Contains(localFiles, name) {
 			continue
 		}
+		remote.ReportProgress(ctx) // the driver reports none for small files
 		var found []Entry
 		_, corrupt, err := remote.ReadSound(ctx, b, key, longestEntry, func(raw []byte) error {
 			found = readJournal(bytes.NewReader(raw), topic, limit)

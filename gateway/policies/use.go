@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -14,7 +15,7 @@ import (
 )
 
 const (
-	loadTime       = 10 * time.Minute // timeout of a load, including download and compilation on a busy machine
+	loadTime       = 10 * time.Minute // how long a load may download nothing, which covers compiling on a busy machine
 	loadRetryDelay = 30 * time.Second // how long a failed load is cached
 
 	// DefaultLoaded is the default memory limit for idle policies. It fits a dozen Go modules, or
@@ -127,7 +128,7 @@ func (c *Catalog) use(p partition.Policy, decides bool) (*use, error) {
 		u = &use{ready: make(chan struct{}), users: 1}
 		c.uses[p] = u
 		c.tasks.Go(func() {
-			ctx, cancel := context.WithTimeout(c.life, loadTime)
+			ctx, cancel := stall.After(c.life, loadTime)
 			defer cancel()
 			policy, err := c.load(ctx, p)
 			c.mu.Lock()

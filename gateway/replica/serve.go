@@ -84,7 +84,7 @@ func Serve(ctx context.Context, b *broker.Broker, r Request) []Answer {
 	for _, f := range r.Fetches {
 		s.add(f)
 	}
-	s.await(ctx, r)
+	s.await(ctx, r, r.MaxBytes)
 	answers := make([]Answer, len(r.Fetches))
 	for i, f := range r.Fetches {
 		answers[i] = s.followed[f.Partition].answer

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
@@ -31,6 +32,7 @@ type Session struct {
 	changed   queue[*followed]
 	deferred  []*followed // the last response had no room for these, so they come first in the next
 	recheckAt time.Time
+	catchUp   catchUp
 }
 
 // followed is one partition of a Session.
@@ -71,7 +73,9 @@ func (s *Session) Serve(ctx context.Context, r Request) []Report {
 	}
 	s.recheck(time.Now())
 	var reports []Report
-	for _, p := range s.await(ctx, r) {
+	evaluated, used := s.await(ctx, r, s.catchUp.allowance(time.Now()))
+	s.catchUp.responded(time.Now(), used)
+	for _, p := range evaluated {
 		// A throttled replica probes during a pause. Deferring it would give it a batch with the next response.
 		answersProbe := p.MaxBytes == probeBytes && p.answer.News(p.Fetch)
 		switch {
@@ -122,8 +126,9 @@ func (s *Session) recheck(now time.Time) {
 }
 
 // await evaluates the fetches of the partitions that change (T10), until an answer must be sent or the wait
-// is over. It returns the partitions that it has evaluated.
-func (s *Session) await(ctx context.Context, r Request) (evaluated []*followed) {
+// is over. It returns the partitions that it has evaluated, and how much of the allowance it has used for the
+// replicas that are not in sync.
+func (s *Session) await(ctx context.Context, r Request, allowance int) (evaluated []*followed, used int) {
 	over := time.NewTimer(r.Wait)
 	defer over.Stop()
 	due := s.deferred
@@ -138,22 +143,36 @@ func (s *Session) await(ctx context.Context, r Request) (evaluated []*followed) 
 				p.evaluated = true
 				evaluated = append(evaluated, p)
 			}
+			room := left
+			behind := !s.inSync(p.Partition, r.From.Node)
+			if behind {
+				room = min(left, max(allowance-used, 0))
+			}
 			if p.answer.Err == nil { // otherwise add has found no owner
-				p.answer, p.noRoom = r.respond(p.owner, p.Fetch, left, !something)
+				p.answer, p.noRoom = r.respond(p.owner, p.Fetch, room, !something)
+			}
+			if behind {
+				used += p.answer.size()
 			}
 			left = max(left-p.answer.size(), 0)
 			something = something || !p.answer.empty()
 		}
 		if something {
-			return evaluated
+			return evaluated, used
 		}
 		due = nil
 		select {
 		case <-s.changed.wake:
 		case <-over.C:
-			return evaluated
+			return evaluated, used
 		case <-ctx.Done():
-			return evaluated
+			return evaluated, used
 		}
 	}
+}
+
+// inSync reports whether the producers of a partition wait for a node's replica.
+func (s *Session) inSync(id tiers.PartitionID, node tiers.NodeID) bool {
+	t, _ := s.broker.Catalog().WithDeleted().TopicByID(id.Topic)
+	return id.Index >= 0 && int(id.Index) < len(t.Partitions) && slices.Contains(t.Partitions[id.Index].InSync, node)
 }

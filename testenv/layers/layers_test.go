@@ -31,7 +31,8 @@ var arrows = map[string]string{
 		"gateway/internal/guard gateway/internal/ageclock tiers/partition",
 
 	"gateway/internal/ageclock": "",
-	"gateway/internal/repairs":  "tiers tiers/local tiers/partition gateway/internal/format gateway/internal/mesh",
+	"gateway/internal/repairs": "tiers tiers/local tiers/partition gateway/internal/format gateway/internal/mesh " +
+		"gateway/internal/stall",
 
 	"gateway/internal/suspension": "tiers gateway/control gateway/human gateway/internal/format " +
 		"gateway/internal/topicconfig",
@@ -163,15 +164,15 @@ var arrows = map[string]string{
 		"gateway/internal/txnstate",
 
 	// Several nodes.
-	"gateway/internal/mesh":   "tiers",
-	"gateway/internal/relay":  "tiers tiers/local tiers/partition gateway/internal/mesh",
+	"gateway/internal/mesh":   "tiers gateway/internal/stall",
+	"gateway/internal/relay":  "tiers tiers/local tiers/partition gateway/internal/mesh gateway/internal/stall",
 	"gateway/internal/format": "tiers",
 	"gateway/internal/notify": "",
-	"gateway/internal/stall":  "",
+	"gateway/internal/stall":  "tiers/remote",
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify " +
 		"gateway/internal/format gateway/human seal gateway/internal/stale gateway/internal/compare tiers/plan",
 	"gateway/internal/compare": "tiers",
-	"gateway/internal/recovery": "gateway/internal/format gateway/internal/txnstate " +
+	"gateway/internal/recovery": "gateway/internal/stall gateway/internal/format gateway/internal/txnstate " +
 		"tiers tiers/fsys tiers/fsys/mem tiers/local tiers/remote gateway/broker " +
 		"gateway/control gateway/control/postgres gateway/control/sqlite gateway/rebuild gateway/internal/cluster " +
 		"gateway/internal/compare gateway/internal/health gateway/internal/mesh gateway/internal/stale " +
@@ -205,7 +206,7 @@ var arrows = map[string]string{
 		"gateway/internal/topicconfig gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex " +
 		"seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control " +
 		"gateway/human gateway/internal/format tiers/diskgate",
-	"gateway/policies": "tiers/deleter " +
+	"gateway/policies": "tiers/deleter gateway/internal/stall " +
 		"tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control " +
 		"gateway/internal/dataset gateway/internal/format plugins/field gateway/internal/schemaregistry plugins/rules",
 	"gateway/replica":        "tiers tiers/partition gateway/broker gateway/control tiers/diskgate gateway/internal/stall",

@@ -24,8 +24,8 @@ type CacheOptions struct {
 	Disk       PieceStore
 	Registerer prometheus.Registerer
 
-	// FetchTimeout limits one download, including retries but excluding rate-limit waits. The
-	// default is 60 s.
+	// FetchTimeout limits the time for which a download makes no progress, including retries but
+	// excluding rate-limit waits. The default is 60 s.
 	FetchTimeout time.Duration
 	// Concurrency limits concurrent downloads. Neither read-ahead nor one partition may use more
 	// than three quarters. The default is 16.

@@ -80,7 +80,7 @@
 // store halves that, and pauses new requests for 100 ms to 3 s, or for Retry-After up to a minute.
 //
 // Segments over 32 MiB are uploaded in 16 MiB parts. A failed part is sent again on its own, up to
-// six attempts. An upload times out after 10 s without progress, however long it takes overall. The
+// six attempts. A transfer of 128 KiB or more times out only for lack of progress. The
 // limit on concurrent uploads halves, down to 2, when an upload averages less than 256 KiB/s, and
 // grows again with faster ones. Object-first writes and cluster metadata bypass it. Uploads that are
 // still running 2 s after their topic was deleted are canceled.

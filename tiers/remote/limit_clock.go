@@ -141,8 +141,8 @@ func WithPatience(ctx context.Context, d time.Duration, cause error) (context.Co
 	}
 }
 
-// ReportProgress restarts every WithPatience timeout of ctx. A driver calls it as an upload
-// advances, so that the upload times out for lack of progress and not for being slow.
+// ReportProgress restarts every WithPatience timeout of ctx. A driver calls it as a transfer
+// advances, so that the transfer times out for lack of progress and not for being slow.
 func ReportProgress(ctx context.Context) {
 	for p := timerOf(ctx); p != nil; p = p.outer {
 		p.mu.Lock()

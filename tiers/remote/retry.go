@@ -60,7 +60,7 @@ func (o RetryOptions) withDefaults() RetryOptions {
 	return o
 }
 
-// slowest is the minimum average rate of a transfer.
+// slowest is the minimum average rate of a transfer whose driver reports no progress.
 const slowest = 1 << 20 // bytes per second
 
 func transferTime(bytes int64) time.Duration {

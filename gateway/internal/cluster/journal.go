@@ -209,7 +209,10 @@ const maxJournalWait = 30 * time.Second
 func (m *Member) AwaitJournal(ctx context.Context, done func(*State) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, maxJournalWait+m.o.Lease)
 	defer cancel()
-	err := m.await(ctx, done)
+	return m.explainLag(m.await(ctx, done))
+}
+
+func (m *Member) explainLag(err error) error {
 	if s := m.State(); err != nil && m.life.Err() == nil {
 		return tiers.E(tiers.RemoteUnavailable, "", "", "the controller, node %d, has not backed up the metadata change to the bucket: %s", s.Controller, cmp.Or(s.JournalError, err.Error()))
 	}
@@ -221,11 +224,22 @@ func (m *Member) Publish(ctx context.Context, rev control.Rev) error {
 	return m.AwaitJournal(ctx, func(s *State) bool { return s.Published >= rev })
 }
 
-// Snapshot waits until the bucket has a snapshot that the controller began after the call.
+// Snapshot waits until the bucket has a snapshot that the controller began after the call. A snapshot can have
+// any size, and a repeated request would need another, so the wait lasts until the controller reports a failure.
 func (m *Member) Snapshot(ctx context.Context) error {
 	requested, err := m.update(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
 	if err != nil {
 		return err
 	}
-	return m.AwaitJournal(ctx, func(s *State) bool { return s.SnapshotsDone >= requested.SnapshotsWanted })
+	done := func(s *State) bool { return s.SnapshotsDone >= requested.SnapshotsWanted }
+	for wait := maxJournalWait + m.o.Lease; ; wait = m.o.Lease {
+		waiting, cancel := context.WithTimeout(ctx, wait)
+		err := m.await(waiting, done)
+		cancel()
+		s := m.State()
+		writing := s.JournalError == "" && s.leased(s.Node(s.Controller)) && m.Err() == nil
+		if err == nil || ctx.Err() != nil || !writing {
+			return m.explainLag(err)
+		}
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"sync"
 
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -114,7 +115,7 @@ func (e *endpoint) send(ctx context.Context, node tiers.NodeID, calls []call) er
 		return tiers.E(tiers.UnsupportedVersion, "", "",
 			"node %d rejected %s with status %d: run the same release on all nodes", node, e.path, resp.StatusCode)
 	}
-	if err := readResults(resp.Body, calls); err != nil {
+	if err := readResults(stall.Reader(ctx, resp.Body), calls); err != nil {
 		return noResponse(node, err)
 	}
 	return nil

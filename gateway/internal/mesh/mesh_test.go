@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -53,5 +54,36 @@ func TestScatter(t *testing.T) {
 		}
 		meshes[self].Close()
 		synctest.Wait()
+	})
+}
+
+// slowConn receives 10 kB per second.
+type slowConn struct{ net.Conn }
+
+func (c slowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b[:min(len(b), 1000)])
+	time.Sleep(time.Duration(n) * time.Second / 10_000)
+	return n, err
+}
+
+func TestResponseThatKeepsArrivingIsNoStall(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		o := Options{Online: func(tiers.NodeID) bool { return true }, Timeout: time.Minute, Log: hclog.NewNullLogger()}
+		server := New(o)
+		o.Self, o.Dial = 1, func(context.Context, tiers.NodeID) (net.Conn, error) {
+			near, far := net.Pipe()
+			go server.Serve(t.Context(), far)
+			return slowConn{near}, nil
+		}
+		caller := New(o)
+		zeros := func(_ context.Context, n int) ([]byte, error) { return make([]byte, n), nil }
+		Register(server, "m", zeros)
+		ctx, cancel := stall.After(t.Context(), 5*time.Second)
+		defer cancel()
+		if got, err := Register(caller, "m", zeros).Call(ctx, 0, 200_000); err != nil || len(got) != 200_000 {
+			t.Errorf("got %d bytes, %v", len(got), err)
+		}
+		caller.Close()
+		time.Sleep(time.Minute) // the reader of the connection ends
 	})
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/health"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -251,7 +252,7 @@ func (t *TakeOver) verifyFrom(ctx context.Context, tp tiers.TopicPartition, from
 
 // verifyPage runs on the partition's leader, and returns the next page.
 func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
-	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	ctx, cancel := stall.After(ctx, pageTimeout) // a repair can upload segments of any size
 	defer cancel()
 	o, err := t.broker.Owner(p.Partition.Topic, p.Partition.Partition)
 	if err != nil {

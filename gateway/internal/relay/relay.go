@@ -4,14 +4,17 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"io"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -21,6 +24,8 @@ const (
 	readPath   = "/relay/read"
 	// maxMessage limits a request, and a response without its records.
 	maxMessage = 64 << 20
+	// maxSilence is how long a leader may pause within the records of a response.
+	maxSilence = 5 * time.Second
 )
 
 // Node is what a Relay needs of a broker.
@@ -150,10 +155,24 @@ func unreachable(query int, err error) answer {
 }
 
 // call sends a message to a leader. alloc provides the memory for records, and is nil if none are expected.
+//
+// Records that have begun to arrive outlast the deadline of ctx. No cache keeps them, so on a slow link each fetch
+// would otherwise request them again and give up at the same point.
 func (r *Relay) call(ctx context.Context, leader tiers.NodeID, path string, req *request, alloc func(int) []byte) (
 	answers []answer, records []byte, _ error,
 ) {
-	post, err := http.NewRequestWithContext(ctx, http.MethodPost, path, bytes.NewReader(encode(req.layout)))
+	if err := ctx.Err(); err != nil {
+		return nil, nil, err
+	}
+	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	var arriving atomic.Bool
+	defer context.AfterFunc(ctx, func() {
+		if !arriving.Load() || !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			cancel()
+		}
+	})()
+	post, err := http.NewRequestWithContext(sending, http.MethodPost, path, bytes.NewReader(encode(req.layout)))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -167,8 +186,12 @@ func (r *Relay) call(ctx context.Context, leader tiers.NodeID, path string, req 
 	}
 	got, err := readResponse(resp.Body, len(req.queries))
 	if err == nil && got.records > 0 && alloc != nil {
+		arriving.Store(true)
+		quiet, stop := stall.After(sending, maxSilence)
+		defer stop()
+		defer context.AfterFunc(quiet, cancel)()
 		records = alloc(got.records)
-		_, err = io.ReadFull(resp.Body, records)
+		_, err = io.ReadFull(stall.Reader(quiet, resp.Body), records)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the response of node %d: %w", leader, err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -15,7 +16,8 @@ import (
 )
 
 const (
-	readTimeout = time.Minute
+	// maxSilence is how long a replica may send nothing of a page.
+	maxSilence = time.Minute
 	// A request is repeated during an election, or while the partition is being verified.
 	attempts   = 5
 	retryAfter = time.Second
@@ -64,7 +66,7 @@ func (s *Service) ReadReplica(
 	if !supported || s.node.Mesh().IsLocal(node) {
 		return partition.DiskPage{}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	ctx, cancel := stall.After(ctx, maxSilence)
 	defer cancel()
 	request := readRequest{id.ID, id.Gen, want}
 	page, err := s.read.Call(ctx, node, request)

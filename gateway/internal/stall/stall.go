@@ -5,26 +5,20 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-type progressKey struct{}
-
-// After returns a context that ends once no Reader of it has received a byte for the given time.
+// After returns a context that ends once its transfers have made no progress for the given time. Each byte of a Reader
+// counts, and so does the progress that the drivers of the bucket report.
 func After(ctx context.Context, silence time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(silence, func() {
-		cancel(fmt.Errorf("nothing was received for %s: %w", silence, context.DeadlineExceeded))
-	})
-	progress := func() { timer.Reset(silence) }
-	return context.WithValue(ctx, progressKey{}, progress), func() { timer.Stop(); cancel(nil) }
+	cause := fmt.Errorf("no progress for %s: %w", silence, context.DeadlineExceeded)
+	return remote.WithPatience(ctx, silence, cause)
 }
 
-// Reader returns a reader of r that keeps ctx from stalling. It is r itself unless ctx comes from After.
+// Reader returns a reader of r that keeps ctx from stalling.
 func Reader(ctx context.Context, r io.Reader) io.Reader {
-	if progress, ok := ctx.Value(progressKey{}).(func()); ok {
-		return reader{r, progress}
-	}
-	return r
+	return reader{r, func() { remote.ReportProgress(ctx) }}
 }
 
 type reader struct {

@@ -162,6 +162,9 @@ func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, e
 		}
 		crc = remote.UpdateCRC32C(crc, part)
 		left -= int64(len(part))
+		if left > 0 { // a small body keeps its fixed timeout
+			remote.ReportProgress(ctx)
+		}
 	}
 	if want, known := remote.KnownCRC32C(body); known && want != crc {
 		return 0, fmt.Errorf("%w: the uploaded data has CRC-32C %08x, expected %08x", remote.ErrChecksum, crc, want)

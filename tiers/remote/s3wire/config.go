@@ -79,7 +79,7 @@ type HTTP struct {
 	TLS       time.Duration // handshake, default 5 s
 	Header    time.Duration // from the last byte sent to the response's header, default 15 s
 	Stall     time.Duration // longest pause within a body, either way, default 10 s
-	Attempt   time.Duration // one request, plus one second per MiB; restarts while an upload progresses; default 10 s
+	Attempt   time.Duration // one request, plus one second per MiB; restarts while a large body progresses; default 10 s
 	IdleConns int           // kept per host, default 256
 	TLSConfig *tls.Config   // extra roots or client certificates
 	// Roots, if set, replaces the trust roots of TLSConfig. A rejected certificate reloads it.

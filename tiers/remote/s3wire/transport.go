@@ -95,10 +95,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 			_ = resp.Body.Close()
 			resp.Body, resp.ContentLength = http.NoBody, 0
 		}
-		resp.Body = &incoming{
-			ctx: ctx, body: resp.Body, watch: w, stall: t.settings.Stall, errStall: t.errNotReceived,
-			cancel: cancel, flight: f,
-		}
+		resp.Body = newIncoming(ctx, resp, cancel, f, w, t)
 		if body != nil && resp.StatusCode >= http.StatusMultipleChoices {
 			resp.Body = prefetch(resp.Body)
 		}
@@ -237,15 +234,21 @@ type outgoing struct {
 	size     int64 // the request's ContentLength
 	sent     int64 // used only by net/http's writer
 
-	mu         sync.Mutex
-	body       io.ReadCloser // nil once detached
-	err        error         // of the body itself
-	unreported int           // bytes sent since progress was last reported
+	mu   sync.Mutex
+	body io.ReadCloser // nil once detached
+	err  error         // of the body itself
 }
 
-// progressStep is the number of bytes that count as progress. Smaller bodies, such as the claim,
+// largeBody is the size from which the bytes of a body count as progress. Smaller bodies, such as the claim,
 // keep their fixed timeouts.
-const progressStep = 128 << 10
+const largeBody = 128 << 10
+
+// reportProgress notes that n bytes of a body have passed. A negative size is unknown.
+func reportProgress(ctx context.Context, n int, size int64) {
+	if n > 0 && (size >= largeBody || size < 0) {
+		remote.ReportProgress(ctx)
+	}
+}
 
 func newOutgoing(ctx context.Context, body io.ReadCloser, pass *remote.Passage, w *watch, t *Transport) *outgoing {
 	ctx, over := context.WithCancel(ctx)
@@ -289,10 +292,7 @@ func (o *outgoing) read(p []byte) (n int, err error) {
 		o.err = fmt.Errorf("%w: %w", errLocal, err)
 		return n, o.err
 	}
-	if o.unreported += n; o.unreported >= progressStep {
-		o.unreported = 0
-		remote.ReportProgress(o.ctx)
-	}
+	reportProgress(o.ctx, n, o.size)
 	o.watch.armUnlessResponded(o.stall, o.errStall)
 	return n, err
 }
@@ -328,7 +328,17 @@ type incoming struct {
 	errStall error
 	cancel   context.CancelCauseFunc
 	flight   *flight
-	ended    bool // the body was read completely, and ctx has ended
+	size     int64 // the response's ContentLength
+	ended    bool  // the body was read completely, and ctx has ended
+}
+
+func newIncoming(
+	ctx context.Context, resp *http.Response, cancel context.CancelCauseFunc, f *flight, w *watch, t *Transport,
+) *incoming {
+	return &incoming{
+		ctx: ctx, body: resp.Body, watch: w, stall: t.settings.Stall, errStall: t.errNotReceived,
+		cancel: cancel, flight: f, size: resp.ContentLength,
+	}
 }
 
 func (i *incoming) Read(p []byte) (int, error) {
@@ -345,6 +355,7 @@ func (i *incoming) Read(p []byte) (int, error) {
 	n, err := i.body.Read(p[:granted])
 	i.watch.stop()
 	i.flight.pass.Down(granted, n)
+	reportProgress(i.ctx, n, i.size)
 	switch {
 	case err == nil:
 		return n, nil
