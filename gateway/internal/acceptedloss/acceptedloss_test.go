@@ -1,4 +1,4 @@
-package broker
+package acceptedloss
 
 import (
 	"encoding/json"
@@ -12,15 +12,15 @@ const storedLosses = `{"format":1,"losses":[{"topic":"01000000000000000000000000
 	`"partition":2,"gen":3,"from":40,"end":50,"leader_epoch":6,"accepted_in":7}]}`
 
 func TestLossesKeepTheirStoredForm(t *testing.T) {
-	want := []storedLoss{{Topic: tiers.TopicID{1}, Partition: 2, Gen: 3, From: 40, End: 50, Epoch: 6, Accepted: 7}}
-	if got, err := decodeLosses([]byte(storedLosses)); err != nil || !slices.Equal(got, want) {
+	want := []Loss{{Topic: tiers.TopicID{1}, Partition: 2, Gen: 3, From: 40, End: 50, Epoch: 6, Accepted: 7}}
+	if got, err := Decode([]byte(storedLosses)); err != nil || !slices.Equal(got, want) {
 		t.Errorf("decoded %+v, %v", got, err)
 	}
-	if got, err := json.Marshal(lossesDocument{lossesFormat, want}); err != nil || string(got) != storedLosses {
+	if got, err := json.Marshal(document{format, want}); err != nil || string(got) != storedLosses {
 		t.Errorf("encoded %s, %v", got, err)
 	}
 	for _, body := range []string{`{"format":2}`, `{}`, `{"format":1,"losses":[`} {
-		if _, err := decodeLosses([]byte(body)); err == nil {
+		if _, err := Decode([]byte(body)); err == nil {
 			t.Errorf("%s passes for a document without losses", body)
 		}
 	}
