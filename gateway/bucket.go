@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/reload"
@@ -56,9 +57,9 @@ func openDir(path string, o dir.Options) (remote.Bucket, error) {
 	case err == nil:
 		return b, nil
 	case errors.Is(err, remote.ErrNoBucket):
-		return nil, tiers.E(tiers.InvalidConfig, "open bucket", "dir:"+path,
+		return nil, advice.RecoverBackup(tiers.E(tiers.InvalidConfig, "open bucket", "dir:"+path,
 			"%w; mount the directory or correct the bucket setting (only the first start of a new node creates the "+
-				"directory); if the bucket is gone, run `strandline recover --backup BACKUP`", err)
+				"directory); if the bucket is gone, run `strandline recover --backup BACKUP`", err))
 	}
 	return nil, err // not b: a nil *dir.Bucket in an interface is not nil
 }
@@ -239,9 +240,9 @@ func (n *Node) explainLostBucket(err error) error {
 	if !ok || !errors.Is(err, remote.ErrNoBucket) || !n.usedBucket() {
 		return err
 	}
-	return tiers.E(tiers.InvalidConfig, "start", redactURL(n.c.Bucket),
+	return advice.RecoverBackup(tiers.E(tiers.InvalidConfig, "start", redactURL(n.c.Bucket),
 		"%w; the data directory %s has already used a bucket, so --create-bucket does not replace it: "+
-			control.LostBucketAdvice, cause, n.c.DataDir)
+			control.LostBucketAdvice, cause, n.c.DataDir))
 }
 
 // probeError prints only the request or check that failed. It omits the probe's random key and the

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/tiers"
@@ -47,9 +48,9 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return cluster.Disk{}, tiers.E(tiers.StorageFailed, "start", path, "%w; if you delete this file, the node rejoins as an out-of-sync replica", err)
 	case id.Cluster != n.cluster:
-		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
+		return cluster.Disk{}, advice.Recover(tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
 			"the data directory belongs to cluster %s, and the control database to cluster %s: correct the control URL, "+
-				"or restore a lost database with `strandline recover`", id.Cluster, n.cluster)
+				"or restore a lost database with `strandline recover`", id.Cluster, n.cluster))
 	case id.Node != n.c.NodeID:
 		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "the data directory belongs to node %d: set node.id to that ID, or use another directory", id.Node)
 	}
@@ -93,6 +94,31 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		return store(id.Stamp)
 	}
 	return disk, err
+}
+
+// setNewerLogsAside keeps the directories of topics that were created after the state of the control database. If the
+// bucket was rolled back with it, nothing else shows that, and the broker would take the topics for deleted ones.
+func (n *Node) setNewerLogsAside(ctx context.Context) error {
+	ids, err := recovery.LaterTopics(ctx, n.store, n.d.FS, n.c.DataDir)
+	for _, id := range ids {
+		dir := broker.PartitionDir(n.c.DataDir, id)
+		aside := dir + recovery.ReplacedSuffix + n.d.Now().UTC().Format("20060102T150405")
+		if err := n.d.FS.Rename(dir, aside); err != nil {
+			return tiers.E(tiers.StorageFailed, "rename the directory of an unknown topic", dir, "%w", err)
+		}
+		n.d.Log.Error("renamed the directory of a topic that is newer than the control database; it may have the only "+
+			"copy of its records", "dir", aside)
+	}
+	return err
+}
+
+// diskID returns the ID of a cluster's data directory, or "".
+func diskID(files fsys.FS, dir string) string {
+	var id identity
+	if raw, err := fsys.ReadFile(files, dir+"/"+identityFile); err != nil || json.Unmarshal(raw, &id) != nil {
+		return ""
+	}
+	return id.Disk
 }
 
 func (n *Node) setReplicaAside(id tiers.PartitionID) error {

@@ -90,6 +90,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	n.recovering = pending != nil
 	takeOver := n.recovering && pending.TakeOver == stale.Location(n.bucket) && n.pending.Err() == nil
 	disk.Known = disk.Known || n.recovering && pending.Rebuilt // an empty disk is then an answer like any other
+	n.outdatedWAL.Store(n.recovering && pending.Rebuilt)
 	marker := n.c.DataDir + "/" + recovery.TakeOverFile
 	_, unmarked := n.d.FS.Stat(marker)
 	if n.d.TakeOver {
@@ -126,6 +127,10 @@ func (n *Node) joinCluster(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := n.setNewerLogsAside(ctx); err != nil {
+		return err
+	}
+	n.uncompared = n.member.Uncompared()
 	n.useFormatGate(n.member.Format())
 	n.d.Registry.MustRegister(n.member.Metrics())
 	return n.openSuspensions(ctx)

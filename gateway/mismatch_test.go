@@ -168,12 +168,12 @@ func TestControlPlaneFromTheMiddleOfACopy(t *testing.T) {
 	putBack(t, left, old, controlPlane...)
 	n = startNode(t, c, Deps{FS: left, Bucket: then})
 	_, err := n.Broker().Owner("orders", 0)
-	wantKind(t, "the partition", err, tiers.StorageFailed, "--in-place")
+	wantKind(t, "the partition", err, tiers.StorageFailed, "strandline recover")
 	if t.Failed() {
 		return
 	}
 	stopNode(t, n)
-	if _, err := Rebuild(t.Context(), c, RebuildDeps{FS: left, Bucket: then, InPlace: true}); err != nil {
+	if _, err := Recover(t.Context(), c, RecoverDeps{FS: left, Bucket: then}); err != nil {
 		t.Fatal(err)
 	}
 	consume(t, startNode(t, c, Deps{FS: left, Bucket: then}), 30)
@@ -304,7 +304,7 @@ func TestControlPlaneFromBeforeAPurge(t *testing.T) {
 	putBack(t, left, old, controlPlane...)
 	n = startNode(t, c, Deps{FS: left})
 	_, err := n.Broker().Owner("orders", 0)
-	wantKind(t, "the partition", err, tiers.StorageFailed, "older", "--take-over")
+	wantKind(t, "the partition", err, tiers.StorageFailed, "no record of the purge", "--take-over")
 	stopNode(t, n)
 	consume(t, startNode(t, c, Deps{FS: left, TakeOver: true}), 30)
 }

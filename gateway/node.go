@@ -54,6 +54,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
@@ -157,7 +158,9 @@ type Node struct {
 	trash         *trash.Bin                // nil without a bucket, like restores
 	restores      *undo.Service
 	takeOver      *recovery.TakeOver
-	recovering    bool // the cluster's database had a recovery.Pending
+	recovering    bool        // the cluster's database had a recovery.Pending
+	outdatedWAL   atomic.Bool // see broker.Options.Recovering
+	uncompared    string      // see suspension.Options
 	switching     *switching.Service
 	users         *users.Directory
 	kafka         *kafka.Server
@@ -189,7 +192,7 @@ func Start(ctx context.Context, c Config, d Deps) (*Node, error) {
 	n := &Node{c: c, d: d.withDefaults()}
 	if err := n.start(ctx); err != nil {
 		if c.Bucket == "" && d.Bucket == nil { // recover needs one
-			err = refusal{err, "doctor"}
+			err = advice.Next("doctor", err)
 		}
 		return nil, err
 	}

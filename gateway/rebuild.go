@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -59,6 +60,10 @@ type RebuildDeps struct {
 	PreviousStore control.Store
 
 	replaces string // see control.ClaimOptions.Replaces
+
+	// Recover sets these.
+	recovering bool   // see rebuild.Options.Recovering
+	outdated   string // why the previous database is no evidence that the bucket is current
 }
 
 // RebuildConfirmer can end a rebuild before its first write to the bucket, by returning an error.
@@ -101,7 +106,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	previous := recovery.Previous{
 		Shared: c.Control != "", URL: d.PreviousControl, Store: d.PreviousStore, FS: base.FS, Dir: c.DataDir,
 	}
-	o.KeepDatabase, o.Held = d.KeepDatabase, previous.Held()
+	o.KeepDatabase, o.Held, o.Recovering = d.KeepDatabase, previous.Held(), d.recovering
 	o.KeepReplicas = c.Control != "" && d.InPlace && d.Promote // so that a dry run has the same notes
 	if d.InPlace && c.Control == "" {
 		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
@@ -112,6 +117,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if err := previous.Compare(ctx, reader, &o); err != nil {
 			return rep, err
 		}
+		o.Uncompared = cmp.Or(o.Uncompared, d.outdated)
 		if o.RolledBack != "" {
 			o.PreviousSnapshots = previous.Survivor(ctx, false).State.Snapshots
 		}

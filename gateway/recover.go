@@ -16,6 +16,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/postgres"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
@@ -100,6 +101,7 @@ type recoverer struct {
 func (r *recoverer) open(ctx context.Context) (site recovery.Site, err error) {
 	site = recovery.Site{FS: r.d.FS, Dir: r.c.DataDir, Shared: r.c.Control != ""}
 	if site.Shared {
+		site.DiskID = diskID(r.d.FS, site.Dir)
 		site.Database, err = r.openDatabase(ctx, r.c.Control, r.d.Store)
 		if err == nil && (r.d.PreviousControl != "" || r.d.PreviousStore != nil) {
 			site.Previous, err = r.openDatabase(ctx, r.d.PreviousControl, r.d.PreviousStore)
@@ -190,7 +192,7 @@ func (r *recoverer) refuse() error {
 	query := fresh.Query()
 	query.Set("search_path", "strandline_"+r.d.Now().UTC().Format("20060102_150405"))
 	fresh.RawQuery = query.Encode()
-	return refusal{err, "recover --control='" + fresh.String() + "' --previous-control='" + old + "'"}
+	return advice.Next("recover --control='"+fresh.String()+"' --previous-control='"+old+"'", err)
 }
 
 // confirm returns nil if the plan may be applied.
@@ -215,6 +217,8 @@ func (r *recoverer) keepDatabase(ctx context.Context) (err error) {
 		r.c.Control, r.d.Store = r.d.PreviousControl, r.d.PreviousStore
 	}
 	switch {
+	case !takeOver && !r.survey.Shared:
+		err = r.markDirectory(false)
 	case !takeOver:
 		err = r.storePending(ctx, recovery.Pending{Rebuilt: true})
 	case r.survey.Shared:
@@ -261,6 +265,7 @@ func (r *recoverer) rebuild(ctx context.Context) error {
 		TakeOver:        r.survey.Source(r.choice).Holder > recovery.SameLine, // the choice has allowed that
 		PreviousControl: r.d.PreviousControl, PreviousStore: r.d.PreviousStore, Progress: r.d.Progress, Confirm: r,
 		FS: r.d.FS, Store: r.d.Store, Bucket: r.d.Bucket, Log: r.d.Log, Now: r.d.Now,
+		recovering: true, outdated: r.survey.Outdated(r.choice),
 	})
 	switch {
 	case err != nil:
@@ -285,6 +290,11 @@ func (r *recoverer) ConfirmRebuild(rep rebuild.Report) (err error) {
 	if err := r.confirm(); err != nil || r.survey.Shared {
 		return err
 	}
+	return r.markDirectory(!r.choice.InPlace)
+}
+
+// markDirectory makes a single node's next start finish the recovery. It also makes way for a new database if asked to.
+func (r *recoverer) markDirectory(newDatabase bool) error {
 	disk, err := local.OpenDisk(r.d.FS, r.c.DataDir, r.d.Log)
 	if errors.Is(err, fsys.ErrLocked) {
 		return inUse(r.c.DataDir)
@@ -292,7 +302,7 @@ func (r *recoverer) ConfirmRebuild(rep rebuild.Report) (err error) {
 	if err != nil {
 		return err
 	}
-	if err = recovery.MarkTakeOver(r.d.FS, r.c.DataDir, r.d.Now()); err == nil && !r.choice.InPlace {
+	if err = recovery.MarkTakeOver(r.d.FS, r.c.DataDir, r.d.Now()); err == nil && newDatabase {
 		err = recovery.SetDatabaseAside(r.d.FS, r.c.DataDir, r.d.Now())
 	}
 	return errors.Join(err, disk.Close())

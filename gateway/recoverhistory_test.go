@@ -4,7 +4,6 @@ package gateway
 
 import (
 	"fmt"
-	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -26,11 +25,7 @@ import (
 type moment struct {
 	disk   *mem.FS
 	bucket *memory.Bucket
-	logs   map[string]logEnds // by topic
 }
-
-// logEnds says where the records of a topic's only partition are.
-type logEnds struct{ localStart, localEnd, inBucket, end tiers.Offset }
 
 // The moments of a history. The hold, the erasure and the topic "late" follow the backup.
 const (
@@ -50,8 +45,7 @@ type history struct {
 	config  Config
 	moments [latest + 1]moment
 	backup  *memory.Bucket
-	// written has the key of every record, and final those that the node served last, by topic and offset.
-	written, final map[string]map[tiers.Offset]string
+	written map[string]map[tiers.Offset]string // the key of every record, by topic and offset
 }
 
 func writeHistory(t *testing.T) *history {
@@ -88,12 +82,9 @@ func writeHistory(t *testing.T) *history {
 				copier.Close()
 				s.must(err)
 			}
-			h.save(s, at)
+			h.moments[at].disk, h.moments[at].bucket = killed(s.disk, s.objects)
 		}
-		h.config, h.final = s.config, map[string]map[tiers.Offset]string{}
-		for topic := range h.written {
-			h.final[topic] = s.records(topic)
-		}
+		h.config = s.config
 	})
 	return h
 }
@@ -150,24 +141,6 @@ func administer(s *site, at int) {
 		s.must(s.api.Retain(ctx, "classic", 0, true))
 		s.must(s.api.AlterConfigs(ctx, "classic", map[string]*string{"local.retention.bytes": nil}))
 	}
-}
-
-func (h *history) save(s *site, at int) {
-	m := moment{logs: map[string]logEnds{}}
-	for topic := range maps.Keys(h.written) {
-		described, err := s.api.Topic(s.t.Context(), topic)
-		s.must(err)
-		p := described.Detail[0]
-		ends := logEnds{
-			tiers.Offset(p.LocalLogStart), tiers.Offset(p.LogEnd), tiers.Offset(p.RemoteEnd), tiers.Offset(p.LogEnd),
-		}
-		if topic == "switched" || topic == "native" {
-			ends.inBucket = ends.end
-		}
-		m.logs[topic] = ends
-	}
-	m.disk, m.bucket = killed(s.disk, s.objects)
-	h.moments[at] = m
 }
 
 // records returns the keys of a topic's readable records by offset.

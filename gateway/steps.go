@@ -100,6 +100,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 			}
 			o.Journal = closedJournal{there.Rev}
 		}
+		o.Recovering = n.outdatedWAL.Load
 		o.RowsSince, o.RacyWrites = n.rows, n.racyWrites.Load
 		o.Seals, _ = n.store.(control.SealStore)
 		if o.WAL, o.Registerer = n.c.Diskless, n.d.Registry; n.member != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
@@ -44,6 +45,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 			return err
 		}
 	}
+	n.outdatedWAL.Store(recovery.IsMarked(n.d.FS, n.c.DataDir))
 	n.claimAt = n.d.Now()
 	claim, err := control.AcquireClaim(ctx, n.bucket, n.withLease(o))
 	if err != nil {
@@ -64,10 +66,19 @@ func (n *Node) openTakeOver(ctx context.Context) error {
 	if n.recovering {
 		end = func(ctx context.Context) error { return recovery.EndPending(ctx, n.store, n.session) }
 	}
-	n.takeOver = recovery.OpenTakeOver(n.broker, n.d.FS, n.c.DataDir, end, n.d.Log)
-	if n.takeOver.Marked() {
-		n.startTask(ctx, "stop checking the bucket after the take-over", n.takeOver.Run)
+	n.takeOver = recovery.OpenTakeOver(n.broker, n.groups, n.d.FS, n.c.DataDir, end, n.d.Log)
+	if !n.takeOver.Marked() {
+		return nil
 	}
+	if err := n.takeOver.RememberOffsets(ctx, n.store); err != nil {
+		return err
+	}
+	n.startTask(ctx, "stop checking the bucket after the take-over", func(ctx context.Context) {
+		n.takeOver.Run(ctx)
+		if ctx.Err() == nil { // every partition has had a leader
+			n.outdatedWAL.Store(false)
+		}
+	})
 	return nil
 }
 
@@ -105,14 +116,14 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 		o.Known = func(instance string) bool { return slices.Contains(known, instance) }
 		switch {
 		case held.Cluster != n.cluster && (o.Known(held.Instance) || o.Known(held.Line)):
-			return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+			return advice.Recover(tiers.E(tiers.Conflict, "start", n.c.DataDir,
 				"%s does not belong to cluster %s, which this data directory ran on bucket %s; it may have been "+
-					"copied without %s-wal: "+recreateAdvice, ControlFile, held.Cluster, n.bucket, ControlFile)
+					"copied without %s-wal: "+recreateAdvice, ControlFile, held.Cluster, n.bucket, ControlFile))
 		case held.Instance == "" || o.Known(held.Instance):
 		case held.Line != "" && o.Known(held.Line):
 			return n.outdatedError(ctx, held)
 		case len(known) == 0 && held.Cluster == n.cluster:
-			return recovery.MissingStartsError("start", n.c.DataDir, n.bucket, held, "run `strandline recover`")
+			return advice.Recover(recovery.MissingStartsError("start", n.c.DataDir, n.bucket, held, "run `strandline recover`"))
 		default:
 			return nil // AcquireClaim will fail, so write nothing
 		}
@@ -139,18 +150,18 @@ func (n *Node) outdatedError(ctx context.Context, held control.ClaimRecord) erro
 	if age.Order == compare.Older {
 		return n.olderBucket(age.Why())
 	}
-	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+	return advice.Recover(tiers.E(tiers.Conflict, "start", n.c.DataDir,
 		"this is an outdated copy of the data directory that last used the bucket %s (node %d, since %s), "+
 			"possibly a backup: use the current directory, or run `strandline recover` to update this "+
 			"copy from the bucket and keep the local records; "+control.RebuildWarning,
-		n.bucket, held.Node, held.At.Format(time.RFC3339))
+		n.bucket, held.Node, held.At.Format(time.RFC3339)))
 }
 
 func (n *Node) olderBucket(why string) error {
-	return tiers.E(tiers.Conflict, "start", n.bucket.String(),
+	return advice.Recover(tiers.E(tiers.Conflict, "start", n.bucket.String(),
 		"the bucket is older than the data directory %s (%s), possibly because the bucket was restored from a backup: "+
 			"restore the bucket's latest state, or run `strandline recover` to continue from the data directory and "+
-			"upload the missing segments that are still on disk; add --backup if you have one", n.c.DataDir, why)
+			"upload the missing segments that are still on disk; add --backup if you have one", n.c.DataDir, why))
 }
 
 // releaseClaim marks a clean shutdown. Without a final snapshot it leaves the claim held, so
@@ -179,15 +190,16 @@ func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
 	case compare.Older:
 		return n.olderBucket(age.Why())
 	case compare.Newer:
-		return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+		return advice.Recover(tiers.E(tiers.Conflict, "start", n.c.DataDir,
 			"%s is older than the metadata in the bucket %s (%s), possibly a backup or a copy without %s-wal: "+
-				recreateAdvice, ControlFile, n.bucket, age.Why(), ControlFile)
+				recreateAdvice, ControlFile, n.bucket, age.Why(), ControlFile))
 	case compare.Diverged:
-		return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+		return advice.Recover(tiers.E(tiers.Conflict, "start", n.c.DataDir,
 			"the bucket %s (%s) and %s (%s) each lack changes of the other: `strandline recover` shows how to keep "+
-				"either", n.bucket, age.First[0], ControlFile, age.Second[0])
+				"either", n.bucket, age.First[0], ControlFile, age.Second[0]))
 	case compare.Unknown: // the start writes a new snapshot, which is how such damage is repaired
 		n.d.Log.Warn("starting without proof that the bucket and the control database match", "cause", age.Why())
+		n.uncompared = age.Why()
 	case compare.Same:
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/diskgate"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -62,10 +63,10 @@ func (n *Node) checkNewDataDir(ctx context.Context) error {
 	if rep.Generation == 0 && rep.Newest == 0 && len(rep.Damaged) == 0 {
 		return nil
 	}
-	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+	return advice.Recover(tiers.E(tiers.Conflict, "start", n.c.DataDir,
 		"the data directory is empty and the bucket %s holds cluster %s: run `strandline recover` to restore it, or "+
 			"choose another bucket prefix for a new cluster; "+control.RebuildWarning,
-		n.bucket, cmp.Or(st.Cluster, "(unreadable ID)"))
+		n.bucket, cmp.Or(st.Cluster, "(unreadable ID)")))
 }
 
 // checkNoPartitions rejects a data directory that has partitions but no control database.
@@ -76,9 +77,9 @@ func (n *Node) checkNoPartitions() error {
 	}
 	for _, e := range entries {
 		if OfPartition(e) {
-			return tiers.E(tiers.StorageFailed, "start", n.c.DataDir,
+			return advice.Recover(tiers.E(tiers.StorageFailed, "start", n.c.DataDir,
 				"%s is missing, but partition directories exist (%s): "+recreateAdvice+"; without a bucket, "+
-					"get the file back from this disk, not from a backup", ControlFile, e.Name())
+					"get the file back from this disk, not from a backup", ControlFile, e.Name()))
 		}
 	}
 	return nil
@@ -125,9 +126,9 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 		switch there.Cluster {
 		case n.cluster:
 		case "":
-			return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
+			return advice.RecoverBackup(tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
 				"this node has remote data, but the bucket %s is empty or has lost cluster/: "+control.LostBucketAdvice+
-					"; without a backup, `strandline serve --take-over` continues with what is left", n.bucket)
+					"; without a backup, `strandline serve --take-over` continues with what is left", n.bucket))
 		default:
 			return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
 				"this node has remote data, but %s does not hold its cluster: set bucket to its previous value", n.bucket)
@@ -158,6 +159,6 @@ func hasUploaded(ctx context.Context, store control.Store) (found bool, err erro
 const recreateAdvice = "run `strandline recover` to recreate it from the bucket and keep the local records"
 
 func (n *Node) corruptStore(cause error) error {
-	return tiers.E(tiers.StorageFailed, "start", n.controlPath(),
-		"the file is corrupt or does not match %s-wal: %w; "+recreateAdvice, ControlFile, cause)
+	return advice.RecoverBy(tiers.E(tiers.StorageFailed, "start", n.controlPath(),
+		"the file is corrupt or does not match %s-wal: %w", ControlFile, advice.Cause(cause)), recreateAdvice)
 }

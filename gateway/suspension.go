@@ -30,6 +30,8 @@ func (n *Node) openSuspensions(ctx context.Context) error {
 		Node: tiers.NodeID(n.c.NodeID), Shared: n.member != nil, Format: n.format, Settings: settings, Log: n.d.Log,
 		Documents: control.DocumentWriter{Store: documents, Session: n.session, Publish: publish},
 		Apply:     func(ctx context.Context) error { return n.broker.ApplySuspensions(ctx) },
+
+		Uncompared: n.uncompared,
 	}
 	if n.bucket != nil {
 		n.openTrash(documents, settings)

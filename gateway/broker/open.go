@@ -249,6 +249,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Metrics:     h.o.Metrics,
 	}
 	d.MayEvict = h.o.bucketPending
+	d.Recovering = h.o.recovering()
 	if h.losses != nil {
 		d.Losses = h.losses
 	}

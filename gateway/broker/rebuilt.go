@@ -40,3 +40,5 @@ func (b *Broker) electRebuilt(ctx context.Context) {
 		b.o.Log.Info("electing the replicas with the newest records as leaders after a rebuild from the bucket", "partitions", len(rules), "failed_partitions", len(failed))
 	}
 }
+
+func (o *Options) recovering() bool { return o.Recovering != nil && o.Recovering() }

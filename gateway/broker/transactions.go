@@ -81,7 +81,13 @@ func (b *Broker) ProducersByID(id tiers.PartitionID) (ProducerLog, error) {
 	t, _ := b.Catalog().WithDeleted().TopicByID(id.Topic)
 	if b.wal != nil && id.Index >= 0 && int(id.Index) < len(t.Partitions) && t.Partitions[id.Index].Seal.Sealed() {
 		p := t.Partitions[id.Index]
-		return b.wal.Writer(wal.Partition{ID: id, Gen: p.Gen, Topic: t.Deletion().Name, Seal: p.Seal}), nil
+		log := b.wal.Writer(wal.Partition{ID: id, Gen: p.Gen, Topic: t.Deletion().Name, Seal: p.Seal, LeaderEpoch: p.Epoch})
+		if b.o.recovering() { // a disk may have the markers of the transactions that seem to be open
+			if err := log.CheckRegistered(); err != nil {
+				return nil, err
+			}
+		}
+		return log, nil
 	}
 	o, err := b.ReplicaByID(id.Topic, id.Index)
 	if err != nil {

@@ -288,8 +288,10 @@ func (r *run) noteKept() {
 	for _, id := range k.findings.AwaitedNodes {
 		nodes = append(nodes, fmt.Sprint(id))
 	}
-	note(nodes, "this command cannot see the nodes' disks, which have the records from after the round unless they "+
-		"were evicted; start these nodes with their data directories")
+	if len(nodes) > 0 {
+		r.report.noteRoutine("this command cannot see the nodes' disks, which have the records from after the round "+
+			"unless they were evicted; start these nodes with their data directories: %s", strings.Join(nodes, ", "))
+	}
 	r.noteKeptErasures()
 	note(k.findings.LostTrash, "the trash of removals after the round is lost, so they cannot be undone in these topics")
 	note(k.findings.Compacted, "deleted keys and earlier values can return in these compacted topics")

@@ -38,10 +38,10 @@ func (r *run) reconcileKept(
 			delete(k.tails, id)
 		}
 	}
-	doubtful := p.Placement.DiskLost
+	var doubtful bool
 	if r.opts.Held == nil {
 		r.await(p)
-		doubtful = doubtful || len(missing) > 0
+		doubtful = sealed == nil || len(missing) > 0 // all disks of a classic partition may be lost
 		for _, m := range missing {
 			unconfirmed = append(unconfirmed, Gap{m.From, m.End})
 		}
@@ -54,9 +54,15 @@ func (r *run) reconcileKept(
 		var held []seal.Range
 		for _, h := range r.opts.Held(id, p.Gen, from) {
 			held = append(held, seal.Range{From: h.From, End: h.To})
-			if sealed == nil {
-				end = max(end, h.To)
+		}
+		// A disk that is newer than the database can have evicted records that follow its uploads.
+		if n := len(held); sealed == nil && n > 0 && held[n-1].End > end {
+			if last := len(missing) - 1; last >= 0 && missing[last].End == end {
+				missing[last].End = held[n-1].End
+			} else {
+				missing = append(missing, seal.Range{From: end, End: held[n-1].End})
 			}
+			end = held[n-1].End
 		}
 		missing = without(missing, held)
 		if len(held) == 0 && sealed == nil {
@@ -71,8 +77,8 @@ func (r *run) reconcileKept(
 	res.LogEnd, res.Gaps = end, nil
 	for _, m := range missing {
 		res.Gaps = append(res.Gaps, plan.Range(m))
-		r.report.Note("offsets %v of %s are neither in the backup nor on disk: to continue without them, run "+
-			"`strandline topic reopen %s/%d --accept-loss`", m, name, t.Name, p.Index)
+		r.report.noteRoutine("offsets %v of %s are neither in the backup nor on disk: to continue without them, run "+
+			"`strandline verify`, and then `strandline topic reopen %s/%d --accept-loss`", m, name, t.Name, p.Index)
 	}
 	return sealed, unconfirmed
 }

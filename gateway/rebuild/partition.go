@@ -26,7 +26,7 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 	// that any node has used for this partition.
 	lost := len(r.journal.Damaged) + len(r.journal.Missing)
 	unrecorded := tiers.LeaderEpoch(max(0, r.generation-r.journal.SnapshotGeneration) + int64(lost))
-	p.Epoch = max(p.Epoch+unrecorded+1, judgment.MinEpoch)
+	p.Epoch = max(p.Epoch+unrecorded+1, judgment.MinEpoch, r.survivingEpoch(id)+1)
 
 	if judgment.Repeat != nil {
 		r.repeats = append(r.repeats, repeat{*judgment.Repeat, p.Epoch})
@@ -41,6 +41,8 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 		sealed = r.reconcileSealed(t, p, judgment)
 	case !r.opts.InPlace: // the disk may have what the bucket lacks
 		r.reconcileGaps(t, p, judgment)
+	case r.opts.Recovering && t.Configs["remote.storage.enable"] != "false": // otherwise they were deleted on request
+		r.noteLostTail(id, judgment)
 	}
 	rep := PartitionReport{
 		Topic: t.Name, ID: t.ID, Index: p.Index, LogStart: judgment.LogStart, LogEnd: judgment.LogEnd, Epoch: p.Epoch,

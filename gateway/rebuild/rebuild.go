@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -39,6 +40,9 @@ type Options struct {
 	Node    tiers.NodeID // leads every partition from now on
 	// KeepReplicas leaves replicated partitions on their nodes instead of giving them to Node.
 	KeepReplicas bool
+	// Recovering means that the nodes will continue each object-first partition after its longest log on disk. Every
+	// partition of a cluster then waits for its replicas.
+	Recovering bool
 	// Instance is written to the claim. The rebuilt data directory must record it to take over
 	// the claim. If empty, a random value is used.
 	Instance string
@@ -102,6 +106,10 @@ func Run(ctx context.Context, b remote.Bucket, s control.Store, o Options) (Repo
 // Inspection holds the findings of a read-only pass.
 type Inspection struct{ run run }
 
+// SurvivorContinues reports whether Options.Survivor has proved to be a later state of the bucket's cluster. The
+// receiver may be nil.
+func (in *Inspection) SurvivorContinues() bool { return in != nil && in.run.survivorContinues }
+
 // Inspect reads the bucket without writing to it, and returns the error with which Run would refuse it.
 func Inspect(ctx context.Context, b remote.Bucket, o Options) (*Inspection, Report, error) {
 	o.Progress = cmp.Or(o.Progress, new(Progress))
@@ -153,8 +161,12 @@ type pass struct {
 	// generation is the claim generation before this run took the claim.
 	generation int64
 
-	salvages         []salvage
-	survivingUploads map[tiers.PartitionID][]tiers.RemoteSegment // of Options.Survivor, once they are needed
+	survivorContinues bool                                    // see Inspection.SurvivorContinues
+	surviving         map[tiers.PartitionID]control.Partition // of Options.Survivor, once they are needed
+	salvages          []salvage
+	survivingUploads  map[tiers.PartitionID][]tiers.RemoteSegment // of Options.Survivor, once they are needed
+
+	lostTails []promotion.Tail // see noteLostTail
 
 	deletion suspension.Record
 	kept     *keeping               // nil unless the surviving database's facts are kept
@@ -233,6 +245,9 @@ func (r *run) read(ctx context.Context) error {
 	if r.kept == nil {
 		r.consultSurvivor()
 	} else if err := r.concludeKeeping(); err != nil {
+		return err
+	}
+	if err := r.recordLostTails(); err != nil {
 		return err
 	}
 	r.finishOffsets()

@@ -58,6 +58,8 @@ type Report struct {
 	Gets    int64   `json:"get_requests"`
 	Stats   int64   `json:"stat_requests"`
 	Seconds float64 `json:"seconds"`
+
+	routine map[string]bool // the notes that Caveats omits
 }
 
 // PartitionReport describes one recovered partition.
@@ -121,6 +123,20 @@ type OffsetReport struct {
 // Note adds a line of text to the report.
 func (r *Report) Note(format string, args ...any) {
 	r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
+}
+
+// noteRoutine adds a note that needs no attention, or only repeats the gaps or the awaited nodes.
+func (r *Report) noteRoutine(format string, args ...any) {
+	if r.routine == nil {
+		r.routine = map[string]bool{}
+	}
+	r.Note(format, args...)
+	r.routine[r.Notes[len(r.Notes)-1]] = true
+}
+
+// Caveats returns the notes that need attention, and that no other field of the report repeats.
+func (r *Report) Caveats() []string {
+	return slices.DeleteFunc(slices.Clone(r.Notes), func(note string) bool { return r.routine[note] })
 }
 
 func (r *Report) orphan(key string, size int64, why string) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -58,7 +59,8 @@ func (r *run) readWAL(ctx context.Context) (err error) {
 		}
 	}
 	if r.wal.Checkpoint != "" {
-		r.report.Note("restored the write-ahead log index of object-first topics from checkpoint %s and %s", r.wal.Checkpoint, human.Count(r.wal.Entries, "later commit"))
+		r.report.noteRoutine("restored the write-ahead log index of object-first topics from checkpoint %s and %s",
+			r.wal.Checkpoint, human.Count(r.wal.Entries, "later commit"))
 	}
 	for _, c := range r.wal.Corrupt {
 		r.report.Note("corrupt commit-log object %s", c)
@@ -125,6 +127,12 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 	if r.opts.InPlace {
 		evicted := seal.Range{From: b.WALStart(), End: r.evictedBelow(id, p.Gen, b.WALStart())}
 		r.planSalvage(r.wal, id, p.Gen, without(within(b.Missing(b.WAL.End), []seal.Range{evicted}), lost))
+	}
+	if r.opts.Recovering && r.opts.Held != nil && r.opts.Backup == nil {
+		if held := r.opts.Held(id, p.Gen, math.MaxInt64); len(held) > 0 && held[0].To > max(b.WAL.End, b.Start) {
+			r.report.doubt(OutdatedMetadata, "the bucket lacks records of %s-%d that the disk has, and may also lack "+
+				"later changes of topics and settings", t.Name, p.Index)
+		}
 	}
 	missing := b.Missing(b.WALStart())
 	resume, err := b.Plan(tiers.NoOffset, false)

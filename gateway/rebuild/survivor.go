@@ -50,10 +50,11 @@ func (r *run) consultSurvivor() {
 			"erase requests that followed the round are not listed and must be repeated: %v", err)
 		return
 	}
+	r.survivorContinues = true
 	r.noteRevertedErasures(s.State)
 	r.noteLaterTopics(s.State)
 	r.noteMoves(s.State)
-	if s.State.Rev > r.state.Rev-control.Rev(len(r.revived)) || r.hasSealed() {
+	if !r.opts.Recovering && (s.State.Rev > r.state.Rev-control.Rev(len(r.revived)) || r.hasSealed()) {
 		r.report.Note("this mode returns to the backup's topics, settings and assignments; `strandline recover` keeps " +
 			"those of the surviving database instead, and the object-first records on disk")
 	}
@@ -87,8 +88,20 @@ func (r *run) checkSurvivor(st control.State) error {
 	return nil
 }
 
-// noteLostCommits names the object-first topics. A disk can have records beyond the end of the backup's WAL, and only
-// the operator may let the WAL continue after them, because later ones can have been acknowledged too.
+// survivingEpoch returns a partition's leader epoch in the surviving database, or NoEpoch. A rebuild after the round
+// has raised it by more than a promotion allows for.
+func (r *run) survivingEpoch(id tiers.PartitionID) tiers.LeaderEpoch {
+	if r.surviving == nil && r.opts.Survivor != nil {
+		r.surviving = partitionsOf(r.opts.Survivor.State)
+	}
+	if p, ok := r.surviving[id]; ok {
+		return p.Epoch
+	}
+	return tiers.NoEpoch
+}
+
+// noteLostCommits names the object-first topics. A disk can have records beyond the end of the backup's WAL, which
+// continues after them only in a recovery.
 func (r *run) noteLostCommits() {
 	var names []string
 	for _, t := range r.state.Topics {
@@ -96,9 +109,9 @@ func (r *run) noteLostCommits() {
 			names = append(names, t.Name)
 		}
 	}
-	if len(names) > 0 {
-		r.report.Note("object-first partitions that were written after the round can stay offline until you run "+
-			"`strandline topic reopen TOPIC --accept-loss`, which keeps the records on disk: %s", strings.Join(names, ", "))
+	if len(names) > 0 && !r.opts.Recovering {
+		r.report.Note("object-first partitions that were written after the round can stay offline until you stop all "+
+			"nodes and run `strandline recover`, which keeps the records on disk: %s", strings.Join(names, ", "))
 	}
 }
 

@@ -30,6 +30,7 @@ var arrows = map[string]string{
 		"tiers tiers/fsys tiers/remote tiers/wal gateway/control gateway/human " +
 		"gateway/internal/guard gateway/internal/ageclock tiers/partition",
 
+	"gateway/internal/advice":   "tiers",
 	"gateway/internal/ageclock": "",
 	"gateway/internal/repairs": "tiers tiers/local tiers/partition gateway/internal/format gateway/internal/mesh " +
 		"gateway/internal/stall",
@@ -149,7 +150,8 @@ var arrows = map[string]string{
 		"tiers/internal/jobs tiers/internal/invariants",
 
 	// Control database operations, shared by the SQL engines.
-	"gateway/control/internal/sqlstore": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
+	"gateway/control/internal/sqlstore": "gateway/internal/advice " +
+		"gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
 
 	// Typed values and terminal output, shared with cmd.
 	"gateway/human": "",
@@ -170,9 +172,11 @@ var arrows = map[string]string{
 	"gateway/internal/notify": "",
 	"gateway/internal/stall":  "tiers/remote",
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify " +
-		"gateway/internal/format gateway/human seal gateway/internal/stale gateway/internal/compare tiers/plan",
+		"gateway/internal/format gateway/human seal gateway/internal/stale gateway/internal/compare tiers/plan " +
+		"gateway/internal/advice",
 	"gateway/internal/compare": "tiers",
 	"gateway/internal/recovery": "gateway/internal/stall gateway/internal/format gateway/internal/txnstate " +
+		"gateway/internal/advice gateway/groups tiers/partition tiers/plan " +
 		"tiers tiers/fsys tiers/fsys/mem tiers/local tiers/remote gateway/broker " +
 		"gateway/control gateway/control/postgres gateway/control/sqlite gateway/rebuild gateway/internal/cluster " +
 		"gateway/internal/compare gateway/internal/health gateway/internal/mesh gateway/internal/stale " +
@@ -190,8 +194,9 @@ var arrows = map[string]string{
 	// Gateway: partition is the only entry point to a log.
 	"gateway/control": "tiers/deleter " +
 		"seal tiers tiers/remote tiers/partition gateway/internal/format gateway/internal/compare",
-	"gateway/control/model":       "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
-	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
+	"gateway/control/model": "gateway/internal/txnstate gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
+	"gateway/control/sqlite": "gateway/internal/advice " +
+		"tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
 	"gateway/control/controltest": "gateway/internal/txnstate seal tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/rebuild": "gateway/internal/promotion gateway/internal/format gateway/internal/acceptedloss tiers/scanner " +
 		"gateway/internal/compare gateway/internal/needed gateway/internal/trash " +

@@ -489,6 +489,9 @@ func TestKeptDatabaseServesNoHistoryThatItsUploadsDiscarded(t *testing.T) {
 		if next.serves(record{"t", 2}) || !next.serves(record{"t", 0}) || !next.serves(record{"t", 6}) {
 			t.Error("the discarded record is served, or one beside the gap is not")
 		}
+		if !strings.Contains(text(report), "`strandline verify`, and then `strandline topic reopen t/0 --accept-loss`") {
+			t.Error(text(report))
+		}
 		next.verify("t")
 		must(t, next.Admin().Reopen(t.Context(), "t", 0, true))
 		next.wantContents("t", want)

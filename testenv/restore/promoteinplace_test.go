@@ -158,7 +158,7 @@ func TestPromotionInPlaceNamesTheTopicsThatNeedAttention(t *testing.T) {
 	s.fill("more", nil)
 	s.Shutdown()
 	report := s.promoteInPlace(target)
-	for _, want := range []string{"topic more is missing", "--accept-loss`, which keeps the records on disk: results\n"} {
+	for _, want := range []string{"topic more is missing", "recover`, which keeps the records on disk: results\n"} {
 		if !strings.Contains(report, want) || strings.Contains(report, "topic input is missing") {
 			t.Errorf("want %q, and no other missing topic, in:\n%s", want, report)
 		}

@@ -1,49 +1,96 @@
 package simulation
 
-// `strandline recover` in a cluster. Package gateway has the cases of a single node.
+// Scenarios of `strandline recover`. Its table of lost and older stores is in recovertable_test.go.
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/gateway"
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// recoverFrom is `strandline recover --yes` with an optional backup, while all nodes are down. It passes a new database
-// if the command asks for one, and leaves the world with the stores that the plan names.
-func (w *world) recoverFrom(backup *memory.Bucket, single bool) (plan *gateway.RecoveryPlan, _ string) {
-	m, database := w.machines[0], w.database.Load()
-	if !single {
-		m = newMachine(w, 0)
+// recoverRun is a command line of `strandline recover`, for which all nodes are down.
+type recoverRun struct {
+	on       *machine
+	backup   *memory.Bucket // may be nil
+	previous *model.Store   // may be nil
+	dryRun   bool
+	step     func() // called around the command's writes to the buckets and to a cluster's database
+}
+
+const backupURL = "memory:backup"
+
+func (w *world) newRecoverRun(backup *memory.Bucket) *recoverRun {
+	run := &recoverRun{on: w.machines[0], backup: backup, step: func() {}}
+	if !w.single() {
+		run.on = newMachine(w, 0)
 	}
-	command, disk := m.newCommand()
+	return run
+}
+
+// recoverOnce runs the command. If that asks for a new database, it gives the world one and runs the command again.
+func (w *world) recoverOnce(run *recoverRun) (*gateway.RecoveryPlan, error) {
+	command, disk := run.on.newCommand()
 	defer command.kill()
-	deps := gateway.RecoverDeps{FS: disk, Log: m.logger(command), Bucket: bucketClient{w.bucket, command}}
-	if backup != nil {
-		deps.Backup, deps.BackupBucket = "memory:backup", bucketClient{backup, command}
+	reach := func(b *memory.Bucket) remote.Bucket { return bucketClient{watchedBucket{b, run.step}, command} }
+	deps := gateway.RecoverDeps{FS: disk, Log: run.on.logger(command), Bucket: reach(w.bucket), DryRun: run.dryRun}
+	if run.backup != nil {
+		deps.Backup, deps.BackupBucket = backupURL, reach(run.backup)
 	}
+	transact := func(ctx context.Context, op string, apply func() error) error {
+		if verb, _, _ := strings.Cut(op, " "); !slices.Contains([]string{"read", "list", "dump", "scan"}, verb) {
+			defer run.step()
+		}
+		return command.transact(ctx, op, apply)
+	}
+	if !w.single() {
+		deps.Store = w.database.Load().Through(transact)
+	}
+	if run.previous != nil {
+		deps.PreviousStore = run.previous.Through(transact)
+	}
+	plan, err := gateway.Recover(w.ctx, run.on.config(), deps)
+	if run.previous == nil && strings.Contains(gateway.NextCommand(err), "--previous-control") {
+		run.previous = w.database.Swap(model.New(model.Options{}))
+		return w.recoverOnce(run)
+	}
+	if plan != nil {
+		w.note("%s", planText(plan))
+	}
+	return plan, err
+}
+
+func planText(plan *gateway.RecoveryPlan) string {
+	var text strings.Builder
+	plan.WriteTo(&text)
+	return text.String()
+}
+
+func (w *world) useBucketOf(plan *gateway.RecoveryPlan, run *recoverRun) {
+	if plan.Bucket == backupURL {
+		w.bucket = run.backup
+	}
+}
+
+// applyRecover is `strandline recover --yes`, and leaves the world with the stores that the plan names.
+func (w *world) applyRecover(run *recoverRun) (plan *gateway.RecoveryPlan) {
 	w.retry("the recovery", func() (err error) { // it refuses until the leases have ended
-		if !single {
-			deps.Store = database.Through(command.transact)
-		}
-		plan, err = gateway.Recover(w.ctx, m.config(), deps)
-		if strings.Contains(fmt.Sprint(err), "--previous-control") {
-			deps.PreviousStore, database = deps.Store, model.New(model.Options{})
-		}
+		plan, err = w.recoverOnce(run)
 		return err
 	})
-	var text strings.Builder
-	checked(plan.WriteTo(&text))(w)
-	w.note("%s", text.String())
-	w.database.Store(database)
-	if backup != nil && plan.Bucket == deps.Backup {
-		w.bucket = backup
-	}
-	return plan, text.String()
+	w.useBucketOf(plan, run)
+	return plan
 }
 
 func TestRecoverOfACluster(t *testing.T) {
@@ -101,13 +148,13 @@ func TestRecoverOfACluster(t *testing.T) {
 				if c.database == "lost" {
 					w.database.Store(model.New(model.Options{}))
 				}
-				plan, _ := w.recoverFrom(backup, false)
+				plan := w.applyRecover(w.newRecoverRun(backup))
 				w.equal(plan.Action, c.action)
 				w.require(plan.Whole(), "the plan has a loss")
 				if c.database == "intact" && plan.Rebuild != nil {
 					w.require(plan.Rebuild.Kept != nil, "the database was discarded")
 				}
-				again, _ := w.recoverFrom(nil, false)
+				again := w.applyRecover(w.newRecoverRun(nil))
 				if c.action != "take-over" {
 					w.require(!again.Applied, "a second run has changed something")
 				}
@@ -125,4 +172,154 @@ func TestRecoverOfACluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+// loseDatabase kills the nodes, and leaves them with an older bucket and no database.
+func (w *world) loseDatabase(older *memory.Bucket) {
+	w.crashNodes(w.machines...)
+	w.bucket = older
+	w.database.Store(model.New(model.Options{}))
+	if w.single() {
+		w.must(w.machines[0].currentDisk().Remove(w.machines[0].config().DataDir + "/" + gateway.ControlFile))
+		w.own.setLost(true)
+	}
+}
+
+func TestRecoverContinuesTheWALAfterTheDisks(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			w.start()
+			diskless, values := settings{"diskless.enable": "true"}, numbered("v", 6)
+			evicted := w.createOn("evicted", diskless, w.machines[0])
+			w.createOn("txn", diskless, w.machines...)
+			w.produce(evicted, values[:3]...)
+			client := w.franz(kgo.TransactionalID("writer"), kgo.TransactionTimeout(10*time.Minute))
+			defer client.Close()
+			begin := func(value string) {
+				w.must(client.BeginTransaction())
+				w.must(client.ProduceSync(w.ctx, &kgo.Record{Topic: "txn", Value: []byte(value)}).FirstErr())
+			}
+			begin("committed")
+			older := w.bucket.Clone() // its WAL has the only copy of the first records, and an open transaction
+			w.must(client.EndTransaction(w.ctx, kgo.TryCommit))
+			begin("open")
+			w.uploadAll(evicted, 3)
+			w.evictUploaded("evicted")
+			w.produce(evicted, values[3:]...)
+			w.sleep(lease) // for the replicas
+
+			w.loseDatabase(older)
+			w.applyRecover(w.newRecoverRun(nil))
+			w.own.setLost(false)
+			w.startNodes(w.machines...)
+			w.passStatus(func(string) bool { return false })
+			w.wantValues(evicted, values...)
+			w.checkReplicasContinue("txn")
+			reader := w.franz(kgo.ConsumeTopics("txn"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+			defer reader.Close()
+			ctx, cancel := context.WithTimeout(w.ctx, patience)
+			defer cancel()
+			var got []string
+			for len(got) < 2 && ctx.Err() == nil {
+				reader.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
+			}
+			w.equal(got, "[committed v]")
+		})
+	})
+}
+
+// Nothing but the disks shows that the database and the bucket have returned to the same moment.
+func TestAdviceAfterARollbackOfAllButTheDisksWorks(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, values := w.createOn("wal", settings{"diskless.enable": "true"}, a, b, c), numbered("v", 6)
+		w.produce(p, values[:3]...)
+		older := w.stores().clone()
+		w.produce(p, values[3:]...)
+		w.produce(w.createOn("late", nil, a), "the only copy")
+		w.sleep(lease) // for the replicas
+		w.crashNodes(a, b, c)
+		w.bucket = older.bucket
+		w.database.Store(older.database)
+		w.equal(w.applyRecover(w.newRecoverRun(nil)).Summary, "")
+
+		w.startNodes(a, b, c)
+		w.retry("the advice", func() error {
+			return containing(checked(a.conditions())(w), "`strandline recover` on this machine")
+		})
+		w.require(a.stores("the only copy"), "the later topic was deleted")
+		run := w.newRecoverRun(nil)
+		run.on = w.leaderOf(p)
+		w.stopNodes(a, b, c)
+		w.must(containing(w.applyRecover(run).Next, "resume-deletion"))
+		w.startNodes(a, b, c)
+		w.passStatus(func(string) bool { return false })
+		w.wantValues(p, values...)
+	})
+}
+
+func TestOnlyAnUnpublishedElectionLeavesTheBucketCurrent(t *testing.T) {
+	for _, election := range []bool{true, false} {
+		directed(t, func(w *world, a, b, c *machine) {
+			p := w.createOn("t", nil, a, b, c)
+			w.sleep(lease) // the bucket has everything so far
+			w.changesRefused.Store(true)
+			if election {
+				w.elect(p, b)
+			} else {
+				_ = a.configure(p, settings{"retention.ms": "-1"}) // it is stored, and fails to reach the bucket
+			}
+			deps := gateway.RebuildDeps{InPlace: true, DryRun: true, Bucket: w.bucket, PreviousStore: w.database.Load()}
+			w.equal(len(checked(gateway.Rebuild(w.ctx, a.config(), deps))(w).Doubts) == 0, election)
+		})
+	}
+}
+
+// Without an object-first topic, nothing shows that the database is older than the disk.
+func TestRecoverServesACompactionThatTheDatabaseHasMissed(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.start()
+		m := w.machines[0]
+		p := w.createOn("t", settings{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "1"}, m)
+		var saved []stores
+		for i := range 3 {
+			saved = append(saved, w.stores().clone())
+			for _, key := range []string{"same", fmt.Sprint(i), "same"} {
+				checked(m.admin().ProduceTo(w.ctx, "t", 0, admin.Record{Key: []byte(key), Value: []byte("v")}))(w)
+			}
+			m.upload(p)
+			w.must(m.compact(p))
+			w.must(m.broker().Snapshot(w.ctx))
+		}
+		want := w.keys("t")
+		w.crashNodes(m)
+		w.bucket = saved[0].bucket
+		w.putBack(m.currentDisk(), saved[2].disks[0], controlFiles...)
+		w.require(w.applyRecover(w.newRecoverRun(nil)).Whole(), "the plan has a loss")
+		w.startNodes(m)
+		w.passStatus(func(string) bool { return false })
+		w.equal(w.keys("t"), want)
+	})
+}
+
+func TestPromotionInPlaceContinuesTheDisksOfALaterRebuild(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		logs, values := []*partition{w.createOn("one", nil, a), w.createOn("three", nil, a, b, c)}, numbered("v", 3)
+		target := w.firstRound(a)
+		for i := range 2 {
+			w.loseDatabase(w.bucket)
+			w.applyRecover(w.newRecoverRun(nil))
+			w.startNodes(a, b, c)
+			w.passStatus(func(string) bool { return false })
+			for _, p := range logs {
+				w.produce(p, values[i])
+			}
+		}
+		w.promoteSurvivor(target, false)
+		w.startNodes(a, b, c)
+		for _, p := range logs {
+			w.produce(p, values[2])
+			w.wantValues(p, values...)
+		}
+	})
 }

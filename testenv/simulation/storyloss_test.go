@@ -163,7 +163,9 @@ func (s *lossStory) settle() {
 		}
 		for _, p := range s.logs {
 			row, inSync := p.row(), s.inSync(p)
-			if len(inSync) == 0 && !p.objectFirst || p.objectFirst && s.unreadable {
+			// After a recovery, an object-first partition also waits for all replicas (docs/reference/recovery.md).
+			awaited := row.Placement.Rebuilt && s.abandoned != nil
+			if len(inSync) == 0 && (!p.objectFirst || awaited) || p.objectFirst && s.unreadable {
 				continue
 			}
 			complete := len(inSync) == len(row.InSync) && len(inSync) == len(s.replicas(p, s.up()))

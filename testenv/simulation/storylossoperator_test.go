@@ -138,9 +138,9 @@ func (s *lossStory) takeOver() {
 
 // runRecover is `strandline recover --yes` with an optional backup, while all nodes are down.
 func (s *lossStory) runRecover(backup *memory.Bucket) {
-	plan, text := s.recoverFrom(backup, s.single())
+	plan := s.applyRecover(s.newRecoverRun(backup))
 	if plan.Rebuild != nil {
-		s.noteRebuild(plan.Rebuild, text)
+		s.noteRebuild(plan.Rebuild, planText(plan))
 	}
 	s.saved = nil // the copies belong to the state that it has replaced
 }

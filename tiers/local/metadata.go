@@ -97,18 +97,23 @@ func (p *opening) claimDir() error {
 // OlderControl is the error text, with remedies, for a control database that is older than the local
 // log.
 //
-// Deprecated: errors now use [OutdatedControlPlane].
+// Deprecated: errors no longer use it.
 const OlderControl = "the control plane is older than the records beside it. Bring its newest state back; or stop the node and run `strandline rebuild --in-place`; " +
 	"without a bucket `strandline serve --take-over` goes on with what is on disk"
 
 // OutdatedControlPlane is the cause and remedy in errors about a control database that is older than
 // the local log.
+//
+// Deprecated: errors no longer use it.
 const OutdatedControlPlane = "the control plane is older than the local log; restore its latest state, or stop the node and run " +
 	"`strandline rebuild --in-place` (without a bucket, `strandline serve --take-over`)"
 
 // later rejects a directory with a later history than the control database knows.
 func later(o Options, gen tiers.HistoryGen) error {
-	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the partition was purged, but the control database has no record of the purge (history generation %d in the directory, %d in the control database): "+OutdatedControlPlane, gen, o.Gen)
+	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the partition was purged, but the control database has no "+
+		"record of the purge (history generation %d in the directory, %d in the control database): restore the latest "+
+		"control database, or stop all nodes and run `strandline recover` on this machine (without a bucket, "+
+		"`strandline serve --take-over`)", gen, o.Gen)
 }
 
 // Newest returns the latest history in a partition's directory and its last leader epoch, or 0 and

@@ -335,7 +335,9 @@ func (s *state) lead(o opening) error {
 	}
 	last := s.local.Lineage().Last()
 	if last > s.id.Epoch {
-		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, but this node was made leader in the older epoch %d: "+local.OutdatedControlPlane, last, s.id.Epoch)
+		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, but this node was made "+
+			"leader in the older epoch %d: restore the latest control database, or stop all nodes and run "+
+			"`strandline recover` on this machine (without a bucket, `strandline serve --take-over`)", last, s.id.Epoch)
 	}
 	if err := s.local.Assign(s.id.Epoch, s.local.LogEnd()); err != nil { // T6
 		return tiers.E(tiers.StorageFailed, "open", s.place, "add leader epoch %d to the leader epoch checkpoint: %w", s.id.Epoch, err)

@@ -19,7 +19,8 @@ func (s *state) checkWAL(w *wal.WAL) error {
 	case s.sealed() && w == nil:
 		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition uses object-first storage, but this node has no bucket or its control database does not support the write-ahead log")
 	case !s.sealed() && w != nil && w.Has(s.id.ID, s.id.Gen):
-		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition was switched to object-first storage, but the control database predates the switch: stop the node and run `strandline rebuild --in-place`")
+		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition was switched to object-first storage, but "+
+			"the control database predates the switch: stop all nodes and run `strandline recover`")
 	}
 	return nil
 }
@@ -97,9 +98,13 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		if problem = s.verifyLocalSegments(o); problem == nil || s.id.Seal.Phase == seal.Phase1 {
 			return true, cmp.Or(problem, s.local.TruncateTo(r.LogEnd)) // drops epochs without records
 		}
-		if only, err := s.isOnlyCopy(o); only || err != nil {
-			return true, fmt.Errorf("%w; the local log may have records that exist nowhere else, so it is kept: to continue "+
-				"without them, stop the node and move the partition's directory out of the data directory", problem)
+		switch only, err := s.isOnlyCopy(o); {
+		case err != nil:
+			return true, err
+		case only: // as in a cluster, whose replicas never compare their segments with the bucket's
+			s.log.Warn("keeping a local log that differs from the bucket, because it has the only copy of some records; "+
+				"run `strandline verify --deep`", "reason", problem)
+			return true, s.local.TruncateTo(r.LogEnd)
 		}
 	}
 	s.metrics.SealedLogRepairs.WithLabelValues("recreated").Inc()
@@ -126,15 +131,10 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	if err := s.checkRows(); err != nil {
 		return err
 	}
-	// Offsets beyond the WAL's end show that commits were lost. They must not be assigned again.
-	known, _ := s.index().Highest(s.id.Seal.Epoch)
-	if keep {
-		known = max(known, s.local.LogEnd())
+	known, afterDisk, err := s.passLostCommits(o, keep)
+	if err != nil {
+		return err
 	}
-	if end := max(s.wal.status.End, s.wal.start); known > end && !o.deps.AcceptLoss {
-		return fmt.Errorf("write-ahead log commits were lost, so new records could reuse offsets: segments reach offset %d, but the write-ahead log ends at offset %d; restore wal/index/ in the bucket, or continue at offset %d with `strandline topic reopen TOPIC --accept-loss`", known, end, known)
-	}
-	known = max(known, s.wal.start)
 	skip := known > s.wal.status.End
 	if skip {
 		s.wal.status = wal.Status{Start: known, End: known, Published: known}
@@ -148,9 +148,11 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	if err := s.rebuildNow(o, keep); err != nil {
 		return err
 	}
-	var err error
+	producers := s.local.Producers().Snapshot()
 	o.outside(func() {
-		if err = s.wal.log.Register(o.ctx, s.local.Producers().Snapshot()); err == nil && skip {
+		if afterDisk {
+			err = s.wal.log.RegisterAt(o.ctx, known, producers)
+		} else if err = s.wal.log.Register(o.ctx, producers); err == nil && skip {
 			err = s.wal.log.SkipTo(o.ctx, known)
 		}
 	})

@@ -68,7 +68,7 @@ func (s *state) checkRows() error {
 		if s.index().Coverage(s.authority().Between(from, end)) < end && !s.local.IsSetAside(row.Base) {
 			return tiers.E(tiers.StorageFailed, "open", s.place,
 				"offsets [%d,%d) were evicted from disk, but their upload is not recorded: the control database is older than the "+
-					"local log; stop the node and run `strandline rebuild --in-place`", from, end)
+					"local log; stop the node and run `strandline recover`", from, end)
 		}
 	}
 	return nil

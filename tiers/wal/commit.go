@@ -195,7 +195,8 @@ func unreadable(err error) error {
 	if tiers.KindOf(err) == tiers.UnsupportedVersion {
 		return err
 	}
-	return tiers.E(tiers.StorageFailed, "read the write-ahead log index", "", "the control database is corrupt (%w): run `strandline rebuild --in-place`", err)
+	return tiers.E(tiers.StorageFailed, "read the write-ahead log index", "",
+		"the control database is corrupt (%w): stop all nodes and run `strandline recover`", err)
 }
 
 func (w *WAL) apply(e *entry, raw []byte, own bool) {

@@ -99,7 +99,13 @@ func (p Partition) superseded(st *logState) error {
 
 // Register makes l the only Log that may prune the partition (SEAL-P10). The first leader of a
 // history creates the WAL at the seal, with the given snapshot of the producer state there.
-func (l *Log) Register(ctx context.Context, producers []byte) (err error) {
+func (l *Log) Register(ctx context.Context, producers []byte) error {
+	return l.RegisterAt(ctx, tiers.NoOffset, producers)
+}
+
+// RegisterAt is Register for a leader whose local log ends at an offset beyond the WAL, which has lost commits. The
+// same entry releases all extents, and continues the WAL at that offset with the producer state there.
+func (l *Log) RegisterAt(ctx context.Context, at tiers.Offset, producers []byte) (err error) {
 	l.registration, err = l.w.submit(ctx, l.p.ID, func(x *index, e *entry) error {
 		st := x.logs[l.p.ID]
 		if err := l.p.superseded(st); err != nil {
@@ -109,12 +115,31 @@ func (l *Log) Register(ctx context.Context, producers []byte) (err error) {
 		if st == nil || st.Gen < l.p.Gen || st.closed {
 			ev.kind, ev.producers = eventCreate, producers
 		} else if _, err := l.open(x); err != nil { // SEAL-W5
-			return tiers.E(tiers.Conflict, "use the write-ahead log of", l.p.place(), "the write-ahead log and the control database disagree on where object-first storage begins (offset %d in leader epoch %d versus offset %d in leader epoch %d): run `strandline rebuild --in-place`",
+			return tiers.E(tiers.Conflict, "use the write-ahead log of", l.p.place(), "the write-ahead log and the "+
+				"control database disagree on where object-first storage begins (offset %d in leader epoch %d versus "+
+				"offset %d in leader epoch %d): stop all nodes and run `strandline recover`",
 				st.Seal.Offset, st.Seal.Epoch, l.p.Seal.Offset, l.p.Seal.Epoch)
+		} else if at > st.end { // the old state would abort transactions that the lost commits have ended
+			ev.kind, ev.producers, ev.LogStart = eventCreate, producers, max(ev.LogStart, st.LogStart)
 		}
 		e.events = append(e.events, ev)
+		if ev.kind == eventCreate && at > l.p.Seal.Offset {
+			e.events = append(e.events, event{kind: eventSkip, Partition: Partition{ID: l.p.ID, Gen: l.p.Gen}, offset: at})
+		}
 		return nil
 	})
+	return err
+}
+
+// CheckRegistered returns an error unless the leader of l's epoch, or a later one, has registered.
+func (l *Log) CheckRegistered() error {
+	l.w.mu.RLock()
+	defer l.w.mu.RUnlock()
+	st, err := l.open(l.w.index)
+	if err == nil && st.LeaderEpoch < l.p.LeaderEpoch {
+		return tiers.E(tiers.NotLeader, "use the write-ahead log of", l.p.place(),
+			"no leader has opened the partition since the recovery; retry")
+	}
 	return err
 }
 

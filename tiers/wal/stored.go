@@ -7,9 +7,15 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// StoredBounds returns the offsets that a Store's index has in the WAL, by partition. The arguments are the result of
-// reading the whole Store.
-func StoredBounds(checkpoint []byte, entries [][]byte) (map[tiers.PartitionID]seal.Range, error) {
+// StoredLog is what a Store's index has about the WAL of a partition.
+type StoredLog struct {
+	seal.Range
+	Gen  tiers.HistoryGen
+	Seal seal.State
+}
+
+// StoredLogs returns the open logs of a Store's index. The arguments are the result of reading the whole Store.
+func StoredLogs(checkpoint []byte, entries [][]byte) (map[tiers.PartitionID]StoredLog, error) {
 	x := newIndex()
 	if len(checkpoint) > 0 {
 		var err error
@@ -24,11 +30,11 @@ func StoredBounds(checkpoint []byte, entries [][]byte) (map[tiers.PartitionID]se
 		}
 		x.apply(e, time.Time{})
 	}
-	bounds := map[tiers.PartitionID]seal.Range{}
+	logs := map[tiers.PartitionID]StoredLog{}
 	for id, l := range x.logs {
 		if !l.closed {
-			bounds[id] = seal.Range{From: l.start, End: l.end}
+			logs[id] = StoredLog{seal.Range{From: l.start, End: l.end}, l.Gen, l.Seal}
 		}
 	}
-	return bounds, nil
+	return logs, nil
 }

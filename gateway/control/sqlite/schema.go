@@ -6,6 +6,7 @@ import (
 	"github.com/ncruces/go-sqlite3"
 
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -346,7 +347,8 @@ func repair(d *db) error {
 		return nil
 	}
 	if err := d.conn.Exec("REINDEX"); err != nil {
-		return tiers.E(tiers.StorageFailed, "", "", "the database file is corrupt: %s: %w", restoreAdvice, err)
+		corrupt := tiers.E(tiers.StorageFailed, "", "", "the database file is corrupt: %w", err)
+		return advice.RecoverBy(corrupt, restoreAdvice)
 	}
 	return check(d, "integrity_check")
 }
@@ -356,7 +358,8 @@ func repair(d *db) error {
 func check(d *db, pragma string) error {
 	return d.each("PRAGMA "+pragma+"(10)", nil, func(st *sqlite3.Stmt) error {
 		if s := st.ColumnText(0); s != "ok" {
-			return tiers.E(tiers.StorageFailed, "", "", "SQLite's %s found corruption: %s: %s", pragma, s, restoreAdvice)
+			corrupt := tiers.E(tiers.StorageFailed, "", "", "SQLite's %s found corruption: %s", pragma, s)
+			return advice.RecoverBy(corrupt, restoreAdvice)
 		}
 		return nil
 	})

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -79,8 +80,10 @@ func (s *Store) checkWAL() error {
 }
 
 func (s *Store) lost(format string, args ...any) error {
-	return tiers.E(tiers.StorageFailed, "", s.disk.path+walSuffix, "committed transactions are missing from the control database: %s. Restore the file; or %s; `strandline serve --take-over` continues with"+
-		" the remaining data", fmt.Sprintf(format, args...), rebuildAdvice)
+	missing := tiers.E(tiers.StorageFailed, "", s.disk.path+walSuffix,
+		"committed transactions are missing from the control database: %s", fmt.Sprintf(format, args...))
+	return advice.RecoverBy(missing,
+		"restore the file; or "+rebuildAdvice+"; `strandline serve --take-over` continues with the remaining data")
 }
 
 // markLog creates the marker file, which declares that the WAL is required.

@@ -10,6 +10,7 @@ import (
 	"github.com/ncruces/go-sqlite3"
 
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -247,7 +248,8 @@ func (s *Store) explain(op string, err error) error {
 	case errors.Is(err, sqlite3.BUSY):
 		return tiers.E(tiers.Conflict, op, s.disk.path, "another program, such as sqlite3, has the file open: close it and restart: %w", err)
 	case IsCorrupt(err):
-		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the database file is corrupt: %s: %w", restoreAdvice, err)
+		corrupt := tiers.E(tiers.StorageFailed, op, s.disk.path, "the database file is corrupt: %w", err)
+		return advice.RecoverBy(corrupt, restoreAdvice)
 	}
 	return tiers.E(tiers.StorageFailed, op, s.disk.path, "%w", err)
 }

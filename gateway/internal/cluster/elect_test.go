@@ -190,26 +190,30 @@ func TestOnlyElectionsPrecedePublication(t *testing.T) {
 
 func TestElectionAfterAnInPlaceRebuild(t *testing.T) {
 	p, s := row("2 123 23"), nodes("ooo")
-	p.Placement.Rebuilt = true
+	p.Epoch, p.Placement.Rebuilt = 3, true
 	for name, c := range map[string]struct {
 		rule Rule
 		want string // empty: the partition keeps waiting
 	}{
-		"equal logs":            {ElectLongest(0, answers("1:0-9", "1:0-9", "1:0-9")), "2 123 2"},
-		"longer log":            {ElectLongest(0, answers("1:0-9", "1:0-8", "1:0-9")), "3 123 3"},
-		"newer epoch":           {ElectLongest(0, answers("2:0-5", "1:0-9", "1:0-9")), "1 123 1"},
-		"epoch without records": {ElectLongest(0, answers("1:0 3:5-5", "1:0 2:4-9", "1:0-5")), "1 123 1"},
-		"an earlier release":    {ElectLongest(0, answers("1:0 2:5-5", "old 1:0-9", "1:0-5")), "2 123 2"},
-		"a replica is missing":  {ElectLongest(0, answers("", "1:0-9", "1:0-9")), ""},
-		"unclean":               {ballot{ends: answers("1:0-9", "1:0-9", "1:0-9")}.elect, "2 123 2"},
+		"equal logs":            {ElectLongest(3, answers("1:0-9", "1:0-9", "1:0-9")), "2 123 2"},
+		"longer log":            {ElectLongest(3, answers("1:0-9", "1:0-8", "1:0-9")), "3 123 3"},
+		"newer epoch":           {ElectLongest(3, answers("2:0-5", "1:0-9", "1:0-9")), "1 123 1"},
+		"epoch without records": {ElectLongest(3, answers("1:0 3:5-5", "1:0 2:4-9", "1:0-5")), "1 123 1"},
+		"an earlier release":    {ElectLongest(3, answers("1:0 2:5-5", "old 1:0-9", "1:0-5")), "2 123 2"},
+		"a replica is missing":  {ElectLongest(3, answers("", "1:0-9", "1:0-9")), ""},
+		"unclean":               {ballot{epoch: 3, ends: answers("1:0-9", "1:0-9", "1:0-9")}.elect, "2 123 2"},
 	} {
 		want := p
 		if c.want != "" {
 			want = row(c.want)
+			want.Epoch = p.Epoch
 		}
 		if got, err := c.rule(s, p); err != nil || !got.SameLeadership(want) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
+	}
+	if got, _ := ElectLongest(3, answers("7:0-9", "1:0-9", "1:0-9"))(s, p); got.Epoch <= 7 {
+		t.Errorf("after a later rebuild, the epoch is %d", got.Epoch)
 	}
 	if got := s.restart(s.restart(p, 2, lostDisk), 3, lostDisk).Placement; !got.DiskLost || got.Rebuilt {
 		t.Errorf("after all in-sync replicas lost their disks: %+v", got)

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -84,9 +85,10 @@ func takeClaim(ctx context.Context, store Store, b remote.Bucket, node tiers.Nod
 }
 
 func foreignBucketError(b remote.Bucket) error {
-	return tiers.E(tiers.Conflict, "claim bucket", b.String(), "the bucket holds a cluster that is not in this control database: "+
-		"correct the control URL, move a single node with `strandline control import`, restore a lost database with "+
-		"`strandline recover`, or choose another bucket prefix")
+	return advice.Recover(tiers.E(tiers.Conflict, "claim bucket", b.String(),
+		"the bucket holds a cluster that is not in this control database: "+
+			"correct the control URL, move a single node with `strandline control import`, restore a lost database with "+
+			"`strandline recover`, or choose another bucket prefix"))
 }
 
 func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {
@@ -95,9 +97,10 @@ func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {
 	case err != nil:
 		return tiers.E(tiers.RemoteUnavailable, op, b.String(), "%w", err)
 	case !ok:
-		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has no claim from this cluster, and all nodes "+
-			"must use the same bucket and prefix; unless it is the wrong one, %w: "+control.LostBucketAdvice,
-			control.ErrClaimGone)
+		return advice.RecoverBackup(tiers.E(tiers.StaleFence, op, b.String(),
+			"the bucket has no claim from this cluster, and all nodes "+
+				"must use the same bucket and prefix; unless it is the wrong one, %w: "+control.LostBucketAdvice,
+			control.ErrClaimGone))
 	case held.Instance != want.Instance || held.Generation != want.Generation:
 		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has belonged to another control database since %s: "+
 			"check the control and bucket settings; after an unintended rebuild, stop all nodes and run "+

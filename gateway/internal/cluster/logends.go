@@ -73,6 +73,9 @@ func (ends LogEnds) Require(replicas []Replica) error {
 
 // candidate returns how a log competes for the leadership of p.
 func (e LogEnd) candidate(p control.Partition) plan.Candidate {
+	if p.Placement.Rebuilt && p.Seal.Sealed() { // all have the same lineage, and a disk can go beyond an older WAL
+		return plan.Candidate{End: e.OnDisk}
+	}
 	// A rebuilt partition has had its elections, and only their results are lost. A leader commits older
 	// records without writing any, so there an epoch counts even if it has none. An earlier release does not
 	// say whether its last epoch has records.
@@ -97,12 +100,24 @@ func (ends LogEnds) best(p control.Partition, nodes nodeIDs) nodeIDs {
 		return nil
 	}
 	// Releases up to 0.6.0 forget an epoch without records when they open a log, so it cannot count for the others.
-	if slices.ContainsFunc(nodes, func(id tiers.NodeID) bool { return ends[id].State == "" }) {
+	if !p.Seal.Sealed() && slices.ContainsFunc(nodes, func(id tiers.NodeID) bool { return ends[id].State == "" }) {
 		p.Placement.Rebuilt = false
 	}
 	compare := func(a, b tiers.NodeID) int { return ends[a].candidate(p).Compare(ends[b].candidate(p)) }
 	top := slices.MaxFunc(nodes, compare)
 	return only(nodes, func(id tiers.NodeID) bool { return compare(id, top) == 0 })
+}
+
+// leastEpoch returns the leader epoch of p, or one above those in the logs if they are higher. They then come from a
+// later rebuild than the one that the control database continues.
+func (ends LogEnds) leastEpoch(p control.Partition) tiers.LeaderEpoch {
+	least := p.Epoch
+	for _, e := range ends {
+		if e.Epoch > p.Epoch {
+			least = max(least, e.Epoch+control.EpochGap) // an election can leave no trace in any log
+		}
+	}
+	return least
 }
 
 func (ends LogEnds) opened(id tiers.NodeID) bool {

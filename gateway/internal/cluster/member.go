@@ -73,6 +73,8 @@ type Member struct {
 
 	stamp stamper
 
+	uncompared string // see Uncompared; only Join writes it
+
 	policyLock chan struct{} // full while a request holds or awaits State.PolicyLock
 
 	life   context.Context //nolint:containedctx // ends with Leave or a fatal error

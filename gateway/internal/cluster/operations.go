@@ -97,6 +97,7 @@ func ElectLongest(epoch tiers.LeaderEpoch, ends LogEnds) Rule {
 		if p.Epoch == epoch && len(only(p.Replicas, ends.opened)) == len(p.Replicas) {
 			p.Leader = ends.best(p, byLastKnownRole(p))[0]
 			p.InSync, p.Placement.Rebuilt = nodeIDs{p.Leader}, false
+			p.Epoch = ends.leastEpoch(p)
 		}
 		return p, nil
 	}

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
@@ -70,12 +71,15 @@ func (m *Member) checkBucket(ctx context.Context, b remote.Bucket) error {
 	if err != nil {
 		return err
 	}
+	if age.Order == compare.Unknown && !inUse && !m.o.Unchecked {
+		m.uncompared = age.Why()
+	}
 	if missing != "" && !shared {
 		if !m.o.TakeOver {
-			return tiers.E(tiers.Conflict, opCheckBucket, b.String(),
+			return advice.Recover(tiers.E(tiers.Conflict, opCheckBucket, b.String(),
 				"the bucket is older than the control database (%s), possibly because it is a copy or was restored from a "+
 					"backup: use the original bucket, complete the copy, or run `strandline recover` to upload the "+
-					"missing segments that are still on the nodes' disks; add --backup if you have one", missing)
+					"missing segments that are still on the nodes' disks; add --backup if you have one", missing))
 		}
 		m.o.Log.Warn("taking over a bucket that is older than the control database", "evidence", missing)
 	}
@@ -88,6 +92,9 @@ func (m *Member) checkBucket(ctx context.Context, b remote.Bucket) error {
 	})
 	return err
 }
+
+// Uncompared returns why Join could not tell whether the control database is older than the bucket, or "".
+func (m *Member) Uncompared() string { return m.uncompared }
 
 // writers returns the nodes other than self that may be writing to a bucket.
 func (s *State) writers(self tiers.NodeID) []Node {

@@ -83,6 +83,9 @@ func (b ballot) elect(s *State, p control.Partition) (control.Partition, error) 
 		return p, tiers.E(tiers.TimedOut, "", "", "node %d has the most recent records, but cannot lead because "+
 			"it is stopping or has lost its lease: repeat the election once it is back or offline", best[0])
 	}
+	if p.Placement.Rebuilt {
+		p.Epoch = b.ends.leastEpoch(p)
+	}
 	p.Leader, p.InSync = id, nodeIDs{id}
 	p.Placement.DiskLost, p.Placement.Rebuilt, p.Placement.Eligible = false, false, nil
 	return p, nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
@@ -23,8 +24,9 @@ type restartable interface {
 }
 
 func haltedError(evidence string) error {
-	return tiers.E(tiers.StaleFence, "verify control database", "", "the database has lost committed transactions, as happens after an asynchronous failover or a restore (%s); "+
-		"stop all nodes and run `strandline recover`", evidence)
+	return advice.Recover(tiers.E(tiers.StaleFence, "verify control database", "",
+		"the database has lost committed transactions, as happens after an asynchronous failover or a restore (%s); "+
+			"stop all nodes and run `strandline recover`", evidence))
 }
 
 // verifier holds the state of the verification task.

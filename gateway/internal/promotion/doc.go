@@ -1,5 +1,6 @@
 // Package promotion owns the document that a promotion leaves in the control database when it keeps the facts of
-// the surviving one. The document tells the nodes what the lost bucket had and the backup lacks.
+// the surviving one. The document tells the nodes what the lost bucket had and the backup lacks. Any other
+// recovery uses it for the missing segments at the end of a log.
 // docs/internals/format/control-plane.md has its format.
 //
 // # Rules

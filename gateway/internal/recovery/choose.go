@@ -45,7 +45,7 @@ type Copy struct {
 	Unclaimed bool
 	// Interrupted means that a rebuild has claimed it, and its database was not installed.
 	Interrupted bool
-	// Released means that it has records only in its WAL, which the database's index has released since.
+	// Released means that it may have records only in objects that the database has released since.
 	Released bool
 }
 
@@ -189,12 +189,14 @@ func (f Facts) chooseAction(c Choice) Choice {
 		return rebuild
 	case f.Shared && src.Unclaimed && (ahead || agrees):
 		return keep // only a rebuild gives a cluster a new claim
+	case ahead && f.Database == DatabaseOutdated:
+		return keep // it has later facts than the source, but its WAL and its leaders may not fit the disks
 	case f.Shared && (src.State == Bare || f.Database != DatabaseUsable):
 		return rebuild // a cluster's take-over needs its claim, and a database that has not halted
-	case ahead && (f.ShortLogs || f.Database == DatabaseOutdated):
+	case ahead && f.ShortLogs:
 		return keep // a take-over keeps the rows of lost objects, which only the logs that they came from can replace
 	case ahead && src.Released:
-		return keep // the database's index would hide those records, whose segments are newer than the bucket
+		return keep // the database's rows would hide those records behind segments that are newer than the bucket
 	case ahead, src.State == Bare && f.Database == DatabaseUsable, agrees && src.Holder == Unproven:
 		c.Action = TakeBucket
 	case agrees && src.Holder == Ours:

@@ -61,6 +61,7 @@ func TestChoose(t *testing.T) {
 		"cluster, lost database":   {shared(node(DatabaseLost, live(0), none, 0)), inPlace},
 		"cluster, lost bucket":     {shared(node(usable, empty, round(older), 0)), fromBackup(keep)},
 		"cluster, halted":          {occupied(node(outdated, live(same), none, 0)), refuse(NeedsEmptyDatabase)},
+		"cluster, older than disk": {shared(node(outdated, live(older), none, 0)), keep},
 		"cluster, lost metadata":   {shared(node(usable, unclaimed, round(older), 0)), keep},
 		"running":                  {Facts{Running: true}, refuse(StillRunning)},
 		"mistyped bucket":          {node(usable, empty, none, 0), refuse(BucketEmpty)},

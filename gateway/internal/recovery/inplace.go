@@ -45,6 +45,8 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 	if err != nil && tiers.KindOf(err) != tiers.CorruptMessage {
 		return rep, tiers.E(tiers.RemoteUnavailable, "rebuild", b.String(), "read the bucket's claim: %w", err)
 	}
+	// A rebuild begins a new line of starts, so those of a backup from before it are unknown.
+	d.TakeOver = d.TakeOver || o.Backup != nil && o.Inspected.SurvivorContinues()
 	if len(known) == 0 && held.Instance != "" && !d.TakeOver {
 		const remedy = "run `strandline rebuild --in-place --take-over`"
 		return rep, errors.Join(MissingStartsError("rebuild", dir, b, held, remedy), corrupt)

@@ -86,6 +86,9 @@ func (s *Survey) rebuiltExtents(c Choice, rep *rebuild.Report) (extents []extent
 			gaps = append(gaps, seal.Range{From: g.Start, End: g.End})
 		}
 		e.served = without([]seal.Range{e.known}, gaps)
+		for _, g := range gaps { // in place, the report ends a log before the missing segments at its end
+			e.known.End = max(e.known.End, g.End)
+		}
 		if old, ok := surviving[id]; ok && old.Gen == e.gen {
 			e.known.End = max(e.known.End, s.uploaded[id], s.inWAL[id].End)
 		}
@@ -117,7 +120,8 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 				continue
 			}
 			published, _ := commits.Bounds(id, p.Gen)
-			indexed, ok := s.inWAL[id]
+			stored, ok := s.inWAL[id]
+			indexed := stored.Range
 			if !ok { // the first start after a rebuild loads the index from the bucket
 				indexed = published
 			}
@@ -179,7 +183,11 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 // segments returns those whose records are in the bucket.
 func (b surveyed) segments(ctx context.Context) (map[tiers.SegmentID]bool, error) {
 	found := map[tiers.SegmentID]bool{}
-	return found, b.eachSegment(ctx, func(name remote.SegmentName) { found[name.ID] = found[name.ID] || !name.Meta })
+	return found, b.eachSegment(ctx, func(name remote.SegmentName, _ string) {
+		if !name.Meta {
+			found[name.ID] = true
+		}
+	})
 }
 
 // countLosses adds the losses to a plan, and completes its finding about the disk.
@@ -194,24 +202,36 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 		}
 	}
 	var classic bool
-	s.behind, s.beyondWAL = 0, nil // a rebuild is counted twice
+	s.behind, s.beyondWAL, s.rewinds = 0, nil, nil // a rebuild is counted twice
+	committed := map[tiers.PartitionID][]control.OffsetCommit{}
+	for _, c := range s.state.Offsets {
+		if p.Rebuild == nil { // a rebuild chooses the offsets itself
+			committed[c.Partition] = append(committed[c.Partition], c)
+		}
+	}
 	for _, e := range extents {
 		classic = classic || e.classic
 		missing := without([]seal.Range{e.known}, e.served)
 		if !s.Shared {
-			missing = s.consultDisk(e, checkpoints)
+			missing = s.consultDisk(e, checkpoints, committed[e.id])
 		}
 		lost := without(missing, e.inBackup)
 		s.repairable = s.repairable || !slices.Equal(lost, missing)
 		for _, r := range lost {
 			loss := Loss{Topic: e.topic, Partition: e.id.Index, Start: r.From, End: r.End}
 			if s.Shared {
+				p.Unconfirmed = append(p.Unconfirmed, loss)
 				p.Unknown = append(p.Unknown, fmt.Sprintf("%s, unless a node's disk has them", loss))
 			} else {
 				p.Lost = append(p.Lost, loss)
 			}
 		}
 	}
+	for _, topic := range slices.Compact(s.beyondWAL) {
+		p.Unknown = append(p.Unknown, "any records of "+topic+" that followed those on the disk, because their commits "+
+			"are lost; their offsets are assigned again")
+	}
+	p.Notes = append(p.Notes, s.rewinds...)
 	if err := s.disk.err(); err != nil || s.Shared || s.behind == 0 && s.Logs {
 		return err
 	}
@@ -227,7 +247,7 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 }
 
 // consultDisk returns the offsets of a partition that neither the bucket nor a single node's log has.
-func (s *Survey) consultDisk(e extent, checkpoints local.Checkpoints) []seal.Range {
+func (s *Survey) consultDisk(e extent, checkpoints local.Checkpoints, committed []control.OffsetCommit) []seal.Range {
 	end, found := s.localEnd(e.id, e.gen)
 	if log, exists := s.logs.Logs[e.id]; !exists || log.History == e.gen {
 		e.known.From = max(e.known.From, checkpoints.LogStart[e.id])
@@ -242,6 +262,11 @@ func (s *Survey) consultDisk(e extent, checkpoints local.Checkpoints) []seal.Ran
 	}
 	if !e.classic && end > max(e.walEnd, e.known.From) {
 		s.beyondWAL = append(s.beyondWAL, e.topic)
+	}
+	for _, c := range committed {
+		if logEnd := max(e.known.From, e.known.End); e.classic && c.Gen == e.gen && c.Offset > logEnd {
+			s.rewinds = append(s.rewinds, fmt.Sprintf(rewindNote, c.Group, c.Offset, e.topic, e.id.Index, logEnd))
+		}
 	}
 	missing := without([]seal.Range{e.known}, e.served)
 	if len(missing) == 0 {

@@ -5,17 +5,18 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -30,6 +31,8 @@ type Plan struct {
 	Bucket string `json:"bucket"`
 
 	Lost []Loss `json:"lost"`
+	// Unconfirmed has the offsets that are lost unless a disk of a cluster has them. Unknown names them too.
+	Unconfirmed []Loss `json:"unconfirmed"`
 	// Missing describes what else is known to be lost, and Unknown what may be.
 	Missing []string `json:"missing"`
 	Unknown []string `json:"unknown"`
@@ -114,10 +117,10 @@ func (p *Plan) Extend(final *Plan) {
 		}
 	}
 	p.Missing, p.Unknown = union(p.Missing, final.Missing), union(p.Unknown, final.Unknown)
-	p.Notes = union(p.Notes, final.Notes)
+	p.Notes, p.Unconfirmed = union(p.Notes, final.Notes), union(p.Unconfirmed, final.Unconfirmed)
 }
 
-func union(lines, more []string) []string {
+func union[T comparable](lines, more []T) []T {
 	for _, line := range more {
 		if !slices.Contains(lines, line) {
 			lines = append(lines, line)
@@ -146,8 +149,20 @@ func (s *Survey) sourceOf(c Choice) surveyed {
 // UsesPrevious reports whether the surviving database of a cluster is its previous one.
 func (s *Survey) UsesPrevious() bool { return s.previous }
 
-// Unmarked reports whether a recovery has filled a cluster's database, and has yet to store its Pending.
+// Outdated returns why a cluster's database is older than a disk, if the source of a choice is no newer.
+func (s *Survey) Outdated(c Choice) string {
+	if s.Shared && s.Database == DatabaseOutdated && s.Source(c).Age != compare.Newer {
+		return s.fault
+	}
+	return ""
+}
+
+// Unmarked reports whether the next start has work that is not recorded yet. A recovery may have filled a cluster's
+// database without storing its Pending, and PlanStart may have found groups that a single node must move back.
 func (s *Survey) Unmarked() bool {
+	if !s.Shared {
+		return !s.marked && len(s.rewinds) > 0
+	}
 	return s.Occupied && !s.marked && len(s.members.Nodes) == 0 && strings.HasPrefix(s.members.Claim.Replaces, "rebuild-")
 }
 
@@ -155,7 +170,8 @@ func (s *Survey) Unmarked() bool {
 func (s *Survey) Findings(c Choice) *Plan {
 	p := &Plan{
 		Action: c.Action, Bucket: s.sourceOf(c).url, Found: []Finding{},
-		Lost: []Loss{}, Missing: []string{}, Unknown: []string{}, Notes: []string{}, Next: []string{},
+		Lost: []Loss{}, Unconfirmed: []Loss{},
+		Missing: []string{}, Unknown: []string{}, Notes: []string{}, Next: []string{},
 	}
 	if s.Running {
 		return p
@@ -315,6 +331,9 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 	switch {
 	case c.Action == TakeBucket:
 		p.Summary = "continue from the database, and upload again what the bucket lacks and a disk still has"
+		s.addUnseenDisks(p)
+	case !s.Shared && s.Unmarked():
+		p.Summary = "continue from the database and the bucket, and move groups back to the ends of the logs"
 	case s.marked || s.Unmarked() || c.FromBackup || s.previous:
 		p.Summary = "finish an earlier recovery with the next start"
 	case s.behind > 0:
@@ -353,9 +372,7 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 		p.Unknown = append(p.Unknown, "changes of topics, settings and offsets since "+stamp(src.Backup.At)+
 			", and the records since then that no disk has")
 	}
-	if s.Shared && !c.KeepDatabase {
-		p.Unknown = append(p.Unknown, "the newest records of classic partitions whose disks are all lost")
-	}
+	s.addUnseenDisks(p)
 	if h := s.Source(c).Holder; src.Backup == nil && src.claim.Instance != "" && !src.claim.Released &&
 		!s.Source(c).Interrupted && (h != Ours || s.Shared && !s.previous) {
 		p.Notes = append(p.Notes, fmt.Sprintf("the bucket has been claimed since %s; any node that still uses it is "+
@@ -373,6 +390,13 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 	}
 	s.addSteps(p, c, slices.Clone(nodes))
 	return p, nil
+}
+
+// addUnseenDisks adds what depends on the disks of a cluster.
+func (s *Survey) addUnseenDisks(p *Plan) {
+	if s.Shared {
+		p.Unknown = append(p.Unknown, "the newest records of classic partitions whose disks are all lost")
+	}
 }
 
 func (s *Survey) describeRebuild(c Choice) string {
@@ -419,8 +443,8 @@ func (s *Survey) addCaveats(p *Plan, c Choice, rep *rebuild.Report) {
 			strings.Join(slices.Compact(transactional), ", "))
 	}
 	if c.InPlace && (s.tailLost || s.Shared) {
-		p.Notes = append(p.Notes, "group offsets are not lowered, so a group can skip new records of a classic "+
-			"partition that has lost its newest ones; check the offsets before the consumers start")
+		p.Notes = append(p.Notes, "a group that is beyond the end of a classic partition moves back to it once the "+
+			"partition opens; start the consumers after that")
 	}
 }
 
@@ -438,14 +462,25 @@ func (s *Survey) addUnusable(p *Plan, rep *rebuild.Report) {
 			}
 			what := fmt.Sprintf("the records of segment %s of %s/%d, from offset %d (%s)",
 				q.Segment, r.Topic, r.Index, q.Base, q.What)
-			if _, onDisk := s.logs.Logs[tiers.PartitionID{Topic: r.ID, Index: r.Index}]; onDisk || s.Shared {
-				p.Unknown = append(p.Unknown, what+", unless a disk has them")
-			} else {
-				p.Missing = append(p.Missing, what)
+			switch {
+			case s.Shared:
+				p.Missing = append(p.Missing, what+", unless a node's disk has them")
+			case q.End > q.Base && s.onDisk(tiers.PartitionID{Topic: r.ID, Index: r.Index}, offsets):
+				p.Notes = append(p.Notes, "only the disk has "+what)
+			default:
+				p.Missing = append(p.Missing, what+", except for those on the disk")
 			}
 		}
 	}
 }
+
+// onDisk reports whether a single node's log has all of the offsets.
+func (s *Survey) onDisk(id tiers.PartitionID, offsets seal.Range) bool {
+	held := local.Held(s.disk, broker.PartitionDir(s.site.Dir, id), s.logs.Logs[id].History, offsets.From)
+	return len(held) > 0 && held[0].From <= offsets.From && offsets.End <= held[0].To
+}
+
+const rewindNote = "group %s moves back from offset %d of %s/%d to the log end, %d"
 
 // addReport adds the findings of a rebuild other than its gaps.
 func (p *Plan) addReport(rep *rebuild.Report) {
@@ -465,22 +500,14 @@ func (p *Plan) addReport(rep *rebuild.Report) {
 		p.Unknown = append(p.Unknown, d.What)
 	}
 	for _, o := range rep.Offsets {
-		p.Notes = append(p.Notes, fmt.Sprintf("group %s moves back from offset %d of %s/%d to the log end, %d",
-			o.Group, o.Was, o.Topic, o.Index, o.Is))
+		p.Notes = append(p.Notes, fmt.Sprintf(rewindNote, o.Group, o.Was, o.Topic, o.Index, o.Is))
 	}
 	p.AddNotes(rep)
 }
 
-// redundantNote matches the routine notes of a rebuild, and those that repeat a plan's losses or steps.
-var redundantNote = regexp.MustCompile(`^(restored the write-ahead log index|offsets \[|this command cannot see)`)
-
 // AddNotes adds those of a rebuild's notes that the plan does not have yet.
 func (p *Plan) AddNotes(rep *rebuild.Report) {
-	for _, note := range rep.Notes {
-		if !slices.Contains(p.Notes, note) && !redundantNote.MatchString(note) {
-			p.Notes = append(p.Notes, note)
-		}
-	}
+	p.Notes = union(p.Notes, rep.Caveats())
 }
 
 func nodeList(ids []tiers.NodeID) string {
@@ -515,15 +542,20 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 		"run `strandline verify`, which uploads what a disk still has")
 	add(s.repairable, fmt.Sprintf("run `strandline bucket copy '%s' --repair`, which restores the segments that only "+
 		"the backup has", s.backup.url))
-	for _, topic := range slices.Compact(s.beyondWAL) {
-		add(true, "run `strandline topic reopen "+topic+" --accept-loss`, which keeps the records on the disk; their "+
-			"commits are lost, so it is unknown whether later ones were acknowledged")
-	}
 	add(true, "follow `strandline status` until `strandline status --check` passes"+
 		map[bool]string{true: "; if no other copy has the lost offsets, it shows how to accept their loss"}[len(p.Lost) > 0])
 	add(s.tailLost, "restart the idempotent producers of classic topics")
-	add(p.Rebuild != nil && len(p.Rebuild.Suspended) > 0,
+	add(s.suspends(p, c),
 		"check the topics' settings, and run `"+suspension.Command+" --all`; until then nothing expires or is compacted")
-	add(c.FromBackup && c.Action == Rebuild || s.Source(c).State == Round,
+	add(c.FromBackup || s.Source(c).State == Round,
 		"start a new backup, because this one takes no more rounds")
+}
+
+// suspends reports whether deletion is suspended once the nodes have started.
+func (s *Survey) suspends(p *Plan, c Choice) bool {
+	if p.Rebuild != nil {
+		return len(p.Rebuild.Suspended) > 0
+	}
+	record, err := suspension.Read(s.state) // of an earlier run
+	return err != nil || len(record.Suspended) > 0 || c.Action == Start && s.Source(c).Age == compare.Unknown
 }

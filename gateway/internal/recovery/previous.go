@@ -6,12 +6,16 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"iter"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/postgres"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
@@ -137,10 +141,10 @@ func (p Previous) Compare(ctx context.Context, b remote.Bucket, o *rebuild.Optio
 	var r compare.Result
 	store, err := p.open(ctx)
 	if err == nil {
-		// The rebuild reverts every change that the bucket lacks, even one that was never published.
-		r, err = stale.Compare(ctx, b, store, compare.Scope{
-			Published: math.MaxInt64, Unregistered: !held.Released, LastUpload: !held.Released, WAL: true,
-		})
+		scope := compare.Scope{Unregistered: !held.Released, LastUpload: !held.Released, WAL: true}
+		if scope.Published, err = expectedRevision(ctx, b, store); err == nil {
+			r, err = stale.Compare(ctx, b, store, scope)
+		}
 		p.close(store)
 		if tiers.KindOf(err) == tiers.RemoteUnavailable || ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
@@ -157,6 +161,44 @@ func (p Previous) Compare(ctx context.Context, b remote.Bucket, o *rebuild.Optio
 	case compare.Same, compare.Newer: // the bucket is the newest source
 	}
 	return nil
+}
+
+// expectedRevision returns the revision that a bucket needs to be as new as a database. A rebuild reverts every change
+// that the bucket lacks, even one that was never published, but it repeats a cluster's elections anyway.
+func expectedRevision(ctx context.Context, b remote.Bucket, s control.Store) (int64, error) {
+	shared, ok := s.(control.ClusterStore)
+	if !ok {
+		return math.MaxInt64, nil
+	}
+	record, err := shared.ReadCluster(ctx)
+	if err != nil {
+		return 0, err
+	}
+	members, err := cluster.Inspect(record)
+	if err != nil || len(members.Nodes) == 0 {
+		return math.MaxInt64, err
+	}
+	there, _, err := control.ReadOutline(ctx, b)
+	if err != nil {
+		return 0, err
+	}
+	expected := int64(math.MaxInt64)
+	err = control.ScanState(ctx, s, func(here control.State, _ iter.Seq2[tiers.RemoteSegment, error]) error {
+		if slices.EqualFunc(here.Topics, there.Topics, sameButForElections) {
+			expected = int64(members.Published)
+		}
+		return nil
+	})
+	return expected, err
+}
+
+func sameButForElections(a, b control.Topic) bool {
+	same := func(p, q control.Partition) bool {
+		return p.Gen == q.Gen && p.LogStart == q.LogStart && p.Seal.Phase == q.Seal.Phase &&
+			p.Seal.Offset == q.Seal.Offset && slices.Equal(p.Replicas, q.Replicas)
+	}
+	return a.ID == b.ID && a.Name == b.Name && maps.Equal(a.Configs, b.Configs) &&
+		slices.EqualFunc(a.Partitions, b.Partitions, same)
 }
 
 // compareUnread compares the bucket with what is left of a database that could not be read.

@@ -10,7 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
-// hasReleased reports whether a bucket has records only in its WAL, while the database expects them in a segment.
+// hasReleased reports whether an older bucket may have records in objects that the database has released since: in
+// its WAL, or in the sources of a rewritten segment. The disks cannot replace such a segment either, unless they have
+// exactly the same rewrite.
 func (s *Survey) hasReleased(ctx context.Context, b *surveyed) (found bool, _ error) {
 	commits, err := wal.Recover(ctx, b)
 	if err != nil {
@@ -24,9 +26,6 @@ func (s *Survey) hasReleased(ctx context.Context, b *surveyed) (found bool, _ er
 			released[id] = r
 		}
 	}
-	if len(released) == 0 {
-		return false, nil
-	}
 	present, err := b.segments(ctx)
 	if err != nil {
 		return false, err
@@ -38,7 +37,8 @@ func (s *Survey) hasReleased(ctx context.Context, b *surveyed) (found bool, _ er
 			}
 			r := released[row.Partition]
 			live := row.State == tiers.CopyFinished && row.Gen == partitions[row.Partition].Gen
-			found = found || live && row.Base < r.End && r.From < row.End && !present[row.ID]
+			replaces := row.Generation > 0 || row.Base < r.End && r.From < row.End
+			found = found || live && replaces && !present[row.ID]
 		}
 		return nil
 	})

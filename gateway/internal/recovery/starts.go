@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -33,8 +34,8 @@ func ReadStarts(files fsys.FS, dir string) ([]string, error) {
 	}
 	starts, err := decodeStarts(string(raw))
 	if err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "read startup history", path,
-			"%w: if this data directory was the last to use the bucket, run `strandline recover` to recreate the file", err)
+		return nil, advice.Recover(tiers.E(tiers.StorageFailed, "read startup history", path,
+			"%w: if this data directory was the last to use the bucket, run `strandline recover` to recreate the file", err))
 	}
 	return starts, nil
 }

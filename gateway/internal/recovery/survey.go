@@ -15,10 +15,10 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
-	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -30,10 +30,12 @@ const opRecover = "recover"
 
 // Site locates the stores of an installation. The caller keeps ownership of those that are open.
 type Site struct {
-	// A single node has a data directory.
+	// A single node has a data directory, and the machine of a cluster may have one.
 	FS  fsys.FS
 	Dir string
-	// HasDirs means that it has partition directories, including those that were set aside.
+	// DiskID identifies it if it belongs to a cluster.
+	DiskID string
+	// HasDirs means that a single node has partition directories, including those that were set aside.
 	HasDirs bool
 	// LastLocation is the stale.Location of the bucket that it last used, or "".
 	LastLocation string
@@ -56,14 +58,15 @@ type Survey struct {
 	logs   compare.Store
 	starts []string
 
-	store    control.Store // the surviving database, if it can be read
-	state    control.State // without segments
-	uploaded map[tiers.PartitionID]tiers.Offset
-	inWAL    map[tiers.PartitionID]seal.Range
-	members  cluster.Inspection
-	previous bool   // store is Site.Previous
-	fault    string // why the database is corrupt or outdated
-	marked   bool   // an earlier recovery or take-over has not ended
+	store      control.Store // the surviving database, if it can be read
+	state      control.State // without segments
+	uploaded   map[tiers.PartitionID]tiers.Offset
+	inWAL      map[tiers.PartitionID]wal.StoredLog
+	unfinished map[tiers.PartitionID]tiers.RemoteSegment // the last row of an upload in progress
+	members    cluster.Inspection
+	previous   bool   // store is Site.Previous
+	fault      string // why the database is corrupt or outdated
+	marked     bool   // an earlier recovery or take-over has not ended
 
 	onlyOnDisk []string // what the logs have and the database lacks
 
@@ -78,6 +81,7 @@ type Survey struct {
 	tailLost   bool // classic partitions may have lost their newest records
 
 	beyondWAL []string // the object-first topics with local records whose commits are lost
+	rewinds   []string // describes the groups that are beyond the end of a single node's log
 }
 
 // surveyed is the evidence about the bucket or the backup.
@@ -146,7 +150,7 @@ func (s *Survey) inspectNode(ctx context.Context) (err error) {
 		return cmp.Or(err, s.disk.err())
 	}
 	s.starts, _ = ReadStarts(files, dir) // a corrupt file proves as little as a missing one
-	s.marked = s.hasFile(TakeOverFile)
+	s.marked = IsMarked(files, dir)
 	if _, err := files.Stat(dir + "/" + ControlFile); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -156,9 +160,8 @@ func (s *Survey) inspectNode(ctx context.Context) (err error) {
 	if err != nil {
 		return s.rejectDatabase(ctx, err)
 	}
-	if s.onlyOnDisk = s.newerOnDisk(); len(s.onlyOnDisk) > 0 && s.Database == DatabaseUsable {
-		s.Database, s.fault = DatabaseOutdated, s.onlyOnDisk[0]
-	}
+	s.onlyOnDisk = s.newerOnDisk()
+	s.noteOutdated(slices.Concat(s.onlyOnDisk, s.laterRecords(), s.unrecordedEvictions()))
 	for id, p := range partitionsOf(s.state) {
 		end, _ := s.localEnd(id, p.Gen)
 		s.ShortLogs = s.ShortLogs || max(end, p.LogStart) < s.uploaded[id]
@@ -180,16 +183,20 @@ func (s *Survey) rejectDatabase(ctx context.Context, cause error) error {
 	}
 	s.Close()
 	s.Database, s.state, s.uploaded, s.inWAL = DatabaseCorrupt, control.State{}, nil, nil
-	s.fault, _, _ = strings.Cut(cause.Error(), "`") // without the advice
-	if i := strings.LastIndexAny(s.fault, ".:;"); i > 0 && s.fault != cause.Error() {
-		s.fault = strings.TrimSuffix(s.fault[:i], ". Restore the file")
-	}
+	s.fault = advice.Cause(cause).Error()
 	return nil
+}
+
+// noteOutdated records the evidence, if there is any, that the database lacks changes.
+func (s *Survey) noteOutdated(evidence []string) {
+	if len(evidence) > 0 && s.Database == DatabaseUsable {
+		s.Database, s.fault = DatabaseOutdated, evidence[0]
+	}
 }
 
 // readDatabase reads s.store, which counts as lost if it has never held a cluster.
 func (s *Survey) readDatabase(ctx context.Context) error {
-	s.uploaded = map[tiers.PartitionID]tiers.Offset{}
+	s.uploaded, s.unfinished = map[tiers.PartitionID]tiers.Offset{}, map[tiers.PartitionID]tiers.RemoteSegment{}
 	err := control.ScanState(ctx, s.store, func(st control.State, rows iter.Seq2[tiers.RemoteSegment, error]) error {
 		s.state = st
 		partitions := partitionsOf(st)
@@ -197,8 +204,12 @@ func (s *Survey) readDatabase(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if row.State == tiers.CopyFinished && row.Gen == partitions[row.Partition].Gen {
+			switch {
+			case row.Gen != partitions[row.Partition].Gen:
+			case row.State == tiers.CopyFinished:
 				s.uploaded[row.Partition] = max(s.uploaded[row.Partition], row.End)
+			case row.State == tiers.CopyStarted:
+				s.unfinished[row.Partition] = row
 			}
 		}
 		return st.Valid()
@@ -217,9 +228,16 @@ func (s *Survey) readDatabase(ctx context.Context) error {
 		return nil
 	}
 	checkpoint, entries, err := store.ReadWAL(ctx, 0)
-	if err == nil {
-		s.inWAL, err = wal.StoredBounds(checkpoint, entries)
+	if err != nil {
+		return err
 	}
+	if s.inWAL, err = wal.StoredLogs(checkpoint, entries); tiers.KindOf(err) == tiers.StorageFailed {
+		s.Close()
+		s.Database, s.state, s.uploaded = DatabaseCorrupt, control.State{}, nil
+		s.fault = "the index of its write-ahead log cannot be decoded"
+		return nil
+	}
+	s.noteOutdated(s.unrecordedSeals())
 	return err
 }
 
@@ -231,28 +249,6 @@ func partitionsOf(st control.State) map[tiers.PartitionID]control.Partition {
 		}
 	}
 	return all
-}
-
-// newerOnDisk returns what the logs have and the database lacks.
-func (s *Survey) newerOnDisk() []string {
-	database := compare.Store{Topics: map[tiers.TopicID]compare.Topic{}}
-	for _, t := range s.state.Topics {
-		known := compare.Topic{Name: t.Name, Deleted: t.Deleted()}
-		for _, p := range t.Partitions {
-			known.Histories = append(known.Histories, p.Gen)
-			if log := s.logs.Logs[tiers.PartitionID{Topic: t.ID, Index: p.Index}]; log.Epoch > p.Epoch && !t.Deleted() {
-				database.Lacks = []string{fmt.Sprintf("%s-%d has a later leader epoch on the disk", t.Name, p.Index)}
-			}
-		}
-		database.Topics[t.ID] = known
-	}
-	for id, log := range s.logs.Logs {
-		// A deletion raises NextEpoch above the topic's epochs, and a later topic starts there.
-		if _, known := database.Topics[id.Topic]; !known && log.Epoch < s.state.NextEpoch {
-			database.Topics[id.Topic] = compare.Topic{Deleted: true}
-		}
-	}
-	return compare.Stores(database, s.logs).First
 }
 
 func (s *Survey) inspectCluster(ctx context.Context) error {
@@ -272,7 +268,7 @@ func (s *Survey) inspectCluster(ctx context.Context) error {
 			s.Running, s.members = true, members
 			return nil
 		}
-		if s.store != nil || len(members.Nodes) == 0 && members.Claim.Generation == 0 && record.Rev == 0 {
+		if s.Database != DatabaseLost || len(members.Nodes) == 0 && members.Claim.Generation == 0 && record.Rev == 0 {
 			continue
 		}
 		s.store, s.members, s.previous, s.Occupied = store, members, i == 1, i == 0
@@ -287,8 +283,11 @@ func (s *Survey) inspectCluster(ctx context.Context) error {
 		s.Database, s.fault = DatabaseOutdated, "it has lost commits: "+s.members.Halted
 	}
 	pending, err := ReadPending(ctx, s.store)
+	if err != nil {
+		return err
+	}
 	s.marked = pending != nil
-	return err
+	return s.inspectLocalReplicas()
 }
 
 func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *surveyed) (c Copy, err error) {
@@ -438,106 +437,4 @@ func (s *Survey) scope(c Copy, b *surveyed, claimed bool) compare.Scope {
 		NeedsSnapshot: c.Holder != Ours, Unregistered: unclean, Commits: true, LastUpload: unclean,
 		WAL: unclean && !claimed || moved, Objects: moved,
 	}
-}
-
-// compareCopies returns the age of the bucket relative to the backup.
-func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result, error) {
-	var evidence [2]compare.Store
-	for i, b := range []surveyed{bucket, other} {
-		commits, err := wal.Recover(ctx, b)
-		if err != nil {
-			return compare.Result{}, unreachable(b.url, err)
-		}
-		e := &evidence[i]
-		e.Revisions, e.Snapshots = compare.Reached(int64(b.outline.Rev)), compare.Reached(b.outline.Snapshots)
-		e.Commits, e.Unread = compare.Reached(commits.Sequence()), b.journal.Damaged
-		if b.claim.Instance != "" {
-			if e.Claim, err = b.claim.Evidence(ctx, b); err != nil {
-				return compare.Result{}, unreachable(b.url, err)
-			}
-		}
-	}
-	// Between two snapshots only the uploads differ, and a bucket that has lost snapshots only seems older.
-	age := compare.Stores(evidence[0], evidence[1])
-	seemsOlder := age.Order == compare.Older && other.Backup != nil
-	if age.Order != compare.Same && !seemsOlder {
-		return age, nil
-	}
-	ends, err := segmentEnds(ctx, bucket)
-	if err != nil {
-		return compare.Result{}, err
-	}
-	otherEnds, err := segmentEnds(ctx, other)
-	if seemsOlder {
-		// A merge lowers the base of the last segment, so the backup can also seem to lack uploads of an older bucket.
-		explained := bucket.journal.Snapshot != "" && len(ends.lacks(otherEnds)) > 0
-		if later := otherEnds.lacks(ends.notRemoved(bucket.outline, other.outline)); len(later) > 0 && !explained {
-			age.Order, age.Second = compare.Unknown, later
-		}
-		return age, err
-	}
-	evidence[0].Lacks, evidence[1].Lacks = ends.lacks(otherEnds), otherEnds.lacks(ends)
-	if len(evidence[1].Lacks) > 0 { // a bucket with later uploads has only lost objects, which a repair restores
-		evidence[0].Lacks = nil
-	}
-	return compare.Stores(evidence[0], evidence[1]), err
-}
-
-// lastSegments has the base offset of the last segment of each history.
-type lastSegments map[history]tiers.Offset
-
-type history struct {
-	id  tiers.PartitionID
-	gen tiers.HistoryGen
-}
-
-func segmentEnds(ctx context.Context, b surveyed) (lastSegments, error) {
-	last := lastSegments{}
-	err := b.eachSegment(ctx, func(name remote.SegmentName) {
-		h := history{name.Partition, name.Gen}
-		if name.Meta { // it is written last
-			last[h] = max(last[h], name.Base)
-		}
-	})
-	return last, err
-}
-
-// notRemoved returns the histories whose last segment has not been deleted, purged or trimmed between two states.
-func (l lastSegments) notRemoved(earlier, later control.State) lastSegments {
-	before, after := partitionsOf(earlier), partitionsOf(later)
-	deleted := map[tiers.TopicID]bool{}
-	for _, t := range later.Topics {
-		deleted[t.ID] = t.Deleted()
-	}
-	left := lastSegments{}
-	for h, base := range l {
-		_, existed := before[h.id]
-		p, exists := after[h.id]
-		trimmed := exists && (h.gen < p.Gen || h.gen == p.Gen && base < p.LogStart)
-		if !trimmed && !deleted[h.id.Topic] && (exists || !existed) {
-			left[h] = base
-		}
-	}
-	return left
-}
-
-func (l lastSegments) lacks(other lastSegments) []string {
-	for h, base := range other {
-		if own, ok := l[h]; !ok || own < base {
-			return []string{"it lacks the latest uploads"}
-		}
-	}
-	return nil
-}
-
-func (b surveyed) eachSegment(ctx context.Context, visit func(remote.SegmentName)) error {
-	for o, err := range b.List(ctx, remote.ListOptions{Prefix: remote.TopicsPrefix}) {
-		if err != nil {
-			return unreachable(b.url, err)
-		}
-		if name, foreign := remote.ParseKey(o.Key); foreign == nil {
-			visit(name)
-		}
-	}
-	return nil
 }

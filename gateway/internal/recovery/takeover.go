@@ -21,12 +21,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/health"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
@@ -47,6 +50,12 @@ func MarkTakeOver(files fsys.FS, dir string, now time.Time) error {
 	return broker.WriteStamp(files, dir+"/"+TakeOverFile, now)
 }
 
+// IsMarked reports whether a data directory has a take-over that has not ended.
+func IsMarked(files fsys.FS, dir string) bool {
+	_, err := files.Stat(dir + "/" + TakeOverFile)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
 // page is a position in the verification of a partition.
 type page struct {
 	Partition  tiers.TopicPartition
@@ -57,10 +66,12 @@ type page struct {
 // TakeOver verifies partitions for any node of the cluster, and runs this node's own take-over if it has one.
 type TakeOver struct {
 	broker *broker.Broker
+	groups *groups.Coordinator
 	files  fsys.FS
 	marker string
 	log    hclog.Logger
 	verify mesh.Method[page, page]
+	rewind mesh.Method[rewind, struct{}]
 	end    func(context.Context) error // nil unless a cluster's recovery has requested the check
 	marked bool
 	total  int
@@ -70,6 +81,8 @@ type TakeOver struct {
 	open       map[tiers.TopicPartition]finding
 	othersOpen bool  // the policies and the trash are not checked yet
 	failure    error // the latest, until a round has none
+	// committed has the offsets from before this node's start, until it has compared them with their log.
+	committed map[tiers.PartitionID][]control.OffsetCommit
 }
 
 // finding is the result of a partition's verification. It is zero before that.
@@ -79,14 +92,15 @@ type finding struct {
 	at         time.Time
 }
 
-// OpenTakeOver starts to answer other nodes. If Marked reports true, call Run. A node that has found a Pending passes
-// the function that ends it.
+// OpenTakeOver starts to answer other nodes. If Marked reports true, call RememberOffsets and Run. A node that has
+// found a Pending passes the function that ends it.
 func OpenTakeOver(
-	b *broker.Broker, files fsys.FS, dir string, end func(context.Context) error, log hclog.Logger,
+	b *broker.Broker, g *groups.Coordinator, files fsys.FS, dir string, end func(context.Context) error, log hclog.Logger,
 ) *TakeOver {
-	t := &TakeOver{broker: b, files: files, marker: dir + "/" + TakeOverFile, end: end, log: log}
+	t := &TakeOver{broker: b, groups: g, files: files, marker: dir + "/" + TakeOverFile, end: end, log: log}
 	t.verify = mesh.Register(b.Mesh(), "bucket.refill", t.verifyPage)
-	if _, err := files.Stat(t.marker); errors.Is(err, fs.ErrNotExist) && end == nil {
+	t.rewind = mesh.Register(b.Mesh(), "group.rewind", t.rewindLocal)
+	if !IsMarked(files, dir) && end == nil {
 		return t
 	}
 	t.open = map[tiers.TopicPartition]finding{}
@@ -134,6 +148,11 @@ func (t *TakeOver) current(tp tiers.TopicPartition, f finding) bool {
 // Run checks until nothing is left to check and no records are missing, or ctx ends.
 func (t *TakeOver) Run(ctx context.Context) {
 	t.log.Info("checking all uploaded segments, after a recovery or a take-over")
+	var rewinding sync.WaitGroup
+	defer rewinding.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	rewinding.Go(func() { t.keepRewinding(ctx) })
 	var reported bool
 	var failing int // rounds in a row
 	for {
@@ -258,15 +277,25 @@ func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
 	if err != nil {
 		return p, err
 	}
+	if err := t.rewindGroups(ctx, o); err != nil {
+		return p, err
+	}
 	var nodes []cluster.Node // a node that starts during the verification has not been asked
 	if m := t.broker.Cluster(); m != nil {
 		nodes = m.State().Nodes
 	}
+	counting := p.From == math.MaxInt64
 	verified, err := o.Verify(ctx, p.From, false)
 	p.From, p.Unreadable = verified.Next, len(o.Damage())
 	err = cmp.Or(err, o.View().Err) // an owner that an election has replaced lists no damage
-	if err != nil || p.From != tiers.NoOffset || p.Unreadable == 0 {
+	if err != nil || p.From != tiers.NoOffset {
 		return p, err
+	}
+	if p.Unreadable == 0 {
+		return p, uploadInherited(ctx, o)
+	}
+	if !counting {
+		_ = o.UploadDiskOnly(ctx) // it fails at the gap, but the segments after it are still uploaded
 	}
 	for _, n := range nodes {
 		if n.Status != cluster.Online && slices.Contains(o.Identity().Replicas, n.ID) {
@@ -275,4 +304,22 @@ func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
 		}
 	}
 	return p, nil
+}
+
+// uploadInherited uploads the classic records that a leader has found on its disk, because the bucket may have lost
+// their earlier uploads. Verify does that for object-first records.
+func uploadInherited(ctx context.Context, o *partition.Owner) error {
+	end := inheritedEnd(o)
+	if o.Identity().Seal.Sealed() || o.Uploaded(0, end) {
+		return nil
+	}
+	// The active segment is closed only after the others, so that a repeat does not create more small ones.
+	err := o.CopyAll(ctx)
+	if err == nil && !o.Uploaded(0, end) {
+		err = o.UploadDiskOnly(ctx)
+	}
+	if tiers.KindOf(err) == tiers.InvalidConfig || o.Uploaded(0, end) { // the topic may have no uploads
+		return nil
+	}
+	return err
 }

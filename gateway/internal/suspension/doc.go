@@ -20,6 +20,7 @@
 //   - If metadata is missing, corrupt or in doubt, all topics are suspended.
 //   - The same holds if the bucket has another name or endpoint, and was not copied after a single
 //     node's clean stop, because a later legal hold could be missing.
+//   - So are they if a start cannot read the metadata that would show an outdated control database.
 //   - If a node's defaults delete more than the recorded ones, the topics that inherit them are
 //     suspended.
 //   - If the bucket records no defaults, as below format level 4, a topic is suspended if it deletes

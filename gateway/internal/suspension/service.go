@@ -29,6 +29,8 @@ type Options struct {
 	Format    *format.Gate
 	Settings  *topicconfig.Table
 	Origin    Origin // zero without a bucket
+	// Uncompared, if set, is why the control database may be older than the bucket. It suspends every topic.
+	Uncompared string
 	// Apply reconfigures the partitions after a change. It is not called before Run.
 	Apply func(context.Context) error
 	// OnNewDefaults, if set, gets the recorded defaults before Open replaces them.
@@ -60,7 +62,14 @@ func Open(ctx context.Context, o Options, topics []control.Topic) (*Service, err
 	if err != nil {
 		return nil, err
 	}
-	if err := s.store(ctx, func(r *Record) { r.Start(o.Node, o.Settings, topics) }); err != nil {
+	err = s.store(ctx, func(r *Record) {
+		r.Start(o.Node, o.Settings, topics)
+		for i := 0; o.Uncompared != "" && i < len(topics); i++ {
+			r.Suspend(topics[i].ID, Cause{Reason: "the control database could not be compared with the bucket, " +
+				"so the settings may be outdated: " + o.Uncompared})
+		}
+	})
+	if err != nil {
 		return nil, err
 	}
 	r, err := s.read(ctx)

@@ -2,7 +2,7 @@ package repair
 
 // Repairs that take batches from other copies. Compaction and erasure make copies differ, and a
 // repair must not bring back what they removed. In such a log, a remote segment is therefore restored
-// only with its recorded checksum, and offsets without a segment are not restored.
+// only with its recorded checksum, and offsets without a segment are restored only during a recovery.
 
 import (
 	"cmp"
@@ -85,7 +85,7 @@ func (p *Pass) restoreHoles(ctx context.Context) error {
 		var err error
 		v, drop := p.Latest.Pin()
 		switch {
-		case v.Err != nil || v.Compacted || !v.IndexComplete:
+		case v.Err != nil || v.Compacted && !p.Recovering || !v.IndexComplete:
 			more = false
 		case v.Leads && v.Tiered:
 			more, err = p.uploadHole(ctx, v)

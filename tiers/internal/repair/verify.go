@@ -101,6 +101,7 @@ type Pass struct {
 
 	Replicas    []Source // the disks of the other replicas
 	RepairsDisk bool     // ScanDisk also repairs
+	Recovering  bool     // holes of a compacted log are restored too, as an older bucket or a backup would do
 
 	deep       bool
 	dryRun     bool

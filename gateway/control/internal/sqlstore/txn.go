@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -85,5 +86,5 @@ const RebuildAdvice = "run `strandline recover`, which recreates the control dat
 
 // corruptRow returns the error for a row that cannot be decoded.
 func corruptRow(table string, err error) error {
-	return tiers.E(tiers.StorageFailed, "", "table "+table, "a row is corrupt: %s: %w", RebuildAdvice, err)
+	return advice.RecoverBy(tiers.E(tiers.StorageFailed, "", "table "+table, "a row is corrupt: %w", err), RebuildAdvice)
 }

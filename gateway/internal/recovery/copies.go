@@ -1,0 +1,172 @@
+package recovery
+
+// The comparison of the bucket with the backup.
+
+import (
+	"context"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// parallelReads bounds the metadata objects that are read at once.
+const parallelReads = 16
+
+// compareCopies returns the age of the bucket relative to the backup.
+func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result, error) {
+	var evidence [2]compare.Store
+	for i, b := range []surveyed{bucket, other} {
+		commits, err := wal.Recover(ctx, b)
+		if err != nil {
+			return compare.Result{}, unreachable(b.url, err)
+		}
+		e := &evidence[i]
+		e.Revisions, e.Snapshots = compare.Reached(int64(b.outline.Rev)), compare.Reached(b.outline.Snapshots)
+		e.Commits, e.Unread = compare.Reached(commits.Sequence()), b.journal.Damaged
+		if b.claim.Instance != "" {
+			if e.Claim, err = b.claim.Evidence(ctx, b); err != nil {
+				return compare.Result{}, unreachable(b.url, err)
+			}
+		}
+	}
+	// Between two snapshots only the uploads differ, and a bucket that has lost snapshots only seems older.
+	age := compare.Stores(evidence[0], evidence[1])
+	seemsOlder := age.Order == compare.Older && other.Backup != nil
+	if age.Order != compare.Same && !seemsOlder {
+		return age, nil
+	}
+	bucketLacks, backupLacks, err := compareUploads(ctx, bucket, other)
+	if err != nil {
+		return compare.Result{}, err
+	}
+	const why = "it lacks the latest uploads of a partition"
+	if bucketLacks {
+		evidence[0].Lacks = []string{why}
+	}
+	if backupLacks {
+		evidence[1].Lacks = []string{why}
+	}
+	// A bucket that has lost objects looks the same as one that has diverged. Only the database can tell them apart.
+	if age = compare.Stores(evidence[0], evidence[1]); age.Order == compare.Diverged {
+		age.Order = compare.Unknown
+	}
+	return age, nil
+}
+
+// compareUploads reports whether each store lacks the last upload of one of the other's partitions.
+func compareUploads(ctx context.Context, first, second surveyed) (firstLacks, secondLacks bool, _ error) {
+	ours, err := first.lastSegments(ctx)
+	if err != nil {
+		return false, false, err
+	}
+	theirs, err := second.lastSegments(ctx)
+	if err != nil {
+		return false, false, err
+	}
+	oursNeeded := ours.notRemoved(first.outline, second.outline)
+	theirsNeeded := theirs.notRemoved(second.outline, first.outline)
+	for h := range oursNeeded {
+		secondLacks = secondLacks || theirs[h].key == ""
+	}
+	for h := range theirsNeeded {
+		firstLacks = firstLacks || ours[h].key == ""
+	}
+	var mu sync.Mutex
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelReads)
+	for h, our := range ours {
+		their, both := theirs[h]
+		if !both || their.key == our.key {
+			continue
+		}
+		g.Go(func() error { // a merge lowers the base of the last segment, so the keys cannot decide
+			ourEnd, oursIntact, err := first.endOf(ctx, our.key)
+			if err != nil {
+				return err
+			}
+			theirEnd, theirsIntact, err := second.endOf(ctx, their.key)
+			order, unknown := ourEnd.Compare(theirEnd), !oursIntact || !theirsIntact
+			mu.Lock()
+			defer mu.Unlock()
+			firstLacks = firstLacks || (unknown || order < 0) && theirsNeeded[h].key != ""
+			secondLacks = secondLacks || (unknown || order > 0) && oursNeeded[h].key != ""
+			return err
+		})
+	}
+	err = g.Wait()
+	return firstLacks, secondLacks, err
+}
+
+// endOf returns how far the segment of a metadata object reaches.
+func (b surveyed) endOf(ctx context.Context, key string) (end plan.Candidate, intact bool, _ error) {
+	_, _, err := remote.ReadSound(ctx, b, key, remote.MaxMetaSize, func(raw []byte) error {
+		m, err := remote.DecodeMeta(raw)
+		if err == nil {
+			end, intact = plan.Candidate{Epoch: m.Segment.Epochs.Last(), End: m.Segment.End}, true
+		}
+		return err
+	})
+	return end, intact, unreachable(b.url, err)
+}
+
+// lastSegments has the segment with the highest base offset of each history.
+type lastSegments map[history]lastSegment
+
+type history struct {
+	id  tiers.PartitionID
+	gen tiers.HistoryGen
+}
+
+type lastSegment struct {
+	base tiers.Offset
+	key  string // of its metadata object, which is written last
+}
+
+func (b surveyed) lastSegments(ctx context.Context) (lastSegments, error) {
+	last := lastSegments{}
+	return last, b.eachSegment(ctx, func(name remote.SegmentName, key string) {
+		if name.Meta { // keys sort by base offset
+			last[history{name.Partition, name.Gen}] = lastSegment{name.Base, key}
+		}
+	})
+}
+
+// notRemoved returns the histories whose last segment has not been deleted, purged or trimmed between two states.
+func (l lastSegments) notRemoved(earlier, later control.State) lastSegments {
+	before, after := partitionsOf(earlier), partitionsOf(later)
+	deleted := map[tiers.TopicID]bool{}
+	for _, t := range later.Topics {
+		deleted[t.ID] = t.Deleted()
+	}
+	left := lastSegments{}
+	for h, last := range l {
+		_, existed := before[h.id]
+		p, exists := after[h.id]
+		trimmed := exists && (h.gen < p.Gen || h.gen == p.Gen && last.base < p.LogStart)
+		// A state that has no later revision cannot have deleted the topic, and may have lost its snapshots.
+		dropped := existed && !exists && later.Rev > earlier.Rev
+		if !trimmed && !deleted[h.id.Topic] && !dropped {
+			left[h] = last
+		}
+	}
+	return left
+}
+
+func (b surveyed) eachSegment(ctx context.Context, visit func(name remote.SegmentName, key string)) error {
+	for o, err := range b.List(ctx, remote.ListOptions{Prefix: remote.TopicsPrefix}) {
+		if err != nil {
+			return unreachable(b.url, err)
+		}
+		if name, foreign := remote.ParseKey(o.Key); foreign == nil {
+			visit(name, o.Key)
+		}
+	}
+	return nil
+}

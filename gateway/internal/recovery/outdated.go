@@ -1,0 +1,144 @@
+package recovery
+
+// If the bucket was rolled back together with the control database, only a disk shows that the database is outdated.
+// Each error with which a partition then refuses to open has its evidence here, so that a recovery ends it.
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+// inspectLocalReplicas compares a cluster's database with the data directory on this machine, if it is one of its own.
+// A rebuilt database has none until its nodes have started, and have set aside what does not fit.
+func (s *Survey) inspectLocalReplicas() (err error) {
+	own := func(n cluster.Node) bool { return n.Disk == s.site.DiskID }
+	if s.site.DiskID == "" || !slices.ContainsFunc(s.members.Nodes, own) {
+		return nil
+	}
+	node := *s // the plan must not take one disk for all
+	node.disk = &watchedFS{FS: s.site.FS}
+	if node.logs, err = Logs(node.disk, s.site.Dir); err != nil {
+		return err
+	}
+	s.onlyOnDisk = node.newerOnDisk()
+	s.noteOutdated(slices.Concat(s.onlyOnDisk, node.laterRecords()))
+	return node.disk.err()
+}
+
+// newerOnDisk returns what the logs have and the database lacks.
+func (s *Survey) newerOnDisk() []string {
+	database := compare.Store{Topics: map[tiers.TopicID]compare.Topic{}}
+	for _, t := range s.state.Topics {
+		known := compare.Topic{Name: t.Name, Deleted: t.Deleted()}
+		for _, p := range t.Partitions {
+			known.Histories = append(known.Histories, p.Gen)
+			if log := s.logs.Logs[tiers.PartitionID{Topic: t.ID, Index: p.Index}]; log.Epoch > p.Epoch && !t.Deleted() {
+				database.Lacks = []string{fmt.Sprintf("%s-%d has a later leader epoch on the disk", t.Name, p.Index)}
+			}
+		}
+		database.Topics[t.ID] = known
+	}
+	for id, log := range s.logs.Logs {
+		// A deletion raises NextEpoch above the topic's epochs, and a later topic starts there.
+		if _, known := database.Topics[id.Topic]; !known && log.Epoch < s.state.NextEpoch {
+			database.Topics[id.Topic] = compare.Topic{Deleted: true}
+		}
+	}
+	return compare.Stores(database, s.logs).First
+}
+
+// laterRecords describes the object-first logs that go beyond the database's WAL.
+func (s *Survey) laterRecords() []string {
+	return s.describePartitions(func(id tiers.PartitionID, p control.Partition) string {
+		// A follower can also have a tail of classic records that the switch has discarded.
+		if log, ok := s.inWAL[id]; ok && log.Gen == p.Gen && s.logs.Logs[id].Epoch >= log.Seal.Epoch {
+			if end, _ := s.localEnd(id, p.Gen); end > max(log.End, p.LogStart) {
+				return "has later object-first records on the disk"
+			}
+		}
+		return ""
+	})
+}
+
+// unrecordedEvictions describes the logs of a single node that have evicted a segment whose row is unfinished.
+func (s *Survey) unrecordedEvictions() []string {
+	return s.describePartitions(func(id tiers.PartitionID, p control.Partition) string {
+		if from := max(s.unfinished[id].Base, s.uploaded[id], p.LogStart); from < s.unfinished[id].End {
+			held := local.Held(s.disk, broker.PartitionDir(s.site.Dir, id), p.Gen, from)
+			if len(held) > 0 && held[0].From > from {
+				return "has evicted a segment whose upload is not recorded"
+			}
+		}
+		return ""
+	})
+}
+
+// unrecordedSeals describes the partitions whose WAL has another seal than their row.
+func (s *Survey) unrecordedSeals() []string {
+	return s.describePartitions(func(id tiers.PartitionID, p control.Partition) string {
+		log, ok := s.inWAL[id]
+		same := p.Seal.Sealed() && log.Seal.Offset == p.Seal.Offset && log.Seal.Epoch == p.Seal.Epoch
+		if ok && log.Gen == p.Gen && !same {
+			return "has a switch to object-first that only the write-ahead log records"
+		}
+		return ""
+	})
+}
+
+// describePartitions returns the findings about the database's partitions, each after the partition's name.
+func (s *Survey) describePartitions(finding func(tiers.PartitionID, control.Partition) string) (found []string) {
+	for _, t := range s.state.Topics {
+		for _, p := range t.Partitions {
+			if what := finding(tiers.PartitionID{Topic: t.ID, Index: p.Index}, p); what != "" && !t.Deleted() {
+				found = append(found, fmt.Sprintf("%s-%d %s", t.Name, p.Index, what))
+			}
+		}
+	}
+	return found
+}
+
+// LaterTopics returns the logs in a data directory whose topics the database has neither created nor deleted.
+func LaterTopics(ctx context.Context, s control.Store, files fsys.FS, dir string) (ids []tiers.PartitionID, _ error) {
+	entries, err := files.ReadDir(dir)
+	if err != nil {
+		return nil, tiers.E(tiers.StorageFailed, opScan, dir, "%w", err)
+	}
+	topics, err := s.Topics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	known := map[tiers.TopicID]bool{}
+	for _, t := range topics {
+		known[t.ID] = true
+	}
+	for _, e := range entries {
+		if id, ok := broker.ParsePartitionDir(e.Name()); ok && !known[id.Topic] {
+			ids = append(ids, id)
+		}
+	}
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	var next tiers.LeaderEpoch
+	err = control.ScanState(ctx, s, func(st control.State, _ iter.Seq2[tiers.RemoteSegment, error]) error {
+		next = st.NextEpoch
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(ids, func(id tiers.PartitionID) bool { // a deletion raises NextEpoch above its epochs
+		_, epoch, err := local.Newest(files, broker.PartitionDir(dir, id))
+		return err != nil || epoch < next
+	}), nil
+}

@@ -1,0 +1,48 @@
+package rebuild
+
+// In place, the judge ends a classic log at its last intact segment, because the disk decides what follows. A recovery
+// also tells the nodes how far the missing segments went, so that a shorter disk does not assign their offsets again.
+
+import (
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+// noteLostTail remembers the last of the missing segments that follow a classic log.
+func (r *run) noteLostTail(id tiers.PartitionID, j *plan.Judgment) {
+	var missing []tiers.RemoteSegment
+	for ruling := range j.Rulings() {
+		if row := ruling.Segment; ruling.Verdict == plan.Missing && row.End > max(j.LogEnd, j.LogStart) {
+			row.State = tiers.CopyFinished
+			missing = append(missing, row)
+		}
+	}
+	if last, ok := (plan.Uploads{Rows: slices.Values(missing)}).Tail(); ok {
+		r.lostTails = append(r.lostTails, promotion.Tail{
+			Topic: id.Topic, Index: id.Index, Gen: j.Gen, End: last.End, Epoch: last.Epochs.Last(),
+		})
+	}
+}
+
+// recordLostTails adds those segments to the state, where the nodes find them as they do after a promotion.
+func (r *run) recordLostTails() error {
+	if len(r.lostTails) == 0 {
+		return nil
+	}
+	record, err := promotion.Of(r.state)
+	if err != nil {
+		return err
+	}
+	for _, tail := range r.lostTails {
+		i := slices.IndexFunc(record.Tails, func(t promotion.Tail) bool { return t.Partition() == tail.Partition() })
+		if i < 0 {
+			record.Tails = append(record.Tails, tail)
+		} else if earlier := record.Tails[i]; earlier.Gen != tail.Gen || earlier.End < tail.End {
+			record.Tails[i] = tail
+		}
+	}
+	return record.AddTo(&r.state)
+}
