@@ -143,7 +143,7 @@ stores:
 compat:
 	testenv/clients/install node python java ecosystem
 	STRANDLINE_TEST_COMPAT=docs/reference/compatibility.md $(GO) test -count=1 -timeout 90m -v ./testenv/clients/compat
-	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestStreamsCountsExactlyOnce ./testenv/multinode
+	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestStreamsCounts ./testenv/multinode
 	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestOAuthClients ./testenv/clients
 
 # Takes hours, and SOAKFUZZ for each of about 100 fuzz targets. Needs the tools of make clients and make stores.
