@@ -139,7 +139,7 @@ func (p *cleanPass) uploadRewrite(ctx context.Context, f *local.SegmentFiles) (a
 	if m := p.Merged; m != nil {
 		a.Row.CreatedAt, a.Validated = m.Uploaded, m.Validated
 	}
-	if err = t.registry.CopyStarted(ctx, a.fence, a.Row); err == nil {
+	if err = t.rows.CopyStarted(ctx, a.fence, a.Row); err == nil {
 		err = a.Put(ctx, t.cache.Bucket(), f)
 	}
 	return a, err

@@ -255,7 +255,7 @@ func (j startJob) run(ctx context.Context, t tools) outcome {
 	if now := t.owner.deps.Now().UTC(); now.After(j.Row.CreatedAt) {
 		j.Row.CreatedAt = now
 	}
-	return startDone{j.attempt, t.registry.CopyStarted(ctx, j.fence, j.Row)}
+	return startDone{j.attempt, t.rows.CopyStarted(ctx, j.fence, j.Row)}
 }
 
 type startDone struct {
@@ -323,7 +323,7 @@ type finishJob struct{ attempt }
 func (j finishJob) point() Point { return j.at("copy.uploaded") }
 
 func (j finishJob) run(ctx context.Context, t tools) outcome {
-	return finishDone{j.attempt, t.registry.CopyFinished(ctx, j.fence, j.Row)}
+	return finishDone{j.attempt, t.rows.CopyFinished(ctx, j.fence, j.Row)}
 }
 
 type finishDone struct {

@@ -17,7 +17,7 @@
 //
 //	func (o *Owner) Append(ctx, ...)      any caller: channels and the View
 //	func (s *state) onAppend(...)         the loop: all state, the local disk
-//	func (j uploadJob) run(ctx, tools)    a worker: its own value, the bucket, the registry
+//	func (j uploadJob) run(ctx, tools)    a worker: its own value, the bucket, the control database
 //	func (r uploadDone) on(s *state)      the loop again
 //
 // # Invariants

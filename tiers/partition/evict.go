@@ -154,7 +154,7 @@ func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
 	r := verifyCopiesDone{verifyCopiesJob: j, Copies: repair.CheckCopies(ctx, t.cache.Bucket(), &j.view.log, j.onDisk, j.pieces, t.mayDelete)}
 	if errors.Is(r.Err, upload.ErrGone) && !j.view.log.Leads { // a follower's index lags behind the leader's deletions
 		row := j.pieces[r.Seen].Segment
-		x, _ := catalog.Read(ctx, t.registry, row.Partition, row.Gen) // an index with invalid rows is still usable
+		x, _ := catalog.Read(ctx, t.rows, row.Partition, row.Gen) // an index with invalid rows is still usable
 		if x != nil {
 			row, _ = x.Get(row.ID)
 		}

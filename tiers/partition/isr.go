@@ -133,7 +133,7 @@ func (j inSyncJob) run(ctx context.Context, t tools) outcome {
 	if set := t.owner.deps.SetElectable; set != nil {
 		return inSyncDone{j, set(ctx, j.fence, j.want, j.intact)}
 	}
-	return inSyncDone{j, t.registry.SetInSync(ctx, j.fence, j.want)}
+	return inSyncDone{j, t.rows.SetInSync(ctx, j.fence, j.want)}
 }
 
 func (j inSyncJob) nodes() (ids []tiers.NodeID) {

@@ -305,8 +305,8 @@ func (j advanceJob) run(ctx context.Context, t tools) outcome {
 	if err := j.keep(ctx, t.owner); err != nil {
 		return advanceDone{j, err}
 	}
-	raise := t.registry.RaiseLogStart
-	if store, ok := t.registry.(logStartStore); ok && j.unrecorded {
+	raise := t.rows.RaiseLogStart
+	if store, ok := t.rows.(logStartStore); ok && j.unrecorded {
 		raise = store.StoreLogStart
 	}
 	r := advanceDone{j, raise(ctx, j.fence, j.to)}

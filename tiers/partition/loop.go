@@ -120,7 +120,7 @@ func (l *looping) wait(s *state) {
 		l.abandon() // worker results are no longer needed
 	case <-l.fence:
 		l.fence = nil
-		l.cancel() // an optimization; the registry's fence provides the protection
+		l.cancel() // an optimization; the database's fence provides the protection
 		s.onFence(o.fencedErr("serve"))
 		// Purges, elections and deletions are logged by their initiator.
 		if !o.over() && tiers.KindOf(s.fenced) != tiers.UnknownTopicOrPartition {

@@ -67,7 +67,7 @@ func openState(ctx context.Context, id Identity, c Config, d Deps) (*state, erro
 	return s, nil
 }
 
-// readRows loads the remote segment rows from the registry.
+// readRows loads the remote segment rows from the control database.
 func (s *state) readRows(ctx context.Context) error {
 	if err := s.catalog.LoadNow(ctx); err != nil {
 		return tiers.E(tiers.Other, "open", s.place, "load remote segment metadata: %w", err)
@@ -148,7 +148,8 @@ func newState(id Identity, c Config, d Deps) *state {
 	}
 	s.damage, s.registered = repair.NewLog(s.log), s.list()
 	s.catalog = catalog.New(catalog.Options{
-		Fence: s.fence(), Place: s.place, Leads: id.Leads(), Registry: d.Registry, Rewrites: d.Cleaner.Rewrites, Now: s.now, Jitter: s.jitter, Log: s.log,
+		Fence: s.fence(), Place: s.place, Leads: id.Leads(), Rows: d.Registry, Rewrites: d.Cleaner.Rewrites,
+		Now: s.now, Jitter: s.jitter, Log: s.log,
 	})
 	s.catalog.SetDelay(c.Retention.Delay)
 	for _, a := range s.registered {

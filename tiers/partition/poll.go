@@ -197,7 +197,7 @@ func (j pollJob) run(ctx context.Context, t tools) outcome {
 	var err error
 	stored := tiers.NoOffset
 	if j.request.From == PollNext || j.request.Commit {
-		if stored, err = t.registry.Progress(ctx, j.id.ID, j.id.Gen, j.request.Group); err != nil {
+		if stored, err = t.rows.Progress(ctx, j.id.ID, j.id.Gen, j.request.Group); err != nil {
 			return pollDone{j, read.Found{From: noLimit}, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the committed offset of group %q: %w", j.request.Group, err)}
 		}
 	}

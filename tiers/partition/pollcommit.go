@@ -132,7 +132,7 @@ type commitJob struct {
 func (j commitJob) point() Point { return pointAt("commit.assign", j.name, tiers.NoOffset) }
 
 func (j commitJob) run(ctx context.Context, t tools) outcome {
-	return commitDone{t.registry.Advance(ctx, j.fence, j.progress)}
+	return commitDone{t.rows.Advance(ctx, j.fence, j.progress)}
 }
 
 type commitDone struct{ err error }

@@ -41,7 +41,7 @@ func (t tools) unread(ctx context.Context, id Identity, groups string) (tiers.Of
 		return first, nil
 	}
 	for group := range strings.SplitSeq(groups, ",") {
-		next, err := t.registry.Progress(ctx, id.ID, id.Gen, group)
+		next, err := t.rows.Progress(ctx, id.ID, id.Gen, group)
 		if err != nil {
 			return 0, tiers.E(tiers.KindOf(err), "apply retention", id.Name.String(), "read the committed offset of group %s, which strandline.retention.protected.groups lists: %w", group, err)
 		}

@@ -24,7 +24,7 @@ func (*indexReloader) plan(s *state) {
 	}
 }
 
-// reloadJob reads the remote segment rows from the registry.
+// reloadJob reads the remote segment rows from the control database.
 type reloadJob struct {
 	catalog.Load
 	tokens tokens

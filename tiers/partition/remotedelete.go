@@ -144,7 +144,7 @@ func (j deleteJob) point() Point {
 func (j deleteJob) run(ctx context.Context, t tools) outcome {
 	mayDelete := func(ctx context.Context) error {
 		if j.freed > 0 {
-			if err := t.registry.RaiseLogStart(ctx, j.fence, j.freed); err != nil {
+			if err := t.rows.RaiseLogStart(ctx, j.fence, j.freed); err != nil {
 				return err
 			}
 		}

@@ -222,7 +222,7 @@ func (f fixedRows) Segments(context.Context, tiers.PartitionID, tiers.HistoryGen
 
 // setRows replaces the index as if a reload had returned rows.
 func (s *state) setRows(rows []tiers.RemoteSegment) {
-	other := catalog.New(catalog.Options{Fence: s.fence(), Registry: fixedRows{rows: rows}})
+	other := catalog.New(catalog.Options{Fence: s.fence(), Rows: fixedRows{rows: rows}})
 	other.Invalidate()
 	load, _ := other.StartLoad(s.now())
 	s.catalog.FinishLoad(load.Run(context.Background()), true)

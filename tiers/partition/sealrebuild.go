@@ -44,7 +44,7 @@ func (j rebuildJob) run(ctx context.Context, t tools) outcome {
 		if now := t.owner.wal.Status(); now.Published >= j.Tiers.WAL.End && now.LogStart <= j.Tiers.Start {
 			r.Tiers.WAL = seal.Range{From: now.Start, End: now.Published}
 		}
-		r.Tiers.Remote, r.err = catalog.Read(ctx, t.registry, j.id.ID, j.id.Gen)
+		r.Tiers.Remote, r.err = catalog.Read(ctx, t.rows, j.id.ID, j.id.Gen)
 	}
 	if r.err == nil {
 		r.err = r.Prepare(ctx, t.cache)

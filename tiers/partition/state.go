@@ -96,7 +96,7 @@ func (s *state) tokens() tokens {
 type tools struct {
 	owner    *Owner
 	cache    *remote.Cache
-	registry Registry
+	rows     Registry
 	policies Policies
 	may      func(context.Context) error // Deps.MayDelete
 	reader   *read.Reader
@@ -105,7 +105,7 @@ type tools struct {
 func (o *Owner) tools() tools {
 	return tools{
 		owner: o,
-		cache: o.deps.Cache, registry: o.deps.Registry, policies: o.deps.Policies, may: o.deps.MayDelete, reader: o.reader,
+		cache: o.deps.Cache, rows: o.deps.Registry, policies: o.deps.Policies, may: o.deps.MayDelete, reader: o.reader,
 	}
 }
 

@@ -22,8 +22,8 @@ type Fence struct {
 	NodeEpoch int64 // filled in by the implementation
 }
 
-// Registry has the methods of partition.Registry that the catalog calls.
-type Registry interface {
+// RowStore has the methods of partition.Registry that the catalog calls.
+type RowStore interface {
 	Segments(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) ([]tiers.RemoteSegment, error)
 	DeleteStarted(ctx context.Context, f Fence, id tiers.SegmentID) error
 	DeleteFinished(ctx context.Context, f Fence, id tiers.SegmentID) error
@@ -34,7 +34,7 @@ type Options struct {
 	Fence    Fence
 	Place    string // names the partition in errors
 	Leads    bool
-	Registry Registry
+	Rows     RowStore
 	Rewrites interface { // nil if the control database does not support rewrites
 		AbortRewrites(ctx context.Context, f Fence) error
 	}
@@ -175,7 +175,7 @@ func (c *Catalog) RetryNow() {
 }
 
 // Read returns an index of the current rows, for a worker that cannot rely on a follower's catalog.
-func Read(ctx context.Context, r Registry, id tiers.PartitionID, gen tiers.HistoryGen) (*remoteindex.Index, error) {
+func Read(ctx context.Context, r RowStore, id tiers.PartitionID, gen tiers.HistoryGen) (*remoteindex.Index, error) {
 	rows, err := r.Segments(ctx, id, gen)
 	if err != nil {
 		return nil, err

@@ -73,7 +73,7 @@ func newRig(t *testing.T, finished ...tiers.RemoteSegment) rig {
 		db.set(row, tiers.CopyFinished)
 	}
 	c := New(Options{
-		Fence: fence, Leads: true, Registry: db, Rewrites: db, Log: hclog.NewNullLogger(),
+		Fence: fence, Leads: true, Rows: db, Rewrites: db, Log: hclog.NewNullLogger(),
 		Now: func() time.Time { return now }, Jitter: func(time.Duration) time.Duration { return 0 },
 	})
 	if err := c.LoadNow(t.Context()); err != nil {

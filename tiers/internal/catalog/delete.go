@@ -49,7 +49,7 @@ type Obsolete struct {
 
 	at       time.Time // when the next step may be taken
 	alone    bool      // failed in a batch, so it is retried individually
-	rejected bool      // the registry refused to mark it, and a reload shows why
+	rejected bool      // the database refused to mark it, and a reload shows why
 	noRow    bool      // only objects are left
 	readable bool      // was readable when its deletion began, so reads may be in flight
 	erased   bool      // its objects go even if the trash has them

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
 )
 
-// versioned is implemented by a Registry that can tell whether a partition's rows have changed. A
+// versioned is implemented by a RowStore that can tell whether a partition's rows have changed. A
 // version is opaque, and "" means that it is unknown.
 type versioned interface {
 	SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error)
@@ -60,12 +60,12 @@ func (l Load) Run(ctx context.Context) (r Loaded) {
 		}
 	}
 	// The version is read first. A change between the two reads then causes another reload.
-	if v, ok := l.o.Registry.(versioned); ok && !l.o.Leads {
+	if v, ok := l.o.Rows.(versioned); ok && !l.o.Leads {
 		if r.version, r.Err = v.SegmentsVersion(ctx, f.Partition, f.Gen); r.Err != nil || r.version != "" && r.version == l.version {
 			return r
 		}
 	}
-	if r.rows, r.Err = l.o.Registry.Segments(ctx, f.Partition, f.Gen); r.Err == nil {
+	if r.rows, r.Err = l.o.Rows.Segments(ctx, f.Partition, f.Gen); r.Err == nil {
 		r.index, r.invalid = remoteindex.New(f.Partition, f.Gen, r.rows)
 	}
 	return r

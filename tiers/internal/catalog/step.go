@@ -89,7 +89,7 @@ func (s Step) Run(ctx context.Context, cache *remote.Cache, mayDelete func(conte
 	r := StepResult{Step: s}
 	switch s.Phase {
 	case Unmarked:
-		r.writeRows(ctx, s.o.Registry.DeleteStarted)
+		r.writeRows(ctx, s.o.Rows.DeleteStarted)
 	case Marked:
 		var permit deleter.Permit
 		permit, r.stop = deleter.Checks{Published: mayDelete}.Allow(ctx, cache.Bucket(), deleter.Segments)
@@ -98,7 +98,7 @@ func (s Step) Run(ctx context.Context, cache *remote.Cache, mayDelete func(conte
 			cache.EvictFromDisk(ctx, s.Rows...)
 		}
 	case Emptied:
-		r.writeRows(ctx, s.o.Registry.DeleteFinished)
+		r.writeRows(ctx, s.o.Rows.DeleteFinished)
 	}
 	return r
 }

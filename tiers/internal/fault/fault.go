@@ -29,7 +29,7 @@ func ReadKind(err error) tiers.Kind {
 	return cmp.Or(tiers.KindOf(err), tiers.RemoteUnavailable)
 }
 
-// WriteKind maps a bucket or registry error to the kind reported for an upload.
+// WriteKind maps a bucket or database error to the kind reported for an upload.
 func WriteKind(err error) tiers.Kind {
 	return cmp.Or(tiers.KindOf(err), tiers.RemoteUnavailable)
 }
