@@ -336,6 +336,7 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 		p.Summary = "continue from the database and the bucket, and move groups back to the ends of the logs"
 	case s.marked || s.Unmarked() || c.FromBackup || s.previous:
 		p.Summary = "finish an earlier recovery with the next start"
+		s.addUnseenDisks(p)
 	case s.behind > 0:
 		p.Summary = "change nothing; at the next start, the logs continue from the bucket"
 	case lacking:
