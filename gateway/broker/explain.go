@@ -61,7 +61,7 @@ func (b *Broker) SumOf(t control.Topic, segments []partition.SegmentInfo) Sums {
 			out.InWAL += s.Bytes
 		}
 		switch {
-		case s.Tier == "both":
+		case s.Tier == "both" || s.Covered:
 			out.Both += s.Bytes
 		case s.Tier == "local" && s.State != "active" && copied:
 			out.CopyLag += s.Bytes

@@ -75,3 +75,19 @@ func TestSegmentsExplainPlacement(t *testing.T) {
 	}
 	d.end()
 }
+
+// The follower has not rolled with its leader, and the log start lies inside the segments of both.
+func TestExplainCountsRecordsOnceWhereTheTiersHaveOtherBoundaries(t *testing.T) {
+	withSealRig(t, func(r *sealRig) {
+		r.lead(1, nodeA, nodeB)
+		r.writeSegments(20, 30)
+		r.a.runAll()
+		r.trimTo(10)
+		r.lead(2, nodeB, nodeA)
+		r.b.step(func(s *state) {
+			_, uploaded := s.index().Readable()
+			r.equal(s.onExplain(noLimit).facts.TotalBytes, uploaded)
+			r.equal(s.localInfo(s.view, s.local.Active()).Covered, true)
+		})
+	})
+}

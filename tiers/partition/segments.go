@@ -71,7 +71,7 @@ func (s *state) onSegments(protected tiers.Offset) []SegmentInfo {
 func (s *state) localInfo(v *View, seg local.Segment) SegmentInfo {
 	info := SegmentInfo{
 		Base: seg.Base, Next: seg.Next, Tier: "local", State: "closed", Bytes: seg.Size, MaxTimestamp: seg.MaxTimestamp,
-		Epochs: plan.SegmentLineage(v.Lineage, seg.Base, seg.Next),
+		Epochs: plan.SegmentLineage(v.Lineage, seg.Base, seg.Next), Covered: bucketCovers(v, seg),
 	}
 	switch {
 	case seg.Active:
@@ -80,6 +80,12 @@ func (s *state) localInfo(v *View, seg local.Segment) SegmentInfo {
 		info.State, info.Key = "copying", s.uploader.currentKey()
 	}
 	return info
+}
+
+// bucketCovers reports whether the bucket has every record of a local segment that is still part of the log.
+func bucketCovers(v *View, seg local.Segment) bool {
+	from := max(seg.Base, v.LogStart)
+	return from < seg.Next && v.log.Uploaded(from, seg.Next)
 }
 
 // rollLimits returns the limits of the active segment.

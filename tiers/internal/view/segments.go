@@ -17,6 +17,7 @@ type SegmentInfo struct {
 	Key          string // of the records object
 	Why          string // explains the segment's placement or its next transition
 	InWAL        bool   // the segment is not uploaded yet, and the WAL in the bucket has its records
+	Covered      bool   // the segment is local, and remote ones with other boundaries have its records
 }
 
 // Readable reports whether the segment has records that readers can find in some tier.
