@@ -141,7 +141,7 @@ func (p *process) run(ctx context.Context, disk *mem.FS) {
 		FS: disk, Bucket: bucketClient{p.w.bucket, p}, Bind: p.host.Listen, Dial: p.host.Dial, Log: p.logger(p),
 	}
 	if !p.w.single() {
-		deps.Store = p.w.database.Load().Through(p.transact)
+		deps.Store = p.w.connectToDatabase(p)
 	}
 	if p.w.intercept != nil {
 		p.w.intercept(p.machine, &deps)

@@ -78,8 +78,7 @@ var lossOperations = []lossOperation{
 	{"lose-database", disaster, 1, "", losing((*lossStory).dropDatabase)},
 	{"lose-all-but-bucket", disaster, 2, "cluster", losing((*lossStory).wipeDisks, (*lossStory).dropDatabase)},
 	{"lose-upload", disaster, 1, "", (*lossStory).loseUpload},
-	// Only PostgreSQL's store can notice its own rollback, which testenv/multinode tests.
-	{"roll-back-database", disaster, 1, "single", anyTime((*lossStory).rollBackDatabase)},
+	{"roll-back-database", disaster, 1, "", anyTime((*lossStory).rollBackDatabase)},
 	// The manual sends a cluster without a bucket to its backup.
 	{"empty-bucket", disaster, 2, "single", losing(func(s *lossStory) { s.replaceBucket(memory.New()) })},
 	{"roll-back-bucket", disaster, 2, "", anyTime((*lossStory).rollBackBucket)},
@@ -207,6 +206,7 @@ func (s *lossStory) acceptNoLoss() {
 type copies struct {
 	bucket    *memory.Bucket
 	disks     []*mem.FS
+	database  *model.Store // of a cluster
 	layout    int
 	retention time.Duration // of every topic in it
 }
@@ -222,6 +222,9 @@ func (s *lossStory) save() {
 			saved.disks = append(saved.disks, m.currentDisk().SyncedCopy())
 		}
 	})
+	if !s.single() {
+		saved.database = s.database.Load().Clone()
+	}
 	s.saved = saved
 	s.configureAll(settings{"retention.ms": "-1"})
 	s.sleep(lease) // a node can fail to recognize a more recent snapshot (docs/reference/conditions.md)
@@ -437,6 +440,10 @@ func (s *lossStory) dropDatabase() {
 func (s *lossStory) rollBackDatabase() {
 	s.provideCopies()
 	s.destroy((*lossStory).dropDatabase, func(s *lossStory) {
+		if !s.single() {
+			s.restoreDatabase(s.saved.database)
+			return
+		}
 		for _, name := range s.controlFiles() {
 			if content, err := fsys.ReadFile(s.saved.disks[0], name); err == nil {
 				s.must(fsys.WriteFileAtomic(s.machines[0].currentDisk(), name, content, 0o600))

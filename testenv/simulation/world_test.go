@@ -65,11 +65,13 @@ type world struct {
 	clients  *memnet.Host
 	bucket   *memory.Bucket
 	database atomic.Pointer[model.Store] // replaced by a rebuild
-	own      ownDatabase                 // takes its place on a single node
-	machines []*machine
-	busy     bool                  // the nodes have a backlog of cleaner passes and uploads, and a distant database
-	upgraded bool                  // the cluster began at format level 1
-	tune     func(*gateway.Config) // may be nil
+
+	restoration atomic.Pointer[restoration] // the last one, or nil
+	own         ownDatabase                 // takes its place on a single node
+	machines    []*machine
+	busy        bool                  // the nodes have a backlog of cleaner passes and uploads, and a distant database
+	upgraded    bool                  // the cluster began at format level 1
+	tune        func(*gateway.Config) // may be nil
 
 	startsReadOnly bool // a single node does so on a full bucket, as in serve
 
