@@ -233,7 +233,7 @@ func parsePaths(texts []string) (paths []field.Path, _ error) {
 func (s *Service) records(sel selector, index int32, newJudge func(context.Context) *judge) *selection.Records {
 	out := &selection.Records{NewJudge: func(ctx context.Context) selection.Judge { return newJudge(ctx).judge }}
 	if sel.erasesOthers() {
-		out.Survivors = survivorStore{s, fmt.Sprintf("%s%s.%d", setPrefix, sel.ID, index)}
+		out.Survivors = survivorStore{service: s, id: fmt.Sprintf("%s%s.%d", setPrefix, sel.ID, index)}
 	}
 	return out
 }

@@ -237,6 +237,9 @@ func (s *submission) prepare(ctx context.Context) error {
 		return err
 	}
 	for i, p := range r.parts {
+		if found[i].SurvivorsSkipped {
+			p.Status.Warnings = append(p.Status.Warnings, survivorsSkipped)
+		}
 		for _, index := range slices.Sorted(maps.Keys(found[i].Tallies)) {
 			p.addSurveyed(index, found[i])
 			if o.DryRun {

@@ -69,6 +69,8 @@ type surveyed struct {
 	Findings map[int32][]client.EraseFinding `json:",omitempty"` // has every partition that was searched
 	Tips     map[int32]tip                   `json:",omitempty"` // of the records read; absent up to 0.4.0
 	Schemas  schemaPaths                     `json:",omitempty"`
+
+	SurvivorsSkipped bool `json:",omitempty"` // despite StoreSurvivors
 }
 
 func newSurveyed(matched bitmap) surveyed {
@@ -124,6 +126,7 @@ func (s *Service) surveyTopic(
 			maps.Copy(all.Findings, r.Findings)
 			maps.Copy(all.Tips, r.Tips)
 			maps.Copy(all.Schemas, r.Schemas)
+			all.SurvivorsSkipped = all.SurvivorsSkipped || r.SurvivorsSkipped
 			for i := range min(len(matched), len(r.Matched)) {
 				matched[i] |= r.Matched[i]
 			}
@@ -169,12 +172,12 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 		if c.Bounds != nil {
 			end = min(end, o.EraseEnd(c.Bounds[index]))
 		}
-		tally, findings, err := s.surveyPartition(ctx, c, o, j, variants)
+		tally, findings, err := s.surveyPartition(ctx, c, o, j, variants, &out.SurvivorsSkipped)
 		// The records of a finding may go with their key's survivor. That takes two more reads, and is rare.
 		if err == nil && !c.Others && c.Selector.erasesOthers() && slices.ContainsFunc(findings, client.EraseFinding.Open) {
 			exact := c
 			exact.Others = true
-			tally, findings, err = s.surveyPartition(ctx, exact, o, j, variants)
+			tally, findings, err = s.surveyPartition(ctx, exact, o, j, variants, &out.SurvivorsSkipped)
 		}
 		if err != nil {
 			return out, err
@@ -188,11 +191,15 @@ func (s *Service) surveyPartitions(ctx context.Context, c surveyCall) (surveyed,
 }
 
 func (s *Service) surveyPartition(
-	ctx context.Context, c surveyCall, o *partition.Owner, j *judge, variants *dataset.Set,
+	ctx context.Context, c surveyCall, o *partition.Owner, j *judge, variants *dataset.Set, skipped *bool,
 ) (tally selection.Tally, findings []client.EraseFinding, err error) {
 	records := s.records(c.Selector, o.Identity().ID.Index, func(context.Context) *judge { return j })
 	records.Report = func(t selection.Tally) { tally = t }
 	records.StoreSurvivors = c.StoreSurvivors
+	if store, ok := records.Survivors.(survivorStore); ok {
+		store.skipped = skipped
+		records.Survivors = store
+	}
 	if !c.Others {
 		records.Survivors = nil
 	}

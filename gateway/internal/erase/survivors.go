@@ -38,7 +38,23 @@ func (s *Service) newScratchFile() (fsys.File, error) {
 type survivorStore struct {
 	service *Service
 	id      string
+	skipped *bool // only in a dry run, which sets it instead of raising the format level
 }
+
+// admitMany reports whether a set of more than dataset.MaxKeys may be stored.
+func (s survivorStore) admitMany(ctx context.Context, gate *format.Gate) (bool, error) {
+	if s.skipped != nil && gate.Level() < format.ManySurvivors {
+		*s.skipped = true
+		return false, nil
+	}
+	if err := gate.Require(ctx, format.ManySurvivors); err != nil {
+		return false, fmt.Errorf("more than %d keys of a partition match: %w", dataset.MaxKeys, err)
+	}
+	return true, nil
+}
+
+const survivorsSkipped = "the preview is incomplete, because too many keys of a partition match for the present " +
+	"format level: the trash can lose more records than it counts"
 
 func (s survivorStore) Load(ctx context.Context) (selection.KeySet, error) {
 	table, err := s.service.o.Sets.LoadTable(ctx, s.id, s.service.newScratch)
@@ -91,8 +107,8 @@ func (s survivorSet) Append(hashes []selection.KeyHash) error {
 func (s survivorSet) Store(ctx context.Context) error {
 	o, id := &s.store.service.o, s.store.id
 	if s.table.Len() > dataset.MaxKeys {
-		if err := o.Broker.Format().Require(ctx, format.ManySurvivors); err != nil {
-			return fmt.Errorf("more than %d keys of a partition match: %w", dataset.MaxKeys, err)
+		if admitted, err := s.store.admitMany(ctx, o.Broker.Format()); !admitted {
+			return err
 		}
 	}
 	if err := o.Sets.PutTable(ctx, id, s.table); !errors.Is(err, dataset.ErrExists) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -70,5 +71,17 @@ func TestWALScanMatchesEveryKeyIfTheSurvivorsDoNotFit(t *testing.T) {
 				t.Errorf("wrong keys match beside %d bytes of other topics: %v", others, err)
 			}
 		}
+	}
+}
+
+// This gate fails every attempt to raise its level.
+func TestDryRunSkipsSurvivorsThatNeedAHigherLevel(t *testing.T) {
+	var gate format.Gate
+	if admitted, err := (survivorStore{}).admitMany(t.Context(), &gate); admitted || err == nil {
+		t.Errorf("a request did not try to raise the level: %t, %v", admitted, err)
+	}
+	preview := survivorStore{skipped: new(false)}
+	if admitted, err := preview.admitMany(t.Context(), &gate); admitted || err != nil || !*preview.skipped {
+		t.Errorf("a dry run: admitted %t, skipped %t, %v", admitted, *preview.skipped, err)
 	}
 }
