@@ -44,3 +44,14 @@ func (s *Service) cut(ctx context.Context, live control.Topic, calls []captureCa
 	}
 	return true
 }
+
+// reachesCut reports whether each captured log ends where cut has chosen, if it has. A leader that was elected since
+// can have a lower last stable offset.
+func reachesCut(calls []captureCall, ends []tiers.Offset) bool {
+	for i, c := range calls {
+		if c.Below != logEnd && ends[i] < c.Below {
+			return false
+		}
+	}
+	return true
+}

@@ -56,15 +56,17 @@ func (s *Service) plan(ctx context.Context, e *entry, dryRun bool) (*plan, error
 	if c.Live != nil && !dryRun { // a dry run must not delay transactions
 		p.partial = !s.cut(ctx, *c.Live, calls)
 	}
-	settle := time.Now().Add(settleFor)
+	settle, ends := time.Now().Add(settleFor), make([]tiers.Offset, len(calls))
 	err := each(ctx, len(p.logs), uploadsAtOnce, func(ctx context.Context, i int) (err error) {
 		call := calls[i]
 		call.Settle = settle
 		var parts []trash.Manifest
+		ends[i] = call.Below
 		if c.Live != nil && call.Gen == live[i] {
 			if parts, ranges[i], err = s.readLive(ctx, c, call); err != nil {
 				return err
 			}
+			ends[i] = parts[0].To
 		}
 		ranges[i] = slices.DeleteFunc(ranges[i], func(r trash.Range) bool { return r.Gen != call.Gen })
 		removed, err := s.readAll(ctx, ranges[i], true)
@@ -76,6 +78,7 @@ func (s *Service) plan(ctx context.Context, e *entry, dryRun bool) (*plan, error
 		p.logs[i].Partition, p.logs[i].Gen = call.Partition, call.Gen
 		return s.dropMissing(ctx, &p.logs[i])
 	})
+	p.partial = p.partial || !reachesCut(calls, ends)
 	for _, r := range slices.Concat(ranges...) {
 		p.causes[r.Cause] = true
 	}
