@@ -86,16 +86,19 @@ func (b *Broker) alterConfigs(
 		return slices.Contains(topicconfig.PolicySettingNames(), o.Name) || o.Name == topicconfig.Rules
 	})
 	store := func(ctx context.Context) error {
-		if err := b.admitSettings(ctx, before.Configs, next); err != nil {
-			return err
-		}
-		if err := b.o.Trash.BeforeChange(ctx, before, next); err != nil {
+		session, err := b.updates.following(func() error {
+			if err := b.admitSettings(ctx, before.Configs, next); err != nil {
+				return err
+			}
+			return b.o.Trash.BeforeChange(ctx, before, next)
+		})
+		if err != nil {
 			return err
 		}
 		if topicconfig.Diskless(next) && !topicconfig.Diskless(before.Configs) {
 			return b.switcher.beginSwitch(ctx, before, next)
 		}
-		_, err := b.o.Store.SetConfigs(ctx, b.updates.validated(), before.ID, before.Rev, next)
+		_, err = b.o.Store.SetConfigs(ctx, session, before.ID, before.Rev, next)
 		return err
 	}
 	change := func() error { return b.updates.changeWithPolicies(ctx, attaches, op, topic, decide, store) }

@@ -85,14 +85,18 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 		return b.CheckDeleteTopic(t)
 	}
 	return b.changeAndRetire(ctx, id, decide, func(ctx context.Context) error {
-		marked, err := b.o.Trash.BeginDeletion(ctx, t)
+		var marked map[string]string
+		session, err := b.updates.following(func() (err error) {
+			marked, err = b.o.Trash.BeginDeletion(ctx, t)
+			return err
+		})
 		if err != nil {
 			return err
 		}
 		if marked == nil {
-			return b.updates.removeRow(ctx, b.updates.validated(), id)
+			return b.updates.removeRow(ctx, session, id)
 		}
-		_, err = b.o.Store.SetConfigs(ctx, b.updates.validated(), id, 0, marked)
+		_, err = b.o.Store.SetConfigs(ctx, session, id, 0, marked)
 		return err
 	})
 }

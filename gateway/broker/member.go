@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -59,6 +60,26 @@ func (u *catalogUpdater) installView(force bool) {
 		u.host.install(v.Topics, u.stale)
 		u.catalog.Load().fenceDeleted(v.Deleted)
 		u.o.Cluster.Applied(v)
+	}
+}
+
+// following calls wait, which can take as long as a snapshot, and lets elections take effect meanwhile. The caller
+// holds the token. It gets the session for a change that it has validated before the wait.
+func (u *catalogUpdater) following(wait func() error) (control.Session, error) {
+	validated := u.validated()
+	if u.o.Cluster == nil {
+		return validated, wait()
+	}
+	done := make(chan error, 1)
+	go func() { done <- wait() }()
+	for {
+		changed := u.o.Cluster.Changed()
+		u.installView(false)
+		select {
+		case <-changed:
+		case err := <-done:
+			return validated, err
+		}
 	}
 }
 

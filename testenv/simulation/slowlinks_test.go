@@ -134,33 +134,109 @@ func TestAdminRequestsTakeAsLongAsTheyProgress(t *testing.T) {
 	})
 }
 
-// slowSnapshots takes a minute for each snapshot while slow is set, and reports its progress as a driver does.
+// slowSnapshots takes the given time for each snapshot, and reports its progress as a driver does.
 type slowSnapshots struct {
-	remote.Bucket
-	slow *atomic.Bool
+	seconds atomic.Int64
+	writing atomic.Int64 // the number of slow snapshots in progress
 }
 
-func (b slowSnapshots) Put(
-	ctx context.Context, key string, body remote.Body, o remote.PutOptions,
-) (remote.Object, error) {
-	for range 60 {
-		if b.slow.Load() && strings.HasPrefix(key, "cluster/snapshot/") && sleep(ctx, time.Second) {
+// slowBucket is the access of one process to the bucket.
+type slowBucket struct {
+	remote.Bucket
+	*slowSnapshots
+}
+
+func (b slowBucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (remote.Object, error) {
+	if strings.HasPrefix(key, "cluster/snapshot/") && b.seconds.Load() > 0 {
+		b.writing.Add(1)
+		defer b.writing.Add(-1)
+		for i := int64(0); i < b.seconds.Load() && sleep(ctx, time.Second); i++ {
 			remote.ReportProgress(ctx)
 		}
 	}
 	return b.Bucket.Put(ctx, key, body, o)
 }
 
-// Each attempt at a deletion needs a snapshot that begins after it.
-func TestRequestOutlastsASlowSnapshot(t *testing.T) {
-	var slow atomic.Bool
+func withSlowSnapshots(t *testing.T, play func(w *world, slow *slowSnapshots, a, b, c *machine)) {
+	t.Helper()
+	var slow slowSnapshots
 	directedAfter(t, func(w *world) {
 		w.tune = defaults
-		w.intercept = func(_ *machine, d *gateway.Deps) { d.Bucket = slowSnapshots{d.Bucket, &slow} }
-	}, func(w *world, a, _, _ *machine) {
+		w.intercept = func(_ *machine, d *gateway.Deps) { d.Bucket = slowBucket{d.Bucket, &slow} }
+	}, func(w *world, a, b, c *machine) {
+		defer slow.seconds.Store(0)
+		play(w, &slow, a, b, c)
+	})
+}
+
+// Each attempt at one of these requests needs a snapshot that begins after it, and that outlasts its time limit.
+func TestRequestOutlastsASlowSnapshot(t *testing.T) {
+	for name, request := range map[string]func(*world, *admin.Client) error{
+		"deletion": func(w *world, api *admin.Client) error { return api.DeleteTopic(w.ctx, "t") },
+		"trim": func(w *world, api *admin.Client) error {
+			_, err := api.Trim(w.ctx, "t", 0, admin.Trim{To: new(admin.Position(1)), Confirm: true})
+			return err
+		},
+		"purge": func(w *world, api *admin.Client) error {
+			plan := checked(api.Purge(w.ctx, "t", admin.Purge{DryRun: true}))(w)
+			histories := []admin.History{plan.Partitions[0].History}
+			_, err := api.Purge(w.ctx, "t", admin.Purge{Confirm: true, Partitions: histories})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSlowSnapshots(t, func(w *world, slow *slowSnapshots, a, _, _ *machine) {
+				w.produce(w.createOn("t", nil, a), "v")
+				slow.seconds.Store(130)
+				w.must(request(w, a.adminWithin(5*time.Minute)))
+			})
+		})
+	}
+}
+
+// The snapshot also outlasts the time after which the controller gives up a restore without a topic.
+func TestRestoreOutlastsASlowSnapshot(t *testing.T) {
+	withSlowSnapshots(t, func(w *world, slow *slowSnapshots, a, _, _ *machine) {
 		w.produce(w.createOn("t", nil, a), "v")
-		slow.Store(true)
-		defer slow.Store(false)
-		w.must(a.adminWithin(patience).DeleteTopic(w.ctx, "t"))
+		w.must(a.admin().DeleteTopic(w.ctx, "t"))
+		w.awaitDeletions()
+		slow.seconds.Store(3600)
+		time.AfterFunc(620*time.Second, func() { slow.seconds.Store(0) })
+		checked(a.adminWithin(11*time.Minute).RestoreTopic(w.ctx, admin.NewRestore{Topic: "t"}))(w)
+		w.equal(w.restored()[0], "v")
+	})
+}
+
+// The second change of settings is not in the topic's document, so the expiry needs a snapshot.
+func TestExpiryOutlastsASlowSnapshot(t *testing.T) {
+	withSlowSnapshots(t, func(w *world, slow *slowSnapshots, a, _, _ *machine) {
+		p := w.createOn("t", nil, a)
+		w.produce(p, "v")
+		w.uploadAll(p, 1)
+		w.must(a.configure(p, settings{"retention.ms": "30000"}))
+		w.must(a.configure(p, settings{"max.message.bytes": "500000"}))
+		slow.seconds.Store(130)
+		w.sleep(30 * time.Second)
+		w.must(a.adminWithin(3*time.Minute).Retain(w.ctx, "t", 0, true))
+		w.equal(w.awaitLeader(p).View().LogStart, 1)
+	})
+}
+
+func TestElectionTakesEffectWhileAChangeOfSettingsAwaitsASnapshot(t *testing.T) {
+	withSlowSnapshots(t, func(w *world, slow *slowSnapshots, a, b, c *machine) {
+		w.createOn("t", nil, a)
+		p := w.createOn("other", settings{"min.insync.replicas": "1"}, c, b)
+		slow.seconds.Store(3600)
+		changed := make(chan error, 1)
+		shorter := map[string]*string{"retention.ms": new("60000")}
+		go func() { changed <- b.adminWithin(time.Hour).AlterConfigs(w.ctx, "t", shorter) }()
+		w.await("the snapshot", func() bool { return slow.writing.Load() > 0 })
+		w.crashNodes(c)
+		w.await("the election", func() bool { return p.row().Leader == b.nodeID() })
+		w.awaitLeader(p)
+		w.equal(len(changed), 0)
+		slow.seconds.Store(0)
+		w.must(<-changed)
+		w.startNodes(c)
 	})
 }

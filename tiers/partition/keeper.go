@@ -60,6 +60,21 @@ func (j advanceJob) offered(o *Owner) bool {
 	return o.deps.Keeper != nil && byRetention
 }
 
+// preparingKeeper is a Keeper with work that can take any time, and that must therefore precede keptAdvanceLimit.
+type preparingKeeper interface {
+	PrepareExpired(ctx context.Context, s Span, byPolicy bool) error
+}
+
+// prepare lets the Keeper do that work for an advance that is offered to it.
+func (j advanceJob) prepare(ctx context.Context, o *Owner) error {
+	if k, ok := o.deps.Keeper.(preparingKeeper); ok {
+		if err := k.PrepareExpired(ctx, o.SpanBelow(j.to), j.reason == catalog.ReasonPolicy); err != nil {
+			return fmt.Errorf("%w: %w", errNotKept, err)
+		}
+	}
+	return nil
+}
+
 // keep offers the records that retention removes to the Keeper.
 func (j advanceJob) keep(ctx context.Context, o *Owner) error {
 	if !j.offered(o) {

@@ -298,6 +298,9 @@ func (j advanceJob) point() Point {
 
 func (j advanceJob) run(ctx context.Context, t tools) outcome {
 	if j.offered(t.owner) {
+		if err := j.prepare(ctx, t.owner); err != nil {
+			return advanceDone{j, err}
+		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, keptAdvanceLimit)
 		defer cancel()

@@ -82,37 +82,56 @@ func (b *Bin) Keep(t control.Topic) time.Duration {
 	return b.o.Settings.Undo(t.Configs)
 }
 
-// KeepExpired implements partition.Keeper.
-func (b *Bin) KeepExpired(ctx context.Context, s partition.Span, byPolicy bool) (err error) {
-	live, ok := b.host.Catalog().TopicByID(s.ID.Topic)
-	if !ok || live.Deleted() {
-		return tiers.E(tiers.UnknownTopicID, "keep the records of", s.ID.String(), "the topic is not available")
+// PrepareExpired is Prepare for KeepExpired. Partitions call it before the time limit of an expiry starts.
+func (b *Bin) PrepareExpired(ctx context.Context, s partition.Span, byPolicy bool) error {
+	live, m, err := b.expiry(ctx, s, byPolicy)
+	if err != nil || m == nil || len(m.Pieces) == 0 {
+		return err
 	}
-	m := ManifestOf(s)
-	m.Cause, m.KeepMs = Shortened, b.Keep(live).Milliseconds()
-	switch {
-	case len(m.Pieces) == 0 && (byPolicy || m.From == m.To):
-		return nil
-	case byPolicy && b.o.Format.Level() >= format.Trash && b.grace(live.Configs) > 0:
-		m.Cause, m.KeepMs = Policy, 0
-	case byPolicy || m.KeepMs == 0:
-		return nil
-	default:
-		if t, err := b.Topic(ctx, live.ID); err != nil || t.ShortenedUntil <= b.Now().UnixMilli() {
-			return err
-		}
-		if s.Uploading && !b.o.DiskLow() {
-			return tiers.E(tiers.RemoteUnavailable, "keep the records of", live.Name, "their upload has not finished")
-		}
+	return b.Prepare(ctx, live)
+}
+
+// KeepExpired implements partition.Keeper.
+func (b *Bin) KeepExpired(ctx context.Context, s partition.Span, byPolicy bool) error {
+	live, m, err := b.expiry(ctx, s, byPolicy)
+	if err != nil || m == nil {
+		return err
 	}
 	if len(m.Pieces) == 0 { // the bucket may be down
-		b.warnOfGaps(&m)
+		b.warnOfGaps(m)
 		return nil
 	}
 	if m.At, err = b.Begin(ctx, live); err != nil {
 		return err
 	}
-	return b.Add(ctx, m)
+	return b.Add(ctx, *m)
+}
+
+// expiry returns the topic of expired records, and their manifest if they belong in the trash.
+func (b *Bin) expiry(ctx context.Context, s partition.Span, byPolicy bool) (control.Topic, *Manifest, error) {
+	const op = "keep the records of"
+	live, ok := b.host.Catalog().TopicByID(s.ID.Topic)
+	if !ok || live.Deleted() {
+		return live, nil, tiers.E(tiers.UnknownTopicID, op, s.ID.String(), "the topic is not available")
+	}
+	m := ManifestOf(s)
+	m.Cause, m.KeepMs = Shortened, b.Keep(live).Milliseconds()
+	switch {
+	case len(m.Pieces) == 0 && (byPolicy || m.From == m.To):
+		return live, nil, nil
+	case byPolicy && b.o.Format.Level() >= format.Trash && b.grace(live.Configs) > 0:
+		m.Cause, m.KeepMs = Policy, 0
+	case byPolicy || m.KeepMs == 0:
+		return live, nil, nil
+	default:
+		if t, err := b.Topic(ctx, live.ID); err != nil || t.ShortenedUntil <= b.Now().UnixMilli() {
+			return live, nil, err
+		}
+		if s.Uploading && !b.o.DiskLow() {
+			return live, nil, tiers.E(tiers.RemoteUnavailable, op, live.Name, "their upload has not finished")
+		}
+	}
+	return live, &m, nil
 }
 
 func (b *Bin) grace(configs map[string]string) time.Duration {

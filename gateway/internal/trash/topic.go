@@ -73,6 +73,7 @@ type Restore struct {
 	Name       string `json:"name"`
 	Source     string `json:"source"`            // identifies the new topic; see SourceOf
 	Created    bool   `json:"created,omitempty"` // the attempt to create the new topic has ended
+	Renewed    int64  `json:"renewed,omitempty"` // when that attempt last extended its time limit
 	AcceptLoss bool   `json:"accept_loss,omitempty"`
 	Hold       bool   `json:"hold,omitempty"`
 	Diskless   bool   `json:"diskless,omitempty"`
@@ -170,6 +171,10 @@ func (b *Bin) Edit(ctx context.Context, id tiers.TopicID, change func(*Topic)) e
 
 // Publish returns once the bucket has the document's revision. Concurrent calls share a snapshot.
 func (b *Bin) Publish(ctx context.Context, id tiers.TopicID) error {
+	// A document that is published must not wait for the snapshot of another.
+	if t, err := b.Topic(ctx, id); err != nil || t.Published == t.Revision {
+		return err
+	}
 	if err := b.publishing.Take(ctx); err != nil {
 		return unavailable(err)
 	}
@@ -221,6 +226,19 @@ func (b *Bin) Begin(ctx context.Context, live control.Topic) (at int64, _ error)
 		return 0, err
 	}
 	return at, b.Publish(ctx, live.ID)
+}
+
+// Prepare writes the snapshot that Begin would need. It precedes RemovalLimit, because a snapshot can take any time.
+func (b *Bin) Prepare(ctx context.Context, live control.Topic) error {
+	t, err := b.Topic(ctx, live.ID)
+	if err != nil {
+		return err
+	}
+	t.describe(live)
+	if t.Published != t.Revision {
+		_, err = b.Begin(ctx, live)
+	}
+	return err
 }
 
 // BeforeChange precedes a change of a topic's settings. If that shortens retention, what expires next is kept.

@@ -112,6 +112,7 @@ func (s *Service) captureLocal(ctx context.Context, c captureCall) (out captured
 	if kind := tiers.KindOf(err); kind == tiers.RemoteUnavailable || kind == tiers.TimedOut || broker.EpochEnded(err) {
 		return out, err
 	}
+	out.Range.To = end // a brief call only shows whether the history was used
 	if !c.Brief {
 		span := o.SpanBelow(end)
 		m := trash.ManifestOf(span)

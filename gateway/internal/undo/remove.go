@@ -44,7 +44,11 @@ func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(c
 	}
 	if r.Cause != trash.Trimmed {
 		r.Below = logEnd
-		if _, err := r.captureAll(ctx, captureCall{Brief: true}); err != nil {
+		backlog, err := r.captureAll(ctx, captureCall{Brief: true})
+		if err == nil {
+			err = r.prepare(ctx, backlog)
+		}
+		if err != nil {
 			return trash.NotKept(err)
 		}
 		var cancel context.CancelFunc
@@ -60,6 +64,9 @@ func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(c
 		return tiers.E(tiers.Conflict, string(r.Cause), r.Topic.Name,
 			"nothing was deleted, because it could not be fully undone: partition %d: %s; "+
 				"try again, or continue with --accept-loss", all[i].Partition.Index, all[i].obstacle)
+	}
+	if err := r.prepare(ctx, all); err != nil {
+		return trash.NotKept(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, trash.RemovalLimit) // an erase request waits no longer
 	defer cancel()
@@ -115,6 +122,14 @@ func (r *removal) offline(index int32, err error) bool {
 func (s *Service) online(node tiers.NodeID) bool {
 	return s.o.Broker.Mesh().IsLocal(node) ||
 		slices.ContainsFunc(s.o.Broker.Nodes(), func(n control.NodeInfo) bool { return n.ID == node && !n.Away() })
+}
+
+// prepare writes the snapshot that keepAll would need, which no time limit may cover.
+func (r *removal) prepare(ctx context.Context, all []uploaded) error {
+	if !used(all) {
+		return nil
+	}
+	return r.o.Bin.Prepare(ctx, r.Topic)
 }
 
 func (r *removal) keepAll(ctx context.Context, all []uploaded) error {

@@ -17,7 +17,7 @@ import (
 
 const (
 	opRestore = "restore topic"
-	// maxBegin limits the time from the record of a restore to the creation of its topic.
+	// maxBegin limits the time from the record of a restore, or from its renewal, to the creation of its topic.
 	maxBegin  = 5 * time.Minute
 	maxGaps   = 20 // that the notes of a restore name
 	maxGroups = 20 // likewise
@@ -219,19 +219,22 @@ func (s *Service) begin(ctx context.Context, p *plan, r *trash.Restore, topic br
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxBegin)
+	deadline := time.Now().Add(maxBegin)
+	planning, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	err = s.checkErasures(ctx, p.of.Topic)
+	err = s.checkErasures(planning, p.of.Topic)
 	if err == nil {
-		err = each(ctx, len(p.logs), uploadsAtOnce, func(ctx context.Context, i int) error {
+		err = each(planning, len(p.logs), uploadsAtOnce, func(ctx context.Context, i int) error {
 			m := p.logs[i]
 			m.Cause, m.At = trash.Restoring, r.At
 			return bin.Put(ctx, m)
 		})
 	}
 	if err == nil {
-		err = bin.Publish(ctx, id)
+		deadline, err = s.publish(ctx, &lease{id: id, at: r.At, first: deadline, until: deadline})
 	}
+	ctx, cancel = context.WithDeadline(ctx, deadline)
+	defer cancel()
 	created := false // possibly
 	if err == nil {
 		topic.CheckOnly = false

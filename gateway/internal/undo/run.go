@@ -205,7 +205,8 @@ func (s *Service) explainMissing(ctx context.Context, r *trash.Restore) error {
 	stored := slices.ContainsFunc(topics, func(t control.Topic) bool {
 		return !t.Deleted() && broker.ImportOf(t).Source == r.Source
 	})
-	if err == nil && !stored && (r.Created || s.o.Bin.Now().Sub(time.UnixMilli(r.At)) > 2*maxBegin) {
+	lapsed := s.o.Bin.Now().Sub(time.UnixMilli(max(r.At, r.Renewed))) > 2*maxBegin
+	if err == nil && !stored && (r.Created || lapsed) {
 		return errCanceled
 	}
 	return cmp.Or(err, errors.New("the new topic has not been created yet"))
