@@ -15,6 +15,8 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/importbatch"
+	"github.com/strandline-io/strandline/gateway/internal/bodyhook"
+	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
@@ -25,7 +27,7 @@ const (
 	tailRecords = 100
 	// maxRestarts limits how often in a row a compacted partition starts again.
 	maxRestarts = 3
-	// requestTimeout ends a request to a node that has stopped responding.
+	// requestTimeout ends a request to a node that takes no more of its body, and does not respond.
 	requestTimeout = 5 * time.Minute
 
 	fellBehind = "the copy fell behind by delete.retention.ms and may have missed deletions"
@@ -146,8 +148,9 @@ func (p *partition) late() bool {
 }
 
 func (p *partition) post(ctx context.Context, history int32, batches []byte) (client.ImportPosition, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := stall.After(ctx, requestTimeout)
 	defer cancel()
+	ctx = bodyhook.With(ctx, stall.Reader)
 	return p.o.Admin.ImportBatches(ctx, p.topic.target, p.tp.Partition, history, batches)
 }
 

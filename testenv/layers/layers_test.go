@@ -32,6 +32,7 @@ var arrows = map[string]string{
 
 	"gateway/internal/advice":   "tiers",
 	"gateway/internal/ageclock": "",
+	"gateway/internal/bodyhook": "",
 	"gateway/internal/repairs": "tiers tiers/local tiers/partition gateway/internal/format gateway/internal/mesh " +
 		"gateway/internal/stall",
 
@@ -44,7 +45,8 @@ var arrows = map[string]string{
 	// Undo.
 	"gateway/importbatch": "tiers tiers/batch",
 	"gateway/importer": "seal tiers tiers/batch tiers/remote gateway/admin/client gateway/backup gateway/control " +
-		"gateway/groups gateway/human gateway/importbatch gateway/storedlog",
+		"gateway/groups gateway/human gateway/importbatch gateway/storedlog " +
+		"gateway/internal/bodyhook gateway/internal/stall",
 	"gateway/internal/trash": "tiers/deleter tiers/scanner " +
 		"seal remoteindex tiers tiers/partition tiers/remote gateway/control gateway/storedlog " +
 		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig tiers/batch",
@@ -258,7 +260,7 @@ var arrows = map[string]string{
 		"gateway/admin/client gateway/internal/access gateway/internal/search gateway/internal/console " +
 		"gateway/internal/dataset gateway/internal/erase gateway/human gateway/internal/format",
 	"gateway/gatewaytest":  "gateway gateway/admin/client",
-	"gateway/admin/client": "gateway/human plugins/rulereport",
+	"gateway/admin/client": "gateway/human gateway/internal/bodyhook plugins/rulereport",
 	"gateway": "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm " +
 		"gateway/... tiers/reload tiers/diskgate gateway/internal/schemaregistry tiers/fsys/mem",
 

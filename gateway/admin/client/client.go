@@ -14,6 +14,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+
+	"github.com/strandline-io/strandline/gateway/internal/bodyhook"
 )
 
 // maxResponse is the maximum size of a response, in bytes.
@@ -156,6 +158,7 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 	if err != nil {
 		return fmt.Errorf("create a request for the admin API: %w", err)
 	}
+	bodyhook.Apply(req)
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
 	}
