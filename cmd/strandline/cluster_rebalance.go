@@ -190,8 +190,7 @@ func evacuate(c *cobra.Command, api *client.Client, in client.Rebalance) error {
 				return false, left + "; see `strandline trash list` for deleted topics that are still being uploaded", nil
 			case n.Replicas > 0:
 				return false, left, nil
-			// The plan comes from the database. The status can lag, and in release 0.6.0 it omits deleted topics.
-			case len(plan.Moves) > 0 || plan.Reassigning > status.Reassigning:
+			case mayHaveReplicas(plan, status):
 				return false, "waiting for the moves of new or deleted topics", nil
 			case n.Status == "online":
 				return true, "", errStillRunning(ctx, api, node)
@@ -199,6 +198,15 @@ func evacuate(c *cobra.Command, api *client.Client, in client.Rebalance) error {
 			return true, "", nil
 		},
 	})
+}
+
+// mayHaveReplicas is for a node that is empty in the status, which can lag. The plan comes from the database. Up to
+// release 0.6.0 both omit the replicas of deleted topics, so any move that the status lacks may be one of the node's.
+func mayHaveReplicas(plan client.Rebalanced, status client.Cluster) bool {
+	if plan.Remaining != nil {
+		return *plan.Remaining > 0
+	}
+	return len(plan.Moves) > 0 || plan.Reassigning > status.Reassigning
 }
 
 func findNode(status client.Cluster, id int32) (_ client.Node, listed bool) {

@@ -23,6 +23,7 @@ type leavingNode struct {
 	moves      []client.Move
 	rejects    bool          // the moves, although their dry run passes
 	hidden     time.Duration // for which a deleted topic moves, which release 0.6.0 omits from the status
+	remaining  *int          // the node's replicas during that move; nil as in that release
 	conditions []client.Condition
 
 	began   time.Time
@@ -41,7 +42,7 @@ func (n *leavingNode) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		out := client.Rebalanced{Moves: n.moves}
 		if time.Since(n.began) < n.hidden {
-			out.Reassigning = 1
+			out.Reassigning, out.Remaining = 1, n.remaining
 		}
 		body, changes = out, !in.DryRun && !n.rejects
 		if !in.DryRun && n.rejects {
@@ -79,6 +80,22 @@ func TestEvacuationDrainsOnlyIfItProceedsAndWaitsForEveryMove(t *testing.T) {
 			waited := time.Since(node.began)
 			if !strings.Contains(fmt.Sprint(err), tc.err) || node.changes != tc.changes || waited < node.hidden {
 				t.Errorf("%s: after %s and the changes %q: %v", name, waited, node.changes, err)
+			}
+		})
+	}
+}
+
+func TestEvacuationWaitsOnlyForTheNodesOwnDeletedTopics(t *testing.T) {
+	for _, remaining := range []int{0, 1} {
+		bubble.Test(t, func(t *testing.T) {
+			c := &cobra.Command{}
+			c.SetContext(t.Context())
+			c.SetErr(io.Discard)
+			node := &leavingNode{status: "offline", hidden: time.Minute, remaining: &remaining, began: time.Now()}
+			api := client.New("127.0.0.1:0", &http.Client{Transport: node})
+			err := evacuate(c, api, client.Rebalance{Evacuate: new(int32(2))})
+			if waited := time.Since(node.began); err != nil || (waited >= node.hidden) != (remaining > 0) {
+				t.Errorf("with %d replicas, after %s: %v", remaining, waited, err)
 			}
 		})
 	}

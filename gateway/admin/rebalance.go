@@ -67,6 +67,13 @@ func (s *Server) rebalance(w http.ResponseWriter, r *http.Request) error {
 	if out.Reassigning, err = m.Reassigning(ctx); err != nil {
 		return err
 	}
+	if in.Evacuate != nil {
+		remaining, err := m.ReplicasOn(ctx, tiers.NodeID(*in.Evacuate))
+		if err != nil {
+			return err
+		}
+		out.Remaining = &remaining
+	}
 	for _, move := range moves {
 		out.Moves = append(out.Moves, client.Move{
 			Topic: move.Topic, Partition: move.Partition.Index, From: nodeNumbers(move.From), To: nodeNumbers(move.To),

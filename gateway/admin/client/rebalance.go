@@ -23,6 +23,9 @@ type Rebalanced struct {
 	Moves       []Move `json:"moves"`
 	Reassigning int    `json:"reassigning"` // partitions that are moving after the request
 	Throttle    int64  `json:"throttle"`    // in force after the request; 0: none
+	// Remaining is the number of replicas that an evacuated node still has, including those of deleted topics.
+	// Releases up to 0.6.0 omit it.
+	Remaining *int `json:"remaining,omitempty"`
 }
 
 // Move is a change of a partition's replicas. The first replica is the preferred leader.

@@ -203,3 +203,9 @@ func (m *Member) Apply(ctx context.Context, op string, rules map[tiers.Partition
 	m.Propagate(ctx, Progress{Leaders: rev})
 	return errs
 }
+
+// ReplicasOn counts the replicas of a node in the control database, including those of deleted topics.
+func (m *Member) ReplicasOn(ctx context.Context, id tiers.NodeID) (int, error) {
+	topics, err := m.o.Store.Topics(ctx)
+	return m.State().Summarize(topics).Replicas[id], err
+}
