@@ -251,6 +251,9 @@ work, and asks on a terminal.`,
 			if !confirmed(c) {
 				warnIfPermanent(c, &a, args[0], freeSpace)
 			}
+			if !confirmed(c) && !freeSpace {
+				warnOfDeletionGaps(c, &a, args[0])
+			}
 			refusal := func() error { return a.client().PreviewDeleteTopic(c.Context(), args[0]) }
 			effect := "this deletes the topic, and its records after any undo time"
 			if freeSpace {

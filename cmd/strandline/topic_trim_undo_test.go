@@ -65,6 +65,19 @@ func TestRemovalNamesWhatTheTrashMayLack(t *testing.T) {
 	}
 }
 
+func TestDeletionPreviewNamesTheLeadersGaps(t *testing.T) {
+	t.Parallel()
+	disk := mem.New()
+	s := newShellWith(t, func(_ *gateway.Config, d *gateway.Deps) { d.FS = disk })
+	const preview = "topic delete orders --dry-run"
+	if _, errs, code := s.run(strings.Fields(preview)...); code != 0 || strings.Contains(errs, "warning") {
+		t.Errorf("the dry run on a healthy node has the code %d and printed %s", code, errs)
+	}
+	disk.SetCapacity(1)
+	defer disk.SetCapacity(0)
+	s.expect(0, preview, "the trash may lack offsets [2,4) of orders/0", "the leader's disk")
+}
+
 func TestTrimWithoutAnAnswerHasAnUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -161,6 +161,21 @@ func warnIfPermanent(c *cobra.Command, a *adminFlags, topic string, freeSpace bo
 	}
 }
 
+// warnOfDeletionGaps prints what the trash of a deleted topic would lack. The leaders upload the same records as for a
+// purge, so its dry run has their answers. The deletion's own dry run reports a refusal.
+func warnOfDeletionGaps(c *cobra.Command, a *adminFlags, topic string) {
+	plan, err := a.client().Purge(c.Context(), topic, client.Purge{DryRun: true})
+	if err != nil {
+		return
+	}
+	for _, p := range plan.Partitions {
+		warnOfTrashGap(c, topic, p.Partition, p.TrashGap)
+	}
+	if plan.TrashUnknown {
+		fmt.Fprintln(c.ErrOrStderr(), trashUnknownWarning)
+	}
+}
+
 const diskLowWarning = "warning: the node's disk is nearly full, so it may give up the trash to make room"
 
 // settledTrash gives the upload of a deleted topic two seconds, so that a small one is reported with its result.
