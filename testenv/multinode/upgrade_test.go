@@ -58,10 +58,18 @@ func (r *rig) expectHeldBack(level int, status, rejection string) {
 	r.t.Helper()
 	want := fmt.Sprintf("format level: %d (level 4 is held back by %s)", level, status)
 	r.contains(r.cli("cluster", "status", r.at(1)), want)
-	for _, flag := range []string{"--dry-run", "--yes"} {
+	raise := func(flag string) error {
 		_, err := r.run("cluster", "raise-level", fmt.Sprint(level+1), flag, r.at(1))
-		r.rejected(err, "held back by "+rejection)
+		return err
 	}
+	r.rejected(raise("--yes"), "held back by "+rejection)
+	// A dry run reads the node's cached state, which can lag.
+	r.eventually(func() error {
+		if got := fmt.Sprint(raise("--dry-run")); !strings.Contains(got, "held back by "+rejection) {
+			return fmt.Errorf("got %s", got)
+		}
+		return nil
+	})
 }
 
 // useLevel2 commits a transaction and erases a key of it through a node, in partitions that each
