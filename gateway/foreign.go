@@ -41,7 +41,7 @@ func overwrites(name string) bool {
 	return strings.HasSuffix(name, "-offset-checkpoint") || strings.TrimLeft(name, "0123456789") == ".journal" ||
 		slices.Contains([]string{
 			"reserve", "probe", "clean-shutdown", "commit-decisions", "copies-in-doubt", "losses-in-doubt",
-			"last-sweep", RowsSinceFile, recovery.TakeOverFile, locationFile, incompleteFile,
+			"last-sweep", RowsSinceFile, recovery.TakeOverFile, recovery.RewindFile, locationFile, incompleteFile,
 		}, name)
 }
 

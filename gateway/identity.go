@@ -96,18 +96,18 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	return disk, err
 }
 
-// setNewerLogsAside keeps the directories of topics that were created after the state of the control database. If the
-// bucket was rolled back with it, nothing else shows that, and the broker would take the topics for deleted ones.
+// setNewerLogsAside keeps the directories of partitions that were created or moved here after the state of the control
+// database. If the bucket was rolled back with it, nothing else shows that, and the broker would delete them.
 func (n *Node) setNewerLogsAside(ctx context.Context) error {
-	ids, err := recovery.LaterTopics(ctx, n.store, n.d.FS, n.c.DataDir)
+	ids, err := recovery.LaterLogs(ctx, n.store, tiers.NodeID(n.c.NodeID), n.d.FS, n.c.DataDir)
 	for _, id := range ids {
 		dir := broker.PartitionDir(n.c.DataDir, id)
 		aside := dir + recovery.ReplacedSuffix + n.d.Now().UTC().Format("20060102T150405")
 		if err := n.d.FS.Rename(dir, aside); err != nil {
-			return tiers.E(tiers.StorageFailed, "rename the directory of an unknown topic", dir, "%w", err)
+			return tiers.E(tiers.StorageFailed, "rename the directory of an unassigned partition", dir, "%w", err)
 		}
-		n.d.Log.Error("renamed the directory of a topic that is newer than the control database; it may have the only "+
-			"copy of its records", "dir", aside)
+		n.d.Log.Error("renamed the directory of a partition that may be newer than the control database; it may have "+
+			"the only copy of its records", "dir", aside)
 	}
 	return err
 }

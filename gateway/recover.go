@@ -233,6 +233,9 @@ func (r *recoverer) keepDatabase(ctx context.Context) (err error) {
 // takeOver runs a single node's start with Deps.TakeOver up to its first snapshot, which makes the bucket current.
 // The markers that those steps leave make the next start upload and check the records.
 func (r *recoverer) takeOver(ctx context.Context) (err error) {
+	if err := r.markDirectory(false); err != nil {
+		return err
+	}
 	d := Deps{FS: r.d.FS, Bucket: r.d.Bucket, Log: r.d.Log, Now: r.d.Now, TakeOver: true}
 	n := &Node{c: r.c, d: d.withDefaults()}
 	n.c.AutoRebuild, n.c.CacheDiskBytes = false, 0
@@ -302,7 +305,10 @@ func (r *recoverer) markDirectory(newDatabase bool) error {
 	if err != nil {
 		return err
 	}
-	if err = recovery.MarkTakeOver(r.d.FS, r.c.DataDir, r.d.Now()); err == nil && newDatabase {
+	if err = recovery.MarkTakeOver(r.d.FS, r.c.DataDir, r.d.Now()); err == nil {
+		err = recovery.MarkRewind(r.d.FS, r.c.DataDir, r.d.Now())
+	}
+	if err == nil && newDatabase {
 		err = recovery.SetDatabaseAside(r.d.FS, r.c.DataDir, r.d.Now())
 	}
 	return errors.Join(err, disk.Close())

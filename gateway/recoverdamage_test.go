@@ -23,6 +23,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 func mustDamage(t *testing.T, err error) {
@@ -308,4 +309,10 @@ func TestRecoverKeepsAnOnlyCopyThatDiffersFromTheBucket(t *testing.T) {
 			t.Error(got)
 		}
 	})
+}
+
+func TestCorruptWALIndexLeadsToRecover(t *testing.T) {
+	if _, err := wal.StoredLogs([]byte("corrupt"), nil); NextCommand(err) != "recover" {
+		t.Errorf("%s follows %v", NextCommand(err), err)
+	}
 }

@@ -96,7 +96,7 @@ type Options struct {
 	// BucketPending returns an error until the bucket has passed the checks of the node's start. Nothing
 	// is evicted meanwhile. It may be nil.
 	BucketPending func() error
-	// Recovering reports partition.Deps.Recovering. It may be nil.
+	// Recovering is partition.Deps.Recovering. It may be nil.
 	Recovering func() bool
 	// ReadOnly, if set, is why a single node acknowledges no record or commit.
 	ReadOnly error

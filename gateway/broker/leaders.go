@@ -67,6 +67,7 @@ func (b *Broker) registerMethods() {
 	}
 	if b.o.Cluster != nil {
 		b.o.Cluster.AskWith(b.askReplicas)
+		b.o.Cluster.ContinueWith(b.recordContinuations)
 	}
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -13,7 +14,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
-// lossRecord implements partition.LossRecord. The partitions that open together share one read.
+// lossRecord implements partition.LossRecord and partition.ContinuationRecord. The partitions that open together
+// share one read.
 type lossRecord struct {
 	documents control.DocumentWriter
 	topics    func() *Catalog // includes the deleted ones
@@ -21,16 +23,21 @@ type lossRecord struct {
 	changes atomic.Int64 // counts the leader epochs that this node has seen begin
 	turn    pause.Turn   // its holder owns the fields below
 	readAt  int64        // the value of changes before known was read
-	known   []acceptedloss.Loss
+	known   lossDocument
+}
+
+type lossDocument struct {
+	losses        []acceptedloss.Loss
+	continuations []acceptedloss.Continuation
 }
 
 // outdate makes the next lookup read the document.
 func (r *lossRecord) outdate() { r.changes.Add(1) }
 
 func (r *lossRecord) AcceptedLosses(ctx context.Context, id partition.Identity) ([]partition.AcceptedLoss, error) {
-	all, err := r.all(ctx)
+	known, err := r.read(ctx)
 	var out []partition.AcceptedLoss
-	for _, l := range all {
+	for _, l := range known.losses {
 		if l.Of(id.ID, id.Gen) {
 			out = append(out, partition.AcceptedLoss{Offsets: local.Range{From: l.From, To: l.End}, Epoch: l.Epoch})
 		}
@@ -38,24 +45,25 @@ func (r *lossRecord) AcceptedLosses(ctx context.Context, id partition.Identity) 
 	return out, err
 }
 
-// all returns the losses of every partition, which the caller must not change.
-func (r *lossRecord) all(ctx context.Context) ([]acceptedloss.Loss, error) {
+// read returns the entries of every partition, which the caller must not change.
+func (r *lossRecord) read(ctx context.Context) (none lossDocument, _ error) {
 	needed := r.changes.Load()
 	if r.turn.Take(ctx) != nil {
-		return nil, tiers.E(tiers.TimedOut, "", "", "%w", context.Cause(ctx))
+		return none, tiers.E(tiers.TimedOut, "", "", "%w", context.Cause(ctx))
 	}
 	defer r.turn.Release()
 	if r.readAt < needed {
 		at := r.changes.Load()
 		d, err := r.documents.Store.Document(ctx, acceptedloss.Kind, "")
 		if err != nil {
-			return nil, err
+			return none, err
 		}
-		known, err := acceptedloss.Decode(d.Body)
-		if err != nil {
-			return nil, err
+		losses, err := acceptedloss.Decode(d.Body)
+		continuations, unread := acceptedloss.Continuations(d.Body)
+		if err = cmp.Or(err, unread); err != nil {
+			return none, err
 		}
-		r.known, r.readAt = known, at
+		r.known, r.readAt = lossDocument{losses, continuations}, at
 	}
 	return r.known, nil
 }
@@ -97,9 +105,11 @@ func (b *Broker) announceLosses(ctx context.Context, tp tiers.TopicPartition) er
 	}
 	id := s.identity
 	b.host.losses.outdate()
-	all, err := b.host.losses.all(ctx)
+	known, err := b.host.losses.read(ctx)
 	accepted := func(l acceptedloss.Loss) bool { return l.Of(id.ID, id.Gen) && l.Accepted == id.Epoch }
-	if err == nil && !slices.ContainsFunc(all, accepted) {
+	continued := func(c acceptedloss.Continuation) bool { return c.Of(id.ID, id.Gen) && c.Epoch == id.Epoch }
+	recorded := slices.ContainsFunc(known.losses, accepted) || slices.ContainsFunc(known.continuations, continued)
+	if err == nil && !recorded {
 		return nil
 	}
 	if err == nil {

@@ -249,9 +249,9 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Metrics:     h.o.Metrics,
 	}
 	d.MayEvict = h.o.bucketPending
-	d.Recovering = h.o.recovering()
+	d.Recovering = h.o.Recovering
 	if h.losses != nil {
-		d.Losses = h.losses
+		d.Losses, d.Continuations = h.losses, h.losses
 	}
 	if h.o.ReadOnly != nil {
 		d.Outage = func() (reads, writes bool) { return true, false }

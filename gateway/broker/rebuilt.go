@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -19,26 +20,34 @@ func errRebuilt(id partition.Identity) error {
 
 // electRebuilt holds the elections of the rebuilt partitions that this node last led.
 func (b *Broker) electRebuilt(ctx context.Context) {
-	var rebuilt []partition.Identity
+	rebuilt := map[tiers.PartitionID]control.Partition{}
 	var replicas []cluster.Replica
 	for _, e := range b.Catalog().entries {
 		for i, p := range e.topic.Partitions {
 			if p.Placement.Rebuilt && p.Leader == b.o.Node.ID {
 				id := e.slots[i].identity
-				rebuilt, replicas = append(rebuilt, id), append(replicas, replicasOf(id)...)
+				rebuilt[id.ID], replicas = p, append(replicas, replicasOf(id)...)
 			}
 		}
 	}
 	ends, rules := b.openLogEnds(ctx, replicas), map[tiers.PartitionID]cluster.Rule{}
-	for _, id := range rebuilt {
-		if len(ends[id.ID]) == len(id.Replicas) { // otherwise the next pass retries
-			rules[id.ID] = cluster.ElectLongest(id.Epoch, ends[id.ID])
+	for id, p := range rebuilt {
+		if len(ends[id]) == len(p.Replicas) {
+			rules[id] = cluster.ElectLongest(p.Epoch, ends[id])
+		} else { // the next pass retries
+			delete(rebuilt, id)
 		}
 	}
-	if len(rules) > 0 {
-		failed := b.o.Cluster.Apply(ctx, "elect leader", rules)
-		b.o.Log.Info("electing the replicas with the newest records as leaders after a rebuild from the bucket", "partitions", len(rules), "failed_partitions", len(failed))
+	if len(rules) == 0 {
+		return
 	}
+	if err := b.recordContinuations(ctx, rebuilt, ends); err != nil {
+		b.o.Log.Warn("failed to elect leaders after a rebuild from the bucket; retrying", "err", err)
+		return
+	}
+	failed := b.o.Cluster.Apply(ctx, "elect leader", rules)
+	b.o.Log.Info("electing the replicas with the newest records as leaders after a rebuild from the bucket",
+		"partitions", len(rules), "failed_partitions", len(failed))
 }
 
 func (o *Options) recovering() bool { return o.Recovering != nil && o.Recovering() }

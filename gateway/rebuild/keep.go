@@ -263,10 +263,7 @@ func (r *run) findCompacted() error {
 		outdated[p.ID] = outdated[p.ID] || len(p.Gaps)+len(p.Unconfirmed) > 0
 	}
 	for _, t := range r.state.Topics {
-		compacts := slices.ContainsFunc(settings.Describe(t.Configs), func(e topicconfig.ConfigEntry) bool {
-			return e.Name == topicconfig.CleanupPolicy && strings.Contains(e.Value, "compact")
-		})
-		if compacts && outdated[t.ID] && !t.Deleted() {
+		if compacts(settings.Describe(t.Configs)) && outdated[t.ID] && !t.Deleted() {
 			r.kept.findings.Compacted = append(r.kept.findings.Compacted, t.Name)
 		}
 	}

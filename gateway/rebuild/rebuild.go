@@ -247,7 +247,7 @@ func (r *run) read(ctx context.Context) error {
 	} else if err := r.concludeKeeping(); err != nil {
 		return err
 	}
-	if err := r.recordLostTails(); err != nil {
+	if err := cmp.Or(r.recordLostTails(), r.noteOutdatedReplicas()); err != nil {
 		return err
 	}
 	r.finishOffsets()

@@ -1,7 +1,12 @@
 package rebuild
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // assignReplicas decides which nodes have p after the rebuild.
@@ -20,4 +25,45 @@ func (r *run) assignReplicas(p *control.Partition) {
 	default: // the replicas of a sealed partition have accepted no records since the seal was published
 		p.Placement.Rebuilt = len(p.Replicas) > 1 && !p.Seal.Sealed() && !p.Placement.DiskLost
 	}
+}
+
+// noteOutdatedReplicas names the removals that a recovery reverts if it fills a gap from an outdated replica. The
+// gaps depend on the disks, which the rebuild cannot see.
+func (r *run) noteOutdatedReplicas() error {
+	if !r.opts.Recovering || !r.opts.KeepReplicas {
+		return nil
+	}
+	settings, err := topicconfig.NewReplicated(true, true, r.opts.Defaults)
+	if err != nil {
+		return err
+	}
+	var compacted, erasures []string
+	replicated := map[tiers.TopicID]bool{}
+	for _, t := range r.state.Topics {
+		replicated[t.ID] = !t.Deleted() &&
+			slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return len(p.Replicas) > 1 })
+		if replicated[t.ID] && compacts(settings.Describe(t.Configs)) {
+			compacted = append(compacted, t.Name)
+		}
+	}
+	for _, e := range erasuresOf(r.state) {
+		if replicated[e.Topic] && e.ended() && !slices.Contains(erasures, e.id()) {
+			erasures = append(erasures, e.id())
+		}
+	}
+	if len(compacted) > 0 {
+		r.report.Note("if a leader fills a gap from an outdated replica, deleted keys can return in %s",
+			strings.Join(compacted, ", "))
+	}
+	if len(erasures) > 0 {
+		r.report.Note("if a node starts with an outdated copy of its disk, erased records can return; "+
+			"in that case, repeat these erase requests: %s", strings.Join(erasures, ", "))
+	}
+	return nil
+}
+
+func compacts(settings []topicconfig.ConfigEntry) bool {
+	return slices.ContainsFunc(settings, func(e topicconfig.ConfigEntry) bool {
+		return e.Name == topicconfig.CleanupPolicy && strings.Contains(e.Value, "compact")
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -59,7 +60,8 @@ type Report struct {
 	Stats   int64   `json:"stat_requests"`
 	Seconds float64 `json:"seconds"`
 
-	routine map[string]bool // the notes that Caveats omits
+	routine map[string]bool                      // the notes that Caveats omits
+	tails   map[tiers.PartitionID]promotion.Tail // see LostTail
 }
 
 // PartitionReport describes one recovered partition.

@@ -146,6 +146,9 @@ func (r *run) storeSegment(ctx context.Context, s salvage, records []byte) (row 
 	if err != nil {
 		return row, err
 	}
+	// A gap may hide the markers. The leader aborts what neither WAL decides, once it gives up that gap.
+	producers.Decide(s.source.Outcomes(s.id, s.gen, m.Segment.End))
+	producers.Decide(r.wal.Outcomes(s.id, s.gen, m.Segment.End))
 	m.Cluster, m.TopicName, m.Producers = r.state.Cluster, t.Name, producers.Snapshot()
 	m.Lineage = p.Seal.Truth(p.LogStart, m.Segment.End).Lineage
 	encoded, err := remote.EncodeMeta(m)

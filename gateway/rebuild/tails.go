@@ -29,7 +29,7 @@ func (r *run) noteLostTail(id tiers.PartitionID, j *plan.Judgment) {
 
 // recordLostTails adds those segments to the state, where the nodes find them as they do after a promotion.
 func (r *run) recordLostTails() error {
-	if len(r.lostTails) == 0 {
+	if !r.opts.Recovering || r.kept != nil {
 		return nil
 	}
 	record, err := promotion.Of(r.state)
@@ -44,5 +44,21 @@ func (r *run) recordLostTails() error {
 			record.Tails[i] = tail
 		}
 	}
+	r.report.tails = map[tiers.PartitionID]promotion.Tail{}
+	for _, tail := range record.Tails {
+		r.report.tails[tail.Partition()] = tail
+	}
+	if len(r.lostTails) == 0 {
+		return nil
+	}
 	return record.AddTo(&r.state)
+}
+
+// LostTail returns how far a classic log had been uploaded according to this recovery or an earlier one, if its last
+// segments were missing. Otherwise it returns 0.
+func (r *Report) LostTail(id tiers.PartitionID, gen tiers.HistoryGen) tiers.Offset {
+	if tail := r.tails[id]; tail.Gen == gen {
+		return tail.End
+	}
+	return 0
 }

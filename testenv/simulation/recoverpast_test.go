@@ -45,9 +45,10 @@ func (s stage) String() string {
 }
 
 const (
-	pastErasedKey = "compacted-0-1"
-	pastHold      = "strandline.legal.hold"
-	pastEnd       = 10 * time.Minute // after the start of the fake clock
+	pastErasedKey  = "compacted-0-1"
+	pastAbortedKey = "aborted"
+	pastHold       = "strandline.legal.hold"
+	pastEnd        = 10 * time.Minute // after the start of the fake clock
 )
 
 // stores is the state of an installation whose nodes are down.
@@ -146,21 +147,27 @@ func writePast(t *testing.T, size *deployment) *past {
 	return p
 }
 
-// write commits a transaction over all topics. The compacted one has a key that each transaction overwrites.
+// write aborts a transaction over all topics, and commits another. The compacted topic has a key that each of those
+// overwrites.
 func (p *past) write(w *world, at stage, part int) {
 	client := w.franz(kgo.TransactionalID("writer"))
 	defer client.Close()
 	records := []*kgo.Record{{Topic: "compacted", Key: []byte("same"), Value: []byte("v")}}
+	var aborted []*kgo.Record
 	for name := range p.written {
+		aborted = append(aborted, &kgo.Record{Topic: name, Key: []byte(pastAbortedKey), Value: []byte("v")})
 		for i := range 3 {
 			key := fmt.Appendf(nil, "%s-%d-%d", name, 2*int(at)+part, i)
 			records = append(records, &kgo.Record{Topic: name, Key: key, Value: []byte("v")})
 		}
 	}
 	w.must(client.BeginTransaction())
+	w.must(client.ProduceSync(w.ctx, aborted...).FirstErr())
+	w.must(client.EndTransaction(w.ctx, kgo.TryAbort))
+	w.must(client.BeginTransaction())
 	w.must(client.ProduceSync(w.ctx, records...).FirstErr())
 	w.must(client.EndTransaction(w.ctx, kgo.TryCommit))
-	for _, r := range records {
+	for _, r := range slices.Concat(aborted, records) {
 		p.written[r.Topic][tiers.Offset(r.Offset)] = string(r.Key)
 	}
 	w.sleep(2 * time.Second) // for the markers
@@ -237,17 +244,32 @@ func (w *world) leading(name string) (leader *owner.Owner) {
 
 // keys returns the keys of a topic's readable records by offset.
 func (w *world) keys(name string) map[tiers.Offset]string {
+	return w.readKeys(name, owner.ReadRequest{})
+}
+
+// committedKeys is keys for a consumer with read_committed.
+func (w *world) committedKeys(name string) map[tiers.Offset]string {
+	return w.readKeys(name, owner.ReadRequest{Isolation: owner.ReadCommitted})
+}
+
+func (w *world) readKeys(name string, request owner.ReadRequest) map[tiers.Offset]string {
+	request.CurrentEpoch, request.FetchedEpoch, request.MaxBytes = tiers.NoEpoch, tiers.NoEpoch, 1<<20
 	o, keys, decoder := w.leading(name), map[tiers.Offset]string{}, batch.NewDecoder(1<<20)
 	for next := o.View().LogStart; next < o.View().HighWatermark; {
-		res, _ := o.Read(w.ctx, owner.ReadRequest{
-			From: next, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 20,
-		})
+		request.From = next
+		res, err := o.Read(w.ctx, request)
 		next++ // past an unreadable offset
+		if err != nil {
+			continue
+		}
 		for b, err := range batch.Split(res.Records) {
 			w.must(err)
 			next = max(next, b.Next())
+			aborted := slices.ContainsFunc(res.Aborted, func(t local.AbortedTxn) bool {
+				return t.ProducerID == b.ProducerID && t.First <= b.BaseOffset && b.BaseOffset <= t.Last
+			})
 			w.must(decoder.Records(b.Bytes, func(r batch.Record) bool {
-				if !b.Control() {
+				if !b.Control() && !aborted {
 					keys[r.Offset] = string(r.Key)
 				}
 				return true

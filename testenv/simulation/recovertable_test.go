@@ -152,6 +152,12 @@ func (p *past) recoverAndCheck(w *world, r ruin, run *recoverRun) *gateway.Recov
 	if containing(plan.Next, "resume-deletion") == nil {
 		w.must(containing(again.Next, "resume-deletion"))
 	}
+	if !w.single() && plan.Rebuild != nil && plan.Applied {
+		w.must(containing(plan.Notes, "deleted keys can return in compacted"))
+		if r.source() >= afterBackup {
+			w.must(containing(plan.Notes, "repeat these erase requests"))
+		}
+	}
 	w.useBucketOf(plan, run)
 	w.startNodes(w.machines...)
 
@@ -245,12 +251,18 @@ func (p *past) checkTopic(w *world, r ruin, plan *gateway.RecoveryPlan, name str
 	for o, key := range served {
 		w.require(key == p.written[name][o] && (key != pastErasedKey || !erased), "%s has %s at offset %d", name, key, o)
 	}
+	committed := w.committedKeys(name)
+	for o, key := range served {
+		_, isRead := committed[o]
+		w.require(isRead == (key != pastAbortedKey), "read_committed is wrong about %s at offset %d of %s", key, o, name)
+	}
 	for _, o := range slices.Sorted(maps.Keys(p.final[name])) {
 		_, isServed := served[o]
 		isNamed := named(plan, name, o)
 		// The plan of a cluster names what only the disks can have, and knows of no record beyond its newest store.
 		seen := w.single() && isServed || o < p.stages[r.source()].inBucket[name]
-		foreseeable := w.single() || r.database == intactStore
+		foreseeable := w.single() || r.database == intactStore ||
+			r.database != lostStore && o < p.stages[r.database].inBucket[name]
 		switch {
 		case isNamed && seen:
 			w.require(false, "offset %d of %s has survived, but the plan has it as lost", o, name)
@@ -259,7 +271,8 @@ func (p *past) checkTopic(w *world, r ruin, plan *gateway.RecoveryPlan, name str
 			w.require(false, "offset %d of %s has survived, and is not served", o, name)
 		case isNamed:
 		case o < end:
-			w.require(!foreseeable && len(plan.Unknown) > 0, "the plan omits the loss of offset %d of %s", o, name)
+			warned := containing(plan.Unknown, "followed the bucket's state and are on no disk") == nil
+			w.require(!foreseeable && warned, "the plan omits the loss of offset %d of %s", o, name)
 		case w.single() && (r.disks[0] == lostStore || r.disks[0] < r.source()), !w.single() && plan.Summary != "":
 			w.require(len(plan.Unknown) > 0, "the plan does not warn that the end of %s may be lost", name)
 		}
@@ -354,7 +367,8 @@ func TestRecoverCanBeRepeatedAfterAKill(t *testing.T) {
 					size.play(t, func(w *world) {
 						w.sleep(pastEnd)
 						w.note("killed at step %d of %d", step, len(left))
-						w.equal(p.recoverAndCheck(w, r, w.prepareRecover(r, left[step])).Lost, whole.Lost)
+						plan := p.recoverAndCheck(w, r, w.prepareRecover(r, left[step]))
+						w.equal([]any{plan.Lost, plan.Unconfirmed}, []any{whole.Lost, whole.Unconfirmed})
 					})
 				}
 			})

@@ -13,9 +13,10 @@ import (
 
 // State files hold checksummed JSON next to the segments; see docs/internals/format/checkpoints.md.
 const (
-	integrityFile = "integrity-checkpoint"
-	damageFile    = "damage-checkpoint"
-	excisionFile  = "erasure-checkpoint"
+	integrityFile    = "integrity-checkpoint"
+	damageFile       = "damage-checkpoint"
+	excisionFile     = "erasure-checkpoint"
+	continuationFile = "continuation-checkpoint"
 
 	statePrefix = "SLST\x01\x00" // the magic and version 1.0
 	stateHeader = len(statePrefix) + 4
@@ -61,6 +62,18 @@ func (l *Log) SetDamageCheckpoint(reports any) error { return l.writeState(damag
 // DamageCheckpoint decodes the value last given to SetDamageCheckpoint, if any, into reports.
 func (l *Log) DamageCheckpoint(reports any) error {
 	if err := l.readState(damageFile, reports); !isNotExist(err) {
+		return err
+	}
+	return nil
+}
+
+// SetContinuationCheckpoint stores how the log relates to a WAL that has lost commits. v must be encodable as JSON.
+func (l *Log) SetContinuationCheckpoint(v any) error { return l.writeState(continuationFile, v) }
+
+// ContinuationCheckpoint decodes the value last given to SetContinuationCheckpoint into v. A corrupt file counts as
+// missing.
+func (l *Log) ContinuationCheckpoint(v any) error {
+	if err := l.readState(continuationFile, v); !isNotExist(err) && !errors.Is(err, errStateFile) {
 		return err
 	}
 	return nil

@@ -201,13 +201,23 @@ func (s *Snapshot) AddOutcomes(f *SegmentFiles, outcomes []Outcome) error {
 	if err := p.loadSnapshot(f.Producers, s.now()); err != nil {
 		return err
 	}
+	p.Decide(outcomes)
+	f.Producers = p.snapshot()
+	return nil
+}
+
+// Decide records the outcomes of open transactions, for the next snapshot.
+func (p *Producers) Decide(outcomes []Outcome) {
 	for _, o := range outcomes {
 		if _, open := p.open[o.ProducerID]; open {
 			p.byID[o.ProducerID].outcome = marker{abort: !o.Commit}.outcomeAt(o.Marker)
 		}
 	}
-	f.Producers = p.snapshot()
-	return nil
+}
+
+// Undecided returns the producers with an open transaction whose outcome is unknown.
+func (p *Producers) Undecided() []ProducerState {
+	return slices.DeleteFunc(p.Open(), func(s ProducerState) bool { return s.Decided })
 }
 
 func (m marker) outcomeAt(o tiers.Offset) outcome {

@@ -16,7 +16,7 @@ func StartDirectAppend(ctx context.Context, id Identity, c Config, deps Deps, r 
 	o := &Owner{id: id, deps: deps, metrics: deps.Metrics.collectors(), place: id.Name.String()} // has no loop, and serves only validation
 	o.config.Store(&c)
 	o.wal = deps.WAL.Writer(wal.Partition{ID: id.ID, Gen: id.Gen, Topic: id.Name.Topic, Seal: id.Seal, LeaderEpoch: id.Epoch, LogStart: id.LogStart})
-	if deps.Recovering {
+	if deps.recovering() {
 		if err := o.wal.CheckRegistered(); err != nil {
 			return nil, err
 		}

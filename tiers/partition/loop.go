@@ -69,6 +69,7 @@ type looping struct {
 // and the new jobs.
 func (l *looping) finishStep(s *state) {
 	if !s.handedOff {
+		s.watchWAL()
 		s.damage.Save(s.local)
 	}
 	l.owner.publish(s)

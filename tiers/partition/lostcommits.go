@@ -22,24 +22,27 @@ import (
 // salvageBytes is the size at which a segment of records from the WAL ends. It is held in memory.
 const salvageBytes = 64 << 20
 
-// passLostCommits returns the offset at which the WAL must continue, so that none is assigned again. afterDisk means
-// that this is the end of the local log, and beyond that of the WAL.
-func (s *state) passLostCommits(o opening, keep bool) (at tiers.Offset, afterDisk bool, _ error) {
+// passLostCommits returns the offset at which the WAL must continue, so that none is assigned again. replaces means
+// that this is beyond the end of the WAL, and that the local log's producer state must replace the WAL's.
+func (s *state) passLostCommits(o opening, keep bool) (at tiers.Offset, replaces bool, _ error) {
 	end := max(s.wal.status.End, s.wal.start)
 	at, _ = s.index().Highest(s.id.Seal.Epoch)
 	if keep {
 		at = max(at, s.local.LogEnd())
 	}
+	if own := max(at, end); own < o.continuation {
+		return o.continuation, true, s.passLongerLog(o, own, end)
+	}
 	if at <= end {
 		return max(at, s.wal.start), false, nil
 	}
-	afterDisk = keep && at == s.local.LogEnd()
+	afterDisk := keep && at == s.local.LogEnd()
 	lost := fmt.Errorf("write-ahead log commits were lost, so new records could reuse offsets: segments reach "+
 		"offset %d, but the write-ahead log ends at offset %d", at, end)
 	switch {
 	case o.deps.AcceptLoss && o.deps.ReplicaEnd > at: // the replica with the longer log takes over
 		return 0, false, &seal.LostSegmentError{WALStart: o.deps.ReplicaEnd, Err: lost}
-	case o.deps.AcceptLoss, afterDisk && o.deps.Recovering:
+	case o.deps.AcceptLoss, afterDisk && o.deps.recovering():
 	case afterDisk:
 		return 0, false, fmt.Errorf("%w; restore the latest control database and bucket, or stop all nodes and run "+
 			"`strandline recover` on this machine, which keeps the records on its disk", lost)
@@ -59,6 +62,23 @@ func (s *state) passLostCommits(o opening, keep bool) (at tiers.Offset, afterDis
 	}
 	return s.local.LogEnd(), true, s.local.Sync()
 }
+
+// passLongerLog fails unless the records of the replica that was to continue the WAL are given up. own is as far as
+// this replica and the bucket go.
+func (s *state) passLongerLog(o opening, own, walEnd tiers.Offset) error {
+	lost := fmt.Errorf("offsets [%d,%d) are only on another replica's disk, which failed before it could continue the "+
+		"write-ahead log: start that node, or skip these offsets with `strandline topic reopen TOPIC --accept-loss`",
+		own, o.continuation)
+	switch {
+	case !o.deps.AcceptLoss:
+		return &seal.LostSegmentError{WALStart: o.continuation, Err: lost}
+	case o.deps.ReplicaEnd > own:
+		return &seal.LostSegmentError{WALStart: o.deps.ReplicaEnd, Err: lost}
+	}
+	return s.salvageWAL(o, walEnd)
+}
+
+func (d Deps) recovering() bool { return d.Recovering != nil && d.Recovering() }
 
 // salvageWAL uploads the records below end that only the WAL has.
 func (s *state) salvageWAL(o opening, end tiers.Offset) error {
@@ -120,6 +140,12 @@ func (s *state) uploadSalvage(o opening, records []byte) error {
 	if err != nil {
 		return err
 	}
+	outcomes, err := s.wal.log.Outcomes(f.Segment.Next)
+	if err != nil {
+		return err
+	}
+	producers.Decide(outcomes)
+	f.Producers = producers.Snapshot()
 	like := tiers.RemoteSegment{Base: first.BaseOffset, End: f.Segment.Next, MaxTimestamp: f.Segment.MaxTimestamp}
 	like.Epochs = plan.SegmentLineage(s.id.Seal.FullLineage(), like.Base, like.End)
 	return s.uploadWhileOpening(o, like, f)
@@ -129,7 +155,7 @@ func (s *state) uploadSalvage(o opening, records []byte) error {
 func (s *state) producersBefore(o opening, at tiers.Offset) (*local.Producers, error) {
 	var snapshot []byte
 	if p, where := s.index().Find(at-1, s.authority().Whole()); where == remoteindex.Covered && p.Segment.End == at {
-		meta, err := s.tailMeta(o, p.Segment, "cannot upload the records of the write-ahead log")
+		meta, err := s.tailMeta(o, p.Segment, "cannot determine the open transactions")
 		if err == nil {
 			snapshot = meta.Producers
 		} else if !fault.InObject(err) {

@@ -177,11 +177,16 @@ func (s *state) uploadLoss(o opening, r local.Range) error {
 	if err != nil {
 		return err
 	}
+	store := func(row tiers.RemoteSegment, f *local.SegmentFiles) error { return s.uploadWhileOpening(o, row, f) }
 	for _, gap := range gaps {
 		if err := s.uploadFromReplicas(o, local.Range{From: r.From, To: gap.From}); err != nil {
 			return err
 		}
-		if err := s.uploadWhileOpening(o, gap.Row(tiers.RemoteSegment{}), gap.Files()); err != nil {
+		before, err := s.producersBefore(o, gap.From)
+		if err != nil {
+			return err
+		}
+		if err := gap.Store(before, store); err != nil {
 			return err
 		}
 		r.From = gap.End

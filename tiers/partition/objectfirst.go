@@ -24,7 +24,7 @@ func (s *state) sealed() bool { return s.id.Seal.Sealed() }
 // refreshWAL reads the current bounds of the WAL. After a purge or a topic deletion the WAL reports
 // an empty log. An owner that has not been replaced yet then keeps its last bounds.
 func (s *state) refreshWAL() {
-	if status := s.wal.log.Status(); status.End >= s.wal.status.End {
+	if status := s.wal.log.Status(); status.End >= s.wal.status.End && !s.continued.Ahead {
 		s.wal.status = status
 	}
 	s.raiseCrossTierStart(s.wal.status.LogStart)

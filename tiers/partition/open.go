@@ -124,6 +124,8 @@ type opening struct {
 	epoch tiers.LeaderEpoch // local.Recovery.Epoch
 
 	lineage tiers.Lineage // local.Recovery.Recorded
+
+	continuation tiers.Offset // the last one of a sealed partition, or 0
 }
 
 // outside runs a call that waits for the bucket.

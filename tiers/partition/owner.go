@@ -205,9 +205,12 @@ type Deps struct {
 	// continues at this offset.
 	Acknowledged tiers.Offset
 	AcceptLoss   bool
-	// Recovering means that the WAL may be older than the disks, and that the longest log of a sealed partition leads.
+	// Recovering reports whether the WAL may be older than the disks, and the longest log of a sealed partition leads.
 	// The WAL then continues after that log, and takes no direct appends before. A gap is filled from any replica.
-	Recovering bool
+	// It must not block, and may be nil.
+	Recovering func() bool
+	// Continuations is nil on a single node.
+	Continuations ContinuationRecord
 	// LostUpload counts as Acknowledged, unless the log has continued in a later leader epoch.
 	LostUpload LostUpload
 	// ReplicaEnd is the highest local log end among the other running replicas, or 0. A sealed partition

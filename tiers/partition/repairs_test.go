@@ -61,6 +61,24 @@ func TestRepairRejectsAReplicaThatMissedCompaction(t *testing.T) {
 	})
 }
 
+func TestHoleOfACompactedLogIsFilledOnlyDuringARecovery(t *testing.T) {
+	onTier(t, "both", func(r *cleanRig) {
+		r.write("a=1 b=1 | c=1 a=2 | d=1 |")
+		disk, drop := r.replica()
+		defer drop()
+		r.evictAll()
+		r.rows.mu.Lock()
+		maps.DeleteFunc(r.rows.byID, func(_ tiers.SegmentID, s tiers.RemoteSegment) bool { return s.Base == 2 })
+		r.rows.mu.Unlock()
+		r.must(r.o.ReloadSegments(r.t.Context()))
+		var recovering bool
+		r.o.deps.Recovering = func() bool { return recovering }
+		r.verifyWith(disk, 1)
+		recovering = true
+		r.verifyWith(disk, 0)
+	})
+}
+
 func TestRepairRejectsADivergedReplica(t *testing.T) {
 	for _, rowLost := range []bool{false, true} {
 		onTier(t, "both", func(r *cleanRig) {

@@ -54,7 +54,13 @@ func (s *state) resumeSealed(o opening) (err error) {
 	if err := s.refetchLost(); err != nil {
 		return err
 	}
+	if o.continuation, err = s.applyContinuations(o); err != nil {
+		return err
+	}
 	keep, err := s.checkReplica(o)
+	if err == nil && keep {
+		err = s.noteIfAhead(o)
+	}
 	switch {
 	case err != nil:
 		return err
@@ -131,7 +137,7 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	if err := s.checkRows(); err != nil {
 		return err
 	}
-	known, afterDisk, err := s.passLostCommits(o, keep)
+	known, replaces, err := s.passLostCommits(o, keep)
 	if err != nil {
 		return err
 	}
@@ -142,6 +148,11 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	if err := s.yieldToReplica(o, keep); err != nil {
 		return err
 	}
+	if skip && o.deps.AcceptLoss && known > s.wal.start { // a stopped replica may have a longer log
+		if err := s.recordContinuation(o, known); err != nil {
+			return err
+		}
+	}
 	if err := s.fillAcceptedLoss(o, keep); err != nil {
 		return err
 	}
@@ -150,7 +161,7 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	}
 	producers := s.local.Producers().Snapshot()
 	o.outside(func() {
-		if afterDisk {
+		if replaces {
 			err = s.wal.log.RegisterAt(o.ctx, known, producers)
 		} else if err = s.wal.log.Register(o.ctx, producers); err == nil && skip {
 			err = s.wal.log.SkipTo(o.ctx, known)

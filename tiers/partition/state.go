@@ -61,6 +61,7 @@ type state struct {
 
 	wal       objectFirst
 	excisions excisionState // the content of the erasure-checkpoint file
+	continued continuationState
 
 	// Followers only.
 	leaderHighWatermark tiers.Offset

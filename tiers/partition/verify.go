@@ -106,7 +106,7 @@ func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 	defer o.verifying.Store(false)
 	return f(&repair.Pass{
 		Host: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache, NewID: o.deps.NewID,
-		Replicas: o.deps.otherDisks(o.id), Recovering: o.deps.Recovering && o.id.Leads(),
+		Replicas: o.deps.otherDisks(o.id), Recovering: o.deps.recovering() && o.id.Leads(),
 	})
 }
 

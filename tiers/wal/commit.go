@@ -2,6 +2,7 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -191,12 +192,15 @@ func (w *WAL) catchUp(ctx context.Context) error {
 	return nil
 }
 
+// ErrCorruptIndex means that the index in a Store cannot be decoded.
+var ErrCorruptIndex = errors.New("the control database is corrupt")
+
 func unreadable(err error) error {
 	if tiers.KindOf(err) == tiers.UnsupportedVersion {
 		return err
 	}
 	return tiers.E(tiers.StorageFailed, "read the write-ahead log index", "",
-		"the control database is corrupt (%w): stop all nodes and run `strandline recover`", err)
+		"%w (%w): stop all nodes and run `strandline recover`", ErrCorruptIndex, err)
 }
 
 func (w *WAL) apply(e *entry, raw []byte, own bool) {

@@ -276,3 +276,17 @@ func (r *Recovery) OpenTransactions(id tiers.PartitionID, gen tiers.HistoryGen) 
 	}
 	return 0
 }
+
+// Outcomes returns the markers of a partition's transactions that are open at an offset.
+func (r *Recovery) Outcomes(id tiers.PartitionID, gen tiers.HistoryGen, at tiers.Offset) (out []local.Outcome) {
+	l := r.index.logs[id]
+	if l == nil || l.Gen != gen {
+		return nil
+	}
+	for _, m := range l.markersFrom(at) {
+		if m.first != tiers.NoOffset && m.first < at {
+			out = append(out, local.Outcome{ProducerID: m.ProducerID, Commit: m.Commit, Marker: m.offset})
+		}
+	}
+	return out
+}

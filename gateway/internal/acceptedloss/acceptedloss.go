@@ -17,6 +17,8 @@ const format = 1
 type document struct {
 	Format int    `json:"format"`
 	Losses []Loss `json:"losses"`
+
+	Continuations []Continuation `json:"continuations,omitempty"`
 }
 
 // Loss is a range of offsets that was given up.
@@ -37,33 +39,37 @@ func (l Loss) Of(id tiers.PartitionID, gen tiers.HistoryGen) bool {
 
 // Decode returns the losses in the body of the document, which is empty if that does not exist.
 func Decode(body []byte) ([]Loss, error) {
+	d, err := decode(body)
+	return d.Losses, err
+}
+
+func decode(body []byte) (d document, _ error) {
 	if len(body) == 0 {
-		return nil, nil
+		return document{Format: format}, nil
 	}
-	var d document
 	if err := json.Unmarshal(body, &d); err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "", "", "the document %q is corrupt: %w", Kind, err)
+		return document{}, tiers.E(tiers.StorageFailed, "", "", "the document %q is corrupt: %w", Kind, err)
 	}
 	if d.Format != format {
-		return nil, tiers.E(tiers.UnsupportedVersion, "", "", "the document %q has format %d: upgrade this node",
+		return document{}, tiers.E(tiers.UnsupportedVersion, "", "", "the document %q has format %d: upgrade this node",
 			Kind, d.Format)
 	}
-	return d.Losses, nil
+	return d, nil
 }
 
 // Add returns body with more losses, and without those that have expired. expired may be nil.
 func Add(body []byte, added []Loss, expired func(Loss) bool) ([]byte, error) {
-	all, err := Decode(body)
+	d, err := decode(body)
 	if err != nil {
 		return nil, err
 	}
 	if expired != nil {
-		all = slices.DeleteFunc(all, expired)
+		d.Losses = slices.DeleteFunc(d.Losses, expired)
 	}
 	for _, l := range added {
-		if !slices.Contains(all, l) {
-			all = append(all, l)
+		if !slices.Contains(d.Losses, l) {
+			d.Losses = append(d.Losses, l)
 		}
 	}
-	return json.Marshal(document{format, all})
+	return json.Marshal(d)
 }

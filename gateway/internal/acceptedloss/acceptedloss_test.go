@@ -16,7 +16,7 @@ func TestLossesKeepTheirStoredForm(t *testing.T) {
 	if got, err := Decode([]byte(storedLosses)); err != nil || !slices.Equal(got, want) {
 		t.Errorf("decoded %+v, %v", got, err)
 	}
-	if got, err := json.Marshal(document{format, want}); err != nil || string(got) != storedLosses {
+	if got, err := json.Marshal(document{Format: format, Losses: want}); err != nil || string(got) != storedLosses {
 		t.Errorf("encoded %s, %v", got, err)
 	}
 	for _, body := range []string{`{"format":2}`, `{}`, `{"format":1,"losses":[`} {

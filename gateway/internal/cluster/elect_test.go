@@ -212,6 +212,9 @@ func TestElectionAfterAnInPlaceRebuild(t *testing.T) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}
+	if got, _ := ElectLongest(3, answers("1:0-9", "1:0-8", "1:0-8"))(nodes("xoo"), p); !got.Placement.Rebuilt {
+		t.Errorf("an offline node was elected: %+v", got)
+	}
 	if got, _ := ElectLongest(3, answers("7:0-9", "1:0-9", "1:0-9"))(s, p); got.Epoch <= 7 {
 		t.Errorf("after a later rebuild, the epoch is %d", got.Epoch)
 	}

@@ -48,6 +48,22 @@ type AskFunc func(ctx context.Context, replicas []Replica) map[tiers.PartitionID
 // AskWith sets how elections reach the replicas. It must precede them.
 func (m *Member) AskWith(ask AskFunc) { m.ask = ask }
 
+// ContinueFunc records where the logs of rebuilt object-first partitions continue, given the answers of their
+// replicas. It precedes their elections, and ignores other partitions.
+type ContinueFunc func(context.Context, map[tiers.PartitionID]control.Partition, map[tiers.PartitionID]LogEnds) error
+
+// ContinueWith sets the function that unclean elections call first. It must precede them.
+func (m *Member) ContinueWith(f ContinueFunc) { m.resume = f }
+
+// LongestOnDisk returns the highest end of a local log, and whether all replicas of p have reported theirs.
+func (ends LogEnds) LongestOnDisk(p control.Partition) (end tiers.Offset, all bool) {
+	opened := only(p.Replicas, ends.opened)
+	for _, id := range opened {
+		end = max(end, ends[id].OnDisk)
+	}
+	return end, len(opened) == len(p.Replicas)
+}
+
 // Running returns the replicas whose answers a decision needs before it gives up records. They include
 // those on nodes that are still starting.
 func (s *State) Running(id tiers.PartitionID, p control.Partition) (out []Replica) {

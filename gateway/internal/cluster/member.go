@@ -59,7 +59,8 @@ type Member struct {
 	process string
 	session control.Session
 	format  *format.Gate
-	ask     AskFunc // see AskWith
+	ask     AskFunc      // see AskWith
+	resume  ContinueFunc // see ContinueWith; may be nil
 
 	state   atomic.Pointer[State]
 	view    atomic.Pointer[View]

@@ -91,12 +91,15 @@ func Elect(id tiers.NodeID) Rule {
 }
 
 // ElectLongest gives a rebuilt partition to the longest log of the newest leader epoch, which has
-// every committed record. It does nothing unless all replicas have opened their logs in the given epoch.
+// every committed record. It does nothing unless all replicas have opened their logs in the given epoch,
+// and a node with that log is online.
 func ElectLongest(epoch tiers.LeaderEpoch, ends LogEnds) Rule {
-	return func(_ *State, p control.Partition) (control.Partition, error) {
-		if p.Epoch == epoch && len(only(p.Replicas, ends.opened)) == len(p.Replicas) {
-			p.Leader = ends.best(p, byLastKnownRole(p))[0]
-			p.InSync, p.Placement.Rebuilt = nodeIDs{p.Leader}, false
+	return func(s *State, p control.Partition) (control.Partition, error) {
+		if p.Epoch != epoch || len(only(p.Replicas, ends.opened)) < len(p.Replicas) {
+			return p, nil
+		}
+		if id, ok := s.successor(ends.best(p, byLastKnownRole(p))); ok {
+			p.Leader, p.InSync, p.Placement.Rebuilt = id, nodeIDs{id}, false
 			p.Epoch = ends.leastEpoch(p)
 		}
 		return p, nil

@@ -130,11 +130,43 @@ func (m *Member) ElectUnclean(ctx context.Context, ids ...tiers.PartitionID) map
 	if deadline, ok := ctx.Deadline(); ok { // one missing answer must leave time for the other partitions
 		wait = min(wait, time.Until(deadline)/2)
 	}
-	ballots, rules := m.poll(ctx, m.rowsOf(ids), wait), map[tiers.PartitionID]Rule{}
+	rows := m.rowsOf(ids)
+	ballots, rules := m.poll(ctx, rows, wait), map[tiers.PartitionID]Rule{}
 	for _, id := range ids {
 		rules[id] = ballots[id].elect
 	}
+	for id, err := range m.prepareRebuilt(ctx, rows, ballots) {
+		rules[id] = func(_ *State, p control.Partition) (control.Partition, error) { return p, err }
+	}
 	return m.Apply(ctx, opElect, rules)
+}
+
+// prepareRebuilt calls the ContinueFunc for the elections that can be held, and returns the errors of the rebuilt
+// object-first partitions whose elections must not be.
+func (m *Member) prepareRebuilt(
+	ctx context.Context, rows map[tiers.PartitionID]control.Partition, ballots map[tiers.PartitionID]ballot,
+) map[tiers.PartitionID]error {
+	errs, ends := map[tiers.PartitionID]error{}, map[tiers.PartitionID]LogEnds{}
+	ready := map[tiers.PartitionID]control.Partition{}
+	for id, p := range rows {
+		if !p.Placement.Rebuilt || !p.Seal.Sealed() || m.resume == nil {
+			continue
+		}
+		if _, err := ballots[id].elect(m.State(), p); err != nil {
+			errs[id] = err
+		} else {
+			ready[id], ends[id] = p, ballots[id].ends
+		}
+	}
+	if len(ready) == 0 {
+		return errs
+	}
+	if err := m.resume(ctx, ready, ends); err != nil {
+		for id := range ready {
+			errs[id] = err
+		}
+	}
+	return errs
 }
 
 // Forecast is the result that an unclean election would have.

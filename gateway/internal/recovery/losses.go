@@ -92,7 +92,8 @@ func (s *Survey) rebuiltExtents(c Choice, rep *rebuild.Report) (extents []extent
 		if old, ok := surviving[id]; ok && old.Gen == e.gen {
 			e.known.End = max(e.known.End, s.uploaded[id], s.inWAL[id].End)
 		}
-		if gen := s.logs.Logs[id].History; gen > e.gen { // the rebuild follows the disk's purge
+		e.known.End = max(e.known.End, rep.LostTail(id, e.gen)) // an interrupted run has dropped its rows
+		if gen := s.logs.Logs[id].History; gen > e.gen {        // the rebuild follows the disk's purge
 			e = extent{topic: e.topic, id: id, gen: gen, classic: e.classic}
 		}
 		extents = append(extents, e)

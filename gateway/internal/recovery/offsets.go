@@ -5,16 +5,34 @@ package recovery
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
+
+// RewindFile marks a single node's data directory whose groups a recovery moves back. A plain take-over leaves them.
+const RewindFile = "offsets-in-doubt"
+
+// MarkRewind makes the take-over of a data directory move the groups back.
+func MarkRewind(files fsys.FS, dir string, now time.Time) error {
+	return broker.WriteStamp(files, dir+"/"+RewindFile, now)
+}
+
+// Rewinds reports whether MarkRewind applies to a data directory.
+func Rewinds(files fsys.FS, dir string) bool {
+	_, err := files.Stat(dir + "/" + RewindFile)
+	return !errors.Is(err, fs.ErrNotExist)
+}
 
 // rewindEvery is how soon a new leader moves the groups back. The check of its partition can come much later.
 const rewindEvery = 200 * time.Millisecond
@@ -27,8 +45,12 @@ type rewind struct {
 }
 
 // RememberOffsets reads the committed offsets. It must precede Run and the node's first append, so that none of them
-// can refer to a record of the leader epochs that this node begins.
+// can refer to a record of the leader epochs that this node begins. It does nothing unless a recovery has begun the
+// take-over.
 func (t *TakeOver) RememberOffsets(ctx context.Context, s control.Store) error {
+	if t.end == nil && !Rewinds(t.files, t.dir) {
+		return nil
+	}
 	names, err := s.Groups(ctx)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"sync"
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
@@ -107,8 +108,12 @@ func (s *Survey) describePartitions(finding func(tiers.PartitionID, control.Part
 	return found
 }
 
-// LaterTopics returns the logs in a data directory whose topics the database has neither created nor deleted.
-func LaterTopics(ctx context.Context, s control.Store, files fsys.FS, dir string) (ids []tiers.PartitionID, _ error) {
+// LaterLogs returns the logs in a data directory that the node would delete, although they may be newer than the
+// database. They are unreadable, or the database has neither created nor deleted their topic, or they are in a later
+// leader epoch than a partition that is assigned to other nodes.
+func LaterLogs(
+	ctx context.Context, s control.Store, node tiers.NodeID, files fsys.FS, dir string,
+) (later []tiers.PartitionID, _ error) {
 	entries, err := files.ReadDir(dir)
 	if err != nil {
 		return nil, tiers.E(tiers.StorageFailed, opScan, dir, "%w", err)
@@ -117,28 +122,36 @@ func LaterTopics(ctx context.Context, s control.Store, files fsys.FS, dir string
 	if err != nil {
 		return nil, err
 	}
-	known := map[tiers.TopicID]bool{}
+	rows := map[tiers.TopicID][]control.Partition{}
 	for _, t := range topics {
-		known[t.ID] = true
+		rows[t.ID] = t.Partitions
 	}
+	nextEpoch := sync.OnceValues(func() (next tiers.LeaderEpoch, err error) {
+		err = control.ScanState(ctx, s, func(st control.State, _ iter.Seq2[tiers.RemoteSegment, error]) error {
+			next = st.NextEpoch
+			return nil
+		})
+		return next, err
+	})
 	for _, e := range entries {
-		if id, ok := broker.ParsePartitionDir(e.Name()); ok && !known[id.Topic] {
-			ids = append(ids, id)
+		id, ok := broker.ParsePartitionDir(e.Name())
+		partitions, known := rows[id.Topic]
+		if !ok || known && (int(id.Index) >= len(partitions) || isOn(partitions[id.Index], node)) {
+			continue
+		}
+		var next tiers.LeaderEpoch // the first that the database does not know
+		if known {
+			next = partitions[id.Index].Epoch + 1
+		} else if next, err = nextEpoch(); err != nil { // a deletion raises it above the topic's epochs
+			return nil, err
+		}
+		if _, epoch, err := local.Newest(files, broker.PartitionDir(dir, id)); err != nil || epoch >= next {
+			later = append(later, id)
 		}
 	}
-	if len(ids) == 0 {
-		return nil, nil
-	}
-	var next tiers.LeaderEpoch
-	err = control.ScanState(ctx, s, func(st control.State, _ iter.Seq2[tiers.RemoteSegment, error]) error {
-		next = st.NextEpoch
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(ids, func(id tiers.PartitionID) bool { // a deletion raises NextEpoch above its epochs
-		_, epoch, err := local.Newest(files, broker.PartitionDir(dir, id))
-		return err != nil || epoch < next
-	}), nil
+	return later, nil
+}
+
+func isOn(p control.Partition, node tiers.NodeID) bool {
+	return p.Leader == node || slices.Contains(p.Replicas, node)
 }

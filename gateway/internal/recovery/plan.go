@@ -161,7 +161,7 @@ func (s *Survey) Outdated(c Choice) string {
 // database without storing its Pending, and PlanStart may have found groups that a single node must move back.
 func (s *Survey) Unmarked() bool {
 	if !s.Shared {
-		return !s.marked && len(s.rewinds) > 0
+		return (!s.marked || !Rewinds(s.site.FS, s.site.Dir)) && len(s.rewinds) > 0
 	}
 	return s.Occupied && !s.marked && len(s.members.Nodes) == 0 && strings.HasPrefix(s.members.Claim.Replaces, "rebuild-")
 }
@@ -337,6 +337,7 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 	case s.marked || s.Unmarked() || c.FromBackup || s.previous:
 		p.Summary = "finish an earlier recovery with the next start"
 		s.addUnseenDisks(p)
+		s.addUnseenRecords(p, extents)
 	case s.behind > 0:
 		p.Summary = "change nothing; at the next start, the logs continue from the bucket"
 	case lacking:
@@ -364,7 +365,8 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 	p := s.Findings(c)
 	p.Rebuild = rep
-	if err := s.countLosses(p, s.rebuiltExtents(c, rep)); err != nil {
+	extents := s.rebuiltExtents(c, rep)
+	if err := s.countLosses(p, extents); err != nil {
 		return p, err
 	}
 	src := s.sourceOf(c)
@@ -374,6 +376,9 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 			", and the records since then that no disk has")
 	}
 	s.addUnseenDisks(p)
+	if !c.KeepDatabase || s.Database == DatabaseOutdated {
+		s.addUnseenRecords(p, extents)
+	}
 	if h := s.Source(c).Holder; src.Backup == nil && src.claim.Instance != "" && !src.claim.Released &&
 		!s.Source(c).Interrupted && (h != Ours || s.Shared && !s.previous) {
 		p.Notes = append(p.Notes, fmt.Sprintf("the bucket has been claimed since %s; any node that still uses it is "+
@@ -398,6 +403,18 @@ func (s *Survey) addUnseenDisks(p *Plan) {
 	if s.Shared {
 		p.Unknown = append(p.Unknown, "the newest records of classic partitions whose disks are all lost")
 	}
+}
+
+// addUnseenRecords adds what a cluster can lose beyond the newest state that the command has seen.
+func (s *Survey) addUnseenRecords(p *Plan, extents []extent) {
+	if !s.Shared {
+		return
+	}
+	line := "any records that followed the bucket's state and are on no disk"
+	if slices.ContainsFunc(extents, func(e extent) bool { return !e.classic }) {
+		line += "; an object-first partition can assign their offsets again, and its transactions can be partial"
+	}
+	p.Unknown = append(p.Unknown, line)
 }
 
 func (s *Survey) describeRebuild(c Choice) string {
@@ -443,10 +460,30 @@ func (s *Survey) addCaveats(p *Plan, c Choice, rep *rebuild.Report) {
 		p.Unknown = append(p.Unknown, "parts of committed transactions, if they had not been uploaded, in "+
 			strings.Join(slices.Compact(transactional), ", "))
 	}
+	if topics := s.incompleteObjectFirst(p, rep); len(topics) > 0 {
+		p.Unknown = append(p.Unknown, "parts of any committed transactions that wrote to "+strings.Join(topics, ", "))
+	}
 	if c.InPlace && (s.tailLost || s.Shared) {
 		p.Notes = append(p.Notes, "a group that is beyond the end of a classic partition moves back to it once the "+
 			"partition opens; start the consumers after that")
 	}
+}
+
+// incompleteObjectFirst returns the object-first topics that are known to have lost records or commits.
+func (s *Survey) incompleteObjectFirst(p *Plan, rep *rebuild.Report) (topics []string) {
+	incomplete := map[string]bool{}
+	for _, l := range slices.Concat(p.Lost, p.Unconfirmed) {
+		incomplete[l.Topic] = true
+	}
+	for _, topic := range s.beyondWAL {
+		incomplete[topic] = true
+	}
+	for _, r := range rep.Partitions {
+		if r.Seal != nil && incomplete[r.Topic] {
+			topics = append(topics, r.Topic)
+		}
+	}
+	return slices.Compact(topics)
 }
 
 // addUnusable adds the segments whose records are not served, although they leave no gap.

@@ -68,7 +68,7 @@ type TakeOver struct {
 	broker *broker.Broker
 	groups *groups.Coordinator
 	files  fsys.FS
-	marker string
+	dir    string
 	log    hclog.Logger
 	verify mesh.Method[page, page]
 	rewind mesh.Method[rewind, struct{}]
@@ -97,7 +97,7 @@ type finding struct {
 func OpenTakeOver(
 	b *broker.Broker, g *groups.Coordinator, files fsys.FS, dir string, end func(context.Context) error, log hclog.Logger,
 ) *TakeOver {
-	t := &TakeOver{broker: b, groups: g, files: files, marker: dir + "/" + TakeOverFile, end: end, log: log}
+	t := &TakeOver{broker: b, groups: g, files: files, dir: dir, end: end, log: log}
 	t.verify = mesh.Register(b.Mesh(), "bucket.refill", t.verifyPage)
 	t.rewind = mesh.Register(b.Mesh(), "group.rewind", t.rewindLocal)
 	if !IsMarked(files, dir) && end == nil {
@@ -189,7 +189,10 @@ func (t *TakeOver) Run(ctx context.Context) {
 }
 
 func (t *TakeOver) finish(ctx context.Context) error {
-	err := removeFile(t.files, t.marker)
+	err := removeFile(t.files, t.dir+"/"+RewindFile)
+	if err == nil {
+		err = removeFile(t.files, t.dir+"/"+TakeOverFile)
+	}
 	if err == nil && t.end != nil {
 		err = t.end(ctx)
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
@@ -23,7 +24,9 @@ import (
 // end. They keep its aborted records hidden if the segment with the markers is lost.
 func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	var found []local.AbortedTxn
+	var last tiers.RemoteSegment
 	for p := range v.Index.Pieces(from, v.LocalReadStart(), v.Readable()) {
+		last = p.Segment
 		if !p.Segment.HasAborted && p.From >= end {
 			continue
 		}
@@ -44,7 +47,33 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 			return mergeAborted(found), nil
 		}
 	}
+	if err := rd.checkDecided(ctx, v, last, end); err != nil {
+		return nil, err
+	}
 	return rd.abortedInTail(v, found, from, end)
+}
+
+// checkDecided fails if a transaction that begins below end is open at the end of seg, and a hole follows that may
+// have its marker. Only a segment that a recovery has made from the WAL can lack such an outcome.
+func (rd *Reader) checkDecided(ctx context.Context, v *view.View, seg tiers.RemoteSegment, end tiers.Offset) error {
+	if seg.End == 0 || !slices.ContainsFunc(v.Holes(), func(h local.Range) bool { return h.From == seg.End }) {
+		return nil
+	}
+	s, err := rd.OpenSegment(ctx, seg)
+	if err != nil {
+		return err
+	}
+	producers, err := local.LoadProducers(rd.Place, s.meta.Producers, time.Time{})
+	if err != nil {
+		return tiers.E(tiers.CorruptMessage, "read", remote.MetaKey(seg), "%w", err)
+	}
+	for _, p := range producers.Undecided() {
+		if p.OpenFrom < end {
+			return tiers.E(tiers.StorageFailed, "read", rd.Place, "the outcome of the transaction at offset %d is unknown, "+
+				"because the records from offset %d on are missing: see `strandline status`", p.OpenFrom, seg.End)
+		}
+	}
+	return nil
 }
 
 // abortedInTail adds the aborted transactions whose markers are on disk or in the WAL to found.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -34,14 +35,33 @@ func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error 
 	if p.Cache == nil {
 		return tiers.E(tiers.RemoteUnavailable, "accept loss", p.Latest().Place, "this node was started without its bucket: configure the bucket setting and restart it")
 	}
+	before, err := p.producersBefore(ctx, v, h.From)
+	if err != nil {
+		return err
+	}
+	store := func(row tiers.RemoteSegment, f *local.SegmentFiles) error { return p.Upload(ctx, v, row, f) }
 	return p.giveUp(ctx, v, []local.Range{h}, func() error {
 		for _, l := range upload.SplitGap(v.Lineage, h.From, h.To) {
-			if err := p.Upload(ctx, v, l.Row(tiers.RemoteSegment{}), l.Files()); err != nil {
+			if err := l.Store(before, store); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+// producersBefore returns the producer state of the remote segment that ends at an offset. It is empty without one.
+func (p *Pass) producersBefore(ctx context.Context, v *view.View, at tiers.Offset) (*local.Producers, error) {
+	var snapshot []byte
+	if piece, where := v.Index.Find(at-1, v.Whole()); where == remoteindex.Covered && piece.Segment.End == at {
+		meta, err := p.Cache.Meta(ctx, piece.Segment)
+		if err == nil {
+			snapshot = meta.Producers
+		} else if !fault.InObject(err) {
+			return nil, err
+		}
+	}
+	return local.LoadProducers(v.Place, snapshot, time.Time{})
 }
 
 // giveUp records the loss of some ranges, which may be none, and then stores their empty batches.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -43,6 +44,34 @@ func (l Gap) Files() *local.SegmentFiles {
 func (l Gap) Row(seg tiers.RemoteSegment) tiers.RemoteSegment {
 	seg.Base, seg.End, seg.Epochs, seg.MaxTimestamp = l.From, l.End, tiers.Lineage{{Epoch: l.Epoch, Start: l.From}}, -1
 	return seg
+}
+
+// Store passes the segments for a gap to put. before is the producer state at its start. The gap begins with an abort
+// marker for each transaction whose outcome is unknown, because the real marker may have been in it.
+func (l Gap) Store(before *local.Producers, put func(tiers.RemoteSegment, *local.SegmentFiles) error) error {
+	var records []byte
+	markers, undecided := Gap{l.From, l.From, l.Epoch}, before.Undecided()
+	for _, p := range undecided[:min(int64(len(undecided)), int64(l.End-l.From))] {
+		b, err := p.Orphan().Batch(time.UnixMilli(p.LastTimestamp))
+		if err != nil {
+			return err
+		}
+		batch.Stamp(b, markers.End, l.Epoch)
+		records, markers.End = append(records, b...), markers.End+1
+	}
+	if len(records) > 0 {
+		f, err := before.IndexRecords(bytes.NewReader(records), int64(len(records)), l.From, func(batch.Header) {})
+		if err != nil {
+			return err
+		}
+		row := markers.Row(tiers.RemoteSegment{})
+		row.MaxTimestamp = f.Segment.MaxTimestamp
+		if err := put(row, f); err != nil || markers.End == l.End {
+			return err
+		}
+	}
+	l.From = markers.End
+	return put(l.Row(tiers.RemoteSegment{}), l.Files())
 }
 
 // StoreGap uploads segments without records for the offsets of m.Segment, and returns their rows.

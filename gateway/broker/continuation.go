@@ -1,0 +1,82 @@
+package broker
+
+// The record of where object-first logs continue after a rollback. Package partition explains its use.
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// continuationWait limits how long an election waits for the bucket's copy of its continuation.
+const continuationWait = time.Second
+
+func (r *lossRecord) Continuations(ctx context.Context, id partition.Identity) ([]partition.Continuation, error) {
+	known, err := r.read(ctx)
+	var out []partition.Continuation
+	for _, c := range known.continuations {
+		if c.Of(id.ID, id.Gen) {
+			out = append(out, partition.Continuation{ID: c.ID, At: c.At, Epoch: c.Epoch})
+		}
+	}
+	return out, err
+}
+
+func (r *lossRecord) RecordContinuation(ctx context.Context, id partition.Identity, at tiers.Offset) error {
+	return r.addContinuations(ctx, newContinuation(id.ID, id.Gen, id.Epoch, at))
+}
+
+func newContinuation(
+	id tiers.PartitionID, gen tiers.HistoryGen, epoch tiers.LeaderEpoch, at tiers.Offset,
+) acceptedloss.Continuation {
+	return acceptedloss.Continuation{
+		ID: uuid.NewString(), Topic: id.Topic, Partition: id.Index, Gen: gen, At: at, Epoch: epoch,
+	}
+}
+
+func (r *lossRecord) addContinuations(ctx context.Context, added ...acceptedloss.Continuation) error {
+	defer r.outdate()
+	return r.documents.Update(ctx, acceptedloss.Kind, "", func(body []byte) ([]byte, error) {
+		return acceptedloss.Continue(body, added)
+	})
+}
+
+// recordContinuations is a cluster.ContinueFunc. A log that is known to end with its WAL needs no record.
+func (b *Broker) recordContinuations(
+	ctx context.Context, rows map[tiers.PartitionID]control.Partition, ends map[tiers.PartitionID]cluster.LogEnds,
+) error {
+	var added []acceptedloss.Continuation
+	var givesUp bool
+	for id, p := range rows {
+		if !p.Placement.Rebuilt || !p.Seal.Sealed() || b.host.losses == nil || b.wal == nil {
+			continue
+		}
+		inWAL := max(p.LogStart, b.wal.Writer(wal.Partition{ID: id, Gen: p.Gen, Seal: p.Seal}).Status().End)
+		if onDisk, all := ends[id].LongestOnDisk(p); onDisk > inWAL || !all {
+			added, givesUp = append(added, newContinuation(id, p.Gen, p.Epoch, max(onDisk, inWAL))), givesUp || !all
+		}
+	}
+	if len(added) == 0 {
+		return nil
+	}
+	if err := b.host.losses.addContinuations(ctx, added...); err != nil {
+		return tiers.E(tiers.Other, "", "", "record where the log continues: %w", err)
+	}
+	if !givesUp {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, continuationWait)
+	defer cancel()
+	if err := b.Snapshot(ctx); err != nil {
+		b.o.Log.Warn("failed to copy an accepted loss to the bucket; the next snapshot will", "err", err)
+	}
+	return nil
+}

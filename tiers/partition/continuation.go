@@ -1,0 +1,163 @@
+package partition
+
+// All object-first records of a history have one leader epoch, so no replica can tell from its lineage that the WAL
+// has lost commits and assigned their offsets again. A cluster therefore records the offset at which each such log
+// continues, before a leader can register.
+//
+// That offset is a lower bound for the leader: if the replica with the longest log fails before it has continued the
+// WAL, a shorter one must wait for it. It is an upper bound for every replica that has not opened since. Such a
+// replica sets its later records aside once, and notes that on its own disk, which stays true if the control database
+// is rolled back again.
+//
+// Nothing is recorded if nobody has noticed the rollback. A replica that finds its log beyond the WAL notes that too,
+// and keeps its records for a recovery until the WAL reuses their offsets.
+
+import (
+	"context"
+	"slices"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+// Continuation is the offset at which a sealed partition continues after its WAL may have lost commits.
+type Continuation struct {
+	ID    string
+	At    tiers.Offset
+	Epoch tiers.LeaderEpoch // in which it was recorded; it can still rise until that epoch ends
+}
+
+// ContinuationRecord stores the continuations of a cluster's partitions.
+type ContinuationRecord interface {
+	// Continuations returns at least those from before the leader epoch of id, oldest first.
+	Continuations(ctx context.Context, id Identity) ([]Continuation, error)
+	// RecordContinuation stores where the leader of id is about to continue.
+	RecordContinuation(ctx context.Context, id Identity, at tiers.Offset) error
+}
+
+// continuationState is the content of a replica's continuation checkpoint.
+type continuationState struct {
+	Applied []string `json:"applied,omitempty"`
+	// Ahead means that the local log was beyond the WAL, which then ended at WALEnd. The replica ignores later
+	// commits until compareWithWAL has seen them.
+	Ahead  bool         `json:"ahead,omitempty"`
+	WALEnd tiers.Offset `json:"wal_end,omitempty"`
+}
+
+// applyContinuations sets aside the local records whose offsets were assigned again. It returns the offset of the
+// last continuation, or 0.
+func (s *state) applyContinuations(o opening) (last tiers.Offset, _ error) {
+	if o.deps.Continuations == nil {
+		return 0, nil
+	}
+	all, err := o.deps.Continuations.Continuations(o.ctx, s.id)
+	if err != nil {
+		return 0, tiers.E(tiers.Other, "", "", "read where the log continues: %w", err)
+	}
+	if err := s.local.ContinuationCheckpoint(&s.continued); err != nil {
+		return 0, err
+	}
+	for _, c := range all {
+		last = c.At
+		if c.Epoch >= s.id.Epoch || slices.Contains(s.continued.Applied, c.ID) {
+			continue
+		}
+		if err := s.setAsideFrom(c.At); err != nil {
+			return 0, err
+		}
+		if err := s.noteApplied(c); err != nil {
+			return 0, err
+		}
+	}
+	return last, s.compareWithWAL()
+}
+
+func (s *state) noteApplied(c Continuation) error {
+	s.continued.Applied = append(s.continued.Applied, c.ID)
+	return s.local.SetContinuationCheckpoint(s.continued)
+}
+
+// recordContinuation must precede the step in which a leader that accepts a loss continues the WAL.
+func (s *state) recordContinuation(o opening, at tiers.Offset) (err error) {
+	record := o.deps.Continuations
+	if record == nil {
+		return nil
+	}
+	var all []Continuation
+	o.outside(func() {
+		if err = record.RecordContinuation(o.ctx, s.id, at); err == nil {
+			all, err = record.Continuations(o.ctx, s.id)
+		}
+	})
+	if err != nil {
+		return tiers.E(tiers.Other, "", "", "record where the log continues: %w", err)
+	}
+	if i := slices.IndexFunc(all, func(c Continuation) bool { return c.Epoch == s.id.Epoch }); i >= 0 {
+		return s.noteApplied(all[i])
+	}
+	return nil
+}
+
+// noteIfAhead records that the local log is beyond the WAL, if it is.
+func (s *state) noteIfAhead(o opening) error {
+	end := s.wal.status.End
+	if o.deps.Continuations == nil || s.continued.Ahead || s.local.LogEnd() <= max(end, s.wal.start) {
+		return nil
+	}
+	s.continued.Ahead, s.continued.WALEnd = true, end
+	return s.local.SetContinuationCheckpoint(s.continued)
+}
+
+// compareWithWAL handles a log that was beyond the WAL, once that has moved. It keeps the records only if the WAL
+// continues after them.
+func (s *state) compareWithWAL() error {
+	if !s.continued.Ahead {
+		return nil
+	}
+	status := s.wal.log.Status()
+	if status.End <= s.continued.WALEnd {
+		return nil
+	}
+	if status.Start < s.local.LogEnd() {
+		if err := s.setAsideFrom(s.continued.WALEnd); err != nil {
+			return err
+		}
+	}
+	next := continuationState{Applied: s.continued.Applied}
+	if err := s.local.SetContinuationCheckpoint(next); err != nil {
+		return err
+	}
+	s.continued = next
+	s.refreshWAL()
+	return nil
+}
+
+// watchWAL is compareWithWAL for a running replica.
+func (s *state) watchWAL() {
+	if !s.continued.Ahead || s.offline() != nil {
+		return
+	}
+	if err := s.compareWithWAL(); err != nil {
+		_ = s.diskFailed("set records aside", err) // the View has the error
+	}
+}
+
+// setAsideFrom truncates the local log, and keeps copies of the affected segments.
+func (s *state) setAsideFrom(at tiers.Offset) error {
+	end := s.local.LogEnd()
+	if end <= max(at, s.wal.start) {
+		return nil
+	}
+	s.log.Error("setting aside local records, because the write-ahead log has lost their commits and assigns their "+
+		"offsets again; the saved files may have their only copy", "from_offset", at, "end_offset", end)
+	if err := s.local.SaveFrom(at); err != nil {
+		return err
+	}
+	s.history = newHistory(s.newID())
+	s.incarnation++
+	s.damage.SetLocal(at, noLimit, nil)
+	if at < s.local.LocalLogStart() {
+		return s.local.Restart(local.Start{LogStart: s.wal.start, At: s.wal.start})
+	}
+	return s.local.TruncateTo(at)
+}
