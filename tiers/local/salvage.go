@@ -179,7 +179,8 @@ func (l *Log) SaveFrom(o tiers.Offset) (err error) {
 		if err != nil {
 			return err
 		}
-		l.o.Log.Warn("saved a copy of a segment before truncating the log; delete the file once the replica is in sync", "file", name)
+		l.o.Log.Warn("saved a copy of a segment before truncating the log; delete the file once the replica is in sync",
+			"file", name)
 	}
 	return l.fs.SyncDir(l.dir)
 }
