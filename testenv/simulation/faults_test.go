@@ -201,6 +201,7 @@ func renameDataDirectory(_ *world, m *machine) func() {
 
 func fillDisk(w *world, m *machine) func() {
 	w.disksFilled.Add(1)
+	m.diskFilled.Add(1)
 	m.currentDisk().SetCapacity(1)
 	return func() {
 		m.currentDisk().SetCapacity(0)

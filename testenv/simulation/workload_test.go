@@ -241,8 +241,9 @@ func (w *world) trim(p *partition) error {
 	}
 	to := before.start + w.dice.below(span+1)
 	api, request := w.admin(), admin.Trim{To: new(admin.Position(to)), DryRun: true}
+	epoch := p.row().Epoch
 	freed, filled, leader := w.disksFreed.Load(), w.disksFilled.Load(), w.leaderOf(p)
-	uploaded := leader.remoteEnd(p)
+	leaderFilled, uploaded := leader.diskFilled.Load(), leader.remoteEnd(p)
 	preview, err := api.Trim(w.ctx, p.topic.name, p.index, request)
 	if err != nil {
 		return err
@@ -251,8 +252,10 @@ func (w *world) trim(p *partition) error {
 	request.DryRun, request.Confirm = false, true
 	_, err = api.Trim(w.ctx, p.topic.name, p.index, request)
 	gap := preview.TrashGap
-	// A preview cannot know of a disk that fills afterwards, or of the full disk of the next leader.
-	if now := w.disksFilled.Load(); now > filled || now > freed && w.leaderOf(p) != leader {
+	// A preview cannot know that the leader's disk fills afterwards, or of the full disk of a later leader.
+	now := w.disksFilled.Load()
+	laterLeader := now > filled && p.row().Epoch != epoch || now > freed && w.leaderOf(p) != leader
+	if leader.diskFilled.Load() > leaderFilled || laterLeader {
 		gap.Start, gap.End = max(before.start, uploaded), to
 	}
 	if gap.Start < gap.End {
