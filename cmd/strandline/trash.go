@@ -212,7 +212,7 @@ func undoLines(topic, cause string, before, after client.Trash) []string {
 		if len(after.Shortened) == 0 || slices.Equal(before.Shortened, after.Shortened) {
 			return nil
 		}
-		return []string{fmt.Sprintf("to get back the records that now expire, run `%s` before %s",
+		return []string{fmt.Sprintf("to get back any records that now expire, run `%s` before %s",
 			command, after.Shortened[0].Until.Format(time.RFC3339))}
 	}
 	for _, e := range slices.Backward(after.Entries) {

@@ -237,7 +237,7 @@ func printVerified(w io.Writer, results []verifyResult) error {
 	switch {
 	case unreadable > 0:
 		return errors.New("some offsets are unreadable: restore their segments and verify again, " +
-			"as `strandline bucket copy BACKUP --repair` does, " +
+			"as `strandline bucket copy BACKUP --repair` does with a backup that has them, " +
 			"or accept their loss with `strandline topic reopen TOPIC/PARTITION --accept-loss`")
 	case failed > 0:
 		return fmt.Errorf("%d of %s could not be verified", failed, human.Count(len(results), "partition"))

@@ -107,7 +107,8 @@ func (n Node) judgeDisk(l *list) {
 	if len(h.Aside) > 0 {
 		l.add(LogsSetAside, fmt.Sprintf("a recovery has set aside %s, which may have records that nothing else has, "+
 			"including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir),
-			recheck("import the records that you need with `strandline import --log-dir`, and remove each directory"))
+			recheck("to keep a log's records, copy its subdirectory h1 to DIR/TOPIC-N and run "+
+				"`strandline import TOPIC --log-dir DIR`; then remove each directory"))
 	}
 	l.addEach(WritesDelayed, n.DelayedWrites, recheck("raise copy.workers or the bucket's rate limits, or grow the disk"))
 }
