@@ -37,7 +37,7 @@ func (w *world) followerWith(d *driven, offsets ...tiers.Offset) {
 		batches = append(batches, slices.Clone(page.Records))
 	}
 	end := slices.Max(offsets) + 1
-	read := func(_ context.Context, _ tiers.NodeID, _ Identity, want local.Range) (page DiskPage, _ error) {
+	read := func(ctx context.Context, _ tiers.NodeID, _ Identity, want local.Range) (page DiskPage, _ error) {
 		if want.From < end {
 			page.Segment.To = end
 		}
@@ -46,7 +46,7 @@ func (w *world) followerWith(d *driven, offsets ...tiers.Offset) {
 				page.Records = append(page.Records, b...)
 			}
 		}
-		return page, nil
+		return page, ctx.Err()
 	}
 	w.id.Node, w.id.Leader = nodeA, nodeA
 	w.id.Replicas, w.id.InSync = []tiers.NodeID{nodeA, nodeB}, []tiers.NodeID{nodeA}

@@ -41,7 +41,8 @@ func (s *state) onExplain(protected tiers.Offset) explaining {
 	e.facts.TotalBytes = totals.Bytes
 	for _, seg := range s.local.Segments() {
 		e.facts.LocalBytes += seg.Size
-		if _, where := s.index().Find(max(seg.Base, v.LogStart), e.truth); where != remoteindex.Covered && seg.Next > v.LogStart {
+		from := max(seg.Base, v.LogStart)
+		if _, where := s.index().Find(from, e.truth); where != remoteindex.Covered && seg.Next > v.LogStart {
 			e.facts.TotalBytes += seg.Size
 		}
 	}

@@ -563,12 +563,14 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 	}
 	if s.previous && c.Action != Rebuild {
 		first = append(first, "keep control set to the previous database")
+	} else if s.Shared && c.Action == Rebuild {
+		first = append(first, "make sure that control names the rebuilt database on every node")
 	}
 	start := "start the node"
 	if s.Shared {
 		slices.Sort(nodes)
 		nodes = slices.DeleteFunc(slices.Compact(nodes), func(id tiers.NodeID) bool { return id < 0 })
-		start = "start " + nodeList(nodes) + " with this database; a node whose data directory is lost needs an empty one"
+		start = "start " + nodeList(nodes) + "; a node whose data directory is lost needs an empty one"
 	}
 	add := func(wanted bool, step string) {
 		if wanted {
