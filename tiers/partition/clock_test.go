@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -190,5 +192,24 @@ func TestDelayedPassDoesNotShortenTheLifeOfATombstone(t *testing.T) {
 		}
 		r.compact()
 		r.want(1, 3)
+	})
+}
+
+// snapshottingKeeper needs an hour before it can keep expired records.
+type snapshottingKeeper struct{ Keeper }
+
+func (snapshottingKeeper) PrepareExpired(ctx context.Context, _ Span, _ bool) error {
+	pause.For(ctx, time.Hour)
+	return ctx.Err()
+}
+
+func TestLegalHoldEndsTheWaitOfAnExpiryForASnapshot(t *testing.T) {
+	withSealRig(t, func(r *sealRig) {
+		r.lead(1, nodeA)
+		o := r.a.Owner
+		held := *o.config.Load()
+		held.Retention.LegalHold, o.deps.Keeper = true, snapshottingKeeper{}
+		time.AfterFunc(time.Minute, func() { o.config.Store(&held) })
+		r.equal(errors.Is(advanceJob{}.prepare(r.t.Context(), o), errHeldMeanwhile), true)
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
+	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 type (
@@ -65,12 +66,26 @@ type preparingKeeper interface {
 	PrepareExpired(ctx context.Context, s Span, byPolicy bool) error
 }
 
-// prepare lets the Keeper do that work for an advance that is offered to it.
+var errHeldMeanwhile = errors.New("the topic was put on legal hold")
+
+// prepare lets the Keeper do that work for an advance that is offered to it. A legal hold ends it, because
+// Configure waits for the advance, and the hold is meant to prevent it.
 func (j advanceJob) prepare(ctx context.Context, o *Owner) error {
-	if k, ok := o.deps.Keeper.(preparingKeeper); ok {
-		if err := k.PrepareExpired(ctx, o.SpanBelow(j.to), j.reason == catalog.ReasonPolicy); err != nil {
-			return fmt.Errorf("%w: %w", errNotKept, err)
+	k, ok := o.deps.Keeper.(preparingKeeper)
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		for pause.For(ctx, time.Second) {
+			if o.config.Load().Retention.LegalHold {
+				cancel(errHeldMeanwhile)
+			}
 		}
+	}()
+	if err := k.PrepareExpired(ctx, o.SpanBelow(j.to), j.reason == catalog.ReasonPolicy); err != nil {
+		return fmt.Errorf("%w: %w", errNotKept, cmp.Or(context.Cause(ctx), err))
 	}
 	return nil
 }
