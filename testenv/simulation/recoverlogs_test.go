@@ -127,6 +127,43 @@ func TestFollowerSetsReusedOffsetsAsideAfterAMissedRollback(t *testing.T) {
 	}
 }
 
+// The operator notices the rollback after one start, and restores a newer copy that still lacks the last records.
+func TestNewerCopyOfTheWALReusesNoOffsets(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		values := numbered("v", 5)
+		p := w.createOn("wal", settings{"diskless.enable": "true"}, b, c, a)
+		var copies []stores
+		for _, written := range [][]string{values[:2], values[2:3]} {
+			w.produce(p, written...)
+			w.sleep(lease) // for the replicas
+			copies = append(copies, w.stores().clone())
+		}
+		w.produce(p, values[3:]...)
+		w.await("the last record", func() bool { return a.stores(values[4]) })
+		restore := func(from stores) {
+			w.crashNodes(a, b, c)
+			for _, m := range []*machine{b, c} {
+				m.crash(func(*mem.FS) *mem.FS { return from.disks[m.id-1] })
+			}
+			w.bucket = from.bucket
+			w.database.Store(from.database)
+		}
+		restore(copies[0])
+		w.startNodes(b, c)
+		w.awaitLeader(p)
+		w.startNodes(a)
+		w.await("the note of the follower", func() bool { return len(a.glob("*-0/h*/continuation-checkpoint")) > 0 })
+		restore(copies[1])
+		run := w.newRecoverRun(nil)
+		run.on = a
+		w.applyRecover(run)
+		w.startNodes(a, b, c)
+		w.passStatus(func(string) bool { return false })
+		w.produce(p, "next")
+		w.wantRecordsOn(b, p, atOffsets(0, values...), atOffsets(5, "next"))
+	})
+}
+
 func TestTransactionWhoseMarkerIsInAGapStaysAborted(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()

@@ -13,11 +13,14 @@ package partition
 // and keeps its records for a recovery until the WAL reuses their offsets.
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // Continuation is the offset at which a sealed partition continues after its WAL may have lost commits.
@@ -69,7 +72,35 @@ func (s *state) applyContinuations(o opening) (last tiers.Offset, _ error) {
 			return 0, err
 		}
 	}
+	if err := s.followRestoredWAL(o); err != nil {
+		return 0, err
+	}
 	return last, s.compareWithWAL()
+}
+
+// followRestoredWAL keeps compareWithWAL from taking a newer copy of the WAL, which an operator has restored, for one
+// that has reused offsets. The last batch that both logs have tells them apart.
+func (s *state) followRestoredWAL(o opening) (err error) {
+	status := s.wal.log.Status()
+	last := min(status.Published, s.local.LogEnd()) - 1
+	if !s.continued.Ahead || last < max(s.continued.WALEnd, status.Start, s.local.LocalLogStart()) {
+		return nil
+	}
+	var committed []byte
+	read := wal.ReadRequest{From: last, End: status.Published, MaxBytes: 1, MinOne: true}
+	o.outside(func() { committed, err = s.wal.log.Read(o.ctx, read) })
+	if err != nil {
+		return err
+	}
+	files := view.NewFiles(s.local.Snapshot())
+	defer files.Drop()
+	own, _ := files.Read(last, s.local.LogEnd(), 1, true, nil) // an unreadable batch proves nothing
+	if len(own) > 0 && bytes.Equal(own, committed) {
+		s.continued.Ahead, s.continued.WALEnd = false, 0 // noteIfAhead then compares the log with the new end
+		s.refreshWAL()
+		return s.local.SetContinuationCheckpoint(s.continued)
+	}
+	return nil
 }
 
 func (s *state) noteApplied(c Continuation) error {
