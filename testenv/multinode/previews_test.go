@@ -75,7 +75,7 @@ func TestPreviewsBesideAReleaseWithoutTheirRoutes(t *testing.T) {
 
 	// Node 2 answers by itself unless the request belongs to node 1.
 	for line, belongsToRelease := range map[string]bool{
-		"topic delete t":                                   false,
+		"topic delete t":                                   true,
 		"user delete ana":                                  false,
 		"cluster raise-level 4":                            false,
 		"policy activate t " + file:                        false,
