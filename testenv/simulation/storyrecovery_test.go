@@ -93,6 +93,11 @@ func (s *story) rebuildAndStart(deps gateway.RebuildDeps) string {
 	s.require(report.Whole(), "the rebuild reports %q", report.Faults())
 	s.noteEnd(false) // docs/guide/transactions.md
 	s.startNodes(s.machines...)
+	if strings.Contains(text, "can stay offline until you stop all nodes and run `strandline recover`") {
+		s.stopNodes(s.machines...)
+		s.applyRecover(s.newRecoverRun(nil))
+		s.startNodes(s.machines...)
+	}
 	s.eventually("the recovery", func() error {
 		if strings.Contains(text, "`strandline topic reopen TOPIC --accept-loss`") {
 			s.api().Reopen(s.ctx, resultsTopic, 0, true) // the health shows the result

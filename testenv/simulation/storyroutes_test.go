@@ -39,7 +39,7 @@ func TestStoriesAccountForEveryRoute(t *testing.T) {
 			"purge erase erase-by-field delete undo consume import empty-trash rebuild",
 		"single classic: trim repair-all",
 		"single object-first: roll-back promote-in-place",
-		"single loss: add-partition",
+		"single loss: add-partition accept-loss",
 	} {
 		requests = append(requests, checkPlot(t, parsePlot(t, line), false).requests...)
 	}
