@@ -209,7 +209,12 @@ func TestLegalHoldEndsTheWaitOfAnExpiryForASnapshot(t *testing.T) {
 		o := r.a.Owner
 		held := *o.config.Load()
 		held.Retention.LegalHold, o.deps.Keeper = true, snapshottingKeeper{}
-		time.AfterFunc(time.Minute, func() { o.config.Store(&held) })
-		r.equal(errors.Is(advanceJob{}.prepare(r.t.Context(), o), errHeldMeanwhile), true)
+		prepared := make(chan error, 1)
+		go func() { prepared <- advanceJob{}.prepare(r.t.Context(), o) }()
+		time.Sleep(time.Minute)
+		var err error
+		r.a.serveCall(func() { err = o.Configure(r.t.Context(), held) })
+		r.must(err)
+		r.equal(errors.Is(<-prepared, errHeldMeanwhile), true)
 	})
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
-	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 type (
@@ -77,17 +76,19 @@ func (j advanceJob) prepare(ctx context.Context, o *Owner) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() {
-		for pause.For(ctx, time.Second) {
-			if o.config.Load().Retention.LegalHold {
-				cancel(errHeldMeanwhile)
-			}
-		}
-	}()
+	o.endPreparation.Store(&cancel)
+	o.interruptIfHeld() // the hold may have come before the store
 	if err := k.PrepareExpired(ctx, o.SpanBelow(j.to), j.reason == catalog.ReasonPolicy); err != nil {
 		return fmt.Errorf("%w: %w", errNotKept, cmp.Or(context.Cause(ctx), err))
 	}
 	return nil
+}
+
+// interruptIfHeld ends a running prepare if the topic is on legal hold. Only one advance runs at a time.
+func (o *Owner) interruptIfHeld() {
+	if cancel := o.endPreparation.Load(); cancel != nil && o.config.Load().Retention.LegalHold {
+		(*cancel)(errHeldMeanwhile)
+	}
 }
 
 // keep offers the records that retention removes to the Keeper.

@@ -269,6 +269,8 @@ type Owner struct {
 	expiredLogged atomic.Int64 // when reportExpired last logged, in Unix milliseconds
 
 	damage    *repair.Log
+	endPreparation atomic.Pointer[context.CancelCauseFunc] // of the last advanceJob.prepare
+
 	verifying atomic.Bool // Verify or AcceptLoss is running
 
 	closeOnce sync.Once
@@ -445,6 +447,7 @@ func (o *Owner) Configure(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	o.config.Store(&c)
+	o.interruptIfHeld()
 	if c.Retention.LegalHold && committing != nil {
 		select {
 		case <-committing:
