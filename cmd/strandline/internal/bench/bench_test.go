@@ -91,11 +91,11 @@ func TestProduceAndConsume(t *testing.T) {
 			func(*ProduceOptions) {},
 			func(o *ProduceOptions) { o.Clients = 3 },
 			func(o *ProduceOptions) { o.Idempotent, o.Acks = false, "1" },
-			func(o *ProduceOptions) { o.Idempotent, o.Acks = false, "0" },
 			func(o *ProduceOptions) { o.Compression, o.Fill, o.BatchBytes = "zstd", FillText, 4<<10 },
 			func(o *ProduceOptions) { o.Records, o.Sync = 20, true },
 			func(o *ProduceOptions) { o.Records, o.Bytes = 0, 100*1000 },
 			func(o *ProduceOptions) { o.Buffered = 1 },
+			func(o *ProduceOptions) { o.Idempotent, o.Acks = false, "0" },
 		} {
 			o := produceOptions(brokers, 1000)
 			change(&o)
@@ -107,14 +107,17 @@ func TestProduceAndConsume(t *testing.T) {
 				rep.RecordsPerSecond <= 0 || rep.MiBPerSecond <= 0 || rep.Latency.Max < rep.Latency.P50 || rep.Client.AllocsPerRecord <= 0 {
 				t.Errorf("%+v, want %d records", rep, want)
 			}
+			if o.Acks == "0" { // no record need have arrived; this case is last, because it leaves its topic
+				continue
+			}
 			c := consumeOptions(brokers)
 			c.Clients, c.Cleanup = 3, true
-			c.Verify = o.Acks != "0" // delivery before the client closes is not guaranteed
 			got, err := Consume(t.Context(), c)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if o.Acks != "0" && (got.Records != want || got.Bytes != want*100 || got.Verify.Records != want || !got.Verify.OK() || got.Verify.Missing != 0 || got.FirstByte <= 0 || got.Latency == nil) {
+			if got.Records != want || got.Bytes != want*100 || got.Verify.Records != want || !got.Verify.OK() ||
+				got.Verify.Missing != 0 || got.FirstByte <= 0 || got.Latency == nil {
 				t.Errorf("%+v, %+v, want %d records", got, got.Verify, want)
 			}
 		}
