@@ -268,7 +268,7 @@ type Owner struct {
 
 	expiredLogged atomic.Int64 // when reportExpired last logged, in Unix milliseconds
 
-	damage    *repair.Log
+	damage         *repair.Log
 	endPreparation atomic.Pointer[context.CancelCauseFunc] // of the last advanceJob.prepare
 
 	verifying atomic.Bool // Verify or AcceptLoss is running
