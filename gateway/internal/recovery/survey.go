@@ -96,6 +96,24 @@ type surveyed struct {
 
 func (b surveyed) cluster() string { return cmp.Or(b.claim.Cluster, b.outline.Cluster) }
 
+func (s *Survey) sourceOf(c Choice) surveyed {
+	if c.FromBackup {
+		return s.backup
+	}
+	return s.bucket
+}
+
+// UsesPrevious reports whether the surviving database of a cluster is its previous one.
+func (s *Survey) UsesPrevious() bool { return s.previous }
+
+// Outdated returns why a cluster's database is older than a disk, if the source of a choice is no newer.
+func (s *Survey) Outdated(c Choice) string {
+	if s.Shared && s.Database == DatabaseOutdated && s.Source(c).Age != compare.Newer {
+		return s.fault
+	}
+	return ""
+}
+
 // Inspect surveys a site. The caller must close the Survey before it changes anything.
 func Inspect(ctx context.Context, site Site) (*Survey, error) {
 	s := &Survey{Facts: Facts{Shared: site.Shared, Logs: site.Shared || site.HasDirs}, site: site}
