@@ -199,6 +199,7 @@ func CheckEmpty(ctx context.Context, s control.Store) error {
 
 // read reconstructs r.state from the bucket.
 func (r *run) read(ctx context.Context) error {
+	r.limitGarbage() // a second pass decodes the snapshot beside the findings of the first
 	r.opts.Progress.enter("reading the commit log and the snapshot")
 	err := r.readWAL(ctx)
 	if err != nil {
