@@ -36,7 +36,7 @@ func (s *Server) resumeDeletion(w http.ResponseWriter, r *http.Request) error {
 		out.Topics = append(out.Topics, s.previewResume(r.Context(), t))
 	}
 	if !in.CheckOnly {
-		if err := s.o.Suspensions.Resume(r.Context(), topics); err != nil {
+		if err := s.o.Broker.ResumeDeletion(r.Context(), topics); err != nil {
 			return err
 		}
 	}

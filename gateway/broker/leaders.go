@@ -35,6 +35,7 @@ type leaderMethods struct {
 	verifyReplica mesh.Method[replicaRequest, replicaState] // runs on followers
 
 	waiting mesh.Method[waitingRequest, []wal.WaitingProducer] // runs on every node
+	resumed mesh.Method[tiers.NodeID, struct{}]                // runs on every node
 }
 
 type offsetRequest struct {
@@ -64,6 +65,7 @@ func (b *Broker) registerMethods() {
 		reopenReplica:   mesh.Register(m, "broker.reopen-replica", b.reopenLocalReplica),
 		verifyReplica:   mesh.Register(m, "broker.verify-replica", b.verifyLocalReplica),
 		waiting:         mesh.Register(m, "broker.waiting-producers", b.localWaiting),
+		resumed:         mesh.Register(m, "broker.reload-suspensions", b.reloadSuspensions),
 	}
 	if b.o.Cluster != nil {
 		b.o.Cluster.AskWith(b.askReplicas)

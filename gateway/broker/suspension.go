@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
@@ -29,6 +31,30 @@ func (b *Broker) ApplySuspensions(ctx context.Context) error {
 		b.host.configure(e)
 	}
 	return nil
+}
+
+// resumeWait limits how long ResumeDeletion waits for the other nodes.
+const resumeWait = 2 * time.Second
+
+// ResumeDeletion ends the suspension of topics on every node that answers. The others notice it by themselves.
+func (b *Broker) ResumeDeletion(ctx context.Context, topics []control.Topic) error {
+	if err := b.o.Suspensions.Resume(ctx, topics); err != nil || b.o.Cluster == nil {
+		return err
+	}
+	var others []tiers.NodeID
+	for _, n := range b.o.Cluster.State().Infos() {
+		if n.ID != b.o.Node.ID && !n.Away() {
+			others = append(others, n.ID)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, resumeWait)
+	defer cancel()
+	_, _ = b.leaders.resumed.Scatter(ctx, others, func(id tiers.NodeID) tiers.NodeID { return id })
+	return nil
+}
+
+func (b *Broker) reloadSuspensions(ctx context.Context, _ tiers.NodeID) (struct{}, error) {
+	return struct{}{}, b.o.Suspensions.Reload(ctx)
 }
 
 // ResumeEffects returns the partitions from which retention would delete records without a suspension.

@@ -160,7 +160,15 @@ func (s *Service) reload(ctx context.Context, always bool) error {
 	return nil
 }
 
-// Resume ends the suspension of topics. The other nodes of a cluster follow within refreshInterval.
+// Reload applies the changes of other nodes now.
+func (s *Service) Reload(ctx context.Context) error {
+	if s == nil {
+		return nil
+	}
+	return s.reload(ctx, true)
+}
+
+// Resume ends the suspension of topics. The other nodes of a cluster follow at Reload, or within refreshInterval.
 func (s *Service) Resume(ctx context.Context, topics []control.Topic) error {
 	if s == nil {
 		return nil
