@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -42,5 +43,6 @@ func (n *Node) checkWALTakeOver(ctx context.Context, held control.ClaimRecord, k
 	if r, err := wal.Recover(ctx, n.bucket); err != nil || r.Err() == nil && len(r.Partitions()) == 0 {
 		return err // the commit log has only committed offsets, which a take-over discards
 	}
-	return tiers.E(tiers.Conflict, "start", n.c.DataDir, "the bucket has object-first records that this data directory's metadata lacks: run `strandline rebuild --in-place --take-over` to add them")
+	return advice.Recover(tiers.E(tiers.Conflict, "start", n.c.DataDir, "the bucket has object-first records that "+
+		"this data directory's metadata lacks: run `strandline recover` to add them"))
 }

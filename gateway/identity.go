@@ -112,15 +112,6 @@ func (n *Node) setNewerLogsAside(ctx context.Context) error {
 	return err
 }
 
-// diskID returns the ID of a cluster's data directory, or "".
-func diskID(files fsys.FS, dir string) string {
-	var id identity
-	if raw, err := fsys.ReadFile(files, dir+"/"+identityFile); err != nil || json.Unmarshal(raw, &id) != nil {
-		return ""
-	}
-	return id.Disk
-}
-
 func (n *Node) setReplicaAside(id tiers.PartitionID) error {
 	dir := broker.PartitionDir(n.c.DataDir, id)
 	aside := dir + recovery.ReplacedSuffix + n.d.Now().UTC().Format("20060102T150405")

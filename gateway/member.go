@@ -91,6 +91,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	takeOver := n.recovering && pending.TakeOver == stale.Location(n.bucket) && n.pending.Err() == nil
 	disk.Known = disk.Known || n.recovering && pending.Rebuilt // an empty disk is then an answer like any other
 	n.outdatedWAL.Store(n.recovering && pending.Rebuilt)
+	awaited := pending.Awaits(tiers.NodeID(n.c.NodeID))
 	marker := n.c.DataDir + "/" + recovery.TakeOverFile
 	_, unmarked := n.d.FS.Stat(marker)
 	if n.d.TakeOver {
@@ -103,6 +104,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		Lease: n.c.Cluster.Lease, BalanceDelay: n.c.Cluster.BalanceDelay, SnapshotEvery: n.c.SnapshotInterval, Defaults: n.c.Topics.Defaults,
 		FirstLevel: format.Newest, ReplicationFactor: int16(n.c.Topics.DefaultReplicationFactor),
 		TakeOver: n.d.TakeOver || takeOver, Unchecked: n.pending.Err() != nil, AskPublished: n.askPublished,
+		Recovered: awaited,
 	}, disk)
 	if errors.Is(err, cluster.ErrOtherBucket) && errors.Is(unmarked, fs.ErrNotExist) { // nothing was taken over
 		_ = n.d.FS.Remove(marker) // it would only cause a verification
@@ -122,8 +124,8 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		return err
 	})
 	n.session, n.claimAt = n.member.Session(), n.d.Now()
-	if takeOver {
-		if err := pending.TookOver(ctx, store, n.session); err != nil {
+	if takeOver || awaited {
+		if err := recovery.Joined(ctx, store, n.session, takeOver); err != nil {
 			return err
 		}
 	}

@@ -316,7 +316,7 @@ func TestDataDirectoryOfAnotherCluster(t *testing.T) {
 	second := startNode(t, c, Deps{Bucket: memory.New()})
 	stopNode(t, second)
 	_, err := Start(t.Context(), c, Deps{Bucket: b})
-	wantKind(t, "start", err, tiers.Conflict, first.Cluster(), second.Cluster(), "strandline rebuild", "another bucket")
+	wantKind(t, "start", err, tiers.Conflict, first.Cluster(), second.Cluster(), "strandline recover", "another bucket")
 
 	// This also holds if the operator deleted a corrupt claim as advised. The bucket's journal
 	// would otherwise be pruned.
@@ -325,7 +325,8 @@ func TestDataDirectoryOfAnotherCluster(t *testing.T) {
 	}
 	for _, takeOver := range []bool{false, true} {
 		_, err = Start(t.Context(), c, Deps{Bucket: b, TakeOver: takeOver})
-		wantKind(t, "start without a claim", err, tiers.Conflict, first.Cluster(), second.Cluster(), "strandline rebuild", "another bucket")
+		wantKind(t, "start without a claim", err, tiers.Conflict, first.Cluster(), second.Cluster(),
+			"strandline recover", "another bucket")
 	}
 }
 

@@ -4,6 +4,7 @@ package gateway
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"net/url"
@@ -101,7 +102,7 @@ type recoverer struct {
 func (r *recoverer) open(ctx context.Context) (site recovery.Site, err error) {
 	site = recovery.Site{FS: r.d.FS, Dir: r.c.DataDir, Shared: r.c.Control != ""}
 	if site.Shared {
-		site.DiskID = diskID(r.d.FS, site.Dir)
+		site.Node, site.Disk = r.localDisk()
 		site.Database, err = r.openDatabase(ctx, r.c.Control, r.d.Store)
 		if err == nil && (r.d.PreviousControl != "" || r.d.PreviousStore != nil) {
 			site.Previous, err = r.openDatabase(ctx, r.d.PreviousControl, r.d.PreviousStore)
@@ -119,6 +120,19 @@ func (r *recoverer) open(ctx context.Context) (site recovery.Site, err error) {
 		site.Backup, site.BackupURL, err = r.openBucket(ctx, r.d.Backup, &r.d.BackupBucket)
 	}
 	return site, err
+}
+
+// localDisk returns the node of this machine and its data directory, or nil if there is none or it is unreadable.
+func (r *recoverer) localDisk() (tiers.NodeID, *cluster.Disk) {
+	id := identity{Node: r.c.NodeID}
+	raw, err := fsys.ReadFile(r.d.FS, r.c.DataDir+"/"+identityFile)
+	if err == nil {
+		err = json.Unmarshal(raw, &id)
+	}
+	if r.c.DataDir == "" || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	return tiers.NodeID(id.Node), &cluster.Disk{ID: id.Disk, Stamp: id.Stamp}
 }
 
 func (r *recoverer) openDirectory(ctx context.Context, site *recovery.Site) error {
@@ -220,9 +234,9 @@ func (r *recoverer) keepDatabase(ctx context.Context) (err error) {
 	case !takeOver && !r.survey.Shared:
 		err = r.markDirectory(false)
 	case !takeOver:
-		err = r.storePending(ctx, recovery.Pending{Rebuilt: true})
+		err = r.storePending(ctx, r.survey.Pending(""))
 	case r.survey.Shared:
-		err = r.storePending(ctx, recovery.Pending{TakeOver: stale.Location(r.d.Bucket)})
+		err = r.storePending(ctx, r.survey.Pending(stale.Location(r.d.Bucket)))
 	default:
 		err = r.takeOver(ctx)
 	}

@@ -53,7 +53,8 @@ with --config, then the defaults. "strandline config print" shows the result.`,
 	cmd.Flags().Lookup("create-bucket").Hidden = false
 	cmd.Flags().Lookup("auto-rebuild").Hidden = false
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "accept an outdated bucket and upload what it lacks; "+
-		"on a single node, also claim one that another data directory used last, discarding what that one wrote")
+		"on a single node, also claim one that another data directory used last, discarding what that one wrote; "+
+		"strandline recover can keep more records")
 	return cmd
 }
 
@@ -79,6 +80,10 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 	log := gateway.NewLogger(l.Config, os.Stderr)
 	for _, w := range l.Warnings {
 		log.Warn(w)
+	}
+	if takeOver {
+		log.Warn("a take-over ignores backups, and gives up the records that an older bucket has only in objects " +
+			"which were merged, compacted or released since; `strandline recover` keeps them")
 	}
 	if check := doctor.Memory(l.Config); check.Status == doctor.Failed {
 		log.Warn("the configured caches and buffers exceed the memory limit; run `strandline doctor`", "detail", check.Found)

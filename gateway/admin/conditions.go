@@ -56,7 +56,7 @@ func (s *Server) sharedConditions(h broker.Health) []client.Condition {
 	return health.Shared{
 		Self: int32(b.Node().ID), Member: b.Cluster(), Topics: topics, Publishing: h.Publishing,
 		Suspension: s.o.Suspensions.Warning(topics), Deletions: s.o.Undo.Warnings(),
-		Transactions: s.o.Transactions.Stalled(),
+		Transactions: s.o.Transactions.Stalled(), ConfigFlags: s.nodeFacts(h).ConfigFlags,
 	}.Conditions()
 }
 

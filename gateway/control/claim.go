@@ -130,7 +130,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		case old.Cluster != o.Cluster:
 			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or "+
-					"prefix, or restore that cluster with `strandline rebuild` into an empty data directory; "+RebuildWarning,
+					"prefix, or restore that cluster with `strandline recover` into an empty data directory; "+RebuildWarning,
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), o.Cluster)
 		case o.Known != nil && !o.Known(old.Instance) && old.Shared():
 			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
@@ -138,7 +138,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		case o.Known != nil && !o.Known(old.Instance):
 			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"this data directory is out of date: another data directory of cluster %s has claimed the bucket "+
-					"(node %d, since %s, generation %d). Use that directory, or run `strandline rebuild` into an empty data "+
+					"(node %d, since %s, generation %d). Use that directory, or run `strandline recover` on an empty data "+
 					"directory ("+RebuildWarning+"). To return to this one with its local records, stop the other node and run "+
 					"`strandline rebuild --in-place --take-over`",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), old.Generation)
@@ -204,7 +204,7 @@ func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64
 	if err == nil && st.Cluster != "" && st.Cluster != cluster {
 		err = tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 			"no node owns the bucket, but it holds the data of cluster %s and this node belongs to cluster %s: choose another bucket or"+
-				" prefix, or restore that cluster with `strandline rebuild` into an empty data directory", st.Cluster, cluster)
+				" prefix, or restore that cluster with `strandline recover` into an empty data directory", st.Cluster, cluster)
 	}
 	return rep.Newest, err
 }

@@ -70,7 +70,7 @@ func TestClaimOfAnotherClusterIsRejected(t *testing.T) {
 	o := claimOptions("second")
 	o.Cluster = "zzzzzzzzzzzzzzzzzzzzzw"
 	_, err := control.AcquireClaim(t.Context(), b, o)
-	if tiers.KindOf(err) != tiers.Conflict || !strings.Contains(err.Error(), "strandline rebuild") {
+	if tiers.KindOf(err) != tiers.Conflict || !strings.Contains(err.Error(), "strandline recover") {
 		t.Fatal(err)
 	}
 }

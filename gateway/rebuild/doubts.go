@@ -108,7 +108,8 @@ func (r *run) compareWithDisk() {
 	if why := r.opts.RolledBack; why != "" {
 		advice := "later changes of topics and settings are reverted, and must be repeated"
 		if r.opts.DryRun {
-			advice = "to keep later changes of topics and settings, run `strandline serve --take-over` instead"
+			advice = "to keep later changes of topics and settings, run `strandline recover` or " +
+				"`strandline serve --take-over` instead"
 		}
 		report("the bucket is older than the previous control database (%s); %s", why, advice)
 	}

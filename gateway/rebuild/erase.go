@@ -55,6 +55,15 @@ func erasuresOf(st control.State) (out []erasure) {
 	return out
 }
 
+// ErasingTopics returns the topics that have an unfinished erase request.
+func ErasingTopics(st control.State) map[tiers.TopicID]bool {
+	topics := map[tiers.TopicID]bool{}
+	for _, e := range erasuresOf(st) {
+		topics[e.Topic] = topics[e.Topic] || !e.ended()
+	}
+	return topics
+}
+
 // Erasures returns the sorted IDs of the erase requests that have ended in all their topics. It leaves out
 // the abandoned ones, whose records may all remain.
 func (v *Reading) Erasures() []string {

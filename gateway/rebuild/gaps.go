@@ -27,8 +27,8 @@ func (r *run) reconcileGaps(t *control.Topic, p *control.Partition, res *plan.Ju
 				CopierEpoch: p.Epoch, Copier: r.opts.Node, CreatedAt: control.Instant(r.opts.Now()),
 			}})
 		default:
-			r.report.noteRoutine("offsets [%d,%d) are missing, and consumers stop there: restore the objects and rebuild "+
-				"again, or run `strandline topic reopen %s/%d --accept-loss`", from, end, t.Name, p.Index)
+			r.report.noteRoutine("offsets [%d,%d) are missing, and consumers stop there: restore the objects and run "+
+				"`strandline recover`, or run `strandline topic reopen %s/%d --accept-loss`", from, end, t.Name, p.Index)
 		}
 	}
 }

@@ -77,6 +77,17 @@ func (r *run) refusal() error {
 	if len(r.walLoss) == 0 || r.opts.AcceptLoss {
 		return nil
 	}
+	if r.opts.Recovering { // that command accepts no loss
+		command := "strandline rebuild --accept-loss"
+		if r.opts.InPlace {
+			command += " --in-place"
+		}
+		if r.opts.Backup != nil {
+			command += " --promote --bucket BACKUP"
+		}
+		return tiers.E(tiers.StorageFailed, "rebuild", "",
+			"%w: restore the objects, or accept their loss with `%s`", r.walLoss[0], command)
+	}
 	return tiers.E(tiers.StorageFailed, "rebuild", "",
 		"%w: restore the objects, or repeat the rebuild with --accept-loss (--dry-run lists every gap)", r.walLoss[0])
 }

@@ -101,6 +101,9 @@ func (p *past) previewAndRecover(w *world, r ruin) {
 		return
 	}
 	w.must(err)
+	if max(r.database, r.source()) < afterBackup && slices.Max(r.disks) >= afterBackup {
+		w.must(containing(preview.Notes, "sets aside the log"))
+	}
 	run.dryRun = false
 	plan := p.recoverAndCheck(w, r, run)
 	w.equal([]any{plan.Summary, plan.Lost, plan.Unconfirmed}, []any{preview.Summary, preview.Lost, preview.Unconfirmed})
@@ -110,13 +113,15 @@ func (p *past) previewAndRecover(w *world, r ruin) {
 }
 
 // prepareRecover gives the stores to the world. A cluster's command runs on a machine without a data directory,
-// unless only a disk shows that the database is outdated.
+// unless only a disk shows that it or the database is outdated.
 func (w *world) prepareRecover(r ruin, s stores) *recoverRun {
 	w.inherit(s)
 	run := w.newRecoverRun(s.backup)
 	run.previous = s.previous
 	if newest := slices.Max(r.disks); r.source() <= r.database && r.database < newest {
 		run.on = w.machines[slices.Index(r.disks, newest)]
+	} else if newest < r.database {
+		run.on = w.machines[0]
 	}
 	return run
 }
@@ -178,12 +183,9 @@ func (p *past) recoverAndCheck(w *world, r ruin, run *recoverRun) *gateway.Recov
 			w.require(o.Uploaded(0, o.View().LogEnd), "the status passes before %s is uploaded", name)
 		}
 	}
-	// Without a recovery, a cluster treats the loss of all disks like any unclean election.
-	if w.single() || plan.Summary != "" {
-		end := int64(w.leading("classic").View().LogEnd)
-		got := checked(api.Group(w.ctx, "group"))(w).Offsets[0].Committed
-		w.require(min(end, p.stages[r.source()].committed) <= got && got <= end, "the group is at %d of %d", got, end)
-	}
+	end := int64(w.leading("classic").View().LogEnd)
+	got := checked(api.Group(w.ctx, "group"))(w).Offsets[0].Committed
+	w.require(min(end, p.stages[r.source()].committed) <= got && got <= end, "the group is at %d of %d", got, end)
 	for _, name := range slices.Sorted(maps.Keys(p.stages[facts].inBucket)) {
 		p.checkTopic(w, r, plan, name)
 		w.checkReplicasContinue(name)

@@ -291,6 +291,7 @@ func (s *lossStory) runCommand(command string) (errs error) {
 		switch {
 		case is("status"), is("doctor"), is("topic", "describe"): // they change nothing
 		case is("cluster", "remove"): // only for a node that is gone for good, and these all return
+		case is("recover") && !slices.Contains(words, "--backup"): // this operator takes the election that follows
 		case is("verify"):
 			_, err = s.verifyPartition(p, slices.Contains(words, "--deep"))
 		case is("bucket", "copy", "BACKUP", "--repair"):

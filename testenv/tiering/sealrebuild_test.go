@@ -236,8 +236,8 @@ func TestRestoredBackupReusesNoOffset(t *testing.T) {
 		b := n.Bucket.Clone()
 		if disk == classic {
 			_, err := gateway.Start(t.Context(), n.Config, gateway.Deps{FS: disk, Bucket: b, TakeOver: true})
-			failsWith(t, err, "rebuild --in-place")
-			_, err = gateway.Rebuild(t.Context(), n.Config, gateway.RebuildDeps{FS: disk, Bucket: b, InPlace: true})
+			failsWith(t, err, "strandline recover")
+			_, err = gateway.Recover(t.Context(), n.Config, gateway.RecoverDeps{FS: disk, Bucket: b})
 			succeeds(t, err)
 		}
 		restored, err := testenv.Open(t, n.Config, disk, b)

@@ -311,7 +311,8 @@ func (s *state) checkCovered(truth remoteindex.Truth) error {
 		}
 		next, _ := s.index().Next(c, truth)
 		return tiers.E(tiers.StorageFailed, "open", s.place,
-			"the local log is missing and the bucket has no segment for offsets [%d,%d): restore the local log or the objects; to continue without them, run `strandline rebuild` into an empty directory, which reports the gap",
+			"the local log is missing and the bucket has no segment for offsets [%d,%d): restore the local log or the "+
+				"objects, then stop all nodes and run `strandline recover`, which reports any gap that is left",
 			c, next.From)
 	}
 	return nil
@@ -428,8 +429,9 @@ func (s *state) raiseStart() error {
 	case missing && s.catalog.Invalid() != nil:
 		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d cannot be read from the local disk or the bucket: %w", start, s.catalog.Invalid())
 	case missing:
-		s.log.Error("records at the start of the log are missing from both the local disk and the remote segment index; run `strandline rebuild --in-place` to recover "+
-			"any that are still in the bucket, or `strandline topic trim` to skip the gap", "from_offset", start, "end_offset", end)
+		s.log.Error("records at the start of the log are missing from both the local disk and the remote segment index; "+
+			"stop all nodes and run `strandline recover` to get back any that are still in the bucket, or "+
+			"`strandline topic trim` to skip the gap", "from_offset", start, "end_offset", end)
 	}
 	return s.raiseTo(start)
 }

@@ -324,7 +324,7 @@ func TestLostTailAboveAHole(t *testing.T) {
 	w.start()
 	_, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1)))
 	wantKind(t, err, tiers.StorageFailed)
-	if !strings.Contains(err.Error(), "strandline rebuild") {
+	if !strings.Contains(err.Error(), "strandline recover") {
 		t.Fatal(err)
 	}
 	w.id.LogStart = 2 // as the error advises

@@ -184,7 +184,8 @@ func (w *WAL) load(ctx context.Context) error {
 			return err
 		}
 		if err := r.Err(); err != nil {
-			return tiers.E(tiers.CorruptMessage, "", "", "%w: restore the objects or run `strandline rebuild --in-place --accept-loss`", err)
+			return tiers.E(tiers.CorruptMessage, "", "", "%w: restore the objects, or run `strandline recover`, which "+
+				"shows what is lost; only `strandline rebuild --in-place --accept-loss` gives that up", err)
 		}
 		w.o.Log.Info("restored the write-ahead log index from the commit entries in the bucket", "entries", r.index.seq, "partitions", len(r.index.logs))
 		r.index.seq = max(r.index.seq, w.index.seq) // the checkpoint must replace every stored entry

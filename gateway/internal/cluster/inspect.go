@@ -36,6 +36,12 @@ func (s Inspection) CheckJoin(id int32, disk Disk) error {
 	return s.admit(cmp.Or(s.Node(tiers.NodeID(id)), &Node{}), disk, "")
 }
 
+// HasLost reports whether a node has used a data directory of which disk is not the latest state.
+func (s Inspection) HasLost(id tiers.NodeID, disk Disk) bool {
+	n := s.Node(id)
+	return n != nil && n.Disk != "" && !disk.isCurrent(n)
+}
+
 // CheckBucket returns an error unless the cluster holds the claim on b or may take it.
 func (s Inspection) CheckBucket(ctx context.Context, b remote.Bucket) error {
 	if s.Claim.Generation > 0 {

@@ -191,6 +191,9 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 			rules := m.policyOf(s, t)
 			for i, p := range t.Partitions {
 				t.Partitions[i] = s.rejoin(p, m.o.Node, diskLost, flushed, rules)
+				if m.o.Recovered && Recoverable(t, t.Partitions[i]) {
+					t.Partitions[i] = awaitReplicas(t.Partitions[i])
+				}
 			}
 		}
 		topics = all

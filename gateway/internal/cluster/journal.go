@@ -102,9 +102,10 @@ func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {
 				"must use the same bucket and prefix; unless it is the wrong one, %w: "+control.LostBucketAdvice,
 			control.ErrClaimGone))
 	case held.Instance != want.Instance || held.Generation != want.Generation:
-		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has belonged to another control database since %s: "+
-			"check the control and bucket settings; after an unintended rebuild, stop all nodes and run "+
-			"`strandline rebuild --in-place --control URL` with an empty database", held.At.Format(time.RFC3339))
+		return advice.Recover(tiers.E(tiers.StaleFence, op, b.String(),
+			"the bucket has belonged to another control database since %s: after a recovery, set control to the "+
+				"database that it has filled; otherwise check the bucket setting, or stop all nodes and run "+
+				"`strandline recover`", held.At.Format(time.RFC3339)))
 	}
 	return nil
 }

@@ -79,6 +79,10 @@ func (n Node) Conditions() []client.Condition {
 			recheck("start the standby, or name another one in synchronous_standby_names"))
 	}
 	l.addEach(DatabaseSettings, n.Database.Settings, recheck("change that setting"))
+	const bare = "`strandline recover" // the tiers know no configuration
+	for i, c := range l.items {
+		l.items[i].Cause = strings.ReplaceAll(c.Cause, bare+"`", bare+n.ConfigFlags+"`")
+	}
 	return l.items
 }
 

@@ -18,6 +18,8 @@ type Shared struct {
 	Member *cluster.Member // nil on a single node
 	Topics []control.Topic
 
+	ConfigFlags string // as for a Node
+
 	Publishing   error    // why metadata is not in the bucket yet
 	Suspension   string   // why deletion is suspended
 	Deletions    []string // the deleted topics that still wait for their upload
@@ -73,11 +75,10 @@ func (s Shared) judgeReplicas(l *list, state *cluster.State) {
 		return fmt.Sprintf("%d of %s %s", n, human.Count(sum.Partitions, "partition"), human.Plural(n, one, many))
 	}
 	if sum.Leaderless > 0 {
-		first := s.firstLeaderless(state)
+		topic, p := s.firstLeaderless(state)
+		first := tiers.TopicPartition{Topic: topic.Name, Partition: p.Index}
 		l.add(PartitionLeaderless, ofAll(sum.Leaderless, "has", "have")+" no leader, including "+first.String(),
-			runOn("start the nodes that have its replicas, which this lists", "topic describe", first.Topic),
-			lossy(runOn("if they are lost, elect a replica that may lack acknowledged records",
-				"topic reopen", argument(first), "--accept-loss")))
+			s.leaderSteps(state, topic, p)...)
 	}
 	catchUp := recheck("start any stopped node, and wait for its replicas to catch up")
 	var behind []string
@@ -108,15 +109,45 @@ func (s Shared) judgeReplicas(l *list, state *cluster.State) {
 	}
 }
 
-func (s Shared) firstLeaderless(state *cluster.State) tiers.TopicPartition {
+func (s Shared) firstLeaderless(state *cluster.State) (control.Topic, control.Partition) {
 	for _, t := range s.Topics {
 		for _, p := range t.Partitions {
 			if !state.HasLeader(p) {
-				return tiers.TopicPartition{Topic: t.Name, Partition: p.Index}
+				return t, p
 			}
 		}
 	}
-	return tiers.TopicPartition{}
+	return control.Topic{}, control.Partition{}
+}
+
+// leaderSteps returns what gives a partition a leader.
+func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Partition) []client.Step {
+	elect := func(text string) client.Step {
+		name := argument(tiers.TopicPartition{Topic: t.Name, Partition: p.Index})
+		return lossy(runOn(text, "topic reopen", name, "--accept-loss"))
+	}
+	switch awaited := state.Awaited(p); {
+	case cluster.Recoverable(t, p):
+		return []client.Step{
+			run("its last in-sync replica has lost its disk; unless you can restore that, stop all nodes and recover",
+				"recover"+s.ConfigFlags),
+			elect("or elect a replica now, which leaves any group beyond the end of the log"),
+		}
+	case !p.Placement.Rebuilt:
+		return []client.Step{
+			runOn("start the nodes that have its replicas, which this lists", "topic describe", t.Name),
+			elect("if they are lost, elect a replica that may lack acknowledged records"),
+		}
+	case len(awaited) == 0:
+		return []client.Step{recheck("wait until its replicas have compared their logs after the recovery")}
+	default:
+		nodes := human.Plural(len(awaited), "node ", "nodes ") +
+			strings.ReplaceAll(strings.Trim(fmt.Sprint(awaited), "[]"), " ", ", ")
+		return []client.Step{
+			recheck("the recovery awaits " + nodes + "; start each with its data directory, or an empty one if that is lost"),
+			elect("only if such a node cannot be replaced, give up the records that it alone may have"),
+		}
+	}
 }
 
 // judgeNodes reports what the nodes have published with their leases. That is available even from a node that

@@ -47,6 +47,8 @@ type Copy struct {
 	Interrupted bool
 	// Released means that it may have records only in objects that the database has released since.
 	Released bool
+	// Unlisted means that it has records which the database's rows do not serve, although the two are of the same age.
+	Unlisted bool
 }
 
 // CopyState is what a bucket holds.
@@ -178,6 +180,8 @@ func (f Facts) chooseAction(c Choice) Choice {
 		return keep
 	case src.Interrupted:
 		return rebuild
+	case f.Shared && src.State == Live && src.Holder == Stranger: // most likely a database that a recovery has replaced
+		c.Refusal = ClaimedElsewhere
 	case readable && src.Age == compare.Diverged:
 		c.Refusal = DatabaseDiverged
 	case src.State == Round && (ahead || agrees):
@@ -197,6 +201,8 @@ func (f Facts) chooseAction(c Choice) Choice {
 		return keep // a take-over keeps the rows of lost objects, which only the logs that they came from can replace
 	case ahead && src.Released:
 		return keep // the database's rows would hide those records behind segments that are newer than the bucket
+	case agrees && src.Unlisted:
+		return keep // only a rebuild takes the rows from the bucket
 	case ahead, src.State == Bare && f.Database == DatabaseUsable, agrees && src.Holder == Unproven:
 		c.Action = TakeBucket
 	case agrees && src.Holder == Ours:

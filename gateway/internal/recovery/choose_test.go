@@ -63,6 +63,8 @@ func TestChoose(t *testing.T) {
 		"cluster, halted":          {occupied(node(outdated, live(same), none, 0)), refuse(NeedsEmptyDatabase)},
 		"cluster, older than disk": {shared(node(outdated, live(older), none, 0)), keep},
 		"cluster, lost metadata":   {shared(node(usable, unclaimed, round(older), 0)), keep},
+		"cluster, old control URL": {occupied(node(usable, held(diverged, Stranger), none, 0)), refuse(ClaimedElsewhere)},
+		"restored objects":         {node(usable, Copy{State: Live, Age: same, Unlisted: true}, none, 0), keep},
 		"running":                  {Facts{Running: true}, refuse(StillRunning)},
 		"mistyped bucket":          {node(usable, empty, none, 0), refuse(BucketEmpty)},
 		"mistyped backup":          {node(usable, live(same), empty, 0), refuse(BackupEmpty)},

@@ -1,9 +1,18 @@
 package recovery
 
-// The command cannot see a cluster's disks, except for the one of its own machine.
+// What a plan says about the disks. Of a cluster's, the command sees only the one of its own machine.
 
 import (
+	"fmt"
+	"maps"
 	"slices"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // addUnseenDisks adds what depends on the disks of a cluster.
@@ -23,4 +32,84 @@ func (s *Survey) addUnseenRecords(p *Plan, extents []extent) {
 		line += "; an object-first partition can assign their offsets again, and its transactions can be partial"
 	}
 	p.Unknown = append(p.Unknown, line)
+}
+
+// lostDisks returns the evidence that disks of a cluster are lost or outdated, or "".
+func (s *Survey) lostDisks() string {
+	if len(s.members.Nodes) == 0 { // no node has used a rebuilt database yet
+		return ""
+	}
+	var waiting int
+	for _, t := range s.state.Topics {
+		for _, p := range t.Partitions {
+			if cluster.Recoverable(t, p) {
+				waiting++
+			}
+		}
+	}
+	switch {
+	case waiting > 0:
+		return "the last in-sync replica of " + human.Count(waiting, "partition") + " has lost records"
+	case s.site.Disk != nil && s.members.HasLost(s.site.Node, *s.site.Disk):
+		return fmt.Sprintf("%s lacks the latest records of node %d", s.site.Dir, s.site.Node)
+	}
+	return ""
+}
+
+func (s *Survey) clusterDisksFinding() Finding {
+	if why := s.lostDisks(); why != "" {
+		return Finding{"disk", "older", why}
+	}
+	return Finding{"disk", "unknown", "each node checks its own when it starts"}
+}
+
+// Pending returns what the nodes of a cluster must do after a recovery that keeps their database. takeOver is the
+// location of the bucket if that is outdated.
+func (s *Survey) Pending(takeOver string) Pending {
+	p := Pending{TakeOver: takeOver, Rebuilt: takeOver == "" && (s.pending.Rebuilt || len(s.members.Nodes) == 0)}
+	for _, n := range s.members.Nodes {
+		p.Awaited = append(p.Awaited, n.ID)
+	}
+	return p
+}
+
+// The notes of a cluster's plan about what the command cannot see.
+const (
+	unseenDisksNote = "this command cannot see the disks of other machines; if several are lost or outdated, run it " +
+		"on one of those nodes with its configuration, or start them and follow `strandline status`"
+	laterLogsNote = "a node sets aside the log of any topic or partition that is newer than the recovered database; " +
+		"`strandline status` then shows how to import its records"
+)
+
+// addLostTails adds what follows if classic partitions lose their newest records, and the database stays.
+func (s *Survey) addLostTails(p *Plan) {
+	if s.Shared {
+		p.Unknown = append(p.Unknown, "parts of committed transactions on classic topics, if they had not been uploaded")
+		p.Notes = append(p.Notes, groupsBeyondNote)
+	}
+	if len(s.state.Offsets) > 0 {
+		p.Notes = append(p.Notes, "no store shows which input the lost records were made from; to produce them again, "+
+			"move the groups that wrote them back with `strandline group reset-offsets`")
+	}
+}
+
+// addLaterLogs names the logs that a rebuild sets aside.
+func (s *Survey) addLaterLogs(p *Plan, rep *rebuild.Report) {
+	if s.Shared {
+		p.Notes = append(p.Notes, laterLogsNote)
+		return
+	}
+	restored, deleted := map[tiers.PartitionID]bool{}, map[tiers.TopicID]bool{}
+	for _, r := range rep.Partitions {
+		restored[tiers.PartitionID{Topic: r.ID, Index: r.Index}] = true
+	}
+	for _, t := range slices.Concat(s.state.Topics, s.bucket.outline.Topics, s.backup.outline.Topics) {
+		deleted[t.ID] = deleted[t.ID] || t.Deleted()
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(s.logs.Logs), control.ComparePartitions) {
+		if !restored[id] && !deleted[id.Topic] {
+			p.Notes = append(p.Notes, "the node sets aside the log in "+broker.PartitionDir(s.site.Dir, id)+", because "+
+				"the recovered database lacks its topic or partition; `strandline status` then shows how to import its records")
+		}
+	}
 }

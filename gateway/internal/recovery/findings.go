@@ -31,7 +31,7 @@ func (s *Survey) Findings(c Choice) *Plan {
 func (s *Survey) diskFinding() Finding {
 	switch {
 	case s.Shared:
-		return Finding{"disk", "unknown", "each node checks its own when it starts"}
+		return s.clusterDisksFinding()
 	case !s.Logs:
 		return Finding{"disk", "empty", "no partition is in " + s.site.Dir}
 	}
@@ -49,6 +49,8 @@ func (s *Survey) databaseFinding(c Choice) Finding {
 		f.State, f.Detail = "older", s.fault
 	case len(age.Second) > 0:
 		f.State, f.Detail = "older", age.Second[0]
+	case s.sourceOf(c).unlisted != "":
+		f.State, f.Detail = "older", s.sourceOf(c).unlisted
 	default:
 		f.State, f.Detail = "intact", human.Count(len(s.state.Topics), "topic")
 	}

@@ -22,8 +22,8 @@ import (
 // inspectLocalReplicas compares a cluster's database with the data directory on this machine, if it is one of its own.
 // A rebuilt database has none until its nodes have started, and have set aside what does not fit.
 func (s *Survey) inspectLocalReplicas() (err error) {
-	own := func(n cluster.Node) bool { return n.Disk == s.site.DiskID }
-	if s.site.DiskID == "" || !slices.ContainsFunc(s.members.Nodes, own) {
+	own := func(n cluster.Node) bool { return n.Disk == s.site.Disk.ID }
+	if s.site.Disk == nil || s.site.Disk.ID == "" || !slices.ContainsFunc(s.members.Nodes, own) {
 		return nil
 	}
 	node := *s // the plan must not take one disk for all

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"math"
+	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -19,6 +20,8 @@ type Pending struct {
 	TakeOver string `json:"take_over,omitempty"`
 	// Rebuilt means that the database is new, and that any disk may be lost too. An empty one is then no further loss.
 	Rebuilt bool `json:"rebuilt,omitempty"`
+	// Awaited has the nodes of a database that was kept, until they have started. The same holds for their disks.
+	Awaited []tiers.NodeID `json:"awaited,omitempty"`
 }
 
 // ReadPending returns nil unless a recovery is unfinished.
@@ -45,12 +48,21 @@ func (p Pending) Store(ctx context.Context, s control.Store) error {
 	return editPending(ctx, s, session, func([]byte) ([]byte, error) { return json.Marshal(p) })
 }
 
-// TookOver records that the bucket is current again, so that a later rollback is refused as usual.
-func (p Pending) TookOver(ctx context.Context, s control.Store, session control.Session) error {
-	p.TakeOver = ""
+// Awaits reports whether a node has yet to start. p may be nil.
+func (p *Pending) Awaits(node tiers.NodeID) bool { return p != nil && slices.Contains(p.Awaited, node) }
+
+// Joined records that a node has started, and whether it has made the bucket current again. A later loss of its disk
+// or a later rollback is then treated as usual.
+func Joined(ctx context.Context, s control.Store, session control.Session, tookOver bool) error {
 	return editPending(ctx, s, session, func(stored []byte) ([]byte, error) {
 		if stored == nil {
 			return nil, nil
+		}
+		var p Pending
+		_ = json.Unmarshal(stored, &p) // as in ReadPending
+		p.Awaited = slices.DeleteFunc(p.Awaited, func(id tiers.NodeID) bool { return id == session.Node })
+		if tookOver {
+			p.TakeOver = ""
 		}
 		return json.Marshal(p)
 	})

@@ -68,6 +68,7 @@ func (p *Plan) WriteTo(w io.Writer) (int64, error) {
 	case p.Action == Refuse:
 	case p.Summary == "":
 		b.WriteString("\nnothing to recover\n")
+		writeSome(&b, "note", p.Notes)
 	default:
 		human.Fprintf(&b, "\nplan: %s\n", p.Summary)
 		if p.Whole() && len(p.Unknown) == 0 {

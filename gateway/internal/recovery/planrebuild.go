@@ -39,6 +39,7 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 			"stopped", stamp(src.claim.At)))
 	}
 	s.addCaveats(p, c, rep)
+	s.addLaterLogs(p, rep)
 	s.addUnusable(p, rep)
 	p.addReport(rep)
 	var nodes []tiers.NodeID
@@ -99,8 +100,7 @@ func (s *Survey) addCaveats(p *Plan, c Choice, rep *rebuild.Report) {
 		p.Unknown = append(p.Unknown, "parts of any committed transactions that wrote to "+strings.Join(topics, ", "))
 	}
 	if c.InPlace && (s.tailLost || s.Shared) {
-		p.Notes = append(p.Notes, "a group that is beyond the end of a classic partition moves back to it once the "+
-			"partition opens; start the consumers after that")
+		p.Notes = append(p.Notes, groupsBeyondNote)
 	}
 }
 
@@ -153,7 +153,11 @@ func (s *Survey) onDisk(id tiers.PartitionID, offsets seal.Range) bool {
 	return len(held) > 0 && held[0].From <= offsets.From && offsets.End <= held[0].To
 }
 
-const rewindNote = "group %s moves back from offset %d of %s/%d to the log end, %d"
+const (
+	rewindNote       = "group %s moves back from offset %d of %s/%d to the log end, %d"
+	groupsBeyondNote = "a group that is beyond the end of a classic partition moves back to it once the partition " +
+		"opens; start the consumers after that"
+)
 
 // addReport adds the findings of a rebuild other than its gaps.
 func (p *Plan) addReport(rep *rebuild.Report) {

@@ -12,10 +12,14 @@ import (
 )
 
 // Unmarked reports whether the next start has work that is not recorded yet. A recovery may have filled a cluster's
-// database without storing its Pending, and PlanStart may have found groups that a single node must move back.
+// database without storing its Pending, or its disks may be lost. PlanStart may have found groups that a single node
+// must move back.
 func (s *Survey) Unmarked() bool {
 	if !s.Shared {
 		return (!s.marked || !Rewinds(s.site.FS, s.site.Dir)) && len(s.rewinds) > 0
+	}
+	if s.lostDisks() != "" {
+		return len(s.pending.Awaited) < len(s.members.Nodes)
 	}
 	return s.Occupied && !s.marked && len(s.members.Nodes) == 0 && strings.HasPrefix(s.members.Claim.Replaces, "rebuild-")
 }
@@ -48,6 +52,10 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 		s.addUnseenDisks(p)
 	case !s.Shared && s.Unmarked():
 		p.Summary = "continue from the database and the bucket, and move groups back to the ends of the logs"
+	case s.lostDisks() != "":
+		p.Summary = "continue each partition from the replica with the newest records, or else from the bucket, and " +
+			"move groups back to the ends of the logs"
+		s.addUnseenDisks(p)
 	case s.marked || s.Unmarked() || c.FromBackup || s.previous:
 		p.Summary = "finish an earlier recovery with the next start"
 		s.addUnseenDisks(p)
@@ -58,7 +66,14 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 		p.Summary = "change nothing, and continue from the database; records are missing from the bucket"
 	case len(p.Unknown) > 0:
 		p.Summary = "change nothing, and continue from the database, which cannot be compared with all of the bucket"
-	default:
+	}
+	s.tailLost = s.tailLost || s.lostDisks() != ""
+	if s.tailLost {
+		s.addLostTails(p)
+	} else if s.Shared && c.Action == Start && !s.marked {
+		p.Notes = append(p.Notes, unseenDisksNote)
+	}
+	if p.Summary == "" {
 		return p, nil
 	}
 	if incomplete && c.Action == Start && !c.FromBackup {

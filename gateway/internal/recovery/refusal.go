@@ -62,8 +62,9 @@ func reason(lacks []string, r compare.Result) string {
 
 func (s *Survey) claimedElsewhere(src surveyed, inPlace string) string {
 	if s.Shared {
-		return fmt.Sprintf("%s has belonged to another control database since %s: start the nodes with that one, or "+
-			"stop its nodes and run %s to continue with these disks", src.url, stamp(src.claim.At), inPlace)
+		return fmt.Sprintf("%s has belonged to another control database since %s: set control to that one, as after a "+
+			"recovery, or stop its nodes and run %s to continue with these disks",
+			src.url, stamp(src.claim.At), inPlace)
 	}
 	return fmt.Sprintf("%s was claimed by node %d at %s, and nothing shows that it ran on this data directory: use "+
 		"that node's directory, or recover into an empty one; to continue with the records in this one, stop that "+

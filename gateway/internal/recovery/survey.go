@@ -33,8 +33,9 @@ type Site struct {
 	// A single node has a data directory, and the machine of a cluster may have one.
 	FS  fsys.FS
 	Dir string
-	// DiskID identifies it if it belongs to a cluster.
-	DiskID string
+	// In a cluster, Disk describes it as the directory of Node. It has no ID if it is empty, and is nil if it is unknown.
+	Node tiers.NodeID
+	Disk *cluster.Disk
 	// HasDirs means that a single node has partition directories, including those that were set aside.
 	HasDirs bool
 	// LastLocation is the stale.Location of the bucket that it last used, or "".
@@ -68,6 +69,8 @@ type Survey struct {
 	fault      string // why the database is corrupt or outdated
 	marked     bool   // an earlier recovery or take-over has not ended
 
+	pending Pending // of a cluster, if it is marked
+
 	onlyOnDisk []string // what the logs have and the database lacks
 
 	bucket, backup surveyed
@@ -92,6 +95,8 @@ type surveyed struct {
 	outline control.State
 	journal control.JournalReport
 	age     compare.Result // relative to the database
+
+	unlisted string // see Copy.Unlisted
 }
 
 func (b surveyed) cluster() string { return cmp.Or(b.claim.Cluster, b.outline.Cluster) }
@@ -304,7 +309,7 @@ func (s *Survey) inspectCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.marked = pending != nil
+	s.marked, s.pending = pending != nil, *cmp.Or(pending, &Pending{})
 	return s.inspectLocalReplicas()
 }
 
@@ -344,6 +349,13 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 		if c.Released, err = s.hasReleased(ctx, found); err != nil {
 			return c, err
 		}
+	}
+	if c.State == Live && c.Age == compare.Same && s.Database == DatabaseUsable {
+		why, err := s.findUnlisted(ctx, found)
+		if err != nil {
+			return c, err
+		}
+		c.Unlisted, found.unlisted = why != "", why
 	}
 	if s.Shared {
 		c.Interrupted = claimed && !s.Occupied

@@ -292,7 +292,7 @@ func Deletable(v *view.View, gen tiers.HistoryGen, found []Leftover) (rows []tie
 		case !l.HasRow && l.Row.Gen == gen && l.Row.End > max(v.RemoteEnd, v.LogStart):
 			err = tiers.E(tiers.InvalidConfig, "erase from", v.Place,
 				"object %s has erased records, and offsets that no other segment has; "+
-					"recover them with `strandline rebuild --in-place`, or delete the object", remote.SegmentKey(l.Row))
+					"stop all nodes and run `strandline recover`, or delete the object", remote.SegmentKey(l.Row))
 		default:
 			rows = append(rows, l.Row)
 		}

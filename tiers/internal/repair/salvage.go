@@ -155,7 +155,7 @@ func (r segmentRecords) rewrite(ctx context.Context, v *view.View, id tiers.Segm
 	again, err := r.salvage(ctx, func(b []byte) error {
 		if h, _ := batch.Parse(b); h.Transactional() && !r.indexed {
 			return tiers.E(tiers.InvalidRequest, op, "",
-				"the segment has aborted transactions and has lost its metadata: run `strandline rebuild --in-place`")
+				"the segment has aborted transactions and has lost its metadata: stop all nodes and run `strandline recover`")
 		}
 		return out.Append(b)
 	})

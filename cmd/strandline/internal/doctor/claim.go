@@ -86,7 +86,7 @@ func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 	case s.New:
 		return c.fail(restoreAdvice, dataDir)
 	default:
-		return c.fail("another data directory used the bucket last: use that directory, or run `strandline rebuild` into an " +
+		return c.fail("another data directory used the bucket last: use that directory, or run `strandline recover` on an " +
 			"empty one (" + control.RebuildWarning + "); to return to this one with its local records, " +
 			"stop the other node and run `strandline rebuild --in-place --take-over`")
 	}

@@ -1,0 +1,130 @@
+package simulation
+
+// What the nodes advise before and after `strandline recover`.
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/strandline-io/strandline/gateway"
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// leaderlessSteps waits until the status of m advises something for a partition without a leader.
+func (w *world) leaderlessSteps(m *machine, words string) (steps []admin.Step) {
+	w.retry("the advice", func() error {
+		all := checked(m.conditions())(w)
+		if i := slices.IndexFunc(all, func(c admin.Condition) bool { return c.Code == "partition-leaderless" }); i >= 0 {
+			steps = all[i].Next
+		}
+		return containing(steps, words)
+	})
+	return steps
+}
+
+func TestRecoverAfterAClusterHasLostOnlyItsDisks(t *testing.T) {
+	for _, onNode := range []bool{true, false} {
+		t.Run(fmt.Sprint("on a node=", onNode), func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				logs := []*partition{w.createOn("one", nil, a), w.createOn("three", nil, a, b, c)}
+				client, offsets := w.franz(), kadm.Offsets{}
+				for _, p := range logs {
+					w.produce(p, "uploaded")
+					w.uploadAll(p, 1)
+					w.produce(p, "lost", "too")
+					offsets.Add(kadm.Offset{Topic: p.topic.name, At: 3, LeaderEpoch: -1})
+				}
+				w.must(kadm.NewClient(client).CommitAllOffsets(w.ctx, "group", offsets))
+				client.Close()
+				w.crashNodes(a, b, c)
+				w.wipeNodes(a, b, c)
+				run := w.newRecoverRun(nil)
+				if onNode {
+					run.on = b
+				} else {
+					w.must(containing(planText(w.applyRecover(run)), "nothing to recover", "cannot see the disks"))
+					w.startNodes(a, b, c)
+					w.equal(w.leaderlessSteps(a, "lost its disk")[0].Command, "strandline recover")
+					w.stopNodes(a, b, c)
+				}
+				plan := w.applyRecover(run)
+				w.must(containing(planText(plan), "may be lost: the newest records", "moves back", "reset-offsets"))
+				w.require(plan.Applied && !w.applyRecover(run).Applied, "exactly the first run must change something")
+				w.startNodes(a, b, c)
+				w.passStatus(func(string) bool { return false })
+				for _, o := range checked(a.admin().Group(w.ctx, "group"))(w).Offsets {
+					w.equal(o.Committed, 1)
+				}
+				for _, p := range logs {
+					w.produce(p, "next")
+					w.wantValues(p, "uploaded", "next")
+				}
+			})
+		})
+	}
+}
+
+func TestDiskThatIsLostDuringARecoveryNeedsConsent(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("one", nil, a)
+		w.createOn("unchecked", nil, c)
+		w.crashNodes(a, b, c)
+		w.wipeNodes(a)
+		run := w.newRecoverRun(nil)
+		run.on = a
+		w.applyRecover(run)
+		w.startNodes(a, b)
+		w.produce(p, "acknowledged")
+		w.crashNodes(a)
+		w.wipeNodes(a)
+		w.startNodes(a, c)
+		w.leaderlessSteps(a, "lost its disk")
+	})
+}
+
+func TestAdviceAfterTheDatabaseWasReplaced(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", settings{"cleanup.policy": "compact"}, a, b, c)
+		target := w.firstRound(a)
+		w.crashNodes(a, b, c)
+		w.bucket = memory.New()
+		run := w.newRecoverRun(target)
+		w.applyRecover(run)
+
+		recovered := w.database.Swap(run.previous)
+		w.startRefused(a, "set control to the database")
+		_, err := w.recoverOnce(w.newRecoverRun(nil))
+		w.rejected(err, "set control to that one")
+		w.database.Store(recovered)
+
+		w.startNodes(a, b)
+		w.leaderlessSteps(a, "the recovery awaits node 3;")
+		err = a.admin().Reopen(w.ctx, "t", 0, false)
+		w.require(err != nil && !strings.Contains(err.Error(), "--accept-loss"), "a reopening returns %v", err)
+		w.startNodes(c)
+		w.passStatus(func(string) bool { return false })
+
+		other := w.machines[int(w.leaderOf(p).id)%nodes]
+		w.rejected(other.compact(p), "resume-deletion")
+		checked(other.admin().ResumeDeletion(w.ctx, admin.ResumeDeletion{All: true}))(w)
+		w.must(other.compact(p))
+	})
+}
+
+// startRefused requires that a node refuses to start with some words, and leads to `strandline recover`.
+func (w *world) startRefused(m *machine, words string) {
+	m.refusal.Store(nil)
+	m.release()
+	m.release = nil
+	m.supervise()
+	w.await("the refusal", func() bool { return m.refusal.Load() != nil })
+	refusal := *m.refusal.Load()
+	w.crashNodes(m)
+	w.rejected(refusal, words)
+	w.equal(gateway.NextCommand(refusal), "recover")
+}
