@@ -249,7 +249,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Metrics:     h.o.Metrics,
 	}
 	d.MayEvict = h.o.bucketPending
-	d.Recovering = h.o.Recovering
+	d.Recovering, d.Unelected = h.o.Recovering, id.Leader == noLeader
 	if h.losses != nil {
 		d.Losses, d.Continuations = h.losses, h.losses
 	}

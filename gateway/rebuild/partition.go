@@ -29,7 +29,7 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 	p.Epoch = max(p.Epoch+unrecorded+1, judgment.MinEpoch, r.survivingEpoch(id)+1)
 
 	if judgment.Repeat != nil {
-		r.repeats = append(r.repeats, repeat{*judgment.Repeat, p.Epoch})
+		r.repeats = append(r.repeats, repeat{*judgment.Repeat, judgment.RepeatEpoch})
 	}
 
 	var sealed *SealReport

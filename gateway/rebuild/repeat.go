@@ -14,8 +14,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/scanner"
 )
 
-// repeat is a segment that must be uploaded again in its partition's new leader epoch (plan.Judgment.Repeat). The
-// partition's leader then deletes the source as a duplicate.
+// repeat is a segment that must be uploaded again in a later leader epoch (plan.Judgment.Repeat). The partition's
+// leader then deletes the source as a duplicate.
 type repeat struct {
 	source tiers.RemoteSegment
 	epoch  tiers.LeaderEpoch

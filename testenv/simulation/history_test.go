@@ -12,6 +12,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -83,17 +85,22 @@ func TestRecordsThatAnUncleanElectionRestoredSurviveEveryDisk(t *testing.T) {
 	}
 }
 
+// loseUpload deletes both objects of a segment.
+func (w *world) loseUpload(base tiers.Offset, epoch tiers.LeaderEpoch) {
+	lost := slices.DeleteFunc(w.bucket.Keys(remote.TopicsPrefix), func(key string) bool {
+		return !strings.Contains(key, fmt.Sprintf("/%020d-%010d-", base, epoch))
+	})
+	w.require(len(lost) == 2, "%q among %q", lost, w.bucket.Keys(remote.TopicsPrefix))
+	w.must(w.bucket.Delete(w.ctx, lost...))
+}
+
 // The row of a lost segment still shows that its uploader discarded the records of an earlier one.
 func TestDiscardedRecordsDoNotReplaceALostSegment(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p, values := w.electTwiceUncleanly(a, b)
-		lastUpload := fmt.Sprintf("/%020d-%010d-", 10, p.row().Epoch)
+		epoch := p.row().Epoch
 		w.stopNodes(a, c)
-		lost := slices.DeleteFunc(w.bucket.Keys(remote.TopicsPrefix), func(key string) bool {
-			return !strings.Contains(key, lastUpload)
-		})
-		w.require(len(lost) == 2, "%q among %q", lost, w.bucket.Keys(remote.TopicsPrefix))
-		w.must(w.bucket.Delete(w.ctx, lost...))
+		w.loseUpload(10, epoch)
 
 		report := w.rebuildEverything(gateway.RebuildDeps{AcceptLoss: true})
 		w.equal(report.Partitions[0].Gaps, []rebuild.Gap{{Start: 10, End: 20}})
@@ -101,4 +108,90 @@ func TestDiscardedRecordsDoNotReplaceALostSegment(t *testing.T) {
 		w.produce(p, "next")
 		w.wantRecords(p, atOffsets(0, values[:10]...), atOffsets(20, "next"))
 	})
+}
+
+// The bucket has the restored records and the discarded ones, and b's disk has the discarded ones too.
+func TestRecoverKeepsDiscardedRecordsDiscarded(t *testing.T) {
+	for _, c := range []struct {
+		disks      string // the machines whose disks are intact
+		lostUpload bool   // of the restored records
+		served     int
+	}{
+		{"", false, 20}, {"b", false, 20}, {"ab", false, 20},
+		{"", true, 10}, {"b", true, 10}, {"a", true, 20}, {"ab", true, 20},
+	} {
+		t.Run(fmt.Sprintf("disks=%s,lost upload=%t", c.disks, c.lostUpload), func(t *testing.T) {
+			directed(t, func(w *world, a, b, third *machine) {
+				p, values := w.electTwiceUncleanly(a, b)
+				epoch := p.row().Epoch
+				w.stopNodes(a, third)
+				if c.lostUpload {
+					w.loseUpload(10, epoch)
+				}
+				for name, m := range map[string]*machine{"a": a, "b": b} {
+					if !strings.Contains(c.disks, name) {
+						w.wipeNodes(m)
+					}
+				}
+				w.recoverWithoutDatabase()
+				w.wantAfterRecovery(p, a, values[:c.served], 20)
+			})
+		})
+	}
+}
+
+// The winner of an unclean election returns with an older disk, which must not let the loser's longer log lead.
+func TestRecoverPrefersALaterLeadersUploadToTheDisks(t *testing.T) {
+	directed(t, func(w *world, a, b, third *machine) {
+		p, values := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b), numbered("a", 20)
+		w.produce(p, values[:10]...)
+		w.uploadAll(p, 10)
+		w.stopNodes(b)
+		older := b.currentDisk().KillCopy()
+		w.awaitInSync(p, a)
+		w.produce(p, values[10:]...)
+		w.failOver(p, b, a)
+		w.produce(p, numbered("b", 5)...)
+		w.uploadAll(p, 15)
+		w.killNodes(func(*mem.FS) *mem.FS { return older }, b)
+		w.stopNodes(third)
+		w.recoverWithoutDatabase()
+		w.wantAfterRecovery(p, a, append(values[:10:10], numbered("b", 5)...), 15)
+	})
+}
+
+// A follower's disk is all that is left of the start of a lost upload.
+func TestLeaderBehindALostUploadKeepsItsRecords(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, values := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b), numbered("a", 20)
+		w.produce(p, values[:15]...)
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.produce(p, values[15:]...)
+		w.uploadAll(p, 20)
+		epoch := p.row().Epoch
+		w.crashNodes(a)
+		w.loseUpload(0, epoch)
+		w.startNodes(b)
+		w.wantAfterRecovery(p, b, values[:15], 20)
+		w.uploadAll(p, 21)
+		b.evictAll(p)
+		w.wantRecords(p, atOffsets(0, values[:15]...), atOffsets(20, "next"))
+	})
+}
+
+func (w *world) recoverWithoutDatabase() {
+	w.database.Store(model.New(model.Options{}))
+	w.applyRecover(w.newRecoverRun(nil))
+	w.startNodes(w.machines...)
+}
+
+// wantAfterRecovery checks that p has the values and continues at end. It accepts the loss of the offsets between.
+func (w *world) wantAfterRecovery(p *partition, m *machine, values []string, end int) {
+	if len(values) < end {
+		w.sleep(2 * lease) // an election that needs no consent takes place first
+		w.retry("accepting the loss", func() error { return m.admin().Reopen(w.ctx, "t", 0, true) })
+	}
+	w.produce(p, "next")
+	w.wantRecords(p, atOffsets(0, values...), atOffsets(int64(end), "next"))
 }

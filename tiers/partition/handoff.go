@@ -159,6 +159,9 @@ func (s *state) reconcile(o opening) error {
 		s.timestamps.trustFrom(s.authority().End)
 		return err
 	}
+	if err := s.dropOverruled(o); err != nil {
+		return err
+	}
 	if err := s.refetchLost(); err != nil {
 		return err
 	}

@@ -26,10 +26,12 @@ func ReplayRecords(
 	return upload.Scan(ctx, b, seg, producers, each)
 }
 
-// resumeMeta is tailMeta for an empty local log. If the metadata object is lost, the log still
+// resumeMeta is tailMeta for a local log that is empty or behind. If the metadata object is lost, the log still
 // resumes after tail, without producer state, so that the loss costs only that segment.
-func (s *state) resumeMeta(o opening, bucket *uploads, tail tiers.RemoteSegment) (*remote.SegmentMeta, error) {
-	meta, err := s.tailMeta(o, tail, "cannot determine the next offset of an empty local log")
+func (s *state) resumeMeta(
+	o opening, bucket *uploads, tail tiers.RemoteSegment, why string,
+) (*remote.SegmentMeta, error) {
+	meta, err := s.tailMeta(o, tail, why)
 	if !s.id.Leads() || len(s.id.InSync) > 1 {
 		return meta, err
 	}

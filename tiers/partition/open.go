@@ -235,7 +235,10 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 	if !ok || tail.End <= start.LogStart {
 		return s.startWithKeptProducers(o, start)
 	}
-	meta, err := s.resumeMeta(o, bucket, tail)
+	meta, err := s.resumeMeta(o, bucket, tail, "cannot determine the next offset of an empty local log")
+	if err != nil && o.deps.Unelected && o.gone(tail, err) != nil {
+		return start, nil // another replica may have the records; if not, this one catches up when it leads
+	}
 	if err != nil {
 		return start, err
 	}
@@ -375,7 +378,8 @@ func (s *state) catchUp(o opening) error {
 	if err := s.checkRemoteKept("the local log is behind the bucket", tail.End); err != nil {
 		return err
 	}
-	meta, err := s.tailMeta(o, tail, "cannot determine the next offset because the local log is behind the bucket")
+	meta, err := s.resumeMeta(o, bucket, tail,
+		"cannot determine the next offset because the local log is behind the bucket")
 	if err != nil {
 		return err
 	}
@@ -389,7 +393,10 @@ func (s *state) catchUp(o opening) error {
 	if err := s.checkCovered(needed); err != nil {
 		return err
 	}
-	if err := s.verifyCopies(o, max(logStart, s.local.LocalLogStart()), end, truth); err != nil {
+	if err := s.verifyCopies(o, needed.Start, end, truth); err != nil {
+		if lost := s.lostUploads(o, truth, end); standing == plan.Behind && len(lost) > 0 {
+			return s.continueBefore(o, lost, tail.End)
+		}
 		return tiers.E(tiers.KindOf(err), "open", s.place,
 			"the local log (end offset %d) is behind the remote log (end offset %d), but cannot be replaced by it, because verifying the remote copies of the local segments failed: %w", end, tail.End, err)
 	}

@@ -211,6 +211,8 @@ type Deps struct {
 	Recovering func() bool
 	// Continuations is nil on a single node.
 	Continuations ContinuationRecord
+	// Unelected means that the partition has no leader since a rebuild, and that its replicas' logs are compared.
+	Unelected bool
 	// LostUpload counts as Acknowledged, unless the log has continued in a later leader epoch.
 	LostUpload LostUpload
 	// ReplicaEnd is the highest local log end among the other running replicas, or 0. A sealed partition

@@ -65,7 +65,8 @@
 //     and that LogStart has not passed the records.
 //   - R18: Where finished uploads belong to different histories, that of the latest uploader is the
 //     log, whatever the epochs of the records. An earlier uploader extends it only if its own log
-//     contains it. No other package ranks segments (history.go).
+//     contains it. No other package ranks segments (history.go). After a rebuild, that history also
+//     prevails over a disk that has not seen its uploader (overrule.go).
 //   - R19: A replica that opens with an empty disk after a rebuild serves the log that the rebuild
 //     reported (lasting.go).
 //

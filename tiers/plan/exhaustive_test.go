@@ -79,6 +79,11 @@ func TestJudge(t *testing.T) {
 		if got := rebuilt(evidenceOf(uploads)); got.served != c.served || got.loss != c.loss || got.reopened != got.served {
 			t.Errorf("%s: %+v, want %q and loss %t", c.name, got, c.served, c.loss)
 		}
+		e := evidenceOf(uploads)
+		e.InPlace = true
+		if got := rebuilt(e); !sameRecords(got.served, c.served) || !sameRecords(got.reopened, c.served) {
+			t.Errorf("%s, in place: %+v, want %q", c.name, got, c.served)
+		}
 	}
 }
 
@@ -127,6 +132,42 @@ func TestEvictedEpochsAreThoseOfTheLocalLog(t *testing.T) {
 	}
 	if cases == 0 {
 		t.Error("no case was checked")
+	}
+}
+
+// After a rebuild, the log of each uploader in turn is the only disk.
+func TestUploadsOverruleOnlyTheLogsOfEarlierLeaders(t *testing.T) {
+	overruled := 0
+	for _, uploads := range everySetOfUploads() {
+		for i, disk := range uploads {
+			others := slices.Delete(slices.Clone(uploads), i, i+1)
+			e := evidenceOf(others)
+			var rows []tiers.RemoteSegment
+			for _, f := range e.Found {
+				rows = append(rows, f.Segment)
+			}
+			bucket := Uploads{Rows: slices.Values(rows), Lineage: func(row tiers.RemoteSegment) tiers.Lineage {
+				return e.Found[row.ID[7]-1].Lineage
+			}}
+			at, ok := bucket.Overrules(LocalLog{
+				End: tiers.Offset(len(disk.log)), Lineage: disk.found(i).Lineage, Epoch: tiers.LeaderEpoch(disk.leader),
+			})
+			history, kept := modelLog(others), disk.log
+			if slices.ContainsFunc(others, func(u upload) bool {
+				return u.leader > disk.leader && strings.HasPrefix(history, u.log) && !strings.HasPrefix(disk.log, u.log)
+			}) {
+				for !strings.HasPrefix(history, kept) {
+					kept = kept[:len(kept)-1]
+				}
+				overruled++
+			}
+			if got := disk.log[:at]; ok && got != kept || !ok && kept != disk.log {
+				t.Fatalf("%v: the disk %v is cut at %d (%t), want %q", others, disk, at, ok, kept)
+			}
+		}
+	}
+	if overruled == 0 {
+		t.Error("no log was overruled")
 	}
 }
 
@@ -194,7 +235,16 @@ func check(uploads []upload) (problem string) {
 	case got.served != want && decidable(uploads):
 		return fmt.Sprintf("the rebuild has %+v, want %q", got, want)
 	}
-	if len(uploads) > 2 && os.Getenv("STRANDLINE_SOAK") == "" {
+	soak := os.Getenv("STRANDLINE_SOAK") != ""
+	if len(uploads) > 3 && !soak {
+		return ""
+	}
+	inPlace := evidenceOf(uploads)
+	inPlace.InPlace = true
+	if kept := rebuilt(inPlace); !sameRecords(kept.served, got.served) || !sameRecords(kept.reopened, got.served) {
+		return fmt.Sprintf("in place: %+v, want %q", kept, got.served)
+	}
+	if len(uploads) > 2 && !soak {
 		return ""
 	}
 	for _, e := range []Evidence{{LogStart: 2}, {AcceptLoss: true}} {
@@ -207,9 +257,14 @@ func check(uploads []upload) (problem string) {
 	return ""
 }
 
-// expected is the model. The latest leader's log counts, and any earlier log that has all of it extends it.
-func expected(uploads []upload) string {
-	log := ""
+// sameRecords ignores a lost tail, which a rebuild in place leaves to the disks.
+func sameRecords(a, b string) bool { return strings.TrimRight(a, "-") == strings.TrimRight(b, "-") }
+
+// expected is the model.
+func expected(uploads []upload) string { return held(modelLog(uploads), uploads) }
+
+// modelLog returns the latest leader's log, extended by any earlier log that has all of it.
+func modelLog(uploads []upload) (log string) {
 	for leader := 2; leader >= 0; leader-- {
 		for _, u := range uploads {
 			if u.leader == leader && strings.HasPrefix(u.log, log) {
@@ -217,7 +272,7 @@ func expected(uploads []upload) string {
 			}
 		}
 	}
-	return held(log, uploads)
+	return log
 }
 
 // held returns log with a gap at each record that no surviving object has.
@@ -390,7 +445,7 @@ func rebuilt(e Evidence) outcome {
 	}
 	if j.Repeat != nil {
 		again := e.Found[j.Repeat.ID[7]-1]
-		again.Segment.ID[7], again.Segment.CopierEpoch = byte(len(e.Found)+1), j.MinEpoch
+		again.Segment.ID[7], again.Segment.CopierEpoch = byte(len(e.Found)+1), j.RepeatEpoch
 		e.Found, rows = append(slices.Clip(e.Found), again), append(rows, again.Segment)
 	}
 	e.LogStart = j.LogStart

@@ -46,8 +46,9 @@ type Judgment struct {
 	MinEpoch         tiers.LeaderEpoch     // the lowest allowed next leader epoch
 	Kept             []tiers.RemoteSegment // the segments that serve the log
 	// Repeat is nil unless the history was decided by a segment that is lost or redundant, and so keeps no row.
-	// The caller must then upload this one of Kept again, in MinEpoch or later, so that the copy decides instead.
-	Repeat *tiers.RemoteSegment
+	// The caller must then upload this one of Kept again, in RepeatEpoch, so that the copy decides instead.
+	Repeat      *tiers.RemoteSegment
+	RepeatEpoch tiers.LeaderEpoch
 
 	evidence  Evidence
 	segments  *assessment
@@ -87,7 +88,11 @@ func Judge(e Evidence) *Judgment {
 	}
 	j := newJudgment(e, assess(facts))
 	j.takenOver = discarded
-	if e.Recorded == nil && !e.InPlace { // otherwise the seal or the disk decides when a replica opens
+	switch {
+	case e.Recorded != nil: // the seal decides when a replica opens
+	case e.InPlace:
+		j.makeLastingInPlace()
+	default:
 		j.makeLasting()
 	}
 	return j
@@ -96,7 +101,7 @@ func Judge(e Evidence) *Judgment {
 func newJudgment(e Evidence, a *assessment) *Judgment {
 	j := &Judgment{
 		Gen: max(a.Gen, 1), LogStart: a.LogStart, LogEnd: a.LogEnd, Lineage: a.Lineage, Gaps: a.Gaps,
-		MinEpoch: a.MinEpoch, Kept: a.Rows,
+		MinEpoch: a.MinEpoch, RepeatEpoch: a.MinEpoch, Kept: a.Rows,
 		evidence: e, segments: a, emptied: len(a.Rows) == 0 && e.RemoteDisabled, walStart: tiers.NoOffset,
 	}
 	switch {
@@ -131,13 +136,22 @@ func (j *Judgment) extendOverLostTail() {
 			return k.Base >= row.Base || row.Base <= next && next < end
 		}
 		if row.Base < end && slices.ContainsFunc(j.Kept, hides) {
-			// The shortened row names no objects, so only another rebuild can take them back.
-			row.Base, row.Epochs = end, row.Epochs.Slice(end, row.End)
+			row = standIn(row, end, row.Epochs.Slice(end, row.End))
 		}
 		j.lostTail[row.ID] = row
 	}
 	j.LogStart, j.LogEnd = start, a.history.Bound
 	j.Lineage = a.history.Lineage.Slice(j.LogStart, j.LogEnd)
+}
+
+// standInSize marks a row that only keeps offsets and epochs. No records object is that small.
+const standInSize = 1
+
+// standIn returns a lost segment's row with another start. It names no objects, so only another rebuild can take
+// them back.
+func standIn(row tiers.RemoteSegment, base tiers.Offset, epochs tiers.Lineage) tiers.RemoteSegment {
+	row.Base, row.Epochs, row.Size = base, epochs, standInSize
+	return row
 }
 
 // SetWAL completes the judgment of a sealed partition with the offsets that its write-ahead log holds, and

@@ -128,7 +128,8 @@ type assessment struct {
 	found []Found
 	byID  map[tiers.SegmentID]*Found // the valid segments of found
 	// history is the chosen log, including any missing segments at its end.
-	history remoteindex.Truth
+	history  remoteindex.Truth
+	uploader tiers.LeaderEpoch // the latest one that has taken part in that choice
 }
 
 func assess(f RebuildFacts) *assessment {

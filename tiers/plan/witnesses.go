@@ -21,6 +21,9 @@ func (r *assessment) chooseHistory(f RebuildFacts, verdicts []Verdict) remoteind
 		}
 	}}
 	history := uploads.history()
+	for row := range uploads.Rows {
+		r.uploader = max(r.uploader, row.CopierEpoch)
+	}
 	for i, s := range r.found {
 		// Each metadata object has the log start at its upload, which may be later than the tail's.
 		if verdicts[i] == Keep && s.Lineage[0].Start > history.Start && inHistory(s.Lineage, s.Segment.End, history) {
