@@ -32,7 +32,7 @@ func (n *Node) openUndo(ctx context.Context) error {
 		Staged: n.transactions.Staged,
 	}
 	if n.transactions != nil {
-		o.Drain = n.transactions.Drain
+		o.WhileDrained = n.transactions.WhileDrained
 	}
 	n.restores = undo.New(o)
 	n.startDuty(ctx, "stop the restores", n.restores.Run)

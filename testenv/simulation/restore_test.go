@@ -3,17 +3,23 @@ package simulation
 // Restores on a cluster that is in use.
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/gateway/importer"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -76,8 +82,13 @@ func TestTransactionCannotAddATopicThatIsBeingRestored(t *testing.T) {
 // trimmedTransactions plays on a topic of three partitions whose first transaction was trimmed from one.
 func trimmedTransactions(t *testing.T, diskless string, play func(w *world, pr *txnProducer)) {
 	t.Helper()
+	trimmedTransactionsAfter(t, func(*world) {}, diskless, play)
+}
+
+func trimmedTransactionsAfter(t *testing.T, prepare func(*world), diskless string, play func(*world, *txnProducer)) {
+	t.Helper()
 	set := settings{"diskless.enable": diskless, "strandline.undo.ms": "86400000"}
-	scenario(t, []*topic{{name: "t", partitions: 3, settings: set}}, func(w *world) {
+	scenarioAfter(t, 0, prepare, []*topic{{name: "t", partitions: 3, settings: set}}, func(w *world) {
 		pr := w.patientProducer()
 		pr.begin(true, pr.l.partitions...)
 		w.must(pr.end(true))
@@ -135,5 +146,63 @@ func TestUndoOfATrimNamesATransactionThatStaysOpen(t *testing.T) {
 		w.must(containing(notes, "only part of a transaction"))
 		w.equal(counts, [3]int{1, 1, 1})
 		w.must(pr.end(true))
+	})
+}
+
+// watchedDrains calls drained, if it is set, after each drain has listed the transactions.
+type watchedDrains struct {
+	*model.Store
+	drained *atomic.Pointer[func(end func())]
+	ends    sync.Map // for the context of each drain, a function that ends it as its other holders do
+}
+
+func (s *watchedDrains) DrainTopic(ctx context.Context, ses control.Session, id tiers.TopicID, until time.Time) error {
+	s.ends.Store(ctx, func() { s.Store.DrainTopic(ctx, ses, id, time.Time{}) })
+	return s.Store.DrainTopic(ctx, ses, id, until)
+}
+
+func (s *watchedDrains) around(ctx context.Context, op string, apply func() error) error {
+	err := apply()
+	if drained := s.drained.Load(); op == "list transactions" && drained != nil {
+		if end, draining := s.ends.LoadAndDelete(ctx); draining {
+			(*drained)(end.(func()))
+		}
+	}
+	return err
+}
+
+func TestUndoOfATrimNoticesThatItsPauseHasEnded(t *testing.T) {
+	var drained atomic.Pointer[func(end func())]
+	watch := intercepting(func(m *machine, d *gateway.Deps) {
+		watched := &watchedDrains{drained: &drained}
+		watched.Store = m.w.database.Load().Through(watched.around)
+		d.Store = watched
+	})
+	trimmedTransactionsAfter(t, watch, "false", func(w *world, pr *txnProducer) {
+		// Another restore ends the pause, and a transaction has reached one partition when the ends are read.
+		var producer sync.WaitGroup
+		drained.Store(new(func(func()) {
+			drained.Store(nil)
+			_, err := w.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "other"})
+			if err != nil {
+				w.fail("the other restore: %w", err)
+			}
+			pr.begin(true, pr.l.partitions[0])
+			producer.Go(func() {
+				w.sleep(500 * ms)
+				for _, p := range pr.l.partitions[1:] {
+					w.eventually("a write", func() error { return pr.write(p, pr.l.all[1]) })
+				}
+				w.eventually("the commit", func() error { return pr.end(true) })
+			})
+		}))
+		notes, counts := w.undoAs("copy")
+		producer.Wait()
+		w.equal(counts, [3]int{2, 2, 2})
+		w.require(!strings.Contains(notes, "transaction"), "%s", notes)
+
+		drained.Store(new(func(end func()) { end() }))
+		notes, _ = w.undoAs("never-paused")
+		w.must(containing(notes, "only part of a transaction"))
 	})
 }

@@ -59,6 +59,12 @@ func testTransactions(base *bench) {
 	b.rejected(b.join(first, tiers.PartitionID{Topic: topic.ID, Index: 2}), tiers.UnknownTopicOrPartition)
 	b.must(store.DrainTopic(b.ctx, b.ses, topic.ID, Start().Add(time.Second)))
 	b.rejected(b.join(first), tiers.ConcurrentTransactions)
+	_, err := store.UpdateTransaction(b.ctx, b.ses, "", func(_ *txnstate.Row, t txnstate.Tables) error {
+		until, err := t.DrainsUntil(topic.ID) // as a coordinator reads it
+		equal(b.t, "the end of the drain", until.UnixMilli(), Start().Add(time.Second).UnixMilli())
+		return err
+	})
+	b.must(err)
 	b.expectRows(txnstate.InProgress, 0)
 	b.must(store.DrainTopic(b.ctx, b.ses, topic.ID, time.Time{}))
 	b.must(b.join(first))

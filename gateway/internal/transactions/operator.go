@@ -1,16 +1,12 @@
 package transactions
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
-	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // The requests of operators. Any node serves them.
@@ -126,61 +122,4 @@ func (c *Coordinator) AbortIn(ctx context.Context, tp tiers.TopicPartition, p tx
 		return c.Abort(ctx, row)
 	}
 	return c.endOrphans(ctx, open)
-}
-
-const (
-	// drainPoll is the interval at which a drain reads the transactions.
-	drainPoll = 50 * time.Millisecond
-	// drainLease is how long a drain outlasts its node, which renews it at intervals of drainRenewal.
-	drainLease   = 5 * time.Second
-	drainRenewal = time.Second
-	// abortPatience is how long a drain waits for the markers of its aborts.
-	abortPatience = 15 * time.Second
-)
-
-// Drain keeps new transactions out of a topic until release is called (X6). Those that have the topic may
-// finish. If that takes longer than limit, Drain fails, or aborts them in all their partitions if abort is
-// set. An abort loses the records of a producer that does not write them again, such as Flink.
-func (c *Coordinator) Drain(
-	ctx context.Context, topic tiers.TopicID, limit time.Duration, abort bool,
-) (release func(), err error) {
-	end := c.o.Broker.Now().Add(limit)
-	ctx, cancel := context.WithTimeout(ctx, limit+abortPatience)
-	defer cancel()
-	release = func() {
-		ctx, cancel := context.WithTimeout(c.life, attemptTimeout)
-		defer cancel()
-		_ = c.o.Store.DrainTopic(ctx, c.o.Session, topic, time.Time{}) // the drain also ends by itself
-	}
-	for renewed := (time.Time{}); err == nil; {
-		if now := c.o.Broker.Now(); now.Sub(renewed) >= drainRenewal {
-			renewed, err = now, c.o.Store.DrainTopic(ctx, c.o.Session, topic, now.Add(drainLease))
-		}
-		if err != nil {
-			break
-		}
-		var rows []txnstate.Row
-		rows, err = c.List(ctx, true)
-		rows = slices.DeleteFunc(rows, func(r txnstate.Row) bool { return !r.Lists(topic) })
-		if err == nil && len(rows) == 0 {
-			return release, nil
-		}
-		for _, r := range rows {
-			switch {
-			case c.o.Broker.Now().Before(end):
-			case !abort:
-				err = tiers.Unlabeled(tiers.ConcurrentTransactions, fmt.Errorf(
-					"nothing was changed, because the transaction of %q did not end within the drain of %s: "+
-						"try again, or use a longer one (--drain or transactions.switch_drain)", r.ID, limit))
-			case r.State == txnstate.Ongoing:
-				_, failed := c.abort(ctx, r, "one of its topics is being switched to object-first storage")
-				err = cmp.Or(err, failed)
-			}
-		}
-		if err == nil && !pause.For(ctx, drainPoll) {
-			err = tiers.E(tiers.TimedOut, "", "", "the transaction of %q is still in state %s", rows[0].ID, rows[0].State)
-		}
-	}
-	release()
-	return nil, err
 }

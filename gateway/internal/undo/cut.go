@@ -20,21 +20,18 @@ const partialTransactions = "the copy can end with only part of a transaction, b
 // Otherwise each call ends at its partition's last stable offset.
 func (s *Service) cut(ctx context.Context, live control.Topic, calls []captureCall) (whole bool) {
 	reads := func(c captureCall) bool { return c.Gen == live.Partitions[c.Partition.Index].Gen }
-	if len(calls) == 1 || s.o.Drain == nil || !slices.ContainsFunc(calls, reads) {
+	if len(calls) == 1 || s.o.WhileDrained == nil || !slices.ContainsFunc(calls, reads) {
 		return true
 	}
-	release, err := s.o.Drain(ctx, live.ID, settleFor, false)
-	if err != nil {
-		return false
-	}
-	defer release()
-	ctx, cancel := context.WithTimeout(ctx, callTimeout) // the drain ends by itself a few seconds later
-	defer cancel()
 	partitions, ends := broker.PartitionsOf(live), make([]tiers.Offset, len(calls))
-	err = each(ctx, len(calls), cutsAtOnce, func(ctx context.Context, i int) error {
-		latest, err := s.o.Broker.ListOffset(ctx, partitions[i], partition.Latest)
-		ends[i] = latest.Offset
-		return err
+	err := s.o.WhileDrained(ctx, live.ID, settleFor, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		return each(ctx, len(calls), cutsAtOnce, func(ctx context.Context, i int) error {
+			latest, err := s.o.Broker.ListOffset(ctx, partitions[i], partition.Latest)
+			ends[i] = latest.Offset
+			return err
+		})
 	})
 	if err != nil {
 		return false

@@ -43,9 +43,9 @@ type Options struct {
 	Erasing func(context.Context, trash.Topic) error
 	// Staged returns, by partition, the transactions that may still commit a group offset in a topic.
 	Staged func(context.Context, control.Topic) (map[int32][]string, error)
-	// Drain, if set, is that of the transaction coordinator.
-	Drain func(_ context.Context, _ tiers.TopicID, limit time.Duration, abort bool) (release func(), _ error)
-	Log   hclog.Logger
+	// WhileDrained, if set, is that of the transaction coordinator.
+	WhileDrained func(_ context.Context, _ tiers.TopicID, limit time.Duration, read func(context.Context) error) error
+	Log          hclog.Logger
 }
 
 // Service is safe for concurrent use.
