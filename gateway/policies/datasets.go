@@ -320,7 +320,7 @@ func (c *Catalog) readDataSet(ctx context.Context, name string, needsValues bool
 	if err != nil {
 		return nil, err
 	}
-	set, err := c.o.DataSets.Load(ctx, d.id())
+	set, err := c.download(ctx, d)
 	switch {
 	case errors.Is(err, dataset.ErrNotFound):
 		return nil, plugins.Fail(plugins.Missing, "data set %s not found; push the keys again and attach the new version", d)
@@ -330,4 +330,28 @@ func (c *Catalog) readDataSet(ctx context.Context, name string, needsValues bool
 		return nil, errNoValues(name)
 	}
 	return set.ForPolicy(), nil
+}
+
+// download loads a data set. It continues after ctx has ended, because a policy's time limit would otherwise make
+// each invocation start it again.
+func (c *Catalog) download(ctx context.Context, d DataSet) (*dataset.Set, error) {
+	var set *dataset.Set
+	loaded := make(chan error, 1)
+	c.mu.Lock()
+	if c.life.Err() != nil {
+		loaded <- tiers.E(tiers.Closed, "load data set", d.String(), "%w", errClosed)
+	} else {
+		c.tasks.Go(func() {
+			var err error
+			set, err = c.o.DataSets.Load(c.life, d.id())
+			loaded <- err
+		})
+	}
+	c.mu.Unlock()
+	select {
+	case err := <-loaded:
+		return set, err
+	case <-ctx.Done():
+		return nil, plugins.Fail(plugins.Busy, "data set %s is still being loaded: %w", d, context.Cause(ctx))
+	}
 }

@@ -162,6 +162,7 @@ func (s *Store) Load(ctx context.Context, id string) (*Set, error) {
 		return nil, tiers.E(tiers.CorruptMessage, op, id, "the stored object is corrupt; submit the keys again: %w", damage)
 	}
 	e.set, e.etag = set, o.ETag
+	s.postpone(id)
 	return set, nil
 }
 
@@ -171,11 +172,31 @@ func (s *Store) entry(id string) *entry {
 	defer s.mu.Unlock()
 	e := s.cached[id]
 	if e == nil {
-		e = &entry{lock: make(chan struct{}, 1), expiry: time.AfterFunc(idleTime, func() { s.forget(id) })}
+		e = &entry{lock: make(chan struct{}, 1), expiry: time.AfterFunc(idleTime, func() { s.expire(id) })}
 		s.cached[id] = e
 	}
 	e.expiry.Reset(idleTime)
 	return e
+}
+
+// postpone restarts the idle time of a set, unless it was forgotten.
+func (s *Store) postpone(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := s.cached[id]; e != nil {
+		e.expiry.Reset(idleTime)
+	}
+}
+
+// expire forgets an idle set. A download can take longer than idleTime, and its set must be there for the next caller.
+func (s *Store) expire(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := s.cached[id]; e != nil && len(e.lock) > 0 {
+		e.expiry.Reset(idleTime)
+	} else {
+		delete(s.cached, id)
+	}
 }
 
 func (s *Store) forget(id string) {

@@ -26,6 +26,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -195,6 +196,24 @@ func (b *Bucket) Get(ctx context.Context, key string, r remote.Range) (io.ReadCl
 	return body, o.object(key), nil
 }
 
+// copyStep is the most that is read or written between two reports of progress.
+const copyStep = 256 << 10
+
+// readAt fills p from the object, and reports the progress.
+func (o *opened) readAt(ctx context.Context, p []byte, off int64) (read int, _ error) {
+	for part := range slices.Chunk(p, copyStep) {
+		n, err := o.file.ReadAt(part, off+int64(read))
+		read += n
+		if err != nil {
+			return read, err
+		}
+		if o.size >= largeObject {
+			remote.ReportProgress(ctx)
+		}
+	}
+	return read, nil
+}
+
 // body reads the bytes [off, end) of an object.
 type body struct {
 	ctx      context.Context
@@ -215,7 +234,7 @@ func (b *body) Read(p []byte) (int, error) {
 		}
 		return 0, io.EOF
 	}
-	n, err := b.o.file.ReadAt(p[:min(int64(len(p)), b.end-b.off)], b.off)
+	n, err := b.o.readAt(b.ctx, p[:min(int64(len(p)), b.end-b.off)], b.off)
 	if b.o.size >= streamedBytes {
 		pagecache.DropBehind(b.o.file, b.off, b.off+int64(n), b.o.size)
 	}
@@ -239,7 +258,7 @@ func (b *Bucket) ReadAt(ctx context.Context, key string, dst []byte, off int64) 
 	if err != nil {
 		return 0, remote.Fail("read", key, err)
 	}
-	n, err := o.file.ReadAt(dst[:to-from], from)
+	n, err := o.readAt(ctx, dst[:to-from], from)
 	if err != nil {
 		return n, remote.Fail("read", key, diskError(err))
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"sync"
 	"syscall"
 	"time"
 
@@ -105,7 +106,7 @@ func (b *Bucket) writeTemp(ctx context.Context, body remote.Body) (name string, 
 		to = &pagecache.Stream{File: f}
 	}
 	if t.crc, err = copyBody(ctx, to, body); err == nil {
-		err = finish(f, t)
+		err = finish(ctx, f, t)
 	}
 	if cerr := f.Close(); err == nil {
 		err = diskError(cerr)
@@ -133,9 +134,22 @@ func tempError(err error) error {
 	return diskError(err)
 }
 
-func finish(f fsys.File, t trailer) error {
+// largeObject is the size from which an object's bytes count as progress. Smaller ones, such as the claim, keep their
+// fixed timeouts.
+const largeObject = 128 << 10
+
+func finish(ctx context.Context, f fsys.File, t trailer) error {
 	if _, err := f.Write(t.encode()); err != nil {
 		return diskError(err)
+	}
+	// On a slow disk or a network file system, the sync is most of the transfer. A timeout cannot interrupt it, and
+	// would only discard the object afterwards.
+	if t.size >= largeObject {
+		var reporting sync.WaitGroup
+		defer reporting.Wait()
+		syncing, stop := context.WithCancel(ctx)
+		defer stop()
+		reporting.Go(func() { pause.Every(syncing, time.Second, remote.ReportProgress) })
 	}
 	return diskError(f.Sync())
 }
@@ -148,7 +162,7 @@ func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, e
 		return 0, err
 	}
 	defer func() { _ = r.Close() }() // it was only read
-	buf := make([]byte, min(body.Size(), 256<<10))
+	buf := make([]byte, min(body.Size(), copyStep))
 	for left := body.Size(); left > 0; {
 		if err := ctx.Err(); err != nil {
 			return 0, err
@@ -162,7 +176,7 @@ func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, e
 		}
 		crc = remote.UpdateCRC32C(crc, part)
 		left -= int64(len(part))
-		if left > 0 { // a small body keeps its fixed timeout
+		if body.Size() >= largeObject {
 			remote.ReportProgress(ctx)
 		}
 	}
