@@ -274,13 +274,14 @@ func (t *TakeOver) verifyFrom(ctx context.Context, tp tiers.TopicPartition, from
 
 // verifyPage runs on the partition's leader, and returns the next page.
 func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
-	ctx, cancel := stall.After(ctx, pageTimeout) // a repair can upload segments of any size
+	// A repair can upload segments of any size. The uploads at the end run elsewhere, and fail by themselves.
+	checking, cancel := stall.After(ctx, pageTimeout)
 	defer cancel()
 	o, err := t.broker.Owner(p.Partition.Topic, p.Partition.Partition)
 	if err != nil {
 		return p, err
 	}
-	if err := t.rewindGroups(ctx, o); err != nil {
+	if err := t.rewindGroups(checking, o); err != nil {
 		return p, err
 	}
 	var nodes []cluster.Node // a node that starts during the verification has not been asked
@@ -288,7 +289,7 @@ func (t *TakeOver) verifyPage(ctx context.Context, p page) (page, error) {
 		nodes = m.State().Nodes
 	}
 	counting := p.From == math.MaxInt64
-	verified, err := o.Verify(ctx, p.From, false)
+	verified, err := o.Verify(checking, p.From, false)
 	p.From, p.Unreadable = verified.Next, len(o.Damage())
 	err = cmp.Or(err, o.View().Err) // an owner that an election has replaced lists no damage
 	if err != nil || p.From != tiers.NoOffset {
