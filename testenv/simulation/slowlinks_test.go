@@ -121,6 +121,56 @@ func TestFetchIsRelayedOverASlowLink(t *testing.T) {
 	})
 }
 
+// The follower takes 100 s to send the page.
+func TestRepairReadsAReplicaOverASlowLink(t *testing.T) {
+	directedAfter(t, narrowing(10_000, peerAddress), func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", nil, b, a)
+		b.uploadEach(p, largeValue)
+		b.evictAll(p)
+		w.require(!b.stores(largeValue) && a.stores(largeValue), "only the follower must have the record")
+		w.removeObjects("topics/")
+		got := checked(b.adminWithin(time.Hour).Verify(w.ctx, "t", 0, admin.Verify{}))(w)
+		w.require(len(got.Repairs) == 1 && len(got.Unreadable) == 0, "verify found %+v", got)
+	})
+}
+
+// slowUploads takes 610 s for the records of a segment, and reports its progress as a driver does.
+type slowUploads struct{ remote.Bucket }
+
+func (b slowUploads) Put(ctx context.Context, key string, in remote.Body, o remote.PutOptions) (remote.Object, error) {
+	for i := 0; in.Size() >= int64(len(largeValue)) && i < 122 && sleep(ctx, 5*time.Second); i++ {
+		remote.ReportProgress(ctx)
+	}
+	return b.Bucket.Put(ctx, key, in, o)
+}
+
+func TestTakeOverOutlastsASlowUpload(t *testing.T) {
+	withBuckets(t, func(w *world, use func(*bucketAt), a, b, c *machine) {
+		w.shrinkToTwo(a, b, c)
+		p := w.createOn("t", nil, a)
+		older := w.bucket.Clone()
+		a.uploadEach(p, "lost")
+		w.produce(p, largeValue)
+		w.stopNodes(a, b)
+		atBucket := w.intercept
+		w.intercept = func(m *machine, d *gateway.Deps) {
+			atBucket(m, d)
+			d.Bucket = slowUploads{d.Bucket}
+		}
+		use(&bucketAt{older, "memory:", true})
+		w.startNodes(a)
+		began := time.Now()
+		for !strings.Contains(a.logged(), "the bucket has every uploaded segment") {
+			failures := a.failures()
+			w.require(!strings.Contains(failures, "no progress") && time.Since(began) < 11*time.Minute, "%s", failures)
+			w.sleep(5 * time.Second)
+		}
+		w.require(time.Since(began) > 10*time.Minute, "the take-over has not waited for the upload")
+		use(&bucketAt{older, "memory:", false})
+		w.startNodes(b)
+	})
+}
+
 // Each body takes 40 s. The node serves the first partition itself, and forwards the requests for the second.
 func TestAdminRequestsTakeAsLongAsTheyProgress(t *testing.T) {
 	adminAddress := func(c gateway.Config) string { return c.Admin.Listen }
@@ -138,6 +188,8 @@ func TestAdminRequestsTakeAsLongAsTheyProgress(t *testing.T) {
 type slowSnapshots struct {
 	seconds atomic.Int64
 	writing atomic.Int64 // the number of slow snapshots in progress
+	written atomic.Int64
+	alone   atomic.Bool // no change reaches the bucket during a slow snapshot, as with a controller of release 0.6.0
 }
 
 // slowBucket is the access of one process to the bucket.
@@ -150,9 +202,13 @@ func (b slowBucket) Put(ctx context.Context, key string, body remote.Body, o rem
 	if strings.HasPrefix(key, "cluster/snapshot/") && b.seconds.Load() > 0 {
 		b.writing.Add(1)
 		defer b.writing.Add(-1)
+		defer b.written.Add(1)
 		for i := int64(0); i < b.seconds.Load() && sleep(ctx, time.Second); i++ {
 			remote.ReportProgress(ctx)
 		}
+	}
+	if strings.HasPrefix(key, "cluster/change/") && b.alone.Load() && b.writing.Load() > 0 {
+		return remote.Object{}, remote.ErrUnavailable
 	}
 	return b.Bucket.Put(ctx, key, body, o)
 }
@@ -194,16 +250,38 @@ func TestRequestOutlastsASlowSnapshot(t *testing.T) {
 	}
 }
 
-// The snapshot also outlasts the time after which the controller gives up a restore without a topic.
+func TestTopicChangeOvertakesOrOutlastsASlowSnapshot(t *testing.T) {
+	withSlowSnapshots(t, func(w *world, slow *slowSnapshots, a, b, _ *machine) {
+		w.createOn("t", nil, a)
+		w.createOn("deleted", nil, a)
+		slow.seconds.Store(70)
+		deleted := make(chan error, 1)
+		go func() { deleted <- a.adminWithin(time.Hour).DeleteTopic(w.ctx, "deleted") }()
+		w.await("the snapshot", func() bool { return slow.writing.Load() > 0 })
+		change := func(size string) {
+			w.must(b.adminWithin(time.Hour).AlterConfigs(w.ctx, "t", map[string]*string{"max.message.bytes": &size}))
+		}
+		change("500000")
+		w.equal(slow.written.Load(), 0)
+		slow.alone.Store(true)
+		change("600000")
+		w.equal(slow.written.Load(), 1)
+		slow.seconds.Store(0)
+		w.must(<-deleted)
+	})
+}
+
+// The first snapshot outlasts the time after which the controller gives up a restore without a topic. The second one is
+// due when it ends, so the topic is created during that one.
 func TestRestoreOutlastsASlowSnapshot(t *testing.T) {
 	withSlowSnapshots(t, func(w *world, slow *slowSnapshots, a, _, _ *machine) {
 		w.produce(w.createOn("t", nil, a), "v")
 		w.must(a.admin().DeleteTopic(w.ctx, "t"))
 		w.awaitDeletions()
-		slow.seconds.Store(3600)
-		time.AfterFunc(620*time.Second, func() { slow.seconds.Store(0) })
+		slow.seconds.Store(620)
 		checked(a.adminWithin(11*time.Minute).RestoreTopic(w.ctx, admin.NewRestore{Topic: "t"}))(w)
 		w.equal(w.restored()[0], "v")
+		w.require(slow.written.Load() == 1 && slow.writing.Load() == 1, "the second snapshot is not in progress")
 	})
 }
 

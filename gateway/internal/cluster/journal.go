@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -13,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -181,7 +183,7 @@ func (p *publisher) publish(ctx context.Context) error {
 		if s.SnapshotsDone < s.SnapshotsWanted { // a request is always written
 			p.history = control.SnapshotHistory{}
 		}
-		if err = journal.Refresh(ctx, &p.history); err == nil {
+		if err = p.snapshot(ctx, s, journal); err == nil {
 			p.rejected = nil
 		} else if errors.Is(err, control.ErrUnreadable) {
 			p.rejected, p.rejectedAt = err, s.record.Now
@@ -206,14 +208,63 @@ func (p *publisher) publish(ctx context.Context) error {
 	return cmp.Or(err, unrecorded)
 }
 
-// maxJournalWait limits how long a request waits for the controller.
+// slowSnapshot is how long changes wait for a snapshot before they are published beside it.
+const slowSnapshot = time.Second
+
+// snapshot writes a snapshot, which can take any time, and keeps publishing the changes meanwhile.
+func (p *publisher) snapshot(ctx context.Context, s *State, journal *control.Journal) error {
+	var beside sync.WaitGroup
+	defer beside.Wait()
+	writing, stop := context.WithCancel(ctx)
+	defer stop()
+	// A rebuild can only use changes that continue a snapshot. A new generation has none, and a bucket that was
+	// taken over may lack changes after its last one.
+	if s.SnapshotsDone > 0 && s.SnapshotAt.After(s.BucketSince) {
+		beside.Go(func() {
+			for wait := slowSnapshot; pause.For(writing, wait); {
+				wait = pollInterval
+				if p.publishBeside(writing, journal, s.BucketSince) != nil { // the next step reports what lasts
+					wait = slowSnapshot
+				}
+			}
+		})
+	}
+	return journal.Refresh(ctx, &p.history)
+}
+
+// publishBeside publishes the pending changes, unless the cluster has changed its bucket after since.
+func (m *Member) publishBeside(ctx context.Context, journal *control.Journal, since time.Time) error {
+	s := m.State()
+	if !m.IsController() || s.Published >= s.record.Rev || s.BucketSince.After(since) {
+		return nil
+	}
+	if err := journal.Publish(ctx, s.record.Rev); err != nil {
+		return err
+	}
+	published := journal.Published() // before the check, which must follow the writes
+	if err := m.Check(ctx); err != nil {
+		return err
+	}
+	_, err := m.update(ctx, func(now *State) error { now.Published = max(now.Published, published); return nil })
+	return err
+}
+
+// maxJournalWait limits how long a request waits for a controller that fails.
 const maxJournalWait = 30 * time.Second
 
-// AwaitJournal waits until done returns true, and otherwise explains why the journal lags.
+// AwaitJournal waits until done returns true, and otherwise explains why the journal lags. The wait can include a
+// snapshot of any size, so it lasts until the controller reports a failure, as it does when a transfer stalls.
 func (m *Member) AwaitJournal(ctx context.Context, done func(*State) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, maxJournalWait+m.o.Lease)
-	defer cancel()
-	return m.explainLag(m.await(ctx, done))
+	for wait := maxJournalWait + m.o.Lease; ; wait = m.o.Lease {
+		waiting, cancel := context.WithTimeout(ctx, wait)
+		err := m.await(waiting, done)
+		cancel()
+		s := m.State()
+		writing := s.JournalError == "" && s.leased(s.Node(s.Controller)) && m.Err() == nil
+		if err == nil || ctx.Err() != nil || !writing {
+			return m.explainLag(err)
+		}
+	}
 }
 
 func (m *Member) explainLag(err error) error {
@@ -228,22 +279,11 @@ func (m *Member) Publish(ctx context.Context, rev control.Rev) error {
 	return m.AwaitJournal(ctx, func(s *State) bool { return s.Published >= rev })
 }
 
-// Snapshot waits until the bucket has a snapshot that the controller began after the call. A snapshot can have
-// any size, and a repeated request would need another, so the wait lasts until the controller reports a failure.
+// Snapshot waits until the bucket has a snapshot that the controller began after the call.
 func (m *Member) Snapshot(ctx context.Context) error {
 	requested, err := m.update(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
 	if err != nil {
 		return err
 	}
-	done := func(s *State) bool { return s.SnapshotsDone >= requested.SnapshotsWanted }
-	for wait := maxJournalWait + m.o.Lease; ; wait = m.o.Lease {
-		waiting, cancel := context.WithTimeout(ctx, wait)
-		err := m.await(waiting, done)
-		cancel()
-		s := m.State()
-		writing := s.JournalError == "" && s.leased(s.Node(s.Controller)) && m.Err() == nil
-		if err == nil || ctx.Err() != nil || !writing {
-			return m.explainLag(err)
-		}
-	}
+	return m.AwaitJournal(ctx, func(s *State) bool { return s.SnapshotsDone >= requested.SnapshotsWanted })
 }

@@ -109,7 +109,7 @@ func (m *Member) sharesBucket(ctx context.Context, b remote.Bucket, doubted func
 	const remedy = "all nodes must use the same bucket; to move to a copy, stop all nodes, complete the copy, " +
 		"and then start them"
 	alone := func(s *State) bool { return !slices.ContainsFunc(s.writers(m.o.Node), doubted) }
-	waiting, cancel := context.WithTimeout(ctx, maxJournalWait+m.o.Lease)
+	failing, cancel := context.WithTimeout(ctx, maxJournalWait+m.o.Lease)
 	defer cancel()
 	for written := false; !written; {
 		asked, err := m.insist(ctx, func(s *State) error {
@@ -123,6 +123,10 @@ func (m *Member) sharesBucket(ctx context.Context, b remote.Bucket, doubted func
 		})
 		if err != nil || alone(asked) {
 			return false, err
+		}
+		waiting := ctx
+		if asked.JournalError != "" { // controllers that fail keep passing their role to this node
+			waiting = failing
 		}
 		err = m.AwaitJournal(waiting, func(s *State) bool {
 			written = s.SnapshotsDone >= asked.SnapshotsWanted
