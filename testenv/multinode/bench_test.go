@@ -2,11 +2,17 @@ package multinode
 
 import (
 	"fmt"
+	"io"
+	"net"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/strandline-io/strandline/gateway/control"
 )
 
 // BenchmarkFailover measures the time from a fault until every partition that the node led has
@@ -44,6 +50,79 @@ func BenchmarkFailover(b *testing.B) {
 			b.Logf("milliseconds after each kill %v, and after each drain %v", kills, drains)
 			b.ReportMetric(slices.Max(kills), "max-kill-ms")
 			b.ReportMetric(slices.Max(drains), "max-drain-ms")
+		})
+	}
+}
+
+// throttle forwards the connections to upstream. Their responses share a number of bytes per second.
+func throttle(b *testing.B, upstream string, rate int) (address string) {
+	b.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { ln.Close() })
+	var link sync.Mutex
+	forward := func(client net.Conn) {
+		defer client.Close()
+		server, err := net.Dial("tcp", upstream)
+		if err != nil {
+			return
+		}
+		defer server.Close()
+		go func() { io.Copy(server, client); server.Close() }()
+		for buf, n := make([]byte, 16<<10), 0; err == nil; {
+			n, err = server.Read(buf)
+			link.Lock()
+			time.Sleep(time.Duration(n) * time.Second / time.Duration(rate))
+			link.Unlock()
+			client.Write(buf[:n])
+		}
+	}
+	go func() {
+		for client, err := ln.Accept(); err == nil; client, err = ln.Accept() {
+			go forward(client)
+		}
+	}()
+	return ln.Addr().String()
+}
+
+// BenchmarkCatchUpOverASlowLink measures the acks=all writes of one topic while a new replica of another copies 13 MB
+// at 0.8 MB/s.
+func BenchmarkCatchUpOverASlowLink(b *testing.B) {
+	for _, batch := range []int{50_000, 1_000_000} {
+		b.Run(fmt.Sprint("batch=", batch), func(b *testing.B) {
+			r := newRig(b, stableLease)
+			r.must(r.tryStart(1, "STRANDLINE_CLUSTER_ADVERTISED="+throttle(b, r.nodes[1].peer, 800_000)))
+			r.start(2)
+			r.create("busy", [][]int32{{1, 2}}, "min.insync.replicas=2")
+			c := r.client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(1<<20))
+			write := func(topic string, size int) time.Duration {
+				began := time.Now()
+				r.must(c.ProduceSync(r.ctx(), &kgo.Record{Topic: topic, Value: make([]byte, size)}).FirstErr())
+				return time.Since(began)
+			}
+			write("busy", 100)
+			var writes []time.Duration
+			var catchUp time.Duration
+			for i := 0; b.Loop(); i++ {
+				moving := fmt.Sprint("moving-", i)
+				r.create(moving, [][]int32{{1}}, "remote.storage.enable=false", "min.insync.replicas=1")
+				for range 13_000_000 / batch {
+					write(moving, batch)
+				}
+				began := time.Now()
+				r.must(r.reassign(kadm.NewClient(c), moving, 1, 2))
+				behind := func(t control.Topic) bool { return t.Name == moving && len(t.Partitions[0].InSync) < 2 }
+				for slices.ContainsFunc(result(r.store.Topics(r.ctx()))(r), behind) {
+					writes = append(writes, write("busy", 100))
+				}
+				catchUp = max(catchUp, time.Since(began))
+			}
+			slices.Sort(writes)
+			b.ReportMetric(float64(writes[len(writes)/2].Milliseconds()), "median-write-ms")
+			b.ReportMetric(float64(writes[len(writes)-1].Milliseconds()), "max-write-ms")
+			b.ReportMetric(catchUp.Seconds(), "catch-up-s")
 		})
 	}
 }
