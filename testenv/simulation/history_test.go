@@ -135,6 +135,7 @@ func TestRecoverKeepsDiscardedRecordsDiscarded(t *testing.T) {
 				}
 				w.recoverWithoutDatabase()
 				w.wantAfterRecovery(p, a, values[:c.served], 20)
+				w.equal(len(b.glob("*-0/h*/*.stray")) > 0, strings.Contains(c.disks, "b"))
 			})
 		})
 	}
@@ -177,6 +178,28 @@ func TestLeaderBehindALostUploadKeepsItsRecords(t *testing.T) {
 		w.uploadAll(p, 21)
 		b.evictAll(p)
 		w.wantRecords(p, atOffsets(0, values[:15]...), atOffsets(20, "next"))
+	})
+}
+
+// Here that disk has a discarded history, of which the first part has been replaced by an intact upload.
+func TestLeaderBehindALostUploadKeepsNoDiscardedRecords(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, values := w.createOn("t", settings{"min.insync.replicas": "1"}, b, a), numbered("a", 20)
+		w.produce(p, values[:5]...)
+		w.uploadAll(p, 5)
+		w.stopNodes(a)
+		w.awaitInSync(p, b)
+		w.produce(p, numbered("b", 10)...)
+		w.failOver(p, a, b)
+		w.produce(p, values[5:10]...)
+		w.uploadAll(p, 10)
+		w.produce(p, values[10:]...)
+		w.uploadAll(p, 20)
+		epoch := p.row().Epoch
+		w.crashNodes(a)
+		w.loseUpload(10, epoch)
+		w.startNodes(b)
+		w.wantAfterRecovery(p, b, values[:10], 20)
 	})
 }
 

@@ -38,17 +38,17 @@ func (s *state) lostUploadEnd(o opening) tiers.Offset {
 	return lost.End
 }
 
-// lostUploads returns the segments of the log from an offset on, if the bucket has lost all of their records. It
-// returns none if one is a rewrite, because the local log can have the records which that removed.
+// lostUploads returns the segments of the log from an offset on, if the bucket has lost the records of all of them.
 func (s *state) lostUploads(o opening, log remoteindex.Truth, from tiers.Offset) (lost []tiers.RemoteSegment) {
 	log.Start = from
 	for row := range s.index().All() {
 		if start, end := remoteindex.SafeRange(row, log); row.State != tiers.CopyFinished || start == end {
 			continue
 		}
+		var object remote.Object
 		var err error
-		o.outside(func() { _, err = o.deps.Cache.Bucket().Stat(o.ctx, remote.SegmentKey(row)) })
-		if !errors.Is(err, remote.ErrNotFound) || row.Generation > 0 {
+		o.outside(func() { object, err = o.deps.Cache.Bucket().Stat(o.ctx, remote.SegmentKey(row)) })
+		if !errors.Is(err, remote.ErrNotFound) && (err != nil || object.Size == row.Size) {
 			return nil
 		}
 		lost = append(lost, row)
@@ -56,10 +56,24 @@ func (s *state) lostUploads(o opening, log remoteindex.Truth, from tiers.Offset)
 	return lost
 }
 
-// continueBefore keeps a local log that has all that is left of the lost uploads, which end at end. Once their loss
-// is accepted, the log is uploaded in their place.
-func (s *state) continueBefore(o opening, lost []tiers.RemoteSegment, end tiers.Offset) error {
-	o.deps.Acknowledged = max(o.deps.Acknowledged, end)
+// continueBefore keeps a local log that has all that is left of the lost uploads with which a log ends. Once their
+// loss is accepted, it is uploaded in their place.
+func (s *state) continueBefore(o opening, lost []tiers.RemoteSegment, log remoteindex.Truth) error {
+	from, end := max(log.Start, s.local.LocalLogStart()), s.local.LogEnd()
+	usable := remoteindex.Agree(s.local.Lineage(), log.Lineage, from, end)
+	if first := lost[0]; first.Generation > 0 { // the local log can have the records that this rewrite removed
+		usable = min(usable, max(first.Base, from))
+	}
+	if usable < end {
+		if !o.deps.AcceptLoss {
+			return s.lost(max(usable, lost[0].Base), log.Bound)
+		}
+		if err := s.yieldFrom(usable); err != nil {
+			return err
+		}
+		return s.catchUp(o)
+	}
+	o.deps.Acknowledged = max(o.deps.Acknowledged, log.Bound)
 	if err := s.checkAcknowledged(o); err != nil {
 		return err
 	}

@@ -395,7 +395,7 @@ func (s *state) catchUp(o opening) error {
 	}
 	if err := s.verifyCopies(o, needed.Start, end, truth); err != nil {
 		if lost := s.lostUploads(o, truth, end); standing == plan.Behind && len(lost) > 0 {
-			return s.continueBefore(o, lost, tail.End)
+			return s.continueBefore(o, lost, truth)
 		}
 		return tiers.E(tiers.KindOf(err), "open", s.place,
 			"the local log (end offset %d) is behind the remote log (end offset %d), but cannot be replaced by it, because verifying the remote copies of the local segments failed: %w", end, tail.End, err)

@@ -11,19 +11,30 @@ func (s *state) dropOverruled(o opening) error {
 	if !o.deps.Unelected {
 		return nil
 	}
-	bucket, end := s.uploads(o), s.local.LogEnd()
+	bucket := s.uploads(o)
 	at, overruled := bucket.Overrules(plan.LocalLog{
-		Start: s.local.LogStart(), End: end, Lineage: s.local.Lineage(), Epoch: o.epoch,
+		Start: s.local.LogStart(), End: s.local.LogEnd(), Lineage: s.local.Lineage(), Epoch: o.epoch,
 	})
 	if bucket.err != nil || !overruled {
 		return bucket.err
 	}
-	if at < end {
-		s.log.Warn("truncating records that a later leader has replaced in the bucket", "from_offset", at, "end_offset", end)
+	return s.yieldFrom(at)
+}
+
+// yieldFrom truncates an opening log whose records from an offset on differ from the bucket's. It keeps a copy of
+// them, because a still later leader may have restored them and left no trace.
+func (s *state) yieldFrom(at tiers.Offset) (err error) {
+	if end := s.local.LogEnd(); at < end {
+		s.log.Warn("setting aside records that a later leader has replaced in the bucket",
+			"from_offset", at, "end_offset", end)
 		s.history = newHistory(s.newID())
+		err = s.local.SaveFrom(max(at, s.local.LocalLogStart()))
 	}
-	if err := s.local.TruncateTo(at); err != nil {
-		return tiers.E(tiers.StorageFailed, "open", s.place, "truncate to offset %d: %w", at, err)
+	if err == nil {
+		err = s.local.TruncateTo(at)
+	}
+	if err != nil {
+		return tiers.E(tiers.StorageFailed, "open", s.place, "set aside the records from offset %d: %w", at, err)
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func TestJudge(t *testing.T) {
 			t.Errorf("%s: %+v, want %q and loss %t", c.name, got, c.served, c.loss)
 		}
 		e := evidenceOf(uploads)
-		e.InPlace = true
+		e.InPlace, e.AcceptLoss = true, true // which changes nothing in place
 		if got := rebuilt(e); !sameRecords(got.served, c.served) || !sameRecords(got.reopened, c.served) {
 			t.Errorf("%s, in place: %+v, want %q", c.name, got, c.served)
 		}
@@ -437,7 +437,7 @@ func rebuilt(e Evidence) outcome {
 		}
 	}
 	for _, g := range j.Gaps {
-		if end := min(g.End, j.LogEnd); e.AcceptLoss && max(g.From, j.LogStart) < end {
+		if end := min(g.End, j.LogEnd); e.AcceptLoss && !e.InPlace && max(g.From, j.LogStart) < end {
 			empty := found(remote(len(e.Found)+1, g.From, end-1, SegmentLineage(j.Lineage, g.From, end)), 3, j.Lineage)
 			empty.Complete = false // it has no records
 			e.Found, rows = append(slices.Clip(e.Found), empty), append(rows, empty.Segment)

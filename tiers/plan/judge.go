@@ -28,7 +28,7 @@ type Evidence struct {
 	InPlace bool
 	// RemoteDisabled means that remote storage is off, so that the segments may have been deleted on request.
 	RemoteDisabled bool
-	// AcceptLoss means that the caller fills the gaps with empty segments.
+	// AcceptLoss means that the caller fills the gaps with empty segments, unless InPlace is set.
 	AcceptLoss bool
 	// KeptDatabase means that the database has outlasted the bucket, so that no disk can have a later history than its
 	// rows. LostUploads has its finished rows, unless Found has them.
@@ -209,7 +209,7 @@ func (j *Judgment) rule(s Judged) Ruling {
 		finished := !listed && (f.Corrupt || s.Segment.Base >= j.LogEnd && (!f.HasRecords || e.Unlisted))
 		r.Loss = r.Verdict == Incomplete && finished
 	case Missing, Elsewhere, Invalid, Stranded:
-		if row, ok := j.lostTail[s.Segment.ID]; ok && !e.AcceptLoss {
+		if row, ok := j.lostTail[s.Segment.ID]; ok && (!e.AcceptLoss || e.InPlace) {
 			r.Row = row
 		}
 		r.Loss = true
