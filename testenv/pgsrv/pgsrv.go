@@ -63,14 +63,40 @@ func New(ctx context.Context) (s *Server, err error) {
 	if s.dir, err = os.MkdirTemp("", "strandline-postgres-"); err != nil {
 		return nil, err
 	}
-	if err := s.create(ctx); err != nil {
+	if err := s.create(ctx, s.initialize); err != nil {
 		s.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *Server) create(ctx context.Context) (err error) {
+// StartStandby returns a copy of s that streams its log through addr, which is that of s or of a proxy. It stops when
+// the test ends.
+func (s *Server) StartStandby(t testing.TB, addr string) *Server {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "strandline-standby-") //nolint:usetesting // the server's user must reach it
+	if err != nil {
+		t.Fatal(err)
+	}
+	standby := &Server{bin: s.bin, dir: dir}
+	t.Cleanup(standby.Close)
+	err = standby.create(t.Context(), func(ctx context.Context) error {
+		initdb, err := filepath.EvalSymlinks(s.bin + "/initdb") // PATH can have links to only some of the programs
+		if err != nil {
+			return err
+		}
+		source := "postgres://postgres@" + addr + "?sslmode=disable"
+		return standby.run(ctx, filepath.Dir(initdb)+"/pg_basebackup", "-D", "data", "-d", source,
+			"--write-recovery-conf", "--checkpoint=fast", "--no-sync", "--no-manifest")
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return standby
+}
+
+// create starts a server on the data directory that initialize makes.
+func (s *Server) create(ctx context.Context, initialize func(context.Context) error) (err error) {
 	const nobody = 65534
 	if os.Geteuid() == 0 {
 		s.user = &syscall.Credential{Uid: nobody, Gid: nobody}
@@ -78,7 +104,7 @@ func (s *Server) create(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := s.initialize(ctx); err != nil {
+	if err := initialize(ctx); err != nil {
 		return err
 	}
 	if s.Addr, err = FreeAddr(ctx); err != nil {
