@@ -28,6 +28,7 @@ type writer struct {
 	id           string
 	seq          int64        // of the write in progress; owned by the holder of the writer
 	acknowledged atomic.Int64 // the last write that is known to be committed
+	unsettled    atomic.Int64 // a write that has returned but may still commit, or 0
 }
 
 func (e engine) Read(ctx context.Context, op string, f func(sqlstore.Tx) error) error {
@@ -57,6 +58,9 @@ func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error)
 	case <-ctx.Done():
 		return e.explain(op, ctx.Err())
 	}
+	if err := e.settle(ctx); err != nil {
+		return e.explain(op, err)
+	}
 	w.seq++
 	unknown, began := false, time.Now()
 	err := e.retry(ctx, func() bool { return unknown || time.Since(began) < patience }, func(t *tx) error {
@@ -84,10 +88,42 @@ func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error)
 	case err == nil:
 		w.acknowledged.Store(w.seq)
 	case unknown:
+		w.unsettled.Store(w.seq)
 		return tiers.E(tiers.RemoteUnavailable, op, e.place, "%w",
 			tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("the control database did not confirm the commit, which may have succeeded: %w", err)))
 	}
 	return e.explain(op, err)
+}
+
+// Settle returns once every write that has failed with an unknown outcome is visible, or will never be.
+func (s *Store) Settle(ctx context.Context) error {
+	return s.explain("await earlier writes", s.settle(ctx))
+}
+
+// settle precedes each write. A commit is never cancelled, so it can outlast a caller that gives up. That caller then
+// releases whatever kept other writes back, such as a group's next generation, and those must not overtake it. The
+// commit's session holds its writer's lock until the outcome is visible.
+func (s *Store) settle(ctx context.Context) error {
+	for i := range s.writers {
+		w := &s.writers[i]
+		seq := w.unsettled.Load()
+		if seq == 0 {
+			continue
+		}
+		began := time.Now()
+		// It has its own transaction, because two writes that waited for each other's writer would deadlock.
+		err := s.retry(ctx, func() bool { return time.Since(began) < patience }, func(t *tx) error {
+			t.add("BEGIN")
+			_ = t.Lock(sqlstore.Shared, "writers", w.id) // only queues
+			t.add("ROLLBACK")
+			return t.flush()
+		})
+		if err != nil {
+			return err
+		}
+		w.unsettled.CompareAndSwap(seq, 0)
+	}
+	return nil
 }
 
 // retry runs attempt until it succeeds, fails permanently, or again returns false.

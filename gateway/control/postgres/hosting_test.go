@@ -348,6 +348,7 @@ func passwordRotation(t *testing.T, pg *pgsrv.Server) {
 }
 
 // A commit whose caller gives up while it waits for a standby stays invisible, because a failover would lose it.
+// Later writes wait for it.
 func abandonedCommit(t *testing.T, pg *pgsrv.Server) {
 	t.Helper()
 	s, conn := open(t, pg.URL("abandoned"), Options{Stall: time.Hour}), admin(t, pg.URL("abandoned"))
@@ -398,8 +399,29 @@ func abandonedCommit(t *testing.T, pg *pgsrv.Server) {
 	if n := value[int](t, conn, visible, record.Version); n != 0 {
 		t.Fatalf("%d commits are visible that no standby has", n)
 	}
+	later, saw := make(chan error, 2), make(chan int64, 1)
+	go func() { later <- s.Settle(ctx) }()
+	go func() {
+		later <- engine{s}.Write(ctx, "later write", func(in sqlstore.Tx) error {
+			return in.Query("SELECT count(*) FROM writers", nil, func(r sqlstore.Row) error {
+				saw <- r.Int(0)
+				return nil
+			})
+		})
+	}()
+	await.True(t, "the later calls wait or proceed", func() bool {
+		const blocked = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
+		return len(later)+len(saw)+value[int](t, conn, blocked) >= 2
+	})
+	if len(later)+len(saw) > 0 {
+		t.Error("a later call has overtaken the abandoned commit")
+	}
 	requireStandby("")
-	await.True(t, "the commits end", func() bool { return value[int](t, conn, visible, record.Version) == 2 })
+	must(0, errors.Join(<-later, <-later))
+	if <-saw != 1 {
+		t.Error("the later write did not see the abandoned one")
+	}
+	await.True(t, "the commits end", func() bool { return value[int](t, conn, visible, record.Version) == 3 })
 }
 
 // Nodes log in as a user whose sessions switch to the role that owns the tables.
