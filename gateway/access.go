@@ -100,7 +100,7 @@ func (n *Node) openAccess(ctx context.Context) (err error) {
 	}
 	n.access.authorizer, err = access.Open(ctx, access.Options{
 		ACLs: n.c.ACLs.Enable, SuperUsers: n.c.ACLs.superUsers(), AllowIfNoACL: n.c.ACLs.AllowIfNoACL, TokenFile: n.c.Admin.TokenFile,
-		Documents: control.DocumentWriter{Store: documents, Session: n.session, Publish: n.broker.Snapshot}, Log: n.d.Log,
+		Documents: n.publishedDocuments(documents), Log: n.d.Log,
 		Issued: n.issuedGrant(),
 	})
 	if err != nil {

@@ -172,6 +172,7 @@ type Node struct {
 	leaseLost chan error
 
 	racyWrites atomic.Bool // see races.go
+	late       lateSnapshots
 
 	serving  atomic.Bool
 	draining atomic.Bool

@@ -14,7 +14,7 @@ func (n *Node) openQuotas(ctx context.Context) (err error) {
 		return nil
 	}
 	n.quotas, err = quota.Open(ctx, quota.Options{
-		Documents: control.DocumentWriter{Store: documents, Session: n.session, Publish: n.broker.Snapshot},
+		Documents: n.publishedDocuments(documents),
 		Format:    n.broker.Format(), Log: n.d.Log.Named("quota"), Registerer: n.d.Registry,
 	})
 	if err == nil && n.member != nil {

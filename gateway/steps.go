@@ -152,7 +152,11 @@ func (n *Node) openGroups(ctx context.Context) error {
 }
 
 func (n *Node) openUsers(ctx context.Context) (err error) {
-	n.users, err = users.Open(ctx, users.Options{Store: n.store, Session: n.session, Publish: n.broker.Snapshot, Now: n.d.Now, Shared: n.member != nil})
+	n.startTask(ctx, "stop the snapshots of abandoned changes", n.writeLateSnapshots)
+	n.users, err = users.Open(ctx, users.Options{
+		Store: n.store, Session: n.session, Now: n.d.Now, Shared: n.member != nil,
+		Publish: n.broker.Snapshot, PublishLater: n.late.request,
+	})
 	if err != nil || n.member == nil {
 		return err
 	}

@@ -25,10 +25,9 @@ func (n *Node) openSuspensions(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	publish := func(ctx context.Context) error { return n.broker.Snapshot(ctx) }
 	o := suspension.Options{
 		Node: tiers.NodeID(n.c.NodeID), Shared: n.member != nil, Format: n.format, Settings: settings, Log: n.d.Log,
-		Documents: control.DocumentWriter{Store: documents, Session: n.session, Publish: publish},
+		Documents: n.publishedDocuments(documents),
 		Apply:     func(ctx context.Context) error { return n.broker.ApplySuspensions(ctx) },
 
 		Uncompared: n.uncompared,

@@ -51,6 +51,10 @@ type DocumentWriter struct {
 	Store   DocumentStore
 	Session Session
 	Publish func(context.Context) error // writes a snapshot; nil without a bucket
+
+	// PublishLater, if set, requests a snapshot in the background. It follows an update whose caller has given up,
+	// which may be in effect without being in the bucket.
+	PublishLater func()
 }
 
 // Update replaces the body of a document with the result of edit. An empty body stands for a
@@ -61,6 +65,14 @@ type DocumentWriter struct {
 // Update publishes even if the body is unchanged, because the call may be the retry of a change
 // that this or another node failed to publish.
 func (w DocumentWriter) Update(ctx context.Context, kind, key string, edit func(body []byte) ([]byte, error)) error {
+	err := w.update(ctx, kind, key, edit)
+	if err != nil && ctx.Err() != nil && w.PublishLater != nil {
+		w.PublishLater()
+	}
+	return err
+}
+
+func (w DocumentWriter) update(ctx context.Context, kind, key string, edit func(body []byte) ([]byte, error)) error {
 	for {
 		d, err := w.Store.Document(ctx, kind, key)
 		if err != nil {

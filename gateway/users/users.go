@@ -19,6 +19,7 @@
 package users
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"runtime"
@@ -39,6 +40,8 @@ type Options struct {
 	Publish func(context.Context) error // writes a snapshot to the bucket; nil without a bucket
 	Now     func() time.Time            // nil: time.Now
 	Shared  bool                        // other nodes change users too
+
+	PublishLater func() // as in control.DocumentWriter
 }
 
 // Directory manages the users of the cluster. It is safe for concurrent use.
@@ -141,9 +144,10 @@ func (d *Directory) publishResult(ctx context.Context, op, name string, err erro
 	kind := tiers.KindOf(err)
 	unpublished := d.o.Shared || d.failures.Load() > d.failuresAtLastPublish.Load()
 	if err == nil || unpublished && (kind == tiers.UserExists || kind == tiers.UserNotFound) {
-		if err := d.publish(ctx, op, name); err != nil {
-			return err
-		}
+		err = cmp.Or(d.publish(ctx, op, name), err)
+	}
+	if err != nil && ctx.Err() != nil && d.o.PublishLater != nil {
+		d.o.PublishLater()
 	}
 	return err
 }
