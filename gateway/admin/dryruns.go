@@ -10,7 +10,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/format"
-	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -97,17 +96,11 @@ func (s *Server) previewOverride(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &in, false); err != nil {
 		return err
 	}
-	var discarded []seal.Range
-	switch b, ctx := s.o.Broker, r.Context(); validAction(in) {
-	case client.SwitchReseal:
-		discarded = make([]seal.Range, 1)
-		discarded[0], err = b.PlanReseal(ctx, t.Name, *in.Partition, tiers.Offset(*in.Offset), in.AcceptLoss)
-	case client.SwitchForcePhase2:
-		discarded, err = b.PlanForcePhase2(ctx, t.Name, *in.Partition, in.AcceptLoss)
-	default:
-		err = tiers.E(tiers.InvalidRequest, "preview override", t.Name, "action must be reseal (with partition, "+
+	if action := validAction(in); action != client.SwitchReseal && action != client.SwitchForcePhase2 {
+		return tiers.E(tiers.InvalidRequest, "preview override", t.Name, "action must be reseal (with partition, "+
 			"offset and accept_loss) or force-phase2 (with partition; optional: accept_loss)")
 	}
+	discarded, err := s.override(r.Context(), t.Name, in, true)
 	if err != nil {
 		return err
 	}

@@ -28,16 +28,13 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	var discarded []seal.Range
-	switch b, ctx := s.o.Broker, r.Context(); validAction(in) {
+	switch ctx := r.Context(); validAction(in) {
 	case client.SwitchStart:
 		err = s.o.Switching.Start(ctx, t, in)
 	case client.SwitchAbort:
 		err = s.o.Switching.Abort(ctx, t)
-	case client.SwitchReseal:
-		discarded = make([]seal.Range, 1)
-		discarded[0], err = b.Reseal(ctx, t.Name, *in.Partition, tiers.Offset(*in.Offset), in.AcceptLoss)
-	case client.SwitchForcePhase2:
-		discarded, err = b.ForcePhase2(ctx, t.Name, *in.Partition, in.AcceptLoss)
+	case client.SwitchReseal, client.SwitchForcePhase2:
+		discarded, err = s.override(ctx, t.Name, in, false)
 	default:
 		err = tiers.E(tiers.InvalidRequest, "switch topic", t.Name,
 			"the action is unknown, lacks a required field or has a field that it does not take: action must be start "+
@@ -48,6 +45,19 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return s.writeSwitchStatus(r.Context(), w, t.Name, discarded)
+}
+
+// override applies or previews a valid reseal or force-phase2, and returns the offsets that it gives up.
+func (s *Server) override(ctx context.Context, topic string, in client.Switch, dryRun bool) ([]seal.Range, error) {
+	reseal, force := s.o.Broker.Reseal, s.o.Broker.ForcePhase2
+	if dryRun {
+		reseal, force = s.o.Broker.PlanReseal, s.o.Broker.PlanForcePhase2
+	}
+	if in.Action == client.SwitchForcePhase2 {
+		return force(ctx, topic, *in.Partition, in.AcceptLoss)
+	}
+	discarded, err := reseal(ctx, topic, *in.Partition, tiers.Offset(*in.Offset), in.AcceptLoss)
+	return []seal.Range{discarded}, err
 }
 
 // validAction returns a request's action, or "" if its fields do not fit. A field that the action ignores is
