@@ -116,6 +116,15 @@ func endDryRun(c *cobra.Command, effect string, answer error) error {
 	return dryRunEnd{preview}
 }
 
+// withIncomplete adds a reason, if any, to the result of endDryRun, unless that has one.
+func withIncomplete(err error, reason string) error {
+	end, _ := errors.AsType[dryRunEnd](err)
+	if preview, ok := end.preview.(map[string]string); ok && reason != "" {
+		preview["incomplete"] = cmp.Or(preview["incomplete"], reason)
+	}
+	return err
+}
+
 // lacksPreview reports whether a node runs a release without a preview's route, or the token may not use it.
 func lacksPreview(err error) bool {
 	p, ok := errors.AsType[*client.Problem](err)

@@ -251,8 +251,9 @@ work, and asks on a terminal.`,
 			if !confirmed(c) {
 				warnIfPermanent(c, &a, args[0], freeSpace)
 			}
-			if !confirmed(c) && !freeSpace {
-				warnOfDeletionGaps(c, &a, args[0])
+			unknown := ""
+			if !confirmed(c) && !freeSpace && warnOfDeletionGaps(c, &a, args[0]) {
+				unknown = trashUnknownText
 			}
 			refusal := func() error { return a.client().PreviewDeleteTopic(c.Context(), args[0]) }
 			effect := "this deletes the topic, and its records after any undo time"
@@ -260,7 +261,7 @@ work, and asks on a terminal.`,
 				effect = "this deletes the topic and its records at once"
 			}
 			if err := confirmPossible(c, effect, refusal); err != nil {
-				return err
+				return withIncomplete(err, unknown)
 			}
 			if freeSpace {
 				return deleteToFreeSpace(c, &a, args[0])

@@ -83,7 +83,8 @@ func previewElections(c *cobra.Command, api *client.Client, topic string, in cli
 // leaderless is a partition in the dry run of an unclean election.
 type leaderless struct {
 	client.Assignment
-	Election *client.UncleanElection `json:"election,omitempty"` // nil if the node cannot tell
+	Election   *client.UncleanElection `json:"election,omitempty"`   // nil if the node cannot tell
+	Incomplete string                  `json:"incomplete,omitempty"` // why it cannot
 }
 
 // previewUnclean prints what the unclean elections of partitions without a leader would lose.
@@ -93,8 +94,12 @@ func previewUnclean(c *cobra.Command, api *client.Client, topic string, due []cl
 		return out
 	}
 	preview, err := api.PreviewUncleanElections(c.Context(), topic)
+	incomplete := ""
+	if err != nil { // releases up to 0.6.0 lack the route
+		incomplete = "the preview is incomplete, because the node did not compare the replicas' logs: " + err.Error()
+	}
 	for i, a := range due {
-		out[i].Assignment = a
+		out[i] = leaderless{Assignment: a, Incomplete: incomplete}
 		effects := []string{"it has no leader, and would lose the records that only these nodes have: " + nodeList(a.InSync)}
 		same := func(e client.UncleanElection) bool { return e.Partition == a.Partition }
 		if k := slices.IndexFunc(preview.Partitions, same); k >= 0 {
@@ -106,9 +111,8 @@ func previewUnclean(c *cobra.Command, api *client.Client, topic string, due []cl
 			human.Fprintf(c.ErrOrStderr(), "  %s\n", line)
 		}
 	}
-	if err != nil { // releases up to 0.6.0 lack the route
-		human.Fprintf(c.ErrOrStderr(),
-			"warning: the preview is incomplete, because the node did not compare the replicas' logs: %s\n", err)
+	if incomplete != "" {
+		human.Fprintf(c.ErrOrStderr(), "warning: %s\n", incomplete)
 	}
 	return out
 }

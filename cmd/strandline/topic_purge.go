@@ -54,7 +54,7 @@ func purge(c *cobra.Command, a *adminFlags, acceptLoss bool, what string) error 
 		warnOfTrashGap(c, topic, p.Partition, p.TrashGap)
 	}
 	if plan.TrashUnknown {
-		fmt.Fprintln(c.ErrOrStderr(), trashUnknownWarning)
+		fmt.Fprintln(c.ErrOrStderr(), "warning:", trashUnknownText)
 	}
 	if confirmed(c) {
 		req = client.Purge{Confirm: true, AcceptLoss: acceptLoss}

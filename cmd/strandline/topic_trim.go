@@ -50,7 +50,7 @@ func warnOfTrashGap(c *cobra.Command, topic string, partition int32, gap client.
 	}
 }
 
-const trashUnknownWarning = "warning: the preview is incomplete, because a node runs an earlier release, " +
+const trashUnknownText = "the preview is incomplete, because a node runs an earlier release, " +
 	"which does not report what the trash would lack"
 
 // freedText describes the result of --free-space.
@@ -132,7 +132,7 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		plans = append(plans, t)
 	}
 	if !f.freeSpace && slices.ContainsFunc(plans, func(t client.Trimmed) bool { return t.TrashUnknown }) {
-		fmt.Fprintln(c.ErrOrStderr(), trashUnknownWarning)
+		fmt.Fprintln(c.ErrOrStderr(), "warning:", trashUnknownText)
 	}
 	if confirmed(c) {
 		if err := f.rejectNewer(plans); err != nil {
@@ -142,7 +142,7 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		explainUndo := watchTrash(c, a, topic, "trim")
 		for i, t := range plans {
 			req.To, req.HistoryGen = new(client.Position(t.Offset)), t.HistoryGen // exclude records written since the dry run
-			if plans[i], err = a.client().Trim(c.Context(), topic, t.Partition, req); err != nil {
+			if plans[i], err = trimAsPlanned(c, a, topic, t, req); err != nil {
 				err = fmt.Errorf("%s/%d: %w", topic, t.Partition, trimFailure(err))
 				return errors.Join(printTrimmed(c.OutOrStdout(), plans[:i]), err)
 			}
@@ -165,6 +165,26 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 	fmt.Fprintln(c.OutOrStdout(), "The columns from OFFSETS to NEWEST RECORD describe the records that the trim deletes.")
 	_, err = fmt.Fprintln(c.OutOrStdout(), f.summary(plans, confirmed(c)))
 	return err
+}
+
+// trimAsPlanned deletes only once it has printed all that the trash will lack. A gap that the plan did not foresee
+// does not stop it, because a trim must free a disk that has just filled.
+func trimAsPlanned(
+	c *cobra.Command, a *adminFlags, topic string, plan client.Trimmed, req client.Trim,
+) (client.Trimmed, error) {
+	const attempts = 3
+	if !plan.TrashUnknown {
+		req.AcceptGap = &plan.TrashGap
+	}
+	for attempt := 1; ; attempt++ {
+		done, err := a.client().Trim(c.Context(), topic, plan.Partition, req)
+		p, answered := errors.AsType[*client.Problem](err)
+		if !answered || p.TrashGap == (client.TrashGap{}) || attempt == attempts {
+			return done, err
+		}
+		warnOfTrashGap(c, topic, plan.Partition, p.TrashGap)
+		req.AcceptGap = &p.TrashGap
+	}
 }
 
 func anyTrimmed(plans []client.Trimmed) bool {

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -63,6 +66,27 @@ func TestRemovalNamesWhatTheTrashMayLack(t *testing.T) {
 			s.expect(0, removal+" --yes", gap, "uploads are paused", "cannot be restored")
 		})
 	}
+}
+
+func TestTrimNamesAGapThatArisesAfterItsPreview(t *testing.T) {
+	t.Parallel()
+	s := newShell(t)
+	node := client.New(s.admin, nil)
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.admin})
+	var pauseUploads sync.Once
+	proxy.ModifyResponse = func(resp *http.Response) (err error) {
+		if strings.HasSuffix(resp.Request.URL.Path, "/trim") {
+			pauseUploads.Do(func() {
+				pause := map[string]*string{"remote.log.copy.disable": new("true"), "local.retention.ms": new("-2")}
+				err = node.AlterConfigs(t.Context(), "orders", pause)
+			})
+		}
+		return err
+	}
+	server := httptest.NewServer(proxy)
+	defer server.Close()
+	s.admin = server.Listener.Addr().String()
+	s.expect(0, "topic trim orders/0 --to latest --yes", "the trash may lack offsets [2,4) of orders/0", "deleted the")
 }
 
 func TestDeletionPreviewNamesTheLeadersGaps(t *testing.T) {

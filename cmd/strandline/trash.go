@@ -153,27 +153,37 @@ func warnIfPermanent(c *cobra.Command, a *adminFlags, topic string, freeSpace bo
 		fmt.Fprintln(c.ErrOrStderr(), "warning: --free-space cannot be undone, and also deletes the partitions' trash")
 		return
 	}
-	if trash, err := a.client().Trash(c.Context(), topic); err == nil && trash.UndoMs != nil && *trash.UndoMs == 0 {
+	trash, err := a.client().Trash(c.Context(), topic)
+	if err == nil && trash.UndoMs != nil && *trash.UndoMs == 0 {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: this could not be undone, because the topic has no trash; "+
 			"that takes remote storage, format level 4 and strandline.undo.ms")
-	} else if trash.DiskLow {
+		return
+	}
+	if trash.RestoreRefusal != "" {
+		human.Fprintf(c.ErrOrStderr(), "%s\n", erasureWarning+trash.RestoreRefusal)
+	}
+	if trash.DiskLow {
 		fmt.Fprintln(c.ErrOrStderr(), diskLowWarning)
 	}
 }
 
+const erasureWarning = "warning: an undo is refused for now, and the trash keeps expiring: "
+
 // warnOfDeletionGaps prints what the trash of a deleted topic would lack. The leaders upload the same records as for a
-// purge, so its dry run has their answers. The deletion's own dry run reports a refusal.
-func warnOfDeletionGaps(c *cobra.Command, a *adminFlags, topic string) {
+// purge, so its dry run has their answers. The deletion's own dry run reports a refusal. The result is true if a
+// leader's release does not tell.
+func warnOfDeletionGaps(c *cobra.Command, a *adminFlags, topic string) (unknown bool) {
 	plan, err := a.client().Purge(c.Context(), topic, client.Purge{DryRun: true})
 	if err != nil {
-		return
+		return false
 	}
 	for _, p := range plan.Partitions {
 		warnOfTrashGap(c, topic, p.Partition, p.TrashGap)
 	}
 	if plan.TrashUnknown {
-		fmt.Fprintln(c.ErrOrStderr(), trashUnknownWarning)
+		fmt.Fprintln(c.ErrOrStderr(), "warning:", trashUnknownText)
 	}
+	return plan.TrashUnknown
 }
 
 const diskLowWarning = "warning: the node's disk is nearly full, so it may give up the trash to make room"
@@ -228,6 +238,9 @@ func undoLines(topic, cause string, before, after client.Trash) []string {
 		}
 		if e.Uploading {
 			lines = append(lines, "its records are still being uploaded: see `strandline trash list`")
+		}
+		if before.RestoreRefusal != "" { // a deleted topic has none
+			lines = append(lines, erasureWarning+before.RestoreRefusal)
 		}
 		if after.DiskLow {
 			lines = append(lines, diskLowWarning)

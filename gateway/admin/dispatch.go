@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
 	"path"
@@ -116,8 +115,16 @@ func errorOf(resp *http.Response) error {
 	}{io.MultiReader(&read, resp.Body), resp.Body}
 	for kind := range statuses() {
 		if kind.String() == p.Kind {
-			return outcomeError{tiers.Unlabeled(kind, errors.New(p.Detail)), p.Outcome}
+			return outcomeError{tiers.Unlabeled(kind, peerProblem{p.Detail, p.TrashGap}), p.Outcome}
 		}
 	}
 	return nil
 }
+
+// peerProblem is the cause of another node's problem.
+type peerProblem struct {
+	detail string
+	gap    client.TrashGap
+}
+
+func (p peerProblem) Error() string { return p.detail }

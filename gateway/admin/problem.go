@@ -109,6 +109,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	p := client.Problem{Type: "about:blank", Status: status, Detail: err.Error(), Kind: kind.String(), Retryable: retryable(kind, status)}
 	p.Outcome = outcomeOf(err)
+	p.TrashGap = refusedGap(err)
 	if kind == tiers.HistoryChanged {
 		p.Type = client.HistoryChanged
 	}

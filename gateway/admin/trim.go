@@ -37,6 +37,15 @@ func outcomeOf(err error) string {
 	return e.outcome
 }
 
+// refusedGap returns the value for client.Problem.TrashGap.
+func refusedGap(err error) client.TrashGap {
+	if p, ok := errors.AsType[peerProblem](err); ok {
+		return p.gap
+	}
+	e, _ := errors.AsType[broker.TrashGapError](err)
+	return trashGapOf(e.Gap)
+}
+
 // confirmsTrim reports whether a request to a route would delete records by a trim.
 func confirmsTrim(rt route, body []byte) bool {
 	in, isTrim := rt.request.(client.Trim)
@@ -129,6 +138,9 @@ func trimOf(in client.Trim) broker.Trim {
 	}
 	if in.Before != nil {
 		out.Before = new(int64(*in.Before))
+	}
+	if g := in.AcceptGap; g != nil {
+		out.AcceptGap = &broker.TrashGap{Start: tiers.Offset(g.Start), End: tiers.Offset(g.End)}
 	}
 	return out
 }

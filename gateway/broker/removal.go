@@ -15,7 +15,8 @@ type Removal struct {
 	Histories []History
 	Below     tiers.Offset // of a trim
 
-	AcceptLoss bool // continue although the trash would lack something
+	AcceptLoss bool      // continue although the trash would lack something
+	AcceptGap  *TrashGap // of a trim; see Trim
 }
 
 // Remover calls remove once a removal can be undone.

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"fmt"
+
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -10,6 +12,16 @@ import (
 type TrashGap struct {
 	Start, End tiers.Offset
 	Cause      string
+}
+
+// TrashGapError is the cause of a trim's refusal to exceed Trim.AcceptGap.
+type TrashGapError struct {
+	Gap TrashGap // covers all that the trash would have lacked
+}
+
+func (e TrashGapError) Error() string {
+	return fmt.Sprintf("the trash would lack offsets [%d,%d), which is more than the request accepts, because they "+
+		"are not uploaded and %s", e.Gap.Start, e.Gap.End, e.Gap.Cause)
 }
 
 // trashGap returns the gap of a removal below end. marks and diskShort must come from the partition's leader.

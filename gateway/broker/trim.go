@@ -27,6 +27,9 @@ type Trim struct {
 	FreeSpace bool
 	// AcceptLoss continues despite Trimmed.UndoObstacle.
 	AcceptLoss bool
+	// AcceptGap, if set, has the only offsets that the trash may lack. For any others, the trim fails with a
+	// TrashGapError. FreeSpace and AcceptLoss override it.
+	AcceptGap *TrashGap
 }
 
 // Trimmed describes what a trim deletes.
@@ -116,7 +119,10 @@ func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (T
 		return withOutcome(err)
 	}
 	if in, ok := b.Catalog().TopicByID(o.Identity().ID.Topic); ok && out.Offset > out.LogStart {
-		err = b.undoably(ctx, Removal{in, trash.Trimmed, []History{{index, out.Gen}}, out.Offset, t.AcceptLoss}, trim)
+		err = b.undoably(ctx, Removal{
+			Topic: in, Cause: trash.Trimmed, Histories: []History{{index, out.Gen}}, Below: out.Offset,
+			AcceptLoss: t.AcceptLoss, AcceptGap: t.AcceptGap,
+		}, trim)
 	} else {
 		err = trim(ctx)
 	}

@@ -90,9 +90,17 @@ func TestPreviewsBesideAReleaseWithoutTheirRoutes(t *testing.T) {
 			if err != nil || strings.Contains(text, incomplete) != want || !strings.Contains(text, "dry run: nothing was") {
 				t.Errorf("%s through node %d: %v\n%s", line, id, err, text)
 			}
+			out, err := r.run(append(strings.Fields(line), "--dry-run", "--json", r.at(id))...)
+			if err != nil {
+				r.rejected(err, "unknown flag: --json")
+				continue
+			}
+			if got := strings.Contains(out, incomplete) || strings.Contains(out, `"trash_unknown": true`); got != want {
+				t.Errorf("%s through node %d has the JSON\n%s", line, id, out)
+			}
 		}
 	}
-	r.contains(r.cli("group", "delete", groups[1], "--dry-run", "--json", r.at(2)), `"incomplete":`)
+	r.contains(r.cli("topic", "trim", "t", "--to", "0", "--yes", r.at(2)), "nothing was deleted") // without accept_gap
 	r.rejected(r.admin(2).PreviewDeleteGroup(r.ctx(), groups[1]), "node 1 must answer this request")
 
 	r.expect("t", values("k", 0, 20))

@@ -199,14 +199,9 @@ func renameDataDirectory(_ *world, m *machine) func() {
 	}
 }
 
-func fillDisk(w *world, m *machine) func() {
-	w.disksFilled.Add(1)
-	m.diskFilled.Add(1)
+func fillDisk(_ *world, m *machine) func() {
 	m.currentDisk().SetCapacity(1)
-	return func() {
-		m.currentDisk().SetCapacity(0)
-		time.AfterFunc(2*time.Second, func() { w.disksFreed.Add(1) }) // a node checks its space every second
-	}
+	return func() { m.currentDisk().SetCapacity(0) }
 }
 
 // alone cuts all links between the nodes until the followers are out of sync, and then injects a fault

@@ -43,8 +43,6 @@ type machine struct {
 
 	refusal atomic.Pointer[error] // why a start last failed
 
-	diskFilled atomic.Int64 // how often fillDisk has begun here
-
 	pauses atomic.Int32
 	onDisk atomic.Pointer[func()] // called after each change of the disk, before the node learns of it
 

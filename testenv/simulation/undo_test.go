@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -97,6 +98,68 @@ func TestTrimOnAFullDiskNamesWhatTheTrashLacks(t *testing.T) {
 		_, err := a.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t", As: "back"})
 		w.rejected(err, "lacks offsets 1 to 1")
 	})
+}
+
+func TestTrimKeepsToItsPreviewAlthoughTheDiskFills(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a)
+		w.produce(p, "uploaded")
+		w.must(a.admin().Roll(w.ctx, "t", 0))
+		w.must(a.admin().Copy(w.ctx, "t", 0, true))
+		w.produce(p, "first", "second", "kept")
+		to := new(admin.Position(3))
+		trim := func(through *machine, accepted admin.TrashGap) error {
+			_, err := through.admin().Trim(w.ctx, "t", 0, admin.Trim{To: to, Confirm: true, AcceptGap: &accepted})
+			return err
+		}
+		preview := checked(b.admin().Trim(w.ctx, "t", 0, admin.Trim{To: to, DryRun: true}))(w)
+		w.equal(preview.TrashGap, admin.TrashGap{})
+
+		free := fillDisk(w, a)
+		var named admin.TrashGap
+		for _, accepted := range []admin.TrashGap{preview.TrashGap, {Start: 1, End: 2}, {Start: 2, End: 3}} {
+			for _, through := range []*machine{a, b} {
+				err := trim(through, accepted)
+				w.wantOutcome(err, admin.OutcomeUnchanged)
+				problem, _ := errors.AsType[*admin.Problem](err)
+				named = problem.TrashGap
+				w.equal([]int64{named.Start, named.End}, []int64{1, 3})
+			}
+		}
+		w.equal(p.row().LogStart, 0)
+		if err := trim(b, named); err != nil { // without room for its checkpoint, it takes effect only later
+			w.wantOutcome(err, admin.OutcomeUnknown)
+		}
+		free()
+		w.awaitEqual("the log start", func() any { return w.awaitLeader(p).View().LogStart }, 3)
+	})
+}
+
+// The leader's disk fills at any moment of a trim. -seed and -seeds select the moments.
+func TestTrimsBesideFillingDisksLoseOnlyWhatTheirPreviewsNamed(t *testing.T) {
+	for i := range *seedCount {
+		scenarioFrom(t, max(*firstSeed, 1)+i, nil, []*topic{{name: "t", trimmed: true}}, func(w *world) {
+			p := w.partitions[0]
+			w.startProducers()
+			for range 6 {
+				w.awaitService("more records", w.partitions)
+				before, leader := p.view(), w.leaderOf(p)
+				var trimming sync.WaitGroup
+				trimming.Go(func() {
+					w.sleep(w.dice.between(0, 5*ms))
+					_ = w.trimAsPreviewed(p, before, before.end) // a refusal must keep the records
+				})
+				w.sleep(w.dice.between(0, 10*ms))
+				free := fillDisk(w, leader)
+				trimming.Wait()
+				free()
+				w.eventually("a healthy cluster", w.checkHealth)
+			}
+			before := p.view()
+			w.retry("the last trim", func() error { return w.trimAsPreviewed(p, before, before.end) })
+			w.undoTrims()
+		})
+	}
 }
 
 // wantOutcome requires that a trim has failed, and that its code and its text agree on the outcome.

@@ -239,25 +239,23 @@ func (w *world) trim(p *partition) error {
 	if !w.dice.oneIn(6) {
 		span /= 8
 	}
-	to := before.start + w.dice.below(span+1)
+	return w.trimAsPreviewed(p, before, before.start+w.dice.below(span+1))
+}
+
+// trimAsPreviewed excuses the trash only for the offsets that the trim's preview names.
+func (w *world) trimAsPreviewed(p *partition, before view, to int64) error {
 	api, request := w.admin(), admin.Trim{To: new(admin.Position(to)), DryRun: true}
-	epoch := p.row().Epoch
-	freed, filled, leader := w.disksFreed.Load(), w.disksFilled.Load(), w.leaderOf(p)
-	leaderFilled, uploaded := leader.diskFilled.Load(), leader.remoteEnd(p)
 	preview, err := api.Trim(w.ctx, p.topic.name, p.index, request)
 	if err != nil {
 		return err
 	}
 	p.locked(func() { p.trimTo = max(p.trimTo, to) })
 	request.DryRun, request.Confirm = false, true
-	_, err = api.Trim(w.ctx, p.topic.name, p.index, request)
 	gap := preview.TrashGap
-	// A preview cannot know that the leader's disk fills afterwards, or of the full disk of a later leader.
-	now := w.disksFilled.Load()
-	laterLeader := now > filled && p.row().Epoch != epoch || now > freed && w.leaderOf(p) != leader
-	if leader.diskFilled.Load() > leaderFilled || laterLeader {
-		gap.Start, gap.End = max(before.start, uploaded), to
+	if before.era == 0 { // a permitted loss leaves holes that no preview names, and undoTrims allows for those
+		request.AcceptGap = &gap
 	}
+	_, err = api.Trim(w.ctx, p.topic.name, p.index, request)
 	if gap.Start < gap.End {
 		p.locked(func() { p.unkept = append(p.unkept, [2]int64{gap.Start, gap.End}) })
 	}
@@ -265,16 +263,6 @@ func (w *world) trim(p *partition) error {
 		p.startsAt(before, to)
 	}
 	return err
-}
-
-// remoteEnd returns the end of a partition's uploads, or 0 if m has no open replica.
-func (m *machine) remoteEnd(p *partition) int64 {
-	if node := m.running(); node != nil {
-		if o, err := node.Broker().Owner(p.topic.name, p.index); err == nil {
-			return int64(o.View().RemoteEnd)
-		}
-	}
-	return 0
 }
 
 // startSwitch begins to switch a topic to object-first.

@@ -87,8 +87,6 @@ type world struct {
 	group      *group
 
 	transactions *txnLedger // nil if the run has none
-
-	disksFilled, disksFreed atomic.Int64 // how often fillDisk has begun and ended
 }
 
 func newWorld(ctx context.Context, seed uint64) *world { return cluster.newWorld(ctx, seed) }

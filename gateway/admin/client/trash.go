@@ -15,6 +15,8 @@ type Trash struct {
 	Restoring []string `json:"restoring,omitempty"`
 	// UndoMs is how long a removal from the requested topic could be undone. It is absent without such a topic.
 	UndoMs *int64 `json:"undo_ms,omitempty"`
+	// RestoreRefusal is why a restore of the requested topic would be refused for now, because of an erase request.
+	RestoreRefusal string `json:"restore_refusal,omitempty"`
 	// DiskLow means that the node that answered is so short of space that it gives up trash.
 	DiskLow bool `json:"disk_low,omitempty"`
 }

@@ -156,6 +156,9 @@ type Trim struct {
 	HistoryGen int32 `json:"history_gen,omitempty"`
 	// AcceptLoss continues despite Trimmed.UndoObstacle. Releases up to 0.5.0 reject it.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
+	// AcceptGap is the TrashGap of a dry run, even if empty. If the trash would lack other offsets, nothing is deleted,
+	// and Problem.TrashGap names them. Nil accepts any gap. Releases up to 0.6.0 reject it; see Trimmed.TrashUnknown.
+	AcceptGap *TrashGap `json:"accept_gap,omitempty"`
 }
 
 // Trimmed is the result of a trim or its dry run.
@@ -256,6 +259,8 @@ type Problem struct {
 
 	// Outcome is OutcomeUnchanged or OutcomeUnknown for a trim that has failed. Releases up to 0.6.0 omit it.
 	Outcome string `json:"outcome,omitempty"`
+	// TrashGap is what the trash would have lacked, if a trim has failed for its AcceptGap.
+	TrashGap TrashGap `json:"trash_gap,omitzero"`
 }
 
 // The values of Problem.Outcome.

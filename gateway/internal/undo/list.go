@@ -150,6 +150,10 @@ func (s *Service) List(ctx context.Context, name string) (client.Trash, error) {
 	out.DiskLow = s.deps.DiskLow()
 	if t, ok := s.o.Broker.Catalog().Topic(name); ok {
 		out.UndoMs = new(s.o.Bin.Keep(t).Milliseconds())
+		// Another failure must not hide the trash, and a restore reports it.
+		if err := s.checkErasures(ctx, trash.Topic{ID: t.ID, Name: t.Name}); tiers.KindOf(err) == tiers.Conflict {
+			out.RestoreRefusal = err.Error()
+		}
 	}
 	return out, nil
 }

@@ -65,6 +65,12 @@ func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(c
 			"nothing was deleted, because it could not be fully undone: partition %d: %s; "+
 				"try again, or continue with --accept-loss", all[i].Partition.Index, all[i].obstacle)
 	}
+	for _, u := range all {
+		if err := r.checkGaps(u); err != nil {
+			return tiers.E(tiers.Conflict, string(r.Cause), r.Topic.Name,
+				"nothing was deleted: %w; try again, or send that range as accept_gap", err)
+		}
+	}
 	if err := r.prepare(ctx, all); err != nil {
 		return trash.NotKept(err)
 	}
@@ -74,6 +80,23 @@ func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(c
 		return trash.NotKept(err)
 	}
 	return remove(ctx)
+}
+
+// checkGaps fails if a manifest lacks offsets that the request has not accepted (TRASH-7). A preview cannot know that
+// a disk will fill, or that another node will lead, so only this check makes it binding.
+func (r *removal) checkGaps(u uploaded) error {
+	gaps := u.Gaps()
+	if r.AcceptGap == nil || r.AcceptLoss || len(gaps) == 0 {
+		return nil
+	}
+	gap := broker.TrashGap{Start: gaps[0][0], End: gaps[len(gaps)-1][1], Cause: "the leader cannot upload them"}
+	if r.AcceptGap.Start <= gap.Start && gap.End <= r.AcceptGap.End {
+		return nil
+	}
+	if u.obstacle != "" {
+		gap.Cause += ": " + u.obstacle
+	}
+	return tiers.Unlabeled(tiers.Conflict, broker.TrashGapError{Gap: gap})
 }
 
 // uploaded is the manifest of a history.
@@ -153,7 +176,10 @@ func (r *removal) store(ctx context.Context, all []uploaded, at int64) error {
 		m.Cause, m.At, m.KeepMs = r.Cause, at, r.keep.Milliseconds()
 		return r.o.Bin.AddServing(ctx, m, func() (trash.Manifest, error) {
 			now, err := r.captureHistory(ctx, captureCall{}, r.Histories[i])
-			return now.Manifest, err
+			if err != nil {
+				return now.Manifest, err
+			}
+			return now.Manifest, r.checkGaps(now) // it can replace m
 		})
 	})
 }
