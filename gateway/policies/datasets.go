@@ -332,25 +332,45 @@ func (c *Catalog) readDataSet(ctx context.Context, name string, needsValues bool
 	return set.ForPolicy(), nil
 }
 
+// download is a load of a data set that is running, or whose failure no caller has received.
+type download struct {
+	done chan struct{}
+	set  *dataset.Set
+	err  error
+}
+
 // download loads a data set. It continues after ctx has ended, because a policy's time limit would otherwise make
 // each invocation start it again.
 func (c *Catalog) download(ctx context.Context, d DataSet) (*dataset.Set, error) {
-	var set *dataset.Set
-	loaded := make(chan error, 1)
+	id := d.id()
+	forget := func(load *download) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.downloads[id] == load {
+			delete(c.downloads, id)
+		}
+	}
 	c.mu.Lock()
-	if c.life.Err() != nil {
-		loaded <- tiers.E(tiers.Closed, "load data set", d.String(), "%w", errClosed)
-	} else {
+	load := c.downloads[id]
+	if load == nil && c.life.Err() == nil {
+		load = &download{done: make(chan struct{})}
+		c.downloads[id] = load
 		c.tasks.Go(func() {
-			var err error
-			set, err = c.o.DataSets.Load(c.life, d.id())
-			loaded <- err
+			defer close(load.done)
+			load.set, load.err = c.o.DataSets.Load(c.life, id)
+			if load.err == nil { // the store keeps the set
+				forget(load)
+			}
 		})
 	}
 	c.mu.Unlock()
+	if load == nil {
+		return nil, tiers.E(tiers.Closed, "load data set", d.String(), "%w", errClosed)
+	}
 	select {
-	case err := <-loaded:
-		return set, err
+	case <-load.done:
+		forget(load)
+		return load.set, load.err
 	case <-ctx.Done():
 		return nil, plugins.Fail(plugins.Busy, "data set %s is still being loaded: %w", d, context.Cause(ctx))
 	}

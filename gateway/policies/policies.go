@@ -72,6 +72,7 @@ type Catalog struct {
 	versions    map[string]string          // the digests in version objects, by ETag
 	loans       map[string]loan            // by digest
 	loaded      map[string]*module         // by digest
+	downloads   map[string]*download       // by the ID of the data set
 	health      map[string]topicHealth     // by topic; unused in a cluster
 	revert      map[plugins.Kind]Revert
 	rollingBack map[invocation]bool // with partition 0
@@ -88,6 +89,7 @@ func New(o Options) *Catalog {
 		o: o, metrics: newMetrics(o.Registerer), known: map[string]wasm.Inspection{}, versions: map[string]string{},
 		published: map[string]int64{}, loans: map[string]loan{}, loaded: map[string]*module{}, uses: map[partition.Policy]*use{},
 		health: map[string]topicHealth{}, revert: map[plugins.Kind]Revert{}, rollingBack: map[invocation]bool{},
+		downloads: map[string]*download{},
 	}
 	if o.DataSets == nil {
 		c.o.DataSets = dataset.NewStore(func() (remote.Bucket, error) { return c.modules.get(o.Modules) })

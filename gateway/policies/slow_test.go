@@ -2,6 +2,7 @@ package policies
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"sync/atomic"
@@ -94,6 +95,36 @@ func TestSlowTransfersEndAndAreNotRepeated(t *testing.T) {
 			})
 		})
 	}
+}
+
+// brokenLink fails each download of a whole data set at its end.
+type brokenLink struct{ *slowLink }
+
+func (l brokenLink) Get(ctx context.Context, key string, r remote.Range) (io.ReadCloser, remote.Object, error) {
+	if !strings.HasPrefix(key, l.prefix) {
+		return l.Bucket.Get(ctx, key, r)
+	}
+	l.transfer(ctx, key)
+	return nil, remote.Object{}, remote.ErrDenied
+}
+
+func TestLateFailureOfADataSetIsReported(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		link := brokenLink{&slowLink{Bucket: r.bucket, prefix: "none"}}
+		r.o.Modules = func() (remote.Bucket, error) { return link, nil }
+		r.modules.get(r.o.Modules)
+		r.useGate(&levelMark{})
+		name := r.pushKeys(t, "ids")
+		link.prefix = dataset.Prefix
+		err := invokeUntilLoaded(t, func(ctx context.Context) error {
+			_, err := r.readDataSet(ctx, name, false)
+			return err
+		})
+		if !errors.Is(err, remote.ErrDenied) || link.transfers.Load() != 1 {
+			t.Errorf("%d transfers: %v", link.transfers.Load(), err)
+		}
+	})
 }
 
 func TestJournalIsCopiedAndReadOverASlowLink(t *testing.T) {

@@ -271,6 +271,21 @@ func TestTopicChangeOvertakesOrOutlastsASlowSnapshot(t *testing.T) {
 	})
 }
 
+// A node that has another URL for the bucket waits for a snapshot, which shows that it is the same one.
+func TestJoinOutlastsASlowSnapshot(t *testing.T) {
+	withSlowSnapshots(t, func(w *world, slow *slowSnapshots, a, _, c *machine) {
+		w.createOn("t", nil, a)
+		w.stopNodes(c)
+		w.intercept = func(_ *machine, d *gateway.Deps) {
+			d.Bucket = slowBucket{bucketClient{&bucketAt{w.bucket, "alias:", false}, d.Bucket.(bucketClient).p}, slow}
+		}
+		slow.seconds.Store(70)
+		w.startNodes(c)
+		w.require(slow.written.Load() > 0, "the node has not waited")
+		w.require(!strings.Contains(c.logged(), "have not confirmed"), "the first start has failed")
+	})
+}
+
 // The first snapshot outlasts the time after which the controller gives up a restore without a topic. The second one is
 // due when it ends, so the topic is created during that one.
 func TestRestoreOutlastsASlowSnapshot(t *testing.T) {

@@ -260,7 +260,8 @@ func (m *Member) AwaitJournal(ctx context.Context, done func(*State) bool) error
 		err := m.await(waiting, done)
 		cancel()
 		s := m.State()
-		writing := s.JournalError == "" && s.leased(s.Node(s.Controller)) && m.Err() == nil
+		member := m.life.Err() == nil && m.lease.grant.Load().valid(m.o.Lease) // Err would also fail during Join
+		writing := s.JournalError == "" && s.leased(s.Node(s.Controller)) && member
 		if err == nil || ctx.Err() != nil || !writing {
 			return m.explainLag(err)
 		}

@@ -142,8 +142,8 @@ func finish(ctx context.Context, f fsys.File, t trailer) error {
 	if _, err := f.Write(t.encode()); err != nil {
 		return diskError(err)
 	}
-	// On a slow disk or a network file system, the sync is most of the transfer. A timeout cannot interrupt it, and
-	// would only discard the object afterwards.
+	// On a slow disk, the sync is most of the transfer. A timeout cannot interrupt it, and would only
+	// discard the object afterwards.
 	if t.size >= largeObject {
 		var reporting sync.WaitGroup
 		defer reporting.Wait()
