@@ -140,6 +140,7 @@ func CopyFromReplicas(
 		like := tiers.RemoteSegment{Base: run.offsets.From, End: run.offsets.To}
 		like.Epochs = plan.SegmentLineage(v.Lineage, like.Base, like.End)
 		err := run.rewrite(ctx, v, newID(), salvaged{}, func(_ *local.Cleaned, f *local.SegmentFiles) error {
+			f.Producers = producersOnDisks(ctx, replicas, like) // a gap that follows must end their transactions
 			return store(like, f)
 		})
 		if err != nil {

@@ -449,7 +449,12 @@ func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSe
 	if err == nil {
 		return meta.Producers
 	}
-	for _, replica := range p.Replicas {
+	return producersOnDisks(ctx, p.Replicas, row)
+}
+
+// producersOnDisks returns a replica's producer snapshot at the end of row, or nil if none has it.
+func producersOnDisks(ctx context.Context, replicas []Source, row tiers.RemoteSegment) []byte {
+	for _, replica := range replicas {
 		// The last batch shows that the replica has not diverged before the snapshot.
 		last, _ := replica(ctx, local.Range{From: row.End - 1, To: row.End})
 		if h, err := batch.Parse(last.Records); err != nil || h.LeaderEpoch != row.Epochs.Last() {
