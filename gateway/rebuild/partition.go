@@ -21,6 +21,7 @@ func (r *run) recoverPartition(t *control.Topic, p *control.Partition, found []*
 
 	p.Gen, p.LogStart = judgment.Gen, judgment.LogStart
 	r.assignReplicas(p)
+	r.keepOldReplicas(t, p)
 	// Each start raised the epoch by one and the generation by at least one. Each purge, whose
 	// change may be lost, also raised the epoch by one. The result is therefore above every epoch
 	// that any node has used for this partition.
@@ -140,6 +141,9 @@ func (r *run) reportRuling(rep *PartitionReport, f *finding, ruling plan.Ruling)
 		problem(verdict)
 	case plan.Incomplete, plan.Missing, plan.Elsewhere, plan.Invalid, plan.Stranded:
 		problem(cmp.Or(f.problem, verdict))
+		if s.Generation > 0 && f.row && f.rowState == tiers.CopyFinished {
+			r.lostRewrites = append(r.lostRewrites, rep.ID)
+		}
 	case plan.MissingDuplicate, plan.MissingDiscarded:
 		problem(f.problem + ", but " + verdict)
 	case plan.Purged:

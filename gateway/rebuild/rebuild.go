@@ -166,7 +166,8 @@ type pass struct {
 	salvages          []salvage
 	survivingUploads  map[tiers.PartitionID][]tiers.RemoteSegment // of Options.Survivor, once they are needed
 
-	lostTails []promotion.Tail // see noteLostTail
+	lostTails    []promotion.Tail // see noteLostTail
+	lostRewrites []tiers.TopicID  // see recordLostRewrites
 
 	deletion suspension.Record
 	kept     *keeping               // nil unless the surviving database's facts are kept
@@ -249,6 +250,9 @@ func (r *run) read(ctx context.Context) error {
 		return err
 	}
 	if err := cmp.Or(r.recordLostTails(), r.noteOutdatedReplicas()); err != nil {
+		return err
+	}
+	if err := r.recordLostRewrites(); err != nil {
 		return err
 	}
 	r.finishOffsets()

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -25,6 +26,46 @@ func (r *run) assignReplicas(p *control.Partition) {
 	default: // the replicas of a sealed partition have accepted no records since the seal was published
 		p.Placement.Rebuilt = len(p.Replicas) > 1 && !p.Seal.Sealed() && !p.Placement.DiskLost
 	}
+}
+
+// keepOldReplicas ends the reassignment of an object-first partition. It would finish at once, although an old
+// replica may have the only copy of some records.
+func (r *run) keepOldReplicas(t *control.Topic, p *control.Partition) {
+	if r.kept == nil && p.Placement.Rebuilt && p.Seal.Sealed() && len(p.Placement.Target) > 0 {
+		p.Placement.Original, p.Placement.Target = nil, nil
+		r.report.Note("%s-%d keeps both its old and its new replicas, so repeat its reassignment once "+
+			"`strandline status --check` passes", t.Name, p.Index)
+	}
+}
+
+// recordLostRewrites names the ended erase requests of the topics that have lost a rewritten segment, and adds them
+// to the state for the status. An outdated disk can fill that gap with the erased records.
+func (r *run) recordLostRewrites() error {
+	if !r.opts.Recovering || !r.opts.InPlace || len(r.lostRewrites) == 0 {
+		return nil
+	}
+	record, err := promotion.Of(r.state)
+	if err != nil {
+		return err
+	}
+	if r.kept != nil {
+		record = r.kept.record
+	}
+	known := len(record.Erasures)
+	for _, e := range erasuresOf(r.state) {
+		recorded := func(p promotion.Erasure) bool { return p.Key == e.Selector.ID }
+		if slices.Contains(r.lostRewrites, e.Topic) && e.ended() && !slices.ContainsFunc(record.Erasures, recorded) {
+			record.Erasures = append(record.Erasures, promotion.Erasure{Key: e.Selector.ID})
+			r.report.Note("repeat erase request %s of topic %s: a rewritten segment is lost, and an outdated copy "+
+				"of a disk can bring its records back", e.id(), e.Status.Topic)
+		}
+	}
+	if r.kept != nil {
+		r.kept.record = record
+	} else if len(record.Erasures) > known {
+		return record.AddTo(&r.state)
+	}
+	return nil
 }
 
 // noteOutdatedReplicas names the removals that a recovery reverts if it fills a gap from an outdated replica. The

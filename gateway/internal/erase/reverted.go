@@ -31,7 +31,7 @@ func (r *part) revertedBy(record promotion.Record) bool {
 	})
 }
 
-// Reverted returns the parts that must be repeated because a backup has replaced the bucket, oldest first.
+// Reverted returns the parts that must be repeated because a recovery has used older copies, oldest first.
 func (s *Service) Reverted(ctx context.Context) (out []client.Erase, _ error) {
 	parts, err := s.reverted(ctx)
 	for _, p := range parts {

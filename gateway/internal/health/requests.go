@@ -29,7 +29,7 @@ func (r Requests) Conditions() []client.Condition {
 		}
 	}
 	for _, e := range r.Reverted {
-		l.add(EraseReverted, fmt.Sprintf("a backup from before the end of erase request %s has replaced the bucket, "+
+		l.add(EraseReverted, fmt.Sprintf("a recovery has used copies from before the end of erase request %s, "+
 			"so its records can be back in topic %s", e.ID, e.Topic),
 			runOn("submit the request's keys again, and wait for the new request", "topic erase", e.Topic, "--status"),
 			run("then, or if the records may stay, close this finding", "topic erase --settle "+e.ID))
