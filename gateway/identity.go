@@ -26,6 +26,7 @@ type identity struct {
 	Node    int32  `json:"node"`
 	Disk    string `json:"disk"`
 	Stamp   int64  `json:"stamp,omitempty"`
+	cluster.Witness
 }
 
 // checkNotMember rejects the data directory of a cluster's node when no control database is set.
@@ -38,7 +39,7 @@ func (n *Node) checkNotMember(context.Context) error {
 
 // describeDisk checks that the data directory is this node's, or new.
 func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
-	path, id := n.c.DataDir+"/"+identityFile, identity{n.cluster, n.c.NodeID, uuid.NewString(), 0}
+	path, id := n.c.DataDir+"/"+identityFile, identity{Cluster: n.cluster, Node: n.c.NodeID, Disk: uuid.NewString()}
 	raw, err := fsys.ReadFile(n.d.FS, path)
 	known := err == nil
 	if known {
@@ -59,27 +60,27 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	if err == nil && hasData && !known {
 		err = n.checkImported(ctx)
 	}
-	store := func(stamp int64) error {
-		raw, err := json.Marshal(identity{id.Cluster, id.Node, id.Disk, stamp})
+	store := func(stamp int64, w cluster.Witness) error {
+		raw, err := json.Marshal(identity{id.Cluster, id.Node, id.Disk, stamp, w})
 		if err != nil {
 			return err
 		}
 		return fsys.WriteFileAtomic(n.d.FS, path, append(raw, '\n'), 0o600)
 	}
-	disk := cluster.Disk{ID: id.Disk, Known: known || hasData, HasData: hasData, Stamp: id.Stamp}
-	disk.SetStamp = func(stamp int64) error {
+	disk := cluster.Disk{ID: id.Disk, Known: known || hasData, HasData: hasData, Stamp: id.Stamp, Witness: id.Witness}
+	disk.SetStamp = func(stamp int64, w cluster.Witness) error {
 		if _, err := n.d.FS.Stat(path); err != nil { // an empty mount point must not get the identity
 			return err
 		}
-		return store(stamp)
+		return store(stamp, w)
 	}
 	disk.SetAside = n.setReplicaAside
-	disk.Adopt = func(topics []control.Topic, rebuilt bool) error {
+	disk.Adopt = func(topics []control.Topic, outdated bool) error {
 		// From now on, the directories of unknown topics and unassigned partitions are deleted. These may predate a
-		// rebuild.
+		// rebuild or a rollback.
 		suffix := recovery.ReplacedSuffix + n.d.Now().UTC().Format("20060102T150405")
 		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, suffix)
-		if err == nil && rebuilt {
+		if err == nil && outdated {
 			var moved []string
 			moved, err = broker.SetAsideUnassigned(n.d.FS, n.c.DataDir, topics, suffix, tiers.NodeID(n.c.NodeID))
 			aside = append(aside, moved...)
@@ -91,13 +92,13 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		if err != nil {
 			return err
 		}
-		return store(id.Stamp)
+		return store(id.Stamp, id.Witness)
 	}
 	return disk, err
 }
 
 // setNewerLogsAside keeps the directories of partitions that were created or moved here after the state of the control
-// database. If the bucket was rolled back with it, nothing else shows that, and the broker would delete them.
+// database, which the broker would delete. It covers the directories that have no cluster.Witness of that state.
 func (n *Node) setNewerLogsAside(ctx context.Context) error {
 	ids, err := recovery.LaterLogs(ctx, n.store, tiers.NodeID(n.c.NodeID), n.d.FS, n.c.DataDir)
 	for _, id := range ids {

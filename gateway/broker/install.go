@@ -39,6 +39,9 @@ func (h *host) install(topics []control.Topic, purging bool) {
 				s.before = was
 				s.onDisk.Store(true)
 			}
+			if was != nil && !was.onDisk.Load() && s.onDisk.Load() && h.o.Cluster != nil {
+				h.o.Cluster.NoteNewReplica()
+			}
 			s.newStart = was != nil && p.LogStart > was.logStart()
 			was.supersede(s)
 			s.bridge(was)

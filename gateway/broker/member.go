@@ -126,11 +126,15 @@ func (h *host) resignLoop(ctx context.Context) {
 
 // removeReplica deletes the local log of a partition that was reassigned to other nodes.
 func (h *host) removeReplica(s *slot) {
-	id := s.identity.ID
+	id, dir := s.identity.ID, PartitionDir(h.o.DataDir, s.identity.ID)
 	for {
 		err := h.guard.MayDelete(s.life) // a rebuild must not expect the log here
+		// An object-first replica is in sync without a copy of the WAL, whose lost records may not be uploaded yet.
+		if _, absent := h.o.FS.Stat(dir); err == nil && absent == nil && s.identity.Seal.Sealed() && h.o.recovering() {
+			err = h.setAsideWith(id, func(aside string) error { return h.o.FS.Rename(dir, aside) })
+		}
 		if err == nil {
-			err = errors.Join(h.o.FS.RemoveAll(PartitionDir(h.o.DataDir, id)), h.o.Disk.Forget(id))
+			err = errors.Join(h.o.FS.RemoveAll(dir), h.o.Disk.Forget(id))
 		}
 		if err == nil {
 			s.onDisk.Store(false)

@@ -259,6 +259,8 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 	if m := h.o.Cluster; m != nil {
 		d.SetElectable, d.Outage = m.SetElectable, m.Outage
 		d.FollowerLags = h.followerLags
+		d.Rollbacks.Possible, d.Rollbacks.Certain = m.Rollbacks()
+		d.SetAside = func(save func(dir string) error) error { return h.setAsideWith(id.ID, save) }
 	}
 	return d
 }

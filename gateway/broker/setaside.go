@@ -1,12 +1,13 @@
 package broker
 
-// A log that does not fit a rebuilt control database may be the only copy of its records. Its directory is renamed
+// A log that does not fit a rebuilt or older control database may be the only copy of its records. It is set aside
 // instead of deleted, and the node's health lists it until an operator has removed it.
 
 import (
 	"errors"
 	"io/fs"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -75,13 +76,42 @@ func (h *host) findAside(entries []fs.DirEntry) {
 	h.aside.Store(&logs)
 }
 
+// setAsideWith passes an unused name for a partition's log to create, and then lists that directory.
+func (h *host) setAsideWith(id tiers.PartitionID, create func(dir string) error) error {
+	first := PartitionDir(h.o.DataDir, id) + AsideSuffix + h.o.Now().UTC().Format("20060102T150405")
+	dir := first
+	for n := 2; ; n++ {
+		if _, err := h.o.FS.Stat(dir); err != nil {
+			break
+		}
+		dir = first + "." + strconv.Itoa(n)
+	}
+	if err := create(dir); err != nil {
+		return err
+	}
+	h.editAside(func(logs []AsideLog) []AsideLog { return append(logs, AsideLog{id, dir}) })
+	return h.o.FS.SyncDir(h.o.DataDir)
+}
+
 // forgetRemovedAside drops the logs that an operator has removed.
 func (h *host) forgetRemovedAside() {
-	logs := slices.DeleteFunc(slices.Clone(*h.aside.Load()), func(l AsideLog) bool {
-		_, err := h.o.FS.Stat(l.Dir)
-		return errors.Is(err, fs.ErrNotExist)
+	h.editAside(func(logs []AsideLog) []AsideLog {
+		return slices.DeleteFunc(logs, func(l AsideLog) bool {
+			_, err := h.o.FS.Stat(l.Dir)
+			return errors.Is(err, fs.ErrNotExist)
+		})
 	})
-	h.aside.Store(&logs)
+}
+
+// editAside takes no lock, because edit can wait for the disk.
+func (h *host) editAside(edit func([]AsideLog) []AsideLog) {
+	for {
+		old := h.aside.Load()
+		logs := edit(slices.Clone(*old))
+		if h.aside.CompareAndSwap(old, &logs) {
+			return
+		}
+	}
 }
 
 // AsideLogs returns the logs that were set aside and are still in the data directory.

@@ -95,12 +95,12 @@ func TestAbsentReplicaSetsReusedOffsetsAsideOnce(t *testing.T) {
 		w.produce(p, later...)
 		w.startNodes(a)
 		w.wantRecordsOn(a, p, atOffsets(0, values[:2]...), atOffsets(2, later...))
-		saved := a.glob("*-0/h*/*.stray")
+		saved := a.glob("*-0.before-*/h1/*.log")
 		w.require(len(saved) > 0 && a.stores(values[4]), "the old records were deleted")
 		w.stopNodes(a)
 		w.startNodes(a)
 		w.wantRecordsOn(a, p, atOffsets(0, values[:2]...), atOffsets(2, later...))
-		w.equal(a.glob("*-0/h*/*.stray"), saved)
+		w.equal(a.glob("*-0.before-*/h1/*.log"), saved)
 	})
 }
 
@@ -113,7 +113,7 @@ func TestFollowerSetsReusedOffsetsAsideAfterAMissedRollback(t *testing.T) {
 			w.awaitLeader(p)
 			w.startNodes(a)
 			w.await("the note of the follower", func() bool { return len(a.glob("*-0/h*/continuation-checkpoint")) > 0 })
-			w.equal(a.glob("*-0/h*/*.stray"), "[]") // a recovery could still keep the records
+			w.equal(a.glob("*-0.before-*/h1/*.log"), "[]") // a recovery could still keep the records
 			if !running {
 				w.crashNodes(a)
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
 // Salvage reads the size bytes of a segment that holds the given offsets and may be corrupt. In
@@ -165,9 +166,28 @@ func (l *Log) SetAside(o, end tiers.Offset) error {
 
 // SaveFrom preserves the segments that TruncateDamaged(o) would change, under names that the log
 // never opens or deletes.
-func (l *Log) SaveFrom(o tiers.Offset) (err error) {
+func (l *Log) SaveFrom(o tiers.Offset) error { return l.saveFrom(o, l.dir, l.savedName) }
+
+// SaveIn is SaveFrom for a new directory on the same disk, which gets the layout of a partition's directory.
+func (l *Log) SaveIn(dir string, o tiers.Offset) error {
+	history := path.Join(dir, path.Base(l.dir))
+	err := l.Sync()
+	if err == nil {
+		err = fsys.MkdirAllSync(l.fs, history, dirPerm)
+	}
+	if err == nil {
+		name := func(base tiers.Offset) string { return path.Join(history, fileName(base, logSuffix)) }
+		err = l.saveFrom(o, history, name)
+	}
+	if err != nil {
+		return errors.Join(err, l.fs.RemoveAll(dir))
+	}
+	return nil
+}
+
+func (l *Log) saveFrom(o tiers.Offset, dir string, nameOf func(base tiers.Offset) string) (err error) {
 	for i, s := range l.segs[l.current.floor(o):] {
-		name := l.savedName(s.base)
+		name := nameOf(s.base)
 		switch size, _ := s.extent(); {
 		case size == 0:
 			continue
@@ -182,7 +202,7 @@ func (l *Log) SaveFrom(o tiers.Offset) (err error) {
 		l.o.Log.Warn("saved a copy of a segment before truncating the log; delete the file once the replica is in sync",
 			"file", name)
 	}
-	return l.fs.SyncDir(l.dir)
+	return l.fs.SyncDir(dir)
 }
 
 // SaveSegment preserves the closed segment that holds o like SaveFrom, before Swap replaces it.

@@ -10,17 +10,15 @@ package partition
 // is rolled back again.
 //
 // Nothing is recorded if nobody has noticed the rollback. A replica that finds its log beyond the WAL notes that too,
-// and keeps its records for a recovery until the WAL reuses their offsets.
+// and keeps its records for a recovery until the WAL reuses their offsets. rollback.go covers a WAL that
+// already has.
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
-	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // Continuation is the offset at which a sealed partition continues after its WAL may have lost commits.
@@ -45,6 +43,9 @@ type continuationState struct {
 	// commits until compareWithWAL has seen them.
 	Ahead  bool         `json:"ahead,omitempty"`
 	WALEnd tiers.Offset `json:"wal_end,omitempty"`
+
+	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible that compareWithBucket has handled
+	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that compareWithLeader has handled
 }
 
 // applyContinuations sets aside the local records whose offsets were assigned again. It returns the offset of the
@@ -72,35 +73,10 @@ func (s *state) applyContinuations(o opening) (last tiers.Offset, _ error) {
 			return 0, err
 		}
 	}
-	if err := s.followRestoredWAL(o); err != nil {
+	if err := s.compareWithBucket(o); err != nil {
 		return 0, err
 	}
 	return last, s.compareWithWAL()
-}
-
-// followRestoredWAL keeps compareWithWAL from taking a newer copy of the WAL, which an operator has restored, for one
-// that has reused offsets. The last batch that both logs have tells them apart.
-func (s *state) followRestoredWAL(o opening) (err error) {
-	status := s.wal.log.Status()
-	last := min(status.Published, s.local.LogEnd()) - 1
-	if !s.continued.Ahead || last < max(s.continued.WALEnd, status.Start, s.local.LocalLogStart()) {
-		return nil
-	}
-	var committed []byte
-	read := wal.ReadRequest{From: last, End: status.Published, MaxBytes: 1, MinOne: true}
-	o.outside(func() { committed, err = s.wal.log.Read(o.ctx, read) })
-	if err != nil {
-		return err
-	}
-	files := view.NewFiles(s.local.Snapshot())
-	defer files.Drop()
-	own, _ := files.Read(last, s.local.LogEnd(), 1, true, nil) // an unreadable batch proves nothing
-	if len(own) > 0 && bytes.Equal(own, committed) {
-		s.continued.Ahead, s.continued.WALEnd = false, 0 // noteIfAhead then compares the log with the new end
-		s.refreshWAL()
-		return s.local.SetContinuationCheckpoint(s.continued)
-	}
-	return nil
 }
 
 func (s *state) noteApplied(c Continuation) error {
@@ -154,7 +130,8 @@ func (s *state) compareWithWAL() error {
 			return err
 		}
 	}
-	next := continuationState{Applied: s.continued.Applied}
+	next := s.continued
+	next.Ahead, next.WALEnd = false, 0
 	if err := s.local.SetContinuationCheckpoint(next); err != nil {
 		return err
 	}
@@ -175,20 +152,33 @@ func (s *state) watchWAL() {
 
 // setAsideFrom truncates the local log, and keeps copies of the affected segments.
 func (s *state) setAsideFrom(at tiers.Offset) error {
-	end := s.local.LogEnd()
-	if end <= max(at, s.wal.start) {
+	start, end := s.id.LogStart, s.local.LogEnd()
+	if s.sealed() {
+		start = s.wal.start
+	}
+	if end <= max(at, start) {
 		return nil
 	}
-	s.log.Error("setting aside local records, because the write-ahead log has lost their commits and assigns their "+
+	s.log.Error("setting aside local records, because the cluster has lost them in a rollback and assigns their "+
 		"offsets again; the saved files may have their only copy", "from_offset", at, "end_offset", end)
-	if err := s.local.SaveFrom(at); err != nil {
+	if err := s.saveFrom(at); err != nil {
 		return err
 	}
 	s.history = newHistory(s.newID())
 	s.incarnation++
 	s.damage.SetLocal(at, noLimit, nil)
 	if at < s.local.LocalLogStart() {
-		return s.local.Restart(local.Start{LogStart: s.wal.start, At: s.wal.start})
+		return s.local.Restart(local.Start{LogStart: start, At: start})
 	}
 	return s.local.TruncateTo(at)
+}
+
+func (s *state) saveFrom(at tiers.Offset) error {
+	switch {
+	case s.local.LocalLogStart() == s.local.LogEnd():
+		return nil
+	case s.setAside == nil:
+		return s.local.SaveFrom(at)
+	}
+	return s.setAside(func(dir string) error { return s.local.SaveIn(dir, at) })
 }

@@ -154,6 +154,9 @@ func (s *state) reconcile(o opening) error {
 		s.timestamps.trustFrom(s.id.Seal.Offset)
 		return s.openSealed(o)
 	}
+	if err := s.compareWithLeader(o); err != nil {
+		return err
+	}
 	if s.id.Leads() {
 		err := s.lead(o)
 		s.timestamps.trustFrom(s.authority().End)

@@ -138,7 +138,7 @@ func (o opening) outside(call func()) {
 }
 
 func newState(id Identity, c Config, d Deps) *state {
-	s := &state{config: c, history: newHistory(d.NewID()), incarnation: 1}
+	s := &state{config: c, history: newHistory(d.NewID()), incarnation: 1, setAside: d.SetAside}
 	s.environment = environment{
 		id: id, place: id.Name.String(), opened: d.Now(), cluster: d.Cluster, bucket: d.Cache != nil,
 		now: d.Now, newID: d.NewID, jitter: d.Jitter, log: d.Log.With("partition", id.Name.String()), metrics: d.Metrics.collectors(),

@@ -213,6 +213,11 @@ type Deps struct {
 	Continuations ContinuationRecord
 	// Unelected means that the partition has no leader since a rebuild, and that its replicas' logs are compared.
 	Unelected bool
+	// Rollbacks makes each log compare itself once with the bucket or its leader.
+	Rollbacks Rollbacks
+	// SetAside calls save with the name for a new directory, which it then shows to the operator. If it is nil, records
+	// are set aside as files in the log's own directory.
+	SetAside func(save func(dir string) error) error
 	// LostUpload counts as Acknowledged, unless the log has continued in a later leader epoch.
 	LostUpload LostUpload
 	// ReplicaEnd is the highest local log end among the other running replicas, or 0. A sealed partition

@@ -60,7 +60,8 @@ type state struct {
 	lagGauge metrics.Share // this partition's share of the upload lag gauge, in bytes
 
 	wal       objectFirst
-	excisions excisionState // the content of the erasure-checkpoint file
+	excisions excisionState                           // the content of the erasure-checkpoint file
+	setAside  func(save func(dir string) error) error // Deps.SetAside
 	continued continuationState
 
 	// Followers only.

@@ -22,7 +22,8 @@
 //   - N7: A node hands over its leaderships only for a lasting fault that another node does not have.
 //   - N8: Without a lease, a node serves only while all online nodes lack the database too. It then
 //     acknowledges only records that every replica has confirmed.
-//   - N9: A node that starts from an outdated copy of its disk counts as having lost the disk.
+//   - N9: A node that starts from an outdated copy of its disk counts as having lost the disk. One whose
+//     disk is newer than the database deletes no log that the database lacks.
 //   - N10: A node does not join with a bucket that lacks the cluster's writes, unless the operator takes
 //     it over, and never with another bucket than the running nodes. If it joins them during an outage
 //     of the bucket, it uses the bucket only after those checks.

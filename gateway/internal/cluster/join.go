@@ -16,12 +16,13 @@ type Disk struct {
 	ID      string // random, and stored in the directory
 	Known   bool   // the directory has been used by this node of this cluster
 	HasData bool   // it has partition directories
-	// Adopt is called before the directory is first recorded as this node's. It must store ID. rebuilt means that
-	// the topics come from a rebuild, so that they may lack a reassignment.
-	Adopt func(topics []control.Topic, rebuilt bool) error
+	// Adopt is called before the directory is first recorded as this node's, and after a rollback of the database. It
+	// must store ID. outdated means that the topics may lack a reassignment.
+	Adopt func(topics []control.Topic, outdated bool) error
 
-	Stamp    int64             // the last value given to SetStamp
-	SetStamp func(int64) error // stores it durably in the directory
+	Stamp    int64 // with Witness, the last value given to SetStamp
+	Witness  Witness
+	SetStamp func(int64, Witness) error // stores them durably in the directory
 	// SetAside renames a replica's directory, if there is one, so that the replica is copied again.
 	SetAside func(tiers.PartitionID) error
 }
@@ -31,6 +32,7 @@ type Disk struct {
 func Join(ctx context.Context, o Options, disk Disk) (*Member, error) {
 	m := &Member{o: o, process: newProcessID(), updates: make(chan struct{}, 1), failed: make(chan error, 1), isr: make(chan *isrChange)}
 	m.policyLock = make(chan struct{}, 1)
+	m.stamp.wake = make(chan struct{}, 1)
 	m.life, m.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.state.Store(&State{})
 	m.applied.Store(&Progress{})
@@ -202,14 +204,21 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	if err != nil {
 		return err
 	}
-	switch {
-	case previous.Disk != disk.ID:
-		if previous.Disk != "" {
-			m.o.Log.Warn("node has a new data directory; its replicas are out of sync until they catch up")
-		}
-		if err := disk.Adopt(topics, previous.Disk == "" && m.State().rebuilt()); err != nil {
+	var rolledBack bool
+	m.found, rolledBack = m.State().examine(disk, previous)
+	if rolledBack {
+		m.o.Log.Error("the control database is older than this node's data directory; logs that do not fit it are " +
+			"set aside, and `strandline status` shows them")
+	}
+	if previous.Disk != disk.ID || rolledBack {
+		if err := disk.Adopt(topics, rolledBack || previous.Disk == "" && m.State().rebuilt()); err != nil {
 			return err
 		}
+	}
+	switch {
+	case previous.Disk == "":
+	case previous.Disk != disk.ID:
+		m.o.Log.Warn("node has a new data directory; its replicas are out of sync until they catch up")
 	case diskLost:
 		m.o.Log.Warn("node has an outdated copy of its data directory; its replicas are out of sync until they catch up")
 		if err := m.recopyCompacted(disk, topics); err != nil {
@@ -252,16 +261,21 @@ func (m *Member) Leave(ctx context.Context) error {
 	m.tasks.Wait()
 	stamping, stop := context.WithTimeout(ctx, m.o.Lease/stampsPerLease)
 	defer stop()
-	m.stamp.advance(stamping, 0)
+	m.stamp.advance(stamping, 0, m.State(), false)
 	ctx, cancel := context.WithTimeout(ctx, m.o.Lease/2)
 	defer cancel()
-	_, err := update(ctx, m.o.Store, func(s *State) error {
+	s, err := update(ctx, m.o.Store, func(s *State) error {
 		if n := m.self(s); n != nil {
 			s.setStatus(n, Offline)
 			n.Lease, n.Flushed = 0, n.Flushed || m.flushed.Load()
-			n.Stamp = max(n.Stamp, m.stamp.stored.Load())
+			if s.confirmedBy(n) {
+				n.Stamp = max(n.Stamp, m.stamp.stored.Load())
+			}
 		}
 		return nil
 	})
+	if err == nil && s.confirmedBy(m.self(s)) {
+		m.stamp.advance(stamping, 0, s, true)
+	}
 	return err
 }

@@ -65,7 +65,8 @@ func (m *Member) renew(ctx context.Context) error {
 	var expired nodeIDs
 	s, err := m.update(ctx, func(s *State) error {
 		n := m.self(s)
-		if renewed, expired = false, nil; n == nil || s.Verified != s.record.Incarnation || n.Confirmed != s.Verified {
+		renewed, expired = false, nil
+		if !s.confirmedBy(n) {
 			return nil
 		}
 		status, _ := m.lease.status.Load().(Status)

@@ -75,6 +75,7 @@ type Member struct {
 	isr     chan *isrChange
 
 	stamp stamper
+	found Witness // at this start; only Join writes it
 
 	uncompared string // see Uncompared; only Join writes it
 

@@ -55,6 +55,10 @@ func (m *Member) Remove(ctx context.Context, id tiers.NodeID) error {
 		case s.leased(n):
 			return tiers.E(tiers.Conflict, op, "", "node %d is running: stop it first", id)
 		}
+		if s.Removed == nil {
+			s.Removed = map[tiers.NodeID]int64{}
+		}
+		s.Removed[id] = s.lastStamp(*s.Node(id))
 		s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return n.ID == id })
 		return nil
 	})

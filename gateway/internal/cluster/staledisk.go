@@ -24,13 +24,21 @@ func (d Disk) isCurrent(n *Node) bool { return d.ID == n.Disk && d.Stamp >= n.St
 
 // stamper advances the stamp of the data directory.
 type stamper struct {
-	write  func(int64) error // nil until the node has joined with the directory
-	turn   pause.Turn        // held during a write
-	stored atomic.Int64      // the directory durably has at least this stamp
+	write  func(int64, Witness) error // nil until the node has joined with the directory
+	node   tiers.NodeID
+	disk   string
+	stored atomic.Int64 // the directory durably has at least this stamp
+
+	urgent atomic.Bool // see NoteNewReplica
+	wake   chan struct{}
+
+	turn    pause.Turn // its holder may write, and owns witness
+	witness Witness
 }
 
-// advance stores a stamp above the last one and above floor. It does not outwait ctx for a hung disk.
-func (s *stamper) advance(ctx context.Context, floor int64) {
+// advance stores a stamp above the last one and above floor, with the one that record has. stopped means that
+// this is from the node's stop. It does not outwait ctx for a hung disk.
+func (s *stamper) advance(ctx context.Context, floor int64, record *State, stopped bool) {
 	if s.write == nil || s.turn.Take(ctx) != nil {
 		return
 	}
@@ -39,7 +47,9 @@ func (s *stamper) advance(ctx context.Context, floor int64) {
 		defer close(done)
 		defer s.turn.Release()
 		next := max(s.stored.Load(), floor) + 1
-		if s.write(next) == nil { // the partitions report a full or failed disk
+		s.witness = s.witness.observe(record, s.node, s.disk)
+		s.witness.Stopped = stopped
+		if s.write(next, s.witness) == nil { // the partitions report a full or failed disk
 			s.stored.Store(next)
 		}
 	}()
@@ -52,15 +62,28 @@ func (s *stamper) advance(ctx context.Context, floor int64) {
 // recordDisk makes disk the node's current directory. The node must have left the in-sync replicas of
 // whatever that directory may lack.
 func (m *Member) recordDisk(ctx context.Context, disk Disk, previous Node) error {
-	m.stamp.write = disk.SetStamp
-	m.stamp.stored.Store(disk.Stamp)
-	m.stamp.advance(ctx, previous.Stamp)
+	m.stamp.write, m.stamp.node, m.stamp.disk, m.stamp.witness = disk.SetStamp, m.o.Node, disk.ID, m.found
+	// The record's stamp is the evidence of a rollback, so it rises only after the directory has the finding.
+	m.stamp.advance(ctx, max(disk.Stamp, m.State().lastStamp(previous)), m.State(), false)
+	m.stamp.stored.CompareAndSwap(0, disk.Stamp)
+	err := m.updateSelf(ctx, func(s *State, n *Node) {
+		n.Disk, n.Stamp = disk.ID, m.stamp.stored.Load()
+		delete(s.Removed, n.ID)
+	})
+	if err != nil {
+		return err
+	}
+	m.stamp.advance(ctx, 0, m.State(), false)
 	m.tasks.Go(func() {
-		for pause.For(m.life, m.o.Lease/stampsPerLease) {
-			m.stamp.advance(m.life, 0) // the next renewal records it
+		for pause.Unless(m.life, m.o.Lease/stampsPerLease, m.stamp.wake) {
+			urgent := m.stamp.urgent.Swap(false)
+			m.stamp.advance(m.life, 0, m.State(), false) // the next renewal records it
+			if urgent {
+				m.confirmStamp(m.life)
+			}
 		}
 	})
-	return m.updateSelf(ctx, func(_ *State, n *Node) { n.Disk, n.Stamp = disk.ID, m.stamp.stored.Load() })
+	return nil
 }
 
 // recopyCompacted gives up the outdated replicas of untiered compacted topics that another node has in sync.

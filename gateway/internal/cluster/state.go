@@ -40,6 +40,8 @@ type State struct {
 	Bucket string `json:"bucket,omitempty"`
 	// BucketSince is when the cluster last moved to a copy, whose objects have new modification times.
 	BucketSince time.Time `json:"bucket_since,omitzero"`
+	// Removed has the last stamp of each removed node, whose return would otherwise look like a rollback.
+	Removed map[tiers.NodeID]int64 `json:"removed,omitempty"`
 
 	record control.ClusterRecord
 }

@@ -130,6 +130,21 @@ func (rd *Reader) OpenSegment(ctx context.Context, seg tiers.RemoteSegment) (Seg
 	return s, nil
 }
 
+// HeaderAt returns the header of the batch that has an offset in seg, or the zero value if there is none.
+func HeaderAt(
+	ctx context.Context, cache *remote.Cache, place string, seg tiers.RemoteSegment, at tiers.Offset,
+) (batch.Header, error) {
+	meta, err := cache.Meta(ctx, seg)
+	if err != nil {
+		return batch.Header{}, err
+	}
+	_, h, ok, err := Segment{cache: cache, seg: seg, meta: meta, place: place}.find(ctx, at)
+	if err != nil || !ok || h.BaseOffset > at {
+		return batch.Header{}, err
+	}
+	return h, nil
+}
+
 // failed maps a bucket error to a client-facing kind. A caller's timeout is not a bucket failure:
 // the data still arrives in the cache.
 func (s Segment) failed(ctx context.Context, op, key string, err error) error {

@@ -1,0 +1,88 @@
+package cluster
+
+// If the control database and the bucket are rolled back together, only the disks show it. Epochs and revisions are
+// poor evidence, because they advance again once other nodes run. A node's stamp in the cluster record does not: only
+// that node raises it. A directory therefore remembers the highest stamp that the record has had, and a record with
+// a lower one has lost commits.
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Witness is what a data directory remembers about the control database. It is stored with the stamp.
+type Witness struct {
+	Recorded    int64  `json:"recorded,omitempty"`    // the cluster record has had this stamp
+	Incarnation string `json:"incarnation,omitempty"` // of the database that had it
+	// Stopped means that Recorded is from the node's stop, and so covers everything that its logs have.
+	Stopped bool `json:"stopped,omitempty"`
+
+	// RolledBack is the stamp of the last start that found the record behind Recorded, or 0.
+	RolledBack int64 `json:"rolled_back,omitempty"`
+	// Doubted is the same for the last start that could not exclude a rollback. It is at least RolledBack.
+	Doubted int64 `json:"doubted,omitempty"`
+}
+
+// lastStamp returns the highest stamp that the record knows of a node, whose entry n may be new.
+func (s *State) lastStamp(n Node) int64 { return max(n.Stamp, s.Removed[n.ID]) }
+
+// examine compares a directory with its node's entry from before this start. It returns the directory's new witness,
+// and whether the database was rolled back.
+func (s *State) examine(disk Disk, previous Node) (_ Witness, rolledBack bool) {
+	w, last := disk.Witness, s.lastStamp(previous)
+	dropped := previous.Disk != "" && last == 0 // by a release that has no stamps
+	behind := last < w.Recorded && !dropped
+	// Recorded lags by up to a lease, but a database that has not restarted has lost nothing.
+	unseen := w.Recorded > 0 && !w.Stopped && w.Incarnation != s.Verified
+	if behind || unseen {
+		w.Doubted = disk.Stamp + 1
+	}
+	fresh := previous.Disk == "" && (s.rebuilt() || s.EmptyDisks) // a rebuild knows no node, and repeats no epoch
+	rolledBack = behind && !fresh
+	if rolledBack {
+		w.RolledBack = w.Doubted
+	}
+	w.Incarnation, w.Stopped = s.Verified, false
+	return w, rolledBack
+}
+
+// confirmedBy reports whether the database is known to have every write of the process of n, which may be nil. A
+// stamp that is raised before then could hide a rollback.
+func (s *State) confirmedBy(n *Node) bool {
+	return n != nil && s.Verified == s.record.Incarnation && n.Confirmed == s.Verified
+}
+
+// observe returns w with the stamp that s has for a node's directory.
+func (w Witness) observe(s *State, id tiers.NodeID, disk string) Witness {
+	if n := s.Node(id); s.confirmedBy(n) && n.Disk == disk {
+		w.Recorded, w.Incarnation = max(w.Recorded, n.Stamp), s.Verified
+	}
+	return w
+}
+
+// Rollbacks returns Witness.Doubted and Witness.RolledBack, which only Join changes.
+func (m *Member) Rollbacks() (doubted, certain int64) { return m.found.Doubted, m.found.RolledBack }
+
+// NoteNewReplica makes the directory a witness of the current assignments now, instead of within a lease. It does
+// not block.
+func (m *Member) NoteNewReplica() {
+	m.stamp.urgent.Store(true)
+	select {
+	case m.stamp.wake <- struct{}{}:
+	default:
+	}
+}
+
+// confirmStamp records the directory's stamp in the database, and then that in the directory.
+func (m *Member) confirmStamp(ctx context.Context) {
+	s, err := m.update(ctx, func(s *State) error {
+		if n := m.self(s); s.confirmedBy(n) {
+			n.Stamp = max(n.Stamp, m.stamp.stored.Load())
+		}
+		return nil
+	})
+	if err == nil { // otherwise a renewal records it
+		m.stamp.advance(ctx, 0, s, false)
+	}
+}
