@@ -249,6 +249,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		Metrics:     h.o.Metrics,
 	}
 	d.MayEvict = h.o.bucketPending
+	d.SetAside = func(save func(dir string) error) error { return h.setAsideWith(id.ID, save) }
 	d.Recovering, d.Unelected = h.o.Recovering, id.Leader == noLeader
 	if h.losses != nil {
 		d.Losses, d.Continuations = h.losses, h.losses
@@ -260,7 +261,6 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		d.SetElectable, d.Outage = m.SetElectable, m.Outage
 		d.FollowerLags = h.followerLags
 		d.Rollbacks.Possible, d.Rollbacks.Certain = m.Rollbacks()
-		d.SetAside = func(save func(dir string) error) error { return h.setAsideWith(id.ID, save) }
 	}
 	return d
 }

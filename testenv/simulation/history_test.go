@@ -135,7 +135,7 @@ func TestRecoverKeepsDiscardedRecordsDiscarded(t *testing.T) {
 				}
 				w.recoverWithoutDatabase()
 				w.wantAfterRecovery(p, a, values[:c.served], 20)
-				w.equal(len(b.glob("*-0/h*/*.stray")) > 0, strings.Contains(c.disks, "b"))
+				w.equal(len(b.glob("*-0.before-*/h1/*.log")) > 0, strings.Contains(c.disks, "b"))
 			})
 		})
 	}

@@ -28,7 +28,7 @@ func (s *state) yieldFrom(at tiers.Offset) (err error) {
 		s.log.Warn("setting aside records that a later leader has replaced in the bucket",
 			"from_offset", at, "end_offset", end)
 		s.history = newHistory(s.newID())
-		err = s.local.SaveFrom(max(at, s.local.LocalLogStart()))
+		err = s.saveFrom(max(at, s.local.LocalLogStart()))
 	}
 	if err == nil {
 		err = s.local.TruncateTo(at)
