@@ -143,7 +143,7 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		for i, t := range plans {
 			req.To, req.HistoryGen = new(client.Position(t.Offset)), t.HistoryGen // exclude records written since the dry run
 			if plans[i], err = trimAsPlanned(c, a, topic, t, req); err != nil {
-				err = fmt.Errorf("%s/%d: %w", topic, t.Partition, trimFailure(err))
+				err = fmt.Errorf("%s/%d: %w", topic, t.Partition, err)
 				return errors.Join(printTrimmed(c.OutOrStdout(), plans[:i]), err)
 			}
 		}
@@ -167,24 +167,41 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 	return err
 }
 
-// trimAsPlanned deletes only once it has printed all that the trash will lack. A gap that the plan did not foresee
-// does not stop it, because a trim must free a disk that has just filled.
+// trimAsPlanned deletes only once it has printed all that the trash will lack, if the leader can tell. A gap that the
+// plan did not foresee does not stop it, because a trim must free a disk that has just filled.
 func trimAsPlanned(
 	c *cobra.Command, a *adminFlags, topic string, plan client.Trimmed, req client.Trim,
 ) (client.Trimmed, error) {
 	const attempts = 3
-	if !plan.TrashUnknown {
+	if !plan.TrashUnknown && !req.FreeSpace && !req.AcceptLoss {
 		req.AcceptGap = &plan.TrashGap
 	}
+	uncertain := false // an earlier attempt may have trimmed
 	for attempt := 1; ; attempt++ {
 		done, err := a.client().Trim(c.Context(), topic, plan.Partition, req)
 		p, answered := errors.AsType[*client.Problem](err)
-		if !answered || p.TrashGap == (client.TrashGap{}) || attempt == attempts {
-			return done, err
+		switch {
+		case err == nil && uncertain && done.Offsets == 0: // that attempt has deleted the planned records
+			plan.Done = true
+			return plan, nil
+		case err == nil:
+			return done, nil
+		case answered && req.AcceptGap != nil && lacksAcceptGap(p):
+			fmt.Fprintln(c.ErrOrStderr(), "warning:", trashUnknownText)
+			req.AcceptGap = nil
+		case answered && p.TrashGap != (client.TrashGap{}) && attempt < attempts:
+			warnOfTrashGap(c, topic, plan.Partition, p.TrashGap)
+			req.AcceptGap = &p.TrashGap
+		default:
+			return done, trimFailure(err, uncertain)
 		}
-		warnOfTrashGap(c, topic, plan.Partition, p.TrashGap)
-		req.AcceptGap = &p.TrashGap
+		uncertain = uncertain || p.Outcome == client.OutcomeUnknown
 	}
+}
+
+// lacksAcceptGap reports whether a node of release 0.6.0 or earlier has become the leader since the dry run.
+func lacksAcceptGap(p *client.Problem) bool {
+	return p.Status == http.StatusBadRequest && strings.Contains(p.Detail, `unknown field "accept_gap"`)
 }
 
 func anyTrimmed(plans []client.Trimmed) bool {
@@ -202,10 +219,15 @@ func nothingDeleted(err error) error {
 }
 
 // trimFailure adds the outcome to the error of a confirmed trim if no node has reported one. Then only a refusal is
-// known to have changed nothing.
-func trimFailure(err error) error {
+// known to have changed nothing. If an earlier attempt is uncertain, so is the whole trim.
+func trimFailure(err error, uncertain bool) error {
 	p, answered := errors.AsType[*client.Problem](err)
-	if answered && (p.Outcome != "" || p.Status < http.StatusInternalServerError) {
+	switch {
+	case answered && p.Outcome == client.OutcomeUnknown:
+		return err
+	case uncertain:
+		return fmt.Errorf("%w; that was the last of several attempts; %w", err, broker.ErrTrimUnknown)
+	case answered && (p.Outcome != "" || p.Status < http.StatusInternalServerError):
 		return err
 	}
 	return fmt.Errorf("%w; %w", err, broker.ErrTrimUnknown)

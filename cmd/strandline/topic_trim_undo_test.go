@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -132,5 +133,53 @@ func TestTrimWithoutAnAnswerHasAnUnknownOutcome(t *testing.T) {
 		if code != 1 || strings.Contains(errs, "the outcome is unknown") != c.unknown {
 			t.Errorf("%s: code %d: %s", name, code, errs)
 		}
+	}
+}
+
+func TestTrimRepeatsARefusedRequest(t *testing.T) {
+	t.Parallel()
+	const unknown = "the outcome is unknown"
+	earlier := client.Problem{Status: http.StatusBadRequest, Detail: `read body: json: unknown field "accept_gap"`}
+	unchanged := client.Problem{Status: http.StatusConflict, Outcome: client.OutcomeUnchanged}
+	uncertain := client.Problem{
+		Status: http.StatusConflict, Outcome: client.OutcomeUnknown, TrashGap: client.TrashGap{End: 1},
+	}
+	for name, c := range map[string]struct {
+		flag     string
+		problems []client.Problem // of the first attempts
+		sent     []bool           // whether each attempt has accept_gap
+		code     int
+		want     string
+	}{
+		"earlier leader":          {"", []client.Problem{earlier}, []bool{true, false}, 0, trashUnknownText},
+		"accepted loss":           {"--accept-loss", nil, []bool{false}, 0, ""},
+		"freed space":             {"--free-space", nil, []bool{false}, 0, ""},
+		"unknown, then unchanged": {"", []client.Problem{uncertain, unchanged}, []bool{true, true}, 1, unknown},
+		"unknown, then done":      {"", []client.Problem{uncertain}, []bool{true, true}, 0, "deleted the records"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var sent []bool
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				var in client.Trim
+				_ = json.NewDecoder(r.Body).Decode(&in)
+				var answer any = client.Trimmed{Offset: 1, Offsets: 1}
+				if in.Confirm {
+					answer = client.Trimmed{LogStart: 1, Offset: 1, Done: true}
+					if i := len(sent); i < len(c.problems) {
+						answer = c.problems[i]
+						w.WriteHeader(c.problems[i].Status)
+					}
+					sent = append(sent, in.AcceptGap != nil)
+				}
+				_ = json.NewEncoder(w).Encode(answer)
+			}))
+			defer server.Close()
+			s := &shell{t: t, admin: server.Listener.Addr().String()}
+			s.expect(c.code, "topic trim t/0 --to 1 --yes "+c.flag, c.want)
+			server.Close() // waits for the handlers
+			if !slices.Equal(sent, c.sent) {
+				t.Errorf("the attempts had accept_gap: %v, want %v", sent, c.sent)
+			}
+		})
 	}
 }
