@@ -28,7 +28,7 @@ type Trim struct {
 	// AcceptLoss continues despite Trimmed.UndoObstacle.
 	AcceptLoss bool
 	// AcceptGap, if set, has the only offsets that the trash may lack. For any others, the trim fails with a
-	// TrashGapError. FreeSpace and AcceptLoss override it.
+	// TrashGapError. It ignores earlier losses, and has no effect with FreeSpace, AcceptLoss or no trash.
 	AcceptGap *TrashGap
 }
 
@@ -90,6 +90,9 @@ func (b *Broker) PlanTrim(ctx context.Context, topic string, index int32, t Trim
 	if b.o.Trash.Promises(in) {
 		out.UndoObstacle = trash.Unstable(marks, out.Offset)
 	}
+	held := trash.HeldFrom(o)
+	m := trash.ManifestOf(o.SpanBelow(out.Offset))
+	marks.RemoteEnd, _ = m.Unkept(held) // the watermark itself stops at an earlier loss
 	out.TrashGap = b.trashGap(in, marks, b.diskShort(), out.Offset)
 	return out, nil
 }

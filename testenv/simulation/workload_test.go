@@ -252,9 +252,7 @@ func (w *world) trimAsPreviewed(p *partition, before view, to int64) error {
 	p.locked(func() { p.trimTo = max(p.trimTo, to) })
 	request.DryRun, request.Confirm = false, true
 	gap := preview.TrashGap
-	if before.era == 0 { // a permitted loss leaves holes that no preview names, and undoTrims allows for those
-		request.AcceptGap = &gap
-	}
+	request.AcceptGap = &gap
 	_, err = api.Trim(w.ctx, p.topic.name, p.index, request)
 	if gap.Start < gap.End {
 		p.locked(func() { p.unkept = append(p.unkept, [2]int64{gap.Start, gap.End}) })

@@ -25,7 +25,7 @@
 //     erase requests wait for that.
 //   - TRASH-7: A trim or purge fails while an open transaction or replication keeps part of it out of the trash,
 //     unless the loss was accepted. Its preview names that obstacle. A trim that carries its preview's gap also fails
-//     if the trash would lack other offsets, whatever the cause.
+//     if the trash would lack other offsets that the leader or the WAL still has, whatever the cause.
 //   - TRASH-8: A transaction that has staged a group offset in a partition delays its deletion or purge, like one
 //     that has records there. Otherwise a restored group would process that transaction's input again.
 //   - TRASH-9: An erase request keeps the other records of a readable segment restorable. It uploads a rewrite, which

@@ -160,6 +160,26 @@ func (m *Manifest) Gaps() (gaps [][2]tiers.Offset) {
 	return gaps
 }
 
+// Unkept returns the range that covers the gaps at and above held, which is empty if there are none. Given HeldFrom,
+// those are the offsets that the removal itself loses.
+func (m *Manifest) Unkept(held tiers.Offset) (from, end tiers.Offset) {
+	gaps := slices.DeleteFunc(m.Gaps(), func(g [2]tiers.Offset) bool { return g[1] <= held })
+	if len(gaps) == 0 {
+		return m.To, m.To
+	}
+	return max(gaps[0][0], held), gaps[len(gaps)-1][1]
+}
+
+// HeldFrom returns the first offset on a leader's disk or in the WAL. Below it, whatever the remote segments lack was
+// lost earlier. Call it before SpanBelow, so that the span has all that was evicted.
+func HeldFrom(o *partition.Owner) tiers.Offset {
+	v := o.View()
+	if o.Identity().Seal.Sealed() {
+		return min(v.LocalLogStart, v.WAL.Start)
+	}
+	return v.LocalLogStart
+}
+
 // Size estimates the bytes of the records. A segment counts by the share of its offsets.
 func (m *Manifest) Size() (bytes int64) {
 	for _, p := range m.Pieces {

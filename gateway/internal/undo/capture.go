@@ -34,9 +34,10 @@ type captureCall struct {
 type captured struct {
 	Range     trash.Range
 	Pieces    []trash.Piece
-	Obstacle  string // as in uploaded
-	Unstable  bool   // as in uploaded; not from release 0.5.0
-	Abandoned bool   // the last replica has removed its files
+	HeldFrom  tiers.Offset // see trash.HeldFrom; not from releases up to 0.6.0
+	Obstacle  string       // as in uploaded
+	Unstable  bool         // as in uploaded; not from release 0.5.0
+	Abandoned bool         // the last replica has removed its files
 }
 
 func (s *Service) capture(ctx context.Context, t control.Topic, c captureCall) (uploaded, error) {
@@ -56,7 +57,7 @@ func (s *Service) capture(ctx context.Context, t control.Topic, c captureCall) (
 	}
 	err := s.o.Broker.FollowLeaders(ctx, patience, []tiers.TopicPartition{tp}, attempt)[0]
 	m := trash.Manifest{Range: out.Range, Pieces: out.Pieces, Leaderless: out.Abandoned}
-	return uploaded{m, out.Obstacle, out.Unstable}, err
+	return uploaded{m, out.HeldFrom, out.Obstacle, out.Unstable}, err
 }
 
 // canHaveLeader reports whether a partition has a leader, or gets one without a node's return.
@@ -114,9 +115,10 @@ func (s *Service) captureLocal(ctx context.Context, c captureCall) (out captured
 	}
 	out.Range.To = end // a brief call only shows whether the history was used
 	if !c.Brief {
+		held := trash.HeldFrom(o)
 		span := o.SpanBelow(end)
 		m := trash.ManifestOf(span)
-		out = captured{Range: m.Range, Pieces: m.Pieces}
+		out = captured{Range: m.Range, Pieces: m.Pieces, HeldFrom: held}
 		if span.Uploading && m.From < m.To {
 			out.Obstacle, out.Unstable = cmp.Or(unstable, obstacleOf(err)), unstable != ""
 		}

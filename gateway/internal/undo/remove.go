@@ -82,14 +82,14 @@ func (s *Service) remove(ctx context.Context, what broker.Removal, remove func(c
 	return remove(ctx)
 }
 
-// checkGaps fails if a manifest lacks offsets that the request has not accepted (TRASH-7). A preview cannot know that
+// checkGaps fails if the removal loses offsets that the request has not accepted (TRASH-7). A preview cannot know that
 // a disk will fill, or that another node will lead, so only this check makes it binding.
 func (r *removal) checkGaps(u uploaded) error {
-	gaps := u.Gaps()
-	if r.AcceptGap == nil || r.AcceptLoss || len(gaps) == 0 {
+	gap := broker.TrashGap{Cause: "the leader cannot upload them"}
+	gap.Start, gap.End = u.Unkept(u.heldFrom)
+	if r.AcceptGap == nil || r.AcceptLoss || gap.Start == gap.End {
 		return nil
 	}
-	gap := broker.TrashGap{Start: gaps[0][0], End: gaps[len(gaps)-1][1], Cause: "the leader cannot upload them"}
 	if r.AcceptGap.Start <= gap.Start && gap.End <= r.AcceptGap.End {
 		return nil
 	}
@@ -102,8 +102,9 @@ func (r *removal) checkGaps(u uploaded) error {
 // uploaded is the manifest of a history.
 type uploaded struct {
 	trash.Manifest
-	obstacle string // why it lacks records that a later attempt may get
-	unstable bool   // the obstacle is one of TRASH-7 and TRASH-8
+	heldFrom tiers.Offset // see trash.HeldFrom
+	obstacle string       // why it lacks records that a later attempt may get
+	unstable bool         // the obstacle is one of TRASH-7 and TRASH-8
 }
 
 // used reports whether any of the histories may have had records.
