@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/control/postgres"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/tiers/pause"
 )
@@ -34,12 +33,13 @@ func (n *Node) publishedDocuments(store control.DocumentStore) control.DocumentW
 	}
 }
 
-// writeLateSnapshots serves the requests until ctx ends.
+// writeLateSnapshots serves the requests until ctx ends. A snapshot includes the abandoned writes that PostgreSQL is
+// still committing, because it begins with a write, which waits for them.
 func (n *Node) writeLateSnapshots(ctx context.Context) {
 	for ctx.Err() == nil {
 		requested := n.late.requested.Next()
 		if n.late.due.Swap(false) {
-			for retry := pause.Doubling(time.Second, time.Minute); n.settledSnapshot(ctx) != nil; {
+			for retry := pause.Doubling(time.Second, time.Minute); n.broker.Snapshot(ctx) != nil; {
 				if !retry.Wait(ctx) {
 					return
 				}
@@ -50,14 +50,4 @@ func (n *Node) writeLateSnapshots(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-}
-
-// settledSnapshot writes a snapshot that includes the abandoned writes, which PostgreSQL can still be committing.
-func (n *Node) settledSnapshot(ctx context.Context) error {
-	if store, ok := n.store.(*postgres.Store); ok {
-		if err := store.Settle(ctx); err != nil {
-			return err
-		}
-	}
-	return n.broker.Snapshot(ctx)
 }

@@ -95,11 +95,6 @@ func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error)
 	return e.explain(op, err)
 }
 
-// Settle returns once every write that has failed with an unknown outcome is visible, or will never be.
-func (s *Store) Settle(ctx context.Context) error {
-	return s.explain("await earlier writes", s.settle(ctx))
-}
-
 // settle precedes each write. A commit is never cancelled, so it can outlast a caller that gives up. That caller then
 // releases whatever kept other writes back, such as a group's next generation, and those must not overtake it. The
 // commit's session holds its writer's lock until the outcome is visible.

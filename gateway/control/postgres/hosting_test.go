@@ -400,7 +400,7 @@ func abandonedCommit(t *testing.T, pg *pgsrv.Server) {
 		t.Fatalf("%d commits are visible that no standby has", n)
 	}
 	later, saw := make(chan error, 2), make(chan int64, 1)
-	go func() { later <- s.Settle(ctx) }()
+	go func() { later <- s.BeginSnapshot(ctx) }()
 	go func() {
 		later <- engine{s}.Write(ctx, "later write", func(in sqlstore.Tx) error {
 			return in.Query("SELECT count(*) FROM writers", nil, func(r sqlstore.Row) error {
@@ -418,10 +418,10 @@ func abandonedCommit(t *testing.T, pg *pgsrv.Server) {
 	}
 	requireStandby("")
 	must(0, errors.Join(<-later, <-later))
-	if <-saw != 1 {
+	if <-saw == 0 {
 		t.Error("the later write did not see the abandoned one")
 	}
-	await.True(t, "the commits end", func() bool { return value[int](t, conn, visible, record.Version) == 3 })
+	await.True(t, "the commits end", func() bool { return value[int](t, conn, visible, record.Version) == 4 })
 }
 
 // Nodes log in as a user whose sessions switch to the role that owns the tables.
