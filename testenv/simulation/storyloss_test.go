@@ -190,6 +190,10 @@ func (s *lossStory) check() {
 func (s *lossStory) read(p *lossPartition) (start, end int64) {
 	var got sighting
 	s.retry("reading "+p.String(), func() (err error) {
+		// A new leader's fetches can show an old high watermark, but this request fails until that has caught up.
+		if _, err := s.kafka.listOffset(p.partition, latest); err != nil {
+			return err
+		}
 		got, end, err = s.kafka.readPartition(p.partition)
 		if err == nil && got.unstable {
 			err = fmt.Errorf("the records from offset %d on are not stable", end)
