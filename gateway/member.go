@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
@@ -91,7 +92,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	takeOver := n.recovering && pending.TakeOver == stale.Location(n.bucket) && n.pending.Err() == nil
 	disk.Known = disk.Known || n.recovering && pending.Rebuilt // an empty disk is then an answer like any other
 	n.outdatedWAL.Store(n.recovering && pending.Rebuilt)
-	awaited := pending.Awaits(tiers.NodeID(n.c.NodeID))
+	awaited := pending.AwaitedNodes()
 	marker := n.c.DataDir + "/" + recovery.TakeOverFile
 	_, unmarked := n.d.FS.Stat(marker)
 	if n.d.TakeOver {
@@ -104,7 +105,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		Lease: n.c.Cluster.Lease, BalanceDelay: n.c.Cluster.BalanceDelay, SnapshotEvery: n.c.SnapshotInterval, Defaults: n.c.Topics.Defaults,
 		FirstLevel: format.Newest, ReplicationFactor: int16(n.c.Topics.DefaultReplicationFactor),
 		TakeOver: n.d.TakeOver || takeOver, Unchecked: n.pending.Err() != nil, AskPublished: n.askPublished,
-		Recovered: awaited,
+		Awaited: awaited,
 	}, disk)
 	if errors.Is(err, cluster.ErrOtherBucket) && errors.Is(unmarked, fs.ErrNotExist) { // nothing was taken over
 		_ = n.d.FS.Remove(marker) // it would only cause a verification
@@ -124,7 +125,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		return err
 	})
 	n.session, n.claimAt = n.member.Session(), n.d.Now()
-	if takeOver || awaited {
+	if takeOver || slices.Contains(awaited, n.session.Node) {
 		if err := recovery.Joined(ctx, store, n.session, takeOver); err != nil {
 			return err
 		}

@@ -192,10 +192,11 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 		for _, t := range all {
 			rules := m.policyOf(s, t)
 			for i, p := range t.Partitions {
-				t.Partitions[i] = s.rejoin(p, m.o.Node, diskLost, flushed, rules)
-				if m.o.Recovered && Recoverable(t, t.Partitions[i]) {
-					t.Partitions[i] = awaitReplicas(t.Partitions[i])
+				p = s.rejoin(p, m.o.Node, diskLost, flushed, rules)
+				if Recoverable(t, p) && slices.Contains(m.o.Awaited, p.Leader) {
+					p = awaitReplicas(p)
 				}
+				t.Partitions[i] = p
 			}
 		}
 		topics = all

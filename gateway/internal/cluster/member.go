@@ -46,8 +46,8 @@ type Options struct {
 	FirstLevel format.Level
 	// TakeOver accepts a bucket that lacks some of the cluster's writes, unless another node uses another bucket.
 	TakeOver bool
-	// Recovered means that this is the node's first start after a recovery, so a lost disk is no further loss.
-	Recovered bool
+	// Awaited has the nodes that have not started since a recovery, so that their lost disks are no further loss.
+	Awaited []tiers.NodeID
 	// Unchecked joins without using the bucket (see Inspection.Vouchers). Bucket must then fail until
 	// CheckBucket has passed.
 	Unchecked bool

@@ -48,8 +48,13 @@ func (p Pending) Store(ctx context.Context, s control.Store) error {
 	return editPending(ctx, s, session, func([]byte) ([]byte, error) { return json.Marshal(p) })
 }
 
-// Awaits reports whether a node has yet to start. p may be nil.
-func (p *Pending) Awaits(node tiers.NodeID) bool { return p != nil && slices.Contains(p.Awaited, node) }
+// AwaitedNodes returns the nodes that have yet to start. p may be nil.
+func (p *Pending) AwaitedNodes() []tiers.NodeID {
+	if p == nil {
+		return nil
+	}
+	return p.Awaited
+}
 
 // Joined records that a node has started, and whether it has made the bucket current again. A later loss of its disk
 // or a later rollback is then treated as usual.
