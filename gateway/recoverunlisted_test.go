@@ -39,6 +39,18 @@ func TestRecoverServesSegmentsThatTheRowsDoNot(t *testing.T) {
 			stopNode(s.t, s.Node)
 			copyObjects(s.t, whole, s.objects, keys...)
 		},
+		"a last segment that was restored after a recovery": func(s *site, _ []string) {
+			_, err := Rebuild(s.t.Context(), s.config, RebuildDeps{FS: s.disk, Bucket: s.objects})
+			s.must(err)
+			s.start()
+			stopNode(s.t, s.Node)
+			whole, keys := s.objects.Clone(), s.objects.Keys(remote.TopicsPrefix)[4:]
+			s.must(s.objects.Delete(s.t.Context(), keys...))
+			putBack(s.t, s.disk, mem.New(), controlPlane...)
+			_, err = Recover(s.t.Context(), s.config, RecoverDeps{FS: s.disk, Bucket: s.objects})
+			s.must(err)
+			copyObjects(s.t, whole, s.objects, keys...)
+		},
 		"a lost metadata object": func(s *site, keys []string) {
 			_, err := Rebuild(s.t.Context(), s.config, RebuildDeps{FS: s.disk, Bucket: s.objects})
 			s.must(err)

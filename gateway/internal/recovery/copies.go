@@ -106,14 +106,23 @@ func compareUploads(ctx context.Context, first, second surveyed) (firstLacks, se
 
 // endOf returns how far the segment of a metadata object reaches.
 func (b surveyed) endOf(ctx context.Context, key string) (end plan.Candidate, intact bool, _ error) {
+	m, err := b.readMeta(ctx, key)
+	if m == nil {
+		return end, false, err
+	}
+	return plan.Candidate{Epoch: m.Segment.Epochs.Last(), End: m.Segment.End}, true, err
+}
+
+// readMeta returns nil for a metadata object that is missing or corrupt.
+func (b surveyed) readMeta(ctx context.Context, key string) (meta *remote.SegmentMeta, _ error) {
 	_, _, err := remote.ReadSound(ctx, b, key, remote.MaxMetaSize, func(raw []byte) error {
 		m, err := remote.DecodeMeta(raw)
 		if err == nil {
-			end, intact = plan.Candidate{Epoch: m.Segment.Epochs.Last(), End: m.Segment.End}, true
+			meta = m
 		}
 		return err
 	})
-	return end, intact, unreachable(b.url, err)
+	return meta, unreachable(b.url, err)
 }
 
 // lastSegments has the segment with the highest base offset of each history.

@@ -11,73 +11,174 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// findUnlisted describes a segment that only a rebuild makes readable, or returns "".
-func (s *Survey) findUnlisted(ctx context.Context, b *surveyed) (found string, _ error) {
-	gaps, err := s.gapsOfRows(ctx)
-	if err != nil {
-		return "", err
-	}
-	partitions := partitionsOf(s.state)
-	inGap, bare := map[tiers.SegmentID]remote.SegmentName{}, map[tiers.SegmentID]bool{}
-	err = b.eachSegment(ctx, func(name remote.SegmentName, _ string) {
-		has := func(r seal.Range) bool { return r.From <= name.Base && name.Base < r.End }
-		if !name.Meta { // the records sort before their metadata object
-			bare[name.ID] = true
-			return
-		}
-		if bare[name.ID] && name.Gen == partitions[name.Partition].Gen && slices.ContainsFunc(gaps[name.Partition], has) {
-			inGap[name.ID] = name
-		}
-		delete(bare, name.ID)
-	})
-	if err != nil || len(inGap)+len(bare) == 0 {
-		return "", err
-	}
-	err = s.eachRow(ctx, func(row tiers.RemoteSegment) {
-		delete(inGap, row.ID) // its upload or its deletion is under way
-		p := partitions[row.Partition]
-		needed := row.State == tiers.CopyFinished && row.Gen == p.Gen && row.End > p.LogStart
-		if needed && bare[row.ID] && !s.marked { // a take-over has yet to replace such objects
-			found = "it has the row of " + remote.SegmentKey(row) + ", whose metadata object is lost"
-		}
-	})
-	if len(inGap) > 0 {
-		found = "it lacks " + human.Count(len(inGap), "segment") + " of the bucket"
-	}
-	return found, err
+// shortfall is what the rows of a partition lack, and the segments that may supply it.
+type shortfall struct {
+	gen   tiers.HistoryGen
+	start tiers.Offset
+	gaps  []seal.Range
+	tail  promotion.Tail // the last upload, if an earlier recovery has missed it
+
+	// The metadata objects of the complete segments that have no row. Of those that begin below the log start, only
+	// the last can reach into the log, and the trash may have many.
+	first string
+	keys  []string
 }
 
-// gapsOfRows returns the offsets that no finished row has, between a log's start and its last upload.
-//
-// An object beyond that is usually the harmless leftover of a replaced leader. It counts only for a topic with an
-// unfinished erase request, which must neither keep nor delete it.
-func (s *Survey) gapsOfRows(ctx context.Context) (map[tiers.PartitionID][]seal.Range, error) {
+// findUnlisted describes a segment that only a rebuild makes readable, or returns "".
+func (s *Survey) findUnlisted(ctx context.Context, b *surveyed) (string, error) {
 	partitions, served := partitionsOf(s.state), map[tiers.PartitionID][]seal.Range{}
+	needed := map[tiers.SegmentID]bool{} // has every row
 	err := s.eachRow(ctx, func(row tiers.RemoteSegment) {
-		if row.State == tiers.CopyFinished && row.Gen == partitions[row.Partition].Gen {
+		p := partitions[row.Partition]
+		live := row.State == tiers.CopyFinished && row.Gen == p.Gen && row.End > p.LogStart
+		needed[row.ID] = live
+		if live {
 			served[row.Partition] = extend(served[row.Partition], seal.Range{From: row.Base, End: row.End})
 		}
 	})
-	gaps, erasing := map[tiers.PartitionID][]seal.Range{}, rebuild.ErasingTopics(s.state)
+	if err != nil {
+		return "", err
+	}
+	lacking, err := s.shortfalls(served)
+	if err != nil {
+		return "", err
+	}
+	bare := map[tiers.SegmentID]string{}
+	err = b.eachSegment(ctx, func(name remote.SegmentName, key string) {
+		if !name.Meta { // the records sort before their metadata object
+			bare[name.ID] = key
+			return
+		}
+		_, listed := needed[name.ID] // also while its upload or its deletion is under way
+		switch l := lacking[name.Partition]; {
+		case listed || bare[name.ID] == "" || l == nil || l.gen != name.Gen:
+		case name.Base < l.start:
+			l.first = key
+		default:
+			l.keys = append(l.keys, key)
+		}
+		delete(bare, name.ID)
+	})
+	if err != nil {
+		return "", err
+	}
+	switch n, err := s.countUnlisted(ctx, b, lacking); {
+	case err != nil:
+		return "", err
+	case n > 0:
+		return "it lacks " + human.Count(n, "segment") + " of the bucket", nil
+	}
+	for id, key := range bare {
+		if needed[id] && !s.marked { // a take-over has yet to replace such objects
+			return "it has the row of " + key + ", whose metadata object is lost", nil
+		}
+	}
+	return "", nil
+}
+
+// shortfalls returns the partitions whose rows lack offsets that are known to have been uploaded.
+//
+// An object beyond those is usually the harmless leftover of a replaced leader. It counts only for a topic with an
+// unfinished erase request, which must neither keep nor delete it.
+func (s *Survey) shortfalls(served map[tiers.PartitionID][]seal.Range) (map[tiers.PartitionID]*shortfall, error) {
+	promoted, err := promotion.Of(s.state)
+	tails := map[tiers.PartitionID]promotion.Tail{}
+	for _, tail := range promoted.Tails {
+		tails[tail.Partition()] = tail
+	}
+	lacking, erasing := map[tiers.PartitionID]*shortfall{}, rebuild.ErasingTopics(s.state)
 	for _, t := range s.state.Topics {
 		for _, p := range t.Partitions {
 			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
-			log := seal.Range{From: p.LogStart, End: s.uploaded[id]}
+			l, log := &shortfall{gen: p.Gen, start: p.LogStart}, seal.Range{From: p.LogStart, End: s.uploaded[id]}
+			if tail := tails[id]; tail.Gen == p.Gen && tail.End > max(log.From, log.End) {
+				l.tail = tail
+			}
 			if erasing[t.ID] {
 				log.End = math.MaxInt64
+			} else if p.Seal.Sealed() && !p.Seal.Switching() { // the WAL releases only what was uploaded
+				log.End = max(log.End, s.inWAL[id].From)
 			}
-			if !t.Deleted() {
-				gaps[id] = without([]seal.Range{log}, slices.Concat(served[id], p.Seal.Lost))
+			l.gaps = without([]seal.Range{log}, slices.Concat(served[id], p.Seal.Lost))
+			if !t.Deleted() && (len(l.gaps) > 0 || l.tail.End > 0) {
+				lacking[id] = l
 			}
 		}
 	}
-	return gaps, err
+	return lacking, err
+}
+
+// countUnlisted counts the segments without a row that have records which the rows lack.
+func (s *Survey) countUnlisted(
+	ctx context.Context, b *surveyed, lacking map[tiers.PartitionID]*shortfall,
+) (n int, _ error) {
+	rows := map[tiers.PartitionID][]tiers.RemoteSegment{}
+	for id, l := range lacking {
+		if l.first != "" {
+			l.keys = append(l.keys, l.first)
+		}
+		if len(l.keys) > 0 {
+			rows[id] = nil
+		}
+	}
+	if len(rows) == 0 {
+		return 0, nil
+	}
+	err := s.eachRow(ctx, func(row tiers.RemoteSegment) {
+		known, wanted := rows[row.Partition]
+		if wanted && row.State == tiers.CopyFinished && row.Gen == lacking[row.Partition].gen {
+			rows[row.Partition] = append(known, row)
+		}
+	})
+	if err != nil {
+		return 0, err
+	}
+	for id, finished := range rows {
+		var newest *remote.SegmentMeta
+		if last, ok := (plan.Uploads{Rows: slices.Values(finished)}).Tail(); ok {
+			if newest, err = b.readMeta(ctx, remote.MetaKey(last)); err != nil {
+				return 0, err
+			}
+		}
+		for _, key := range lacking[id].keys {
+			m, err := b.readMeta(ctx, key)
+			if err != nil {
+				return 0, err
+			}
+			if m != nil && lacking[id].suppliedBy(m, newest) {
+				n++
+			}
+		}
+	}
+	return n, nil
+}
+
+// suppliedBy reports whether a segment has lacking records that the newest listed one, which may be nil, has not
+// discarded. No rebuild would serve the others, so each recovery would ask for another.
+func (l *shortfall) suppliedBy(m, newest *remote.SegmentMeta) bool {
+	if m.Segment.End == l.tail.End && m.Segment.Epochs.Last() == l.tail.Epoch {
+		return true
+	}
+	discarded := func(o tiers.Offset) bool {
+		if newest == nil {
+			return false
+		}
+		o = min(o, newest.Segment.End-1) // two histories that differ at an offset also differ after it
+		ours, theirs := m.Lineage.EpochFor(o), newest.Lineage.EpochFor(o)
+		return ours != theirs && ours != tiers.NoEpoch && theirs != tiers.NoEpoch
+	}
+	return slices.ContainsFunc(l.gaps, func(g seal.Range) bool {
+		first := max(g.From, m.Segment.Base)
+		return first < min(g.End, m.Segment.End) && !discarded(first)
+	})
 }
 
 // eachRow visits the database's segments without holding them in memory.
