@@ -49,7 +49,8 @@ func (r *run) inspect(ctx context.Context) error {
 	}
 	for range inspections {
 		r.begin(holder)
-		if err := r.read(ctx); err != nil || len(r.walLoss) == 0 || holder == nil || holder.Released {
+		err := r.read(ctx)
+		if whole := len(r.walLoss) == 0 && !r.walDamaged; err != nil || whole || holder == nil || holder.Released {
 			return err
 		}
 	}

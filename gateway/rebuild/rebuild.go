@@ -158,6 +158,8 @@ type pass struct {
 	lost      []remote.SegmentMeta // the ranges of classic partitions whose loss is accepted
 	lostInWAL []acceptedloss.Loss  // and those of object-first ones
 	repeats   []repeat
+	// walDamaged means that missing WAL objects stay in the index.
+	walDamaged bool
 	// generation is the claim generation before this run took the claim.
 	generation int64
 

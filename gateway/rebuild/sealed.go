@@ -111,10 +111,20 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 	index, _ := remoteindex.New(id, p.Gen, res.Kept) // the rows were validated
 	b := seal.Tiers{State: p.Seal, Start: p.LogStart, WAL: seal.Range{From: p.Seal.Offset, End: p.Seal.Offset}, Remote: index}
 	uploaded, _ := index.Highest(p.Seal.Epoch)
-	var lost []seal.Range
+	var lost, damaged []seal.Range
 	r.wal.Adopt(wal.Partition{ID: id, Gen: p.Gen, Topic: t.Name, Seal: p.Seal, LeaderEpoch: p.Epoch, LogStart: p.LogStart})
 	if bounds, ok := r.wal.Bounds(id, p.Gen); ok {
-		lost = r.wal.RepairUpTo(id, index.Coverage(b.Truth(max(bounds.From, b.Start), uploaded)), uploaded)
+		covered := index.Coverage(b.Truth(max(bounds.From, b.Start), uploaded))
+		// A recovery gives up nothing. If the offsets are known, the missing objects stay in the index as damage,
+		// which the leader repairs from the disks.
+		if r.opts.Recovering && r.wal.Err() == nil && covered < bounds.End && uploaded <= bounds.End {
+			damaged = without([]seal.Range{{From: covered, End: bounds.End}}, r.wal.Readable(id, p.Gen))
+		}
+		if len(damaged) == 0 {
+			lost = r.wal.RepairUpTo(id, covered, uploaded)
+		} else {
+			r.walDamaged = true
+		}
 		b.WAL, _ = r.wal.Bounds(id, p.Gen)
 	} else if uploaded > p.Seal.Offset {
 		b.WAL, r.report.CommitLogIncomplete = seal.Range{From: uploaded, End: uploaded}, true
@@ -146,7 +156,7 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 			"`strandline topic reopen TOPIC --accept-loss`", t.Name, p.Index, err)
 	}
 	var gaps []plan.Range
-	for _, gap := range slices.Concat(missing, lost) {
+	for _, gap := range slices.Concat(missing, lost, within(damaged, b.Missing(b.WAL.End))) {
 		gaps = append(gaps, plan.Range(gap))
 	}
 	res.SetWAL(plan.Range{From: b.WALStart(), End: max(b.WAL.End, b.Start)}, gaps)

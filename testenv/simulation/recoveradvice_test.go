@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -82,8 +83,10 @@ func TestDiskThatIsLostDuringARecoveryNeedsConsent(t *testing.T) {
 		w.produce(p, "acknowledged")
 		w.crashNodes(a)
 		w.wipeNodes(a)
-		w.startNodes(a, c)
+		w.startNodes(a)
 		w.leaderlessSteps(a, "lost its disk")
+		w.startNodes(c) // the recovery still awaits this one
+		w.leaderlessSteps(c, "lost its disk")
 	})
 }
 
@@ -127,4 +130,52 @@ func (w *world) startRefused(m *machine, words string) {
 	w.crashNodes(m)
 	w.rejected(refusal, words)
 	w.equal(gateway.NextCommand(refusal), "recover")
+}
+
+func TestRecoverLeavesLostWALObjectsToTheDisks(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		for _, wiped := range []int{0, 2, 3} {
+			size.play(t, func(w *world) {
+				w.start()
+				p, values := w.createOn("wal", settings{"diskless.enable": "true"}, w.machines...), numbered("v", 6)
+				w.produce(p, values[:2]...)
+				w.uploadAll(p, 2)
+				w.produce(p, values[2:4]...)
+				lost := w.bucket.Keys(remote.WALPrefix + "data/")
+				w.produce(p, values[4:]...)
+				w.sleep(lease) // for the replicas
+				w.loseDatabase(w.bucket)
+				w.must(w.bucket.Delete(w.ctx, lost...))
+				w.wipeNodes(w.machines[:min(wiped, len(w.machines))]...)
+				survives := wiped < len(w.machines)
+
+				for range 2 {
+					plan := w.applyRecover(w.newRecoverRun(nil))
+					want := "[wal/0, offsets [2,4)]"
+					if survives && w.single() {
+						want = "[]"
+					}
+					w.equal(slices.Concat(plan.Lost, plan.Unconfirmed), want)
+					w.equal(plan.Whole(), survives || !w.single())
+				}
+				w.own.setLost(false)
+				w.startNodes(w.machines...)
+				if !survives {
+					w.retry("the loss", func() error {
+						return containing(checked(w.machines[0].conditions())(w), "--accept-loss")
+					})
+					w.crashNodes(w.machines...)
+					w.startNodes(w.machines...)
+				}
+				w.passStatus(func(string) bool { return !survives })
+				w.produce(p, "next")
+				if survives {
+					w.wantValues(p, append(values, "next")...)
+				} else {
+					w.wantRecords(p, slices.Concat(atOffsets(0, values[:2]...), atOffsets(4, values[4], values[5], "next")))
+				}
+			})
+		}
+	})
 }
