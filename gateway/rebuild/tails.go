@@ -14,8 +14,12 @@ import (
 // noteLostTail remembers the last of the missing segments that follow a classic log.
 func (r *run) noteLostTail(id tiers.PartitionID, j *plan.Judgment) {
 	var missing []tiers.RemoteSegment
+	served := j.LogStart
+	if len(j.Kept) > 0 { // otherwise the judged log ends after the missing segments
+		served = max(served, j.LogEnd)
+	}
 	for ruling := range j.Rulings() {
-		if row := ruling.Segment; ruling.Verdict == plan.Missing && row.End > max(j.LogEnd, j.LogStart) {
+		if row := ruling.Segment; ruling.Verdict == plan.Missing && row.End > served {
 			row.State = tiers.CopyFinished
 			missing = append(missing, row)
 		}
