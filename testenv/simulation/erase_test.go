@@ -89,15 +89,16 @@ func (w *world) erased(p *partition, _ view) error {
 	if request.State != admin.EraseComplete {
 		return errors.Join(w.ctx.Err(), fmt.Errorf("%+v", request))
 	}
-	w.wantGone(p, covered, began)
+	w.wantGone(p, covered, began, request.Remaining)
 	return nil
 }
 
 var forever = time.Date(3000, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // wantGone searches for the values of records. A retry that arrives after the request began is rejected,
-// but stays in its WAL object until that is deleted.
-func (w *world) wantGone(p *partition, records []*record, began time.Time) {
+// but stays in its WAL object until that is deleted. A log that was set aside may keep them only if the
+// request has named such copies on its node.
+func (w *world) wantGone(p *partition, records []*record, began time.Time, remaining []string) {
 	var values, notRetried [][]byte
 	p.locked(func() {
 		for _, r := range records {
@@ -119,8 +120,11 @@ func (w *world) wantGone(p *partition, records []*record, began time.Time) {
 		m.mu.Lock()
 		disk := m.disk.KillCopy()
 		m.mu.Unlock()
+		named := strings.Contains(strings.Join(remaining, "\n"), fmt.Sprintf("saved on node %d,", m.id))
 		for _, name := range secrets.InFiles(disk, "/", values...) {
-			found = append(found, m.name+":"+name)
+			if !named || !strings.Contains(name, ".before-") {
+				found = append(found, m.name+":"+name)
+			}
 		}
 	}
 	if len(found) > 0 {

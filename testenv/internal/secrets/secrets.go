@@ -41,9 +41,6 @@ func InFiles(disk fsys.FS, dir string, needles ...[]byte) (found []string) {
 	entries, _ := disk.ReadDir(dir) // a lost disk has no files
 	for _, e := range entries {
 		name := path.Join(dir, e.Name())
-		if strings.Contains(e.Name(), ".before-") && e.IsDir() {
-			continue
-		}
 		if e.IsDir() {
 			found = append(found, InFiles(disk, name, needles...)...)
 		} else if data, _ := fsys.ReadFile(disk, name); holdsAny(data, needles) && !strings.HasSuffix(name, ".stray") {
