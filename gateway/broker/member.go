@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"io/fs"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
@@ -130,8 +131,11 @@ func (h *host) removeReplica(s *slot) {
 	for {
 		err := h.guard.MayDelete(s.life) // a rebuild must not expect the log here
 		// An object-first replica is in sync without a copy of the WAL, whose lost records may not be uploaded yet.
-		if _, absent := h.o.FS.Stat(dir); err == nil && absent == nil && s.identity.Seal.Sealed() && h.o.recovering() {
+		if err == nil && s.identity.Seal.Sealed() && h.o.recovering() {
 			err = h.setAsideWith(id, func(aside string) error { return h.o.FS.Rename(dir, aside) })
+			if errors.Is(err, fs.ErrNotExist) {
+				err = nil
+			}
 		}
 		if err == nil {
 			err = errors.Join(h.o.FS.RemoveAll(dir), h.o.Disk.Forget(id))

@@ -81,8 +81,12 @@ func (h *host) setAsideWith(id tiers.PartitionID, create func(dir string) error)
 	first := PartitionDir(h.o.DataDir, id) + AsideSuffix + h.o.Now().UTC().Format("20060102T150405")
 	dir := first
 	for n := 2; ; n++ {
-		if _, err := h.o.FS.Stat(dir); err != nil {
+		_, err := h.o.FS.Stat(dir)
+		if errors.Is(err, fs.ErrNotExist) {
 			break
+		}
+		if err != nil { // create may remove the directory, which must not be an earlier one
+			return err
 		}
 		dir = first + "." + strconv.Itoa(n)
 	}
