@@ -261,6 +261,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		d.SetElectable, d.Outage = m.SetElectable, m.Outage
 		d.FollowerLags = h.followerLags
 		d.Rollbacks.Possible, d.Rollbacks.Certain = m.Rollbacks()
+		d.InSync = func() bool { return h.inSync(id.ID) }
 	}
 	return d
 }

@@ -26,6 +26,16 @@ func (b *Broker) WithdrawIncomplete(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
+// inSync implements partition.Deps.InSync.
+func (h *host) inSync(id tiers.PartitionID) bool {
+	e := h.catalog.Load().byID[id.Topic]
+	if e == nil || int(id.Index) >= len(e.topic.Partitions) {
+		return false
+	}
+	p := e.topic.Partitions[id.Index]
+	return slices.Contains(p.InSync, h.o.Node.ID) || slices.Contains(p.Placement.Eligible, h.o.Node.ID)
+}
+
 // sharedISRs returns the partitions that rely on replicas, and can elect this node and another.
 func (h *host) sharedISRs() (slots []*slot) {
 	for _, e := range h.catalog.Load().entries {

@@ -45,7 +45,9 @@ type continuationState struct {
 	WALEnd tiers.Offset `json:"wal_end,omitempty"`
 
 	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible that compareWithBucket has handled
-	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that compareWithLeader has handled
+	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that noteFollowed has recorded
+	// Uncompared is the log end at which compareWithBucket has failed. Later batches are copies of the bucket's.
+	Uncompared tiers.Offset `json:"uncompared,omitempty"`
 }
 
 // applyContinuations sets aside the local records whose offsets were assigned again. It returns the offset of the

@@ -51,6 +51,9 @@ func (o *Owner) Position() (Position, error) {
 	if v.blank {
 		p.Next = tiers.NoOffset
 	}
+	if v.doubt != noDoubt {
+		p.Next, p.FetchedEpoch = tiers.NoOffset, tiers.NoEpoch
+	}
 	return p, nil
 }
 
@@ -203,6 +206,12 @@ type Beyond = replication.Beyond
 // preceding the leader's local log (KIP-405), or at the log start if the leader has everything
 // locally. Nothing is truncated until the new position is known.
 func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position, error) {
+	if o.View().doubt != noDoubt {
+		if err := o.settleDoubt(ctx, sent, b); err != nil {
+			return sent, err
+		}
+		return o.Position()
+	}
 	start, err := o.startFor(ctx, sent, b)
 	if err != nil {
 		return sent, err

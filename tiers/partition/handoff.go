@@ -116,6 +116,9 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 // place, possibly for long, so the leader uses all that the previous epoch proves. If it led then,
 // no higher watermark was exposed. If it followed, the previous leader has the records that it sent.
 func (s *state) inheritCommitted(got inherited) {
+	if s.doubt != noDoubt {
+		return
+	}
 	committed := got.committed
 	if s.id.Leads() && len(s.id.Eligible)+len(got.id.Eligible) > 0 && s.id.Epoch == got.id.Epoch+1 {
 		s.settled = got.settled
@@ -154,12 +157,16 @@ func (s *state) reconcile(o opening) error {
 		s.timestamps.trustFrom(s.id.Seal.Offset)
 		return s.openSealed(o)
 	}
-	if err := s.compareWithLeader(o); err != nil {
+	uncompared, err := s.uncomparedRollback(o)
+	if err != nil {
 		return err
 	}
 	if s.id.Leads() {
 		err := s.lead(o)
 		s.timestamps.trustFrom(s.authority().End)
+		if err == nil && uncompared { // a log that is too new to lead must still be compared as a follower
+			err = s.noteFollowed(o.deps.Rollbacks.Certain)
+		}
 		return err
 	}
 	if err := s.dropOverruled(o); err != nil {
@@ -170,6 +177,9 @@ func (s *state) reconcile(o opening) error {
 	}
 	s.committed = s.agreedBefore()
 	s.blank = s.isBlank()
+	if uncompared {
+		return s.doubtLog(o)
+	}
 	return nil
 }
 

@@ -34,6 +34,9 @@ func (s *state) checkComplete(end, durable tiers.Offset) error {
 // replica is in sync, the caller should start a leader epoch without this one in the ISR.
 func (o *Owner) Incomplete() bool {
 	v := o.View()
+	if v.doubt == refuted { // its log is about to be set aside
+		return true
+	}
 	return v.Err == nil && o.id.Seal.Phase != seal.Phase2 && slices.ContainsFunc(o.damage.Lost(), func(d local.Range) bool {
 		return !v.log.Uploaded(max(d.From, v.LocalLogStart), o.id.replicated(min(d.To, v.LocalLogEnd)))
 	})

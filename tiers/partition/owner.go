@@ -215,6 +215,8 @@ type Deps struct {
 	Unelected bool
 	// Rollbacks makes each log compare itself once with the bucket or its leader.
 	Rollbacks Rollbacks
+	// InSync reports whether the node is still in the ISR or eligible. If it is nil, the Identity decides.
+	InSync func() bool
 	// SetAside calls save with the name for a new directory, which it then shows to the operator. If it is nil, records
 	// are set aside as files in the log's own directory.
 	SetAside func(save func(dir string) error) error

@@ -6,16 +6,20 @@ package partition
 // appends anything, because later batches would match.
 
 import (
+	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/read"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -60,22 +64,29 @@ func compareBatches(own, other batch.Header, rewritten bool) likeness {
 // batchSource returns the header of the batch that has an offset, or the zero value.
 type batchSource func(tiers.Offset) (batch.Header, error)
 
-// compareTail compares the last local batches in [from, end) with another copy. last is the offset that decided.
-func (s *state) compareTail(from, end tiers.Offset, source batchSource) (_ likeness, last tiers.Offset, _ error) {
-	files := view.NewFiles(s.local.Snapshot())
-	defer files.Drop()
-	from = max(from, s.local.LocalLogStart())
+// localTail is the part of a local log whose last batches are compared with another copy.
+type localTail struct {
+	files     *view.Files
+	offsets   local.Range
+	logEnd    tiers.Offset
+	epoch     tiers.LeaderEpoch // unless it is NoEpoch, batches of other epochs prove nothing
+	rewritten bool
+}
+
+// compare also returns the offset that decided.
+func (t localTail) compare(source batchSource) (_ likeness, last tiers.Offset, _ error) {
+	from, end := max(t.offsets.From, t.files.Start()), t.offsets.To
 	for n := 0; n < maxProbes && end > from; n++ {
-		records, _ := files.Read(end-1, s.local.LogEnd(), 1, true, nil) // an unreadable batch proves nothing
+		records, _ := t.files.Read(end-1, t.logEnd, 1, true, nil) // an unreadable batch proves nothing
 		own := batchAt(records, end-1)
-		if own.Length == 0 || s.sealed() && own.LeaderEpoch != s.id.Seal.Epoch { // checkReplica drops a classic tail
+		if own.Length == 0 || t.epoch != tiers.NoEpoch && own.LeaderEpoch != t.epoch {
 			break
 		}
 		other, err := source(end - 1)
 		if err != nil {
 			return undecided, 0, err
 		}
-		if found := compareBatches(own, other, s.compacted()); found != undecided {
+		if found := compareBatches(own, other, t.rewritten); found != undecided {
 			return found, end - 1, nil
 		}
 		end = own.BaseOffset
@@ -93,27 +104,33 @@ func batchAt(records []byte, at tiers.Offset) batch.Header {
 
 // bucketBatch is the batchSource of the WAL and the remote segments. A lost or corrupt object has no batches.
 func (s *state) bucketBatch(o opening, at tiers.Offset) (h batch.Header, err error) {
-	if s.sealed() {
+	if status := s.wal.log.Status(); at >= status.Start {
 		var records []byte
-		if status := s.wal.log.Status(); at >= status.Start {
-			request := wal.ReadRequest{From: at, End: status.Published, MaxBytes: 1, MinOne: true}
-			o.outside(func() { records, err = s.wal.log.Read(o.ctx, request) })
-			if slices.ContainsFunc(s.wal.log.Damage(), func(d wal.Damage) bool { return d.From <= at && at < d.End }) {
-				err = nil
-			}
-			if !errors.Is(err, wal.ErrPruned) {
-				return batchAt(records, at), err
-			}
+		request := wal.ReadRequest{From: at, End: status.Published, MaxBytes: 1, MinOne: true}
+		o.outside(func() { records, err = s.wal.log.Read(o.ctx, request) })
+		if slices.ContainsFunc(s.wal.log.Damage(), func(d wal.Damage) bool { return d.From <= at && at < d.End }) {
+			err = nil
 		}
-		if err := s.readRows(o.ctx); err != nil { // a leader uploads before it prunes
-			return h, err
+		if !errors.Is(err, wal.ErrPruned) {
+			return batchAt(records, at), err
 		}
 	}
-	piece, where := s.index().Find(at, s.authority().Whole())
-	if where != remoteindex.Covered || o.deps.Cache == nil {
-		return h, nil
+	if err := s.readRows(o.ctx); err != nil { // a leader uploads before it prunes
+		return h, err
 	}
-	o.outside(func() { h, err = read.HeaderAt(o.ctx, o.deps.Cache, s.place, piece.Segment, at) })
+	o.outside(func() { h, err = uploadedBatch(o.ctx, o.deps.Cache, s.place, s.index(), s.authority().Whole(), at) })
+	return h, err
+}
+
+func uploadedBatch(
+	ctx context.Context, cache *remote.Cache, place string, index *remoteindex.Index, truth remoteindex.Truth,
+	at tiers.Offset,
+) (batch.Header, error) {
+	piece, where := index.Find(at, truth)
+	if where != remoteindex.Covered || cache == nil {
+		return batch.Header{}, nil
+	}
+	h, err := read.HeaderAt(ctx, cache, place, piece.Segment, at)
 	if fault.InObject(err) {
 		return batch.Header{}, nil
 	}
@@ -127,13 +144,21 @@ func (s *state) compareWithBucket(o opening) error {
 	if !due && (!s.continued.Ahead || status.Published <= s.continued.WALEnd) {
 		return nil
 	}
-	from, end := max(s.id.Seal.Offset, s.wal.start), min(status.Published, s.local.LogEnd())
-	found, last, err := s.compareTail(from, end, func(at tiers.Offset) (batch.Header, error) {
-		return s.bucketBatch(o, at)
-	})
+	end := min(status.Published, s.local.LogEnd())
+	if s.continued.Uncompared > 0 {
+		end = min(end, s.continued.Uncompared)
+	}
+	tail := localTail{
+		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: max(s.id.Seal.Offset, s.wal.start), To: end},
+		logEnd: s.local.LogEnd(), rewritten: s.compacted(),
+		epoch: s.id.Seal.Epoch, // checkReplica drops a classic tail
+	}
+	found, last, err := tail.compare(func(at tiers.Offset) (batch.Header, error) { return s.bucketBatch(o, at) })
+	tail.files.Drop()
 	if err != nil && s.id.Leader < 0 && !s.continued.Ahead { // the election must see this log; its epoch repeats this
 		s.log.Warn("failed to compare the local log with the bucket", "err", err)
-		return nil
+		s.continued.Uncompared = end
+		return s.local.SetContinuationCheckpoint(s.continued)
 	}
 	if err != nil {
 		return tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
@@ -143,67 +168,132 @@ func (s *state) compareWithBucket(o opening) error {
 			return err
 		}
 	}
+	wasAhead := s.continued.Ahead
 	if found == otherRecords || found == sameRecords && last >= s.continued.WALEnd {
 		s.continued.Ahead, s.continued.WALEnd = false, 0 // noteIfAhead then compares the log with the new end
 		s.refreshWAL()
 	}
-	s.continued.Compared = o.deps.Rollbacks.Possible
-	return s.local.SetContinuationCheckpoint(s.continued)
-}
-
-// compareWithLeader sets the log of a classic follower aside unless its leader has the same last batch. Truncating
-// it by leader epochs could leave other records at the leader's offsets, and would delete their only copy.
-func (s *state) compareWithLeader(o opening) error {
-	if o.deps.Rollbacks.Certain == 0 || s.id.alone() || o.deps.ReadReplica == nil {
+	s.continued.Compared, s.continued.Uncompared = o.deps.Rollbacks.Possible, 0
+	err = s.local.SetContinuationCheckpoint(s.continued)
+	if err != nil && !wasAhead { // a repetition is harmless, and a log on a full disk must open to free space
+		s.log.Warn("failed to record the comparison of the local log with the bucket", "err", err)
 		return nil
 	}
+	return err
+}
+
+// doubt is what a classic follower knows about records from before a rollback. Truncating them by leader epochs could
+// leave other records at the leader's offsets, and would delete their only copy. While it has a doubt, the follower
+// therefore fetches without a position. That acknowledges nothing, and its leader answers with the bounds of its log.
+type doubt int
+
+const (
+	noDoubt  doubt = iota
+	unproven       // the log has not been compared with the leader's
+	refuted        // it differs, and is set aside once the replica has left the ISR
+)
+
+// maxSilentAnswers is how often a running leader may return no local records before the log counts as different.
+const maxSilentAnswers = 3
+
+var errSilentLeader = errors.New("the leader did not return its records")
+
+// uncomparedRollback reports whether a classic log has neither led nor matched a leader since the last rollback.
+func (s *state) uncomparedRollback(o opening) (bool, error) {
+	if o.deps.Rollbacks.Certain == 0 || s.id.alone() || s.id.Leader < 0 {
+		return false, nil
+	}
 	err := s.local.ContinuationCheckpoint(&s.continued)
-	if err != nil || s.continued.Followed >= o.deps.Rollbacks.Certain || s.id.Leader < 0 {
-		return err
-	}
-	if !s.id.inSync() && s.local.LogEnd() > max(s.local.LocalLogStart(), s.id.LogStart) {
-		found, err := s.compareClassicTail(o)
-		if err == nil && found == otherRecords {
-			err = s.setAsideFrom(0)
-		}
-		if err != nil {
-			return tiers.E(tiers.Other, "open", s.place, "compare the local log with the leader's: %w", err)
-		}
-		if found == undecided { // an election may need this log, and the next leader epoch repeats the comparison
-			return nil
-		}
-	}
-	s.continued.Followed = o.deps.Rollbacks.Certain
+	return s.continued.Followed < o.deps.Rollbacks.Certain, err
+}
+
+// noteFollowed records that the log belongs to the history that has continued after a rollback.
+func (s *state) noteFollowed(rollback int64) error {
+	s.continued.Followed = rollback
 	return s.local.SetContinuationCheckpoint(s.continued)
 }
 
-// compareClassicTail is undecided only if the leader is offline or has no local records, and the bucket shows nothing.
-func (s *state) compareClassicTail(o opening) (likeness, error) {
-	readLeader := func(from, to tiers.Offset) (page DiskPage, err error) {
-		o.outside(func() { page, err = o.deps.ReadReplica(o.ctx, s.id.Leader, s.id, local.Range{From: from, To: to}) })
-		return page, err
+// doubtLog makes an opening follower compare its records with the leader's before it fetches any.
+func (s *state) doubtLog(o opening) error {
+	if s.local.LogEnd() <= max(s.local.LocalLogStart(), s.id.LogStart) {
+		return s.noteFollowed(o.deps.Rollbacks.Certain)
 	}
-	end := s.local.LogEnd()
-	first, _ := readLeader(0, noLimit)
-	answers := first.Segment != local.Range{}
-	found, _, err := s.compareTail(s.id.LogStart, end, func(at tiers.Offset) (batch.Header, error) {
-		if answers {
-			page, err := readLeader(at, end)
-			if h := batchAt(page.Records, at); err != nil || h.Length > 0 {
-				return h, err
+	s.doubt = unproven
+	if !s.id.inSync() { // its records must neither be served nor evicted
+		s.committed = s.local.LocalLogStart()
+	}
+	return nil
+}
+
+// settleDoubt sets the log of a follower aside unless its leader, which b describes, has the same last batch. After
+// an error, the next fetch repeats it.
+func (o *Owner) settleDoubt(ctx context.Context, sent Position, b Beyond) error {
+	const op = "compare the local log with the leader's"
+	found, err := o.compareWithLeader(ctx, b)
+	if err != nil && !errors.Is(err, errSilentLeader) {
+		return tiers.E(tiers.Other, op, o.place, "%w", err)
+	}
+	inSync := o.id.inSync() && (o.deps.InSync == nil || o.deps.InSync())
+	return o.try(ctx, op, func(s *state) error {
+		if closed := s.checkOpen(); closed != nil || s.doubt == noDoubt || sent.tokens != s.tokens() {
+			return closed
+		}
+		if err != nil { // an outage must not keep this log from an election
+			s.silentAnswers++
+			if s.silentAnswers < maxSilentAnswers {
+				return tiers.E(tiers.Conflict, op, s.place, "%w", err)
 			}
 		}
-		return s.bucketBatch(o, at)
+		if found != sameRecords {
+			if inSync {
+				s.doubt = refuted
+				return tiers.E(tiers.Conflict, op, s.place, "the logs differ after a rollback, so this replica leaves the ISR")
+			}
+			if err := s.setAsideFrom(0); err != nil {
+				return s.diskFailed("set records aside", err)
+			}
+			s.committed, s.blank = s.local.LocalLogStart(), s.isBlank()
+		}
+		if err := s.noteFollowed(o.deps.Rollbacks.Certain); err != nil {
+			return s.diskFailed("write checkpoint", err)
+		}
+		s.doubt = noDoubt
+		return nil
 	})
-	switch {
-	case !answers && found != otherRecords:
-		return undecided, nil // an outage must not keep this log from an election
-	case err != nil || found != sameRecords:
-		return otherRecords, err
+}
+
+func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (likeness, error) {
+	v, drop := o.pinned()
+	defer drop()
+	if v.Err != nil {
+		return undecided, v.Err
 	}
-	last, err := readLeader(end-1, noLimit)
-	if last.Segment.To < end { // a shorter leader would truncate the log, although the rest may be its only copy
-		return otherRecords, err
+	if v.doubt == refuted || v.LocalLogEnd > b.LogEnd { // the rest of a longer log may be its only copy
+		return otherRecords, nil
 	}
-	return sameRecords, nil
+	rows := sync.OnceValues(func() (*remoteindex.Index, error) { // the leader may just have uploaded
+		return catalog.Read(ctx, o.deps.Registry, o.id.ID, o.id.Gen)
+	})
+	tail := localTail{
+		files: v.log.Files, offsets: local.Range{From: b.LogStart, To: v.LocalLogEnd},
+		logEnd: v.LocalLogEnd, epoch: tiers.NoEpoch, rewritten: v.log.Compacted,
+	}
+	found, _, err := tail.compare(func(at tiers.Offset) (batch.Header, error) {
+		if at < b.LocalLogStart {
+			index, err := rows()
+			if err != nil {
+				return batch.Header{}, err
+			}
+			return uploadedBatch(ctx, o.deps.Cache, o.place, index, v.log.Whole(), at)
+		}
+		if o.deps.ReadReplica == nil {
+			return batch.Header{}, errSilentLeader
+		}
+		page, err := o.deps.ReadReplica(ctx, o.id.Leader, o.id, local.Range{From: at, To: b.LogEnd})
+		if err == nil && page.Segment == (local.Range{}) {
+			err = errSilentLeader
+		}
+		return batchAt(page.Records, at), err
+	})
+	return found, err
 }

@@ -68,6 +68,8 @@ type state struct {
 	leaderHighWatermark tiers.Offset
 	matched             tiers.Offset // the end of the last records from the leader, whose log has the same prefix
 	blank               bool         // the log is empty and must get its starting state from the leader
+	doubt               doubt
+	silentAnswers       int // see maxSilentAnswers
 
 	// Background work.
 	activities

@@ -1,0 +1,200 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// lateFollower is a stopped node 2, whose disk is from before a rollback.
+type lateFollower struct {
+	*world
+	leader *member
+
+	inSync   bool
+	answer   func() (DiskPage, error) // replaces the leader's disk
+	setAside int
+}
+
+// logOf returns a cluster of two nodes that have these batches in a leader epoch.
+func logOf(t *testing.T, epoch tiers.LeaderEpoch, batches ...[]byte) *cluster {
+	t.Helper()
+	c := newLeaderless(t, 2, func(*world) {})
+	c.epoch = epoch - 1
+	c.elect(1)
+	for _, b := range batches {
+		if err := c.nodes[1].append(append([]byte(nil), b...))[0].err; err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.sync(2)
+	return c
+}
+
+func newLateFollower(t *testing.T, lost, continued *cluster) *lateFollower {
+	t.Helper()
+	lost.end()
+	t.Cleanup(continued.end)
+	f := &lateFollower{world: lost.nodes[2].w, leader: continued.nodes[1]}
+	f.id = continued.identity(2)
+	f.tweak = func(d *Deps) {
+		d.Rollbacks, d.InSync = Rollbacks{Possible: 7, Certain: 7}, func() bool { return f.inSync }
+		d.SetAside = func(save func(string) error) error {
+			f.setAside++
+			return save(fmt.Sprint("/data/aside-", f.setAside))
+		}
+		d.ReadReplica = func(ctx context.Context, _ tiers.NodeID, _ Identity, want local.Range) (DiskPage, error) {
+			if f.answer != nil {
+				return f.answer()
+			}
+			return f.leader.ReadDisk(ctx, want)
+		}
+	}
+	return f
+}
+
+// fetch makes n fetches, and returns the last error.
+func (f *lateFollower) fetch(o *Owner, n int) (err error) {
+	for range n {
+		at, _ := o.Position()
+		res, refused := f.leader.fetchedBy(2, at, 1<<20)
+		switch err = refused; {
+		case res.Beyond != nil:
+			_, err = o.Restart(f.t.Context(), at, *res.Beyond)
+		case refused == nil:
+			_, err = o.Follow(f.t.Context(), at, Followed{Records: res.Records, Diverging: res.Diverging})
+		}
+	}
+	return err
+}
+
+func (f *lateFollower) want(o *Owner, next tiers.Offset, setAside int) {
+	f.t.Helper()
+	if at, err := o.Position(); err != nil || at.Next != next || f.setAside != setAside {
+		f.t.Fatalf("fetches at %d with %d logs set aside (%v), want %d and %d", at.Next, f.setAside, err, next, setAside)
+	}
+}
+
+func TestFollowerFetchesNothingUntilItHasComparedItsLog(t *testing.T) {
+	first, second, lost := one("first"), one("second"), one("lost")
+	for name, c := range map[string]struct {
+		own      [][]byte
+		setAside int
+	}{
+		"same records":   {own: [][]byte{first, second}},
+		"prefix":         {own: [][]byte{first}},
+		"other records":  {own: [][]byte{first, lost}, setAside: 1},
+		"longer own log": {own: [][]byte{first, second, lost}, setAside: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newLateFollower(t, logOf(t, 1, c.own...), logOf(t, 1, first, second))
+			o := f.open()
+			for _, outage := range []error{errors.New("unreachable"), nil} {
+				f.answer = func() (DiskPage, error) { return DiskPage{}, outage }
+				if len(c.own) <= 2 { // a longer log needs no answer
+					_ = f.fetch(o, maxSilentAnswers-1)
+				}
+				f.want(o, tiers.NoOffset, 0)
+			}
+			f.answer = nil
+			if err := f.fetch(o, 4); err != nil {
+				t.Fatal(err)
+			}
+			f.want(o, 2, c.setAside)
+			f.close(o)
+			o = f.open()
+			defer f.close(o)
+			f.want(o, 2, c.setAside)
+		})
+	}
+}
+
+func TestFollowerLeavesTheISRBeforeItSetsItsLogAside(t *testing.T) {
+	f := newLateFollower(t, logOf(t, 1, one("lost")), logOf(t, 1, one("new"), one("newer")))
+	f.inSync = true
+	o := f.open()
+	defer f.close(o)
+	wantKind(t, f.fetch(o, 3), tiers.Conflict)
+	f.want(o, tiers.NoOffset, 0)
+	if !o.Incomplete() {
+		t.Fatal("the replica does not ask to leave the ISR")
+	}
+	f.inSync = false
+	if err := f.fetch(o, 4); err != nil || o.Incomplete() {
+		t.Fatal(err, o.Incomplete())
+	}
+	f.want(o, 2, 1)
+}
+
+func TestLogThatIsTooNewToLeadIsComparedAsAFollower(t *testing.T) {
+	f := newLateFollower(t, logOf(t, 5, one("lost")), logOf(t, 2, one("new")))
+	leading := f.id
+	leading.Leader = leading.Node
+	_, err := openState(t.Context(), leading, f.config, f.deps(nil))
+	wantKind(t, err, tiers.StaleFence)
+	o := f.open()
+	defer f.close(o)
+	if err := f.fetch(o, 4); err != nil {
+		t.Fatal(err)
+	}
+	f.want(o, 1, 1)
+}
+
+type noContinuations struct{ ContinuationRecord }
+
+func (noContinuations) Continuations(context.Context, Identity) ([]Continuation, error) {
+	return nil, nil
+}
+
+type fullForContinuations struct{ fsys.FS }
+
+func (f fullForContinuations) OpenFile(name string, flag int, perm fs.FileMode) (fsys.File, error) {
+	if strings.HasSuffix(name, "continuation-checkpoint"+fsys.TempSuffix) {
+		return nil, syscall.ENOSPC
+	}
+	return f.FS.OpenFile(name, flag, perm)
+}
+
+func TestDoubtedLogOpensOnAFullDisk(t *testing.T) {
+	withSealRig(t, func(r *sealRig) {
+		r.switched()
+		r.writeSegments(110)
+		r.a.w.tweak = func(d *Deps) {
+			d.Continuations, d.Rollbacks.Possible, d.FS = noContinuations{}, 7, fullForContinuations{d.FS}
+		}
+		r.crash(nodeA, (*mem.FS).KillCopy)
+		r.equal(r.a.s.local.LogEnd(), 110)
+	})
+}
+
+func TestPostponedComparisonIgnoresLaterBatches(t *testing.T) {
+	withSealRig(t, func(r *sealRig) {
+		r.switched()
+		r.writeSegments(110)
+		r.a.runAll()
+		r.equal(r.walRange(), "[110,110)")
+		o := opening{ctx: r.t.Context(), deps: r.a.deps}
+		o.deps.Rollbacks.Possible = 7
+		compare := func(leader tiers.NodeID) error {
+			r.a.s.id.Leader = leader
+			defer func() { r.a.s.id.Leader = nodeA }()
+			return r.a.s.compareWithBucket(o)
+		}
+		r.first.bucket.Add(memory.Fault{Err: remote.ErrUnavailable, Sticky: true})
+		r.must(compare(-1))
+		r.writeSegments(120)
+		r.equal(errors.Is(compare(nodeA), remote.ErrUnavailable), true) // the WAL has only the later batch
+		r.first.bucket.Clear()
+	})
+}
