@@ -123,7 +123,11 @@ func (r *recoverer) open(ctx context.Context) (site recovery.Site, err error) {
 }
 
 // localDisk returns the node of this machine and its data directory, or nil if there is none or it is unreadable.
+// Only an empty directory shows a lost disk, because the command can also run on a machine that is no node.
 func (r *recoverer) localDisk() (tiers.NodeID, *cluster.Disk) {
+	if _, err := r.d.FS.Stat(r.c.DataDir); err != nil {
+		return 0, nil
+	}
 	id := identity{Node: r.c.NodeID}
 	raw, err := fsys.ReadFile(r.d.FS, r.c.DataDir+"/"+identityFile)
 	if err == nil {

@@ -60,7 +60,13 @@ func (w *world) recoverOnce(run *recoverRun) (*gateway.RecoveryPlan, error) {
 	if run.previous != nil {
 		deps.PreviousStore = run.previous.Through(transact)
 	}
-	plan, err := gateway.Recover(w.ctx, run.on.config(), deps)
+	config := run.on.config()
+	if run.on.id == 0 { // it is no node, but has the default ID
+		config.NodeID = 1
+	} else if !w.single() {
+		w.must(disk.MkdirAll(config.DataDir, 0o700)) // a lost disk leaves its mount point
+	}
+	plan, err := gateway.Recover(w.ctx, config, deps)
 	if run.previous == nil && strings.Contains(gateway.NextCommand(err), "--previous-control") {
 		run.previous = w.database.Swap(model.New(model.Options{}))
 		return w.recoverOnce(run)

@@ -76,7 +76,8 @@ func (s *Survey) Pending(takeOver string) Pending {
 // The notes of a cluster's plan about what the command cannot see.
 const (
 	unseenDisksNote = "this command cannot see the disks of other machines; if several are lost or outdated, run it " +
-		"on one of those nodes with its configuration, or start them and follow `strandline status`"
+		"on one of those nodes with its configuration and its data directory, even an empty one, " +
+		"or start them and follow `strandline status`"
 	laterLogsNote = "a node sets aside the log of any topic or partition that is newer than the recovered database; " +
 		"`strandline status` then shows how to import its records"
 )
