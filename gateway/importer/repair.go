@@ -52,7 +52,12 @@ func (r *Repair) Segments(
 			}
 		}
 		if len(rows) == 0 {
-			failures = append(failures, fmt.Errorf("the backup has no segment for offsets [%d,%d)", u.From, u.End))
+			err := fmt.Errorf("the backup has no segment for offsets [%d,%d)", u.From, u.End)
+			if log != nil && log.WAL != nil && log.WALStart < tiers.Offset(u.End) && tiers.Offset(u.From) < log.Truth.Bound {
+				err = fmt.Errorf("%w, but its write-ahead log has records there; `strandline import --from-bucket` "+
+					"restores them as a new topic", err)
+			}
+			failures = append(failures, err)
 			continue
 		}
 		together := len(rows) // the backup may have the segments from which the lost one was merged

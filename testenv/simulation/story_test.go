@@ -332,6 +332,8 @@ func TestStoryRegressions(t *testing.T) {
 		{"retention of an older bucket", "single loss: rebuild-on-old-bucket"},
 		{"retention of a cluster's older bucket", "cluster loss: rebuild-on-old-bucket"},
 		{"take-over of an emptied bucket", "single loss: evict empty-bucket"},
+		{"an emptied bucket, and a backup's WAL", "single loss-object-first: backup evict empty-bucket"},
+		{"an older bucket, and a backup's WAL", "cluster loss-object-first: save commit backup evict roll-back-bucket"},
 		{"unclean election among logs of different lengths", "cluster loss: stop-followers lose-disk"},
 		{"last in-sync node gone for good", "cluster loss: stop-followers abandon-leader"},
 	} {

@@ -83,6 +83,8 @@ func (s *lossStory) startAsAdvised(machines ...*machine) {
 		s.stopNodes(s.up()...)
 		has := func(flag string) bool { return slices.Contains(strings.Fields(command), flag) }
 		switch {
+		case has("recover") && s.needsBackup(), !has("rebuild") && !has("recover") && s.hasWALBackup():
+			s.recoverWithBackup()
 		case has("recover"):
 			s.runRecover(nil)
 		case has("rebuild"):
@@ -123,6 +125,31 @@ func (s *lossStory) tryStart(machines []*machine) (advised []string) {
 		})
 	}
 	return advised
+}
+
+// hasWALBackup reports whether the backup can have records that only `recover --backup` restores. The operator leaves
+// other records to a repair, so that the stories have those too.
+func (s *lossStory) hasWALBackup() bool { return s.backup != nil && s.hasObjectFirst() }
+
+// needsBackup reports whether the plan of a recovery asks for such a backup.
+func (s *lossStory) needsBackup() bool {
+	if !s.hasWALBackup() {
+		return false
+	}
+	run := s.newRecoverRun(nil)
+	run.dryRun = true
+	database := s.database.Load()
+	defer s.database.Store(database) // a dry run needs no new one
+	return strings.Contains(planText(s.applyRecover(run)), "repeat this command with --backup")
+}
+
+func (s *lossStory) recoverWithBackup() {
+	s.runRecover(s.target)
+	if s.bucket == s.target {
+		s.useBackup()
+		s.staleBackup = false
+		s.noteLoss()
+	}
 }
 
 // takeOver starts the first node with `serve --take-over`.

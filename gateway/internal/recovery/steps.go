@@ -22,6 +22,10 @@ func nodeList(ids []tiers.NodeID) string {
 
 // addSteps adds what the operator does afterwards. A cluster awaits the given nodes.
 func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
+	if s.site.BackupURL == "" && len(p.Lost)+len(p.Unconfirmed) > 0 {
+		p.Notes = append(p.Notes, "if you have a backup, repeat this command with --backup before you continue; "+
+			"a later repair cannot restore the records in its write-ahead log")
+	}
 	var first []string
 	if c.FromBackup {
 		first = append(first, "set bucket to "+p.Bucket)
