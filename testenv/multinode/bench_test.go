@@ -71,7 +71,8 @@ func throttle(b *testing.B, upstream string, rate int) (address string) {
 		}
 		defer server.Close()
 		go func() { io.Copy(server, client); server.Close() }()
-		for buf, n := make([]byte, 16<<10), 0; err == nil; {
+		for buf := make([]byte, 16<<10); err == nil; {
+			var n int
 			n, err = server.Read(buf)
 			link.Lock()
 			time.Sleep(time.Duration(n) * time.Second / time.Duration(rate))

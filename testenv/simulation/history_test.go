@@ -117,8 +117,13 @@ func TestRecoverKeepsDiscardedRecordsDiscarded(t *testing.T) {
 		lostUpload bool   // of the restored records
 		served     int
 	}{
-		{"", false, 20}, {"b", false, 20}, {"ab", false, 20},
-		{"", true, 10}, {"b", true, 10}, {"a", true, 20}, {"ab", true, 20},
+		{"", false, 20},
+		{"b", false, 20},
+		{"ab", false, 20},
+		{"", true, 10},
+		{"b", true, 10},
+		{"a", true, 20},
+		{"ab", true, 20},
 	} {
 		t.Run(fmt.Sprintf("disks=%s,lost upload=%t", c.disks, c.lostUpload), func(t *testing.T) {
 			directed(t, func(w *world, a, b, third *machine) {

@@ -237,7 +237,7 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 	}
 	meta, err := s.resumeMeta(o, bucket, tail, "cannot determine the next offset of an empty local log")
 	if err != nil && o.deps.Unelected && o.gone(tail, err) != nil {
-		return start, nil // another replica may have the records; if not, this one catches up when it leads
+		return start, nil //nolint:nilerr // another replica may have the records, or this one catches up as the leader
 	}
 	if err != nil {
 		return start, err
