@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
@@ -76,6 +77,9 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 	if err = errors.Join(err, terr, store.Close(), checkCheckpointed(d.FS, path+RebuiltSuffix)); err != nil {
 		return rep, errors.Join(err, removeRebuilt(d.FS, path))
 	}
+	if o.Recovering {
+		d.noteRenamed(&rep)
+	}
 	old := ReplacedSuffix + d.Now().UTC().Format("20060102T150405.000")
 	aside, err := broker.SetAside(d.FS, dir, topics, old)
 	if err != nil {
@@ -89,6 +93,16 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 		rep.Note("renamed directory %s to %s%s: %s", name, name, old, why)
 	}
 	return rep, d.replaceControl(old)
+}
+
+// noteRenamed names the directories that are set aside already, because an interrupted run has not reported its own.
+func (d InPlace) noteRenamed(rep *rebuild.Report) {
+	entries, _ := d.FS.ReadDir(d.Dir) // SetAside reports a failure
+	for _, e := range entries {
+		if e.IsDir() && strings.Contains(e.Name(), ReplacedSuffix) {
+			rep.Note("directory %s was renamed earlier; keep it, because it may be the only copy of its records", e.Name())
+		}
+	}
 }
 
 // checkCheckpointed rejects a closed database that still has a write-ahead log. SQLite does not report
