@@ -63,9 +63,8 @@ func (w *world) recoverOnce(run *recoverRun) (*gateway.RecoveryPlan, error) {
 	config := run.on.config()
 	if run.on.id == 0 { // it is no node, but has the default ID
 		config.NodeID = 1
-	} else if !w.single() {
-		w.must(disk.MkdirAll(config.DataDir, 0o700)) // a lost disk leaves its mount point
 	}
+	w.mount(run.on)
 	plan, err := gateway.Recover(w.ctx, config, deps)
 	if run.previous == nil && strings.Contains(gateway.NextCommand(err), "--previous-control") {
 		run.previous = w.database.Swap(model.New(model.Options{}))
@@ -75,6 +74,14 @@ func (w *world) recoverOnce(run *recoverRun) (*gateway.RecoveryPlan, error) {
 		w.note("%s", planText(plan))
 	}
 	return plan, err
+}
+
+// mount leaves a cluster's node with an empty data directory if its disk is lost.
+func (w *world) mount(m *machine) {
+	disk, dir := m.currentDisk(), m.config().DataDir
+	if _, err := disk.Stat(dir); err != nil && m.id > 0 && !w.single() {
+		w.must(disk.MkdirAll(dir, 0o700))
+	}
 }
 
 func planText(plan *gateway.RecoveryPlan) string {

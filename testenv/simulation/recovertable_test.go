@@ -123,6 +123,7 @@ func (w *world) prepareRecover(r ruin, s stores) *recoverRun {
 	} else if newest < r.database {
 		run.on = w.machines[0]
 	}
+	w.mount(run.on)
 	return run
 }
 

@@ -329,6 +329,7 @@ func TestStoryRegressions(t *testing.T) {
 		{"older bucket with released records", "cluster loss-object-first: save evict roll-back-bucket"},
 		{"election of a log that the bucket has passed", "cluster loss: fail-over fail-over-uploaded fail-over-uploaded"},
 		{"empty disks after two unclean elections", "cluster loss: fail-over fail-over-uploaded lose-disks"},
+		{"empty disks after a third one", "cluster loss: fail-over fail-over-uploaded fail-over lose-disks"},
 		{"retention of an older bucket", "single loss: rebuild-on-old-bucket"},
 		{"retention of a cluster's older bucket", "cluster loss: rebuild-on-old-bucket"},
 		{"take-over of an emptied bucket", "single loss: evict empty-bucket"},

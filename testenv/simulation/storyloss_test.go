@@ -240,6 +240,9 @@ func (s *lossStory) transact(commit bool) {
 func (s *lossStory) write(p *lossPartition, builder batch.Builder, transaction *string) *entry {
 	s.serial++
 	e := &entry{serial: s.serial}
+	if !s.single() {
+		e.epoch = int(p.row().Epoch)
+	}
 	record := batch.Record{Timestamp: time.Now().UnixMilli(), Value: []byte(e.value())}
 	part := kmsg.ProduceRequestTopicPartition{Partition: p.index}
 	part.Records = checked(builder.Build([]batch.Record{record}))(s.world)

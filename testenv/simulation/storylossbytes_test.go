@@ -49,18 +49,25 @@ func (p *lossPartition) find(h *holding, content []byte) (last *entry) {
 func (p *lossPartition) onDisk(m *machine) holding {
 	h := holding{records: map[*entry]bool{}, epoch: -1}
 	dir := fmt.Sprintf("%s-%d/h*/", p.topicID, p.index)
+	var epochs []string // each is followed by its start offset
+	for _, name := range m.glob(dir + "leader-epoch-checkpoint") {
+		content, _ := fsys.ReadFile(m.currentDisk(), name)
+		if fields := strings.Fields(string(content)); len(fields) > 2 { // after the version and the count
+			epochs, h.epoch = fields[2:], p.number(fields[len(fields)-2])
+		}
+	}
 	for _, name := range m.glob(dir + "*.log") { // in the order of their base offsets
 		content, _ := fsys.ReadFile(m.currentDisk(), name) // a running node may just have evicted it
 		if last := p.find(&h, content); last != nil {
 			h.last = last
 		} else if len(h.records) == 0 {
-			h.last = p.endingAt(int64(p.number(strings.TrimSuffix(path.Base(name), ".log"))))
-		}
-	}
-	for _, name := range m.glob(dir + "leader-epoch-checkpoint") {
-		content, _ := fsys.ReadFile(m.currentDisk(), name)
-		if fields := strings.Fields(string(content)); len(fields) > 2 { // after the version and the count
-			h.epoch = p.number(fields[len(fields)-2])
+			end, epoch := p.number(strings.TrimSuffix(path.Base(name), ".log")), -1
+			for pair := range slices.Chunk(epochs, 2) {
+				if p.number(pair[1]) < end && !p.w.single() {
+					epoch = p.number(pair[0])
+				}
+			}
+			h.last = p.endingAt(int64(end), epoch)
 		}
 	}
 	return h

@@ -19,6 +19,7 @@ import (
 type entry struct {
 	serial      int   // ascends over the whole story
 	offset, end int64 // end includes the marker of its transaction
+	epoch       int   // of its leader; unknown on a single node
 	aborted     bool
 	previous    *entry // nil for the first record
 }
@@ -116,10 +117,10 @@ func (l *partitionLedger) acknowledge(e *entry) error {
 // current reports whether a record is not discarded.
 func (l *partitionLedger) current(e *entry) bool { return lastOf(l.served).follows(e) }
 
-// endingAt returns the last record of a log that has only its end offset left.
-func (l *partitionLedger) endingAt(end int64) (last *entry) {
+// endingAt returns the last record of a log that has only its end offset left, and that record's epoch unless it is -1.
+func (l *partitionLedger) endingAt(end int64, epoch int) (last *entry) {
 	for _, e := range l.entries {
-		if e.end == end && (last == nil || !l.current(last)) {
+		if e.end == end && (last == nil || epoch < 0 && !l.current(last) || e.epoch <= epoch) {
 			last = e
 		}
 	}
