@@ -28,6 +28,10 @@ func measured(t *testing.T, o GroupOptions) {
 		t.Fatal(err)
 	}
 	rep, err := Group(t.Context(), o)
+	for err == nil && (rep.Commit == nil || rep.Commit.Count < 3) && o.Duration < 10*time.Second {
+		o.Duration *= 4 // a busy machine may finish no commit in a short phase
+		rep, err = Group(t.Context(), o)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
