@@ -51,7 +51,7 @@ func compareBatches(own, other batch.Header, rewritten bool) likeness {
 	case own.BaseOffset != other.BaseOffset || own.Next() != other.Next() || own.LeaderEpoch != other.LeaderEpoch,
 		own.ProducerID != other.ProducerID || own.Control() != other.Control():
 		return otherRecords
-	case own.Control(): // a repair writes a marker anew
+	case own.Control(): // a repair rebuilds a marker
 		return undecided
 	case own.ProducerEpoch != other.ProducerEpoch || own.BaseSequence != other.BaseSequence,
 		own.Count == other.Count && own.MaxTimestamp != other.MaxTimestamp,
