@@ -57,8 +57,9 @@ func (m *machine) run(command string) error {
 	return errors.New("the test cannot run " + command)
 }
 
-// lastResort waits for a condition, and returns its last command.
-func (m *machine) lastResort(code string) (command string) {
+// lastResort waits until a partition is leaderless, and returns the last command that the status advises.
+func (m *machine) lastResort() (command string) {
+	const code = "partition-leaderless"
 	m.w.await(code, func() bool {
 		all, _ := m.conditions()
 		if i := slices.IndexFunc(all, func(c admin.Condition) bool { return c.Code == code }); i >= 0 {
@@ -77,7 +78,7 @@ func (w *world) advised(refusal error) string {
 
 func TestUncleanElectionTakesTheLongestLog(t *testing.T) {
 	for name, elect := range map[string]func(*machine, *partition){
-		"advice of the status": func(m *machine, _ *partition) { m.w.must(m.run(m.lastResort("partition-leaderless"))) },
+		"advice of the status": func(m *machine, _ *partition) { m.w.must(m.run(m.lastResort())) },
 		"topic elect":          func(m *machine, _ *partition) { m.w.must(m.electByAPI()) },
 		"ElectLeaders":         func(m *machine, p *partition) { m.w.electUnclean(p, m) },
 		"automatic": func(m *machine, p *partition) {
@@ -137,7 +138,7 @@ func TestOutdatedCopyOfADiskCanHaveTheLongestLog(t *testing.T) {
 		c.crash(func(*mem.FS) *mem.FS { return snapshot })
 		w.startNodes(a, b, c)
 		w.require(p.row().Placement.DiskLost, "the copy was not noticed: %+v", p.row())
-		w.must(a.run(a.lastResort("partition-leaderless")))
+		w.must(a.run(a.lastResort()))
 		w.wantValues(p, numbered("v", 60)...)
 	})
 }
@@ -218,7 +219,7 @@ func TestAdviceEndsTheLossOfTheOnlyReplica(t *testing.T) {
 		w.uploadAll(p, 1)
 		w.produce(p, "lost")
 		w.stopNodes(c)
-		reopen := a.lastResort("partition-leaderless")
+		reopen := a.lastResort()
 		w.must(a.run(w.advised(a.run(reopen))))
 		w.must(a.run(reopen))
 		w.wantValues(p, "uploaded")
