@@ -39,3 +39,11 @@ func (u Uploads) has(meets func(tiers.RemoteSegment) bool) bool {
 	}
 	return false
 }
+
+// Discards reports whether the history of a partition's last upload, which ends at an offset, has discarded the record
+// that another lineage has at o.
+func Discards(last tiers.Lineage, end tiers.Offset, other tiers.Lineage, o tiers.Offset) bool {
+	o = min(o, end-1) // two histories that differ at an offset also differ after it
+	ours, theirs := last.EpochFor(o), other.EpochFor(o)
+	return ours != theirs && ours != tiers.NoEpoch && theirs != tiers.NoEpoch
+}

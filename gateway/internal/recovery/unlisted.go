@@ -168,12 +168,7 @@ func (l *shortfall) suppliedBy(m, newest *remote.SegmentMeta) bool {
 		return true
 	}
 	discarded := func(o tiers.Offset) bool {
-		if newest == nil {
-			return false
-		}
-		o = min(o, newest.Segment.End-1) // two histories that differ at an offset also differ after it
-		ours, theirs := m.Lineage.EpochFor(o), newest.Lineage.EpochFor(o)
-		return ours != theirs && ours != tiers.NoEpoch && theirs != tiers.NoEpoch
+		return newest != nil && plan.Discards(newest.Lineage, newest.Segment.End, m.Lineage, o)
 	}
 	return slices.ContainsFunc(l.gaps, func(g seal.Range) bool {
 		first := max(g.From, m.Segment.Base)
