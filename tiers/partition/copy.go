@@ -121,7 +121,8 @@ type attempt struct {
 	began  time.Time
 	repair *repairUpload // nil for a segment of the local log
 
-	outcomes []local.Outcome // of transactions whose markers may not be on disk yet
+	outcomes []local.Outcome   // of transactions whose markers may not be on disk yet
+	replaces []tiers.SegmentID // damaged segments that would hide this one, because they are longer
 }
 
 // newSegment describes a new remote segment with the offsets and the epochs of like.
@@ -323,7 +324,12 @@ type finishJob struct{ attempt }
 func (j finishJob) point() Point { return j.at("copy.uploaded") }
 
 func (j finishJob) run(ctx context.Context, t tools) outcome {
-	return finishDone{j.attempt, t.rows.CopyFinished(ctx, j.fence, j.Row)}
+	err := t.rows.CopyFinished(ctx, j.fence, j.Row)
+	// Until the longer segment is marked, the new one is a duplicate, so no eviction may rely on it before.
+	for i := 0; err == nil && i < len(j.replaces); i++ {
+		err = t.rows.DeleteStarted(ctx, j.fence, j.replaces[i])
+	}
+	return finishDone{j.attempt, err}
 }
 
 type finishDone struct {
@@ -359,7 +365,7 @@ func (r copyDone) on(s *state) {
 		return
 	}
 	if r.tokens == s.tokens() {
-		_ = s.catalog.Add(r.Row) // after an error the catalog reloads the row
+		_ = s.catalog.Add(r.Row, r.replaces...) // after an error the catalog reloads the row
 	} else {
 		s.catalog.Invalidate()
 	}

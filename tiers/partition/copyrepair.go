@@ -31,6 +31,9 @@ func (up *uploader) startRepair(s *state) bool {
 	}
 	a := attempt{Segment: s.newSegment(r.like, r.lineage), tokens: r.tokens, repair: r}
 	a.Row, a.Row.MaxTimestamp = upload.Replacing(a.Row, r.like), r.files.Segment.MaxTimestamp
+	if old, ok := s.index().Get(r.like.ID); ok && old.End > r.like.End {
+		a.replaces = []tiers.SegmentID{old.ID}
+	}
 	up.start(s, a)
 	return true
 }

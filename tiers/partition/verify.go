@@ -107,6 +107,7 @@ func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 	return f(&repair.Pass{
 		Host: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache, NewID: o.deps.NewID,
 		Replicas: o.deps.otherDisks(o.id), Recovering: o.deps.recovering() && o.id.Leads(),
+		Held: o.config.Load().Retention.LegalHold,
 	})
 }
 

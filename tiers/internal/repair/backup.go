@@ -6,12 +6,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -37,16 +38,21 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 	if first.Segment.Partition != id || first.Segment.Gen != gen {
 		return invalid(errors.New("the segment is from another topic of this name, or from before a purge"))
 	}
-	row, err := p.lostRow(v, first.Segment)
+	row, part, err := p.lostRow(ctx, v, first.Segment)
 	if err != nil {
 		return err
 	}
-	out, err := v.Files.NewCleaned(row.Base, row.End, p.NewID())
+	out, err := v.Files.NewCleaned(part.Base, part.End, p.NewID())
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	got, producers, err := readSegments(stream, first, row, out.Append)
+	got, producers, err := readSegments(stream, first, row, func(b []byte) error {
+		if h, _ := batch.Parse(b); h.Next() <= part.Base || h.BaseOffset >= part.End {
+			return nil
+		}
+		return out.Append(b)
+	})
 	switch {
 	case tiers.KindOf(err) == tiers.StorageFailed:
 		return err
@@ -55,18 +61,22 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 	case !got.equals(row):
 		return errOtherVersion(v)
 	}
-	f, err := out.Finish(got.aborted)
+	f, err := out.Finish(slices.DeleteFunc(got.aborted, func(a local.AbortedTxn) bool {
+		return a.Last < part.Base || a.Last >= part.End
+	}))
 	if err != nil {
 		return err
 	}
-	if _, err := p.lostRow(p.Latest(), first.Segment); err != nil { // an erase request may have begun
+	if _, _, err := p.lostRow(ctx, p.Latest(), first.Segment); err != nil { // an erase request may have begun
 		return err
 	}
-	f.Producers = producers
-	if err := p.Upload(ctx, v, row, f); err != nil {
+	if f.Producers = producers; part.End < row.End {
+		f.Producers = p.producersAt(ctx, v, part)
+	}
+	if err := p.Upload(ctx, v, part, f); err != nil {
 		return err
 	}
-	p.repaired(local.Range{From: row.Base, To: row.End}, "restored the remote segment from a backup")
+	p.repaired(local.Range{From: part.Base, To: part.End}, "restored the remote segment from a backup")
 	return nil
 }
 
@@ -75,8 +85,10 @@ func errOtherVersion(v *view.View) error {
 		"of compaction, an erasure or an election; `strandline import --from-bucket` restores them as a new topic")
 }
 
-// lostRow returns the description of the lost segment that begins with s.
-func (p *Pass) lostRow(v *view.View, s tiers.RemoteSegment) (tiers.RemoteSegment, error) {
+// lostRow returns the description of the lost segment that begins with s, and the part of it that the log lacks.
+func (p *Pass) lostRow(
+	ctx context.Context, v *view.View, s tiers.RemoteSegment,
+) (row, part tiers.RemoteSegment, _ error) {
 	for _, d := range p.Damage.Current(v) {
 		if d.Tier == tierLocal || !d.overlaps(s.Base, s.End) {
 			continue
@@ -84,14 +96,24 @@ func (p *Pass) lostRow(v *view.View, s tiers.RemoteSegment) (tiers.RemoteSegment
 		row, usable := v.Index.Get(d.segment)
 		if d.Tier == tierNone {
 			row = tiers.RemoteSegment{Base: s.Base, End: s.End, Epochs: s.Epochs, Size: s.Size, CRC32C: s.CRC32C}
-			usable = v.Tiered && !v.Compacted && max(s.Base, v.LogStart) >= d.From && s.End <= d.End
+			usable = v.Tiered && !v.Compacted
 		}
-		if _, end := remoteindex.SafeRange(row, v.Readable()); !usable || row.Base != s.Base || end < row.End {
-			return row, errOtherVersion(v)
+		part, known, err := p.servedPart(ctx, v, row)
+		if err != nil {
+			return row, part, err
 		}
-		return row, nil
+		if d.Tier == tierNone { // the offsets around the gap may have been given up since the backup
+			if part.End = min(part.End, d.End); d.From > v.LogStart {
+				part.Base = max(part.Base, d.From)
+			}
+			part.Epochs = plan.SegmentLineage(row.Epochs, part.Base, part.End)
+		}
+		if !usable || !known || row.Base != s.Base || part.End <= max(part.Base, v.LogStart) {
+			return row, part, errOtherVersion(v)
+		}
+		return row, part, nil
 	}
-	return s, tiers.E(tiers.Conflict, opRestore, v.Place, "offsets [%d,%d) are not known to be lost", s.Base, s.End)
+	return s, s, tiers.E(tiers.Conflict, opRestore, v.Place, "offsets [%d,%d) are not known to be lost", s.Base, s.End)
 }
 
 func readMeta(stream io.Reader) (*remote.SegmentMeta, error) {

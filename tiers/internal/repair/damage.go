@@ -25,6 +25,7 @@
 //     another replica.
 //   - If only the metadata object is missing or corrupt, the segment is rewritten from its records
 //     object.
+//   - A lost segment that ends with discarded records is replaced by one without them.
 //   - A corrupt local segment is restored from the bucket or the WAL, on followers too.
 //   - An object that is archived or inaccessible is not repaired, and the local copy is kept.
 //

@@ -71,7 +71,7 @@ func (p *Pass) completeFromBucket(ctx context.Context, v *view.View, r segmentRe
 	if r.offsets.From < v.OutdatedEnd { // it is about to be evicted
 		return false, nil
 	}
-	r.others = []Source{p.bucket(v)}
+	r.others = []Source{Bucket(v, p.Cache)}
 	found, err := r.salvage(ctx, nil)
 	if err != nil || len(found.lost) > 0 {
 		return false, err

@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/scanner"
 )
 
@@ -76,8 +77,8 @@ func scanPage(r io.ReaderAt, size int64, offsets, want local.Range) (records []b
 	return records, pos, err
 }
 
-// bucket returns the remote segments of v as a Source.
-func (p *Pass) bucket(v *view.View) Source {
+// Bucket returns the remote segments of v as a Source. cache may be nil.
+func Bucket(v *view.View, cache *remote.Cache) Source {
 	var last struct { // where the previous page ended
 		id   tiers.SegmentID
 		next tiers.Offset
@@ -85,7 +86,7 @@ func (p *Pass) bucket(v *view.View) Source {
 	}
 	return func(ctx context.Context, want local.Range) (out Page, err error) {
 		piece, where := v.Index.Find(max(want.From, v.LogStart), v.Whole()) // a follower's high watermark lags
-		if where != remoteindex.Covered || p.Cache == nil {
+		if where != remoteindex.Covered || cache == nil {
 			return out, nil
 		}
 		row := piece.Segment
@@ -93,9 +94,9 @@ func (p *Pass) bucket(v *view.View) Source {
 			last.id, last.pos = row.ID, 0
 		}
 		var read int64
-		rest := io.NewSectionReader(scanner.Open(ctx, p.Cache.Bucket(), row), last.pos, row.Size-last.pos)
+		rest := io.NewSectionReader(scanner.Open(ctx, cache.Bucket(), row), last.pos, row.Size-last.pos)
 		out.Segment, want.To = local.Range{From: row.Base, To: row.End}, min(want.To, piece.End)
-		if out.Aborted, err = p.abortedIn(ctx, row); err == nil {
+		if out.Aborted, err = abortedIn(ctx, cache, row); err == nil {
 			out.Records, read, err = scanPage(rest, rest.Size(), out.Segment, want)
 		}
 		if err != nil && fault.InObject(err) {
@@ -110,11 +111,11 @@ func (p *Pass) bucket(v *view.View) Source {
 }
 
 // abortedIn reads the transaction index of a remote segment.
-func (p *Pass) abortedIn(ctx context.Context, row tiers.RemoteSegment) ([]local.AbortedTxn, error) {
+func abortedIn(ctx context.Context, cache *remote.Cache, row tiers.RemoteSegment) ([]local.AbortedTxn, error) {
 	if !row.HasAborted {
 		return nil, nil
 	}
-	meta, err := p.Cache.Meta(ctx, row)
+	meta, err := cache.Meta(ctx, row)
 	if err != nil {
 		return nil, err
 	}

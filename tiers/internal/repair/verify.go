@@ -98,7 +98,8 @@ type Host interface {
 	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 	// RecordLoss makes the other replicas drop ranges that are about to be given up.
 	RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error
-	// Upload stores f as a new remote segment that reads prefer to like.
+	// Upload stores f as a new remote segment that reads prefer to like. If like is the start of a longer segment,
+	// that one is deleted.
 	Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error
 	// CloseActive rolls the active segment.
 	CloseActive(ctx context.Context, v *view.View) error
@@ -122,6 +123,7 @@ type Pass struct {
 	Replicas    []Source // the disks of the other replicas
 	RepairsDisk bool     // ScanDisk also repairs
 	Recovering  bool     // holes of a compacted log are restored too, as an older bucket or a backup would do
+	Held        bool     // the topic is on legal hold
 
 	deep       bool
 	dryRun     bool
@@ -286,7 +288,7 @@ func (p *Pass) repairLocal(ctx context.Context, v *view.View, r segmentRecords, 
 	// log may have been removed since.
 	inBucket := completed || sameRange || piece.Segment.Generation > 0
 	if p.accept && !p.replicated && !inBucket && !v.Compacted && len(found.lost) > 0 {
-		r.others = append([]Source{p.bucket(v)}, p.Replicas...)
+		r.others = append([]Source{Bucket(v, p.Cache)}, p.Replicas...)
 		if found, err = r.salvage(ctx, nil); err != nil {
 			return err
 		}
@@ -374,8 +376,11 @@ func (p *Pass) checkRemote(ctx context.Context, v *view.View, row tiers.RemoteSe
 // have. The replacement keeps the generation, so it cannot outrank a later compaction.
 func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteSegment) error {
 	bucket, offsets := p.Cache.Bucket(), local.Range{From: row.Base, To: row.End}
-	if _, end := remoteindex.SafeRange(row, v.Readable()); end < row.End {
-		return nil // it ends with discarded records, which a new upload would claim for this lineage
+	switch part, ok, err := p.servedPart(ctx, v, row); {
+	case !ok:
+		return err
+	case part.End < row.End:
+		return p.repairPrefix(ctx, v, part)
 	}
 	object, err := bucket.Stat(ctx, remote.SegmentKey(row))
 	if err != nil && !errors.Is(err, remote.ErrNotFound) && !errors.Is(err, remote.ErrChecksum) {
@@ -387,7 +392,7 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 		ReaderAt: scanner.Open(ctx, bucket, stored), size: object.Size, offsets: offsets, lineage: v.Lineage,
 		truncated: object.Size < row.Size,
 	}
-	r.aborted, err = p.abortedIn(ctx, row)
+	r.aborted, err = abortedIn(ctx, p.Cache, row)
 	r.indexed = err == nil
 	found, err := r.salvage(ctx, nil)
 	if err != nil {
@@ -438,7 +443,8 @@ func (p *Pass) replace(
 // producersAt returns the producer snapshot at the end of row, or nil if no tier has it.
 func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSegment) []byte {
 	meta, err := p.Cache.Meta(ctx, row)
-	if err == nil && v.WAL != nil { // it may have outcomes whose markers the local log lacks
+	described := err == nil && meta.Segment.End == row.End // row can be the start of a longer segment
+	if described && v.WAL != nil {                         // it may have outcomes whose markers the local log lacks
 		return meta.Producers
 	}
 	if row.End >= v.Files.Start() {
@@ -446,7 +452,7 @@ func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSe
 			return snapshot
 		}
 	}
-	if err == nil {
+	if described {
 		return meta.Producers
 	}
 	return producersOnDisks(ctx, p.Replicas, row)
