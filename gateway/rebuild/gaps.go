@@ -49,9 +49,16 @@ func (r *run) storeLost(ctx context.Context) error {
 }
 
 // acceptWALLoss notes the ranges that the WAL gives up, for the replicas whose old disks return after all. A rebuild
-// in place notes none, because it keeps what the disks have.
+// in place keeps what the disks have. The partition then waits for all of them, and its leader notes the rest.
 func (r *run) acceptWALLoss(t *control.Topic, p *control.Partition, gaps []seal.Range) {
-	if !r.opts.AcceptLoss || r.opts.InPlace {
+	if !r.opts.AcceptLoss {
+		return
+	}
+	if r.opts.InPlace {
+		if len(p.Replicas) > 1 && !p.Seal.Switching() && !p.Placement.Leaderless() {
+			p.Placement.Rebuilt = true
+			r.keepOldReplicas(t, p)
+		}
 		return
 	}
 	for _, g := range gaps {

@@ -31,7 +31,8 @@
 //   - T10: A waiting fetch is reevaluated whenever its partition changes.
 //   - T11: A replica that missed an accepted loss drops those records, and no others, before it leads or
 //     follows in a later leader epoch. The leader first takes what running replicas have, unless the log
-//     is compacted or the loss only raises its start.
+//     is compacted or the loss only raises its start. It does the same for a gap in the WAL, and
+//     the followers copy its result.
 //
 // # In-sync replicas
 //

@@ -32,8 +32,10 @@ func (w *world) staggered(a, b, c *machine) *partition {
 }
 
 // electByAPI is `topic elect --unclean`.
-func (m *machine) electByAPI() error {
-	out, err := m.admin().Elect(m.w.ctx, "t", admin.Elect{Unclean: true})
+func (m *machine) electByAPI() error { return m.electIn("t") }
+
+func (m *machine) electIn(topic string) error {
+	out, err := m.admin().Elect(m.w.ctx, topic, admin.Elect{Unclean: true})
 	if err == nil && out.Partitions[0].Error != "" {
 		return errors.New(out.Partitions[0].Error)
 	}
@@ -48,6 +50,10 @@ func (m *machine) run(command string) error {
 		topic, index, _ := strings.Cut(words[2], "/")
 		number := checked(strconv.ParseInt(index, 10, 32))(m.w)
 		return m.admin().Reopen(m.w.ctx, topic, int32(number), slices.Contains(words, "--accept-loss"))
+	case "topic elect":
+		m.w.equal(words[3:], []string{"--unclean"})
+		topic, _, _ := strings.Cut(words[2], "/")
+		return m.electIn(topic)
 	case "cluster remove":
 		m.w.equal(words[3:], []string{"--reassign"})
 		node := int32(checked(strconv.ParseInt(words[2], 10, 32))(m.w))
@@ -79,7 +85,7 @@ func (w *world) advised(refusal error) string {
 func TestUncleanElectionTakesTheLongestLog(t *testing.T) {
 	for name, elect := range map[string]func(*machine, *partition){
 		"advice of the status": func(m *machine, _ *partition) { m.w.must(m.run(m.lastResort())) },
-		"topic elect":          func(m *machine, _ *partition) { m.w.must(m.electByAPI()) },
+		"topic reopen":         func(m *machine, _ *partition) { m.w.must(m.run("strandline topic reopen t/0 --accept-loss")) },
 		"ElectLeaders":         func(m *machine, p *partition) { m.w.electUnclean(p, m) },
 		"automatic": func(m *machine, p *partition) {
 			m.w.must(m.configure(p, settings{"unclean.leader.election.enable": "true"}))
@@ -219,9 +225,9 @@ func TestAdviceEndsTheLossOfTheOnlyReplica(t *testing.T) {
 		w.uploadAll(p, 1)
 		w.produce(p, "lost")
 		w.stopNodes(c)
-		reopen := a.lastResort()
-		w.must(a.run(w.advised(a.run(reopen))))
-		w.must(a.run(reopen))
+		elect := a.lastResort()
+		w.must(a.run(w.advised(a.run(elect))))
+		w.must(a.run(elect))
 		w.wantValues(p, "uploaded")
 	})
 }

@@ -116,6 +116,8 @@ func (j consolidateJob) run(ctx context.Context, t tools) outcome {
 	records, err := j.log.Read(ctx, read)
 	if tiers.KindOf(err) == tiers.StorageFailed && t.owner.id.Leads() {
 		records, err = t.owner.readWALCopies(ctx, read, err)
+	} else if err == nil && t.owner.deps.replicated(t.owner.id) {
+		records, err = t.owner.resolveGap(ctx, records, read.MaxBytes)
 	}
 	if space.Admit(ctx, len(records), t.owner.closing) == nil {
 		space.Done(len(records)) // before the write, because the loop may discard the outcome
@@ -133,6 +135,8 @@ func (r consolidateDone) on(s *state) {
 	switch {
 	case s.offline() != nil, r.tokens != s.tokens(), r.from != s.local.LogEnd(), errors.Is(r.err, wal.ErrPruned):
 		s.consolidator.done(s, nil) // the next plan starts from the current state (SEAL-P1)
+	case errors.Is(r.err, errGapUndecided): // no failure
+		s.consolidator.busy, s.consolidator.retry = false, jobs.Backoff{}.Next(s.now(), s.jitter)
 	case r.err != nil:
 		s.consolidator.done(s, r.err)
 	default:

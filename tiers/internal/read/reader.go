@@ -44,6 +44,8 @@ type Partition struct {
 	Metrics   *metrics.Set
 	Log       hclog.Logger
 	Now       func() time.Time
+
+	Replicated bool // another replica's disk may fill a gap in the WAL
 }
 
 // Reader reads one partition in one leader epoch. It is safe for concurrent use.

@@ -8,6 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -43,7 +44,8 @@ func (rd *Reader) readSealedTail(ctx context.Context, v *view.View, r Request, f
 		return rd.readWAL(ctx, v, r, from, end)
 	case err == nil && v.LocalLogEnd < end && NextAfter(res.Records, tiers.NoOffset) == v.LocalLogEnd:
 		// If this fails, the next read starts in the WAL and reports the error.
-		if more, _ := v.WAL.Read(ctx, wal.ReadRequest{From: v.LocalLogEnd, End: end, MaxBytes: r.MaxBytes - len(res.Records), CachedOnly: true}); len(more) > 0 {
+		request := wal.ReadRequest{From: v.LocalLogEnd, End: end, MaxBytes: r.MaxBytes - len(res.Records), CachedOnly: true}
+		if more, _ := rd.readDecided(ctx, v, request); len(more) > 0 {
 			res.Records = slices.Concat(res.Records, more)
 		}
 	}
@@ -52,7 +54,8 @@ func (rd *Reader) readSealedTail(ctx context.Context, v *view.View, r Request, f
 
 func (rd *Reader) readWAL(ctx context.Context, v *view.View, r Request, from, end tiers.Offset) (Result, error) {
 	res := Result{View: v, Remote: !v.WAL.Cached(from)}
-	records, err := v.WAL.Read(ctx, wal.ReadRequest{From: from, End: end, MaxBytes: r.MaxBytes, MinOne: r.MinOne, CachedOnly: r.LocalOnly})
+	request := wal.ReadRequest{From: from, End: end, MaxBytes: r.MaxBytes, MinOne: r.MinOne, CachedOnly: r.LocalOnly}
+	records, err := rd.readDecided(ctx, v, request)
 	if err != nil {
 		return res, tiers.E(tiers.Other, "read", rd.Place, "%w", err)
 	}
@@ -60,6 +63,38 @@ func (rd *Reader) readWAL(ctx context.Context, v *view.View, r Request, from, en
 		res.Records = append(allocate(r.Alloc, len(records))[:0], records...)
 	}
 	return res, nil
+}
+
+// readDecided reads the WAL up to a gap that has not been consolidated, because a replica may have its records.
+func (rd *Reader) readDecided(ctx context.Context, v *view.View, r wal.ReadRequest) ([]byte, error) {
+	records, err := v.WAL.Read(ctx, r)
+	if err != nil || !rd.Replicated {
+		return records, err
+	}
+	switch before, gap := CutGap(records); {
+	case gap.To <= v.LocalLogEnd:
+		return records, nil
+	case len(before) > 0:
+		return before, nil
+	default:
+		return nil, tiers.E(tiers.NotLeader, "", "", "the write-ahead log has lost offsets [%d,%d), and the leader is "+
+			"looking for them on the other replicas", gap.From, gap.To)
+	}
+}
+
+// CutGap separates the result of a read of the WAL from the empty batch that may end it. gap is zero without one.
+func CutGap(records []byte) (before []byte, gap local.Range) {
+	for at := int64(0); at < int64(len(records)); {
+		h, err := batch.Parse(records[at:])
+		if err != nil {
+			break
+		}
+		if h.Count == 0 {
+			return records[:at], local.Range{From: h.BaseOffset, To: h.Next()}
+		}
+		at += h.Size()
+	}
+	return records, local.Range{}
 }
 
 // findInWAL extends a lookup by timestamp to the unconsolidated records. found is the result for the
