@@ -92,7 +92,7 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 		return errDiskLost(tp.String())
 	case b.leaderless(tp):
 		return tiers.E(tiers.NotLeader, opReopen, tp.String(), "its leader, node %d, is offline: start that node, or "+
-			"elect a replica that may lack acknowledged records with `strandline topic reopen %s/%d --accept-loss`",
+			"elect a replica that may lack acknowledged records with `strandline topic elect %s/%d --unclean`",
 			p.Leader, topic, index)
 	}
 	if s, err = b.host.slotOf(tp); err != nil { // a follower that has opened may have begun a new epoch

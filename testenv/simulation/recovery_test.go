@@ -82,7 +82,7 @@ func TestInPlaceRebuildAfterAnUnpublishedElection(t *testing.T) {
 		// Node c never returns.
 		describe := func() admin.Partition { return checked(a.admin().Topic(w.ctx, "stranded"))(w).Detail[0] }
 		w.rejected(a.admin().Reopen(w.ctx, "stranded", 0, false), "`strandline status`")
-		w.equal(a.lastResort(), "strandline topic reopen stranded/0 --accept-loss")
+		w.equal(a.lastResort(), "strandline topic elect stranded/0 --unclean")
 		before := describe()
 		w.require(before.State == "offline" && before.Unreadable == "", "before the reopening: %+v", before)
 		w.must(a.admin().Reopen(w.ctx, "stranded", 0, true))

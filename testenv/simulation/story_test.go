@@ -336,6 +336,9 @@ func TestStoryRegressions(t *testing.T) {
 		{"an emptied bucket, and a backup's WAL", "single loss-object-first: backup evict empty-bucket"},
 		{"an older bucket, and a backup's WAL", "cluster loss-object-first: save commit backup evict roll-back-bucket"},
 		{"unclean election among logs of different lengths", "cluster loss: stop-followers lose-disk"},
+		{"election beside a gap", "cluster loss: save evict backup abandon-leader rebuild-on-old-bucket"},
+		{"lost segment with a discarded end", "cluster loss: roll-back-database save fail-over " +
+			"fail-over-uploaded roll-back-bucket"},
 		{"last in-sync node gone for good", "cluster loss: stop-followers abandon-leader"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -307,6 +307,14 @@ func (s *lossStory) followStatus(selected func(admin.Condition) bool) {
 func (s *lossStory) runCommand(command string) (errs error) {
 	words := strings.Fields(command)[1:]
 	is := func(name ...string) bool { return len(words) >= len(name) && slices.Equal(words[:len(name)], name) }
+	if is("recover") && !slices.Contains(words, "--backup") {
+		if s.serial%2 == 0 { // the others take the election that follows
+			s.stopNodes(s.up()...)
+			s.runRecover(nil)
+			s.startAsAdvised(s.down()...)
+		}
+		return nil
+	}
 	named := slices.DeleteFunc(slices.Clone(s.logs), func(p *lossPartition) bool {
 		return !slices.Contains(words, p.topic.name) && !slices.Contains(words, fmt.Sprint(p.topic.name, "/", p.index))
 	})
@@ -318,13 +326,14 @@ func (s *lossStory) runCommand(command string) (errs error) {
 		switch {
 		case is("status"), is("doctor"), is("topic", "describe"): // they change nothing
 		case is("cluster", "remove"): // only for a node that is gone for good, and these all return
-		case is("recover") && !slices.Contains(words, "--backup"): // this operator takes the election that follows
 		case is("verify"):
 			_, err = s.verifyPartition(p, slices.Contains(words, "--deep"))
 		case is("bucket", "copy", "BACKUP", "--repair"):
 			err = s.repairPartition(p)
 		case is("topic", "reopen") && slices.Contains(words, "--accept-loss"):
 			err = s.consent(p, func() error { return s.api().Reopen(s.ctx, p.topic.name, p.index, true) })
+		case is("topic", "elect"):
+			err = s.electUncleanly(p)
 		case is("topic", "reopen"):
 			err = s.api().Reopen(s.ctx, p.topic.name, p.index, false)
 		default:

@@ -124,7 +124,7 @@ func (s Shared) firstLeaderless(state *cluster.State) (control.Topic, control.Pa
 func (s Shared) leaderSteps(state *cluster.State, t control.Topic, p control.Partition) []client.Step {
 	elect := func(text string) client.Step {
 		name := argument(tiers.TopicPartition{Topic: t.Name, Partition: p.Index})
-		return lossy(runOn(text, "topic reopen", name, "--accept-loss"))
+		return lossy(runOn(text, "topic elect", name, "--unclean")) // a reopening would give up repairable gaps too
 	}
 	switch awaited := state.Awaited(p); {
 	case cluster.Recoverable(t, p):
