@@ -85,7 +85,7 @@ func (w *world) advised(refusal error) string {
 func TestUncleanElectionTakesTheLongestLog(t *testing.T) {
 	for name, elect := range map[string]func(*machine, *partition){
 		"advice of the status": func(m *machine, _ *partition) { m.w.must(m.run(m.lastResort())) },
-		"topic reopen":         func(m *machine, _ *partition) { m.w.must(m.run("strandline topic reopen t/0 --accept-loss")) },
+		"topic reopen":         func(m *machine, _ *partition) { m.w.must(m.run("topic reopen t/0 --accept-loss")) },
 		"ElectLeaders":         func(m *machine, p *partition) { m.w.electUnclean(p, m) },
 		"automatic": func(m *machine, p *partition) {
 			m.w.must(m.configure(p, settings{"unclean.leader.election.enable": "true"}))

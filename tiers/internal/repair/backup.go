@@ -70,7 +70,8 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 	if _, _, err := p.lostRow(ctx, p.Latest(), first.Segment); err != nil { // an erase request may have begun
 		return err
 	}
-	if f.Producers = producers; part.End < row.End {
+	f.Producers = producers
+	if part.End < row.End {
 		f.Producers = p.producersAt(ctx, v, part)
 	}
 	if err := p.Upload(ctx, v, part, f); err != nil {
@@ -103,7 +104,8 @@ func (p *Pass) lostRow(
 			return row, part, err
 		}
 		if d.Tier == tierNone { // the offsets around the gap may have been given up since the backup
-			if part.End = min(part.End, d.End); d.From > v.LogStart {
+			part.End = min(part.End, d.End)
+			if d.From > v.LogStart {
 				part.Base = max(part.Base, d.From)
 			}
 			part.Epochs = plan.SegmentLineage(row.Epochs, part.Base, part.End)
