@@ -11,6 +11,7 @@
 //   - A deleted topic's objects are removed only after the deletion is in the bucket, its owners
 //     are closed and the claim has been verified.
 //   - Nothing is acknowledged after the claim is lost.
+//   - The leader of a replicated classic partition never reopens its log within a leader epoch.
 package broker
 
 import (
@@ -290,6 +291,7 @@ func (b *Broker) startTasks() {
 		b.task(func(ctx context.Context) { _, _ = b.ProducerID(ctx) }) // reserves IDs for a database outage
 		b.task(b.updates.followCluster)
 		b.task(b.host.resignLoop)
+		b.task(b.host.renewLoop)
 		b.task(b.host.strayLoop)
 		b.task(func(ctx context.Context) { pause.Every(ctx, guardEvery, b.electRebuilt) })
 		b.task(func(ctx context.Context) { pause.Every(ctx, guardEvery, b.electHolders) })

@@ -60,6 +60,7 @@ type host struct {
 
 	openings      chan struct{}              // one token for each partition that is recovering
 	reopens       chan struct{}              // requests a check for failed partitions
+	renewals      chan struct{}              // wakes renewLoop
 	found         map[tiers.PartitionID]bool // the partition directories at startup
 	aside         atomic.Pointer[[]AsideLog]
 	lostUploads   map[tiers.PartitionID]promotion.Tail // read at startup
@@ -122,7 +123,8 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	b.host = &host{
 		env: v, guard: b.guard, policies: b.partitionPolicies,
 		registry: control.RegistryOf(b.offsets.Watching(o.Store), o.Session, b.remember),
-		openings: make(chan struct{}, o.OpenAtOnce), reopens: token(), rows: rowsAsOf{turn: token()},
+		openings: make(chan struct{}, o.OpenAtOnce), reopens: token(), renewals: token(),
+		rows: rowsAsOf{turn: token()},
 	}
 	if o.Cluster != nil && o.Documents != nil {
 		b.host.losses = &lossRecord{

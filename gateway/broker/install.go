@@ -43,6 +43,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 				h.o.Cluster.NoteNewReplica()
 			}
 			s.newStart = was != nil && p.LogStart > was.logStart()
+			s.epochUsed.Store(was == nil && h.usedBeforeStart(s))
 			was.supersede(s)
 			s.bridge(was)
 			e.slots = append(e.slots, s)
@@ -147,10 +148,10 @@ func (h *host) inherit(s *slot) bool {
 }
 
 // remember copies the acknowledged offset and the log start from a closed slot, to verify the
-// reopened log.
+// reopened log. It also continues the backoff, since a failed leader reopens in a new slot.
 func (s *slot) remember(was *slot, now time.Time) {
 	was.mu.Lock()
-	acked, started, closedAt := was.acked, was.started, was.closedAt
+	acked, started, closedAt, relapse := was.acked, was.started, was.closedAt, was.relapse
 	was.mu.Unlock()
 	if o := was.state.Load().leaving; o != nil {
 		v := o.View()
@@ -158,7 +159,8 @@ func (s *slot) remember(was *slot, now time.Time) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.acked, s.started, s.closedAt = acked, started, closedAt
+	s.acked, s.started, s.closedAt, s.relapse = acked, started, closedAt, relapse
+	s.epochUsed.Store(was.epochUsed.Load() && was.identity.Epoch == s.identity.Epoch) // as after a failed purge
 }
 
 // retire stops the attempts to open the slot's partition. It returns the current owner, or nil if

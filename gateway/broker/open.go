@@ -96,6 +96,9 @@ func (h *host) keepOpening(s *slot, broken *partition.Owner, why error) {
 		h.goOffline(s, err, wait)
 		deliver(requests, err) // a request may read the slot's state next
 		wake(h.switches)
+		if errors.Is(err, errEpochUsed) {
+			wake(h.renewals)
+		}
 		s.once.Do(func() { close(s.tried) })
 		if !s.rest(wait) {
 			return
@@ -177,6 +180,9 @@ func (h *host) tryOpen(s *slot) (requests []chan error, err error) {
 		s.readRemains(ctx, id, config, deps)
 		return requests, errDiskLost(id.Name.String())
 	}
+	if err := h.checkEpoch(s); err != nil {
+		return requests, err
+	}
 	if !closedAt.IsZero() { // its owner may have raised the log start or changed the in-sync replicas
 		turn.outside(ctx, func() { id.LogStart, err = h.startAgain(ctx, &id, closedAt, max(id.LogStart, started)) })
 		if err != nil {
@@ -204,6 +210,7 @@ func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opene
 		h.o.Log.Info("partition is back online", "partition", s.identity.Name.String(), "log_end", owner.View().LogEnd)
 	}
 	s.openedAt, s.logged, s.acked, s.accepted = h.o.Now(), "", 0, nil
+	s.epochUsed.Store(true)
 	s.state.Store(&slotState{owner: owner})
 	h.ownersChanged.Broadcast()
 	// fence stores the reason before it reads the slots, and the owner is stored here before the reason

@@ -132,6 +132,17 @@ type acceptance struct {
 
 // retry makes an attempt to open this node's replica now, unless it is open. accepted may be nil.
 func (h *host) retry(ctx context.Context, s *slot, accepted *acceptance) error {
+	err := h.retryInEpoch(ctx, s, accepted)
+	if err == nil {
+		return nil
+	}
+	if next := h.awaitRenewal(ctx, s); next != nil && (accepted == nil || next.identity.Leads()) {
+		return h.retryInEpoch(ctx, next, accepted)
+	}
+	return err
+}
+
+func (h *host) retryInEpoch(ctx context.Context, s *slot, accepted *acceptance) error {
 	outcome := s.await(accepted)
 	if outcome == nil {
 		return nil

@@ -41,6 +41,8 @@ type slot struct {
 	onDisk   atomic.Bool               // the node has a replica, or has not deleted a former one yet
 	state    atomic.Pointer[slotState] // the state that lookups see
 
+	epochUsed atomic.Bool // an earlier or current owner on this node has served the epoch; see checkEpoch
+
 	life  context.Context    //nolint:containedctx // of the attempts to open it: ends with close
 	stop  context.CancelFunc // ends life
 	tried chan struct{}      // closed after the first attempt

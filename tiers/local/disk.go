@@ -88,6 +88,7 @@ type diskEntry struct {
 	id                 tiers.PartitionID
 	point, start, high tiers.Offset // NoOffset if the checkpoint has no entry
 	clean              tiers.Offset // where the log ended when it was closed cleanly; NoOffset if it was not
+	exposed            tiers.Offset // only with suspect: see Log.Expose
 	log                *Log
 	busy               bool   // its log is being opened
 	suspect            bool   // its log broke in this process: see Log.Close
@@ -285,6 +286,7 @@ func (d *Disk) detach(l *Log, clean bool) {
 		e.clean = l.end
 	}
 	e.suspect = l.broken != nil
+	e.exposed = min(l.exposed, l.end)
 }
 
 // maxScans is how many lookups by time may decompress a batch at the same time.

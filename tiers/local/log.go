@@ -149,6 +149,8 @@ type Log struct {
 
 	recorded tiers.Lineage // Recovery.Recorded, while the checkpoint has it in place of lineage
 
+	exposed tiers.Offset // the log end at the last call of Expose
+
 	pendingEnd tiers.Offset // floor of the recovery point until the log reaches it; guarded by the disk's lock
 
 	flushed  atomic.Int64
@@ -209,6 +211,10 @@ func (l *Log) SetHighWatermark(o tiers.Offset) {
 	l.high.Store(int64(min(o, l.end)))
 	l.prods.release(o)
 }
+
+// Expose marks the records below LogEnd as possibly acknowledged, to a producer with acks=1 or to a leader.
+// Reopening a Broken log keeps them even if they are above the high watermark.
+func (l *Log) Expose() { l.exposed = l.end }
 
 // Lineage returns the leader epochs of the log.
 func (l *Log) Lineage() tiers.Lineage { return l.lineage }

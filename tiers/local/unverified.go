@@ -24,7 +24,7 @@ func (p *opening) unverifiedTail() unverifiedTail {
 		return unverifiedTail{on: p.saved.unsynced, cut: math.MaxInt64}
 	}
 	// Synced records are kept even if unacknowledged, because a later checkpoint may cover them.
-	return unverifiedTail{on: true, cut: max(p.saved.high, p.saved.point)}
+	return unverifiedTail{on: true, cut: max(p.saved.high, p.saved.exposed, p.saved.point)}
 }
 
 // rewriteStep is how much is read and written at once, in bytes.

@@ -84,8 +84,9 @@
 // # Recovery
 //
 //   - A failed disk write that can be undone fails only the appends in that write. After a failed
-//     fsync, the partition reopens, truncates at the high watermark, and rewrites and syncs
-//     everything above the recovery point.
+//     fsync, the partition reopens, truncates at the last published log end, and rewrites and syncs
+//     everything above the recovery point. The disk may have dropped more than that, so the caller
+//     reopens a leader that has followers in a new leader epoch (B4).
 //   - A partition whose log ends below its last acknowledged offset or its recovery point stays
 //     offline, unless the bucket has the missing records or the operator accepts the loss.
 //   - The control database's log start offset overrides the one checkpointed on disk, unless the

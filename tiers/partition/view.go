@@ -110,6 +110,7 @@ func (s *state) onView() *View {
 			v.Copying = nil
 		}
 		s.local.SetHighWatermark(min(v.HighWatermark, v.LocalLogEnd))
+		s.local.Expose()
 	} else if old := s.view; old != nil {
 		*log = view.View{Watermarks: old.Watermarks, Authority: old.log.Authority, LocalLineage: old.log.LocalLineage, Index: old.log.Index}
 		if v.Watermarks = old.Watermarks; s.ended == nil {

@@ -110,13 +110,17 @@ func ElectLongest(epoch tiers.LeaderEpoch, ends LogEnds) Rule {
 	}
 }
 
-// RenewEpoch ends a leader epoch without changing any replica's role, unless it has ended already.
-func (m *Member) RenewEpoch(ctx context.Context, id tiers.PartitionID, epoch tiers.LeaderEpoch) error {
-	renew := func(_ *State, p control.Partition) (control.Partition, error) {
+// Renew ends a leader epoch without changing any replica's role, unless it has ended already.
+func Renew(epoch tiers.LeaderEpoch) Rule {
+	return func(_ *State, p control.Partition) (control.Partition, error) {
 		p.Epoch = max(p.Epoch, epoch+1)
 		return p, nil
 	}
-	return m.Apply(ctx, "begin a leader epoch", map[tiers.PartitionID]Rule{id: renew})[id]
+}
+
+// RenewEpoch applies Renew to one partition.
+func (m *Member) RenewEpoch(ctx context.Context, id tiers.PartitionID, epoch tiers.LeaderEpoch) error {
+	return m.Apply(ctx, "begin a leader epoch", map[tiers.PartitionID]Rule{id: Renew(epoch)})[id]
 }
 
 // Resign takes a leader that cannot open its log in the given epoch out of the in-sync replicas, if

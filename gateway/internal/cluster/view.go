@@ -25,6 +25,12 @@ func (v *View) Deleted(id tiers.TopicID) bool {
 	return !exists
 }
 
+// Ended reports whether the control database has a later leader epoch of a partition, which Topics may lack.
+func (v *View) Ended(id tiers.PartitionID, epoch tiers.LeaderEpoch) bool {
+	partitions := v.latest.topics[id.Topic].Partitions
+	return int(id.Index) < len(partitions) && partitions[id.Index].Epoch > epoch
+}
+
 // View returns the current view.
 func (m *Member) View() *View { return m.view.Load() }
 
