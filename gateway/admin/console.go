@@ -2,12 +2,14 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"net/http"
 	"slices"
 	"strconv"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/console"
 	"github.com/strandline-io/strandline/gateway/internal/txnstate"
 	"github.com/strandline-io/strandline/tiers"
@@ -16,11 +18,12 @@ import (
 // consoleRoutes serve the web console. Its files are public, because they contain no data and a
 // browser cannot send a token before it has loaded them.
 func (s *Server) consoleRoutes() []route {
+	const consumers = "GET " + topicPath + "/consumers?from=integer&to=integer&lag=boolean"
 	return []route{
 		{"GET /{$}", scopePublic, getConsoleFile, "Open console", nil, returns(mediaType("text/html"))},
 		{"GET /console/{file}", scopePublic, getConsoleFile, "Get console file", nil, returns(mediaType("*/*"))},
 		{"GET " + partitionPath + "/map?from=integer&to=integer", scopeRead, s.getTierMap, "Get tier map", nil, returns(tierMap{})},
-		{"GET " + topicPath + "/consumers?from=integer&to=integer", scopeRead, s.listConsumers, "List consumer positions", nil, returns(consumerList{})},
+		{consumers, scopeRead, s.listConsumers, "List consumer positions", nil, returns(consumerList{})},
 	}
 }
 
@@ -41,6 +44,7 @@ type (
 		Group     string `json:"group"`
 		Partition int32  `json:"partition"`
 		Committed int64  `json:"committed"`
+		Lag       *int64 `json:"lag,omitempty"` // only with lag=true; -1 if unknown
 	}
 )
 
@@ -64,14 +68,42 @@ func (s *Server) listConsumers(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := consumerList{[]consumerPosition{}}
+	out, withLag := consumerList{[]consumerPosition{}}, r.URL.Query().Get("lag") == "true"
 	for _, c := range commits {
 		same := func(o txnstate.Offset) bool { return o.Partition() == c.Partition && string(o.Group) == c.Group }
-		if !slices.ContainsFunc(undurable, same) {
-			out.Consumers = append(out.Consumers, consumerPosition{c.Group, c.Partition.Index, int64(c.Offset)})
+		p := consumerPosition{Group: c.Group, Partition: c.Partition.Index, Committed: int64(c.Offset)}
+		switch hidden := slices.ContainsFunc(undurable, same); {
+		case hidden && withLag: // without this position, the group's total would seem known
+			p.Committed = int64(tiers.NoOffset)
+		case hidden, withLag && c.Offset < 0:
+			continue
 		}
+		out.Consumers = append(out.Consumers, p)
+	}
+	if withLag {
+		s.setLags(r.Context(), t, out.Consumers)
 	}
 	return writeJSON(w, http.StatusOK, out)
+}
+
+// setLags sets the lag of positions in t, with one request to each leader.
+func (s *Server) setLags(ctx context.Context, t control.Topic, positions []consumerPosition) {
+	index := map[int32]int{}
+	var partitions []tiers.TopicPartition
+	for _, p := range positions {
+		if _, seen := index[p.Partition]; !seen {
+			index[p.Partition] = len(partitions)
+			partitions = append(partitions, tiers.TopicPartition{Topic: t.Name, Partition: p.Partition})
+		}
+	}
+	statuses, errs := s.o.Broker.Statuses(ctx, partitions)
+	for i, p := range positions {
+		progress := groups.Progress{Committed: tiers.Offset(p.Committed), End: tiers.NoOffset}
+		if k := index[p.Partition]; errs[k] == nil {
+			progress.LogStart, progress.End = statuses[k].Marks.LogStart, statuses[k].Marks.HighWatermark
+		}
+		positions[i].Lag = new(progress.Lag())
+	}
 }
 
 // queryRange returns the half-open range of the optional parameters from and to.

@@ -37,6 +37,7 @@ func TestConsoleRoutes(t *testing.T) {
 		{"read", p + "/map?from=2&to=2", 400, "use integers"},
 		{"read", p + "/map?to=x", 400, "use integers"},
 		{"read", "/v1/topics/x/consumers?from=1&to=2", 200, `[{"group":"g","partition":1,"committed":1}]`},
+		{"read", "/v1/topics/x/consumers?lag=true", 200, `[{"group":"g","partition":1,"committed":1,"lag":1}]`},
 		{"read", "/v1/topics/x/consumers?to=1", 200, `[]`},
 		{"read", "/v1/topics/unread/consumers", 200, `[]`},
 	} {

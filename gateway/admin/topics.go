@@ -2,6 +2,7 @@ package admin
 
 import (
 	"maps"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -16,7 +17,9 @@ func (s *Server) listTopics(w http.ResponseWriter, r *http.Request) error {
 	out := client.Topics{Topics: []client.Topic{}}
 	topics := s.o.Broker.Catalog().Topics()
 	for _, t := range topics {
-		out.Topics = append(out.Topics, topicOf(t))
+		listed := topicOf(t)
+		listed.Cleanup = s.cleanupOf(t)
+		out.Topics = append(out.Topics, listed)
 	}
 	if r.URL.Query().Get("sizes") == "true" {
 		s.setSizes(r.Context(), topics, out.Topics)
@@ -33,6 +36,28 @@ func topicOf(t control.Topic) client.Topic {
 	maps.Copy(out.Configs, broker.SetOf(t))
 	if state := broker.ImportOf(t); state.Running {
 		out.Import = &client.ImportState{Source: state.Source, Synced: state.Synced.UTC()}
+	}
+	return out
+}
+
+func (s *Server) cleanupOf(t control.Topic) *client.TopicCleanup {
+	c := s.o.Broker.ConfigOf(t)
+	out := &client.TopicCleanup{
+		Policy: s.o.Broker.CleanupPolicyOf(t), RetentionMs: -1, RetentionBytes: c.Retention.Total.Bytes,
+		RetentionPolicy: c.Retention.Policy.Module, CompactionPolicy: c.Compaction.Policy.Module,
+		Rules: c.Compaction.Policy.Rules != "", Rewritten: c.Rewritten,
+	}
+	// The longest duration stands for any retention.ms that exceeds it.
+	if age := c.Retention.Total.Age; age >= 0 && age < math.MaxInt64 {
+		out.RetentionMs = age.Milliseconds()
+	}
+	switch {
+	case c.Retention.LegalHold:
+		out.PausedBy = "legal hold"
+	case s.o.Suspensions.Reason(t.ID) != "":
+		out.PausedBy = "suspension"
+	case broker.ImportOf(t).Running:
+		out.PausedBy = "import"
 	}
 	return out
 }

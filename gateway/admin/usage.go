@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// setSizes sets the size of each topic in the corresponding element of out.
+// setSizes sets the size and the number of offsets of each topic in the corresponding element of out.
 func (s *Server) setSizes(ctx context.Context, topics []control.Topic, out []client.Topic) {
 	sizes := map[string]*client.TopicSize{}
 	for i, t := range topics {
@@ -18,6 +18,7 @@ func (s *Server) setSizes(ctx context.Context, topics []control.Topic, out []cli
 	}
 	partitions := broker.PartitionsOf(topics...)
 	statuses, errs := s.o.Broker.Statuses(ctx, partitions)
+	offsets := map[string]int64{}
 	for i, st := range statuses {
 		size := sizes[partitions[i].Topic]
 		if errs[i] != nil || st.TotalBytes < 0 {
@@ -29,6 +30,12 @@ func (s *Server) setSizes(ctx context.Context, topics []control.Topic, out []cli
 		size.EndOffsets += int64(st.Marks.HighWatermark)
 		size.TotalBytes += st.TotalBytes
 		size.DiskOnlyBytes += st.DiskOnlyBytes
+		offsets[partitions[i].Topic] += max(0, int64(st.Marks.HighWatermark-st.Marks.LogStart))
+	}
+	for i, t := range topics {
+		if out[i].Size.Unavailable == 0 {
+			out[i].Offsets = new(offsets[t.Name])
+		}
 	}
 }
 

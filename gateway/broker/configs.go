@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // AlterConfigs changes the settings of a topic. With replace, it also removes the overrides that ops
@@ -147,6 +148,15 @@ func (b *Broker) TopicConfigs(topic string) ([]ConfigEntry, error) {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "describe configs", topic, "there is no such topic")
 	}
 	return b.settings.Describe(t.Configs), nil
+}
+
+// ConfigOf returns the configuration that a topic's settings and this node's defaults select. An import or a
+// suspension of deletion overrides parts of it.
+func (b *Broker) ConfigOf(t control.Topic) partition.Config { return b.settings.Config(t.Configs) }
+
+// CleanupPolicyOf returns a topic's cleanup.policy, or else this node's default.
+func (b *Broker) CleanupPolicyOf(t control.Topic) string {
+	return b.settings.CleanupPolicyOf(t.Configs)
 }
 
 // NodeConfigs returns all settings of the node, sorted by name, under Kafka's names where they

@@ -19,6 +19,19 @@ type Trash struct {
 	RestoreRefusal string `json:"restore_refusal,omitempty"`
 	// DiskLow means that the node that answered is so short of space that it gives up trash.
 	DiskLow bool `json:"disk_low,omitempty"`
+	// Ranges has the restorable offsets below the log starts of the requested topic, by partition and offset. It
+	// omits purged records, whose offsets are reused. Releases up to 0.6.0 omit it.
+	Ranges []TrashRange `json:"ranges,omitempty"`
+}
+
+// TrashRange is the offsets [Start,End) that an entry of the trash has of one partition.
+type TrashRange struct {
+	Entry     string    `json:"entry"` // a TrashEntry.ID
+	Partition int32     `json:"partition"`
+	Start     int64     `json:"start"`
+	End       int64     `json:"end"`
+	Until     time.Time `json:"until"`   // when its first records are deleted for good
+	Partial   bool      `json:"partial"` // some of the records could not be uploaded
 }
 
 // TrashEntry is a purge, or everything that another cause has removed from a topic.

@@ -59,6 +59,28 @@ type Topic struct {
 	Import *ImportState `json:"import,omitempty"` // set while the topic is being imported
 
 	Deadline *PolicyDeadline `json:"deadline,omitempty"` // only from TopicsWithSizes
+
+	// Offsets counts the offsets from the log start to the high watermark in all partitions. That is an upper
+	// bound of the records, because it includes transaction markers and aborted, compacted or erased records.
+	// Only TopicsWithSizes sets it, and only if every partition is available. Releases up to 0.6.0 omit it.
+	Offsets *int64 `json:"offsets,omitempty"`
+	// Cleanup is set only in a list of topics. Releases up to 0.6.0 omit it.
+	Cleanup *TopicCleanup `json:"cleanup,omitempty"`
+}
+
+// TopicCleanup describes what removes a topic's records. Unlike Topic.Configs, it includes the node's defaults.
+type TopicCleanup struct {
+	Policy string `json:"policy"` // cleanup.policy, which may be empty
+	// The limits are -1 if there is none, or if Policy lacks "delete". A RetentionPolicy replaces them.
+	RetentionMs    int64 `json:"retention_ms"`
+	RetentionBytes int64 `json:"retention_bytes"` // of each partition
+
+	RetentionPolicy  string `json:"retention_policy,omitempty"`  // digest of the active module
+	CompactionPolicy string `json:"compaction_policy,omitempty"` // likewise
+	Rules            bool   `json:"rules,omitempty"`             // rules are active
+
+	Rewritten bool   `json:"rewritten,omitempty"` // a policy or an erase request has changed records
+	PausedBy  string `json:"paused_by,omitempty"` // "legal hold", "suspension" or "import"
 }
 
 // TopicDetail is a topic with its partitions.

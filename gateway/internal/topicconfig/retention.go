@@ -73,8 +73,13 @@ func cleanup() TopicSetting {
 
 // deletes reports whether records expire by age and size.
 func (s *Table) deletes(set map[string]string) bool {
+	return slices.Contains(words(s.CleanupPolicyOf(set)), byRetention)
+}
+
+// CleanupPolicyOf returns the effective value of cleanup.policy.
+func (s *Table) CleanupPolicyOf(set map[string]string) string {
 	v, _ := s.value(s.byName[CleanupPolicy], set)
-	return slices.Contains(words(v), byRetention)
+	return v
 }
 
 // age converts a limit in milliseconds to a duration. Negative values keep their special meaning.

@@ -135,6 +135,30 @@ func describe(all []*content) client.Trash {
 	return out
 }
 
+// rangesBelowStart returns the ranges that continue the log of a live topic. It joins the adjacent ones of an
+// entry, because a policy adds one in each pass.
+func (c *content) rangesBelowStart() (out []client.TrashRange) {
+	for _, r := range c.ranges {
+		if !r.Cause.MovesStart() || !c.Current(r) {
+			continue
+		}
+		next := client.TrashRange{
+			Entry: entryID(r), Partition: r.Partition.Index, Start: int64(r.From), End: int64(r.To),
+			Until: c.Deadline(r).UTC(), Partial: r.Partial,
+		}
+		i := len(out) - 1
+		if i < 0 || out[i].Entry != next.Entry || out[i].Partition != next.Partition || out[i].End < next.Start {
+			out = append(out, next)
+			continue
+		}
+		out[i].End, out[i].Partial = max(out[i].End, next.End), out[i].Partial || next.Partial
+		if next.Until.Before(out[i].Until) {
+			out[i].Until = next.Until
+		}
+	}
+	return out
+}
+
 // List describes the trash of the topics that have had a name, or of all if it is empty. A nil Service has none.
 func (s *Service) List(ctx context.Context, name string) (client.Trash, error) {
 	if s == nil {
@@ -150,6 +174,9 @@ func (s *Service) List(ctx context.Context, name string) (client.Trash, error) {
 	out.DiskLow = s.deps.DiskLow()
 	if t, ok := s.o.Broker.Catalog().Topic(name); ok {
 		out.UndoMs = new(s.o.Bin.Keep(t).Milliseconds())
+		for _, c := range all {
+			out.Ranges = append(out.Ranges, c.rangesBelowStart()...)
+		}
 		// Another failure must not hide the trash, and a restore reports it.
 		if err := s.checkErasures(ctx, trash.Topic{ID: t.ID, Name: t.Name}); tiers.KindOf(err) == tiers.Conflict {
 			out.RestoreRefusal = err.Error()
