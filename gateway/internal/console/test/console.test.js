@@ -236,6 +236,7 @@ test("both themes pass the accessibility checks and fit a phone", async (t) => {
     "topic?topic=payments&policy=active&select=0.Local.30",
     "topic?topic=orders&tab=records&start=149",
     "policies",
+    "topic?topic=orders&tab=groups",
     "topic?topic=orders&tab=settings&settings.filter=retention.ms",
   ]) {
     await show(page, server, view);

@@ -7,10 +7,12 @@ import { launchBrowser, Server, show, signIn } from "./server.js";
 const DESKTOP = { width: 1440, height: 920 };
 const VIEWS = {
   overview: "",
+  topics: "topics",
   map: "topic?topic=orders",
   classic: "topic?topic=payments",
   "dry-run": `topic?topic=orders&policy=builtin:tiered-age&settings={"expire_ms":${11.5 * DAY_MS}}`,
   records: "topic?topic=orders&tab=records",
+  groups: "topic?topic=orders&tab=groups",
   switch: "topic?topic=orders&tab=switch",
   policy: "topic?topic=payments&tab=policy",
   rules: "topic?topic=orders&tab=policy",

@@ -46,13 +46,14 @@ export const call = (method, url, body, signal) =>
 
 /** Remembers responses, so that sorting, filtering and selecting need no requests. */
 class Cache {
-  /** @type {Map<string, Result<unknown>>} */
+  /** @type {Map<string, {version: string, response: Result<unknown>}>} */
   #responses = new Map();
 
-  /** @template V @param {string} url @returns {Result<V>} */
-  load(url) {
-    if (!this.#responses.has(url)) this.#responses.set(url, request(url, { signal: AbortSignal.timeout(TIMEOUT_MS) }));
-    return /** @type {Result<V>} */ (this.#responses.get(url));
+  /** Another version replaces the response. @template V @param {string} url @returns {Result<V>} */
+  load(url, version = "") {
+    if (this.#responses.get(url)?.version !== version)
+      this.#responses.set(url, { version, response: request(url, { signal: AbortSignal.timeout(TIMEOUT_MS) }) });
+    return /** @type {Result<V>} */ (this.#responses.get(url)?.response);
   }
 
   clear() {
@@ -124,8 +125,8 @@ export const configs = (topic) => live.load(`${topicURL(topic)}/configs`);
 export const switchStatus = (topic) => live.load(`${topicURL(topic)}/switch`);
 /** @type {(topic: string) => Result<T.TopicPolicy>} */
 export const topicPolicy = (topic) => live.load(`${topicURL(topic)}/policy`);
-/** @type {(topic: string, partitions: Params) => Result<T.ConsumerList>} */
-export const consumers = (topic, partitions) => live.load(`${topicURL(topic)}/consumers${query(partitions)}`);
+/** @type {(topic: string, params: Params) => Result<T.ConsumerList>} */
+export const consumers = (topic, params) => live.load(`${topicURL(topic)}/consumers${query(params)}`);
 /** @type {(topic: string, partition: number, range: Params) => Result<T.TierMap>} */
 export const tierMap = (topic, partition, range) =>
   live.load(`${topicURL(topic)}/partitions/${partition}/map${query(range)}`);
@@ -146,14 +147,20 @@ export const acls = () => live.load("v1/acls");
 export const transactions = () => live.load("v1/transactions");
 /** @type {() => Result<T.Groups>} */
 export const groups = () => live.load("v1/groups?lag=true");
+/** @type {() => Result<T.Groups>} */
+export const groupsWithoutLag = () => live.load("v1/groups");
 /** @type {(id: string) => Result<T.GroupDetail>} */
 export const group = (id) => live.load(namedURL("group", id));
 /** @type {() => Result<T.PolicyList>} */
 export const policies = () => onDemand.load("v1/policies");
+/** @type {() => Result<T.DataSetList>} */
+export const dataSets = () => onDemand.load("v1/datasets");
 /** @type {(topic: string) => Result<T.DecisionList>} */
 export const journal = (topic) => onDemand.load(`v1/policies/journal${query({ topic, limit: 100 })}`);
 /** @type {() => Result<T.Trash>} */
 export const trash = () => onDemand.load("v1/trash");
+/** @type {(topic: string, version: string) => Result<T.Trash>} */
+export const topicTrash = (topic, version) => onDemand.load(`v1/trash${query({ topic })}`, version);
 /** @type {() => Result<T.TopicRestores>} */
 export const restores = () => live.load("v1/trash/restores");
 /** Lists the trash without a cache. @param {string} topic empty for all topics */

@@ -2,7 +2,7 @@
 
 import * as format from "./format.js";
 
-/** @import { ConsumerPosition, Proposal, SegmentSpan, TierMap } from "./types.js" */
+/** @import { ConsumerPosition, Proposal, SegmentSpan, TierMap, Trash } from "./types.js" */
 /**
  * A selectable range of offsets, or a position if start equals end.
  * @typedef {object} Block
@@ -49,30 +49,86 @@ function placements({ tier, state, base, next }, { seal, remote_end }) {
   return [state === "copy-finished" ? remote : ["Inactive", "inactive", "inactive remote segment"]];
 }
 
-/** @param {TierMap} map @returns {Block[]} */
-export function segmentBlocks(map) {
-  return map.spans.flatMap((span) =>
-    placements(span, map).map(([lane, color, noun]) => {
-      const single = span.count === 1;
+/** What a removal did, by the cause of its entry in the trash. @type {{[cause: string]: string}} */
+const REMOVALS = {
+  trim: "A trim removed these records",
+  retention: "These records expired because retention was shortened",
+  policy: "The retention policy expired these records",
+};
+
+/**
+ * Only the trash knows what is restorable. A segment's state does not: trimmed records have no segments, and those
+ * that a policy expired can outlast their entry.
+ * @param {Trash} trash @param {number} partition @param {TierMap} map @returns {Block[]}
+ */
+export function trashBlocks({ entries, ranges = [], restore_refusal: refusal = "" }, partition, { log_start }) {
+  return ranges
+    .filter((r) => r.partition === partition && r.start < log_start)
+    .map(({ entry: id, start, end, until, partial }) => {
+      const entry = entries.find((e) => e.id === id);
+      const gaps = [partial && "Some were never uploaded.", entry?.erased && "An erasure may have deleted some."];
       return {
-        lane,
-        color,
-        start: span.base,
-        end: span.next,
-        // Remote segments of different leaders can have the same base offset.
-        id: lane === "Local" ? `${span.base}` : `${span.base}-${span.key.slice(-12)}`,
-        title: single ? noun[0].toUpperCase() + noun.slice(1) : format.count(span.count, noun),
-        objectKey: single ? span.key : "",
-        why: single ? span.why : `Zoom in to see each segment. The first one: ${span.why}`,
+        lane: "Trash",
+        id: `${id}-${start}`,
+        start,
+        end: Math.min(end, log_start),
+        color: "trash",
+        title: "Restorable trash",
+        why: `${REMOVALS[entry?.cause ?? ""] ?? "These records were removed"}. They can be restored as a new topic`,
         facts: [
-          ["Size", format.bytes(span.bytes)],
-          ["State", span.state],
-          ["Newest record", format.time(span.max_timestamp)],
-          ["Epochs", single ? span.epochs.map((e) => e.epoch).join(", ") : ""],
+          ["Restore before", entry?.held ? "The end of the legal hold or suspension" : format.time(until)],
+          ["Missing records", gaps.filter(Boolean).join(" ")],
+          ["Refused for now", refusal],
+          ["Entry", id],
         ],
       };
-    }),
-  );
+    });
+}
+
+/** Returns the share of a span's offsets that are in the trash. @param {SegmentSpan} span @param {Block[]} trash */
+function shareInTrash({ base, next, state }, trash) {
+  if (state !== "trash" && state !== "delete-started") return 0;
+  let [covered, at] = [0, base];
+  for (const { start, end } of trash) {
+    covered += Math.max(0, Math.min(end, next) - Math.max(start, at));
+    at = Math.max(at, end);
+  }
+  return covered / (next - base);
+}
+
+/** @param {TierMap} map @param {Block[] | undefined} trash undefined if it is unknown @returns {Block[]} */
+export function segmentBlocks(map, trash) {
+  /** @param {SegmentSpan} span */
+  const restorable = (span) => {
+    if (span.base >= map.log_start) return "";
+    if (!trash) return "Unknown";
+    return shareInTrash(span, trash) > 0 ? "Only the offsets in the Trash lane" : "No";
+  };
+  return map.spans
+    .filter((span) => shareInTrash(span, trash ?? []) < 1)
+    .flatMap((span) =>
+      placements(span, map).map(([lane, color, noun]) => {
+        const single = span.count === 1;
+        return {
+          lane,
+          color,
+          start: span.base,
+          end: span.next,
+          // Remote segments of different leaders can have the same base offset.
+          id: lane === "Local" ? `${span.base}` : `${span.base}-${span.key.slice(-12)}`,
+          title: single ? noun[0].toUpperCase() + noun.slice(1) : format.count(span.count, noun),
+          objectKey: single ? span.key : "",
+          why: single ? span.why : `Zoom in to see each segment. The first one: ${span.why}`,
+          facts: [
+            ["Size", format.bytes(span.bytes)],
+            ["State", span.state],
+            ["Restorable", lane === "Inactive" ? restorable(span) : ""],
+            ["Newest record", format.time(span.max_timestamp)],
+            ["Epochs", single ? span.epochs.map((e) => e.epoch).join(", ") : ""],
+          ],
+        };
+      }),
+    );
 }
 
 /** @param {TierMap} map @returns {Block[]} */

@@ -14,7 +14,7 @@ import * as format from "./format.js";
  * @property {(block: Block | undefined) => void} select
  */
 
-const LANES = ["Epoch", "Local", "Remote", "Inactive", "WAL", "Unreadable", "Dry run", "Groups"];
+const LANES = ["Epoch", "Local", "Remote", "Trash", "Inactive", "WAL", "Unreadable", "Dry run", "Groups"];
 
 /** @param {Chart} chart @param {number} offset */
 const percent = ({ axis: { from, to } }, offset) => 100 * Math.max(0, Math.min(1, (offset - from) / (to - from)));

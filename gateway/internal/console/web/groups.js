@@ -7,10 +7,15 @@ import * as format from "./format.js";
 import { abortTransaction, deleteGroup, resetOffsets } from "./group-actions.js";
 import { href, param } from "./route.js";
 import { table } from "./table.js";
-import { actionCard, badge, card, failure, heading, meter, topicLink } from "./widgets.js";
+import { actionCard, badge, card, failure, heading, meter, notice, topicLink, unknown } from "./widgets.js";
+
+/** @import { Topic } from "./types.js" */
 
 /** @param {string} id */
 const groupName = (id) => id || "(empty name)";
+
+/** @param {{id: string}} group */
+const groupLink = ({ id }) => h("a", { href: href("group", { group: id }) }, groupName(id));
 
 /** @param {{state: string}} group */
 const stateBadge = ({ state }) => badge(state, state === "Stable" ? "good" : state === "Empty" ? "plain" : "warn");
@@ -18,7 +23,11 @@ const stateBadge = ({ state }) => badge(state, state === "Stable" ? "good" : sta
 /** @param {{lag?: number}[]} rows @returns {import("./table.js").Column<{lag?: number}>} */
 function lagColumn(rows) {
   const largest = rows.reduce((max, { lag = -1 }) => Math.max(max, lag), 0);
-  return ["Lag", ({ lag = -1 }) => lag, ({ lag = -1 }) => meter(lag / largest, format.number(lag))];
+  return [
+    "Lag",
+    ({ lag = -1 }) => lag,
+    ({ lag = -1 }) => (lag < 0 ? unknown() : meter(lag / largest, format.number(lag))),
+  ];
 }
 
 export async function groupsPage() {
@@ -28,7 +37,7 @@ export async function groupsPage() {
     card(
       format.count(groups.length, "group"),
       table("groups", groups, [
-        ["Group", (g) => g.id, (g) => h("a", { href: href("group", { group: g.id }) }, groupName(g.id))],
+        ["Group", (g) => g.id, groupLink],
         ["State", (g) => g.state, stateBadge],
         ["Protocol", (g) => g.type],
         ["Members", (g) => g.members],
@@ -36,6 +45,46 @@ export async function groupsPage() {
       ]),
     ),
     transactions,
+  ];
+}
+
+/**
+ * The offsets come from the control database, so a group is listed even if its coordinator is down.
+ * @param {Topic} topic
+ */
+export async function groupsTab(topic) {
+  const [{ consumers }, list] = await Promise.all([
+    api.required(api.consumers(topic.name, { lag: "true" })),
+    api.optional(api.groupsWithoutLag()),
+  ]);
+  const described = new Map(list instanceof Error ? [] : list?.groups.map((g) => [g.id, g]));
+  const rows = [...Map.groupBy(consumers, (c) => c.group)].map(([id, positions]) => ({
+    id,
+    group: described.get(id),
+    partitions: positions.length,
+    lag: positions.reduce((sum, { lag = -1 }) => (sum < 0 || lag < 0 ? -1 : sum + lag), 0),
+  }));
+  return [
+    list instanceof Error && notice(`The states of the groups are unavailable: ${list.message}`, "warn"),
+    card(
+      "Consumer groups",
+      h(
+        "p.muted",
+        {},
+        "Lag counts the offsets after a group's commits, in the partitions of this topic that have one.",
+      ),
+      table("groups", rows, [
+        ["Group", (r) => r.id, groupLink],
+        ["State", (r) => r.group?.state ?? "", (r) => (r.group ? stateBadge(r.group) : unknown())],
+        ["Members", (r) => r.group?.members ?? -1, (r) => (r.group ? format.number(r.group.members) : unknown())],
+        [
+          "Partitions",
+          (r) => r.partitions,
+          (r) => `${format.number(r.partitions)} of ${format.number(topic.partitions)}`,
+        ],
+        lagColumn(rows),
+      ]),
+    ),
   ];
 }
 

@@ -11,7 +11,8 @@ import { policiesPage } from "./policies.js";
 import { quotasPage } from "./quotas.js";
 import { stopSearch } from "./records.js";
 import { current, href, param } from "./route.js";
-import { topicPage, topicsPage } from "./topics.js";
+import { topicsPage } from "./topic-list.js";
+import { topicPage } from "./topics.js";
 import { trashPage } from "./trash.js";
 import { failure, heading, notice } from "./widgets.js";
 

@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import * as format from "./format.js";
 import { nodeTraffic } from "./rates.js";
 import { table } from "./table.js";
-import { loadTopics, topicTable } from "./topics.js";
+import { loadTopics, topicTable } from "./topic-list.js";
 import { badge, card, empty, facts, failure, heading, meter, notice, stat } from "./widgets.js";
 
 /** @import { Cluster, Condition, Cost, Health } from "./types.js" */

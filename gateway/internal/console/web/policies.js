@@ -1,6 +1,7 @@
 // Policy modules, a topic's policy status, and the journal of decisions.
 
 import * as api from "./api.js";
+import { dataSetsCard } from "./datasets.js";
 import { action } from "./dialog.js";
 import { h } from "./dom.js";
 import { eraseCard } from "./erase.js";
@@ -12,24 +13,14 @@ import { editRules } from "./rules.js";
 import { supersededNotice } from "./settings.js";
 import { table } from "./table.js";
 import { ACTIVE_POLICY } from "./tiermap.js";
-import { actionCard, badge, card, facts, failure, heading, notice, topicLink } from "./widgets.js";
+import { actionCard, badge, card, facts, failure, heading, notice, topicLink, topicLinks } from "./widgets.js";
 
 /** @import { PolicyDecision, Topic, TopicPolicy } from "./types.js" */
 
-const MAX_LINKS = 5;
-
-/** @param {string[]} topics */
-const topicLinks = (topics) =>
-  h(
-    "span.row",
-    {},
-    topics.slice(0, MAX_LINKS).map((name) => topicLink(name)),
-    topics.length > MAX_LINKS && `and ${topics.length - MAX_LINKS} more`,
-  );
-
 export async function policiesPage() {
-  const [{ policies }, journal, receipts] = await Promise.all([
+  const [{ policies }, dataSets, journal, receipts] = await Promise.all([
     api.required(api.policies()),
+    dataSetsCard(),
     journalCard(""),
     receiptsCard(),
   ]);
@@ -51,6 +42,7 @@ export async function policiesPage() {
         ["Topics", (m) => m.topics.join(), (m) => topicLinks(m.topics)],
       ]),
     ),
+    dataSets,
     receipts,
     journal,
   ];
@@ -76,6 +68,7 @@ export async function policyTab(subject) {
       facts([
         ["Policy", policy.name || policy.digest || "None; the retention.* settings apply"],
         ["Settings", policy.settings && h("code", {}, policy.settings)],
+        ["Data set", policy.dataset],
         ["Shadow", policy.shadow_name],
       ]),
       policy.digest &&

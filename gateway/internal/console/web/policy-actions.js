@@ -1,6 +1,7 @@
 // Uploading, trying, activating and rolling back policies.
 
 import * as api from "./api.js";
+import { dataSetField } from "./datasets.js";
 import { checkbox, choice, field, openDialog, textArea } from "./dialog.js";
 import { h } from "./dom.js";
 import { query } from "./route.js";
@@ -19,8 +20,6 @@ const wasm = (file) => new Blob([file], { type: "application/wasm" });
 /** @param {Values} values */
 const signature = async (values) => (await values.file("signature")?.text())?.trim();
 const signatureField = () => field("Signature, if the node requires one", "signature", { type: "file" });
-const dataSetField = (value = "") =>
-  field("Data set", "dataset", { value, placeholder: "NAME or NAME@VERSION, optional" });
 const settingsField = (value = "") =>
   textArea("Settings", "settings", { placeholder: "JSON, optional", style: "height: 56px" }, value);
 
@@ -69,14 +68,14 @@ const option = (m) => [m.digest, `${m.name}@${m.version}`];
  * A dry run and an activation share these fields and changesOf, so that they concern the same policy.
  * @param {T.Topic["configs"]} configs @param {Kind} kind @param {T.PolicyModule[]} modules
  */
-function policyFields(configs, kind, modules) {
+async function policyFields(configs, kind, modules) {
   const setting = `strandline.${kind}.policy`;
   const own = configs[setting];
   const unlisted = own && !modules.some((m) => m.digest === own) ? [[own, "The topic's policy"]] : [];
   return [
     choice("Policy", "policy", [...unlisted, ...modules.map(option)], own),
     settingsField(configs[`${setting}.config`]),
-    kind === "compaction" && dataSetField(configs[`${setting}.dataset`]),
+    await dataSetField(configs[`${setting}.dataset`]),
   ];
 }
 
@@ -100,7 +99,7 @@ export async function dryRunPolicy({ name, partitions, configs }) {
     title: `Dry run on ${name}`,
     verb: "Run",
     fields: [
-      ...policyFields(configs, "compaction", await modulesOf("compaction")),
+      await policyFields(configs, "compaction", await modulesOf("compaction")),
       field("Or a module that is not uploaded", "module", { type: "file", accept: ".wasm" }),
       signatureField(),
       field("Partition", "partition", { type: "number", min: 0, max: partitions - 1, placeholder: "All" }),
@@ -154,7 +153,7 @@ export async function activatePolicy({ name, configs }, kind) {
     title: `Activate a ${kind === "retention" ? kind : "record"} policy for ${name}`,
     first: "Preview",
     verb: "Activate",
-    fields: policyFields(configs, kind, modules),
+    fields: await policyFields(configs, kind, modules),
     async plan(values, signal) {
       const [digest, changes] = [values.text("policy"), changesOf(configs, kind, values)];
       const module = modules.find((m) => m.digest === digest);

@@ -1,7 +1,8 @@
 // The editor of a topic's rules, beside their dry run.
 
 import * as api from "./api.js";
-import { checkbox, choice, field, list, openDialog, textArea } from "./dialog.js";
+import { dataSetField } from "./datasets.js";
+import { checkbox, choice, list, openDialog, textArea } from "./dialog.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { samples } from "./samples.js";
@@ -35,7 +36,7 @@ export async function editRules({ name, configs }) {
     fields: [
       textArea("Rules", "rules", { placeholder: EXAMPLE, wrap: "off" }, configs[RULES]),
       choice("Value format", "format", FORMATS, configs[FORMAT]),
-      field("Data set", "dataset", { value: configs[DATA_SET], placeholder: "NAME or NAME@VERSION, optional" }),
+      await dataSetField(configs[DATA_SET]),
       configs[PERCENT] !== "100" && checkbox("Allow a pass to change all records of a partition", "all"),
     ],
     plan(values, signal) {

@@ -1,7 +1,15 @@
 // The tier map of a topic. Only the partitions on the current page are requested.
 
 import * as api from "./api.js";
-import { consumerBlocks, epochBlocks, lostBlocks, proposalBlocks, segmentBlocks, walBlocks } from "./blocks.js";
+import {
+  consumerBlocks,
+  epochBlocks,
+  lostBlocks,
+  proposalBlocks,
+  segmentBlocks,
+  trashBlocks,
+  walBlocks,
+} from "./blocks.js";
 import { drawChart } from "./chart.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
@@ -10,18 +18,21 @@ import { badge, card, empty, facts, failure, form, input, notice, paginate, sele
 
 /** @import { Block } from "./blocks.js" */
 /** @import { Chart } from "./chart.js" */
-/** @import { ConsumerList, PolicyModule, Topic } from "./types.js" */
+/** @import { ConsumerList, PolicyModule, ProposalList, TierMap, Topic, Trash } from "./types.js" */
+/** @typedef {{index: number, map: TierMap | Error, proposals: ProposalList | Error}} Loaded */
 /** @typedef {{index: number, chart?: Chart, error?: Error}} Partition */
 
 /** The value of the policy parameter that selects the topic's own policy and settings. */
 export const ACTIVE_POLICY = "active";
 
 const PAGE_SIZE = 8;
+const TRASH_REFRESH_MS = 60_000;
 const LEGEND = [
   ["local", "Local", "on disk and in the bucket"],
   ["unprotected", "Unprotected", "only on disk"],
   ["remote", "Remote", "a segment in the bucket"],
   ["wal", "WAL", "object-first records in the bucket"],
+  ["trash", "Trash", "removed, but restorable"],
   ["inactive", "Inactive", "being uploaded or deleted"],
 ];
 
@@ -41,15 +52,15 @@ export async function tierMapTab(topic) {
     modules.some((m) => m.kinds.includes("retention") && m.topics.includes(topic.name));
   const tools = toolbar(topic, modules, hasPolicy);
   const policyNotice = hasPolicy && policyFailure(topic.name);
-  const partitions = await Promise.all(
-    Array.from({ length: to - from }, (_, i) => loadPartition(topic.name, from + i, consumers)),
-  );
-  const positions = await consumers;
+  const loaded = await Promise.all(Array.from({ length: to - from }, (_, i) => loadPartition(topic.name, from + i)));
+  const [positions, trash] = await Promise.all([consumers, loadTrash(topic, loaded)]);
+  const partitions = loaded.map((partition) => chartPartition(partition, positions, trash));
   const legend = LEGEND.map(([color, name, meaning]) => h("li", {}, h(`i.${color}`), name, h("small", {}, meaning)));
   return [
     tools,
     await policyNotice,
     positions instanceof Error && notice(`Consumer positions are unavailable: ${positions.message}`, "warn"),
+    trash instanceof Error && notice(`The map lacks the trash: ${trash.message}`, "warn"),
     h(
       "div.tiermap",
       {},
@@ -64,27 +75,49 @@ export async function tierMapTab(topic) {
   ];
 }
 
-/**
- * @param {string} topic @param {number} index @param {Promise<ConsumerList | Error>} consumers
- * @returns {Promise<Partition>}
- */
-async function loadPartition(topic, index, consumers) {
+/** @param {string} topic @param {number} index @returns {Promise<Loaded>} */
+async function loadPartition(topic, index) {
   const [from, to, policy] = [integerParam("from"), integerParam("to"), param("policy")];
-  const [map, proposals, positions] = await Promise.all([
+  const [map, proposals] = await Promise.all([
     api.tierMap(topic, index, { from, to }),
     policy
       ? api.dryRun(topic, index, policy === ACTIVE_POLICY ? {} : { policy, settings: param("settings") })
       : { segments: [] },
-    consumers,
   ]);
+  return { index, map, proposals };
+}
+
+/**
+ * Listing the trash is a billed request, so it is repeated only when a log start moves, and once a minute.
+ * @param {Topic} topic @param {Loaded[]} partitions @returns {Promise<Trash | Error>}
+ */
+async function loadTrash(topic, partitions) {
+  const starts = partitions.map(({ map }) => (map instanceof Error ? 0 : map.log_start));
+  if (starts.every((start) => start === 0)) return { entries: [], shortened: [] };
+  const version = `${starts} ${Math.floor(performance.now() / TRASH_REFRESH_MS)}`;
+  const trash = (await api.optional(api.topicTrash(topic.name, version))) ?? new Error("it is still being listed");
+  if (trash instanceof Error || trash.ranges) return trash;
+  // Only a purge leaves a live topic with entries but no ranges. Behind a load balancer, an older node can respond.
+  const causes = trash.entries.filter((e) => e.topic_id === topic.id).map((e) => e.cause);
+  return causes.length === 0 || causes.includes("purge") ? trash : new Error("the node runs release 0.6.0 or earlier");
+}
+
+/**
+ * @param {Loaded} partition @param {ConsumerList | Error} positions @param {Trash | Error} trash
+ * @returns {Partition}
+ */
+function chartPartition({ index, map, proposals }, positions, trash) {
   if (map instanceof Error) return { index, error: map };
 
+  const [from, to] = [integerParam("from"), integerParam("to")];
+  const restorable = trash instanceof Error ? undefined : trashBlocks(trash, index, map);
   const axis = {
-    from: from ?? Math.min(map.log_start, map.spans[0]?.base ?? Infinity),
+    from: from ?? Math.min(map.log_start, map.spans[0]?.base ?? Infinity, restorable?.[0]?.start ?? Infinity),
     to: to ?? Math.max(map.log_end, ...map.spans.map((s) => s.next)),
   };
   const ranges = [
-    ...segmentBlocks(map),
+    ...segmentBlocks(map, restorable),
+    ...(restorable ?? []),
     ...walBlocks(map),
     ...lostBlocks(map),
     ...epochBlocks(map),
@@ -217,6 +250,7 @@ function details(topic, partitions) {
           { href: href("topic", { topic, tab: "records", partition, start, order: "oldest" }) },
           "View records",
         ),
+      block.lane === "Trash" && h("a.button", { href: href("trash", { "entries.filter": topic }) }, "Open the trash"),
       block.start < block.end &&
         h("a.button", { href: changed({ partition, from: block.start, to: block.end }) }, "Zoom in"),
     ),

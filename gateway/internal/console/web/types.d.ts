@@ -86,6 +86,18 @@ export interface Topic {
   partitions: number;
   configs: { [name: string]: string };
   size?: TopicSize;
+  offsets?: number;
+  cleanup?: TopicCleanup;
+}
+export interface TopicCleanup {
+  policy: string;
+  retention_ms: number;
+  retention_bytes: number;
+  retention_policy?: string;
+  compaction_policy?: string;
+  rules?: boolean;
+  rewritten?: boolean;
+  paused_by?: string;
 }
 export interface TopicSize {
   unavailable_partitions: number;
@@ -152,6 +164,7 @@ export interface ConsumerPosition {
   group: string;
   partition: number;
   committed: number;
+  lag?: number;
 }
 export interface SwitchStatus {
   done: boolean;
@@ -218,7 +231,20 @@ export interface PolicyModule {
   replaced: boolean;
   error: string;
 }
+export interface DataSetList {
+  datasets: DataSet[];
+}
+export interface DataSet {
+  name: string;
+  version: number;
+  keys: number;
+  bytes: number;
+  pushed_at: string;
+  topics: string[];
+  values?: boolean;
+}
 export interface TopicPolicy {
+  dataset?: string;
   topic: string;
   previous: string;
   previous_settings?: string;
@@ -527,6 +553,16 @@ export interface Trash {
   entries: TrashEntry[];
   shortened: ShortenedTopic[];
   restoring?: string[];
+  restore_refusal?: string;
+  ranges?: TrashRange[];
+}
+export interface TrashRange {
+  entry: string;
+  partition: number;
+  start: number;
+  end: number;
+  until: string;
+  partial: boolean;
 }
 export interface TrashEntry {
   id: string;

@@ -14,6 +14,9 @@ export const badge = (text, tone = "plain") => h(`span.badge.${tone}`, {}, text)
 /** @param {string} text @param {Tone} tone */
 export const notice = (text, tone) => h(`p.notice.${tone}`, { role: tone === "bad" && "alert" }, format.sentence(text));
 
+/** Stands for a figure that the node could not determine. */
+export const unknown = () => h("span.muted", {}, "unknown");
+
 /** @param {Error} error */
 export const failure = (error) => notice(error.message, "bad");
 
@@ -56,6 +59,17 @@ export function meter(fraction, text, color = "remote") {
 /** @param {string} topic @param {number} [partition] */
 export const topicLink = (topic, partition) =>
   h("a", { href: href("topic", { topic, partition }) }, partition === undefined ? topic : `${topic}/${partition}`);
+
+const MAX_LINKS = 5;
+
+/** @param {string[]} topics */
+export const topicLinks = (topics) =>
+  h(
+    "span.row",
+    {},
+    topics.slice(0, MAX_LINKS).map((name) => topicLink(name)),
+    topics.length > MAX_LINKS && `and ${topics.length - MAX_LINKS} more`,
+  );
 
 /** A form whose fields become URL parameters. @param {Child[]} fields */
 export function form(...fields) {
