@@ -128,7 +128,7 @@ test("a topic's groups show their lag in that topic", async (t) => {
   await commit("one", ["plain/1"], 2);
   await commit("other", ["state"], 0);
   const page = await open(t, "topic?topic=plain");
-  await link(page.getByRole("navigation", { name: "Topic" }), "Groups").click();
+  await link(page, "Consumers").click();
   const card = region(page, "Consumer groups");
   await card.waitFor();
   assert.deepEqual(await card.getByRole("link").allInnerTexts(), ["both", "one"]);

@@ -19,7 +19,7 @@ import { badge, heading } from "./widgets.js";
 const TABS = [
   { name: "", title: "Tier map", view: tierMapTab },
   { name: "records", title: "Records", view: recordsTab },
-  { name: "groups", title: "Groups", view: groupsTab },
+  { name: "groups", title: "Consumers", view: groupsTab },
   { name: "switch", title: "Switch", view: switchTab },
   { name: "policy", title: "Policy", view: policyTab },
   { name: "settings", title: "Settings", view: settingsTab },
