@@ -27,7 +27,8 @@ export async function seed(server, partitions, size) {
   await server.call("topics", {
     name: "orders",
     partitions,
-    configs: { "retention.ms": `${30 * DAY_MS}`, "local.retention.ms": `${6.5 * DAY_MS}` },
+    // A background merge would move the segments' boundaries during a slow run.
+    configs: { "retention.ms": `${30 * DAY_MS}`, "local.retention.ms": `${6.5 * DAY_MS}`, "strandline.merge": "never" },
   });
   await write("orders", 0, RESTART);
   await server.stop("SIGTERM");
