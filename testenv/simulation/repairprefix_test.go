@@ -9,13 +9,13 @@ import (
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/importer"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/remote/memory"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// loseHalfDiscardedSegment lets b lead with the first of three records, all of which a has uploaded in one segment.
-// That segment is then lost. before runs while it is still intact.
-func (w *world) loseHalfDiscardedSegment(a, b *machine, before func(*partition)) *partition {
-	p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
+// uploadHalfDiscardedSegment lets b lead with the first of three records, all of which a has uploaded in one segment.
+// It returns the keys of that segment's records and metadata.
+func (w *world) uploadHalfDiscardedSegment(a, b *machine) (p *partition, keys []string) {
+	p = w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
 	w.produce(p, "kept")
 	w.crashNodes(b) // a clean stop would end the leader epoch
 	w.awaitInSync(p, a)
@@ -25,12 +25,10 @@ func (w *world) loseHalfDiscardedSegment(a, b *machine, before func(*partition))
 	w.produce(p, numbered("new", 3)...)
 	w.failOver(p, a, b)
 	w.uploadAll(p, 3)
-	lost := w.bucket.Keys("topics/")
+	keys = w.bucket.Keys("topics/")
 	w.failOver(p, b, a)
 	w.uploadAll(p, 4)
-	before(p)
-	w.must(w.bucket.Delete(w.ctx, lost...))
-	return p
+	return p, keys
 }
 
 func TestSegmentThatEndsWithDiscardedRecordsIsRepaired(t *testing.T) {
@@ -39,16 +37,25 @@ func TestSegmentThatEndsWithDiscardedRecordsIsRepaired(t *testing.T) {
 	}
 	for name, repair := range map[string]func(w *world, a, b *machine) *partition{
 		"from the disk": func(w *world, a, b *machine) *partition {
-			p := w.loseHalfDiscardedSegment(a, b, func(*partition) {})
+			p, keys := w.uploadHalfDiscardedSegment(a, b)
+			w.must(w.bucket.Delete(w.ctx, keys...))
+			w.equal(len(verify(w, b).Repairs), 1)
+			return p
+		},
+		"from the truncated object": func(w *world, a, b *machine) *partition {
+			p, keys := w.uploadHalfDiscardedSegment(a, b)
+			b.evictAll(p)
+			w.require(!b.stores("kept"), "the disk still has the record")
+			content, _ := w.bucket.Bytes(keys[0])
+			checked(w.bucket.Put(w.ctx, keys[0], remote.BytesBody(content[:len(content)-10]), remote.PutOptions{}))(w)
 			w.equal(len(verify(w, b).Repairs), 1)
 			return p
 		},
 		"from a backup": func(w *world, a, b *machine) *partition {
-			var backup *memory.Bucket
-			p := w.loseHalfDiscardedSegment(a, b, func(p *partition) {
-				b.evictAll(p)
-				backup = w.firstRound(b)
-			})
+			p, keys := w.uploadHalfDiscardedSegment(a, b)
+			b.evictAll(p)
+			backup := w.firstRound(b)
+			w.must(w.bucket.Delete(w.ctx, keys...))
 			repair := checked(importer.NewRepair(w.ctx, b.admin(), backup))(w)
 			name := tiers.TopicPartition{Topic: "t"}
 			restored, failures := repair.Segments(w.ctx, name, verify(w, b).Unreadable, func(string) {})

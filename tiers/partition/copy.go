@@ -11,6 +11,7 @@ package partition
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
@@ -387,8 +388,12 @@ func (up *uploader) writeFailed(s *state, a attempt, err error) {
 func (up *uploader) reloaded(s *state, err error) {
 	if up.unknown != nil {
 		a := *up.current
+		stillFinished := func(id tiers.SegmentID) bool {
+			old, _ := s.index().Get(id)
+			return old.State == tiers.CopyFinished
+		}
 		switch row, exists := s.index().Get(a.Row.ID); {
-		case row.State == tiers.CopyFinished:
+		case row.State == tiers.CopyFinished && !slices.ContainsFunc(a.replaces, stillFinished):
 			up.succeed(s, a)
 		case err == nil && !exists && a.Row.MetaSize > 0: // the objects were uploaded
 			s.catalog.Condemn(a.Row, catalog.ReasonLeftover)

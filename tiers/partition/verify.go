@@ -104,10 +104,11 @@ func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 		return tiers.E(tiers.Conflict, opVerify, o.place, "the partition is already being verified or repaired")
 	}
 	defer o.verifying.Store(false)
+	retention := o.config.Load().Retention
 	return f(&repair.Pass{
 		Host: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache, NewID: o.deps.NewID,
 		Replicas: o.deps.otherDisks(o.id), Recovering: o.deps.recovering() && o.id.Leads(),
-		Held: o.config.Load().Retention.LegalHold,
+		Held: retention.LegalHold || retention.Suspended,
 	})
 }
 

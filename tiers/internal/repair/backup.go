@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -61,9 +60,7 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 	case !got.equals(row):
 		return errOtherVersion(v)
 	}
-	f, err := out.Finish(slices.DeleteFunc(got.aborted, func(a local.AbortedTxn) bool {
-		return a.Last < part.Base || a.Last >= part.End
-	}))
+	f, err := out.Finish(abortedWithin(got.aborted, local.Range{From: part.Base, To: part.End}))
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ package repair
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -39,21 +40,7 @@ func (p *Pass) servedPart(
 // endsTheLog reports whether the leader's next record gets offset o, so that any later ones in a segment are discarded.
 func endsTheLog(v *view.View, o tiers.Offset) bool { return v.WAL == nil && o == v.End }
 
-// repairPrefix uploads part, the offsets that a damaged segment serves, in its place.
-func (p *Pass) repairPrefix(ctx context.Context, v *view.View, part tiers.RemoteSegment) error {
-	sources := []Source{Bucket(v, p.Cache)}
-	// The rules of completeFromDisks apply, except that no checksum can prove a copy.
-	if part.Base >= v.OutdatedEnd {
-		sources = append(sources, Disk(v))
-	}
-	if !v.Compacted && (part.Generation == 0 || p.accept) {
-		sources = append(sources, p.Replicas...)
-	}
-	r := absent(v, local.Range{From: part.Base, To: part.End}, sources...)
-	r.lineage = part.Epochs
-	found, err := r.salvage(ctx, nil)
-	if err != nil || len(found.lost) > 0 && (!p.accept || v.WAL != nil && part.End > v.WALStart) {
-		return err
-	}
-	return p.replace(ctx, v, part, r, found, "replaced the remote segment by one without its discarded records")
+// abortedWithin removes the transactions whose markers are outside of a range.
+func abortedWithin(aborted []local.AbortedTxn, r local.Range) []local.AbortedTxn {
+	return slices.DeleteFunc(aborted, func(a local.AbortedTxn) bool { return a.Last < r.From || a.Last >= r.To })
 }

@@ -30,7 +30,10 @@ func absent(v *view.View, offsets local.Range, others ...Source) segmentRecords 
 func (p *Pass) completeFromDisks(
 	ctx context.Context, v *view.View, row tiers.RemoteSegment, r segmentRecords, found salvaged,
 ) (_ segmentRecords, _ salvaged, unknown error) {
-	disks := append([]Source{Disk(v)}, p.Replicas...)
+	disks, trusted := append([]Source{Disk(v)}, p.Replicas...), !v.Compacted
+	if !trusted && r.endsDiscarded() && row.Base >= v.OutdatedEnd { // no checksum applies, but this disk is up to date
+		disks, trusted = disks[:1], true
+	}
 	// A merged segment has every batch of its sources. Its topic may have been compacted before, so those are
 	// taken only in place of a loss.
 	if row.Generation == 0 || p.accept && !v.Compacted {
@@ -41,7 +44,7 @@ func (p *Pass) completeFromDisks(
 		merged.others, merged.lineage, merged.start = disks, row.Epochs, v.LogStart
 		got, err := merged.salvage(ctx, nil)
 		better := got.count() < found.count() || got.count() == 0
-		if err == nil && (got.equals(row) || better && !v.Compacted) {
+		if err == nil && (got.equals(row) || better && trusted) {
 			r, found = merged, got
 			if got.count() == 0 {
 				return r, found, nil

@@ -23,7 +23,8 @@ type segmentRecords struct {
 	size      int64
 	offsets   local.Range
 	lineage   tiers.Lineage
-	truncated bool // the offsets after the last batch are lost, not compacted away
+	truncated bool         // the offsets after the last batch are lost, not compacted away
+	inputEnd  tiers.Offset // beyond offsets if the content ends with discarded records, which are left out
 
 	aborted []local.AbortedTxn // the segment's transaction index
 	indexed bool               // aborted is known
@@ -35,6 +36,8 @@ type segmentRecords struct {
 	// givenUp has ranges whose intact records count as lost. If it is set, no other offsets are given up.
 	givenUp givenUp
 }
+
+func (r segmentRecords) endsDiscarded() bool { return r.inputEnd > r.offsets.To }
 
 func localRecords(f *view.Files, o tiers.Offset, lineage tiers.Lineage) segmentRecords {
 	seg, r := f.Holding(o)
@@ -86,6 +89,10 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 		return cmp.Or(ctx.Err(), emit(b))
 	}
 	lost := func(l local.Range) (err error) {
+		if l.From >= r.offsets.To && r.endsDiscarded() {
+			return nil
+		}
+		l.To = min(l.To, r.offsets.To)
 		for err == nil && l.From < l.To {
 			var found bool
 			gap := l
@@ -100,8 +107,12 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 		out.changed, next = true, l.To
 		return err
 	}
-	err = local.Salvage(r, r.size, r.offsets, func(h batch.Header, b []byte) error {
-		if r.givenUp.drops(h) {
+	input := local.Range{From: r.offsets.From, To: max(r.offsets.To, r.inputEnd)}
+	err = local.Salvage(r, r.size, input, func(h batch.Header, b []byte) error {
+		switch {
+		case h.BaseOffset >= r.offsets.To:
+			return nil
+		case r.givenUp.drops(h):
 			return lost(local.Range{From: h.BaseOffset, To: h.Next()})
 		}
 		return keep(h, b)

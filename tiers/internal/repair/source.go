@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -164,8 +163,7 @@ func (r segmentRecords) borrow(
 			next = h.Next()
 		}
 		if next > want.From {
-			outside := func(a local.AbortedTxn) bool { return a.Last < want.From || a.Last >= next }
-			*aborted = append(*aborted, slices.DeleteFunc(page.Aborted, outside)...)
+			*aborted = append(*aborted, abortedWithin(page.Aborted, local.Range{From: want.From, To: next})...)
 			return next, true, nil
 		}
 		if page.Segment.To > want.From {

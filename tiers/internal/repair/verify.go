@@ -123,7 +123,7 @@ type Pass struct {
 	Replicas    []Source // the disks of the other replicas
 	RepairsDisk bool     // ScanDisk also repairs
 	Recovering  bool     // holes of a compacted log are restored too, as an older bucket or a backup would do
-	Held        bool     // the topic is on legal hold
+	Held        bool     // the topic is, or may be, on legal hold
 
 	deep       bool
 	dryRun     bool
@@ -375,13 +375,11 @@ func (p *Pass) checkRemote(ctx context.Context, v *view.View, row tiers.RemoteSe
 // repairRemote replaces a damaged remote segment by what is left of it and what the replicas' disks
 // have. The replacement keeps the generation, so it cannot outrank a later compaction.
 func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteSegment) error {
-	bucket, offsets := p.Cache.Bucket(), local.Range{From: row.Base, To: row.End}
-	switch part, ok, err := p.servedPart(ctx, v, row); {
-	case !ok:
+	part, ok, err := p.servedPart(ctx, v, row)
+	if !ok {
 		return err
-	case part.End < row.End:
-		return p.repairPrefix(ctx, v, part)
 	}
+	bucket, offsets := p.Cache.Bucket(), local.Range{From: part.Base, To: part.End}
 	object, err := bucket.Stat(ctx, remote.SegmentKey(row))
 	if err != nil && !errors.Is(err, remote.ErrNotFound) && !errors.Is(err, remote.ErrChecksum) {
 		return err
@@ -390,10 +388,11 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 	stored.Size = object.Size
 	r := segmentRecords{
 		ReaderAt: scanner.Open(ctx, bucket, stored), size: object.Size, offsets: offsets, lineage: v.Lineage,
-		truncated: object.Size < row.Size,
+		truncated: object.Size < row.Size, inputEnd: row.End,
 	}
 	r.aborted, err = abortedIn(ctx, p.Cache, row)
-	r.indexed = err == nil
+	r.aborted, r.indexed = abortedWithin(r.aborted, offsets), err == nil
+	row = part
 	found, err := r.salvage(ctx, nil)
 	if err != nil {
 		return err
