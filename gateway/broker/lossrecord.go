@@ -39,7 +39,9 @@ func (r *lossRecord) AcceptedLosses(ctx context.Context, id partition.Identity) 
 	var out []partition.AcceptedLoss
 	for _, l := range known.losses {
 		if l.Of(id.ID, id.Gen) {
-			out = append(out, partition.AcceptedLoss{Offsets: local.Range{From: l.From, To: l.End}, Epoch: l.Epoch})
+			out = append(out, partition.AcceptedLoss{
+				Offsets: local.Range{From: l.From, To: l.End}, Epoch: l.Epoch, SetAside: l.SetAside,
+			})
 		}
 	}
 	return out, err
@@ -76,7 +78,7 @@ func (r *lossRecord) RecordLosses(ctx context.Context, id partition.Identity, lo
 	for i, a := range lost {
 		added[i] = acceptedloss.Loss{
 			Topic: id.ID.Topic, Partition: id.ID.Index, Gen: id.Gen, From: a.Offsets.From, End: a.Offsets.To,
-			Epoch: a.Epoch, Accepted: id.Epoch,
+			Epoch: a.Epoch, Accepted: id.Epoch, SetAside: a.SetAside,
 		}
 	}
 	defer r.outdate()

@@ -55,7 +55,7 @@ func (r *run) acceptWALLoss(t *control.Topic, p *control.Partition, gaps []seal.
 		return
 	}
 	if r.opts.InPlace {
-		if len(p.Replicas) > 1 && !p.Seal.Switching() && !p.Placement.Leaderless() {
+		if len(p.Replicas) > 0 && !p.Seal.Switching() && !p.Placement.Leaderless() {
 			p.Placement.Rebuilt = true
 			r.keepOldReplicas(t, p)
 		}

@@ -4,8 +4,8 @@ package simulation
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -108,7 +108,8 @@ func TestAdviceAfterTheDatabaseWasReplaced(t *testing.T) {
 		w.startNodes(a, b)
 		w.leaderlessSteps(a, "the recovery awaits node 3;")
 		err = a.admin().Reopen(w.ctx, "t", 0, false)
-		w.require(err != nil && !strings.Contains(err.Error(), "--accept-loss"), "a reopening returns %v", err)
+		lossy := regexp.MustCompile("--accept-loss|--unclean")
+		w.require(err != nil && !lossy.MatchString(err.Error()), "a reopening returns %v", err)
 		w.startNodes(c)
 		w.passStatus(func(string) bool { return false })
 

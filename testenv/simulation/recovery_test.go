@@ -31,7 +31,7 @@ func TestLastInSyncReplicaLosesItsDisk(t *testing.T) {
 		w.wantValues(wal, values[:10]...) // any node can stand in for an object-first partition
 		w.startNodes(a)
 		w.awaitRow("the report of the loss", p, func(row control.Partition) bool { return row.Placement.DiskLost })
-		w.rejected(a.admin().Reopen(w.ctx, "t", 0, false), "--accept-loss")
+		w.rejected(a.admin().Reopen(w.ctx, "t", 0, false), "--unclean")
 		w.must(a.admin().Reopen(w.ctx, "t", 0, true))
 		w.awaitRow("the recovery", p, settledRow)
 		w.awaitRow("the recovery", wal, settledRow)

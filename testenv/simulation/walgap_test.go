@@ -70,5 +70,7 @@ func TestDiskThatReturnsTooLateServesNothingOfAGapInTheWAL(t *testing.T) {
 		w.startNodes(b)
 		w.elect(p, b)
 		w.wantRecords(p, atOffsets(0, values[:2]...), atOffsets(5, values[5]))
+		w.require(b.stores(values[3]), "b has deleted the last copy")
+		b.awaitCondition("warning logs-set-aside")
 	})
 }

@@ -26,6 +26,8 @@ const opAcceptLoss = "accept loss"
 type AcceptedLoss struct {
 	Offsets local.Range
 	Epoch   tiers.LeaderEpoch // of the lost records; after an unclean election, others can have their offsets
+	// SetAside means that no operator has weighed the stopped replicas, so they keep a copy outside of their logs.
+	SetAside bool
 }
 
 // LossRecord stores the accepted losses of a cluster's partitions.
@@ -57,7 +59,7 @@ func lacking(
 				return nil, err
 			}
 			for _, offsets := range parts {
-				losses = append(losses, AcceptedLoss{offsets, span.Epoch})
+				losses = append(losses, AcceptedLoss{Offsets: offsets, Epoch: span.Epoch})
 			}
 		}
 	}
@@ -114,9 +116,16 @@ func (s *state) dropAcceptedLosses(o opening) error {
 	var ranges []local.Range
 	for _, loss := range losses {
 		for _, own := range upload.SplitGap(s.local.Lineage(), loss.Offsets.From, min(loss.Offsets.To, s.local.LogEnd())) {
-			if own.Epoch == loss.Epoch {
-				ranges = append(ranges, local.Range{From: own.From, To: own.End})
+			if own.Epoch != loss.Epoch {
+				continue
 			}
+			r := local.Range{From: own.From, To: own.End}
+			if loss.SetAside {
+				if err := s.saveGivenUp(r); err != nil {
+					return err
+				}
+			}
+			ranges = append(ranges, r)
 		}
 	}
 	for _, r := range ranges {
@@ -126,6 +135,20 @@ func (s *state) dropAcceptedLosses(o opening) error {
 					"remove this replica's copy of records below offset %d, whose loss was accepted: %w", r.To, err)
 			}
 		}
+	}
+	return nil
+}
+
+// saveGivenUp sets aside a copy of the log if it still has records of r.
+func (s *state) saveGivenUp(r local.Range) error {
+	files := view.NewFiles(s.local.Snapshot())
+	at, _ := repair.FirstGivenUp(files, r)
+	files.Drop()
+	if at == tiers.NoOffset {
+		return nil
+	}
+	if err := s.saveFrom(at); err != nil {
+		return tiers.E(tiers.StorageFailed, "open", s.place, "set aside the records from offset %d: %w", at, err)
 	}
 	return nil
 }

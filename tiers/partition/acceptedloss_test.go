@@ -77,7 +77,8 @@ func TestReplicaStaysClosedUntilItHasDroppedAnAcceptedLoss(t *testing.T) {
 	d := w.drive()
 	d.must(one("0"), one("1"), one("2"))
 	d.end()
-	w.tweak = func(d *Deps) { d.Losses = &lossList{[]AcceptedLoss{{local.Range{From: 1, To: 2}, w.id.Epoch}}} }
+	loss := AcceptedLoss{Offsets: local.Range{From: 1, To: 2}, Epoch: w.id.Epoch}
+	w.tweak = func(d *Deps) { d.Losses = &lossList{[]AcceptedLoss{loss}} }
 	w.useFaults().Add(fsys.Fault{Name: firstLog + ".", Err: errDisk})
 	if _, err := openState(t.Context(), w.id, w.config, w.deps(nil)); !strings.Contains(fmt.Sprint(err), "was accepted") {
 		t.Fatalf("got %v", err)

@@ -3,11 +3,12 @@ package partition
 // A WAL has a gap where a rebuild has accepted the loss of its objects or commits. The rebuild cannot see the disks,
 // and one of them may still have those records. If each replica filled the gap by itself, the records would come and
 // go with the leader. So the leader takes what any running replica has, and records the loss of the rest (T11). The
-// followers copy its result.
+// followers copy its result. A replica that was stopped meanwhile sets its copy aside, which may be the last one.
 
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -51,10 +52,24 @@ func (o *Owner) resolveGap(ctx context.Context, records []byte, maxBytes int) ([
 			return nil, unreadCopy(err)
 		}
 		if len(lost) > 0 && lost[0].From == gap.From { // otherwise a replica with the records has just returned
-			accepted := []AcceptedLoss{{lost[0], o.id.Seal.Epoch}}
-			return batch.Gap(lost[0].From, lost[0].To, o.id.Seal.Epoch), o.deps.storeLosses(ctx, o.id, accepted)
+			return batch.Gap(lost[0].From, lost[0].To, o.id.Seal.Epoch), o.recordGap(ctx, lost[0])
 		}
 	}
+}
+
+// recordGap records the loss of a range, unless an operator's command has done so.
+func (o *Owner) recordGap(ctx context.Context, r local.Range) error {
+	if o.deps.Losses == nil {
+		return nil
+	}
+	known, err := o.deps.Losses.AcceptedLosses(ctx, o.id)
+	covers := func(l AcceptedLoss) bool {
+		return l.Epoch == o.id.Seal.Epoch && l.Offsets.From <= r.From && r.To <= l.Offsets.To
+	}
+	if err != nil || slices.ContainsFunc(known, covers) {
+		return err
+	}
+	return o.deps.storeLosses(ctx, o.id, []AcceptedLoss{{Offsets: r, Epoch: o.id.Seal.Epoch, SetAside: true}})
 }
 
 // copyFilledGap returns what the leader's disk has at the start of a gap.

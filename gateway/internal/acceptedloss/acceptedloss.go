@@ -30,6 +30,7 @@ type Loss struct {
 	End       tiers.Offset      `json:"end"`
 	Epoch     tiers.LeaderEpoch `json:"leader_epoch"` // of the records
 	Accepted  tiers.LeaderEpoch `json:"accepted_in"`
+	SetAside  bool              `json:"set_aside,omitempty"` // see partition.AcceptedLoss
 }
 
 // Of reports whether l belongs to a history of a partition.
