@@ -1,6 +1,7 @@
 package wasm
 
 import (
+	"context"
 	"strconv"
 	"strings"
 	"unicode"
@@ -14,9 +15,19 @@ const (
 	maxLine  = 1024 // bytes
 )
 
+type observerKey struct{}
+
+// ObserveLog returns a context whose runs also pass each line that their module logs to observe, whatever
+// the level of the host's log is. Runs may call it concurrently.
+func ObserveLog(ctx context.Context, observe func(level hclog.Level, text string)) context.Context {
+	return context.WithValue(ctx, observerKey{}, observe)
+}
+
 // lines forwards a module's output to the log.
 type lines struct {
-	log        hclog.Logger
+	log     hclog.Logger
+	observe func(hclog.Level, string) // may be nil
+
 	count      int    // in this call
 	suppressed int    // in all calls
 	partial    []byte // an incomplete line of standard output
@@ -38,6 +49,9 @@ func (l *lines) add(level hclog.Level, text []byte) {
 	}
 	l.last = plain(text, maxLine)
 	l.log.Log(level, l.last)
+	if l.observe != nil {
+		l.observe(level, l.last)
+	}
 }
 
 // lastLine returns a colon and the last logged line, which is how a module explains rejected

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/abi"
 	"github.com/strandline-io/strandline/tiers"
@@ -245,6 +247,7 @@ func (r *Run) start(q request) (err error) {
 	p := r.policy
 	log := p.host.conf.Log.Named("policy."+p.Manifest.Name).With("policy", p.String(), "partition", q.about.String())
 	s := newSession(q.now, q.seed, len(p.Manifest.Metrics), lines{log: log, muted: q.batch.recheck})
+	s.lines.observe, _ = r.ctx.Value(observerKey{}).(func(hclog.Level, string))
 	r.inst, err = p.start(r.ctx, s, r.size)
 	r.used.Instances++
 	return err

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -94,10 +93,6 @@ func (s *policySources) addLent(out *client.ConfigCheck, topic string, q client.
 	default:
 		out.Compaction = lent.check().Compaction
 	}
-	for _, warning := range lent.Warnings {
-		if !slices.Contains(out.Warnings, warning) {
-			out.Warnings = append(out.Warnings, warning)
-		}
-	}
+	out.Warnings = appendDistinct(out.Warnings, lent.Warnings)
 	return lent.incomplete()
 }

@@ -223,6 +223,9 @@ func printProposals(w io.Writer, all []client.Proposal) error {
 		case p.Action == "drop-local" && !p.OnDisk:
 			done = "already evicted"
 		}
+		if p.Arg != 0 {
+			p.Reason += fmt.Sprintf(" (%d)", p.Arg)
+		}
 		human.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Base, p.Next, whereOf(p), humanBytes(p.Bytes), timeText(p.MaxTimestamp), p.Action, p.Reason, done)
 	}
 	return tw.Flush()

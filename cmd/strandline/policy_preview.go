@@ -26,6 +26,7 @@ type topicPreview struct {
 	Unread     []string                `json:"unread,omitempty"` // the unavailable partitions, each with the cause
 	Refusal    string                  `json:"refusal,omitempty"`
 	Warnings   []string                `json:"warnings,omitempty"`
+	Log        []string                `json:"log,omitempty"` // as in client.PolicyPreview, for all partitions
 
 	bySettings bool // Retention comes from the retention.* settings, because there is no policy
 	nextPass   bool // Compaction describes one pass over the closed segments
@@ -59,9 +60,12 @@ func previewPolicy(c *cobra.Command, a *adminFlags, subject string, q client.Pre
 			return out, err
 		}
 		if q.Advice {
-			out.Refusal, out.Warnings = p.Refusal, p.Warnings
+			out.Refusal = p.Refusal
 			q.Advice = false
 		}
+		out.Warnings = appendDistinct(out.Warnings, p.Warnings)
+		out.Log = appendDistinct(out.Log, p.Log)
+		out.Log = out.Log[:min(len(out.Log), client.MaxPreviewLog)]
 		if p.Retention != nil {
 			out.Retention = append(out.Retention, *p.Retention)
 		}
@@ -71,6 +75,15 @@ func previewPolicy(c *cobra.Command, a *adminFlags, subject string, q client.Pre
 		}
 	}
 	return out, nil
+}
+
+func appendDistinct(list, more []string) []string {
+	for _, text := range more {
+		if !slices.Contains(list, text) {
+			list = append(list, text)
+		}
+	}
+	return list
 }
 
 // previewPass is the dry run of a command that applies a topic's present settings at once.
@@ -156,6 +169,12 @@ func (p topicPreview) print(w io.Writer, one bool) error {
 		human.Fprintf(w, "no matching record in %s of %s\n", human.Count(len(p.Compaction), "examined partition"), p.Topic)
 	}
 	err := totals.print(w)
+	for _, line := range p.Log {
+		human.Fprintf(w, "the policy logged %s\n", line)
+	}
+	if len(p.Log) == client.MaxPreviewLog {
+		fmt.Fprintf(w, "note: a dry run shows only the first %d distinct lines of the policy's log\n", len(p.Log))
+	}
 	for _, warning := range slices.Concat(p.Warnings, p.Unread) {
 		human.Fprintf(w, "warning: %s\n", warning)
 	}

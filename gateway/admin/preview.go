@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/wasm"
 )
 
 const previewOp = "preview policy"
@@ -44,17 +45,21 @@ func (s *Server) previewPolicy(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		var out client.PolicyPreview
+		var log previewLog
+		ctx := wasm.ObserveLog(ctx, log.add)
 		if kind == plugins.Retention {
-			out.Retention, err = previewExpiry(ctx, o, preview.After)
+			out, err = previewExpiry(ctx, o, preview.After)
 		} else {
 			out.Compaction, err = s.previewRecords(ctx, o, preview.After, in)
 		}
 		if err != nil {
 			return err
 		}
+		out.Log = log.collected()
 		if in.Advice {
 			out.Refusal = message(preview.Refusal(ctx))
-			out.Warnings = append(s.policyWarnings(ctx, topic, ops, preview), delayWarnings(kind, preview.After)...)
+			out.Warnings = append(out.Warnings, s.policyWarnings(ctx, topic, ops, preview)...)
+			out.Warnings = append(out.Warnings, delayWarnings(kind, preview.After)...)
 		}
 		return writeJSON(w, http.StatusOK, out)
 	}
@@ -71,13 +76,14 @@ func selectModule(kind plugins.Kind, p partition.Policy) broker.ConfigOp {
 }
 
 // previewExpiry uses the retention.* settings if c has no retention policy.
-func previewExpiry(ctx context.Context, o *partition.Owner, c partition.Config) (*client.Effect, error) {
+func previewExpiry(ctx context.Context, o *partition.Owner, c partition.Config) (client.PolicyPreview, error) {
 	predict := o.ForecastPolicy
 	if c.Retention.Policy == (partition.Policy{}) {
 		predict = o.ForecastAll
 	}
 	forecast, err := predict(ctx, c)
-	return &effectsOf([]broker.Effect{{Partition: o.Identity().Name.Partition, Forecast: forecast}})[0], err
+	effects := []broker.Effect{{Partition: o.Identity().Name.Partition, Forecast: forecast}}
+	return client.PolicyPreview{Retention: &effectsOf(effects)[0], Warnings: forecastWarnings(effects)}, err
 }
 
 func (s *Server) previewRecords(

@@ -41,6 +41,15 @@ func (s *Server) policyWarnings(ctx context.Context, topic string, ops []broker.
 	return out
 }
 
+// forecastWarnings qualifies the counts of a retention policy.
+func forecastWarnings(effects []broker.Effect) []string {
+	if !slices.ContainsFunc(effects, func(e broker.Effect) bool { return e.Interdependent }) {
+		return nil
+	}
+	return []string{"fewer records may expire than shown: the policy decides by the size of the topic or the free " +
+		"disk space, and each partition is counted as if the others kept all their records"}
+}
+
 // hasOwnAge reports whether a retention policy may expire records regardless of retention.ms.
 func (s *Server) hasOwnAge(ctx context.Context, p partition.Policy) bool {
 	obeying := []string{"", "builtin:time-size", "builtin:local-first", "builtin:keep-while-unread"}

@@ -240,7 +240,9 @@ func (s *Server) checkConfigs(w http.ResponseWriter, r *http.Request, topic stri
 		if err != nil {
 			return err
 		}
-		out.PolicyEffects = effectsOf(preview.PolicyEffects(r.Context()))
+		expiry := preview.PolicyEffects(r.Context())
+		out.PolicyEffects = effectsOf(expiry)
+		out.Warnings = append(out.Warnings, forecastWarnings(expiry)...)
 		out.Warnings = append(out.Warnings, s.policyWarnings(r.Context(), topic, ops, preview)...)
 		for _, e := range removals {
 			out.Compaction = append(out.Compaction, client.CompactionEffect{

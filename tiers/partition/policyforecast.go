@@ -40,19 +40,49 @@ func (o *Owner) ForecastPolicy(ctx context.Context, c Config) (Forecast, error) 
 	if !c.Remote {
 		envelope.Grace = 0 // the grace period needs a remote copy
 	}
-	// A policy may expire only a few segments per pass, so it is invoked until it keeps the rest.
-	for start := pass.LogStart; ; {
-		answer, err := t.invokePolicy(ctx, c.Retention.Policy, pass, false)
-		if err != nil {
+	initial := *pass
+	if err := t.expireAll(ctx, c.Retention.Policy, envelope, pass); err != nil {
+		return Forecast{}, policyError(err, op, o.place)
+	}
+	out := view.Predict(segments, initial.LogStart, pass.LogStart, false)
+	// The partitions expire in no fixed order, so there is no single right count for a policy that fits them into
+	// one budget. Such a policy is recognized by a different result at the other extreme.
+	if out.NewStart > out.LogStart && pass.Storage != nil && pass.Storage.TopicBytes > pass.TotalBytes {
+		initial.Storage = storageIfAlone(&initial, pass)
+		if err := t.expireAll(ctx, c.Retention.Policy, envelope, &initial); err != nil {
 			return Forecast{}, policyError(err, op, o.place)
+		}
+		out.Interdependent = initial.LogStart != pass.LogStart
+	}
+	return out, nil
+}
+
+// expireAll removes the segments that a policy expires from pass. A policy may expire only a few segments per
+// pass, so it is invoked until it keeps the rest.
+func (t tools) expireAll(ctx context.Context, policy Policy, envelope plugins.Envelope, pass *plugins.Pass) error {
+	for {
+		answer, err := t.invokePolicy(ctx, policy, pass, false)
+		if err != nil {
+			return err
 		}
 		allowed, _ := envelope.Clamp(pass, pass, answer.Decisions, 0)
 		end := endOfLast(plugins.Expire, pass, allowed)
 		if end <= pass.LogStart {
-			return view.Predict(segments, start, pass.LogStart, false), nil
+			return nil
 		}
 		expireBelow(pass, end)
 	}
+}
+
+// storageIfAlone returns the sizes for initial if the topic's other partitions were empty. They are derived from
+// final, the same pass after expireAll, because the sizes are measured during the first call.
+func storageIfAlone(initial, final *plugins.Pass) *plugins.Storage {
+	out := &plugins.Storage{TopicBytes: initial.TotalBytes, FreeDiskBytes: final.Storage.FreeDiskBytes}
+	if out.FreeDiskBytes >= 0 {
+		others, freed := final.Storage.TopicBytes-final.TotalBytes, initial.LocalBytes-final.LocalBytes
+		out.FreeDiskBytes += others - freed
+	}
+	return out
 }
 
 // closeSegments changes the input of a policy as a roll, and optionally the upload of all segments, would.

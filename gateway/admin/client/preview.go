@@ -29,7 +29,11 @@ type PolicyPreview struct {
 
 	Refusal  string   `json:"refusal,omitempty"` // why AlterConfigs would reject the changes
 	Warnings []string `json:"warnings,omitempty"`
+	Log      []string `json:"log,omitempty"` // the first distinct lines that the module logged, as "LEVEL: TEXT"
 }
+
+// MaxPreviewLog limits the lines of PolicyPreview.Log.
+const MaxPreviewLog = 20
 
 // PreviewPolicy returns the counts of PreviewConfigs for one partition, without its time limit.
 func (c *Client) PreviewPolicy(

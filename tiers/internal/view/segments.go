@@ -62,6 +62,10 @@ type Forecast struct {
 	Segments    int          // readable segments that end between the two, each counted once
 	LocalBytes  int64        // to delete from disk
 	RemoteBytes int64        // to delete from the bucket
+
+	// Interdependent means that a policy decides otherwise once the topic's other partitions have shrunk,
+	// which the forecast does not include.
+	Interdependent bool `json:",omitempty"`
 }
 
 // Predict counts the readable segments that moving the log start would delete. If deletesRemote
