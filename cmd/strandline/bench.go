@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"strings"
 	"time"
 
@@ -24,8 +26,9 @@ func benchCommand() *cobra.Command {
 		Long: `Measures any server that speaks the Kafka protocol, with standard requests only.
 An interrupt ends a run early and prints what was measured so far.
 
-With --admin, the report also includes the server's CPU time and memory, read from its
-/metrics endpoint.
+The server is the one in --brokers, or else the node in --admin or ` + adminVariable + `, or else
+` + defaultBrokers + `. With --admin, the report also includes the server's CPU time and memory,
+read from its /metrics endpoint.
 
 TLS and SASL are not supported.`,
 		Example: `  strandline bench produce --create --records 1000000
@@ -54,7 +57,8 @@ type benchFlags struct {
 // addTarget adds the flags for the server, the topic and the output format.
 func (f *benchFlags) addTarget(c *cobra.Command) {
 	fs := c.Flags()
-	fs.StringVarP(&f.brokers, "brokers", "b", defaultBrokers, "comma-separated bootstrap servers")
+	fs.StringVarP(&f.brokers, "brokers", "b", "",
+		"comma-separated bootstrap servers (default: the node in --admin or "+adminVariable+", or "+defaultBrokers+")")
 	fs.StringVarP(&f.topic, "topic", "t", bench.TopicPrefix, "topic to run the benchmark on")
 	fs.StringVar(&f.admin, "admin", "", "admin address of a strandline node, such as "+defaultAdmin+", to include the node's CPU time and memory in the report")
 	fs.BoolVar(&f.json, "json", false, "print JSON")
@@ -68,7 +72,7 @@ func (f *benchFlags) add(c *cobra.Command) {
 	fs.DurationVar(&f.duration, "duration", 0, "stop after this duration, such as 30s")
 }
 
-func (f *benchFlags) target() (bench.Target, error) {
+func (f *benchFlags) target(c *cobra.Command) (bench.Target, error) {
 	t := bench.Target{Topic: f.topic, Admin: f.admin}
 	for b := range strings.SplitSeq(f.brokers, ",") {
 		if b = strings.TrimSpace(b); b != "" {
@@ -76,7 +80,7 @@ func (f *benchFlags) target() (bench.Target, error) {
 		}
 	}
 	switch {
-	case len(t.Brokers) == 0:
+	case len(t.Brokers) == 0 && c.Flags().Changed("brokers"):
 		return t, usageError{errors.New("--brokers is empty")}
 	case f.topic == "":
 		return t, usageError{errors.New("--topic is empty")}
@@ -84,7 +88,19 @@ func (f *benchFlags) target() (bench.Target, error) {
 		return t, usageError{errors.New("--records must not be negative")}
 	case f.duration < 0:
 		return t, usageError{errors.New("--duration must not be negative")}
+	case len(t.Brokers) > 0:
+		return t, nil
 	}
+	named := adminFlags{address: cmp.Or(f.admin, os.Getenv(adminVariable))}
+	if named.address == "" {
+		t.Brokers = []string{defaultBrokers}
+		return t, nil
+	}
+	node, err := named.client().Cluster(c.Context())
+	if err != nil {
+		return t, fmt.Errorf("without --brokers, the Kafka listener is that of the node at %s: %w", named.address, err)
+	}
+	t.Brokers, t.ClusterID = node.Kafka[:min(1, len(node.Kafka))], node.ClusterID
 	return t, nil
 }
 

@@ -31,7 +31,7 @@ bucket distort the result.`,
 		Example: "  strandline bench cold --admin 127.0.0.1:8092 --evict --bucket 's3://logs/main?region=eu-central-1' --verify",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if o.ConsumeOptions, err = f.options(); err != nil {
+			if o.ConsumeOptions, err = f.options(c); err != nil {
 				return err
 			}
 			o.RangeBytes = int64(ranged)

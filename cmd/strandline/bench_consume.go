@@ -27,8 +27,8 @@ func (f *consumeFlags) add(c *cobra.Command) {
 	fs.BoolVar(&f.cleanup, "cleanup", false, "delete the topic afterwards, if its name begins with "+bench.TopicPrefix)
 }
 
-func (f *consumeFlags) options() (o bench.ConsumeOptions, err error) {
-	if o.Target, err = f.target(); err != nil {
+func (f *consumeFlags) options(c *cobra.Command) (o bench.ConsumeOptions, err error) {
+	if o.Target, err = f.target(c); err != nil {
 		return o, err
 	}
 	if o.MaxBytes, err = clientBytes("fetch-bytes", f.fetch); err != nil {
@@ -56,7 +56,7 @@ Records below the log start offset or beyond a read limit do not count as lost.`
 		Example: "  strandline bench consume --verify --expect 1000000\n  strandline bench consume --topic orders --brokers kafka-1:9092,kafka-2:9092 --bytes 1GiB",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
-			o, err := f.options()
+			o, err := f.options(c)
 			if err != nil {
 				return err
 			}

@@ -24,7 +24,7 @@ is deleted afterwards. The topic is not written to and may be empty.`,
 		Example: "  strandline bench group --create --cleanup\n  strandline bench group --protocol consumer --members 8 --rebalances 20 --json",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if o.Target, err = f.target(); err != nil {
+			if o.Target, err = f.target(c); err != nil {
 				return err
 			}
 			if err := o.Valid(); err != nil {

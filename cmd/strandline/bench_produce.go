@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,7 +31,7 @@ Writing to an existing topic requires --yes, unless its name begins with
   strandline bench produce --sync --concurrency 1 --duration 10s --json`,
 		Args: exactly(),
 		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if o.Target, err = f.target(); err != nil {
+			if o.Target, err = f.target(c); err != nil {
 				return err
 			}
 			if o.BatchBytes, err = clientBytes("batch-bytes", batch); err != nil {
@@ -51,6 +52,11 @@ Writing to an existing topic requires --yes, unless its name begins with
 				return usageError{err}
 			}
 			rep, err := bench.Produce(c.Context(), o)
+			if f.brokers != "" {
+				rep.ServerFlag = " --brokers " + strings.Join(o.Brokers, ",")
+			} else if f.admin != "" {
+				rep.ServerFlag = " --admin " + f.admin
+			}
 			return printReport(c, f.json, rep.Seconds > 0, &rep, err)
 		},
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/cmd/strandline/internal/bench"
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -93,12 +94,13 @@ func (m *member) join(ctx context.Context, fail context.CancelCauseFunc) error {
 	if err != nil {
 		return err
 	}
+	clusterID := ""
 	if len(m.brokers) == 0 {
 		node, err := m.api.Cluster(ctx)
 		if err != nil {
 			return err
 		}
-		m.brokers = node.Kafka[:min(1, len(node.Kafka))]
+		m.brokers, clusterID = node.Kafka[:min(1, len(node.Kafka))], node.ClusterID
 	}
 	topic, joined := m.topic.Name, sync.OnceFunc(func() { close(m.joined) })
 	var changes int64
@@ -129,7 +131,7 @@ func (m *member) join(ctx context.Context, fail context.CancelCauseFunc) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, groupTimeout)
 	defer cancel()
-	if err := m.kafka.Ping(bounded); err != nil {
+	if err := bench.Ping(bounded, m.kafka, clusterID); err != nil {
 		m.kafka.Close()
 		return fmt.Errorf("connect to the Kafka listener to join group %s: %w (check --brokers and the TLS and SASL flags)", m.group, err)
 	}

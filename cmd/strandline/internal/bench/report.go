@@ -40,6 +40,9 @@ type Report struct {
 
 	Interrupted bool     `json:"interrupted,omitempty"`
 	Notes       []string `json:"notes,omitempty"`
+
+	// ServerFlag makes a suggested command reach the same server. It is empty or begins with a space.
+	ServerFlag string `json:"-"`
 }
 
 func (r *Report) note(text string) {
@@ -114,7 +117,8 @@ func (r *Report) tail(b *strings.Builder) {
 		}
 	}
 	if r.Bench == "produce" && r.Records > 0 && r.Acks != "0" {
-		fmt.Fprintf(b, "to verify: strandline bench consume --topic %s --verify --expect %d (add the records of earlier runs on this topic to --expect)\n", r.Topic, r.Records)
+		fmt.Fprintf(b, "to verify: strandline bench consume --topic %s --verify --expect %d%s "+
+			"(add the records of earlier runs on this topic to --expect)\n", r.Topic, r.Records, r.ServerFlag)
 	}
 	for _, n := range r.Notes {
 		fmt.Fprintf(b, "note: %s\n", n)

@@ -23,6 +23,8 @@ type Target struct {
 	Brokers []string
 	Topic   string
 	Admin   string // admin address of a strandline node; optional
+
+	ClusterID string // if set, Brokers must belong to this cluster
 }
 
 // TopicOptions controls the creation and deletion of the topic.
@@ -46,11 +48,25 @@ func (t *Target) open(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	}
 	bounded, cancel := context.WithTimeout(ctx, connectTime)
 	defer cancel()
-	if err := cl.Ping(bounded); err != nil {
+	if err := Ping(bounded, cl, t.ClusterID); err != nil {
 		cl.Close()
 		return nil, t.explain(err)
 	}
 	return cl, nil
+}
+
+// Ping connects a client and, unless clusterID is empty, checks that it has reached that cluster. The address
+// that a node advertises can lead to another broker, for example if the node is behind a forwarded port.
+func Ping(ctx context.Context, cl *kgo.Client, clusterID string) error {
+	if err := cl.Ping(ctx); err != nil || clusterID == "" {
+		return err
+	}
+	found, err := kadm.NewClient(cl).BrokerMetadata(ctx)
+	if err == nil && found.Cluster != clusterID {
+		err = fmt.Errorf("the node's advertised address leads to cluster %s instead of its own, %s; pass --brokers",
+			found.Cluster, clusterID)
+	}
+	return err
 }
 
 // explain adds a remedy to a server or network error.
