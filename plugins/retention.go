@@ -115,7 +115,7 @@ type Action uint8
 // The actions of version 1. Move is reserved and is rejected.
 const (
 	Keep      Action = iota // leave it as it is
-	Offload                 // copy it to the bucket
+	Offload                 // no effect, because closed segments are always uploaded
 	DropLocal               // evict the local copy of an uploaded segment
 	Expire                  // delete it from every tier
 	PinLocal                // keep it on local disk

@@ -15,9 +15,9 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-const activateHelp = `POLICY is a name, NAME@VERSION or digest, a module file, or the path of a project such as
-./keep. A project is built, and a local module is pushed. If a policy was quarantined
-(suspended after repeated failures), activating it again resumes it.
+const activateHelp = `POLICY is a name, NAME@VERSION or digest, a module file, an HTTPS URL with --sha256, or the
+path of a project such as ./keep. A project is built, and a module is pushed. If a policy was
+quarantined (suspended after repeated failures), activating it again resumes it.
 
 On a terminal, the command shows the preview of "policy explain" and asks before a change
 that can remove records. Otherwise, or with --yes, it reads the topic for up to ten seconds.

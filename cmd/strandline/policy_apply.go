@@ -22,6 +22,7 @@ lacks, and runs a dry run for each topic. It changes the topics if no dry run ha
 and you have confirmed. Rules and modules that an entry omits are removed from its topics.
 A new policy takes effect after its probation, which "strandline policy status" shows.
 --dry-run stores nothing, so it cannot preview a policy that reads a new version of a data set.
+A module from an HTTPS URL needs its digest in "sha256".
 
   datasets:
     tenants: {file: tenants.csv, column: tenant, value_column: age}

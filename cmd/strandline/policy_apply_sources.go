@@ -3,6 +3,7 @@ package main
 // This file converts the entries of a policy file to topic settings.
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -40,7 +41,7 @@ type signedModule struct {
 const newVersionOf = "a new version of "
 
 func (s *policySources) path(name string) string {
-	if filepath.IsAbs(name) {
+	if filepath.IsAbs(name) || policyfile.IsURL(name) {
 		return name
 	}
 	return filepath.Join(s.dir, name)
@@ -55,7 +56,7 @@ func (s *policySources) settingsOf(e policyfile.Entry) (_ map[string]string, err
 		}
 	}
 	if e.Rules != "" {
-		if want[rulesSetting], _, err = (&ruleFlags{file: s.path(e.Rules)}).read(); err != nil {
+		if want[rulesSetting], _, err = (&ruleFlags{file: s.path(string(e.Rules))}).read(); err != nil {
 			return nil, err
 		}
 	}
@@ -64,7 +65,7 @@ func (s *policySources) settingsOf(e policyfile.Entry) (_ map[string]string, err
 		if want[name+".config"], err = s.config(string(p.Config)); err != nil {
 			return nil, err
 		}
-		if want[name], err = s.module(p.Module, want[name+".config"]); err != nil {
+		if want[name], err = s.module(p, want[name+".config"]); err != nil {
 			return nil, err
 		}
 		if want[name+".dataset"], err = s.dataSet(p.DataSet); err != nil {
@@ -100,20 +101,15 @@ func (s *policySources) config(text string) (string, error) {
 	return string(canonical), err
 }
 
-func (s *policySources) module(name, config string) (digest string, _ error) {
+func (s *policySources) module(p policyfile.Policy, config string) (digest string, _ error) {
+	name := p.Module
 	switch {
+	case isModuleFile(name):
+		return s.moduleFile(p, config)
+	case p.SHA256 != "":
+		return "", usageError{errors.New("sha256 applies only to a module from a file or a URL")}
 	case name == "":
 		return "", nil
-	case isModuleFile(name) && s.upload:
-		return pushModuleFile(s.cmd, s.node, s.path(name), config)
-	case isModuleFile(name) && isDryRun(s.cmd) && !isSet(s.cmd, "check"):
-		module, signature, err := pushed(s.cmd.Context(), http.DefaultClient, s.path(name), "")
-		digest = wasm.DigestOf(module)
-		s.files[digest] = signedModule{module, signature}
-		return digest, err
-	case isModuleFile(name):
-		module, err := readModule(s.path(name))
-		return wasm.DigestOf(module), err
 	}
 	found, err := modulesNamed(s.cmd.Context(), s.node, name)
 	if err != nil {
@@ -125,14 +121,19 @@ func (s *policySources) module(name, config string) (digest string, _ error) {
 	return found[0].Digest, nil
 }
 
-// pushModuleFile uploads a module with its signature, and returns its digest.
-func pushModuleFile(c *cobra.Command, node *client.Client, file, config string) (string, error) {
-	module, signature, err := pushed(c.Context(), http.DefaultClient, file, "")
+// moduleFile reads a module with its signature from a file or a URL, and returns its digest.
+func (s *policySources) moduleFile(p policyfile.Policy, config string) (digest string, _ error) {
+	module, signature, err := pushed(s.cmd.Context(), http.DefaultClient, s.path(p.Module), p.SHA256)
 	if err != nil {
 		return "", err
 	}
-	m, err := node.PushPolicyWith(c.Context(), module, signature, config, false)
-	return m.Digest, err
+	digest = wasm.DigestOf(module)
+	if s.upload {
+		_, err = s.node.PushPolicyWith(s.cmd.Context(), module, signature, config, false)
+	} else if isDryRun(s.cmd) {
+		s.files[digest] = signedModule{module, signature}
+	}
+	return digest, err
 }
 
 // dataSet returns the version of a data set that has the content of its file.

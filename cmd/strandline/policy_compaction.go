@@ -40,10 +40,11 @@ func (k *kindFlag) compaction(ctx context.Context, node *client.Client, topic, p
 	return k.only(ctx, node, topic, policy) == plugins.Compaction
 }
 
-// compactionWith is compaction for a command that has a data set, where a policy of both kinds means compaction.
-func (k *kindFlag) compactionWith(ctx context.Context, node *client.Client, topic, policy string, dataSet bool) bool {
+// compactionWith is compaction, except that an ambiguous kind means compaction if that is preferred. It is
+// preferred with the flags that applied only to compaction in earlier releases.
+func (k *kindFlag) compactionWith(ctx context.Context, node *client.Client, topic, policy string, preferred bool) bool {
 	kind := k.only(ctx, node, topic, policy)
-	return kind == plugins.Compaction || dataSet && kind == ""
+	return kind == plugins.Compaction || preferred && kind == ""
 }
 
 // only returns the kind that the flag selects. Without the flag it returns the only kind of the policy or,

@@ -34,7 +34,7 @@ func policyExplainCommand() *cobra.Command {
 	var a adminFlags
 	var f explainFlags
 	cmd := &cobra.Command{
-		Use:   "explain TOPIC[/PARTITION] [POLICY|FILE|DIR]",
+		Use:   "explain TOPIC[/PARTITION] [POLICY|FILE|DIR|URL]",
 		Short: "Show what activating a policy would do with a topic's records (dry run)",
 		Long: `Takes the arguments of "policy activate", and changes nothing. The policy defaults to the
 topic's own. It covers all committed records of all partitions, unless you name one, and
@@ -42,7 +42,7 @@ counts what would go once probation and rate limits have passed.
 
 FILE ends in .wasm or contains a slash, and DIR is the path of a project such as ./keep, which
 is built first. The node runs such a module with the usual limits and does not store it. A
-required signature is read from FILE.sig.
+required signature is read from FILE.sig. A module from an HTTPS URL must match --sha256.
 
 For retention it also lists the segments of partition 0, or of the one that you name, each
 with the action of the next pass, the reason, and the safety limit that delays or blocks it.
@@ -168,7 +168,21 @@ func (f *explainFlags) explainNextPass(c *cobra.Command, a *adminFlags, subject 
 		return printJSON(c, out)
 	}
 	human.Fprintf(c.OutOrStdout(), "the next pass over %s/%d:\n", f.topic, f.partition)
-	return printProposals(c.OutOrStdout(), out)
+	limited := func(p client.Proposal) bool {
+		return plugins.Rule(p.Rule) == plugins.Radius || plugins.Rule(p.Rule) == plugins.Hourly
+	}
+	if c.Flags().Changed("max-percent") { // the node has applied the topic's present limit
+		for i := range out {
+			if limited(out[i]) {
+				out[i].Because = fmt.Sprintf("under the topic's present limit, which the activation sets to %d%%", f.percent)
+			}
+		}
+	}
+	err = printProposals(c.OutOrStdout(), out)
+	if !c.Flags().Changed("max-percent") && f.policy != "" && slices.ContainsFunc(out, limited) {
+		fmt.Fprintln(c.OutOrStdout(), "note: to expire these segments sooner, activate the policy with --max-percent 100")
+	}
+	return err
 }
 
 // onlyDelays reports whether a safety limit lets an action happen later without anybody's help.

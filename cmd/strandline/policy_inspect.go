@@ -79,25 +79,46 @@ func printInspection(w io.Writer, m wasm.Inspection) error {
 	line("digest", m.Digest)
 	line("size", humanBytes(int64(m.Size)))
 	line("kinds", words(man.Kinds))
+	line("abi_minor", man.ABIMinor)
 	line("capabilities", words(man.Capabilities))
+	line("needs", words(needsOf(man.Needs)))
 	if man.DropSuperseded {
 		line("superseded records", "dropped by the node")
 	}
 	if len(man.Fields) > 0 {
 		line("fields", words(man.Fields))
 	}
+	if man.Thin != nil {
+		line("thin", "every "+man.Thin.Every)
+	}
 	line("memory", human.Count(int(m.Pages), "page")+" of 64 KiB initially")
 	line("imports", words(m.Imports))
 	line("reasons", words(man.Reasons))
 	line("counters", words(man.Metrics))
+	schema := []byte("-")
 	if len(man.Config) > 0 {
-		schema, err := json.Marshal(man.Config)
-		if err != nil {
-			return err
-		}
-		line("settings", string(schema))
+		schema, _ = json.Marshal(man.Config) // it was parsed from JSON
 	}
+	line("settings (config_schema)", string(schema))
 	return tw.Flush()
+}
+
+func needsOf(n plugins.Needs) (out []string) {
+	add := func(needed bool, text string) {
+		if needed {
+			out = append(out, text)
+		}
+	}
+	add(n.DataSet && !n.DataSetValues, "a data set")
+	add(n.DataSetValues, "a data set with values")
+	add(n.ValuePrefix > 0, "the first "+humanBytes(int64(n.ValuePrefix))+" of each value")
+	add(n.Headers, "headers")
+	add(n.Newer, "counts of newer records")
+	add(n.FirstTimestamp, "first timestamps")
+	add(n.ArenaBytes > 0, "a buffer of "+humanBytes(int64(n.ArenaBytes)))
+	add(n.MemoryPages > 0, humanBytes(int64(n.MemoryPages)*plugins.PageSize)+" of memory")
+	add(n.FuelPerItem > 0, fmt.Sprintf("%d units of fuel per item", n.FuelPerItem))
+	return out
 }
 
 // words formats a list for display.

@@ -22,6 +22,7 @@ type proposalFlags struct {
 	topic, policy   string
 	kind            kindFlag
 	config, dataSet string
+	pin             string
 	rules           ruleFlags
 	percent         int
 	uncompacted     bool
@@ -34,7 +35,9 @@ type proposalFlags struct {
 func (f *proposalFlags) add(cmd *cobra.Command) {
 	f.kind.add(cmd)
 	f.rules.add(cmd, "the topic's "+formatSetting)
-	cmd.Flags().IntVar(&f.percent, "max-percent", 0, "share of the live records that compaction may change in one pass")
+	cmd.Flags().IntVar(&f.percent, "max-percent", 0,
+		"share of a partition that the policy may change or expire in one pass")
+	cmd.Flags().StringVar(&f.pin, "sha256", "", "expected digest of the module; required for a URL")
 	cmd.Flags().StringVar(&f.config, "config", "", "settings of the policy, as a JSON object or @FILE")
 	cmd.Flags().StringVar(&f.dataSet, "dataset", "", "data set of the policy, as NAME or NAME@VERSION")
 	cmd.Flags().BoolVar(&f.uncompacted, "uncompacted", false, "run a compaction policy on a topic that is not compacted")
@@ -55,14 +58,8 @@ func (f *proposalFlags) resolve(c *cobra.Command, node *client.Client) (q client
 	if given("uncompacted") {
 		q.Changes["strandline.compaction.policy.uncompacted"] = new(strconv.FormatBool(f.uncompacted))
 	}
-	if given("max-percent") {
-		q.Changes[percentSetting] = new(strconv.Itoa(f.percent))
-	}
 	if f.rules.format != "" {
 		q.Changes[formatSetting] = &f.rules.format
-	}
-	if len(q.Changes) > 0 && plugins.Kind(f.kind) == plugins.Retention {
-		return q, usageError{errors.New("--uncompacted, --max-percent and --value-format apply to compaction only")}
 	}
 	if withRules {
 		text, _, err := f.rules.read()
@@ -76,7 +73,7 @@ func (f *proposalFlags) resolve(c *cobra.Command, node *client.Client) (q client
 		if f.policy, err = moduleFileOf(c, f.policy); err != nil {
 			return q, err
 		}
-		if f.module, f.signature, err = pushed(c.Context(), http.DefaultClient, f.policy, ""); err != nil {
+		if f.module, f.signature, err = pushed(c.Context(), http.DefaultClient, f.policy, f.pin); err != nil {
 			return q, err
 		}
 		q.Module, q.Signature = f.module, f.signature
@@ -85,12 +82,21 @@ func (f *proposalFlags) resolve(c *cobra.Command, node *client.Client) (q client
 		if kinds := found.Manifest.Kinds; f.kind == "" && len(kinds) == 1 {
 			f.kind = kindFlag(kinds[0])
 		}
+	} else if f.pin != "" {
+		return q, usageError{errors.New("--sha256 applies only to a module from a file or a URL")}
+	}
+	if len(q.Changes) > 0 && plugins.Kind(f.kind) == plugins.Retention {
+		return q, usageError{errors.New("--uncompacted and --value-format apply to compaction only")}
 	}
 	q.Kind = string(plugins.Retention)
-	if len(q.Changes) > 0 || f.kind.compactionWith(c.Context(), node, f.topic, f.policy, given("dataset")) {
+	preferred := given("dataset") || given("max-percent")
+	if len(q.Changes) > 0 || f.kind.compactionWith(c.Context(), node, f.topic, f.policy, preferred) {
 		q.Kind = string(plugins.Compaction)
 	}
 	setting := moduleSetting(q.Kind)
+	if given("max-percent") {
+		q.Changes[setting+".max.percent"] = new(strconv.Itoa(f.percent))
+	}
 	if module != "" {
 		q.Changes[setting] = &module
 	}

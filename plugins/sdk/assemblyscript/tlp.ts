@@ -70,6 +70,7 @@ export class Segment {
 }
 
 export enum SegmentFlag { OnDisk = 1, InBucket = 2, Active = 4, Sealed = 8, Compacted = 16, Held = 32, Uploading = 64 }
+/** Offload has no effect, because closed segments are always uploaded. */
 export enum Action { Keep, Offload, DropLocal, Expire, PinLocal, Compact = 6 }
 export enum Tier { Local, Remote }
 

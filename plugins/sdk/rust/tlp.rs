@@ -135,6 +135,7 @@ impl Segment {
 pub enum Action {
     #[default]
     Keep,
+    /// No effect, because closed segments are always uploaded.
     Offload,
     DropLocal,
     Expire,

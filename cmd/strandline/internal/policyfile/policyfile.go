@@ -36,21 +36,40 @@ type DataSet struct {
 type Entry struct {
 	Name       string            `yaml:"name"`
 	Prefix     string            `yaml:"prefix"`
-	Rules      string            `yaml:"rules"` // a path
+	Rules      RulesPath         `yaml:"rules"`
 	Compaction Policy            `yaml:"compaction"`
 	Retention  Policy            `yaml:"retention"`
 	Settings   map[string]string `yaml:"settings"`
 }
 
+// RulesPath is the path of a rule file.
+type RulesPath string
+
+// UnmarshalYAML implements yaml.Unmarshaler. It recognizes rules that are written in the place of their path.
+func (p *RulesPath) UnmarshalYAML(n *yaml.Node) error {
+	if n.Kind != yaml.ScalarNode || strings.HasPrefix(n.Value, "- ") || strings.Contains(n.Value, "\n") {
+		return fmt.Errorf(`line %d: rules takes a path; move the rules to a file, and write "rules: FILE"`, n.Line)
+	}
+	*p = RulesPath(n.Value)
+	return nil
+}
+
+// IsURL reports whether a module's source is a URL instead of a path.
+func IsURL(module string) bool {
+	return strings.HasPrefix(module, "https://") || strings.HasPrefix(module, "http://")
+}
+
 // Policy has the arguments of "policy activate".
 type Policy struct {
 	Module  string        `yaml:"module"`
+	SHA256  string        `yaml:"sha256"` // the digest of Module, which a URL requires
 	Config  yamljson.Text `yaml:"config"`
 	DataSet string        `yaml:"dataset"` // a key of File.DataSets
 }
 
 var (
 	goType     = regexp.MustCompile(` in type policyfile\.\w+`)
+	wrongShape = regexp.MustCompile(`cannot unmarshal !!.* into (\S+)`)
 	ownSetting = regexp.MustCompile(`^strandline\.(compaction|retention)\.(rules|policy(\.config|\.dataset)?)$`)
 )
 
@@ -62,7 +81,7 @@ func Parse(text string) (f File, _ error) {
 	documents := yaml.NewDecoder(strings.NewReader(text))
 	documents.KnownFields(true)
 	if err := documents.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
-		return f, errors.New(goType.ReplaceAllString(err.Error(), ""))
+		return f, withoutGoTypes(err)
 	}
 	if !errors.Is(documents.Decode(new(yaml.Node)), io.EOF) {
 		return f, errors.New("the file has a second YAML document; remove the --- before it")
@@ -83,6 +102,34 @@ func Parse(text string) (f File, _ error) {
 	return f, nil
 }
 
+// withoutGoTypes rewrites the decoder's errors in the terms of the file.
+func withoutGoTypes(err error) error {
+	mismatch, ok := errors.AsType[*yaml.TypeError](err)
+	if !ok {
+		return err
+	}
+	var all []error
+	for _, text := range mismatch.Errors {
+		if found := wrongShape.FindStringSubmatch(text); found != nil {
+			text = strings.Replace(text, found[0], "expected "+shapeOf(found[1]), 1)
+		}
+		all = append(all, errors.New(goType.ReplaceAllString(text, "")))
+	}
+	return errors.Join(all...)
+}
+
+func shapeOf(typeName string) string {
+	switch {
+	case typeName == "string":
+		return "a single value"
+	case typeName == "policyfile.Policy":
+		return "a mapping such as {module: keep.wasm}"
+	case strings.HasPrefix(typeName, "[]"):
+		return `a list whose items begin with "- "`
+	}
+	return "a mapping of names to values"
+}
+
 func (f File) check(e Entry, earlier []Entry) error {
 	if (e.Name == "") == (e.Prefix == "") {
 		return errors.New("give either a name or a prefix")
@@ -96,6 +143,9 @@ func (f File) check(e Entry, earlier []Entry) error {
 		}
 		if p.Config != "" && p.Module == "" {
 			return errors.New("config needs a module")
+		}
+		if IsURL(p.Module) && p.SHA256 == "" {
+			return errors.New(`a module from a URL needs "sha256: DIGEST", which "strandline policy inspect FILE" prints`)
 		}
 	}
 	for name := range e.Settings {

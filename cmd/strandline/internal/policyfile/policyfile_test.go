@@ -15,6 +15,14 @@ var mistakes = map[string]string{
 	"topics: [{name: a, retention: {dataset: d}}]": `datasets has no "d"`,
 
 	"topics: [{name: a, settings: {strandline.compaction.rules: x}}]": "cannot be among",
+
+	"topics: [{name: a, retention: {module: 'https://a/b.wasm'}}]": `needs "sha256: DIGEST"`,
+
+	"topics:\n- name: a\n  rules:\n  - drop: key == 'a'":     "line 4: rules takes a path",
+	"topics:\n- name: a\n  rules: |\n    - drop: key == 'a'": "line 3: rules takes a path",
+	"topics: [{name: a, retention: keep.wasm}]":              "line 1: expected a mapping such as {module:",
+	"topics: {name: a}":        "line 1: expected a list",
+	"topics: [{name: [a, b]}]": "line 1: expected a single value",
 }
 
 func TestMistakesAreRejected(t *testing.T) {

@@ -118,7 +118,7 @@ type Action uint8
 // The actions. The node applies them only within its safety limits.
 const (
 	Keep      Action = 0
-	Offload   Action = 1 // copy it to the bucket
+	Offload   Action = 1 // no effect, because closed segments are always uploaded
 	DropLocal Action = 2 // remove it from local disk
 	Expire    Action = 3 // delete it from every tier
 	PinLocal  Action = 4 // keep it on local disk
