@@ -105,6 +105,15 @@ var (
 
 // ParseManifest decodes and validates a manifest. Unknown fields are an error.
 func ParseManifest(raw []byte) (Manifest, error) {
+	m, err := DecodeManifest(raw)
+	if err != nil {
+		return m, err
+	}
+	return m, m.Valid()
+}
+
+// DecodeManifest is ParseManifest without the validation, for a manifest that a build has yet to complete.
+func DecodeManifest(raw []byte) (Manifest, error) {
 	var m Manifest
 	if len(raw) > MaxManifest {
 		return m, fmt.Errorf("the manifest has %d bytes; the limit is %d", len(raw), MaxManifest)
@@ -117,7 +126,7 @@ func ParseManifest(raw []byte) (Manifest, error) {
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return m, errors.New("manifest: unexpected data after the JSON object")
 	}
-	return m, m.Valid()
+	return m, nil
 }
 
 // Asks reports whether the policy requests a capability.

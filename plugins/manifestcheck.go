@@ -90,6 +90,14 @@ func (m Manifest) usedFeatures() []feature {
 	}, func(f feature) bool { return !f.used })
 }
 
+// LowestMinor returns the lowest ABI minor version that has all features of m.
+func (m Manifest) LowestMinor() (minor int) {
+	for _, f := range m.usedFeatures() {
+		minor = max(minor, f.minor)
+	}
+	return minor
+}
+
 // checkRequirements suggests lines that satisfy all features together, so that one edit is enough.
 func (m Manifest) checkRequirements(found *mistakes) {
 	features, granted := m.usedFeatures(), slices.Clone(m.Capabilities)

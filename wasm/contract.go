@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -34,23 +35,34 @@ func checkImports(m *meter.Module) error {
 // checkMinor verifies that a module declares the minor version of its imports, so that the manifest
 // alone shows which releases can run it.
 func checkMinor(m *meter.Module, man plugins.Manifest) error {
-	for _, added := range []struct {
-		minor     int
-		functions []hostFunction
-	}{
-		{plugins.RecordsMinor, recordFunctions()},
-		{plugins.FieldsMinor, fieldFunctions()},
-		{plugins.ThinningMinor, timeFunctions()},
-	} {
-		for _, f := range added.functions {
-			imported := func(e meter.Extern) bool { return f.module == e.Module && f.name == e.Name }
-			if man.ABIMinor < added.minor && slices.ContainsFunc(m.Imports, imported) {
-				return plugins.Fail(plugins.ABI, `the module imports %s.%s, which requires "abi_minor": %d in its manifest`,
-					f.module, f.name, added.minor)
-			}
+	for name, minor := range addedImports(m) {
+		if man.ABIMinor < minor {
+			return plugins.Fail(plugins.ABI, `the module imports %s.%s, which requires "abi_minor": %d in its manifest`,
+				abi.Host, name, minor)
 		}
 	}
 	return nil
+}
+
+// addedImports yields the imports of a module that a minor version added, with that version, oldest first.
+func addedImports(m *meter.Module) iter.Seq2[string, int] {
+	return func(yield func(string, int) bool) {
+		for _, added := range []struct {
+			minor     int
+			functions []hostFunction
+		}{
+			{plugins.RecordsMinor, recordFunctions()},
+			{plugins.FieldsMinor, fieldFunctions()},
+			{plugins.ThinningMinor, timeFunctions()},
+		} {
+			for _, f := range added.functions {
+				imported := func(e meter.Extern) bool { return f.module == e.Module && f.name == e.Name }
+				if slices.ContainsFunc(m.Imports, imported) && !yield(f.name, added.minor) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // checkExports verifies that a module has the exports and signatures that its manifest requires.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/abi"
 	"github.com/strandline-io/strandline/wasm/meter"
 )
 
@@ -33,6 +34,29 @@ func Inspect(module []byte) (Inspection, error) {
 		out.Imports = append(out.Imports, i.Module+"."+i.Name)
 	}
 	slices.Sort(out.Imports)
+	return out, nil
+}
+
+// Uses describes the parts of the ABI that a module's code uses.
+type Uses struct {
+	Minor  int  // the lowest ABI minor version that has all of its imports
+	Keys   bool // it looks keys up in a data set
+	Values bool // it looks up their values
+	Sizes  bool // it can read the sizes of plugins.Storage
+}
+
+// UsesOf examines a module, which needs no manifest. An error is a plugins.Failure.
+func UsesOf(module []byte) (out Uses, _ error) {
+	m, err := meter.Build(module, meter.DefaultLimits(), 0)
+	if err != nil {
+		return out, plugins.Fail(plugins.Scan, "%w", err)
+	}
+	for name, minor := range addedImports(m) {
+		out.Minor = max(out.Minor, minor)
+		out.Keys = out.Keys || name == abi.InDataSet || name == abi.Lookup
+		out.Values = out.Values || name == abi.Lookup
+	}
+	_, out.Sizes = m.Function(abi.SizesMarker)
 	return out, nil
 }
 

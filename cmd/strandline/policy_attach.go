@@ -17,17 +17,19 @@ func policyAttachCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "attach FILE.wasm",
 		Short: "Embed a policy manifest in a WebAssembly module built with your own tools (runs locally)",
-		Long: `Embeds the manifest, replacing any existing one, and validates the module. The result is
-written to NAME.wasm next to the manifest unless --output is set. Sign it afterwards.`,
+		Long: `Completes the manifest as "policy build" does, embeds it in place of any existing one, and
+validates the module. The result is written to NAME.wasm next to the manifest unless --output
+is set. Sign it afterwards.`,
 		Example: "  strandline policy attach target/wasm32-unknown-unknown/release/policy.wasm\n  strandline policy attach out.wasm --manifest keep/policy.json --output keep.wasm",
 		Args:    exactly("the module file"),
 		RunE: func(c *cobra.Command, args []string) error {
-			m, err := author.ReadManifest(manifestFile)
+			draft, err := author.ReadManifest(manifestFile)
 			if err != nil {
 				return usageError{fmt.Errorf("--manifest: %w", err)}
 			}
-			to := cmp.Or(output, author.Project{Dir: filepath.Dir(manifestFile), Manifest: m}.Module())
-			module, err := author.Attach(args[0], m, to)
+			m := draft.Manifest
+			to := cmp.Or(output, author.Project{Dir: filepath.Dir(manifestFile), Draft: draft}.Module())
+			module, err := author.Attach(args[0], draft, to)
 			if err != nil {
 				return err
 			}

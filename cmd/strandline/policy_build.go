@@ -18,7 +18,10 @@ func policyBuildCommand() *cobra.Command {
 		Use:   "build [DIR]",
 		Short: "Compile a policy and embed its manifest (runs locally)",
 		Long: `Compiles the project, embeds policy.json, validates the module and writes DIR/NAME.wasm.
-A project with a Cargo.toml is built with cargo. For other build systems, see policy attach.`,
+A project with a Cargo.toml is built with cargo. For other build systems, see policy attach.
+
+Unless policy.json declares them, the build derives abi_minor and the needs for headers and a
+data set from the module's imports and the rest of the manifest. It never adds a capability.`,
 		Example: "  strandline policy build keep\n  strandline policy inspect keep/keep.wasm",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

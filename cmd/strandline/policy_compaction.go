@@ -89,8 +89,8 @@ func modulesNamed(ctx context.Context, node *client.Client, policy string) ([]cl
 }
 
 // supersededHint explains a count of superseded records that a policy keeps.
-const supersededHint = `unless the policy keeps old versions on purpose, add "drop_superseded": true and ` +
-	`"abi_minor": 3 to its policy.json`
+const supersededHint = `unless the policy keeps old versions on purpose, add "drop_superseded": true ` +
+	`to its policy.json`
 
 // printPolicyWarnings prints the partitions in which a policy would fail, and how many superseded
 // records it would keep.

@@ -33,7 +33,7 @@ func moduleInC(t *testing.T, kind plugins.Kind, source string) string {
 // fitBudget expires segments while the topic exceeds a size.
 const fitBudget = `#include "tlp.h"
 static int64_t budget;
-static int32_t configure(tlp_settings *s) { budget = tlp_number(s, "bytes", 0); return 0; }
+static int32_t configure(tlp_settings *s) { tlp_number(s, "bytes", &budget); return 0; }
 static int32_t retain(const tlp_pass *p, tlp_decision *out) {
 	tlp_log(TLP_DEBUG, "fitting the budget");
 	int64_t size = tlp_topic_bytes(p);

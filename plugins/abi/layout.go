@@ -96,3 +96,7 @@ func (s Status) Error() string {
 	}
 	return fmt.Sprintf("the policy returned error status %d", int32(s))
 }
+
+// SizesMarker is an optional export that is never called. It tells a build that the module can read the sizes
+// which minor version 1 added to the input, because no import shows that.
+const SizesMarker = "tlp_sizes"

@@ -1,6 +1,6 @@
 // Shared code of the built-in retention policies. Decisions and reasons must match ../retention.go.
+#define TLP_WITHOUT_SIZES // none of them reads the sizes, so the node need not measure them
 #include "tlp.h"
-
 enum { NOTHING, TOO_OLD, TOO_MUCH, NOT_COPIED, NO_ROOM, SETTLED, UNREAD }; // reasons in ../builtin.go
 
 // Writes one word instead of four fields, because each store has a bounds check.

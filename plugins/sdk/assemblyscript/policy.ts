@@ -1,7 +1,7 @@
 // Evicts uploaded segments from local disk after drop_local_ms, and expires them after expire_ms. A
 // segment's age is that of its newest record.
 import { Action, Decisions, Pass, SegmentFlag, Settings, configure, retention } from "./tlp";
-export { tlp_abi_1, tlp_alloc, tlp_configure, tlp_retention } from "./tlp";
+export { tlp_abi_1, tlp_sizes, tlp_alloc, tlp_configure, tlp_retention } from "./tlp";
 
 // Indexes into "reasons" in policy.json.
 const NOT_NEEDED: u16 = 1, TOO_OLD: u16 = 2;

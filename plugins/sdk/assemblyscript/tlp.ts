@@ -4,7 +4,7 @@
 //	configure((s: Settings): string | null => ...);      returns null or an error message
 //	retention((p: Pass, out: Decisions): void => ...);   out.set(i, ...) decides p.segment(i)
 //	compaction((b: Batch, out: Verdicts): void => ...);  out.drop(i, reason)
-//	export { tlp_abi_1, tlp_alloc, tlp_configure, tlp_retention } from "./tlp";
+//	export { tlp_abi_1, tlp_sizes, tlp_alloc, tlp_configure, tlp_retention } from "./tlp";
 //
 // The default decision is to keep. Times are Unix milliseconds, and end offsets are exclusive.
 // Allocating a string or object for each record makes a policy about seven times slower.
@@ -37,9 +37,9 @@ export class Pass {
 
   get length(): u32 { return this.count; }
   get topic(): string { return text(part(changetype<usize>(this), this.total, this.topicAt, this.topicLen), this.topicLen); }
-  /** The size of the whole topic, or -1 if unknown. Requires abi_minor 1. */
+  /** The size of the whole topic, or -1 if unknown. */
   get topicBytes(): i64 { return this.appended(128); }
-  /** The free space on the data disk, or -1 if unknown. Requires abi_minor 1. */
+  /** The free space on the data disk, or -1 if unknown. */
   get freeDiskBytes(): i64 { return this.appended(136); }
   private appended(at: u32): i64 { return at + 8 > this.header ? -1 : load<i64>(part(changetype<usize>(this), this.total, at, 8)); }
   segment(i: u32): Segment {
@@ -132,7 +132,7 @@ export class Batch {
   newer(r: Record): u32 {
     const tail = changetype<usize>(r) + offsetof<Record>();
     const counted = this.stride >= offsetof<Record>() + 8 && (load<u16>(tail, 6) & 1) == 0;
-    assert(counted, "newer counts require needs.newer and abi_minor 2 in policy.json");
+    assert(counted, "newer counts require needs.newer in policy.json");
     return load<u32>(tail);
   }
   /** The field at an index of "fields" in policy.json. */
@@ -323,12 +323,12 @@ export class HeaderList {
 }
 
 /**
- * Whether the data set that is attached with the policy has the len bytes at the address key. Requires
- * needs.dataset, and works only within a compaction call, or with abi_minor 3 also within a retention call.
+ * Whether the data set that is attached with the policy has the len bytes at the address key.
+ * It works only within a compaction or retention call.
  */
 export function inDataSet(key: usize, len: u32): bool { return hostInDataSet(key, len) != 0; }
 
-/** The value of a key in the policy's data set, or null. Requires needs.dataset and needs.dataset_values. */
+/** The value of a key in the policy's data set, or null. */
 export function lookup(key: usize, len: u32): string | null {
   const value = memory.data(255), size = hostLookup(key, len, value, 255);
   return size < 0 ? null : text(value, size);
@@ -475,7 +475,7 @@ export function count(metric: u32, n: u64): void { hostMetric(metric, <u32>n, <u
 @external("tlp", "valid_until") declare function hostValidUntil(low: u32, high: u32): void;
 /**
  * Declares that no verdict of this batch changes before a time, in Unix milliseconds.
- * The earliest of several calls counts. Requires abi_minor 4.
+ * The earliest of several calls counts.
  */
 export function validUntil(at: i64): void { hostValidUntil(<u32>at, <u32>(at >> 32)); }
 
@@ -489,6 +489,9 @@ export function abort(message: string | null, file: string | null, line: u32, _c
 // The exports. No policy code is on the stack when the host calls them, so they can collect
 // garbage.
 export function tlp_abi_1(): void {}
+
+// It makes the build choose an ABI version that has the sizes of the topic and the disk.
+export function tlp_sizes(): void {}
 
 export function tlp_alloc(size: u32): usize { return heap.alloc(size); }
 

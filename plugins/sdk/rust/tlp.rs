@@ -173,11 +173,11 @@ impl Decision {
 }
 
 impl Pass<'_> {
-    /// The size of the whole topic, or -1 if unknown. Requires `abi_minor` 1.
+    /// The size of the whole topic, or -1 if unknown.
     pub fn topic_bytes(&self) -> i64 {
         self.appended(128)
     }
-    /// The free space on the data disk, or -1 if unknown. Requires `abi_minor` 1.
+    /// The free space on the data disk, or -1 if unknown.
     pub fn free_disk_bytes(&self) -> i64 {
         self.appended(136)
     }
@@ -297,7 +297,7 @@ impl Batch<'_> {
     pub fn newer(&self, r: &Record) -> u32 {
         let tail = self.tail(r);
         let counted = tail.len() >= 8 && tail[6] & NO_NEWER == 0;
-        assert!(counted, "newer counts require needs.newer and abi_minor 2 in policy.json");
+        assert!(counted, "newer counts require needs.newer in policy.json");
         u32::from_le_bytes(tail[..4].try_into().unwrap())
     }
     /// The field at an index of `fields` in policy.json.
@@ -497,13 +497,13 @@ impl Verdicts<'_> {
     }
 }
 
-/// Whether the data set that is attached with the policy has the key. Requires `needs.dataset`, and
-/// works only within `compact`, or with `abi_minor` 3 also within `retain`.
+/// Whether the data set that is attached with the policy has the key. It works only within
+/// `compact` and `retain`.
 pub fn in_dataset(key: &[u8]) -> bool {
     unsafe { host::in_dataset(key.as_ptr(), key.len()) != 0 }
 }
 
-/// The value of a key in the policy's data set. Requires `needs.dataset` and `needs.dataset_values`.
+/// The value of a key in the policy's data set.
 pub fn lookup(key: &[u8]) -> Option<String> {
     let mut value = [0; 255];
     let len = unsafe { host::lookup(key.as_ptr(), key.len(), value.as_mut_ptr(), value.len()) };
@@ -636,7 +636,7 @@ pub fn log(level: u32, text: &str) {
 }
 
 /// Declares that no verdict of this batch changes before a time, in Unix milliseconds.
-/// The earliest of several calls counts. Requires abi_minor 4.
+/// The earliest of several calls counts.
 pub fn valid_until(at: i64) {
     unsafe { host::valid_until(at as u32, (at >> 32) as u32) }
 }
@@ -689,6 +689,8 @@ macro_rules! export_policy {
 
         #[no_mangle]
         extern "C" fn tlp_abi_1() {}
+        #[no_mangle] // makes the build choose an ABI version that has topic_bytes and free_disk_bytes
+        extern "C" fn tlp_sizes() {}
         #[no_mangle]
         extern "C" fn tlp_alloc(size: usize) -> usize {
             $crate::tlp::exports::alloc(size)

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/wasm"
 )
 
@@ -34,13 +33,21 @@ func (p Project) Build(ctx context.Context) (module []byte, err error) {
 	if err := p.compile(ctx, out); err != nil {
 		return nil, err
 	}
-	return Attach(out, p.Manifest, p.Module())
+	return Attach(out, p.Draft, p.Module())
 }
 
-// Attach embeds a manifest in the module file from, validates the result and writes it to the
+// Attach completes a manifest, embeds it in the module file from, validates the result and writes it to the
 // file to. It writes nothing if the module is invalid.
-func Attach(from string, manifest plugins.Manifest, to string) ([]byte, error) {
+func Attach(from string, draft Draft, to string) ([]byte, error) {
 	module, err := os.ReadFile(from)
+	if err != nil {
+		return nil, err
+	}
+	uses, err := wasm.UsesOf(module)
+	if err != nil {
+		return nil, fmt.Errorf("the built WebAssembly module is invalid: %w", err)
+	}
+	manifest, err := draft.complete(uses)
 	if err != nil {
 		return nil, err
 	}

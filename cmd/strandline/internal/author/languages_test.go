@@ -105,6 +105,9 @@ func TestNewProjects(t *testing.T) {
 			if again := build(t, create(t, l.Name, "keep", "")); !bytes.Equal(again, module) {
 				t.Error("the same source in another directory is another module, and needs another signature")
 			}
+			if found, err := wasm.Inspect(module); err != nil || found.Manifest.ABIMinor != 1 {
+				t.Errorf("the policy cannot see the size of its topic: %+v, %v", found.Manifest, err)
+			}
 			cases, err := ReadCases(filepath.Join(p.Dir, sdk.Cases), nil)
 			if err != nil || len(cases) < 6 {
 				t.Fatalf("%d cases, %v", len(cases), err)

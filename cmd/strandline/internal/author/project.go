@@ -1,7 +1,6 @@
 package author
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/plugins"
-	"github.com/strandline-io/strandline/plugins/rules"
 	"github.com/strandline-io/strandline/plugins/sdk"
 )
 
@@ -19,7 +17,7 @@ import (
 type Project struct {
 	Dir      string
 	Language sdk.Language
-	Manifest plugins.Manifest
+	Draft
 }
 
 // Module returns the path of the built module.
@@ -67,7 +65,7 @@ func Create(language string, kind plugins.Kind, dir string) (Project, error) {
 func Open(dir string) (Project, error) {
 	p := Project{Dir: dir}
 	var err error
-	p.Manifest, err = ReadManifest(filepath.Join(dir, sdk.Manifest))
+	p.Draft, err = ReadManifest(filepath.Join(dir, sdk.Manifest))
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, fmt.Errorf("%s has no %s; create a project with `strandline policy new --lang go DIR`", dir, sdk.Manifest)
 	}
@@ -109,22 +107,6 @@ func NewerSource(module string) string {
 func (p Project) has(file string) bool {
 	_, err := os.Stat(filepath.Join(p.Dir, file))
 	return err == nil
-}
-
-// ReadManifest reads a policy.json file, which may start with a byte order mark.
-func ReadManifest(file string) (plugins.Manifest, error) {
-	raw, err := os.ReadFile(file)
-	if err != nil {
-		return plugins.Manifest{}, err
-	}
-	m, err := plugins.ParseManifest(bytes.TrimPrefix(raw, []byte("\ufeff")))
-	if err == nil {
-		_, err = rules.PathsOf(m)
-	}
-	if err != nil {
-		return m, fmt.Errorf("%s: %w", file, err)
-	}
-	return m, nil
 }
 
 func names(all []sdk.Language) string {

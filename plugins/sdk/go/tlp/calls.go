@@ -32,6 +32,11 @@ const (
 //go:wasmexport tlp_abi_1
 func marker() {}
 
+// sizesMarker makes the build choose an ABI version that has Pass.TopicBytes and Pass.FreeDiskBytes.
+//
+//go:wasmexport tlp_sizes
+func sizesMarker() {}
+
 //go:wasmexport tlp_alloc
 func alloc(size uint32) unsafe.Pointer {
 	arena = make([]uint64, (size+7)/8) // referenced, so that it is not collected

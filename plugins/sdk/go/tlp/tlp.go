@@ -147,10 +147,10 @@ func (p *Pass) Segments() iter.Seq2[int, *Segment] {
 // Topic is the name of the topic.
 func (p *Pass) Topic() string { return string(part(unsafe.Pointer(p), p.total, p.topic, p.length)) }
 
-// TopicBytes is the size of the whole topic, or -1 if unknown. It requires abi_minor 1.
+// TopicBytes is the size of the whole topic, or -1 if unknown.
 func (p *Pass) TopicBytes() int64 { return p.appended(128) }
 
-// FreeDiskBytes is the free space on the data disk, or -1 if unknown. It requires abi_minor 1.
+// FreeDiskBytes is the free space on the data disk, or -1 if unknown.
 func (p *Pass) FreeDiskBytes() int64 { return p.appended(136) }
 
 func (p *Pass) appended(at uint32) int64 {
@@ -239,13 +239,13 @@ var warnedOfValues bool
 func (b *Batch) Newer(r *Record) uint32 {
 	tail := b.tail(r)
 	if tail == nil || tail.flags&noNewer != 0 {
-		panic("newer counts require needs.newer and abi_minor 2 in policy.json")
+		panic("newer counts require needs.newer in policy.json")
 	}
 	return tail.newer
 }
 
-// InDataSet reports whether the data set that is attached with the policy has the key. It requires
-// needs.dataset, and works only within Compact, or with abi_minor 3 also within Retain.
+// InDataSet reports whether the data set that is attached with the policy has the key. It works only
+// within Compact and Retain.
 func InDataSet(key []byte) bool {
 	return hostInDataSet(unsafe.Pointer(unsafe.SliceData(key)), uint32(len(key))) != 0
 }
@@ -299,7 +299,7 @@ func ReplaceValue(v *Verdicts, i int, value []byte, reason uint16) {
 const Forever = 1<<63 - 1
 
 // ValidUntil declares that no verdict of this batch changes before a time, in Unix milliseconds. The earliest of
-// several calls counts. Passes over an uncompacted topic can skip the records until then. It requires abi_minor 4.
+// several calls counts. Passes over an uncompacted topic can skip the records until then.
 func ValidUntil(at int64) { hostValidUntil(uint32(at), uint32(at>>32)) }
 
 // Header is a header of a record.

@@ -1,6 +1,6 @@
 // Reads every fact that there is: its output is a checksum of its input.
 import { Action, Batch, Decisions, Pass, Settings, Tier, Verdicts, compaction, configure, retention } from "./tlp";
-export { tlp_abi_1, tlp_alloc, tlp_configure, tlp_retention, tlp_compaction } from "./tlp";
+export { tlp_abi_1, tlp_sizes, tlp_alloc, tlp_configure, tlp_retention, tlp_compaction } from "./tlp";
 
 let salt: i64 = 0, word = "", sum: u64 = 0, flag = false, numbers: i64[] = [], words: string[] = [];
 
