@@ -1,7 +1,8 @@
 // Package sdk embeds the project templates for policy authors. Each language has an SDK for the ABI
 // (docs/internals/format/policy-abi.md) and examples, which make identical decisions in all languages.
 //
-// The files are copied into a new project, so building a policy needs no Strandline package.
+// A new project has its own copy of the SDK, so it builds offline. In Go and Rust that copy is a dependency in
+// the directory sdk, under the same name by which a library refers to it.
 package sdk
 
 import (
@@ -50,24 +51,35 @@ func (l Language) CompactionProject(name string) map[string]string {
 // SDK returns the files of a project that belong to the SDK, keyed by slash-separated path.
 func (l Language) SDK() map[string]string {
 	out := l.sources()
-	maps.DeleteFunc(out, func(name, _ string) bool { return !strings.HasPrefix(name, "tlp") })
+	maps.DeleteFunc(out, func(name, _ string) bool {
+		return !strings.HasPrefix(name, "tlp") && !strings.HasPrefix(name, "sdk/")
+	})
 	return out
 }
 
-// goMod also gives the SDK its import path in this repository, so that the examples build unchanged.
-const goMod = `module policy
+// The SDK is a package of Strandline's module, which a library therefore requires. A project replaces that
+// whole module with one that has only this package. The copy's go.mod is not a file of this directory, because
+// it would remove the package from Strandline's module.
+const (
+	goMod = `module policy
 
 go 1.24
 
-// Strandline's examples import the SDK in ./tlp by this path.
-require github.com/strandline-io/strandline/plugins/sdk/go v0.0.0
+require github.com/strandline-io/strandline v0.0.0
 
-replace github.com/strandline-io/strandline/plugins/sdk/go => ./
+// The policy and its libraries use this copy of the SDK. "strandline policy update-sdk" updates it.
+replace github.com/strandline-io/strandline => ./sdk
 `
+	sdkGoMod = "module github.com/strandline-io/strandline\n\ngo 1.24\n"
+)
 
 const cargoConfig = `# Every instance of the policy has its own stack, which is 1 MiB by default.
 [target.wasm32-unknown-unknown]
 rustflags = ["-C", "link-arg=-zstack-size=65536"]
+
+# Libraries use the project's copy of the SDK too. "strandline policy update-sdk" updates it.
+[patch.crates-io]
+strandline-tlp = { path = "sdk" }
 `
 
 type fileSet map[string]string
@@ -78,8 +90,9 @@ func (l Language) sources() fileSet {
 	switch l.Name {
 	case "go":
 		out.copyDir("go/example", "")
-		out.copyDir("go/tlp", "tlp")
+		out.copyDir("go/tlp", "sdk/plugins/sdk/go/tlp")
 		out["go.mod"] = goMod
+		out["sdk/go.mod"] = sdkGoMod
 	case "rust":
 		out.copyDir("rust", "")
 		out[".cargo/config.toml"] = cargoConfig
@@ -95,17 +108,18 @@ func (l Language) sources() fileSet {
 func (s fileSet) copyDir(from, to string) {
 	entries, _ := files.ReadDir(from)
 	for _, e := range entries {
+		if e.IsDir() {
+			s.copyDir(path.Join(from, e.Name()), path.Join(to, e.Name()))
+			continue
+		}
 		text, _ := files.ReadFile(path.Join(from, e.Name()))
 		s[path.Join(to, e.Name())] = string(text)
 	}
 }
 
-// finish adds the manifest and points the Go import at the project's copy of the SDK.
+// finish adds the manifest.
 func (s fileSet) finish(manifest, name string) fileSet {
 	text, _ := files.ReadFile(manifest)
 	s[Manifest] = strings.Replace(string(text), "policy-name", name, 1)
-	for file, text := range s {
-		s[file] = strings.Replace(text, "github.com/strandline-io/strandline/plugins/sdk/go/tlp", "policy/tlp", 1)
-	}
 	return s
 }

@@ -1,6 +1,5 @@
 //! Evicts uploaded segments from local disk after drop_local_ms, and expires them after expire_ms.
 //! A segment's age is that of its newest record.
-mod tlp;
 
 use tlp::{Action, Decision, Pass, Policy, Settings, ACTIVE, IN_BUCKET, ON_DISK};
 
@@ -43,14 +42,14 @@ impl Policy for TieredAge {
     }
 }
 
-export_policy!(TieredAge);
+tlp::export_policy!(TieredAge);
 
 // Run with `cargo test`. The cases of `strandline policy test` check the compiled module.
 #[cfg(test)]
 mod tests {
-    use super::tlp::testing::{configure, TestPass};
-    use super::tlp::Segment;
     use super::*;
+    use tlp::testing::{configure, TestPass};
+    use tlp::Segment;
 
     #[test]
     fn old_segments_expire() {

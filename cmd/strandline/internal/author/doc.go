@@ -4,6 +4,7 @@
 //
 //	policy.json   the manifest, which the build embeds in the module
 //	main.go       or Cargo.toml, policy.rs, policy.c, policy.ts
+//	sdk           the SDK as a dependency, in Go and Rust
 //	cases/*.yaml  inputs and expected decisions
 //	NAME.wasm     the built module
 package author

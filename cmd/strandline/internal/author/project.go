@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -92,7 +93,8 @@ func NewerSource(module string) string {
 		return ""
 	}
 	extension := filepath.Ext(p.Language.Source)
-	for _, pattern := range []string{sdk.Manifest, "*" + extension, "*/*" + extension} {
+	patterns := []string{sdk.Manifest, "*" + extension, "*/*" + extension}
+	for _, pattern := range slices.AppendSeq(patterns, maps.Keys(p.Language.SDK())) {
 		names, _ := fs.Glob(os.DirFS(p.Dir), pattern) // the patterns are valid
 		for _, name := range names {
 			file := filepath.Join(p.Dir, name)

@@ -138,7 +138,8 @@ func needsItsManifest(t *testing.T, module []byte, m plugins.Manifest) {
 }
 
 func TestUpdateSDK(t *testing.T) {
-	for language, file := range map[string]string{"go": "tlp/tlp.go", "rust": "tlp.rs", "c": "tlp.h", "as": "tlp.ts"} {
+	copies := map[string]string{"go": "sdk/plugins/sdk/go/tlp/tlp.go", "rust": "sdk/tlp.rs", "c": "tlp.h", "as": "tlp.ts"}
+	for language, file := range copies {
 		p := create(t, language, "keep", "")
 		file, source := filepath.Join(p.Dir, file), filepath.Join(p.Dir, p.Language.Source)
 		current, _ := os.ReadFile(file)
@@ -161,7 +162,7 @@ func TestUpdateSDK(t *testing.T) {
 	}
 }
 
-// TestUpdateReleasedProjects checks that the projects of each release pass their cases with this SDK.
+// TestUpdateReleasedProjects checks that the projects of each release build, and pass their cases with this SDK.
 func TestUpdateReleasedProjects(t *testing.T) {
 	if os.Getenv("STRANDLINE_SOAK") == "" {
 		t.Skip("builds a module for each release and language; set STRANDLINE_SOAK=1")
@@ -179,10 +180,15 @@ func TestUpdateReleasedProjects(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+				unchanged, err := wasm.Inspect(build(t, p))
+				if err != nil || unchanged.Manifest.Needs != p.Manifest.Needs ||
+					unchanged.Manifest.ABIMinor != p.Manifest.ABIMinor {
+					t.Errorf("the build changed the manifest to %+v, %v", unchanged.Manifest, err)
+				}
 				if _, err := p.UpdateSDK(); err != nil {
 					t.Fatal(err)
 				}
-				for name, want := range l.SDK() { // the newest release may have needed no update
+				for name, want := range p.sdkFiles() { // the newest release may have needed no update
 					if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != want {
 						t.Fatalf("%s is not that of this SDK: %v", name, err)
 					}

@@ -13,6 +13,8 @@ import (
 
 const (
 	cargoManifest = "Cargo.toml"
+	sdkCrate      = "sdk/lib.rs"
+	sdkDependency = `strandline-tlp = { path = "sdk" }` + "\n"
 	rustTarget    = "wasm32-unknown-unknown"
 	installRust   = "apt-get install cargo rustc libstd-rust-dev-wasm32 lld, or with rustup: rustup target add " + rustTarget
 )
@@ -35,21 +37,43 @@ func (p Project) compileRust(ctx context.Context, out string) error {
 		if err != nil {
 			return err
 		}
-		if string(text) != p.Language.Project(p.Manifest.Name)[cargoManifest] {
+		generated := p.Language.Project(p.Manifest.Name)[cargoManifest]
+		if string(text) != generated && string(text)+sdkDependency != generated { // earlier releases lack that line
 			return MissingTool{"cargo", installRust}
 		}
 	}
 	rustc.also, rustc.install = []string{"wasm-ld"}, installRust+" and apt-get install lld"
-	return p.run(ctx, rustc, nil,
-		"--target", rustTarget, "--edition", "2021", "--crate-type", "cdylib", "-O", "-C", "panic=abort", "-C", "strip=debuginfo",
-		"-C", "linker=wasm-ld", "-C", "link-arg=-zstack-size=65536", "-o", out, p.Language.Source)
+	compile := func(args ...string) error {
+		common := []string{"--target", rustTarget, "--edition", "2021", "-O", "-C", "panic=abort"}
+		return p.run(ctx, rustc, nil, append(common, args...)...)
+	}
+	args := []string{
+		"--crate-type", "cdylib", "-C", "strip=debuginfo", "-C", "linker=wasm-ld", "-C", "link-arg=-zstack-size=65536",
+		"-o", out, p.Language.Source,
+	}
+	if p.has(sdkCrate) {
+		library := filepath.Join(filepath.Dir(out), "libtlp.rlib")
+		if err := compile("--crate-type", "rlib", "--crate-name", "tlp", "-o", library, sdkCrate); err != nil {
+			return err
+		}
+		args = append(args, "--extern", "tlp="+library)
+	}
+	return compile(args...)
 }
 
 func (p Project) cargoBuild(ctx context.Context, cargo, rustc, out string) error {
+	env := append(os.Environ(), "RUSTC="+cmp.Or(os.Getenv("RUSTC"), rustc))
+	if p.has(sdkCrate) {
+		// Until Cargo.lock has a library's dependency on the SDK, cargo asks crates.io about it despite the patch.
+		// This locks it without the network. It fails if a crate must be downloaded, which the build then does.
+		lock := exec.CommandContext(ctx, cargo, "fetch", "--offline", "--target", rustTarget)
+		lock.Dir, lock.Env = p.Dir, env
+		_ = lock.Run()
+	}
 	cmd := exec.CommandContext(ctx, cargo, "build", "--lib", "--release", "--target", rustTarget, "--message-format=json-render-diagnostics")
 	var diagnostics bytes.Buffer
 	cmd.Dir, cmd.Stderr = p.Dir, &diagnostics
-	cmd.Env = append(os.Environ(), "RUSTC="+cmp.Or(os.Getenv("RUSTC"), rustc))
+	cmd.Env = env
 	messages, err := cmd.Output()
 	if err != nil {
 		return fmt.Errorf("cargo: %w\n%s", err, bytes.TrimSpace(diagnostics.Bytes()))

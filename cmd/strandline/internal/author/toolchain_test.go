@@ -146,7 +146,7 @@ func TestGoTimeZonesAndTemplates(t *testing.T) {
 
 func TestCargoProjectWithDependency(t *testing.T) {
 	dir, files := t.TempDir(), sdk.Language{Name: "rust", Source: "policy.rs"}.Project("keep")
-	files["src/lib.rs"], files["src/tlp.rs"] = strings.Replace(files["policy.rs"], "86_400_000", "units::DAY", 1), files["tlp.rs"]
+	files["src/lib.rs"] = strings.Replace(files["policy.rs"], "86_400_000", "units::DAY", 1)
 	delete(files, "policy.rs")
 	files[cargoManifest] = strings.Replace(files[cargoManifest], `path = "policy.rs"`, `name = "renamed"`, 1) + `units = { path = "units" }`
 	files["units/Cargo.toml"] = "[package]\nname = 'units'\nversion = '0.1.0'\n[lib]\ncrate-type = ['rlib', 'cdylib']\n"

@@ -1,6 +1,4 @@
 //! Keeps the last few versions of each key, three by default.
-#[cfg_attr(in_repository, path = "../../../sdk/rust/tlp.rs")]
-mod tlp;
 
 use tlp::{Batch, Policy, Settings, Verdicts};
 
@@ -28,4 +26,4 @@ impl Policy for KeepVersions {
     }
 }
 
-export_policy!(KeepVersions);
+tlp::export_policy!(KeepVersions);

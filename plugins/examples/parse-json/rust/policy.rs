@@ -1,7 +1,5 @@
 //! Keeps the latest record of each key, unless its value is a JSON object with "deleted": true.
 //! It shows how to use a library. The example drop-deleted does the same with fields, for any format.
-#[cfg_attr(in_repository, path = "../../../sdk/rust/tlp.rs")]
-mod tlp;
 
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -34,4 +32,4 @@ fn is_deleted(value: &[u8]) -> bool {
     }
 }
 
-export_policy!(DropDeleted);
+tlp::export_policy!(DropDeleted);

@@ -1,6 +1,4 @@
 //! Redacts the field that policy.json lists, once a record is old enough.
-#[cfg_attr(in_repository, path = "../../../sdk/rust/tlp.rs")]
-mod tlp;
 
 use tlp::{Batch, Policy, Settings, Verdicts};
 
@@ -29,4 +27,4 @@ impl Policy for RedactField {
     }
 }
 
-export_policy!(RedactField);
+tlp::export_policy!(RedactField);

@@ -144,19 +144,24 @@ func respond(out []byte, decide func() error) (n int32) {
 // panicText describes a panic with the innermost line of the author's code. Call it from a deferred
 // function, while the frames that panicked are still on the stack.
 func panicText(value any) string {
-	_, self, _, _ := runtime.Caller(0)
-	sdk := path.Dir(self) + "/"
-	project := strings.TrimSuffix(sdk, "tlp/")
 	callers := make([]uintptr, 256)
-	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers)])
-	for more := true; more; {
+	frames := runtime.CallersFrames(callers[:runtime.Callers(1, callers)])
+	self, more := frames.Next()
+	var stack []runtime.Frame // without the SDK and the runtime
+	project := ""
+	for more {
 		var f runtime.Frame
 		f, more = frames.Next()
-		file, inProject := strings.CutPrefix(f.File, project)
-		if !inProject {
-			file = path.Base(file)
+		if strings.HasPrefix(f.Function, "main.") {
+			project = path.Dir(f.File) + "/"
 		}
-		if strings.HasPrefix(f.Function, "main.") || inProject && !strings.HasPrefix(f.File, sdk) {
+		if path.Dir(f.File) != path.Dir(self.File) && !strings.HasPrefix(f.Function, "runtime.") {
+			stack = append(stack, f)
+		}
+	}
+	// If a library implements the whole policy, the project is not on the stack, and the innermost call counts.
+	for _, f := range stack {
+		if file, inProject := strings.CutPrefix(f.File, project); inProject {
 			return fmt.Sprintf("panic at %s:%d: %v", file, f.Line, value)
 		}
 	}

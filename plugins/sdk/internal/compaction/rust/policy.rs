@@ -1,6 +1,5 @@
 //! Erases keys that start with one of the prefixes. The policy sees only the latest record of each
 //! key, because drop_superseded in policy.json leaves the others to the node.
-mod tlp;
 
 use tlp::{Batch, Policy, Settings, Verdicts};
 
@@ -30,13 +29,13 @@ impl Policy for KeyPrefix {
     }
 }
 
-export_policy!(KeyPrefix);
+tlp::export_policy!(KeyPrefix);
 
 // Run with `cargo test`. The cases of `strandline policy test` check the compiled module.
 #[cfg(test)]
 mod tests {
-    use super::tlp::testing::{configure, TestBatch, TestRecord};
     use super::*;
+    use tlp::testing::{configure, TestBatch, TestRecord};
 
     #[test]
     fn only_the_prefix_is_erased() {

@@ -10,7 +10,7 @@ import (
 	"time"
 	_ "time/tzdata"
 
-	"policy/tlp"
+	"github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 )
 
 type calendar struct{ zone *time.Location }

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"regexp"
 
-	"policy/tlp"
+	"github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 )
 
 type policy struct {

@@ -1,7 +1,7 @@
 // A policy that reads every fact that there is: its output is a checksum of its input.
 package main
 
-import "policy/tlp"
+import "github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 
 type reader struct {
 	Salt    int64    `json:"salt"`

@@ -1,5 +1,4 @@
 //! Reads every fact that there is: its output is a checksum of its input.
-mod tlp;
 
 use tlp::{Action, Batch, Decision, Pass, Policy, Settings, Tier, Verdicts};
 
@@ -89,4 +88,4 @@ impl Policy for Reader {
     }
 }
 
-export_policy!(Reader);
+tlp::export_policy!(Reader);

@@ -3,7 +3,7 @@
 // and "sum", and panics at the key "panic".
 package main
 
-import "policy/tlp"
+import "github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 
 type rewriter struct{}
 

@@ -1,7 +1,6 @@
 // Uses ABI 1.3. It drops a record with two newer ones, blanks the values of listed keys, and on
 // an uncompacted topic removes the headers with one-byte keys. It panics at the key "panic", and edits
 // the fields of the key "fields" as main.go does.
-mod tlp;
 
 use tlp::{Batch, Field, Policy, Settings, Verdicts};
 
@@ -43,4 +42,4 @@ impl Policy for Rewriter {
     }
 }
 
-export_policy!(Rewriter);
+tlp::export_policy!(Rewriter);

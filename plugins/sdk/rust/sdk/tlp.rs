@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::ops::Deref;
 use std::{mem, slice, str};
 
-#[cfg(test)]
+#[cfg(not(target_arch = "wasm32"))]
 #[path = "tlp-testing.rs"]
 pub mod testing;
 
@@ -646,27 +646,10 @@ pub fn count(metric: u32, n: u64) {
     unsafe { host::metric(metric, n as u32, (n >> 32) as u32) }
 }
 
-#[cfg(test)]
+#[cfg(not(target_arch = "wasm32"))]
 use testing::host;
 
-// Lets the policy link on the author's machine.
-#[cfg(not(any(test, target_arch = "wasm32")))]
-mod host {
-    pub unsafe fn log(_level: u32, _text: *const u8, _len: usize) {}
-    pub unsafe fn metric(_id: u32, _low: u32, _high: u32) {}
-    pub unsafe fn valid_until(_low: u32, _high: u32) {}
-    pub unsafe fn replace_value(_record: usize, _value: *const u8, _len: usize) {}
-    pub unsafe fn replace_headers(_record: usize, _headers: *const u8, _len: usize) {}
-    pub unsafe fn in_dataset(_key: *const u8, _len: usize) -> u32 {
-        0
-    }
-    pub unsafe fn edit_field(_record: usize, _field: usize, _operation: u32, _content: *const u8, _len: usize) {}
-    pub unsafe fn lookup(_key: *const u8, _len: usize, _value: *mut u8, _capacity: usize) -> i32 {
-        -1
-    }
-}
-
-#[cfg(all(not(test), target_arch = "wasm32"))]
+#[cfg(target_arch = "wasm32")]
 mod host {
     #[link(wasm_import_module = "tlp")]
     extern "C" {
