@@ -36,7 +36,7 @@ func TestPolicyTutorial(t *testing.T) {
 	if len(steps) != 3 {
 		t.Fatalf("the tutorial has %d blocks of commands, and this test knows 3", len(steps))
 	}
-	detours := regexp.MustCompile(`policy (build|push)|topic (roll|copy)`)
+	detours := regexp.MustCompile(`policy (build|push)|topic (create|roll|copy)`)
 	if detour := detours.FindString(strings.Join(steps, "")); detour != "" {
 		t.Errorf("the tutorial needs `%s`", detour)
 	}
@@ -55,7 +55,7 @@ func TestPolicyTutorial(t *testing.T) {
 			node := binary.Serve(t, binary.Options{
 				Path: path, Args: []string{"--data-dir", filepath.Join(dir, "data"), "--bucket", "dir:" + dir + "/bucket"},
 			})
-			local := strings.NewReplacer("--lang go", "--lang "+l.name, "bench produce", "bench produce --brokers "+node.Kafka)
+			local := strings.NewReplacer("--lang go", "--lang "+l.name)
 			follow := func(script string, succeeds bool, want ...string) {
 				t.Helper()
 				sh := exec.CommandContext(t.Context(), "sh", "-ec", local.Replace(script))
@@ -73,7 +73,7 @@ func TestPolicyTutorial(t *testing.T) {
 				}
 			}
 
-			follow(steps[0], true, "ok    ages")
+			follow(steps[0], true, "Created keep")
 			follow(steps[1], false, "FAIL  audit") // the new case needs the edit
 
 			file := filepath.Join(dir, "keep", l.source)
@@ -86,7 +86,7 @@ func TestPolicyTutorial(t *testing.T) {
 			if err := os.WriteFile(file, []byte(edited), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			follow(steps[1], true, "ok    audit")
+			follow(steps[1], true, "ok    ages", "ok    audit")
 			follow(steps[2], true, "the policy expires none of the present records", "logins now uses keep@0.1.0")
 		})
 	}
