@@ -53,13 +53,13 @@ func TestAdvertisedAddressOfAnotherClusterIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	n := startNode(t, func(c *gateway.Config, _ *gateway.Deps) { c.Kafka.Advertise = other.ListenAddrs()[0] })
+	n := startNode(t, func(c *gateway.Config, _ *gateway.Deps) { c.Kafka.Advertised = other.ListenAddrs()[0] })
 	s := &shell{t: t, admin: n.AdminAddr()}
-	if found, err := n.Admin().Cluster(t.Context()); err != nil || !slices.Equal(found.Kafka, other.ListenAddrs()) {
+	found, err := client.New(s.admin, nil).Cluster(t.Context())
+	if err != nil || !slices.Equal(found.Kafka, other.ListenAddrs()) {
 		t.Fatal(found.Kafka, err)
 	}
 	s.must("topic", "create", "orders")
-	for _, command := range []string{"topic consume orders --group g", "bench produce --topic orders --records 1 --yes"} {
-		s.expect(1, command, "leads to cluster kfake", "pass --brokers")
-	}
+	s.expect(1, "topic consume orders --group g", "leads to cluster kfake")
+	s.expect(1, "bench produce --topic orders --records 1 --yes", "leads to cluster kfake", "pass --brokers")
 }

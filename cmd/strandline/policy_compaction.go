@@ -42,9 +42,9 @@ func (k *kindFlag) compaction(ctx context.Context, node *client.Client, topic, p
 
 // compactionWith is compaction, except that an ambiguous kind means compaction if that is preferred. It is
 // preferred with the flags that applied only to compaction in earlier releases.
-func (k *kindFlag) compactionWith(ctx context.Context, node *client.Client, topic, policy string, preferred bool) bool {
+func (k *kindFlag) compactionWith(ctx context.Context, node *client.Client, topic, policy string, prefer bool) bool {
 	kind := k.only(ctx, node, topic, policy)
-	return kind == plugins.Compaction || preferred && kind == ""
+	return kind == plugins.Compaction || prefer && kind == ""
 }
 
 // only returns the kind that the flag selects. Without the flag it returns the only kind of the policy or,

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/wasm"
 )
@@ -16,7 +17,9 @@ import (
 func TestMaxPercentSetsTheLimitOfThePolicysKind(t *testing.T) {
 	s := newShell(t)
 	s.must("topic", "roll", "orders/0")
-	s.must("topic", "copy", "orders/0", "--wait")
+	if err := client.New(s.admin, nil).Copy(t.Context(), "orders", 0, true); err != nil {
+		t.Fatal(err)
+	}
 	file := moodyFile(t, "1", "by rule") + ` --config {"do":"e"}`
 	s.expect(0, "policy explain orders "+file, "activate the policy with --max-percent 100")
 	s.expect(0, "policy explain orders --max-percent 100 "+file, "which the activation sets to 100%", "offsets [0,4)")

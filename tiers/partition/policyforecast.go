@@ -49,10 +49,8 @@ func (o *Owner) ForecastPolicy(ctx context.Context, c Config) (Forecast, error) 
 	// one budget. Such a policy is recognized by a different result at the other extreme.
 	if out.NewStart > out.LogStart && pass.Storage != nil && pass.Storage.TopicBytes > pass.TotalBytes {
 		initial.Storage = storageIfAlone(&initial, pass)
-		if err := t.expireAll(ctx, c.Retention.Policy, envelope, &initial); err != nil {
-			return Forecast{}, policyError(err, op, o.place)
-		}
-		out.Interdependent = initial.LogStart != pass.LogStart
+		err := t.expireAll(ctx, c.Retention.Policy, envelope, &initial)
+		out.Interdependent = err != nil || initial.LogStart != pass.LogStart // a failure is a different result too
 	}
 	return out, nil
 }

@@ -44,7 +44,10 @@ func TestBuildCompletesTheManifest(t *testing.T) {
 		{manifest: retention + `, "abi_minor": 0`, uses: wasm.Uses{Sizes: true}},
 		{manifest: compaction + `, "abi_minor": 4`, uses: keys, minor: 4, needs: needs{DataSet: true}},
 		{manifest: compaction + `, "needs": {"dataset": false}`, uses: values, minor: 3},
-		{manifest: compaction + `, "needs": {"dataset_values": false}`, uses: values, minor: 3, needs: needs{DataSet: true}},
+		{
+			manifest: compaction + `, "needs": {"dataset_values": false}`, uses: values,
+			minor: 3, needs: needs{DataSet: true},
+		},
 		{manifest: headers + `, "needs": {"headers": false}`},
 		{manifest: fields + `, "abi_minor": 3`, uses: wasm.Uses{Minor: 4}, err: `requires "abi_minor": 4; remove it`},
 		{manifest: compaction + `, "abi_minor": 0`, uses: keys, err: `"abi_minor": 0 is too low`},

@@ -138,7 +138,9 @@ func needsItsManifest(t *testing.T, module []byte, m plugins.Manifest) {
 }
 
 func TestUpdateSDK(t *testing.T) {
-	copies := map[string]string{"go": "sdk/plugins/sdk/go/tlp/tlp.go", "rust": "sdk/tlp.rs", "c": "tlp.h", "as": "tlp.ts"}
+	copies := map[string]string{
+		"go": "sdk/plugins/sdk/go/tlp/tlp.go", "rust": "sdk/tlp.rs", "c": "tlp.h", "as": "tlp.ts",
+	}
 	for language, file := range copies {
 		p := create(t, language, "keep", "")
 		file, source := filepath.Join(p.Dir, file), filepath.Join(p.Dir, p.Language.Source)

@@ -201,8 +201,7 @@ func SetField(v *Verdicts, i, index int, value any, reason uint16) {
 // found receives the value of the current Lookup.
 var found [255]byte
 
-// Lookup returns the value of a key in the policy's data set, and whether the data set has the key. It
-// requires needs.dataset and needs.dataset_values.
+// Lookup returns the value of a key in the policy's data set, and whether the data set has the key.
 func Lookup(key []byte) (value string, ok bool) {
 	n := hostLookup(unsafe.Pointer(unsafe.SliceData(key)), uint32(len(key)), unsafe.Pointer(&found), uint32(len(found)))
 	if n < 0 {
