@@ -52,8 +52,12 @@ func (p Project) compileRust(ctx context.Context, out string) error {
 		"-o", out, p.Language.Source,
 	}
 	if p.has(sdkCrate) {
+		relative, err := p.relativePathsFlag()
+		if err != nil {
+			return err
+		}
 		library := filepath.Join(filepath.Dir(out), "libtlp.rlib")
-		if err := compile("--crate-type", "rlib", "--crate-name", "tlp", "-o", library, sdkCrate); err != nil {
+		if err := compile("--crate-type", "rlib", "--crate-name", "tlp", relative, "-o", library, sdkCrate); err != nil {
 			return err
 		}
 		args = append(args, "--extern", "tlp="+library)
@@ -61,16 +65,33 @@ func (p Project) compileRust(ctx context.Context, out string) error {
 	return compile(args...)
 }
 
+// relativePathsFlag returns the flag of rustc that keeps the project's directory out of the SDK's panic messages.
+// Otherwise the module's digest, and so its signature, would depend on where it was built.
+func (p Project) relativePathsFlag() (string, error) {
+	dir, err := filepath.Abs(p.Dir)
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	return "--remap-path-prefix=" + dir + "=", err
+}
+
 func (p Project) cargoBuild(ctx context.Context, cargo, rustc, out string) error {
 	env := append(os.Environ(), "RUSTC="+cmp.Or(os.Getenv("RUSTC"), rustc))
+	args := []string{"build", "--lib", "--release", "--target", rustTarget, "--message-format=json-render-diagnostics"}
 	if p.has(sdkCrate) {
+		relative, err := p.relativePathsFlag()
+		if err != nil {
+			return err
+		}
+		// Unlike RUSTFLAGS, this adds to the flags in the project's configuration.
+		args = append(args, "--config", fmt.Sprintf("target.%s.rustflags=[%q]", rustTarget, relative))
 		// Until Cargo.lock has a library's dependency on the SDK, cargo asks crates.io about it despite the patch.
 		// This locks it without the network. It fails if a crate must be downloaded, which the build then does.
 		lock := exec.CommandContext(ctx, cargo, "fetch", "--offline", "--target", rustTarget)
 		lock.Dir, lock.Env = p.Dir, env
 		_ = lock.Run()
 	}
-	cmd := exec.CommandContext(ctx, cargo, "build", "--lib", "--release", "--target", rustTarget, "--message-format=json-render-diagnostics")
+	cmd := exec.CommandContext(ctx, cargo, args...)
 	var diagnostics bytes.Buffer
 	cmd.Dir, cmd.Stderr = p.Dir, &diagnostics
 	cmd.Env = env
