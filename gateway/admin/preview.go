@@ -8,10 +8,10 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
-	"github.com/strandline-io/strandline/wasm"
 )
 
 const previewOp = "preview policy"
@@ -45,8 +45,7 @@ func (s *Server) previewPolicy(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		var out client.PolicyPreview
-		var log previewLog
-		ctx := wasm.ObserveLog(ctx, log.add)
+		ctx, logged := policies.CollectLog(ctx, client.MaxPreviewLog)
 		if kind == plugins.Retention {
 			out, err = previewExpiry(ctx, o, preview.After)
 		} else {
@@ -55,7 +54,7 @@ func (s *Server) previewPolicy(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		out.Log = log.collected()
+		out.Log = logged()
 		if in.Advice {
 			out.Refusal = message(preview.Refusal(ctx))
 			out.Warnings = append(out.Warnings, s.policyWarnings(ctx, topic, ops, preview)...)
