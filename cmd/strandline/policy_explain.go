@@ -28,6 +28,7 @@ type explainFlags struct {
 	sample bool
 	check  bool
 	full   bool
+	at     atFlag
 }
 
 func policyExplainCommand() *cobra.Command {
@@ -52,8 +53,11 @@ without a policy, and the content of a replaced record before and after. --offse
 partition 0 unless you name another. --sample shows the first records that the policy drops or
 replaces. --dataset alone tries the topic's policy with another data set.
 
---json describes only the next pass and, without --rules, only one partition. Add --full for
-the whole preview.
+--at judges today's records at the age that they will have at another time, such as 2027-03-31,
+or 30d from now. It fails if a node that must answer runs an earlier release.
+
+--json describes only the next pass and, without --rules, only one partition. Add --full or --at
+for the whole preview.
 
 A dry run exits with 0 even if it shows that the compaction pass would fail, for example by
 exceeding the percentage limit. With --check it then exits with 1.`,
@@ -80,6 +84,7 @@ exceeding the percentage limit. With --check it then exits with 1.`,
 	cmd.Flags().StringVar(&f.key, "key", "", "explain what compaction would do with the records of this key")
 	cmd.Flags().Int64Var(&f.offset, "offset", 0, "explain what compaction would do with the record at this offset")
 	cmd.Flags().BoolVar(&f.sample, "sample", false, "show up to ten records that the policy drops, and ten that it replaces")
+	cmd.Flags().Var(&f.at, "at", "judge the records at this time, or after a duration such as 30d")
 	cmd.Flags().BoolVar(&f.check, "check", false, "exit with 1 if the compaction pass would fail")
 	cmd.Flags().BoolVar(&f.full, "full", false, "with --json, print the preview of all records")
 	cmd.Flags().StringVar(&f.topic, "topic", "", "alternative to the TOPIC argument")
@@ -91,6 +96,7 @@ exceeding the percentage limit. With --check it then exits with 1.`,
 
 func (f *explainFlags) run(c *cobra.Command, a *adminFlags, subject string) error {
 	given := c.Flags().Changed
+	f.full = f.full || given("at") // another time has no next pass
 	one := given("key") || given("offset")
 	if one || f.sample {
 		if plugins.Kind(f.kind) == plugins.Retention {
@@ -116,6 +122,9 @@ func (f *explainFlags) run(c *cobra.Command, a *adminFlags, subject string) erro
 	}
 	if given("offset") {
 		q.Offset = &f.offset
+	}
+	if given("at") {
+		return f.explainAt(c, a, subject, q)
 	}
 	preview, err := previewPolicy(c, a, subject, q)
 	switch {

@@ -36,6 +36,14 @@ const previewNeeds = "the whole preview needs an admin token and a later release
 
 // previewPolicy reads the partitions of subject, which is TOPIC or TOPIC/PARTITION, one after another.
 func previewPolicy(c *cobra.Command, a *adminFlags, subject string, q client.PreviewQuery) (topicPreview, error) {
+	return previewWith(c, a, subject, q, a.client().PreviewPolicy)
+}
+
+// previewWith is previewPolicy with the request for one partition.
+func previewWith(
+	c *cobra.Command, a *adminFlags, subject string, q client.PreviewQuery,
+	request func(context.Context, string, int32, client.PreviewQuery) (client.PolicyPreview, error),
+) (topicPreview, error) {
 	topic, partitions, err := partitionsOf(c, a, subject)
 	if err != nil {
 		return topicPreview{}, err
@@ -44,10 +52,10 @@ func previewPolicy(c *cobra.Command, a *adminFlags, subject string, q client.Pre
 	defer showProgress(c.Context(), c.ErrOrStderr(), func(context.Context) string {
 		return fmt.Sprintf("trying the policy: %d of %s done", done.Load(), human.Count(len(partitions), "partition"))
 	})()
-	out, node := topicPreview{Topic: topic}, a.client()
+	out := topicPreview{Topic: topic}
 	q.Advice = true
 	for _, index := range partitions {
-		p, err := node.PreviewPolicy(c.Context(), topic, index, q)
+		p, err := request(c.Context(), topic, index, q)
 		done.Add(1)
 		if problem, ok := errors.AsType[*client.Problem](err); ok && problem.Retryable {
 			out.Unread = append(out.Unread, fmt.Sprintf("%s/%d was not examined: %v", topic, index, err))

@@ -143,6 +143,8 @@ func examples(t *testing.T) []example {
 		{"ExplainRules", "", `{"rules": "- drop: value.id == 1", "sample": true}`},
 		{"PreviewPolicy", "", `{"kind": "compaction", "key_base64": "aw==", "advice": true}`},
 		{"PreviewPolicy", "", `{"kind": "retention", "changes": {"retention.ms": "1"}}`},
+		{"ForecastPolicy", "at=2200-01-01&segments=true", `{"kind": "retention"}`},
+		{"ForecastPolicy", "at=4000000000000", `{"kind": "compaction"}`},
 		{"CompactPartition", "", ""},
 		{"PreviewOffsetDeletion", "topic=x/0", ""},
 		{"PreviewFormatLevel", "level=4", ""},

@@ -312,6 +312,10 @@ func (s *Server) writeProposals(w http.ResponseWriter, r *http.Request, o *parti
 	if err != nil {
 		return err
 	}
+	return writeJSON(w, http.StatusOK, proposalList{proposalsOf(proposals)})
+}
+
+func proposalsOf(proposals []partition.Proposal) []client.Proposal {
 	out := []client.Proposal{}
 	for _, x := range proposals {
 		out = append(out, client.Proposal{
@@ -320,5 +324,5 @@ func (s *Server) writeProposals(w http.ResponseWriter, r *http.Request, o *parti
 			Action: x.Action.String(), Reason: x.Why, Arg: x.Arg, Rule: string(x.Rule), Because: x.Rule.Words(),
 		})
 	}
-	return writeJSON(w, http.StatusOK, proposalList{out})
+	return out
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
@@ -18,6 +20,27 @@ const previewOp = "preview policy"
 
 // previewPolicy reports what a change of settings would make a policy do with all records of a partition.
 func (s *Server) previewPolicy(w http.ResponseWriter, r *http.Request) error {
+	return s.writePreview(w, r, time.Time{})
+}
+
+// forecastPolicy is previewPolicy for another time. It has a route of its own, because an earlier release would
+// ignore a new parameter and answer for the present.
+func (s *Server) forecastPolicy(w http.ResponseWriter, r *http.Request) error {
+	const lastYear = 2261 // a module's clock counts nanoseconds in 63 bits, and the Go runtime cannot start at 0
+	text := r.URL.Query().Get("at")
+	at, err := human.Time(text)
+	if ms, notNumber := human.Int(text); notNumber == nil {
+		at, err = time.UnixMilli(ms), nil
+	}
+	if err != nil || at.UnixMilli() <= 0 || at.UTC().Year() > lastYear {
+		return tiers.E(tiers.InvalidRequest, previewOp, r.PathValue("topic"),
+			"at is %q, but must be an RFC 3339 time or Unix milliseconds in the years 1970 to %d", text, lastYear)
+	}
+	return s.writePreview(w, r, at)
+}
+
+// writePreview judges the records at a time, or at their present age if it is zero.
+func (s *Server) writePreview(w http.ResponseWriter, r *http.Request, at time.Time) error {
 	o, _, err := s.owner(r)
 	if err != nil {
 		return err
@@ -46,15 +69,21 @@ func (s *Server) previewPolicy(w http.ResponseWriter, r *http.Request) error {
 		}
 		var out client.PolicyPreview
 		ctx, logged := policies.CollectLog(ctx, client.MaxPreviewLog)
-		if kind == plugins.Retention {
-			out, err = previewExpiry(ctx, o, preview.After)
-		} else {
-			out.Compaction, err = s.previewRecords(ctx, o, preview.After, in)
+		switch {
+		case kind == plugins.Retention:
+			out, err = previewExpiry(ctx, o, preview.After, at)
+		case at.IsZero():
+			out.Compaction, err = s.previewRecords(ctx, o, preview.After, in, at)
+		default:
+			out.Compaction, err = s.previewRecords(ctx, o, preview.Activated(), in, at)
 		}
 		if err != nil {
 			return err
 		}
 		out.Log = logged()
+		if r.URL.Query().Get("segments") != "true" {
+			out.Segments = nil
+		}
 		if in.Advice {
 			out.Refusal = message(preview.Refusal(ctx))
 			out.Warnings = append(out.Warnings, s.policyWarnings(ctx, topic, ops, preview)...)
@@ -74,19 +103,25 @@ func selectModule(kind plugins.Kind, p partition.Policy) broker.ConfigOp {
 	return broker.ConfigOp{Name: "strandline." + string(kind) + ".policy", Value: &digest}
 }
 
-// previewExpiry uses the retention.* settings if c has no retention policy.
-func previewExpiry(ctx context.Context, o *partition.Owner, c partition.Config) (client.PolicyPreview, error) {
-	predict := o.ForecastPolicy
-	if c.Retention.Policy == (partition.Policy{}) {
-		predict = o.ForecastAll
+// previewExpiry uses the retention.* settings if c has no retention policy, but only for the present.
+func previewExpiry(
+	ctx context.Context, o *partition.Owner, c partition.Config, at time.Time,
+) (_ client.PolicyPreview, err error) {
+	effect := broker.Effect{Partition: o.Identity().Name.Partition}
+	var proposals []partition.Proposal
+	if c.Retention.Policy == (partition.Policy{}) && at.IsZero() {
+		effect.Forecast, err = o.ForecastAll(ctx, c)
+	} else {
+		effect.Forecast, proposals, err = o.ForecastPolicyAt(ctx, c, at)
 	}
-	forecast, err := predict(ctx, c)
-	effects := []broker.Effect{{Partition: o.Identity().Name.Partition, Forecast: forecast}}
-	return client.PolicyPreview{Retention: &effectsOf(effects)[0], Warnings: forecastWarnings(effects)}, err
+	effects := []broker.Effect{effect}
+	return client.PolicyPreview{
+		Retention: &effectsOf(effects)[0], Segments: proposalsOf(proposals), Warnings: forecastWarnings(effects),
+	}, err
 }
 
 func (s *Server) previewRecords(
-	ctx context.Context, o *partition.Owner, c partition.Config, in client.PreviewQuery,
+	ctx context.Context, o *partition.Owner, c partition.Config, in client.PreviewQuery, at time.Time,
 ) (*client.CompactionPass, error) {
 	topic := o.Identity().Name.Topic
 	dataSet := in.Changes[topicconfig.CompactionDataSet]
@@ -104,7 +139,7 @@ func (s *Server) previewRecords(
 	if in.Key != nil {
 		q.Key = *in.Key
 	}
-	result, err := o.PreviewRecords(ctx, c, q)
+	result, err := o.PreviewRecordsAt(ctx, c, q, at)
 	if err != nil {
 		return nil, passError(o, err)
 	}

@@ -165,6 +165,7 @@ func (s *Server) policyRoutes() []route {
 	const explainModule = "POST " + partitionPath + "/policy?settings&signature&dataset"
 	const explainRules = "POST " + partitionPath + "/rules/explain"
 	const preview = "POST " + partitionPath + "/preview"
+	const forecast = "POST " + partitionPath + "/forecast?at&segments=boolean"
 	return []route{
 		{"GET /v1/policies", scopeRead, s.listPolicies, "List policies", nil, returns(policyList{})},
 		{"POST /v1/policies?signature&settings&replace=boolean", scopeAdmin, s.pushPolicy, "Push policy", wasmModule, responses{201: client.PolicyModule{}}},
@@ -181,6 +182,7 @@ func (s *Server) policyRoutes() []route {
 		{explainModule, scopeAdmin, s.explainModule, "Explain retention module", wasmModule, returns(proposalList{})},
 		{"POST " + explainCompaction, scopeAdmin, s.explainCompaction, "Explain compaction", optional{wasmModule}, returns(client.CompactionPass{})},
 		{preview, scopeAdmin, s.previewPolicy, "Preview policy", client.PreviewQuery{}, returns(client.PolicyPreview{})},
+		{forecast, scopeAdmin, s.forecastPolicy, "Forecast policy", client.PreviewQuery{}, returns(client.PolicyPreview{})},
 		{explainRules, scopeAdmin, s.explainRules, "Explain rules", client.RulesQuery{}, returns(client.CompactionPass{})},
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -52,6 +53,14 @@ func (p *Preview) Refusal(ctx context.Context) error {
 		return err
 	}
 	return p.b.configs.CheckFit(ctx, p.topic, next)
+}
+
+// Activated returns After as the topic would have it if the change were made now. The two differ only in how
+// they treat the records that come of age later.
+func (p *Preview) Activated() partition.Config {
+	next := maps.Clone(p.proposed.Configs)
+	p.b.settings.MarkActivation(p.topic.Configs, next, p.b.o.Format.Level(), p.b.o.Now())
+	return p.b.settings.Config(next)
 }
 
 // PolicyEffects returns the partitions in which a retention policy would or might expire records. It returns

@@ -316,7 +316,8 @@ func (c *Catalog) invoke(ctx context.Context, p partition.Policy, pass *plugins.
 		a.Decisions, err = r.Retain(pass)
 		took := time.Since(began)
 		a.Reasons = policy.Manifest.Reasons
-		if used := r.Close(); !strings.HasPrefix(p.Module, lent) { // lent modules create no metric series
+		used := r.Close()
+		if pass.Flags&plugins.PassDryRun == 0 && !strings.HasPrefix(p.Module, lent) { // a trial is not counted
 			c.metrics.observe(policy.Manifest, took, used, err)
 		}
 		return err

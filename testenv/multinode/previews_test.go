@@ -114,6 +114,32 @@ func TestPreviewsBesideAReleaseWithoutTheirRoutes(t *testing.T) {
 	r.eraseFromTheTrash(client.EraseTrash{Records: 1})
 }
 
+func TestPreviewsBesideAReleaseRefuseAnotherDay(t *testing.T) {
+	t.Parallel()
+	r := besideRelease(t, "0.6.0")
+	r.create("mixed", [][]int32{{2}, {1}})
+	result(r.admin(2).ProduceTo(r.ctx(), "mixed", 0, client.Record{Value: []byte("v")}))(r)
+	explain := func(id int32, subject string) (string, error) {
+		return r.run("policy", "explain", subject, "tiered-age", "--at", "2200-01-01", r.at(id))
+	}
+	r.contains(result(explain(2, "mixed/0"))(r), "mixed/0: all records at offsets [0,1)")
+	for id, subject := range map[int32]string{1: "mixed/0", 2: "mixed"} { // as the receiver, and as one leader
+		out, err := explain(id, subject)
+		r.rejected(err, "--at needs a later release than 0.6.0")
+		r.equal("the output", out, "")
+	}
+	r.stop(1)
+	r.nodes[1].program = ""
+	r.start(1)
+	r.eventually(func() error {
+		out, err := explain(1, "mixed")
+		if err == nil {
+			r.contains(out, "mixed/0: all records at offsets [0,1)")
+		}
+		return err
+	})
+}
+
 func TestPreviewsBesideAControllerThatErasesWholeSegments(t *testing.T) {
 	t.Parallel()
 	r := besideRelease(t, "0.5.0")

@@ -13,7 +13,7 @@ import (
 var routesOutsideStories = map[string][]string{
 	"it changes nothing": {
 		"Search records", "Compare data set", "Explain compaction", "Explain retention module", "Explain rules",
-		"Preview policy push", "Preview switch override",
+		"Preview policy push", "Preview switch override", "Forecast policy",
 	},
 	"it affects no record, offset or object of a topic": {
 		"Create ACLs", "Delete ACLs", "Create user", "Set password", "Delete user", "Change quota", "Change bucket limits",

@@ -185,10 +185,17 @@ func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
 	return p.Explain(ctx, q.Key, q.Offset, q.Sample)
 }
 
-// preview decides all committed records under c, which need not be the partition's settings.
-func (p *cleanPass) preview(ctx context.Context, c Config, q CompactionQuery) error {
+// preview decides all committed records under c, which need not be the partition's settings. Unless at is
+// zero, it measures their age at that time.
+func (p *cleanPass) preview(ctx context.Context, c Config, q CompactionQuery, at time.Time) error {
 	p.Result.At = p.owner.deps.Now()
 	p.setRules(c, p.Result.At)
+	if !at.IsZero() {
+		if c.Compaction.SpareAged { // a proposed policy would be active from now on
+			p.Rules.Since = p.Rules.Now
+		}
+		p.Result.At, p.Rules.Now = at, at.UnixMilli()
+	}
 	if p.owner.deps.Cleaner.Policies != nil {
 		p.Policy = p.opener(c.Compaction.Policy, RoleDryRun)
 	}
@@ -200,7 +207,7 @@ func (p *cleanPass) preview(ctx context.Context, c Config, q CompactionQuery) er
 		for _, segment := range s.policyInput(c, s.now(), plugins.Unprotected, 0).Segments {
 			rules.CallEnds = append(rules.CallEnds, segment.End)
 		}
-		// No record has come of age under a policy that is not active yet.
+		// So far, no record has come of age under a policy that is not active yet.
 		if c.Compaction.SpareAged && c.Compaction.Policy == s.config.Compaction.Policy {
 			rules.Since = s.cleaner.schedule.Activated
 		}

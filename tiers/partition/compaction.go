@@ -243,19 +243,26 @@ func (o *Owner) tryDryRun(ctx context.Context, read func(context.Context, *clean
 // every tombstone counts as expired. A policy that exceeds its drop limit is reported in WouldFail.
 func (o *Owner) PreviewCompaction(ctx context.Context, c Config) (CompactionCounts, error) {
 	p := newCleanPass(o, &cleaner.Progress{})
-	err := p.preview(ctx, c, CompactionQuery{})
+	err := p.preview(ctx, c, CompactionQuery{}, time.Time{})
 	return p.Result.CompactionCounts, err
 }
 
 // PreviewRecords is PreviewCompaction for a caller without a time limit, so it shares the memory and the
 // rate of the node's cleaner. It also lists the decisions that q selects. The policy is that of c.
 func (o *Owner) PreviewRecords(ctx context.Context, c Config, q CompactionQuery) (CompactionResult, error) {
+	return o.PreviewRecordsAt(ctx, c, q, time.Time{})
+}
+
+// PreviewRecordsAt is PreviewRecords for the age that the present records have at a time, unless that is zero.
+func (o *Owner) PreviewRecordsAt(
+	ctx context.Context, c Config, q CompactionQuery, at time.Time,
+) (CompactionResult, error) {
 	q.Policy = c.Compaction.Policy
 	return o.dryRun(ctx, func(ctx context.Context, p *cleanPass) error {
 		p.dryRun, p.WholeLog = true, true
 		if err := p.reserve(ctx, q); err != nil {
 			return err
 		}
-		return p.preview(ctx, c, q)
+		return p.preview(ctx, c, q, at)
 	})
 }

@@ -57,7 +57,7 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 		policy = r.Policy
 	}
 	if policy == (Policy{}) {
-		return nil, tiers.E(tiers.InvalidRequest, op, o.place, "the topic has no retention policy: specify one to evaluate")
+		return nil, errNoPolicy(op, o.place)
 	}
 	if policy != r.Policy {
 		envelope.DryRun, envelope.Lately.Unknown = false, false
@@ -68,18 +68,28 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 	}
 	_, cuts := envelope.Clamp(pass, pass, a.Decisions, 0)
 	out := make([]Proposal, len(a.Decisions))
-	for i, d := range a.Decisions {
-		out[i] = Proposal{Segment: pass.Segments[i], Decision: d}
-		if int(d.Reason) < len(a.Reasons) {
-			out[i].Why = a.Reasons[d.Reason]
-		}
-		for _, c := range cuts {
-			if c.Base == out[i].Base {
-				out[i].Rule = c.Rule
-			}
-		}
+	for i := range out {
+		out[i] = proposalFor(pass, i, a, cuts)
 	}
 	return out, nil
+}
+
+// proposalFor describes the decision about the segment at an index of a policy's input.
+func proposalFor(pass *plugins.Pass, i int, a Answer, cuts []plugins.Cut) Proposal {
+	out := Proposal{Segment: pass.Segments[i], Decision: a.Decisions[i]}
+	if int(out.Reason) < len(a.Reasons) {
+		out.Why = a.Reasons[out.Reason]
+	}
+	for _, c := range cuts {
+		if c.Base == out.Base {
+			out.Rule = c.Rule
+		}
+	}
+	return out
+}
+
+func errNoPolicy(op, place string) error {
+	return tiers.E(tiers.InvalidRequest, op, place, "the topic has no retention policy: specify one to evaluate")
 }
 
 // policyError converts a policy failure to an error, which is retriable only if the policy was

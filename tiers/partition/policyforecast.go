@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"time"
 
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
@@ -12,14 +13,24 @@ import (
 // age. It ignores whatever only delays that: probation, the limits per pass and per hour, and the wait for
 // a segment to be closed and uploaded.
 func (o *Owner) ForecastPolicy(ctx context.Context, c Config) (Forecast, error) {
+	forecast, _, err := o.ForecastPolicyAt(ctx, c, time.Time{})
+	return forecast, err
+}
+
+// ForecastPolicyAt is ForecastPolicy for the age that the present records have at a time, unless that is zero.
+// With a time, it also returns the policy's last decision about each segment.
+func (o *Owner) ForecastPolicyAt(ctx context.Context, c Config, at time.Time) (Forecast, []Proposal, error) {
 	const op = "evaluate policy"
+	if c.Retention.Policy == (Policy{}) {
+		return Forecast{}, nil, errNoPolicy(op, o.place)
+	}
 	if err := o.awaitSegments(ctx); err != nil {
-		return Forecast{}, err
+		return Forecast{}, nil, err
 	}
 	t := o.tools()
 	protected, err := t.unread(ctx, o.id, c.Retention.Groups)
 	if err != nil {
-		return Forecast{}, err
+		return Forecast{}, nil, err
 	}
 	var pass *plugins.Pass
 	var segments []SegmentInfo
@@ -32,7 +43,11 @@ func (o *Owner) ForecastPolicy(ctx context.Context, c Config) (Forecast, error) 
 		return nil
 	})
 	if err != nil {
-		return Forecast{}, err
+		return Forecast{}, nil, err
+	}
+	if !at.IsZero() { // only the policy and its envelope see the time, so nothing in the partition can remember it
+		pass.Now = at.UnixMilli()
+		pass.Flags |= plugins.PassExplain
 	}
 	closeSegments(pass, c.Remote && !c.Retention.CopyPaused)
 	envelope := c.Retention.Envelope
@@ -41,32 +56,41 @@ func (o *Owner) ForecastPolicy(ctx context.Context, c Config) (Forecast, error) 
 		envelope.Grace = 0 // the grace period needs a remote copy
 	}
 	initial := *pass
-	if err := t.expireAll(ctx, c.Retention.Policy, envelope, pass); err != nil {
-		return Forecast{}, policyError(err, op, o.place)
+	proposals, err := t.expireAll(ctx, c.Retention.Policy, envelope, pass)
+	if err != nil {
+		return Forecast{}, nil, policyError(err, op, o.place)
 	}
 	out := view.Predict(segments, initial.LogStart, pass.LogStart, false)
 	// The partitions expire in no fixed order, so there is no single right count for a policy that fits them into
 	// one budget. Such a policy is recognized by a different result at the other extreme.
 	if out.NewStart > out.LogStart && pass.Storage != nil && pass.Storage.TopicBytes > pass.TotalBytes {
 		initial.Storage = storageIfAlone(&initial, pass)
-		err := t.expireAll(ctx, c.Retention.Policy, envelope, &initial)
+		_, err := t.expireAll(ctx, c.Retention.Policy, envelope, &initial)
 		out.Interdependent = err != nil || initial.LogStart != pass.LogStart // a failure is a different result too
 	}
-	return out, nil
+	return out, proposals, nil
 }
 
 // expireAll removes the segments that a policy expires from pass. A policy may expire only a few segments per
-// pass, so it is invoked until it keeps the rest.
-func (t tools) expireAll(ctx context.Context, policy Policy, envelope plugins.Envelope, pass *plugins.Pass) error {
+// pass, so it is invoked until it keeps the rest. With PassExplain, it returns the last decision about each segment.
+func (t tools) expireAll(
+	ctx context.Context, policy Policy, envelope plugins.Envelope, pass *plugins.Pass,
+) (proposals []Proposal, _ error) {
 	for {
 		answer, err := t.invokePolicy(ctx, policy, pass, false)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		allowed, _ := envelope.Clamp(pass, pass, answer.Decisions, 0)
+		allowed, cuts := envelope.Clamp(pass, pass, answer.Decisions, 0)
 		end := endOfLast(plugins.Expire, pass, allowed)
-		if end <= pass.LogStart {
-			return nil
+		last := end <= pass.LogStart
+		for i := range answer.Decisions {
+			if pass.Flags&plugins.PassExplain != 0 && (last || pass.Segments[i].Base < end) {
+				proposals = append(proposals, proposalFor(pass, i, answer, cuts))
+			}
+		}
+		if last {
+			return proposals, nil
 		}
 		expireBelow(pass, end)
 	}

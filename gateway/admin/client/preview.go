@@ -3,6 +3,9 @@ package client
 import (
 	"context"
 	"net/http"
+	"net/url"
+	"strconv"
+	"time"
 )
 
 // PreviewQuery proposes a policy for a topic.
@@ -26,6 +29,7 @@ type PreviewQuery struct {
 type PolicyPreview struct {
 	Retention  *Effect         `json:"retention,omitempty"`
 	Compaction *CompactionPass `json:"compaction,omitempty"`
+	Segments   []Proposal      `json:"segments,omitempty"` // only from ForecastPolicy
 
 	Refusal  string   `json:"refusal,omitempty"` // why AlterConfigs would reject the changes
 	Warnings []string `json:"warnings,omitempty"`
@@ -40,4 +44,13 @@ func (c *Client) PreviewPolicy(
 	ctx context.Context, topic string, partition int32, q PreviewQuery,
 ) (out PolicyPreview, err error) {
 	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/preview", q, &out)
+}
+
+// ForecastPolicy is PreviewPolicy for the age that the present records have at a time. With segments, it also
+// returns a retention policy's decision about each segment. Releases up to 0.6.0 fail it; see LacksRoute.
+func (c *Client) ForecastPolicy(
+	ctx context.Context, topic string, partition int32, q PreviewQuery, at time.Time, segments bool,
+) (out PolicyPreview, err error) {
+	v := url.Values{"at": {at.UTC().Format(time.RFC3339Nano)}, "segments": {strconv.FormatBool(segments)}}
+	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/forecast?"+v.Encode(), q, &out)
 }
