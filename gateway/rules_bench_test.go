@@ -21,6 +21,8 @@ import (
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/sdk"
+	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/wasm"
 )
@@ -32,14 +34,57 @@ func BenchmarkRules(b *testing.B) {
 	benchFields(b, benchPolicy{rules: "- drop: value.id % 10 == 5"}, benchPolicy{rules: "- redact: [s10]"})
 }
 
-// BenchmarkModuleFields is BenchmarkRules for a Go module that does the same with fields.
+// BenchmarkModuleFields is BenchmarkRules for modules in Go and Rust that do the same with fields.
 func BenchmarkModuleFields(b *testing.B) {
+	b.Run("go", func(b *testing.B) { benchModule(b, buildGoFields(b)) })
+	b.Run("rust", func(b *testing.B) { benchModule(b, buildRustFields(b)) })
+}
+
+func buildGoFields(b *testing.B) string {
+	b.Helper()
 	file := filepath.Join(b.TempDir(), "fields.wasm")
 	build := exec.Command("go", "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", file, "./testdata/fields")
 	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 	if out, err := build.CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}
+	return file
+}
+
+// buildRustFields builds a new project with the benchmark's source.
+func buildRustFields(b *testing.B) string {
+	b.Helper()
+	const target = "wasm32-unknown-unknown"
+	var compiler, cargo string
+	for _, name := range []string{"rustc", "/usr/bin/rustc"} { // a rustup toolchain may lack the target
+		path, _ := exec.LookPath(name)
+		libraries, _ := exec.Command(path, "--print", "target-libdir", "--target", target).Output()
+		if _, err := os.Stat(strings.TrimSpace(string(libraries))); err == nil && cargo == "" {
+			compiler = path
+			cargo, _ = exec.LookPath(filepath.Join(filepath.Dir(path), "cargo"))
+		}
+	}
+	if cargo == "" {
+		testenv.Missing(b, "cargo for "+target, "apt-get install cargo rustc libstd-rust-dev-wasm32 lld")
+	}
+	source, err := os.ReadFile("testdata/fields/policy.rs")
+	mustBench(b, err)
+	dir, files := b.TempDir(), sdk.Language{Name: "rust"}.CompactionProject("fields")
+	files["policy.rs"] = string(source)
+	for name, text := range files {
+		mustBench(b, os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700))
+		mustBench(b, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	build := exec.Command(cargo, "build", "--offline", "--release", "--target", target, "--target-dir", "target")
+	build.Dir, build.Env = dir, append(os.Environ(), "RUSTC="+compiler)
+	if out, err := build.CombinedOutput(); err != nil {
+		b.Fatalf("%v: %s", err, out)
+	}
+	return filepath.Join(dir, "target", target, "release", "policy.wasm")
+}
+
+func benchModule(b *testing.B, file string) {
+	b.Helper()
 	code, err := os.ReadFile(file)
 	mustBench(b, err)
 	reading := func(path string, may plugins.Capability) benchPolicy {

@@ -114,28 +114,57 @@ func (r *Run) compactInParts(b *plugins.Batch, recheck bool) ([]plugins.Verdict,
 	}
 }
 
-func (r *Run) compactPart(b *plugins.Batch, show abi.Show, payload int, recheck bool) (vs []plugins.Verdict, _ error) {
-	explain, replacements := b.Flags&plugins.BatchExplain != 0, &abi.Replacements{Records: b.Records}
-	var until int64
+// partCall is the state of a call of tlp_compaction. A run reuses one, because checkIndependence makes a call for
+// each record, which would otherwise spend most of its time on allocations.
+type partCall struct {
+	manifest     *plugins.Manifest
+	batch        plugins.Batch
+	show         abi.Show
+	replacements abi.Replacements
+	until        int64
+	verdicts     []plugins.Verdict
+
+	inModule    batchCall
+	write, read func([]byte) error // encode and decode, bound once
+}
+
+func newPartCall(m *plugins.Manifest) *partCall {
+	c := &partCall{manifest: m}
+	c.inModule = batchCall{replacements: &c.replacements, until: &c.until}
+	c.write, c.read = c.encode, c.decode
+	return c
+}
+
+func (c *partCall) explains() bool { return c.batch.Flags&plugins.BatchExplain != 0 }
+
+func (c *partCall) encode(dst []byte) error {
+	_, err := abi.AppendBatch(dst, &c.batch, c.show)
+	return err
+}
+
+func (c *partCall) decode(out []byte) (err error) {
+	if c.verdicts, err = abi.ReadVerdicts(out, len(c.batch.Records), c.explains()); err != nil {
+		return err
+	}
+	c.replacements.AddTo(c.verdicts)
+	return c.manifest.CheckVerdicts(&c.batch, c.verdicts)
+}
+
+func (r *Run) compactPart(b *plugins.Batch, show abi.Show, payload int, recheck bool) ([]plugins.Verdict, error) {
+	if r.call == nil {
+		r.call = newPartCall(&r.policy.Manifest)
+	}
+	c := r.call
+	c.batch, c.show, c.inModule.recheck = *b, show, recheck
+	c.replacements, c.until, c.verdicts = abi.Replacements{Records: b.Records}, 0, nil
 	err := r.invoke(request{
 		kind: plugins.Compaction, about: tiers.TopicPartition{Topic: b.Topic, Partition: b.Partition},
 		now: b.Now, seed: b.Seed, items: len(b.Records), payload: payload,
-		in: abi.BatchSize(b, show), out: abi.VerdictsSize(len(b.Records), explain),
-		batch: batchCall{replacements: replacements, recheck: recheck, until: &until},
-		write: func(dst []byte) error {
-			_, err := abi.AppendBatch(dst, b, show)
-			return err
-		},
-		read: func(out []byte) (err error) {
-			if vs, err = abi.ReadVerdicts(out, len(b.Records), explain); err == nil {
-				replacements.AddTo(vs)
-				err = r.policy.Manifest.CheckVerdicts(b, vs)
-			}
-			return err
-		},
+		in: abi.BatchSize(b, show), out: abi.VerdictsSize(len(b.Records), c.explains()),
+		batch: &c.inModule, write: c.write, read: c.read,
 	})
 	if err == nil && !recheck {
-		r.until = min(r.until, until)
+		r.until = min(r.until, c.until)
 	}
-	return vs, err
+	return c.verdicts, err
 }

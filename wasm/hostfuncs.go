@@ -57,7 +57,9 @@ func addMetric(s *session, _ api.Memory, stack []uint64) {
 // read returns a view of the module's memory, valid until the module resumes. An out-of-bounds
 // range aborts the call.
 func (s *session) read(mem api.Memory, at, size uint32) []byte {
-	s.pay(int64(size) / 16)
+	if fuel := int64(size) / 16; fuel > 0 { // the limits were checked when the module called the host
+		s.pay(fuel)
+	}
 	b, ok := mem.Read(at, size)
 	if !ok {
 		panic(plugins.Fail(plugins.Trap, "the policy passed %d bytes at address %d, outside of its memory", size, at))

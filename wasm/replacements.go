@@ -7,6 +7,7 @@ package wasm
 // replaced record.
 
 import (
+	"runtime"
 	"slices"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -44,6 +45,10 @@ func (r *Run) checkIndependence(b *plugins.Batch, verdicts []plugins.Verdict) er
 	limit, fuel := r.used.FuelLimit, r.used.Fuel // the base budgets of these calls would hide a tight margin
 	extra := r.parts.extra
 	defer func() { r.used.FuelLimit, r.used.Fuel, r.parts.extra = limit, fuel, extra }()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	r.clock = &clockReading{}
+	defer func() { r.clock = nil }()
 	alone := *b
 	alone.Flags &^= plugins.BatchLast
 	for i, want := range slices.Backward(verdicts) {
@@ -71,12 +76,13 @@ func (r *Run) checkIndependence(b *plugins.Batch, verdicts []plugins.Verdict) er
 // would alter them further each time.
 func (r *Run) checkFixedPoint(b *plugins.Batch, verdicts []plugins.Verdict) error {
 	again := *b
-	again.Records = nil
+	again.Records = r.replaced[:0]
 	for i, v := range verdicts {
 		if replaces(v) {
 			again.Records = append(slices.Grow(again.Records, len(verdicts)-i), b.Records[i].With(v.Replace))
 		}
 	}
+	r.replaced = again.Records
 	if len(again.Records) == 0 {
 		return nil
 	}

@@ -41,7 +41,10 @@ type Run struct {
 
 	codec      plugins.FieldCodec
 	withFields []plugins.Record // the buffer of decide
+	replaced   []plugins.Record // the buffer of checkFixedPoint
 	until      int64            // see ValidUntil
+	call       *partCall        // nil before the first batch
+	clock      *clockReading    // nil outside of checkIndependence
 }
 
 // Usage is the resource usage of a run.
@@ -107,7 +110,7 @@ func (r *Run) Put(kind plugins.Kind, input []byte, outputSize int) (output []byt
 	}
 	err = r.invoke(request{
 		kind: kind, about: tiers.TopicPartition{Topic: "test-input"}, now: at, seed: uint64(at), items: outputSize, in: len(input), out: outputSize,
-		payload: len(input),
+		payload: len(input), batch: &batchCall{},
 		write: func(dst []byte) error {
 			copy(dst[:len(input)], input)
 			return nil
@@ -127,12 +130,15 @@ type request struct {
 	now     int64
 	seed    uint64
 	items   int
-	in, out int // bytes
-	payload int // bytes of keys, values and headers in a batch
-	batch   batchCall
+	in, out int        // bytes
+	payload int        // bytes of keys, values and headers in a batch
+	batch   *batchCall // nil for a retention pass
 	write   func(dst []byte) error
 	read    func(out []byte) error
 }
+
+// repeats reports whether the policy has already seen the input.
+func (q request) repeats() bool { return q.batch != nil && q.batch.recheck }
 
 // budget returns the fuel and CPU time for a request.
 func (q request) budget(l plugins.Limits) (fuel int64, limit time.Duration) {
@@ -179,11 +185,11 @@ func (r *Run) put(q request) error {
 		}
 	}
 	i := r.inst
-	i.session.now, i.session.batch, i.session.lines.muted = q.now, nil, q.batch.recheck
+	i.session.now, i.session.batch, i.session.lines.muted = q.now, nil, q.repeats()
 	i.session.mayLookUp = q.kind == plugins.Compaction || p.Manifest.ABIMinor >= plugins.FieldsMinor
-	i.session.dataSet = r.dataSet
+	i.session.dataSet, i.session.timer.shared = r.dataSet, r.clock
 	if q.kind == plugins.Compaction {
-		i.session.batch = &q.batch
+		i.session.batch = q.batch
 	}
 	input, output, ok := i.input(q.in, q.out)
 	if !ok {
@@ -246,7 +252,7 @@ func (r *Run) reserveMemory(q request) error {
 func (r *Run) start(q request) (err error) {
 	p := r.policy
 	log := p.host.conf.Log.Named("policy."+p.Manifest.Name).With("policy", p.String(), "partition", q.about.String())
-	s := newSession(q.now, q.seed, len(p.Manifest.Metrics), lines{log: log, muted: q.batch.recheck})
+	s := newSession(q.now, q.seed, len(p.Manifest.Metrics), lines{log: log, muted: q.repeats()})
 	s.lines.observe, _ = r.ctx.Value(observerKey{}).(func(hclog.Level, string))
 	r.inst, err = p.start(r.ctx, s, r.size)
 	r.used.Instances++

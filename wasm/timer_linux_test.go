@@ -2,6 +2,7 @@ package wasm
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -51,5 +52,24 @@ func TestCancellationInterruptsACall(t *testing.T) {
 	defer cancel()
 	if err := floodLog(ctx, t, time.Hour, cancel); plugins.ClassOf(err) != plugins.Busy {
 		t.Error(err)
+	}
+}
+
+// A shared reading may cost a call a thousandth of its time, and must never add to it.
+func TestSharedReadingKeepsTheLimit(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	const limit = 10 * time.Millisecond
+	timer := cpuTimer{shared: &clockReading{}}
+	for range 3 {
+		before := threadTime()
+		timer.start(limit)
+		if after := threadTime(); timer.end > after+limit || timer.end < before+limit-limit/10 {
+			t.Errorf("a call that starts at %v ends at %v", before, timer.end)
+		}
+		for !timer.expired() {
+			runtime.Gosched()
+		}
+		timer.stop()
 	}
 }

@@ -79,6 +79,12 @@ func (p *Replacements) EditField(i, field, op uint32, content []byte) error {
 			"%d bytes, which is invalid; a string must be UTF-8", r.Offset, field, op, len(content))
 	}
 	edit.Field = int(field)
+	if p.edits == nil {
+		p.edits = make([]plugins.FieldEdit, len(p.Records))
+	}
+	if change.Edits == nil {
+		change.Edits = p.edits[i : i : i+1]
+	}
 	if at := slices.IndexFunc(change.Edits, func(e plugins.FieldEdit) bool { return e.Field == edit.Field }); at >= 0 {
 		change.Edits[at] = edit
 	} else {

@@ -13,6 +13,7 @@ type Replacements struct {
 	Records []plugins.Record
 
 	changes []plugins.Replacement // by record; nil before the first call
+	edits   []plugins.FieldEdit   // room for the first edit of each record
 }
 
 // SetValue records a copy of the new value of record i.
@@ -53,13 +54,18 @@ func (p *Replacements) at(i uint32, size int) (*plugins.Replacement, error) {
 
 // AddTo adds the replacements to the verdicts, except for dropped records and unchanged content.
 func (p *Replacements) AddTo(verdicts []plugins.Verdict) {
-	for i, change := range p.changes {
-		if verdicts[i].Drop {
+	for i := range p.changes {
+		change, v := &p.changes[i], &verdicts[i]
+		if v.Drop {
 			continue
 		}
-		verdicts[i].Replace = p.Records[i].Change(change)
-		if verdicts[i].Replace == nil && len(change.Edits) > 0 { // only the codec knows their effect
-			verdicts[i].Replace = &plugins.Replacement{Edits: change.Edits}
+		v.Replace = nil
+		if change.Value != nil || change.SetHeaders {
+			v.Replace = p.Records[i].Change(*change)
+		}
+		if v.Replace == nil && len(change.Edits) > 0 { // only the codec knows their effect
+			*change = plugins.Replacement{Edits: change.Edits}
+			v.Replace = change
 		}
 	}
 }

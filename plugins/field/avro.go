@@ -3,7 +3,6 @@ package field
 import (
 	"encoding/binary"
 	"errors"
-	"unicode/utf8"
 )
 
 var errAvro = errors.New("the value does not match its Avro schema")
@@ -101,7 +100,7 @@ func (d *Decoder) avroBytes(at int, text bool) (start, end int, _ error) {
 	if err != nil || size < 0 || size > int64(len(d.src)-start) {
 		return 0, 0, errTruncated
 	}
-	if end = start + int(size); text && !utf8.Valid(d.src[start:end]) {
+	if end = start + int(size); text && !isText(d.src[start:end]) {
 		return 0, 0, errUTF8
 	}
 	return start, end, nil

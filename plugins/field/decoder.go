@@ -1,9 +1,11 @@
 package field
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/strandline-io/strandline/plugins"
 )
@@ -69,9 +71,11 @@ type Decoder struct {
 
 	src      []byte
 	nodes    []node
+	ownNodes []node // the buffer of nodes, while those belong to a Saved
 	maxNodes int
 	frames   []frame // ordered by position
 	splices  []splice
+	masked   []*node // the strings that splices replace with Redacted
 	seen     []int32 // a stack, for the open Protobuf messages
 
 	appended string     // the fields that Set adds to the root of a Protobuf value
@@ -113,9 +117,12 @@ func KeyHeaders(headers []plugins.Header) []plugins.Header {
 
 // Decode checks and indexes a record's value. The result is valid until the next call.
 func (d *Decoder) Decode(value []byte, headers []plugins.Header) (Value, error) {
+	if d.ownNodes != nil {
+		d.nodes, d.ownNodes = d.ownNodes, nil
+	}
 	d.src, d.nodes, d.frames, d.splices, d.seen = value, d.nodes[:0], d.frames[:0], d.splices[:0], d.seen[:0]
 	d.maxNodes = min(MaxFields, freeFields+fieldsPerByte*len(value))
-	d.appended, d.json, d.missed = "", nil, nil
+	d.appended, d.json, d.missed, d.masked = "", nil, nil, d.masked[:0]
 	if d.detects {
 		d.format = JSON
 	}
@@ -216,6 +223,19 @@ func (d *Decoder) Schemas() map[ID]*Schema {
 		}
 	}
 	return out
+}
+
+// isText is utf8.Valid, but faster for the short ASCII strings that most fields hold.
+func isText(b []byte) bool {
+	const word, highBits = 8, 0x8080808080808080
+	if len(b) < word {
+		return utf8.Valid(b)
+	}
+	seen := binary.LittleEndian.Uint64(b[len(b)-word:])
+	for rest := b; len(rest) > word; rest = rest[word:] {
+		seen |= binary.LittleEndian.Uint64(rest)
+	}
+	return seen&highBits == 0 || utf8.Valid(b)
 }
 
 // noParent is the parent of the root.

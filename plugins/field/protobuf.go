@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -57,6 +56,9 @@ func (d *Decoder) nextField(head, limit int) (wireField, error) {
 		return wireField{}, errProtobuf
 	}
 	at := head + tagSize
+	if wire == protowire.BytesType && at < limit && int(d.src[at]) < min(0x80, limit-at) { // a length of one byte
+		return wireField{number, wire, head, at, at + 1 + int(d.src[at])}, nil
+	}
 	size := protowire.ConsumeFieldValue(number, wire, d.src[at:limit])
 	if size < 0 {
 		return wireField{}, errTruncated
@@ -97,7 +99,7 @@ func (d *Decoder) protoMessage(parent int32, r *record, at, end, depth int) erro
 			return err
 		}
 		at = f.end
-		m := r.byNumber[int32(f.number)]
+		m := r.numbered(f.number)
 		if m == nil {
 			continue
 		}
@@ -119,6 +121,14 @@ func (d *Decoder) protoMessage(parent int32, r *record, at, end, depth int) erro
 	}
 	d.seen = d.seen[:base]
 	return nil
+}
+
+// numbered returns the member with a number, or nil. Most messages number their fields in order, which saves hashing.
+func (r *record) numbered(number protowire.Number) *member {
+	if i := int(number) - 1; i < len(r.members) && r.members[i].number == number {
+		return r.members[i]
+	}
+	return r.byNumber[int32(number)]
 }
 
 // protoRepeated adds an occurrence of a repeated field or a map to its node, which is 0 for the first.
@@ -216,7 +226,7 @@ func (d *Decoder) protoScalar(n *node, f wireField) (err error) {
 	switch f.wire {
 	case protowire.BytesType:
 		n.start, n.end = int32(d.content(f)), int32(f.end)
-		if s.kind == String && !utf8.Valid(d.src[n.start:n.end]) {
+		if s.kind == String && !isText(d.src[n.start:n.end]) {
 			return errUTF8
 		}
 	case protowire.VarintType:

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Redacted replaces a string.
@@ -84,9 +85,35 @@ func (d *Decoder) blank(n *node) error {
 	}
 	if old := d.src[n.head:n.end]; len(old) > 0 && string(old) != with {
 		d.splices = append(d.splices, splice{n.head, n.end, with})
+		if n.isPlainString() && strings.HasSuffix(strings.TrimSuffix(with, `"`), Redacted) {
+			d.masked = append(d.masked, n)
+		}
 	}
 	return nil
 }
+
+func (n *node) isPlainString() bool {
+	return n.kind == String && n.traits == 0 && (n.shape == nil || n.shape.symbols == nil && n.shape.logical == "")
+}
+
+// maxMasked bounds the search in Value.IsMasked.
+const maxMasked = 32
+
+// OnlyMasks reports whether the marked changes do no more than replace a few strings with Redacted. Decoding the
+// edited value would then give the returned tree, except for the content of the fields that are Value.IsMasked.
+func (d *Decoder) OnlyMasks() (root Value, ok bool) {
+	root = Value{d, &d.nodes[0]}
+	mayEmbed := d.format == JSON && root.Width() == 2 && d.hasSchemaMember() // its strings can define types
+	return root, !mayEmbed && d.appended == "" && len(d.masked) == len(d.splices) && len(d.masked) <= maxMasked
+}
+
+func (d *Decoder) hasSchemaMember() bool {
+	_, found := Value{d, &d.nodes[0]}.Member("schema")
+	return found
+}
+
+// IsMasked reports whether a marked change replaces the field with the string Redacted.
+func (v Value) IsMasked() bool { return slices.Contains(v.d.masked, v.n) }
 
 // Edited appends the value with the marked changes to dst. Without any, it returns dst and false.
 func (d *Decoder) Edited(dst []byte) (_ []byte, changed bool) {

@@ -36,14 +36,18 @@ func (d *Decoder) Save(s *Saved, place int) {
 }
 
 // Restore has the effect of decoding a saved value again. It reports false if that value was not saved.
+// The value can be edited until s is reset.
 func (d *Decoder) Restore(s *Saved, place int) bool {
 	v := &s.values[place]
 	if v.nodeEnd == 0 {
 		return false
 	}
 	d.src, d.json, d.payload, d.splices, d.appended = v.src, v.json, v.payload, d.splices[:0], ""
-	d.missed = nil
-	d.nodes = append(d.nodes[:0], s.nodes[v.nodes:v.nodeEnd]...)
+	d.missed, d.masked = nil, d.masked[:0]
+	if d.ownNodes == nil {
+		d.ownNodes = d.nodes
+	}
+	d.nodes = s.nodes[v.nodes:v.nodeEnd:v.nodeEnd] // edits only read them
 	d.frames = append(d.frames[:0], s.frames[v.frames:v.framesEnd]...)
 	return true
 }

@@ -51,7 +51,8 @@ type Fields struct {
 	paths     Paths
 	decoder   *field.Decoder
 	undecoded *undecoded
-	asText    bool // decimals and binary UUIDs are passed as strings
+	asText    bool   // decimals and binary UUIDs are passed as strings
+	redacted  []byte // the content of a masked string
 
 	// The state of the last Read.
 	records []plugins.Record
@@ -60,6 +61,8 @@ type Fields struct {
 	saved   field.Saved     // their indexes, once the module has edited a record
 	editing bool
 	missed  error // why the current edit may have left a field
+
+	shortcuts
 
 	// The edited values since the last Read, and those between the two Reads before.
 	values, earlier []byte
@@ -70,7 +73,7 @@ type Fields struct {
 
 // Codec returns the codec for one pass.
 func (paths Paths) Codec(decoder *field.Decoder) *Fields {
-	return &Fields{paths: paths, decoder: decoder, undecoded: &undecoded{}}
+	return &Fields{paths: paths, decoder: decoder, undecoded: &undecoded{}, redacted: []byte(field.Redacted)}
 }
 
 // For adapts the codec to the ABI version of a module, and returns it.
@@ -90,16 +93,25 @@ func (f *Fields) Read(records []plugins.Record, repeat bool) error {
 	clear(f.fields)
 	f.saved.Reset(len(records))
 	f.values, f.earlier = f.earlier[:0], f.values
+	masked := f.beginRead()
 	for i := range records {
 		r := &records[i]
 		r.Fields = f.fields[i*width:][:width:width]
+		if len(masked) > 0 && masked[0].is(r) {
+			f.readMasked(i, &masked[0])
+			masked = masked[1:]
+			continue
+		}
 		switch err := f.read(r); {
 		case errors.Is(err, field.ErrUnavailable):
 			return err
 		case err != nil:
 			r.Fields = nil
 			f.count(r, err)
-		case f.editing && r.Value != nil:
+		case r.Value == nil:
+		case f.expected != nil:
+			f.ahead[i] = f.apply(r, f.expected, true)
+		case f.editing:
 			f.decoder.Save(&f.saved, i)
 		}
 	}
@@ -120,10 +132,15 @@ func (f *Fields) read(r *plugins.Record) error {
 	if err != nil {
 		return err
 	}
+	return f.collectAll(r.Fields, value, len(r.Value))
+}
+
+// collectAll stores the fields of a value that has size bytes.
+func (f *Fields) collectAll(to []plugins.Field, value field.Value, size int) error {
 	f.unreadable = nil
-	f.elementsLeft = min(maxElements, freeElements+elementsPerByte*len(r.Value))
+	f.elementsLeft = min(maxElements, freeElements+elementsPerByte*size)
 	for i, path := range f.paths {
-		f.collect(&r.Fields[i], value, path, slices.Contains(path, field.Step{Index: field.Every}))
+		f.collect(&to[i], value, path, slices.Contains(path, field.Step{Index: field.Every}))
 	}
 	if f.elementsLeft < 0 {
 		return errElements
@@ -168,6 +185,8 @@ func (f *Fields) collectElements(to *plugins.Field, v field.Value, path field.Pa
 // present returns a field as the module sees it.
 func (f *Fields) present(v field.Value) plugins.Field {
 	switch {
+	case v.IsMasked():
+		return plugins.Field{Kind: plugins.FieldString, Bytes: f.redacted}
 	case f.asText && v.IsEncrypted():
 		f.unreadable = field.ErrEncrypted
 	case f.asText && v.IsLogical():
@@ -231,21 +250,47 @@ func (f *Fields) Edit(record int, edits []plugins.FieldEdit) (value []byte, ok b
 	if r.Value == nil {
 		return nil, true
 	}
-	f.editing, f.missed = true, nil
-	value, err := f.edit(r, edits, f.decoder.Restore(&f.saved, record))
-	if err != nil {
-		f.count(r, err)
+	f.editing = true
+	f.guess.vote(edits)
+	result := f.ahead[record]
+	if !sameRedactions(edits, result.edits) {
+		result = f.apply(r, edits, f.decoder.Restore(&f.saved, record))
+	}
+	if cause := cmp.Or(result.err, result.missed); cause != nil {
+		f.count(r, cause)
+	}
+	if result.err != nil {
 		return nil, false
 	}
-	if f.missed != nil {
-		f.count(r, f.missed)
+	if result.fields != nil {
+		f.masked = append(f.masked, maskedValue{result, r.Headers})
 	}
-	return value, true
+	return result.value, true
+}
+
+// edited is the result of edits of one record.
+type edited struct {
+	edits       []plugins.FieldEdit
+	value       []byte // nil if it does not change
+	err, missed error
+	fields      []plugins.Field // of value; nil unless they are known without decoding it
+}
+
+// apply counts nothing, because the module may not ask for these edits.
+func (f *Fields) apply(r *plugins.Record, edits []plugins.FieldEdit, decoded bool) edited {
+	f.missed = nil
+	out := edited{edits: edits}
+	out.value, out.err = f.edit(r, edits, decoded)
+	out.missed = f.missed
+	if out.err == nil && out.value != nil && !f.repeat && onlyRedacts(edits) {
+		out.fields = f.maskedFields(len(out.value))
+	}
+	return out
 }
 
 func (f *Fields) edit(r *plugins.Record, edits []plugins.FieldEdit, decoded bool) (_ []byte, err error) {
 	value, d := r.Value, f.decoder
-	onlyRedacts := !slices.ContainsFunc(edits, func(e plugins.FieldEdit) bool { return e.Action != plugins.EditRedact })
+	redacts := onlyRedacts(edits)
 	for ; len(edits) > 0; decoded = false {
 		if !decoded {
 			_, err = d.Decode(value, r.Headers)
@@ -270,7 +315,7 @@ func (f *Fields) edit(r *plugins.Record, edits []plugins.FieldEdit, decoded bool
 	if string(value) == string(r.Value) {
 		return nil, nil
 	}
-	if onlyRedacts {
+	if redacts {
 		return value, d.CheckEdit(r.Value, value)
 	}
 	return value, d.CheckResult(value)

@@ -9,10 +9,11 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// Limits of one policy call. A single larger record is passed alone.
+// Limits of one policy call. A single larger record is passed alone. A module that replaces records gets a new
+// instance for each call, which in Go costs about as much as compacting 1 MiB.
 const (
 	callRecords = 4096
-	callBytes   = 1 << 20
+	callBytes   = 4 << 20
 )
 
 // ruleReporter is a policy whose first stage is a topic's rules.

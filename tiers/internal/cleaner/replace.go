@@ -152,7 +152,7 @@ func ErrUntiered(place, change string) error {
 // replace applies the replacements to w.kept, the surviving records of a batch. positions has their
 // positions in the segment.
 func (w *groupWriter) replace(m *replacements, positions []int, inTxn bool) error {
-	var input []plugins.Record
+	input := w.input[:0]
 	var targets []*batch.Record
 	for i, position := range positions {
 		if !m.at.has(position) {
@@ -171,6 +171,7 @@ func (w *groupWriter) replace(m *replacements, positions []int, inTxn bool) erro
 		}
 		input, targets = append(input, in), append(targets, rec)
 	}
+	w.input = input
 	if len(input) == 0 {
 		return nil
 	}

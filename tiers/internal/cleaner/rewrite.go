@@ -3,6 +3,7 @@ package cleaner
 import (
 	"math"
 
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 )
@@ -71,7 +72,8 @@ type groupWriter struct {
 	*Round
 	write   func([]byte) error
 	kept    []batch.Record
-	keptAt  []int // the positions of kept in their segment
+	keptAt  []int            // the positions of kept in their segment
+	input   []plugins.Record // the buffer of replace
 	aborted []local.AbortedTxn
 	last    batch.Header // of the last batch read
 	omitted bool         // that batch was not written

@@ -89,7 +89,7 @@ func retention(in unsafe.Pointer, size uint32, to unsafe.Pointer, capacity uint3
 
 //go:wasmexport tlp_compaction
 func compaction(in unsafe.Pointer, size uint32, to unsafe.Pointer, capacity uint32) (n int32) {
-	defer runtime.Gosched()
+	defer yieldAfter(size)
 	b, out := (*Batch)(in), unsafe.Slice((*byte)(to), capacity)
 	if size < uint32(unsafe.Sizeof(*b)) || b.magic != magic("TLC1") || !inBounds(size, b.total, b.records, b.stride, b.count, unsafe.Sizeof(Record{})) {
 		return badInput
@@ -110,6 +110,19 @@ func compaction(in unsafe.Pointer, size uint32, to unsafe.Pointer, capacity uint
 		v.reasons = unsafe.Slice((*uint16)(unsafe.Add(to, reasons)), b.count)
 	}
 	return respond(out, func() error { return compactor.Compact(b, v) })
+}
+
+// unyielded counts the bytes of input since the garbage collector last had a turn.
+var unyielded uint32
+
+// yieldAfter lets the garbage collector run, but treats small calls as one. The host checks each replacement in a
+// call of its own, which takes hardly longer than a turn of the scheduler.
+func yieldAfter(input uint32) {
+	unyielded += input
+	if unyielded >= 16<<10 {
+		unyielded = 0
+		runtime.Gosched()
+	}
 }
 
 func magic(s string) uint32 { return le.Uint32([]byte(s)) }
