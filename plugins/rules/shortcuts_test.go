@@ -53,7 +53,7 @@ func TestShortcutsChangeNoResult(t *testing.T) {
 				value, ok := f.Edit(i, edits)
 				text += fmt.Sprintf("\n%v %q %t", r.Fields, value, ok)
 				if value != nil {
-					out = append(out, plugins.Record{Value: value})
+					out = append(out, plugins.Record{Value: value, Headers: r.Headers})
 				}
 			}
 			return fmt.Sprint(text, f.RuleReport().Undecoded-before), out
