@@ -85,7 +85,10 @@ func (p Project) cargoBuild(ctx context.Context, cargo, rustc, out string) error
 		}
 		// Unlike RUSTFLAGS, this adds to the flags in the project's configuration.
 		args = append(args, "--config", fmt.Sprintf("target.%s.rustflags=[%q]", rustTarget, relative))
-		// Until Cargo.lock has a library's dependency on the SDK, cargo asks crates.io about it despite the patch.
+	}
+	// The examples in this repository have the dependency without a copy. Cargo reports an unreadable file.
+	if text, _ := os.ReadFile(filepath.Join(p.Dir, cargoManifest)); bytes.Contains(text, []byte("strandline-tlp")) {
+		// Until Cargo.lock has a dependency on the SDK's version, cargo asks crates.io about it despite the patch.
 		// This locks it without the network. It fails if a crate must be downloaded, which the build then does.
 		lock := exec.CommandContext(ctx, cargo, "fetch", "--offline", "--target", rustTarget)
 		lock.Dir, lock.Env = p.Dir, env
