@@ -2,6 +2,7 @@ package cleaner
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -14,7 +15,23 @@ import (
 const (
 	callRecords = 4096
 	callBytes   = 4 << 20
+
+	// The node holds all elements that the paths with [*] select in a call, at 64 bytes each.
+	listCallBytes = 1 << 20
 )
+
+// selectsLists reports whether a field of a policy may be a list.
+func selectsLists(policy plugins.Compactor) bool {
+	p, ok := policy.(interface{ Manifest() plugins.Manifest })
+	return ok && slices.ContainsFunc(p.Manifest().Fields, func(path string) bool { return strings.Contains(path, "[*]") })
+}
+
+func (l *Log) bytesPerCall() int {
+	if selectsLists(l.Policy) || selectsLists(l.Shadow) {
+		return listCallBytes
+	}
+	return callBytes
+}
 
 // ruleReporter is a policy whose first stage is a topic's rules.
 type ruleReporter interface {
@@ -72,6 +89,7 @@ type policyQueue struct {
 	headers    []plugins.Header
 	arena      []byte // holds the keys and values of records
 	size       int
+	limit      int // of size; set with the first record
 }
 
 func (q *policyQueue) clone(b []byte) []byte {
@@ -88,10 +106,13 @@ func (d *decider) enqueue(c *candidate, rec *batch.Record, inTxn bool) error {
 	for _, h := range rec.Headers {
 		size += headerOverhead + len(h.Key) + len(h.Value)
 	}
-	if len(q.records) == callRecords || q.size+size > callBytes || d.beginsSegment(rec.Offset) {
+	if len(q.records) == callRecords || q.size+size > q.limit || d.beginsSegment(rec.Offset) {
 		if err := d.flush(false); err != nil {
 			return err
 		}
+	}
+	if len(q.records) == 0 {
+		q.limit = d.log.bytesPerCall()
 	}
 	first := len(q.headers)
 	for _, h := range rec.Headers {
