@@ -128,7 +128,8 @@ func (l *partitionLedger) endingAt(end int64, epoch int) (last *entry) {
 }
 
 // lose applies the loss of a store. Whatever survives of the history is served. A discarded history may return only
-// if the newest leader of which a trace is left had it.
+// if the newest leader of which a trace is left had it. Uploads alone do not show where that leader's log ended, so
+// they prove nothing against a disk that continues them.
 func (l *partitionLedger) lose(r remains) {
 	l.permitted = [][]*entry{r.history(furthest(nil, r.live(), l.current))}
 	newest := slices.MaxFunc(r.live(), func(a, b holding) int {
@@ -136,6 +137,10 @@ func (l *partitionLedger) lose(r remains) {
 	})
 	if !l.current(newest.last) {
 		l.permitContinued(r, newest.last, r.live())
+	} else if !slices.ContainsFunc(r.disks, func(h holding) bool { return h.epoch >= r.bucket.epoch }) {
+		l.permitted = append(l.permitted, r.history(furthest(newest.last, r.disks, func(e *entry) bool {
+			return e.follows(newest.last)
+		})))
 	}
 }
 
@@ -240,6 +245,16 @@ func TestLossLedgerPermitsOnlyWhatTheRemainsShow(t *testing.T) {
 			"a newer leader without records", lose,
 			remains{disks: []holding{has(0, first, second, third), has(1, first)}},
 			[][]*entry{{first}},
+		},
+		{
+			"only an upload of that leader", lose,
+			remains{disks: []holding{has(0, first, second, third)}, bucket: has(1, first)},
+			[][]*entry{{first}, {first, second, third}},
+		},
+		{
+			"an upload of its own record", lose,
+			remains{disks: []holding{has(0, first, second, third)}, bucket: has(1, first, fourth)},
+			[][]*entry{{first, fourth}},
 		},
 		{
 			"no trace of the newer leader", lose,
