@@ -51,21 +51,24 @@ func (r *Repair) Segments(
 				rows = append(rows, piece.Segment)
 			}
 		}
-		if len(rows) == 0 {
-			err := fmt.Errorf("the backup has no segment for offsets [%d,%d)", u.From, u.End)
-			if log != nil && log.WAL != nil && log.WALStart < tiers.Offset(u.End) && tiers.Offset(u.From) < log.Truth.Bound {
+		end := tiers.Offset(u.From)
+		if len(rows) > 0 {
+			end = rows[len(rows)-1].End
+		}
+		if end < tiers.Offset(u.End) {
+			err := fmt.Errorf("the backup has no segment for offsets [%d,%d)", end, u.End)
+			if log != nil && log.WAL != nil && log.WALStart < tiers.Offset(u.End) && end < log.Truth.Bound {
 				err = fmt.Errorf("%w, but its write-ahead log has records there; `strandline import --from-bucket` "+
 					"restores them as a new topic", err)
 			}
 			failures = append(failures, err)
-			continue
 		}
-		together := len(rows) // the backup may have the segments from which the lost one was merged
+		together := max(len(rows), 1) // the backup may have the segments from which the lost one was merged
 		if u.Tier == "none" {
 			together = 1
 		}
 		for some := range slices.Chunk(rows, together) {
-			from, end := some[0].Base, some[len(some)-1].End
+			from, end := max(some[0].Base, tiers.Offset(u.From)), min(some[len(some)-1].End, tiers.Offset(u.End))
 			progress(fmt.Sprintf("restoring offsets [%d,%d)", from, end))
 			body, w := io.Pipe()
 			go func() { _ = w.CloseWithError(log.WriteSegments(ctx, w, some)) }() // it returns nil

@@ -1,8 +1,9 @@
 package simulation
 
-// Repairs of a remote segment that ends with records which an unclean election has discarded.
+// Repairs that replace only a part of a remote segment.
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway"
@@ -75,4 +76,37 @@ func TestSegmentThatEndsWithDiscardedRecordsIsRepaired(t *testing.T) {
 			})
 		})
 	}
+}
+
+// b has not rolled where a has, so it uploads a's records again, in a longer segment.
+func TestBackupRestoresItsPartOfALostSegment(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p, values := w.createOn("t", settings{"file.delete.delay.ms": "0"}, a, b), numbered("value", 4)
+		w.produce(p, values[:2]...)
+		w.uploadAll(p, 2)
+		backup, shorter := w.firstRound(a), w.bucket.Keys("topics/")
+		w.elect(p, b)
+		w.crashNodes(a)
+		w.awaitInSync(p, b)
+		w.produce(p, values[2])
+		w.uploadAll(p, 3)
+		w.await("the deletion of the duplicate", func() bool {
+			return !slices.Contains(w.bucket.Keys("topics/"), shorter[0])
+		})
+		b.evictAll(p)
+		w.removeObjects("topics/")
+		unreadable := func() []admin.Unreadable {
+			return checked(b.admin().Verify(w.ctx, "t", 0, admin.Verify{}))(w).Unreadable
+		}
+
+		repair := checked(importer.NewRepair(w.ctx, b.admin(), backup))(w)
+		restored, failures := repair.Segments(w.ctx, tiers.TopicPartition{Topic: "t"}, unreadable(), func(string) {})
+		w.equal(restored, "[{0 2}]")
+		w.equal(failures, "[the backup has no segment for offsets [2,3)]")
+		left := unreadable()
+		w.require(len(left) == 1 && left[0].From == 2 && left[0].End == 3, "unreadable: %+v", left)
+		w.must(b.admin().Reopen(w.ctx, "t", 0, true))
+		w.produce(p, values[3])
+		w.wantRecords(p, atOffsets(0, values[:2]...), atOffsets(3, values[3]))
+	})
 }

@@ -339,6 +339,10 @@ func TestStoryRegressions(t *testing.T) {
 		{"election beside a gap", "cluster loss: save evict backup abandon-leader rebuild-on-old-bucket"},
 		{"lost segment with a discarded end", "cluster loss: roll-back-database save fail-over " +
 			"fail-over-uploaded roll-back-bucket"},
+		{"older bucket with a shorter upload", "cluster loss: produce upload save reassign fail-over-uploaded " +
+			"abandon-leader evict roll-back-bucket"},
+		{"backup with a shorter upload", "cluster loss: produce save upload backup reassign fail-over-uploaded " +
+			"abandon-leader evict roll-back-bucket"},
 		{"last in-sync node gone for good", "cluster loss: stop-followers abandon-leader"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

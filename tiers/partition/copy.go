@@ -122,8 +122,9 @@ type attempt struct {
 	began  time.Time
 	repair *repairUpload // nil for a segment of the local log
 
-	outcomes []local.Outcome   // of transactions whose markers may not be on disk yet
-	replaces []tiers.SegmentID // damaged segments that would hide this one, because they are longer
+	outcomes []local.Outcome       // of transactions whose markers may not be on disk yet
+	replaces []tiers.SegmentID     // damaged segments that would hide this one, because they are longer
+	standIns []tiers.RemoteSegment // for their other offsets
 }
 
 // newSegment describes a new remote segment with the offsets and the epochs of like.
@@ -325,12 +326,7 @@ type finishJob struct{ attempt }
 func (j finishJob) point() Point { return j.at("copy.uploaded") }
 
 func (j finishJob) run(ctx context.Context, t tools) outcome {
-	err := t.rows.CopyFinished(ctx, j.fence, j.Row)
-	// Until the longer segment is marked, the new one is a duplicate, so no eviction may rely on it before.
-	for i := 0; err == nil && i < len(j.replaces); i++ {
-		err = t.rows.DeleteStarted(ctx, j.fence, j.replaces[i])
-	}
-	return finishDone{j.attempt, err}
+	return finishDone{j.attempt, j.finishRows(ctx, t.rows)}
 }
 
 type finishDone struct {
@@ -366,6 +362,10 @@ func (r copyDone) on(s *state) {
 		return
 	}
 	if r.tokens == s.tokens() {
+		for _, row := range r.standIns {
+			_ = s.catalog.Add(row)
+			s.damage.AddRemote(row, tiers.NoOffset, upload.ErrGone)
+		}
 		_ = s.catalog.Add(r.Row, r.replaces...) // after an error the catalog reloads the row
 	} else {
 		s.catalog.Invalidate()

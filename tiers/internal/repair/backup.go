@@ -2,6 +2,7 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -17,12 +18,13 @@ import (
 
 // A backup can be older than an erasure, so its records must prove that they are the lost ones. For a
 // segment that still has its row, they must have that row's checksum, and the upload fails if a rewrite
-// replaces the row meanwhile. Offsets without a row are restored only in a log that is never rewritten.
+// replaces the row meanwhile. Offsets without a row, and parts of a segment, are restored only in a log that is never
+// rewritten.
 
 const opRestore = "restore segment"
 
-// FromBackup replaces one lost segment of a partition. The stream has consecutive segments that make it up: for
-// each, the size of its metadata object in four bytes, that object, and its records.
+// FromBackup replaces one lost segment of a partition, or as much of it as a backup has. The stream has consecutive
+// segments that overlap it: for each, the size of its metadata object in four bytes, that object, and its records.
 func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen, stream io.Reader) error {
 	v, drop := p.Latest.Pin()
 	defer drop()
@@ -46,36 +48,65 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 		return err
 	}
 	defer out.Close()
-	got, producers, err := readSegments(stream, first, row, func(b []byte) error {
-		if h, _ := batch.Parse(b); h.Next() <= part.Base || h.BaseOffset >= part.End {
+	got, err := readSegments(stream, first, row, part.End, func(h batch.Header, b []byte) error {
+		if h.Next() <= part.Base {
 			return nil
 		}
 		return out.Append(b)
 	})
-	switch {
-	case tiers.KindOf(err) == tiers.StorageFailed:
+	if tiers.KindOf(err) == tiers.StorageFailed {
 		return err
-	case err != nil:
+	} else if err != nil {
 		return invalid(err)
-	case !got.equals(row):
-		return errOtherVersion(v)
 	}
-	f, err := out.Finish(abortedWithin(got.aborted, local.Range{From: part.Base, To: part.End}))
+	got.aborted = abortedWithin(got.aborted, local.Range{From: part.Base, To: part.End})
+	f, err := out.Finish(got.aborted)
 	if err != nil {
 		return err
 	}
-	if _, _, err := p.lostRow(ctx, p.Latest(), first.Segment); err != nil { // an erase request may have begun
+	store := func(like tiers.RemoteSegment, f *local.SegmentFiles) error {
+		f.Producers = got.producers
+		if f.Producers == nil {
+			f.Producers = p.producersAt(ctx, v, like)
+		}
+		if _, _, err := p.lostRow(ctx, p.Latest(), first.Segment); err != nil { // an erase request may have begun
+			return err
+		}
+		err := p.Upload(ctx, v, like, f)
+		if err == nil {
+			p.repaired(local.Range{From: like.Base, To: like.End}, "restored the remote segment from a backup")
+		}
 		return err
 	}
-	f.Producers = producers
-	if part.End < row.End {
-		f.Producers = p.producersAt(ctx, v, part)
+	if got.equals(row) {
+		return store(part, f)
 	}
-	if err := p.Upload(ctx, v, part, f); err != nil {
+	if err := p.admitPart(ctx, v, row, got); err != nil {
 		return err
 	}
-	p.repaired(local.Range{From: part.Base, To: part.End}, "restored the remote segment from a backup")
-	return nil
+	part.Base, part.End = got.run.From, got.run.To
+	part.Epochs = plan.SegmentLineage(row.Epochs, part.Base, part.End)
+	r := segmentRecords{ReaderAt: f.Log, size: f.Segment.Size, offsets: got.run, aborted: got.aborted, indexed: true}
+	return r.rewrite(ctx, v, p.NewID(), salvaged{}, func(_ *local.Cleaned, f *local.SegmentFiles) error {
+		if p.Latest().Compacted {
+			return errOtherVersion(v)
+		}
+		return store(part, f)
+	})
+}
+
+// admitPart returns an error unless records that lack the checksum of a lost segment may take its place. A new leader
+// can upload a longer segment than the one in the backup. Its other offsets remain unreadable.
+func (p *Pass) admitPart(ctx context.Context, v *view.View, row tiers.RemoteSegment, got offered) error {
+	original := row.State == tiers.CopyFinished && row.Generation == 0 && !v.Compacted
+	if !original || got.sparse || got.run.To <= max(got.run.From, v.LogStart) {
+		return errOtherVersion(v)
+	}
+	_, err := p.Cache.Bucket().Stat(ctx, remote.SegmentKey(row))
+	if errors.Is(err, remote.ErrNotFound) {
+		return nil
+	}
+	return cmp.Or(err, errOtherVersion(v)) // the damaged object may have records that the backup lacks
 }
 
 func errOtherVersion(v *view.View) error {
@@ -107,7 +138,7 @@ func (p *Pass) lostRow(
 			}
 			part.Epochs = plan.SegmentLineage(row.Epochs, part.Base, part.End)
 		}
-		if !usable || !known || row.Base != s.Base || part.End <= max(part.Base, v.LogStart) {
+		if !usable || !known || part.End <= max(part.Base, v.LogStart) {
 			return row, part, errOtherVersion(v)
 		}
 		return row, part, nil
@@ -127,41 +158,73 @@ func readMeta(stream io.Reader) (*remote.SegmentMeta, error) {
 	return remote.DecodeMeta(raw)
 }
 
-// readSegments passes the batches of a stream to write, after the metadata m of its first segment was read.
-// It stops once they exceed row, and returns the last producer snapshot.
+// offered is what a stream has of a lost segment. Its checksum includes any discarded end of that segment.
+type offered struct {
+	salvaged
+	run       local.Range // from the first batch that is served to the last
+	sparse    bool        // those batches leave out some offsets
+	producers []byte      // the snapshot at the end of run, if it is known
+}
+
+// readSegments passes the batches of a stream that belong to row, and begin below served, to write. The metadata m
+// of the first segment has been read.
 func readSegments(
-	stream io.Reader, m *remote.SegmentMeta, row tiers.RemoteSegment, write func([]byte) error,
-) (out salvaged, producers []byte, _ error) {
+	stream io.Reader, m *remote.SegmentMeta, row tiers.RemoteSegment, served tiers.Offset,
+	write func(batch.Header, []byte) error,
+) (out offered, _ error) {
 	var b bytes.Buffer
-	for out.size+m.Segment.Size <= row.Size && m.Segment.End <= row.End {
+	for next := row.Base; m.Segment.Base < row.End; {
 		aborted, err := local.DecodeTxnIndex(m.TxnIndex)
-		out.aborted, producers = append(out.aborted, aborted...), m.Producers
-		for records := (&io.LimitedReader{R: stream, N: m.Segment.Size}); records.N > 0 && err == nil; {
-			if err = readBatch(&b, records); err == nil {
-				out.size, out.crc = out.size+int64(b.Len()), remote.UpdateCRC32C(out.crc, b.Bytes())
-				err = write(b.Bytes())
+		if err != nil {
+			return out, err
+		}
+		from := next
+		for records := (&io.LimitedReader{R: stream, N: m.Segment.Size}); records.N > 0; {
+			h, err := readBatch(&b, records)
+			if err != nil {
+				return out, err
+			}
+			if h.BaseOffset < next || h.Next() > row.End || row.Epochs.EpochFor(h.Last()) != h.LeaderEpoch {
+				continue
+			}
+			next, out.size, out.crc = h.Next(), out.size+h.Size(), remote.UpdateCRC32C(out.crc, b.Bytes())
+			if h.BaseOffset >= served {
+				continue
+			}
+			out.extend(h)
+			if records.N == 0 && m.Segment.End <= served {
+				out.producers = m.Producers
+			}
+			if err := write(h, b.Bytes()); err != nil {
+				return out, err
 			}
 		}
-		if err != nil {
-			return out, nil, err
-		}
+		out.aborted = append(out.aborted, abortedWithin(aborted, local.Range{From: from, To: next})...)
 		if m, err = readMeta(stream); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
-			return out, nil, err
+			return out, err
 		}
 	}
-	return out, producers, nil
+	return out, nil
 }
 
-func readBatch(b *bytes.Buffer, r io.Reader) error {
+func (o *offered) extend(h batch.Header) {
+	if o.run.To == 0 {
+		o.run.From = h.BaseOffset
+	} else if h.BaseOffset != o.run.To {
+		o.sparse = true
+	}
+	o.run.To, o.producers = h.Next(), nil
+}
+
+func readBatch(b *bytes.Buffer, r io.Reader) (h batch.Header, err error) {
 	b.Reset()
 	if _, err := io.CopyN(b, r, batch.HeaderSize); err != nil {
-		return err
+		return h, err
 	}
-	h, err := batch.Parse(b.Bytes())
-	if err == nil {
+	if h, err = batch.Parse(b.Bytes()); err == nil {
 		_, err = io.CopyN(b, r, h.Size()-batch.HeaderSize)
 	}
-	return err
+	return h, err
 }

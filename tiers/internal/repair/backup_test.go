@@ -27,12 +27,12 @@ func FuzzBackupStream(f *testing.F) {
 	f.Add(slices.Concat(valid, valid))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		stream := bytes.NewReader(raw)
-		var got salvaged
+		var got offered
 		first, err := readMeta(stream)
 		if err == nil {
-			got, _, err = readSegments(stream, first, row, func([]byte) error { return nil })
+			got, err = readSegments(stream, first, row, row.End, func(batch.Header, []byte) error { return nil })
 		}
-		if got.size > row.Size || bytes.Equal(raw, valid) && (err != nil || !got.equals(row)) {
+		if got.run.To > row.End || bytes.Equal(raw, valid) && (err != nil || !got.equals(row)) {
 			t.Errorf("got %+v, %v", got, err)
 		}
 	})

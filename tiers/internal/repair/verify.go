@@ -98,8 +98,8 @@ type Host interface {
 	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 	// RecordLoss makes the other replicas drop ranges that are about to be given up.
 	RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error
-	// Upload stores f as a new remote segment that reads prefer to like. If like is the start of a longer segment,
-	// that one is deleted.
+	// Upload stores f as a new remote segment that reads prefer to like. If like is a part of a longer segment,
+	// that one is deleted, and rows without objects keep its other offsets.
 	Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error
 	// CloseActive rolls the active segment.
 	CloseActive(ctx context.Context, v *view.View) error
@@ -442,7 +442,7 @@ func (p *Pass) replace(
 // producersAt returns the producer snapshot at the end of row, or nil if no tier has it.
 func (p *Pass) producersAt(ctx context.Context, v *view.View, row tiers.RemoteSegment) []byte {
 	meta, err := p.Cache.Meta(ctx, row)
-	described := err == nil && meta.Segment.End == row.End // row can be the start of a longer segment
+	described := err == nil && meta.Segment.End == row.End // row can be a part of a longer segment
 	if described && v.WAL != nil {                         // it may have outcomes whose markers the local log lacks
 		return meta.Producers
 	}
