@@ -100,7 +100,7 @@ func (f *benchFlags) target(c *cobra.Command) (bench.Target, error) {
 	if err != nil {
 		return t, fmt.Errorf("without --brokers, the Kafka listener is that of the node at %s: %w", named.address, err)
 	}
-	t.Brokers, t.ClusterID = node.Kafka[:min(1, len(node.Kafka))], node.ClusterID
+	t.Brokers, t.ClusterID = bench.ChooseListener(c.Context(), node.Kafka, node.ClusterID), node.ClusterID
 	return t, nil
 }
 

@@ -47,6 +47,15 @@ func TestBenchUsesTheNamedNode(t *testing.T) {
 	s.expect(0, "bench produce --records 3 --brokers "+node.Kafka[0], "--expect 3 --brokers "+node.Kafka[0])
 }
 
+func TestBenchSkipsAListenerThatItCannotUse(t *testing.T) {
+	n := startNode(t, func(c *gateway.Config, _ *gateway.Deps) {
+		c.Kafka.SASL = "SCRAM-SHA-512"
+		c.Kafka.Listeners = map[string]*gateway.ListenerConfig{"plain": {Listen: "127.0.0.1:0"}}
+	})
+	s := &shell{t: t, admin: n.AdminAddr()}
+	s.expect(0, "bench produce --create --records 3", "--expect 3")
+}
+
 func TestAdvertisedAddressOfAnotherClusterIsRefused(t *testing.T) {
 	other, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))
 	if err != nil {

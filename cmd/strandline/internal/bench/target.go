@@ -69,6 +69,22 @@ func Ping(ctx context.Context, cl *kgo.Client, clusterID string) error {
 	return err
 }
 
+// ChooseListener returns the first of a node's addresses that a benchmark can use, because the others may require
+// TLS or SASL, or belong to another network. If there is none, it returns the first, whose error the run reports.
+func ChooseListener(ctx context.Context, advertised []string, clusterID string) []string {
+	if len(advertised) <= 1 {
+		return advertised
+	}
+	for _, address := range advertised {
+		t := Target{Brokers: []string{address}, ClusterID: clusterID}
+		if cl, err := t.open(ctx, kgo.RequestRetries(0)); err == nil {
+			cl.Close()
+			return t.Brokers
+		}
+	}
+	return advertised[:1]
+}
+
 // explain adds a remedy to a server or network error.
 func (t *Target) explain(err error) error {
 	where := strings.Join(t.Brokers, ",")
