@@ -189,7 +189,11 @@ func (f *explainFlags) explainNextPass(c *cobra.Command, a *adminFlags, subject 
 	}
 	err = printProposals(c.OutOrStdout(), out)
 	if !c.Flags().Changed("max-percent") && f.policy != "" && slices.ContainsFunc(out, limited) {
-		fmt.Fprintln(c.OutOrStdout(), "note: to expire these segments sooner, activate the policy with --max-percent 100")
+		flags := "--max-percent 100"
+		if f.kind.compactionWith(c.Context(), a.client(), f.topic, f.policy, true) { // a module of both kinds
+			flags += " --kind retention"
+		}
+		fmt.Fprintln(c.OutOrStdout(), "note: to expire these segments sooner, activate the policy with", flags)
 	}
 	return err
 }

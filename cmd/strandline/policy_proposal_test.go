@@ -14,6 +14,11 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
+// keepRecords makes a retention policy in C a compaction policy too.
+const keepRecords = `static int32_t compact(const tlp_batch *b, const tlp_verdicts *out) { return 0; }
+TLP_COMPACTION(compact)
+`
+
 func TestMaxPercentSetsTheLimitOfThePolicysKind(t *testing.T) {
 	s := newShell(t)
 	s.must("topic", "roll", "orders/0")
@@ -23,6 +28,12 @@ func TestMaxPercentSetsTheLimitOfThePolicysKind(t *testing.T) {
 	file := moodyFile(t, "1", "by rule") + ` --config {"do":"e"}`
 	s.expect(0, "policy explain orders "+file, "activate the policy with --max-percent 100")
 	s.expect(0, "policy explain orders --max-percent 100 "+file, "which the activation sets to 100%", "offsets [0,4)")
+	both := withManifest(t, moduleInC(t, plugins.Retention, fitBudget+keepRecords), func(m *plugins.Manifest) {
+		m.Kinds = append(m.Kinds, plugins.Compaction)
+	})
+	const advised = " --max-percent 100 --kind retention"
+	s.expect(0, "policy explain orders "+both, "activate the policy with"+advised)
+	s.expect(0, "policy explain orders "+both+advised, "which the activation sets to 100%")
 	s.expect(2, "policy explain orders --uncompacted "+file, "apply to compaction only")
 	for i, policy := range []string{"time-size", "--kind retention moody", file} {
 		s.must("policy", "push", strings.Fields(file)[0])
