@@ -41,7 +41,7 @@ func topicOf(t control.Topic) client.Topic {
 }
 
 func (s *Server) cleanupOf(t control.Topic) *client.TopicCleanup {
-	c := s.o.Broker.ConfigOf(t)
+	c := s.o.Broker.CleanupConfigOf(t)
 	out := &client.TopicCleanup{
 		Policy: s.o.Broker.CleanupPolicyOf(t), RetentionMs: -1, RetentionBytes: c.Retention.Total.Bytes,
 		RetentionPolicy: c.Retention.Policy.Module, CompactionPolicy: c.Compaction.Policy.Module,

@@ -150,9 +150,12 @@ func (b *Broker) TopicConfigs(topic string) ([]ConfigEntry, error) {
 	return b.settings.Describe(t.Configs), nil
 }
 
-// ConfigOf returns the configuration that a topic's settings and this node's defaults select. An import or a
-// suspension of deletion overrides parts of it.
-func (b *Broker) ConfigOf(t control.Topic) partition.Config { return b.settings.Config(t.Configs) }
+// CleanupConfigOf describes a topic's retention and compaction, with this node's defaults. It is cheap enough for a
+// list of all topics, because it omits the policy's deadline and the limits on merging.
+// An import or a suspension of deletion overrides parts of the result.
+func (b *Broker) CleanupConfigOf(t control.Topic) partition.Config {
+	return b.settings.CleanupConfig(t.Configs)
+}
 
 // CleanupPolicyOf returns a topic's cleanup.policy, or else this node's default.
 func (b *Broker) CleanupPolicyOf(t control.Topic) string {

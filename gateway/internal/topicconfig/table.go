@@ -278,6 +278,15 @@ func (s *Table) value(t *TopicSetting, set map[string]string) (value string, sou
 
 // Config converts topic settings to a partition's configuration.
 func (s *Table) Config(set map[string]string) partition.Config {
+	c := s.CleanupConfig(set)
+	s.resolveDeadline(&c, set)
+	s.resolveMerging(&c, set)
+	return c
+}
+
+// CleanupConfig is Config without the policy's deadline and the limits on merging, which need the compiled rules.
+// It describes retention and compaction, but must not configure a partition.
+func (s *Table) CleanupConfig(set map[string]string) partition.Config {
 	var c partition.Config
 	c.Retention.On, c.Rewritten = true, set[control.Rewritten] != ""
 	for i := range s.list {
@@ -290,7 +299,5 @@ func (s *Table) Config(set map[string]string) partition.Config {
 	s.applyFlush(&c, set)
 	s.resolveRetention(&c, set)
 	s.resolveCompaction(&c, s.deletes(set))
-	s.resolveDeadline(&c, set)
-	s.resolveMerging(&c, set)
 	return c
 }
