@@ -114,6 +114,10 @@ func (v *View) logStart(r Range) tiers.Offset {
 	return 0
 }
 
+// RemovedEnd returns where a restorable range of the current history ends. The log start may not have reached
+// r.To, because a manifest is written before its removal takes effect.
+func (v *View) RemovedEnd(r Range) tiers.Offset { return min(r.To, v.logStart(r)) }
+
 // Deadline returns when a removal can no longer be undone, unless the trash is held.
 func (v *View) Deadline(r Range) time.Time {
 	if r.Cause == Policy {

@@ -143,7 +143,7 @@ func (c *content) rangesBelowStart() (out []client.TrashRange) {
 			continue
 		}
 		next := client.TrashRange{
-			Entry: entryID(r), Partition: r.Partition.Index, Start: int64(r.From), End: int64(r.To),
+			Entry: entryID(r), Partition: r.Partition.Index, Start: int64(r.From), End: int64(c.RemovedEnd(r)),
 			Until: c.Deadline(r).UTC(), Partial: r.Partial,
 		}
 		i := len(out) - 1

@@ -71,7 +71,7 @@ export function trashBlocks({ entries, ranges = [], restore_refusal: refusal = "
         lane: "Trash",
         id: `${id}-${start}`,
         start,
-        end: Math.min(end, log_start),
+        end: Math.min(end, log_start), // the map can be older than the listing
         color: "trash",
         title: "Restorable trash",
         why: `${REMOVALS[entry?.cause ?? ""] ?? "These records were removed"}. They can be restored as a new topic`,
