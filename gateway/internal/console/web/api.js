@@ -48,6 +48,8 @@ export const call = (method, url, body, signal) =>
 class Cache {
   /** @type {Map<string, {version: string, response: Result<unknown>}>} */
   #responses = new Map();
+  /** @type {Map<string, unknown>} */
+  #lastSettled = new Map();
 
   /** Another version replaces the response. @template V @param {string} url @returns {Result<V>} */
   load(url, version = "") {
@@ -56,8 +58,19 @@ class Cache {
     return /** @type {Result<V>} */ (this.#responses.get(url)?.response);
   }
 
+  /**
+   * Like load, but while a version is slow, it returns the last response that has arrived, if there is one.
+   * @template V @param {string} url @param {string} version @returns {Promise<V | Error | undefined>}
+   */
+  async loadOrLast(url, version) {
+    const [response, last] = [this.load(url, version), this.#lastSettled];
+    response.then((value) => last.set(url, value));
+    return /** @type {V | Error | undefined} */ ((await optional(response)) ?? last.get(url));
+  }
+
   clear() {
     this.#responses.clear();
+    this.#lastSettled = new Map(); // requests in flight write to the old map
   }
 }
 
@@ -159,8 +172,8 @@ export const dataSets = () => onDemand.load("v1/datasets");
 export const journal = (topic) => onDemand.load(`v1/policies/journal${query({ topic, limit: 100 })}`);
 /** @type {() => Result<T.Trash>} */
 export const trash = () => onDemand.load("v1/trash");
-/** @type {(topic: string, version: string) => Result<T.Trash>} */
-export const topicTrash = (topic, version) => onDemand.load(`v1/trash${query({ topic })}`, version);
+/** @type {(topic: string, version: string) => Result<T.Trash | undefined>} */
+export const topicTrash = (topic, version) => onDemand.loadOrLast(`v1/trash${query({ topic })}`, version);
 /** @type {() => Result<T.TopicRestores>} */
 export const restores = () => live.load("v1/trash/restores");
 /** Lists the trash without a cache. @param {string} topic empty for all topics */

@@ -9,6 +9,9 @@ import { card, failure, notice, topicLinks } from "./widgets.js";
 
 /** @import { DataSet, DataSetList } from "./types.js" */
 
+/** A dialog waits this long for the bucket's list, and then opens with a text field. */
+const LIST_TIMEOUT_MS = 5000;
+
 /** @param {DataSet} d */
 const pinned = (d) => `${d.name}@${d.version}`;
 
@@ -32,12 +35,13 @@ export async function dataSetsCard() {
 
 /** Offers all versions, newest first. @param {string} current the topic's NAME@VERSION, if it has one */
 export async function dataSetField(current = "") {
+  const signal = AbortSignal.timeout(LIST_TIMEOUT_MS);
   /** @type {DataSetList | Error} */
-  const list = await api.call("GET", "v1/datasets").catch((error) => error);
+  const list = await api.call("GET", "v1/datasets", undefined, signal).catch((error) => error);
   if (list instanceof Error) {
     return [
       field("Data set", "dataset", { value: current, placeholder: "NAME or NAME@VERSION, optional" }),
-      notice(`The data sets cannot be listed: ${list.message}`, "warn"),
+      notice(`The data sets cannot be listed: ${signal.aborted ? "the request timed out" : list.message}`, "warn"),
     ];
   }
   const options = list.datasets

@@ -95,7 +95,7 @@ async function loadTrash(topic, partitions) {
   const starts = partitions.map(({ map }) => (map instanceof Error ? 0 : map.log_start));
   if (starts.every((start) => start === 0)) return { entries: [], shortened: [] };
   const version = `${starts} ${Math.floor(performance.now() / TRASH_REFRESH_MS)}`;
-  const trash = (await api.optional(api.topicTrash(topic.name, version))) ?? new Error("it is still being listed");
+  const trash = (await api.topicTrash(topic.name, version)) ?? new Error("it is still being listed");
   if (trash instanceof Error || trash.ranges) return trash;
   // Only a purge leaves a live topic with entries but no ranges. Behind a load balancer, an older node can respond.
   const causes = trash.entries.filter((e) => e.topic_id === topic.id).map((e) => e.cause);
