@@ -118,10 +118,19 @@ func (m Manifest) checkRequirements(found *mistakes) {
 			`%s requires the capability %q; write "capabilities": %s`, f.name, f.capability, list)
 	}
 	found.addIf(m.Asks(MayReplace) && m.Needs.ValuePrefix == 0 && !m.Needs.Headers && len(m.Fields) == 0,
-		`the capability %q requires needs.value_prefix or needs.headers, or fields; to replace values, write `+
-			`"needs": {"value_prefix": 65536} and list the capability %q`, MayReplace, MayReadValues)
+		`the capability %q requires needs.value_prefix, fields or %s; to replace values, write `+
+			`"needs": {"value_prefix": 65536} and list the capability %q`, MayReplace, m.missingForHeaders(), MayReadValues)
 	found.addIf(m.Needs.DataSetValues && !m.Needs.DataSet,
 		`needs.dataset_values requires needs.dataset; add "dataset": true to "needs"`)
 	found.addIf(m.DropSuperseded && m.Needs.Newer,
 		"drop_superseded drops the older versions that needs.newer counts; remove drop_superseded to keep some of them")
+}
+
+// missingForHeaders names what an author must add for the policy to see headers. The build usually derives
+// needs.headers from the capability.
+func (m Manifest) missingForHeaders() string {
+	if m.Asks(MayReadHeaders) {
+		return "needs.headers"
+	}
+	return `the capability "read_headers"`
 }

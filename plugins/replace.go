@@ -111,7 +111,7 @@ func (m Manifest) checkReplacement(r *Record, p *Replacement) error {
 		return fmt.Errorf("the policy replaced a value of %d bytes, of which it saw %d; "+
 			"skip truncated values, or raise needs.value_prefix", len(r.Value), m.Needs.ValuePrefix)
 	case p.SetHeaders && !m.Needs.Headers:
-		return errors.New("replacing headers requires needs.headers in the policy's manifest")
+		return fmt.Errorf("replacing headers requires %s in the policy's manifest", m.missingForHeaders())
 	case p.SetHeaders && slices.ContainsFunc(r.Headers, cutKey):
 		return errors.New("the policy replaced headers that it saw only in part, because a key exceeds 65,535 bytes")
 	}

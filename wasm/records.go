@@ -64,7 +64,7 @@ func (s *session) readKey(mem api.Memory, stack []uint64) (key []byte, possible 
 			`or of a retention call with "abi_minor": %d`, plugins.FieldsMinor))
 	case s.dataSet == nil:
 		panic(plugins.Fail(plugins.Config, "the policy looked up a key, but has no data set; "+
-			"set needs.dataset in its manifest, and give it one with --dataset"))
+			`give it one with --dataset, or with "dataset" in a test case`))
 	}
 	key = s.read(mem, uint32(stack[0]), uint32(stack[1]))
 	s.pay(int64(len(key)))
@@ -85,7 +85,7 @@ func lookUp(s *session, mem api.Memory, stack []uint64) {
 	set, ok := s.dataSet.(plugins.ValuedDataSet)
 	if !ok {
 		panic(plugins.Fail(plugins.Config, "the policy looked up a value, but its data set has only keys; "+
-			"set needs.dataset_values in its manifest, and give it a data set with values"))
+			"give it a data set with values, and do not set needs.dataset_values to false"))
 	}
 	out := s.read(mem, uint32(stack[2]), uint32(stack[3]))
 	stack[0] = api.EncodeI32(-1)

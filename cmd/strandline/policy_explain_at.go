@@ -50,6 +50,7 @@ type forecast struct {
 
 func (f *explainFlags) explainAt(c *cobra.Command, a *adminFlags, subject string, q client.PreviewQuery) (err error) {
 	out, node := forecast{At: f.at.Time}, a.client()
+	past := out.At.Before(time.Now())
 	request := func(ctx context.Context, topic string, index int32, q client.PreviewQuery) (client.PolicyPreview, error) {
 		p, err := node.ForecastPolicy(ctx, topic, index, q, out.At, index == f.partition)
 		if client.LacksRoute(err) { // not wrapped, or previewWith would advise another release
@@ -62,11 +63,18 @@ func (f *explainFlags) explainAt(c *cobra.Command, a *adminFlags, subject string
 	if out.topicPreview, err = previewWith(c, a, subject, q, request); err != nil {
 		return err
 	}
+	if past { // a mistyped year makes a policy that deletes by age look harmless
+		out.Warnings = append(out.Warnings, "--at "+f.at.String()+" is in the past, so records count as younger "+
+			"than they are, and the policy may delete more than shown")
+	}
 	if a.json {
 		return cmp.Or(printJSON(c, out), out.incomplete(), f.checkPasses(out.Compaction...))
 	}
 	w := c.OutOrStdout()
 	fmt.Fprintf(w, "today's records at %s:\n", f.at.String())
+	if len(out.Compaction) > 0 && !past {
+		fmt.Fprintln(w, "note: this preview covers today's records and ignores what retention deletes until then")
+	}
 	if len(out.Segments) > 0 {
 		human.Fprintf(w, "the segments of %s/%d, once they are closed:\n", f.topic, f.partition)
 		if err := printProposals(w, out.Segments); err != nil {

@@ -37,6 +37,13 @@ func TestRetentionOnAnotherDay(t *testing.T) {
 		s.expect(0, policy+" --at "+at, all, "expire older than the retention time yes")
 	}
 	s.expect(0, policy+" --at 29d", "expires none")
+	for _, format := range []string{"", " --json"} {
+		s.expect(0, policy+" --at 1999-03-31"+format, "--at 1999-03-31T00:00:00Z is in the past")
+	}
+	out := s.must(strings.Fields(policy + " --at 29d")...)
+	if strings.Contains(out, "in the past") || strings.Contains(out, "ignores what retention deletes") {
+		t.Errorf("a note does not apply to retention on a later day: %s", out)
+	}
 	s.expect(0, policy+" --json --at "+date, `"at": "`+date+`T00:00:00Z"`, `"new_log_start": 2`, `"action": "expire"`)
 	s.expect(0, policy, "expires none")
 	if after := s.policyTraces("c"); after != before {
@@ -59,14 +66,16 @@ func TestCompactionOnAnotherDay(t *testing.T) {
 		t.Errorf("records of 29 days are redacted: %s", out)
 	}
 	// The records come of age after the activation, so the percentage limit spares them.
-	s.expect(0, "policy explain c --at 31d --check --sample"+rules, "2 replaced by the policy", "REDACTED")
+	s.expect(0, "policy explain c --at 31d --check --sample"+rules, "2 replaced by the policy", "REDACTED",
+		"ignores what retention deletes until then")
 
 	if _, err := client.New(s.admin, nil).ProduceTo(t.Context(), "c", 0, client.Record{Key: []byte("c")}); err != nil {
 		t.Fatal(err)
 	}
 	before := s.policyTraces("c")
 	const module = `policy explain c tombstone-age --key c`
-	s.expect(0, module+" --at 23h", "keep tombstone")
+	s.expect(0, module+" --at 23h", "keep tombstone", "ignores what retention deletes until then")
+	s.expect(0, module+" --at 1999-03-31", "is in the past")
 	s.expect(0, module+" --at 25h", "drop dropped by the policy")
 	if after := s.policyTraces("c"); after != before {
 		t.Errorf("the dry runs have changed\n%s\nto\n%s", before, after)

@@ -113,8 +113,10 @@ func TestPolicyTestWarns(t *testing.T) {
 	if out := s.must("policy", "test", dir, "--module", module); strings.Contains(out, "warning") {
 		t.Errorf("the case expects the limit: %s", out)
 	}
-	writeFile(t, cases, "records: [{key: a, value: secret}]\nexpect: {drop: 0}")
-	if out, _, code := s.run("policy", "test", dir, "--module", faultyPolicyFile(t)); code != 1 || !strings.Contains(out, "read_values") {
+	writeFile(t, cases, "records: [{key: a, value: secret, headers: {h: v}}]\nexpect: {drop: 0}")
+	const advice = `if the policy reads headers, it sees none, because policy.json lacks the capability "read_headers"`
+	out, _, code := s.run("policy", "test", dir, "--module", faultyPolicyFile(t)) // it reads no values
+	if code != 1 || !strings.Contains(out, advice+"\n") || strings.Contains(out, "read_values") {
 		t.Errorf("exit %d: %s", code, out)
 	}
 }

@@ -79,7 +79,7 @@ func TestReplacementRules(t *testing.T) {
 		"a truncated key": {
 			record: record{Headers: []plugins.Header{{Key: strings.Repeat("k", 1<<16)}}}, headers: []byte{}, err: "in part",
 		},
-		"unseen headers":    {record: headed, headers: []byte{}, manifest: &blind, err: "needs.headers"},
+		"unseen headers":    {record: headed, headers: []byte{}, manifest: &blind, err: "read_headers"},
 		"no capability":     {record: plain, value: []byte{}, manifest: &powerless, err: `capability "replace"`},
 		"malformed headers": {record: plain, headers: []byte(other[:7]), err: "truncated"},
 		"another record":    {record: plain, value: []byte{}, index: 1, err: "record 1 of a batch of 1"},

@@ -69,10 +69,12 @@ func (h Host) rank(ctx context.Context, m plugins.Manifest, batches ...*plugins.
 // begin starts a task. A lookup fails unless the policy has declared its data set, as on a node.
 func (h Host) begin(ctx context.Context, p *wasm.Policy) (t task, err error) {
 	if h.DataSet != nil && !p.Manifest.Needs.DataSet {
-		return t, errors.New(`a data set requires "needs": {"dataset": true} in policy.json`)
+		return t, errors.New("the policy was given a data set, but it calls neither InDataSet nor Lookup, " +
+			"or policy.json sets needs.dataset to false")
 	}
 	if _, valued := h.DataSet.(plugins.ValuedDataSet); valued && !p.Manifest.Needs.DataSetValues {
-		return t, errors.New(`a data set with values requires "needs": {"dataset_values": true} in policy.json`)
+		return t, errors.New("the policy was given a data set with values, but it does not call Lookup, " +
+			"or policy.json sets needs.dataset_values to false")
 	}
 	if t.fields, err = h.codec(p.Manifest); err != nil {
 		return t, err
@@ -229,16 +231,18 @@ func (t trial) warnBlocked(pass *plugins.Pass, ds []plugins.Decision) {
 	}
 }
 
-// warnHidden reports the input of a failed case that the manifest hides from the policy.
+// warnHidden reports the headers of a failed case that the manifest hides from the policy. The advice is
+// conditional, because the SDK logs only the reads of hidden values.
 func (t trial) warnHidden(records []plugins.Record) {
-	needs := t.Manifest.Needs
-	hasValue := func(r plugins.Record) bool { return len(r.Value) > 0 }
-	if needs.ValuePrefix == 0 && len(t.Manifest.Fields) == 0 && slices.ContainsFunc(records, hasValue) {
-		t.host.warnf(`the policy sees empty values: to read them, add the capability "read_values" and needs.value_prefix to policy.json`)
+	hasHeaders := func(r plugins.Record) bool { return len(r.Headers) > 0 }
+	if t.Manifest.Needs.Headers || !slices.ContainsFunc(records, hasHeaders) {
+		return
 	}
-	if !needs.Headers && slices.ContainsFunc(records, func(r plugins.Record) bool { return len(r.Headers) > 0 }) {
-		t.host.warnf(`the policy sees no headers: to read them, add the capability "read_headers" and needs.headers to policy.json`)
+	missing := `the capability "read_headers"`
+	if t.Manifest.Asks(plugins.MayReadHeaders) { // the build did not derive the need from it
+		missing = `"needs": {"headers": true}`
 	}
+	t.host.warnf("if the policy reads headers, it sees none, because policy.json lacks %s", missing)
 }
 
 func (t trial) compaction(c *Case) error {

@@ -55,6 +55,7 @@ func TestBuildCompletesTheManifest(t *testing.T) {
 		// Capabilities and choices are the author's.
 		{manifest: compaction + `, "fields": ["id"]`, err: `write "capabilities": ["read_values"]`},
 		{manifest: compaction + `, "capabilities": ["read_values", "replace"]`, err: "requires needs.value_prefix"},
+		{manifest: compaction + `, "capabilities": ["replace"]`, err: `fields or the capability "read_headers"`},
 		{manifest: compaction + `, "need": {}`, err: "unknown field"},
 	} {
 		var m plugins.Manifest
