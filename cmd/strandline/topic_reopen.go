@@ -134,12 +134,17 @@ func printReopened(w io.Writer, old, t client.TopicDetail, index int32, acceptLo
 	}
 	_, err := human.Fprintf(w, "partition %s/%d is online\n", t.Name, index)
 	switch {
-	case after.Unreadable != "":
-		human.Fprintf(w, "offsets %s remain unreadable: run `strandline verify`, or skip them with --accept-loss\n", after.Unreadable)
-	case acceptLoss && before.Unreadable != "":
+	case acceptLoss && before.Unreadable != "" && after.Unreadable == "":
 		human.Fprintf(w, "accepted the loss of the unreadable records at offsets %s\n", before.Unreadable)
 	case acceptLoss && before.State == "offline":
 		human.Fprintf(w, "the next offset is %d; the partition had been offline because of this error: %s\n", after.LogEnd, before.Reason)
+	}
+	if after.Unreadable != "" {
+		remedy := "skip them with --accept-loss"
+		if acceptLoss { // it covers only the damage that the node had found before
+			remedy = "repeat this command to skip them too"
+		}
+		human.Fprintf(w, "offsets %s remain unreadable: run `strandline verify`, or %s\n", after.Unreadable, remedy)
 	}
 	if behind := outOfSync(t, index); len(behind) > 0 {
 		human.Fprintf(w, "replicas that are not in sync yet: %s\n", nodeList(behind))

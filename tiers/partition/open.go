@@ -100,7 +100,9 @@ func (s *state) checkAcknowledged(o opening) error {
 func (s *state) lost(end, acked tiers.Offset) error {
 	return tiers.E(tiers.StorageFailed, "open", s.place,
 		"acknowledged records are lost: the log ends at offset %d, but offsets below %d were acknowledged; restore the disk "+
-			"from a backup, or run `strandline topic reopen TOPIC --accept-loss` to continue at offset %d without offsets [%d,%d)", end, acked, acked, end, acked)
+			"from a backup, or run `strandline topic reopen TOPIC --accept-loss` to continue at offset %d without "+
+			"offsets [%d,%d); any later records are lost too, and their offsets are assigned again",
+		end, acked, acked, end, acked)
 }
 
 // short implements local.Options.Short. Durable records may have been acknowledged, by this process
