@@ -92,3 +92,7 @@ func (s RemoteSegment) Valid() error {
 	}
 	return s.Epochs.Valid()
 }
+
+// StandInSize is the size of a row that names no objects, and only keeps the offsets and epochs of lost records. No
+// records object is that small.
+const StandInSize = 1

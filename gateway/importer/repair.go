@@ -52,8 +52,8 @@ func (r *Repair) Segments(
 			}
 		}
 		end := tiers.Offset(u.From)
-		if len(rows) > 0 {
-			end = rows[len(rows)-1].End
+		for _, row := range rows {
+			end = max(end, row.End)
 		}
 		if end < tiers.Offset(u.End) {
 			err := fmt.Errorf("the backup has no segment for offsets [%d,%d)", end, u.End)

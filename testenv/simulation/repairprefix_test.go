@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/importer"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 // uploadHalfDiscardedSegment lets b lead with the first of three records, all of which a has uploaded in one segment.
@@ -78,35 +79,59 @@ func TestSegmentThatEndsWithDiscardedRecordsIsRepaired(t *testing.T) {
 	}
 }
 
-// b has not rolled where a has, so it uploads a's records again, in a longer segment.
+// restorePart loses a segment with three values, and restores the first two from a backup. b has not rolled where a
+// has, so it has uploaded a's records again, in a longer segment. intact is the bucket from before the loss.
+func (w *world) restorePart(a, b *machine, values []string) (p *partition, intact *memory.Bucket) {
+	p = w.createOn("t", settings{"file.delete.delay.ms": "0"}, a, b)
+	w.produce(p, values[:2]...)
+	w.uploadAll(p, 2)
+	backup, shorter := w.firstRound(a), w.bucket.Keys("topics/")
+	w.elect(p, b)
+	w.crashNodes(a)
+	w.awaitInSync(p, b)
+	w.produce(p, values[2])
+	w.uploadAll(p, 3)
+	w.await("the deletion of the duplicate", func() bool {
+		return !slices.Contains(w.bucket.Keys("topics/"), shorter[0])
+	})
+	b.evictAll(p)
+	intact = w.bucket.Clone()
+	w.removeObjects("topics/")
+	unreadable := func() []admin.Unreadable {
+		return checked(b.admin().Verify(w.ctx, "t", 0, admin.Verify{}))(w).Unreadable
+	}
+
+	repair := checked(importer.NewRepair(w.ctx, b.admin(), backup))(w)
+	restored, failures := repair.Segments(w.ctx, tiers.TopicPartition{Topic: "t"}, unreadable(), func(string) {})
+	w.equal(restored, "[{0 2}]")
+	w.equal(failures, "[the backup has no segment for offsets [2,3)]")
+	left := unreadable()
+	w.require(len(left) == 1 && left[0].From == 2 && left[0].End == 3, "unreadable: %+v", left)
+	return p, intact
+}
+
 func TestBackupRestoresItsPartOfALostSegment(t *testing.T) {
 	directed(t, func(w *world, a, b, _ *machine) {
-		p, values := w.createOn("t", settings{"file.delete.delay.ms": "0"}, a, b), numbered("value", 4)
-		w.produce(p, values[:2]...)
-		w.uploadAll(p, 2)
-		backup, shorter := w.firstRound(a), w.bucket.Keys("topics/")
-		w.elect(p, b)
-		w.crashNodes(a)
-		w.awaitInSync(p, b)
-		w.produce(p, values[2])
-		w.uploadAll(p, 3)
-		w.await("the deletion of the duplicate", func() bool {
-			return !slices.Contains(w.bucket.Keys("topics/"), shorter[0])
-		})
-		b.evictAll(p)
-		w.removeObjects("topics/")
-		unreadable := func() []admin.Unreadable {
-			return checked(b.admin().Verify(w.ctx, "t", 0, admin.Verify{}))(w).Unreadable
-		}
-
-		repair := checked(importer.NewRepair(w.ctx, b.admin(), backup))(w)
-		restored, failures := repair.Segments(w.ctx, tiers.TopicPartition{Topic: "t"}, unreadable(), func(string) {})
-		w.equal(restored, "[{0 2}]")
-		w.equal(failures, "[the backup has no segment for offsets [2,3)]")
-		left := unreadable()
-		w.require(len(left) == 1 && left[0].From == 2 && left[0].End == 3, "unreadable: %+v", left)
+		values := numbered("value", 4)
+		p, _ := w.restorePart(a, b, values)
 		w.must(b.admin().Reopen(w.ctx, "t", 0, true))
 		w.produce(p, values[3])
 		w.wantRecords(p, atOffsets(0, values[:2]...), atOffsets(3, values[3]))
+	})
+}
+
+func TestRecoverFindsASegmentThatIsPutBackAfterAPartialRepair(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		values := numbered("value", 3)
+		p, intact := w.restorePart(a, b, values)
+		w.stopNodes(b, c)
+		w.wipeNodes(a)
+		for _, key := range intact.Keys("topics/") {
+			content, _ := intact.Bytes(key)
+			checked(w.bucket.Put(w.ctx, key, remote.BytesBody(content), remote.PutOptions{}))(w)
+		}
+		w.applyRecover(w.newRecoverRun(nil))
+		w.startNodes(a, b, c)
+		w.wantValues(p, values...)
 	})
 }

@@ -52,7 +52,7 @@ func (s *state) standIns(lost, part tiers.RemoteSegment) (rows []tiers.RemoteSeg
 		like := lost
 		like.Base, like.End, like.Epochs = rest.From, rest.To, plan.SegmentLineage(lost.Epochs, rest.From, rest.To)
 		row := s.newSegment(like, nil).Row
-		row.Size, row.MetaSize = 1, lost.MetaSize
+		row.Size, row.MetaSize, row.HasAborted = tiers.StandInSize, lost.MetaSize, lost.HasAborted
 		rows = append(rows, row)
 	}
 	return rows

@@ -144,13 +144,10 @@ func (j *Judgment) extendOverLostTail() {
 	j.Lineage = a.history.Lineage.Slice(j.LogStart, j.LogEnd)
 }
 
-// standInSize marks a row that only keeps offsets and epochs. No records object is that small.
-const standInSize = 1
-
 // standIn returns a lost segment's row with another start. It names no objects, so only another rebuild can take
 // them back.
 func standIn(row tiers.RemoteSegment, base tiers.Offset, epochs tiers.Lineage) tiers.RemoteSegment {
-	row.Base, row.Epochs, row.Size = base, epochs, standInSize
+	row.Base, row.Epochs, row.Size = base, epochs, tiers.StandInSize
 	return row
 }
 

@@ -20,7 +20,7 @@ func Mistrust(segs []LocalSegment, rows []tiers.RemoteSegment, t remoteindex.Tru
 	}
 	for _, row := range rows {
 		s, ok := byBase[row.Base]
-		if !ok || row.State != tiers.CopyFinished || row.Size == standInSize || s.Next <= below {
+		if !ok || row.State != tiers.CopyFinished || row.Size == tiers.StandInSize || s.Next <= below {
 			continue
 		}
 		if from, end := remoteindex.SafeRange(row, t); from > row.Base && from > t.Start || end < row.End {

@@ -2,6 +2,7 @@ package garbage
 
 import (
 	"context"
+	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/needed"
@@ -35,6 +36,10 @@ func (r rowsOf) name(ctx context.Context, n remote.SegmentName) (bool, error) {
 			return false, err
 		}
 		r.protects[n.Gen] = needed.Scope{Rows: rows, Trash: uses}.Protects()
+		// An operator may have put back the objects for which a row stands in, and only a recovery can tell.
+		if slices.ContainsFunc(rows, func(row tiers.RemoteSegment) bool { return row.Size == tiers.StandInSize }) {
+			r.protects[n.Gen] = func(tiers.RemoteSegment) bool { return true }
+		}
 	}
 	return r.protects[n.Gen](n.Segment()), nil
 }

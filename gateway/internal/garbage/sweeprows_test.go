@@ -67,3 +67,21 @@ func TestSweepReadsPendingDeletionsOnce(t *testing.T) {
 		t.Errorf("%d reads, %s, %d objects of %d are left", store.reads, rep, len(a.left()), kept)
 	}
 }
+
+func TestSweepKeepsWhatARowMayStandInFor(t *testing.T) {
+	a := newAttic(t, memory.New())
+	defer a.gc.o.Cache.Close()
+	request := control.NewTopic{ID: tiers.TopicID{1}, Name: "t", Partitions: 2}
+	topic, err := a.store.CreateTopic(t.Context(), a.session, request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	standIn, putBack := a.segment(topic.ID, 0, 1), a.segment(topic.ID, 0, 1)
+	standIn.Size = tiers.StandInSize
+	a.row(standIn, tiers.CopyFinished)
+	a.put(remote.SegmentKey(putBack), 2*orphanAge)
+	a.put(remote.SegmentKey(a.segment(topic.ID, 1, 1)), 2*orphanAge)
+	if rep := a.sweep(SweepRequest{}); rep.Deleted != 1 || len(a.left()) != 1 {
+		t.Errorf("%s; left: %v", rep, a.left())
+	}
+}

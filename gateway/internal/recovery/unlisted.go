@@ -40,7 +40,7 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed) (string, error) 
 		p := partitions[row.Partition]
 		live := row.State == tiers.CopyFinished && row.Gen == p.Gen && row.End > p.LogStart
 		needed[row.ID] = live
-		if live {
+		if live && row.Size != tiers.StandInSize {
 			served[row.Partition] = extend(served[row.Partition], seal.Range{From: row.Base, End: row.End})
 		}
 	})

@@ -48,7 +48,7 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 		return err
 	}
 	defer out.Close()
-	got, err := readSegments(stream, first, row, part.End, func(h batch.Header, b []byte) error {
+	got, err := readSegments(stream, first, row, local.Range{From: v.LogStart, To: part.End}, func(h batch.Header, b []byte) error {
 		if h.Next() <= part.Base {
 			return nil
 		}
@@ -81,7 +81,7 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 	if got.equals(row) {
 		return store(part, f)
 	}
-	if err := p.admitPart(ctx, v, row, got); err != nil {
+	if err := p.admitPart(ctx, v, row, part, got); err != nil {
 		return err
 	}
 	part.Base, part.End = got.run.From, got.run.To
@@ -97,10 +97,17 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 
 // admitPart returns an error unless records that lack the checksum of a lost segment may take its place. A new leader
 // can upload a longer segment than the one in the backup. Its other offsets remain unreadable.
-func (p *Pass) admitPart(ctx context.Context, v *view.View, row tiers.RemoteSegment, got offered) error {
-	original := row.State == tiers.CopyFinished && row.Generation == 0 && !v.Compacted
-	if !original || got.sparse || got.run.To <= max(got.run.From, v.LogStart) {
+func (p *Pass) admitPart(ctx context.Context, v *view.View, row, served tiers.RemoteSegment, got offered) error {
+	short := got.run.To < served.End
+	switch {
+	case row.State != tiers.CopyFinished, row.Generation > 0, v.Compacted:
 		return errOtherVersion(v)
+	case got.flawed, got.run.To <= max(got.run.From, v.LogStart):
+		return errOtherVersion(v)
+	case !short && got.run.From <= row.Base && served.End == row.End && row.Size != tiers.StandInSize:
+		return errOtherVersion(v) // the same offsets have other bytes, as after an accepted loss
+	case short && row.HasAborted && got.producers == nil:
+		return errOtherVersion(v) // nothing would show which of its transactions the lost markers abort
 	}
 	_, err := p.Cache.Bucket().Stat(ctx, remote.SegmentKey(row))
 	if errors.Is(err, remote.ErrNotFound) {
@@ -162,14 +169,14 @@ func readMeta(stream io.Reader) (*remote.SegmentMeta, error) {
 type offered struct {
 	salvaged
 	run       local.Range // from the first batch that is served to the last
-	sparse    bool        // those batches leave out some offsets
+	flawed    bool        // those batches leave out some offsets, or one is corrupt
 	producers []byte      // the snapshot at the end of run, if it is known
 }
 
-// readSegments passes the batches of a stream that belong to row, and begin below served, to write. The metadata m
-// of the first segment has been read.
+// readSegments passes the batches of a stream that belong to row, and begin below served.To, to write. The metadata
+// m of the first segment has been read. The row's epochs can be wrong below served.From, the log start.
 func readSegments(
-	stream io.Reader, m *remote.SegmentMeta, row tiers.RemoteSegment, served tiers.Offset,
+	stream io.Reader, m *remote.SegmentMeta, row tiers.RemoteSegment, served local.Range,
 	write func(batch.Header, []byte) error,
 ) (out offered, _ error) {
 	var b bytes.Buffer
@@ -184,15 +191,16 @@ func readSegments(
 			if err != nil {
 				return out, err
 			}
-			if h.BaseOffset < next || h.Next() > row.End || row.Epochs.EpochFor(h.Last()) != h.LeaderEpoch {
+			foreign := h.Next() > served.From && row.Epochs.EpochFor(h.Last()) != h.LeaderEpoch
+			if h.BaseOffset < next || h.Next() > row.End || foreign {
 				continue
 			}
 			next, out.size, out.crc = h.Next(), out.size+h.Size(), remote.UpdateCRC32C(out.crc, b.Bytes())
-			if h.BaseOffset >= served {
+			if h.BaseOffset >= served.To {
 				continue
 			}
-			out.extend(h)
-			if records.N == 0 && m.Segment.End <= served {
+			out.extend(h, b.Bytes())
+			if records.N == 0 && m.Segment.End <= served.To {
 				out.producers = m.Producers
 			}
 			if err := write(h, b.Bytes()); err != nil {
@@ -209,12 +217,11 @@ func readSegments(
 	return out, nil
 }
 
-func (o *offered) extend(h batch.Header) {
+func (o *offered) extend(h batch.Header, b []byte) {
 	if o.run.To == 0 {
-		o.run.From = h.BaseOffset
-	} else if h.BaseOffset != o.run.To {
-		o.sparse = true
+		o.run = local.Range{From: h.BaseOffset, To: h.BaseOffset}
 	}
+	o.flawed = o.flawed || h.BaseOffset != o.run.To || !batch.VerifyCRC(b)
 	o.run.To, o.producers = h.Next(), nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -30,7 +31,8 @@ func FuzzBackupStream(f *testing.F) {
 		var got offered
 		first, err := readMeta(stream)
 		if err == nil {
-			got, err = readSegments(stream, first, row, row.End, func(batch.Header, []byte) error { return nil })
+			discard := func(batch.Header, []byte) error { return nil }
+			got, err = readSegments(stream, first, row, local.Range{To: row.End}, discard)
 		}
 		if got.run.To > row.End || bytes.Equal(raw, valid) && (err != nil || !got.equals(row)) {
 			t.Errorf("got %+v, %v", got, err)

@@ -5,6 +5,7 @@ package repair
 // offsets before them. Lookups would prefer the longer segment, so that one loses its row at the same time.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -16,6 +17,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
+
+var errHeld = errors.New("the damaged segment ends with discarded records, which a repair would delete: " +
+	"first lift the topic's legal hold, or run `strandline topic resume-deletion`")
 
 // servedPart returns row without its discarded end. ok is false if that end is not known yet, or must be kept.
 func (p *Pass) servedPart(
@@ -30,7 +34,7 @@ func (p *Pass) servedPart(
 	}
 	if p.Held && row.State == tiers.CopyFinished {
 		if _, err := p.Cache.Bucket().Stat(ctx, remote.SegmentKey(row)); !errors.Is(err, remote.ErrNotFound) {
-			return row, false, err
+			return row, false, cmp.Or[error](err, tiers.E(tiers.Conflict, opVerify, v.Place, "%w", errHeld))
 		}
 	}
 	row.End, row.Epochs = end, plan.SegmentLineage(row.Epochs, row.Base, end)

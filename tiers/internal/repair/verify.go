@@ -376,6 +376,9 @@ func (p *Pass) checkRemote(ctx context.Context, v *view.View, row tiers.RemoteSe
 // have. The replacement keeps the generation, so it cannot outrank a later compaction.
 func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteSegment) error {
 	part, ok, err := p.servedPart(ctx, v, row)
+	if errors.Is(err, errHeld) && !p.accept { // the damage stays reported, and the other segments are checked
+		return nil
+	}
 	if !ok {
 		return err
 	}
