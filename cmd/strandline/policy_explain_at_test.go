@@ -12,8 +12,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
-// policyTraces returns what a policy's calls leave on the node: its metrics, its journal and its status.
-func (s *shell) policyTraces(topic string) string {
+// policyTraces returns what calls of a policy leave behind: the metrics, and the journal and status of topic c.
+func (s *shell) policyTraces() string {
 	s.t.Helper()
 	response, err := http.Get("http://" + strings.TrimPrefix(s.admin, "http://") + "/metrics")
 	if err != nil {
@@ -22,7 +22,7 @@ func (s *shell) policyTraces(topic string) string {
 	defer response.Body.Close()
 	metrics, _ := io.ReadAll(response.Body)
 	return fmt.Sprint(regexp.MustCompile(`(?m)^strandline_policy_.*`).FindAllString(string(metrics), -1),
-		s.must("policy", "journal", topic), s.must("policy", "status", topic, "--json"))
+		s.must("policy", "journal", "c"), s.must("policy", "status", "c", "--json"))
 }
 
 func TestRetentionOnAnotherDay(t *testing.T) {
@@ -31,7 +31,7 @@ func TestRetentionOnAnotherDay(t *testing.T) {
 	s.produceValues("a=1", "b=1")
 	const policy = `policy explain c tiered-age --config {"expire_ms":2592000000}`
 	const all = "c/0: all records at offsets [0,2)"
-	before, later := s.policyTraces("c"), time.Now().AddDate(0, 0, 32).UTC()
+	before, later := s.policyTraces(), time.Now().AddDate(0, 0, 32).UTC()
 	date := later.Format(time.DateOnly)
 	for _, at := range []string{"31d", date, later.Format(time.RFC3339), fmt.Sprint(later.UnixMilli())} {
 		s.expect(0, policy+" --at "+at, all, "expire older than the retention time yes")
@@ -46,7 +46,7 @@ func TestRetentionOnAnotherDay(t *testing.T) {
 	}
 	s.expect(0, policy+" --json --at "+date, `"at": "`+date+`T00:00:00Z"`, `"new_log_start": 2`, `"action": "expire"`)
 	s.expect(0, policy, "expires none")
-	if after := s.policyTraces("c"); after != before {
+	if after := s.policyTraces(); after != before {
 		t.Errorf("the dry runs have changed\n%s\nto\n%s", before, after)
 	}
 
@@ -72,12 +72,12 @@ func TestCompactionOnAnotherDay(t *testing.T) {
 	if _, err := client.New(s.admin, nil).ProduceTo(t.Context(), "c", 0, client.Record{Key: []byte("c")}); err != nil {
 		t.Fatal(err)
 	}
-	before := s.policyTraces("c")
+	before := s.policyTraces()
 	const module = `policy explain c tombstone-age --key c`
 	s.expect(0, module+" --at 23h", "keep tombstone", "ignores what retention deletes until then")
 	s.expect(0, module+" --at 1999-03-31", "is in the past")
 	s.expect(0, module+" --at 25h", "drop dropped by the policy")
-	if after := s.policyTraces("c"); after != before {
+	if after := s.policyTraces(); after != before {
 		t.Errorf("the dry runs have changed\n%s\nto\n%s", before, after)
 	}
 

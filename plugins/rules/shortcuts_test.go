@@ -89,7 +89,8 @@ func TestShortcutsChangeNoResult(t *testing.T) {
 	}
 	series := [][]plugins.FieldEdit{
 		redact(0), redact(0), redact(0, 2), redact(0, 2), redact(1), redact(1), redact(3), redact(0, 1), redact(4),
-		redact(5), redact(0), {{Action: plugins.EditRemove}},
+		redact(5), redact(0),
+		{{Action: plugins.EditRemove}},
 	}
 	for _, c := range shortcutCases {
 		if !compareShortcuts(t, shortcutCodec(c.format, c.schema), c.values, series) {

@@ -48,7 +48,8 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 		return err
 	}
 	defer out.Close()
-	got, err := readSegments(stream, first, row, local.Range{From: v.LogStart, To: part.End}, func(h batch.Header, b []byte) error {
+	served := local.Range{From: v.LogStart, To: part.End}
+	got, err := readSegments(stream, first, row, served, func(h batch.Header, b []byte) error {
 		if h.Next() <= part.Base {
 			return nil
 		}
