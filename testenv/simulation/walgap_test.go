@@ -3,10 +3,12 @@ package simulation
 // Gaps in the WAL that a rebuild in place has accepted, while some disks still have the records.
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -25,14 +27,19 @@ func (w *world) rebuildWithWALGap(p *partition, holder, other *machine, values [
 	w.crashNodes(other, w.machines[2])
 	w.must(w.bucket.Delete(w.ctx, lost...))
 	w.wipeNodes(other)
+	w.equal(w.acceptInPlace().Partitions[0].Gaps, "[{2 5}]")
+}
 
+// acceptInPlace is `rebuild --in-place --accept-loss` into an empty database.
+func (w *world) acceptInPlace() rebuild.Report {
 	m, empty := newMachine(w, 0), model.New(model.Options{})
 	command, disk := m.newCommand()
 	defer command.kill()
 	deps := gateway.RebuildDeps{InPlace: true, AcceptLoss: true, Store: empty.Through(command.transact)}
 	deps.FS, deps.Log, deps.Bucket = disk, m.logger(command), bucketClient{w.bucket, command}
-	w.equal(checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Partitions[0].Gaps, "[{2 5}]")
+	report := checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
 	w.database.Store(empty)
+	return report
 }
 
 func TestEveryReplicaServesWhatADiskHasOfAGapInTheWAL(t *testing.T) {
@@ -72,5 +79,34 @@ func TestDiskThatReturnsTooLateServesNothingOfAGapInTheWAL(t *testing.T) {
 		w.wantRecords(p, atOffsets(0, values[:2]...), atOffsets(5, values[5]))
 		w.require(b.stores(values[3]), "b has deleted the last copy")
 		b.awaitCondition("warning logs-set-aside")
+	})
+}
+
+// Without the commits, the rebuild does not know where the log ended, and skips more offsets than any disk has.
+func TestEveryReplicaServesWhatADiskHasOfLostCommits(t *testing.T) {
+	directedAfter(t, func(w *world) { w.tune = noUploadOnStop }, func(w *world, a, b, c *machine) {
+		const commits = remote.WALPrefix + "index/"
+		objectFirst, values := settings{"diskless.enable": "true"}, numbered("value", 4)
+		p, later := w.createOn("t", objectFirst, a, b), w.createOn("later", objectFirst, a)
+		w.produce(p, values[:2]...)
+		w.sleep(lease)
+		w.stopNodes(a)
+		kept := w.bucket.Keys(commits)
+		w.produce(p, values[2:]...)
+		w.await("consolidation", func() bool { return b.stores(values[3]) })
+		lost := slices.DeleteFunc(w.bucket.Keys(commits), func(key string) bool { return slices.Contains(kept, key) })
+		w.produce(later, "shows that commits are missing")
+		w.crashNodes(b, c)
+		w.must(w.bucket.Delete(w.ctx, lost...))
+		report := w.acceptInPlace()
+		w.require(report.CommitLogIncomplete, "the rebuild has missed the loss: %+v", report)
+
+		w.startNodes(a, b, c)
+		w.await("the other replica's copy", func() bool { return a.stores(values[3]) })
+		for _, absent := range []*machine{b, a} {
+			w.stopNodes(absent)
+			w.wantValues(p, values...)
+			w.startNodes(absent)
+		}
 	})
 }
