@@ -1,5 +1,6 @@
 # See docs/operate/node.md.
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+ARG GO_IMAGE=golang:1.26
+FROM --platform=$BUILDPLATFORM $GO_IMAGE AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
@@ -17,5 +18,7 @@ ENV STRANDLINE_DATA_DIR=/var/lib/strandline/data
 ENV PATH=/usr/local/bin
 VOLUME /var/lib/strandline
 EXPOSE 9092 8092
+# The start period allows for a long recovery, and ends with the first success.
+HEALTHCHECK --interval=10s --timeout=10s --start-period=30m CMD ["/usr/local/bin/strandline", "health", "--pid", "1"]
 ENTRYPOINT ["/usr/local/bin/strandline"]
 CMD ["serve"]

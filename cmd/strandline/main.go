@@ -19,9 +19,13 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := root().ExecuteContext(ctx)
+	cmd, err := root().ExecuteContextC(ctx)
 	stop()
-	os.Exit(exitCode(err))
+	code := exitCode(err)
+	if cmd.Name() == "serve" && preventsRestart(err) {
+		code = exitInvalidSettings
+	}
+	os.Exit(code)
 }
 
 // exitCode prints err and returns the exit status: 0 for success, 1 for failure, 2 for a usage
@@ -74,7 +78,7 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 	})
 	group(cmd)
 	cmd.AddCommand(demoCommand(), endErrorsWithNextCommand(serveCommand()), clusterStatusCommand())
-	cmd.AddCommand(configCommand(), doctorCommand())
+	cmd.AddCommand(configCommand(), doctorCommand(), healthCommand())
 	cmd.AddCommand(topicCommand(), groupCommand(), transactionCommand(), policyCommand(), importCommand())
 	cmd.AddCommand(bucketCommand(), trashCommand(), recoverCommand(), rebuildCommand(), verifyCommand(), sweepCommand())
 	cmd.AddCommand(userCommand(), aclCommand(), quotaCommand())

@@ -27,7 +27,8 @@ func serveCommand() *cobra.Command {
 		Long: `Runs a node until SIGTERM or an interrupt. The node then completes requests in flight,
 flushes its logs, writes a metadata snapshot to the bucket and exits with 0. A second
 signal stops it immediately, which loses no record acknowledged with strandline.ack=fsync.
-SIGHUP reloads certificate, key and token files.
+SIGHUP reloads certificate, key and token files. Under systemd with Type=notify, the node
+reports when it is ready, and exits with 78 if its settings are invalid.
 
 If neither data_dir nor bucket is set, both default to directories under ./strandline-data.
 
@@ -39,6 +40,8 @@ with --config, then the defaults. "strandline config print" shows the result.`,
   strandline serve --config /etc/strandline.yaml`,
 		Args: exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
+			hangUps := catchHangUps()
+			defer hangUps.release()
 			l, err := loadNodeConfig(c)
 			if err != nil {
 				return usageError{err}
@@ -46,7 +49,7 @@ with --config, then the defaults. "strandline config print" shows the result.`,
 			if err := l.Validate(); err != nil {
 				return usageError{err}
 			}
-			return serve(c, l, takeOver)
+			return serve(c, l, takeOver, hangUps)
 		},
 	}
 	addConfigFlags(cmd.Flags())
@@ -76,7 +79,7 @@ const storeWait = 30 * time.Second
 
 // serve runs the node. When it is ready, it prints "ready kafka=HOST:PORT admin=HOST:PORT" to
 // standard output. The log goes to standard error.
-func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
+func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool, hangUps hangUps) error {
 	log := gateway.NewLogger(l.Config, os.Stderr)
 	for _, w := range l.Warnings {
 		log.Warn(w)
@@ -101,7 +104,7 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 		Compiler: fittedCompiler{wasm.Child{Command: []string{self, "policy-compile"}}, doctor.AvailableMemory()},
 	}
 	for {
-		if err := serveOnce(c, l, deps); !errors.Is(err, gateway.ErrStartAgain) {
+		if err := serveOnce(c, l, deps, hangUps); !errors.Is(err, gateway.ErrStartAgain) {
 			return err
 		}
 		if c.Context().Err() != nil { // a signal came first
@@ -112,19 +115,19 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 }
 
 // serveOnce runs the node from its start to its stop.
-func serveOnce(c *cobra.Command, l *gateway.Loaded, deps gateway.Deps) error {
+func serveOnce(c *cobra.Command, l *gateway.Loaded, deps gateway.Deps, hangUps hangUps) error {
 	node, err := gateway.Start(c.Context(), l.Config, deps)
 	if err != nil {
 		node, err = gateway.StartReadOnly(c.Context(), l.Config, deps, err)
 	}
 	if tiers.KindOf(err) == tiers.InvalidConfig { // for example, a missing bucket or invalid credentials
-		return usageError{err}
+		return usageError{refusedStart{err}}
 	}
 	if err != nil {
 		return err
 	}
 	human.Fprintf(c.OutOrStdout(), "ready kafka=%s admin=%s\n", node.KafkaAddr(), node.AdminAddr())
-	lost := reloadOnHangUp(c.Context(), node)
+	lost := supervise(c.Context(), node, node.Broker().Health, hangUps, deps.Log)
 	ctx, cancel := context.WithTimeout(context.Background(), l.DrainTimeout)
 	defer cancel()
 	ctx, stop := untilNextSignal(ctx)
@@ -154,24 +157,4 @@ func untilNextSignal(ctx context.Context) (context.Context, func()) {
 		}
 	}()
 	return ctx, func() { signal.Stop(again); cancel() }
-}
-
-// reloadOnHangUp reloads certificates on SIGHUP until ctx ends or the node loses its lease. A
-// node with nothing to reload keeps the default action of SIGHUP.
-func reloadOnHangUp(ctx context.Context, node *gateway.Node) error {
-	hangUps := make(chan os.Signal, 1)
-	if node.WatchesFiles() {
-		signal.Notify(hangUps, syscall.SIGHUP)
-		defer signal.Stop(hangUps)
-	}
-	for {
-		select {
-		case <-hangUps:
-			_ = node.Reload() // The node logs the error and keeps the previous certificates.
-		case err := <-node.LeaseLost():
-			return err
-		case <-ctx.Done():
-			return nil
-		}
-	}
 }

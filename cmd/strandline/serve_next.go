@@ -2,12 +2,14 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/strandline-io/strandline/cmd/strandline/internal/doctor"
 	"github.com/strandline-io/strandline/gateway"
 )
 
@@ -19,9 +21,37 @@ func endErrorsWithNextCommand(serve *cobra.Command) *cobra.Command {
 		if err == nil || c.Context().Err() != nil { // the operator has stopped the node
 			return err
 		}
+		if finding, command := ownershipAdvice(c, err); command != "" {
+			return fmt.Errorf("%w\n%s\nnext: %s", err, finding, command)
+		}
 		return fmt.Errorf("%w\nnext: strandline %s", err, nextCommand(c, err))
 	}
 	return serve
+}
+
+// ownershipAdvice explains a refusal that another user's directory has caused. Otherwise it returns empty strings.
+func ownershipAdvice(c *cobra.Command, refusal error) (finding, command string) {
+	l, err := loadConfig(c)
+	if err != nil {
+		return "", ""
+	}
+	_, _ = l.UseLocalDefaults() // without them, no directory matches
+	o, ok := doctor.FindOwnership(l.Config, refusal)
+	if !ok {
+		return "", ""
+	}
+	user, dir := fmt.Sprintf("%d:%d", os.Geteuid(), os.Getegid()), shellWord(o.Dir)
+	switch o.Scope {
+	case doctor.WholeTree:
+		command = fmt.Sprintf("chown -R %s %s", user, dir)
+	case doctor.EmptyParent:
+		command = fmt.Sprintf("chown %s %s", user, dir)
+	case doctor.NewDirectory:
+		command = fmt.Sprintf("mkdir -p %s && chown %s %[1]s", dir, user)
+	}
+	return fmt.Sprintf("the node runs as user %d, but %s belongs to user %d; if %s is only for this node, "+
+		"run the following as root (for a container, on the host and with the path that is mounted there)",
+		os.Geteuid(), o.Obstacle, o.Owner, o.Dir), command
 }
 
 // placeholder matches what the configuration shows in place of a secret.
