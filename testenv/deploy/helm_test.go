@@ -66,6 +66,29 @@ func TestHelmSchema(t *testing.T) {
 	}
 }
 
+func TestHelmNotesWaitForEveryStatefulSet(t *testing.T) {
+	// helm template omits the notes, so a copy of the chart renders them as a manifest.
+	helm, copied := testenv.Tool(t, "helm", installValidators), t.TempDir()
+	check(t, os.CopyFS(copied, os.DirFS(chart)))
+	notes := `{{ define "notes" }}` + read(t, chart+"/templates/NOTES.txt") + "{{ end }}\n" +
+		`notes: |{{ include "notes" . | nindent 2 }}`
+	check(t, os.WriteFile(copied+"/templates/notes.yaml", []byte(notes), 0o600))
+	for flag, fields := range map[string][]string{
+		"--is-upgrade=false": {"readyReplicas"},
+		"--is-upgrade":       {"updatedReplicas", "readyReplicas"},
+	} {
+		out := run(t, "", helm, "template", "logs", copied, flag, "--values", "testdata/helm-cluster.yaml")
+		for set, replicas := range map[string]int{"logs-zone-a": 2, "logs-zone-b": 1} {
+			for _, field := range fields {
+				want := fmt.Sprintf("--for=jsonpath='{.status.%s}'=%d statefulset/%s", field, replicas, set)
+				if !strings.Contains(out, want) || !strings.Contains(out, `name: "`+set+`"`) {
+					t.Errorf("%s: the notes lack %s, or the chart lacks that StatefulSet", flag, want)
+				}
+			}
+		}
+	}
+}
+
 // helmPods returns the nodes of all StatefulSets, with the given Secrets' variables and files.
 func helmPods(t *testing.T, name string, env map[string]string, secrets map[string]map[string]string) (pods []node) {
 	t.Helper()
