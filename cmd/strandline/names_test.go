@@ -56,7 +56,7 @@ func userTexts(t *testing.T) map[string][]string {
 var foreignNames = strings.Fields(`
 	--add-config --address --alter --bootstrap-server --build --build-context --cert --clear-soft-delete
 	--command-config --console-address --delete --describe --entity-type --files --for --from-env-file --from-file
-	--global --oauth
+	--global --memory --name --oauth --restart --stop-timeout
 	--port --print-data-log --pull-never --release --rm --shell --system --target --timeout --ulimit --user-group
 	--values strandline.audit strandline.retention.policy.previous strandline.compaction.policy.previous
 `)

@@ -1,21 +1,22 @@
 # One node with MinIO, for evaluation. Kafka clients are not authenticated. See docs/operate/node.md.
+# Start it with: docker compose up --wait
 name: strandline
 
 services:
   strandline:
-    build: ../..
-    restart: unless-stopped # also retries until MinIO accepts connections
+    build: {context: ../.., args: [GO_IMAGE]}
+    restart: unless-stopped
     stop_grace_period: 90s # longer than drain_timeout
-    secrets: [tokens]
-    depends_on: [minio]
+    depends_on:
+      secrets: {condition: service_completed_successfully}
+      minio: {condition: service_started} # the node waits until it accepts requests
     environment:
       STRANDLINE_BUCKET: s3://strandline?endpoint=http://minio:9000&region=us-east-1
       STRANDLINE_CREATE_BUCKET: "true"
       STRANDLINE_S3_ALLOW_HTTP: "true"
-      STRANDLINE_S3_ACCESS_KEY: strandline
-      STRANDLINE_S3_SECRET_KEY: ${MINIO_PASSWORD:?set it in .env}
+      AWS_SHARED_CREDENTIALS_FILE: /etc/secrets/aws-credentials
       STRANDLINE_ADMIN_LISTEN: 0.0.0.0:8092
-      STRANDLINE_ADMIN_TOKEN_FILE: /run/secrets/tokens
+      STRANDLINE_ADMIN_TOKEN_FILE: /etc/secrets/tokens
       STRANDLINE_KAFKA_LISTEN: 0.0.0.0:9092
       STRANDLINE_KAFKA_ALLOW_PLAINTEXT: "true"
       STRANDLINE_KAFKA_ADVERTISED: 127.0.0.1:9092
@@ -25,18 +26,15 @@ services:
       STRANDLINE_KAFKA_LISTENERS_COMPOSE_ALLOW_PLAINTEXT: "true"
       STRANDLINE_AUTO_REBUILD: "true"
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:8092:8092"]
-    volumes: ["data:/var/lib/strandline"]
+    volumes: ["data:/var/lib/strandline", "secrets:/etc/secrets:ro"]
 
   minio:
-    image: ${MINIO_IMAGE:?set it in .env}
-    command: [server, /data]
-    restart: unless-stopped
-    environment:
-      MINIO_ROOT_USER: strandline
-      MINIO_ROOT_PASSWORD: ${MINIO_PASSWORD:?set it in .env}
-    volumes: ["minio:/data"]
+    # With MINIO_IMAGE, this selects the variant that builds nothing.
+    extends: {file: compose/services.yaml, service: "minio${MINIO_IMAGE:+-from-image}"}
+    depends_on:
+      secrets: {condition: service_completed_successfully}
 
-secrets:
-  tokens: {environment: STRANDLINE_TOKEN}
+  secrets:
+    extends: {file: compose/services.yaml, service: secrets}
 
-volumes: {data: {}, minio: {}}
+volumes: {data: {}, minio: {}, secrets: {}}

@@ -58,7 +58,7 @@ const (
 
 var (
 	hostPort = regexp.MustCompile(`[\w.-]+:\d{4,5}\b`)
-	hostPath = regexp.MustCompile(`/(?:var/lib|etc|run/secrets)/[\w/.-]+`)
+	hostPath = regexp.MustCompile(`/(?:var/lib|etc)/[\w/.-]+`)
 )
 
 func TestMain(m *testing.M) { os.Exit(binary.Main(func() int { return s3srv.Main(m) })) }

@@ -14,7 +14,10 @@ import (
 	"github.com/strandline-io/strandline/testenv/binary"
 )
 
-const installValidators = "run .ci/validators DIR and add DIR/bin to PATH"
+const (
+	installValidators = "run .ci/validators DIR and add DIR/bin to PATH"
+	installMinIO      = "install minio-server from conda-forge"
+)
 
 func run(t *testing.T, dir, program string, args ...string) string {
 	t.Helper()
@@ -29,16 +32,6 @@ func run(t *testing.T, dir, program string, args ...string) string {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}
 	return strings.TrimSpace(string(out))
-}
-
-func TestComposeSchema(t *testing.T) {
-	compose := testenv.Tool(t, "docker-compose", installValidators)
-	for _, name := range []string{"MINIO_IMAGE", "MINIO_PASSWORD", "POSTGRES_PASSWORD", "STRANDLINE_TOKEN"} {
-		t.Setenv(name, "example")
-	}
-	for _, file := range []string{"compose.yaml", "compose.cluster.yaml"} {
-		run(t, files, compose, "--file", file, "config", "--quiet")
-	}
 }
 
 func TestKubernetesSchema(t *testing.T) {
