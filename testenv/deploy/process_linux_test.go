@@ -214,8 +214,7 @@ func TestAnotherUsersDirectoryIsExplained(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("running the node as another user needs root")
 	}
-	// Unlike t.TempDir, this has no parent that would keep the other user out.
-	top, err := os.MkdirTemp("", "strandline-owner-")
+	top, err := os.MkdirTemp("", "strandline-owner-") //nolint:usetesting // t.TempDir keeps other users out
 	check(t, err)
 	t.Cleanup(func() { os.RemoveAll(top) })
 	check(t, os.Chmod(top, 0o755))
@@ -230,6 +229,9 @@ func TestAnotherUsersDirectoryIsExplained(t *testing.T) {
 			dir := filepath.Join(top, name)
 			serve := func() *exec.Cmd {
 				cmd := serveOnFreePorts(t, "--data-dir", dir+"/data")
+				if name == "volume" { // as in the manual's docker run line
+					cmd.Args = append(cmd.Args, "--bucket", "dir:"+dir+"/bucket")
+				}
 				cmd.Path, cmd.Dir = top+"/strandline", top
 				cmd.SysProcAttr.Credential = &syscall.Credential{Uid: 65532, Gid: 65532}
 				return cmd
