@@ -74,7 +74,8 @@ func TestOnlyInvalidSettingsEndSystemdsRestarts(t *testing.T) {
 	wantStatus := func(want int, args ...string) {
 		t.Helper()
 		cmd := serveOnFreePorts(t, args...)
-		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want {
+		out, _ := cmd.CombinedOutput()
+		if cmd.ProcessState.ExitCode() != want {
 			t.Errorf("%s: %s, want status %d\n%s", args, cmd.ProcessState, want, out)
 		}
 	}
