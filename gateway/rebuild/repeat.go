@@ -3,9 +3,7 @@ package rebuild
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 
 	"github.com/google/uuid"
 
@@ -23,32 +21,18 @@ type repeat struct {
 
 func (r *run) repeatUploads(ctx context.Context) error {
 	for _, p := range r.repeats {
-		body := storedRecords{p.source.Size, func() io.ReaderAt { return scanner.Open(ctx, r.bucket, p.source) }}
+		key := remote.SegmentKey(p.source)
+		body := scanner.Body(ctx, r.bucket, remote.Object{Key: key, Size: p.source.Size})
 		crc, err := remote.BodyCRC32C(body)
-		outage := ctx.Err() != nil || errors.Is(err, remote.ErrUnavailable) || errors.Is(err, remote.ErrThrottled)
-		if err != nil && !outage { // an archived object must not keep the other partitions down
-			r.reportUnrepeated(p.source, err)
-			continue
+		if err != nil { // without the copy, a replica would serve discarded records in its place
+			return fmt.Errorf("read %s, which must be copied to keep the partition's history: %w; if the object is archived, "+
+				"restore it and repeat this command", key, err)
 		}
-		if err == nil {
-			err = r.repeatUpload(ctx, p, remote.WithCRC(body, crc))
-		}
-		if err != nil {
-			return fmt.Errorf("copy %s, which records the partition's history: %w", remote.SegmentKey(p.source), err)
+		if err := r.repeatUpload(ctx, p, remote.WithCRC(body, crc)); err != nil {
+			return fmt.Errorf("copy %s, which records the partition's history: %w", key, err)
 		}
 	}
 	return nil
-}
-
-func (r *run) reportUnrepeated(s tiers.RemoteSegment, cause error) {
-	what := fmt.Sprintf("cannot be read, so discarded records can take its place; restore it and rebuild again "+
-		"before you start the nodes: %v", cause)
-	for i, p := range r.report.Partitions {
-		if p.ID == s.Partition.Topic && p.Index == s.Partition.Index {
-			p.Problems = append(p.Problems, Problem{s.ID, s.Base, s.End, what, true})
-			r.report.Partitions[i] = p
-		}
-	}
 }
 
 // repeatUpload keeps the checksums of the source, so any damage in its records stays as detectable as it was.
@@ -75,16 +59,4 @@ func (r *run) repeatUpload(ctx context.Context, p repeat, body remote.Body) erro
 	row.MetaSize = int64(len(encoded))
 	r.state.Segments = append(r.state.Segments, row)
 	return r.put(ctx, remote.MetaKey(row), encoded)
-}
-
-// storedRecords is a remote.Body that streams a records object. Each part of an upload has a reader of its own.
-type storedRecords struct {
-	size int64
-	open func() io.ReaderAt
-}
-
-func (b storedRecords) Size() int64 { return b.size }
-
-func (b storedRecords) Open(off, n int64) (io.ReadSeekCloser, error) {
-	return remote.ReaderAtBody(b.open(), 0, b.size).Open(off, n)
 }
