@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/seal"
@@ -121,6 +122,14 @@ func TestLateFollowerSetsReusedOffsetsAside(t *testing.T) {
 	}
 }
 
+// electUpTo moves the leadership between two nodes until p has a leader epoch.
+func (w *world) electUpTo(p *partition, epoch tiers.LeaderEpoch, b, c *machine) {
+	for p.row().Epoch < epoch {
+		w.elect(p, map[bool]*machine{true: c, false: b}[w.leaderOf(p) == b])
+	}
+	w.equal(p.row().Epoch, epoch)
+}
+
 func TestLateClassicFollowerSetsAReusedEpochAside(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p, same := w.createOn("t", nil, b, c, a), w.createOn("same", nil, b, c, a)
@@ -130,10 +139,7 @@ func TestLateClassicFollowerSetsAReusedEpochAside(t *testing.T) {
 		older := w.stores().clone()
 		epoch := p.row().Epoch + 20
 		writeInEpoch := func(values ...string) {
-			for p.row().Epoch < epoch {
-				w.elect(p, map[bool]*machine{true: c, false: b}[w.leaderOf(p) == b])
-			}
-			w.equal(p.row().Epoch, epoch)
+			w.electUpTo(p, epoch, b, c)
 			w.produce(p, values...)
 		}
 		writeInEpoch("the only copy")
@@ -150,6 +156,41 @@ func TestLateClassicFollowerSetsAReusedEpochAside(t *testing.T) {
 		w.equal(len(a.glob("*-0.before-*")), 1)
 		w.wantSetAside(a, "the only copy")
 	})
+}
+
+func TestLateClassicFollowerIsComparedAfterASwitch(t *testing.T) {
+	for _, phase := range []seal.Phase{seal.Phase1, seal.Phase2} {
+		directed(t, func(w *world, a, b, c *machine) {
+			p, same := w.createOn("t", nil, b, c, a), w.createOn("same", nil, b, c, a)
+			w.produce(p, "first")
+			w.produce(same, "unchanged")
+			w.sleep(lease) // for the replicas
+			older, epoch := w.stores().clone(), p.row().Epoch+20
+			w.electUpTo(p, epoch, b, c)
+			w.produce(p, "the only copy")
+			w.sleep(lease)
+			w.rollBackAllBut(a, older)
+			w.startNodes(b, c)
+			w.awaitInSync(p, b, c)
+			w.electUpTo(p, epoch, b, c)
+			w.produce(p, "second")
+			release := func() {}
+			if phase == seal.Phase1 {
+				release = nodePair{world: w}.holdPuts(remote.TopicsPrefix)
+			}
+			for _, q := range []*partition{p, same} {
+				w.must(b.broker().Switch(w.ctx, q.topic.name, broker.SwitchOptions{AllowOfflineReplicas: true}))
+				w.awaitEqual("the phase", func() any { return w.awaitLeader(q).Identity().Seal.Phase }, phase)
+			}
+			w.startNodes(a)
+			w.await("the condition", func() bool { return a.shows("logs-set-aside") })
+			release()
+			w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
+			w.wantRecordsOn(a, p, atOffsets(0, "first", "second"))
+			w.equal(len(a.glob("*-0.before-*")), 1)
+			w.wantSetAside(a, "the only copy")
+		})
+	}
 }
 
 func TestReassignmentDropsNoLogThatARecoveryNeeds(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
@@ -286,14 +287,80 @@ func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (likeness, erro
 			}
 			return uploadedBatch(ctx, o.deps.Cache, o.place, index, v.log.Whole(), at)
 		}
-		if o.deps.ReadReplica == nil {
-			return batch.Header{}, errSilentLeader
-		}
-		page, err := o.deps.ReadReplica(ctx, o.id.Leader, o.id, local.Range{From: at, To: b.LogEnd})
-		if err == nil && page.Segment == (local.Range{}) {
-			err = errSilentLeader
-		}
-		return batchAt(page.Records, at), err
+		return o.deps.leaderBatch(ctx, o.id, local.Range{From: at, To: b.LogEnd})
 	})
 	return found, err
+}
+
+// leaderBatch returns the header of the first batch that the leader's disk has of a range.
+func (d Deps) leaderBatch(ctx context.Context, id Identity, want local.Range) (batch.Header, error) {
+	if d.ReadReplica == nil {
+		return batch.Header{}, errSilentLeader
+	}
+	page, err := d.ReadReplica(ctx, id.Leader, id, want)
+	if err == nil && page.Segment == (local.Range{}) {
+		err = errSilentLeader
+	}
+	return batchAt(page.Records, want.From), err
+}
+
+// compareClassicPart takes the place of doubtLog if the partition has switched before this replica has compared its
+// log. The replica check trusts leader epochs, and deletes what differs from them.
+func (s *state) compareClassicPart(o opening) error {
+	if o.deps.Rollbacks.Certain == 0 || s.id.alone() {
+		return nil
+	}
+	err := s.local.ContinuationCheckpoint(&s.continued)
+	if err != nil || s.continued.Followed >= o.deps.Rollbacks.Certain {
+		return err
+	}
+	own := seal.Replica{
+		Lineage: s.local.Lineage(), LogStart: max(s.local.LogStart(), s.wal.start), LogEnd: s.local.LogEnd(),
+	}
+	agreed, settled := s.id.Seal.Divergence(own), true
+	switch {
+	case !s.id.Seal.Switching() || !s.id.inSync():
+		if agreed, settled, err = s.checkClassicEnd(o, agreed); err != nil {
+			return err
+		}
+	case agreed < s.id.Seal.Offset && agreed < own.LogEnd: // the replica check keeps this log closed
+		return nil
+	default: // the switch has waited for this replica, so it has the sealed records
+	}
+	if err := s.setAsideFrom(agreed); err != nil || !settled {
+		return err
+	}
+	if err := s.noteFollowed(o.deps.Rollbacks.Certain); err != nil { // a log on a full disk must open to free space
+		s.log.Warn("failed to record the comparison of the local log with the sealed one", "err", err)
+	}
+	return nil
+}
+
+// checkClassicEnd compares the last classic batch below agreed with the sealed log. It returns the offset below which
+// the local log may stay. Unless settled is set, the next leader epoch must repeat this.
+func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset, settled bool, _ error) {
+	tail := localTail{
+		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: s.wal.start, To: min(agreed, s.id.Seal.Offset)},
+		logEnd: s.local.LogEnd(), epoch: tiers.NoEpoch, rewritten: s.compacted(),
+	}
+	defer tail.files.Drop()
+	// Until the bucket has the sealed log, only the leader does. It needs no copy from a follower.
+	needsProof := s.id.Seal.Switching() && s.id.Leader >= 0 && max(tail.offsets.From, tail.files.Start()) < tail.offsets.To
+	found, _, err := tail.compare(func(at tiers.Offset) (h batch.Header, err error) {
+		if h, err = s.bucketBatch(o, at); h.Length == 0 && needsProof {
+			o.outside(func() { h, err = o.deps.leaderBatch(o.ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset}) })
+		}
+		return h, err
+	})
+	switch {
+	case found == sameRecords:
+		return agreed, true, nil
+	case found == otherRecords, needsProof:
+		return 0, true, o.ctx.Err()
+	case s.id.Leader < 0: // the election must see this log
+		return agreed, false, nil
+	case err != nil:
+		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
+	}
+	return agreed, true, nil // the bucket has lost those records, so these may be their last copy
 }

@@ -57,6 +57,9 @@ func (s *state) resumeSealed(o opening) (err error) {
 	if o.continuation, err = s.applyContinuations(o); err != nil {
 		return err
 	}
+	if err := s.compareClassicPart(o); err != nil {
+		return err
+	}
 	keep, err := s.checkReplica(o)
 	if err == nil && keep {
 		err = s.noteIfAhead(o)
