@@ -69,13 +69,75 @@ func Recover(ctx context.Context, c Config, d RecoverDeps) (*RecoveryPlan, error
 	if err != nil {
 		return nil, err
 	}
-	if r.survey, err = recovery.Inspect(ctx, site); err != nil {
+	if err := r.choose(ctx, site); err != nil {
 		return nil, err
 	}
 	defer r.survey.Close()
-	if r.choice = recovery.Choose(r.survey.Facts); r.choice.FromBackup {
-		r.c.Bucket, r.d.Bucket = d.Backup, r.d.BackupBucket
+	refill, err := r.survey.FindRefill(ctx, r.choice)
+	switch {
+	case err != nil:
+		return nil, err
+	case refill != nil:
+		return r.refillFirst(ctx, site, refill)
 	}
+	return r.apply(ctx)
+}
+
+// choose surveys a site. If it succeeds, the caller must close r.survey.
+func (r *recoverer) choose(ctx context.Context, site recovery.Site) (err error) {
+	if r.survey, err = recovery.Inspect(ctx, site); err != nil {
+		return err
+	}
+	if r.choice = recovery.Choose(r.survey.Facts); r.choice.FromBackup {
+		r.c.Bucket, r.d.Bucket = r.d.Backup, r.d.BackupBucket
+	}
+	return nil
+}
+
+// refillFirst plans as if the bucket had the objects that only the backup has. It then copies them, and recovers.
+func (r *recoverer) refillFirst(
+	ctx context.Context, site recovery.Site, refill *recovery.Refill,
+) (*RecoveryPlan, error) {
+	r.survey.Close()
+	run := func(site recovery.Site, d RecoverDeps) (*RecoveryPlan, error) {
+		next := &recoverer{c: r.c, d: d}
+		if err := next.choose(ctx, site); err != nil {
+			return nil, err
+		}
+		defer next.survey.Close()
+		return next.apply(ctx)
+	}
+	refilled, preview := site, r.d
+	refilled.Bucket, preview.Bucket, preview.DryRun = refill.Preview(site.Bucket), refill.Preview(r.d.Bucket), true
+	var err error
+	if r.plan, err = run(refilled, preview); r.plan != nil {
+		refill.Describe(r.plan)
+	}
+	if err != nil || r.d.DryRun {
+		return r.plan, err
+	}
+	if err := r.confirm(); err != nil {
+		return r.plan, err
+	}
+	writable, err := verifiedBucket(ctx, "recover", r.d.Bucket, r.d.Log)
+	if err == nil {
+		err = refill.Copy(ctx, writable)
+	}
+	if err != nil {
+		return r.plan, err
+	}
+	confirmed := r.d
+	confirmed.Confirm = nil
+	final, err := run(site, confirmed)
+	if r.plan.Applied = err == nil; final != nil {
+		r.plan.Rebuild = final.Rebuild
+		r.plan.Extend(final)
+	}
+	return r.plan, err
+}
+
+// apply plans the chosen recovery, and performs it unless this is a dry run.
+func (r *recoverer) apply(ctx context.Context) (_ *RecoveryPlan, err error) {
 	switch r.choice.Action {
 	case recovery.Refuse:
 		return r.survey.Findings(r.choice), r.refuse()
@@ -100,7 +162,7 @@ type recoverer struct {
 
 // open opens the stores without changing them.
 func (r *recoverer) open(ctx context.Context) (site recovery.Site, err error) {
-	site = recovery.Site{FS: r.d.FS, Dir: r.c.DataDir, Shared: r.c.Control != ""}
+	site = recovery.Site{FS: r.d.FS, Dir: r.c.DataDir, Shared: r.c.Control != "", Defaults: r.c.Topics.Defaults}
 	if site.Shared {
 		site.Node, site.Disk = r.localDisk()
 		site.Database, err = r.openDatabase(ctx, r.c.Control, r.d.Store)

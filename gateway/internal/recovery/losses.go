@@ -32,11 +32,10 @@ type extent struct {
 	gen     tiers.HistoryGen
 	classic bool
 
-	known    seal.Range   // from the log start to the highest offset that is known to have been assigned
-	served   []seal.Range // by the bucket
-	inBackup []seal.Range // lost by the bucket, but a repair restores them
-	walEnd   tiers.Offset // of an object-first partition
-	walGaps  []seal.Range // whose WAL objects are missing
+	known   seal.Range   // from the log start to the highest offset that is known to have been assigned
+	served  []seal.Range // by the bucket
+	walEnd  tiers.Offset // of an object-first partition
+	walGaps []seal.Range // whose WAL objects are missing
 }
 
 // without returns the parts of the ranges that none of the others covers, in order.
@@ -146,7 +145,7 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 			e.known.End = max(e.known.End, tail.End)
 		}
 	}
-	var absent []tiers.RemoteSegment
+	s.absent = 0
 	err = control.ScanState(ctx, s.store, func(_ control.State, rows iter.Seq2[tiers.RemoteSegment, error]) error {
 		for row, err := range rows {
 			switch e := extents[row.Partition]; {
@@ -156,22 +155,11 @@ func (s *Survey) storedExtents(ctx context.Context, c Choice, commits *wal.Recov
 			case inSource[row.ID]:
 				e.served = extend(e.served, seal.Range{From: row.Base, End: row.End})
 			default:
-				absent = append(absent, row)
+				s.absent++
 			}
 		}
 		return nil
 	})
-	if err == nil && len(absent) > 0 && !c.FromBackup && s.Backup.State == Round {
-		var inBackup map[tiers.SegmentID]bool
-		inBackup, err = s.backup.segments(ctx)
-		for _, row := range absent {
-			e := extents[row.Partition]
-			if inBackup[row.ID] {
-				e.inBackup = extend(e.inBackup, seal.Range{From: row.Base, End: row.End})
-			}
-		}
-	}
-	s.absent = len(absent)
 	var all []extent
 	for e := range maps.Values(extents) {
 		all = append(all, *e)
@@ -216,9 +204,7 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 		if !s.Shared {
 			missing = s.consultDisk(e, checkpoints, committed[e.id])
 		}
-		lost := without(missing, e.inBackup)
-		s.repairable = s.repairable || !slices.Equal(lost, missing)
-		for _, r := range lost {
+		for _, r := range missing {
 			loss := Loss{Topic: e.topic, Partition: e.id.Index, Start: r.From, End: r.End}
 			if s.Shared {
 				p.Unconfirmed = append(p.Unconfirmed, loss)

@@ -15,7 +15,7 @@ import (
 // Plan describes a recovery. Arrays in its JSON form are never null.
 type Plan struct {
 	Found []Finding `json:"found"`
-	// Action is "start" if nothing changes before the next start, "take-over", "rebuild" or "refuse".
+	// Action is "start" if the database stays as it is, "take-over", "rebuild" or "refuse".
 	Action Action `json:"action"`
 	// Summary describes the action. It is empty after a refusal, and if there is nothing to recover.
 	Summary string `json:"summary"`

@@ -82,10 +82,13 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 			p.Found[2].Detail = "it lacks " + human.Count(s.absent, "segment")
 		}
 	}
-	var nodes []tiers.NodeID
+	s.addSteps(p, c, s.memberIDs())
+	return p, nil
+}
+
+func (s *Survey) memberIDs() (nodes []tiers.NodeID) {
 	for _, n := range s.members.Nodes {
 		nodes = append(nodes, n.ID)
 	}
-	s.addSteps(p, c, nodes)
-	return p, nil
+	return nodes
 }

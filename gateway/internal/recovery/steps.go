@@ -23,8 +23,7 @@ func nodeList(ids []tiers.NodeID) string {
 // addSteps adds what the operator does afterwards. A cluster awaits the given nodes.
 func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 	if s.site.BackupURL == "" && len(p.Lost)+len(p.Unconfirmed) > 0 {
-		p.Notes = append(p.Notes, "if you have a backup, repeat this command with --backup before you continue; "+
-			"a later repair cannot restore the records in its write-ahead log")
+		p.Notes = append(p.Notes, "if you have a backup, repeat this command with --backup before you continue")
 	}
 	var first []string
 	if c.FromBackup {
@@ -49,8 +48,8 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 	add(true, strings.Join(append(first, start), ", and "))
 	add((s.absent > 0 || s.absentWAL) && c.Action == Start && !s.marked,
 		"run `strandline verify`, which uploads what a disk still has")
-	add(s.repairable, fmt.Sprintf("run `strandline bucket copy '%s' --repair`, which restores the segments that only "+
-		"the backup has", s.backup.url))
+	add(s.Backup.State == Round && !c.FromBackup && len(p.Lost)+len(p.Unconfirmed) > 0, fmt.Sprintf(
+		"run `strandline bucket copy '%s' --repair`, which looks for the lost offsets in other objects", s.backup.url))
 	add(true, "follow `strandline status` until `strandline status --check` passes"+
 		map[bool]string{true: "; if no other copy has the lost offsets, it shows how to accept their loss"}[len(p.Lost) > 0])
 	add(s.tailLost, "restart the idempotent producers of classic topics")

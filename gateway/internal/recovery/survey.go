@@ -40,6 +40,8 @@ type Site struct {
 	HasDirs bool
 	// LastLocation is the stale.Location of the bucket that it last used, or "".
 	LastLocation string
+	// Defaults are the topic settings of the configuration.
+	Defaults map[string]string
 
 	// A cluster has these databases. Each is nil if it is not given or has no tables.
 	Shared             bool
@@ -77,11 +79,10 @@ type Survey struct {
 	copies         compare.Result // of the bucket with the backup
 
 	// What counting the losses has found.
-	absent     int  // segments that have a row, and are not in the bucket
-	absentWAL  bool // the bucket lacks WAL objects whose records are in no segment
-	behind     int  // partitions whose local log ends too early
-	repairable bool // the backup has records that the bucket has lost
-	tailLost   bool // classic partitions may have lost their newest records
+	absent    int  // segments that have a row, and are not in the bucket
+	absentWAL bool // the bucket lacks WAL objects whose records are in no segment
+	behind    int  // partitions whose local log ends too early
+	tailLost  bool // classic partitions may have lost their newest records
 
 	beyondWAL []string // the object-first topics with local records whose commits are lost
 	rewinds   []string // describes the groups that are beyond the end of a single node's log

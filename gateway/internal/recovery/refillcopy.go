@@ -1,0 +1,105 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/scanner"
+)
+
+// parallelCopies bounds the objects that are copied at once.
+const parallelCopies = 4
+
+// Copy stores the objects in the bucket. It skips those that are damaged in the backup, so that the recovery which
+// follows names their records as lost. An interruption can leave half of a segment, which a repeat completes.
+func (r *Refill) Copy(ctx context.Context, to remote.Bucket) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelCopies)
+	for _, o := range r.objects {
+		g.Go(func() error {
+			body := scanner.Body(ctx, r.from, o)
+			crc, err := remote.BodyCRC32C(body)
+			if errors.Is(err, remote.ErrChecksum) || errors.Is(err, remote.ErrNotFound) || err == nil && crc != o.CRC32C {
+				return nil
+			}
+			if err != nil {
+				return unreachable(r.from.url, err)
+			}
+			_, err = to.Put(ctx, o.Key, remote.WithCRC(body, crc), remote.PutOptions{})
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+// Preview returns a bucket that reads like b after the copy.
+func (r *Refill) Preview(b remote.Bucket) remote.Bucket { return refilled{b, r} }
+
+type refilled struct {
+	remote.Bucket
+	refill *Refill
+}
+
+func (b refilled) holder(key string) remote.Bucket {
+	byKey := func(o remote.Object, key string) int { return cmp.Compare(o.Key, key) }
+	if _, copied := slices.BinarySearchFunc(b.refill.objects, key, byKey); copied {
+		return b.refill.from
+	}
+	return b.Bucket
+}
+
+func (b refilled) Get(ctx context.Context, key string, r remote.Range) (io.ReadCloser, remote.Object, error) {
+	return b.holder(key).Get(ctx, key, r)
+}
+
+func (b refilled) ReadAt(ctx context.Context, key string, dst []byte, off int64) (int, error) {
+	return b.holder(key).ReadAt(ctx, key, dst, off)
+}
+
+func (b refilled) Stat(ctx context.Context, key string) (remote.Object, error) {
+	return b.holder(key).Stat(ctx, key)
+}
+
+func (b refilled) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {
+	return func(yield func(remote.Object, error) bool) {
+		added := b.added(o)
+		for own, err := range b.Bucket.List(ctx, o) {
+			for ; err == nil && len(added) > 0 && added[0].Key <= own.Key; added = added[1:] {
+				if added[0].Key < own.Key && !yield(added[0], nil) {
+					return
+				}
+			}
+			if !yield(own, err) || err != nil {
+				return
+			}
+		}
+		for _, next := range added {
+			if !yield(next, nil) {
+				return
+			}
+		}
+	}
+}
+
+// added returns the listing of the copied objects alone.
+func (b refilled) added(o remote.ListOptions) (listed []remote.Object) {
+	last := o.StartAfter
+	for _, next := range b.refill.objects {
+		rest, under := strings.CutPrefix(next.Key, o.Prefix)
+		if dir, _, nested := strings.Cut(rest, "/"); nested && o.Delimiter != "" {
+			next = remote.Object{Key: o.Prefix + dir + "/", IsPrefix: true}
+		}
+		if under && next.Key > last {
+			listed, last = append(listed, next), next.Key
+		}
+	}
+	return listed
+}
