@@ -102,7 +102,7 @@ type Options struct {
 	// ReadOnly, if set, is why a single node acknowledges no record or commit.
 	ReadOnly error
 
-	// Documents is where a cluster records accepted losses for its other replicas. It may be nil.
+	// Documents is where accepted losses are recorded. If it is nil, that capability of Store is used.
 	Documents control.DocumentStore
 	// Seals is the capability of Store that object-first topics need. Without it, or without a
 	// bucket, the node has classic topics only.

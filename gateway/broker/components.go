@@ -126,9 +126,9 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 		openings: make(chan struct{}, o.OpenAtOnce), reopens: token(), renewals: token(),
 		rows: rowsAsOf{turn: token()},
 	}
-	if o.Cluster != nil && o.Documents != nil {
+	if documents := b.host.documents(); documents != nil {
 		b.host.losses = &lossRecord{
-			documents: control.DocumentWriter{Store: o.Documents, Session: o.Session},
+			documents: control.DocumentWriter{Store: documents, Session: o.Session},
 			topics:    func() *Catalog { return b.Catalog().WithDeleted() },
 		}
 	}

@@ -98,8 +98,8 @@ func (r *lossRecord) expired(l acceptedloss.Loss) bool {
 	return p.Gen > l.Gen || p.Gen == l.Gen && p.LogStart >= l.End
 }
 
-// announceLosses begins a new leader epoch if the current one has accepted a loss, because replicas drop such
-// records when they take their roles. That also reaches one that runs, but could not be asked for them.
+// announceLosses copies an accepted loss to the bucket. In a cluster it also begins a new leader epoch, because
+// replicas drop such records when they take their roles. That reaches one that runs, but could not be asked for them.
 func (b *Broker) announceLosses(ctx context.Context, tp tiers.TopicPartition) error {
 	s, err := b.host.slotOf(tp)
 	if err != nil || b.host.losses == nil {
@@ -114,7 +114,7 @@ func (b *Broker) announceLosses(ctx context.Context, tp tiers.TopicPartition) er
 	if err == nil && !recorded {
 		return nil
 	}
-	if err == nil {
+	if err == nil && b.o.Cluster != nil {
 		err = b.o.Cluster.RenewEpoch(ctx, id.ID, id.Epoch)
 	}
 	if err != nil {
@@ -123,6 +123,9 @@ func (b *Broker) announceLosses(ctx context.Context, tp tiers.TopicPartition) er
 	}
 	if err := b.Snapshot(ctx); err != nil { // an outage of the bucket must not keep a partition unreadable
 		b.o.Log.Warn("failed to copy an accepted loss to the bucket; the next snapshot will", "err", err)
+	}
+	if b.o.Cluster == nil {
+		return nil
 	}
 	return b.AwaitLeader(ctx, tp, id.Epoch)
 }

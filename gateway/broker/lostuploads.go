@@ -9,13 +9,19 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
+// documents returns nil if the control database has none.
+func (h *host) documents() control.DocumentStore {
+	if h.o.Documents != nil { // a cluster's Store hides that capability
+		return h.o.Documents
+	}
+	documents, _ := h.o.Store.(control.DocumentStore)
+	return documents
+}
+
 // readLostUploads reads how far the classic logs had been uploaded to a bucket that was lost. Only a promotion changes
 // that, and no node runs meanwhile.
 func (h *host) readLostUploads(ctx context.Context) error {
-	documents := h.o.Documents // a cluster's Store hides that capability
-	if documents == nil {
-		documents, _ = h.o.Store.(control.DocumentStore)
-	}
+	documents := h.documents()
 	if documents == nil {
 		return nil
 	}

@@ -259,7 +259,10 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 	d.SetAside = func(save func(dir string) error) error { return h.setAsideWith(id.ID, save) }
 	d.Recovering, d.Unelected = h.o.Recovering, id.Leader == noLeader
 	if h.losses != nil {
-		d.Losses, d.Continuations = h.losses, h.losses
+		d.Losses = h.losses
+		if h.o.Cluster != nil {
+			d.Continuations = h.losses
+		}
 	}
 	if h.o.ReadOnly != nil {
 		d.Outage = func() (reads, writes bool) { return true, false }

@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/storedlog"
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -32,55 +29,6 @@ func NewRepair(ctx context.Context, to *client.Client, from remote.Bucket) (*Rep
 		return nil, err
 	}
 	return &Repair{to, state, topics}, nil
-}
-
-// Segments restores the ranges of a partition that verification has found unreadable in the bucket. It returns
-// the offsets of the restored segments, and the reason for each range that remains.
-func (r *Repair) Segments(
-	ctx context.Context, p tiers.TopicPartition, unreadable []client.Unreadable, progress func(string),
-) (restored []Range, failures []error) {
-	for _, u := range unreadable {
-		if u.Tier != "remote" && u.Tier != "none" {
-			continue
-		}
-		var log *storedlog.Log
-		var rows []tiers.RemoteSegment
-		if t := r.topics[p.Topic]; t != nil && int(p.Partition) < len(t.Logs) {
-			log = t.Logs[p.Partition]
-			for piece := range log.Pieces(tiers.Offset(u.From), tiers.Offset(u.End)) {
-				rows = append(rows, piece.Segment)
-			}
-		}
-		end := tiers.Offset(u.From)
-		for _, row := range rows {
-			end = max(end, row.End)
-		}
-		if end < tiers.Offset(u.End) {
-			err := fmt.Errorf("the backup has no segment for offsets [%d,%d)", end, u.End)
-			if log != nil && log.WAL != nil && log.WALStart < tiers.Offset(u.End) && end < log.Truth.Bound {
-				err = fmt.Errorf("%w, but its write-ahead log has records there; `strandline import --from-bucket` "+
-					"restores them as a new topic", err)
-			}
-			failures = append(failures, err)
-		}
-		together := max(len(rows), 1) // the backup may have the segments from which the lost one was merged
-		if u.Tier == "none" {
-			together = 1
-		}
-		for some := range slices.Chunk(rows, together) {
-			from, end := max(some[0].Base, tiers.Offset(u.From)), min(some[len(some)-1].End, tiers.Offset(u.End))
-			progress(fmt.Sprintf("restoring offsets [%d,%d)", from, end))
-			body, w := io.Pipe()
-			go func() { _ = w.CloseWithError(log.WriteSegments(ctx, w, some)) }() // it returns nil
-			err := r.api.RepairSegment(ctx, p.Topic, p.Partition, body)
-			if err = errors.Join(err, body.Close()); err != nil {
-				failures = append(failures, fmt.Errorf("offsets [%d,%d) were not restored: %w", from, end, err))
-				continue
-			}
-			restored = append(restored, Range{int64(from), int64(end)})
-		}
-	}
-	return restored, failures
 }
 
 // Policies restores the modules and data sets that the topics use and the node has lost. missing is what the

@@ -30,7 +30,7 @@ type AcceptedLoss struct {
 	SetAside bool
 }
 
-// LossRecord stores the accepted losses of a cluster's partitions.
+// LossRecord stores accepted losses, for the other replicas and for repairs from a backup.
 type LossRecord interface {
 	// AcceptedLosses returns at least the losses that were accepted before the leader epoch of id.
 	AcceptedLosses(ctx context.Context, id Identity) ([]AcceptedLoss, error)
@@ -98,7 +98,7 @@ func (d Deps) storeLosses(ctx context.Context, id Identity, losses []AcceptedLos
 		return nil
 	}
 	if err := d.Losses.RecordLosses(ctx, id, losses); err != nil {
-		return tiers.E(tiers.Other, opAcceptLoss, id.Name.String(), "record the loss for the other replicas: %w", err)
+		return tiers.E(tiers.Other, opAcceptLoss, id.Name.String(), "record the loss: %w", err)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (d Deps) storeLosses(ctx context.Context, id Identity, losses []AcceptedLos
 // dropAcceptedLosses removes the records that a leader has given up from the local log. If that fails, the replica
 // must not open, because it could serve them, and an erase request would miss them.
 func (s *state) dropAcceptedLosses(o opening) error {
-	if o.deps.Losses == nil {
+	if o.deps.Losses == nil || s.id.alone() {
 		return nil
 	}
 	losses, err := o.deps.Losses.AcceptedLosses(o.ctx, s.id)

@@ -256,6 +256,7 @@ type Owner struct {
 	appendBudgetSize int64
 	cleaning         *semaphore.Weighted // held by a compaction pass or a step of an excision
 	losses           cleaner.Losses
+	offered          atomic.Pointer[repair.Source] // by a backup, in place of damaged WAL objects
 	cleanerQueue     *jobs.Cleaner
 	transactions     *openTransactions
 

@@ -121,6 +121,26 @@ func (o repairHost) RecordLoss(ctx context.Context, v *view.View, lost ...local.
 	return o.deps.recordLoss(ctx, o.id, v.Lineage, v.Compacted, lost...)
 }
 
+func (o repairHost) Removals(ctx context.Context, v *view.View) (out repair.Removals, err error) {
+	var losses []AcceptedLoss
+	var continuations []Continuation
+	if o.deps.Losses != nil {
+		losses, err = o.deps.Losses.AcceptedLosses(ctx, o.id)
+	}
+	if err == nil && o.deps.Continuations != nil {
+		continuations, err = o.deps.Continuations.Continuations(ctx, o.id)
+	}
+	for _, l := range losses {
+		if v.Lineage.EpochFor(l.Offsets.To-1) == l.Epoch {
+			out.GivenUp = append(out.GivenUp, l.Offsets)
+		}
+	}
+	for _, c := range continuations {
+		out.Reassigned = append(out.Reassigned, tiers.EpochStart{Epoch: c.Epoch, Start: c.At})
+	}
+	return out, err
+}
+
 func (o repairHost) CloseActive(ctx context.Context, v *view.View) error {
 	return o.step(ctx, v, (*state).onRoll)
 }

@@ -48,11 +48,15 @@ func unreadCopy(cause error) error {
 	return fmt.Errorf("%w: %w", errCopyUnread, cause)
 }
 
-// readWALCopies repeats a read of a damaged WAL object on the other replicas' disks. It returns damage
-// if none has the records.
+// readWALCopies repeats a read of a damaged WAL object on the other replicas' disks, and on what a backup offers.
+// It returns damage if none has the records.
 func (o *Owner) readWALCopies(ctx context.Context, r wal.ReadRequest, damage error) ([]byte, error) {
 	o.wal.EndTurn() // a slow replica must not hold up other partitions
-	records, _, err := o.walCopies().Read(ctx, local.Range{From: r.From, To: r.End}, r.MaxBytes)
+	copies := o.walCopies()
+	if backup := o.offered.Load(); backup != nil {
+		copies.Replicas = append(copies.Replicas, *backup)
+	}
+	records, _, err := copies.Read(ctx, local.Range{From: r.From, To: r.End}, r.MaxBytes)
 	if len(records) == 0 {
 		return nil, cmp.Or(unreadCopy(err), damage)
 	}
@@ -125,6 +129,19 @@ func (o *Owner) repairWAL(ctx context.Context, repairs *[]string) error {
 		}
 	}
 	return unknown
+}
+
+func (o repairHost) WALDamage() (ranges []local.Range) {
+	for _, d := range o.withWALDamage(nil) {
+		ranges = append(ranges, local.Range{From: d.From, To: d.End})
+	}
+	return ranges
+}
+
+func (o repairHost) RepairWAL(ctx context.Context, backup repair.Source) error {
+	o.offered.Store(&backup)
+	defer o.offered.Store(nil)
+	return o.repairWAL(ctx, new([]string))
 }
 
 // replaceWALDamage uploads the damaged ranges that are in the local log, and returns where they end.

@@ -127,14 +127,11 @@ func diskFull() []client.Step {
 func (n Node) judgePartitions(l *list) {
 	for _, d := range n.Damage[:min(len(n.Damage), maxNamed)] {
 		name := argument(d.Partition)
-		steps := []client.Step{runOn("repair them from another tier or replica", "verify", name, "--deep")}
-		if d.Tier != "wal" { // that repair restores only segments
-			repair := "bucket copy BACKUP --repair --topic " + d.Partition.Topic
-			steps = append(steps, run("or restore them from a backup", repair))
-		}
 		l.add(RecordsUnreadable,
 			fmt.Sprintf("offsets [%d,%d) of %s are unreadable (tier %s): %s", d.From, d.End, d.Partition, d.Tier, d.Reason),
-			append(steps, lossy(runOn("if no copy is left, accept their loss", "topic reopen", name, "--accept-loss")))...)
+			runOn("repair them from another tier or replica", "verify", name, "--deep"),
+			run("or restore them from a backup", "bucket copy BACKUP --repair --topic "+d.Partition.Topic),
+			lossy(runOn("if no copy is left, accept their loss", "topic reopen", name, "--accept-loss")))
 	}
 	if more := len(n.Damage) - maxNamed; more > 0 {
 		l.add(RecordsUnreadable,
@@ -145,6 +142,8 @@ func (n Node) judgePartitions(l *list) {
 	for i, tp := range h.OfflineAt[:min(len(h.OfflineAt), maxNamed)] {
 		n.serious(l, PartitionOffline, h.Offline[i],
 			runOn("remove the cause, then open the partition", "topic reopen", argument(tp)),
+			recheck("if records are missing and you have a backup, stop all nodes, run `strandline recover --backup "+
+				"BACKUP` and start them"),
 			lossy(runOn("if records are missing and no copy is left, accept their loss",
 				"topic reopen", argument(tp), "--accept-loss")))
 	}

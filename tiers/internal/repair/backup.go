@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -18,10 +19,33 @@ import (
 
 // A backup can be older than an erasure, so its records must prove that they are the lost ones. For a
 // segment that still has its row, they must have that row's checksum, and the upload fails if a rewrite
-// replaces the row meanwhile. Offsets without a row, and parts of a segment, are restored only in a log that is never
-// rewritten.
+// replaces the row meanwhile. Offsets without a row, and parts of a segment, are restored only in a log that is
+// neither compacted nor erased, and without the records whose loss was accepted.
 
 const opRestore = "restore segment"
+
+// Removals describes the records that have left a log which is never rewritten.
+type Removals struct {
+	GivenUp []local.Range // their loss was accepted
+	// Reassigned has each leader epoch in which the log has continued after a rollback, with the offset from which
+	// the uploads of earlier leaders have other records.
+	Reassigned []tiers.EpochStart
+}
+
+func (r Removals) overrule(s tiers.RemoteSegment, h batch.Header) bool {
+	return slices.ContainsFunc(r.Reassigned, func(c tiers.EpochStart) bool {
+		return s.CopierEpoch < c.Epoch && h.Next() > c.Start
+	})
+}
+
+func (r Removals) givenUpIn(s tiers.RemoteSegment) (lost givenUp) {
+	for _, g := range r.GivenUp {
+		if g.From < s.End && s.Base < g.To {
+			lost = append(lost, g)
+		}
+	}
+	return lost
+}
 
 // FromBackup replaces one lost segment of a partition, or as much of it as a backup has. The stream has consecutive
 // segments that overlap it: for each, the size of its metadata object in four bytes, that object, and its records.
@@ -39,6 +63,19 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 	if first.Segment.Partition != id || first.Segment.Gen != gen {
 		return invalid(errors.New("the segment is from another topic of this name, or from before a purge"))
 	}
+	removed, err := p.Removals(ctx, v)
+	if err != nil {
+		return err
+	}
+	if s := first.Segment; p.lostInWAL(local.Range{From: s.Base, To: s.End}) && len(p.lostIn(v, s)) == 0 {
+		return p.restoreWAL(ctx, v, stream, first, removed)
+	}
+	return p.restoreSegment(ctx, v, stream, first, removed)
+}
+
+func (p *Pass) restoreSegment(
+	ctx context.Context, v *view.View, stream io.Reader, first *remote.SegmentMeta, removed Removals,
+) error {
 	row, part, err := p.lostRow(ctx, v, first.Segment)
 	if err != nil {
 		return err
@@ -49,7 +86,7 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 	}
 	defer out.Close()
 	served := local.Range{From: v.LogStart, To: part.End}
-	got, err := readSegments(stream, first, row, served, func(h batch.Header, b []byte) error {
+	got, err := readSegments(stream, first, row, served, removed, func(h batch.Header, b []byte) error {
 		if h.Next() <= part.Base {
 			return nil
 		}
@@ -58,7 +95,7 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 	if tiers.KindOf(err) == tiers.StorageFailed {
 		return err
 	} else if err != nil {
-		return invalid(err)
+		return tiers.E(tiers.InvalidRequest, opRestore, v.Place, "%w", err)
 	}
 	got.aborted = abortedWithin(got.aborted, local.Range{From: part.Base, To: part.End})
 	f, err := out.Finish(got.aborted)
@@ -79,16 +116,27 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 		}
 		return err
 	}
-	if got.equals(row) {
+	lost := removed.givenUpIn(part)
+	if got.equals(row) && (row.State == tiers.CopyFinished || len(lost) == 0) {
 		return store(part, f)
 	}
-	if err := p.admitPart(ctx, v, row, part, got); err != nil {
+	if err := p.admitPart(ctx, v, row, part, got, len(lost) > 0); err != nil {
 		return err
 	}
-	part.Base, part.End = got.run.From, got.run.To
+	part.Base, part.End = max(part.Base, got.run.From), got.run.To
 	part.Epochs = plan.SegmentLineage(row.Epochs, part.Base, part.End)
-	r := segmentRecords{ReaderAt: f.Log, size: f.Segment.Size, offsets: got.run, aborted: got.aborted, indexed: true}
-	return r.rewrite(ctx, v, p.NewID(), salvaged{}, func(_ *local.Cleaned, f *local.SegmentFiles) error {
+	r := segmentRecords{
+		ReaderAt: f.Log, size: f.Segment.Size, offsets: local.Range{From: part.Base, To: part.End},
+		aborted: got.aborted, indexed: true,
+	}
+	var found salvaged
+	if len(lost) > 0 {
+		r.givenUp, r.lineage = lost, part.Epochs
+		if found, err = r.salvage(ctx, nil); err != nil {
+			return err
+		}
+	}
+	return r.rewrite(ctx, v, p.NewID(), found, func(_ *local.Cleaned, f *local.SegmentFiles) error {
 		if p.Latest().Compacted {
 			return errOtherVersion(v)
 		}
@@ -97,16 +145,19 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 }
 
 // admitPart returns an error unless records that lack the checksum of a lost segment may take its place. A new leader
-// can upload a longer segment than the one in the backup. Its other offsets remain unreadable.
-func (p *Pass) admitPart(ctx context.Context, v *view.View, row, served tiers.RemoteSegment, got offered) error {
-	short := got.run.To < served.End
+// or a merge can upload a longer segment than the one in the backup. Its other offsets remain unreadable. hasLoss means
+// that a recorded loss explains why the segment was smaller.
+func (p *Pass) admitPart(
+	ctx context.Context, v *view.View, row, served tiers.RemoteSegment, got offered, hasLoss bool,
+) error {
+	short, sizeKnown := got.run.To < served.End, row.Size != tiers.StandInSize && !hasLoss
 	switch {
-	case row.State != tiers.CopyFinished, row.Generation > 0, v.Compacted:
+	case v.Compacted, got.flawed, got.run.To <= max(got.run.From, served.Base, v.LogStart):
 		return errOtherVersion(v)
-	case got.flawed, got.run.To <= max(got.run.From, v.LogStart):
-		return errOtherVersion(v)
-	case !short && got.run.From <= row.Base && served.End == row.End && row.Size != tiers.StandInSize:
-		return errOtherVersion(v) // the same offsets have other bytes, as after an accepted loss
+	case row.State != tiers.CopyFinished: // no tier has a segment
+		return nil
+	case sizeKnown && (got.size >= row.Size || !short && got.run.From <= row.Base && served.End == row.End):
+		return errOtherVersion(v) // the same offsets have other bytes, as after an earlier compaction
 	case short && row.HasAborted && got.producers == nil:
 		return errOtherVersion(v) // nothing would show which of its transactions the lost markers abort
 	}
@@ -115,6 +166,23 @@ func (p *Pass) admitPart(ctx context.Context, v *view.View, row, served tiers.Re
 		return nil
 	}
 	return cmp.Or(err, errOtherVersion(v)) // the damaged object may have records that the backup lacks
+}
+
+// abortUndecided begins the lost rest of a restored segment with abort markers. The backup can end inside a
+// transaction, and the segment had aborted some.
+func (p *Pass) abortUndecided(ctx context.Context, v *view.View, r *segmentRecords, lost local.Range) error {
+	before, err := p.producersBefore(ctx, v, lost.From)
+	if err != nil {
+		return err
+	}
+	for _, open := range before.Undecided() {
+		if lost.From < lost.To {
+			r.aborted = append(r.aborted, local.AbortedTxn{ProducerID: open.ID, First: open.OpenFrom, Last: lost.From})
+			lost.From++
+		}
+	}
+	r.indexed = true // no batch is left, or the disks have supplied the index
+	return nil
 }
 
 func errOtherVersion(v *view.View) error {
@@ -126,32 +194,38 @@ func errOtherVersion(v *view.View) error {
 func (p *Pass) lostRow(
 	ctx context.Context, v *view.View, s tiers.RemoteSegment,
 ) (row, part tiers.RemoteSegment, _ error) {
-	for _, d := range p.Damage.Current(v) {
-		if d.Tier == tierLocal || !d.overlaps(s.Base, s.End) {
-			continue
-		}
-		row, usable := v.Index.Get(d.segment)
-		if d.Tier == tierNone {
-			row = tiers.RemoteSegment{Base: s.Base, End: s.End, Epochs: s.Epochs, Size: s.Size, CRC32C: s.CRC32C}
-			usable = v.Tiered && !v.Compacted
-		}
-		part, known, err := p.servedPart(ctx, v, row)
-		if err != nil {
-			return row, part, err
-		}
-		if d.Tier == tierNone { // the offsets around the gap may have been given up since the backup
-			part.End = min(part.End, d.End)
-			if d.From > v.LogStart {
-				part.Base = max(part.Base, d.From)
-			}
-			part.Epochs = plan.SegmentLineage(row.Epochs, part.Base, part.End)
-		}
-		if !usable || !known || part.End <= max(part.Base, v.LogStart) {
-			return row, part, errOtherVersion(v)
-		}
-		return row, part, nil
+	lost := p.lostIn(v, s)
+	if len(lost) == 0 {
+		return s, s, tiers.E(tiers.Conflict, opRestore, v.Place, "offsets [%d,%d) are not known to be lost", s.Base, s.End)
 	}
-	return s, s, tiers.E(tiers.Conflict, opRestore, v.Place, "offsets [%d,%d) are not known to be lost", s.Base, s.End)
+	d := lost[0]
+	row, usable := v.Index.Get(d.segment)
+	if d.Tier == tierNone {
+		row = tiers.RemoteSegment{Base: s.Base, End: s.End, Epochs: s.Epochs, Size: s.Size, CRC32C: s.CRC32C}
+		usable = v.Tiered && !v.Compacted
+	}
+	part, known, err := p.servedPart(ctx, v, row)
+	if err != nil {
+		return row, part, err
+	}
+	if d.Tier == tierNone { // the offsets around the gap may have been given up since the backup
+		part.End = min(part.End, d.End)
+		if d.From > v.LogStart {
+			part.Base = max(part.Base, d.From)
+		}
+		part.Epochs = plan.SegmentLineage(row.Epochs, part.Base, part.End)
+	}
+	if !usable || !known || part.End <= max(part.Base, v.LogStart) {
+		return row, part, errOtherVersion(v)
+	}
+	return row, part, nil
+}
+
+// lostIn returns the lost segments and the gaps between segments that overlap s.
+func (p *Pass) lostIn(v *view.View, s tiers.RemoteSegment) []Damage {
+	return slices.DeleteFunc(p.Damage.Current(v), func(d Damage) bool {
+		return d.Tier == tierLocal || !d.overlaps(s.Base, s.End)
+	})
 }
 
 func readMeta(stream io.Reader) (*remote.SegmentMeta, error) {
@@ -177,7 +251,7 @@ type offered struct {
 // readSegments passes the batches of a stream that belong to row, and begin below served.To, to write. The metadata
 // m of the first segment has been read. The row's epochs can be wrong below served.From, the log start.
 func readSegments(
-	stream io.Reader, m *remote.SegmentMeta, row tiers.RemoteSegment, served local.Range,
+	stream io.Reader, m *remote.SegmentMeta, row tiers.RemoteSegment, served local.Range, removed Removals,
 	write func(batch.Header, []byte) error,
 ) (out offered, _ error) {
 	var b bytes.Buffer
@@ -193,7 +267,7 @@ func readSegments(
 				return out, err
 			}
 			foreign := h.Next() > served.From && row.Epochs.EpochFor(h.Last()) != h.LeaderEpoch
-			if h.BaseOffset < next || h.Next() > row.End || foreign {
+			if h.BaseOffset < next || h.Next() > row.End || foreign || removed.overrule(m.Segment, h) {
 				continue
 			}
 			next, out.size, out.crc = h.Next(), out.size+h.Size(), remote.UpdateCRC32C(out.crc, b.Bytes())

@@ -32,10 +32,25 @@ func FuzzBackupStream(f *testing.F) {
 		first, err := readMeta(stream)
 		if err == nil {
 			discard := func(batch.Header, []byte) error { return nil }
-			got, err = readSegments(stream, first, row, local.Range{To: row.End}, discard)
+			got, err = readSegments(stream, first, row, local.Range{To: row.End}, Removals{}, discard)
 		}
 		if got.run.To > row.End || bytes.Equal(raw, valid) && (err != nil || !got.equals(row)) {
 			t.Errorf("got %+v, %v", got, err)
 		}
 	})
+}
+
+func TestBackupHasNoRecordsAtOffsetsThatWereAssignedAgain(t *testing.T) {
+	records := slices.Concat(batch.Gap(0, 2, 0), batch.Gap(2, 5, 0))
+	row := tiers.RemoteSegment{End: 5, Epochs: tiers.Lineage{{}}, Size: int64(len(records))}
+	removed := Removals{Reassigned: []tiers.EpochStart{{Epoch: 4, Start: 2}}}
+	for uploader, want := range map[tiers.LeaderEpoch]tiers.Offset{3: 2, 4: 5} {
+		row.CopierEpoch = uploader
+		discard := func(batch.Header, []byte) error { return nil }
+		meta := &remote.SegmentMeta{Segment: row}
+		got, err := readSegments(bytes.NewReader(records), meta, row, local.Range{To: row.End}, removed, discard)
+		if err != nil || got.run.To != want {
+			t.Errorf("an upload of epoch %d supplies %v (%v), want it to end at %d", uploader, got.run, err, want)
+		}
+	}
 }

@@ -98,6 +98,12 @@ type Host interface {
 	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 	// RecordLoss makes the other replicas drop ranges that are about to be given up.
 	RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error
+	// Removals returns what the log has given up or replaced, and a backup may still have.
+	Removals(ctx context.Context, v *view.View) (Removals, error)
+	// WALDamage returns the offsets whose WAL objects are known to be damaged, in order.
+	WALDamage() []local.Range
+	// RepairWAL replaces those objects by a segment, as far as the disks and backup have their batches.
+	RepairWAL(ctx context.Context, backup Source) error
 	// Upload stores f as a new remote segment that reads prefer to like. If like is a part of a longer segment,
 	// that one is deleted, and rows without objects keep its other offsets.
 	Upload(ctx context.Context, v *view.View, like tiers.RemoteSegment, f *local.SegmentFiles) error
@@ -396,6 +402,7 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 	r.aborted, err = abortedIn(ctx, p.Cache, row)
 	r.aborted, r.indexed = abortedWithin(r.aborted, offsets), err == nil
 	row = part
+	lostIndex := !r.indexed
 	found, err := r.salvage(ctx, nil)
 	if err != nil {
 		return err
@@ -424,6 +431,11 @@ func (p *Pass) repairRemote(ctx context.Context, v *view.View, row tiers.RemoteS
 	}
 	if !r.indexed && !p.accept { // its aborted transactions are unknown, so it stays reported for a backup to restore
 		return nil
+	}
+	if lostIndex && row.Size == tiers.StandInSize && len(found.lost) > 0 && found.lost[0].From == row.Base {
+		if err := p.abortUndecided(ctx, v, &r, found.lost[0]); err != nil {
+			return err
+		}
 	}
 	return p.replace(ctx, v, row, r, found, how)
 }
