@@ -97,20 +97,16 @@ func (r *recoverer) choose(ctx context.Context, site recovery.Site) (err error) 
 // refillFirst plans as if the bucket had the objects that only the backup has. It then copies them, and recovers.
 func (r *recoverer) refillFirst(
 	ctx context.Context, site recovery.Site, refill *recovery.Refill,
-) (*RecoveryPlan, error) {
+) (_ *RecoveryPlan, err error) {
 	r.survey.Close()
-	run := func(site recovery.Site, d RecoverDeps) (*RecoveryPlan, error) {
-		next := &recoverer{c: r.c, d: d}
-		if err := next.choose(ctx, site); err != nil {
-			return nil, err
-		}
-		defer next.survey.Close()
-		return next.apply(ctx)
+	refilled, preview := site, &recoverer{c: r.c, d: r.d}
+	refilled.Bucket, preview.d.Bucket, preview.d.DryRun = refill.Preview(site.Bucket), refill.Preview(r.d.Bucket), true
+	if err := preview.choose(ctx, refilled); err != nil {
+		return nil, err
 	}
-	refilled, preview := site, r.d
-	refilled.Bucket, preview.Bucket, preview.DryRun = refill.Preview(site.Bucket), refill.Preview(r.d.Bucket), true
-	var err error
-	if r.plan, err = run(refilled, preview); r.plan != nil {
+	r.plan, err = preview.apply(ctx)
+	preview.survey.Close()
+	if r.plan != nil {
 		refill.Describe(r.plan)
 	}
 	if err != nil || r.d.DryRun {
@@ -123,13 +119,24 @@ func (r *recoverer) refillFirst(
 	if err == nil {
 		err = refill.Copy(ctx, writable)
 	}
+	rest := &recoverer{c: r.c, d: r.d}
+	if err == nil {
+		err = rest.choose(ctx, site)
+	}
 	if err != nil {
 		return r.plan, err
 	}
-	confirmed := r.d
-	confirmed.Confirm = nil
-	final, err := run(site, confirmed)
-	if r.plan.Applied = err == nil; final != nil {
+	defer rest.survey.Close()
+	asPlanned := rest.choice == preview.choice // a corrupt copy in the backup can lead to another action
+	if asPlanned {
+		rest.d.Confirm = nil
+	}
+	final, err := rest.apply(ctx)
+	if !asPlanned && (err != nil || final.Applied) {
+		return final, err
+	}
+	r.plan.Applied = err == nil
+	if final != nil {
 		r.plan.Rebuild = final.Rebuild
 		r.plan.Extend(final)
 	}

@@ -34,10 +34,7 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 			human.Fprintf(c.ErrOrStderr(), "[%d/%d] %s/%d: %s\n", i+1, len(results), r.Topic, r.Partition, text)
 		}
 		r.verify(ctx, api, f.deep, progress)
-		if r.repairSegments(ctx, repair, progress) {
-			r.Segments = 0
-			r.verify(ctx, api, false, progress)
-		}
+		r.repairSegments(ctx, api, repair, progress)
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -67,17 +64,43 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 
 const fromTheBackup = ": restored from the backup"
 
-// repairSegments reports whether it has restored any of the unreadable ranges.
-func (r *verifyResult) repairSegments(ctx context.Context, repair *importer.Repair, progress func(string)) bool {
+// repairSegments offers the backup's records for the unreadable ranges. The node may take only some of them, so
+// another verification decides what counts as restored.
+func (r *verifyResult) repairSegments(
+	ctx context.Context, api *client.Client, repair *importer.Repair, progress func(string),
+) {
 	partition := tiers.TopicPartition{Topic: r.Topic, Partition: r.Partition}
-	restored, failures := repair.Segments(ctx, partition, r.Unreadable, progress)
-	for _, offsets := range restored {
-		r.Repairs = append(r.Repairs, fmt.Sprintf("[%d,%d)%s", offsets.Start, offsets.End, fromTheBackup))
-	}
+	offered, failures := repair.Segments(ctx, partition, r.Unreadable, progress)
 	for _, err := range failures {
 		r.Notes = append(r.Notes, err.Error())
 	}
-	return len(restored) > 0
+	if len(offered) == 0 {
+		return
+	}
+	r.Segments = 0
+	r.verify(ctx, api, false, progress)
+	for _, offsets := range offered {
+		for _, part := range readableParts(offsets, r.Unreadable) {
+			r.Repairs = append(r.Repairs, fmt.Sprintf("[%d,%d)%s", part.Start, part.End, fromTheBackup))
+		}
+	}
+}
+
+// readableParts returns the parts of r that the bucket serves. unreadable must be in order.
+func readableParts(r importer.Range, unreadable []client.Unreadable) (parts []importer.Range) {
+	for _, u := range unreadable {
+		if u.Tier == "local" || u.From >= r.End {
+			continue
+		}
+		if u.From > r.Start {
+			parts = append(parts, importer.Range{Start: r.Start, End: u.From})
+		}
+		r.Start = max(r.Start, u.End)
+	}
+	if r.Start < r.End {
+		parts = append(parts, r)
+	}
+	return parts
 }
 
 // repairTrash restores what the trash has lost, and adds that to the results.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/gateway/importer"
 	wait "github.com/strandline-io/strandline/testenv/await"
 )
 
@@ -126,4 +127,15 @@ func TestRepairOfADeletedTopicsTrashSucceeds(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.shows("of the trash: restored from the backup", "bucket", "copy", url, "--repair")
+}
+
+func TestRepairReportsOnlyWhatBecameReadable(t *testing.T) {
+	unreadable := []client.Unreadable{
+		{From: 0, End: 12, Tier: "none"}, {From: 20, End: 30, Tier: "local"}, {From: 60, End: 70, Tier: "remote"},
+		{From: 100, End: 110, Tier: "remote"},
+	}
+	got := readableParts(importer.Range{Start: 10, End: 100}, unreadable)
+	if want := []importer.Range{{Start: 12, End: 60}, {Start: 70, End: 100}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }

@@ -73,15 +73,10 @@ func TestHistoryThatALostDuplicateDecidedOutlastsTheRebuild(t *testing.T) {
 	archived.bucket.Add(memory.Fault{
 		Ops: memory.OpRead, Key: remote.SegmentKey(source), Sticky: true, Err: remote.ErrDenied,
 	})
-	if _, rep := archived.mustRebuild(); rep.Whole() {
-		t.Errorf("the source cannot be read, but the report is whole: %+v", rep.Partitions[0])
+	_, _, err := archived.rebuild(rebuild.Options{})
+	if err == nil || !strings.Contains(err.Error(), "restore it and repeat") {
+		t.Errorf("the source cannot be read, but the rebuild returned %v", err)
 	}
-
-	c.bucket.Add(memory.Fault{Ops: memory.OpAny, Key: remote.SegmentKey(source), Sticky: true, Err: remote.ErrDenied})
-	if _, _, err := c.rebuild(rebuild.Options{}); err == nil || !strings.Contains(err.Error(), "restore it and repeat") {
-		t.Fatalf("the rebuild without access to the last intact segment returned %v", err)
-	}
-	c.bucket.Clear()
 
 	for _, rebuilds := range []string{"one rebuild", "another one, without the duplicate"} {
 		st, rep := c.mustRebuild()

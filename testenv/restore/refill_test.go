@@ -74,6 +74,8 @@ func TestRecoverFillsAGapThatAnEarlierRecoveryHasLeft(t *testing.T) {
 	if plan := s.recoverWith(nil, false); plan.Whole() {
 		t.Fatalf("the plan is %+v", plan)
 	}
+	metadata, _ := target.Bytes(lost[1])
+	s.put(lost[1], metadata) // as after an interrupted copy
 	if plan := s.recoverWith(target, false); !plan.Whole() {
 		t.Errorf("the plan is %+v", plan)
 	}

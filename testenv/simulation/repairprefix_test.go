@@ -135,3 +135,25 @@ func TestRecoverFindsASegmentThatIsPutBackAfterAPartialRepair(t *testing.T) {
 		w.wantValues(p, values...)
 	})
 }
+
+func TestRecoverOfAClusterCopiesLostObjectsFromTheBackup(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		values := numbered("value", 3)
+		p := w.createOn("t", settings{"diskless.enable": "true"}, a, b)
+		w.produce(p, values[0])
+		w.uploadAll(p, 1)
+		w.produce(p, values[1])
+		w.produce(p, values[2])
+		w.sleep(lease) // for the commit log
+		backup := w.firstRound(a)
+		w.createOn("later", nil, a)
+		w.crashNodes(a, b, c)
+		w.wipeNodes(a, b)
+		w.removeObjects("topics/")
+		w.removeObjects("wal/data/")
+		plan := w.applyRecover(w.newRecoverRun(backup))
+		w.require(plan.Whole() && len(plan.Unconfirmed) == 0 && plan.Bucket != backupURL, "the plan is %+v", plan)
+		w.startNodes(a, b, c)
+		w.wantValues(p, values...)
+	})
+}

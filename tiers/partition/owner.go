@@ -162,7 +162,7 @@ type Deps struct {
 	Registry  Registry
 	Policies  Policies   // nil if the node runs no retention policies
 	Keeper    Keeper     // nil if removals cannot be undone
-	Losses    LossRecord // nil on a single node
+	Losses    LossRecord // may be nil on a single node
 	Scheduler Scheduler
 	Cleaner   CleanerDeps
 	Cluster   string

@@ -5,6 +5,7 @@ package recovery
 // objects that were deleted on purpose.
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -48,14 +49,11 @@ func (s *Survey) FindRefill(ctx context.Context, c Choice) (*Refill, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.store == nil || s.Bucket.Age != compare.Older { // otherwise an erasure may have released the objects since
-		commits, err := wal.Recover(ctx, s.bucket)
-		if err != nil {
-			return nil, unreachable(s.bucket.url, err)
-		}
-		keys = append(keys, commits.Lacking()...)
+	inWAL, err := s.neededInWAL(ctx)
+	if err != nil {
+		return nil, err
 	}
-	slices.Sort(keys)
+	keys = slices.Compact(slices.Sorted(slices.Values(append(keys, inWAL...))))
 	r := &Refill{from: s.backup}
 	for _, key := range keys {
 		if o, ok := lacking[key]; ok {
@@ -86,6 +84,28 @@ func (s *Survey) addLacking(ctx context.Context, prefix string, lacking map[stri
 		delete(lacking, o.Key)
 	}
 	return nil
+}
+
+// neededInWAL returns the keys of the missing objects that the newest index of the WAL uses. An older one can name
+// objects that an erasure has released since.
+func (s *Survey) neededInWAL(ctx context.Context) ([]string, error) {
+	commits, err := wal.Recover(ctx, s.bucket)
+	if err != nil {
+		return nil, unreachable(s.bucket.url, err)
+	}
+	store, ok := s.store.(control.SealStore)
+	if !ok || s.Bucket.Age != compare.Older {
+		return commits.Lacking(), nil
+	}
+	checkpoint, entries, err := store.ReadWAL(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := commits.FromStore(ctx, s.bucket, checkpoint, entries)
+	if err != nil {
+		return nil, err
+	}
+	return cmp.Or(stored, commits).Lacking(), nil
 }
 
 // newestRows visits the rows of the newer of the database and the bucket's metadata, and returns the rest of that
@@ -169,10 +189,10 @@ func (s *Survey) withinGaps(
 	for key := range lacking {
 		name, foreign := remote.ParseKey(key)
 		open := gaps[history{name.Partition, name.Gen}]
-		if foreign != nil || !name.Meta || len(open) == 0 || name.Base >= open[len(open)-1].End {
+		if foreign != nil || len(open) == 0 || name.Base >= open[len(open)-1].End {
 			continue
 		}
-		m, err := s.backup.readMeta(ctx, key)
+		m, err := s.backup.readMeta(ctx, remote.MetaKey(name.Segment()))
 		if err != nil {
 			return nil, err
 		}
@@ -181,7 +201,7 @@ func (s *Survey) withinGaps(
 		}
 		needed := seal.Range{From: max(m.Segment.Base, partitions[name.Partition].LogStart), End: m.Segment.End}
 		if needed.From < needed.End && len(without([]seal.Range{needed}, open)) == 0 {
-			keys = append(keys, remote.SegmentKey(m.Segment), key)
+			keys = append(keys, remote.SegmentKey(m.Segment), remote.MetaKey(m.Segment))
 		}
 	}
 	return keys, nil

@@ -67,7 +67,7 @@ func (p *Pass) FromBackup(ctx context.Context, id tiers.PartitionID, gen tiers.H
 	if err != nil {
 		return err
 	}
-	if s := first.Segment; p.lostInWAL(local.Range{From: s.Base, To: s.End}) && len(p.lostIn(v, s)) == 0 {
+	if s := first.Segment; len(p.lostIn(v, s)) == 0 && overlapsAny(p.WALDamage(), local.Range{From: s.Base, To: s.End}) {
 		return p.restoreWAL(ctx, v, stream, first, removed)
 	}
 	return p.restoreSegment(ctx, v, stream, first, removed)

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -12,9 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// lostInWAL reports whether any offset of r is in a damaged WAL object.
-func (p *Pass) lostInWAL(r local.Range) bool {
-	return slices.ContainsFunc(p.WALDamage(), func(d local.Range) bool { return d.From < r.To && r.From < d.To })
+func overlapsAny(ranges []local.Range, r local.Range) bool {
+	return slices.ContainsFunc(ranges, func(d local.Range) bool { return d.From < r.To && r.From < d.To })
 }
 
 // restoreWAL lets the leader take the batches of damaged WAL objects from a stream, as it would from a replica.
@@ -45,9 +45,16 @@ func (p *Pass) restoreWAL(
 		}
 		return Page{}, nil
 	})
-	if err == nil && p.lostInWAL(offsets) {
-		return tiers.E(tiers.Conflict, opRestore, v.Place, "the write-ahead log is restored in order, and the backup "+
-			"lacks offset %d; if you accept that loss, you also give up the later offsets", p.WALDamage()[0].From)
+	left := p.WALDamage()
+	switch now := p.Latest(); {
+	case err != nil || now.Err != nil:
+		return cmp.Or(err, now.Err)
+	case !overlapsAny(left, offsets):
+		return nil
+	case now.LocalLogEnd >= left[0].To:
+		return tiers.E(tiers.Conflict, opRestore, v.Place, "the records are back on disk, but replace the damaged "+
+			"objects only once the earlier offsets are repaired or given up; then run `strandline verify`")
 	}
-	return err
+	return tiers.E(tiers.Conflict, opRestore, v.Place, "the write-ahead log is restored in order, and no copy has "+
+		"offset %d; accepting that loss also gives up the later damaged offsets", max(left[0].From, p.Latest().LocalLogEnd))
 }
