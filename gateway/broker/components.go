@@ -62,6 +62,7 @@ type host struct {
 	reopens       chan struct{}              // requests a check for failed partitions
 	renewals      chan struct{}              // wakes renewLoop
 	found         map[tiers.PartitionID]bool // the partition directories at startup
+	installed     bool                       // the first catalog is in place; guarded by the token
 	aside         atomic.Pointer[[]AsideLog]
 	lostUploads   map[tiers.PartitionID]promotion.Tail // read at startup
 	retiring      retirements

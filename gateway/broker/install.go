@@ -54,6 +54,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 	next := newCatalog(entries)
 	gone := h.dropped(old, next)
 	h.catalog.Store(next)
+	h.installed = true
 	for _, s := range fresh {
 		if s.onDisk.Load() {
 			h.begin(s, nil, nil)
@@ -147,19 +148,22 @@ func (h *host) inherit(s *slot) bool {
 	return false
 }
 
-// remember copies the acknowledged offset and the log start from a closed slot, to verify the
+// remember copies the offsets that a closed slot has reached and its log start, to verify the
 // reopened log. It also continues the backoff, since a failed leader reopens in a new slot.
 func (s *slot) remember(was *slot, now time.Time) {
 	was.mu.Lock()
 	acked, started, closedAt, relapse := was.acked, was.started, was.closedAt, was.relapse
+	durable := was.durable
 	was.mu.Unlock()
 	if o := was.state.Load().leaving; o != nil {
 		v := o.View()
 		acked, started, closedAt = max(acked, v.HighWatermark), max(started, v.LogStart), now
+		durable = v.DurableEnd
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.acked, s.started, s.closedAt, s.relapse = acked, started, closedAt, relapse
+	s.durable = durable
 	s.epochUsed.Store(was.epochUsed.Load() && was.identity.Epoch == s.identity.Epoch) // as after a failed purge
 }
 

@@ -129,6 +129,7 @@ func (h *host) replace(s *slot, broken *partition.Owner, why error) bool {
 	}
 	s.mu.Lock()
 	s.closedAt, s.started = h.o.Now(), max(s.started, broken.View().LogStart)
+	s.durable = broken.View().DurableEnd
 	s.mu.Unlock()
 	return wait == 0 || s.rest(wait)
 }
@@ -165,7 +166,7 @@ func (h *host) tryOpen(s *slot) (requests []chan error, err error) {
 	s.mu.Lock()
 	requests, s.waiting = s.waiting, nil
 	id, config, deps, closedAt, started := s.identity, s.config, h.deps(s.identity), s.closedAt, s.started
-	deps.Acknowledged = s.acked
+	deps.Acknowledged, deps.DurableEnd = s.acked, s.durable
 	if s.accepted != nil {
 		deps.AcceptLoss, deps.ReplicaEnd = true, s.accepted.replicaEnd
 		deps.ReplicaLineage = s.accepted.replicaLineage
@@ -209,7 +210,8 @@ func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opene
 	if was := s.state.Load(); was.offline {
 		h.o.Log.Info("partition is back online", "partition", s.identity.Name.String(), "log_end", owner.View().LogEnd)
 	}
-	s.openedAt, s.logged, s.acked, s.accepted = h.o.Now(), "", 0, nil
+	s.openedAt, s.logged, s.accepted = h.o.Now(), "", nil
+	s.acked, s.durable = 0, 0
 	s.epochUsed.Store(true)
 	s.state.Store(&slotState{owner: owner})
 	h.ownersChanged.Broadcast()

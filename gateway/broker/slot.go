@@ -55,6 +55,7 @@ type slot struct {
 	attempts chan struct{} // closed when the attempts in progress have ended; nil if there are none
 	waiting  []chan error  // requests that wait for the result of the next attempt
 	acked    tiers.Offset  // end of the records that this process has acknowledged
+	durable  tiers.Offset  // see partition.Deps.DurableEnd
 	started  tiers.Offset  // the log start that the last owner served
 	closedAt time.Time     // when the last owner closed; zero if there was none
 	openedAt time.Time     // when the partition last opened

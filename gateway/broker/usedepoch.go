@@ -29,8 +29,10 @@ func (h *host) checkEpoch(s *slot) error {
 
 // usedBeforeStart reports whether the node's previous process may have served the epoch of a partition's first slot.
 // A start ends the node's epochs, but a purge or switch that is not in the bucket yet hides that from the catalog.
+// A partition of the first catalog counts even without a directory, which may have been deleted.
 func (h *host) usedBeforeStart(s *slot) bool {
-	return h.found[s.identity.ID] && h.o.Cluster.View().Ended(s.identity.ID, s.identity.Epoch)
+	existed := !h.installed || h.found[s.identity.ID]
+	return existed && h.o.Cluster != nil && h.o.Cluster.View().Ended(s.identity.ID, s.identity.Epoch)
 }
 
 // renewLoop ends the epochs that checkEpoch has rejected. They share a transaction, because a disk failure reopens

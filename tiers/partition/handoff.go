@@ -149,7 +149,7 @@ func (s *state) reconcile(o opening) error {
 	if err := s.dropAcceptedLosses(o); err != nil {
 		return err
 	}
-	if err := s.checkComplete(s.local.LogEnd(), o.deps.Acknowledged); err != nil {
+	if err := s.checkComplete(s.local.LogEnd(), max(o.deps.Acknowledged, o.deps.DurableEnd)); err != nil {
 		s.damage.Save(s.local)
 		return err
 	}

@@ -205,6 +205,9 @@ type Deps struct {
 	// continues at this offset.
 	Acknowledged tiers.Offset
 	AcceptLoss   bool
+	// DurableEnd is the View.DurableEnd of that owner, or 0. The records below it may have been committed without
+	// its knowledge, so a log that lacks some must leave the ISR, unless it is the last one there.
+	DurableEnd tiers.Offset
 	// Recovering reports whether the WAL may be older than the disks, and the longest log of a sealed partition leads.
 	// The WAL then continues after that log, and takes no direct appends before. A gap is filled from any replica.
 	// It must not block, and may be nil.

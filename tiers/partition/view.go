@@ -31,6 +31,10 @@ type View struct {
 	LocalLogEnd tiers.Offset
 	WAL         WALView // zero unless the partition is sealed
 
+	// DurableEnd is the end of the local records that are as durable as the ack mode requires. Other replicas
+	// may rely on this one to have them. It keeps its last value once Err is set.
+	DurableEnd tiers.Offset
+
 	log view.View // what the packages that work outside the loop see
 
 	excisions excisionLevels
@@ -99,6 +103,7 @@ func (s *state) onView() *View {
 		log.OutdatedEnd, log.Gaps = s.outdatedFor(log)
 		log.Settled = s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
+		v.DurableEnd = v.LocalLogEnd
 		v.doubt = s.doubt
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.WAL = WALView{log.WALStart, s.wal.status.Bytes, cmp.Or(s.consolidator.failure(), s.pruner.failure())}
@@ -113,7 +118,8 @@ func (s *state) onView() *View {
 		s.local.Expose()
 	} else if old := s.view; old != nil {
 		*log = view.View{Watermarks: old.Watermarks, Authority: old.log.Authority, LocalLineage: old.log.LocalLineage, Index: old.log.Index}
-		if v.Watermarks = old.Watermarks; s.ended == nil {
+		v.Watermarks, v.DurableEnd = old.Watermarks, old.DurableEnd
+		if s.ended == nil {
 			v.lag = old.lag // uploads have stopped, but the backlog remains
 		}
 	}
