@@ -43,7 +43,8 @@ type conn struct {
 	first     firstBatches
 	flow      wal.Flow
 
-	follower followerSession // of a peer; only the handler uses it
+	follower  followerSession                 // of a peer; only the handler uses it
+	amendable atomic.Pointer[followerSession] // the same session, for the reader
 
 	accepted time.Time
 	silent   *list.Element // in half.silent until the first request; nil if the listener allows no silence
@@ -152,6 +153,13 @@ func (c *conn) read(frames chan<- frame) {
 		if err != nil {
 			c.end(err)
 			return
+		}
+		if c.listener.Trust != nil && isAmendment(f) { // the handler may be waiting for it
+			if err := c.amend(f); err != nil {
+				c.end(err)
+				return
+			}
+			continue
 		}
 		if first && c.silent != nil {
 			c.srv.endSilence(c)

@@ -123,7 +123,7 @@ func (a *fetchResponse) abortedList(e *fetchEncoder, p *pull) {
 }
 
 // partitionTags encodes the diverging epoch (tag 0), the leader (tag 1) and, for a follower, the
-// bounds of the log.
+// bounds of the log and the mark of unsynced records.
 func (e *fetchEncoder) partitionTags(p *pull) {
 	if !e.flex {
 		return
@@ -140,6 +140,9 @@ func (e *fetchEncoder) partitionTags(p *pull) {
 	}
 	erased := p.beyond != nil && p.beyond.Erasure > 0
 	if erased {
+		n++
+	}
+	if p.unsynced {
 		n++
 	}
 	e.out = append(e.out, n)
@@ -162,6 +165,9 @@ func (e *fetchEncoder) partitionTags(p *pull) {
 	if erased {
 		e.out = append(binary.AppendUvarint(e.out, excisionTag), 8)
 		e.int64(p.beyond.Erasure)
+	}
+	if p.unsynced {
+		e.out = append(binary.AppendUvarint(e.out, overlapTag), 0)
 	}
 }
 

@@ -35,6 +35,7 @@ type pull struct {
 	aborted   []aborted
 	diverging *partition.EpochEnd
 	beyond    *partition.Beyond // set only for a follower
+	unsynced  bool              // as is this; see partition.Followed
 	follower  *tiers.NodeID     // the replica that the consumer should fetch from instead
 
 	rank      int64 // in the connection's line

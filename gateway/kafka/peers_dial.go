@@ -89,8 +89,8 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// peer is a connection to a leader. It is not safe for concurrent use, and is unusable after an
-// error.
+// peer is a connection to a leader. It is not safe for concurrent use, except for Amend, and is
+// unusable after an error.
 type peer struct {
 	d     Dialer
 	to    tiers.NodeID
@@ -100,6 +100,10 @@ type peer struct {
 	corr  int32
 	out   []byte // the last request
 	in    []byte // the last response; decoded values point into it
+
+	session  int32       // the ID in the last response
+	overlaps bool        // requests have overlapTag
+	spare    chan []byte // buffers that KeepRecords has taken from in, and that are free again
 }
 
 func (p *peer) Close() error {

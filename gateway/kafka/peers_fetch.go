@@ -11,12 +11,13 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Fetch between nodes uses v17 of the client API, with three differences (docs/internals/format/peers.md):
+// Fetch between nodes uses v17 of the client API, with four differences (docs/internals/format/peers.md):
 //
 //   - Partitions without changes are omitted from the response. A fetch session belongs to the
 //     connection, and a partition leaves it whenever it is reported (replica.Session).
 //   - OFFSET_OUT_OF_RANGE (1) and OFFSET_MOVED_TO_TIERED_STORAGE (109) include the bounds of the
 //     leader's log in a custom tagged field.
+//   - The syncs of leader and follower can overlap (peers_overlap.go).
 //   - It is served only on the inter-node listener, and only to the authenticated node.
 
 // peerFetch is the Fetch version that nodes use.
@@ -24,21 +25,25 @@ const peerFetch int16 = 17
 
 // A connection has at most one session and one request in flight, so neither needs a number.
 const (
-	peerSessionID int32 = 1
+	peerSessionID        int32 = 1
+	peerSessionAmendable int32 = 2 // replaces peerSessionID if the request has overlapTag
 
 	peerSessionNone     int32 = -1 // the session epochs
 	peerSessionBegin    int32 = 0
 	peerSessionContinue int32 = 1
+	peerSessionAmend    int32 = 2
 )
 
 // followerSession is the server's view of a *replica.Session.
 type followerSession interface {
 	Serve(ctx context.Context, r replica.Request) []replica.Report
+	Amend(fs []replica.Fetch)
 	Close()
 }
 
 func (c *conn) endFollowerSession() {
 	if c.follower != nil {
+		c.amendable.Store(nil)
 		c.follower.Close()
 		c.follower = nil
 	}
@@ -57,6 +62,7 @@ func (s *Server) follow(c *call) response {
 	case peerSessionBegin:
 		c.conn.endFollowerSession()
 		c.conn.follower = s.dir.FollowerSession()
+		c.conn.amendable.Store(new(c.conn.follower))
 	default:
 		if c.conn.follower == nil {
 			return rejectFetch(req.Version, nil, codeSessionNotFound)
@@ -67,6 +73,7 @@ func (s *Server) follow(c *call) response {
 	var held []buffer
 	r := replica.Request{
 		From: from, Fetches: fetches(req), MaxBytes: min(int(req.MaxBytes), s.lim.ReplicaMaxBytes), Wait: s.fetchWait(req.MaxWaitMillis),
+		Unsynced: hasOverlapTag(&req.UnknownTags),
 		Alloc: func(n int) []byte {
 			held = append(held, s.buffers.get(n))
 			return held[len(held)-1].bytes()
@@ -76,6 +83,9 @@ func (s *Server) follow(c *call) response {
 	var session int32
 	if c.conn.follower != nil {
 		session = peerSessionID
+		if r.Unsynced {
+			session = peerSessionAmendable
+		}
 		for _, report := range c.conn.follower.Serve(ctx, r) {
 			reported = append(reported, pullOf(report.Partition, report.Answer))
 		}
@@ -123,6 +133,7 @@ func fetches(req *kmsg.FetchRequest) []replica.Fetch {
 // pullOf converts a partition's response for the encoder.
 func pullOf(id tiers.PartitionID, a replica.Answer) *pull {
 	p := &pull{want: wanted{id: id.Topic, index: id.Index}, code: codeOf(a.Err), beyond: a.Beyond, diverging: a.Diverging}
+	p.unsynced = a.Unsynced
 	if a.Err == nil {
 		p.view = &partition.View{Watermarks: tiers.Watermarks{LogStart: a.LogStart, LastStable: a.HighWatermark, HighWatermark: a.HighWatermark}}
 	}

@@ -16,7 +16,7 @@ import (
 
 // The follower's side of a fetch between nodes.
 
-var _ replica.SessionLeader = (*peer)(nil)
+var _ replica.OverlappingLeader = (*peer)(nil)
 
 // Fetch requests all partitions at once. The response may exceed the size limit by one batch.
 func (p *peer) Fetch(ctx context.Context, fs []replica.Fetch, wait time.Duration) ([]replica.Answer, error) {
@@ -39,7 +39,7 @@ func (p *peer) FetchInSession(
 	req := p.request(fs, wait)
 	req.SessionEpoch = peerSessionBegin
 	if !first {
-		req.SessionID, req.SessionEpoch = peerSessionID, peerSessionContinue
+		req.SessionID, req.SessionEpoch = p.session, peerSessionContinue
 	}
 	body, err := p.call(ctx, req, math.MaxInt32)
 	if err != nil {
@@ -49,7 +49,8 @@ func (p *peer) FetchInSession(
 	if err != nil {
 		return nil, false, tiers.E(tiers.Other, "fetch from node", p.place, "%w", err)
 	}
-	return reports, session == peerSessionID, nil
+	p.session = session
+	return reports, session == peerSessionID || session == peerSessionAmendable, nil
 }
 
 func (p *peer) request(fs []replica.Fetch, wait time.Duration) *kmsg.FetchRequest {
@@ -57,6 +58,9 @@ func (p *peer) request(fs []replica.Fetch, wait time.Duration) *kmsg.FetchReques
 	req.Version = peerFetch
 	req.ReplicaState.ID, req.ReplicaState.Epoch = int32(p.d.Trust.Node), p.d.Epoch
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, int32(p.d.MaxBytes)
+	if p.overlaps {
+		req.UnknownTags.Set(overlapTag, nil)
+	}
 	parts := make([]kmsg.FetchRequestTopicPartition, len(fs))
 	for i, f := range fs {
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].TopicID != f.Partition.Topic {
@@ -134,6 +138,7 @@ func replicaResponse(p *kmsg.FetchResponseTopicPartition, id tiers.PartitionID) 
 		return a
 	}
 	a.Records, a.HighWatermark, a.LogStart = p.RecordBatches, tiers.Offset(p.HighWatermark), tiers.Offset(p.LogStartOffset)
+	a.Unsynced = hasOverlapTag(&p.UnknownTags)
 	if d := p.DivergingEpoch; d.Epoch >= 0 && d.EndOffset >= 0 {
 		a.Diverging = &partition.EpochEnd{Epoch: tiers.LeaderEpoch(d.Epoch), End: tiers.Offset(d.EndOffset)}
 	}

@@ -34,6 +34,12 @@
 //     is compacted or the loss only raises its start. It does the same for a gap in the WAL, and
 //     the followers copy its result.
 //
+// # Overlapping syncs
+//
+// With strandline.ack=fsync, a leader sends records while it syncs them, and a follower fetches other
+// partitions while it syncs (overlap.go). Each side does so only if the other has announced support on
+// that connection. A fetch offset still acknowledges only records that the follower has synced.
+//
 // # In-sync replicas
 //
 // The high watermark is the lowest log end offset among the in-sync replicas and the replicas that

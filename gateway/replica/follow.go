@@ -157,6 +157,8 @@ type fetcher struct {
 	// due holds the replicas that have changed, and those that should have a pending fetch but do not.
 	due     queue[*partition.Owner]
 	unwatch []func()
+
+	overlap overlap
 }
 
 // backoff is a partition's backoff after consecutive failures.
@@ -218,6 +220,7 @@ func (f *fetcher) disconnect() {
 		_ = f.wire.Close() // the connection is discarded either way
 		f.wire = nil
 	}
+	f.finishAll()
 }
 
 func (f *fetcher) connect() error {
@@ -228,38 +231,71 @@ func (f *fetcher) connect() error {
 		if n.ID == f.leader {
 			var err error
 			f.wire, err = f.o.Dial(f.assignment.life, n)
+			if leader, ok := f.wire.(OverlappingLeader); ok && err == nil {
+				leader.RequestOverlap()
+			}
 			return err
 		}
 	}
 	return tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, "follow", "", "the leader, node %d, is not a known node of the cluster", f.leader))
 }
 
-// apply passes the responses to the owners, several at a time.
-func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answer) {
-	errs := make([]error, len(owners))
+// delivery is a response on its way to the replicas. Its slices are indexed alike.
+type delivery struct {
+	owners  []*partition.Owner
+	fetches []Fetch
+	answers []Answer
+	since   []time.Time // since when the partition has waited for disk space, or else when the response arrived
+
+	// The results of deliver.
+	errs       []error
+	waitsSince []time.Time // since, if the records were discarded for lack of space
+}
+
+func (f *fetcher) newDelivery(owners []*partition.Owner, fs []Fetch, answers []Answer) *delivery {
+	d, now := &delivery{owners: owners, fetches: fs, answers: answers, since: make([]time.Time, len(fs))}, time.Now()
+	for i := range fs {
+		d.since[i] = cmp.Or(f.delayed[fs[i].Partition], now)
+	}
+	return d
+}
+
+// apply delivers a response and waits for the replicas.
+func (f *fetcher) apply(d *delivery) {
+	f.deliver(d)
+	f.noteResults(d)
+}
+
+// deliver passes the answers to the owners, several at a time. It uses no state of a fetcher.
+func (r *Replicas) deliver(d *delivery) {
+	d.errs, d.waitsSince = make([]error, len(d.owners)), make([]time.Time, len(d.owners))
 	var g errgroup.Group
 	g.SetLimit(applyConcurrency)
-	patience, cancel := context.WithTimeout(f.life, spaceWait)
+	patience, cancel := context.WithTimeout(r.life, spaceWait)
 	defer cancel()
-	now, waitsSince := time.Now(), make([]time.Time, len(owners))
-	for i, o := range owners {
-		if !responses[i].News(fs[i]) {
+	for i, o := range d.owners {
+		if !d.answers[i].News(d.fetches[i]) {
 			continue
 		}
 		g.Go(func() error {
-			a, since := responses[i], cmp.Or(f.delayed[fs[i].Partition], now)
-			if f.o.Space.AdmitReplica(patience, len(a.Records), since) != nil {
-				a.Records, waitsSince[i] = nil, since // eviction still needs the high watermark
+			a := d.answers[i]
+			if r.o.Space.AdmitReplica(patience, len(a.Records), d.since[i]) != nil {
+				a.Records, d.waitsSince[i] = nil, d.since[i] // eviction still needs the high watermark
 			}
-			defer f.o.Space.Done(len(a.Records))
-			errs[i] = applyResponse(f.life, o, fs[i], a)
+			defer r.o.Space.Done(len(a.Records))
+			d.errs[i] = applyResponse(r.life, o, d.fetches[i], a)
 			return nil
 		})
 	}
-	_ = g.Wait() // the errors are in errs
-	f.noteDelays(fs, responses, waitsSince)
+	_ = g.Wait() // the errors are in d.errs
+}
+
+// noteResults updates the partitions' delays and backoffs after a delivery.
+func (f *fetcher) noteResults(d *delivery) {
+	owners, fs, responses := d.owners, d.fetches, d.answers
+	f.noteDelays(fs, responses, d.waitsSince)
 	stale := false
-	for i, err := range errs {
+	for i, err := range d.errs {
 		if len(responses[i].Records) > 0 {
 			f.turn++
 		}

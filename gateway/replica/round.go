@@ -9,7 +9,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/stall"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
-	"github.com/strandline-io/strandline/tiers/pause"
 )
 
 // request is the fetch of one replica.
@@ -29,8 +28,9 @@ type roundPlan struct {
 	withdraws bool
 }
 
-// round fetches once for all partitions that are not backing off.
+// round fetches once for all partitions that are neither backing off nor applying a response.
 func (f *fetcher) round(owners []*partition.Owner) error {
+	f.finishSome()
 	due := f.due.take()
 	if f.pending == nil {
 		first := f.turn % len(owners) // a response may not have space for all partitions
@@ -42,7 +42,7 @@ func (f *fetcher) round(owners []*partition.Owner) error {
 		return nil
 	}
 	if len(p.fetches)+len(f.pending) == 0 {
-		pause.For(f.life, minBackoff)
+		f.awaitDelivery(minBackoff)
 		return nil
 	}
 	if err := f.connect(); err != nil {
@@ -57,7 +57,7 @@ func (f *fetcher) round(owners []*partition.Owner) error {
 	if err != nil {
 		return err
 	}
-	f.apply(p.owners, p.fetches, responses)
+	f.apply(f.newDelivery(p.owners, p.fetches, responses))
 	f.charge(p, p.owners, responses)
 	return nil
 }
@@ -84,6 +84,9 @@ func (f *fetcher) plan(due []*partition.Owner, rate int64) roundPlan {
 	p := roundPlan{wait: f.o.Wait, rate: rate}
 	delay := f.throttle.pause(now, rate, 0)
 	for _, o := range due {
+		if f.overlap.busy[o] { // finish makes it due again
+			continue
+		}
 		id := o.Identity().ID
 		if until := f.backoffs[id].until; until.After(now) {
 			p.wait = min(p.wait, until.Sub(now)+time.Millisecond)
@@ -122,10 +125,8 @@ func (f *fetcher) fetchInSession(ctx context.Context, leader SessionLeader, p ro
 	if first {
 		f.pending = make(map[tiers.PartitionID]request, len(p.fetches))
 	}
-	for i, fetch := range p.fetches {
-		f.pending[fetch.Partition] = request{fetch, p.owners[i]}
-	}
-	reports, kept, err := leader.FetchInSession(ctx, p.fetches, first, p.wait)
+	f.notePending(p)
+	reports, kept, err := f.exchange(ctx, leader, p, first)
 	if err != nil {
 		return err
 	}
@@ -149,7 +150,20 @@ func (f *fetcher) fetchInSession(ctx context.Context, leader SessionLeader, p ro
 	if !kept {
 		f.pending = nil
 	}
-	f.apply(owners, fetches, answers)
+	d := f.newDelivery(owners, fetches, answers)
+	// The throttle is charged before the next request, and needs the result.
+	if l, ok := leader.(OverlappingLeader); ok && l.Amendable() && len(p.throttled) == 0 {
+		f.applyOverlapped(l, d)
+		return nil
+	}
+	f.apply(d)
 	f.charge(p, owners, answers)
 	return nil
+}
+
+// notePending records the fetches of p, which are about to be sent.
+func (f *fetcher) notePending(p roundPlan) {
+	for i, fetch := range p.fetches {
+		f.pending[fetch.Partition] = request{fetch, p.owners[i]}
+	}
 }

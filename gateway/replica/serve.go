@@ -68,6 +68,20 @@ type SessionLeader interface {
 	FetchInSession(ctx context.Context, fs []Fetch, first bool, wait time.Duration) (_ []Report, kept bool, _ error)
 }
 
+// OverlappingLeader is a SessionLeader that may let the syncs of replicas overlap (overlap.go).
+type OverlappingLeader interface {
+	SessionLeader
+	// RequestOverlap makes later requests ask for unsynced records, and for a session that can be amended.
+	RequestOverlap()
+	// Amendable reports whether the leader has announced such a session in its last response.
+	Amendable() bool
+	// Amend adds fetches of partitions that have no pending one to an amendable session. It gets no response
+	// of its own, and is the only method that may be called during FetchInSession.
+	Amend(ctx context.Context, fs []Fetch) error
+	// KeepRecords keeps the answers of the last response valid until release is called, from any goroutine.
+	KeepRecords() (release func())
+}
+
 // Request is a follower's fetch of several partitions.
 type Request struct {
 	From     partition.Member
@@ -75,6 +89,7 @@ type Request struct {
 	MaxBytes int // limit on records and producer state; one batch, or one partition's producer state, may exceed it
 	Wait     time.Duration
 	Alloc    func(n int) []byte // memory for records; nil: allocate
+	Unsynced bool               // the follower accepts records that the leader is still syncing
 }
 
 // Serve handles a follower's request on the leader b, without a session, and returns the responses in order.
@@ -96,7 +111,7 @@ func Serve(ctx context.Context, b *broker.Broker, r Request) []Answer {
 func (r Request) respond(o *partition.Owner, f Fetch, left int, minOne bool) (_ Answer, noRoom bool) {
 	res, err := o.ReadReplica(partition.ReplicaRequest{
 		Member: r.From, From: f.At.Next, CurrentEpoch: f.At.Epoch, FetchedEpoch: f.At.FetchedEpoch, MaxBytes: min(f.MaxBytes, left), MinOne: minOne,
-		Erasure: f.At.Erasure, Alloc: r.Alloc,
+		Erasure: f.At.Erasure, Alloc: r.Alloc, Unsynced: r.Unsynced,
 	})
 	if err != nil {
 		if a := (Answer{Beyond: res.Beyond, Err: err}); minOne || a.size() <= left {
@@ -106,10 +121,13 @@ func (r Request) respond(o *partition.Owner, f Fetch, left int, minOne bool) (_ 
 	}
 	a := Answer{Followed: partition.Followed{
 		Records: res.Records, Diverging: res.Diverging, HighWatermark: res.View.HighWatermark, LogStart: res.View.LogStart,
+		Unsynced: res.Unsynced,
 	}}
 	end := res.View.LogEnd
 	if seal := o.Identity().Seal; seal.Sealed() { // followers read later records from the WAL
 		end = min(end, seal.Offset)
+	} else if !r.Unsynced {
+		end = res.View.DurableEnd
 	}
 	return a, !minOne && a.empty() && f.At.Next < end
 }

@@ -18,7 +18,7 @@ const rechecksPerLag = 10
 // follower's turn to discard its log.
 const maxRecheckInterval = 3 * time.Second
 
-// Session is a leader's state for one connection of a follower. It is not safe for concurrent use.
+// Session is a leader's state for one connection of a follower. Only Amend is safe for concurrent use.
 //
 // A fetch stays pending, across requests, until a response reports its partition or the follower replaces
 // it. A request therefore names only the partitions that were reported or have moved, and the leader reads
@@ -30,6 +30,7 @@ type Session struct {
 	broker    *broker.Broker
 	followed  map[tiers.PartitionID]*followed
 	changed   queue[*followed]
+	amended   queue[Fetch]
 	deferred  []*followed // the last response had no room for these, so they come first in the next
 	recheckAt time.Time
 	catchUp   catchUp
@@ -55,6 +56,7 @@ type evaluation struct {
 func NewSession(b *broker.Broker) *Session {
 	s := &Session{broker: b, followed: map[tiers.PartitionID]*followed{}}
 	s.changed.wake = make(chan struct{}, 1)
+	s.amended.wake = s.changed.wake
 	return s
 }
 
@@ -68,6 +70,7 @@ func (s *Session) Close() {
 // Serve adds the fetches of r to the pending ones, and returns the answers that have news. It waits as
 // Leader.Fetch does.
 func (s *Session) Serve(ctx context.Context, r Request) []Report {
+	s.addAmended() // first, because r may replace them
 	for _, f := range r.Fetches {
 		s.add(f)
 	}
@@ -92,6 +95,19 @@ func (s *Session) Serve(ctx context.Context, r Request) []Report {
 		p.evaluation = evaluation{}
 	}
 	return reports
+}
+
+// Amend adds fetches to the request that is being served, or else to the next one. It does not block.
+func (s *Session) Amend(fs []Fetch) {
+	for _, f := range fs {
+		s.amended.add(f)
+	}
+}
+
+func (s *Session) addAmended() {
+	for _, f := range s.amended.take() {
+		s.add(f)
+	}
 }
 
 // add makes f the pending fetch of its partition.
@@ -135,6 +151,7 @@ func (s *Session) await(ctx context.Context, r Request, allowance int) (evaluate
 	s.deferred = nil
 	left, something := r.MaxBytes, false
 	for {
+		s.addAmended()
 		for _, p := range append(due, s.changed.take()...) {
 			if !p.pending || p.evaluated && !p.answer.empty() { // a deferred partition may also have changed
 				continue

@@ -29,7 +29,11 @@ func tapFetches(m *machine, d *gateway.Deps) {
 		if err != nil {
 			return nil, err
 		}
-		return tappedLeader{leader.(replica.SessionLeader), m}, nil
+		tapped := tappedLeader{leader.(replica.OverlappingLeader), m}
+		if m.noOverlap || m.w.machines[to.ID-1].noOverlap {
+			return struct{ replica.SessionLeader }{tapped}, nil
+		}
+		return tapped, nil
 	}
 }
 
@@ -39,7 +43,7 @@ func (m *machine) peerTrust() *kafka.Trust {
 }
 
 type tappedLeader struct {
-	replica.SessionLeader
+	replica.OverlappingLeader
 	follower *machine
 }
 
@@ -49,7 +53,7 @@ func (l tappedLeader) FetchInSession(
 	if err := l.awaitUnmuted(ctx); err != nil {
 		return nil, false, err
 	}
-	reports, kept, err := l.SessionLeader.FetchInSession(ctx, fs, first, wait)
+	reports, kept, err := l.OverlappingLeader.FetchInSession(ctx, fs, first, wait)
 	if err := l.awaitUnmuted(ctx); err != nil {
 		return nil, false, err
 	}

@@ -49,6 +49,8 @@ type machine struct {
 	// These two take effect only with tapFetches.
 	muted     atomic.Bool                            // holds its replica fetches and their responses
 	onFetched atomic.Pointer[func([]replica.Answer)] // called before its replicas get a response
+
+	noOverlap bool // as in release 0.6.0, no unsynced records and no amendments; also needs tapFetches
 }
 
 // process is one start of a node. Its goroutines outlive a kill for a moment, but they can no
@@ -139,6 +141,9 @@ func (p *process) run(ctx context.Context, disk *mem.FS) {
 	})
 	deps := gateway.Deps{
 		FS: disk, Bucket: bucketClient{p.w.bucket, p}, Bind: p.host.Listen, Dial: p.host.Dial, Log: p.logger(p),
+	}
+	if *syncDelay > 0 {
+		deps.FS = slowDisk{disk, p.machine, *syncDelay}
 	}
 	if !p.w.single() {
 		deps.Store = p.w.connectToDatabase(p)

@@ -23,6 +23,7 @@ import (
 var (
 	firstSeed = flag.Uint64("seed", 0, "run this seed instead of the default ones")
 	seedCount = flag.Uint64("seeds", 1, "the number of consecutive seeds to run, from -seed or from 1")
+	syncDelay = flag.Duration("sync-delay", 0, "let each sync of records take up to this much simulated time")
 )
 
 const (

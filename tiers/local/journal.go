@@ -79,7 +79,8 @@ type commitGroup struct {
 }
 
 // Commit makes every record below LogEnd durable, as Sync does. It may share the disk write with other
-// logs that commit at the same time.
+// logs that commit at the same time. The owner may run it on another goroutine, and meanwhile call
+// SetHighWatermark and the methods that only describe the log, except Broken.
 func (l *Log) Commit() error {
 	j := &l.o.Disk.journal
 	concurrent := j.committing.Add(1) > 1

@@ -2,6 +2,7 @@ package partition
 
 // Append: the caller's goroutine validates the batch. The loop writes all queued batches
 // together, syncs once if the topic requires it, publishes the View and then acknowledges them.
+// Followers may copy the batches during that sync (replicate.go).
 
 import (
 	"cmp"
@@ -308,8 +309,8 @@ func (o *Owner) drain(c *appendCall) (calls []*appendCall) {
 }
 
 // onAppend writes the batches of calls and sets their results, which the loop delivers after
-// publishing the View.
-func (s *state) onAppend(calls []*appendCall) {
+// publishing the View. overlapped is Owner.commitOverlapped.
+func (s *state) onAppend(calls []*appendCall, overlapped func(*state) error) {
 	err := s.checkOpen()
 	if err == nil {
 		err = s.checkLeader("append")
@@ -325,7 +326,7 @@ func (s *state) onAppend(calls []*appendCall) {
 		s.onGather(&g, c)
 	}
 	s.onWrite(&g)
-	s.onCommit(&g)
+	s.onCommit(&g, overlapped)
 }
 
 // checkOpen returns an error if the partition is closing or offline.
@@ -487,9 +488,13 @@ func (s *state) onWritten() error {
 
 // onCommit syncs as the ack mode requires before acknowledging. If that fails or the log is
 // broken, the on-disk state is unknown and every append fails.
-func (s *state) onCommit(g *gathered) {
-	if len(g.written) > 0 && s.failed == nil {
-		_ = s.onWritten() // the error is in s.failed, see below
+func (s *state) onCommit(g *gathered, overlapped func(*state) error) {
+	switch {
+	case len(g.written) == 0 || s.failed != nil:
+	case s.sendsUnsynced():
+		_ = s.syncWith(func() error { return overlapped(s) }) // the error is in s.failed, see below
+	default:
+		_ = s.onWritten() // as above
 	}
 	if g.sync && s.failed == nil && s.config.Ack != AckFsync {
 		_ = s.sync() // as above

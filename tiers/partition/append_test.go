@@ -177,7 +177,7 @@ func TestUnsynced(t *testing.T) {
 	if v := d.View(); v.LogEnd != 2 || v.HighWatermark != 1 {
 		t.Fatalf("%+v", v.Watermarks)
 	}
-	d.step(func(s *state) { s.onCommit(&g) })
+	d.step(func(s *state) { s.onCommit(&g, d.commitOverlapped) })
 	if v := d.View(); v.HighWatermark != 2 || c.err != nil {
 		t.Fatalf("%+v, %v", v.Watermarks, c.err)
 	}

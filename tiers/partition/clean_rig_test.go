@@ -155,7 +155,7 @@ func (r *cleanRig) inject(b batch.Builder, recs []Record) {
 	r.must(err)
 	h, _ := batch.Parse(raw)
 	call := &appendCall{data: raw, header: h, done: make(chan struct{})}
-	r.must(r.o.do(r.t.Context(), "append", func(s *state) { s.onAppend([]*appendCall{call}) }))
+	r.must(r.o.do(r.t.Context(), "append", func(s *state) { s.onAppend([]*appendCall{call}, r.o.commitOverlapped) }))
 	r.must(call.err)
 }
 

@@ -24,7 +24,8 @@
 //
 //   - A record is acknowledged only after it is as durable as the topic requires and visible in a
 //     published View.
-//   - With AckFsync the high watermark never passes the synced offset.
+//   - With AckFsync the high watermark never passes the synced offset, and a follower's position
+//     never passes its own. Only followers read a leader's unsynced records (replicate.go).
 //   - The uploader never deletes the objects of a CopyFinished segment. All remote deletions go
 //     through remotedelete.go.
 //   - A slow bucket delays only uploads, remote reads, log start updates and eviction.
@@ -84,7 +85,7 @@
 // # Recovery
 //
 //   - A failed disk write that can be undone fails only the appends in that write. After a failed
-//     fsync, the partition reopens, truncates at the last published log end, and rewrites and syncs
+//     fsync, the partition reopens, truncates at the last View.DurableEnd, and rewrites and syncs
 //     everything above the recovery point. The disk may have dropped more than that, so the caller
 //     reopens a leader that has followers in a new leader epoch (B4).
 //   - A partition whose log ends below its last acknowledged offset or its recovery point stays

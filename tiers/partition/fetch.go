@@ -48,6 +48,7 @@ type ReadResult struct {
 	Diverging *EpochEnd          // set instead of Records if the client's log has diverged
 	Remote    bool               // the records were read from the bucket
 	Beyond    *Beyond            // set by ReadReplica with OffsetOutOfRange or OffsetMoved
+	Unsynced  bool               // set by ReadReplica; see Followed.Unsynced
 }
 
 func readResult(r read.Result) ReadResult {

@@ -63,6 +63,9 @@ type Followed struct {
 	Diverging     *EpochEnd
 	HighWatermark tiers.Offset
 	LogStart      tiers.Offset
+	// Unsynced means that the leader was still syncing its log, so it may yet lose Records. That happens only
+	// with ReplicaRequest.Unsynced.
+	Unsynced bool
 }
 
 // Follow applies a fetch response and returns the new position. StaleFence means that the
@@ -107,7 +110,9 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 		if err := s.onWritten(); err != nil {
 			return err
 		}
-		s.matched = s.local.LogEnd()
+		if !f.Unsynced {
+			s.matched = s.local.LogEnd()
+		}
 	}
 	return s.onLeaderStart(f.LogStart)
 }

@@ -114,7 +114,8 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 
 // inheritCommitted continues the high watermark. An eligible replica that is offline holds it in
 // place, possibly for long, so the leader uses all that the previous epoch proves. If it led then,
-// no higher watermark was exposed. If it followed, the previous leader has the records that it sent.
+// no higher watermark was exposed. If it followed, the previous leader has the records that it sent,
+// except those that it was still syncing.
 func (s *state) inheritCommitted(got inherited) {
 	if s.doubt != noDoubt {
 		return

@@ -103,7 +103,7 @@ func (l *looping) wait(s *state) {
 	select {
 	case c := <-o.appends:
 		l.appended = o.drain(c)
-		s.onAppend(l.appended)
+		s.onAppend(l.appended, o.commitOverlapped)
 	case m := <-o.mail:
 		m.step(s)
 		l.ran = m.ran
@@ -132,6 +132,32 @@ func (l *looping) wait(s *state) {
 		s.closing = true
 	case <-l.giveUp:
 		l.abandon()
+	}
+}
+
+// commitOverlapped commits a leader's log, and lets its followers copy the new records meanwhile (replicate.go).
+//
+// The followers' syncs of the previous append end just after the leader's, and so just after this one has begun. The
+// loop therefore keeps publishing their progress, or that append would wait for this sync too. It handles no other
+// event, so the log cannot be truncated or handed over during the sync, and the result needs no fencing token.
+func (o *Owner) commitOverlapped(s *state) error {
+	s.unsynced = true
+	defer func() { s.unsynced = false }()
+	s.isr.collectProgress(s)
+	o.publish(s)
+	if s.view.HighWatermark >= s.view.DurableEnd { // no earlier append is waiting
+		return s.local.Commit()
+	}
+	log, done := s.local, make(chan error, 1)
+	go func() { done <- log.Commit() }()
+	for {
+		select {
+		case err := <-done:
+			return err
+		case <-s.progress.Changed():
+			s.isr.collectProgress(s)
+			o.publish(s)
+		}
 	}
 }
 

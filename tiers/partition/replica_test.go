@@ -319,7 +319,7 @@ func TestAppendWaitsForReplicas(t *testing.T) {
 		// The minimum is limited to the replication factor, so add a replica that is out of sync.
 		replicas := s.id.Replicas
 		s.id.Replicas = []tiers.NodeID{1, 2, 3}
-		s.onAppend([]*appendCall{call})
+		s.onAppend([]*appendCall{call}, l.commitOverlapped)
 		s.id.Replicas = replicas
 	})
 	wantKind(t, call.err, tiers.NotEnoughReplicas)

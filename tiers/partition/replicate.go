@@ -3,6 +3,15 @@ package partition
 // The leader side of replication. Followers read past the high watermark, and each fetch offset
 // acknowledges the records before it (KIP-101). A fetch counts only if its epoch matches the
 // lineage (T9) or the log is empty. The high watermark is the lowest such offset in the ISR.
+//
+// With AckFsync, a leader publishes a View between its write and its sync, so that the followers' syncs
+// overlap its own. A follower can then have records that the leader loses, which is safe for these reasons:
+//
+//   - The high watermark stays at or below the leader's synced offset, so those records are not
+//     acknowledged, read by consumers or uploaded.
+//   - A leader that loses them continues only in a new leader epoch (B4), in which the follower truncates.
+//   - The response is marked as Unsynced, so a follower that is promoted does not assume that the former
+//     leader has them (inheritCommitted). Releases up to 0.6.0 do assume that, and get only synced records.
 
 import (
 	"slices"
@@ -21,10 +30,30 @@ func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
 	res, proven, err := o.serveReplica(r)
 	if proven {
 		o.progress.Update(replication.Progress{
-			Member: r.Member, Next: r.From, End: o.id.replicated(res.View.LogEnd), At: o.deps.Now(), Excision: r.Erasure,
+			Member: r.Member, Next: r.From, End: o.id.replicated(r.end(res.View)), At: o.deps.Now(), Excision: r.Erasure,
 		})
 	}
 	return res, err
+}
+
+// end returns the offset up to which the follower may read v. It is caught up there.
+func (r ReplicaRequest) end(v *View) tiers.Offset {
+	if v.syncing() && !r.Unsynced {
+		return v.DurableEnd
+	}
+	return v.LogEnd
+}
+
+// syncing reports whether v was published between a leader's write and its sync.
+func (v *View) syncing() bool { return v.DurableEnd < v.LocalLogEnd }
+
+// sendsUnsynced reports whether followers may fetch the records that the leader is about to sync.
+//
+// They may not if the leader's failure would leave one follower in sync and the leader eligible. That follower's
+// high watermark then stops at what the leader is known to have, which must include every acknowledged record.
+func (s *state) sendsUnsynced() bool {
+	lastFollower := s.isr.InSync() <= 2 && s.id.minInSync(s.config) > 1
+	return s.config.Ack == AckFsync && len(s.isr.followers()) > 0 && !lastFollower
 }
 
 // serveReplica implements ReadReplica. proven reports whether the follower's log is known to match
@@ -64,8 +93,10 @@ func (o *Owner) readFor(v *View, r ReplicaRequest, discard bool) (ReadResult, er
 	if err := o.admit("read for a replica", &v.log, r.CurrentEpoch); err != nil {
 		return res, err
 	}
-	served, beyond, err := replication.Serve(o.reader, &v.log, replication.Request(r), v.excisions.Required, discard)
+	request := replication.Request(r)
+	served, beyond, err := replication.Serve(o.reader, &v.log, request, r.end(v), v.excisions.Required, discard)
 	res = readResult(served)
 	res.Beyond = beyond
+	res.Unsynced = r.Unsynced && v.syncing() && len(res.Records) > 0
 	return res, err
 }

@@ -284,7 +284,7 @@ func (d *driven) appendFor(all bool, batches ...[]byte) []*appendCall {
 		d.appendToWAL(calls)
 		return calls
 	}
-	d.step(func(s *state) { s.onAppend(calls) })
+	d.step(func(s *state) { s.onAppend(calls, d.commitOverlapped) })
 	return calls
 }
 

@@ -52,6 +52,7 @@ type state struct {
 	history         tiers.HistoryID
 	incarnation     uint64               // incremented when the local log is replaced (F6)
 	committed       tiers.Offset         // the high watermark; see marks
+	unsynced        bool                 // Owner.commitOverlapped is running
 	settled         bool                 // see view.View.Settled
 	diskErrorLogged map[string]time.Time // when a failure was last logged, by operation
 
@@ -66,7 +67,7 @@ type state struct {
 
 	// Followers only.
 	leaderHighWatermark tiers.Offset
-	matched             tiers.Offset // the end of the last records from the leader, whose log has the same prefix
+	matched             tiers.Offset // the leader is known to have the same records below it, as durably as required
 	blank               bool         // the log is empty and must get its starting state from the leader
 	doubt               doubt
 	silentAnswers       int // see maxSilentAnswers
@@ -157,9 +158,12 @@ func (s *state) covered(w tiers.Watermarks) tiers.Offset {
 }
 
 // sync makes the log durable. A failure takes the partition offline.
-func (s *state) sync() error {
+func (s *state) sync() error { return s.syncWith(s.local.Commit) }
+
+// syncWith is sync with a function that calls the log's Commit.
+func (s *state) syncWith(commit func() error) error {
 	began := s.now()
-	if err := s.local.Commit(); err != nil {
+	if err := commit(); err != nil {
 		return s.diskFailed("sync", err)
 	}
 	s.metrics.SyncSeconds.Observe(s.now().Sub(began).Seconds())

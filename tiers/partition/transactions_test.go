@@ -27,7 +27,7 @@ func markerCall(t Transaction, commit bool) *appendCall {
 // together runs calls in one step. Only the last may fail, and its error is returned.
 func (d *driven) together(calls ...*appendCall) error {
 	d.t.Helper()
-	d.step(func(s *state) { s.onAppend(calls) })
+	d.step(func(s *state) { s.onAppend(calls, d.commitOverlapped) })
 	for _, c := range calls[:len(calls)-1] {
 		if c.err != nil {
 			d.t.Fatal(c.err)

@@ -32,7 +32,8 @@ type View struct {
 	WAL         WALView // zero unless the partition is sealed
 
 	// DurableEnd is the end of the local records that are as durable as the ack mode requires. Other replicas
-	// may rely on this one to have them. It keeps its last value once Err is set.
+	// may rely on this one to have them. It is below LocalLogEnd only while a leader syncs, and keeps its last
+	// value once Err is set.
 	DurableEnd tiers.Offset
 
 	log view.View // what the packages that work outside the loop see
@@ -103,7 +104,6 @@ func (s *state) onView() *View {
 		log.OutdatedEnd, log.Gaps = s.outdatedFor(log)
 		log.Settled = s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
-		v.DurableEnd = v.LocalLogEnd
 		v.doubt = s.doubt
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.WAL = WALView{log.WALStart, s.wal.status.Bytes, cmp.Or(s.consolidator.failure(), s.pruner.failure())}
@@ -115,7 +115,12 @@ func (s *state) onView() *View {
 			v.Copying = nil
 		}
 		s.local.SetHighWatermark(min(v.HighWatermark, v.LocalLogEnd))
-		s.local.Expose()
+		if s.unsynced { // if the sync fails, the reopened log drops these records
+			v.DurableEnd = s.view.DurableEnd
+		} else {
+			v.DurableEnd = v.LocalLogEnd
+			s.local.Expose()
+		}
 	} else if old := s.view; old != nil {
 		*log = view.View{Watermarks: old.Watermarks, Authority: old.log.Authority, LocalLineage: old.log.LocalLineage, Index: old.log.Index}
 		v.Watermarks, v.DurableEnd = old.Watermarks, old.DurableEnd
@@ -163,7 +168,7 @@ func (s *state) onPublished(v *View) {
 // same reports whether v and w are indistinguishable to a reader.
 func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.log.Tokens == w.log.Tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
-		v.LocalLogEnd == w.LocalLogEnd && v.WAL == w.WAL && v.excisions == w.excisions &&
+		v.LocalLogEnd == w.LocalLogEnd && v.DurableEnd == w.DurableEnd && v.WAL == w.WAL && v.excisions == w.excisions &&
 		v.recopying == w.recopying && v.doubt == w.doubt && slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) && v.PolicyDue.Equal(w.PolicyDue) &&
 		v.log.Files == w.log.Files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.log.Tiered == w.log.Tiered && v.blank == w.blank && v.lag == w.lag && v.log.Index == w.log.Index &&

@@ -18,6 +18,7 @@ type Request struct {
 	Erasure      int64             // Position.Erasure
 	MaxBytes     int
 	MinOne       bool
+	Unsynced     bool               // the follower accepts records that the leader is still syncing
 	Alloc        func(n int) []byte // nil: allocate
 }
 
@@ -59,15 +60,18 @@ func Replicated(s seal.State, o tiers.Offset) tiers.Offset {
 	return o
 }
 
-// Serve serves r from v, without checking that v is still current. level is the excision level of a
-// new copy. If discard is set, the response makes the follower discard its log.
-func Serve(rd *read.Reader, v *view.View, r Request, level int64, discard bool) (res read.Result, beyond *Beyond, err error) {
+// Serve serves r from the records of v below end, without checking that v is still current. level is the
+// excision level of a new copy. If discard is set, the response makes the follower discard its log.
+func Serve(
+	rd *read.Reader, v *view.View, r Request, end tiers.Offset, level int64, discard bool,
+) (res read.Result, beyond *Beyond, err error) {
 	res.View = v
 	if rd.Seal.Sealed() && rd.Seal.Validates(v.LogStart, r.From, r.FetchedEpoch) {
 		return res, beyond, nil // the follower reads the rest from the WAL (SEAL-P4)
 	}
 	req := plan.FetchAsk{Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: r.FetchedEpoch, Replica: true}
 	p, err := plan.Fetch(read.Facts(v), req)
+	end = Replicated(rd.Seal, min(end, p.End))
 	if discard {
 		err = tiers.E(tiers.OffsetOutOfRange, "", "", "node %d must discard its log and copy the leader's, because it missed a compaction and could restore deleted keys", r.Node)
 	}
@@ -89,9 +93,9 @@ func Serve(rd *read.Reader, v *view.View, r Request, level int64, discard bool) 
 	case p.Source == plan.Moved:
 		beyond = describe(v, level)
 		return res, beyond, tiers.E(tiers.OffsetMoved, "read for a replica", v.Place, "offset %d is only in the bucket: the local log starts at offset %d", r.From, v.LocalLogStart)
-	case p.Source == plan.Local && p.From < Replicated(rd.Seal, p.End):
-		p.End = Replicated(rd.Seal, p.End)
-		res, err = rd.ReadLocal(v, read.Request{From: r.From, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Alloc: r.Alloc}, p.From, p.End)
+	case p.Source == plan.Local && p.From < end:
+		request := read.Request{From: r.From, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Alloc: r.Alloc}
+		res, err = rd.ReadLocal(v, request, p.From, end)
 		trimGap(res.Records, r.From)
 		return res, beyond, err
 	}
