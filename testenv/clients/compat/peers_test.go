@@ -124,7 +124,7 @@ func (c contender) run(b *testing.B, w workload, topic string) (results []float6
 	if name, value, ok := strings.Cut(c.setting, "="); ok {
 		configs[name] = &value
 	}
-	if c.admin != "" {
+	if c.admin != "" && !c.untiered {
 		configs["segment.bytes"] = new(fmt.Sprint(scaled(32 << 20)))
 		configs["strandline.undo.ms"] = new("0")
 	}
@@ -135,6 +135,10 @@ func (c contender) run(b *testing.B, w workload, topic string) (results []float6
 	}
 	syscall.Sync() // the previous broker's unwritten data must not slow this one
 	for _, step := range w.steps {
+		if step[1] == finalSync {
+			results = append(results, withFinalSync(results[0], w.records))
+			continue
+		}
 		rate := c.rate(b, append(strings.Fields(step[1]), "--topic", topic), fmt.Sprint(scaled(w.records)))
 		results = append(results, rate/1000)
 	}
@@ -150,7 +154,7 @@ func (c contender) rate(b *testing.B, args []string, records string) float64 {
 		return javaRate(b, append(args, "--bootstrap-server", c.addr, "--num-records", records))
 	}
 	args = slices.Concat([]string{"bench"}, args, []string{"-b", c.addr, "--json", "--records", records})
-	out, errs, err := binary.Run(b.Context(), binary.Build(b), nil, args...)
+	out, errs, err := binary.Run(b.Context(), c.tool(b), nil, args...)
 	var report struct {
 		Rate float64 `json:"records_per_s"`
 	}

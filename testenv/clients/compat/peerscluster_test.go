@@ -94,23 +94,34 @@ func scaledTime(d time.Duration) time.Duration {
 func startClusters(b *testing.B) (kafka, ours contender, pids map[int][]int) {
 	b.Helper()
 	requireJava(b)
-	pg, bucket, controller := pgsrv.Start(b), b.TempDir(), free(b)
-	var brokers, nodes []int
+	ours, nodes := startNodes(b, binary.Build(b))
+	controller := free(b)
+	var brokers []int
 	for id := 1; id <= 3; id++ {
-		node := binary.Serve(b, binary.Options{Path: binary.Build(b), Config: fmt.Sprintf(
-			"node: {id: %d}\ndata_dir: %q\ncontrol: %q\nbucket: dir:%s\n", id, b.TempDir(), pg.URL("bench"), bucket)})
-		ours = contender{name: "Strandline", addr: node.Kafka, admin: node.Admin, pid: node.Pid()}
 		// The files of a deleted topic would otherwise stay for a minute, and several rounds could fill the disk.
 		addr, pid, version := apacheNode(b, id, controller, "log.segment.delete.delay.ms=100\n")
 		kafka = contender{name: "Apache Kafka " + version, addr: addr, pid: pid}
-		brokers, nodes = append(brokers, kafka.pid), append(nodes, ours.pid)
+		brokers = append(brokers, kafka.pid)
 	}
 	return kafka, ours, map[int][]int{kafka.pid: brokers, ours.pid: nodes}
 }
 
+// startNodes starts three nodes of a program, with a database and a bucket of their own.
+func startNodes(b *testing.B, program string) (ours contender, pids []int) {
+	b.Helper()
+	pg, bucket := pgsrv.Start(b), b.TempDir()
+	for id := 1; id <= 3; id++ {
+		node := binary.Serve(b, binary.Options{Path: program, Config: fmt.Sprintf(
+			"node: {id: %d}\ndata_dir: %q\ncontrol: %q\nbucket: dir:%s\n", id, b.TempDir(), pg.URL("bench"), bucket)})
+		ours = contender{name: "Strandline", addr: node.Kafka, admin: node.Admin, pid: node.Pid()}
+		pids = append(pids, ours.pid)
+	}
+	return ours, pids
+}
+
 func (c contender) produce(b *testing.B, topic, flags string) (mib, cpuPerGiB, p50, p99 float64) {
 	b.Helper()
-	return c.bench(b, binary.Build(b), strings.Fields("produce --topic "+topic+" "+flags)...)
+	return c.bench(b, c.tool(b), strings.Fields("produce --topic "+topic+" "+flags)...)
 }
 
 // createWithReplicas creates a topic, and writes to it so that its followers are fetching.

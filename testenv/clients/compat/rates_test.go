@@ -16,6 +16,17 @@ type contender struct {
 	admin      string // empty for Apache Kafka
 	pid        int
 	setting    string // of its topic, NAME=VALUE, empty for none
+	program    string // has the bench command; empty for this build
+	untiered   bool   // the node has no bucket, and needs no small segments
+}
+
+// tool returns the program that loads the broker.
+func (c contender) tool(t testing.TB) string {
+	t.Helper()
+	if c.program != "" {
+		return c.program
+	}
+	return binary.Build(t)
 }
 
 // configs returns the settings of its topic.

@@ -41,20 +41,36 @@ func inTurns(
 	b *testing.B, name string, all []contender, counted int, round func(c contender, topic string) []float64,
 ) [][]sample {
 	b.Helper()
-	if testing.Short() {
-		counted = 1
-	}
 	warm := map[int]bool{}
 	for i, c := range all {
-		if warm[c.pid] || testing.Short() {
-			continue
-		}
-		var seen sample
-		for !seen.settled() && len(seen) < maxWarmUps {
-			seen = append(seen, round(c, fmt.Sprint("strandline-bench-", name, "-warm-", i, "-", len(seen)))[0])
+		if !warm[c.pid] {
+			warmUp(b, fmt.Sprint(name, "-warm-", i), c, round)
 		}
 		warm[c.pid] = true
-		b.Logf("%s: warm-up of %s: %.4g, settled: %t", name, c.name, []float64(seen), seen.settled())
+	}
+	return alternate(b, name, all, counted, round)
+}
+
+// warmUp runs rounds until their first figure has settled.
+func warmUp(b *testing.B, name string, c contender, round func(c contender, topic string) []float64) {
+	b.Helper()
+	if testing.Short() {
+		return
+	}
+	var seen sample
+	for !seen.settled() && len(seen) < maxWarmUps {
+		seen = append(seen, round(c, fmt.Sprint("strandline-bench-", name, "-", len(seen)))[0])
+	}
+	b.Logf("%s: warm-up of %s: %.4g, settled: %t", name, c.name, []float64(seen), seen.settled())
+}
+
+// alternate is inTurns without the warm-up.
+func alternate(
+	b *testing.B, name string, all []contender, counted int, round func(c contender, topic string) []float64,
+) [][]sample {
+	b.Helper()
+	if testing.Short() {
+		counted = 1
 	}
 	samples := make([][]sample, len(all))
 	for n := range counted {
