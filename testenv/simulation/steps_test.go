@@ -5,6 +5,7 @@ package simulation
 
 import (
 	"fmt"
+	"maps"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -395,11 +396,12 @@ func (w *world) consume(p *partition, n int) (records []string) {
 		}
 		got, end, err := decode(result.RecordBatches, next)
 		w.must(err)
-		for ; next < end; next++ {
-			if r, ok := got[next]; ok {
-				records = append(records, atOffsets(next, string(r.Value))...)
+		for _, offset := range slices.Sorted(maps.Keys(got)) { // a gap can span a billion offsets
+			if offset >= next {
+				records = append(records, atOffsets(offset, string(got[offset].Value))...)
 			}
 		}
+		next = max(next, end)
 		if len(records) < n || next < result.HighWatermark {
 			return fmt.Errorf("%d of %d records up to offset %d: %q", len(records), n, next, records)
 		}
