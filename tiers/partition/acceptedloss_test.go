@@ -77,6 +77,7 @@ func TestReplicaStaysClosedUntilItHasDroppedAnAcceptedLoss(t *testing.T) {
 	d := w.drive()
 	d.must(one("0"), one("1"), one("2"))
 	d.end()
+	w.id.Leader, w.id.Replicas, w.id.InSync = w.id.Node, []tiers.NodeID{w.id.Node}, []tiers.NodeID{w.id.Node}
 	loss := AcceptedLoss{Offsets: local.Range{From: 1, To: 2}, Epoch: w.id.Epoch}
 	w.tweak = func(d *Deps) { d.Losses = &lossList{[]AcceptedLoss{loss}} }
 	w.useFaults().Add(fsys.Fault{Name: firstLog + ".", Err: errDisk})
