@@ -6,6 +6,7 @@
 # make clients third-party clients and their test suites against the binary; takes minutes
 # make stores  both S3 drivers against MinIO, SeaweedFS and Garage from PATH
 # make compat  compare responses with Apache Kafka's and write docs/reference/compatibility.md
+# make machine systemd and power cuts in a QEMU guest; TESTS='TestA|TestB' selects tests
 # make soak    the long runs: more crash points and kills, new stories, fuzzing, whole suites, the largest sizes
 # make stories random stories with new seeds: STORIES=500
 # make mutants check that tests detect injected bugs: MUTANTS=all, names (R14-*) or a shard (2/3)
@@ -38,7 +39,7 @@ CONSOLE    = gateway/internal/console
 NPM        = npm --prefix $(CONSOLE) --loglevel=error
 
 .PHONY: all build test race lint fmt fuzz bench bench-peers clients stores compat soak mutants cluster demo docs s3srv tools clean
-.PHONY: stories race-build simulation-mutants console console-lint console-test dist
+.PHONY: machine stories race-build simulation-mutants console console-lint console-test dist
 
 all: build test
 
@@ -109,6 +110,7 @@ tools:
 	  echo "skipped: checking deployment files with $$tool; to run it: .ci/validators DIR, then add DIR/bin to PATH"; done
 	@command -v systemd-analyze >/dev/null || echo "skipped: checking the systemd unit; to run it: apt-get install systemd"
 	@echo "skipped: the web console's browser tests, which need Chromium and Node.js 20; to run them: make console"
+	@echo "skipped: deployments and power cuts in a virtual machine; to run them: make machine"
 	@echo "skipped: test suites of third-party clients, which take minutes; to run them: make clients"
 
 lint:
@@ -146,12 +148,17 @@ compat:
 	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestStreamsCounts ./testenv/multinode
 	STRANDLINE_TEST_COMPAT=1 $(GO) test -count=1 -timeout 20m -run TestOAuthClients ./testenv/clients
 
-# Takes hours, and SOAKFUZZ for each of about 100 fuzz targets. Needs the tools of make clients and make stores.
+# Needs Linux on amd64, and names the programs that it lacks. The first run builds the guest, and needs root.
+machine:
+	STRANDLINE_TEST_MACHINE=1 $(GO) test -count=1 -timeout 3h -v $(if $(TESTS),-run '^($(TESTS))$$') ./testenv/machine
+
+# Takes hours, and SOAKFUZZ for each of about 100 fuzz targets. Needs the tools of make clients, stores and machine.
 # It skips the tests of the image without root and buildah, and those of Ceph without radosgw, ceph-mon and ceph-osd.
 soak: s3srv
 	testenv/clients/install
 	STRANDLINE_SOAK=1 STRANDLINE_TEST_CLIENTS=1 $(GO) test -timeout 6h -count=1 $(PKGS)
 	$(MAKE) stories
+	$(MAKE) machine
 	@.ci/fuzz $(SOAKFUZZ)
 
 stories:

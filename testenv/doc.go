@@ -23,6 +23,7 @@
 //   - multinode: clusters of processes on PostgreSQL, and rolling upgrades
 //   - released: the names and stored data of the releases
 //   - deploy: the files in docs/deploy
+//   - machine: deployments and power cuts in a virtual machine
 //   - stores: MinIO, SeaweedFS, Garage and other object stores
 //   - clients: third-party clients, and the comparison with Apache Kafka
 //

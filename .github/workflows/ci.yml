@@ -36,4 +36,5 @@ jobs:
           export STRANDLINE_TEST_RELEASED="$HOME/.cache/strandline-released"
           export PATH="$HOME/.cache/strandline-validators/bin:$PATH:$HOME/.cache/strandline-stores/bin"
           apt-get install -y -qq buildah radosgw ceph-mon ceph-osd
+          apt-get install -y -qq --no-install-recommends qemu-system-x86 qemu-utils mmdebstrap e2fsprogs xfsprogs zstd
           make soak SOAKFUZZ=20s

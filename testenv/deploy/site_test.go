@@ -3,7 +3,7 @@
 //
 // Each deployment's settings are validated as written, and a record is produced and consumed.
 // Loopback ports stand in for addresses, temporary directories for volumes, and the test S3 server
-// for MinIO.
+// for MinIO. The package machine runs the unit under systemd, which the list below does not include.
 //
 // # What else is tested
 //
