@@ -17,9 +17,9 @@ const (
 
 // awaitStore lets a first start wait for an object store that is starting at the same time. Any response of a
 // working store ends the wait, and the following steps judge it. A node that has used a bucket does not wait,
-// because it may be able to start without one.
+// because it may be able to start without one, unless auto_rebuild needs the bucket at every start.
 func (n *Node) awaitStore(ctx context.Context) (err error) {
-	if n.d.StoreWait <= 0 || n.usedBucket() {
+	if n.d.StoreWait <= 0 || n.usedBucket() && !n.c.AutoRebuild {
 		return nil
 	}
 	b := n.d.Bucket

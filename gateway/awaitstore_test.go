@@ -21,7 +21,7 @@ func TestFirstStartWaitsForTheStore(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault       error
 		lasts, wait time.Duration
-		used        bool
+		used, auto  bool
 		failure     string
 	}{
 		"starting":      {fault: notReady, lasts: 20 * time.Second, wait: 20 * time.Second},
@@ -29,6 +29,7 @@ func TestFirstStartWaitsForTheStore(t *testing.T) {
 		"wrong address": {fault: remote.ErrUnavailable, lasts: time.Hour, wait: 30 * time.Second, failure: "and port"},
 		"wrong keys":    {fault: remote.ErrDenied, lasts: time.Hour},
 		"a later start": {fault: notReady, lasts: time.Hour, used: true},
+		"auto_rebuild":  {fault: notReady, lasts: 20 * time.Second, wait: 20 * time.Second, used: true, auto: true},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			b, disk, log := memory.New(), mem.New(), new(strings.Builder)
@@ -39,7 +40,7 @@ func TestFirstStartWaitsForTheStore(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			n := &Node{c: Config{DataDir: "/data", Control: "postgres:"}, d: Deps{
+			n := &Node{c: Config{DataDir: "/data", Control: "postgres:", AutoRebuild: c.auto}, d: Deps{
 				FS: disk, Bucket: b, StoreWait: 30 * time.Second, Log: hclog.New(&hclog.LoggerOptions{Output: log}),
 			}}
 			began := time.Now()

@@ -220,6 +220,7 @@ func TestAnotherUsersDirectoryIsExplained(t *testing.T) {
 	t.Cleanup(func() { os.RemoveAll(top) })
 	check(t, os.Chmod(top, 0o755))
 	run(t, top, "cp", binary.Build(t), "strandline")
+	check(t, os.Chmod(top+"/strandline", 0o755))
 	for name, c := range map[string]struct{ prepare, next string }{
 		"volume":  {"mkdir -m 755 DIR", "chown 65532:65532 DIR"},
 		"private": {"mkdir -m 700 DIR", "chown 65532:65532 DIR"},
@@ -238,7 +239,11 @@ func TestAnotherUsersDirectoryIsExplained(t *testing.T) {
 				return cmd
 			}
 			run(t, "", "sh", "-c", strings.ReplaceAll(c.prepare, "DIR", dir))
-			out, _ := serve().CombinedOutput()
+			refused := serve()
+			out, err := refused.CombinedOutput()
+			if refused.Process == nil {
+				t.Skipf("another user cannot run programs in the temporary directory: %v", err)
+			}
 			refusal, next, _ := strings.Cut(strings.TrimSpace(string(out)), "\nnext: ")
 			if next != strings.ReplaceAll(c.next, "DIR", dir) || !strings.Contains(refusal, "runs as user 65532") ||
 				!strings.Contains(refusal, "belongs to user 0") {
