@@ -97,15 +97,18 @@ func (r *recoverer) choose(ctx context.Context, site recovery.Site) (err error) 
 // refillFirst plans as if the bucket had the objects that only the backup has. It then copies them, and recovers.
 func (r *recoverer) refillFirst(
 	ctx context.Context, site recovery.Site, refill *recovery.Refill,
-) (_ *RecoveryPlan, err error) {
-	r.survey.Close()
-	refilled, preview := site, &recoverer{c: r.c, d: r.d}
-	refilled.Bucket, preview.d.Bucket, preview.d.DryRun = refill.Preview(site.Bucket), refill.Preview(r.d.Bucket), true
-	if err := preview.choose(ctx, refilled); err != nil {
-		return nil, err
+) (*RecoveryPlan, error) {
+	preview, err := r.preview(ctx, site, refill)
+	if err == nil {
+		var added bool
+		if added, err = refill.CoverLosses(ctx, preview.plan); added {
+			preview, err = r.preview(ctx, site, refill)
+		}
 	}
-	r.plan, err = preview.apply(ctx)
-	preview.survey.Close()
+	if refill.Empty() && (err == nil || preview.choice.Action == recovery.Refuse) {
+		return r.apply(ctx)
+	}
+	r.plan = preview.plan
 	if r.plan != nil {
 		refill.Describe(r.plan)
 	}
@@ -141,6 +144,18 @@ func (r *recoverer) refillFirst(
 		r.plan.Extend(final)
 	}
 	return r.plan, err
+}
+
+// preview is a dry run on the refilled bucket. It always returns the run, whose plan is nil after most errors.
+func (r *recoverer) preview(ctx context.Context, site recovery.Site, refill *recovery.Refill) (*recoverer, error) {
+	run := &recoverer{c: r.c, d: r.d}
+	site.Bucket, run.d.Bucket, run.d.DryRun = refill.Preview(site.Bucket), refill.Preview(r.d.Bucket), true
+	err := run.choose(ctx, site)
+	if err == nil {
+		defer run.survey.Close()
+		run.plan, err = run.apply(ctx)
+	}
+	return run, err
 }
 
 // apply plans the chosen recovery, and performs it unless this is a dry run.

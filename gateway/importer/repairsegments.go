@@ -91,7 +91,7 @@ func (o *offering) restore(ctx context.Context, u client.Unreadable) {
 	at, end := tiers.Offset(u.From), tiers.Offset(u.End)
 	lacks := func(to tiers.Offset) {
 		if at < to {
-			o.failures = append(o.failures, fmt.Errorf("the backup has no segment for offsets [%d,%d)", at, to))
+			o.failures = append(o.failures, fmt.Errorf("the backup lacks offsets [%d,%d)", at, to))
 		}
 	}
 	oneRow := u.Tier == "remote" // it may have been merged from several of the backup's segments

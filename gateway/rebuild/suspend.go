@@ -30,7 +30,7 @@ func (r *run) suspendDeletion() error {
 		case r.revived[t.ID]:
 			cause.Reason = "the topic's own settings were lost"
 		case r.kept != nil:
-			cause = suspension.Cause{Reason: "an older copy has taken the place of the bucket"}
+			cause = suspension.Cause{Reason: "the bucket had lost objects, or an older copy has taken its place"}
 		case guessed:
 			cause.Reason = "the bucket's metadata was incomplete, so the settings may be outdated"
 		case r.report.CopyOf != "":

@@ -1,6 +1,6 @@
 package storedlog
 
-// A repair takes segments, so records that a backup has only in its WAL are packed into some.
+// Repairs and recoveries store segments, so records that a backup has only in its WAL are packed into some.
 
 import (
 	"bytes"
@@ -65,13 +65,15 @@ func (l *Log) WALSegments(ctx context.Context, want seal.Range) iter.Seq2[Packed
 // Packed is a segment that exists only in memory.
 type Packed struct {
 	seal.Range
-	meta, records []byte
+	Meta *remote.SegmentMeta // without an ID, and with only the segment's own epochs
+
+	encoded, records []byte
 }
 
 // Reader returns the segment in the format of WriteSegments.
 func (p Packed) Reader() io.Reader {
-	size := binary.BigEndian.AppendUint32(nil, uint32(len(p.meta)))
-	return io.MultiReader(bytes.NewReader(size), bytes.NewReader(p.meta), bytes.NewReader(p.records))
+	size := binary.BigEndian.AppendUint32(nil, uint32(len(p.encoded)))
+	return io.MultiReader(bytes.NewReader(size), bytes.NewReader(p.encoded), bytes.NewReader(p.records))
 }
 
 // producersAt returns the producer state at an offset of the WAL, by which aborted transactions are known.
@@ -95,14 +97,22 @@ func (l *Log) producersAt(ctx context.Context, at tiers.Offset) (*local.Producer
 	return producers, err
 }
 
-// pack returns the first segment of a range, and advances producers to its end.
-func (l *Log) pack(ctx context.Context, want seal.Range, producers *local.Producers) (p Packed, _ error) {
-	for want.From < want.End && len(p.records) < packedBytes {
+// ReadWAL returns the batches of one segment, from the start of a range that InWAL has returned.
+func (l *Log) ReadWAL(ctx context.Context, want seal.Range) (records []byte, _ error) {
+	for want.From < want.End && len(records) < packedBytes {
 		more, next, err := l.WAL.ReadLog(ctx, l.Bucket, l.ID, want)
 		if err != nil {
-			return p, err
+			return nil, err
 		}
-		p.records, want.From = append(p.records, more...), next
+		records, want.From = append(records, more...), next
+	}
+	return records, nil
+}
+
+// pack returns the first segment of a range, and advances producers to its end.
+func (l *Log) pack(ctx context.Context, want seal.Range, producers *local.Producers) (p Packed, err error) {
+	if p.records, err = l.ReadWAL(ctx, want); err != nil {
+		return p, err
 	}
 	first, err := batch.Parse(p.records)
 	if err != nil {
@@ -120,11 +130,11 @@ func (l *Log) pack(ctx context.Context, want seal.Range, producers *local.Produc
 		CRC32C: remote.CRC32C(p.records), Epochs: tiers.Lineage{{Epoch: first.LeaderEpoch, Start: p.From}},
 		CopierEpoch: max(first.LeaderEpoch, l.registeredEpoch()), State: tiers.CopyFinished,
 	}}
-	m.Lineage = m.Segment.Epochs
+	m.Lineage, m.OffsetIndex, m.TimeIndex, p.Meta = m.Segment.Epochs, f.OffsetIndex, f.TimeIndex, m
 	for chunk := range slices.Chunk(p.records, remote.ChunkSize) {
 		m.ChunkCRC = append(m.ChunkCRC, remote.CRC32C(chunk))
 	}
-	p.meta, err = remote.EncodeMeta(m)
+	p.encoded, err = remote.EncodeMeta(m)
 	return p, err
 }
 

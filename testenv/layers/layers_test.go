@@ -179,6 +179,7 @@ var arrows = map[string]string{
 	"gateway/internal/compare": "tiers",
 	"gateway/internal/recovery": "gateway/internal/stall gateway/internal/format gateway/internal/txnstate " +
 		"gateway/internal/advice gateway/groups tiers/partition tiers/plan tiers/scanner gateway/internal/topicconfig " +
+		"gateway/internal/acceptedloss gateway/storedlog tiers/batch tiers/remote/memory " +
 		"tiers tiers/fsys tiers/fsys/mem tiers/local tiers/remote gateway/broker " +
 		"gateway/control gateway/control/postgres gateway/control/sqlite gateway/rebuild gateway/internal/cluster " +
 		"gateway/internal/compare gateway/internal/health gateway/internal/mesh gateway/internal/stale " +

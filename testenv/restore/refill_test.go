@@ -3,11 +3,13 @@ package restore
 // Recoveries of a bucket that is newer than the backup, and has lost objects that the backup has.
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -109,5 +111,69 @@ func TestRecoverNamesTheLossIfTheBackupIsCorruptToo(t *testing.T) {
 	must(t, err)
 	if plan := s.recoverWith(target, false); len(plan.Lost) != 1 || plan.Lost[0].String() != "t/0, offsets [2,4)" {
 		t.Errorf("the plan is %+v", plan)
+	}
+}
+
+// The backup has the first records of two lost segments: in a segment that was merged since, and in its WAL.
+func TestRecoverTakesLostRecordsFromOtherObjectsOfTheBackup(t *testing.T) {
+	for name, lose := range map[string]func(*site){
+		"with the disk":        func(s *site) { s.Shutdown() },
+		"with the database":    (*site).keepOnlyDatabase,
+		"without the database": func(s *site) { s.Shutdown(); s.FS = mem.New() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := inWAL(t, 1)
+			s.fill("classic", nil)
+			want, classic, target := s.contents("t"), s.contents("classic"), s.backUp()
+			s.write("t")
+			s.leaveOnlySegments()
+			s.write("classic")
+			s.evict("classic")
+			_, err := s.Admin().Merge(t.Context(), "classic", 0)
+			must(t, err)
+			await.True(t, "the deletion of the sources", func() bool {
+				s.clean()
+				return len(s.Bucket.Keys(remote.TopicsPrefix)) == 4
+			})
+			lost := slices.Concat(s.Bucket.Keys(remote.TopicsPrefix), s.Bucket.Keys("wal/data/"))
+			s.fill("later", nil)
+			s.snapshot()
+			lose(s)
+			must(t, s.Bucket.Delete(t.Context(), lost...))
+
+			for _, dryRun := range []bool{true, false, false} {
+				plan := s.recoverWith(target, dryRun)
+				if got := fmt.Sprint(plan.Lost); got != "[classic/0, offsets [2,4) t/0, offsets [2,4)]" {
+					t.Fatalf("the plan is %+v", plan)
+				}
+			}
+			s.open(forever, s.FS, s.Bucket)
+			s.acceptLoss("t")
+			s.wantContents("t", want)
+			s.verify("classic")
+			s.acceptLoss("classic")
+			s.wantContents("classic", classic)
+		})
+	}
+}
+
+func TestRecoverCopiesNoRecordWhoseLossWasAccepted(t *testing.T) {
+	s := inWAL(t, 1)
+	s.leaveOnlySegments()
+	first := s.Bucket.Keys(remote.TopicsPrefix)
+	s.write("t")
+	target := s.backUp()
+	s.leaveOnlySegments()
+	others := func() []string {
+		return slices.DeleteFunc(s.Bucket.Keys(remote.TopicsPrefix), func(k string) bool { return slices.Contains(first, k) })
+	}
+	s.lose(others()...)
+	s.unreadable()
+	s.acceptLoss("t")
+	s.Shutdown()
+	must(t, s.Bucket.Delete(t.Context(), slices.Concat(others(), s.Bucket.Keys("wal/data/"))...))
+	s.recoverWith(target, false)
+	if found := recordsIn(s.Bucket); found[record{"t", 2}] || !found[record{"t", 0}] {
+		t.Errorf("the bucket has %v", found)
 	}
 }

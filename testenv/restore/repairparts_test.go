@@ -76,9 +76,10 @@ func (s *site) repairAll(from remote.Bucket, wantLeft ...string) error {
 	return errors.Join(failures...)
 }
 
-func (s *site) acceptLoss() {
+// acceptLoss waits for the checks that follow a recovery.
+func (s *site) acceptLoss(topic string) {
 	s.t.Helper()
-	must(s.t, s.Admin().Reopen(s.t.Context(), "t", 0, true))
+	await.Success(s.t, "the accepted loss", func() error { return s.Admin().Reopen(s.t.Context(), topic, 0, true) })
 }
 
 func TestRepairRestoresASegmentFromTheWALOfABackup(t *testing.T) {
@@ -119,8 +120,8 @@ func TestRepairRestoresThePartOfAMergedSegment(t *testing.T) {
 		return len(s.Bucket.Keys(remote.TopicsPrefix)) == 2
 	})
 	s.lose(s.Bucket.Keys(remote.TopicsPrefix)...)
-	wantError(t, s.repairAll(target, "[2,4)"), "no segment for offsets [2,4)")
-	s.acceptLoss()
+	wantError(t, s.repairAll(target, "[2,4)"), "lacks offsets [2,4)")
+	s.acceptLoss("t")
 	s.wantContents("t", want)
 }
 
@@ -138,7 +139,7 @@ func TestRepairLeavesOutTheRecordsWhoseLossWasAccepted(t *testing.T) {
 			s.put(key, bytes.ReplaceAll(content, []byte("<<t 2>>"), []byte("<<bad>>")))
 			s.lose()
 			s.unreadable()
-			s.acceptLoss()
+			s.acceptLoss("t")
 			await.True(t, "the deletion of the corrupt segment", func() bool {
 				s.clean()
 				return !slices.Contains(s.Bucket.Keys(remote.TopicsPrefix), key)
@@ -146,9 +147,9 @@ func TestRepairLeavesOutTheRecordsWhoseLossWasAccepted(t *testing.T) {
 
 			s.lose(s.Bucket.Keys(remote.TopicsPrefix)...)
 			if err := s.repairAll(target, left...); err != nil {
-				wantError(t, err, "no segment for offsets [6,8)")
+				wantError(t, err, "lacks offsets [6,8)")
 			}
-			s.acceptLoss()
+			s.acceptLoss("t")
 			s.wantContents("t", slices.Delete(all, 2, 4))
 		})
 	}
@@ -172,12 +173,12 @@ func TestRepairExposesNoRecordOfATransactionThatDidNotCommit(t *testing.T) {
 			s.write("t")
 			s.leaveOnlySegments()
 			s.lose(s.Bucket.Keys(remote.TopicsPrefix)...)
-			wantError(t, s.repairAll(target, left), "no segment for offsets "+left)
+			wantError(t, s.repairAll(target, left), "lacks offsets "+left)
 			got, _ := s.Admin().Poll(t.Context(), "t", 0, client.Poll{Strategy: "first"}) // it may stop at the gap
 			if len(got.Records) > len(want) {
 				t.Errorf("a consumer reads %+v", got.Records)
 			}
-			s.acceptLoss()
+			s.acceptLoss("t")
 			s.wantContents("t", want)
 		})
 	}

@@ -104,7 +104,7 @@ func (w *world) restorePart(a, b *machine, values []string) (p *partition, intac
 	repair := checked(importer.NewRepair(w.ctx, b.admin(), backup))(w)
 	restored, failures := repair.Segments(w.ctx, tiers.TopicPartition{Topic: "t"}, unreadable(), func(string) {})
 	w.equal(restored, "[{0 2}]")
-	w.equal(failures, "[the backup has no segment for offsets [2,3)]")
+	w.equal(failures, "[the backup lacks offsets [2,3)]")
 	left := unreadable()
 	w.require(len(left) == 1 && left[0].From == 2 && left[0].End == 3, "unreadable: %+v", left)
 	return p, intact

@@ -8,65 +8,84 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"iter"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
-	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // Refill has the objects that the bucket needs and only the backup has.
 type Refill struct {
-	from    surveyed
-	objects []remote.Object // in the order of their keys
-	next    []string        // the operator's steps if nothing else must be done
+	site     Site
+	from     surveyed
+	database Finding
+	next     []string // the operator's steps if nothing else must be done
+
+	lacking map[string]remote.Object // all that only the backup has, by key
+	newest  control.State            // without segments; empty if no metadata is known to be current
+	gapRows map[history][]seal.Range // the segments that stand for accepted losses
+
+	objects  []remote.Object   // to copy, in the order of their keys
+	packed   map[string]packed // by the keys of its two objects
+	metadata *memory.Bucket    // of the packed segments
 }
 
-// FindRefill returns nil if a choice has nothing to copy from the backup.
+// FindRefill returns nil unless a choice keeps a bucket that lacks objects of the backup. It may need none of them.
 func (s *Survey) FindRefill(ctx context.Context, c Choice) (*Refill, error) {
 	refused := c.Action == Refuse && c.Refusal != NeedsEmptyDatabase
 	if refused || c.FromBackup || s.Backup.State != Round || s.Bucket.State != Live && s.Bucket.State != Bare {
 		return nil, nil
 	}
-	lacking := map[string]remote.Object{}
+	r := &Refill{
+		site: s.site, from: s.backup, lacking: map[string]remote.Object{}, gapRows: map[history][]seal.Range{},
+		packed: map[string]packed{}, metadata: memory.New(),
+	}
 	for _, prefix := range []string{remote.TopicsPrefix, remote.WALPrefix} {
-		if err := s.addLacking(ctx, prefix, lacking); err != nil {
+		if err := s.addLacking(ctx, prefix, r.lacking); err != nil {
 			return nil, err
 		}
 	}
-	if len(lacking) == 0 {
+	if len(r.lacking) == 0 {
 		return nil, nil
-	}
-	keys, err := s.neededSegments(ctx, lacking)
-	if err != nil {
-		return nil, err
 	}
 	inWAL, err := s.neededInWAL(ctx)
 	if err != nil {
 		return nil, err
 	}
-	keys = slices.Compact(slices.Sorted(slices.Values(append(keys, inWAL...))))
-	r := &Refill{from: s.backup}
-	for _, key := range keys {
-		if o, ok := lacking[key]; ok {
-			r.objects = append(r.objects, o)
-		}
+	r.add(inWAL...)
+	if err := s.addNeededSegments(ctx, r); err != nil {
+		return nil, err
 	}
-	if len(r.objects) == 0 {
-		return nil, nil
-	}
+	r.sort()
 	var steps Plan
 	s.addSteps(&steps, Choice{Action: Start}, s.memberIDs())
-	r.next = steps.Next
+	r.next, r.database = steps.Next, s.databaseFinding(c)
 	return r, nil
+}
+
+// Empty reports whether there is nothing to copy.
+func (r *Refill) Empty() bool { return len(r.objects) == 0 }
+
+// add takes those of the keys that only the backup has, each of them once.
+func (r *Refill) add(keys ...string) {
+	for _, key := range keys {
+		if o, ok := r.lacking[key]; ok {
+			r.objects = append(r.objects, o)
+			delete(r.lacking, key)
+		}
+	}
+}
+
+func (r *Refill) sort() {
+	slices.SortFunc(r.objects, func(a, b remote.Object) int { return cmp.Compare(a.Key, b.Key) })
 }
 
 // addLacking adds the objects below a prefix that the backup has and the bucket lacks.
@@ -124,95 +143,42 @@ func (s *Survey) newestRows(ctx context.Context, visit func(tiers.RemoteSegment)
 	return st, nil
 }
 
-// neededSegments returns the keys of the lacking segments that have a row, or that lie within a gap between the rows.
-func (s *Survey) neededSegments(ctx context.Context, lacking map[string]remote.Object) (keys []string, _ error) {
-	served, named := map[history][]seal.Range{}, map[history][]tiers.RemoteSegment{}
-	st, err := s.newestRows(ctx, func(row tiers.RemoteSegment) {
+// addNeededSegments adds the objects of the segments whose rows are part of a log.
+func (s *Survey) addNeededSegments(ctx context.Context, r *Refill) (err error) {
+	var named []tiers.RemoteSegment
+	r.newest, err = s.newestRows(ctx, func(row tiers.RemoteSegment) {
 		if row.State != tiers.CopyFinished {
 			return
 		}
-		h := history{row.Partition, row.Gen}
-		served[h] = extend(served[h], seal.Range{From: row.Base, End: row.End})
-		if lacking[remote.SegmentKey(row)].Key != "" || lacking[remote.MetaKey(row)].Key != "" {
-			named[h] = append(named[h], row)
+		if h := (history{row.Partition, row.Gen}); row.Size == batch.HeaderSize {
+			r.gapRows[h] = extend(r.gapRows[h], seal.Range{From: row.Base, End: row.End})
+		}
+		if r.lacking[remote.SegmentKey(row)].Key != "" || r.lacking[remote.MetaKey(row)].Key != "" {
+			named = append(named, row)
 		}
 	})
-	if err != nil {
-		return nil, err
-	}
-	gaps := map[history][]seal.Range{}
-	for _, t := range st.Topics {
-		if t.Deleted() || t.Configs["remote.storage.enable"] == "false" {
-			continue
-		}
-		for _, p := range t.Partitions {
-			h := history{tiers.PartitionID{Topic: t.ID, Index: p.Index}, p.Gen}
-			for _, row := range named[h] {
-				if row.End > p.LogStart {
-					keys = append(keys, remote.SegmentKey(row), remote.MetaKey(row))
-				}
-			}
-			if !s.mayRewrite(t) { // otherwise the backup's version can have removed records
-				gaps[h] = s.gapsBetween(served[h], h.id, p)
-			}
+	r.newest.Segments = nil
+	r.newest.Topics = slices.DeleteFunc(slices.Clone(r.newest.Topics), func(t control.Topic) bool {
+		return t.Deleted() || t.Configs["remote.storage.enable"] == "false"
+	})
+	partitions := partitionsOf(r.newest)
+	for _, row := range named {
+		if p, live := partitions[row.Partition]; live && row.Gen == p.Gen && row.End > p.LogStart {
+			r.add(remote.SegmentKey(row), remote.MetaKey(row))
 		}
 	}
-	within, err := s.withinGaps(ctx, maps.Keys(lacking), gaps, partitionsOf(st))
-	return append(keys, within...), err
-}
-
-func (s *Survey) mayRewrite(t control.Topic) bool {
-	policy, own := t.Configs[topicconfig.CleanupPolicy]
-	if !own {
-		policy = s.site.Defaults[topicconfig.CleanupPolicy]
-	}
-	return strings.Contains(policy, "compact") || t.Configs[control.Rewritten] != ""
-}
-
-// gapsBetween returns the offsets that are known to have been uploaded, and that have no row.
-func (s *Survey) gapsBetween(served []seal.Range, id tiers.PartitionID, p control.Partition) []seal.Range {
-	uploaded := seal.Range{From: p.LogStart}
-	for _, r := range served {
-		uploaded.End = max(uploaded.End, r.End)
-	}
-	if p.Seal.Sealed() && !p.Seal.Switching() { // the WAL releases only what was uploaded
-		uploaded.End = max(uploaded.End, s.inWAL[id].From)
-	}
-	return without([]seal.Range{uploaded}, slices.Concat(served, p.Seal.Lost))
-}
-
-// withinGaps returns the keys of the backup's segments that overlap no row, so that they override no accepted loss.
-func (s *Survey) withinGaps(
-	ctx context.Context, lacking iter.Seq[string], gaps map[history][]seal.Range,
-	partitions map[tiers.PartitionID]control.Partition,
-) (keys []string, _ error) {
-	for key := range lacking {
-		name, foreign := remote.ParseKey(key)
-		open := gaps[history{name.Partition, name.Gen}]
-		if foreign != nil || len(open) == 0 || name.Base >= open[len(open)-1].End {
-			continue
-		}
-		m, err := s.backup.readMeta(ctx, remote.MetaKey(name.Segment()))
-		if err != nil {
-			return nil, err
-		}
-		if m == nil {
-			continue
-		}
-		needed := seal.Range{From: max(m.Segment.Base, partitions[name.Partition].LogStart), End: m.Segment.End}
-		if needed.From < needed.End && len(without([]seal.Range{needed}, open)) == 0 {
-			keys = append(keys, remote.SegmentKey(m.Segment), remote.MetaKey(m.Segment))
-		}
-	}
-	return keys, nil
+	return err
 }
 
 // Describe adds the copy to the plan of a recovery from the refilled bucket.
 func (r *Refill) Describe(p *Plan) {
 	objects := human.Count(len(r.objects), "object")
 	for i, f := range p.Found {
+		if f.Store == "database" && r.database.State == "intact" { // it lacks only the rows of the copies
+			p.Found[i] = r.database
+		}
 		if f.Store == "bucket" && f.State == "intact" {
-			p.Found[i] = Finding{f.Store, "damaged", fmt.Sprintf("it lacks %s that the backup has", objects)}
+			p.Found[i] = Finding{f.Store, "damaged", fmt.Sprintf("it lacks %s that the backup can supply", objects)}
 		}
 	}
 	if p.Action == Refuse {

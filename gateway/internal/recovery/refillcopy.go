@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/scanner"
 )
@@ -25,6 +26,9 @@ func (r *Refill) Copy(ctx context.Context, to remote.Bucket) error {
 	g.SetLimit(parallelCopies)
 	for _, o := range r.objects {
 		g.Go(func() error {
+			if p, ok := r.packed[o.Key]; ok {
+				return r.copyPacked(ctx, p, o.Key, to)
+			}
 			body := scanner.Body(ctx, r.from, o)
 			crc, err := remote.BodyCRC32C(body)
 			if errors.Is(err, remote.ErrChecksum) || errors.Is(err, remote.ErrNotFound) || err == nil && crc != o.CRC32C {
@@ -40,7 +44,25 @@ func (r *Refill) Copy(ctx context.Context, to remote.Bucket) error {
 	return g.Wait()
 }
 
-// Preview returns a bucket that reads like b after the copy.
+// copyPacked stores both objects of a segment if key is that of its records, so that the metadata comes last.
+func (r *Refill) copyPacked(ctx context.Context, p packed, key string, to remote.Bucket) error {
+	if key != remote.SegmentKey(p.segment) {
+		return nil
+	}
+	records, err := p.log.ReadWAL(ctx, seal.Range{From: p.segment.Base, End: p.segment.End})
+	if err != nil {
+		return unreachable(r.from.url, err)
+	}
+	body := remote.WithCRC(remote.BytesBody(records), p.segment.CRC32C)
+	if _, err := to.Put(ctx, key, body, remote.PutOptions{}); err != nil {
+		return err
+	}
+	meta, _ := r.metadata.Bytes(remote.MetaKey(p.segment))
+	_, err = to.Put(ctx, remote.MetaKey(p.segment), remote.BytesBody(meta), remote.PutOptions{})
+	return err
+}
+
+// Preview returns a bucket that reads like b after the copy, except for the records of packed segments.
 func (r *Refill) Preview(b remote.Bucket) remote.Bucket { return refilled{b, r} }
 
 type refilled struct {
@@ -49,6 +71,9 @@ type refilled struct {
 }
 
 func (b refilled) holder(key string) remote.Bucket {
+	if _, ok := b.refill.packed[key]; ok {
+		return b.refill.metadata
+	}
 	byKey := func(o remote.Object, key string) int { return cmp.Compare(o.Key, key) }
 	if _, copied := slices.BinarySearchFunc(b.refill.objects, key, byKey); copied {
 		return b.refill.from
@@ -65,6 +90,9 @@ func (b refilled) ReadAt(ctx context.Context, key string, dst []byte, off int64)
 }
 
 func (b refilled) Stat(ctx context.Context, key string) (remote.Object, error) {
+	if p, ok := b.refill.packed[key]; ok && key == remote.SegmentKey(p.segment) {
+		return remote.Object{Key: key, Size: p.segment.Size}, nil
+	}
 	return b.holder(key).Stat(ctx, key)
 }
 

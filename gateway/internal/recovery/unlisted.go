@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -36,11 +37,15 @@ type shortfall struct {
 func (s *Survey) findUnlisted(ctx context.Context, b *surveyed) (string, error) {
 	partitions, served := partitionsOf(s.state), map[tiers.PartitionID][]seal.Range{}
 	needed := map[tiers.SegmentID]bool{} // has every row
-	err := s.eachRow(ctx, func(row tiers.RemoteSegment) {
+	replaceable, err := s.replaceableRows(ctx, b)
+	if err != nil {
+		return "", err
+	}
+	err = s.eachRow(ctx, func(row tiers.RemoteSegment) {
 		p := partitions[row.Partition]
 		live := row.State == tiers.CopyFinished && row.Gen == p.Gen && row.End > p.LogStart
 		needed[row.ID] = live
-		if live && row.Size != tiers.StandInSize {
+		if live && row.Size != tiers.StandInSize && !replaceable(row) {
 			served[row.Partition] = extend(served[row.Partition], seal.Range{From: row.Base, End: row.End})
 		}
 	})
@@ -82,6 +87,21 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed) (string, error) 
 		}
 	}
 	return "", nil
+}
+
+// replaceableRows selects the lost segments in whose place others may have been copied from the backup.
+func (s *Survey) replaceableRows(ctx context.Context, b *surveyed) (func(tiers.RemoteSegment) bool, error) {
+	if s.site.BackupURL == "" {
+		return func(tiers.RemoteSegment) bool { return false }, nil
+	}
+	rewritten := map[tiers.TopicID]bool{}
+	for _, t := range s.state.Topics {
+		rewritten[t.ID] = s.site.mayRewrite(t)
+	}
+	present, err := b.segments(ctx)
+	return func(row tiers.RemoteSegment) bool {
+		return !present[row.ID] && !rewritten[row.Partition.Topic] && row.Size != batch.HeaderSize
+	}, err
 }
 
 // shortfalls returns the partitions whose rows lack offsets that are known to have been uploaded.
