@@ -109,7 +109,7 @@ func (r *recoverer) refillFirst(
 		return r.apply(ctx)
 	}
 	r.plan = preview.plan
-	if r.plan != nil {
+	if r.plan != nil && !refill.Empty() {
 		refill.Describe(r.plan)
 	}
 	if err != nil || r.d.DryRun {

@@ -128,7 +128,7 @@ func (l *Log) pack(ctx context.Context, want seal.Range, producers *local.Produc
 	m := &remote.SegmentMeta{TxnIndex: f.TxnIndex, Producers: producers.Snapshot(), Segment: tiers.RemoteSegment{
 		Partition: l.ID, Gen: l.Gen, Base: p.From, End: p.End, MaxTimestamp: f.Segment.MaxTimestamp, Size: size,
 		CRC32C: remote.CRC32C(p.records), Epochs: tiers.Lineage{{Epoch: first.LeaderEpoch, Start: p.From}},
-		CopierEpoch: max(first.LeaderEpoch, l.registeredEpoch()), State: tiers.CopyFinished,
+		CopierEpoch: max(first.LeaderEpoch, l.RegisteredEpoch()), State: tiers.CopyFinished,
 	}}
 	m.Lineage, m.OffsetIndex, m.TimeIndex, p.Meta = m.Segment.Epochs, f.OffsetIndex, f.TimeIndex, m
 	for chunk := range slices.Chunk(p.records, remote.ChunkSize) {
@@ -138,8 +138,11 @@ func (l *Log) pack(ctx context.Context, want seal.Range, producers *local.Produc
 	return p, err
 }
 
-// registeredEpoch returns the epoch of the last leader that the WAL knows.
-func (l *Log) registeredEpoch() tiers.LeaderEpoch {
+// RegisteredEpoch returns the epoch of the last leader that the WAL knows, or NoEpoch.
+func (l *Log) RegisteredEpoch() tiers.LeaderEpoch {
+	if l.WAL == nil {
+		return tiers.NoEpoch
+	}
 	for _, p := range l.WAL.Partitions() {
 		if p.ID == l.ID {
 			return p.LeaderEpoch

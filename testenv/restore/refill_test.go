@@ -117,7 +117,12 @@ func TestRecoverNamesTheLossIfTheBackupIsCorruptToo(t *testing.T) {
 // The backup has the first records of two lost segments: in a segment that was merged since, and in its WAL.
 func TestRecoverTakesLostRecordsFromOtherObjectsOfTheBackup(t *testing.T) {
 	for name, lose := range map[string]func(*site){
-		"with the disk":        func(s *site) { s.Shutdown() },
+		"with the disk": func(s *site) { s.Shutdown() },
+		"after a crash": func(s *site) { s.FS, _ = s.PowerCut(1) },
+		"without its metadata": func(s *site) {
+			s.Shutdown()
+			must(s.t, s.Bucket.Delete(s.t.Context(), s.Bucket.Keys("cluster/")...))
+		},
 		"with the database":    (*site).keepOnlyDatabase,
 		"without the database": func(s *site) { s.Shutdown(); s.FS = mem.New() },
 	} {
@@ -141,8 +146,14 @@ func TestRecoverTakesLostRecordsFromOtherObjectsOfTheBackup(t *testing.T) {
 			lose(s)
 			must(t, s.Bucket.Delete(t.Context(), lost...))
 
-			for _, dryRun := range []bool{true, false, false} {
+			for i, dryRun := range []bool{true, false, false} {
+				if i == 2 && name == "without its metadata" { // its new claim does not continue the backup's
+					break
+				}
 				plan := s.recoverWith(target, dryRun)
+				if i < 2 && (plan.Rebuild == nil || (plan.Rebuild.Kept == nil) != (name == "without the database")) {
+					t.Errorf("a surviving database must be kept, but the plan is %+v", plan)
+				}
 				if got := fmt.Sprint(plan.Lost); got != "[classic/0, offsets [2,4) t/0, offsets [2,4)]" {
 					t.Fatalf("the plan is %+v", plan)
 				}
@@ -150,7 +161,6 @@ func TestRecoverTakesLostRecordsFromOtherObjectsOfTheBackup(t *testing.T) {
 			s.open(forever, s.FS, s.Bucket)
 			s.acceptLoss("t")
 			s.wantContents("t", want)
-			s.verify("classic")
 			s.acceptLoss("classic")
 			s.wantContents("classic", classic)
 		})
@@ -175,5 +185,44 @@ func TestRecoverCopiesNoRecordWhoseLossWasAccepted(t *testing.T) {
 	s.recoverWith(target, false)
 	if found := recordsIn(s.Bucket); found[record{"t", 2}] || !found[record{"t", 0}] {
 		t.Errorf("the bucket has %v", found)
+	}
+}
+
+func TestRecoverCopiesTheSourcesOfAMergeWhoseDeletionIsUnfinished(t *testing.T) {
+	t.Parallel()
+	s := start(t, forever)
+	s.fill("t", nil)
+	s.write("t")
+	s.evict("t")
+	want, target := s.contents("t"), s.backUp()
+	s.Bucket.Add(memory.Fault{Ops: memory.OpDelete, Key: remote.TopicsPrefix, Sticky: true, Err: remote.ErrDenied})
+	_, err := s.Admin().Merge(t.Context(), "t", 0)
+	must(t, err)
+	await.True(t, "the deletion", func() bool { return len(s.Bucket.Calls(memory.OpDelete, remote.TopicsPrefix)) > 0 })
+	s.Shutdown()
+	s.Bucket.Clear()
+	must(t, s.Bucket.Delete(t.Context(), s.Bucket.Keys(remote.TopicsPrefix)...))
+	plan := s.recoverWith(target, false)
+	if !plan.Whole() || !strings.Contains(fmt.Sprint(plan.Notes), "deleted keys can return") {
+		t.Errorf("the plan is %+v", plan)
+	}
+	s.open(forever, s.FS, s.Bucket)
+	s.clean()
+	s.wantContents("t", want)
+}
+
+func TestRecoverProceedsWithoutACorruptWALOfTheBackup(t *testing.T) {
+	s := inWAL(t, 1)
+	target := s.backUp()
+	s.leaveOnlySegments()
+	lost := slices.Concat(s.Bucket.Keys(remote.TopicsPrefix), s.Bucket.Keys("wal/data/"))
+	s.Shutdown()
+	must(t, s.Bucket.Delete(t.Context(), lost...))
+	key := target.Keys("wal/data/")[0]
+	content, _ := target.Bytes(key)
+	_, err := target.Put(t.Context(), key, remote.BytesBody(make([]byte, len(content))), remote.PutOptions{})
+	must(t, err)
+	if plan := s.recoverWith(target, false); fmt.Sprint(plan.Lost) != "[t/0, offsets [0,2)]" {
+		t.Errorf("the plan is %+v", plan)
 	}
 }

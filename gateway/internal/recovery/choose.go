@@ -47,7 +47,7 @@ type Copy struct {
 	Interrupted bool
 	// Released means that it may have records only in objects that the database has released since.
 	Released bool
-	// Unlisted means that it has records which the database's rows do not serve, although the two are of the same age.
+	// Unlisted means that it has records which the database's rows do not serve, although its metadata is no newer.
 	Unlisted bool
 }
 
@@ -201,7 +201,7 @@ func (f Facts) chooseAction(c Choice) Choice {
 		return keep // a take-over keeps the rows of lost objects, which only the logs that they came from can replace
 	case ahead && src.Released:
 		return keep // the database's rows would hide those records behind segments that are newer than the bucket
-	case agrees && src.Unlisted:
+	case (agrees || ahead || src.State == Bare) && src.Unlisted:
 		return keep // only a rebuild takes the rows from the bucket
 	case ahead, src.State == Bare && f.Database == DatabaseUsable, agrees && src.Holder == Unproven:
 		c.Action = TakeBucket

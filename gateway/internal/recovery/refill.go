@@ -29,9 +29,12 @@ type Refill struct {
 	database Finding
 	next     []string // the operator's steps if nothing else must be done
 
-	lacking map[string]remote.Object // all that only the backup has, by key
-	newest  control.State            // without segments; empty if no metadata is known to be current
-	gapRows map[history][]seal.Range // the segments that stand for accepted losses
+	lacking  map[string]remote.Object   // all that only the backup has, by key
+	newest   control.State              // without segments; empty if no metadata is known to be current
+	gapRows  map[history][]seal.Range   // the segments that stand for accepted losses
+	deleting map[tiers.SegmentID]bool   // the segments whose rows await deletion
+	merged   map[tiers.PartitionID]bool // the partitions with merged or compacted segments
+	unproven []string                   // the topics in which the backup's records replace such segments
 
 	objects  []remote.Object   // to copy, in the order of their keys
 	packed   map[string]packed // by the keys of its two objects
@@ -46,7 +49,8 @@ func (s *Survey) FindRefill(ctx context.Context, c Choice) (*Refill, error) {
 	}
 	r := &Refill{
 		site: s.site, from: s.backup, lacking: map[string]remote.Object{}, gapRows: map[history][]seal.Range{},
-		packed: map[string]packed{}, metadata: memory.New(),
+		packed: map[string]packed{}, metadata: memory.New(), deleting: map[tiers.SegmentID]bool{},
+		merged: map[tiers.PartitionID]bool{},
 	}
 	for _, prefix := range []string{remote.TopicsPrefix, remote.WALPrefix} {
 		if err := s.addLacking(ctx, prefix, r.lacking); err != nil {
@@ -148,8 +152,10 @@ func (s *Survey) addNeededSegments(ctx context.Context, r *Refill) (err error) {
 	var named []tiers.RemoteSegment
 	r.newest, err = s.newestRows(ctx, func(row tiers.RemoteSegment) {
 		if row.State != tiers.CopyFinished {
+			r.deleting[row.ID] = true
 			return
 		}
+		r.merged[row.Partition] = r.merged[row.Partition] || row.Generation > 0
 		if h := (history{row.Partition, row.Gen}); row.Size == batch.HeaderSize {
 			r.gapRows[h] = extend(r.gapRows[h], seal.Range{From: row.Base, End: row.End})
 		}
@@ -183,6 +189,10 @@ func (r *Refill) Describe(p *Plan) {
 	}
 	if p.Action == Refuse {
 		return
+	}
+	if len(r.unproven) > 0 {
+		p.Notes = append(p.Notes, "deleted keys can return in these topics, if they were compacted for a while after "+
+			"the backup: "+strings.Join(r.unproven, ", "))
 	}
 	summary := "copy " + objects + " from the backup to the bucket"
 	if p.Summary == "" {

@@ -3,7 +3,6 @@ package recovery
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"iter"
 	"slices"
@@ -29,32 +28,48 @@ func (r *Refill) Copy(ctx context.Context, to remote.Bucket) error {
 			if p, ok := r.packed[o.Key]; ok {
 				return r.copyPacked(ctx, p, o.Key, to)
 			}
-			body := scanner.Body(ctx, r.from, o)
-			crc, err := remote.BodyCRC32C(body)
-			if errors.Is(err, remote.ErrChecksum) || errors.Is(err, remote.ErrNotFound) || err == nil && crc != o.CRC32C {
-				return nil
-			}
-			if err != nil {
-				return unreachable(r.from.url, err)
-			}
-			_, err = to.Put(ctx, o.Key, remote.WithCRC(body, crc), remote.PutOptions{})
+			_, err := r.copyObject(ctx, o, o.Key, to)
 			return err
 		})
 	}
 	return g.Wait()
 }
 
-// copyPacked stores both objects of a segment if key is that of its records, so that the metadata comes last.
-func (r *Refill) copyPacked(ctx context.Context, p packed, key string, to remote.Bucket) error {
-	if key != remote.SegmentKey(p.segment) {
-		return nil
+func (r *Refill) copyObject(ctx context.Context, o remote.Object, key string, to remote.Bucket) (ok bool, _ error) {
+	body := scanner.Body(ctx, r.from, o)
+	crc, err := remote.BodyCRC32C(body)
+	if isDamage(err) || err == nil && crc != o.CRC32C {
+		return false, nil
 	}
+	if err != nil {
+		return false, unreachable(r.from.url, err)
+	}
+	_, err = to.Put(ctx, key, remote.WithCRC(body, crc), remote.PutOptions{})
+	return err == nil, err
+}
+
+func (r *Refill) copyFromWAL(ctx context.Context, p packed, to remote.Bucket) error {
 	records, err := p.log.ReadWAL(ctx, seal.Range{From: p.segment.Base, End: p.segment.End})
 	if err != nil {
 		return unreachable(r.from.url, err)
 	}
 	body := remote.WithCRC(remote.BytesBody(records), p.segment.CRC32C)
-	if _, err := to.Put(ctx, key, body, remote.PutOptions{}); err != nil {
+	_, err = to.Put(ctx, remote.SegmentKey(p.segment), body, remote.PutOptions{})
+	return err
+}
+
+// copyPacked stores both objects of a segment if key is that of its records, so that the metadata comes last.
+func (r *Refill) copyPacked(ctx context.Context, p packed, key string, to remote.Bucket) (err error) {
+	if key != remote.SegmentKey(p.segment) {
+		return nil
+	}
+	copied := true
+	if p.log != nil {
+		err = r.copyFromWAL(ctx, p, to)
+	} else {
+		copied, err = r.copyObject(ctx, p.source, key, to)
+	}
+	if err != nil || !copied {
 		return err
 	}
 	meta, _ := r.metadata.Bytes(remote.MetaKey(p.segment))

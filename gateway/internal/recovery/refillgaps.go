@@ -5,7 +5,11 @@ package recovery
 // checksum shows that they are the lost ones, so this leaves out every topic whose records can be rewritten.
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -21,9 +25,11 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// packed is a segment that is made from the backup's WAL. Its records are read again for the copy.
+// packed is a segment that gets a new ID. Its records are read again for the copy: from the backup's WAL, or else
+// from source.
 type packed struct {
 	log     *storedlog.Log
+	source  remote.Object
 	segment tiers.RemoteSegment
 }
 
@@ -49,25 +55,28 @@ func (r *Refill) CoverLosses(ctx context.Context, p *Plan) (added bool, _ error)
 			continue
 		}
 		t, log := r.newest.Topics[i], stored.Logs[l.Partition]
-		if t.ID != stored.ID || int(l.Partition) >= len(t.Partitions) || r.site.mayRewrite(t) {
+		rewritten := mayRewrite(t.Configs, r.site.Defaults) || mayRewrite(stored.Overrides, stored.Defaults)
+		if t.ID != stored.ID || int(l.Partition) >= len(t.Partitions) || rewritten {
 			continue
 		}
+		known := len(r.objects)
 		if err := r.cover(ctx, t, log, seal.Range{From: l.Start, End: l.End}); err != nil {
 			return false, unreachable(r.from.url, err)
+		}
+		if len(r.objects) > known && r.merged[log.ID] && !slices.Contains(r.unproven, t.Name) {
+			r.unproven = append(r.unproven, t.Name)
 		}
 	}
 	r.sort()
 	return len(r.objects) > before, nil
 }
 
-func (s Site) mayRewrite(t control.Topic) bool {
-	policy, own := t.Configs[topicconfig.CleanupPolicy]
-	if !own {
-		policy = s.Defaults[topicconfig.CleanupPolicy]
-	}
-	return strings.Contains(policy, "compact") || t.Configs[control.Rewritten] != ""
+func mayRewrite(settings, defaults map[string]string) bool {
+	policy := cmp.Or(settings[topicconfig.CleanupPolicy], defaults[topicconfig.CleanupPolicy])
+	return strings.Contains(policy, "compact") || settings[control.Rewritten] != ""
 }
 
+// cover adds what the backup has of a lost range. The parts that are damaged there remain lost.
 func (r *Refill) cover(ctx context.Context, t control.Topic, log *storedlog.Log, lost seal.Range) error {
 	p := t.Partitions[log.ID.Index]
 	removed, err := r.removals(log.ID, p)
@@ -75,38 +84,71 @@ func (r *Refill) cover(ctx context.Context, t control.Topic, log *storedlog.Log,
 		return err
 	}
 	for piece := range log.Pieces(lost.From, lost.End) {
-		if removed.spares(piece.Segment) {
-			r.add(remote.SegmentKey(piece.Segment), remote.MetaKey(piece.Segment))
+		s := piece.Segment
+		whole := []seal.Range{{From: s.Base, End: s.End}}
+		if !slices.Equal(without(whole, removed.in(s.CopierEpoch)), whole) {
+			continue
+		}
+		if err := r.addSegment(ctx, log, s); err != nil && !isDamage(err) {
+			return err
 		}
 	}
-	for _, part := range without(log.InWAL(lost.From, lost.End), removed.givenUp) {
-		for next, err := range log.WALSegments(ctx, part) {
-			if err != nil {
-				return err
-			}
-			m := *next.Meta
-			if !p.Seal.Sealed() || m.Segment.Epochs.Last() != p.Seal.Epoch || !removed.spares(m.Segment) {
-				break
-			}
-			m.Segment.ID, m.Segment.CreatedAt = tiers.SegmentID(uuid.New()), r.from.Backup.At
-			m.Cluster, m.TopicName, m.Lineage = r.newest.Cluster, t.Name, p.Seal.Truth(p.LogStart, m.Segment.End).Lineage
-			if err := r.addPacked(ctx, log, &m); err != nil {
-				return err
-			}
+	for _, part := range without(log.InWAL(lost.From, lost.End), removed.in(log.RegisteredEpoch())) {
+		if err := r.addFromWAL(ctx, t, log, part); err != nil && !isDamage(err) {
+			return err
 		}
 	}
 	return nil
 }
 
-func (r *Refill) addPacked(ctx context.Context, log *storedlog.Log, m *remote.SegmentMeta) error {
+func isDamage(err error) bool {
+	return errors.Is(err, remote.ErrChecksum) || errors.Is(err, remote.ErrNotFound)
+}
+
+// addSegment gives the copy a new ID if a leader has yet to finish the deletion of the old one.
+func (r *Refill) addSegment(ctx context.Context, log *storedlog.Log, s tiers.RemoteSegment) error {
+	if !r.deleting[s.ID] {
+		r.add(remote.SegmentKey(s), remote.MetaKey(s))
+		return nil
+	}
+	m, err := log.Meta(ctx, s)
+	if err != nil {
+		return err
+	}
+	return r.addPacked(ctx, packed{source: remote.Object{Key: remote.SegmentKey(s), Size: s.Size, CRC32C: s.CRC32C}}, m)
+}
+
+func (r *Refill) addFromWAL(ctx context.Context, t control.Topic, log *storedlog.Log, offsets seal.Range) error {
+	p := t.Partitions[log.ID.Index]
+	for next, err := range log.WALSegments(ctx, offsets) {
+		if err != nil || !p.Seal.Sealed() || next.Meta.Segment.Epochs.Last() != p.Seal.Epoch {
+			return err
+		}
+		m := next.Meta
+		m.Cluster, m.TopicName, m.Segment.CreatedAt = r.newest.Cluster, t.Name, r.from.Backup.At
+		m.Lineage = p.Seal.Truth(p.LogStart, m.Segment.End).Lineage
+		if err := r.addPacked(ctx, packed{log: log}, m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addPacked derives the segment's ID from its content, so that a repeat completes an interrupted copy.
+func (r *Refill) addPacked(ctx context.Context, p packed, m *remote.SegmentMeta) error {
+	s := &m.Segment
+	s.ID = tiers.SegmentID(uuid.NewSHA1(uuid.Nil, fmt.Appendf(nil, "%s %d %d", remote.SegmentKey(*s), s.End, s.CRC32C)))
+	if _, added := r.packed[remote.SegmentKey(*s)]; added {
+		return nil
+	}
 	encoded, err := remote.EncodeMeta(m)
 	if err != nil {
 		return err
 	}
-	s := m.Segment
-	meta, err := r.metadata.Put(ctx, remote.MetaKey(s), remote.BytesBody(encoded), remote.PutOptions{})
-	records := remote.Object{Key: remote.SegmentKey(s), Size: s.Size, CRC32C: s.CRC32C, HasCRC: true}
-	r.objects, r.packed[records.Key], r.packed[meta.Key] = append(r.objects, records, meta), packed{log, s}, packed{log, s}
+	meta, err := r.metadata.Put(ctx, remote.MetaKey(*s), remote.BytesBody(encoded), remote.PutOptions{})
+	records := remote.Object{Key: remote.SegmentKey(*s), Size: s.Size, CRC32C: s.CRC32C, HasCRC: true}
+	p.segment = *s
+	r.objects, r.packed[records.Key], r.packed[meta.Key] = append(r.objects, records, meta), p, p
 	return err
 }
 
@@ -138,9 +180,13 @@ func (r *Refill) removals(id tiers.PartitionID, p control.Partition) (out remova
 	return out, err
 }
 
-// spares reports whether a segment has none of those records.
-func (r removals) spares(s tiers.RemoteSegment) bool {
-	givenUp := func(g seal.Range) bool { return g.From < s.End && s.Base < g.End }
-	replaced := func(c acceptedloss.Continuation) bool { return s.CopierEpoch < c.Epoch && c.At < s.End }
-	return !slices.ContainsFunc(r.givenUp, givenUp) && !slices.ContainsFunc(r.continuations, replaced)
+// in returns the offsets at which the log of an epoch's leader has such records.
+func (r removals) in(epoch tiers.LeaderEpoch) []seal.Range {
+	ranges := slices.Clone(r.givenUp)
+	for _, c := range r.continuations {
+		if epoch < c.Epoch {
+			ranges = append(ranges, seal.Range{From: c.At, End: math.MaxInt64})
+		}
+	}
+	return ranges
 }

@@ -48,8 +48,6 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 	add(true, strings.Join(append(first, start), ", and "))
 	add((s.absent > 0 || s.absentWAL) && c.Action == Start && !s.marked,
 		"run `strandline verify`, which uploads what a disk still has")
-	add(s.Backup.State == Round && !c.FromBackup && len(p.Lost)+len(p.Unconfirmed) > 0, fmt.Sprintf(
-		"run `strandline bucket copy '%s' --repair`, which looks for the lost offsets in other objects", s.backup.url))
 	add(true, "follow `strandline status` until `strandline status --check` passes"+
 		map[bool]string{true: "; if no other copy has the lost offsets, it shows how to accept their loss"}[len(p.Lost) > 0])
 	add(s.tailLost, "restart the idempotent producers of classic topics")

@@ -339,20 +339,21 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 	}
 	claimed := c.State == Live && strings.HasPrefix(found.claim.Instance, "rebuild-")
 	if s.store != nil {
-		if found.age, err = stale.Compare(ctx, found, s.store, s.scope(c, found, claimed)); err != nil {
+		if err := s.compareWithDatabase(ctx, found, s.scope(c, found, claimed)); err != nil {
 			if err := s.rejectDatabase(ctx, err); err != nil {
 				return c, err
 			}
 		}
-		c.Age = found.age.Order
+		c.Age, c.Unlisted = found.age.Order, found.unlisted != ""
 	}
 	if c.State == Live && c.Age == compare.Older {
 		if c.Released, err = s.hasReleased(ctx, found); err != nil {
 			return c, err
 		}
 	}
-	if c.State == Live && c.Age == compare.Same && s.Database == DatabaseUsable {
-		why, err := s.findUnlisted(ctx, found)
+	refilled := s.site.BackupURL != "" && c.State != Round && (c.State == Bare || c.Age == compare.Older)
+	if (c.State == Live && c.Age == compare.Same || refilled) && s.Database == DatabaseUsable && !c.Unlisted {
+		why, err := s.findUnlisted(ctx, found, !refilled)
 		if err != nil {
 			return c, err
 		}
@@ -365,6 +366,21 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 		c.Interrupted = claimed && c.Holder == Ours && !installed
 	}
 	return c, nil
+}
+
+// compareWithDatabase sets the age of a bucket. Segments without a row may have been copied from the backup, so if one
+// is given, they alone do not make a database outdated. It then still has the newest of all other facts.
+func (s *Survey) compareWithDatabase(ctx context.Context, b *surveyed, scope compare.Scope) (err error) {
+	b.age, err = stale.Compare(ctx, b, s.store, scope)
+	if err != nil || b.age.Order != compare.Newer || s.site.BackupURL == "" || s.Database != DatabaseUsable {
+		return err
+	}
+	scope.Unregistered = false
+	age, err := stale.Compare(ctx, b, s.store, scope)
+	if err == nil && (age.Order == compare.Same || age.Order == compare.Older) {
+		b.age, b.unlisted = age, b.age.Second[0]
+	}
+	return err
 }
 
 // read examines a bucket, or the last round of a backup.

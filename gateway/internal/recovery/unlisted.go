@@ -33,8 +33,9 @@ type shortfall struct {
 	keys  []string
 }
 
-// findUnlisted describes a segment that only a rebuild makes readable, or returns "".
-func (s *Survey) findUnlisted(ctx context.Context, b *surveyed) (string, error) {
+// findUnlisted describes a segment that only a rebuild makes readable, or returns "". Unless the bucket is current,
+// a take-over replaces its incomplete segments.
+func (s *Survey) findUnlisted(ctx context.Context, b *surveyed, current bool) (string, error) {
 	partitions, served := partitionsOf(s.state), map[tiers.PartitionID][]seal.Range{}
 	needed := map[tiers.SegmentID]bool{} // has every row
 	replaceable, err := s.replaceableRows(ctx, b)
@@ -82,7 +83,7 @@ func (s *Survey) findUnlisted(ctx context.Context, b *surveyed) (string, error) 
 		return "it lacks " + human.Count(n, "segment") + " of the bucket", nil
 	}
 	for id, key := range bare {
-		if needed[id] && !s.marked { // a take-over has yet to replace such objects
+		if needed[id] && current && !s.marked { // a take-over has yet to replace such objects
 			return "it has the row of " + key + ", whose metadata object is lost", nil
 		}
 	}
@@ -96,7 +97,7 @@ func (s *Survey) replaceableRows(ctx context.Context, b *surveyed) (func(tiers.R
 	}
 	rewritten := map[tiers.TopicID]bool{}
 	for _, t := range s.state.Topics {
-		rewritten[t.ID] = s.site.mayRewrite(t)
+		rewritten[t.ID] = mayRewrite(t.Configs, s.site.Defaults)
 	}
 	present, err := b.segments(ctx)
 	return func(row tiers.RemoteSegment) bool {
