@@ -3,7 +3,8 @@
 //
 // Each deployment's settings are validated as written, and a record is produced and consumed.
 // Loopback ports stand in for addresses, temporary directories for volumes, and the test S3 server
-// for MinIO. The package machine runs the unit under systemd, which the list below does not include.
+// for MinIO. The package machine runs the unit, the image and compose.yaml under systemd and Docker,
+// which the list below does not include.
 //
 // # What else is tested
 //

@@ -1,0 +1,75 @@
+package machine
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestDocker runs its parts in one guest, because they share the start of Docker and its build cache.
+func TestDocker(t *testing.T) {
+	g := newGuest(t, systemd, "4G")
+	g.boot(t)
+	g.run(t, `systemctl enable --now docker
+		cp -r /mnt/checkout /root
+		cd /root/checkout/docs/deploy
+		cp /opt/minio.conda compose
+		echo MINIO_URL=minio.conda >.env`)
+	g.run(t, "/mnt/stand-ins")
+	t.Run("Image", func(t *testing.T) { testImage(t, g) })
+	t.Run("Compose", func(t *testing.T) { testCompose(t, g) })
+}
+
+// awaitHealthy waits for the health checks of some containers.
+func awaitHealthy(t *testing.T, g *guest, containers ...string) {
+	t.Helper()
+	for _, name := range containers {
+		g.awaitScript(t, "curl -sS --unix-socket /run/docker.sock docker/containers/"+name+`/json |
+			grep '"Status":"healthy"'`)
+	}
+}
+
+const exitState = "docker inspect --format 'exit={{.State.ExitCode}} oom={{.State.OOMKilled}}' "
+
+func testImage(t *testing.T, g *guest) {
+	t.Helper()
+	blocks := manual(t, "Container image")
+	build, _, _ := strings.Cut(blocks[0], "\n")
+	g.run(t, "cd /root/checkout; "+build)
+	run, status, _ := strings.Cut(blocks[1], "\ndocker exec")
+	g.run(t, run)
+	defer g.run(t, "docker rm --force strandline")
+	awaitHealthy(t, g, "strandline")
+	g.run(t, "docker exec"+status)
+	orders := localTopic(t, g, "127.0.0.1:9092")
+	g.expect(t, "docker stop strandline; "+exitState+"strandline", "exit=0 oom=false")
+
+	t.Log("the node keeps its records, and fits itself to a lower memory limit")
+	g.run(t, "docker update --memory 256m --memory-swap 256m strandline; docker start strandline")
+	orders.verify(t)
+	orders.write(t)
+	g.expect(t, "docker exec strandline strandline config print", "memory limit 256MiB")
+	g.expect(t, "docker stop strandline; "+exitState+"strandline", "exit=0 oom=false")
+
+	t.Log("a directory of root is refused with the remedy")
+	g.expect(t, "! docker run --rm --network none -v /new/dir:/var/lib/strandline strandline", "chown 65532:65532")
+}
+
+func testCompose(t *testing.T, g *guest) {
+	t.Helper()
+	const compose = "cd /root/checkout/docs/deploy; docker compose "
+	blocks := manual(t, "Docker Compose")
+	// The request is not repeated, because Compose returns only once the node is ready.
+	g.run(t, "cd /root/checkout; "+blocks[0]+"curl -sSf 127.0.0.1:8092/readyz")
+	token := g.run(t, "cd /root/checkout/docs/deploy; exec 2>/dev/null; "+blocks[1]+"echo $STRANDLINE_TOKEN")
+	const request = "curl -sS -o /dev/null -w '%{http_code}' 127.0.0.1:8092/v1/topics"
+	authorized := request + " -H 'Authorization: Bearer " + token + "'"
+	g.expect(t, request, "401")
+	g.expect(t, authorized, "200")
+	g.run(t, `[[ $(ss -Htln | awk '{print $4}' | grep 092$ | sort | xargs) == '127.0.0.1:8092 127.0.0.1:9092' ]]`)
+	orders := localTopic(t, g, "127.0.0.1:9092")
+
+	t.Log("new containers keep the secrets, and a node without its volume rebuilds from MinIO")
+	g.run(t, compose+"down; docker volume rm strandline_data; docker compose up --wait")
+	g.expect(t, authorized, "200")
+	orders.verify(t)
+}
