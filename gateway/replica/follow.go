@@ -26,7 +26,7 @@ type Options struct {
 	Dial func(ctx context.Context, n control.NodeInfo) (Leader, error)
 	Log  hclog.Logger
 	// MaxBytes is the limit per partition and response, like replica.fetch.max.bytes. Zero means
-	// 1 MiB.
+	// 4 MiB, because a follower syncs once for each response.
 	MaxBytes int
 	// Wait is how long a leader may wait for new data, like replica.fetch.wait.max.ms. Zero means
 	// 500 ms.
@@ -69,7 +69,7 @@ type Replicas struct {
 // New starts the replica fetchers.
 func New(o Options) *Replicas {
 	if o.MaxBytes <= 0 {
-		o.MaxBytes = 1 << 20
+		o.MaxBytes = 4 << 20
 	}
 	if o.Wait <= 0 {
 		o.Wait = 500 * time.Millisecond

@@ -3,6 +3,7 @@ package simulation
 // Replicas that reopen their logs after a failed sync or a power failure.
 
 import (
+	"fmt"
 	"os"
 	"sync/atomic"
 	"syscall"
@@ -93,10 +94,12 @@ func TestReplicasAgreeAfterTheLeadersSyncFails(t *testing.T) {
 func TestFollowerThatDropsConfirmedRecordsLeavesTheISR(t *testing.T) {
 	var disks failingDisks
 	directedAfter(t, intercepting(disks.intercept), func(w *world, a, b, c *machine) {
-		p := w.createOn("t", settings{"strandline.ack": "os"}, a, b, c)
-		w.produce(p, "a")
-		b.muted.Store(true)
-		w.equal(checked(b.broker().Owner("t", 0))(w).View().HighWatermark, 0)
+		var p *partition
+		for attempt := 0; !b.muted.Load(); attempt++ { // b can learn the high watermark before the producer does
+			p = w.createOn(fmt.Sprint("t", attempt), settings{"strandline.ack": "os"}, a, b, c)
+			w.produce(p, "a")
+			b.muted.Store(checked(b.broker().Owner(p.topic.name, 0))(w).View().HighWatermark == 0)
+		}
 		w.dropTail(b)
 		disks.failSync(b, p)
 		w.awaitLog(b, p, "{} [0,0)")

@@ -50,7 +50,8 @@ func (v *View) syncing() bool { return v.DurableEnd < v.LocalLogEnd }
 // sendsUnsynced reports whether followers may fetch the records that the leader is about to sync.
 //
 // They may not if the leader's failure would leave one follower in sync and the leader eligible. That follower's
-// high watermark then stops at what the leader is known to have, which must include every acknowledged record.
+// high watermark then stops at what the leader is known to have, which should include every acknowledged record. If the
+// ISR shrinks between a write and its acknowledgement, such a failure hides that record until another replica returns.
 func (s *state) sendsUnsynced() bool {
 	lastFollower := s.isr.InSync() <= 2 && s.id.minInSync(s.config) > 1
 	return s.config.Ack == AckFsync && len(s.isr.followers()) > 0 && !lastFollower
