@@ -131,7 +131,9 @@ func TestRepairOfADeletedTopicsTrashSucceeds(t *testing.T) {
 
 func TestRepairReportsOnlyWhatBecameReadable(t *testing.T) {
 	unreadable := []client.Unreadable{
-		{From: 0, End: 12, Tier: "none"}, {From: 20, End: 30, Tier: "local"}, {From: 60, End: 70, Tier: "remote"},
+		{From: 0, End: 12, Tier: "none"},
+		{From: 20, End: 30, Tier: "local"},
+		{From: 60, End: 70, Tier: "remote"},
 		{From: 100, End: 110, Tier: "remote"},
 	}
 	got := readableParts(importer.Range{Start: 10, End: 100}, unreadable)

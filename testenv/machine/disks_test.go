@@ -87,7 +87,7 @@ func cached(t *testing.T, script string) string {
 	}
 	t.Logf("testdata/%s downloads the guest's packages into %s, which takes a few minutes", script, dir)
 	check(t, os.MkdirAll(filepath.Dir(dir), 0o755))
-	partial, err := os.MkdirTemp(filepath.Dir(dir), "partial-")
+	partial, err := os.MkdirTemp(filepath.Dir(dir), "partial-") //nolint:usetesting // it is renamed into the cache
 	check(t, err)
 	host(t, "testdata/"+script, partial)
 	check(t, os.Rename(partial, dir))
@@ -100,7 +100,7 @@ func cached(t *testing.T, script string) string {
 func buildFiles(t *testing.T) string {
 	t.Helper()
 	var err error
-	scratch, err = os.MkdirTemp("", "strandline-machine-")
+	scratch, err = os.MkdirTemp("", "strandline-machine-") //nolint:usetesting // all tests share it
 	check(t, err)
 	tree := scratch + "/tree"
 	check(t, os.CopyFS(tree, os.DirFS("testdata")))

@@ -156,7 +156,8 @@ func (s *Survey) addNeededSegments(ctx context.Context, r *Refill) (err error) {
 			return
 		}
 		r.merged[row.Partition] = r.merged[row.Partition] || row.Generation > 0
-		if h := (history{row.Partition, row.Gen}); row.Size == batch.HeaderSize {
+		if row.Size == batch.HeaderSize {
+			h := history{row.Partition, row.Gen}
 			r.gapRows[h] = extend(r.gapRows[h], seal.Range{From: row.Base, End: row.End})
 		}
 		if r.lacking[remote.SegmentKey(row)].Key != "" || r.lacking[remote.MetaKey(row)].Key != "" {
