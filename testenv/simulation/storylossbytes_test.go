@@ -70,6 +70,14 @@ func (p *lossPartition) onDisk(m *machine) holding {
 			h.last = p.endingAt(int64(end), epoch)
 		}
 	}
+	for _, name := range m.glob("*.journal") { // after a power failure, only it may have the end of the log
+		content, _ := fsys.ReadFile(m.currentDisk(), name) // a running node may just have deleted it
+		for _, e := range p.entries {
+			if e.age() > h.last.age() && bytes.Contains(content, []byte(e.value())) {
+				h.records[e], h.last = true, e
+			}
+		}
+	}
 	return h
 }
 
