@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -191,6 +193,70 @@ func TestLateClassicFollowerIsComparedAfterASwitch(t *testing.T) {
 			w.wantSetAside(a, "the only copy")
 		})
 	}
+}
+
+// offersRepair reports whether another replica can read the first record of p from the disk of m.
+func (m *machine) offersRepair(p *partition) bool {
+	topic, _ := m.w.row(p)
+	o, err := m.broker().ReplicaByID(topic.ID, 0)
+	if err != nil {
+		return false
+	}
+	page, err := o.ReadDisk(m.w.ctx, local.Range{To: 1})
+	return err == nil && len(page.Records) > 0
+}
+
+func TestLateClassicFollowerNeedsProofIfTheBucketLostTheSegment(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p, same := w.createOn("t", nil, b, c, a), w.createOn("same", nil, b, c, a)
+		w.produce(p, "first")
+		w.produce(same, "unchanged")
+		w.sleep(lease) // for the replicas
+		older, epoch := w.stores().clone(), p.row().Epoch+20
+		w.electUpTo(p, epoch, b, c)
+		w.produce(p, "the only copy")
+		w.sleep(lease)
+		w.rollBackAllBut(a, older)
+		w.startNodes(b, c)
+		w.awaitInSync(p, b, c)
+		w.electUpTo(p, epoch, b, c)
+		w.produce(p, "second")
+		for _, q := range []*partition{p, same} {
+			w.must(b.broker().Switch(w.ctx, q.topic.name, broker.SwitchOptions{AllowOfflineReplicas: true}))
+			w.awaitEqual("the phase", func() any { return q.row().Seal.Phase }, seal.Phase2)
+		}
+		w.must(w.bucket.Delete(w.ctx, slices.DeleteFunc(w.bucket.Keys(remote.TopicsPrefix), func(key string) bool {
+			return !strings.HasSuffix(key, ".log")
+		})...))
+		w.startNodes(a)
+		w.await("the condition", func() bool { return a.shows("logs-set-aside") })
+		w.awaitEqual("the unchanged log", func() any { return a.offersRepair(same) }, true)
+		w.equal(len(a.glob("*-0.before-*")), 1)
+		w.wantSetAside(a, "the only copy")
+	})
+}
+
+func TestUncomparedFollowerSuppliesNoRepair(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", nil, b, c, a)
+		w.produce(p, "first")
+		w.sleep(lease) // for the replicas
+		older := w.stores().clone()
+		w.sleep(lease) // for the stamps
+		w.rollBackAllBut(a, older)
+		w.startNodes(b, c)
+		w.awaitInSync(p, b, c)
+		heal := all(w.net.Cut(a.name, b.name), w.net.Cut(a.name, c.name))
+		w.startNodes(a)
+		topic, _ := w.row(p)
+		w.await("the replica", func() bool {
+			o, err := a.broker().ReplicaByID(topic.ID, 0)
+			return err == nil && o.View().LocalLogEnd == 1
+		})
+		w.equal(a.offersRepair(p), false)
+		heal()
+		w.awaitEqual("the compared log", func() any { return a.offersRepair(p) }, true)
+	})
 }
 
 func TestReassignmentDropsNoLogThatARecoveryNeeds(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
-	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -53,12 +52,15 @@ func (o *Owner) RepairDisk(
 // ReadDisk reads the local log for a repair by another replica, which must check that the batches
 // belong to its log.
 func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error) {
-	v, drop := view.Source(o.latest).Pin()
+	v, drop := o.pinned()
 	defer drop()
-	if v.Err != nil {
-		return DiskPage{}, v.Err
+	if v.log.Err != nil {
+		return DiskPage{}, v.log.Err
 	}
-	return repair.Disk(v)(ctx, want)
+	if withheld, err := o.withheld(v); withheld {
+		return DiskPage{}, err
+	}
+	return repair.Disk(&v.log)(ctx, want)
 }
 
 // otherDisks returns the disks of the other replicas.

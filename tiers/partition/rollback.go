@@ -18,6 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -337,30 +338,50 @@ func (s *state) compareClassicPart(o opening) error {
 }
 
 // checkClassicEnd compares the last classic batch below agreed with the sealed log. It returns the offset below which
-// the local log may stay. Unless settled is set, the next leader epoch must repeat this.
+// the local log may stay, which requires proof. Unless settled is set, the next leader epoch must repeat this.
 func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset, settled bool, _ error) {
 	tail := localTail{
 		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: s.wal.start, To: min(agreed, s.id.Seal.Offset)},
 		logEnd: s.local.LogEnd(), epoch: tiers.NoEpoch, rewritten: s.compacted(),
 	}
 	defer tail.files.Drop()
+	if max(tail.offsets.From, tail.files.Start()) >= tail.offsets.To {
+		return agreed, true, nil
+	}
 	// Until the bucket has the sealed log, only the leader does. It needs no copy from a follower.
-	needsProof := s.id.Seal.Switching() && s.id.Leader >= 0 && max(tail.offsets.From, tail.files.Start()) < tail.offsets.To
+	askLeader := s.id.Seal.Switching() && s.id.Leader >= 0
 	found, _, err := tail.compare(func(at tiers.Offset) (h batch.Header, err error) {
-		if h, err = s.bucketBatch(o, at); h.Length == 0 && needsProof {
+		if h, err = s.bucketBatch(o, at); h.Length == 0 && askLeader {
 			o.outside(func() { h, err = o.deps.leaderBatch(o.ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset}) })
 		}
 		return h, err
 	})
 	switch {
-	case found == sameRecords:
+	case found == sameRecords, found == undecided && s.matchesLastRow(o, tail):
 		return agreed, true, nil
-	case found == otherRecords, needsProof:
+	case found == otherRecords, askLeader, err == nil && !s.id.Seal.Switching():
 		return 0, true, o.ctx.Err()
 	case s.id.Leader < 0: // the election must see this log
 		return agreed, false, nil
-	case err != nil:
-		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
 	}
-	return agreed, true, nil // the bucket has lost those records, so these may be their last copy
+	return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
+}
+
+// matchesLastRow reports whether the local log has exactly the segment in which a tail ends. The row proves that
+// even if the bucket has lost the object, whose last copy this log may then be.
+func (s *state) matchesLastRow(o opening, t localTail) (same bool) {
+	piece, where := s.index().Find(t.offsets.To-1, s.authority().Whole())
+	if where == remoteindex.Covered {
+		v := &view.View{Files: t.files, LocalLogEnd: t.logEnd}
+		o.outside(func() { same = repair.OnDisk(o.ctx, v, piece.Segment) })
+	}
+	return same
+}
+
+// withheld reports whether a repair must not use this log yet, because it may be from before a rollback.
+func (o *Owner) withheld(v *View) (bool, error) {
+	if o.id.Leader < 0 && o.deps.Rollbacks.Certain > 0 { // only a new leader asks, so the comparison is about to run
+		return true, tiers.E(tiers.Conflict, "", o.place, "the replica has not opened in the new leader epoch; try again")
+	}
+	return v.doubt != noDoubt, nil
 }

@@ -53,8 +53,7 @@ func (p *Pass) completeFromDisks(
 		unknown = err
 	}
 	for _, disk := range disks {
-		same := absent(v, r.offsets, disk)
-		same.sparse, same.lineage = true, row.Epochs
+		same := copyOn(disk, v, r.offsets, row.Epochs)
 		got, err := same.salvage(ctx, nil)
 		if err == nil && got.equals(row) {
 			return same, got, nil
@@ -62,6 +61,19 @@ func (p *Pass) completeFromDisks(
 		unknown = cmp.Or(unknown, err)
 	}
 	return r, found, unknown
+}
+
+// copyOn is what one disk has of a segment, which may be compacted.
+func copyOn(disk Source, v *view.View, offsets local.Range, epochs tiers.Lineage) segmentRecords {
+	r := absent(v, offsets, disk)
+	r.sparse, r.lineage = true, epochs
+	return r
+}
+
+// OnDisk reports whether the local log of v has exactly the content that was uploaded for row.
+func OnDisk(ctx context.Context, v *view.View, row tiers.RemoteSegment) bool {
+	got, err := copyOn(Disk(v), v, local.Range{From: row.Base, To: row.End}, row.Epochs).salvage(ctx, nil)
+	return err == nil && got.equals(row)
 }
 
 // equals reports whether the output is the content that was uploaded for row.
