@@ -106,6 +106,7 @@ func (r *recoverer) refillFirst(
 		}
 	}
 	if refill.Empty() && (err == nil || preview.choice.Action == recovery.Refuse) {
+		refill.Explain(r.survey)
 		return r.apply(ctx)
 	}
 	r.plan = preview.plan
@@ -130,7 +131,7 @@ func (r *recoverer) refillFirst(
 		return r.plan, err
 	}
 	defer rest.survey.Close()
-	asPlanned := rest.choice == preview.choice // a corrupt copy in the backup can lead to another action
+	asPlanned := rest.choice == preview.choice // it differs if a store has changed meanwhile
 	if asPlanned {
 		rest.d.Confirm = nil
 	}
@@ -374,7 +375,7 @@ func (r *recoverer) rebuild(ctx context.Context) error {
 	})
 	switch {
 	case err != nil:
-		return err
+		return r.completeAdvice(err)
 	case r.d.DryRun:
 		r.plan, err = r.survey.PlanRebuild(r.choice, &rep)
 		return err
@@ -385,6 +386,21 @@ func (r *recoverer) rebuild(ctx context.Context) error {
 	final, unplanned := r.survey.PlanRebuild(r.choice, &rep) // the pass with the claim can find more
 	r.plan.Extend(final)
 	return errors.Join(err, unplanned)
+}
+
+// completeAdvice gives a rebuild that an error advises the flags that the choice implies.
+func (r *recoverer) completeAdvice(err error) error {
+	command := advice.Command(err)
+	if !strings.HasPrefix(command, "rebuild ") {
+		return err
+	}
+	if r.choice.InPlace && r.survey.Source(r.choice).Holder > recovery.SameLine {
+		command += " --take-over"
+	}
+	if r.choice.FromBackup {
+		command += " --bucket='" + r.survey.Findings(r.choice).Bucket + "'"
+	}
+	return advice.Next(command, err)
 }
 
 // ConfirmRebuild plans from the rebuild's read-only pass, and prepares a single node's data directory.

@@ -136,7 +136,8 @@ func recoverNode(c *cobra.Command, config gateway.Config, d gateway.RecoverDeps)
 	case d.DryRun && err == nil && plan.Summary != "":
 		fmt.Fprintln(c.OutOrStdout(), dryRunEnd{}.Error())
 	}
-	if strings.HasPrefix(gateway.NextCommand(err), "recover --control") {
+	next := gateway.NextCommand(err)
+	if strings.HasPrefix(next, "recover --control") || strings.HasPrefix(next, "rebuild --accept-loss") {
 		return fmt.Errorf("%w\nnext: strandline %s", err, nextCommand(c, err))
 	}
 	if err == nil && !plan.Whole() {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/gateway/internal/walpack"
 	"github.com/strandline-io/strandline/gateway/storedlog"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -25,6 +26,9 @@ func NewRepair(ctx context.Context, to *client.Client, from remote.Bucket) (*Rep
 		return nil, err
 	}
 	topics, err := state.Topics()
+	if err == nil {
+		err = walpack.Verify(ctx, topics)
+	}
 	if err != nil {
 		return nil, err
 	}

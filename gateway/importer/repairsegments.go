@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/storedlog"
+	"github.com/strandline-io/strandline/gateway/internal/walpack"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -19,7 +19,7 @@ func (r *Repair) Segments(
 ) (restored []Range, failures []error) {
 	o := &offering{api: r.api, partition: p, progress: progress}
 	if t := r.topics[p.Topic]; t != nil && int(p.Partition) < len(t.Logs) {
-		o.log = t.Logs[p.Partition]
+		o.log.Log = t.Logs[p.Partition]
 	}
 	for _, u := range joinWALDamage(unreadable) {
 		if u.Tier != "local" {
@@ -50,7 +50,7 @@ func joinWALDamage(unreadable []client.Unreadable) []client.Unreadable {
 type offering struct {
 	api       *client.Client
 	partition tiers.TopicPartition
-	log       *storedlog.Log // nil if the backup lacks the partition
+	log       walpack.Log // empty if the backup lacks the partition
 	progress  func(string)
 
 	restored []Range
@@ -66,7 +66,7 @@ type run struct {
 
 // runs returns what the backup has of [from, end). Unless join is set, each run has one segment or only the WAL.
 func (o *offering) runs(from, end tiers.Offset, join bool) (runs []run) {
-	if o.log == nil {
+	if o.log.Log == nil {
 		return nil
 	}
 	extend := func(r seal.Range) *run {

@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -79,15 +80,15 @@ func (r *run) refusal() error {
 		return nil
 	}
 	if r.opts.Recovering { // that command accepts no loss
-		command := "strandline rebuild --accept-loss"
+		command := "rebuild --accept-loss"
 		if r.opts.InPlace {
 			command += " --in-place"
 		}
 		if r.opts.Backup != nil {
-			command += " --promote --bucket BACKUP"
+			command += " --promote"
 		}
-		return tiers.E(tiers.StorageFailed, "rebuild", "",
-			"%w: restore the objects, or accept their loss with `%s`", r.walLoss[0], command)
+		return advice.Next(command, tiers.E(tiers.StorageFailed, "rebuild", "", "%w: restore the objects, name a backup "+
+			"that has them with --backup, or accept their loss with `strandline %s`", r.walLoss[0], command))
 	}
 	return tiers.E(tiers.StorageFailed, "rebuild", "",
 		"%w: restore the objects, or repeat the rebuild with --accept-loss (--dry-run lists every gap)", r.walLoss[0])

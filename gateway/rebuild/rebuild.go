@@ -115,7 +115,7 @@ func Inspect(ctx context.Context, b remote.Bucket, o Options) (*Inspection, Repo
 	o.Progress = cmp.Or(o.Progress, new(Progress))
 	in := &Inspection{run{bucket: &counted{Bucket: b}, opts: o, began: o.Now()}}
 	rep, err := in.run.finish(in.run.inspect(ctx))
-	if refusal := in.run.refusal(); err == nil && refusal != nil && !o.DryRun {
+	if refusal := in.run.refusal(); err == nil && refusal != nil && (!o.DryRun || o.Recovering) {
 		err = fmt.Errorf("%w; nothing was changed", refusal)
 	}
 	if err != nil {

@@ -46,7 +46,7 @@ var arrows = map[string]string{
 	"gateway/importbatch": "tiers tiers/batch",
 	"gateway/importer": "seal tiers tiers/batch tiers/remote gateway/admin/client gateway/backup gateway/control " +
 		"gateway/groups gateway/human gateway/importbatch gateway/storedlog " +
-		"gateway/internal/bodyhook gateway/internal/stall",
+		"gateway/internal/bodyhook gateway/internal/stall gateway/internal/walpack",
 	"gateway/internal/trash": "tiers/deleter tiers/scanner " +
 		"seal remoteindex tiers tiers/partition tiers/remote gateway/control gateway/storedlog " +
 		"gateway/internal/ageclock gateway/internal/format gateway/internal/topicconfig tiers/batch",
@@ -69,6 +69,7 @@ var arrows = map[string]string{
 	// Backups.
 	"gateway/storedlog": "tiers/scanner " +
 		"seal remoteindex tiers tiers/batch tiers/local tiers/remote tiers/wal gateway/control",
+	"gateway/internal/walpack": "seal tiers tiers/batch tiers/local tiers/remote gateway/storedlog",
 	"gateway/backup": "gateway/internal/compare seal tiers/deleter tiers/plan " +
 		"gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/restoreplan gateway/internal/topicconfig gateway/storedlog tiers/batch " +
@@ -177,9 +178,9 @@ var arrows = map[string]string{
 		"gateway/internal/format gateway/human seal gateway/internal/stale gateway/internal/compare tiers/plan " +
 		"gateway/internal/advice",
 	"gateway/internal/compare": "tiers",
-	"gateway/internal/recovery": "gateway/internal/stall gateway/internal/format gateway/internal/txnstate " +
+	"gateway/internal/recovery": "gateway/internal/stall gateway/internal/format gateway/internal/txnstate remoteindex " +
 		"gateway/internal/advice gateway/groups tiers/partition tiers/plan tiers/scanner gateway/internal/topicconfig " +
-		"gateway/internal/acceptedloss gateway/storedlog tiers/batch tiers/remote/memory " +
+		"gateway/internal/acceptedloss gateway/internal/walpack gateway/storedlog tiers/batch tiers/remote/memory " +
 		"tiers tiers/fsys tiers/fsys/mem tiers/local tiers/remote gateway/broker " +
 		"gateway/control gateway/control/postgres gateway/control/sqlite gateway/rebuild gateway/internal/cluster " +
 		"gateway/internal/compare gateway/internal/health gateway/internal/mesh gateway/internal/stale " +
@@ -204,7 +205,7 @@ var arrows = map[string]string{
 	"gateway/rebuild": "gateway/internal/promotion gateway/internal/format gateway/internal/acceptedloss tiers/scanner " +
 		"gateway/internal/compare gateway/internal/needed gateway/internal/trash " +
 		"gateway/internal/stale gateway/internal/suspension gateway/internal/topicconfig " +
-		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog " +
+		"gateway/internal/txnstate seal tiers/wal tiers tiers/batch tiers/local gateway/storedlog gateway/internal/advice " +
 		"tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
 	"gateway/broker": "tiers/deleter " +
 		"gateway/internal/needed gateway/internal/trash " +

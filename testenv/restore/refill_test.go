@@ -3,6 +3,7 @@ package restore
 // Recoveries of a bucket that is newer than the backup, and has lost objects that the backup has.
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -109,8 +110,10 @@ func TestRecoverNamesTheLossIfTheBackupIsCorruptToo(t *testing.T) {
 	content, _ := target.Bytes(keys[2])
 	_, err := target.Put(t.Context(), keys[2], remote.BytesBody(make([]byte, len(content))), remote.PutOptions{})
 	must(t, err)
-	if plan := s.recoverWith(target, false); len(plan.Lost) != 1 || plan.Lost[0].String() != "t/0, offsets [2,4)" {
-		t.Errorf("the plan is %+v", plan)
+	for _, dryRun := range []bool{true, false} {
+		if plan := s.recoverWith(target, dryRun); fmt.Sprint(plan.Lost) != "[t/0, offsets [2,4)]" {
+			t.Errorf("the plan is %+v", plan)
+		}
 	}
 }
 
@@ -147,9 +150,6 @@ func TestRecoverTakesLostRecordsFromOtherObjectsOfTheBackup(t *testing.T) {
 			must(t, s.Bucket.Delete(t.Context(), lost...))
 
 			for i, dryRun := range []bool{true, false, false} {
-				if i == 2 && name == "without its metadata" { // its new claim does not continue the backup's
-					break
-				}
 				plan := s.recoverWith(target, dryRun)
 				if i < 2 && (plan.Rebuild == nil || (plan.Rebuild.Kept == nil) != (name == "without the database")) {
 					t.Errorf("a surviving database must be kept, but the plan is %+v", plan)
@@ -211,18 +211,155 @@ func TestRecoverCopiesTheSourcesOfAMergeWhoseDeletionIsUnfinished(t *testing.T) 
 	s.wantContents("t", want)
 }
 
-func TestRecoverProceedsWithoutACorruptWALOfTheBackup(t *testing.T) {
-	s := inWAL(t, 1)
+func TestRecoverTakesWhatIsIntactInTheWALOfTheBackup(t *testing.T) {
+	s := inWAL(t, 3)
 	target := s.backUp()
 	s.leaveOnlySegments()
 	lost := slices.Concat(s.Bucket.Keys(remote.TopicsPrefix), s.Bucket.Keys("wal/data/"))
 	s.Shutdown()
 	must(t, s.Bucket.Delete(t.Context(), lost...))
-	key := target.Keys("wal/data/")[0]
-	content, _ := target.Bytes(key)
-	_, err := target.Put(t.Context(), key, remote.BytesBody(make([]byte, len(content))), remote.PutOptions{})
-	must(t, err)
-	if plan := s.recoverWith(target, false); fmt.Sprint(plan.Lost) != "[t/0, offsets [0,2)]" {
+	corruptInWAL(t, target, record{"t", 2})
+	if plan := s.recoverWith(target, false); fmt.Sprint(plan.Lost) != "[t/0, offsets [2,4)]" {
 		t.Errorf("the plan is %+v", plan)
 	}
+}
+
+// afterTheLastSnapshot returns a crashed node without a disk. Its bucket has lost a segment of "t" that has no row in
+// any snapshot, and that the backup has.
+func afterTheLastSnapshot(t *testing.T, set settings) (s *site, target *memory.Bucket, contents []string) {
+	t.Helper()
+	t.Parallel()
+	s, target = start(t, forever), memory.New()
+	s.fill("t", set)
+	s.settle()
+	s.snapshot()
+	first := s.Bucket.Keys(remote.TopicsPrefix)
+	s.write("t")
+	s.upload("t")
+	cleanRound(t, s.Bucket.Clone(), target)
+	lost := slices.DeleteFunc(s.Bucket.Keys(remote.TopicsPrefix), func(k string) bool { return slices.Contains(first, k) })
+	s.CreateTopic("later", 1, nil)
+	contents = s.contents("t")
+	_, s.Bucket = s.PowerCut(1)
+	s.FS = mem.New()
+	must(t, s.Bucket.Delete(t.Context(), lost...))
+	return s, target, contents
+}
+
+func TestRecoverCopiesALastSegmentThatNoMetadataNames(t *testing.T) {
+	s, target, want := afterTheLastSnapshot(t, nil)
+	s.recoverWith(target, false)
+	s.open(forever, s.FS, s.Bucket)
+	s.wantContents("t", want)
+}
+
+func TestRecoverNamesTheRecordsThatItLeavesInTheBackup(t *testing.T) {
+	s, target, _ := afterTheLastSnapshot(t, settings{"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000"})
+	for _, dryRun := range []bool{true, false} {
+		plan := s.recoverWith(target, dryRun)
+		if !strings.Contains(fmt.Sprint(plan.Unknown), "t/0, offsets [2,4), unless a disk has them; the backup has") {
+			t.Errorf("the plan is %+v", plan)
+		}
+	}
+}
+
+func TestRecoverCopiesNoLastSegmentThatALaterSnapshotLacks(t *testing.T) {
+	s, target, _ := afterTheLastSnapshot(t, nil)
+	s.recoverWith(nil, false)
+	s.open(forever, s.FS, s.Bucket) // a later leader continues without the segment
+	s.Shutdown()
+	s.FS = mem.New()
+	s.recoverWith(target, false)
+	if found := recordsIn(s.Bucket); found[record{"t", 2}] {
+		t.Errorf("the bucket has %v", found)
+	}
+}
+
+func TestRecoverReplacesTruncatedObjects(t *testing.T) {
+	s := inWAL(t, 1)
+	s.leaveOnlySegments()
+	s.write("t")
+	want, target := s.contents("t"), s.backUp()
+	damaged := append(s.Bucket.Keys("wal/data/"), s.segmentKey(".log"))
+	s.fill("later", nil)
+	s.snapshot()
+	_, s.Bucket = s.PowerCut(1)
+	s.FS = mem.New()
+	for _, key := range damaged {
+		content, _ := s.Bucket.Bytes(key)
+		s.put(key, content[:len(content)/2])
+	}
+	for _, dryRun := range []bool{true, false} {
+		if plan := s.recoverWith(target, dryRun); !plan.Whole() {
+			t.Errorf("the plan is %+v", plan)
+		}
+	}
+	s.open(forever, s.FS, s.Bucket)
+	s.wantContents("t", want)
+}
+
+func TestRecoverCopiesSegmentsDespiteALostChange(t *testing.T) {
+	s, target := backedUp(t)
+	want := s.contents("t")
+	s.snapshot()
+	before := s.Bucket.Keys("cluster/")
+	s.CreateTopic("lost", 1, nil)
+	change := slices.DeleteFunc(s.Bucket.Keys("cluster/"), func(k string) bool { return slices.Contains(before, k) })
+	s.CreateTopic("later", 1, nil)
+	_, s.Bucket = s.PowerCut(1)
+	s.FS = mem.New()
+	must(t, s.Bucket.Delete(t.Context(), append(change, s.Bucket.Keys(remote.TopicsPrefix)[:2]...)...))
+	plan := s.recoverWith(target, false)
+	if len(plan.Lost) > 0 || !strings.Contains(fmt.Sprint(plan.Notes), "the newest metadata is lost") {
+		t.Errorf("the plan is %+v", plan)
+	}
+	s.open(forever, s.FS, s.Bucket)
+	s.wantContents("t", want)
+}
+
+func TestRecoverCompletesTheCommitLogFromTheBackup(t *testing.T) {
+	s := inWAL(t, 1)
+	before := s.Bucket.Keys("wal/index/")
+	s.write("t")
+	lost := slices.DeleteFunc(s.Bucket.Keys("wal/index/"), func(k string) bool { return slices.Contains(before, k) })
+	s.write("t")
+	target := s.backUp()
+	s.write("t")
+	want := s.contents("t")
+	_, s.Bucket = s.PowerCut(1)
+	s.FS = mem.New()
+	must(t, s.Bucket.Delete(t.Context(), lost...))
+
+	_, err := gateway.Recover(t.Context(), config(forever), gateway.RecoverDeps{FS: s.FS, Bucket: s.Bucket, DryRun: true})
+	if next := gateway.NextCommand(err); next != "rebuild --accept-loss" {
+		t.Errorf("a dry run without the backup returned %v, and advises %q", err, next)
+	}
+	if plan := s.recoverWith(target, false); !plan.Whole() {
+		t.Errorf("the plan is %+v", plan)
+	}
+	s.open(forever, s.FS, s.Bucket)
+	s.wantContents("t", want)
+}
+
+func TestRecoverAdvisesARepairIfTheBackupsSegmentHasAnAcceptedLoss(t *testing.T) {
+	s := inWAL(t, 3)
+	s.leaveOnlySegments()
+	all, target, key := s.contents("t"), s.backUp(), s.segmentKey(".log")
+	content, _ := s.Bucket.Bytes(key)
+	s.put(key, bytes.ReplaceAll(content, []byte("<<t 2>>"), []byte("<<bad>>")))
+	s.lose()
+	s.unreadable()
+	s.acceptLoss("t")
+	await.True(t, "the deletion of the corrupt segment", func() bool {
+		s.clean()
+		return !slices.Contains(s.Bucket.Keys(remote.TopicsPrefix), key)
+	})
+	s.Shutdown()
+	must(t, s.Bucket.Delete(t.Context(), s.Bucket.Keys(remote.TopicsPrefix)...))
+	if plan := s.recoverWith(target, false); !strings.Contains(fmt.Sprint(plan.Notes), "'s3://backup/main' --repair") {
+		t.Errorf("the plan is %+v", plan)
+	}
+	s.open(forever, s.FS, s.Bucket)
+	must(t, s.repairAll(target))
+	s.wantContents("t", slices.Delete(all, 2, 4))
 }

@@ -3,7 +3,9 @@ package recovery
 // The comparison of the bucket with the backup.
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -36,8 +38,17 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 			}
 		}
 	}
+	// The claims of two lines cannot be ordered, but the bucket's may have begun anew without any rollback.
+	restarted := beganAnew(evidence[0].Claim, evidence[1].Claim)
+	if restarted {
+		evidence[0].Claim, evidence[1].Claim = nil, nil
+	}
 	// Between two snapshots only the uploads differ, and a bucket that has lost snapshots only seems older.
 	age := compare.Stores(evidence[0], evidence[1])
+	if restarted && age.Order != compare.Newer {
+		age.Order = compare.Unknown // only the database can decide
+		return age, nil
+	}
 	seemsOlder := age.Order == compare.Older && other.Backup != nil
 	if age.Order != compare.Same && !seemsOlder {
 		return age, nil
@@ -58,6 +69,20 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 		age.Order = compare.Unknown
 	}
 	return age, nil
+}
+
+// beganAnew reports whether two claims have different first holders, as after a bucket has lost its metadata.
+func beganAnew(bucket, backup *compare.Claim) bool {
+	if bucket == nil || backup == nil {
+		return false
+	}
+	first := func(c *compare.Claim) compare.Holder {
+		return slices.MinFunc(append(slices.Clip(c.Earlier), c.Holder), func(a, b compare.Holder) int {
+			return cmp.Compare(a.Generation, b.Generation)
+		})
+	}
+	ours, theirs := first(bucket), first(backup)
+	return ours.Generation == 1 && theirs.Generation == 1 && ours.Instance != theirs.Instance
 }
 
 // compareUploads reports whether each store lacks the last upload of one of the other's partitions.

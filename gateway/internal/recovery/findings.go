@@ -25,6 +25,9 @@ func (s *Survey) Findings(c Choice) *Plan {
 	if s.Backup.State != NotGiven {
 		p.Found = append(p.Found, copyFinding("backup", s.Backup, s.backup))
 	}
+	if c.Action != Refuse {
+		p.Extend(&s.declined)
+	}
 	return p
 }
 

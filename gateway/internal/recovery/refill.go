@@ -29,15 +29,22 @@ type Refill struct {
 	database Finding
 	next     []string // the operator's steps if nothing else must be done
 
-	lacking  map[string]remote.Object   // all that only the backup has, by key
-	newest   control.State              // without segments; empty if no metadata is known to be current
-	gapRows  map[history][]seal.Range   // the segments that stand for accepted losses
-	deleting map[tiers.SegmentID]bool   // the segments whose rows await deletion
-	merged   map[tiers.PartitionID]bool // the partitions with merged or compacted segments
-	unproven []string                   // the topics in which the backup's records replace such segments
+	lacking    map[string]remote.Object               // all that only the backup has whole, by key
+	newest     control.State                          // without segments
+	gapRows    map[history][]seal.Range               // the segments that stand for accepted losses
+	unfinished map[tiers.SegmentID]tiers.SegmentState // the segments whose upload or deletion is under way
+	merged     map[tiers.PartitionID]bool             // the partitions with merged or compacted segments
+	// incomplete means that newest may lack changes, such as an erasure.
+	incomplete bool
+	// predatesRound means that newest can lack the rows of segments that the last round has copied.
+	predatesRound bool
+
+	unproven []string // the topics in which the backup's records replace merged segments
+	declined Plan     // has only the lines about the backup's records that are not copied
 
 	objects  []remote.Object   // to copy, in the order of their keys
 	packed   map[string]packed // by the keys of its two objects
+	verified int               // how many of them, from the first, are known to be intact
 	metadata *memory.Bucket    // of the packed segments
 }
 
@@ -49,8 +56,8 @@ func (s *Survey) FindRefill(ctx context.Context, c Choice) (*Refill, error) {
 	}
 	r := &Refill{
 		site: s.site, from: s.backup, lacking: map[string]remote.Object{}, gapRows: map[history][]seal.Range{},
-		packed: map[string]packed{}, metadata: memory.New(), deleting: map[tiers.SegmentID]bool{},
-		merged: map[tiers.PartitionID]bool{},
+		packed: map[string]packed{}, metadata: memory.New(),
+		unfinished: map[tiers.SegmentID]tiers.SegmentState{}, merged: map[tiers.PartitionID]bool{},
 	}
 	for _, prefix := range []string{remote.TopicsPrefix, remote.WALPrefix} {
 		if err := s.addLacking(ctx, prefix, r.lacking); err != nil {
@@ -60,15 +67,12 @@ func (s *Survey) FindRefill(ctx context.Context, c Choice) (*Refill, error) {
 	if len(r.lacking) == 0 {
 		return nil, nil
 	}
-	inWAL, err := s.neededInWAL(ctx)
-	if err != nil {
+	if err := s.addNeededWAL(ctx, r); err != nil {
 		return nil, err
 	}
-	r.add(inWAL...)
 	if err := s.addNeededSegments(ctx, r); err != nil {
 		return nil, err
 	}
-	r.sort()
 	var steps Plan
 	s.addSteps(&steps, Choice{Action: Start}, s.memberIDs())
 	r.next, r.database = steps.Next, s.databaseFinding(c)
@@ -77,6 +81,9 @@ func (s *Survey) FindRefill(ctx context.Context, c Choice) (*Refill, error) {
 
 // Empty reports whether there is nothing to copy.
 func (r *Refill) Empty() bool { return len(r.objects) == 0 }
+
+// Explain makes the plans of a survey name the backup's records that an empty refill leaves out.
+func (r *Refill) Explain(s *Survey) { s.declined = r.declined }
 
 // add takes those of the keys that only the backup has, each of them once.
 func (r *Refill) add(keys ...string) {
@@ -88,11 +95,7 @@ func (r *Refill) add(keys ...string) {
 	}
 }
 
-func (r *Refill) sort() {
-	slices.SortFunc(r.objects, func(a, b remote.Object) int { return cmp.Compare(a.Key, b.Key) })
-}
-
-// addLacking adds the objects below a prefix that the backup has and the bucket lacks.
+// addLacking adds the objects below a prefix that the backup has, and that are missing or truncated in the bucket.
 func (s *Survey) addLacking(ctx context.Context, prefix string, lacking map[string]remote.Object) error {
 	for o, err := range s.backup.List(ctx, remote.ListOptions{Prefix: prefix}) {
 		if err != nil {
@@ -104,55 +107,95 @@ func (s *Survey) addLacking(ctx context.Context, prefix string, lacking map[stri
 		if err != nil {
 			return unreachable(s.bucket.url, err)
 		}
-		delete(lacking, o.Key)
+		if o.Size >= lacking[o.Key].Size || !holdsRecords(o.Key) {
+			delete(lacking, o.Key)
+		}
 	}
 	return nil
 }
 
-// neededInWAL returns the keys of the missing objects that the newest index of the WAL uses. An older one can name
-// objects that an erasure has released since.
-func (s *Survey) neededInWAL(ctx context.Context) ([]string, error) {
-	commits, err := wal.Recover(ctx, s.bucket)
-	if err != nil {
-		return nil, unreachable(s.bucket.url, err)
-	}
-	store, ok := s.store.(control.SealStore)
-	if !ok || s.Bucket.Age != compare.Older {
-		return commits.Lacking(), nil
-	}
-	checkpoint, entries, err := store.ReadWAL(ctx, 0)
-	if err != nil {
-		return nil, err
-	}
-	stored, err := commits.FromStore(ctx, s.bucket, checkpoint, entries)
-	if err != nil {
-		return nil, err
-	}
-	return cmp.Or(stored, commits).Lacking(), nil
+// The parts of the WAL. The start object is only a hint, and the only one that is ever replaced.
+const (
+	walDataPrefix   = remote.WALPrefix + "data/"
+	commitLogPrefix = remote.WALPrefix + "index/"
+	commitLogStart  = commitLogPrefix + "start"
+)
+
+// holdsRecords reports whether a key names a segment's records or a WAL object, whose content never changes.
+func holdsRecords(key string) bool {
+	name, foreign := remote.ParseKey(key)
+	return foreign == nil && !name.Meta || strings.HasPrefix(key, walDataPrefix)
 }
 
-// newestRows visits the rows of the newer of the database and the bucket's metadata, and returns the rest of that
-// state. The state is empty if neither is known to be current.
-func (s *Survey) newestRows(ctx context.Context, visit func(tiers.RemoteSegment)) (control.State, error) {
-	if s.Database == DatabaseUsable && s.Bucket.Age != compare.Newer {
-		return s.state, s.eachRow(ctx, visit)
+// addNeededWAL adds the missing objects that the newest index of the WAL uses. An older one can name objects that an
+// erasure has released since.
+func (s *Survey) addNeededWAL(ctx context.Context, r *Refill) error {
+	commits, err := s.completeCommitLog(ctx, r)
+	if err != nil {
+		return unreachable(s.bucket.url, err)
+	}
+	if store, ok := s.store.(control.SealStore); ok && s.Bucket.Age == compare.Older {
+		checkpoint, entries, err := store.ReadWAL(ctx, 0)
+		if err != nil {
+			return err
+		}
+		stored, err := commits.FromStore(ctx, s.bucket, checkpoint, entries)
+		if err != nil {
+			return err
+		}
+		commits = cmp.Or(stored, commits)
+	}
+	r.add(commits.Lacking()...)
+	return nil
+}
+
+// completeCommitLog returns the bucket's index of the WAL, with the backup's commit log if that has all missing
+// entries. Only the bucket shows where the log ends, so this needs its last entry.
+func (s *Survey) completeCommitLog(ctx context.Context, r *Refill) (*wal.Recovery, error) {
+	own, err := wal.Recover(ctx, s.bucket)
+	if err != nil || own.Err() == nil || own.Entries == 0 {
+		return own, err
+	}
+	for key := range r.lacking {
+		if strings.HasPrefix(key, commitLogPrefix) && key != commitLogStart {
+			r.add(key)
+		}
+	}
+	if err := r.dropDamaged(ctx); err != nil {
+		return nil, err
+	}
+	whole, err := wal.Recover(ctx, r.Preview(s.bucket))
+	if err != nil || whole.Err() == nil && whole.Sequence() == own.Sequence() {
+		return whole, err
+	}
+	r.objects, r.verified = nil, 0
+	return own, nil
+}
+
+// readNewest sets r.newest to the newer of the database and the bucket's metadata, and visits its rows.
+func (s *Survey) readNewest(ctx context.Context, r *Refill, visit func(tiers.RemoteSegment)) error {
+	if s.Database == DatabaseUsable && s.Bucket.Age != compare.Newer || s.store != nil && s.Bucket.Age == compare.Older {
+		r.newest, r.incomplete = s.state, s.Database != DatabaseUsable
+		return s.eachRow(ctx, visit)
 	}
 	st, journal, err := control.ReadJournal(ctx, s.bucket)
-	if err != nil || len(journal.Damaged)+len(journal.Missing) > 0 || s.store != nil && s.Bucket.Age == compare.Older {
-		return control.State{}, unreachable(s.bucket.url, err)
+	if err != nil {
+		return unreachable(s.bucket.url, err)
 	}
 	for _, row := range st.Segments {
 		visit(row)
 	}
-	return st, nil
+	r.newest, r.incomplete = st, len(journal.Damaged)+len(journal.Missing) > 0
+	r.predatesRound = st.Snapshots <= s.backup.outline.Snapshots // only snapshots have rows
+	return nil
 }
 
 // addNeededSegments adds the objects of the segments whose rows are part of a log.
-func (s *Survey) addNeededSegments(ctx context.Context, r *Refill) (err error) {
+func (s *Survey) addNeededSegments(ctx context.Context, r *Refill) error {
 	var named []tiers.RemoteSegment
-	r.newest, err = s.newestRows(ctx, func(row tiers.RemoteSegment) {
+	err := s.readNewest(ctx, r, func(row tiers.RemoteSegment) {
 		if row.State != tiers.CopyFinished {
-			r.deleting[row.ID] = true
+			r.unfinished[row.ID] = row.State
 			return
 		}
 		r.merged[row.Partition] = r.merged[row.Partition] || row.Generation > 0
@@ -164,6 +207,9 @@ func (s *Survey) addNeededSegments(ctx context.Context, r *Refill) (err error) {
 			named = append(named, row)
 		}
 	})
+	if err != nil {
+		return err
+	}
 	r.newest.Segments = nil
 	r.newest.Topics = slices.DeleteFunc(slices.Clone(r.newest.Topics), func(t control.Topic) bool {
 		return t.Deleted() || t.Configs["remote.storage.enable"] == "false"
@@ -174,7 +220,7 @@ func (s *Survey) addNeededSegments(ctx context.Context, r *Refill) (err error) {
 			r.add(remote.SegmentKey(row), remote.MetaKey(row))
 		}
 	}
-	return err
+	return r.dropDamaged(ctx)
 }
 
 // Describe adds the copy to the plan of a recovery from the refilled bucket.
@@ -190,6 +236,11 @@ func (r *Refill) Describe(p *Plan) {
 	}
 	if p.Action == Refuse {
 		return
+	}
+	p.Extend(&r.declined)
+	if r.incomplete {
+		p.Notes = append(p.Notes, "the newest metadata is lost, so records that were erased or given up since the backup "+
+			"can return")
 	}
 	if len(r.unproven) > 0 {
 		p.Notes = append(p.Notes, "deleted keys can return in these topics, if they were compacted for a while after "+

@@ -18,8 +18,46 @@ import (
 // parallelCopies bounds the objects that are copied at once.
 const parallelCopies = 4
 
-// Copy stores the objects in the bucket. It skips those that are damaged in the backup, so that the recovery which
-// follows names their records as lost. An interruption can leave half of a segment, which a repeat completes.
+// dropDamaged reads the objects that were added since its last call, and removes those that are damaged in the backup,
+// so that the plan names their records as lost. It sorts the others.
+func (r *Refill) dropDamaged(ctx context.Context) error {
+	added := r.objects[r.verified:]
+	damaged := make([]bool, len(added))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelCopies)
+	for i, o := range added {
+		if _, ok := r.packed[o.Key]; !ok { // packing has read the others
+			g.Go(func() (err error) {
+				damaged[i], err = r.isDamaged(ctx, o)
+				return err
+			})
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	drop := map[string]bool{}
+	for i, o := range added {
+		drop[o.Key] = drop[o.Key] || damaged[i]
+		if name, foreign := remote.ParseKey(o.Key); damaged[i] && foreign == nil {
+			drop[remote.MetaKey(name.Segment())] = true
+		}
+	}
+	r.objects = slices.DeleteFunc(r.objects, func(o remote.Object) bool { return drop[o.Key] })
+	slices.SortFunc(r.objects, func(a, b remote.Object) int { return cmp.Compare(a.Key, b.Key) })
+	r.verified = len(r.objects)
+	return nil
+}
+
+func (r *Refill) isDamaged(ctx context.Context, o remote.Object) (bool, error) {
+	crc, err := remote.BodyCRC32C(scanner.Body(ctx, r.from, o))
+	if err != nil && !isDamage(err) {
+		return false, unreachable(r.from.url, err)
+	}
+	return err != nil || crc != o.CRC32C, nil
+}
+
+// Copy stores the objects in the bucket. An interruption can leave half of a segment, which a repeat completes.
 func (r *Refill) Copy(ctx context.Context, to remote.Bucket) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelCopies)
@@ -28,24 +66,15 @@ func (r *Refill) Copy(ctx context.Context, to remote.Bucket) error {
 			if p, ok := r.packed[o.Key]; ok {
 				return r.copyPacked(ctx, p, o.Key, to)
 			}
-			_, err := r.copyObject(ctx, o, o.Key, to)
-			return err
+			return r.copyObject(ctx, o, o.Key, to)
 		})
 	}
 	return g.Wait()
 }
 
-func (r *Refill) copyObject(ctx context.Context, o remote.Object, key string, to remote.Bucket) (ok bool, _ error) {
-	body := scanner.Body(ctx, r.from, o)
-	crc, err := remote.BodyCRC32C(body)
-	if isDamage(err) || err == nil && crc != o.CRC32C {
-		return false, nil
-	}
-	if err != nil {
-		return false, unreachable(r.from.url, err)
-	}
-	_, err = to.Put(ctx, key, remote.WithCRC(body, crc), remote.PutOptions{})
-	return err == nil, err
+func (r *Refill) copyObject(ctx context.Context, o remote.Object, key string, to remote.Bucket) error {
+	_, err := to.Put(ctx, key, remote.WithCRC(scanner.Body(ctx, r.from, o), o.CRC32C), remote.PutOptions{})
+	return err
 }
 
 func (r *Refill) copyFromWAL(ctx context.Context, p packed, to remote.Bucket) error {
@@ -63,13 +92,12 @@ func (r *Refill) copyPacked(ctx context.Context, p packed, key string, to remote
 	if key != remote.SegmentKey(p.segment) {
 		return nil
 	}
-	copied := true
-	if p.log != nil {
+	if p.log.Log != nil {
 		err = r.copyFromWAL(ctx, p, to)
 	} else {
-		copied, err = r.copyObject(ctx, p.source, key, to)
+		err = r.copyObject(ctx, p.source, key, to)
 	}
-	if err != nil || !copied {
+	if err != nil {
 		return err
 	}
 	meta, _ := r.metadata.Bytes(remote.MetaKey(p.segment))
@@ -116,7 +144,9 @@ func (b refilled) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remo
 		added := b.added(o)
 		for own, err := range b.Bucket.List(ctx, o) {
 			for ; err == nil && len(added) > 0 && added[0].Key <= own.Key; added = added[1:] {
-				if added[0].Key < own.Key && !yield(added[0], nil) {
+				if added[0].Key == own.Key { // a truncated object, or a common prefix
+					own = added[0]
+				} else if !yield(added[0], nil) {
 					return
 				}
 			}

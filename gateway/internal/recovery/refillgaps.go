@@ -18,8 +18,11 @@ import (
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
+	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
+	"github.com/strandline-io/strandline/gateway/internal/walpack"
 	"github.com/strandline-io/strandline/gateway/storedlog"
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -28,14 +31,15 @@ import (
 // packed is a segment that gets a new ID. Its records are read again for the copy: from the backup's WAL, or else
 // from source.
 type packed struct {
-	log     *storedlog.Log
+	log     walpack.Log
 	source  remote.Object
 	segment tiers.RemoteSegment
 }
 
-// CoverLosses adds what the backup has of the offsets that a plan names as lost, and reports whether there is any.
+// CoverLosses adds what the backup has of the offsets that a plan names as lost, or that follow its logs. It reports
+// whether there is any.
 func (r *Refill) CoverLosses(ctx context.Context, p *Plan) (added bool, _ error) {
-	losses := slices.Concat(p.Lost, p.Unconfirmed)
+	losses := slices.Concat(p.Lost, p.Unconfirmed, r.possibleTails(p))
 	if len(losses) == 0 {
 		return false, nil
 	}
@@ -47,28 +51,112 @@ func (r *Refill) CoverLosses(ctx context.Context, p *Plan) (added bool, _ error)
 	if err != nil {
 		return false, err
 	}
+	if err := walpack.Verify(ctx, topics); err != nil {
+		return false, unreachable(r.from.url, err)
+	}
 	before := len(r.objects)
 	for _, l := range losses {
-		i := slices.IndexFunc(r.newest.Topics, func(t control.Topic) bool { return t.Name == l.Topic })
-		stored := topics[l.Topic]
-		if i < 0 || stored == nil || int(l.Partition) >= len(stored.Logs) {
-			continue
-		}
-		t, log := r.newest.Topics[i], stored.Logs[l.Partition]
-		rewritten := mayRewrite(t.Configs, r.site.Defaults) || mayRewrite(stored.Overrides, stored.Defaults)
-		if t.ID != stored.ID || int(l.Partition) >= len(t.Partitions) || rewritten {
-			continue
-		}
-		known := len(r.objects)
-		if err := r.cover(ctx, t, log, seal.Range{From: l.Start, End: l.End}); err != nil {
+		if err := r.coverLoss(ctx, l, topics[l.Topic]); err != nil {
 			return false, unreachable(r.from.url, err)
 		}
-		if len(r.objects) > known && r.merged[log.ID] && !slices.Contains(r.unproven, t.Name) {
-			r.unproven = append(r.unproven, t.Name)
+	}
+	err = r.dropDamaged(ctx)
+	return len(r.objects) > before, err
+}
+
+// tailEnd is the end of a Loss that stands for whatever follows a log.
+const tailEnd = math.MaxInt64
+
+// possibleTails returns the offsets after those classic logs of a rebuild of which only the backup has some segment.
+// Nothing else shows the loss of a segment that was uploaded after the last snapshot.
+func (r *Refill) possibleTails(p *Plan) (tails []Loss) {
+	if p.Rebuild == nil {
+		return nil
+	}
+	lastBase := map[tiers.PartitionID]tiers.Offset{}
+	for key := range r.lacking {
+		if name, foreign := remote.ParseKey(key); foreign == nil {
+			lastBase[name.Partition] = max(lastBase[name.Partition], name.Base)
 		}
 	}
-	r.sort()
-	return len(r.objects) > before, nil
+	for _, log := range p.Rebuild.Partitions {
+		base, lacking := lastBase[tiers.PartitionID{Topic: log.ID, Index: log.Index}]
+		if lacking && log.Seal == nil && (base >= log.LogStart || log.LogStart == log.LogEnd) {
+			tails = append(tails, Loss{Topic: log.Topic, Partition: log.Index, Start: log.LogEnd, End: tailEnd})
+		}
+	}
+	return tails
+}
+
+// coverLoss adds what a topic of the backup, which may be nil, has of a loss.
+func (r *Refill) coverLoss(ctx context.Context, l Loss, stored *storedlog.Topic) error {
+	i := slices.IndexFunc(r.newest.Topics, func(t control.Topic) bool { return t.Name == l.Topic })
+	if i < 0 || stored == nil {
+		return nil
+	}
+	t := r.newest.Topics[i]
+	if t.ID != stored.ID || int(l.Partition) >= min(len(t.Partitions), len(stored.Logs)) {
+		return nil
+	}
+	p, log := t.Partitions[l.Partition], walpack.Log{Log: stored.Logs[l.Partition]}
+	removed, err := r.removals(log.ID, p)
+	if err != nil || p.Gen != log.Gen {
+		return err
+	}
+	pieces := slices.DeleteFunc(slices.Collect(log.Pieces(l.Start, l.End)), func(piece remoteindex.Piece) bool {
+		s := piece.Segment
+		left := without([]seal.Range{{From: piece.From, End: piece.End}}, removed.in(s.CopierEpoch, s.Epochs))
+		return len(left) == 0 || l.End == tailEnd && r.isDiscarded(s, p)
+	})
+	var inWAL []seal.Range
+	if l.End != tailEnd {
+		inWAL = without(log.InWAL(l.Start, l.End), removed.in(log.RegisteredEpoch(), nil))
+	}
+	if len(pieces)+len(inWAL) == 0 {
+		return nil
+	}
+	if mayRewrite(t.Configs, r.site.Defaults) || mayRewrite(stored.Overrides, stored.Defaults) {
+		r.decline(l, log, "which may have been compacted or erased since; `strandline import --from-bucket` restores "+
+			"them as a new topic")
+		return nil
+	}
+	known := len(r.objects)
+	for _, piece := range pieces {
+		s := piece.Segment
+		whole := []seal.Range{{From: s.Base, End: s.End}}
+		if !slices.Equal(without(whole, removed.in(s.CopierEpoch, s.Epochs)), whole) {
+			r.decline(l, log, "in a segment with records that were given up; once the nodes run, restore them with "+
+				"`strandline bucket copy '"+r.from.url+"' --repair` before you accept a loss")
+		} else if err := r.addSegment(ctx, log, s); err != nil && !isDamage(err) {
+			return err
+		}
+	}
+	for _, part := range inWAL {
+		if err := r.addFromWAL(ctx, t, log, part); err != nil && !isDamage(err) {
+			return err
+		}
+	}
+	if len(r.objects) > known && r.merged[log.ID] && l.End != tailEnd {
+		r.unproven = union(r.unproven, []string{t.Name})
+	}
+	return nil
+}
+
+// isDiscarded reports whether the newest metadata shows that a segment beyond the end of a log has left it. Only a
+// later leader can have discarded it, and metadata from before the round cannot show that.
+func (r *Refill) isDiscarded(s tiers.RemoteSegment, p control.Partition) bool {
+	return r.unfinished[s.ID] == tiers.DeleteStarted || s.CopierEpoch < p.Epoch && !r.predatesRound
+}
+
+// decline tells the operator that the backup has records of a loss, and why they are not copied.
+func (r *Refill) decline(l Loss, log walpack.Log, why string) {
+	if l.End != tailEnd {
+		r.declined.Notes = union(r.declined.Notes, []string{fmt.Sprintf("the backup has records of %s, %s", l, why)})
+		return
+	}
+	l.End = log.Truth.Bound
+	line := fmt.Sprintf("%s, unless a disk has them; the backup has records of them, %s", l, why)
+	r.declined.Unknown = union(r.declined.Unknown, []string{line})
 }
 
 func mayRewrite(settings, defaults map[string]string) bool {
@@ -76,49 +164,28 @@ func mayRewrite(settings, defaults map[string]string) bool {
 	return strings.Contains(policy, "compact") || settings[control.Rewritten] != ""
 }
 
-// cover adds what the backup has of a lost range. The parts that are damaged there remain lost.
-func (r *Refill) cover(ctx context.Context, t control.Topic, log *storedlog.Log, lost seal.Range) error {
-	p := t.Partitions[log.ID.Index]
-	removed, err := r.removals(log.ID, p)
-	if err != nil || p.Gen != log.Gen {
-		return err
-	}
-	for piece := range log.Pieces(lost.From, lost.End) {
-		s := piece.Segment
-		whole := []seal.Range{{From: s.Base, End: s.End}}
-		if !slices.Equal(without(whole, removed.in(s.CopierEpoch)), whole) {
-			continue
-		}
-		if err := r.addSegment(ctx, log, s); err != nil && !isDamage(err) {
-			return err
-		}
-	}
-	for _, part := range without(log.InWAL(lost.From, lost.End), removed.in(log.RegisteredEpoch())) {
-		if err := r.addFromWAL(ctx, t, log, part); err != nil && !isDamage(err) {
-			return err
-		}
-	}
-	return nil
-}
-
 func isDamage(err error) bool {
 	return errors.Is(err, remote.ErrChecksum) || errors.Is(err, remote.ErrNotFound)
 }
 
-// addSegment gives the copy a new ID if a leader has yet to finish the deletion of the old one.
-func (r *Refill) addSegment(ctx context.Context, log *storedlog.Log, s tiers.RemoteSegment) error {
-	if !r.deleting[s.ID] {
+// addSegment gives the copy a new ID if a leader has yet to delete the objects of the old one.
+func (r *Refill) addSegment(ctx context.Context, log walpack.Log, s tiers.RemoteSegment) error {
+	if _, doomed := r.unfinished[s.ID]; !doomed {
 		r.add(remote.SegmentKey(s), remote.MetaKey(s))
 		return nil
+	}
+	source := remote.Object{Key: remote.SegmentKey(s), Size: s.Size, CRC32C: s.CRC32C}
+	if damaged, err := r.isDamaged(ctx, source); damaged || err != nil {
+		return err
 	}
 	m, err := log.Meta(ctx, s)
 	if err != nil {
 		return err
 	}
-	return r.addPacked(ctx, packed{source: remote.Object{Key: remote.SegmentKey(s), Size: s.Size, CRC32C: s.CRC32C}}, m)
+	return r.addPacked(ctx, packed{source: source}, m)
 }
 
-func (r *Refill) addFromWAL(ctx context.Context, t control.Topic, log *storedlog.Log, offsets seal.Range) error {
+func (r *Refill) addFromWAL(ctx context.Context, t control.Topic, log walpack.Log, offsets seal.Range) error {
 	p := t.Partitions[log.ID.Index]
 	for next, err := range log.WALSegments(ctx, offsets) {
 		if err != nil || !p.Seal.Sealed() || next.Meta.Segment.Epochs.Last() != p.Seal.Epoch {
@@ -154,7 +221,8 @@ func (r *Refill) addPacked(ctx context.Context, p packed, m *remote.SegmentMeta)
 
 // removals describes the records that a partition has given up or replaced, and that a backup may still have.
 type removals struct {
-	givenUp       []seal.Range
+	givenUp       []seal.Range // in any epoch
+	losses        []acceptedloss.Loss
 	continuations []acceptedloss.Continuation
 }
 
@@ -169,22 +237,33 @@ func (r *Refill) removals(id tiers.PartitionID, p control.Partition) (out remova
 	if err != nil {
 		return out, err
 	}
+	all, err := acceptedloss.Continuations(body)
+	if err != nil {
+		return out, err
+	}
 	out.givenUp = slices.Concat(p.Seal.Lost, r.gapRows[history{id, p.Gen}])
-	for _, l := range losses {
-		if l.Of(id, p.Gen) {
-			out.givenUp = append(out.givenUp, seal.Range{From: l.From, End: l.End})
+	out.losses = slices.DeleteFunc(losses, func(l acceptedloss.Loss) bool { return !l.Of(id, p.Gen) })
+	out.continuations = slices.DeleteFunc(all, func(c acceptedloss.Continuation) bool { return !c.Of(id, p.Gen) })
+	promoted, err := promotion.Of(r.newest)
+	for _, tail := range promoted.Tails { // a lost upload still shows that earlier leaders' records there are gone
+		if tail.Partition() == id && tail.Gen == p.Gen {
+			out.continuations = append(out.continuations, acceptedloss.Continuation{At: tail.End - 1, Epoch: tail.Epoch})
 		}
 	}
-	all, err := acceptedloss.Continuations(body)
-	out.continuations = slices.DeleteFunc(all, func(c acceptedloss.Continuation) bool { return !c.Of(id, p.Gen) })
 	return out, err
 }
 
-// in returns the offsets at which the log of an epoch's leader has such records.
-func (r removals) in(epoch tiers.LeaderEpoch) []seal.Range {
+// in returns the offsets at which the log of an epoch's leader has such records. Where its lineage, which may be nil,
+// is later than a loss, the offsets were assigned again.
+func (r removals) in(leader tiers.LeaderEpoch, lineage tiers.Lineage) []seal.Range {
 	ranges := slices.Clone(r.givenUp)
+	for _, l := range r.losses {
+		if len(lineage) == 0 || lineage.EpochFor(max(l.From, lineage[0].Start)) <= l.Epoch {
+			ranges = append(ranges, seal.Range{From: l.From, End: l.End})
+		}
+	}
 	for _, c := range r.continuations {
-		if epoch < c.Epoch {
+		if leader < c.Epoch {
 			ranges = append(ranges, seal.Range{From: c.At, End: math.MaxInt64})
 		}
 	}

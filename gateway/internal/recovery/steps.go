@@ -53,7 +53,7 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 	add(s.tailLost, "restart the idempotent producers of classic topics")
 	add(s.suspends(p, c),
 		"check the topics' settings, and run `"+suspension.Command+" --all`; until then nothing expires or is compacted")
-	add(c.FromBackup || s.Source(c).State == Round,
+	add(c.FromBackup || s.Source(c).State == Round || s.Bucket.Unclaimed && s.Backup.State == Round,
 		"start a new backup, because this one takes no more rounds")
 }
 

@@ -77,6 +77,7 @@ type Survey struct {
 
 	bucket, backup surveyed
 	copies         compare.Result // of the bucket with the backup
+	declined       Plan           // see Refill.declined
 
 	// What counting the losses has found.
 	absent    int  // segments that have a row, and are not in the bucket

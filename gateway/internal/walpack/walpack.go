@@ -1,6 +1,6 @@
-package storedlog
-
-// Repairs and recoveries store segments, so records that a backup has only in its WAL are packed into some.
+// Package walpack packs the records that a backup has only in its WAL into segments, which are what repairs and
+// recoveries store.
+package walpack
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/storedlog"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -21,8 +22,24 @@ import (
 // packedBytes is the size at which a packed segment ends. It is held in memory.
 const packedBytes = 32 << 20
 
+// Log is the history of one partition in a backup.
+type Log struct{ *storedlog.Log }
+
+// Verify reads the WAL that the topics of one backup share, so that InWAL leaves out its corrupt batches. One of those
+// would otherwise spoil the segment that it is packed into, and all later ones.
+func Verify(ctx context.Context, topics map[string]*storedlog.Topic) error {
+	for _, t := range topics {
+		for _, l := range t.Logs {
+			if l.WAL != nil {
+				return l.WAL.Verify(ctx, l.Bucket)
+			}
+		}
+	}
+	return nil
+}
+
 // InWAL returns the parts of [from, to) that follow the segments and can be read from the WAL, in order.
-func (l *Log) InWAL(from, to tiers.Offset) (ranges []seal.Range) {
+func (l Log) InWAL(from, to tiers.Offset) (ranges []seal.Range) {
 	if l.WAL == nil {
 		return nil
 	}
@@ -37,7 +54,7 @@ func (l *Log) InWAL(from, to tiers.Offset) (ranges []seal.Range) {
 }
 
 // lastSegment returns the last segment, if there is one, and the offset that follows the uploaded records.
-func (l *Log) lastSegment() (last tiers.RemoteSegment, end tiers.Offset) {
+func (l Log) lastSegment() (last tiers.RemoteSegment, end tiers.Offset) {
 	end = l.Truth.Start
 	for p := range l.Pieces(0, l.Truth.Bound) {
 		last, end = p.Segment, p.End
@@ -45,8 +62,8 @@ func (l *Log) lastSegment() (last tiers.RemoteSegment, end tiers.Offset) {
 	return last, end
 }
 
-// WALSegments yields the records of a range that InWAL has returned, as segments in the format of WriteSegments.
-func (l *Log) WALSegments(ctx context.Context, want seal.Range) iter.Seq2[Packed, error] {
+// WALSegments yields the records of a range that InWAL has returned, as segments.
+func (l Log) WALSegments(ctx context.Context, want seal.Range) iter.Seq2[Packed, error] {
 	return func(yield func(Packed, error) bool) {
 		producers, err := l.producersAt(ctx, want.From)
 		for err == nil && want.From < want.End {
@@ -70,14 +87,14 @@ type Packed struct {
 	encoded, records []byte
 }
 
-// Reader returns the segment in the format of WriteSegments.
+// Reader returns the segment in the format of storedlog.Log.WriteSegments.
 func (p Packed) Reader() io.Reader {
 	size := binary.BigEndian.AppendUint32(nil, uint32(len(p.encoded)))
 	return io.MultiReader(bytes.NewReader(size), bytes.NewReader(p.encoded), bytes.NewReader(p.records))
 }
 
 // producersAt returns the producer state at an offset of the WAL, by which aborted transactions are known.
-func (l *Log) producersAt(ctx context.Context, at tiers.Offset) (*local.Producers, error) {
+func (l Log) producersAt(ctx context.Context, at tiers.Offset) (*local.Producers, error) {
 	var snapshot []byte
 	if last, end := l.lastSegment(); last.Size > 0 && last.End == end {
 		m, err := l.Meta(ctx, last)
@@ -98,7 +115,7 @@ func (l *Log) producersAt(ctx context.Context, at tiers.Offset) (*local.Producer
 }
 
 // ReadWAL returns the batches of one segment, from the start of a range that InWAL has returned.
-func (l *Log) ReadWAL(ctx context.Context, want seal.Range) (records []byte, _ error) {
+func (l Log) ReadWAL(ctx context.Context, want seal.Range) (records []byte, _ error) {
 	for want.From < want.End && len(records) < packedBytes {
 		more, next, err := l.WAL.ReadLog(ctx, l.Bucket, l.ID, want)
 		if err != nil {
@@ -110,7 +127,7 @@ func (l *Log) ReadWAL(ctx context.Context, want seal.Range) (records []byte, _ e
 }
 
 // pack returns the first segment of a range, and advances producers to its end.
-func (l *Log) pack(ctx context.Context, want seal.Range, producers *local.Producers) (p Packed, err error) {
+func (l Log) pack(ctx context.Context, want seal.Range, producers *local.Producers) (p Packed, err error) {
 	if p.records, err = l.ReadWAL(ctx, want); err != nil {
 		return p, err
 	}
@@ -139,7 +156,7 @@ func (l *Log) pack(ctx context.Context, want seal.Range, producers *local.Produc
 }
 
 // RegisteredEpoch returns the epoch of the last leader that the WAL knows, or NoEpoch.
-func (l *Log) RegisteredEpoch() tiers.LeaderEpoch {
+func (l Log) RegisteredEpoch() tiers.LeaderEpoch {
 	if l.WAL == nil {
 		return tiers.NoEpoch
 	}
