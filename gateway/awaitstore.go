@@ -15,11 +15,19 @@ const (
 	storeProbeTime = 10 * time.Second // of one request
 )
 
-// awaitStore lets a first start wait for an object store that is starting at the same time. Any response of a
-// working store ends the wait, and the following steps judge it. A node that has used a bucket does not wait,
-// because it may be able to start without one, unless auto_rebuild needs the bucket at every start.
-func (n *Node) awaitStore(ctx context.Context) (err error) {
-	if n.d.StoreWait <= 0 || n.usedBucket() && !n.c.AutoRebuild {
+// awaitStore lets a first start wait for the object store. A node that has used a bucket may be able to start
+// without one, unless auto_rebuild needs the bucket at every start.
+func (n *Node) awaitStore(ctx context.Context) error {
+	if n.usedBucket() && !n.c.AutoRebuild {
+		return nil
+	}
+	return n.awaitResponse(ctx)
+}
+
+// awaitResponse waits for an object store that is starting at the same time as the node. Any response of a working
+// store ends the wait, and the following steps judge it.
+func (n *Node) awaitResponse(ctx context.Context) (err error) {
+	if n.d.StoreWait <= 0 {
 		return nil
 	}
 	b := n.d.Bucket

@@ -104,7 +104,8 @@ type Deps struct {
 	TakeOver  bool                 // claim the bucket even if another data directory used it last
 	Config    []Entry              // what /v1/config shows; nil: Config without sources
 
-	// StoreWait is how long a first start waits for an unavailable object store. Zero does not wait.
+	// StoreWait is how long a new node, or the first of a cluster, waits for an unavailable object store. Zero does
+	// not wait.
 	StoreWait time.Duration
 	// PeerTrust, if set, replaces the cluster secret and the cluster.tls settings.
 	PeerTrust *kafka.Trust

@@ -72,6 +72,9 @@ func (n *Node) requireBucket(ctx context.Context) error {
 			"err", n.pending.Err())
 		return nil
 	}
+	if err := n.awaitResponse(ctx); err != nil {
+		return err
+	}
 	b, err := n.probeBucket(ctx)
 	if err == nil {
 		n.pending.access.Store(&bucketAccess{bucket: s3wire.AbortingOnly(b, backup.OwnKey)})

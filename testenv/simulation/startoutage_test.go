@@ -146,3 +146,19 @@ func TestFirstNodeDoesNotStartWithoutTheBucket(t *testing.T) {
 		w.startNodes(a, b, c)
 	})
 }
+
+func TestFirstNodeWaitsForAStoreThatStartsWithIt(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		w.stopNodes(a, b, c)
+		starting := w.bucket.Clone()
+		starting.Add(memory.Fault{Sticky: true, Err: remote.ErrUnavailable})
+		defer time.AfterFunc(25*time.Second, starting.Clear).Stop()
+		p, disk := a.newCommand()
+		node, err := gateway.Start(w.ctx, a.config(), gateway.Deps{
+			FS: disk, Bucket: bucketClient{starting, p}, Bind: p.host.Listen, Dial: p.host.Dial, Log: p.logger(p),
+			Store: w.database.Load().Through(p.transact), StoreWait: 30 * time.Second,
+		})
+		w.must(err)
+		w.must(node.Stop(w.ctx))
+	})
+}
