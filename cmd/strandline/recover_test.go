@@ -2,6 +2,8 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -67,4 +69,32 @@ func TestRecoverLeadsFromALostBucketToTheBackup(t *testing.T) {
 		t.Errorf("%v: %s", err, out)
 	}
 	want(1, "lost: orders/0, offsets [0,1)", "recover", "--backup", backup)
+}
+
+func TestRecoverPrintsTheRebuildThatAcceptsLostCommits(t *testing.T) {
+	t.Parallel()
+	config, bucket := gateway.DefaultConfig(), t.TempDir()+"/bucket"
+	config.DataDir, config.Bucket = t.TempDir(), "dir:"+bucket
+	config.Kafka.Listen, config.Admin.Listen = "127.0.0.1:0", "127.0.0.1:0"
+	n, err := gateway.Start(t.Context(), config, gateway.Deps{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &shell{t: t, admin: n.AdminAddr()}
+	s.must("topic", "create", "orders", "--set", "diskless.enable=true")
+	s.with("a\n").must("topic", "produce", "orders")
+	if err := errors.Join(n.Stop(t.Context()), os.RemoveAll(bucket+"/wal/index")); err != nil {
+		t.Fatal(err)
+	}
+	_, err = run(t, "recover", "--dry-run", "--data-dir", t.TempDir(), "--bucket", config.Bucket)
+	_, next, _ := strings.Cut(fmt.Sprint(err), "\nnext: strandline ")
+	if !strings.HasPrefix(next, "rebuild --accept-loss --data-dir=") {
+		t.Fatalf("recover returned %v", err)
+	}
+	if out, _ := run(t, append(strings.Fields(next), "--yes")...); !strings.Contains(out, "orders") {
+		t.Errorf("%s printed %s", next, out)
+	}
+	if out, _ := run(t, append([]string{"recover"}, strings.Fields(next)[2:]...)...); !strings.Contains(out, "intact") {
+		t.Errorf("a second recover printed %s", out)
+	}
 }

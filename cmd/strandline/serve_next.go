@@ -41,6 +41,7 @@ func ownershipAdvice(c *cobra.Command, refusal error) (finding, command string) 
 		return "", ""
 	}
 	user, dir := fmt.Sprintf("%d:%d", os.Geteuid(), os.Getegid()), shellWord(o.Dir)
+	condition := o.Dir + " is only for this node"
 	switch o.Scope {
 	case doctor.WholeTree:
 		command = fmt.Sprintf("chown -R %s %s", user, dir)
@@ -48,10 +49,13 @@ func ownershipAdvice(c *cobra.Command, refusal error) (finding, command string) 
 		command = fmt.Sprintf("chown %s %s", user, dir)
 	case doctor.NewDirectory:
 		command = fmt.Sprintf("mkdir -p %s && chown %s %[1]s", dir, user)
+	case doctor.UnreadableParent: // only root can see whether it has other uses
+		command = fmt.Sprintf("find %s -maxdepth 0 -empty -exec chown %s {} +", dir, user)
+		condition = o.Dir + " has contents, choose a directory outside it; if it is empty"
 	}
-	return fmt.Sprintf("the node runs as user %d, but %s belongs to user %d; if %s is only for this node, "+
+	return fmt.Sprintf("the node runs as user %d, but %s belongs to user %d; if %s, "+
 		"run the following as root (for a container, on the host and with the path that is mounted there)",
-		os.Geteuid(), o.Obstacle, o.Owner, o.Dir), command
+		os.Geteuid(), o.Obstacle, o.Owner, condition), command
 }
 
 // placeholder matches what the configuration shows in place of a secret.
@@ -64,7 +68,11 @@ func nextCommand(c *cobra.Command, refusal error) string {
 		return "config reference"
 	}
 	words := []string{gateway.NextCommand(refusal)}
-	for _, name := range []string{"config", "backup"} {
+	repeated := []string{"config", "backup"}
+	if strings.HasPrefix(words[0], "rebuild ") {
+		repeated = repeated[:1]
+	}
+	for _, name := range repeated {
 		if f := c.Flags().Lookup(name); f != nil && f.Changed {
 			words = append(words, "--"+name+"="+shellWord(f.Value.String()))
 		}

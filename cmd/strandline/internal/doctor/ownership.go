@@ -29,6 +29,8 @@ const (
 	EmptyParent
 	// NewDirectory is a directory of the node that must be created, because its parent has other uses.
 	NewDirectory
+	// UnreadableParent is a directory above the node's that may be a new volume, or another user's home.
+	UnreadableParent
 )
 
 // FindOwnership reports whether err is a denied access to the data directory or a directory bucket, and another
@@ -59,10 +61,13 @@ func FindOwnership(c gateway.Config, err error) (Ownership, bool) {
 	if o.Owner, ok = ownerOf(info); !ok || o.Owner == os.Geteuid() {
 		return Ownership{}, false
 	}
+	entries, unreadable := os.ReadDir(o.Obstacle)
 	switch {
 	case within(o.Obstacle, o.Dir):
 		o.Scope = WholeTree
-	case mayBeShared(o.Obstacle):
+	case unreadable != nil:
+		o.Dir, o.Scope = o.Obstacle, UnreadableParent
+	case mayBeShared(o.Obstacle, entries):
 		o.Scope = NewDirectory
 	default:
 		o.Dir, o.Scope = o.Obstacle, EmptyParent
@@ -77,8 +82,7 @@ func within(name, dir string) bool {
 }
 
 // mayBeShared reports whether a directory has contents, or is at the top level like /srv, which is often empty.
-func mayBeShared(dir string) bool {
-	entries, _ := os.ReadDir(dir) // a new volume with mode 0700 is unreadable
+func mayBeShared(dir string, entries []fs.DirEntry) bool {
 	used := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" })
 	return used || filepath.Dir(dir) == "/"
 }
