@@ -195,10 +195,15 @@ func TestLateClassicFollowerIsComparedAfterASwitch(t *testing.T) {
 	}
 }
 
+// loseRecordObjects deletes the records of every segment from the bucket, and leaves their metadata.
+func (w *world) loseRecordObjects() {
+	isMeta := func(key string) bool { return !strings.HasSuffix(key, ".log") }
+	w.must(w.bucket.Delete(w.ctx, slices.DeleteFunc(w.bucket.Keys(remote.TopicsPrefix), isMeta)...))
+}
+
 // offersRepair reports whether another replica can read the first record of p from the disk of m.
 func (m *machine) offersRepair(p *partition) bool {
-	topic, _ := m.w.row(p)
-	o, err := m.broker().ReplicaByID(topic.ID, 0)
+	o, err := m.broker().ReplicaByID(p.id().Topic, p.index)
 	if err != nil {
 		return false
 	}
@@ -225,14 +230,39 @@ func TestLateClassicFollowerNeedsProofIfTheBucketLostTheSegment(t *testing.T) {
 			w.must(b.broker().Switch(w.ctx, q.topic.name, broker.SwitchOptions{AllowOfflineReplicas: true}))
 			w.awaitEqual("the phase", func() any { return q.row().Seal.Phase }, seal.Phase2)
 		}
-		w.must(w.bucket.Delete(w.ctx, slices.DeleteFunc(w.bucket.Keys(remote.TopicsPrefix), func(key string) bool {
-			return !strings.HasSuffix(key, ".log")
-		})...))
+		w.loseRecordObjects()
 		w.startNodes(a)
 		w.await("the condition", func() bool { return a.shows("logs-set-aside") })
 		w.awaitEqual("the unchanged log", func() any { return a.offersRepair(same) }, true)
 		w.equal(len(a.glob("*-0.before-*")), 1)
 		w.wantSetAside(a, "the only copy")
+	})
+}
+
+// The follower has only the end of the lost segment, which a checksum cannot prove.
+func TestLogThatSwitchedBeforeAMissedRollbackNeedsNoProof(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", nil, b, a)
+		w.produce(p, "trimmed")
+		w.must(checked(a.broker().ReplicaByID(p.id().Topic, p.index))(w).Roll(w.ctx))
+		w.produce(p, "classic")
+		w.must(b.broker().Switch(w.ctx, "t", broker.SwitchOptions{}))
+		w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
+		w.awaitEqual("the follower's start", func() any { return a.localStart(p) }, tiers.Offset(1))
+		w.sleep(lease) // for the replicas
+		older := w.stores().clone()
+		w.produce(p, "the only copy")
+		w.await("the record", func() bool { return a.stores("the only copy") })
+		w.sleep(lease)
+		w.rollBackAllBut(a, older)
+		w.loseRecordObjects()
+		w.startNodes(a, b, c)
+		w.await("the follower's log", func() bool {
+			o, err := a.broker().ReplicaByID(p.id().Topic, p.index)
+			return err == nil && o.View().Err == nil && o.View().LocalLogEnd > 0
+		})
+		w.equal(a.glob("*-0.before-*"), []string(nil))
 	})
 }
 
@@ -248,9 +278,8 @@ func TestUncomparedFollowerSuppliesNoRepair(t *testing.T) {
 		w.awaitInSync(p, b, c)
 		heal := all(w.net.Cut(a.name, b.name), w.net.Cut(a.name, c.name))
 		w.startNodes(a)
-		topic, _ := w.row(p)
 		w.await("the replica", func() bool {
-			o, err := a.broker().ReplicaByID(topic.ID, 0)
+			o, err := a.broker().ReplicaByID(p.id().Topic, p.index)
 			return err == nil && o.View().LocalLogEnd == 1
 		})
 		w.equal(a.offersRepair(p), false)

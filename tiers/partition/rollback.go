@@ -202,11 +202,11 @@ var errSilentLeader = errors.New("the leader did not return its records")
 
 // uncomparedRollback reports whether a classic log has neither led nor matched a leader since the last rollback.
 func (s *state) uncomparedRollback(o opening) (bool, error) {
-	if o.deps.Rollbacks.Certain == 0 || s.id.alone() || s.id.Leader < 0 {
+	if o.deps.Rollbacks.Certain == 0 || s.id.alone() {
 		return false, nil
 	}
 	err := s.local.ContinuationCheckpoint(&s.continued)
-	return s.continued.Followed < o.deps.Rollbacks.Certain, err
+	return s.id.Leader >= 0 && s.continued.Followed < o.deps.Rollbacks.Certain, err
 }
 
 // noteFollowed records that the log belongs to the history that has continued after a rollback.
@@ -356,32 +356,48 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 		}
 		return h, err
 	})
+	if found == undecided {
+		found = s.compareWithLastRow(o, tail)
+	}
+	// A log that had object-first records before the rollback was part of this very switch.
+	switched := agreed > s.id.Seal.Offset && s.continued.Unswitched < o.deps.Rollbacks.Certain
 	switch {
-	case found == sameRecords, found == undecided && s.matchesLastRow(o, tail):
+	case found == sameRecords, found == undecided && err == nil && switched:
 		return agreed, true, nil
 	case found == otherRecords, askLeader, err == nil && !s.id.Seal.Switching():
 		return 0, true, o.ctx.Err()
-	case s.id.Leader < 0: // the election must see this log
+	case s.id.Leader >= 0:
+		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
+	case switched: // the election must see this log
 		return agreed, false, nil
 	}
-	return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
+	s.continued.Unswitched = o.deps.Rollbacks.Certain
+	return agreed, false, s.local.SetContinuationCheckpoint(s.continued)
 }
 
-// matchesLastRow reports whether the local log has exactly the segment in which a tail ends. The row proves that
+// compareWithLastRow compares the local log with the checksum of the segment in which a tail ends. The row has that
 // even if the bucket has lost the object, whose last copy this log may then be.
-func (s *state) matchesLastRow(o opening, t localTail) (same bool) {
+func (s *state) compareWithLastRow(o opening, t localTail) likeness {
 	piece, where := s.index().Find(t.offsets.To-1, s.authority().Whole())
-	if where == remoteindex.Covered {
-		v := &view.View{Files: t.files, LocalLogEnd: t.logEnd}
-		o.outside(func() { same = repair.OnDisk(o.ctx, v, piece.Segment) })
+	row := piece.Segment
+	if where != remoteindex.Covered || row.Base < t.files.Start() || row.End > t.logEnd {
+		return undecided
 	}
-	return same
+	var same bool
+	o.outside(func() { same = repair.OnDisk(o.ctx, &view.View{Files: t.files, LocalLogEnd: t.logEnd}, row) })
+	switch {
+	case same:
+		return sameRecords
+	case t.rewritten, row.Generation > 0, piece.End < row.End, row.Size <= batch.HeaderSize, o.ctx.Err() != nil:
+		return undecided // the segment has other bytes than the log had
+	}
+	return otherRecords
 }
 
 // withheld reports whether a repair must not use this log yet, because it may be from before a rollback.
 func (o *Owner) withheld(v *View) (bool, error) {
-	if o.id.Leader < 0 && o.deps.Rollbacks.Certain > 0 { // only a new leader asks, so the comparison is about to run
-		return true, tiers.E(tiers.Conflict, "", o.place, "the replica has not opened in the new leader epoch; try again")
+	if o.id.Leader < 0 && v.followed < o.deps.Rollbacks.Certain { // the next leader epoch compares it
+		return true, tiers.E(tiers.Conflict, "", o.place, "the replica awaits an election after a rollback; try again")
 	}
 	return v.doubt != noDoubt, nil
 }
