@@ -50,7 +50,7 @@ func ownershipAdvice(c *cobra.Command, refusal error) (finding, command string) 
 	case doctor.NewDirectory:
 		command = fmt.Sprintf("mkdir -p %s && chown %s %[1]s", dir, user)
 	case doctor.UnreadableParent: // only root can see whether it has other uses
-		command = fmt.Sprintf("find %s -maxdepth 0 -empty -exec chown %s {} +", dir, user)
+		command = fmt.Sprintf("ls -A %s | grep -qvx lost+found || chown %s %[1]s", dir, user)
 		condition = o.Dir + " has contents, choose a directory outside it; if it is empty"
 	}
 	return fmt.Sprintf("the node runs as user %d, but %s belongs to user %d; if %s, "+
@@ -83,13 +83,13 @@ func nextCommand(c *cobra.Command, refusal error) string {
 	}
 	dashes := strings.NewReplacer("_", "-", ".", "-")
 	var hidden []string
+	if placeholder.MatchString(words[0]) {
+		hidden = append(hidden, "password")
+	}
 	for _, e := range l.Entries() { // these hide the secrets, and the error may reach a log
 		name := dashes.Replace(e.Key)
 		switch given := c.Flags().Changed(name); {
-		case strings.Contains(words[0], " --"+name+"="):
-			if placeholder.MatchString(words[0]) {
-				hidden = append(hidden, "password")
-			}
+		case strings.Contains(words[0], " --"+name+"="): // the advice has its own value
 		case given && e.Value != c.Flags().Lookup(name).Value.String() && placeholder.MatchString(e.Value):
 			hidden = append(hidden, "--"+name)
 		case given, local && slices.Contains([]string{"data-dir", "bucket"}, name):
