@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/url"
 	"slices"
@@ -101,7 +102,7 @@ func (r *recoverer) refillFirst(
 	preview, err := r.preview(ctx, site, refill)
 	if err == nil {
 		var added bool
-		if added, err = refill.CoverLosses(ctx, preview.plan); added {
+		if added, err = refill.CoverLosses(ctx, preview.plan); added && err == nil {
 			preview, err = r.preview(ctx, site, refill)
 		}
 	}
@@ -123,11 +124,12 @@ func (r *recoverer) refillFirst(
 	if err == nil {
 		err = refill.Copy(ctx, writable)
 	}
-	rest := &recoverer{c: r.c, d: r.d}
-	if err == nil {
-		err = rest.choose(ctx, site)
+	if err != nil || preview.onlyCopies {
+		r.plan.Applied = err == nil
+		return r.plan, err
 	}
-	if err != nil {
+	rest := &recoverer{c: r.c, d: r.d}
+	if err := rest.choose(ctx, site); err != nil {
 		return r.plan, err
 	}
 	defer rest.survey.Close()
@@ -156,6 +158,11 @@ func (r *recoverer) preview(ctx context.Context, site recovery.Site, refill *rec
 		defer run.survey.Close()
 		run.plan, err = run.apply(ctx)
 	}
+	// The copy must precede the rebuild that accepts a loss, which would otherwise give up the backup's records too.
+	if run.onlyCopies = advisesRebuild(err) && run.plan != nil; run.onlyCopies {
+		run.plan.Postpone()
+		return run, nil
+	}
 	return run, err
 }
 
@@ -181,6 +188,8 @@ type recoverer struct {
 	survey *recovery.Survey
 	choice recovery.Choice
 	plan   *RecoveryPlan
+	// onlyCopies means that a preview has found a loss which the operator must accept after the copy.
+	onlyCopies bool
 }
 
 // open opens the stores without changing them.
@@ -286,8 +295,7 @@ func (r *recoverer) openBucket(ctx context.Context, address string, b *remote.Bu
 // refuse returns the refusal, with the next command if that differs only in its databases.
 func (r *recoverer) refuse() error {
 	err := r.survey.Refusal(r.choice)
-	entries := (&Loaded{Config: r.c}).Entries() // they hide the secrets
-	old := entries[slices.IndexFunc(entries, func(e Entry) bool { return e.Key == "control" })].Value
+	old := redactControl(r.c.Control)
 	fresh, unparsed := url.Parse(old)
 	if r.choice.Refusal != recovery.NeedsEmptyDatabase || unparsed != nil {
 		return err
@@ -374,8 +382,13 @@ func (r *recoverer) rebuild(ctx context.Context) error {
 		recovering: true, outdated: r.survey.Outdated(r.choice),
 	})
 	switch {
-	case err != nil:
+	case advisesRebuild(err):
+		if r.d.DryRun {
+			r.plan, _ = r.survey.PlanRebuild(r.choice, &rep) // the refusal matters more
+		}
 		return r.completeAdvice(err)
+	case err != nil:
+		return err
 	case r.d.DryRun:
 		r.plan, err = r.survey.PlanRebuild(r.choice, &rep)
 		return err
@@ -388,11 +401,17 @@ func (r *recoverer) rebuild(ctx context.Context) error {
 	return errors.Join(err, unplanned)
 }
 
-// completeAdvice gives a rebuild that an error advises the flags that the choice implies.
+// advisesRebuild reports whether err is the refusal to rebuild without part of the write-ahead log.
+func advisesRebuild(err error) bool { return strings.HasPrefix(advice.Command(err), "rebuild ") }
+
+// completeAdvice gives the rebuild that an error advises the flags that the choice implies.
 func (r *recoverer) completeAdvice(err error) error {
 	command := advice.Command(err)
-	if !strings.HasPrefix(command, "rebuild ") {
-		return err
+	if r.choice.KeepDatabase {
+		err = fmt.Errorf("%w; that rebuild takes the topics and settings from the bucket, not from the database", err)
+	}
+	if r.d.PreviousControl != "" && r.choice.InPlace {
+		command += " --previous-control='" + redactControl(r.d.PreviousControl) + "'"
 	}
 	if r.choice.InPlace && r.survey.Source(r.choice).Holder > recovery.SameLine {
 		command += " --take-over"

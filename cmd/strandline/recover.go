@@ -121,6 +121,10 @@ func recoverNode(c *cobra.Command, config gateway.Config, d gateway.RecoverDeps)
 	ui.show()
 	plan, err := gateway.Recover(c.Context(), config, d)
 	ui.hide()
+	next := gateway.NextCommand(err)
+	if strings.HasPrefix(next, "recover --control") || strings.HasPrefix(next, "rebuild --accept-loss") {
+		err = fmt.Errorf("%w\nnext: strandline %s", err, nextCommand(c, err))
+	}
 	if plan == nil || err != nil && !shown && plan.Action != "refuse" {
 		return err
 	}
@@ -135,10 +139,6 @@ func recoverNode(c *cobra.Command, config gateway.Config, d gateway.RecoverDeps)
 		human.Fprintf(c.OutOrStdout(), "\ndone; now %s\n", plan.Next[0])
 	case d.DryRun && err == nil && plan.Summary != "":
 		fmt.Fprintln(c.OutOrStdout(), dryRunEnd{}.Error())
-	}
-	next := gateway.NextCommand(err)
-	if strings.HasPrefix(next, "recover --control") || strings.HasPrefix(next, "rebuild --accept-loss") {
-		return fmt.Errorf("%w\nnext: strandline %s", err, nextCommand(c, err))
 	}
 	if err == nil && !plan.Whole() {
 		return errors.New("some data is lost, as the plan says; the rest can be served")

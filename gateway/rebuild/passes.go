@@ -87,8 +87,8 @@ func (r *run) refusal() error {
 		if r.opts.Backup != nil {
 			command += " --promote"
 		}
-		return advice.Next(command, tiers.E(tiers.StorageFailed, "rebuild", "", "%w: restore the objects, name a backup "+
-			"that has them with --backup, or accept their loss with `strandline %s`", r.walLoss[0], command))
+		return advice.Next(command, tiers.E(tiers.StorageFailed, "rebuild", "", "%w: restore the objects, as --backup "+
+			"does if the backup has them, or accept their loss with `strandline %s`", r.walLoss[0], command))
 	}
 	return tiers.E(tiers.StorageFailed, "rebuild", "",
 		"%w: restore the objects, or repeat the rebuild with --accept-loss (--dry-run lists every gap)", r.walLoss[0])

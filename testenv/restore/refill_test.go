@@ -363,3 +363,26 @@ func TestRecoverAdvisesARepairIfTheBackupsSegmentHasAnAcceptedLoss(t *testing.T)
 	must(t, s.repairAll(target))
 	s.wantContents("t", slices.Delete(all, 2, 4))
 }
+
+func TestRecoverCopiesBeforeItAdvisesAcceptingLostCommits(t *testing.T) {
+	s := inWAL(t, 1)
+	s.fill("classic", nil)
+	target, lost, before := s.backUp(), s.Bucket.Keys(remote.TopicsPrefix), s.Bucket.Keys("wal/index/")
+	s.write("t")
+	added := slices.DeleteFunc(s.Bucket.Keys("wal/index/"), func(k string) bool { return slices.Contains(before, k) })
+	s.write("t")
+	_, s.Bucket = s.PowerCut(1)
+	s.FS = mem.New()
+	must(t, s.Bucket.Delete(t.Context(), append(lost, added...)...))
+	plan := s.recoverWith(target, false)
+	if plan.Whole() || !plan.Applied || !strings.HasPrefix(plan.Next[0], "repeat this command") {
+		t.Errorf("the plan is %+v", plan)
+	}
+	if !recordsIn(s.Bucket)[record{"classic", 0}] {
+		t.Error("the segment was not copied")
+	}
+	d := gateway.RecoverDeps{FS: s.FS, Bucket: s.Bucket, Backup: "s3://backup/main", BackupBucket: elsewhere{target}}
+	if _, err := gateway.Recover(t.Context(), config(forever), d); gateway.NextCommand(err) != "rebuild --accept-loss" {
+		t.Errorf("the repeat returned %v", err)
+	}
+}

@@ -38,7 +38,7 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 			}
 		}
 	}
-	// The claims of two lines cannot be ordered, but the bucket's may have begun anew without any rollback.
+	// A bucket that has lost its claim gets one of generation 1 again, which is no sign of a rollback.
 	restarted := beganAnew(evidence[0].Claim, evidence[1].Claim)
 	if restarted {
 		evidence[0].Claim, evidence[1].Claim = nil, nil

@@ -92,6 +92,14 @@ func (p *Plan) WriteAdditions(w io.Writer, shown Plan) {
 	writeSome(w, "note", p.Notes[len(shown.Notes):])
 }
 
+// Postpone removes the rebuild from a plan, because it cannot run until the operator has accepted a loss.
+func (p *Plan) Postpone() {
+	p.Summary, p.Next = "", []string{"repeat this command, which then shows how to accept the remaining loss"}
+	if p.Whole() {
+		p.Missing = append(p.Missing, "part of the write-ahead log")
+	}
+}
+
 // Extend appends what only the plan from a rebuild's final report has. It removes nothing, because the rebuild has
 // replaced some of the evidence on the disk.
 func (p *Plan) Extend(final *Plan) {

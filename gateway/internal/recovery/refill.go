@@ -40,11 +40,11 @@ type Refill struct {
 	predatesRound bool
 
 	unproven []string // the topics in which the backup's records replace merged segments
-	declined Plan     // has only the lines about the backup's records that are not copied
+	declined Plan     // has only lines about the backup's records, mostly those that are not copied
 
 	objects  []remote.Object   // to copy, in the order of their keys
 	packed   map[string]packed // by the keys of its two objects
-	verified int               // how many of them, from the first, are known to be intact
+	verified int               // how many of the first objects are known to be intact
 	metadata *memory.Bucket    // of the packed segments
 }
 
@@ -132,7 +132,7 @@ func holdsRecords(key string) bool {
 func (s *Survey) addNeededWAL(ctx context.Context, r *Refill) error {
 	commits, err := s.completeCommitLog(ctx, r)
 	if err != nil {
-		return unreachable(s.bucket.url, err)
+		return err
 	}
 	if store, ok := s.store.(control.SealStore); ok && s.Bucket.Age == compare.Older {
 		checkpoint, entries, err := store.ReadWAL(ctx, 0)
@@ -154,7 +154,7 @@ func (s *Survey) addNeededWAL(ctx context.Context, r *Refill) error {
 func (s *Survey) completeCommitLog(ctx context.Context, r *Refill) (*wal.Recovery, error) {
 	own, err := wal.Recover(ctx, s.bucket)
 	if err != nil || own.Err() == nil || own.Entries == 0 {
-		return own, err
+		return own, unreachable(s.bucket.url, err)
 	}
 	for key := range r.lacking {
 		if strings.HasPrefix(key, commitLogPrefix) && key != commitLogStart {
@@ -166,7 +166,7 @@ func (s *Survey) completeCommitLog(ctx context.Context, r *Refill) (*wal.Recover
 	}
 	whole, err := wal.Recover(ctx, r.Preview(s.bucket))
 	if err != nil || whole.Err() == nil && whole.Sequence() == own.Sequence() {
-		return whole, err
+		return whole, unreachable(s.bucket.url, err)
 	}
 	r.objects, r.verified = nil, 0
 	return own, nil
@@ -239,8 +239,8 @@ func (r *Refill) Describe(p *Plan) {
 	}
 	p.Extend(&r.declined)
 	if r.incomplete {
-		p.Notes = append(p.Notes, "the newest metadata is lost, so records that were erased or given up since the backup "+
-			"can return")
+		p.Notes = append(p.Notes, "the newest metadata is lost, so records that were deleted, erased or given up since "+
+			"the backup can return")
 	}
 	if len(r.unproven) > 0 {
 		p.Notes = append(p.Notes, "deleted keys can return in these topics, if they were compacted for a while after "+
@@ -248,7 +248,9 @@ func (r *Refill) Describe(p *Plan) {
 	}
 	summary := "copy " + objects + " from the backup to the bucket"
 	if p.Summary == "" {
-		p.Summary, p.Next = summary, r.next
+		if p.Summary = summary; len(p.Next) == 0 {
+			p.Next = r.next
+		}
 		return
 	}
 	p.Summary = summary + "; then " + strings.Replace(p.Summary, "change nothing", "change nothing else", 1)

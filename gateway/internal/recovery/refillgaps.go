@@ -51,8 +51,10 @@ func (r *Refill) CoverLosses(ctx context.Context, p *Plan) (added bool, _ error)
 	if err != nil {
 		return false, err
 	}
-	if err := walpack.Verify(ctx, topics); err != nil {
-		return false, unreachable(r.from.url, err)
+	if len(p.Lost)+len(p.Unconfirmed) > 0 { // no tail is in the WAL
+		if err := walpack.Verify(ctx, topics); err != nil {
+			return false, unreachable(r.from.url, err)
+		}
 	}
 	before := len(r.objects)
 	for _, l := range losses {
@@ -67,8 +69,8 @@ func (r *Refill) CoverLosses(ctx context.Context, p *Plan) (added bool, _ error)
 // tailEnd is the end of a Loss that stands for whatever follows a log.
 const tailEnd = math.MaxInt64
 
-// possibleTails returns the offsets after those classic logs of a rebuild of which only the backup has some segment.
-// Nothing else shows the loss of a segment that was uploaded after the last snapshot.
+// possibleTails returns the offsets that follow each classic log of a rebuild, if the backup has segments of it that
+// the bucket lacks. Nothing else shows the loss of a segment that was uploaded after the last snapshot.
 func (r *Refill) possibleTails(p *Plan) (tails []Loss) {
 	if p.Rebuild == nil {
 		return nil
@@ -138,6 +140,10 @@ func (r *Refill) coverLoss(ctx context.Context, l Loss, stored *storedlog.Topic)
 	}
 	if len(r.objects) > known && r.merged[log.ID] && l.End != tailEnd {
 		r.unproven = union(r.unproven, []string{t.Name})
+	}
+	if len(r.objects) > known && l.End == tailEnd && pieces[0].Segment.CopierEpoch < p.Epoch {
+		r.declined.Notes = append(r.declined.Notes, fmt.Sprintf("the records of %s/%d from offset %d return from the "+
+			"backup; if an unclean election has discarded them, nothing shows that", l.Topic, l.Partition, l.Start))
 	}
 	return nil
 }
@@ -253,8 +259,8 @@ func (r *Refill) removals(id tiers.PartitionID, p control.Partition) (out remova
 	return out, err
 }
 
-// in returns the offsets at which the log of an epoch's leader has such records. Where its lineage, which may be nil,
-// is later than a loss, the offsets were assigned again.
+// in returns the offsets at which the log of an epoch's leader has such records. A loss does not apply to the
+// records of a later epoch, which have reused its offsets. If lineage is nil, every loss applies.
 func (r removals) in(leader tiers.LeaderEpoch, lineage tiers.Lineage) []seal.Range {
 	ranges := slices.Clone(r.givenUp)
 	for _, l := range r.losses {
