@@ -350,14 +350,21 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 	}
 	// Until the bucket has the sealed log, only the leader does. It needs no copy from a follower.
 	askLeader := s.id.Seal.Switching() && s.id.Leader >= 0
+	fromLeader := func(at tiers.Offset) (h batch.Header, err error) {
+		o.outside(func() { h, err = o.deps.leaderBatch(o.ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset}) })
+		return h, err
+	}
 	found, _, err := tail.compare(func(at tiers.Offset) (h batch.Header, err error) {
 		if h, err = s.bucketBatch(o, at); h.Length == 0 && askLeader {
-			o.outside(func() { h, err = o.deps.leaderBatch(o.ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset}) })
+			return fromLeader(at)
 		}
 		return h, err
 	})
 	if found == undecided {
 		found = s.compareWithLastRow(o, tail)
+	}
+	if found == undecided && !askLeader && s.id.Leader >= 0 && !s.id.Leads() {
+		found, _, _ = tail.compare(fromLeader) // it need not have them any more
 	}
 	// A log that had object-first records before the rollback was part of this very switch.
 	switched := agreed > s.id.Seal.Offset && s.continued.Unswitched < o.deps.Rollbacks.Certain
@@ -372,7 +379,10 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 		return agreed, false, nil
 	}
 	s.continued.Unswitched = o.deps.Rollbacks.Certain
-	return agreed, false, s.local.SetContinuationCheckpoint(s.continued)
+	if err := s.local.SetContinuationCheckpoint(s.continued); err != nil { // a log on a full disk must open too
+		s.log.Warn("failed to record that the local log awaits a comparison", "err", err)
+	}
+	return agreed, false, nil
 }
 
 // compareWithLastRow compares the local log with the checksum of the segment in which a tail ends. The row has that
@@ -383,13 +393,13 @@ func (s *state) compareWithLastRow(o opening, t localTail) likeness {
 	if where != remoteindex.Covered || row.Base < t.files.Start() || row.End > t.logEnd {
 		return undecided
 	}
-	var same bool
-	o.outside(func() { same = repair.OnDisk(o.ctx, &view.View{Files: t.files, LocalLogEnd: t.logEnd}, row) })
+	var same, whole bool
+	o.outside(func() { same, whole = repair.OnDisk(o.ctx, &view.View{Files: t.files, LocalLogEnd: t.logEnd}, row) })
 	switch {
 	case same:
 		return sameRecords
-	case t.rewritten, row.Generation > 0, piece.End < row.End, row.Size <= batch.HeaderSize, o.ctx.Err() != nil:
-		return undecided // the segment has other bytes than the log had
+	case !whole, row.End > t.offsets.To, t.rewritten, row.Generation > 0, row.Size <= batch.HeaderSize:
+		return undecided // the bytes can differ although the tail does not
 	}
 	return otherRecords
 }
