@@ -50,8 +50,8 @@ func ownershipAdvice(c *cobra.Command, refusal error) (finding, command string) 
 	case doctor.NewDirectory:
 		command = fmt.Sprintf("mkdir -p %s && chown %s %[1]s", dir, user)
 	case doctor.UnreadableParent: // only root can see whether it has other uses
-		command = fmt.Sprintf("ls -A %s | grep -qvx lost+found || chown %s %[1]s", dir, user)
-		condition = o.Dir + " has contents, choose a directory outside it; if it is empty"
+		command = fmt.Sprintf("find -H %s -maxdepth 0 -empty -exec chown %s {} +", dir, user)
+		condition = o.Dir + " has contents, open it to that user or choose another directory; if it is empty"
 	}
 	return fmt.Sprintf("the node runs as user %d, but %s belongs to user %d; if %s, "+
 		"run the following as root (for a container, on the host and with the path that is mounted there)",

@@ -223,8 +223,8 @@ func TestAnotherUsersDirectoryIsExplained(t *testing.T) {
 	check(t, os.Chmod(top+"/strandline", 0o755))
 	for name, c := range map[string]struct{ prepare, next string }{
 		"volume":  {"mkdir -m 755 DIR", "chown 65532:65532 DIR"},
-		"private": {"mkdir -m 700 DIR DIR/lost+found", "ls -A DIR | grep -qvx lost+found || chown 65532:65532 DIR"},
-		"home":    {"mkdir -m 700 DIR DIR/other", "ls -A DIR | grep -qvx lost+found || chown 65532:65532 DIR"},
+		"private": {"mkdir -m 700 DIR", "find -H DIR -maxdepth 0 -empty -exec chown 65532:65532 {} +"},
+		"home":    {"mkdir -m 700 DIR DIR/other", "find -H DIR -maxdepth 0 -empty -exec chown 65532:65532 {} +"},
 		"shared":  {"mkdir -m 755 DIR DIR/other", "mkdir -p DIR/data && chown 65532:65532 DIR/data"},
 		"used":    {"mkdir -m 755 DIR DIR/data", "chown -R 65532:65532 DIR/data"},
 	} {
