@@ -110,7 +110,9 @@ func (r *recoverer) refillFirst(
 		refill.Explain(r.survey)
 		return r.apply(ctx)
 	}
-	r.plan = preview.plan
+	if r.plan = preview.plan; preview.onlyCopies {
+		r.plan.Postpone()
+	}
 	if r.plan != nil && !refill.Empty() {
 		refill.Describe(r.plan)
 	}
@@ -159,8 +161,7 @@ func (r *recoverer) preview(ctx context.Context, site recovery.Site, refill *rec
 		run.plan, err = run.apply(ctx)
 	}
 	// The copy must precede the rebuild that accepts a loss, which would otherwise give up the backup's records too.
-	if run.onlyCopies = advisesRebuild(err) && run.plan != nil; run.onlyCopies {
-		run.plan.Postpone()
+	if run.onlyCopies = advisesRebuild(err); run.onlyCopies {
 		return run, nil
 	}
 	return run, err
@@ -383,10 +384,11 @@ func (r *recoverer) rebuild(ctx context.Context) error {
 	})
 	switch {
 	case advisesRebuild(err):
-		if r.d.DryRun {
-			r.plan, _ = r.survey.PlanRebuild(r.choice, &rep) // the refusal matters more
+		refusal := r.completeAdvice(err)
+		if r.plan, err = r.survey.PlanRebuild(r.choice, &rep); err != nil { // a preview needs the losses
+			return err
 		}
-		return r.completeAdvice(err)
+		return refusal
 	case err != nil:
 		return err
 	case r.d.DryRun:
@@ -410,6 +412,10 @@ func (r *recoverer) completeAdvice(err error) error {
 	if r.choice.KeepDatabase {
 		err = fmt.Errorf("%w; that rebuild takes the topics and settings from the bucket, not from the database", err)
 	}
+	found := r.survey.Findings(r.choice)
+	for _, line := range slices.Concat(found.Unknown, found.Notes) { // what only the backup has
+		err = fmt.Errorf("%w\nnote: %s", err, line)
+	}
 	if r.d.PreviousControl != "" && r.choice.InPlace {
 		command += " --previous-control='" + redactControl(r.d.PreviousControl) + "'"
 	}
@@ -417,7 +423,7 @@ func (r *recoverer) completeAdvice(err error) error {
 		command += " --take-over"
 	}
 	if r.choice.FromBackup {
-		command += " --bucket='" + r.survey.Findings(r.choice).Bucket + "'"
+		command += " --bucket='" + found.Bucket + "'"
 	}
 	return advice.Next(command, err)
 }

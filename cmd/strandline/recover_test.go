@@ -83,7 +83,7 @@ func TestRecoverPrintsTheRebuildThatAcceptsLostCommits(t *testing.T) {
 	s := &shell{t: t, admin: n.AdminAddr()}
 	s.must("topic", "create", "orders", "--set", "diskless.enable=true")
 	s.with("a\n").must("topic", "produce", "orders")
-	if err := errors.Join(n.Stop(t.Context()), os.RemoveAll(bucket+"/wal/index")); err != nil {
+	if err := errors.Join(n.Stop(t.Context()), os.RemoveAll(bucket+"/objects/wal/index")); err != nil {
 		t.Fatal(err)
 	}
 	_, err = run(t, "recover", "--dry-run", "--data-dir", t.TempDir(), "--bucket", config.Bucket)

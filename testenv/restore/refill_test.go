@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/testenv/await"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -154,7 +155,8 @@ func TestRecoverTakesLostRecordsFromOtherObjectsOfTheBackup(t *testing.T) {
 				if i < 2 && (plan.Rebuild == nil || (plan.Rebuild.Kept == nil) != (name == "without the database")) {
 					t.Errorf("a surviving database must be kept, but the plan is %+v", plan)
 				}
-				if got := fmt.Sprint(plan.Lost); got != "[classic/0, offsets [2,4) t/0, offsets [2,4)]" {
+				got := fmt.Sprint(plan.Lost)
+				if got != "[classic/0, offsets [2,4) t/0, offsets [2,4)]" || len(plan.Missing) > 0 {
 					t.Fatalf("the plan is %+v", plan)
 				}
 			}
@@ -375,7 +377,7 @@ func TestRecoverCopiesBeforeItAdvisesAcceptingLostCommits(t *testing.T) {
 	s.FS = mem.New()
 	must(t, s.Bucket.Delete(t.Context(), append(lost, added...)...))
 	plan := s.recoverWith(target, false)
-	if plan.Whole() || !plan.Applied || !strings.HasPrefix(plan.Next[0], "repeat this command") {
+	if plan.Whole() || !plan.Applied || plan.Rebuild != nil || !strings.HasPrefix(plan.Next[0], "repeat this command") {
 		t.Errorf("the plan is %+v", plan)
 	}
 	if !recordsIn(s.Bucket)[record{"classic", 0}] {
@@ -384,5 +386,21 @@ func TestRecoverCopiesBeforeItAdvisesAcceptingLostCommits(t *testing.T) {
 	d := gateway.RecoverDeps{FS: s.FS, Bucket: s.Bucket, Backup: "s3://backup/main", BackupBucket: elsewhere{target}}
 	if _, err := gateway.Recover(t.Context(), config(forever), d); gateway.NextCommand(err) != "rebuild --accept-loss" {
 		t.Errorf("the repeat returned %v", err)
+	}
+}
+
+func TestRecoverNamesATrimThatOnlyTheDiskShows(t *testing.T) {
+	t.Parallel()
+	s := start(t, forever)
+	s.fill("t", nil)
+	s.fill("untrimmed", nil)
+	target := s.backUp()
+	s.trimTo("t", 1)
+	s.Shutdown()
+	must(t, s.FS.Remove(testenv.DataDir+"/"+gateway.ControlFile))
+	s.Bucket = memory.New()
+	notes := fmt.Sprint(s.recoverWith(target, false).Notes)
+	if !strings.Contains(notes, "`strandline topic trim t/0 --to 1`") || strings.Contains(notes, "untrimmed") {
+		t.Errorf("the notes are %s", notes)
 	}
 }

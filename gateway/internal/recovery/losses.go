@@ -191,7 +191,7 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 		}
 	}
 	var classic bool
-	s.behind, s.beyondWAL, s.rewinds = 0, nil, nil // a rebuild is counted twice
+	s.behind, s.beyondWAL, s.rewinds, s.untrimmed = 0, nil, nil, nil // a rebuild is counted twice
 	committed := map[tiers.PartitionID][]control.OffsetCommit{}
 	for _, c := range s.state.Offsets {
 		if p.Rebuild == nil { // a rebuild chooses the offsets itself
@@ -218,7 +218,7 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 		p.Unknown = append(p.Unknown, "any records of "+topic+" that followed those on the disk, because their commits "+
 			"are lost; their offsets are assigned again")
 	}
-	p.Notes = append(p.Notes, s.rewinds...)
+	p.Notes = append(append(p.Notes, s.untrimmed...), s.rewinds...)
 	if err := s.disk.err(); err != nil || s.Shared || s.behind == 0 && s.Logs {
 		return err
 	}
@@ -237,6 +237,7 @@ func (s *Survey) countLosses(p *Plan, extents []extent) (err error) {
 func (s *Survey) consultDisk(e extent, checkpoints local.Checkpoints, committed []control.OffsetCommit) []seal.Range {
 	end, found := s.localEnd(e.id, e.gen)
 	if log, exists := s.logs.Logs[e.id]; !exists || log.History == e.gen {
+		s.noteRevertedTrim(e, checkpoints.LogStart[e.id])
 		e.known.From = max(e.known.From, checkpoints.LogStart[e.id])
 		e.known.End = max(e.known.End, end)
 		if !found || !checkpoints.Journaled {
@@ -264,6 +265,21 @@ func (s *Survey) consultDisk(e extent, checkpoints local.Checkpoints, committed 
 		held = append(held, seal.Range{From: h.From, End: h.To})
 	}
 	return without(missing, held)
+}
+
+// noteRevertedTrim names the records below a disk's log start that the nodes will serve. Its checkpoint has no
+// checksum, so a log ignores it where it would hide records.
+func (s *Survey) noteRevertedTrim(e extent, start tiers.Offset) {
+	if start <= e.known.From {
+		return
+	}
+	trimmed := []seal.Range{{From: e.known.From, End: start}}
+	held := local.Held(s.disk, broker.PartitionDir(s.site.Dir, e.id), e.gen, e.known.From)
+	if len(held) > 0 && held[0].From < start || !slices.Equal(without(trimmed, e.served), trimmed) {
+		s.untrimmed = append(s.untrimmed, fmt.Sprintf("the records of %[1]s/%[2]d below offset %[3]d return, although "+
+			"the disk shows that they were trimmed or have expired; to remove them, run `strandline topic trim "+
+			"%[1]s/%[2]d --to %[3]d` before you start the consumers", e.topic, e.id.Index, start))
+	}
 }
 
 // localEnd returns the end of a history's last segment file, if it has one.

@@ -94,7 +94,8 @@ func (p *Plan) WriteAdditions(w io.Writer, shown Plan) {
 
 // Postpone removes the rebuild from a plan, because it cannot run until the operator has accepted a loss.
 func (p *Plan) Postpone() {
-	p.Summary, p.Next = "", []string{"repeat this command, which then shows how to accept the remaining loss"}
+	p.Action, p.Summary, p.Rebuild, p.Notes = Start, "", nil, []string{}
+	p.Next = []string{"repeat this command, which then shows how to accept the remaining loss"}
 	if p.Whole() {
 		p.Missing = append(p.Missing, "part of the write-ahead log")
 	}

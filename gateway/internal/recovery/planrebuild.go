@@ -130,7 +130,10 @@ func (s *Survey) addUnusable(p *Plan, rep *rebuild.Report) {
 		}
 		for _, q := range r.Problems {
 			offsets := seal.Range{From: q.Base, End: max(q.End, q.Base+1)} // the end can be unknown
-			if !q.Loss || len(without([]seal.Range{offsets}, gaps)) == 0 {
+			left := without([]seal.Range{offsets}, gaps)
+			// A gap names the loss, if other segments serve the rest.
+			named := slices.ContainsFunc(gaps[1:], func(g seal.Range) bool { return g.From < q.End && q.Base < g.End })
+			if !q.Loss || len(left) == 0 || named && left[len(left)-1].End <= r.LogEnd {
 				continue
 			}
 			what := fmt.Sprintf("the records of segment %s of %s/%d, from offset %d (%s)",

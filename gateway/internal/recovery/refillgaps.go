@@ -214,6 +214,9 @@ func (r *Refill) addPacked(ctx context.Context, p packed, m *remote.SegmentMeta)
 	if _, added := r.packed[remote.SegmentKey(*s)]; added {
 		return nil
 	}
+	if stored, err := r.isStored(ctx, *s); stored || err != nil { // by an earlier run
+		return err
+	}
 	encoded, err := remote.EncodeMeta(m)
 	if err != nil {
 		return err
@@ -222,6 +225,22 @@ func (r *Refill) addPacked(ctx context.Context, p packed, m *remote.SegmentMeta)
 	records := remote.Object{Key: remote.SegmentKey(*s), Size: s.Size, CRC32C: s.CRC32C, HasCRC: true}
 	p.segment = *s
 	r.objects, r.packed[records.Key], r.packed[meta.Key] = append(r.objects, records, meta), p, p
+	return err
+}
+
+// isStored reports whether the bucket has both objects of a segment.
+func (r *Refill) isStored(ctx context.Context, s tiers.RemoteSegment) (bool, error) {
+	if _, err := r.site.Bucket.Stat(ctx, remote.MetaKey(s)); err != nil {
+		return false, unlessMissing(err)
+	}
+	records, err := r.site.Bucket.Stat(ctx, remote.SegmentKey(s))
+	return records.Size == s.Size, unlessMissing(err)
+}
+
+func unlessMissing(err error) error {
+	if errors.Is(err, remote.ErrNotFound) {
+		return nil
+	}
 	return err
 }
 

@@ -87,6 +87,7 @@ type Survey struct {
 
 	beyondWAL []string // the object-first topics with local records whose commits are lost
 	rewinds   []string // describes the groups that are beyond the end of a single node's log
+	untrimmed []string // describes the records that return from below the start of a single node's log
 }
 
 // surveyed is the evidence about the bucket or the backup.
