@@ -61,6 +61,7 @@ func requireHost(t *testing.T) {
 		{"mkfs.xfs", "apt-get install xfsprogs"},
 		{"xz", "apt-get install xz-utils"},
 		{"zstd", "apt-get install zstd"},
+		{"buildah", "apt-get install buildah"},
 		{"micromamba", "see mamba.readthedocs.io"},
 	} {
 		if _, err := exec.LookPath(tool[0]); err != nil {

@@ -17,6 +17,7 @@ func TestDocker(t *testing.T) {
 	g.run(t, "/mnt/stand-ins")
 	t.Run("Image", func(t *testing.T) { testImage(t, g) })
 	t.Run("Compose", func(t *testing.T) { testCompose(t, g) })
+	t.Run("ComposeCluster", func(t *testing.T) { testComposeCluster(t, g) })
 }
 
 // awaitHealthy waits for the health checks of some containers.
@@ -58,6 +59,7 @@ func testCompose(t *testing.T, g *guest) {
 	t.Helper()
 	const compose = "cd /root/checkout/docs/deploy; docker compose "
 	blocks := manual(t, "Docker Compose")
+	defer g.run(t, compose+"down --timeout 0")
 	// The request is not repeated, because Compose returns only once the node is ready.
 	g.run(t, "cd /root/checkout; "+blocks[0]+"curl -sSf 127.0.0.1:8092/readyz")
 	token := g.run(t, "cd /root/checkout/docs/deploy; exec 2>/dev/null; "+blocks[1]+"echo $STRANDLINE_TOKEN")
@@ -72,4 +74,42 @@ func testCompose(t *testing.T, g *guest) {
 	g.run(t, compose+"down; docker volume rm strandline_data; docker compose up --wait")
 	g.expect(t, authorized, "200")
 	orders.verify(t)
+}
+
+func testComposeCluster(t *testing.T, g *guest) {
+	t.Helper()
+	const (
+		compose = "cd /root/checkout/docs/deploy; docker compose -f compose.cluster.yaml "
+		token   = "0123456789abcdef0123456789abcdef"
+		inSync  = "STRANDLINE_TOKEN=" + token + " /mnt/checkout/strandline cluster status --check"
+	)
+	g.run(t, "cd /root/checkout/docs/deploy; echo STRANDLINE_TOKEN="+token+" >>.env")
+	g.run(t, compose+"up --wait")
+	orders := localTopic(t, g, "127.0.0.1:9092", "127.0.0.1:9093", "127.0.0.1:9094")
+
+	t.Log("a client in another container reaches every node")
+	g.run(t, "docker run --rm --network strandline-cluster_default strandline-cluster-node-1 "+
+		"bench produce --brokers node-1:19092 --create --partitions 3 --records 100")
+
+	t.Log("writes continue after a node is killed")
+	stop := orders.produce(t, 6)
+	orders.awaitAcks(t, 10)
+	g.run(t, "docker kill strandline-cluster-node-1-1")
+	orders.awaitAcks(t, 50)
+	stop()
+	orders.verify(t)
+	g.run(t, "docker start strandline-cluster-node-1-1")
+	g.awaitScript(t, inSync)
+
+	t.Log("writes continue after another is stopped")
+	const second = "strandline-cluster-node-2-1"
+	g.expect(t, "docker stop "+second+"; "+exitState+second, "exit=0 oom=false")
+	orders.write(t)
+	g.run(t, "docker start "+second)
+
+	t.Log("the cluster starts with the machine")
+	g.reboot(t)
+	orders.verify(t)
+	orders.write(t)
+	g.awaitScript(t, inSync)
 }
