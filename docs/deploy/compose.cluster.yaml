@@ -74,6 +74,7 @@ services:
       test: [CMD, pg_isready, --host=127.0.0.1, --username=postgres]
       interval: 2s
       retries: 30
+      start_period: 5m # for initdb, or the recovery after a crash
     volumes: ["postgres:/var/lib/postgresql/data", "secrets:/etc/secrets:ro"]
 
   minio:

@@ -89,6 +89,7 @@ spec:
           startupProbe:
             httpGet: {path: /startupz, port: metrics}
             periodSeconds: 5
+            timeoutSeconds: 5
             failureThreshold: 360
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
