@@ -150,7 +150,7 @@ compat:
 
 # Needs Linux on amd64, and names the programs that it lacks. The first run builds the guest, and needs root.
 machine:
-	STRANDLINE_TEST_MACHINE=1 $(GO) test -count=1 -timeout 3h -v $(if $(TESTS),-run '^($(TESTS))$$') ./testenv/machine
+	STRANDLINE_TEST_MACHINE=1 $(GO) test -count=1 -timeout 3h -v $(if $(TESTS),-run '^($(TESTS))$$') ./testenv/machine $(ARGS)
 
 # Takes hours, and SOAKFUZZ for each of about 100 fuzz targets. Needs the tools of make clients, stores and machine.
 # It skips the tests of the image without root and buildah, and those of Ceph without radosgw, ceph-mon and ceph-osd.

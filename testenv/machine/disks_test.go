@@ -53,6 +53,9 @@ func requireHost(t *testing.T) {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		missing = append(missing, "Linux on amd64")
 	}
+	if os.Geteuid() != 0 {
+		missing = append(missing, "root, to build the guest's disks and an image")
+	}
 	for _, tool := range [][2]string{
 		{"qemu-system-x86_64", "apt-get install qemu-system-x86"},
 		{"qemu-img", "apt-get install qemu-utils"},
@@ -83,13 +86,12 @@ func cached(t *testing.T, script string) string {
 	if _, err := os.Stat(dir); err == nil {
 		return dir
 	}
-	if os.Geteuid() != 0 {
-		t.Fatalf("%s does not exist yet, and testdata/%s needs root to build it", dir, script)
-	}
 	t.Logf("testdata/%s downloads the guest's packages into %s, which takes a few minutes", script, dir)
 	check(t, os.MkdirAll(filepath.Dir(dir), 0o755))
 	partial, err := os.MkdirTemp(filepath.Dir(dir), "partial-") //nolint:usetesting // it is renamed into the cache
 	check(t, err)
+	// A failed build may have left mounts in it.
+	defer exec.Command("rm", "-rf", "--one-file-system", partial).Run()
 	host(t, "testdata/"+script, partial)
 	check(t, os.Rename(partial, dir))
 	return dir

@@ -1,5 +1,5 @@
 // Package machine runs Strandline in a QEMU guest, for what a process on the host cannot show: a service
-// manager, a container engine and a power cut. Its tests skip unless make machine starts them.
+// manager, a container engine, a kubelet and a power cut. Its tests skip unless make machine starts them.
 //
 // The guest is Debian 13 without a network device. An agent in it runs scripts and forwards TCP connections
 // over a serial port, so the Kafka clients and their record of acknowledgements stay on the host. The guest
@@ -15,5 +15,5 @@
 // To investigate a failure, pass -pause. The guest then keeps running, and the log shows how to run
 // commands in it:
 //
-//	STRANDLINE_TEST_MACHINE=1 go test ./testenv/machine -v -timeout 0 -run TestSystemd -pause
+//	make machine TESTS=TestSystemd ARGS=-pause
 package machine

@@ -8,6 +8,7 @@ import (
 // TestDocker runs its parts in one guest, because they share the start of Docker and its build cache.
 func TestDocker(t *testing.T) {
 	g := newGuest(t, systemd, "4G")
+	g.logs = "docker ps --all; for c in $(docker ps --all --quiet); do docker logs --tail 20 $c; done"
 	g.boot(t)
 	g.run(t, `systemctl enable --now docker
 		cp -r /mnt/checkout /root
@@ -29,7 +30,33 @@ func awaitHealthy(t *testing.T, g *guest, containers ...string) {
 	}
 }
 
-const exitState = "docker inspect --format 'exit={{.State.ExitCode}} oom={{.State.OOMKilled}}' "
+// stopCleanly stops a node's container, which must allow for drain_timeout and have kept within its memory.
+func stopCleanly(t *testing.T, g *guest, container string) {
+	t.Helper()
+	const state = "exit={{.State.ExitCode}} oom={{.State.OOMKilled}} timeout={{json .Config.StopTimeout}}"
+	g.expect(t, "docker stop "+container+"; docker inspect --format '"+state+"' "+container,
+		"exit=0 oom=false timeout=90")
+}
+
+// rebootWithLessMemory checks that the nodes start with the machine, and serve their records within a lower limit.
+func rebootWithLessMemory(t *testing.T, g *guest, orders *topic, containers ...string) {
+	t.Helper()
+	g.run(t, "docker update --memory 256m --memory-swap 256m "+strings.Join(containers, " "))
+	g.reboot(t)
+	orders.verify(t)
+	orders.write(t)
+	g.expect(t, "docker exec "+containers[0]+" strandline config print", "memory limit 256MiB")
+	g.expect(t, "cat /proc/vmstat", "\noom_kill 0\n") // a restart policy would hide it
+}
+
+// wantOnlyLoopback checks the addresses at which the nodes' ports are published.
+func wantOnlyLoopback(t *testing.T, g *guest, ports ...string) {
+	t.Helper()
+	got := g.run(t, `ss -Htln | awk '{print $4}' | grep '09[0-9]$' | sort | xargs`)
+	if want := "127.0.0.1:" + strings.Join(ports, " 127.0.0.1:"); got != want {
+		t.Errorf("the guest listens on %s, want %s", got, want)
+	}
+}
 
 func testImage(t *testing.T, g *guest) {
 	t.Helper()
@@ -42,14 +69,8 @@ func testImage(t *testing.T, g *guest) {
 	awaitHealthy(t, g, "strandline")
 	g.run(t, "docker exec"+status)
 	orders := localTopic(t, g, "127.0.0.1:9092")
-	g.expect(t, "docker stop strandline; "+exitState+"strandline", "exit=0 oom=false")
-
-	t.Log("the node keeps its records, and fits itself to a lower memory limit")
-	g.run(t, "docker update --memory 256m --memory-swap 256m strandline; docker start strandline")
-	orders.verify(t)
-	orders.write(t)
-	g.expect(t, "docker exec strandline strandline config print", "memory limit 256MiB")
-	g.expect(t, "docker stop strandline; "+exitState+"strandline", "exit=0 oom=false")
+	rebootWithLessMemory(t, g, orders, "strandline")
+	stopCleanly(t, g, "strandline")
 
 	t.Log("a directory of root is refused with the remedy")
 	g.expect(t, "! docker run --rm --network none -v /new/dir:/var/lib/strandline strandline", "chown 65532:65532")
@@ -67,24 +88,31 @@ func testCompose(t *testing.T, g *guest) {
 	authorized := request + " -H 'Authorization: Bearer " + token + "'"
 	g.expect(t, request, "401")
 	g.expect(t, authorized, "200")
-	g.run(t, `[[ $(ss -Htln | awk '{print $4}' | grep 092$ | sort | xargs) == '127.0.0.1:8092 127.0.0.1:9092' ]]`)
+	wantOnlyLoopback(t, g, "8092", "9092")
 	orders := localTopic(t, g, "127.0.0.1:9092")
 
 	t.Log("new containers keep the secrets, and a node without its volume rebuilds from MinIO")
 	g.run(t, compose+"down; docker volume rm strandline_data; docker compose up --wait")
 	g.expect(t, authorized, "200")
 	orders.verify(t)
+
+	rebootWithLessMemory(t, g, orders, "strandline-strandline-1")
+	stopCleanly(t, g, "strandline-strandline-1")
 }
 
 func testComposeCluster(t *testing.T, g *guest) {
 	t.Helper()
 	const (
 		compose = "cd /root/checkout/docs/deploy; docker compose -f compose.cluster.yaml "
+		first   = "strandline-cluster-node-1-1"
+		second  = "strandline-cluster-node-2-1"
+		third   = "strandline-cluster-node-3-1"
 		token   = "0123456789abcdef0123456789abcdef"
 		inSync  = "STRANDLINE_TOKEN=" + token + " /mnt/checkout/strandline cluster status --check"
 	)
 	g.run(t, "cd /root/checkout/docs/deploy; echo STRANDLINE_TOKEN="+token+" >>.env")
 	g.run(t, compose+"up --wait")
+	wantOnlyLoopback(t, g, "8092", "8093", "8094", "9092", "9093", "9094")
 	orders := localTopic(t, g, "127.0.0.1:9092", "127.0.0.1:9093", "127.0.0.1:9094")
 
 	t.Log("a client in another container reaches every node")
@@ -94,22 +122,18 @@ func testComposeCluster(t *testing.T, g *guest) {
 	t.Log("writes continue after a node is killed")
 	stop := orders.produce(t, 6)
 	orders.awaitAcks(t, 10)
-	g.run(t, "docker kill strandline-cluster-node-1-1")
+	g.run(t, "docker kill "+first)
 	orders.awaitAcks(t, 50)
 	stop()
 	orders.verify(t)
-	g.run(t, "docker start strandline-cluster-node-1-1")
+	g.run(t, "docker start "+first)
 	g.awaitScript(t, inSync)
 
 	t.Log("writes continue after another is stopped")
-	const second = "strandline-cluster-node-2-1"
-	g.expect(t, "docker stop "+second+"; "+exitState+second, "exit=0 oom=false")
+	stopCleanly(t, g, second)
 	orders.write(t)
 	g.run(t, "docker start "+second)
 
-	t.Log("the cluster starts with the machine")
-	g.reboot(t)
-	orders.verify(t)
-	orders.write(t)
+	rebootWithLessMemory(t, g, orders, first, second, third)
 	g.awaitScript(t, inSync)
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // patience only ends a step that would hang. An emulated guest on a busy host is very slow.
-const patience = 10 * time.Minute
+const patience = 20 * time.Minute
 
 var pause = flag.Bool("pause", false, "after a failed step, keep the guest running and accept commands for it")
 
@@ -38,6 +38,7 @@ type guest struct {
 	memory string
 	shift  int      // an emulated instruction takes 2^shift ns
 	spare  []string // the images of /dev/vdc and so on
+	logs   string   // a script whose output explains a failure
 
 	// The current boot.
 	qemu   *exec.Cmd
@@ -254,6 +255,9 @@ func (g *guest) awaitScript(t *testing.T, script string) {
 // fail ends the test. With -pause it continues instead, once the developer has looked around.
 func (g *guest) fail(t *testing.T, format string, args ...any) {
 	t.Helper()
+	if logs, _ := g.try(t.Context(), "set +e; "+g.logs+"\ntrue"); logs != "" {
+		t.Log(logs)
+	}
 	if !*pause {
 		t.Fatalf(format, args...)
 	}

@@ -17,6 +17,7 @@ const (
 
 func TestHelm(t *testing.T) {
 	g := newGuest(t, bare, "6G")
+	g.logs = "tail -n 20 /var/log/*.log /var/log/pods/*/*/*.log; kubectl get events"
 	archive := g.addDisk(t, "cp", imageArchive(t))
 	g.boot(t)
 	g.run(t, "/mnt/kubernetes "+archive)
@@ -25,13 +26,13 @@ func TestHelm(t *testing.T) {
 	t.Run("SingleNode", func(t *testing.T) {
 		r := release{g, "single"}
 		r.install(t, "", "")
+		defer g.run(t, "kubectl scale statefulset single --replicas 0")
 		r.awaitPod(t, 1)
 		orders := r.topic(t, 1)
 		g.run(t, "kubectl delete pod single-1")
 		r.awaitPod(t, 1)
 		orders.verify(t)
 		orders.write(t)
-		g.run(t, "kubectl scale statefulset single --replicas 0")
 	})
 
 	t.Run("Cluster", func(t *testing.T) {

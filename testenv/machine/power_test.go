@@ -12,7 +12,7 @@ import (
 
 var (
 	cuts      = flag.Int("cuts", 20, "the number of power cuts")
-	killEvery = flag.Int("kill-every", 10, "without KVM, kill QEMU at every Nth cut, and cut only the disks at the others")
+	killEvery = flag.Int("kill-every", 4, "without KVM, kill QEMU at every Nth cut, and cut only the disks at the others")
 )
 
 // workloads take turns to be interrupted.

@@ -31,6 +31,7 @@ type topic struct {
 	acks     int              // over the topic's life
 	promised map[position]int // the numbers of the records that were acknowledged or served
 	reused   []position       // positions that were promised to two records
+	failure  error            // of the last record that was not acknowledged
 }
 
 type position struct {
@@ -38,11 +39,14 @@ type position struct {
 	offset    int64
 }
 
+// recordTime precedes every boot. An emulated clock falls behind the host's, and a node rejects future timestamps.
+var recordTime = time.Now()
+
 // record returns the record with a number. All records of a key have the same partition.
 func (p *topic) record(number int) *kgo.Record {
 	key := number % (16 * p.partitions)
 	return &kgo.Record{
-		Topic: p.name, Partition: int32(key % p.partitions),
+		Topic: p.name, Partition: int32(key % p.partitions), Timestamp: recordTime,
 		Key: fmt.Append(nil, key), Value: []byte(strings.Repeat(fmt.Sprintf("%d ", number), 50)),
 	}
 }
@@ -90,9 +94,7 @@ func (p *topic) produce(t *testing.T, inFlight int) (stop func()) {
 			answers.Add(1)
 			client.Produce(ctx, p.record(number), func(r *kgo.Record, err error) {
 				defer answers.Done()
-				if err == nil {
-					p.acknowledge(position{r.Partition, r.Offset}, number)
-				}
+				p.noteAnswer(position{r.Partition, r.Offset}, number, err)
 			})
 		}
 	})
@@ -106,9 +108,13 @@ func (p *topic) produce(t *testing.T, inFlight int) (stop func()) {
 	return stop
 }
 
-func (p *topic) acknowledge(at position, number int) {
+func (p *topic) noteAnswer(at position, number int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if err != nil {
+		p.failure = err
+		return
+	}
 	if _, taken := p.promised[at]; taken {
 		p.reused = append(p.reused, at)
 	}
@@ -128,8 +134,10 @@ func (p *topic) awaitAcks(t *testing.T, n int) {
 	t.Helper()
 	want := p.acknowledged() + n
 	p.guest.await(t, "writes to "+p.name, func(context.Context) error {
-		if got := p.acknowledged(); got < want {
-			return fmt.Errorf("%d of %d records are acknowledged", got, want)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.acks < want {
+			return errors.Join(fmt.Errorf("%d of %d records are acknowledged", p.acks, want), p.failure)
 		}
 		return nil
 	})
