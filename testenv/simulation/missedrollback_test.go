@@ -257,7 +257,9 @@ func TestLogThatSwitchedBeforeAMissedRollbackNeedsNoProof(t *testing.T) {
 		w.sleep(lease)
 		w.rollBackAllBut(a, older)
 		w.loseRecordObjects()
-		w.startNodes(a, b, c)
+		w.startNodes(b, c)
+		defer w.net.Cut(a.name, b.name)() // so the leader proves nothing
+		w.startNodes(a)
 		w.await("the follower's log", func() bool {
 			o, err := a.broker().ReplicaByID(p.id().Topic, p.index)
 			return err == nil && o.View().Err == nil && o.View().LocalLogEnd > 0
