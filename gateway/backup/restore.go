@@ -71,12 +71,12 @@ var errFirstBatch = errors.New("the first batch has been read")
 func describeLog(ctx context.Context, l *storedlog.Log, end tiers.Offset) (restoreplan.Partition, error) {
 	p := restoreplan.PartitionOf(l, end)
 	for first := range l.Pieces(p.Start, l.Truth.Bound) {
-		if first.End <= end {
+		if first.End <= end && first.Segment.MaxTimestamp >= 0 {
 			return p, nil
 		}
 		break
 	}
-	// No segment's timestamp applies, because the records are in the WAL or the copy ends within the first one.
+	// The first segment's timestamp does not apply: it has no records, or the copy ends within it, or there is none.
 	err := l.Read(ctx, p.Start, end, func(b batch.Batch, committed bool) error {
 		if !committed || b.Count == 0 {
 			return nil

@@ -297,6 +297,8 @@ func TestStoryRegressions(t *testing.T) {
 		{"object-first abort after a deletion", "single object-first: begin produce delete wait abort"},
 		{"forced purge", "single classic: begin abort begin commit begin force-purge abort"},
 		{"object-first forced purge", "single object-first: begin abort begin commit begin force-purge abort"},
+		{"old backup that begins with an empty segment", "cluster object-first-compacted: erase begin force-abort " +
+			"bucket-down begin force-abort delete consume force-trim erase bucket-down consume import-old produce"},
 		{"sweep beside the trash", "single classic: delete wait sweep"},
 		{"group that a trim had passed", "single classic: trim consume delete"},
 		{"deletion with a staged offset", "single classic: process delete"},

@@ -33,7 +33,7 @@ type Source struct {
 // Partition describes the restored log of one partition.
 type Partition struct {
 	Start, End tiers.Offset
-	// FirstTimestamp decides when the first segment expires. It is negative if there is none.
+	// FirstTimestamp decides when the first segment with records expires. It is negative if there is none.
 	FirstTimestamp int64
 	// LaterBytes is the size of the other segments. It is negative if the log has no records.
 	LaterBytes int64
@@ -55,8 +55,11 @@ func PartitionOf(l *storedlog.Log, end tiers.Offset) Partition {
 	out := Partition{Start: l.Truth.Start, End: end, FirstTimestamp: -1, LaterBytes: -1}
 	for p := range l.Pieces(out.Start, end) {
 		s := p.Segment
+		if out.FirstTimestamp < 0 { // an erasure or an accepted loss can leave a segment without a record
+			out.FirstTimestamp = s.MaxTimestamp
+		}
 		if out.LaterBytes < 0 {
-			out.FirstTimestamp, out.LaterBytes = s.MaxTimestamp, 0
+			out.LaterBytes = 0
 			continue
 		}
 		out.LaterBytes += int64(float64(s.Size) * float64(p.End-p.From) / float64(s.End-s.Base))
