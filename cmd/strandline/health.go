@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -104,6 +105,10 @@ func checkReady(ctx context.Context, url string) error {
 	// the verification. It also ignores proxies.
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
 	h, err := client.New(url, &http.Client{Transport: transport}).Ready(ctx)
+	if dial, ok := errors.AsType[*net.OpError](err); ok { // the client's hint names a flag that this command lacks
+		return fmt.Errorf("check the node's health: %w (check that the node is running, and give this command its "+
+			"--config or --admin-listen)", dial)
+	}
 	if err != nil {
 		return fmt.Errorf("check the node's health: %w", err)
 	}

@@ -206,7 +206,8 @@ func TestImageHealthCheckFailsUnlessTheNodeIsReady(t *testing.T) {
 		t.Errorf("a container without a node is unhealthy: %v: %s", err, out)
 	}
 	unready.Close()
-	if out, err := checkBehindInit("strandline serve"); err == nil || !strings.Contains(out, "refused") {
+	out, err := checkBehindInit("strandline serve")
+	if err == nil || !strings.Contains(out, "refused") || !strings.Contains(out, "--admin-listen") {
 		t.Errorf("without a listener: %v: %s", err, out)
 	}
 }
