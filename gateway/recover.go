@@ -110,7 +110,8 @@ func (r *recoverer) refillFirst(
 		refill.Explain(r.survey)
 		return r.apply(ctx)
 	}
-	if r.plan = preview.plan; preview.onlyCopies {
+	r.plan = preview.plan
+	if preview.onlyCopies {
 		r.plan.Postpone()
 	}
 	if r.plan != nil && !refill.Empty() {
@@ -161,7 +162,8 @@ func (r *recoverer) preview(ctx context.Context, site recovery.Site, refill *rec
 		run.plan, err = run.apply(ctx)
 	}
 	// The copy must precede the rebuild that accepts a loss, which would otherwise give up the backup's records too.
-	if run.onlyCopies = advisesRebuild(err); run.onlyCopies {
+	if advisesRebuild(err) {
+		run.onlyCopies = true
 		return run, nil
 	}
 	return run, err

@@ -248,7 +248,8 @@ func (r *Refill) Describe(p *Plan) {
 	}
 	summary := "copy " + objects + " from the backup to the bucket"
 	if p.Summary == "" {
-		if p.Summary = summary; len(p.Next) == 0 {
+		p.Summary = summary
+		if len(p.Next) == 0 {
 			p.Next = r.next
 		}
 		return

@@ -51,10 +51,10 @@ func (r *Refill) dropDamaged(ctx context.Context) error {
 
 func (r *Refill) isDamaged(ctx context.Context, o remote.Object) (bool, error) {
 	crc, err := remote.BodyCRC32C(scanner.Body(ctx, r.from, o))
-	if err != nil && !isDamage(err) {
-		return false, unreachable(r.from.url, err)
+	if isDamage(err) {
+		return true, nil
 	}
-	return err != nil || crc != o.CRC32C, nil
+	return err == nil && crc != o.CRC32C, unreachable(r.from.url, err)
 }
 
 // Copy stores the objects in the bucket. An interruption can leave half of a segment, which a repeat completes.
