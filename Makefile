@@ -6,7 +6,7 @@
 # make clients third-party clients and their test suites against the binary; takes minutes
 # make stores  both S3 drivers against MinIO, SeaweedFS and Garage from PATH
 # make compat  compare responses with Apache Kafka's and write docs/reference/compatibility.md
-# make machine systemd, Docker and power cuts in a QEMU guest; TESTS='TestA|TestB' selects tests
+# make machine systemd, Docker, Kubernetes and power cuts in a QEMU guest; TESTS='TestA|TestB' selects tests
 # make soak    the long runs: more crash points and kills, new stories, fuzzing, whole suites, the largest sizes
 # make stories random stories with new seeds: STORIES=500
 # make mutants check that tests detect injected bugs: MUTANTS=all, names (R14-*) or a shard (2/3)

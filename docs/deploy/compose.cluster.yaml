@@ -8,7 +8,7 @@ x-node: &node
   stop_grace_period: 90s # longer than drain_timeout
   depends_on:
     secrets: {condition: service_completed_successfully}
-    minio: {condition: service_started} # the node waits until it accepts requests
+    minio: {condition: service_started} # the node waits for it for 30 s
     postgres: {condition: service_healthy}
 
 x-settings: &settings

@@ -9,7 +9,7 @@ services:
     stop_grace_period: 90s # longer than drain_timeout
     depends_on:
       secrets: {condition: service_completed_successfully}
-      minio: {condition: service_started} # the node waits until it accepts requests
+      minio: {condition: service_started} # the node waits for it for 30 s
     environment:
       STRANDLINE_BUCKET: s3://strandline?endpoint=http://minio:9000&region=us-east-1
       STRANDLINE_CREATE_BUCKET: "true"

@@ -3,8 +3,8 @@
 //
 // Each deployment's settings are validated as written, and a record is produced and consumed.
 // Loopback ports stand in for addresses, temporary directories for volumes, and the test S3 server
-// for MinIO. The package machine runs the unit, the image and compose.yaml under systemd and Docker,
-// which the list below does not include.
+// for MinIO. The package machine runs the unit, the image, the Compose files and the chart under
+// systemd, Docker and a kubelet, which the list below does not include.
 //
 // # What else is tested
 //
@@ -19,9 +19,8 @@
 //   - Kubernetes: strict API schemas, probes and a SASL login, but not scheduling, DNS or the
 //     network policy.
 //   - Helm: helm lint, strict API schemas and rejected values. One node, and three with two zones
-//     and TLS, start from the rendered manifests and stop cleanly. Installs, upgrades and scheduling
-//     were tried once against the control plane of Kubernetes 1.34. Running pods, DNS, volume
-//     ownership, the disruption budget and the network policy are not tested.
+//     and TLS, start from the rendered manifests and stop cleanly. Scheduling across hosts, the
+//     disruption budget and the network policy are not tested.
 //   - Alerts and dashboard: promtool, and that every metric and label exists in a real /metrics, but
 //     not the rendering in Grafana.
 package deploy
