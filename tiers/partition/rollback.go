@@ -12,13 +12,11 @@ import (
 	"sync"
 
 	"github.com/strandline-io/strandline/remoteindex"
-	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/read"
-	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -303,105 +301,6 @@ func (d Deps) leaderBatch(ctx context.Context, id Identity, want local.Range) (b
 		err = errSilentLeader
 	}
 	return batchAt(page.Records, want.From), err
-}
-
-// compareClassicPart takes the place of doubtLog if the partition has switched before this replica has compared its
-// log. The replica check trusts leader epochs, and deletes what differs from them.
-func (s *state) compareClassicPart(o opening) error {
-	if o.deps.Rollbacks.Certain == 0 || s.id.alone() {
-		return nil
-	}
-	err := s.local.ContinuationCheckpoint(&s.continued)
-	if err != nil || s.continued.Followed >= o.deps.Rollbacks.Certain {
-		return err
-	}
-	own := seal.Replica{
-		Lineage: s.local.Lineage(), LogStart: max(s.local.LogStart(), s.wal.start), LogEnd: s.local.LogEnd(),
-	}
-	agreed, settled := s.id.Seal.Divergence(own), true
-	switch {
-	case !s.id.Seal.Switching() || !s.id.inSync():
-		if agreed, settled, err = s.checkClassicEnd(o, agreed); err != nil {
-			return err
-		}
-	case agreed < s.id.Seal.Offset && agreed < own.LogEnd: // the replica check keeps this log closed
-		return nil
-	default: // the switch has waited for this replica, so it has the sealed records
-	}
-	if err := s.setAsideFrom(agreed); err != nil || !settled {
-		return err
-	}
-	if err := s.noteFollowed(o.deps.Rollbacks.Certain); err != nil { // a log on a full disk must open to free space
-		s.log.Warn("failed to record the comparison of the local log with the sealed one", "err", err)
-	}
-	return nil
-}
-
-// checkClassicEnd compares the last classic batch below agreed with the sealed log. It returns the offset below which
-// the local log may stay, which requires proof. Unless settled is set, the next leader epoch must repeat this.
-func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset, settled bool, _ error) {
-	tail := localTail{
-		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: s.wal.start, To: min(agreed, s.id.Seal.Offset)},
-		logEnd: s.local.LogEnd(), epoch: tiers.NoEpoch, rewritten: s.compacted(),
-	}
-	defer tail.files.Drop()
-	if max(tail.offsets.From, tail.files.Start()) >= tail.offsets.To {
-		return agreed, true, nil
-	}
-	// Until the bucket has the sealed log, only the leader does. It needs no copy from a follower.
-	askLeader := s.id.Seal.Switching() && s.id.Leader >= 0
-	fromLeader := func(at tiers.Offset) (h batch.Header, err error) {
-		o.outside(func() { h, err = o.deps.leaderBatch(o.ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset}) })
-		return h, err
-	}
-	found, _, err := tail.compare(func(at tiers.Offset) (h batch.Header, err error) {
-		if h, err = s.bucketBatch(o, at); h.Length == 0 && askLeader {
-			return fromLeader(at)
-		}
-		return h, err
-	})
-	if found == undecided {
-		found = s.compareWithLastRow(o, tail)
-	}
-	if found == undecided && !askLeader && s.id.Leader >= 0 && !s.id.Leads() {
-		found, _, _ = tail.compare(fromLeader) // it need not have them any more
-	}
-	// A log that had object-first records before the rollback was part of this very switch.
-	switched := agreed > s.id.Seal.Offset && s.continued.Unswitched < o.deps.Rollbacks.Certain
-	switch {
-	case found == sameRecords, found == undecided && err == nil && switched:
-		return agreed, true, nil
-	case found == otherRecords, askLeader, err == nil && !s.id.Seal.Switching():
-		return 0, true, o.ctx.Err()
-	case s.id.Leader >= 0:
-		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
-	case switched: // the election must see this log
-		return agreed, false, nil
-	}
-	s.continued.Unswitched = o.deps.Rollbacks.Certain
-	if err := s.local.SetContinuationCheckpoint(s.continued); err != nil { // a log on a full disk must open too
-		s.log.Warn("failed to record that the local log awaits a comparison", "err", err)
-	}
-	return agreed, false, nil
-}
-
-// compareWithLastRow compares the local log with the checksum of the segment in which a tail ends. The row has that
-// even if the bucket has lost the object, whose last copy this log may then be.
-func (s *state) compareWithLastRow(o opening, t localTail) likeness {
-	piece, where := s.index().Find(t.offsets.To-1, s.authority().Whole())
-	row := piece.Segment
-	if where != remoteindex.Covered || row.Base < t.files.Start() || row.End > t.logEnd {
-		return undecided
-	}
-	var same, whole bool
-	o.outside(func() { same, whole = repair.OnDisk(o.ctx, &view.View{Files: t.files, LocalLogEnd: t.logEnd}, row) })
-	switch {
-	case same:
-		return sameRecords
-	case !whole, row.End > t.offsets.To, t.rewritten, row.Generation > 0, row.Size <= batch.HeaderSize:
-		return undecided // the bytes can differ although the tail does not
-	}
-	return otherRecords
 }
 
 // withheld reports whether a repair must not use this log yet, because it may be from before a rollback.
