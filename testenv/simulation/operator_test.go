@@ -120,6 +120,17 @@ func (w *world) electUnclean(p *partition, via *machine) {
 	}
 }
 
+// removeSetAsideLogs follows the status after a rebuild, which can lack the newest assignments of replicas. It imports
+// nothing, so the ledger still fails if such a log had the only copy of an acknowledged record.
+func (w *world) removeSetAsideLogs() {
+	for _, m := range w.machines {
+		for _, dir := range m.glob("*-[0-9]*.before-*") {
+			w.note("the operator removes %s on %s", dir, m.name)
+			w.must(m.currentDisk().RemoveAll(dir))
+		}
+	}
+}
+
 // recover waits until the cluster is healthy and serves every client again. Producers must be running.
 func (w *world) recover(e episode) {
 	w.eventually("recovery", func() error {
@@ -129,6 +140,9 @@ func (w *world) recover(e episode) {
 		}
 		return errors.Join(append(errs, w.checkHealth(), w.resumeDeletion())...)
 	})
+	if e.has(dropsDatabase) {
+		w.removeSetAsideLogs()
+	}
 	for _, p := range w.allPartitions() {
 		p.resume()
 	}
