@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -139,7 +141,7 @@ func (c *groupRun) run(ctx context.Context, rep *GroupReport) error {
 			return err
 		}
 	}
-	if err := c.awaitStable(ctx); err != nil {
+	if err := c.await(ctx, c.balanced); err != nil {
 		return err
 	}
 	if c.o.Duration > 0 {
@@ -162,7 +164,7 @@ func (c *groupRun) run(ctx context.Context, rep *GroupReport) error {
 			c.leave(extra)
 			extra = nil
 		}
-		if err := c.awaitStable(ctx); err != nil {
+		if err := c.await(ctx, c.stable); err != nil {
 			return err
 		}
 		watch.record(time.Since(began))
@@ -245,7 +247,7 @@ func (m *member) OnGroupManageError(err error) {
 	m.groupRun.change(func() { m.groupRun.failed = err })
 }
 
-// stable reports whether the assignment is complete. The caller must hold mu.
+// stable reports whether every partition has a member, and every member a partition. The caller must hold mu.
 func (c *groupRun) stable() bool {
 	busy := map[*member]bool{}
 	for _, m := range c.owners {
@@ -254,15 +256,26 @@ func (c *groupRun) stable() bool {
 	return len(c.owners) == c.partitions && len(busy) == len(c.members)
 }
 
-// awaitStable waits until every partition has a member, and every member a partition.
-func (c *groupRun) awaitStable(ctx context.Context) error {
+// balanced reports whether a stable group has also finished moving partitions, which would make commits fail. The
+// caller must hold mu.
+func (c *groupRun) balanced() bool {
+	owned := map[*member]int{}
+	for _, m := range c.owners {
+		owned[m]++
+	}
+	counts := slices.Collect(maps.Values(owned))
+	return c.stable() && slices.Max(counts)-slices.Min(counts) <= 1
+}
+
+// await waits until the assignment meets a condition.
+func (c *groupRun) await(ctx context.Context, condition func() bool) error {
 	late := time.NewTimer(stallTime)
 	defer late.Stop()
 	for {
 		c.mu.Lock()
-		stable, changed, failed := c.stable(), c.changed, c.failed
+		met, changed, failed := condition(), c.changed, c.failed
 		c.mu.Unlock()
-		if stable {
+		if met {
 			return nil
 		}
 		select {

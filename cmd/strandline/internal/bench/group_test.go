@@ -97,6 +97,18 @@ func TestWhenARebalanceIsOver(t *testing.T) {
 	}
 }
 
+func TestCommitsWaitUntilNoPartitionMoves(t *testing.T) {
+	a, b := &member{}, &member{}
+	c := &groupRun{partitions: 4, owners: map[int32]*member{0: a, 1: a, 2: a, 3: b}, members: []*member{a, b}}
+	if c.balanced() {
+		t.Error("a member has yet to give up a partition")
+	}
+	c.owners[2] = b
+	if !c.balanced() {
+		t.Error("each member has two partitions")
+	}
+}
+
 // TestGroupOfTooFewPartitions covers a member without a partition, whose join could never be
 // observed.
 func TestGroupOfTooFewPartitions(t *testing.T) {
