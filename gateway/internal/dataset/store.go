@@ -41,6 +41,7 @@ type Store struct {
 // entry is a cached set. Its lock is a channel, so that a caller can stop waiting for a download.
 type entry struct {
 	expiry *time.Timer
+	used   time.Time
 	lock   chan struct{} // guards etag and set
 	etag   string
 	set    *Set
@@ -175,7 +176,7 @@ func (s *Store) entry(id string) *entry {
 		e = &entry{lock: make(chan struct{}, 1), expiry: time.AfterFunc(idleTime, func() { s.expire(id) })}
 		s.cached[id] = e
 	}
-	e.expiry.Reset(idleTime)
+	e.touch()
 	return e
 }
 
@@ -184,17 +185,25 @@ func (s *Store) postpone(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.cached[id]; e != nil {
-		e.expiry.Reset(idleTime)
+		e.touch()
 	}
+}
+
+// touch restarts the idle time. The caller must hold Store.mu.
+func (e *entry) touch() {
+	e.used = time.Now()
+	e.expiry.Reset(idleTime)
 }
 
 // expire forgets an idle set. A download can take longer than idleTime, and its set must be there for the next caller.
 func (s *Store) expire(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.cached[id]; e != nil && len(e.lock) > 0 {
-		e.expiry.Reset(idleTime)
-	} else {
+	switch e := s.cached[id]; {
+	case e == nil, time.Since(e.used) < idleTime: // it was used after the timer had fired
+	case len(e.lock) > 0:
+		e.touch()
+	default:
 		delete(s.cached, id)
 	}
 }
