@@ -201,13 +201,13 @@ func (w *world) loseRecordObjects() {
 	w.must(w.bucket.Delete(w.ctx, slices.DeleteFunc(w.bucket.Keys(remote.TopicsPrefix), isMeta)...))
 }
 
-// offersRepair reports whether another replica can read the first record of p from the disk of m.
+// offersRepair reports whether another replica can read records of p from the disk of m.
 func (m *machine) offersRepair(p *partition) bool {
 	o, err := m.broker().ReplicaByID(p.id().Topic, p.index)
 	if err != nil {
 		return false
 	}
-	page, err := o.ReadDisk(m.w.ctx, local.Range{To: 1})
+	page, err := o.ReadDisk(m.w.ctx, local.Range{To: 2})
 	return err == nil && len(page.Records) > 0
 }
 
@@ -239,32 +239,83 @@ func TestLateClassicFollowerNeedsProofIfTheBucketLostTheSegment(t *testing.T) {
 	})
 }
 
-// The follower has only the end of the lost segment, which a checksum cannot prove.
-func TestLogThatSwitchedBeforeAMissedRollbackNeedsNoProof(t *testing.T) {
+// beginTrimmed gives p a first record, which the follower has in a segment of its own. Once switchAndTrim has removed
+// that, the follower has only the end of the uploaded segment, which a checksum cannot prove.
+func (w *world) beginTrimmed(p *partition, follower *machine) {
+	w.produce(p, "trimmed")
+	w.must(checked(follower.broker().ReplicaByID(p.id().Topic, p.index))(w).Roll(w.ctx))
+}
+
+func (w *world) switchAndTrim(p *partition) {
+	w.must(w.leaderOf(p).broker().Switch(w.ctx, p.topic.name, broker.SwitchOptions{AllowOfflineReplicas: true}))
+	w.awaitEqual("the phase", func() any { return w.awaitLeader(p).Identity().Seal.Phase }, seal.Phase2)
+	checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
+}
+
+func TestLogThatSwitchedBeforeAMissedRollbackStays(t *testing.T) {
+	for _, proof := range []string{"an object-first batch", "another follower"} {
+		t.Run(proof, func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := w.createOn("t", nil, b, c, a)
+				w.beginTrimmed(p, a)
+				w.produce(p, "classic")
+				w.switchAndTrim(p)
+				w.awaitEqual("the follower's start", func() any { return a.localStart(p) }, tiers.Offset(1))
+				if proof == "an object-first batch" {
+					w.produce(p, "object-first")
+				}
+				w.sleep(lease) // for the replicas
+				older := w.stores().clone()
+				w.produce(p, "the only copy")
+				w.await("the record", func() bool { return a.stores("the only copy") })
+				w.sleep(lease)
+				w.rollBackAllBut(a, older)
+				w.loseRecordObjects()
+				defer nodePair{world: w}.holdPuts(remote.TopicsPrefix)() // no repair
+				w.startNodes(b, c)
+				w.elect(p, b)
+				w.awaitEqual("the other follower", func() any { return c.offersRepair(p) }, true)
+				defer w.net.Cut(a.name, b.name)()
+				if proof != "another follower" {
+					defer w.net.Cut(a.name, c.name)()
+				}
+				w.startNodes(a)
+				w.await("the follower's log", func() bool {
+					o, err := a.broker().ReplicaByID(p.id().Topic, p.index)
+					return err == nil && o.View().Err == nil && o.View().LocalLogEnd > 0
+				})
+				w.equal(a.glob("*-0.before-*"), []string(nil))
+			})
+		})
+	}
+}
+
+func TestLogOfASwitchThatWasRepeatedIsSetAside(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
-		p := w.createOn("t", nil, b, a)
-		w.produce(p, "trimmed")
-		w.must(checked(a.broker().ReplicaByID(p.id().Topic, p.index))(w).Roll(w.ctx))
-		w.produce(p, "classic")
-		w.must(b.broker().Switch(w.ctx, "t", broker.SwitchOptions{}))
-		w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
-		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
-		w.awaitEqual("the follower's start", func() any { return a.localStart(p) }, tiers.Offset(1))
+		p := w.createOn("t", nil, b, c, a)
+		w.beginTrimmed(p, a)
 		w.sleep(lease) // for the replicas
-		older := w.stores().clone()
-		w.produce(p, "the only copy")
-		w.await("the record", func() bool { return a.stores("the only copy") })
+		older, epoch := w.stores().clone(), p.row().Epoch+20
+		switchAfter := func(value string) seal.State {
+			w.electUpTo(p, epoch, b, c)
+			w.produce(p, value)
+			w.switchAndTrim(p)
+			return p.row().Seal
+		}
+		first := switchAfter("the only copy")
+		w.awaitEqual("the follower's start", func() any { return a.localStart(p) }, tiers.Offset(1))
+		w.produce(p, "object-first")
+		w.await("the record", func() bool { return a.stores("object-first") })
 		w.sleep(lease)
 		w.rollBackAllBut(a, older)
-		w.loseRecordObjects()
 		w.startNodes(b, c)
-		defer w.net.Cut(a.name, b.name)() // so the leader proves nothing
+		w.awaitInSync(p, b, c)
+		w.equal(switchAfter("second"), first)
+		w.loseRecordObjects()
+		defer nodePair{world: w}.holdPuts(remote.TopicsPrefix)() // no repair
+		defer all(w.net.Cut(a.name, b.name), w.net.Cut(a.name, c.name))()
 		w.startNodes(a)
-		w.await("the follower's log", func() bool {
-			o, err := a.broker().ReplicaByID(p.id().Topic, p.index)
-			return err == nil && o.View().Err == nil && o.View().LocalLogEnd > 0
-		})
-		w.equal(a.glob("*-0.before-*"), []string(nil))
+		w.wantSetAside(a, "the only copy")
 	})
 }
 

@@ -46,8 +46,8 @@ type continuationState struct {
 
 	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible that compareWithBucket has handled
 	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that noteFollowed has recorded
-	// Unswitched is the last Rollbacks.Certain after which the log had no object-first records, and stayed unproven.
-	Unswitched int64 `json:"unswitched,omitempty"`
+	// Unproven means that the log has opened although checkClassicEnd could not decide.
+	Unproven bool `json:"unproven,omitempty"`
 	// Uncompared is the log end at which compareWithBucket has failed. Later batches are copies of the bucket's.
 	Uncompared tiers.Offset `json:"uncompared,omitempty"`
 }

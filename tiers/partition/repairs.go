@@ -67,12 +67,15 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 func (d Deps) otherDisks(id Identity) (out []repair.Source) {
 	for _, node := range id.Replicas {
 		if node != id.Node && d.ReadReplica != nil {
-			out = append(out, func(ctx context.Context, want local.Range) (DiskPage, error) {
-				return d.ReadReplica(ctx, node, id, want)
-			})
+			out = append(out, d.disk(node, id))
 		}
 	}
 	return out
+}
+
+// disk returns the disk of a node's replica. It requires ReadReplica.
+func (d Deps) disk(node tiers.NodeID, id Identity) repair.Source {
+	return func(ctx context.Context, want local.Range) (DiskPage, error) { return d.ReadReplica(ctx, node, id, want) }
 }
 
 // RepairFromBackup replaces a lost remote segment with the same records from a backup. For each of the segments

@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/internal/catalog"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/read"
+	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -137,6 +138,17 @@ func uploadedBatch(
 	return h, err
 }
 
+// compareObjectFirst compares the last object-first batches below end with the bucket's.
+func (s *state) compareObjectFirst(o opening, end tiers.Offset) (_ likeness, last tiers.Offset, _ error) {
+	tail := localTail{
+		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: max(s.id.Seal.Offset, s.wal.start), To: end},
+		logEnd: s.local.LogEnd(), rewritten: s.compacted(),
+		epoch: s.id.Seal.Epoch, // checkReplica drops a classic tail
+	}
+	defer tail.files.Drop()
+	return tail.compare(func(at tiers.Offset) (batch.Header, error) { return s.bucketBatch(o, at) })
+}
+
 // compareWithBucket sets the object-first records aside if the bucket has others at their offsets. It also keeps
 // compareWithWAL from taking a newer copy of the WAL, which an operator has restored, for one that reuses offsets.
 func (s *state) compareWithBucket(o opening) error {
@@ -148,13 +160,7 @@ func (s *state) compareWithBucket(o opening) error {
 	if s.continued.Uncompared > 0 {
 		end = min(end, s.continued.Uncompared)
 	}
-	tail := localTail{
-		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: max(s.id.Seal.Offset, s.wal.start), To: end},
-		logEnd: s.local.LogEnd(), rewritten: s.compacted(),
-		epoch: s.id.Seal.Epoch, // checkReplica drops a classic tail
-	}
-	found, last, err := tail.compare(func(at tiers.Offset) (batch.Header, error) { return s.bucketBatch(o, at) })
-	tail.files.Drop()
+	found, last, err := s.compareObjectFirst(o, end)
 	if err != nil && s.id.Leader < 0 && !s.continued.Ahead { // the election must see this log; its epoch repeats this
 		s.log.Warn("failed to compare the local log with the bucket", "err", err)
 		s.continued.Uncompared = end
@@ -196,7 +202,7 @@ const (
 // maxSilentAnswers is how often a running leader may return no local records before the log counts as different.
 const maxSilentAnswers = 3
 
-var errSilentLeader = errors.New("the leader did not return its records")
+var errSilentReplica = errors.New("the other replica did not return its records")
 
 // uncomparedRollback reports whether a classic log has neither led nor matched a leader since the last rollback.
 func (s *state) uncomparedRollback(o opening) (bool, error) {
@@ -209,7 +215,7 @@ func (s *state) uncomparedRollback(o opening) (bool, error) {
 
 // noteFollowed records that the log belongs to the history that has continued after a rollback.
 func (s *state) noteFollowed(rollback int64) error {
-	s.continued.Followed = rollback
+	s.continued.Followed, s.continued.Unproven = rollback, false
 	return s.local.SetContinuationCheckpoint(s.continued)
 }
 
@@ -230,7 +236,7 @@ func (s *state) doubtLog(o opening) error {
 func (o *Owner) settleDoubt(ctx context.Context, sent Position, b Beyond) error {
 	const op = "compare the local log with the leader's"
 	found, err := o.compareWithLeader(ctx, b)
-	if err != nil && !errors.Is(err, errSilentLeader) {
+	if err != nil && !errors.Is(err, errSilentReplica) {
 		return tiers.E(tiers.Other, op, o.place, "%w", err)
 	}
 	inSync := o.id.inSync() && (o.deps.InSync == nil || o.deps.InSync())
@@ -294,11 +300,15 @@ func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (likeness, erro
 // leaderBatch returns the header of the first batch that the leader's disk has of a range.
 func (d Deps) leaderBatch(ctx context.Context, id Identity, want local.Range) (batch.Header, error) {
 	if d.ReadReplica == nil {
-		return batch.Header{}, errSilentLeader
+		return batch.Header{}, errSilentReplica
 	}
-	page, err := d.ReadReplica(ctx, id.Leader, id, want)
+	return firstBatch(ctx, d.disk(id.Leader, id), want)
+}
+
+func firstBatch(ctx context.Context, disk repair.Source, want local.Range) (batch.Header, error) {
+	page, err := disk(ctx, want)
 	if err == nil && page.Segment == (local.Range{}) {
-		err = errSilentLeader
+		err = errSilentReplica
 	}
 	return batchAt(page.Records, want.From), err
 }

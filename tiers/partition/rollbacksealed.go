@@ -3,6 +3,8 @@ package partition
 // The comparison of rollback.go, for the classic records of a partition that is sealed by now.
 
 import (
+	"cmp"
+
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -57,39 +59,58 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 	}
 	// Until the bucket has the sealed log, only the leader does. It needs no copy from a follower.
 	askLeader := s.id.Seal.Switching() && s.id.Leader >= 0
-	fromLeader := func(at tiers.Offset) (h batch.Header, err error) {
-		o.outside(func() { h, err = o.deps.leaderBatch(o.ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset}) })
-		return h, err
-	}
 	found, _, err := tail.compare(func(at tiers.Offset) (h batch.Header, err error) {
 		if h, err = s.bucketBatch(o, at); h.Length == 0 && askLeader {
-			return fromLeader(at)
+			o.outside(func() { h, err = o.deps.leaderBatch(o.ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset}) })
 		}
 		return h, err
 	})
 	if found == undecided {
 		found = s.compareWithLastRow(o, tail)
 	}
-	if found == undecided && !askLeader && s.id.Leader >= 0 && !s.id.Leads() {
-		found, _, _ = tail.compare(fromLeader) // it need not have them any more
+	if found == undecided {
+		var walErr error
+		found, walErr = s.compareAfterSeal(o, agreed)
+		err = cmp.Or(err, walErr)
 	}
-	// A log that had object-first records before the rollback was part of this very switch.
-	switched := agreed > s.id.Seal.Offset && s.continued.Unswitched < o.deps.Rollbacks.Certain
+	if found == undecided && !askLeader && s.id.Leader >= 0 {
+		found = s.compareWithOtherDisks(o, tail)
+	}
 	switch {
-	case found == sameRecords, found == undecided && err == nil && switched:
+	case found == sameRecords:
 		return agreed, true, nil
 	case found == otherRecords, askLeader, err == nil && !s.id.Seal.Switching():
 		return 0, true, o.ctx.Err()
 	case s.id.Leader >= 0:
 		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
-	case switched: // the election must see this log
-		return agreed, false, nil
 	}
-	s.continued.Unswitched = o.deps.Rollbacks.Certain
-	if err := s.local.SetContinuationCheckpoint(s.continued); err != nil { // a log on a full disk must open too
-		s.log.Warn("failed to record that the local log awaits a comparison", "err", err)
+	s.continued.Unproven = true // the election must see this log
+	return agreed, false, s.local.SetContinuationCheckpoint(s.continued)
+}
+
+// compareAfterSeal compares the last object-first batch that the local log and the bucket both have. If it is the same,
+// the switch is from before the rollback. The seal does not show that, because a repeated switch can have the same one.
+func (s *state) compareAfterSeal(o opening, agreed tiers.Offset) (likeness, error) {
+	if s.continued.Unproven { // it may have copied these batches from the bucket since
+		return undecided, nil
 	}
-	return agreed, false, nil
+	found, _, err := s.compareObjectFirst(o, min(agreed, s.wal.log.Status().Published))
+	return found, err
+}
+
+// compareWithOtherDisks asks the other replicas, which need not have the records any more. One whose own log is
+// unproven withholds it.
+func (s *state) compareWithOtherDisks(o opening, t localTail) (found likeness) {
+	for _, disk := range o.deps.otherDisks(s.id) {
+		found, _, _ = t.compare(func(at tiers.Offset) (h batch.Header, err error) {
+			o.outside(func() { h, err = firstBatch(o.ctx, disk, local.Range{From: at, To: s.id.Seal.Offset}) })
+			return h, err
+		})
+		if found != undecided {
+			break
+		}
+	}
+	return found
 }
 
 // compareWithLastRow compares the local log with the checksum of the segment in which a tail ends. The row has that
