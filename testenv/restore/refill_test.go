@@ -228,11 +228,11 @@ func TestRecoverTakesWhatIsIntactInTheWALOfTheBackup(t *testing.T) {
 
 // afterTheLastSnapshot returns a crashed node without a disk. Its bucket has lost a segment of "t" that has no row in
 // any snapshot, and that the backup has.
-func afterTheLastSnapshot(t *testing.T, set settings) (s *site, target *memory.Bucket, contents []string) {
+func afterTheLastSnapshot(t *testing.T, fill func(*site)) (s *site, target *memory.Bucket, contents []string) {
 	t.Helper()
 	t.Parallel()
 	s, target = start(t, forever), memory.New()
-	s.fill("t", set)
+	fill(s)
 	s.settle()
 	s.snapshot()
 	first := s.Bucket.Keys(remote.TopicsPrefix)
@@ -248,15 +248,56 @@ func afterTheLastSnapshot(t *testing.T, set settings) (s *site, target *memory.B
 	return s, target, contents
 }
 
+func fillPlain(s *site) { s.fill("t", nil) }
+
 func TestRecoverCopiesALastSegmentThatNoMetadataNames(t *testing.T) {
-	s, target, want := afterTheLastSnapshot(t, nil)
+	s, target, want := afterTheLastSnapshot(t, fillPlain)
 	s.recoverWith(target, false)
 	s.open(forever, s.FS, s.Bucket)
 	s.wantContents("t", want)
 }
 
+func TestRecoverCopiesTheLastSegmentOfACompactedTopic(t *testing.T) {
+	s, target, want := afterTheLastSnapshot(t, func(s *site) {
+		s.fill("t", settings{"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000"})
+	})
+	if plan := s.recoverWith(target, false); !plan.Whole() {
+		t.Errorf("the plan is %+v", plan)
+	}
+	s.open(forever, s.FS, s.Bucket)
+	s.wantContents("t", want)
+}
+
+func TestRecoverTakesTheSourcesOfALostCompactedSegment(t *testing.T) {
+	t.Parallel()
+	s := start(t, forever)
+	s.fill("t", settings{"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000"})
+	s.write("t")
+	s.evict("t")
+	want, target, sources := s.contents("t"), s.backUp(), s.Bucket.Keys(remote.TopicsPrefix)
+	s.set("t", "min.compaction.lag.ms=0")
+	await.True(t, "the compaction", func() bool {
+		s.clean()
+		return !slices.Contains(s.Bucket.Keys(remote.TopicsPrefix), sources[0])
+	})
+	s.set("t", "min.compaction.lag.ms=86400000")
+	s.Shutdown()
+	must(t, s.Bucket.Delete(t.Context(), s.Bucket.Keys(remote.TopicsPrefix)...))
+	for _, dryRun := range []bool{true, false} {
+		plan := s.recoverWith(target, dryRun)
+		if !plan.Whole() || !strings.Contains(fmt.Sprint(plan.Notes), "removed them since the backup: t") {
+			t.Errorf("the plan is %+v", plan)
+		}
+	}
+	s.open(forever, s.FS, s.Bucket)
+	s.wantContents("t", want)
+}
+
 func TestRecoverNamesTheRecordsThatItLeavesInTheBackup(t *testing.T) {
-	s, target, _ := afterTheLastSnapshot(t, settings{"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000"})
+	s, target, _ := afterTheLastSnapshot(t, func(s *site) {
+		s.fill("t", nil)
+		s.erase(record{"t", 0})
+	})
 	for _, dryRun := range []bool{true, false} {
 		plan := s.recoverWith(target, dryRun)
 		if !strings.Contains(fmt.Sprint(plan.Unknown), "t/0, offsets [2,4), unless a disk has them; the backup has") {
@@ -266,7 +307,7 @@ func TestRecoverNamesTheRecordsThatItLeavesInTheBackup(t *testing.T) {
 }
 
 func TestRecoverCopiesNoLastSegmentThatALaterSnapshotLacks(t *testing.T) {
-	s, target, _ := afterTheLastSnapshot(t, nil)
+	s, target, _ := afterTheLastSnapshot(t, fillPlain)
 	s.recoverWith(nil, false)
 	s.open(forever, s.FS, s.Bucket) // a later leader continues without the segment
 	s.Shutdown()

@@ -39,7 +39,7 @@ type Refill struct {
 	// predatesRound means that newest can lack the rows of segments that the last round has copied.
 	predatesRound bool
 
-	unproven []string // the topics in which the backup's records replace merged segments
+	unproven []string // the topics in which the backup's records may replace compacted ones
 	declined Plan     // has only lines about the backup's records, mostly those that are not copied
 
 	objects  []remote.Object   // to copy, in the order of their keys
@@ -243,8 +243,8 @@ func (r *Refill) Describe(p *Plan) {
 			"the backup can return")
 	}
 	if len(r.unproven) > 0 {
-		p.Notes = append(p.Notes, "deleted keys can return in these topics, if they were compacted for a while after "+
-			"the backup: "+strings.Join(r.unproven, ", "))
+		p.Notes = append(p.Notes, "deleted keys can return in these topics, if compaction or its policy has removed "+
+			"them since the backup: "+strings.Join(r.unproven, ", "))
 	}
 	summary := "copy " + objects + " from the backup to the bucket"
 	if p.Summary == "" {

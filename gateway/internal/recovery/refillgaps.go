@@ -2,7 +2,7 @@ package recovery
 
 // The backup can have lost records in other objects than the bucket had: in a shorter segment, in the sources of a
 // merge, or in its WAL. They return as segments without a row, and a rebuild then judges them like any other. No
-// checksum shows that they are the lost ones, so this leaves out every topic whose records can be rewritten.
+// checksum shows that they are the lost ones, so this leaves out every topic with erased or redacted records.
 
 import (
 	"cmp"
@@ -117,8 +117,8 @@ func (r *Refill) coverLoss(ctx context.Context, l Loss, stored *storedlog.Topic)
 	if len(pieces)+len(inWAL) == 0 {
 		return nil
 	}
-	if mayRewrite(t.Configs, r.site.Defaults) || mayRewrite(stored.Overrides, stored.Defaults) {
-		r.decline(l, log, "which may have been compacted or erased since; `strandline import --from-bucket` restores "+
+	if isRewritten(t.Configs) || isRewritten(stored.Overrides) {
+		r.decline(l, log, "which may have been erased or redacted since; `strandline import --from-bucket` restores "+
 			"them as a new topic")
 		return nil
 	}
@@ -138,7 +138,8 @@ func (r *Refill) coverLoss(ctx context.Context, l Loss, stored *storedlog.Topic)
 			return err
 		}
 	}
-	if len(r.objects) > known && r.merged[log.ID] && l.End != tailEnd {
+	compacted := compacts(t.Configs, r.site.Defaults) || compacts(stored.Overrides, stored.Defaults)
+	if len(r.objects) > known && (compacted || r.merged[log.ID] && l.End != tailEnd) {
 		r.unproven = union(r.unproven, []string{t.Name})
 	}
 	if len(r.objects) > known && l.End == tailEnd && pieces[0].Segment.CopierEpoch < p.Epoch {
@@ -165,9 +166,11 @@ func (r *Refill) decline(l Loss, log walpack.Log, why string) {
 	r.declined.Unknown = union(r.declined.Unknown, []string{line})
 }
 
-func mayRewrite(settings, defaults map[string]string) bool {
-	policy := cmp.Or(settings[topicconfig.CleanupPolicy], defaults[topicconfig.CleanupPolicy])
-	return strings.Contains(policy, "compact") || settings[control.Rewritten] != ""
+// isRewritten reports whether a topic has had changes that compaction would not repeat on older records (CMP-K14).
+func isRewritten(settings map[string]string) bool { return settings[control.Rewritten] != "" }
+
+func compacts(settings, defaults map[string]string) bool {
+	return strings.Contains(cmp.Or(settings[topicconfig.CleanupPolicy], defaults[topicconfig.CleanupPolicy]), "compact")
 }
 
 func isDamage(err error) bool {

@@ -97,7 +97,7 @@ func (s *Survey) replaceableRows(ctx context.Context, b *surveyed) (func(tiers.R
 	}
 	rewritten := map[tiers.TopicID]bool{}
 	for _, t := range s.state.Topics {
-		rewritten[t.ID] = mayRewrite(t.Configs, s.site.Defaults)
+		rewritten[t.ID] = isRewritten(t.Configs)
 	}
 	present, err := b.segments(ctx)
 	return func(row tiers.RemoteSegment) bool {
