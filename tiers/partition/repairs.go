@@ -75,7 +75,9 @@ func (d Deps) otherDisks(id Identity) (out []repair.Source) {
 
 // disk returns the disk of a node's replica. It requires ReadReplica.
 func (d Deps) disk(node tiers.NodeID, id Identity) repair.Source {
-	return func(ctx context.Context, want local.Range) (DiskPage, error) { return d.ReadReplica(ctx, node, id, want) }
+	return func(ctx context.Context, want local.Range) (DiskPage, error) {
+		return d.ReadReplica(ctx, node, id, want)
+	}
 }
 
 // RepairFromBackup replaces a lost remote segment with the same records from a backup. For each of the segments
