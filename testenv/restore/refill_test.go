@@ -268,29 +268,46 @@ func TestRecoverCopiesTheLastSegmentOfACompactedTopic(t *testing.T) {
 	s.wantContents("t", want)
 }
 
-func TestRecoverTakesTheSourcesOfALostCompactedSegment(t *testing.T) {
+func TestRecoverTakesWhatCompactionHasNotChanged(t *testing.T) {
+	t.Parallel()
+	s := start(t, forever)
+	s.fill("t", settings{"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000", "diskless.enable": "true"})
+	s.leaveOnlySegments()
+	s.write("t")
+	want, target := s.contents("t"), s.backUp()
+	s.leaveOnlySegments()
+	s.Shutdown()
+	must(t, s.Bucket.Delete(t.Context(), slices.Concat(s.Bucket.Keys(remote.TopicsPrefix), s.Bucket.Keys("wal/data/"))...))
+	for _, dryRun := range []bool{true, false} {
+		if plan := s.recoverWith(target, dryRun); !plan.Whole() {
+			t.Fatalf("the plan is %+v", plan)
+		}
+	}
+	s.open(forever, s.FS, s.Bucket)
+	s.wantContents("t", want)
+}
+
+func TestRecoverTakesNoSourceOfALostCompactedSegment(t *testing.T) {
 	t.Parallel()
 	s := start(t, forever)
 	s.fill("t", settings{"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000"})
 	s.write("t")
 	s.evict("t")
-	want, target, sources := s.contents("t"), s.backUp(), s.Bucket.Keys(remote.TopicsPrefix)
+	target, source := s.backUp(), s.Bucket.Keys(remote.TopicsPrefix)[0]
 	s.set("t", "min.compaction.lag.ms=0")
 	await.True(t, "the compaction", func() bool {
 		s.clean()
-		return !slices.Contains(s.Bucket.Keys(remote.TopicsPrefix), sources[0])
+		return !slices.Contains(s.Bucket.Keys(remote.TopicsPrefix), source)
 	})
-	s.set("t", "min.compaction.lag.ms=86400000")
 	s.Shutdown()
 	must(t, s.Bucket.Delete(t.Context(), s.Bucket.Keys(remote.TopicsPrefix)...))
-	for _, dryRun := range []bool{true, false} {
-		plan := s.recoverWith(target, dryRun)
-		if !plan.Whole() || !strings.Contains(fmt.Sprint(plan.Notes), "removed them since the backup: t") {
+	for range 2 {
+		plan := s.recoverWith(target, false)
+		if !strings.Contains(fmt.Sprint(plan.Notes), "compacted since") || recordsIn(s.Bucket)[record{"t", 0}] {
 			t.Errorf("the plan is %+v", plan)
 		}
+		s.FS = mem.New()
 	}
-	s.open(forever, s.FS, s.Bucket)
-	s.wantContents("t", want)
 }
 
 func TestRecoverNamesTheRecordsThatItLeavesInTheBackup(t *testing.T) {

@@ -46,8 +46,8 @@ type continuationState struct {
 
 	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible that compareWithBucket has handled
 	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that noteFollowed has recorded
-	// Unproven means that the log has opened although checkClassicEnd could not decide.
-	Unproven bool `json:"unproven,omitempty"`
+	// Unproven is the log end at which checkClassicEnd could not decide. Later batches are copies of the bucket's.
+	Unproven tiers.Offset `json:"unproven,omitempty"`
 	// Uncompared is the log end at which compareWithBucket has failed. Later batches are copies of the bucket's.
 	Uncompared tiers.Offset `json:"uncompared,omitempty"`
 }
@@ -174,7 +174,10 @@ func (s *state) setAsideFrom(at tiers.Offset) error {
 	if at < s.local.LocalLogStart() {
 		return s.local.Restart(local.Start{LogStart: start, At: start})
 	}
-	return s.local.TruncateTo(at)
+	if err := s.local.TruncateTo(at); err != nil {
+		return err
+	}
+	return s.noteUnproven(min(at, s.continued.Unproven))
 }
 
 func (s *state) saveFrom(at tiers.Offset) error {

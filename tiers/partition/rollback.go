@@ -215,7 +215,7 @@ func (s *state) uncomparedRollback(o opening) (bool, error) {
 
 // noteFollowed records that the log belongs to the history that has continued after a rollback.
 func (s *state) noteFollowed(rollback int64) error {
-	s.continued.Followed, s.continued.Unproven = rollback, false
+	s.continued.Followed, s.continued.Unproven = rollback, 0
 	return s.local.SetContinuationCheckpoint(s.continued)
 }
 

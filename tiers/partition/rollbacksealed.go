@@ -49,8 +49,9 @@ func (s *state) compareClassicPart(o opening) error {
 // checkClassicEnd compares the last classic batch below agreed with the sealed log. It returns the offset below which
 // the local log may stay, which requires proof. Unless settled is set, the next leader epoch must repeat this.
 func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset, settled bool, _ error) {
+	end := min(agreed, cmp.Or(s.continued.Unproven, agreed))
 	tail := localTail{
-		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: s.wal.start, To: min(agreed, s.id.Seal.Offset)},
+		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: s.wal.start, To: min(end, s.id.Seal.Offset)},
 		logEnd: s.local.LogEnd(), epoch: tiers.NoEpoch, rewritten: s.compacted(),
 	}
 	defer tail.files.Drop()
@@ -68,12 +69,13 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 	if found == undecided {
 		found = s.compareWithLastRow(o, tail)
 	}
+	// A repeated switch can have the same seal. Only a common object-first batch shows that it is the same switch.
 	if found == undecided {
 		var walErr error
-		found, walErr = s.compareAfterSeal(o, agreed)
+		found, _, walErr = s.compareObjectFirst(o, min(end, s.wal.log.Status().Published))
 		err = cmp.Or(err, walErr)
 	}
-	if found == undecided && !askLeader && s.id.Leader >= 0 {
+	if found == undecided && !askLeader {
 		found = s.compareWithOtherDisks(o, tail)
 	}
 	switch {
@@ -84,18 +86,21 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 	case s.id.Leader >= 0:
 		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
 	}
-	s.continued.Unproven = true // the election must see this log
-	return agreed, false, s.local.SetContinuationCheckpoint(s.continued)
+	return agreed, false, s.noteUnproven(end) // the election must see this log
 }
 
-// compareAfterSeal compares the last object-first batch that the local log and the bucket both have. If it is the same,
-// the switch is from before the rollback. The seal does not show that, because a repeated switch can have the same one.
-func (s *state) compareAfterSeal(o opening, agreed tiers.Offset) (likeness, error) {
-	if s.continued.Unproven { // it may have copied these batches from the bucket since
-		return undecided, nil
+// noteUnproven must succeed before the log gets other batches from end on, which would pass any comparison.
+func (s *state) noteUnproven(end tiers.Offset) error {
+	if end == s.continued.Unproven {
+		return nil
 	}
-	found, _, err := s.compareObjectFirst(o, min(agreed, s.wal.log.Status().Published))
-	return found, err
+	next := s.continued
+	next.Unproven = end
+	if err := s.local.SetContinuationCheckpoint(next); err != nil {
+		return err
+	}
+	s.continued = next
+	return nil
 }
 
 // compareWithOtherDisks asks the other replicas, which need not have the records any more. One whose own log is

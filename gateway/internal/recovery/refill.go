@@ -32,6 +32,7 @@ type Refill struct {
 	lacking    map[string]remote.Object               // all that only the backup has whole, by key
 	newest     control.State                          // without segments
 	gapRows    map[history][]seal.Range               // the segments that stand for accepted losses
+	asUploaded map[history][]seal.Range               // the segments that were neither merged nor compacted
 	unfinished map[tiers.SegmentID]tiers.SegmentState // the segments whose upload or deletion is under way
 	merged     map[tiers.PartitionID]bool             // the partitions with merged or compacted segments
 	// incomplete means that newest may lack changes, such as an erasure.
@@ -39,7 +40,7 @@ type Refill struct {
 	// predatesRound means that newest can lack the rows of segments that the last round has copied.
 	predatesRound bool
 
-	unproven []string // the topics in which the backup's records may replace compacted ones
+	unproven []string // the topics in which the backup's records replace merged segments
 	declined Plan     // has only lines about the backup's records, mostly those that are not copied
 
 	objects  []remote.Object   // to copy, in the order of their keys
@@ -56,7 +57,7 @@ func (s *Survey) FindRefill(ctx context.Context, c Choice) (*Refill, error) {
 	}
 	r := &Refill{
 		site: s.site, from: s.backup, lacking: map[string]remote.Object{}, gapRows: map[history][]seal.Range{},
-		packed: map[string]packed{}, metadata: memory.New(),
+		packed: map[string]packed{}, metadata: memory.New(), asUploaded: map[history][]seal.Range{},
 		unfinished: map[tiers.SegmentID]tiers.SegmentState{}, merged: map[tiers.PartitionID]bool{},
 	}
 	for _, prefix := range []string{remote.TopicsPrefix, remote.WALPrefix} {
@@ -199,9 +200,11 @@ func (s *Survey) addNeededSegments(ctx context.Context, r *Refill) error {
 			return
 		}
 		r.merged[row.Partition] = r.merged[row.Partition] || row.Generation > 0
+		h, offsets := history{row.Partition, row.Gen}, seal.Range{From: row.Base, End: row.End}
 		if row.Size == batch.HeaderSize {
-			h := history{row.Partition, row.Gen}
-			r.gapRows[h] = extend(r.gapRows[h], seal.Range{From: row.Base, End: row.End})
+			r.gapRows[h] = extend(r.gapRows[h], offsets)
+		} else if isAsUploaded(row) {
+			r.asUploaded[h] = extend(r.asUploaded[h], offsets)
 		}
 		if r.lacking[remote.SegmentKey(row)].Key != "" || r.lacking[remote.MetaKey(row)].Key != "" {
 			named = append(named, row)
@@ -221,6 +224,11 @@ func (s *Survey) addNeededSegments(ctx context.Context, r *Refill) error {
 		}
 	}
 	return r.dropDamaged(ctx)
+}
+
+// isAsUploaded reports whether a row shows that the cleaner has not changed its records. A stand-in shows nothing.
+func isAsUploaded(row tiers.RemoteSegment) bool {
+	return row.Generation == 0 && row.Size != tiers.StandInSize
 }
 
 // Describe adds the copy to the plan of a recovery from the refilled bucket.
@@ -243,8 +251,8 @@ func (r *Refill) Describe(p *Plan) {
 			"the backup can return")
 	}
 	if len(r.unproven) > 0 {
-		p.Notes = append(p.Notes, "deleted keys can return in these topics, if compaction or its policy has removed "+
-			"them since the backup: "+strings.Join(r.unproven, ", "))
+		p.Notes = append(p.Notes, "deleted keys can return in these topics, if they were compacted for a while after "+
+			"the backup: "+strings.Join(r.unproven, ", "))
 	}
 	summary := "copy " + objects + " from the backup to the bucket"
 	if p.Summary == "" {

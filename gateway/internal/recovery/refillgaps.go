@@ -2,7 +2,7 @@ package recovery
 
 // The backup can have lost records in other objects than the bucket had: in a shorter segment, in the sources of a
 // merge, or in its WAL. They return as segments without a row, and a rebuild then judges them like any other. No
-// checksum shows that they are the lost ones, so this leaves out every topic with erased or redacted records.
+// checksum shows that they are the lost ones, so this leaves out what erasure or compaction may have changed since.
 
 import (
 	"cmp"
@@ -118,9 +118,12 @@ func (r *Refill) coverLoss(ctx context.Context, l Loss, stored *storedlog.Topic)
 		return nil
 	}
 	if isRewritten(t.Configs) || isRewritten(stored.Overrides) {
-		r.decline(l, log, "which may have been erased or redacted since; `strandline import --from-bucket` restores "+
-			"them as a new topic")
+		r.decline(l, log, "which may have been erased or redacted since; "+importAdvice)
 		return nil
+	}
+	compacted := compacts(t.Configs, r.site.Defaults) || compacts(stored.Overrides, stored.Defaults)
+	if compacted {
+		pieces, inWAL = r.withoutCompacted(l, log, pieces, inWAL)
 	}
 	known := len(r.objects)
 	for _, piece := range pieces {
@@ -138,8 +141,7 @@ func (r *Refill) coverLoss(ctx context.Context, l Loss, stored *storedlog.Topic)
 			return err
 		}
 	}
-	compacted := compacts(t.Configs, r.site.Defaults) || compacts(stored.Overrides, stored.Defaults)
-	if len(r.objects) > known && (compacted || r.merged[log.ID] && l.End != tailEnd) {
+	if len(r.objects) > known && r.merged[log.ID] && !compacted && l.End != tailEnd {
 		r.unproven = union(r.unproven, []string{t.Name})
 	}
 	if len(r.objects) > known && l.End == tailEnd && pieces[0].Segment.CopierEpoch < p.Epoch {
@@ -147,6 +149,29 @@ func (r *Refill) coverLoss(ctx context.Context, l Loss, stored *storedlog.Topic)
 			"backup; if an unclean election has discarded them, nothing shows that", l.Topic, l.Partition, l.Start))
 	}
 	return nil
+}
+
+const importAdvice = "`strandline import --from-bucket` restores them as a new topic"
+
+// withoutCompacted leaves out the backup's records in place of a lost rewrite. Their tombstones and abort markers may
+// have expired, so deleted keys and aborted records would return. Neither expires before a snapshot has the rewrite
+// (CMP-K7), which clears a tail, and everything if no snapshot has followed the round.
+func (r *Refill) withoutCompacted(
+	l Loss, log walpack.Log, pieces []remoteindex.Piece, inWAL []seal.Range,
+) ([]remoteindex.Piece, []seal.Range) {
+	if l.End == tailEnd || r.predatesRound {
+		return pieces, inWAL
+	}
+	doubtful := without([]seal.Range{{End: math.MaxInt64}}, r.asUploaded[history{log.ID, log.Gen}])
+	kept := slices.DeleteFunc(slices.Clone(pieces), func(piece remoteindex.Piece) bool {
+		whole := []seal.Range{{From: piece.Segment.Base, End: piece.Segment.End}}
+		return !slices.Equal(without(whole, doubtful), whole)
+	})
+	keptInWAL := without(inWAL, doubtful)
+	if len(kept) < len(pieces) || !slices.Equal(keptInWAL, inWAL) {
+		r.decline(l, log, "which may have been compacted since; "+importAdvice)
+	}
+	return kept, keptInWAL
 }
 
 // isDiscarded reports whether the newest metadata shows that a segment beyond the end of a log has left it. Only a

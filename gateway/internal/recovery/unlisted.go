@@ -95,13 +95,14 @@ func (s *Survey) replaceableRows(ctx context.Context, b *surveyed) (func(tiers.R
 	if s.site.BackupURL == "" {
 		return func(tiers.RemoteSegment) bool { return false }, nil
 	}
-	rewritten := map[tiers.TopicID]bool{}
+	rewritten, compacted := map[tiers.TopicID]bool{}, map[tiers.TopicID]bool{}
 	for _, t := range s.state.Topics {
-		rewritten[t.ID] = isRewritten(t.Configs)
+		rewritten[t.ID], compacted[t.ID] = isRewritten(t.Configs), compacts(t.Configs, s.site.Defaults)
 	}
 	present, err := b.segments(ctx)
 	return func(row tiers.RemoteSegment) bool {
-		return !present[row.ID] && !rewritten[row.Partition.Topic] && row.Size != batch.HeaderSize
+		changed := rewritten[row.Partition.Topic] || compacted[row.Partition.Topic] && !isAsUploaded(row)
+		return !present[row.ID] && !changed && row.Size != batch.HeaderSize
 	}, err
 }
 
