@@ -84,19 +84,21 @@ func TestRetentionPolicyStartsCompaction(t *testing.T) {
 }
 
 func TestReplacementsArePublishedBeforeATombstoneExpires(t *testing.T) {
-	onTier(t, "both", func(r *cleanRig) {
-		failure := io.ErrClosedPipe
-		r.config.Retention.Delay, r.publish = 24*time.Hour, func(context.Context) error { return failure }
-		r.restart()
-		r.write("a=1 b=1 | a | c=1")
-		r.compact()
-		time.Sleep(time.Hour)
-		if _, err := r.o.Compact(r.t.Context()); !errors.Is(err, failure) {
-			r.t.Fatalf("got %v, want %v", err, failure)
-		}
-		r.want(1, 2, 3)
-		failure = nil
-		r.compact()
-		r.want(1, 3)
-	})
+	for _, delay := range []time.Duration{24 * time.Hour, 0} { // without one, only a backup has the sources
+		onTier(t, "both", func(r *cleanRig) {
+			failure := io.ErrClosedPipe
+			r.config.Retention.Delay, r.publish = delay, func(context.Context) error { return failure }
+			r.restart()
+			r.write("a=1 b=1 | a | c=1")
+			r.compact()
+			time.Sleep(time.Hour)
+			if _, err := r.o.Compact(r.t.Context()); !errors.Is(err, failure) {
+				r.t.Fatalf("got %v, want %v", err, failure)
+			}
+			r.want(1, 2, 3)
+			failure = nil
+			r.compact()
+			r.want(1, 3)
+		})
+	}
 }

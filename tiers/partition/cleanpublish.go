@@ -39,12 +39,13 @@ func (o *Owner) cover(ctx context.Context, t jobs.Ticket) error {
 	})
 }
 
-// Publish implements cleaner.Host. It needs no snapshot if no replaced segment is left in the bucket.
+// Publish implements cleaner.Host. It needs a snapshot even if the replaced segments have left the bucket, because a
+// backup can still have them.
 func (p *cleanPass) Publish(ctx context.Context, since time.Time) error {
 	var t jobs.Ticket
 	err := p.callLoop(ctx, func(s *state) error {
 		for row := range s.index().All() {
-			if row.State == tiers.DeleteStarted && !s.cleaner.publishedAt.After(since) {
+			if (row.State == tiers.DeleteStarted || row.Generation > 0) && !s.cleaner.publishedAt.After(since) {
 				t = s.cleaner.ticket(s)
 			}
 		}

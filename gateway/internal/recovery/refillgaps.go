@@ -155,7 +155,7 @@ const importAdvice = "`strandline import --from-bucket` restores them as a new t
 
 // withoutCompacted leaves out the backup's records in place of a lost rewrite. Their tombstones and abort markers may
 // have expired, so deleted keys and aborted records would return. Neither expires before a snapshot has the rewrite
-// (CMP-K7), which clears a tail, and everything if no snapshot has followed the round.
+// (CMP-K7). A tail is therefore safe, as is everything if no snapshot has followed the round.
 func (r *Refill) withoutCompacted(
 	l Loss, log walpack.Log, pieces []remoteindex.Piece, inWAL []seal.Range,
 ) ([]remoteindex.Piece, []seal.Range) {
