@@ -319,6 +319,71 @@ func TestLogOfASwitchThatWasRepeatedIsSetAside(t *testing.T) {
 	})
 }
 
+func TestEarlierSegmentProvesNothingAboutALostOne(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", nil, b, c, a)
+		w.produce(p, "first")
+		b.upload(p)
+		w.sleep(lease) // for the replicas
+		older, epoch := w.stores().clone(), p.row().Epoch+20
+		w.electUpTo(p, epoch, b, c)
+		w.produce(p, "the only copy")
+		w.sleep(lease)
+		w.rollBackAllBut(a, older)
+		w.startNodes(b, c)
+		w.awaitInSync(p, b, c)
+		w.electUpTo(p, epoch, b, c)
+		w.produce(p, "second")
+		w.must(b.broker().Switch(w.ctx, "t", broker.SwitchOptions{AllowOfflineReplicas: true}))
+		w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
+		keys := w.bucket.Keys(remote.TopicsPrefix)
+		w.must(w.bucket.Delete(w.ctx, keys[len(keys)-2]))        // the records of the last segment
+		defer nodePair{world: w}.holdPuts(remote.TopicsPrefix)() // no repair
+		w.startNodes(a)
+		w.wantSetAside(a, "the only copy")
+	})
+}
+
+func TestLogThatWasCompactedAfterAMissedRollback(t *testing.T) {
+	for name, survivors := range map[string][]string{"no classic survivor": nil, "a classic survivor": {"cold"}} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := w.createOn("t", settings{"cleanup.policy": "compact"}, a, b, c)
+				for _, key := range survivors {
+					w.connect(p).write(keyed(key, key))
+				}
+				w.connect(p).write(keyed("hot", "last classic"))
+				w.must(a.broker().Switch(w.ctx, "t", broker.SwitchOptions{}))
+				w.awaitEqual("the phase", func() any { return w.awaitLeader(p).Identity().Seal.Phase }, seal.Phase2)
+				w.connect(p).write(keyed("hot", "object-first"))
+				w.sleep(lease) // for the replicas
+				older := w.stores().clone()
+				w.connect(p).write(keyed("hot", "the only copy"))
+				a.upload(p)
+				w.await("the compaction", func() bool {
+					return a.compact(p) == nil && !a.stores("last classic") && !a.stores("object-first")
+				})
+				w.sleep(lease)
+				w.rollBackAllBut(a, older)
+				w.startNodes(b, c)
+				w.awaitInSync(p, b, c)
+				heal := all(w.net.Cut(a.name, b.name), w.net.Cut(a.name, c.name))
+				w.startNodes(a)
+				w.await("the follower's log", func() bool {
+					o, err := a.broker().ReplicaByID(p.id().Topic, p.index)
+					return err == nil && o.View().Err == nil
+				})
+				w.equal(a.glob("*-0.before-*"), []string(nil)) // a recovery can still serve its last record
+
+				heal()
+				w.connect(p).write(keyed("new", "later"))
+				w.wantSetAside(a, "the only copy")
+				w.wantRecordsOn(a, p, atOffsets(0, append(survivors, "last classic", "object-first", "later")...))
+			})
+		})
+	}
+}
+
 func TestUncomparedFollowerSuppliesNoRepair(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p := w.createOn("t", nil, b, c, a)

@@ -18,6 +18,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/cleaner"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -162,6 +163,9 @@ func (s *state) setAsideFrom(at tiers.Offset) error {
 	}
 	if end <= max(at, start) {
 		return nil
+	}
+	if cleaned, ok := cleaner.DecodeCheckpoint(s.local.CleanerCheckpoint()); ok && cleaned.FirstDirty > at {
+		at = 0 // compaction has removed earlier records in favor of these
 	}
 	s.log.Error("setting aside local records, because the cluster has lost them in a rollback and assigns their "+
 		"offsets again; the saved files may have their only copy", "from_offset", at, "end_offset", end)

@@ -6,9 +6,11 @@ package partition
 // appends anything, because later batches would match.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/strandline-io/strandline/remoteindex"
@@ -72,27 +74,54 @@ type localTail struct {
 	logEnd    tiers.Offset
 	epoch     tiers.LeaderEpoch // unless it is NoEpoch, batches of other epochs prove nothing
 	rewritten bool
+	anyBatch  bool // an earlier common batch counts even if the other copy lacks the last records
 }
 
 // compare also returns the offset that decided.
 func (t localTail) compare(source batchSource) (_ likeness, last tiers.Offset, _ error) {
-	from, end := max(t.offsets.From, t.files.Start()), t.offsets.To
-	for n := 0; n < maxProbes && end > from; n++ {
-		records, _ := t.files.Read(end-1, t.logEnd, 1, true, nil) // an unreadable batch proves nothing
-		own := batchAt(records, end-1)
-		if own.Length == 0 || t.epoch != tiers.NoEpoch && own.LeaderEpoch != t.epoch {
-			break
+	end, unmatched := t.offsets.To, false
+	for n := 0; n < maxProbes; n++ {
+		own, err := t.lastBatch(end)
+		if err != nil || own.Length == 0 || t.epoch != tiers.NoEpoch && own.LeaderEpoch != t.epoch {
+			break // an unreadable batch proves nothing
 		}
-		other, err := source(end - 1)
+		at := min(end, own.Next()) - 1
+		other, err := source(at)
 		if err != nil {
 			return undecided, 0, err
 		}
-		if found := compareBatches(own, other, t.rewritten); found != undecided {
-			return found, end - 1, nil
+		switch found := compareBatches(own, other, t.rewritten); {
+		case found == sameRecords && unmatched && !t.anyBatch: // the logs can part after this batch
+			return undecided, 0, nil
+		case found != undecided:
+			return found, at, nil
 		}
-		end = own.BaseOffset
+		end, unmatched = own.BaseOffset, unmatched || !own.Control()
 	}
 	return undecided, 0, nil
+}
+
+// lastBatch returns the header of the last batch with records that begins below end, or the zero value.
+func (t localTail) lastBatch(end tiers.Offset) (h batch.Header, err error) {
+	from := max(t.offsets.From, t.files.Start())
+	firstFrom := func(at tiers.Offset) batch.Header {
+		records, failed := t.files.Read(at, t.logEnd, 1, true, nil)
+		err = cmp.Or(err, failed)
+		if h, invalid := batch.Parse(records); invalid == nil && h.BaseOffset < end {
+			return h
+		}
+		return batch.Header{}
+	}
+	for ; end > from; end = h.BaseOffset {
+		if h = firstFrom(end - 1); h.Length == 0 && err == nil { // compaction has left a gap
+			n := sort.Search(int(end-from), func(i int) bool { return firstFrom(from+tiers.Offset(i)).Length == 0 })
+			h = firstFrom(from + tiers.Offset(max(n-1, 0)))
+		}
+		if err != nil || h.Length == 0 || h.Count > 0 {
+			return h, err
+		}
+	}
+	return batch.Header{}, nil
 }
 
 // batchAt returns the header of the first batch if it has an offset, or else the zero value.
@@ -142,7 +171,7 @@ func uploadedBatch(
 func (s *state) compareObjectFirst(o opening, end tiers.Offset) (_ likeness, last tiers.Offset, _ error) {
 	tail := localTail{
 		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: max(s.id.Seal.Offset, s.wal.start), To: end},
-		logEnd: s.local.LogEnd(), rewritten: s.compacted(),
+		logEnd: s.local.LogEnd(), rewritten: s.compacted(), anyBatch: true,
 		epoch: s.id.Seal.Epoch, // checkReplica drops a classic tail
 	}
 	defer tail.files.Drop()

@@ -55,7 +55,7 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 		logEnd: s.local.LogEnd(), epoch: tiers.NoEpoch, rewritten: s.compacted(),
 	}
 	defer tail.files.Drop()
-	if max(tail.offsets.From, tail.files.Start()) >= tail.offsets.To {
+	if last, err := tail.lastBatch(tail.offsets.To); err == nil && last.Length == 0 { // it has no classic record left
 		return agreed, true, nil
 	}
 	// Until the bucket has the sealed log, only the leader does. It needs no copy from a follower.
