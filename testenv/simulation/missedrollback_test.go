@@ -323,6 +323,7 @@ func TestEarlierSegmentProvesNothingAboutALostOne(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {
 		p := w.createOn("t", nil, b, c, a)
 		w.produce(p, "first")
+		w.must(checked(c.broker().ReplicaByID(p.id().Topic, p.index))(w).Roll(w.ctx)) // it uploads the next one
 		b.upload(p)
 		w.sleep(lease) // for the replicas
 		older, epoch := w.stores().clone(), p.row().Epoch+20

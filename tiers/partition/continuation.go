@@ -19,6 +19,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/cleaner"
+	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -164,8 +165,8 @@ func (s *state) setAsideFrom(at tiers.Offset) error {
 	if end <= max(at, start) {
 		return nil
 	}
-	if cleaned, ok := cleaner.DecodeCheckpoint(s.local.CleanerCheckpoint()); ok && cleaned.FirstDirty > at {
-		at = 0 // compaction has removed earlier records in favor of these
+	if s.compactedAgainst(at) {
+		at = 0
 	}
 	s.log.Error("setting aside local records, because the cluster has lost them in a rollback and assigns their "+
 		"offsets again; the saved files may have their only copy", "from_offset", at, "end_offset", end)
@@ -182,6 +183,19 @@ func (s *state) setAsideFrom(at tiers.Offset) error {
 		return err
 	}
 	return s.noteUnproven(min(at, s.continued.Unproven))
+}
+
+// compactedAgainst reports whether compaction may have removed local records below an offset in favor of later ones.
+// The bucket then lacks that rewrite. It lacks any segment during a switch, so only the cleaner's checkpoint can tell.
+func (s *state) compactedAgainst(at tiers.Offset) bool {
+	cleaned, _ := cleaner.DecodeCheckpoint(s.local.CleanerCheckpoint())
+	if !s.compacted() || s.id.Seal.Switching() && cleaned.FirstDirty <= at {
+		return false
+	}
+	return slices.ContainsFunc(s.local.Segments(), func(seg local.Segment) bool {
+		piece, _ := s.index().Find(seg.Next-1, s.authority().Whole())
+		return seg.Base < at && seg.SwappedCRC != 0 && !view.SameRecords(seg, piece.Segment)
+	})
 }
 
 func (s *state) saveFrom(at tiers.Offset) error {
