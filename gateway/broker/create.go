@@ -287,7 +287,7 @@ func (b *Broker) AddAssignedPartitions(ctx context.Context, topic string, n int3
 func (b *Broker) placeAdded(c *Catalog, t control.Topic, n int32, assigned [][]tiers.NodeID) ([][]tiers.NodeID, error) {
 	has, factor := int32(len(t.Partitions)), -1
 	if has > 0 {
-		factor = cmp.Or(len(t.Partitions[0].Placement.Target), len(t.Partitions[0].Replicas), 1)
+		factor = t.Partitions[0].ReplicationFactor()
 	}
 	if assigned == nil || b.o.Cluster == nil {
 		return b.place(c.Topics(), t.Name, has, n-has, int16(factor))

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -72,6 +73,11 @@ func (p Partition) Adding() int {
 		return 0
 	}
 	return max(len(p.Replicas)-len(p.Placement.Original), 0)
+}
+
+// ReplicationFactor returns how many replicas p has once any reassignment has finished.
+func (p Partition) ReplicationFactor() int {
+	return cmp.Or(len(p.Placement.Target), len(p.Replicas), 1)
 }
 
 // SameLeadership reports whether p and q have the same leader, leader epoch, replicas, in-sync

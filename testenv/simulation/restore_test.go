@@ -60,6 +60,21 @@ func TestObjectFirstTopicIsRestoredWhileANodeIsStopped(t *testing.T) {
 	}
 }
 
+func TestRestoreCountsNoReplicaThatAMoveAdds(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", nil, a, b)
+		w.produce(p, "old")
+		w.stopNodes(c)
+		w.must(a.reassign(p, a.id, c.id))
+		w.must(a.admin().DeleteTopic(w.ctx, "t"))
+		w.awaitDeletions()
+		w.startNodes(c)
+		checked(a.admin().RestoreTopic(w.ctx, admin.NewRestore{Topic: "t"}))(w)
+		w.equal(w.restored()[0], "old")
+		w.equal(len(p.row().Replicas), 2)
+	})
+}
+
 // The switch would wait for the transaction, and the transaction for the topic.
 func TestTransactionCannotAddATopicThatIsBeingRestored(t *testing.T) {
 	kind := &topic{name: "t", settings: settings{"diskless.enable": "true", "strandline.undo.ms": "86400000"}}

@@ -203,7 +203,7 @@ func (t *Topic) describe(live control.Topic) {
 		t.Revision++
 	}
 	t.Format, t.ID, t.Name, t.Configs = documentFormat, live.ID, live.Name, live.Configs
-	t.Partitions, t.Replication = int32(len(live.Partitions)), int16(max(1, len(live.Partitions[0].Replicas)))
+	t.Partitions, t.Replication = int32(len(live.Partitions)), int16(live.Partitions[0].ReplicationFactor())
 }
 
 // NextAt returns the At of new manifests. It must be called within Edit.
