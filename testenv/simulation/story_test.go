@@ -323,6 +323,7 @@ func TestStoryRegressions(t *testing.T) {
 		{"rebuild after two unclean elections", "cluster loss: fail-over fail-over-uploaded lose-all-but-bucket"},
 		{"rebuild in place after an election without records", "cluster loss: fail-over lose-database"},
 		{"that election without one replica", "cluster loss: abandon-leader fail-over lose-database"},
+		{"that election with the old database", "cluster loss: add-topic abandon-leader fail-over upload roll-back-disk"},
 		{"gap in the bucket", "single loss: lose-upload"},
 		{"gap in a cluster's bucket", "cluster loss: backup lose-upload lose-disks"},
 		{"lost WAL objects beside running followers", "cluster loss-object-first: add-partition roll-back-bucket"},

@@ -350,10 +350,11 @@ func (s *lossStory) consent(p *lossPartition, request func() error) error {
 		return request()
 	}
 	left := s.survey(p, s.replicas(p, s.up()))
+	recovering := s.rebuilt || p.row().Placement.Rebuilt // a recovery that keeps the database has no report
 	err := request()
 	switch {
 	case len(s.inSync(p)) == 0: // the request can also fail after the election
-	case s.rebuilt: // the election only finds the last leader again, so what that one discarded stays discarded
+	case recovering: // the election only finds the last leader again, so what that one discarded stays discarded
 		p.lose(left)
 	default:
 		p.electUncleanly(left)
