@@ -80,10 +80,10 @@ type localTail struct {
 // compare also returns the offset that decided.
 func (t localTail) compare(source batchSource) (_ likeness, last tiers.Offset, _ error) {
 	end, unmatched := t.offsets.To, false
-	for n := 0; n < maxProbes; n++ {
+	for range maxProbes {
 		own, err := t.lastBatch(end)
 		if err != nil || own.Length == 0 || t.epoch != tiers.NoEpoch && own.LeaderEpoch != t.epoch {
-			break // an unreadable batch proves nothing
+			break
 		}
 		at := min(end, own.Next()) - 1
 		other, err := source(at)
@@ -98,7 +98,7 @@ func (t localTail) compare(source batchSource) (_ likeness, last tiers.Offset, _
 		}
 		end, unmatched = own.BaseOffset, unmatched || !own.Control()
 	}
-	return undecided, 0, nil
+	return undecided, 0, nil //nolint:nilerr // an unreadable batch proves nothing
 }
 
 // lastBatch returns the header of the last batch with records that begins below end, or the zero value.
