@@ -131,6 +131,8 @@ func TestUncleanElectionDuringAnOutageLosesNoLaterWrite(t *testing.T) {
 		w.awaitRow("an unclean election", p, func(row control.Partition) bool { return row.Leader == 3 })
 		w.awaitLatest(leader, 0)
 		w.expectRetriable("a write to the old leader", w.produceTo(leader, "t", -1))
+		beyond := ask[*kmsg.FetchResponse](leader, fetchRequest(p, 1)).Topics[0].Partitions[0]
+		w.expectRetriable("a fetch beyond the old leader's log", kerr.ErrorForCode(beyond.ErrorCode))
 	})
 }
 

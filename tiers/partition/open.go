@@ -42,7 +42,7 @@ func newOwner(s *state, d Deps) *Owner {
 	o.reader = read.New(read.Partition{
 		Latest: o.latest, Admit: o.admit, SyncEnd: o.syncLogEnd, Place: s.place, Seal: s.id.Seal, Validated: s.validatedFrom(),
 		Cache: d.Cache, Disk: d.Disk, Damage: s.damage, Metrics: s.metrics, Log: d.Log, Now: d.Now,
-		Replicated: d.replicated(s.id),
+		Replicated: d.replicated(s.id), Suspended: o.suspended,
 	})
 	config := s.config
 	o.config.Store(&config)

@@ -112,6 +112,9 @@ func (rd *Reader) planRead(v *view.View, r Request) (plan.FetchPlan, error) {
 	p, err := plan.Fetch(Facts(v), plan.FetchAsk{
 		Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: rd.RecordEpoch(r.FetchedEpoch), Committed: r.Isolation == ReadCommitted,
 	})
+	if tiers.KindOf(err) == tiers.OffsetOutOfRange && r.From >= v.LogStart {
+		err = cmp.Or(rd.Suspended(), err) // a later leader may have the offset, and the consumer would reset its position
+	}
 	if err != nil {
 		return p, tiers.E(tiers.Other, "read", rd.Place, "%w", err)
 	}

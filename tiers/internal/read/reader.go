@@ -34,6 +34,8 @@ type Partition struct {
 	Admit func(op string, v *view.View, current tiers.LeaderEpoch) error
 	// SyncEnd waits until the View includes every batch that any node has acknowledged.
 	SyncEnd func(ctx context.Context, op string) error
+	// Suspended returns an error while the node has no lease, even if Admit lets it serve.
+	Suspended func() error
 
 	Place     string // names the partition in errors
 	Seal      seal.State
