@@ -135,7 +135,7 @@ bench-peers:
 # Needs a C compiler, Node.js 20, Python 3 with venv, Java 17 and Maven.
 clients:
 	testenv/clients/install
-	STRANDLINE_TEST_CLIENTS=1 $(GO) test -count=1 -timeout 20m -v -run '^TestClients' ./testenv/clients ./testenv/clients/compat
+	STRANDLINE_TEST_CLIENTS=1 $(GO) test -count=1 -timeout 20m -run '^TestClients' ./testenv/clients ./testenv/clients/compat
 
 # Needs minio, weed and garage on PATH (conda-forge: minio-server, seaweedfs, garage).
 stores:
