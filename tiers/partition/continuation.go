@@ -50,7 +50,7 @@ type continuationState struct {
 	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that noteFollowed has recorded
 	// Unproven is the log end at which checkClassicEnd could not decide. Later batches are copies of the bucket's.
 	Unproven tiers.Offset `json:"unproven,omitempty"`
-	// Uncompared is the log end at which compareWithBucket has failed. Later batches are copies of the bucket's.
+	// Uncompared is the log end at which compareWithBucket could not decide. Later batches are copies of the bucket's.
 	Uncompared tiers.Offset `json:"uncompared,omitempty"`
 }
 

@@ -77,28 +77,34 @@ type localTail struct {
 	anyBatch  bool // an earlier common batch counts even if the other copy lacks the last records
 }
 
-// compare also returns the offset that decided.
+// compare also returns the offset that decided. If none did, it returns the last one that is unproven, or NoOffset.
 func (t localTail) compare(source batchSource) (_ likeness, last tiers.Offset, _ error) {
-	end, unmatched := t.offsets.To, false
+	end, unmatched := t.offsets.To, tiers.NoOffset
 	for range maxProbes {
-		own, err := t.lastBatch(end)
-		if err != nil || own.Length == 0 || t.epoch != tiers.NoEpoch && own.LeaderEpoch != t.epoch {
+		own, unreadable := t.lastBatch(end)
+		if unreadable != nil {
+			unmatched = max(unmatched, end-1)
+			break
+		}
+		if own.Length == 0 || t.epoch != tiers.NoEpoch && own.LeaderEpoch != t.epoch {
 			break
 		}
 		at := min(end, own.Next()) - 1
 		other, err := source(at)
 		if err != nil {
-			return undecided, 0, err
+			return undecided, at, err
 		}
 		switch found := compareBatches(own, other, t.rewritten); {
-		case found == sameRecords && unmatched && !t.anyBatch: // the logs can part after this batch
-			return undecided, 0, nil
+		case found == sameRecords && unmatched != tiers.NoOffset && !t.anyBatch: // the logs can part after this batch
+			return undecided, unmatched, nil
 		case found != undecided:
 			return found, at, nil
+		case !own.Control(), other.Count == 0 && !t.rewritten: // only compaction removes a marker
+			unmatched = max(unmatched, at)
 		}
-		end, unmatched = own.BaseOffset, unmatched || !own.Control()
+		end = own.BaseOffset
 	}
-	return undecided, 0, nil //nolint:nilerr // an unreadable batch proves nothing
+	return undecided, unmatched, nil
 }
 
 // lastBatch returns the header of the last batch with records that begins below end, or the zero value.
@@ -165,56 +171,6 @@ func uploadedBatch(
 		return batch.Header{}, nil
 	}
 	return h, err
-}
-
-// compareObjectFirst compares the last object-first batches below end with the bucket's.
-func (s *state) compareObjectFirst(o opening, end tiers.Offset) (_ likeness, last tiers.Offset, _ error) {
-	tail := localTail{
-		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: max(s.id.Seal.Offset, s.wal.start), To: end},
-		logEnd: s.local.LogEnd(), rewritten: s.compacted(), anyBatch: true,
-		epoch: s.id.Seal.Epoch, // checkReplica drops a classic tail
-	}
-	defer tail.files.Drop()
-	return tail.compare(func(at tiers.Offset) (batch.Header, error) { return s.bucketBatch(o, at) })
-}
-
-// compareWithBucket sets the object-first records aside if the bucket has others at their offsets. It also keeps
-// compareWithWAL from taking a newer copy of the WAL, which an operator has restored, for one that reuses offsets.
-func (s *state) compareWithBucket(o opening) error {
-	status, due := s.wal.log.Status(), s.continued.Compared < o.deps.Rollbacks.Possible
-	if !due && (!s.continued.Ahead || status.Published <= s.continued.WALEnd) {
-		return nil
-	}
-	end := min(status.Published, s.local.LogEnd())
-	if s.continued.Uncompared > 0 {
-		end = min(end, s.continued.Uncompared)
-	}
-	found, last, err := s.compareObjectFirst(o, end)
-	if err != nil && s.id.Leader < 0 && !s.continued.Ahead { // the election must see this log; its epoch repeats this
-		s.log.Warn("failed to compare the local log with the bucket", "err", err)
-		s.continued.Uncompared = end
-		return s.local.SetContinuationCheckpoint(s.continued)
-	}
-	if err != nil {
-		return tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
-	}
-	if found == otherRecords {
-		if err := s.setAsideFrom(s.id.Seal.Offset); err != nil { // it is unknown where the two logs part
-			return err
-		}
-	}
-	wasAhead := s.continued.Ahead
-	if found == otherRecords || found == sameRecords && last >= s.continued.WALEnd {
-		s.continued.Ahead, s.continued.WALEnd = false, 0 // noteIfAhead then compares the log with the new end
-		s.refreshWAL()
-	}
-	s.continued.Compared, s.continued.Uncompared = o.deps.Rollbacks.Possible, 0
-	err = s.local.SetContinuationCheckpoint(s.continued)
-	if err != nil && !wasAhead { // a repetition is harmless, and a log on a full disk must open to free space
-		s.log.Warn("failed to record the comparison of the local log with the bucket", "err", err)
-		return nil
-	}
-	return err
 }
 
 // doubt is what a classic follower knows about records from before a rollback. Truncating them by leader epochs could
@@ -344,8 +300,10 @@ func firstBatch(ctx context.Context, disk repair.Source, want local.Range) (batc
 
 // withheld reports whether a repair must not use this log yet, because it may be from before a rollback.
 func (o *Owner) withheld(v *View) (bool, error) {
-	if o.id.Leader < 0 && v.followed < o.deps.Rollbacks.Certain { // the next leader epoch compares it
+	rollback := o.deps.Rollbacks.Certain
+	uncompared := o.id.Seal.Sealed() && v.compared < rollback
+	if o.id.Leader < 0 && (uncompared || v.followed < rollback) { // the next leader epoch compares it
 		return true, tiers.E(tiers.Conflict, "", o.place, "the replica awaits an election after a rollback; try again")
 	}
-	return v.doubt != noDoubt, nil
+	return uncompared || v.doubt != noDoubt, nil
 }

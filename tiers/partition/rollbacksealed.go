@@ -20,7 +20,10 @@ func (s *state) compareClassicPart(o opening) error {
 	if o.deps.Rollbacks.Certain == 0 || s.id.alone() {
 		return nil
 	}
-	err := s.local.ContinuationCheckpoint(&s.continued)
+	var err error
+	if o.deps.Continuations == nil { // otherwise applyContinuations has read it, and may have failed to write a change
+		err = s.local.ContinuationCheckpoint(&s.continued)
+	}
 	if err != nil || s.continued.Followed >= o.deps.Rollbacks.Certain {
 		return err
 	}
@@ -72,7 +75,7 @@ func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset,
 	// A repeated switch can have the same seal. Only a common object-first batch shows that it is the same switch.
 	if found == undecided {
 		var walErr error
-		found, _, walErr = s.compareObjectFirst(o, min(end, s.wal.log.Status().Published))
+		found, _, walErr = s.findCommonBatch(o, min(end, s.wal.log.Status().Published))
 		err = cmp.Or(err, walErr)
 	}
 	if found == undecided && !askLeader {
@@ -108,7 +111,7 @@ func (s *state) noteUnproven(end tiers.Offset) error {
 func (s *state) compareWithOtherDisks(o opening, t localTail) (found likeness) {
 	for _, disk := range o.deps.otherDisks(s.id) {
 		found, _, _ = t.compare(func(at tiers.Offset) (h batch.Header, err error) {
-			o.outside(func() { h, err = firstBatch(o.ctx, disk, local.Range{From: at, To: s.id.Seal.Offset}) })
+			o.outside(func() { h, err = firstBatch(o.ctx, disk, local.Range{From: at, To: noLimit}) })
 			return h, err
 		})
 		if found != undecided {

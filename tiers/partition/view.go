@@ -45,6 +45,7 @@ type View struct {
 	blank     bool           // see state.blank
 	doubt     doubt
 	followed  int64 // see continuationState.Followed
+	compared  int64 // see continuationState.Compared
 	lag       Lag
 }
 
@@ -105,7 +106,7 @@ func (s *state) onView() *View {
 		log.OutdatedEnd, log.Gaps = s.outdatedFor(log)
 		log.Settled = s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
-		v.doubt, v.followed = s.doubt, s.continued.Followed
+		v.doubt, v.followed, v.compared = s.doubt, s.continued.Followed, s.continued.Compared
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.WAL = WALView{log.WALStart, s.wal.status.Bytes, cmp.Or(s.consolidator.failure(), s.pruner.failure())}
 		v.CompactionErr = s.cleaner.failure()
@@ -170,7 +171,7 @@ func (s *state) onPublished(v *View) {
 func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.log.Tokens == w.log.Tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
 		v.LocalLogEnd == w.LocalLogEnd && v.DurableEnd == w.DurableEnd && v.WAL == w.WAL && v.excisions == w.excisions &&
-		v.recopying == w.recopying && v.doubt == w.doubt && v.followed == w.followed &&
+		v.recopying == w.recopying && v.doubt == w.doubt && v.followed == w.followed && v.compared == w.compared &&
 		slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) && v.PolicyDue.Equal(w.PolicyDue) &&
 		v.log.Files == w.log.Files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.log.Tiered == w.log.Tiered && v.blank == w.blank && v.lag == w.lag && v.log.Index == w.log.Index &&

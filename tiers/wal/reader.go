@@ -202,6 +202,21 @@ func (l *Log) SeekTime(ts int64, from, end tiers.Offset) (seal.Range, error) {
 	return seal.Range{}, err
 }
 
+// ExtentAt returns the offsets of the extent that has o, for Measure. The index keeps them even if the bucket has lost
+// the object. The range is empty for a marker, a gap, or an offset that the WAL does not have.
+func (l *Log) ExtentAt(o tiers.Offset) seal.Range {
+	l.w.mu.RLock()
+	defer l.w.mu.RUnlock()
+	st, err := l.from(o)
+	if err != nil {
+		return seal.Range{}
+	}
+	if i := st.find(o); i < len(st.extents) && st.extents[i].object != nil {
+		return seal.Range{From: st.extents[i].base, End: st.extents[i].next}
+	}
+	return seal.Range{}
+}
+
 // Measure returns the size and the largest timestamp of the extents with offsets in [from, end).
 // It returns 0 and -1 if from was pruned.
 func (l *Log) Measure(from, end tiers.Offset) (bytes, maxTimestamp int64) {
