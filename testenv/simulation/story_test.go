@@ -324,6 +324,7 @@ func TestStoryRegressions(t *testing.T) {
 		{"rebuild in place after an election without records", "cluster loss: fail-over lose-database"},
 		{"that election without one replica", "cluster loss: abandon-leader fail-over lose-database"},
 		{"that election with the old database", "cluster loss: add-topic abandon-leader fail-over upload roll-back-disk"},
+		{"gap that awaits a node", "cluster loss: evict save abandon-leader stop-followers evict roll-back-bucket"},
 		{"gap in the bucket", "single loss: lose-upload"},
 		{"gap in a cluster's bucket", "cluster loss: backup lose-upload lose-disks"},
 		{"lost WAL objects beside running followers", "cluster loss-object-first: add-partition roll-back-bucket"},

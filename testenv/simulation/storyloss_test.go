@@ -28,6 +28,7 @@ type lossPartition struct {
 
 	topicID     string // hexadecimal
 	objectFirst bool
+	recovered   bool // `recover` has kept the database, and made the partition await its replicas
 }
 
 // lossStory is one run. It uses the clients and the backup of its story, but not that story's ledger.
@@ -50,6 +51,7 @@ type lossStory struct {
 // tell ends with a recovery, after which every partition must take a record and keep it.
 func (s *lossStory) tell(steps []string) {
 	s.start()
+	s.checkedBucket = s.bucket
 	s.addTopic(storyTopic, len(s.machines), s.kind == "loss-object-first")
 	s.produce()
 	for _, name := range steps {
@@ -147,7 +149,10 @@ func (s *lossStory) served() []*lossPartition {
 
 // settle waits until the cluster has noticed which nodes run, so that the result of the next step does not depend on
 // a race.
-func (s *lossStory) settle() {
+func (s *lossStory) settle() { s.settleWith(true) }
+
+// settleWith is settle, except that the running followers may stay outside the ISR unless joined is set.
+func (s *lossStory) settleWith(joined bool) {
 	if s.single() || len(s.up()) == 0 {
 		return
 	}
@@ -168,7 +173,7 @@ func (s *lossStory) settle() {
 			if len(inSync) == 0 && (!p.objectFirst || awaited) || p.objectFirst && s.unreadable {
 				continue
 			}
-			complete := len(inSync) == len(row.InSync) && len(inSync) == len(s.replicas(p, s.up()))
+			complete := len(inSync) == len(row.InSync) && (!joined || len(inSync) == len(s.replicas(p, s.up())))
 			if !complete || !slices.Contains(inSync, s.leaderOf(p.partition)) {
 				return fmt.Errorf("%s has the row %+v", p, row)
 			}

@@ -17,7 +17,9 @@ import (
 
 // survey returns what the bucket, the backup and the disks of some machines have of a partition.
 func (s *lossStory) survey(p *lossPartition, machines []*machine) remains {
-	r := remains{bucket: p.inBucket(s.bucket), backup: p.inBucket(s.target)}
+	r := remains{
+		bucket: p.inBucket(s.bucket, false), withUnfinished: p.inBucket(s.bucket, true), backup: p.inBucket(s.target, false),
+	}
 	for _, m := range machines {
 		r.disks = append(r.disks, p.onDisk(m))
 		s.note("%s of %s: %s", m.name, p, r.disks[len(r.disks)-1])
@@ -81,19 +83,19 @@ func (p *lossPartition) onDisk(m *machine) holding {
 	return h
 }
 
-// inBucket counts a segment once it has both of its objects.
-func (p *lossPartition) inBucket(b *memory.Bucket) holding {
+// inBucket counts a segment once it has both of its objects, or with unfinished once it has its records.
+func (p *lossPartition) inBucket(b *memory.Bucket, unfinished bool) holding {
 	h := holding{records: map[*entry]bool{}, epoch: -1}
 	for _, key := range b.Keys("wal/data/") {
 		content, _ := b.Bytes(key)
 		p.find(&h, content)
 	}
 	for _, key := range b.Keys(fmt.Sprintf("topics/%s/%010d/", p.topicID, p.index)) {
-		stem, isMeta := strings.CutSuffix(key, ".meta")
-		content, complete := b.Bytes(stem + ".log")
-		if !isMeta || !complete {
+		stem, hasRecords := strings.CutSuffix(key, ".log")
+		if _, finished := b.Bytes(stem + ".meta"); !hasRecords || !finished && !unfinished {
 			continue
 		}
+		content, _ := b.Bytes(key)
 		last, uploadedIn := p.find(&h, content), p.number(strings.Split(path.Base(stem), "-")[1])
 		if uploadedIn > h.epoch || uploadedIn == h.epoch && last.age() > h.last.age() {
 			h.epoch, h.last = uploadedIn, last

@@ -67,6 +67,8 @@ type holding struct {
 type remains struct {
 	disks  []holding
 	bucket holding
+	// withUnfinished also has the uploads that lack their metadata object. Only a rebuild regenerates that.
+	withUnfinished holding
 	// backup can fill a gap. Only a promotion, which makes it the bucket, continues a log from it.
 	backup holding
 }
@@ -98,8 +100,9 @@ func furthest(from *entry, copies []holding, accept func(*entry) bool) *entry {
 type partitionLedger struct {
 	entries []*entry // oldest first, including the discarded ones
 	served  []*entry // the history that the partition was last required to serve
-	// permitted has the histories of which it must serve one next. There is a second one only if a discarded history
-	// survives, and the records do not prove that it was discarded. The metadata may, so either is right.
+	// permitted has the histories of which it must serve one next. There is a second one if a discarded history
+	// survives, and the records do not prove that it was discarded. The metadata may, so either is right. There is also
+	// one with the records of an unfinished upload.
 	permitted [][]*entry
 }
 
@@ -131,7 +134,16 @@ func (l *partitionLedger) endingAt(end int64, epoch int) (last *entry) {
 // if the newest leader of which a trace is left had it. Uploads alone do not show where that leader's log ended, so
 // they prove nothing against a disk that continues them.
 func (l *partitionLedger) lose(r remains) {
-	l.permitted = [][]*entry{r.history(furthest(nil, r.live(), l.current))}
+	l.permitted = nil
+	l.permitSurvivors(r)
+	if len(r.withUnfinished.records) > len(r.bucket.records) {
+		r.bucket = r.withUnfinished
+		l.permitSurvivors(r)
+	}
+}
+
+func (l *partitionLedger) permitSurvivors(r remains) {
+	l.permitted = append(l.permitted, r.history(furthest(nil, r.live(), l.current)))
 	newest := slices.MaxFunc(r.live(), func(a, b holding) int {
 		return cmp.Or(cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.last.age(), b.last.age()))
 	})
@@ -235,6 +247,11 @@ func TestLossLedgerPermitsOnlyWhatTheRemainsShow(t *testing.T) {
 		want  [][]*entry
 	}{
 		{"only an upload", lose, remains{bucket: has(0, first)}, [][]*entry{{first}}},
+		{
+			"an unfinished upload", lose,
+			remains{bucket: has(0, first), withUnfinished: has(1, first, fourth)},
+			[][]*entry{{first}, {first, fourth}},
+		},
 		{"a gap", lose, remains{disks: []holding{has(1, fourth)}}, [][]*entry{{fourth}}},
 		{
 			"a gap that the backup fills", lose,

@@ -29,6 +29,8 @@ type recovery struct {
 	beforeRebuild map[*lossPartition][]*entry
 	// staleBackup means that the backup can be newer than the bucket. It serves for repairs, and is then replaced.
 	staleBackup bool
+	// checkedBucket is the bucket with which the story began, or the last recovery ended.
+	checkedBucket *memory.Bucket
 }
 
 // recover ends every fault. Once `status --check` passes, every record that survives must be served.
@@ -38,7 +40,7 @@ func (s *lossStory) recover() {
 	s.startAsAdvised(s.down()...)
 	if m := s.abandoned; m != nil {
 		// Its replacement, with the same ID and an empty disk, arrives only after service has resumed.
-		s.settle()
+		s.settleWith(s.bucket == s.checkedBucket) // a follower cannot pass a gap in the bucket, which awaits all replicas
 		s.followStatus(func(c admin.Condition) bool { return c.Code == "partition-leaderless" })
 		s.abandoned = nil
 		s.startAsAdvised(m)
@@ -57,7 +59,10 @@ func (s *lossStory) recover() {
 		s.confirmRebuild()
 	}
 	s.check()
-	s.harmed = false
+	s.harmed, s.checkedBucket = false, s.bucket
+	for _, p := range s.logs {
+		p.recovered = false
+	}
 	if s.staleBackup {
 		s.target, s.backup, s.staleBackup = memory.New(), nil, false
 	}
@@ -218,7 +223,7 @@ func (s *lossStory) judgeGaps(p *lossPartition, start int64) error {
 		if s.report.InPlace || reported.Topic != p.topic.name || reported.Index != p.index {
 			continue
 		}
-		backup := p.inBucket(s.target)
+		backup := p.inBucket(s.target, false)
 		for _, e := range s.beforeRebuild[p] {
 			if e.offset < start || !p.current(e) || backup.records[e] {
 				continue
@@ -309,6 +314,9 @@ func (s *lossStory) runCommand(command string) (errs error) {
 	is := func(name ...string) bool { return len(words) >= len(name) && slices.Equal(words[:len(name)], name) }
 	if is("recover") && !slices.Contains(words, "--backup") {
 		if s.serial%2 == 0 { // the others take the election that follows
+			for _, p := range s.logs {
+				p.recovered = p.recovered || s.lostLastDisk(p)
+			}
 			s.stopNodes(s.up()...)
 			s.runRecover(nil)
 			s.startAsAdvised(s.down()...)
@@ -344,17 +352,25 @@ func (s *lossStory) runCommand(command string) (errs error) {
 	return errs
 }
 
+// lostLastDisk reports whether p has no leader although its last one runs, which must then have lost its disk.
+func (s *lossStory) lostLastDisk(p *lossPartition) bool {
+	if s.single() || len(s.inSync(p)) > 0 {
+		return false
+	}
+	last := p.row().Leader
+	return slices.ContainsFunc(s.up(), func(m *machine) bool { return m.nodeID() == last })
+}
+
 // consent sends a request that holds an unclean election if p has no leader.
 func (s *lossStory) consent(p *lossPartition, request func() error) error {
 	if p.objectFirst || len(s.inSync(p)) > 0 {
 		return request()
 	}
 	left := s.survey(p, s.replicas(p, s.up()))
-	recovering := s.rebuilt || p.row().Placement.Rebuilt // a recovery that keeps the database has no report
 	err := request()
 	switch {
 	case len(s.inSync(p)) == 0: // the request can also fail after the election
-	case recovering: // the election only finds the last leader again, so what that one discarded stays discarded
+	case s.rebuilt || p.recovered: // the election only finds the last leader again, so what it discarded stays discarded
 		p.lose(left)
 	default:
 		p.electUncleanly(left)
