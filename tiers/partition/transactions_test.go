@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -189,5 +190,29 @@ func TestLookupsByTimeFindAMarkerInEitherTier(t *testing.T) {
 	d.runAll()
 	d.dropLocal(2)
 	lookUp("in the bucket")
+	d.end()
+}
+
+// A read of committed records also needs the outcomes in later segments.
+func TestFailedLookupOfAbortsIsNoDamageOfTheSegmentThatIsRead(t *testing.T) {
+	w, txn := newWorld(t), Transaction{ProducerID: 9, Serial: 1}
+	d := w.drive()
+	for _, call := range []*appendCall{batchCall(txn, 0, "a"), markerCall(txn, false)} {
+		if err := d.together(call); err != nil {
+			t.Fatal(err)
+		}
+		d.roll()
+	}
+	d.runAll()
+	d.dropLocal(2)
+	w.discard(t, remote.MetaKey(w.rowAt(t, 1)))
+	request := readAt(0)
+	request.Isolation = ReadCommitted
+	if _, err := d.Read(t.Context(), request); err == nil {
+		t.Error("the read succeeded without the outcome of its transaction")
+	}
+	if found := d.Damage(); len(found) != 1 || found[0].From != 1 {
+		t.Errorf("got %+v, want only the segment with the marker", found)
+	}
 	d.end()
 }

@@ -32,11 +32,14 @@ func (rd *Reader) Aborted(ctx context.Context, v *view.View, from, end tiers.Off
 		}
 		s, err := rd.OpenSegment(ctx, p.Segment)
 		if err != nil {
+			rd.Damage.NoteRemoteRead(rd.Latest, p, err)
 			return nil, err
 		}
 		txns, complete, err := abortedIn(s.meta.TxnIndex, from, end)
 		if err != nil {
-			return nil, tiers.E(tiers.CorruptMessage, "read", remote.MetaKey(p.Segment), "%w", err)
+			err = tiers.E(tiers.CorruptMessage, "read", remote.MetaKey(p.Segment), "%w", err)
+			rd.Damage.NoteRemoteRead(rd.Latest, p, err)
+			return nil, err
 		}
 		found = append(found, txns...)
 		if p.From < end {

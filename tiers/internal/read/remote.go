@@ -63,7 +63,12 @@ func (rd *Reader) notCovered(v *view.View, r Request, from tiers.Offset) (Result
 // after its start. A batch that exists but cannot be returned counts as found, so that the caller
 // does not skip it.
 func (rd *Reader) readPiece(ctx context.Context, v *view.View, r Request, p remoteindex.Piece, end tiers.Offset) (res Result, found bool, err error) {
-	defer func() { rd.Damage.NoteRemoteRead(rd.Latest, p, err) }()
+	var abortsErr error // it can come from another segment or tier, and says nothing about this one
+	defer func() {
+		if abortsErr == nil {
+			rd.Damage.NoteRemoteRead(rd.Latest, p, err)
+		}
+	}()
 	res = Result{View: v, Remote: true}
 	rd.Disk.YieldToSyncs()
 	var s Segment
@@ -90,8 +95,8 @@ func (rd *Reader) readPiece(ctx context.Context, v *view.View, r Request, p remo
 	if !needsAborted {
 		return res, found, nil
 	}
-	res.Aborted, err = rd.Aborted(ctx, v, r.From, NextAfter(res.Records, min(p.End, end)))
-	return res, found, err
+	res.Aborted, abortsErr = rd.Aborted(ctx, v, r.From, NextAfter(res.Records, min(p.End, end)))
+	return res, found, abortsErr
 }
 
 // following returns the remote segment after seg for read-ahead, unless those records are on disk.
