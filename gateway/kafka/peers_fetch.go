@@ -121,7 +121,7 @@ func fetches(req *kmsg.FetchRequest) []replica.Fetch {
 				At: partition.Position{
 					Epoch: tiers.LeaderEpoch(p.CurrentLeaderEpoch), Next: tiers.Offset(p.FetchOffset), FetchedEpoch: tiers.LeaderEpoch(p.LastFetchedEpoch),
 					HighWatermark: tiers.Offset(p.HighWatermark), LogStart: tiers.Offset(p.LogStartOffset),
-					Erasure: excisionOf(&p.UnknownTags),
+					Erasure: excisionOf(&p.UnknownTags), LastBatch: lastBatchOf(&p.UnknownTags),
 				},
 				MaxBytes: max(int(p.PartitionMaxBytes), 0),
 			})
@@ -185,4 +185,16 @@ func excisionOf(tags *kmsg.Tags) (number int64) {
 		}
 	})
 	return number
+}
+
+// lastBatchTag is the tagged field of a request's partition that holds Position.LastBatch, unless that is empty.
+const lastBatchTag = 1003
+
+func lastBatchOf(tags *kmsg.Tags) (start string) {
+	tags.Each(func(tag uint32, b []byte) {
+		if tag == lastBatchTag {
+			start = string(b)
+		}
+	})
+	return start
 }

@@ -77,6 +77,9 @@ func (p *peer) request(fs []replica.Fetch, wait time.Duration) *kmsg.FetchReques
 		part.LogStartOffset, part.HighWatermark = int64(f.At.LogStart), int64(f.At.HighWatermark)
 		part.PartitionMaxBytes = int32(f.MaxBytes)
 		setExcision(&part.UnknownTags, f.At.Erasure)
+		if f.At.LastBatch != "" {
+			part.UnknownTags.Set(lastBatchTag, []byte(f.At.LastBatch))
+		}
 	}
 	return req
 }

@@ -111,7 +111,7 @@ func Serve(ctx context.Context, b *broker.Broker, r Request) []Answer {
 func (r Request) respond(o *partition.Owner, f Fetch, left int, minOne bool) (_ Answer, noRoom bool) {
 	res, err := o.ReadReplica(partition.ReplicaRequest{
 		Member: r.From, From: f.At.Next, CurrentEpoch: f.At.Epoch, FetchedEpoch: f.At.FetchedEpoch, MaxBytes: min(f.MaxBytes, left), MinOne: minOne,
-		Erasure: f.At.Erasure, Alloc: r.Alloc, Unsynced: r.Unsynced,
+		Erasure: f.At.Erasure, LastBatch: f.At.LastBatch, Alloc: r.Alloc, Unsynced: r.Unsynced,
 	})
 	if err != nil {
 		if a := (Answer{Beyond: res.Beyond, Err: err}); minOne || a.size() <= left {

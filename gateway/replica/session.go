@@ -168,6 +168,9 @@ func (s *Session) await(ctx context.Context, r Request, allowance int) (evaluate
 			if p.answer.Err == nil { // otherwise add has found no owner
 				p.answer, p.noRoom = r.respond(p.owner, p.Fetch, room, !something)
 			}
+			if p.answer.empty() && !p.noRoom { // the rechecks of an idle partition need not read the disk again
+				p.At.LastBatch = ""
+			}
 			if behind {
 				used += p.answer.size()
 			}

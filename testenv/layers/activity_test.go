@@ -14,6 +14,7 @@ import (
 
 // activityFiles lists, for each activity of tiers/partition, the files that may use its fields.
 var activityFiles = map[string]string{
+	"comparer":      "rollbackwal.go",
 	"consolidator":  "consolidate.go",
 	"flusher":       "timers.go",
 	"indexReloader": "reload.go",

@@ -52,6 +52,7 @@ func TestReusedOffsetsAreSetAsideAlthoughTheirObjectsAreLost(t *testing.T) {
 	}{
 		"the WAL index refutes them":     {later: 2, sudden: true, alone: true},
 		"the row's checksum":             {later: 1, upload: true, alone: true},
+		"it despite the stamps":          {later: 1, upload: true, sudden: true, alone: true},
 		"the leader's disk":              {later: 2, upload: true},
 		"that disk despite the stamps":   {later: 2, upload: true, sudden: true},
 		"nothing proves or refutes them": {later: 2, upload: true, alone: true},

@@ -129,6 +129,12 @@ func TestFollowerSetsReusedOffsetsAsideAfterAMissedRollback(t *testing.T) {
 
 // The operator notices the rollback after one start, and restores a newer copy that still lacks the last records.
 func TestNewerCopyOfTheWALReusesNoOffsets(t *testing.T) {
+	t.Run("complete", func(t *testing.T) { restoreNewerWAL(t, false) })
+	t.Run("without its last object", func(t *testing.T) { restoreNewerWAL(t, true) })
+}
+
+func restoreNewerWAL(t *testing.T, loseObject bool) {
+	t.Helper()
 	directed(t, func(w *world, a, b, c *machine) {
 		values := numbered("v", 5)
 		p := w.createOn("wal", settings{"diskless.enable": "true"}, b, c, a)
@@ -154,6 +160,9 @@ func TestNewerCopyOfTheWALReusesNoOffsets(t *testing.T) {
 		w.startNodes(a)
 		w.await("the note of the follower", func() bool { return len(a.glob("*-0/h*/continuation-checkpoint")) > 0 })
 		restore(copies[1])
+		if loseObject {
+			w.loseObjectsWith(values[2])()
+		}
 		run := w.newRecoverRun(nil)
 		run.on = a
 		w.applyRecover(run)

@@ -233,6 +233,9 @@ func (p *past) save(w *world, at stage) {
 func (w *world) leading(name string) (leader *owner.Owner) {
 	w.await("a leader of "+name, func() bool {
 		for _, m := range w.machines {
+			if m.running() == nil {
+				continue
+			}
 			if o, err := m.broker().Owner(name, 0); err == nil && o.Identity().Leads() && o.View().Err == nil {
 				leader = o
 			}

@@ -223,10 +223,10 @@ func TestStories(t *testing.T) {
 
 func TestLossStories(t *testing.T) { tellSeeds(t, drawLossPlot, defaultLossStories) }
 
-// tellSeeds runs the first seeds, unless the flags or the environment select others.
-func tellSeeds(t *testing.T, draw func(seed uint64) plot, usually uint64) {
+// selectSeeds returns the first seeds, unless the flags or the environment select others.
+func selectSeeds(t *testing.T, usually uint64) (first, count uint64) {
 	t.Helper()
-	first, count := uint64(1), usually
+	first, count = 1, usually
 	switch text := os.Getenv("STRANDLINE_STORIES"); {
 	case *newSeeds:
 		first, count = 1+rand.Uint64N(1e15), *seedCount
@@ -240,6 +240,12 @@ func tellSeeds(t *testing.T, draw func(seed uint64) plot, usually uint64) {
 	case testing.Short():
 		count = 3
 	}
+	return first, count
+}
+
+func tellSeeds(t *testing.T, draw func(seed uint64) plot, usually uint64) {
+	t.Helper()
+	first, count := selectSeeds(t, usually)
 	seen := pairs{}
 	for seed := first; seed < first+count; seed++ {
 		shrink := *shrinking && !t.Failed() // one bug often fails many seeds

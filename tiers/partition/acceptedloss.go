@@ -128,6 +128,7 @@ func (s *state) dropAcceptedLosses(o opening) error {
 			ranges = append(ranges, r)
 		}
 	}
+	s.givenUp = ranges
 	for _, r := range ranges {
 		for r.From < min(r.To, s.local.LogEnd()) {
 			if r.From, err = s.dropFirstGivenUp(o, r, ranges); err != nil {

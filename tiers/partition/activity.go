@@ -45,6 +45,7 @@ type activities struct {
 	poller    poller
 
 	timestamps   timestampVerifier
+	comparer     comparer
 	consolidator consolidator
 	pruner       pruner
 }
@@ -74,6 +75,7 @@ func (a *activities) list() []registration {
 		{activity: &a.reloader},
 		{activity: &a.uploader, leaderPlans: true},
 		{activity: &a.poller},
+		{activity: &a.comparer},
 		{activity: &a.consolidator},
 		{activity: &a.pruner, leaderPlans: true},
 	}

@@ -74,7 +74,7 @@ func (c *consolidator) plan(s *state) {
 	t, end := s.bucketTiers(), s.local.LogEnd()
 	c.notify(end, nil)
 	switch {
-	case s.fetchesPrefix() && !c.moved:
+	case s.fetchesPrefix() && !c.moved, s.comparer.pending():
 	case end < max(t.WALStart(), t.Start):
 		c.busy, s.todo = true, append(s.todo, s.newRebuildJob(end))
 	case end < t.WAL.End:

@@ -10,7 +10,7 @@ package partition
 // is rolled back again.
 //
 // Nothing is recorded if nobody has noticed the rollback. A replica that finds its log beyond the WAL notes that too,
-// and keeps its records for a recovery until the WAL reuses their offsets. rollback.go covers a WAL that
+// and keeps its records for a recovery until the WAL reuses their offsets. rollbackwal.go covers a WAL that
 // already has.
 
 import (
@@ -45,13 +45,14 @@ type continuationState struct {
 	// commits until compareWithWAL has seen them.
 	Ahead  bool         `json:"ahead,omitempty"`
 	WALEnd tiers.Offset `json:"wal_end,omitempty"`
+	// Kept means that the WAL has continued after another replica's log, with which this one is not compared yet.
+	Kept bool `json:"kept,omitempty"`
 
-	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible that compareWithBucket has handled
+	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible whose verdict is final
 	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that noteFollowed has recorded
+	Classic  int64 `json:"classic,omitempty"`  // the last Rollbacks.Possible that applyPrecaution has handled
 	// Unproven is the log end at which checkClassicEnd could not decide. Later batches are copies of the bucket's.
 	Unproven tiers.Offset `json:"unproven,omitempty"`
-	// Uncompared is the log end at which compareWithBucket could not decide. Later batches are copies of the bucket's.
-	Uncompared tiers.Offset `json:"uncompared,omitempty"`
 }
 
 // applyContinuations sets aside the local records whose offsets were assigned again. It returns the offset of the
@@ -79,7 +80,7 @@ func (s *state) applyContinuations(o opening) (last tiers.Offset, _ error) {
 			return 0, err
 		}
 	}
-	if err := s.compareWithBucket(o); err != nil {
+	if err := s.compareObjectFirstPart(o); err != nil {
 		return 0, err
 	}
 	return last, s.compareWithWAL()
@@ -131,17 +132,26 @@ func (s *state) compareWithWAL() error {
 	if status.End <= s.continued.WALEnd {
 		return nil
 	}
-	if status.Start < s.local.LogEnd() {
+	reused := status.Start < s.local.LogEnd()
+	if reused {
 		if err := s.setAsideFrom(s.continued.WALEnd); err != nil {
 			return err
 		}
 	}
+	return s.endAhead(!reused && !s.id.Leads())
+}
+
+// endAhead lets the log follow the WAL again. kept is as in continuationState.
+func (s *state) endAhead(kept bool) error {
 	next := s.continued
-	next.Ahead, next.WALEnd = false, 0
+	next.Ahead, next.WALEnd, next.Kept = false, 0, next.Kept || kept
 	if err := s.local.SetContinuationCheckpoint(next); err != nil {
 		return err
 	}
 	s.continued = next
+	if kept || s.comparer.pending() {
+		s.comparer.restart()
+	}
 	s.refreshWAL()
 	return nil
 }

@@ -26,7 +26,9 @@ type Position struct {
 	// applied.
 	HighWatermark, LogStart tiers.Offset
 	Erasure                 int64 // the level that the follower has reached in excisions
-	tokens                  tokens
+	// LastBatch is the start of the follower's last batch while the leader has yet to compare it, or else empty.
+	LastBatch string
+	tokens    tokens
 }
 
 // Position returns the next fetch position, or an error if the replica is not following.
@@ -53,6 +55,9 @@ func (o *Owner) Position() (Position, error) {
 	}
 	if v.doubt != noDoubt {
 		p.Next, p.FetchedEpoch = tiers.NoOffset, tiers.NoEpoch
+	}
+	if v.lastBatch != "" && p.Next != tiers.NoOffset && (o.id.inSync() || !o.electable()) { // until it has joined
+		p.LastBatch = v.lastBatch
 	}
 	return p, nil
 }
@@ -97,6 +102,7 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 		}
 		return s.onCut(to)
 	}
+	s.lastBatch = ""
 	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark) // a full disk needs it for eviction
 	if len(hs) > 0 {
 		if first := hs[0].BaseOffset; first < sent.Next { // the leader's log starts inside this batch
@@ -176,6 +182,7 @@ func (s *state) onCut(to tiers.Offset) error {
 	if err := s.local.TruncateTo(to); err != nil {
 		return s.diskFailed("truncate", err)
 	}
+	s.offerLastBatch()
 	end := s.local.LogEnd()
 	s.matched = min(s.matched, end)
 	s.committed, s.leaderHighWatermark, s.blank = min(was, end), min(s.leaderHighWatermark, end), s.isBlank()
@@ -213,6 +220,12 @@ type Beyond = replication.Beyond
 func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position, error) {
 	if o.View().doubt != noDoubt {
 		if err := o.settleDoubt(ctx, sent, b); err != nil {
+			return sent, err
+		}
+		return o.Position()
+	}
+	if refutes(b, sent) {
+		if err := o.try(ctx, "follow", func(s *state) error { return s.onRefuted(sent) }); err != nil {
 			return sent, err
 		}
 		return o.Position()
@@ -266,6 +279,7 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 		return s.diskFailed("restart", err)
 	}
 	s.incarnation++
+	s.lastBatch = ""
 	s.blank = false
 	s.history = newHistory(s.newID())
 	s.committed, s.leaderHighWatermark = start.At, start.At // the bucket has only committed records

@@ -103,7 +103,8 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 	s.local.Configure(c.Local)
 	err := cmp.Or(s.checkWAL(d.WAL), s.readRows(ctx))
 	if err == nil {
-		err = s.reconcile(opening{ctx: ctx, deps: d, epoch: tiers.NoEpoch})
+		wasInSync := got.id.Leader >= 0 && got.id.inSync()
+		err = s.reconcile(opening{ctx: ctx, deps: d, epoch: tiers.NoEpoch, wasInSync: wasInSync})
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.local.Close())
@@ -159,6 +160,9 @@ func (s *state) reconcile(o opening) error {
 		return s.openSealed(o)
 	}
 	uncompared, err := s.uncomparedRollback(o)
+	if err == nil {
+		err = s.compareUploads(o)
+	}
 	if err != nil {
 		return err
 	}
@@ -178,6 +182,7 @@ func (s *state) reconcile(o opening) error {
 	}
 	s.committed = s.agreedBefore()
 	s.blank = s.isBlank()
+	s.offerLastBatch()
 	if uncompared {
 		return s.doubtLog(o)
 	}

@@ -176,7 +176,7 @@ func (l *looping) start(s *state) {
 		j := &started{job: s.todo[0]}
 		s.todo = s.todo[1:]
 		switch j.job.(type) {
-		case pollJob, cleanJob: // Close cancels these instead of waiting for them
+		case pollJob, cleanJob, compareJob: // Close cancels these instead of waiting for them
 		default:
 			l.inFlight[j] = struct{}{}
 		}

@@ -128,6 +128,8 @@ type opening struct {
 
 	lineage tiers.Lineage // local.Recovery.Recorded
 
+	wasInSync bool // the previous owner of the open log was in sync with a leader
+
 	continuation tiers.Offset // the last one of a sealed partition, or 0
 }
 

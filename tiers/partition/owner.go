@@ -284,7 +284,8 @@ type Owner struct {
 	damage         *repair.Log
 	endPreparation atomic.Pointer[context.CancelCauseFunc] // of the last advanceJob.prepare
 
-	verifying atomic.Bool // Verify or AcceptLoss is running
+	verifying atomic.Bool  // Verify or AcceptLoss is running
+	accepting atomic.Int32 // the calls of AcceptLoss
 
 	closeOnce sync.Once
 	closing   chan struct{}

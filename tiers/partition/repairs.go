@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
 )
 
 type (
@@ -60,24 +62,57 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 	if withheld, err := o.withheld(v); withheld {
 		return DiskPage{}, err
 	}
-	return repair.Disk(&v.log)(ctx, want)
+	page, err := repair.Disk(&v.log)(ctx, want)
+	page.Doubt = doubtAbout(v.late)
+	if page.Doubt == repair.Uncompared && v.certain { // release 0.6.0 ignores the doubt
+		page.Records = nil
+	}
+	return page, err
 }
 
-// otherDisks returns the disks of the other replicas.
+func doubtAbout(v plan.LateVerdict) repair.Doubt {
+	switch v {
+	case plan.KeepLog:
+		return repair.NoDoubt
+	case plan.ConfirmLog:
+		return repair.OnlyIndexed
+	case plan.AwaitOffline:
+		return repair.Unrefuted
+	default:
+		return repair.Uncompared
+	}
+}
+
+// otherNodes returns the nodes of the other replicas, if they can be read.
+func (d Deps) otherNodes(id Identity) []tiers.NodeID {
+	return slices.DeleteFunc(slices.Clone(id.Replicas), func(node tiers.NodeID) bool {
+		return node == id.Node || d.ReadReplica == nil
+	})
+}
+
+// otherDisks returns the disks of the other replicas. Records without proof are unknown, unless d.AcceptLoss is set.
 func (d Deps) otherDisks(id Identity) (out []repair.Source) {
-	for _, node := range id.Replicas {
-		if node != id.Node && d.ReadReplica != nil {
-			out = append(out, d.disk(node, id))
-		}
+	for _, node := range d.otherNodes(id) {
+		out = append(out, func(ctx context.Context, want local.Range) (DiskPage, error) {
+			page, err := d.ReadReplica(ctx, node, id, want)
+			const unproven = "node %d has the records, but its log may be from before a rollback, and "
+			switch {
+			case !page.Unproven(), page.Segment == (local.Range{}), page.Doubt == repair.Unrefuted && d.AcceptLoss:
+				return page, err
+			case page.Doubt == repair.Unrefuted:
+				return DiskPage{}, tiers.E(tiers.Other, "", "", unproven+"a replica is offline: "+offlineAdvice, node)
+			}
+			return DiskPage{}, tiers.E(tiers.Other, "", "", unproven+"is being compared with the others; try again", node)
+		})
 	}
 	return out
 }
 
-// disk returns the disk of a node's replica. It requires ReadReplica.
-func (d Deps) disk(node tiers.NodeID, id Identity) repair.Source {
-	return func(ctx context.Context, want local.Range) (DiskPage, error) {
-		return d.ReadReplica(ctx, node, id, want)
-	}
+// repairDeps returns the dependencies of a repair, whose AcceptLoss is set while the operator is accepting one.
+func (o *Owner) repairDeps() Deps {
+	d := o.deps
+	d.AcceptLoss = o.accepting.Load() > 0
+	return d
 }
 
 // RepairFromBackup replaces a lost remote segment with the same records from a backup. For each of the segments

@@ -166,6 +166,7 @@ func (c *cluster) sendFetch(n tiers.NodeID, size int) reply {
 // has no loop.
 func (d *driven) fetchedBy(n tiers.NodeID, at Position, size int) (ReadResult, error) {
 	req := ReplicaRequest{Member: Member{Node: n, Epoch: d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, Erasure: at.Erasure, MaxBytes: size, MinOne: true}
+	req.LastBatch = at.LastBatch
 	res, proven, err := d.serveReplica(req)
 	if proven {
 		d.progress.Update(replication.Progress{

@@ -95,7 +95,8 @@ func (o *Owner) readFor(v *View, r ReplicaRequest, discard bool) (ReadResult, er
 		return res, err
 	}
 	request := replication.Request(r)
-	served, beyond, err := replication.Serve(o.reader, &v.log, request, r.end(v), v.excisions.Required, discard)
+	differs := r.LastBatch != "" && v.differsFrom(r.LastBatch)
+	served, beyond, err := replication.Serve(o.reader, &v.log, request, r.end(v), v.excisions.Required, discard, differs)
 	res = readResult(served)
 	res.Beyond = beyond
 	res.Unsynced = r.Unsynced && v.syncing() && len(res.Records) > 0

@@ -2,8 +2,11 @@ package partition
 
 import (
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
 )
 
 func TestRewrittenBatchIsNoSignOfARollback(t *testing.T) {
@@ -11,21 +14,40 @@ func TestRewrittenBatchIsNoSignOfARollback(t *testing.T) {
 	for name, c := range map[string]struct {
 		change    func(*batch.Header)
 		rewritten bool
-		want      likeness
+		want      plan.Likeness
 	}{
-		"equal":          {func(*batch.Header) {}, false, sameRecords},
-		"redacted":       {func(h *batch.Header) { h.CRC++ }, true, sameRecords},
-		"compacted":      {func(h *batch.Header) { h.Count, h.MaxTimestamp, h.CRC = 1, 9, 2 }, true, sameRecords},
-		"emptied":        {func(h *batch.Header) { h.Count = 0 }, true, undecided},
-		"other content":  {func(h *batch.Header) { h.CRC++ }, false, otherRecords},
-		"other time":     {func(h *batch.Header) { h.MaxTimestamp++ }, true, otherRecords},
-		"other offsets":  {func(h *batch.Header) { h.BaseOffset++ }, true, otherRecords},
-		"other producer": {func(h *batch.Header) { h.ProducerID = 3 }, true, otherRecords},
+		"equal":          {func(*batch.Header) {}, false, plan.SameRecords},
+		"redacted":       {func(h *batch.Header) { h.CRC++ }, true, plan.SameRecords},
+		"compacted":      {func(h *batch.Header) { h.Count, h.MaxTimestamp, h.CRC = 1, 9, 2 }, true, plan.SameRecords},
+		"emptied":        {func(h *batch.Header) { h.Count = 0 }, true, plan.Undecided},
+		"stamped":        {func(h *batch.Header) { h.Attributes, h.CRC = 64, 2 }, false, plan.SameRecords},
+		"other content":  {func(h *batch.Header) { h.CRC++ }, false, plan.OtherRecords},
+		"other time":     {func(h *batch.Header) { h.MaxTimestamp++ }, true, plan.OtherRecords},
+		"other offsets":  {func(h *batch.Header) { h.BaseOffset++ }, true, plan.OtherRecords},
+		"other producer": {func(h *batch.Header) { h.ProducerID = 3 }, true, plan.OtherRecords},
 	} {
 		other := own
 		c.change(&other)
-		if got := compareBatches(own, other, c.rewritten); got != c.want {
+		if got := compareBatches(sample{Header: own}, sample{Header: other}, c.rewritten); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestMarkersDifferByTheirOutcome(t *testing.T) {
+	marker := func(m local.Marker) sample {
+		b, err := m.Batch(time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return sampleOf([]byte(sampleOf(b).start))
+	}
+	for other, want := range map[local.Marker]plan.Likeness{
+		{Commit: true, CoordinatorEpoch: 2}: plan.Undecided,
+		{}:                                  plan.OtherRecords,
+	} {
+		if got := compareBatches(marker(local.Marker{Commit: true}), marker(other), false); got != want {
+			t.Errorf("%+v: got %d, want %d", other, got, want)
 		}
 	}
 }

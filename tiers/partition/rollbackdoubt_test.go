@@ -8,8 +8,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -178,23 +180,58 @@ func TestDoubtedLogOpensOnAFullDisk(t *testing.T) {
 	})
 }
 
-func TestPostponedComparisonIgnoresLaterBatches(t *testing.T) {
+func TestFollowerCopiesNothingUntilItHasComparedItsLog(t *testing.T) {
 	withSealRig(t, func(r *sealRig) {
 		r.switched()
+		r.crash(nodeB, (*mem.FS).KillCopy) // it returns, and rebuilds its diverged log
 		r.writeSegments(110)
+		r.b.runOnly("consolidate")
 		r.a.runAll()
 		r.equal(r.walRange(), "[110,110)")
-		o := opening{ctx: r.t.Context(), deps: r.a.deps}
-		o.deps.Rollbacks.Possible = 7
-		compare := func(leader tiers.NodeID) error {
-			r.a.s.id.Leader = leader
-			defer func() { r.a.s.id.Leader = nodeA }()
-			return r.a.s.compareWithBucket(o)
-		}
-		r.first.bucket.Add(memory.Fault{Err: remote.ErrUnavailable, Sticky: true})
-		r.must(compare(-1))
+		r.first.bucket.Add(memory.Fault{Err: remote.ErrUnavailable})
+		r.b.w.tweak = func(d *Deps) { d.Continuations, d.Rollbacks.Possible = noContinuations{}, 7 }
+		r.crash(nodeB, (*mem.FS).KillCopy)
 		r.writeSegments(120)
-		r.equal(errors.Is(compare(nodeA), remote.ErrUnavailable), true) // the WAL has only the later batch
-		r.first.bucket.Clear()
+		r.b.runOnly("consolidate")
+		r.equal(r.b.s.local.LogEnd(), 110) // the WAL has only the later batch, which would pass any comparison
+		r.b.runOnly("rollback", "consolidate")
+		r.equal(r.b.s.local.LogEnd(), 120)
 	})
+}
+
+// lossesOf is a record of accepted losses that never changes.
+type lossesOf struct {
+	LossRecord
+	losses []AcceptedLoss
+}
+
+func (l lossesOf) AcceptedLosses(context.Context, Identity) ([]AcceptedLoss, error) {
+	return l.losses, nil
+}
+
+func TestMarkerInAnAcceptedLossIsNotCompared(t *testing.T) {
+	c := logOf(t, 1, one("first"))
+	commit, err := local.Marker{ProducerID: 5, Commit: true}.Batch(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	batch.Stamp(commit, 1, 1)
+	follower := c.nodes[2]
+	follower.step(func(s *state) { err = errors.Join(s.appendStamped(commit), s.local.Sync()) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := c.identity(2)
+	c.end()
+	follower.w.id, follower.w.id.InSync = id, []tiers.NodeID{1}
+	accepted := []AcceptedLoss{{Offsets: local.Range{From: 1, To: 3}, Epoch: 1}}
+	for want, losses := range [][]AcceptedLoss{accepted, nil} {
+		follower.w.tweak = func(d *Deps) { d.Losses = lossesOf{losses: losses} }
+		o := follower.w.open()
+		at, err := o.Position()
+		if got := sampleOf([]byte(at.LastBatch)); err != nil || got.Length == 0 || got.BaseOffset != tiers.Offset(want) {
+			t.Errorf("with the losses %v, the follower offers %+v (%v), want offset %d", losses, got.Header, err, want)
+		}
+		follower.w.close(o)
+	}
 }

@@ -4,35 +4,38 @@ package partition
 
 import (
 	"cmp"
+	"context"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/batch"
-	"github.com/strandline-io/strandline/tiers/internal/repair"
-	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
 )
 
 // compareClassicPart takes the place of doubtLog if the partition has switched before this replica has compared its
 // log. The replica check trusts leader epochs, and deletes what differs from them.
 func (s *state) compareClassicPart(o opening) error {
-	if o.deps.Rollbacks.Certain == 0 || s.id.alone() {
+	if o.deps.Rollbacks.Possible == 0 || s.id.alone() {
 		return nil
 	}
 	var err error
 	if o.deps.Continuations == nil { // otherwise applyContinuations has read it, and may have failed to write a change
 		err = s.local.ContinuationCheckpoint(&s.continued)
 	}
-	if err != nil || s.continued.Followed >= o.deps.Rollbacks.Certain {
+	certain := s.continued.Followed < o.deps.Rollbacks.Certain
+	if err != nil || !certain && s.continued.Classic >= o.deps.Rollbacks.Possible {
 		return err
 	}
 	own := seal.Replica{
 		Lineage: s.local.Lineage(), LogStart: max(s.local.LogStart(), s.wal.start), LogEnd: s.local.LogEnd(),
 	}
 	agreed, settled := s.id.Seal.Divergence(own), true
-	switch {
-	case !s.id.Seal.Switching() || !s.id.inSync():
+	switch missed := !s.id.Seal.Switching() || !s.id.inSync(); {
+	case !certain && missed:
+		return s.refuteClassicEnd(o, agreed)
+	case !certain:
+		return nil
+	case missed:
 		if agreed, settled, err = s.checkClassicEnd(o, agreed); err != nil {
 			return err
 		}
@@ -49,47 +52,81 @@ func (s *state) compareClassicPart(o opening) error {
 	return nil
 }
 
+// refuteClassicEnd is checkClassicEnd if the rollback is only possible. The log then needs no proof.
+func (s *state) refuteClassicEnd(o opening, agreed tiers.Offset) error {
+	tail := s.classicTail(o, agreed)
+	if last, _ := tail.lastBatch(tail.offsets.To); last.Length == 0 { // most such logs have no classic record
+		tail.files.Drop()
+		return nil
+	}
+	brief := o
+	var cancel context.CancelFunc
+	brief.ctx, cancel = context.WithTimeout(o.ctx, maxBucketWait)
+	defer cancel()
+	found, err := s.seekClassicProof(brief, tail, agreed, s.id.Leader >= 0 && !s.id.Leads())
+	tail.files.Drop()
+	return s.applyPrecaution(o, found, err)
+}
+
+// classicTail returns the classic batches below end. The caller must drop its files.
+func (s *state) classicTail(o opening, end tiers.Offset) localTail {
+	tail := s.wholeLog(o)
+	tail.offsets = local.Range{From: s.wal.start, To: min(end, s.id.Seal.Offset)}
+	return tail
+}
+
 // checkClassicEnd compares the last classic batch below agreed with the sealed log. It returns the offset below which
 // the local log may stay, which requires proof. Unless settled is set, the next leader epoch must repeat this.
 func (s *state) checkClassicEnd(o opening, agreed tiers.Offset) (_ tiers.Offset, settled bool, _ error) {
 	end := min(agreed, cmp.Or(s.continued.Unproven, agreed))
-	tail := localTail{
-		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: s.wal.start, To: min(end, s.id.Seal.Offset)},
-		logEnd: s.local.LogEnd(), epoch: tiers.NoEpoch, rewritten: s.compacted(),
-	}
+	tail := s.classicTail(o, end)
 	defer tail.files.Drop()
 	if last, err := tail.lastBatch(tail.offsets.To); err == nil && last.Length == 0 { // it has no classic record left
 		return agreed, true, nil
 	}
 	// Until the bucket has the sealed log, only the leader does. It needs no copy from a follower.
 	askLeader := s.id.Seal.Switching() && s.id.Leader >= 0
-	found, _, err := tail.compare(func(at tiers.Offset) (h batch.Header, err error) {
-		if h, err = s.bucketBatch(o, at); h.Length == 0 && askLeader {
-			o.outside(func() { h, err = o.deps.leaderBatch(o.ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset}) })
-		}
-		return h, err
-	})
-	if found == undecided {
-		found = s.compareWithLastRow(o, tail)
-	}
-	// A repeated switch can have the same seal. Only a common object-first batch shows that it is the same switch.
-	if found == undecided {
-		var walErr error
-		found, _, walErr = s.findCommonBatch(o, min(end, s.wal.log.Status().Published))
-		err = cmp.Or(err, walErr)
-	}
-	if found == undecided && !askLeader {
-		found = s.compareWithOtherDisks(o, tail)
+	found, err := s.seekClassicProof(o, tail, end, askLeader)
+	if found == plan.Undecided && !askLeader {
+		found = o.deps.compareWithDisks(o.ctx, s.id, tail, false).found
 	}
 	switch {
-	case found == sameRecords:
+	case found == plan.SameRecords:
 		return agreed, true, nil
-	case found == otherRecords, askLeader, err == nil && !s.id.Seal.Switching():
+	case found == plan.OtherRecords, askLeader, err == nil && !s.id.Seal.Switching():
 		return 0, true, o.ctx.Err()
 	case s.id.Leader >= 0:
 		return 0, false, tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
 	}
 	return agreed, false, s.noteUnproven(end) // the election must see this log
+}
+
+// seekClassicProof compares a classic tail with the bucket and, if askLeader is set, with the leader's disk where the
+// bucket lacks the records. The local batches below end count.
+func (s *state) seekClassicProof(o opening, tail localTail, end tiers.Offset, askLeader bool) (plan.Likeness, error) {
+	bucket := o.deps.bucketCopy(o.ctx, s.id, s.authority(), s.wal.log, tail)
+	bucket.mayBeOlder = s.continued.Followed >= o.deps.Rollbacks.Certain
+	c, err := tail.compare(o.ctx, func(ctx context.Context, at tiers.Offset) (probe, error) {
+		p, err := bucket.probe(ctx, at)
+		if p.Length > 0 || !askLeader || !s.id.Seal.Switching() && p.loss == noLoss {
+			return p, err
+		}
+		led, err := o.deps.probeLeader(ctx, s.id, local.Range{From: at, To: s.id.Seal.Offset})
+		if led.Length == 0 && p.digest != nil {
+			return p, nil
+		}
+		return led, err
+	})
+	if c.found != plan.Undecided {
+		return c.found, nil
+	}
+	// A repeated switch can have the same seal. Only a common object-first batch shows that it is the same switch.
+	later := tail.objectFirst(s.id, s.wal.start, min(end, s.wal.log.Status().Published))
+	c, walErr := later.compare(o.ctx, o.deps.bucketCopy(o.ctx, s.id, s.authority(), s.wal.log, later).probe)
+	if c.common != tiers.NoOffset {
+		return plan.SameRecords, nil
+	}
+	return c.found, cmp.Or(err, walErr)
 }
 
 // noteUnproven must succeed before the log gets other batches from end on, which would pass any comparison.
@@ -104,38 +141,4 @@ func (s *state) noteUnproven(end tiers.Offset) error {
 	}
 	s.continued = next
 	return nil
-}
-
-// compareWithOtherDisks asks the other replicas, which need not have the records any more. One whose own log is
-// unproven withholds it.
-func (s *state) compareWithOtherDisks(o opening, t localTail) (found likeness) {
-	for _, disk := range o.deps.otherDisks(s.id) {
-		found, _, _ = t.compare(func(at tiers.Offset) (h batch.Header, err error) {
-			o.outside(func() { h, err = firstBatch(o.ctx, disk, local.Range{From: at, To: noLimit}) })
-			return h, err
-		})
-		if found != undecided {
-			break
-		}
-	}
-	return found
-}
-
-// compareWithLastRow compares the local log with the checksum of the segment in which a tail ends. The row has that
-// even if the bucket has lost the object, whose last copy this log may then be.
-func (s *state) compareWithLastRow(o opening, t localTail) likeness {
-	piece, where := s.index().Find(t.offsets.To-1, s.authority().Whole())
-	row := piece.Segment
-	if where != remoteindex.Covered || row.Base < t.files.Start() || row.End > t.logEnd {
-		return undecided
-	}
-	var same, whole bool
-	o.outside(func() { same, whole = repair.OnDisk(o.ctx, &view.View{Files: t.files, LocalLogEnd: t.logEnd}, row) })
-	switch {
-	case same:
-		return sameRecords
-	case !whole, row.End > t.offsets.To, t.rewritten, row.Generation > 0, row.Size <= batch.HeaderSize:
-		return undecided // the bytes can differ although the tail does not
-	}
-	return otherRecords
 }

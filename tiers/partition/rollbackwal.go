@@ -1,190 +1,219 @@
 package partition
 
-// The comparison of rollback.go, for object-first records.
+// The comparison of rollback.go, for object-first records. plan.LateLog decides. A leader needs a final verdict to
+// open. A follower opens without one and asks the other replicas afterwards, so that no two wait for each other.
 
 import (
 	"cmp"
 	"context"
-	"errors"
-	"time"
 
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
-// maxLeaderWait limits how long a silent leader delays the opening of a follower that needs no proof.
-const maxLeaderWait = 5 * time.Second
-
-// objectFirstTail returns the object-first batches below end. The caller must drop its files.
-func (s *state) objectFirstTail(end tiers.Offset) localTail {
-	return localTail{
-		files: view.NewFiles(s.local.Snapshot()), offsets: local.Range{From: max(s.id.Seal.Offset, s.wal.start), To: end},
-		logEnd: s.local.LogEnd(), rewritten: s.compacted(),
-		epoch: s.id.Seal.Epoch, // checkReplica drops a classic tail
-	}
+// comparer repeats the comparison of a follower's log until its verdict is final.
+type comparer struct {
+	retrying
+	rollbacks Rollbacks
+	verdict   plan.LateVerdict
+	summed    map[tiers.SegmentID]bool // see bucketCopy; the running job owns it
 }
 
-// findCommonBatch compares the object-first batches below end with the bucket's, until one of them decides.
-func (s *state) findCommonBatch(o opening, end tiers.Offset) (_ likeness, last tiers.Offset, _ error) {
-	tail := s.objectFirstTail(end)
-	defer tail.files.Drop()
-	tail.anyBatch = true
-	return tail.compare(func(at tiers.Offset) (batch.Header, error) { return s.bucketBatch(o, at) })
-}
+func (c *comparer) prepare(_ *state, d Deps) { c.rollbacks = d.Rollbacks }
 
-// compareWithBucket sets the object-first records aside if the log has continued with others at their offsets. It also
-// keeps compareWithWAL from taking a newer copy of the WAL, which an operator has restored, for one that reuses them.
-func (s *state) compareWithBucket(o opening) (err error) {
-	status, due := s.wal.log.Status(), s.continued.Compared < o.deps.Rollbacks.Possible
-	if !due && (!s.continued.Ahead || status.Published <= s.continued.WALEnd) {
+func (c *comparer) standing() plan.LateVerdict { return c.verdict }
+
+// pending reports whether the log must not be extended, because later batches would pass any comparison.
+func (c *comparer) pending() bool { return c.verdict != plan.KeepLog }
+
+// failure omits the first ones, since the other replicas are often still opening.
+func (c *comparer) failure() error {
+	if c.retry.Failures <= 2 {
 		return nil
 	}
-	end := min(status.Published, s.local.LogEnd())
-	if s.continued.Uncompared > 0 && !s.continued.Ahead { // a log that is ahead copies no batches
-		end = min(end, s.continued.Uncompared)
+	return c.err
+}
+
+// restart makes a new comparison due now.
+func (c *comparer) restart() { c.verdict, c.retry = plan.AwaitBucket, jobs.Backoff{} }
+
+func (c *comparer) plan(s *state) {
+	if c.pending() && s.id.Leader >= 0 && c.ready(s) { // an election must see the log as it is
+		c.busy, s.todo = true, append(s.todo, s.newCompareJob())
 	}
-	var found likeness
-	var last tiers.Offset
-	settled := true
-	if due {
-		found, last, settled, err = s.checkObjectFirstEnd(o, end)
-	} else {
-		found, last, err = s.findCommonBatch(o, end)
+}
+
+// certainRollback reports whether the object-first records are not compared since a rollback that the stamps prove.
+func (s *state) certainRollback() bool { return s.continued.Compared < s.comparer.rollbacks.Certain }
+
+func final(v plan.LateVerdict) bool { return v == plan.KeepLog || v == plan.SetLogAside }
+
+// compareJob gathers the evidence about the object-first records.
+type compareJob struct {
+	tokens    tokens
+	id        Identity
+	log       *wal.Log
+	authority view.Authority
+	summed    map[tiers.SegmentID]bool
+	certain   bool
+	ahead     bool // see continuationState
+	walEnd    tiers.Offset
+}
+
+func (s *state) newCompareJob() compareJob {
+	if s.comparer.summed == nil {
+		s.comparer.summed = map[tiers.SegmentID]bool{}
 	}
-	if err != nil && s.id.Leader < 0 && !s.continued.Ahead { // the election must see this log; its epoch repeats this
-		s.log.Warn("failed to compare the local log with the bucket", "err", err)
-		return s.noteUncompared(end)
+	return compareJob{
+		tokens: s.tokens(), id: s.id, log: s.wal.log, authority: s.authority(), summed: s.comparer.summed,
+		certain: s.certainRollback(), ahead: s.continued.Ahead, walEnd: s.continued.WALEnd,
 	}
-	if err != nil {
-		return tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
+}
+
+func (j compareJob) point() Point { return pointAt("rollback.compare", j.id.Name, tiers.NoOffset) }
+
+func (j compareJob) run(ctx context.Context, t tools) outcome {
+	v, drop := t.owner.pinned()
+	defer drop()
+	if v.Err != nil {
+		return compareDone{compareJob: j, verdict: plan.AwaitBucket, err: v.Err}
 	}
-	if found == otherRecords {
+	return j.gather(ctx, t.owner.deps, v.wholeLog(), true)
+}
+
+// objectFirst restricts a log to its object-first batches below end. checkReplica drops a classic tail.
+func (t localTail) objectFirst(id Identity, start, end tiers.Offset) localTail {
+	t.offsets, t.epoch = local.Range{From: max(id.Seal.Offset, start), To: min(end, t.logEnd)}, id.Seal.Epoch
+	return t
+}
+
+// gather compares a log with the bucket, and with the other disks if that decides nothing and askDisks is set.
+func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks bool) compareDone {
+	status := j.log.Status()
+	tail := own.objectFirst(j.id, j.authority.Start, status.Published)
+	bucket := d.bucketCopy(ctx, j.id, j.authority, j.log, tail)
+	bucket.summed = j.summed
+	r := compareDone{compareJob: j}
+	r.bucket, r.err = tail.compare(ctx, bucket.probe)
+	moved := j.ahead && status.End > j.walEnd
+	switch undecided := r.bucket.found == plan.Undecided; {
+	case undecided && r.bucket.at == tiers.NoOffset: // the log has no such records
+		r.bucket.found = plan.SameRecords
+	case undecided && moved && r.bucket.common >= j.walEnd:
+		// Only a copy of the WAL from before the rollback has a common batch beyond its old end.
+		r.bucket.found = plan.SameRecords
+	}
+	evidence := plan.LateLog{
+		Bucket: r.bucket.found, Unread: r.err != nil, Lost: r.bucket.loss != noLoss, Unanswered: true,
+		Certain: j.certain, Ahead: own.logEnd > status.End && !moved, Leads: j.id.Leads(),
+		Forced: d.recovering() || d.AcceptLoss && j.id.Leads() || r.bucket.loss == gapInWAL && !j.certain,
+	}
+	if !final(evidence.Verdict()) && r.err == nil && askDisks {
+		r.disks = d.compareWithDisks(ctx, j.id, tail, r.bucket.found == plan.SimilarRecords)
+		evidence.Disks, evidence.Unanswered, evidence.Offline = r.disks.found, r.disks.err != nil, len(r.disks.offline) > 0
+	}
+	r.verdict = evidence.Verdict()
+	return r
+}
+
+type compareDone struct {
+	compareJob
+	verdict plan.LateVerdict
+	bucket  comparison
+	disks   diskAnswers
+	err     error // of the bucket
+}
+
+func (r compareDone) on(s *state) {
+	c := &s.comparer
+	if s.offline() != nil || r.tokens != s.tokens() || r.ahead != s.continued.Ahead {
+		c.finish(s, "", nil) // the next plan starts from the current state
+		return
+	}
+	obstacle := r.obstacle()
+	if err := r.apply(s); err != nil {
+		obstacle = s.diskFailed("set records aside", err)
+	}
+	c.finish(s, "comparing the local log with the other copies after a possible rollback", obstacle)
+}
+
+// offlineAdvice ends the wait for an offline replica.
+const offlineAdvice = "start its node, with an empty disk if that is lost, and run `strandline topic reopen TOPIC`, " +
+	"or continue without it with `strandline topic reopen TOPIC --accept-loss`"
+
+// obstacle returns why the verdict is not final, or nil.
+func (r compareDone) obstacle() error {
+	const unproven = "the local log may be from before a rollback, and the bucket cannot prove offset %d"
+	switch r.verdict {
+	case plan.KeepLog, plan.SetLogAside:
+		return nil
+	case plan.AwaitBucket:
+		return tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", r.err)
+	case plan.AwaitOffline:
+		return tiers.E(tiers.StorageFailed, "", "", unproven+"; node %d may have other records there, but its replica "+
+			"is offline: "+offlineAdvice, r.bucket.at, r.disks.offline[0])
+	case plan.AwaitRecover:
+		return tiers.E(tiers.StorageFailed, "", "", unproven+"; to keep its records, stop all nodes and run "+
+			"`strandline recover`", r.bucket.at)
+	default:
+		return tiers.E(tiers.TimedOut, "", "", unproven+": %w; stop that node if it keeps failing",
+			r.bucket.at, cmp.Or(r.disks.err, errSilentReplica))
+	}
+}
+
+// apply carries out the verdict. After an error, the log stays without a final one.
+func (r compareDone) apply(s *state) error {
+	if !final(r.verdict) {
+		s.comparer.verdict = r.verdict
+		return nil
+	}
+	s.comparer.verdict = plan.AwaitBucket
+	next := s.continued
+	if r.verdict == plan.SetLogAside {
 		if err := s.setAsideFrom(s.id.Seal.Offset); err != nil { // it is unknown where the two logs part
 			return err
 		}
+		next = s.continued
+		next.Ahead, next.WALEnd = false, 0
 	}
-	wasAhead := s.continued.Ahead
-	if found == otherRecords || found == sameRecords && last >= s.continued.WALEnd {
-		s.continued.Ahead, s.continued.WALEnd = false, 0 // noteIfAhead then compares the log with the new end
-		s.refreshWAL()
-	}
-	if settled {
-		s.continued.Compared, s.continued.Uncompared = o.deps.Rollbacks.Possible, 0
-		err = s.local.SetContinuationCheckpoint(s.continued)
-	} else {
-		err = s.noteUncompared(end)
-	}
-	// A repetition is harmless, and a log on a full disk must open to free space.
-	if err != nil && !wasAhead && s.continued.Compared >= o.deps.Rollbacks.Certain {
+	next.Compared, next.Kept = s.comparer.rollbacks.Possible, false
+	if err := s.local.SetContinuationCheckpoint(next); err != nil {
+		if next.Ahead != s.continued.Ahead { // the next start would set the new records aside
+			return err
+		}
+		// A repetition is harmless, and a log on a full disk must open to free space.
 		s.log.Warn("failed to record the comparison of the local log with the bucket", "err", err)
+	}
+	s.continued, s.comparer.verdict = next, plan.KeepLog
+	s.refreshWAL()
+	return nil
+}
+
+// compareObjectFirstPart is the comparison of an opening log. It also keeps compareWithWAL from taking a newer copy of
+// the WAL, which an operator has restored, for one that has reused the offsets.
+func (s *state) compareObjectFirstPart(o opening) error {
+	moved := s.continued.Ahead && s.wal.log.Status().Published > s.continued.WALEnd
+	if s.continued.Compared >= s.comparer.rollbacks.Possible && !s.continued.Kept && !moved {
 		return nil
 	}
-	return err
-}
-
-// noteUncompared must precede the copying of batches from end on, which would pass any comparison.
-func (s *state) noteUncompared(end tiers.Offset) error {
-	if s.continued.Ahead { // compareWithWAL can replace the records from there on
-		end = min(end, s.continued.WALEnd)
+	own := s.wholeLog(o)
+	r := s.newCompareJob().gather(o.ctx, o.deps, own, s.id.Leads())
+	own.files.Drop()
+	if err := cmp.Or(o.ctx.Err(), r.err); err != nil && s.continued.Ahead {
+		return tiers.E(tiers.Other, "", "", "compare the local log with the bucket: %w", err)
 	}
-	s.continued.Uncompared = min(end, cmp.Or(s.continued.Uncompared, end))
-	return s.local.SetContinuationCheckpoint(s.continued)
-}
-
-// checkObjectFirstEnd compares the last object-first batch below end with the log that has continued, and also returns
-// the offset that decided. Unless settled is set, the next leader epoch must repeat this.
-func (s *state) checkObjectFirstEnd(
-	o opening, end tiers.Offset,
-) (found likeness, last tiers.Offset, settled bool, err error) {
-	tail := s.objectFirstTail(end)
-	defer tail.files.Drop()
-	found, last, err = tail.compare(func(at tiers.Offset) (batch.Header, error) { return s.bucketBatch(o, at) })
-	if found != undecided || err != nil || last == tiers.NoOffset {
-		return found, last, true, err
+	if err := r.apply(s); err != nil {
+		return err
 	}
-	if found = s.compareWithWALIndex(tail, last); found != undecided {
-		return found, last, true, nil
+	if s.continued.Ahead && r.bucket.common >= s.continued.WALEnd {
+		return s.endAhead(false) // noteIfAhead then compares the log with the new end
 	}
-	if s.continued.Ahead { // only a copy of the WAL from before the rollback has a common batch beyond its old end
-		common, at, err := s.findCommonBatch(o, end)
-		if err != nil || common == sameRecords && at >= s.continued.WALEnd {
-			return common, at, true, err
-		}
+	if s.id.Leads() && r.verdict != plan.AwaitRecover { // passLostCommits has the advice for that
+		return r.obstacle()
 	}
-	if s.continued.Compared < o.deps.Rollbacks.Certain {
-		found, settled, err = s.seekProof(o, tail)
-		return found, end - 1, settled, err
-	}
-	// Any power failure leaves such a doubt, and this log may be the last copy of a lost segment. It therefore stays,
-	// unless its leader has other records.
-	if s.id.Leader >= 0 && !s.id.Leads() {
-		brief, cancel := context.WithTimeout(o.ctx, maxLeaderWait)
-		defer cancel()
-		asking := o
-		asking.ctx = brief
-		found, _ = s.compareWithLeadersDisk(asking, tail) // the leader may be waiting for this log
-	}
-	return found, end - 1, s.id.Leader >= 0, o.ctx.Err()
-}
-
-// compareWithWALIndex compares the local batches of the extent that has an offset with its size and largest timestamp,
-// which the index has even if the object is lost.
-func (s *state) compareWithWALIndex(t localTail, at tiers.Offset) likeness {
-	extent := s.wal.log.ExtentAt(at)
-	if extent.From == extent.End || extent.From < t.files.Start() || extent.End > t.logEnd {
-		return undecided
-	}
-	size, newest, rewritten := int64(0), int64(-1), t.rewritten
-	for next := extent.From; next < extent.End; {
-		records, err := t.files.Read(next, t.logEnd, 1, true, nil)
-		h, invalid := batch.Parse(records)
-		if err != nil || invalid != nil || h.Count == 0 {
-			return undecided
-		}
-		segment, _ := t.files.Holding(next)
-		size, newest, next = size+h.Size(), max(newest, h.MaxTimestamp), h.Next()
-		rewritten = rewritten || segment.SwappedCRC != 0
-	}
-	switch wantSize, wantNewest := s.wal.log.Measure(extent.From, extent.End); {
-	case size == wantSize && newest == wantNewest:
-		return sameRecords
-	case rewritten, wantSize == 0: // a leader can prune the extent meanwhile
-		return undecided
-	}
-	return otherRecords
-}
-
-// seekProof decides after a certain rollback about records whose segment is lost. Without proof, they count as other
-// records. Unless settled is set, no repair may read them.
-func (s *state) seekProof(o opening, t localTail) (found likeness, settled bool, err error) {
-	if found = s.compareWithLastRow(o, t); found != undecided || s.id.Leader < 0 {
-		return found, found != undecided, nil
-	}
-	if !s.id.Leads() {
-		if found, err = s.compareWithLeadersDisk(o, t); found != undecided || err != nil {
-			return found, true, err
-		}
-	}
-	if found = s.compareWithOtherDisks(o, t); found != undecided {
-		return found, true, nil
-	}
-	// A log that is beyond the WAL can lead only once a recovery or the operator has made it the one that continues.
-	if s.local.LogEnd() > s.wal.status.End {
-		return undecided, s.id.Leads() && (o.deps.recovering() || o.deps.AcceptLoss), o.ctx.Err()
-	}
-	return otherRecords, true, o.ctx.Err()
-}
-
-// compareWithLeadersDisk fails if a running leader does not answer. One that is offline has no records.
-func (s *state) compareWithLeadersDisk(o opening, t localTail) (likeness, error) {
-	found, _, err := t.compare(func(at tiers.Offset) (h batch.Header, err error) {
-		o.outside(func() { h, err = o.deps.leaderBatch(o.ctx, s.id, local.Range{From: at, To: noLimit}) })
-		if errors.Is(err, errSilentReplica) {
-			err = nil
-		}
-		return h, err
-	})
-	return found, err
+	return nil
 }

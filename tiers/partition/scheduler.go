@@ -30,6 +30,7 @@ type Scheduler interface {
 //	policy.ask      a policy will run on a snapshot of the partition
 //	consolidate.read  records are to be read from the WAL
 //	rebuild.start   a sealed log is to be rebuilt; nothing has changed yet
+//	rollback.compare  a follower's log is to be compared with the other copies
 //	prune.computed  a prune bound was chosen and is not committed yet
 //	clean.pass      a compaction pass is to run; clean.explain is a dry run, and clean.merge a merge
 type Point = jobs.Point

@@ -144,6 +144,9 @@ func (s *state) leadSealed(o opening, keep bool) error {
 	if err != nil {
 		return err
 	}
+	if keep && s.comparer.pending() { // it was kept for a recovery, but is no longer beyond the WAL
+		return tiers.E(tiers.TimedOut, "", "", "the log has changed during its comparison after a rollback")
+	}
 	skip := known > s.wal.status.End
 	if skip {
 		s.wal.status = wal.Status{Start: known, End: known, Published: known}

@@ -64,13 +64,15 @@ type state struct {
 	excisions excisionState                           // the content of the erasure-checkpoint file
 	setAside  func(save func(dir string) error) error // Deps.SetAside
 	continued continuationState
+	givenUp   []local.Range // the accepted losses in the local log when it opened
 
 	// Followers only.
 	leaderHighWatermark tiers.Offset
 	matched             tiers.Offset // the leader is known to have the same records below it, as durably as required
 	blank               bool         // the log is empty and must get its starting state from the leader
 	doubt               doubt
-	silentAnswers       int // see maxSilentAnswers
+	lastBatch           string // see Position.LastBatch
+	silentAnswers       int    // see maxSilentAnswers
 
 	// Background work.
 	activities

@@ -76,6 +76,8 @@ func (o *Owner) AcceptLoss(ctx context.Context) error {
 	if err := o.do(ctx, opAcceptLoss, func(s *state) { replicated = s.replicaMayRestore() }); err != nil {
 		return err
 	}
+	o.accepting.Add(1)
+	defer o.accepting.Add(-1)
 	return o.withRepairPass(func(p *repair.Pass) error {
 		if err := p.AcceptLoss(ctx, replicated); err != nil {
 			return err
@@ -107,7 +109,7 @@ func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 	retention := o.config.Load().Retention
 	return f(&repair.Pass{
 		Host: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache, NewID: o.deps.NewID,
-		Replicas: o.deps.otherDisks(o.id), Recovering: o.deps.recovering() && o.id.Leads(),
+		Replicas: o.repairDeps().otherDisks(o.id), Recovering: o.deps.recovering() && o.id.Leads(),
 		Held: retention.LegalHold || retention.Suspended,
 	})
 }
@@ -118,7 +120,7 @@ type repairHost struct{ *Owner }
 func (o repairHost) Admit(v *view.View) error { return o.admit(opVerify, v, tiers.NoEpoch) }
 
 func (o repairHost) RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error {
-	return o.deps.recordLoss(ctx, o.id, v.Lineage, v.Compacted, lost...)
+	return o.repairDeps().recordLoss(ctx, o.id, v.Lineage, v.Compacted, lost...)
 }
 
 func (o repairHost) Removals(ctx context.Context, v *view.View) (out repair.Removals, err error) {

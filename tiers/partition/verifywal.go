@@ -35,7 +35,7 @@ func (o *Owner) withWALDamage(damage []Damage) []Damage {
 }
 
 func (o *Owner) walCopies() repair.ReplicaCopies {
-	return repair.ReplicaCopies{Replicas: o.deps.otherDisks(o.id), Epoch: o.id.Seal.Epoch}
+	return repair.ReplicaCopies{Replicas: o.repairDeps().otherDisks(o.id), Epoch: o.id.Seal.Epoch}
 }
 
 // errCopyUnread reports that a replica that may have the records of a WAL object failed to answer.

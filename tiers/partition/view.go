@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -44,8 +45,11 @@ type View struct {
 	lagged    bool           // remote storage is enabled, even if uploads are paused
 	blank     bool           // see state.blank
 	doubt     doubt
-	followed  int64 // see continuationState.Followed
-	compared  int64 // see continuationState.Compared
+	followed  int64         // see continuationState.Followed
+	lastBatch string        // see Position.LastBatch
+	givenUp   []local.Range // see state.givenUp
+	late      plan.LateVerdict
+	certain   bool // see state.certainRollback
 	lag       Lag
 }
 
@@ -106,9 +110,11 @@ func (s *state) onView() *View {
 		log.OutdatedEnd, log.Gaps = s.outdatedFor(log)
 		log.Settled = s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
-		v.doubt, v.followed, v.compared = s.doubt, s.continued.Followed, s.continued.Compared
+		v.doubt, v.followed, v.lastBatch = s.doubt, s.continued.Followed, s.lastBatch
+		v.late, v.certain, v.givenUp = s.comparer.standing(), s.certainRollback(), s.givenUp
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
-		v.WAL = WALView{log.WALStart, s.wal.status.Bytes, cmp.Or(s.consolidator.failure(), s.pruner.failure())}
+		blocked := cmp.Or(s.comparer.failure(), s.consolidator.failure(), s.pruner.failure())
+		v.WAL = WALView{log.WALStart, s.wal.status.Bytes, blocked}
 		v.CompactionErr = s.cleaner.failure()
 		v.PolicyDue = s.cleaner.due(s)
 		v.lag, v.InSync, v.Held = s.onLag(v), s.isr.InSync(), s.retention.heldAbove(v.LogStart)
@@ -171,8 +177,8 @@ func (s *state) onPublished(v *View) {
 func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.log.Tokens == w.log.Tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
 		v.LocalLogEnd == w.LocalLogEnd && v.DurableEnd == w.DurableEnd && v.WAL == w.WAL && v.excisions == w.excisions &&
-		v.recopying == w.recopying && v.doubt == w.doubt && v.followed == w.followed && v.compared == w.compared &&
-		slices.Equal(v.electable, w.electable) &&
+		v.recopying == w.recopying && v.doubt == w.doubt && v.followed == w.followed && v.late == w.late &&
+		v.lastBatch == w.lastBatch && slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) && v.PolicyDue.Equal(w.PolicyDue) &&
 		v.log.Files == w.log.Files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.log.Tiered == w.log.Tiered && v.blank == w.blank && v.lag == w.lag && v.log.Index == w.log.Index &&
 		v.log.Compacted == w.log.Compacted && v.log.Equal(w.log.Authority) && slices.Equal(v.log.LocalLineage, w.log.LocalLineage)

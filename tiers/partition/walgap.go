@@ -82,7 +82,7 @@ func (o *Owner) copyFilledGap(ctx context.Context, gap local.Range, maxBytes int
 		return nil, errors.Join(errGapUndecided, err)
 	}
 	first, err := batch.Parse(page.Records)
-	if err != nil || first.BaseOffset > gap.From || first.Next() <= gap.From {
+	if err != nil || page.Unproven() || first.BaseOffset > gap.From || first.Next() <= gap.From {
 		return nil, errGapUndecided
 	}
 	if first.Count == 0 {

@@ -69,6 +69,8 @@
 //     prevails over a disk that has not seen its uploader (overrule.go).
 //   - R19: A replica that opens with an empty disk after a rebuild serves the log that the rebuild
 //     reported (lasting.go).
+//   - R20: Object-first records on a disk that may be from before a rollback are not served until
+//     they have been compared with the surviving copies (latelog.go).
 //
 // Retention stops at records that are only on disk, because any remote segments after them are
 // newer. It first checks only the oldest segment and the total size, so checking an idle partition

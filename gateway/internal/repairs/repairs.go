@@ -58,7 +58,7 @@ func New(n Node) *Service {
 }
 
 // ReadReplica implements partition.Deps.ReadReplica. A replica that is offline has nothing, so that it
-// cannot keep an operator from accepting a loss.
+// cannot keep an operator from accepting a loss. Its page is marked as Offline.
 func (s *Service) ReadReplica(
 	ctx context.Context, node tiers.NodeID, id partition.Identity, want local.Range,
 ) (partition.DiskPage, error) {
@@ -77,7 +77,7 @@ func (s *Service) ReadReplica(
 	case err == nil:
 		return page, nil
 	case kind == tiers.NotLeader || kind == tiers.StorageFailed:
-		return partition.DiskPage{}, nil
+		return partition.DiskPage{Offline: true}, nil
 	}
 	return page, tiers.E(tiers.Other, "", "", "read the replica on node %d, which may have the records: %w", node, err)
 }

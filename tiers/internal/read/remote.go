@@ -135,19 +135,26 @@ func (rd *Reader) OpenSegment(ctx context.Context, seg tiers.RemoteSegment) (Seg
 	return s, nil
 }
 
-// HeaderAt returns the header of the batch that has an offset in seg, or the zero value if there is none.
-func HeaderAt(
+// BatchStart returns the header of the batch that has an offset in seg, or all of a control batch. It returns nil if
+// there is none.
+func BatchStart(
 	ctx context.Context, cache *remote.Cache, place string, seg tiers.RemoteSegment, at tiers.Offset,
-) (batch.Header, error) {
+) ([]byte, error) {
 	meta, err := cache.Meta(ctx, seg)
 	if err != nil {
-		return batch.Header{}, err
+		return nil, err
 	}
-	_, h, ok, err := Segment{cache: cache, seg: seg, meta: meta, place: place}.find(ctx, at)
+	s := Segment{cache: cache, seg: seg, meta: meta, place: place}
+	pos, h, ok, err := s.find(ctx, at)
 	if err != nil || !ok || h.BaseOffset > at {
-		return batch.Header{}, err
+		return nil, err
 	}
-	return h, nil
+	size := int64(batch.HeaderSize)
+	if h.Control() {
+		size = min(h.Size(), seg.Size-pos)
+	}
+	start := make([]byte, size)
+	return start, s.fill(ctx, start, pos)
 }
 
 // failed maps a bucket error to a client-facing kind. A caller's timeout is not a bucket failure:

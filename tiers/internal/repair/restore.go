@@ -71,7 +71,7 @@ func copyOn(disk Source, v *view.View, offsets local.Range, epochs tiers.Lineage
 }
 
 // OnDisk reports whether the local log of v has exactly the content that was uploaded for row. Unless whole is
-// set, the log lacks some of its offsets or cannot be read, and so may only seem to differ.
+// set, the log lacks some of its records or cannot be read, and so may only seem to differ.
 func OnDisk(ctx context.Context, v *view.View, row tiers.RemoteSegment) (same, whole bool) {
 	offsets := local.Range{From: row.Base, To: row.End}
 	if got, err := copyOn(Disk(v), v, offsets, row.Epochs).salvage(ctx, nil); err == nil && got.equals(row) {
@@ -80,7 +80,7 @@ func OnDisk(ctx context.Context, v *view.View, row tiers.RemoteSegment) (same, w
 	dense := absent(v, offsets, Disk(v))
 	dense.lineage = row.Epochs
 	got, err := dense.salvage(ctx, nil)
-	return false, err == nil && got.count() == 0
+	return false, err == nil && got.count() == 0 && !got.thinned
 }
 
 // equals reports whether the output is the content that was uploaded for row.

@@ -54,10 +54,14 @@ func localRecords(f *view.Files, o tiers.Offset, lineage tiers.Lineage) segmentR
 type salvaged struct {
 	lost    []local.Range
 	changed bool               // the output differs from the input
+	thinned bool               // an intact batch lacks records
 	aborted []local.AbortedTxn // whose markers came from other copies
 	size    int64              // of the output
 	crc     uint32
 }
+
+// LacksRecords reports whether compaction or a loss has left a batch with fewer records than offsets.
+func LacksRecords(h batch.Header) bool { return tiers.Offset(h.Count) < h.Next()-h.BaseOffset }
 
 // count returns the number of lost offsets.
 func (s salvaged) count() (n tiers.Offset) {
@@ -83,6 +87,7 @@ func (r segmentRecords) salvage(ctx context.Context, write func([]byte) error) (
 			batch.Stamp(b, h.BaseOffset, e)
 			out.changed = true
 		}
+		out.thinned = out.thinned || LacksRecords(h)
 		if next = h.Next(); h.Transactional() {
 			writers[h.ProducerID] = h
 		}

@@ -28,7 +28,25 @@ type Page struct {
 	Aborted   []local.AbortedTxn // includes the transactions whose markers are in Records
 	Segment   local.Range        // the segment that was read, or zero if the copy has nothing in the range
 	Producers []byte             // for an empty range: the producer snapshot at its offset, if known
+
+	LogEnd  tiers.Offset `json:",omitempty"` // of a disk, or 0 if it is unknown
+	Doubt   Doubt        `json:",omitempty"`
+	Offline bool         `json:"-"` // the page is empty because the replica's node or log is offline
 }
+
+// Doubt qualifies a page from a disk that may be from before a rollback.
+type Doubt string
+
+// The doubts about a disk whose comparison with the other copies has not ended.
+const (
+	NoDoubt     Doubt = ""
+	OnlyIndexed Doubt = "indexed"   // the WAL's index agrees with it
+	Unrefuted   Doubt = "unrefuted" // nothing proves it, and no running replica has other records
+	Uncompared  Doubt = "uncompared"
+)
+
+// Unproven reports whether nothing shows that the records belong to the log.
+func (g Page) Unproven() bool { return g.Doubt != NoDoubt && g.Doubt != OnlyIndexed }
 
 // Source reads one copy of the log. An error means that it is unknown what the copy has.
 type Source func(ctx context.Context, want local.Range) (Page, error)
@@ -36,6 +54,7 @@ type Source func(ctx context.Context, want local.Range) (Page, error)
 // Disk returns the local log of v as a Source. The caller must hold the files of v.
 func Disk(v *view.View) Source {
 	return func(_ context.Context, want local.Range) (out Page, err error) {
+		out.LogEnd = v.LocalLogEnd
 		from, end := max(want.From, v.Files.Start()), min(want.To, v.LocalLogEnd)
 		if want.From == want.To && from == end {
 			out.Producers, _ = v.Files.Producers(end) // another copy may have it

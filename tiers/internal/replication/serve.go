@@ -16,6 +16,7 @@ type Request struct {
 	CurrentEpoch tiers.LeaderEpoch // required
 	FetchedEpoch tiers.LeaderEpoch // of the follower's record before From (T1), or NoEpoch
 	Erasure      int64             // Position.Erasure
+	LastBatch    string            // Position.LastBatch
 	MaxBytes     int
 	MinOne       bool
 	Unsynced     bool               // the follower accepts records that the leader is still syncing
@@ -61,9 +62,10 @@ func Replicated(s seal.State, o tiers.Offset) tiers.Offset {
 }
 
 // Serve serves r from the records of v below end, without checking that v is still current. level is the
-// excision level of a new copy. If discard is set, the response makes the follower discard its log.
+// excision level of a new copy. If discard is set, the response makes the follower discard its log. differs means that
+// v has other records than r.LastBatch, which matters only where the leader epochs agree.
 func Serve(
-	rd *read.Reader, v *view.View, r Request, end tiers.Offset, level int64, discard bool,
+	rd *read.Reader, v *view.View, r Request, end tiers.Offset, level int64, discard, differs bool,
 ) (res read.Result, beyond *Beyond, err error) {
 	res.View = v
 	if rd.Seal.Sealed() && rd.Seal.Validates(v.LogStart, r.From, r.FetchedEpoch) {
@@ -72,6 +74,9 @@ func Serve(
 	req := plan.FetchAsk{Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: r.FetchedEpoch, Replica: true}
 	p, err := plan.Fetch(read.Facts(v), req)
 	end = Replicated(rd.Seal, min(end, p.End))
+	if differs && err == nil && p.Source != plan.Diverging && p.Source != plan.Moved {
+		err = tiers.E(tiers.OffsetOutOfRange, "", "", "node %d has other records in the same leader epoch", r.Node)
+	}
 	if discard {
 		err = tiers.E(tiers.OffsetOutOfRange, "", "", "node %d must discard its log and copy the leader's, because it missed a compaction and could restore deleted keys", r.Node)
 	}

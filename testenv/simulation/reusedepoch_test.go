@@ -1,0 +1,80 @@
+package simulation
+
+// A database that fails over loses an election, and assigns its epoch again. No stamp shows that.
+
+import (
+	"testing"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/seal"
+)
+
+// reuseEpoch leaves late down with "discarded" at offset 1, where the others have these values in the same epoch.
+func (w *world) reuseEpoch(late, b, c *machine, values ...string) *partition {
+	p := w.createOn("t", nil, b, c, late)
+	w.produce(p, "first")
+	w.sleep(lease) // for the replicas
+	older, epoch := w.stores().clone(), p.row().Epoch+10
+	w.electUpTo(p, epoch, b, c)
+	w.produce(p, "discarded")
+	w.rollBackAllBut(late, older)
+	w.restoreDatabase(older.database)
+	w.startNodes(b, c)
+	w.awaitInSync(p, b, c)
+	w.electUpTo(p, epoch, b, c)
+	w.produce(p, values...)
+	return p
+}
+
+func (w *world) requireNoCertainRollback(m *machine) {
+	_, certain := m.broker().Cluster().Rollbacks()
+	w.equal(certain, 0)
+}
+
+func TestLeaderRefutesAFollowerInAReusedEpoch(t *testing.T) {
+	for _, values := range [][]string{{"continued"}, {"continued", "further"}} {
+		directed(t, func(w *world, late, b, c *machine) {
+			p := w.reuseEpoch(late, b, c, values...)
+			w.startNodes(late)
+			w.requireNoCertainRollback(late)
+			w.wantSetAside(late, "discarded")
+			w.elect(p, late)
+			w.wantRecords(p, atOffsets(0, "first"), atOffsets(1, values...))
+		})
+	}
+}
+
+// The newest leader decides, so the others yield although their stamps show nothing.
+func TestFollowersYieldToALateLeaderInAReusedEpoch(t *testing.T) {
+	directed(t, func(w *world, late, b, c *machine) {
+		p := w.reuseEpoch(late, b, c, "continued", "further")
+		w.failOver(p, late, b, c)
+		w.startNodes(b, c)
+		w.await("the condition", func() bool { return b.shows("logs-set-aside") })
+		w.elect(p, b)
+		w.wantValues(p, "first", "discarded")
+	})
+}
+
+func TestBucketRefutesALateLeaderInAReusedEpoch(t *testing.T) {
+	directed(t, func(w *world, late, b, c *machine) {
+		p := w.reuseEpoch(late, b, c, "continued")
+		w.uploadAll(p, 2)
+		w.failOver(p, late, b, c)
+		w.requireNoCertainRollback(late)
+		w.wantValues(p, "first", "continued")
+		w.wantSetAside(late, "discarded")
+	})
+}
+
+func TestSealedLogRefutesAReplicaInAReusedEpoch(t *testing.T) {
+	directed(t, func(w *world, late, b, c *machine) {
+		p := w.reuseEpoch(late, b, c, "continued")
+		w.must(b.broker().Switch(w.ctx, "t", broker.SwitchOptions{AllowOfflineReplicas: true}))
+		w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
+		w.startNodes(late)
+		w.requireNoCertainRollback(late)
+		w.wantRecordsOn(late, p, atOffsets(0, "first", "continued"))
+		w.wantSetAside(late, "discarded")
+	})
+}

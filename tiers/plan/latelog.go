@@ -1,0 +1,83 @@
+package plan
+
+// After a rollback of the control database and the bucket that nobody has noticed, an object-first log assigns offsets
+// again in the same leader epoch. No lineage can then show that a disk from before the rollback has other records, so
+// its last batches are compared with the copies that have survived (R20).
+
+// Likeness is the result of comparing the end of a local log with another copy.
+type Likeness uint8
+
+// The results of a comparison.
+const (
+	Undecided      Likeness = iota
+	SimilarRecords          // only the WAL's index is left, and has the same size and timestamp
+	SameRecords
+	OtherRecords
+)
+
+// LateLog is the evidence about the object-first records of a disk that may be from before a rollback.
+type LateLog struct {
+	Bucket Likeness // of its batches, or of the checksums and index entries of its lost objects
+	Disks  Likeness // of the other replicas whose own logs have better proof
+
+	// Unread means that the bucket has failed, or has not been read yet.
+	Unread bool
+	// Lost means that the bucket has a lost object or a gap among the offsets that nothing has proven. If compaction has
+	// removed their records instead, no reader gets them from a disk.
+	Lost bool
+	// Unanswered means that a running replica has not answered, or has not been asked yet.
+	Unanswered bool
+	// Offline means that another replica's node or log is offline.
+	Offline bool
+	// Certain means that the node's stamps prove the rollback. Otherwise any power failure could look the same.
+	Certain bool
+	// Ahead means that the log goes beyond the WAL, which has not assigned those offsets again.
+	Ahead bool
+	// Leads means that this replica is the elected leader.
+	Leads bool
+	// Forced means that a recovery or an accepted loss has decided to continue with the disks that are online.
+	Forced bool
+}
+
+// LateVerdict is the decision about a LateLog. Only KeepLog and SetLogAside are final. Until then, the log is neither
+// served nor extended.
+type LateVerdict uint8
+
+// The decisions about a late log.
+const (
+	KeepLog      LateVerdict = iota
+	SetLogAside              // and copy the records that have continued
+	AwaitBucket              // read the bucket, and judge again
+	ConfirmLog               // ask the running replicas, and judge again; meanwhile they may rely on the log
+	AwaitAnswers             // the same, but the log proves nothing and must not be copied
+	AwaitOffline             // only an accepted loss may use the log before the offline replicas have answered
+	AwaitRecover             // only a recovery may use the log
+)
+
+// Verdict decides about the log. One that may be the last copy stays if no replica has other records, unless the
+// rollback is certain. It then needs proof.
+func (l LateLog) Verdict() LateVerdict {
+	switch {
+	case l.Unread:
+		return AwaitBucket
+	case l.Bucket == SameRecords:
+		return KeepLog
+	case l.Bucket == OtherRecords, l.Disks == OtherRecords:
+		return SetLogAside
+	case l.Disks == SameRecords, !l.Lost && !l.Certain:
+		return KeepLog
+	case l.Unanswered && l.Bucket == SimilarRecords:
+		return ConfirmLog
+	case l.Unanswered:
+		return AwaitAnswers
+	case l.Bucket == SimilarRecords:
+		return KeepLog
+	case !l.Certain && l.Offline && !l.Forced:
+		return AwaitOffline
+	case !l.Certain, l.Ahead && l.Leads && l.Forced:
+		return KeepLog
+	case l.Ahead:
+		return AwaitRecover
+	}
+	return SetLogAside
+}

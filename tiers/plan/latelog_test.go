@@ -1,0 +1,38 @@
+package plan
+
+import "testing"
+
+func TestLateLogVerdicts(t *testing.T) {
+	for name, c := range map[string]struct {
+		log  LateLog
+		want LateVerdict
+	}{
+		"the bucket has failed": {LateLog{Unread: true}, AwaitBucket},
+		"the bucket proves it":  {LateLog{Bucket: SameRecords, Certain: true, Unanswered: true}, KeepLog},
+		"the bucket refutes it": {LateLog{Bucket: OtherRecords, Unanswered: true, Forced: true}, SetLogAside},
+		"a disk proves it":      {LateLog{Lost: true, Disks: SameRecords, Certain: true}, KeepLog},
+		"a disk refutes it":     {LateLog{Lost: true, Disks: OtherRecords, Forced: true}, SetLogAside},
+		"it is compacted away":  {LateLog{Unanswered: true}, KeepLog},
+
+		"the index, before the disks": {LateLog{Lost: true, Bucket: SimilarRecords, Unanswered: true}, ConfirmLog},
+		"the index, against a disk":   {LateLog{Lost: true, Bucket: SimilarRecords, Disks: OtherRecords}, SetLogAside},
+		"the index alone":             {LateLog{Lost: true, Bucket: SimilarRecords, Certain: true, Offline: true}, KeepLog},
+
+		"a last copy":             {LateLog{Lost: true}, KeepLog},
+		"a replica is silent":     {LateLog{Lost: true, Unanswered: true, Forced: true}, AwaitAnswers},
+		"a replica is offline":    {LateLog{Lost: true, Offline: true, Leads: true}, AwaitOffline},
+		"the operator goes ahead": {LateLog{Lost: true, Offline: true, Forced: true}, KeepLog},
+
+		"certain, without proof":   {LateLog{Certain: true, Offline: true, Leads: true, Forced: true}, SetLogAside},
+		"certain, and ahead":       {LateLog{Certain: true, Ahead: true, Leads: true}, AwaitRecover},
+		"a follower in a recovery": {LateLog{Certain: true, Ahead: true, Forced: true}, AwaitRecover},
+		"the leader of a recovery": {LateLog{Certain: true, Ahead: true, Leads: true, Forced: true}, KeepLog},
+		"its follower is silent": {
+			LateLog{Certain: true, Ahead: true, Leads: true, Forced: true, Unanswered: true}, AwaitAnswers,
+		},
+	} {
+		if got := c.log.Verdict(); got != c.want {
+			t.Errorf("%s: got verdict %d, want %d", name, got, c.want)
+		}
+	}
+}
