@@ -494,3 +494,41 @@ func TestGapAfterAFollowersRecordsAbortsTheirTransactions(t *testing.T) {
 		c.equal(keys[80], "")
 	})
 }
+
+// The followers are in sync according to the database, and one takes over before it has copied the newer records.
+func TestLateLeaderSetsAsideWhatItsSuccessorLacks(t *testing.T) {
+	directed(t, func(w *world, late, b, c *machine) {
+		p := w.createOn("t", nil, late, b, c)
+		w.produce(p, "first")
+		w.sleep(lease) // for the replicas
+		older := w.stores().clone()
+		w.produce(p, "the only copy")
+		w.sleep(lease) // for the stamps
+		w.rollBackAllBut(late, older)
+		heal := all(w.net.Cut(late.name, b.name), w.net.Cut(late.name, c.name))
+		w.startNodes(late, b, c)
+		w.must(w.storeElection(p, late, true))
+		w.awaitLeader(p)
+		w.must(w.storeElection(p, b, true))
+		w.awaitLeader(p)
+		heal()
+		w.wantSetAside(late, "the only copy")
+	})
+}
+
+func TestFollowerBeyondTheWALStaysOutOfElections(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.leaveAhead(a, b, c, numbered("v", 5))
+		w.startNodes(b, c)
+		w.awaitInSync(p, b, c)
+		w.startNodes(a)
+		w.retry("the advice", func() error {
+			conditions, _ := a.conditions()
+			return containing(conditions, "run `strandline recover` on this machine")
+		})
+		w.sleep(2 * lease)
+		w.awaitInSync(p, b, c)
+		w.produce(p, "later")
+		w.awaitInSync(p, a, b, c)
+	})
+}

@@ -39,6 +39,8 @@ func TestUnprovenLeaderAwaitsAnOfflineReplica(t *testing.T) {
 			p := w.createOn("wal", settings{"diskless.enable": "true"}, a, b)
 			w.loseSegmentInPowerFailure(p, b)
 			w.startNodes(b, c)
+			w.awaitEqual("the end of the lease", func() any { return p.row().Leader != a.nodeID() }, true)
+			w.must(w.storeElection(p, b, true))
 			w.retry("the advice", func() error {
 				return containing(b.admin().Reopen(w.ctx, "wal", 0, false), "node 1 may have other records", "--accept-loss")
 			})

@@ -199,7 +199,7 @@ func (l *Log) saveFrom(o tiers.Offset, dir string, nameOf func(base tiers.Offset
 		if err != nil {
 			return err
 		}
-		l.o.Log.Warn("saved a copy of a segment before truncating the log; delete the file once the replica is in sync",
+		l.o.Log.Warn("saved a copy of a segment before truncating the log; delete the file once you do not need its records",
 			"file", name)
 	}
 	return l.fs.SyncDir(dir)

@@ -51,6 +51,9 @@ type continuationState struct {
 	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible whose verdict is final
 	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that noteFollowed has recorded
 	Classic  int64 `json:"classic,omitempty"`  // the last Rollbacks.Possible that applyPrecaution has handled
+	// Before is where a classic log ended when it became the leader's after a certain rollback. The other replicas count
+	// as in sync without those records, so one of them can take over before it has copied them.
+	Before tiers.Offset `json:"before,omitempty"`
 	// Unproven is the log end at which checkClassicEnd could not decide. Later batches are copies of the bucket's.
 	Unproven tiers.Offset `json:"unproven,omitempty"`
 }

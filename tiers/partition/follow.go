@@ -41,6 +41,8 @@ func (o *Owner) Position() (Position, error) {
 		return Position{}, tiers.E(tiers.Other, "follow", o.place, "%w", v.Err)
 	case o.id.Leads():
 		return Position{}, tiers.E(tiers.Conflict, "follow", o.place, "this node cannot fetch as a follower because it leads the partition in epoch %d", v.Epoch)
+	case v.cannotLead: // a fetch would take it into the ISR, and an election would then take the partition offline
+		return Position{}, tiers.E(tiers.Conflict, "follow", o.place, "the local log may be from before a rollback")
 	}
 	p := Position{
 		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.log.LocalLineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
@@ -179,6 +181,9 @@ func (s *state) moved(op string, sent Position) error {
 // election. Their offsets are then reused, so reads of the old records fail (T7, H12).
 func (s *state) onCut(to tiers.Offset) error {
 	was := s.committed
+	if err := s.saveBeforeCut(to); err != nil {
+		return s.diskFailed("set records aside", err)
+	}
 	if err := s.local.TruncateTo(to); err != nil {
 		return s.diskFailed("truncate", err)
 	}

@@ -170,6 +170,7 @@ func (s *state) reconcile(o opening) error {
 		err := s.lead(o)
 		s.timestamps.trustFrom(s.authority().End)
 		if err == nil && uncompared { // a log that is too new to lead must still be compared as a follower
+			s.continued.Before = s.local.LogEnd()
 			err = s.noteFollowed(o.deps.Rollbacks.Certain)
 		}
 		return err

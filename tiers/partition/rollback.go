@@ -54,6 +54,20 @@ func (s *state) noteFollowed(rollback int64) error {
 	return s.local.SetContinuationCheckpoint(s.continued)
 }
 
+// saveBeforeCut keeps a copy of the records from before a rollback that a truncation is about to remove.
+func (s *state) saveBeforeCut(to tiers.Offset) error {
+	if to >= min(s.continued.Before, s.local.LogEnd()) {
+		return nil
+	}
+	s.log.Error("setting aside records that the leader has lost in a rollback; the saved files may have their only copy",
+		"from_offset", to, "end_offset", s.local.LogEnd())
+	if err := s.saveFrom(max(to, s.local.LocalLogStart())); err != nil {
+		return err
+	}
+	s.continued.Before = to
+	return nil // a stale checkpoint only causes another copy
+}
+
 // doubtLog makes an opening follower compare its records with the leader's before it fetches any.
 func (s *state) doubtLog(o opening) error {
 	if s.local.LogEnd() <= max(s.local.LocalLogStart(), s.id.LogStart) {

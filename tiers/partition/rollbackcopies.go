@@ -34,8 +34,8 @@ type bucketCopy struct {
 	rows func() (*remoteindex.Index, error)
 	// summed has the lost segments whose checksums have decided nothing, so that a retry does not read them again.
 	summed map[tiers.SegmentID]bool
-	// mayBeOlder means that the bucket may be a backup from before a redaction, which the settings then lack too. A classic
-	// follower can have fetched the result, and has no trace of the rewrite.
+	// mayBeOlder means that the bucket and the settings may be from a backup that predates a redaction. A classic follower
+	// that has fetched the redacted batch has no trace of the rewrite.
 	mayBeOlder bool
 }
 

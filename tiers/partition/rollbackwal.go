@@ -6,6 +6,7 @@ package partition
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
@@ -18,12 +19,13 @@ import (
 // comparer repeats the comparison of a follower's log until its verdict is final.
 type comparer struct {
 	retrying
-	rollbacks Rollbacks
-	verdict   plan.LateVerdict
-	summed    map[tiers.SegmentID]bool // see bucketCopy; the running job owns it
+	rollbacks  Rollbacks
+	recovering func() bool
+	verdict    plan.LateVerdict
+	summed     map[tiers.SegmentID]bool // see bucketCopy; the running job owns it
 }
 
-func (c *comparer) prepare(_ *state, d Deps) { c.rollbacks = d.Rollbacks }
+func (c *comparer) prepare(_ *state, d Deps) { c.rollbacks, c.recovering = d.Rollbacks, d.Recovering }
 
 func (c *comparer) standing() plan.LateVerdict { return c.verdict }
 
@@ -49,6 +51,18 @@ func (c *comparer) plan(s *state) {
 
 // certainRollback reports whether the object-first records are not compared since a rollback that the stamps prove.
 func (s *state) certainRollback() bool { return s.continued.Compared < s.comparer.rollbacks.Certain }
+
+var errAheadOfWAL = errors.New("this replica has records that the write-ahead log has lost in a rollback, and " +
+	"the next write reuses their offsets: to keep them, stop all nodes and run `strandline recover` on this machine")
+
+// aheadError reports a follower's log that is beyond the WAL, unless a recovery is about to continue after it.
+func (s *state) aheadError() error {
+	recovering := s.comparer.recovering != nil && s.comparer.recovering()
+	if !s.continued.Ahead || !s.sealed() || s.id.Leads() || s.id.Leader < 0 || recovering {
+		return nil
+	}
+	return errAheadOfWAL
+}
 
 func final(v plan.LateVerdict) bool { return v == plan.KeepLog || v == plan.SetLogAside }
 
