@@ -21,29 +21,27 @@ type Point struct {
 type jobKind uint8
 
 const (
-	copyJobs    jobKind = iota // upload or read whole segments; limited by the pool's size
-	removeJobs                 // delete or verify objects
-	raiseJobs                  // store log start offsets; concurrent jobs share a bucket request
-	rowJobs                    // read or update rows in the control database
-	pollJobs                   // read records for polls
-	commitJobs                 // commit offsets; concurrent jobs share a transaction
-	policyJobs                 // load and evaluate policies
-	walJobs                    // read the WAL or rebuild a sealed log
-	compareJobs                // compare a log with the other replicas, which may not answer
-	cleanJobs                  // compact logs; they wait in the Cleaner
+	copyJobs   jobKind = iota // upload or read whole segments; limited by the pool's size
+	removeJobs                // delete or verify objects
+	raiseJobs                 // store log start offsets; concurrent jobs share a bucket request
+	rowJobs                   // read or update rows in the control database
+	pollJobs                  // read records for polls
+	commitJobs                // commit offsets; concurrent jobs share a transaction
+	policyJobs                // load and evaluate policies
+	walJobs                   // read the WAL or rebuild a sealed log
+	cleanJobs                 // compact logs; they wait in the Cleaner
 	jobKinds
 )
 
 // Worker counts for the job kinds that have a fixed limit.
 const (
-	removeWorkers  = 4
-	raiseWorkers   = 256
-	rowWorkers     = 8
-	pollWorkers    = 128
-	commitWorkers  = 64
-	walWorkers     = 16
-	policyWorkers  = 16
-	compareWorkers = 16
+	removeWorkers = 4
+	raiseWorkers  = 256
+	rowWorkers    = 8
+	pollWorkers   = 128
+	commitWorkers = 64
+	walWorkers    = 16
+	policyWorkers = 16
 
 	// policyOfTopic limits policy jobs per topic. Few policies run at once, in FIFO order, so one
 	// topic's slow jobs would otherwise make others time out.
@@ -57,7 +55,7 @@ func kindOf(p Point) jobKind {
 		return copyJobs
 	case "remove.mark", "remove.drop", "remove.row", "free.look":
 		return removeJobs
-	case "start.raise", "prune.computed":
+	case "start.raise", "prune.computed", "rollback.compare": // the last two can wait for other replicas
 		return raiseJobs
 	case "poll.read":
 		return pollJobs
@@ -67,8 +65,6 @@ func kindOf(p Point) jobKind {
 		return walJobs
 	case "clean.pass", "clean.explain", "clean.merge":
 		return cleanJobs
-	case "rollback.compare":
-		return compareJobs
 	case "policy.ask":
 		return policyJobs
 	}
@@ -118,7 +114,6 @@ func NewPool(size int) *Pool {
 	p.kinds[pollJobs].size = pollWorkers
 	p.kinds[commitJobs].size = commitWorkers
 	p.kinds[walJobs].size = walWorkers
-	p.kinds[compareJobs].size = compareWorkers
 	p.kinds[policyJobs] = workers{size: policyWorkers, ofTopic: policyOfTopic, of: map[string]int{}}
 	return p
 }
