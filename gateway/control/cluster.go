@@ -32,6 +32,26 @@ type ClusterStore interface {
 	Changed() <-chan struct{}
 }
 
+// EpochSkipper is the optional capability of a ClusterStore that can lose commits.
+type EpochSkipper interface {
+	// SkipEpochs is SwapCluster with notify, and applies the function SkipEpochs to all topics in the same transaction.
+	SkipEpochs(ctx context.Context, old ClusterRecord, body []byte, gap tiers.LeaderEpoch) (swapped bool, err error)
+}
+
+// maxSkippedEpoch leaves half of all leader epochs to elections.
+const maxSkippedEpoch = 1 << 30
+
+// SkipEpochs adds gap to the leader epochs of topics, and returns State.NextEpoch, given its current value next.
+func SkipEpochs(topics []Topic, next, gap tiers.LeaderEpoch) tiers.LeaderEpoch {
+	skip := func(e tiers.LeaderEpoch) tiers.LeaderEpoch { return e + min(gap, max(maxSkippedEpoch-e, 0)) }
+	for _, t := range topics {
+		for i, p := range t.Partitions {
+			t.Partitions[i].Epoch = skip(p.Epoch)
+		}
+	}
+	return skip(next)
+}
+
 // ClusterRecord is the shared record of node leases and controller state, as of one moment.
 type ClusterRecord struct {
 	Version int64

@@ -2,6 +2,7 @@ package controltest
 
 import (
 	"errors"
+	"math"
 	"reflect"
 	"testing"
 
@@ -12,7 +13,9 @@ import (
 // RunCluster runs the suite of control.ClusterStore.
 func RunCluster(t *testing.T, e Engine) {
 	t.Helper()
-	for name, test := range map[string]func(*bench){"Record": testClusterRecord, "EditReplicas": testEditReplicas, "AsOf": testAsOf} {
+	for name, test := range map[string]func(*bench){
+		"Record": testClusterRecord, "EditReplicas": testEditReplicas, "AsOf": testAsOf, "SkipEpochs": testSkipEpochs,
+	} {
 		t.Run(name, func(t *testing.T) { test(open(t, e)) })
 	}
 }
@@ -83,4 +86,36 @@ func testAsOf(b *bench) {
 			b.t.Errorf("delete: %v; purge: %v", deleted, purged)
 		}
 	})
+}
+
+func testSkipEpochs(b *bench) {
+	skipper, ok := b.Store.(control.EpochSkipper)
+	if !ok {
+		b.t.Skip("the store is no control.EpochSkipper")
+	}
+	store, topic := b.Store.(control.ClusterStore), b.topic("t", 2)
+	old, err := store.ReadCluster(b.ctx)
+	b.must(err)
+	skip := func(body string, gap tiers.LeaderEpoch, want bool) {
+		if swapped, err := skipper.SkipEpochs(b.ctx, old, []byte(body), gap); err != nil || swapped != want {
+			b.t.Fatalf("%s swap: %v, %v", body, swapped, err)
+		}
+	}
+	skip("first", 100, true)
+	b.unchanged("a gap with an outdated record", func() { skip("stale", 100, false) })
+	changes, err := b.Changes(b.ctx, topic.Rev)
+	b.must(err)
+	topic.Rev, topic.Partitions[0].Epoch, topic.Partitions[1].Epoch = topic.Rev+1, 100, 100
+	if want := []control.Change{{Rev: topic.Rev, Topic: topic}}; !reflect.DeepEqual(changes, want) {
+		b.t.Fatalf("changes %+v, want %+v", changes, want)
+	}
+	later := b.topic("later", 1)
+	old, err = store.ReadCluster(b.ctx)
+	if err != nil || string(old.Body) != "first" || later.Partitions[0].Epoch != 100 {
+		b.t.Fatalf("the record is %q (%v), and a new topic has %+v", old.Body, err, later.Partitions)
+	}
+	skip("second", math.MaxInt32, true)
+	if got := b.topics()[0].Partitions[0].Epoch; got != 1<<30 {
+		b.t.Fatalf("the largest gap leads to epoch %d", got)
+	}
 }

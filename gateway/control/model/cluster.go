@@ -10,7 +10,10 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-var _ control.ClusterStore = (*Store)(nil)
+var (
+	_ control.ClusterStore = (*Store)(nil)
+	_ control.EpochSkipper = (*Store)(nil)
+)
 
 // ReadCluster implements control.ClusterStore.
 func (s *Store) ReadCluster(ctx context.Context) (r control.ClusterRecord, err error) {
@@ -42,15 +45,41 @@ func (s *Store) EditReplicas(ctx context.Context, ses control.Session, ids []tie
 		if err := s.session(op, ses); err != nil {
 			return err
 		}
-		topics := slices.SortedFunc(maps.Values(s.topics), func(a, b control.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) })
-		topics = slices.DeleteFunc(topics, func(t control.Topic) bool { return ids != nil && !slices.Contains(ids, t.ID) })
-		err := control.EditReplicas(topics,
-			func(topics []control.Topic) error { return edit(s.record.Body, topics) },
-			func(t control.Topic, _ []control.Partition) error { s.changed(t); return nil })
+		err := s.editReplicas(ids, func(topics []control.Topic) error { return edit(s.record.Body, topics) })
 		rev = s.rev
 		return err
 	})
 	return rev, err
+}
+
+func (s *Store) editReplicas(ids []tiers.TopicID, edit func([]control.Topic) error) error {
+	byID := func(a, b control.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) }
+	topics := slices.SortedFunc(maps.Values(s.topics), byID)
+	topics = slices.DeleteFunc(topics, func(t control.Topic) bool { return ids != nil && !slices.Contains(ids, t.ID) })
+	return control.EditReplicas(topics, edit, func(t control.Topic, _ []control.Partition) error {
+		s.changed(t)
+		return nil
+	})
+}
+
+// SkipEpochs implements control.EpochSkipper.
+func (s *Store) SkipEpochs(
+	ctx context.Context, old control.ClusterRecord, body []byte, gap tiers.LeaderEpoch,
+) (swapped bool, err error) {
+	err = s.do(ctx, "skip leader epochs", func() error {
+		if swapped = old.Version == s.record.Version; !swapped {
+			return nil
+		}
+		s.record = control.ClusterRecord{Version: old.Version + 1, Body: bytes.Clone(body)}
+		return s.editReplicas(nil, func(topics []control.Topic) error {
+			s.epoch = control.SkipEpochs(topics, s.epoch, gap)
+			return nil
+		})
+	})
+	if swapped {
+		s.watchers.Broadcast()
+	}
+	return swapped, err
 }
 
 // Changed implements control.ClusterStore.

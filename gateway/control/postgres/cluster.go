@@ -15,7 +15,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/pause"
 )
 
-var _ control.ClusterStore = (*Store)(nil)
+var (
+	_ control.ClusterStore = (*Store)(nil)
+	_ control.EpochSkipper = (*Store)(nil)
+)
 
 // ReadCluster implements control.ClusterStore. It is repeated only once, in case the connection
 // broke while it was idle.
@@ -65,6 +68,13 @@ func (s *Store) leaseError(op string, err error) error {
 // EditReplicas implements control.ClusterStore.
 func (s *Store) EditReplicas(ctx context.Context, ses control.Session, ids []tiers.TopicID, edit func([]byte, []control.Topic) error) (control.Rev, error) {
 	return sqlstore.EditReplicas(ctx, &s.operations, ses, ids, edit)
+}
+
+// SkipEpochs implements control.EpochSkipper. It runs on the incarnation of old, which need not be trusted.
+func (s *Store) SkipEpochs(
+	ctx context.Context, old control.ClusterRecord, body []byte, gap tiers.LeaderEpoch,
+) (bool, error) {
+	return sqlstore.SkipEpochs(s.Inspect(ctx, old.Incarnation), &s.operations, old, body, gap)
 }
 
 // Changed implements control.ClusterStore.

@@ -52,9 +52,13 @@ func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error)
 		defer e.yielding.Release(shares)
 	}
 	var w *writer
+	idle := e.idle
+	if ctx.Value(inspectKey{}) != nil {
+		idle = e.inspector
+	}
 	select {
-	case w = <-e.idle:
-		defer func() { e.idle <- w }()
+	case w = <-idle:
+		defer func() { idle <- w }()
 	case <-ctx.Done():
 		return e.explain(op, ctx.Err())
 	}

@@ -79,8 +79,11 @@ func (t *tx) admit(writer string) (seq int64, err error) {
 		got, seq = r.Text(0), r.Int(1)
 		return nil
 	})
-	if err == nil && want != "" && got != want {
-		err = errUntrusted
+	switch {
+	case err != nil || want == "" || got == want:
+		return seq, err
+	case inspected != "": // that incarnation never returns, so a repetition would never end
+		return seq, tiers.E(tiers.TimedOut, "", "", "the database server restarted again during its verification")
 	}
-	return seq, err
+	return seq, errUntrusted
 }

@@ -75,8 +75,9 @@ type Store struct {
 	yielding       *semaphore.Weighted // limits the writes that yield to others
 	pool           *pgxpool.Pool
 	leases         *pgxpool.Pool // separate, so that lease renewals never wait for a connection
-	writers        [maxWriters]writer
+	writers        [maxWriters + 1]writer
 	idle           chan *writer
+	inspector      chan *writer // for an inspection, on whose result the other writers may be waiting
 	trusted        atomic.Pointer[incarnation]
 	changed        notify.Signal
 	segmentReads   chan *segmentRead
@@ -132,8 +133,12 @@ func connect(ctx context.Context, url string, o Options, prepare func(*Store, co
 	s.operations = sqlstore.New(engine{s}, sqlstore.Options{Now: o.Now, Rand: o.Rand, Place: s.place, Levels: levelMigrations()})
 	for i := range s.writers {
 		s.writers[i].id = uuid.NewString()
+	}
+	for i := range maxWriters {
 		s.idle <- &s.writers[i]
 	}
+	s.inspector = make(chan *writer, 1)
+	s.inspector <- &s.writers[maxWriters]
 	if err = s.chooseSchema(ctx, t); err == nil {
 		err = s.probeSessions(ctx)
 	}

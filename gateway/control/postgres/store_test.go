@@ -67,7 +67,7 @@ func TestFaults(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *pgsrv.Server){
 		"LostCommitResponse": lostCommitResponse, "ConcurrentNodes": concurrentNodes, "StalledLockHolder": stalledLockHolder,
 		"RestartAndRollback": restartAndRollback, "LongGroupID": longGroupID, "Rejections": rejections,
-		"MigrationUnderOldNodes": migrationUnderOldNodes,
+		"MigrationUnderOldNodes": migrationUnderOldNodes, "SkipWhileWritesWait": skipWhileWritesWait,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, pg) })
 	}
@@ -142,6 +142,26 @@ func restartAndRollback(t *testing.T, pg *pgsrv.Server) {
 	must(0, pg.Restore(ctx))
 	if !must(s.LostWrites(ctx, incarnation())) {
 		t.Error("the lost write was not detected")
+	}
+}
+
+// The writes that await the verification of an incarnation hold their writers.
+func skipWhileWritesWait(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx, s := t.Context(), open(t, pg.URL("skip"), Options{})
+	s.Trust("an earlier incarnation")
+	for range maxWriters {
+		<-s.idle
+	}
+	record := must(s.ReadCluster(ctx))
+	bounded, cancel := context.WithTimeout(ctx, 2*patience)
+	defer cancel()
+	if !must(s.SkipEpochs(bounded, record, []byte("verified"), 100)) {
+		t.Error("the record was not replaced")
+	}
+	record.Incarnation = "one that has ended"
+	if _, err := s.SkipEpochs(bounded, record, nil, 100); !strings.Contains(fmt.Sprint(err), "restarted again") {
+		t.Errorf("a gap in an ended incarnation returned %v", err)
 	}
 }
 

@@ -26,22 +26,69 @@ func EditReplicas(ctx context.Context, s *Store, ses control.Session, ids []tier
 		if _, err := tx.one(newest, nil, func(row Row) error { cluster = bytes.Clone(row.Bytes(0)); return nil }); err != nil {
 			return err
 		}
-		if rev, err = lastRev(tx); err != nil {
-			return err
-		}
-		return control.EditReplicas(topics, func(topics []control.Topic) error { return edit(cluster, topics) },
-			func(t control.Topic, changed []control.Partition) error {
-				for _, p := range changed {
-					if err := savePartition(tx, t.ID, p); err != nil {
-						return err
-					}
-				}
-				rev++ // counted here, so that the adapter can send all statements at once
-				t.Rev = rev
-				return errors.Join(setMeta(tx, keyRev, int64(rev)), storeRevision(tx, t))
-			})
+		rev, err = editReplicas(tx, topics, func(topics []control.Topic) error { return edit(cluster, topics) })
+		return err
 	})
 	return rev, err
+}
+
+// editReplicas stores the changes that edit makes to topics, and returns the last revision.
+func editReplicas(tx txn, topics []control.Topic, edit func([]control.Topic) error) (control.Rev, error) {
+	rev, err := lastRev(tx)
+	if err != nil {
+		return 0, err
+	}
+	err = control.EditReplicas(topics, edit, func(t control.Topic, changed []control.Partition) error {
+		for _, p := range changed {
+			if err := savePartition(tx, t.ID, p); err != nil {
+				return err
+			}
+		}
+		rev++ // counted here, so that the adapter can send all statements at once
+		t.Rev = rev
+		return errors.Join(setMeta(tx, keyRev, int64(rev)), storeRevision(tx, t))
+	})
+	return rev, err
+}
+
+var errRecordChanged = errors.New("the cluster record has changed")
+
+// SkipEpochs implements control.EpochSkipper.
+func SkipEpochs(
+	ctx context.Context, s *Store, old control.ClusterRecord, body []byte, gap tiers.LeaderEpoch,
+) (swapped bool, _ error) {
+	unchanged := func(found bool, err error) error {
+		if err == nil && !found {
+			return errRecordChanged
+		}
+		return err
+	}
+	err := s.write(ctx, "skip leader epochs", func(tx txn) error {
+		if err := unchanged(tx.exists("SELECT 1 FROM cluster WHERE version = $1", old.Version)); err != nil {
+			return err
+		}
+		topics, err := readTopics(tx, nil)
+		if err != nil {
+			return err
+		}
+		next, err := nextEpoch(tx)
+		if err != nil {
+			return err
+		}
+		_, err = editReplicas(tx, topics, func(topics []control.Topic) error {
+			return raiseEpoch(tx, control.SkipEpochs(topics, next, gap))
+		})
+		if err != nil {
+			return err
+		}
+		// This is last, because the other nodes cannot write the record until the commit.
+		const swap = "UPDATE cluster SET version = version + 1, body = $1 WHERE version = $2 RETURNING version"
+		return unchanged(tx.exists(swap, body, old.Version))
+	})
+	if errors.Is(err, errRecordChanged) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // maxTopicLookups is the number of topics above which one scan replaces the separate lookups.
