@@ -74,7 +74,7 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		}
 		return store(stamp, w)
 	}
-	disk.SetAside = n.setReplicaAside
+	disk.SetAside, disk.SetNewerAside = n.setReplicaAside, n.setNewerLogsAside
 	disk.Adopt = func(topics []control.Topic, outdated bool) error {
 		// From now on, the directories of unknown topics and unassigned partitions are deleted. These may predate a
 		// rebuild or a rollback.
@@ -99,8 +99,8 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 
 // setNewerLogsAside keeps the directories of partitions that were created or moved here after the state of the control
 // database, which the broker would delete. It covers the directories that have no cluster.Witness of that state.
-func (n *Node) setNewerLogsAside(ctx context.Context) error {
-	ids, err := recovery.LaterLogs(ctx, n.store, tiers.NodeID(n.c.NodeID), n.d.FS, n.c.DataDir)
+func (n *Node) setNewerLogsAside(ctx context.Context, skipped tiers.LeaderEpoch) error {
+	ids, err := recovery.LaterLogs(ctx, n.store, tiers.NodeID(n.c.NodeID), skipped, n.d.FS, n.c.DataDir)
 	for _, id := range ids {
 		dir := broker.PartitionDir(n.c.DataDir, id)
 		aside := dir + recovery.ReplacedSuffix + n.d.Now().UTC().Format("20060102T150405")

@@ -130,9 +130,6 @@ func (n *Node) joinCluster(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := n.setNewerLogsAside(ctx); err != nil {
-		return err
-	}
 	n.uncompared = n.member.Uncompared()
 	n.useFormatGate(n.member.Format())
 	n.d.Registry.MustRegister(n.member.Metrics())

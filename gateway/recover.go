@@ -159,7 +159,7 @@ func (r *recoverer) localDisk() (tiers.NodeID, *cluster.Disk) {
 	if r.c.DataDir == "" || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
-	return tiers.NodeID(id.Node), &cluster.Disk{ID: id.Disk, Stamp: id.Stamp}
+	return tiers.NodeID(id.Node), &cluster.Disk{ID: id.Disk, Stamp: id.Stamp, Witness: id.Witness}
 }
 
 func (r *recoverer) openDirectory(ctx context.Context, site *recovery.Site) error {

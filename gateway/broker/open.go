@@ -273,6 +273,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		d.SetElectable, d.Outage = m.SetElectable, m.Outage
 		d.FollowerLags = h.followerLags
 		d.Rollbacks.Possible, d.Rollbacks.Certain = m.Rollbacks()
+		d.Rollbacks.Skipped = m.SkippedSinceRollback()
 		d.InSync = func() bool { return h.inSync(id.ID) }
 	}
 	return d

@@ -12,11 +12,13 @@ import (
 type restoration struct {
 	database *model.Store
 	count    int // of the restorations so far
+	// unskipped makes the nodes accept the database as release 0.6.0 does, without skipping leader epochs.
+	unskipped bool
 }
 
 // restoreDatabase replaces the database by a copy. Like PostgreSQL, that has a new incarnation.
 func (w *world) restoreDatabase(from *model.Store) {
-	r := &restoration{from.Clone(), 1}
+	r := &restoration{database: from.Clone(), count: 1}
 	if last := w.restoration.Load(); last != nil {
 		r.count += last.count
 	}
@@ -28,7 +30,11 @@ func (w *world) restoreDatabase(from *model.Store) {
 func (w *world) connectToDatabase(p *process) control.Store {
 	database := w.database.Load()
 	if r := w.restoration.Load(); r != nil && r.database == database {
-		return restoredStore{database.Through(p.transact), fmt.Sprint("restoration ", r.count)}
+		store := restoredStore{database.Through(p.transact), fmt.Sprint("restoration ", r.count)}
+		if r.unskipped {
+			return unskippedStore{restoredStore: store}
+		}
+		return store
 	}
 	return database.Through(p.transact)
 }
@@ -37,6 +43,12 @@ func (w *world) connectToDatabase(p *process) control.Store {
 type restoredStore struct {
 	*model.Store
 	incarnation string
+}
+
+// unskippedStore is no control.EpochSkipper, because its field hides the method.
+type unskippedStore struct {
+	restoredStore
+	SkipEpochs struct{}
 }
 
 func (s restoredStore) ReadCluster(ctx context.Context) (control.ClusterRecord, error) {

@@ -1,6 +1,6 @@
 package simulation
 
-// A database that fails over loses an election, and assigns its epoch again. No stamp shows that.
+// A database that fails over loses an election, and a node that skips no epochs assigns it again. No stamp shows that.
 
 import (
 	"testing"
@@ -19,6 +19,7 @@ func (w *world) reuseEpoch(late, b, c *machine, values ...string) *partition {
 	w.produce(p, "discarded")
 	w.rollBackAllBut(late, older)
 	w.restoreDatabase(older.database)
+	w.restoration.Load().unskipped = true
 	w.startNodes(b, c)
 	w.awaitInSync(p, b, c)
 	w.electUpTo(p, epoch, b, c)

@@ -279,7 +279,13 @@ func (s *lossStory) stopFollowers() (applied bool) {
 	return applied
 }
 
-func (s *lossStory) cutPower() { s.killNodes((*mem.FS).SyncedCopy, s.up()...) }
+// cutPower also restarts a cluster's database, after which the nodes cannot exclude a rollback.
+func (s *lossStory) cutPower() {
+	s.killNodes((*mem.FS).SyncedCopy, s.up()...)
+	if !s.single() {
+		s.restoreDatabase(s.database.Load())
+	}
+}
 
 func (s *lossStory) failUploads() {
 	s.endBucketFault()

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"path"
 
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
@@ -72,8 +73,15 @@ func (l *Log) SetContinuationCheckpoint(v any) error { return l.writeState(conti
 
 // ContinuationCheckpoint decodes the value last given to SetContinuationCheckpoint into v. A corrupt file counts as
 // missing.
-func (l *Log) ContinuationCheckpoint(v any) error {
-	if err := l.readState(continuationFile, v); !isNotExist(err) && !errors.Is(err, errStateFile) {
+func (l *Log) ContinuationCheckpoint(v any) error { return l.readContinuation(v) }
+
+// ReadContinuationCheckpoint is Log.ContinuationCheckpoint for a history in a partition's directory that is not open.
+func ReadContinuationCheckpoint(files fsys.FS, dir string, gen tiers.HistoryGen, v any) error {
+	return logDir{fs: files, dir: genDir(dir, gen)}.readContinuation(v)
+}
+
+func (f logDir) readContinuation(v any) error {
+	if err := f.readState(continuationFile, v); !isNotExist(err) && !errors.Is(err, errStateFile) {
 		return err
 	}
 	return nil

@@ -52,7 +52,8 @@ type continuationState struct {
 	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that noteFollowed has recorded
 	Classic  int64 `json:"classic,omitempty"`  // the last Rollbacks.Possible that applyPrecaution has handled
 	// Before is where a classic log ended when it became the leader's after a certain rollback. The other replicas count
-	// as in sync without those records, so one of them can take over before it has copied them.
+	// as in sync without those records, so one of them can take over before it has copied them. It is also set for a
+	// follower whose last records no other copy had.
 	Before tiers.Offset `json:"before,omitempty"`
 	// Unproven is the log end at which checkClassicEnd could not decide. Later batches are copies of the bucket's.
 	Unproven tiers.Offset `json:"unproven,omitempty"`
@@ -170,7 +171,9 @@ func (s *state) watchWAL() {
 }
 
 // setAsideFrom truncates the local log, and keeps copies of the affected segments.
-func (s *state) setAsideFrom(at tiers.Offset) error {
+func (s *state) setAsideFrom(at tiers.Offset) error { return s.setAsideWith(at, s.local.TruncateTo) }
+
+func (s *state) setAsideWith(at tiers.Offset, truncate func(tiers.Offset) error) error {
 	start, end := s.id.LogStart, s.local.LogEnd()
 	if s.sealed() {
 		start = s.wal.start
@@ -181,8 +184,10 @@ func (s *state) setAsideFrom(at tiers.Offset) error {
 	if s.compactedAgainst(at) {
 		at = 0
 	}
-	s.log.Error("setting aside local records, because the cluster has lost them in a rollback and assigns their "+
-		"offsets again; the saved files may have their only copy", "from_offset", at, "end_offset", end)
+	if s.local.LocalLogStart() < end {
+		s.log.Error("setting aside local records, because the cluster has lost them in a rollback and assigns their "+
+			"offsets again; the saved files may have their only copy", "from_offset", at, "end_offset", end)
+	}
 	if err := s.saveFrom(at); err != nil {
 		return err
 	}
@@ -192,7 +197,7 @@ func (s *state) setAsideFrom(at tiers.Offset) error {
 	if at < s.local.LocalLogStart() {
 		return s.local.Restart(local.Start{LogStart: start, At: start})
 	}
-	if err := s.local.TruncateTo(at); err != nil {
+	if err := truncate(at); err != nil {
 		return err
 	}
 	return s.noteUnproven(min(at, s.continued.Unproven))

@@ -52,6 +52,7 @@ type inherited struct {
 	id      Identity
 	matched tiers.Offset
 	settled bool
+	skipped tiers.LeaderEpoch // see Rollbacks
 }
 
 // successor receives the log for the next owner.
@@ -122,7 +123,9 @@ func (s *state) inheritCommitted(got inherited) {
 		return
 	}
 	committed := got.committed
-	if s.id.Leads() && len(s.id.Eligible)+len(got.id.Eligible) > 0 && s.id.Epoch == got.id.Epoch+1 {
+	elections := s.id.Epoch - got.id.Epoch - (s.comparer.skipped() - got.skipped) // a gap changes no leader
+	if s.id.Leads() && len(s.id.Eligible)+len(got.id.Eligible) > 0 && s.id.Epoch > got.id.Epoch &&
+		(elections == 0 || elections == 1) {
 		s.settled = got.settled
 		if len(s.id.InSync) == 1 && slices.Equal(s.id.Eligible, []tiers.NodeID{got.id.Leader}) {
 			committed = max(committed, got.matched)
@@ -139,7 +142,7 @@ func (s *state) onHandoff(h successor) {
 	}
 	s.damage.Save(s.local)
 	settled := s.id.Leads() && (s.settled || s.committed >= s.isr.epochStart())
-	h <- inherited{s.local, s.history, s.committed, s.id, s.matched, settled}
+	h <- inherited{s.local, s.history, s.committed, s.id, s.matched, settled, s.comparer.skipped()}
 	s.handedOff = true
 }
 
@@ -167,7 +170,7 @@ func (s *state) reconcile(o opening) error {
 		return err
 	}
 	if s.id.Leads() {
-		err := s.lead(o)
+		err := s.lead(o, uncompared)
 		s.timestamps.trustFrom(s.authority().End)
 		if err == nil && uncompared { // a log that is too new to lead must still be compared as a follower
 			s.continued.Before = s.local.LogEnd()

@@ -327,8 +327,8 @@ func (s *state) checkCovered(truth remoteindex.Truth) error {
 }
 
 // lead reconciles the local log with the control database's partition and segment rows, and records
-// the new leader epoch.
-func (s *state) lead(o opening) error {
+// the new leader epoch. uncompared is the result of uncomparedRollback.
+func (s *state) lead(o opening, uncompared bool) error {
 	if err := s.catchUp(o); err != nil {
 		return err
 	}
@@ -345,11 +345,8 @@ func (s *state) lead(o opening) error {
 	if err := s.checkAcknowledged(o); err != nil {
 		return err
 	}
-	last := s.local.Lineage().Last()
-	if last > s.id.Epoch {
-		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, but this node was made "+
-			"leader in the older epoch %d: restore the latest control database, or stop all nodes and run "+
-			"`strandline recover` on this machine (without a bucket, `strandline serve --take-over`)", last, s.id.Epoch)
+	if err := s.checkNotNewer(o, uncompared); err != nil {
+		return err
 	}
 	if err := s.local.Assign(s.id.Epoch, s.local.LogEnd()); err != nil { // T6
 		return tiers.E(tiers.StorageFailed, "open", s.place, "add leader epoch %d to the leader epoch checkpoint: %w", s.id.Epoch, err)

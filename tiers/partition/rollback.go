@@ -14,6 +14,7 @@ import (
 	"errors"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
@@ -23,6 +24,20 @@ import (
 type Rollbacks struct {
 	Possible int64 // at least Certain
 	Certain  int64
+	// Skipped is what the database has added to every leader epoch since the records from before Certain, or else
+	// since it was created.
+	Skipped tiers.LeaderEpoch
+}
+
+// onlyRolledBack reports whether no rebuild has followed a certain rollback, since that would leave a later doubt. A
+// range without a segment is then one whose upload was undone, as in the recovery of an older bucket.
+func (r Rollbacks) onlyRolledBack() bool { return r.Certain > 0 && r.Possible == r.Certain }
+
+// HasContinued reports whether a history in a partition's directory has led or matched a leader since a certain
+// rollback. It is false if that is unreadable.
+func HasContinued(files fsys.FS, dir string, gen tiers.HistoryGen, rollback int64) bool {
+	var c continuationState
+	return local.ReadContinuationCheckpoint(files, dir, gen, &c) == nil && c.Followed >= rollback
 }
 
 // doubt is what a classic follower knows about records from before a rollback. Truncating them by leader epochs could
@@ -41,11 +56,26 @@ const maxSilentAnswers = 3
 
 // uncomparedRollback reports whether a classic log has neither led nor matched a leader since the last rollback.
 func (s *state) uncomparedRollback(o opening) (bool, error) {
-	if o.deps.Rollbacks.Possible == 0 || s.id.alone() {
+	if o.deps.Rollbacks.Possible == 0 {
 		return false, nil
 	}
 	err := s.local.ContinuationCheckpoint(&s.continued)
 	return s.id.Leader >= 0 && s.continued.Followed < o.deps.Rollbacks.Certain, err
+}
+
+// checkNotNewer refuses to lead with a log that has a later epoch than the control database has assigned.
+func (s *state) checkNotNewer(o opening, uncompared bool) error {
+	last, assigned := s.local.Lineage().Last(), s.id.Epoch
+	// Only the records are from before the rollback. A lineage can come from the bucket, or end with an attempt to lead.
+	if end := s.local.LogEnd(); uncompared && last <= assigned && s.local.LocalLogStart() < end {
+		last, assigned = s.local.Lineage().EpochFor(end-1), max(assigned-o.deps.Rollbacks.Skipped, 0)
+	}
+	if last <= assigned {
+		return nil
+	}
+	return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, but the control database "+
+		"knows only the elections up to epoch %d: restore the latest control database, or stop all nodes and run "+
+		"`strandline recover` on this machine (without a bucket, `strandline serve --take-over`)", last, assigned)
 }
 
 // noteFollowed records that the log belongs to the history that has continued after a rollback.
@@ -70,7 +100,7 @@ func (s *state) saveBeforeCut(to tiers.Offset) error {
 
 // doubtLog makes an opening follower compare its records with the leader's before it fetches any.
 func (s *state) doubtLog(o opening) error {
-	if s.local.LogEnd() <= max(s.local.LocalLogStart(), s.id.LogStart) {
+	if s.local.LogEnd() <= s.id.LogStart { // a log that has evicted all records still claims their offsets
 		return s.noteFollowed(o.deps.Rollbacks.Certain)
 	}
 	s.doubt = unproven
@@ -80,8 +110,8 @@ func (s *state) doubtLog(o opening) error {
 	return nil
 }
 
-// settleDoubt sets the log of a follower aside unless its leader, which b describes, has the same last batch. After
-// an error, the next fetch repeats it.
+// settleDoubt sets the log of a follower aside unless its leader, which b describes, has the same last batch and
+// no earlier record that only it has. After an error, the next fetch repeats it.
 func (o *Owner) settleDoubt(ctx context.Context, sent Position, b Beyond) error {
 	const op = "compare the local log with the leader's"
 	found, err := o.compareWithLeader(ctx, b)
@@ -99,7 +129,9 @@ func (o *Owner) settleDoubt(ctx context.Context, sent Position, b Beyond) error 
 				return tiers.E(tiers.Conflict, op, s.place, "%w", err)
 			}
 		}
-		if found != plan.SameRecords {
+		if found == plan.SimilarRecords {
+			s.continued.Before = s.local.LogEnd()
+		} else if found != plan.SameRecords {
 			if inSync {
 				s.doubt = refuted
 				return tiers.E(tiers.Conflict, op, s.place, "the logs differ after a rollback, so this replica leaves the ISR")
@@ -125,6 +157,7 @@ func (o *Owner) electable() bool {
 	return o.deps.InSync()
 }
 
+// compareWithLeader returns SimilarRecords if only the leader epochs can decide, as they do in the next fetch.
 func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (plan.Likeness, error) {
 	v, drop := o.pinned()
 	defer drop()
@@ -132,6 +165,12 @@ func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (plan.Likeness,
 		return plan.Undecided, v.Err
 	}
 	if v.doubt == refuted || v.LocalLogEnd > b.LogEnd { // the rest of a longer log may be its only copy
+		return plan.OtherRecords, nil
+	}
+	// The rollback may have undone the trim or the upload after which this log dropped its first records. A new copy
+	// needs the segment before the leader's local log, without which it is better to keep this one.
+	dropped := v.LogStart > b.LogStart || !v.log.Uploaded(b.LocalLogStart, v.LocalLogStart)
+	if dropped && (b.LocalLogStart == b.LogStart || v.log.Uploaded(b.LocalLogStart-1, b.LocalLogStart)) {
 		return plan.OtherRecords, nil
 	}
 	tail := v.wholeLog()
@@ -143,6 +182,11 @@ func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (plan.Likeness,
 		}
 		return o.deps.probeLeader(ctx, o.id, local.Range{From: at, To: b.LogEnd})
 	})
+	// A leader from before the rollback may have evicted records whose upload is undone. No row contradicts this copy.
+	end := v.LocalLogEnd
+	if c.found == plan.Undecided && c.at == end-1 && end <= b.LocalLogStart && !v.log.Uploaded(end-1, end) && err == nil {
+		return plan.SimilarRecords, nil
+	}
 	return c.found, err
 }
 

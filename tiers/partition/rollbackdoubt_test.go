@@ -199,6 +199,78 @@ func TestFollowerCopiesNothingUntilItHasComparedItsLog(t *testing.T) {
 	})
 }
 
+// faultyReads passes the reads of the segment from offset 110 through a fault, once there is one.
+type faultyReads struct {
+	fsys.FS
+	fault *func([]byte) error
+}
+
+type faultyFile struct {
+	fsys.File
+	fault *func([]byte) error
+}
+
+func (f faultyReads) OpenFile(name string, flag int, perm fs.FileMode) (fsys.File, error) {
+	file, err := f.FS.OpenFile(name, flag, perm)
+	if err != nil || !strings.HasSuffix(name, "110.log") {
+		return file, err
+	}
+	return faultyFile{file, f.fault}, nil
+}
+
+func (f faultyFile) ReadAt(p []byte, off int64) (int, error) {
+	n, err := f.File.ReadAt(p, off)
+	if err == nil && *f.fault != nil {
+		err = (*f.fault)(p)
+	}
+	if errors.Is(err, syscall.EIO) {
+		return 0, err
+	}
+	return n, err
+}
+
+func TestUnreadableEndOfADoubtedLogIsCopiedAgain(t *testing.T) {
+	fail, corrupt := func([]byte) error { return syscall.EIO }, func(read []byte) error { clear(read); return nil }
+	for name, c := range map[string]struct {
+		comparing, saving func([]byte) error
+		stays             bool // unusable, because the records can be neither proven nor saved
+	}{
+		"the disk recovers": {comparing: fail},
+		"it is corrupt":     {comparing: corrupt, saving: corrupt},
+		"every read fails":  {comparing: fail, saving: fail, stays: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSealRig(t, func(r *sealRig) {
+				r.switched()
+				r.crash(nodeB, (*mem.FS).KillCopy) // it returns, and rebuilds its diverged log
+				for _, end := range []tiers.Offset{110, 120} {
+					r.writeSegments(end)
+					r.b.runOnly("consolidate")
+					r.b.roll()
+				}
+				r.a.runAll()
+				r.first.bucket.Add(memory.Fault{Err: remote.ErrUnavailable}) // defers the comparison
+				var fault func([]byte) error
+				r.b.w.tweak = func(d *Deps) {
+					d.Continuations, d.Rollbacks.Possible, d.FS = noContinuations{}, 7, faultyReads{d.FS, &fault}
+					d.SetAside = func(save func(string) error) error {
+						fault = c.saving
+						return save("/data/aside")
+					}
+				}
+				r.crash(nodeB, (*mem.FS).KillCopy)
+				fault = c.comparing
+				r.b.runOnly("rollback")
+				r.equal(r.b.s.comparer.pending(), c.stays)
+				if !c.stays {
+					r.must(r.b.View().Err)
+					r.equal(r.b.s.local.LogEnd(), 110) // the batch below is proven
+				}
+			})
+		})
+	}
+}
+
 // lossesOf is a record of accepted losses that never changes.
 type lossesOf struct {
 	LossRecord

@@ -165,9 +165,11 @@ type comparison struct {
 	found plan.Likeness
 	// at is the offset that decided. If none did, it is the last one that is unproven, or NoOffset.
 	at tiers.Offset
-	// common is an offset that both have alike, or NoOffset. The logs can part after it.
+	// common is the last offset of a batch that both have alike, or NoOffset. The logs can part after it.
 	common tiers.Offset
 	loss   bucketLoss // the worst among the unproven offsets
+	// unreadable means that the local disk has failed at some of the unproven offsets.
+	unreadable bool
 }
 
 func (t localTail) compare(ctx context.Context, source probeSource) (comparison, error) {
@@ -175,14 +177,13 @@ func (t localTail) compare(ctx context.Context, source probeSource) (comparison,
 	end, skip, sameMarker := t.offsets.To, tiers.Offset(1), false
 	for probes := 0; probes < maxProbes; {
 		own, unreadable := t.lastBatch(end)
-		if unreadable != nil { // the batches before the damage can still differ
-			c.at, end, skip = max(c.at, end-1), end-min(skip, end), 2*skip
-			continue
-		}
-		if own.Length == 0 || t.epoch != tiers.NoEpoch && own.LeaderEpoch != t.epoch {
+		if unreadable == nil && (own.Length == 0 || t.epoch != tiers.NoEpoch && own.LeaderEpoch != t.epoch) {
 			break
 		}
-		at := min(end, own.Next()) - 1
+		at := end - 1
+		if unreadable == nil {
+			at = min(at, own.Last())
+		}
 		var other probe
 		var err error
 		t.opening.outside(func() { other, err = source(ctx, at) })
@@ -190,13 +191,18 @@ func (t localTail) compare(ctx context.Context, source probeSource) (comparison,
 			return comparison{at: at, common: tiers.NoOffset}, err
 		}
 		c.loss = max(c.loss, other.loss)
+		if unreadable != nil { // the batches before the damage can still differ
+			c.at, c.unreadable = max(c.at, at), true
+			end, skip = end-min(skip, end), 2*skip
+			continue
+		}
 		found := compareBatches(own, other.sample, other.rewritten || t.mayBeRewritten(own))
 		if other.digest != nil {
 			found = other.digest()
 		}
 		sameMarker = sameMarker || own.Control() && own == other.sample
 		if found == plan.SameRecords || found == plan.SimilarRecords {
-			c.common = at
+			c.common = own.Last()
 		}
 		switch {
 		case found == plan.OtherRecords, found != plan.Undecided && c.at == tiers.NoOffset:

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
@@ -22,10 +23,12 @@ type comparer struct {
 	rollbacks  Rollbacks
 	recovering func() bool
 	verdict    plan.LateVerdict
-	summed     map[tiers.SegmentID]bool // see bucketCopy; the running job owns it
+	summed     map[tiers.SegmentID]bool // see bucketCopy; each job extends a copy
 }
 
 func (c *comparer) prepare(_ *state, d Deps) { c.rollbacks, c.recovering = d.Rollbacks, d.Recovering }
+
+func (c *comparer) skipped() tiers.LeaderEpoch { return c.rollbacks.Skipped }
 
 func (c *comparer) standing() plan.LateVerdict { return c.verdict }
 
@@ -79,11 +82,10 @@ type compareJob struct {
 }
 
 func (s *state) newCompareJob() compareJob {
-	if s.comparer.summed == nil {
-		s.comparer.summed = map[tiers.SegmentID]bool{}
-	}
+	summed := map[tiers.SegmentID]bool{}
+	maps.Copy(summed, s.comparer.summed)
 	return compareJob{
-		tokens: s.tokens(), id: s.id, log: s.wal.log, authority: s.authority(), summed: s.comparer.summed,
+		tokens: s.tokens(), id: s.id, log: s.wal.log, authority: s.authority(), summed: summed,
 		certain: s.certainRollback(), ahead: s.continued.Ahead, walEnd: s.continued.WALEnd,
 	}
 }
@@ -114,14 +116,9 @@ func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks 
 	r := compareDone{compareJob: j}
 	r.bucket, r.err = tail.compare(ctx, bucket.probe)
 	moved := j.ahead && status.End > j.walEnd
-	switch undecided := r.bucket.found == plan.Undecided; {
-	case undecided && r.bucket.at == tiers.NoOffset: // the log has no such records
-		r.bucket.found = plan.SameRecords
-	case undecided && moved && r.bucket.common >= j.walEnd:
-		// Only a copy of the WAL from before the rollback has a common batch beyond its old end.
-		r.bucket.found = plan.SameRecords
-	}
 	evidence := plan.LateLog{
+		Empty: r.bucket.at == tiers.NoOffset, Restored: moved && r.bucket.common >= j.walEnd,
+		Evicted: own.files.Start() == own.logEnd, Unreadable: r.bucket.unreadable,
 		Bucket: r.bucket.found, Unread: r.err != nil, Lost: r.bucket.loss != noLoss, Unanswered: true,
 		Certain: j.certain, Ahead: own.logEnd > status.End && !moved, Leads: j.id.Leads(),
 		Forced: d.recovering() || d.AcceptLoss && j.id.Leads() || r.bucket.loss == gapInWAL && !j.certain,
@@ -182,13 +179,13 @@ func (r compareDone) obstacle() error {
 // apply carries out the verdict. After an error, the log stays without a final one.
 func (r compareDone) apply(s *state) error {
 	if !final(r.verdict) {
-		s.comparer.verdict = r.verdict
+		s.comparer.verdict, s.comparer.summed = r.verdict, r.summed
 		return nil
 	}
 	s.comparer.verdict = plan.AwaitBucket
 	next := s.continued
 	if r.verdict == plan.SetLogAside {
-		if err := s.setAsideFrom(s.id.Seal.Offset); err != nil { // it is unknown where the two logs part
+		if err := r.setAside(s); err != nil {
 			return err
 		}
 		next = s.continued
@@ -205,6 +202,15 @@ func (r compareDone) apply(s *state) error {
 	s.continued, s.comparer.verdict = next, plan.KeepLog
 	s.refreshWAL()
 	return nil
+}
+
+// setAside removes the records that are refuted or lack proof.
+func (r compareDone) setAside(s *state) error {
+	if r.certain || r.bucket.found == plan.OtherRecords || r.disks.found == plan.OtherRecords {
+		return s.setAsideFrom(s.id.Seal.Offset) // it is unknown where the two logs part
+	}
+	// Only the end was unreadable. The proven records before it may be the last copy of a lost segment.
+	return s.setAsideWith(max(s.id.Seal.Offset, r.bucket.common+1), s.local.TruncateDamaged)
 }
 
 // compareObjectFirstPart is the comparison of an opening log. It also keeps compareWithWAL from taking a newer copy of

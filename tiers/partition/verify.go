@@ -107,9 +107,10 @@ func (o *Owner) withRepairPass(f func(*repair.Pass) error) error {
 	}
 	defer o.verifying.Store(false)
 	retention := o.config.Load().Retention
+	recovering := o.deps.recovering() || o.deps.Rollbacks.onlyRolledBack() && o.latest().Tiered
 	return f(&repair.Pass{
 		Host: repairHost{o}, Latest: o.latest, Damage: o.damage, Cache: o.deps.Cache, NewID: o.deps.NewID,
-		Replicas: o.repairDeps().otherDisks(o.id), Recovering: o.deps.recovering() && o.id.Leads(),
+		Replicas: o.repairDeps().otherDisks(o.id), Recovering: recovering && o.id.Leads(),
 		Held: retention.LegalHold || retention.Suspended,
 	})
 }

@@ -20,6 +20,15 @@ type LateLog struct {
 	Bucket Likeness // of its batches, or of the checksums and index entries of its lost objects
 	Disks  Likeness // of the other replicas whose own logs have better proof
 
+	// Empty means that the log has no record whose offset the WAL has assigned.
+	Empty bool
+	// Evicted means that the log has evicted all its records. Its end and its producers may be those of a lost history.
+	Evicted bool
+	// Restored means that the log was beyond the WAL, and that both now have the same batch after the WAL's old end. Only
+	// a copy of the WAL from before the rollback can have it.
+	Restored bool
+	// Unreadable means that the local disk has failed to return batches after the last one that is proven.
+	Unreadable bool
 	// Unread means that the bucket has failed, or has not been read yet.
 	Unread bool
 	// Lost means that the bucket has a lost object or a gap among the offsets that nothing has proven. If compaction has
@@ -55,16 +64,19 @@ const (
 )
 
 // Verdict decides about the log. One that may be the last copy stays if no replica has other records, unless the
-// rollback is certain. It then needs proof.
+// rollback is certain. It then needs proof, as do unreadable records that the bucket can replace.
 func (l LateLog) Verdict() LateVerdict {
+	needsProof := l.Certain || l.Unreadable && !l.Lost
 	switch {
 	case l.Unread:
 		return AwaitBucket
-	case l.Bucket == SameRecords:
+	case l.Evicted && l.Certain && !l.Ahead: // one that is ahead is the only evidence of the assigned offsets
+		return SetLogAside
+	case l.Bucket == SameRecords, l.Bucket == Undecided && (l.Empty || l.Restored):
 		return KeepLog
 	case l.Bucket == OtherRecords, l.Disks == OtherRecords:
 		return SetLogAside
-	case l.Disks == SameRecords, !l.Lost && !l.Certain:
+	case l.Disks == SameRecords, !l.Lost && !needsProof:
 		return KeepLog
 	case l.Unanswered && l.Bucket == SimilarRecords:
 		return ConfirmLog
@@ -72,9 +84,9 @@ func (l LateLog) Verdict() LateVerdict {
 		return AwaitAnswers
 	case l.Bucket == SimilarRecords:
 		return KeepLog
-	case !l.Certain && l.Offline && !l.Forced:
+	case !needsProof && l.Offline && !l.Forced:
 		return AwaitOffline
-	case !l.Certain, l.Ahead && l.Leads && l.Forced:
+	case !needsProof, l.Ahead && l.Leads && l.Forced:
 		return KeepLog
 	case l.Ahead:
 		return AwaitRecover

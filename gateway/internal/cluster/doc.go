@@ -34,6 +34,8 @@
 //     newest leader epoch, and then the longest log. An operator's election fails without an answer from
 //     each of them. An automatic one waits for a lease at most. Accepting a loss asks them too, and
 //     holds such an election if the partition has no leader.
+//   - N13: A database that a node has not confirmed after its restart skips the leader epochs that it may
+//     have lost, before it assigns any.
 //
 // Every change of a partition's leader or replicas, and every change of its in-sync replicas that
 // the leader did not request, begins a leader epoch. After a restart of the database, no

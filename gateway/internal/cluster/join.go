@@ -25,6 +25,9 @@ type Disk struct {
 	SetStamp func(int64, Witness) error // stores them durably in the directory
 	// SetAside renames a replica's directory, if there is one, so that the replica is copied again.
 	SetAside func(tiers.PartitionID) error
+	// SetNewerAside renames the directories that the node would delete although their leader epochs are later than the
+	// database's, less the skipped ones. It precedes the Witness that covers those gaps, and may be nil.
+	SetNewerAside func(ctx context.Context, skipped tiers.LeaderEpoch) error
 }
 
 // Join registers the process as a node that is still offline, and starts its background tasks. It
@@ -213,6 +216,11 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	}
 	if previous.Disk != disk.ID || rolledBack {
 		if err := disk.Adopt(topics, rolledBack || previous.Disk == "" && m.State().rebuilt()); err != nil {
+			return err
+		}
+	}
+	if disk.SetNewerAside != nil {
+		if err := disk.SetNewerAside(ctx, m.State().skippedSince(disk.Witness.Skipped)); err != nil {
 			return err
 		}
 	}

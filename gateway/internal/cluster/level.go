@@ -23,7 +23,7 @@ import (
 // either registers first and holds the level back, or reads the new format and does not start.
 const levelSuffix = "/level-"
 
-func newProcessID() string { return fmt.Sprint(uuid.NewString(), levelSuffix, format.Newest) }
+func newProcessID() string { return fmt.Sprint(uuid.NewString(), skipMark, levelSuffix, format.Newest) }
 
 // Supports returns the highest format level that the node's last process supports.
 func (n Node) Supports() format.Level {

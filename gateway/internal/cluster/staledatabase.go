@@ -22,6 +22,9 @@ type Witness struct {
 	RolledBack int64 `json:"rolled_back,omitempty"`
 	// Doubted is the same for the last start that could not exclude a rollback. It is at least RolledBack.
 	Doubted int64 `json:"doubted,omitempty"`
+
+	Skipped               int64 `json:"skipped,omitempty"`                 // State.SkippedEpochs, as of Recorded
+	SkippedBeforeRollback int64 `json:"skipped_before_rollback,omitempty"` // Skipped, as RolledBack found it
 }
 
 // lastStamp returns the highest stamp that the record knows of a node, whose entry n may be new.
@@ -41,9 +44,9 @@ func (s *State) examine(disk Disk, previous Node) (_ Witness, rolledBack bool) {
 	fresh := previous.Disk == "" && (s.rebuilt() || s.EmptyDisks) // a rebuild knows no node, and repeats no epoch
 	rolledBack = behind && !fresh
 	if rolledBack {
-		w.RolledBack = w.Doubted
+		w.RolledBack, w.SkippedBeforeRollback = w.Doubted, w.Skipped
 	}
-	w.Incarnation, w.Stopped = s.Verified, false
+	w.Incarnation, w.Stopped, w.Skipped = s.Verified, false, s.SkippedEpochs
 	return w, rolledBack
 }
 
@@ -56,7 +59,7 @@ func (s *State) confirmedBy(n *Node) bool {
 // observe returns w with the stamp that s has for a node's directory.
 func (w Witness) observe(s *State, id tiers.NodeID, disk string) Witness {
 	if n := s.Node(id); s.confirmedBy(n) && n.Disk == disk {
-		w.Recorded, w.Incarnation = max(w.Recorded, n.Stamp), s.Verified
+		w.Recorded, w.Incarnation, w.Skipped = max(w.Recorded, n.Stamp), s.Verified, s.SkippedEpochs
 	}
 	return w
 }

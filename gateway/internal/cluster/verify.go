@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
@@ -14,7 +15,8 @@ import (
 // A database that has lost commits would assign offsets and epochs again, and would mistake
 // uploaded segments for orphans. Every new incarnation of the database is therefore verified before
 // it is used. Each running node confirms that its own writes are present. If a node cannot, the
-// database is compared with the bucket. Any loss halts the cluster until it is rebuilt.
+// database is compared with the bucket. Any loss halts the cluster until it is rebuilt. The bucket
+// cannot show every loss, so the leader epochs then skip ahead too; see skipepochs.go.
 
 // restartable is implemented by a Store that has incarnations.
 type restartable interface {
@@ -64,6 +66,9 @@ func (v *verifier) step(ctx context.Context) error {
 		if evidence, err = v.compareWithBucket(v.store.Inspect(ctx, id)); err != nil {
 			return err
 		}
+		if skipper, ok := v.store.(control.EpochSkipper); ok && evidence == "" && s.maySkip() {
+			return v.acceptUnwitnessed(ctx, skipper, id)
+		}
 	}
 	_, err = v.update(ctx, func(s *State) error {
 		if s.record.Incarnation == id && s.Verified != id { // otherwise writes resumed during the comparison
@@ -76,7 +81,7 @@ func (v *verifier) step(ctx context.Context) error {
 	return err
 }
 
-// confirm records whether incarnation id has every write of this process.
+// confirm records whether incarnation id has every write of this process, and every change that it has seen.
 func (v *verifier) confirm(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, v.o.Lease)
 	defer cancel()
@@ -84,7 +89,10 @@ func (v *verifier) confirm(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+	served := v.View()
 	_, err = v.update(ctx, func(s *State) error {
+		// The revisions of lost changes are assigned again, and a node that has served those would miss the new ones.
+		lost = lost || served != nil && served.latest.rev > s.record.Rev
 		if n := v.self(s); lost && s.record.Incarnation == id {
 			s.Halted = fmt.Sprintf("commits of node %d are missing", v.o.Node)
 		} else if n != nil && !lost {

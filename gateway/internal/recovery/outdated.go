@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // inspectLocalReplicas compares a cluster's database with the data directory on this machine, if it is one of its own.
@@ -39,23 +40,47 @@ func (s *Survey) inspectLocalReplicas() (err error) {
 // newerOnDisk returns what the logs have and the database lacks.
 func (s *Survey) newerOnDisk() []string {
 	database := compare.Store{Topics: map[tiers.TopicID]compare.Topic{}}
+	epochOf := s.comparableEpochs()
 	for _, t := range s.state.Topics {
 		known := compare.Topic{Name: t.Name, Deleted: t.Deleted()}
 		for _, p := range t.Partitions {
 			known.Histories = append(known.Histories, p.Gen)
-			if log := s.logs.Logs[tiers.PartitionID{Topic: t.ID, Index: p.Index}]; log.Epoch > p.Epoch && !t.Deleted() {
+			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+			epoch := s.logs.Logs[id].Epoch
+			if !p.Seal.Sealed() { // a sealed log can open without a record of its comparison
+				epoch = epochOf(id)
+			}
+			if epoch > p.Epoch && !t.Deleted() {
 				database.Lacks = []string{fmt.Sprintf("%s-%d has a later leader epoch on the disk", t.Name, p.Index)}
 			}
 		}
 		database.Topics[t.ID] = known
 	}
-	for id, log := range s.logs.Logs {
+	for id := range s.logs.Logs {
 		// A deletion raises NextEpoch above the topic's epochs, and a later topic starts there.
-		if _, known := database.Topics[id.Topic]; !known && log.Epoch < s.state.NextEpoch {
+		if _, known := database.Topics[id.Topic]; !known && epochOf(id) < s.state.NextEpoch {
 			database.Topics[id.Topic] = compare.Topic{Deleted: true}
 		}
 	}
 	return compare.Stores(database, s.logs).First
+}
+
+// comparableEpochs returns a function that gives the last leader epoch of a log. If the log has not continued since a
+// rollback, it adds the epochs that the database has skipped meanwhile, as a leader does when it opens.
+func (s *Survey) comparableEpochs() func(tiers.PartitionID) tiers.LeaderEpoch {
+	var rollback int64
+	var skipped tiers.LeaderEpoch
+	if s.site.Disk != nil {
+		rollback, skipped = s.members.LastRollback(s.site.Node, *s.site.Disk)
+	}
+	return func(id tiers.PartitionID) tiers.LeaderEpoch {
+		log, found := s.logs.Logs[id]
+		if !found || log.Epoch == tiers.NoEpoch || rollback == 0 ||
+			partition.HasContinued(s.disk, broker.PartitionDir(s.site.Dir, id), log.History, rollback) {
+			return log.Epoch
+		}
+		return log.Epoch + skipped
+	}
 }
 
 // laterRecords describes the object-first logs that go beyond the database's WAL.
@@ -110,9 +135,10 @@ func (s *Survey) describePartitions(finding func(tiers.PartitionID, control.Part
 
 // LaterLogs returns the logs in a data directory that the node would delete, although they may be newer than the
 // database. They are unreadable, or the database has neither created nor deleted their topic, or they are in a later
-// leader epoch than a partition that is assigned to other nodes.
+// leader epoch than a partition that is assigned to other nodes. The epochs that the database has skipped since they
+// were written do not count.
 func LaterLogs(
-	ctx context.Context, s control.Store, node tiers.NodeID, files fsys.FS, dir string,
+	ctx context.Context, s control.Store, node tiers.NodeID, skipped tiers.LeaderEpoch, files fsys.FS, dir string,
 ) (later []tiers.PartitionID, _ error) {
 	entries, err := files.ReadDir(dir)
 	if err != nil {
@@ -145,7 +171,7 @@ func LaterLogs(
 		} else if next, err = nextEpoch(); err != nil { // a deletion raises it above the topic's epochs
 			return nil, err
 		}
-		if _, epoch, err := local.Newest(files, broker.PartitionDir(dir, id)); err != nil || epoch >= next {
+		if _, epoch, err := local.Newest(files, broker.PartitionDir(dir, id)); err != nil || epoch >= max(next-skipped, 0) {
 			later = append(later, id)
 		}
 	}

@@ -33,7 +33,7 @@ func TestUnreadableLogMayBeLaterThanTheDatabase(t *testing.T) {
 		}
 	}
 	denied := deniedFS{files, broker.PartitionDir("/data", ids[0])}
-	got, err := LaterLogs(t.Context(), model.New(model.Options{}), 1, denied, "/data")
+	got, err := LaterLogs(t.Context(), model.New(model.Options{}), 1, 0, denied, "/data")
 	if err != nil || !slices.Equal(got, ids[:1]) {
 		t.Errorf("got %v, %v", got, err)
 	}

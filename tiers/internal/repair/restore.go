@@ -2,7 +2,8 @@ package repair
 
 // Repairs that take batches from other copies. Compaction and erasure make copies differ, and a
 // repair must not bring back what they removed. In such a log, a remote segment is therefore restored
-// only with its recorded checksum, and offsets without a segment are restored only during a recovery.
+// only with its recorded checksum, and offsets without a segment are restored only during a recovery or
+// after a rollback.
 
 import (
 	"cmp"

@@ -1,0 +1,92 @@
+package cluster
+
+// A database that has lost an election would assign its leader epoch again, and two logs would then have the same
+// lineage and different records. If a node was down when the database restarted, its disk may be the only trace of such
+// an election. All leader epochs therefore skip those that may have been lost (N13).
+//
+// A log with a later epoch than the database is evidence of a rollback, which the gap must not hide. Each data
+// directory therefore remembers the sum of the gaps that it has seen, and the checks subtract the later ones.
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+const (
+	minEpochGap = 100
+	// maxUnaccounted keeps a wrong clock from using up the epochs.
+	maxUnaccounted = 365 * 24 * time.Hour
+	// skipMark is in the ID of each process that allows for gaps, because an earlier release keeps that field.
+	skipMark = "/skips"
+)
+
+// maySkip reports whether all nodes allow for gaps. Release 0.6.0 drops their sum, and would miss a rollback.
+func (s *State) maySkip() bool {
+	return len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, func(n Node) bool {
+		return !strings.Contains(n.Process, skipMark)
+	})
+}
+
+// epochGap returns how many leader epochs to skip. It adds one for each second since the last renewal of a lease. That
+// also passes the gaps of a lost history, or of an earlier restore of the same backup, unless they came in quick
+// succession.
+func (s *State) epochGap() tiers.LeaderEpoch {
+	unaccounted := maxUnaccounted
+	for _, n := range s.Nodes {
+		unaccounted = min(unaccounted, max(s.record.Now.Sub(n.Renewed), 0))
+	}
+	return minEpochGap + tiers.LeaderEpoch(unaccounted/time.Second) //nolint:gosec // limited by maxUnaccounted
+}
+
+// acceptUnwitnessed records an incarnation as verified, and adds the gap in the same transaction. That can take longer
+// than Member.update allows.
+func (v *verifier) acceptUnwitnessed(ctx context.Context, store control.EpochSkipper, id string) error {
+	record, err := v.o.Store.ReadCluster(ctx)
+	if err != nil {
+		return err
+	}
+	s, err := decodeState(record)
+	if err != nil || record.Incarnation != id || s.Verified == id || s.Halted != "" {
+		return err
+	}
+	gap := s.epochGap()
+	s.Verified, s.SkippedEpochs = id, s.SkippedEpochs+int64(gap)
+	body, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	swapped, err := store.SkipEpochs(ctx, record, body, gap)
+	if err != nil || !swapped { // the next step repeats it if necessary
+		return err
+	}
+	v.o.Log.Info("skipped leader epochs, because the control database restarted while a node was down", "epochs", gap)
+	_, err = v.Read(ctx)
+	return err
+}
+
+// skippedSince returns the gaps that followed an earlier value of State.SkippedEpochs.
+func (s *State) skippedSince(earlier int64) tiers.LeaderEpoch {
+	return tiers.LeaderEpoch(min(max(s.SkippedEpochs-earlier, 0), 1<<30)) //nolint:gosec // limited here
+}
+
+// SkippedSinceRollback returns the gaps that followed the records from before the last certain rollback, or all
+// gaps if there was none.
+func (m *Member) SkippedSinceRollback() tiers.LeaderEpoch {
+	return m.State().skippedSince(m.found.SkippedBeforeRollback)
+}
+
+// LastRollback returns the last certain rollback and Member.SkippedSinceRollback, as a stopped node would find them.
+func (s *State) LastRollback(id tiers.NodeID, disk Disk) (rollback int64, skipped tiers.LeaderEpoch) {
+	var entry Node
+	if n := s.Node(id); n != nil {
+		entry = *n
+	}
+	w, _ := s.examine(disk, entry)
+	return w.RolledBack, s.skippedSince(w.SkippedBeforeRollback)
+}
