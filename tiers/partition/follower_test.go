@@ -125,3 +125,42 @@ func TestIdleFollowerReadsNoRows(t *testing.T) {
 		t.Errorf("after an upload the follower read the rows %d times and has %d remote bytes", n, follower.RemoteBytes())
 	}
 }
+
+// vanishingRows returns the rows once, as if the leader then deleted their segments.
+type vanishingRows struct {
+	*rows
+	read *bool
+}
+
+func (r vanishingRows) Segments(
+	ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen,
+) ([]tiers.RemoteSegment, error) {
+	if *r.read {
+		return nil, nil
+	}
+	*r.read = true
+	return r.rows.Segments(ctx, id, gen)
+}
+
+// The broker soon repeats an attempt that has timed out, but waits minutes after a loss.
+func TestOpeningFollowerTellsADeletedSegmentFromALostOne(t *testing.T) {
+	for deleted, want := range map[bool]tiers.Kind{true: tiers.TimedOut, false: tiers.StorageFailed} {
+		c := newCluster(t, 2)
+		leader, w := c.nodes[1], c.nodes[2].w
+		leader.fill(6)
+		c.sync(2)
+		leader.roll()
+		leader.runAll()
+		c.end()
+		if err := c.first.bucket.Delete(t.Context(), c.first.bucket.Keys("")...); err != nil {
+			t.Fatal(err)
+		}
+		w.crash(mem.New())
+		d := w.deps(nil)
+		if deleted {
+			d.Registry = vanishingRows{c.first.rows, new(bool)}
+		}
+		_, err := openState(t.Context(), c.identity(2), w.config, d)
+		wantKind(t, err, want)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/semaphore"
 
@@ -303,10 +304,22 @@ func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remo
 	var meta *remote.SegmentMeta
 	var err error
 	o.outside(func() { meta, err = o.deps.Cache.Meta(o.ctx, tail) })
+	if errors.Is(err, remote.ErrNotFound) && !s.id.Leads() && s.deletedMeanwhile(o, tail) {
+		return nil, tiers.E(tiers.TimedOut, "open", s.place,
+			"the leader has deleted segment [%d,%d) while this replica was opening", tail.Base, tail.End)
+	}
 	if err != nil {
 		return nil, tiers.E(fault.ReadKind(err), "open", s.place, "%s: the metadata object of segment [%d,%d) cannot be read: %w", why, tail.Base, tail.End, err)
 	}
 	return meta, nil
+}
+
+// deletedMeanwhile reports whether the deletion of a segment has begun since the rows were read.
+func (s *state) deletedMeanwhile(o opening, row tiers.RemoteSegment) bool {
+	rows, err := o.deps.Registry.Segments(o.ctx, s.id.ID, s.id.Gen)
+	return err == nil && !slices.ContainsFunc(rows, func(now tiers.RemoteSegment) bool {
+		return now.ID == row.ID && now.State == row.State
+	})
 }
 
 // checkCovered checks that the bucket has the whole range. A gap is data loss that only an
