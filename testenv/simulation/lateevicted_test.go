@@ -139,14 +139,21 @@ func TestLateFollowerThatCannotStartAgainKeepsItsLog(t *testing.T) {
 }
 
 func TestLateFollowerSuppliesWhatALateLeaderHasEvicted(t *testing.T) {
-	directed(t, func(w *world, a, b, _ *machine) {
-		p, values := w.lateBehindAHole(a, b, 3, 0)
-		w.startNodes(b)
-		w.awaitInSync(p, a, b)
-		w.retry("the repair", func() error {
-			_, err := w.awaitLeader(p).Verify(w.ctx, 0, false)
-			return err
+	for _, behind := range []bool{false, true} { // it must then start again, but only after the repair
+		directed(t, func(w *world, a, b, _ *machine) {
+			p, values := w.lateBehindAHole(a, b, 3, 0)
+			if behind {
+				w.must(a.configure(p, settings{"local.retention.bytes": "0"}))
+				w.must(w.awaitLeader(p).Roll(w.ctx))
+				w.awaitEqual("the eviction", func() any { return a.localStart(p) }, tiers.Offset(4))
+			}
+			w.startNodes(b)
+			w.await("the repair", func() bool {
+				_, err := w.awaitLeader(p).Verify(w.ctx, 0, false)
+				return err == nil && len(w.awaitLeader(p).Damage()) == 0
+			})
+			w.awaitInSync(p, a, b)
+			w.wantValues(p, values...)
 		})
-		w.wantValues(p, values...)
-	})
+	}
 }

@@ -276,10 +276,6 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 		return s.onCut(b.LogEnd)
 	case end >= b.LocalLogStart:
 		return tiers.E(tiers.Conflict, op, s.place, "the leader rejected a replica fetch as out of range although its log, offsets [%d,%d), contains the requested offset %d", b.LocalLogStart, b.LogEnd, end)
-	case end == s.continued.Before && b.LogStart < end: // it has not followed any leader since the rollback
-		if err := s.saveBeforeCut(s.local.LocalLogStart()); err != nil {
-			return s.diskFailed("set records aside", err)
-		}
 	}
 	if !s.blank {
 		s.log.Warn(reason, "old_log_end", end, "log_end", start.At, "log_start", start.LogStart)
