@@ -38,18 +38,35 @@ type EpochSkipper interface {
 	SkipEpochs(ctx context.Context, old ClusterRecord, body []byte, gap tiers.LeaderEpoch) (swapped bool, err error)
 }
 
-// maxSkippedEpoch leaves half of all leader epochs to elections.
-const maxSkippedEpoch = 1 << 30
+const (
+	// epochsPerSecond is more than a partition has elections, except in a short burst.
+	epochsPerSecond = 5
+	// maxUnaccounted keeps a wrong clock from using up the epochs.
+	maxUnaccounted = 365 * 24 * time.Hour
+	// maxSkippedEpoch leaves half of all leader epochs to elections.
+	maxSkippedEpoch = 1 << 30
+)
+
+// EpochsIn returns how many leader epochs a lost history of some length can have assigned. The result is proportional
+// to the length, so that it also covers the gaps which that history has added for periods of its own.
+func EpochsIn(unaccounted time.Duration) tiers.LeaderEpoch {
+	limited := min(max(unaccounted, 0), maxUnaccounted)
+	return tiers.LeaderEpoch(limited / (time.Second / epochsPerSecond)) //nolint:gosec // limited above
+}
+
+// SkipEpoch returns the leader epoch that follows a gap after e.
+func SkipEpoch(e, gap tiers.LeaderEpoch) tiers.LeaderEpoch {
+	return e + min(gap, max(maxSkippedEpoch-e, 0))
+}
 
 // SkipEpochs adds gap to the leader epochs of topics, and returns State.NextEpoch, given its current value next.
 func SkipEpochs(topics []Topic, next, gap tiers.LeaderEpoch) tiers.LeaderEpoch {
-	skip := func(e tiers.LeaderEpoch) tiers.LeaderEpoch { return e + min(gap, max(maxSkippedEpoch-e, 0)) }
 	for _, t := range topics {
 		for i, p := range t.Partitions {
-			t.Partitions[i].Epoch = skip(p.Epoch)
+			t.Partitions[i].Epoch = SkipEpoch(p.Epoch, gap)
 		}
 	}
-	return skip(next)
+	return SkipEpoch(next, gap)
 }
 
 // ClusterRecord is the shared record of node leases and controller state, as of one moment.

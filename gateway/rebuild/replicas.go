@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -13,7 +14,9 @@ import (
 // assignReplicas decides which nodes have p after the rebuild.
 func (r *run) assignReplicas(p *control.Partition) {
 	if len(p.Replicas) > 0 {
-		p.Epoch += control.EpochGap // a cluster's elections do not wait for the bucket
+		// A cluster's elections do not wait for the bucket, and neither do the gaps after a restart of its database.
+		unaccounted := r.began.Sub(cmp.Or(r.journal.At, r.began))
+		p.Epoch = control.SkipEpoch(p.Epoch, control.EpochsIn(unaccounted)) + control.EpochGap
 	}
 	p.Placement.Eligible = nil // they may have missed records since
 	switch {

@@ -84,6 +84,26 @@ func TestBackupThatIsRestoredTwiceRepeatsNoEpoch(t *testing.T) {
 	})
 }
 
+// The stopped replica would win an unclean election, and clients would ignore the new leaders.
+func TestRebuildPassesTheGapsThatItsBucketLacks(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", nil, a, b)
+		w.sleep(lease) // for the bucket
+		older := w.stores().clone()
+		w.restartDatabase(a, b, c)
+		w.sleep(time.Hour)
+		w.startNodes(a, b, c)
+		w.awaitInSync(p, a, b)
+		assigned := p.row().Epoch
+		w.require(assigned > control.EpochGap, "the gap ends at epoch %d", assigned)
+
+		w.crashNodes(a, b, c)
+		w.bucket = older.bucket
+		w.rebuild(true)
+		w.require(p.row().Epoch > assigned, "epoch %d is not above %d", p.row().Epoch, assigned)
+	})
+}
+
 // The leader has missed the last record, and would make the only replica that has it set its log aside.
 func TestSkippedEpochsHideNoLogThatIsNewerThanTheDatabase(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {

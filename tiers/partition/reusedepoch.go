@@ -1,9 +1,10 @@
 package partition
 
-// A rollback of the control database can undo an election, so that two leaders write in one epoch. Their logs then have
-// the same lineage and different records. The stamps show only some rollbacks, and only to the node that has missed
-// one, which an unclean election can still make the leader. Two cheap checks therefore need no such evidence. They act
-// only on a difference that no compaction or repair explains.
+// A rollback of the control database can undo an election. The database then skips that epoch (N13), but not while the
+// cluster has nodes of release 0.6.0, so two leaders can write in it. Their logs have the same lineage and different
+// records. The stamps show only some rollbacks, and only to the node that has missed one, which an unclean election can
+// still make the leader. Two cheap checks therefore need no such evidence. They act only on a difference that no
+// compaction or repair explains.
 //
 //   - A follower outside of the ISR sends its last batch with its position, and the leader compares it with its own.
 //   - After any possible rollback, a log that may have missed commits is compared with the bucket.

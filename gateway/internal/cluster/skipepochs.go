@@ -19,9 +19,8 @@ import (
 )
 
 const (
-	minEpochGap = 100
-	// maxUnaccounted keeps a wrong clock from using up the epochs.
-	maxUnaccounted = 365 * 24 * time.Hour
+	// minUnaccounted allows for a burst of elections. A gap normally follows the wait for a lease, so it seldom applies.
+	minUnaccounted = 10 * time.Second
 	// skipMark is in the ID of each process that allows for gaps, because an earlier release keeps that field.
 	skipMark = "/skips"
 )
@@ -33,15 +32,21 @@ func (s *State) maySkip() bool {
 	})
 }
 
-// epochGap returns how many leader epochs to skip. It adds one for each second since the last renewal of a lease. That
-// also passes the gaps of a lost history, or of an earlier restore of the same backup, unless they came in quick
-// succession.
+// epochGap returns how many leader epochs to skip for the time since the last renewal of a lease. No period counts
+// twice, so the gap exceeds the sum of those in any history that has continued from this state.
 func (s *State) epochGap() tiers.LeaderEpoch {
-	unaccounted := maxUnaccounted
+	unaccounted := s.record.Now.Sub(s.SkippedAt)
 	for _, n := range s.Nodes {
-		unaccounted = min(unaccounted, max(s.record.Now.Sub(n.Renewed), 0))
+		unaccounted = min(unaccounted, s.record.Now.Sub(n.Renewed))
 	}
-	return minEpochGap + tiers.LeaderEpoch(unaccounted/time.Second) //nolint:gosec // limited by maxUnaccounted
+	return control.EpochsIn(max(unaccounted, minUnaccounted))
+}
+
+// skip records that the current incarnation continues after a gap, and returns it.
+func (s *State) skip() tiers.LeaderEpoch {
+	gap := s.epochGap()
+	s.Verified, s.SkippedEpochs, s.SkippedAt = s.record.Incarnation, s.SkippedEpochs+int64(gap), s.record.Now
+	return gap
 }
 
 // acceptUnwitnessed records an incarnation as verified, and adds the gap in the same transaction. That can take longer
@@ -55,8 +60,7 @@ func (v *verifier) acceptUnwitnessed(ctx context.Context, store control.EpochSki
 	if err != nil || record.Incarnation != id || s.Verified == id || s.Halted != "" {
 		return err
 	}
-	gap := s.epochGap()
-	s.Verified, s.SkippedEpochs = id, s.SkippedEpochs+int64(gap)
+	gap := s.skip()
 	body, err := json.Marshal(s)
 	if err != nil {
 		return err

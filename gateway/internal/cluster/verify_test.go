@@ -78,7 +78,7 @@ func TestDatabaseRestartsUnderARunningNode(t *testing.T) {
 				topics, err := store.Topics(ctx)
 				must(topics, err)
 				epoch, sum := topics[0].Partitions[0].Epoch, m.State().SkippedEpochs
-				if (epoch >= minEpochGap) != c.skips || (sum >= minEpochGap) != c.skips {
+				if (epoch >= control.EpochsIn(minUnaccounted)) != c.skips || (sum > 0) != c.skips {
 					t.Errorf("the epoch is %d, after gaps of %d", epoch, sum)
 				}
 			})
