@@ -4,16 +4,21 @@ package partition
 // open. A follower opens without one and asks the other replicas afterwards, so that no two wait for each other.
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"maps"
+	"slices"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -79,6 +84,7 @@ type compareJob struct {
 	certain   bool
 	ahead     bool // see continuationState
 	walEnd    tiers.Offset
+	recreate  rebuildJob // of the whole log
 }
 
 func (s *state) newCompareJob() compareJob {
@@ -87,6 +93,7 @@ func (s *state) newCompareJob() compareJob {
 	return compareJob{
 		tokens: s.tokens(), id: s.id, log: s.wal.log, authority: s.authority(), summed: summed,
 		certain: s.certainRollback(), ahead: s.continued.Ahead, walEnd: s.continued.WALEnd,
+		recreate: s.newRebuildJob(tiers.NoOffset),
 	}
 }
 
@@ -97,6 +104,11 @@ func (j compareJob) run(ctx context.Context, t tools) outcome {
 	defer drop()
 	if v.Err != nil {
 		return compareDone{compareJob: j, verdict: plan.AwaitBucket, err: v.Err}
+	}
+	if v.LocalLogStart == v.LocalLogEnd { // only an evicted log needs it
+		if err := j.recreate.refresh(ctx, t); err != nil {
+			return compareDone{compareJob: j, verdict: plan.AwaitBucket, err: err}
+		}
 	}
 	return j.gather(ctx, t.owner.deps, v.wholeLog(), true)
 }
@@ -123,12 +135,38 @@ func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks 
 		Certain: j.certain, Ahead: own.logEnd > status.End && !moved, Leads: j.id.Leads(),
 		Forced: d.recovering() || d.AcceptLoss && j.id.Leads() || r.bucket.loss == gapInWAL && !j.certain,
 	}
+	if evidence.Evicted && !j.certain && !evidence.Ahead && tail.offsets.From < own.logEnd && r.err == nil {
+		own.opening.outside(func() { evidence.Replaceable, r.err = j.replaceable(ctx, d.Cache, own) })
+		evidence.Unread = r.err != nil
+	}
 	if !final(evidence.Verdict()) && r.err == nil && askDisks {
 		r.disks = d.compareWithDisks(ctx, j.id, tail, r.bucket.found == plan.SimilarRecords)
 		evidence.Disks, evidence.Unanswered, evidence.Offline = r.disks.found, r.disks.err != nil, len(r.disks.offline) > 0
 	}
 	r.verdict = evidence.Verdict()
 	return r
+}
+
+// replaceable is plan.LateLog.Replaceable. A lost or unreadable object is an answer, but an outage is an error.
+func (j compareJob) replaceable(ctx context.Context, cache *remote.Cache, own localTail) (bool, error) {
+	r, end := j.recreate, own.logEnd
+	last, where := r.Tiers.Remote.Find(end-1, j.authority.Between(j.authority.Start, noLimit))
+	if where == remoteindex.Covered && last.Segment.End == end { // as for an idle partition after a power failure
+		meta, err := cache.Meta(ctx, last.Segment)
+		producers, unread := own.files.Producers(end)
+		if cmp.Or(err, unread) == nil && bytes.Equal(producers, meta.Producers) {
+			return false, nil
+		}
+	}
+	err := r.Prepare(ctx, cache)
+	if fault.InObject(err) {
+		return false, nil
+	}
+	if err != nil || r.Plan.At >= end {
+		return err == nil, err
+	}
+	_, err = j.log.Verify(ctx, true)
+	return !slices.ContainsFunc(j.log.Damage(), func(lost wal.Damage) bool { return lost.From < end }), err
 }
 
 type compareDone struct {

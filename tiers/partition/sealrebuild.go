@@ -36,20 +36,25 @@ func (j rebuildJob) point() Point { return pointAt("rebuild.start", j.id.Name, j
 
 func (j rebuildJob) run(ctx context.Context, t tools) outcome {
 	r := rebuildDone{rebuildJob: j}
-	// A follower reads the segments after the WAL's bounds, so they include those that replaced the
-	// WAL. A leader uses its own index, from which it must serve the records that it deletes.
-	if !j.id.Leads() {
-		// The bounds from before the job was queued may all be pruned by now. A log that restarted
-		// within them would need the next rebuild at once.
-		if now := t.owner.wal.Status(); now.Published >= j.Tiers.WAL.End && now.LogStart <= j.Tiers.Start {
-			r.Tiers.WAL = seal.Range{From: now.Start, End: now.Published}
-		}
-		r.Tiers.Remote, r.err = catalog.Read(ctx, t.rows, j.id.ID, j.id.Gen)
-	}
-	if r.err == nil {
+	if r.err = r.refresh(ctx, t); r.err == nil {
 		r.err = r.Prepare(ctx, t.cache)
 	}
 	return r
+}
+
+// refresh makes a follower read the segments after the WAL's bounds, so they include those that replaced the
+// WAL. A leader uses its own index, from which it must serve the records that it deletes.
+func (j *rebuildJob) refresh(ctx context.Context, t tools) (err error) {
+	if j.id.Leads() {
+		return nil
+	}
+	// The bounds from before the job was queued may all be pruned by now. A log that restarted
+	// within them would need the next rebuild at once.
+	if now := t.owner.wal.Status(); now.Published >= j.Tiers.WAL.End && now.LogStart <= j.Tiers.Start {
+		j.Tiers.WAL = seal.Range{From: now.Start, End: now.Published}
+	}
+	j.Tiers.Remote, err = catalog.Read(ctx, t.rows, j.id.ID, j.id.Gen)
+	return err
 }
 
 type rebuildDone struct {

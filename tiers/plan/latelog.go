@@ -24,6 +24,8 @@ type LateLog struct {
 	Empty bool
 	// Evicted means that the log has evicted all its records. Its end and its producers may be those of a lost history.
 	Evicted bool
+	// Replaceable means that the bucket can create an evicted log again, and does not confirm its end and producers.
+	Replaceable bool
 	// Restored means that the log was beyond the WAL, and that both now have the same batch after the WAL's old end. Only
 	// a copy of the WAL from before the rollback can have it.
 	Restored bool
@@ -48,8 +50,8 @@ type LateLog struct {
 	Forced bool
 }
 
-// LateVerdict is the decision about a LateLog. Only KeepLog and SetLogAside are final. Until then, the log is neither
-// served nor extended.
+// LateVerdict is the decision about a LateLog or a LateFollower. Only KeepLog, SetLogAside and FollowEpochs are final.
+// Until then, the log is neither served nor extended.
 type LateVerdict uint8
 
 // The decisions about a late log.
@@ -61,6 +63,7 @@ const (
 	AwaitAnswers             // the same, but the log proves nothing and must not be copied
 	AwaitOffline             // only an accepted loss may use the log before the offline replicas have answered
 	AwaitRecover             // only a recovery may use the log
+	FollowEpochs             // keep a classic log, and save what its leader epochs then make it truncate
 )
 
 // Verdict decides about the log. One that may be the last copy stays if no replica has other records, unless the
@@ -70,7 +73,7 @@ func (l LateLog) Verdict() LateVerdict {
 	switch {
 	case l.Unread:
 		return AwaitBucket
-	case l.Evicted && l.Certain && !l.Ahead: // one that is ahead is the only evidence of the assigned offsets
+	case l.Evicted && (l.Certain || l.Replaceable) && !l.Ahead: // a log that is ahead shows which offsets were assigned
 		return SetLogAside
 	case l.Bucket == SameRecords, l.Bucket == Undecided && (l.Empty || l.Restored):
 		return KeepLog
