@@ -114,7 +114,7 @@ func (s *state) doubtLog(o opening) error {
 // no earlier record that only it has. After an error, the next fetch repeats it.
 func (o *Owner) settleDoubt(ctx context.Context, sent Position, b Beyond) error {
 	const op = "compare the local log with the leader's"
-	found, err := o.compareWithLeader(ctx, b)
+	verdict, err := o.compareWithLeader(ctx, b)
 	if err != nil && !errors.Is(err, errSilentReplica) {
 		return tiers.E(tiers.Other, op, o.place, "%w", err)
 	}
@@ -129,9 +129,9 @@ func (o *Owner) settleDoubt(ctx context.Context, sent Position, b Beyond) error 
 				return tiers.E(tiers.Conflict, op, s.place, "%w", err)
 			}
 		}
-		if found == plan.SimilarRecords {
+		if verdict == plan.FollowEpochs {
 			s.continued.Before = s.local.LogEnd()
-		} else if found != plan.SameRecords {
+		} else if verdict != plan.KeepLog {
 			if inSync {
 				s.doubt = refuted
 				return tiers.E(tiers.Conflict, op, s.place, "the logs differ after a rollback, so this replica leaves the ISR")
@@ -157,24 +157,27 @@ func (o *Owner) electable() bool {
 	return o.deps.InSync()
 }
 
-// compareWithLeader returns SimilarRecords if only the leader epochs can decide, as they do in the next fetch.
-func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (plan.Likeness, error) {
+// compareWithLeader gathers the evidence for plan.LateFollower, and returns its verdict.
+func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (plan.LateVerdict, error) {
 	v, drop := o.pinned()
 	defer drop()
 	if v.Err != nil {
-		return plan.Undecided, v.Err
+		return plan.AwaitAnswers, v.Err
 	}
-	if v.doubt == refuted || v.LocalLogEnd > b.LogEnd { // the rest of a longer log may be its only copy
-		return plan.OtherRecords, nil
+	if v.doubt == refuted { // by an earlier verdict, or by the leader
+		return plan.SetLogAside, nil
 	}
-	// The rollback may have undone the trim or the upload after which this log dropped its first records. A new copy
-	// needs the segment before the leader's local log, without which it is better to keep this one.
-	dropped := v.LogStart > b.LogStart || !v.log.Uploaded(b.LocalLogStart, v.LocalLogStart)
-	if dropped && (b.LocalLogStart == b.LogStart || v.log.Uploaded(b.LocalLogStart-1, b.LocalLogStart)) {
-		return plan.OtherRecords, nil
+	end := v.LocalLogEnd
+	evidence := plan.LateFollower{
+		Unread: true, Longer: end > b.LogEnd,
+		Dropped:    v.LogStart > b.LogStart || !v.log.Uploaded(b.LocalLogStart, v.LocalLogStart),
+		CanRestart: b.LocalLogStart == b.LogStart || v.log.Uploaded(b.LocalLogStart-1, b.LocalLogStart),
+	}
+	if verdict := evidence.Verdict(); verdict != plan.AwaitAnswers {
+		return verdict, nil
 	}
 	tail := v.wholeLog()
-	tail.offsets = local.Range{From: b.LogStart, To: v.LocalLogEnd}
+	tail.offsets = local.Range{From: b.LogStart, To: end}
 	bucket := o.deps.bucketCopy(ctx, o.id, v.log.Authority, nil, tail)
 	c, err := tail.compare(ctx, func(ctx context.Context, at tiers.Offset) (probe, error) {
 		if at < b.LocalLogStart {
@@ -182,12 +185,9 @@ func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (plan.Likeness,
 		}
 		return o.deps.probeLeader(ctx, o.id, local.Range{From: at, To: b.LogEnd})
 	})
-	// A leader from before the rollback may have evicted records whose upload is undone. No row contradicts this copy.
-	end := v.LocalLogEnd
-	if c.found == plan.Undecided && c.at == end-1 && end <= b.LocalLogStart && !v.log.Uploaded(end-1, end) && err == nil {
-		return plan.SimilarRecords, nil
-	}
-	return c.found, err
+	evidence.Unread, evidence.Leader = false, c.found
+	evidence.Unmatched = err == nil && c.at == end-1 && end <= b.LocalLogStart && !v.log.Uploaded(end-1, end)
+	return evidence.Verdict(), err
 }
 
 // withheld reports whether a repair must not use this log at all, because it may be from before a rollback.
