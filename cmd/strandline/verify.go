@@ -182,9 +182,7 @@ func (r *verifyResult) addFollower(f client.VerifiedFollower) {
 
 // mayBeRepairable returns advice if offsets are unreadable, but an intact copy may exist on a disk.
 func (r *verifyResult) mayBeRepairable() error {
-	in := func(tier string) bool {
-		return slices.ContainsFunc(r.Unreadable, func(u client.Unreadable) bool { return u.Tier == tier })
-	}
+	onDisk := func(u client.Unreadable) bool { return u.Tier == "local" }
 	var advice string
 	switch {
 	case len(r.Unreadable) == 0:
@@ -194,10 +192,8 @@ func (r *verifyResult) mayBeRepairable() error {
 	case len(r.UncheckedNodes) > 0:
 		advice = fmt.Sprintf("the replica on node %d may have them: start or upgrade that node, and verify again",
 			r.UncheckedNodes[0])
-	case r.replicated && in("local"):
+	case r.replicated && slices.ContainsFunc(r.Unreadable, onDisk):
 		advice = "another replica may have them: verify again once all replicas are in sync"
-	case r.replicated && in("wal"):
-		advice = "another replica may have them: make each replica the leader, and verify again"
 	default:
 		return nil
 	}
