@@ -63,6 +63,9 @@ func previewReopen(c *cobra.Command, api *client.Client, topic string, partition
 	if acceptLoss {
 		fate = "would be discarded"
 	}
+	if acceptLoss && slices.ContainsFunc(t.Assignments, func(a client.Assignment) bool { return len(a.Replicas) > 1 }) {
+		fate += ", unless another replica has them, which `strandline verify` shows"
+	}
 	for _, p := range damaged {
 		if p.State != "online" {
 			human.Fprintf(c.ErrOrStderr(), "partition %s/%d is %s: %s\n", topic, p.Index, p.State, p.Reason)

@@ -32,7 +32,7 @@
 //   - T11: A replica that missed an accepted loss drops those records, and no others, before it leads or
 //     follows in a later leader epoch. The leader first takes what running replicas have, unless the log
 //     is compacted or the loss only raises its start. It does the same for a gap in the WAL, and
-//     the followers copy its result.
+//     the followers copy its result. What a running replica has of a compacted log is set aside.
 //
 // # Overlapping syncs
 //

@@ -174,7 +174,7 @@ func TestRunningFollowerDropsRecordsWhoseLossWasAccepted(t *testing.T) {
 		b.muted.Store(true)
 		w.startNodes(b)
 		w.acceptDamage(p)
-		w.await("the deletion of b's copy", func() bool { return !b.stores(anaRecord) })
+		w.wantSetAside(b, anaRecord) // it is the last copy
 	})
 }
 

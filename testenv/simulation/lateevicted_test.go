@@ -5,28 +5,50 @@ package simulation
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// evictThenRollBack leaves all nodes down. Only the others have "second" and "third" at offsets 1 and 2, except that
-// late keeps the latter unless emptied is set. It has then also evicted "discarded" at offset 3.
-func (w *world) evictThenRollBack(configs settings, emptied bool, late, b, c *machine) *partition {
-	p := w.createOn("t", configs, b, c, late)
+// lateEviction selects a variant of evictThenRollBack.
+type lateEviction struct {
+	emptied   bool // late has also evicted "third", and "discarded" at offset 3
+	unnoticed bool // its stamps miss the rollback
+	shared    bool // c is the first replica, and is as late
+}
+
+// evictThenRollBack leaves all nodes down. Only the others have "second" at offset 1, and all have "third" after it.
+func (w *world) evictThenRollBack(configs settings, e lateEviction, late, b, c *machine) *partition {
+	replicas, evicting := []*machine{b, c, late}, []*machine{late}
+	if e.shared {
+		replicas, evicting = []*machine{c, b, late}, []*machine{late, c}
+	}
+	p := w.createOn("t", configs, replicas...)
+	if e.shared {
+		w.elect(p, b)
+	}
 	write := func(value string) {
 		w.connect(p).write(keyed(value, value))
 		w.awaitCopies(value, w.machines...)
 	}
-	roll := func() { w.must(checked(late.broker().ReplicaByID(p.id().Topic, p.index))(w).Roll(w.ctx)) }
+	roll := func() {
+		for _, m := range evicting {
+			w.must(checked(m.broker().ReplicaByID(p.id().Topic, p.index))(w).Roll(w.ctx))
+		}
+	}
 	write("first")
 	b.upload(p)
 	write("second")
 	roll()
 	write("third")
-	w.sleep(lease)                                                 // for the replicas
+	w.sleep(lease) // for the replicas
+	identity := late.config().DataDir + "/node-identity"
+	stamps := checked(fsys.ReadFile(late.currentDisk(), identity))(w)
 	older, start, keep := w.stores().clone(), tiers.Offset(2), "1" // which keeps the active segment
-	if emptied {
+	if e.emptied {
 		write("discarded")
 		roll()
 		start, keep = 4, "0"
@@ -35,8 +57,15 @@ func (w *world) evictThenRollBack(configs settings, emptied bool, late, b, c *ma
 	w.must(b.configure(p, settings{"local.retention.bytes": keep}))
 	w.awaitEqual("the eviction", func() any { return late.localStart(p) }, start)
 	w.sleep(lease) // for the stamps
+	if e.shared {
+		w.equal(c.localStart(p), start)
+		older.disks[c.id-1] = w.stores().clone().disks[c.id-1]
+	}
 	w.rollBackAllBut(late, older)
 	w.restoreDatabase(older.database)
+	if e.unnoticed {
+		w.must(fsys.WriteFileAtomic(late.currentDisk(), identity, stamps, 0o600))
+	}
 	return p
 }
 
@@ -47,7 +76,7 @@ func TestLateFollowerCopiesWhatTheBucketNoLongerHas(t *testing.T) {
 		for _, emptied := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", emptied ", emptied), func(t *testing.T) {
 				directed(t, func(w *world, late, b, c *machine) {
-					p := w.evictThenRollBack(configs, emptied, late, b, c)
+					p := w.evictThenRollBack(configs, lateEviction{emptied: emptied}, late, b, c)
 					w.startNodes(b, c)
 					for _, value := range []string{"fourth", "fifth"} {
 						w.connect(p).write(keyed(value, value))
@@ -64,7 +93,7 @@ func TestLateFollowerCopiesWhatTheBucketNoLongerHas(t *testing.T) {
 
 func TestLateLeaderRestoresWhatItHasEvictedOfACompactedLog(t *testing.T) {
 	directed(t, func(w *world, late, b, c *machine) {
-		p := w.evictThenRollBack(settings{"cleanup.policy": "compact"}, false, late, b, c)
+		p := w.evictThenRollBack(settings{"cleanup.policy": "compact"}, lateEviction{}, late, b, c)
 		w.startNodes(late)
 		w.must(w.storeElection(p, late, true))
 		w.awaitLeader(p)
@@ -76,15 +105,149 @@ func TestLateLeaderRestoresWhatItHasEvictedOfACompactedLog(t *testing.T) {
 	})
 }
 
+// leadWithAHole makes late the leader of a compacted log whose offset 1 it has evicted. No stamp shows why.
+func (w *world) leadWithAHole(shared bool, late, b, c *machine) *partition {
+	variant := lateEviction{unnoticed: true, shared: shared}
+	p := w.evictThenRollBack(settings{"cleanup.policy": "compact"}, variant, late, b, c)
+	w.startNodes(late)
+	w.requireNoCertainRollback(late)
+	w.must(w.storeElection(p, late, true))
+	w.awaitLeader(p)
+	return p
+}
+
+// c is the next leader, but has the same hole.
+func TestAcceptingAHoleNamesTheReplicaThatCanFillIt(t *testing.T) {
+	directed(t, func(w *world, late, b, c *machine) {
+		p := w.leadWithAHole(true, late, b, c)
+		w.startNodes(b, c)
+		w.awaitInSync(p, late, b, c)
+		w.must(w.storeElection(p, late, false))
+		w.connect(p).write(keyed("fourth", "fourth"))
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.await("the upload", func() bool { return w.awaitLeader(p).Uploaded(2, 4) })
+		advice := []string{
+			"node 2 has records", "`strandline cluster drain 1` and `strandline cluster drain 3`,",
+			"`strandline topic roll t/0` and `strandline topic copy t/0`",
+		}
+		w.retry("the advice", func() error {
+			found, _ := late.admin().Verify(w.ctx, "t", 0, admin.Verify{}) // an error leaves no findings
+			return containing(found.Unreadable, advice...)
+		})
+		refusal := late.admin().Reopen(w.ctx, "t", 0, true)
+		w.must(containing(refusal, append(advice, "[1,2) were not given up", "nodes [2]")...))
+		for _, m := range []*machine{late, c} {
+			checked(m.admin().Drain(w.ctx, m.id))(w)
+		}
+		w.must(late.admin().Roll(w.ctx, "t", 0))
+		w.must(late.admin().Copy(w.ctx, "t", 0, true))
+		checked(late.admin().Undrain(w.ctx, late.id))(w)
+		w.elect(p, late)
+		w.wantValues(p, "first", "second", "third", "fourth")
+	})
+}
+
+func TestAcceptingALostPrefixNamesTheReplicaThatHasIt(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"cleanup.policy": "compact", "remote.storage.enable": "false"}, a, b)
+		for _, value := range []string{"first", "second"} {
+			w.connect(p).write(keyed(value, value))
+			w.must(w.awaitLeader(p).Roll(w.ctx))
+		}
+		restartWithout := func(pattern string) {
+			w.stopNodes(a)
+			for _, name := range a.glob(pattern) {
+				w.must(a.currentDisk().RemoveAll(name))
+			}
+			w.startNodes(a)
+		}
+		restartWithout("*-0/h1/00000000000000000000.*")
+		w.elect(p, a)
+		w.must(containing(a.admin().Reopen(w.ctx, "t", 0, true), "node 2 has records", "drain 1`, then stop", "delete its"))
+		checked(a.admin().Drain(w.ctx, a.id))(w)
+		restartWithout("*-0")
+		checked(a.admin().Undrain(w.ctx, a.id))(w)
+		w.elect(p, a)
+		w.wantValues(p, "first", "second")
+	})
+}
+
+func TestAcceptingAHoleKeepsTheCopyOfAReplicaThatCannotLead(t *testing.T) {
+	directedAfter(t, intercepting(tapFetches), func(w *world, late, b, c *machine) {
+		p := w.leadWithAHole(false, late, b, c)
+		b.muted.Store(true)
+		w.startNodes(b)
+		w.await("b's log", func() bool { _, err := b.broker().ReplicaByID(p.id().Topic, p.index); return err == nil })
+		w.retry("accepting the loss", func() error { return late.admin().Reopen(w.ctx, "t", 0, true) })
+		b.muted.Store(false)
+		w.wantSetAside(b, "second")
+		w.elect(p, b)
+		w.wantRecords(p, atOffsets(0, "first"), atOffsets(2, "third"))
+	})
+}
+
+// A trim would delete the copy too.
+func TestAcceptingAHoleAtTheLogStartKeepsTheCopyOfAReplica(t *testing.T) {
+	directedAfter(t, intercepting(tapFetches), func(w *world, late, b, c *machine) {
+		p := w.leadWithAHole(false, late, b, c)
+		checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
+		b.muted.Store(true)
+		w.startNodes(b)
+		w.await("b's log", func() bool { _, err := b.broker().ReplicaByID(p.id().Topic, p.index); return err == nil })
+		w.retry("accepting the loss", func() error { return late.admin().Reopen(w.ctx, "t", 0, true) })
+		b.muted.Store(false)
+		w.wantSetAside(b, "second")
+	})
+}
+
 // The log ends at offset 4, inside a batch of the history that has continued.
 func TestEmptiedObjectFirstLogForgetsALostHistory(t *testing.T) {
-	directed(t, func(w *world, late, b, c *machine) {
-		p := w.evictThenRollBack(settings{"diskless.enable": "true"}, true, late, b, c)
-		w.startNodes(b, c)
-		w.connect(p).write(keyed("4", "fourth"), keyed("5", "fifth"))
-		w.startNodes(late)
-		w.awaitCopies("fifth", late)
-		w.equal(late.glob("*-0.before-*"), []string(nil))
+	for _, unnoticed := range []bool{false, true} {
+		t.Run(fmt.Sprint("unnoticed ", unnoticed), func(t *testing.T) {
+			directed(t, func(w *world, late, b, c *machine) {
+				variant := lateEviction{emptied: true, unnoticed: unnoticed}
+				p := w.evictThenRollBack(settings{"diskless.enable": "true"}, variant, late, b, c)
+				w.startNodes(b, c)
+				w.connect(p).write(keyed("4", "fourth"), keyed("5", "fifth"))
+				w.startNodes(late)
+				w.awaitCopies("fifth", late)
+				w.equal(late.glob("*-0.before-*"), []string(nil))
+			})
+		})
+	}
+}
+
+func TestEmptiedObjectFirstLogStaysAfterAPowerFailure(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", settings{"diskless.enable": "true", "local.retention.bytes": "0"}, a, b)
+		w.connect(p).write(keyed("first", "first"))
+		w.awaitCopies("first", a, b)
+		w.must(checked(b.broker().ReplicaByID(p.id().Topic, p.index))(w).Roll(w.ctx))
+		w.uploadWAL(p)
+		w.awaitEqual("the eviction", func() any { return a.localStart(p) + b.localStart(p) }, tiers.Offset(2))
+		w.restartDatabase(a, b, c)
+		w.startNodes(a, b, c)
+		w.produce(p, "later")
+		w.awaitCopies("later", a, b)
+		w.require(!strings.Contains(a.logged()+b.logged(), "rebuilt the local log"), "a log was created again")
+	})
+}
+
+// A new log would need the lost segment, so that the partition could not open.
+func TestEmptiedObjectFirstLogStaysIfTheBucketCannotReplaceIt(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", settings{"diskless.enable": "true", "local.retention.bytes": "0"}, a)
+		w.produce(p, "lost")
+		w.uploadWAL(p)
+		w.awaitEqual("the eviction", func() any { return a.localStart(p) }, tiers.Offset(1))
+		lost, other := w.bucket.Keys("topics/"), w.createOn("other", nil, a)
+		a.uploadEach(other, "the newest upload, without which no node starts")
+		w.restartDatabase(a, b, c)
+		for _, key := range lost {
+			w.must(w.bucket.Delete(w.ctx, key))
+		}
+		w.startNodes(a, b, c)
+		w.produce(p, "later")
 	})
 }
 

@@ -26,7 +26,8 @@ const opAcceptLoss = "accept loss"
 type AcceptedLoss struct {
 	Offsets local.Range
 	Epoch   tiers.LeaderEpoch // of the lost records; after an unclean election, others can have their offsets
-	// SetAside means that no operator has weighed the stopped replicas, so they keep a copy outside of their logs.
+	// SetAside means that the replicas keep a copy outside of their logs, because no operator has weighed the stopped
+	// ones, or because the leader could not take the records of a running one.
 	SetAside bool
 }
 
@@ -38,13 +39,32 @@ type LossRecord interface {
 	RecordLosses(ctx context.Context, id Identity, losses []AcceptedLoss) error
 }
 
-// intactCopies returns the disks from which a leader can take lost batches. Those of a compacted log do not count,
-// because they may have records that were removed since.
-func (d Deps) intactCopies(id Identity, compacted bool) []repair.Source {
+// irreparable returns the parts of the ranges that a leader cannot take from the running replicas. In a compacted log
+// that is all, because their copies may have records that were removed since. Such a copy may be the last, and is kept.
+func (d Deps) irreparable(
+	ctx context.Context, id Identity, lineage tiers.Lineage, compacted bool, ranges ...local.Range,
+) ([]AcceptedLoss, error) {
 	if compacted {
-		return nil
+		return givenUpWhole(ctx, d.otherDisks(id), lineage, ranges...)
 	}
-	return d.otherDisks(id)
+	return lacking(ctx, d.otherDisks(id), lineage, ranges...)
+}
+
+// givenUpWhole returns the ranges as losses, which have SetAside if one of the copies has a record there.
+func givenUpWhole(
+	ctx context.Context, copies []repair.Source, lineage tiers.Lineage, ranges ...local.Range,
+) (losses []AcceptedLoss, _ error) {
+	for _, r := range ranges {
+		for _, span := range upload.SplitGap(lineage, r.From, r.To) {
+			offsets := local.Range{From: span.From, To: span.End}
+			held, err := repair.ReplicaCopies{Replicas: copies, Epoch: span.Epoch}.HasAny(ctx, offsets)
+			if err != nil {
+				return nil, err
+			}
+			losses = append(losses, AcceptedLoss{Offsets: offsets, Epoch: span.Epoch, SetAside: held})
+		}
+	}
+	return losses, nil
 }
 
 // lacking returns the parts of the ranges that none of the copies has.
@@ -67,14 +87,14 @@ func lacking(
 }
 
 // recordLoss must precede each step in which a leader replaces all records of some ranges by empty batches. It
-// refuses if a running replica has one of them.
+// refuses if the leader could take one of them from a running replica.
 func (d Deps) recordLoss(
 	ctx context.Context, id Identity, lineage tiers.Lineage, compacted bool, lost ...local.Range,
 ) error {
 	if d.Losses == nil || len(lost) == 0 {
 		return nil
 	}
-	losses, err := lacking(ctx, d.intactCopies(id, compacted), lineage, lost...)
+	losses, err := d.irreparable(ctx, id, lineage, compacted, lost...)
 	if err != nil {
 		return tiers.E(tiers.Other, opAcceptLoss, id.Name.String(), "%w", err)
 	}

@@ -89,11 +89,11 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 	return nil
 }
 
-// acceptLacking records the loss of those parts of r that no running replica has, and returns them.
+// acceptLacking records the loss of those parts of r that no running replica can supply, and returns them.
 func (s *state) acceptLacking(o opening, lineage tiers.Lineage, r local.Range) (gaps []upload.Gap, err error) {
 	var losses []AcceptedLoss
 	o.outside(func() {
-		if losses, err = lacking(o.ctx, o.deps.intactCopies(s.id, s.compacted()), lineage, r); err == nil {
+		if losses, err = o.deps.irreparable(o.ctx, s.id, lineage, s.compacted(), r); err == nil {
 			err = o.deps.storeLosses(o.ctx, s.id, losses)
 		}
 	})

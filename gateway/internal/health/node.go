@@ -109,8 +109,8 @@ func (n Node) judgeDisk(l *list) {
 			", so no writes are acknowledged", recheck("repair the disk with the help of dmesg and SMART"))
 	}
 	if len(h.Aside) > 0 {
-		l.add(LogsSetAside, fmt.Sprintf("a rollback or a recovery has set aside %s, which may have "+
-			"records that nothing else has, including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir),
+		l.add(LogsSetAside, fmt.Sprintf("a rollback, a recovery or an accepted loss has set aside %s, which may "+
+			"have records that nothing else has, including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir),
 			recheck("to keep a log's records, copy its subdirectory h1 to DIR/TOPIC-N and run "+
 				"`strandline import TOPIC --log-dir DIR`; then remove each directory"))
 	}

@@ -80,3 +80,15 @@ func (c ReplicaCopies) Lacking(ctx context.Context, want local.Range) (lost []lo
 	}
 	return lost, nil
 }
+
+// HasAny reports whether a replica has a record of want.
+func (c ReplicaCopies) HasAny(ctx context.Context, want local.Range) (bool, error) {
+	for want.From < want.To {
+		records, next, err := c.Read(ctx, want, 1)
+		if len(records) > 0 || err != nil {
+			return len(records) > 0, err
+		}
+		want.From = next
+	}
+	return false, nil
+}

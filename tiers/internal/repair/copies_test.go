@@ -56,5 +56,9 @@ func TestWALRecordsAreLostOnlyIfNoReplicaHasThem(t *testing.T) {
 		if string(lost) != c.lost || !errors.Is(err, c.err) {
 			t.Errorf("%s: lost %q, want %q: %v", name, lost, c.lost, err)
 		}
+		some, err := ReplicaCopies{c.replicas, 1}.HasAny(t.Context(), local.Range{To: 3})
+		if some != (c.lost != "0-3") || err != nil {
+			t.Errorf("%s: HasAny returned %v, %v", name, some, err)
+		}
 	}
 }

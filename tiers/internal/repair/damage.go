@@ -82,6 +82,8 @@ type Log struct {
 	unsaved atomic.Bool
 	changed chan struct{} // wakes the loop; has capacity 1
 
+	holeAdvice atomic.Pointer[map[local.Range]string] // from the last verification
+
 	mu    sync.Mutex
 	found []Damage
 }
@@ -200,7 +202,11 @@ func (l *Log) Current(v *view.View) []Damage {
 		return !v.Serves(d.segment)
 	})
 	for _, h := range v.Holes() {
-		out = append(out, Damage{From: h.From, End: h.To, Tier: tierNone, Reason: "no local or remote segment holds these offsets"})
+		reason := "no local or remote segment holds these offsets"
+		if advice := l.holeAdvice.Load(); advice != nil && (*advice)[h] != "" {
+			reason += ", but " + (*advice)[h]
+		}
+		out = append(out, Damage{From: h.From, End: h.To, Tier: tierNone, Reason: reason})
 	}
 	slices.SortStableFunc(out, func(a, b Damage) int { return cmp.Compare(a.From, b.From) })
 	return out

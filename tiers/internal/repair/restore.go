@@ -123,6 +123,30 @@ func (p *Pass) restoreHoles(ctx context.Context) error {
 	return nil
 }
 
+// HoleCopies describes the running replicas that have records in a hole which restoreHoles has left.
+type HoleCopies struct {
+	Held      bool           // there is such a replica
+	Electable []tiers.NodeID // those that can keep the records by leading
+	Advice    string         // how the first of them does that
+}
+
+func (p *Pass) copiesOf(ctx context.Context, v *view.View, hole local.Range) (HoleCopies, error) {
+	if !v.Compacted || len(p.Replicas) == 0 { // restoreHoles has copied all
+		return HoleCopies{}, nil
+	}
+	return p.HoleCopies(ctx, v, hole)
+}
+
+// adviseOnHoles adds to the reported damage how to keep the records that the other replicas have.
+func (p *Pass) adviseOnHoles(ctx context.Context) {
+	v, advice := p.Latest(), map[local.Range]string{}
+	for _, hole := range v.Holes() {
+		copies, _ := p.copiesOf(ctx, v, hole) // the hole is reported in any case, and AcceptLoss asks again
+		advice[hole] = copies.Advice
+	}
+	p.Damage.holeAdvice.Store(&advice)
+}
+
 // uploadHole uploads the first run of a hole that one segment of a replica has, if there is one.
 func (p *Pass) uploadHole(ctx context.Context, v *view.View) (restored bool, unknown error) {
 	for _, hole := range v.Holes() {

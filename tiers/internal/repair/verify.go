@@ -27,7 +27,16 @@ const (
 )
 
 func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error {
-	if h.From == v.LogStart { // every replica follows the log start
+	copies, err := p.copiesOf(ctx, v, h)
+	if err != nil {
+		return err
+	}
+	if len(copies.Electable) > 0 {
+		return tiers.E(tiers.Conflict, "accept loss", v.Place, "offsets [%d,%d) were not given up: %s. To give them up, "+
+			"repeat this command while nodes %v are stopped, which can block writes", h.From, h.To, copies.Advice,
+			copies.Electable)
+	}
+	if h.From == v.LogStart && !copies.Held { // every replica follows the log start, and keeps no copy
 		p.logGivenUp(h)
 		_, err := p.DeleteRecords(ctx, h.To)
 		return err
@@ -98,6 +107,8 @@ type Host interface {
 	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 	// RecordLoss makes the other replicas drop ranges that are about to be given up.
 	RecordLoss(ctx context.Context, v *view.View, lost ...local.Range) error
+	// HoleCopies asks the running replicas for their records in a hole.
+	HoleCopies(ctx context.Context, v *view.View, hole local.Range) (HoleCopies, error)
 	// Removals returns what the log has given up or replaced, and a backup may still have.
 	Removals(ctx context.Context, v *view.View) (Removals, error)
 	// WALDamage returns the offsets whose WAL objects are known to be damaged, in order.
@@ -237,6 +248,7 @@ func (p *Pass) run(ctx context.Context, from tiers.Offset) error {
 		if err := p.restoreHoles(ctx); err != nil {
 			return err
 		}
+		p.adviseOnHoles(ctx)
 	}
 	if p.reupload && p.Latest().Tiered {
 		if err := p.CopyAll(ctx); err != nil && len(p.damage()) == 0 { // remaining damage makes it fail
