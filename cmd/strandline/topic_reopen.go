@@ -64,7 +64,7 @@ func previewReopen(c *cobra.Command, api *client.Client, topic string, partition
 		fate = "would be discarded"
 	}
 	if acceptLoss && slices.ContainsFunc(t.Assignments, func(a client.Assignment) bool { return len(a.Replicas) > 1 }) {
-		fate += ", unless another replica has them, which `strandline verify` shows"
+		fate += ", unless the leader can take them from another replica; run `strandline verify` first"
 	}
 	for _, p := range damaged {
 		if p.State != "online" {

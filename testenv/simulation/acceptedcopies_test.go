@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/testenv/internal/memnet"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
@@ -175,6 +176,41 @@ func TestRunningFollowerDropsRecordsWhoseLossWasAccepted(t *testing.T) {
 		w.startNodes(b)
 		w.acceptDamage(p)
 		w.wantSetAside(b, anaRecord) // it is the last copy
+	})
+}
+
+// A loss at the end of b's log is truncated in place, which must not change the copy.
+func TestReplicaSavesOneCopyOfSeveralLosses(t *testing.T) {
+	for _, second := range []string{"second loss", "in the active segment"} {
+		t.Run(second, func(t *testing.T) { saveSeveralLosses(t, second) })
+	}
+}
+
+func saveSeveralLosses(t *testing.T, second string) {
+	t.Helper()
+	directedAfter(t, intercepting(tapFetches), func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"remote.storage.enable": "false", "min.insync.replicas": "1"}, a, b)
+		w.produce(p, "first loss", "between", "second loss", "after")
+		w.must(checked(b.broker().ReplicaByID(p.id().Topic, p.index))(w).Roll(w.ctx))
+		w.produce(p, "kept", "in the active segment")
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.produce(p, "only on a")
+		w.must(a.configure(p, settings{"cleanup.policy": "compact"}))
+		a.corruptValue("first loss")
+		a.corruptValue(second)
+		b.muted.Store(true)
+		w.startNodes(b)
+		w.acceptDamage(p)
+		b.muted.Store(false)
+		w.connect(p).write(keyed("k", "later"))
+		w.awaitCopies("later", b)
+		w.equal(len(b.glob("*-0.before-*")), 1)
+		for _, name := range b.glob("*-0.before-*/h1/*") {
+			saved := checked(fsys.ReadFile(b.currentDisk(), name))(w)
+			w.require(!bytes.Contains(saved, []byte("later")), "%s has grown", name)
+		}
+		w.wantSetAside(b, second)
 	})
 }
 

@@ -148,7 +148,7 @@ func TestAcceptingAHoleNamesTheReplicaThatCanFillIt(t *testing.T) {
 }
 
 func TestAcceptingALostPrefixNamesTheReplicaThatHasIt(t *testing.T) {
-	directed(t, func(w *world, a, b, _ *machine) {
+	directedAfter(t, intercepting(tapFetches), func(w *world, a, b, _ *machine) {
 		p := w.createOn("t", settings{"cleanup.policy": "compact", "remote.storage.enable": "false"}, a, b)
 		for _, value := range []string{"first", "second"} {
 			w.connect(p).write(keyed(value, value))
@@ -163,7 +163,18 @@ func TestAcceptingALostPrefixNamesTheReplicaThatHasIt(t *testing.T) {
 		}
 		restartWithout("*-0/h1/00000000000000000000.*")
 		w.elect(p, a)
-		w.must(containing(a.admin().Reopen(w.ctx, "t", 0, true), "node 2 has records", "drain 1`, then stop", "delete its"))
+		b.muted.Store(true)
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		w.startNodes(b)
+		w.retry("the refusal", func() error {
+			found, _ := a.admin().Verify(w.ctx, "t", 0, admin.Verify{}) // an error leaves no findings
+			return containing(found.Unreadable, "node 2 has records there and is not in sync")
+		})
+		w.rejected(a.admin().Reopen(w.ctx, "t", 0, true), "is not in sync")
+		b.muted.Store(false)
+		w.awaitInSync(p, a, b)
+		w.must(containing(a.admin().Reopen(w.ctx, "t", 0, true), "node 2 has records", "drain 1`, check", "moved out"))
 		checked(a.admin().Drain(w.ctx, a.id))(w)
 		restartWithout("*-0")
 		checked(a.admin().Undrain(w.ctx, a.id))(w)

@@ -104,6 +104,31 @@ func TestRebuildPassesTheGapsThatItsBucketLacks(t *testing.T) {
 	})
 }
 
+// The gap falls short of the rebuild's, so the stamps must show it.
+func TestNodeNoticesThatARebuildWasUndone(t *testing.T) {
+	directed(t, func(w *world, late, b, c *machine) {
+		p := w.createOn("t", nil, b, c, late)
+		w.produce(p, "first")
+		w.sleep(lease) // for the replicas
+		older := w.stores().clone()
+		w.crashNodes(late, b, c)
+		w.rebuild(true)
+		w.startNodes(late, b, c)
+		w.produce(p, "discarded")
+		w.awaitCopies("discarded", late)
+		w.rollBackAllBut(late, older)
+		w.restoreDatabase(older.database)
+		w.startNodes(b, c)
+		w.produce(p, "continued")
+		w.startNodes(late)
+		_, certain := late.broker().Cluster().Rollbacks()
+		w.require(certain > 0, "the stamps show no rollback")
+		w.wantSetAside(late, "discarded")
+		w.elect(p, late)
+		w.wantValues(p, "first", "continued")
+	})
+}
+
 // The leader has missed the last record, and would make the only replica that has it set its log aside.
 func TestSkippedEpochsHideNoLogThatIsNewerThanTheDatabase(t *testing.T) {
 	directed(t, func(w *world, a, b, c *machine) {

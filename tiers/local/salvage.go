@@ -166,10 +166,31 @@ func (l *Log) SetAside(o, end tiers.Offset) error {
 
 // SaveFrom preserves the segments that TruncateDamaged(o) would change, under names that the log
 // never opens or deletes.
-func (l *Log) SaveFrom(o tiers.Offset) error { return l.saveFrom(o, l.dir, l.savedName) }
+func (l *Log) SaveFrom(o tiers.Offset) error { return l.save(l.truncatedBy(o), l.dir, l.savedName) }
 
 // SaveIn is SaveFrom for a new directory on the same disk, which gets the layout of a partition's directory.
-func (l *Log) SaveIn(dir string, o tiers.Offset) error {
+func (l *Log) SaveIn(dir string, o tiers.Offset) error { return l.saveIn(dir, l.truncatedBy(o)) }
+
+// SaveRangesIn is SaveIn for the segments that overlap some ranges. The log can change them in any way afterwards.
+func (l *Log) SaveRangesIn(dir string, ranges []Range) error {
+	var which savedSegments
+	for i, s := range l.segs {
+		if slices.ContainsFunc(ranges, func(r Range) bool { return l.current.floor(r.From) <= i && s.base < r.To }) {
+			which.copied = append(which.copied, s)
+		}
+	}
+	return l.saveIn(dir, which)
+}
+
+// savedSegments selects what to save. Only a file that the log will not change in place can be linked.
+type savedSegments struct{ copied, linked []*segment }
+
+func (l *Log) truncatedBy(o tiers.Offset) savedSegments {
+	rest := l.segs[l.current.floor(o):]
+	return savedSegments{copied: rest[:1], linked: rest[1:]}
+}
+
+func (l *Log) saveIn(dir string, which savedSegments) error {
 	history := path.Join(dir, path.Base(l.dir))
 	err := l.Sync()
 	if err == nil {
@@ -177,7 +198,7 @@ func (l *Log) SaveIn(dir string, o tiers.Offset) error {
 	}
 	if err == nil {
 		name := func(base tiers.Offset) string { return path.Join(history, fileName(base, logSuffix)) }
-		err = l.saveFrom(o, history, name)
+		err = l.save(which, history, name)
 	}
 	if err != nil {
 		return errors.Join(err, l.fs.RemoveAll(dir))
@@ -185,13 +206,13 @@ func (l *Log) SaveIn(dir string, o tiers.Offset) error {
 	return nil
 }
 
-func (l *Log) saveFrom(o tiers.Offset, dir string, nameOf func(base tiers.Offset) string) (err error) {
-	for i, s := range l.segs[l.current.floor(o):] {
+func (l *Log) save(which savedSegments, dir string, nameOf func(base tiers.Offset) string) (err error) {
+	for i, s := range slices.Concat(which.copied, which.linked) {
 		name := nameOf(s.base)
 		switch size, _ := s.extent(); {
 		case size == 0:
 			continue
-		case i == 0: // it is truncated in place
+		case i < len(which.copied):
 			err = l.copyFile(name, io.NewSectionReader(s.log, 0, size))
 		default:
 			err = l.fs.Link(s.path(logSuffix), name)

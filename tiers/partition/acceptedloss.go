@@ -133,7 +133,7 @@ func (s *state) dropAcceptedLosses(o opening) error {
 	if err != nil {
 		return tiers.E(tiers.Other, "open", s.place, "read the accepted losses: %w", err)
 	}
-	var ranges []local.Range
+	var ranges, kept []local.Range
 	for _, loss := range losses {
 		for _, own := range upload.SplitGap(s.local.Lineage(), loss.Offsets.From, min(loss.Offsets.To, s.local.LogEnd())) {
 			if own.Epoch != loss.Epoch {
@@ -141,12 +141,13 @@ func (s *state) dropAcceptedLosses(o opening) error {
 			}
 			r := local.Range{From: own.From, To: own.End}
 			if loss.SetAside {
-				if err := s.saveGivenUp(r); err != nil {
-					return err
-				}
+				kept = append(kept, r)
 			}
 			ranges = append(ranges, r)
 		}
+	}
+	if err := s.saveGivenUp(kept); err != nil {
+		return tiers.E(tiers.StorageFailed, "open", s.place, "set aside records whose loss was accepted: %w", err)
 	}
 	s.givenUp = ranges
 	for _, r := range ranges {
@@ -160,18 +161,24 @@ func (s *state) dropAcceptedLosses(o opening) error {
 	return nil
 }
 
-// saveGivenUp sets aside a copy of the log if it still has records of r.
-func (s *state) saveGivenUp(r local.Range) error {
-	files := view.NewFiles(s.local.Snapshot())
-	at, _ := repair.FirstGivenUp(files, r)
-	files.Drop()
-	if at == tiers.NoOffset {
+// saveGivenUp sets aside one copy of the segments that still have records of the ranges.
+func (s *state) saveGivenUp(ranges []local.Range) error {
+	var left []local.Range
+	for _, r := range ranges {
+		files := view.NewFiles(s.local.Snapshot())
+		r.From, _ = repair.FirstGivenUp(files, r)
+		files.Drop()
+		if r.From != tiers.NoOffset {
+			left = append(left, r)
+		}
+	}
+	switch {
+	case len(left) == 0:
 		return nil
+	case s.setAside == nil:
+		return s.local.SaveFrom(0)
 	}
-	if err := s.saveFrom(at); err != nil {
-		return tiers.E(tiers.StorageFailed, "open", s.place, "set aside the records from offset %d: %w", at, err)
-	}
-	return nil
+	return s.setAside(func(dir string) error { return s.local.SaveRangesIn(dir, left) })
 }
 
 // dropFirstGivenUp removes the ranges from the first segment that has records of r, and returns the offset at

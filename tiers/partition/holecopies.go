@@ -30,14 +30,20 @@ func (o repairHost) HoleCopies(ctx context.Context, v *view.View, hole local.Ran
 		has := slices.ContainsFunc(losses, func(l AcceptedLoss) bool { return l.SetAside })
 		inSync := slices.ContainsFunc(followers, func(r plan.Replica) bool { return r.Node == node && r.InSync })
 		c.Held = c.Held || has
-		if has && (inSync || !v.Tiered) { // without a bucket, a running follower is about to be in sync
-			c.Electable = append(c.Electable, node)
-		} else if len(c.Electable) == 0 {
+		if has && (inSync || !v.Tiered) { // without a bucket, the loss becomes a trim, of which no replica keeps a copy
+			c.Blocking = append(c.Blocking, node)
+		}
+		switch {
+		case !inSync || c.Advice != "":
+		case has:
+			c.Advice = keepCopyAdvice(o.id.Name, node, preceding, v.Tiered)
+		default:
 			preceding = append(preceding, node)
 		}
 	}
-	if len(c.Electable) > 0 {
-		c.Advice = keepCopyAdvice(o.id.Name, c.Electable[0], preceding, v.Tiered)
+	if c.Advice == "" && len(c.Blocking) > 0 {
+		c.Advice = fmt.Sprintf("node %d has records there and is not in sync; verify again once it is, or stop it and "+
+			"copy its directory of this partition", c.Blocking[0])
 	}
 	return c, nil
 }
@@ -48,12 +54,13 @@ func keepCopyAdvice(name tiers.TopicPartition, holder tiers.NodeID, preceding []
 	for _, node := range preceding {
 		drains = append(drains, fmt.Sprintf("`strandline cluster drain %d`", node))
 	}
-	spread := "stop each drained node, delete its directory of this partition and start it again"
+	spread := "check its log with `strandline verify %s/%d --deep`, restart each drained node with its directory of " +
+		"this partition moved out of the data directory"
 	if tiered {
-		spread = fmt.Sprintf("upload them with `strandline topic roll %s/%d` and `strandline topic copy %[1]s/%[2]d`",
-			name.Topic, name.Partition)
+		spread = "upload them with `strandline topic roll %s/%d` and `strandline topic copy %[1]s/%[2]d`"
 	}
 	return fmt.Sprintf("node %d has records there, which the leader does not copy because they may include deleted or "+
-		"erased keys; to keep them, let that node lead with %s, then %s, and finally run `strandline cluster undrain NODE`",
-		holder, strings.Join(drains, " and "), spread)
+		"erased keys; to keep them, let that node lead with %s, %s, accept any loss that remains, and run "+
+		"`strandline cluster undrain NODE`", holder, strings.Join(drains, " and "),
+		fmt.Sprintf(spread, name.Topic, name.Partition))
 }

@@ -33,7 +33,8 @@ func (s *State) maySkip() bool {
 }
 
 // epochGap returns how many leader epochs to skip for the time since the last renewal of a lease. No period counts
-// twice, so the gap exceeds the sum of those in any history that has continued from this state.
+// twice, so the gap exceeds the sum of those that have followed this state. A rebuild can have skipped more, but the
+// stamps show its loss to every node that has run since.
 func (s *State) epochGap() tiers.LeaderEpoch {
 	unaccounted := s.record.Now.Sub(s.SkippedAt)
 	for _, n := range s.Nodes {

@@ -125,9 +125,9 @@ func (p *Pass) restoreHoles(ctx context.Context) error {
 
 // HoleCopies describes the running replicas that have records in a hole which restoreHoles has left.
 type HoleCopies struct {
-	Held      bool           // there is such a replica
-	Electable []tiers.NodeID // those that can keep the records by leading
-	Advice    string         // how the first of them does that
+	Held     bool           // there is such a replica
+	Blocking []tiers.NodeID // those that could lead, or could not keep a copy; the hole stays while they run
+	Advice   string         // how to keep the records of one of them
 }
 
 func (p *Pass) copiesOf(ctx context.Context, v *view.View, hole local.Range) (HoleCopies, error) {

@@ -31,10 +31,10 @@ func (p *Pass) fillHole(ctx context.Context, v *view.View, h local.Range) error 
 	if err != nil {
 		return err
 	}
-	if len(copies.Electable) > 0 {
+	if len(copies.Blocking) > 0 {
 		return tiers.E(tiers.Conflict, "accept loss", v.Place, "offsets [%d,%d) were not given up: %s. To give them up, "+
 			"repeat this command while nodes %v are stopped, which can block writes", h.From, h.To, copies.Advice,
-			copies.Electable)
+			copies.Blocking)
 	}
 	if h.From == v.LogStart && !copies.Held { // every replica follows the log start, and keeps no copy
 		p.logGivenUp(h)
