@@ -34,7 +34,8 @@ type ClusterStore interface {
 
 // EpochSkipper is the optional capability of a ClusterStore that can lose commits.
 type EpochSkipper interface {
-	// SkipEpochs is SwapCluster with notify, and applies the function SkipEpochs to all topics in the same transaction.
+	// SkipEpochs is SwapCluster with notify. In the same transaction, it applies the function SkipEpochs to all topics,
+	// adds gap to ClusterRecord.SkippedEpochs, and sets ClusterRecord.SkippedAt to old.Now.
 	SkipEpochs(ctx context.Context, old ClusterRecord, body []byte, gap tiers.LeaderEpoch) (swapped bool, err error)
 }
 
@@ -79,6 +80,11 @@ type ClusterRecord struct {
 	// Incarnation changes whenever the database may have lost commits: at a restart, a failover or
 	// a restore. It is empty for a store that cannot lose any.
 	Incarnation string
+
+	// SkippedEpochs is the sum of the gaps of an EpochSkipper, and SkippedAt the time of the last one, if any. They are
+	// not in Body, because an earlier release drops the fields that it does not know.
+	SkippedEpochs int64
+	SkippedAt     time.Time
 }
 
 // Placement is the controller's state of a partition. It is zero on a single node.

@@ -1,7 +1,7 @@
 package partition
 
 // A rollback of the control database can undo an election. The database then skips that epoch (N13), but not while the
-// cluster has nodes of release 0.6.0, so two leaders can write in it. Their logs have the same lineage and different
+// cluster runs nodes of release 0.6.0, so two leaders can write in it. Their logs have the same lineage and different
 // records. The stamps show only some rollbacks, and only to the node that has missed one, which an unclean election can
 // still make the leader. Two cheap checks therefore need no such evidence. They act only on a difference that no
 // compaction or repair explains.

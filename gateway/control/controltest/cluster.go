@@ -109,12 +109,22 @@ func testSkipEpochs(b *bench) {
 	if want := []control.Change{{Rev: topic.Rev, Topic: topic}}; !reflect.DeepEqual(changes, want) {
 		b.t.Fatalf("changes %+v, want %+v", changes, want)
 	}
-	later := b.topic("later", 1)
+	later, at := b.topic("later", 1), old.Now
 	old, err = store.ReadCluster(b.ctx)
 	if err != nil || string(old.Body) != "first" || later.Partitions[0].Epoch != 100 {
 		b.t.Fatalf("the record is %q (%v), and a new topic has %+v", old.Body, err, later.Partitions)
 	}
+	_, err = store.SwapCluster(b.ctx, old, []byte("of an earlier release"), false)
+	b.must(err)
+	old, err = store.ReadCluster(b.ctx)
+	if err != nil || old.SkippedEpochs != 100 || !old.SkippedAt.Equal(at) {
+		b.t.Fatalf("the record has gaps of %d at %v (%v), want 100 at %v", old.SkippedEpochs, old.SkippedAt, err, at)
+	}
 	skip("second", math.MaxInt32, true)
+	old, err = store.ReadCluster(b.ctx)
+	if err != nil || old.SkippedEpochs != 100+math.MaxInt32 {
+		b.t.Fatalf("the gaps add up to %d (%v)", old.SkippedEpochs, err)
+	}
 	if got := b.topics()[0].Partitions[0].Epoch; got != 1<<30 {
 		b.t.Fatalf("the largest gap leads to epoch %d", got)
 	}

@@ -18,7 +18,8 @@ var (
 // ReadCluster implements control.ClusterStore.
 func (s *Store) ReadCluster(ctx context.Context) (r control.ClusterRecord, err error) {
 	err = s.do(ctx, "read cluster record", func() error {
-		r = control.ClusterRecord{Version: s.record.Version, Body: bytes.Clone(s.record.Body), Rev: s.rev, Now: s.o.Now()}
+		r = s.record
+		r.Body, r.Rev, r.Now = bytes.Clone(r.Body), s.rev, s.o.Now()
 		return nil
 	})
 	return r, err
@@ -28,7 +29,7 @@ func (s *Store) ReadCluster(ctx context.Context) (r control.ClusterRecord, err e
 func (s *Store) SwapCluster(ctx context.Context, old control.ClusterRecord, body []byte, notify bool) (swapped bool, err error) {
 	err = s.do(ctx, "write cluster record", func() error {
 		if swapped = old.Version == s.record.Version; swapped {
-			s.record = control.ClusterRecord{Version: old.Version + 1, Body: bytes.Clone(body)}
+			s.record.Version, s.record.Body = old.Version+1, bytes.Clone(body)
 		}
 		return nil
 	})
@@ -70,7 +71,8 @@ func (s *Store) SkipEpochs(
 		if swapped = old.Version == s.record.Version; !swapped {
 			return nil
 		}
-		s.record = control.ClusterRecord{Version: old.Version + 1, Body: bytes.Clone(body)}
+		s.record.Version, s.record.Body = old.Version+1, bytes.Clone(body)
+		s.record.SkippedEpochs, s.record.SkippedAt = s.record.SkippedEpochs+int64(gap), old.Now
 		return s.editReplicas(nil, func(topics []control.Topic) error {
 			s.epoch = control.SkipEpochs(topics, s.epoch, gap)
 			return nil

@@ -24,15 +24,21 @@ var (
 // broke while it was idle.
 func (s *Store) ReadCluster(ctx context.Context) (r control.ClusterRecord, err error) {
 	const query = "SELECT version, body, (SELECT value FROM meta WHERE key = 'rev'), now(), " + incarnationSQL +
-		" FROM cluster ORDER BY version DESC LIMIT 1"
+		", coalesce((SELECT value FROM meta WHERE key = 'skipped_epochs'), 0)" +
+		", (SELECT value FROM meta WHERE key = 'skipped_at') FROM cluster ORDER BY version DESC LIMIT 1"
 	connected := false
+	var skippedAt *int64
 	read := func(conn *pgx.Conn) error {
 		connected = true
-		return conn.QueryRow(ctx, query).Scan(&r.Version, &r.Body, &r.Rev, &r.Now, &r.Incarnation)
+		return conn.QueryRow(ctx, query).Scan(
+			&r.Version, &r.Body, &r.Rev, &r.Now, &r.Incarnation, &r.SkippedEpochs, &skippedAt)
 	}
 	err = s.use(ctx, s.leases, read)
 	if _, broke := errors.AsType[connectionError](err); broke && connected {
 		err = s.use(ctx, s.leases, read)
+	}
+	if skippedAt != nil {
+		r.SkippedAt = time.UnixMicro(*skippedAt)
 	}
 	return r, s.leaseError("read cluster record", err)
 }

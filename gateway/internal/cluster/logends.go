@@ -64,11 +64,13 @@ func (ends LogEnds) LongestOnDisk(p control.Partition) (end tiers.Offset, all bo
 	return end, len(opened) == len(p.Replicas)
 }
 
-// Running returns the replicas whose answers a decision needs before it gives up records. They include
-// those on nodes that are still starting.
+// Runs reports whether a node is online, stopping or still starting.
+func (s *State) Runs(id tiers.NodeID) bool { return s.status(id) != Offline || s.leased(s.Node(id)) }
+
+// Running returns the replicas whose answers a decision needs before it gives up records.
 func (s *State) Running(id tiers.PartitionID, p control.Partition) (out []Replica) {
 	for _, node := range replicated(p).Replicas {
-		if s.status(node) != Offline || s.leased(s.Node(node)) {
+		if s.Runs(node) {
 			out = append(out, Replica{id, p.Epoch, node})
 		}
 	}

@@ -25,29 +25,23 @@ const (
 	skipMark = "/skips"
 )
 
-// maySkip reports whether all nodes allow for gaps. Release 0.6.0 drops their sum, and would miss a rollback.
+// maySkip reports whether only nodes that allow for gaps were in use. A disk of release 0.6.0 shows a rollback only by
+// its later epochs, which a gap would hide, and its node can accept the database without one in any case.
 func (s *State) maySkip() bool {
-	return len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, func(n Node) bool {
-		return !strings.Contains(n.Process, skipMark)
-	})
+	upgraded := func(n Node) bool { return strings.Contains(n.Process, skipMark) }
+	return slices.ContainsFunc(s.Nodes, upgraded) &&
+		!slices.ContainsFunc(s.Nodes, func(n Node) bool { return !upgraded(n) && s.Runs(n.ID) })
 }
 
 // epochGap returns how many leader epochs to skip for the time since the last renewal of a lease. No period counts
 // twice, so the gap exceeds the sum of those that have followed this state. A rebuild can have skipped more, but the
 // stamps show its loss to every node that has run since.
 func (s *State) epochGap() tiers.LeaderEpoch {
-	unaccounted := s.record.Now.Sub(s.SkippedAt)
+	unaccounted := s.record.Now.Sub(s.record.SkippedAt)
 	for _, n := range s.Nodes {
 		unaccounted = min(unaccounted, s.record.Now.Sub(n.Renewed))
 	}
 	return control.EpochsIn(max(unaccounted, minUnaccounted))
-}
-
-// skip records that the current incarnation continues after a gap, and returns it.
-func (s *State) skip() tiers.LeaderEpoch {
-	gap := s.epochGap()
-	s.Verified, s.SkippedEpochs, s.SkippedAt = s.record.Incarnation, s.SkippedEpochs+int64(gap), s.record.Now
-	return gap
 }
 
 // acceptUnwitnessed records an incarnation as verified, and adds the gap in the same transaction. That can take longer
@@ -61,7 +55,8 @@ func (v *verifier) acceptUnwitnessed(ctx context.Context, store control.EpochSki
 	if err != nil || record.Incarnation != id || s.Verified == id || s.Halted != "" {
 		return err
 	}
-	gap := s.skip()
+	gap := s.epochGap()
+	s.Verified = id
 	body, err := json.Marshal(s)
 	if err != nil {
 		return err
@@ -75,9 +70,9 @@ func (v *verifier) acceptUnwitnessed(ctx context.Context, store control.EpochSki
 	return err
 }
 
-// skippedSince returns the gaps that followed an earlier value of State.SkippedEpochs.
+// skippedSince returns the gaps that followed an earlier value of control.ClusterRecord.SkippedEpochs.
 func (s *State) skippedSince(earlier int64) tiers.LeaderEpoch {
-	return tiers.LeaderEpoch(min(max(s.SkippedEpochs-earlier, 0), 1<<30)) //nolint:gosec // limited here
+	return tiers.LeaderEpoch(min(max(s.record.SkippedEpochs-earlier, 0), 1<<30)) //nolint:gosec // limited here
 }
 
 // SkippedSinceRollback returns the gaps that followed the records from before the last certain rollback, or all

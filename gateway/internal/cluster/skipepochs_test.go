@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -26,7 +27,9 @@ func TestNoHistoryReachesTheEpochsOfALaterOne(t *testing.T) {
 			d := states[len(states)-1]
 			now = now.Add(lease + rapid.SampledFrom([]time.Duration{0, time.Minute, 24 * time.Hour}).Draw(t, "outage"))
 			d.record.Now = now
-			if d.epoch += d.skip(); d.epoch <= highest {
+			d.epoch += d.epochGap()
+			d.record.SkippedAt = now
+			if d.epoch <= highest {
 				t.Fatalf("the gap ends at epoch %d, but %d was assigned", d.epoch, highest)
 			}
 			states = append(states, d)
@@ -39,4 +42,21 @@ func TestNoHistoryReachesTheEpochsOfALaterOne(t *testing.T) {
 			highest = d.epoch
 		}
 	})
+}
+
+func TestNoGapHidesTheEpochsOfAnEarlierRelease(t *testing.T) {
+	old := func(status Status) Node { return Node{Process: "id/level-4", Status: status} }
+	upgraded := Node{NodeInfo: control.NodeInfo{ID: 1}, Process: newProcessID(), Status: Online}
+	for name, c := range map[string]struct {
+		nodes []Node
+		skips bool
+	}{
+		"before the upgrade":    {[]Node{old(Offline)}, false},
+		"during the upgrade":    {[]Node{old(Online), upgraded}, false},
+		"beside a retired node": {[]Node{old(Offline), upgraded}, true},
+	} {
+		if s := (State{Nodes: c.nodes}); s.maySkip() != c.skips {
+			t.Errorf("%s: a gap is allowed: %t", name, !c.skips)
+		}
+	}
 }

@@ -23,7 +23,7 @@ type Witness struct {
 	// Doubted is the same for the last start that could not exclude a rollback. It is at least RolledBack.
 	Doubted int64 `json:"doubted,omitempty"`
 
-	Skipped               int64 `json:"skipped,omitempty"`                 // State.SkippedEpochs, as of Recorded
+	Skipped               int64 `json:"skipped,omitempty"`                 // the sum of the gaps, as of Recorded
 	SkippedBeforeRollback int64 `json:"skipped_before_rollback,omitempty"` // Skipped, as RolledBack found it
 }
 
@@ -46,7 +46,7 @@ func (s *State) examine(disk Disk, previous Node) (_ Witness, rolledBack bool) {
 	if rolledBack {
 		w.RolledBack, w.SkippedBeforeRollback = w.Doubted, w.Skipped
 	}
-	w.Incarnation, w.Stopped, w.Skipped = s.Verified, false, s.SkippedEpochs
+	w.Incarnation, w.Stopped, w.Skipped = s.Verified, false, s.record.SkippedEpochs
 	return w, rolledBack
 }
 
@@ -59,7 +59,7 @@ func (s *State) confirmedBy(n *Node) bool {
 // observe returns w with the stamp that s has for a node's directory.
 func (w Witness) observe(s *State, id tiers.NodeID, disk string) Witness {
 	if n := s.Node(id); s.confirmedBy(n) && n.Disk == disk {
-		w.Recorded, w.Incarnation, w.Skipped = max(w.Recorded, n.Stamp), s.Verified, s.SkippedEpochs
+		w.Recorded, w.Incarnation, w.Skipped = max(w.Recorded, n.Stamp), s.Verified, s.record.SkippedEpochs
 	}
 	return w
 }

@@ -32,9 +32,6 @@ type State struct {
 
 	Verified string `json:"verified"` // the database incarnation that is known to have lost nothing
 	Halted   string `json:"halted"`   // the evidence that the database lost commits
-	// SkippedEpochs is the sum of the gaps that acceptUnwitnessed has added to all leader epochs.
-	SkippedEpochs int64     `json:"skipped_epochs,omitempty"`
-	SkippedAt     time.Time `json:"skipped_at,omitzero"` // the time of the last gap
 	// EmptyDisks means that the database was rebuilt for nodes that have lost their data.
 	EmptyDisks bool `json:"empty_disks"`
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -43,7 +44,7 @@ func TestDatabaseRestartsUnderARunningNode(t *testing.T) {
 	}{
 		"all nodes confirm it":       {},
 		"a node is down":             {absent: newProcessID(), skips: true},
-		"a node of 0.6.0 is down":    {absent: "id/level-4"},
+		"a node of 0.6.0 is down":    {absent: "id/level-4", skips: true},
 		"a change it served is lost": {lost: 1, halts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -70,6 +71,7 @@ func TestDatabaseRestartsUnderARunningNode(t *testing.T) {
 				}))
 				must(nil, m.await(ctx, func(*State) bool { return len(m.View().Topics) == 1 }))
 
+				synctest.Wait() // the node must have served every revision
 				store.restarted.Store(true)
 				err = m.await(ctx, func(s *State) bool { return s.Verified == "second" })
 				if halted := err != nil && strings.Contains(err.Error(), "lost committed"); halted != c.halts {
@@ -77,7 +79,7 @@ func TestDatabaseRestartsUnderARunningNode(t *testing.T) {
 				}
 				topics, err := store.Topics(ctx)
 				must(topics, err)
-				epoch, sum := topics[0].Partitions[0].Epoch, m.State().SkippedEpochs
+				epoch, sum := topics[0].Partitions[0].Epoch, m.State().record.SkippedEpochs
 				if (epoch >= control.EpochsIn(minUnaccounted)) != c.skips || (sum > 0) != c.skips {
 					t.Errorf("the epoch is %d, after gaps of %d", epoch, sum)
 				}

@@ -18,6 +18,9 @@ const (
 	keySecret   = "secret"        // cluster secret
 	keyBegun    = "snapshots"     // number of snapshots started; 0 if missing
 	keyEnded    = "last_snapshot" // last snapshot known to be in the bucket; 0 if missing
+
+	keySkipped   = "skipped_epochs" // control.ClusterRecord.SkippedEpochs; 0 if missing
+	keySkippedAt = "skipped_at"     // control.ClusterRecord.SkippedAt in microseconds; missing before the first gap
 )
 
 // Initialize writes a new cluster ID and the initial counters to an empty database.

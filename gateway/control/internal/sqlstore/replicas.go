@@ -76,7 +76,11 @@ func SkipEpochs(
 			return err
 		}
 		_, err = editReplicas(tx, topics, func(topics []control.Topic) error {
-			return raiseEpoch(tx, control.SkipEpochs(topics, next, gap))
+			return errors.Join(
+				raiseEpoch(tx, control.SkipEpochs(topics, next, gap)),
+				raiseMeta(tx, keySkipped, old.SkippedEpochs+int64(gap)), // the version shows that old is current
+				tx.Exec(upsert("meta", "key", "key, value"), keySkippedAt, old.Now.UnixMicro()),
+			)
 		})
 		if err != nil {
 			return err
