@@ -136,7 +136,7 @@ func assemble(ctx context.Context, o Options, settings *topicconfig.Table) *Brok
 	b.updates = &catalogUpdater{env: v, guard: b.guard, host: b.host, ops: token()}
 	b.switcher = &switcher{env: v, guard: b.guard, updates: b.updates, configs: b.configs}
 	b.switcher.prefixChecks = make(chan struct{}, prefixChecksAtOnce)
-	b.host.repairs = repairs.New(b)
+	b.host.repairs = repairs.New(b, func(id tiers.NodeID) bool { return o.Cluster != nil && o.Cluster.State().Runs(id) })
 	if p, ok := o.Policies.(guardedPolicies); ok {
 		p.GuardDeletions(b.DeletionChecks())
 	}

@@ -27,7 +27,7 @@ type AcceptedLoss struct {
 	Offsets local.Range
 	Epoch   tiers.LeaderEpoch // of the lost records; after an unclean election, others can have their offsets
 	// SetAside means that the replicas keep a copy outside of their logs, because no operator has weighed the stopped
-	// ones, or because the leader could not take the records of a running one.
+	// ones, or because the leader could not take or read the records of a running one.
 	SetAside bool
 }
 
@@ -40,46 +40,26 @@ type LossRecord interface {
 }
 
 // irreparable returns the parts of the ranges that a leader cannot take from the running replicas. In a compacted log
-// that is all, because their copies may have records that were removed since. Such a copy may be the last, and is kept.
+// that is all, because their copies may have records that were removed since. Such a copy may be the last, and is kept,
+// as is one that the leader cannot read.
 func (d Deps) irreparable(
 	ctx context.Context, id Identity, lineage tiers.Lineage, compacted bool, ranges ...local.Range,
-) ([]AcceptedLoss, error) {
-	if compacted {
-		return givenUpWhole(ctx, d.otherDisks(id), lineage, ranges...)
-	}
-	return lacking(ctx, d.otherDisks(id), lineage, ranges...)
-}
-
-// givenUpWhole returns the ranges as losses, which have SetAside if one of the copies has a record there.
-func givenUpWhole(
-	ctx context.Context, copies []repair.Source, lineage tiers.Lineage, ranges ...local.Range,
-) (losses []AcceptedLoss, _ error) {
+) (losses []AcceptedLoss, err error) {
 	for _, r := range ranges {
 		for _, span := range upload.SplitGap(lineage, r.From, r.To) {
-			offsets := local.Range{From: span.From, To: span.End}
-			held, err := repair.ReplicaCopies{Replicas: copies, Epoch: span.Epoch}.HasAny(ctx, offsets)
-			if err != nil {
-				return nil, err
+			parts, held := []local.Range{{From: span.From, To: span.End}}, false
+			disks, withheld := repair.WatchWithheld(d.otherDisks(id)...)
+			copies := repair.ReplicaCopies{Replicas: disks, Epoch: span.Epoch}
+			if compacted {
+				held, err = copies.HasAny(ctx, parts[0])
+			} else {
+				parts, err = copies.Lacking(ctx, parts[0])
 			}
-			losses = append(losses, AcceptedLoss{Offsets: offsets, Epoch: span.Epoch, SetAside: held})
-		}
-	}
-	return losses, nil
-}
-
-// lacking returns the parts of the ranges that none of the copies has.
-func lacking(
-	ctx context.Context, copies []repair.Source, lineage tiers.Lineage, ranges ...local.Range,
-) (losses []AcceptedLoss, _ error) {
-	for _, r := range ranges {
-		for _, span := range upload.SplitGap(lineage, r.From, r.To) {
-			same := repair.ReplicaCopies{Replicas: copies, Epoch: span.Epoch}
-			parts, err := same.Lacking(ctx, local.Range{From: span.From, To: span.End})
 			if err != nil {
 				return nil, err
 			}
 			for _, offsets := range parts {
-				losses = append(losses, AcceptedLoss{Offsets: offsets, Epoch: span.Epoch})
+				losses = append(losses, AcceptedLoss{Offsets: offsets, Epoch: span.Epoch, SetAside: held || withheld()})
 			}
 		}
 	}

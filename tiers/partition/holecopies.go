@@ -1,7 +1,8 @@
 package partition
 
-// The leader of a compacted log copies no records into a hole, because it could undo a removal. A replica that has them
-// would serve them after any failover, so that choice is left to the operator.
+// A leader cannot fill every hole from the other replicas. In a compacted log it could undo a removal, and a local log
+// grows backward only without a gap. A replica that has the records would serve them after any failover, so that
+// choice is left to the operator. plan.Hole decides, and this file gathers its evidence and words the advice.
 
 import (
 	"context"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/repair"
+	"github.com/strandline-io/strandline/tiers/internal/upload"
 	"github.com/strandline-io/strandline/tiers/internal/view"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -21,46 +23,70 @@ func (o repairHost) HoleCopies(ctx context.Context, v *view.View, hole local.Ran
 	if err := o.do(ctx, opVerify, func(s *state) { followers = slices.Clone(s.isr.followers()) }); err != nil {
 		return c, err
 	}
-	disks, preceding := o.repairDeps().otherDisks(o.id), []tiers.NodeID{o.id.Node}
-	for i, node := range o.deps.otherNodes(o.id) { // in the order in which they take over
-		losses, err := givenUpWhole(ctx, disks[i:i+1], v.Lineage, hole)
+	evidence, disks := plan.Hole{Tiered: v.Tiered}, o.repairDeps().otherDisks(o.id)
+	for i, node := range o.deps.otherNodes(o.id) {
+		r, err := askAboutHole(ctx, disks[i], v.Lineage, hole)
 		if err != nil {
 			return c, tiers.E(tiers.Other, "", o.place, "%w", err)
 		}
-		has := slices.ContainsFunc(losses, func(l AcceptedLoss) bool { return l.SetAside })
-		inSync := slices.ContainsFunc(followers, func(r plan.Replica) bool { return r.Node == node && r.InSync })
-		c.Held = c.Held || has
-		if has && (inSync || !v.Tiered) { // without a bucket, the loss becomes a trim, of which no replica keeps a copy
-			c.Blocking = append(c.Blocking, node)
-		}
-		switch {
-		case !inSync || c.Advice != "":
-		case has:
-			c.Advice = keepCopyAdvice(o.id.Name, node, preceding, v.Tiered)
-		default:
-			preceding = append(preceding, node)
-		}
+		r.Node = node
+		r.InSync = slices.ContainsFunc(followers, func(f plan.Replica) bool { return f.Node == node && f.InSync })
+		evidence.Replicas = append(evidence.Replicas, r)
 	}
-	if c.Advice == "" && len(c.Blocking) > 0 {
-		c.Advice = fmt.Sprintf("node %d has records there and is not in sync; verify again once it is, or stop it and "+
-			"copy its directory of this partition", c.Blocking[0])
+	verdict := evidence.Verdict()
+	for _, r := range verdict.Blocking {
+		c.Blocking = append(c.Blocking, r.Node)
 	}
+	c.Held, c.Advice = verdict.Held, o.holeAdvice(v, verdict)
 	return c, nil
 }
 
-// keepCopyAdvice tells how to let a replica lead instead of the preceding ones, and how to give them its records.
-func keepCopyAdvice(name tiers.TopicPartition, holder tiers.NodeID, preceding []tiers.NodeID, tiered bool) string {
+func askAboutHole(
+	ctx context.Context, disk repair.Source, lineage tiers.Lineage, hole local.Range,
+) (r plan.HoleReplica, _ error) {
+	watched, withheld := repair.WatchWithheld(disk)
+	for _, span := range upload.SplitGap(lineage, hole.From, hole.To) {
+		copies := repair.ReplicaCopies{Replicas: watched, Epoch: span.Epoch}
+		has, err := copies.HasAny(ctx, local.Range{From: span.From, To: span.End})
+		if has || err != nil {
+			return plan.HoleReplica{Has: has}, err
+		}
+	}
+	return plan.HoleReplica{Withheld: withheld()}, nil
+}
+
+// holeAdvice tells how to keep the records of a replica that blocks the loss of a hole.
+func (o repairHost) holeAdvice(v *view.View, verdict plan.HoleVerdict) string {
+	const stopAndCopy = "or stop it and copy its directory of this partition"
+	switch {
+	case len(verdict.Handover) > 0:
+		return handoverAdvice(o.id.Name, v, append([]tiers.NodeID{o.id.Node}, verdict.Handover...))
+	case len(verdict.Blocking) == 0:
+		return ""
+	case verdict.Blocking[0].Has:
+		return fmt.Sprintf("node %d has records there and is not in sync; verify again once it is, %s",
+			verdict.Blocking[0].Node, stopAndCopy)
+	}
+	return fmt.Sprintf("node %d may have records there, but its log cannot be read now; verify again once it is in sync "+
+		"and the cluster has format level 4, %s", verdict.Blocking[0].Node, stopAndCopy)
+}
+
+// handoverAdvice tells how to let the last node lead instead of the others, and how to give them its records.
+func handoverAdvice(name tiers.TopicPartition, v *view.View, nodes []tiers.NodeID) string {
 	var drains []string
-	for _, node := range preceding {
+	for _, node := range nodes[:len(nodes)-1] {
 		drains = append(drains, fmt.Sprintf("`strandline cluster drain %d`", node))
+	}
+	obstacle := "cannot add to its own log"
+	if v.Compacted {
+		obstacle = "does not copy because they may include deleted or erased keys"
 	}
 	spread := "check its log with `strandline verify %s/%d --deep`, restart each drained node with its directory of " +
 		"this partition moved out of the data directory"
-	if tiered {
+	if v.Tiered {
 		spread = "upload them with `strandline topic roll %s/%d` and `strandline topic copy %[1]s/%[2]d`"
 	}
-	return fmt.Sprintf("node %d has records there, which the leader does not copy because they may include deleted or "+
-		"erased keys; to keep them, let that node lead with %s, %s, accept any loss that remains, and run "+
-		"`strandline cluster undrain NODE`", holder, strings.Join(drains, " and "),
-		fmt.Sprintf(spread, name.Topic, name.Partition))
+	return fmt.Sprintf("node %d has records there, which the leader %s; to keep them, let that node lead with %s, %s, "+
+		"accept any loss that remains, and run `strandline cluster undrain NODE`", nodes[len(nodes)-1], obstacle,
+		strings.Join(drains, " and "), fmt.Sprintf(spread, name.Topic, name.Partition))
 }

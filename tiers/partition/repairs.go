@@ -60,7 +60,7 @@ func (o *Owner) ReadDisk(ctx context.Context, want local.Range) (DiskPage, error
 		return DiskPage{}, v.log.Err
 	}
 	if withheld, err := o.withheld(v); withheld {
-		return DiskPage{}, err
+		return DiskPage{Withheld: v.LocalLogStart < v.LocalLogEnd}, err
 	}
 	page, err := repair.Disk(&v.log)(ctx, want)
 	page.Doubt = doubtAbout(v.late)

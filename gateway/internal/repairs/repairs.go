@@ -4,6 +4,7 @@ package repairs
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/internal/format"
@@ -23,6 +24,8 @@ const (
 	retryAfter = time.Second
 )
 
+var errStarting = errors.New("that node is starting; try again, or stop it if it does not get ready")
+
 // Node is the part of the broker that repairs need.
 type Node interface {
 	ReplicaByID(topic tiers.TopicID, index int32) (*partition.Owner, error)
@@ -34,6 +37,7 @@ type Node interface {
 // Service sends the requests of this node, and serves those of the others.
 type Service struct {
 	node  Node
+	runs  func(tiers.NodeID) bool
 	read  mesh.Method[readRequest, partition.DiskPage]
 	check mesh.Method[checkRequest, partition.Checked]
 }
@@ -49,22 +53,22 @@ type checkRequest struct {
 	partition.Suspects
 }
 
-// New registers the methods of a node.
-func New(n Node) *Service {
-	s := &Service{node: n}
+// New registers the methods of a node. runs reports whether another one runs, even if it is still starting.
+func New(n Node, runs func(tiers.NodeID) bool) *Service {
+	s := &Service{node: n, runs: runs}
 	s.read = mesh.Register(n.Mesh(), "repair.read-disk", s.serveRead)
 	s.check = mesh.Register(n.Mesh(), "repair.check", s.serveCheck)
 	return s
 }
 
-// ReadReplica implements partition.Deps.ReadReplica. A replica that is offline has nothing, so that it
-// cannot keep an operator from accepting a loss. Its page is marked as Offline.
+// ReadReplica implements partition.Deps.ReadReplica. A replica that is offline answers with an empty page, so
+// that stopping its node always lets an operator accept a loss. The page is marked as Withheld while that node runs.
 func (s *Service) ReadReplica(
 	ctx context.Context, node tiers.NodeID, id partition.Identity, want local.Range,
 ) (partition.DiskPage, error) {
 	supported := s.node.Format().Check(format.ReplicaRepair) == nil
 	if !supported || s.node.Mesh().IsLocal(node) {
-		return partition.DiskPage{}, nil
+		return partition.DiskPage{Withheld: !supported && s.runs(node)}, nil
 	}
 	ctx, cancel := stall.After(ctx, maxSilence)
 	defer cancel()
@@ -76,8 +80,10 @@ func (s *Service) ReadReplica(
 	switch kind := tiers.KindOf(err); {
 	case err == nil:
 		return page, nil
+	case kind == tiers.NotLeader && s.runs(node):
+		err = errStarting
 	case kind == tiers.NotLeader || kind == tiers.StorageFailed:
-		return partition.DiskPage{Offline: true}, nil
+		return partition.DiskPage{Offline: true, Withheld: kind == tiers.StorageFailed}, nil
 	}
 	return page, tiers.E(tiers.Other, "", "", "read the replica on node %d, which may have the records: %w", node, err)
 }

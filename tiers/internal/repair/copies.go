@@ -92,3 +92,16 @@ func (c ReplicaCopies) HasAny(ctx context.Context, want local.Range) (bool, erro
 	}
 	return false, nil
 }
+
+// WatchWithheld returns the same replicas, and a function that reports whether one of them has withheld a page so far.
+func WatchWithheld(replicas ...Source) (watched []Source, withheld func() bool) {
+	seen := false
+	for _, replica := range replicas {
+		watched = append(watched, func(ctx context.Context, want local.Range) (Page, error) {
+			page, err := replica(ctx, want)
+			seen = seen || page.Withheld
+			return page, err
+		})
+	}
+	return watched, func() bool { return seen }
+}

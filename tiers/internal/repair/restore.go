@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -123,7 +124,7 @@ func (p *Pass) restoreHoles(ctx context.Context) error {
 	return nil
 }
 
-// HoleCopies describes the running replicas that have records in a hole which restoreHoles has left.
+// HoleCopies describes the running replicas that may have records in a hole which restoreHoles has left.
 type HoleCopies struct {
 	Held     bool           // there is such a replica
 	Blocking []tiers.NodeID // those that could lead, or could not keep a copy; the hole stays while they run
@@ -131,7 +132,7 @@ type HoleCopies struct {
 }
 
 func (p *Pass) copiesOf(ctx context.Context, v *view.View, hole local.Range) (HoleCopies, error) {
-	if !v.Compacted || len(p.Replicas) == 0 { // restoreHoles has copied all
+	if len(p.Replicas) == 0 {
 		return HoleCopies{}, nil
 	}
 	return p.HoleCopies(ctx, v, hole)
@@ -141,7 +142,10 @@ func (p *Pass) copiesOf(ctx context.Context, v *view.View, hole local.Range) (Ho
 func (p *Pass) adviseOnHoles(ctx context.Context) {
 	v, advice := p.Latest(), map[local.Range]string{}
 	for _, hole := range v.Holes() {
-		copies, _ := p.copiesOf(ctx, v, hole) // the hole is reported in any case, and AcceptLoss asks again
+		copies, err := p.copiesOf(ctx, v, hole)
+		if err != nil { // the hole is reported in any case
+			copies.Advice = fmt.Sprint("it is unknown what the other replicas have there: ", err)
+		}
 		advice[hole] = copies.Advice
 	}
 	p.Damage.holeAdvice.Store(&advice)

@@ -32,6 +32,8 @@ type Page struct {
 	LogEnd  tiers.Offset `json:",omitempty"` // of a disk, or 0 if it is unknown
 	Doubt   Doubt        `json:",omitempty"`
 	Offline bool         `json:"-"` // the page is empty because the replica's node or log is offline
+	// Withheld means that the page is empty although the replica's node runs, and its disk may have the records.
+	Withheld bool `json:",omitempty"`
 }
 
 // Doubt qualifies a page from a disk that may be from before a rollback.
