@@ -5,6 +5,8 @@ package simulation
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/testenv/internal/memnet"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
 )
@@ -176,6 +179,66 @@ func TestRunningFollowerDropsRecordsWhoseLossWasAccepted(t *testing.T) {
 		w.startNodes(b)
 		w.acceptDamage(p)
 		w.wantSetAside(b, anaRecord) // it is the last copy
+	})
+}
+
+// startUnopenable starts a node whose logs cannot open until the returned function restarts it. hook is of hookOpens.
+func (w *world) startUnopenable(m *machine, hook *atomic.Pointer[func() error]) (repair func()) {
+	hook.Store(new(func() error { return tiers.E(tiers.StorageFailed, "open", "", "a fault of the disk") }))
+	w.startNodes(m)
+	for _, other := range w.machines {
+		if other.running() != nil {
+			w.await("its return", func() bool { return other.broker().Cluster().State().Node(m.nodeID()).Status == "online" })
+		}
+	}
+	return func() {
+		w.stopNodes(m)
+		hook.Store(nil)
+		w.startNodes(m)
+	}
+}
+
+// Nobody has stopped b, so nobody has given up its copy.
+func TestAcceptedLossKeepsTheCopyOfAReplicaWhoseLogIsOffline(t *testing.T) {
+	for _, kind := range []string{"classic", "compacted", "object-first"} {
+		t.Run(kind, func(t *testing.T) {
+			var hook atomic.Pointer[func() error]
+			directedAfter(t, intercepting(hookOpens(2, &hook)), func(w *world, a, b, _ *machine) {
+				p := w.anaOnBoth(settings{"diskless.enable": fmt.Sprint(kind == "object-first")}, a, b)
+				repair := w.startUnopenable(b, &hook)
+				if kind == "compacted" {
+					w.must(a.configure(p, settings{"cleanup.policy": "compact", "min.compaction.lag.ms": "3600000"}))
+				}
+				if kind == "object-first" {
+					w.loseAnaInTheBucket(p)
+				} else {
+					a.corruptValue(anaRecord)
+					w.acceptDamage(p)
+				}
+				repair()
+				w.wantSetAside(b, anaRecord)
+				w.elect(p, b)
+				w.wantRecords(p, atOffsets(0, bobRecord), atOffsets(2, bobRecord))
+			})
+		})
+	}
+}
+
+// b has taken its lease, and is not online yet.
+func TestAcceptingALossAwaitsANodeThatIsStarting(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.anaOnBoth(settings{"remote.storage.enable": "false"}, a, b)
+		a.corruptValue(anaRecord)
+		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.editNodes(func(nodes []map[string]any) []map[string]any {
+			nodes[1]["renewed"], nodes[1]["lease_ns"] = time.Now(), lease
+			return nodes
+		})
+		w.await("b's lease", func() bool { return a.broker().Cluster().State().Runs(b.nodeID()) })
+		w.rejected(a.admin().Reopen(w.ctx, "t", 0, true), "that node is starting")
+		w.startNodes(b)
+		w.retry("the repair", func() error { return a.admin().Reopen(w.ctx, "t", 0, true) })
+		w.wantValues(p, bobRecord, anaRecord, bobRecord)
 	})
 }
 

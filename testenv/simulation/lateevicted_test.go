@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 // lateEviction selects a variant of evictThenRollBack.
@@ -197,6 +200,62 @@ func TestAcceptingAHoleKeepsTheCopyOfAReplicaThatCannotLead(t *testing.T) {
 	})
 }
 
+// lostPrefix leaves a as the leader of an untiered log without its first segments, and b in sync.
+func (w *world) lostPrefix(segments int, a, b *machine) *partition {
+	p := w.createOn("t", settings{"remote.storage.enable": "false", "min.insync.replicas": "1"}, a, b)
+	for _, value := range []string{"first", "second", "third"} {
+		w.produce(p, value)
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+	}
+	w.stopNodes(a)
+	for base := range segments {
+		for _, name := range a.glob(fmt.Sprintf("*-0/h1/%020d.*", base)) {
+			w.must(a.currentDisk().Remove(name))
+		}
+	}
+	return p
+}
+
+// b has lost the second record too, so a cannot extend its log back to the first.
+func TestAcceptingALostPrefixSparesWhatTheLeaderCannotCopy(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.lostPrefix(2, a, b)
+		b.corruptValue("second")
+		w.startNodes(a)
+		w.elect(p, a)
+		w.retry("the refusal", func() error {
+			return containing(a.admin().Reopen(w.ctx, "t", 0, true), "node 2 has records", "cannot add", "drain 1`")
+		})
+		checked(a.admin().Drain(w.ctx, a.id))(w)
+		checked(w.awaitLeader(p).Verify(w.ctx, 0, true))(w)
+		w.stopNodes(a)
+		w.must(a.currentDisk().RemoveAll(a.glob("*-0")[0]))
+		w.startNodes(a)
+		w.acceptDamage(p)
+		checked(a.admin().Undrain(w.ctx, a.id))(w)
+		w.elect(p, a)
+		w.wantRecords(p, atOffsets(0, "first"), atOffsets(2, "third"))
+	})
+}
+
+func TestAcceptingALostPrefixAwaitsAReplicaWhoseLogIsOffline(t *testing.T) {
+	var hook atomic.Pointer[func() error]
+	directedAfter(t, intercepting(hookOpens(2, &hook)), func(w *world, a, b, _ *machine) {
+		p := w.lostPrefix(1, a, b)
+		w.startNodes(a)
+		w.awaitInSync(p, a, b)
+		w.stopNodes(b)
+		repair := w.startUnopenable(b, &hook)
+		w.retry("the refusal", func() error {
+			return containing(a.admin().Reopen(w.ctx, "t", 0, true), "node 2 may have records", "cannot be read")
+		})
+		repair()
+		w.awaitInSync(p, a, b)
+		checked(w.awaitLeader(p).Verify(w.ctx, 0, false))(w)
+		w.wantValues(p, "first", "second", "third")
+	})
+}
+
 // A trim would delete the copy too.
 func TestAcceptingAHoleAtTheLogStartKeepsTheCopyOfAReplica(t *testing.T) {
 	directedAfter(t, intercepting(tapFetches), func(w *world, late, b, c *machine) {
@@ -226,6 +285,42 @@ func TestEmptiedObjectFirstLogForgetsALostHistory(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEmptiedObjectFirstLogAwaitsAnUnreadableSegment(t *testing.T) {
+	directed(t, func(w *world, late, b, c *machine) {
+		variant := lateEviction{emptied: true, unnoticed: true}
+		p := w.evictThenRollBack(settings{"diskless.enable": "true"}, variant, late, b, c)
+		w.startNodes(b, c)
+		w.connect(p).write(keyed("4", "fourth"), keyed("5", "fifth"))
+		w.bucket.Add(memory.Fault{Ops: memory.OpRead, Key: "topics/", Sticky: true, Err: remote.ErrDenied})
+		w.startNodes(late)
+		w.retry("the advice", func() error { return containing(checked(late.conditions())(w), "restore the segment") })
+		w.bucket.Clear()
+		w.awaitCopies("fifth", late)
+	})
+}
+
+// No disk has the first record, so the follower waits until the leader has given it up.
+func TestEmptiedObjectFirstLogLetsItsLeaderAcceptALoss(t *testing.T) {
+	directed(t, func(w *world, late, b, c *machine) {
+		variant := lateEviction{emptied: true, unnoticed: true}
+		p := w.evictThenRollBack(settings{"diskless.enable": "true"}, variant, late, b, c)
+		w.startNodes(b, c)
+		w.connect(p).write(keyed("4", "fourth"), keyed("5", "fifth"))
+		w.awaitCopies("fifth", b, c)
+		w.elect(p, b)
+		w.must(b.configure(p, settings{"local.retention.bytes": "1"})) // which keeps the active segment
+		w.awaitEqual("the eviction", func() any { return b.localStart(p) }, tiers.Offset(1))
+		w.crashNodes(c)
+		w.must(w.bucket.Delete(w.ctx, w.bucket.Keys("topics/")...))
+		w.startNodes(late)
+		w.retry("the advice", func() error { return containing(checked(late.conditions())(w), "restore the segment") })
+		w.acceptDamage(p)
+		w.awaitCopies("fifth", late)
+		w.elect(p, late)
+		w.wantRecords(p, atOffsets(1, "second", "third", "fourth", "fifth"))
+	})
 }
 
 func TestEmptiedObjectFirstLogStaysAfterAPowerFailure(t *testing.T) {

@@ -5,12 +5,17 @@ package simulation
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
 // electPast moves the leadership between two nodes until p has at least a leader epoch.
@@ -28,18 +33,42 @@ func (w *world) restartDatabase(running ...*machine) {
 func (w *world) skipEpochs(gap tiers.LeaderEpoch) {
 	w.await("the gap", func() bool {
 		record := checked(w.database.Load().ReadCluster(w.ctx))(w)
+		return checked(w.database.Load().SkipEpochs(w.ctx, record, record.Body, gap))(w)
+	})
+}
+
+// editNodes changes the nodes' entries in the cluster record.
+func (w *world) editNodes(edit func([]map[string]any) []map[string]any) {
+	w.await("the nodes' entries", func() bool {
+		record := checked(w.database.Load().ReadCluster(w.ctx))(w)
 		var fields map[string]json.RawMessage
+		var nodes []map[string]any
 		w.must(json.Unmarshal(record.Body, &fields))
-		fields["skipped_epochs"] = fmt.Append(nil, gap)
-		return checked(w.database.Load().SkipEpochs(w.ctx, record, checked(json.Marshal(fields))(w), gap))(w)
+		w.must(json.Unmarshal(fields["nodes"], &nodes))
+		fields["nodes"] = checked(json.Marshal(edit(nodes)))(w)
+		return checked(w.database.Load().SwapCluster(w.ctx, record, checked(json.Marshal(fields))(w), true))(w)
+	})
+}
+
+// addRetiredNode lists a node that last ran release 0.6.0, and that nobody has removed.
+func (w *world) addRetiredNode() {
+	w.editNodes(func(nodes []map[string]any) []map[string]any {
+		return append(nodes, map[string]any{"id": 9, "process": "retired/level-4", "status": "offline"})
 	})
 }
 
 // The leader has compacted the offset away, so no comparison could show the difference.
 func TestLostElectionIsNotHeldAgain(t *testing.T) {
+	t.Run("upgraded", func(t *testing.T) { loseAnElection(t, func(*world) {}) })
+	t.Run("beside a retired node", func(t *testing.T) { loseAnElection(t, (*world).addRetiredNode) })
+}
+
+func loseAnElection(t *testing.T, prepare func(*world)) {
+	t.Helper()
 	directed(t, func(w *world, late, b, c *machine) {
 		p := w.createOn("t", settings{"cleanup.policy": "compact", "remote.storage.enable": "false"}, b, c, late)
 		w.connect(p).write(keyed("first", "first"))
+		prepare(w)
 		w.sleep(lease) // for the replicas
 		older, epoch := w.stores().clone(), p.row().Epoch+10
 		w.electUpTo(p, epoch, b, c)
@@ -199,6 +228,74 @@ func TestNodeThatMissedAGapDeletesWhatItNoLongerHas(t *testing.T) {
 			w.must(a.admin().DeleteTopic(w.ctx, "deleted"))
 			w.startNodes(c)
 			w.awaitEqual("the old replicas", func() any { return c.glob("*-0*") }, "[]")
+		})
+	}
+}
+
+// promoteAlone is a promotion in place without the old database, whose leader epochs it would otherwise pass.
+func (w *world) promoteAlone(target *memory.Bucket) {
+	w.stopNodes(slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.running() == nil })...)
+	w.database.Store(model.New(model.Options{}))
+	deps := gateway.RebuildDeps{InPlace: true, Promote: true, FS: mem.New(), Store: w.database.Load(), Bucket: target}
+	checked(gateway.Rebuild(w.ctx, w.machines[0].config(), deps))(w)
+	w.bucket = target
+}
+
+// promoteTheWrongBackup promotes the older of two backups, and returns the newer. Its promotion skips fewer epochs.
+func (w *world) promoteTheWrongBackup(p *partition) (newer *memory.Bucket) {
+	leader := w.leaderOf(p)
+	leader.uploadEach(p, "first")
+	older := w.firstRound(leader)
+	w.sleep(2 * time.Minute)
+	leader.uploadEach(p, "second")
+	newer = w.firstRound(leader)
+	w.promoteAlone(older)
+	return newer
+}
+
+func TestPromotionOfANewerBackupContinuesTheLogs(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("t", nil, a, b, c)
+		newer := w.promoteTheWrongBackup(p)
+		w.startNodes(a, b, c)
+		w.produce(p, "between")
+		assigned := p.row().Epoch
+		w.promoteAlone(newer)
+		w.require(p.row().Epoch < assigned, "epoch %d is not below %d", p.row().Epoch, assigned)
+		w.startNodes(a, b, c)
+		w.produce(p, "after")
+		w.require(p.row().Epoch > assigned, "epoch %d is not above %d", p.row().Epoch, assigned)
+		w.elect(p, c)
+		w.wantValues(p, "first", "second", "between", "after")
+	})
+}
+
+// The operator continues without the only node that ran in between, so its log has a later epoch than its leader.
+func TestLogFromBetweenTwoPromotionsIsSetAside(t *testing.T) {
+	for name, after := range map[string]int{"longer than the leader's": 1, "shorter": 3, "evicted by the leader": 4} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, a, b, c *machine) {
+				p := w.createOn("t", nil, a, b, c)
+				newer := w.promoteTheWrongBackup(p)
+				w.startNodes(c)
+				w.retry("the election", c.electByAPI)
+				w.must(c.configure(p, settings{"min.insync.replicas": "1"}))
+				w.produce(p, "between", "and more")
+				w.promoteAlone(newer)
+				w.startNodes(a, b)
+				w.retry("the election", a.electByAPI)
+				w.produce(p, numbered("after", after)...)
+				if after == 4 {
+					w.uploadAll(p, 6)
+					w.must(a.configure(p, settings{"local.retention.bytes": "0"}))
+					w.awaitEqual("the eviction", func() any { return w.leaderOf(p).localStart(p) }, tiers.Offset(6))
+				}
+				w.startNodes(c)
+				w.requireNoCertainRollback(c)
+				w.elect(p, c)
+				w.wantValues(p, append([]string{"first", "second"}, numbered("after", after)...)...)
+				w.wantSetAside(c, "between")
+			})
 		})
 	}
 }

@@ -187,7 +187,7 @@ func (s *state) reconcile(o opening) error {
 	s.committed = s.agreedBefore()
 	s.blank = s.isBlank()
 	s.offerLastBatch()
-	if uncompared {
+	if uncompared || s.followsEarlierEpoch() {
 		return s.doubtLog(o)
 	}
 	return nil

@@ -63,6 +63,12 @@ func (s *state) uncomparedRollback(o opening) (bool, error) {
 	return s.id.Leader >= 0 && s.continued.Followed < o.deps.Rollbacks.Certain, err
 }
 
+// followsEarlierEpoch reports whether a follower's records prove a rollback without any stamp, as after the promotions
+// of an older and then a newer backup. The leader could not even tell it where their logs part.
+func (s *state) followsEarlierEpoch() bool {
+	return s.id.Leader >= 0 && s.local.Lineage().EpochFor(s.local.LogEnd()-1) > s.id.Epoch
+}
+
 // checkNotNewer refuses to lead with a log that has a later epoch than the control database has assigned.
 func (s *state) checkNotNewer(o opening, uncompared bool) error {
 	last, assigned := s.local.Lineage().Last(), s.id.Epoch
@@ -169,7 +175,7 @@ func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (plan.LateVerdi
 	}
 	end := v.LocalLogEnd
 	evidence := plan.LateFollower{
-		Unread: true, Longer: end > b.LogEnd,
+		Unread: true, Longer: end > b.LogEnd, Later: v.log.LocalLineage.EpochFor(end-1) > o.id.Epoch,
 		Dropped:    v.LogStart > b.LogStart || !v.log.Uploaded(b.LocalLogStart, v.LocalLogStart),
 		CanRestart: b.LocalLogStart == b.LogStart || v.log.Uploaded(b.LocalLogStart-1, b.LocalLogStart),
 	}
@@ -195,8 +201,8 @@ func (o *Owner) withheld(v *View) (bool, error) {
 	if o.id.Leader < 0 && v.followed < o.deps.Rollbacks.Certain { // the next leader epoch compares it
 		return true, tiers.E(tiers.Conflict, "", o.place, "the replica awaits an election after a rollback; try again")
 	}
-	if v.late == plan.AwaitBucket { // it may turn out to be the only proven copy
+	if v.late == plan.AwaitBucket && v.LocalLogStart < v.LocalLogEnd { // it may turn out to be the only proven copy
 		return true, tiers.E(tiers.Conflict, "", o.place, "the replica is comparing its log with the bucket; try again")
 	}
-	return v.doubt != noDoubt || v.late == plan.AwaitRecover, nil
+	return v.doubt != noDoubt || v.late == plan.AwaitRecover || v.late == plan.AwaitBucket, nil
 }

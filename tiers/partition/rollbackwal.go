@@ -8,10 +8,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/fault"
 	"github.com/strandline-io/strandline/tiers/internal/jobs"
@@ -137,17 +139,25 @@ func (j compareJob) gather(ctx context.Context, d Deps, own localTail, askDisks 
 	}
 	if evidence.Evicted && !j.certain && !evidence.Ahead && tail.offsets.From < own.logEnd && r.err == nil {
 		own.opening.outside(func() { evidence.Replaceable, r.err = j.replaceable(ctx, d.Cache, own) })
-		evidence.Unread = r.err != nil
+		evidence.Unanchored = errors.Is(r.err, errUnanchored)
+		evidence.Unread = r.err != nil && !evidence.Unanchored
 	}
 	if !final(evidence.Verdict()) && r.err == nil && askDisks {
 		r.disks = d.compareWithDisks(ctx, j.id, tail, r.bucket.found == plan.SimilarRecords)
 		evidence.Disks, evidence.Unanswered, evidence.Offline = r.disks.found, r.disks.err != nil, len(r.disks.offline) > 0
 	}
 	r.verdict = evidence.Verdict()
+	if final(r.verdict) {
+		r.err = nil
+	}
 	return r
 }
 
-// replaceable is plan.LateLog.Replaceable. A lost or unreadable object is an answer, but an outage is an error.
+var errUnanchored = errors.New("the log has evicted its records and may be from before a rollback, so restore the " +
+	"segment that would replace it")
+
+// replaceable is plan.LateLog.Replaceable. It fails with errUnanchored for a lost or unreadable segment, unless the log
+// ends before the WAL. It then has the last copy of the lost producers, or is replaced in any case.
 func (j compareJob) replaceable(ctx context.Context, cache *remote.Cache, own localTail) (bool, error) {
 	r, end := j.recreate, own.logEnd
 	last, where := r.Tiers.Remote.Find(end-1, j.authority.Between(j.authority.Start, noLimit))
@@ -159,8 +169,12 @@ func (j compareJob) replaceable(ctx context.Context, cache *remote.Cache, own lo
 		}
 	}
 	err := r.Prepare(ctx, cache)
-	if fault.InObject(err) {
+	_, lost := errors.AsType[*seal.LostSegmentError](err)
+	if _, missing := errors.AsType[*seal.MissingError](err); (lost || missing) && end <= r.Tiers.WALStart() {
 		return false, nil
+	}
+	if fault.InObject(err) {
+		return false, fmt.Errorf("%w: %w", errUnanchored, err)
 	}
 	if err != nil || r.Plan.At >= end {
 		return err == nil, err

@@ -1,6 +1,6 @@
 package plan
 
-// LateFollower is the evidence about the classic log of a follower whose node is certain of a rollback. Unlike
+// LateFollower is the evidence about the classic log of a follower whose stamps or epochs prove a rollback. Unlike
 // LateLog, it needs only the leader, whose log continues whatever the others have.
 type LateFollower struct {
 	Leader Likeness // of the leader's disk, or of the bucket for the records that the leader has evicted
@@ -9,6 +9,8 @@ type LateFollower struct {
 	Unread bool
 	// Longer means that the log goes beyond the leader's. Those records may have no other copy.
 	Longer bool
+	// Later means that its last records have a later epoch than the leader, which therefore cannot have them.
+	Later bool
 	// Dropped means that the log has evicted or trimmed records that only the leader's disk has now.
 	Dropped bool
 	// CanRestart means that a new copy can begin, because no segment is missing just before the leader's disk.
@@ -20,7 +22,7 @@ type LateFollower struct {
 // Verdict returns KeepLog, SetLogAside, FollowEpochs, or AwaitAnswers if it needs the comparison.
 func (f LateFollower) Verdict() LateVerdict {
 	switch {
-	case f.Longer, f.Dropped && f.CanRestart:
+	case f.Longer, f.Later, f.Dropped && f.CanRestart:
 		return SetLogAside
 	case f.Unread:
 		return AwaitAnswers

@@ -13,6 +13,7 @@ func TestLateFollowerVerdicts(t *testing.T) {
 		"nothing proves it":           {LateFollower{}, SetLogAside},
 		"it can fill the gap":         {LateFollower{Unmatched: true}, FollowEpochs},
 		"it is longer":                {LateFollower{Longer: true, Unread: true}, SetLogAside},
+		"it has a later epoch":        {LateFollower{Later: true, Unmatched: true}, SetLogAside},
 		"it has dropped records":      {LateFollower{Dropped: true, CanRestart: true, Unread: true}, SetLogAside},
 		"and could not copy them all": {LateFollower{Dropped: true, Leader: SameRecords}, KeepLog},
 	} {

@@ -26,6 +26,9 @@ type LateLog struct {
 	Evicted bool
 	// Replaceable means that the bucket can create an evicted log again, and does not confirm its end and producers.
 	Replaceable bool
+	// Unanchored means that the bucket can neither confirm an evicted log nor create it again, because a segment is lost
+	// or unreadable. An empty disk would wait for that segment too.
+	Unanchored bool
 	// Restored means that the log was beyond the WAL, and that both now have the same batch after the WAL's old end. Only
 	// a copy of the WAL from before the rollback can have it.
 	Restored bool
@@ -71,7 +74,7 @@ const (
 func (l LateLog) Verdict() LateVerdict {
 	needsProof := l.Certain || l.Unreadable && !l.Lost
 	switch {
-	case l.Unread:
+	case l.Unread, l.Unanchored && !l.Forced:
 		return AwaitBucket
 	case l.Evicted && (l.Certain || l.Replaceable) && !l.Ahead: // a log that is ahead shows which offsets were assigned
 		return SetLogAside

@@ -18,6 +18,8 @@ func TestLateLogVerdicts(t *testing.T) {
 		"evicted, and ahead":    {LateLog{Empty: true, Evicted: true, Certain: true, Ahead: true}, KeepLog},
 		"evicted, in doubt":     {LateLog{Empty: true, Evicted: true, Replaceable: true}, SetLogAside},
 		"its producers survive": {LateLog{Empty: true, Evicted: true}, KeepLog},
+		"it lacks an anchor":    {LateLog{Empty: true, Evicted: true, Unanchored: true}, AwaitBucket},
+		"that loss is accepted": {LateLog{Empty: true, Evicted: true, Unanchored: true, Forced: true}, KeepLog},
 		"the WAL is restored":   {LateLog{Restored: true, Lost: true, Certain: true, Unanswered: true}, KeepLog},
 		"its end differs":       {LateLog{Restored: true, Bucket: OtherRecords}, SetLogAside},
 		"its end is unreadable": {LateLog{Unreadable: true, Offline: true}, SetLogAside},
