@@ -75,7 +75,8 @@ func previewReopen(c *cobra.Command, api *client.Client, topic string, partition
 		}
 		if behind := outOfSync(t, p.Index); acceptLoss && len(behind) > 0 {
 			human.Fprintf(c.ErrOrStderr(), "replicas of %s/%d that are not in sync: %s; start any that is stopped first, "+
-				"because it may have the records, and would delete them when it returns\n", topic, p.Index, nodeList(behind))
+				"because it may have the records, and would delete them when it returns; one that runs with its log "+
+				"offline would only set them aside, so repair that first too\n", topic, p.Index, nodeList(behind))
 		}
 	}
 	if acceptLoss {

@@ -190,8 +190,8 @@ func (r *verifyResult) mayBeRepairable() error {
 	case r.Error != "":
 		advice = "its verification did not finish: verify again"
 	case len(r.UncheckedNodes) > 0:
-		advice = fmt.Sprintf("the replica on node %d may have them: start or upgrade that node, and verify again",
-			r.UncheckedNodes[0])
+		advice = fmt.Sprintf("the replica on node %d may have them: start or upgrade that node, or repair its log if "+
+			"`strandline status` shows that as offline, and verify again", r.UncheckedNodes[0])
 	case r.replicated && slices.ContainsFunc(r.Unreadable, onDisk):
 		advice = "another replica may have them: verify again once all replicas are in sync"
 	default:

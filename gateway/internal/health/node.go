@@ -111,8 +111,8 @@ func (n Node) judgeDisk(l *list) {
 	if len(h.Aside) > 0 {
 		l.add(LogsSetAside, fmt.Sprintf("a rollback, a recovery or an accepted loss has set aside %s, which may "+
 			"have records that nothing else has, including %s", human.Count(len(h.Aside), "log"), h.Aside[0].Dir),
-			recheck("to keep a log's records, copy its subdirectory h1 to DIR/TOPIC-N and run "+
-				"`strandline import TOPIC --log-dir DIR`; then remove each directory"))
+			recheck("to keep a log's records, choose an unused topic name, copy the subdirectory h1 to DIR/TOPIC-0, and "+
+				"run `strandline import TOPIC --log-dir DIR --yes`; then remove each directory"))
 	}
 	l.addEach(WritesDelayed, n.DelayedWrites, recheck("raise copy.workers or the bucket's rate limits, or grow the disk"))
 }

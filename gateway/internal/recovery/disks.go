@@ -60,6 +60,9 @@ func (s *Survey) clusterDisksFinding() Finding {
 	if why := s.lostDisks(); why != "" {
 		return Finding{"disk", "older", why}
 	}
+	if s.seesNodeDisk() && !s.Running {
+		return Finding{"disk", "unknown", s.site.Dir + " was examined, and each other node checks its own when it starts"}
+	}
 	return Finding{"disk", "unknown", "each node checks its own when it starts"}
 }
 
@@ -80,6 +83,8 @@ const (
 		"or start them and follow `strandline status`"
 	laterLogsNote = "a node sets aside the log of any topic or partition that is newer than the recovered database; " +
 		"`strandline status` then shows how to import its records"
+	laterLeadersNote = "if a disk has a later leader's records at offsets that the bucket has too, as after an unclean " +
+		"election or another promotion, they replace the bucket's"
 )
 
 // addLostTails adds what follows if classic partitions lose their newest records, and the database stays.
@@ -97,7 +102,7 @@ func (s *Survey) addLostTails(p *Plan) {
 // addLaterLogs names the logs that a rebuild sets aside.
 func (s *Survey) addLaterLogs(p *Plan, rep *rebuild.Report) {
 	if s.Shared {
-		p.Notes = append(p.Notes, laterLogsNote)
+		p.Notes = append(p.Notes, laterLogsNote, laterLeadersNote)
 		return
 	}
 	restored, deleted := map[tiers.PartitionID]bool{}, map[tiers.TopicID]bool{}

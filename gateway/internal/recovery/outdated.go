@@ -20,11 +20,16 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// inspectLocalReplicas compares a cluster's database with the data directory on this machine, if it is one of its own.
-// A rebuilt database has none until its nodes have started, and have set aside what does not fit.
-func (s *Survey) inspectLocalReplicas() (err error) {
+// seesNodeDisk reports whether the data directory on this machine is one of a cluster's own. A rebuilt database has
+// none until its nodes have started, and have set aside what does not fit.
+func (s *Survey) seesNodeDisk() bool {
 	own := func(n cluster.Node) bool { return n.Disk == s.site.Disk.ID }
-	if s.site.Disk == nil || s.site.Disk.ID == "" || !slices.ContainsFunc(s.members.Nodes, own) {
+	return s.site.Disk != nil && s.site.Disk.ID != "" && slices.ContainsFunc(s.members.Nodes, own)
+}
+
+// inspectLocalReplicas compares a cluster's database with that directory.
+func (s *Survey) inspectLocalReplicas() (err error) {
+	if !s.seesNodeDisk() {
 		return nil
 	}
 	node := *s // the plan must not take one disk for all
