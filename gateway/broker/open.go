@@ -274,6 +274,7 @@ func (h *host) deps(id partition.Identity) partition.Deps {
 		d.FollowerLags = h.followerLags
 		d.Rollbacks.Possible, d.Rollbacks.Certain = m.Rollbacks()
 		d.Rollbacks.Skipped = m.SkippedSinceRollback()
+		d.Rollbacks.Unskipped = m.Unskipped()
 		d.InSync = func() bool { return h.inSync(id.ID) }
 	}
 	return d

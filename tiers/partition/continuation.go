@@ -49,12 +49,14 @@ type continuationState struct {
 	Kept bool `json:"kept,omitempty"`
 
 	Compared int64 `json:"compared,omitempty"` // the last Rollbacks.Possible whose verdict is final
-	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.Certain that noteFollowed has recorded
+	Followed int64 `json:"followed,omitempty"` // the last Rollbacks.needingProof that noteFollowed has recorded
 	Classic  int64 `json:"classic,omitempty"`  // the last Rollbacks.Possible that applyPrecaution has handled
 	// Before is where a classic log ended when it became the leader's after a certain rollback. The other replicas count
 	// as in sync without those records, so one of them can take over before it has copied them. It is also set for a
 	// follower whose last records no other copy had.
 	Before tiers.Offset `json:"before,omitempty"`
+	// Later means that a classic log has had a later epoch than its leader, and has not been compared since.
+	Later bool `json:"later,omitempty"`
 	// Unproven is the log end at which checkClassicEnd could not decide. Later batches are copies of the bucket's.
 	Unproven tiers.Offset `json:"unproven,omitempty"`
 }

@@ -55,6 +55,9 @@ func (o *Owner) Position() (Position, error) {
 	if v.blank {
 		p.Next = tiers.NoOffset
 	}
+	if v.awaitsProof { // so that even an idle leader responds
+		p.HighWatermark = 0
+	}
 	if v.doubt != noDoubt {
 		p.Next, p.FetchedEpoch = tiers.NoOffset, tiers.NoEpoch
 	}
@@ -103,6 +106,9 @@ func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 			return tiers.E(tiers.Other, op, s.place, "%w", err)
 		}
 		return s.onCut(to)
+	}
+	if s.doubtMatchedLog(f.LogStart) {
+		return nil
 	}
 	s.lastBatch = ""
 	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark) // a full disk needs it for eviction
@@ -235,6 +241,12 @@ func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position,
 		}
 		return o.Position()
 	}
+	if o.View().awaitsProof && sent.Next < b.LocalLogStart {
+		if err := o.try(ctx, "follow", func(s *state) error { return s.onBehindUnproven(sent, b) }); err != nil {
+			return sent, err
+		}
+		return o.Position()
+	}
 	start, err := o.startFor(ctx, sent, b)
 	if err != nil {
 		return sent, err
@@ -283,6 +295,7 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	if err := s.local.Restart(start); err != nil {
 		return s.diskFailed("restart", err)
 	}
+	s.waiveProof()
 	s.incarnation++
 	s.lastBatch = ""
 	s.blank = false

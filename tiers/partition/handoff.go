@@ -119,11 +119,11 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 // no higher watermark was exposed. If it followed, the previous leader has the records that it sent,
 // except those that it was still syncing.
 func (s *state) inheritCommitted(got inherited) {
-	if s.doubt != noDoubt {
+	if s.doubt != noDoubt || s.awaitsProof() && !s.id.inSync() {
 		return
 	}
 	committed := got.committed
-	elections := s.id.Epoch - got.id.Epoch - (s.comparer.skipped() - got.skipped) // a gap changes no leader
+	elections := s.id.Epoch - got.id.Epoch - (s.comparer.known().Skipped - got.skipped) // a gap changes no leader
 	if s.id.Leads() && len(s.id.Eligible)+len(got.id.Eligible) > 0 && s.id.Epoch > got.id.Epoch &&
 		(elections == 0 || elections == 1) {
 		s.settled = got.settled
@@ -142,7 +142,7 @@ func (s *state) onHandoff(h successor) {
 	}
 	s.damage.Save(s.local)
 	settled := s.id.Leads() && (s.settled || s.committed >= s.isr.epochStart())
-	h <- inherited{s.local, s.history, s.committed, s.id, s.matched, settled, s.comparer.skipped()}
+	h <- inherited{s.local, s.history, s.committed, s.id, s.matched, settled, s.comparer.known().Skipped}
 	s.handedOff = true
 }
 
@@ -172,9 +172,8 @@ func (s *state) reconcile(o opening) error {
 	if s.id.Leads() {
 		err := s.lead(o, uncompared)
 		s.timestamps.trustFrom(s.authority().End)
-		if err == nil && uncompared { // a log that is too new to lead must still be compared as a follower
-			s.continued.Before = s.local.LogEnd()
-			err = s.noteFollowed(o.deps.Rollbacks.Certain)
+		if err == nil { // a log that is too new to lead must still be compared as a follower
+			err = s.noteLed(o.deps.Rollbacks, uncompared)
 		}
 		return err
 	}
@@ -187,8 +186,12 @@ func (s *state) reconcile(o opening) error {
 	s.committed = s.agreedBefore()
 	s.blank = s.isBlank()
 	s.offerLastBatch()
-	if uncompared || s.followsEarlierEpoch() {
+	s.noteLaterEpoch()
+	if uncompared || s.continued.Later && s.id.Leader >= 0 {
 		return s.doubtLog(o)
+	}
+	if s.awaitsProof() {
+		s.hideUnproven()
 	}
 	return nil
 }

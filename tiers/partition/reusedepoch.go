@@ -2,9 +2,10 @@ package partition
 
 // A rollback of the control database can undo an election. The database then skips that epoch (N13), but not while the
 // cluster runs nodes of release 0.6.0, so two leaders can write in it. Their logs have the same lineage and different
-// records. The stamps show only some rollbacks, and only to the node that has missed one, which an unclean election can
-// still make the leader. Two cheap checks therefore need no such evidence. They act only on a difference that no
-// compaction or repair explains.
+// records. A follower that has crashed before such a restart of the database therefore needs the proof of rollback.go.
+//
+// An election can still make its log the leader's before that, and a disk that 0.6.0 has written shows no restart.
+// Two cheap checks therefore need no such evidence. They act on a difference that no compaction or repair explains.
 //
 //   - A follower outside of the ISR sends its last batch with its position, and the leader compares it with its own.
 //   - After any possible rollback, a log that may have missed commits is compared with the bucket.
@@ -19,6 +20,44 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
+
+// awaitsProof reports whether a classic log is yet to be compared, although its follower may have no doubt yet.
+func (s *state) awaitsProof() bool {
+	return !s.sealed() && (s.continued.Later || s.continued.Followed < s.comparer.known().Unskipped)
+}
+
+// doubtMatchedLog reports whether a follower must prove its log before it extends or discards it. Its leader has found
+// no tail to truncate, so that of an ordinary crash is gone, and is not set aside.
+func (s *state) doubtMatchedLog(logStart tiers.Offset) bool {
+	if !s.awaitsProof() {
+		return false
+	}
+	if s.local.LogEnd() <= logStart {
+		s.waiveProof()
+		return false
+	}
+	s.doubt = unproven
+	return true
+}
+
+// onBehindUnproven makes a log that ends before its leader's disk seek proof in the bucket, before it begins again.
+func (s *state) onBehindUnproven(sent Position, b Beyond) error {
+	if err := s.checkOpen(); err != nil {
+		return err
+	}
+	if err := s.moved("follow", sent); err != nil {
+		return err
+	}
+	s.doubtMatchedLog(b.LogStart)
+	return nil
+}
+
+// waiveProof records that the log needs no such proof, because it leads or has none of those records left.
+func (s *state) waiveProof() {
+	if s.awaitsProof() {
+		_ = s.noteFollowed(s.comparer.known()) // a failure only causes a comparison
+	}
+}
 
 // offerLastBatch makes the fetches of a classic follower carry its last batch, until it applies a response or joins
 // the ISR. A node that starts leaves the ISR, unless its log is the one that continues.

@@ -27,7 +27,12 @@ type Rollbacks struct {
 	// Skipped is what the database has added to every leader epoch since the records from before Certain, or else
 	// since it was created.
 	Skipped tiers.LeaderEpoch
+	// Unskipped is the last Possible after which the database may have assigned leader epochs again.
+	Unskipped int64
 }
+
+// needingProof returns the last rollback after which a follower's classic log stays only with proof.
+func (r Rollbacks) needingProof() int64 { return max(r.Certain, r.Unskipped) }
 
 // onlyRolledBack reports whether no rebuild has followed a certain rollback, since that would leave a later doubt. A
 // range without a segment is then one whose upload was undone, as in the recovery of an older bucket.
@@ -56,17 +61,38 @@ const maxSilentAnswers = 3
 
 // uncomparedRollback reports whether a classic log has neither led nor matched a leader since the last rollback.
 func (s *state) uncomparedRollback(o opening) (bool, error) {
-	if o.deps.Rollbacks.Possible == 0 {
+	if s.id.alone() {
 		return false, nil
 	}
 	err := s.local.ContinuationCheckpoint(&s.continued)
 	return s.id.Leader >= 0 && s.continued.Followed < o.deps.Rollbacks.Certain, err
 }
 
-// followsEarlierEpoch reports whether a follower's records prove a rollback without any stamp, as after the promotions
-// of an older and then a newer backup. The leader could not even tell it where their logs part.
-func (s *state) followsEarlierEpoch() bool {
-	return s.id.Leader >= 0 && s.local.Lineage().EpochFor(s.local.LogEnd()-1) > s.id.Epoch
+// precedes reports whether the leader epoch is earlier than the last record of a log.
+func (id Identity) precedes(log tiers.Lineage, end tiers.Offset) bool {
+	return id.Epoch < log.EpochFor(end-1)
+}
+
+// noteLaterEpoch records that a follower's records have a later epoch than its leader, which proves a rollback without
+// any stamp. The leader could not even tell it where their logs part, and a later election would hide that.
+func (s *state) noteLaterEpoch() {
+	if s.id.Leader < 0 || s.continued.Later || !s.id.precedes(s.local.Lineage(), s.local.LogEnd()) {
+		return
+	}
+	s.continued.Later = true
+	if err := s.local.SetContinuationCheckpoint(s.continued); err != nil { // a log on a full disk must open
+		s.log.Warn("failed to record that the local log has a later epoch than its leader", "err", err)
+	}
+}
+
+// noteLed is noteFollowed for a log that has begun to lead. uncompared is from uncomparedRollback.
+func (s *state) noteLed(r Rollbacks, uncompared bool) error {
+	if uncompared || s.continued.Later {
+		s.continued.Before = s.local.LogEnd()
+		return s.noteFollowed(r)
+	}
+	s.waiveProof()
+	return nil
 }
 
 // checkNotNewer refuses to lead with a log that has a later epoch than the control database has assigned.
@@ -85,8 +111,8 @@ func (s *state) checkNotNewer(o opening, uncompared bool) error {
 }
 
 // noteFollowed records that the log belongs to the history that has continued after a rollback.
-func (s *state) noteFollowed(rollback int64) error {
-	s.continued.Followed, s.continued.Unproven = rollback, 0
+func (s *state) noteFollowed(r Rollbacks) error {
+	s.continued.Followed, s.continued.Unproven, s.continued.Later = r.needingProof(), 0, false
 	return s.local.SetContinuationCheckpoint(s.continued)
 }
 
@@ -107,13 +133,18 @@ func (s *state) saveBeforeCut(to tiers.Offset) error {
 // doubtLog makes an opening follower compare its records with the leader's before it fetches any.
 func (s *state) doubtLog(o opening) error {
 	if s.local.LogEnd() <= s.id.LogStart { // a log that has evicted all records still claims their offsets
-		return s.noteFollowed(o.deps.Rollbacks.Certain)
+		return s.noteFollowed(o.deps.Rollbacks)
 	}
 	s.doubt = unproven
-	if !s.id.inSync() { // its records must neither be served nor evicted
+	s.hideUnproven()
+	return nil
+}
+
+// hideUnproven keeps the records of a follower from being served or evicted.
+func (s *state) hideUnproven() {
+	if !s.id.inSync() {
 		s.committed = s.local.LocalLogStart()
 	}
-	return nil
 }
 
 // settleDoubt sets the log of a follower aside unless its leader, which b describes, has the same last batch and
@@ -147,7 +178,7 @@ func (o *Owner) settleDoubt(ctx context.Context, sent Position, b Beyond) error 
 			}
 			s.committed, s.blank = s.local.LocalLogStart(), s.isBlank()
 		}
-		if err := s.noteFollowed(o.deps.Rollbacks.Certain); err != nil {
+		if err := s.noteFollowed(o.deps.Rollbacks); err != nil {
 			return s.diskFailed("write checkpoint", err)
 		}
 		s.doubt, s.lastBatch = noDoubt, ""
@@ -175,7 +206,7 @@ func (o *Owner) compareWithLeader(ctx context.Context, b Beyond) (plan.LateVerdi
 	}
 	end := v.LocalLogEnd
 	evidence := plan.LateFollower{
-		Unread: true, Longer: end > b.LogEnd, Later: v.log.LocalLineage.EpochFor(end-1) > o.id.Epoch,
+		Unread: true, Longer: end > b.LogEnd, Later: o.id.precedes(v.log.LocalLineage, end),
 		Dropped:    v.LogStart > b.LogStart || !v.log.Uploaded(b.LocalLogStart, v.LocalLogStart),
 		CanRestart: b.LocalLogStart == b.LogStart || v.log.Uploaded(b.LocalLogStart-1, b.LocalLogStart),
 	}
@@ -204,5 +235,5 @@ func (o *Owner) withheld(v *View) (bool, error) {
 	if v.late == plan.AwaitBucket && v.LocalLogStart < v.LocalLogEnd { // it may turn out to be the only proven copy
 		return true, tiers.E(tiers.Conflict, "", o.place, "the replica is comparing its log with the bucket; try again")
 	}
-	return v.doubt != noDoubt || v.late == plan.AwaitRecover || v.late == plan.AwaitBucket, nil
+	return v.doubt != noDoubt || v.awaitsProof || v.late == plan.AwaitRecover || v.late == plan.AwaitBucket, nil
 }

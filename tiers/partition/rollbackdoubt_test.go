@@ -24,9 +24,10 @@ type lateFollower struct {
 	*world
 	leader *member
 
-	inSync   bool
-	answer   func() (DiskPage, error) // replaces the leader's disk
-	setAside int
+	rollbacks Rollbacks
+	inSync    bool
+	answer    func() (DiskPage, error) // replaces the leader's disk
+	setAside  int
 }
 
 // logOf returns a cluster of two nodes that have these batches in a leader epoch.
@@ -49,9 +50,9 @@ func newLateFollower(t *testing.T, lost, continued *cluster) *lateFollower {
 	lost.end()
 	t.Cleanup(continued.end)
 	f := &lateFollower{world: lost.nodes[2].w, leader: continued.nodes[1]}
-	f.id = continued.identity(2)
+	f.id, f.rollbacks = continued.identity(2), Rollbacks{Possible: 7, Certain: 7}
 	f.tweak = func(d *Deps) {
-		d.Rollbacks, d.InSync = Rollbacks{Possible: 7, Certain: 7}, func() bool { return f.inSync }
+		d.Rollbacks, d.InSync = f.rollbacks, func() bool { return f.inSync }
 		d.SetAside = func(save func(string) error) error {
 			f.setAside++
 			return save(fmt.Sprint("/data/aside-", f.setAside))
@@ -151,6 +152,87 @@ func TestLogThatIsTooNewToLeadIsComparedAsAFollower(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.want(o, 1, 1)
+}
+
+func TestLaterEpochIsRememberedUntilTheLogIsCompared(t *testing.T) {
+	f := newLateFollower(t, logOf(t, 5, one("lost")), logOf(t, 9, one("new")))
+	f.rollbacks = Rollbacks{}
+	f.id.Epoch = 2
+	f.close(f.open())
+	f.id.Epoch = 9
+	for range 2 {
+		o := f.open()
+		if err := f.fetch(o, 4); err != nil {
+			t.Fatal(err)
+		}
+		f.want(o, 1, 1)
+		f.close(o)
+	}
+}
+
+func TestLogWithALaterEpochStaysIfTheNextLeaderHasIt(t *testing.T) {
+	kept := one("kept")
+	f := newLateFollower(t, logOf(t, 5, kept), logOf(t, 5, kept))
+	f.rollbacks = Rollbacks{}
+	f.id.Epoch = 2
+	f.close(f.open())
+	f.id.Epoch = 5
+	o := f.open()
+	defer f.close(o)
+	if err := f.fetch(o, 4); err != nil {
+		t.Fatal(err)
+	}
+	f.want(o, 1, 0)
+}
+
+func TestNoRepairReadsALogThatAwaitsProof(t *testing.T) {
+	for _, r := range []Rollbacks{{Possible: 7, Certain: 7}, {Possible: 7, Unskipped: 7}} {
+		same := one("same")
+		f := newLateFollower(t, logOf(t, 1, same), logOf(t, 1, same))
+		f.rollbacks = r
+		o := f.open()
+		for _, withheld := range []bool{true, false} {
+			page, err := o.ReadDisk(t.Context(), local.Range{To: 1})
+			if err != nil || page.Withheld != withheld || (len(page.Records) == 0) != withheld {
+				t.Errorf("%+v: got %+v, %v", r, page, err)
+			}
+			if err := f.fetch(o, 4); err != nil {
+				t.Fatal(err)
+			}
+		}
+		f.close(o)
+	}
+}
+
+func TestFollowerWithoutAGapProvesWhatItsEpochsKeep(t *testing.T) {
+	first, second := one("first"), one("second")
+	for name, c := range map[string]struct {
+		own      [][]byte
+		silent   bool
+		setAside int
+	}{
+		"prefix":              {own: [][]byte{first}},
+		"the tail of a crash": {own: [][]byte{first, second, one("uncommitted")}},
+		"no proof":            {own: [][]byte{first}, silent: true, setAside: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newLateFollower(t, logOf(t, 1, c.own...), logOf(t, 1, first, second))
+			f.rollbacks = Rollbacks{Possible: 7, Unskipped: 7}
+			silence := func() (DiskPage, error) { return DiskPage{}, nil }
+			if c.silent {
+				f.answer = silence
+			}
+			for range 2 {
+				o := f.open()
+				if err := f.fetch(o, 8); err != nil {
+					t.Fatal(err)
+				}
+				f.want(o, 2, c.setAside)
+				f.close(o)
+				f.answer = silence // one proof is enough
+			}
+		})
+	}
 }
 
 type noContinuations struct{ ContinuationRecord }

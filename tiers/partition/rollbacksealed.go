@@ -15,14 +15,16 @@ import (
 // compareClassicPart takes the place of doubtLog if the partition has switched before this replica has compared its
 // log. The replica check trusts leader epochs, and deletes what differs from them.
 func (s *state) compareClassicPart(o opening) error {
-	if o.deps.Rollbacks.Possible == 0 || s.id.alone() {
+	if s.id.alone() {
 		return nil
 	}
 	var err error
 	if o.deps.Continuations == nil { // otherwise applyContinuations has read it, and may have failed to write a change
 		err = s.local.ContinuationCheckpoint(&s.continued)
 	}
-	certain := s.continued.Followed < o.deps.Rollbacks.Certain
+	// A log without the seal's epoch may have missed the switch, and needs the proof that a follower would have sought.
+	certain := s.continued.Followed < o.deps.Rollbacks.Certain || s.continued.Later ||
+		s.continued.Followed < o.deps.Rollbacks.Unskipped && s.local.Lineage().Last() != s.id.Seal.Epoch
 	if err != nil || !certain && s.continued.Classic >= o.deps.Rollbacks.Possible {
 		return err
 	}
@@ -46,7 +48,7 @@ func (s *state) compareClassicPart(o opening) error {
 	if err := s.setAsideFrom(agreed); err != nil || !settled {
 		return err
 	}
-	if err := s.noteFollowed(o.deps.Rollbacks.Certain); err != nil { // a log on a full disk must open to free space
+	if err := s.noteFollowed(o.deps.Rollbacks); err != nil { // a log on a full disk must open to free space
 		s.log.Warn("failed to record the comparison of the local log with the sealed one", "err", err)
 	}
 	return nil

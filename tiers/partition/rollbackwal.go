@@ -35,7 +35,7 @@ type comparer struct {
 
 func (c *comparer) prepare(_ *state, d Deps) { c.rollbacks, c.recovering = d.Rollbacks, d.Recovering }
 
-func (c *comparer) skipped() tiers.LeaderEpoch { return c.rollbacks.Skipped }
+func (c *comparer) known() Rollbacks { return c.rollbacks }
 
 func (c *comparer) standing() plan.LateVerdict { return c.verdict }
 

@@ -39,19 +39,20 @@ type View struct {
 
 	log view.View // what the packages that work outside the loop see
 
-	excisions  excisionLevels
-	recopying  bool           // see state.recopying
-	electable  []tiers.NodeID // the followers that are in the ISR or joining it
-	lagged     bool           // remote storage is enabled, even if uploads are paused
-	blank      bool           // see state.blank
-	doubt      doubt
-	followed   int64         // see continuationState.Followed
-	lastBatch  string        // see Position.LastBatch
-	givenUp    []local.Range // see state.givenUp
-	cannotLead bool          // its object-first records are unproven, or beyond the WAL
-	late       plan.LateVerdict
-	certain    bool // see state.certainRollback
-	lag        Lag
+	excisions   excisionLevels
+	recopying   bool           // see state.recopying
+	electable   []tiers.NodeID // the followers that are in the ISR or joining it
+	lagged      bool           // remote storage is enabled, even if uploads are paused
+	blank       bool           // see state.blank
+	doubt       doubt
+	awaitsProof bool          // see state.awaitsProof
+	followed    int64         // see continuationState.Followed
+	lastBatch   string        // see Position.LastBatch
+	givenUp     []local.Range // see state.givenUp
+	cannotLead  bool          // its object-first records are unproven, or beyond the WAL
+	late        plan.LateVerdict
+	certain     bool // see state.certainRollback
+	lag         Lag
 }
 
 // CopyTrouble describes ongoing upload failures. It is absent from a View while uploads succeed
@@ -112,6 +113,7 @@ func (s *state) onView() *View {
 		log.Settled = s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
 		v.doubt, v.followed, v.lastBatch = s.doubt, s.continued.Followed, s.lastBatch
+		v.awaitsProof = s.awaitsProof()
 		v.late, v.certain, v.givenUp = s.comparer.standing(), s.certainRollback(), s.givenUp
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.cannotLead = s.comparer.pending() || s.continued.Ahead && s.sealed()
@@ -180,6 +182,7 @@ func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.log.Tokens == w.log.Tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
 		v.LocalLogEnd == w.LocalLogEnd && v.DurableEnd == w.DurableEnd && v.WAL == w.WAL && v.excisions == w.excisions &&
 		v.recopying == w.recopying && v.doubt == w.doubt && v.followed == w.followed && v.late == w.late &&
+		v.awaitsProof == w.awaitsProof &&
 		v.lastBatch == w.lastBatch && v.cannotLead == w.cannotLead && slices.Equal(v.electable, w.electable) &&
 		errors.Is(v.CompactionErr, w.CompactionErr) && v.PolicyDue.Equal(w.PolicyDue) &&
 		v.log.Files == w.log.Files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.log.Tiered == w.log.Tiered && v.blank == w.blank && v.lag == w.lag && v.log.Index == w.log.Index &&

@@ -1,6 +1,6 @@
 package plan
 
-// LateFollower is the evidence about the classic log of a follower whose stamps or epochs prove a rollback. Unlike
+// LateFollower is the evidence about the classic log of a follower that needs proof after a rollback. Unlike
 // LateLog, it needs only the leader, whose log continues whatever the others have.
 type LateFollower struct {
 	Leader Likeness // of the leader's disk, or of the bucket for the records that the leader has evicted

@@ -27,10 +27,13 @@ const (
 
 // maySkip reports whether only nodes that allow for gaps were in use. A disk of release 0.6.0 shows a rollback only by
 // its later epochs, which a gap would hide, and its node can accept the database without one in any case.
-func (s *State) maySkip() bool {
-	upgraded := func(n Node) bool { return strings.Contains(n.Process, skipMark) }
-	return slices.ContainsFunc(s.Nodes, upgraded) &&
-		!slices.ContainsFunc(s.Nodes, func(n Node) bool { return !upgraded(n) && s.Runs(n.ID) })
+// Without a gap, a follower that may have missed a rollback needs proof; see Witness.Unskipped.
+func (s *State) maySkip() bool { return slices.ContainsFunc(s.Nodes, skips) && !s.runsEarlierRelease() }
+
+func skips(n Node) bool { return strings.Contains(n.Process, skipMark) }
+
+func (s *State) runsEarlierRelease() bool {
+	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return !skips(n) && s.Runs(n.ID) })
 }
 
 // epochGap returns how many leader epochs to skip for the time since the last renewal of a lease. No period counts

@@ -25,6 +25,11 @@ type Witness struct {
 
 	Skipped               int64 `json:"skipped,omitempty"`                 // the sum of the gaps, as of Recorded
 	SkippedBeforeRollback int64 `json:"skipped_before_rollback,omitempty"` // Skipped, as RolledBack found it
+
+	// Mixed means that a node of an earlier release was running as of Recorded, so that no gap would follow a restart.
+	Mixed bool `json:"mixed,omitempty"`
+	// Unskipped is the last Doubted after which the database may have assigned leader epochs again.
+	Unskipped int64 `json:"unskipped,omitempty"`
 }
 
 // lastStamp returns the highest stamp that the record knows of a node, whose entry n may be new.
@@ -42,11 +47,15 @@ func (s *State) examine(disk Disk, previous Node) (_ Witness, rolledBack bool) {
 		w.Doubted = disk.Stamp + 1
 	}
 	fresh := previous.Disk == "" && (s.rebuilt() || s.EmptyDisks) // a rebuild knows no node, and repeats no epoch
+	if unseen && !fresh && (w.Mixed || s.record.SkippedEpochs <= w.Skipped) {
+		w.Unskipped = w.Doubted
+	}
 	rolledBack = behind && !fresh
 	if rolledBack {
 		w.RolledBack, w.SkippedBeforeRollback = w.Doubted, w.Skipped
 	}
 	w.Incarnation, w.Stopped, w.Skipped = s.Verified, false, s.record.SkippedEpochs
+	w.Mixed = s.runsEarlierRelease()
 	return w, rolledBack
 }
 
@@ -60,12 +69,16 @@ func (s *State) confirmedBy(n *Node) bool {
 func (w Witness) observe(s *State, id tiers.NodeID, disk string) Witness {
 	if n := s.Node(id); s.confirmedBy(n) && n.Disk == disk {
 		w.Recorded, w.Incarnation, w.Skipped = max(w.Recorded, n.Stamp), s.Verified, s.record.SkippedEpochs
+		w.Mixed = s.runsEarlierRelease()
 	}
 	return w
 }
 
 // Rollbacks returns Witness.Doubted and Witness.RolledBack, which only Join changes.
 func (m *Member) Rollbacks() (doubted, certain int64) { return m.found.Doubted, m.found.RolledBack }
+
+// Unskipped returns Witness.Unskipped, which only Join changes.
+func (m *Member) Unskipped() int64 { return m.found.Unskipped }
 
 // NoteNewReplica makes the directory a witness of the current assignments now, instead of within a lease. It does
 // not block.
