@@ -418,6 +418,14 @@ func (s *state) catchUp(o opening) error {
 	message := "local log lost its tail; resetting it to the remote end offset"
 	if standing == plan.Superseded {
 		message = "remote log has a newer leader epoch, written from another copy of this disk; resetting the local log to the remote end offset"
+		// The other copy may never have had the last records of this one.
+		from := max(logStart, s.local.LocalLogStart())
+		parted := remoteindex.Agree(s.local.Lineage(), meta.Lineage, from, max(from, min(end, tail.End)))
+		if parted < end {
+			if err := s.yieldFrom(parted); err != nil {
+				return err
+			}
+		}
 	}
 	s.log.Warn(message, "log_end", end, "remote_end", tail.End, "log_start", logStart)
 	s.incarnation++
