@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -74,6 +75,11 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		}
 		return store(stamp, w)
 	}
+	if err == nil {
+		disk.Claim, err = recovery.ReadHistory(n.d.FS, n.c.DataDir)
+	}
+	disk.Dir = n.c.DataDir
+	disk.SetClaim = func(c *compare.Claim) error { return recovery.WriteHistory(n.d.FS, n.c.DataDir, c) }
 	disk.SetAside, disk.SetNewerAside = n.setReplicaAside, n.setNewerLogsAside
 	disk.Adopt = func(topics []control.Topic, outdated bool) error {
 		// From now on, the directories of unknown topics and unassigned partitions are deleted. These may predate a

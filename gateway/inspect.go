@@ -61,6 +61,9 @@ func InspectCluster(ctx context.Context, files fsys.FS, c Config, b remote.Bucke
 	}
 	if b != nil {
 		out.Claim = state.CheckBucket(ctx, b)
+		if out.Claim == nil {
+			out.Claim = state.CheckHistory(ctx, b, disk)
+		}
 	}
 	return out, nil
 }

@@ -62,8 +62,9 @@ type RebuildDeps struct {
 	replaces string // see control.ClaimOptions.Replaces
 
 	// Recover sets these.
-	recovering bool   // see rebuild.Options.Recovering
-	outdated   string // why the previous database is no evidence that the bucket is current
+	recovering bool             // see rebuild.Options.Recovering
+	survey     *recovery.Survey // has the evidence of a cluster's data directory too
+	outdated   string           // why the previous database is no evidence that the bucket is current
 }
 
 // RebuildConfirmer can end a rebuild before its first write to the bucket, by returning an error.
@@ -112,6 +113,10 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
 			return rep, err
 		}
+		o.CheckHistory = recovery.CheckHistory(base.FS, c.DataDir, b.String())
+	}
+	if d.survey != nil {
+		o.CheckHistory = d.survey.CheckHistory
 	}
 	if d.InPlace && !d.Promote { // a backup is expected to be older
 		if err := previous.Compare(ctx, reader, &o); err != nil {

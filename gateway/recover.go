@@ -308,7 +308,7 @@ func (r *recoverer) rebuild(ctx context.Context) error {
 		TakeOver:        r.survey.Source(r.choice).Holder > recovery.SameLine, // the choice has allowed that
 		PreviousControl: r.d.PreviousControl, PreviousStore: r.d.PreviousStore, Progress: r.d.Progress, Confirm: r,
 		FS: r.d.FS, Store: r.d.Store, Bucket: r.d.Bucket, Log: r.d.Log, Now: r.d.Now,
-		recovering: true, outdated: r.survey.Outdated(r.choice),
+		recovering: true, survey: r.survey, outdated: r.survey.Outdated(r.choice),
 	})
 	switch {
 	case advisesRebuild(err):

@@ -54,6 +54,11 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	n.claim = claim
 	n.onStop("release the bucket claim", n.releaseClaim)
 	n.startHeartbeat(ctx)
+	if n.d.Store == nil {
+		if err := recovery.WriteHistory(n.d.FS, n.c.DataDir, claim.History()); err != nil {
+			return err
+		}
+	}
 	if n.d.TakeOver {
 		return n.advanceEpochFloor(ctx)
 	}

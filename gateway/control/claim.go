@@ -60,6 +60,12 @@ type ClaimOptions struct {
 	Replaces string
 	// After is a generation that the new one must exceed. A copied claim can be older than the journal.
 	After int64
+	// CopiedAt is the time of the round, if the bucket is a backup that this claim makes live.
+	CopiedAt time.Time
+	// NewDatabase means that a rebuild takes the claim without the facts of the previous holder's database.
+	NewDatabase bool
+	// Offsets is the sum of the log ends that such a rebuild has found.
+	Offsets int64
 }
 
 // ClaimRecord is the content of the claim object.
@@ -146,7 +152,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			o.Log.Info("taking over the bucket's claim, which the previous process did not release",
 				"bucket", b.String(), "previous_generation", old.Generation, "previous_node", old.Node, "claim_written_at", old.At.Format(time.RFC3339))
 		}
-		earlier, err := old.history(ctx, b)
+		earlier, err := old.nextEarlier(ctx, b, o)
 		if err != nil {
 			return nil, claimError("acquire bucket claim", b, err)
 		}

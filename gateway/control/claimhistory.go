@@ -6,93 +6,61 @@ package control
 
 import (
 	"context"
-	"crypto/sha256"
-	"fmt"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-const (
-	// keptHolders limits ClaimRecord.Earlier to about 2 KiB, because nodes read the claim constantly.
-	keptHolders  = 100
-	holderFormat = "%d:%x:%d:%d"
-)
-
-// holder is one generation of the claim, and the end of its part of the journal.
-type holder struct {
-	generation int64
-	instance   [4]byte // the start of its SHA-256
-	rev        Rev
-	snapshots  int64 // one more than the highest number in a snapshot's key
+// History returns the holders of the claim r, without the end of the current one's journal.
+func (r ClaimRecord) History() *compare.Claim {
+	return &compare.Claim{Holder: compare.NewHolder(r.Generation, r.Instance), Earlier: compare.ParseHolders(r.Earlier)}
 }
 
-func (h holder) String() string {
-	return fmt.Sprintf(holderFormat, h.generation, h.instance[:], h.rev, h.snapshots)
-}
+// History is ClaimRecord.History of this claim.
+func (c *Claim) History() *compare.Claim { return c.rec.History() }
 
-func parseHolder(text string) (h holder, ok bool) {
-	var instance []byte
-	_, err := fmt.Sscanf(text, holderFormat, &h.generation, &instance, &h.rev, &h.snapshots)
-	copy(h.instance[:], instance)
-	return h, err == nil && h.String() == text
-}
-
-func (h holder) evidence() compare.Holder {
-	return compare.Holder{Generation: h.generation, Instance: h.instance, Revisions: int64(h.rev), Snapshots: h.snapshots}
-}
-
-func (r ClaimRecord) holder() holder {
-	sum := sha256.Sum256([]byte(r.Instance))
-	return holder{generation: r.Generation, instance: [4]byte(sum[:])}
-}
-
-// holderIn describes the holder of r by the keys of its journal in b.
-func (r ClaimRecord) holderIn(ctx context.Context, b remote.Bucket) (holder, error) {
-	h := r.holder()
+// Evidence returns the history of the claim r, whose journal is in b.
+func (r ClaimRecord) Evidence(ctx context.Context, b remote.Bucket) (*compare.Claim, error) {
+	c := r.History()
 	changes, err := listChanges(ctx, b) // first, because a snapshot replaces them
 	if err != nil {
-		return h, err
+		return c, err
 	}
-	for _, c := range changes {
-		if c.generation == r.Generation {
-			h.rev = max(h.rev, c.rev)
+	for _, change := range changes {
+		if change.generation == r.Generation {
+			c.Revisions = max(c.Revisions, int64(change.rev))
 		}
 	}
 	snapshots, _, err := listSnapshots(ctx, b)
 	for _, s := range snapshots {
 		if s.generation == r.Generation {
-			h.rev, h.snapshots = max(h.rev, s.rev), max(h.snapshots, s.seq+1)
+			c.Revisions, c.Snapshots = max(c.Revisions, int64(s.rev)), max(c.Snapshots, s.seq+1)
 		}
 	}
-	return h, err
+	return c, err
 }
 
-// history returns the Earlier of the claim that replaces r in b.
-func (r ClaimRecord) history(ctx context.Context, b remote.Bucket) (string, error) {
+// EvidenceFor is Evidence as the claim with which o replaces r records it.
+func (r ClaimRecord) EvidenceFor(ctx context.Context, b remote.Bucket, o ClaimOptions) (*compare.Claim, error) {
+	c, err := r.Evidence(ctx, b)
+	if o.NewDatabase {
+		c.Rebuilt, c.Offsets = true, o.Offsets
+	}
+	if !o.CopiedAt.IsZero() {
+		c.Copied = o.CopiedAt.UnixMilli()
+	}
+	return c, err
+}
+
+// nextEarlier returns the Earlier of the claim with which o replaces r in b.
+func (r ClaimRecord) nextEarlier(ctx context.Context, b remote.Bucket, o ClaimOptions) (string, error) {
 	if r.Instance == "" {
 		return "", nil
 	}
-	h, err := r.holderIn(ctx, b)
-	all := append(strings.Fields(r.Earlier), h.String())
-	return strings.Join(all[max(0, len(all)-keptHolders):], " "), err
-}
-
-// Evidence returns the history of the claim r, whose journal is in b.
-func (r ClaimRecord) Evidence(ctx context.Context, b remote.Bucket) (*compare.Claim, error) {
-	h, err := r.holderIn(ctx, b)
-	return r.evidence(h), err
-}
-
-func (r ClaimRecord) evidence(current holder) *compare.Claim {
-	c := &compare.Claim{Holder: current.evidence()}
-	for text := range strings.FieldsSeq(r.Earlier) {
-		if h, ok := parseHolder(text); ok {
-			c.Earlier = append(c.Earlier, h.evidence())
-		}
-	}
-	return c
+	c, err := r.EvidenceFor(ctx, b, o)
+	all := strings.Fields(r.Earlier + " " + c.Holder.String())
+	return strings.Join(all[max(0, len(all)-compare.KeptEntries):], " "), err
 }
 
 // DivergesFrom reports whether the claim r proves that its bucket does not continue an earlier copy, whose
@@ -104,5 +72,5 @@ func (r ClaimRecord) DivergesFrom(ctx context.Context, earlier remote.Bucket, wa
 	if err != nil {
 		return false, err
 	}
-	return compare.Stores(compare.Store{Claim: r.evidence(r.holder())}, compare.Store{Claim: copied}).Behind(), nil
+	return compare.Stores(compare.Store{Claim: r.History()}, compare.Store{Claim: copied}).Behind(), nil
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -49,8 +50,8 @@ func TestClaimShowsWhetherABucketContinuesACopy(t *testing.T) {
 		"same holder":        {was, false},
 		"restarted":          {restart(copied.Clone(), 3, 0), false},
 		"pruned":             {restart(with(second, snapshotName{generation: 2, rev: 8, seq: 9}.key()), 1, 0), false},
-		"beyond the history": {restart(copied.Clone(), keptHolders+5, 0), false},
-		"lost a change":      {restart(with(second, snapshot), keptHolders, 0), true},
+		"beyond the history": {restart(copied.Clone(), compare.KeptEntries+5, 0), false},
+		"lost a change":      {restart(with(second, snapshot), compare.KeptEntries, 0), true},
 		"lost a snapshot":    {restart(with(second, change), 1, 0), true},
 		"same generation":    {restart(first.Clone(), 1, 0), true},
 		"another instance":   {restart(with(first, change, snapshot), 2, 0), true},
@@ -59,19 +60,8 @@ func TestClaimShowsWhetherABucketContinuesACopy(t *testing.T) {
 		if got, err := c.claim.DivergesFrom(t.Context(), copied, was); err != nil || got != c.diverges {
 			t.Errorf("%s: diverges: %t, %v", name, got, err)
 		}
-		if n := len(strings.Fields(c.claim.Earlier)); n > keptHolders {
+		if n := len(strings.Fields(c.claim.Earlier)); n > compare.KeptEntries {
 			t.Errorf("%s: the claim has %d earlier holders", name, n)
 		}
 	}
-}
-
-func FuzzParseHolder(f *testing.F) {
-	f.Add("2:d4735e3a:8:5")
-	f.Add("2:d4:8:5x")
-	f.Fuzz(func(t *testing.T, text string) {
-		h, _ := parseHolder(text)
-		if again, ok := parseHolder(h.String()); !ok || again != h {
-			t.Errorf("%v is read back as %v", h, again)
-		}
-	})
 }

@@ -23,12 +23,33 @@ import (
 // which looks like a loss that the next pass does not find.
 const inspections = 3
 
-func (r *run) claimAndRestore(ctx context.Context, s control.Store) error {
-	claim, err := control.AcquireClaim(ctx, r.bucket, control.ClaimOptions{
+func (r *run) claimOptions() control.ClaimOptions {
+	o := control.ClaimOptions{
 		Cluster: r.state.Cluster, Node: r.opts.Node, Instance: cmp.Or(r.opts.Instance, "rebuild-"+uuid.NewString()),
 		Known: r.opts.Known, NewLine: true, Now: r.opts.Now, Log: r.opts.Log, Replaces: r.opts.Replaces,
-		After: r.generation,
-	})
+		After: r.generation, NewDatabase: !r.opts.KeepDatabase, Offsets: r.report.SumOfLogEnds(),
+	}
+	if r.opts.Backup != nil {
+		o.CopiedAt = r.opts.Backup.At
+	}
+	return o
+}
+
+// checkHistory passes what the read-only pass has found to Options.CheckHistory.
+func (r *run) checkHistory(ctx context.Context, holder *control.ClaimRecord) error {
+	if holder == nil || r.opts.CheckHistory == nil {
+		return nil
+	}
+	claim, err := holder.EvidenceFor(ctx, r.bucket, r.claimOptions())
+	if err != nil {
+		return unavailable(r.bucket, err)
+	}
+	r.replaced, err = r.opts.CheckHistory(claim, &r.report)
+	return err
+}
+
+func (r *run) claimAndRestore(ctx context.Context, s control.Store) error {
+	claim, err := control.AcquireClaim(ctx, r.bucket, r.claimOptions())
 	if err != nil {
 		return err
 	}
@@ -50,12 +71,14 @@ func (r *run) inspect(ctx context.Context) error {
 	}
 	for range inspections {
 		r.begin(holder)
-		err := r.read(ctx)
-		if whole := len(r.walLoss) == 0 && !r.walDamaged; err != nil || whole || holder == nil || holder.Released {
+		if err := r.read(ctx); err != nil {
 			return err
 		}
+		if whole := len(r.walLoss) == 0 && !r.walDamaged; whole || holder == nil || holder.Released {
+			break
+		}
 	}
-	return nil
+	return r.checkHistory(ctx, holder)
 }
 
 // begin discards the findings of the previous pass.

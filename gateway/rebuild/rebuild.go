@@ -73,6 +73,9 @@ type Options struct {
 	OnDisk map[tiers.PartitionID]tiers.LeaderEpoch
 	// Disk is the evidence of those logs.
 	Disk compare.Store
+	// CheckHistory, if set, reviews the bucket's claim and the read-only pass. It can refuse a history from which those
+	// logs have diverged, or return the ones that the caller sets aside.
+	CheckHistory func(*compare.Claim, *Report) ([]tiers.PartitionID, error)
 	// RolledBack, if set, is why the bucket is older than the control database that InPlace replaces.
 	RolledBack string
 	// PreviousSnapshots is the number of snapshots that this database has written, if RolledBack is set.
@@ -110,6 +113,14 @@ type Inspection struct{ run run }
 // receiver may be nil.
 func (in *Inspection) SurvivorContinues() bool { return in != nil && in.run.survivorContinues }
 
+// Replaced returns the result of Options.CheckHistory. The receiver may be nil.
+func (in *Inspection) Replaced() []tiers.PartitionID {
+	if in == nil {
+		return nil
+	}
+	return in.run.replaced
+}
+
 // Inspect reads the bucket without writing to it, and returns the error with which Run would refuse it.
 func Inspect(ctx context.Context, b remote.Bucket, o Options) (*Inspection, Report, error) {
 	o.Progress = cmp.Or(o.Progress, new(Progress))
@@ -128,6 +139,7 @@ func Inspect(ctx context.Context, b remote.Bucket, o Options) (*Inspection, Repo
 func (r *run) finish(err error) (Report, error) {
 	r.restoreCollector()
 	rep := r.report
+	rep.noteReplaced(r.replaced)
 	rep.Seconds = r.opts.Now().Sub(r.began).Seconds()
 	rep.Lists, rep.Gets, rep.Stats = r.bucket.lists.Load(), r.bucket.gets.Load(), r.bucket.stats.Load()
 	return rep, err
@@ -135,6 +147,8 @@ func (r *run) finish(err error) (Report, error) {
 
 // run is one rebuild in progress. Its fields belong to the goroutine of Run.
 type run struct {
+	replaced []tiers.PartitionID // see Inspection.Replaced
+
 	bucket *counted
 	opts   Options
 	began  time.Time

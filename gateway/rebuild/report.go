@@ -60,8 +60,9 @@ type Report struct {
 	Stats   int64   `json:"stat_requests"`
 	Seconds float64 `json:"seconds"`
 
-	routine map[string]bool                      // the notes that Caveats omits
-	tails   map[tiers.PartitionID]promotion.Tail // see LostTail
+	routine  map[string]bool                      // the notes that Caveats omits
+	replaced bool                                 // see noteReplaced
+	tails    map[tiers.PartitionID]promotion.Tail // see LostTail
 }
 
 // PartitionReport describes one recovered partition.
@@ -178,7 +179,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	human.Fprintf(&b, "%s, %s (%d adopted), %s, %s, %s\n", human.Count(len(r.Partitions), "partition"), human.Count(segments, "segment"), adopted,
 		human.Count(records, "offset"), human.Count(bytes, "byte"), human.Count(r.Restored, "committed offset"))
 	if r.InPlace && r.Kept == nil {
-		fmt.Fprintln(&b, "these totals cover the bucket only; local records are kept, including those not yet uploaded")
+		fmt.Fprintln(&b, "these totals cover the bucket only; "+r.localRecords()+", including those not yet uploaded")
 	}
 	if empty := r.empty(); len(empty) > 0 {
 		human.Fprintf(&b, "no records found in the bucket for %s: these partitions are now empty, and any records that were never uploaded are lost\n", strings.Join(empty, ", "))
@@ -320,4 +321,34 @@ func (c *counted) ReadAt(ctx context.Context, key string, dst []byte, off int64)
 func (c *counted) Stat(ctx context.Context, key string) (remote.Object, error) {
 	c.stats.Add(1)
 	return c.Bucket.Stat(ctx, key)
+}
+
+// SumOfLogEnds returns a number that rises with each record in the bucket, as long as no topic is deleted or purged.
+func (r *Report) SumOfLogEnds() (sum int64) {
+	for _, p := range r.Partitions {
+		sum += int64(p.LogEnd)
+	}
+	return sum
+}
+
+// noteReplaced names the local logs that a rebuild in place sets aside.
+func (r *Report) noteReplaced(ids []tiers.PartitionID) {
+	var names []string
+	for _, p := range r.Partitions {
+		if slices.Contains(ids, tiers.PartitionID{Topic: p.ID, Index: p.Index}) {
+			names = append(names, fmt.Sprintf("%s/%d", p.Topic, p.Index))
+		}
+	}
+	r.replaced = len(names) > 0
+	if r.replaced {
+		r.Note("the local logs of %s are set aside, because another data directory has continued the bucket, and may "+
+			"have assigned their offsets again; `strandline status` shows how to import them", strings.Join(names, ", "))
+	}
+}
+
+func (r *Report) localRecords() string {
+	if r.replaced {
+		return "local records are kept or set aside"
+	}
+	return "local records are kept"
 }

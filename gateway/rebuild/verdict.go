@@ -76,7 +76,7 @@ func (r *Report) result() string {
 	case r.CopyOf != "":
 		return "the copy has no gaps, but it lacks whatever had not been uploaded and copied"
 	case r.Uncompared != "":
-		return "the bucket has no gaps, and the local records are kept, but it is unknown whether the bucket has " +
+		return "the bucket has no gaps, and the " + r.localRecords() + ", but it is unknown whether the bucket has " +
 			"everything that the previous control database had"
 	case r.UncommittedObjects > 0:
 		return "the bucket has no gaps, but it lacks whatever had not been uploaded; the records of " +
@@ -92,7 +92,7 @@ func (r *Report) result() string {
 	}
 	switch {
 	case r.InPlace:
-		return whole + ", and the local records are kept"
+		return whole + ", and the " + r.localRecords()
 	case classic > 0:
 		return whole + ", but any records of " + human.Count(classic, "classic partition") +
 			" that had not been uploaded are lost"

@@ -21,6 +21,11 @@ import (
 // firstRound returns a new backup of the bucket.
 func (w *world) firstRound(via *machine) *memory.Bucket {
 	w.must(via.broker().Snapshot(w.ctx))
+	return w.round()
+}
+
+// round is firstRound without a new metadata snapshot.
+func (w *world) round() *memory.Bucket {
 	target := memory.New()
 	copier := backup.NewCopier(w.bucket.Clone(), target, backup.Options{})
 	defer copier.Close()

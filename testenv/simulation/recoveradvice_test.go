@@ -120,8 +120,8 @@ func TestAdviceAfterTheDatabaseWasReplaced(t *testing.T) {
 	})
 }
 
-// startRefused requires that a node refuses to start with some words, and leads to `strandline recover`.
-func (w *world) startRefused(m *machine, words string) {
+// refusalOf returns the error with which a node refuses to start, and leaves it down.
+func (w *world) refusalOf(m *machine) error {
 	m.refusal.Store(nil)
 	m.release()
 	m.release = nil
@@ -129,6 +129,12 @@ func (w *world) startRefused(m *machine, words string) {
 	w.await("the refusal", func() bool { return m.refusal.Load() != nil })
 	refusal := *m.refusal.Load()
 	w.crashNodes(m)
+	return refusal
+}
+
+// startRefused requires that a node refuses to start with some words, and leads to `strandline recover`.
+func (w *world) startRefused(m *machine, words string) {
+	refusal := w.refusalOf(m)
 	w.rejected(refusal, words)
 	w.equal(gateway.NextCommand(refusal), "recover")
 }

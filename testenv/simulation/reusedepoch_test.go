@@ -1,6 +1,7 @@
 package simulation
 
 // A database that fails over loses an election, and a node that skips no epochs assigns it again. No stamp shows that.
+// The gap of a later restart also keeps the late node from seeking proof.
 
 import (
 	"testing"
@@ -24,6 +25,7 @@ func (w *world) reuseEpoch(late, b, c *machine, values ...string) *partition {
 	w.awaitInSync(p, b, c)
 	w.electUpTo(p, epoch, b, c)
 	w.produce(p, values...)
+	w.skipEpochs(1)
 	return p
 }
 
@@ -78,4 +80,31 @@ func TestSealedLogRefutesAReplicaInAReusedEpoch(t *testing.T) {
 		w.wantRecordsOn(late, p, atOffsets(0, "first", "continued"))
 		w.wantSetAside(late, "discarded")
 	})
+}
+
+// The leader has compacted the offset away, so that no copy can refute the record.
+func TestReplicaThatHasMissedMoreNeedsProofWithoutAGap(t *testing.T) {
+	for name, miss := range map[string]func(*world, *partition){
+		"a switch": func(w *world, p *partition) {
+			w.must(w.leaderOf(p).broker().Switch(w.ctx, "t", broker.SwitchOptions{AllowOfflineReplicas: true}))
+			w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
+		},
+		"an eviction": func(w *world, p *partition) {
+			w.uploadAll(p, 4)
+			w.must(w.leaderOf(p).configure(p, settings{"local.retention.bytes": "0"}))
+			w.awaitEqual("the eviction", func() any { return w.leaderOf(p).localStart(p) }, 4)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			directed(t, func(w *world, late, b, c *machine) {
+				p := w.createOn("t", settings{"cleanup.policy": "compact"}, b, c, late)
+				want := w.compactALostElection(p, false, late, b, c)
+				miss(w, p)
+				w.startNodes(late)
+				w.wantSetAside(late, "discarded")
+				w.elect(p, late)
+				w.equal(w.keys("t"), want)
+			})
+		})
+	}
 }

@@ -59,39 +59,51 @@ func (w *world) addRetiredNode() {
 
 // The leader has compacted the offset away, so no comparison could show the difference.
 func TestLostElectionIsNotHeldAgain(t *testing.T) {
-	t.Run("upgraded", func(t *testing.T) { loseAnElection(t, func(*world) {}) })
-	t.Run("beside a retired node", func(t *testing.T) { loseAnElection(t, (*world).addRetiredNode) })
+	t.Run("upgraded", func(t *testing.T) { loseAnElection(t, func(*world) {}, true) })
+	t.Run("beside a retired node", func(t *testing.T) { loseAnElection(t, (*world).addRetiredNode, true) })
 }
 
-func loseAnElection(t *testing.T, prepare func(*world)) {
+func TestFollowerNeedsProofAfterARestartWithoutAGap(t *testing.T) {
+	loseAnElection(t, func(*world) {}, false)
+}
+
+func loseAnElection(t *testing.T, prepare func(*world), skips bool) {
 	t.Helper()
 	directed(t, func(w *world, late, b, c *machine) {
 		p := w.createOn("t", settings{"cleanup.policy": "compact", "remote.storage.enable": "false"}, b, c, late)
-		w.connect(p).write(keyed("first", "first"))
 		prepare(w)
-		w.sleep(lease) // for the replicas
-		older, epoch := w.stores().clone(), p.row().Epoch+10
-		w.electUpTo(p, epoch, b, c)
-		w.connect(p).write(keyed("a", "a"))
-		w.connect(p).write(keyed("lost", "discarded"))
-		w.rollBackAllBut(late, older)
-		w.restoreDatabase(older.database)
-		w.startNodes(b, c)
-		w.awaitInSync(p, b, c)
-		w.electPast(p, epoch, b, c)
-		w.connect(p).write(keyed("a", "a"))
-		w.connect(p).write(keyed("hot", "replaced"))
-		w.connect(p).write(keyed("hot", "continued"))
-		leader := w.leaderOf(p)
-		w.must(w.awaitLeader(p).Roll(w.ctx))
-		w.await("the compaction", func() bool { return leader.compact(p) == nil && !leader.stores("replaced") })
-		want := w.keys("t")
-
+		want := w.compactALostElection(p, skips, late, b, c)
 		w.startNodes(late)
 		w.requireNoCertainRollback(late)
 		w.elect(p, late)
 		w.equal(w.keys("t"), want)
+		w.equal(len(slices.Concat(b.glob("*.before-*"), c.glob("*.before-*"))), 0)
+		w.equal(late.stores("discarded"), !skips) // only a comparison keeps a copy
 	})
+}
+
+// compactALostElection leaves late down with "discarded" at an offset that the leader has compacted away. It returns
+// the keys that the leader has.
+func (w *world) compactALostElection(p *partition, skips bool, late, b, c *machine) map[tiers.Offset]string {
+	w.connect(p).write(keyed("first", "first"))
+	w.sleep(lease) // for the replicas
+	older, epoch := w.stores().clone(), p.row().Epoch+10
+	w.electUpTo(p, epoch, b, c)
+	w.connect(p).write(keyed("a", "a"))
+	w.connect(p).write(keyed("lost", "discarded"))
+	w.rollBackAllBut(late, older)
+	w.restoreDatabase(older.database)
+	w.restoration.Load().unskipped = !skips
+	w.startNodes(b, c)
+	w.awaitInSync(p, b, c)
+	w.electPast(p, epoch, b, c)
+	w.connect(p).write(keyed("hot", "replaced"))
+	w.connect(p).write(keyed("hot", "replaced"))
+	w.connect(p).write(keyed("hot", "continued"))
+	leader := w.leaderOf(p)
+	w.must(w.awaitLeader(p).Roll(w.ctx))
+	w.await("the compaction", func() bool { return leader.compact(p) == nil && !leader.stores("replaced") })
+	return w.keys("t")
 }
 
 func TestBackupThatIsRestoredTwiceRepeatsNoEpoch(t *testing.T) {
@@ -133,7 +145,7 @@ func TestRebuildPassesTheGapsThatItsBucketLacks(t *testing.T) {
 	})
 }
 
-// The gap falls short of the rebuild's, so the stamps must show it.
+// The gap falls short of the rebuild's, so the stamps must show it wherever the claim does not.
 func TestNodeNoticesThatARebuildWasUndone(t *testing.T) {
 	directed(t, func(w *world, late, b, c *machine) {
 		p := w.createOn("t", nil, b, c, late)
@@ -149,6 +161,8 @@ func TestNodeNoticesThatARebuildWasUndone(t *testing.T) {
 		w.restoreDatabase(older.database)
 		w.startNodes(b, c)
 		w.produce(p, "continued")
+		w.rejected(w.refusalOf(late), "has run on an older backup or copy")
+		w.forgetClaim(late)
 		w.startNodes(late)
 		_, certain := late.broker().Cluster().Rollbacks()
 		w.require(certain > 0, "the stamps show no rollback")
@@ -262,6 +276,9 @@ func TestPromotionOfANewerBackupContinuesTheLogs(t *testing.T) {
 		assigned := p.row().Epoch
 		w.promoteAlone(newer)
 		w.require(p.row().Epoch < assigned, "epoch %d is not below %d", p.row().Epoch, assigned)
+		for _, m := range w.machines { // the operator knows that they had every record of the newer backup
+			w.forgetClaim(m)
+		}
 		w.startNodes(a, b, c)
 		w.produce(p, "after")
 		w.require(p.row().Epoch > assigned, "epoch %d is not above %d", p.row().Epoch, assigned)
@@ -282,6 +299,7 @@ func TestLogFromBetweenTwoPromotionsIsSetAside(t *testing.T) {
 				w.must(c.configure(p, settings{"min.insync.replicas": "1"}))
 				w.produce(p, "between", "and more")
 				w.promoteAlone(newer)
+				w.forgetClaim(c)
 				w.startNodes(a, b)
 				w.retry("the election", a.electByAPI)
 				w.produce(p, numbered("after", after)...)
@@ -294,6 +312,7 @@ func TestLogFromBetweenTwoPromotionsIsSetAside(t *testing.T) {
 				w.requireNoCertainRollback(c)
 				w.elect(p, c)
 				w.wantValues(p, append([]string{"first", "second"}, numbered("after", after)...)...)
+				w.require(c.stores("and more"), "the end of the log is truncated without a copy")
 				w.wantSetAside(c, "between")
 			})
 		})

@@ -36,6 +36,7 @@
 //     holds such an election if the partition has no leader.
 //   - N13: A database that a node has not confirmed after its restart skips the leader epochs that it may
 //     have lost, before it assigns any.
+//   - N14: No data directory serves its records beside those of a history from which it has diverged.
 //
 // Every change of a partition's leader or replicas, and every change of its in-sync replicas that
 // the leader did not request, begins a leader epoch. After a restart of the database, no

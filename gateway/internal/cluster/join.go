@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -14,6 +15,7 @@ import (
 // Disk describes the data directory with which a node joins.
 type Disk struct {
 	ID      string // random, and stored in the directory
+	Dir     string // for messages
 	Known   bool   // the directory has been used by this node of this cluster
 	HasData bool   // it has partition directories
 	// Adopt is called before the directory is first recorded as this node's, and after a rollback of the database. It
@@ -28,6 +30,9 @@ type Disk struct {
 	// SetNewerAside renames the directories that the node would delete although their leader epochs are later than the
 	// database's, less the skipped ones. It precedes the Witness that covers those gaps, and may be nil.
 	SetNewerAside func(ctx context.Context, skipped tiers.LeaderEpoch) error
+
+	Claim    *compare.Claim             // under which the directory last ran, or nil
+	SetClaim func(*compare.Claim) error // stores another; may be nil
 }
 
 // Join registers the process as a node that is still offline, and starts its background tasks. It
@@ -100,10 +105,18 @@ func (m *Member) registerWithBucket(ctx context.Context, disk Disk) error {
 	if err := takeClaim(ctx, m.o.Store, m.o.Bucket, m.o.Node); err != nil {
 		return err
 	}
+	claim, err := m.State().nextClaim(ctx, m.o.Bucket, disk)
+	if err != nil {
+		return err
+	}
 	if err := m.register(ctx, disk); err != nil {
 		return err
 	}
-	return m.checkBucket(ctx, m.o.Bucket)
+	if err := m.checkBucket(ctx, m.o.Bucket); err != nil {
+		return err
+	}
+	m.recordClaim(disk, claim)
+	return nil
 }
 
 // awaitHeartbeats waits until each selected node has renewed or lost its lease, so that a node

@@ -76,6 +76,7 @@ func takeClaim(ctx context.Context, store Store, b remote.Bucket, node tiers.Nod
 	s, err = update(ctx, store, func(s *State) error {
 		if s.Claim.Generation == 0 {
 			s.Claim.Generation, s.Claim.Since = held.Generation, s.record.Now
+			s.Claim.History = held.History().String()
 			s.SnapshotsWanted++ // a generation begins with a snapshot
 		}
 		return nil

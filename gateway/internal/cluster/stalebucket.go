@@ -28,7 +28,7 @@ var ErrOtherBucket = errors.New("the running nodes write to another bucket, of w
 // same bucket, and the node must have its own data directory.
 func (s Inspection) Vouchers(id tiers.NodeID, disk Disk, b remote.Bucket) []tiers.NodeID {
 	self, here := s.Node(id), stale.Location(b)
-	if self == nil || !disk.isCurrent(self) || s.Bucket != here {
+	if self == nil || !disk.isCurrent(self) || s.Bucket != here || disk.Claim != nil && !disk.ranUnder(s.Claim) {
 		return nil
 	}
 	return only(without(s.rotation(0), id), func(peer tiers.NodeID) bool {

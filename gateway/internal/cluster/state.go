@@ -52,6 +52,8 @@ type Claim struct {
 	Replaces   string    `json:"replaces"`   // the only instance from which the claim may be taken
 	Generation int64     `json:"generation"` // zero until the claim is taken
 	Since      time.Time `json:"since"`
+	// History is the compare.Claim as of then. Release 0.6.0 drops it.
+	History string `json:"history,omitempty"`
 }
 
 // Status is the lifecycle state of a node.

@@ -116,22 +116,6 @@ func (s Store) lacks(other Store) (reasons []string) {
 	return append(reasons, s.Lacks...)
 }
 
-// continues reports whether the claim can follow h with all of h's writes. That is assumed while the holder is the
-// same, and if Earlier does not reach back to h.
-func (c *Claim) continues(h Holder) bool {
-	if c.Generation <= h.Generation {
-		return c.Generation == h.Generation && c.Instance == h.Instance
-	}
-	skipped := false
-	for _, e := range c.Earlier {
-		if e.Generation == h.Generation {
-			return e.Instance == h.Instance && e.Revisions >= h.Revisions && e.Snapshots >= h.Snapshots
-		}
-		skipped = skipped || e.Generation < h.Generation
-	}
-	return !skipped
-}
-
 // lacksLogs describes the logs of a data directory that the metadata of s has not reached.
 func (s Store) lacksLogs(logs map[tiers.PartitionID]Log) (reasons []string) {
 	const unserved = " is on the disk, but is missing from the metadata, and will not be served"

@@ -33,21 +33,6 @@ type Count struct {
 // Reached returns the Count of a store that every current store has caught up with.
 func Reached(n int64) Count { return Count{Has: n, Expects: n} }
 
-// Claim is the history of a bucket's claim. A bucket that is rolled back reuses its counts, so they soon look like
-// those of the state that it has lost. The ends of the earlier holders' journals still differ.
-type Claim struct {
-	Holder
-	Earlier []Holder
-}
-
-// Holder is one generation of the claim, and the end of its part of the journal.
-type Holder struct {
-	Generation int64
-	Instance   [4]byte // the start of its SHA-256
-	Revisions  int64
-	Snapshots  int64 // one more than the highest number in a snapshot's key
-}
-
 // Topic is what a store's metadata has about a topic.
 type Topic struct {
 	Name      string

@@ -49,6 +49,8 @@ type Copy struct {
 	Released bool
 	// Unlisted means that it has records which the database's rows do not serve, although its metadata is no newer.
 	Unlisted bool
+	// Left means that the disk or the database has continued from an earlier state of it; see compare.Claim.HasLeft.
+	Left bool
 }
 
 // CopyState is what a bucket holds.
@@ -99,6 +101,7 @@ const (
 	DatabaseDiverged // and the source
 	ClaimedElsewhere
 	NeedsEmptyDatabase
+	OtherHistory // see Copy.Left
 )
 
 // Choice is a recovery, or the refusal of one.
@@ -176,6 +179,8 @@ func (f Facts) chooseAction(c Choice) Choice {
 	elsewhere := src.Holder == Stranger || src.Holder == Unproven && !ahead && !agrees
 
 	switch {
+	case src.Left:
+		c.Refusal = OtherHistory
 	case src.Interrupted && readable && (src.Age == compare.Older || src.Age == compare.Diverged):
 		return keep
 	case src.Interrupted:

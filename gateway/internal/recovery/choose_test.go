@@ -23,6 +23,7 @@ func TestChoose(t *testing.T) {
 	fromBackup := func(c Choice) Choice { c.FromBackup = true; return c }
 	var (
 		none, empty, bare = Copy{}, Copy{State: Empty}, Copy{State: Bare}
+		left              = Copy{State: Round, Left: true}
 		unclaimed         = Copy{State: Bare, Age: older, Unclaimed: true}
 		start, takeOver   = Choice{Action: Start}, Choice{Action: TakeBucket}
 		rebuild, inPlace  = Choice{Action: Rebuild}, Choice{Action: Rebuild, InPlace: true}
@@ -73,6 +74,7 @@ func TestChoose(t *testing.T) {
 		"diverged copies":          {node(usable, live(same), round(older), diverged), refuse(CopiesDiverged)},
 		"incomparable copies":      {node(DatabaseLost, bare, round(0), 0), refuse(CopiesDiverged)},
 		"diverged database":        {node(usable, live(diverged), none, 0), refuse(DatabaseDiverged)},
+		"diverged disk":            {node(usable, empty, left, 0), fromBackup(refuse(OtherHistory))},
 		"rebuilt elsewhere":        {node(usable, held(newer, Stranger), none, 0), refuse(ClaimedElsewhere)},
 		"lost starts and database": {node(DatabaseLost, held(0, Unproven), none, 0), refuse(ClaimedElsewhere)},
 	} {

@@ -32,10 +32,8 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 		e := &evidence[i]
 		e.Revisions, e.Snapshots = compare.Reached(int64(b.outline.Rev)), compare.Reached(b.outline.Snapshots)
 		e.Commits, e.Unread = compare.Reached(commits.Sequence()), b.journal.Damaged
-		if b.claim.Instance != "" {
-			if e.Claim, err = b.claim.Evidence(ctx, b); err != nil {
-				return compare.Result{}, unreachable(b.url, err)
-			}
+		if e.Claim, err = b.history(ctx); err != nil {
+			return compare.Result{}, err
 		}
 	}
 	// A bucket that has lost its claim gets one of generation 1 again, which is no sign of a rollback.

@@ -83,8 +83,9 @@ const (
 		"or start them and follow `strandline status`"
 	laterLogsNote = "a node sets aside the log of any topic or partition that is newer than the recovered database; " +
 		"`strandline status` then shows how to import its records"
-	laterLeadersNote = "if a disk has a later leader's records at offsets that the bucket has too, as after an unclean " +
-		"election or another promotion, they replace the bucket's"
+	laterLeadersNote = "if a disk has a later leader's records at offsets of a classic partition that the bucket has " +
+		"too, as after an unclean election, they replace the bucket's; a node sets aside the records that a recovery " +
+		"without its disk has replaced, and refuses to start if it has run on an older backup or copy"
 )
 
 // addLostTails adds what follows if classic partitions lose their newest records, and the database stays.

@@ -22,6 +22,11 @@ func (s *Survey) Findings(c Choice) *Plan {
 		return p
 	}
 	p.Found = []Finding{s.diskFinding(), s.databaseFinding(c), s.bucketFinding()}
+	for i, f := range p.Found {
+		if f.Store == s.sourceOf(c).leftBy {
+			p.Found[i].State, p.Found[i].Detail = "diverged", "it has continued from an older backup or copy"
+		}
+	}
 	if s.Backup.State != NotGiven {
 		p.Found = append(p.Found, copyFinding("backup", s.Backup, s.backup))
 	}

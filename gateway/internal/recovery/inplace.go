@@ -56,7 +56,12 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 	o.Known = func(instance string) bool {
 		return d.TakeOver || slices.Contains(known, instance) || instance == held.Instance && slices.Contains(known, held.Line)
 	}
+	old := ReplacedSuffix + d.Now().UTC().Format("20060102T150405.000")
 	if held.Instance == "" || o.Known(held.Instance) {
+		// First, because a repeated rebuild finds its own claim.
+		if err := d.setReplacedAside(o.Inspected.Replaced(), old); err != nil {
+			return rep, err
+		}
 		if err := WriteStarts(d.FS, dir, NextStarts(known, held, o.Instance)); err != nil {
 			return rep, err
 		}
@@ -80,7 +85,6 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 	if o.Recovering {
 		d.noteRenamed(&rep)
 	}
-	old := ReplacedSuffix + d.Now().UTC().Format("20060102T150405.000")
 	aside, err := broker.SetAside(d.FS, dir, topics, old)
 	if err != nil {
 		return rep, err
@@ -93,6 +97,16 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 		rep.Note("renamed directory %s to %s%s: %s", name, name, old, why)
 	}
 	return rep, d.replaceControl(old)
+}
+
+func (d InPlace) setReplacedAside(ids []tiers.PartitionID, suffix string) error {
+	for _, id := range ids {
+		dir := broker.PartitionDir(d.Dir, id)
+		if err := errors.Join(d.FS.Rename(dir, dir+suffix), d.FS.SyncDir(d.Dir)); err != nil {
+			return tiers.E(tiers.StorageFailed, "rebuild", dir, "%w", err)
+		}
+	}
+	return nil
 }
 
 // noteRenamed names the directories that are set aside already, because an interrupted run has not reported its own.

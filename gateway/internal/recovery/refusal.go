@@ -49,6 +49,8 @@ func (s *Survey) Refusal(c Choice) error {
 			"bucket's, or %s to keep the database's", src.url, src.age.First[0], src.age.Second[0], inPlace, stay)
 	case ClaimedElsewhere:
 		text = s.claimedElsewhere(src, inPlace)
+	case OtherHistory:
+		return s.diverged(src.leftBy, src)
 	case NeedsEmptyDatabase:
 		text = "the control database must be replaced: name an empty database or a new schema with --control, " +
 			"and this one with --previous-control"
@@ -68,5 +70,6 @@ func (s *Survey) claimedElsewhere(src surveyed, inPlace string) string {
 	}
 	return fmt.Sprintf("%s was claimed by node %d at %s, and nothing shows that it ran on this data directory: use "+
 		"that node's directory, or recover into an empty one; to continue with the records in this one, stop that "+
-		"node and run %s", src.url, src.claim.Node, stamp(src.claim.At), inPlace)
+		"node and run %s, which sets aside those that its records may have replaced",
+		src.url, src.claim.Node, stamp(src.claim.At), inPlace)
 }

@@ -22,11 +22,12 @@ func nodeList(ids []tiers.NodeID) string {
 
 // addSteps adds what the operator does afterwards. A cluster awaits the given nodes.
 func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
-	if s.site.BackupURL == "" && len(p.Lost)+len(p.Unconfirmed) > 0 {
+	promoted := c.FromBackup || s.Source(c).State == Round
+	if s.site.BackupURL == "" && !promoted && len(p.Lost)+len(p.Unconfirmed) > 0 {
 		p.Notes = append(p.Notes, "if you have a backup, repeat this command with --backup before you continue")
 	}
 	var first []string
-	if c.FromBackup {
+	if promoted {
 		first = append(first, "set bucket to "+p.Bucket)
 	}
 	if s.previous && c.Action != Rebuild {
@@ -53,7 +54,7 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 	add(s.tailLost, "restart the idempotent producers of classic topics")
 	add(s.suspends(p, c),
 		"check the topics' settings, and run `"+suspension.Command+" --all`; until then nothing expires or is compacted")
-	add(c.FromBackup || s.Source(c).State == Round || s.Bucket.Unclaimed && s.Backup.State == Round,
+	add(promoted || s.Bucket.Unclaimed && s.Backup.State == Round,
 		"start a new backup, because this one takes no more rounds")
 }
 

@@ -60,6 +60,7 @@ type Survey struct {
 	disk   *watchedFS
 	logs   compare.Store
 	starts []string
+	ranOn  *compare.Claim // see HistoryFile; may be nil
 
 	store      control.Store // the surviving database, if it can be read
 	state      control.State // without segments
@@ -100,6 +101,7 @@ type surveyed struct {
 	age     compare.Result // relative to the database
 
 	unlisted string // see Copy.Unlisted
+	leftBy   string // the store of Copy.Left
 }
 
 func (b surveyed) cluster() string { return cmp.Or(b.claim.Cluster, b.outline.Cluster) }
@@ -149,6 +151,11 @@ func (s *Survey) inspect(ctx context.Context) (err error) {
 	}
 	if err != nil || s.Running {
 		return err
+	}
+	if !s.Shared || s.site.Disk != nil {
+		if s.ranOn, err = ReadHistory(s.site.FS, s.site.Dir); err != nil {
+			return err
+		}
 	}
 	s.bucket.url, s.backup.url = s.site.BucketURL, s.site.BackupURL
 	if s.Bucket, err = s.inspectCopy(ctx, s.site.Bucket, &s.bucket); err != nil || s.backup.url == "" {
@@ -339,6 +346,10 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 			return c, err
 		}
 	}
+	if found.leftBy, err = s.findDiverged(ctx, found); err != nil {
+		return c, err
+	}
+	c.Left = found.leftBy != ""
 	claimed := c.State == Live && strings.HasPrefix(found.claim.Instance, "rebuild-")
 	if s.store != nil {
 		if err := s.compareWithDatabase(ctx, found, s.scope(c, found, claimed)); err != nil {
