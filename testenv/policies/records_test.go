@@ -374,3 +374,22 @@ func TestK14RebuildDoesNotRestoreReplacedValues(t *testing.T) {
 		t.Errorf("the rebuild restored %+v", got.Records)
 	}
 }
+
+// The upload must not take the offsets that compaction has removed for records that the disk has lost.
+func TestK16LostRewriteOfObjectFirstRecordsIsUploadedAgain(t *testing.T) {
+	l := newEventLog(t, map[string]string{"cleanup.policy": "compact"})
+	drive.Switch(t, l.node, "events")
+	for _, value := range []string{"1", "2", "3"} {
+		l.produce("events", "a", value)
+	}
+	l.compact()
+	l.await("the deletion of the source", func() bool { return len(l.node.Bucket.Keys(remote.TopicsPrefix)) == 2 })
+	l.must(l.node.Bucket.Delete(t.Context(), l.node.Bucket.Keys(remote.TopicsPrefix)...))
+	l.must(l.node.Admin().AlterConfigs(t.Context(), "events", map[string]*string{"local.retention.bytes": new("0")}))
+	o, err := l.node.Broker().Owner("events", 0)
+	l.must(err)
+	l.await("the eviction to find the loss", func() bool { return o.Retain(t.Context()) != nil || o.View().Gone != nil })
+	l.upload()
+	l.node = l.node.Rebuild()
+	l.check(3)
+}

@@ -179,7 +179,8 @@ func (up *uploader) plan(s *state) {
 		return
 	}
 	a := attempt{Segment: s.newSegment(seg, v.Lineage), tokens: s.tokens(), outcomes: outcomes}
-	a.Dense, a.Validated = s.sealed() && seg.Base >= s.id.Seal.Offset, seg.Base >= s.validatedFrom()
+	// Below the WAL, a segment is uploaded again after a loss, and compaction may have removed offsets (CMP-K16).
+	a.Dense, a.Validated = seg.End > s.walStart(), seg.Base >= s.validatedFrom()
 	if old, ok := up.missing[seg.Base]; ok && old.End == seg.End {
 		a.Row = upload.Replacing(a.Row, old)
 	}

@@ -22,7 +22,7 @@ type Segment struct {
 	Lineage   tiers.Lineage // of the whole log below Row.End
 	Cluster   string
 	Name      tiers.TopicPartition
-	Dense     bool // the segment was consolidated, so it must have every offset
+	Dense     bool // the WAL still has records of the segment, so it must have every offset
 	Validated bool // see remote.SegmentMeta.Validated
 }
 
