@@ -108,3 +108,36 @@ func TestReplicaThatHasMissedMoreNeedsProofWithoutAGap(t *testing.T) {
 		})
 	}
 }
+
+// The late log has compacted the offset away, so that it cannot refute the followers' record.
+func TestFollowersNeedProofAgainstAnUnprovenLeader(t *testing.T) {
+	directed(t, func(w *world, late, b, c *machine) {
+		p := w.createOn("t", settings{"cleanup.policy": "compact", "remote.storage.enable": "false"}, b, c, late)
+		w.connect(p).write(keyed("first", "first"))
+		w.sleep(lease) // for the replicas
+		older, epoch := w.stores().clone(), p.row().Epoch+10
+		w.electUpTo(p, epoch, b, c)
+		for _, key := range []string{"a", "hot", "hot", "hot"} {
+			w.connect(p).write(keyed(key, "late"))
+		}
+		w.rollBackAllBut(late, older)
+		w.restoreDatabase(older.database)
+		w.restoration.Load().unskipped = true
+		w.startNodes(b, c)
+		w.awaitInSync(p, b, c)
+		w.electUpTo(p, epoch, b, c)
+		w.connect(p).write(keyed("b", "discarded"))
+		w.connect(p).write(keyed("c", "discarded"))
+
+		w.failOver(p, late, b, c)
+		w.requireNoCertainRollback(late)
+		w.connect(p).write(keyed("a", "later"))
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.await("the compaction", func() bool { return late.compact(p) == nil && len(w.keys("t")) == 3 })
+		want := w.keys("t")
+		w.startNodes(b, c)
+		w.elect(p, b)
+		w.equal(w.keys("t"), want)
+		w.require(b.stores("discarded"), "%s has kept no copy", b.name)
+	})
+}

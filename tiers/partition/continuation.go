@@ -55,6 +55,8 @@ type continuationState struct {
 	// as in sync without those records, so one of them can take over before it has copied them. It is also set for a
 	// follower whose last records no other copy had.
 	Before tiers.Offset `json:"before,omitempty"`
+	// LedUnproven is where a classic log ended when it began to lead without the proof that a follower would have needed.
+	LedUnproven tiers.Offset `json:"led_unproven,omitempty"`
 	// Later means that a classic log has had a later epoch than its leader, and has not been compared since.
 	Later bool `json:"later,omitempty"`
 	// Unproven is the log end at which checkClassicEnd could not decide. Later batches are copies of the bucket's.

@@ -167,6 +167,7 @@ func (r inSyncDone) on(s *state) {
 		o.InSync, o.Joining = slices.ContainsFunc(r.want, func(m Member) bool { return m.Node == o.Node }), false
 	}
 	s.log.Info("ISR changed", "in_sync", r.nodes())
+	s.noteInSync(p.InSync())
 }
 
 // collectProgress applies the latest progress of each follower.

@@ -59,6 +59,14 @@ func (s *state) waiveProof() {
 	}
 }
 
+// noteInSync ends continuationState.LedUnproven once every replica has been compared, or has copied the log.
+func (s *state) noteInSync(replicas int) {
+	if s.continued.LedUnproven > 0 && s.id.Leader >= 0 && replicas >= len(s.id.Replicas) {
+		s.continued.LedUnproven = 0
+		_ = s.local.SetContinuationCheckpoint(s.continued) // the next leader epoch repeats it
+	}
+}
+
 // offerLastBatch makes the fetches of a classic follower carry its last batch, until it applies a response or joins
 // the ISR. A node that starts leaves the ISR, unless its log is the one that continues.
 func (s *state) offerLastBatch() {
@@ -73,7 +81,7 @@ func (s *state) offerLastBatch() {
 	}
 }
 
-// differsFrom reports whether a leader's disk has other records in place of a follower's last batch.
+// differsFrom reports whether a leader's disk has other records in place of a follower's last batch, or may have had.
 func (v *View) differsFrom(lastBatch string) bool {
 	theirs := sampleOf([]byte(lastBatch))
 	at := theirs.Last()
@@ -83,7 +91,10 @@ func (v *View) differsFrom(lastBatch string) bool {
 	log := v.wholeLog()
 	records, err := log.read(at)
 	own := probeOf(records, at).sample
-	return err == nil && compareBatches(own, theirs, log.mayBeRewritten(own)) == plan.OtherRecords
+	found := compareBatches(own, theirs, log.mayBeRewritten(own))
+	// This log began to lead without proof, so a batch that it has compacted away may have been another.
+	unproven := own.Count == 0 && at < v.ledUnproven
+	return err == nil && (found == plan.OtherRecords || unproven)
 }
 
 // refutes reports whether a leader has rejected a position for its last batch, since no other reason applies.

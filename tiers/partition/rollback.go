@@ -91,6 +91,9 @@ func (s *state) noteLed(r Rollbacks, uncompared bool) error {
 		s.continued.Before = s.local.LogEnd()
 		return s.noteFollowed(r)
 	}
+	if s.awaitsProof() && len(s.id.InSync) < len(s.id.Replicas) {
+		s.continued.LedUnproven = s.local.LogEnd()
+	}
 	s.waiveProof()
 	return nil
 }

@@ -46,6 +46,7 @@ type View struct {
 	blank       bool           // see state.blank
 	doubt       doubt
 	awaitsProof bool          // see state.awaitsProof
+	ledUnproven tiers.Offset  // see continuationState
 	followed    int64         // see continuationState.Followed
 	lastBatch   string        // see Position.LastBatch
 	givenUp     []local.Range // see state.givenUp
@@ -113,7 +114,7 @@ func (s *state) onView() *View {
 		log.Settled = s.settled
 		v.Watermarks, v.LocalLogEnd, v.blank = log.Watermarks, log.LocalLogEnd, s.blank
 		v.doubt, v.followed, v.lastBatch = s.doubt, s.continued.Followed, s.lastBatch
-		v.awaitsProof = s.awaitsProof()
+		v.awaitsProof, v.ledUnproven = s.awaitsProof(), s.continued.LedUnproven
 		v.late, v.certain, v.givenUp = s.comparer.standing(), s.certainRollback(), s.givenUp
 		v.excisions, v.electable, v.recopying = s.excisions.excisionLevels, s.isr.Electable(), s.recopying(v.LogStart)
 		v.cannotLead = s.comparer.pending() || s.continued.Ahead && s.sealed()
