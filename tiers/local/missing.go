@@ -18,6 +18,8 @@ type integrity struct {
 	Skipped       [][2]tiers.Offset `json:"skipped,omitempty"` // half-open ranges
 	// Swapped has the Segment.SwappedCRC of the segments that Swap installed, by base offset.
 	Swapped map[tiers.Offset]uint32 `json:"swapped,omitempty"`
+	// Evicted is the text of a leader epoch checkpoint for the offsets below the local log; see EvictedEpochs.
+	Evicted string `json:"earlier_epochs,omitempty"`
 }
 
 // skip returns the first offset from o on that was not skipped on purpose.

@@ -168,6 +168,7 @@ func (l *Log) Restart(st Start) error {
 	if err := l.endRestart(); err != nil {
 		return l.fail("restart", err)
 	}
+	l.recordEvicted(st.At)
 	return nil
 }
 
@@ -265,6 +266,9 @@ func (l *Log) isGone(name string) bool {
 func (l *Log) DropBefore(o tiers.Offset) error {
 	if err := l.usable("drop"); err != nil {
 		return err
+	}
+	if len(l.segs) > 1 && l.segs[1].base <= o {
+		l.recordEvicted(o)
 	}
 	n := 0
 	var err error

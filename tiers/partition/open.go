@@ -198,7 +198,7 @@ func (s *state) openLocal(o *opening) error {
 			return s.earlier(*o, first, epoch)
 		},
 		Known: s.known,
-		Hides: s.hidesRemote,
+		Hides: func(l tiers.Lineage, first tiers.Offset) bool { return s.hidesRemote(o.deps, l, first) },
 		Short: func(end, durable tiers.Offset) (willCatchUp bool, err error) {
 			if rejected = s.checkComplete(end, durable); rejected != nil || s.sealed() || !s.id.Leads() {
 				return false, rejected // the bucket or the leader restores the tail

@@ -8,6 +8,7 @@ import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/internal/view"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -74,9 +75,16 @@ func (s *state) checkRows() error {
 	return nil
 }
 
+// discarded reports whether a checksum confirms that l has a later epoch than a segment at an evicted offset.
+func (s *state) discarded(d Deps, l tiers.Lineage, row tiers.RemoteSegment, at tiers.Offset) bool {
+	evicted, err := local.EvictedEpochs(d.FS, d.Dir, s.id.Gen)
+	return err == nil && evicted.EpochFor(at) == l.EpochFor(at) && row.Epochs.EpochFor(at) < l.EpochFor(at)
+}
+
 // hidesRemote reports whether l excludes an uploaded record below first for which it has no other
-// segment. Such a segment would be unreadable, and retention could delete it as discarded.
-func (s *state) hidesRemote(l tiers.Lineage, first tiers.Offset) bool {
+// segment. Such a segment would be unreadable, and retention could delete it as discarded. That is correct if the log
+// has evicted a later leader's records there, which the bucket has lost.
+func (s *state) hidesRemote(d Deps, l tiers.Lineage, first tiers.Offset) bool {
 	if s.sealed() {
 		return false
 	}
@@ -88,7 +96,7 @@ func (s *state) hidesRemote(l tiers.Lineage, first tiers.Offset) bool {
 	truth := remoteindex.Truth{Lineage: l, Start: s.id.LogStart, Bound: first}
 	for row := range s.index().All() {
 		if _, end := remoteindex.SafeRange(row, truth); row.State == tiers.CopyFinished && end < min(row.End, first) {
-			if _, where := s.index().Find(end, truth); where == remoteindex.NoCover {
+			if _, where := s.index().Find(end, truth); where == remoteindex.NoCover && !s.discarded(d, l, row, end) {
 				return true
 			}
 		}
