@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/rebuild"
@@ -113,10 +114,6 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if o.Disk, err = recovery.Logs(base.FS, c.DataDir); err != nil {
 			return rep, err
 		}
-		o.CheckHistory = recovery.CheckHistory(base.FS, c.DataDir, b.String())
-	}
-	if d.survey != nil {
-		o.CheckHistory = d.survey.CheckHistory
 	}
 	if d.InPlace && !d.Promote { // a backup is expected to be older
 		if err := previous.Compare(ctx, reader, &o); err != nil {
@@ -136,6 +133,14 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if d.InPlace {
 			o.Survivor = previous.Survivor(ctx, d.KeepDatabase)
 		}
+	}
+	if d.InPlace && c.Control != "" && !d.KeepDatabase {
+		o.Extent = func(ctx context.Context) (compare.Extent, error) { return recovery.ExtentOf(ctx, reader, o.Backup) }
+	}
+	if d.survey != nil {
+		o.CheckHistory = d.survey.HistoryCheck(reader).Run
+	} else if d.InPlace && c.Control == "" {
+		o.CheckHistory = recovery.NewHistoryCheck(base.FS, c.DataDir, reader).Run
 	}
 	switch {
 	case d.DryRun:

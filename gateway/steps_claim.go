@@ -55,7 +55,12 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	n.onStop("release the bucket claim", n.releaseClaim)
 	n.startHeartbeat(ctx)
 	if n.d.Store == nil {
-		if err := recovery.WriteHistory(n.d.FS, n.c.DataDir, claim.History()); err != nil {
+		progress, err := stale.ProgressOf(ctx, n.bucket, n.store)
+		if err != nil {
+			return err
+		}
+		start := compare.Start{Progress: progress, Holder: claim.History().Holder.String()}
+		if err := recovery.WriteHistory(n.d.FS, n.c.DataDir, claim.History(), start); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -66,6 +67,8 @@ type ClaimOptions struct {
 	NewDatabase bool
 	// Offsets is the sum of the log ends that such a rebuild has found.
 	Offsets int64
+	// Extent is how far the bucket of a cluster's rebuild in place had come.
+	Extent compare.Extent
 }
 
 // ClaimRecord is the content of the claim object.

@@ -45,7 +45,7 @@ func (r ClaimRecord) Evidence(ctx context.Context, b remote.Bucket) (*compare.Cl
 func (r ClaimRecord) EvidenceFor(ctx context.Context, b remote.Bucket, o ClaimOptions) (*compare.Claim, error) {
 	c, err := r.Evidence(ctx, b)
 	if o.NewDatabase {
-		c.Rebuilt, c.Offsets = true, o.Offsets
+		c.Rebuilt, c.Offsets, c.Extent = true, o.Offsets, o.Extent
 	}
 	if !o.CopiedAt.IsZero() {
 		c.Copied = o.CopiedAt.UnixMilli()

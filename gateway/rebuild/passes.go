@@ -15,6 +15,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/advice"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -35,6 +36,16 @@ func (r *run) claimOptions() control.ClaimOptions {
 	return o
 }
 
+// History is what the read-only pass has found out about the history in the bucket.
+type History struct {
+	Claim  *compare.Claim
+	Report *Report
+	// The other fields describe the segments of each partition.
+	Ends        map[tiers.PartitionID]tiers.Offset
+	Generations map[tiers.PartitionID]tiers.HistoryGen
+	Lineages    map[tiers.PartitionID]tiers.Lineage
+}
+
 // checkHistory passes what the read-only pass has found to Options.CheckHistory.
 func (r *run) checkHistory(ctx context.Context, holder *control.ClaimRecord) error {
 	if holder == nil || r.opts.CheckHistory == nil {
@@ -44,12 +55,24 @@ func (r *run) checkHistory(ctx context.Context, holder *control.ClaimRecord) err
 	if err != nil {
 		return unavailable(r.bucket, err)
 	}
-	r.replaced, err = r.opts.CheckHistory(claim, &r.report)
+	found := History{claim, &r.report, map[tiers.PartitionID]tiers.Offset{}, r.currentHistories(), r.lineages}
+	for _, row := range r.state.Segments {
+		if row.State == tiers.CopyFinished && row.Gen == found.Generations[row.Partition] {
+			found.Ends[row.Partition] = max(found.Ends[row.Partition], row.End)
+		}
+	}
+	r.replaced, err = r.opts.CheckHistory(ctx, found)
 	return err
 }
 
-func (r *run) claimAndRestore(ctx context.Context, s control.Store) error {
-	claim, err := control.AcquireClaim(ctx, r.bucket, r.claimOptions())
+func (r *run) claimAndRestore(ctx context.Context, s control.Store) (err error) {
+	o := r.claimOptions()
+	if r.opts.Extent != nil {
+		if o.Extent, err = r.opts.Extent(ctx); err != nil {
+			return err
+		}
+	}
+	claim, err := control.AcquireClaim(ctx, r.bucket, o)
 	if err != nil {
 		return err
 	}

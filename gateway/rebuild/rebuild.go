@@ -75,7 +75,9 @@ type Options struct {
 	Disk compare.Store
 	// CheckHistory, if set, reviews the bucket's claim and the read-only pass. It can refuse a history from which those
 	// logs have diverged, or return the ones that the caller sets aside.
-	CheckHistory func(*compare.Claim, *Report) ([]tiers.PartitionID, error)
+	CheckHistory func(context.Context, History) ([]tiers.PartitionID, error)
+	// Extent, if set, returns what the claim records for the nodes of a cluster, which compare their starts with it.
+	Extent func(context.Context) (compare.Extent, error)
 	// RolledBack, if set, is why the bucket is older than the control database that InPlace replaces.
 	RolledBack string
 	// PreviousSnapshots is the number of snapshots that this database has written, if RolledBack is set.

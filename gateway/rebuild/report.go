@@ -342,7 +342,8 @@ func (r *Report) noteReplaced(ids []tiers.PartitionID) {
 	r.replaced = len(names) > 0
 	if r.replaced {
 		r.Note("the local logs of %s are set aside, because another data directory has continued the bucket, and may "+
-			"have assigned their offsets again; `strandline status` shows how to import them", strings.Join(names, ", "))
+			"have assigned their offsets again; `strandline status` shows how to import them, and any classic records "+
+			"that the start sets aside for the same reason", strings.Join(names, ", "))
 	}
 }
 

@@ -188,12 +188,6 @@ func TestDisksDivergeFromALaterCopyOfTheBucket(t *testing.T) {
 			w.loseDatabase(memory.New())
 			w.sleep(lease)
 			_, err := w.recoverOnce(recoverOn(w.machines[0], f.newer))
-			if w.single() { // its starts already show another line
-				m := w.machines[0]
-				w.rejected(err, "--take-over")
-				deps := gateway.RebuildDeps{InPlace: true, Promote: true, TakeOver: true, FS: m.currentDisk(), Bucket: f.newer}
-				_, err = gateway.Rebuild(w.ctx, m.config(), deps)
-			}
 			w.rejected(err, "has run on an older backup or copy")
 			if !w.single() {
 				w.applyRecover(w.newRecoverRun(f.newer))
@@ -243,7 +237,7 @@ func TestReturningDiskOfASingleNodeYieldsToItsReplacement(t *testing.T) {
 	}
 }
 
-// The new bucket's claim begins anew, and so has none of the holders in the backup.
+// The new bucket's claim starts again, and so has none of the holders in the backup.
 func TestRebuiltNodeRecognizesItsOwnBackup(t *testing.T) {
 	singleNode.play(t, func(w *world) {
 		f, m := w.fork(), w.machines[0]

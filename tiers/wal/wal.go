@@ -203,18 +203,37 @@ func (w *WAL) load(ctx context.Context) error {
 // Behind reports whether the bucket's commit log has entries that a Store lacks. The arguments are
 // the result of reading the whole Store.
 func Behind(ctx context.Context, b remote.Bucket, checkpoint []byte, entries [][]byte) (bool, error) {
-	var stored position
-	var err error
+	stored, err := lastStored(checkpoint, entries)
+	if err != nil {
+		return false, err
+	}
+	names, err := listCommitLog(ctx, b)
+	return names.head().compare(stored) > 0, err
+}
+
+// LastStored returns the number of the last entry of a Store, or 0. The arguments are those of Behind.
+func LastStored(checkpoint []byte, entries [][]byte) (int64, error) {
+	stored, err := lastStored(checkpoint, entries)
+	return stored.seq, err
+}
+
+// LastPublished returns the number of the last entry in the bucket, or 0, and when the bucket got it.
+func LastPublished(ctx context.Context, b remote.Bucket) (int64, time.Time, error) {
+	names, err := listCommitLog(ctx, b)
+	head := names.newest()
+	return head.seq, head.modified, err
+}
+
+func lastStored(checkpoint []byte, entries [][]byte) (stored position, err error) {
 	if n := len(entries); n > 0 {
 		err = decode(magicEntry, entries[n-1], stored.layout)
 	} else if len(checkpoint) > 0 {
 		err = decode(magicCheckpoint, checkpoint, stored.layout)
 	}
 	if err != nil {
-		return false, unreadable(err)
+		return stored, unreadable(err)
 	}
-	names, err := listCommitLog(ctx, b)
-	return names.head().compare(stored) > 0, err
+	return stored, nil
 }
 
 // Close writes a final checkpoint and stops the background tasks. Appends that are not acknowledged by

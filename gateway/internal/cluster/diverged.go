@@ -6,6 +6,8 @@ package cluster
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
@@ -37,18 +39,54 @@ func (s *State) nextClaim(ctx context.Context, b remote.Bucket, disk Disk) (clai
 	switch {
 	case err != nil:
 		return nil, tiers.E(tiers.RemoteUnavailable, op, b.String(), "%w", err)
-	case disk.HasData && disk.Claim.HasLeft(claim):
-		return nil, stale.Diverged(op, disk.Dir, b.String(), "start the node with an empty one")
+	case disk.HasData && (disk.Claim.HasLeft(claim) || disk.Starts.LackRebuild(claim, disk.Claim, time.Now())):
+		return nil, stale.DivergedNode(op, disk.Dir, b.String(), "start the node with an empty one")
 	}
 	return claim, nil
 }
 
-// recordClaim stores a claim from nextClaim in the directory. A node on a full disk must start without that.
-func (m *Member) recordClaim(disk Disk, claim *compare.Claim) {
-	if claim == nil || disk.SetClaim == nil {
+// recordClaim stores a claim from nextClaim in the directory. A node on a full disk starts without that, unless the
+// claim begins a history of its own.
+func (m *Member) recordClaim(disk Disk, claim *compare.Claim) error {
+	if claim == nil || disk.SetHistory == nil {
+		return nil
+	}
+	err := disk.SetHistory(claim)
+	if err != nil && len(claim.RebuildsSince(disk.Claim)) == 0 {
+		m.o.Log.Warn("failed to record the bucket's claim in the data directory", "err", err)
+		return nil
+	}
+	return err
+}
+
+func (s *State) anyRunning() bool {
+	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return s.leased(&n) && n.Status != Offline })
+}
+
+// recordStart adds to State.Starts. All stores may have been restored together while no node was running.
+func (m *Member) recordStart(ctx context.Context) error {
+	at := m.State().record.Now // first, so that the progress includes every earlier write
+	if now := time.Now(); now.Before(at) {
+		at = now
+	}
+	progress, err := stale.ProgressOf(ctx, m.o.Bucket, m.o.Store)
+	if err == nil {
+		_, err = m.insist(ctx, func(s *State) error {
+			s.Starts = s.Starts.With(compare.Start{Progress: progress, At: at.UTC()})
+			return nil
+		})
+	}
+	return err
+}
+
+// rememberStarts copies State.Starts to the directory, which can outlast the database. It follows the witness, which
+// records a start that the database has lost.
+func (m *Member) rememberStarts(disk Disk) {
+	starts := m.State().Starts
+	if len(starts) == 0 || disk.SetHistory == nil || disk.Starts.Has(starts[len(starts)-1]) && !starts.Miss(disk.Starts) {
 		return
 	}
-	if err := disk.SetClaim(claim); err != nil {
-		m.o.Log.Warn("failed to record the bucket's claim in the data directory", "err", err)
+	if err := disk.SetHistory(nil, starts...); err != nil { // a node on a full disk must start
+		m.o.Log.Warn("failed to record the cluster's starts in the data directory", "err", err)
 	}
 }

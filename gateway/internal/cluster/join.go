@@ -31,8 +31,10 @@ type Disk struct {
 	// database's, less the skipped ones. It precedes the Witness that covers those gaps, and may be nil.
 	SetNewerAside func(ctx context.Context, skipped tiers.LeaderEpoch) error
 
-	Claim    *compare.Claim             // under which the directory last ran, or nil
-	SetClaim func(*compare.Claim) error // stores another; may be nil
+	Claim  *compare.Claim // under which the directory last ran, or nil
+	Starts compare.Starts // of the cluster, which it has seen
+	// SetHistory stores another claim unless it is nil, and later starts. It may be nil.
+	SetHistory func(*compare.Claim, ...compare.Start) error
 }
 
 // Join registers the process as a node that is still offline, and starts its background tasks. It
@@ -90,6 +92,7 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 	if err := m.openSession(ctx, disk); err != nil {
 		return err
 	}
+	m.rememberStarts(disk)
 	if err := m.awaitSilentNodes(ctx); err != nil {
 		return err
 	}
@@ -109,14 +112,17 @@ func (m *Member) registerWithBucket(ctx context.Context, disk Disk) error {
 	if err != nil {
 		return err
 	}
+	first := !m.State().anyRunning()
 	if err := m.register(ctx, disk); err != nil {
 		return err
 	}
 	if err := m.checkBucket(ctx, m.o.Bucket); err != nil {
 		return err
 	}
-	m.recordClaim(disk, claim)
-	return nil
+	if err := m.recordClaim(disk, claim); err != nil || !first {
+		return err
+	}
+	return m.recordStart(ctx)
 }
 
 // awaitHeartbeats waits until each selected node has renewed or lost its lease, so that a node

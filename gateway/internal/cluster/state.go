@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -42,6 +43,8 @@ type State struct {
 	BucketSince time.Time `json:"bucket_since,omitzero"`
 	// Removed has the last stamp of each removed node, whose return would otherwise look like a rollback.
 	Removed map[tiers.NodeID]int64 `json:"removed,omitempty"`
+	// Starts are the last ones at which no node was running. Release 0.6.0 drops them.
+	Starts compare.Starts `json:"starts,omitempty"`
 
 	record control.ClusterRecord
 }

@@ -29,6 +29,8 @@ type Holder struct {
 	Rebuilt bool
 	// Offsets is the sum of the log ends that this rebuild has found. It orders two states with the same journal.
 	Offsets int64
+	// Extent is what the rebuild of a cluster in place has found, and otherwise zero.
+	Extent Extent
 }
 
 // The entries of a claim's text; see docs/internals/format/control-objects.md.
@@ -36,12 +38,13 @@ const (
 	holderFormat  = "%d:%x:%d:%d"
 	copiedPrefix  = "copied:"
 	rebuiltPrefix = "rebuilt:"
+	extentFormat  = "extent:%d:%d:%d:%d"
 )
 
 const (
 	// KeptEntries limits the earlier holders in a claim to about 2 KiB, because nodes read it constantly.
 	KeptEntries = 100
-	maxEntries  = 3 // of one holder
+	maxEntries  = 4 // of one holder
 )
 
 // NewHolder returns a holder with an empty journal.
@@ -64,6 +67,9 @@ func (h Holder) String() string {
 	if h.Rebuilt {
 		text += " " + rebuiltPrefix + strconv.FormatInt(h.Offsets, 10)
 	}
+	if e := h.Extent; e != (Extent{}) {
+		text += " " + fmt.Sprintf(extentFormat, e.Snapshots, e.SnapshotAt, e.Commits, e.CommitAt)
+	}
 	return text
 }
 
@@ -77,10 +83,14 @@ func ParseHolders(text string) (all []Holder) {
 		copy(h.Instance[:], instance)
 		name := entry[:strings.IndexByte(entry, ':')+1]
 		number, malformed := strconv.ParseInt(entry[len(name):], 10, 64)
+		var e Extent
+		_, noExtent := fmt.Sscanf(entry, extentFormat, &e.Snapshots, &e.SnapshotAt, &e.Commits, &e.CommitAt)
 		switch {
 		case err == nil && h.String() == entry:
 			all = append(all, h)
 			last = &all[len(all)-1]
+		case noExtent == nil:
+			last.Extent = e
 		case malformed != nil:
 		case name == copiedPrefix:
 			last.Copied = number
@@ -147,6 +157,16 @@ func (c *Claim) HasLeft(bucket *Claim) bool {
 	return own.Rebuilt && own.isPassedBy(theirs[0], theirs[1:])
 }
 
+// RebuildsSince returns the holders from which c has been rebuilt, and an earlier claim has not. Either may be nil.
+func (c *Claim) RebuildsSince(earlier *Claim) []Holder {
+	if c == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.Earlier), func(h Holder) bool {
+		return !h.Rebuilt || earlier != nil && slices.Contains(earlier.Earlier, h)
+	})
+}
+
 // lastCommon returns the last holder that both claims have, and the other's holders from that one on. They are zero if
 // there is none.
 func (c *Claim) lastCommon(other *Claim) (Holder, []Holder) {
@@ -191,8 +211,9 @@ func (c *Claim) ReuseIn(bucket *Claim, offsets int64) Reuse {
 	own, theirs := c.lastCommon(bucket)
 	// A live bucket may have had so many holders that it has forgotten the directory. A backup would be its own.
 	forgotten := theirs == nil && bucket.Copied == 0 && c.Generation+KeptEntries/maxEntries < bucket.Generation
+	lackedEnd := theirs != nil && (theirs[0].Copied != 0 || !own.Is(c.Holder) || theirs[0].Revisions < own.Revisions)
 	switch changed := slices.ContainsFunc(theirs, func(h Holder) bool { return h.Rebuilt && h.Offsets != offsets }); {
-	case forgotten, changed && (theirs[0].Copied != 0 || !own.Is(c.Holder)): // that rebuild lacked the directory's end
+	case forgotten, changed && lackedEnd:
 		return ReusedEpochs
 	case changed:
 		return ReusedOffsets

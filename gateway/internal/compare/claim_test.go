@@ -11,6 +11,7 @@ func claim(text string) *Claim {
 	return ParseClaim(strings.NewReplacer(
 		"1a", "1:aaaaaaaa:5:2", "1A", "1:aaaaaaaa:5:3", "1R", "1:aaaaaaaa:4:2", "1z", "1:eeeeeeee:5:2",
 		"2b", "2:bbbbbbbb:5:2", "2c", "2:cccccccc:5:2", "3d", "3:dddddddd:5:2",
+		"3z", "3:eeeeeeee:5:2", "4e", "4:ffffffff:5:2", "4z", "4:eeeeeeee:5:2",
 	).Replace(text))
 }
 
@@ -41,7 +42,7 @@ func TestHasLeft(t *testing.T) {
 		"a later snapshot":           {rebuilt, "1A", true},
 		"later records":              {rebuilt, "1a rebuilt:11 2c", true},
 		"records of a deleted topic": {rebuilt, "1R rebuilt:11 2c", false},
-		"a claim that began anew":    {promoted, "1z", false},
+		"a claim that is new":        {promoted, "1z", false},
 		"no record on the disk":      {"", "1a", false},
 		"no claim":                   {promoted, "", false},
 	} {
@@ -64,6 +65,7 @@ func TestReuseIn(t *testing.T) {
 		"one that lacks a start":   {"1a 2c", "1a rebuilt:10 2b", ReusedEpochs},
 		"a claim that is new":      {"1a", "1z 2b", NoReuse},
 		"beyond the history":       {"1a", "200:bbbbbbbb:0:0", ReusedEpochs},
+		"one that lacks a change":  {"1:aaaaaaaa:9:0", "1:aaaaaaaa:8:0 rebuilt:10 2b", ReusedEpochs},
 		"a backup of a lost claim": {"1z", "200:bbbbbbbb:0:0 copied:100", NoReuse},
 		"no record on the disk":    {"", "1a rebuilt:10 2b", NoReuse},
 	} {

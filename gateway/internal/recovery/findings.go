@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 )
 
 // Findings returns a plan that has only the states of the stores.
@@ -69,6 +70,9 @@ func (s *Survey) bucketFinding() Finding {
 	f := copyFinding("bucket", s.Bucket, s.bucket)
 	if reasons := slices.Concat(s.bucket.age.First, s.copies.First); f.State == "intact" && len(reasons) > 0 {
 		f.State, f.Detail = "older", reasons[0]
+		if s.copies.Order == compare.Diverged {
+			f.State = "diverged"
+		}
 	}
 	return f
 }

@@ -44,6 +44,11 @@ func (s *Survey) Refusal(c Choice) error {
 		text = fmt.Sprintf("the bucket (%s) and the backup (%s) may each have changes that the other lacks: run "+
 			"`strandline recover` without --backup to keep the bucket's, or with `--bucket '%s'` in its place to keep "+
 			"the backup's", reason(s.copies.First, s.copies), reason(s.copies.Second, s.copies), s.backup.url)
+		if s.Backup.Left {
+			text += "; for the backup's, first move " + map[bool]string{
+				false: "the data directory away", true: "every node's data directory away, and name an empty database",
+			}[s.Shared]
+		}
 	case DatabaseDiverged:
 		text = fmt.Sprintf("%s (%s) and the control database (%s) each lack changes of the other: run %s to keep the "+
 			"bucket's, or %s to keep the database's", src.url, src.age.First[0], src.age.Second[0], inPlace, stay)

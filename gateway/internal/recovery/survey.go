@@ -60,7 +60,7 @@ type Survey struct {
 	disk   *watchedFS
 	logs   compare.Store
 	starts []string
-	ranOn  *compare.Claim // see HistoryFile; may be nil
+	ranOn  History
 
 	store      control.Store // the surviving database, if it can be read
 	state      control.State // without segments
@@ -346,10 +346,6 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 			return c, err
 		}
 	}
-	if found.leftBy, err = s.findDiverged(ctx, found); err != nil {
-		return c, err
-	}
-	c.Left = found.leftBy != ""
 	claimed := c.State == Live && strings.HasPrefix(found.claim.Instance, "rebuild-")
 	if s.store != nil {
 		if err := s.compareWithDatabase(ctx, found, s.scope(c, found, claimed)); err != nil {
@@ -359,6 +355,10 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 		}
 		c.Age, c.Unlisted = found.age.Order, found.unlisted != ""
 	}
+	if found.leftBy, err = s.findDiverged(ctx, found); err != nil {
+		return c, err
+	}
+	c.Left = found.leftBy != ""
 	if c.State == Live && c.Age == compare.Older {
 		if c.Released, err = s.hasReleased(ctx, found); err != nil {
 			return c, err

@@ -1,6 +1,10 @@
 package stale
 
-import "github.com/strandline-io/strandline/tiers"
+import (
+	"fmt"
+
+	"github.com/strandline-io/strandline/tiers"
+)
 
 const diverged = "%s has run on an older backup or copy than %s, so the two may have different records at the same " +
 	"offsets. To keep its history, use the bucket on which it last ran, or recover from a backup of that. To keep the " +
@@ -10,11 +14,20 @@ const diverged = "%s has run on an older backup or copy than %s, so the two may 
 // does after moving the directory away.
 func Diverged(op, dir, bucket, next string) error {
 	return tiers.E(tiers.Conflict, op, "", diverged+"move the directory away, which may have the only copy of its "+
-		"records, and %s. If you know that no offset was assigned twice, delete the directory's file claim-history instead",
+		"records, and %s. To use both regardless, which is safe only if no offset was assigned twice, delete the "+
+		"directory's file claim-history",
 		"the data directory "+dir, bucket, next)
+}
+
+const clockHint = ". A wrong clock of a node, the database or the store can also cause this refusal"
+
+// DivergedNode is Diverged for a node of a cluster.
+func DivergedNode(op, dir, bucket, next string) error {
+	return fmt.Errorf("%w"+clockHint, Diverged(op, dir, bucket, next))
 }
 
 // DivergedDatabase is Diverged for the control database of a cluster.
 func DivergedDatabase(op, bucket, next string) error {
-	return tiers.E(tiers.Conflict, op, "", diverged+"%s", "the control database", bucket, next)
+	return tiers.E(tiers.Conflict, op, "", diverged+"move the data directory of every node away, which may have the "+
+		"only copy of its records, and %s"+clockHint, "the control database", bucket, next)
 }

@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/strandline-io/strandline/gateway/internal/compare"
+)
+
+func TestFullDiskStartsUnlessItMustRecordARebuild(t *testing.T) {
+	const plain, rebuilt = "1:aaaaaaaa:0:0 2:bbbbbbbb:0:0", "1:aaaaaaaa:0:0 rebuilt:5 2:bbbbbbbb:0:0"
+	m := &Member{o: Options{Log: hclog.NewNullLogger()}}
+	for _, c := range []struct {
+		disk, bucket string
+		want         error
+	}{{"", plain, nil}, {rebuilt, rebuilt + " 3:cccccccc:0:0", nil}, {"1:aaaaaaaa:0:0", rebuilt, syscall.ENOSPC}} {
+		disk := Disk{
+			Claim:      compare.ParseClaim(c.disk),
+			SetHistory: func(*compare.Claim, ...compare.Start) error { return syscall.ENOSPC },
+		}
+		if err := m.recordClaim(disk, compare.ParseClaim(c.bucket)); !errors.Is(err, c.want) {
+			t.Errorf("%+v: got %v", c, err)
+		}
+	}
+}

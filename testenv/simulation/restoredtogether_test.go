@@ -1,0 +1,258 @@
+package simulation
+
+// Stores that are restored together, as from a snapshot of the machines, diverge from every later copy (N14).
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+const divergedRefusal = "has run on an older backup or copy"
+
+// restoreTogether saves all stores after "first", and restores them after lost has run. The nodes are then down.
+func (w *world) restoreTogether(lost func(f *fork, saved *stores)) *fork {
+	w.start()
+	f := &fork{world: w, classic: w.createOn("classic", nil, w.machines...)}
+	f.wal = w.createOn("wal", settings{"diskless.enable": "true"}, w.machines...)
+	f.upload("first", 1)
+	f.older = w.firstRound(w.machines[0])
+	w.sleep(lease)
+	saved := w.stores().clone()
+	lost(f, &saved)
+	f.newer, f.original = w.round(), w.bucket.Clone()
+	w.rollBackAllBut(nil, saved)
+	w.sleep(2 * time.Minute)
+	return f
+}
+
+func writeOthers(f *fork, _ *stores) {
+	f.upload("other", 2)
+	f.upload("another", 3)
+}
+
+func writeOtherClassic(f *fork, _ *stores) {
+	f.produce(f.classic, "other")
+	f.uploadAll(f.classic, 2)
+}
+
+// writeOwn adds "evicted" and "last" to both partitions.
+func (f *fork) writeOwn() {
+	f.upload("evicted", 2)
+	for _, p := range []*partition{f.classic, f.wal} {
+		f.evictUploaded(p.topic.name)
+		f.produce(p, "last")
+	}
+	f.sleep(lease) // for the replicas
+}
+
+func (f *fork) refusalFor(bucket, backup *memory.Bucket) error {
+	f.bucket = bucket
+	run := recoverOn(f.machines[0], backup)
+	_, err := f.recoverOnce(run)
+	f.require(run.previous == nil, "the command has gone on: %v", err)
+	return err
+}
+
+func TestRestoredStoresDivergeFromALaterCopy(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		for _, promoted := range []bool{false, true} {
+			t.Run(fmt.Sprint("promoted=", promoted), func(t *testing.T) {
+				size.play(t, func(w *world) {
+					f := w.restoreTogether(writeOthers)
+					if promoted { // the database is outdated, but nothing shows that
+						w.bucket = memory.New()
+						f.recoverAndStart(f.older.Clone())
+						w.retry("the end of the suspension", w.resumeDeletion)
+					} else {
+						w.startNodes(w.machines...)
+					}
+					f.writeOwn()
+					own, live := w.firstRound(w.machines[0]), w.bucket
+					w.stopNodes(w.machines...)
+					w.rejected(f.refusalFor(memory.New(), f.newer), divergedRefusal)
+					if !promoted || w.single() { // the claim of a cluster's promotion shows it already
+						w.rejected(f.refusalFor(f.original, nil), divergedRefusal)
+					}
+					w.must(f.refusalFor(live, nil))
+
+					w.bucket = memory.New()
+					f.recoverAndStart(own)
+					f.wantBoth("first", "evicted", "last")
+				})
+			})
+		}
+	})
+}
+
+func TestRestoredStoresContinueAnEarlierBackup(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOthers)
+			w.startNodes(w.machines...)
+			f.upload("own", 2)
+			w.stopNodes(w.machines...)
+			w.bucket = memory.New()
+			f.recoverAndStart(f.older)
+			f.wantBoth("first", "own")
+		})
+	})
+}
+
+// The write-ahead logs are equal, so other evidence must show it.
+func TestRestoredNodeDivergesFromLaterClassicRecords(t *testing.T) {
+	for name, lost := range map[string]func(*fork, *stores){
+		"in an earlier epoch": writeOtherClassic,
+		"in the same epoch": func(f *fork, saved *stores) {
+			f.stopNodes(f.machines...)
+			*saved = f.stores().clone()
+			f.startNodes(f.machines...)
+			writeOtherClassic(f, saved)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			singleNode.play(t, func(w *world) {
+				f, m := w.restoreTogether(lost), w.machines[0]
+				w.startNodes(m)
+				f.writeOwn()
+				w.loseDatabase(memory.New())
+				w.rejected(f.refusalFor(w.bucket, f.newer), divergedRefusal)
+				deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: f.original}
+				_, err := gateway.Rebuild(w.ctx, m.config(), deps)
+				w.rejected(err, divergedRefusal)
+			})
+		})
+	}
+}
+
+func TestRestoredDatabaseDivergesFromALaterSnapshot(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f := w.restoreTogether(func(f *fork, saved *stores) {
+			writeOtherClassic(f, saved)
+			w.must(w.machines[0].broker().Snapshot(w.ctx))
+		})
+		w.startNodes(w.machines...)
+		f.writeOwn()
+		w.firstRound(w.machines[0])
+		w.stopNodes(w.machines...)
+		w.bucket = memory.New()
+		_, err := w.recoverOnce(w.newRecoverRun(f.newer))
+		w.must(containing(err, "the control database "+divergedRefusal, "move the data directory of every node"))
+	})
+}
+
+// The classic records of the disks would replace the backup's, because their leader epoch is later.
+func TestRestoredDisksOfAClusterJoinNoLaterBackup(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f := w.restoreTogether(writeOthers)
+		w.startNodes(w.machines...)
+		f.writeOwn()
+		w.loseDatabase(memory.New())
+		w.rejected(f.refusalFor(w.bucket, f.newer), "/data "+divergedRefusal)
+		w.applyRecover(w.newRecoverRun(f.newer)) // on a machine that is no node
+		for _, m := range w.machines {
+			w.rejected(w.refusalOf(m), divergedRefusal)
+		}
+		w.wipeNodes(w.machines...)
+		w.startNodes(w.machines...)
+		f.wantBoth("first", "other", "another")
+	})
+}
+
+// The database has higher stamps than the disks, because the other history has run for longer.
+func TestRestoredDisksAreLateReplicasOfALaterDatabase(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		var later stores
+		f := w.restoreTogether(func(f *fork, _ *stores) {
+			w.produce(f.wal, "other", "another")
+			w.sleep(5 * time.Minute)
+			later = w.stores().clone()
+		})
+		w.startNodes(w.machines...)
+		w.produce(f.wal, "own")
+		w.awaitCopies("own", w.machines...)
+		w.stopNodes(w.machines...)
+		w.bucket = later.bucket
+		w.database.Store(later.database)
+		w.startNodes(w.machines...)
+		w.wantValues(f.wal, "first", "other", "another")
+		for _, m := range w.machines {
+			w.await("the copy on "+m.name, func() bool { return m.shows("logs-set-aside") && m.stores("own") })
+		}
+	})
+}
+
+// Only the leader epochs on the disks show that the bucket's record was discarded.
+func TestDiscardedSegmentDoesNotReplaceAnEvictedOne(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOtherClassic)
+			w.startNodes(w.machines...)
+			w.produce(f.classic, "evicted")
+			w.awaitCopies("evicted", w.machines...)
+			w.uploadAll(f.classic, 2)
+			for _, m := range w.machines {
+				w.must(checked(m.broker().ReplicaByID(f.classic.id().Topic, 0))(w).Roll(w.ctx))
+			}
+			w.produce(f.classic, "last")
+			w.must(w.machines[0].configure(f.classic, settings{"local.retention.bytes": "1"}))
+			w.sleep(w.machines[0].config().RetentionCheck) // for the followers
+			for _, m := range w.machines {
+				w.awaitEqual("the eviction on "+m.name, func() any { return m.localStart(f.classic) }, 2)
+			}
+			w.loseDatabase(f.original)
+			for _, m := range w.machines {
+				w.forgetClaim(m)
+			}
+			f.recoverAndStart(nil)
+			for range 2 {
+				w.awaitEqual("the readable offsets", func() any { return w.keys("classic") }, "map[0: 2:]")
+				w.await("the condition", func() bool { return w.leaderOf(f.classic).shows("records-unreadable") })
+				w.stopNodes(w.machines...)
+				w.startNodes(w.machines...)
+			}
+		})
+	})
+}
+
+// The switch has begun the leader epoch in which the other directory has written.
+func TestReturningDiskYieldsInAnEpochOfItsSwitch(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.start()
+		m := w.machines[0]
+		p := w.createOn("classic", nil, m)
+		w.produce(p, "first")
+		w.uploadAll(p, 1)
+		w.must(m.broker().Snapshot(w.ctx))
+		copied := w.bucket.Clone()
+		w.must(m.broker().Switch(w.ctx, "classic", broker.SwitchOptions{}))
+		w.awaitEqual("the phase", func() any { return p.row().Seal.Phase }, seal.Phase2)
+		w.produce(p, "switched")
+		w.await("the record", func() bool { return m.stores("switched") })
+		original := m.currentDisk().KillCopy()
+
+		w.loseDatabase(copied)
+		w.wipeNodes(m)
+		(&fork{world: w}).recoverAndStart(nil)
+		w.produce(p, "other", "another")
+		w.uploadAll(p, tiers.Offset(3))
+		w.stopNodes(m)
+
+		m.crash(func(*mem.FS) *mem.FS { return original })
+		deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: w.bucket}
+		w.must(containing(checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Notes, "classic/0 are set aside"))
+		w.startNodes(m)
+		w.wantValues(p, "first", "other", "another")
+		w.wantSetAside(m, "switched")
+	})
+}
