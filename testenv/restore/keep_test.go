@@ -475,6 +475,12 @@ func TestKeptDatabaseServesNoHistoryThatItsUploadsDiscarded(t *testing.T) {
 	for _, repeated := range []bool{false, true} {
 		next, bucket := &site{t: t}, target.Clone()
 		files := s.FS.KillCopy()
+		// A single node has no elections, so the operator must first allow the two histories to be combined.
+		_, err := gateway.Rebuild(t.Context(), config(forever), keeping(files, bucket))
+		if tiers.KindOf(err) != tiers.Conflict || !strings.Contains(err.Error(), "claim-history") {
+			t.Fatalf("the diverged directory is not refused: %v", err)
+		}
+		must(t, files.Remove(config(forever).DataDir+"/claim-history"))
 		report, err := gateway.Rebuild(t.Context(), config(forever), keeping(files, bucket))
 		must(t, err)
 		if repeated {
