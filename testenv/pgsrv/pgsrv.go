@@ -142,12 +142,20 @@ func (s *Server) initialize(ctx context.Context) error {
 	return err
 }
 
-// FreeAddr returns an unused loopback address for a server that restarts. Its port is below the
-// range of ephemeral ports, so no connection takes it meanwhile.
+// reserved keeps the UDP sockets of FreeAddr open.
+var reserved sync.Map //nolint:gochecknoglobals // they last as long as the process
+
+// FreeAddr returns an unused loopback address for a server that restarts. Its port is below the range of ephemeral
+// ports, so no connection takes it meanwhile. The UDP port of that number stays bound, so no other test does either.
 func FreeAddr(ctx context.Context) (addr string, err error) {
 	for range 100 {
 		var l net.Listener
 		addr = fmt.Sprintf("127.0.0.1:%d", 10000+rand.IntN(22000)) //nolint:gosec // not a secret
+		var reservation net.PacketConn
+		if reservation, err = new(net.ListenConfig).ListenPacket(ctx, "udp", addr); err != nil {
+			continue
+		}
+		reserved.Store(addr, reservation)
 		if l, err = new(net.ListenConfig).Listen(ctx, "tcp", addr); err == nil {
 			return addr, l.Close()
 		}
