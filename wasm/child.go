@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,11 +59,18 @@ func (c Child) Compile(parent context.Context, codeDir string, module []byte) er
 		return plugins.Fail(plugins.Compile, "policy compilation took more than %v", c.Time)
 	case !state.Exited() && state.UserTime()+state.SystemTime() > c.CPU/2: // the kernel's clocks do not agree to the millisecond
 		return plugins.Fail(plugins.Compile, "policy compilation took more than %v of CPU time", c.CPU)
-	case strings.Contains(text, "out of memory") || strings.Contains(text, "cannot allocate memory") || strings.Contains(text, "address space"):
+	case lackedMemory(text):
 		return plugins.Fail(plugins.Compile, "policy compilation took more than %d MiB of memory", c.Memory>>20)
 	default:
 		return plugins.Fail(plugins.Compile, "%s (%w)", plain([]byte(strings.TrimSpace(text)), 512), err)
 	}
+}
+
+// lackedMemory reports whether a child's output shows that it has reached its limit of address space. The stack of a
+// new thread counts towards that too.
+func lackedMemory(output string) bool {
+	signs := []string{"out of memory", "cannot allocate memory", "address space", "pthread_create failed"}
+	return slices.ContainsFunc(signs, func(sign string) bool { return strings.Contains(output, sign) })
 }
 
 // compileRequest is the header that precedes the module on the child's standard input.

@@ -89,6 +89,7 @@ func TestTheWorstThatIsAllowed(t *testing.T) {
 
 // TestChildIsEnded checks that resource limits stop a compilation that validation would allow.
 func TestChildIsEnded(t *testing.T) {
+	const noThread = "echo 'runtime/cgo: pthread_create failed: Resource temporarily unavailable' >&2; exit 2"
 	bomb := function(1, blocks(50_000, true))
 	for _, c := range []struct {
 		change func(*Child)
@@ -100,6 +101,7 @@ func TestChildIsEnded(t *testing.T) {
 		{func(c *Child) { c.Memory = 64 << 20 }, function(20_000_000, nil), "more than 64 MiB of memory"},
 		{func(*Child) {}, []byte("nonsense"), "invalid magic"},
 		{func(c *Child) { c.Command = []string{"/bin/false"} }, bomb, "exit status 1"},
+		{func(c *Child) { c.Command = []string{"/bin/sh", "-c", noThread} }, bomb, "MiB of memory"},
 	} {
 		child := child(t)
 		c.change(&child)
