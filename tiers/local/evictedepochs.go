@@ -10,16 +10,17 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// recordEvicted copies the leader epochs below the new start of the local log, if they have changed. A full disk must
-// still evict, so a failure is only logged.
+// recordEvicted copies the leader epochs below the start of the local log. A full disk must still evict, so a failure
+// is only logged, and the next eviction or start repeats the write.
 func (l *Log) recordEvicted(start tiers.Offset) {
-	epochs := l.lineage.TruncateEnd(start)
-	recorded, _ := decodeEpochs([]byte(l.integrity.Evicted))
-	if start <= l.LogStart() || len(epochs) == 0 || recorded.EpochFor(start-1) == epochs.Last() {
+	next := l.integrity
+	next.Evicted, next.EvictedEnd = "", 0
+	if epochs := l.lineage.TruncateEnd(start); start > l.LogStart() && len(epochs) > 0 {
+		next.Evicted, next.EvictedEnd = string(encodeEpochs(epochs)), start
+	}
+	if next.Evicted == l.integrity.Evicted && next.EvictedEnd == l.integrity.EvictedEnd {
 		return
 	}
-	next := l.integrity
-	next.Evicted = string(encodeEpochs(epochs))
 	if err := l.writeState(integrityFile, next); err != nil {
 		l.o.Log.Warn("failed to record the leader epochs of evicted segments", "err", err)
 		return
@@ -27,14 +28,17 @@ func (l *Log) recordEvicted(start tiers.Offset) {
 	l.integrity = next
 }
 
-// EvictedEpochs returns the leader epochs that a history had below its local log at the last eviction. The last one may
-// have ended since. There are none if the checkpoint is missing or corrupt, or is from release 0.6.0.
-func EvictedEpochs(files fsys.FS, dir string, gen tiers.HistoryGen) (tiers.Lineage, error) {
+// EvictedEpoch returns the leader epoch that a history had at an offset when it evicted that. It is NoEpoch if the
+// checkpoint is missing or corrupt, or does not reach that far, as after release 0.6.0.
+func EvictedEpoch(files fsys.FS, dir string, gen tiers.HistoryGen, at tiers.Offset) (tiers.LeaderEpoch, error) {
 	var in integrity
 	err := logDir{fs: files, dir: genDir(dir, gen)}.readState(integrityFile, &in)
-	if isNotExist(err) || errors.Is(err, errStateFile) {
-		return nil, nil
+	if err != nil && !isNotExist(err) && !errors.Is(err, errStateFile) {
+		return tiers.NoEpoch, err
 	}
-	epochs, _ := decodeEpochs([]byte(in.Evicted))
-	return epochs, err
+	epochs, corrupt := decodeEpochs([]byte(in.Evicted))
+	if corrupt != nil || at >= in.EvictedEnd {
+		return tiers.NoEpoch, nil //nolint:nilerr // no evidence
+	}
+	return epochs.EpochFor(at), nil
 }

@@ -18,8 +18,9 @@ type integrity struct {
 	Skipped       [][2]tiers.Offset `json:"skipped,omitempty"` // half-open ranges
 	// Swapped has the Segment.SwappedCRC of the segments that Swap installed, by base offset.
 	Swapped map[tiers.Offset]uint32 `json:"swapped,omitempty"`
-	// Evicted is the text of a leader epoch checkpoint for the offsets below the local log; see EvictedEpochs.
-	Evicted string `json:"earlier_epochs,omitempty"`
+	// Evicted is the text of a leader epoch checkpoint for the offsets below EvictedEnd; see EvictedEpoch.
+	Evicted    string       `json:"earlier_epochs,omitempty"`
+	EvictedEnd tiers.Offset `json:"earlier_end,omitempty"`
 }
 
 // skip returns the first offset from o on that was not skipped on purpose.

@@ -267,9 +267,6 @@ func (l *Log) DropBefore(o tiers.Offset) error {
 	if err := l.usable("drop"); err != nil {
 		return err
 	}
-	if len(l.segs) > 1 && l.segs[1].base <= o {
-		l.recordEvicted(o)
-	}
 	n := 0
 	var err error
 	for ; err == nil && n < len(l.segs)-1 && l.segs[n+1].base <= o; n++ {
@@ -280,6 +277,7 @@ func (l *Log) DropBefore(o tiers.Offset) error {
 	}
 	if n > 0 {
 		l.setSegments(slices.Clone(l.segs[n:]))
+		l.recordEvicted(l.LocalLogStart())
 	}
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "drop", l.place, "%w", err)

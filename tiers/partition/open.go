@@ -195,10 +195,16 @@ func (s *state) openLocal(o *opening) error {
 		KeepEpochs: !s.id.alone() && !s.sealed(),
 
 		EarlierThan: func(first tiers.Offset, epoch tiers.LeaderEpoch) (tiers.Lineage, error) {
+			if rejected != nil { // by Hides, so the checkpoint must not be replaced
+				return nil, rejected
+			}
 			return s.earlier(*o, first, epoch)
 		},
 		Known: s.known,
-		Hides: func(l tiers.Lineage, first tiers.Offset) bool { return s.hidesRemote(o.deps, l, first) },
+		Hides: func(l tiers.Lineage, first tiers.Offset) (hides bool) {
+			hides, rejected = s.hidesRemote(o.deps, l, first)
+			return hides || rejected != nil
+		},
 		Short: func(end, durable tiers.Offset) (willCatchUp bool, err error) {
 			if rejected = s.checkComplete(end, durable); rejected != nil || s.sealed() || !s.id.Leads() {
 				return false, rejected // the bucket or the leader restores the tail

@@ -75,31 +75,50 @@ func (s *state) checkRows() error {
 	return nil
 }
 
-// discarded reports whether a checksum confirms that l has a later epoch than a segment at an evicted offset.
-func (s *state) discarded(d Deps, l tiers.Lineage, row tiers.RemoteSegment, at tiers.Offset) bool {
-	evicted, err := local.EvictedEpochs(d.FS, d.Dir, s.id.Gen)
-	return err == nil && evicted.EpochFor(at) == l.EpochFor(at) && row.Epochs.EpochFor(at) < l.EpochFor(at)
-}
-
-// hidesRemote reports whether l excludes an uploaded record below first for which it has no other
-// segment. Such a segment would be unreadable, and retention could delete it as discarded. That is correct if the log
-// has evicted a later leader's records there, which the bucket has lost.
-func (s *state) hidesRemote(d Deps, l tiers.Lineage, first tiers.Offset) bool {
+// hidesRemote reports whether l is corrupt, because it excludes an uploaded record below first for which it has no
+// other segment. Such a segment would be unreadable, and retention could delete it as discarded. That is correct if
+// the log has evicted a later leader's records there, which the bucket has lost. It fails if nothing shows which holds.
+func (s *state) hidesRemote(d Deps, l tiers.Lineage, first tiers.Offset) (bool, error) {
 	if s.sealed() {
-		return false
+		return false, nil
 	}
 	if !s.id.inSync() {
 		if tail, ok := plan.NewestSegment(s.index(), first); ok && tail.Epochs.EpochFor(first-1) > l.EpochFor(first) {
-			return false // the follower missed an epoch, and its first fetch truncates the log
+			return false, nil // the follower missed an epoch, and its first fetch truncates the log
 		}
 	}
 	truth := remoteindex.Truth{Lineage: l, Start: s.id.LogStart, Bound: first}
 	for row := range s.index().All() {
-		if _, end := remoteindex.SafeRange(row, truth); row.State == tiers.CopyFinished && end < min(row.End, first) {
-			if _, where := s.index().Find(end, truth); where == remoteindex.NoCover && !s.discarded(d, l, row, end) {
-				return true
+		_, at := remoteindex.SafeRange(row, truth)
+		if row.State != tiers.CopyFinished || at >= min(row.End, first) {
+			continue
+		}
+		if _, where := s.index().Find(at, truth); where != remoteindex.NoCover {
+			continue
+		}
+		evicted, err := local.EvictedEpoch(d.FS, d.Dir, s.id.Gen, at)
+		if err != nil {
+			return false, tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
+		}
+		switch plan.JudgeExclusion(row.Epochs.EpochFor(at), l.EpochFor(at), evicted) {
+		case plan.WronglyExcluded:
+			return true, nil
+		case plan.MaybeDiscarded:
+			if !d.AcceptLoss {
+				return false, s.undecidedExclusion(d, at)
 			}
+		case plan.RightlyExcluded:
 		}
 	}
-	return false
+	return false, nil
+}
+
+func (s *state) undecidedExclusion(d Deps, at tiers.Offset) error {
+	remedy := "If the bucket has lost a later segment, restore that or run `strandline topic reopen --accept-loss`. " +
+		"Otherwise the file is corrupt: delete it, and run `strandline topic reopen`"
+	if !s.id.Leads() {
+		remedy = "Once the leader is online, stop this node and move that directory away, to copy the log again"
+	}
+	return tiers.E(tiers.StorageFailed, "open", s.place, "at offset %d, the bucket has only records that the file "+
+		"leader-epoch-checkpoint in %s shows as discarded, and no checksum confirms that file. %s", at, d.Dir, remedy)
 }
