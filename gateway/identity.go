@@ -76,9 +76,7 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		return store(stamp, w)
 	}
 	if err == nil {
-		var history recovery.History
-		history, err = recovery.ReadHistory(n.d.FS, n.c.DataDir)
-		disk.Claim, disk.Starts = history.Claim, history.Starts
+		disk.History, err = recovery.ReadHistory(n.d.FS, n.c.DataDir)
 	}
 	disk.Dir = n.c.DataDir
 	disk.SetHistory = func(c *compare.Claim, starts ...compare.Start) error {

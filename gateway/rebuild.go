@@ -15,7 +15,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
-	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
 	"github.com/strandline-io/strandline/gateway/internal/recovery"
 	"github.com/strandline-io/strandline/gateway/rebuild"
@@ -134,11 +133,8 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 			o.Survivor = previous.Survivor(ctx, d.KeepDatabase)
 		}
 	}
-	if d.InPlace && c.Control != "" && !d.KeepDatabase {
-		o.Extent = func(ctx context.Context) (compare.Extent, error) { return recovery.ExtentOf(ctx, reader, o.Backup) }
-	}
 	if d.survey != nil {
-		o.CheckHistory = d.survey.HistoryCheck(reader).Run
+		o.CheckHistory = d.survey.HistoryCheck().Run
 	} else if d.InPlace && c.Control == "" {
 		o.CheckHistory = recovery.NewHistoryCheck(base.FS, c.DataDir, reader).Run
 	}

@@ -129,7 +129,11 @@ func (n *Node) stoppedClock(ctx context.Context) (*ageclock.Clock, error) {
 // keepClaim is takeClaim for a node that cannot write one.
 func (n *Node) keepClaim(ctx context.Context) (err error) {
 	o := control.ClaimOptions{Cluster: n.cluster, Instance: uuid.NewString(), Now: n.d.Now}
-	if err := n.recordStart(ctx, &o); err != nil {
+	held, err := n.readClaim(ctx)
+	if err == nil {
+		err = n.recordStart(ctx, held, &o)
+	}
+	if err != nil {
 		return err
 	}
 	if n.rows, err = rowsSince(n.d.FS, n.c.DataDir, n.d.Now(), false, n.d.Log); err != nil {

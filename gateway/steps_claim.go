@@ -27,7 +27,14 @@ func (n *Node) takeClaim(ctx context.Context) error {
 		Cluster: n.cluster, Node: tiers.NodeID(n.c.NodeID), Instance: uuid.NewString(), Now: n.d.Now, Log: n.d.Log.Named("claim"),
 	}
 	if n.d.Store == nil { // the control database is local, so this directory must be the bucket's last user
-		if err := n.recordStart(ctx, &o); err != nil {
+		held, err := n.readClaim(ctx)
+		if err == nil {
+			err = n.recordStart(ctx, held, &o)
+		}
+		if err == nil {
+			o.Began, err = stale.ProgressOf(ctx, n.bucket, n.store, held.Released && !n.d.TakeOver)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -55,11 +62,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	n.onStop("release the bucket claim", n.releaseClaim)
 	n.startHeartbeat(ctx)
 	if n.d.Store == nil {
-		progress, err := stale.ProgressOf(ctx, n.bucket, n.store)
-		if err != nil {
-			return err
-		}
-		start := compare.Start{Progress: progress, Holder: claim.History().Holder.String()}
+		start := compare.Start{Progress: o.Began, Holder: claim.History().Holder.String()}
 		if err := recovery.WriteHistory(n.d.FS, n.c.DataDir, claim.History(), start); err != nil {
 			return err
 		}
@@ -105,16 +108,20 @@ func (n *Node) advanceEpochFloor(ctx context.Context) error {
 	return n.store.Surpass(ctx, epoch, producer)
 }
 
+func (n *Node) readClaim(ctx context.Context) (control.ClaimRecord, error) {
+	held, _, err := control.ReadClaim(ctx, n.bucket)
+	if err != nil {
+		return held, tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's claim: %w", err)
+	}
+	return held, nil
+}
+
 // recordStart records this start in the data directory, and sets o to reject a claim held by
 // another directory.
-func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
+func (n *Node) recordStart(ctx context.Context, held control.ClaimRecord, o *control.ClaimOptions) error {
 	known, err := recovery.ReadStarts(n.d.FS, n.c.DataDir)
 	if err != nil && !n.d.TakeOver {
 		return err
-	}
-	held, _, err := control.ReadClaim(ctx, n.bucket)
-	if err != nil {
-		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's claim: %w", err)
 	}
 	if n.d.TakeOver {
 		if err := n.checkWALTakeOver(ctx, held, known); err != nil {

@@ -32,6 +32,7 @@ type state struct {
 	Source   string           `json:"source,omitempty"`
 	At       time.Time        `json:"at,omitzero"`
 	Position rebuild.Position `json:"position,omitzero"`
+	Uploaded int64            `json:"uploaded,omitempty"` // see rebuild.Reading.LastUpload
 
 	// RolledBack has the locations of the sources that were refused as rolled back since that round.
 	RolledBack []string `json:"rolled_back,omitempty"`

@@ -103,7 +103,7 @@ func (c *Copier) retire(ctx context.Context, from head) error {
 	return err
 }
 
-// finishMove activates the target of a retired source. A cluster's node does not change the claim, so one may
+// finishMove activates the target of a retired source. A cluster's node need not change the claim, so one may
 // have started since the round.
 func (c *Copier) finishMove(ctx context.Context, from head, a *attempt) error {
 	if err := c.checkStopped(ctx, from); err != nil {

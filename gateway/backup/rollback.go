@@ -14,7 +14,7 @@ import (
 // checkNewer applies BACKUP-3 to a settled attempt.
 //
 // The counters of a source that was rolled back catch up with the backup's. Its claim shows the rollback from
-// then on, but only if a node has taken it anew, and not forever. The mark therefore remembers the refusal.
+// then on, but only if a node has started since, and not forever. The mark therefore remembers the refusal.
 func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 	if c.head.state.List == "" {
 		return nil
@@ -42,6 +42,14 @@ func (c *Copier) rollback(ctx context.Context, a *attempt) (string, error) {
 	if r := compare.Stores(source, backup); r.Behind() {
 		return "it is older than the backup (" + r.Why() + ")", nil
 	}
+	const continued = "it was rolled back to a state from before the backup's, and nodes have continued from there"
+	reached := compare.Progress{
+		Snapshots: st.Position.Snapshots, Commits: st.Position.Commits, Revision: int64(st.Position.Revision),
+		Uploaded: st.Uploaded,
+	}
+	if a.source.head.claim().History().StartedWithout(c.head.claim().History(), reached) {
+		return continued, nil
+	}
 	if a.objects.hasMetadataOf(c.committed) { // as it has once a rollback is undone
 		return "", nil
 	}
@@ -57,7 +65,7 @@ func (c *Copier) rollback(ctx context.Context, a *attempt) (string, error) {
 		return "", err
 	}
 	if compare.Stores(source, backup).Behind() {
-		return "it was rolled back to a state from before the backup's, and nodes have continued from there", nil
+		return continued, nil
 	}
 	return "", nil
 }

@@ -47,6 +47,7 @@ type attempt struct {
 	gaps      bool
 	switching string // a topic whose switch to object-first has records to upload, which count as gaps
 	position  rebuild.Position
+	uploaded  int64 // see state.Uploaded
 	erasures  []string
 }
 
@@ -80,21 +81,30 @@ func (c *Copier) catchUp(ctx context.Context, t *transfer, source *Source) (*att
 		if err != nil {
 			return nil, err
 		}
+		var restarted bool
 		if len(a.suspect) > 0 && !reread && a.settled(previous) {
 			reread, stalls = true, 0
 			if err := t.recopy(ctx, source, a.suspect); err != nil {
 				return nil, err
 			}
 		} else if a.settled(previous) {
-			a.lost = common(a.lost, slices.Concat(previous.lost, previous.lackedWAL))
-			a.lostTrash = common(a.lostTrash, previous.lostTrash)
-			return a, c.checkNewer(ctx, a)
+			if restarted, err = c.startedSince(ctx, source); err != nil {
+				return nil, err
+			}
+			if !restarted {
+				a.lost = common(a.lost, slices.Concat(previous.lost, previous.lackedWAL))
+				a.lostTrash = common(a.lostTrash, previous.lostTrash)
+				return a, c.checkNewer(ctx, a)
+			}
 		}
 		if copied := t.progress.bytes.Load() - before; copied < least {
 			least, stalls = copied, 0
 		}
 		if stalls == maxStalls {
 			cause := cmp.Or(slices.Concat(a.faults, a.gone, a.rewritten, a.lackedWAL)...)
+			if restarted {
+				cause = "a node keeps restarting"
+			}
 			return nil, fmt.Errorf("%w (%s), so the backup keeps its last complete round: raise --rate, or copy from a "+
 				"machine with a faster connection", ErrBehind, cause)
 		}
@@ -107,6 +117,14 @@ func (c *Copier) catchUp(ctx context.Context, t *transfer, source *Source) (*att
 			return nil, err
 		}
 	}
+}
+
+// startedSince reports whether a start has changed the claim since a source was opened. A round with the earlier claim
+// and that start's writes would seem to be from another history (N14).
+func (c *Copier) startedSince(ctx context.Context, source *Source) (bool, error) {
+	now, err := readHead(ctx, c.source)
+	was, is := source.head.claim(), now.claim()
+	return is.Instance != was.Instance || is.Earlier != was.Earlier, err
 }
 
 func (c *Copier) attempt(ctx context.Context, t *transfer, source *Source, previous *attempt) (*attempt, error) {
@@ -207,6 +225,7 @@ func (a *attempt) leaveOut(late []tiers.RemoteSegment) {
 
 func (a *attempt) conclude(r *rebuild.Reading, kept list) {
 	a.read, a.complete, a.position, a.erasures = true, r.Report.MetadataComplete(), r.Position(), r.Erasures()
+	a.uploaded = r.LastUpload()
 	a.faults = append(r.Report.Faults(), a.objects.faults()...)
 	a.suspect = a.objects.unreadableMetadata(&r.Report)
 	a.gaps = len(r.Report.MissingPolicies) > 0 || slices.ContainsFunc(r.Report.Partitions,

@@ -67,8 +67,10 @@ type ClaimOptions struct {
 	NewDatabase bool
 	// Offsets is the sum of the log ends that such a rebuild has found.
 	Offsets int64
-	// Extent is how far the bucket of a cluster's rebuild in place had come.
-	Extent compare.Extent
+	// Progress is how far a rebuild has found the bucket to have come.
+	Progress compare.Progress
+	// Began is the progress with which a single node starts. A backup compares its last round with that.
+	Began compare.Progress
 }
 
 // ClaimRecord is the content of the claim object.
@@ -96,7 +98,7 @@ type Claim struct {
 	bucket remote.Bucket
 	now    func() time.Time
 
-	rec ClaimRecord // immutable; each write adds PutID, At, Released and FormatLevel to a copy
+	rec ClaimRecord // immutable for a single node; each write adds PutID, At, Released and FormatLevel to a copy
 
 	turn  pause.Turn // held during a write; guards the next two fields
 	etag  string     // of the latest version known to be this holder's
@@ -260,6 +262,9 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool, leve
 	}
 	if now.Instance == rec.Instance && now.Generation == rec.Generation {
 		c.etag, c.level = etag, max(c.level, now.FormatLevel)
+		if now.Earlier != c.rec.Earlier { // another node of the cluster has marked its start
+			c.rec.Earlier = now.Earlier
+		}
 	}
 	return now.PutID == rec.PutID, nil
 }
@@ -313,7 +318,11 @@ func (c *Claim) rewriteLocked(ctx context.Context, op string, released bool, lev
 	if err := c.LeaseError(); err != nil {
 		return err
 	}
-	for range 3 {
+	tries := 3
+	if c.rec.Shared() { // every node that starts can write it
+		tries = claimTries
+	}
+	for range tries {
 		won, err := c.write(ctx, remote.Cond{ETag: c.etag}, released, level)
 		if err != nil {
 			return claimError(op, c.bucket, err)

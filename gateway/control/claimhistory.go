@@ -9,12 +9,16 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // History returns the holders of the claim r, without the end of the current one's journal.
 func (r ClaimRecord) History() *compare.Claim {
-	return &compare.Claim{Holder: compare.NewHolder(r.Generation, r.Instance), Earlier: compare.ParseHolders(r.Earlier)}
+	return &compare.Claim{
+		Holder:  compare.NewHolder(r.Generation, r.Instance),
+		Earlier: compare.ParseHolders(r.Earlier), Marks: compare.ParseMarks(r.Earlier),
+	}
 }
 
 // History is ClaimRecord.History of this claim.
@@ -45,7 +49,10 @@ func (r ClaimRecord) Evidence(ctx context.Context, b remote.Bucket) (*compare.Cl
 func (r ClaimRecord) EvidenceFor(ctx context.Context, b remote.Bucket, o ClaimOptions) (*compare.Claim, error) {
 	c, err := r.Evidence(ctx, b)
 	if o.NewDatabase {
-		c.Rebuilt, c.Offsets, c.Extent = true, o.Offsets, o.Extent
+		c.Rebuilt, c.Offsets = true, o.Offsets
+	}
+	if r.Shared() { // its nodes compare their starts with that when they return
+		c.Progress = o.Progress
 	}
 	if !o.CopiedAt.IsZero() {
 		c.Copied = o.CopiedAt.UnixMilli()
@@ -59,8 +66,35 @@ func (r ClaimRecord) nextEarlier(ctx context.Context, b remote.Bucket, o ClaimOp
 		return "", nil
 	}
 	c, err := r.EvidenceFor(ctx, b, o)
-	all := strings.Fields(r.Earlier + " " + c.Holder.String())
+	text := r.Earlier + " " + c.Holder.String()
+	if o.Began != (compare.Progress{}) {
+		text = compare.Marked(text, compare.Starts{{Progress: o.Began, At: o.Now()}})
+	}
+	all := strings.Fields(text)
 	return strings.Join(all[max(0, len(all)-compare.KeptEntries):], " "), err
+}
+
+// MarkStarts adds a cluster's starts to the claim that it holds in the given generation, unless that has them.
+func MarkStarts(ctx context.Context, b remote.Bucket, generation int64, starts compare.Starts) error {
+	const op = "record the start in the bucket's claim"
+	for range claimTries {
+		c, err := sharedClaim(ctx, op, b, generation)
+		if err != nil {
+			return err
+		}
+		marked := compare.Marked(c.rec.Earlier, starts)
+		if marked == c.rec.Earlier {
+			return nil
+		}
+		c.rec.Earlier = marked
+		switch won, err := c.write(ctx, remote.Cond{ETag: c.etag}, false, 0); {
+		case err != nil:
+			return claimError(op, b, err)
+		case won:
+			return nil
+		}
+	}
+	return tiers.E(tiers.RemoteUnavailable, op, b.String(), "the object store did not apply the write")
 }
 
 // DivergesFrom reports whether the claim r proves that its bucket does not continue an earlier copy, whose

@@ -40,13 +40,17 @@ func (m bucketMark) claim(ctx context.Context) (*Claim, error) {
 	if m.held != nil {
 		return m.held, nil
 	}
-	b := m.journal.bucket
+	return sharedClaim(ctx, "read format level", m.journal.bucket, m.journal.generation)
+}
+
+// sharedClaim reads a cluster's claim, so that one of its nodes can update it.
+func sharedClaim(ctx context.Context, op string, b remote.Bucket, generation int64) (*Claim, error) {
 	rec, etag, err := readClaim(ctx, b)
 	if err != nil {
-		return nil, claimError("read format level", b, err)
+		return nil, claimError(op, b, err)
 	}
-	if !rec.Shared() || rec.Generation != m.journal.generation {
-		return nil, tiers.E(tiers.StaleFence, "read format level", b.String(),
+	if !rec.Shared() || rec.Generation != generation {
+		return nil, tiers.E(tiers.StaleFence, op, b.String(),
 			"the bucket has belonged to another control database since %s", rec.At.Format(time.RFC3339))
 	}
 	since := func() time.Time { return rec.At }

@@ -29,6 +29,7 @@ func (r *run) claimOptions() control.ClaimOptions {
 		Cluster: r.state.Cluster, Node: r.opts.Node, Instance: cmp.Or(r.opts.Instance, "rebuild-"+uuid.NewString()),
 		Known: r.opts.Known, NewLine: true, Now: r.opts.Now, Log: r.opts.Log, Replaces: r.opts.Replaces,
 		After: r.generation, NewDatabase: !r.opts.KeepDatabase, Offsets: r.report.SumOfLogEnds(),
+		Progress: r.reached,
 	}
 	if r.opts.Backup != nil {
 		o.CopiedAt = r.opts.Backup.At
@@ -36,14 +37,28 @@ func (r *run) claimOptions() control.ClaimOptions {
 	return o
 }
 
+// lastClassicUpload returns the compare.Progress.Uploaded of a bucket, whatever the verdicts on its segments. The other
+// counters account for the segments that its snapshot lists, and for the records of object-first partitions.
+func lastClassicUpload(found []*topicFinds, objectFirst []wal.Partition) (last int64) {
+	committed := map[tiers.PartitionID]bool{}
+	for _, p := range objectFirst {
+		committed[p.ID] = true
+	}
+	for _, t := range found {
+		for _, f := range t.segments {
+			if f.verified && !f.row && !committed[f.segment.Partition] {
+				last = max(last, f.segment.CreatedAt.UnixMilli())
+			}
+		}
+	}
+	return last
+}
+
 // History is what the read-only pass has found out about the history in the bucket.
 type History struct {
-	Claim  *compare.Claim
-	Report *Report
-	// The other fields describe the segments of each partition.
-	Ends        map[tiers.PartitionID]tiers.Offset
-	Generations map[tiers.PartitionID]tiers.HistoryGen
-	Lineages    map[tiers.PartitionID]tiers.Lineage
+	Claim    *compare.Claim
+	Progress compare.Progress
+	Report   *Report
 }
 
 // checkHistory passes what the read-only pass has found to Options.CheckHistory.
@@ -55,24 +70,12 @@ func (r *run) checkHistory(ctx context.Context, holder *control.ClaimRecord) err
 	if err != nil {
 		return unavailable(r.bucket, err)
 	}
-	found := History{claim, &r.report, map[tiers.PartitionID]tiers.Offset{}, r.currentHistories(), r.lineages}
-	for _, row := range r.state.Segments {
-		if row.State == tiers.CopyFinished && row.Gen == found.Generations[row.Partition] {
-			found.Ends[row.Partition] = max(found.Ends[row.Partition], row.End)
-		}
-	}
-	r.replaced, err = r.opts.CheckHistory(ctx, found)
+	r.replaced, err = r.opts.CheckHistory(ctx, History{claim, r.reached, &r.report})
 	return err
 }
 
-func (r *run) claimAndRestore(ctx context.Context, s control.Store) (err error) {
-	o := r.claimOptions()
-	if r.opts.Extent != nil {
-		if o.Extent, err = r.opts.Extent(ctx); err != nil {
-			return err
-		}
-	}
-	claim, err := control.AcquireClaim(ctx, r.bucket, o)
+func (r *run) claimAndRestore(ctx context.Context, s control.Store) error {
+	claim, err := control.AcquireClaim(ctx, r.bucket, r.claimOptions())
 	if err != nil {
 		return err
 	}

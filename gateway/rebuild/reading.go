@@ -140,6 +140,9 @@ func (v *Reading) Position() Position {
 	return Position{r.state.Rev - control.Rev(len(r.revived)), r.state.Snapshots, r.wal.Sequence()}
 }
 
+// LastUpload returns the Unix time in milliseconds of the newest classic segment that the snapshot lacks, or 0.
+func (v *Reading) LastUpload() int64 { return v.run.reached.Uploaded }
+
 // LackingWAL returns the keys of the WAL objects that are in use and missing.
 func (v *Reading) LackingWAL() []string { return v.run.wal.Lacking() }
 

@@ -76,8 +76,6 @@ type Options struct {
 	// CheckHistory, if set, reviews the bucket's claim and the read-only pass. It can refuse a history from which those
 	// logs have diverged, or return the ones that the caller sets aside.
 	CheckHistory func(context.Context, History) ([]tiers.PartitionID, error)
-	// Extent, if set, returns what the claim records for the nodes of a cluster, which compare their starts with it.
-	Extent func(context.Context) (compare.Extent, error)
 	// RolledBack, if set, is why the bucket is older than the control database that InPlace replaces.
 	RolledBack string
 	// PreviousSnapshots is the number of snapshots that this database has written, if RolledBack is set.
@@ -178,6 +176,7 @@ type pass struct {
 	walDamaged bool
 	// generation is the claim generation before this run took the claim.
 	generation int64
+	reached    compare.Progress // by the bucket, before any facts of a surviving database replace its own
 
 	survivorContinues bool                                    // see Inspection.SurvivorContinues
 	surviving         map[tiers.PartitionID]control.Partition // of Options.Survivor, once they are needed
@@ -228,6 +227,8 @@ func (r *run) read(ctx context.Context) error {
 		return err
 	}
 	r.report.Cluster, r.report.Journal = r.state.Cluster, r.journal
+	r.reached = compare.Progress{Snapshots: r.state.Snapshots, Commits: r.wal.Sequence(), Revision: int64(r.state.Rev)}
+	objectFirst := r.wal.Partitions()
 	if err := r.keepDatabase(ctx); err != nil {
 		return err
 	}
@@ -254,6 +255,7 @@ func (r *run) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.reached.Uploaded = lastClassicUpload(found, objectFirst)
 	r.adoptSeals()
 	if err := r.regenerateMetadata(ctx, found); err != nil {
 		return unavailable(r.bucket, err)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/backup"
@@ -41,6 +42,19 @@ func TestRolledBackSourceStaysRefused(t *testing.T) {
 	diverged, _ := s.restore(older.Clone(), forever, gateway.RebuildDeps{})
 	diverged.advance()
 	refused(diverged.Bucket, target.Clone(), "nodes have continued") // no round saw the older state
+
+	unmarked, claimed := diverged.Bucket.Clone(), older.Clone() // as after a start of release 0.6.0
+	held, _, err := control.ReadClaim(t.Context(), claimed)
+	if err == nil {
+		_, err = control.AcquireClaim(t.Context(), claimed, control.ClaimOptions{
+			Cluster: held.Cluster, Instance: "earlier release", Now: time.Now,
+		})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	transfer(t, unmarked, claimed, control.ClaimKey)
+	refused(unmarked, target.Clone(), "nodes have continued")
 
 	sameClaim, warned := diverged.Bucket.Clone(), target.Clone() // as in a cluster that is restored with its database
 	transfer(t, sameClaim, older, control.ClaimKey)

@@ -165,6 +165,9 @@ func restoreNewerWAL(t *testing.T, loseObject bool) {
 		}
 		run := w.newRecoverRun(nil)
 		run.on = a
+		_, err := w.recoverOnce(run)
+		w.rejected(err, divergedRefusal)
+		w.forgetClaim(a) // as the refusal allows, because nothing was written after the first restore
 		w.applyRecover(run)
 		w.startNodes(a, b, c)
 		w.passStatus(func(string) bool { return false })

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -29,7 +31,7 @@ func (w *world) restoreTogether(lost func(f *fork, saved *stores)) *fork {
 	lost(f, &saved)
 	f.newer, f.original = w.round(), w.bucket.Clone()
 	w.rollBackAllBut(nil, saved)
-	w.sleep(2 * time.Minute)
+	w.sleep(lease)
 	return f
 }
 
@@ -134,37 +136,152 @@ func TestRestoredNodeDivergesFromLaterClassicRecords(t *testing.T) {
 	}
 }
 
-func TestRestoredDatabaseDivergesFromALaterSnapshot(t *testing.T) {
-	cluster.play(t, func(w *world) {
-		f := w.restoreTogether(func(f *fork, saved *stores) {
-			writeOtherClassic(f, saved)
-			w.must(w.machines[0].broker().Snapshot(w.ctx))
+// eachLostWrite runs a test of a cluster for each kind of write that can be the only one in the other history.
+// classic is what that history has in the classic partition.
+func eachLostWrite(t *testing.T, test func(f *fork, classic []string)) {
+	t.Helper()
+	for name, lost := range map[string]func(*fork, *stores){
+		"commit":   func(f *fork, _ *stores) { f.produce(f.wal, "other") },
+		"upload":   writeOtherClassic,
+		"snapshot": func(f *fork, _ *stores) { f.must(f.machines[0].broker().Snapshot(f.ctx)) },
+		"change": func(f *fork, _ *stores) {
+			f.must(f.machines[0].configure(f.classic, settings{"retention.ms": "-1"}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				f := w.restoreTogether(lost)
+				w.startNodes(w.machines...)
+				f.writeOwn()
+				test(f, map[bool][]string{false: {"first"}, true: {"first", "other"}}[name == "upload"])
+			})
 		})
-		w.startNodes(w.machines...)
-		f.writeOwn()
-		w.firstRound(w.machines[0])
-		w.stopNodes(w.machines...)
-		w.bucket = memory.New()
-		_, err := w.recoverOnce(w.newRecoverRun(f.newer))
-		w.must(containing(err, "the control database "+divergedRefusal, "move the data directory of every node"))
+	}
+}
+
+func TestRestoredDatabaseDivergesFromALaterBackup(t *testing.T) {
+	eachLostWrite(t, func(f *fork, _ []string) {
+		f.firstRound(f.machines[0])
+		f.stopNodes(f.machines...)
+		f.bucket = memory.New()
+		_, err := f.recoverOnce(f.newRecoverRun(f.newer))
+		f.must(containing(err, "the control database "+divergedRefusal, "move the data directory of every node"))
 	})
 }
 
 // The classic records of the disks would replace the backup's, because their leader epoch is later.
 func TestRestoredDisksOfAClusterJoinNoLaterBackup(t *testing.T) {
+	eachLostWrite(t, func(f *fork, classic []string) {
+		f.loseDatabase(memory.New())
+		f.rejected(f.refusalFor(f.bucket, f.newer), "/data "+divergedRefusal)
+		f.applyRecover(f.newRecoverRun(f.newer)) // on a machine that is no node
+		for _, m := range f.machines {
+			f.rejected(f.refusalOf(m), divergedRefusal)
+		}
+		f.wipeNodes(f.machines...)
+		f.startNodes(f.machines...)
+		f.wantValues(f.classic, classic...)
+	})
+}
+
+// A promotion is often tried beside the original, which then writes after the start of the copy.
+func TestRestoredClusterDivergesFromAnOriginalThatKeptRunning(t *testing.T) {
 	cluster.play(t, func(w *world) {
-		f := w.restoreTogether(writeOthers)
+		var original stores
+		f := w.restoreTogether(func(f *fork, _ *stores) { original = f.stores().clone() })
 		w.startNodes(w.machines...)
 		f.writeOwn()
-		w.loseDatabase(memory.New())
-		w.rejected(f.refusalFor(w.bucket, f.newer), "/data "+divergedRefusal)
-		w.applyRecover(w.newRecoverRun(f.newer)) // on a machine that is no node
-		for _, m := range w.machines {
-			w.rejected(w.refusalOf(m), divergedRefusal)
-		}
-		w.wipeNodes(w.machines...)
+		restored := w.stores().clone()
+		w.rollBackAllBut(nil, original)
 		w.startNodes(w.machines...)
-		f.wantBoth("first", "other", "another")
+		writeOthers(f, nil)
+		later := w.firstRound(w.machines[0])
+		w.rollBackAllBut(nil, restored)
+		w.startNodes(w.machines...)
+		w.loseDatabase(memory.New())
+		w.rejected(f.refusalFor(w.bucket, later), divergedRefusal)
+	})
+}
+
+func TestClusterMarksItsStartOnceTheBucketAllowsIt(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f := w.restoreTogether(writeOthers)
+		refused := w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Sticky: true})
+		w.startNodes(w.machines...)
+		w.require(refused() > 0, "no node has tried to mark the claim")
+		w.bucket.Clear()
+		f.writeOwn()
+		own := w.firstRound(w.machines[0])
+		w.loseDatabase(memory.New())
+		f.recoverAndStart(own)
+		f.wantBoth("first", "evicted", "last")
+	})
+}
+
+func TestBackupThatOverlapsAStartContinuesItsHistory(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOthers)
+			listing := make(chan struct{})
+			held := w.bucket.Add(memory.Fault{Ops: memory.OpList, Hold: listing})
+			own, ended := memory.New(), make(chan error)
+			copier := backup.NewCopier(w.bucket, own, backup.Options{})
+			go func() {
+				_, err := copier.Round(w.ctx)
+				copier.Close()
+				ended <- err
+			}()
+			w.await("the listing", func() bool { return held() > 0 })
+			w.startNodes(w.machines...)
+			f.writeOwn()
+			close(listing)
+			w.must(<-ended)
+			w.loseDatabase(memory.New())
+			f.recoverAndStart(own)
+			f.wantBoth("first", "evicted", "last")
+		})
+	})
+}
+
+// The source has caught up with every counter of the backup, which has the only copy of the lost records.
+func TestBackupKeepsItsRoundOnceRestoredStoresHaveGoneOn(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		for name, lost := range map[string]func(*fork, *stores){
+			"commit": func(f *fork, _ *stores) { f.produce(f.wal, "other") }, "upload": writeOtherClassic,
+		} {
+			t.Run(name, func(t *testing.T) {
+				size.play(t, func(w *world) {
+					f := w.restoreTogether(lost)
+					w.startNodes(w.machines...)
+					f.writeOwn()
+					w.must(w.machines[0].broker().Snapshot(w.ctx))
+					round := func(target *memory.Bucket) error {
+						copier := backup.NewCopier(w.bucket.Clone(), target, backup.Options{})
+						defer copier.Close()
+						_, err := copier.Round(w.ctx)
+						return err
+					}
+					w.rejected(round(f.newer), "nodes have continued from there")
+					w.must(round(f.older))
+				})
+			})
+		}
+	})
+}
+
+func TestRecoveryReportsThatADivergenceIsUnknown(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOthers)
+			w.startNodes(w.machines...)
+			w.must(f.original.Delete(w.ctx, control.ClaimKey))
+			w.loseDatabase(f.original)
+			plan := checked(w.recoverOnce(recoverOn(w.machines[0], nil)))(w)
+			w.must(containing(plan.Notes, "it is unknown whether they have diverged"))
+		})
 	})
 }
 

@@ -139,15 +139,6 @@ func Newest(files fsys.FS, dir string) (gen tiers.HistoryGen, epoch tiers.Leader
 	return gen, l.Last(), nil
 }
 
-// ReadLineage returns the leader epochs of a history that is not open.
-func ReadLineage(files fsys.FS, dir string, gen tiers.HistoryGen) (tiers.Lineage, error) {
-	b, err := fsys.ReadFile(files, path.Join(genDir(dir, gen), epochFile))
-	if err != nil {
-		return nil, err
-	}
-	return decodeEpochs(b)
-}
-
 // purge deletes the files of earlier histories. It lowers the checkpoints first (C4), so that after
 // a crash the log is either recovered from offset 0 or purged again.
 func (p *opening) purge() error {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -49,7 +48,6 @@ type indexName struct {
 	position
 	first    int64
 	key      string
-	modified time.Time
 	numbered bool // the key is of format level 2
 }
 
@@ -96,7 +94,7 @@ func listNames(ctx context.Context, b remote.Bucket, options remote.ListOptions)
 
 // add ignores fences, and keys that this package did not write.
 func (n *commitLogNames) add(o remote.Object) {
-	name, suffix := indexName{key: o.Key, modified: o.Modified}, ""
+	name, suffix := indexName{key: o.Key}, ""
 	scan := func(format string, fields ...any) bool {
 		_, err := fmt.Sscanf(o.Key, format, fields...)
 		return err == nil
@@ -123,12 +121,10 @@ func rangedKey(last position, first int64) string {
 }
 
 // head returns the newest position that the bucket names.
-func (n *commitLogNames) head() position { return n.newest().position }
-
-func (n *commitLogNames) newest() (head indexName) {
+func (n *commitLogNames) head() (head position) {
 	for _, name := range slices.Concat(n.checkpoints, n.commits) {
-		if name.compare(head.position) > 0 {
-			head = name
+		if name.compare(head) > 0 {
+			head = name.position
 		}
 	}
 	return head

@@ -217,11 +217,10 @@ func LastStored(checkpoint []byte, entries [][]byte) (int64, error) {
 	return stored.seq, err
 }
 
-// LastPublished returns the number of the last entry in the bucket, or 0, and when the bucket got it.
-func LastPublished(ctx context.Context, b remote.Bucket) (int64, time.Time, error) {
+// LastPublished returns the number of the last entry in the bucket, or 0.
+func LastPublished(ctx context.Context, b remote.Bucket) (int64, error) {
 	names, err := listCommitLog(ctx, b)
-	head := names.newest()
-	return head.seq, head.modified, err
+	return names.head().seq, err
 }
 
 func lastStored(checkpoint []byte, entries [][]byte) (stored position, err error) {

@@ -7,12 +7,12 @@ package cluster
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/pause"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -39,8 +39,8 @@ func (s *State) nextClaim(ctx context.Context, b remote.Bucket, disk Disk) (clai
 	switch {
 	case err != nil:
 		return nil, tiers.E(tiers.RemoteUnavailable, op, b.String(), "%w", err)
-	case disk.HasData && (disk.Claim.HasLeft(claim) || disk.Starts.LackRebuild(claim, disk.Claim, time.Now())):
-		return nil, stale.DivergedNode(op, disk.Dir, b.String(), "start the node with an empty one")
+	case disk.HasData && disk.Against(claim, compare.Progress{}) == compare.Diverged: // the claim has the progress
+		return nil, stale.Diverged(op, disk.Dir, b.String(), "start the node with an empty one")
 	}
 	return claim, nil
 }
@@ -51,7 +51,11 @@ func (m *Member) recordClaim(disk Disk, claim *compare.Claim) error {
 	if claim == nil || disk.SetHistory == nil {
 		return nil
 	}
-	err := disk.SetHistory(claim)
+	starts := m.State().Starts // without them, the last start under the old claim would seem to follow the new one
+	if starts.Miss(disk.Starts) {
+		starts = nil // see rememberStarts
+	}
+	err := disk.SetHistory(claim, starts...)
 	if err != nil && len(claim.RebuildsSince(disk.Claim)) == 0 {
 		m.o.Log.Warn("failed to record the bucket's claim in the data directory", "err", err)
 		return nil
@@ -63,18 +67,54 @@ func (s *State) anyRunning() bool {
 	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return s.leased(&n) && n.Status != Offline })
 }
 
-// recordStart adds to State.Starts. All stores may have been restored together while no node was running.
+// recordStart adds to State.Starts. All stores may have been restored together while no node was running. The claim
+// is marked first, so that the progress includes the writes of every copy without the mark.
 func (m *Member) recordStart(ctx context.Context) error {
-	at := m.State().record.Now // first, so that the progress includes every earlier write
-	if now := time.Now(); now.Before(at) {
-		at = now
+	s := m.State()
+	start := compare.Start{At: s.record.Now.UTC()}
+	if err := m.markStarts(ctx, append(slices.Clip(s.Starts), start)); err != nil { // a full bucket must stay readable
+		m.o.Log.Warn("failed to record the start in the bucket's claim; the controller retries", "err", err)
 	}
-	progress, err := stale.ProgressOf(ctx, m.o.Bucket, m.o.Store)
+	progress, err := stale.ProgressOf(ctx, m.o.Bucket, m.o.Store, false)
+	if err != nil {
+		return err
+	}
+	published, _, err := control.ReadOutline(ctx, m.o.Bucket)
+	if err != nil {
+		return err
+	}
+	_, err = m.insist(ctx, func(s *State) error {
+		start.Progress = progress
+		start.Revision = int64(max(s.Published, published.Rev)) // the database has already skipped its epochs
+		if !s.Starts.Has(start) {
+			s.Starts = s.Starts.With(compare.KeptClusterStarts, start)
+		}
+		return nil
+	})
+	return err
+}
+
+func (m *Member) markStarts(ctx context.Context, starts compare.Starts) error {
+	ctx, cancel := context.WithTimeout(ctx, m.o.Lease)
+	defer cancel()
+	return control.MarkStarts(ctx, m.o.Bucket, m.State().Claim.Generation, starts)
+}
+
+// startMarker holds the state of the task that adds each start's progress to its mark. It also writes the marks that
+// recordStart could not, without which the nodes would seem to have diverged from their own backups.
+type startMarker struct {
+	*Member
+	marked compare.Starts
+}
+
+func (k *startMarker) step(ctx context.Context) error {
+	starts := k.State().Starts
+	if !k.IsController() || len(starts) == 0 || k.marked.Has(starts[len(starts)-1]) {
+		return nil
+	}
+	err := k.markStarts(ctx, starts)
 	if err == nil {
-		_, err = m.insist(ctx, func(s *State) error {
-			s.Starts = s.Starts.With(compare.Start{Progress: progress, At: at.UTC()})
-			return nil
-		})
+		k.marked = starts
 	}
 	return err
 }
@@ -87,6 +127,11 @@ func (m *Member) rememberStarts(disk Disk) {
 		return
 	}
 	if err := disk.SetHistory(nil, starts...); err != nil { // a node on a full disk must start
-		m.o.Log.Warn("failed to record the cluster's starts in the data directory", "err", err)
+		m.o.Log.Warn("failed to record the cluster's starts in the data directory; retrying", "err", err)
+		m.tasks.Go(func() {
+			for err != nil && pause.For(m.life, m.o.Lease) {
+				err = disk.SetHistory(nil, starts...)
+			}
+		})
 	}
 }

@@ -31,8 +31,7 @@ type Disk struct {
 	// database's, less the skipped ones. It precedes the Witness that covers those gaps, and may be nil.
 	SetNewerAside func(ctx context.Context, skipped tiers.LeaderEpoch) error
 
-	Claim  *compare.Claim // under which the directory last ran, or nil
-	Starts compare.Starts // of the cluster, which it has seen
+	compare.History // with the cluster's starts that the directory has seen
 	// SetHistory stores another claim unless it is nil, and later starts. It may be nil.
 	SetHistory func(*compare.Claim, ...compare.Start) error
 }
@@ -84,6 +83,7 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 		return err
 	}
 	m.loop("publish journal", m.Changed, (&publisher{Member: m}).step)
+	m.loop("mark starts", m.Changed, (&startMarker{Member: m}).step)
 	if m.o.TakeOver { // with a current snapshot, the bucket no longer looks outdated to later starts
 		if err := m.Snapshot(ctx); err != nil {
 			return err
@@ -119,10 +119,12 @@ func (m *Member) registerWithBucket(ctx context.Context, disk Disk) error {
 	if err := m.checkBucket(ctx, m.o.Bucket); err != nil {
 		return err
 	}
-	if err := m.recordClaim(disk, claim); err != nil || !first {
-		return err
+	if first || len(m.State().Starts) == 0 { // release 0.6.0 may have run, and recovered, without them
+		if err := m.recordStart(ctx); err != nil {
+			return err
+		}
 	}
-	return m.recordStart(ctx)
+	return m.recordClaim(disk, claim)
 }
 
 // awaitHeartbeats waits until each selected node has renewed or lost its lease, so that a node

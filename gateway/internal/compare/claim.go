@@ -13,6 +13,8 @@ import (
 type Claim struct {
 	Holder
 	Earlier []Holder
+	// Marks are the last starts, as marks.go stores them. String omits them.
+	Marks Starts
 }
 
 // Holder is one generation of the claim, and the end of its part of the journal.
@@ -29,16 +31,16 @@ type Holder struct {
 	Rebuilt bool
 	// Offsets is the sum of the log ends that this rebuild has found. It orders two states with the same journal.
 	Offsets int64
-	// Extent is what the rebuild of a cluster in place has found, and otherwise zero.
-	Extent Extent
+	// Progress is what a rebuild has found of a cluster's writes, and otherwise zero.
+	Progress Progress
 }
 
 // The entries of a claim's text; see docs/internals/format/control-objects.md.
 const (
-	holderFormat  = "%d:%x:%d:%d"
-	copiedPrefix  = "copied:"
-	rebuiltPrefix = "rebuilt:"
-	extentFormat  = "extent:%d:%d:%d:%d"
+	holderFormat   = "%d:%x:%d:%d"
+	copiedPrefix   = "copied:"
+	rebuiltPrefix  = "rebuilt:"
+	progressFormat = "progress:%d:%d:%d:%d"
 )
 
 const (
@@ -67,8 +69,8 @@ func (h Holder) String() string {
 	if h.Rebuilt {
 		text += " " + rebuiltPrefix + strconv.FormatInt(h.Offsets, 10)
 	}
-	if e := h.Extent; e != (Extent{}) {
-		text += " " + fmt.Sprintf(extentFormat, e.Snapshots, e.SnapshotAt, e.Commits, e.CommitAt)
+	if p := h.Progress; p != (Progress{}) {
+		text += " " + fmt.Sprintf(progressFormat, p.Snapshots, p.Commits, p.Revision, p.Uploaded)
 	}
 	return text
 }
@@ -83,14 +85,14 @@ func ParseHolders(text string) (all []Holder) {
 		copy(h.Instance[:], instance)
 		name := entry[:strings.IndexByte(entry, ':')+1]
 		number, malformed := strconv.ParseInt(entry[len(name):], 10, 64)
-		var e Extent
-		_, noExtent := fmt.Sscanf(entry, extentFormat, &e.Snapshots, &e.SnapshotAt, &e.Commits, &e.CommitAt)
+		var p Progress
+		_, noProgress := fmt.Sscanf(entry, progressFormat, &p.Snapshots, &p.Commits, &p.Revision, &p.Uploaded)
 		switch {
 		case err == nil && h.String() == entry:
 			all = append(all, h)
 			last = &all[len(all)-1]
-		case noExtent == nil:
-			last.Extent = e
+		case noProgress == nil:
+			last.Progress = p
 		case malformed != nil:
 		case name == copiedPrefix:
 			last.Copied = number

@@ -22,7 +22,7 @@ func TestStores(t *testing.T) {
 	holder := func(generation int64, instance byte, revisions int64) Holder {
 		return Holder{Generation: generation, Instance: [4]byte{instance}, Revisions: revisions}
 	}
-	claimed := func(h Holder, earlier ...Holder) Store { return Store{Claim: &Claim{h, earlier}} }
+	claimed := func(h Holder, earlier ...Holder) Store { return Store{Claim: &Claim{Holder: h, Earlier: earlier}} }
 	topic := tiers.TopicID{1}
 	metadata := func(t Topic) Store { return Store{Topics: map[tiers.TopicID]Topic{topic: t}} }
 	disk := func(topic tiers.TopicID, index int32, history tiers.HistoryGen) Store {

@@ -3,23 +3,21 @@ package recovery
 // Whether a data directory or a cluster's database has left the history of a bucket (N14).
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/gateway/rebuild"
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
-	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -36,52 +34,70 @@ func (b surveyed) history(ctx context.Context) (claim *compare.Claim, err error)
 	return claim, unreachable(b.url, err)
 }
 
-// ExtentOf returns how far a bucket has come. round is nil unless it is a backup.
-func ExtentOf(ctx context.Context, b remote.Bucket, round *rebuild.Backup) (e compare.Extent, _ error) {
-	outline, journal, err := control.ReadOutline(ctx, b)
-	if err != nil {
-		return e, unreachable(b.String(), err)
-	}
-	commits, at, err := wal.LastPublished(ctx, b)
-	if round != nil && round.At.After(at) { // one slow clock must not make it seem older
-		at = round.At
-	}
-	e.Snapshots, e.SnapshotAt, e.Commits, e.CommitAt = outline.Snapshots, journal.At.UnixMilli(), commits, at.UnixMilli()
-	return e, unreachable(b.String(), err)
-}
-
-// findDiverged returns the store that has left the history of a copy, or "". It needs the copy's age.
-func (s *Survey) findDiverged(ctx context.Context, b *surveyed) (string, error) {
+// inspectHistory records the result of findDiverged. Only a rebuild finds the newest segment of the copy.
+func (s *Survey) inspectHistory(ctx context.Context, b *surveyed) error {
 	claim, err := b.history(ctx)
 	if err != nil {
-		return "", err
+		return err
 	}
-	own, database, now := s.ranOn, s.members.Starts, time.Now()
-	if !s.hasOwnState() {
-		own = History{}
+	commits, err := wal.LastPublished(ctx, b)
+	if err != nil {
+		return unreachable(b.url, err)
 	}
-	if left, err := s.HistoryCheck(b).hasLeft(ctx, own, claim); left || err != nil {
-		return "disk", err
+	progress := compare.Progress{Snapshots: b.outline.Snapshots, Commits: commits, Revision: int64(b.outline.Rev)}
+	b.leftBy, b.unplaced = s.findDiverged(*b, claim, progress)
+	return nil
+}
+
+// findDiverged returns the store that has left the history of a copy, or else whether that is unknown. It needs the
+// copy's age.
+func (s *Survey) findDiverged(b surveyed, claim *compare.Claim, p compare.Progress) (store string, unknown bool) {
+	agree := b.Backup == nil && b.age.Order == compare.Same
+	var disk compare.History
+	if s.hasOwnState() {
+		disk = uncheckedPart(s.ranOn, s.starts, claim)
 	}
-	// The holder of a live bucket's claim already shows whether it belongs to a cluster's database.
-	if b.Backup != nil && compare.ParseClaim(s.members.Claim.History).HasLeft(claim) {
-		return "database", nil
+	database := compare.History{Starts: s.members.Starts}
+	if own := s.members.Claim; own.Generation > 0 {
+		database.Claim = &compare.Claim{Holder: compare.NewHolder(own.Generation, own.Instance)}
 	}
-	if own.Starts.LackRebuild(claim, own.Claim, now) {
-		return "disk", nil
+	if b.Backup != nil { // the holder of a live bucket's claim already shows whether it belongs to the database
+		database.Claim = cmp.Or(compare.ParseClaim(s.members.Claim.History), database.Claim)
 	}
-	if !s.Shared || b.Backup == nil && b.age.Order == compare.Same { // stores that agree need no clocks
-		return "", nil
+	if agree && claim != nil { // it may still lack the mark of the database's last start
+		marked := *claim
+		marked.Marks, claim = slices.Concat(claim.Marks, database.Starts), &marked
 	}
-	switch extent, err := ExtentOf(ctx, b, b.Backup); {
-	case err != nil:
-		return "", err
-	case own.Starts.Lack(extent, now):
-		return "disk", nil
-	case b.age.Order != compare.Newer && database.Lack(extent, now): // one that is merely older is replaced
-		return "database", nil
+	if b.age.Order == compare.Newer { // a database that is merely older is replaced
+		database.Starts = nil
 	}
-	return "", nil
+	ofDisk, ofDatabase := disk.Against(claim, p), database.Against(claim, p)
+	switch {
+	case ofDisk == compare.Diverged:
+		return "disk", false
+	case ofDatabase == compare.Diverged:
+		return "database", false
+	}
+	return "", !agree && (ofDisk == compare.Unknown || ofDatabase == compare.Unknown)
+}
+
+// uncheckedPart returns h without its starts if the directory's own rebuild has already continued the source. They
+// were checked before it began.
+func uncheckedPart(h compare.History, instances []string, source *compare.Claim) compare.History {
+	if strings.HasPrefix(ownHolder(instances, source), "rebuild-") {
+		h.Starts = nil
+	}
+	return h
+}
+
+// ownHolder returns the one of a directory's starts and rebuilds that holds a claim, or "".
+func ownHolder(instances []string, claim *compare.Claim) string {
+	for _, instance := range instances {
+		if claim != nil && claim.Is(compare.NewHolder(claim.Generation, instance)) {
+			return instance
+		}
+	}
+	return ""
 }
 
 // hasOwnState reports whether a recovery would use anything in the data directory.
@@ -98,101 +114,55 @@ func (s *Survey) diverged(store string, src surveyed) error {
 	}
 	ranUnder := s.ranOn.Claim != nil && s.ranOn.Claim.Is(src.claim.History().Holder)
 	if s.Occupied && s.holder(src.claim) == Ours && !ranUnder { // a recovery on another machine has rebuilt it
-		return stale.DivergedNode(opRecover, s.site.Dir, src.url, "start the node with an empty one")
+		return stale.Diverged(opRecover, s.site.Dir, src.url, "start the node with an empty one")
 	}
-	return stale.DivergedNode(opRecover, s.site.Dir, src.url, "do the same on the other nodes; then "+next)
+	return stale.Diverged(opRecover, s.site.Dir, src.url, "do the same on the other nodes; then "+next)
 }
 
 // HistoryCheck compares a data directory with the source of a rebuild in place.
 type HistoryCheck struct {
-	files   fsys.FS
-	dir     string
-	source  remote.Bucket
-	unused  bool // the rebuild uses nothing in the directory
-	shared  bool // a cluster's replicas compare their logs themselves
-	refusal func() error
+	files fsys.FS
+	dir   string
+	// keepsLogs means that the rebuild sets none aside, because it uses none, or because replicas compare theirs.
+	keepsLogs bool
+	refusal   func(found rebuild.History) error
 }
 
 // NewHistoryCheck returns the check of a single node's rebuild in place.
 func NewHistoryCheck(files fsys.FS, dir string, source remote.Bucket) HistoryCheck {
-	return HistoryCheck{files: files, dir: dir, source: source, refusal: func() error {
-		return stale.Diverged("rebuild", dir, source.String(), "rebuild without --in-place")
+	return HistoryCheck{files: files, dir: dir, refusal: func(found rebuild.History) error {
+		own, err := ReadHistory(files, dir)
+		instances, _ := ReadStarts(files, dir) // a corrupt file proves as little as a missing one
+		if uncheckedPart(own, instances, found.Claim).Against(found.Claim, found.Progress) == compare.Diverged {
+			return stale.Diverged("rebuild", dir, source.String(), "rebuild without --in-place")
+		}
+		return err
 	}}
 }
 
-// HistoryCheck returns the check of a recovery. The logs that the rebuild finds can show a divergence that the survey
-// has missed.
-func (s *Survey) HistoryCheck(source remote.Bucket) HistoryCheck {
-	return HistoryCheck{
-		files: s.site.FS, dir: s.site.Dir, source: source, shared: s.Shared,
-		unused:  !s.hasOwnState() || s.Shared && s.site.Disk == nil,
-		refusal: func() error { return s.diverged("disk", s.sourceOf(Choose(s.Facts))) },
+// HistoryCheck returns the check of a recovery. The segments that the rebuild finds can show a divergence that the
+// survey has missed.
+func (s *Survey) HistoryCheck() HistoryCheck {
+	refusal := func(found rebuild.History) error {
+		src := s.sourceOf(Choose(s.Facts))
+		if store, _ := s.findDiverged(src, found.Claim, found.Progress); store != "" {
+			return s.diverged(store, src)
+		}
+		return nil
 	}
+	return HistoryCheck{files: s.site.FS, dir: s.site.Dir, keepsLogs: s.Shared || !s.hasOwnState(), refusal: refusal}
 }
 
 // Run is a rebuild.Options.CheckHistory.
 func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (replaced []tiers.PartitionID, _ error) {
-	if c.unused {
-		return nil, nil
+	if err := c.refusal(found); err != nil || c.keepsLogs {
+		return nil, err
 	}
 	own, err := ReadHistory(c.files, c.dir)
 	if err != nil {
 		return nil, err
 	}
-	left, err := c.hasLeft(ctx, own, found.Claim)
-	if err != nil {
-		return nil, err
-	}
-	if _, beyond := c.firstUnknownStart(own, found.Claim); left || beyond && c.lineagesDiffer(found) {
-		return nil, c.refusal()
-	}
-	if c.shared {
-		return nil, nil
-	}
 	return c.replacedLogs(ctx, own.Claim, found), nil
-}
-
-// hasLeft reports whether the directory has continued from an earlier state than that of the source.
-func (c HistoryCheck) hasLeft(ctx context.Context, own History, source *compare.Claim) (bool, error) {
-	start, beyond := c.firstUnknownStart(own, source)
-	if left := own.Claim.HasLeft(source); left || !beyond {
-		return left, nil
-	}
-	extent, err := ExtentOf(ctx, c.source, nil)
-	return extent.Exceeds(start.Progress), err
-}
-
-// firstUnknownStart is compare.Starts.FirstUnknownTo, unless the directory's own rebuild has already continued the
-// source. That was checked before it began.
-func (c HistoryCheck) firstUnknownStart(own History, source *compare.Claim) (_ compare.Start, ok bool) {
-	start, ok := own.Starts.FirstUnknownTo(source, own.Claim)
-	return start, ok && !strings.HasPrefix(c.ownHolder(source), "rebuild-")
-}
-
-// ownHolder returns the start or the rebuild of the directory that holds a claim, or "".
-func (c HistoryCheck) ownHolder(claim *compare.Claim) string {
-	starts, _ := ReadStarts(c.files, c.dir) // a corrupt file proves as little as a missing one
-	for _, start := range starts {
-		if claim.Is(compare.NewHolder(claim.Generation, start)) {
-			return start
-		}
-	}
-	return ""
-}
-
-// lineagesDiffer reports whether a classic log and the source have different leader epochs at the same offset.
-func (c HistoryCheck) lineagesDiffer(found rebuild.History) bool {
-	return slices.ContainsFunc(found.Report.Partitions, func(p rebuild.PartitionReport) bool {
-		id := tiers.PartitionID{Topic: p.ID, Index: p.Index}
-		dir, gen, theirs := broker.PartitionDir(c.dir, id), found.Generations[id], found.Lineages[id]
-		ours, err := local.ReadLineage(c.files, dir, gen) // an opening log repairs a corrupt checkpoint
-		held := local.Held(c.files, dir, gen, math.MaxInt64)
-		if err != nil || p.Seal != nil || len(ours) == 0 || len(theirs) == 0 || len(held) == 0 {
-			return false
-		}
-		from, end := max(p.LogStart, ours[0].Start, theirs[0].Start), min(found.Ends[id], held[0].To)
-		return remoteindex.Agree(ours, theirs, from, end) < end
-	})
 }
 
 // replacedLogs returns the logs of a single node whose offsets another data directory may have assigned again, unless
@@ -201,7 +171,8 @@ func (c HistoryCheck) replacedLogs(
 	ctx context.Context, own *compare.Claim, found rebuild.History,
 ) (ids []tiers.PartitionID) {
 	offsets := found.Report.SumOfLogEnds()
-	if own.ReuseIn(found.Claim, offsets) == compare.NoReuse || c.ownHolder(found.Claim) != "" {
+	instances, _ := ReadStarts(c.files, c.dir) // a corrupt file proves as little as a missing one
+	if own.ReuseIn(found.Claim, offsets) == compare.NoReuse || ownHolder(instances, found.Claim) != "" {
 		return nil
 	}
 	// A change that the other directory did not know, such as a switch, can have begun a leader epoch.

@@ -20,24 +20,18 @@ import (
 // docs/internals/format/checkpoints.md has the format.
 const HistoryFile = "claim-history"
 
-// History is the content of HistoryFile. It is zero if that is missing.
-type History struct {
-	Claim  *compare.Claim // under which the directory last ran
-	Starts compare.Starts
-}
-
-// ReadHistory returns the history of a data directory.
-func ReadHistory(files fsys.FS, dir string) (History, error) {
+// ReadHistory returns the history of a data directory, which is zero if HistoryFile is missing.
+func ReadHistory(files fsys.FS, dir string) (compare.History, error) {
 	path := dir + "/" + HistoryFile
 	raw, err := fsys.ReadFile(files, path)
 	claim, starts, _ := bytes.Cut(raw, []byte("\n"))
-	h := History{Claim: compare.ParseClaim(string(claim))}
+	h := compare.History{Claim: compare.ParseClaim(string(claim))}
 	if err == nil && (h.Claim == nil || len(starts) > 0 && json.Unmarshal(starts, &h.Starts) != nil) {
 		err = errors.New("the file is corrupt")
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return History{}, tiers.E(tiers.StorageFailed, "read", path, "%w; without this file, nothing shows whether the "+
-			"directory has diverged from the bucket, so delete it only if it has not", err)
+		return compare.History{}, tiers.E(tiers.StorageFailed, "read", path, "%w; without this file, nothing shows "+
+			"whether the directory has diverged from the bucket, so delete it only if it has not", err)
 	}
 	return h, nil
 }
@@ -53,7 +47,7 @@ func WriteHistory(files fsys.FS, dir string, claim *compare.Claim, starts ...com
 		return nil
 	}
 	text := bytes.NewBufferString(h.Claim.String() + "\n")
-	err := json.NewEncoder(text).Encode(h.Starts.With(starts...))
+	err := json.NewEncoder(text).Encode(h.Starts.With(compare.KeptStarts, starts...))
 	path := dir + "/" + HistoryFile
 	if err == nil {
 		err = fsys.WriteFileAtomic(files, path, text.Bytes(), 0o600)

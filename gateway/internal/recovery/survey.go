@@ -60,7 +60,7 @@ type Survey struct {
 	disk   *watchedFS
 	logs   compare.Store
 	starts []string
-	ranOn  History
+	ranOn  compare.History
 
 	store      control.Store // the surviving database, if it can be read
 	state      control.State // without segments
@@ -102,6 +102,7 @@ type surveyed struct {
 
 	unlisted string // see Copy.Unlisted
 	leftBy   string // the store of Copy.Left
+	unplaced bool   // it is unknown whether the data directory or the database has left it
 }
 
 func (b surveyed) cluster() string { return cmp.Or(b.claim.Cluster, b.outline.Cluster) }
@@ -355,7 +356,7 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 		}
 		c.Age, c.Unlisted = found.age.Order, found.unlisted != ""
 	}
-	if found.leftBy, err = s.findDiverged(ctx, found); err != nil {
+	if err := s.inspectHistory(ctx, found); err != nil {
 		return c, err
 	}
 	c.Left = found.leftBy != ""

@@ -1,14 +1,12 @@
 package stale
 
 import (
-	"fmt"
-
 	"github.com/strandline-io/strandline/tiers"
 )
 
-const diverged = "%s has run on an older backup or copy than %s, so the two may have different records at the same " +
-	"offsets. To keep its history, use the bucket on which it last ran, or recover from a backup of that. To keep the " +
-	"other history, "
+const diverged = "%s has run on an older backup or copy than %s, or has been restored with one, so the two may have " +
+	"different records at the same offsets. To keep its history, use the bucket on which it last ran, or recover from " +
+	"a backup of that. To keep the other history, "
 
 // Diverged returns the refusal of a data directory that has left the history of a bucket. next is what the operator
 // does after moving the directory away.
@@ -19,15 +17,8 @@ func Diverged(op, dir, bucket, next string) error {
 		"the data directory "+dir, bucket, next)
 }
 
-const clockHint = ". A wrong clock of a node, the database or the store can also cause this refusal"
-
-// DivergedNode is Diverged for a node of a cluster.
-func DivergedNode(op, dir, bucket, next string) error {
-	return fmt.Errorf("%w"+clockHint, Diverged(op, dir, bucket, next))
-}
-
 // DivergedDatabase is Diverged for the control database of a cluster.
 func DivergedDatabase(op, bucket, next string) error {
 	return tiers.E(tiers.Conflict, op, "", diverged+"move the data directory of every node away, which may have the "+
-		"only copy of its records, and %s"+clockHint, "the control database", bucket, next)
+		"only copy of its records, and %s", "the control database", bucket, next)
 }

@@ -37,7 +37,8 @@ func (e *checker) cluster(ctx context.Context) []Check {
 		return append(checks, ok("control", "%v", err).fail("check the control URL, the credentials and the PostgreSQL server"))
 	}
 	e.hasDatabase = true
-	return append(checks, evaluateDatabase(found), unless(found.Join, ok("cluster.node", "node %d can join with this data directory", e.c.NodeID)))
+	admitted := ok("cluster.node", "the control database admits node %d with this data directory", e.c.NodeID)
+	return append(checks, evaluateDatabase(found), unless(found.Join, admitted))
 }
 
 func evaluateDatabase(found gateway.ClusterInspection) Check {

@@ -1,6 +1,9 @@
 package doctor
 
 import (
+	"cmp"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -48,4 +51,19 @@ func TestCluster(t *testing.T) {
 		c.edit(&changed)
 		want(t, Run(t.Context(), isolated(&changed)), c.check, Failed, c.want)
 	}
+
+	if _, err := client.New(n.AdminAddr(), nil).ProduceTo(t.Context(), "t", 0, client.Record{}); err != nil {
+		t.Fatal(err) // it creates a partition directory
+	}
+	// The directory has run on a rebuild from before the bucket's first snapshot.
+	path := filepath.Join(l.DataDir, "claim-history")
+	history, err := os.ReadFile(path)
+	holder, _, _ := strings.Cut(string(history), "\n")
+	if err = cmp.Or(err, os.WriteFile(path, []byte(holder+" rebuilt:0 2:aaaaaaaa:0:0\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.Broker().Snapshot(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	want(t, Run(t.Context(), isolated(l)), "bucket.claim", Failed, "has run on an older backup")
 }
