@@ -56,21 +56,26 @@ func lastClassicUpload(found []*topicFinds, objectFirst []wal.Partition) (last i
 
 // History is what the read-only pass has found out about the history in the bucket.
 type History struct {
-	Claim    *compare.Claim
+	Claim    *compare.Claim // nil if the bucket has lost it
 	Progress compare.Progress
 	Report   *Report
+	// Note adds to the reports of both passes.
+	Note func(string)
 }
 
 // checkHistory passes what the read-only pass has found to Options.CheckHistory.
-func (r *run) checkHistory(ctx context.Context, holder *control.ClaimRecord) error {
-	if holder == nil || r.opts.CheckHistory == nil {
+func (r *run) checkHistory(ctx context.Context, holder *control.ClaimRecord) (err error) {
+	if r.opts.CheckHistory == nil {
 		return nil
 	}
-	claim, err := holder.EvidenceFor(ctx, r.bucket, r.claimOptions())
-	if err != nil {
-		return unavailable(r.bucket, err)
+	found := History{Progress: r.reached, Report: &r.report}
+	found.Note = func(note string) { r.historyNotes = append(r.historyNotes, note) }
+	if holder != nil {
+		if found.Claim, err = holder.EvidenceFor(ctx, r.bucket, r.claimOptions()); err != nil {
+			return unavailable(r.bucket, err)
+		}
 	}
-	r.replaced, err = r.opts.CheckHistory(ctx, History{claim, r.reached, &r.report})
+	r.replaced, err = r.opts.CheckHistory(ctx, found)
 	return err
 }
 

@@ -139,6 +139,7 @@ func Inspect(ctx context.Context, b remote.Bucket, o Options) (*Inspection, Repo
 func (r *run) finish(err error) (Report, error) {
 	r.restoreCollector()
 	rep := r.report
+	rep.Notes = append(rep.Notes, r.historyNotes...)
 	rep.noteReplaced(r.replaced)
 	rep.Seconds = r.opts.Now().Sub(r.began).Seconds()
 	rep.Lists, rep.Gets, rep.Stats = r.bucket.lists.Load(), r.bucket.gets.Load(), r.bucket.stats.Load()
@@ -147,7 +148,8 @@ func (r *run) finish(err error) (Report, error) {
 
 // run is one rebuild in progress. Its fields belong to the goroutine of Run.
 type run struct {
-	replaced []tiers.PartitionID // see Inspection.Replaced
+	replaced     []tiers.PartitionID // see Inspection.Replaced
+	historyNotes []string            // see History.Note
 
 	bucket *counted
 	opts   Options

@@ -4,9 +4,11 @@ package simulation
 
 import (
 	"fmt"
+	"path"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -235,6 +237,21 @@ func TestReturningDiskOfASingleNodeYieldsToItsReplacement(t *testing.T) {
 			w.wantSetAside(m, "other")
 		})
 	}
+}
+
+func TestFailedRebuildNamesTheLogsThatItHasSetAside(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f, m := w.fork(), w.machines[0]
+		w.uploadAll(f.classic, 3)
+		w.stopNodes(m)
+		m.crash(func(*mem.FS) *mem.FS { return f.originalDisk })
+		w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Sticky: true})
+		deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: w.bucket}
+		_, err := gateway.Rebuild(w.ctx, m.config(), deps)
+		aside := m.glob("*-0.before-*")
+		w.equal(len(aside), 2)
+		w.must(containing(err, path.Base(aside[0]), path.Base(aside[1])))
+	})
 }
 
 // The new bucket's claim starts again, and so has none of the holders in the backup.

@@ -3,7 +3,9 @@ package simulation
 // Stores that are restored together, as from a snapshot of the machines, diverge from every later copy (N14).
 
 import (
+	"bytes"
 	"fmt"
+	"path"
 	"testing"
 	"time"
 
@@ -13,11 +15,15 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-const divergedRefusal = "has run on an older backup or copy"
+const (
+	divergedRefusal   = "has run on an older backup or copy"
+	unknownDivergence = "it is unknown whether they have diverged"
+)
 
 // restoreTogether saves all stores after "first", and restores them after lost has run. The nodes are then down.
 func (w *world) restoreTogether(lost func(f *fork, saved *stores)) *fork {
@@ -280,8 +286,38 @@ func TestRecoveryReportsThatADivergenceIsUnknown(t *testing.T) {
 			w.must(f.original.Delete(w.ctx, control.ClaimKey))
 			w.loseDatabase(f.original)
 			plan := checked(w.recoverOnce(recoverOn(w.machines[0], nil)))(w)
-			w.must(containing(plan.Notes, "it is unknown whether they have diverged"))
+			w.must(containing(plan.Notes, unknownDivergence))
 		})
+	})
+}
+
+func TestRebuildInPlaceReportsThatADivergenceIsUnknown(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f, m := w.restoreTogether(writeOthers), w.machines[0]
+		w.startNodes(m)
+		w.must(f.original.Delete(w.ctx, control.ClaimKey))
+		w.loseDatabase(f.original)
+		deps := gateway.RebuildDeps{InPlace: true, FS: m.currentDisk(), Bucket: w.bucket}
+		for _, deps.DryRun = range []bool{true, false} {
+			w.must(containing(checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Notes, unknownDivergence))
+		}
+	})
+}
+
+// The node has written more than the other history, so the bucket seems merely older than its database.
+func TestTakeOverReportsThatADivergenceIsUnknown(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f, m := w.restoreTogether(func(f *fork, _ *stores) { f.produce(f.wal, "other") }), w.machines[0]
+		w.startNodes(m)
+		w.produce(f.wal, "own")
+		w.produce(f.wal, "last")
+		w.must(m.configure(f.classic, settings{"retention.ms": "-1"}))
+		w.crashNodes(m)
+		w.bucket = f.original
+		w.must(w.bucket.Delete(w.ctx, control.ClaimKey))
+		plan := checked(w.recoverOnce(recoverOn(m, nil)))(w)
+		w.equal(string(plan.Action), "take-over")
+		w.must(containing(plan.Notes, unknownDivergence))
 	})
 }
 
@@ -339,6 +375,40 @@ func TestDiscardedSegmentDoesNotReplaceAnEvictedOne(t *testing.T) {
 				w.startNodes(w.machines...)
 			}
 		})
+	})
+}
+
+func TestFollowerCopiesALogWhoseEpochsAreUnconfirmed(t *testing.T) {
+	directed(t, func(w *world, a, b, c *machine) {
+		p := w.createOn("classic", nil, a, b, c)
+		w.produce(p, "first", "second")
+		w.uploadAll(p, 2)
+		w.elect(p, b)
+		w.produce(p, "third")
+		w.awaitCopies("third", w.machines...)
+		w.uploadAll(p, 3)
+		w.must(checked(c.broker().ReplicaByID(p.id().Topic, 0))(w).Roll(w.ctx))
+		w.produce(p, "last")
+		w.must(b.configure(p, settings{"local.retention.bytes": "1"}))
+		w.sleep(c.config().RetentionCheck)
+		w.awaitEqual("the eviction", func() any { return c.localStart(p) }, 3)
+		w.stopNodes(c)
+
+		disk, dir := c.currentDisk(), broker.PartitionDir(c.config().DataDir, p.id())
+		w.must(disk.Remove(c.glob(path.Base(dir) + "/*/integrity-checkpoint")[0]))
+		epochs := c.glob(path.Base(dir) + "/*/leader-epoch-checkpoint")[0]
+		later := bytes.Replace(checked(fsys.ReadFile(disk, epochs))(w), []byte(" 2\n"), []byte(" 1\n"), 1)
+		w.must(fsys.WriteFileAtomic(disk, epochs, later, 0o600))
+		w.startNodes(c)
+		w.await("the advice", func() bool {
+			conditions, _ := c.conditions()
+			return containing(conditions, "stop this node and move that directory away") == nil
+		})
+		w.stopNodes(c)
+		w.must(c.currentDisk().Rename(dir, "/moved"))
+		w.startNodes(c)
+		w.elect(p, c)
+		w.wantValues(p, "first", "second", "third", "last")
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"math"
 	"slices"
@@ -81,6 +82,16 @@ func (s *Survey) findDiverged(b surveyed, claim *compare.Claim, p compare.Progre
 	return "", !agree && (ofDisk == compare.Unknown || ofDatabase == compare.Unknown)
 }
 
+const unplacedNote = "the claim of %s is lost, or has no start in common with the nodes, so it is unknown whether " +
+	"they have diverged from it; if they have run on an older backup or copy, move their data directories away first"
+
+// addUnplaced notes an unknown result of findDiverged, in a plan that keeps the records on disk.
+func (p *Plan) addUnplaced(src surveyed) {
+	if src.unplaced {
+		p.Notes = append(p.Notes, fmt.Sprintf(unplacedNote, src.url))
+	}
+}
+
 // uncheckedPart returns h without its starts if the directory's own rebuild has already continued the source. They
 // were checked before it began.
 func uncheckedPart(h compare.History, instances []string, source *compare.Claim) compare.History {
@@ -133,8 +144,12 @@ func NewHistoryCheck(files fsys.FS, dir string, source remote.Bucket) HistoryChe
 	return HistoryCheck{files: files, dir: dir, refusal: func(found rebuild.History) error {
 		own, err := ReadHistory(files, dir)
 		instances, _ := ReadStarts(files, dir) // a corrupt file proves as little as a missing one
-		if uncheckedPart(own, instances, found.Claim).Against(found.Claim, found.Progress) == compare.Diverged {
+		order := uncheckedPart(own, instances, found.Claim).Against(found.Claim, found.Progress)
+		if order == compare.Diverged {
 			return stale.Diverged("rebuild", dir, source.String(), "rebuild without --in-place")
+		}
+		if order == compare.Unknown {
+			found.Note(fmt.Sprintf(unplacedNote, source))
 		}
 		return err
 	}}
@@ -155,7 +170,7 @@ func (s *Survey) HistoryCheck() HistoryCheck {
 
 // Run is a rebuild.Options.CheckHistory.
 func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (replaced []tiers.PartitionID, _ error) {
-	if err := c.refusal(found); err != nil || c.keepsLogs {
+	if err := c.refusal(found); err != nil || c.keepsLogs || found.Claim == nil {
 		return nil, err
 	}
 	own, err := ReadHistory(c.files, c.dir)

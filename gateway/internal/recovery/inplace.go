@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
@@ -57,6 +58,7 @@ func (d InPlace) Rebuild(ctx context.Context, b remote.Bucket, o rebuild.Options
 		return d.TakeOver || slices.Contains(known, instance) || instance == held.Instance && slices.Contains(known, held.Line)
 	}
 	old := ReplacedSuffix + d.Now().UTC().Format("20060102T150405.000")
+	defer func() { err = d.namingRenamed(err, old) }()
 	if held.Instance == "" || o.Known(held.Instance) {
 		// First, because a repeated rebuild finds its own claim.
 		if err := d.setReplacedAside(o.Inspected.Replaced(), old); err != nil {
@@ -107,6 +109,25 @@ func (d InPlace) setReplacedAside(ids []tiers.PartitionID, suffix string) error 
 		}
 	}
 	return nil
+}
+
+// namingRenamed adds the directories that have been given a suffix to err, because a failed rebuild shows no report.
+func (d InPlace) namingRenamed(err error, suffix string) error {
+	if err == nil {
+		return nil
+	}
+	var names []string
+	entries, _ := d.FS.ReadDir(d.Dir) // the status of the next start names them too
+	for _, e := range entries {
+		if e.IsDir() && strings.HasSuffix(e.Name(), suffix) {
+			names = append(names, e.Name())
+		}
+	}
+	if len(names) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w; keep the directories that were set aside before that, because they may be the only copy "+
+		"of their records: %s", err, strings.Join(names, ", "))
 }
 
 // noteRenamed names the directories that are set aside already, because an interrupted run has not reported its own.

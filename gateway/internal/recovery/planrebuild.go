@@ -38,8 +38,8 @@ func (s *Survey) PlanRebuild(c Choice, rep *rebuild.Report) (*Plan, error) {
 		p.Notes = append(p.Notes, fmt.Sprintf("the bucket has been claimed since %s; any node that still uses it is "+
 			"stopped", stamp(src.claim.At)))
 	}
-	if src.unplaced && c.InPlace {
-		p.Notes = append(p.Notes, fmt.Sprintf(unplacedNote, src.url))
+	if c.InPlace {
+		p.addUnplaced(src)
 	}
 	s.addCaveats(p, c, rep)
 	s.addLaterLogs(p, rep)
@@ -160,9 +160,7 @@ func (s *Survey) onDisk(id tiers.PartitionID, offsets seal.Range) bool {
 }
 
 const (
-	rewindNote   = "group %s moves back from offset %d of %s/%d to the log end, %d"
-	unplacedNote = "the claim of %s is lost, or has no start in common with the nodes, so it is unknown whether " +
-		"they have diverged from it; if they have run on an older backup or copy, move their data directories away first"
+	rewindNote       = "group %s moves back from offset %d of %s/%d to the log end, %d"
 	groupsBeyondNote = "a group that is beyond the end of a classic partition moves back to it once the partition " +
 		"opens; start the consumers after that"
 )

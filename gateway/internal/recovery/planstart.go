@@ -76,6 +76,7 @@ func (s *Survey) PlanStart(ctx context.Context, c Choice) (*Plan, error) {
 	if p.Summary == "" {
 		return p, nil
 	}
+	p.addUnplaced(src)
 	if incomplete && c.Action == Start && !c.FromBackup {
 		p.Found[2].State, p.Found[2].Detail = "damaged", "it lacks objects of the write-ahead log"
 		if s.absent > 0 {
