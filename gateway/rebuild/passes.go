@@ -37,17 +37,26 @@ func (r *run) claimOptions() control.ClaimOptions {
 	return o
 }
 
-// lastClassicUpload returns the compare.Progress.Uploaded of a bucket, whatever the verdicts on its segments. The other
-// counters account for the segments that its snapshot lists, and for the records of object-first partitions.
-func lastClassicUpload(found []*topicFinds, objectFirst []wal.Partition) (last int64) {
-	committed := map[tiers.PartitionID]bool{}
-	for _, p := range objectFirst {
-		committed[p.ID] = true
+// classicPartitions returns those that are neither deleted nor in the write-ahead log.
+func (r *run) classicPartitions() map[tiers.PartitionID]control.Partition {
+	classic := partitionsOf(r.state)
+	for _, p := range r.wal.Partitions() {
+		delete(classic, p.ID)
 	}
+	return classic
+}
+
+// lastUpload returns the compare.Progress.Uploaded of a bucket, whatever the verdicts on its segments. The other
+// counters account for the segments that its snapshot lists, and for those that a change of their partition has
+// followed. The latter may have outlived their rows, and would then seem to be unknown to the next start.
+func lastUpload(found []*topicFinds, partitions map[tiers.PartitionID]control.Partition) (last int64) {
 	for _, t := range found {
 		for _, f := range t.segments {
-			if f.verified && !f.row && !committed[f.segment.Partition] {
-				last = max(last, f.segment.CreatedAt.UnixMilli())
+			s := &f.segment
+			p, ok := partitions[s.Partition]
+			changed := !ok || s.Gen != p.Gen || s.End <= p.LogStart || s.CopierEpoch < p.Epoch
+			if f.verified && !f.row && !changed {
+				last = max(last, s.CreatedAt.UnixMilli())
 			}
 		}
 	}

@@ -140,7 +140,7 @@ func (v *Reading) Position() Position {
 	return Position{r.state.Rev - control.Rev(len(r.revived)), r.state.Snapshots, r.wal.Sequence()}
 }
 
-// LastUpload returns the Unix time in milliseconds of the newest classic segment that the snapshot lacks, or 0.
+// LastUpload returns the Unix time in milliseconds of the newest classic segment that Position does not cover, or 0.
 func (v *Reading) LastUpload() int64 { return v.run.reached.Uploaded }
 
 // LackingWAL returns the keys of the WAL objects that are in use and missing.

@@ -230,7 +230,7 @@ func (r *run) read(ctx context.Context) error {
 	}
 	r.report.Cluster, r.report.Journal = r.state.Cluster, r.journal
 	r.reached = compare.Progress{Snapshots: r.state.Snapshots, Commits: r.wal.Sequence(), Revision: int64(r.state.Rev)}
-	objectFirst := r.wal.Partitions()
+	classic := r.classicPartitions()
 	if err := r.keepDatabase(ctx); err != nil {
 		return err
 	}
@@ -257,7 +257,7 @@ func (r *run) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.reached.Uploaded = lastClassicUpload(found, objectFirst)
+	r.reached.Uploaded = lastUpload(found, classic)
 	r.adoptSeals()
 	if err := r.regenerateMetadata(ctx, found); err != nil {
 		return unavailable(r.bucket, err)

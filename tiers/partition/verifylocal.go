@@ -120,5 +120,5 @@ func (s *state) undecidedExclusion(d Deps, at tiers.Offset) error {
 		remedy = "Once the leader is online, stop this node and move that directory away, to copy the log again"
 	}
 	return tiers.E(tiers.StorageFailed, "open", s.place, "at offset %d, the bucket has only records that the file "+
-		"leader-epoch-checkpoint in %s shows as discarded, and no checksum confirms that file. %s", at, d.Dir, remedy)
+		"leader-epoch-checkpoint under %s shows as discarded, and no checksum confirms that file. %s", at, d.Dir, remedy)
 }

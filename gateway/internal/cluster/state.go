@@ -43,7 +43,7 @@ type State struct {
 	BucketSince time.Time `json:"bucket_since,omitzero"`
 	// Removed has the last stamp of each removed node, whose return would otherwise look like a rollback.
 	Removed map[tiers.NodeID]int64 `json:"removed,omitempty"`
-	// Starts are the last ones at which no node was running. Release 0.6.0 drops them.
+	// Starts are the last ones at which no node was running, or none was recorded. Release 0.6.0 drops them.
 	Starts compare.Starts `json:"starts,omitempty"`
 
 	record control.ClusterRecord

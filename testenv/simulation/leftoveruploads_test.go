@@ -1,0 +1,125 @@
+package simulation
+
+// A segment can outlive its row. A backup then has an upload that the next start does not know, although nothing was
+// restored (N14).
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway"
+	admin "github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/backup"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+func (w *world) awaitNoRows(id tiers.PartitionID) {
+	w.await("the removal of the rows", func() bool {
+		state := checked(w.database.Load().Dump(w.ctx))(w)
+		if w.single() {
+			state = w.own.read(w.machines[0], true)
+		}
+		return !slices.ContainsFunc(state.Segments, func(s tiers.RemoteSegment) bool { return s.Partition == id })
+	})
+}
+
+// uploadWithoutRows stores a later copy of each segment, like a node whose changes a take-over has discarded.
+func (w *world) uploadWithoutRows() {
+	for _, key := range w.bucket.Keys(remote.TopicsPrefix) {
+		if !strings.HasSuffix(key, ".meta") {
+			continue
+		}
+		raw, _ := w.bucket.Bytes(key)
+		meta := checked(remote.DecodeMeta(raw))(w)
+		records, _ := w.bucket.Bytes(remote.SegmentKey(meta.Segment))
+		meta.Segment.ID[0]++
+		meta.Segment.CreatedAt = time.Now()
+		for key, content := range map[string][]byte{
+			remote.SegmentKey(meta.Segment): records, remote.MetaKey(meta.Segment): checked(remote.EncodeMeta(meta))(w),
+		} {
+			checked(w.bucket.Put(w.ctx, key, remote.BytesBody(content), remote.PutOptions{}))(w)
+		}
+	}
+}
+
+// leftovers returns the ways in which a round gets the newest segment, which then has no row.
+func leftovers() map[string]func(*world, *partition) *memory.Bucket {
+	laterRound := func(w *world) *memory.Bucket {
+		w.sleep(time.Second)
+		return w.firstRound(w.machines[0])
+	}
+	return map[string]func(*world, *partition) *memory.Bucket{
+		"deleted": func(w *world, p *partition) *memory.Bucket {
+			id := p.id()
+			w.must(w.admin().DeleteTopic(w.ctx, p.topic.name))
+			w.awaitNoRows(id)
+			return laterRound(w)
+		},
+		"purged": func(w *world, p *partition) *memory.Bucket {
+			plan := checked(w.admin().Purge(w.ctx, p.topic.name, admin.Purge{DryRun: true}))(w).Partitions
+			purge := admin.Purge{Confirm: true, Partitions: []admin.History{plan[0].History}}
+			checked(w.admin().Purge(w.ctx, p.topic.name, purge))(w)
+			w.awaitNoRows(p.id())
+			return laterRound(w)
+		},
+		"trimmed": func(w *world, p *partition) *memory.Bucket {
+			checked(w.awaitLeader(p).DeleteRecords(w.ctx, 1))(w)
+			defer w.awaitNoRows(p.id())
+			return w.round()
+		},
+		"deleted without trash": func(w *world, p *partition) *memory.Bucket {
+			id := p.id()
+			w.must(w.machines[0].configure(p, settings{"strandline.undo.ms": "0"}))
+			w.must(w.admin().DeleteTopic(w.ctx, p.topic.name))
+			defer w.awaitNoRows(id)
+			return w.round()
+		},
+		"discarded by a take-over": func(w *world, _ *partition) *memory.Bucket {
+			w.crashNodes(w.machines...)
+			w.sleep(lease)
+			w.uploadWithoutRows()
+			w.intercept = func(_ *machine, d *gateway.Deps) { d.TakeOver = true }
+			w.startNodes(w.machines...)
+			w.intercept = nil
+			return laterRound(w)
+		},
+	}
+}
+
+func TestLeftoverUploadsAreNoSignOfARestore(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		for name, roundOf := range leftovers() {
+			t.Run(name, func(t *testing.T) {
+				size.play(t, func(w *world) {
+					w.start()
+					kept := w.createOn("kept", nil, w.machines...)
+					configs := settings{"strandline.undo.ms": "86400000", "file.delete.delay.ms": "2000"}
+					p := w.createOn("t", configs, w.machines...)
+					w.must(w.machines[0].broker().Snapshot(w.ctx))
+					w.sleep(time.Second)
+					w.produce(p, "newest")
+					w.uploadAll(p, 1)
+					own := roundOf(w, p)
+					w.crashNodes(w.machines...)
+					w.sleep(lease)
+					w.startNodes(w.machines...)
+					w.produce(kept, "last")
+
+					copier := backup.NewCopier(w.bucket.Clone(), own.Clone(), backup.Options{})
+					_, err := copier.Round(w.ctx)
+					copier.Close()
+					w.must(err)
+					w.crashNodes(w.machines...)
+					w.bucket = memory.New()
+					(&fork{world: w}).recoverAndStart(own)
+					w.wantValues(kept, "last")
+				})
+			})
+		}
+	})
+}
