@@ -51,6 +51,10 @@ func (w *world) evictThenRollBack(configs settings, e lateEviction, late, b, c *
 	identity := late.config().DataDir + "/node-identity"
 	stamps := checked(fsys.ReadFile(late.currentDisk(), identity))(w)
 	older, start, keep := w.stores().clone(), tiers.Offset(2), "1" // which keeps the active segment
+	// After a pass of the cleaner, late would evict that one too.
+	if configs["cleanup.policy"] == "compact" {
+		w.must(b.configure(p, settings{"min.compaction.lag.ms": "3600000"}))
+	}
 	if e.emptied {
 		write("discarded")
 		roll()
