@@ -116,13 +116,7 @@ func (d InPlace) namingRenamed(err error, suffix string) error {
 	if err == nil {
 		return nil
 	}
-	var names []string
-	entries, _ := d.FS.ReadDir(d.Dir) // the status of the next start names them too
-	for _, e := range entries {
-		if e.IsDir() && strings.HasSuffix(e.Name(), suffix) {
-			names = append(names, e.Name())
-		}
-	}
+	names := d.renamed(suffix)
 	if len(names) == 0 {
 		return err
 	}
@@ -132,12 +126,20 @@ func (d InPlace) namingRenamed(err error, suffix string) error {
 
 // noteRenamed names the directories that are set aside already, because an interrupted run has not reported its own.
 func (d InPlace) noteRenamed(rep *rebuild.Report) {
-	entries, _ := d.FS.ReadDir(d.Dir) // SetAside reports a failure
+	for _, name := range d.renamed(ReplacedSuffix) {
+		rep.Note("directory %s was renamed earlier; keep it, because it may be the only copy of its records", name)
+	}
+}
+
+// renamed returns the directories whose names have all or the beginning of a suffix.
+func (d InPlace) renamed(suffix string) (names []string) {
+	entries, _ := d.FS.ReadDir(d.Dir) // the status of the next start names them too
 	for _, e := range entries {
-		if e.IsDir() && strings.Contains(e.Name(), ReplacedSuffix) {
-			rep.Note("directory %s was renamed earlier; keep it, because it may be the only copy of its records", e.Name())
+		if e.IsDir() && strings.Contains(e.Name(), suffix) {
+			names = append(names, e.Name())
 		}
 	}
+	return names
 }
 
 // checkCheckpointed rejects a closed database that still has a write-ahead log. SQLite does not report
