@@ -133,10 +133,13 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 			o.Survivor = previous.Survivor(ctx, d.KeepDatabase)
 		}
 	}
-	if d.survey != nil {
+	switch {
+	case d.survey != nil:
 		o.CheckHistory = d.survey.HistoryCheck().Run
-	} else if d.InPlace && c.Control == "" {
+	case d.InPlace && c.Control == "":
 		o.CheckHistory = recovery.NewHistoryCheck(base.FS, c.DataDir, reader).Run
+	case d.InPlace && c.DataDir != "":
+		o.CheckHistory = recovery.NewClusterHistoryCheck(base.FS, c.DataDir, reader).Run
 	}
 	switch {
 	case d.DryRun:

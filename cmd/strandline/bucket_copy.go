@@ -206,7 +206,8 @@ func (f *bucketCopyFlags) repeat(c *cobra.Command, copier *backup.Copier) error 
 }
 
 var errSourceDamaged = errors.New("the round is complete, but the source is damaged: run `strandline verify`, and " +
-	"restore lost objects with `strandline bucket copy BACKUP --repair`")
+	"restore lost objects with `strandline bucket copy BACKUP --repair`; if its nodes are stopped, as after " +
+	"a restore, run `strandline recover --backup BACKUP` before you start them")
 
 func (f *bucketCopyFlags) round(c *cobra.Command, copier *backup.Copier) error {
 	step := copier.Round

@@ -292,7 +292,7 @@ func (c *Copier) publish(ctx context.Context, a *attempt, erasures []string) (re
 	return replaced, c.lease.update(ctx, func(h *head) {
 		h.mark.Claim = a.source.head.mark.Claim
 		h.state.List, h.state.Source, h.state.At, h.state.Position = key, a.source.origin(), a.at, a.position
-		h.state.Uploaded, h.state.RolledBack = a.uploaded, nil
+		h.state.Uploads, h.state.RolledBack = a.uploads, nil
 		c.head = *h
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
@@ -32,10 +33,16 @@ type state struct {
 	Source   string           `json:"source,omitempty"`
 	At       time.Time        `json:"at,omitzero"`
 	Position rebuild.Position `json:"position,omitzero"`
-	Uploaded int64            `json:"uploaded,omitempty"` // see rebuild.Reading.LastUpload
+	Uploads  compare.Uploads  `json:"uploads,omitzero"`
 
 	// RolledBack has the locations of the sources that were refused as rolled back since that round.
 	RolledBack []string `json:"rolled_back,omitempty"`
+}
+
+// reached returns the progress of the last complete round.
+func (st state) reached() compare.Progress {
+	p := st.Position
+	return compare.Progress{Snapshots: p.Snapshots, Commits: p.Commits, Revision: int64(p.Revision), Uploads: st.Uploads}
 }
 
 // head is the claim object of any bucket.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 )
@@ -24,8 +25,11 @@ func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 			c.source, strings.Join(a.faults[:min(len(a.faults), 3)], "; "))
 	}
 	why, err := c.rollback(ctx, a)
-	if why == "" || err != nil {
+	if err != nil {
 		return err
+	}
+	if why == "" {
+		return c.checkRemembered(a)
 	}
 	// A backup that lags behind this one is no evidence against the bucket that both have copied.
 	if place := location(c.source); a.source.Backup == nil && !slices.Contains(c.head.state.RolledBack, place) {
@@ -33,6 +37,26 @@ func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 	}
 	return errors.Join(refuse(c.source, "%s, so the backup keeps its last complete round: restore from the backup, or "+
 		"copy to a new prefix", why), err)
+}
+
+// checkRemembered refuses a source whose claim no longer reaches back to the backup's last round.
+func (c *Copier) checkRemembered(a *attempt) error {
+	if c.head.judgeStarts(a.source.head.claim()) != compare.Unknown {
+		return nil
+	}
+	return refuse(c.source, "its last %d starts have all followed the backup's last complete round, and it no "+
+		"longer shows whether it was rolled back before them, so the backup keeps that round: copy to a new prefix",
+		compare.KeptStarts)
+}
+
+// judgeStarts compares the last round of the backup h with the starts that a bucket has had since.
+func (h head) judgeStarts(bucket control.ClaimRecord) compare.Order {
+	return bucket.History().Since(h.claim().History(), h.state.reached())
+}
+
+// LackedBy reports whether s is a backup, and a bucket's nodes have started without some writes of its round.
+func (s *Source) LackedBy(bucket control.ClaimRecord) bool {
+	return s.Backup != nil && s.head.judgeStarts(bucket) == compare.Diverged
 }
 
 // rollback returns the evidence that the source does not continue the backup's last round, or "".
@@ -43,11 +67,7 @@ func (c *Copier) rollback(ctx context.Context, a *attempt) (string, error) {
 		return "it is older than the backup (" + r.Why() + ")", nil
 	}
 	const continued = "it was rolled back to a state from before the backup's, and nodes have continued from there"
-	reached := compare.Progress{
-		Snapshots: st.Position.Snapshots, Commits: st.Position.Commits, Revision: int64(st.Position.Revision),
-		Uploaded: st.Uploaded,
-	}
-	if a.source.head.claim().History().StartedWithout(c.head.claim().History(), reached) {
+	if c.head.judgeStarts(a.source.head.claim()) == compare.Diverged {
 		return continued, nil
 	}
 	if a.objects.hasMetadataOf(c.committed) { // as it has once a rollback is undone

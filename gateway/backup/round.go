@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/seal"
@@ -47,7 +48,7 @@ type attempt struct {
 	gaps      bool
 	switching string // a topic whose switch to object-first has records to upload, which count as gaps
 	position  rebuild.Position
-	uploaded  int64 // see state.Uploaded
+	uploads   compare.Uploads
 	erasures  []string
 }
 
@@ -225,7 +226,7 @@ func (a *attempt) leaveOut(late []tiers.RemoteSegment) {
 
 func (a *attempt) conclude(r *rebuild.Reading, kept list) {
 	a.read, a.complete, a.position, a.erasures = true, r.Report.MetadataComplete(), r.Position(), r.Erasures()
-	a.uploaded = r.LastUpload()
+	a.uploads = r.Uploads()
 	a.faults = append(r.Report.Faults(), a.objects.faults()...)
 	a.suspect = a.objects.unreadableMetadata(&r.Report)
 	a.gaps = len(r.Report.MissingPolicies) > 0 || slices.ContainsFunc(r.Report.Partitions,

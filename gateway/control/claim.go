@@ -67,9 +67,10 @@ type ClaimOptions struct {
 	NewDatabase bool
 	// Offsets is the sum of the log ends that such a rebuild has found.
 	Offsets int64
-	// Progress is how far a rebuild has found the bucket to have come.
+	// Progress is that of the bucket from which a rebuild continues.
 	Progress compare.Progress
-	// Began is the progress with which a single node starts. A backup compares its last round with that.
+	// Began is the progress with which a single node starts, or a rebuild without the database.
+	// A backup compares its last round with that.
 	Began compare.Progress
 }
 
@@ -99,6 +100,8 @@ type Claim struct {
 	now    func() time.Time
 
 	rec ClaimRecord // immutable for a single node; each write adds PutID, At, Released and FormatLevel to a copy
+
+	replaced ClaimRecord // the one that AcquireClaim found
 
 	turn  pause.Turn // held during a write; guards the next two fields
 	etag  string     // of the latest version known to be this holder's
@@ -161,10 +164,9 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		if err != nil {
 			return nil, claimError("acquire bucket claim", b, err)
 		}
-		old.Generation = max(old.Generation, o.After)
-		c := &Claim{bucket: b, now: o.Now, rec: ClaimRecord{
-			Cluster: o.Cluster, Generation: old.Generation + 1, Node: o.Node, Instance: o.Instance, Line: old.Line,
-			LeaseMs: o.Lease.Milliseconds(), Location: o.Location, Earlier: earlier,
+		c := &Claim{bucket: b, now: o.Now, replaced: old, rec: ClaimRecord{
+			Cluster: o.Cluster, Generation: max(old.Generation, o.After) + 1, Node: o.Node, Instance: o.Instance,
+			Line: old.Line, LeaseMs: o.Lease.Milliseconds(), Location: o.Location, Earlier: earlier,
 		}}
 		if o.NewLine || old.Line == "" {
 			c.rec.Line = o.Instance

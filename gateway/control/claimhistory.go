@@ -18,6 +18,7 @@ func (r ClaimRecord) History() *compare.Claim {
 	return &compare.Claim{
 		Holder:  compare.NewHolder(r.Generation, r.Instance),
 		Earlier: compare.ParseHolders(r.Earlier), Marks: compare.ParseMarks(r.Earlier),
+		DroppedMarks: compare.HasDroppedMarks(r.Earlier),
 	}
 }
 
@@ -51,9 +52,7 @@ func (r ClaimRecord) EvidenceFor(ctx context.Context, b remote.Bucket, o ClaimOp
 	if o.NewDatabase {
 		c.Rebuilt, c.Offsets = true, o.Offsets
 	}
-	if r.Shared() { // its nodes compare their starts with that when they return
-		c.Progress = o.Progress
-	}
+	c.Progress = o.Progress
 	if !o.CopiedAt.IsZero() {
 		c.Copied = o.CopiedAt.UnixMilli()
 	}
@@ -72,6 +71,18 @@ func (r ClaimRecord) nextEarlier(ctx context.Context, b remote.Bucket, o ClaimOp
 	}
 	all := strings.Fields(text)
 	return strings.Join(all[max(0, len(all)-compare.KeptEntries):], " "), err
+}
+
+// Amend replaces what the claim has recorded about the previous holder, whose writes went on until it was fenced. The
+// caller must not have written to the journal yet, or share c with another goroutine.
+func (c *Claim) Amend(ctx context.Context, o ClaimOptions) error {
+	const op = "update bucket claim"
+	earlier, err := c.replaced.nextEarlier(ctx, c.bucket, o)
+	if err != nil {
+		return claimError(op, c.bucket, err)
+	}
+	c.rec.Earlier = earlier
+	return c.rewrite(ctx, op, false)
 }
 
 // MarkStarts adds a cluster's starts to the claim that it holds in the given generation, unless that has them.

@@ -16,6 +16,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -29,7 +30,10 @@ func (r *run) claimOptions() control.ClaimOptions {
 		Cluster: r.state.Cluster, Node: r.opts.Node, Instance: cmp.Or(r.opts.Instance, "rebuild-"+uuid.NewString()),
 		Known: r.opts.Known, NewLine: true, Now: r.opts.Now, Log: r.opts.Log, Replaces: r.opts.Replaces,
 		After: r.generation, NewDatabase: !r.opts.KeepDatabase, Offsets: r.report.SumOfLogEnds(),
-		Progress: r.reached,
+		Progress: r.resumed,
+	}
+	if o.NewDatabase { // it assigns the later offsets again, like a start from restored stores
+		o.Began = r.resumed
 	}
 	if r.opts.Backup != nil {
 		o.CopiedAt = r.opts.Backup.At
@@ -37,30 +41,29 @@ func (r *run) claimOptions() control.ClaimOptions {
 	return o
 }
 
-// classicPartitions returns those that are neither deleted nor in the write-ahead log.
-func (r *run) classicPartitions() map[tiers.PartitionID]control.Partition {
-	classic := partitionsOf(r.state)
-	for _, p := range r.wal.Partitions() {
-		delete(classic, p.ID)
-	}
-	return classic
-}
-
-// lastUpload returns the compare.Progress.Uploaded of a bucket, whatever the verdicts on its segments. The other
-// counters account for the segments that its snapshot lists, and for those that a change of their partition has
-// followed. The latter may have outlived their rows, and would then seem to be unknown to the next start.
-func lastUpload(found []*topicFinds, partitions map[tiers.PartitionID]control.Partition) (last int64) {
+// completeProgress adds the uploads to r.reached, and sets r.resumed, whatever the verdicts on the segments. count
+// has the partitions of the bucket's own metadata.
+func (r *run) completeProgress(count stale.UploadCount, found []*topicFinds) {
 	for _, t := range found {
 		for _, f := range t.segments {
-			s := &f.segment
-			p, ok := partitions[s.Partition]
-			changed := !ok || s.Gen != p.Gen || s.End <= p.LogStart || s.CopierEpoch < p.Epoch
-			if f.verified && !f.row && !changed {
-				last = max(last, s.CreatedAt.UnixMilli())
+			if f.verified { // every start with this snapshot has its rows, so their times show nothing
+				count.Add(f.segment, !f.row)
 			}
 		}
 	}
-	return last
+	r.reached.Uploads = count.Sum()
+	for _, t := range found {
+		for _, f := range t.segments {
+			if f.row || f.valid { // a lost segment keeps its offsets, and a backup can restore it
+				count.Add(f.segment, true)
+			} else if f.described != nil {
+				count.Add(*f.described, true)
+			}
+		}
+	}
+	r.resumed = r.reached
+	r.resumed.Uploads = count.Sum()
+	r.resumed.Snapshots += int64(len(r.journal.Damaged)) // each may be a later snapshot, whose loss reuses no offset
 }
 
 // History is what the read-only pass has found out about the history in the bucket.
@@ -163,10 +166,16 @@ func (r *run) restore(ctx context.Context, s control.Store, claim *control.Claim
 	if err := wal.Fence(ctx, r.bucket, claim.Check); err != nil {
 		return err
 	}
+	inspected := r.resumed
 	r.begin(r.report.Holder)
 	r.claimed, r.generation = true, claim.Generation()-1
 	if err := cmp.Or(r.read(ctx), r.refusal()); err != nil {
 		return err
+	}
+	if r.resumed != inspected {
+		if err := claim.Amend(ctx, r.claimOptions()); err != nil {
+			return err
+		}
 	}
 	r.opts.Progress.enter("writing the control database")
 	j := control.NewJournal(r.bucket, s, claim, r.opts.Log)

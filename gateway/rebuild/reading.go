@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/needed"
 	"github.com/strandline-io/strandline/gateway/internal/topicconfig"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
@@ -140,8 +141,8 @@ func (v *Reading) Position() Position {
 	return Position{r.state.Rev - control.Rev(len(r.revived)), r.state.Snapshots, r.wal.Sequence()}
 }
 
-// LastUpload returns the Unix time in milliseconds of the newest classic segment that Position does not cover, or 0.
-func (v *Reading) LastUpload() int64 { return v.run.reached.Uploaded }
+// Uploads returns how far the classic partitions had come, which Position shows only from the next snapshot on.
+func (v *Reading) Uploads() compare.Uploads { return v.run.reached.Uploads }
 
 // LackingWAL returns the keys of the WAL objects that are in use and missing.
 func (v *Reading) LackingWAL() []string { return v.run.wal.Lacking() }

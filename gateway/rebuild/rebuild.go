@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/acceptedloss"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/promotion"
+	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/gateway/internal/suspension"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -179,6 +180,7 @@ type pass struct {
 	// generation is the claim generation before this run took the claim.
 	generation int64
 	reached    compare.Progress // by the bucket, before any facts of a surviving database replace its own
+	resumed    compare.Progress // the same as a start counts it, with the rows of lost segments
 
 	survivorContinues bool                                    // see Inspection.SurvivorContinues
 	surviving         map[tiers.PartitionID]control.Partition // of Options.Survivor, once they are needed
@@ -230,7 +232,7 @@ func (r *run) read(ctx context.Context) error {
 	}
 	r.report.Cluster, r.report.Journal = r.state.Cluster, r.journal
 	r.reached = compare.Progress{Snapshots: r.state.Snapshots, Commits: r.wal.Sequence(), Revision: int64(r.state.Rev)}
-	classic := r.classicPartitions()
+	uploads := stale.NewUploadCount(r.state.Topics)
 	if err := r.keepDatabase(ctx); err != nil {
 		return err
 	}
@@ -257,11 +259,11 @@ func (r *run) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.reached.Uploaded = lastUpload(found, classic)
 	r.adoptSeals()
 	if err := r.regenerateMetadata(ctx, found); err != nil {
 		return unavailable(r.bucket, err)
 	}
+	r.completeProgress(uploads, found)
 	if r.kept == nil || r.kept.resumed {
 		r.restoreOffsets()
 	}

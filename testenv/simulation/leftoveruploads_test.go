@@ -11,7 +11,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	admin "github.com/strandline-io/strandline/gateway/admin/client"
-	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -78,6 +77,25 @@ func leftovers() map[string]func(*world, *partition) *memory.Bucket {
 			defer w.awaitNoRows(id)
 			return w.round()
 		},
+		"no longer uploaded": func(w *world, p *partition) *memory.Bucket {
+			w.must(w.machines[0].configure(p, settings{
+				"remote.storage.enable": "false", "remote.log.delete.on.disable": "true",
+			}))
+			defer w.awaitNoRows(p.id())
+			return w.round()
+		},
+		"uploaded again later": func(w *world, p *partition) *memory.Bucket {
+			m := w.machines[0]
+			w.must(m.broker().Snapshot(w.ctx))
+			w.must(m.configure(p, settings{"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"}))
+			w.awaitNoRows(p.id())
+			w.must(m.configure(p, settings{"remote.storage.enable": "true", "remote.log.copy.disable": "true"}))
+			return laterRound(w)
+		},
+		"before a restart": func(w *world, _ *partition) *memory.Bucket {
+			defer w.crashAndStart(1)
+			return laterRound(w)
+		},
 		"discarded by a take-over": func(w *world, _ *partition) *memory.Bucket {
 			w.crashNodes(w.machines...)
 			w.sleep(lease)
@@ -110,10 +128,7 @@ func TestLeftoverUploadsAreNoSignOfARestore(t *testing.T) {
 					w.startNodes(w.machines...)
 					w.produce(kept, "last")
 
-					copier := backup.NewCopier(w.bucket.Clone(), own.Clone(), backup.Options{})
-					_, err := copier.Round(w.ctx)
-					copier.Close()
-					w.must(err)
+					w.must(w.roundTo(own.Clone()))
 					w.crashNodes(w.machines...)
 					w.bucket = memory.New()
 					(&fork{world: w}).recoverAndStart(own)

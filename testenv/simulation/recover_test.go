@@ -191,6 +191,11 @@ func TestRecoverOfACluster(t *testing.T) {
 func (w *world) loseDatabase(older *memory.Bucket) {
 	w.crashNodes(w.machines...)
 	w.bucket = older
+	w.dropDatabase()
+}
+
+// dropDatabase removes the database of nodes that are down.
+func (w *world) dropDatabase() {
 	w.database.Store(model.New(model.Options{}))
 	if w.single() {
 		w.must(w.machines[0].currentDisk().Remove(w.machines[0].config().DataDir + "/" + gateway.ControlFile))

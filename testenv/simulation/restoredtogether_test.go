@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -263,14 +264,8 @@ func TestBackupKeepsItsRoundOnceRestoredStoresHaveGoneOn(t *testing.T) {
 					w.startNodes(w.machines...)
 					f.writeOwn()
 					w.must(w.machines[0].broker().Snapshot(w.ctx))
-					round := func(target *memory.Bucket) error {
-						copier := backup.NewCopier(w.bucket.Clone(), target, backup.Options{})
-						defer copier.Close()
-						_, err := copier.Round(w.ctx)
-						return err
-					}
-					w.rejected(round(f.newer), "nodes have continued from there")
-					w.must(round(f.older))
+					w.rejected(w.roundTo(f.newer), continuedRefusal)
+					w.must(w.roundTo(f.older))
 				})
 			})
 		}
@@ -301,6 +296,24 @@ func TestRebuildInPlaceReportsThatADivergenceIsUnknown(t *testing.T) {
 		for _, deps.DryRun = range []bool{true, false} {
 			w.must(containing(checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Notes, unknownDivergence))
 		}
+	})
+}
+
+func TestClusterRebuildInPlaceReportsOnTheLocalDirectory(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		f, m := w.restoreTogether(writeOthers), w.machines[0]
+		w.startNodes(w.machines...)
+		own := w.bucket
+		w.loseDatabase(own)
+		notesOn := func(b *memory.Bucket) []string {
+			deps := gateway.RebuildDeps{InPlace: true, FS: m.currentDisk(), Store: model.New(model.Options{}), Bucket: b}
+			return checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Notes
+		}
+		notes := notesOn(own)
+		w.require(containing(notes, "diverged") != nil, "the directory's own bucket has the notes %q", notes)
+		w.must(containing(notesOn(f.original.Clone()), "start its node with an empty one"))
+		w.must(f.original.Delete(w.ctx, control.ClaimKey))
+		w.must(containing(notesOn(f.original), unknownDivergence))
 	})
 }
 

@@ -72,26 +72,29 @@ func (s *State) anyRunning() bool {
 func (m *Member) recordStart(ctx context.Context) error {
 	s := m.State()
 	start := compare.Start{At: s.record.Now.UTC()}
-	if err := m.markStarts(ctx, append(slices.Clip(s.Starts), start)); err != nil { // a full bucket must stay readable
-		m.o.Log.Warn("failed to record the start in the bucket's claim; the controller retries", "err", err)
-	}
-	progress, err := stale.ProgressOf(ctx, m.o.Bucket, m.o.Store, false)
-	if err != nil {
-		return err
-	}
-	published, _, err := control.ReadOutline(ctx, m.o.Bucket)
+	unmarked := m.markStarts(ctx, append(slices.Clip(s.Starts), start))
+	progress, err := stale.PublishedProgress(ctx, m.o.Bucket, m.o.Store)
 	if err != nil {
 		return err
 	}
 	_, err = m.insist(ctx, func(s *State) error {
 		start.Progress = progress
-		start.Revision = int64(max(s.Published, published.Rev)) // the database has already skipped its epochs
+		start.Revision = max(int64(s.Published), progress.Revision)
 		if !s.Starts.Has(start) {
 			s.Starts = s.Starts.With(compare.KeptClusterStarts, start)
 		}
 		return nil
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	if unmarked == nil { // before any write, because a backup accepts a mark without progress
+		unmarked = m.markStarts(ctx, compare.Starts{start})
+	}
+	if unmarked != nil { // a full bucket must stay readable
+		m.o.Log.Warn("failed to record the start in the bucket's claim; the controller retries", "err", unmarked)
+	}
+	return nil
 }
 
 func (m *Member) markStarts(ctx context.Context, starts compare.Starts) error {
@@ -100,8 +103,8 @@ func (m *Member) markStarts(ctx context.Context, starts compare.Starts) error {
 	return control.MarkStarts(ctx, m.o.Bucket, m.State().Claim.Generation, starts)
 }
 
-// startMarker holds the state of the task that adds each start's progress to its mark. It also writes the marks that
-// recordStart could not, without which the nodes would seem to have diverged from their own backups.
+// startMarker holds the state of the task that writes the marks that recordStart could not. Without them, the nodes
+// would seem to have diverged from their own backups.
 type startMarker struct {
 	*Member
 	marked compare.Starts

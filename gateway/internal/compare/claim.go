@@ -15,6 +15,8 @@ type Claim struct {
 	Earlier []Holder
 	// Marks are the last starts, as marks.go stores them. String omits them.
 	Marks Starts
+	// DroppedMarks means that there were earlier ones.
+	DroppedMarks bool
 }
 
 // Holder is one generation of the claim, and the end of its part of the journal.
@@ -31,7 +33,7 @@ type Holder struct {
 	Rebuilt bool
 	// Offsets is the sum of the log ends that this rebuild has found. It orders two states with the same journal.
 	Offsets int64
-	// Progress is what a rebuild has found of a cluster's writes, and otherwise zero.
+	// Progress is what the next holder has found, if that is a rebuild, and otherwise zero.
 	Progress Progress
 }
 
@@ -40,11 +42,12 @@ const (
 	holderFormat   = "%d:%x:%d:%d"
 	copiedPrefix   = "copied:"
 	rebuiltPrefix  = "rebuilt:"
-	progressFormat = "progress:%d:%d:%d:%d"
+	progressPrefix = "progress:"
 )
 
 const (
-	// KeptEntries limits the earlier holders in a claim to about 2 KiB, because nodes read it constantly.
+	// KeptEntries limits the earlier holders in a claim to about 3 KiB, because nodes read it constantly. The marks
+	// add up to 6 KiB.
 	KeptEntries = 100
 	maxEntries  = 4 // of one holder
 )
@@ -69,8 +72,8 @@ func (h Holder) String() string {
 	if h.Rebuilt {
 		text += " " + rebuiltPrefix + strconv.FormatInt(h.Offsets, 10)
 	}
-	if p := h.Progress; p != (Progress{}) {
-		text += " " + fmt.Sprintf(progressFormat, p.Snapshots, p.Commits, p.Revision, p.Uploaded)
+	if h.Progress != (Progress{}) {
+		text += " " + progressPrefix + h.Progress.format()
 	}
 	return text
 }
@@ -85,14 +88,12 @@ func ParseHolders(text string) (all []Holder) {
 		copy(h.Instance[:], instance)
 		name := entry[:strings.IndexByte(entry, ':')+1]
 		number, malformed := strconv.ParseInt(entry[len(name):], 10, 64)
-		var p Progress
-		_, noProgress := fmt.Sscanf(entry, progressFormat, &p.Snapshots, &p.Commits, &p.Revision, &p.Uploaded)
 		switch {
 		case err == nil && h.String() == entry:
 			all = append(all, h)
 			last = &all[len(all)-1]
-		case noProgress == nil:
-			last.Progress = p
+		case name == progressPrefix:
+			last.Progress = parseProgress(entry[len(name):])
 		case malformed != nil:
 		case name == copiedPrefix:
 			last.Copied = number

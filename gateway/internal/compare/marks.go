@@ -4,7 +4,6 @@ package compare
 // docs/internals/format/control-objects.md has the format.
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,32 +12,39 @@ import (
 
 const (
 	marksPrefix = "starts:"
-	markFormat  = "%d/%d/%d/%d/%d"
+	// droppedMarks begins a list that has lost its oldest marks.
+	droppedMarks = "*,"
 )
+
+// burst is the longest pause between the starts of a crash loop, or of nodes that start together. It matters only once
+// a list is full, so a wrong clock alone hides no restore.
+const burst = time.Minute
 
 // ParseMarks returns the marks in the text of a claim. Progress is zero in those that lack it.
 func ParseMarks(text string) (all Starts) {
 	for entry := range strings.FieldsSeq(text) {
 		list, ok := strings.CutPrefix(entry, marksPrefix)
 		for mark := range strings.SplitSeq(list, ",") {
-			var at int64
-			var p Progress
-			fields, err := fmt.Sscanf(mark, markFormat, &at, &p.Snapshots, &p.Commits, &p.Revision, &p.Uploaded)
-			if err != nil {
-				p = Progress{}
-			}
-			if ok && fields > 0 {
-				all = append(all, Start{Progress: p, At: time.UnixMilli(at)})
+			times, progress, _ := strings.Cut(mark, "/")
+			first, span, _ := strings.Cut(times, "+")
+			if at, err := strconv.ParseInt(first, 10, 64); ok && err == nil {
+				spanMs, _ := strconv.ParseInt(span, 10, 64) // most marks have none
+				all = append(all, Start{Progress: parseProgress(progress), At: time.UnixMilli(at), spanMs: max(0, spanMs)})
 			}
 		}
 	}
 	return all
 }
 
-// Marked returns the text of a claim with the marks of starts. It is unchanged if it has them all. Only the latest
-// marks keep their Progress, because nodes read the claim constantly.
+// HasDroppedMarks reports whether the text of a claim has had older marks than those that it has now.
+func HasDroppedMarks(text string) bool { return strings.Contains(text, marksPrefix+droppedMarks) }
+
+// Marked returns the text of a claim with the marks of starts. It is unchanged if it has them all.
 func Marked(text string, starts Starts) string {
-	marks := ParseMarks(text)
+	marks, prefix := ParseMarks(text), marksPrefix
+	if HasDroppedMarks(text) {
+		prefix += droppedMarks
+	}
 	for _, s := range starts {
 		if i := marks.markOf(s); i < 0 {
 			marks = append(marks, s)
@@ -46,15 +52,23 @@ func Marked(text string, starts Starts) string {
 			marks[i].Progress = s.Progress
 		}
 	}
-	marks = marks[max(0, len(marks)-KeptStarts):]
+	for len(marks) > KeptStarts {
+		var joined bool
+		if marks, joined = marks.joinBurst(); !joined {
+			marks, prefix = marks[1:], marksPrefix+droppedMarks
+		}
+	}
 	list := make([]string, len(marks))
 	for i, s := range marks {
 		list[i] = strconv.FormatInt(s.At.UnixMilli(), 10)
-		if p := s.Progress; p != (Progress{}) && i >= len(marks)-KeptClusterStarts {
-			list[i] = fmt.Sprintf(markFormat, s.At.UnixMilli(), p.Snapshots, p.Commits, p.Revision, p.Uploaded)
+		if s.spanMs > 0 {
+			list[i] += "+" + strconv.FormatInt(s.spanMs, 10)
+		}
+		if s.Progress != (Progress{}) {
+			list[i] += "/" + s.Progress.format()
 		}
 	}
-	entries, entry := strings.Fields(text), marksPrefix+strings.Join(list, ",")
+	entries, entry := strings.Fields(text), prefix+strings.Join(list, ",")
 	if slices.Contains(entries, entry) {
 		return text
 	}
@@ -62,9 +76,36 @@ func Marked(text string, starts Starts) string {
 	return strings.Join(append(entries, entry), " ")
 }
 
-// markOf returns the index of a start among marks, or -1.
+// joinBurst joins the oldest two marks of a burst, if there are any, so that a crash loop does not displace the start
+// that followed a backup's last round. The latest marks stay as they are.
+func (all Starts) joinBurst() (_ Starts, ok bool) {
+	for i := 1; i < len(all)-KeptClusterStarts; i++ {
+		earlier, later := all[i-1], all[i]
+		first, last := min(earlier.At.UnixMilli(), later.At.UnixMilli()), max(earlier.lastMs(), later.lastMs())
+		if last-first > earlier.spanMs+later.spanMs+burst.Milliseconds() {
+			continue
+		}
+		joined := Start{Progress: earlier.Progress, At: time.UnixMilli(first), spanMs: last - first}
+		if earlier.Progress == (Progress{}) || later.lacked(earlier.Progress) { // nodes measure in any order
+			joined.Progress = later.Progress
+		}
+		return slices.Replace(all, i-1, i+1, joined), true
+	}
+	return all, false
+}
+
+// lastMs returns the Unix time in milliseconds of a mark's last start.
+func (s Start) lastMs() int64 { return s.At.UnixMilli() + s.spanMs }
+
+// lacked reports whether a mark shows that its start lacked some writes. One without progress shows nothing: its start
+// has failed before it served, or the bucket has refused the second write.
+func (s Start) lacked(p Progress) bool { return s.Progress != Progress{} && p.Exceeds(s.Progress) }
+
+// markOf returns the index of the mark that has a start, or any start of a joined mark, or else -1.
 func (all Starts) markOf(s Start) int {
-	return slices.IndexFunc(all, func(mark Start) bool { return mark.At.UnixMilli() == s.At.UnixMilli() })
+	return slices.IndexFunc(all, func(mark Start) bool {
+		return mark.At.UnixMilli() <= s.lastMs() && s.At.UnixMilli() <= mark.lastMs()
+	})
 }
 
 func (c *Claim) hasMark(s Start) bool { return c.Marks.markOf(s) >= 0 }
@@ -80,10 +121,15 @@ func (all Starts) unmarkedIn(c *Claim) (later Starts) {
 	return later
 }
 
-// StartedWithout reports whether the bucket of c has had a start without some writes of an earlier copy, which has
-// come as far as reached.
-func (c *Claim) StartedWithout(copied *Claim, reached Progress) bool {
-	return slices.ContainsFunc(c.Marks.unmarkedIn(copied), func(s Start) bool {
-		return s.Progress != Progress{} && reached.Exceeds(s.Progress)
-	})
+// Since compares the bucket of c with an earlier copy, which has come as far as reached. It returns Diverged if a start
+// has lacked some of the copy's writes, and Unknown if c may have forgotten the start that followed the copy.
+func (c *Claim) Since(copied *Claim, reached Progress) Order {
+	later := c.Marks.unmarkedIn(copied)
+	switch {
+	case slices.ContainsFunc(later, func(s Start) bool { return s.lacked(reached) }):
+		return Diverged
+	case c.DroppedMarks && len(later) == len(c.Marks):
+		return Unknown
+	}
+	return Same
 }

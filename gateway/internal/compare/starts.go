@@ -6,23 +6,51 @@ package compare
 // further, is from another history.
 
 import (
+	"fmt"
 	"slices"
 	"time"
 )
 
 // Progress is how far the writes of a history have come.
 type Progress struct {
-	Snapshots int64 `json:"snapshots"` // of the metadata
-	Commits   int64 `json:"commits"`   // the entries of the write-ahead log
-	Revision  int64 `json:"revision"`  // of the topics
-	Uploaded  int64 `json:"uploaded"`  // the Unix time in milliseconds of the newest segment
+	Snapshots int64   `json:"snapshots"` // of the metadata
+	Commits   int64   `json:"commits"`   // the entries of the write-ahead log
+	Revision  int64   `json:"revision"`  // of the topics
+	Uploads   Uploads `json:"uploads,omitzero"`
+}
+
+// Uploads describes the current leaders' uploads in the classic partitions, whose writes move no other counter until
+// the next snapshot. Offsets and Newest each cover the other's blind spot: an unfinished or damaged segment can cancel
+// out another partition's offsets, and a wrong clock can date a segment in the future.
+type Uploads struct {
+	Epochs  int64 `json:"epochs"`  // the leader epochs that have begun
+	Offsets int64 `json:"offsets"` // from each log start to the end of those uploads
+	Newest  int64 `json:"newest"`  // the Unix time in milliseconds of the last one
 }
 
 // Exceeds reports whether a copy at p has writes that a start lacked.
 func (p Progress) Exceeds(start Progress) bool {
-	// A start with a higher revision may have deleted the copy's newest segment.
-	uploads := p.Revision == start.Revision && p.Uploaded > start.Uploaded
+	sameLeaders := p.Revision == start.Revision && p.Uploads.Epochs == start.Uploads.Epochs
+	uploads := sameLeaders && (p.Uploads.Offsets > start.Uploads.Offsets || p.Uploads.Newest > start.Uploads.Newest)
 	return p.Snapshots > start.Snapshots || p.Commits > start.Commits || p.Revision > start.Revision || uploads
+}
+
+// progressFormat is that of a Progress in a claim.
+const progressFormat = "%d/%d/%d/%d/%d/%d"
+
+func (p Progress) format() string {
+	u := p.Uploads
+	return fmt.Sprintf(progressFormat, p.Snapshots, p.Commits, p.Revision, u.Epochs, u.Offsets, u.Newest)
+}
+
+// parseProgress is the reverse of Progress.format. It returns zero for any other text.
+func parseProgress(text string) (p Progress) {
+	u := &p.Uploads
+	_, err := fmt.Sscanf(text, progressFormat, &p.Snapshots, &p.Commits, &p.Revision, &u.Epochs, &u.Offsets, &u.Newest)
+	if err != nil {
+		return Progress{}
+	}
+	return p
 }
 
 // Start is the Progress with which a single node, or the first node of a cluster, has started.
@@ -30,6 +58,8 @@ type Start struct {
 	Progress
 	Holder string    `json:"holder,omitempty"` // the claim of a single node, as in Holder.String
 	At     time.Time `json:"at,omitzero"`      // names a mark, and the start of a cluster
+
+	spanMs int64 // in a mark that stands for several starts, from At to the last one
 }
 
 // Starts are in order, the oldest first.
@@ -59,8 +89,11 @@ func (all Starts) Miss(seen Starts) bool {
 	if len(all) == 0 || len(seen) == 0 {
 		return false
 	}
-	last := seen[len(seen)-1]
-	return all[0].At.Before(last.At) && !all.Has(last)
+	oldest, last := all[0].At, seen[len(seen)-1]
+	if len(all) >= KeptClusterStarts { // of the nodes that started with the oldest, it may have dropped a later one
+		oldest = oldest.Add(burst)
+	}
+	return oldest.Before(last.At) && !all.Has(last)
 }
 
 // History is what a data directory or a cluster's database remembers. It is zero for one that has never run, or only
@@ -84,11 +117,18 @@ func (h History) Against(bucket *Claim, now Progress) Order {
 	if h.Claim.HasLeft(bucket) || beyond && now.Exceeds(start.Progress) {
 		return Diverged
 	}
-	_, theirs := h.Claim.lastCommon(bucket)
+	own, theirs := h.Claim.lastCommon(bucket)
 	if len(theirs) == 0 {
 		return Unknown
 	}
-	if len(theirs) > 1 { // the writes of a later holder make h a late replica
+	found, replaced := now, len(theirs) > 1
+	if replaced && theirs[0].Progress != (Progress{}) { // what followed their rebuild makes h a late replica
+		found = theirs[0].Progress
+	}
+	if own.Rebuilt && (Start{Progress: own.Progress}).lacked(found) { // that rebuild has acted as a start
+		return Diverged
+	}
+	if replaced {
 		now = theirs[0].Progress
 	}
 	unknown := h.Starts.unmarkedIn(bucket)

@@ -38,21 +38,24 @@ func startsAt(p Progress, ms ...int64) (all Starts) {
 }
 
 func TestClusterDivergesFromWritesThatItsStartLacked(t *testing.T) {
-	began := Progress{Snapshots: 5, Commits: 7, Revision: 9, Uploaded: 100}
+	began := Progress{Snapshots: 5, Commits: 7, Revision: 9, Uploads: Uploads{4, 100, 50}}
 	own := History{claim("1a"), append(startsAt(Progress{}, 1), startsAt(began, 2)...)}
 	for name, c := range map[string]struct {
 		marks []int64
 		now   Progress
 		want  Order
 	}{
-		"the state of the start":     {[]int64{1}, began, Same},
-		"its own later writes":       {[]int64{1, 2}, Progress{9, 9, 10, 200}, Same},
-		"a later snapshot":           {[]int64{1}, Progress{6, 7, 9, 0}, Diverged},
-		"a later commit":             {[]int64{1}, Progress{5, 8, 9, 0}, Diverged},
-		"a later change":             {[]int64{1}, Progress{5, 7, 10, 0}, Diverged},
-		"a later upload":             {[]int64{1}, Progress{5, 7, 9, 101}, Diverged},
-		"a topic that was deleted":   {[]int64{1}, Progress{5, 7, 8, 101}, Same},
-		"a history that has gone on": {[]int64{1, 3}, Progress{5, 8, 9, 0}, Diverged},
+		"the state of the start":                 {[]int64{1}, began, Same},
+		"its own later writes":                   {[]int64{1, 2}, Progress{9, 9, 10, Uploads{4, 200, 50}}, Same},
+		"a later snapshot":                       {[]int64{1}, Progress{6, 7, 9, Uploads{}}, Diverged},
+		"a later commit":                         {[]int64{1}, Progress{5, 8, 9, Uploads{}}, Diverged},
+		"a later change":                         {[]int64{1}, Progress{5, 7, 10, Uploads{}}, Diverged},
+		"a later upload":                         {[]int64{1}, Progress{5, 7, 9, Uploads{4, 101, 50}}, Diverged},
+		"a later upload, with a failed snapshot": {[]int64{1}, Progress{4, 7, 9, Uploads{4, 101, 50}}, Diverged},
+		"a newer segment":                        {[]int64{1}, Progress{5, 7, 9, Uploads{4, 90, 51}}, Diverged},
+		"the uploads of earlier leaders":         {[]int64{1}, Progress{4, 7, 9, Uploads{3, 101, 50}}, Same},
+		"a topic that was deleted":               {[]int64{1}, Progress{5, 7, 8, Uploads{4, 101, 50}}, Same},
+		"a history that has gone on":             {[]int64{1, 3}, Progress{5, 8, 9, Uploads{}}, Diverged},
 	} {
 		live := claim("1a")
 		live.Marks = startsAt(Progress{}, c.marks...)
@@ -62,7 +65,7 @@ func TestClusterDivergesFromWritesThatItsStartLacked(t *testing.T) {
 		live.Progress = c.now
 		rebuilt := ParseClaim(live.String() + " " + claim("2b").String())
 		rebuilt.Marks = live.Marks
-		if got := own.Against(rebuilt, Progress{99, 99, 99, 999}); got != c.want {
+		if got := own.Against(rebuilt, Progress{99, 99, 99, Uploads{99, 999, 50}}); got != c.want {
 			t.Errorf("%s, after a rebuild: got %v", name, got)
 		}
 	}
@@ -99,15 +102,11 @@ func TestHistoryIsUnknownWithoutCommonEvidence(t *testing.T) {
 	}
 }
 
-func between(from, end int64) (all []int64) {
-	for ; from < end; from++ {
-		all = append(all, from)
-	}
-	return all
-}
+// apart is a pause, in milliseconds, that ends a burst.
+const apart = 60_001
 
 func FuzzMarks(f *testing.F) {
-	f.Add("1:aaaaaaaa:0:0 starts:5,6/1/2/3/4,7/1,x rebuilt:3")
+	f.Add("1:aaaaaaaa:0:0 starts:*,5,6+2/1/2/3/4/5/6,7/1,x rebuilt:3")
 	f.Fuzz(func(t *testing.T, text string) {
 		start := startsAt(Progress{Commits: 1}, 1<<50)
 		once := Marked(text, start)
@@ -121,16 +120,56 @@ func TestClaimKeepsItsHoldersAndItsLastMarks(t *testing.T) {
 	holders := claim("1a 2b").String()
 	text, kept := holders, Starts{}
 	for at := range int64(300) {
-		kept = kept.With(KeptClusterStarts, startsAt(Progress{Commits: at % 2}, at/2)...)
+		kept = kept.With(KeptClusterStarts, startsAt(Progress{Commits: at % 2}, at/2*apart)...)
 		text = Marked(text, kept)
 	}
 	marks := ParseMarks(text)
-	want := append(startsAt(Progress{}, between(50, 130)...), startsAt(Progress{Commits: 1}, between(130, 150)...)...)
+	var want Starts
+	for i := range int64(KeptStarts) {
+		want = append(want, startsAt(Progress{Commits: 1}, (50+i)*apart)...)
+	}
 	if len(kept) != KeptClusterStarts || !slices.Equal(marks, want) {
 		t.Errorf("got %d starts, and the marks %v", len(kept), marks)
 	}
-	if got := ParseClaim(text).String(); got != holders || Marked(text, kept[:1]) != text {
+	if got := ParseClaim(text).String(); got != holders || !HasDroppedMarks(text) || Marked(text, kept[:1]) != text {
 		t.Errorf("got the holders %q in %q", got, text)
+	}
+}
+
+func TestCrashLoopDisplacesNoEarlierMark(t *testing.T) {
+	marked := func(text string) *Claim { return &Claim{Marks: ParseMarks(text), DroppedMarks: HasDroppedMarks(text)} }
+	text := Marked("", startsAt(Progress{Commits: 1}, 0))
+	before := marked(text)
+	// The first node of the burst has no progress, and the second has measured it late.
+	all := slices.Concat(startsAt(Progress{}, apart+1), startsAt(Progress{Commits: 6}, apart+2),
+		startsAt(Progress{Commits: 5}, apart))
+	for i := range int64(5 * KeptStarts) {
+		all = append(all, startsAt(Progress{Commits: 9}, 2*apart+2000*i)...)
+	}
+	for _, s := range all {
+		text = Marked(text, Starts{s})
+	}
+	now := marked(text)
+	for commits, want := range map[int64]Order{5: Same, 6: Diverged} {
+		if got := now.Since(before, Progress{Commits: commits}); got != want {
+			t.Errorf("a copy with %d commits: got %v", commits, got)
+		}
+	}
+	if got := now.Since(&Claim{Marks: all[:2]}, Progress{Commits: 6}); got != Same {
+		t.Errorf("a copy from the middle of the burst: got %v", got)
+	}
+	if i := slices.IndexFunc(all, func(s Start) bool { return !now.hasMark(s) }); i >= 0 || len(now.Marks) != KeptStarts {
+		t.Errorf("%d marks lack start %d", len(now.Marks), i)
+	}
+}
+
+func TestFullListMissesNoStartOfItsOldestBurst(t *testing.T) {
+	var all Starts
+	for i := range int64(KeptClusterStarts) {
+		all = append(all, startsAt(Progress{}, i*apart*2)...)
+	}
+	if all.Miss(startsAt(Progress{}, 5)) || !all.Miss(startsAt(Progress{}, apart)) {
+		t.Error("only the start after the burst is missing")
 	}
 }
 

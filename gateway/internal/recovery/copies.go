@@ -41,6 +41,13 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 	if restarted {
 		evidence[0].Claim, evidence[1].Claim = nil, nil
 	}
+	if other.LackedBy(bucket.claim) {
+		return compare.Result{
+			Order:  compare.Diverged, // whichever has come further since
+			First:  []string{"its nodes have started or been rebuilt without the backup's last writes"},
+			Second: []string{"it lacks whatever they have written since"},
+		}, nil
+	}
 	// Between two snapshots only the uploads differ, and a bucket that has lost snapshots only seems older.
 	age := compare.Stores(evidence[0], evidence[1])
 	if restarted && age.Order != compare.Newer {

@@ -35,7 +35,7 @@ func (b surveyed) history(ctx context.Context) (claim *compare.Claim, err error)
 	return claim, unreachable(b.url, err)
 }
 
-// inspectHistory records the result of findDiverged. Only a rebuild finds the newest segment of the copy.
+// inspectHistory records the result of findDiverged.
 func (s *Survey) inspectHistory(ctx context.Context, b *surveyed) error {
 	claim, err := b.history(ctx)
 	if err != nil {
@@ -46,6 +46,21 @@ func (s *Survey) inspectHistory(ctx context.Context, b *surveyed) error {
 		return unreachable(b.url, err)
 	}
 	progress := compare.Progress{Snapshots: b.outline.Snapshots, Commits: commits, Revision: int64(b.outline.Rev)}
+	b.leftBy, b.unplaced = s.findDiverged(*b, claim, progress)
+	if b.leftBy != "" || b.Backup != nil { // the rebuild from a backup counts its uploads
+		return nil
+	}
+	// That count reads every segment's metadata, so it is made only if it can change the result.
+	progress.Uploads = stale.NewUploadCount(b.outline.Topics).Sum()
+	progress.Uploads.Offsets = math.MaxInt64
+	if store, _ := s.findDiverged(*b, claim, progress); store == "" || progress.Uploads.Epochs == 0 {
+		return nil
+	}
+	found, err := rebuild.Read(ctx, b, rebuild.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	progress.Uploads = found.Uploads()
 	b.leftBy, b.unplaced = s.findDiverged(*b, claim, progress)
 	return nil
 }
@@ -152,6 +167,24 @@ func NewHistoryCheck(files fsys.FS, dir string, source remote.Bucket) HistoryChe
 			found.Note(fmt.Sprintf(unplacedNote, source))
 		}
 		return err
+	}}
+}
+
+// NewClusterHistoryCheck returns the check of a cluster's rebuild in place. It only adds notes, because dir is at most
+// one of the cluster's directories, and each node checks its own when it starts.
+func NewClusterHistoryCheck(files fsys.FS, dir string, source remote.Bucket) HistoryCheck {
+	return HistoryCheck{keepsLogs: true, refusal: func(found rebuild.History) error {
+		own, err := ReadHistory(files, dir)
+		switch order := own.Against(found.Claim, found.Progress); {
+		case err != nil:
+			found.Note(fmt.Sprintf("it is unknown whether %s has diverged from %s: %v", dir, source, err))
+		case order == compare.Unknown:
+			found.Note(fmt.Sprintf(unplacedNote, source))
+		case order == compare.Diverged:
+			found.Note(fmt.Sprintf("the data directory %s has diverged from %s, so the two may have different records at "+
+				"the same offsets: move it away, and start its node with an empty one", dir, source))
+		}
+		return nil
 	}}
 }
 
