@@ -136,6 +136,9 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	switch {
 	case d.survey != nil:
 		o.CheckHistory = d.survey.HistoryCheck().Run
+		if d.KeepDatabase {
+			o.Remembered = d.survey.RememberedClaim()
+		}
 	case d.InPlace && c.Control == "":
 		o.CheckHistory = recovery.NewHistoryCheck(base.FS, c.DataDir, reader).Run
 	case d.InPlace && c.DataDir != "":

@@ -26,17 +26,20 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	o := control.ClaimOptions{
 		Cluster: n.cluster, Node: tiers.NodeID(n.c.NodeID), Instance: uuid.NewString(), Now: n.d.Now, Log: n.d.Log.Named("claim"),
 	}
+	var began compare.Progress
 	if n.d.Store == nil { // the control database is local, so this directory must be the bucket's last user
 		held, err := n.readClaim(ctx)
 		if err == nil {
 			err = n.recordStart(ctx, held, &o)
 		}
 		if err == nil {
-			o.Began, err = stale.ProgressOf(ctx, n.bucket, n.store, held.Released && !n.d.TakeOver)
+			began, err = stale.ProgressOf(ctx, n.bucket, n.store, held.Released && !n.d.TakeOver)
 		}
 		if err != nil {
 			return err
 		}
+		own, _ := recovery.ReadHistory(n.d.FS, n.c.DataDir) // a corrupt file remembers as little as a missing one
+		o.Began, o.Remembered = &began, own.Claim
 	}
 	if n.d.Store == nil {
 		var err error
@@ -62,7 +65,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	n.onStop("release the bucket claim", n.releaseClaim)
 	n.startHeartbeat(ctx)
 	if n.d.Store == nil {
-		start := compare.Start{Progress: o.Began, Holder: claim.History().Holder.String()}
+		start := compare.Start{Progress: began, Holder: claim.History().Holder.String()}
 		if err := recovery.WriteHistory(n.d.FS, n.c.DataDir, claim.History(), start); err != nil {
 			return err
 		}

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // checkNewer applies BACKUP-3 to a settled attempt.
@@ -39,14 +41,36 @@ func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 		"copy to a new prefix", why), err)
 }
 
-// checkRemembered refuses a source whose claim no longer reaches back to the backup's last round.
+// checkRemembered keeps the last round if the source's claim cannot show a rollback, and the source lacks some of that
+// round's newest records. Nothing tells their removal from a loss then.
 func (c *Copier) checkRemembered(a *attempt) error {
-	if c.head.judgeStarts(a.source.head.claim()) != compare.Unknown {
+	claim := a.source.head.claim()
+	if len(a.lost) > 0 && claim.History().IsStarting(c.head.claim().History()) {
+		return fmt.Errorf("%s lacks %s, and its nodes have not finished their start, so the backup keeps its last "+
+			"complete round: repeat the round once they run", c.source, a.lost[0])
+	}
+	if c.head.judgeStarts(claim) != compare.Unknown || a.hasNewestRecordsOf(c.committed) {
 		return nil
 	}
-	return refuse(c.source, "its last %d starts have all followed the backup's last complete round, and it no "+
-		"longer shows whether it was rolled back before them, so the backup keeps that round: copy to a new prefix",
-		compare.KeptStarts)
+	return refuse(c.source, "its claim has lost the start that followed the backup's last complete round, and it no "+
+		"longer shows whether it was rolled back since, so the backup keeps that round: copy to a new prefix")
+}
+
+// hasNewestRecordsOf reports whether the source still has the WAL objects of a round, and the last segment of each
+// partition. Their keys are random, so no other history has them.
+func (a *attempt) hasNewestRecordsOf(round list) bool {
+	newest, segments := slices.Clone(round.under(walDataPrefix)), round.under(remote.TopicsPrefix)
+	for i, e := range segments { // keys sort by partition, and then by base offset
+		if i+1 == len(segments) || path.Dir(segments[i+1].Key) != path.Dir(e.Key) {
+			newest = append(newest, e)
+		}
+	}
+	lost := slices.Sorted(slices.Values(a.lost))
+	return !slices.ContainsFunc(newest, func(want *entry) bool {
+		_, onlyInBackup := slices.BinarySearch(lost, want.Key)
+		e := a.objects.find(want.Key)
+		return e == nil || e.Spare || onlyInBackup
+	})
 }
 
 // judgeStarts compares the last round of the backup h with the starts that a bucket has had since.
@@ -54,9 +78,13 @@ func (h head) judgeStarts(bucket control.ClaimRecord) compare.Order {
 	return bucket.History().Since(h.claim().History(), h.state.reached())
 }
 
-// LackedBy reports whether s is a backup, and a bucket's nodes have started without some writes of its round.
-func (s *Source) LackedBy(bucket control.ClaimRecord) bool {
-	return s.Backup != nil && s.head.judgeStarts(bucket) == compare.Diverged
+// JudgeStarts returns Diverged if a bucket's nodes have started without some writes of the backup s, and Unknown if the
+// bucket's claim cannot show that. Otherwise, and if s is no backup, it returns Same.
+func (s *Source) JudgeStarts(bucket control.ClaimRecord) compare.Order {
+	if s.Backup == nil {
+		return compare.Same
+	}
+	return s.head.judgeStarts(bucket)
 }
 
 // rollback returns the evidence that the source does not continue the backup's last round, or "".

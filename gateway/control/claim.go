@@ -69,9 +69,12 @@ type ClaimOptions struct {
 	Offsets int64
 	// Progress is that of the bucket from which a rebuild continues.
 	Progress compare.Progress
-	// Began is the progress with which a single node starts, or a rebuild without the database.
+	// Began, if set, is the progress with which a single node starts, or a rebuild without the database.
 	// A backup compares its last round with that.
-	Began compare.Progress
+	Began *compare.Progress
+	// Remembered, if set, is the claim as the continuing database has last seen it. Its marks replace those of a
+	// claim that is lost.
+	Remembered *compare.Claim
 }
 
 // ClaimRecord is the content of the claim object.

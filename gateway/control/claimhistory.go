@@ -60,14 +60,16 @@ func (r ClaimRecord) EvidenceFor(ctx context.Context, b remote.Bucket, o ClaimOp
 }
 
 // nextEarlier returns the Earlier of the claim with which o replaces r in b.
-func (r ClaimRecord) nextEarlier(ctx context.Context, b remote.Bucket, o ClaimOptions) (string, error) {
-	if r.Instance == "" {
-		return "", nil
+func (r ClaimRecord) nextEarlier(ctx context.Context, b remote.Bucket, o ClaimOptions) (text string, err error) {
+	if r.Instance != "" {
+		var c *compare.Claim
+		c, err = r.EvidenceFor(ctx, b, o)
+		text = r.Earlier + " " + c.Holder.String()
+	} else if was := o.Remembered; was != nil && was.Generation >= r.Generation { // or it lacks a later holder's mark
+		text = compare.Marked("", was.Marks)
 	}
-	c, err := r.EvidenceFor(ctx, b, o)
-	text := r.Earlier + " " + c.Holder.String()
-	if o.Began != (compare.Progress{}) {
-		text = compare.Marked(text, compare.Starts{{Progress: o.Began, At: o.Now()}})
+	if o.Began != nil {
+		text = compare.Marked(text, compare.Starts{{Progress: *o.Began, At: o.Now()}})
 	}
 	all := strings.Fields(text)
 	return strings.Join(all[max(0, len(all)-compare.KeptEntries):], " "), err

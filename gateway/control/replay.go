@@ -25,6 +25,7 @@ type JournalReport struct {
 
 	Newest  int64           `json:"-"` // newest generation of any snapshot or change, 0 if there is none
 	Deleted []tiers.TopicID `json:"-"` // topics whose deletion is among the changes
+	Skipped int64           `json:"-"` // corrupt snapshots that follow the one that was used
 
 	// SnapshotEpochs has the leader epochs of the snapshot. Changes can raise them, but add no segments.
 	SnapshotEpochs map[tiers.PartitionID]tiers.LeaderEpoch `json:"-"`
@@ -103,6 +104,7 @@ func readNewest(
 			return st, n, nil
 		}
 		rep.Damaged = append(rep.Damaged, fmt.Sprintf("%s: %v", n.key(), corrupt))
+		rep.Skipped++
 	}
 	return State{}, snapshotName{}, nil
 }

@@ -30,10 +30,7 @@ func (r *run) claimOptions() control.ClaimOptions {
 		Cluster: r.state.Cluster, Node: r.opts.Node, Instance: cmp.Or(r.opts.Instance, "rebuild-"+uuid.NewString()),
 		Known: r.opts.Known, NewLine: true, Now: r.opts.Now, Log: r.opts.Log, Replaces: r.opts.Replaces,
 		After: r.generation, NewDatabase: !r.opts.KeepDatabase, Offsets: r.report.SumOfLogEnds(),
-		Progress: r.resumed,
-	}
-	if o.NewDatabase { // it assigns the later offsets again, like a start from restored stores
-		o.Began = r.resumed
+		Progress: r.resumed, Began: r.start, Remembered: r.opts.Remembered,
 	}
 	if r.opts.Backup != nil {
 		o.CopiedAt = r.opts.Backup.At
@@ -41,8 +38,8 @@ func (r *run) claimOptions() control.ClaimOptions {
 	return o
 }
 
-// completeProgress adds the uploads to r.reached, and sets r.resumed, whatever the verdicts on the segments. count
-// has the partitions of the bucket's own metadata.
+// completeProgress adds the uploads to r.reached, and sets r.resumed and r.start, whatever the verdicts on the
+// segments. count has the partitions of the bucket's own metadata.
 func (r *run) completeProgress(count stale.UploadCount, found []*topicFinds) {
 	for _, t := range found {
 		for _, f := range t.segments {
@@ -52,18 +49,39 @@ func (r *run) completeProgress(count stale.UploadCount, found []*topicFinds) {
 		}
 	}
 	r.reached.Uploads = count.Sum()
+	r.resumed = r.reached
+	r.resumed.Uploads = addAssigned(count, found)
+	r.resumed.Snapshots += r.journal.Skipped // their loss reuses no offset
+
+	// The nodes assign the later offsets again, and their first start follows the rebuild's own changes.
+	switch {
+	case !r.opts.KeepDatabase:
+		r.start = new(r.resumed)
+	case r.kept != nil && !r.kept.resumed: // or else the first attempt has left the mark
+		database := r.opts.Survivor.State
+		count = stale.NewUploadCount(database.Topics)
+		for _, row := range database.Segments {
+			count.Add(row, true)
+		}
+		r.start = &compare.Progress{
+			Snapshots: database.Snapshots, Commits: r.wal.Sequence(), Revision: int64(database.Rev),
+			Uploads: addAssigned(count, found),
+		}
+	}
+}
+
+// addAssigned counts every segment that was found. A lost one keeps its offsets, and a backup can restore it.
+func addAssigned(count stale.UploadCount, found []*topicFinds) compare.Uploads {
 	for _, t := range found {
 		for _, f := range t.segments {
-			if f.row || f.valid { // a lost segment keeps its offsets, and a backup can restore it
+			if f.row || f.valid {
 				count.Add(f.segment, true)
 			} else if f.described != nil {
 				count.Add(*f.described, true)
 			}
 		}
 	}
-	r.resumed = r.reached
-	r.resumed.Uploads = count.Sum()
-	r.resumed.Snapshots += int64(len(r.journal.Damaged)) // each may be a later snapshot, whose loss reuses no offset
+	return count.Sum()
 }
 
 // History is what the read-only pass has found out about the history in the bucket.

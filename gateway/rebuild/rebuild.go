@@ -77,6 +77,8 @@ type Options struct {
 	// CheckHistory, if set, reviews the bucket's claim and the read-only pass. It can refuse a history from which those
 	// logs have diverged, or return the ones that the caller sets aside.
 	CheckHistory func(context.Context, History) ([]tiers.PartitionID, error)
+	// Remembered is as in control.ClaimOptions.
+	Remembered *compare.Claim
 	// RolledBack, if set, is why the bucket is older than the control database that InPlace replaces.
 	RolledBack string
 	// PreviousSnapshots is the number of snapshots that this database has written, if RolledBack is set.
@@ -179,8 +181,9 @@ type pass struct {
 	walDamaged bool
 	// generation is the claim generation before this run took the claim.
 	generation int64
-	reached    compare.Progress // by the bucket, before any facts of a surviving database replace its own
-	resumed    compare.Progress // the same as a start counts it, with the rows of lost segments
+	reached    compare.Progress  // by the bucket, before any facts of a surviving database replace its own
+	resumed    compare.Progress  // the same as a start counts it, with the rows of lost segments
+	start      *compare.Progress // for the mark in the claim; nil if it needs none
 
 	survivorContinues bool                                    // see Inspection.SurvivorContinues
 	surviving         map[tiers.PartitionID]control.Partition // of Options.Survivor, once they are needed

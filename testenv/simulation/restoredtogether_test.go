@@ -13,7 +13,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -210,21 +209,6 @@ func TestRestoredClusterDivergesFromAnOriginalThatKeptRunning(t *testing.T) {
 	})
 }
 
-func TestClusterMarksItsStartOnceTheBucketAllowsIt(t *testing.T) {
-	cluster.play(t, func(w *world) {
-		f := w.restoreTogether(writeOthers)
-		refused := w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Sticky: true})
-		w.startNodes(w.machines...)
-		w.require(refused() > 0, "no node has tried to mark the claim")
-		w.bucket.Clear()
-		f.writeOwn()
-		own := w.firstRound(w.machines[0])
-		w.loseDatabase(memory.New())
-		f.recoverAndStart(own)
-		f.wantBoth("first", "evicted", "last")
-	})
-}
-
 func TestBackupThatOverlapsAStartContinuesItsHistory(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()
@@ -306,14 +290,21 @@ func TestClusterRebuildInPlaceReportsOnTheLocalDirectory(t *testing.T) {
 		own := w.bucket
 		w.loseDatabase(own)
 		notesOn := func(b *memory.Bucket) []string {
-			deps := gateway.RebuildDeps{InPlace: true, FS: m.currentDisk(), Store: model.New(model.Options{}), Bucket: b}
+			w.dropDatabase()
+			deps := gateway.RebuildDeps{InPlace: true, FS: m.currentDisk(), Store: w.database.Load(), Bucket: b}
 			return checked(gateway.Rebuild(w.ctx, m.config(), deps))(w).Notes
 		}
 		notes := notesOn(own)
 		w.require(containing(notes, "diverged") != nil, "the directory's own bucket has the notes %q", notes)
-		w.must(containing(notesOn(f.original.Clone()), "start its node with an empty one"))
-		w.must(f.original.Delete(w.ctx, control.ClaimKey))
-		w.must(containing(notesOn(f.original), unknownDivergence))
+		unclaimed := f.original.Clone()
+		w.must(unclaimed.Delete(w.ctx, control.ClaimKey))
+		w.must(containing(notesOn(unclaimed), unknownDivergence))
+
+		w.must(containing(notesOn(f.original), "start its node with an empty one"))
+		w.bucket = f.original
+		w.wipeNodes(w.machines...)
+		f.recoverAndStart(nil)
+		f.wantBoth("first", "other", "another")
 	})
 }
 

@@ -19,9 +19,11 @@ import (
 )
 
 const (
-	continuedRefusal = "nodes have continued from there"
-	twoHistories     = "may each have changes that the other lacks"
-	keptMarks        = 100
+	continuedRefusal    = "nodes have continued from there"
+	twoHistories        = "may each have changes that the other lacks"
+	unknownRollback     = "no longer shows whether it was rolled back"
+	unknownRollbackNote = "unknown whether the bucket was rolled back"
+	keptMarks           = 100
 )
 
 var markWithProgress = regexp.MustCompile(`,\d+(/\d+)+$`)
@@ -179,6 +181,39 @@ func TestRebuildOfADamagedBucketContinuesItsBackup(t *testing.T) {
 	}
 }
 
+// Only a corrupt snapshot can be the one that the backup has.
+func TestDamagedChangeHidesNoLostSnapshot(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f := w.restoreTogether(func(f *fork, saved *stores) {
+			for _, ms := range []string{"-1", "999999999"} {
+				f.must(f.machines[0].configure(f.classic, settings{"retention.ms": ms}))
+			}
+			*saved = f.stores().clone()
+			f.must(f.machines[0].broker().Snapshot(f.ctx))
+		})
+		w.must(w.bucket.FlipBit(w.bucket.Keys(fmt.Sprintf("cluster/change/%020d", 3))[0], 40)) // the last but one
+		w.dropDatabase()
+		f.recoverAndStart(nil)
+		w.rejected(w.roundTo(f.newer), continuedRefusal)
+	})
+}
+
+// This is the advice of a round that has found its source damaged.
+func TestRecoverBeforeTheRestoredStartKeepsTheBackupsRecords(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOtherClassic)
+			copier := backup.NewCopier(w.bucket.Clone(), f.newer, backup.Options{})
+			w.require(len(checked(copier.Round(w.ctx))(w).Lost) > 0, "the round has found no damage")
+			copier.Close()
+			f.recoverAndStart(f.newer)
+			w.produce(f.classic, "own")
+			w.wantValues(f.classic, "first", "other", "own")
+		})
+	})
+}
+
 // The backup is ahead in every counter, but only the bucket has the restored cluster's record.
 func TestRecoverPrefersNoLongerHistory(t *testing.T) {
 	cluster.play(t, func(w *world) {
@@ -223,17 +258,46 @@ func TestRebuildContinuesARoundThatFollowedItsFirstPass(t *testing.T) {
 	})
 }
 
+// crashLoop fills the claim with marks. Nodes that start together each leave one.
+func (w *world) crashLoop() { w.crashAndStart(keptMarks/len(w.machines) + 5) }
+
 func TestBackupNoticesARestoreBeforeACrashLoop(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()
 		size.play(t, func(w *world) {
 			f := w.restoreTogether(writeOtherClassic)
-			w.sleep(time.Minute) // a restore takes longer than a turn of the loop
+			w.sleep(time.Minute)
 			w.startNodes(w.machines...)
 			f.writeOwn()
-			w.crashAndStart(keptMarks/len(w.machines) + 5) // nodes that start together each leave a mark
+			w.crashLoop()
 			w.rejected(w.roundTo(f.newer), continuedRefusal)
 			w.must(w.roundTo(f.older))
+		})
+	})
+}
+
+// Both backups end inside a joined mark, so only their records tell them apart.
+func TestBackupNoticesARestoreWithinACrashLoop(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			var commit *memory.Bucket
+			f := w.restoreTogether(func(f *fork, saved *stores) {
+				f.produce(f.wal, "other")
+				commit = f.round()
+				f.rollBackAllBut(nil, saved.clone())
+				f.startNodes(f.machines...)
+				writeOtherClassic(f, saved)
+			})
+			w.startNodes(w.machines...)
+			f.writeOwn()
+			w.crashAndStart(2)
+			own := w.round()
+			w.crashLoop()
+			for _, other := range []*memory.Bucket{f.newer, commit} {
+				w.rejected(w.roundTo(other), unknownRollback)
+			}
+			w.must(w.roundTo(own))
 		})
 	})
 }
@@ -252,10 +316,14 @@ func TestBackupKeepsItsRoundIfTheSourceHasForgottenIt(t *testing.T) {
 			w.sleep(2 * time.Minute) // or the marks would be joined
 			w.startNodes(w.machines...)
 		}
-		w.rejected(w.roundTo(f.newer), "no longer shows whether it was rolled back")
+		w.rejected(w.roundTo(f.newer), unknownRollback)
 		next := memory.New()
 		w.must(w.roundTo(next))
 		w.must(w.roundTo(next))
+
+		w.stopNodes(w.machines...)
+		w.must(containing(checked(w.recoverOnce(recoverOn(w.machines[0], f.newer)))(w).Notes, unknownRollbackNote))
+		w.equal(len(checked(w.recoverOnce(recoverOn(w.machines[0], next)))(w).Notes), 0)
 	})
 }
 

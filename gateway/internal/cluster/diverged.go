@@ -68,11 +68,14 @@ func (s *State) anyRunning() bool {
 }
 
 // recordStart adds to State.Starts. All stores may have been restored together while no node was running. The claim
-// is marked first, so that the progress includes the writes of every copy without the mark.
+// is marked first, so that the progress includes the writes of every copy without the mark. The start fails without
+// both writes, because a backup would take the cluster's next writes for those of its own history.
 func (m *Member) recordStart(ctx context.Context) error {
 	s := m.State()
 	start := compare.Start{At: s.record.Now.UTC()}
-	unmarked := m.markStarts(ctx, append(slices.Clip(s.Starts), start))
+	if err := control.MarkStarts(ctx, m.o.Bucket, s.Claim.Generation, append(slices.Clip(s.Starts), start)); err != nil {
+		return err
+	}
 	progress, err := stale.PublishedProgress(ctx, m.o.Bucket, m.o.Store)
 	if err != nil {
 		return err
@@ -88,38 +91,7 @@ func (m *Member) recordStart(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if unmarked == nil { // before any write, because a backup accepts a mark without progress
-		unmarked = m.markStarts(ctx, compare.Starts{start})
-	}
-	if unmarked != nil { // a full bucket must stay readable
-		m.o.Log.Warn("failed to record the start in the bucket's claim; the controller retries", "err", unmarked)
-	}
-	return nil
-}
-
-func (m *Member) markStarts(ctx context.Context, starts compare.Starts) error {
-	ctx, cancel := context.WithTimeout(ctx, m.o.Lease)
-	defer cancel()
-	return control.MarkStarts(ctx, m.o.Bucket, m.State().Claim.Generation, starts)
-}
-
-// startMarker holds the state of the task that writes the marks that recordStart could not. Without them, the nodes
-// would seem to have diverged from their own backups.
-type startMarker struct {
-	*Member
-	marked compare.Starts
-}
-
-func (k *startMarker) step(ctx context.Context) error {
-	starts := k.State().Starts
-	if !k.IsController() || len(starts) == 0 || k.marked.Has(starts[len(starts)-1]) {
-		return nil
-	}
-	err := k.markStarts(ctx, starts)
-	if err == nil {
-		k.marked = starts
-	}
-	return err
+	return control.MarkStarts(ctx, m.o.Bucket, s.Claim.Generation, compare.Starts{start})
 }
 
 // rememberStarts copies State.Starts to the directory, which can outlast the database. It follows the witness, which

@@ -83,7 +83,6 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 		return err
 	}
 	m.loop("publish journal", m.Changed, (&publisher{Member: m}).step)
-	m.loop("mark starts", m.Changed, (&startMarker{Member: m}).step)
 	if m.o.TakeOver { // with a current snapshot, the bucket no longer looks outdated to later starts
 		if err := m.Snapshot(ctx); err != nil {
 			return err

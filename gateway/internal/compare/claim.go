@@ -248,5 +248,5 @@ func (c *Claim) Remembering(earlier *Claim) *Claim {
 			rest[i] = h
 		}
 	}
-	return &Claim{Holder: c.Holder, Earlier: append(lost, rest...)}
+	return &Claim{Holder: c.Holder, Earlier: append(lost, rest...), Marks: c.Marks}
 }

@@ -16,8 +16,7 @@ const (
 	droppedMarks = "*,"
 )
 
-// burst is the longest pause between the starts of a crash loop, or of nodes that start together. It matters only once
-// a list is full, so a wrong clock alone hides no restore.
+// burst is the longest pause between the starts of a crash loop, or of nodes that start together.
 const burst = time.Minute
 
 // ParseMarks returns the marks in the text of a claim. Progress is zero in those that lack it.
@@ -69,7 +68,7 @@ func Marked(text string, starts Starts) string {
 		}
 	}
 	entries, entry := strings.Fields(text), prefix+strings.Join(list, ",")
-	if slices.Contains(entries, entry) {
+	if len(marks) == 0 || slices.Contains(entries, entry) {
 		return text
 	}
 	entries = slices.DeleteFunc(entries, func(e string) bool { return strings.HasPrefix(e, marksPrefix) })
@@ -97,9 +96,13 @@ func (all Starts) joinBurst() (_ Starts, ok bool) {
 // lastMs returns the Unix time in milliseconds of a mark's last start.
 func (s Start) lastMs() int64 { return s.At.UnixMilli() + s.spanMs }
 
-// lacked reports whether a mark shows that its start lacked some writes. One without progress shows nothing: its start
-// has failed before it served, or the bucket has refused the second write.
+// lacked reports whether a mark shows that its start lacked some writes. One without progress shows nothing, and need
+// not: its node has written nothing since.
 func (s Start) lacked(p Progress) bool { return s.Progress != Progress{} && p.Exceeds(s.Progress) }
+
+func (all Starts) lacked(p Progress) bool {
+	return slices.ContainsFunc(all, func(s Start) bool { return s.lacked(p) })
+}
 
 // markOf returns the index of the mark that has a start, or any start of a joined mark, or else -1.
 func (all Starts) markOf(s Start) int {
@@ -110,7 +113,8 @@ func (all Starts) markOf(s Start) int {
 
 func (c *Claim) hasMark(s Start) bool { return c.Marks.markOf(s) >= 0 }
 
-// unmarkedIn returns the starts that follow the last one that has marked a claim. It ends at one that has a holder.
+// unmarkedIn returns the starts that follow the last one that has marked a claim, the latest first. It ends at one that
+// has a holder.
 func (all Starts) unmarkedIn(c *Claim) (later Starts) {
 	for _, s := range slices.Backward(all) {
 		if s.Holder != "" || c.hasMark(s) {
@@ -122,14 +126,29 @@ func (all Starts) unmarkedIn(c *Claim) (later Starts) {
 }
 
 // Since compares the bucket of c with an earlier copy, which has come as far as reached. It returns Diverged if a start
-// has lacked some of the copy's writes, and Unknown if c may have forgotten the start that followed the copy.
+// has lacked some of the copy's writes, and Unknown if c may have lost the start that followed the copy.
 func (c *Claim) Since(copied *Claim, reached Progress) Order {
 	later := c.Marks.unmarkedIn(copied)
-	switch {
-	case slices.ContainsFunc(later, func(s Start) bool { return s.lacked(reached) }):
+	if later.lacked(reached) {
 		return Diverged
-	case c.DroppedMarks && len(later) == len(c.Marks):
+	}
+	if common := c.Marks[:len(c.Marks)-len(later)]; len(common) > 0 {
+		if !copied.hasAllOf(common[len(common)-1]) {
+			return Unknown
+		}
+	} else if c.DroppedMarks || len(copied.Marks) > 0 {
 		return Unknown
 	}
 	return Same
+}
+
+// hasAllOf reports whether c has the first and the last start of a mark, which may be a joined one.
+func (c *Claim) hasAllOf(mark Start) bool {
+	return c.hasMark(Start{At: mark.At}) && c.hasMark(Start{At: time.UnixMilli(mark.lastMs())})
+}
+
+// IsStarting reports whether starts have followed a copy, and none of them has recorded its progress in c.
+func (c *Claim) IsStarting(copied *Claim) bool {
+	later := c.Marks.unmarkedIn(copied)
+	return len(later) > 0 && !slices.ContainsFunc(later, func(s Start) bool { return s.Progress != Progress{} })
 }

@@ -121,15 +121,15 @@ func (h History) Against(bucket *Claim, now Progress) Order {
 	if len(theirs) == 0 {
 		return Unknown
 	}
-	found, replaced := now, len(theirs) > 1
-	if replaced && theirs[0].Progress != (Progress{}) { // what followed their rebuild makes h a late replica
-		found = theirs[0].Progress
+	if theirs[0].Progress != (Progress{}) { // what followed their rebuild makes h a late replica
+		now = theirs[0].Progress
 	}
-	if own.Rebuilt && (Start{Progress: own.Progress}).lacked(found) { // that rebuild has acted as a start
+	if own.Rebuilt && (Start{Progress: own.Progress}).lacked(now) { // that rebuild has acted as a start
 		return Diverged
 	}
-	if replaced {
-		now = theirs[0].Progress
+	// Only its mark shows a rebuild that has kept the database. Without a common one, the bucket may have dropped it.
+	if later := h.Claim.Marks.unmarkedIn(bucket); len(later) < len(h.Claim.Marks) && later.lacked(now) {
+		return Diverged
 	}
 	unknown := h.Starts.unmarkedIn(bucket)
 	switch {

@@ -155,11 +155,40 @@ func TestCrashLoopDisplacesNoEarlierMark(t *testing.T) {
 			t.Errorf("a copy with %d commits: got %v", commits, got)
 		}
 	}
-	if got := now.Since(&Claim{Marks: all[:2]}, Progress{Commits: 6}); got != Same {
-		t.Errorf("a copy from the middle of the burst: got %v", got)
+	for known, want := range map[int]Order{2: Unknown, len(all) / 2: Unknown, len(all) - 2: Same} {
+		if got := now.Since(&Claim{Marks: all[:known]}, Progress{Commits: 6}); got != want {
+			t.Errorf("a copy with %d starts of the burst: got %v", known, got)
+		}
 	}
 	if i := slices.IndexFunc(all, func(s Start) bool { return !now.hasMark(s) }); i >= 0 || len(now.Marks) != KeptStarts {
 		t.Errorf("%d marks lack start %d", len(now.Marks), i)
+	}
+}
+
+func TestClaimWithoutACommonMarkVouchesForNoCopy(t *testing.T) {
+	own, copied := &Claim{Marks: startsAt(Progress{Commits: 5}, 9)}, &Claim{Marks: startsAt(Progress{}, 1)}
+	for name, c := range map[string]struct {
+		bucket, copied *Claim
+		commits        int64
+		want           Order
+	}{
+		"a new claim":                    {own, copied, 5, Unknown},
+		"one that shows a restore":       {own, copied, 6, Diverged},
+		"no claim":                       {&Claim{}, copied, 5, Unknown},
+		"a copy from before any mark":    {own, &Claim{}, 5, Same},
+		"the same, with forgotten marks": {&Claim{Marks: own.Marks, DroppedMarks: true}, &Claim{}, 5, Unknown},
+	} {
+		if got := c.bucket.Since(c.copied, Progress{Commits: c.commits}); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+func TestDirectoryOutlastsTheMarksThatItsBucketHasDropped(t *testing.T) {
+	own, bucket := claim("1a"), claim("1a")
+	own.Marks, bucket.Marks = startsAt(Progress{Commits: 1}, 1, 2), startsAt(Progress{Commits: 5}, 3)
+	if got := (History{Claim: own}).Against(bucket, Progress{Commits: 9}); got != Same {
+		t.Errorf("got %v", got)
 	}
 }
 

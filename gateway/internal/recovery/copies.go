@@ -41,7 +41,7 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 	if restarted {
 		evidence[0].Claim, evidence[1].Claim = nil, nil
 	}
-	if other.LackedBy(bucket.claim) {
+	if other.JudgeStarts(bucket.claim) == compare.Diverged {
 		return compare.Result{
 			Order:  compare.Diverged, // whichever has come further since
 			First:  []string{"its nodes have started or been rebuilt without the backup's last writes"},
@@ -74,6 +74,14 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 		age.Order = compare.Unknown
 	}
 	return age, nil
+}
+
+const unknownRollbackNote = "the bucket's claim has lost the start that followed the backup's round, so it is " +
+	"unknown whether the bucket was rolled back since; if it was, the backup has records that this recovery does not restore"
+
+// mayLackBackup reports whether the bucket's claim cannot show that it continues the backup.
+func (s *Survey) mayLackBackup() bool {
+	return s.Bucket.State >= Live && s.Backup.State >= Live && s.backup.JudgeStarts(s.bucket.claim) == compare.Unknown
 }
 
 // beganAnew reports whether two claims have different first holders, as after a bucket has lost its metadata.

@@ -112,6 +112,9 @@ func (p *Plan) addUnplaced(src surveyed) {
 func uncheckedPart(h compare.History, instances []string, source *compare.Claim) compare.History {
 	if strings.HasPrefix(ownHolder(instances, source), "rebuild-") {
 		h.Starts = nil
+		if h.Claim != nil {
+			h.Claim = &compare.Claim{Holder: h.Claim.Holder, Earlier: h.Claim.Earlier}
+		}
 	}
 	return h
 }
@@ -124,6 +127,15 @@ func ownHolder(instances []string, claim *compare.Claim) string {
 		}
 	}
 	return ""
+}
+
+// RememberedClaim returns the bucket's claim as the surviving database has last seen it, or nil.
+func (s *Survey) RememberedClaim() *compare.Claim {
+	if !s.Shared {
+		return s.ranOn.Claim
+	}
+	own := s.members.Claim
+	return &compare.Claim{Holder: compare.NewHolder(own.Generation, own.Instance), Marks: s.members.Starts}
 }
 
 // hasOwnState reports whether a recovery would use anything in the data directory.
@@ -182,7 +194,8 @@ func NewClusterHistoryCheck(files fsys.FS, dir string, source remote.Bucket) His
 			found.Note(fmt.Sprintf(unplacedNote, source))
 		case order == compare.Diverged:
 			found.Note(fmt.Sprintf("the data directory %s has diverged from %s, so the two may have different records at "+
-				"the same offsets: move it away, and start its node with an empty one", dir, source))
+				"the same offsets: move it away, and start its node with an empty one; if no node keeps its directory, "+
+				"run `strandline recover` before you start them", dir, source))
 		}
 		return nil
 	}}

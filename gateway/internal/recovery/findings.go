@@ -34,6 +34,9 @@ func (s *Survey) Findings(c Choice) *Plan {
 	if c.Action != Refuse {
 		p.Extend(&s.declined)
 	}
+	if c.Action != Refuse && !c.FromBackup && s.mayLackBackup() {
+		p.Notes = append(p.Notes, unknownRollbackNote)
+	}
 	return p
 }
 

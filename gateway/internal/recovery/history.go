@@ -33,6 +33,9 @@ func ReadHistory(files fsys.FS, dir string) (compare.History, error) {
 		return compare.History{}, tiers.E(tiers.StorageFailed, "read", path, "%w; without this file, nothing shows "+
 			"whether the directory has diverged from the bucket, so delete it only if it has not", err)
 	}
+	if h.Claim != nil {
+		h.Claim.Marks = compare.ParseMarks(string(claim))
+	}
 	return h, nil
 }
 
@@ -46,7 +49,7 @@ func WriteHistory(files fsys.FS, dir string, claim *compare.Claim, starts ...com
 	if h.Claim == nil {
 		return nil
 	}
-	text := bytes.NewBufferString(h.Claim.String() + "\n")
+	text := bytes.NewBufferString(compare.Marked(h.Claim.String(), h.Claim.Marks) + "\n")
 	err := json.NewEncoder(text).Encode(h.Starts.With(compare.KeptStarts, starts...))
 	path := dir + "/" + HistoryFile
 	if err == nil {

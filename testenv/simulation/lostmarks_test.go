@@ -1,0 +1,123 @@
+package simulation
+
+// A mark that is lost, or could not be written, does not hide a restore (N14).
+
+import (
+	"testing"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// startWithoutClaim deletes the claim of nodes that are down, and starts them as their refusals advise.
+func (f *fork) startWithoutClaim() {
+	f.must(f.bucket.Delete(f.ctx, control.ClaimKey))
+	if f.single() {
+		f.startNodes(f.machines...)
+	} else {
+		f.recoverAndStart(nil)
+	}
+}
+
+func TestNewClaimKeepsTheMarksThatTheDatabaseRemembers(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		for name, startedBefore := range map[string]bool{"before the restored start": false, "after it": true} {
+			t.Run(name, func(t *testing.T) {
+				size.play(t, func(w *world) {
+					f := w.restoreTogether(writeOtherClassic)
+					if startedBefore {
+						w.startNodes(w.machines...)
+						f.writeOwn()
+						w.stopNodes(w.machines...)
+					}
+					f.startWithoutClaim()
+					w.produce(f.classic, "own")
+					w.must(w.machines[0].broker().Snapshot(w.ctx))
+					w.rejected(w.roundTo(f.newer), continuedRefusal)
+					w.must(w.roundTo(f.older))
+				})
+			})
+		}
+	})
+}
+
+func TestBackupKeepsItsRoundIfNothingRemembersTheMarks(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOtherClassic)
+			w.startNodes(w.machines...)
+			f.writeOwn()
+			own := w.firstRound(w.machines[0])
+			w.loseDatabase(w.bucket)
+			w.must(w.bucket.Delete(w.ctx, control.ClaimKey))
+			f.recoverAndStart(nil)
+			w.rejected(w.roundTo(f.newer), unknownRollback)
+			w.must(w.roundTo(own)) // the source has its newest records
+		})
+	})
+}
+
+// The rebuild's mark is lost with the claim, and the directory's marks end before it.
+func TestDirectoryRestoresNoMarksAcrossARebuild(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f := w.restoreTogether(writeOtherClassic)
+		w.dropDatabase()
+		f.applyRecover(recoverOn(w.machines[0], nil))
+		f.own.setLost(false)
+		f.startWithoutClaim()
+		f.writeOwn()
+		w.rejected(w.roundTo(f.newer), unknownRollback)
+	})
+}
+
+// skip is the number of the claim's writes that succeed. After one, the mark lacks only its progress.
+func TestClusterDoesNotStartWithoutItsMark(t *testing.T) {
+	for skip, name := range []string{"no mark", "no progress"} {
+		t.Run(name, func(t *testing.T) {
+			cluster.play(t, func(w *world) {
+				f := w.restoreTogether(writeOtherClassic)
+				w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Skip: skip, Sticky: true})
+				w.rejected(w.refusalOf(w.machines[0]), "put "+control.ClaimKey)
+				if err := w.roundTo(f.newer); skip > 0 {
+					w.rejected(err, "have not finished their start")
+				}
+				w.must(w.roundTo(f.older))
+
+				w.bucket.Clear()
+				w.startNodes(w.machines...)
+				f.writeOwn()
+				own := w.firstRound(w.machines[0])
+				w.rejected(w.roundTo(f.newer), continuedRefusal)
+				w.must(w.roundTo(f.older))
+				w.loseDatabase(memory.New())
+				f.recoverAndStart(own)
+				f.wantBoth("first", "evicted", "last")
+			})
+		})
+	}
+}
+
+// The promotion raises the counters with which the nodes then start, so only its own mark shows what they lacked.
+func TestPromotionWithARestoredDatabaseDivergesFromALaterBackup(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOtherClassic)
+			w.bucket = memory.New()
+			f.recoverAndStart(f.older.Clone())
+			w.produce(f.classic, "own")
+			w.rejected(w.roundTo(f.newer.Clone()), "keeps its last complete round")
+			w.loseDatabase(memory.New())
+			err := f.refusalFor(w.bucket, f.newer)
+			if m := w.machines[0]; w.single() { // the directory no longer knows the backup's holder
+				w.rejected(err, "--in-place --take-over")
+				deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, Promote: true, FS: m.currentDisk(), Bucket: f.newer}
+				_, err = gateway.Rebuild(w.ctx, m.config(), deps)
+			}
+			w.rejected(err, divergedRefusal)
+		})
+	})
+}
