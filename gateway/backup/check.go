@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/trash"
 	"github.com/strandline-io/strandline/gateway/rebuild"
@@ -127,6 +128,16 @@ func (c *Checker) Check(ctx context.Context, b remote.Bucket) (Checked, error) {
 		out.Archived = of.Archived
 	} else if out.At, err = lastWrite(ctx, b); err != nil {
 		return out, err
+	}
+	if s.Source.head.etag == "" {
+		for _, err := range b.List(ctx, remote.ListOptions{Prefix: listPrefix}) {
+			if err != nil {
+				return out, err
+			}
+			out.Faults = append(out.Faults, "the backup has lost "+control.ClaimKey+", which names its last complete "+
+				"round, and takes no more rounds: copy to a new prefix")
+			break
+		}
 	}
 	if c.Deep {
 		if out.LostTrash, err = lostTrash(ctx, b, s); err != nil {

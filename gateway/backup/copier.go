@@ -146,7 +146,8 @@ func (c *Copier) openSource(ctx context.Context) (*Source, error) {
 	case err != nil:
 		return nil, err
 	case s.head.etag == "":
-		return nil, refuse(c.source, "it holds no cluster, or has lost %s: check the source's URL", control.ClaimKey)
+		return nil, refuse(c.source, "it holds no cluster, or has lost %s: check the source's URL; if that is right, "+
+			"restart a single node, or run `strandline recover` for a cluster", control.ClaimKey)
 	case s.head.mark.MovedTo != "" && !c.moving:
 		return nil, refuse(c.source, "the cluster has moved to %s: copy from there, or repeat an interrupted move with "+
 			"--move", s.head.mark.MovedTo)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -41,11 +40,11 @@ func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 		"copy to a new prefix", why), err)
 }
 
-// checkRemembered keeps the last round if the source's claim cannot show a rollback, and the source lacks some of that
-// round's newest records. Nothing tells their removal from a loss then.
+// checkRemembered keeps the last round if the source lacks some of its records, and the claim cannot exclude a rollback.
+// That is so while the mark of a start is incomplete, and once it is lost.
 func (c *Copier) checkRemembered(a *attempt) error {
-	claim := a.source.head.claim()
-	if len(a.lost) > 0 && claim.History().IsStarting(c.head.claim().History()) {
+	claim := a.source.head.claim().History()
+	if len(a.lost) > 0 && claim.IsStarting(c.head.claim().History()) {
 		return fmt.Errorf("%s lacks %s, and its nodes have not finished their start, so the backup keeps its last "+
 			"complete round: repeat the round once they run", c.source, a.lost[0])
 	}
@@ -74,13 +73,13 @@ func (a *attempt) hasNewestRecordsOf(round list) bool {
 }
 
 // judgeStarts compares the last round of the backup h with the starts that a bucket has had since.
-func (h head) judgeStarts(bucket control.ClaimRecord) compare.Order {
-	return bucket.History().Since(h.claim().History(), h.state.reached())
+func (h head) judgeStarts(bucket *compare.Claim) compare.Order {
+	return bucket.Since(h.claim().History(), h.state.reached())
 }
 
 // JudgeStarts returns Diverged if a bucket's nodes have started without some writes of the backup s, and Unknown if the
 // bucket's claim cannot show that. Otherwise, and if s is no backup, it returns Same.
-func (s *Source) JudgeStarts(bucket control.ClaimRecord) compare.Order {
+func (s *Source) JudgeStarts(bucket *compare.Claim) compare.Order {
 	if s.Backup == nil {
 		return compare.Same
 	}
@@ -95,7 +94,7 @@ func (c *Copier) rollback(ctx context.Context, a *attempt) (string, error) {
 		return "it is older than the backup (" + r.Why() + ")", nil
 	}
 	const continued = "it was rolled back to a state from before the backup's, and nodes have continued from there"
-	if c.head.judgeStarts(a.source.head.claim()) == compare.Diverged {
+	if c.head.judgeStarts(a.source.head.claim().History()) == compare.Diverged {
 		return continued, nil
 	}
 	if a.objects.hasMetadataOf(c.committed) { // as it has once a rollback is undone

@@ -67,9 +67,9 @@ type ClaimOptions struct {
 	NewDatabase bool
 	// Offsets is the sum of the log ends that such a rebuild has found.
 	Offsets int64
-	// Progress is that of the bucket from which a rebuild continues.
-	Progress compare.Progress
-	// Began, if set, is the progress with which a single node starts, or a rebuild without the database.
+	// Reached and Resumed describe the bucket from which a rebuild continues; see compare.Holder.
+	Reached, Resumed compare.Progress
+	// Began, if set, is the progress with which a single node or a rebuild starts.
 	// A backup compares its last round with that.
 	Began *compare.Progress
 	// Remembered, if set, is the claim as the continuing database has last seen it. Its marks replace those of a
@@ -361,7 +361,8 @@ func readClaim(ctx context.Context, b remote.Bucket) (rec ClaimRecord, etag stri
 		return ClaimRecord{}, "", corrupt
 	case corrupt != nil:
 		return ClaimRecord{}, "", tiers.E(tiers.CorruptMessage, "read bucket claim", b.String(),
-			"the object %s is corrupt: %w; if no node uses the bucket, delete that object and start again", claimKey, corrupt)
+			"the object %s is corrupt: %w; if no node uses the bucket, delete that object and start again; a "+
+				"cluster needs `strandline recover` before it starts", claimKey, corrupt)
 	}
 	return rec, o.ETag, nil
 }

@@ -52,7 +52,7 @@ func (r ClaimRecord) EvidenceFor(ctx context.Context, b remote.Bucket, o ClaimOp
 	if o.NewDatabase {
 		c.Rebuilt, c.Offsets = true, o.Offsets
 	}
-	c.Progress = o.Progress
+	c.Reached, c.Resumed = o.Reached, o.Resumed
 	if !o.CopiedAt.IsZero() {
 		c.Copied = o.CopiedAt.UnixMilli()
 	}
@@ -65,8 +65,8 @@ func (r ClaimRecord) nextEarlier(ctx context.Context, b remote.Bucket, o ClaimOp
 		var c *compare.Claim
 		c, err = r.EvidenceFor(ctx, b, o)
 		text = r.Earlier + " " + c.Holder.String()
-	} else if was := o.Remembered; was != nil && was.Generation >= r.Generation { // or it lacks a later holder's mark
-		text = compare.Marked("", was.Marks)
+	} else {
+		text = compare.Marked("", o.Remembered.MarksUpTo(r.Generation))
 	}
 	if o.Began != nil {
 		text = compare.Marked(text, compare.Starts{{Progress: *o.Began, At: o.Now()}})

@@ -30,7 +30,7 @@ func (r *run) claimOptions() control.ClaimOptions {
 		Cluster: r.state.Cluster, Node: r.opts.Node, Instance: cmp.Or(r.opts.Instance, "rebuild-"+uuid.NewString()),
 		Known: r.opts.Known, NewLine: true, Now: r.opts.Now, Log: r.opts.Log, Replaces: r.opts.Replaces,
 		After: r.generation, NewDatabase: !r.opts.KeepDatabase, Offsets: r.report.SumOfLogEnds(),
-		Progress: r.resumed, Began: r.start, Remembered: r.opts.Remembered,
+		Reached: r.reached, Resumed: r.resumed, Began: r.start, Remembered: r.opts.Remembered,
 	}
 	if r.opts.Backup != nil {
 		o.CopiedAt = r.opts.Backup.At
@@ -53,11 +53,12 @@ func (r *run) completeProgress(count stale.UploadCount, found []*topicFinds) {
 	r.resumed.Uploads = addAssigned(count, found)
 	r.resumed.Snapshots += r.journal.Skipped // their loss reuses no offset
 
-	// The nodes assign the later offsets again, and their first start follows the rebuild's own changes.
+	// A rebuild raises the counters before any node starts, so it needs a mark of its own. One that resumes an earlier
+	// attempt has that attempt's.
 	switch {
 	case !r.opts.KeepDatabase:
 		r.start = new(r.resumed)
-	case r.kept != nil && !r.kept.resumed: // or else the first attempt has left the mark
+	case r.kept != nil && !r.kept.resumed:
 		database := r.opts.Survivor.State
 		count = stale.NewUploadCount(database.Topics)
 		for _, row := range database.Segments {
@@ -184,13 +185,13 @@ func (r *run) restore(ctx context.Context, s control.Store, claim *control.Claim
 	if err := wal.Fence(ctx, r.bucket, claim.Check); err != nil {
 		return err
 	}
-	inspected := r.resumed
+	reached, resumed := r.reached, r.resumed
 	r.begin(r.report.Holder)
 	r.claimed, r.generation = true, claim.Generation()-1
 	if err := cmp.Or(r.read(ctx), r.refusal()); err != nil {
 		return err
 	}
-	if r.resumed != inspected {
+	if r.reached != reached || r.resumed != resumed {
 		if err := claim.Amend(ctx, r.claimOptions()); err != nil {
 			return err
 		}

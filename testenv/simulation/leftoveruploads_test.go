@@ -138,3 +138,40 @@ func TestLeftoverUploadsAreNoSignOfARestore(t *testing.T) {
 		}
 	})
 }
+
+// The round's snapshot has the row of an upload that then fails, and that the next start no longer has.
+func TestFailedUploadInARoundShowsNoRestore(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		for stored, name := range []string{"no object", "only the records"} {
+			t.Run(name, func(t *testing.T) {
+				size.play(t, func(w *world) {
+					w.start()
+					p := w.createOn("classic", nil, w.machines...)
+					w.produce(p, "first")
+					w.uploadAll(p, 1)
+					hold := make(chan struct{})
+					held := w.bucket.Add(memory.Fault{
+						Ops: memory.OpPut, Key: remote.TopicPrefix(p.id().Topic), Skip: stored, Hold: hold, Sticky: true,
+						Err: remote.ErrFull,
+					})
+					w.produce(p, "second")
+					w.must(w.awaitLeader(p).Roll(w.ctx))
+					w.await("the upload", func() bool { return held() > 0 })
+					own := w.firstRound(w.machines[0])
+					close(hold)
+					w.sleep(time.Second)
+					w.crashNodes(w.machines...)
+					w.bucket.Clear()
+					w.sleep(lease)
+					w.startNodes(w.machines...)
+					w.must(w.roundTo(own.Clone()))
+
+					w.loseDatabase(memory.New())
+					(&fork{world: w}).recoverAndStart(own)
+					w.wantValues(p, "first", "second")
+				})
+			})
+		}
+	})
+}

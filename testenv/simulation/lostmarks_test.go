@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -40,6 +41,26 @@ func TestNewClaimKeepsTheMarksThatTheDatabaseRemembers(t *testing.T) {
 				})
 			})
 		}
+	})
+}
+
+func TestRecoverJudgesALostClaimByTheRememberedMarks(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOtherClassic)
+			w.startNodes(w.machines...)
+			f.writeOwn()
+			w.stopNodes(w.machines...)
+			w.must(w.bucket.Delete(w.ctx, control.ClaimKey))
+			w.rejected(f.refusalFor(w.bucket, f.newer), twoHistories)
+			plan := w.applyRecover(recoverOn(w.machines[0], f.older))
+			w.equal(plan.Found[2].Detail, "it has lost its claim")
+			w.require(containing(plan.Notes, unknownRollbackNote) != nil, "the plan has the notes %q", plan.Notes)
+			w.require(containing(plan.Next, "start a new backup") != nil, "the plan has the steps %q", plan.Next)
+			w.startNodes(w.machines...)
+			w.must(w.roundTo(f.older))
+		})
 	})
 }
 
@@ -81,8 +102,10 @@ func TestClusterDoesNotStartWithoutItsMark(t *testing.T) {
 				f := w.restoreTogether(writeOtherClassic)
 				w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Skip: skip, Sticky: true})
 				w.rejected(w.refusalOf(w.machines[0]), "put "+control.ClaimKey)
-				if err := w.roundTo(f.newer); skip > 0 {
-					w.rejected(err, "have not finished their start")
+				if skip > 0 {
+					w.rejected(w.roundTo(f.newer), "have not finished their start")
+				} else {
+					w.must(w.roundTo(f.newer)) // it keeps the segment, as for any source that has lost one
 				}
 				w.must(w.roundTo(f.older))
 
@@ -119,5 +142,17 @@ func TestPromotionWithARestoredDatabaseDivergesFromALaterBackup(t *testing.T) {
 			}
 			w.rejected(err, divergedRefusal)
 		})
+	})
+}
+
+func TestBackupWithoutItsClaimIsNotWhole(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		w.start()
+		w.createOn("classic", nil, w.machines...)
+		own := w.firstRound(w.machines[0])
+		w.stopNodes(w.machines...)
+		w.must(own.Delete(w.ctx, control.ClaimKey))
+		w.must(containing(checked(new(backup.Checker).Check(w.ctx, own))(w).Faults, "copy to a new prefix"))
+		w.equal(checked(w.recoverOnce(recoverOn(w.machines[0], own)))(w).Found[3].Detail, "it has lost its claim")
 	})
 }

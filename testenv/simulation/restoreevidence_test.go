@@ -22,7 +22,7 @@ const (
 	continuedRefusal    = "nodes have continued from there"
 	twoHistories        = "may each have changes that the other lacks"
 	unknownRollback     = "no longer shows whether it was rolled back"
-	unknownRollbackNote = "unknown whether the bucket was rolled back"
+	unknownRollbackNote = "unknown whether the bucket was rolled back and used"
 	keptMarks           = 100
 )
 
@@ -228,7 +228,14 @@ func TestRecoverPrefersNoLongerHistory(t *testing.T) {
 		w.produce(f.wal, "own")
 		w.loseDatabase(w.bucket)
 		w.wipeNodes(w.machines...)
-		w.rejected(f.refusalFor(w.bucket, f.newer), twoHistories)
+		live := w.bucket
+		w.rejected(f.refusalFor(live, f.newer), twoHistories)
+		w.bucket = live.Clone()
+		w.must(w.bucket.Delete(w.ctx, control.ClaimKey))
+		w.must(containing(checked(w.recoverOnce(recoverOn(w.machines[0], f.newer)))(w).Notes, unknownRollbackNote))
+
+		w.bucket = live
+		w.dropDatabase()
 		f.recoverAndStart(nil)
 		w.wantValues(f.wal, "first", "own")
 	})
@@ -272,6 +279,13 @@ func TestBackupNoticesARestoreBeforeACrashLoop(t *testing.T) {
 			w.crashLoop()
 			w.rejected(w.roundTo(f.newer), continuedRefusal)
 			w.must(w.roundTo(f.older))
+
+			w.crashNodes(w.machines...)
+			w.sleep(lease)
+			w.rejected(f.refusalFor(w.bucket, f.newer), "for the backup's, first move")
+			if w.single() { // it has forgotten the holders of that time
+				w.rejected(f.refusalFor(f.original, nil), divergedRefusal)
+			}
 		})
 	})
 }

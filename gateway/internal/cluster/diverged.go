@@ -80,18 +80,21 @@ func (m *Member) recordStart(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = m.insist(ctx, func(s *State) error {
-		start.Progress = progress
-		start.Revision = max(int64(s.Published), progress.Revision)
+	if s, err = m.insist(ctx, func(*State) error { return nil }); err != nil { // another node may have published since
+		return err
+	}
+	start.Progress = progress
+	start.Revision = max(int64(s.Published), progress.Revision)
+	if err := control.MarkStarts(ctx, m.o.Bucket, s.Claim.Generation, compare.Starts{start}); err != nil {
+		return err
+	}
+	_, err = m.insist(ctx, func(s *State) error { // last, because a node that finds a start here may record none
 		if !s.Starts.Has(start) {
 			s.Starts = s.Starts.With(compare.KeptClusterStarts, start)
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return control.MarkStarts(ctx, m.o.Bucket, s.Claim.Generation, compare.Starts{start})
+	return err
 }
 
 // rememberStarts copies State.Starts to the directory, which can outlast the database. It follows the witness, which

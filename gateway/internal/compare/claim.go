@@ -33,8 +33,9 @@ type Holder struct {
 	Rebuilt bool
 	// Offsets is the sum of the log ends that this rebuild has found. It orders two states with the same journal.
 	Offsets int64
-	// Progress is what the next holder has found, if that is a rebuild, and otherwise zero.
-	Progress Progress
+	// Reached is how far the bucket had come, if the next holder is a rebuild, and otherwise zero. Resumed is the
+	// progress with which that rebuild began, which also counts lost and unfinished segments.
+	Reached, Resumed Progress
 }
 
 // The entries of a claim's text; see docs/internals/format/control-objects.md.
@@ -72,8 +73,8 @@ func (h Holder) String() string {
 	if h.Rebuilt {
 		text += " " + rebuiltPrefix + strconv.FormatInt(h.Offsets, 10)
 	}
-	if h.Progress != (Progress{}) {
-		text += " " + progressPrefix + h.Progress.format()
+	if h.Resumed != (Progress{}) {
+		text += " " + progressPrefix + h.Reached.format() + "," + h.Resumed.format()
 	}
 	return text
 }
@@ -93,7 +94,8 @@ func ParseHolders(text string) (all []Holder) {
 			all = append(all, h)
 			last = &all[len(all)-1]
 		case name == progressPrefix:
-			last.Progress = parseProgress(entry[len(name):])
+			reached, resumed, _ := strings.Cut(entry[len(name):], ",")
+			last.Reached, last.Resumed = parseProgress(reached), parseProgress(resumed)
 		case malformed != nil:
 		case name == copiedPrefix:
 			last.Copied = number

@@ -111,6 +111,15 @@ func (all Starts) markOf(s Start) int {
 	})
 }
 
+// MarksUpTo returns the marks of a remembered claim, which may be nil, in place of those of a lost one. It returns none
+// if the journal has a later generation, because they would hide that holder's start.
+func (c *Claim) MarksUpTo(generation int64) Starts {
+	if c == nil || c.Generation < generation {
+		return nil
+	}
+	return c.Marks
+}
+
 func (c *Claim) hasMark(s Start) bool { return c.Marks.markOf(s) >= 0 }
 
 // unmarkedIn returns the starts that follow the last one that has marked a claim, the latest first. It ends at one that

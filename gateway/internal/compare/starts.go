@@ -118,17 +118,17 @@ func (h History) Against(bucket *Claim, now Progress) Order {
 		return Diverged
 	}
 	own, theirs := h.Claim.lastCommon(bucket)
+	if len(theirs) > 0 && theirs[0].Reached != (Progress{}) { // what followed their rebuild makes h a late replica
+		now = theirs[0].Reached
+	}
+	// The marks outlast the holders in a crash loop. Without a common mark, the bucket may have dropped them all.
+	if later := h.Claim.Marks.unmarkedIn(bucket); len(later) < len(h.Claim.Marks) && later.lacked(now) {
+		return Diverged
+	}
 	if len(theirs) == 0 {
 		return Unknown
 	}
-	if theirs[0].Progress != (Progress{}) { // what followed their rebuild makes h a late replica
-		now = theirs[0].Progress
-	}
-	if own.Rebuilt && (Start{Progress: own.Progress}).lacked(now) { // that rebuild has acted as a start
-		return Diverged
-	}
-	// Only its mark shows a rebuild that has kept the database. Without a common one, the bucket may have dropped it.
-	if later := h.Claim.Marks.unmarkedIn(bucket); len(later) < len(h.Claim.Marks) && later.lacked(now) {
+	if own.Rebuilt && (Start{Progress: own.Resumed}).lacked(now) { // h keeps that holder longer than the rebuild's mark
 		return Diverged
 	}
 	unknown := h.Starts.unmarkedIn(bucket)

@@ -62,7 +62,7 @@ func TestClusterDivergesFromWritesThatItsStartLacked(t *testing.T) {
 		if got := own.Against(live, c.now); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
-		live.Progress = c.now
+		live.Reached, live.Resumed = c.now, Progress{Snapshots: 99}
 		rebuilt := ParseClaim(live.String() + " " + claim("2b").String())
 		rebuilt.Marks = live.Marks
 		if got := own.Against(rebuilt, Progress{99, 99, 99, Uploads{99, 999, 50}}); got != c.want {
@@ -189,6 +189,17 @@ func TestDirectoryOutlastsTheMarksThatItsBucketHasDropped(t *testing.T) {
 	own.Marks, bucket.Marks = startsAt(Progress{Commits: 1}, 1, 2), startsAt(Progress{Commits: 5}, 3)
 	if got := (History{Claim: own}).Against(bucket, Progress{Commits: 9}); got != Same {
 		t.Errorf("got %v", got)
+	}
+}
+
+// A cluster's database has no marks, and a single node drops them before the holders from which it was rebuilt.
+func TestRebuildShowsARestoreWithoutItsMark(t *testing.T) {
+	own := claim("1a 2b")
+	own.Earlier[0].Rebuilt, own.Earlier[0].Resumed = true, Progress{Commits: 5}
+	for commits, want := range map[int64]Order{5: Same, 6: Diverged} {
+		if got := (History{Claim: ParseClaim(own.String())}).Against(claim("1a"), Progress{Commits: commits}); got != want {
+			t.Errorf("a copy with %d commits: got %v", commits, got)
+		}
 	}
 }
 

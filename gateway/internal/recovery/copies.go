@@ -21,8 +21,8 @@ import (
 // parallelReads bounds the metadata objects that are read at once.
 const parallelReads = 16
 
-// compareCopies returns the age of the bucket relative to the backup.
-func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result, error) {
+// compareCopies returns the age of the bucket relative to the backup. starts is the result of Survey.judgeStarts.
+func compareCopies(ctx context.Context, bucket, other surveyed, starts compare.Order) (compare.Result, error) {
 	var evidence [2]compare.Store
 	for i, b := range []surveyed{bucket, other} {
 		commits, err := wal.Recover(ctx, b)
@@ -41,7 +41,7 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 	if restarted {
 		evidence[0].Claim, evidence[1].Claim = nil, nil
 	}
-	if other.JudgeStarts(bucket.claim) == compare.Diverged {
+	if starts == compare.Diverged {
 		return compare.Result{
 			Order:  compare.Diverged, // whichever has come further since
 			First:  []string{"its nodes have started or been rebuilt without the backup's last writes"},
@@ -77,11 +77,16 @@ func compareCopies(ctx context.Context, bucket, other surveyed) (compare.Result,
 }
 
 const unknownRollbackNote = "the bucket's claim has lost the start that followed the backup's round, so it is " +
-	"unknown whether the bucket was rolled back since; if it was, the backup has records that this recovery does not restore"
+	"unknown whether the bucket was rolled back and used since; if it was, each has records that the other lacks"
 
-// mayLackBackup reports whether the bucket's claim cannot show that it continues the backup.
-func (s *Survey) mayLackBackup() bool {
-	return s.Bucket.State >= Live && s.Backup.State >= Live && s.backup.JudgeStarts(s.bucket.claim) == compare.Unknown
+// judgeStarts compares the backup with the starts that the bucket has had since. If the claim is lost, it uses the
+// marks with which the surviving database would replace it.
+func (s *Survey) judgeStarts() compare.Order {
+	claim := s.bucket.claim.History()
+	if s.Bucket.Unclaimed && s.Database == DatabaseUsable {
+		claim.Marks = s.RememberedClaim().MarksUpTo(s.bucket.journal.Newest)
+	}
+	return s.backup.JudgeStarts(claim)
 }
 
 // beganAnew reports whether two claims have different first holders, as after a bucket has lost its metadata.

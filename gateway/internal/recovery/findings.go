@@ -34,7 +34,7 @@ func (s *Survey) Findings(c Choice) *Plan {
 	if c.Action != Refuse {
 		p.Extend(&s.declined)
 	}
-	if c.Action != Refuse && !c.FromBackup && s.mayLackBackup() {
+	if c.Action != Refuse && s.mayHaveDiverged {
 		p.Notes = append(p.Notes, unknownRollbackNote)
 	}
 	return p
@@ -97,6 +97,8 @@ func copyFinding(store string, c Copy, b surveyed) Finding {
 		return Finding{store, "complete", "a backup as of " + stamp(b.Backup.At)}
 	case len(b.journal.Damaged) > 0:
 		return Finding{store, "damaged", b.journal.Damaged[0]}
+	case c.Unclaimed:
+		return Finding{store, "damaged", "it has lost its claim"}
 	case store == "backup":
 		return Finding{store, "live", "it has been promoted"}
 	case b.journal.Snapshot == "":

@@ -54,7 +54,9 @@ func (s *Survey) addSteps(p *Plan, c Choice, nodes []tiers.NodeID) {
 	add(s.tailLost, "restart the idempotent producers of classic topics")
 	add(s.suspends(p, c),
 		"check the topics' settings, and run `"+suspension.Command+" --all`; until then nothing expires or is compacted")
-	add(promoted || s.Bucket.Unclaimed && s.Backup.State == Round,
+	// A new claim continues the backup only with its marks, and with a later generation.
+	unlinked := s.mayHaveDiverged || s.bucket.journal.Newest < s.backup.claim.Generation
+	add(promoted || s.Bucket.Unclaimed && s.Backup.State == Round && unlinked,
 		"start a new backup, because this one takes no more rounds")
 }
 

@@ -76,9 +76,10 @@ type Survey struct {
 
 	onlyOnDisk []string // what the logs have and the database lacks
 
-	bucket, backup surveyed
-	copies         compare.Result // of the bucket with the backup
-	declined       Plan           // see Refill.declined
+	bucket, backup  surveyed
+	copies          compare.Result // of the bucket with the backup
+	mayHaveDiverged bool           // the same two, because the claim has lost its marks
+	declined        Plan           // see Refill.declined
 
 	// What counting the losses has found.
 	absent    int  // segments that have a row, and are not in the bucket
@@ -169,7 +170,9 @@ func (s *Survey) inspect(ctx context.Context) (err error) {
 		return nil
 	}
 	s.Backup.Foreign = s.Backup.Foreign || s.backup.cluster() != s.bucket.cluster()
-	s.copies, err = compareCopies(ctx, s.bucket, s.backup)
+	starts := s.judgeStarts()
+	s.mayHaveDiverged = starts == compare.Unknown
+	s.copies, err = compareCopies(ctx, s.bucket, s.backup, starts)
 	s.BucketAge = s.copies.Order
 	return err
 }
