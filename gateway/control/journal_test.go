@@ -236,7 +236,7 @@ func TestJournalCorruptSnapshotFallsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	rep := n.same(t)
-	if rep.Snapshot != keys[len(keys)-2] || len(rep.Damaged) != 1 || rep.Changes != 1 {
+	if rep.Snapshot != keys[len(keys)-2] || len(rep.Damaged) != 1 || rep.Changes != 1 || rep.Skipped != 1 {
 		t.Fatalf("%+v", rep)
 	}
 }
@@ -254,7 +254,7 @@ func TestJournalMissingAndCorruptChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(st.Topics) != 2 || len(rep.Damaged) != 1 || !reflect.DeepEqual(rep.Missing, []control.Rev{2, 3}) {
+	if len(st.Topics) != 2 || len(rep.Damaged) != 1 || rep.Skipped != 0 || !reflect.DeepEqual(rep.Missing, []control.Rev{2, 3}) {
 		t.Fatalf("%d topics, %+v", len(st.Topics), rep)
 	}
 }

@@ -64,6 +64,26 @@ func TestRecoverJudgesALostClaimByTheRememberedMarks(t *testing.T) {
 	})
 }
 
+// The database has returned to the restored state again, so it lacks the mark that the claim had.
+func TestRecoverTrustsNoMarksOfAnOlderDatabase(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		var restored stores
+		f := w.restoreTogether(func(f *fork, saved *stores) {
+			restored = saved.clone()
+			writeOtherClassic(f, saved)
+		})
+		w.startNodes(w.machines...)
+		f.upload("own", 2)
+		restored.bucket = w.bucket
+		w.rollBackAllBut(nil, restored)
+		w.sleep(2 * lease)
+		w.must(w.bucket.Delete(w.ctx, control.ClaimKey))
+		plan := w.applyRecover(recoverOn(w.machines[0], f.newer))
+		w.must(containing(plan.Notes, unknownRollbackNote))
+		w.must(containing(plan.Next, "start a new backup"))
+	})
+}
+
 func TestBackupKeepsItsRoundIfNothingRemembersTheMarks(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()

@@ -181,23 +181,6 @@ func TestRebuildOfADamagedBucketContinuesItsBackup(t *testing.T) {
 	}
 }
 
-// Only a corrupt snapshot can be the one that the backup has.
-func TestDamagedChangeHidesNoLostSnapshot(t *testing.T) {
-	singleNode.play(t, func(w *world) {
-		f := w.restoreTogether(func(f *fork, saved *stores) {
-			for _, ms := range []string{"-1", "999999999"} {
-				f.must(f.machines[0].configure(f.classic, settings{"retention.ms": ms}))
-			}
-			*saved = f.stores().clone()
-			f.must(f.machines[0].broker().Snapshot(f.ctx))
-		})
-		w.must(w.bucket.FlipBit(w.bucket.Keys(fmt.Sprintf("cluster/change/%020d", 3))[0], 40)) // the last but one
-		w.dropDatabase()
-		f.recoverAndStart(nil)
-		w.rejected(w.roundTo(f.newer), continuedRefusal)
-	})
-}
-
 // This is the advice of a round that has found its source damaged.
 func TestRecoverBeforeTheRestoredStartKeepsTheBackupsRecords(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
@@ -295,22 +278,13 @@ func TestBackupNoticesARestoreWithinACrashLoop(t *testing.T) {
 	eachSize(t, func(t *testing.T, size *deployment) {
 		t.Helper()
 		size.play(t, func(w *world) {
-			var commit *memory.Bucket
-			f := w.restoreTogether(func(f *fork, saved *stores) {
-				f.produce(f.wal, "other")
-				commit = f.round()
-				f.rollBackAllBut(nil, saved.clone())
-				f.startNodes(f.machines...)
-				writeOtherClassic(f, saved)
-			})
+			f := w.restoreTogether(writeOtherClassic)
 			w.startNodes(w.machines...)
 			f.writeOwn()
 			w.crashAndStart(2)
 			own := w.round()
 			w.crashLoop()
-			for _, other := range []*memory.Bucket{f.newer, commit} {
-				w.rejected(w.roundTo(other), unknownRollback)
-			}
+			w.rejected(w.roundTo(f.newer), unknownRollback)
 			w.must(w.roundTo(own))
 		})
 	})

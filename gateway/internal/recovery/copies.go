@@ -80,10 +80,10 @@ const unknownRollbackNote = "the bucket's claim has lost the start that followed
 	"unknown whether the bucket was rolled back and used since; if it was, each has records that the other lacks"
 
 // judgeStarts compares the backup with the starts that the bucket has had since. If the claim is lost, it uses the
-// marks with which the surviving database would replace it.
+// marks that a database which stays in use would restore.
 func (s *Survey) judgeStarts() compare.Order {
 	claim := s.bucket.claim.History()
-	if s.Bucket.Unclaimed && s.Database == DatabaseUsable {
+	if s.Bucket.Unclaimed && s.Database == DatabaseUsable && s.Bucket.Age != compare.Newer {
 		claim.Marks = s.RememberedClaim().MarksUpTo(s.bucket.journal.Newest)
 	}
 	return s.backup.JudgeStarts(claim)

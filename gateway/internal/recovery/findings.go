@@ -69,9 +69,12 @@ func (s *Survey) databaseFinding(c Choice) Finding {
 	return f
 }
 
+const lostClaimDetail = "it has lost its claim"
+
 func (s *Survey) bucketFinding() Finding {
 	f := copyFinding("bucket", s.Bucket, s.bucket)
-	if reasons := slices.Concat(s.bucket.age.First, s.copies.First); f.State == "intact" && len(reasons) > 0 {
+	reasons := slices.Concat(s.bucket.age.First, s.copies.First)
+	if len(reasons) > 0 && (f.State == "intact" || f.Detail == lostClaimDetail) {
 		f.State, f.Detail = "older", reasons[0]
 		if s.copies.Order == compare.Diverged {
 			f.State = "diverged"
@@ -98,7 +101,7 @@ func copyFinding(store string, c Copy, b surveyed) Finding {
 	case len(b.journal.Damaged) > 0:
 		return Finding{store, "damaged", b.journal.Damaged[0]}
 	case c.Unclaimed:
-		return Finding{store, "damaged", "it has lost its claim"}
+		return Finding{store, "damaged", lostClaimDetail}
 	case store == "backup":
 		return Finding{store, "live", "it has been promoted"}
 	case b.journal.Snapshot == "":
