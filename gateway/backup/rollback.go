@@ -40,8 +40,8 @@ func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 		"copy to a new prefix", why), err)
 }
 
-// checkRemembered keeps the last round if the source lacks some of its records, and the claim cannot exclude a rollback.
-// That is so while the mark of a start is incomplete, and once it is lost.
+// checkRemembered keeps the last round if the source lacks some of its records, and the claim cannot exclude a
+// rollback. That is so while the mark of a start is incomplete, and once it is lost.
 func (c *Copier) checkRemembered(a *attempt) error {
 	claim := a.source.head.claim().History()
 	if len(a.lost) > 0 && claim.IsStarting(c.head.claim().History()) {

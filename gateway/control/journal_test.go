@@ -254,8 +254,11 @@ func TestJournalMissingAndCorruptChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(st.Topics) != 2 || len(rep.Damaged) != 1 || rep.Skipped != 0 || !reflect.DeepEqual(rep.Missing, []control.Rev{2, 3}) {
+	if len(st.Topics) != 2 || len(rep.Damaged) != 1 || !reflect.DeepEqual(rep.Missing, []control.Rev{2, 3}) {
 		t.Fatalf("%d topics, %+v", len(st.Topics), rep)
+	}
+	if rep.Skipped != 0 {
+		t.Errorf("%d snapshots were skipped", rep.Skipped)
 	}
 }
 

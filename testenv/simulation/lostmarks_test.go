@@ -155,7 +155,8 @@ func TestPromotionWithARestoredDatabaseDivergesFromALaterBackup(t *testing.T) {
 			w.rejected(w.roundTo(f.newer.Clone()), "keeps its last complete round")
 			w.loseDatabase(memory.New())
 			err := f.refusalFor(w.bucket, f.newer)
-			if m := w.machines[0]; w.single() { // the directory no longer knows the backup's holder
+			m := w.machines[0]
+			if w.single() { // the directory no longer knows the backup's holder
 				w.rejected(err, "--in-place --take-over")
 				deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, Promote: true, FS: m.currentDisk(), Bucket: f.newer}
 				_, err = gateway.Rebuild(w.ctx, m.config(), deps)
