@@ -19,7 +19,9 @@ func (c *Cluster) kcat(stdin io.Reader, args ...string) (wait func() string) {
 	path := testenv.Tool(c.t, "kcat", "apt-get install kcat")
 	ctx, cancel := context.WithTimeout(c.t.Context(), 2*waitTimeout)
 	quick := []string{"-X", "reconnect.backoff.ms=20", "-X", "reconnect.backoff.max.ms=100", "-X", "retry.backoff.ms=20", "-X", "topic.metadata.refresh.fast.interval.ms=50"}
-	cmd := exec.CommandContext(ctx, path, slices.Concat([]string{"-b", strings.Join(c.Seeds(), ",")}, quick, args)...)
+	// librdkafka counts a node as down until it needs it again, so without -E, kcat can exit once each has crashed.
+	common := []string{"-E", "-b", strings.Join(c.Seeds(), ",")}
+	cmd := exec.CommandContext(ctx, path, slices.Concat(common, quick, args)...)
 	cmd.Stdin = stdin
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
