@@ -76,12 +76,10 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		return store(stamp, w)
 	}
 	if err == nil {
-		disk.History, err = recovery.ReadHistory(n.d.FS, n.c.DataDir)
+		disk.Claim, err = recovery.ReadHistory(n.d.FS, n.c.DataDir)
 	}
 	disk.Dir = n.c.DataDir
-	disk.SetHistory = func(c *compare.Claim, starts ...compare.Start) error {
-		return recovery.WriteHistory(n.d.FS, n.c.DataDir, c, starts...)
-	}
+	disk.SetClaim = func(c *compare.Claim) error { return recovery.WriteHistory(n.d.FS, n.c.DataDir, c) }
 	disk.SetAside, disk.SetNewerAside = n.setReplicaAside, n.setNewerLogsAside
 	disk.Adopt = func(topics []control.Topic, outdated bool) error {
 		// From now on, the directories of unknown topics and unassigned partitions are deleted. These may predate a

@@ -26,8 +26,8 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	o := control.ClaimOptions{
 		Cluster: n.cluster, Node: tiers.NodeID(n.c.NodeID), Instance: uuid.NewString(), Now: n.d.Now, Log: n.d.Log.Named("claim"),
 	}
-	var began compare.Progress
 	if n.d.Store == nil { // the control database is local, so this directory must be the bucket's last user
+		var began compare.Progress
 		held, err := n.readClaim(ctx)
 		if err == nil {
 			err = n.recordStart(ctx, held, &o)
@@ -39,7 +39,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 			return err
 		}
 		own, _ := recovery.ReadHistory(n.d.FS, n.c.DataDir) // a corrupt file remembers as little as a missing one
-		o.Began, o.Remembered = &began, own.Claim
+		o.Began, o.Remembered = &began, own
 	}
 	if n.d.Store == nil {
 		var err error
@@ -65,8 +65,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	n.onStop("release the bucket claim", n.releaseClaim)
 	n.startHeartbeat(ctx)
 	if n.d.Store == nil {
-		start := compare.Start{Progress: began, Holder: claim.History().Holder.String()}
-		if err := recovery.WriteHistory(n.d.FS, n.c.DataDir, claim.History(), start); err != nil {
+		if err := recovery.WriteHistory(n.d.FS, n.c.DataDir, claim.History()); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -43,43 +44,68 @@ func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 // checkRemembered keeps the last round if the source lacks some of its records, and the claim cannot exclude a
 // rollback. That is so while the mark of a start is incomplete, and once it is lost.
 func (c *Copier) checkRemembered(a *attempt) error {
-	claim := a.source.head.claim().History()
-	if len(a.lost) > 0 && claim.IsStarting(c.head.claim().History()) {
+	marks := a.source.head.marks()
+	if len(a.lost) > 0 && marks.IsStarting(c.head.marks()) {
 		return fmt.Errorf("%s lacks %s, and its nodes have not finished their start, so the backup keeps its last "+
 			"complete round: repeat the round once they run", c.source, a.lost[0])
 	}
-	if c.head.judgeStarts(claim) != compare.Unknown || a.hasNewestRecordsOf(c.committed) {
+	if c.head.judgeStarts(marks) == compare.Same || a.hasNewestRecordsOf(c.committed) {
 		return nil
 	}
 	return refuse(c.source, "its claim has lost the start that followed the backup's last complete round, and it no "+
 		"longer shows whether it was rolled back since, so the backup keeps that round: copy to a new prefix")
 }
 
-// hasNewestRecordsOf reports whether the source still has the WAL objects of a round, and the last segment of each
-// partition. Their keys are random, so no other history has them.
+// hasNewestRecordsOf reports whether the source itself has all of a round's newestRecords.
 func (a *attempt) hasNewestRecordsOf(round list) bool {
-	newest, segments := slices.Clone(round.under(walDataPrefix)), round.under(remote.TopicsPrefix)
-	for i, e := range segments { // keys sort by partition, and then by base offset
-		if i+1 == len(segments) || path.Dir(segments[i+1].Key) != path.Dir(e.Key) {
-			newest = append(newest, e)
-		}
-	}
 	lost := slices.Sorted(slices.Values(a.lost))
-	return !slices.ContainsFunc(newest, func(want *entry) bool {
-		_, onlyInBackup := slices.BinarySearch(lost, want.Key)
-		e := a.objects.find(want.Key)
+	return !slices.ContainsFunc(round.newestRecords(), func(key string) bool {
+		_, onlyInBackup := slices.BinarySearch(lost, key)
+		e := a.objects.find(key)
 		return e == nil || e.Spare || onlyInBackup
 	})
 }
 
-// judgeStarts compares the last round of the backup h with the starts that a bucket has had since.
-func (h head) judgeStarts(bucket *compare.Claim) compare.Order {
-	return bucket.Since(h.claim().History(), h.state.reached())
+// newestRecords returns the keys of a round's WAL objects, of the tail of each partition, and of any segment that
+// cannot be judged. They are random, so a bucket that has them all has every record of the round in its own history.
+func (l list) newestRecords() (keys []string) {
+	for _, e := range l.under(walDataPrefix) {
+		keys = append(keys, e.Key)
+	}
+	for rest := l.under(remote.TopicsPrefix); len(rest) > 0; {
+		history := rest.under(path.Dir(rest[0].Key) + "/")
+		var found []plan.Found
+		for _, e := range history {
+			stem := strings.TrimSuffix(e.Key, path.Ext(e.Key))
+			if f := history.find(stem + ".meta").facts(); f == nil || history.find(stem+".log") == nil {
+				keys = append(keys, e.Key)
+			} else if e.Key == stem+".meta" {
+				found = append(found, plan.Found{Segment: f.Segment, Lineage: f.Lineage})
+			}
+		}
+		if tail, ok := plan.TailOf(found); ok {
+			keys = append(keys, remote.SegmentKey(tail), remote.MetaKey(tail))
+		}
+		rest = rest[len(history):]
+	}
+	return keys
 }
 
-// JudgeStarts returns Diverged if a bucket's nodes have started without some writes of the backup s, and Unknown if the
-// bucket's claim cannot show that. Otherwise, and if s is no backup, it returns Same.
-func (s *Source) JudgeStarts(bucket *compare.Claim) compare.Order {
+// NewestRecords returns the keys of the objects that show a bucket to have all records of the backup s in its history.
+func (s *Source) NewestRecords() []string { return s.inventory.present.newestRecords() }
+
+// Uploads returns those that the backup s has recorded. They are zero if release 0.6.0 has made its last round.
+func (s *Source) Uploads() compare.Uploads { return s.head.state.Uploads }
+
+func (h head) marks() compare.Marks { return h.claim().History().Marks }
+
+// judgeStarts compares the last round of the backup h with the starts that a bucket has had since.
+func (h head) judgeStarts(bucket compare.Marks) compare.Order {
+	return bucket.Since(h.marks(), h.state.reached())
+}
+
+// JudgeStarts is compare.Marks.Since for a bucket and the backup s. It returns Same if s is no backup.
+func (s *Source) JudgeStarts(bucket compare.Marks) compare.Order {
 	if s.Backup == nil {
 		return compare.Same
 	}
@@ -94,7 +120,7 @@ func (c *Copier) rollback(ctx context.Context, a *attempt) (string, error) {
 		return "it is older than the backup (" + r.Why() + ")", nil
 	}
 	const continued = "it was rolled back to a state from before the backup's, and nodes have continued from there"
-	if c.head.judgeStarts(a.source.head.claim().History()) == compare.Diverged {
+	if c.head.judgeStarts(a.source.head.marks()) == compare.Diverged {
 		return continued, nil
 	}
 	if a.objects.hasMetadataOf(c.committed) { // as it has once a rollback is undone

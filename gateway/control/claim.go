@@ -67,13 +67,13 @@ type ClaimOptions struct {
 	NewDatabase bool
 	// Offsets is the sum of the log ends that such a rebuild has found.
 	Offsets int64
-	// Reached and Resumed describe the bucket from which a rebuild continues; see compare.Holder.
-	Reached, Resumed compare.Progress
+	// Reached describes the bucket from which a rebuild continues.
+	Reached compare.Progress
 	// Began, if set, is the progress with which a single node or a rebuild starts.
 	// A backup compares its last round with that.
 	Began *compare.Progress
-	// Remembered, if set, is the claim as the continuing database has last seen it. Its marks replace those of a
-	// claim that is lost.
+	// Remembered, if set, is the claim as the continuing database has last seen it. It supplies the marks that a
+	// lost or older claim lacks.
 	Remembered *compare.Claim
 }
 

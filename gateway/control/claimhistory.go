@@ -18,7 +18,6 @@ func (r ClaimRecord) History() *compare.Claim {
 	return &compare.Claim{
 		Holder:  compare.NewHolder(r.Generation, r.Instance),
 		Earlier: compare.ParseHolders(r.Earlier), Marks: compare.ParseMarks(r.Earlier),
-		DroppedMarks: compare.HasDroppedMarks(r.Earlier),
 	}
 }
 
@@ -52,7 +51,7 @@ func (r ClaimRecord) EvidenceFor(ctx context.Context, b remote.Bucket, o ClaimOp
 	if o.NewDatabase {
 		c.Rebuilt, c.Offsets = true, o.Offsets
 	}
-	c.Reached, c.Resumed = o.Reached, o.Resumed
+	c.Reached = o.Reached
 	if !o.CopiedAt.IsZero() {
 		c.Copied = o.CopiedAt.UnixMilli()
 	}
@@ -61,18 +60,19 @@ func (r ClaimRecord) EvidenceFor(ctx context.Context, b remote.Bucket, o ClaimOp
 
 // nextEarlier returns the Earlier of the claim with which o replaces r in b.
 func (r ClaimRecord) nextEarlier(ctx context.Context, b remote.Bucket, o ClaimOptions) (text string, err error) {
+	var held *compare.Claim
 	if r.Instance != "" {
-		var c *compare.Claim
-		c, err = r.EvidenceFor(ctx, b, o)
-		text = r.Earlier + " " + c.Holder.String()
-	} else {
-		text = compare.Marked("", o.Remembered.MarksUpTo(r.Generation))
+		if held, err = r.EvidenceFor(ctx, b, o); err != nil {
+			return "", err
+		}
+		text = r.Earlier + " " + held.Holder.String()
 	}
+	marks := o.Remembered.MarksFor(held, r.Generation)
 	if o.Began != nil {
-		text = compare.Marked(text, compare.Starts{{Progress: *o.Began, At: o.Now()}})
+		marks = marks.With(o.Now(), *o.Began)
 	}
-	all := strings.Fields(text)
-	return strings.Join(all[max(0, len(all)-compare.KeptEntries):], " "), err
+	all := strings.Fields(marks.In(text))
+	return strings.Join(all[max(0, len(all)-compare.KeptEntries):], " "), nil
 }
 
 // Amend replaces what the claim has recorded about the previous holder, whose writes went on until it was fenced. The
@@ -87,27 +87,29 @@ func (c *Claim) Amend(ctx context.Context, o ClaimOptions) error {
 	return c.rewrite(ctx, op, false)
 }
 
-// MarkStarts adds a cluster's starts to the claim that it holds in the given generation, unless that has them.
-func MarkStarts(ctx context.Context, b remote.Bucket, generation int64, starts compare.Starts) error {
+// UpdateMarks changes the marks in the claim that a cluster holds in the given generation, and returns that claim.
+func UpdateMarks(
+	ctx context.Context, b remote.Bucket, generation int64, change func(compare.Marks) compare.Marks,
+) (*compare.Claim, error) {
 	const op = "record the start in the bucket's claim"
 	for range claimTries {
 		c, err := sharedClaim(ctx, op, b, generation)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		marked := compare.Marked(c.rec.Earlier, starts)
+		marked := change(compare.ParseMarks(c.rec.Earlier)).In(c.rec.Earlier)
 		if marked == c.rec.Earlier {
-			return nil
+			return c.History(), nil
 		}
 		c.rec.Earlier = marked
 		switch won, err := c.write(ctx, remote.Cond{ETag: c.etag}, false, 0); {
 		case err != nil:
-			return claimError(op, b, err)
+			return nil, claimError(op, b, err)
 		case won:
-			return nil
+			return c.History(), nil
 		}
 	}
-	return tiers.E(tiers.RemoteUnavailable, op, b.String(), "the object store did not apply the write")
+	return nil, tiers.E(tiers.RemoteUnavailable, op, b.String(), "the object store did not apply the write")
 }
 
 // DivergesFrom reports whether the claim r proves that its bucket does not continue an earlier copy, whose

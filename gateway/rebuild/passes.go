@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/google/uuid"
 
@@ -30,7 +31,7 @@ func (r *run) claimOptions() control.ClaimOptions {
 		Cluster: r.state.Cluster, Node: r.opts.Node, Instance: cmp.Or(r.opts.Instance, "rebuild-"+uuid.NewString()),
 		Known: r.opts.Known, NewLine: true, Now: r.opts.Now, Log: r.opts.Log, Replaces: r.opts.Replaces,
 		After: r.generation, NewDatabase: !r.opts.KeepDatabase, Offsets: r.report.SumOfLogEnds(),
-		Reached: r.reached, Resumed: r.resumed, Began: r.start, Remembered: r.opts.Remembered,
+		Reached: r.reached, Began: r.start, Remembered: r.opts.Remembered,
 	}
 	if r.opts.Backup != nil {
 		o.CopiedAt = r.opts.Backup.At
@@ -38,8 +39,8 @@ func (r *run) claimOptions() control.ClaimOptions {
 	return o
 }
 
-// completeProgress adds the uploads to r.reached, and sets r.resumed and r.start, whatever the verdicts on the
-// segments. count has the partitions of the bucket's own metadata.
+// completeProgress adds the uploads to r.reached, and sets r.start, whatever the verdicts on the segments. count
+// has the partitions of the bucket's own metadata.
 func (r *run) completeProgress(count stale.UploadCount, found []*topicFinds) {
 	for _, t := range found {
 		for _, f := range t.segments {
@@ -49,15 +50,14 @@ func (r *run) completeProgress(count stale.UploadCount, found []*topicFinds) {
 		}
 	}
 	r.reached.Uploads = count.Sum()
-	r.resumed = r.reached
-	r.resumed.Uploads = addAssigned(count, found)
-	r.resumed.Snapshots += r.journal.Skipped // their loss reuses no offset
 
 	// A rebuild raises the counters before any node starts, so it needs a mark of its own. One that resumes an earlier
 	// attempt has that attempt's.
 	switch {
 	case !r.opts.KeepDatabase:
-		r.start = new(r.resumed)
+		r.start = new(r.reached)
+		r.start.Uploads = addAssigned(count, found)
+		r.start.Snapshots += r.journal.Skipped // their loss reuses no offset
 	case r.kept != nil && !r.kept.resumed:
 		database := r.opts.Survivor.State
 		count = stale.NewUploadCount(database.Topics)
@@ -185,13 +185,13 @@ func (r *run) restore(ctx context.Context, s control.Store, claim *control.Claim
 	if err := wal.Fence(ctx, r.bucket, claim.Check); err != nil {
 		return err
 	}
-	reached, resumed := r.reached, r.resumed
+	reached, start := r.reached, r.start
 	r.begin(r.report.Holder)
 	r.claimed, r.generation = true, claim.Generation()-1
 	if err := cmp.Or(r.read(ctx), r.refusal()); err != nil {
 		return err
 	}
-	if r.reached != reached || r.resumed != resumed {
+	if r.reached != reached || !reflect.DeepEqual(r.start, start) {
 		if err := claim.Amend(ctx, r.claimOptions()); err != nil {
 			return err
 		}

@@ -182,7 +182,6 @@ type pass struct {
 	// generation is the claim generation before this run took the claim.
 	generation int64
 	reached    compare.Progress  // by the bucket, before any facts of a surviving database replace its own
-	resumed    compare.Progress  // the same as a start counts it, with the rows of lost segments
 	start      *compare.Progress // for the mark in the claim; nil if it needs none
 
 	survivorContinues bool                                    // see Inspection.SurvivorContinues

@@ -223,3 +223,30 @@ func (w *world) wantAfterRecovery(p *partition, m *machine, values []string, end
 	w.produce(p, "next")
 	w.wantRecords(p, atOffsets(0, values...), atOffsets(int64(end), "next"))
 }
+
+// The segment with the highest base offset is a discarded one, and both copies have it.
+func TestBackupSuppliesTheNewestSegmentAfterAnUncleanElection(t *testing.T) {
+	directed(t, func(w *world, a, b, _ *machine) {
+		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
+		w.produce(p, "first")
+		w.uploadAll(p, 1)
+		w.stopNodes(b)
+		w.awaitInSync(p, a)
+		for end := range tiers.Offset(2) {
+			w.produce(p, "discarded")
+			w.uploadAll(p, end+2)
+		}
+		w.failOver(p, b, a)
+		w.must(b.broker().Snapshot(w.ctx))
+		w.produce(p, "second")
+		uploaded := len(w.bucket.Keys(remote.TopicsPrefix))
+		w.must(w.awaitLeader(p).Roll(w.ctx))
+		w.await("the upload", func() bool { return len(w.bucket.Keys(remote.TopicsPrefix)) == uploaded+2 })
+		own, epoch := w.round(), p.row().Epoch
+		w.loseDatabase(w.bucket)
+		w.wipeNodes(w.machines...)
+		w.loseUpload(1, epoch)
+		(&fork{world: w}).recoverAndStart(own)
+		w.wantValues(p, "first", "second")
+	})
+}

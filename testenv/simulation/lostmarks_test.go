@@ -3,6 +3,7 @@ package simulation
 // A mark that is lost, or could not be written, does not hide a restore (N14).
 
 import (
+	"regexp"
 	"testing"
 
 	"github.com/strandline-io/strandline/gateway"
@@ -120,8 +121,14 @@ func TestClusterDoesNotStartWithoutItsMark(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cluster.play(t, func(w *world) {
 				f := w.restoreTogether(writeOtherClassic)
+				recorded := func() string {
+					marks := regexp.MustCompile(`starts:[^"]+`)
+					return string(marks.Find(checked(w.database.Load().ReadCluster(w.ctx))(w).Body))
+				}
+				before := recorded()
 				w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Skip: skip, Sticky: true})
 				w.rejected(w.refusalOf(w.machines[0]), "put "+control.ClaimKey)
+				w.equal(recorded(), before) // or the next node would leave no mark
 				if skip > 0 {
 					w.rejected(w.roundTo(f.newer), "have not finished their start")
 				} else {
@@ -175,5 +182,25 @@ func TestBackupWithoutItsClaimIsNotWhole(t *testing.T) {
 		w.must(own.Delete(w.ctx, control.ClaimKey))
 		w.must(containing(checked(new(backup.Checker).Check(w.ctx, own))(w).Faults, "copy to a new prefix"))
 		w.equal(checked(w.recoverOnce(recoverOn(w.machines[0], own)))(w).Found[3].Detail, "it has lost its claim")
+	})
+}
+
+// The older bucket lacks the mark of the start that followed the restore.
+func TestTakeOverOfAnOlderBucketKeepsTheMarks(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOtherClassic)
+			older := w.bucket.Clone()
+			w.startNodes(w.machines...)
+			w.produce(f.classic, "own")
+			w.uploadAll(f.classic, 2)
+			w.stopNodes(w.machines...)
+			w.bucket = older
+			f.recoverAndStart(nil)
+			w.must(w.machines[0].broker().Snapshot(w.ctx))
+			w.rejected(w.roundTo(f.newer), continuedRefusal)
+			w.must(w.roundTo(f.older))
+		})
 	})
 }

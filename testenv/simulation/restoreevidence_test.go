@@ -1,6 +1,6 @@
 package simulation
 
-// The evidence of a restore depends on no clock, and outlasts a crash loop (N14).
+// The evidence of a restore depends on no clock (N14).
 
 import (
 	"fmt"
@@ -23,7 +23,6 @@ const (
 	twoHistories        = "may each have changes that the other lacks"
 	unknownRollback     = "no longer shows whether it was rolled back"
 	unknownRollbackNote = "unknown whether the bucket was rolled back and used"
-	keptMarks           = 100
 )
 
 var markWithProgress = regexp.MustCompile(`,\d+(/\d+)+$`)
@@ -245,73 +244,6 @@ func TestRebuildContinuesARoundThatFollowedItsFirstPass(t *testing.T) {
 		})}
 		checked(gateway.Rebuild(w.ctx, m.config(), deps))(w)
 		w.must(w.roundTo(own))
-	})
-}
-
-// crashLoop fills the claim with marks. Nodes that start together each leave one.
-func (w *world) crashLoop() { w.crashAndStart(keptMarks/len(w.machines) + 5) }
-
-func TestBackupNoticesARestoreBeforeACrashLoop(t *testing.T) {
-	eachSize(t, func(t *testing.T, size *deployment) {
-		t.Helper()
-		size.play(t, func(w *world) {
-			f := w.restoreTogether(writeOtherClassic)
-			w.sleep(time.Minute)
-			w.startNodes(w.machines...)
-			f.writeOwn()
-			w.crashLoop()
-			w.rejected(w.roundTo(f.newer), continuedRefusal)
-			w.must(w.roundTo(f.older))
-
-			w.crashNodes(w.machines...)
-			w.sleep(lease)
-			w.rejected(f.refusalFor(w.bucket, f.newer), "for the backup's, first move")
-			if w.single() { // it has forgotten the holders of that time
-				w.rejected(f.refusalFor(f.original, nil), divergedRefusal)
-			}
-		})
-	})
-}
-
-// Both backups end inside a joined mark, so only their records tell them apart.
-func TestBackupNoticesARestoreWithinACrashLoop(t *testing.T) {
-	eachSize(t, func(t *testing.T, size *deployment) {
-		t.Helper()
-		size.play(t, func(w *world) {
-			f := w.restoreTogether(writeOtherClassic)
-			w.startNodes(w.machines...)
-			f.writeOwn()
-			w.crashAndStart(2)
-			own := w.round()
-			w.crashLoop()
-			w.rejected(w.roundTo(f.newer), unknownRollback)
-			w.must(w.roundTo(own))
-		})
-	})
-}
-
-func TestBackupKeepsItsRoundIfTheSourceHasForgottenIt(t *testing.T) {
-	singleNode.play(t, func(w *world) {
-		f := w.restoreTogether(writeOtherClassic)
-		w.startNodes(w.machines...)
-		f.writeOwn()
-		recent := w.firstRound(w.machines[0])
-		for i := range keptMarks {
-			if i == keptMarks-1 {
-				w.must(w.roundTo(recent.Clone()))
-			}
-			w.crashNodes(w.machines...)
-			w.sleep(2 * time.Minute) // or the marks would be joined
-			w.startNodes(w.machines...)
-		}
-		w.rejected(w.roundTo(f.newer), unknownRollback)
-		next := memory.New()
-		w.must(w.roundTo(next))
-		w.must(w.roundTo(next))
-
-		w.stopNodes(w.machines...)
-		w.must(containing(checked(w.recoverOnce(recoverOn(w.machines[0], f.newer)))(w).Notes, unknownRollbackNote))
-		w.equal(len(checked(w.recoverOnce(recoverOn(w.machines[0], next)))(w).Notes), 0)
 	})
 }
 

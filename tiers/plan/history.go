@@ -64,6 +64,24 @@ func (u Uploads) Tail() (tail tiers.RemoteSegment, ok bool) {
 	return tail, true
 }
 
+// TailOf is Uploads.Tail for segments that are known by their metadata objects, and all count as finished.
+func TailOf(found []Found) (tail tiers.RemoteSegment, ok bool) {
+	rows, lineages := make([]tiers.RemoteSegment, len(found)), map[tiers.SegmentID]tiers.Lineage{}
+	for i, f := range found {
+		rows[i], lineages[f.Segment.ID] = f.Segment, f.Lineage
+		rows[i].State = tiers.CopyFinished
+	}
+	lineage := func(s tiers.RemoteSegment) tiers.Lineage { return lineages[s.ID] }
+	return Uploads{Rows: slices.Values(rows), Lineage: lineage}.Tail()
+}
+
+// PossibleTails adds the next segment, in the order of base offsets, to those among which TailOf must choose. It needs
+// only the fields of a key. An earlier segment stays if a later leader has uploaded it, as after an unclean election.
+func PossibleTails(earlier []tiers.RemoteSegment, next tiers.RemoteSegment) []tiers.RemoteSegment {
+	passed := func(s tiers.RemoteSegment) bool { return s.CopierEpoch <= next.CopierEpoch }
+	return append(slices.DeleteFunc(earlier, passed), next)
+}
+
 // leaderLog has segments that one leader uploaded, from the last to the first. It is never empty.
 type leaderLog []tiers.RemoteSegment
 

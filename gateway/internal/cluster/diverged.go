@@ -5,6 +5,7 @@ package cluster
 // the two (N14).
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -18,6 +19,21 @@ import (
 
 func (d Disk) ranUnder(c Claim) bool {
 	return d.Claim != nil && d.Claim.Is(compare.NewHolder(c.Generation, c.Instance))
+}
+
+// Remembered returns the bucket's claim as the database has last seen it, or nil if it has taken none.
+func (c Claim) Remembered() *compare.Claim {
+	if c.Generation == 0 {
+		return nil
+	}
+	return cmp.Or(compare.ParseClaim(c.History), &compare.Claim{Holder: compare.NewHolder(c.Generation, c.Instance)})
+}
+
+func (c Claim) marks() compare.Marks { return compare.ParseMarks(c.History) }
+
+// missesStartOf reports whether a directory has seen a start that the database has lost.
+func (c Claim) missesStartOf(d Disk) bool {
+	return d.Claim != nil && c.marks().Miss(d.Claim.Marks, c.Since)
 }
 
 // CheckHistory returns an error if a directory has diverged from the cluster's bucket.
@@ -36,11 +52,12 @@ func (s *State) nextClaim(ctx context.Context, b remote.Bucket, disk Disk) (clai
 	if err == nil && ok {
 		claim, err = held.Evidence(ctx, b)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, tiers.E(tiers.RemoteUnavailable, op, b.String(), "%w", err)
-	case disk.HasData && disk.Against(claim, compare.Progress{}) == compare.Diverged: // the claim has the progress
-		return nil, stale.Diverged(op, disk.Dir, b.String(), "start the node with an empty one")
+	}
+	// Only a rebuild has let the bucket's history go on, and the claim has its progress.
+	if order := disk.Claim.Against(claim, compare.Progress{}); disk.HasData && order.KeepsApart() {
+		return nil, stale.Diverged(op, order, disk.Dir, b.String(), "start the node with an empty one")
 	}
 	return claim, nil
 }
@@ -48,14 +65,15 @@ func (s *State) nextClaim(ctx context.Context, b remote.Bucket, disk Disk) (clai
 // recordClaim stores a claim from nextClaim in the directory. A node on a full disk starts without that, unless the
 // claim begins a history of its own.
 func (m *Member) recordClaim(disk Disk, claim *compare.Claim) error {
-	if claim == nil || disk.SetHistory == nil {
+	if claim == nil || disk.SetClaim == nil {
 		return nil
 	}
-	starts := m.State().Starts // without them, the last start under the old claim would seem to follow the new one
-	if starts.Miss(disk.Starts) {
-		starts = nil // see rememberStarts
+	if own := m.State().Claim; own.missesStartOf(disk) {
+		claim.Marks = disk.Claim.Marks // see rememberMarks
+	} else if marks := own.marks(); !marks.IsEmpty() {
+		claim.Marks = marks
 	}
-	err := disk.SetHistory(claim, starts...)
+	err := disk.SetClaim(claim)
 	if err != nil && len(claim.RebuildsSince(disk.Claim)) == 0 {
 		m.o.Log.Warn("failed to record the bucket's claim in the data directory", "err", err)
 		return nil
@@ -67,48 +85,55 @@ func (s *State) anyRunning() bool {
 	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return s.leased(&n) && n.Status != Offline })
 }
 
-// recordStart adds to State.Starts. All stores may have been restored together while no node was running. The claim
-// is marked first, so that the progress includes the writes of every copy without the mark. The start fails without
-// both writes, because a backup would take the cluster's next writes for those of its own history.
+// recordStart marks the claim, and copies that to the database. All stores may have been restored together while no
+// node was running. The mark precedes its progress, so that this includes the writes of every copy without the mark.
+// The start fails without both writes, because a backup would take the cluster's next writes for those of its own
+// history.
 func (m *Member) recordStart(ctx context.Context) error {
 	s := m.State()
-	start := compare.Start{At: s.record.Now.UTC()}
-	if err := control.MarkStarts(ctx, m.o.Bucket, s.Claim.Generation, append(slices.Clip(s.Starts), start)); err != nil {
+	own, at := s.Claim, s.record.Now
+	mark := func(began compare.Progress) (*compare.Claim, error) {
+		return control.UpdateMarks(ctx, m.o.Bucket, own.Generation, func(held compare.Marks) compare.Marks {
+			return held.Then(own.marks()).With(at, began) // the bucket may be an older copy
+		})
+	}
+	if _, err := mark(compare.Progress{}); err != nil {
 		return err
 	}
-	progress, err := stale.PublishedProgress(ctx, m.o.Bucket, m.o.Store)
+	began, err := stale.PublishedProgress(ctx, m.o.Bucket, m.o.Store)
 	if err != nil {
 		return err
 	}
 	if s, err = m.insist(ctx, func(*State) error { return nil }); err != nil { // another node may have published since
 		return err
 	}
-	start.Progress = progress
-	start.Revision = max(int64(s.Published), progress.Revision)
-	if err := control.MarkStarts(ctx, m.o.Bucket, s.Claim.Generation, compare.Starts{start}); err != nil {
+	began.Revision = max(int64(s.Published), began.Revision)
+	claim, err := mark(began)
+	if err != nil {
 		return err
 	}
-	_, err = m.insist(ctx, func(s *State) error { // last, because a node that finds a start here may record none
-		if !s.Starts.Has(start) {
-			s.Starts = s.Starts.With(compare.KeptClusterStarts, start)
-		}
+	_, err = m.insist(ctx, func(s *State) error { // last, because a node that finds a mark here may leave none
+		s.Claim.History = s.Claim.marks().Then(claim.Marks).In(claim.String())
 		return nil
 	})
 	return err
 }
 
-// rememberStarts copies State.Starts to the directory, which can outlast the database. It follows the witness, which
+// rememberMarks copies the database's marks to the directory, which can outlast it. It follows the witness, which
 // records a start that the database has lost.
-func (m *Member) rememberStarts(disk Disk) {
-	starts := m.State().Starts
-	if len(starts) == 0 || disk.SetHistory == nil || disk.Starts.Has(starts[len(starts)-1]) && !starts.Miss(disk.Starts) {
+func (m *Member) rememberMarks(disk Disk) {
+	claim := m.State().Claim.Remembered()
+	if claim == nil || claim.Marks.IsEmpty() || disk.SetClaim == nil {
 		return
 	}
-	if err := disk.SetHistory(nil, starts...); err != nil { // a node on a full disk must start
+	if disk.Claim != nil && disk.Claim.Marks.String() == claim.Marks.String() {
+		return
+	}
+	if err := disk.SetClaim(claim); err != nil { // a node on a full disk must start
 		m.o.Log.Warn("failed to record the cluster's starts in the data directory; retrying", "err", err)
 		m.tasks.Go(func() {
 			for err != nil && pause.For(m.life, m.o.Lease) {
-				err = disk.SetHistory(nil, starts...)
+				err = disk.SetClaim(claim)
 			}
 		})
 	}

@@ -19,10 +19,7 @@ func TestFullDiskStartsUnlessItMustRecordARebuild(t *testing.T) {
 		disk, bucket string
 		want         error
 	}{{"", plain, nil}, {rebuilt, rebuilt + " 3:cccccccc:0:0", nil}, {"1:aaaaaaaa:0:0", rebuilt, syscall.ENOSPC}} {
-		disk := Disk{
-			History:    compare.History{Claim: compare.ParseClaim(c.disk)},
-			SetHistory: func(*compare.Claim, ...compare.Start) error { return syscall.ENOSPC },
-		}
+		disk := Disk{Claim: compare.ParseClaim(c.disk), SetClaim: func(*compare.Claim) error { return syscall.ENOSPC }}
 		if err := m.recordClaim(disk, compare.ParseClaim(c.bucket)); !errors.Is(err, c.want) {
 			t.Errorf("%+v: got %v", c, err)
 		}
@@ -31,9 +28,9 @@ func TestFullDiskStartsUnlessItMustRecordARebuild(t *testing.T) {
 
 func TestDiskRemembersTheStartsOnceItHasSpace(t *testing.T) {
 	m := &Member{o: Options{Log: hclog.NewNullLogger(), Lease: time.Millisecond}, life: t.Context()}
-	m.state.Store(&State{Starts: compare.Starts{{At: time.Unix(1, 0)}}})
+	m.state.Store(&State{Claim: Claim{Generation: 1, History: "1:aaaaaaaa:0:0 starts:1"}})
 	results := []error{syscall.ENOSPC, syscall.ENOSPC, nil}
-	m.rememberStarts(Disk{SetHistory: func(*compare.Claim, ...compare.Start) (err error) {
+	m.rememberMarks(Disk{SetClaim: func(*compare.Claim) (err error) {
 		err, results = results[0], results[1:]
 		return err
 	}})

@@ -31,9 +31,8 @@ type Disk struct {
 	// database's, less the skipped ones. It precedes the Witness that covers those gaps, and may be nil.
 	SetNewerAside func(ctx context.Context, skipped tiers.LeaderEpoch) error
 
-	compare.History // with the cluster's starts that the directory has seen
-	// SetHistory stores another claim unless it is nil, and later starts. It may be nil.
-	SetHistory func(*compare.Claim, ...compare.Start) error
+	Claim    *compare.Claim             // under which the directory last ran, or nil
+	SetClaim func(*compare.Claim) error // stores it durably, and may be nil
 }
 
 // Join registers the process as a node that is still offline, and starts its background tasks. It
@@ -91,7 +90,7 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 	if err := m.openSession(ctx, disk); err != nil {
 		return err
 	}
-	m.rememberStarts(disk)
+	m.rememberMarks(disk)
 	if err := m.awaitSilentNodes(ctx); err != nil {
 		return err
 	}
@@ -118,7 +117,7 @@ func (m *Member) registerWithBucket(ctx context.Context, disk Disk) error {
 	if err := m.checkBucket(ctx, m.o.Bucket); err != nil {
 		return err
 	}
-	if first || len(m.State().Starts) == 0 { // release 0.6.0 may have run, and recovered, without them
+	if first || m.State().Claim.marks().IsEmpty() { // release 0.6.0 may have run, and recovered, without them
 		if err := m.recordStart(ctx); err != nil {
 			return err
 		}

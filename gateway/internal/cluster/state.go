@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
-	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/pause"
@@ -43,8 +42,6 @@ type State struct {
 	BucketSince time.Time `json:"bucket_since,omitzero"`
 	// Removed has the last stamp of each removed node, whose return would otherwise look like a rollback.
 	Removed map[tiers.NodeID]int64 `json:"removed,omitempty"`
-	// Starts are the last ones at which no node was running, or none was recorded. Release 0.6.0 drops them.
-	Starts compare.Starts `json:"starts,omitempty"`
 
 	record control.ClusterRecord
 }
@@ -55,7 +52,7 @@ type Claim struct {
 	Replaces   string    `json:"replaces"`   // the only instance from which the claim may be taken
 	Generation int64     `json:"generation"` // zero until the claim is taken
 	Since      time.Time `json:"since"`
-	// History is the compare.Claim as of then. Release 0.6.0 drops it.
+	// History is the compare.Claim as of the last start that has marked it. Release 0.6.0 drops it.
 	History string `json:"history,omitempty"`
 }
 

@@ -13,10 +13,7 @@ import (
 type Claim struct {
 	Holder
 	Earlier []Holder
-	// Marks are the last starts, as marks.go stores them. String omits them.
-	Marks Starts
-	// DroppedMarks means that there were earlier ones.
-	DroppedMarks bool
+	Marks   Marks
 }
 
 // Holder is one generation of the claim, and the end of its part of the journal.
@@ -33,9 +30,8 @@ type Holder struct {
 	Rebuilt bool
 	// Offsets is the sum of the log ends that this rebuild has found. It orders two states with the same journal.
 	Offsets int64
-	// Reached is how far the bucket had come, if the next holder is a rebuild, and otherwise zero. Resumed is the
-	// progress with which that rebuild began, which also counts lost and unfinished segments.
-	Reached, Resumed Progress
+	// Reached is how far the bucket had come, if the next holder is a rebuild, and otherwise zero.
+	Reached Progress
 }
 
 // The entries of a claim's text; see docs/internals/format/control-objects.md.
@@ -73,8 +69,8 @@ func (h Holder) String() string {
 	if h.Rebuilt {
 		text += " " + rebuiltPrefix + strconv.FormatInt(h.Offsets, 10)
 	}
-	if h.Resumed != (Progress{}) {
-		text += " " + progressPrefix + h.Reached.format() + "," + h.Resumed.format()
+	if h.Reached != (Progress{}) {
+		text += " " + progressPrefix + h.Reached.format()
 	}
 	return text
 }
@@ -94,8 +90,7 @@ func ParseHolders(text string) (all []Holder) {
 			all = append(all, h)
 			last = &all[len(all)-1]
 		case name == progressPrefix:
-			reached, resumed, _ := strings.Cut(entry[len(name):], ",")
-			last.Reached, last.Resumed = parseProgress(reached), parseProgress(resumed)
+			last.Reached = parseProgress(entry[len(name):])
 		case malformed != nil:
 		case name == copiedPrefix:
 			last.Copied = number
@@ -112,7 +107,7 @@ func ParseClaim(text string) *Claim {
 	if len(all) == 0 {
 		return nil
 	}
-	return &Claim{Holder: all[len(all)-1], Earlier: all[:len(all)-1]}
+	return &Claim{Holder: all[len(all)-1], Earlier: all[:len(all)-1], Marks: ParseMarks(text)}
 }
 
 func (c *Claim) String() string {
@@ -120,7 +115,7 @@ func (c *Claim) String() string {
 	for _, h := range c.holders() {
 		entries = append(entries, h.String())
 	}
-	return strings.Join(entries, " ")
+	return c.Marks.In(strings.Join(entries, " "))
 }
 
 func (c *Claim) holders() []Holder { return append(slices.Clip(c.Earlier), c.Holder) }

@@ -23,10 +23,12 @@ const (
 	Older                 // the first store lacks something, and the second nothing
 	Newer                 // the reverse
 	Diverged              // each lacks something
+	// Forgotten means that a history has had too many starts to tell; see Marks.Since. Stores never returns it.
+	Forgotten
 )
 
 func (o Order) String() string {
-	return [...]string{"unknown", "same", "older", "newer", "diverged"}[o]
+	return [...]string{"unknown", "same", "older", "newer", "diverged", "forgotten"}[o]
 }
 
 // Result is the outcome of a comparison. The subject of each reason is the store that it is about.

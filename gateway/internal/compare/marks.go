@@ -14,150 +14,196 @@ const (
 	marksPrefix = "starts:"
 	// droppedMarks begins a list that has lost its oldest marks.
 	droppedMarks = "*,"
+
+	keptMarks = 100
+	// singleMarks is the number of the latest marks, which are never joined.
+	singleMarks = 20
 )
 
 // burst is the longest pause between the starts of a crash loop, or of nodes that start together.
 const burst = time.Minute
 
-// ParseMarks returns the marks in the text of a claim. Progress is zero in those that lack it.
-func ParseMarks(text string) (all Starts) {
+// mark stands for a rebuild, a start, or all starts of a burst.
+type mark struct {
+	first, last int64 // Unix times in milliseconds
+	// began is the lowest progress of those starts. It is zero until a cluster's node has measured it.
+	began Progress
+}
+
+// lacked reports whether a mark shows that its start lacked some writes. One without progress shows nothing, and need
+// not: its node has written nothing since.
+func (m mark) lacked(p Progress) bool { return m.began != Progress{} && p.Exceeds(m.began) }
+
+func (m mark) overlaps(other mark) bool { return m.first <= other.last && other.first <= m.last }
+
+// endsWith reports whether m is certain to have the last start of another mark. Starts of another history can fall
+// between those of a joined mark.
+func (m mark) endsWith(other mark) bool { return m.last == other.last }
+
+// Marks are the last starts of a history, the oldest first. The methods do not change their receiver.
+type Marks struct {
+	list    []mark
+	dropped bool // there were earlier ones
+}
+
+// ParseMarks returns the marks in the text of a claim.
+func ParseMarks(text string) (all Marks) {
 	for entry := range strings.FieldsSeq(text) {
 		list, ok := strings.CutPrefix(entry, marksPrefix)
-		for mark := range strings.SplitSeq(list, ",") {
-			times, progress, _ := strings.Cut(mark, "/")
+		if !ok {
+			continue
+		}
+		all.dropped = all.dropped || strings.HasPrefix(list, droppedMarks)
+		for item := range strings.SplitSeq(list, ",") {
+			times, progress, _ := strings.Cut(item, "/")
 			first, span, _ := strings.Cut(times, "+")
-			if at, err := strconv.ParseInt(first, 10, 64); ok && err == nil {
+			if at, err := strconv.ParseInt(first, 10, 64); err == nil {
 				spanMs, _ := strconv.ParseInt(span, 10, 64) // most marks have none
-				all = append(all, Start{Progress: parseProgress(progress), At: time.UnixMilli(at), spanMs: max(0, spanMs)})
+				all.list = append(all.list, mark{at, max(at, at+max(0, spanMs)), parseProgress(progress)})
 			}
 		}
 	}
 	return all
 }
 
-// HasDroppedMarks reports whether the text of a claim has had older marks than those that it has now.
-func HasDroppedMarks(text string) bool { return strings.Contains(text, marksPrefix+droppedMarks) }
+// String returns the entry of a claim, or "" if there are no marks.
+func (all Marks) String() string {
+	if all.IsEmpty() {
+		return ""
+	}
+	items := make([]string, len(all.list))
+	for i, m := range all.list {
+		items[i] = strconv.FormatInt(m.first, 10)
+		if m.last > m.first {
+			items[i] += "+" + strconv.FormatInt(m.last-m.first, 10)
+		}
+		if m.began != (Progress{}) {
+			items[i] += "/" + m.began.format()
+		}
+	}
+	if all.dropped {
+		return marksPrefix + droppedMarks + strings.Join(items, ",")
+	}
+	return marksPrefix + strings.Join(items, ",")
+}
 
-// Marked returns the text of a claim with the marks of starts. It is unchanged if it has them all.
-func Marked(text string, starts Starts) string {
-	marks, prefix := ParseMarks(text), marksPrefix
-	if HasDroppedMarks(text) {
-		prefix += droppedMarks
+// In returns the text of a claim with these marks in place of its own. They come last, so that they outlast the
+// holders, also under a release that does not know them.
+func (all Marks) In(text string) string {
+	isMarks := func(entry string) bool { return strings.HasPrefix(entry, marksPrefix) }
+	entries := append(slices.DeleteFunc(strings.Fields(text), isMarks), all.String())
+	return strings.TrimSpace(strings.Join(entries, " "))
+}
+
+// IsEmpty reports whether there are no marks.
+func (all Marks) IsEmpty() bool { return len(all.list) == 0 }
+
+// With adds a start, or only its progress if it is already marked.
+func (all Marks) With(at time.Time, began Progress) Marks {
+	return all.with([]mark{{at.UnixMilli(), at.UnixMilli(), began}}, 0)
+}
+
+// Then adds the marks with which another record of the same history goes on. If the two have none in common, it
+// returns only the later list, because one with a gap would vouch for the starts that it lacks.
+func (all Marks) Then(other Marks) Marks {
+	common := other.lastIn(all)
+	switch {
+	case other.IsEmpty(), common < 0 && all.beginAfter(other):
+		return all
+	case common < 0:
+		return other
 	}
-	for _, s := range starts {
-		if i := marks.markOf(s); i < 0 {
-			marks = append(marks, s)
-		} else if marks[i].Progress == (Progress{}) {
-			marks[i].Progress = s.Progress
+	if end := other.list[common].last; slices.ContainsFunc(all.list, mark{first: end, last: end}.overlaps) {
+		common++ // otherwise all has only a part of that joined mark
+	}
+	return all.with(other.list, common)
+}
+
+// with adds the marks from an index on, and takes the progress of any that it has without one.
+func (all Marks) with(marks []mark, from int) Marks {
+	all.list = slices.Clone(all.list)
+	for n, m := range marks {
+		switch i := slices.IndexFunc(all.list, m.endsWith); {
+		case i < 0 && n >= from:
+			all.list = append(all.list, m)
+		case i >= 0 && all.list[i].began == Progress{}:
+			all.list[i].began = m.began
 		}
 	}
-	for len(marks) > KeptStarts {
-		var joined bool
-		if marks, joined = marks.joinBurst(); !joined {
-			marks, prefix = marks[1:], marksPrefix+droppedMarks
+	for len(all.list) > keptMarks {
+		if !all.joinBurst() {
+			all.list, all.dropped = all.list[1:], true
 		}
 	}
-	list := make([]string, len(marks))
-	for i, s := range marks {
-		list[i] = strconv.FormatInt(s.At.UnixMilli(), 10)
-		if s.spanMs > 0 {
-			list[i] += "+" + strconv.FormatInt(s.spanMs, 10)
-		}
-		if s.Progress != (Progress{}) {
-			list[i] += "/" + s.Progress.format()
-		}
-	}
-	entries, entry := strings.Fields(text), prefix+strings.Join(list, ",")
-	if len(marks) == 0 || slices.Contains(entries, entry) {
-		return text
-	}
-	entries = slices.DeleteFunc(entries, func(e string) bool { return strings.HasPrefix(e, marksPrefix) })
-	return strings.Join(append(entries, entry), " ")
+	return all
 }
 
 // joinBurst joins the oldest two marks of a burst, if there are any, so that a crash loop does not displace the start
-// that followed a backup's last round. The latest marks stay as they are.
-func (all Starts) joinBurst() (_ Starts, ok bool) {
-	for i := 1; i < len(all)-KeptClusterStarts; i++ {
-		earlier, later := all[i-1], all[i]
-		first, last := min(earlier.At.UnixMilli(), later.At.UnixMilli()), max(earlier.lastMs(), later.lastMs())
-		if last-first > earlier.spanMs+later.spanMs+burst.Milliseconds() {
+// that followed a backup's last round.
+func (all *Marks) joinBurst() bool {
+	for i := 1; i < len(all.list)-singleMarks; i++ {
+		earlier, later := all.list[i-1], all.list[i]
+		if max(later.first-earlier.last, earlier.first-later.last) > burst.Milliseconds() {
 			continue
 		}
-		joined := Start{Progress: earlier.Progress, At: time.UnixMilli(first), spanMs: last - first}
-		if earlier.Progress == (Progress{}) || later.lacked(earlier.Progress) { // nodes measure in any order
-			joined.Progress = later.Progress
+		joined := mark{min(earlier.first, later.first), max(earlier.last, later.last), earlier.began}
+		if earlier.began == (Progress{}) || later.lacked(earlier.began) { // nodes measure in any order
+			joined.began = later.began
 		}
-		return slices.Replace(all, i-1, i+1, joined), true
+		all.list = slices.Replace(all.list, i-1, i+1, joined)
+		return true
 	}
-	return all, false
+	return false
 }
 
-// lastMs returns the Unix time in milliseconds of a mark's last start.
-func (s Start) lastMs() int64 { return s.At.UnixMilli() + s.spanMs }
-
-// lacked reports whether a mark shows that its start lacked some writes. One without progress shows nothing, and need
-// not: its node has written nothing since.
-func (s Start) lacked(p Progress) bool { return s.Progress != Progress{} && p.Exceeds(s.Progress) }
-
-func (all Starts) lacked(p Progress) bool {
-	return slices.ContainsFunc(all, func(s Start) bool { return s.lacked(p) })
-}
-
-// markOf returns the index of the mark that has a start, or any start of a joined mark, or else -1.
-func (all Starts) markOf(s Start) int {
-	return slices.IndexFunc(all, func(mark Start) bool {
-		return mark.At.UnixMilli() <= s.lastMs() && s.At.UnixMilli() <= mark.lastMs()
-	})
-}
-
-// MarksUpTo returns the marks of a remembered claim, which may be nil, in place of those of a lost one. It returns none
-// if the journal has a later generation, because they would hide that holder's start.
-func (c *Claim) MarksUpTo(generation int64) Starts {
-	if c == nil || c.Generation < generation {
-		return nil
-	}
-	return c.Marks
-}
-
-func (c *Claim) hasMark(s Start) bool { return c.Marks.markOf(s) >= 0 }
-
-// unmarkedIn returns the starts that follow the last one that has marked a claim, the latest first. It ends at one that
-// has a holder.
-func (all Starts) unmarkedIn(c *Claim) (later Starts) {
-	for _, s := range slices.Backward(all) {
-		if s.Holder != "" || c.hasMark(s) {
-			break
+// lastIn returns the index of the last mark of which the other list may have a start, or -1.
+func (all Marks) lastIn(other Marks) int {
+	for i, m := range slices.Backward(all.list) {
+		if slices.ContainsFunc(other.list, m.overlaps) {
+			return i
 		}
-		later = append(later, s)
 	}
-	return later
+	return -1
 }
 
-// Since compares the bucket of c with an earlier copy, which has come as far as reached. It returns Diverged if a start
-// has lacked some of the copy's writes, and Unknown if c may have lost the start that followed the copy.
-func (c *Claim) Since(copied *Claim, reached Progress) Order {
-	later := c.Marks.unmarkedIn(copied)
-	if later.lacked(reached) {
+// beginAfter reports whether both lists have marks, and these are all later than the other's.
+func (all Marks) beginAfter(other Marks) bool {
+	return !all.IsEmpty() && !other.IsEmpty() && all.list[0].first > other.list[len(other.list)-1].last
+}
+
+// Since compares a history with a copy of a bucket, which has come as far as reached. It returns Diverged if a start
+// has lacked some of the copy's writes, and otherwise Same, unless the start that followed the copy may be missing.
+// The result is then Forgotten if a list has had to drop or join it, and Unknown if the claim was lost.
+func (all Marks) Since(copied Marks, reached Progress) Order {
+	common := all.lastIn(copied)
+	switch {
+	case common < 0 && copied.dropped && copied.beginAfter(all): // any start would seem to lack its writes
+		return Forgotten
+	case slices.ContainsFunc(all.list[common+1:], func(m mark) bool { return m.lacked(reached) }):
 		return Diverged
-	}
-	if common := c.Marks[:len(c.Marks)-len(later)]; len(common) > 0 {
-		if !copied.hasAllOf(common[len(common)-1]) {
-			return Unknown
-		}
-	} else if c.DroppedMarks || len(copied.Marks) > 0 {
+	case common >= 0 && !slices.ContainsFunc(copied.list, all.list[common].endsWith), common < 0 && all.dropped:
+		return Forgotten
+	case common < 0 && !copied.IsEmpty():
 		return Unknown
 	}
 	return Same
 }
 
-// hasAllOf reports whether c has the first and the last start of a mark, which may be a joined one.
-func (c *Claim) hasAllOf(mark Start) bool {
-	return c.hasMark(Start{At: mark.At}) && c.hasMark(Start{At: time.UnixMilli(mark.lastMs())})
+// IsStarting reports whether starts have followed a copy, and none of them has recorded its progress.
+func (all Marks) IsStarting(copied Marks) bool {
+	later := all.list[all.lastIn(copied)+1:]
+	return len(later) > 0 && !slices.ContainsFunc(later, func(m mark) bool { return m.began != Progress{} })
 }
 
-// IsStarting reports whether starts have followed a copy, and none of them has recorded its progress in c.
-func (c *Claim) IsStarting(copied *Claim) bool {
-	later := c.Marks.unmarkedIn(copied)
-	return len(later) > 0 && !slices.ContainsFunc(later, func(s Start) bool { return s.Progress != Progress{} })
+// Miss reports whether the marks of a cluster's database lack the last one that a directory has seen, although they
+// reach back to it and the database has existed since before. The directory has then run on another state of it.
+func (all Marks) Miss(seen Marks, since time.Time) bool {
+	if all.IsEmpty() || seen.IsEmpty() {
+		return false
+	}
+	oldest, last := max(all.list[0].first, since.UnixMilli()), seen.list[len(seen.list)-1]
+	if all.dropped { // of the nodes that started with the oldest, it may have dropped a later one
+		oldest = max(oldest, all.list[0].first+burst.Milliseconds())
+	}
+	return oldest < last.first && !slices.ContainsFunc(all.list, last.overlaps)
 }

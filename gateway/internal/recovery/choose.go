@@ -49,7 +49,8 @@ type Copy struct {
 	Released bool
 	// Unlisted means that it has records which the database's rows do not serve, although its metadata is no newer.
 	Unlisted bool
-	// Left means that the disk or the database has continued from an earlier state of it; see compare.Claim.HasLeft.
+	// Left means that the disk or the database has continued from an earlier state of it, or has forgotten
+	// whether it has; see compare.Claim.Against.
 	Left bool
 }
 
@@ -155,6 +156,8 @@ func (f Facts) chooseSource() (fromBackup bool, _ Refusal) {
 		return true, 0
 	case !given:
 		return false, 0
+	case f.BucketAge == compare.Forgotten: // a refill would mix the two
+		return false, CopiesDiverged
 	case f.Bucket.State == Bare || f.BucketAge == compare.Unknown:
 		// The bucket can have the newest records, but only the database still describes them.
 		if f.Database == DatabaseUsable {

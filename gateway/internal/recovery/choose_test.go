@@ -37,6 +37,7 @@ func TestChoose(t *testing.T) {
 	}{
 		"healthy":                  {node(usable, live(same), round(older), newer), start},
 		"a damaged snapshot":       {node(usable, live(compare.Unknown), round(older), compare.Unknown), start},
+		"a forgotten backup":       {node(usable, live(same), round(older), compare.Forgotten), refuse(CopiesDiverged)},
 		"only the logs are lost":   {noLogs(node(usable, live(same), none, 0)), start},
 		"lost disk":                {noLogs(node(DatabaseLost, held(0, Unproven), none, 0)), rebuild},
 		"old database, no logs":    {noLogs(node(usable, held(newer, Stranger), none, 0)), rebuild},

@@ -48,6 +48,15 @@ func compareCopies(ctx context.Context, bucket, other surveyed, starts compare.O
 			Second: []string{"it lacks whatever they have written since"},
 		}, nil
 	}
+	if starts == compare.Forgotten {
+		if has, err := bucket.hasNewestRecordsOf(ctx, other); !has {
+			return compare.Result{
+				Order:  starts,
+				First:  []string{"it lacks records of the backup, and too many starts separate the two to show why"},
+				Second: []string{"it lacks whatever the nodes have written since"},
+			}, err
+		}
+	}
 	// Between two snapshots only the uploads differ, and a bucket that has lost snapshots only seems older.
 	age := compare.Stores(evidence[0], evidence[1])
 	if restarted && age.Order != compare.Newer {
@@ -82,11 +91,28 @@ const unknownRollbackNote = "the bucket's claim has lost the start that followed
 // judgeStarts compares the backup with the starts that the bucket has had since. If the claim is lost, it uses the
 // marks that a database which stays in use would restore.
 func (s *Survey) judgeStarts() compare.Order {
-	claim := s.bucket.claim.History()
+	marks := s.bucket.claim.History().Marks
 	if s.Bucket.Unclaimed && s.Database == DatabaseUsable && s.Bucket.Age != compare.Newer {
-		claim.Marks = s.RememberedClaim().MarksUpTo(s.bucket.journal.Newest)
+		marks = s.RememberedClaim().MarksFor(nil, s.bucket.journal.Newest)
 	}
-	return s.backup.JudgeStarts(claim)
+	return s.backup.JudgeStarts(marks)
+}
+
+// hasNewestRecordsOf reports whether a bucket has the objects of backup.Source.NewestRecords.
+func (b surveyed) hasNewestRecordsOf(ctx context.Context, round surveyed) (bool, error) {
+	lacking := map[string]bool{}
+	for _, key := range round.NewestRecords() {
+		lacking[key] = true
+	}
+	for _, prefix := range []string{remote.TopicsPrefix, walDataPrefix} {
+		for o, err := range b.List(ctx, remote.ListOptions{Prefix: prefix}) {
+			if err != nil {
+				return false, unreachable(b.url, err)
+			}
+			delete(lacking, o.Key)
+		}
+	}
+	return len(lacking) == 0, nil
 }
 
 // beganAnew reports whether two claims have different first holders, as after a bucket has lost its metadata.
@@ -116,30 +142,30 @@ func compareUploads(ctx context.Context, first, second surveyed) (firstLacks, se
 	oursNeeded := ours.notRemoved(first.outline, second.outline)
 	theirsNeeded := theirs.notRemoved(second.outline, first.outline)
 	for h := range oursNeeded {
-		secondLacks = secondLacks || theirs[h].key == ""
+		secondLacks = secondLacks || len(theirs[h]) == 0
 	}
 	for h := range theirsNeeded {
-		firstLacks = firstLacks || ours[h].key == ""
+		firstLacks = firstLacks || len(ours[h]) == 0
 	}
 	var mu sync.Mutex
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelReads)
 	for h, our := range ours {
 		their, both := theirs[h]
-		if !both || their.key == our.key {
+		if !both || slices.EqualFunc(our, their, func(a, b tiers.RemoteSegment) bool { return a.ID == b.ID }) {
 			continue
 		}
 		g.Go(func() error { // a merge lowers the base of the last segment, so the keys cannot decide
-			ourEnd, oursIntact, err := first.endOf(ctx, our.key)
+			ourEnd, oursIntact, err := first.endOf(ctx, our)
 			if err != nil {
 				return err
 			}
-			theirEnd, theirsIntact, err := second.endOf(ctx, their.key)
+			theirEnd, theirsIntact, err := second.endOf(ctx, their)
 			order, unknown := ourEnd.Compare(theirEnd), !oursIntact || !theirsIntact
 			mu.Lock()
 			defer mu.Unlock()
-			firstLacks = firstLacks || (unknown || order < 0) && theirsNeeded[h].key != ""
-			secondLacks = secondLacks || (unknown || order > 0) && oursNeeded[h].key != ""
+			firstLacks = firstLacks || (unknown || order < 0) && len(theirsNeeded[h]) > 0
+			secondLacks = secondLacks || (unknown || order > 0) && len(oursNeeded[h]) > 0
 			return err
 		})
 	}
@@ -147,13 +173,18 @@ func compareUploads(ctx context.Context, first, second surveyed) (firstLacks, se
 	return firstLacks, secondLacks, err
 }
 
-// endOf returns how far the segment of a metadata object reaches.
-func (b surveyed) endOf(ctx context.Context, key string) (end plan.Candidate, intact bool, _ error) {
-	m, err := b.readMeta(ctx, key)
-	if m == nil {
-		return end, false, err
+// endOf returns how far the tail among some segments reaches. intact is false if one has lost its metadata object.
+func (b surveyed) endOf(ctx context.Context, named []tiers.RemoteSegment) (end plan.Candidate, intact bool, _ error) {
+	var described []plan.Found
+	for _, s := range named {
+		m, err := b.readMeta(ctx, remote.MetaKey(s))
+		if m == nil {
+			return end, false, err
+		}
+		described = append(described, plan.Found{Segment: m.Segment, Lineage: m.Lineage})
 	}
-	return plan.Candidate{Epoch: m.Segment.Epochs.Last(), End: m.Segment.End}, true, err
+	tail, _ := plan.TailOf(described)
+	return plan.Candidate{Epoch: tail.Epochs.Last(), End: tail.End}, true, nil
 }
 
 // readMeta returns nil for a metadata object that is missing or corrupt.
@@ -168,24 +199,20 @@ func (b surveyed) readMeta(ctx context.Context, key string) (meta *remote.Segmen
 	return meta, unreachable(b.url, err)
 }
 
-// lastSegments has the segment with the highest base offset of each history.
-type lastSegments map[history]lastSegment
+// lastSegments has the segments with which each history can end, in the order of their base offsets. They have only
+// the fields of their keys.
+type lastSegments map[history][]tiers.RemoteSegment
 
 type history struct {
 	id  tiers.PartitionID
 	gen tiers.HistoryGen
 }
 
-type lastSegment struct {
-	base tiers.Offset
-	key  string // of its metadata object, which is written last
-}
-
 func (b surveyed) lastSegments(ctx context.Context) (lastSegments, error) {
 	last := lastSegments{}
-	return last, b.eachSegment(ctx, func(name remote.SegmentName, key string) {
-		if name.Meta { // keys sort by base offset
-			last[history{name.Partition, name.Gen}] = lastSegment{name.Base, key}
+	return last, b.eachSegment(ctx, func(name remote.SegmentName, _ string) {
+		if h := (history{name.Partition, name.Gen}); name.Meta { // that object is written last
+			last[h] = plan.PossibleTails(last[h], name.Segment())
 		}
 	})
 }
@@ -201,7 +228,7 @@ func (l lastSegments) notRemoved(earlier, later control.State) lastSegments {
 	for h, last := range l {
 		_, existed := before[h.id]
 		p, exists := after[h.id]
-		trimmed := exists && (h.gen < p.Gen || h.gen == p.Gen && last.base < p.LogStart)
+		trimmed := exists && (h.gen < p.Gen || h.gen == p.Gen && last[len(last)-1].Base < p.LogStart)
 		// A state that has no later revision cannot have deleted the topic, and may have lost its snapshots.
 		dropped := existed && !exists && later.Rev > earlier.Rev
 		if !trimmed && !deleted[h.id.Topic] && !dropped {

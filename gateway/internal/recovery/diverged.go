@@ -3,13 +3,11 @@ package recovery
 // Whether a data directory or a cluster's database has left the history of a bucket (N14).
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/broker"
@@ -46,14 +44,17 @@ func (s *Survey) inspectHistory(ctx context.Context, b *surveyed) error {
 		return unreachable(b.url, err)
 	}
 	progress := compare.Progress{Snapshots: b.outline.Snapshots, Commits: commits, Revision: int64(b.outline.Rev)}
-	b.leftBy, b.unplaced = s.findDiverged(*b, claim, progress)
-	if b.leftBy != "" || b.Backup != nil { // the rebuild from a backup counts its uploads
+	if b.Backup != nil { // the rebuild from a backup counts them again
+		progress.Uploads = b.Uploads()
+	}
+	b.left = s.findDiverged(*b, claim, progress)
+	if b.left.order == compare.Diverged || b.Backup != nil {
 		return nil
 	}
-	// That count reads every segment's metadata, so it is made only if it can change the result.
+	// Counting the uploads reads every segment's metadata, so it is made only if it can change the result.
 	progress.Uploads = stale.NewUploadCount(b.outline.Topics).Sum()
 	progress.Uploads.Offsets = math.MaxInt64
-	if store, _ := s.findDiverged(*b, claim, progress); store == "" || progress.Uploads.Epochs == 0 {
+	if s.findDiverged(*b, claim, progress).order != compare.Diverged || progress.Uploads.Epochs == 0 {
 		return nil
 	}
 	found, err := rebuild.Read(ctx, b, rebuild.ReadOptions{})
@@ -61,40 +62,57 @@ func (s *Survey) inspectHistory(ctx context.Context, b *surveyed) error {
 		return err
 	}
 	progress.Uploads = found.Uploads()
-	b.leftBy, b.unplaced = s.findDiverged(*b, claim, progress)
+	b.left = s.findDiverged(*b, claim, progress)
 	return nil
 }
 
-// findDiverged returns the store that has left the history of a copy, or else whether that is unknown. It needs the
-// copy's age.
-func (s *Survey) findDiverged(b surveyed, claim *compare.Claim, p compare.Progress) (store string, unknown bool) {
+// departure is the worst result of compare.Claim.Against for a copy.
+type departure struct {
+	order compare.Order
+	store string // as in a Finding, if the order keeps it apart from the copy
+}
+
+// findDiverged compares the data directory and the database with a copy. It needs the copy's age.
+func (s *Survey) findDiverged(b surveyed, claim *compare.Claim, p compare.Progress) departure {
 	agree := b.Backup == nil && b.age.Order == compare.Same
-	var disk compare.History
+	var disk *compare.Claim
 	if s.hasOwnState() {
 		disk = uncheckedPart(s.ranOn, s.starts, claim)
 	}
-	database := compare.History{Starts: s.members.Starts}
-	if own := s.members.Claim; own.Generation > 0 {
-		database.Claim = &compare.Claim{Holder: compare.NewHolder(own.Generation, own.Instance)}
+	database := s.members.Claim.Remembered()
+	if database != nil && b.Backup == nil { // the holder of a live bucket's claim already shows whose it is
+		database.Earlier = nil
 	}
-	if b.Backup != nil { // the holder of a live bucket's claim already shows whether it belongs to the database
-		database.Claim = cmp.Or(compare.ParseClaim(s.members.Claim.History), database.Claim)
-	}
-	if agree && claim != nil { // it may still lack the mark of the database's last start
+	if database != nil && agree && claim != nil { // it may still lack the mark of the database's last start
 		marked := *claim
-		marked.Marks, claim = slices.Concat(claim.Marks, database.Starts), &marked
+		marked.Marks, claim = claim.Marks.Then(database.Marks), &marked
 	}
-	if b.age.Order == compare.Newer { // a database that is merely older is replaced
-		database.Starts = nil
+	if database != nil && b.age.Order == compare.Newer { // a database that is merely older is replaced
+		database.Marks = compare.Marks{}
 	}
 	ofDisk, ofDatabase := disk.Against(claim, p), database.Against(claim, p)
+	if ofDatabase == compare.Forgotten && s.isOverridden() {
+		ofDatabase = compare.Unknown
+	}
 	switch {
 	case ofDisk == compare.Diverged:
-		return "disk", false
+		return departure{ofDisk, "disk"}
 	case ofDatabase == compare.Diverged:
-		return "database", false
+		return departure{ofDatabase, "database"}
+	case agree, ofDisk == compare.Same && ofDatabase == compare.Same:
+		return departure{order: compare.Same}
+	case ofDatabase == compare.Forgotten: // its advice also covers the disks
+		return departure{ofDatabase, "database"}
+	case ofDisk == compare.Forgotten:
+		return departure{ofDisk, "disk"}
 	}
-	return "", !agree && (ofDisk == compare.Unknown || ofDatabase == compare.Unknown)
+	return departure{order: compare.Unknown}
+}
+
+// isOverridden reports whether the operator has deleted the HistoryFile of a cluster's node on this machine. Only a
+// release that writes that file leaves a witness.
+func (s *Survey) isOverridden() bool {
+	return s.ranOn == nil && s.seesNodeDisk() && s.site.Disk.Witness.Recorded > 0
 }
 
 const unplacedNote = "the claim of %s is lost, or has no start in common with the nodes, so it is unknown whether " +
@@ -102,21 +120,18 @@ const unplacedNote = "the claim of %s is lost, or has no start in common with th
 
 // addUnplaced notes an unknown result of findDiverged, in a plan that keeps the records on disk.
 func (p *Plan) addUnplaced(src surveyed) {
-	if src.unplaced {
+	if src.left.order == compare.Unknown {
 		p.Notes = append(p.Notes, fmt.Sprintf(unplacedNote, src.url))
 	}
 }
 
-// uncheckedPart returns h without its starts if the directory's own rebuild has already continued the source. They
-// were checked before it began.
-func uncheckedPart(h compare.History, instances []string, source *compare.Claim) compare.History {
-	if strings.HasPrefix(ownHolder(instances, source), "rebuild-") {
-		h.Starts = nil
-		if h.Claim != nil {
-			h.Claim = &compare.Claim{Holder: h.Claim.Holder, Earlier: h.Claim.Earlier}
-		}
+// uncheckedPart returns a directory's claim without its marks if its own rebuild has already continued the source.
+// They were checked before it began.
+func uncheckedPart(own *compare.Claim, instances []string, source *compare.Claim) *compare.Claim {
+	if own != nil && strings.HasPrefix(ownHolder(instances, source), "rebuild-") {
+		return &compare.Claim{Holder: own.Holder, Earlier: own.Earlier}
 	}
-	return h
+	return own
 }
 
 // ownHolder returns the one of a directory's starts and rebuilds that holds a claim, or "".
@@ -132,29 +147,29 @@ func ownHolder(instances []string, claim *compare.Claim) string {
 // RememberedClaim returns the bucket's claim as the surviving database has last seen it, or nil.
 func (s *Survey) RememberedClaim() *compare.Claim {
 	if !s.Shared {
-		return s.ranOn.Claim
+		return s.ranOn
 	}
-	own := s.members.Claim
-	return &compare.Claim{Holder: compare.NewHolder(own.Generation, own.Instance), Marks: s.members.Starts}
+	return s.members.Claim.Remembered()
 }
 
 // hasOwnState reports whether a recovery would use anything in the data directory.
 func (s *Survey) hasOwnState() bool { return s.Logs || s.Database >= DatabaseOutdated }
 
-// diverged returns the refusal of a source whose history a store has left. store is from findDiverged.
-func (s *Survey) diverged(store string, src surveyed) error {
-	if !s.Shared {
-		return stale.Diverged(opRecover, s.site.Dir, src.url, "repeat this command")
+// diverged returns the refusal of a source whose history a store has left, or may have.
+func (s *Survey) diverged(left departure, src surveyed) error {
+	next := "repeat this command with an empty database in --control, and without --previous-control"
+	ranUnder := s.ranOn != nil && s.ranOn.Is(src.claim.History().Holder)
+	switch {
+	case !s.Shared:
+		next = "repeat this command"
+	case left.store == "database":
+		return stale.DivergedDatabase(opRecover, left.order, src.url, next)
+	case s.Occupied && s.holder(src.claim) == Ours && !ranUnder: // a recovery on another machine has rebuilt it
+		next = "start the node with an empty one"
+	default:
+		next = "do the same on the other nodes; then " + next
 	}
-	const next = "repeat this command with an empty database in --control, and without --previous-control"
-	if store == "database" {
-		return stale.DivergedDatabase(opRecover, src.url, next)
-	}
-	ranUnder := s.ranOn.Claim != nil && s.ranOn.Claim.Is(src.claim.History().Holder)
-	if s.Occupied && s.holder(src.claim) == Ours && !ranUnder { // a recovery on another machine has rebuilt it
-		return stale.Diverged(opRecover, s.site.Dir, src.url, "start the node with an empty one")
-	}
-	return stale.Diverged(opRecover, s.site.Dir, src.url, "do the same on the other nodes; then "+next)
+	return stale.Diverged(opRecover, left.order, s.site.Dir, src.url, next)
 }
 
 // HistoryCheck compares a data directory with the source of a rebuild in place.
@@ -172,8 +187,8 @@ func NewHistoryCheck(files fsys.FS, dir string, source remote.Bucket) HistoryChe
 		own, err := ReadHistory(files, dir)
 		instances, _ := ReadStarts(files, dir) // a corrupt file proves as little as a missing one
 		order := uncheckedPart(own, instances, found.Claim).Against(found.Claim, found.Progress)
-		if order == compare.Diverged {
-			return stale.Diverged("rebuild", dir, source.String(), "rebuild without --in-place")
+		if order.KeepsApart() {
+			return stale.Diverged("rebuild", order, dir, source.String(), "rebuild without --in-place")
 		}
 		if order == compare.Unknown {
 			found.Note(fmt.Sprintf(unplacedNote, source))
@@ -192,10 +207,11 @@ func NewClusterHistoryCheck(files fsys.FS, dir string, source remote.Bucket) His
 			found.Note(fmt.Sprintf("it is unknown whether %s has diverged from %s: %v", dir, source, err))
 		case order == compare.Unknown:
 			found.Note(fmt.Sprintf(unplacedNote, source))
-		case order == compare.Diverged:
-			found.Note(fmt.Sprintf("the data directory %s has diverged from %s, so the two may have different records at "+
+		case order.KeepsApart():
+			has := map[bool]string{true: "has", false: "may have"}[order == compare.Diverged]
+			found.Note(fmt.Sprintf("the data directory %s %s diverged from %s, so the two may have different records at "+
 				"the same offsets: move it away, and start its node with an empty one; if no node keeps its directory, "+
-				"run `strandline recover` before you start them", dir, source))
+				"run `strandline recover` before you start them", dir, has, source))
 		}
 		return nil
 	}}
@@ -206,8 +222,8 @@ func NewClusterHistoryCheck(files fsys.FS, dir string, source remote.Bucket) His
 func (s *Survey) HistoryCheck() HistoryCheck {
 	refusal := func(found rebuild.History) error {
 		src := s.sourceOf(Choose(s.Facts))
-		if store, _ := s.findDiverged(src, found.Claim, found.Progress); store != "" {
-			return s.diverged(store, src)
+		if left := s.findDiverged(src, found.Claim, found.Progress); left.order.KeepsApart() {
+			return s.diverged(left, src)
 		}
 		return nil
 	}
@@ -223,7 +239,7 @@ func (c HistoryCheck) Run(ctx context.Context, found rebuild.History) (replaced 
 	if err != nil {
 		return nil, err
 	}
-	return c.replacedLogs(ctx, own.Claim, found), nil
+	return c.replacedLogs(ctx, own, found), nil
 }
 
 // replacedLogs returns the logs of a single node whose offsets another data directory may have assigned again, unless

@@ -24,8 +24,12 @@ func (s *Survey) Findings(c Choice) *Plan {
 	}
 	p.Found = []Finding{s.diskFinding(), s.databaseFinding(c), s.bucketFinding()}
 	for i, f := range p.Found {
-		if f.Store == s.sourceOf(c).leftBy {
+		switch left := s.sourceOf(c).left; {
+		case f.Store != left.store:
+		case left.order == compare.Diverged:
 			p.Found[i].State, p.Found[i].Detail = "diverged", "it has continued from an older backup or copy"
+		case left.order == compare.Forgotten:
+			p.Found[i].State, p.Found[i].Detail = "unknown", "it may have continued from an older backup or copy"
 		}
 	}
 	if s.Backup.State != NotGiven {
@@ -76,8 +80,11 @@ func (s *Survey) bucketFinding() Finding {
 	reasons := slices.Concat(s.bucket.age.First, s.copies.First)
 	if len(reasons) > 0 && (f.State == "intact" || f.Detail == lostClaimDetail) {
 		f.State, f.Detail = "older", reasons[0]
-		if s.copies.Order == compare.Diverged {
+		switch s.copies.Order {
+		case compare.Diverged:
 			f.State = "diverged"
+		case compare.Forgotten:
+			f.State = "unknown"
 		}
 	}
 	return f

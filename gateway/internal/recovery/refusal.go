@@ -44,7 +44,7 @@ func (s *Survey) Refusal(c Choice) error {
 		text = fmt.Sprintf("the bucket (%s) and the backup (%s) may each have changes that the other lacks: run "+
 			"`strandline recover` without --backup to keep the bucket's, or with `--bucket '%s'` in its place to keep "+
 			"the backup's", reason(s.copies.First, s.copies), reason(s.copies.Second, s.copies), s.backup.url)
-		if s.Backup.Left || s.backup.unplaced && s.copies.Order == compare.Diverged {
+		if s.Backup.Left || s.backup.left.order == compare.Unknown && s.copies.Order == compare.Diverged {
 			text += "; for the backup's, first move " + map[bool]string{
 				false: "the data directory away", true: "every node's data directory away, and name an empty database",
 			}[s.Shared]
@@ -55,7 +55,7 @@ func (s *Survey) Refusal(c Choice) error {
 	case ClaimedElsewhere:
 		text = s.claimedElsewhere(src, inPlace)
 	case OtherHistory:
-		return s.diverged(src.leftBy, src)
+		return s.diverged(src.left, src)
 	case NeedsEmptyDatabase:
 		text = "the control database must be replaced: name an empty database or a new schema with --control, " +
 			"and this one with --previous-control"

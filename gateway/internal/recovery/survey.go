@@ -60,7 +60,7 @@ type Survey struct {
 	disk   *watchedFS
 	logs   compare.Store
 	starts []string
-	ranOn  compare.History
+	ranOn  *compare.Claim
 
 	store      control.Store // the surviving database, if it can be read
 	state      control.State // without segments
@@ -102,8 +102,7 @@ type surveyed struct {
 	age     compare.Result // relative to the database
 
 	unlisted string // see Copy.Unlisted
-	leftBy   string // the store of Copy.Left
-	unplaced bool   // it is unknown whether the data directory or the database has left it
+	left     departure
 }
 
 func (b surveyed) cluster() string { return cmp.Or(b.claim.Cluster, b.outline.Cluster) }
@@ -171,7 +170,7 @@ func (s *Survey) inspect(ctx context.Context) (err error) {
 	}
 	s.Backup.Foreign = s.Backup.Foreign || s.backup.cluster() != s.bucket.cluster()
 	starts := s.judgeStarts()
-	s.mayHaveDiverged = starts == compare.Unknown
+	s.mayHaveDiverged = starts == compare.Unknown || starts == compare.Forgotten
 	s.copies, err = compareCopies(ctx, s.bucket, s.backup, starts)
 	s.BucketAge = s.copies.Order
 	return err
@@ -362,7 +361,7 @@ func (s *Survey) inspectCopy(ctx context.Context, b remote.Bucket, found *survey
 	if err := s.inspectHistory(ctx, found); err != nil {
 		return c, err
 	}
-	c.Left = found.leftBy != ""
+	c.Left = found.left.order.KeepsApart()
 	if c.State == Live && c.Age == compare.Older {
 		if c.Released, err = s.hasReleased(ctx, found); err != nil {
 			return c, err

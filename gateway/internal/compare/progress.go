@@ -1,0 +1,50 @@
+package compare
+
+// If a node's disk, its database and its bucket are restored together, as from a snapshot of the machine, nothing shows
+// that. The node assigns the later offsets again, and so diverges from every later backup. Each start therefore marks
+// the bucket's claim, and then records how far the writes had come. A copy that lacks the mark, and yet has come
+// further, is from another history.
+
+import "fmt"
+
+// Progress is how far the writes of a history have come.
+type Progress struct {
+	Snapshots int64   `json:"snapshots"` // of the metadata
+	Commits   int64   `json:"commits"`   // the entries of the write-ahead log
+	Revision  int64   `json:"revision"`  // of the topics
+	Uploads   Uploads `json:"uploads,omitzero"`
+}
+
+// Uploads describes the current leaders' uploads in the classic partitions, whose writes move no other counter until
+// the next snapshot. Offsets and Newest each cover the other's blind spot: an unfinished or damaged segment can cancel
+// out another partition's offsets, and a wrong clock can date a segment in the future.
+type Uploads struct {
+	Epochs  int64 `json:"epochs"`  // the leader epochs that have begun
+	Offsets int64 `json:"offsets"` // from each log start to the end of those uploads
+	Newest  int64 `json:"newest"`  // the Unix time in milliseconds of the last one
+}
+
+// Exceeds reports whether a copy at p has writes that a start lacked.
+func (p Progress) Exceeds(start Progress) bool {
+	sameLeaders := p.Revision == start.Revision && p.Uploads.Epochs == start.Uploads.Epochs
+	uploads := sameLeaders && (p.Uploads.Offsets > start.Uploads.Offsets || p.Uploads.Newest > start.Uploads.Newest)
+	return p.Snapshots > start.Snapshots || p.Commits > start.Commits || p.Revision > start.Revision || uploads
+}
+
+// progressFormat is that of a Progress in a claim.
+const progressFormat = "%d/%d/%d/%d/%d/%d"
+
+func (p Progress) format() string {
+	u := p.Uploads
+	return fmt.Sprintf(progressFormat, p.Snapshots, p.Commits, p.Revision, u.Epochs, u.Offsets, u.Newest)
+}
+
+// parseProgress is the reverse of Progress.format. It returns zero for any other text.
+func parseProgress(text string) (p Progress) {
+	u := &p.Uploads
+	_, err := fmt.Sscanf(text, progressFormat, &p.Snapshots, &p.Commits, &p.Revision, &u.Epochs, &u.Offsets, &u.Newest)
+	if err != nil {
+		return Progress{}
+	}
+	return p
+}
