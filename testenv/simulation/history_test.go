@@ -226,7 +226,7 @@ func (w *world) wantAfterRecovery(p *partition, m *machine, values []string, end
 
 // The segment with the highest base offset is a discarded one, and both copies have it.
 func TestBackupSuppliesTheNewestSegmentAfterAnUncleanElection(t *testing.T) {
-	directed(t, func(w *world, a, b, _ *machine) {
+	directed(t, func(w *world, a, b, c *machine) {
 		p := w.createOn("t", settings{"min.insync.replicas": "1"}, a, b)
 		w.produce(p, "first")
 		w.uploadAll(p, 1)
@@ -243,7 +243,8 @@ func TestBackupSuppliesTheNewestSegmentAfterAnUncleanElection(t *testing.T) {
 		w.must(w.awaitLeader(p).Roll(w.ctx))
 		w.await("the upload", func() bool { return len(w.bucket.Keys(remote.TopicsPrefix)) == uploaded+2 })
 		own, epoch := w.round(), p.row().Epoch
-		w.loseDatabase(w.bucket)
+		w.crashNodes(b, c)
+		w.dropDatabase()
 		w.wipeNodes(w.machines...)
 		w.loseUpload(1, epoch)
 		(&fork{world: w}).recoverAndStart(own)

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/backup"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -161,14 +160,7 @@ func TestPromotionWithARestoredDatabaseDivergesFromALaterBackup(t *testing.T) {
 			w.produce(f.classic, "own")
 			w.rejected(w.roundTo(f.newer.Clone()), "keeps its last complete round")
 			w.loseDatabase(memory.New())
-			err := f.refusalFor(w.bucket, f.newer)
-			m := w.machines[0]
-			if w.single() { // the directory no longer knows the backup's holder
-				w.rejected(err, "--in-place --take-over")
-				deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, Promote: true, FS: m.currentDisk(), Bucket: f.newer}
-				_, err = gateway.Rebuild(w.ctx, m.config(), deps)
-			}
-			w.rejected(err, divergedRefusal)
+			w.rejected(f.refusalFor(w.bucket, f.newer), divergedRefusal)
 		})
 	})
 }
