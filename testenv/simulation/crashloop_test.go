@@ -12,7 +12,7 @@ import (
 
 const (
 	keptMarks        = 100
-	forgottenRefusal = "too many starts separate "
+	forgottenRefusal = "remember no start that shows them to have one history"
 )
 
 // crashLoop fills the claim with marks. Nodes that start together each leave one.
@@ -94,7 +94,7 @@ func TestRestoreWithinACrashLoopMixesNoHistories(t *testing.T) {
 			w.rejected(f.refusalFor(f.original, nil), forgottenRefusal)
 
 			w.dropDatabase()
-			w.rejected(f.refusalFor(memory.New(), f.newer), forgottenRefusal+"the data directory")
+			w.must(containing(f.refusalFor(memory.New(), f.newer), "the data directory /data and", forgottenRefusal))
 			if w.single() {
 				deps := gateway.RebuildDeps{InPlace: true, TakeOver: true, FS: m.currentDisk(), Bucket: f.original}
 				_, err := gateway.Rebuild(w.ctx, m.config(), deps)
@@ -119,7 +119,7 @@ func TestRecoverFromAnOwnBackupWithinACrashLoop(t *testing.T) {
 			}
 			if !w.single() {
 				_, err := w.recoverOnce(w.newRecoverRun(own)) // a machine that never had the file overrides nothing
-				w.rejected(err, forgottenRefusal+"the control database")
+				w.must(containing(err, "the control database and", forgottenRefusal))
 			}
 			f.recoverAndStart(own)
 			f.wantBoth("first", "evicted", "last")

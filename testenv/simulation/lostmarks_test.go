@@ -196,3 +196,22 @@ func TestTakeOverOfAnOlderBucketKeepsTheMarks(t *testing.T) {
 		})
 	})
 }
+
+// The bucket is ahead in every counter, and only the disks still know that the backup is of another history.
+func TestBucketWithoutMarksTakesNoRecordsOfTheOtherHistory(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(writeOtherClassic)
+			w.startNodes(w.machines...)
+			w.produce(f.wal, "own")
+			own := w.firstRound(w.machines[0])
+			w.loseDatabase(w.bucket)
+			w.must(w.bucket.Delete(w.ctx, control.ClaimKey))
+			w.rejected(f.refusalFor(w.bucket, f.newer), twoHistories)
+			f.recoverAndStart(own)
+			w.wantValues(f.classic, "first")
+			w.wantValues(f.wal, "first", "own")
+		})
+	})
+}

@@ -52,7 +52,7 @@ func compareCopies(ctx context.Context, bucket, other surveyed, starts compare.O
 		if has, err := bucket.hasNewestRecordsOf(ctx, other); !has {
 			return compare.Result{
 				Order:  starts,
-				First:  []string{"it lacks records of the backup, and too many starts separate the two to show why"},
+				First:  []string{"it lacks records of the backup, and no remembered start shows why"},
 				Second: []string{"it lacks whatever the nodes have written since"},
 			}, err
 		}
@@ -89,13 +89,18 @@ const unknownRollbackNote = "the bucket's claim has lost the start that followed
 	"unknown whether the bucket was rolled back and used since; if it was, each has records that the other lacks"
 
 // judgeStarts compares the backup with the starts that the bucket has had since. If the claim is lost, it uses the
-// marks that a database which stays in use would restore.
+// marks that a database which stays in use would restore. Without those, a backup from which the nodes are kept apart
+// counts as forgotten, so that the bucket takes none of its records.
 func (s *Survey) judgeStarts() compare.Order {
 	marks := s.bucket.claim.History().Marks
 	if s.Bucket.Unclaimed && s.Database == DatabaseUsable && s.Bucket.Age != compare.Newer {
 		marks = s.RememberedClaim().MarksFor(nil, s.bucket.journal.Newest)
 	}
-	return s.backup.JudgeStarts(marks)
+	order := s.backup.JudgeStarts(marks)
+	if order == compare.Unknown && s.Backup.Left {
+		return compare.Forgotten
+	}
+	return order
 }
 
 // hasNewestRecordsOf reports whether a bucket has the objects of backup.Source.NewestRecords.

@@ -11,7 +11,7 @@ import (
 func divergence(order compare.Order, store, bucket string) string {
 	why := "%s has run on an older backup or copy than %s, or has been restored with one"
 	if order == compare.Forgotten {
-		why = "too many starts separate %s from %s to show that neither was restored from an older copy"
+		why = "%s and %s remember no start that shows them to have one history, as after a crash loop"
 	}
 	return fmt.Sprintf(why+", so the two may have different records at the same offsets. To keep the history of the "+
 		"former, use the bucket on which it last ran, or recover from a recent backup of that. To keep the other "+
