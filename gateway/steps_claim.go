@@ -118,6 +118,18 @@ func (n *Node) readClaim(ctx context.Context) (control.ClaimRecord, error) {
 	return held, nil
 }
 
+// readMarks returns the marks of starts in the bucket's claim, if there is a bucket.
+func (n *Node) readMarks(ctx context.Context) (string, error) {
+	if n.bucket == nil {
+		return "", nil
+	}
+	held, _, err := control.ReadClaim(ctx, n.bucket)
+	if err != nil {
+		return "", tiers.E(tiers.RemoteUnavailable, "read the bucket's claim", n.bucket.String(), "%w", err)
+	}
+	return held.History().Marks.String(), nil
+}
+
 // recordStart records this start in the data directory, and sets o to reject a claim held by
 // another directory.
 func (n *Node) recordStart(ctx context.Context, held control.ClaimRecord, o *control.ClaimOptions) error {

@@ -41,6 +41,7 @@ type bucketCopyFlags struct {
 	adminFlags
 	buckets                      bucketFlags
 	follow, move, repair, create bool
+	trustBackup                  bool
 	deep, ignoreLifecycle        bool
 	interval, lease              time.Duration
 	rate                         byteSize
@@ -78,6 +79,7 @@ func bucketCopyCommand() *cobra.Command {
 	fs.StringVar(&f.control, "control", "", "with --move, the URL of a cluster's database (default: STRANDLINE_CONTROL)")
 	fs.BoolVar(&f.repair, "repair", false, "restore lost segments from the backup SOURCE, through the node at --admin")
 	fs.BoolVar(&f.deep, "deep", false, "with --repair, also read every record to find corrupt segments")
+	fs.BoolVar(&f.trustBackup, "trust-backup", false, "with --repair, also take records that may be from another history")
 	fs.StringArrayVar(&f.topics, "topic", nil, "with --repair, only this topic; can be given several times")
 	return cmd
 }
@@ -97,6 +99,8 @@ func (f *bucketCopyFlags) check(c *cobra.Command, args []string) error {
 		return errors.New("--ignore-lifecycle needs --move")
 	case len(f.topics) > 0 && !f.repair:
 		return errors.New("--topic needs --repair: a backup has all topics")
+	case f.trustBackup && !f.repair:
+		return errors.New("--trust-backup needs --repair")
 	case f.deep && !f.repair:
 		return errors.New("--deep needs --repair: `strandline bucket check --deep` reads a whole backup")
 	case f.repair && len(args) != 1:

@@ -28,6 +28,7 @@ func (f *bucketCopyFlags) runRepair(c *cobra.Command, b remote.Bucket) error {
 	if err != nil {
 		return err
 	}
+	repair.Trusted = repair.Trusted || f.trustBackup
 	for i := range results {
 		r := &results[i]
 		progress := func(text string) {

@@ -19,6 +19,7 @@ func (s *Server) restoreRoutes() []route {
 			"POST /v1/trash/repair?key&topics", scopeAdmin, s.repairTrash, "Restore lost trash", keyFile,
 			returns(client.RepairedTrash{}),
 		},
+		{"GET /v1/starts", scopeRead, s.getStarts, "Get marks of starts", nil, returns(client.Starts{})},
 		{"GET /v1/erasures", scopeRead, s.listErasures, "List erase requests of all topics", nil, returns(client.Erases{})},
 	}
 }
@@ -54,6 +55,16 @@ func (s *Server) repairTrash(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	out := client.RepairedTrash{Restored: of.Topic != "", Topic: of.Topic, Partition: of.Partition}
+	return writeJSON(w, http.StatusOK, out)
+}
+
+func (s *Server) getStarts(w http.ResponseWriter, r *http.Request) (err error) {
+	var out client.Starts
+	if s.o.Starts != nil {
+		if out.Marks, err = s.o.Starts(r.Context()); err != nil {
+			return err
+		}
+	}
 	return writeJSON(w, http.StatusOK, out)
 }
 

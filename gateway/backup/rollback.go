@@ -37,8 +37,8 @@ func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 	if place := location(c.source); a.source.Backup == nil && !slices.Contains(c.head.state.RolledBack, place) {
 		err = c.lease.update(ctx, func(h *head) { h.state.RolledBack = append(h.state.RolledBack, place) })
 	}
-	return errors.Join(refuse(c.source, "%s, so the backup keeps its last complete round: restore from the backup, or "+
-		"copy to a new prefix", why), err)
+	return errors.Join(refuse(c.source, "%s, so the backup keeps its last complete round: copy to a new prefix, or "+
+		"stop the nodes and run `strandline recover --backup`, which shows how to return to the backup", why), err)
 }
 
 // checkRemembered keeps the last round if the source lacks some of its records, and the claim cannot exclude a
@@ -110,6 +110,13 @@ func (s *Source) JudgeStarts(bucket compare.Marks) compare.Order {
 		return compare.Same
 	}
 	return s.head.judgeStarts(bucket)
+}
+
+// IsContinuedBy reports whether the marks of a claim show that its nodes have had all writes of s, which can also be a
+// plain copy of their bucket.
+func (s *State) IsContinuedBy(marks string) bool {
+	read := state{Position: s.Position(), Uploads: s.Uploads()}
+	return compare.ParseMarks(marks).Since(s.Source.head.marks(), read.reached()) == compare.Same
 }
 
 // rollback returns the evidence that the source does not continue the backup's last round, or "".

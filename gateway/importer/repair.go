@@ -14,6 +14,10 @@ import (
 
 // Repair offers the objects of a backup to a running node, which alone decides whether it needs them.
 type Repair struct {
+	// Trusted means that the backup has the node's own records at the lost offsets. NewRepair sets it if the node has
+	// continued the backup's last round. Without it, only the very segments that the node has lost are offered.
+	Trusted bool
+
 	api    *client.Client
 	from   *backup.State
 	topics map[string]*storedlog.Topic
@@ -32,7 +36,11 @@ func NewRepair(ctx context.Context, to *client.Client, from remote.Bucket) (*Rep
 	if err != nil {
 		return nil, err
 	}
-	return &Repair{to, state, topics}, nil
+	starts, err := to.Starts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &Repair{Trusted: state.IsContinuedBy(starts.Marks), api: to, from: state, topics: topics}, nil
 }
 
 // Policies restores the modules and data sets that the topics use and the node has lost. missing is what the

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/walpack"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Segments restores the ranges of a partition that verification has found unreadable in the bucket. It returns
@@ -17,7 +19,7 @@ import (
 func (r *Repair) Segments(
 	ctx context.Context, p tiers.TopicPartition, unreadable []client.Unreadable, progress func(string),
 ) (restored []Range, failures []error) {
-	o := &offering{api: r.api, partition: p, progress: progress}
+	o := &offering{api: r.api, partition: p, progress: progress, trusted: r.Trusted}
 	if t := r.topics[p.Topic]; t != nil && int(p.Partition) < len(t.Logs) {
 		o.log.Log = t.Logs[p.Partition]
 	}
@@ -52,6 +54,8 @@ type offering struct {
 	partition tiers.TopicPartition
 	log       walpack.Log // empty if the backup lacks the partition
 	progress  func(string)
+	trusted   bool
+	known     []client.Segment // those of the node, once admit has needed them
 
 	restored []Range
 	failures []error
@@ -100,6 +104,10 @@ func (o *offering) restore(ctx context.Context, u client.Unreadable) {
 			lacks(r.From)
 		}
 		at = r.End
+		if err := o.admit(ctx, r); err != nil {
+			o.fail(r.Range, err)
+			continue
+		}
 		if oneRow && i > 0 { // the node must find what the previous run has left of the segment
 			_, _ = o.api.Verify(ctx, o.partition.Topic, o.partition.Partition, client.Verify{From: int64(r.From) - 1})
 		}
@@ -110,6 +118,30 @@ func (o *offering) restore(ctx context.Context, u client.Unreadable) {
 		}
 	}
 	lacks(end)
+}
+
+var errUntrusted = errors.New("the nodes may have continued without the backup's last writes, so it can have other " +
+	"records there; if the lost ones were written before any restore or recovery, repeat with --trust-backup")
+
+// admit returns an error if a run may be from another history, which can have used the same leader epochs (N14). The
+// key of a segment is random, so one that the node knows is its own.
+func (o *offering) admit(ctx context.Context, r run) (err error) {
+	if o.trusted {
+		return nil
+	}
+	if o.known == nil {
+		if o.known, err = o.api.Segments(ctx, o.partition.Topic, o.partition.Partition); err != nil {
+			return err
+		}
+	}
+	isUnknown := func(s tiers.RemoteSegment) bool {
+		key := remote.SegmentKey(s)
+		return !slices.ContainsFunc(o.known, func(k client.Segment) bool { return k.Key == key })
+	}
+	if r.inWAL.From < r.inWAL.End || slices.ContainsFunc(r.segments, isUnknown) {
+		return errUntrusted
+	}
+	return nil
 }
 
 func (o *offering) write(ctx context.Context, w io.Writer, r run) error {

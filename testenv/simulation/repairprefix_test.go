@@ -157,3 +157,35 @@ func TestRecoverOfAClusterCopiesLostObjectsFromTheBackup(t *testing.T) {
 		w.wantValues(p, values...)
 	})
 }
+
+// Both histories have continued in the same leader epoch, and the other's segment is a part of the lost one.
+func TestRepairTakesNoRecordsOfAnotherHistory(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f := w.restoreTogether(func(f *fork, saved *stores) {
+			w.stopNodes(w.machines...)
+			*saved = w.stores().clone()
+			w.startNodes(w.machines...)
+			writeOtherClassic(f, saved)
+		})
+		m, name := w.machines[0], tiers.TopicPartition{Topic: "classic"}
+		w.startNodes(m)
+		w.produce(f.classic, "own", "last")
+		w.uploadAll(f.classic, 3)
+		w.evictUploaded(name.Topic)
+		w.removeObjects(remote.TopicPrefix(f.classic.id().Topic))
+		unreadable := func() []admin.Unreadable {
+			return checked(m.admin().Verify(w.ctx, name.Topic, 0, admin.Verify{}))(w).Unreadable
+		}
+
+		w.require(checked(importer.NewRepair(w.ctx, m.admin(), f.older))(w).Trusted, "the common backup is not trusted")
+		w.require(!checked(importer.NewRepair(w.ctx, m.admin(), f.original))(w).Trusted, "the other bucket is trusted")
+		repair := checked(importer.NewRepair(w.ctx, m.admin(), f.newer))(w)
+		restored, failures := repair.Segments(w.ctx, name, unreadable(), func(string) {})
+		w.equal(restored, "[{0 1}]") // both histories have that segment
+		w.must(containing(failures, "offsets [1,2) were not restored", "--trust-backup"))
+
+		repair.Trusted = true
+		restored, _ = repair.Segments(w.ctx, name, unreadable(), func(string) {})
+		w.equal(restored, "[{1 2}]")
+	})
+}

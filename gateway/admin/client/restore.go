@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -39,6 +40,20 @@ func (c *Client) RepairTrash(
 	}
 	path := "/v1/trash/repair?" + query.Encode()
 	return out, c.send(ctx, http.MethodPost, path, "application/octet-stream", io.NopCloser(content), &out)
+}
+
+// Starts describes the last starts of a cluster.
+type Starts struct {
+	Marks string `json:"marks"` // as in the bucket's claim
+}
+
+// Starts returns what shows whether a backup is of the node's history. It is zero for a node of release 0.6.0.
+func (c *Client) Starts(ctx context.Context) (out Starts, err error) {
+	err = c.do(ctx, http.MethodGet, "/v1/starts", nil, &out)
+	if p, is := errors.AsType[*Problem](err); is && p.Status == http.StatusNotFound {
+		return Starts{}, nil
+	}
+	return out, err
 }
 
 // Erasures returns the erase requests of all topics, including deleted ones, without their partitions.
