@@ -3,10 +3,12 @@ package simulation
 // No number of starts hides a restore (N14).
 
 import (
+	"bytes"
 	"testing"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -89,7 +91,7 @@ func TestRestoreWithinACrashLoopMixesNoHistories(t *testing.T) {
 			w.rejected(w.roundTo(f.newer.Clone()), unknownRollback)
 			w.must(w.roundTo(own.Clone()))
 			w.must(f.refusalFor(live, own))
-			w.rejected(f.refusalFor(live, f.newer), "for the backup's, first move")
+			w.rejected(f.refusalFor(live, f.newer), twoHistories)
 			w.rejected(f.refusalFor(memory.New(), f.newer), forgottenRefusal)
 			w.rejected(f.refusalFor(f.original, nil), forgottenRefusal)
 
@@ -113,7 +115,7 @@ func TestRecoverFromAnOwnBackupWithinACrashLoop(t *testing.T) {
 		t.Helper()
 		size.play(t, func(w *world) {
 			f, own := w.restoreWithinCrashLoop()
-			w.must(containing(f.refusalFor(memory.New(), own), forgottenRefusal, "To use both regardless"))
+			w.must(containing(f.refusalFor(memory.New(), own), forgottenRefusal, "If no node has ever", "claim-history"))
 			for _, m := range w.machines {
 				w.forgetClaim(m)
 			}
@@ -121,8 +123,43 @@ func TestRecoverFromAnOwnBackupWithinACrashLoop(t *testing.T) {
 				_, err := w.recoverOnce(w.newRecoverRun(own)) // a machine that never had the file overrides nothing
 				w.must(containing(err, "the control database and", forgottenRefusal))
 			}
-			f.recoverAndStart(own)
+			plan := w.applyRecover(recoverOn(w.machines[0], own))
+			w.equal(containing(plan.Notes, "has no file claim-history") == nil, !w.single())
+			w.own.setLost(false)
+			w.startNodes(w.machines...)
 			f.wantBoth("first", "evicted", "last")
 		})
+	})
+}
+
+// No node has started on the restored stores, although the backup has forgotten their last start.
+func TestOldSnapshotContinuesABackupFromAfterACrashLoop(t *testing.T) {
+	singleNode.play(t, func(w *world) {
+		f := w.restoreTogether(func(f *fork, saved *stores) {
+			w.crashLoop()
+			writeOthers(f, saved)
+		})
+		w.rejected(f.refusalFor(w.bucket, f.newer), "in its place to keep the backup's")
+		w.rejected(f.refusalFor(f.newer, nil), forgottenRefusal)
+		w.forgetClaim(w.machines[0])
+		f.recoverAndStart(nil)
+		f.wantBoth("first", "other", "another")
+	})
+}
+
+// A joined mark is recognized by its last start, which can be another node's.
+func TestEveryDiskRemembersTheStartsOfAllNodes(t *testing.T) {
+	cluster.play(t, func(w *world) {
+		w.start()
+		w.sleep(2 * lease)
+		recorded := checked(w.database.Load().ReadCluster(w.ctx))(w)
+		later := marksEntry.ReplaceAll(recorded.Body, []byte("${0},9000000000000"))
+		w.require(checked(w.database.Load().SwapCluster(w.ctx, recorded, later, true))(w), "the record has changed")
+		for _, m := range w.machines {
+			w.await("the mark on "+m.name, func() bool {
+				history := checked(fsys.ReadFile(m.currentDisk(), m.config().DataDir+"/claim-history"))(w)
+				return bytes.Equal(marksEntry.Find(history), marksEntry.Find(later))
+			})
+		}
 	})
 }

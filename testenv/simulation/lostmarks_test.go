@@ -11,6 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
+var marksEntry = regexp.MustCompile(`starts:[^"\s]+`)
+
 // startWithoutClaim deletes the claim of nodes that are down, and starts them as their refusals advise.
 func (f *fork) startWithoutClaim() {
 	f.must(f.bucket.Delete(f.ctx, control.ClaimKey))
@@ -121,8 +123,7 @@ func TestClusterDoesNotStartWithoutItsMark(t *testing.T) {
 			cluster.play(t, func(w *world) {
 				f := w.restoreTogether(writeOtherClassic)
 				recorded := func() string {
-					marks := regexp.MustCompile(`starts:[^"]+`)
-					return string(marks.Find(checked(w.database.Load().ReadCluster(w.ctx))(w).Body))
+					return string(marksEntry.Find(checked(w.database.Load().ReadCluster(w.ctx))(w).Body))
 				}
 				before := recorded()
 				w.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: control.ClaimKey, Skip: skip, Sticky: true})
@@ -212,6 +213,32 @@ func TestBucketWithoutMarksTakesNoRecordsOfTheOtherHistory(t *testing.T) {
 			f.recoverAndStart(own)
 			w.wantValues(f.classic, "first")
 			w.wantValues(f.wal, "first", "own")
+		})
+	})
+}
+
+// The disks keep the holders of a rebuild when the claim is lost, but not the mark that has followed the restore.
+func TestCommonHolderDoesNotStandForLostMarks(t *testing.T) {
+	eachSize(t, func(t *testing.T, size *deployment) {
+		t.Helper()
+		size.play(t, func(w *world) {
+			f := w.restoreTogether(func(f *fork, saved *stores) {
+				w.loseDatabase(w.bucket)
+				f.recoverAndStart(nil)
+				w.retry("the end of the suspension", w.resumeDeletion)
+				w.sleep(lease)
+				*saved = w.stores().clone()
+				writeOtherClassic(f, saved)
+			})
+			w.startNodes(w.machines...)
+			f.writeOwn()
+			w.must(w.machines[0].broker().Snapshot(w.ctx))
+			w.loseDatabase(w.bucket)
+			w.must(w.bucket.Delete(w.ctx, control.ClaimKey))
+			f.recoverAndStart(nil)
+			w.crashAndStart(1)
+			w.loseDatabase(memory.New())
+			w.rejected(f.refusalFor(w.bucket, f.newer), forgottenRefusal)
 		})
 	})
 }

@@ -75,8 +75,22 @@ func TailOf(found []Found) (tail tiers.RemoteSegment, ok bool) {
 	return Uploads{Rows: slices.Values(rows), Lineage: lineage}.Tail()
 }
 
-// PossibleTails adds the next segment, in the order of base offsets, to those among which TailOf must choose. It needs
-// only the fields of a key. An earlier segment stays if a later leader has uploaded it, as after an unclean election.
+// CompareTails is positive if the history of all these segments ends in the first ones, negative if it ends in the
+// second, and zero if both end alike.
+func CompareTails(first, second []Found) int {
+	tail, _ := TailOf(slices.Concat(first, second))
+	reaches := func(found []Found) int {
+		if own, _ := TailOf(found); own.End == tail.End && own.Epochs.Last() == tail.Epochs.Last() {
+			return 1
+		}
+		return 0
+	}
+	return reaches(first) - reaches(second)
+}
+
+// PossibleTails adds the next segment, in the order of base offsets, to the last ones of the leaders that may have
+// ended the log. An earlier segment stays if a later leader has uploaded it, as after an unclean election. It needs
+// only the fields of a key, and so overlooks a segment that reaches beyond the next one.
 func PossibleTails(earlier []tiers.RemoteSegment, next tiers.RemoteSegment) []tiers.RemoteSegment {
 	passed := func(s tiers.RemoteSegment) bool { return s.CopierEpoch <= next.CopierEpoch }
 	return append(slices.DeleteFunc(earlier, passed), next)

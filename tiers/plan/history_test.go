@@ -40,3 +40,23 @@ func TestPossibleTailsIncludeTheTail(t *testing.T) {
 		}
 	}
 }
+
+func TestTailsAreComparedByTheirUploaders(t *testing.T) {
+	upload := func(id byte, base, end tiers.Offset, epoch, uploader tiers.LeaderEpoch) []Found {
+		lineage := tiers.Lineage{{Epoch: epoch, Start: base}}
+		s := tiers.RemoteSegment{ID: tiers.SegmentID{id}, Base: base, End: end, CopierEpoch: uploader, Epochs: lineage}
+		return []Found{{Segment: s, Lineage: lineage}}
+	}
+	for name, c := range map[string]struct {
+		first, second []Found
+		want          int
+	}{
+		"a longer log":                {upload(1, 5, 9, 0, 0), upload(2, 0, 5, 0, 0), 1},
+		"a merged segment":            {upload(1, 0, 9, 0, 1), upload(2, 5, 9, 0, 0), 0},
+		"records of an earlier epoch": {upload(1, 10, 20, 0, 2), upload(2, 10, 15, 1, 1), 1},
+	} {
+		if got := CompareTails(c.first, c.second); got != c.want || CompareTails(c.second, c.first) != -c.want {
+			t.Errorf("%s: got %d", name, got)
+		}
+	}
+}

@@ -120,21 +120,33 @@ func (m *Member) recordStart(ctx context.Context) error {
 }
 
 // rememberMarks copies the database's marks to the directory, which can outlast it. It follows the witness, which
-// records a start that the database has lost.
+// records a start that the database has lost. It keeps copying them, because the nodes that start with this one can
+// add theirs later, and only the last start of a joined mark is recognized.
 func (m *Member) rememberMarks(disk Disk) {
-	claim := m.State().Claim.Remembered()
-	if claim == nil || claim.Marks.IsEmpty() || disk.SetClaim == nil {
+	if disk.SetClaim == nil {
 		return
 	}
-	if disk.Claim != nil && disk.Claim.Marks.String() == claim.Marks.String() {
-		return
+	seen := m.State().Claim
+	store := func() error {
+		claim := seen.Remembered()
+		if claim == nil || claim.Marks.IsEmpty() || disk.Claim != nil && disk.Claim.Marks.String() == claim.Marks.String() {
+			return nil
+		}
+		return disk.SetClaim(claim)
 	}
-	if err := disk.SetClaim(claim); err != nil { // a node on a full disk must start
+	err := store()
+	if err != nil { // a node on a full disk must start
 		m.o.Log.Warn("failed to record the cluster's starts in the data directory; retrying", "err", err)
-		m.tasks.Go(func() {
-			for err != nil && pause.For(m.life, m.o.Lease) {
-				err = disk.SetClaim(claim)
-			}
-		})
 	}
+	m.tasks.Go(func() {
+		for pause.For(m.life, m.o.Lease) {
+			now := m.State().Claim
+			if now.History != seen.History && !now.marks().Miss(seen.marks(), now.Since) { // a rollback stays visible
+				seen = now
+			} else if err == nil {
+				continue
+			}
+			err = store()
+		}
+	})
 }

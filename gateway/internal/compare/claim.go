@@ -245,5 +245,5 @@ func (c *Claim) Remembering(earlier *Claim) *Claim {
 			rest[i] = h
 		}
 	}
-	return &Claim{Holder: c.Holder, Earlier: append(lost, rest...), Marks: c.Marks}
+	return &Claim{Holder: c.Holder, Earlier: append(lost, rest...), Marks: c.Marks.replacing(earlier.Marks)}
 }

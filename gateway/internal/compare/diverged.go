@@ -29,7 +29,7 @@ func (c *Claim) Against(bucket *Claim, now Progress) Order {
 	if order := c.Marks.Since(bucket.Marks, now); order != Unknown {
 		return order
 	}
-	return Same // the common holder shows that no claim was lost
+	return Same // they parted before c had marks, since Remembering records the loss of any
 }
 
 // KeepsApart reports whether a result of Claim.Against forbids using the two stores together.

@@ -126,7 +126,8 @@ func TestNoSequenceOfStartsHidesARestore(t *testing.T) {
 		restored := saved.start(clock, holders).run(r, &clock, holders)
 
 		got := restored.Against(&other.Claim, commits(other.commits))
-		if seen[got] = true; !got.KeepsApart() {
+		seen[got] = true
+		if !got.KeepsApart() {
 			t.Errorf("seed %d: the other history is %v", seed, got)
 		}
 		if got := restored.Marks.Since(other.Marks, commits(other.commits)); got == Same {

@@ -156,6 +156,13 @@ func (all *Marks) joinBurst() bool {
 	return false
 }
 
+// replacing returns the marks of a store that had others before. If they do not continue those, as after the loss of
+// the claim, the earlier ones count as dropped.
+func (all Marks) replacing(earlier Marks) Marks {
+	all.dropped = all.dropped || earlier.dropped || !earlier.IsEmpty() && earlier.lastIn(all) < 0
+	return all
+}
+
 // lastIn returns the index of the last mark of which the other list may have a start, or -1.
 func (all Marks) lastIn(other Marks) int {
 	for i, m := range slices.Backward(all.list) {

@@ -58,7 +58,8 @@ func TestMarksContinue(t *testing.T) {
 		"no marks in the other":    {"1,2", "", "1,2"},
 		"no marks of its own, yet": {"", "*,1", "*,1"},
 	} {
-		if got := ParseMarks(marksPrefix + c.own).Then(ParseMarks(marksPrefix + c.other)); got.String() != marksPrefix+c.want {
+		got := ParseMarks(marksPrefix + c.own).Then(ParseMarks(marksPrefix + c.other))
+		if got.String() != marksPrefix+c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}

@@ -9,10 +9,10 @@ import "fmt"
 
 // Progress is how far the writes of a history have come.
 type Progress struct {
-	Snapshots int64   `json:"snapshots"` // of the metadata
-	Commits   int64   `json:"commits"`   // the entries of the write-ahead log
-	Revision  int64   `json:"revision"`  // of the topics
-	Uploads   Uploads `json:"uploads,omitzero"`
+	Snapshots int64 // of the metadata
+	Commits   int64 // the entries of the write-ahead log
+	Revision  int64 // of the topics
+	Uploads   Uploads
 }
 
 // Uploads describes the current leaders' uploads in the classic partitions, whose writes move no other counter until

@@ -53,7 +53,7 @@ func compareCopies(ctx context.Context, bucket, other surveyed, starts compare.O
 			return compare.Result{
 				Order:  starts,
 				First:  []string{"it lacks records of the backup, and no remembered start shows why"},
-				Second: []string{"it lacks whatever the nodes have written since"},
+				Second: []string{"it lacks anything that the nodes may have written since"},
 			}, err
 		}
 	}
@@ -161,12 +161,12 @@ func compareUploads(ctx context.Context, first, second surveyed) (firstLacks, se
 			continue
 		}
 		g.Go(func() error { // a merge lowers the base of the last segment, so the keys cannot decide
-			ourEnd, oursIntact, err := first.endOf(ctx, our)
+			ourTails, err := first.describe(ctx, our)
 			if err != nil {
 				return err
 			}
-			theirEnd, theirsIntact, err := second.endOf(ctx, their)
-			order, unknown := ourEnd.Compare(theirEnd), !oursIntact || !theirsIntact
+			theirTails, err := second.describe(ctx, their)
+			order, unknown := plan.CompareTails(ourTails, theirTails), ourTails == nil || theirTails == nil
 			mu.Lock()
 			defer mu.Unlock()
 			firstLacks = firstLacks || (unknown || order < 0) && len(theirsNeeded[h]) > 0
@@ -178,18 +178,16 @@ func compareUploads(ctx context.Context, first, second surveyed) (firstLacks, se
 	return firstLacks, secondLacks, err
 }
 
-// endOf returns how far the tail among some segments reaches. intact is false if one has lost its metadata object.
-func (b surveyed) endOf(ctx context.Context, named []tiers.RemoteSegment) (end plan.Candidate, intact bool, _ error) {
-	var described []plan.Found
+// describe reads the metadata objects of segments. It returns nil if one of them is lost.
+func (b surveyed) describe(ctx context.Context, named []tiers.RemoteSegment) (described []plan.Found, _ error) {
 	for _, s := range named {
 		m, err := b.readMeta(ctx, remote.MetaKey(s))
 		if m == nil {
-			return end, false, err
+			return nil, err
 		}
 		described = append(described, plan.Found{Segment: m.Segment, Lineage: m.Lineage})
 	}
-	tail, _ := plan.TailOf(described)
-	return plan.Candidate{Epoch: tail.Epochs.Last(), End: tail.End}, true, nil
+	return described, nil
 }
 
 // readMeta returns nil for a metadata object that is missing or corrupt.
@@ -216,7 +214,8 @@ type history struct {
 func (b surveyed) lastSegments(ctx context.Context) (lastSegments, error) {
 	last := lastSegments{}
 	return last, b.eachSegment(ctx, func(name remote.SegmentName, _ string) {
-		if h := (history{name.Partition, name.Gen}); name.Meta { // that object is written last
+		if name.Meta { // that object is written last
+			h := history{name.Partition, name.Gen}
 			last[h] = plan.PossibleTails(last[h], name.Segment())
 		}
 	})

@@ -70,6 +70,8 @@ func (s *Survey) inspectHistory(ctx context.Context, b *surveyed) error {
 type departure struct {
 	order compare.Order
 	store string // as in a Finding, if the order keeps it apart from the copy
+	// overridden means that the database would be kept apart; see Survey.isOverridden.
+	overridden bool
 }
 
 // findDiverged compares the data directory and the database with a copy. It needs the copy's age.
@@ -91,20 +93,19 @@ func (s *Survey) findDiverged(b surveyed, claim *compare.Claim, p compare.Progre
 		database.Marks = compare.Marks{}
 	}
 	ofDisk, ofDatabase := disk.Against(claim, p), database.Against(claim, p)
-	if ofDatabase == compare.Forgotten && s.isOverridden() {
-		ofDatabase = compare.Unknown
-	}
 	switch {
 	case ofDisk == compare.Diverged:
-		return departure{ofDisk, "disk"}
+		return departure{order: ofDisk, store: "disk"}
 	case ofDatabase == compare.Diverged:
-		return departure{ofDatabase, "database"}
+		return departure{order: ofDatabase, store: "database"}
 	case agree, ofDisk == compare.Same && ofDatabase == compare.Same:
 		return departure{order: compare.Same}
+	case ofDatabase == compare.Forgotten && s.isOverridden():
+		return departure{order: compare.Unknown, overridden: true}
 	case ofDatabase == compare.Forgotten: // its advice also covers the disks
-		return departure{ofDatabase, "database"}
+		return departure{order: ofDatabase, store: "database"}
 	case ofDisk == compare.Forgotten:
-		return departure{ofDisk, "disk"}
+		return departure{order: ofDisk, store: "disk"}
 	}
 	return departure{order: compare.Unknown}
 }
@@ -118,9 +119,14 @@ func (s *Survey) isOverridden() bool {
 const unplacedNote = "the claim of %s is lost, or has no start in common with the nodes, so it is unknown whether " +
 	"they have diverged from it; if they have run on an older backup or copy, move their data directories away first"
 
+const overriddenNote = "the control database is used although it may have diverged from %s, because this node's " +
+	"data directory has no file " + HistoryFile
+
 // addUnplaced notes an unknown result of findDiverged, in a plan that keeps the records on disk.
 func (p *Plan) addUnplaced(src surveyed) {
-	if src.left.order == compare.Unknown {
+	if src.left.overridden {
+		p.Notes = append(p.Notes, fmt.Sprintf(overriddenNote, src.url))
+	} else if src.left.order == compare.Unknown {
 		p.Notes = append(p.Notes, fmt.Sprintf(unplacedNote, src.url))
 	}
 }

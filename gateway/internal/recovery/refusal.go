@@ -18,6 +18,7 @@ func (s *Survey) Refusal(c Choice) error {
 	}
 	if s.Source(c).State == Round {
 		inPlace = strings.TrimSuffix(inPlace, "`") + " --promote --bucket '" + src.url + "'`"
+		stay += " on the nodes' own bucket"
 	}
 	var text string
 	switch c.Refusal {
@@ -44,7 +45,8 @@ func (s *Survey) Refusal(c Choice) error {
 		text = fmt.Sprintf("the bucket (%s) and the backup (%s) may each have changes that the other lacks: run "+
 			"`strandline recover` without --backup to keep the bucket's, or with `--bucket '%s'` in its place to keep "+
 			"the backup's", reason(s.copies.First, s.copies), reason(s.copies.Second, s.copies), s.backup.url)
-		if s.Backup.Left || s.backup.left.order == compare.Unknown && s.copies.Order == compare.Diverged {
+		left := s.backup.left.order
+		if left == compare.Diverged || left != compare.Same && s.copies.Order == compare.Diverged {
 			text += "; for the backup's, first move " + map[bool]string{
 				false: "the data directory away", true: "every node's data directory away, and name an empty database",
 			}[s.Shared]
