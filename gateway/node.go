@@ -57,6 +57,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/advice"
 	"github.com/strandline-io/strandline/gateway/internal/ageclock"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/dataset"
 	"github.com/strandline-io/strandline/gateway/internal/erase"
 	"github.com/strandline-io/strandline/gateway/internal/evictor"
@@ -139,9 +140,10 @@ type Node struct {
 	spool         *spool.Spool    // nil: no disk cache
 	clock         *ageclock.Clock
 	claim         *control.Claim
-	claimAt       time.Time // when the claim was taken
-	closedCleanly bool      // the last snapshot is in the bucket
-	rows          time.Time // see RowsSinceFile
+	taken         *compare.Claim // the history of claim
+	claimAt       time.Time      // when the claim was taken
+	closedCleanly bool           // the last snapshot is in the bucket
+	rows          time.Time      // see RowsSinceFile
 	journal       *control.Journal
 	format        *format.Gate
 	session       control.Session
@@ -222,7 +224,7 @@ type step = func(context.Context) error
 func (n *Node) steps() []step {
 	storage := []step{n.awaitStore, n.prepareBucket, n.openDisk, n.openBucket}
 	services := []step{
-		n.openPolicies, n.openBroker, n.startEvictor, n.startCachePruning, n.openErase, n.openGroups,
+		n.openPolicies, n.openBroker, n.keepHistory, n.startEvictor, n.startCachePruning, n.openErase, n.openGroups,
 		n.openTransactions, n.collectUsage, n.openSwitching, n.openUsers, n.openOAuth, n.openAccess,
 		n.openQuotas, n.openUndo, n.followSuspensions, n.openTakeOver, n.openAdmin, n.awaitPartitions, n.openKafka,
 	}

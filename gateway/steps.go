@@ -187,7 +187,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		Transactions: n.transactions, Erase: n.erase, Switching: n.switching, Profiles: n.c.Admin.Profiles,
 		Suspensions: n.suspensions, Undo: n.restores,
 		Schemas: n.schemas, Quotas: n.quotas, Tokens: n.access.verifier, Observe: n.observe,
-		TestDatabase: n.databaseTest(), Starts: n.readMarks,
+		TestDatabase: n.databaseTest(), Starts: n.marks,
 	})
 	n.d.Registry.MustRegister(n.admin.ConditionMetrics())
 	if err := n.admin.Start(ctx); err != nil {

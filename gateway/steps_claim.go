@@ -62,10 +62,13 @@ func (n *Node) takeClaim(ctx context.Context) error {
 		return err
 	}
 	n.claim = claim
+	if n.d.Store == nil {
+		n.taken = claim.History()
+	}
 	n.onStop("release the bucket claim", n.releaseClaim)
 	n.startHeartbeat(ctx)
 	if n.d.Store == nil {
-		if err := recovery.WriteHistory(n.d.FS, n.c.DataDir, claim.History()); err != nil {
+		if err := recovery.WriteHistory(n.d.FS, n.c.DataDir, n.taken); err != nil {
 			return err
 		}
 	}
@@ -116,18 +119,6 @@ func (n *Node) readClaim(ctx context.Context) (control.ClaimRecord, error) {
 		return held, tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's claim: %w", err)
 	}
 	return held, nil
-}
-
-// readMarks returns the marks of starts in the bucket's claim, if there is a bucket.
-func (n *Node) readMarks(ctx context.Context) (string, error) {
-	if n.bucket == nil {
-		return "", nil
-	}
-	held, _, err := control.ReadClaim(ctx, n.bucket)
-	if err != nil {
-		return "", tiers.E(tiers.RemoteUnavailable, "read the bucket's claim", n.bucket.String(), "%w", err)
-	}
-	return held.History().Marks.String(), nil
 }
 
 // recordStart records this start in the data directory, and sets o to reject a claim held by

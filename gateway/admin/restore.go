@@ -58,12 +58,10 @@ func (s *Server) repairTrash(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusOK, out)
 }
 
-func (s *Server) getStarts(w http.ResponseWriter, r *http.Request) (err error) {
+func (s *Server) getStarts(w http.ResponseWriter, _ *http.Request) error {
 	var out client.Starts
 	if s.o.Starts != nil {
-		if out.Marks, err = s.o.Starts(r.Context()); err != nil {
-			return err
-		}
+		out.Marks = s.o.Starts()
 	}
 	return writeJSON(w, http.StatusOK, out)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -37,23 +38,25 @@ func (c *Copier) checkNewer(ctx context.Context, a *attempt) error {
 	if place := location(c.source); a.source.Backup == nil && !slices.Contains(c.head.state.RolledBack, place) {
 		err = c.lease.update(ctx, func(h *head) { h.state.RolledBack = append(h.state.RolledBack, place) })
 	}
-	return errors.Join(refuse(c.source, "%s, so the backup keeps its last complete round: copy to a new prefix, or "+
-		"stop the nodes and run `strandline recover --backup`, which shows how to return to the backup", why), err)
+	advice := "copy to a new prefix"
+	if a.source.Backup == nil {
+		advice += ", or stop the nodes and run `strandline recover --backup BACKUP`, which shows how to return to it"
+	}
+	return errors.Join(refuse(c.source, "%s, so the backup keeps its last complete round: %s", why, advice), err)
 }
 
 // checkRemembered keeps the last round if the source lacks some of its records, and the claim cannot exclude a
 // rollback. That is so while the mark of a start is incomplete, and once it is lost.
 func (c *Copier) checkRemembered(a *attempt) error {
-	marks := a.source.head.marks()
-	if len(a.lost) > 0 && marks.IsStarting(c.head.marks()) {
+	if len(a.lost) > 0 && a.source.head.marks().IsStarting(c.head.marks()) {
 		return fmt.Errorf("%s lacks %s, and its nodes have not finished their start, so the backup keeps its last "+
 			"complete round: repeat the round once they run", c.source, a.lost[0])
 	}
-	if c.head.judgeStarts(marks) == compare.Same || a.hasNewestRecordsOf(c.committed) {
+	if c.judgeSource(a) == compare.Same || a.hasNewestRecordsOf(c.committed) {
 		return nil
 	}
-	return refuse(c.source, "its claim has lost the start that followed the backup's last complete round, and it no "+
-		"longer shows whether it was rolled back since, so the backup keeps that round: copy to a new prefix")
+	return refuse(c.source, "it lacks records of the backup's last complete round, and its claim no longer shows "+
+		"whether it was rolled back or is of another history, so the backup keeps that round: copy to a new prefix")
 }
 
 // hasNewestRecordsOf reports whether the source itself has all of a round's newestRecords.
@@ -99,24 +102,26 @@ func (s *Source) Uploads() compare.Uploads { return s.head.state.Uploads }
 
 func (h head) marks() compare.Marks { return h.claim().History().Marks }
 
-// judgeStarts compares the last round of the backup h with the starts that a bucket has had since.
-func (h head) judgeStarts(bucket compare.Marks) compare.Order {
-	return bucket.Since(h.marks(), h.state.reached())
+// judgeSource compares the backup's last round with the starts that the source has had since.
+func (c *Copier) judgeSource(a *attempt) compare.Order {
+	source := state{Position: a.position, Uploads: a.uploads}
+	return a.source.head.marks().Since(source.reached(), c.head.marks(), c.head.state.reached())
 }
 
 // JudgeStarts is compare.Marks.Since for a bucket and the backup s. It returns Same if s is no backup.
-func (s *Source) JudgeStarts(bucket compare.Marks) compare.Order {
+func (s *Source) JudgeStarts(bucket compare.Marks, now compare.Progress) compare.Order {
 	if s.Backup == nil {
 		return compare.Same
 	}
-	return s.head.judgeStarts(bucket)
+	return bucket.Since(now, s.head.marks(), s.head.state.reached())
 }
 
-// IsContinuedBy reports whether the marks of a claim show that its nodes have had all writes of s, which can also be a
+// IsContinuedBy reports whether the marks of running nodes show that they have had all writes of s, which can also be a
 // plain copy of their bucket.
 func (s *State) IsContinuedBy(marks string) bool {
 	read := state{Position: s.Position(), Uploads: s.Uploads()}
-	return compare.ParseMarks(marks).Since(s.Source.head.marks(), read.reached()) == compare.Same
+	beyondAnyStart := compare.Progress{Commits: math.MaxInt64}
+	return compare.ParseMarks(marks).Since(beyondAnyStart, s.Source.head.marks(), read.reached()) == compare.Same
 }
 
 // rollback returns the evidence that the source does not continue the backup's last round, or "".
@@ -127,7 +132,7 @@ func (c *Copier) rollback(ctx context.Context, a *attempt) (string, error) {
 		return "it is older than the backup (" + r.Why() + ")", nil
 	}
 	const continued = "it was rolled back to a state from before the backup's, and nodes have continued from there"
-	if c.head.judgeStarts(a.source.head.marks()) == compare.Diverged {
+	if c.judgeSource(a) == compare.Diverged {
 		return continued, nil
 	}
 	if a.objects.hasMetadataOf(c.committed) { // as it has once a rollback is undone

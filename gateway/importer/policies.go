@@ -33,7 +33,7 @@ func (p policyCopier) install(ctx context.Context, setting, value string) (_ str
 }
 
 // repair restores what one of the node's settings names from the node's own backup, if it was lost.
-func (p policyCopier) repair(ctx context.Context, setting, value string) (lost bool, _ error) {
+func (p policyCopier) repair(ctx context.Context, setting, value string, trusted bool) (lost bool, _ error) {
 	key, signatureKey := backup.PolicyKeys(setting, value)
 	if signatureKey != "" {
 		return p.pushModule(ctx, value, key, signatureKey)
@@ -44,6 +44,9 @@ func (p policyCopier) repair(ctx context.Context, setting, value string) (lost b
 	sets, err := p.To.DataSets(ctx)
 	if err != nil || slices.ContainsFunc(sets, func(d client.DataSet) bool { return versionOf(d) == value }) {
 		return false, err
+	}
+	if !trusted { // another history can have given that version to other keys
+		return true, errUntrusted
 	}
 	_, err = p.pushDataSet(ctx, key, value)
 	return true, err

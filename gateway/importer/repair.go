@@ -15,7 +15,8 @@ import (
 // Repair offers the objects of a backup to a running node, which alone decides whether it needs them.
 type Repair struct {
 	// Trusted means that the backup has the node's own records at the lost offsets. NewRepair sets it if the node has
-	// continued the backup's last round. Without it, only the very segments that the node has lost are offered.
+	// continued the backup's last round. Without it, data sets and any segments that the node does not list are
+	// left out.
 	Trusted bool
 
 	api    *client.Client
@@ -75,7 +76,7 @@ func (r *Repair) Policies(
 				continue
 			}
 			checked[s] = true
-			if lost, err := policies.repair(ctx, s.Name, s.Value); err != nil {
+			if lost, err := policies.repair(ctx, s.Name, s.Value, r.Trusted); err != nil {
 				failed = errors.Join(failed, fmt.Errorf("restore %s, which topic %s uses: %w", s.Value, topic, err))
 			} else if lost {
 				restored[topic] = append(restored[topic], s.Name+"="+s.Value)

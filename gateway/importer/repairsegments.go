@@ -120,8 +120,8 @@ func (o *offering) restore(ctx context.Context, u client.Unreadable) {
 	lacks(end)
 }
 
-var errUntrusted = errors.New("the nodes may have continued without the backup's last writes, so it can have other " +
-	"records there; if the lost ones were written before any restore or recovery, repeat with --trust-backup")
+var errUntrusted = errors.New("the backup may be from another history than the nodes'; if all that is lost was " +
+	"written before any restore or recovery, repeat with --trust-backup, which --topic can limit")
 
 // admit returns an error if a run may be from another history, which can have used the same leader epochs (N14). The
 // key of a segment is random, so one that the node knows is its own.

@@ -14,7 +14,7 @@ import (
 
 const (
 	keptMarks        = 100
-	forgottenRefusal = "remember no start that shows them to have one history"
+	forgottenRefusal = "the recorded starts do not show whether"
 )
 
 // crashLoop fills the claim with marks. Nodes that start together each leave one.

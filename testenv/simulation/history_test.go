@@ -246,7 +246,8 @@ func TestBackupSuppliesTheNewestSegmentAfterAnUncleanElection(t *testing.T) {
 		w.dropDatabase()
 		w.wipeNodes(w.machines...)
 		w.loseUpload(1, epoch)
-		(&fork{world: w}).recoverAndStart(own)
+		w.equal(w.applyRecover(recoverOn(a, own)).Bucket, backupURL)
+		w.startNodes(w.machines...)
 		w.wantValues(p, "first", "second", "third", "fourth")
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/compare"
 	"github.com/strandline-io/strandline/gateway/internal/stale"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/pause"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -120,33 +119,25 @@ func (m *Member) recordStart(ctx context.Context) error {
 }
 
 // rememberMarks copies the database's marks to the directory, which can outlast it. It follows the witness, which
-// records a start that the database has lost. It keeps copying them, because the nodes that start with this one can
-// add theirs later, and only the last start of a joined mark is recognized.
+// records a start that the database has lost.
 func (m *Member) rememberMarks(disk Disk) {
-	if disk.SetClaim == nil {
+	m.joined = m.State().Claim
+	claim := m.SeenClaim()
+	if claim == nil || disk.SetClaim == nil || disk.Claim != nil && disk.Claim.Marks.String() == claim.Marks.String() {
 		return
 	}
-	seen := m.State().Claim
-	store := func() error {
-		claim := seen.Remembered()
-		if claim == nil || claim.Marks.IsEmpty() || disk.Claim != nil && disk.Claim.Marks.String() == claim.Marks.String() {
-			return nil
-		}
-		return disk.SetClaim(claim)
+	if err := disk.SetClaim(claim); err != nil { // a node on a full disk must start, and repeats the write later
+		m.o.Log.Warn("failed to record the cluster's starts in the data directory", "err", err)
 	}
-	err := store()
-	if err != nil { // a node on a full disk must start
-		m.o.Log.Warn("failed to record the cluster's starts in the data directory; retrying", "err", err)
+}
+
+// SeenClaim returns the claim that the directory should remember now. It is nil if the database has no marks, or has
+// lost the one with which the node has joined, since the directory is then the evidence of a rollback.
+func (m *Member) SeenClaim() *compare.Claim {
+	own := m.State().Claim
+	marks := own.marks()
+	if marks.IsEmpty() || own.Instance != m.joined.Instance || marks.Miss(m.joined.marks(), own.Since) {
+		return nil
 	}
-	m.tasks.Go(func() {
-		for pause.For(m.life, m.o.Lease) {
-			now := m.State().Claim
-			if now.History != seen.History && !now.marks().Miss(seen.marks(), now.Since) { // a rollback stays visible
-				seen = now
-			} else if err == nil {
-				continue
-			}
-			err = store()
-		}
-	})
+	return own.Remembered()
 }

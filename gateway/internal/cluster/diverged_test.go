@@ -4,7 +4,6 @@ import (
 	"errors"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -26,16 +25,15 @@ func TestFullDiskStartsUnlessItMustRecordARebuild(t *testing.T) {
 	}
 }
 
-func TestDiskRemembersTheStartsOnceItHasSpace(t *testing.T) {
-	m := &Member{o: Options{Log: hclog.NewNullLogger(), Lease: time.Millisecond}, life: t.Context()}
-	m.state.Store(&State{Claim: Claim{Generation: 1, History: "1:aaaaaaaa:0:0 starts:1"}})
-	results := []error{syscall.ENOSPC, syscall.ENOSPC, nil}
-	m.rememberMarks(Disk{SetClaim: func(*compare.Claim) (err error) {
-		err, results = results[0], results[1:]
-		return err
-	}})
-	m.tasks.Wait()
-	if len(results) > 0 {
-		t.Errorf("the node gave up %d writes early", len(results))
+func TestDiskRemembersNoMarksOfAnOlderDatabase(t *testing.T) {
+	const holder = "1:aaaaaaaa:0:0 "
+	m := &Member{}
+	m.state.Store(&State{Claim: Claim{Generation: 1, History: holder + "starts:1,2"}})
+	m.rememberMarks(Disk{})
+	for marks, want := range map[string]bool{"starts:1,2,3": true, "starts:1": false, "": false} {
+		m.state.Store(&State{Claim: Claim{Generation: 1, History: holder + marks}})
+		if got := m.SeenClaim(); (got != nil) != want {
+			t.Errorf("%q: got %v", marks, got)
+		}
 	}
 }

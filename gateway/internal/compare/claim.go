@@ -30,7 +30,8 @@ type Holder struct {
 	Rebuilt bool
 	// Offsets is the sum of the log ends that this rebuild has found. It orders two states with the same journal.
 	Offsets int64
-	// Reached is how far the bucket had come, if the next holder is a rebuild, and otherwise zero.
+	// Reached is how far the bucket had come, if the next holder is a rebuild. In the last holder of a data
+	// directory or a database, it is how far that store has come at least. Otherwise it is zero.
 	Reached Progress
 }
 
@@ -229,6 +230,7 @@ func (c *Claim) Remembering(earlier *Claim) *Claim {
 		return c
 	}
 	current, known := c.holders(), earlier.holders()
+	known[len(known)-1].Reached = Progress{}
 	has := func(h Holder) bool { return slices.ContainsFunc(current, h.Is) }
 	isLost := func(n int) bool { // the rebuild from holder n
 		return n >= 0 && n+1 < len(known) && known[n].Rebuilt && (!has(known[n]) || !has(known[n+1]))

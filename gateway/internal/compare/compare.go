@@ -23,7 +23,7 @@ const (
 	Older                 // the first store lacks something, and the second nothing
 	Newer                 // the reverse
 	Diverged              // each lacks something
-	// Forgotten means that a history has lost the marks that would tell; see Marks.Since. Stores never returns it.
+	// Forgotten means that the marks show neither one history nor two; see Marks.Since. Stores never returns it.
 	Forgotten
 )
 

@@ -26,7 +26,7 @@ func (c *Claim) Against(bucket *Claim, now Progress) Order {
 	if theirs != nil && theirs[0].Reached != (Progress{}) { // what followed their rebuild makes c a late replica
 		now = theirs[0].Reached
 	}
-	if order := c.Marks.Since(bucket.Marks, now); order != Unknown {
+	if order := c.Marks.Since(c.Reached, bucket.Marks, now); order != Unknown {
 		return order
 	}
 	return Same // they parted before c had marks, since Remembering records the loss of any

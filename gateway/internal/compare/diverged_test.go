@@ -130,9 +130,14 @@ func TestNoSequenceOfStartsHidesARestore(t *testing.T) {
 		if !got.KeepsApart() {
 			t.Errorf("seed %d: the other history is %v", seed, got)
 		}
-		if got := restored.Marks.Since(other.Marks, commits(other.commits)); got == Same {
+		if got := restored.Marks.Since(Progress{}, other.Marks, commits(other.commits)); got == Same {
 			t.Errorf("seed %d: the other history's backup is continued", seed)
 		}
+		other.Reached = commits(other.commits)
+		if got := other.Against(&restored.Claim, commits(restored.commits)); !got.KeepsApart() {
+			t.Errorf("seed %d: the restored history is %v", seed, got)
+		}
+		saved.Reached = commits(saved.commits)
 		for _, pair := range [][2]machine{{restored, saved}, {saved, restored}} {
 			if got := pair[0].Against(&pair[1].Claim, commits(pair[1].commits)); got == Diverged {
 				t.Errorf("seed %d: its own history has diverged", seed)

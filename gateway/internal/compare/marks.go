@@ -32,7 +32,9 @@ type mark struct {
 
 // lacked reports whether a mark shows that its start lacked some writes. One without progress shows nothing, and need
 // not: its node has written nothing since.
-func (m mark) lacked(p Progress) bool { return m.began != Progress{} && p.Exceeds(m.began) }
+func (m mark) lacked(p Progress) bool { return m.isMeasured() && p.Exceeds(m.began) }
+
+func (m mark) isMeasured() bool { return m.began != Progress{} }
 
 func (m mark) overlaps(other mark) bool { return m.first <= other.last && other.first <= m.last }
 
@@ -77,7 +79,7 @@ func (all Marks) String() string {
 		if m.last > m.first {
 			items[i] += "+" + strconv.FormatInt(m.last-m.first, 10)
 		}
-		if m.began != (Progress{}) {
+		if m.isMeasured() {
 			items[i] += "/" + m.began.format()
 		}
 	}
@@ -126,7 +128,7 @@ func (all Marks) with(marks []mark, from int) Marks {
 		switch i := slices.IndexFunc(all.list, m.endsWith); {
 		case i < 0 && n >= from:
 			all.list = append(all.list, m)
-		case i >= 0 && all.list[i].began == Progress{}:
+		case i >= 0 && !all.list[i].isMeasured():
 			all.list[i].began = m.began
 		}
 	}
@@ -147,7 +149,7 @@ func (all *Marks) joinBurst() bool {
 			continue
 		}
 		joined := mark{min(earlier.first, later.first), max(earlier.last, later.last), earlier.began}
-		if earlier.began == (Progress{}) || later.lacked(earlier.began) { // nodes measure in any order
+		if !earlier.isMeasured() || later.lacked(earlier.began) { // nodes measure in any order
 			joined.began = later.began
 		}
 		all.list = slices.Replace(all.list, i-1, i+1, joined)
@@ -178,10 +180,11 @@ func (all Marks) beginAfter(other Marks) bool {
 	return !all.IsEmpty() && !other.IsEmpty() && all.list[0].first > other.list[len(other.list)-1].last
 }
 
-// Since compares a history with a copy of a bucket, which has come as far as reached. It returns Diverged if a start
-// has lacked some of the copy's writes, and otherwise Same, unless the start that followed the copy may be missing.
-// The result is then Forgotten if a list has had to drop or join it, and Unknown if the claim was lost.
-func (all Marks) Since(copied Marks, reached Progress) Order {
+// Since compares a history that has come at least as far as own with a copy of a bucket, which has come as far as
+// reached. It returns Diverged if a start has lacked some of the copy's writes, and otherwise Same, unless the start
+// that followed the copy may be missing. The result is then Forgotten if a list has had to drop or join it, and Unknown
+// if the claim was lost. It is also Forgotten if the copy may have been restored from this history.
+func (all Marks) Since(own Progress, copied Marks, reached Progress) Order {
 	common := all.lastIn(copied)
 	switch {
 	case common < 0 && copied.dropped && copied.beginAfter(all): // any start would seem to lack its writes
@@ -193,13 +196,20 @@ func (all Marks) Since(copied Marks, reached Progress) Order {
 	case common < 0 && !copied.IsEmpty():
 		return Unknown
 	}
+	// The copy has had a start of its own and has written since, while this history has gone on without that start. A
+	// history can also have failed to record a mark, so this is no proof.
+	unseen := copied.list[copied.lastIn(all)+1:]
+	i := slices.IndexFunc(unseen, mark.isMeasured)
+	if i >= 0 && unseen[i].lacked(reached) && (common+1 < len(all.list) || unseen[i].lacked(own)) {
+		return Forgotten
+	}
 	return Same
 }
 
 // IsStarting reports whether starts have followed a copy, and none of them has recorded its progress.
 func (all Marks) IsStarting(copied Marks) bool {
 	later := all.list[all.lastIn(copied)+1:]
-	return len(later) > 0 && !slices.ContainsFunc(later, func(m mark) bool { return m.began != Progress{} })
+	return len(later) > 0 && !slices.ContainsFunc(later, mark.isMeasured)
 }
 
 // Miss reports whether the marks of a cluster's database lack the last one that a directory has seen, although they

@@ -75,17 +75,17 @@ func TestCrashLoopDisplacesNoEarlierMark(t *testing.T) {
 		during = append(during, now)
 	}
 	for reached, want := range map[int64]Order{5: Same, 6: Diverged} {
-		if got := now.Since(before, commits(reached)); got != want || len(now.list) != keptMarks {
+		if got := now.Since(Progress{}, before, commits(reached)); got != want || len(now.list) != keptMarks {
 			t.Errorf("a copy with %d commits: got %v from %d marks", reached, got, len(now.list))
 		}
 	}
 	for known, want := range map[int]Order{0: Forgotten, len(during) / 2: Forgotten, len(during) - singleMarks: Same} {
-		if got := now.Since(during[known], commits(6)); got != want {
+		if got := now.Since(Progress{}, during[known], commits(6)); got != want {
 			t.Errorf("a copy with %d starts of the loop: got %v", known, got)
 		}
 	}
 	restoredBeside := withStarts(before, commits(1), 3*apart+1001)
-	if got := restoredBeside.Since(now, commits(9)); got != Forgotten {
+	if got := restoredBeside.Since(Progress{}, now, commits(9)); got != Forgotten {
 		t.Errorf("a start of another history during the loop: got %v", got)
 	}
 }
@@ -104,7 +104,7 @@ func TestMarksWithoutACommonOneVouchForNoCopy(t *testing.T) {
 		"the same, with dropped marks": {"*," + own, "", 5, Forgotten},
 		"a copy that has dropped it":   {own, "*,10", 6, Forgotten},
 	} {
-		got := ParseMarks(marksPrefix+c.bucket).Since(ParseMarks(marksPrefix+c.copied), commits(c.commits))
+		got := ParseMarks(marksPrefix+c.bucket).Since(Progress{}, ParseMarks(marksPrefix+c.copied), commits(c.commits))
 		if got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
@@ -129,5 +129,26 @@ func TestFullListMissesNoStartOfItsOldestBurst(t *testing.T) {
 	misses := func(at int64) bool { return all.Miss(withStarts(Marks{}, Progress{}, at), time.Time{}) }
 	if misses(5) || !misses(apart) {
 		t.Error("only the start after the burst is missing")
+	}
+}
+
+func TestCopyThatWasRestoredFromAHistoryDoesNotContinueIt(t *testing.T) {
+	const restored = "1,3/0/5/0/0/0/0"
+	for name, c := range map[string]struct {
+		marks       string
+		own, copied int64
+		want        Order
+	}{
+		"an older state of the copy":  {"1", 5, 9, Same},
+		"the original has gone on":    {"1", 6, 9, Forgotten},
+		"it has gone further":         {"1", 10, 9, Forgotten},
+		"and has started again":       {"1,2/0/10/0/0/0/0", 0, 9, Forgotten},
+		"the copy has written none":   {"1,2/0/10/0/0/0/0", 10, 5, Same},
+		"it has had the copy's start": {restored, 10, 9, Same},
+	} {
+		got := ParseMarks(marksPrefix+c.marks).Since(commits(c.own), ParseMarks(marksPrefix+restored), commits(c.copied))
+		if got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
 	}
 }

@@ -52,7 +52,7 @@ func compareCopies(ctx context.Context, bucket, other surveyed, starts compare.O
 		if has, err := bucket.hasNewestRecordsOf(ctx, other); !has {
 			return compare.Result{
 				Order:  starts,
-				First:  []string{"it lacks records of the backup, and no remembered start shows why"},
+				First:  []string{"it lacks records of the backup, and the recorded starts do not show why"},
 				Second: []string{"it lacks anything that the nodes may have written since"},
 			}, err
 		}
@@ -85,7 +85,7 @@ func compareCopies(ctx context.Context, bucket, other surveyed, starts compare.O
 	return age, nil
 }
 
-const unknownRollbackNote = "the bucket's claim has lost the start that followed the backup's round, so it is " +
+const unknownRollbackNote = "the bucket's claim does not show what followed the backup's round, so it is " +
 	"unknown whether the bucket was rolled back and used since; if it was, each has records that the other lacks"
 
 // judgeStarts compares the backup with the starts that the bucket has had since. If the claim is lost, it uses the
@@ -96,7 +96,7 @@ func (s *Survey) judgeStarts() compare.Order {
 	if s.Bucket.Unclaimed && s.Database == DatabaseUsable && s.Bucket.Age != compare.Newer {
 		marks = s.RememberedClaim().MarksFor(nil, s.bucket.journal.Newest)
 	}
-	order := s.backup.JudgeStarts(marks)
+	order := s.backup.JudgeStarts(marks, s.bucket.progress)
 	if order == compare.Unknown && s.Backup.Left {
 		return compare.Forgotten
 	}

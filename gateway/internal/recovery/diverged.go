@@ -43,7 +43,8 @@ func (s *Survey) inspectHistory(ctx context.Context, b *surveyed) error {
 	if err != nil {
 		return unreachable(b.url, err)
 	}
-	progress := compare.Progress{Snapshots: b.outline.Snapshots, Commits: commits, Revision: int64(b.outline.Rev)}
+	b.progress = compare.Progress{Snapshots: b.outline.Snapshots, Commits: commits, Revision: int64(b.outline.Rev)}
+	progress := b.progress
 	if b.Backup != nil { // the rebuild from a backup counts them again
 		progress.Uploads = b.Uploads()
 	}
@@ -82,6 +83,15 @@ func (s *Survey) findDiverged(b surveyed, claim *compare.Claim, p compare.Progre
 		disk = uncheckedPart(s.ranOn, s.starts, claim)
 	}
 	database := s.members.Claim.Remembered()
+	// The revision is left out, because a cluster's mark has only the published one.
+	reached := compare.Progress{Snapshots: s.state.Snapshots, Commits: s.commits}
+	if database != nil {
+		database.Reached = reached
+	}
+	if disk != nil && !s.Shared && s.Database == DatabaseUsable {
+		disk = new(*disk)
+		disk.Reached.Snapshots, disk.Reached.Commits = reached.Snapshots, max(reached.Commits, disk.Reached.Commits)
+	}
 	if database != nil && b.Backup == nil { // the holder of a live bucket's claim already shows whose it is
 		database.Earlier = nil
 	}

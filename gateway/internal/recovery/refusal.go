@@ -50,6 +50,9 @@ func (s *Survey) Refusal(c Choice) error {
 			text += "; for the backup's, first move " + map[bool]string{
 				false: "the data directory away", true: "every node's data directory away, and name an empty database",
 			}[s.Shared]
+		} else if s.copies.Order == compare.Forgotten {
+			text += "; if they have one history, `strandline bucket copy BACKUP --repair --trust-backup` then restores " +
+				"what the running nodes' bucket lacks"
 		}
 	case DatabaseDiverged:
 		text = fmt.Sprintf("%s (%s) and the control database (%s) each lack changes of the other: run %s to keep the "+

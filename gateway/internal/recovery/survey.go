@@ -66,6 +66,7 @@ type Survey struct {
 	state      control.State // without segments
 	uploaded   map[tiers.PartitionID]tiers.Offset
 	inWAL      map[tiers.PartitionID]wal.StoredLog
+	commits    int64                                     // the entries of its write-ahead log
 	unfinished map[tiers.PartitionID]tiers.RemoteSegment // the last row of an upload in progress
 	members    cluster.Inspection
 	previous   bool   // store is Site.Previous
@@ -103,6 +104,7 @@ type surveyed struct {
 
 	unlisted string // see Copy.Unlisted
 	left     departure
+	progress compare.Progress // without uploads
 }
 
 func (b surveyed) cluster() string { return cmp.Or(b.claim.Cluster, b.outline.Cluster) }
@@ -273,6 +275,7 @@ func (s *Survey) readDatabase(ctx context.Context) error {
 		s.fault = "the index of its write-ahead log cannot be decoded"
 		return nil
 	}
+	s.commits, _ = wal.LastStored(checkpoint, entries) // StoredLogs has decoded them
 	s.noteOutdated(s.unrecordedSeals())
 	return err
 }

@@ -12,9 +12,9 @@ import (
 func divergence(order compare.Order, store, bucket, override string) string {
 	why := fmt.Sprintf("%s has run on an older backup or copy than %s, or has been restored with one, so", store, bucket)
 	if order == compare.Forgotten {
-		why = fmt.Sprintf("%s and %s remember no start that shows them to have one history, as after a crash loop or "+
-			"the loss of a claim. If no node has ever started on an older backup or copy, or on stores that were "+
-			"restored together, %s. Otherwise", store, bucket, override)
+		why = fmt.Sprintf("the recorded starts do not show whether %s and %s have the same history. If no node has "+
+			"ever started on an older backup or copy, or on stores that were restored together, as from a snapshot, "+
+			"%s. Otherwise", store, bucket, override)
 	}
 	return fmt.Sprintf("%s the two may have different records at the same offsets. To keep the history of %s, use the "+
 		"bucket on which it last ran, or recover from a recent backup of that. To keep the other history, ", why, store)
